@@ -293,9 +293,9 @@ note_rows(Oid relid, bool gone, List *rows, MemoryContext context)
 	MemoryContextSwitchTo(old);
 }
 
-/* Rows that refer to a missing one, with the condition by which they were found */
-static void
-delete_children(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
+/* Rows that refer to a missing one, with the condition by which they were found: into the history */
+static List *
+lose_children(const Key *key, const char *where, Oid *types, Datum *values)
 {
 	List	   *rows = NIL;
 	ListCell   *lc;
@@ -303,12 +303,20 @@ delete_children(const Key *key, const char *where, Oid *types, Datum *values, Me
 
 	(void) run(key->child, psprintf("SELECT x FROM %s x WHERE %s FOR UPDATE", table_name(key->child), where), key->n,
 			   types, values, &rows);
-	(void) run_own(key->child, psprintf("DELETE FROM %s x WHERE %s", table_name(key->child), where), key->n, types,
-				   values);
 	rel = relation_open(key->child, AccessShareLock);
 	foreach(lc, rows)
 		mtm_conflict_note_row(rel, MTM_CONFLICT_PARENT_MISSING, heap_copy_tuple_as_datum(lfirst(lc), RelationGetDescr(rel)));
 	relation_close(rel, NoLock);
+	return rows;
+}
+
+static void
+delete_children(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
+{
+	List	   *rows = lose_children(key, where, types, values);
+
+	(void) run_own(key->child, psprintf("DELETE FROM %s x WHERE %s", table_name(key->child), where), key->n, types,
+				   values);
 	/* F3 */
 	note_rows(key->child, true, rows, context);
 }
@@ -334,6 +342,7 @@ set_children(const Key *key, const char *to, const char *where, Oid *types, Datu
 {
 	StringInfoData query;
 
+	(void) lose_children(key, where, types, values);
 	initStringInfo(&query);
 	appendStringInfo(&query, "UPDATE %s x SET ", table_name(key->child));
 	for (int i = 0; i < key->n_set; i++)

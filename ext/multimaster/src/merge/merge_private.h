@@ -117,7 +117,7 @@ extern void mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry
 							  TupleTableSlot *remote, TupleTableSlot *local, merge_version local_version);
 /* Outside of transactions: which of them go to the server log, too? */
 extern void mtm_conflict_log_load(void);
-/* This node has deleted a row by itself */
+/* This node deletes or changes a row by itself */
 extern void mtm_conflict_note_row(Relation rel, int conflict, Datum row);
 
 /* ---- members.c ---- */

@@ -22,7 +22,10 @@
 
 #include "merge_private.h"
 
-/* Has this node anything about the table that the other one may not have known? */
+/*
+ * Has this node anything about the table that the other one may not have known?  With its lock,
+ * and not with the entry's snapshot: whoever was waited for has committed since.
+ */
 static bool
 has_news(Oid relid, merge_version since)
 {
@@ -40,7 +43,7 @@ has_news(Oid relid, merge_version since)
 
 		snprintf(query, sizeof(query), "SELECT 1 FROM mtm.row_versions%d WHERE relation = $1 AND key <> 0"
 				 " AND NOT dead AND (version > $2 OR born > $2) LIMIT 1", used[i] + 1);
-		if (SPI_execute_with_args(query, 2, types, values, NULL, true, 1) != SPI_OK_SELECT)
+		if (SPI_execute_with_args(query, 2, types, values, NULL, false, 1) != SPI_OK_SELECT)
 			elog(ERROR, "could not read the rows' versions");
 		found = SPI_processed > 0;
 	}
@@ -68,6 +71,7 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 		}
 		mtm_row_key(mtm_relation(rel), slot, &key);
 		mtm_versions_get(&key, true, &row);
+		mtm_versions_flush_many(entry->generation);
 		if (row.known && row.born > truncated)
 			continue;
 		if (row.known && row.version > entry->horizon)
@@ -87,6 +91,8 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
+	/* has_news() reads the tables */
+	mtm_versions_flush(entry->generation);
 	for (int i = 0; i < change->n_truncate; i++)
 	{
 		const MtmChangeRelation *name = change->truncate[i];
