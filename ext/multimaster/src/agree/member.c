@@ -143,6 +143,7 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 		(void) ConditionVariableTimedSleep(&j->gate_changed, left, PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
+	mtm_journal_hurry();
 	PG_RETURN_INT64(own_newest());
 }
 

@@ -20,7 +20,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/proc.h"
-#include "journal.h"
+#include "journal_private.h"
 
 #define CLOCK_FILE		MTM_DIRECTORY "/clock"
 #define TIME_BITS		12
@@ -199,22 +199,6 @@ mtm_members_are_changing(void)
 	return changed_members;
 }
 
-static void
-wake_readers(void)
-{
-	MtmJournal *j = mtm_journal;
-
-	if (pg_atomic_read_u32(&j->waiting) == 0)
-		return;
-	for (int i = 1; i <= MTM_MAX_NODES; i++)
-	{
-		int			procno = j->reader[i];
-
-		if (procno != MTM_NO_PROC)
-			mtm_wake_procno(procno);
-	}
-}
-
 /* J2 */
 static void
 note_commit_record(void)
@@ -255,10 +239,7 @@ mtm_journal_transaction(XactEvent event)
 		}
 		pg_atomic_write_u64(&j->in_commit[mtm_my_procno], 0);
 		if (event == XACT_EVENT_COMMIT)
-		{
-			(void) pg_atomic_fetch_add_u64(&j->commits, 1);
-			wake_readers();
-		}
+			mtm_journal_tell_news();
 	}
 	if (j->writes[mtm_my_procno])
 	{

@@ -81,6 +81,7 @@ typedef struct MtmJournal
 	int64		serial[MTM_GENERATIONS];	/* order of use; 0: empty */
 	merge_version end[MTM_GENERATIONS];	/* nothing newer is in it; of those used before */
 	uint64		written;		/* transactions since the start */
+	uint64		hurried;		/* counts mtm_journal_hurry() */
 	TimestampTz answered_at[MTM_MAX_NODES + 1]; /* by that node, a question of this one */
 	uint64		bytes;			/* of the journal, lately */
 	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* its clock, of this node's; PG_INT64_MIN: unknown */
@@ -101,12 +102,13 @@ typedef struct MtmJournal
 
 	/* Readers that wait for news: processes, by the node that they serve.  Read without lock */
 	pg_atomic_uint32 waiting;
-	pg_atomic_uint64 commits;	/* entries that have become visible since the start */
-	pg_atomic_uint64 commit_lsn;	/* end of the newest commit record among theirs */
+	pg_atomic_uint64 news;		/* counts reasons to read again: commits, mostly */
+	pg_atomic_uint64 commit_lsn;	/* end of the newest commit record of an entry */
 	pg_atomic_uint32 members_changed;	/* counts */
 	volatile int reader[MTM_MAX_NODES + 1];
 	ConditionVariable gate_changed;
 	ConditionVariable progressed;	/* upto or confirmed */
+	ConditionVariable hurry;	/* hurried */
 } MtmJournal;
 
 extern MtmJournal *mtm_journal;
@@ -203,6 +205,11 @@ typedef struct MtmJournalWriter MtmJournalWriter;
 extern MtmJournalWriter *mtm_journal_writer(const MtmJournalEntry *entry);
 extern void mtm_journal_put(MtmJournalWriter *writer, const void *data, size_t len);
 extern void mtm_journal_end(MtmJournalWriter *writer);
+
+/* ---- reading (read.c) ---- */
+
+/* Somebody is about to wait for the others: they are to fetch now what there is */
+extern void mtm_journal_hurry(void);
 
 /* ---- deleted rows that may have to come back (deleted.c) ---- */
 

@@ -32,6 +32,12 @@
 /* First byte of an entry's changes.  Another layout gets the next number. */
 #define JOURNAL_FORMAT		1
 
+/* ---- read.c ---- */
+
+extern void mtm_journal_read_init(void);
+/* There is something to be fetched */
+extern void mtm_journal_tell_news(void);
+
 /* ---- filter.c ---- */
 
 extern void mtm_filter_init(void);

@@ -20,11 +20,13 @@
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "pgstat.h"
 #include "storage/ipc.h"
 #include "storage/spin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
@@ -35,12 +37,17 @@
 PG_FUNCTION_INFO_V1(mtm_read_journal);
 PG_FUNCTION_INFO_V1(mtm_wait_for_news);
 
-/* See let_gather() */
-#define GATHER_MS	10
+/* For each entry of the last answer; see let_gather() */
+#define GATHER_MS	5
 
-/* This session has read what there was, up to this count; and when */
-static uint64 commits_read = 0;
+static int	max_send_delay;		/* ms */
+
+/* When this session last read what there was, and the counts of that moment */
 static TimestampTz read_at = 0;
+static uint64 news_read = 0;
+static uint64 hurried_read = 0;
+static uint64 written_read = 0;
+static uint64 gathered = 0;		/* entries since the time before */
 
 typedef struct Question
 {
@@ -185,11 +192,14 @@ look(const Question *q, Answer *answer)
 	Snapshot	snapshot;
 	int			n;
 
-	commits_read = pg_atomic_read_u64(&mtm_journal->commits);
+	news_read = pg_atomic_read_u64(&mtm_journal->news);
 	read_at = GetCurrentTimestamp();
 	/* J1: what is known, then the lowest in commit, then the snapshot */
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
+	hurried_read = mtm_journal->hurried;
+	gathered = mtm_journal->written - written_read;
+	written_read = mtm_journal->written;
 	SpinLockRelease(&mtm_journal->mutex);
 	settled = mtm_numbers_settled();
 	answer->upto[mtm_shared->my_id] = settled - 1;
@@ -279,18 +289,57 @@ start_waiting(int node)
 	pg_memory_barrier();
 }
 
+/* Raises no error and asks for no memory */
+void
+mtm_journal_tell_news(void)
+{
+	MtmJournal *j = mtm_journal;
+
+	(void) pg_atomic_fetch_add_u64(&j->news, 1);
+	if (pg_atomic_read_u32(&j->waiting) == 0)
+		return;
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		mtm_wake_procno(j->reader[i]);
+}
+
+void
+mtm_journal_hurry(void)
+{
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->hurried++;
+	SpinLockRelease(&mtm_journal->mutex);
+	mtm_journal_tell_news();
+	ConditionVariableBroadcast(&mtm_journal->hurry);
+}
+
+static bool
+is_hurried(void)
+{
+	bool		hurried;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	hurried = mtm_journal->hurried != hurried_read || mtm_journal->closed_by != 0;
+	SpinLockRelease(&mtm_journal->mutex);
+	return hurried;
+}
+
 /*
- * While many commit, an answer for each would cost them much, here and there.  So after one
- * there is a little time in which they gather, and wake nobody.
+ * An answer costs both nodes as much as dozens of entries in it.  So after one there is a time
+ * in which commits gather, and wake nobody: the longer, the more there were.  It reaches its
+ * limit from 200 commits a second on.  Fewer are sent as they come.
  */
 static void
 let_gather(void)
 {
-	long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(),
-													   TimestampTzPlusMilliseconds(read_at, GATHER_MS));
+	TimestampTz until = TimestampTzPlusMilliseconds(read_at, Min((int64) gathered * GATHER_MS, max_send_delay));
+	long		left;
 
-	if (left > 0)
-		mtm_nap(left);
+	ConditionVariablePrepareToSleep(&mtm_journal->hurry);
+	/* more than the limit is left if the clock was set back */
+	while (!is_hurried() && (left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until)) > 0 &&
+		   left <= max_send_delay)
+		(void) ConditionVariableTimedSleep(&mtm_journal->hurry, left, PG_WAIT_EXTENSION);
+	ConditionVariableCancelSleep();
 }
 
 /* Procedure wait_for_news(node int, wait_ms int): something was committed since this session read */
@@ -318,7 +367,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 		long		left;
 
 		start_waiting(node);
-		while (pg_atomic_read_u64(&mtm_journal->commits) == commits_read &&
+		while (pg_atomic_read_u64(&mtm_journal->news) == news_read &&
 			   (left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until)) > 0)
 		{
 			if (mtm_server_is_stopping())
@@ -332,4 +381,13 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 	PG_END_ENSURE_ERROR_CLEANUP(stop_waiting, Int32GetDatum(node));
 	stop_waiting(0, Int32GetDatum(node));
 	PG_RETURN_VOID();
+}
+
+void
+mtm_journal_read_init(void)
+{
+	DefineCustomIntVariable("multimaster.max_send_delay",
+							"How long commits of a busy node may gather before the other nodes get them.",
+							"For asynchronous clusters.  0 sends each at once.",
+							&max_send_delay, 100, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -303,8 +303,9 @@ init_memory(void *memory)
 	SpinLockInit(&j->mutex);
 	ConditionVariableInit(&j->gate_changed);
 	ConditionVariableInit(&j->progressed);
+	ConditionVariableInit(&j->hurry);
 	pg_atomic_init_u32(&j->waiting, 0);
-	pg_atomic_init_u64(&j->commits, 0);
+	pg_atomic_init_u64(&j->news, 0);
 	pg_atomic_init_u64(&j->commit_lsn, 0);
 	pg_atomic_init_u32(&j->members_changed, 0);
 	for (int i = 0; i <= MTM_MAX_NODES; i++)
@@ -323,4 +324,5 @@ mtm_journal_init(void)
 						init_memory);
 	mtm_shared_locks_add(AREA_NAME, 1);
 	mtm_filter_init();
+	mtm_journal_read_init();
 }

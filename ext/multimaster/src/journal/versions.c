@@ -148,16 +148,19 @@ look_up(int generation, Row *row, Snapshot snapshot)
 static void
 look_up_all(Row *row, bool fresh)
 {
-	Snapshot	snapshot = fresh ? RegisterSnapshot(GetLatestSnapshot()) : SnapshotSelf;
+	Snapshot	snapshot = SnapshotSelf;
 	int			used[MTM_GENERATIONS];
 	int			n = mtm_generations_used(used);
 
 	for (int i = 0; i < n; i++)
 	{
-		if (mtm_filter_may_have(used[i], &row->key))
-			look_up(used[i], row, snapshot);
+		if (!mtm_filter_may_have(used[i], &row->key))
+			continue;
+		if (fresh && snapshot == SnapshotSelf)
+			snapshot = RegisterSnapshot(GetLatestSnapshot());
+		look_up(used[i], row, snapshot);
 	}
-	if (fresh)
+	if (snapshot != SnapshotSelf)
 		UnregisterSnapshot(snapshot);
 	/* V2 */
 	merge_forget(&row->row, mtm_horizon());

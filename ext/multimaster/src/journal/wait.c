@@ -44,6 +44,8 @@ mtm_journal_position(PG_FUNCTION_ARGS)
 	SpinLockAcquire(&mtm_journal->mutex);
 	newest = mtm_journal->clock;
 	SpinLockRelease(&mtm_journal->mutex);
+	/* who asks will wait for it somewhere */
+	mtm_journal_hurry();
 	PG_RETURN_INT64(newest);
 }
 

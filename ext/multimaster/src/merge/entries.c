@@ -61,6 +61,7 @@ static MemoryContext entry_context;
 static merge_version upto[MTM_MAX_NODES + 1];
 static bool changed[MTM_MAX_NODES + 1];
 static bool is_open = false;
+static int	generation;			/* is_open.  This process changes it, between transactions */
 
 void
 mtm_entries_start(void)
@@ -281,7 +282,7 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 	}
 	mtm_numbers_note(entry->last);
 	mine.place = mtm_numbers_take(1, &last, &mine.generation);
-	entry->generation = mine.generation;
+	entry->generation = generation = mine.generation;
 	if (is_wanted_by_others(origin))
 		input.copy = mtm_journal_writer(&mine);
 	merge_input(&input, entry);
@@ -289,7 +290,6 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 		mtm_journal_end(input.copy);
 	mtm_agree_merged(entry->version);
 	CommandCounterIncrement();
-	mtm_versions_flush(mine.generation);
 
 	/* a statement that is carried out late comes after what its origin has promised: what is
 	 * here is not to come again, from whoever passes it on */
@@ -303,9 +303,10 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 static void
 commit(int id, merge_version place)
 {
-
 	if (!is_open)
 		return;
+	/* once, also for a row that each of the entries has changed */
+	mtm_versions_flush(generation);
 	mtm_tables_close_all();
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
