@@ -20,7 +20,8 @@
  * PostgreSQL's own execution of a statement above it; and from the decision of the
  * cluster on all that may still make the local commit fail.  Left alone are error
  * messages, reserves for as long as they suffice, critical sections, where
- * PostgreSQL expects no failure itself, and its statistics, which break by one.
+ * PostgreSQL expects no failure itself, and two places that break by one without
+ * multimaster, too: its statistics, and see is_new_lock().
  *
  * The server's tables of functions are changed in this one process.
  *
@@ -249,6 +250,27 @@ is_memory_hit(MemoryContext context)
 		strncmp(context->name, "PgStat", 6) != 0 && is_hit();
 }
 
+/*
+ * LockAcquireExtended() enters a lock before it has memory for its owners.  Only the end of the
+ * whole transaction clears that away: after a caught error, taking the same lock is a crash.
+ */
+static bool
+is_new_lock(MemoryContext context)
+{
+	void	   *frames[5];
+	Dl_info		info;
+
+	if (context != TopMemoryContext || !IsSubTransaction())
+		return false;
+	for (int n = backtrace(frames, lengthof(frames)); n > 0; n--)
+	{
+		if (dladdr(frames[n - 1], &info) != 0 && info.dli_sname != NULL &&
+			strcmp(info.dli_sname, "LockAcquireExtended") == 0)
+			return true;
+	}
+	return false;
+}
+
 static void *
 our_alloc(MemoryContext context, Size size FLAGS)
 {
@@ -256,7 +278,7 @@ our_alloc(MemoryContext context, Size size FLAGS)
 	void	   *result;
 
 	if (!is_reserve(context))
-		return is_memory_hit(context) ? out_of_memory(context, size) :
+		return !is_new_lock(context) && is_memory_hit(context) ? out_of_memory(context, size) :
 			real_methods.alloc(context, size PASS_FLAGS);
 
 	result = real_methods.alloc(context, size PASS_FLAGS);
