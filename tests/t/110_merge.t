@@ -1,5 +1,8 @@
 # Nodes that write without asking each other, for as long as they are cut off, become the
 # same again, also when one is killed.
+#
+# Environment: MTM_NODES, MTM_ROUNDS, MTM_CUT_OFF (seconds for which they are cut off in the last
+# round, with fewer transactions a second).
 use strict;
 use warnings;
 
@@ -129,7 +132,7 @@ $c->sync;
 
 sub load
 {
-	my ($seconds) = @_;
+	my ($seconds, @options) = @_;
 	my @pids;
 	for my $node ($c->nodes)
 	{
@@ -142,7 +145,7 @@ sub load
 		{
 			open STDOUT, '>', '/dev/null';
 			open STDERR, '>', "$c->{dir}/act$node.log";
-			exec 'pgbench', '-n', '-c', 2, '-T', int($seconds + 0.5), '-f', $script, '--max-tries', 100, $c->uri($node)
+			exec 'pgbench', '-n', '-c', 2, '-T', int($seconds + 0.5), '-f', $script, '--max-tries', 100, @options, $c->uri($node)
 				or exit 127;
 		}
 		push @pids, $pid;
@@ -196,10 +199,11 @@ SQL
 
 for my $round (1 .. $rounds)
 {
-	my @pids = (load(load_seconds(0.4)), change_definitions($round));
+	my $longer = $round == $rounds && $ENV{MTM_CUT_OFF} || 0;
+	my @pids = (load(load_seconds(0.4) + $longer, $longer ? ('--rate', 20) : ()), change_definitions($round));
 	sleep load_seconds(0.1);
 	cut_off('STOP');
-	sleep load_seconds(0.2);
+	sleep load_seconds(0.2) + $longer;
 	my $victim = 1 + $round % $nodes;
 	$c->kill($victim);
 	cut_off('CONT');

@@ -7,6 +7,7 @@
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments
 #	make pictures				the status page in chromium, into log/pictures
 #	make statements				10,000 random utility statements
+#	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
 #	make large					a transaction of 10 million rows, see long/
 TESTS ?= $(sort $(wildcard *.t))
 SECONDS_OF_LOAD ?= 10
@@ -32,10 +33,14 @@ interrupted: tools
 statements: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_STATEMENTS=$(STATEMENTS) prove -v --timer 078_random_statements.t
 
+merges: tools
+	for i in 1 2 3 4 5; do echo 2; echo 3; done | MTM_TEST_LIMIT=0 MTM_ROUNDS=20 MTM_CUT_OFF=120 \
+		xargs -P$(JOBS) -I@ env MTM_NODES=@ prove --timer 110_merge.t
+
 large: tools
 	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t
 
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements large pictures clean
+.PHONY: tools check long interrupted statements merges large pictures clean
