@@ -24,6 +24,7 @@
 #include "commands/defrem.h"
 #include "commands/extension.h"
 #include "executor/spi.h"
+#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/value.h"
@@ -35,6 +36,7 @@
 #include "ddl_private.h"
 
 #define NAME	"multimaster"
+#define CONNECT_TIMEOUT_S	5
 
 bool
 mtm_own_extension_has(Oid class, Oid object)
@@ -138,6 +140,40 @@ read_versions(const AlterExtensionStmt *stmt, char **wanted, char **installed)
 	}
 }
 
+/* Nodes of an asynchronous cluster know only their own; and all are needed for the statement anyway */
+static void
+ask_releases(MtmMemberStatus *members)
+{
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		MtmMemberStatus *m = &members[id];
+		PGconn	   *conn;
+		char	   *error;
+
+		if (m->id == 0 || id == mtm_shared->my_id)
+			continue;
+		conn = mtm_remote_connect(m->conninfo, CONNECT_TIMEOUT_S, &error);
+		if (conn == NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("cannot update extension \"%s\": node %d cannot be reached", NAME, id),
+					 errdetail_internal("%s", error),
+					 errhint("Repeat the statement when it is back, or take it out with mtm.part_node().")));
+		PG_TRY();
+		{
+			char	   *release = mtm_remote_ask(conn, psprintf("node %d", id),
+												 "SELECT release FROM mtm.releases() WHERE id = mtm.my_node_id()", 0, NULL);
+
+			m->product_version = release != NULL ? mtm_release_of(release) : 0;
+		}
+		PG_FINALLY();
+		{
+			PQfinish(conn);
+		}
+		PG_END_TRY();
+	}
+}
+
 static void
 require_release_everywhere(const char *version)
 {
@@ -145,6 +181,8 @@ require_release_everywhere(const char *version)
 	uint32		release = mtm_release_of(version);
 
 	mtm_members_copy(members);
+	if (mtm_shared->eventual)
+		ask_releases(members);
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
 		const MtmMemberStatus *m = &members[id];

@@ -28,8 +28,6 @@
 struct MtmJournalWriter
 {
 	MtmJournalEntry entry;
-	Relation	rel;
-	Relation	index;
 	IndexInfo  *index_info;
 	int			part;
 	struct varlena *changes;	/* of this part */
@@ -44,16 +42,17 @@ mtm_journal_writer(const MtmJournalEntry *entry)
 	MtmJournalWriter *w = palloc0(sizeof(MtmJournalWriter));
 
 	w->entry = *entry;
-	w->rel = mtm_generation_open(entry->generation, MTM_TABLE_JOURNAL, RowExclusiveLock);
-	w->index = mtm_only_index_open(w->rel, RowExclusiveLock);
 	w->index_info = makeNode(IndexInfo);
 	w->changes = palloc(VARHDRSZ + PART_BYTES);
 	return w;
 }
 
+/* The table is not open in between: the entry that is merged may be an update of the extension */
 static void
 write_part(MtmJournalWriter *w, bool final)
 {
+	Relation	rel = mtm_generation_open(w->entry.generation, MTM_TABLE_JOURNAL, RowExclusiveLock);
+	Relation	index = mtm_only_index_open(rel, RowExclusiveLock);
 	Datum		values[JOURNAL_COLUMNS];
 	bool		nulls[JOURNAL_COLUMNS] = {false};
 	HeapTuple	tuple;
@@ -66,10 +65,12 @@ write_part(MtmJournalWriter *w, bool final)
 	values[JOURNAL_HORIZON - 1] = Int64GetDatum(w->entry.horizon);
 	values[JOURNAL_FINAL - 1] = BoolGetDatum(final);
 	values[JOURNAL_CHANGES - 1] = PointerGetDatum(w->changes);
-	tuple = heap_form_tuple(RelationGetDescr(w->rel), values, nulls);
-	heap_insert(w->rel, tuple, GetCurrentCommandId(true), 0, NULL);
-	index_insert(w->index, values, nulls, &tuple->t_self, w->rel, UNIQUE_CHECK_YES, false, w->index_info);
+	tuple = heap_form_tuple(RelationGetDescr(rel), values, nulls);
+	heap_insert(rel, tuple, GetCurrentCommandId(true), 0, NULL);
+	index_insert(index, values, nulls, &tuple->t_self, rel, UNIQUE_CHECK_YES, false, w->index_info);
 	heap_freetuple(tuple);
+	index_close(index, NoLock);
+	relation_close(rel, NoLock);
 	w->len = 0;
 }
 
@@ -96,8 +97,6 @@ void
 mtm_journal_end(MtmJournalWriter *w)
 {
 	write_part(w, true);
-	index_close(w->index, NoLock);
-	relation_close(w->rel, NoLock);
 	pfree(w->index_info);
 	pfree(w->changes);
 	pfree(w);
