@@ -19,7 +19,8 @@
  *	   commit no more than that.
  * S4. News of the commit index alone wait up to ORDER_NEWS_MS for the next entries.
  * S5. A member whose client waits gets that client's entry at once, and at once the
- *	   news that it is committed.
+ *	   news that it is committed.  Its answer then serves the majority, in the place of
+ *	   one that is hardly nearer.
  * S6. A member that has lately asked for a strong read gets everything at once, and so
  *	   does everybody while a client of one waits for all nodes.
  *
@@ -38,6 +39,8 @@
 #define ORDER_NEWS_MS		2
 /* S6: who comes again in this time finds the node ready */
 #define ORDER_EAGER_MS		1000
+/* S5: who takes no more than that longer to answer is as good */
+#define ORDER_AS_NEAR_US	1000
 /* Weight of an answer in the average: one of so many */
 #define ORDER_ANSWERS		64
 
@@ -201,6 +204,14 @@ answers(const struct order *o, uint8_t id)
 		(r->asked_index == 0 || o->now_ms < r->asked_ms + ORDER_OVERDUE_MS);
 }
 
+/* S5: has been sent the whole log for a client's sake, or is about to be */
+static bool
+gets_it_anyway(const struct order *o, uint8_t id)
+{
+	return client_waits(o, id) ||
+		(o->leader.receiver[id].own_n > 0 && o->raft.progress[id].next > o->raft.last_index);
+}
+
 /* S3 */
 static bool
 is_spare(const struct order *o, uint8_t id)
@@ -218,10 +229,19 @@ is_spare(const struct order *o, uint8_t id)
 
 		voters += raft_is_voter(&o->raft, other);
 		if (other != id && answers(o, other) &&
-			(its_us < r->answer_us || (its_us == r->answer_us && other < id)))
+			(its_us < r->answer_us || (its_us == r->answer_us && other < id) ||
+			 (its_us <= r->answer_us + ORDER_AS_NEAR_US && gets_it_anyway(o, other))))
 			before++;
 	}
 	return before >= voters / 2;
+}
+
+/* S5: others have made the majority for all that it lacks */
+static bool
+is_committed_without(const struct order *o, uint8_t id)
+{
+	return answers(o, id) && o->raft.commit == o->raft.last_index &&
+		o->raft.progress[id].next <= o->raft.last_index && o->raft.progress[id].sent_round >= o->raft.round;
 }
 
 /* May what is to be sent wait?  Until when, then. */
@@ -243,7 +263,7 @@ may_wait(struct order *o, const struct raft_send *send, uint64_t *until_ms)
 	if (client_waits(o, id) || o->now_ms < r->eager_until_ms || o->now_ms < o->leader.all_until_ms)
 		return false;
 	*until_ms = r->sent_ms + ORDER_SPARE_MS;
-	if (o->now_ms < *until_ms && is_spare(o, id))
+	if (o->now_ms < *until_ms && (is_spare(o, id) || is_committed_without(o, id)))
 		return true;
 	/* S4 */
 	*until_ms = r->sent_ms + ORDER_NEWS_MS;

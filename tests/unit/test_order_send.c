@@ -215,6 +215,27 @@ test_sends_at_once_where_clients_wait(void **state)
 	cluster_free(c);
 }
 
+/* S5: the clients are on the one that would be spare */
+static void
+test_lets_the_origin_make_the_majority(void **state)
+{
+	struct cluster *c = cluster_start();
+
+	pass(c, 2 * HEARTBEAT_MS);
+	memset(c->n_appends, 0, sizeof(c->n_appends));
+	for (unsigned i = 1; i <= N_ENTRIES; i++)
+	{
+		pass_to(c, c->now_ms + 1);
+		submit_key(&c->member[3], i, i);
+		settle(c);
+		assert_int_equal(order_decided_index(c->member[3].order), c->member[1].last);
+	}
+	assert_in_range(c->n_appends[2], N_ENTRIES / 10, N_ENTRIES / 4);
+	pass_by_itself(c, 5);
+	assert_int_equal(order_decided_index(c->member[2].order), c->member[1].last);
+	cluster_free(c);
+}
+
 /* S6: a client of the leader waits for all nodes */
 static void
 test_sends_at_once_when_all_are_waited_for(void **state)
@@ -252,6 +273,7 @@ main(void)
 		cmocka_unit_test(test_passes_over_who_does_not_answer),
 		cmocka_unit_test(test_prefers_who_answers_first),
 		cmocka_unit_test(test_sends_at_once_where_clients_wait),
+		cmocka_unit_test(test_lets_the_origin_make_the_majority),
 		cmocka_unit_test(test_sends_at_once_when_all_are_waited_for),
 	};
 
