@@ -61,6 +61,8 @@ authentication(Port *port, int status)
 	mtm_node_session_begin(port);
 	mtm_doom_backend_init();
 	mtm_gate_authentication(port);
+	/* what has gathered is applied while the session starts */
+	mtm_turn_hurry();
 }
 
 /* ---- a utility statement ---- */

@@ -192,13 +192,17 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 					 uint64 ticket)
 {
 	struct wire_entry e;
+	unsigned	flags = !skip && wire_entry_decode(&e, entry->data, entry->len) ? e.flags : 0;
 
 	/* in order: while the past is being read, this one's time comes */
 	if (history.state == HISTORY_KNOWN)
 		note_entry(index, entry);
 	if (skip)
 		note_own_fragment(index, entry);
-	if (!skip && wire_entry_decode(&e, entry->data, entry->len) && (e.flags & WIRE_TXN_WAIT_ALL))
+	/* nobody waits for another node's plain transaction */
+	if (local || skip || flags != 0)
+		mtm_turn_hurry();
+	if (flags & WIRE_TXN_WAIT_ALL)
 	{
 		uint64		upto = pg_atomic_read_u64(&mtm_turn->wait_all_upto);
 

@@ -212,14 +212,6 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	MtmChange	change;
 
 	mtm_apply_note_entry(index, &entry->txid);
-
-	if (!batch->open)
-	{
-		SetCurrentStatementStartTimestamp();
-		StartTransactionCommand();
-		mtm_tables_begin_batch(batch_context);
-		batch->open = true;
-	}
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);
 	mtm_entries_stream(&stream, entry, index);
@@ -299,6 +291,17 @@ mtm_apply_forget(void)
 	mtm_tables_forget();
 }
 
+/* The local transaction for these entries, or for the first of them */
+static void
+open_batch(uint64 from, uint64 upto, Batch *batch)
+{
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	mtm_tables_begin_batch(batch_context);
+	batch->open = true;
+	mtm_read_ahead(from, upto, entry_context);
+}
+
 /*
  * Apply entries from from on, at most max_entries transactions, in one local
  * transaction, and make them visible.
@@ -338,6 +341,8 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 				batch->last = index;
 				break;
 			}
+			if (!batch->open)
+				open_batch(index, alone ? index : Min(upto, index + max_entries - 1), batch);
 			apply_entry(index, &entry, batch);
 			if (alone)
 				max_entries = 0;
@@ -679,6 +684,8 @@ mtm_apply_log(void)
 		}
 		pgstat_report_activity(STATE_RUNNING, "applying");
 		try_batch(from, upto);
+		if (!mtm_applier_lock_is_asked())
+			mtm_turn_let_gather();
 	}
 
 	mtm_entries_close();

@@ -68,6 +68,8 @@ typedef struct MtmEntryStream
 /* The entry at index: is it a transaction?  Its pointers are valid until the next
  * call; kind 0: not from a node.  Errors out when it cannot be read. */
 extern bool mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term);
+/* The same for one that follows, without touching what that has returned */
+extern bool mtm_entries_read_ahead(uint64 index, struct wire_entry *entry);
 extern void mtm_entries_stream(MtmEntryStream *stream, const struct wire_entry *entry,
 							   uint64 index);
 /* The same before the entry is there: first is the index of fragment 0 */
@@ -83,6 +85,11 @@ extern void mtm_entries_next_piece(MtmEntryStream *stream);
 extern size_t mtm_entries_stream_read(void *arg, void *buf, size_t size);
 /* Close the files; they are opened again when needed */
 extern void mtm_entries_close(void);
+
+/* ---- pages that will be needed (ahead.c) ---- */
+
+/* In a new batch, which is to have these entries; context is reset */
+extern void mtm_read_ahead(uint64 from, uint64 upto, MemoryContext context);
 
 /* ---- the share of the CPU (pace.c) ---- */
 

@@ -4,9 +4,10 @@
  *		The applier's view of the log: transactions, and the changes of large
  *		ones streamed out of their fragments.
  *
- * Two readers: one stands at the entry being applied, whose bytes must stay
- * valid while the other walks over the fragments that precede it.  Memory is
- * bounded by one log entry each, however large the transaction.
+ * Three readers: one stands at the entry being applied, whose bytes must stay
+ * valid while the others walk over the fragments that precede it, and the entries
+ * that follow.  Memory is bounded by one log entry each, however large the
+ * transaction.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,8 +25,9 @@ static uint64 current_term;
 static struct wire_entry current;
 
 static struct log_reader *fragment_reader = NULL;
+static struct log_reader *ahead_reader = NULL;
 
-/* of both */
+/* of all three */
 static uint64 read_cluster = 0;
 
 static void
@@ -112,6 +114,15 @@ mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term)
 	*entry = current;
 	*term = current_term;
 	return current.kind == WIRE_ENTRY_TXN;
+}
+
+bool
+mtm_entries_read_ahead(uint64 index, struct wire_entry *entry)
+{
+	struct raft_entry raw;
+
+	return read_raw(&ahead_reader, index, &raw) && wire_entry_decode(entry, raw.data, raw.len) &&
+		entry->kind == WIRE_ENTRY_TXN;
 }
 
 void
@@ -221,6 +232,9 @@ mtm_entries_close(void)
 		log_reader_close(entry_reader);
 	if (fragment_reader)
 		log_reader_close(fragment_reader);
+	if (ahead_reader)
+		log_reader_close(ahead_reader);
+	ahead_reader = NULL;
 	entry_reader = NULL;
 	fragment_reader = NULL;
 	current_index = 0;

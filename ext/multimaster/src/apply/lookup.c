@@ -33,6 +33,7 @@
 #include "executor/instrument.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "storage/bufmgr.h"
 #include "storage/procarray.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
@@ -464,6 +465,41 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	if (found)
 		clear_row(table->old_slot, change);
 	return found;
+}
+
+/* Other keys are read by input functions, which want the writer's rights and settings */
+static bool
+key_is_binary(const MtmTable *table, MtmTableLink *link, const MtmChange *change)
+{
+	for (int i = 0; i < table->n_keys; i++)
+	{
+		const MtmChangeValue *value =
+			mtm_change_value(link, change->has_old ? change->old_values : change->new_values, table->key_attno[i]);
+
+		if (value == NULL || value->kind != MTM_VALUE_BINARY)
+			return false;
+	}
+	return true;
+}
+
+bool
+mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change)
+{
+	MemoryContext old;
+	ItemPointer tid = NULL;
+
+	if (change->rel->whole_row)
+		return false;
+	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
+	if (!table->lookup_ready)
+		prepare_lookup(table, false);
+	if (key_is_binary(table, link, change))
+	{
+		position_scan(table, link, change);
+		tid = index_getnext_tid(table->scan, ForwardScanDirection);
+	}
+	MemoryContextSwitchTo(old);
+	return tid != NULL && PrefetchBuffer(table->rel, MAIN_FORKNUM, ItemPointerGetBlockNumber(tid)).initiated_io;
 }
 
 char *

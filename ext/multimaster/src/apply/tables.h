@@ -97,6 +97,8 @@ extern void mtm_table_leave(const MtmOwnerSwitch *save);
 
 /* Find the row that the change names into table->old_slot (lookup.c) */
 extern bool mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change);
+/* Have the system begin to read the page where that will find it; false: there is no need, or no way */
+extern bool mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 /* The row in slot was written: a later change may name it */
 extern void mtm_lookup_note_row(MtmTable *table, TupleTableSlot *slot);
 /* "(a, b)=(1, 2)" of the row that the change names; for messages */

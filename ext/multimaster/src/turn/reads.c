@@ -84,6 +84,7 @@ mtm_wait_applied(uint64 index, int64 timeout_ms)
 		deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
 
 	pg_atomic_fetch_add_u32(&s->applied_waiters, 1);
+	mtm_turn_hurry();
 	PG_TRY();
 	{
 		ConditionVariablePrepareToSleep(&s->applied_cv);
@@ -270,6 +271,8 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 {
 	bool		up_to_date = true;
 
+	if (MyBackendType == B_BACKEND)
+		mtm_turn_hurry();
 	if (strong_reads() && strong_message != GetCurrentStatementStartTimestamp() &&
 		!(eflags & EXEC_FLAG_EXPLAIN_ONLY) &&
 		query->snapshot != NULL && !IsParallelWorker())

@@ -16,7 +16,8 @@
  *	   survived.
  * T3. Whoever advances wakes the owner of the next decided index; whoever
  *	   decides the next index wakes its owner.  A wake-up is never lost
- *	   because both happen under the mutex.
+ *	   because both happen under the mutex.  An applier that lets entries gather
+ *	   needs none: it looks by itself.
  * T4. The log may be forgotten up to what the WAL on disk says is applied, and no
  *	   further: recovery goes on from there.  Not every index has a commit record:
  *	   fragments, the cluster's configuration, lines drawn by its nodes and
@@ -80,7 +81,7 @@ next_owner(void)
 		/* its backend has left */
 		queue_at(s->queue_head)->procno = MTM_NO_PROC;
 	}
-	return mtm_shared->applier_procno;
+	return s->gathering ? MTM_NO_PROC : mtm_shared->applier_procno;
 }
 
 void
@@ -172,6 +173,7 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 			return false;
 
 		SpinLockAcquire(&s->mutex);
+		s->gathering = false;
 		next = pg_atomic_read_u64(&s->applied) + 1;
 		last = s->decided;
 		for (pos = s->queue_head; pos != s->queue_tail; pos++)

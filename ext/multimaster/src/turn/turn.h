@@ -10,6 +10,7 @@
  *
  *	 txn.c			the slot of a transaction in commit, and its states
  *	 turn.c			whose turn it is
+ *	 gather.c		... and when the applier lets its own wait
  *	 reads.c		waiting until this node has applied enough
  *	 doom.c			local transactions that must make way for the applier
  *	 applier_lock.c	a table lock that lets the applier through
@@ -113,6 +114,8 @@ typedef struct MtmTurn
 	uint32		queue_size;		/* power of 2 */
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
+	bool		gathering;		/* the applier is not to be woken (gather.c) */
+	volatile bool wanted;		/* ... nor to sleep so; may be read without it */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
 
@@ -275,6 +278,13 @@ extern void mtm_turn_start(uint64 applied);
 extern void mtm_turn_decided(uint64 index, bool local, uint64 number);
 /* Newest index that recovery will find applied, once the WAL is flushed up to *lsn */
 extern uint64 mtm_turn_recorded(XLogRecPtr *lsn);
+
+/* ---- entries gather on a node that nobody uses (gather.c) ---- */
+
+/* Applier, between two batches: may sleep for a moment, which mtm_turn_wait() follows */
+extern void mtm_turn_let_gather(void);
+/* Somebody cares how far this node is.  Cheap when repeated; raises nothing */
+extern void mtm_turn_hurry(void);
 
 /* ---- waiting until enough is applied (reads.c) ---- */
 

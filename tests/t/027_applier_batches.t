@@ -1,0 +1,65 @@
+# The applier takes transactions together where nobody waits for them, and asks for their pages
+# together where those come from a disk.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin;
+
+use MtmCluster qw(poll_until run_program);
+use Test::More;
+
+# Not in memory
+$ENV{MTM_TEST_DIR} = '/tmp';
+my $c = MtmCluster->new(nodes => 3, set => [ 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
+
+$c->query(1, <<'SQL');
+CREATE TYPE colour AS ENUM ('red');
+CREATE TABLE wide (id int PRIMARY KEY, v int, pad text) WITH (fillfactor = 10);
+CREATE TABLE by_name (id colour PRIMARY KEY, v int);
+CREATE TABLE no_key (v int);
+CREATE TABLE stream (id int PRIMARY KEY);
+INSERT INTO wide SELECT g, 0, repeat('x', 500) FROM generate_series(0, 1999) g;
+INSERT INTO by_name VALUES ('red', 0);
+INSERT INTO no_key VALUES (0);
+SQL
+$c->sync;
+
+# ---- a stream that ends, and nobody on the other nodes who would ask for its rest ----
+$c->script(1, 'DO $$ BEGIN FOR i IN 1 .. 1000 LOOP INSERT INTO stream VALUES (i); COMMIT; END LOOP; END $$;');
+my $last = $c->query(1, 'SELECT mtm.applied_index()');
+ok(poll_until(60, sub { $c->query(1, "SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
+	'what has gathered is applied without anybody asking');
+
+# ---- a backlog whose pages are on the disk only, with definitions that change in it ----
+my $file = $c->data_directory(3) . '/' . $c->query(3, "SELECT pg_relation_filepath('wide')");
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+$c->script(1, <<'SQL');
+DO $$
+BEGIN
+	FOR i IN 1 .. 600 LOOP
+		UPDATE wide SET v = v + 1 WHERE id = i * 769 % 2000;
+		UPDATE by_name SET v = v + 1;
+		UPDATE no_key SET v = v + 1;
+		IF i % 100 = 0 THEN
+			EXECUTE format('ALTER TABLE wide ADD c%s int', i);
+		END IF;
+		COMMIT;
+	END LOOP;
+END
+$$;
+SQL
+run_program('dd', "if=$file", 'iflag=nocache', 'count=0');
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up');
+$c->everywhere_is('SELECT sum(v) FROM wide UNION ALL SELECT v FROM by_name UNION ALL TABLE no_key', "600\n600\n600", 'with all changes');
+unlike($c->log(3), qr/the applier cannot go on/, 'at the first attempt');
+SKIP:
+{
+	open my $io, '<', '/proc/' . $c->worker_pid(3, 'applier') . '/io' or skip 'this system does not count what a process reads', 1;
+	skip '/tmp is on no disk', 1 unless grep { /^read_bytes: (\d+)/ && $1 > 300 * 8192 } <$io>;
+	like($c->log(3), qr/the applier reads [1-9]\d+ pages ahead/, 'and has read ahead');
+}
+
+done_testing;
