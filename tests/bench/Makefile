@@ -6,12 +6,19 @@
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
+#	make backlog							what the applier takes for transactions that have waited
 #	make large								other transactions while a large one is committed
 #	make large LARGE="--rows 10000000"		(10 GB in MTM_TEST_DIR; see large.pl)
+#	make away								asynchronous nodes that write alone for ten minutes
+#	make away AWAY="--changes 50000000"		(20 GB)
+#	make grow								a server of 10 GB becomes three nodes (40 GB)
 BENCH ?=
 SIZE ?=
 CATCHUP ?=
 LARGE ?=
+AWAY ?= --seconds 600
+GROW ?=
+BACKLOG ?=
 
 bench:
 	./bench.pl $(BENCH)
@@ -25,4 +32,13 @@ catchup:
 large:
 	./large.pl $(LARGE)
 
-.PHONY: bench size catchup large
+backlog:
+	./backlog.pl $(BACKLOG)
+
+away:
+	./away.pl $(AWAY)
+
+grow:
+	./grow.pl $(GROW)
+
+.PHONY: bench size catchup large backlog away grow

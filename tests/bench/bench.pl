@@ -17,6 +17,7 @@
 #	insert	one-row INSERT				read	pgbench -S
 #	update	one-row UPDATE of a random account
 #	hot		UPDATE of one row by all clients
+#	alter	ALTER TABLE of a small table	create	CREATE TABLE and DROP TABLE
 #	copy	COPY of 1,000,000 rows by each client; "tps" are rows
 #
 # The systems are measured one right after the other, in changing order, with the
@@ -27,6 +28,7 @@
 
 use strict;
 use warnings;
+use feature 'state';
 
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
@@ -37,6 +39,7 @@ use List::Util qw(max min sum0 uniq);
 use MtmCluster;
 use MtmFlushes qw(count_flushes server_processes);
 use MtmServer qw(pg_program run_as_server);
+use MtmSession;
 use POSIX qw(strftime);
 use Time::HiRes qw(sleep time);
 
@@ -68,17 +71,40 @@ write_script('insert', '\set n :n + 1', '\set id :base + :client_id * 1000000000
 write_script('update', '\set aid random(1, 100000 * :scale)', '\set delta random(-5000, 5000)',
 	'UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE aid = :aid;');
 write_script('hot', 'UPDATE bench_hot SET v = v + 1 WHERE id = 1;');
+write_script('alter', 'ALTER TABLE bench_hot ALTER v SET DEFAULT 0;');
+write_script('create', 'CREATE TABLE bench_new (id int PRIMARY KEY, v int);', 'DROP TABLE bench_new;');
 
 # --- the systems -----------------------------------------------------
 
 sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
+
+# By sessions that stay: a new one costs the servers as much as dozens of transactions
+sub ask
+{
+	my ($uri, $sql) = @_;
+	state %session;
+	return ($session{$uri} //= MtmSession->new($uri))->query($sql);
+}
+
+sub settle_cluster
+{
+	my ($cluster) = @_;
+	my @uris = map { $cluster->uri($_) } $cluster->nodes;
+	my $wait = $cluster->{mode} eq 'eventual' ? sprintf("SELECT mtm.wait_for_node(1, %s, '1 s')", ask($uris[0], 'SELECT mtm.journal_position()'))
+		: sprintf("SELECT mtm.wait_for(%s, '1 s')", max(map { ask($_, 'SELECT mtm.applied_index()') } @uris));
+	for my $uri (@uris)
+	{
+		poll_until(300, sub { ask($uri, $wait) eq 't' }) or die "a node does not follow\n";
+	}
+	return;
+}
 
 # Uris are those that clients go to; settle waits until all servers have everything
 sub of_cluster
 {
 	my ($cluster) = @_;
 	return { cluster => $cluster, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
-		settle => sub { $cluster->sync } };
+		settle => sub { settle_cluster($cluster) } };
 }
 
 sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; }
@@ -86,7 +112,7 @@ sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; 
 sub chosen_node
 {
 	my ($cluster) = @_;
-	my $leader = $cluster->query(1, 'SELECT leader_id FROM mtm.status()');
+	my $leader = ask($cluster->uri(1), 'SELECT leader_id FROM mtm.status()');
 	my ($node) = $options{on} eq 'leader' ? $leader : $options{on} eq 'follower' ? grep { $_ != $leader } $cluster->nodes : $options{on};
 	return on_tcp($cluster->uri($node));
 }
@@ -108,7 +134,7 @@ sub physical
 	$primary->append_conf("synchronous_standby_names = 'ANY 1 (s1, s2)'", 'synchronous_commit = remote_apply');
 	run_as_server(pg_program('pg_ctl'), '-D', $primary->{data}, '-s', 'reload');
 	my $settled = sub {
-		run_psql($primary->uri, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()") == 2;
+		ask($primary->uri, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()") == 2;
 	};
 	return { servers => \@servers, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
 		settle => sub { poll_until(60, $settled) or die "the standbys do not follow\n" } };

@@ -1,0 +1,78 @@
+#!/usr/bin/perl
+# What the applier takes for transactions of pgbench -N that have waited for it.
+#
+#	backlog.pl [--transactions 8000] [--rounds 5] [--previous PGBIN] [--cold]
+#
+# The applier of node 3 is stopped while they are committed, and then measured alone.
+#	--previous	by turns with another build, installed for the PostgreSQL whose programs are in PGBIN
+#	--cold		the table is in no cache; MTM_TEST_DIR has to be on a disk
+# Prints medians of its processor time and of the time by the clock, for one transaction.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/../t";
+use Getopt::Long;
+use MtmCluster;
+use MtmServer qw(pg_program run_as_server);
+use Time::HiRes qw(sleep time);
+
+my %options = (transactions => 8000, rounds => 5);
+GetOptions(\%options, 'transactions=i', 'rounds=i', 'previous=s', 'cold') or die "usage: see the beginning of $0\n";
+alarm 0;
+
+sub cluster
+{
+	my $c = MtmCluster->new(set => [ 'shared_buffers=' . ($options{cold} ? '48MB' : '256MB'), 'autovacuum=off' ]);
+	run_as_server(pg_program('pgbench'), '-i', '-q', '-s', 10, $c->uri(1));
+	$c->set_leader(1);
+	$c->sync;
+	return $c;
+}
+
+sub cpu_ns
+{
+	my ($pid) = @_;
+	open my $f, '<', "/proc/$pid/schedstat" or die "process $pid: $!";
+	return (split ' ', <$f>)[0];
+}
+
+# Microseconds of processor, and by the clock
+sub measure
+{
+	my ($c) = @_;
+	my $s = $c->session(3);
+	my $applier = $c->worker_pid(3, 'applier');
+	my $file = $c->data_directory(3) . '/' . $s->query("SELECT pg_relation_filepath('pgbench_accounts')");
+	$s->query('CHECKPOINT') if $options{cold};
+	kill 'STOP', $applier;
+	my $done = eval {
+		run_as_server(pg_program('pgbench'), '-n', '-N', '-M', 'prepared', '-c', 16, '-t', int($options{transactions} / 16), $c->uri(1));
+		run_as_server('dd', "if=$file", 'iflag=nocache', 'count=0') if $options{cold};
+		$c->query(1, 'SELECT mtm.applied_index()');
+	};
+	my ($cpu, $began) = (cpu_ns($applier), time);
+	kill 'CONT', $applier;
+	die $@ unless $done;
+	sleep 0.005 while $s->query('SELECT mtm.applied_index()') < $done;
+	return [ map { $_ / $options{transactions} } (cpu_ns($applier) - $cpu) / 1000, (time - $began) * 1e6 ];
+}
+
+sub median { return (sort { $a <=> $b } @_)[ @_ / 2 ]; }
+
+my %cluster = (present => cluster());
+if (defined $options{previous})
+{
+	local $ENV{PGBIN} = $options{previous};
+	$cluster{previous} = cluster();
+}
+my %results;
+for my $round (1 .. $options{rounds})
+{
+	push @{ $results{$_} }, measure($cluster{$_}) for sort keys %cluster;
+}
+for my $name (sort keys %results)
+{
+	printf "%-8s %6.1f us of processor, %6.1f us by the clock\n", $name, map { my $i = $_; median(map { $_->[$i] } @{ $results{$name} }) } 0, 1;
+}
