@@ -113,7 +113,14 @@ like($text, qr/pg_hba.conf rejects/, 'the Unix socket, too');
 ($code, $text) = psql("host=localhost sslmode=require port=$port user=standby_s1 dbname=postgres passfile=$standby.mtm/passfile", 'SELECT 1');
 like($text, qr/pg_hba.conf rejects/, 'and the databases');
 
+# A hint is about what is wrong
+($code, $text) = mtm('standby', 'verify', '--dir', $standby);
+like($text, qr/Give the password in PGPASSWORD/, 'verify without a password asks for one');
+unlike($text, qr/Connect by one of them/, 'and not for another name');
 $ENV{PGPASSWORD} = $admin;
+($code, $text) = mtm('status', '-d', "$from dbname=nowhere");
+like($text, qr/database "nowhere" does not exist/, 'a wrong database');
+unlike($text, qr/PGPASSWORD/, 'is not blamed on the password');
 
 # --- what verify finds ---------------------------------------------------
 

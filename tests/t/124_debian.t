@@ -58,7 +58,7 @@ END
 run('a server of Debian\'s', 'pg_createcluster', $version, $one, '-d', "$dir/$one", '-p', $port1, '--', '-N');
 my $etc = "/etc/postgresql/$version/$one";
 spew("$etc/conf.d/site.conf", "shared_buffers = 24MB\nwork_mem = 7MB\nlog_min_duration_statement = 3s\nsite.name = 'north'\n"
-		. "listen_addresses = '127.0.0.1, localhost'\nwal_log_hints = on\nwal_keep_size = 128MB\n"
+		. "listen_addresses = '127.0.0.1, localhost'\nwal_log_hints = on\nwal_keep_size = 128MB\nkrb_server_keyfile = '$dir/elsewhere'\n"
 		. "ssl = on\nssl_cert_file = '$dir/own.pem'\nssl_key_file = '$dir/own.key'\n");
 run('with a certificate of its own', 'openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own', '-keyout', "$dir/own.key", '-out', "$dir/own.pem",
 	"&& chown postgres $dir/own.key && chmod 600 $dir/own.key");
@@ -87,6 +87,7 @@ like(line_of($two), qr/^$version +$two +$port2 +online,recovery +postgres +$dir\
 my $there = "port=$port2 dbname=postgres";
 is(psql_ok($there, q{SELECT string_agg(current_setting(s), ' ') FROM unnest('{shared_buffers,work_mem,log_min_duration_statement,site.name,listen_addresses}'::text[]) s}),
 	'24MB 7MB 3s north 127.0.0.1,localhost', 'with the settings of its primary');
+like($said, qr/left out, as they belong to its machine: .*krb_server_keyfile/, 'and a list of the others');
 is(slurp("/etc/postgresql/$version/$two/start.conf") =~ /^auto$/m ? 1 : 0, 1, 'the system starts it');
 unlike(slurp("$dir/$two/postgresql.auto.conf"), qr/^(?:hba_file|ident_file|port|unix_socket)/m, 'postgresql.auto.conf names no place');
 run('as at a reboot', 'pg_ctlcluster', $version, $two, 'restart');
