@@ -20,8 +20,10 @@
 #include "files.h"
 #include "process.h"
 #include "text.h"
+#include "write_behind.h"
 
 #define PROGRESS_MS 1000
+#define LOOK_MS 10
 #define MB (1024.0 * 1024.0)
 
 /* ---- copying ---- */
@@ -56,8 +58,9 @@ show_progress(const struct standby *s, const struct primary *p, int64_t started)
 
 /* Exit code of the program; it is ended when we are interrupted */
 static int
-wait_with_progress(pid_t pid, const struct standby *s, const struct primary *p)
+wait_with_progress(struct write_behind *copy, const struct standby *s, const struct primary *p)
 {
+	pid_t		pid = copy->pid;
 	int64_t		started = clock_ms();
 	int64_t		shown = started;
 	int			status;
@@ -77,7 +80,8 @@ wait_with_progress(pid_t pid, const struct standby *s, const struct primary *p)
 			show_progress(s, p, started);
 			shown = clock_ms();
 		}
-		sleep_ms(50);
+		if (!write_behind_step(copy))
+			sleep_ms(LOOK_MS);
 	}
 }
 
@@ -92,15 +96,18 @@ standby_copy(const struct standby *s, const struct primary *p)
 	};
 	const char *size = primary_value(p, "SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
 	int64_t		started = clock_ms();
-	pid_t		pid;
+	struct write_behind copy = {0};
 	int			rc;
 
 	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);
 	unlink(output);
-	pid = process_start(argv, output);
-	if (pid < 0)
+	copy.pid = process_start(argv, output);
+	if (copy.pid < 0)
 		return MTM_EXIT_INTERNAL;
-	rc = wait_with_progress(pid, s, p);
+	rc = wait_with_progress(&copy, s, p);
+	write_behind_end(&copy);
+	if (rc == 0 && copy.error != 0)
+		return fail(MTM_EXIT_CONFIG, "could not write the copy to %s: %s", s->dir, strerror(copy.error));
 	if (rc != 0)
 	{
 		fail(process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG, "pg_basebackup failed%s: %s",

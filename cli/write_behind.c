@@ -1,0 +1,110 @@
+/*-------------------------------------------------------------------------
+ *
+ * write_behind.c
+ *		What another program writes goes to the disk little by little.
+ *
+ * Left alone, the kernel keeps gigabytes of a base backup in memory and then hands them to
+ * the disk at once.  Each commit of a server on that disk waits behind them.  PostgreSQL has
+ * checkpoint_flush_after for the same reason; pg_basebackup has nothing of the kind.
+ *
+ * This makes nothing durable: the program syncs its files itself.  But a failed write of which
+ * the kernel has told us, it does not tell again to who opens the file later.  So the caller
+ * has to take our error for the program's.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "write_behind.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* Two of them are what a commit may find before it */
+#define PIECE_BYTES	((off_t) 512 * 1024)
+
+static void
+follow(struct write_behind *w, int dir, const char *name)
+{
+	struct stat st;
+	int			fd;
+
+	if (fstatat(dir, name, &st, 0) != 0 || !S_ISREG(st.st_mode))
+		return;
+	for (int i = 0; i < w->n; i++)
+	{
+		if (w->file[i].device == st.st_dev && w->file[i].inode == st.st_ino)
+		{
+			w->file[i].in_use = true;
+			return;
+		}
+	}
+	fd = w->n < WRITE_BEHIND_FILES ? openat(dir, name, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
+	if (fd >= 0)
+		w->file[w->n++] = (struct followed_file) {.fd = fd,.device = st.st_dev,.inode = st.st_ino,.in_use = true};
+}
+
+/* A file that comes and goes between two looks is small */
+static void
+look_at_program(struct write_behind *w)
+{
+	char		path[64];
+	DIR		   *d;
+	const struct dirent *entry;
+
+	for (int i = 0; i < w->n; i++)
+		w->file[i].in_use = false;
+	snprintf(path, sizeof(path), "/proc/%d/fd", (int) w->pid);
+	d = opendir(path);
+	if (d == NULL)
+		return;
+	while ((entry = readdir(d)) != NULL)
+		follow(w, dirfd(d), entry->d_name);
+	closedir(d);
+}
+
+/* Begins a piece, and waits for the one before: the disk always has something to do */
+static void
+write_piece(struct write_behind *w, struct followed_file *f)
+{
+	if ((sync_file_range(f->fd, f->written, PIECE_BYTES, SYNC_FILE_RANGE_WRITE) != 0 ||
+		 (f->written > 0 && sync_file_range(f->fd, 0, f->written, SYNC_FILE_RANGE_WAIT_BEFORE) != 0)) &&
+		errno != ENOSYS && errno != EINVAL && errno != EOPNOTSUPP && errno != EPERM)
+		w->error = errno;
+	f->written += PIECE_BYTES;
+}
+
+bool
+write_behind_step(struct write_behind *w)
+{
+	look_at_program(w);
+	for (int i = 0; i < w->n;)
+	{
+		struct followed_file *f = &w->file[i];
+		struct stat st;
+
+		if (fstat(f->fd, &st) == 0 && st.st_size >= f->written + (f->in_use ? PIECE_BYTES : 1))
+		{
+			write_piece(w, f);
+			return true;
+		}
+		if (f->in_use)
+			i++;
+		else
+		{
+			close(f->fd);
+			memmove(f, f + 1, (size_t) (--w->n - i) * sizeof(*f));
+		}
+	}
+	return false;
+}
+
+void
+write_behind_end(struct write_behind *w)
+{
+	while (w->n > 0)
+		close(w->file[--w->n].fd);
+}

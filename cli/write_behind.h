@@ -1,0 +1,36 @@
+/*-------------------------------------------------------------------------
+ *
+ * write_behind.h
+ *		What another program writes goes to the disk little by little.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef WRITE_BEHIND_H
+#define WRITE_BEHIND_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define WRITE_BEHIND_FILES	128
+
+/* Begins as zeros, with pid */
+struct write_behind
+{
+	pid_t		pid;			/* of the program, which appends to its files */
+	int			error;			/* errno of a write that has failed */
+	int			n;
+	struct followed_file
+	{
+		int			fd;
+		dev_t		device;
+		ino_t		inode;
+		off_t		written;
+		bool		in_use;		/* by the program, at the last look */
+	}			file[WRITE_BEHIND_FILES];	/* the oldest first */
+};
+
+/* Waits until one more piece is written.  false: there was none. */
+extern bool write_behind_step(struct write_behind *w);
+extern void write_behind_end(struct write_behind *w);
+
+#endif							/* WRITE_BEHIND_H */
