@@ -427,9 +427,11 @@ write_places(const struct standby *s)
 
 	if (text == NULL)
 		return false;
+	/* no value switches external_pid_file off again: an empty one is an error at each start */
 	if (strcmp(s->conf, s->dir) == 0)
 		lines = text_format("%s%s%s%s", lines, conf_setting("unix_socket_directories", s->side),
-							conf_setting("cluster_name", s->name), conf_setting("external_pid_file", ""));
+							conf_setting("cluster_name", s->name),
+							conf_setting("external_pid_file", text_format("%s/server.pid", s->side)));
 	else
 	{
 		had = standby_setting(s, "port");

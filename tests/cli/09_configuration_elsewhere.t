@@ -42,6 +42,8 @@ my $there = "host=$standby.mtm port=$port user=postgres dbname=postgres";
 is(psql_ok($there, "SELECT current_setting('work_mem'), current_setting('shared_buffers'), current_setting('log_line_prefix')"),
 	q(7MB|24MB|%m it's \\ ), 'has the settings of the primary');
 is(psql_ok($there, 'SHOW data_directory'), $standby, 'but for those of its own');
+is(slurp("$dir/pid") + 0, slurp("$data/postmaster.pid") =~ s/\n.*//sr, "the primary's external_pid_file is left alone");
+ok(-s psql_ok($there, 'SHOW external_pid_file'), 'and the standby can write its own');
 is(slurp("$standby/admins"), "postgres\n", 'and the file that the rules include');
 
 # the same for a certificate: this server looks for it where its configuration says
