@@ -13,7 +13,9 @@ CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes
 	-I$(shell $(PG_CONFIG) --includedir)
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lcrypto
 SRCS := $(sort $(wildcard *.c))
-OBJS := $(SRCS:.c=.o)
+# Both sides of a comparison have the same source
+DIGESTS = ../ext/multimaster/src/admin/page_digests
+OBJS := $(SRCS:.c=.o) page_digests.o
 
 all: mtm
 
@@ -22,6 +24,11 @@ mtm: $(OBJS)
 
 %.o: %.c $(wildcard *.h) Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
+
+page_digests.o: $(DIGESTS).c $(DIGESTS).h Makefile
+	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
+
+refresh.o: $(DIGESTS).h
 
 install: all
 	install -d $(DESTDIR)$(bindir) $(DESTDIR)$(mandir)/man1 $(DESTDIR)$(bashcompletiondir) $(DESTDIR)$(zshcompletiondir)

@@ -44,7 +44,7 @@
 #define ENDED_TIMEOUT_MS	10000
 #define JOIN_TIMEOUT_MS		(24 * 3600 * 1000)
 #define ONLINE_TIMEOUT_MS	(3600 * 1000)
-#define POLL_MS				500
+#define POLL_MS				100
 
 struct rebuild
 {
@@ -419,6 +419,12 @@ clear(struct rebuild *r, const struct primary *p)
 	enum mtm_exit rc = MTM_EXIT_OK;
 	bool		there = access(r->s.dir, F_OK) == 0;
 
+	/* each time: after an interruption --from may name another node */
+	if (r->refresh && !refresh_is_offered(p))
+	{
+		progress("node %d is copied as a whole: to compare needs version 1.4 of the extension there", p->node_id);
+		r->refresh = false;
+	}
 	if (there)
 	{
 		rc = standby_stop(&r->s, STOP_TIMEOUT_S);

@@ -16,27 +16,24 @@
  */
 #include "refresh.h"
 
-#include <arpa/inet.h>
 #include <dirent.h>
 #include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <openssl/sha.h>
+#include <openssl/rand.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "../ext/multimaster/src/admin/page_digests.h"
 #include "connection.h"
 #include "files.h"
 #include "process.h"
 #include "text.h"
 
-#define PAGE			8192
-#define PIECE_PAGES		16			/* read at once */
-#define PIECE			(PIECE_PAGES * PAGE)
-#define AHEAD_PIECES	32
+#define PAGE			MTM_DIGEST_PAGE
 #define FETCH_BYTES		(8 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
 #define FETCH_RUNS		1024
 #define ANSWER_MS		(10 * 60 * 1000)
@@ -61,6 +58,7 @@ struct refresh
 {
 	const char *dir;
 	PGconn	   *conn;
+	unsigned char key[MTM_DIGEST_KEY_BYTES];	/* of the digests */
 	struct remote_file *files;	/* by path, as strcmp() has it */
 	int			n;
 	int64_t		total;
@@ -269,6 +267,8 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 		if (len == 0 ? offset < *end : len < read_int64(PQgetvalue(result, i, 1)) || offset + len > *end)
 			*end = offset + len;
 	}
+	/* not all at the end, when others' commits would wait for it */
+	(void) sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
 	PQclear(result);
 	return rc;
 }
@@ -315,74 +315,42 @@ fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const 
 	return rc;
 }
 
-/* Digests of the pages of each piece, one after the other in one value */
-static const char *
-digests_query(void)
-{
-	const char *digests = "";
-
-	for (int i = 0; i < PIECE_PAGES; i++)
-		digests = text_format("%s%ssha256(substr(d, %d, %d))", digests, i > 0 ? " || " : "", i * PAGE + 1, PAGE);
-	return text_format("SELECT i, %s, octet_length(d) FROM generate_series(0, $2::int) i,"
-					   " LATERAL (SELECT pg_read_binary_file($1, i::int8 * %d, %d, true) AS d OFFSET 0) x"
-					   " WHERE d IS NOT NULL", digests, PIECE, PIECE);
-}
-
-/* How much of a piece of that length is in its page */
-static int64_t
-page_length(int64_t len, int page)
-{
-	len -= (int64_t) page * PAGE;
-	return len < 0 ? 0 : len < PAGE ? len : PAGE;
-}
-
-/* Which pages of n pieces are as there? */
+/*
+ * Which pages are as there?  *end: the file's length there, and *same has as many; NULL: the
+ * file is gone.
+ */
 static enum mtm_exit
-compare_pages(struct refresh *r, int fd, const struct remote_file *f, int n, bool *same, int64_t *end, bool *gone)
+compare_pages(struct refresh *r, int fd, const struct remote_file *f, bool **same, int64_t *end)
 {
-	const char *params[] = {f->path, text_format("%d", n - 1)};
-	uint8_t   (*digests)[PIECE_PAGES][SHA256_DIGEST_LENGTH] = text_alloc(sizeof(*digests) * (size_t) n);
-	ssize_t    *lengths = text_alloc(sizeof(*lengths) * (size_t) n);
-	unsigned char *piece = text_alloc(PIECE);
+	static const int lengths[] = {0, MTM_DIGEST_KEY_BYTES};
+	static const int formats[] = {0, 1};
+	const char *params[] = {f->path, (const char *) r->key};
+	unsigned char *ours = text_alloc((size_t) (mtm_digest_pages(f->size) + 1) * MTM_DIGEST_BYTES);
+	int64_t		known;
 	PGresult   *result;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	/* both sides at once */
-	if (!PQsendQueryParams(r->conn, digests_query(), 2, NULL, params, NULL, NULL, 1))
+	if (!PQsendQueryParams(r->conn, "SELECT length, digests FROM mtm.page_digests($1, $2)", 2, NULL, params, lengths, formats, 1))
 		return failed_there(r, NULL);
 	(void) PQflush(r->conn);
-	for (int i = 0; i < n; i++)
-	{
-		/* the disk is to read while we count */
-		if (i % AHEAD_PIECES == 0)
-			(void) posix_fadvise(fd, (off_t) i * PIECE, 2 * AHEAD_PIECES * PIECE, POSIX_FADV_WILLNEED);
-		lengths[i] = pread(fd, piece, PIECE, (off_t) i * PIECE);
-		for (int page = 0; page_length(lengths[i], page) > 0; page++)
-			SHA256(piece + (size_t) page * PAGE, (size_t) page_length(lengths[i], page), digests[i][page]);
-	}
-	result = connection_result(r->conn, ANSWER_MS);
-	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		rc = failed_there(r, result);
-	*gone = rc == MTM_EXIT_OK && PQntuples(result) == 0;
-	for (int row = 0; rc == MTM_EXIT_OK && row < PQntuples(result); row++)
-	{
-		const char *theirs = PQgetvalue(result, row, 1);
-		uint32_t	word;
-		int			i;
-		int64_t		len;
+	/* what cannot be read here is copied: that may be why the node is rebuilt */
+	known = mtm_digest_file(fd, 0, f->size, r->key, ours);
+	known = known < 0 ? 0 : mtm_digest_pages(known);
 
-		memcpy(&word, PQgetvalue(result, row, 0), sizeof(word));
-		i = (int) ntohl(word);
-		memcpy(&word, PQgetvalue(result, row, 2), sizeof(word));
-		len = ntohl(word);
-		if (i < 0 || i >= n || PQgetlength(result, row, 1) != sizeof(*digests))
-			continue;
-		for (int page = 0; page < PIECE_PAGES; page++)
-			same[i * PIECE_PAGES + page] = page_length(len, page) == 0 ||
-				(page_length(len, page) == page_length(lengths[i], page) &&
-				 memcmp(theirs + (size_t) page * SHA256_DIGEST_LENGTH, digests[i][page], SHA256_DIGEST_LENGTH) == 0);
-		if (len > 0 && (int64_t) i * PIECE + len > *end)
-			*end = (int64_t) i * PIECE + len;
+	result = connection_result(r->conn, ANSWER_MS);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK || PQntuples(result) != 1)
+		rc = failed_there(r, result);
+	else if (!PQgetisnull(result, 0, 0))
+	{
+		const char *theirs = PQgetvalue(result, 0, 1);
+		int64_t		told = PQgetlength(result, 0, 1) / MTM_DIGEST_BYTES;
+
+		*end = read_int64(PQgetvalue(result, 0, 0));
+		*same = text_alloc((size_t) mtm_digest_pages(*end) + 1);
+		for (int64_t page = 0; page < mtm_digest_pages(*end); page++)
+			(*same)[page] = page < known && page < told &&
+				memcmp(theirs + page * MTM_DIGEST_BYTES, ours + page * MTM_DIGEST_BYTES, MTM_DIGEST_BYTES) == 0;
 	}
 	PQclear(result);
 	return rc;
@@ -392,18 +360,18 @@ static enum mtm_exit
 refresh_file(struct refresh *r, const struct remote_file *f)
 {
 	struct text_block *mark = text_mark();
-	int			n = (int) (f->size / PIECE) + 1;
-	bool	   *same = text_alloc((size_t) n * PIECE_PAGES);
+	bool	   *same = NULL;
 	int64_t		end = 0;
-	bool		gone = false;
+	bool		gone;
 	int			fd = open(local(r, f->path), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
 	enum mtm_exit rc;
 
 	if (fd < 0)
 		return failed_here(r, f->path);
-	rc = compare_pages(r, fd, f, n, same, &end, &gone);
+	rc = compare_pages(r, fd, f, &same, &end);
+	gone = same == NULL;
 	if (rc == MTM_EXIT_OK && !gone)
-		rc = fetch_others(r, fd, f->path, (int64_t) n * PIECE_PAGES, same, &end);
+		rc = fetch_others(r, fd, f->path, mtm_digest_pages(end), same, &end);
 	if (rc == MTM_EXIT_OK && ftruncate(fd, end) != 0)
 		rc = failed_here(r, f->path);
 	close(fd);
@@ -500,6 +468,14 @@ complete(struct refresh *r)
 }
 
 bool
+refresh_is_offered(const struct primary *p)
+{
+	const char *there = primary_value(p, "SELECT to_regprocedure('mtm.page_digests(text, bytea)') IS NOT NULL");
+
+	return there != NULL && there[0] == 't';
+}
+
+bool
 refresh_possible(const char *dir, const struct primary *p)
 {
 	uint64_t	system_id = 0;
@@ -518,6 +494,8 @@ refresh_directory(const char *dir, const struct primary *p)
 	struct refresh r = {.dir = dir,.conn = p->conn,.shown_ms = clock_ms()};
 	enum mtm_exit rc;
 
+	if (RAND_bytes(r.key, sizeof(r.key)) != 1)
+		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
 	if (unlink(local(&r, CONTROL_FILE)) != 0 && errno != ENOENT)
 		return failed_here(&r, CONTROL_FILE);
 	progress("comparing %s with node %d", dir, p->node_id);

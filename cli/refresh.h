@@ -16,6 +16,9 @@
  */
 extern bool refresh_possible(const char *dir, const struct primary *p);
 
+/* Does the server tell digests?  Its extension must be of release 1.4 or later. */
+extern bool refresh_is_offered(const struct primary *p);
+
 /*
  * The directory's server must be ended.  From the beginning to a successful end it has no
  * control file, and no server starts in it.  Can be repeated.

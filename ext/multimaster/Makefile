@@ -10,7 +10,7 @@ OBJS = $(SRCS:.c=.o)
 CORE = ../../core
 PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/compat/minor.h
 SHLIB_LINK_INTERNAL = $(libpq)
-SHLIB_LINK = $(CORE)/libmtmcore.a -lmicrohttpd
+SHLIB_LINK = $(CORE)/libmtmcore.a -lcrypto -lmicrohttpd
 # a change of a header rebuilds everything: simple, and never wrong
 ALL_HEADERS = $(wildcard src/*.h src/*/*.h $(CORE)/*/*.h)
 

@@ -1,0 +1,28 @@
+# This release's mtm rebuilds a node of a cluster whose extension tells no digests of pages.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin, "$FindBin::Bin/../t";
+use MtmCluster;
+use MtmCommand;
+use MtmRelease qw(why_not);
+use Test::More;
+
+plan skip_all => why_not() if why_not();
+
+# Releases before 1.2 rebuild no node
+my ($old) = grep { $_->{version} =~ /^1\.[23]$/ } reverse MtmRelease->released;
+plan skip_all => 'neither release 1.2 nor 1.3 is among those that are tried' if !$old;
+
+my $c = $old->cluster(nodes => 3);
+my @rebuild = ('node', 'rebuild', '--dir', $c->data_directory(2), '--from', $c->uri(1), '--pgbin', $old->{bin}, '--yes', '--force');
+
+$c->query(1, 'CREATE TABLE t AS SELECT generate_series(1, 1000) AS a');
+mtm_ok('it becomes a copy', @rebuild);
+like(mtm_ok('and is rebuilt once more', @rebuild), qr/node 1 is copied as a whole: to compare needs version 1\.4/, 'as a whole, and says why');
+$c->query(2, 'INSERT INTO t VALUES (0)');
+$c->is_identical('all nodes');
+
+done_testing();
