@@ -31,6 +31,54 @@ ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relati
 $s->query('COMMIT');
 $c->everywhere_is('TABLE t', '1', 'whose row is the later one, and stays');
 
+# ---- whatever a session does to a key, it is the same whether the merge waits for it or comes after it ----
+my @remote = ('INSERT INTO % VALUES (5, 7, 1)', 'UPDATE % SET v = 1 WHERE id = 6', 'UPDATE % SET u = 7 WHERE id = 6', 'DELETE FROM % WHERE id = 6');
+my @local = (
+	'INSERT INTO % VALUES (5, 7, 2)',
+	'INSERT INTO % VALUES (5, 9, 2)',
+	'INSERT INTO % VALUES (5, 9, 2); DELETE FROM % WHERE id = 5',
+	'INSERT INTO % VALUES (5, 9, 2); UPDATE % SET id = 4 WHERE id = 5',
+	'INSERT INTO % VALUES (5, 9, 2), (1, 7, 2)',
+	'INSERT INTO % VALUES (5, 9, 2), (9, 7, 2)',
+	'INSERT INTO % VALUES (5, 9, 2), (1, 7, 2); DELETE FROM % WHERE id = 5',
+	'UPDATE % SET v = 2 WHERE id = 6',
+	'UPDATE % SET u = 7, v = 2 WHERE id = 6',
+	'UPDATE % SET v = 2 WHERE id = 6; INSERT INTO % VALUES (9, 7, 2)',
+	'DELETE FROM % WHERE id = 6; INSERT INTO % VALUES (9, 8, 2)',
+	'DELETE FROM % WHERE id = 6; INSERT INTO % VALUES (6, 8, 2)');
+my @cases = map { my $remote = $_; map { [ $remote, $_ ] } @local } @remote;
+my ($origin, $watcher) = map { $c->session($_) } 1, 2;
+$c->query(1, join ';', map { "CREATE TABLE $_ (id int PRIMARY KEY, u int UNIQUE, v int); INSERT INTO $_ VALUES (6, 8, 0)" }
+		map { ("after$_", "meets$_") } 0 .. $#cases);
+$c->sync;
+
+kill 'STOP', values %exchange;
+for my $i (0 .. $#cases)
+{
+	my ($remote, $local) = map { s/%/after$i/gr } @{ $cases[$i] };
+	$origin->query($remote);
+	$s->query("BEGIN; $local; COMMIT");
+}
+kill 'CONT', $exchange{2};
+for my $i (0 .. $#cases)
+{
+	my ($remote, $local) = map { s/%/meets$i/gr } @{ $cases[$i] };
+	$s->query("BEGIN; $local");
+	$origin->query($remote);
+	my $merged = sprintf "mtm.wait_for_node(1, %s, '10 ms')", $origin->query('SELECT mtm.journal_position()');
+	poll_until(60, sub { $watcher->query("SELECT $merged OR pg_blocking_pids($exchange{2}) <> '{}'") eq 't' }) or die "$remote does not come";
+	$s->query('COMMIT');
+	poll_until(60, sub { $watcher->query("SELECT $merged") eq 't' }) or die "$remote is not merged";
+}
+kill 'CONT', $exchange{1};
+$c->sync;
+for my $i (0 .. $#cases)
+{
+	my ($after, @meets) = map { $_->[0]->query("SELECT array_agg(t ORDER BY id) FROM $_->[1]$i t") }
+		[ $origin, 'after' ], [ $origin, 'meets' ], [ $watcher, 'meets' ];
+	is("@meets", "$after $after", join(' meets ', @{ $cases[$i] }) =~ s/%/t/gr);
+}
+
 # ---- a foreign key replaces a value ----
 kill 'STOP', values %exchange;
 $c->query(1, 'DELETE FROM parent WHERE id = 7');

@@ -7,9 +7,11 @@
  *	   if somebody has changed the row since it was looked up, and all is done again.  If
  *	   nothing is to be written, the version that was read can only have become newer, and
  *	   the answer is the same.
- * M2. A row that is not there is inserted.  Should a session of this node insert it at the
- *	   same time, the unique index says so, and the entry is merged anew.
+ * M2. A row that is not there has no lock, and a session of this node may use its key at the
+ *	   same time.  So when the change is done, confirm_absent() looks again; if a session
+ *	   did, all is taken back and the entry is merged anew.
  * M3. What loses goes into the history.
+ * M4. So a merge that has waited for a session ends like one that came after it.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,6 +22,7 @@
 #include "miscadmin.h"
 #include "utils/snapmgr.h"
 
+#include "../compat/executor.h"
 #include "merge_private.h"
 
 void
@@ -144,6 +147,27 @@ add_deltas(MtmTable *table, MtmTableLink *link, const MtmChange *change, TupleTa
 	return true;
 }
 
+/*
+ * M2.  An insertion has waited for whoever was writing the key, and failed if his row is there.
+ * Without one, that is done here.  A row that he has deleted again shows only in the versions.
+ */
+static void
+confirm_absent(MtmTable *table, TupleTableSlot *slot, bool inserted, const MtmRowKey *key, merge_version born)
+{
+	ItemPointerData other;
+	struct merge_row now;
+
+	if (inserted || mtm_is_unique(table->relinfo, slot, table->estate, mtm_identity_index(table->rel), NULL, &other))
+	{
+		mtm_versions_get(key, true, &now);
+		if (now.born <= born)
+			return;
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			 errmsg("a session of this node has inserted the same key meanwhile")));
+}
+
 static void
 merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {
@@ -226,11 +250,20 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			}
 			mtm_versions_set(&key, &row);
 			mtm_own_delete(table, slot);
+			if (old == NULL)
+				confirm_absent(table, slot, false, &key, row.born);
+			else
+			{
+				mtm_deleted_keep(table->rel, old);
+				mtm_foreign_gone(table->rel, old, entry->context);
+			}
 			return;
 		}
 		if (unique == MTM_UNIQUE_FREE && write_row(table, link, slot, old))
 		{
-			if (result.conflict != MERGE_NONE && old != NULL)
+			if (old == NULL)
+				confirm_absent(table, slot, true, &key, row.born);
+			else if (result.conflict != MERGE_NONE)
 				mtm_conflict_note(table, result.conflict, entry, true, slot, old, before);
 			mtm_foreign_written(table->rel, slot, entry->context);
 			if (old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))

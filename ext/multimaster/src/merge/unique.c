@@ -8,11 +8,15 @@
  * so every node comes to the same, as often as it is made.  By version, two rows could
  * delete each other.
  *
+ * To find the other row may mean to wait for a session, which may have changed either.  So
+ * nothing is chosen before both are locked as they were found (rows.c, M4).
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/tableam.h"
+#include "access/xact.h"
 #include "executor/executor.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
@@ -80,9 +84,19 @@ mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 	MemoryContextSwitchTo(old);
 }
 
+/* False: it has changed */
+static bool
+lock_row(MtmTable *table, ItemPointerData tid, TupleTableSlot *into)
+{
+	TM_FailureData failure;
+
+	return table_tuple_lock(table->rel, &tid, GetActiveSnapshot(), into, GetCurrentCommandId(true),
+							LockTupleNoKeyExclusive, LockWaitBlock, 0, &failure) == TM_Ok;
+}
+
 /* The row at tid has the value, too */
 static MtmUniqueResult
-choose(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const MtmMergeEntry *entry)
+choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer tid, const MtmMergeEntry *entry)
 {
 	const MtmRelation *rel = mtm_relation(table->rel);
 	TupleTableSlot *other = table_slot_create(table->rel, NULL);
@@ -90,7 +104,9 @@ choose(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const MtmMergeEnt
 	MtmRowKey	key;
 	struct merge_row version;
 
-	if (table_tuple_fetch_row_version(table->rel, tid, SnapshotAny, other))
+	/* with the same key it is no other row, but one that was not there when we looked */
+	if ((old == NULL || lock_row(table, old->tts_tid, other)) && lock_row(table, *tid, other) &&
+		compare_keys(rel, slot, other) != 0)
 	{
 		mtm_row_key(rel, other, &key);
 		mtm_versions_get(&key, true, &version);
@@ -128,7 +144,7 @@ mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, co
 			continue;
 		while (!mtm_is_unique(relinfo, slot, table->estate, index->indexrelid, old ? &old->tts_tid : NULL, &other))
 		{
-			MtmUniqueResult result = choose(table, slot, &other, entry);
+			MtmUniqueResult result = choose(table, slot, old, &other, entry);
 
 			if (result != MTM_UNIQUE_FREE)
 				return result;
