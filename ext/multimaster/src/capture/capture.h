@@ -76,6 +76,8 @@ extern int	mtm_custom_settings(const char ***names, const char ***values);
 extern const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS];
 /* Those of this session that are not the applier's own, and mtm_custom_settings() */
 extern int	mtm_row_settings(const char ***names, const char ***values);
+/* Do they matter to rows with foreign keys, too? */
+extern bool mtm_row_settings_tell_role(void);
 
 /* ---- a relation, as capture sees it (relation.c) ---- */
 

@@ -12,10 +12,14 @@
  * So these settings travel with the search_path, before rows whose writing
  * evaluates something, unless they are what the applier has by itself.
  *
+ * In an asynchronous cluster session_replication_role = replica travels the same way, though
+ * the applier has it: it tells that no foreign key was checked (merge/foreign.c, F5).
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "commands/trigger.h"
 #include "utils/guc.h"
 
 #include "capture.h"
@@ -34,6 +38,21 @@ const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS] = {
 /* A longer one is not a name that another node would know */
 #define MAX_VALUE	256
 
+/* Once that was told, its end has to be told, too */
+static bool told_replica = false;
+
+static bool
+is_replica(void)
+{
+	return SessionReplicationRole == SESSION_REPLICATION_ROLE_REPLICA && mtm_shared->eventual && !mtm_am_merging;
+}
+
+bool
+mtm_row_settings_tell_role(void)
+{
+	return told_replica || is_replica();
+}
+
 int
 mtm_row_settings(const char ***names, const char ***values)
 {
@@ -43,8 +62,8 @@ mtm_row_settings(const char ***names, const char ***values)
 	int			n_custom = mtm_custom_settings(&custom_names, &custom_values);
 	int			n = 0;
 
-	*names = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + n_custom));
-	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + n_custom));
+	*names = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + 1 + n_custom));
+	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + 1 + n_custom));
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
 		const char *value = GetConfigOption(mtm_row_defaults[i].name, false, false);
@@ -55,6 +74,12 @@ mtm_row_settings(const char ***names, const char ***values)
 		strlcpy(text[i], value, MAX_VALUE);
 		(*names)[n] = mtm_row_defaults[i].name;
 		(*values)[n++] = text[i];
+	}
+	if (is_replica())
+	{
+		told_replica = true;
+		(*names)[n] = "session_replication_role";
+		(*values)[n++] = "replica";
 	}
 	for (int i = 0; i < n_custom; i++)
 	{

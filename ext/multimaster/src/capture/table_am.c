@@ -89,7 +89,7 @@ before_write(Relation relation)
 				refuse_to_merge(rel);
 			mtm_writeset_begin();
 			mtm_on_first_row(relation);
-			if (rel->runs_code)
+			if (rel->runs_code || (relation->trigdesc != NULL && mtm_row_settings_tell_role()))
 				mtm_writeset_note_path(namespace_search_path);
 			return rel;
 	}
@@ -292,6 +292,7 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 		mtm_columns_differ(rel, rel->unique[rel->identity].attrs, old, slot))
 	{
 		record_row(change, rel, old, "update");
+		mtm_on_delete(relation, old);
 		mtm_encode_delete(change, rel, old);
 		record_row(change, rel, slot, "update");
 		mtm_encode_insert(change, rel, slot);

@@ -4,8 +4,8 @@
  *		Deleted rows that may have to come back.
  *
  * Another node may have written a row that refers to one which is deleted here.  Where the
- * foreign key forbids to delete what is referred to, the deleted row comes back
- * (merge/foreign.c): with the values that it had.
+ * foreign key forbids to delete what is referred to, or the row that refers cannot be changed,
+ * the deleted row comes back (merge/foreign.c): with the values that it had.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,17 +15,46 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/indexing.h"
+#include "catalog/pg_inherits.h"
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "journal.h"
 
 #define DELETED_COLUMNS		3
+
+static bool
+has_key(Oid relid)
+{
+	Relation	rel = table_open(relid, AccessShareLock);
+	bool		has = OidIsValid(mtm_identity_index(rel));
+
+	table_close(rel, NoLock);
+	return has;
+}
+
+bool
+mtm_rows_can_change(Oid relid)
+{
+	ListCell   *lc;
+
+	if (has_key(relid))
+		return true;
+	if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		return false;
+	foreach(lc, find_all_inheritors(relid, AccessShareLock, NULL))
+	{
+		if (get_rel_relkind(lfirst_oid(lc)) != RELKIND_PARTITIONED_TABLE && !has_key(lfirst_oid(lc)))
+			return false;
+	}
+	return true;
+}
 
 static bool
 is_kept_by_reference(Relation rel)
@@ -37,6 +66,9 @@ is_kept_by_reference(Relation rel)
 		Oid			function = triggers->triggers[i].tgfoid;
 
 		if (function == F_RI_FKEY_NOACTION_DEL || function == F_RI_FKEY_RESTRICT_DEL)
+			return true;
+		if ((function == F_RI_FKEY_CASCADE_DEL || function == F_RI_FKEY_SETNULL_DEL || function == F_RI_FKEY_SETDEFAULT_DEL) &&
+			!mtm_rows_can_change(triggers->triggers[i].tgconstrrelid))
 			return true;
 	}
 	return false;

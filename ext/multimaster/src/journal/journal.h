@@ -213,6 +213,8 @@ extern void mtm_journal_hurry(void);
 
 /* ---- deleted rows that may have to come back (deleted.c) ---- */
 
+/* False: the table, or a partition of it, has no key, and only takes new rows */
+extern bool mtm_rows_can_change(Oid relid);
 /* The row is being deleted */
 extern void mtm_deleted_keep(Relation rel, TupleTableSlot *row);
 /* As text, the newest first */

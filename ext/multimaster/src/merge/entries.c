@@ -187,9 +187,21 @@ is_wanted_by_others(int origin)
 	return false;
 }
 
+/* Settings of the rows that follow */
+static bool
+is_of_replica(const MtmChange *change)
+{
+	for (int i = 0; i < change->n_settings; i++)
+	{
+		if (strcmp(change->setting_name[i], "session_replication_role") == 0)
+			return true;
+	}
+	return false;
+}
+
 /* Returns whether it has changed definitions */
 static bool
-merge_changes(Input *input, const MtmMergeEntry *entry)
+merge_changes(Input *input, MtmMergeEntry *entry)
 {
 	MtmChangeReader *reader;
 	MtmChange	change;
@@ -225,6 +237,8 @@ merge_changes(Input *input, const MtmMergeEntry *entry)
 				{
 					MtmTwoPhase none = {0};
 
+					if (change.kind == MTM_CHANGE_DDL && change.query[0] == '\0')
+						entry->checked = !is_of_replica(&change);
 					/* a SELECT is a step of ours, not a user's statement */
 					defines |= change.kind == MTM_CHANGE_DDL && change.query[0] != '\0' &&
 						strncmp(change.query, "SELECT ", 7) != 0;
@@ -246,6 +260,7 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	struct wire_txid txid = {.origin = mtm_version_node(entry->version),.number = (uint64) entry->version};
 
 	entry->context = entry_context;
+	entry->checked = true;
 	mtm_apply_note_entry((uint64) entry->version, &txid);
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);

@@ -6,8 +6,9 @@
  * One node deletes a row while another one writes a row that refers to it.  Both are merged,
  * and whoever merges the second one does what the constraint says for a deletion: the row
  * that refers is deleted (CASCADE), or refers to nothing (SET NULL), or to the default.
- * Where the constraint forbids the deletion, the deleted row comes back.  If that cannot be
- * done, the row that refers to it is deleted.
+ * Where the constraint forbids the deletion, the deleted row comes back.  If what it says
+ * cannot be done, the row that refers is deleted.  One without a key can be neither changed
+ * nor deleted: for it the deleted row comes back in any case, if it can.
  *
  * F1. It is looked for from both sides: the parents of rows that were written, and rows that
  *	   refer to what was deleted.
@@ -16,6 +17,10 @@
  * F3. No trigger fires; what follows from a deletion is looked for in the same way.
  * F4. Whoever writes a row that refers to another one locks that one, here as everywhere.  So
  *	   a session of this node is met by one side or the other.
+ * F5. What one server allows is no conflict.  So nothing is looked at that PostgreSQL did not
+ *	   check at the origin: a reference that has not changed, tables that inherit, rows written
+ *	   with the triggers off.  Under a constraint that is NOT VALID a row may never have had
+ *	   its parent; there only deletions are looked at, which the row's origin merges, too.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,12 +30,14 @@
 #include "access/relation.h"
 #include "access/xact.h"
 #include "catalog/pg_constraint.h"
+#include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "utils/builtins.h"
+#include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
@@ -47,10 +54,17 @@ typedef struct Touched
 	Oid			relid;
 	bool		gone;			/* else written */
 	HeapTuple	row;
+	HeapTuple	before;			/* what a written one has replaced; NULL: nothing, or not known */
 } Touched;
 
 /* Of the entry that is merged */
 static List *touched = NIL;
+
+static bool
+is_at_work(const Trigger *trigger, int type)
+{
+	return trigger->tgisinternal && trigger->tgenabled != TRIGGER_DISABLED && RI_FKey_trigger_type(trigger->tgfoid) == type;
+}
 
 static bool
 has_trigger(Relation rel, int type)
@@ -59,14 +73,14 @@ has_trigger(Relation rel, int type)
 
 	for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++)
 	{
-		if (triggers->triggers[i].tgisinternal && RI_FKey_trigger_type(triggers->triggers[i].tgfoid) == type)
+		if (is_at_work(&triggers->triggers[i], type))
 			return true;
 	}
 	return false;
 }
 
 static void
-note(Relation rel, bool gone, TupleTableSlot *row, MemoryContext context)
+note(Relation rel, bool gone, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
 {
 	MemoryContext old;
 	Touched    *t;
@@ -78,20 +92,21 @@ note(Relation rel, bool gone, TupleTableSlot *row, MemoryContext context)
 	t->relid = RelationGetRelid(rel);
 	t->gone = gone;
 	t->row = ExecCopySlotHeapTuple(row);
+	t->before = before != NULL ? ExecCopySlotHeapTuple(before) : NULL;
 	touched = lappend(touched, t);
 	MemoryContextSwitchTo(old);
 }
 
 void
-mtm_foreign_written(Relation rel, TupleTableSlot *row, MemoryContext context)
+mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
 {
-	note(rel, false, row, context);
+	note(rel, false, row, before, context);
 }
 
 void
 mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context)
 {
-	note(rel, true, row, context);
+	note(rel, true, row, NULL, context);
 }
 
 void
@@ -107,6 +122,7 @@ typedef struct Key
 	Oid			child;
 	Oid			parent;
 	char		on_delete;
+	bool		valid;
 	int			n;
 	AttrNumber	child_column[INDEX_MAX_KEYS];
 	AttrNumber	parent_column[INDEX_MAX_KEYS];
@@ -127,6 +143,7 @@ read_key(Oid constraint, Key *key)
 	key->child = form->conrelid;
 	key->parent = form->confrelid;
 	key->on_delete = form->confdeltype;
+	key->valid = form->convalidated;
 	mtm_read_foreign_key(tuple, &key->n, key->child_column, key->parent_column, key->equality, &key->n_set, key->set);
 	ReleaseSysCache(tuple);
 	if (key->n_set == 0)
@@ -140,6 +157,13 @@ static char *
 table_name(Oid relid)
 {
 	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
+}
+
+/* The rows for which the constraint holds */
+static char *
+rows_of(Oid relid)
+{
+	return psprintf("%s%s", get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? "" : "ONLY ", table_name(relid));
 }
 
 static char *
@@ -256,14 +280,14 @@ run(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **ro
 
 /* F2: as a session of this node would, and its own entry */
 static uint64
-run_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values)
+run_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **rows)
 {
 	volatile uint64 processed = 0;
 
 	mtm_am_applier = false;
 	PG_TRY();
 	{
-		processed = run(owner_of, query, n, types, values, NULL);
+		processed = run(owner_of, query, n, types, values, rows);
 	}
 	PG_FINALLY();
 	{
@@ -273,6 +297,66 @@ run_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values)
 	if (!mtm_writeset_is_empty())
 		mtm_journal_write_own();
 	return processed;
+}
+
+/*
+ * The same where a constraint may be against it.  False: one is, and nothing has happened.
+ * *index: the unique index, if it is one.
+ */
+static bool
+try_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **rows, char *index)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile bool done = false;
+
+	index[0] = '\0';
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		(void) run_own(owner_of, query, n, types, values, rows);
+		ReleaseCurrentSubTransaction();
+		done = true;
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+		mtm_writeset_reset();
+		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
+			ReThrowError(error);
+		if (error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION && error->constraint_name != NULL)
+			strlcpy(index, error->constraint_name, NAMEDATALEN);
+		FreeErrorData(error);
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return done;
+}
+
+static bool
+has_children(const Key *key, Oid *types, Datum *values)
+{
+	char	   *where = condition(key, key->child, key->child_column, types, false);
+
+	return run(key->child, psprintf("SELECT 1 FROM %s x WHERE %s LIMIT 1", rows_of(key->child), where), key->n, types,
+			   values, NULL) > 0;
+}
+
+/* F4 */
+static bool
+lock_parent(const Key *key, Oid *types, Datum *values)
+{
+	char	   *where = condition(key, key->parent, key->parent_column, types, true);
+
+	return run(key->parent, psprintf("SELECT 1 FROM %s x WHERE %s FOR KEY SHARE", rows_of(key->parent), where), key->n,
+			   types, values, NULL) > 0;
 }
 
 /* ---- what is done ---- */
@@ -287,7 +371,7 @@ note_rows(Oid relid, bool gone, List *rows, MemoryContext context)
 	{
 		Touched    *t = palloc(sizeof(Touched));
 
-		*t = (Touched) {relid, gone, heap_copytuple(lfirst(lc))};
+		*t = (Touched) {relid, gone, heap_copytuple(lfirst(lc)), NULL};
 		touched = lappend(touched, t);
 	}
 	MemoryContextSwitchTo(old);
@@ -301,8 +385,8 @@ lose_children(const Key *key, const char *where, Oid *types, Datum *values)
 	ListCell   *lc;
 	Relation	rel;
 
-	(void) run(key->child, psprintf("SELECT x FROM %s x WHERE %s FOR UPDATE", table_name(key->child), where), key->n,
-			   types, values, &rows);
+	(void) run(key->child, psprintf("SELECT x.*::%s FROM %s x WHERE %s FOR UPDATE", table_name(key->child),
+									rows_of(key->child), where), key->n, types, values, &rows);
 	rel = relation_open(key->child, AccessShareLock);
 	foreach(lc, rows)
 		mtm_conflict_note_row(rel, MTM_CONFLICT_PARENT_MISSING, heap_copy_tuple_as_datum(lfirst(lc), RelationGetDescr(rel)));
@@ -310,45 +394,24 @@ lose_children(const Key *key, const char *where, Oid *types, Datum *values)
 	return rows;
 }
 
-static void
-delete_children(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
-{
-	List	   *rows = lose_children(key, where, types, values);
-
-	(void) run_own(key->child, psprintf("DELETE FROM %s x WHERE %s", table_name(key->child), where), key->n, types,
-				   values);
-	/* F3 */
-	note_rows(key->child, true, rows, context);
-}
-
+/* False: another constraint does not allow it */
 static bool
-is_not_null(const Key *key)
-{
-	for (int i = 0; i < key->n_set; i++)
-	{
-		HeapTuple	tuple = SearchSysCacheAttNum(key->child, key->set[i]);
-		bool		result = HeapTupleIsValid(tuple) && ((Form_pg_attribute) GETSTRUCT(tuple))->attnotnull;
-
-		if (HeapTupleIsValid(tuple))
-			ReleaseSysCache(tuple);
-		if (result)
-			return true;
-	}
-	return false;
-}
-
-static void
-set_children(const Key *key, const char *to, const char *where, Oid *types, Datum *values)
+set_children(const Key *key, const char *to, const char *where, Oid *types, Datum *values, MemoryContext context)
 {
 	StringInfoData query;
+	char		index[NAMEDATALEN];
+	List	   *rows = NIL;
 
-	(void) lose_children(key, where, types, values);
 	initStringInfo(&query);
-	appendStringInfo(&query, "UPDATE %s x SET ", table_name(key->child));
+	appendStringInfo(&query, "UPDATE %s x SET ", rows_of(key->child));
 	for (int i = 0; i < key->n_set; i++)
 		appendStringInfo(&query, "%s%s = %s", i > 0 ? ", " : "", column_name(key->child, key->set[i]), to);
-	appendStringInfo(&query, " WHERE %s", where);
-	(void) run_own(key->child, query.data, key->n, types, values);
+	appendStringInfo(&query, " WHERE %s RETURNING x.*::%s", where, table_name(key->child));
+	if (!try_own(key->child, query.data, key->n, types, values, &rows, index))
+		return false;
+	/* the default may be missing, too */
+	note_rows(key->child, false, rows, context);
+	return true;
 }
 
 /* The columns of a unique index that was in the way, as NULL; false: not all may be */
@@ -380,14 +443,11 @@ leave_out(const char *index, Oid relid, bool *null_column, int natts)
 static bool
 try_insert(Oid relid, char *row, const bool *null_column, char *index)
 {
-	MemoryContext context = CurrentMemoryContext;
-	ResourceOwner owner = CurrentResourceOwner;
 	Relation	rel = relation_open(relid, AccessShareLock);
 	StringInfoData columns;
 	StringInfoData values;
 	Oid			types[] = {TEXTOID};
 	Datum		params[] = {CStringGetTextDatum(row)};
-	volatile bool done = false;
 
 	initStringInfo(&columns);
 	initStringInfo(&values);
@@ -402,35 +462,8 @@ try_insert(Oid relid, char *row, const bool *null_column, char *index)
 						 null_column[i] ? "" : quote_identifier(NameStr(att->attname)));
 	}
 	relation_close(rel, NoLock);
-	index[0] = '\0';
-	BeginInternalSubTransaction(NULL);
-	MemoryContextSwitchTo(context);
-	PG_TRY();
-	{
-		(void) run_own(relid, psprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM (SELECT $1::%s AS r) s",
-								table_name(relid), columns.data, values.data, table_name(relid)), 1, types, params);
-		ReleaseCurrentSubTransaction();
-		done = true;
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
-		RollbackAndReleaseCurrentSubTransaction();
-		mtm_writeset_reset();
-		if (error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION && error->constraint_name != NULL)
-			strlcpy(index, error->constraint_name, NAMEDATALEN);
-		else if (error->sqlerrcode != ERRCODE_NOT_NULL_VIOLATION)
-			ReThrowError(error);
-		FreeErrorData(error);
-	}
-	PG_END_TRY();
-	MemoryContextSwitchTo(context);
-	CurrentResourceOwner = owner;
-	return done;
+	return try_own(relid, psprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM (SELECT $1::%s AS r) s",
+								   table_name(relid), columns.data, values.data, table_name(relid)), 1, types, params, NULL, index);
 }
 
 /* The newest deleted row with these values, as text; NULL: there is none */
@@ -467,7 +500,7 @@ number_of_columns(Oid relid)
 
 /* The deleted row that has these values comes back, without what others have by now */
 static bool
-restore_parent(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
+restore_row(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
 {
 	char	   *row = find_deleted(key, where, types, values);
 	int			natts = number_of_columns(key->parent);
@@ -483,44 +516,71 @@ restore_parent(const Key *key, const char *where, Oid *types, Datum *values, Mem
 			return false;
 	}
 	/* it may refer to others itself */
-	(void) run(key->parent, psprintf("SELECT x FROM %s x WHERE %s", table_name(key->parent), where), key->n, types,
-			   values, &restored);
+	(void) run(key->parent, psprintf("SELECT x.*::%s FROM %s x WHERE %s", table_name(key->parent), rows_of(key->parent), where),
+			   key->n, types, values, &restored);
 	note_rows(key->parent, false, restored, context);
 	return restored != NIL;
+}
+
+static bool
+restore_parent(const Key *key, Oid *types, Datum *values, MemoryContext context)
+{
+	/* by the names of the columns, which are the same in all partitions */
+	char	   *where = condition(key, key->parent, key->parent_column, types, true);
+	List	   *tables = get_rel_relkind(key->parent) == RELKIND_PARTITIONED_TABLE ?
+		find_all_inheritors(key->parent, AccessShareLock, NULL) : list_make1_oid(key->parent);
+	ListCell   *lc;
+
+	foreach(lc, tables)
+	{
+		Key			of_table = {.parent = lfirst_oid(lc),.n = key->n};
+
+		if (restore_row(&of_table, where, types, values, context))
+			return true;
+	}
+	/* what was in its way may be the very row, from a session that was waited for */
+	return lock_parent(key, types, values);
 }
 
 /* Nothing has these values of the parent's columns: what about those that refer to them? */
 static void
 settle_children(const Key *key, Oid *types, Datum *values, MemoryContext context)
 {
-	char	   *children = condition(key, key->child, key->child_column, types, false);
-	char	   *parents = condition(key, key->parent, key->parent_column, types, true);
+	char	   *where = condition(key, key->child, key->child_column, types, false);
+	bool		can_change = mtm_rows_can_change(key->child);
+	const char *to = key->on_delete == FKCONSTR_ACTION_SETNULL ? "NULL" :
+		key->on_delete == FKCONSTR_ACTION_SETDEFAULT ? "DEFAULT" : NULL;
+	List	   *rows;
 
-	switch (key->on_delete)
+	if ((!can_change || key->on_delete == FKCONSTR_ACTION_NOACTION || key->on_delete == FKCONSTR_ACTION_RESTRICT) &&
+		restore_parent(key, types, values, context))
+		return;
+	rows = lose_children(key, where, types, values);
+	if (!can_change)
+		return;
+	/* the default may be the very value */
+	if (to == NULL || !set_children(key, to, where, types, values, context) || has_children(key, types, values))
+		(void) run_own(key->child, psprintf("DELETE FROM %s x WHERE %s", rows_of(key->child), where), key->n, types,
+					   values, NULL);
+	/* F3; others may refer to the columns that were set, too */
+	note_rows(key->child, true, rows, context);
+}
+
+/* F5 */
+static bool
+refers_as_before(const Touched *t, const Key *key, const Datum *values)
+{
+	Oid			types[INDEX_MAX_KEYS];
+	Datum		before[INDEX_MAX_KEYS];
+
+	if (t->before == NULL || !get_values(t->before, t->relid, key->child_column, key->n, types, before))
+		return false;
+	for (int i = 0; i < key->n; i++)
 	{
-		case FKCONSTR_ACTION_SETNULL:
-			if (!is_not_null(key))
-			{
-				set_children(key, "NULL", children, types, values);
-				return;
-			}
-			break;
-		case FKCONSTR_ACTION_SETDEFAULT:
-			set_children(key, "DEFAULT", children, types, values);
-			/* is there such a one? */
-			if (run(key->child, psprintf("SELECT 1 FROM %s x WHERE %s LIMIT 1", table_name(key->child), children), key->n,
-					types, values, NULL) == 0)
-				return;
-			break;
-		case FKCONSTR_ACTION_NOACTION:
-		case FKCONSTR_ACTION_RESTRICT:
-			if (restore_parent(key, parents, types, values, context))
-				return;
-			break;
-		default:
-			break;
+		if (!datum_image_eq(values[i], before[i], get_typbyval(types[i]), get_typlen(types[i])))
+			return false;
 	}
-	delete_children(key, children, types, values, context);
+	return true;
 }
 
 static void
@@ -529,23 +589,18 @@ look_at(const Touched *t, Oid constraint, MemoryContext context)
 	Key			key;
 	Oid			types[INDEX_MAX_KEYS];
 	Datum		values[INDEX_MAX_KEYS];
-	const char *where;
+	bool		orphans;
 
 	read_key(constraint, &key);
 	if (!get_values(t->row, t->relid, t->gone ? key.parent_column : key.child_column, key.n, types, values))
 		return;
+	/* the entry may have changed either since; first what is nearly always the answer */
 	if (t->gone)
-	{
-		/* does anybody refer to it? */
-		where = condition(&key, key.child, key.child_column, types, false);
-		if (run(key.child, psprintf("SELECT 1 FROM %s x WHERE %s LIMIT 1", table_name(key.child), where), key.n, types,
-				values, NULL) == 0)
-			return;
-	}
-	/* F4 */
-	where = condition(&key, key.parent, key.parent_column, types, true);
-	if (run(key.parent, psprintf("SELECT 1 FROM %s x WHERE %s FOR KEY SHARE", table_name(key.parent), where), key.n,
-			types, values, NULL) == 0)
+		orphans = has_children(&key, types, values) && !lock_parent(&key, types, values);
+	else
+		orphans = key.valid && !refers_as_before(t, &key, values) &&
+			!lock_parent(&key, types, values) && has_children(&key, types, values);
+	if (orphans)
 		settle_children(&key, types, values, context);
 }
 
@@ -570,8 +625,7 @@ mtm_foreign_settle(MemoryContext context)
 		{
 			const Trigger *trigger = &rel->trigdesc->triggers[j];
 
-			if (trigger->tgisinternal &&
-				RI_FKey_trigger_type(trigger->tgfoid) == (t->gone ? RI_TRIGGER_PK : RI_TRIGGER_FK))
+			if (is_at_work(trigger, t->gone ? RI_TRIGGER_PK : RI_TRIGGER_FK))
 				constraints = list_append_unique_oid(constraints, trigger->tgconstraint);
 		}
 		if (rel != NULL)

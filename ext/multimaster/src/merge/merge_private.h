@@ -58,6 +58,7 @@ typedef struct MtmMergeEntry
 	merge_version horizon;
 	int			generation;		/* where this node writes it */
 	MemoryContext context;		/* lives until it is merged */
+	bool		checked;		/* its origin has checked foreign keys for the change at hand */
 } MtmMergeEntry;
 
 /* A statement that was stored here: as if it had come from its origin */
@@ -95,8 +96,8 @@ extern void mtm_own_delete(MtmTable *table, TupleTableSlot *row);
 
 /* ---- foreign.c ---- */
 
-/* A row was written or deleted by the entry; context lives until it is merged */
-extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, MemoryContext context);
+/* A row was written or deleted by the entry.  before: what it replaces, or NULL; context lives until it is merged */
+extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context);
 extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context);
 /* At its end: what refers to what is not there? */
 extern void mtm_foreign_settle(MemoryContext context);

@@ -179,7 +179,11 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	/* nobody can have changed it, and it comes once */
 	if (rel->identity < 0)
 	{
-		mtm_row_insert(table, link, mtm_row_new(table, link, change, NULL));
+		TupleTableSlot *slot = mtm_row_new(table, link, change, NULL);
+
+		mtm_row_insert(table, link, slot);
+		if (entry->checked)
+			mtm_foreign_written(table->rel, slot, NULL, entry->context);
 		return;
 	}
 	for (;;)
@@ -227,7 +231,8 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				if (result.conflict != MERGE_NONE)
 					mtm_conflict_note(table, result.conflict, entry, true, NULL, old, before);
 				mtm_deleted_keep(table->rel, old);
-				mtm_foreign_gone(table->rel, old, entry->context);
+				if (entry->checked)
+					mtm_foreign_gone(table->rel, old, entry->context);
 			}
 			mtm_versions_set(&key, &row);
 			return;
@@ -265,8 +270,9 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				confirm_absent(table, slot, true, &key, row.born);
 			else if (result.conflict != MERGE_NONE)
 				mtm_conflict_note(table, result.conflict, entry, true, slot, old, before);
-			mtm_foreign_written(table->rel, slot, entry->context);
-			if (old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
+			if (entry->checked)
+				mtm_foreign_written(table->rel, slot, old, entry->context);
+			if (entry->checked && old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
 				mtm_foreign_gone(table->rel, old, entry->context);
 			mtm_versions_set(&key, &row);
 			return;

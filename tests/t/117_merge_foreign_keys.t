@@ -1,0 +1,176 @@
+# Foreign keys of nodes that write without asking each other.  What one node does alone is no
+# conflict, and arrives as it is.  What is one ends with the constraint true, and stops no merge.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin;
+
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
+my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
+my ($one, $two) = map { $c->session($_) } $c->nodes;
+my $rows = 'SELECT (SELECT array_agg(id ORDER BY id) FROM parent), (SELECT array_agg(ARRAY[id, p] ORDER BY id) FROM child)';
+my $parent = 'CREATE TABLE parent (id int PRIMARY KEY, u int UNIQUE)';
+my $schemas = 0;
+
+sub child { my ($more) = @_; return "CREATE TABLE child (id int PRIMARY KEY, v int, p int REFERENCES parent $more)"; }
+
+sub wait_for
+{
+	my ($here, $node, $there) = @_;
+	my $position = $there->query('SELECT mtm.journal_position()');
+	$here->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+	return;
+}
+
+# Twice: what a merge does itself travels, too
+sub settle
+{
+	for (1, 2)
+	{
+		wait_for($two, 1, $one);
+		wait_for($one, 2, $two);
+	}
+	return;
+}
+
+sub begin_with
+{
+	my (@definitions) = @_;
+	$schemas++;
+	$_->query("SET search_path = s$schemas") for $one, $two;
+	$one->query(join ';', 'BEGIN', "CREATE SCHEMA s$schemas", @definitions, 'INSERT INTO parent VALUES (1, 1), (2, 2)', 'COMMIT');
+	return settle();
+}
+
+sub rows_are
+{
+	my ($expected, $name) = @_;
+	settle();
+	return is(join(' ', map { $_->query($rows) } $one, $two), "$expected $expected", $name);
+}
+
+sub apart
+{
+	my ($first, $second) = @_;
+	kill 'STOP', @exchange;
+	$one->query("BEGIN; $first; COMMIT");
+	$two->query("BEGIN; $second; COMMIT");
+	kill 'CONT', @exchange;
+	return;
+}
+
+# ---- one node alone ----
+
+begin_with($parent, child(''));
+$one->query('BEGIN; INSERT INTO child VALUES (1, 0, 1); DELETE FROM child; DELETE FROM parent WHERE id = 1; COMMIT');
+rows_are('{2}|', 'a row that was referred to for a moment stays deleted');
+
+$one->query($_) for 'SET session_replication_role = replica', 'INSERT INTO child VALUES (1, 0, 7), (2, 0, 2)', 'DELETE FROM parent',
+	'RESET session_replication_role', 'UPDATE child SET v = 1';
+rows_are('|{{1,7},{2,2}}', 'rows that are loaded with session_replication_role = replica');
+
+begin_with($parent, child(''), 'ALTER TABLE child DISABLE TRIGGER ALL');
+$one->query('INSERT INTO child VALUES (1, 0, 7)');
+rows_are('{1,2}|{{1,7}}', 'and with the triggers disabled, as by pg_restore');
+
+begin_with($parent, 'CREATE TABLE child (id int PRIMARY KEY, v int, p int)', 'INSERT INTO child VALUES (1, 0, 7), (2, 0, 8)',
+	'ALTER TABLE child ADD FOREIGN KEY (p) REFERENCES parent NOT VALID');
+$one->query('UPDATE child SET v = 1 WHERE id = 1; UPDATE child SET id = 3 WHERE id = 2');
+rows_are('{1,2}|{{1,7},{3,8}}', 'old rows under a constraint that is NOT VALID');
+
+begin_with($parent, child('ON DELETE CASCADE'), 'CREATE TABLE heir (PRIMARY KEY (id)) INHERITS (child)');
+$one->query($_) for 'INSERT INTO heir VALUES (1, 0, 1)', 'DELETE FROM parent WHERE id = 1';
+rows_are('{2}|{{1,1}}', 'a table that inherits has no part in the constraint');
+
+# Any transactions: the same ones on temporary tables tell what one server makes of them
+my @family = ($parent, child('ON UPDATE CASCADE DEFERRABLE INITIALLY DEFERRED'),
+	'CREATE TABLE other (id int PRIMARY KEY, v int REFERENCES child ON DELETE CASCADE, p int REFERENCES parent (u) ON DELETE SET NULL)');
+my %columns = (parent => [qw(id u)], child => [qw(id v p)], other => [qw(id v p)]);
+my $alone = $c->session(1);
+my $seed = $ENV{MTM_SEED} // int rand 100_000;
+begin_with(@family);
+$alone->query($_) for (map { s/TABLE/TEMP TABLE/r } @family), 'INSERT INTO parent VALUES (1, 1), (2, 2)';
+srand $seed;
+
+sub any_of { my (@choice) = @_; return $choice[ rand @choice ]; }
+
+sub any_statement
+{
+	my $table = any_of(sort keys %columns);
+	my $insert = "INSERT INTO $table VALUES (" . join(', ', map { any_of(1 .. 4) } @{ $columns{$table} }) . ')';
+	my $where = 'WHERE id = ' . any_of(1 .. 4);
+	return any_of($insert, $insert, "DELETE FROM $table $where",
+		"UPDATE $table SET " . any_of(@{ $columns{$table} }) . ' = ' . any_of(1 .. 4) . " $where");
+}
+
+sub if_allowed { my ($sql) = @_; return "BEGIN $sql; EXCEPTION WHEN integrity_constraint_violation THEN END"; }
+
+for (1 .. 600)
+{
+	my $sql = if_allowed(join ';', (map { if_allowed(any_statement()) } 0 .. rand 12), 'SET CONSTRAINTS ALL IMMEDIATE');
+	$_->query("DO \$\$ $sql \$\$") for $one, $alone;
+}
+settle();
+my $all = 'SELECT ' . join ', ', map { "(SELECT array_agg(t ORDER BY id) FROM $_ t)" } sort keys %columns;
+is($_->query($all), $alone->query($all), "random transactions, MTM_SEED=$seed") for $one, $two;
+is($two->query('SELECT count(*) FROM mtm.journal1'), 0, 'in all that, the other node has changed nothing by itself');
+is($_->query('SELECT count(*) FROM mtm.conflict_history'), 0, 'and there was no conflict') for $one, $two;
+
+# ---- one deletes what the other refers to ----
+
+my ($delete, $refer) = ('DELETE FROM parent WHERE id = 1', 'INSERT INTO child VALUES (1, 0, 1)');
+for (
+	[ 'a default that is not there either', '{2}|', $parent, child('ON DELETE SET DEFAULT DEFAULT 9') ],
+	[ 'a NULL that a CHECK forbids', '{2}|', $parent, child('ON DELETE SET NULL CHECK (p IS NOT NULL)') ],
+	[ 'a table without a key cannot lose its row', '{1,2}|{{1,1}}', $parent, child('ON DELETE CASCADE') =~ s/PRIMARY KEY//r ],
+	[ 'a column named like the row in our queries', '{2}|{{1,NULL}}', $parent, child('ON DELETE SET NULL, x int DEFAULT 1') ],
+	[ 'the same in the row that comes back', '{1,2}|{{1,1}}', $parent =~ s/ u / x /r, child('') ],
+	[ 'a constraint that is NOT VALID', '{2}|', $parent, 'CREATE TABLE child (id int PRIMARY KEY, v int, p int)',
+		'ALTER TABLE child ADD FOREIGN KEY (p) REFERENCES parent ON DELETE CASCADE NOT VALID' ],
+	[ 'a row of a partition comes back', '{1,2}|{{1,1}}', 'CREATE TABLE parent (id int PRIMARY KEY, u int) PARTITION BY RANGE (id)',
+		'CREATE TABLE part (u int, id int NOT NULL)', 'ALTER TABLE parent ATTACH PARTITION part DEFAULT', child('') ])
+{
+	my ($name, $expected, @definitions) = @$_;
+	begin_with(@definitions);
+	apart($delete, $refer);
+	rows_are($expected, $name);
+}
+
+begin_with($parent =~ s/UNIQUE/UNIQUE NOT NULL/r, child('') =~ s/PRIMARY KEY//r);
+apart("$delete; UPDATE parent SET u = 1", $refer);
+rows_are('{2}|{{1,1}}', 'where the one cannot come back, nor the other go, it stays');
+isnt($one->query("SELECT count(*) FROM mtm.conflict_history WHERE nspname = 's$schemas' AND conflict_type = 'parent_missing'"), 0,
+	'and the history has it');
+
+begin_with($parent, child(''));
+apart('UPDATE parent SET id = 3, u = 3 WHERE id = 1', $refer);
+rows_are('{1,2,3}|{{1,1}}', 'a key that was changed comes back, too');
+
+begin_with($parent, child('ON DELETE CASCADE'));
+apart('UPDATE parent SET u = 7 WHERE id = 2', 'UPDATE parent SET u = 7 WHERE id = 1; INSERT INTO child VALUES (1, 0, 2)');
+rows_are('{1}|', 'a row that loses by a unique key is deleted like any other');
+
+# What is checked again in the same transaction counts again
+begin_with($parent, child('ON DELETE CASCADE'));
+apart("SET LOCAL session_replication_role = replica; INSERT INTO child VALUES (7, 0, 7); RESET session_replication_role; $delete",
+	"SET LOCAL session_replication_role = replica; INSERT INTO child VALUES (8, 0, 8); RESET session_replication_role; $refer");
+rows_are('{2}|{{7,7},{8,8}}', 'only rows that were not checked are left alone');
+
+# ---- a session inserts the row that is to come back ----
+
+begin_with($parent, child(''));
+kill 'STOP', @exchange;
+$one->query($_) for $delete, 'BEGIN', 'INSERT INTO parent VALUES (1, 5)';
+$two->query($refer);
+kill 'CONT', $exchange[0];
+ok(poll_until(60, sub { $alone->query("SELECT pg_blocking_pids($exchange[0]) <> '{}'") eq 't' }), 'the merge waits for a session');
+$one->query('COMMIT');
+wait_for($one, 2, $two);
+kill 'CONT', $exchange[1];
+rows_are('{1,2}|{{1,1}}', 'whose row is the one that is referred to');
+
+done_testing;
