@@ -8,6 +8,8 @@ use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use MtmCluster;
 use MtmRelease qw(why_not);
+use MtmServer;
+use MtmSession;
 use Test::More;
 
 plan skip_all => why_not() if why_not();
@@ -23,14 +25,21 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 	my $add = sub { $c->query($_, 'UPDATE counter SET n = n + 1'), $added++ for @_ };
 
 	$c->query(1, $_) for 'CREATE TABLE counter (id int PRIMARY KEY, n int NOT NULL)', "SELECT mtm.set_delta_column('counter', 'n')",
-		'INSERT INTO counter VALUES (1, 0)';
+		'INSERT INTO counter VALUES (1, 0)', 'CREATE TABLE t (id bigint PRIMARY KEY, v int)';
 	$c->sync;
 	for my $node ($c->nodes)
 	{
 		my $too_early = $node == 3 && $new->default_version ne $v;
 		like(($c->try(1, $update))[1], qr/^55000: .*node 3 runs release \Q$v\E/, "$v: no update before all have it") if $too_early;
 		$add->($c->nodes);
-		$c->stop($node);
+
+		# Only the version that the old release wrote tells the new one which row stays.  (After a
+		# start a node's clock is ahead, so only with the first node is it known which.)
+		my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
+		kill 'STOP', @exchange;
+		$c->query($_, "INSERT INTO t VALUES ($node, $_)") for $node % 3 + 1, $node;
+		$c->kill($node);
+		kill 'CONT', @exchange[ grep { $_ != $node - 1 } 0 .. 2 ];
 		$add->(grep { $_ != $node } $c->nodes);
 		like(($c->try(1, $update))[1], qr/^55000: .*node 3/, "$v: nor while one is away") if $too_early;
 		$new->start($c, $node);
@@ -38,7 +47,25 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		$add->($c->nodes);
 		$c->everywhere_is('SELECT n FROM counter', $added, "$v: node $node has moved, and nothing is lost");
 	}
-	$c->query(2, $update);
+	$c->everywhere_is('SELECT v FROM t WHERE id = 1', 1, "$v: versions of rows are found by the new release");
+	$c->is_identical("$v: on each node");
+
+	if ($v =~ /^1\.[23]$/)
+	{
+		my $newcomer = MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 20' ]);
+		my $joins = MtmSession->new($newcomer->uri);
+		$joins->query('CREATE EXTENSION multimaster');
+		eval { $joins->query(sprintf 'SELECT mtm.join_cluster($$%s$$, $$late$$, $$%s$$)', $c->uri(1), $newcomer->uri) };
+		like($@, qr/has version \S+ here, and \Q$v\E in the cluster/, "$v: nobody joins who has the update already");
+	}
+
+	# A session that knows the table from before, and a row that is younger than the horizon
+	my $s = $c->session(1);
+	$s->query('UPDATE t SET v = 0');
+	$c->sync;
+	$c->query(2, "TRUNCATE t; INSERT INTO t VALUES (1, 0), (2, 0); $update; UPDATE t SET v = 1");
+	$s->query($_) for "SELECT mtm.wait_for_node(2, @{[ $c->query(2, 'SELECT mtm.journal_position()') ]})", 'UPDATE t SET v = v + 1';
+	$c->everywhere_is('SELECT array_agg(v) FROM t', '{2,2}', "$v: rows are changed across the update");
 	$add->($c->nodes);
 	$c->everywhere_is("SELECT extversion, n FROM pg_extension, counter WHERE extname = 'multimaster'",
 		$new->default_version . "|$added", "$v: the SQL objects are updated on all nodes, which go on");

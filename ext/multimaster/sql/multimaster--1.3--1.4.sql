@@ -9,3 +9,8 @@ COMMENT ON FUNCTION mtm.page_digests(text, bytea) IS
 'a digest of each page of a file in the data directory, for "mtm node rebuild"';
 -- who chooses the key can learn what a page holds
 REVOKE ALL ON FUNCTION mtm.page_digests(text, bytea) FROM PUBLIC;
+
+/*
+ * From here on an asynchronous cluster remembers rows under other names (src/capture/row_key.c).
+ * All nodes have the same rows now, so what they remember under the old ones is not needed.
+ */

@@ -139,6 +139,22 @@ connect_self(Joining *j)
 				 errmsg("the user of this node's connection string is not a superuser")));
 }
 
+/* All nodes have to change the names of their rows by the same statement (capture/row_key.c, K4) */
+static void
+check_release(const Joining *j)
+{
+	static const char query[] = "SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'multimaster'";
+	char	   *here = ask_self(j, query);
+	char	   *there = ask_member(j, query);
+
+	if (here != NULL && there != NULL &&
+		(mtm_release_of(here) >= MTM_ROW_KEYS_SINCE) != (mtm_release_of(there) >= MTM_ROW_KEYS_SINCE))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("extension \"multimaster\" has version %s here, and %s in the cluster", here, there),
+				 errhint("Update the older one, or make it anew here with CREATE EXTENSION multimaster VERSION '%s'.", there)));
+}
+
 static void
 check_like_member(const Joining *j)
 {
@@ -151,6 +167,7 @@ check_like_member(const Joining *j)
 	char	   *here = ask_self(j, like);
 	char	   *there = ask_member(j, like);
 
+	check_release(j);
 	if (strcmp(here, there) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -162,7 +179,7 @@ check_like_member(const Joining *j)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this database is not empty"),
 				 errdetail("A node that joins gets the rows of the others."),
-				 errhint("Joining from a new database.  If these rows are to stay, create the cluster here, and have the other server join it.")));
+				 errhint("Join from a new database.  If these rows are to stay, create the cluster here, and have the other server join it.")));
 	theirs[0] = ask_member(j, mtm_shared_query);
 	missing = mtm_remote_ask(j->self, THIS_SERVER,
 							 psprintf("SELECT pg_catalog.string_agg(s, '; ') FROM"

@@ -14,6 +14,7 @@
  *	 row_settings.c	what expressions depend on
  *	 keys.c			which keys a row operation touches
  *	 key_hash.c		hashes of a row's keys
+ *	 row_key.c		under which an asynchronous cluster remembers a row
  *	 key_set.c		the transaction's keys
  *	 lock_list.c	locks that the applier must take
  *	 statement.c	a statement's text, with what it needs to mean the same
@@ -165,6 +166,7 @@ typedef struct MtmRelation
 	MtmUniqueKey *unique;
 	bool		has_checked_late;	/* some unique key is */
 	int			identity;		/* position in unique[], -1: whole row */
+	Oid			identity_index;
 	uint64		row_seed;		/* for the whole row as a key */
 	const char *cannot_merge;	/* asynchronous cluster: why its rows can't be; else NULL */
 
@@ -192,18 +194,26 @@ extern void mtm_delta_init(void);
 extern List *mtm_delta_columns(Relation rel);
 /* Why the column can't be one; NULL: it can */
 extern const char *mtm_delta_obstacle(Relation rel, AttrNumber attnum);
+/* Errors out unless the update is an addition in all delta columns */
+extern void mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row);
 /* value, and what was added on the way from before to after */
 extern Datum mtm_delta_sum(Oid type, Datum value, Datum after, Datum before);
 
-/* ---- keys of rows (key_hash.c, keys.c) ---- */
+/* ---- keys of rows (key_hash.c, row_key.c, keys.c) ---- */
 
 /* Hash of the row's value of a unique key.  Returns false if it has none: a
  * null in it, or outside the index's predicate. */
 extern bool mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key,
 							TupleTableSlot *slot, uint64 *hash);
 extern uint64 mtm_row_hash(const MtmRelation *rel, TupleTableSlot *slot);
-/* By which an asynchronous cluster remembers what happened to a row; rel has an identity */
+/* By which an asynchronous cluster remembers what happened to a row.  rel has an identity; the slot
+ * needs no other columns */
 extern void mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row);
+/* ... and the table's last TRUNCATE */
+extern void mtm_truncate_key(const MtmRelation *rel, MtmRowKey *all);
+/* row_key.c, K4 */
+#define MTM_ROW_KEYS_SINCE	10400
+extern void mtm_former_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row);
 extern bool mtm_columns_differ(const MtmRelation *rel, const Bitmapset *attrs,
 							   TupleTableSlot *a, TupleTableSlot *b);
 

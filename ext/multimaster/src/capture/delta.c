@@ -34,6 +34,7 @@
 #include "utils/fmgrprotos.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/numeric.h"
 #include "utils/rel.h"
 
 #include "capture.h"
@@ -206,6 +207,36 @@ mtm_delta_init(void)
 
 /* ---- sums ---- */
 
+static bool
+is_finite(Datum value)
+{
+	Numeric		n = DatumGetNumeric(value);
+
+	return !numeric_is_nan(n) && !numeric_is_inf(n);
+}
+
+void
+mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row)
+{
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const MtmColumn *column = &rel->columns[i];
+		bool		isnull;
+		Datum		before;
+
+		if (!column->delta || TupleDescAttr(rel->desc, column->attnum - 1)->atttypid != NUMERICOID)
+			continue;
+		before = slot_getattr(old, column->attnum, &isnull);
+		if (!is_finite(before) &&
+			!DatumGetBool(DirectFunctionCall2(numeric_eq, before, slot_getattr(row, column->attnum, &isnull))))
+			ereport(ERROR,
+					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+					 errmsg("cannot change delta column \"%s\" of table \"%s\" where it is NaN or infinite", column->name, rel->relname),
+					 errdetail("There is no difference that the other nodes could add."),
+					 errhint("Delete the row, and insert it with the new value.")));
+	}
+}
+
 Datum
 mtm_delta_sum(Oid type, Datum value, Datum after, Datum before)
 {
@@ -221,6 +252,9 @@ mtm_delta_sum(Oid type, Datum value, Datum after, Datum before)
 			return Int64GetDatum((int64) ((uint64) DatumGetInt64(value) + (uint64) DatumGetInt64(after) -
 										  (uint64) DatumGetInt64(before)));
 		default:
+			/* it has not changed (mtm_delta_check), but its difference to itself is NaN */
+			if (!is_finite(before))
+				return value;
 			return DirectFunctionCall2(numeric_add, value, DirectFunctionCall2(numeric_sub, after, before));
 	}
 }

@@ -180,14 +180,11 @@ mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot 
 	return true;
 }
 
-/* The slot need not have other columns than those of the identity */
 void
-mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
+mtm_former_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
 {
 	MtmUniqueKey *key = &rel->unique[rel->identity];
 
-	memset(row, 0, sizeof(*row));
-	row->relid = rel->relid;
 	row->key = key->seed;
 	row->key2 = ~key->seed;
 	for (int i = 0; i < key->n_columns; i++)
@@ -198,8 +195,6 @@ mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
 		row->key = hash_combine64(row->key, isnull ? NULL_HASH : hash_value(&key->hash[i], value, HASH_SEED));
 		row->key2 = hash_combine64(row->key2, isnull ? NULL_HASH : hash_value(&key->hash[i], value, HASH_SEED2));
 	}
-	if (row->key == 0)
-		row->key = 1;
 }
 
 uint64

@@ -290,6 +290,7 @@ build_keys(MtmRelation *rel, Relation heap)
 	ListCell   *lc;
 
 	rel->identity = -1;
+	rel->identity_index = identity;
 	rel->unique = palloc0(sizeof(MtmUniqueKey) * Max(list_length(indexes), 1));
 	foreach(lc, indexes)
 	{

@@ -300,6 +300,8 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 	else
 	{
 		record_row(change, rel, slot, "update");
+		if (rel->has_delta)
+			mtm_delta_check(rel, old, slot);
 		mtm_encode_update(change, rel, old, slot, rel->has_delta);
 	}
 	if (old != NULL)

@@ -57,7 +57,7 @@ mtm_truncate_needs_all(const TruncateStmt *stmt)
 static void
 record_end_of_rows(StringInfo change, const MtmRelation *rel)
 {
-	MtmRowKey	all = {.relid = rel->relid};
+	MtmRowKey	all;
 
 	/* by CASCADE, or a trigger: nobody could know before */
 	if (rel->identity < 0 && !mtm_agree_has_begun())
@@ -67,6 +67,7 @@ record_end_of_rows(StringInfo change, const MtmRelation *rel)
 						rel->relname),
 				 errhint("Name it in the statement, or add a primary key.")));
 	mtm_writeset_count_row();
+	mtm_truncate_key(rel, &all);
 	mtm_encode_version(change, &all);
 }
 

@@ -23,7 +23,7 @@
 #include "journal_private.h"
 
 #define AREA_NAME	"multimaster versions"
-/* 1 MB: with a million rows, one of 30 is looked up in vain */
+/* 1 MB: with a million rows, one of 25 is looked up in vain */
 #define WORDS		(256 * 1024)
 #define PROBES		3
 
@@ -35,43 +35,35 @@ typedef struct Filter
 
 static Filter *filters;
 
-static inline uint32
-bit_of(const MtmRowKey *key, int probe)
+/* All bits of a row are in one word: one miss of the cache, and for a new process one of a page */
+static inline pg_atomic_uint32 *
+bits_of(int generation, const MtmRowKey *key, uint32 *bits)
 {
-	/* both are hashes */
-	return (uint32) (key->key + probe * (key->key2 | 1) + key->relid * UINT64CONST(0x9E3779B97F4A7C15)) %
-		(WORDS * 32);
+	uint64		hash = (key->key2 + key->relid) * UINT64CONST(0x9E3779B97F4A7C15);
+
+	*bits = 0;
+	for (int i = 0; i < PROBES; i++)
+		*bits |= 1U << (hash >> (16 + 5 * i)) % 32;
+	return &filters[generation].word[(hash >> 32) % WORDS];
 }
 
 bool
 mtm_filter_may_have(int generation, const MtmRowKey *key)
 {
-	Filter	   *f = &filters[generation];
+	uint32		bits;
+	pg_atomic_uint32 *word = bits_of(generation, key, &bits);
 
-	if (pg_atomic_read_u32(&f->is_valid) == 0)
-		return true;
-	for (int i = 0; i < PROBES; i++)
-	{
-		uint32		bit = bit_of(key, i);
-
-		if ((pg_atomic_read_u32(&f->word[bit / 32]) & 1U << bit % 32) == 0)
-			return false;
-	}
-	return true;
+	return pg_atomic_read_u32(&filters[generation].is_valid) == 0 || (pg_atomic_read_u32(word) & bits) == bits;
 }
 
 void
 mtm_filter_add(int generation, const MtmRowKey *key)
 {
-	Filter	   *f = &filters[generation];
+	uint32		bits;
+	pg_atomic_uint32 *word = bits_of(generation, key, &bits);
 
-	for (int i = 0; i < PROBES; i++)
-	{
-		uint32		bit = bit_of(key, i);
-
-		if ((pg_atomic_read_u32(&f->word[bit / 32]) & 1U << bit % 32) == 0)
-			(void) pg_atomic_fetch_or_u32(&f->word[bit / 32], 1U << bit % 32);
-	}
+	if ((pg_atomic_read_u32(word) & bits) != bits)
+		(void) pg_atomic_fetch_or_u32(word, bits);
 }
 
 void

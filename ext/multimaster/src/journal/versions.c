@@ -57,7 +57,7 @@ static uint32 n_slots = 0;		/* a power of 2, and at least twice n_rows */
 static uint32 *
 find_slot(const MtmRowKey *key)
 {
-	uint32		i = (uint32) (key->key ^ key->relid * 2654435761u) & (n_slots - 1);
+	uint32		i = (uint32) (key->key2 ^ key->relid * 2654435761u) & (n_slots - 1);
 
 	while (slots[i] != 0 && memcmp(&rows[slots[i] - 1].key, key, sizeof(*key)) != 0)
 		i = (i + 1) & (n_slots - 1);

@@ -60,13 +60,15 @@ key_of(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	return slot;
 }
 
+/* Nobody else changes that while we have the table open */
 static merge_version
-truncated_at(Oid relid)
+truncated_at(const MtmRelation *rel)
 {
-	MtmRowKey	key = {.relid = relid};
+	MtmRowKey	key;
 	struct merge_row marker;
 
-	mtm_versions_get(&key, true, &marker);
+	mtm_truncate_key(rel, &key);
+	mtm_versions_get(&key, false, &marker);
 	return marker.known ? marker.version : 0;
 }
 
@@ -200,7 +202,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		mtm_row_key(mtm_relation(table->rel), slot, &key);
 		mtm_versions_get(&key, true, &row);
 		before = row.known ? row.version : 0;
-		result = merge_apply(&row, truncated_at(key.relid), &c);
+		result = merge_apply(&row, truncated_at(mtm_relation(table->rel)), &c);
 		if (result.verdict == MERGE_SKIP)
 		{
 			if (op != MERGE_OP_DELETE)

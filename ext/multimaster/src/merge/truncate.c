@@ -105,7 +105,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 	foreach(lc, rels)
 	{
 		Relation	rel = lfirst(lc);
-		MtmRowKey	all = {.relid = RelationGetRelid(rel)};
+		MtmRowKey	all;
 		struct merge_row marker;
 
 		if (news)
@@ -114,6 +114,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 			delete_older(rel, change->life, entry);
 			PopActiveSnapshot();
 		}
+		mtm_truncate_key(mtm_relation(rel), &all);
 		mtm_versions_get(&all, true, &marker);
 		if (!marker.known || marker.version < change->life)
 		{

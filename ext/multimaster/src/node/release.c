@@ -12,12 +12,15 @@
 #include "postgres.h"
 
 #include "access/genam.h"
+#include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xact.h"
 #include "catalog/indexing.h"
 #include "catalog/pg_extension.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
+#include "utils/snapmgr.h"
 
 #include "release.h"
 
@@ -32,8 +35,9 @@ mtm_release_of(const char *version)
 	return sscanf(version, "%u.%u", &major, &minor) == 2 ? major * 10000 + minor * 100 : 0;
 }
 
-uint32
-mtm_release_of_objects(void)
+/* *committed: not by this transaction */
+static uint32
+read_release(bool *committed)
 {
 	Relation	rel = table_open(ExtensionRelationId, AccessShareLock);
 	ScanKeyData key;
@@ -53,8 +57,35 @@ mtm_release_of_objects(void)
 
 		if (!isnull)
 			release = mtm_release_of(TextDatumGetCString(version));
+		*committed = !TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(tuple->t_data));
 	}
 	systable_endscan(scan);
 	table_close(rel, AccessShareLock);
 	return release;
+}
+
+uint32
+mtm_release_of_objects(void)
+{
+	bool		committed;
+
+	return read_release(&committed);
+}
+
+bool
+mtm_objects_are_since(uint32 release)
+{
+	/* there is no way back */
+	static uint32 at_least = 0;
+	bool		committed = false;
+	uint32		now;
+
+	if (at_least >= release)
+		return true;
+	/* the caller may have waited for the update, without a lock that would tell */
+	InvalidateCatalogSnapshot();
+	now = read_release(&committed);
+	if (committed)
+		at_least = now;
+	return now >= release;
 }

@@ -14,5 +14,7 @@
 extern uint32 mtm_release_of(const char *version);
 /* Of the SQL objects in this database; 0: there are none.  In a transaction. */
 extern uint32 mtm_release_of_objects(void);
+/* Are they of that release or a later one, at this moment?  Quick, once they are. */
+extern bool mtm_objects_are_since(uint32 release);
 
 #endif							/* MTM_RELEASE_H */
