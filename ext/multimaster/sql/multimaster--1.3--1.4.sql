@@ -14,3 +14,8 @@ REVOKE ALL ON FUNCTION mtm.page_digests(text, bytea) FROM PUBLIC;
  * From here on an asynchronous cluster remembers rows under other names (src/capture/row_key.c).
  * All nodes have the same rows now, so what they remember under the old ones is not needed.
  */
+
+-- Room for updates, which LIKE had not passed on
+ALTER TABLE mtm.row_versions1 SET (fillfactor = 80);
+ALTER TABLE mtm.row_versions2 SET (fillfactor = 80);
+ALTER TABLE mtm.row_versions3 SET (fillfactor = 80);

@@ -177,6 +177,8 @@ extern void mtm_filter_fill(void);
  * before; needless for who has the row's lock */
 extern void mtm_versions_get(const MtmRowKey *key, bool fresh, struct merge_row *row);
 extern void mtm_versions_set(const MtmRowKey *key, const struct merge_row *row);
+/* The row is locked until the transaction ends, as it was read: it need not be read again */
+extern void mtm_versions_hold(const MtmRowKey *key);
 /* Write what was set; before the end of the transaction */
 extern void mtm_versions_flush(int generation);
 /* The same, if there are many: now and then */

@@ -15,6 +15,8 @@
  *	   of them: it reads with SnapshotSelf, and leaves no predicate lock if it is SERIALIZABLE.
  *	   Who merges has no lock yet.  Without an MVCC snapshot he could miss a row that is
  *	   updated while the index is read.
+ * V4. Who wrote that a row lives had its lock, and had read all older generations.  So they
+ *	   have nothing to add.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,6 +29,7 @@
 #include "access/xact.h"
 #include "common/hashfn.h"
 #include "nodes/makefuncs.h"
+#include "storage/bufmgr.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -39,12 +42,15 @@
 #define MOST_ROWS		65536
 #define FIRST_SLOTS		64
 #define KEEP_SLOTS		4096
+/* A page with less room, for three rows, is pruned */
+#define PRUNE_BYTES		256
 
 typedef struct Row
 {
 	MtmRowKey	key;
 	struct merge_row row;
 	bool		set;			/* by this transaction, and not written yet */
+	bool		held;			/* this transaction has the row's lock: V3 */
 	int			generation;		/* where tid is; -1: nowhere */
 	ItemPointerData tid;
 } Row;
@@ -109,37 +115,65 @@ mtm_versions_forget(void)
 
 /* ---- the tables ---- */
 
-/* Adds what the generation knows; remembers where that is */
+static void
+take_in(Row *row, int generation, Relation rel, HeapTuple tuple)
+{
+	Datum		values[VERSIONS_COLUMNS];
+	struct merge_row found = {.known = true};
+	bool		isnull;
+
+	for (int i = 0; i < VERSIONS_COLUMNS; i++)
+		values[i] = heap_getattr(tuple, i + 1, RelationGetDescr(rel), &isnull);
+	if (DatumGetObjectId(values[VERSIONS_RELATION - 1]) != row->key.relid ||
+		(uint64) DatumGetInt64(values[VERSIONS_KEY2 - 1]) != row->key.key2)
+		return;
+	found.version = DatumGetInt64(values[VERSIONS_VERSION - 1]);
+	found.born = DatumGetInt64(values[VERSIONS_BORN - 1]);
+	found.dead = DatumGetBool(values[VERSIONS_DEAD - 1]);
+	merge_together(&row->row, &found);
+	if (row->generation < 0)
+	{
+		row->generation = generation;
+		row->tid = tuple->t_self;
+	}
+}
+
+/*
+ * Adds what the generation knows; remembers where that is.
+ *
+ * As index_getnext_slot(), but for pruning.  That prunes a page which is filled up to its
+ * fillfactor after each update, and so at each commit that changes a busy row.
+ */
 static void
 look_up(int generation, Row *row, Snapshot snapshot)
 {
 	Relation	rel = mtm_generation_open(generation, MTM_TABLE_VERSIONS, AccessShareLock);
 	Relation	index = mtm_only_index_open(rel, AccessShareLock);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, snapshot, 1);
-	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	ScanKeyData key;
 
 	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum((int64) row->key.key));
 	index_rescan(scan, &key, 1, NULL, 0);
-	while (index_getnext_slot(scan, ForwardScanDirection, slot))
+	while (index_getnext_tid(scan, ForwardScanDirection) != NULL)
 	{
-		struct merge_row found = {.known = true};
+		ItemPointerData tid = scan->xs_heaptid;
+		Buffer		buffer = ReadBuffer(rel, ItemPointerGetBlockNumber(&tid));
+		HeapTupleData tuple;
+		bool		first = true;
+		bool		all_dead;
 
-		slot_getallattrs(slot);
-		if (DatumGetObjectId(slot->tts_values[VERSIONS_RELATION - 1]) != row->key.relid ||
-			(uint64) DatumGetInt64(slot->tts_values[VERSIONS_KEY2 - 1]) != row->key.key2)
-			continue;
-		found.version = DatumGetInt64(slot->tts_values[VERSIONS_VERSION - 1]);
-		found.born = DatumGetInt64(slot->tts_values[VERSIONS_BORN - 1]);
-		found.dead = DatumGetBool(slot->tts_values[VERSIONS_DEAD - 1]);
-		merge_together(&row->row, &found);
-		if (row->generation < 0)
+		/* without a lock, as PostgreSQL does it: a wrong answer does no harm */
+		if (PageGetHeapFreeSpace(BufferGetPage(buffer)) < PRUNE_BYTES)
+			heap_page_prune_opt(rel, buffer);
+		LockBuffer(buffer, BUFFER_LOCK_SHARE);
+		while (heap_hot_search_buffer(&tid, rel, buffer, snapshot, &tuple, &all_dead, first))
 		{
-			row->generation = generation;
-			row->tid = slot->tts_tid;
+			take_in(row, generation, rel, &tuple);
+			first = false;
 		}
+		UnlockReleaseBuffer(buffer);
+		scan->kill_prior_tuple = first && all_dead;
 	}
-	ExecDropSingleTupleTableSlot(slot);
 	index_endscan(scan);
 	index_close(index, AccessShareLock);
 	relation_close(rel, AccessShareLock);
@@ -152,7 +186,8 @@ look_up_all(Row *row, bool fresh)
 	int			used[MTM_GENERATIONS];
 	int			n = mtm_generations_used(used);
 
-	for (int i = 0; i < n; i++)
+	/* V4 */
+	for (int i = 0; i < n && (!row->row.known || row->row.dead); i++)
 	{
 		if (!mtm_filter_may_have(used[i], &row->key))
 			continue;
@@ -175,7 +210,7 @@ get(const MtmRowKey *key, bool fresh)
 
 	make_room(n_rows + 1);
 	slot = find_slot(key);
-	if (*slot != 0 && !fresh)
+	if (*slot != 0 && (!fresh || rows[*slot - 1].held))
 		return &rows[*slot - 1];
 
 	look_up_all(&row, fresh);
@@ -209,6 +244,12 @@ mtm_versions_set(const MtmRowKey *key, const struct merge_row *row)
 
 	r->row = *row;
 	r->set = true;
+}
+
+void
+mtm_versions_hold(const MtmRowKey *key)
+{
+	get(key, false)->held = true;
 }
 
 static void

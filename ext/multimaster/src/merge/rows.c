@@ -277,6 +277,8 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			if (entry->checked && old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
 				mtm_foreign_gone(table->rel, old, entry->context);
 			mtm_versions_set(&key, &row);
+			if (old != NULL && table->relinfo->ri_TrigDesc == NULL)
+				mtm_versions_hold(&key);
 			return;
 		}
 		mtm_merge_look_again(table);
