@@ -44,7 +44,7 @@ mtm_page_digests(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the key must have %d bytes", MTM_DIGEST_KEY_BYTES)));
 	/* a named pipe would wait for a writer */
-	fd = OpenTransientFile(path, O_RDONLY | O_NONBLOCK | PG_BINARY);
+	fd = OpenTransientFile(path, O_RDONLY | O_NONBLOCK);
 	if (fd < 0 && errno == ENOENT)
 		PG_RETURN_NULL();
 	if (fd < 0 || fstat(fd, &st) != 0)
