@@ -201,8 +201,10 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 static void
 resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *arg)
 {
-	if (phase == RESOURCE_RELEASE_AFTER_LOCKS && top_level)
-		mtm_commit_locks_released(commit);
+	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level)
+		return;
+	mtm_commit_locks_released(commit);
+	mtm_early_locks_released(commit);
 }
 
 /* ---- rows that are written (capture/table_am.c) ---- */

@@ -16,6 +16,8 @@
  *	   what was applied since and does not conflict with it.
  * W4. An error is never more than a reason to give up, and, for one that is tried,
  *	   what its origin is told.
+ * W5. It leaves its slot as soon as it has committed and released its locks.  PostgreSQL then
+ *	   removes the files of tables that were rewritten or dropped, for which nobody is to wait.
  *
  *-------------------------------------------------------------------------
  */
@@ -37,6 +39,7 @@
 #include "../compat/proc.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
+#include "apply.h"
 #include "apply_private.h"
 #include "early_private.h"
 
@@ -49,6 +52,7 @@ extern PGDLLEXPORT void mtm_early_main(Datum arg);
 extern PGDLLEXPORT void mtm_trial_main(Datum arg);
 
 static MtmEarlySlot *my_slot = NULL;
+static bool in_commit = false;	/* W5 */
 
 static MemoryContext entry_context;
 static MemoryContext tables_context;
@@ -312,6 +316,7 @@ apply_transaction(void)
 	/* somebody ordered before us may have asked for what we have, in vain */
 	if (mtm_txn_doomed())
 		mtm_early_give_up("it stood in the way of an earlier transaction");
+	in_commit = (two_phase.kind == 0);
 	mtm_apply_commit(stream.index, stream.entry->commit_time_us, &two_phase);
 	mtm_count_applied(1, rows);
 	pgstat_report_stat(true);
@@ -377,6 +382,12 @@ handle_failure(int attempt)
 	MemoryContextSwitchTo(context);
 	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
 
+	if (my_slot == NULL)
+	{
+		/* W5: it is committed */
+		FreeErrorData(error);
+		return false;
+	}
 	if (my_slot->trial)
 		outcome = mtm_apply_trial_failed(error, doomed || cancel_reason != NULL, &wait_ms);
 	SpinLockAcquire(&my_slot->mutex);
@@ -443,6 +454,15 @@ leave_slot(MtmEarlyState state)
 	mtm_wake_worker();
 }
 
+/* W5.  Raises no error and asks for no memory */
+void
+mtm_early_locks_released(bool commit)
+{
+	if (in_commit && commit)
+		leave_slot(MTM_EARLY_DONE);
+	in_commit = false;
+}
+
 static void
 leave_at_exit(int code, Datum arg)
 {
@@ -479,7 +499,8 @@ apply_or_give_up(void)
 		PG_TRY();
 		{
 			apply_transaction();
-			leave_slot(MTM_EARLY_DONE);
+			if (my_slot != NULL)
+				leave_slot(MTM_EARLY_DONE);
 		}
 		PG_CATCH();
 		{
