@@ -104,9 +104,9 @@ for my $old (MtmRelease->released)
 		is_identical($c, "$from, $name: as many rows, the same, on all");
 	}
 
-	# earlier releases do not know them, and may come back until now (ext/multimaster/src/node/position.c)
+	# releases before 1.3 do not know them, and may come back until now (ext/multimaster/src/node/position.c)
 	my $notes = "SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'multimaster note%'";
-	is($c->query(1, $notes), '0', "$from: what is applied is told as it was") if $old->default_version ne $new->default_version;
+	is($c->query(1, $notes), '0', "$from: what is applied is told as it was") if $old->{version} =~ /^1\.[012]$/;
 	page_run($c, $new, 1, @update);
 	$c->everywhere_is("SELECT extversion FROM pg_extension WHERE extname = 'multimaster'", $new->default_version,
 		"$from: the SQL objects are those of the present build");
