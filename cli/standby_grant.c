@@ -344,8 +344,16 @@ primary_reset(const struct primary *p, const struct granted *g)
 bool
 primary_undo(const struct standby *s, const struct primary *p, const struct granted *g)
 {
-	bool		ok = !g->slot || drop_slot(s, p);
+	bool		ok;
 
+	/* a signal may have ended the wait for an answer; no other statement is taken before that is read */
+	if (PQtransactionStatus(p->conn) == PQTRANS_ACTIVE)
+		PQclear(connection_result(p->conn, STANDBY_ANSWER_MS));
+	/* a pg_basebackup that was ended leaves the process that streams its WAL, until that loses its connection */
+	if (g->slot)
+		(void) primary_value(p, text_format("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots"
+											" WHERE slot_name = %s AND slot_type = 'physical'", sql_literal(p, s->name)));
+	ok = !g->slot || drop_slot(s, p);
 	ok = (!g->hba || hba_update(s, p, false) == MTM_EXIT_OK) && ok;
 	ok = primary_reset(p, g) && ok;
 	return (!g->role || drop_role(s, p)) && ok;
