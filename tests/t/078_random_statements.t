@@ -68,7 +68,7 @@ sub furnish
 sub dump_of
 {
 	my ($node, @command) = @_;
-	local $ENV{PGOPTIONS} = '-c role=none -c default_transaction_read_only=off -c statement_timeout=0';
+	local $ENV{PGOPTIONS} = '-c role=none -c default_transaction_read_only=off -c statement_timeout=0 -c datestyle=ISO';
 	my ($code, $text) = run_program(@command, $c->uri($node));
 	return $code == 0 ? join('', sort grep { !/^--|^$|^\\(?:un)?restrict / } split /^/, $text) : "exit code $code: $text";
 }
