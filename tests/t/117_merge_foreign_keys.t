@@ -173,4 +173,14 @@ wait_for($one, 2, $two);
 kill 'CONT', $exchange[1];
 rows_are('{1,2}|{{1,1}}', 'whose row is the one that is referred to');
 
+# ---- the transaction that deletes takes an hour ----
+
+begin_with($parent, child(''));
+kill 'STOP', @exchange;
+$one->query($_) for 'BEGIN', $delete, "UPDATE mtm.deleted_rows SET deleted_at = deleted_at - interval '1 hour'", 'COMMIT';
+$two->query($refer);
+kill 'TERM', @exchange;
+kill 'CONT', @exchange;
+rows_are('{1,2}|{{1,1}}', 'an exchange process that begins by tidying up leaves the row that has to come back');
+
 done_testing;

@@ -27,6 +27,7 @@
 
 #include "journal.h"
 
+#define DELETED_AT			2
 #define DELETED_COLUMNS		3
 
 static bool
@@ -137,17 +138,44 @@ mtm_deleted_forget_all(void)
 	table_close(rel, NoLock);
 }
 
-/* Nobody can refer to them any more: in a transaction */
+/* Those that were kept up to then, by transactions before that one */
+static void
+forget_before(TimestampTz time, TransactionId xid)
+{
+	Relation	rel = mtm_own_table_open("deleted_rows", RowExclusiveLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, DELETED_AT, BTLessEqualStrategyNumber, F_TIMESTAMPTZ_LE, TimestampTzGetDatum(time));
+	scan = systable_beginscan(rel, InvalidOid, false, SnapshotSelf, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		if (TransactionIdPrecedes(HeapTupleHeaderGetXmin(tuple->t_data), xid))
+			CatalogTupleDelete(rel, &tuple->t_self);
+	}
+	systable_endscan(scan);
+	table_close(rel, NoLock);
+}
+
+/*
+ * Nobody can refer to a row any more when the horizon has passed its deletion.  That gets its
+ * number at the commit, however long after the row was kept.  So one call notes which
+ * transactions have ended, and a number above theirs; a later one forgets their rows.  With
+ * an active snapshot.
+ */
 void
 mtm_deleted_forget(merge_version horizon)
 {
-	Oid			types[] = {TIMESTAMPTZOID};
-	/* the deletion got its number a little later */
-	Datum		values[] = {TimestampTzGetDatum(mtm_version_time(horizon) - 60 * USECS_PER_SEC)};
+	static TransactionId ended_before = InvalidTransactionId;
+	static merge_version newest = 0;
 
-	if (SPI_connect() != SPI_OK_CONNECT ||
-		SPI_execute_with_args("DELETE FROM mtm.deleted_rows WHERE deleted_at < $1", 1, types, values, NULL, false,
-							  0) != SPI_OK_DELETE)
-		elog(ERROR, "could not clean mtm.deleted_rows");
-	SPI_finish();
+	if (horizon < newest)
+		return;
+	if (TransactionIdIsValid(ended_before))
+		forget_before(mtm_version_time(newest), ended_before);
+	ended_before = GetActiveSnapshot()->xmin;
+	SpinLockAcquire(&mtm_journal->mutex);
+	newest = mtm_journal->clock;
+	SpinLockRelease(&mtm_journal->mutex);
 }
