@@ -90,6 +90,39 @@ for my $story (@stories)
 	}
 }
 
+# ---- a session remembers where the version of a busy row is ----
+
+my $other = $c->session(1);
+my @anew = ('DELETE FROM busy', 'INSERT INTO busy VALUES (1, 0)');
+my $its_version = "relation = 'busy'::regclass AND key <> 0";
+my @meanwhile = (
+	[ 'another session changes the row', $other, 'UPDATE busy SET v = 0' ],
+	[ 'or makes it anew', $other, @anew ],
+	[ 'or the other node does', $two, @anew ],
+	[ 'the version moves to another page', $other, ('UPDATE busy SET v = 0') x 300, @anew ],
+	[ 'or another file', $other, 'VACUUM FULL mtm.row_versions1', @anew ],
+	# as a merge leaves it that has deleted the row's last life, while a session began this one
+	[ 'an older one comes before it', $other,
+		"UPDATE mtm.row_versions1 o SET key2 = n.key2, born = 1, version = 1, dead = true FROM mtm.row_versions1 n
+		WHERE n.relation = 'busy'::regclass AND o.key = n.key AND o.key2 = 0 AND n.key2 <> 0", @anew ]);
+$one->query($_) for 'CREATE TABLE busy (id int PRIMARY KEY, v int)', 'INSERT INTO busy VALUES (1, 0)';
+for (@meanwhile)
+{
+	my ($name, $session, @statements) = @$_;
+	$one->query($_) for $name !~ /older/ ? () : ("WITH v AS (DELETE FROM mtm.row_versions1 WHERE $its_version RETURNING *)
+		INSERT INTO mtm.row_versions1 SELECT relation, key, key2 * g, version, born, dead FROM v, generate_series(0, 1) g ORDER BY g");
+	$one->query('UPDATE busy SET v = 1') for 1, 2;
+	$c->sync;
+	# nothing is pruned
+	$one->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT') if $name =~ /page/;
+	$session->query($_) for @statements;
+	$one->query('COMMIT') if $name =~ /page/;
+	$c->sync;
+	$one->query('UPDATE busy SET v = 7');
+	$c->sync;
+	both_are("SELECT v, (SELECT count(*) FROM mtm.conflict_history WHERE relname = 'busy') FROM busy", '7|0', $name);
+}
+
 # ---- a delta column that is no number ----
 
 $one->query($_) for 'CREATE TABLE account (id int PRIMARY KEY, n numeric NOT NULL, v int)', "SELECT mtm.set_delta_column('account', 'n')",

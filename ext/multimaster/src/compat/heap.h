@@ -10,6 +10,15 @@
 
 #include "access/heapam.h"
 #include "access/xact.h"
+#include "storage/bufmgr.h"
+#include "utils/rel.h"
+
+/* Pins the buffer, if it still has that page of the table */
+#if PG_VERSION_NUM >= 160000
+#define mtm_pin_recent(rel, block, buffer)	ReadRecentBuffer((rel)->rd_locator, MAIN_FORKNUM, block, buffer)
+#else
+#define mtm_pin_recent(rel, block, buffer)	ReadRecentBuffer((rel)->rd_node, MAIN_FORKNUM, block, buffer)
+#endif
 
 /* False: somebody else has changed the row, or is about to */
 static inline bool

@@ -17,6 +17,9 @@
  *	   updated while the index is read.
  * V4. Who wrote that a row lives had its lock, and had read all older generations.  So they
  *	   have nothing to add.
+ * V5. Of several rows about a key in one generation, the one that says most is replaced.  So
+ *	   as long as that one tells of the same life, and not of its end, the others have nothing
+ *	   to add either.  A session remembers where it is, and needs no index for a busy row.
  *
  *-------------------------------------------------------------------------
  */
@@ -44,6 +47,16 @@
 #define KEEP_SLOTS		4096
 /* A page with less room, for three rows, is pruned */
 #define PRUNE_BYTES		256
+#define PLACES			1024
+
+/* V5 */
+typedef struct Place
+{
+	uint64		key2;
+	merge_version born;
+	Buffer		buffer;			/* that had the page */
+	ItemPointerData root;		/* of the HOT chain */
+} Place;
 
 typedef struct Row
 {
@@ -53,7 +66,10 @@ typedef struct Row
 	bool		held;			/* this transaction has the row's lock: V3 */
 	int			generation;		/* where tid is; -1: nowhere */
 	ItemPointerData tid;
+	Place		place;			/* where tid was found */
 } Row;
+
+static Place places[PLACES];
 
 static Row *rows = NULL;
 static uint32 n_rows = 0;
@@ -115,39 +131,84 @@ mtm_versions_forget(void)
 
 /* ---- the tables ---- */
 
-static void
+/* Returns whether it is now the one to be replaced */
+static bool
 take_in(Row *row, int generation, Relation rel, HeapTuple tuple)
 {
 	Datum		values[VERSIONS_COLUMNS];
 	struct merge_row found = {.known = true};
 	bool		isnull;
+	bool		says_most;
 
 	for (int i = 0; i < VERSIONS_COLUMNS; i++)
 		values[i] = heap_getattr(tuple, i + 1, RelationGetDescr(rel), &isnull);
 	if (DatumGetObjectId(values[VERSIONS_RELATION - 1]) != row->key.relid ||
+		(uint64) DatumGetInt64(values[VERSIONS_KEY - 1]) != row->key.key ||
 		(uint64) DatumGetInt64(values[VERSIONS_KEY2 - 1]) != row->key.key2)
-		return;
+		return false;
 	found.version = DatumGetInt64(values[VERSIONS_VERSION - 1]);
 	found.born = DatumGetInt64(values[VERSIONS_BORN - 1]);
 	found.dead = DatumGetBool(values[VERSIONS_DEAD - 1]);
+	says_most = row->generation < 0 ||
+		(row->generation == generation &&
+		 (found.born != row->row.born ? found.born > row->row.born : found.version > row->row.version));
 	merge_together(&row->row, &found);
-	if (row->generation < 0)
+	if (says_most)
 	{
 		row->generation = generation;
 		row->tid = tuple->t_self;
 	}
+	return says_most;
 }
 
 /*
- * Adds what the generation knows; remembers where that is.
+ * Adds what a HOT chain knows, and gives up the buffer's pin.  Returns whether nobody sees any
+ * of it.
  *
- * As index_getnext_slot(), but for pruning.  That prunes a page which is filled up to its
+ * As index_fetch_heap(), but for pruning.  That prunes a page which is filled up to its
  * fillfactor after each update, and so at each commit that changes a busy row.
  */
-static void
-look_up(int generation, Row *row, Snapshot snapshot)
+static bool
+read_chain(Relation rel, int generation, Buffer buffer, ItemPointerData root, Row *row, Snapshot snapshot)
 {
-	Relation	rel = mtm_generation_open(generation, MTM_TABLE_VERSIONS, AccessShareLock);
+	ItemPointerData tid = root;
+	HeapTupleData tuple;
+	bool		first = true;
+	bool		all_dead;
+
+	/* without a lock, as PostgreSQL does it: a wrong answer does no harm */
+	if (PageGetHeapFreeSpace(BufferGetPage(buffer)) < PRUNE_BYTES)
+		heap_page_prune_opt(rel, buffer);
+	LockBuffer(buffer, BUFFER_LOCK_SHARE);
+	while (heap_hot_search_buffer(&tid, rel, buffer, snapshot, &tuple, &all_dead, first))
+	{
+		if (take_in(row, generation, rel, &tuple))
+			row->place = (Place) {row->key.key2, row->row.born, buffer, root};
+		first = false;
+	}
+	UnlockReleaseBuffer(buffer);
+	return first && all_dead;
+}
+
+/* V5.  The place may be anything by now: what is found there tells */
+static bool
+look_at_place(Relation rel, int generation, const Place *place, Row *row)
+{
+	Row			found = *row;
+
+	if (place->key2 != row->key.key2 || !BufferIsValid(place->buffer) ||
+		!mtm_pin_recent(rel, ItemPointerGetBlockNumber(&place->root), place->buffer))
+		return false;
+	(void) read_chain(rel, generation, place->buffer, place->root, &found, SnapshotSelf);
+	if (!found.row.known || found.row.dead || found.row.born != place->born)
+		return false;
+	*row = found;
+	return true;
+}
+
+static void
+look_in_index(Relation rel, int generation, Row *row, Snapshot snapshot)
+{
 	Relation	index = mtm_only_index_open(rel, AccessShareLock);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, snapshot, 1);
 	ScanKeyData key;
@@ -156,27 +217,33 @@ look_up(int generation, Row *row, Snapshot snapshot)
 	index_rescan(scan, &key, 1, NULL, 0);
 	while (index_getnext_tid(scan, ForwardScanDirection) != NULL)
 	{
-		ItemPointerData tid = scan->xs_heaptid;
-		Buffer		buffer = ReadBuffer(rel, ItemPointerGetBlockNumber(&tid));
-		HeapTupleData tuple;
-		bool		first = true;
-		bool		all_dead;
+		Buffer		buffer = ReadBuffer(rel, ItemPointerGetBlockNumber(&scan->xs_heaptid));
 
-		/* without a lock, as PostgreSQL does it: a wrong answer does no harm */
-		if (PageGetHeapFreeSpace(BufferGetPage(buffer)) < PRUNE_BYTES)
-			heap_page_prune_opt(rel, buffer);
-		LockBuffer(buffer, BUFFER_LOCK_SHARE);
-		while (heap_hot_search_buffer(&tid, rel, buffer, snapshot, &tuple, &all_dead, first))
-		{
-			take_in(row, generation, rel, &tuple);
-			first = false;
-		}
-		UnlockReleaseBuffer(buffer);
-		scan->kill_prior_tuple = first && all_dead;
+		scan->kill_prior_tuple = read_chain(rel, generation, buffer, scan->xs_heaptid, row, snapshot);
 	}
 	index_endscan(scan);
 	index_close(index, AccessShareLock);
-	relation_close(rel, AccessShareLock);
+}
+
+/*
+ * Adds what the generation knows; remembers where that is.  The newest one is about to be
+ * written, and stays locked for that; the others must be free to be emptied.
+ */
+static void
+look_up(int generation, bool is_newest, Row *row, Snapshot snapshot)
+{
+	Relation	rel = mtm_generation_open(generation, MTM_TABLE_VERSIONS, is_newest ? RowExclusiveLock : AccessShareLock);
+	Place	   *place = &places[row->key.key2 % PLACES];
+
+	if (!is_newest || snapshot != SnapshotSelf)
+		look_in_index(rel, generation, row, snapshot);
+	else if (!look_at_place(rel, generation, place, row))
+	{
+		look_in_index(rel, generation, row, snapshot);
+		if (row->row.known && !row->row.dead)
+			*place = row->place;
+	}
+	relation_close(rel, is_newest ? NoLock : AccessShareLock);
 }
 
 static void
@@ -193,7 +260,7 @@ look_up_all(Row *row, bool fresh)
 			continue;
 		if (fresh && snapshot == SnapshotSelf)
 			snapshot = RegisterSnapshot(GetLatestSnapshot());
-		look_up(used[i], row, snapshot);
+		look_up(used[i], i == 0, row, snapshot);
 	}
 	if (snapshot != SnapshotSelf)
 		UnregisterSnapshot(snapshot);
