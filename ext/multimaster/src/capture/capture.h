@@ -169,6 +169,8 @@ typedef struct MtmRelation
 	Oid			identity_index;
 	uint64		row_seed;		/* for the whole row as a key */
 	const char *cannot_merge;	/* asynchronous cluster: why its rows can't be; else NULL */
+	char	   *description;	/* by mtm_encode_description() */
+	int			description_len;
 
 	/* declared in this transaction's changes */
 	bool		declared;
@@ -256,6 +258,8 @@ extern void mtm_key_set_reset(void);
 
 /* ---- encoding (encode.c) ---- */
 
+/* The part of the next one that is the same in each transaction */
+extern void mtm_encode_description(StringInfo out, const MtmRelation *rel);
 extern void mtm_encode_relation(StringInfo out, const MtmRelation *rel);
 extern void mtm_encode_version(StringInfo out, const MtmRowKey *row);
 extern void mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row);

@@ -255,11 +255,8 @@ put_old_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row)
 }
 
 void
-mtm_encode_relation(StringInfo out, const MtmRelation *rel)
+mtm_encode_description(StringInfo out, const MtmRelation *rel)
 {
-	int			start = begin_record(out, MTM_CHANGE_RELATION);
-
-	put_number(out, rel->number);
 	put_string(out, rel->nspname);
 	put_string(out, rel->relname);
 	appendStringInfoCharMacro(out, rel->identity < 0 ? 1 : 0);
@@ -269,6 +266,15 @@ mtm_encode_relation(StringInfo out, const MtmRelation *rel)
 		put_string(out, rel->columns[i].name);
 		appendStringInfoCharMacro(out, rel->columns[i].key ? 1 : 0);
 	}
+}
+
+void
+mtm_encode_relation(StringInfo out, const MtmRelation *rel)
+{
+	int			start = begin_record(out, MTM_CHANGE_RELATION);
+
+	put_number(out, rel->number);
+	appendBinaryStringInfo(out, rel->description, rel->description_len);
 	end_record(out, start);
 }
 

@@ -283,6 +283,21 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 }
 
 static void
+build_description(MtmRelation *rel)
+{
+	MemoryContext old = MemoryContextSwitchTo(MemoryContextGetParent(rel->context));
+	StringInfoData bytes;
+
+	/* no larger than it is: there may be thousands */
+	initStringInfo(&bytes);
+	MemoryContextSwitchTo(old);
+	mtm_encode_description(&bytes, rel);
+	rel->description = memcpy(palloc(bytes.len), bytes.data, bytes.len);
+	rel->description_len = bytes.len;
+	pfree(bytes.data);
+}
+
+static void
 build_keys(MtmRelation *rel, Relation heap)
 {
 	List	   *indexes = RelationGetIndexList(heap);
@@ -508,6 +523,7 @@ build(Relation heap)
 		if (rel->kind == MTM_RELATION_CAPTURED)
 			build_keys(rel, heap);
 		build_columns(rel);
+		build_description(rel);
 		if (mtm_shared->eventual && rel->kind == MTM_RELATION_CAPTURED)
 			rel->cannot_merge = why_not_merged(rel, heap);
 		/* triggers that the applier fires */

@@ -133,7 +133,7 @@ MtmUniqueResult
 mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, const MtmMergeEntry *entry)
 {
 	ResultRelInfo *relinfo = table->relinfo;
-	Oid			identity = mtm_identity_index(table->rel);
+	Oid			identity = mtm_relation(table->rel)->identity_index;
 
 	for (int i = 0; i < relinfo->ri_NumIndices; i++)
 	{
