@@ -9,8 +9,11 @@ OBJS = $(SRCS:.c=.o)
 
 CORE = ../../core
 PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/compat/minor.h
+# Each statement passes dozens of our functions.  They call each other directly, not through the
+# dynamic linker's table; PostgreSQL sees to that only from 16 on.
+PG_CFLAGS = -fno-semantic-interposition -fno-plt
 SHLIB_LINK_INTERNAL = $(libpq)
-SHLIB_LINK = $(CORE)/libmtmcore.a -lcrypto -lmicrohttpd
+SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -lmicrohttpd
 # a change of a header rebuilds everything: simple, and never wrong
 ALL_HEADERS = $(wildcard src/*.h src/*/*.h $(CORE)/*/*.h)
 
