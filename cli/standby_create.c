@@ -138,6 +138,8 @@ clear_unfinished(const struct standby *s, const struct primary *p, struct grante
 static void
 undo(const struct creation *c, const struct primary *p, const struct granted *g)
 {
+	bool		undone;
+
 	if (option_given(c->inv, OPT_KEEP))
 	{
 		unlink(unfinished_path(&c->s));
@@ -146,10 +148,16 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 	}
 	server_end_for_good(c->s.dir, STANDBY_ANSWER_MS);
 	server_forget_zombie(c->s.dir);
-	if (!primary_undo(&c->s, p, g))
-		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
+	undone = primary_undo(&c->s, p, g);
 	(void) standby_unregister(&c->s);
-	if (directory_clear(c->s.dir) && directory_clear(c->s.side))
+	if (!undone)
+	{
+		/* the record of it stays, as after a kill */
+		(void) directory_clear(c->s.dir);
+		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
+		hint("Give the same command again when the primary answers: it removes them first.");
+	}
+	else if (directory_clear(c->s.dir) && directory_clear(c->s.side))
 		progress("what was made in %s and on the primary was removed", c->s.dir);
 }
 
@@ -396,7 +404,7 @@ create(const struct invocation *inv, const char *host)
 		/* only when they are empty: --keep leaves them */
 		if (made_side || c.again)
 			rmdir(c.s.side);
-		if (made_dir || c.again)
+		if ((made_dir || c.again) && access(unfinished_path(&c.s), F_OK) != 0)
 			rmdir(c.s.dir);
 	}
 	else

@@ -82,26 +82,41 @@ rename "$passfile.away", $passfile or die $!;
 # --- interrupted -------------------------------------------------------------
 
 $c->query(1, 'CREATE TABLE big AS SELECT i, repeat(md5(i::text), 20) FROM generate_series(1, 100000) i');
-my $pid = open(my $out, '-|') // die "fork: $!";
-if ($pid == 0)
+
+# Returns what it has said, and leaves its status in $?
+sub while_it_copies
 {
-	open STDERR, '>&', \*STDOUT;
-	exec $ENV{MTM} // "$FindBin::Bin/../../cli/mtm", @add, '--host', '127.0.0.1';
+	my ($code) = @_;
+	my $text = '';
+	my $pid = open(my $out, '-|') // die "fork: $!";
+	if ($pid == 0)
+	{
+		open STDERR, '>&', \*STDOUT;
+		exec $ENV{MTM} // "$FindBin::Bin/../../cli/mtm", @add, '--host', '127.0.0.1';
+	}
+	while (my $line = <$out>)
+	{
+		$text .= $line;
+		$code->($pid) if $line =~ /^copying/;
+	}
+	close $out;
+	return $text;
 }
-$said = '';
-while (my $line = <$out>)
-{
-	$said .= $line;
-	kill 'INT', $pid if $line =~ /^copying/;
-}
-close $out;
+
+$said = while_it_copies(sub { kill 'INT', @_ });
 is($? >> 8, 7, 'interrupted while it was copied') or diag($said);
 like($said, qr/max_slot_wal_keep_size on the primary is now/, 'after the slot got a limit');
 nothing_was_made('given up');
 
+$said = while_it_copies(sub { $c->kill(1) });
+isnt($?, 0, 'the source dies while it is copied');
+like($said, qr/are left on the primary.*same command again/s, 'which cannot be undone there');
+$c->start(1);
+$c->wait_online(60);
+
 # --- and it works -------------------------------------------------------------
 
-like(mtm_ok('without an obstacle', @add, '--host', '127.0.0.1'), qr/node \d is online/, 'it becomes a node');
+like(mtm_ok('without an obstacle', @add, '--host', '127.0.0.1'), qr/earlier attempt.*node \d is online/s, 'it tidies up, and becomes a node');
 is($c->query(1, $set), '', 'the limit is gone with the slot');
 unlike(slurp("$dir/postgresql.auto.conf"), qr/max_slot_wal_keep_size/, 'and did not come along');
 ok(-e "$dir.mtm/standby_c_new.service", 'a unit for the system is there');
