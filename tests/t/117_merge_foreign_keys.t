@@ -154,6 +154,12 @@ begin_with($parent, child('ON DELETE CASCADE'));
 apart('UPDATE parent SET u = 7 WHERE id = 2', 'UPDATE parent SET u = 7 WHERE id = 1; INSERT INTO child VALUES (1, 0, 2)');
 rows_are('{1}|', 'a row that loses by a unique key is deleted like any other');
 
+begin_with('CREATE DOMAIN d AS int', $parent =~ s/u int/u d/r, child(''));
+$one->query('ALTER DOMAIN d ADD CHECK (VALUE > 1) NOT VALID');
+settle();
+apart('DELETE FROM parent', 'INSERT INTO child VALUES (1, 0, 1), (2, 0, 2)');
+rows_are('{2}|{{2,2}}', 'a row that its domain no longer allows stays deleted, and others come back');
+
 # What is checked again in the same transaction counts again
 begin_with($parent, child('ON DELETE CASCADE'));
 apart("SET LOCAL session_replication_role = replica; INSERT INTO child VALUES (7, 0, 7); RESET session_replication_role; $delete",

@@ -473,7 +473,7 @@ find_deleted(const Key *key, const char *where, Oid *types, Datum *values)
 	List	   *deleted = mtm_deleted_rows(key->parent);
 	Oid			all_types[INDEX_MAX_KEYS + 1];
 	Datum		all_values[INDEX_MAX_KEYS + 1];
-	char	   *query = psprintf("SELECT 1 FROM (SELECT ($%d::%s).*) x WHERE %s", key->n + 1, table_name(key->parent), where);
+	char	   *query = psprintf("SELECT ROW() FROM (SELECT ($%d::%s).*) x WHERE %s", key->n + 1, table_name(key->parent), where);
 	ListCell   *lc;
 
 	memcpy(all_types, types, sizeof(Oid) * key->n);
@@ -481,8 +481,12 @@ find_deleted(const Key *key, const char *where, Oid *types, Datum *values)
 	all_types[key->n] = TEXTOID;
 	foreach(lc, deleted)
 	{
+		char		index[NAMEDATALEN];
+		List	   *found = NIL;
+
 		all_values[key->n] = CStringGetTextDatum(lfirst(lc));
-		if (run(key->parent, query, key->n + 1, all_types, all_values, NULL) > 0)
+		/* a domain's constraint that is NOT VALID may be against reading it */
+		if (try_own(key->parent, query, key->n + 1, all_types, all_values, &found, index) && found != NIL)
 			return lfirst(lc);
 	}
 	return NULL;
