@@ -21,6 +21,7 @@
  */
 #include "postgres.h"
 
+#include "common/int.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/atomics.h"
@@ -235,12 +236,49 @@ raise_exhausted(const MtmSessionSequence *seq)
 					name, (long long) seq->def.min)));
 }
 
+/* Asynchronous cluster: what no block of a node's own can give */
+static void
+check_stripes_will_do(const MtmSessionSequence *seq, int ahead)
+{
+	int64		most = mtm_stripe_values(&seq->def) / (ahead + 1);
+
+	if (mtm_monotonic_sequences)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("sequences cannot be monotonic in an asynchronous cluster"),
+				 errhint("Set multimaster.monotonic_sequences to off.")));
+	if (most == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("range of sequence \"%s\" is too small for COPY in an asynchronous cluster", get_rel_name(seq->relid)),
+				 errhint("Use INSERT, or copy the column's values, too.")));
+	if (seq->def.cache > most)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("CACHE of sequence \"%s\" is too large for an asynchronous cluster", get_rel_name(seq->relid)),
+				 errdetail("A session would take values that belong to other nodes."),
+				 errhint("Use ALTER SEQUENCE ... CACHE %lld, or less.", (long long) most)));
+}
+
+/* Asynchronous cluster: the next block of this node's stripes.  spent: the one before */
+static bool
+grant_own(const MtmSessionSequence *seq, const MtmBlock *spent, MtmPosition from, int64 want, MtmGrant *grant)
+{
+	mtm_require_writable();
+	check_stripes_will_do(seq, spent->ahead);
+	/* B2: what is left of it a COPY may draw at any time */
+	if (spent->version >= 0 && from.next >= Min(spent->first, spent->last) && from.next <= Max(spent->first, spent->last))
+		from.exhausted |= pg_add_s64_overflow(spent->last, seq->def.increment, &from.next);
+	return mtm_position_take_own(&from, &seq->def, (spent->ahead + 1) * seq->def.cache, want, grant);
+}
+
 /* Get a block, or wait for somebody else who does; the caller looks again */
 static void
 fetch(MtmSessionSequence *seq, int64 spent_version)
 {
 	ConditionVariable *fetched = &shared->set[set_of(seq->relid)].fetched;
 	MtmBlock   *block;
+	MtmBlock	spent = {0};
 	MtmPosition page;
 	int64		want = 0;
 	bool		mine = false;
@@ -258,6 +296,7 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 		{
 			block->fetching_pid = MyProcPid;
 			want = size_to_ask_for(block, &seq->def);
+			spent = *block;
 			mine = true;
 			wait = false;
 		}
@@ -278,7 +317,8 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 
 		mtm_altered_known_names(seq->relid, &nspname, &name);
 		mtm_sequence_page(seq->relid, &seq->def, &page);
-		if (!mtm_request_grant(nspname, name, &seq->def, &page, want, &grant))
+		if (mtm_shared->eventual ? !grant_own(seq, &spent, page, want, &grant) :
+			!mtm_request_grant(nspname, name, &seq->def, &page, want, &grant))
 			raise_exhausted(seq);
 		(void) take_grant(seq, &grant);
 		pfree(name);

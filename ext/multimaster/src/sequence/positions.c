@@ -172,13 +172,20 @@ mtm_position_delete(const char *nspname, const char *relname)
 
 /* ---- arithmetic ---- */
 
-/* How many values there are from here to the end of the range */
+/* How many values follow this one in the range */
+static uint64
+values_after(int64 value, const MtmSequenceDef *def)
+{
+	if (def->increment > 0)
+		return ((uint64) def->max - (uint64) value) / (uint64) def->increment;
+	return ((uint64) value - (uint64) def->min) / (UINT64CONST(0) - (uint64) def->increment);
+}
+
+/* With this one.  All that a bigint has are one more than can be counted */
 static uint64
 values_from(int64 value, const MtmSequenceDef *def)
 {
-	if (def->increment > 0)
-		return ((uint64) def->max - (uint64) value) / (uint64) def->increment + 1;
-	return ((uint64) value - (uint64) def->min) / (UINT64CONST(0) - (uint64) def->increment) + 1;
+	return Min(values_after(value, def), PG_UINT64_MAX - 1) + 1;
 }
 
 bool
@@ -216,40 +223,46 @@ mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want, MtmGr
 /* Values of a stripe: a small range has room for one of each node, too */
 #define STRIPE_VALUES	1024
 
-bool
-mtm_position_take_own(const MtmPosition *page, const MtmSequenceDef *def, int64 want, MtmGrant *grant)
+int64
+mtm_stripe_values(const MtmSequenceDef *def)
 {
 	uint64		all = values_from(def->increment > 0 ? def->min : def->max, def);
-	uint64		stripe = Min(Max(all / (STRIPE_VALUES * MTM_MAX_NODES), 1), STRIPE_VALUES);
+
+	return (int64) Min(Max(all / (STRIPE_VALUES * MTM_MAX_NODES), 1), STRIPE_VALUES);
+}
+
+bool
+mtm_position_take_own(const MtmPosition *page, const MtmSequenceDef *def, int64 least, int64 want, MtmGrant *grant)
+{
+	int64		start = def->increment > 0 ? def->min : def->max;
+	uint64		all = values_from(start, def);
+	uint64		stripe = (uint64) mtm_stripe_values(def);
 	uint64		me = mtm_shared->my_id - 1;
 	bool		in_range = !page->exhausted && page->next >= def->min && page->next <= def->max;
 	/* places in the range, counted from its beginning */
-	uint64		place = in_range ? all - values_from(page->next, def) : 0;
-	int64		first = in_range ? page->next : def->increment > 0 ? def->min : def->max;
+	uint64		place = in_range ? values_after(start, def) - values_after(page->next, def) : 0;
+	int64		first = in_range ? page->next : start;
 	uint64		mine;
 	uint64		left;
 
 	if (!in_range && !def->cycle)
 		return false;
 	mine = place / stripe / MTM_MAX_NODES * MTM_MAX_NODES + me;
-	if (mine < place / stripe)
+	if (mine < place / stripe || (mine + 1) * stripe - place < (uint64) least)
 		mine += MTM_MAX_NODES;
-	if (mine > place / stripe)
+	if (mine > (all - 1) / stripe || all - Max(mine * stripe, place) < (uint64) least)
 	{
-		uint64		step = mine * stripe - place;
-
-		if (mine * stripe >= all)
-		{
-			/* this node's part of the range is used up */
-			if (!def->cycle || place == 0)
-				return false;
-			page = &(MtmPosition) {.exhausted = true};
-			return mtm_position_take_own(page, def, want, grant);
-		}
-		first += (int64) step * def->increment;
-		place += step;
+		/* this node's part of the range is used up */
+		if (!def->cycle || place == 0)
+			return false;
+		return mtm_position_take_own(&(MtmPosition) {.exhausted = true}, def, least, want, grant);
 	}
-	left = Min((mine + 1) * stripe, all) - place;
+	if (mine * stripe > place)
+	{
+		first += (int64) (mine * stripe - place) * def->increment;
+		place = mine * stripe;
+	}
+	left = Min((mine + 1) * stripe - place, all - place);
 	grant->first = first;
 	grant->count = (int64) Min((uint64) Max(want, 1), left);
 	grant->last = first + (grant->count - 1) * def->increment;

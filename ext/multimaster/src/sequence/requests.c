@@ -108,8 +108,6 @@ mtm_request_grant(const char *nspname, const char *relname, const MtmSequenceDef
 	Request		answer;
 
 	mtm_require_writable();
-	if (mtm_shared->eventual)
-		return mtm_position_take_own(local, def, want, grant);
 	SpinLockAcquire(&request->mutex);
 	/* unique among those who have had this slot */
 	last_number = request->number = Max(request->number, last_number) + 1;

@@ -70,8 +70,10 @@ extern void mtm_position_delete(const char *nspname, const char *relname);
 extern bool mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want,
 							  MtmGrant *grant);
 /* Asynchronous cluster: of this node's part of the range, from where the page stands on */
-extern bool mtm_position_take_own(const MtmPosition *page, const MtmSequenceDef *def, int64 want,
+extern bool mtm_position_take_own(const MtmPosition *page, const MtmSequenceDef *def, int64 least, int64 want,
 								  MtmGrant *grant);
+/* No such block is longer; least must not be */
+extern int64 mtm_stripe_values(const MtmSequenceDef *def);
 extern int64 mtm_block_size_limit(const MtmSequenceDef *def);
 
 /* ---- requests.c ---- */

@@ -1,0 +1,49 @@
+# Sequences of nodes that write without asking each other: no value twice, whatever the definition,
+# and an error where a node's own values cannot do.
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin;
+
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['statement_timeout=30s']);
+my @sessions = map { $c->session($_) } ($c->nodes) x 3;
+my $tables = 0;
+
+sub table_with
+{
+	my ($type, $options) = @_;
+	my $t = 't' . $tables++;
+	$c->query(1, "CREATE TABLE $t (id $type GENERATED ALWAYS AS IDENTITY ($options), n int)");
+	$c->sync;
+	return $t;
+}
+
+sub copy { my ($t, $n) = @_; return "COPY $t (n) FROM PROGRAM 'seq $n'"; }
+sub insert { my ($t, $n) = @_; return "INSERT INTO $t (n) SELECT generate_series(1, $n)"; }
+
+# On each node two sessions copy and one inserts, through many blocks
+for my $options ('CACHE 1', 'CACHE 20', 'CACHE 300', 'INCREMENT -7 CACHE 3', 'START 1023 CACHE 5', 'MAXVALUE 1000000 CACHE 7',
+	'MINVALUE -9223372036854775808')
+{
+	my $t = table_with('bigint', $options);
+	$sessions[$_]->send($_ < 4 ? copy($t, 5000) : insert($t, 5000)) for 0 .. $#sessions;
+	is(join('', map { ($_->receive)[1] // '' } @sessions), '', "$options: all get values");
+	$c->everywhere_is("SELECT count(DISTINCT id) FROM $t", 30_000, 'and no two the same');
+}
+
+my $t = table_with('int', 'CACHE 1024');
+is(($c->try(1, insert($t, 3000)))[1], '', 'a session takes a whole block at once');
+like(($c->try(1, copy($t, 3000)))[1], qr/^0A000: .*CACHE 512, or less/s, 'COPY needs room for twice as many');
+like(($c->try(1, insert(table_with('int', 'CACHE 1025'), 1)))[1], qr/^0A000: .*CACHE 1024, or less/s, 'more than a block');
+like(($c->try(1, "SET multimaster.monotonic_sequences = on; " . insert($t, 1)))[1], qr/^0A000: .*monotonic/, 'nobody can be asked who drew last');
+
+$t = table_with('smallint', 'MAXVALUE 40 CYCLE');
+is($c->query(2, insert($t, 4) . ' RETURNING id'), "2\n18\n34\n2", 'a node has each sixteenth value of a small range');
+like(($c->try(1, copy($t, 3)))[1], qr/^0A000: .*too small for COPY/, 'which leaves COPY no room');
+like(($c->try(2, insert(table_with('smallint', 'MAXVALUE 40'), 4)))[1], qr/^2200H: /, 'and comes to its end');
+
+done_testing;
