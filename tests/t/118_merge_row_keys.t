@@ -132,4 +132,13 @@ like(($c->try(1, "UPDATE account SET n = 0 WHERE id = $_"))[1], qr/^22003: .*del
 $c->sync;
 both_are('SELECT array_agg(n ORDER BY id) FROM account', '{Infinity,NaN}', 'and it stays what it is');
 
+$one->query($_) for 'INSERT INTO account VALUES (3, 1.000)', 'UPDATE account SET n = 5 WHERE id = 3';
+$c->sync;
+both_are('SELECT n FROM account WHERE id = 3', '5', 'a number has the decimals that it was given');
+
+$one->query($_) for 'CREATE TABLE parted (id int, n int NOT NULL) PARTITION BY RANGE (n)',
+	'CREATE TABLE part PARTITION OF parted (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)';
+like(($c->try(1, "SELECT mtm.set_delta_column('$_', 'n')"))[1], qr/^0A000: .*partition key/s, "$_: a sum could belong elsewhere")
+	for 'parted', 'part';
+
 done_testing;

@@ -30,11 +30,13 @@
 #include "fmgr.h"
 #include "optimizer/optimizer.h"
 #include "utils/builtins.h"
+#include "utils/datum.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/numeric.h"
+#include "utils/partcache.h"
 #include "utils/rel.h"
 
 #include "capture.h"
@@ -118,6 +120,16 @@ is_checked(Relation rel, AttrNumber attnum)
 	return bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, attrs);
 }
 
+static bool
+decides_partition(Relation rel, AttrNumber attnum)
+{
+	int			member = attnum - FirstLowInvalidHeapAttributeNumber;
+	Bitmapset  *attrs = NULL;
+
+	pull_varattnos((Node *) RelationGetPartitionQual(rel), 1, &attrs);
+	return bms_is_member(member, attrs) || has_partition_attrs(rel, bms_make_singleton(member), NULL);
+}
+
 const char *
 mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 {
@@ -133,6 +145,8 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 		return "a delta column in an index";
 	if (is_checked(rel, attnum))
 		return "a delta column in a CHECK constraint";
+	if (decides_partition(rel, attnum))
+		return "a delta column in a partition key";
 	return NULL;
 }
 
@@ -254,6 +268,11 @@ mtm_delta_sum(Oid type, Datum value, Datum after, Datum before)
 		default:
 			/* it has not changed (mtm_delta_check), but its difference to itself is NaN */
 			if (!is_finite(before))
+				return value;
+			/* a sum has the most decimals of all three; without a conflict, the origin's are to stay */
+			if (datum_image_eq(value, before, false, -1))
+				return after;
+			if (datum_image_eq(after, before, false, -1))
 				return value;
 			return DirectFunctionCall2(numeric_add, value, DirectFunctionCall2(numeric_sub, after, before));
 	}
