@@ -25,7 +25,8 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 	my $add = sub { $c->query($_, 'UPDATE counter SET n = n + 1'), $added++ for @_ };
 
 	$c->query(1, $_) for 'CREATE TABLE counter (id int PRIMARY KEY, n int NOT NULL)', "SELECT mtm.set_delta_column('counter', 'n')",
-		'INSERT INTO counter VALUES (1, 0)', 'CREATE TABLE t (id bigint PRIMARY KEY, v int)';
+		'INSERT INTO counter VALUES (1, 0)', 'CREATE TABLE t (id bigint PRIMARY KEY, v int)',
+		'CREATE TABLE no_key (a int UNIQUE, b int UNIQUE)';
 	$c->sync;
 	for my $node ($c->nodes)
 	{
@@ -33,11 +34,18 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		like(($c->try(1, $update))[1], qr/^55000: .*node 3 runs release \Q$v\E/, "$v: no update before all have it") if $too_early;
 		$add->($c->nodes);
 
+		if ($node == 3)
+		{
+			$c->query(3, 'CREATE TABLE sent (id int PRIMARY KEY); INSERT INTO sent VALUES (1); ALTER TABLE sent ADD r float8 DEFAULT random()');
+			$c->everywhere_is('SELECT count(r) FROM sent', 1, "$v: rows that come with its statement arrive");
+		}
+
 		# Only the version that the old release wrote tells the new one which row stays.  (After a
 		# start a node's clock is ahead, so only with the first node is it known which.)
 		my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
 		kill 'STOP', @exchange;
 		$c->query($_, "INSERT INTO t VALUES ($node, $_)") for $node % 3 + 1, $node;
+		$c->query($_, "INSERT INTO no_key VALUES (1, $_)") for $node == 3 ? $c->nodes : ();
 		$c->kill($node);
 		kill 'CONT', @exchange[ grep { $_ != $node - 1 } 0 .. 2 ];
 		$add->(grep { $_ != $node } $c->nodes);
@@ -48,6 +56,7 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		$c->everywhere_is('SELECT n FROM counter', $added, "$v: node $node has moved, and nothing is lost");
 	}
 	$c->everywhere_is('SELECT v FROM t WHERE id = 1', 1, "$v: versions of rows are found by the new release");
+	$c->everywhere_is('SELECT b FROM no_key', 1, "$v: its row without a key loses by a unique index");
 	$c->is_identical("$v: on each node");
 
 	if ($v =~ /^1\.[23]$/)

@@ -262,6 +262,17 @@ new_column_is_local(const MtmRowSource *source)
 	return result;
 }
 
+/* Asynchronous cluster: whatever is remembered of its key, a deletion too, was of an earlier row */
+static void
+record_new_life(StringInfo change, const MtmRelation *rel, TupleTableSlot *row)
+{
+	MtmRowKey	key;
+
+	mtm_writeset_count_row();
+	mtm_row_key(rel, row, &key);
+	mtm_encode_version(change, &key);
+}
+
 /* As inserts */
 static void
 send_inserts(Relation heap, MtmRelation *rel)
@@ -285,6 +296,8 @@ send_inserts(Relation heap, MtmRelation *rel)
 		old = MemoryContextSwitchTo(context);
 		settings = rel->text_settings ? mtm_text_settings_begin() : 0;
 		initStringInfo(&change);
+		if (mtm_shared->eventual && rel->identity >= 0 && rel->cannot_merge == NULL)
+			record_new_life(&change, rel, slot);
 		mtm_encode_insert(&change, rel, slot);
 		mtm_writeset_append(&change);
 		mtm_text_settings_end(settings);

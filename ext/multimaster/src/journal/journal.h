@@ -187,6 +187,14 @@ extern void mtm_versions_forget(void);
 
 /* ---- writing (write.c) ---- */
 
+/* First byte of an entry's changes: the lowest that will do, since older builds stop at a higher one */
+typedef enum MtmJournalFormat
+{
+	MTM_JOURNAL_PLAIN = 1,
+	MTM_JOURNAL_DELETES_WITHOUT_KEY = 2,
+	MTM_JOURNAL_NEWEST = MTM_JOURNAL_DELETES_WITHOUT_KEY
+} MtmJournalFormat;
+
 typedef struct MtmJournalEntry
 {
 	merge_version place;
@@ -199,7 +207,7 @@ typedef struct MtmJournalEntry
 /* A transaction of a client */
 extern MtmJournalEntry mtm_journal_pre_commit(void);
 /* The write set as an entry of its own, now: what the applier does by itself */
-extern void mtm_journal_write_own(void);
+extern void mtm_journal_write_own(MtmJournalFormat format);
 
 /* An entry of another node, for those that fetch from here */
 typedef struct MtmJournalWriter MtmJournalWriter;

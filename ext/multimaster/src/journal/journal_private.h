@@ -29,9 +29,6 @@
 #define VERSIONS_DEAD		6
 #define VERSIONS_COLUMNS	6
 
-/* First byte of an entry's changes.  Another layout gets the next number. */
-#define JOURNAL_FORMAT		1
-
 /* ---- read.c ---- */
 
 extern void mtm_journal_read_init(void);

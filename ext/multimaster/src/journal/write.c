@@ -223,9 +223,8 @@ copy_changes(MtmJournalWriter *w, Numbers *numbers)
 }
 
 static MtmJournalEntry
-write_entry(void)
+write_entry(char format)
 {
-	static const char format = JOURNAL_FORMAT;
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster journal",
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
@@ -256,12 +255,12 @@ MtmJournalEntry
 mtm_journal_pre_commit(void)
 {
 	mtm_require_writable();
-	return write_entry();
+	return write_entry(MTM_JOURNAL_PLAIN);
 }
 
 void
-mtm_journal_write_own(void)
+mtm_journal_write_own(MtmJournalFormat format)
 {
-	(void) write_entry();
+	(void) write_entry((char) format);
 	mtm_writeset_reset();
 }

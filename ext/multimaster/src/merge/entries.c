@@ -209,10 +209,11 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	char		format;
 
 	(void) read_input(input, &format, 1);
-	if (format != 1)
+	if (format < MTM_JOURNAL_PLAIN || format > MTM_JOURNAL_NEWEST)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("an entry was written by version %d of the journal, this build reads up to 1", format),
+				 errmsg("an entry was written by version %d of the journal, this build reads up to %d", format,
+						MTM_JOURNAL_NEWEST),
 				 errhint("Install the release of multimaster on this node that the others have.")));
 	reader = mtm_change_reader_create(entry_context, read_input, input);
 	MemoryContextSwitchTo(mtm_change_context);

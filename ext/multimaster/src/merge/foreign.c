@@ -295,7 +295,7 @@ run_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List 
 	}
 	PG_END_TRY();
 	if (!mtm_writeset_is_empty())
-		mtm_journal_write_own();
+		mtm_journal_write_own(MTM_JOURNAL_PLAIN);
 	return processed;
 }
 

@@ -12,6 +12,8 @@
  *	   did, all is taken back and the entry is merged anew.
  * M3. What loses goes into the history.
  * M4. So a merge that has waited for a session ends like one that came after it.
+ * M5. A row that has a key and no version is not judged.  It comes with a statement that has
+ *	   emptied the table, while nobody else writes (ddl/row_source.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -170,6 +172,34 @@ confirm_absent(MtmTable *table, TupleTableSlot *slot, bool inserted, const MtmRo
 			 errmsg("a session of this node has inserted the same key meanwhile")));
 }
 
+/* Nobody changes such a row, and it comes once.  Only a unique key deletes it (unique.c) */
+static void
+merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, const MtmMergeEntry *entry)
+{
+	TupleTableSlot *slot;
+	MtmUniqueResult unique;
+
+	if (change->kind == MTM_CHANGE_DELETE)
+	{
+		ItemPointerData tid;
+
+		if (!mtm_lookup(table, link, change))
+			return;
+		tid = table->old_slot->tts_tid;
+		if (mtm_row_delete(table, &tid) == TM_Ok)
+			mtm_foreign_gone(table->rel, table->old_slot, entry->context);
+		return;
+	}
+	slot = mtm_row_new(table, link, change, NULL);
+	while ((unique = mtm_unique_settle(table, slot, NULL, entry)) == MTM_UNIQUE_CHANGED)
+		mtm_merge_look_again(table);
+	if (unique == MTM_UNIQUE_LOST)
+		return;
+	mtm_row_insert(table, link, slot);
+	if (entry->checked)
+		mtm_foreign_written(table->rel, slot, NULL, entry->context);
+}
+
 static void
 merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {
@@ -178,14 +208,15 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	struct merge_change c = {op, entry->version, change->life, change->replaced, entry->horizon};
 	const MtmRelation *rel = mtm_relation(table->rel);
 
-	/* nobody can have changed it, and it comes once */
 	if (rel->identity < 0)
 	{
-		TupleTableSlot *slot = mtm_row_new(table, link, change, NULL);
-
-		mtm_row_insert(table, link, slot);
-		if (entry->checked)
-			mtm_foreign_written(table->rel, slot, NULL, entry->context);
+		merge_without_key(table, link, change, entry);
+		return;
+	}
+	/* M5 */
+	if (op == MERGE_OP_INSERT && change->life == 0)
+	{
+		mtm_row_insert(table, link, mtm_row_new(table, link, change, NULL));
 		return;
 	}
 	for (;;)

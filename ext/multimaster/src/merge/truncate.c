@@ -63,8 +63,8 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 		struct merge_row row;
 
 		CHECK_FOR_INTERRUPTS();
-		/* all nodes had the same rows, see mtm_truncate_needs_all() */
-		if (mtm_relation(rel)->identity < 0)
+		/* all nodes had the same rows, see mtm_truncate_needs_all(); or nobody can write any */
+		if (mtm_relation(rel)->identity < 0 || mtm_relation(rel)->cannot_merge != NULL)
 		{
 			simple_table_tuple_delete(rel, &slot->tts_tid, GetActiveSnapshot());
 			continue;

@@ -8,6 +8,10 @@
  * so every node comes to the same, as often as it is made.  By version, two rows could
  * delete each other.
  *
+ * In a table without a key the lower row stays, and of two that are the same, one.  With one
+ * unique index each node is left with the lowest by itself.  With more, a row may have beaten
+ * another one here, and elsewhere have lost before they met; so the others are told.
+ *
  * To find the other row may mean to wait for a session, which may have changed either.  So
  * nothing is chosen before both are locked as they were found (rows.c, M4).
  *
@@ -63,6 +67,47 @@ compare_keys(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
 	return 0;
 }
 
+static const char *
+value_text(TupleTableSlot *row, AttrNumber attnum)
+{
+	bool		isnull;
+	Datum		value = slot_getattr(row, attnum, &isnull);
+	Oid			output;
+	bool		is_varlena;
+
+	if (isnull)
+		return NULL;
+	getTypeOutputInfo(TupleDescAttr(row->tts_tupleDescriptor, attnum - 1)->atttypid, &output, &is_varlena);
+	return OidOutputFunctionCall(output, value);
+}
+
+/* As text, which each type has.  Columns by name: their order may differ after a join */
+static int
+compare_rows(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
+{
+	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
+	int			settings = mtm_text_settings_begin();
+	const char *deciding = NULL;
+	int			result = 0;
+
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const MtmColumn *column = &rel->columns[i];
+		const char *x = value_text(a, column->attnum);
+		const char *y = value_text(b, column->attnum);
+		int			order = x != NULL && y != NULL ? strcmp(x, y) : (x == NULL) - (y == NULL);
+
+		if (order != 0 && (deciding == NULL || strcmp(column->name, deciding) < 0))
+		{
+			deciding = column->name;
+			result = order;
+		}
+	}
+	mtm_text_settings_end(settings);
+	MemoryContextSwitchTo(old);
+	return result;
+}
+
 void
 mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 {
@@ -73,14 +118,17 @@ mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 	StringInfoData change;
 
 	initStringInfo(&change);
-	mtm_row_key(rel, row, &key);
 	mtm_writeset_declare(rel);
 	mtm_writeset_count_row();
-	mtm_encode_version(&change, &key);
+	if (rel->identity >= 0)
+	{
+		mtm_row_key(rel, row, &key);
+		mtm_encode_version(&change, &key);
+	}
 	mtm_encode_delete(&change, rel, row);
 	mtm_writeset_append(&change);
 	mtm_text_settings_end(settings);
-	mtm_journal_write_own();
+	mtm_journal_write_own(rel->identity >= 0 ? MTM_JOURNAL_PLAIN : MTM_JOURNAL_DELETES_WITHOUT_KEY);
 	MemoryContextSwitchTo(old);
 }
 
@@ -129,6 +177,35 @@ choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer t
 	return result;
 }
 
+static MtmUniqueResult
+choose_without_key(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const MtmMergeEntry *entry)
+{
+	TupleTableSlot *other = table_slot_create(table->rel, NULL);
+	MtmUniqueResult result = MTM_UNIQUE_CHANGED;
+
+	if (lock_row(table, *tid, other))
+	{
+		int			order = compare_rows(mtm_relation(table->rel), slot, other);
+
+		if (order >= 0)
+			result = MTM_UNIQUE_LOST;
+		else if (mtm_row_delete(table, tid) == TM_Ok)
+		{
+			mtm_foreign_gone(table->rel, other, entry->context);
+			mtm_merge_look_again(table);
+			result = MTM_UNIQUE_FREE;
+		}
+		if (result != MTM_UNIQUE_CHANGED)
+		{
+			mtm_conflict_note(table, MTM_CONFLICT_UNIQUE, entry, order < 0, slot, other, 0);
+			if (order != 0 && mtm_relation(table->rel)->n_unique > 1)
+				mtm_own_delete(table, order < 0 ? other : slot);
+		}
+	}
+	ExecDropSingleTupleTableSlot(other);
+	return result;
+}
+
 MtmUniqueResult
 mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, const MtmMergeEntry *entry)
 {
@@ -144,7 +221,8 @@ mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, co
 			continue;
 		while (!mtm_is_unique(relinfo, slot, table->estate, index->indexrelid, old ? &old->tts_tid : NULL, &other))
 		{
-			MtmUniqueResult result = choose(table, slot, old, &other, entry);
+			MtmUniqueResult result = OidIsValid(identity) ? choose(table, slot, old, &other, entry) :
+				choose_without_key(table, slot, &other, entry);
 
 			if (result != MTM_UNIQUE_FREE)
 				return result;
