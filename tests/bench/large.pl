@@ -2,11 +2,12 @@
 # Whether a large transaction leaves the others alone, and what memory and disk it
 # takes.
 #
-#	large.pl [--rows 1000000] [--width 60] [--update] [--random] [--set NAME=VALUE]...
+#	large.pl [--rows 1000000] [--width 60] [--update] [--rewrite N] [--random] [--set NAME=VALUE]...
 #
 # Node 1 inserts --rows rows of --width bytes in one transaction (with --random of
 # bytes that can't be compressed; then, with --update, changes all of them in another
-# one), while a client on each node commits small transactions without a pause.
+# one; with --rewrite, gives a column another type so many times), while a client on
+# each node commits small transactions without a pause.
 # Prints how long the large one ran and how long its commit took, in which it
 # is shipped and applied; of each of these times how many small ones were committed and the
 # longest time without one; the largest memory of a process of each kind on each
@@ -27,9 +28,9 @@ use MtmFlushes qw(server_processes);
 use MtmSmall;
 use Time::HiRes qw(sleep time);
 
-my %options = (rows => 1_000_000, width => 60, update => 0, random => 0, set => []);
-GetOptions(\%options, 'rows=i', 'width=i', 'update', 'random', 'set=s@')
-	or die "usage: large.pl [--rows N] [--width BYTES] [--update] [--random] [--set NAME=VALUE]...\n";
+my %options = (rows => 1_000_000, width => 60, update => 0, rewrite => 0, random => 0, set => []);
+GetOptions(\%options, 'rows=i', 'width=i', 'update', 'rewrite=i', 'random', 'set=s@')
+	or die "usage: large.pl [--rows N] [--width BYTES] [--update] [--rewrite N] [--random] [--set NAME=VALUE]...\n";
 
 my $cluster = MtmCluster->new(set => [ 'shared_buffers=256MB', 'max_wal_size=1GB', @{ $options{set} } ]);
 my @nodes = $cluster->nodes;
@@ -135,6 +136,7 @@ my $from = "generate_series(1, $options{rows}) g"
 $| = 1;
 run('INSERT', "INSERT INTO large SELECT g, 0, $pad FROM $from");
 run('UPDATE', 'UPDATE large SET v = v + 1') if $options{update};
+run('ALTER TABLE', 'ALTER TABLE large ALTER v TYPE ' . ($_ % 2 ? 'bigint' : 'int')) for 1 .. $options{rewrite};
 $cluster->sync;
 print map { "$_\n" } grep { /large transaction/ } map { split /\n/, $cluster->log($_) } @nodes;
 
