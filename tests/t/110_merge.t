@@ -9,7 +9,7 @@ use warnings;
 use FindBin;
 use lib $FindBin::Bin;
 
-use MtmCluster qw(load_seconds run_program);
+use MtmCluster qw(load_seconds poll_until run_program);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
@@ -209,6 +209,9 @@ for my $round (1 .. $rounds)
 	cut_off('CONT');
 	$c->start($victim);
 	waitpid $_, 0 for @pids;
+	$c->wait_online(60);
+	poll_until(60, sub { !grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") } $c->nodes })
+		or die "a node does not find out what became of a statement\n";
 	$c->sync;
 	$c->is_identical("round $round");
 	is($c->query(1, 'SELECT count(*) FROM t a JOIN t b ON a.u = b.u AND a.id < b.id'), 0, 'the unique key holds');

@@ -57,4 +57,52 @@ ok($c->wait_online(30), 'node 1 is back');
 $c->sync;
 $c->is_identical('after all that');
 
+# ---- what keeps rows and definitions in order outlasts a crash ----
+
+sub exchange_processes { return map { $c->worker_pid($_, 'applier') } @_; }
+
+sub start_1
+{
+	$c->start(1);
+	return poll_until(60, sub { ($c->try(1, 'SELECT'))[1] eq '' }) || die 'node 1 does not start';
+}
+
+sub write_on_1 { return ($c->try(1, "SET statement_timeout = '500ms'; INSERT INTO log VALUES ('more')"))[1]; }
+
+my @stopped = exchange_processes(2, 3);
+kill 'STOP', @stopped;
+$c->query(1, "INSERT INTO log VALUES ('not fetched')");
+$c->kill(1);
+start_1();
+like(($c->try(2, "SET multimaster.ddl_timeout = '1s'; ALTER TABLE log RENAME what TO other"))[1], qr/has not merged all that node 1 wrote/,
+	'a statement waits for rows from before the start');
+kill 'CONT', @stopped;
+$c->query(1, "COMMENT ON TABLE log IS 'something else'");
+$c->sync;
+
+# The exchange process reads the table while the statement is being stored, and not afterwards
+$version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
+my $put = "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)";
+my $storer = $c->session(1);
+$storer->query($_) for 'BEGIN', $put;
+$c->query(1, 'SELECT mtm.refuse_statement(0)');
+poll_until(30, sub { write_on_1() eq '' }) or die 'the table is not read';
+$c->sync;
+kill 'STOP', exchange_processes(1);
+$storer->query('COMMIT');
+like(write_on_1(), qr/^57014/, 'a node that has stored a statement is closed at once');
+
+$c->kill(1);
+kill 'STOP', @stopped;
+$c->query($_, $put) for 2, 3;
+kill 'CONT', @stopped;
+ok(poll_until(30, sub { state_on(2) eq 'done' && state_on(3) eq 'done' }), 'it dies, and the others carry out its statement');
+$c->stop($_) for 2, 3;
+start_1();
+like(write_on_1(), qr/^57014/, 'after its start it is closed still');
+$c->start;
+ok(poll_until(60, sub { state_on(1) eq 'done' }), 'and asks, though nobody asks it');
+is(comment_on(1), 'stored', 'then it carries the statement out, too');
+is(($c->try(1, "INSERT INTO log VALUES ('last')"))[1], '', 'and takes writes');
+
 done_testing;

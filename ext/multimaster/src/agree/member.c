@@ -34,11 +34,6 @@
 #include "../compat/relation.h"
 #include "agree.h"
 
-/* mtm.statements */
-#define STATEMENT_VERSION	1
-#define STATEMENT_STATE		4
-#define STATEMENT_COLUMNS	7
-
 PG_FUNCTION_INFO_V1(mtm_close_tables);
 PG_FUNCTION_INFO_V1(mtm_merge_all);
 PG_FUNCTION_INFO_V1(mtm_put_statement);
@@ -192,6 +187,8 @@ run(const char *query, int n, Oid *types, Datum *values)
 
 /* Read the table again when this transaction is committed */
 static bool changed = false;
+/* ... which stores this statement; 0: none */
+static merge_version stored = 0;
 
 static void
 at_end(XactEvent event, void *arg)
@@ -202,7 +199,11 @@ at_end(XactEvent event, void *arg)
 	/* the exchange process looks */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->statements_changed = true;
+	/* it may have looked since put_statement(), and seen nothing yet */
+	if (stored != 0 && event == XACT_EVENT_COMMIT)
+		mtm_journal->unsettled = stored;
 	SpinLockRelease(&mtm_journal->mutex);
+	stored = 0;
 	mtm_wake_applier();
 }
 
@@ -242,6 +243,7 @@ mtm_put_statement(PG_FUNCTION_ARGS)
 	mtm_journal->unsettled = PG_GETARG_INT64(0);
 	SpinLockRelease(&mtm_journal->mutex);
 	note_change();
+	stored = PG_GETARG_INT64(0);
 	PG_RETURN_VOID();
 }
 
@@ -304,18 +306,18 @@ mtm_agree_merged(merge_version version)
 		return;
 	/* whatever this transaction's snapshot shows */
 	rel = mtm_own_table_open("statements", RowExclusiveLock);
-	ScanKeyInit(&key, STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
+	ScanKeyInit(&key, MTM_STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
 	scan = systable_beginscan(rel, mtm_primary_key_index(rel), true, SnapshotSelf, 1, &key);
 	old = systable_getnext(scan);
 	if (HeapTupleIsValid(old))
 	{
-		Datum		values[STATEMENT_COLUMNS] = {0};
-		bool		nulls[STATEMENT_COLUMNS] = {false};
-		bool		replace[STATEMENT_COLUMNS] = {false};
+		Datum		values[MTM_STATEMENT_COLUMNS] = {0};
+		bool		nulls[MTM_STATEMENT_COLUMNS] = {false};
+		bool		replace[MTM_STATEMENT_COLUMNS] = {false};
 		ItemPointerData tid = old->t_self;
 
-		values[STATEMENT_STATE - 1] = CStringGetTextDatum("done");
-		replace[STATEMENT_STATE - 1] = true;
+		values[MTM_STATEMENT_STATE - 1] = CStringGetTextDatum("done");
+		replace[MTM_STATEMENT_STATE - 1] = true;
 		CatalogTupleUpdate(rel, &tid, heap_modify_tuple(old, RelationGetDescr(rel), values, nulls, replace));
 	}
 	systable_endscan(scan);

@@ -82,6 +82,8 @@ mtm_journal_start(void)
 
 	SpinLockAcquire(&j->mutex);
 	j->start_clock = Max(j->clock, bound);
+	/* the others may lack what an earlier life wrote */
+	j->own_newest = Max(j->own_newest, bound);
 	/* also if that clock is set back: see check_memory() in read.c */
 	j->start_time = wall_clock();
 	j->clock = Max(j->start_clock, j->start_time);

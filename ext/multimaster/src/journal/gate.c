@@ -63,6 +63,8 @@ mtm_journal_enter(void)
 
 	if (mtm_am_merging || j->writes[mtm_my_procno])
 		return;
+	/* it may have been closed before the server started */
+	mtm_journal_load();
 	for (;;)
 	{
 		bool		open;

@@ -85,7 +85,7 @@ typedef struct MtmJournal
 	TimestampTz answered_at[MTM_MAX_NODES + 1]; /* by that node, a question of this one */
 	uint64		bytes;			/* of the journal, lately */
 	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* its clock, of this node's; PG_INT64_MIN: unknown */
-	merge_version own_newest;	/* of what this node has written itself */
+	merge_version own_newest;	/* this node has written nothing above it */
 	int			joining;		/* session of mtm.join_cluster(); 0: none */
 	int			closed_by;		/* session that keeps writers out; 0: none */
 	int			allowed;		/* ... but for this process */
@@ -149,6 +149,11 @@ extern void mtm_progress_read(int node, merge_version *upto, merge_version *plac
 extern void mtm_progress_publish(const merge_version *upto);
 /* That node has all of this one up to here */
 extern void mtm_progress_confirmed(int node, merge_version upto);
+
+/* Columns of mtm.statements */
+#define MTM_STATEMENT_VERSION	1
+#define MTM_STATEMENT_STATE		4
+#define MTM_STATEMENT_COLUMNS	7
 
 /* A table of schema mtm */
 extern Relation mtm_own_table_open(const char *name, LOCKMODE mode);

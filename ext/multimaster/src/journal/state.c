@@ -4,8 +4,8 @@
  *		What this node knows of the others: how much of each is here, and what
  *		everybody has.
  *
- * In the tables mtm.progress and mtm.generations, and in shared memory, which is filled
- * from them by whoever comes first after a start.
+ * In the tables mtm.progress, mtm.generations and mtm.statements, and in shared memory, which
+ * is filled from them by whoever comes first after a start.
  *
  *-------------------------------------------------------------------------
  */
@@ -111,6 +111,22 @@ load_generations(MtmJournal *to, Snapshot snapshot)
 	table_close(rel, AccessShareLock);
 }
 
+static void
+load_unsettled(MtmJournal *to, Snapshot snapshot)
+{
+	Relation	rel = mtm_own_table_open("statements", AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key, MTM_STATEMENT_STATE, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum("stored"));
+	scan = systable_beginscan(rel, InvalidOid, false, snapshot, 1, &key);
+	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		to->unsettled = get_int(tuple, MTM_STATEMENT_VERSION, RelationGetDescr(rel));
+	systable_endscan(scan);
+	table_close(rel, AccessShareLock);
+}
+
 void
 mtm_journal_load(void)
 {
@@ -123,6 +139,7 @@ mtm_journal_load(void)
 	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	load_progress(&found, snapshot);
 	load_generations(&found, snapshot);
+	load_unsettled(&found, snapshot);
 	UnregisterSnapshot(snapshot);
 	mtm_numbers_note(found.horizon);
 
@@ -130,6 +147,7 @@ mtm_journal_load(void)
 	if (!j->loaded)
 	{
 		j->horizon = found.horizon;
+		j->unsettled = found.unsettled;
 		memcpy(j->upto, found.upto, sizeof(j->upto));
 		j->current = found.current;
 		memcpy(j->serial, found.serial, sizeof(j->serial));
@@ -174,6 +192,7 @@ mtm_journal_begin(merge_version position)
 	mtm_journal->clock = position;
 	mtm_journal->bound = 0;
 	mtm_journal->unsettled = 0;
+	mtm_journal->own_newest = 0;
 	memset(mtm_journal->upto, 0, sizeof(mtm_journal->upto));
 	memset(mtm_journal->confirmed, 0, sizeof(mtm_journal->confirmed));
 	SpinLockRelease(&mtm_journal->mutex);
