@@ -80,6 +80,9 @@ kill 'CONT', @stopped;
 $c->query(1, "COMMENT ON TABLE log IS 'something else'");
 $c->sync;
 
+# A real statement's number is in commit, so no horizon passes it.  Here the others hear nothing more
+kill 'STOP', @stopped;
+
 # The exchange process reads the table while the statement is being stored, and not afterwards
 $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
 my $put = "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)";
@@ -87,13 +90,12 @@ my $storer = $c->session(1);
 $storer->query($_) for 'BEGIN', $put;
 $c->query(1, 'SELECT mtm.refuse_statement(0)');
 poll_until(30, sub { write_on_1() eq '' }) or die 'the table is not read';
-$c->sync;
+poll_until(30, sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'multimaster applier'") eq 'Extension' });
 kill 'STOP', exchange_processes(1);
 $storer->query('COMMIT');
 like(write_on_1(), qr/^57014/, 'a node that has stored a statement is closed at once');
 
 $c->kill(1);
-kill 'STOP', @stopped;
 $c->query($_, $put) for 2, 3;
 kill 'CONT', @stopped;
 ok(poll_until(30, sub { state_on(2) eq 'done' && state_on(3) eq 'done' }), 'it dies, and the others carry out its statement');
