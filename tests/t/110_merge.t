@@ -17,7 +17,7 @@ $ENV{MTM_TEST_PORT} //= 8300;
 
 my $nodes = $ENV{MTM_NODES} // 2;
 my $rounds = $ENV{MTM_ROUNDS} // 2;
-my $c = MtmCluster->new(nodes => $nodes, mode => 'eventual', set => ['autovacuum_naptime=1s']);
+my $c = MtmCluster->new(nodes => $nodes, mode => 'eventual', set => [ 'autovacuum_naptime=1s', 'deadlock_timeout=50ms' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, v text, n int NOT NULL DEFAULT 0)');
 $c->query(1, 'CREATE TABLE two (a text, b int, v text, PRIMARY KEY (a, b))');
@@ -84,15 +84,17 @@ BEGIN
 END
 $$
 SQL
-# One random transaction.  What the constraints do not allow does not happen.
+# One random transaction.  What the constraints do not allow does not happen.  Dense: it is longer, of
+# fewer rows, and often empties a table.
 $c->query(1, <<'SQL');
-CREATE FUNCTION act(node int) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION act(node int, dense bool) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+	keys int := CASE WHEN dense THEN 10 ELSE 40 END;
 	k int;
 	what int;
 BEGIN
-	FOR i IN 1 .. 1 + floor(random() * 3) LOOP
-		k := 1 + floor(random() * 40);
+	FOR i IN 1 .. 1 + floor(random() * CASE WHEN dense THEN 6 ELSE 3 END) LOOP
+		k := 1 + floor(random() * keys);
 		what := floor(random() * 100);
 		BEGIN
 			IF random() < 0.15 THEN
@@ -101,22 +103,22 @@ BEGIN
 			ELSIF random() < 0.35 THEN
 				PERFORM act_on_family(k, what);
 			ELSIF random() < 0.3 THEN
-				PERFORM act_on_kept(k, what);
+				PERFORM act_on_kept(k, CASE WHEN dense AND what < 5 THEN 0 ELSE what END);
 			ELSIF what < 30 THEN
-				INSERT INTO t VALUES (k, floor(random() * 60), format('n%s', node)) ON CONFLICT DO NOTHING;
+				INSERT INTO t VALUES (k, floor(random() * keys * 1.5), format('n%s', node)) ON CONFLICT DO NOTHING;
 			ELSIF what < 50 THEN
 				UPDATE t SET v = format('n%s %s', node, random()), n = n + 1 WHERE id = k;
 			ELSIF what < 60 THEN
-				UPDATE t SET u = floor(random() * 60) WHERE id = k;
+				UPDATE t SET u = floor(random() * keys * 1.5) WHERE id = k;
 			ELSIF what < 70 THEN
 				DELETE FROM t WHERE id = k;
 			ELSIF what < 75 THEN
-				UPDATE t SET id = 1 + floor(random() * 40) WHERE id = k;
+				UPDATE t SET id = 1 + floor(random() * keys) WHERE id = k;
 			ELSIF what < 85 THEN
 				INSERT INTO two VALUES (chr(64 + k), k % 3, node) ON CONFLICT (a, b) DO UPDATE SET v = excluded.v || two.v;
 			ELSIF what < 95 THEN
 				UPDATE two SET v = node || repeat(md5(random()::text), (random() * 2)::int * 60) WHERE a = chr(64 + k);
-			ELSIF what < 99 OR random() < 0.95 THEN
+			ELSIF what < 99 OR (random() < 0.95 AND NOT dense) THEN
 				INSERT INTO log VALUES (node, format('%s', what));
 			ELSE
 				TRUNCATE two;
@@ -132,13 +134,13 @@ $c->sync;
 
 sub load
 {
-	my ($seconds, @options) = @_;
+	my ($seconds, $dense, @options) = @_;
 	my @pids;
 	for my $node ($c->nodes)
 	{
 		my $script = "$c->{dir}/act$node.sql";
 		open my $f, '>', $script or die "$script: $!";
-		print $f "SELECT act($node);\n";
+		print $f "SELECT act($node, $dense);\n";
 		close $f;
 		my $pid = fork // die "fork: $!";
 		if ($pid == 0)
@@ -200,7 +202,7 @@ SQL
 for my $round (1 .. $rounds)
 {
 	my $longer = $round == $rounds && $ENV{MTM_CUT_OFF} || 0;
-	my @pids = (load(load_seconds(0.4) + $longer, $longer ? ('--rate', 20) : ()), change_definitions($round));
+	my @pids = (load(load_seconds(0.4) + $longer, $round % 2 ? 'true' : 'false', $longer ? ('--rate', 20) : ()), change_definitions($round));
 	sleep load_seconds(0.1);
 	cut_off('STOP');
 	sleep load_seconds(0.2) + $longer;

@@ -26,7 +26,8 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 
 	$c->query(1, $_) for 'CREATE TABLE counter (id int PRIMARY KEY, n int NOT NULL)', "SELECT mtm.set_delta_column('counter', 'n')",
 		'INSERT INTO counter VALUES (1, 0)', 'CREATE TABLE t (id bigint PRIMARY KEY, v int)',
-		'CREATE TABLE no_key (a int UNIQUE, b int UNIQUE)';
+		'CREATE TABLE no_key (a int UNIQUE, b int UNIQUE)', 'CREATE TABLE emptied (id int PRIMARY KEY)',
+		'INSERT INTO emptied VALUES (1), (2)';
 	$c->sync;
 	for my $node ($c->nodes)
 	{
@@ -46,6 +47,12 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		kill 'STOP', @exchange;
 		$c->query($_, "INSERT INTO t VALUES ($node, $_)") for $node % 3 + 1, $node;
 		$c->query($_, "INSERT INTO no_key VALUES (1, $_)") for $node == 3 ? $c->nodes : ();
+		if ($node == 3)
+		{
+			# Its entry names the table twice, and meets changes that it does not know
+			$c->query(1, 'UPDATE emptied SET id = id');
+			$c->query(3, 'TRUNCATE emptied, emptied');
+		}
 		$c->kill($node);
 		kill 'CONT', @exchange[ grep { $_ != $node - 1 } 0 .. 2 ];
 		$add->(grep { $_ != $node } $c->nodes);
@@ -57,6 +64,7 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 	}
 	$c->everywhere_is('SELECT v FROM t WHERE id = 1', 1, "$v: versions of rows are found by the new release");
 	$c->everywhere_is('SELECT b FROM no_key', 1, "$v: its row without a key loses by a unique index");
+	$c->everywhere_is('TABLE emptied', '', "$v: its TRUNCATE is merged");
 	$c->is_identical("$v: on each node");
 
 	if ($v =~ /^1\.[23]$/)

@@ -109,8 +109,7 @@ is_gentle(void)
 static bool
 is_patient(void)
 {
-	return mtm_shared->eventual && mtm_apply_position.change != MTM_CHANGE_DDL &&
-		mtm_apply_position.change != MTM_CHANGE_TRUNCATE;
+	return mtm_shared->eventual && mtm_apply_position.change != MTM_CHANGE_DDL;
 }
 
 /* What nobody can help is at least told, now and then */

@@ -70,7 +70,8 @@ is_same_on_all_nodes(Relation rel, Oid index_oid)
 		if (mtm_type_names_objects(TupleDescAttr(rel->rd_att, attnum - 1)->atttypid))
 			same = false;
 	}
-	index_close(index, NoLock);
+	/* the table's lock may be given back, and then this one would be taken in the wrong order */
+	index_close(index, AccessShareLock);
 	return same;
 }
 
@@ -326,7 +327,7 @@ build_keys(MtmRelation *rel, Relation heap)
 				rel->has_checked_late = true;
 			rel->n_unique++;
 		}
-		index_close(index, NoLock);
+		index_close(index, AccessShareLock);
 	}
 	list_free(indexes);
 }

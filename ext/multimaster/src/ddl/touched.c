@@ -112,7 +112,7 @@ note_relation(ObjectAccessType access, Oid relid)
 			mtm_touched_note(relid);
 			break;
 		case OAT_TRUNCATE:
-			mtm_ddl_scope->truncated = lappend_oid(mtm_ddl_scope->truncated, relid);
+			mtm_ddl_scope->truncated = list_append_unique_oid(mtm_ddl_scope->truncated, relid);
 			break;
 		case OAT_NAMESPACE_SEARCH:
 		case OAT_FUNCTION_EXECUTE:

@@ -6,7 +6,9 @@
  * It enters the write set when the first of them is about to lose its rows:
  * after the BEFORE triggers and before the AFTER triggers, whose rows keep
  * their place.  By then the object access hook has been told of all tables,
- * those of CASCADE and partitions included.
+ * those of CASCADE and partitions included.  It is told of a name before its
+ * lock is taken, and again if the catalog has changed meanwhile: so of a table
+ * twice, and of one that has lost the name and is left alone.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,9 +19,11 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
+#include "miscadmin.h"
 
 #include "../agree/agree.h"
 #include "../capture/capture.h"
+#include "../compat/locks.h"
 #include "ddl_private.h"
 
 /*
@@ -71,6 +75,16 @@ record_end_of_rows(StringInfo change, const MtmRelation *rel)
 	mtm_encode_version(change, &all);
 }
 
+/* The lock of a table that has lost its name is given back */
+static bool
+is_emptied(Oid relid)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	return mtm_lock_held_by_me(&tag, AccessExclusiveLock);
+}
+
 void
 mtm_truncate_finish(MtmDdlScope *scope)
 {
@@ -88,9 +102,13 @@ mtm_truncate_finish(MtmDdlScope *scope)
 	rels = palloc(sizeof(*rels) * list_length(scope->truncated));
 	foreach(lc, scope->truncated)
 	{
-		Relation	relation = table_open(lfirst_oid(lc), NoLock);
-		MtmRelation *rel = mtm_relation(relation);
+		Relation	relation;
+		MtmRelation *rel;
 
+		if (!is_emptied(lfirst_oid(lc)))
+			continue;
+		relation = table_open(lfirst_oid(lc), NoLock);
+		rel = mtm_relation(relation);
 		if (rel->kind == MTM_RELATION_CAPTURED)
 		{
 			if (mtm_shared->eventual)

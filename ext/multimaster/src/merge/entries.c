@@ -220,16 +220,17 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	while (mtm_change_read(reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
+		mtm_apply_position.change = change.kind;
 		switch (change.kind)
 		{
 			case MTM_CHANGE_INSERT:
 			case MTM_CHANGE_UPDATE:
 			case MTM_CHANGE_DELETE:
-				mtm_apply_position.change = change.kind;
 				mtm_apply_position.nspname = change.rel->nspname;
 				mtm_apply_position.relname = change.rel->relname;
 				mtm_merge_row(&change, entry);
 				mtm_versions_flush_many(entry->generation);
+				mtm_apply_position.nspname = mtm_apply_position.relname = NULL;
 				break;
 			case MTM_CHANGE_TRUNCATE:
 				mtm_merge_truncate(&change, entry);

@@ -105,20 +105,24 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 	foreach(lc, rels)
 	{
 		Relation	rel = lfirst(lc);
+		/* each table has had a number of its own at the origin, and this is the last one's */
+		merge_version life = change->life - (merge_version) MERGE_STEP * (change->n_truncate - 1 - foreach_current_index(lc));
 		MtmRowKey	all;
 		struct merge_row marker;
 
 		if (news)
 		{
 			PushActiveSnapshot(GetLatestSnapshot());
-			delete_older(rel, change->life, entry);
+			delete_older(rel, life, entry);
 			PopActiveSnapshot();
+			/* an entry of release 1.4.1 or before may name the table again */
+			CommandCounterIncrement();
 		}
 		mtm_truncate_key(mtm_relation(rel), &all);
 		mtm_versions_get(&all, true, &marker);
-		if (!marker.known || marker.version < change->life)
+		if (!marker.known || marker.version < life)
 		{
-			marker = (struct merge_row) {.known = true,.dead = true,.version = change->life,.born = marker.born};
+			marker = (struct merge_row) {.known = true,.dead = true,.version = life,.born = marker.born};
 			mtm_versions_set(&all, &marker);
 		}
 		table_close(rel, NoLock);
