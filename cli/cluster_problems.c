@@ -265,25 +265,12 @@ further_words(const struct node_status *s)
 {
 	static const char counts[] = " connected.";
 	static const char see[] = "  See mtm.nodes().";
-	static const char merging[] = " s an error has kept this node from merging";
-	static const char kept[] = "  What it lacks is kept here";
 	const char *rest;
 
 	if (s->message == NULL || strcmp(s->state, "online") != 0)
 		return NULL;
 	if (s->eventual)
-	{
-		const char *error = strstr(s->message, merging);
-		const char *end;
-
-		/* "For 60 s an error ..." */
-		while (error != NULL && error > s->message && strncmp(error, "For ", 4) != 0)
-			error--;
-		if (error == NULL)
-			return NULL;
-		end = strstr(error, kept);
-		return text_format("%.*s", end ? (int) (end - error) : (int) strlen(error), error);
-	}
+		return cluster_merge_error(s);
 	rest = strstr(s->message, counts);
 	if (rest == NULL)
 		return NULL;

@@ -58,6 +58,8 @@ extern enum mtm_exit cluster_state_read(PGconn *conn, int timeout_ms, struct clu
 extern const char *cluster_summary(const struct cluster_state *state);
 /* How it is as an exit code; MTM_EXIT_OK: every node is online */
 extern enum mtm_exit cluster_health(const struct cluster_state *state);
+/* What keeps a node of an asynchronous cluster from merging, in its own words; NULL: nothing */
+extern const char *cluster_merge_error(const struct node_status *status);
 /* What a node says of itself ("Node is ...", "Node has ..."), with its number and state */
 extern const char *cluster_node_words(const struct node_status *status);
 /* Does no other node know this one any more?  Only of one that is isolated. */

@@ -128,6 +128,23 @@ cluster_node_words(const struct node_status *s)
 	return text_format("Node %d is %s. %s", s->id, s->state, said);
 }
 
+const char *
+cluster_merge_error(const struct node_status *s)
+{
+	static const char merging[] = " s an error has kept this node from merging";
+	static const char kept[] = "  What it lacks is kept here";
+	const char *error = s->eventual && s->message != NULL ? strstr(s->message, merging) : NULL;
+	const char *end;
+
+	if (error == NULL)
+		return NULL;
+	/* "For 60 s an error ..." */
+	while (error > s->message && strncmp(error, "For ", 4) != 0)
+		error--;
+	end = strstr(error, kept);
+	return text_format("%.*s", end ? (int) (end - error) : (int) strlen(error), error);
+}
+
 static const char *
 node_sentence(const struct cluster_state *state)
 {
@@ -162,8 +179,9 @@ cluster_summary(const struct cluster_state *state)
 		return node_sentence(state);
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
-	return text_format("%s%s%s%s%s%s%s",
+	return text_format("%s%s%s%s%s%s%s%s",
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual),
+					   cluster_merge_error(s) ? text_format(" Node %d cannot merge what the others write.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
@@ -181,7 +199,7 @@ cluster_health(const struct cluster_state *state)
 
 	if (strcmp(s->state, "isolated") == 0)
 		return MTM_EXIT_NO_QUORUM;
-	if (rc == MTM_EXIT_OK && strcmp(s->state, "online") != 0)
+	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || cluster_merge_error(s) != NULL))
 		return MTM_EXIT_DEGRADED;
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
 		if (!is_online(&state->member[i]))

@@ -99,12 +99,23 @@ $c->kill(1);
 $c->query($_, $put) for 2, 3;
 kill 'CONT', @stopped;
 ok(poll_until(30, sub { state_on(2) eq 'done' && state_on(3) eq 'done' }), 'it dies, and the others carry out its statement');
+$c->query(2, "INSERT INTO log VALUES ('by the new definition')");
 $c->stop($_) for 2, 3;
 start_1();
 like(write_on_1(), qr/^57014/, 'after its start it is closed still');
+
+$closer = $c->session(1);
+$closer->query("SELECT mtm.close_tables(0, 10000, true)");
 $c->start;
-ok(poll_until(60, sub { state_on(1) eq 'done' }), 'and asks, though nobody asks it');
+my $followers = "SELECT count(*) FROM log WHERE what = 'by the new definition'";
+my $later = $c->query(1, 'SELECT mtm.journal_position()');
+ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE connected AND NOT is_self") eq '2' }), 'it has read their journals');
+is($c->query(1, $followers), 0, 'but merges no row that follows the statement');
+is($c->query(2, "SELECT mtm.wait_for_node(1, $later, '2 s')"), 'f', 'and promises nothing beyond it: the others would forget it');
+$closer->close;
+ok(poll_until(60, sub { state_on(1) eq 'done' }), 'it asks, though nobody asks it');
 is(comment_on(1), 'stored', 'then it carries the statement out, too');
+$c->everywhere_is($followers, 1, 'and merges what follows');
 is(($c->try(1, "INSERT INTO log VALUES ('last')"))[1], '', 'and takes writes');
 
 done_testing;

@@ -7,9 +7,10 @@ use FindBin;
 use lib $FindBin::Bin;
 
 use MtmCluster;
+use MtmHttp qw(http_get);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, mode => 'eventual', set => ['max_prepared_transactions=5']);
+my $c = MtmCluster->new(nodes => 3, mode => 'eventual', http => 1, set => ['max_prepared_transactions=5']);
 my $merging = sub { $c->worker_pid($_[0], 'applier') };
 
 sub merged
@@ -95,6 +96,7 @@ $c->query(1, 'CREATE TRIGGER refuse BEFORE INSERT ON long FOR EACH ROW EXECUTE F
 $c->query(1, 'ALTER TABLE long ENABLE ALWAYS TRIGGER refuse');
 $c->sync;
 $c->query(3, 'INSERT INTO obstacle VALUES (1)');
+kill 'STOP', $merging->(2);
 $c->query(1, "INSERT INTO long SELECT g, repeat('x', 1000) FROM generate_series(10001, 15000) g");
 ok(poll_until(30, sub { $c->log(3) =~ /there is an obstacle/ }), 'an entry that cannot be merged');
 my @memory;
@@ -106,8 +108,16 @@ for my $round (0 .. 40)
 	push @memory, own_memory(3) if $round % 20 == 0;
 }
 cmp_ok($memory[2] - $memory[0], '<', 5000, "costs no memory at each attempt: @memory kB");
+# Meanwhile node 2 has answered many times.  It lacks the entry, and so has nothing that fails
+my $status = sub { join ' ', $c->command('status', '-d', $c->uri(3)) };
+my $seconds = sub { (http_get($c->http_port(3), '/metrics')->{body} =~ /^mtm_apply_error_seconds\S* (\d+)/m)[0] };
+like($status->(), qr/^4 .*Node 3 cannot merge.*there is an obstacle/s, 'the node says so, whatever others send');
+cmp_ok($seconds->(), '>=', 10, 'and since when');
+cmp_ok(scalar(() = $c->log(3) =~ /cannot merge what node 1 wrote/g), '<=', 2, 'the log not at each attempt');
+kill 'CONT', $merging->(2);
 $c->query(3, 'DELETE FROM obstacle');
 merged('it is merged when the obstacle has gone');
+ok(poll_until(30, sub { $status->() =~ /^0 / && $seconds->() == 0 }), 'and the node is well again');
 
 # ---- a value's cast to json, in what is noted of conflicts ----
 $c->script(1, <<'SQL');
@@ -133,6 +143,15 @@ merged('conflicts');
 is($c->query($_, "SELECT DISTINCT coalesce(remote_row, local_row)->>'m' FROM mtm.conflict_history WHERE nspname = 'own'") || 'owner',
 	'owner', "node $_ has called it as the table's owner") for $c->nodes;
 cmp_ok($c->query(1, "SELECT count(*) FROM mtm.conflict_history WHERE nspname = 'own'") + $c->query(2, "SELECT count(*) FROM mtm.conflict_history WHERE nspname = 'own'"), '>', 0, 'there were conflicts');
+
+$c->query(1, "CREATE OR REPLACE FUNCTION own.who(own.mood) RETURNS json LANGUAGE sql AS 'SELECT to_json(1 / 0)'");
+$c->sync;
+kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->query($_, "INSERT INTO own.t VALUES (2, 'good')") for 1, 2;
+kill 'CONT', map { $merging->($_) } $c->nodes;
+merged('a conflict of rows whose cast fails');
+is($c->query(1, "SELECT local_row FROM mtm.conflict_history WHERE relname = 't' AND local_row->>'id' = '2'"), '{"id":"2","m":"good"}',
+	'the history has the values as text');
 
 # ---- a node is lost ----
 my $told = () = $c->log(1) =~ /lost the connection to node 2/g;

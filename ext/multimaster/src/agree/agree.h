@@ -57,8 +57,6 @@ extern void mtm_member_put(int id, const char *name, const char *conninfo, const
 
 /* An entry was merged, in this transaction: if it was stored here, it is done */
 extern void mtm_agree_merged(merge_version version);
-/* In this transaction: is there one that was stored, and is not settled?  0: none */
-extern merge_version mtm_agree_unsettled(void);
 /* At start, and after any of this was committed: keep the tables closed while there is one */
 extern void mtm_agree_refresh(void);
 

@@ -189,6 +189,9 @@ run(const char *query, int n, Oid *types, Datum *values)
 static bool changed = false;
 /* ... which stores this statement; 0: none */
 static merge_version stored = 0;
+/* ... or carries this one out, and leaves that one unsettled */
+static merge_version done = 0;
+static merge_version left_unsettled = 0;
 
 static void
 at_end(XactEvent event, void *arg)
@@ -202,8 +205,13 @@ at_end(XactEvent event, void *arg)
 	/* it may have looked since put_statement(), and seen nothing yet */
 	if (stored != 0 && event == XACT_EVENT_COMMIT)
 		mtm_journal->unsettled = stored;
+	/* the others would not get it until then (J1) */
+	if (done != 0 && event == XACT_EVENT_COMMIT && mtm_journal->unsettled == done)
+		mtm_journal->unsettled = left_unsettled;
 	SpinLockRelease(&mtm_journal->mutex);
-	stored = 0;
+	if (done != 0)
+		mtm_journal_hurry();
+	stored = done = 0;
 	mtm_wake_applier();
 }
 
@@ -323,22 +331,9 @@ mtm_agree_merged(merge_version version)
 	systable_endscan(scan);
 	table_close(rel, NoLock);
 	mtm_deleted_forget_all();
+	left_unsettled = mtm_statements_unsettled(SnapshotSelf);
 	note_change();
-}
-
-merge_version
-mtm_agree_unsettled(void)
-{
-	merge_version version = 0;
-	bool		isnull;
-
-	if (SPI_connect() != SPI_OK_CONNECT ||
-		SPI_execute("SELECT version FROM mtm.statements WHERE state = 'stored'", true, 1) != SPI_OK_SELECT)
-		elog(ERROR, "could not read mtm.statements");
-	if (SPI_processed > 0)
-		version = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
-	SPI_finish();
-	return version;
+	done = version;
 }
 
 void
@@ -351,7 +346,7 @@ mtm_agree_refresh(void)
 	SpinLockRelease(&mtm_journal->mutex);
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	version = mtm_agree_unsettled();
+	version = mtm_statements_unsettled(GetActiveSnapshot());
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 	SpinLockAcquire(&mtm_journal->mutex);
@@ -359,4 +354,6 @@ mtm_agree_refresh(void)
 		mtm_journal->unsettled = version;
 	SpinLockRelease(&mtm_journal->mutex);
 	ConditionVariableBroadcast(&mtm_journal->gate_changed);
+	/* J1: more can be promised now */
+	mtm_journal_hurry();
 }

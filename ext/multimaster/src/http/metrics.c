@@ -107,6 +107,8 @@ log_and_lag(bool node)
 	gauge("mtm_apply_lag_bytes", "Log that is not visible on this node.", !node ? NAN : me->lag_bytes);
 	gauge("mtm_apply_lag_seconds", "Age of what this node shows, 0 if it has applied everything.",
 		  !node ? NAN : me->lag_us / 1e6);
+	gauge("mtm_apply_error_seconds", "How long an error has kept this node from applying or merging, 0 if none does.",
+		  !node ? NAN : mtm_stuck_cause().seconds);
 	gauge("mtm_recovery_remaining_bytes", "Log to be applied before the node is online.", !node ? NAN :
 		  s->node_state == ORDER_NODE_ONLINE ? 0 : me->lag_bytes);
 	gauge("mtm_log_first_index", "Oldest log entry that is kept.", !node ? NAN : s->log_first);

@@ -146,6 +146,24 @@ mtm_numbers_note(merge_version seen)
 	mtm_numbers_note(seen);
 }
 
+/* With the mutex held */
+static bool
+own_is_unsettled(void)
+{
+	return mtm_journal->unsettled != 0 && mtm_version_node(mtm_journal->unsettled) == mtm_shared->my_id;
+}
+
+bool
+mtm_own_statement_is_unsettled(void)
+{
+	bool		result;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	result = own_is_unsettled();
+	SpinLockRelease(&mtm_journal->mutex);
+	return result;
+}
+
 merge_version
 mtm_numbers_settled(void)
 {
@@ -154,6 +172,9 @@ mtm_numbers_settled(void)
 	merge_version lowest = PG_INT64_MAX;
 
 	SpinLockAcquire(&j->mutex);
+	/* J1 */
+	if (own_is_unsettled())
+		lowest = j->unsettled;
 	for (int i = 0; i < j->n_processes; i++)
 	{
 		merge_version v = (merge_version) pg_atomic_read_u64(&j->in_commit[i]);

@@ -21,7 +21,10 @@
  *
  * J1. A number is taken and entered as in commit in one step, and stays so until the
  *	   transaction is visible or gone.  A reader looks for the lowest one in commit, then
- *	   takes its snapshot, and returns what is below: nothing older follows.
+ *	   takes its snapshot, and returns what is below: nothing older follows.  A statement
+ *	   that was stored may still happen when its transaction is gone, or after a start: it
+ *	   stays in commit until that is known.  So no horizon passes it, and all get it before
+ *	   the rows that follow.
  * J2. What is answered is on this node's disk.
  * J3. A number that was given or promised is below the bound in pg_multimaster/clock,
  *	   and the clock begins there after a start.
@@ -38,6 +41,7 @@
 #include "datatype/timestamp.h"
 #include "lib/stringinfo.h"
 #include "utils/rel.h"
+#include "utils/snapshot.h"
 
 #include "../../../../core/merge/merge.h"
 #include "../capture/capture.h"
@@ -127,6 +131,8 @@ extern merge_version mtm_numbers_take(uint32 n, merge_version *last, int *genera
 extern void mtm_numbers_note(merge_version seen);
 /* Nothing below this number will become visible any more (J1) */
 extern merge_version mtm_numbers_settled(void);
+/* This node has given a statement, and does not know whether it has happened */
+extern bool mtm_own_statement_is_unsettled(void);
 /* Now and then: keep the bound ahead */
 extern void mtm_numbers_housekeeping(void);
 
@@ -154,6 +160,9 @@ extern void mtm_progress_confirmed(int node, merge_version upto);
 #define MTM_STATEMENT_VERSION	1
 #define MTM_STATEMENT_STATE		4
 #define MTM_STATEMENT_COLUMNS	7
+
+/* One that was stored, and is not settled; 0: none */
+extern merge_version mtm_statements_unsettled(Snapshot snapshot);
 
 /* A table of schema mtm */
 extern Relation mtm_own_table_open(const char *name, LOCKMODE mode);

@@ -111,9 +111,10 @@ load_generations(MtmJournal *to, Snapshot snapshot)
 	table_close(rel, AccessShareLock);
 }
 
-static void
-load_unsettled(MtmJournal *to, Snapshot snapshot)
+merge_version
+mtm_statements_unsettled(Snapshot snapshot)
 {
+	merge_version version = 0;
 	Relation	rel = mtm_own_table_open("statements", AccessShareLock);
 	ScanKeyData key;
 	SysScanDesc scan;
@@ -122,9 +123,10 @@ load_unsettled(MtmJournal *to, Snapshot snapshot)
 	ScanKeyInit(&key, MTM_STATEMENT_STATE, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum("stored"));
 	scan = systable_beginscan(rel, InvalidOid, false, snapshot, 1, &key);
 	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		to->unsettled = get_int(tuple, MTM_STATEMENT_VERSION, RelationGetDescr(rel));
+		version = get_int(tuple, MTM_STATEMENT_VERSION, RelationGetDescr(rel));
 	systable_endscan(scan);
 	table_close(rel, AccessShareLock);
+	return version;
 }
 
 void
@@ -139,7 +141,7 @@ mtm_journal_load(void)
 	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	load_progress(&found, snapshot);
 	load_generations(&found, snapshot);
-	load_unsettled(&found, snapshot);
+	found.unsettled = mtm_statements_unsettled(snapshot);
 	UnregisterSnapshot(snapshot);
 	mtm_numbers_note(found.horizon);
 

@@ -12,6 +12,8 @@
  *	   is that of the last transaction that was committed.
  * X2. A node cannot go on without an entry: an error that lasts is shown (mtm.status()) and
  *	   tried again.  Its own sessions go on writing.
+ * X3. A node gets its own statements from nobody.  While it does not know what became of one
+ *	   (settle.c), it merges nothing: the others may have written by the new definitions.
  *
  *-------------------------------------------------------------------------
  */
@@ -71,6 +73,8 @@ struct MtmPeer
 	int64		ahead_us[2];
 	uint64		period_ends_ms;
 	bool		clock_is_far;
+	int			attempts;		/* that failed in a row: one entry at a time, and with pauses */
+	merge_version failed_at;	/* the entry of the last one; 0: none in particular */
 };
 
 static MtmPeer peers[MTM_MAX_NODES + 1];
@@ -78,9 +82,6 @@ static bool sockets_changed = true;
 static uint64 next_housekeeping_ms = 0;
 
 int			mtm_clock_skew_warning;
-
-/* After an error: one entry at a time, and not before */
-static int	attempts = 0;
 
 static uint64
 now_ms(void)
@@ -318,14 +319,32 @@ note_knowledge(MtmPeer *peer, const PGresult *answer)
 	}
 }
 
+/* X2.  What has failed may have come from another node since, or its node may have gone */
+static void
+review_failures(void)
+{
+	bool		any = false;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		MtmPeer    *peer = &peers[i];
+
+		if (peer->failed_at != 0 && peer->failed_at <= mtm_merged_upto()[mtm_version_node(peer->failed_at)])
+			peer->attempts = 0;
+		any |= peer->attempts > 0;
+	}
+	if (!any)
+		mtm_stuck_over();
+}
+
 static void
 handle_error(MtmPeer *peer, ErrorData *error)
 {
 	bool		quiet = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK ||
 		error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+	int			attempts = ++peer->attempts;
 	merge_version upto;
 
-	attempts++;
 	if (!quiet || attempts > QUIET_ATTEMPTS)
 	{
 		if (attempts == 1 || attempts == QUIET_ATTEMPTS + 1)
@@ -345,18 +364,16 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12), ERROR_RETRY_MAX_MS);
 }
 
-static void
-merge(MtmPeer *peer, PGresult *answer)
+/* False: it has failed, and the peer rests */
+static bool
+try_merge(MtmPeer *peer, const PGresult *answer)
 {
 	ErrorData  *volatile error = NULL;
 	MemoryContext context = CurrentMemoryContext;
 
-	bool		more = PQgetisnull(answer, PQntuples(answer) - 1, ANSWER_UPTO);
-
-	note_clock(peer, mtm_answer_int(answer, PQntuples(answer) - 1, ANSWER_CLOCK));
 	PG_TRY();
 	{
-		mtm_merge_answer(peer, answer, attempts > 0, &peer->place);
+		mtm_merge_answer(peer, answer, peer->attempts > 0, &peer->place);
 		note_knowledge(peer, answer);
 	}
 	PG_CATCH();
@@ -364,21 +381,36 @@ merge(MtmPeer *peer, PGresult *answer)
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
+		peer->failed_at = (merge_version) mtm_apply_position.index;
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(context);
 		mtm_merge_forget();
 	}
 	PG_END_TRY();
-	PQclear(answer);
 	if (error != NULL)
 	{
 		handle_error(peer, error);
 		FreeErrorData(error);
-		return;
+		return false;
 	}
-	if (attempts > 0)
-		mtm_stuck_over();
-	attempts = 0;
+	peer->attempts = 0;
+	review_failures();
+	return true;
+}
+
+static void
+merge(MtmPeer *peer, PGresult *answer)
+{
+	/* X3: it is asked for again */
+	bool		too_early = PQntuples(answer) > 1 && mtm_own_statement_is_unsettled();
+	bool		more = !too_early && PQgetisnull(answer, PQntuples(answer) - 1, ANSWER_UPTO);
+	bool		failed;
+
+	note_clock(peer, mtm_answer_int(answer, PQntuples(answer) - 1, ANSWER_CLOCK));
+	failed = !too_early && !try_merge(peer, answer);
+	PQclear(answer);
+	if (failed)
+		return;
 	if (!peer->answers)
 	{
 		mtm_link_works(peer->id);
@@ -520,6 +552,7 @@ load_members(void)
 			CommitTransactionCommand();
 		}
 	}
+	review_failures();
 	sockets_changed = true;
 }
 

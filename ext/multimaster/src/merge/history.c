@@ -9,16 +9,21 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
+#include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
+#include "utils/json.h"
 #include "utils/lsyscache.h"
+#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "../compat/row.h"
 #include "merge_private.h"
 
 static const char *const conflict_name[MTM_CONFLICTS] = {
@@ -102,7 +107,86 @@ tell_log(const NameData *nspname, const NameData *relname, const Lost *lost)
 					   lost->origin, timestamptz_to_str(lost->time))));
 }
 
-/* As the table's owner: a type's cast to json is a function of its owner's */
+/* ---- rows as json ---- */
+
+/* Each value as its text */
+static Datum
+json_of_texts(TupleDesc desc, Datum row)
+{
+	HeapTupleHeader header = mtm_datum_row(row);
+	HeapTupleData tuple = {.t_len = HeapTupleHeaderGetDatumLength(header),.t_data = header};
+	StringInfoData json;
+
+	initStringInfo(&json);
+	appendStringInfoChar(&json, '{');
+	for (int i = 0; i < desc->natts; i++)
+	{
+		Form_pg_attribute att = TupleDescAttr(desc, i);
+		bool		isnull;
+		Datum		value;
+		Oid			output;
+		bool		is_varlena;
+
+		if (att->attisdropped)
+			continue;
+		if (json.len > 1)
+			appendStringInfoChar(&json, ',');
+		escape_json(&json, NameStr(att->attname));
+		appendStringInfoChar(&json, ':');
+		value = heap_getattr(&tuple, i + 1, desc, &isnull);
+		getTypeOutputInfo(att->atttypid, &output, &is_varlena);
+		if (isnull)
+			appendStringInfoString(&json, "null");
+		else
+			escape_json(&json, OidOutputFunctionCall(output, value));
+	}
+	appendStringInfoChar(&json, '}');
+	return CStringGetTextDatum(json.data);
+}
+
+/* 0: a cast has failed.  What is wrong with the server will show in the next step, too */
+static Datum
+json_by_casts(Datum row)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile Datum json = 0;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		json = DirectFunctionCall1(row_to_json, row);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(context);
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return json;
+}
+
+/* Only types that are not built in can have a cast */
+static bool
+may_have_casts(TupleDesc desc)
+{
+	for (int i = 0; i < desc->natts; i++)
+	{
+		if (TupleDescAttr(desc, i)->atttypid >= FirstNormalObjectId)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * As the table's owner: a type's cast to json is a function of its owner's.  The origin has not
+ * called it, so it may fail for a row that must be merged all the same.
+ */
 static Datum
 as_json(Relation rel, Datum row)
 {
@@ -112,10 +196,14 @@ as_json(Relation rel, Datum row)
 
 	GetUserIdAndSecContext(&user, &sec_context);
 	SetUserIdAndSecContext(rel->rd_rel->relowner, sec_context | SECURITY_RESTRICTED_OPERATION);
-	json = DirectFunctionCall1(row_to_json, row);
+	json = may_have_casts(RelationGetDescr(rel)) ? json_by_casts(row) : DirectFunctionCall1(row_to_json, row);
+	if (json == 0)
+		json = json_of_texts(RelationGetDescr(rel), row);
 	SetUserIdAndSecContext(user, sec_context);
 	return json;
 }
+
+/* ---- the table ---- */
 
 static void
 write_line(Relation rel, const Lost *lost)
