@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.4.1"
-#define MTM_PRODUCT_VERSION	10401
+#define MTM_VERSION			"1.4.2"
+#define MTM_PRODUCT_VERSION	10402
 
 #endif							/* VERSION_H */
