@@ -16,6 +16,7 @@
  *	 deleted.c		rows that may have to come back
  *	 write.c		a transaction's changes into the journal, at its commit
  *	 read.c			mtm.read_journal()
+ *	 burst.c		... and neither it nor the merge holds up sessions
  *	 wait.c			until changes have arrived
  *	 gate.c			tables closed to writers, while definitions change
  *
@@ -234,6 +235,13 @@ extern void mtm_journal_end(MtmJournalWriter *writer);
 
 /* Somebody is about to wait for the others: they are to fetch now what there is */
 extern void mtm_journal_hurry(void);
+
+/* ---- work for the other nodes, beside sessions (burst.c) ---- */
+
+extern void mtm_burst_begin(void);
+extern void mtm_burst_end(void);
+/* Often, and without an LWLock: between these two it may sleep for an instant */
+extern void mtm_burst_step(void);
 
 /* ---- deleted rows that may have to come back (deleted.c) ---- */
 

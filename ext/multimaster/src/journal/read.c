@@ -149,6 +149,7 @@ read_generation(int generation, const Question *q, merge_version settled, Snapsh
 		int			part;
 
 		CHECK_FOR_INTERRUPTS();
+		mtm_burst_step();
 		slot_getallattrs(slot);
 		place = DatumGetInt64(slot->tts_values[JOURNAL_PLACE - 1]);
 		part = DatumGetInt32(slot->tts_values[JOURNAL_PART - 1]);
@@ -207,8 +208,10 @@ look(const Question *q, Answer *answer)
 
 	answer->place = q->after;
 	n = mtm_generations_used(used);
+	mtm_burst_begin();
 	while (n > 0 && !answer->full)
 		read_generation(used[--n], q, settled, snapshot, answer);
+	mtm_burst_end();
 	UnregisterSnapshot(snapshot);
 	/* J2: in general it is, but for asynchronous commits */
 	XLogFlush(pg_atomic_read_u64(&mtm_journal->commit_lsn));

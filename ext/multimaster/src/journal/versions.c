@@ -368,6 +368,7 @@ mtm_versions_flush(int generation)
 	{
 		if (rows[i].set)
 			write_row(rel, index, generation, &rows[i]);
+		mtm_burst_step();
 	}
 	index_close(index, NoLock);
 	relation_close(rel, NoLock);
