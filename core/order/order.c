@@ -280,6 +280,9 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 	}
 	if (msg->type == WIRE_HELLO)
 	{
+		/* what it said in an earlier life does not hold for this one */
+		if (peer->status.epoch != msg->u.hello.epoch)
+			peer->status.state = ORDER_NODE_RECOVERY;
 		peer->status.epoch = msg->u.hello.epoch;
 		peer->status.server_version = msg->u.hello.server_version;
 		peer->status.product_version = msg->u.hello.product_version;

@@ -57,7 +57,8 @@ static int64_t
 get_index(const struct node *node, PGconn **conn, char *why, size_t why_size)
 {
 	const char *names[] = {"dbname", "application_name", "connect_timeout", NULL};
-	const char *values[] = {node->conninfo, "mtmload", "5", NULL};
+	/* not the name of its clients, whom faults are aimed at */
+	const char *values[] = {node->conninfo, "mtmload check", "5", NULL};
 	PGresult   *result;
 	int64_t		applied = -1;
 

@@ -345,6 +345,29 @@ test_status_of_stuck_member(void **state)
 }
 
 static void
+test_state_ends_with_a_life(void **state)
+{
+	struct cluster *c = cluster_start();
+	struct order_local local = {.state = ORDER_NODE_ONLINE};
+
+	order_set_local(c->member[2].order, &local);
+	pass(c, 100);
+	/* a new link is no new life: HELLO is the first that comes by it */
+	cut(c, 1, 2);
+	join(c, 1, 2);
+	assert_true(deliver_one(c, 2, 1));
+	assert_int_equal(order_peer(c->member[1].order, 2)->status.state, ORDER_NODE_ONLINE);
+
+	stop_member(c, 2);
+	isolate(c, 2);
+	start_member(c, 2, 0);
+	join(c, 1, 2);
+	assert_true(deliver_one(c, 2, 1));
+	assert_int_equal(order_peer(c->member[1].order, 2)->status.state, ORDER_NODE_RECOVERY);
+	cluster_free(c);
+}
+
+static void
 test_table_forgets_what_nobody_needs(void **state)
 {
 	struct cluster *c = cluster_start();
@@ -441,6 +464,7 @@ main(void)
 		cmocka_unit_test(test_window),
 		cmocka_unit_test(test_status_and_retention),
 		cmocka_unit_test(test_status_of_stuck_member),
+		cmocka_unit_test(test_state_ends_with_a_life),
 		cmocka_unit_test(test_table_forgets_what_nobody_needs),
 		cmocka_unit_test(test_one_member_alone),
 		cmocka_unit_test(test_membership_change),

@@ -497,8 +497,9 @@ publish_status(uint64 now_ms)
 
 		if (m->id == 0)
 			continue;
+		/* and heard on this link: its server may have started anew in an instant */
 		m->connected = self ||
-			(mtm_link_is_up(i) && now_ms < peer->heard_ms + (uint64) mtm_heartbeat_recv_timeout);
+			(mtm_link_is_up(i) && peer->speaks != 0 && now_ms < peer->heard_ms + (uint64) mtm_heartbeat_recv_timeout);
 		m->status_known = self || peer->known;
 		m->match = self ? log_durable(store) : r->role == RAFT_LEADER ? r->progress[i].match : 0;
 		/* HELLO tells it, before there is a status */
