@@ -224,6 +224,14 @@ mtm_link_renew(int id, uint64 now_ms, const char *why)
 		close_link(id, now_ms, why);
 }
 
+void
+mtm_link_hurry(int id, uint64 now_ms)
+{
+	/* an attempt that is under way may have come too early, too */
+	links[id].retry_delay_ms = 0;
+	links[id].retry_ms = Min(links[id].retry_ms, now_ms);
+}
+
 static void
 set_interest(Link *l, uint32 events)
 {

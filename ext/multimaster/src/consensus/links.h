@@ -48,6 +48,8 @@ extern bool mtm_links_changed(void);
 extern void mtm_links_add_events(WaitEventSet *set);
 extern void mtm_links_handle_event(WaitEvent *event, uint64 now_ms);
 extern void mtm_links_close_all(void);
+/* That member has connected to this one: if the link to it is down, it need not wait for its next attempt */
+extern void mtm_link_hurry(int id, uint64 now_ms);
 /* Close a link and connect anew */
 extern void mtm_link_renew(int id, uint64 now_ms, const char *why);
 

@@ -340,7 +340,11 @@ receive_frame(int from, const char *frame, size_t len, uint64 now_ms)
 	if (!wire_msg_decode(&msg, entries, WIRE_MAX_ENTRIES, frame, len))
 		note_undecodable(from, frame, len);
 	else if (msg.from == from && msg.to == node.node_id && msg.cluster == node.cluster && !stopped)
+	{
+		if (msg.type == WIRE_HELLO)
+			mtm_link_hurry(from, now_ms);
 		order_receive(order, &msg, now_ms);
+	}
 }
 
 static void
