@@ -1,4 +1,4 @@
-# Unit tests of the pure core and of the log store.  Each test_*.c is a cmocka
+# Unit tests of the pure core, the log store and the digests of pages.  Each test_*.c is a cmocka
 # program that prints TAP; "make check" runs them all through prove.
 CC ?= cc
 CFLAGS ?= -O1 -g
@@ -34,6 +34,8 @@ test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
 test_certify: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc
 test_wire test_formats: $(OBJ)/tests/fuzz/wire_samples.o
 test_log_crash: $(OBJ)/log_disk_model.o
+test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
+test_page_digests: TEST_LDFLAGS = -lcrypto
 
 check: all
 	CMOCKA_MESSAGE_OUTPUT=TAP prove -e '' $(addprefix ./,$(TESTS))
