@@ -185,8 +185,10 @@ transaction(XactEvent event, void *arg)
 	mtm_build_transaction(event);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
-	/* last: nothing may fail any more once the log has decided */
+	/* last before a commit: nothing may fail any more once the log has decided */
 	mtm_commit_transaction(event);
+	/* what it has defined is visible to others by now */
+	mtm_overlap_transaction(event);
 }
 
 static void

@@ -326,6 +326,7 @@ send_proposal(uint32 attempt, const struct cert_key *template, unsigned n_keys, 
 	keys = palloc(sizeof(*keys) * Max(n_keys, 1));
 	buf_size = wire_entry_size(&e) + 64;
 	buf = palloc(buf_size);
+	mtm_overlap_propose();
 
 	/*
 	 * Read seen before the slot says SUBMITTED: whatever the applier makes
@@ -464,6 +465,7 @@ mtm_commit_order(void)
 		if (verdict == MTM_TXN_TURN)
 			break;
 		mtm_truth_end();
+		mtm_overlap_let_pass();
 		if (verdict == MTM_TXN_REJECTED)
 			raise_serialization_failure(mtm_my_slot());
 		if (verdict == MTM_TXN_REFUSED)

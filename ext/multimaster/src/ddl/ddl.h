@@ -31,6 +31,13 @@ extern void mtm_ddl_fence_renew(void);
 /* Before the transaction is proposed: keys for the locks that it holds */
 extern void mtm_ddl_pre_commit(void);
 
+/*
+ * Right before each proposal: errors out if DDL of another session has come between.  Others
+ * with DDL wait from here to the end of the transaction, or until they are let pass.
+ */
+extern void mtm_overlap_propose(void);
+extern void mtm_overlap_let_pass(void);
+
 /* Does a statement run that all nodes run at the same place? */
 extern bool mtm_ddl_is_replicated(void);
 
@@ -61,6 +68,7 @@ extern void mtm_ddl_init(void);
 
 extern void mtm_ddl_utility(MtmUtility *call);
 extern void mtm_ddl_fence_transaction(XactEvent event);
+extern void mtm_overlap_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);
 extern bool mtm_extension_needs_function(Oid function);
 extern void mtm_extension_function(FmgrHookEventType event, FmgrInfo *function);

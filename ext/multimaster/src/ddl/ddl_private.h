@@ -20,6 +20,7 @@
  *	 lock_tables.c	LOCK TABLE; renamings that no table lock protects; owners
  *	 fence.c		keeping other nodes' writers of its tables out
  *	 fence_targets.c	... of which tables
+ *	 overlap.c		transactions with DDL of one node, at the same time
  *	 local_table.c	mtm.make_table_local(), mtm.make_table_replicated()
  *	 adapt.c		a statement of another node, where this node differs
  *	 concurrent.c	DETACH PARTITION CONCURRENTLY, as one transaction
@@ -58,6 +59,19 @@ typedef enum MtmDdlClass
 	MTM_DDL_IMPORT				/* IMPORT FOREIGN SCHEMA: by what it makes */
 } MtmDdlClass;
 
+/* What overlap.c keeps of a statement while it runs */
+typedef struct MtmOverlap
+{
+	const char *text;			/* NULL: it changes no definitions */
+	uint64		mark;			/* size of the write set before it */
+	uint64		since;
+	bool		reads_all;
+	bool		changes_all;
+	bool		renames;
+	List	   *objects;		/* ObjectAddress: their names are known afterwards */
+	List	   *names;
+} MtmOverlap;
+
 /* The statement that runs.  Nested ones (functions, event triggers) have a
  * scope of their own. */
 typedef struct MtmDdlScope
@@ -73,6 +87,7 @@ typedef struct MtmDdlScope
 	Oid			function;		/* created or replaced */
 	List	   *truncated;
 	List	   *drop_owned;		/* DROP OWNED: roles */
+	MtmOverlap	overlap;
 	const char *import_schema;	/* IMPORT FOREIGN SCHEMA: into this one */
 
 	bool		fills_view;		/* with rows; PostgreSQL changes the statement when it runs */
@@ -197,6 +212,12 @@ extern List *mtm_fence_targets(Node *stmt);
 /* IF NOT EXISTS, and it does */
 extern bool mtm_fence_is_needless(Node *stmt);
 
+/* overlap.c: around a statement that changes definitions, and for each of its objects */
+extern void mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call);
+extern void mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid object);
+extern void mtm_overlap_end(MtmOverlap *overlap);
+extern void mtm_overlap_init(void);
+
 /* row_source.c */
 typedef struct MtmRowSource
 {
@@ -206,6 +227,8 @@ typedef struct MtmRowSource
 	bool		empty_first;	/* ... and be gone when others run the statement */
 } MtmRowSource;
 
+/* Before anything looks at the table of ALTER TABLE */
+extern void mtm_row_source_lock(Node *stmt);
 extern void mtm_row_source_before(Node *stmt, const char *query_string, MtmRowSource *source);
 extern void mtm_row_source_empty(const MtmRowSource *source);
 extern void mtm_row_source_after(MtmRowSource *source);

@@ -31,7 +31,8 @@
  *	   lost on the way, it ends with its timeout.
  * F4. Only who may lock a table against writers gets a fence around it.
  * F5. To be alone is a courtesy, too.  Who would wait longer than the timeout, or for
- *	   somebody who waits for him, goes on with what he can get without waiting.
+ *	   somebody who waits for him, goes on with what he can get without waiting.  Between
+ *	   two of one node, overlap.c judges.
  *
  *-------------------------------------------------------------------------
  */

@@ -26,6 +26,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "commands/tablecmds.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parse_expr.h"
@@ -178,6 +179,30 @@ default_is_local(Oid relid, const ColumnDef *column, const char *query_string)
 }
 
 /*
+ * With the lock that the statement is about to take.  While it waits for that, the table may get
+ * other columns and partitions, or its name go to another one.
+ */
+void
+mtm_row_source_lock(Node *stmt)
+{
+	AlterTableStmt *alter = (AlterTableStmt *) stmt;
+	ListCell   *lc;
+
+	if (!IsA(stmt, AlterTableStmt) || alter->objtype != OBJECT_TABLE)
+		return;
+	foreach(lc, alter->cmds)
+	{
+		AlterTableType type = lfirst_node(AlterTableCmd, lc)->subtype;
+
+		if (type == AT_AddColumn || type == AT_AlterColumnType || type == AT_SetLogged)
+		{
+			(void) AlterTableLookupRelation(alter, AccessExclusiveLock);
+			return;
+		}
+	}
+}
+
+/*
  * Before the statement: which table, and what can only be told now.
  */
 void
@@ -235,7 +260,7 @@ mtm_row_source_empty(const MtmRowSource *source)
 
 	if (!source->empty_first)
 		return;
-	foreach(lc, find_all_inheritors(source->relid, AccessShareLock, NULL))
+	foreach(lc, find_all_inheritors(source->relid, AccessExclusiveLock, NULL))
 	{
 		if (mtm_relation_is_replicated(lfirst_oid(lc)) &&
 			get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)

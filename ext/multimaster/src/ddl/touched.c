@@ -167,6 +167,13 @@ mtm_touched_object_access(ObjectAccessType access, Oid class, Oid object, int su
 {
 	if (class == ExtensionRelationId && access == OAT_DROP && mtm_capture_active())
 		keep_extension(object);
+	if (sub == 0 && mtm_ddl_scope != NULL)
+	{
+		MemoryContext old = MemoryContextSwitchTo(mtm_ddl_scope->context);
+
+		mtm_overlap_object(&mtm_ddl_scope->overlap, access, class, object);
+		MemoryContextSwitchTo(old);
+	}
 	if (class == LargeObjectRelationId || class == LargeObjectMetadataRelationId)
 		note_large_object(access, object);
 	else if (class == RelationRelationId && sub == 0 && mtm_ddl_scope != NULL)

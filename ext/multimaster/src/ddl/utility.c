@@ -112,6 +112,7 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 		stmt = call->pstmt->utilityStmt;
 		afterwards = mtm_concurrent_prepare(stmt, call->context == PROCESS_UTILITY_TOPLEVEL);
 	}
+	mtm_row_source_lock(stmt);
 	mtm_lock_before_rename(stmt);
 	mtm_lock_owners(stmt);
 	mtm_row_source_before(stmt, call->query_string, &source);
@@ -497,6 +498,9 @@ process(MtmUtility *call)
 	}
 	if (rule->defines)
 		mtm_writeset_note_trial();
+	/* in an asynchronous cluster there is never another one */
+	if (rule->defines && !mtm_shared->eventual)
+		mtm_overlap_begin(&scope.overlap, call);
 
 	scope.fills_view = mtm_materialized_fills(stmt);
 	scope.outer = mtm_ddl_scope;
@@ -509,6 +513,7 @@ process(MtmUtility *call)
 	PG_TRY();
 	{
 		rule->run(call, &scope);
+		mtm_overlap_end(&scope.overlap);
 	}
 	PG_FINALLY();
 	{
@@ -567,4 +572,5 @@ mtm_ddl_init(void)
 {
 	mtm_statement_init();
 	mtm_ddl_fence_init();
+	mtm_overlap_init();
 }
