@@ -174,7 +174,9 @@ sub kill_at
 	my ($before) = passed($node);
 	my $killed = sub { return (passed($node))[0] > $before };
 	arm($node, $role, $number, $at);
-	for my $try (1 .. 10)
+	# some are passed only once a second, and then not each time
+	my $deadline = time + 30;
+	for (my $try = 1; $try <= 10 || time < $deadline; $try++)
 	{
 		my @got = round($at % 2);
 		poll_until(5, sub { $killed->() || (has_all(1, @got) && has_all(2, @got)) });

@@ -66,7 +66,9 @@ for my $case ([ 'all', 1, 2 ], [ 'the first', 1 ])
 {
 	my ($who, @nodes) = @$case;
 	$c->query(1, 'DROP TABLE IF EXISTS stored');
-	my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1000000000) * 16');
+	my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
+	# as if it had given that number
+	$c->query(1, 'SELECT mtm.journal_position()');
 	$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 6)") for @nodes;
 	ok(poll_until(30, sub { 0 == grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") > 0 } $c->nodes }),
 		"$who had stored a statement: the nodes agree what became of it");

@@ -62,6 +62,15 @@ $c->query(2, 'INSERT INTO below VALUES (1, 7, 1)');
 kill 'CONT', map { $merging->($_) } $c->nodes;
 $c->everywhere_is('SELECT id, tenant, above FROM below', '1|7|', 'ON DELETE SET NULL of one column leaves the others, and the row');
 
+# ---- both transactions notify ----
+$c->query(1, 'INSERT INTO above VALUES (7, 2)');
+$c->sync;
+kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->query(1, 'DELETE FROM above; NOTIFY changed');
+$c->query(2, "INSERT INTO below VALUES (2, 7, 2); SELECT pg_notify('changed', 'below')");
+kill 'CONT', map { $merging->($_) } $c->nodes;
+$c->everywhere_is('SELECT id, tenant, above FROM below WHERE id = 2', '2|7|', 'a foreign key holds in spite of NOTIFY');
+
 # ---- PREPARE TRANSACTION ----
 my $s = $c->session(1);
 $s->query($_) for 'BEGIN', 'DROP TABLE IF EXISTS never_made', "PREPARE TRANSACTION 'nothing'";

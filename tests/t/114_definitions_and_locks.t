@@ -44,4 +44,33 @@ is($here->received_state, '', 'so that the statement is carried out');
 $there->query('ROLLBACK');
 $c->everywhere_is('SELECT v, last IS NULL FROM t WHERE id = 2', '7|t', 'all have both');
 
+# --- not only rows travel by the names of their tables ---------------------------------------
+
+$c->query(1, 'CREATE SEQUENCE s; CREATE SCHEMA first');
+for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
+{
+	$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+	like(($c->try(2, "SET statement_timeout = '300ms'; $write"))[1], qr/^57014/, "$write waits while definitions change");
+	$here->query('ROLLBACK');
+
+	$there->query($_) for 'BEGIN', $write;
+	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; COMMENT ON TABLE t IS 'early'"))[1], qr/has changed rows does not end/,
+		'and is waited for');
+	$there->query('COMMIT');
+}
+
+# A stream of them would keep the nodes from ever having all of each other
+$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+$there->send('NOTIFY anybody');
+$c->wait_until_waits($there, "wait_event = 'Extension'");
+$here->query('ROLLBACK');
+is($there->received_state, '', 'NOTIFY waits in its COMMIT');
+
+# --- IF NOT EXISTS needs all nodes unless it has nothing to do -------------------------------
+
+$c->stop(2);
+is(($c->try(1, 'CREATE TABLE IF NOT EXISTS t ()'))[1], '', 'a table that exists needs nobody');
+like(($c->try(1, "SET search_path = first, public; $_"))[1], qr/node 2 cannot be reached/, "$_ in another schema does")
+	for 'CREATE TABLE IF NOT EXISTS t ()', 'CREATE SEQUENCE IF NOT EXISTS s';
+
 done_testing;

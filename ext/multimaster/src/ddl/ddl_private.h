@@ -63,7 +63,6 @@ typedef enum MtmDdlClass
 typedef struct MtmOverlap
 {
 	const char *text;			/* NULL: it changes no definitions */
-	uint64		mark;			/* size of the write set before it */
 	uint64		since;
 	bool		reads_all;
 	bool		changes_all;
@@ -212,7 +211,8 @@ extern List *mtm_fence_targets(Node *stmt);
 /* IF NOT EXISTS, and it does */
 extern bool mtm_fence_is_needless(Node *stmt);
 
-/* overlap.c: around a statement that changes definitions, and for each of its objects */
+/* overlap.c: before a statement that changes definitions, for each of its objects, and after it if
+ * it travels */
 extern void mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call);
 extern void mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid object);
 extern void mtm_overlap_end(MtmOverlap *overlap);

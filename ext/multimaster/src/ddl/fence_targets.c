@@ -196,6 +196,13 @@ add_create(List **targets, const CreateStmt *stmt)
 		add_foreign_key(targets, lfirst(lc));
 }
 
+/* Where it would be made: one of that name further on in the search_path does not count */
+static bool
+is_there(const RangeVar *name)
+{
+	return OidIsValid(get_relname_relid(name->relname, RangeVarGetCreationNamespace(name)));
+}
+
 /*
  * Applications make their tables IF NOT EXISTS whenever they start: no reason to wait
  * for anybody.
@@ -206,11 +213,9 @@ mtm_fence_is_needless(Node *stmt)
 	switch (nodeTag(stmt))
 	{
 		case T_CreateStmt:
-			return ((CreateStmt *) stmt)->if_not_exists &&
-				OidIsValid(RangeVarGetRelid(((CreateStmt *) stmt)->relation, NoLock, true));
+			return ((CreateStmt *) stmt)->if_not_exists && is_there(((CreateStmt *) stmt)->relation);
 		case T_CreateSeqStmt:
-			return ((CreateSeqStmt *) stmt)->if_not_exists &&
-				OidIsValid(RangeVarGetRelid(((CreateSeqStmt *) stmt)->sequence, NoLock, true));
+			return ((CreateSeqStmt *) stmt)->if_not_exists && is_there(((CreateSeqStmt *) stmt)->sequence);
 		case T_IndexStmt:
 			return ((IndexStmt *) stmt)->if_not_exists && ((IndexStmt *) stmt)->idxname != NULL &&
 				OidIsValid(get_relname_relid(((IndexStmt *) stmt)->idxname,

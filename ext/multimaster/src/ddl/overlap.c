@@ -262,7 +262,6 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	Reach		reach = reach_of(stmt);
 
 	overlap->text = mtm_statement_text(call->pstmt, call->query_string);
-	overlap->mark = mtm_writeset_size();
 	overlap->reads_all = reach != REACH_NAMED;
 	overlap->changes_all = reach == REACH_ALL;
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
@@ -349,8 +348,7 @@ mtm_overlap_end(MtmOverlap *overlap)
 	MemoryContext old;
 	ListCell   *lc;
 
-	/* it had nothing to do, or nothing for other nodes */
-	if (overlap->text == NULL || mtm_writeset_size() == overlap->mark)
+	if (overlap->text == NULL)
 		return;
 	if (mine.words == NULL)
 		begin_transaction();

@@ -34,6 +34,7 @@
 #include "utils/builtins.h"
 #include "utils/syscache.h"
 
+#include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../concurrent/concurrent.h"
 #include "../large_object/large_object.h"
@@ -443,6 +444,17 @@ class_in_eventual(MtmDdlClass class, const Node *stmt)
 	return IsA(stmt, RefreshMatViewStmt) ? MTM_DDL_LOCAL : class;
 }
 
+/* IF NOT EXISTS has asked nobody, and what existed was dropped just then */
+static void
+require_agreement(void)
+{
+	if (mtm_shared->eventual && !mtm_agree_has_begun())
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not serialize access due to concurrent change of definitions"),
+				 errhint("The transaction might succeed if retried.")));
+}
+
 static void
 process(MtmUtility *call)
 {
@@ -451,6 +463,7 @@ process(MtmUtility *call)
 	MtmDdlScope scope = {0};
 	const ClassRules *rule;
 	bool		own = own_statement;
+	uint64		mark = mtm_writeset_size();
 
 	own_statement = false;
 	if (mtm_am_applier && !own && context != PROCESS_UTILITY_SUBCOMMAND && !creating_extension &&
@@ -513,7 +526,11 @@ process(MtmUtility *call)
 	PG_TRY();
 	{
 		rule->run(call, &scope);
-		mtm_overlap_end(&scope.overlap);
+		if (rule->defines && mtm_writeset_size() > mark)
+		{
+			require_agreement();
+			mtm_overlap_end(&scope.overlap);
+		}
 	}
 	PG_FINALLY();
 	{

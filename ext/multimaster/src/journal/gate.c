@@ -4,7 +4,8 @@
  *		Tables closed to writers, while definitions change.
  *
  * A transaction that has changed a row is let through to its end; others wait before
- * their first one.  Who closes the tables waits until there is no such transaction.
+ * their first one.  Who closes the tables waits until there is no such transaction.  TRUNCATE
+ * and setval() count, as must all that names an object in the journal.
  *
  * Who waits here may have read or locked something before.  If the tables cannot be opened
  * before he ends, he gives way: PostgreSQL's deadlock detector knows nothing of this wait.

@@ -254,6 +254,9 @@ write_entry(char format)
 MtmJournalEntry
 mtm_journal_pre_commit(void)
 {
+	/* what names no object, as NOTIFY, need not wait before; and members are changed whatever is closed */
+	if (!mtm_members_are_changing())
+		mtm_journal_enter();
 	mtm_require_writable();
 	return write_entry(MTM_JOURNAL_PLAIN);
 }

@@ -199,6 +199,14 @@ is_of_replica(const MtmChange *change)
 	return false;
 }
 
+/* Settings, a SELECT (a step of ours, as for setval()) and NOTIFY come while others write */
+static bool
+is_definition(const MtmChange *change)
+{
+	return change->kind == MTM_CHANGE_DDL && change->query[0] != '\0' &&
+		strncmp(change->query, "SELECT ", 7) != 0 && strncmp(change->query, "NOTIFY ", 7) != 0;
+}
+
 /* Returns whether it has changed definitions */
 static bool
 merge_changes(Input *input, MtmMergeEntry *entry)
@@ -242,9 +250,7 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 
 					if (change.kind == MTM_CHANGE_DDL && change.query[0] == '\0')
 						entry->checked = !is_of_replica(&change);
-					/* a SELECT is a step of ours, not a user's statement */
-					defines |= change.kind == MTM_CHANGE_DDL && change.query[0] != '\0' &&
-						strncmp(change.query, "SELECT ", 7) != 0;
+					defines |= is_definition(&change);
 					(void) mtm_apply_change(&change, batch_context, &none);
 				}
 				break;

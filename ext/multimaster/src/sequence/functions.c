@@ -32,6 +32,7 @@
 
 #include "../capture/capture.h"
 #include "../compat/patch.h"
+#include "../journal/journal.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_setval);
@@ -186,6 +187,9 @@ set_and_replicate(Oid relid, int64 value, bool called)
 		return DirectFunctionCall3(setval3_oid, ObjectIdGetDatum(relid), Int64GetDatum(value),
 								   BoolGetDatum(called));
 
+	/* it travels by its name, as rows do */
+	if (mtm_shared->eventual)
+		mtm_journal_enter();
 	seq = mtm_session_sequence(relid);
 	mtm_sequence_def(relid, &def);
 	if (value < def.min || value > def.max)
