@@ -6,6 +6,9 @@ export TESTS
 check:
 	./run.sh regress
 
+asynchronous:
+	MODE=eventual ./run.sh regress
+
 isolation:
 	./run.sh isolation
 
@@ -17,9 +20,9 @@ contrib:
 isolation-spread:
 	./spread.sh
 
-pgregress: check contrib isolation isolation-spread
+pgregress: check asynchronous contrib isolation isolation-spread
 
 clean:
 	rm -rf ../../build/pgregress
 
-.PHONY: check contrib isolation isolation-spread pgregress clean
+.PHONY: check asynchronous contrib isolation isolation-spread pgregress clean

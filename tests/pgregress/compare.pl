@@ -50,7 +50,7 @@ for my $stock (sort glob "$dir/stock/*.out")
 		unlink "$dir/$name.diff";
 	}
 	ok($diff eq '' || $known{$name}, $name)
-		or diag(join "\n", (split /\n/, $diff)[ 0 .. 40 ]);
+		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 40 ]);
 }
 diag(scalar(@differ) . " test files differ: @differ");
 
@@ -67,10 +67,17 @@ sub run_psql
 }
 
 my $newest = run_psql($uris[0], 'SELECT mtm.applied_index()');
-my $online = 0;
+my $eventual = (run_psql($uris[0], 'SHOW multimaster.mode') // '') eq 'eventual';
 for my $n (1 .. @uris)
 {
 	my $uri = $uris[ $n - 1 ];
+	if ($eventual)
+	{
+		my $position = run_psql($uris[0], 'SELECT mtm.journal_position()');
+		is(run_psql($uri, "SELECT mtm.wait_for_node(1, $position, '300 s')"), 't', "node $n has merged all")
+			or diag(run_psql($uri, 'SELECT * FROM mtm.status()') // '');
+		next;
+	}
 	my $deadline = time + 300;
 	my $applied;
 	for (;;)
@@ -102,7 +109,7 @@ for my $n (2 .. @uris)
 {
 	my $diff = qx(diff -U3 '$schemas[0]' '$schemas[$n - 1]');
 	ok(-s $schemas[0] && $diff eq '', "node $n has the schema of node 1")
-		or diag(join "\n", (split /\n/, $diff)[ 0 .. 60 ]);
+		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 60 ]);
 }
 
 # Rows of every permanent table and materialized view, as a set, and of the catalogs of large objects
@@ -119,6 +126,8 @@ FROM (SELECT format('%I.%I', nspname, relname) AS name FROM pg_class c JOIN pg_n
 	WHERE relkind IN ('r', 'm') AND relpersistence = 'p' AND relispopulated
 		AND nspname NOT IN ('pg_catalog', 'information_schema', 'mtm') AND nspname !~ '^pg_(toast|temp)') t
 SQL
+# each node refreshes its own
+$rows_sql =~ s/relkind IN \('r', 'm'\)/relkind = 'r'/ if $eventual;
 my @rows;
 for my $n (1 .. @uris)
 {
@@ -133,6 +142,6 @@ for my $n (2 .. @uris)
 {
 	my $diff = qx(diff -U2 '$rows[0]' '$rows[$n - 1]');
 	ok(-e $rows[0] && $diff eq '', "node $n has the rows of node 1")
-		or diag(join "\n", (split /\n/, $diff)[ 0 .. 40 ]);
+		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 40 ]);
 }
 done_testing();

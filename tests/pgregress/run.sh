@@ -11,6 +11,7 @@
 #
 # TESTS="a b": only these test files, one after the other (after test_setup), or
 # these modules.
+# MODE=eventual: through an asynchronous cluster, one test file at a time; only its nodes are compared.
 # MTM: the command; MTM_TEST_PORT: first port to try (7900); PGSRC: a source
 # tree of PostgreSQL; MTM_TEST_DIR: where the servers keep their data (/tmp).
 # build/pgregress keeps the results and what differs.  SUITE_LIMIT: seconds that
@@ -18,6 +19,7 @@
 set -euo pipefail
 
 suite=${1:-regress}
+mode=${MODE:-synchronous}
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../free_port.sh"
 build=$here/../../build/pgregress
@@ -151,6 +153,8 @@ run_suite()
 	if [ "$suite" = regress ]; then
 		program=$testdir/regress/pg_regress
 		options=(--dlpath="$dir/suite" --max-concurrent-tests=20)
+		# there DDL waits for all who write
+		[ "$mode" != eventual ] || options+=(--max-connections=1)
 		tests=(--schedule="$dir/suite/parallel_schedule")
 		# shellcheck disable=SC2206
 		[ -z "${TESTS:-}" ] || tests=(test_setup $TESTS)
@@ -174,7 +178,9 @@ run_suite()
 port=$(free_port "${MTM_TEST_PORT:-7900}" 4)
 
 # --- without the extension
-if [ -n "${STOCK_RESULTS:-}" ]; then
+if [ "$mode" = eventual ]; then
+	rm -rf "${build:?}/$suite/stock"
+elif [ -n "${STOCK_RESULTS:-}" ]; then
 	rm -rf "${build:?}/$suite/stock"
 	mkdir -p "$build/$suite"
 	cp -r "$STOCK_RESULTS" "$build/$suite/stock"
@@ -207,7 +213,7 @@ options=()
 for setting in "${settings[@]}"; do
 	options+=(--set "$setting")
 done
-"$mtm" sandbox create "$dir/c" --quiet --port "$port" --database "$database" "${options[@]}"
+"$mtm" sandbox create "$dir/c" --quiet --mode "$mode" --port "$port" --database "$database" "${options[@]}"
 mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
 for uri in "${uris[@]}"; do
 	database_settings "$uri"
