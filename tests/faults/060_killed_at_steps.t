@@ -178,7 +178,8 @@ sub kill_at
 	my $deadline = time + 30;
 	for (my $try = 1; $try <= 10 || time < $deadline; $try++)
 	{
-		my @got = round($at % 2);
+		# in turns: a commit that does not wait for the disk passes no flush
+		my @got = round(($at + $try - 1) % 2);
 		poll_until(5, sub { $killed->() || (has_all(1, @got) && has_all(2, @got)) });
 		last if $killed->();
 	}
