@@ -325,6 +325,7 @@ sub measure
 	my @texts;
 	my $switches = switches_per_second($system->{directories}, $options{seconds}, sub {
 		@texts = run_clients(map { [ pg_program('pgbench'), pgbench_arguments($workload, $_->{clients}, $options{seconds}, @places > 1 && $workload eq 'tpcb'), '--log',
+				'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
 				"--log-prefix=$log/log$_->{uri}" =~ s/[^\w\/=.-]//gr, $_->{uri} ] } @places);
 	});
 	$system->{settle}->();
