@@ -274,6 +274,7 @@ help_exit_codes(FILE *out, bool markdown)
 		MTM_EXIT_CODES(X)
 #undef X
 	}
+	fputs("\nA node of an asynchronous cluster that cannot merge gives 4, too, when it is asked.\n", out);
 }
 
 /* Text for Markdown: a pipe would end a table's cell */
