@@ -15,7 +15,8 @@ use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
 # a machine that stalls for a second must not make an election: there is to be none
 # ... and a position has to be exact also where its node's own commits carry no origin
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical']);
+# ... and the snapshot of mtm.wait_for() must not stand in the way of what it waits for
+my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical', 'hot_standby_feedback=on']);
 my $dir = "$c->{dir}.standby";
 my ($port, $copy_port) = (free_ports(1), free_ports(1));
 my $there = "host=$dir.mtm port=$port user=postgres dbname=mydb";
@@ -47,6 +48,7 @@ ok(!-e "$dir/pg_multimaster/node" && !-e "$dir/pg_multimaster/log" && !-e "$dir/
 
 # --- position ------------------------------------------------------------
 
+is(psql_ok($there, 'SHOW hot_standby_feedback'), 'on', 'it has the settings of its node');
 for my $node (1 .. 3)
 {
 	my $token = $c->script($node, "INSERT INTO t VALUES (100 + $node, 'token');\nSELECT mtm.last_commit();");
