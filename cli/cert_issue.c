@@ -113,14 +113,25 @@ run_cert_init_ca(const struct invocation *inv)
 	}
 	{
 		const char *days_text = text_format("%d", days);
-		const char *argv[] = {"openssl", "req", "-x509", "-new", "-sha256", "-key", key, "-days", days_text,
-		"-config", config, "-extensions", "ca", "-out", crt, NULL};
-		bool		ok = write_config(config, name, NULL) && make_key(key) && openssl_run(argv) &&
-			chmod(crt, 0644) == 0;
+
+		/* under other names: what an interruption leaves must not pass for an authority */
+		const char *new_key = in_dir(dir, ".ca", ".key.new");
+		const char *new_crt = in_dir(dir, ".ca", ".crt.new");
+		const char *argv[] = {"openssl", "req", "-x509", "-new", "-sha256", "-key", new_key, "-days", days_text,
+		"-config", config, "-extensions", "ca", "-out", new_crt, NULL};
+		bool		ok = write_config(config, name, NULL) && make_key(new_key) && openssl_run(argv) &&
+			chmod(new_crt, 0644) == 0;
 
 		unlink(config);
+		if (ok && (rename(new_key, key) != 0 || rename(new_crt, crt) != 0))
+		{
+			fail(MTM_EXIT_CONFIG, "could not put the authority into %s: %s", dir, strerror(errno));
+			ok = false;
+		}
 		if (!ok)
 		{
+			unlink(new_key);
+			unlink(new_crt);
 			unlink(key);
 			unlink(crt);
 			return MTM_EXIT_CONFIG;
