@@ -15,16 +15,23 @@ my @sessions = map { $c->session($_) } $c->nodes;
 my ($one, $two) = @sessions;
 my $tables = 0;
 
-# Twice: what a merge does itself travels, too
+# What a merge does itself travels, too: until these nodes have written nothing more
 sub settle
 {
-	for my $node ($c->nodes, $c->nodes)
+	my @nodes = @_ ? @_ : $c->nodes;
+	my ($before, $newest) = ('', 'unknown');
+	while ($newest ne $before)
 	{
-		my $position = $sessions[ $node - 1 ]->query('SELECT mtm.journal_position()');
-		for my $s (@sessions[ grep { $_ != $node - 1 } 0 .. 2 ])
+		for my $node (@nodes)
 		{
-			$s->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+			my $position = $sessions[ $node - 1 ]->query('SELECT mtm.journal_position()');
+			for my $s (map { $sessions[ $_ - 1 ] } grep { $_ != $node } @nodes)
+			{
+				$s->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+			}
 		}
+		$before = $newest;
+		$newest = join ' ', map { $sessions[ $_ - 1 ]->query("SELECT mtm.merge_all('{}', 0)") } @nodes;
 	}
 	return;
 }
@@ -101,9 +108,21 @@ all_have(inserted_apart($both, '(1, 1)', '(1, 2), (2, 1)'), '(1,1)', 'a row beat
 # On node 2 the first one loses against a row that has lost on node 1 before they could meet
 all_have(inserted_apart($both, '(3, 2), (1, 1)', '(1, 2)'), '(1,1)', 'what has lost on one node is gone on all');
 
+# Node 3 inserts a row that has lost on the others already, and hears of that only afterwards
+$one->query("CREATE TABLE late ($both)");
+settle();
+kill 'STOP', @exchange;
+$one->query('INSERT INTO late VALUES (3, 2), (1, 1)');
+$two->query('INSERT INTO late VALUES (1, 2)');
+kill 'CONT', @exchange[ 0, 1 ];
+settle(1, 2);
+$sessions[2]->query('INSERT INTO late VALUES (3, 2), (1, 1)');
+kill 'CONT', $exchange[2];
+all_have('late', '(1,1)', 'also when one more node has inserted it');
+
 my $seed = $ENV{MTM_TEST_SEED} // int rand 100_000;
 srand $seed;
-for my $round (1 .. 5)
+for my $round (1 .. 20)
 {
 	my @values = map { join(',', map { sprintf '(%d, %d)', rand 12, rand 12 } 1 .. 10) . ' ON CONFLICT DO NOTHING' } @sessions;
 	all_have(inserted_apart($both, @values), undef, "random rows, seed $seed");

@@ -187,7 +187,11 @@ merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, 
 			return;
 		tid = table->old_slot->tts_tid;
 		if (mtm_row_delete(table, &tid) == TM_Ok)
+		{
 			mtm_foreign_gone(table->rel, table->old_slot, entry->context);
+			/* it may stand for insertions of which the sender knew nothing */
+			mtm_own_delete(table, table->old_slot);
+		}
 		return;
 	}
 	slot = mtm_row_new(table, link, change, NULL);

@@ -10,7 +10,9 @@
  *
  * In a table without a key the lower row stays, and of two that are the same, one.  With one
  * unique index each node is left with the lowest by itself.  With more, a row may have beaten
- * another one here, and elsewhere have lost before they met; so the others are told.
+ * another one here, and elsewhere have lost before they met; so the others are told.  A node
+ * that deletes the row on being told tells it, too, since several may have inserted it.  So if
+ * a node ends without a row, it has said so after all insertions, and all end without it.
  *
  * To find the other row may mean to wait for a session, which may have changed either.  So
  * nothing is chosen before both are locked as they were found (rows.c, M4).
