@@ -209,9 +209,16 @@ look(const Question *q, Answer *answer)
 	answer->place = q->after;
 	n = mtm_generations_used(used);
 	mtm_burst_begin();
-	while (n > 0 && !answer->full)
-		read_generation(used[--n], q, settled, snapshot, answer);
-	mtm_burst_end();
+	PG_TRY();
+	{
+		for (int i = n - 1; i >= 0 && !answer->full; i--)
+			read_generation(used[i], q, settled, snapshot, answer);
+	}
+	PG_FINALLY();
+	{
+		mtm_burst_end();
+	}
+	PG_END_TRY();
 	UnregisterSnapshot(snapshot);
 	/* J2: in general it is, but for asynchronous commits */
 	XLogFlush(pg_atomic_read_u64(&mtm_journal->commit_lsn));

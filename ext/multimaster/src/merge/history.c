@@ -161,6 +161,9 @@ json_by_casts(Datum row)
 	}
 	PG_CATCH();
 	{
+		/* as PL/pgSQL's WHEN OTHERS */
+		if (geterrcode() == ERRCODE_QUERY_CANCELED)
+			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
