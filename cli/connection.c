@@ -10,6 +10,7 @@
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
+#include <libpq-events.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <string.h>
@@ -143,7 +144,7 @@ try_addresses(PGconn *conn, int64_t deadline)
 }
 
 PGconn *
-connection_open(const char *conninfo, int timeout_ms, const char **error)
+connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
 {
 	/* by this name a node lets us in that is not online */
 	const char *keywords[] = {"dbname", "application_name", NULL};
@@ -207,21 +208,104 @@ last_result(PGconn *conn, int timeout_ms)
 	}
 }
 
-PGresult *
-connection_query(PGconn *conn, const char *sql, int nparams, const char *const *params,
-				 int timeout_ms)
+/*
+ * We are often a superuser, and a database's owner decides what a name means in its search_path.
+ * No query of ours is worth compiling, but some look so.  $1: for this transaction only.
+ */
+#define OWN_SETTINGS \
+	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', $1), pg_catalog.set_config('jit', 'off', $1)"
+
+/* Marks a connection to a pool: other clients get its sessions, so no setting may stay there */
+static int
+pooled(PGEventId event, void *info, void *arg)
 {
-	if (!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, 0))
+	(void) event;
+	(void) info;
+	(void) arg;
+	return 1;
+}
+
+PGconn *
+connection_open(const char *conninfo, int timeout_ms, const char **error)
+{
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGconn	   *conn = connection_open_bare(conninfo, timeout_ms, error);
+	const char *params[2] = {"false"};
+	PGresult   *result;
+
+	if (conn == NULL)
+		return NULL;
+	/* a pool tells a number of its own */
+	params[1] = text_format("%d", PQbackendPID(conn));
+	result = connection_query(conn, OWN_SETTINGS " WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $2", 2, params,
+							  (int) (deadline - clock_ms()));
+	if (PQresultStatus(result) != PGRES_TUPLES_OK ||
+		(PQntuples(result) == 0 && !(PQregisterEventProc(conn, pooled, "pooled", NULL) && PQsetInstanceData(conn, pooled, conn))))
+	{
+		*error = result_error(result, conn);
+		PQfinish(conn);
+		conn = NULL;
+	}
+	PQclear(result);
+	return conn;
+}
+
+/* In one transaction with the settings */
+static PGresult *
+query_pooled(PGconn *conn, const char *sql, int nparams, const char *const *params, int format, int timeout_ms)
+{
+	const char *local = "true";
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGresult   *answer = NULL;
+
+	if (!PQenterPipelineMode(conn) || !PQsendQueryParams(conn, OWN_SETTINGS, 1, NULL, &local, NULL, NULL, 0) ||
+		!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, format) || !PQpipelineSync(conn))
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	for (;;)
+	{
+		PGresult   *next = last_result(conn, (int) (deadline - clock_ms()));
+		bool		synced = PQresultStatus(next) == PGRES_PIPELINE_SYNC;
+		bool		lost = PQresultStatus(next) == PGRES_FATAL_ERROR && PQresultErrorField(next, PG_DIAG_SQLSTATE) == NULL;
+
+		/* the first error, or else the last result */
+		if (synced || (answer != NULL && PQresultStatus(answer) == PGRES_FATAL_ERROR))
+			PQclear(next);
+		else
+		{
+			PQclear(answer);
+			answer = next;
+		}
+		if (synced)
+			(void) PQexitPipelineMode(conn);
+		if (synced || lost)
+			return answer;
+	}
+}
+
+static PGresult *
+query(PGconn *conn, const char *sql, int nparams, const char *const *params, int format, int timeout_ms)
+{
+	/* these look up no function or operator, and want a transaction of their own */
+	bool		alone = strncmp(sql, "ALTER SYSTEM ", 13) == 0 || strncmp(sql, "CREATE DATABASE ", 16) == 0;
+
+	if (PQinstanceData(conn, pooled) != NULL && !alone)
+		return query_pooled(conn, sql, nparams, params, format, timeout_ms);
+	if (!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, format))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	return last_result(conn, timeout_ms);
 }
 
 PGresult *
+connection_query(PGconn *conn, const char *sql, int nparams, const char *const *params,
+				 int timeout_ms)
+{
+	return query(conn, sql, nparams, params, 0, timeout_ms);
+}
+
+PGresult *
 connection_query_binary(PGconn *conn, const char *sql, int nparams, const char *const *params, int timeout_ms)
 {
-	if (!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, 1))
-		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
-	return last_result(conn, timeout_ms);
+	return query(conn, sql, nparams, params, 1, timeout_ms);
 }
 
 PGresult *

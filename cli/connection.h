@@ -18,9 +18,11 @@ extern void sleep_ms(int ms);
 
 /*
  * Connects to a conninfo string or URI.  NULL: *error tells why, in one line
- * without the word "error".
+ * without the word "error".  The search_path of its queries is pg_catalog.
  */
 extern PGconn *connection_open(const char *conninfo, int timeout_ms, const char **error);
+/* The same for what speaks no SQL: nothing is set */
+extern PGconn *connection_open_bare(const char *conninfo, int timeout_ms, const char **error);
 
 /* Did the last connection_open() fail because a password is missing or wrong? */
 extern bool connection_wanted_password(void);

@@ -332,7 +332,7 @@ pgbouncer_open(const char *conninfo, int timeout_ms, const char **error)
 		*error = "not a connection string";
 		return NULL;
 	}
-	return connection_open(console, timeout_ms, error);
+	return connection_open_bare(console, timeout_ms, error);
 }
 
 const char *
