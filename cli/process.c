@@ -48,9 +48,9 @@ process_catch_signals(void)
  * command, or for nobody.
  */
 static void
-end_with(pid_t parent)
+end_with(pid_t parent, int signum)
 {
-	if (prctl(PR_SET_PDEATHSIG, SIGTERM) != 0 || getppid() != parent)
+	if (prctl(PR_SET_PDEATHSIG, signum) != 0 || getppid() != parent)
 		_exit(126);
 }
 
@@ -98,7 +98,7 @@ start(const char *const *argv, const char *dir, const char *output_path)
 		close_other_files();
 		signal(SIGPIPE, SIG_DFL);
 		if (dir == NULL)
-			end_with(self);
+			end_with(self, SIGTERM);
 		execv(argv[0], (char *const *) argv);
 		fprintf(stderr, "could not run %s: %s\n", argv[0], strerror(errno));
 		_exit(127);
@@ -118,10 +118,41 @@ process_start_daemon(const char *const *argv, const char *dir, const char *outpu
 	return start(argv, dir, output_path);
 }
 
-bool
-process_ended(pid_t pid)
+pid_t
+process_start_worker(int (*work) (void *arg), void *arg)
 {
-	return waitpid(pid, NULL, WNOHANG) != 0;
+	pid_t		pid;
+	pid_t		self = getpid();
+
+	fflush(NULL);
+	pid = fork();
+	if (pid == 0)
+	{
+		int			code;
+
+		end_with(self, SIGKILL);
+		code = work(arg);
+		fflush(NULL);
+		_exit(code);
+	}
+	return pid;
+}
+
+static int
+exit_code(int status)
+{
+	return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+bool
+process_ended(pid_t pid, int *code)
+{
+	int			status;
+	pid_t		ended = waitpid(pid, &status, WNOHANG);
+
+	if (ended != 0 && code != NULL)
+		*code = ended == pid ? exit_code(status) : 127;
+	return ended != 0;
 }
 
 int
@@ -134,7 +165,7 @@ process_wait(pid_t pid)
 		if (errno != EINTR)
 			return 127;
 	}
-	return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+	return exit_code(status);
 }
 
 int
@@ -263,7 +294,7 @@ process_as_user(uid_t uid, int (*work) (void *arg), void *arg)
 		int			rc = geteuid() == uid ? MTM_EXIT_OK : become_user(uid);
 
 		/* a change of the user would undo it */
-		end_with(self);
+		end_with(self, SIGTERM);
 		if (rc == MTM_EXIT_OK)
 			rc = work(arg);
 		fflush(NULL);

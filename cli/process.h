@@ -24,8 +24,10 @@ extern void process_catch_signals(void);
 extern pid_t process_start(const char *const *argv, const char *output_path);
 /* The same for a program that outlives us: in a session of its own, working in dir */
 extern pid_t process_start_daemon(const char *const *argv, const char *dir, const char *output_path);
-/* Is the child gone?  Does not wait. */
-extern bool process_ended(pid_t pid);
+/* Runs work() in a child, which is killed when we end.  -1: there is none */
+extern pid_t process_start_worker(int (*work) (void *arg), void *arg);
+/* Is the child gone?  Does not wait.  *code, unless NULL: as of process_wait() */
+extern bool process_ended(pid_t pid, int *code);
 /* Exit code of the program; 128 + signal when a signal ended it */
 extern int	process_wait(pid_t pid);
 

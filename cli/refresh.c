@@ -12,6 +12,9 @@
  * Left out are the files that pg_basebackup leaves out, and for the same reasons; the WAL
  * comes through the standby's slot.
  *
+ * One process would leave disks, processors and network idle in turns.  So it has workers,
+ * each with a connection of its own, and all take the next file that nobody has.
+ *
  *-------------------------------------------------------------------------
  */
 #include "refresh.h"
@@ -22,8 +25,11 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <openssl/rand.h>
+#include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -39,8 +45,12 @@
 #define ANSWER_MS		(10 * 60 * 1000)
 #define CHECKPOINT_MS	(60 * 60 * 1000)
 #define PROGRESS_MS		1000
+#define POLL_MS			10
+#define WORKERS			3
 #define MB				(1024.0 * 1024.0)
 #define CONTROL_FILE	"global/pg_control"
+/* Of a row of pg_stat_activity; no other server has the same */
+#define SESSION			"pid || ' ' || extract(epoch FROM backend_start)"
 
 /* Their contents are the running server's own */
 #define EMPTIED \
@@ -54,16 +64,27 @@ struct remote_file
 	int64_t		size;
 };
 
+/* By the process that leads and its workers */
+struct shared
+{
+	atomic_int	next;			/* of the files */
+	atomic_int	failure;		/* the first one, which alone is told: enum mtm_exit */
+	_Atomic int64_t compared;
+	_Atomic int64_t fetched;
+};
+
 struct refresh
 {
 	const char *dir;
+	const char *conninfo;
+	const char *session;		/* that has begun the backup */
+	bool		is_worker;
+	struct shared *shared;
 	PGconn	   *conn;
 	unsigned char key[MTM_DIGEST_KEY_BYTES];	/* of the digests */
-	struct remote_file *files;	/* by path, as strcmp() has it */
+	struct remote_file *files;	/* by path, as strcmp() has it; later by size */
 	int			n;
 	int64_t		total;
-	int64_t		compared;
-	int64_t		fetched;
 	int64_t		shown_ms;
 };
 
@@ -96,16 +117,33 @@ local(const struct refresh *r, const char *path)
 }
 
 static enum mtm_exit
+failed(const struct refresh *r, enum mtm_exit rc, const char *message)
+{
+	int			first = MTM_EXIT_OK;
+
+	if (!atomic_compare_exchange_strong(&r->shared->failure, &first, (int) rc))
+		return (enum mtm_exit) first;
+	return fail(rc, "%s", message);
+}
+
+/* MTM_EXIT_OK: no reason to stop */
+static enum mtm_exit
+check_stop(const struct refresh *r)
+{
+	return process_interrupted ? failed(r, MTM_EXIT_TIMEOUT, "interrupted") : (enum mtm_exit) atomic_load(&r->shared->failure);
+}
+
+static enum mtm_exit
 failed_here(const struct refresh *r, const char *path)
 {
-	return fail(MTM_EXIT_CONFIG, "could not write %s/%s: %s", r->dir, path, strerror(errno));
+	return failed(r, MTM_EXIT_CONFIG, text_format("could not write %s/%s: %s", r->dir, path, strerror(errno)));
 }
 
 static enum mtm_exit
 failed_there(const struct refresh *r, const PGresult *result)
 {
-	return fail(PQstatus(r->conn) == CONNECTION_OK ? MTM_EXIT_INTERNAL : MTM_EXIT_CONNECT, "could not copy the data: %s",
-				result_error(result, r->conn));
+	return failed(r, PQstatus(r->conn) == CONNECTION_OK ? MTM_EXIT_INTERNAL : MTM_EXIT_CONNECT,
+				  text_format("could not copy the data: %s", result_error(result, r->conn)));
 }
 
 /* ---- what is there ---- */
@@ -212,12 +250,13 @@ remove_others(const struct refresh *r, const char *below)
 static void
 show_progress(struct refresh *r)
 {
-	if (clock_ms() < r->shown_ms + PROGRESS_MS)
+	double		compared = (double) atomic_load(&r->shared->compared);
+
+	if (r->is_worker || clock_ms() < r->shown_ms + PROGRESS_MS)
 		return;
 	r->shown_ms = clock_ms();
-	progress("compared %.0f of %.0f MB (%.0f %%), copied %.0f MB that differ", (double) r->compared / MB,
-			 (double) r->total / MB, r->total > 0 ? 100.0 * (double) r->compared / (double) r->total : 100.0,
-			 (double) r->fetched / MB);
+	progress("compared %.0f of %.0f MB (%.0f %%), copied %.0f MB that differ", compared / MB, (double) r->total / MB,
+			 r->total > 0 ? 100.0 * compared / (double) r->total : 100.0, (double) atomic_load(&r->shared->fetched) / MB);
 }
 
 static bool
@@ -263,7 +302,7 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 
 		if (!write_at(fd, PQgetvalue(result, i, 2), len, offset))
 			rc = failed_here(r, path);
-		r->fetched += len;
+		atomic_fetch_add(&r->shared->fetched, len);
 		if (len == 0 ? offset < *end : len < read_int64(PQgetvalue(result, i, 1)) || offset + len > *end)
 			*end = offset + len;
 	}
@@ -308,8 +347,8 @@ fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const 
 		if (bytes > 0)
 			rc = fetch(r, fd, path, offsets.data, lengths.data, end);
 		text_release(mark);
-		if (rc == MTM_EXIT_OK && process_interrupted)
-			rc = fail(MTM_EXIT_TIMEOUT, "interrupted");
+		if (rc == MTM_EXIT_OK)
+			rc = check_stop(r);
 		show_progress(r);
 	}
 	return rc;
@@ -378,7 +417,7 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 	/* it went while we looked: the WAL says so, too */
 	if (rc == MTM_EXIT_OK && gone && unlink(local(r, f->path)) != 0)
 		rc = failed_here(r, f->path);
-	r->compared += f->size;
+	atomic_fetch_add(&r->shared->compared, f->size);
 	show_progress(r);
 	text_release(mark);
 	return rc;
@@ -387,27 +426,94 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 /* ---- all ---- */
 
 static enum mtm_exit
+refresh_files(struct refresh *r)
+{
+	enum mtm_exit rc;
+	int			i;
+
+	while ((rc = check_stop(r)) == MTM_EXIT_OK && (i = atomic_fetch_add(&r->shared->next, 1)) < r->n)
+	{
+		if (!r->files[i].is_dir && !is_left_out(r->files[i].path) && (rc = refresh_file(r, &r->files[i])) != MTM_EXIT_OK)
+			break;
+	}
+	return rc;
+}
+
+/* Without a connection to the very server of the backup, it leaves the work to the others */
+static int
+work(void *arg)
+{
+	struct refresh *r = arg;
+	const char *error;
+	PGresult   *result;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	r->is_worker = true;
+	r->conn = connection_open(r->conninfo, STANDBY_ANSWER_MS, &error);
+	if (r->conn == NULL)
+		return MTM_EXIT_OK;
+	result = connection_query(r->conn, "SELECT set_config('statement_timeout', '0', false) FROM pg_stat_activity"
+							  " WHERE " SESSION " = $1", 1, &r->session, STANDBY_ANSWER_MS);
+	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
+		rc = refresh_files(r);
+	PQclear(result);
+	PQfinish(r->conn);
+	return rc;
+}
+
+/* When this returns, none of them writes any more */
+static enum mtm_exit
+end_workers(struct refresh *r, const pid_t *workers, enum mtm_exit rc)
+{
+	for (int i = 0; i < WORKERS; i++)
+	{
+		int			code = 0;
+
+		while (workers[i] > 0 && !process_ended(workers[i], &code))
+		{
+			if (rc == MTM_EXIT_OK)
+				rc = check_stop(r);
+			if (rc != MTM_EXIT_OK)
+				kill(workers[i], SIGKILL);
+			else
+				show_progress(r);
+			sleep_ms(POLL_MS);
+		}
+		if (code != 0 && rc == MTM_EXIT_OK)
+			rc = failed(r, MTM_EXIT_INTERNAL, text_format("a process that compared files ended with code %d", code));
+	}
+	return rc;
+}
+
+/* Small ones last: all end at about the same time */
+static int
+compare_sizes(const void *a, const void *b)
+{
+	int64_t		x = ((const struct remote_file *) a)->size;
+	int64_t		y = ((const struct remote_file *) b)->size;
+
+	return (x < y) - (x > y);
+}
+
+static enum mtm_exit
 refresh_all(struct refresh *r)
 {
+	pid_t		workers[WORKERS];
 	enum mtm_exit rc = list_files(r);
 
 	if (rc == MTM_EXIT_OK)
 		rc = remove_others(r, "");
 	for (int i = 0; rc == MTM_EXIT_OK && i < r->n; i++)
 	{
-		const struct remote_file *f = &r->files[i];
-
-		if (f->is_dir)
-		{
-			if (mkdir(local(r, f->path), 0700) != 0 && errno != EEXIST)
-				rc = failed_here(r, f->path);
-		}
-		else if (!is_left_out(f->path))
-			rc = refresh_file(r, f);
-		if (rc == MTM_EXIT_OK && process_interrupted)
-			rc = fail(MTM_EXIT_TIMEOUT, "interrupted");
+		if (r->files[i].is_dir && mkdir(local(r, r->files[i].path), 0700) != 0 && errno != EEXIST)
+			rc = failed_here(r, r->files[i].path);
 	}
-	return rc;
+	if (rc != MTM_EXIT_OK || r->files == NULL)
+		return rc;
+	qsort(r->files, (size_t) r->n, sizeof(*r->files), compare_sizes);
+	for (int i = 0; i < WORKERS; i++)
+		workers[i] = process_start_worker(work, r);
+	return end_workers(r, workers, refresh_files(r));
 }
 
 /* It may be written while it is read: what is read twice is whole */
@@ -491,23 +597,29 @@ refresh_possible(const char *dir, const struct primary *p)
 enum mtm_exit
 refresh_directory(const char *dir, const struct primary *p)
 {
-	struct refresh r = {.dir = dir,.conn = p->conn,.shown_ms = clock_ms()};
+	struct refresh r = {.dir = dir,.conninfo = p->conninfo,.conn = p->conn,.shown_ms = clock_ms()};
 	enum mtm_exit rc;
 
 	if (RAND_bytes(r.key, sizeof(r.key)) != 1)
 		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
 	if (unlink(local(&r, CONTROL_FILE)) != 0 && errno != ENOENT)
-		return failed_here(&r, CONTROL_FILE);
+		return fail(MTM_EXIT_CONFIG, "could not remove %s: %s", local(&r, CONTROL_FILE), strerror(errno));
 	progress("comparing %s with node %d", dir, p->node_id);
 	if (primary_execute(p, "SET statement_timeout = 0") != MTM_EXIT_OK)
 		return MTM_EXIT_INTERNAL;
 	if (connection_value(p->conn, "SELECT pg_backup_start('mtm node rebuild', true)", 0, CHECKPOINT_MS) == NULL)
 		return fail(MTM_EXIT_INTERNAL, "the backup could not be begun: %s", PQerrorMessage(p->conn));
+	r.session = primary_value(p, "SELECT " SESSION " FROM pg_stat_activity WHERE pid = pg_backend_pid()");
+	r.shared = mmap(NULL, sizeof(*r.shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (r.shared == MAP_FAILED)
+		return fail(MTM_EXIT_INTERNAL, "could not get shared memory: %s", strerror(errno));
 	/* a failure ends it with the connection */
 	rc = refresh_all(&r);
 	if (rc == MTM_EXIT_OK)
 		rc = complete(&r);
 	if (rc == MTM_EXIT_OK)
-		progress("%.0f of %.0f MB differed, and were copied", (double) r.fetched / MB, (double) r.total / MB);
+		progress("%.0f of %.0f MB differed, and were copied", (double) atomic_load(&r.shared->fetched) / MB,
+				 (double) r.total / MB);
+	(void) munmap(r.shared, sizeof(*r.shared));
 	return rc;
 }

@@ -192,7 +192,7 @@ sandbox_start_proxies(const struct sandbox *sb, int timeout_s)
 			return MTM_EXIT_INTERNAL;
 		while (!proxy_answers(sb, i, &error))
 		{
-			if (process_ended(pid) || clock_ms() > deadline || process_interrupted)
+			if (process_ended(pid, NULL) || clock_ms() > deadline || process_interrupted)
 			{
 				fail(MTM_EXIT_CONFIG, "%s did not start: %s", proxy_names[i], error);
 				progress("%s", file_tail(log, 6));

@@ -55,6 +55,24 @@ kill 'CONT', $checkpointer;
 isnt((MtmCluster::run_program(MtmServer::as_server_user(pg_program('pg_ctl'), '-w', '-s', '-D', $dir, '-l', "$dir.log", 'start')))[0],
 	0, 'no server starts with the half of it');
 
+# One of its workers is killed, while they wait for a connection
+my $postmaster = (split /\n/, MtmCommand::slurp($c->data_directory(1) . '/postmaster.pid'))[0];
+my $sessions = $c->session(1);
+my $children = sub { map { split ' ', -e "/proc/$_" ? qx(pgrep -P $_) : '' } @_ };
+$sessions->query("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'mtm'");
+kill 'STOP', $checkpointer;
+$pid = open my $output, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', "$FindBin::Bin/../../cli/mtm", @rebuild or die "fork: $!";
+poll_until(40, sub { $sessions->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event ~ '^Checkpoint(Start|Done)'") });
+kill 'STOP', $postmaster;
+kill 'CONT', $checkpointer;
+my @workers;
+ok(poll_until(40, sub { (@workers = $children->($children->($pid))) == 3 }), 'it has workers');
+kill 'KILL', $workers[0];
+poll_until(40, sub { !grep { -e "/proc/$_" } @workers });
+kill 'CONT', $postmaster;
+like(do { local $/; <$output> }, qr/a process that compared files ended with code 137/, 'it does not go on without one');
+ok(!close $output && !-e "$dir/global/pg_control", 'and leaves no backup');
+
 my $said = mtm_ok('it goes on', @rebuild);
 my ($copied, $all) = $said =~ /^(\d+) of (\d+) MB differed, and were copied/m;
 cmp_ok($copied // 999, '<', ($all // 0) / 3, 'and copies what differs') or diag($said);

@@ -33,6 +33,20 @@ smaller(int64_t a, int64_t b)
 	return a < b ? a : b;
 }
 
+/*
+ * For a piece; NULL: no memory.  A process has one, and keeps it.  In a huge page it is one
+ * segment for the disk instead of hundreds, and one page for the kernel to pin.
+ */
+static unsigned char *
+piece_buffer(void)
+{
+	static unsigned char *buf = NULL;
+
+	if (buf == NULL && (buf = aligned_alloc(PIECE_BYTES, PIECE_BYTES)) != NULL)
+		(void) madvise(buf, PIECE_BYTES, MADV_HUGEPAGE);
+	return buf;
+}
+
 /* Less than len only where the file ends */
 static int64_t
 read_fully(int fd, unsigned char *buf, int64_t len, int64_t offset)
@@ -135,7 +149,7 @@ int64_t
 mtm_digest_file(int fd, int64_t offset, int64_t end, const unsigned char *key, unsigned char *digests)
 {
 	EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
-	unsigned char *buf = aligned_alloc(SYSTEM_PAGE, PIECE_BYTES);
+	unsigned char *buf = piece_buffer();
 	int			error = 0;
 
 	if (cipher == NULL || buf == NULL)
@@ -152,7 +166,6 @@ mtm_digest_file(int fd, int64_t offset, int64_t end, const unsigned char *key, u
 		if (len < PIECE_BYTES)
 			break;
 	}
-	free(buf);
 	EVP_CIPHER_CTX_free(cipher);
 	/* a connection with TLS would take them for its own */
 	ERR_clear_error();
