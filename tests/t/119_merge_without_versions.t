@@ -75,6 +75,16 @@ for my $past (sort keys %pasts)
 }
 is($_->query("SELECT count(*) FROM mtm.conflict_history WHERE remote_row IS NOT NULL"), 0, 'without a conflict') for @sessions;
 
+# No node takes a write meanwhile, and the others may be far away
+$two->query($_) for "ALTER SYSTEM SET track_functions = 'all'", 'SELECT pg_reload_conf()';
+poll_until(30, sub { $c->query(2, 'SHOW track_functions') eq 'all' });
+$one->query('CREATE TABLE many AS SELECT g AS id, repeat(md5(g::text), 30) AS what FROM generate_series(1, 10000) g');
+my $calls = poll_until(30, sub { $two->query("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'put_statement'") });
+ok($calls && $calls <= 3, "10 MB of rows are stored in $calls round trips");
+settle();
+is($_->query('SELECT count(*) FROM many WHERE what = repeat(md5(id::text), 30)'), 10000, 'and arrive') for @sessions;
+$one->query('DROP TABLE many');
+
 # Rows from before their table got a key by which they cannot be told apart
 $one->query($_) for 'CREATE TABLE cash AS SELECT 1::money AS id', 'ALTER TABLE cash ADD PRIMARY KEY (id), ADD s serial';
 all_have('cash', rows_of($one, 'cash'), 'a table that nobody can write');

@@ -24,6 +24,8 @@
 #include "agree.h"
 
 #define CONNECT_TIMEOUT_S	5
+/* Each costs a round trip, while no node takes a write */
+#define STORED_PART_BYTES	(4 * 1024 * 1024)
 
 static int	ddl_timeout;		/* ms */
 
@@ -70,6 +72,28 @@ ask(int id, const char *query, int n, const char *const *params)
 	if (error != NULL)
 		fail(id, "could not do its part", error);
 	return answer;
+}
+
+/* All nodes but that one work on it at the same time */
+static void
+ask_all(int except, const char *query, int n, const char *const *params, const int *lengths, const int *formats)
+{
+	for (int pass = 0; pass < 2; pass++)
+	{
+		for (int i = 1; i <= MTM_MAX_NODES; i++)
+		{
+			char	   *error;
+
+			if (conn[i] == NULL || i == except)
+				continue;
+			if (pass == 0)
+				mtm_remote_send(conn[i], query, n, params, lengths, formats, &error);
+			else
+				(void) mtm_remote_answer(conn[i], &error);
+			if (error != NULL)
+				fail(i, "could not do its part", error);
+		}
+	}
 }
 
 static void
@@ -265,44 +289,55 @@ mtm_agree_has_begun(void)
 
 /* ---- COMMIT ---- */
 
-/* The entry's parts, as they stand in this node's journal */
+static void
+send_part(const MtmJournalEntry *entry, int part, StringInfo changes)
+{
+	static const int formats[6] = {[4] = 1};
+	int			lengths[6] = {[4] = changes->len};
+	char		number[5][32];
+	const char *params[6] = {number[0], number[1], number[2], number[3], changes->data, number[4]};
+	uint32		among = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		among |= conn[i] != NULL ? 1U << i : 0;
+	snprintf(number[0], 32, INT64_FORMAT, entry->version);
+	snprintf(number[1], 32, INT64_FORMAT, entry->last);
+	snprintf(number[2], 32, INT64_FORMAT, entry->horizon);
+	snprintf(number[3], 32, "%d", part);
+	snprintf(number[4], 32, "%u", among);
+	ask_all(0, "SELECT mtm.put_statement($1, $2, $3, $4, $5, $6)", 6, params, lengths, formats);
+	resetStringInfo(changes);
+}
+
+/* The entry, as it stands in this node's journal */
 static void
 send_parts(const MtmJournalEntry *entry)
 {
-	static const char query[] = "SELECT mtm.put_statement($1, $2, $3, $4, $5, $6)";
 	Relation	rel = mtm_generation_open(entry->generation, MTM_TABLE_JOURNAL, AccessShareLock);
 	Relation	index = mtm_only_index_open(rel, AccessShareLock);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, SnapshotSelf, 1);
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	ScanKeyData key;
-	char		number[4][32];
-	uint32		among = 0;
+	StringInfoData changes;
+	int			part = 0;
 
-	for (int i = 1; i <= MTM_MAX_NODES; i++)
-		among |= conn[i] != NULL ? 1U << i : 0;
-	snprintf(number[3], 32, "%u", among);
-	snprintf(number[0], 32, INT64_FORMAT, entry->version);
-	snprintf(number[1], 32, INT64_FORMAT, entry->last);
+	initStringInfo(&changes);
 	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(entry->place));
 	index_rescan(scan, &key, 1, NULL, 0);
 	while (index_getnext_slot(scan, ForwardScanDirection, slot))
 	{
-		char	   *bytes;
-		char		horizon[32];
-		const char *params[6] = {number[0], number[1], horizon, number[2], NULL, number[3]};
+		bytea	   *bytes;
 
 		slot_getallattrs(slot);
-		snprintf(horizon, 32, INT64_FORMAT, entry->horizon);
-		snprintf(number[2], 32, "%d", DatumGetInt32(slot->tts_values[1]));
-		bytes = OidOutputFunctionCall(F_BYTEAOUT, slot->tts_values[6]);
-		params[4] = bytes;
-		for (int i = 1; i <= MTM_MAX_NODES; i++)
-		{
-			if (conn[i] != NULL)
-				(void) ask(i, query, 6, params);
-		}
-		pfree(bytes);
+		bytes = DatumGetByteaPP(slot->tts_values[6]);
+		if (changes.len + VARSIZE_ANY_EXHDR(bytes) >= STORED_PART_BYTES)
+			send_part(entry, part++, &changes);
+		appendBinaryStringInfo(&changes, VARDATA_ANY(bytes), VARSIZE_ANY_EXHDR(bytes));
+		if ((Pointer) bytes != DatumGetPointer(slot->tts_values[6]))
+			pfree(bytes);
 	}
+	send_part(entry, part, &changes);
+	pfree(changes.data);
 	ExecDropSingleTupleTableSlot(slot);
 	index_endscan(scan);
 	index_close(index, NoLock);
@@ -353,18 +388,11 @@ mtm_agree_store(const MtmJournalEntry *entry)
 		return;
 	snprintf(version, sizeof(version), INT64_FORMAT, entry->version);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
-	{
-		if (conn[i] != NULL)
-			(void) ask(i, "BEGIN", 0, NULL);
 		others += conn[i] != NULL && i != me;
-	}
+	ask_all(0, "BEGIN", 0, NULL, NULL, NULL);
 	send_parts(entry);
-	for (int i = 1; i <= MTM_MAX_NODES; i++)
-	{
-		/* here it has just been done */
-		if (conn[i] != NULL && i != me)
-			(void) ask(i, "SELECT mtm.try_statement($1)", 1, params);
-	}
+	/* here it has just been done */
+	ask_all(me, "SELECT mtm.try_statement($1)", 1, params, NULL, NULL);
 	store(me, others == 0, version);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{

@@ -37,7 +37,8 @@ typedef struct Stored
 {
 	merge_version version;
 	int			part;
-	char	   *data;			/* rest of the part */
+	char	   *buffer;			/* the part */
+	char	   *data;			/* its rest */
 	size_t		left;
 	MemoryContext context;
 } Stored;
@@ -64,7 +65,9 @@ read_stored(void *arg, void *buf, size_t size)
 			struct varlena *v = PG_DETOAST_DATUM(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1, &isnull));
 
 			s->left = VARSIZE(v) - VARHDRSZ;
-			s->data = MemoryContextAlloc(s->context, s->left + 1);
+			if (s->buffer != NULL)
+				pfree(s->buffer);
+			s->data = s->buffer = MemoryContextAlloc(s->context, s->left + 1);
 			memcpy(s->data, VARDATA(v), s->left);
 		}
 		SPI_finish();

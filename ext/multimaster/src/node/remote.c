@@ -57,9 +57,8 @@ wait_for_connect(const MtmConnect *c, uint64 deadline_ms)
 	return (rc & WL_SOCKET_MASK) != 0;
 }
 
-/* See mtm_remote_query() */
-static char *
-take_answer(PGconn *conn, char **error)
+char *
+mtm_remote_answer(PGconn *conn, char **error)
 {
 	PGresult   *res = NULL;
 	char	   *value = NULL;
@@ -130,7 +129,7 @@ keep_parameters_out_of_log(PGconn *conn, char **error)
 			appendStringInfoString(&query, "; SET auto_explain.log_parameter_max_length = 0");
 	}
 	if (PQsendQuery(conn, query.data))
-		(void) take_answer(conn, error);
+		(void) mtm_remote_answer(conn, error);
 	else
 		*error = one_line(PQerrorMessage(conn));
 	pfree(query.data);
@@ -198,6 +197,34 @@ mtm_remote_connect(const char *conninfo, int timeout_s, char **error)
 	return conn;
 }
 
+/* libpq would wait by itself while the other side does not read, and heed no cancel */
+static bool
+flush(PGconn *conn)
+{
+	int			left;
+
+	while ((left = PQflush(conn)) > 0)
+	{
+		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_SOCKET_WRITEABLE | WL_EXIT_ON_PM_DEATH,
+								 PQsocket(conn), -1L, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		if (!PQconsumeInput(conn))
+			return false;
+	}
+	return left == 0;
+}
+
+void
+mtm_remote_send(PGconn *conn, const char *query, int n_params, const char *const *params, const int *lengths,
+				const int *formats, char **error)
+{
+	*error = NULL;
+	if (PQsetnonblocking(conn, 1) != 0 || !PQsendQueryParams(conn, query, n_params, NULL, params, lengths, formats, 0) ||
+		!flush(conn) || PQsetnonblocking(conn, 0) != 0)
+		*error = one_line(PQerrorMessage(conn));
+}
+
 char *
 mtm_remote_query(PGconn *conn, const char *query, int n_params,
 				 const char *const *params, char **error)
@@ -207,7 +234,7 @@ mtm_remote_query(PGconn *conn, const char *query, int n_params,
 		*error = one_line(PQerrorMessage(conn));
 		return NULL;
 	}
-	return take_answer(conn, error);
+	return mtm_remote_answer(conn, error);
 }
 
 char *

@@ -25,7 +25,11 @@ extern struct pg_conn *mtm_remote_connect(const char *conninfo, int timeout_s, c
  * (*error set then). */
 extern char *mtm_remote_query(struct pg_conn *conn, const char *query, int n_params,
 							  const char *const *params, char **error);
-/* The same, but an error there becomes one here; who: "node 2" */
+/* Its two halves, for parameters of any size, as libpq takes them.  Interruptible. */
+extern void mtm_remote_send(struct pg_conn *conn, const char *query, int n_params, const char *const *params,
+							const int *lengths, const int *formats, char **error);
+extern char *mtm_remote_answer(struct pg_conn *conn, char **error);
+/* mtm_remote_query(), but an error there becomes one here; who: "node 2" */
 extern char *mtm_remote_ask(struct pg_conn *conn, const char *who, const char *query, int n_params,
 							const char *const *params);
 /* check_peer.c: ERROR unless the string leads to that member of this server's cluster */
