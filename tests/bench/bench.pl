@@ -8,7 +8,7 @@
 # Systems, each next to the stock server:
 #	physical	streaming replication to two standbys, ANY 1, remote_apply
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
-#	spread		the same three nodes, clients on all of them
+#	spread		three nodes, clients on all of them
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
 #	apart		two nodes that write without asking each other
 #	alone		one of two such nodes, while the other is away
@@ -20,11 +20,13 @@
 #	alter	ALTER TABLE of a small table	create	CREATE TABLE and DROP TABLE
 #	copy	COPY of 1,000,000 rows by each client; "tps" are rows
 #
-# The systems are measured one right after the other, in changing order, with the
+# A machine's speed changes from one second to the next.  So the systems take turns of less
+# than a second, in changing order, until each was measured for --seconds; that is a round.
+# The clients of the others are stopped meanwhile.  All have the
 # same settings, over TCP on 127.0.0.1; the figure to look at is the ratio.  CPU is
 # that of all processes of all servers of a system, switches are theirs from one
 # process to another.  No checkpoint comes in between: every page was written since the
-# last one, so that none writes whole pages into its WAL.  Prints a table in Markdown.
+# last one, so that none writes whole pages into its WAL, and is in shared_buffers.  Prints a table in Markdown.
 
 use strict;
 use warnings;
@@ -44,6 +46,8 @@ use POSIX qw(strftime);
 use Time::HiRes qw(sleep time);
 
 use constant COPY_ROWS => 1_000_000;
+# Of a turn.  Work that lags behind the commits, as a merge does, has begun when the measuring does
+use constant { WARM_S => 0.2, MEASURED_S => 0.4 };
 
 my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster');
 GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s')
@@ -104,7 +108,7 @@ sub of_cluster
 {
 	my ($cluster) = @_;
 	return { cluster => $cluster, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
-		settle => sub { settle_cluster($cluster) } };
+		all => [ map { $cluster->uri($_) } $cluster->nodes ], settle => sub { settle_cluster($cluster) } };
 }
 
 sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; }
@@ -137,7 +141,7 @@ sub physical
 		ask($primary->uri, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()") == 2;
 	};
 	return { servers => \@servers, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
-		settle => sub { poll_until(60, $settled) or die "the standbys do not follow\n" } };
+		all => [ map { $_->uri } @servers ], settle => sub { poll_until(60, $settled) or die "the standbys do not follow\n" } };
 }
 
 sub run_psql
@@ -151,10 +155,10 @@ sub run_psql
 }
 
 my $stock_server = MtmServer->new(conf => \@settings);
-my %system = (stock => { directories => [ $stock_server->{data} ], uris => sub { $stock_server->uri }, settle => sub { } });
+my %system = (stock => { directories => [ $stock_server->{data} ], uris => sub { $stock_server->uri },
+	all => [ $stock_server->uri ], settle => sub { } });
 my @others = split /,/, $options{systems};
 my @cluster = (set => [ map { s/ //gr } @settings ]);
-my $three;
 for my $name (@others)
 {
 	progress("$name: is made");
@@ -164,7 +168,7 @@ for my $name (@others)
 	}
 	elsif ($name eq 'cluster' || $name eq 'spread')
 	{
-		$three //= MtmCluster->new(@cluster);
+		my $three = MtmCluster->new(@cluster);
 		$system{$name} = of_cluster($three);
 		$system{$name}{uris} = $name eq 'cluster' ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
@@ -196,17 +200,16 @@ sub run_pgbench
 	return $text;
 }
 
-my %prepared;
 for my $name (sort keys %system)
 {
 	my $system = $system{$name};
-	next if $system->{cluster} && $prepared{ $system->{cluster} }++;
 	progress("$name: pgbench -i -s $options{scale}");
 	my ($uri) = $system->{uris}->();
 	run_pgbench('-i', '-q', '-s', $options{scale}, $uri);
 	run_psql($uri, 'CREATE TABLE bench_insert (id bigint PRIMARY KEY, v int, pad text)',
-		'CREATE TABLE bench_hot (id int PRIMARY KEY, v bigint)', 'INSERT INTO bench_hot VALUES (1, 0)');
+		'CREATE TABLE bench_hot (id int PRIMARY KEY, v bigint)', 'INSERT INTO bench_hot VALUES (1, 0)', 'CREATE EXTENSION pg_prewarm');
 	$system->{settle}->();
+	run_psql($_, "SELECT pg_prewarm(oid) FROM pg_class WHERE relname LIKE 'pgbench%'") for @{ $system->{all} };
 	next unless $name eq 'alone';
 	$system->{cluster}->stop(2);
 	pop @{ $system->{directories} };
@@ -229,30 +232,6 @@ sub switches
 		}
 	}
 	return \%switches;
-}
-
-# Runs the code; returns how many changes of process there were in a second of its middle
-sub switches_per_second
-{
-	my ($directories, $seconds, $code) = @_;
-	my $rate = 0;
-	pipe my $in, my $out or die "pipe: $!";
-	my $pid = fork // die "fork: $!";
-	if ($pid == 0)
-	{
-		sleep 0.25 * $seconds;
-		my ($before, $began) = (switches($directories), time);
-		sleep 0.5 * $seconds;
-		my ($after, $ended) = (switches($directories), time);
-		print $out sum0(map { $after->{$_} - ($before->{$_} // $after->{$_}) } keys %$after) / ($ended - $began);
-		close $out;
-		POSIX::_exit(0);
-	}
-	close $out;
-	$code->();
-	$rate = <$in> // 0;
-	waitpid $pid, 0;
-	return $rate;
 }
 
 my $series = 0;
@@ -312,48 +291,111 @@ sub measure_copy
 	return { tps => $rows / $took, failed => 0, cpu_us => 1e6 * $cpu / $rows, switches => 0, map { $_ => 1000 * $took } qw(p50_ms p95_ms p99_ms) };
 }
 
-sub measure
+my %running;	# pgbench, by process id
+my $owner = $$;
+END { kill 'KILL', keys %running if $$ == $owner; }
+
+# They run, and are connected; then they are stopped until their turn
+sub start_clients
 {
 	my ($name, $workload, $clients) = @_;
 	my $system = $system{$name};
-	return measure_copy($system, $clients) if $workload eq 'copy';
-	my $log = File::Temp->newdir;
 	my @uris = $system->{uris}->();
 	my @places = grep { $_->{clients} > 0 }
 		map { { uri => $uris[$_], clients => int(($clients + $#uris - $_) / @uris) } } 0 .. $#uris;
-	my $cpu = cpu_seconds($system->{directories});
-	my @texts;
-	my $switches = switches_per_second($system->{directories}, $options{seconds}, sub {
-		@texts = run_clients(map { [ pg_program('pgbench'), pgbench_arguments($workload, $_->{clients}, $options{seconds}, @places > 1 && $workload eq 'tpcb'), '--log',
-				'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
-				"--log-prefix=$log/log$_->{uri}" =~ s/[^\w\/=.-]//gr, $_->{uri} ] } @places);
-	});
-	$system->{settle}->();
-	$cpu = cpu_seconds($system->{directories}) - $cpu;
-
-	my ($transactions, $tps, $failed) = (0, 0, 0);
-	for my $text (@texts)
+	my $run = { name => $name, system => $system, places => \@places, log => File::Temp->newdir, turns => [], cpu => 0, switches => 0 };
+	for my $place (@places)
 	{
-		$transactions += ($text =~ /number of transactions actually processed: (\d+)/)[0];
-		$tps += ($text =~ /^tps = ([\d.]+)/m)[0];
+		$place->{pid} = open $place->{out}, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'),
+			pgbench_arguments($workload, $place->{clients}, 86400, @places > 1 && $workload eq 'tpcb'), '--log',
+			'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
+			"--log-prefix=$run->{log}/log", $place->{uri} or die "fork: $!";
+		$running{ $place->{pid} } = 1;
+	}
+	for my $place (@places)
+	{
+		poll_until(60, sub { ask($place->{uri}, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") >= $place->{clients} })
+			or die "$name: pgbench does not connect\n";
+	}
+	sleep MEASURED_S;
+	signal_clients($run, 'STOP');
+	$system->{settle}->();
+	return $run;
+}
+
+sub signal_clients
+{
+	my ($run, $signal) = @_;
+	kill $signal, map { $_->{pid} } @{ $run->{places} };
+	return;
+}
+
+sub take_turn
+{
+	my ($run) = @_;
+	my $directories = $run->{system}{directories};
+	my ($cpu, $before) = (cpu_seconds($directories), switches($directories));
+	my $began = time;
+	signal_clients($run, 'CONT');
+	sleep WARM_S + MEASURED_S;
+	my $ended = time;
+	signal_clients($run, 'STOP');
+	$run->{system}{settle}->();
+	my $after = switches($directories);
+	$run->{cpu} += cpu_seconds($directories) - $cpu;
+	$run->{switches} += sum0(map { $after->{$_} - ($before->{$_} // $after->{$_}) } keys %$after);
+	push @{ $run->{turns} }, [ $began, $ended ];
+	return;
+}
+
+sub end_clients
+{
+	my ($run) = @_;
+	my ($failed, $transactions, @latencies) = (0, 0);
+	signal_clients($run, $_) for 'ALRM', 'CONT';	# as when its time is over
+	for my $place (@{ $run->{places} })
+	{
+		my $text = do { local $/; readline $place->{out} } // '';
+		delete $running{ $place->{pid} };
+		close $place->{out} or die "$text\n";
 		$failed += ($text =~ /number of failed transactions: (\d+)/)[0] // 0;
 	}
-	my @latencies;
-	for my $file (glob "$log/log*")
+	$run->{system}{settle}->();
+	for my $file (glob "$run->{log}/log*")
 	{
+		my @turns = @{ $run->{turns} };
 		open my $f, '<', $file or die $!;
-		while (<$f>)
+		while (my $line = <$f>)
 		{
-			my $latency = (split)[2];
-			push @latencies, $latency if $latency =~ /^\d+$/;
+			my ($latency, $seconds, $us) = (split ' ', $line)[ 2, 4, 5 ];
+			my $at = $seconds + $us / 1e6;
+			shift @turns while @turns && $at > $turns[0][1];
+			next if !@turns || $at < $turns[0][0] || $latency !~ /^\d+$/;
+			$transactions++;
+			push @latencies, $latency if $at >= $turns[0][0] + WARM_S;
 		}
 	}
 	@latencies = sort { $a <=> $b } @latencies;
-	die "$name $workload: nothing was done: @texts" unless $transactions && @latencies;
+	die "$run->{name}: nothing was done\n" unless @latencies;
 	return {
-		tps => $tps, failed => $failed, cpu_us => 1e6 * $cpu / $transactions, switches => $switches / $tps,
+		tps => @latencies / sum0(map { $_->[1] - $_->[0] - WARM_S } @{ $run->{turns} }), failed => $failed,
+		cpu_us => 1e6 * $run->{cpu} / $transactions, switches => $run->{switches} / $transactions,
 		p50_ms => $latencies[ @latencies / 2 ] / 1000, p95_ms => $latencies[ @latencies * 0.95 ] / 1000,
 		p99_ms => $latencies[ @latencies * 0.99 ] / 1000 };
+}
+
+# One round of a cell: the results, by system
+sub measure
+{
+	my ($workload, $clients, @names) = @_;
+	return map { $_ => measure_copy($system{$_}, $clients) } @names if $workload eq 'copy';
+	my @runs = map { start_clients($_, $workload, $clients) } @names;
+	for (1 .. POSIX::ceil($options{seconds} / MEASURED_S))
+	{
+		take_turn($_) for @runs;
+		push @runs, shift @runs;
+	}
+	return map { $_->{name} => end_clients($_) } @runs;
 }
 
 # Flushes per transaction of each server, in a run of their own: strace slows
@@ -390,9 +432,10 @@ for my $round (1 .. $options{rounds})
 	for my $cell (@cells)
 	{
 		my ($workload, $clients) = @$cell;
+		my %measured = measure($workload, $clients, @order);
 		for my $name (@order)
 		{
-			my $result = measure($name, $workload, $clients);
+			my $result = $measured{$name};
 			push @{ $results{"@$cell"}{$name} }, $result;
 			progress(sprintf 'round %d, %s, %d clients, %s: %.0f tps, %.0f us', $round, $workload, $clients, $name, $result->{tps}, $result->{cpu_us});
 			print $raw join("\t", $round, $workload, $clients, $name, map { sprintf '%.3f', $result->{$_} } sort keys %$result), "\n"
