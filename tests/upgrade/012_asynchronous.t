@@ -76,6 +76,18 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		like($@, qr/has version \S+ here, and \Q$v\E in the cluster/, "$v: nobody joins who has the update already");
 	}
 
+	# The update gives rows other names, so no conflict may reach across it
+	if ($new->default_version ne $v)
+	{
+		my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
+		kill 'STOP', @exchange;
+		$c->query($_, "UPDATE t SET v = $_") for 1, 3;
+		like(($c->try(3, "SET multimaster.ddl_timeout = 300; $update"))[1] // 'done', qr/^55000: .*has not merged/s,
+			"$v: no update before all have merged what was written");
+		kill 'CONT', @exchange;
+		$c->is_identical("$v: which they do");
+	}
+
 	# A session that knows the table from before, and a row that is younger than the horizon
 	my $s = $c->session(1);
 	$s->query('UPDATE t SET v = 0');

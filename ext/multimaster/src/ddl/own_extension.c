@@ -31,6 +31,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
+#include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../node/node.h"
 #include "ddl_private.h"
@@ -220,6 +221,9 @@ update(AlterExtensionStmt *stmt, MtmUtility *call)
 		named->options = list_make1(makeDefElem("new_version", (Node *) makeString(wanted), -1));
 		require_release_everywhere(wanted);
 		mtm_check_peers_have((Node *) named, false);
+		/* rows may get other names: capture/row_key.c, K4 */
+		if (mtm_shared->eventual)
+			mtm_agree_begin();
 		mtm_ddl_record(psprintf("ALTER EXTENSION " NAME " UPDATE TO %s", quote_identifier(wanted)));
 	}
 	run_as_owner(call);
