@@ -78,6 +78,10 @@ $servers[1]->start;
 	like(mtm_is('a wrong password', 3, qr/password authentication failed/, @create, @three, '--yes'),
 		qr/PGPASSWORD or a password file/, 'with a remedy');
 }
+like((mtm(@create, @three[ 0, 1 ]))[1], qr/warning: two nodes .* the failure of either stops all writes\n.*--referee/,
+	'two nodes alone: told before consent is asked');
+like(mtm_is('a database that is not there', 3, qr/database "nix" does not exist/, 'status', '-d', "host=127.0.0.1 port=$port dbname=nix"),
+	qr/The login itself is right; the server's databases are: postgres/, 'does not blame the password');
 untouched('after the refusals');
 
 # --- interrupted, and again -------------------------------------------------
@@ -133,5 +137,11 @@ unlike($seen . join('', map { $_->log } @servers), qr/\Q$nodes_password\E|SCRAM-
 
 mtm_is('once more', 0, qr/^The cluster is there: these servers are its nodes\.$/m, @create, @three, '--yes');
 mtm_is('a node and a new server', 2, qr/^a +cluster +node 1 of .*mtm node add/m, @create, $three[0], named('d', $last), '--yes');
+
+# The function, too
+my @pair = map { MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 20' ]) } 1, 2;
+psql_ok($pair[0]->uri, 'CREATE EXTENSION multimaster');
+like((psql($pair[0]->uri, sprintf 'SELECT mtm.init_cluster($$%s$$, ARRAY[$$%s$$])', map { $_->uri } @pair))[1],
+	qr/WARNING: .*two nodes .* the failure of either stops all writes/, 'mtm.init_cluster() warns of two nodes alone');
 
 done_testing();
