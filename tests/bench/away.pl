@@ -8,7 +8,7 @@
 #
 # Prints the size of the journals, how long it takes to merge them, and their size afterwards.
 # With --changes also the speed of pgbench -N before and with the whole journal, each as a part
-# of that of a stock server that is measured by turns with it.  Fails when the nodes differ
+# of that of a stock server that gets the same changes, and is measured by turns with it.  Fails when the nodes differ
 # in the end, or keep their journals.
 
 use strict;
@@ -26,6 +26,7 @@ use Time::HiRes qw(time);
 
 # A journal is emptied when it is larger than 64 MB, without its indexes
 use constant SMALL_MB => 128;
+use constant ORDERS => 'CREATE TABLE orders (id bigserial PRIMARY KEY, account int)';
 
 my %options;
 GetOptions(\%options, 'seconds=i', 'changes=i') && keys %options == 1 or die "usage: away.pl --seconds N | --changes N\n";
@@ -88,16 +89,26 @@ sub write_both
 	return tell_that('%d and %d transactions in %d s', (map { $_->() } @ends), $options{seconds});
 }
 
+sub tell_ratio
+{
+	my ($when, @uris) = @_;
+	my @ratios = sort { $a <=> $b } map {
+		my %done = map { $_ => start_pgbench($_, '-N', '-c', 4, '-T', 1)->() } $_ % 2 ? @uris : reverse @uris;
+		$done{ $uris[0] } / $done{ $uris[1] };
+	} 1 .. 21;
+	return tell_that('pgbench -N %s: %.2f of a stock server (%.2f to %.2f)', $when, @ratios[ 10, 0, -1 ]);
+}
+
+# After a checkpoint the first change of a page writes all of it into the WAL: of a row's version, too
 sub tell_speed
 {
 	my ($stock, $when) = @_;
 	my @uris = ($c->uri(1), $stock->uri =~ s/host=\S+/host=$stock->{dir}/r);
-	run_as_server(pg_program('psql'), '-Xq', '-d', $_, '-c', 'VACUUM pgbench_accounts', '-c', 'CHECKPOINT') for @uris;
-	my @ratios = sort { $a <=> $b } map {
-		my ($node, $server) = map { start_pgbench($_, '-N', '-c', 4, '-T', 2)->() } @uris;
-		$node / $server;
-	} 1 .. 11;
-	return tell_that('pgbench -N %s: %.2f of a stock server (%.2f to %.2f)', $when, @ratios[ 5, 0, -1 ]);
+	my $on_both = sub { my @sql = @_; run_as_server(pg_program('psql'), '-Xq', '-d', $_, map { ('-c', $_) } @sql) for @uris };
+	$on_both->('VACUUM pgbench_accounts', 'CHECKPOINT');
+	tell_ratio("$when, right after a checkpoint", @uris);
+	$on_both->('UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid % 20 = 0');
+	return tell_ratio("$when, when the pages were written since", @uris);
 }
 
 sub write_many
@@ -115,15 +126,18 @@ COMMIT;
 SQL
 	close $f or die "$script: $!";
 	run_as_server(pg_program('pgbench'), '-i', '-q', '-s', 10, '-F', 80, $stock->uri);
+	run_as_server(pg_program('psql'), '-Xq', '-d', $stock->uri, '-c', ORDERS);
 	tell_speed($stock, 'at first');
 	my $began = time;
-	my $transactions = start_pgbench($c->uri(1), '-f', $script, '-t', ceil($options{changes} / 1000))->();
+	# the same on both, so that their tables have grown alike
+	my @ends = map { start_pgbench($_, '-f', $script, '-t', ceil($options{changes} / 1000), '--random-seed=1') } $c->uri(1), $stock->uri;
+	my ($transactions) = map { $_->() } @ends;
 	tell_that('%d changes in %d s', $transactions * 1000, time - $began);
 	return tell_speed($stock, 'with that journal');
 }
 
 run_as_server(pg_program('pgbench'), '-i', '-q', '-s', 10, '-F', 80, $c->uri(1));
-$c->query(1, 'CREATE TABLE orders (id bigserial PRIMARY KEY, account int)');
+$c->query(1, ORDERS);
 $c->sync;
 let_nodes_in('reject');
 $options{seconds} ? write_both() : write_many();
