@@ -134,15 +134,15 @@ must_run($servers[0], "BEGIN; PREPARE TRANSACTION 'earlier'");
 is_refused('a prepared transaction', init(@uris), 'prepared transactions');
 must_run($servers[0], "ROLLBACK PREPARED 'earlier'");
 
-# A peer that says it is PostgreSQL 16
+# A peer that says it is PostgreSQL 14
 must_run($servers[2], <<'SQL');
 SET allow_system_table_mods = on;
 ALTER FUNCTION pg_catalog.current_setting(text) RENAME TO real_current_setting;
 CREATE FUNCTION pg_catalog.current_setting(name text) RETURNS text LANGUAGE sql STABLE AS
-	$$SELECT CASE name WHEN 'server_version_num' THEN '160001'
+	$$SELECT CASE name WHEN 'server_version_num' THEN '140001'
 		ELSE pg_catalog.real_current_setting(name) END$$
 SQL
-is_refused('other major version', init(@uris), 'PostgreSQL 16');
+is_refused('other major version', init(@uris), 'PostgreSQL 14');
 must_run($servers[2], <<'SQL');
 SET allow_system_table_mods = on;
 DROP FUNCTION pg_catalog.current_setting(text);
