@@ -69,9 +69,9 @@ close_other_files(void)
 		close(fd);
 }
 
-/* dir: its working directory and a session of its own; NULL: ours */
+/* dir: its working directory and a session of its own; NULL: ours, and our end sends it signum */
 static pid_t
-start(const char *const *argv, const char *dir, const char *output_path)
+start(const char *const *argv, const char *dir, int signum, const char *output_path)
 {
 	pid_t		pid;
 	pid_t		self = getpid();
@@ -98,7 +98,7 @@ start(const char *const *argv, const char *dir, const char *output_path)
 		close_other_files();
 		signal(SIGPIPE, SIG_DFL);
 		if (dir == NULL)
-			end_with(self, SIGTERM);
+			end_with(self, signum);
 		execv(argv[0], (char *const *) argv);
 		fprintf(stderr, "could not run %s: %s\n", argv[0], strerror(errno));
 		_exit(127);
@@ -109,13 +109,19 @@ start(const char *const *argv, const char *dir, const char *output_path)
 pid_t
 process_start(const char *const *argv, const char *output_path)
 {
-	return start(argv, NULL, output_path);
+	return start(argv, NULL, SIGTERM, output_path);
+}
+
+pid_t
+process_start_stoppable(const char *const *argv, const char *output_path)
+{
+	return start(argv, NULL, SIGKILL, output_path);
 }
 
 pid_t
 process_start_daemon(const char *const *argv, const char *dir, const char *output_path)
 {
-	return start(argv, dir, output_path);
+	return start(argv, dir, 0, output_path);
 }
 
 pid_t

@@ -74,7 +74,7 @@ wait_with_progress(struct write_behind *copy, const struct standby *s, const str
 		if (done < 0 && errno != EINTR)
 			return 127;
 		if (process_interrupted)
-			kill(pid, SIGTERM);
+			kill(pid, SIGKILL);
 		if (clock_ms() - shown >= PROGRESS_MS)
 		{
 			show_progress(s, p, started);
@@ -101,7 +101,7 @@ standby_copy(const struct standby *s, const struct primary *p)
 
 	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);
 	unlink(output);
-	copy.pid = process_start(argv, output);
+	copy.pid = process_start_stoppable(argv, output);
 	if (copy.pid < 0)
 		return MTM_EXIT_INTERNAL;
 	rc = wait_with_progress(&copy, s, p);

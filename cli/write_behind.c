@@ -5,7 +5,8 @@
  *
  * Left alone, the kernel keeps gigabytes of a base backup in memory and then hands them to
  * the disk at once.  Each commit of a server on that disk waits behind them.  PostgreSQL has
- * checkpoint_flush_after for the same reason; pg_basebackup has nothing of the kind.
+ * checkpoint_flush_after for the same reason; pg_basebackup has nothing of the kind.  A program
+ * that is quicker than the disk is stopped until that has caught up.
  *
  * This makes nothing durable: the program syncs its files itself.  But a failed write of which
  * the kernel has told us, it does not tell again to who opens the file later.  So the caller
@@ -18,6 +19,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -25,6 +27,8 @@
 
 /* Two of them are what a commit may find before it */
 #define PIECE_BYTES	((off_t) 512 * 1024)
+/* The program is stopped when it is that far ahead, and goes on at half of it */
+#define AHEAD_BYTES	((off_t) 32 * 1024 * 1024)
 
 static void
 follow(struct write_behind *w, int dir, const char *name)
@@ -77,10 +81,30 @@ write_piece(struct write_behind *w, struct followed_file *f)
 	f->written += PIECE_BYTES;
 }
 
+static void
+hold_back(struct write_behind *w)
+{
+	off_t		ahead = 0;
+	struct stat st;
+
+	for (int i = 0; i < w->n; i++)
+	{
+		/* less than a piece has to wait for more */
+		if (fstat(w->file[i].fd, &st) == 0 && st.st_size >= w->file[i].written + PIECE_BYTES)
+			ahead += st.st_size - w->file[i].written;
+	}
+	/* each time: a shell's "fg" lets it go on, too */
+	if (ahead > AHEAD_BYTES)
+		w->is_stopped = kill(w->pid, SIGSTOP) == 0;
+	else if (w->is_stopped && ahead <= AHEAD_BYTES / 2)
+		w->is_stopped = kill(w->pid, SIGCONT) != 0;
+}
+
 bool
 write_behind_step(struct write_behind *w)
 {
 	look_at_program(w);
+	hold_back(w);
 	for (int i = 0; i < w->n;)
 	{
 		struct followed_file *f = &w->file[i];

@@ -16,8 +16,10 @@
 /* Begins as zeros, with pid */
 struct write_behind
 {
-	pid_t		pid;			/* of the program, which appends to its files */
+	pid_t		pid;			/* of the program, which appends to its files; see
+								 * process_start_stoppable() */
 	int			error;			/* errno of a write that has failed */
+	bool		is_stopped;		/* the program, by us */
 	int			n;
 	struct followed_file
 	{

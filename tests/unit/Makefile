@@ -1,4 +1,4 @@
-# Unit tests of the pure core, the log store and the digests of pages.  Each test_*.c is a cmocka
+# Unit tests of the pure core, the log store and two parts of a copy.  Each test_*.c is a cmocka
 # program that prints TAP; "make check" runs them all through prove.
 CC ?= cc
 CFLAGS ?= -O1 -g
@@ -36,6 +36,7 @@ test_wire test_formats: $(OBJ)/tests/fuzz/wire_samples.o
 test_log_crash: $(OBJ)/log_disk_model.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
+test_write_behind: $(OBJ)/cli/write_behind.o
 
 check: all
 	CMOCKA_MESSAGE_OUTPUT=TAP prove -e '' $(addprefix ./,$(TESTS))
