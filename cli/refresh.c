@@ -38,10 +38,11 @@
 #include "files.h"
 #include "process.h"
 #include "text.h"
+#include "write_behind.h"
 
 #define PAGE			MTM_DIGEST_PAGE
-#define FETCH_BYTES		(8 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
-#define FETCH_RUNS		1024
+#define FETCH_BYTES		(2 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
+#define FETCH_RUNS		64
 #define ANSWER_MS		(10 * 60 * 1000)
 #define CHECKPOINT_MS	(60 * 60 * 1000)
 #define PROGRESS_MS		1000
@@ -306,8 +307,9 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 		if (len == 0 ? offset < *end : len < read_int64(PQgetvalue(result, i, 1)) || offset + len > *end)
 			*end = offset + len;
 	}
-	/* not all at the end, when others' commits would wait for it */
-	(void) sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+	/* not more at a time, or others' commits would wait behind it */
+	if (rc == MTM_EXIT_OK && !write_behind_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE))
+		rc = failed_here(r, path);
 	PQclear(result);
 	return rc;
 }

@@ -70,13 +70,19 @@ look_at_program(struct write_behind *w)
 	closedir(d);
 }
 
+bool
+write_behind_range(int fd, off_t offset, off_t len, unsigned flags)
+{
+	return sync_file_range(fd, offset, len, flags) == 0 ||
+		errno == ENOSYS || errno == EINVAL || errno == EOPNOTSUPP || errno == EPERM;
+}
+
 /* Begins a piece, and waits for the one before: the disk always has something to do */
 static void
 write_piece(struct write_behind *w, struct followed_file *f)
 {
-	if ((sync_file_range(f->fd, f->written, PIECE_BYTES, SYNC_FILE_RANGE_WRITE) != 0 ||
-		 (f->written > 0 && sync_file_range(f->fd, 0, f->written, SYNC_FILE_RANGE_WAIT_BEFORE) != 0)) &&
-		errno != ENOSYS && errno != EINVAL && errno != EOPNOTSUPP && errno != EPERM)
+	if (!write_behind_range(f->fd, f->written, PIECE_BYTES, SYNC_FILE_RANGE_WRITE) ||
+		(f->written > 0 && !write_behind_range(f->fd, 0, f->written, SYNC_FILE_RANGE_WAIT_BEFORE)))
 		w->error = errno;
 	f->written += PIECE_BYTES;
 }

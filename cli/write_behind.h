@@ -35,4 +35,7 @@ struct write_behind
 extern bool write_behind_step(struct write_behind *w);
 extern void write_behind_end(struct write_behind *w);
 
+/* sync_file_range(), where the system has it.  false: a write has failed, see errno */
+extern bool write_behind_range(int fd, off_t offset, off_t len, unsigned flags);
+
 #endif							/* WRITE_BEHIND_H */
