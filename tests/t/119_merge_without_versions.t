@@ -79,8 +79,9 @@ is($_->query("SELECT count(*) FROM mtm.conflict_history WHERE remote_row IS NOT 
 $two->query($_) for "ALTER SYSTEM SET track_functions = 'all'", 'SELECT pg_reload_conf()';
 poll_until(30, sub { $c->query(2, 'SHOW track_functions') eq 'all' });
 $one->query('CREATE TABLE many AS SELECT g AS id, repeat(md5(g::text), 30) AS what FROM generate_series(1, 10000) g');
-my $calls = poll_until(30, sub { $two->query("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'put_statement'") });
-ok($calls && $calls <= 3, "10 MB of rows are stored in $calls round trips");
+my $calls;
+poll_until(30, sub { $calls = $two->query("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'put_statement'") });
+is($calls, 3, '10 MB of rows are stored in three round trips');
 settle();
 is($_->query('SELECT count(*) FROM many WHERE what = repeat(md5(id::text), 30)'), 10000, 'and arrive') for @sessions;
 $one->query('DROP TABLE many');
