@@ -291,7 +291,8 @@ sub measure_copy
 	return { tps => $rows / $took, failed => 0, cpu_us => 1e6 * $cpu / $rows, switches => 0, map { $_ => 1000 * $took } qw(p50_ms p95_ms p99_ms) };
 }
 
-my %running;	# pgbench, by process id
+# The output of each pgbench, by process id.  Kept open up to END: to close it waits for one that may be stopped
+my %running;
 my $owner = $$;
 END { kill 'KILL', keys %running if $$ == $owner; }
 
@@ -310,7 +311,7 @@ sub start_clients
 			pgbench_arguments($workload, $place->{clients}, 86400, @places > 1 && $workload eq 'tpcb'), '--log',
 			'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
 			"--log-prefix=$run->{log}/log", $place->{uri} or die "fork: $!";
-		$running{ $place->{pid} } = 1;
+		$running{ $place->{pid} } = $place->{out};
 	}
 	for my $place (@places)
 	{
@@ -357,7 +358,7 @@ sub end_clients
 	{
 		my $text = do { local $/; readline $place->{out} } // '';
 		delete $running{ $place->{pid} };
-		close $place->{out} or die "$text\n";
+		close $place->{out} or die "$run->{name}: pgbench ended with status $?: $text\n";
 		$failed += ($text =~ /number of failed transactions: (\d+)/)[0] // 0;
 	}
 	$run->{system}{settle}->();
