@@ -282,7 +282,7 @@ make_cluster(const struct creation *c, const char *password)
 	if (!c->joined)
 	{
 		progress("making the cluster");
-		rc = run_on_first(c, "SELECT mtm.init_cluster($1, $2::text[])", 2, params);
+		rc = run_on_first(c, "SELECT mtm.init_cluster($1, $2::pg_catalog.text[])", 2, params);
 	}
 	if (rc == MTM_EXIT_OK && c->n > c->nodes)
 	{
