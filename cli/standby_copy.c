@@ -7,13 +7,11 @@
  */
 #include "standby.h"
 
-#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "connection.h"
@@ -63,16 +61,10 @@ wait_with_progress(struct write_behind *copy, const struct standby *s, const str
 	pid_t		pid = copy->pid;
 	int64_t		started = clock_ms();
 	int64_t		shown = started;
-	int			status;
+	int			code;
 
-	for (;;)
+	while (!process_ended(pid, &code))
 	{
-		pid_t		done = waitpid(pid, &status, WNOHANG);
-
-		if (done == pid)
-			return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-		if (done < 0 && errno != EINTR)
-			return 127;
 		if (process_interrupted)
 			kill(pid, SIGKILL);
 		if (clock_ms() - shown >= PROGRESS_MS)
@@ -83,6 +75,7 @@ wait_with_progress(struct write_behind *copy, const struct standby *s, const str
 		if (!write_behind_step(copy))
 			sleep_ms(LOOK_MS);
 	}
+	return code;
 }
 
 enum mtm_exit
