@@ -26,7 +26,8 @@
  *	   term only; within the term the leader takes each seq once; a ticket gets
  *	   RETRY only after an entry of a later term is committed here while none
  *	   of the ticket's own was, or after a REJECT_RETRY; only then may it be
- *	   submitted again, with attempt + 1.
+ *	   submitted again, with attempt + 1.  While only fragments of it were
+ *	   submitted, a later attempt may begin at any time.
  * O2. Each submitted ticket gets exactly one of: decided(LOCAL), verdict(REJECTED),
  *	   verdict(RETRY); unless the member stops.
  * O3. A proposal that the leader did not acknowledge is kept, and sent again

@@ -63,6 +63,7 @@ struct order_ticket
 	uint64_t	number;
 	uint64_t	term;			/* its proposals went to the leader of this term */
 	uint32_t	attempt;
+	bool		proposed;		/* not only fragments of it */
 };
 
 struct order_tickets

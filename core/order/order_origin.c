@@ -292,8 +292,16 @@ order_submit(struct order *o, uint64_t ticket, const void *entry, size_t len, ui
 			t->attempt = e.attempt;
 		}
 	}
+	else if (!t->proposed && e.attempt > t->attempt)
+	{
+		/* O1: fragments alone commit nothing */
+		t->term = q->term;
+		t->attempt = e.attempt;
+	}
 	else if (t->term != q->term || t->attempt != e.attempt)
 		return;					/* its beginning is lost: RETRY will come */
+	if (t != NULL && e.kind == WIRE_ENTRY_TXN)
+		t->proposed = true;
 	/* Queued even if the leader was lost meanwhile: it may come back in the
 	 * same term; else the queue is dropped and RETRY will come. */
 	if (t != NULL && queue_epoch(o) && queue_add(q, ticket, e.attempt, false, entry, len))

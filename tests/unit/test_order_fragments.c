@@ -152,6 +152,32 @@ test_rest_of_an_old_attempt(void **state)
 	cluster_free(c);
 }
 
+/* O1: by the driver's own wish; at the leader, and elsewhere */
+static void
+test_new_attempt_without_a_verdict(void **state)
+{
+	for (int id = 1; id <= 2; id++)
+	{
+		struct cluster *c = cluster_start();
+		struct txn	t = {.number = 1,.attempt = 1,.n_fragments = 1};
+
+		t.seen = order_decided_index(c->member[id].order);
+		submit_fragment(&c->member[id], 1, 0, 0);
+		submit_fragment(&c->member[id], 1, 0, 1);
+		settle(c);
+		submit_fragment(&c->member[id], 1, 1, 0);
+		submit_txn(&c->member[id], &t);
+		/* but not once it is proposed */
+		t.attempt = 2;
+		t.n_fragments = 0;
+		submit_txn(&c->member[id], &t);
+		settle(c);
+		pass(c, 100);
+		assert_committed(c, &c->member[id], 1);
+		cluster_free(c);
+	}
+}
+
 int
 main(void)
 {
@@ -161,6 +187,7 @@ main(void)
 		cmocka_unit_test(test_fragments_across_a_term_change),
 		cmocka_unit_test(test_fragments_of_a_leaders_earlier_term),
 		cmocka_unit_test(test_rest_of_an_old_attempt),
+		cmocka_unit_test(test_new_attempt_without_a_verdict),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
