@@ -127,6 +127,8 @@ mtm_transaction_status(PG_FUNCTION_ARGS)
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	commit_index = mtm_shared->commit_index;
 	LWLockRelease(mtm_shared->status_lock);
+	/* that is published now and then; who has seen the rows is to hear "committed" */
+	commit_index = Max(commit_index, mtm_turn_applied());
 
 	reader = log_reader_open(MTM_LOG_DIRECTORY, mtm_shared->cluster, &error);
 	if (reader == NULL)
