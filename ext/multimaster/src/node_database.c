@@ -28,6 +28,9 @@
 /* how often it is seen whether what is needed to try transactions is there */
 #define TRIAL_PERIOD_MS		50
 
+/* room for a transaction without keys and changes */
+#define EMPTY_ENTRY_BYTES	128
+
 const bool	mtm_has_database = true;
 
 static uint64 durable_applied;
@@ -368,6 +371,26 @@ settle_orphans(struct order *order, uint64 now_ms)
 		draw_line(order, to_draw_below);
 }
 
+/* txn.c, "Fragments that are given up".  Returns whether there were any. */
+static bool
+end_given_up(struct order *order, uint64 now_ms)
+{
+	struct wire_entry e = {.kind = WIRE_ENTRY_TXN,.txid = {.origin = mtm_shared->my_id,.epoch = mtm_shared->epoch}};
+	uint8_t		buf[EMPTY_ENTRY_BYTES];
+	int			next = 0;
+	bool		any = false;
+
+	while (order_can_submit(order) || any)
+	{
+		e.txid.number = mtm_txn_next_given_up(&next);
+		if (e.txid.number == 0)
+			break;
+		order_submit(order, e.txid.number, buf, wire_entry_encode(&e, NULL, buf, sizeof(buf)), now_ms);
+		any = true;
+	}
+	return any;
+}
+
 void
 mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 max_bytes)
 {
@@ -391,6 +414,8 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 			return;
 		p = (MtmProposal *) frame;
 		/* looked at after the proposal was fetched: see txn.c, Orphans */
+		if (online && end_given_up(order, now_ms))
+			continue;
 		if (!stopped)
 			note_orphans(order);
 		if (!online)
@@ -440,6 +465,7 @@ mtm_database_read(struct order *order, uint64 now_ms, bool stopped)
 void
 mtm_database_tick(struct order *order, uint64 now_ms)
 {
+	(void) end_given_up(order, now_ms);
 	note_orphans(order);
 	settle_orphans(order, now_ms);
 	mtm_service_tick(now_ms);

@@ -388,6 +388,8 @@ forget_id(bool in_log)
 {
 	if (current.number != 0)
 		mtm_txn_close();
+	if (current.fragments && !in_log)
+		mtm_txn_give_up_fragments(mtm_my_slot());
 	/* nothing in the log will tell that it did not happen: have it noted there; who
 	 * has applied its fragments early holds locks until then */
 	if ((current.told || current.fragments) && !in_log)

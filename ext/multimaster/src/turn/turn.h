@@ -64,6 +64,7 @@ typedef struct MtmTxnSlot
 	bool		lost;			/* fragments of this attempt were lost */
 	uint32		n_fragments;	/* of this attempt, decided so far */
 	uint64		fragment_index; /* of the last of them */
+	bool		gave_up;		/* fragments get no entry; the log is yet to tell that */
 	uint64		index;			/* ORDERED, TURN */
 	uint64		seen;			/* lowest seen this transaction may still use; 0: none */
 	int			reject_reason;	/* enum wire_reject_reason */
@@ -126,6 +127,8 @@ typedef struct MtmTurn
 	MtmRing    *proposals;		/* backends -> worker */
 	/* A transaction was orphaned since the worker last looked (txn.c) */
 	pg_atomic_uint32 orphaned;
+	/* The same for gave_up of some slot */
+	pg_atomic_uint32 given_up;
 
 	MtmFlow		flow;
 
@@ -202,6 +205,8 @@ extern uint64 mtm_txn_seen_now(void);
 extern void mtm_txn_forget_seen(void);
 /* A transaction becomes an orphan; before it drops its locks */
 extern void mtm_txn_note_orphan(void);
+/* The fragments that this slot has sent will get no entry; before it sends any more */
+extern void mtm_txn_give_up_fragments(MtmTxnSlot *slot);
 
 typedef enum MtmDoomResult
 {
@@ -223,6 +228,8 @@ extern bool mtm_txn_evict(int pgprocno, LocalTransactionId lxid);
 
 /* The worker has taken a proposal from the ring; false: nobody wants it any more */
 extern bool mtm_txn_take(const MtmProposal *p);
+/* A new number for the next slot, from *next on, that has given fragments up; 0: no more */
+extern uint64 mtm_txn_next_given_up(int *next);
 /* This node is not online: it was not proposed and will not be */
 extern void mtm_txn_refuse(uint64 number);
 /* The transaction got its index; false: nobody waits for it.  With the turn's mutex held. */

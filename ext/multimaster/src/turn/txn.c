@@ -32,6 +32,11 @@
  * and the worker has a line drawn in the log (order_locks_lost()) before it
  * submits anything that it fetched after that.
  *
+ * Fragments that are given up.  Other nodes hold locks for them, and keep the log, until
+ * that tells.  A line tells it only when all lower numbers are settled, which an open
+ * transaction may put off for ever.  So the worker also proposes an empty transaction
+ * for that slot (fragments.c): in the same way, hence before the slot's next fragments.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -185,6 +190,37 @@ mtm_txn_note_orphan(void)
 {
 	/* a full barrier: in place before any lock is released */
 	(void) pg_atomic_exchange_u32(&mtm_turn->orphaned, 1);
+}
+
+void
+mtm_txn_give_up_fragments(MtmTxnSlot *slot)
+{
+	SpinLockAcquire(&slot->mutex);
+	slot->gave_up = true;
+	SpinLockRelease(&slot->mutex);
+	(void) pg_atomic_exchange_u32(&mtm_turn->given_up, 1);
+}
+
+uint64
+mtm_txn_next_given_up(int *next)
+{
+	if (*next == 0 &&
+		(pg_atomic_read_u32(&mtm_turn->given_up) == 0 || pg_atomic_exchange_u32(&mtm_turn->given_up, 0) == 0))
+		return 0;
+	while (*next < mtm_turn->n_slots)
+	{
+		int			procno = (*next)++;
+		MtmTxnSlot *slot = &mtm_turn->slots[procno];
+		bool		gave_up;
+
+		SpinLockAcquire(&slot->mutex);
+		gave_up = slot->gave_up;
+		slot->gave_up = false;
+		SpinLockRelease(&slot->mutex);
+		if (gave_up)
+			return mtm_txn_number(pg_atomic_fetch_add_u64(&mtm_turn->next_number, 1), procno);
+	}
+	return 0;
 }
 
 MtmDoomResult
