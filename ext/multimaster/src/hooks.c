@@ -227,6 +227,12 @@ mtm_on_first_row(Relation relation)
 }
 
 void
+mtm_on_insert(void)
+{
+	mtm_commit_stream();
+}
+
+void
 mtm_on_delete(Relation relation, TupleTableSlot *row)
 {
 	mtm_deleted_keep(relation, row);

@@ -462,9 +462,18 @@ mtm_database_read(struct order *order, uint64 now_ms, bool stopped)
 	}
 }
 
+static uint64
+kept_for_fragments(void)
+{
+	uint64		first;
+
+	return mtm_fragments_unfinished(&first) != 0 ? log_bytes_from(history.store, first) : 0;
+}
+
 void
 mtm_database_tick(struct order *order, uint64 now_ms)
 {
+	mtm_streaming_watch(now_ms, kept_for_fragments);
 	(void) end_given_up(order, now_ms);
 	note_orphans(order);
 	settle_orphans(order, now_ms);

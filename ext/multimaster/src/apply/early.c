@@ -11,19 +11,20 @@
  * have got so far (commit/commit.c), so this takes no longer than any other
  * commit, and what comes after it in the log does not wait.
  *
- * Why that is right: whatever the transaction has read or changed was there
- * before its fragment 0 was proposed, and its origin has held its locks ever
- * since.  An entry between the two that conflicts with it either needs one of
- * them there, and dooms it, or is met when it is certified.  So if it gets its
- * entry, all that comes between leaves its rows alone, and it makes no difference
- * which of them is applied first.
+ * Why that is right: whatever the changes of a fragment have read or changed was there
+ * before that fragment was proposed, and their origin has held their locks ever
+ * since.  An entry after it that conflicts with them either needs one of
+ * these there, and dooms the transaction, or is met when that is certified.  So if it gets
+ * its entry, all that comes between leaves those rows alone, and it makes no difference
+ * which of them is applied first.  That holds, too, for fragments that are sent while
+ * their statement still runs (commit/ship.c).
  *
  * E1. Nothing depends on an early applier: at any time until its commit record it
  *	   may give up, and the transaction is applied in its turn like any other.  It
  *	   has left its slot only after its local transaction has gone (before_shmem_exit
  *	   callbacks run in reverse order), so that finds its rows free.
- * E2. It begins when the index of fragment 0 is visible here, so it finds every row
- *	   that the transaction names.
+ * E2. It reads a fragment when that one's index is visible here, so it finds every row
+ *	   that it names.  Of one that is tried, all was written before fragment 0.
  * E3. The applier waits for none: one that is in its way is aborted like a local
  *	   transaction (clear.c).  Before its turn it aborts nobody else before
  *	   multimaster.max_apply_delay, and never the applier; in its turn it has the
@@ -123,8 +124,9 @@ mtm_early_upto(uint64 applied)
 		MtmEarlySlot *slot = &slots[i];
 
 		SpinLockAcquire(&slot->mutex);
+		/* one that has done all that came may wait long for more */
 		if ((slot->state == MTM_EARLY_STARTING || slot->state == MTM_EARLY_APPLYING) &&
-			slot->final == 0 && !slot->ended && !slot->trial)
+			slot->final == 0 && !slot->ended && !slot->trial && slot->done < slot->available)
 			upto = Min(upto, slot->done);
 		SpinLockRelease(&slot->mutex);
 	}
@@ -319,7 +321,19 @@ mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry)
 	}
 	SpinLockAcquire(&slot->mutex);
 	slot->available = index;
-	procno = slot->procno;
+	procno = slot->trial ? slot->procno : MTM_NO_PROC;
+	SpinLockRelease(&slot->mutex);
+	mtm_wake_procno(procno);
+}
+
+/* E2: after a batch */
+static void
+wake_for_fragments(MtmEarlySlot *slot)
+{
+	int			procno;
+
+	SpinLockAcquire(&slot->mutex);
+	procno = !slot->trial && slot->done < slot->available ? slot->procno : MTM_NO_PROC;
 	SpinLockRelease(&slot->mutex);
 	mtm_wake_procno(procno);
 }
@@ -335,9 +349,13 @@ mtm_early_sweep(void)
 		uint64		first;
 		bool		over;
 
-		if (slot->state == MTM_EARLY_FREE ||
-			mtm_fragments_open(&slot->txid, slot->attempt, &first))
+		if (slot->state == MTM_EARLY_FREE)
 			continue;
+		if (mtm_fragments_open(&slot->txid, slot->attempt, &first))
+		{
+			wake_for_fragments(slot);
+			continue;
+		}
 		mtm_early_end(slot);
 		SpinLockAcquire(&slot->mutex);
 		over = (slot->state != MTM_EARLY_APPLYING);

@@ -8,7 +8,7 @@
  * commits in it; or it gives up, and the applier does it all in the turn.
  *
  * W1. The snapshot is taken anew for every fragment.  It shows what was visible
- *	   when fragment 0 was proposed, hence every row that the transaction names.
+ *	   when that was proposed, hence every row that it names.
  * W2. While it waits for long it has no table open, so it holds no buffer pin.
  * W3. What depends on more than the rows that the transaction names is left to
  *	   the turn: DDL, TRUNCATE, triggers.  Not so when it is tried: all of it is to be
@@ -219,6 +219,9 @@ next_piece(MtmEntryStream *stream)
 			read_final(stream, final);
 			return;
 		}
+		/* E2 */
+		if (!my_slot->trial)
+			available = Min(available, mtm_turn_applied());
 		if (mtm_entries_next_fragment(stream, available + 1))
 		{
 			reading = stream->next_index - 1;

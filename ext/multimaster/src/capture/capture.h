@@ -372,6 +372,8 @@ extern void mtm_statement_record_in(const char *search_path, const char *query);
 extern void mtm_on_catalog_write(Relation relation);
 /* Before a replicated row */
 extern void mtm_on_first_row(Relation relation);
+/* The same, for those that are inserted; no page and no speculative insertion is locked */
+extern void mtm_on_insert(void);
 /* Asynchronous cluster: after a replicated row was deleted */
 extern void mtm_on_delete(Relation relation, TupleTableSlot *row);
 /* The relation is about to lose its rows */

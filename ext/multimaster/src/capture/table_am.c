@@ -96,6 +96,16 @@ before_write(Relation relation)
 	return NULL;
 }
 
+static MtmRelation *
+before_insert(Relation relation)
+{
+	MtmRelation *rel = before_write(relation);
+
+	if (rel != NULL)
+		mtm_on_insert();
+	return rel;
+}
+
 /* Memory for recording one call; goes away with the caller's on error */
 static MemoryContext
 begin_record(MemoryContext *old, const MtmRelation *rel, int *settings)
@@ -178,7 +188,7 @@ static void
 wrapped_tuple_insert(Relation relation, TupleTableSlot *slot, CommandId cid, int options,
 					 struct BulkInsertStateData *bistate)
 {
-	MtmRelation *rel = before_write(relation);
+	MtmRelation *rel = before_insert(relation);
 	uint64		counted = mtm_unseen_before(relation);
 
 	heap.tuple_insert(relation, slot, cid, options, bistate);
@@ -191,7 +201,7 @@ static void
 wrapped_multi_insert(Relation relation, TupleTableSlot **slots, int n, CommandId cid, int options,
 					 struct BulkInsertStateData *bistate)
 {
-	MtmRelation *rel = before_write(relation);
+	MtmRelation *rel = before_insert(relation);
 	uint64		counted = mtm_unseen_before(relation);
 
 	heap.multi_insert(relation, slots, n, cid, options, bistate);
@@ -208,7 +218,7 @@ wrapped_tuple_insert_speculative(Relation relation, TupleTableSlot *slot, Comman
 {
 	uint64		counted;
 
-	(void) before_write(relation);
+	(void) before_insert(relation);
 	counted = mtm_unseen_before(relation);
 	heap.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
 	mtm_unseen_after(relation, counted);

@@ -318,6 +318,7 @@ cut_back(uint64 size)
 	}
 	else
 		in_memory = size - in_file;
+	read_at = Min(read_at, size);
 	if (first_ddl != NONE && first_ddl >= size)
 		first_ddl = NONE;
 	if (first_trial != NONE && first_trial >= size)
@@ -406,6 +407,12 @@ void
 mtm_writeset_rewind(void)
 {
 	read_at = 0;
+}
+
+uint64
+mtm_writeset_read_so_far(void)
+{
+	return read_at;
 }
 
 size_t

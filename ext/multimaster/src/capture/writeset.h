@@ -37,6 +37,8 @@ extern uint32 mtm_writeset_rows(void);
 /* Read the changes in order; may be started over (a proposal that was lost) */
 extern void mtm_writeset_rewind(void);
 extern size_t mtm_writeset_read(void *buf, size_t size);	/* 0: end */
+/* So much was read, and not taken back since */
+extern uint64 mtm_writeset_read_so_far(void);
 /* Distinct keys, each hash with the strongest modes it needs; allocated in the
  * transaction's context.  seen is MTM_SEEN_AT_PROPOSAL or an index. */
 extern unsigned mtm_writeset_keys(struct cert_key **keys);

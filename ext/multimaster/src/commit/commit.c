@@ -83,6 +83,9 @@ static struct
 	uint64		since;			/* applied index when it got it */
 	bool		told;			/* the client knows it */
 	bool		fragments;		/* some of it may be in the log */
+	bool		streams;		/* its first attempt has begun before COMMIT */
+	uint32		streamed;		/* fragments of that */
+	uint64		stream_at;		/* size of the write set at which there may be another */
 }			current = {0};
 
 /* When the proposal of this transaction began, and when its turn came */
@@ -104,6 +107,12 @@ current_id(void)
 {
 	return psprintf("%d-%u-" UINT64_FORMAT "-" UINT64_FORMAT, mtm_my_id(), current.epoch, current.number,
 					current.since);
+}
+
+static struct wire_txid
+current_txid(void)
+{
+	return (struct wire_txid) {.origin = mtm_my_id(),.epoch = current.epoch,.number = current.number};
 }
 
 static void
@@ -282,11 +291,12 @@ wait_for_verdict(void)
 }
 
 /*
- * Put one attempt of the transaction into the proposals queue.  false: it was lost
- * on the way.
+ * Put one attempt of the transaction into the proposals queue; streamed: fragments of it that
+ * were sent before.  false: it was lost on the way.
  */
 static bool
-send_proposal(uint32 attempt, const struct cert_key *template, unsigned n_keys, TimestampTz now)
+send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, unsigned n_keys,
+			  TimestampTz now)
 {
 	struct cert_key *keys;
 	struct wire_entry e = {0};
@@ -299,13 +309,15 @@ send_proposal(uint32 attempt, const struct cert_key *template, unsigned n_keys, 
 	uint64		seen;
 	unsigned	i;
 
-	e.txid.origin = mtm_my_id();
-	e.txid.epoch = current.epoch;
-	e.txid.number = current.number;
+	e.txid = current_txid();
 	e.attempt = attempt;
+	e.n_fragments = streamed;
 
-	mtm_txn_open(current.number, attempt);
-	mtm_writeset_rewind();
+	if (streamed == 0)
+	{
+		mtm_txn_open(current.number, attempt);
+		mtm_writeset_rewind();
+	}
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
 
@@ -409,6 +421,28 @@ mtm_current_id(void)
 }
 
 void
+mtm_commit_stream(void)
+{
+	uint64		size = mtm_writeset_size();
+	struct wire_txid txid;
+
+	if (size < Max(current.stream_at, (uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES) || !mtm_ship_may_stream())
+		return;
+	current.stream_at = size + MTM_FRAGMENT_BYTES;
+	if (!current.streams)
+	{
+		if (!mtm_streaming_claim())
+			return;
+		take_id();
+		mtm_txn_open(current.number, 0);
+		mtm_streaming_begin();
+		current.streams = current.fragments = true;
+	}
+	txid = current_txid();
+	mtm_ship_stream(&txid, &current.streamed);
+}
+
+void
 mtm_commit_check(void)
 {
 	if (replorigin_session_origin != InvalidRepOriginId)
@@ -448,6 +482,7 @@ mtm_commit_order(void)
 	struct cert_key *keys;
 	unsigned	n_keys;
 	uint32		attempt = 0;
+	uint32		streamed = 0;
 	uint64		index = 0;
 	TimestampTz now;
 
@@ -458,12 +493,20 @@ mtm_commit_order(void)
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();
 
+	if (current.streams && mtm_ship_end_stream(current.streamed))
+		streamed = current.streamed;
+	else if (current.streams)
+		attempt++;
+
 	for (;;)
 	{
 		MtmTxnState verdict;
+		uint64		number = current.number;
 
 		take_id();
-		verdict = send_proposal(attempt, keys, n_keys, now) ? wait_for_verdict() : MTM_TXN_RETRY;
+		if (attempt > 0 || current.number != number)
+			streamed = 0;
+		verdict = send_proposal(attempt, streamed, keys, n_keys, now) ? wait_for_verdict() : MTM_TXN_RETRY;
 		if (verdict == MTM_TXN_TURN)
 			break;
 		mtm_truth_end();

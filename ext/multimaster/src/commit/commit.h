@@ -44,6 +44,9 @@ extern int	mtm_large_transaction_wait;	/* ms */
 
 /* ---- steps of hooks.c ---- */
 
+/* Between two inserts: what a large statement has written so far may go ahead */
+extern void mtm_commit_stream(void);
+
 extern void mtm_commit_transaction(XactEvent event);
 /* The transaction has no lock any more; commit: else it was aborted */
 extern void mtm_commit_locks_released(bool commit);

@@ -29,11 +29,17 @@ extern void mtm_truth_end(void);
 extern void mtm_ship_init(void);
 /*
  * Send what does not belong into the transaction's own entry, and wait until the other
- * nodes are ready for that.  *begun: something may be in the log; *left: bytes that remain
- * to be read.  false: some of it was lost.
+ * nodes are ready for that.  *begun: something may be in the log; *n_fragments: those that
+ * were sent, before and after; *left: bytes that remain to be read.  false: some of it was lost.
  */
 extern bool mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun,
 					 uint32 *n_fragments, uint64 *left);
+/* Is what runs now to send its rows before COMMIT? */
+extern bool mtm_ship_may_stream(void);
+/* Of the first attempt, as much as can go without waiting; *n_fragments as above */
+extern void mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments);
+/* In COMMIT: can the attempt go on after so many?  Else another one has to begin. */
+extern bool mtm_ship_end_stream(uint32 n_fragments);
 /* Exactly so many bytes of the write set */
 extern void mtm_ship_read(char *data, size_t size);
 

@@ -3,14 +3,22 @@
  * ship.c
  *		Large transactions, and those that are tried, go ahead in fragments.
  *
+ * That happens in COMMIT.  But a large COPY or INSERT that is a transaction of its own is
+ * streamed: its fragments go while it runs, so the other nodes work at the same time.
+ * turn/streaming.c has the limits.  Not so in a transaction block: a rollback to a savepoint,
+ * DDL or a pause would often follow, and leave the other nodes with dead rows.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/latch.h"
+#include "tcop/pquery.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "../capture/capture.h"
@@ -18,9 +26,8 @@
 #include "commit_private.h"
 
 int			mtm_large_transaction_wait;
-
-/* Changes that travel in one entry; the rest goes ahead in fragments */
-#define FRAGMENT_BYTES	(128 * 1024)
+static bool stream_inserts;
+static size_t buffer_size = 0;	/* of transaction_buffer(); 0: there is none */
 
 /* Fragments of one transaction that are on their way to the log at the same time */
 #define FRAGMENT_WINDOW	16
@@ -137,61 +144,121 @@ wait_applied_early(uint32 n_fragments)
 	ConditionVariableCancelSleep();
 }
 
-/* One fragment; false: some before it were lost */
-static bool
-send_fragment(const MtmProposal *head, const struct wire_entry *e, bool *begun)
+static void
+forget_buffer(void *arg)
 {
-	size_t		size = wire_entry_size(e);
-	char	   *buf = palloc(size);
-	size_t		len = wire_entry_encode(e, NULL, buf, size);
+	buffer_size = 0;
+}
 
-	if (len == 0)
+/* The same for all fragments: new memory of this size costs more than filling it */
+static char *
+transaction_buffer(size_t size)
+{
+	static MemoryContextCallback callback = {.func = forget_buffer};
+	static char *buffer;
+
+	if (size > buffer_size)
+	{
+		buffer = MemoryContextAlloc(TopTransactionContext, size);
+		if (buffer_size == 0)
+			MemoryContextRegisterResetCallback(TopTransactionContext, &callback);
+		buffer_size = size;
+	}
+	return buffer;
+}
+
+/* The next len bytes of the write set */
+static void
+send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, bool trial, size_t len)
+{
+	MtmProposal head = {.number = txid->number,.attempt = attempt};
+	struct wire_entry e = {
+		.kind = WIRE_ENTRY_FRAGMENT,.flags = trial ? WIRE_TXN_DDL : 0,.txid = *txid,.attempt = attempt,
+		.fragment_no = fragment_no,.len = len
+	};
+	size_t		size = wire_entry_size(&e);
+	char	   *data = transaction_buffer(len + size);
+
+	mtm_ship_read(data, len);
+	e.data = data;
+	size = wire_entry_encode(&e, NULL, data + len, size);
+	if (size == 0)
 		elog(ERROR, "could not encode a fragment");
-	if (!wait_for_window(e->fragment_no))
-		return false;
-	*begun = true;
-	mtm_ring_put(mtm_turn->proposals, head, sizeof(*head), buf, len);
-	pfree(buf);
-	return true;
+	mtm_ring_put(mtm_turn->proposals, &head, sizeof(head), data + len, size);
+}
+
+static uint64
+bytes_left(void)
+{
+	return mtm_writeset_size() - mtm_writeset_read_so_far();
+}
+
+static bool
+is_tried(void)
+{
+	return mtm_writeset_needs_trial() && mtm_trials_are_on();
 }
 
 bool
 mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun, uint32 *n_fragments, uint64 *left)
 {
-	bool		trial = mtm_writeset_needs_trial() && mtm_trials_are_on();
-	MtmProposal head = {.number = txid->number,.attempt = attempt};
-	struct wire_entry e = {
-		.kind = WIRE_ENTRY_FRAGMENT,.flags = trial ? WIRE_TXN_DDL : 0,.txid = *txid,.attempt = attempt
-	};
-	char	   *data = NULL;
+	bool		trial = is_tried();
 
-	*left = mtm_writeset_size();
 	if (trial)
 		mtm_trial_begin(txid, attempt);
 
-	/* all but the last FRAGMENT_BYTES go ahead; all, if it is to be tried */
-	while (*left > (trial ? 0 : FRAGMENT_BYTES))
+	/* all but the last MTM_FRAGMENT_BYTES go ahead; all, if it is to be tried */
+	while ((*left = bytes_left()) > (trial ? 0 : MTM_FRAGMENT_BYTES))
 	{
-		e.len = Min(*left, FRAGMENT_BYTES);
-		if (data == NULL)
-			data = palloc(FRAGMENT_BYTES);
-		mtm_ship_read(data, e.len);
-		e.data = data;
-		if (!send_fragment(&head, &e, begun))
+		if (!wait_for_window(*n_fragments))
 			return false;
-		e.fragment_no++;
-		*left -= e.len;
+		*begun = true;
+		send_fragment(txid, attempt, (*n_fragments)++, trial, Min(*left, MTM_FRAGMENT_BYTES));
 		CHECK_FOR_INTERRUPTS();
 	}
-	*n_fragments = e.fragment_no;
-	if (data != NULL)
-		pfree(data);
 
 	if (trial)
-		return mtm_trial_wait(e.fragment_no);
-	if (e.fragment_no >= MTM_EARLY_FRAGMENTS)
-		wait_applied_early(e.fragment_no);
+		return mtm_trial_wait(*n_fragments);
+	if (*n_fragments >= MTM_EARLY_FRAGMENTS)
+		wait_applied_early(*n_fragments);
 	return true;
+}
+
+/* ---- while the statement runs ---- */
+
+bool
+mtm_ship_may_stream(void)
+{
+	/* in a subtransaction an error might be caught, with half a fragment read */
+	return stream_inserts && ActivePortal != NULL &&
+		(ActivePortal->commandTag == CMDTAG_COPY || ActivePortal->commandTag == CMDTAG_INSERT) &&
+		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_turn->flow.closed;
+}
+
+/* Is what was sent still the beginning of the write set? */
+static bool
+is_sent_so_far(uint32 n_fragments)
+{
+	return mtm_writeset_read_so_far() == (uint64) n_fragments * MTM_FRAGMENT_BYTES;
+}
+
+void
+mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments)
+{
+	MtmTxnSlot *slot = mtm_my_slot();
+	uint32		limit;
+
+	SpinLockAcquire(&slot->mutex);
+	limit = slot->lost ? 0 : slot->n_fragments + FRAGMENT_WINDOW;
+	SpinLockRelease(&slot->mutex);
+	while (*n_fragments < limit && is_sent_so_far(*n_fragments) && bytes_left() > MTM_FRAGMENT_BYTES)
+		send_fragment(txid, 0, (*n_fragments)++, false, MTM_FRAGMENT_BYTES);
+}
+
+bool
+mtm_ship_end_stream(uint32 n_fragments)
+{
+	return mtm_streaming_end() && is_sent_so_far(n_fragments) && !is_tried();
 }
 
 void
@@ -202,4 +269,9 @@ mtm_ship_init(void)
 							"Then it is committed all the same, and what comes after it waits where it is not applied.",
 							&mtm_large_transaction_wait,
 							1500, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomBoolVariable("multimaster.stream_inserts",
+							 "Sends the rows of a large COPY or INSERT to the other nodes while it runs.",
+							 "Only of one that is not in a transaction block.  All others are sent by COMMIT.",
+							 &stream_inserts,
+							 true, PGC_USERSET, 0, NULL, NULL, NULL);
 }

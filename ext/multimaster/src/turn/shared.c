@@ -37,6 +37,7 @@ init_memory(void *memory)
 	pg_atomic_init_u64(&t->next_number, 1);
 	pg_atomic_init_u32(&t->orphaned, 0);
 	pg_atomic_init_u32(&t->given_up, 0);
+	pg_atomic_init_u32(&t->may_stream, 0);
 	pg_atomic_init_u32(&t->flow.waiting, 0);
 	pg_atomic_init_u64(&t->flow.held, 0);
 	pg_atomic_init_u32(&t->flow.slowdown_percent, 0);

@@ -15,6 +15,7 @@
  *	 doom.c			local transactions that must make way for the applier
  *	 applier_lock.c	a table lock that lets the applier through
  *	 fragments.c	how far back the log is needed for large transactions
+ *	 streaming.c	who may send fragments while its statement runs
  *	 flow.c			a node that falls behind holds back its own commits
  *	 make_way.c		... and those of the others, while it catches up too slowly
  *	 lock_levels.c	locks that a session holds for itself and for its transaction
@@ -65,6 +66,9 @@ typedef struct MtmTxnSlot
 	uint32		n_fragments;	/* of this attempt, decided so far */
 	uint64		fragment_index; /* of the last of them */
 	bool		gave_up;		/* fragments get no entry; the log is yet to tell that */
+	bool		streaming;		/* sends fragments, and is not in COMMIT yet */
+	uint32		fragments_then; /* ... n_fragments when it last got further */
+	uint32		waited_ms;		/* ... for others, since then */
 	uint64		index;			/* ORDERED, TURN */
 	uint64		seen;			/* lowest seen this transaction may still use; 0: none */
 	int			reject_reason;	/* enum wire_reject_reason */
@@ -129,6 +133,8 @@ typedef struct MtmTurn
 	pg_atomic_uint32 orphaned;
 	/* The same for gave_up of some slot */
 	pg_atomic_uint32 given_up;
+	/* Set by the worker, taken by one backend (streaming.c) */
+	pg_atomic_uint32 may_stream;
 
 	MtmFlow		flow;
 
@@ -217,7 +223,7 @@ typedef enum MtmDoomResult
 
 /* The applier: mark the transaction (pgprocno, lxid) as doomed; the caller signals it */
 extern MtmDoomResult mtm_txn_doom(int pgprocno, LocalTransactionId lxid);
-/* Is it in COMMIT, with changes in the log already, but not certified? */
+/* Has it changes in the log already, and is not proposed yet? */
 extern bool mtm_txn_is_shipped(int pgprocno, LocalTransactionId lxid);
 /*
  * Last resort when a certified local transaction stands in the applier's way
@@ -391,6 +397,9 @@ extern bool mtm_locks_at_both_levels(void);
  * that they are no longer needed.  Whoever trims the log asks here.
  */
 
+/* Changes that travel in one entry; the rest goes ahead in fragments */
+#define MTM_FRAGMENT_BYTES		(128 * 1024)
+
 /* Fragments that must be there before a transaction is applied early, and before
  * its origin waits for that: with fewer its turn does not last long */
 #define MTM_EARLY_FRAGMENTS		8
@@ -413,6 +422,17 @@ extern uint64 mtm_fragments_needed_from(uint64 durable_applied);
 /* Node whose transaction has fragments, the oldest from *first on, and may still
  * get an entry; 0: there is none */
 extern int	mtm_fragments_unfinished(uint64 *first);
+
+/* ---- fragments that are sent while their statement runs (streaming.c) ---- */
+
+/* Backend: may it begin?  Cheap when not */
+extern bool mtm_streaming_claim(void);
+/* After mtm_txn_open() */
+extern void mtm_streaming_begin(void);
+/* In COMMIT; false: what was sent is lost.  mtm_txn_close() ends it, too */
+extern bool mtm_streaming_end(void);
+/* Worker.  kept_bytes: of the log, for fragments that wait for their entry */
+extern void mtm_streaming_watch(uint64 now_ms, uint64 (*kept_bytes) (void));
 
 /* ---- commits that are held back (flow.c, make_way.c) ---- */
 

@@ -179,6 +179,7 @@ mtm_txn_close(void)
 	slot->state = MTM_TXN_OPEN;
 	slot->number = 0;
 	slot->lost = false;
+	slot->streaming = false;
 	slot->n_fragments = 0;
 	slot->index = 0;
 	slot->seen = 0;
