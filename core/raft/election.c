@@ -13,6 +13,10 @@
  * split vote, or a pre-vote that arrived before its receiver saw the link
  * close, costs milliseconds, and a node that is cut off does not chatter.
  *
+ * Logs differ by what a leader sends late to those it does not need.  A member
+ * that refuses a pre-vote for no other reason need not wait for its own timer:
+ * the first timer of all ends the silence, whoever has the longest log.
+ *
  * A referee waits longer than the others, so that a member with data wins
  * where it can.
  *
@@ -56,14 +60,21 @@ raft_reset_election_timer(struct raft *r, uint64_t now_ms)
 		referee_handicap(r, timeout_ms);
 }
 
+/* From when it is known that the leader has gone */
+static uint64_t
+first_delay(struct raft *r)
+{
+	return raft_random(r, 2 + r->opt.election_timeout_ms / 64) +
+		referee_handicap(r, 2 * (uint64_t) r->opt.heartbeat_ms);
+}
+
 /* The leader's connection was closed */
 void
 raft_leader_lost(struct raft *r, uint64_t now_ms)
 {
 	r->leader = 0;
 	r->attempts = 0;
-	r->election_due_ms = now_ms + raft_random(r, 2 + r->opt.election_timeout_ms / 64) +
-		referee_handicap(r, 2 * (uint64_t) r->opt.heartbeat_ms);
+	r->election_due_ms = now_ms + first_delay(r);
 }
 
 void
@@ -278,6 +289,10 @@ raft_handle_prevote(struct raft *r, const struct raft_msg *msg, uint64_t now_ms,
 	/* Give way to who was faster, but not for long: it may not succeed */
 	if (reply.granted && r->role != RAFT_LEADER)
 		r->election_due_ms = raft_max(r->election_due_ms, now_ms + short_delay(r, 1));
+
+	/* Once for each silent leader: later it would cut short an election that is under way */
+	if (r->role == RAFT_FOLLOWER && r->leader != 0 && !raft_sticky(r, now_ms) && !log_complete(r, msg))
+		r->election_due_ms = raft_min(r->election_due_ms, now_ms + first_delay(r));
 }
 
 void

@@ -123,6 +123,34 @@ promises(uint64_t term, uint64_t last, uint64_t last_term)
 }
 
 static void
+the_longer_log_stands_when_asked(void **state)
+{
+	const struct raft_msg vote = {.type = RAFT_MSG_VOTE, .from = 1, .term = 6, .last_index = 2,
+	.last_term = 5};
+	uint64_t	due_ms;
+
+	/* not while it hears the leader */
+	follow(2, TERMS(3, 5));
+	due_ms = m.r.election_due_ms = m.now + 2 * T;
+	m.now += T - 1;
+	assert_false(promises(6, 1, 3));
+	assert_int_equal(m.r.election_due_ms, due_ms);
+
+	m.now += 1;
+	assert_false(promises(6, 1, 3));
+	m.now += 2 + T / 64;
+	tick(&m);
+	assert_int_equal(m.r.role, RAFT_PRECANDIDATE);
+
+	/* nor when it has voted for another one */
+	recv(&m, vote);
+	assert_true(answer(&m)->granted);
+	due_ms = m.r.election_due_ms;
+	recv(&m, (struct raft_msg) {.type = RAFT_MSG_PREVOTE, .from = 3, .term = 7, .last_index = 1, .last_term = 3});
+	assert_int_equal(m.r.election_due_ms, due_ms);
+}
+
+static void
 a_heard_leader_is_kept(void **state)
 {
 	const struct raft_msg vote = {.type = RAFT_MSG_VOTE, .from = 3, .term = 6, .last_index = 2,
@@ -956,6 +984,7 @@ main(void)
 		cmocka_unit_test(promises_then_votes_then_leader),
 		cmocka_unit_test(votes_of_strangers_do_not_count),
 		cmocka_unit_test(only_voters_stand),
+		cmocka_unit_test(the_longer_log_stands_when_asked),
 		cmocka_unit_test(a_heard_leader_is_kept),
 		cmocka_unit_test(only_a_complete_log_gets_votes),
 		cmocka_unit_test(one_vote_per_term),
