@@ -7,7 +7,8 @@
 # and one more client write, "mtm cluster create" makes it a cluster of one, and
 # "mtm node add" copies it twice.  Then the last copy is stopped, misses new rows of a hundredth
 # of the data, and is rebuilt.  Prints for each command its time and the longest
-# time for which that one client had no commit.
+# time for which that one client had no commit; beside it the longest that a plain write with
+# fsync waited for the same disk.
 #
 # Exits with 1 when that was a second or more, or the rebuild took a third of the time of a
 # copy.  All servers share the disk, in MTM_TEST_DIR, which needs room for four times the data.
@@ -18,7 +19,8 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../t";
 use Getopt::Long;
-use List::Util qw(min);
+use IO::Handle;
+use List::Util qw(max min);
 use POSIX qw(strftime);
 use Time::HiRes qw(sleep time);
 
@@ -105,6 +107,18 @@ in_background(sub {
 	sleep 0.005;
 });
 
+# A line a write: when it ended, and how long it took
+my $stalls = "$server->{dir}/stalls";
+in_background(sub {
+	open my $plain, (-e "$stalls.plain" ? '+<' : '>'), "$stalls.plain" or die "$stalls.plain: $!";
+	my $began = time;
+	syswrite $plain, 'x' and $plain->sync or die "$stalls.plain: $!";
+	open my $f, '>>', $stalls or die "$stalls: $!";
+	printf $f "%.3f %.3f\n", time, time - $began;
+	close $f;
+	sleep 0.02;
+});
+
 # ---- the commands ----
 
 my $failed = 0;
@@ -127,7 +141,8 @@ sub measure
 		$last_at = $at;
 	}
 	die "no commit after $name\n" if $last_at < $began + $took;
-	printf "%-20s %7.1f s   no commit for %.2f s at most, after %.1f s\n", $name, $took, $longest, $when;
+	my $disk = max(0, map { my ($at, $wait) = split; $at >= $began ? $wait // 0 : 0 } split /\n/, slurp($stalls));
+	printf "%-20s %7.1f s   no commit for %.2f s at most, after %.1f s; a plain write waited %.2f s\n", $name, $took, $longest, $when, $disk;
 	$failed ||= $longest >= $LIMIT;
 	return $took;
 }
