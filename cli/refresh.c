@@ -13,7 +13,8 @@
  * comes through the standby's slot.
  *
  * One process would leave disks, processors and network idle in turns.  So it has workers,
- * each with a connection of its own, and all take the next file that nobody has.
+ * each with a connection of its own.  They take the largest file that nobody has, it takes the
+ * smallest: those cost round trips, not reading.
  *
  *-------------------------------------------------------------------------
  */
@@ -68,7 +69,8 @@ struct remote_file
 /* By the process that leads and its workers */
 struct shared
 {
-	atomic_int	next;			/* of the files */
+	atomic_int	taken;			/* of the files */
+	atomic_int	next_large;
 	atomic_int	failure;		/* the first one, which alone is told: enum mtm_exit */
 	_Atomic int64_t compared;
 	_Atomic int64_t fetched;
@@ -80,6 +82,7 @@ struct refresh
 	const char *conninfo;
 	const char *session;		/* that has begun the backup */
 	bool		is_worker;
+	bool		has_written;	/* to the file at hand */
 	struct shared *shared;
 	PGconn	   *conn;
 	unsigned char key[MTM_DIGEST_KEY_BYTES];	/* of the digests */
@@ -303,6 +306,7 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 
 		if (!write_at(fd, PQgetvalue(result, i, 2), len, offset))
 			rc = failed_here(r, path);
+		r->has_written = true;
 		atomic_fetch_add(&r->shared->fetched, len);
 		if (len == 0 ? offset < *end : len < read_int64(PQgetvalue(result, i, 1)) || offset + len > *end)
 			*end = offset + len;
@@ -409,11 +413,14 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 
 	if (fd < 0)
 		return failed_here(r, f->path);
+	r->has_written = false;
 	rc = compare_pages(r, fd, f, &same, &end);
 	gone = same == NULL;
 	if (rc == MTM_EXIT_OK && !gone)
 		rc = fetch_others(r, fd, f->path, mtm_digest_pages(end), same, &end);
-	if (rc == MTM_EXIT_OK && ftruncate(fd, end) != 0)
+	/* what its former server has left unsynced, the next one syncs before it recovers */
+	if (rc == MTM_EXIT_OK && (r->has_written || lseek(fd, 0, SEEK_END) != end) &&
+		(ftruncate(fd, end) != 0 || fdatasync(fd) != 0))
 		rc = failed_here(r, f->path);
 	close(fd);
 	/* it went while we looked: the WAL says so, too */
@@ -431,10 +438,12 @@ static enum mtm_exit
 refresh_files(struct refresh *r)
 {
 	enum mtm_exit rc;
-	int			i;
+	int			next_small = r->n - 1;
 
-	while ((rc = check_stop(r)) == MTM_EXIT_OK && (i = atomic_fetch_add(&r->shared->next, 1)) < r->n)
+	while ((rc = check_stop(r)) == MTM_EXIT_OK && atomic_fetch_add(&r->shared->taken, 1) < r->n)
 	{
+		int			i = r->is_worker ? atomic_fetch_add(&r->shared->next_large, 1) : next_small--;
+
 		if (!r->files[i].is_dir && !is_left_out(r->files[i].path) && (rc = refresh_file(r, &r->files[i])) != MTM_EXIT_OK)
 			break;
 	}
@@ -487,7 +496,7 @@ end_workers(struct refresh *r, const pid_t *workers, enum mtm_exit rc)
 	return rc;
 }
 
-/* Small ones last: all end at about the same time */
+/* Large ones first */
 static int
 compare_sizes(const void *a, const void *b)
 {
@@ -540,6 +549,31 @@ read_control_file(const struct refresh *r)
 	return last;
 }
 
+static enum mtm_exit
+sync_directory(const struct refresh *r, const char *path)
+{
+	int			fd = open(local(r, path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	enum mtm_exit rc = fd >= 0 && fsync(fd) == 0 ? MTM_EXIT_OK : failed_here(r, path);
+
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
+/* One by one: syncfs() would wait for all that other servers have written to that disk */
+static enum mtm_exit
+sync_directories(const struct refresh *r)
+{
+	enum mtm_exit rc = sync_directory(r, "");
+
+	for (int i = 0; rc == MTM_EXIT_OK && i < r->n; i++)
+	{
+		if (r->files[i].is_dir && strcmp(r->files[i].path, "log") != 0)
+			rc = sync_directory(r, r->files[i].path);
+	}
+	return rc;
+}
+
 /* The control file comes last: with it the directory is a backup */
 static enum mtm_exit
 complete(struct refresh *r)
@@ -561,11 +595,7 @@ complete(struct refresh *r)
 		return fail(MTM_EXIT_INTERNAL, "the backup could not be ended: %s", PQerrorMessage(r->conn));
 	if (!file_write(local(r, "backup_label"), label, 0600))
 		return MTM_EXIT_CONFIG;
-	fd = open(r->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0 || syncfs(fd) != 0)
-		rc = failed_here(r, "");
-	if (fd >= 0)
-		close(fd);
+	rc = sync_directories(r);
 	fd = rc == MTM_EXIT_OK ? open(local(r, CONTROL_FILE), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600) : -1;
 	if (rc == MTM_EXIT_OK && (fd < 0 || write(fd, PQgetvalue(control, 0, 0), (size_t) len) != len || fsync(fd) != 0))
 		rc = failed_here(r, CONTROL_FILE);
