@@ -36,7 +36,7 @@ extern bool mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun,
 					 uint32 *n_fragments, uint64 *left);
 /* Is what runs now to send its rows before COMMIT? */
 extern bool mtm_ship_may_stream(void);
-/* Of the first attempt, as much as can go without waiting; *n_fragments as above */
+/* Of the first attempt, as much as the window has room for; *n_fragments as above */
 extern void mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments);
 /* In COMMIT: can the attempt go on after so many?  Else another one has to begin. */
 extern bool mtm_ship_end_stream(uint32 n_fragments);
