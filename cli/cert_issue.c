@@ -89,6 +89,17 @@ give_to_owner_of(const char *dir, const char *path)
 		warning("could not give %s to the owner of %s: %s", path, dir, strerror(errno));
 }
 
+/*
+ * A pair gets its names one after the other, the key first.  A key whose certificate still has
+ * the other name is that of an interrupted command, and of no use to anybody.
+ */
+static void
+remove_half_pair(const char *key, const char *crt, const char *new_key, const char *new_crt)
+{
+	if (!exists(crt) && exists(new_crt) && !exists(new_key))
+		unlink(key);
+}
+
 enum mtm_exit
 run_cert_init_ca(const struct invocation *inv)
 {
@@ -97,6 +108,10 @@ run_cert_init_ca(const struct invocation *inv)
 	const char *key = in_dir(dir, "ca", ".key");
 	const char *crt = in_dir(dir, "ca", ".crt");
 	const char *config = in_dir(dir, ".ca", ".cnf");
+
+	/* under other names: what an interruption leaves must not pass for an authority */
+	const char *new_key = in_dir(dir, ".ca", ".key.new");
+	const char *new_crt = in_dir(dir, ".ca", ".crt.new");
 	const char *error;
 	struct cert_facts facts;
 	int			days;
@@ -105,6 +120,7 @@ run_cert_init_ca(const struct invocation *inv)
 		return MTM_EXIT_USAGE;
 	if (mkdir(dir, 0755) != 0 && errno != EEXIST)
 		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", dir, strerror(errno));
+	remove_half_pair(key, crt, new_key, new_crt);
 	if (exists(key) || exists(crt))
 	{
 		fail(MTM_EXIT_REFUSED, "there is an authority in %s already", dir);
@@ -113,10 +129,6 @@ run_cert_init_ca(const struct invocation *inv)
 	}
 	{
 		const char *days_text = text_format("%d", days);
-
-		/* under other names: what an interruption leaves must not pass for an authority */
-		const char *new_key = in_dir(dir, ".ca", ".key.new");
-		const char *new_crt = in_dir(dir, ".ca", ".crt.new");
 		const char *argv[] = {"openssl", "req", "-x509", "-new", "-sha256", "-key", new_key, "-days", days_text,
 		"-config", config, "-extensions", "ca", "-out", new_crt, NULL};
 		bool		ok = write_config(config, name, NULL) && make_key(new_key) && openssl_run(argv) &&
@@ -410,6 +422,8 @@ run_cert_issue(const struct invocation *inv)
 	}
 	if (names == NULL)
 		return MTM_EXIT_USAGE;
+	remove_half_pair(in_dir(dir, name, ".key"), in_dir(dir, name, ".crt"),
+					 in_dir(dir, name, ".key.tmp"), in_dir(dir, name, ".crt.tmp"));
 	if (exists(in_dir(dir, name, ".crt")) || exists(in_dir(dir, name, ".key")))
 	{
 		fail(MTM_EXIT_REFUSED, "there is a certificate %s in %s already", name, dir);
