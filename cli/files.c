@@ -14,10 +14,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "connection.h"
 #include "text.h"
+
+#define LOCK_TIMEOUT_MS 30000
+#define LOCK_POLL_MS	50
+#define MAX_LOCKS		8
 
 const char *
 path_absolute(const char *path)
@@ -75,9 +81,9 @@ directory_is_empty(const char *path)
 	return empty;
 }
 
-/* Closes fd */
+/* Closes fd.  spared, unless NULL: a name that stays */
 static bool
-clear_directory_at(int fd, const char *shown)
+clear_directory_at(int fd, const char *shown, const char *spared)
 {
 	DIR		   *dir = fdopendir(fd);
 	const struct dirent *entry;
@@ -94,7 +100,8 @@ clear_directory_at(int fd, const char *shown)
 		const char *child;
 		int			child_fd;
 
-		if (is_dots(entry->d_name) || unlinkat(fd, entry->d_name, 0) == 0)
+		if (is_dots(entry->d_name) || (spared != NULL && strcmp(entry->d_name, spared) == 0) ||
+			unlinkat(fd, entry->d_name, 0) == 0)
 			continue;
 		child = text_format("%s/%s", shown, entry->d_name);
 		/* Linux says EISDIR, POSIX EPERM */
@@ -103,7 +110,7 @@ clear_directory_at(int fd, const char *shown)
 			child_fd = openat(fd, entry->d_name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 			if (child_fd >= 0)
 			{
-				ok = clear_directory_at(child_fd, child);
+				ok = clear_directory_at(child_fd, child, NULL);
 				if (!ok || unlinkat(fd, entry->d_name, AT_REMOVEDIR) == 0)
 					continue;
 			}
@@ -118,8 +125,8 @@ clear_directory_at(int fd, const char *shown)
 	return ok;
 }
 
-bool
-directory_clear(const char *path)
+static bool
+clear_directory(const char *path, const char *spared)
 {
 	int			fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
@@ -128,7 +135,72 @@ directory_clear(const char *path)
 		fail(MTM_EXIT_CONFIG, "could not open the directory %s: %s", path, strerror(errno));
 		return false;
 	}
-	return clear_directory_at(fd, path);
+	return clear_directory_at(fd, path, spared);
+}
+
+bool
+directory_clear(const char *path)
+{
+	return clear_directory(path, NULL);
+}
+
+bool
+directory_clear_last(const char *path, const char *last)
+{
+	return clear_directory(path, last) && clear_directory(path, NULL);
+}
+
+static bool
+is_open_as(const char *path, int fd)
+{
+	struct stat named;
+	struct stat opened;
+
+	return stat(path, &named) == 0 && fstat(fd, &opened) == 0 &&
+		named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+}
+
+enum mtm_exit
+directory_lock(const char *path)
+{
+	static int	held[MAX_LOCKS];
+	static int	nheld = 0;
+	int64_t		deadline = clock_ms() + LOCK_TIMEOUT_MS;
+	bool		told = false;
+
+	for (int i = 0; i < nheld; i++)
+		if (is_open_as(path, held[i]))
+			return MTM_EXIT_OK;
+	if (nheld == MAX_LOCKS)
+		return fail(MTM_EXIT_INTERNAL, "could not lock %s: too many locks", path);
+	for (;;)
+	{
+		int			fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		int			error;
+
+		if (fd < 0)
+			return MTM_EXIT_OK;
+		error = flock(fd, LOCK_EX | LOCK_NB) == 0 ? 0 : errno;
+		/* who had it may have removed it */
+		if (error == 0 && is_open_as(path, fd))
+		{
+			held[nheld++] = fd;
+			return MTM_EXIT_OK;
+		}
+		close(fd);
+		if (error != 0 && error != EWOULDBLOCK)
+			return fail(MTM_EXIT_CONFIG, "could not lock %s: %s", path, strerror(error));
+		if (clock_ms() >= deadline)
+		{
+			fail(MTM_EXIT_REFUSED, "another command is at work on %s", path);
+			hint("Give this one again when that has ended.");
+			return MTM_EXIT_REFUSED;
+		}
+		if (!told)
+			progress("another command is at work on %s: waiting for it", path);
+		told = true;
+		sleep_ms(LOCK_POLL_MS);
+	}
 }
 
 bool

@@ -11,6 +11,8 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#include "exit_codes.h"
+
 /* Absolute, without symbolic links in the part that exists.  NULL: an error was printed */
 extern const char *path_absolute(const char *path);
 /* false also when it cannot be read */
@@ -20,6 +22,13 @@ extern bool directory_is_empty(const char *path);
  * directory itself stays.  false: an error was printed.
  */
 extern bool directory_clear(const char *path);
+/* The same, and the file of that name last: by it an interrupted command knows the directory again */
+extern bool directory_clear_last(const char *path, const char *last);
+/*
+ * Waits a while until no other mtm has the directory, and has it from then on, with the
+ * children that run no other program.  One that is not there, or not ours to read, needs no lock.
+ */
+extern enum mtm_exit directory_lock(const char *path);
 /* false: an error was printed */
 extern bool file_append(const char *path, const char *text);
 /*

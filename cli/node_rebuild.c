@@ -59,6 +59,9 @@ struct rebuild
 	const char *port;			/* NULL: the one of the node that is copied */
 	const char *options;		/* of the server's command line; NULL: there was none */
 	bool		refresh;		/* the old data is used: most of it may be alike */
+	int			source;			/* the node that is copied; 0: not noted */
+	const char *name;			/* of the role and slot there */
+	bool		wal_limit;		/* it had no max_slot_wal_keep_size, and gets one for the copy */
 };
 
 /* ---- what is known ---- */
@@ -98,6 +101,10 @@ write_conf(struct rebuild *r, const char *step)
 		text = text_format("%soptions = %s\n", text, r->options);
 	if (r->refresh)
 		text = text_format("%srefresh = on\n", text);
+	if (r->source != 0)
+		text = text_format("%ssource = %d\nname = %s\n", text, r->source, r->name);
+	if (r->wal_limit)
+		text = text_format("%swal_limit = on\n", text);
 	r->step = step;
 	return file_write(conf_path(r), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
@@ -107,6 +114,7 @@ read_conf(struct rebuild *r)
 {
 	const char *text = file_read(conf_path(r), true);
 	const char *number;
+	const char *source;
 
 	r->step = NULL;
 	if (text == NULL)
@@ -117,6 +125,10 @@ read_conf(struct rebuild *r)
 	r->port = line_value(text, "port");
 	r->options = line_value(text, "options");
 	r->refresh = line_value(text, "refresh") != NULL;
+	r->wal_limit = line_value(text, "wal_limit") != NULL;
+	source = line_value(text, "source");
+	r->name = line_value(text, "name");
+	r->source = source && r->name ? atoi(source) : 0;
 	if (r->step == NULL || r->host == NULL || number == NULL || !text_to_int(number, 1, MAX_NODE_ID, &r->number))
 		return fail(MTM_EXIT_CONFIG, "%s is damaged", conf_path(r));
 	return MTM_EXIT_OK;
@@ -234,6 +246,9 @@ find_address(struct rebuild *r, const struct primary *p)
 		hint("Nothing is to be rebuilt there. --force does it all the same.");
 		return MTM_EXIT_REFUSED;
 	}
+	/* an interrupted command has taken it out of the cluster, and noted its address */
+	if (conninfo == NULL && r->step != NULL)
+		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
 	if (conninfo == NULL)
 		conninfo = own_conninfo(r);
 	r->host = option_text(r->inv, OPT_NODE_HOST, conninfo ? conninfo_option(conninfo, "host") : NULL);
@@ -294,6 +309,18 @@ static const char *
 settings_dir(const struct rebuild *r)
 {
 	return text_format("%s/settings", r->kept);
+}
+
+/* Only while rebuild.conf does not count on them */
+static bool
+forget_settings(const struct rebuild *r)
+{
+	if (access(settings_dir(r), F_OK) != 0)
+		return true;
+	if (!directory_clear(settings_dir(r)))
+		return false;
+	(void) rmdir(settings_dir(r));
+	return true;
 }
 
 static enum mtm_exit
@@ -413,6 +440,37 @@ remove_identity(const struct rebuild *r)
 	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
+/* Role, slot and limit that an interrupted copy has left on its source */
+static enum mtm_exit
+release_source(const struct rebuild *r, const struct primary *p)
+{
+	struct granted g = {.role = true,.hba = true,.slot = true,.wal_limit = r->wal_limit};
+	struct standby s = r->s;
+
+	s.name = r->name;
+	if (r->source != 0 && r->source != p->node_id)
+		warning("role, slot and lines in pg_hba.conf named \"%s\" may be left on node %d, which was copied before",
+				s.name, r->source);
+	if (r->source != p->node_id)
+		return MTM_EXIT_OK;
+	if (!primary_undo(&s, p, &g))
+		return fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+					s.name, p->node_id);
+	return MTM_EXIT_OK;
+}
+
+/* Before anything is made there */
+static void
+note_source(struct rebuild *r, const struct primary *p)
+{
+	const char *limit = primary_value(p, "SELECT nullif(setting, '-1') FROM pg_settings WHERE name = 'max_slot_wal_keep_size'");
+
+	/* the limit of an earlier attempt may be in force for a moment longer */
+	r->wal_limit = limit == NULL || (r->wal_limit && r->source == p->node_id);
+	r->source = p->node_id;
+	r->name = primary_unused_name(p, standby_default_name(r->s.dir));
+}
+
 static enum mtm_exit
 clear(struct rebuild *r, const struct primary *p)
 {
@@ -441,11 +499,16 @@ clear(struct rebuild *r, const struct primary *p)
 		rc = primary_execute(p, text_format("SELECT mtm.free_number(%d)", r->number));
 	if (rc == MTM_EXIT_OK && there && !r->refresh)
 		rc = clear_tablespaces(r);
-	if (rc == MTM_EXIT_OK && there && !r->refresh && !directory_clear(r->s.dir))
+	if (rc == MTM_EXIT_OK && there && !r->refresh && !standby_clear(&r->s))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && access(r->s.side, F_OK) == 0 && !directory_clear(r->s.side))
 		rc = MTM_EXIT_CONFIG;
-	return rc == MTM_EXIT_OK ? write_conf(r, "copy") : rc;
+	if (rc == MTM_EXIT_OK)
+		rc = release_source(r, p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	note_source(r, p);
+	return write_conf(r, "copy");
 }
 
 /* ---- copy ---- */
@@ -545,6 +608,9 @@ prepare_as_owner(void *arg)
 	sandbox_clear_environment();
 	if (p.node_id == 0)
 		rc = fail(MTM_EXIT_CONFIG, "--from leads to no node of a cluster, or not to the cluster's database");
+	/* what was left of a rebuild that had ended */
+	if (rc == MTM_EXIT_OK && r->step == NULL && !forget_settings(r))
+		rc = MTM_EXIT_CONFIG;
 	/* the server may have been started again since it was stopped */
 	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
 		rc = begin(r, &p);
@@ -553,6 +619,8 @@ prepare_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK && strcmp(r->step, "copy") == 0 && has_joined(r, &p))
 	{
 		rc = finish_joining(r, &p);
+		if (rc == MTM_EXIT_OK)
+			rc = release_source(r, &p);
 		if (rc == MTM_EXIT_OK)
 			rc = write_conf(r, "settings");
 	}
@@ -566,7 +634,8 @@ prepare_as_owner(void *arg)
 static enum mtm_exit
 make_directory(const struct rebuild *r, const char *path)
 {
-	if (mkdir(path, 0700) == 0 && geteuid() == 0 && chown(path, r->s.owner, (gid_t) -1) != 0)
+	/* also an empty one: an interrupted command may have made it */
+	if ((mkdir(path, 0700) == 0 || directory_is_empty(path)) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
 	if (access(path, F_OK) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
@@ -585,7 +654,7 @@ make_node(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(&r->s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(&r->s, r->timeout_s);
+		rc = standby_start(&r->s, NULL, r->timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_conf_write(&r->s);
 	if (rc == MTM_EXIT_OK)
@@ -627,6 +696,7 @@ copy_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK || has_joined(r, &p))
 	{
 		r->s.promoted = true;
+		g.wal_limit = g.wal_limit || r->wal_limit;
 		if (standby_conf_write(&r->s) != MTM_EXIT_OK || !primary_revoke(&r->s, &p) || !primary_reset(&p, &g))
 			warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d", r->s.name, p.node_id);
 	}
@@ -645,6 +715,7 @@ copy(struct rebuild *r)
 	struct invocation inv = *r->inv;
 	enum mtm_exit rc;
 
+	inv.option[OPT_STANDBY_NAME] = r->name;
 	inv.option[OPT_NODE_HOST] = r->host;
 	inv.option[OPT_STANDBY_PORT] = r->port;
 	if (r->options == NULL)
@@ -709,14 +780,13 @@ static int
 start_as_owner(void *arg)
 {
 	const struct rebuild *r = arg;
-	const char *argv[] = {
-		text_format("%s/pg_ctl", r->s.pgbin), "start", "-s", "-w", "-t", text_format("%d", START_TIMEOUT_S),
-		"-D", r->s.dir, "-l", standby_log(&r->s), "-o", r->options, NULL
-	};
+	struct standby s = r->s;
 
 	umask(0077);
 	sandbox_clear_environment();
-	return process_wait(process_start(argv, standby_log(&r->s)));
+	/* the options name the configuration, where that is elsewhere */
+	s.conf = s.dir;
+	return standby_start(&s, r->options, START_TIMEOUT_S);
 }
 
 /* By pg_ctlcluster, which goes through systemd where that runs */
@@ -755,6 +825,9 @@ finish_as_owner(void *arg)
 		return rc;
 	rc = wait_until_online(r, &p);
 	PQfinish(p.conn);
+	/* first: with it, the next command would put back what is left of the settings */
+	if (rc == MTM_EXIT_OK && unlink(conf_path(r)) != 0)
+		rc = fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
 	if (rc == MTM_EXIT_OK && !directory_clear(r->kept))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
@@ -774,7 +847,9 @@ settle(struct rebuild *r)
 		if (rc != MTM_EXIT_OK)
 			return rc;
 		standby_find_configuration(&r->s);
-		if ((is_debians(r, &d) ? start_as_debian(&d) : process_as_user(r->s.owner, start_as_owner, r)) != 0)
+		if (!is_debians(r, &d))
+			rc = (enum mtm_exit) process_as_user(r->s.owner, start_as_owner, r);
+		else if (start_as_debian(&d) != 0)
 			rc = fail(MTM_EXIT_CONFIG, "the server did not start; the last lines of %s:\n%s", standby_log(&r->s),
 					  file_tail(standby_log(&r->s), 10));
 	}
@@ -799,8 +874,12 @@ run_node_rebuild(const struct invocation *inv)
 	r.s.slot = true;
 	r.kept = text_format("%s.rebuild", r.s.dir);
 	rc = make_directory(&r, r.kept);
+	/* on a new machine there is no data directory yet */
 	if (rc == MTM_EXIT_OK)
-		rc = read_conf(&r);
+		rc = directory_lock(r.kept);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = read_conf(&r);
 	/* what the work does as the server's user, it tells by the file */
 	if (rc == MTM_EXIT_OK)
 		rc = standby_as_owner(inv, &r.s, prepare_as_owner, &r);

@@ -57,13 +57,16 @@ struct server_state
 {
 	pid_t		postmaster;		/* 0: not running */
 	bool		paused;			/* the postmaster is stopped by a signal */
+	bool		starting;		/* it lets nobody in yet */
+	bool		stopping;		/* it was told to shut down */
 	int			processes;		/* of the whole tree */
 };
 
 /*
- * A server's processes are those whose working directory is the data
- * directory, and their descendants.  That holds for orphans of a dead
- * postmaster, too, and cannot hit a stranger that got a recycled process id.
+ * A server's processes are those of PostgreSQL, HAProxy or PgBouncer whose working
+ * directory is the data directory, and their descendants.  That holds for orphans of a
+ * dead postmaster, too, and hits neither a stranger that got a recycled process id nor
+ * somebody's shell in that directory.
  * Only the server's own user and root can see it.
  */
 extern void server_inspect(const char *data_dir, struct server_state *state);

@@ -72,7 +72,8 @@ typedef uint32_t node_set;
 extern node_set sandbox_all(const struct sandbox *sb);
 
 /* sandbox_servers.c */
-extern enum mtm_exit sandbox_start_servers(const struct sandbox *sb, node_set nodes, int timeout_s);
+/* *started: those of nodes that did not run before */
+extern enum mtm_exit sandbox_start_servers(const struct sandbox *sb, node_set nodes, int timeout_s, node_set *started);
 extern enum mtm_exit sandbox_wait_online(const struct sandbox *sb, node_set nodes, int timeout_s);
 
 /* sandbox_proxy.c */

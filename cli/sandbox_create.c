@@ -334,6 +334,7 @@ static enum mtm_exit
 create_steps(const struct creation *c)
 {
 	const struct sandbox *sb = &c->sb;
+	node_set	started;
 	enum mtm_exit rc = sandbox_write_marker(sb);
 
 	if (rc == MTM_EXIT_OK)
@@ -348,7 +349,7 @@ create_steps(const struct creation *c)
 	if (rc == MTM_EXIT_OK)
 	{
 		progress("starting the servers on ports %d to %d", sb->port, sb->port + sb->servers - 1);
-		rc = sandbox_start_servers(sb, sandbox_all(sb), c->timeout_s);
+		rc = sandbox_start_servers(sb, sandbox_all(sb), c->timeout_s, &started);
 	}
 	if (rc == MTM_EXIT_OK)
 		rc = check_interrupt();
@@ -384,7 +385,7 @@ create_as_owner(void *arg)
 		server_end_for_good(sandbox_data_dir(&c->sb, n), 10000);
 	if (c->keep)
 		progress("the files were left in %s", c->sb.dir);
-	else if (directory_clear(c->sb.dir))
+	else if (directory_clear_last(c->sb.dir, SANDBOX_MARKER))
 	{
 		progress("the servers were stopped, and what was made in %s was removed", c->sb.dir);
 		hint("With --keep the files are left, and the server logs can be read.");

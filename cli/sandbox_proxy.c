@@ -185,14 +185,13 @@ sandbox_start_proxies(const struct sandbox *sb, int timeout_s)
 		if (program == NULL)
 			return MTM_EXIT_CONFIG;
 		server_inspect(dir, &state);
-		if (state.processes > 0)
-			continue;
-		pid = process_start_daemon(i == 0 ? haproxy_argv : pgbouncer_argv, dir, log);
+		/* one that is there may not answer yet */
+		pid = state.processes > 0 ? 0 : process_start_daemon(i == 0 ? haproxy_argv : pgbouncer_argv, dir, log);
 		if (pid < 0)
 			return MTM_EXIT_INTERNAL;
 		while (!proxy_answers(sb, i, &error))
 		{
-			if (process_ended(pid, NULL) || clock_ms() > deadline || process_interrupted)
+			if ((pid > 0 && process_ended(pid, NULL)) || clock_ms() > deadline || process_interrupted)
 			{
 				fail(MTM_EXIT_CONFIG, "%s did not start: %s", proxy_names[i], error);
 				progress("%s", file_tail(log, 6));
@@ -200,7 +199,8 @@ sandbox_start_proxies(const struct sandbox *sb, int timeout_s)
 			}
 			sleep_ms(POLL_MS);
 		}
-		progress("%s: started", proxy_names[i]);
+		if (pid > 0)
+			progress("%s: started", proxy_names[i]);
 	}
 	return MTM_EXIT_OK;
 }

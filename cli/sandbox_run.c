@@ -56,8 +56,8 @@ static int
 start_work(void *arg)
 {
 	const struct action *a = arg;
-	node_set	todo = 0;
-	enum mtm_exit rc = MTM_EXIT_OK;
+	node_set	started;
+	enum mtm_exit rc;
 
 	for (int n = 1; n <= a->sb.servers; n++)
 	{
@@ -72,22 +72,11 @@ start_work(void *arg)
 			hint("\"mtm sandbox kill %s %s --signal CONT\" lets it go on.", a->sb.dir, sandbox_server_word(&a->sb, n));
 			return MTM_EXIT_REFUSED;
 		}
-		if (state.postmaster != 0)
-			progress("%s: already running", sandbox_server_name(&a->sb, n));
-		else
-		{
-			/* left over when only the postmaster was killed: the server would refuse to start */
-			if (state.processes > 0 && !server_signal(sandbox_data_dir(&a->sb, n), SIGKILL, KILL_MS))
-				return fail(MTM_EXIT_TIMEOUT, "processes of the former server of %s do not end", sandbox_server_name(&a->sb, n));
-			server_forget_zombie(sandbox_data_dir(&a->sb, n));
-			todo |= NODE_BIT(n);
-		}
 	}
-	if (todo != 0)
-		rc = sandbox_start_servers(&a->sb, todo, a->timeout_s);
+	rc = sandbox_start_servers(&a->sb, a->nodes, a->timeout_s, &started);
 	for (int n = 1; n <= a->sb.servers && rc == MTM_EXIT_OK; n++)
-		if (todo & NODE_BIT(n))
-			progress("%s: started", sandbox_server_name(&a->sb, n));
+		if (a->nodes & NODE_BIT(n))
+			progress("%s: %s", sandbox_server_name(&a->sb, n), started & NODE_BIT(n) ? "started" : "already running");
 	/* all of the sandbox, not one server of it */
 	if (rc == MTM_EXIT_OK && a->sb.proxy && a->inv->argument[1] == NULL)
 		rc = sandbox_start_proxies(&a->sb, a->timeout_s);
@@ -244,7 +233,7 @@ destroy_work(void *arg)
 	for (int n = 1; n <= a->sb.servers; n++)
 		if (!server_end_for_good(sandbox_data_dir(&a->sb, n), KILL_MS))
 			return fail(MTM_EXIT_TIMEOUT, "some processes of %s do not end; nothing was removed", sandbox_server_name(&a->sb, n));
-	return directory_clear(a->sb.dir) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+	return directory_clear_last(a->sb.dir, SANDBOX_MARKER) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
 enum mtm_exit

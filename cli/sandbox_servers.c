@@ -11,6 +11,7 @@
 
 #include "connection.h"
 #include "node_status.h"
+#include "server_start.h"
 #include "text.h"
 
 #define ANSWER_MS 2000			/* a node that takes longer for its status counts as not online */
@@ -29,32 +30,46 @@ explain_failed_start(const struct sandbox *sb, int node)
 }
 
 enum mtm_exit
-sandbox_start_servers(const struct sandbox *sb, node_set nodes, int timeout_s)
+sandbox_start_servers(const struct sandbox *sb, node_set nodes, int timeout_s, node_set *started)
 {
-	pid_t		pids[SANDBOX_MAX_NODES + 1] = {0};
+	struct server_start starts[SANDBOX_MAX_NODES + 1];
+	node_set	begun = 0;
+	bool		explained = false;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
-	for (int n = 1; n <= sb->servers; n++)
+	*started = 0;
+	for (int n = 1; n <= sb->servers && rc == MTM_EXIT_OK; n++)
 	{
-		const char *argv[] = {
-			text_format("%s/pg_ctl", sb->pgbin), "start", "-s", "-w", "-t", text_format("%d", timeout_s),
-			"-D", sandbox_data_dir(sb, n), "-l", sandbox_log(sb, n), NULL
+		if (!(nodes & NODE_BIT(n)))
+			continue;
+		starts[n] = (struct server_start) {
+			.name = text_format("the server of %s", sandbox_server_name(sb, n)),
+			.pgbin = sb->pgbin,
+			.data_dir = sandbox_data_dir(sb, n),
+			.conf_dir = sandbox_data_dir(sb, n),
+			.log = sandbox_log(sb, n),
+			.timeout_s = timeout_s
 		};
-
-		if (nodes & NODE_BIT(n))
-			pids[n] = process_start(argv, sandbox_log(sb, n));
+		rc = server_start_begin(&starts[n]);
+		if (rc == MTM_EXIT_OK && !starts[n].was_running)
+			begun |= NODE_BIT(n);
 	}
 	for (int n = 1; n <= sb->servers; n++)
 	{
-		if (pids[n] == 0)
-			continue;
-		if (pids[n] < 0 || process_wait(pids[n]) != 0)
-		{
-			bool		first = rc == MTM_EXIT_OK;
+		enum mtm_exit outcome;
 
-			rc = fail(MTM_EXIT_CONFIG, "the server of %s did not start", sandbox_server_name(sb, n));
-			if (first)			/* the others' reason is the same, more often than not */
-				explain_failed_start(sb, n);
+		if (!(begun & NODE_BIT(n)))
+			continue;
+		outcome = server_start_wait(&starts[n]);
+		if (outcome == MTM_EXIT_OK)
+			*started |= NODE_BIT(n);
+		else
+			rc = outcome;
+		/* the others' reason is the same, more often than not */
+		if (outcome == MTM_EXIT_CONFIG && !explained)
+		{
+			explain_failed_start(sb, n);
+			explained = true;
 		}
 	}
 	return rc;

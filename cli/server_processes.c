@@ -29,6 +29,7 @@
 #define PORT_LINE	4
 #define SOCKET_DIR_LINE 5
 #define SHARED_MEMORY_LINE 7	/* "key id" of the System V segment */
+#define STATUS_LINE 8
 
 struct process
 {
@@ -130,19 +131,40 @@ list_add(struct process_list *list)
 	return &list->p[list->n++];
 }
 
+/* Line of postmaster.pid, from 1; empty: there is none */
+static const char *
+pid_file_line(const char *data_dir, int number)
+{
+	FILE	   *file = fopen(text_format("%s/postmaster.pid", data_dir), "r");
+	char		line[1024] = "";
+	int			n = 0;
+
+	while (file != NULL && n < number && fgets(line, sizeof(line), file) != NULL)
+		n++;
+	if (file != NULL)
+		fclose(file);
+	line[strcspn(line, "\n")] = '\0';
+	return n == number ? text_format("%s", line) : "";
+}
+
 /* 0: there is no such file */
 static pid_t
 read_pid_file(const char *data_dir)
 {
-	FILE	   *file = fopen(text_format("%s/postmaster.pid", data_dir), "r");
-	int			pid = 0;
+	return atoi(pid_file_line(data_dir, 1));
+}
 
-	if (file == NULL)
-		return 0;
-	if (fscanf(file, "%d", &pid) != 1)
-		pid = 0;
-	fclose(file);
-	return pid;
+/* A postmaster under another name is known by its file */
+static bool
+is_server(const struct process *p, const char *data_dir)
+{
+	static const char *const programs[] = {"postgres", "postmaster", "haproxy", "pgbouncer"};
+	const char *name = file_tail(text_format("/proc/%d/comm", (int) p->pid), 1);
+
+	for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++)
+		if (strcmp(name, programs[i]) == 0)
+			return true;
+	return p->pid == read_pid_file(data_dir);
 }
 
 /*
@@ -177,7 +199,7 @@ scan(const char *data_dir, pid_t *postmaster)
 		if (!isdigit((unsigned char) entry->d_name[0]) || !read_process(atoi(entry->d_name), &p) ||
 			p.state == 'Z' || p.pid == getpid())
 			continue;
-		p.ours = works_in(&p, data_dir);
+		p.ours = works_in(&p, data_dir) && is_server(&p, data_dir);
 		*list_add(&all) = p;
 	}
 	if (proc != NULL)
@@ -203,8 +225,11 @@ void
 server_inspect(const char *data_dir, struct server_state *state)
 {
 	struct process_list found = scan(data_dir, &state->postmaster);
+	const char *status = pid_file_line(data_dir, STATUS_LINE);
 
 	state->processes = found.n;
+	state->stopping = state->postmaster != 0 && strcmp(status, "stopping") == 0;
+	state->starting = state->postmaster != 0 && (status[0] == '\0' || strcmp(status, "starting") == 0);
 	state->paused = false;
 	for (int i = 0; i < found.n; i++)
 		if (found.p[i].pid == state->postmaster)
@@ -250,22 +275,6 @@ server_signal(const char *data_dir, int signum, int timeout_ms)
 			return false;
 		sleep_ms(5);
 	}
-}
-
-/* Line of postmaster.pid, from 1; empty: there is none */
-static const char *
-pid_file_line(const char *data_dir, int number)
-{
-	FILE	   *file = fopen(text_format("%s/postmaster.pid", data_dir), "r");
-	char		line[1024] = "";
-	int			n = 0;
-
-	while (file != NULL && n < number && fgets(line, sizeof(line), file) != NULL)
-		n++;
-	if (file != NULL)
-		fclose(file);
-	line[strcspn(line, "\n")] = '\0';
-	return n == number ? text_format("%s", line) : "";
 }
 
 /*

@@ -44,6 +44,7 @@ enum mtm_exit
 standby_locate(const struct invocation *inv, struct standby *s)
 {
 	struct stat st;
+	enum mtm_exit rc;
 
 	if (!option_given(inv, OPT_DIR))
 	{
@@ -60,6 +61,9 @@ standby_locate(const struct invocation *inv, struct standby *s)
 	if (strlen(s->side) + strlen("/.s.PGSQL.65535") > LONGEST_SOCKET_PATH)
 		return fail(MTM_EXIT_USAGE, "--dir %s cannot be used: the path of a socket beside it would be longer than %d characters",
 					s->dir, LONGEST_SOCKET_PATH);
+	/* before anything there is looked at */
+	if (!s->read_only && (rc = directory_lock(s->dir)) != MTM_EXIT_OK)
+		return rc;
 	standby_find_configuration(s);
 	if (stat(s->side, &st) == 0 || stat(s->dir, &st) == 0)
 	{
@@ -73,7 +77,7 @@ standby_locate(const struct invocation *inv, struct standby *s)
 static const char *
 conf_path(const struct standby *s)
 {
-	return text_format("%s/standby.conf", s->side);
+	return text_format("%s/%s", s->side, STANDBY_CONF);
 }
 
 const char *

@@ -29,6 +29,7 @@
 #include "command.h"
 #include "table.h"
 
+#define STANDBY_CONF "standby.conf" /* in DIR.mtm */
 #define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
 
 struct standby
@@ -53,6 +54,7 @@ struct standby
 	bool		slot;
 	bool		sync;
 	bool		promoted;
+	bool		read_only;		/* the command changes nothing, so it takes no lock */
 	bool		wal_limit;		/* the primary has one for this copy only; not kept */
 	const char *put_aside;		/* what was added to the names of an earlier configuration's files; NULL */
 };
@@ -141,6 +143,13 @@ struct granted
 	bool		archive;		/* archive_command was */
 };
 
+/*
+ * Directories on several machines may have one name.  Before primary_grant() takes a role over:
+ * does another standby use it?  A copy that needs one for a while only takes an unused name.
+ */
+extern enum mtm_exit primary_check_name(const struct standby *s, const struct primary *p);
+extern const char *primary_unused_name(const struct primary *p, const char *name);
+
 extern enum mtm_exit primary_grant(const struct standby *s, const struct primary *p, struct granted *g);
 /* false: something is left there, and was named */
 extern bool primary_revoke(const struct standby *s, const struct primary *p);
@@ -156,7 +165,10 @@ extern enum mtm_exit hba_update(const struct standby *s, const struct primary *p
 
 /* ---- standby_copy.c ---- */
 extern enum mtm_exit standby_copy(const struct standby *s, const struct primary *p);
-extern enum mtm_exit standby_start(const struct standby *s, int timeout_s);
+/* Removes the data.  What an interruption leaves passes for no data directory and no node. */
+extern bool standby_clear(const struct standby *s);
+/* Unless it runs.  options: of the server's command line, or NULL */
+extern enum mtm_exit standby_start(const struct standby *s, const char *options, int timeout_s);
 extern enum mtm_exit standby_stop(const struct standby *s, int timeout_s);
 
 /* ---- standby_preflight.c ---- */

@@ -7,6 +7,7 @@
  */
 #include "standby.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #include "connection.h"
 #include "files.h"
 #include "process.h"
+#include "server_start.h"
 #include "text.h"
 #include "write_behind.h"
 
@@ -112,27 +114,50 @@ standby_copy(const struct standby *s, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
+bool
+standby_clear(const struct standby *s)
+{
+	static const char *const first[] = {"pg_multimaster/node", "PG_VERSION"};
+
+	for (size_t i = 0; i < sizeof(first) / sizeof(first[0]); i++)
+	{
+		const char *path = text_format("%s/%s", s->dir, first[i]);
+
+		if (unlink(path) != 0 && errno != ENOENT)
+		{
+			fail(MTM_EXIT_CONFIG, "could not remove %s: %s", path, strerror(errno));
+			return false;
+		}
+	}
+	return directory_clear(s->dir);
+}
+
 /* ---- start and stop ---- */
 
 enum mtm_exit
-standby_start(const struct standby *s, int timeout_s)
+standby_start(const struct standby *s, const char *options, int timeout_s)
 {
-	const char *argv[] = {
-		text_format("%s/pg_ctl", s->pgbin), "start", "-s", "-w", "-t", text_format("%d", timeout_s),
-		"-D", s->conf, "-l", standby_log(s), NULL
+	struct server_start start = {
+		.name = text_format("the server in %s", s->dir),
+		.pgbin = s->pgbin,
+		.data_dir = s->dir,
+		.conf_dir = s->conf,
+		.log = standby_log(s),
+		.options = options,
+		.timeout_s = timeout_s
 	};
 	struct stat st;
-	pid_t		pid;
+	enum mtm_exit rc;
 
 	/* pg_ctl makes it readable for the group in some set-ups */
 	if (stat(standby_log(s), &st) != 0 && !file_write(standby_log(s), "", 0600))
 		return MTM_EXIT_CONFIG;
-	pid = process_start(argv, standby_log(s));
-	if (pid > 0 && process_wait(pid) == 0)
-		return MTM_EXIT_OK;
-	fail(MTM_EXIT_CONFIG, "the standby did not start within %d s. The last lines of %s:\n%s", timeout_s,
-		 standby_log(s), file_tail(standby_log(s), 10));
-	return MTM_EXIT_CONFIG;
+	rc = server_start_begin(&start);
+	if (rc == MTM_EXIT_OK)
+		rc = server_start_wait(&start);
+	if (rc == MTM_EXIT_CONFIG)
+		progress("The last lines of %s:\n%s", standby_log(s), file_tail(standby_log(s), 10));
+	return rc;
 }
 
 enum mtm_exit

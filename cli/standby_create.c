@@ -20,7 +20,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -32,7 +31,7 @@
 #include "standby_options.h"
 #include "text.h"
 
-#define LOCK_TIMEOUT_MS 30000
+#define UNFINISHED		"unfinished"
 #define JOIN_TIMEOUT_MS (24 * 3600 * 1000)	/* the server gives up when nothing moves */
 
 struct creation
@@ -49,32 +48,7 @@ struct creation
 static const char *
 unfinished_path(const struct standby *s)
 {
-	return text_format("%s/unfinished", s->side);
-}
-
-/*
- * Opens the file, locked for as long as we live.  -1: an error was printed; a killed
- * command's child may still be at work to undo it.
- */
-static int
-lock_unfinished(const struct standby *s, int flags)
-{
-	int64_t		deadline = clock_ms() + LOCK_TIMEOUT_MS;
-	int			fd = open(unfinished_path(s), O_RDWR | O_CLOEXEC | O_NOFOLLOW | flags, 0600);
-
-	while (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0)
-	{
-		if (errno != EWOULDBLOCK || clock_ms() >= deadline || process_interrupted)
-		{
-			close(fd);
-			fail(MTM_EXIT_REFUSED, "another command is at work on %s", s->dir);
-			return -1;
-		}
-		sleep_ms(100);
-	}
-	if (fd < 0)
-		fail(MTM_EXIT_CONFIG, "could not open %s: %s", unfinished_path(s), strerror(errno));
-	return fd;
+	return text_format("%s/%s", s->side, UNFINISHED);
 }
 
 /* Before anything is made on the primary: all that may have to be undone there */
@@ -83,16 +57,17 @@ note_unfinished(const struct standby *s, const struct primary *p)
 {
 	const char *limit = primary_value(p, "SELECT current_setting('max_slot_wal_keep_size')");
 	bool		archives = p->archive_command[0] != '\0' && strcmp(p->archive_command, "(disabled)") != 0;
-	const char *text = text_format("%s%s%s", s->slot ? "slot\n" : "",
+	const char *text = text_format("name %s;\n%s%s%s%s", s->name, s->slot ? "slot\n" : "", s->sync ? "sync\n" : "",
 								   s->slot && limit != NULL && strcmp(limit, "-1") == 0 ? "wal_limit\n" : "",
 								   s->archive != NULL && !archives ? "archive\n" : "");
-	int			fd = lock_unfinished(s, O_CREAT);
+	int			fd = open(unfinished_path(s), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	enum mtm_exit rc = MTM_EXIT_OK;
 
-	if (fd < 0)
-		return MTM_EXIT_REFUSED;
-	if (ftruncate(fd, 0) != 0 || pwrite(fd, text, strlen(text), 0) != (ssize_t) strlen(text) || fsync(fd) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not write %s: %s", unfinished_path(s), strerror(errno));
-	return MTM_EXIT_OK;
+	if (fd < 0 || write(fd, text, strlen(text)) != (ssize_t) strlen(text) || fsync(fd) != 0)
+		rc = fail(MTM_EXIT_CONFIG, "could not write %s: %s", unfinished_path(s), strerror(errno));
+	if (fd >= 0)
+		close(fd);
+	return rc;
 }
 
 /* The copy has become a member, or is about to: it has a node's file, and was started since it was copied */
@@ -105,33 +80,30 @@ is_member(const struct standby *s)
 
 /* Undoes it, but for a member of the cluster */
 static enum mtm_exit
-clear_unfinished(const struct standby *s, const struct primary *p, struct granted *g)
+clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
 {
-	const char *text;
-	int			fd = lock_unfinished(s, 0);
+	struct standby former = *s;
+	const char *text = file_read(unfinished_path(s), false);
 
-	if (fd < 0)
-		return MTM_EXIT_REFUSED;
-	text = file_read(unfinished_path(s), true);
-	/* the killed command's child has undone it itself */
 	if (text == NULL)
-	{
-		close(fd);
-		return directory_is_empty(s->dir) ? MTM_EXIT_OK :
-			fail(MTM_EXIT_REFUSED, "another command was at work on %s: give this one again", s->dir);
-	}
+		return MTM_EXIT_CONFIG;
 	g->role = g->hba = true;
 	g->slot = strstr(text, "slot\n") != NULL;
 	g->wal_limit = strstr(text, "wal_limit\n") != NULL;
 	g->archive = strstr(text, "archive\n") != NULL;
+	former.sync = strstr(text, "sync\n") != NULL;
+	if (strncmp(text, "name ", 5) == 0)
+		former.name = text_format("%.*s", (int) strcspn(text + 5, ";"), text + 5);
 	if (is_member(s))
+	{
+		s->name = former.name;
 		return MTM_EXIT_OK;
+	}
 	progress("an earlier attempt was interrupted: what it made in %s and on the primary is removed", s->dir);
 	server_end_for_good(s->dir, STANDBY_ANSWER_MS);
 	server_forget_zombie(s->dir);
-	if (!primary_undo(s, p, g) || !standby_unregister(s) || !directory_clear(s->dir) || !directory_clear(s->side))
+	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !directory_clear_last(s->side, UNFINISHED))
 		return MTM_EXIT_CONFIG;
-	close(fd);
 	return MTM_EXIT_OK;
 }
 
@@ -153,11 +125,11 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 	if (!undone)
 	{
 		/* the record of it stays, as after a kill */
-		(void) directory_clear(c->s.dir);
+		(void) standby_clear(&c->s);
 		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
 		hint("Give the same command again when the primary answers: it removes them first.");
 	}
-	else if (directory_clear(c->s.dir) && directory_clear(c->s.side))
+	else if (standby_clear(&c->s) && directory_clear_last(c->s.side, UNFINISHED))
 		progress("what was made in %s and on the primary was removed", c->s.dir);
 }
 
@@ -178,7 +150,7 @@ make_running(struct creation *c, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_register(s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, c->timeout_s);
+		rc = standby_start(s, NULL, c->timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_conf_write(s);
 	if (rc == MTM_EXIT_OK)
@@ -250,17 +222,14 @@ go_on(struct creation *c, const struct primary *p, const struct granted *g)
 {
 	const char *text = file_read(text_format("%s/pg_multimaster/node", c->s.dir), false);
 	const char *id = text ? strstr(text, "\nnode_id = ") : NULL;
-	struct server_state state;
 	const char *kind;
 	bool		useless = false;
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc;
 
 	if (id == NULL)
 		return fail(MTM_EXIT_CONFIG, "%s does not tell which node it is", c->s.dir);
 	id = text_format("%d", atoi(id + strlen("\nnode_id = ")));
-	server_inspect(c->s.dir, &state);
-	if (state.postmaster == 0)
-		rc = standby_start(&c->s, c->timeout_s);
+	rc = standby_start(&c->s, NULL, c->timeout_s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	kind = primary_value(p, text_format("SELECT kind FROM mtm.nodes() WHERE id = %s", id));
@@ -327,6 +296,10 @@ create_as_owner(void *arg)
 		if (state == NULL || strcmp(state, "online") != 0)
 			rc = fail(MTM_EXIT_REFUSED, "node %d is not online: copy another one", p.node_id);
 	}
+	if (rc == MTM_EXIT_OK && c->host != NULL && !option_given(c->inv, OPT_STANDBY_NAME))
+		s->name = primary_unused_name(&p, s->name);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_check_name(s, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_preflight(s, &p, c->host);
 	if (rc == MTM_EXIT_OK)
@@ -355,19 +328,25 @@ create_as_owner(void *arg)
 static enum mtm_exit
 make_directory(const char *path, uid_t owner, bool *made)
 {
+	enum mtm_exit rc;
+
 	*made = mkdir(path, 0700) == 0;
-	if (!*made && (errno != EEXIST || !directory_is_empty(path)))
-	{
-		if (errno == EEXIST || access(path, F_OK) == 0)
-		{
-			fail(MTM_EXIT_REFUSED, "%s exists and is not empty", path);
-			if (access(text_format("%s/pg_multimaster/node", path), F_OK) == 0)
-				hint("It is a node's data directory: \"mtm status\" shows that node, \"mtm node rebuild\" gives it a new copy.");
-			else
-				hint("\"mtm standby rejoin\" takes over an existing data directory, \"mtm standby remove\" removes a standby.");
-			return MTM_EXIT_REFUSED;
-		}
+	if (!*made && errno != EEXIST)
 		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+	/* another command may have found it before we have the lock */
+	rc = directory_lock(path);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (access(path, F_OK) != 0)
+		return fail(MTM_EXIT_REFUSED, "another command was at work on %s: give this one again", path);
+	if (!directory_is_empty(path))
+	{
+		fail(MTM_EXIT_REFUSED, "%s exists and is not empty", path);
+		if (access(text_format("%s/pg_multimaster/node", path), F_OK) == 0)
+			hint("It is a node's data directory: \"mtm status\" shows that node, \"mtm node rebuild\" gives it a new copy.");
+		else
+			hint("\"mtm standby rejoin\" takes over an existing data directory, \"mtm standby remove\" removes a standby.");
+		return MTM_EXIT_REFUSED;
 	}
 	if ((geteuid() == 0 && chown(path, owner, (gid_t) -1) != 0) || chmod(path, 0700) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
@@ -393,7 +372,7 @@ create(const struct invocation *inv, const char *host)
 		rc = MTM_EXIT_USAGE;
 	}
 	c.again = rc == MTM_EXIT_OK && access(unfinished_path(&c.s), F_OK) == 0;
-	if (rc == MTM_EXIT_OK && !c.again)
+	if (rc == MTM_EXIT_OK && (!c.again || access(c.s.dir, F_OK) != 0))
 		rc = make_directory(c.s.dir, c.s.owner, &made_dir);
 	if (rc == MTM_EXIT_OK && !c.again)
 		rc = make_directory(c.s.side, c.s.owner, &made_side);

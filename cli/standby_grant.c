@@ -19,6 +19,7 @@
 #define PASSWORD_BYTES 32
 #define ROLE_COMMENT "standby made by mtm"
 #define SMALLEST_KEEP_MB 64
+#define SENDER_END_MS 3000
 #define ROLE_MS 60000				/* a commit of the cluster, whose nodes may be busy */
 
 /* ---- role ---- */
@@ -88,6 +89,35 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 	}
 	PQfreemem(verifier);
 	return rc;
+}
+
+enum mtm_exit
+primary_check_name(const struct standby *s, const struct primary *p)
+{
+	const char *sql = text_format("SELECT coalesce(host(client_addr), 'this machine') FROM pg_stat_replication WHERE usename = %s",
+								  sql_literal(p, s->name));
+	int64_t		deadline = clock_ms() + SENDER_END_MS;
+	const char *address;
+
+	/* one that was stopped just now may have a WAL sender that has not noticed */
+	while ((address = primary_value(p, sql)) != NULL && clock_ms() < deadline)
+		sleep_ms(100);
+	if (address == NULL)
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_REFUSED, "the name \"%s\" is in use: a standby on %s follows the primary with it", s->name, address);
+	hint("Choose another name with --name.");
+	return MTM_EXIT_REFUSED;
+}
+
+const char *
+primary_unused_name(const struct primary *p, const char *name)
+{
+	const char *sql = "SELECT FROM pg_roles WHERE rolname = n UNION ALL SELECT FROM pg_replication_slots WHERE slot_name = n";
+	const char *unused = name;
+
+	for (int i = 2; primary_value(p, text_format("SELECT 1 FROM CAST(%s AS name) n WHERE EXISTS (%s)", sql_literal(p, unused), sql)); i++)
+		unused = text_format("%.56s_%d", name, i);
+	return unused;
 }
 
 /* ---- slot ---- */
@@ -353,8 +383,11 @@ primary_undo(const struct standby *s, const struct primary *p, const struct gran
 	if (g->slot)
 		(void) primary_value(p, text_format("SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots"
 											" WHERE slot_name = %s AND slot_type = 'physical'", sql_literal(p, s->name)));
-	ok = !g->slot || drop_slot(s, p);
+	/* before any commit: it would wait for the standby that is gone */
+	ok = !s->sync || primary_set_sync(s, p, false) == MTM_EXIT_OK;
+	ok = (!g->slot || drop_slot(s, p)) && ok;
 	ok = (!g->hba || hba_update(s, p, false) == MTM_EXIT_OK) && ok;
 	ok = primary_reset(p, g) && ok;
-	return (!g->role || drop_role(s, p)) && ok;
+	ok = (!g->role || drop_role(s, p)) && ok;
+	return (!g->role || probe_remove(s, p)) && ok;
 }

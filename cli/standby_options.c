@@ -25,8 +25,8 @@
 #define LONGEST_NAME 63
 
 /* A slot's name: letters in lower case, digits, underscores */
-static const char *
-default_name(const char *dir)
+const char *
+standby_default_name(const char *dir)
 {
 	char	   *name = text_format("standby_%s", basename(text_copy(dir)));
 
@@ -90,7 +90,7 @@ standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 		return rc;
 	if (!option_int(inv, OPT_STANDBY_PORT, s->port, 1, 65535, &s->port))
 		return MTM_EXIT_USAGE;
-	s->name = option_text(inv, OPT_STANDBY_NAME, found ? s->name : default_name(s->dir));
+	s->name = option_text(inv, OPT_STANDBY_NAME, found ? s->name : standby_default_name(s->dir));
 	s->listen = option_text(inv, OPT_LISTEN, found ? s->listen : NULL);
 	s->archive = option_text(inv, OPT_WAL_ARCHIVE, s->archive);
 	s->address = option_text(inv, OPT_ADDRESS, s->address);

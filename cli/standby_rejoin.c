@@ -152,7 +152,7 @@ try_to_follow(const struct rejoining *r, const struct primary *p, const char **w
 	if (stat(standby_log(s), &st) != 0)
 		st.st_size = 0;
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, r->timeout_s);
+		rc = standby_start(s, NULL, r->timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_compare(s, p, r->timeout_s, NULL, why);
 	else
@@ -178,14 +178,14 @@ copy_anew(const struct rejoining *r, const struct primary *p)
 	/* the settings are in the directory, too */
 	if (rc == MTM_EXIT_OK)
 		rc = standby_conf_write(s);
-	if (rc == MTM_EXIT_OK && (!file_write(replacing_path(s), "", 0600) || !directory_clear(s->dir)))
+	if (rc == MTM_EXIT_OK && (!file_write(replacing_path(s), "", 0600) || !standby_clear(s)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = standby_copy(s, p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, r->timeout_s);
+		rc = standby_start(s, NULL, r->timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_compare(s, p, r->timeout_s, NULL, &summary);
 	if (summary != NULL && rc != MTM_EXIT_OK)
@@ -243,6 +243,8 @@ rejoin_as_owner(void *arg)
 	struct standby *s = &r->s;
 	struct granted g = {0};
 	struct primary p;
+	struct server_state state;
+	bool		is_follower;
 	enum mtm_exit rc;
 
 	process_catch_signals();
@@ -255,8 +257,15 @@ rejoin_as_owner(void *arg)
 	rc = check_directory(r, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = primary_check(s, &p);
+	/* a standby that runs here may be the one that has the name */
+	server_inspect(s->dir, &state);
+	is_follower = state.postmaster != 0 && has_file(s, "standby.signal");
+	if (rc == MTM_EXIT_OK && !is_follower)
+		rc = primary_check_name(s, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_stop(s, r->timeout_s);
+	if (rc == MTM_EXIT_OK && is_follower)
+		rc = primary_check_name(s, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_settle(r->inv, s, &p);
 	if (rc == MTM_EXIT_OK)

@@ -81,7 +81,7 @@ remove_as_owner(void *arg)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)
 		progress("its configuration in %s was not made by mtm, and stays: pg_dropcluster removes it", r->s.conf);
-	if (rc == MTM_EXIT_OK && (!directory_clear(r->s.dir) || !directory_clear(r->s.side)))
+	if (rc == MTM_EXIT_OK && (!standby_clear(&r->s) || !directory_clear_last(r->s.side, STANDBY_CONF)))
 		rc = MTM_EXIT_CONFIG;
 	return rc;
 }

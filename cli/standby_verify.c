@@ -182,16 +182,21 @@ check_probe(struct findings *f, int timeout_s)
 bool
 probe_remove(const struct standby *s, const struct primary *p)
 {
-	bool		ok;
+	const char *ours = text_format("FROM " PROBE_SCHEMA ".probe WHERE name = %s", sql_literal(p, s->name));
 
-	if (ask(p->conn, "SELECT to_regclass('" PROBE_SCHEMA ".probe')", 0) == NULL)
-		return true;
-	ok = primary_execute(p, text_format("DELETE FROM " PROBE_SCHEMA ".probe WHERE name = %s",
-										sql_literal(p, s->name))) == MTM_EXIT_OK;
-	if (ok && ask(p->conn, "SELECT 1 FROM " PROBE_SCHEMA ".probe", 0) == NULL)
-		ok = primary_execute(p, "DROP TABLE " PROBE_SCHEMA ".probe") == MTM_EXIT_OK &&
-			primary_execute(p, "DROP SCHEMA " PROBE_SCHEMA) == MTM_EXIT_OK;
-	return ok;
+	if (ask(p->conn, "SELECT to_regclass('" PROBE_SCHEMA ".probe')", 0) != NULL)
+	{
+		if (ask(p->conn, text_format("SELECT 1 %s", ours), 0) != NULL &&
+			primary_execute(p, text_format("DELETE %s", ours)) != MTM_EXIT_OK)
+			return false;
+		if (ask(p->conn, "SELECT 1 FROM " PROBE_SCHEMA ".probe", 0) != NULL)
+			return true;
+		if (primary_execute(p, "DROP TABLE " PROBE_SCHEMA ".probe") != MTM_EXIT_OK)
+			return false;
+	}
+	/* also one that an interrupted command has left without the table */
+	return ask(p->conn, "SELECT to_regnamespace('" PROBE_SCHEMA "')", 0) == NULL ||
+		primary_execute(p, "DROP SCHEMA " PROBE_SCHEMA) == MTM_EXIT_OK;
 }
 
 /* ---- connection, positions ---- */
@@ -445,7 +450,7 @@ verify_as_owner(void *arg)
 enum mtm_exit
 run_standby_verify(const struct invocation *inv)
 {
-	struct verification v = {.inv = inv};
+	struct verification v = {.inv = inv,.s.read_only = true};
 	enum mtm_exit rc;
 
 	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &v.timeout_s))

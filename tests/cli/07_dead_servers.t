@@ -63,7 +63,7 @@ if ($half == 0)
 	chdir "$dir/node3" or die;
 	my ($uid, $gid) = (stat '.')[ 4, 5 ];	# the server's own user
 	POSIX::setgid($gid) && POSIX::setuid($uid) or die "setuid: $!";
-	exec $^X, '-Mthreads', '-e', 'require "syscall.ph"; threads->create(sub { sleep 600 })->detach; syscall(SYS_exit(), 0)' or exit 1;
+	exec $^X, '-Mthreads', '-e', '$0 = "postgres"; require "syscall.ph"; threads->create(sub { sleep 600 })->detach; syscall(SYS_exit(), 0)' or exit 1;
 }
 ok(wait_for(sub { state_of($half) eq 'Z' && (() = glob("/proc/$half/task/*")) > 1 }), 'a process lives on in its second thread');
 mtm_ok('kill of the server to which it belongs', 'sandbox', 'kill', $dir, '3');

@@ -6,6 +6,7 @@
 # A command that is new has to be in one of the two tables below.
 #
 #	MTM_TEST_MOMENTS	how often each is interrupted, and killed (1: the quick ones only; 0: none)
+#	MTM_TEST_STEPS		1: each is also killed, with its children, before every step that changes something
 #	MTM_TEST_COMMAND	only those that match
 use strict;
 use warnings;
@@ -21,6 +22,7 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
 my $moments = $ENV{MTM_TEST_MOMENTS} // 1;
+my $at_steps = $ENV{MTM_TEST_STEPS};
 my $only = $ENV{MTM_TEST_COMMAND} // '.';
 my $program = $ENV{MTM} // "$FindBin::Bin/../../cli/mtm";
 my $c = MtmCluster->new(nodes => 3);
@@ -32,6 +34,7 @@ my $small = "$c->{dir}.small";
 
 # What commands change on a node, and must not leave there
 my $left = q{SELECT (SELECT count(*) FROM pg_roles WHERE rolname LIKE 'standby%')
+	+ (SELECT count(*) FROM pg_namespace WHERE nspname = 'mtm_standby')
 	+ (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_hba_file_rules WHERE user_name::text LIKE '%standby%')
 	+ (SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto.conf')};
 
@@ -111,8 +114,9 @@ sub without_copy
 	for my $id (split / /, $members)
 	{
 		poll_until(60, sub { ($c->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
-		$c->query(1, "SELECT mtm.free_number($id)");
 	}
+	# also when it was dropped before: the next one is node 4 again
+	$c->try(1, "SELECT mtm.free_number($_)") for 4, split / /, $members;
 	system('rm', '-rf', $new, "$new.mtm", "$new.rebuild");
 	return;
 }
@@ -134,6 +138,16 @@ sub is_in_service
 	return poll_until(30, sub { $c->query(3, "SELECT service FROM mtm.nodes() WHERE id = $node") eq $expected });
 }
 
+# Killed before its last step, a command leaves the empty directory, which no longer tells whose it was
+sub is_gone { my ($dir) = @_; return !-e $dir || rmdir $dir; }
+
+sub is_pair
+{
+	my ($name) = @_;
+	my $key = `openssl pkey -pubout -in '$work/pki/$name.key'`;
+	return $key ne '' && $key eq `openssl x509 -noout -pubkey -in '$work/pki/$name.crt'`;
+}
+
 sub plain_file { my ($file) = @_; return !-e "$file.new" && -s $file; }
 
 my @sandbox = ('--sandbox', $c->{dir});
@@ -143,11 +157,11 @@ my @from = ('--from', $c->uri(1), '--dir', $new);
 # quick: always tested; again: what it may say when all was done already; instead: and what to do then
 my %changes = (
 	'cert init-ca' => { quick => 1, line => ["$work/pki"], before => sub { system('rm', '-rf', "$work/pki") },
-		again => qr/already|exists/, holds => sub { -s "$work/pki/ca.crt" && -s "$work/pki/ca.key" } },
+		again => qr/already|exists/, holds => sub { is_pair('ca') } },
 	'cert issue' => { quick => 1, line => [ "$work/pki", 'x' ], before => sub { unlink glob "$work/pki/x.*"; mtm('cert', 'init-ca', "$work/pki") },
-		again => qr/already|exists/, holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 && -s "$work/pki/x.key" } },
+		again => qr/already|exists/, holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 && is_pair('x') } },
 	'cert rotate' => { quick => 1, line => [ "$work/pki", 'x' ], before => sub { mtm('cert', 'init-ca', "$work/pki"); mtm('cert', 'issue', "$work/pki", 'x') },
-		holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 } },
+		holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 && is_pair('x') } },
 	'proxy config haproxy' => { quick => 1, line => [ @sandbox, '--no-endpoint', '--write', "$work/haproxy.cfg" ],
 		holds => sub { plain_file("$work/haproxy.cfg") } },
 	'proxy config pgbouncer' => { quick => 1, line => [ @sandbox, '--write', "$work/pgbouncer.ini" ],
@@ -166,14 +180,15 @@ my %changes = (
 	'standby rejoin' => { line => [ @from, '--port', $port, '--force' ], before => sub { with_standby(); mtm('standby', 'promote', '--dir', $new, '--force') },
 		holds => sub { answers('SELECT pg_is_in_recovery()', 't') }, after => sub { mtm('standby', 'remove', '--dir', $new) } },
 	'standby remove' => { line => [ '--dir', $new ], before => \&with_standby, again => qr/is no standby made by mtm/,
-		holds => sub { !-e $new && !-e "$new.mtm" } },
+		holds => sub { is_gone($new) && is_gone("$new.mtm") && nothing_left() } },
 	'node add' => { quick => 1, line => [ @from, '--port', $port, '--host', '127.0.0.1' ], before => \&without_copy, again => qr/is a node's data directory/,
-		holds => sub { poll_until(30, sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes() WHERE id > 3 AND state = \'online\'') eq '1' }) },
+		holds => sub { poll_until(30, sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes() WHERE id > 3 AND state = \'online\'') eq '1' }) && nothing_left() },
 		after => \&without_copy },
 	'node drop' => { line => [ 4, @sandbox ], before => sub { without_copy(); mtm('node', 'add', @from, '--port', $port, '--host', '127.0.0.1') },
 		again => qr/has no node 4/, holds => sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes()') eq '3' }, after => \&without_copy },
-	'node rebuild' => { line => [ '--from', $c->uri(1), '--dir', "$c->{dir}/node3", '--yes' ], again => undef,
-		holds => sub { $c->wait_online(60) } },
+	'node rebuild' => { line => [ '--from', $c->uri(1), '--dir', "$c->{dir}/node3", '--yes' ], again => qr/node 3 is online/,
+		before => sub { $c->stop(3); poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 3') ne 'online' }) },
+		holds => sub { $c->wait_online(60) && $c->query(3, 'SHOW cluster_name') eq 'node3' && !-e "$c->{dir}/node3.rebuild" && nothing_left() } },
 	'cluster create' => { line => [ "a=host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", '--yes' ],
 		before => sub {
 			system(as_server_user(pg_program('pg_ctl'), '-D', $small, '-m', 'immediate', '-w', '-s', 'stop')) if -e "$small/postmaster.pid";
@@ -191,9 +206,10 @@ my %changes = (
 		again => qr/is a sandbox already/, instead => [ 'sandbox', 'destroy', $small ], holds => sub { (mtm('sandbox', 'status', $small))[0] == 0 } },
 	'sandbox stop' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
 	'sandbox start' => { line => [ $c->{dir}, 2, '--wait' ], before => sub { $c->stop(2) }, holds => sub { $c->wait_online(60) } },
-	'sandbox kill' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
+	'sandbox kill' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, again => qr/node 2 is not running/,
+		holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
 	'sandbox destroy' => { line => [$small], before => sub { mtm('sandbox', 'create', $small, '--port', $port + 2) unless -e "$small/sandbox.conf" },
-		again => qr/No such file|is not a sandbox/, holds => sub { !-e $small } },
+		again => qr/No such file|is not a sandbox/, holds => sub { is_gone($small) } },
 );
 
 # Runs it, and sends the signal after some seconds; exit code, output, how long it took
@@ -219,11 +235,36 @@ sub run_for
 	return ($? >> 8, $said, time - $start);
 }
 
+# Calls that are no steps: what only reads, and all but a few of the files of a data directory
+my $no_steps = join '|', '^query (SHOW|BEGIN|SET) ', '^query SELECT (pg_catalog.)?(set_config|current_setting|to_reg|mtm.my_)',
+	'^query SELECT [^(]* FROM ',
+	'^query SELECT .*(pg_stat_|pg_read_|pg_last_wal|pg_current_wal|pg_is_in_rec|pg_settings|pg_control_|pg_hba_file|pg_roles|pg_tablespace|'
+	  . 'pg_database|page_digests|pg_ls_|mtm.nodes|mtm.status)',
+	'^(remove|mkdir) .*/(base|global|pg_wal|pg_xact|pg_multixact|pg_logical|pg_subtrans|pg_stat|pg_multimaster/log)(/|$)',
+	'^(remove|mkdir) .*/(pg_[a-z_]*|pg_hba.conf|pg_ident.conf|postmaster.opts|backup_manifest|epoch)$';
+
+# Gives it again after a first try that said this, and looks at the outcome
+sub goes_on
+{
+	my ($name, $how, $first, @line) = @_;
+	my ($code, $said) = run_for(0, '', @line);
+
+	if ($code != 0 && $how->{instead} && $said =~ $how->{again})
+	{
+		mtm_ok("$name: what it advises", @{ $how->{instead} });
+		($code, $said) = run_for(0, '', @line);
+	}
+	my $is_done = ok($code == 0 || ($how->{again} && $said =~ $how->{again}), "$name: given again");
+	my $holds = ok($how->{holds}->(), "$name: all is in order");
+	diag("first: $first\nthen: exit code $code: $said") unless $is_done && $holds;
+	return $is_done && $holds;
+}
+
 for my $command (grep { !$reads{$_} } @commands)
 {
 	my $how = $changes{$command};
 	ok($how, "$command: this test knows how to interrupt it") or next;
-	next if $command !~ /$only/ || $how->{tested_by} || $moments < ($how->{quick} ? 1 : 2);
+	next if $command !~ /$only/ || $how->{tested_by} || (!$at_steps && $moments < ($how->{quick} ? 1 : 2));
 	my @line = (split(/ /, $command), @{ $how->{line} });
 	my $before = $how->{before} // sub { };
 
@@ -238,19 +279,22 @@ for my $command (grep { !$reads{$_} } @commands)
 		for my $n (1 .. $moments)
 		{
 			my $seconds = $takes * ($n - 0.5) / $moments;
-			my $name = sprintf '%s: %s after %.2f s', $command, $signal, $seconds;
 			$before->();
-			my ($first, $first_said) = run_for($seconds, $signal, @line);
-			($code, $said) = run_for(0, '', @line);
-			if ($code != 0 && $how->{instead} && $said =~ $how->{again})
-			{
-				mtm_ok("$name: what it advises", @{ $how->{instead} });
-				($code, $said) = run_for(0, '', @line);
-			}
-			ok($code == 0 || ($how->{again} && $said =~ $how->{again}), "$name: given again")
-				or diag("first: $first, $first_said\nthen: exit code $code: $said");
-			ok($how->{holds}->(), "$name: all is in order") or diag("first: $first, $first_said\nthen: $said");
+			($code, $said) = run_for($seconds, $signal, @line);
+			goes_on(sprintf('%s: %s after %.2f s', $command, $signal, $seconds), $how, "$code, $said", @line);
 		}
+	}
+	# until it gets to its end
+	for (my $step = 1; $at_steps; $step++)
+	{
+		$before->();
+		($code, $said, my @steps) = mtm_until_step($step, '.', $no_steps, @line);
+		if (@steps < $step)
+		{
+			is($code, 0, "$command: has fewer than $step steps") or diag($said);
+			last;
+		}
+		goes_on("$command: killed before step $step, " . substr($steps[ $step - 1 ], 0, 100), $how, $said, @line) or last;
 	}
 	$how->{after}->() if $how->{after};
 	ok(nothing_left(), "$command: leaves nothing on the node that it asked") or diag("$said\n", $c->query(1, 'TABLE pg_file_settings'));

@@ -12,13 +12,14 @@ use Cwd qw(abs_path);
 use Exporter 'import';
 use File::Basename qw(dirname);
 use File::Find;
+use File::Temp;
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
 use MtmServer qw(as_server_user pg_program);
 
-our @EXPORT = qw(mtm mtm_ok mtm_is psql psql_ok wait_for watch_processes world_readable slurp);
+our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok wait_for watch_processes world_readable slurp);
 
 my $mtm = $ENV{MTM} // abs_path(dirname(__FILE__) . '/../../cli/mtm');
 my @watchers;
@@ -70,6 +71,19 @@ sub mtm_is
 	is($code, $expected, "$name: exit code") or diag($text);
 	like($text, $pattern, "$name: message");
 	return $text;
+}
+
+# Kills it, with its children, before that one of the steps that match $only and not $skip (see
+# ../tools/at_step.c).  Exit code, output, the steps up to there.
+sub mtm_until_step
+{
+	my ($step, $only, $skip, @arguments) = @_;
+	my $log = File::Temp->new;
+
+	chmod 0666, $log;
+	my ($code, $text) = _run('setsid', 'env', 'LD_PRELOAD=' . abs_path(dirname(__FILE__) . '/../tools/at_step.so'),
+		'AT_STEP=' . POSIX::SIGKILL . " $step", "AT_STEP_ONLY=$only", "AT_STEP_SKIP=$skip", "AT_STEP_LOG=$log", $mtm, @arguments);
+	return ($code, $text, split /\n/, slurp("$log"));
 }
 
 sub psql

@@ -1,5 +1,6 @@
 # Tools of the tests: histcheck (judges list-append histories), mtmload (load,
-# end-state comparison) and mtmiso (isolation specs over several nodes).
+# end-state comparison), mtmiso (isolation specs over several nodes) and at_step.so
+# (interrupts a program before a certain step).
 #
 # Needs libjansson-dev and libpq-dev.
 CC ?= cc
@@ -9,7 +10,7 @@ TOOL_CFLAGS = -std=c11 -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-pr
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 PQ_CFLAGS = -I$(shell $(PG_CONFIG) --includedir)
 PQ_LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq
-PROGRAMS = histcheck mtmload mtmiso
+PROGRAMS = histcheck mtmload mtmiso at_step.so
 
 HISTCHECK = histcheck.o history.o check_items.o check_graph.o util.o
 MTMLOAD = load.o client.o clear.o nodes.o verify.o util.o $(patsubst %.c,%.o,$(wildcard work_*.c))
@@ -25,6 +26,9 @@ mtmload: $(MTMLOAD)
 
 mtmiso: $(MTMISO)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(MTMISO) $(PQ_LIBS)
+
+at_step.so: at_step.c
+	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(LDFLAGS) -shared -fPIC -o $@ $< -ldl
 
 %.o: %.c $(wildcard *.h)
 	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
