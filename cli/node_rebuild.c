@@ -42,7 +42,6 @@
 #define START_TIMEOUT_S		60
 #define DROP_TIMEOUT_MS		60000
 #define ENDED_TIMEOUT_MS	10000
-#define JOIN_TIMEOUT_MS		(24 * 3600 * 1000)
 #define ONLINE_TIMEOUT_MS	(3600 * 1000)
 #define POLL_MS				100
 
@@ -529,12 +528,12 @@ finish_joining(struct rebuild *r, const struct primary *p)
 	const char *kind = member_value(r, p, "kind");
 	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->port ? atoi(r->port) : atoi(p->port));
 	PGresult   *result;
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc = kind ? standby_start(&r->s, NULL, START_TIMEOUT_S) : MTM_EXIT_INTERNAL;
 
-	if (kind == NULL || strcmp(kind, "learner") != 0)
-		return MTM_EXIT_OK;
+	if (rc != MTM_EXIT_OK || strcmp(kind, "learner") != 0)
+		return rc;
 	progress("node %d goes on to join the cluster", r->number);
-	result = connection_query(p->conn, "SELECT mtm.add_node($1)", 1, &conninfo, JOIN_TIMEOUT_MS);
+	result = primary_add_node(p, conninfo);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		rc = fail(MTM_EXIT_REFUSED, "node %d does not join: %s", r->number, result_error(result, p->conn));
 	PQclear(result);
@@ -622,7 +621,10 @@ prepare_as_owner(void *arg)
 		if (rc == MTM_EXIT_OK)
 			rc = release_source(r, &p);
 		if (rc == MTM_EXIT_OK)
+		{
+			unlink(text_format("%s/%s", r->s.side, STANDBY_UNFINISHED));
 			rc = write_conf(r, "settings");
+		}
 	}
 	/* also what an interrupted copy has left */
 	if (rc == MTM_EXIT_OK && strcmp(r->step, "settings") != 0)
@@ -666,7 +668,7 @@ make_node(struct rebuild *r, const struct primary *p)
 	}
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	result = connection_query(p->conn, "SELECT mtm.add_node($1)", 1, &conninfo, JOIN_TIMEOUT_MS);
+	result = primary_add_node(p, conninfo);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
 	PQclear(result);
@@ -693,12 +695,19 @@ copy_as_owner(void *arg)
 	r->s.wal_limit = g.wal_limit;
 	if (rc == MTM_EXIT_OK)
 		rc = make_node(r, &p);
-	if (rc == MTM_EXIT_OK || has_joined(r, &p))
+	process_block_signals();
+	if (primary_is_busy(&p))
+		PQclear(connection_result(p.conn, STANDBY_ANSWER_MS));
+	/* where nothing is known nothing is undone: the next command finds out */
+	if (PQtransactionStatus(p.conn) != PQTRANS_IDLE)
+		rc = rc != MTM_EXIT_OK ? rc : fail(MTM_EXIT_CONNECT, "the connection to node %d was lost", p.node_id);
+	else if (rc == MTM_EXIT_OK || has_joined(r, &p))
 	{
 		r->s.promoted = true;
 		g.wal_limit = g.wal_limit || r->wal_limit;
 		if (standby_conf_write(&r->s) != MTM_EXIT_OK || !primary_revoke(&r->s, &p) || !primary_reset(&p, &g))
-			warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d", r->s.name, p.node_id);
+			rc = fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+					  r->s.name, p.node_id);
 	}
 	else
 	{

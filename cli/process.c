@@ -43,6 +43,18 @@ process_catch_signals(void)
 	sigaction(SIGHUP, &action, NULL);
 }
 
+void
+process_block_signals(void)
+{
+	sigset_t	signals;
+
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGINT);
+	sigaddset(&signals, SIGTERM);
+	sigaddset(&signals, SIGHUP);
+	sigprocmask(SIG_BLOCK, &signals, NULL);
+}
+
 /*
  * In the child.  Whoever kills us ends our work, too: it would go on beside the next
  * command, or for nobody.

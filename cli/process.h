@@ -16,6 +16,8 @@
 /* Set by SIGINT, SIGTERM and SIGHUP once process_catch_signals() was called */
 extern volatile bool process_interrupted;
 extern void process_catch_signals(void);
+/* For cleaning up at the end, where each wait has a short deadline: from now on they cut nothing short */
+extern void process_block_signals(void);
 
 /*
  * Starts a program with stdin from /dev/null and stdout and stderr appended to

@@ -30,6 +30,7 @@
 #include "table.h"
 
 #define STANDBY_CONF "standby.conf" /* in DIR.mtm */
+#define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
 #define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
 
 struct standby
@@ -121,6 +122,10 @@ extern enum mtm_exit primary_check(const struct standby *s, const struct primary
 /* What of a connection string can be shown, and is kept: no password, not even a masked one */
 extern const char *conninfo_without_secrets(const char *conninfo);
 extern enum mtm_exit primary_execute(const struct primary *p, const char *sql);
+/* Has it yet to answer a statement that we no longer waited for? */
+extern bool primary_is_busy(const struct primary *p);
+/* mtm.add_node().  An interrupt waits a little for the outcome; busy afterwards: it is still open. */
+extern PGresult *primary_add_node(const struct primary *p, const char *conninfo);
 /* First column of the first row; NULL: an error was printed, or SQL null */
 extern const char *primary_value(const struct primary *p, const char *sql);
 /* A file on its machine, byte by byte: it may be in any encoding; path is an SQL expression */

@@ -31,9 +31,6 @@
 #include "standby_options.h"
 #include "text.h"
 
-#define UNFINISHED		"unfinished"
-#define JOIN_TIMEOUT_MS (24 * 3600 * 1000)	/* the server gives up when nothing moves */
-
 struct creation
 {
 	struct standby s;
@@ -41,6 +38,7 @@ struct creation
 	int			timeout_s;
 	const char *host;			/* of a new node; NULL: it stays a standby */
 	bool		again;			/* an earlier attempt was killed */
+	bool		untidy;			/* something is left on the node that was copied */
 };
 
 /* ---- what a killed attempt leaves ---- */
@@ -48,7 +46,7 @@ struct creation
 static const char *
 unfinished_path(const struct standby *s)
 {
-	return text_format("%s/%s", s->side, UNFINISHED);
+	return text_format("%s/%s", s->side, STANDBY_UNFINISHED);
 }
 
 /* Before anything is made on the primary: all that may have to be undone there */
@@ -102,7 +100,7 @@ clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
 	progress("an earlier attempt was interrupted: what it made in %s and on the primary is removed", s->dir);
 	server_end_for_good(s->dir, STANDBY_ANSWER_MS);
 	server_forget_zombie(s->dir);
-	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !directory_clear_last(s->side, UNFINISHED))
+	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !directory_clear_last(s->side, STANDBY_UNFINISHED))
 		return MTM_EXIT_CONFIG;
 	return MTM_EXIT_OK;
 }
@@ -112,6 +110,7 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 {
 	bool		undone;
 
+	process_block_signals();
 	if (option_given(c->inv, OPT_KEEP))
 	{
 		unlink(unfinished_path(&c->s));
@@ -129,7 +128,7 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
 		hint("Give the same command again when the primary answers: it removes them first.");
 	}
-	else if (standby_clear(&c->s) && directory_clear_last(c->s.side, UNFINISHED))
+	else if (standby_clear(&c->s) && directory_clear_last(c->s.side, STANDBY_UNFINISHED))
 		progress("what was made in %s and on the primary was removed", c->s.dir);
 }
 
@@ -174,12 +173,17 @@ settle_node(struct creation *c, const struct primary *p, const struct granted *g
 {
 	bool		ok;
 
+	process_block_signals();
 	c->s.promoted = true;
 	ok = standby_conf_write(&c->s) == MTM_EXIT_OK;
 	ok = primary_revoke(&c->s, p) && ok;
 	ok = primary_reset(p, g) && ok;
-	if (!ok)
+	c->untidy = !ok;
+	if (c->untidy)
+	{
 		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the node that was copied", c->s.name);
+		hint("The same command removes them.");
+	}
 	return MTM_EXIT_OK;
 }
 
@@ -188,13 +192,18 @@ static enum mtm_exit
 make_node(struct creation *c, const struct primary *p, const struct granted *g, bool *useless)
 {
 	const char *conninfo = text_format("host=%s port=%d", conninfo_value(c->host), c->s.port);
-	PGresult   *result = connection_query(p->conn, "SELECT mtm.add_node($1)", 1, &conninfo, JOIN_TIMEOUT_MS);
+	PGresult   *result = primary_add_node(p, conninfo);
 	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	*useless = false;
 	if (done)
 		progress("node %s is online", PQgetvalue(result, 0, 0));
+	else if (primary_is_busy(p))
+	{
+		rc = fail(MTM_EXIT_TIMEOUT, "interrupted while the copy becomes a node");
+		hint("The same command goes on from there.");
+	}
 	else
 	{
 		const char *error;
@@ -211,7 +220,7 @@ make_node(struct creation *c, const struct primary *p, const struct granted *g, 
 				 "or on any other node: SELECT mtm.add_node('%s')", conninfo);
 	}
 	PQclear(result);
-	if (!*useless)
+	if (!*useless && !primary_is_busy(p))
 		(void) settle_node(c, p, g);
 	return rc;
 }
@@ -232,13 +241,15 @@ go_on(struct creation *c, const struct primary *p, const struct granted *g)
 	rc = standby_start(&c->s, NULL, c->timeout_s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	kind = primary_value(p, text_format("SELECT kind FROM mtm.nodes() WHERE id = %s", id));
-	if (kind != NULL && strcmp(kind, "learner") == 0)
+	kind = primary_value(p, text_format("SELECT coalesce(min(kind), '') FROM mtm.nodes() WHERE id = %s", id));
+	if (kind == NULL)
+		return MTM_EXIT_INTERNAL;
+	if (strcmp(kind, "learner") == 0)
 	{
 		progress("an earlier attempt was interrupted: node %s goes on to join the cluster", id);
 		return make_node(c, p, g, &useless);
 	}
-	if (kind == NULL)
+	if (kind[0] == '\0')
 	{
 		fail(MTM_EXIT_REFUSED, "%s was node %s, and was taken out of the cluster", c->s.dir, id);
 		hint("Stop its server and remove %s and %s, then give the command again.", c->s.dir, c->s.side);
@@ -276,7 +287,7 @@ create_as_owner(void *arg)
 	if (c->again && is_member(s))
 	{
 		rc = c->host != NULL ? go_on(c, &p, &g) : fail(MTM_EXIT_REFUSED, "%s is a node", s->dir);
-		if (rc == MTM_EXIT_OK)
+		if (rc == MTM_EXIT_OK && !c->untidy)
 			unlink(unfinished_path(s));
 		PQfinish(p.conn);
 		return rc;
@@ -313,9 +324,9 @@ create_as_owner(void *arg)
 			rc = make_running(c, &p);
 		if (rc == MTM_EXIT_OK && c->host != NULL)
 			rc = make_node(c, &p, &g, &useless);
-		if (rc == MTM_EXIT_OK)
+		if (rc == MTM_EXIT_OK && !c->untidy)
 			unlink(unfinished_path(s));
-		else if (useless)
+		else if (rc != MTM_EXIT_OK && useless)
 			undo(c, &p, &g);
 	}
 	else if (access(s->dir, F_OK) != 0 || directory_is_empty(s->dir))

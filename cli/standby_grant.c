@@ -377,7 +377,7 @@ primary_undo(const struct standby *s, const struct primary *p, const struct gran
 	bool		ok;
 
 	/* a signal may have ended the wait for an answer; no other statement is taken before that is read */
-	if (PQtransactionStatus(p->conn) == PQTRANS_ACTIVE)
+	if (primary_is_busy(p))
 		PQclear(connection_result(p->conn, STANDBY_ANSWER_MS));
 	/* a pg_basebackup that was ended leaves the process that streams its WAL, until that loses its connection */
 	if (g->slot)

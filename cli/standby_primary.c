@@ -17,8 +17,10 @@
 #include "connection.h"
 #include "node_status.h"
 #include "server_sql.h"
+#include "process.h"
 #include "text.h"
 
+#define JOIN_TIMEOUT_MS (24 * 3600 * 1000)	/* the server gives up when nothing moves */
 #define OLDEST_VERSION_NUM 150000
 
 static void
@@ -352,6 +354,24 @@ primary_execute(const struct primary *p, const char *sql)
 	const struct server s = as_server(p);
 
 	return server_execute(&s, sql);
+}
+
+bool
+primary_is_busy(const struct primary *p)
+{
+	return PQtransactionStatus(p->conn) == PQTRANS_ACTIVE;
+}
+
+PGresult *
+primary_add_node(const struct primary *p, const char *conninfo)
+{
+	PGresult   *result = connection_query(p->conn, "SELECT mtm.add_node($1)", 1, &conninfo, JOIN_TIMEOUT_MS);
+
+	if (!primary_is_busy(p))
+		return result;
+	PQclear(result);
+	process_block_signals();
+	return connection_result(p->conn, STANDBY_ANSWER_MS);
 }
 
 const char *

@@ -6,7 +6,7 @@
 # A command that is new has to be in one of the two tables below.
 #
 #	MTM_TEST_MOMENTS	how often each is interrupted, and killed (1: the quick ones only; 0: none)
-#	MTM_TEST_STEPS		1: each is also killed, with its children, before every step that changes something
+#	MTM_TEST_STEPS		KILL or INT: each also gets that, with its children, before every step that changes something
 #	MTM_TEST_COMMAND	only those that match
 use strict;
 use warnings;
@@ -288,13 +288,13 @@ for my $command (grep { !$reads{$_} } @commands)
 	for (my $step = 1; $at_steps; $step++)
 	{
 		$before->();
-		($code, $said, my @steps) = mtm_until_step($step, '.', $no_steps, @line);
+		($code, $said, my @steps) = mtm_until_step($at_steps, $step, '.', $no_steps, @line);
 		if (@steps < $step)
 		{
 			is($code, 0, "$command: has fewer than $step steps") or diag($said);
 			last;
 		}
-		goes_on("$command: killed before step $step, " . substr($steps[ $step - 1 ], 0, 100), $how, $said, @line) or last;
+		goes_on("$command: $at_steps before step $step, " . substr($steps[ $step - 1 ], 0, 100), $how, $said, @line) or last;
 	}
 	$how->{after}->() if $how->{after};
 	ok(nothing_left(), "$command: leaves nothing on the node that it asked") or diag("$said\n", $c->query(1, 'TABLE pg_file_settings'));

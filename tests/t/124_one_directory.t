@@ -49,7 +49,7 @@ sub outcome
 sub killed_before
 {
 	my ($pattern, @line) = @_;
-	my ($code, $said, @steps) = mtm_until_step(1, $pattern, '^$', @line);
+	my ($code, $said, @steps) = mtm_until_step('KILL', 1, $pattern, '^$', @line);
 	is(scalar @steps, 1, "$line[0] $line[1] is killed before: $pattern") or diag($said);
 	return;
 }
@@ -127,6 +127,14 @@ is($c->query(1, $left), '', 'on the primary, too');
 	$primary->destroy;
 }
 
+# --- interrupted while it cleans up ---
+{
+	my ($code, $said, @steps) = mtm_until_step('INT', 1, 'DROP ROLE', '^$', 'node', 'rebuild', @from, '--dir', $there, '--yes', '--force');
+	is(scalar @steps, 1, 'node rebuild is interrupted before it drops its role') or diag($said);
+	is($c->query(1, $left), '', 'that is brought to its end');
+	mtm_ok('given again', 'node', 'rebuild', @from, '--dir', $there, '--yes', '--force');
+}
+
 # --- a rebuild of a node that is a copy itself ---
 {
 	my @rebuild = ('node', 'rebuild', @from, '--dir', $there, '--yes');
@@ -152,7 +160,7 @@ for my $line ([ 'cert', 'init-ca', "$home/here/pki" ], [ 'cert', 'issue', "$home
 	my $small = "$home/here/small";
 	mtm_ok('another sandbox', 'sandbox', 'create', $small, '--nodes', 2, '--port', $port + 2);
 	# whichever is removed last
-	my (undef, undef, @steps) = mtm_until_step(2, 'remove .*/node[12]$', '^$', 'sandbox', 'destroy', $small);
+	my (undef, undef, @steps) = mtm_until_step('KILL', 2, 'remove .*/node[12]$', '^$', 'sandbox', 'destroy', $small);
 	is(scalar @steps, 2, 'sandbox destroy is killed near its end');
 	mtm_ok('given again', 'sandbox', 'destroy', $small);
 	ok(!-e $small, 'it removes the rest');

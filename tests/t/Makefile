@@ -5,7 +5,7 @@
 #	make check TESTS=003_*.t
 #	make long					loads of a minute each, and COPY of a million rows
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
-#								and killed before each of its steps
+#								and killed before each of its steps (or STEP_SIGNAL=INT)
 #	make pictures				the status page in chromium, into log/pictures
 #	make statements				10,000 random utility statements
 #	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
@@ -14,6 +14,7 @@ TESTS ?= $(sort $(wildcard *.t))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
+STEP_SIGNAL ?= KILL
 JOBS ?= 2
 
 tools:
@@ -29,7 +30,7 @@ pictures: tools
 	prove -v 082_status_page.t
 
 interrupted: tools
-	MTM_TEST_LIMIT=0 MTM_TEST_MOMENTS=$(MOMENTS) MTM_TEST_STEPS=1 prove -v --timer 124_every_command.t
+	MTM_TEST_LIMIT=0 MTM_TEST_MOMENTS=$(MOMENTS) MTM_TEST_STEPS=$(STEP_SIGNAL) prove -v --timer 124_every_command.t
 
 statements: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_STATEMENTS=$(STATEMENTS) prove -v --timer 078_random_statements.t

@@ -73,16 +73,17 @@ sub mtm_is
 	return $text;
 }
 
-# Kills it, with its children, before that one of the steps that match $only and not $skip (see
+# Signals it, with its children, before that one of the steps that match $only and not $skip (see
 # ../tools/at_step.c).  Exit code, output, the steps up to there.
 sub mtm_until_step
 {
-	my ($step, $only, $skip, @arguments) = @_;
+	my ($signal, $step, $only, $skip, @arguments) = @_;
+	my %numbers = (INT => POSIX::SIGINT, KILL => POSIX::SIGKILL);
 	my $log = File::Temp->new;
 
 	chmod 0666, $log;
 	my ($code, $text) = _run('setsid', 'env', 'LD_PRELOAD=' . abs_path(dirname(__FILE__) . '/../tools/at_step.so'),
-		'AT_STEP=' . POSIX::SIGKILL . " $step", "AT_STEP_ONLY=$only", "AT_STEP_SKIP=$skip", "AT_STEP_LOG=$log", $mtm, @arguments);
+		"AT_STEP=$numbers{$signal} $step", "AT_STEP_ONLY=$only", "AT_STEP_SKIP=$skip", "AT_STEP_LOG=$log", $mtm, @arguments);
 	return ($code, $text, split /\n/, slurp("$log"));
 }
 
