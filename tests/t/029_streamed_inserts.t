@@ -123,6 +123,23 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	$s->query('COMMIT');
 }
 
+# S1
+{
+	new_table();
+	my ($s, $gate) = stream_half('another one begins');
+	my ($second, $second_gate) = ($c->session(2), $c->session(2));
+	$second_gate->query('SELECT pg_advisory_lock(1), pg_sleep(0.5)');
+	$second->send("INSERT INTO other SELECT $ROWS + waits(g), repeat('o', 400) FROM generate_series(1, $MIDDLE) g");
+	ok(poll_until(60, sub { $c->query(2, "SELECT wait_event FROM pg_stat_activity WHERE pid = $second->{backend}") eq 'advisory' }),
+		'on another node');
+	$c->sync;
+	is(writes_early(1) . writes_early(3), '01', 'it takes no early applier before its COMMIT');
+	$second_gate->close;
+	is($second->received_state(120), '', 'it commits');
+	finishes($s, $gate, 'and so does the first');
+	$c->query(2, "DELETE FROM other WHERE id > $ROWS");
+}
+
 # E2
 {
 	new_table();
