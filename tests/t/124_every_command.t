@@ -26,7 +26,7 @@ my $at_steps = $ENV{MTM_TEST_STEPS};
 my $only = $ENV{MTM_TEST_COMMAND} // '.';
 my $program = $ENV{MTM} // "$FindBin::Bin/../../cli/mtm";
 my $c = MtmCluster->new(nodes => 3);
-my $closed = free_ports(6);
+my $closed = free_ports(7);
 my $port = $closed + 1;
 my $work = "$c->{dir}.work";
 my $new = "$c->{dir}.new";
@@ -128,6 +128,35 @@ sub with_standby
 	return;
 }
 
+sub without_small
+{
+	system(as_server_user(pg_program('pg_ctl'), '-D', $small, '-m', 'immediate', '-w', '-s', 'stop')) if -e "$small/postmaster.pid";
+	mtm('sandbox', 'destroy', $small);
+	system('rm', '-rf', $small);
+	return;
+}
+
+sub small_node { my ($node) = @_; return "host=127.0.0.1 port=@{[ $port + 1 + $node ]} user=postgres dbname=mydb"; }
+
+sub both_small
+{
+	my ($sql, $expected) = @_;
+	return 2 == grep { (psql(small_node($_) . " options='-c multimaster.allow_stale_reads=on'", $sql))[1] eq $expected } 1, 2;
+}
+
+# Of four nodes two are left, and node 1 has the longest log
+sub with_half_lost
+{
+	without_small();
+	mtm_ok('four nodes', 'sandbox', 'create', $small, '--nodes', 4, '--port', $port + 2);
+	mtm('sandbox', 'kill', $small, 2);
+	poll_until(30, sub { (psql(small_node(1), 'CREATE TABLE IF NOT EXISTS t ()'))[0] == 0 });
+	mtm('sandbox', 'kill', $small, $_) for 3, 4;
+	mtm('sandbox', 'start', $small, 2);
+	ok(poll_until(60, sub { both_small('SELECT status FROM mtm.status()', 'isolated') }), 'two of them are left');
+	return;
+}
+
 sub nothing_left { return $c->query(1, $left) eq '0'; }
 sub answers { my ($sql, $expected) = @_; return (psql("host=$new.mtm port=$port user=postgres dbname=mydb", $sql))[1] eq $expected; }
 
@@ -191,8 +220,7 @@ my %changes = (
 		holds => sub { $c->wait_online(60) && $c->query(3, 'SHOW cluster_name') eq 'node3' && !-e "$c->{dir}/node3.rebuild" && nothing_left() } },
 	'cluster create' => { line => [ "a=host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", '--yes' ],
 		before => sub {
-			system(as_server_user(pg_program('pg_ctl'), '-D', $small, '-m', 'immediate', '-w', '-s', 'stop')) if -e "$small/postmaster.pid";
-			system('rm', '-rf', $small);
+			without_small();
 			mkdir $small, 0700 or die $!;
 			chown((getpwnam 'postgres')[2], -1, $small) if $> == 0;
 			run_as_server(pg_program('initdb'), '-N', '-A', 'trust', '-U', 'postgres', '-D', $small);
@@ -201,8 +229,10 @@ my %changes = (
 			psql_ok("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=postgres", 'CREATE DATABASE shop');
 		},
 		again => qr/already/, holds => sub { (psql("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", 'SELECT status FROM mtm.status()'))[1] eq 'online' } },
-	'cluster force-quorum' => { line => [ '-d', $c->uri(1), '--yes' ], tested_by => '126_force_quorum.t' },
-	'sandbox create' => { line => [ $small, '--port', $port + 2 ], before => sub { mtm('sandbox', 'destroy', $small); system('rm', '-rf', $small) },
+	'cluster force-quorum' => { line => [ '-d', small_node(1), '--yes' ], before => \&with_half_lost, again => qr/this node is online, not isolated/,
+		holds => sub { poll_until(30, sub { both_small("SELECT string_agg(id || kind || state, ' ' ORDER BY id) FROM mtm.nodes()", '1nodeonline 2nodeonline') }) },
+		after => \&without_small },
+	'sandbox create' => { line => [ $small, '--port', $port + 2 ], before => \&without_small,
 		again => qr/is a sandbox already/, instead => [ 'sandbox', 'destroy', $small ], holds => sub { (mtm('sandbox', 'status', $small))[0] == 0 } },
 	'sandbox stop' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
 	'sandbox start' => { line => [ $c->{dir}, 2, '--wait' ], before => sub { $c->stop(2) }, holds => sub { $c->wait_online(60) } },
@@ -264,7 +294,7 @@ for my $command (grep { !$reads{$_} } @commands)
 {
 	my $how = $changes{$command};
 	ok($how, "$command: this test knows how to interrupt it") or next;
-	next if $command !~ /$only/ || $how->{tested_by} || (!$at_steps && $moments < ($how->{quick} ? 1 : 2));
+	next if $command !~ /$only/ || (!$at_steps && $moments < ($how->{quick} ? 1 : 2));
 	my @line = (split(/ /, $command), @{ $how->{line} });
 	my $before = $how->{before} // sub { };
 

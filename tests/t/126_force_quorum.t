@@ -58,6 +58,20 @@ state_is(1, 'isolated', "node 1 has no majority");
 pg_ctl(2, 'start');
 state_is(2, 'isolated', "nor has node 2");
 refused(1, qr/member 3 may live/, 'a server that hangs', '--yes');
+
+# That server holds a call up
+{
+	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on';
+	my ($first, $second) = ($c->session(1), $c->session(1));
+	$first->send('SELECT mtm.force_quorum()');
+	$c->wait_until_waits($first, "pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')");
+	like(($c->try(1, 'SELECT mtm.log_end()'))[1], qr/mtm.force_quorum\(\) is running on this node/, 'a call on another survivor gets no further');
+	$second->send('SELECT mtm.force_quorum()');
+	$c->wait_until_waits($second, "wait_event = 'advisory'");
+	$c->query(1, "SELECT pg_cancel_backend($_->{backend})") for $second, $first;
+	is($second->received_state(30), '57014', 'one on this node waits');
+	$first->received_state(30);
+}
 $c->kill(3);
 refused(1, qr/3 +gone .*4 +gone .*goes on for good without: 3, 4.*repeat the command with --yes/s, 'without an answer');
 refused(2, qr/node 1 has a longer log.*Call the function on node 1/, 'the one with less', '--yes');

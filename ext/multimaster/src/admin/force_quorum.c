@@ -13,6 +13,10 @@
  * From the end of step 2 on the cluster works.  A survivor that fails in step 3 is told so
  * when it asks for its fellows (N4 there), and is rebuilt.
  *
+ * One call at a time, which goes on when its client has left: it holds a lock from step 1 to its
+ * end.  Another one on this node waits; one on another survivor is not told this log's end,
+ * and so does not make a second new cluster.
+ *
  * "Gone" is only who refuses the connection: the machine answers, no server does.  Whoever is
  * silent may be cut off, and go on with others.
  *
@@ -25,6 +29,7 @@
 #include "fmgr.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "storage/lock.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
@@ -66,6 +71,16 @@ typedef struct Found
 
 /* ---- 1: who is there ---- */
 
+/* Until the transaction ends.  No advisory lock of a user has 0 in the last field. */
+static bool
+lock_call(LOCKMODE mode, bool wait)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, 0, 2, 0);
+	return LockAcquire(&tag, mode, false, !wait) != LOCKACQUIRE_NOT_AVAIL;
+}
+
 static void
 get_log_end(uint64 *term, uint64 *last)
 {
@@ -90,6 +105,10 @@ mtm_log_end(PG_FUNCTION_ARGS)
 
 	mtm_members_may_change("mtm.log_end()");
 	mtm_needs_log("mtm.log_end()", "There is no log.");
+	if (!lock_call(ShareLock, false))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("mtm.force_quorum() is running on this node")));
 	get_log_end(&term, &last);
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf(UINT64_FORMAT " " UINT64_FORMAT, term, last)));
 }
@@ -186,10 +205,11 @@ look(const MtmMemberStatus *members, Found *found)
 }
 
 static void
-check_self(const char *function)
+check_self(const char *function, LOCKMODE mode)
 {
 	mtm_members_may_change(function);
 	mtm_needs_log(function, "Its nodes need no majority: take the lost ones out with mtm.drop_node().");
+	(void) lock_call(mode, true);
 	if (mtm_shared->node_state == ORDER_NODE_ISOLATED)
 		return;
 	ereport(ERROR,
@@ -210,7 +230,7 @@ mtm_find_survivors(PG_FUNCTION_ARGS)
 	Found		found[MTM_MAX_NODES + 1];
 	MtmRow		row;
 
-	check_self("mtm.find_survivors()");
+	check_self("mtm.find_survivors()", ShareLock);
 	mtm_rows_begin(&row, fcinfo);
 	mtm_members_copy(members);
 	look(members, found);
@@ -388,7 +408,7 @@ mtm_force_quorum(PG_FUNCTION_ARGS)
 	char	   *former;
 	char	   *uuid;
 
-	check_self("mtm.force_quorum()");
+	check_self("mtm.force_quorum()", ExclusiveLock);
 	mtm_members_copy(members);
 	former = pstrdup(mtm_shared->cluster_uuid);
 	if (members[mtm_my_id()].id == 0 || members[mtm_my_id()].kind != RAFT_VOTER)
