@@ -91,7 +91,7 @@ standby_copy(const struct standby *s, const struct primary *p)
 	};
 	const char *size = primary_value(p, "SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
 	int64_t		started = clock_ms();
-	struct write_behind copy = {0};
+	struct write_behind copy = {.clock_ms = clock_ms};
 	int			rc;
 
 	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);

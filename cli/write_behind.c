@@ -8,6 +8,10 @@
  * checkpoint_flush_after for the same reason; pg_basebackup has nothing of the kind.  A program
  * that is quicker than the disk is stopped until that has caught up.
  *
+ * A disk may have a cache of its own, as virtual ones do.  When that is full, single pieces take
+ * many times as long as usual, and soon every write waits for seconds.  So the copy rests after
+ * such a piece, but in all for no longer than it has worked.
+ *
  * This makes nothing durable: the program syncs its files itself.  But a failed write of which
  * the kernel has told us, it does not tell again to who opens the file later.  So the caller
  * has to take our error for the program's.
@@ -29,6 +33,13 @@
 #define PIECE_BYTES	((off_t) 512 * 1024)
 /* The program is stopped when it is that far ahead, and goes on at half of it */
 #define AHEAD_BYTES	((off_t) 32 * 1024 * 1024)
+/* A piece is slow that takes this long, and so many times as long as about the last USUAL_PIECES */
+#define SLOW_MS			10
+#define SLOW_FACTOR		4
+#define USUAL_PIECES	256
+/* The rest after it: so many times its time */
+#define REST_FACTOR		10
+#define LONGEST_REST_MS	3000
 
 static void
 follow(struct write_behind *w, int dir, const char *name)
@@ -77,14 +88,37 @@ write_behind_range(int fd, off_t offset, off_t len, unsigned flags)
 		errno == ENOSYS || errno == EINVAL || errno == EOPNOTSUPP || errno == EPERM;
 }
 
+static void
+note_piece(struct write_behind *w, int64_t began_ms)
+{
+	int64_t		now_ms = w->clock_ms();
+	int64_t		took_ms = now_ms - began_ms;
+	int64_t		rest_ms = took_ms * REST_FACTOR < LONGEST_REST_MS ? took_ms * REST_FACTOR : LONGEST_REST_MS;
+
+	if (w->pieces == 0)
+		w->began_ms = began_ms;
+	if (took_ms >= SLOW_MS && (double) took_ms > SLOW_FACTOR * w->usual_ms &&
+		2 * w->rested_ms + rest_ms <= now_ms - w->began_ms)
+	{
+		w->rests_until_ms = now_ms + rest_ms;
+		w->rested_ms += rest_ms;
+	}
+	if (w->pieces < USUAL_PIECES)
+		w->pieces++;
+	w->usual_ms += ((double) took_ms - w->usual_ms) / w->pieces;
+}
+
 /* Begins a piece, and waits for the one before: the disk always has something to do */
 static void
 write_piece(struct write_behind *w, struct followed_file *f)
 {
+	int64_t		began_ms = w->clock_ms();
+
 	if (!write_behind_range(f->fd, f->written, PIECE_BYTES, SYNC_FILE_RANGE_WRITE) ||
 		(f->written > 0 && !write_behind_range(f->fd, 0, f->written, SYNC_FILE_RANGE_WAIT_BEFORE)))
 		w->error = errno;
 	f->written += PIECE_BYTES;
+	note_piece(w, began_ms);
 }
 
 static void
@@ -111,6 +145,8 @@ write_behind_step(struct write_behind *w)
 {
 	look_at_program(w);
 	hold_back(w);
+	if (w->clock_ms() < w->rests_until_ms)
+		return false;
 	for (int i = 0; i < w->n;)
 	{
 		struct followed_file *f = &w->file[i];

@@ -37,6 +37,7 @@ test_log_crash: $(OBJ)/log_disk_model.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
 test_write_behind: $(OBJ)/cli/write_behind.o
+test_write_behind: TEST_LDFLAGS = -Wl,--wrap=sync_file_range
 
 check: all
 	CMOCKA_MESSAGE_OUTPUT=TAP prove -e '' $(addprefix ./,$(TESTS))
