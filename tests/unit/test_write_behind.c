@@ -49,12 +49,11 @@ start_program(void)
 	pid_t		pid = fork();
 
 	assert_true(pid >= 0);
-	while (pid == 0)
-	{
-		(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
+	if (pid > 0)
+		return pid;
+	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
+	for (;;)
 		pause();
-	}
-	return pid;
 }
 
 /* What has become of it, as waitpid() says; 0: nothing */
