@@ -154,6 +154,8 @@ struct granted
  */
 extern enum mtm_exit primary_check_name(const struct standby *s, const struct primary *p);
 extern const char *primary_unused_name(const struct primary *p, const char *name);
+/* A pg_basebackup that was ended leaves the process that streams its WAL, until that loses its connection */
+extern void primary_end_senders(const struct standby *s, const struct primary *p);
 
 extern enum mtm_exit primary_grant(const struct standby *s, const struct primary *p, struct granted *g);
 /* false: something is left there, and was named */

@@ -105,6 +105,8 @@ standby_copy(const struct standby *s, const struct primary *p)
 		return fail(MTM_EXIT_CONFIG, "could not write the copy to %s: %s", s->dir, strerror(copy.error));
 	if (rc != 0)
 	{
+		if (!primary_is_busy(p))
+			primary_end_senders(s, p);
 		fail(process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG, "pg_basebackup failed%s: %s",
 			 process_interrupted ? " (interrupted)" : "", file_tail(output, 5));
 		return process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG;

@@ -109,6 +109,13 @@ primary_check_name(const struct standby *s, const struct primary *p)
 	return MTM_EXIT_REFUSED;
 }
 
+void
+primary_end_senders(const struct standby *s, const struct primary *p)
+{
+	(void) primary_value(p, text_format("SELECT pg_terminate_backend(pid, %d) FROM pg_stat_replication WHERE usename = %s",
+										SENDER_END_MS, sql_literal(p, s->name)));
+}
+
 const char *
 primary_unused_name(const struct primary *p, const char *name)
 {

@@ -260,6 +260,9 @@ rejoin_as_owner(void *arg)
 	/* a standby that runs here may be the one that has the name */
 	server_inspect(s->dir, &state);
 	is_follower = state.postmaster != 0 && has_file(s, "standby.signal");
+	/* the interrupted copy had the name that is on record */
+	if (rc == MTM_EXIT_OK && is_half_replaced(s) && !option_given(r->inv, OPT_STANDBY_NAME))
+		primary_end_senders(s, &p);
 	if (rc == MTM_EXIT_OK && !is_follower)
 		rc = primary_check_name(s, &p);
 	if (rc == MTM_EXIT_OK)
