@@ -1,5 +1,5 @@
-# Unit tests of the pure core, the log store and two parts of a copy.  Each test_*.c is a cmocka
-# program that prints TAP; "make check" runs them all through prove.
+# Unit tests of the pure core, the log store, the plan of groups and two parts of a copy.  Each
+# test_*.c is a cmocka program that prints TAP; "make check" runs them all through prove.
 CC ?= cc
 CFLAGS ?= -O1 -g
 TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD \
@@ -34,6 +34,7 @@ test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
 test_certify: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc
 test_wire test_formats: $(OBJ)/tests/fuzz/wire_samples.o
 test_log_crash: $(OBJ)/log_disk_model.o
+test_group_plan: $(OBJ)/ext/multimaster/src/turn/group_plan.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
 test_write_behind: $(OBJ)/cli/write_behind.o

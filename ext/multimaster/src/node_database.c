@@ -391,6 +391,24 @@ end_given_up(struct order *order, uint64 now_ms)
 	return any;
 }
 
+bool
+mtm_database_group_admits(const struct wire_propose *propose)
+{
+	return mtm_group_admit(propose->data, propose->len);
+}
+
+bool
+mtm_database_group_waits(uint64 now_ms)
+{
+	return mtm_group_waits(now_ms);
+}
+
+void
+mtm_database_end_group(void)
+{
+	mtm_group_end();
+}
+
 void
 mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 max_bytes)
 {
@@ -411,7 +429,10 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 			return;
 		frame = mtm_ring_peek(mtm_turn->proposals, &len);
 		if (frame == NULL)
+		{
+			mtm_group_begin(now_ms);
 			return;
+		}
 		p = (MtmProposal *) frame;
 		/* looked at after the proposal was fetched: see txn.c, Orphans */
 		if (online && end_given_up(order, now_ms))
@@ -421,7 +442,11 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 		if (!online)
 			mtm_txn_refuse(p->number);
 		else if (mtm_txn_take(p))
+		{
+			if (p->final)
+				mtm_group_note_own(p->number);
 			order_submit(order, p->number, frame + sizeof(*p), len - sizeof(*p), now_ms);
+		}
 		taken += len;
 		mtm_ring_consume(mtm_turn->proposals);
 	}
@@ -487,8 +512,9 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 uint64
 mtm_database_next_due(void)
 {
-	return history.state == HISTORY_READING ? Min(mtm_writer_next_due(), history.due_ms) :
-		mtm_writer_next_due();
+	uint64		due = Min(mtm_writer_next_due(), mtm_group_next_due());
+
+	return history.state == HISTORY_READING ? Min(due, history.due_ms) : due;
 }
 
 /* ---- how far the database is ---- */

@@ -78,6 +78,23 @@ mtm_database_trial(struct order *order, int from, const struct wire_trial *trial
 {
 }
 
+bool
+mtm_database_group_admits(const struct wire_propose *propose)
+{
+	return false;
+}
+
+bool
+mtm_database_group_waits(uint64 now_ms)
+{
+	return false;
+}
+
+void
+mtm_database_end_group(void)
+{
+}
+
 void
 mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 max_bytes)
 {

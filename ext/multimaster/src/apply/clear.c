@@ -271,6 +271,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 			signal_victim(proc, info, now);
 			break;
 		case MTM_DOOM_IN_COMMIT:
+			mtm_group_end();
 			if (!gentle && waited_ms >= EVICT_MS && mtm_txn_evict(procno, lxid))
 			{
 				mtm_count_replayed();

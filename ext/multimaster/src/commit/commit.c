@@ -368,7 +368,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	mtm_truth_begin(tell_unfinished);
 	if (!mtm_txn_submit())
 		mtm_doom_raise();
-	mtm_ring_put(mtm_turn->proposals, &head, sizeof(head), buf, len);
+	mtm_group_propose(&head, &e, buf, len);
 	pfree(buf);
 	pfree(keys);
 	pfree(data);
@@ -453,6 +453,7 @@ mtm_commit_check(void)
 	mtm_require_writable();
 	mtm_flow_wait();
 	mtm_make_way_wait();
+	mtm_group_note_commit();
 	if (mtm_txn_doomed())
 		mtm_doom_raise();
 

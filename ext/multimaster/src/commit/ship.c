@@ -184,7 +184,7 @@ send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, 
 	size = wire_entry_encode(&e, NULL, data + len, size);
 	if (size == 0)
 		elog(ERROR, "could not encode a fragment");
-	mtm_ring_put(mtm_turn->proposals, &head, sizeof(head), data + len, size);
+	mtm_group_propose(&head, &e, data + len, size);
 }
 
 static uint64

@@ -47,6 +47,12 @@ extern void mtm_database_read_done(struct order *order, uint64 ctx, bool ok, uin
 extern void mtm_database_fence_done(uint64 ctx, bool ok, uint64 index);
 extern void mtm_database_trial(struct order *order, int from, const struct wire_trial *trial);
 
+/* Group commit (turn/group.c).  Is this proposal of another node to wait? */
+extern bool mtm_database_group_admits(const struct wire_propose *propose);
+/* Are those that wait to go on waiting, this member's included? */
+extern bool mtm_database_group_waits(uint64 now_ms);
+extern void mtm_database_end_group(void);
+
 /* Hand waiting proposals to order_submit(), at most so many bytes; when this
  * member is not online they are refused.  stopped: consensus has ended. */
 extern void mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 max_bytes);

@@ -7,7 +7,8 @@
  * One turn of the loop
  *	 1. wait for: own latch (queues), sockets, the end of a sync, the next timer
  *	 2. order_persisted() if a sync has ended: acks, commits
- *	 3. sockets of the peers, inbox -> order_receive(), proposals -> order_submit(), timers
+ *	 3. sockets of the peers, inbox -> order_receive(), proposals -> order_submit(), timers;
+ *		proposals may wait for their group (turn/group.c)
  *	 4. order_flush() and the sockets: a leader sends before its own sync
  *	 5. if the store is free: begin to save the vote, to trim, or to sync what was
  *		appended.  A quick disk is waited for; otherwise the store's thread does it
@@ -58,6 +59,7 @@
 #include "../node/node.h"
 #include "clock.h"
 #include "consensus.h"
+#include "deferred.h"
 #include "disk.h"
 #include "handover.h"
 #include "links.h"
@@ -347,7 +349,7 @@ receive_frame(int from, const char *frame, size_t len, uint64 now_ms)
 	{
 		if (msg.type == WIRE_HELLO)
 			mtm_link_hurry(from, now_ms);
-		order_receive(order, &msg, now_ms);
+		mtm_deferred_receive(order, &msg, now_ms);
 	}
 }
 
@@ -806,7 +808,11 @@ take_turn(void)
 	mtm_disk_collect(now_ms);
 	drain_inbox(now_ms);
 	note_lost_receivers(now_ms);
-	mtm_database_propose(order, now_ms, stopped, BATCH_BYTES);
+	if (!mtm_database_group_waits(now_ms))
+	{
+		mtm_deferred_deliver(order, now_ms);
+		mtm_database_propose(order, now_ms, stopped, BATCH_BYTES);
+	}
 	mtm_database_read(order, now_ms, stopped);
 	mtm_database_fence(order, now_ms, stopped);
 	mtm_membership_serve(order, store, now_ms);

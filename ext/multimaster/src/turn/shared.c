@@ -38,6 +38,8 @@ init_memory(void *memory)
 	pg_atomic_init_u32(&t->orphaned, 0);
 	pg_atomic_init_u32(&t->given_up, 0);
 	pg_atomic_init_u32(&t->may_stream, 0);
+	pg_atomic_init_u32(&t->group.room, 0);
+	SpinLockInit(&t->group.mutex);
 	pg_atomic_init_u32(&t->flow.waiting, 0);
 	pg_atomic_init_u64(&t->flow.held, 0);
 	pg_atomic_init_u32(&t->flow.slowdown_percent, 0);
@@ -79,5 +81,6 @@ mtm_turn_init(void)
 	mtm_applier_lock_init();
 	mtm_doom_init();
 	mtm_flow_init();
+	mtm_group_init();
 	mtm_reads_init();
 }

@@ -132,6 +132,18 @@ mtm_turn_decided(uint64 index, bool local, uint64 number)
 	mtm_wake_procno(wake);
 }
 
+uint32
+mtm_turn_waiting(void)
+{
+	MtmTurn    *s = mtm_turn;
+	uint32		n;
+
+	SpinLockAcquire(&s->mutex);
+	n = s->queue_tail - s->queue_head;
+	SpinLockRelease(&s->mutex);
+	return n;
+}
+
 void
 mtm_turn_orphan(uint64 index)
 {

@@ -11,6 +11,7 @@
  *	 txn.c			the slot of a transaction in commit, and its states
  *	 turn.c			whose turn it is
  *	 gather.c		... and when the applier lets its own wait
+ *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
  *	 doom.c			local transactions that must make way for the applier
  *	 applier_lock.c	a table lock that lets the applier through
@@ -22,7 +23,7 @@
  *	 shared.c		the memory of all that
  *
  * Locking levels: mutex before any slot's mutex, and nothing below that one.
- * read_mutex is a leaf.  All are spinlocks held for a few instructions.
+ * read_mutex and the group's are leaves.  All are spinlocks held for a few instructions.
  *
  *-------------------------------------------------------------------------
  */
@@ -105,6 +106,15 @@ typedef struct MtmFlow
 	ConditionVariable opened;
 } MtmFlow;
 
+/* Group commit (group.c) */
+typedef struct MtmGroup
+{
+	pg_atomic_uint32 room;		/* proposals that the group lacks; 0: there is none */
+	slock_t		mutex;			/* protects the rest */
+	uint64		queued_ns;		/* that sessions have waited for a processor ... */
+	uint64		commits;		/* ... for so many, since the worker last looked */
+} MtmGroup;
+
 typedef struct MtmTurn
 {
 	/* The turn: mutex.  applied may be read without it. */
@@ -136,6 +146,7 @@ typedef struct MtmTurn
 	/* Set by the worker, taken by one backend (streaming.c) */
 	pg_atomic_uint32 may_stream;
 
+	MtmGroup	group;
 	MtmFlow		flow;
 
 	/* Everything up to here is applied on all online members: for
@@ -289,6 +300,8 @@ extern void mtm_turn_orphan(uint64 index);
 /* Worker: the database holds the log up to here */
 extern void mtm_turn_start(uint64 applied);
 extern void mtm_turn_decided(uint64 index, bool local, uint64 number);
+/* Local transactions that have their index and are not visible yet */
+extern uint32 mtm_turn_waiting(void);
 /* Newest index that recovery will find applied, once the WAL is flushed up to *lsn */
 extern uint64 mtm_turn_recorded(XLogRecPtr *lsn);
 
@@ -298,6 +311,26 @@ extern uint64 mtm_turn_recorded(XLogRecPtr *lsn);
 extern void mtm_turn_let_gather(void);
 /* Somebody cares how far this node is.  Cheap when repeated; raises nothing */
 extern void mtm_turn_hurry(void);
+
+/* ---- proposals that wait for each other (group.c) ---- */
+
+/* Backend: put the entry into the proposals queue, and see to it that the worker takes it */
+extern void mtm_group_propose(const MtmProposal *head, const struct wire_entry *entry,
+							  const void *encoded, uint32 len);
+/* Backend, before it proposes a transaction */
+extern void mtm_group_note_commit(void);
+/* Anybody: what waits is to go now */
+extern void mtm_group_end(void);
+
+/* Worker: are the proposals to be left where they are? */
+extern bool mtm_group_waits(uint64 now_ms);
+/* ... it has taken one of this node */
+extern void mtm_group_note_own(uint64 number);
+/* ... one of another node has come; true: it is to wait until mtm_group_waits() says no */
+extern bool mtm_group_admit(const void *encoded, uint32 len);
+/* ... it has taken all */
+extern void mtm_group_begin(uint64 now_ms);
+extern uint64 mtm_group_next_due(void);
 
 /* ---- waiting until enough is applied (reads.c) ---- */
 
@@ -471,6 +504,7 @@ extern void mtm_doom_log_message(ErrorData *edata);
 extern void mtm_applier_lock_init(void);
 extern void mtm_doom_init(void);
 extern void mtm_flow_init(void);
+extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
 
 #endif							/* MTM_TURN_H */

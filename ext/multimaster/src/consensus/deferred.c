@@ -1,0 +1,57 @@
+/*-------------------------------------------------------------------------
+ *
+ * deferred.c
+ *		Proposals of other nodes that wait at the leader for their group
+ *		(turn/group.c).
+ *
+ * To core/order they are messages that took a little longer.  Nothing overtakes them but
+ * answers to appends, for which the group before waits.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "utils/memutils.h"
+
+#include "database.h"
+#include "deferred.h"
+
+/* Far more than a group has; with more it ends */
+#define MAX_DEFERRED	32
+
+static struct wire_msg deferred[MAX_DEFERRED];
+static int	n_deferred = 0;
+
+void
+mtm_deferred_deliver(struct order *order, uint64 now_ms)
+{
+	for (int i = 0; i < n_deferred; i++)
+	{
+		order_receive(order, &deferred[i], now_ms);
+		pfree(unconstify(void *, deferred[i].u.propose.data));
+	}
+	n_deferred = 0;
+}
+
+void
+mtm_deferred_receive(struct order *order, const struct wire_msg *msg, uint64 now_ms)
+{
+	const struct wire_propose *propose = &msg->u.propose;
+
+	if (msg->type == WIRE_PROPOSE && mtm_database_group_admits(propose) && n_deferred < MAX_DEFERRED)
+	{
+		void	   *data = MemoryContextAlloc(TopMemoryContext, propose->len);
+
+		memcpy(data, propose->data, propose->len);
+		deferred[n_deferred] = *msg;
+		deferred[n_deferred++].u.propose.data = data;
+		return;
+	}
+	if (msg->type == WIRE_PROPOSE || (msg->type != RAFT_MSG_APPEND_REPLY && n_deferred > 0))
+	{
+		/* a round begins anyway */
+		mtm_database_end_group();
+		mtm_deferred_deliver(order, now_ms);
+	}
+	order_receive(order, msg, now_ms);
+}
