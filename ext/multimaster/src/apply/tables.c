@@ -230,7 +230,6 @@ open_table(const MtmChangeRelation *rel)
 	MtmTableKey key;
 	MtmTable   *table;
 	Relation	local;
-	Oid			nspid;
 	RangeVar   *name;
 	bool		found;
 	MemoryContext old;
@@ -252,9 +251,6 @@ open_table(const MtmChangeRelation *rel)
 	if (table)
 		return table;
 
-	nspid = get_namespace_oid(rel->nspname, true);
-	if (!OidIsValid(nspid))
-		undefined_table(rel);
 	name = makeRangeVar((char *) rel->nspname, (char *) rel->relname, -1);
 	local = table_openrv_extended(name, RowExclusiveLock, true);
 	if (local == NULL)

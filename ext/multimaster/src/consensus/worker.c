@@ -37,10 +37,6 @@
  */
 #include "postgres.h"
 
-#ifdef __GLIBC__
-#include <malloc.h>
-#endif
-
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
@@ -883,16 +879,6 @@ mtm_consensus_init(void)
 	mtm_membership_init();
 }
 
-/* Else the C library gives the buffers of each large entry back to the system, and gets them anew */
-static void
-keep_freed_memory(void)
-{
-#ifdef __GLIBC__
-	(void) mallopt(M_MMAP_THRESHOLD, PROPOSE_WINDOW_BYTES);
-	(void) mallopt(M_TRIM_THRESHOLD, 2 * PROPOSE_WINDOW_BYTES);
-#endif
-}
-
 void
 mtm_consensus_main(Datum arg)
 {
@@ -907,7 +893,7 @@ mtm_consensus_main(Datum arg)
 	context = AllocSetContextCreate(TopMemoryContext, "multimaster consensus",
 									ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(context);
-	keep_freed_memory();
+	mtm_keep_freed_memory();
 
 	before_shmem_exit(forget_worker, 0);
 	mtm_shared->worker_procno = mtm_my_procno;

@@ -18,6 +18,7 @@
 #include "utils/guc.h"
 
 #include "background.h"
+#include "freed_memory.h"
 #include "shared.h"
 
 #define MOST_STACK_BYTES	(100 * 1024 * 1024)
@@ -86,6 +87,7 @@ mtm_background_start(void)
 	BackgroundWorkerInitializeConnection(mtm_shared->database, NULL, 0);
 	mtm_background_set(settings, lengthof(settings));
 	use_whole_stack();
+	mtm_keep_freed_memory();
 }
 
 void

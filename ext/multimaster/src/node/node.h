@@ -10,6 +10,7 @@
 
 #include "background.h"			/* processes that work in the replicated database */
 #include "blockers.h"			/* who waits for this process? */
+#include "freed_memory.h"		/* the C library is to keep it */
 #include "identity.h"			/* the node's file and its members */
 #include "link_cause.h"			/* why there is no connection to one */
 #include "members.h"			/* ... as they are now */
