@@ -8,7 +8,17 @@
 #include "log_io.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
+
+int
+log_open_to_read(int dirfd, const char *name)
+{
+	int			fd = openat(dirfd, name, O_RDONLY | O_CLOEXEC | O_NOATIME);
+
+	/* only the file's owner may ask for that */
+	return fd < 0 && errno == EPERM ? openat(dirfd, name, O_RDONLY | O_CLOEXEC) : fd;
+}
 
 int
 log_pread(int fd, void *buf, size_t len, uint64_t off, size_t *got)

@@ -15,6 +15,12 @@
 #include <stdint.h>
 #include <sys/uio.h>
 
+/*
+ * As openat().  Reading leaves the time of access alone: a segment's next sync might have
+ * to write the inode for it.
+ */
+extern int	log_open_to_read(int dirfd, const char *name);
+
 /* *got < len only at the end of the file */
 extern int	log_pread(int fd, void *buf, size_t len, uint64_t off, size_t *got);
 extern int	log_pwrite(int fd, const void *buf, size_t len, uint64_t off);

@@ -31,7 +31,7 @@ segment_fd(struct log_store *ls, const struct log_segment *seg)
 	if (ls->read_fd >= 0)
 		close(ls->read_fd);
 	log_segment_name(name, seg->first);
-	ls->read_fd = openat(ls->dirfd, name, O_RDONLY | O_CLOEXEC);
+	ls->read_fd = log_open_to_read(ls->dirfd, name);
 	ls->read_gen = seg->gen;
 	return ls->read_fd;
 }

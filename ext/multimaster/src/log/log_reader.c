@@ -32,7 +32,7 @@
 #include "log_io.h"
 
 #define MAX_TRIES	10			/* the directory changed while it was read */
-#define SMALL_CHUNK	(16 * 1024)
+#define SMALL_CHUNK	(4 * 1024)
 
 struct log_reader
 {
@@ -282,7 +282,7 @@ open_segment(struct log_reader *lr, uint64_t index, bool *again, struct log_erro
 	if (!found)
 		return fail_not_there(lr, index, error);
 	log_segment_name(name, first);
-	fd = openat(lr->dirfd, name, O_RDONLY | O_CLOEXEC);
+	fd = log_open_to_read(lr->dirfd, name);
 	if (fd < 0)
 	{
 		*again = errno == ENOENT;
