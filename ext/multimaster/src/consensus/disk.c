@@ -30,8 +30,11 @@
  */
 #define QUICK_SYNC_US			5000
 #define QUICK_LEADER_SYNC_US	1000
-/* Then it tries again */
-#define SLOW_DISK_MS			1000
+/* One sync counts for no more than so many times that: it takes several to make a disk slow */
+#define SLOWEST_COUNTED			4
+/* Then it tries again; after twice the time, up to the longest, while the disk stays slow */
+#define SLOW_DISK_MS			50
+#define LONGEST_SLOW_DISK_MS	1000
 
 static struct order *order = NULL;
 static struct log_store *store = NULL;
@@ -153,6 +156,19 @@ mtm_disk_collect(uint64 now_ms)
 	}
 }
 
+static void
+leave_to_thread(void)
+{
+	static uint64 for_ms = 0;
+	static uint64 until_ms = 0;	/* slow_until_ms is also set for the deputy */
+	uint64		now_ms = mtm_clock_ms();
+
+	for_ms = now_ms < until_ms + LONGEST_SLOW_DISK_MS ? Min(Max(2 * for_ms, SLOW_DISK_MS), LONGEST_SLOW_DISK_MS) :
+		SLOW_DISK_MS;
+	slow_until_ms = until_ms = now_ms + for_ms;
+	sync_us = 0;
+}
+
 static bool
 dismiss_deputy(void)
 {
@@ -170,6 +186,7 @@ sync_here(uint64 now_ms, bool *turns_passed)
 	enum log_status status;
 	instr_time	began;
 	instr_time	took;
+	uint64		quick_us;
 	bool		done;
 
 	INSTR_TIME_SET_CURRENT(began);
@@ -183,7 +200,7 @@ sync_here(uint64 now_ms, bool *turns_passed)
 	{
 		*turns_passed = true;
 		mtm_deputy_take_back();
-		slow_until_ms = mtm_clock_ms() + SLOW_DISK_MS;
+		leave_to_thread();
 	}
 	if (!done || alone)
 		disk_job = DISK_IDLE;
@@ -192,12 +209,10 @@ sync_here(uint64 now_ms, bool *turns_passed)
 
 	INSTR_TIME_SET_CURRENT(took);
 	INSTR_TIME_SUBTRACT(took, began);
-	sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), 1000000)) / 16;
-	if (sync_us > (order_raft(order)->role == RAFT_LEADER ? QUICK_LEADER_SYNC_US : QUICK_SYNC_US))
-	{
-		slow_until_ms = now_ms + SLOW_DISK_MS;
-		sync_us = 0;
-	}
+	quick_us = order_raft(order)->role == RAFT_LEADER ? QUICK_LEADER_SYNC_US : QUICK_SYNC_US;
+	sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), SLOWEST_COUNTED * quick_us)) / 16;
+	if (sync_us > quick_us)
+		leave_to_thread();
 	if (callbacks.ok(status))
 		synced(now_ms);
 	return true;
