@@ -4,8 +4,8 @@
  *		Proposals of other nodes that wait at the leader for their group
  *		(turn/group.c).
  *
- * To core/order they are messages that took a little longer.  Nothing overtakes them but
- * answers to appends, for which the group before waits.
+ * To core/order they are messages that took a little longer.  No later message of their node
+ * overtakes them, but for answers to appends: the group before waits for those.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,10 +25,19 @@ static int	n_deferred = 0;
 void
 mtm_deferred_deliver(struct order *order, uint64 now_ms)
 {
-	for (int i = 0; i < n_deferred; i++)
+	int			left = n_deferred;
+
+	/* node by node: an applier takes together what no transaction of its own node separates */
+	for (int from = 1; from <= MTM_MAX_NODES && left > 0; from++)
 	{
-		order_receive(order, &deferred[i], now_ms);
-		pfree(unconstify(void *, deferred[i].u.propose.data));
+		for (int i = 0; i < n_deferred; i++)
+		{
+			if (deferred[i].from != from)
+				continue;
+			order_receive(order, &deferred[i], now_ms);
+			pfree(unconstify(void *, deferred[i].u.propose.data));
+			left--;
+		}
 	}
 	n_deferred = 0;
 }

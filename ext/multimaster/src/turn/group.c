@@ -30,6 +30,7 @@
 #include <unistd.h>
 
 #include "port/pg_bitutils.h"
+#include "storage/fd.h"
 #include "utils/guc.h"
 
 #include "group_plan.h"
@@ -38,7 +39,7 @@
 #define PERIOD_MS			100
 /* What sessions have told of their waits counts for so long */
 #define TOLD_MS				1000
-/* A session tells it after so many commits: that takes three system calls */
+/* A session tells it after so many commits */
 #define TELL_AFTER			16
 /* G4 */
 #define LARGE_BYTES			(16 * 1024)
@@ -79,15 +80,21 @@ take_room(void)
 static bool
 read_queued_ns(uint64 *queued_ns)
 {
+	/* it stays open: to open it takes ten times as long as to read it */
+	static int	fd = -1;
 	char		text[80];
-	int			fd = open("/proc/self/schedstat", O_RDONLY | O_CLOEXEC);
 	ssize_t		len;
 	const char *second;
 
+	if (fd < 0 && AcquireExternalFD())
+	{
+		fd = open("/proc/self/schedstat", O_RDONLY | O_CLOEXEC);
+		if (fd < 0)
+			ReleaseExternalFD();
+	}
 	if (fd < 0)
 		return false;
-	len = read(fd, text, sizeof(text) - 1);
-	close(fd);
+	len = pread(fd, text, sizeof(text) - 1, 0);
 	text[Max(len, 0)] = '\0';
 	second = strchr(text, ' ');
 	if (second == NULL)
