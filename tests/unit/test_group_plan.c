@@ -33,7 +33,9 @@ test_as_many_as_queue(void **state)
 	assert_int_equal(size_for(load), 4);
 	load.queued_us = 3000;
 	assert_int_equal(size_for(load), 10);
-	load.queued_us = 100;
+	load.queued_us = 600;
+	assert_int_equal(size_for(load), 3);
+	load.queued_us = 400;
 	assert_int_equal(size_for(load), 1);
 
 	/* a large machine that has a processor for each */
