@@ -108,7 +108,7 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 	return (prev_planner ? prev_planner : standard_planner) (query, query_string, options, params);
 }
 
-static void
+static pg_attribute_hot void
 executor_start(QueryDesc *query, int eflags)
 {
 	bool		up_to_date = mtm_reads_executor_start(query, eflags);
@@ -119,7 +119,7 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_reads_executor_started();
 }
 
-static void
+static pg_attribute_hot void
 executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
 	if (mtm_user_code_is_replayed(query))
@@ -134,7 +134,7 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 
 /* ---- an object is looked up, made, changed or dropped ---- */
 
-static void
+static pg_attribute_hot void
 object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
 {
 	/* before the first name is looked up */
@@ -171,7 +171,7 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
  * PostgreSQL calls the youngest callback first, so those of other libraries come
  * before this one (init.c sees to it).
  */
-static void
+static pg_attribute_hot void
 transaction(XactEvent event, void *arg)
 {
 	/* other nodes wait for it */
@@ -200,7 +200,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_reads_subtransaction(event);
 }
 
-static void
+static pg_attribute_hot void
 resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *arg)
 {
 	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level)

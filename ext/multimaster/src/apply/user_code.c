@@ -34,7 +34,7 @@ writes_replicated(const PlannedStmt *plan)
 	return false;
 }
 
-bool
+pg_attribute_hot bool
 mtm_user_code_is_replayed(const QueryDesc *query)
 {
 	return mtm_am_applier && !creating_extension && writes_replicated(query->plannedstmt);

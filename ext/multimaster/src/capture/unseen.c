@@ -238,7 +238,7 @@ concerned(void)
 	return mtm_capture_active() && statements == 0 && !proc_exit_inprogress && IsTransactionState();
 }
 
-void
+pg_attribute_hot void
 mtm_unseen_check(void)
 {
 	if (!concerned())
@@ -319,7 +319,7 @@ mtm_unseen_subtransaction(SubXactEvent event)
 		end_level(GetCurrentTransactionNestLevel(), event == SUBXACT_EVENT_COMMIT_SUB);
 }
 
-void
+pg_attribute_hot void
 mtm_unseen_reset(void)
 {
 	newest = NULL;

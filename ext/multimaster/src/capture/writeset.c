@@ -91,7 +91,7 @@ mtm_writeset_size(void)
 	return in_file + in_memory;
 }
 
-bool
+pg_attribute_hot bool
 mtm_writeset_is_empty(void)
 {
 	return mtm_writeset_size() == 0;
@@ -444,7 +444,7 @@ mtm_writeset_read(void *buf, size_t size)
 	return n;
 }
 
-void
+pg_attribute_hot void
 mtm_writeset_reset(void)
 {
 	if (file != 0)

@@ -241,7 +241,7 @@ relation_altered(Oid relid)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_sequence_object_access(ObjectAccessType access, Oid class, Oid object, int sub)
 {
 	if (access == OAT_FUNCTION_EXECUTE || access == OAT_NAMESPACE_SEARCH || sub != 0 ||
@@ -361,7 +361,7 @@ settle(Oid relid, const char *nspname, const char *relname, const MtmPosition *k
 	mtm_position_put(nspname, relname, &pos);
 }
 
-void
+pg_attribute_hot void
 mtm_sequence_pre_commit(void)
 {
 	MemoryContext old;
@@ -418,7 +418,7 @@ mtm_sequence_pre_commit(void)
 	MemoryContextSwitchTo(old);
 }
 
-void
+pg_attribute_hot void
 mtm_sequence_end(void)
 {
 	/* it goes with the transaction's */

@@ -22,7 +22,7 @@
 /* With more time between transactions, hardly any would meet */
 #define MOST_APART_MS	5
 
-void
+pg_attribute_hot void
 mtm_turn_hurry(void)
 {
 	MtmTurn    *s = mtm_turn;

@@ -236,7 +236,7 @@ forget_search_path(void)
 	assign_search_path(NULL, NULL);
 }
 
-void
+pg_attribute_hot void
 mtm_reads_object_access(ObjectAccessType access)
 {
 	if (access == OAT_NAMESPACE_SEARCH && strong_reads() && !IsParallelWorker() &&
@@ -251,7 +251,7 @@ mtm_reads_object_access(ObjectAccessType access)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_reads_transaction(XactEvent event)
 {
 	if (mtm_read_consistency == MTM_READ_STRONG &&
@@ -266,7 +266,7 @@ mtm_reads_subtransaction(SubXactEvent event)
 		forget_search_path();
 }
 
-bool
+pg_attribute_hot bool
 mtm_reads_executor_start(QueryDesc *query, int eflags)
 {
 	bool		up_to_date = true;
@@ -312,7 +312,7 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 	return up_to_date;
 }
 
-void
+pg_attribute_hot void
 mtm_reads_executor_started(void)
 {
 	/* a transaction block goes on with another message */
