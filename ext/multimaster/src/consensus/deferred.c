@@ -19,8 +19,33 @@
 /* Far more than a group has; with more it ends */
 #define MAX_DEFERRED	32
 
-static struct wire_msg deferred[MAX_DEFERRED];
+/* What counts of a message, whose whole struct has kilobytes */
+typedef struct Deferred
+{
+	uint8		version;
+	uint8		from;
+	uint8		to;
+	uint64		cluster;
+	struct wire_propose propose;	/* its data is ours */
+} Deferred;
+
+static Deferred deferred[MAX_DEFERRED];
 static int	n_deferred = 0;
+
+static void
+deliver(struct order *order, const Deferred *d, uint64 now_ms)
+{
+	struct wire_msg msg;
+
+	msg.version = d->version;
+	msg.type = WIRE_PROPOSE;
+	msg.from = d->from;
+	msg.to = d->to;
+	msg.cluster = d->cluster;
+	msg.u.propose = d->propose;
+	order_receive(order, &msg, now_ms);
+	pfree(unconstify(void *, d->propose.data));
+}
 
 void
 mtm_deferred_deliver(struct order *order, uint64 now_ms)
@@ -34,8 +59,7 @@ mtm_deferred_deliver(struct order *order, uint64 now_ms)
 		{
 			if (deferred[i].from != from)
 				continue;
-			order_receive(order, &deferred[i], now_ms);
-			pfree(unconstify(void *, deferred[i].u.propose.data));
+			deliver(order, &deferred[i], now_ms);
 			left--;
 		}
 	}
@@ -50,10 +74,10 @@ mtm_deferred_receive(struct order *order, const struct wire_msg *msg, uint64 now
 	if (msg->type == WIRE_PROPOSE && mtm_database_group_admits(propose) && n_deferred < MAX_DEFERRED)
 	{
 		void	   *data = MemoryContextAlloc(TopMemoryContext, propose->len);
+		Deferred   *d = &deferred[n_deferred++];
 
-		memcpy(data, propose->data, propose->len);
-		deferred[n_deferred] = *msg;
-		deferred[n_deferred++].u.propose.data = data;
+		*d = (Deferred) {.version = msg->version,.from = msg->from,.to = msg->to,.cluster = msg->cluster,.propose = *propose};
+		d->propose.data = memcpy(data, propose->data, propose->len);
 		return;
 	}
 	if (msg->type == WIRE_PROPOSE || (msg->type != RAFT_MSG_APPEND_REPLY && n_deferred > 0))
