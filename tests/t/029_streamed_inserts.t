@@ -166,6 +166,24 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	$c->everywhere_is('SELECT id, s FROM t', '1|two', 'nothing of it is left');
 }
 
+# E5: an applier comes in one batch to its end, and to rows that take its keys
+{
+	new_table();
+	my ($s, $gate) = stream_half('it is cancelled');
+	my $applier = $c->worker_pid(3, 'applier');
+	kill 'STOP', $applier;
+	$gate->query("SELECT pg_cancel_backend($s->{backend})");
+	my $state = $s->received_state(60);
+	my (undef, $error) = $c->try(2, "INSERT INTO t SELECT g, 'two' FROM generate_series(1, 4000) g");
+	my $index = $c->query(2, 'SELECT mtm.applied_index()');
+	poll_until(10, sub { ($c->try_anyway(3, 'SELECT commit_index FROM mtm.status()'))[0] >= $index });
+	kill 'CONT', $applier;
+	is("$state$error", '57014', 'and its keys are taken');
+	ends_elsewhere('the others roll it back');
+	$c->everywhere_is('SELECT count(*), max(s) FROM t', '4000|two', 'nothing of it is left');
+	is(in_turn(), 0, 'nobody tells of a conflict with what was given up');
+}
+
 # S2, S4
 {
 	new_table();

@@ -298,6 +298,19 @@ start_worker(const struct wire_entry *entry, uint64 index)
 	}
 }
 
+/* E5, at once: the next entry of the batch may want what they hold */
+static void
+end_given_up(void)
+{
+	uint64		first;
+
+	for (int i = 0; n_used > 0 && i < MTM_EARLY_SLOTS; i++)
+	{
+		if (slots[i].state != MTM_EARLY_FREE && !mtm_fragments_open(&slots[i].txid, slots[i].attempt, &first))
+			mtm_early_end(&slots[i]);
+	}
+}
+
 void
 mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry)
 {
@@ -305,7 +318,10 @@ mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry)
 	int			procno;
 
 	if (entry->kind == WIRE_ENTRY_FRAGMENT || mtm_fragments_any())
+	{
 		mtm_fragments_note_entry(index, term, entry);
+		end_given_up();
+	}
 	if (entry->kind != WIRE_ENTRY_FRAGMENT || entry->txid.origin == mtm_my_id())
 		return;
 	slot = find_slot(entry);
