@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.4.6"
-#define MTM_PRODUCT_VERSION	10406
+#define MTM_VERSION			"1.4.7"
+#define MTM_PRODUCT_VERSION	10407
 
 #endif							/* VERSION_H */

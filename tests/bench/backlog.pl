@@ -6,7 +6,8 @@
 # The applier of node 3 is stopped while they are committed, and then measured alone.
 #	--previous	by turns with another build, installed for the PostgreSQL whose programs are in PGBIN
 #	--cold		the table is in no cache; MTM_TEST_DIR has to be on a disk
-# Prints medians of its processor time and of the time by the clock, for one transaction.
+# Prints medians of its processor time and of the time by the clock, for one transaction, and
+# of the ratios of each round.
 
 use strict;
 use warnings;
@@ -70,9 +71,14 @@ if (defined $options{previous})
 my %results;
 for my $round (1 .. $options{rounds})
 {
-	push @{ $results{$_} }, measure($cluster{$_}) for sort keys %cluster;
+	push @{ $results{$_} }, measure($cluster{$_}) for $round % 2 ? sort keys %cluster : reverse sort keys %cluster;
 }
 for my $name (sort keys %results)
 {
 	printf "%-8s %6.1f us of processor, %6.1f us by the clock\n", $name, map { my $i = $_; median(map { $_->[$i] } @{ $results{$name} }) } 0, 1;
+}
+if ($results{previous})
+{
+	my @ratios = sort { $a <=> $b } map { $results{present}[$_][0] / $results{previous}[$_][0] } 0 .. $options{rounds} - 1;
+	printf "processor, present to previous: %.2f (rounds: %.2f to %.2f)\n", median(@ratios), @ratios[ 0, -1 ];
 }

@@ -45,7 +45,7 @@ reads_from_disk(void)
 
 /* false: H2 */
 static bool
-read_for_change(const MtmChange *change, MemoryContext context, int *pages)
+read_for_change(const MtmChange *change, int *pages)
 {
 	MtmTableLink *link;
 	MtmTable   *table;
@@ -55,7 +55,7 @@ read_for_change(const MtmChange *change, MemoryContext context, int *pages)
 		case MTM_CHANGE_UPDATE:
 		case MTM_CHANGE_DELETE:
 		case MTM_CHANGE_LOCK:
-			table = mtm_table_open(change->rel, context, &link);
+			table = mtm_table_open(change->rel, &link);
 			*pages += mtm_lookup_ahead(table, link, change);
 			return true;
 		case MTM_CHANGE_INSERT:
@@ -69,7 +69,7 @@ read_for_change(const MtmChange *change, MemoryContext context, int *pages)
 }
 
 void
-mtm_read_ahead(uint64 from, uint64 upto, MemoryContext context)
+mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 {
 	/* a batch may end before upto */
 	static uint64 done_upto = 0;
@@ -85,7 +85,6 @@ mtm_read_ahead(uint64 from, uint64 upto, MemoryContext context)
 	{
 		struct wire_entry entry;
 		MtmEntryStream stream;
-		MtmChangeReader *reader;
 		MtmChange	change;
 
 		done_upto = index;
@@ -95,14 +94,13 @@ mtm_read_ahead(uint64 from, uint64 upto, MemoryContext context)
 			break;
 		mtm_apply_note_entry(index, &entry.txid);
 		mtm_entries_stream(&stream, &entry, index);
-		reader = mtm_change_reader_create(context, mtm_entries_stream_read, &stream);
+		mtm_change_reader_restart(reader, &stream);
 		while (go_on && mtm_change_read(reader, &change))
 		{
 			CHECK_FOR_INTERRUPTS();
-			go_on = read_for_change(&change, context, &pages);
+			go_on = read_for_change(&change, &pages);
 			MemoryContextReset(mtm_change_context);
 		}
-		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(old);
 	PopActiveSnapshot();

@@ -65,7 +65,7 @@ typedef struct Batch
 	uint64		rows;
 	uint64		bytes;
 	TimestampTz commit_time;	/* of the last transaction */
-	bool		open;			/* local transaction was started */
+	MtmChangeReader *reader;	/* of all its entries; NULL: no local transaction was started */
 	MtmTwoPhase two_phase;		/* how it ends, if not with COMMIT */
 } Batch;
 
@@ -208,17 +208,16 @@ static void
 apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 {
 	MtmEntryStream stream;
-	MtmChangeReader *reader;
 	MtmChange	change;
 
 	mtm_apply_note_entry(index, &entry->txid);
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);
 	mtm_entries_stream(&stream, entry, index);
-	reader = mtm_change_reader_create(entry_context, mtm_entries_stream_read, &stream);
+	mtm_change_reader_restart(batch->reader, &stream);
 
 	MemoryContextSwitchTo(mtm_change_context);
-	while (mtm_change_read(reader, &change))
+	while (mtm_change_read(batch->reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
 		batch->rows += mtm_apply_change(&change, batch_context, &batch->two_phase);
@@ -226,7 +225,6 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	}
 	mtm_rows_end_entry();
 	MemoryContextSwitchTo(batch_context);
-	mtm_change_reader_free(reader);
 	MemoryContextReset(mtm_change_context);
 	MemoryContextReset(entry_context);
 	PopActiveSnapshot();
@@ -298,8 +296,8 @@ open_batch(uint64 from, uint64 upto, Batch *batch)
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 	mtm_tables_begin_batch(batch_context);
-	batch->open = true;
-	mtm_read_ahead(from, upto, entry_context);
+	batch->reader = mtm_change_reader_create(batch_context, mtm_entries_stream_read, NULL);
+	mtm_read_ahead(from, upto, batch->reader);
 }
 
 /*
@@ -341,7 +339,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 				batch->last = index;
 				break;
 			}
-			if (!batch->open)
+			if (batch->reader == NULL)
 				open_batch(index, alone ? index : Min(upto, index + max_entries - 1), batch);
 			apply_entry(index, &entry, batch);
 			if (alone)
@@ -350,7 +348,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 		batch->last = index;
 	}
 
-	if (batch->open)
+	if (batch->reader != NULL)
 	{
 		mtm_tables_close_all();
 		mtm_apply_commit(batch->last, batch->commit_time, &batch->two_phase);

@@ -88,8 +88,8 @@ extern void mtm_entries_close(void);
 
 /* ---- pages that will be needed (ahead.c) ---- */
 
-/* In a new batch, which is to have these entries; context is reset */
-extern void mtm_read_ahead(uint64 from, uint64 upto, MemoryContext context);
+/* In a new batch, which is to have these entries; with its reader */
+extern void mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader);
 
 /* ---- the share of the CPU (pace.c) ---- */
 

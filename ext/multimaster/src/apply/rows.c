@@ -18,8 +18,12 @@
  *	   checked against this entry's, is met there and not missed.
  * R4. Inserts into one table that follow each other are kept and put into the heap
  *	   together, as COPY does: one WAL record a page, not one a row.  Whoever looks at
- *	   rows, closes tables, changes the writer or settings, or tells how far this
- *	   transaction has come calls mtm_rows_see_own_changes() first.
+ *	   rows, changes the writer or settings, or tells how far this transaction has come
+ *	   calls mtm_rows_see_own_changes() first.
+ * R5. They stay kept while rows of other tables are updated, deleted and locked, and from one
+ *	   entry of a batch to the next, where nobody can tell: a batch becomes visible at once.
+ *	   Users' code could tell, which the origin announces (capture/row_settings.c), and so
+ *	   could logical decoding.  Nor are they kept past their entry where R3 has to check them.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +32,7 @@
 #include "access/table.h"
 #include "access/tableam.h"
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "catalog/index.h"
 #include "commands/trigger.h"
 #include "executor/nodeModifyTable.h"
@@ -60,6 +65,9 @@ static List *rechecks = NIL;
 /* Changes were made since the active snapshot's command id was set */
 static bool own_changes = false;
 
+/* R5: this entry has announced users' code */
+static bool runs_code = false;
+
 /* R4: as many as COPY keeps */
 #define KEPT_ROWS		1000
 #define KEPT_BYTES		65535
@@ -72,6 +80,11 @@ static struct
 	uint64		generation;		/* ... as it was opened then */
 	int			n;				/* rows */
 	Size		bytes;
+	struct
+	{
+		uint64		index;
+		struct wire_txid txid;
+	}			entry[KEPT_ROWS];	/* of each, for whoever is told of a conflict or an error */
 }			kept;
 
 static void insert_kept(void);
@@ -82,20 +95,53 @@ mtm_rows_begin_entry(MemoryContext context)
 	entry_context = context;
 	rechecks = NIL;
 	own_changes = false;
+	runs_code = false;
+	mtm_tables_set_writer(InvalidOid);
+}
+
+void
+mtm_rows_run_code_as(Oid role)
+{
+	/* what is kept of the rows before has its own writer and settings */
+	mtm_rows_see_own_changes();
+	runs_code = true;
+	mtm_tables_set_writer(role);
+}
+
+void
+mtm_rows_before_close(void)
+{
+	if (kept.n == 0)
+		return;
+	/* between entries there is none */
+	PushActiveSnapshot(GetLatestSnapshot());
+	insert_kept();
+	PopActiveSnapshot();
+}
+
+void
+mtm_rows_forget(void)
+{
 	kept.n = 0;
 	kept.bytes = 0;
-	mtm_tables_set_writer(InvalidOid);
+}
+
+/* What has been written is seen by what follows */
+static void
+next_command(void)
+{
+	if (!own_changes)
+		return;
+	CommandCounterIncrement();
+	UpdateActiveSnapshotCommandId();
+	own_changes = false;
 }
 
 void
 mtm_rows_see_own_changes(void)
 {
 	insert_kept();
-	if (!own_changes)
-		return;
-	CommandCounterIncrement();
-	UpdateActiveSnapshotCommandId();
-	own_changes = false;
+	next_command();
 }
 
 static void
@@ -251,20 +297,28 @@ fill_indexes(MtmTable *table, TupleTableSlot *slot)
 		put_off(table, slot, recheck);
 }
 
+static void
+move_to_entry_of(int row)
+{
+	mtm_apply_position.index = kept.entry[row].index;
+	mtm_apply_position.txid = kept.entry[row].txid;
+}
+
 /* R4 */
 static void
 insert_kept(void)
 {
 	MtmTable   *table = kept.table;
 	int			n = kept.n;
-	MtmApplyPosition position = mtm_apply_position;
+	MtmApplyPosition position;
 	MtmOwnerSwitch save;
 	MemoryContext old;
 
 	if (n == 0)
 		return;
-	kept.n = 0;
-	kept.bytes = 0;
+	mtm_rows_forget();
+	position = mtm_apply_position;
+	move_to_entry_of(0);
 	mtm_apply_position.change = MTM_CHANGE_INSERT;
 	mtm_apply_position.nspname = NameStr(table->key.nspname);
 	mtm_apply_position.relname = NameStr(table->key.relname);
@@ -286,6 +340,7 @@ insert_kept(void)
 	for (int i = 0; i < n; i++)
 	{
 		ResetPerTupleExprContext(table->estate);
+		move_to_entry_of(i);
 		fill_indexes(table, table->kept[i]);
 		ExecClearTuple(table->kept[i]);
 	}
@@ -326,6 +381,8 @@ keep_insert(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	compute_generated(table, link, slot, CMD_INSERT, false);
 	/* the change's memory is used again */
 	ExecMaterializeSlot(slot);
+	kept.entry[kept.n].index = mtm_apply_position.index;
+	kept.entry[kept.n].txid = mtm_apply_position.txid;
 	kept.n++;
 	for (int i = 0; i < change->rel->natts; i++)
 		kept.bytes += change->new_values[i].len;
@@ -532,7 +589,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	MemoryContext old;
 	bool		triggers;
 
-	table = mtm_table_open(change->rel, entry_context, &link);
+	table = mtm_table_open(change->rel, &link);
 	mtm_apply_position.relid = RelationGetRelid(table->rel);
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	triggers = (table->relinfo->ri_TrigDesc != NULL && change->kind != MTM_CHANGE_LOCK);
@@ -541,8 +598,15 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 		mtm_early_give_up("it fires triggers");
 
 	/* a trigger may look at what came before; and merge/ whether the row is there */
-	if (change->kind != MTM_CHANGE_INSERT || triggers || mtm_shared->eventual)
+	if (triggers || mtm_shared->eventual)
 		mtm_rows_see_own_changes();
+	else if (change->kind != MTM_CHANGE_INSERT)
+	{
+		/* R5 */
+		if (kept.table == table || runs_code || XLogLogicalInfoActive())
+			insert_kept();
+		next_command();
+	}
 	else if (kept.table != table)
 		insert_kept();
 
@@ -624,7 +688,10 @@ mtm_rows_end_entry(void)
 {
 	ListCell   *lc;
 
-	mtm_rows_see_own_changes();
+	/* R5 */
+	if (kept.n > 0 && (runs_code || kept.table->checks_late))
+		insert_kept();
+	next_command();
 	foreach(lc, rechecks)
 		run_recheck(lfirst(lc));
 	rechecks = NIL;

@@ -54,6 +54,11 @@ extern void mtm_rows_begin_entry(MemoryContext entry_context);
 extern void mtm_rows_apply(const MtmChange *change);
 /* Constraint checks that wait for the end of the transaction */
 extern void mtm_rows_end_entry(void);
+/* The rows that follow in this entry run users' code, and were written by this role */
+extern void mtm_rows_run_code_as(Oid role);
+/* For tables.c: rows that are kept (R4) go into their table; or nowhere, after an abort */
+extern void mtm_rows_before_close(void);
+extern void mtm_rows_forget(void);
 /* Let what this transaction changed so far be seen by what follows */
 extern void mtm_rows_see_own_changes(void);
 

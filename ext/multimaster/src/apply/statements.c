@@ -173,9 +173,7 @@ use_row_settings(const MtmChange *change)
 	const char **values = NULL;
 	int			n = mtm_custom_settings(&names, &values);
 
-	/* what is kept of the rows before has its own */
-	mtm_rows_see_own_changes();
-	mtm_tables_set_writer(get_role_oid(change->role, true));
+	mtm_rows_run_code_as(get_role_oid(change->role, true));
 	for (int i = 0; i < n; i++)
 	{
 		if (values[i][0] != '\0' && !is_named(change, names[i]))

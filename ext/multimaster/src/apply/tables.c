@@ -29,6 +29,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
+#include "utils/memutils.h"
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
@@ -54,6 +55,7 @@ mtm_tables_begin_batch(MemoryContext context)
 void
 mtm_tables_forget(void)
 {
+	mtm_rows_forget();
 	tables = NULL;
 	batch_context = NULL;
 	generation++;
@@ -86,6 +88,7 @@ mtm_tables_close_all(void)
 	HASH_SEQ_STATUS seq;
 	MtmTable   *table;
 
+	mtm_rows_before_close();
 	generation++;
 	if (tables == NULL)
 		return;
@@ -211,6 +214,8 @@ prepare_executor(MtmTable *table)
 		table->indices_open = true;
 	}
 	table->not_enforced = not_enforced(table->relinfo);
+	for (i = 0; i < table->relinfo->ri_NumIndices; i++)
+		table->checks_late |= !table->relinfo->ri_IndexRelationDescs[i]->rd_index->indimmediate;
 	table->has_generated = desc->constr != NULL && desc->constr->has_generated_stored;
 	table->new_slot = table_slot_create(rel, &table->estate->es_tupleTable);
 	table->old_slot = table_slot_create(rel, &table->estate->es_tupleTable);
@@ -284,15 +289,16 @@ open_table(const MtmChangeRelation *rel)
  * here.
  */
 static MtmTableLink *
-make_link(MtmChangeRelation *rel, MtmTable *table, MemoryContext entry_context)
+make_link(MtmChangeRelation *rel, MtmTable *table)
 {
+	MemoryContext context = GetMemoryChunkContext(rel);
 	TupleDesc	desc = RelationGetDescr(table->rel);
-	MtmTableLink *link = MemoryContextAllocZero(entry_context, sizeof(MtmTableLink));
+	MtmTableLink *link = MemoryContextAllocZero(context, sizeof(MtmTableLink));
 	int			matched = 0;
 	int			i;
 	int			j;
 
-	link->source = MemoryContextAlloc(entry_context, sizeof(int) * Max(desc->natts, 1));
+	link->source = MemoryContextAlloc(context, sizeof(int) * Max(desc->natts, 1));
 	for (i = 0; i < desc->natts; i++)
 	{
 		Form_pg_attribute att = TupleDescAttr(desc, i);
@@ -334,13 +340,13 @@ make_link(MtmChangeRelation *rel, MtmTable *table, MemoryContext entry_context)
 }
 
 MtmTable *
-mtm_table_open(MtmChangeRelation *rel, MemoryContext entry_context, MtmTableLink **link)
+mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link)
 {
 	MtmTableLink *l = rel->apply_state;
 
 	if (l == NULL || l->generation != generation)
 	{
-		l = make_link(rel, open_table(rel), entry_context);
+		l = make_link(rel, open_table(rel));
 		rel->apply_state = l;
 	}
 	*link = l;

@@ -34,6 +34,7 @@ typedef struct MtmTable
 	EPQState	epq;			/* with triggers */
 	bool		indices_open;
 	List	   *not_enforced;	/* OIDs of unique indexes that let duplicates in */
+	bool		checks_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
 	TupleTableSlot *old_slot;	/* row found; holds a buffer pin until cleared */
 	TupleTableSlot *new_slot;
@@ -66,7 +67,7 @@ typedef struct MtmTable
 	ExprState **defaults;
 } MtmTable;
 
-/* A relation as one transaction declares it, against the local table */
+/* A relation as transactions declare it, against the local table */
 typedef struct MtmTableLink
 {
 	uint64		generation;		/* stale when tables were closed since */
@@ -76,8 +77,7 @@ typedef struct MtmTableLink
 } MtmTableLink;
 
 /* Open the table of this change, or what is open already */
-extern MtmTable *mtm_table_open(MtmChangeRelation *rel, MemoryContext entry_context,
-								MtmTableLink **link);
+extern MtmTable *mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link);
 
 /* The rows that follow in this entry were written by this role */
 extern void mtm_tables_set_writer(Oid role);

@@ -71,14 +71,13 @@ typedef struct MtmChangeValue
 
 typedef struct MtmChangeRelation
 {
-	uint32		number;			/* within the transaction, from 0 */
 	const char *nspname;
 	const char *relname;
 	int			natts;
 	const char **attname;
 	bool	   *key;			/* column is part of the replica identity */
 	bool		whole_row;		/* no identity index: old rows travel whole */
-	void	   *apply_state;	/* the applier's; NULL at first */
+	void	   *apply_state;	/* the applier's, in the memory context of this; NULL at first */
 } MtmChangeRelation;
 
 typedef struct MtmLockedRelation
@@ -168,6 +167,8 @@ typedef struct MtmChangeReader MtmChangeReader;
  * the next call.  Malformed input: ereport(ERROR, ERRCODE_DATA_CORRUPTED). */
 extern MtmChangeReader *mtm_change_reader_create(MemoryContext context, MtmChangeSource source,
 												 void *arg);
+/* On to another stream of that source.  What it declares as an earlier one did is the same relation */
+extern void mtm_change_reader_restart(MtmChangeReader *reader, void *arg);
 extern bool mtm_change_read(MtmChangeReader *reader, MtmChange *change);
 extern void mtm_change_reader_free(MtmChangeReader *reader);
 

@@ -24,6 +24,16 @@
 #include "wire_bytes.h"
 
 #define FIRST_BUFFER_BYTES	(64 * 1024)
+/* So many declarations are recognized when they come again */
+#define KNOWN_RELATIONS		32
+
+/* A relation, and the bytes that have declared it, into which its names point */
+typedef struct Declaration
+{
+	MtmChangeRelation *rel;
+	const char *bytes;
+	size_t		len;
+} Declaration;
 
 struct MtmChangeReader
 {
@@ -39,6 +49,9 @@ struct MtmChangeReader
 	MtmChangeRelation **relations;	/* by number */
 	uint32		n_relations;
 	uint32		max_relations;
+
+	Declaration known[KNOWN_RELATIONS];	/* of this stream and earlier ones */
+	int			n_known;
 
 	/* arrays of the change that was returned last, grown as needed */
 	MtmChangeValue *old_values;
@@ -230,23 +243,31 @@ mtm_change_reader_create(MemoryContext context, MtmChangeSource source, void *ar
 }
 
 void
+mtm_change_reader_restart(MtmChangeReader *reader, void *arg)
+{
+	reader->arg = arg;
+	reader->len = reader->pos = 0;
+	reader->n_relations = 0;
+}
+
+void
 mtm_change_reader_free(MtmChangeReader *reader)
 {
 	MemoryContextDelete(reader->context);
 }
 
-static void
-read_relation(MtmChangeReader *reader, Body *body)
+/* The rest of the record.  In the reader's context */
+static MtmChangeRelation *
+new_relation(MtmChangeReader *reader, Body *body)
 {
-	MemoryContext old = MemoryContextSwitchTo(reader->context);
 	MtmChangeRelation *rel = palloc0(sizeof(*rel));
+	size_t		len = body->end - body->p;
+	const char *bytes = memcpy(palloc(len), body->p, len);
 	uint32		natts;
 
-	rel->number = get_number(body);
-	if (rel->number != reader->n_relations)
-		corrupted("A relation is declared out of order.");
-	rel->nspname = pstrdup(get_string(body));
-	rel->relname = pstrdup(get_string(body));
+	*body = (Body) {bytes, bytes + len};
+	rel->nspname = get_string(body);
+	rel->relname = get_string(body);
 	rel->whole_row = get_flag(body);
 	natts = get_count(body);
 	if (natts > MaxTupleAttributeNumber)
@@ -256,7 +277,7 @@ read_relation(MtmChangeReader *reader, Body *body)
 	rel->key = palloc(sizeof(*rel->key) * Max(natts, 1));
 	for (uint32 i = 0; i < natts; i++)
 	{
-		rel->attname[i] = pstrdup(get_string(body));
+		rel->attname[i] = get_string(body);
 		rel->key[i] = get_flag(body);
 	}
 
@@ -266,6 +287,39 @@ read_relation(MtmChangeReader *reader, Body *body)
 		reader->old_values = palloc(sizeof(MtmChangeValue) * reader->max_values);
 		reader->new_values = palloc(sizeof(MtmChangeValue) * reader->max_values);
 	}
+	if (reader->n_known < KNOWN_RELATIONS)
+		reader->known[reader->n_known++] = (Declaration) {rel, bytes, len};
+	return rel;
+}
+
+/* The rest of the record, if that has come before; else NULL */
+static MtmChangeRelation *
+known_relation(const MtmChangeReader *reader, Body *body)
+{
+	for (int i = 0; i < reader->n_known; i++)
+	{
+		const Declaration *known = &reader->known[i];
+
+		if (known->len == (size_t) (body->end - body->p) && memcmp(known->bytes, body->p, known->len) == 0)
+		{
+			body->p = body->end;
+			return known->rel;
+		}
+	}
+	return NULL;
+}
+
+static void
+read_relation(MtmChangeReader *reader, Body *body)
+{
+	MemoryContext old = MemoryContextSwitchTo(reader->context);
+	MtmChangeRelation *rel;
+
+	if (get_number(body) != reader->n_relations)
+		corrupted("A relation is declared out of order.");
+	rel = known_relation(reader, body);
+	if (rel == NULL)
+		rel = new_relation(reader, body);
 
 	if (reader->n_relations == reader->max_relations)
 	{
