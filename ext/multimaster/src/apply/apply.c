@@ -308,6 +308,7 @@ static void
 apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 {
 	uint64		index;
+	bool		only_fragments = true;
 
 	batch->last = from - 1;
 	for (index = from; index <= upto; index++)
@@ -326,6 +327,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || batch->bytes >= BATCH_MAX_BYTES))
 			break;
+		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
 		if (index > noted_upto)
 		{
 			noted_upto = index;
@@ -357,8 +359,9 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 	}
 	else if (batch->last > mtm_turn_applied())
 	{
-		/* passed over: nothing in it is to be committed */
-		mtm_turn_record(batch->last);
+		/* passed over: nothing in it is to be committed (turn.c, T4) */
+		if (!only_fragments)
+			mtm_turn_record(batch->last);
 		mtm_turn_end_commit(batch->last);
 	}
 	mtm_early_sweep();
