@@ -4,10 +4,10 @@
  *		Pre-vote, votes, change of role (dissertation 3.4, 4.2.3, 9.6).
  *
  * Two ways lead to an election.  The timer: nothing heard from a leader for
- * T..2T.  The link: the leader's connection was closed, then the pre-vote
- * begins after a few milliseconds, and those whose own link is closed as well
- * do not hold it up.  Either way nobody raises its term before a majority said
- * that it would vote for it.
+ * T..1.5T, so that a new one is at work within 2T.  The link: the leader's
+ * connection was closed, then the pre-vote begins after a few milliseconds, and
+ * those whose own link is closed as well do not hold it up.  Either way nobody
+ * raises its term before a majority said that it would vote for it.
  *
  * Repeated attempts wait longer each time, from a few milliseconds up to T: a
  * split vote, or a pre-vote that arrived before its receiver saw the link
@@ -56,7 +56,7 @@ raft_reset_election_timer(struct raft *r, uint64_t now_ms)
 {
 	const uint64_t timeout_ms = r->opt.election_timeout_ms;
 
-	r->election_due_ms = now_ms + timeout_ms + raft_random(r, timeout_ms + 1) +
+	r->election_due_ms = now_ms + timeout_ms + raft_random(r, timeout_ms / 2 + 1) +
 		referee_handicap(r, timeout_ms);
 }
 

@@ -162,7 +162,7 @@ struct raft_log_ops
 struct raft_options
 {
 	uint8_t		id;
-	uint32_t	election_timeout_ms;	/* a follower waits T..2T at random */
+	uint32_t	election_timeout_ms;	/* a follower waits T..1.5T at random */
 	uint32_t	heartbeat_ms;
 	uint32_t	max_inflight_bytes;		/* per peer, sent but not acknowledged */
 	uint32_t	max_inflight_msgs;

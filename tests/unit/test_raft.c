@@ -150,6 +150,27 @@ the_longer_log_stands_when_asked(void **state)
 	assert_int_equal(m.r.election_due_ms, due_ms);
 }
 
+/* The whole election is to be over within 2T, which users are told */
+static void
+silence_is_waited_out_at_random(void **state)
+{
+	uint64_t	shortest = UINT64_MAX;
+	uint64_t	longest = 0;
+
+	follow(2, TERMS(3, 5));
+	for (unsigned i = 0; i < 200; i++)
+	{
+		uint64_t	wait_ms;
+
+		recv(&m, append_msg(1, 5, 2, 5, 0, 0, NULL));
+		wait_ms = raft_next_due(&m.r) - m.now;
+		shortest = wait_ms < shortest ? wait_ms : shortest;
+		longest = wait_ms > longest ? wait_ms : longest;
+	}
+	assert_in_range(shortest, T, T + T / 10);
+	assert_in_range(longest, T + T / 2 - T / 10, T + T / 2);
+}
+
 static void
 a_heard_leader_is_kept(void **state)
 {
@@ -985,6 +1006,7 @@ main(void)
 		cmocka_unit_test(votes_of_strangers_do_not_count),
 		cmocka_unit_test(only_voters_stand),
 		cmocka_unit_test(the_longer_log_stands_when_asked),
+		cmocka_unit_test(silence_is_waited_out_at_random),
 		cmocka_unit_test(a_heard_leader_is_kept),
 		cmocka_unit_test(only_a_complete_log_gets_votes),
 		cmocka_unit_test(one_vote_per_term),
