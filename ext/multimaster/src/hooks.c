@@ -137,11 +137,16 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 static pg_attribute_hot void
 object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
 {
+	bool		changes = access != OAT_FUNCTION_EXECUTE && access != OAT_NAMESPACE_SEARCH;
+
 	/* before the first name is looked up */
 	mtm_reads_object_access(access);
-	mtm_own_extension_object_access(access, class, object, arg);
+	if (changes)
+		mtm_own_extension_object_access(access, class, object, arg);
 	if (prev_object_access)
 		prev_object_access(access, class, object, sub, arg);
+	if (!changes)
+		return;
 	/* what others refuse has not happened */
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);

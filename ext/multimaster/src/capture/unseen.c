@@ -241,7 +241,8 @@ concerned(void)
 pg_attribute_hot void
 mtm_unseen_check(void)
 {
-	if (!concerned())
+	/* without an XID it has written nothing, and the server has no counts to ask for */
+	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || !concerned())
 		return;
 	for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
 	{

@@ -72,7 +72,7 @@ is_change(ObjectAccessType access, void *arg)
 		(access == OAT_POST_CREATE && !((ObjectAccessPostCreate *) arg)->is_internal);
 }
 
-pg_attribute_hot void
+void
 mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, void *arg)
 {
 	if (is_change(access, arg) && object >= FirstNormalObjectId && !creating_extension &&

@@ -162,7 +162,7 @@ keep_extension(Oid extension)
 				 errhint("To take the server out of the cluster first: SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
 }
 
-pg_attribute_hot void
+void
 mtm_touched_object_access(ObjectAccessType access, Oid class, Oid object, int sub)
 {
 	if (class == ExtensionRelationId && access == OAT_DROP && mtm_capture_active())

@@ -264,12 +264,5 @@ mtm_journal_transaction(XactEvent event)
 		if (event == XACT_EVENT_COMMIT)
 			mtm_journal_tell_news();
 	}
-	if (j->writes[mtm_my_procno])
-	{
-		SpinLockAcquire(&j->mutex);
-		j->writes[mtm_my_procno] = false;
-		SpinLockRelease(&j->mutex);
-		if (j->closed_by != 0)
-			ConditionVariableBroadcast(&j->gate_changed);
-	}
+	mtm_journal_leave();
 }

@@ -25,6 +25,9 @@
 #define LOOK_MIN_MS		100
 #define LOOK_MAX_MS		1000
 
+/* As writes[] has it for this process; a transaction that only reads need not look there */
+static bool entered = false;
+
 /* Does anybody wait for this transaction who has to get on before the tables are opened? */
 static bool
 is_deadlock(void)
@@ -62,7 +65,7 @@ mtm_journal_enter(void)
 	bool		waits = false;
 	long		look_ms = LOOK_MIN_MS;
 
-	if (mtm_am_merging || j->writes[mtm_my_procno])
+	if (mtm_am_merging || entered)
 		return;
 	/* it may have been closed before the server started */
 	mtm_journal_load();
@@ -73,7 +76,7 @@ mtm_journal_enter(void)
 		SpinLockAcquire(&j->mutex);
 		open = (j->closed_by == 0 && j->unsettled == 0) || j->allowed == MyProcPid;
 		if (open)
-			j->writes[mtm_my_procno] = true;
+			entered = j->writes[mtm_my_procno] = true;
 		SpinLockRelease(&j->mutex);
 		if (open)
 			break;
@@ -93,4 +96,18 @@ mtm_journal_enter(void)
 	}
 	if (waits)
 		ConditionVariableCancelSleep();
+}
+
+pg_attribute_hot void
+mtm_journal_leave(void)
+{
+	MtmJournal *j = mtm_journal;
+
+	if (!entered)
+		return;
+	SpinLockAcquire(&j->mutex);
+	entered = j->writes[mtm_my_procno] = false;
+	SpinLockRelease(&j->mutex);
+	if (j->closed_by != 0)
+		ConditionVariableBroadcast(&j->gate_changed);
 }

@@ -93,6 +93,10 @@ typedef struct MtmShared
 	/* The applied index is known: turn.c and its like have begun */
 	volatile bool turn_ready;
 
+	/* The applier is not to let entries gather (turn/gather.c).  Changed with the turn's mutex;
+	 * each statement reads it without, so it is on the page of what else each reads */
+	volatile bool applier_wanted;
+
 	/* Latches: written once by each process at start, read without lock */
 	volatile int worker_procno;
 	volatile int applier_procno;

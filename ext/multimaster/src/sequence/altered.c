@@ -241,11 +241,10 @@ relation_altered(Oid relid)
 	}
 }
 
-pg_attribute_hot void
+void
 mtm_sequence_object_access(ObjectAccessType access, Oid class, Oid object, int sub)
 {
-	if (access == OAT_FUNCTION_EXECUTE || access == OAT_NAMESPACE_SEARCH || sub != 0 ||
-		!mtm_capture_active())
+	if (sub != 0 || !mtm_capture_active())
 		return;
 	if (class == NamespaceRelationId && access == OAT_POST_ALTER)
 		touch_schema(object);

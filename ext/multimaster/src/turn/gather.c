@@ -29,11 +29,11 @@ mtm_turn_hurry(void)
 	bool		wake;
 
 	/* a busy node's sessions only read this, but for once in a period */
-	if (s == NULL || s->wanted || mtm_am_applier)
+	if (s == NULL || mtm_shared->applier_wanted || mtm_am_applier)
 		return;
 	SpinLockAcquire(&s->mutex);
 	wake = s->gathering;
-	s->wanted = true;
+	mtm_shared->applier_wanted = true;
 	s->gathering = false;
 	SpinLockRelease(&s->mutex);
 	if (wake)
@@ -55,12 +55,13 @@ mtm_turn_let_gather(void)
 	if (now_ms - period_began_ms >= PERIOD_MS)
 	{
 		/* G1 */
-		pays = !s->wanted && (applied - applied_then) * MOST_APART_MS >= now_ms - period_began_ms;
-		s->wanted = false;
+		pays = !mtm_shared->applier_wanted &&
+			(applied - applied_then) * MOST_APART_MS >= now_ms - period_began_ms;
+		mtm_shared->applier_wanted = false;
 		period_began_ms = now_ms;
 		applied_then = applied;
 	}
-	gathering = pays && !s->wanted && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
+	gathering = pays && !mtm_shared->applier_wanted && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
 		s->decided == applied && mtm_shared->node_state == ORDER_NODE_ONLINE;
 	s->gathering = gathering;
 	SpinLockRelease(&s->mutex);

@@ -130,7 +130,6 @@ typedef struct MtmTurn
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
 	bool		gathering;		/* the applier is not to be woken (gather.c) */
-	volatile bool wanted;		/* ... nor to sleep so; may be read without it */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
 
