@@ -6,17 +6,25 @@
  * Each hook and callback is taken once, here.  What other libraries have put there
  * runs last, unless said otherwise.
  *
+ * A plain transaction is a session's that has only read, with queries that call built-in
+ * functions.  No module has kept anything of it, so none is told that it commits: that
+ * would cost a small SELECT 2 % of its time.  Every other way into this library takes
+ * an XID, or sets mtm_involved: the hooks below, and the signal of turn/doom.c.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/objectaccess.h"
 #include "executor/executor.h"
 #include "fmgr.h"
 #include "libpq/auth.h"
+#include "miscadmin.h"
 #include "optimizer/planner.h"
 #include "storage/proc.h"
+#include "tcop/pquery.h"
 #include "tcop/utility.h"
 #include "utils/rel.h"
 #include "utils/resowner.h"
@@ -95,6 +103,7 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 		pstmt, query_string, read_only_tree, context, params, query_env, dest, qc, utility_steps
 	};
 
+	mtm_involved = true;
 	utility_steps[0] (&call);
 }
 
@@ -139,6 +148,9 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 {
 	bool		changes = access != OAT_FUNCTION_EXECUTE && access != OAT_NAMESPACE_SEARCH;
 
+	if (changes ||
+		(access == OAT_FUNCTION_EXECUTE && (object >= FirstGenbkiObjectId || mtm_is_patched(object))))
+		mtm_involved = true;
 	/* before the first name is looked up */
 	mtm_reads_object_access(access);
 	if (changes)
@@ -165,12 +177,20 @@ needs_fmgr(Oid function)
 static void
 around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 {
+	mtm_involved = true;
 	mtm_extension_function(event, function);
 	if (prev_fmgr)
 		prev_fmgr(event, function, private);
 }
 
 /* ---- transactions ---- */
+
+static inline bool
+is_plain(void)
+{
+	return !mtm_involved && MyBackendType == B_BACKEND && mtm_read_consistency != MTM_READ_STRONG &&
+		!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mtm_writeset_is_empty();
+}
 
 /*
  * PostgreSQL calls the youngest callback first, so those of other libraries come
@@ -179,6 +199,9 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 static pg_attribute_hot void
 transaction(XactEvent event, void *arg)
 {
+	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
+		return;
+	mtm_involved = true;
 	/* other nodes wait for it */
 	mtm_journal_transaction(event);
 	mtm_agree_transaction(event);
@@ -199,6 +222,7 @@ transaction(XactEvent event, void *arg)
 static void
 subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId parent, void *arg)
 {
+	mtm_involved = true;
 	mtm_notify_subtransaction(event);
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);
@@ -208,10 +232,12 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 static pg_attribute_hot void
 resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *arg)
 {
-	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level)
+	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level || !mtm_involved)
 		return;
 	mtm_commit_locks_released(commit);
 	mtm_early_locks_released(commit);
+	/* a statement that commits on its way goes on in the next transaction */
+	mtm_involved = ActivePortal != NULL;
 }
 
 /* ---- rows that are written (capture/table_am.c) ---- */

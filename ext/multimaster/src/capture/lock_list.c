@@ -276,7 +276,7 @@ mtm_lock_list_finish_prepare(void)
 	}
 }
 
-pg_attribute_hot void
+void
 mtm_lock_list_reset(void)
 {
 	finished = false;

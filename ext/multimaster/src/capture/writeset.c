@@ -444,7 +444,7 @@ mtm_writeset_read(void *buf, size_t size)
 	return n;
 }
 
-pg_attribute_hot void
+void
 mtm_writeset_reset(void)
 {
 	if (file != 0)

@@ -92,7 +92,7 @@ mtm_patch(const void *target, const void *content, size_t size, const char *what
 static Oid	patched[MAX_PATCHED];
 static int	n_patched = 0;
 
-bool
+pg_attribute_hot bool
 mtm_is_patched(Oid function)
 {
 	for (int i = 0; i < n_patched; i++)

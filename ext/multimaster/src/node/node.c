@@ -20,6 +20,8 @@ bool		mtm_am_early_applier = false;
 bool		mtm_am_builder = false;
 bool		mtm_am_merging = false;
 
+volatile sig_atomic_t mtm_involved = true;
+
 MtmApplyPosition mtm_apply_position;
 bool		mtm_applier_step = false;
 
@@ -47,7 +49,7 @@ mtm_log_epoch(void)
 	return pg_atomic_read_u64(&mtm_shared->log_epoch);
 }
 
-pg_attribute_hot bool
+bool
 mtm_capture_active(void)
 {
 	return mtm_shared != NULL && mtm_shared->my_id != 0 && !mtm_am_applier && !mtm_am_builder &&

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include <signal.h>
+
 #include "../../../../core/wire/wire.h"
 
 /* Are this database's changes replicated by this process?  False in the
@@ -23,6 +25,10 @@ extern bool mtm_am_applier;
 extern bool mtm_am_early_applier;
 /* ... in an asynchronous cluster.  For its own statements it is no applier for a moment */
 extern bool mtm_am_merging;
+
+/* A module may have something to do when this transaction commits (hooks.c).  So it is with a
+ * process's first one, which clears what the last owner of its PGPROC has left */
+extern volatile sig_atomic_t mtm_involved;
 
 /* What such a process is at, for messages and for rules that depend on it */
 typedef struct MtmApplyPosition

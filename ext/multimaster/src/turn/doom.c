@@ -243,6 +243,7 @@ doom_signal_handler(SIGNAL_ARGS)
 {
 	int			save_errno = errno;
 
+	mtm_involved = true;
 	if (mtm_txn_doomed())
 	{
 		MtmDoomInfo *info = &doom_infos[mtm_my_procno];
@@ -261,7 +262,8 @@ doom_signal_handler(SIGNAL_ARGS)
 /*
  * D1: local transaction ids count by backend id, the marks stand by PGPROC.  The
  * next backend with this PGPROC may come to the same number.  Our lxid is gone
- * from the PGPROC by now, so nobody marks it any more.
+ * from the PGPROC by now, so nobody marks it any more.  A plain transaction (hooks.c)
+ * that has committed before the signal came leaves its mark to a later one.
  */
 static void
 forget_mark(void)
@@ -278,7 +280,7 @@ forget_mark(void)
 	SpinLockRelease(&slot->mutex);
 }
 
-pg_attribute_hot void
+void
 mtm_doom_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
