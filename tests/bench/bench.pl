@@ -9,6 +9,7 @@
 #	physical	streaming replication to two standbys, ANY 1, remote_apply
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
+#	ungrouped	as cluster, without group commit
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
 #	apart		two nodes that write without asking each other
 #	alone		one of two such nodes, while the other is away
@@ -158,7 +159,7 @@ my $stock_server = MtmServer->new(conf => \@settings);
 my %system = (stock => { directories => [ $stock_server->{data} ], uris => sub { $stock_server->uri },
 	all => [ $stock_server->uri ], settle => sub { } });
 my @others = split /,/, $options{systems};
-my @cluster = (set => [ map { s/ //gr } @settings ]);
+my @set = map { s/ //gr } @settings;
 for my $name (@others)
 {
 	progress("$name: is made");
@@ -166,22 +167,22 @@ for my $name (@others)
 	{
 		$system{$name} = physical();
 	}
-	elsif ($name eq 'cluster' || $name eq 'spread')
+	elsif ($name eq 'cluster' || $name eq 'spread' || $name eq 'ungrouped')
 	{
-		my $three = MtmCluster->new(@cluster);
+		my $three = MtmCluster->new(set => [ @set, $name eq 'ungrouped' ? 'multimaster.max_commit_delay=0' : () ]);
 		$system{$name} = of_cluster($three);
-		$system{$name}{uris} = $name eq 'cluster' ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
+		$system{$name}{uris} = $name ne 'spread' ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
 	elsif ($name eq 'previous')
 	{
 		local $ENV{PGBIN} = $options{previous} // die "--systems previous needs --previous\n";
-		my $cluster = MtmCluster->new(@cluster);
+		my $cluster = MtmCluster->new(set => \@set);
 		$system{$name} = of_cluster($cluster);
 		$system{$name}{uris} = sub { chosen_node($cluster) };
 	}
 	elsif ($name eq 'apart' || $name eq 'alone')
 	{
-		my $cluster = MtmCluster->new(@cluster, nodes => 2, mode => 'eventual');
+		my $cluster = MtmCluster->new(set => \@set, nodes => 2, mode => 'eventual');
 		$system{$name} = of_cluster($cluster);
 		$system{$name}{uris} = sub { on_tcp($cluster->uri(1)) };
 	}
@@ -238,12 +239,12 @@ my $series = 0;
 
 sub pgbench_arguments
 {
-	my ($workload, $clients, $seconds, $conflicts) = @_;
+	my ($workload, $clients, $seconds, $conflicts, $threads) = @_;
 	$series++;
 
 	# pgbench takes a statement for prepared although its transaction has to be repeated
 	return (@{ $arguments{$workload} // die "unknown workload $workload\n" }, '-n', '-M', $conflicts ? 'extended' : 'prepared', '-c', $clients,
-		'-j', $clients > 1 ? 2 : 1, '-T', $seconds, '--max-tries=100', '-s', $options{scale}, '-D', 'n=0', '-D',
+		'-j', min($clients, $threads // 2), '-T', $seconds, '--max-tries=100', '-s', $options{scale}, '-D', 'n=0', '-D',
 		'base=' . ($series * 1_000_000_000_000));
 }
 
@@ -304,11 +305,13 @@ sub start_clients
 	my @uris = $system->{uris}->();
 	my @places = grep { $_->{clients} > 0 }
 		map { { uri => $uris[$_], clients => int(($clients + $#uris - $_) / @uris) } } 0 .. $#uris;
+	# Each pgbench has one at least.  More than the other systems' two would take the servers' processors
+	my $threads = @places > 1 ? 1 : 2;
 	my $run = { name => $name, system => $system, places => \@places, log => File::Temp->newdir, turns => [], cpu => 0, switches => 0 };
 	for my $place (@places)
 	{
 		$place->{pid} = open $place->{out}, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'),
-			pgbench_arguments($workload, $place->{clients}, 86400, @places > 1 && $workload eq 'tpcb'), '--log',
+			pgbench_arguments($workload, $place->{clients}, 86400, @places > 1 && $workload eq 'tpcb', $threads), '--log',
 			'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
 			"--log-prefix=$run->{log}/log", $place->{uri} or die "fork: $!";
 		$running{ $place->{pid} } = $place->{out};
@@ -485,7 +488,7 @@ for my $cell (@cells)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', previous => '#c9a227', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', previous => '#c9a227', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);
