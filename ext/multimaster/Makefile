@@ -12,7 +12,7 @@ PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/co
 # Each statement passes dozens of our functions.  They call each other directly, not through the
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
 PG_CFLAGS = -fno-semantic-interposition -fno-plt
-# What even a SELECT passes is marked pg_attribute_hot, and so lies on a few pages instead of one
+# What each query or commit passes is marked pg_attribute_hot, and so lies on a few pages instead of one
 # for each module.  This does the same for their variables: it puts the large ones apart.
 PG_CFLAGS += -fdata-sections
 SHLIB_LINK_INTERNAL = $(libpq)

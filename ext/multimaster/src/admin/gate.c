@@ -197,7 +197,7 @@ mtm_gate_authentication(const Port *port)
 }
 
 /* G1: no hook can tell yet what is replicated */
-void
+pg_attribute_hot void
 mtm_gate_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_PRE_COMMIT || MyBackendType != B_BACKEND || mtm_shared == NULL ||

@@ -46,7 +46,7 @@ end_sessions(void)
 }
 
 /* Raises no error and asks for no memory */
-void
+pg_attribute_hot void
 mtm_agree_transaction(XactEvent event)
 {
 	if (closed && (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE))

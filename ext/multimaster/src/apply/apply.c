@@ -241,7 +241,7 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 /* ---- one batch ---- */
 
 /* A2 */
-void
+pg_attribute_hot void
 mtm_apply_transaction(XactEvent event)
 {
 	if ((event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) && commit_upto != 0)

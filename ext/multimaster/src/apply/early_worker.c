@@ -458,7 +458,7 @@ leave_slot(MtmEarlyState state)
 }
 
 /* W5.  Raises no error and asks for no memory */
-void
+pg_attribute_hot void
 mtm_early_locks_released(bool commit)
 {
 	if (in_commit && commit)

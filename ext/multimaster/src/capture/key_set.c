@@ -381,7 +381,7 @@ mtm_key_set_truncate(uint32 mark)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_key_set_reset(void)
 {
 	if (lowest_seen != MTM_SEEN_AT_PROPOSAL)

@@ -276,7 +276,7 @@ mtm_lock_list_finish_prepare(void)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_lock_list_reset(void)
 {
 	finished = false;

@@ -444,7 +444,7 @@ mtm_writeset_read(void *buf, size_t size)
 	return n;
 }
 
-void
+pg_attribute_hot void
 mtm_writeset_reset(void)
 {
 	if (file != 0)

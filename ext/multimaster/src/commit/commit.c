@@ -590,7 +590,7 @@ mtm_commit_done(XLogRecPtr lsn)
 	mtm_latency_count(&commit_began, &turn_came);
 }
 
-void
+pg_attribute_hot void
 mtm_commit_forget(bool in_log)
 {
 	mtm_truth_end();
@@ -689,7 +689,7 @@ wait_when_detached(void)
 	MemoryContextRegisterResetCallback(TopTransactionContext, &callback);
 }
 
-void
+pg_attribute_hot void
 mtm_commit_transaction(XactEvent event)
 {
 	bool		in_log;
@@ -757,7 +757,7 @@ mtm_commit_transaction(XactEvent event)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_commit_locks_released(bool commit)
 {
 	if (!after_commit.pending || after_commit.prepared)

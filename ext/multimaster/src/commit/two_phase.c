@@ -563,14 +563,14 @@ finish_prepared(const char *given, bool commit)
 	current.finished = true;
 }
 
-void
+pg_attribute_hot void
 mtm_two_phase_pre_commit(void)
 {
 	if (current.finished)
 		mtm_truth_begin(tell_finished);
 }
 
-void
+pg_attribute_hot void
 mtm_two_phase_end(void)
 {
 	current.flags = 0;

@@ -70,7 +70,7 @@ mtm_worker_wake_at_commit(void)
 	wake_at_commit = true;
 }
 
-void
+pg_attribute_hot void
 mtm_build_transaction(XactEvent event)
 {
 	if (!wake_at_commit || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))

@@ -295,7 +295,7 @@ be_alone_no_more(void)
 	has_lock = false;
 }
 
-void
+pg_attribute_hot void
 mtm_ddl_fence_transaction(XactEvent event)
 {
 	switch (event)

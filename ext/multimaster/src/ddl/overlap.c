@@ -429,7 +429,7 @@ mtm_overlap_propose(void)
 	mine.since = ring->end;
 }
 
-void
+pg_attribute_hot void
 mtm_overlap_let_pass(void)
 {
 	if (!mine.has_ring)
@@ -441,7 +441,7 @@ mtm_overlap_let_pass(void)
 }
 
 /* Raises no error and asks for no memory */
-void
+pg_attribute_hot void
 mtm_overlap_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)

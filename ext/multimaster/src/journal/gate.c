@@ -98,7 +98,7 @@ mtm_journal_enter(void)
 		ConditionVariableCancelSleep();
 }
 
-void
+pg_attribute_hot void
 mtm_journal_leave(void)
 {
 	MtmJournal *j = mtm_journal;

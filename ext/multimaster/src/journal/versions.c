@@ -111,7 +111,7 @@ make_room(uint32 n)
 }
 
 /* Raises no error and asks for no memory */
-void
+pg_attribute_hot void
 mtm_versions_forget(void)
 {
 	if (n_rows == 0)

@@ -360,7 +360,7 @@ settle(Oid relid, const char *nspname, const char *relname, const MtmPosition *k
 	mtm_position_put(nspname, relname, &pos);
 }
 
-void
+pg_attribute_hot void
 mtm_sequence_pre_commit(void)
 {
 	MemoryContext old;
@@ -417,7 +417,7 @@ mtm_sequence_pre_commit(void)
 	MemoryContextSwitchTo(old);
 }
 
-void
+pg_attribute_hot void
 mtm_sequence_end(void)
 {
 	/* it goes with the transaction's */

@@ -280,7 +280,7 @@ forget_mark(void)
 	SpinLockRelease(&slot->mutex);
 }
 
-void
+pg_attribute_hot void
 mtm_doom_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)

@@ -251,7 +251,7 @@ mtm_reads_object_access(ObjectAccessType access)
 	}
 }
 
-void
+pg_attribute_hot void
 mtm_reads_transaction(XactEvent event)
 {
 	if (mtm_read_consistency == MTM_READ_STRONG &&

@@ -275,7 +275,7 @@ mtm_txn_seen_now(void)
 	return mtm_turn_applied();
 }
 
-void
+pg_attribute_hot void
 mtm_txn_forget_seen(void)
 {
 	MtmTxnSlot *slot = mtm_my_slot();
