@@ -9,7 +9,7 @@ OBJS = $(SRCS:.c=.o)
 
 CORE = ../../core
 PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/compat/minor.h
-# Each statement passes dozens of our functions.  They call each other directly, not through the
+# Each commit passes dozens of our functions.  They call each other directly, not through the
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
 PG_CFLAGS = -fno-semantic-interposition -fno-plt
 # What each query or commit passes is marked pg_attribute_hot, and so lies on a few pages instead of one

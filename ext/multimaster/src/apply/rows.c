@@ -689,7 +689,7 @@ mtm_rows_end_entry(void)
 	ListCell   *lc;
 
 	/* R5 */
-	if (kept.n > 0 && (runs_code || kept.table->checks_late))
+	if (kept.n > 0 && (runs_code || kept.table->has_checked_late))
 		insert_kept();
 	next_command();
 	foreach(lc, rechecks)

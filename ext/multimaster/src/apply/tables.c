@@ -215,7 +215,7 @@ prepare_executor(MtmTable *table)
 	}
 	table->not_enforced = not_enforced(table->relinfo);
 	for (i = 0; i < table->relinfo->ri_NumIndices; i++)
-		table->checks_late |= !table->relinfo->ri_IndexRelationDescs[i]->rd_index->indimmediate;
+		table->has_checked_late |= !table->relinfo->ri_IndexRelationDescs[i]->rd_index->indimmediate;
 	table->has_generated = desc->constr != NULL && desc->constr->has_generated_stored;
 	table->new_slot = table_slot_create(rel, &table->estate->es_tupleTable);
 	table->old_slot = table_slot_create(rel, &table->estate->es_tupleTable);

@@ -34,7 +34,7 @@ typedef struct MtmTable
 	EPQState	epq;			/* with triggers */
 	bool		indices_open;
 	List	   *not_enforced;	/* OIDs of unique indexes that let duplicates in */
-	bool		checks_late;	/* has a deferrable unique or exclusion constraint */
+	bool		has_checked_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
 	TupleTableSlot *old_slot;	/* row found; holds a buffer pin until cleared */
 	TupleTableSlot *new_slot;

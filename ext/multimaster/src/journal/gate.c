@@ -25,7 +25,7 @@
 #define LOOK_MIN_MS		100
 #define LOOK_MAX_MS		1000
 
-/* As writes[] has it for this process; a transaction that only reads need not look there */
+/* As writes[] has it for this process; a commit in a synchronous cluster need not look there */
 static bool entered = false;
 
 /* Does anybody wait for this transaction who has to get on before the tables are opened? */

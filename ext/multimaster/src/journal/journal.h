@@ -263,7 +263,7 @@ extern bool mtm_wait_merged(int node, merge_version position, int64 timeout_ms);
 
 /* Before the first row that a transaction changes: waits while they are closed */
 extern void mtm_journal_enter(void);
-/* At the end of every transaction */
+/* At the end of a transaction, whether it has entered or not */
 extern void mtm_journal_leave(void);
 
 /* When this transaction is visible, the exchange process is to read mtm.members again */

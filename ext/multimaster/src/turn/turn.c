@@ -23,8 +23,8 @@
  *	   fragments, the cluster's configuration, lines drawn by its nodes and
  *	   transactions that wrote nothing have none.  What the applier passes over, it
  *	   records as the origin's position itself, in its turn; what a backend has left
- *	   unrecorded, when it is idle.  So it does with fragments: they are kept up to their
- *	   entry anyway, and each record has the WAL flushed.
+ *	   unrecorded, when it is idle.  Fragments, too, wait for that or for the next record:
+ *	   they are kept up to their entry anyway, and each record has the WAL flushed.
  *
  *-------------------------------------------------------------------------
  */
