@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.4.7"
-#define MTM_PRODUCT_VERSION	10407
+#define MTM_VERSION			"1.5.0"
+#define MTM_PRODUCT_VERSION	10500
 
 #endif							/* VERSION_H */

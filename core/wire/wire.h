@@ -33,7 +33,7 @@
 #include "../raft/raft.h"
 
 #define WIRE_VERSION		2	/* of messages: the newest that this build speaks */
-#define WIRE_ENTRY_VERSION	1	/* of log entries: the same */
+#define WIRE_ENTRY_VERSION	2	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
 #define WIRE_MAX_PAYLOAD	(256 * 1024)	/* changes in one log entry */
@@ -88,8 +88,16 @@ struct wire_entry
 	uint32_t	n_keys;
 	const uint8_t *keys;		/* n_keys encoded keys: wire_get_key() */
 	uint32_t	len;			/* changes */
+	uint32_t	plain_len;		/* data is a block of LZ4 that expands to so many; 0: is plain */
 	const void *data;
 };
+
+/* Size of an entry's changes as they are applied */
+static inline uint32_t
+wire_entry_plain_len(const struct wire_entry *e)
+{
+	return e->plain_len != 0 ? e->plain_len : e->len;
+}
 
 /* Upper bound of the encoded size */
 extern size_t wire_entry_size(const struct wire_entry *e);

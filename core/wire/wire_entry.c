@@ -14,6 +14,9 @@
  *	FRAGMENT	fragment_no u32 | data length u32 | data
  *	EPOCH		settled_below u64
  *
+ * Version 2 is for those whose data is compressed: plain length u32, which is greater,
+ * follows the data length.  All others are written in version 1.
+ *
  * A key is hash u64 | mode u8, with KEY_HAS_SEEN in mode when seen u64 follows,
  * which is so when it differs from the entry's.  There is one encoding for each
  * entry: whatever decodes, encodes to the same bytes, but for the unused ones.  These
@@ -32,6 +35,10 @@
 #define TXN_FIRST_FRAGMENT	(PREFIX_SIZE + 8)
 #define TXN_SIZE			(PREFIX_SIZE + 44)
 #define FRAGMENT_SIZE		(PREFIX_SIZE + 8)
+#define PLAIN_LEN_SIZE		4
+
+#define PLAIN_VERSION		1
+#define COMPRESSED_VERSION	2
 
 #define KEY_HAS_SEEN		0x80
 #define KEY_MAX_SIZE		17
@@ -39,7 +46,7 @@
 #define ALL_FLAGS			(WIRE_TXN_WAIT_ALL | WIRE_TXN_DDL | WIRE_TXN_LARGE | \
 							 WIRE_TXN_PREPARE | WIRE_TXN_FINISH)
 
-_Static_assert(TXN_SIZE + WIRE_MAX_KEYS * KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
+_Static_assert(TXN_SIZE + PLAIN_LEN_SIZE + WIRE_MAX_KEYS * KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
 			   "the largest entry must fit");
 
 static bool
@@ -50,10 +57,35 @@ prefix_is_valid(const struct wire_entry *e)
 		e->txid.origin >= 1 && e->txid.origin <= RAFT_MAX_MEMBERS;
 }
 
+static bool
+lengths_are_valid(const struct wire_entry *e)
+{
+	if (e->plain_len == 0)
+		return e->len <= WIRE_MAX_PAYLOAD;
+	return e->kind != WIRE_ENTRY_EPOCH && e->len > 0 && e->len < e->plain_len && e->plain_len <= WIRE_MAX_PAYLOAD;
+}
+
+static void
+encode_lengths(struct bytes_out *out, const struct wire_entry *e)
+{
+	bytes_out32(out, e->len);
+	if (e->plain_len != 0)
+		bytes_out32(out, e->plain_len);
+}
+
+static bool
+decode_lengths(struct bytes_in *in, struct wire_entry *e, bool compressed)
+{
+	e->len = bytes_in32(in);
+	if (compressed)
+		e->plain_len = bytes_in32(in);
+	return in->ok && compressed == (e->plain_len != 0) && lengths_are_valid(e);
+}
+
 size_t
 wire_entry_size(const struct wire_entry *e)
 {
-	return TXN_SIZE + (size_t) e->n_keys * KEY_MAX_SIZE + e->len;
+	return TXN_SIZE + PLAIN_LEN_SIZE + (size_t) e->n_keys * KEY_MAX_SIZE + e->len;
 }
 
 static void
@@ -92,13 +124,13 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 {
 	struct bytes_out out = bytes_out(buf, size);
 
-	if (!prefix_is_valid(e) || e->n_keys > WIRE_MAX_KEYS || e->len > WIRE_MAX_PAYLOAD)
+	if (!prefix_is_valid(e) || e->n_keys > WIRE_MAX_KEYS || !lengths_are_valid(e))
 		return 0;
 
 	bytes_out8(&out, e->kind);
 	bytes_out8(&out, e->flags);
 	bytes_out8(&out, e->txid.origin);
-	bytes_out8(&out, WIRE_ENTRY_VERSION - 1);
+	bytes_out8(&out, (e->plain_len != 0 ? COMPRESSED_VERSION : PLAIN_VERSION) - 1);
 	bytes_out32(&out, e->txid.epoch);
 	bytes_out64(&out, e->txid.number);
 	bytes_out32(&out, e->attempt);
@@ -112,14 +144,14 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 			bytes_out64(&out, (uint64_t) e->commit_time_us);
 			bytes_out32(&out, e->n_fragments);
 			bytes_out32(&out, e->n_keys);
-			bytes_out32(&out, e->len);
+			encode_lengths(&out, e);
 			for (uint32_t i = 0; i < e->n_keys; i++)
 				encode_key(&out, &keys[i], e->seen);
 			bytes_out_raw(&out, e->data, e->len);
 			break;
 		case WIRE_ENTRY_FRAGMENT:
 			bytes_out32(&out, e->fragment_no);
-			bytes_out32(&out, e->len);
+			encode_lengths(&out, e);
 			bytes_out_raw(&out, e->data, e->len);
 			break;
 		case WIRE_ENTRY_EPOCH:
@@ -133,12 +165,14 @@ bool
 wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 {
 	struct bytes_in in = bytes_in(buf, len);
+	unsigned	version;
 
 	memset(e, 0, sizeof(*e));
 	e->kind = bytes_in8(&in);
 	e->flags = bytes_in8(&in);
 	e->txid.origin = bytes_in8(&in);
-	if (bytes_in8(&in) != WIRE_ENTRY_VERSION - 1)
+	version = bytes_in8(&in) + 1u;
+	if (version > (e->kind == WIRE_ENTRY_EPOCH ? PLAIN_VERSION : COMPRESSED_VERSION))
 		return false;
 	e->txid.epoch = bytes_in32(&in);
 	e->txid.number = bytes_in64(&in);
@@ -155,8 +189,7 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 			e->commit_time_us = (int64_t) bytes_in64(&in);
 			e->n_fragments = bytes_in32(&in);
 			e->n_keys = bytes_in32(&in);
-			e->len = bytes_in32(&in);
-			if (!in.ok || e->n_keys > WIRE_MAX_KEYS || e->len > WIRE_MAX_PAYLOAD)
+			if (!decode_lengths(&in, e, version == COMPRESSED_VERSION) || e->n_keys > WIRE_MAX_KEYS)
 				return false;
 			e->keys = in.p;
 			for (uint32_t i = 0; i < e->n_keys; i++)
@@ -169,8 +202,7 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 			break;
 		case WIRE_ENTRY_FRAGMENT:
 			e->fragment_no = bytes_in32(&in);
-			e->len = bytes_in32(&in);
-			if (!in.ok || e->len > WIRE_MAX_PAYLOAD)
+			if (!decode_lengths(&in, e, version == COMPRESSED_VERSION))
 				return false;
 			break;
 		case WIRE_ENTRY_EPOCH:

@@ -16,7 +16,7 @@ PG_CFLAGS = -fno-semantic-interposition -fno-plt
 # for each module.  This does the same for their variables: it puts the large ones apart.
 PG_CFLAGS += -fdata-sections
 SHLIB_LINK_INTERNAL = $(libpq)
-SHLIB_LINK = -Wl,-Bsymbolic-functions,--sort-section=alignment $(CORE)/libmtmcore.a -lcrypto -lmicrohttpd
+SHLIB_LINK = -Wl,-Bsymbolic-functions,--sort-section=alignment $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
 # a change of a header rebuilds everything: simple, and never wrong
 ALL_HEADERS = $(wildcard src/*.h src/*/*.h $(CORE)/*/*.h)
 

@@ -61,6 +61,7 @@ try_entry(const uint8_t *data, size_t len)
 	if (!wire_entry_decode(&e, data, len))
 		return;
 	demand(e.n_keys <= WIRE_MAX_KEYS && e.len <= WIRE_MAX_PAYLOAD, "limits of an entry");
+	demand(wire_entry_plain_len(&e) >= e.len && wire_entry_plain_len(&e) <= WIRE_MAX_PAYLOAD, "plain length");
 	keys = reserve(e.n_keys * sizeof(*keys));
 	again = reserve(len);
 	demand(wire_entry_keys(&e, keys, e.n_keys), "keys of a decoded entry");

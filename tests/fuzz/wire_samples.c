@@ -111,6 +111,8 @@ sample_entry(uint64_t *rng, uint8_t kind, struct entry_sample *s)
 		e->fragment_no = some32(rng);
 	if (kind != WIRE_ENTRY_EPOCH)
 		e->len = some_data(rng, s->data);
+	if (e->len > 0 && sample_below(rng, 3) == 0)
+		e->plain_len = e->len + 1 + sample_below(rng, WIRE_MAX_PAYLOAD - e->len);
 	e->data = s->data;
 }
 

@@ -12,6 +12,8 @@ use Test::More;
 
 my $c = MtmCluster->new(
 	set => [ 'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=64MB', 'multimaster.large_transaction_wait=10min',
+		# the rows are to fill the log
+		'multimaster.writeset_compression=off',
 		# with two nodes of three, a stall is no lost majority
 		'multimaster.heartbeat_recv_timeout=10s' ]);
 my $segment = 16 * 1024 * 1024;

@@ -10,7 +10,9 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.log_keep_size=16MB', 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min' ]);
+	set => [ 'multimaster.log_keep_size=16MB', 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min',
+		# the rows are to fill the log
+		'multimaster.writeset_compression=off' ]);
 
 $c->query(1, 'CREATE TABLE b (id int PRIMARY KEY, s text)');
 $c->sync;

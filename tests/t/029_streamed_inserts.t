@@ -77,11 +77,11 @@ sub stream_half
 
 sub finishes
 {
-	my ($s, $gate, $name) = @_;
+	my ($s, $gate, $name, $width) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	$gate->close;
 	is($s->received_state(120), '', $name);
-	return $c->everywhere_is('SELECT count(*), count(DISTINCT id), min(length(s)) FROM t', "$ROWS|$ROWS|400", 'all nodes have its rows');
+	return $c->everywhere_is('SELECT count(*), count(DISTINCT id), min(length(s)) FROM t', "$ROWS|$ROWS|" . ($width // 400), 'all nodes have its rows');
 }
 
 # The rows of an attempt that was given up would stand before
@@ -194,14 +194,14 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	is(in_turn(), 0, 'and is applied before its turn');
 }
 
-# S3
+# S3.  The others' 76 MB would be within the limit if its own 19 MB counted as they are before compression
 {
 	new_table();
-	my ($s, $gate) = stream_half('others write much');
-	$c->query(2, "UPDATE other SET s = repeat('$_', 1900)") for 1 .. 4;
+	my ($s, $gate) = stream_half('others write much', insert('works(g)') =~ s/400/1900/r);
+	$c->query(2, "SET multimaster.writeset_compression = off; UPDATE other SET s = repeat('$_', 1900)") for 1 .. 4;
 	ends_elsewhere('the log is not kept for it beyond half of max_log_size');
 	is(count_in_log(1, 'too much of the log is kept'), 1, 'which its node says');
-	finishes($s, $gate, 'it commits all the same');
+	finishes($s, $gate, 'it commits all the same', 1900);
 }
 
 {

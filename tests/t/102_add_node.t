@@ -140,7 +140,7 @@ ok(wait_for(60, sub { psql_ok(there(1), 'SELECT count(*) FROM pg_stat_wal_receiv
 $c->query(1, 'CREATE TABLE bulk (a int, b text)');
 my $position = psql_ok(there(1), 'SELECT mtm.applied_index()');
 ok(poll_until(180, sub {
-	$c->query(1, "INSERT INTO bulk SELECT i, repeat(md5(i::text), 30) FROM generate_series(1, 8000) i");
+	$c->query(1, "SET multimaster.writeset_compression = off; INSERT INTO bulk SELECT i, repeat(md5(i::text), 30) FROM generate_series(1, 8000) i");
 	my ($leader) = $c->query(1, 'SELECT leader_id FROM mtm.status()');
 	$c->query($leader, 'SELECT log_first FROM mtm.status()') > $position + 1;
 }), 'the others forget what comes next');

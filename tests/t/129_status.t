@@ -53,7 +53,7 @@ says(qr/fails\.\n/, 'they are back');
 # --- lost ----------------------------------------------------------------
 
 $c->kill(3);
-$c->query(1, "INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, 1000) i");
+$c->query(1, "SET multimaster.writeset_compression = off; INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, 1000) i");
 says(qr/^2 of 3 nodes are online: .* Node 3 is not online\.\n/, 'one is lost');
 is($code, 4, 'exit code');
 says(qr/^ +3 +unknown +voter +\d+ kB, [1-9][\d.]* s /m, 'how far it is behind');

@@ -381,6 +381,20 @@ sub data_directory
 	return $self->{data}{$node} //= ($self->try_anyway($node, 'SHOW data_directory'))[0];
 }
 
+# How often a node's replicated log has these bytes
+sub count_in_entries
+{
+	my ($self, $node, $bytes) = @_;
+	my $count = 0;
+	for my $segment (glob $self->data_directory($node) . '/pg_multimaster/log/*.seg')
+	{
+		open my $f, '<:raw', $segment or die "$segment: $!";
+		my $content = do { local $/; <$f> };
+		$count += () = $content =~ /\Q$bytes\E/g;
+	}
+	return $count;
+}
+
 sub log
 {
 	my ($self, $node) = @_;

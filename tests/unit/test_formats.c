@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/version.h"
 #include "log/log_format.h"
 #include "log_test.h"
@@ -183,6 +184,45 @@ test_entries(void **state)
 	buf[3]++;
 	assert_int_equal(wire_entry_version(buf, len), 2);
 	assert_int_equal(wire_entry_version(buf, 10), 0);
+	assert_false(wire_entry_decode(&back, buf, len));
+}
+
+/* Version 2 */
+static void
+test_compressed_entries(void **state)
+{
+	static const struct cert_key key = {.hash = 0x21,.mode = CERT_NO_KEY_UPDATE,.seen = 7};
+	static const uint32_t bad[] = {0, 2, 3, WIRE_MAX_PAYLOAD + 1};
+	struct wire_entry e = {
+		.kind = WIRE_ENTRY_TXN,.txid = {.origin = 3,.epoch = 4,.number = 5},.attempt = 6,.seen = 7,
+		.commit_time_us = -2,.n_keys = 1,.len = 3,.plain_len = 0x108,.data = "xyz"
+	};
+	struct wire_entry back;
+	uint8_t		buf[256];
+	size_t		len;
+
+	len = wire_entry_encode(&e, &key, buf, sizeof(buf));
+	assert_bytes("a compressed transaction", buf, len,
+				 "01000301040000000500000000000000060000000000000000000000000000000000000007000000"
+				 "00000000feffffffffffffff0000000001000000030000000801000021000000000000000278797a");
+	e.kind = WIRE_ENTRY_FRAGMENT;
+	e.fragment_no = 7;
+	len = wire_entry_encode(&e, NULL, buf, sizeof(buf));
+	assert_bytes("a compressed fragment", buf, len,
+				 "020003010400000005000000000000000600000007000000030000000801000078797a");
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_int_equal(wire_entry_plain_len(&back), 0x108);
+
+	buf[3]++;
+	assert_false(wire_entry_decode(&back, buf, len));
+	buf[3]--;
+	for (unsigned i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+	{
+		bytes_put32(buf + 28, bad[i]);
+		assert_false(wire_entry_decode(&back, buf, len));
+	}
+	e.plain_len = e.len;
+	assert_int_equal(wire_entry_encode(&e, NULL, buf, sizeof(buf)), 0);
 }
 
 static void
@@ -292,6 +332,7 @@ main(void)
 		cmocka_unit_test(test_all_messages),
 		cmocka_unit_test(test_versions),
 		cmocka_unit_test(test_entries),
+		cmocka_unit_test(test_compressed_entries),
 		cmocka_unit_test(test_members),
 		cmocka_unit_test(test_log_files),
 		cmocka_unit_test(test_newer_files),

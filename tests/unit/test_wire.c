@@ -100,6 +100,7 @@ assert_same_entry(const struct wire_entry *a, const struct wire_entry *b)
 	assert_true(a->commit_time_us == b->commit_time_us);
 	assert_true(a->n_keys == b->n_keys);
 	assert_true(a->len == b->len);
+	assert_true(a->plain_len == b->plain_len);
 	assert_memory_equal(a->data, b->data, a->len);
 }
 
@@ -242,7 +243,8 @@ test_entry_bad_fields(void **state)
 	REFUSED_WITH(1, 0x20);		/* flags */
 	REFUSED_WITH(2, 0);			/* origin */
 	REFUSED_WITH(2, RAFT_MAX_MEMBERS + 1);
-	REFUSED_WITH(3, 1);			/* always 0 */
+	REFUSED_WITH(3, 1);			/* version: 2 has one more length */
+	REFUSED_WITH(3, 2);
 	REFUSED_WITH(56, 0);		/* number of keys */
 	REFUSED_WITH(56, 2);
 	REFUSED_WITH(59, 0x80);

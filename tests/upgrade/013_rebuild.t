@@ -12,10 +12,7 @@ use Test::More;
 
 plan skip_all => why_not() if why_not();
 
-# Releases before 1.2 rebuild no node
-my ($old) = grep { $_->{version} =~ /^1\.[23]$/ } reverse MtmRelease->released;
-plan skip_all => 'neither release 1.2 nor 1.3 is among those that are tried' if !$old;
-
+my $old = MtmRelease->of('1.3');
 my $c = $old->cluster(nodes => 3);
 my @rebuild = ('node', 'rebuild', '--dir', $c->data_directory(2), '--from', $c->uri(1), '--pgbin', $old->{bin}, '--yes', '--force');
 

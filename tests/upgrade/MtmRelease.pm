@@ -1,7 +1,7 @@
 # Earlier releases, built from the repository's history, and the present build, each
 # in a copy of PostgreSQL of its own: nothing depends on what is installed.
 #
-#	my $old = MtmRelease->oldest;			# or ->released, a list
+#	my $old = MtmRelease->oldest;			# or ->of('1.4'); or ->released, a list
 #	my $new = MtmRelease->present;
 #	$old->{version}, $old->{bin}, $old->{mtm}, $old->{tree}
 #	my $c = $old->cluster(proxy => 1);		# MtmCluster on that release
@@ -42,11 +42,16 @@ sub _run
 
 sub _pg { my ($what) = @_; return _run($pg_config, "--$what"); }
 
+sub _all_commits
+{
+	open my $f, '<', "$here/releases" or die "$here/releases: $!";
+	return map { [split] } grep { /^\d/ } <$f>;
+}
+
 # The oldest and the last two; MTM_TEST_RELEASES=all: every one
 sub _commits
 {
-	open my $f, '<', "$here/releases" or die "$here/releases: $!";
-	my @all = map { [split] } grep { /^\d/ } <$f>;
+	my @all = _all_commits();
 	return @all if @all <= 3 || ($ENV{MTM_TEST_RELEASES} // '') eq 'all';
 	return @all[ 0, -2, -1 ];
 }
@@ -54,7 +59,7 @@ sub _commits
 # '', or why earlier releases can't be built here
 sub why_not
 {
-	for (_commits())
+	for (_all_commits())
 	{
 		my ($version, $commit) = @$_;
 		my ($code) = MtmCluster::run_program('git', '-c', 'safe.directory=*', '-C', $top, 'cat-file', '-e', "$commit^{tree}");
@@ -120,9 +125,17 @@ sub _install
 		__PACKAGE__;
 }
 
+sub of
+{
+	my ($class, $version) = @_;
+	my ($release) = grep { $_->[0] eq $version } _all_commits() or die "there is no release $version\n";
+	return $installed{$version} //= _install($version, _build(@$release), _installed());
+}
+
 sub released
 {
-	return map { $installed{ $_->[0] } //= _install($_->[0], _build(@$_), _installed()) } _commits();
+	my ($class) = @_;
+	return map { $class->of($_->[0]) } _commits();
 }
 
 # Compiles them for tests to come

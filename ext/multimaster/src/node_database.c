@@ -187,7 +187,7 @@ note_own_fragment(uint64 index, const struct raft_entry *entry)
 		wire_entry_peek(entry->data, entry->len, &kind, &txid) &&
 		kind == WIRE_ENTRY_FRAGMENT && txid.origin == mtm_shared->my_id &&
 		txid.epoch == mtm_shared->epoch && wire_entry_decode(&e, entry->data, entry->len))
-		mtm_txn_fragment_decided(txid.number, e.attempt, e.fragment_no, index);
+		mtm_txn_fragment_decided(txid.number, e.attempt, e.fragment_no, entry->len, index);
 }
 
 void

@@ -18,6 +18,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "../capture/capture.h"
 #include "../consensus/consensus.h"
 #include "member_change.h"
 
@@ -292,6 +293,31 @@ mtm_member_wait_for_kind(int id, int kind)
 }
 
 /*
+ * A learner that is to vote must be able to read whatever the log may come to hold.
+ * false: it has not told its release yet.
+ */
+static bool
+check_release_of_learner(int id)
+{
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	const MtmMemberStatus *m = &members[id];
+
+	mtm_members_copy(members);
+	if (m->id == 0 || m->kind != RAFT_LEARNER || !mtm_objects_are_since(MTM_COMPRESSION_SINCE))
+		return true;
+	/* until then it is that of who had the number before */
+	if (!m->connected)
+		return false;
+	if (m->product_version < MTM_COMPRESSION_SINCE)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the new member runs release %u.%u of multimaster, which cannot read this cluster's log",
+						m->product_version / 10000, m->product_version / 100 % 100),
+				 errhint("Install the release of the other nodes on that server, and restart it.")));
+	return true;
+}
+
+/*
  * change_member(id int, kind text, conninfo text): internal, for the leader.
  * "busy", or "done", index of the change, and where the log of a new member
  * begins: index, term, configuration in hexadecimal.
@@ -318,6 +344,8 @@ mtm_change_member_sql(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid member")));
+	if ((kinds[kind].kind == RAFT_VOTER || kinds[kind].kind == RAFT_REFEREE) && !check_release_of_learner(id))
+		PG_RETURN_TEXT_P(cstring_to_text("busy"));
 	switch (mtm_change_member(id, kinds[kind].kind, conninfo, &index, base))
 	{
 		case MTM_CHANGE_DONE:

@@ -233,7 +233,7 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	CommandCounterIncrement();
 
 	batch->transactions++;
-	batch->bytes += entry->len;
+	batch->bytes += wire_entry_plain_len(entry);
 	batch->commit_time = entry->commit_time_us;
 	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
 }
@@ -323,7 +323,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			(entry.len > 0 || (entry.flags & WIRE_TXN_LARGE));
 		alone = (entry.flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE |
 								WIRE_TXN_PREPARE | WIRE_TXN_FINISH)) != 0 ||
-			entry.len > ALONE_BYTES;
+			wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || batch->bytes >= BATCH_MAX_BYTES))
 			break;

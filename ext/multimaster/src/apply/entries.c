@@ -7,7 +7,7 @@
  * Three readers: one stands at the entry being applied, whose bytes must stay
  * valid while the others walk over the fragments that precede it, and the entries
  * that follow.  Memory is bounded by one log entry each, however large the
- * transaction.
+ * transaction.  A process reads one stream at a time: what is expanded has one buffer.
  *
  *-------------------------------------------------------------------------
  */
@@ -152,6 +152,15 @@ mtm_entries_stream_end(MtmEntryStream *stream, const struct wire_entry *entry, u
 	stream->index = index;
 }
 
+static void
+begin_piece(MtmEntryStream *stream, const struct wire_entry *entry, uint64 index)
+{
+	stream->data = mtm_plain_changes(entry);
+	if (stream->data == NULL)
+		malformed(index);
+	stream->len = wire_entry_plain_len(entry);
+}
+
 bool
 mtm_entries_next_fragment(MtmEntryStream *stream, uint64 limit)
 {
@@ -178,8 +187,7 @@ mtm_entries_next_fragment(MtmEntryStream *stream, uint64 limit)
 			fragment.fragment_no != stream->next_fragment)
 			continue;
 		stream->next_fragment++;
-		stream->data = fragment.data;
-		stream->len = fragment.len;
+		begin_piece(stream, &fragment, index);
 		return true;
 	}
 	return false;
@@ -193,8 +201,7 @@ mtm_entries_next_piece(MtmEntryStream *stream)
 
 	if ((entry->flags & WIRE_TXN_LARGE) == 0 || stream->next_fragment == entry->n_fragments)
 	{
-		stream->data = entry->data;
-		stream->len = entry->len;
+		begin_piece(stream, entry, stream->index);
 		stream->own = true;
 	}
 	else if (!mtm_entries_next_fragment(stream, stream->index))

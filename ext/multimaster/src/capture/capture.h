@@ -38,6 +38,7 @@
 
 #include "../node/node.h"
 #include "changes.h"
+#include "compression.h"
 #include "writeset.h"
 
 #define MTM_EXTENSION_SCHEMA "mtm"
@@ -329,6 +330,9 @@ extern void mtm_writeset_init(void);
 extern void mtm_writeset_begin(void);
 /* Make sure that the relation's declaration precedes what is appended next */
 extern void mtm_writeset_declare(MtmRelation *rel);
+/* For every relation that is declared?  One for which it held is not asked again, so there is
+ * one condition only: that of compression.c */
+extern bool mtm_writeset_holds_for_all(bool (*condition) (Oid relid));
 extern void mtm_writeset_append(const StringInfo change);
 /* Expressions of the rows that follow are evaluated by the current user, under this
  * search_path and mtm_row_settings() */

@@ -501,5 +501,6 @@ mtm_capture_init(void)
 	mtm_relation_init();
 	mtm_delta_init();
 	mtm_writeset_init();
+	mtm_compression_init();
 	wrap(routine);
 }

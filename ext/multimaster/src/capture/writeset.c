@@ -84,6 +84,7 @@ static int	unmarked = 0;
 static Declaration *declarations = NULL;
 static uint32 n_declarations = 0;
 static uint32 max_declarations = 0;
+static uint32 n_passed = 0;		/* the first so many: mtm_writeset_holds_for_all() */
 
 uint64
 mtm_writeset_size(void)
@@ -274,6 +275,14 @@ mtm_writeset_declare(MtmRelation *rel)
 	rel->declared = true;
 }
 
+bool
+mtm_writeset_holds_for_all(bool (*condition) (Oid relid))
+{
+	while (n_passed < n_declarations && condition(declarations[n_passed].rel->relid))
+		n_passed++;
+	return n_passed == n_declarations;
+}
+
 void
 mtm_writeset_note_path(const char *search_path)
 {
@@ -311,6 +320,7 @@ cut_back(uint64 size)
 		return;
 	while (n_declarations > 0 && declarations[n_declarations - 1].at >= size)
 		declarations[--n_declarations].rel->declared = false;
+	n_passed = Min(n_passed, n_declarations);
 	if (size <= in_file)
 	{
 		in_file = size;
@@ -456,6 +466,7 @@ mtm_writeset_reset(void)
 	}
 	while (n_declarations > 0)
 		declarations[--n_declarations].rel->declared = false;
+	n_passed = 0;
 	if (memory_size > KEEP_MEMORY_BYTES)
 	{
 		pfree(memory);

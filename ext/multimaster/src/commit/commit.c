@@ -333,6 +333,8 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	mtm_ship_read(data, left);
 	e.len = left;
 	e.data = data;
+	if (left >= MTM_COMPRESS_FROM_BYTES)
+		mtm_compress_changes(&e, palloc(left));
 	e.commit_time_us = now;
 	e.n_keys = n_keys;
 	keys = palloc(sizeof(*keys) * Max(n_keys, 1));
@@ -359,7 +361,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("the transaction's log entry is too large"),
-				 errdetail("It has %u keys and %u bytes of changes.", n_keys, e.len)));
+				 errdetail("It has %u keys and %u bytes of changes.", n_keys, wire_entry_plain_len(&e))));
 	if (sizeof(head) + len > mtm_ring_max_frame(mtm_turn->proposals))
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),

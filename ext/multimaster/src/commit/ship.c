@@ -177,14 +177,16 @@ send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, 
 		.fragment_no = fragment_no,.len = len
 	};
 	size_t		size = wire_entry_size(&e);
-	char	   *data = transaction_buffer(len + size);
+	char	   *data = transaction_buffer(2 * len + size);
+	char	   *encoded = data + 2 * len;
 
 	mtm_ship_read(data, len);
 	e.data = data;
-	size = wire_entry_encode(&e, NULL, data + len, size);
+	mtm_compress_changes(&e, data + len);
+	size = wire_entry_encode(&e, NULL, encoded, size);
 	if (size == 0)
 		elog(ERROR, "could not encode a fragment");
-	mtm_group_propose(&head, &e, data + len, size);
+	mtm_group_propose(&head, &e, encoded, size);
 }
 
 static uint64

@@ -26,6 +26,9 @@
 
 #define EXTENSION	"multimaster"
 
+/* The objects were seen committed in this release, and there is no way back */
+static uint32 at_least = 0;
+
 uint32
 mtm_release_of(const char *version)
 {
@@ -75,8 +78,6 @@ mtm_release_of_objects(void)
 bool
 mtm_objects_are_since(uint32 release)
 {
-	/* there is no way back */
-	static uint32 at_least = 0;
 	bool		committed = false;
 	uint32		now;
 
@@ -88,4 +89,10 @@ mtm_objects_are_since(uint32 release)
 	if (committed)
 		at_least = now;
 	return now >= release;
+}
+
+bool
+mtm_objects_stay_since(uint32 release)
+{
+	return mtm_objects_are_since(release) && at_least >= release;
 }

@@ -16,5 +16,7 @@ extern uint32 mtm_release_of(const char *version);
 extern uint32 mtm_release_of_objects(void);
 /* Are they of that release or a later one, at this moment?  Quick, once they are. */
 extern bool mtm_objects_are_since(uint32 release);
+/* The same, even if this transaction rolls back */
+extern bool mtm_objects_stay_since(uint32 release);
 
 #endif							/* MTM_RELEASE_H */

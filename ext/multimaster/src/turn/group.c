@@ -57,7 +57,7 @@ static bool
 may_wait(const struct wire_entry *entry)
 {
 	return entry->kind == WIRE_ENTRY_TXN && (entry->flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE)) == 0 &&
-		entry->len < LARGE_BYTES;
+		wire_entry_plain_len(entry) < LARGE_BYTES;
 }
 
 /* false: there was none, or this was the last */

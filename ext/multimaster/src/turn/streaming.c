@@ -100,7 +100,7 @@ watch_slot(int procno, uint32 passed_ms, uint64 kept_bytes)
 		why = "some of them did not reach the log";
 	else if (slot->waited_ms >= PATIENCE_MS)
 		why = "it waits for a lock or for its input";
-	else if (kept_bytes > (uint64) slot->n_fragments * MTM_FRAGMENT_BYTES + (uint64) mtm_max_log_size * 1024 * 1024 / 2)
+	else if (kept_bytes > slot->fragment_bytes + (uint64) mtm_max_log_size * 1024 * 1024 / 2)
 		why = "too much of the log is kept for it";
 	goes_on = slot->streaming && why == NULL;
 	if (!slot->streaming)

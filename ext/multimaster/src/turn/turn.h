@@ -65,6 +65,7 @@ typedef struct MtmTxnSlot
 	uint32		attempt;
 	bool		lost;			/* fragments of this attempt were lost */
 	uint32		n_fragments;	/* of this attempt, decided so far */
+	uint64		fragment_bytes; /* what they take in the log */
 	uint64		fragment_index; /* of the last of them */
 	bool		gave_up;		/* fragments get no entry; the log is yet to tell that */
 	bool		streaming;		/* sends fragments, and is not in COMMIT yet */
@@ -252,8 +253,9 @@ extern void mtm_txn_refuse(uint64 number);
 extern bool mtm_txn_ordered(uint64 number, uint64 index);
 /* It is its turn; false: its backend has left.  With the turn's mutex held. */
 extern bool mtm_txn_turn(int procno, uint64 index);
-/* A fragment got its index */
-extern void mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint64 index);
+/* A fragment of so many bytes got its index */
+extern void mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint32 bytes,
+									 uint64 index);
 extern void mtm_txn_reject(uint64 number, const struct wire_reject *reject);
 extern void mtm_txn_retry(uint64 number);
 /* The node lost its majority: answer all that wait for a verdict */

@@ -102,6 +102,7 @@ mtm_txn_open(uint64 number, uint32 attempt)
 	slot->attempt = attempt;
 	slot->lost = false;
 	slot->n_fragments = 0;
+	slot->fragment_bytes = 0;
 	slot->index = 0;
 	SpinLockRelease(&slot->mutex);
 }
@@ -181,6 +182,7 @@ mtm_txn_close(void)
 	slot->lost = false;
 	slot->streaming = false;
 	slot->n_fragments = 0;
+	slot->fragment_bytes = 0;
 	slot->index = 0;
 	slot->seen = 0;
 	SpinLockRelease(&slot->mutex);
@@ -362,7 +364,7 @@ mtm_txn_ordered(uint64 number, uint64 index)
 }
 
 void
-mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint64 index)
+mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint32 bytes, uint64 index)
 {
 	MtmTxnSlot *slot = slot_of_number(number);
 	bool		wake = false;
@@ -373,6 +375,7 @@ mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint
 	if (slot->number == number && slot->attempt == attempt && slot->n_fragments == fragment_no)
 	{
 		slot->n_fragments = fragment_no + 1;
+		slot->fragment_bytes += bytes;
 		slot->fragment_index = index;
 		wake = true;
 	}
