@@ -115,6 +115,15 @@ for my $table ('event', 'late')
 	$holder->state('ROLLBACK');
 }
 
+# R6.  A ring has an eighth of the buffers at most
+$c->query(1, 'CREATE EXTENSION pg_buffercache; CREATE TABLE loaded (s text) WITH (autovacuum_enabled = off)');
+my $ring = $c->query(2, "SELECT setting::int / 8 FROM pg_settings WHERE name = 'shared_buffers'");
+$c->query(1, "BEGIN; INSERT INTO loaded SELECT repeat('x', 1000) FROM generate_series(1, 7 * 5 * $ring); COMMIT");
+$c->sync;
+cmp_ok($c->query(2, "SELECT count(*) FROM pg_buffercache WHERE relfilenode = pg_relation_filenode('loaded')"), '<', 2.5 * $ring,
+	'a load of five times a ring leaves the cache of the other node alone');
+is($c->query(2, 'SELECT count(*) FROM loaded'), 7 * 5 * $ring, 'and is all there');
+
 $c->query(2, 'ALTER SYSTEM SET wal_level = logical');
 $c->stop(2);
 $c->start(2);

@@ -24,11 +24,15 @@
  *	   entry of a batch to the next, where nobody can tell: a batch becomes visible at once.
  *	   Users' code could tell, which the origin announces (capture/row_settings.c), and so
  *	   could logical decoding.  Nor are they kept past their entry where R3 has to check them.
+ * R6. A table for which no more rows can be kept is being loaded.  From then on its pages go
+ *	   through a ring of buffers, as those of COPY do, and leave this node's cache alone.
+ *	   That ends when tables are closed, or with an insert into another one.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/heapam.h"
 #include "access/table.h"
 #include "access/tableam.h"
 #include "access/xact.h"
@@ -80,6 +84,7 @@ static struct
 	uint64		generation;		/* ... as it was opened then */
 	int			n;				/* rows */
 	Size		bytes;
+	BulkInsertState ring;		/* R6; NULL: none */
 	struct
 	{
 		uint64		index;
@@ -108,15 +113,25 @@ mtm_rows_run_code_as(Oid role)
 	mtm_tables_set_writer(role);
 }
 
+static void
+end_ring(void)
+{
+	if (kept.ring != NULL)
+		FreeBulkInsertState(kept.ring);
+	kept.ring = NULL;
+}
+
 void
 mtm_rows_before_close(void)
 {
-	if (kept.n == 0)
-		return;
-	/* between entries there is none */
-	PushActiveSnapshot(GetLatestSnapshot());
-	insert_kept();
-	PopActiveSnapshot();
+	if (kept.n > 0)
+	{
+		/* between entries there is none */
+		PushActiveSnapshot(GetLatestSnapshot());
+		insert_kept();
+		PopActiveSnapshot();
+	}
+	end_ring();
 }
 
 void
@@ -124,6 +139,13 @@ mtm_rows_forget(void)
 {
 	kept.n = 0;
 	kept.bytes = 0;
+	kept.ring = NULL;
+}
+
+static bool
+kept_is_full(void)
+{
+	return kept.n == KEPT_ROWS || kept.bytes >= KEPT_BYTES;
 }
 
 /* What has been written is seen by what follows */
@@ -310,13 +332,15 @@ insert_kept(void)
 {
 	MtmTable   *table = kept.table;
 	int			n = kept.n;
+	bool		full = kept_is_full();
 	MtmApplyPosition position;
 	MtmOwnerSwitch save;
 	MemoryContext old;
 
 	if (n == 0)
 		return;
-	mtm_rows_forget();
+	kept.n = 0;
+	kept.bytes = 0;
 	position = mtm_apply_position;
 	move_to_entry_of(0);
 	mtm_apply_position.change = MTM_CHANGE_INSERT;
@@ -327,13 +351,16 @@ insert_kept(void)
 	mtm_table_enter(table, &save);
 	table->estate->es_output_cid = GetCurrentCommandId(true);
 	table->estate->es_snapshot = GetActiveSnapshot();
+	/* it keeps a page pinned, which the subtransactions of merge/ would not allow */
+	if (full && kept.ring == NULL && !mtm_shared->eventual)
+		kept.ring = GetBulkInsertState();
 	if (n == 1)
-		table_tuple_insert(table->rel, table->kept[0], GetCurrentCommandId(true), 0, NULL);
+		table_tuple_insert(table->rel, table->kept[0], GetCurrentCommandId(true), 0, kept.ring);
 	else
 	{
 		/* what it needs for a page of rows goes at once */
 		MemoryContextSwitchTo(GetPerTupleMemoryContext(table->estate));
-		table_multi_insert(table->rel, table->kept, n, GetCurrentCommandId(true), 0, NULL);
+		table_multi_insert(table->rel, table->kept, n, GetCurrentCommandId(true), 0, kept.ring);
 		MemoryContextSwitchTo(table->estate->es_query_cxt);
 	}
 	own_changes = true;
@@ -359,6 +386,7 @@ keep_insert(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 
 	if (kept.table != table || kept.generation != link->generation)
 	{
+		end_ring();
 		/* the other one is open if nothing was closed since */
 		while (kept.generation == link->generation && kept.table->n_kept > SPARE_SLOTS)
 			ExecDropSingleTupleTableSlot(kept.table->kept[--kept.table->n_kept]);
@@ -632,7 +660,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	ResetPerTupleExprContext(table->estate);
 	mtm_table_leave(&save);
 	MemoryContextSwitchTo(old);
-	if (kept.n == KEPT_ROWS || kept.bytes >= KEPT_BYTES)
+	if (kept_is_full())
 		insert_kept();
 }
 
