@@ -5,7 +5,7 @@
 #
 # The applier of node 3 is stopped while they are committed, and then measured alone.
 #	--previous	by turns with another build, installed for the PostgreSQL whose programs are in PGBIN
-#	--cold		the table is in no cache; MTM_TEST_DIR has to be on a disk
+#	--cold		the table is in no cache, instead of in shared_buffers; MTM_TEST_DIR has to be on a disk
 # Prints medians of its processor time and of the time by the clock, for one transaction, and
 # of the ratios of each round.
 
@@ -27,8 +27,10 @@ sub cluster
 {
 	my $c = MtmCluster->new(set => [ 'shared_buffers=' . ($options{cold} ? '48MB' : '256MB'), 'autovacuum=off' ]);
 	run_as_server(pg_program('pgbench'), '-i', '-q', '-s', 10, $c->uri(1));
+	$c->query(1, 'CREATE EXTENSION pg_prewarm');
 	$c->set_leader(1);
 	$c->sync;
+	$c->query($_, "SELECT pg_prewarm(oid) FROM pg_class WHERE relname LIKE 'pgbench%'") for $options{cold} ? () : $c->nodes;
 	return $c;
 }
 
@@ -39,24 +41,33 @@ sub cpu_ns
 	return (split ' ', <$f>)[0];
 }
 
-# Microseconds of processor, and by the clock
-sub measure
+# Stopped ones must not stay so
+my %stopped;
+my $owner = $$;
+END { kill 'CONT', keys %stopped if $$ == $owner; }
+
+sub make_backlog
 {
 	my ($c) = @_;
 	my $s = $c->session(3);
 	my $applier = $c->worker_pid(3, 'applier');
 	my $file = $c->data_directory(3) . '/' . $s->query("SELECT pg_relation_filepath('pgbench_accounts')");
 	$s->query('CHECKPOINT') if $options{cold};
-	kill 'STOP', $applier;
-	my $done = eval {
-		run_as_server(pg_program('pgbench'), '-n', '-N', '-M', 'prepared', '-c', 16, '-t', int($options{transactions} / 16), $c->uri(1));
-		run_as_server('dd', "if=$file", 'iflag=nocache', 'count=0') if $options{cold};
-		$c->query(1, 'SELECT mtm.applied_index()');
-	};
+	$stopped{$applier} = kill 'STOP', $applier;
+	run_as_server(pg_program('pgbench'), '-n', '-N', '-M', 'prepared', '-c', 16, '-t', int($options{transactions} / 16), $c->uri(1));
+	run_as_server('dd', "if=$file", 'iflag=nocache', 'count=0') if $options{cold};
+	return { session => $s, applier => $applier, upto => $c->query(1, 'SELECT mtm.applied_index()') };
+}
+
+# Microseconds of processor, and by the clock
+sub measure
+{
+	my ($backlog) = @_;
+	my ($s, $applier, $upto) = @$backlog{qw(session applier upto)};
 	my ($cpu, $began) = (cpu_ns($applier), time);
 	kill 'CONT', $applier;
-	die $@ unless $done;
-	sleep 0.005 while $s->query('SELECT mtm.applied_index()') < $done;
+	delete $stopped{$applier};
+	sleep 0.005 while $s->query('SELECT mtm.applied_index()') < $upto;
 	return [ map { $_ / $options{transactions} } (cpu_ns($applier) - $cpu) / 1000, (time - $began) * 1e6 ];
 }
 
@@ -71,7 +82,11 @@ if (defined $options{previous})
 my %results;
 for my $round (1 .. $options{rounds})
 {
-	push @{ $results{$_} }, measure($cluster{$_}) for $round % 2 ? sort keys %cluster : reverse sort keys %cluster;
+	my @names = $round % 2 ? sort keys %cluster : reverse sort keys %cluster;
+	my %backlog = map { $_ => make_backlog($cluster{$_}) } @names;
+
+	# one right after the other, for a machine's speed changes from one second to the next
+	push @{ $results{$_} }, measure($backlog{$_}) for @names;
 }
 for my $name (sort keys %results)
 {
