@@ -62,4 +62,16 @@ SKIP:
 	like($c->log(3), qr/the applier reads [1-9]\d+ pages ahead/, 'and has read ahead');
 }
 
+# ---- a page that it asks for ahead is still pruned, which any other pin would prevent ----
+$c->query(1, 'CREATE TABLE packed (id int PRIMARY KEY, v int, pad char(900)) WITH (fillfactor = 80, autovacuum_enabled = off)');
+$c->query(1, "INSERT INTO packed SELECT g, 0, '' FROM generate_series(1, 60) g");
+$c->sync;
+my $size = $c->query(1, "SELECT pg_relation_size('packed')");
+for (1 .. 8)
+{
+	$c->query(1, 'UPDATE packed SET v = v + 1 WHERE id % 6 = 0');
+	$c->sync;
+}
+cmp_ok($c->query(2, "SELECT pg_relation_size('packed')"), '<=', 1.2 * $size, 'updates find room in their pages');
+
 done_testing;

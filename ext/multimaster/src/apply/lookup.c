@@ -47,6 +47,7 @@
 #include "apply_private.h"
 
 #define KEY_TEXT_MAX	64		/* of one value in a message */
+#define CACHE_LINE_BYTES	64	/* PG_CACHE_LINE_SIZE is an upper bound */
 
 /* A hash of the table costs as much as looking at this many times its rows, of
  * which there are about so many in a block, or so many at least */
@@ -183,6 +184,42 @@ position_scan(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	/* This entry's snapshot; the scan was opened with an earlier one */
 	table->scan->xs_snapshot = GetActiveSnapshot();
 	index_rescan(table->scan, table->key_scan, table->n_keys, NULL, 0);
+}
+
+/*
+ * To prune a page PostgreSQL goes through all its rows, and waits for the memory of each in
+ * turn.  This has the processor fetch them together.  The buffer must not be pinned, which
+ * would prevent the pruning; should it get another page meanwhile, nothing is lost.
+ */
+static void
+fetch_into_processor(Relation rel, ItemPointer tid)
+{
+	Buffer		buffer = PrefetchBuffer(rel, MAIN_FORKNUM, ItemPointerGetBlockNumber(tid)).recent_buffer;
+
+	if (buffer <= InvalidBuffer)
+		return;
+	for (int at = 0; at < BLCKSZ; at += CACHE_LINE_BYTES)
+		__builtin_prefetch(BufferBlocks + (Size) (buffer - 1) * BLCKSZ + at, 0, 2);
+}
+
+/* As index_getnext_slot(), for a snapshot that shows one version of a row at most */
+static bool
+find_by_key(MtmTable *table)
+{
+	ItemPointer tid;
+	bool		found = false;
+
+	while (!found && (tid = index_getnext_tid(table->scan, ForwardScanDirection)) != NULL)
+	{
+		const int64 wal_records = pgWalUsage.wal_records;
+		const int64 blocks_read = pgBufferUsage.shared_blks_read;
+
+		if (table->prunes)
+			fetch_into_processor(table->rel, tid);
+		found = index_fetch_heap(table->scan, table->old_slot);
+		table->prunes = pgWalUsage.wal_records != wal_records && pgBufferUsage.shared_blks_read == blocks_read;
+	}
+	return found;
 }
 
 /* ---- whole rows ---- */
@@ -458,7 +495,7 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	if (table->index_exact)
 	{
 		position_scan(table, link, change);
-		found = index_getnext_slot(table->scan, ForwardScanDirection, table->old_slot);
+		found = find_by_key(table);
 	}
 	else
 		found = find_whole_row(table, link, change);

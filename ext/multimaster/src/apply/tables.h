@@ -54,6 +54,7 @@ typedef struct MtmTable
 	Relation	index;			/* NULL: there is none */
 	bool		index_exact;	/* at most one row per key */
 	IndexScanDesc scan;
+	bool		prunes;			/* the last one pruned a page that was in shared_buffers */
 	int			n_keys;
 	AttrNumber	key_attno[INDEX_MAX_KEYS];
 	ScanKeyData key_scan[INDEX_MAX_KEYS];
