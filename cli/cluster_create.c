@@ -17,6 +17,7 @@
 #include "text.h"
 
 #define DEFAULT_TIMEOUT_S	300
+#define BEGIN_MS			5000	/* for a server to begin a statement */
 #define CANCEL_MS			30000	/* mtm.init_cluster() undoes what it did */
 #define DEFAULT_ROLE		"mtmuser"
 
@@ -218,6 +219,26 @@ wait_for_answer(PGconn *conn, int64_t deadline, bool heed_interrupts)
 	return true;
 }
 
+/*
+ * A server drops a cancel that comes before it has read the whole statement, and a second
+ * one would end its undoing.  So wait until it waits for something else than for us.
+ */
+static void
+wait_until_it_runs(const struct member *m)
+{
+	const int64_t deadline = clock_ms() + BEGIN_MS;
+	const char *query = text_format("SELECT state = 'active' AND wait_event_type IN ('Extension', 'IPC', 'Lock', 'Timeout')"
+									" IS TRUE FROM pg_stat_activity WHERE pid = %d", PQbackendPID(m->db));
+
+	while (!wait_for_answer(m->db, clock_ms() + 1, false) && clock_ms() < deadline)
+	{
+		const char *runs = connection_value(m->s.conn, query, 0, BEGIN_MS);
+
+		if (runs == NULL || strcmp(runs, "t") == 0)
+			return;
+	}
+}
+
 /* What fails is undone by the server; so it is when we are interrupted */
 static enum mtm_exit
 run_on_first(const struct creation *c, const char *sql, int nparams, const char *const *params)
@@ -235,6 +256,7 @@ run_on_first(const struct creation *c, const char *sql, int nparams, const char 
 		PGcancel   *cancel = PQgetCancel(conn);
 		char		why[256];
 
+		wait_until_it_runs(&c->member[0]);
 		ended = cancel != NULL && PQcancel(cancel, why, sizeof(why)) &&
 			wait_for_answer(conn, clock_ms() + CANCEL_MS, false);
 		PQfreeCancel(cancel);

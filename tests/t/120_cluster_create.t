@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 
+use Fcntl qw(O_NONBLOCK O_WRONLY);
 use FindBin;
 use lib $FindBin::Bin;
 use JSON::PP;
@@ -99,11 +100,31 @@ if ($pid == 0)
 	open STDERR, '>&', \*STDOUT;
 	exec $ENV{MTM} // "$FindBin::Bin/../../cli/mtm", @create, @three, '--yes' or die;
 }
-my $said = '';
+
+# The statement is to be sent and not read yet, when a server drops a cancel.  A full pipe holds mtm just before it.
+sub stop_its_backend
+{
+	sysopen my $pipe, "/proc/$pid/fd/1", O_WRONLY | O_NONBLOCK or die "output of mtm: $!";
+	1 while syswrite $pipe, "\n" x 4096;
+	my $backend;
+	poll_until(60, sub {
+		$backend = eval { psql_ok(admin($servers[0]), "SELECT pid FROM pg_stat_activity WHERE datname = 'mydb' AND application_name = 'mtm'"
+				. " AND (query ~ '^CREATE EXTENSION' AND state = 'idle' OR query ~ 'init_cluster')") };
+	}) or die "mtm does not make the extension\n";
+	$backend =~ /^\d+\z/ or die "not one backend: $backend\n";
+	kill 'STOP', $backend;
+	return $backend;
+}
+
+my ($said, $backend) = ('');
 while (my $line = <$out>)
 {
-	$said .= $line;
-	kill 'INT', $pid if $line =~ /^making the cluster/;
+	$said .= $line if $line ne "\n";
+	$backend = stop_its_backend() if $line =~ /^c: restarting/;
+	next unless $line =~ /^making the cluster/;
+	kill 'INT', $pid;
+	select undef, undef, undef, 0.3;
+	kill 'CONT', $backend // die 'no backend was stopped';
 }
 close $out;
 is($? >> 8, 7, 'interrupted while the nodes are made') or diag($said);
