@@ -144,6 +144,8 @@ sub round
 	for my $node (1, 2)
 	{
 		my $mark = $n + $node - 1;
+		# one of them may have been stopped with a lock that the writer needs
+		kill 'CONT', @exchange if writer($node)->is_busy(5);
 		my (undef, $error) = writer($node)->receive;
 		push @got, $mark if $error eq '';
 		$acknowledged{$mark} = 1 if $error eq '' && !$asynchronous;
