@@ -8,6 +8,7 @@
 #include "log_test_store.h"
 
 #include <sys/syscall.h>
+#include <sys/uio.h>
 
 #include "raft/raft.h"
 
@@ -21,6 +22,27 @@ pread(int fd, void *buf, size_t len, off_t off)
 {
 	n_preads++;
 	return syscall(SYS_pread64, fd, buf, len, off);
+}
+
+#define BLOCK	4096
+
+/* While blocks are watched: up to where the first segment has been written, and how often that was within a block */
+static bool watch_blocks;
+static off_t written_upto;
+static unsigned n_begun_in_part;
+
+ssize_t
+pwritev(int fd, const struct iovec *iov, int n, off_t off)
+{
+	ssize_t		done = syscall(SYS_pwritev, fd, iov, n, off, 0);
+
+	/* the mark is at 0 */
+	if (watch_blocks && off > 0 && off + done > written_upto)
+	{
+		written_upto = off + done;
+		n_begun_in_part += written_upto % BLOCK != 0;
+	}
+	return done;
 }
 
 /* A test needs no disk that survives a power cut */
@@ -594,6 +616,26 @@ test_refusals(void **state)
 	assert_int_equal(error.os_errno, ENOENT);
 }
 
+/* The system would have to read a block of which only a part is written, unless it has it */
+static void
+test_whole_blocks(void **state)
+{
+	const struct log_options large = {.segment_bytes = 1024 * 1024, .cluster = CLUSTER};
+	struct log_store *ls = open_with(&large);
+
+	watch_blocks = true;
+	append_range(ls, 1, 200, 1, 1);
+	append_range(ls, 201, 600, 1, 37);
+	watch_blocks = false;
+	assert_true(written_upto > 40 * BLOCK);
+	assert_int_equal(n_begun_in_part, 0);
+	log_close(ls);
+
+	ls = open_with(&large);
+	check_range(ls, 1, 600, 1);
+	log_close(ls);
+}
+
 /* The size of segments may change between runs */
 static void
 test_other_segment_size(void **state)
@@ -635,6 +677,7 @@ main(int argc, char **argv)
 		cmocka_unit_test_setup_teardown(test_terms, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_vote, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_refusals, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_whole_blocks, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_other_segment_size, setup, teardown),
 	};
 

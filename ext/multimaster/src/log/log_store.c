@@ -15,7 +15,8 @@
 
 #include "log_io.h"
 
-#define MAX_PIECES	64			/* of one pwritev */
+#define MAX_PIECES	64			/* of records in one pwritev */
+#define BLOCK_BYTES	LOG_HEADER_ALIGN	/* a segment has whole ones */
 
 enum log_status
 log_fail(struct log_store *ls, enum log_status status, int os_errno, const char *fmt,...)
@@ -181,6 +182,20 @@ log_append(struct log_store *ls, uint64_t first, const struct raft_entry *entrie
 }
 
 /*
+ * Zeros for the rest of the block in which the bytes from .. to end, if they are the first
+ * in it.  A block of a recycled file has often left the system's cache, and to write a part
+ * of it the system would first read it, while the commit waits.
+ */
+static struct iovec
+rest_of_block(uint32_t from, uint32_t to)
+{
+	static const char zeros[BLOCK_BYTES];
+	const uint64_t end = log_align(to, BLOCK_BYTES);
+
+	return (struct iovec) {.iov_base = (void *) zeros, .iov_len = end > log_align(from, BLOCK_BYTES) ? end - to : 0};
+}
+
+/*
  * Write and sync as many of the waiting records as the last segment takes.
  * *n is 0 when it takes none.
  */
@@ -189,7 +204,7 @@ flush_some(struct log_store *ls, uint64_t upto, unsigned *n)
 {
 	struct log_segment *seg = log_last_segment(ls);
 	uint64_t	waiting = upto - ls->flushed;
-	struct iovec iov[MAX_PIECES];
+	struct iovec iov[MAX_PIECES + 1];
 	int			pieces = 0;
 	uint32_t	off = seg->scan_off;
 	uint32_t	prev_crc = seg->scan_crc;
@@ -225,6 +240,7 @@ flush_some(struct log_store *ls, uint64_t upto, unsigned *n)
 	}
 	if (*n == 0)
 		return LOG_OK;
+	iov[pieces++] = rest_of_block(seg->scan_off, off);
 
 	if (ls->attempted < ls->flushed + *n)
 		ls->attempted = ls->flushed + *n;
