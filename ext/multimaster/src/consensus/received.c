@@ -24,11 +24,16 @@
  * R5. WaitEventSetWait() does not look at sockets when the latch is set already, as
  *	   it is turn after turn when many backends want something.  Such a turn reads
  *	   all connections.  Where the latch has ended a wait, the sockets were looked at.
+ * R6. Nothing is sent back on these connections, so Linux would acknowledge each message in a
+ *	   packet of its own, while it is read.  It is asked to treat them as those of clients,
+ *	   and then acknowledges every second one.  It forgets that after a pause.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -43,6 +48,8 @@
 
 /* of a connection that is over */
 #define LAST_READS		16
+/* R6: asked again after so many */
+#define DELAY_ACK_READS	32
 
 #define INBOX_BYTES		(32 * 1024 * 1024)
 
@@ -70,6 +77,7 @@ typedef struct Received
 	pgsocket	sock;
 	int			pid;			/* R1 */
 	MtmStream	stream;
+	uint32		reads;			/* R6 */
 } Received;
 
 /* Inherited by every process of the server: backends write, the worker reads */
@@ -229,6 +237,18 @@ take_handovers(void)
 	}
 }
 
+/* R6.  It fails for a Unix socket, which has no need */
+static void
+delay_acknowledgements(Received *r)
+{
+#ifdef TCP_QUICKACK
+	const int	off = 0;
+
+	if (++r->reads % DELAY_ACK_READS == 0)
+		(void) setsockopt(r->sock, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof(off));
+#endif
+}
+
 /* True: there was something, and the connection still stands */
 static bool
 read_once(int from, uint64 now_ms)
@@ -242,6 +262,7 @@ read_once(int from, uint64 now_ms)
 	if (n > 0)
 	{
 		s->have += n;
+		delay_acknowledgements(r);
 		switch (mtm_stream_take(s, from, handle_frame, now_ms))
 		{
 			case MTM_STREAM_OPEN:
