@@ -62,6 +62,34 @@ SKIP:
 	like($c->log(3), qr/the applier reads [1-9]\d+ pages ahead/, 'and has read ahead');
 }
 
+# ---- batches of a backlog are long, unless they change the same rows again or hold many tables ----
+$c->query(1, 'CREATE TABLE done (kind text, i int)');
+$c->query(1, "DO \$\$ BEGIN FOR i IN 0 .. 19 LOOP EXECUTE format('CREATE TABLE many%s (v int)', i); END LOOP; END \$\$");
+$c->sync;
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+my %statement = (
+	plain => 'UPDATE wide SET v = v + 1 WHERE id = i',
+	'one row' => 'UPDATE wide SET v = v + 1 WHERE id = 0',
+	'many tables' => "EXECUTE format('INSERT INTO many%s VALUES (1)', i % 20)");
+for my $kind (sort keys %statement)
+{
+	$c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 800 LOOP $statement{$kind}; INSERT INTO done VALUES ('$kind', i); COMMIT; END LOOP; END \$\$;");
+}
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up again');
+$c->sync;
+
+# Transactions in the longest one
+sub longest_batch
+{
+	my ($kind) = @_;
+	return $c->query(3, "SELECT max(n) FROM (SELECT count(*) AS n FROM done WHERE kind = '$kind' GROUP BY xmin::text) b");
+}
+cmp_ok(longest_batch('plain'), '>', 64, 'in long batches');
+cmp_ok(longest_batch('plain'), '<=', 256, 'that have an end');
+cmp_ok(longest_batch($_), '<=', 64, "$_: in short ones") for 'one row', 'many tables';
+
 # ---- a page that it asks for ahead is still pruned, which any other pin would prevent ----
 $c->query(1, 'CREATE TABLE packed (id int PRIMARY KEY, v int, pad char(900)) WITH (fillfactor = 80, autovacuum_enabled = off)');
 $c->query(1, "INSERT INTO packed SELECT g, 0, '' FROM generate_series(1, 60) g");

@@ -8,7 +8,7 @@
  * in the index where the rows are, and tells the system.  That costs a second search of
  * the index for each row, and is done only while the applier does read from a disk.
  *
- * H1. No row is changed or locked.  Tables are opened as the batch would open them.
+ * H1. No row is changed or locked.  Tables are opened as the batch would open them, and no more.
  * H2. It ends at the first statement: what follows may be about other tables.
  * H3. An error is one of the batch, which is tried again without this (apply.c, A3).
  *
@@ -76,12 +76,13 @@ mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 	MemoryContext old;
 	bool		go_on = true;
 	int			pages = 0;
+	uint64		bytes = 0;
 
 	if (from == upto || from <= done_upto || maintenance_io_concurrency == 0 || !reads_from_disk())
 		return;
 	PushActiveSnapshot(GetLatestSnapshot());
 	old = MemoryContextSwitchTo(mtm_change_context);
-	for (uint64 index = from; go_on && index <= upto; index++)
+	for (uint64 index = from; go_on && index <= upto && !mtm_batch_is_full(index - from, bytes); index++)
 	{
 		struct wire_entry entry;
 		MtmEntryStream stream;
@@ -92,6 +93,7 @@ mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 			continue;
 		if ((entry.flags & ~WIRE_TXN_WAIT_ALL) != 0)
 			break;
+		bytes += wire_entry_plain_len(&entry);
 		mtm_apply_note_entry(index, &entry.txid);
 		mtm_entries_stream(&stream, &entry, index);
 		mtm_change_reader_restart(reader, &stream);

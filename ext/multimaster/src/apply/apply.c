@@ -41,7 +41,11 @@
 #include "early_private.h"
 
 /* A batch is one local transaction for several entries */
-#define BATCH_MAX_ENTRIES	64
+#define BATCH_MAX_ENTRIES	256
+/* ... and no more than these where it grows dear: mtm_batch_is_full() */
+#define BATCH_FEW_ENTRIES	64
+#define BATCH_MANY_TABLES	16
+#define BATCH_MANY_REWRITES	16
 #define BATCH_MAX_BYTES		(1024 * 1024)
 /* An entry of this size gains nothing from company */
 #define ALONE_BYTES			(256 * 1024)
@@ -301,6 +305,19 @@ open_batch(uint64 from, uint64 upto, Batch *batch)
 }
 
 /*
+ * Each table of a batch holds places in the server's table of locks.  And no version of a row
+ * that the batch has written can be pruned: each further change of that row walks over all.
+ */
+bool
+mtm_batch_is_full(uint64 transactions, uint64 bytes)
+{
+	if (bytes >= BATCH_MAX_BYTES)
+		return true;
+	return transactions >= BATCH_FEW_ENTRIES &&
+		(mtm_batch_use.tables >= BATCH_MANY_TABLES || mtm_batch_use.rewrites >= BATCH_MANY_REWRITES);
+}
+
+/*
  * Apply entries from from on, at most max_entries transactions, in one local
  * transaction, and make them visible.
  */
@@ -325,7 +342,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 								WIRE_TXN_PREPARE | WIRE_TXN_FINISH)) != 0 ||
 			wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
-			(alone || batch->transactions >= max_entries || batch->bytes >= BATCH_MAX_BYTES))
+			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes)))
 			break;
 		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
 		if (index > noted_upto)

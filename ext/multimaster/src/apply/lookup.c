@@ -460,10 +460,8 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
  * met by the lock wait.
  */
 static void
-clear_row(TupleTableSlot *slot, const MtmChange *change)
+clear_row(HeapTuple tuple, const MtmChange *change)
 {
-	bool		should_free;
-	HeapTuple	tuple = ExecFetchSlotHeapTuple(slot, false, &should_free);
 	uint16		infomask = tuple->t_data->t_infomask;
 	TransactionId xmax;
 
@@ -500,7 +498,13 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	else
 		found = find_whole_row(table, link, change);
 	if (found)
-		clear_row(table->old_slot, change);
+	{
+		HeapTuple	tuple = ExecFetchSlotHeapTuple(table->old_slot, false, NULL);
+
+		if (TransactionIdEquals(HeapTupleHeaderGetRawXmin(tuple->t_data), GetTopTransactionIdIfAny()))
+			mtm_batch_use.rewrites++;
+		clear_row(tuple, change);
+	}
 	return found;
 }
 

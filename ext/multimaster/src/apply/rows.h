@@ -34,6 +34,15 @@ extern int	mtm_apply_change(const MtmChange *change, MemoryContext context,
 
 /* ---- rows (tables.c, rows.c, lookup.c) ---- */
 
+/* Since the batch began */
+typedef struct MtmBatchUse
+{
+	uint64		tables;			/* opened */
+	uint64		rewrites;		/* rows looked up that it had written itself */
+} MtmBatchUse;
+
+extern MtmBatchUse mtm_batch_use;
+
 /* A batch is one local transaction; tables stay open until its end. */
 extern void mtm_tables_begin_batch(MemoryContext batch_context);
 /* Close all tables: before the commit, and before a statement that needs them

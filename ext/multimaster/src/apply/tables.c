@@ -35,6 +35,8 @@
 #include "../compat/relation.h"
 #include "apply_private.h"
 
+MtmBatchUse mtm_batch_use;
+
 static HTAB *tables = NULL;
 
 /* Who wrote the rows that are applied now; InvalidOid: not known */
@@ -48,6 +50,7 @@ void
 mtm_tables_begin_batch(MemoryContext context)
 {
 	batch_context = context;
+	mtm_batch_use = (MtmBatchUse) {0};
 	tables = NULL;
 	generation++;
 }
@@ -264,6 +267,8 @@ open_table(const MtmChangeRelation *rel)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("\"%s.%s\" is not a table on this node", rel->nspname, rel->relname)));
+
+	mtm_batch_use.tables++;
 
 	/* Entered only when complete, so that a close never meets half a table */
 	old = MemoryContextSwitchTo(batch_context);
