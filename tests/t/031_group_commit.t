@@ -1,12 +1,12 @@
 # Group commit: where many sessions queue for a processor their commits share flushes of the
-# log; few never wait; and no commit is lost or left waiting whatever happens to its group.
+# log; few on one node never wait; and no commit is lost or left waiting whatever happens to its group.
 use strict;
 use warnings;
 
 use FindBin;
 use lib $FindBin::Bin;
 
-use List::Util qw(all sum0);
+use List::Util qw(all max sum0);
 use MtmCluster;
 use MtmHttp;
 use MtmServer qw(pg_program);
@@ -111,11 +111,29 @@ ok(has_groups(2), 'sessions of a follower wait for each other');
 ok(shares_flushes(3, 2), 'and share the flushes');
 $end->();
 
-# Too few for groups of their own
-my @ends = map { start_clients($_, 3) } $c->nodes;
-wait_for_commits($_, 100) for $c->nodes;
-ok(shares_flushes(2, $c->nodes), 'sessions of all nodes wait for each other at the leader');
+# None has groups of its own
+set_delay($_, 0) for 2, 3;
+my @ends = map { start_clients($_, $_ == 1 ? 1 : 5) } $c->nodes;
+wait_for_commits($_, 50) for $c->nodes;
+ok(shares_flushes(2, reverse $c->nodes), 'sessions of all nodes wait for each other at the leader');
 $_->() for @ends;
+set_delay($_, '50ms') for 2, 3;
+
+# Few on each node, which the others keep from the processor
+my %from = map { $_ => length $c->log($_) } $c->nodes;
+@ends = map { start_clients($_, 3) } $c->nodes;
+for my $node ($c->nodes)
+{
+	ok(poll_until(60, sub { substr($c->log($node), $from{$node}) =~ /groups of 3, all of this node's sessions/ }),
+		"node $node: all sessions go together");
+	ok(poll_until(60, sub { substr($c->log($node), $from{$node}) =~ /entries of other nodes gather for up to [1-9]/ }),
+		"node $node: and its applier waits for them");
+}
+ok(shares_flushes(2, $c->nodes), 'they share the flushes');
+$_->() for @ends;
+my $last = max(map { $session{$_}->query('SELECT mtm.applied_index()') } $c->nodes);
+ok(poll_until(60, sub { $session{1}->query("SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
+	'what has gathered for a commit that never comes is applied');
 $c->sync;
 $c->everywhere_is('SELECT count(*) FROM t', $inserted, 'every commit is there, once');
 
@@ -127,8 +145,7 @@ for my $case (
 	[ "the leader's worker ends", sub { kill 'TERM', $c->worker_pid(leader(), 'consensus') } ])
 {
 	my ($what, $harm) = @$case;
-	my $from = length $c->log(my $leader = leader());
-	ok(poll_until(60, sub { substr($c->log($leader), $from) =~ /commits go in groups of (?!1\b)/ }), "$what: there are groups");
+	ok(has_groups(leader()), "$what: there are groups");
 	$harm->();
 	sleep 0.5;
 	ok((all { wait_for_commits($_, 50) } $c->nodes), "$what: all nodes go on");

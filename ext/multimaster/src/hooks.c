@@ -70,7 +70,7 @@ authentication(Port *port, int status)
 	mtm_doom_backend_init();
 	mtm_gate_authentication(port);
 	/* what has gathered is applied while the session starts */
-	mtm_turn_hurry();
+	mtm_turn_note_use();
 }
 
 /* ---- a utility statement ---- */

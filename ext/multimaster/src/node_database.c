@@ -203,8 +203,10 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 	if (skip)
 		note_own_fragment(index, entry);
 	/* nobody waits for another node's plain transaction */
-	if (local || skip || flags != 0)
+	if (skip || flags != 0)
 		mtm_turn_hurry();
+	else if (local)
+		mtm_turn_note_use();
 	if (flags & WIRE_TXN_WAIT_ALL)
 	{
 		uint64		upto = pg_atomic_read_u64(&mtm_turn->wait_all_upto);

@@ -93,7 +93,7 @@ typedef struct MtmShared
 	/* The applied index is known: turn.c and its like have begun */
 	volatile bool turn_ready;
 
-	/* The applier is not to let entries gather (turn/gather.c).  Changed with the turn's mutex;
+	/* Sessions have used the node in this period (turn/gather.c).  Changed with the turn's mutex;
 	 * each statement reads it without, so it is on the page of what else each reads */
 	volatile bool applier_wanted;
 

@@ -1,43 +1,74 @@
 /*-------------------------------------------------------------------------
  *
  * gather.c
- *		On a node that nobody uses, entries gather before they are applied.
+ *		Where nobody waits for them, entries gather before they are applied.
  *
  * To be woken, to open tables and to commit costs the applier several times what a small
- * transaction's rows do.  Where many come, and no session would see the difference, it
- * sleeps between its batches and is not woken for each.
+ * transaction's rows do.  So it may sleep between its batches, and is not woken for each entry.
  *
- * G1. Only after a whole period in which no session has logged in, run a query, committed or
- *	   waited here, and no entry came for which another node waits.
- * G2. Any of these ends the sleep.  Nothing depends on that: it ends by itself.
+ * G1. On a node that nobody uses: where many entries come, after a whole period in which no
+ *	   session has logged in, run a query or committed here.  Any of these ends the sleep.
+ * G2. On a node that is short of processors, and whose own commits follow each other closely
+ *	   (group_plan.c, P5): until the next of them, which would split the batch otherwise.
+ * G3. Neither unless a whole period has passed in which no session has waited for the applier,
+ *	   and no entry came for which another node waits.  These end the sleep, too, and so does
+ *	   a local transaction whose turn depends on the applier (turn.c, T3).
+ * G4. Nothing depends on that: the sleep ends by itself.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "group_plan.h"
 #include "turn.h"
 
 #define PERIOD_MS		100
-#define GATHER_MS		20
+/* G1 */
+#define UNUSED_MS		20
 /* With more time between transactions, hardly any would meet */
 #define MOST_APART_MS	5
 
-pg_attribute_hot void
-mtm_turn_hurry(void)
+static void
+end_sleep(bool awaited)
 {
 	MtmTurn    *s = mtm_turn;
 	bool		wake;
 
-	/* a busy node's sessions only read this, but for once in a period */
-	if (s == NULL || mtm_shared->applier_wanted || mtm_am_applier)
-		return;
 	SpinLockAcquire(&s->mutex);
 	wake = s->gathering;
 	mtm_shared->applier_wanted = true;
+	s->applier_awaited |= awaited;
 	s->gathering = false;
 	SpinLockRelease(&s->mutex);
 	if (wake)
 		mtm_wake_applier();
+}
+
+pg_attribute_hot void
+mtm_turn_note_use(void)
+{
+	/* a busy node's sessions only read this, but for once in a period */
+	if (mtm_turn != NULL && !mtm_shared->applier_wanted && !mtm_am_applier)
+		end_sleep(false);
+}
+
+void
+mtm_turn_hurry(void)
+{
+	if (mtm_turn != NULL && !mtm_turn->applier_awaited && !mtm_am_applier)
+		end_sleep(true);
+}
+
+/* With the mutex: G2 is not for a backlog, nor for what a local transaction waits behind */
+static bool
+may_wait_for_commit(uint64 applied)
+{
+	const MtmTurn *s = mtm_turn;
+	const MtmTurnEntry *first = mtm_turn_queue_at(s->queue_head);
+
+	if (s->queue_head == s->queue_tail)
+		return s->decided - applied <= GROUP_MAX_SIZE;
+	return first->index == applied + 1 && first->procno != MTM_NO_PROC;
 }
 
 void
@@ -45,26 +76,35 @@ mtm_turn_let_gather(void)
 {
 	static uint64 period_began_ms = 0;
 	static uint64 applied_then = 0;
-	static bool pays = false;
+	static bool was_unused = false;
+	static bool was_awaited = true;
 	MtmTurn    *s = mtm_turn;
 	uint64		now_ms = mtm_lease_clock_ms();
-	uint64		applied = mtm_turn_applied();
-	bool		gathering;
+	uint64		applied;
+	long		sleep_ms = 0;
 
 	SpinLockAcquire(&s->mutex);
+	applied = pg_atomic_read_u64(&s->applied);
 	if (now_ms - period_began_ms >= PERIOD_MS)
 	{
-		/* G1 */
-		pays = !mtm_shared->applier_wanted &&
+		was_unused = !mtm_shared->applier_wanted &&
 			(applied - applied_then) * MOST_APART_MS >= now_ms - period_began_ms;
-		mtm_shared->applier_wanted = false;
+		was_awaited = s->applier_awaited;
+		mtm_shared->applier_wanted = s->applier_awaited = false;
 		period_began_ms = now_ms;
 		applied_then = applied;
 	}
-	gathering = pays && !mtm_shared->applier_wanted && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
-		s->decided == applied && mtm_shared->node_state == ORDER_NODE_ONLINE;
-	s->gathering = gathering;
+	/* G3 */
+	if (!was_awaited && !s->applier_awaited && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
+		mtm_shared->node_state == ORDER_NODE_ONLINE)
+	{
+		if (was_unused && !mtm_shared->applier_wanted && s->decided == applied)
+			sleep_ms = UNUSED_MS;
+		else if (may_wait_for_commit(applied))
+			sleep_ms = s->group.gather_ms;
+	}
+	s->gathering = sleep_ms > 0;
 	SpinLockRelease(&s->mutex);
-	if (gathering)
-		mtm_nap(GATHER_MS);
+	if (sleep_ms > 0)
+		mtm_nap(sleep_ms);
 }

@@ -272,7 +272,7 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 	bool		up_to_date = true;
 
 	if (MyBackendType == B_BACKEND)
-		mtm_turn_hurry();
+		mtm_turn_note_use();
 	if (strong_reads() && strong_message != GetCurrentStatementStartTimestamp() &&
 		!(eflags & EXEC_FLAG_EXPLAIN_ONLY) &&
 		query->snapshot != NULL && !IsParallelWorker())

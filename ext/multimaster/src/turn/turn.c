@@ -17,7 +17,7 @@
  * T3. Whoever advances wakes the owner of the next decided index; whoever
  *	   decides the next index wakes its owner.  A wake-up is never lost
  *	   because both happen under the mutex.  An applier that lets entries gather
- *	   needs none: it looks by itself.
+ *	   looks by itself, and is woken only when the queue has somebody behind them.
  * T4. The log may be forgotten up to what the WAL on disk says is applied, and no
  *	   further: recovery goes on from there.  Not every index has a commit record:
  *	   fragments, the cluster's configuration, lines drawn by its nodes and
@@ -55,12 +55,6 @@ mtm_turn_applied(void)
 	return mtm_turn ? pg_atomic_read_u64(&mtm_turn->applied) : 0;
 }
 
-static inline MtmTurnEntry *
-queue_at(uint32 pos)
-{
-	return &mtm_turn->queue[pos & (mtm_turn->queue_size - 1)];
-}
-
 /*
  * Who makes the next index visible?  Called with the mutex held; returns the
  * process to wake after its release.
@@ -73,16 +67,16 @@ next_owner(void)
 
 	if (next > s->decided)
 		return MTM_NO_PROC;
-	if (s->queue_head != s->queue_tail && queue_at(s->queue_head)->index == next)
+	if (s->queue_head != s->queue_tail && mtm_turn_queue_at(s->queue_head)->index == next)
 	{
-		int			procno = queue_at(s->queue_head)->procno;
+		int			procno = mtm_turn_queue_at(s->queue_head)->procno;
 
 		if (procno != MTM_NO_PROC && mtm_txn_turn(procno, next))
 			return procno;
 		/* its backend has left */
-		queue_at(s->queue_head)->procno = MTM_NO_PROC;
+		mtm_turn_queue_at(s->queue_head)->procno = MTM_NO_PROC;
 	}
-	return s->gathering ? MTM_NO_PROC : mtm_shared->applier_procno;
+	return s->gathering && s->queue_head == s->queue_tail ? MTM_NO_PROC : mtm_shared->applier_procno;
 }
 
 void
@@ -111,6 +105,7 @@ mtm_turn_decided(uint64 index, bool local, uint64 number)
 {
 	MtmTurn    *s = mtm_turn;
 	int			wake = MTM_NO_PROC;
+	bool		first_in_queue = false;
 
 	SpinLockAcquire(&s->mutex);
 	if (index <= s->decided)
@@ -122,12 +117,13 @@ mtm_turn_decided(uint64 index, bool local, uint64 number)
 	if (local && s->queue_tail - s->queue_head < s->queue_size &&
 		mtm_txn_ordered(number, index))
 	{
-		MtmTurnEntry *e = queue_at(s->queue_tail++);
+		MtmTurnEntry *e = mtm_turn_queue_at(s->queue_tail++);
 
 		e->index = index;
 		e->procno = mtm_txn_number_procno(number);
+		first_in_queue = (s->queue_tail - s->queue_head == 1);
 	}
-	if (pg_atomic_read_u64(&s->applied) + 1 == index)
+	if (pg_atomic_read_u64(&s->applied) + 1 == index || (first_in_queue && s->gathering))
 		wake = next_owner();
 	SpinLockRelease(&s->mutex);
 	mtm_wake_procno(wake);
@@ -155,9 +151,9 @@ mtm_turn_orphan(uint64 index)
 	SpinLockAcquire(&s->mutex);
 	for (pos = s->queue_head; pos != s->queue_tail; pos++)
 	{
-		if (queue_at(pos)->index == index)
+		if (mtm_turn_queue_at(pos)->index == index)
 		{
-			queue_at(pos)->procno = MTM_NO_PROC;
+			mtm_turn_queue_at(pos)->procno = MTM_NO_PROC;
 			break;
 		}
 	}
@@ -191,11 +187,11 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 		last = s->decided;
 		for (pos = s->queue_head; pos != s->queue_tail; pos++)
 		{
-			if (queue_at(pos)->procno != MTM_NO_PROC)
+			if (mtm_turn_queue_at(pos)->procno != MTM_NO_PROC)
 			{
 				/* a local transaction is next, or bounds the range */
-				if (queue_at(pos)->index <= last)
-					last = queue_at(pos)->index - 1;
+				if (mtm_turn_queue_at(pos)->index <= last)
+					last = mtm_turn_queue_at(pos)->index - 1;
 				break;
 			}
 		}
@@ -333,7 +329,7 @@ mtm_turn_end_commit(uint64 index)
 	if (committed)
 		s->last_applied_commit_time = turn_commit_time;
 	pg_atomic_write_u64(&s->applied, index);
-	while (s->queue_head != s->queue_tail && queue_at(s->queue_head)->index <= index)
+	while (s->queue_head != s->queue_tail && mtm_turn_queue_at(s->queue_head)->index <= index)
 		s->queue_head++;
 	wake = next_owner();
 	SpinLockRelease(&s->mutex);

@@ -111,8 +111,10 @@ typedef struct MtmFlow
 typedef struct MtmGroup
 {
 	pg_atomic_uint32 room;		/* proposals that the group lacks; 0: there is none */
+	volatile uint32 gather_ms;	/* of the plan; the worker's, read without lock */
 	slock_t		mutex;			/* protects the rest */
 	uint64		queued_ns;		/* that sessions have waited for a processor ... */
+	uint64		ran_ns;			/* ... and have had one ... */
 	uint64		commits;		/* ... for so many, since the worker last looked */
 } MtmGroup;
 
@@ -131,6 +133,7 @@ typedef struct MtmTurn
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
 	bool		gathering;		/* the applier is not to be woken (gather.c) */
+	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
 
@@ -303,14 +306,23 @@ extern void mtm_turn_start(uint64 applied);
 extern void mtm_turn_decided(uint64 index, bool local, uint64 number);
 /* Local transactions that have their index and are not visible yet */
 extern uint32 mtm_turn_waiting(void);
+/* With the mutex */
+static inline MtmTurnEntry *
+mtm_turn_queue_at(uint32 pos)
+{
+	return &mtm_turn->queue[pos & (mtm_turn->queue_size - 1)];
+}
+
 /* Newest index that recovery will find applied, once the WAL is flushed up to *lsn */
 extern uint64 mtm_turn_recorded(XLogRecPtr *lsn);
 
-/* ---- entries gather on a node that nobody uses (gather.c) ---- */
+/* ---- entries gather where nobody waits for them (gather.c) ---- */
 
 /* Applier, between two batches: may sleep for a moment, which mtm_turn_wait() follows */
 extern void mtm_turn_let_gather(void);
-/* Somebody cares how far this node is.  Cheap when repeated; raises nothing */
+/* A session would see how far this node is.  Cheap when repeated; raises nothing */
+extern void mtm_turn_note_use(void);
+/* The same for somebody who waits for the applier */
 extern void mtm_turn_hurry(void);
 
 /* ---- proposals that wait for each other (group.c) ---- */
