@@ -37,7 +37,7 @@ extern void mtm_apply_trial_begins(void);
 extern MtmTrialOutcome mtm_apply_trial_failed(const ErrorData *error, bool disturbed,
 											  long *wait_ms);
 
-/* Is the present batch to end after so many transactions, with so many bytes of changes? */
+/* Is the present batch to end early, after so many transactions with so many bytes of changes? */
 extern bool mtm_batch_is_full(uint64 transactions, uint64 bytes);
 /* End the local transaction (as two_phase says) as the one that makes everything
  * up to index visible.  It is the caller's turn. */

@@ -11,7 +11,7 @@
  *	   processors are free nobody waits, however slow disk and network are.  Where they are
  *	   not, sessions that wait for their turn count as well: those before them need one.
  * P2. It has at most half of the sessions: the others are to keep the processors busy while
- *	   it commits.  Fewer than four sessions never wait.
+ *	   it commits.  Fewer than four sessions wait only by P6.
  * P3. It has no more than are expected in the time that it may take.
  * P4. There is none where conflicts are common: locks that are held longer make more of them.
  * P5. Entries of other nodes may wait for this node's next commit, and be applied in one batch
