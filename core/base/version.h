@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.1"
-#define MTM_PRODUCT_VERSION	10501
+#define MTM_VERSION			"1.5.2"
+#define MTM_PRODUCT_VERSION	10502
 
 #endif							/* VERSION_H */

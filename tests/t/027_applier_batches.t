@@ -90,6 +90,44 @@ cmp_ok(longest_batch('plain'), '>', 64, 'in long batches');
 cmp_ok(longest_batch('plain'), '<=', 256, 'that have an end');
 cmp_ok(longest_batch($_), '<=', 64, "$_: in short ones") for 'one row', 'many tables';
 
+# ---- after a batch has failed, what it had come to goes singly; the rest of the backlog does not ----
+# Once for each row: a session's advisory lock outlasts the error
+$c->query(1, <<'SQL');
+CREATE FUNCTION fail_once() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() AND objid = NEW.i) THEN
+		PERFORM pg_advisory_lock(NEW.i);
+		RAISE serialization_failure;
+	END IF;
+	RETURN NEW;
+END
+$$;
+SQL
+$c->sync;
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+my @failing = (5, 150);
+for my $at (@failing)
+{
+	# a batch begins after DDL
+	$c->script(1, <<"SQL");
+CREATE TABLE fails_$at (i int);
+CREATE TRIGGER fail BEFORE INSERT ON fails_$at FOR EACH ROW WHEN (NEW.i = $at) EXECUTE FUNCTION fail_once();
+ALTER TABLE fails_$at ENABLE REPLICA TRIGGER fail;
+DO \$\$ BEGIN FOR i IN 1 .. 500 LOOP INSERT INTO fails_$at VALUES (i); COMMIT; END LOOP; END \$\$;
+SQL
+}
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up although batches fail');
+$c->sync;
+for my $at (@failing)
+{
+	my %single = map { $_ => 1 } split /\n/, $c->query(3, "SELECT min(i) FROM fails_$at GROUP BY xmin::text HAVING count(*) = 1");
+	$c->everywhere_is("SELECT count(*), count(DISTINCT i) FROM fails_$at", '500|500', "failure at $at: each entry is applied once");
+	ok($single{$at}, "failure at $at: that entry alone");
+	cmp_ok(scalar(grep { $_ > $at } keys %single), '<=', 70, "failure at $at: and few of those after it");
+}
+
 # ---- a page that it asks for ahead is still pruned, which any other pin would prevent ----
 $c->query(1, 'CREATE TABLE packed (id int PRIMARY KEY, v int, pad char(900)) WITH (fillfactor = 80, autovacuum_enabled = off)');
 $c->query(1, "INSERT INTO packed SELECT g, 0, '' FROM generate_series(1, 60) g");

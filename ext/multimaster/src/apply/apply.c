@@ -100,7 +100,7 @@ static uint64 commit_upto = 0;
 /* Of the last transaction that was applied; 0: none yet */
 static TimestampTz applied_commit_time = 0;
 
-/* What happens to large transactions was noted up to here */
+/* Batches have come up to here, and noted what happens to large transactions */
 static uint64 noted_upto = 0;
 
 static MemoryContext batch_context;
@@ -480,7 +480,8 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		trouble.lasting = false;
 		trouble.reported = false;
 	}
-	trouble.alone_upto = Max(trouble.alone_upto, Min(upto, from + BATCH_MAX_ENTRIES));
+	/* the cause is in an entry that the batch had come to; and lost races come in runs */
+	trouble.alone_upto = Max(trouble.alone_upto, Min(upto, Max(noted_upto, from + BATCH_FEW_ENTRIES)));
 	trouble.attempts++;
 	if (failure == FAILURE_DIFFERENCE || failure == FAILURE_OTHER)
 		trouble.lasting = true;
