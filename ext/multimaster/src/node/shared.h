@@ -95,7 +95,7 @@ typedef struct MtmShared
 
 	/* Sessions have used the node in this period (turn/gather.c).  Changed with the turn's mutex;
 	 * each statement reads it without, so it is on the page of what else each reads */
-	volatile bool applier_wanted;
+	volatile bool node_used;
 
 	/* Latches: written once by each process at start, read without lock */
 	volatile int worker_procno;

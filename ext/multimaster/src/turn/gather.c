@@ -36,7 +36,7 @@ end_sleep(bool awaited)
 
 	SpinLockAcquire(&s->mutex);
 	wake = s->gathering;
-	mtm_shared->applier_wanted = true;
+	mtm_shared->node_used = true;
 	s->applier_awaited |= awaited;
 	s->gathering = false;
 	SpinLockRelease(&s->mutex);
@@ -48,7 +48,7 @@ pg_attribute_hot void
 mtm_turn_note_use(void)
 {
 	/* a busy node's sessions only read this, but for once in a period */
-	if (mtm_turn != NULL && !mtm_shared->applier_wanted && !mtm_am_applier)
+	if (mtm_turn != NULL && !mtm_shared->node_used && !mtm_am_applier)
 		end_sleep(false);
 }
 
@@ -87,10 +87,10 @@ mtm_turn_let_gather(void)
 	applied = pg_atomic_read_u64(&s->applied);
 	if (now_ms - period_began_ms >= PERIOD_MS)
 	{
-		was_unused = !mtm_shared->applier_wanted &&
+		was_unused = !mtm_shared->node_used &&
 			(applied - applied_then) * MOST_APART_MS >= now_ms - period_began_ms;
 		was_awaited = s->applier_awaited;
-		mtm_shared->applier_wanted = s->applier_awaited = false;
+		mtm_shared->node_used = s->applier_awaited = false;
 		period_began_ms = now_ms;
 		applied_then = applied;
 	}
@@ -98,7 +98,7 @@ mtm_turn_let_gather(void)
 	if (!was_awaited && !s->applier_awaited && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
 		mtm_shared->node_state == ORDER_NODE_ONLINE)
 	{
-		if (was_unused && !mtm_shared->applier_wanted && s->decided == applied)
+		if (was_unused && !mtm_shared->node_used && s->decided == applied)
 			sleep_ms = UNUSED_MS;
 		else if (may_wait_for_commit(applied))
 			sleep_ms = s->group.gather_ms;
