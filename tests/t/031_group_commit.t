@@ -64,8 +64,13 @@ sub wait_for_commits
 	return poll_until(120, sub { sleep 0.2; commits($node) > $before + $more });
 }
 
-# As last planned
-sub group_size { my ($node) = @_; return $c->log($node) =~ /.*commits go in groups of (\d+)/s ? $1 : 1; }
+# As last planned by the worker that runs now
+sub group_size
+{
+	my ($node) = @_;
+	my $pid = $c->worker_pid($node, 'consensus') // return 1;
+	return ($c->log($node) =~ /\[$pid\].*commits go in groups of (\d+)/g)[-1] // 1;
+}
 
 sub has_groups { my ($node) = @_; return poll_until(60, sub { group_size($node) > 1 }); }
 
@@ -133,7 +138,7 @@ ok(shares_flushes(2, $c->nodes), 'they share the flushes');
 $_->() for @ends;
 my $last = max(map { $session{$_}->query('SELECT mtm.applied_index()') } $c->nodes);
 ok(poll_until(60, sub { $session{1}->query("SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
-	'what has gathered for a commit that never comes is applied');
+	'all is applied although no further commit comes');
 $c->sync;
 $c->everywhere_is('SELECT count(*) FROM t', $inserted, 'every commit is there, once');
 
