@@ -81,6 +81,27 @@ await_replay(PGconn *conn, int64_t deadline)
 	}
 }
 
+/* Not in one statement: replay of the last WAL could have to wait for its snapshot.  false: not in time */
+static bool
+end_recovery(PGconn *conn, int timeout_s)
+{
+	const int64_t deadline = clock_ms() + (int64_t) timeout_s * 1000;
+	const char *asked = ask(conn, "SELECT pg_promote(false)");
+
+	if (asked == NULL || asked[0] != 't')
+		return false;
+	/* a conflict with that replay may cancel a question: only a lost connection ends the asking */
+	while (PQstatus(conn) == CONNECTION_OK && clock_ms() <= deadline && !process_interrupted)
+	{
+		const char *recovery = ask(conn, "SELECT pg_is_in_recovery()");
+
+		if (recovery != NULL && recovery[0] == 'f')
+			return true;
+		sleep_ms(50);
+	}
+	return false;
+}
+
 /* Clients have to find it there now */
 static void
 tell_addresses(PGconn *conn)
@@ -130,7 +151,6 @@ static enum mtm_exit
 promote(struct promotion *m, PGconn *conn)
 {
 	int64_t		deadline = clock_ms() + (int64_t) m->timeout_s * 1000;
-	const char *done;
 
 	if (!await_replay(conn, deadline))
 	{
@@ -138,9 +158,7 @@ promote(struct promotion *m, PGconn *conn)
 		hint("A query on the standby may hold it up: see pg_stat_activity. Repeat with a longer --timeout.");
 		return MTM_EXIT_TIMEOUT;
 	}
-	done = connection_value(conn, text_format("SELECT pg_promote(true, %d)", m->timeout_s), 0,
-							(m->timeout_s + 5) * 1000);
-	if (done == NULL || done[0] != 't')
+	if (!end_recovery(conn, m->timeout_s))
 		return fail(MTM_EXIT_TIMEOUT, "the promotion did not end within %d s; see %s", m->timeout_s, standby_log(&m->s));
 	return settle(m, conn);
 }

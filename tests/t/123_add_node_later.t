@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # A node joins a cluster whose log still begins with other passwords and other members
-# than those of today.
+# than those of today; and one that has WAL left to replay.
 use strict;
 use warnings;
 
@@ -13,7 +13,7 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
 my $c = MtmCluster->new(nodes => 2);
-my $first_port = free_ports(2);
+my $first_port = free_ports(3);
 my @made;
 
 sub add_node
@@ -64,6 +64,27 @@ $c->is_identical('with node 4');
 run_as_server(pg_program('pg_ctl'), '-D', $made[1], '-m', 'immediate', '-w', '-s', 'stop');
 system(as_server_user(pg_program('pg_ctl'), '-D', $made[1], '-l', "$made[1].mtm/server.log", '-w', '-s', 'start'));
 ok($c->wait_online(30), 'it comes back after a crash');
+
+# --- the rest of its WAL removes rows that every snapshot there still sees ---------
+
+my ($dir, $port) = ("$c->{dir}.behind", $first_port + 2);
+my $there = "host=$dir.mtm port=$port user=postgres dbname=mydb";
+push @made, $dir;
+mtm_ok('a standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $dir, '--port', $port);
+psql_ok($there, 'SELECT pg_wal_replay_pause()');
+poll_until(60, sub { psql_ok($there, 'SELECT pg_get_wal_replay_pause_state()') eq 'paused' }) or die "replay does not pause\n";
+$c->query(1, 'DELETE FROM t WHERE a > 0');
+ok(poll_until(60, sub { $c->query(1, 'VACUUM t'); $c->query(1, "SELECT n_dead_tup FROM pg_stat_user_tables WHERE relname = 't'") == 0
+	&& $c->query(1, "SELECT reltuples FROM pg_class WHERE oid = 't'::regclass") < 10 }), 'rows are removed while it lags');
+$c->query(1, 'CHECKPOINT');
+my $lsn = $c->query(1, 'SELECT pg_current_wal_lsn()');
+poll_until(60, sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
+# whoever holds up the replay does so for good
+psql_ok($there, "ALTER SYSTEM SET max_standby_${_}_delay = -1", 'SELECT pg_reload_conf()') for 'streaming', 'archive';
+is($c->query(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '5', 'it becomes a node all the same');
+push @{ $c->{uris} }, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
+$c->{nodes}++;
+$c->is_identical('with node 5');
 
 run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for @made;
 done_testing();

@@ -42,7 +42,6 @@
 
 #define NEWCOMER			"the new node"
 #define LEADER_TIMEOUT_S	30
-#define PROMOTE_TIMEOUT_S	60
 #define CATCHUP_TIMEOUT_S	60	/* without any progress */
 #define UNDO_TIMEOUT_S		10
 #define ROUND_MS			2000
@@ -522,10 +521,16 @@ mtm_node_join(PG_FUNCTION_ARGS)
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
-	if (!DatumGetBool(DirectFunctionCall2(pg_promote, BoolGetDatum(true), Int32GetDatum(PROMOTE_TIMEOUT_S))))
+
+	/*
+	 * No statement may wait for the end of recovery: the WAL that is left may remove rows
+	 * which its snapshot sees, and replay then waits for the statement.  The caller waits
+	 * for the node instead.  The time is not used, but has to be positive.
+	 */
+	if (!DatumGetBool(DirectFunctionCall2(pg_promote, BoolGetDatum(false), Int32GetDatum(1))))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("recovery did not end within %d s", PROMOTE_TIMEOUT_S),
+				 errmsg("could not ask this server to end its recovery"),
 				 errhint("See this server's log.")));
 	PG_RETURN_VOID();
 }
