@@ -115,6 +115,10 @@ $open->query('INSERT INTO heap VALUES (4)');
 my $neighbour = start_neighbour();
 $text = mtm_ok('becomes a cluster of one under load', @create, '--yes');
 unlike($text, qr/restarting/, 'without a restart, where the library is loaded');
+# on a busy machine the command may be over before the writer has committed anything
+my $written = "SELECT count(*) FROM numbered WHERE what = 'during'";
+my $so_far = psql_ok($uri, $written);
+wait_for(60, sub { psql_ok($uri, $written) > $so_far + 2 });
 my ($n, $longest, $refused) = end_writer($writer, "$shop->{dir}/writer");
 is($refused, 0, 'new sessions waited for it');
 is(waitpid($neighbour, POSIX::WNOHANG()), 0, 'sessions of another database noticed nothing');
