@@ -20,6 +20,17 @@ our @EXPORT_OK = qw(free_ports short_tempdir run_as_server as_server_user pg_pro
 
 my %alive;
 
+# A signal would leave the servers running: END blocks remove them
+my $program = $$;
+for my $signal (qw(HUP INT TERM))
+{
+	$SIG{$signal} //= sub {
+		$SIG{$signal} = 'DEFAULT';
+		exit 1 if $$ == $program;
+		kill $signal, $$;
+	};
+}
+
 # Locks of the ports that this process was given, so that tests that run at the
 # same time get others although no server listens yet
 my %reserved;
