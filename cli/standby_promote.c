@@ -11,12 +11,12 @@
 #include <string.h>
 
 #include "connection.h"
-#include "process.h"
 #include "sandbox.h"
 #include "text.h"
 
 #define DEFAULT_TIMEOUT_S 60
 #define PRIMARY_MS 3000			/* a primary that takes longer counts as gone */
+#define POLL_MS 50
 
 struct promotion
 {
@@ -61,45 +61,32 @@ check_primary_gone(const struct promotion *m)
 	return MTM_EXIT_REFUSED;
 }
 
-/* What was received is replayed before recovery ends; false: not in time */
-static bool
-await_replay(PGconn *conn, int64_t deadline)
-{
-	const char *paused = ask(conn, "SELECT pg_is_wal_replay_paused()");
-
-	if (paused != NULL && paused[0] == 't')
-		(void) ask(conn, "SELECT pg_wal_replay_resume()");
-	for (;;)
-	{
-		const char *done = ask(conn, "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)");
-
-		if (done == NULL || done[0] == 't')
-			return done != NULL;
-		if (clock_ms() > deadline || process_interrupted)
-			return false;
-		sleep_ms(50);
-	}
-}
-
-/* Not in one statement: replay of the last WAL could have to wait for its snapshot.  false: not in time */
-static bool
-end_recovery(PGconn *conn, int timeout_s)
+/*
+ * Asks until the answer is yes.  No statement waits, for replay could have to wait for its
+ * snapshot; and one that replay cancels is repeated.  NULL, or why there is no such answer.
+ */
+static const char *
+await(PGconn *conn, const char *sql, int timeout_s)
 {
 	const int64_t deadline = clock_ms() + (int64_t) timeout_s * 1000;
-	const char *asked = ask(conn, "SELECT pg_promote(false)");
 
-	if (asked == NULL || asked[0] != 't')
-		return false;
-	/* a conflict with that replay may cancel a question: only a lost connection ends the asking */
-	while (PQstatus(conn) == CONNECTION_OK && clock_ms() <= deadline && !process_interrupted)
+	for (;;)
 	{
-		const char *recovery = ask(conn, "SELECT pg_is_in_recovery()");
+		PGresult   *result = connection_query(conn, sql, 0, NULL, STANDBY_ANSWER_MS);
+		const bool	answered = PQresultStatus(result) == PGRES_TUPLES_OK;
+		const bool	yes = answered && PQgetvalue(result, 0, 0)[0] == 't';
+		const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+		const char *error = answered || (state != NULL && strncmp(state, "40", 2) == 0) ? NULL : result_error(result, conn);
 
-		if (recovery != NULL && recovery[0] == 'f')
-			return true;
-		sleep_ms(50);
+		PQclear(result);
+		if (yes)
+			return NULL;
+		if (error != NULL)
+			return error;
+		if (clock_ms() > deadline)
+			return text_format("not within %d s", timeout_s);
+		sleep_ms(POLL_MS);
 	}
-	return false;
 }
 
 /* Clients have to find it there now */
@@ -150,16 +137,27 @@ settle(struct promotion *m, PGconn *conn)
 static enum mtm_exit
 promote(struct promotion *m, PGconn *conn)
 {
-	int64_t		deadline = clock_ms() + (int64_t) m->timeout_s * 1000;
+	const char *why = await(conn, "SELECT CASE WHEN pg_is_wal_replay_paused() THEN pg_wal_replay_resume() IS NOT NULL ELSE true END",
+							m->timeout_s);
 
-	if (!await_replay(conn, deadline))
+	/* what was received is replayed before recovery ends */
+	if (why == NULL)
+		why = await(conn, "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)", m->timeout_s);
+	if (why != NULL)
 	{
-		fail(MTM_EXIT_TIMEOUT, "what was received is not replayed within %d s; nothing was changed", m->timeout_s);
+		fail(MTM_EXIT_TIMEOUT, "what was received is not replayed (%s); nothing was changed", why);
 		hint("A query on the standby may hold it up: see pg_stat_activity. Repeat with a longer --timeout.");
 		return MTM_EXIT_TIMEOUT;
 	}
-	if (!end_recovery(conn, m->timeout_s))
-		return fail(MTM_EXIT_TIMEOUT, "the promotion did not end within %d s; see %s", m->timeout_s, standby_log(&m->s));
+	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
+	if (why == NULL)
+		why = await(conn, "SELECT NOT pg_is_in_recovery()", m->timeout_s);
+	if (why != NULL)
+	{
+		fail(MTM_EXIT_TIMEOUT, "the promotion did not end (%s); see %s", why, standby_log(&m->s));
+		hint("It may go on by itself. The same command finishes it.");
+		return MTM_EXIT_TIMEOUT;
+	}
 	return settle(m, conn);
 }
 

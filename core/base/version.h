@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.2"
-#define MTM_PRODUCT_VERSION	10502
+#define MTM_VERSION			"1.5.3"
+#define MTM_PRODUCT_VERSION	10503
 
 #endif							/* VERSION_H */

@@ -83,6 +83,13 @@ is(psql_ok($there, 'SELECT status FROM mtm.status()'), 'standby', 'nor what it i
 
 my $term = $c->query(1, 'SELECT gen_num FROM mtm.status()');
 mtm_is('promotion while the node lives', 6, qr/still answers/, 'standby', 'promote', '--dir', $dir);
+my $hold = "$dir.mtm/hold";
+run_as_server('touch', $hold);
+psql_ok($there, "ALTER SYSTEM SET recovery_end_command = 'while [ -e $hold ]; do sleep 0.1; done'", 'SELECT pg_reload_conf()',
+	'SELECT pg_wal_replay_pause()');
+mtm_is("recovery does not end, attempt $_", 7, qr/did not end \(not within 3 s\).*same command/s,
+	'standby', 'promote', '--dir', $dir, '--force', '--timeout', 3) for 1, 2;
+unlink $hold;
 $said = mtm_ok('forced', 'standby', 'promote', '--dir', $dir, '--force');
 like($said, qr/transactions up to log index \d+, and is no member/, 'it says what it is now');
 is(psql_ok($there, 'SELECT my_node_id IS NULL, status FROM mtm.status()'), 't|disabled', 'a promoted standby is no node');
