@@ -132,7 +132,7 @@ typedef struct MtmTurn
 	uint32		queue_size;		/* power of 2 */
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
-	bool		gathering;		/* the applier is not to be woken (gather.c) */
+	bool		gathering;		/* only a local commit wakes the applier (gather.c, G3) */
 	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
