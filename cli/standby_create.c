@@ -187,7 +187,32 @@ settle_node(struct creation *c, const struct primary *p, const struct granted *g
 	return MTM_EXIT_OK;
 }
 
-/* *useless: it is a standby still, and is to be removed */
+/* The cluster may list a copy that has not learned of it; all nodes would keep their logs for it */
+static void
+drop_learner(const struct creation *c, const struct primary *p)
+{
+	PGresult   *learners = connection_query(p->conn, "SELECT id, conninfo FROM mtm.nodes() WHERE kind = 'learner'",
+											0, NULL, STANDBY_ANSWER_MS);
+
+	if (PQresultStatus(learners) != PGRES_TUPLES_OK)
+		hint("If mtm.nodes() lists the copy as a learner, take it out with mtm.drop_node().");
+	for (int i = 0; i < PQntuples(learners); i++)
+	{
+		const char *id = PQgetvalue(learners, i, 0);
+		const char *host = conninfo_option(PQgetvalue(learners, i, 1), "host");
+		const char *port = conninfo_option(PQgetvalue(learners, i, 1), "port");
+
+		if (host == NULL || port == NULL || strcmp(host, c->host) != 0 || atoi(port) != c->s.port)
+			continue;
+		if (primary_execute(p, text_format("SELECT mtm.drop_node(%s)", id)) == MTM_EXIT_OK)
+			progress("member %s, which the copy was to be, was taken out again", id);
+		else
+			hint("The copy is still listed as a learner: SELECT mtm.drop_node(%s).", id);
+	}
+	PQclear(learners);
+}
+
+/* *useless: it has not been told that it is a member, and is to be removed */
 static enum mtm_exit
 make_node(struct creation *c, const struct primary *p, const struct granted *g, bool *useless)
 {
@@ -206,18 +231,13 @@ make_node(struct creation *c, const struct primary *p, const struct granted *g, 
 	}
 	else
 	{
-		const char *error;
-		const char *recovery = NULL;
-		PGconn	   *conn = standby_connect(&c->s, standby_password(&c->s), &error);
-
 		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
-		if (conn != NULL)
-			recovery = connection_value(conn, "SELECT pg_is_in_recovery()", 0, STANDBY_ANSWER_MS);
-		PQfinish(conn);
-		*useless = recovery != NULL && recovery[0] == 't';
+		*useless = !is_member(&c->s);
 		if (!*useless)
 			hint("It is a member, and goes on to catch up. When the cause is removed, give the same command again, "
 				 "or on any other node: SELECT mtm.add_node('%s')", conninfo);
+		else if (!option_given(c->inv, OPT_KEEP))
+			drop_learner(c, p);
 	}
 	PQclear(result);
 	if (!*useless && !primary_is_busy(p))

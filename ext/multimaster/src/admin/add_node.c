@@ -58,6 +58,7 @@ typedef struct Newcomer
 	bool		added;			/* by this attempt, as a learner, or it may be */
 	bool		told;			/* its id; it may be a node by now */
 	bool		has_old_login;	/* it has yet to apply the role that conninfo names */
+	const char *replayed;		/* WAL, as it last said; NULL: not known to be in recovery */
 } Newcomer;
 
 /* ---- 1: what is looked at ---- */
@@ -340,6 +341,33 @@ tell_addresses(const Newcomer *a, const MtmMemberStatus *members)
 /* ---- 4 and 5 ---- */
 
 /*
+ * Until its recovery has ended it sends no status, and the WAL that is left may be much.
+ * true: it has replayed more.  No answer is waited for: the server may hang.
+ */
+static bool
+has_replayed_more(Newcomer *a)
+{
+	const char *before = a->replayed;
+
+	if (!PQconsumeInput(a->conn))
+		a->replayed = NULL;
+	while (PQstatus(a->conn) == CONNECTION_OK && !PQisBusy(a->conn))
+	{
+		PGresult   *res = PQgetResult(a->conn);
+
+		if (res == NULL)
+		{
+			(void) PQsendQuery(a->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() WHERE pg_catalog.pg_is_in_recovery()");
+			break;
+		}
+		if (PQresultStatus(res) == PGRES_TUPLES_OK)
+			a->replayed = PQntuples(res) == 1 ? pstrdup(PQgetvalue(res, 0, 0)) : NULL;
+		PQclear(res);
+	}
+	return a->replayed != NULL && (before == NULL || strcmp(before, a->replayed) != 0);
+}
+
+/*
  * Until it is a voter.  It has caught up when it took no longer than ROUND_MS to
  * apply what was committed at the beginning of a round: what is known here of both sides
  * is always a little old.
@@ -386,6 +414,8 @@ wait_for_newcomer(Newcomer *a)
 			seen = m.applied + m.log_last;
 			deadline = mtm_remote_deadline_in(CATCHUP_TIMEOUT_S);
 		}
+		if (seen == 0 && has_replayed_more(a))
+			deadline = mtm_remote_deadline_in(CATCHUP_TIMEOUT_S);
 		if (GetCurrentTimestamp() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -393,6 +423,7 @@ wait_for_newcomer(Newcomer *a)
 					 known ? errdetail("Its log ends at " UINT64_FORMAT ", it has applied " UINT64_FORMAT
 									   ", the cluster has committed " UINT64_FORMAT ".",
 									   m.log_last, m.applied, commit_index) :
+					 seen == 0 && a->replayed != NULL ? errdetail("Its recovery stands at %s.", a->replayed) :
 					 errdetail("This node has no connection to it."),
 					 errhint("See the log of that server.")));
 		mtm_remote_pause_ms(POLL_MS);

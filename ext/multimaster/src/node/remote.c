@@ -16,6 +16,9 @@
 #include "peer_connect.h"
 #include "remote.h"
 
+/* Replay that lags cancels any statement in its way, however short */
+#define STANDBY_ATTEMPTS	10
+
 /* libpq begins the line after a newline with a tab, where it is one message */
 static char *
 one_line(const char *message)
@@ -57,13 +60,15 @@ wait_for_connect(const MtmConnect *c, uint64 deadline_ms)
 	return (rc & WL_SOCKET_MASK) != 0;
 }
 
-char *
-mtm_remote_answer(PGconn *conn, char **error)
+/* *rolled_back: the error is a conflict, after which the statement can be repeated */
+static char *
+read_answer(PGconn *conn, char **error, bool *rolled_back)
 {
 	PGresult   *res = NULL;
 	char	   *value = NULL;
 
 	*error = NULL;
+	*rolled_back = false;
 	for (;;)
 	{
 		PGresult   *next;
@@ -102,11 +107,21 @@ mtm_remote_answer(PGconn *conn, char **error)
 	else if (PQresultStatus(res) != PGRES_COMMAND_OK)
 	{
 		const char *primary = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);
+		const char *state = PQresultErrorField(res, PG_DIAG_SQLSTATE);
 
 		*error = one_line(primary ? primary : PQerrorMessage(conn));
+		*rolled_back = state != NULL && (strcmp(state, "40001") == 0 || strcmp(state, "40P01") == 0);
 	}
 	PQclear(res);
 	return value;
+}
+
+char *
+mtm_remote_answer(PGconn *conn, char **error)
+{
+	bool		rolled_back;
+
+	return read_answer(conn, error, &rolled_back);
 }
 
 /*
@@ -225,16 +240,32 @@ mtm_remote_send(PGconn *conn, const char *query, int n_params, const char *const
 		*error = one_line(PQerrorMessage(conn));
 }
 
+static bool
+is_idle_standby(const PGconn *conn)
+{
+	const char *standby = PQparameterStatus(conn, "in_hot_standby");
+
+	return standby != NULL && strcmp(standby, "on") == 0 && PQtransactionStatus(conn) == PQTRANS_IDLE;
+}
+
 char *
 mtm_remote_query(PGconn *conn, const char *query, int n_params,
 				 const char *const *params, char **error)
 {
-	if (!PQsendQueryParams(conn, query, n_params, NULL, params, NULL, NULL, 0))
+	for (int attempt = 1;; attempt++)
 	{
-		*error = one_line(PQerrorMessage(conn));
-		return NULL;
+		bool		rolled_back;
+		char	   *answer;
+
+		if (!PQsendQueryParams(conn, query, n_params, NULL, params, NULL, NULL, 0))
+		{
+			*error = one_line(PQerrorMessage(conn));
+			return NULL;
+		}
+		answer = read_answer(conn, error, &rolled_back);
+		if (!rolled_back || !is_idle_standby(conn) || attempt == STANDBY_ATTEMPTS)
+			return answer;
 	}
-	return mtm_remote_answer(conn, error);
 }
 
 char *

@@ -22,7 +22,7 @@
 /* NULL: could not connect; *error is palloc'd.  Interruptible. */
 extern struct pg_conn *mtm_remote_connect(const char *conninfo, int timeout_s, char **error);
 /* First column of the first row, NULL for SQL NULL, no row, or an error
- * (*error set then). */
+ * (*error set then).  A statement that a standby's replay cancels is repeated. */
 extern char *mtm_remote_query(struct pg_conn *conn, const char *query, int n_params,
 							  const char *const *params, char **error);
 /* Its two halves, for parameters of any size, as libpq takes them.  Interruptible. */
