@@ -3,9 +3,23 @@
  * shared.c
  *		Creation of the shared memory, and wake-ups.
  *
+ * A latch costs a signal, a wait set and a read for each wake-up.  A session that waits for its
+ * commit sleeps in a futex instead, on the word of its latch that says whether it is set.
+ *
+ * N1. The sleeper notes that it sleeps so, then the kernel reads the word; mtm_wake_procno()
+ *	   sets the word, then reads the note.  One of them sees the other.  Only the sleeper
+ *	   takes its note back.
+ * N2. A signal handler sets the same word, so no interrupt is missed.
+ * N3. SetLatch() by PostgreSQL itself, and the postmaster's death, do not end that sleep.
+ *	   So it lasts FUTEX_MS at most, and mtm_nap() follows.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include <linux/futex.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -14,15 +28,25 @@
 #include "storage/proc.h"
 #include "storage/shmem.h"
 
+#include "../compat/proc.h"
 #include "shared.h"
 #include "shared_area.h"
 
+/* N3 */
+#define FUTEX_MS	20
+
 MtmShared  *mtm_shared = NULL;
+
+static Size
+shared_size(void)
+{
+	return MAXALIGN(offsetof(MtmShared, in_futex) + mtm_process_count() * sizeof(bool));
+}
 
 void
 mtm_shared_request(void)
 {
-	RequestAddinShmemSpace(MAXALIGN(sizeof(MtmShared)));
+	RequestAddinShmemSpace(shared_size());
 	RequestNamedLWLockTranche("multimaster", 2);
 	mtm_shared_areas_request();
 }
@@ -33,13 +57,13 @@ mtm_shared_startup(void)
 	bool		found;
 
 	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
-	mtm_shared = ShmemInitStruct("multimaster", MAXALIGN(sizeof(MtmShared)), &found);
+	mtm_shared = ShmemInitStruct("multimaster", shared_size(), &found);
 	if (!found)
 	{
 		MtmShared  *s = mtm_shared;
 		LWLockPadded *locks;
 
-		memset(s, 0, sizeof(*s));
+		memset(s, 0, shared_size());
 		pg_atomic_init_u64(&s->opening_until_ms, 0);
 		pg_atomic_init_u64(&s->published_ms, 0);
 		pg_atomic_init_u64(&s->log_epoch, 0);
@@ -65,11 +89,49 @@ mtm_nap(long ms)
 	ResetLatch(MyLatch);
 }
 
+/* Fails when the latch is set, a signal comes or the time is over; nobody needs to know which */
+static void
+latch_futex(Latch *latch, int operation, int value, const struct timespec *timeout)
+{
+	StaticAssertStmt(sizeof(latch->is_set) == sizeof(uint32), "a futex has 32 bits");
+	(void) syscall(SYS_futex, &latch->is_set, operation, value, timeout, NULL, 0);
+}
+
+void
+mtm_nap_lightly(long ms)
+{
+	const long	first_ms = Min(ms, FUTEX_MS);
+	const struct timespec timeout = {.tv_nsec = first_ms * 1000000};
+
+	if (!MyLatch->is_set)
+	{
+		/* N1 */
+		mtm_shared->in_futex[mtm_my_procno] = true;
+		pg_memory_barrier();
+		pgstat_report_wait_start(PG_WAIT_EXTENSION);
+		latch_futex(MyLatch, FUTEX_WAIT, false, &timeout);
+		pgstat_report_wait_end();
+		mtm_shared->in_futex[mtm_my_procno] = false;
+	}
+	if (MyLatch->is_set)
+		ResetLatch(MyLatch);
+	else
+		mtm_nap(ms - first_ms);	/* N3 */
+}
+
 void
 mtm_wake_procno(int procno)
 {
-	if (procno >= 0)
-		SetLatch(&ProcGlobal->allProcs[procno].procLatch);
+	Latch	   *latch;
+
+	if (procno < 0)
+		return;
+	latch = &ProcGlobal->allProcs[procno].procLatch;
+	SetLatch(latch);
+	/* N1 */
+	pg_memory_barrier();
+	if (mtm_shared->in_futex[procno])
+		latch_futex(latch, FUTEX_WAKE, 1, NULL);
 }
 
 void

@@ -152,6 +152,9 @@ typedef struct MtmShared
 	 * Written by the worker alone, read without lock. */
 	pg_atomic_uint64 published_ms;
 	pg_atomic_uint64 writer_until_ms;
+
+	/* By number of a process: written by it alone, read without lock (shared.c, N1) */
+	volatile bool in_futex[FLEXIBLE_ARRAY_MEMBER];
 } MtmShared;
 
 extern MtmShared *mtm_shared;
@@ -160,6 +163,8 @@ extern void mtm_shared_request(void);	/* shmem_request_hook */
 extern void mtm_shared_startup(void);	/* shmem_startup_hook */
 /* Sleep until somebody sets our latch, or for ms; the caller checks for interrupts */
 extern void mtm_nap(long ms);
+/* The same at less cost, for a sleep that mtm_wake_procno() ends soon as a rule */
+extern void mtm_nap_lightly(long ms);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);
