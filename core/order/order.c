@@ -91,6 +91,12 @@ send_raft(struct order *o, const struct raft_msg *msg)
 		return;
 	order_msg_init(o, &m, msg->type, msg->to);
 	m.u.raft = *msg;
+	if (msg->type == RAFT_MSG_APPEND_REPLY)
+	{
+		o->last_answer = m.u.raft;
+		if (msg->success && o->unused)
+			m.u.raft.hint = ORDER_HINT_UNUSED;
+	}
 	o->ops.send(o->arg, &m);
 }
 
@@ -233,7 +239,7 @@ receive_raft(struct order *o, const struct wire_msg *msg)
 	raft_recv(&o->raft, &m, o->now_ms, &o->out);
 	order_carry_out(o);
 	if (m.type == RAFT_MSG_APPEND_REPLY)
-		leader_heard(o, m.from);
+		leader_heard(o, &m);
 }
 
 /*
@@ -408,6 +414,17 @@ void
 order_set_local(struct order *o, const struct order_local *local)
 {
 	o->local = *local;
+}
+
+void
+order_set_unused(struct order *o, bool unused)
+{
+	const bool	ends = o->unused && !unused;
+
+	o->unused = unused;
+	/* S7.  To consensus it is a message that comes twice */
+	if (ends && !o->stopped && o->last_answer.success && o->last_answer.term == o->raft.term)
+		send_raft(o, &o->last_answer);
 }
 
 void

@@ -196,6 +196,8 @@ extern void order_fence(struct order *o, uint64_t holder, uint64_t ctx, const ui
 /* Say something about one; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 extern void order_set_local(struct order *o, const struct order_local *local);
+/* Nobody would notice if this member got the log a little later (order_send.c, S7) */
+extern void order_set_unused(struct order *o, bool unused);
 /* What this member says of itself; that of others is in order_peer() */
 extern const struct wire_status *order_own_status(struct order *o);
 /* Send STATUS to all with the next flush, without waiting for its period */

@@ -130,10 +130,14 @@ enum order_taken
 };
 
 /* Whom the leader sends the log to; see order_send.c */
+/* S7: the hint of an APPEND_REPLY with success, which is 0 otherwise */
+#define ORDER_HINT_UNUSED	1
+
 struct order_receiver
 {
 	uint64_t	sent_ms;		/* last message with something of the log */
 	uint64_t	eager_until_ms; /* S6 */
+	bool		unused;			/* S7 */
 	/* S5: its entries of which it does not know yet that they are committed */
 	uint64_t	own[ORDER_OWN];
 	unsigned	own_head;
@@ -156,6 +160,10 @@ struct order_leader
 	struct order_receiver receiver[RAFT_MAX_MEMBERS + 1];
 	uint64_t	receiver_term;	/* what is asked was asked in it */
 	uint64_t	all_until_ms;	/* S6 */
+	/* S7: what is not committed has waited since then; by the indexes of the last flush */
+	uint64_t	commit_moved_ms;
+	uint64_t	noted_commit;
+	uint64_t	noted_last;
 	uint64_t	send_due_ms;	/* what waits to be sent (S1 - S4); UINT64_MAX: nothing */
 };
 
@@ -232,6 +240,8 @@ struct order
 	struct order_local local;
 	uint64_t	status_due_ms;
 	bool		status_now;
+	bool		unused;			/* S7 */
+	struct raft_msg last_answer;	/* the last APPEND_REPLY that was sent */
 
 	struct raft_entry *send_entries;	/* scratch, WIRE_MAX_ENTRIES */
 	uint8_t    *send_buf;
@@ -274,7 +284,7 @@ extern void leader_flush(struct order *o);
 
 /* order_send.c */
 extern void leader_send_log(struct order *o);
-extern void leader_heard(struct order *o, uint8_t from);
+extern void leader_heard(struct order *o, const struct raft_msg *answer);
 /* S5: the member's client waits for this entry */
 extern void leader_note_own(struct order *o, uint8_t id, uint64_t index);
 /* S6: this member, or everybody (0), gets the log at once for a while */

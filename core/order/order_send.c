@@ -23,6 +23,9 @@
  *	   one that is hardly nearer.
  * S6. A member that has lately asked for a strong read gets everything at once, and so
  *	   does everybody while a client of one waits for all nodes.
+ * S7. One of S3's rest that says that nobody uses it gets it every ORDER_UNUSED_MS only,
+ *	   while the commit index moves without it.  It says so in each answer, and repeats the
+ *	   last one when it is used again.  Releases before 1.5.3 neither say nor heed it.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,6 +38,7 @@
 /* One message takes that many, if they are small */
 #define ORDER_LAZY_ENTRIES	WIRE_MAX_ENTRIES
 #define ORDER_SPARE_MS		5
+#define ORDER_UNUSED_MS		20
 #define ORDER_OVERDUE_MS	10
 #define ORDER_NEWS_MS		2
 /* S6: who comes again in this time finds the node ready */
@@ -180,12 +184,13 @@ leader_send_eagerly(struct order *o, uint8_t id)
  * no time at all: their average still tells who is nearer.
  */
 void
-leader_heard(struct order *o, uint8_t from)
+leader_heard(struct order *o, const struct raft_msg *answer)
 {
-	struct order_receiver *r = &o->leader.receiver[from];
+	struct order_receiver *r = &o->leader.receiver[answer->from];
 	const uint64_t took_us = (o->now_ms - r->asked_ms) * 1000;
 
-	if (r->asked_index == 0 || o->raft.progress[from].match < r->asked_index)
+	r->unused = answer->success && answer->hint == ORDER_HINT_UNUSED;
+	if (r->asked_index == 0 || o->raft.progress[answer->from].match < r->asked_index)
 		return;
 	r->asked_index = 0;
 	r->answer_us = (uint32_t) ((r->answer_us * (ORDER_ANSWERS - 1ULL) +
@@ -244,6 +249,35 @@ is_committed_without(const struct order *o, uint8_t id)
 		o->raft.progress[id].next <= o->raft.last_index && o->raft.progress[id].sent_round >= o->raft.round;
 }
 
+static uint64_t
+earlier(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* S7 */
+static void
+note_commit(struct order *o)
+{
+	struct order_leader *l = &o->leader;
+
+	if (o->raft.commit != l->noted_commit || l->noted_commit == l->noted_last)
+		l->commit_moved_ms = o->now_ms;
+	l->noted_commit = o->raft.commit;
+	l->noted_last = o->raft.last_index;
+}
+
+/* S3, S7: when one that no majority needs gets the next */
+static uint64_t
+spare_due(const struct order *o, const struct order_receiver *r)
+{
+	uint64_t	due = r->sent_ms + earlier(ORDER_UNUSED_MS, o->opt.raft.heartbeat_ms);
+
+	if (o->raft.commit < o->raft.last_index)
+		due = earlier(due, o->leader.commit_moved_ms + ORDER_SPARE_MS);
+	return r->unused && due > r->sent_ms + ORDER_SPARE_MS ? due : r->sent_ms + ORDER_SPARE_MS;
+}
+
 /* May what is to be sent wait?  Until when, then. */
 static bool
 may_wait(struct order *o, const struct raft_send *send, uint64_t *until_ms)
@@ -253,16 +287,15 @@ may_wait(struct order *o, const struct raft_send *send, uint64_t *until_ms)
 	const struct raft_progress *p = &o->raft.progress[id];
 
 	/* S2 */
-	if (o->now_ms >= r->sent_ms + ORDER_LAZY_MS || o->raft.transfer_to == id ||
-		p->next + ORDER_LAZY_ENTRIES <= o->raft.last_index)
+	if (o->raft.transfer_to == id || p->next + ORDER_LAZY_ENTRIES <= o->raft.last_index)
 		return false;
 	*until_ms = r->sent_ms + ORDER_LAZY_MS;
-	if (is_lazy(o, id))
+	if (o->now_ms < *until_ms && is_lazy(o, id))
 		return true;
 	/* S5, S6 */
 	if (client_waits(o, id) || o->now_ms < r->eager_until_ms || o->now_ms < o->leader.all_until_ms)
 		return false;
-	*until_ms = r->sent_ms + ORDER_SPARE_MS;
+	*until_ms = spare_due(o, r);
 	if (o->now_ms < *until_ms && (is_spare(o, id) || is_committed_without(o, id)))
 		return true;
 	/* S4 */
@@ -278,6 +311,7 @@ leader_send_log(struct order *o)
 
 	o->leader.send_due_ms = UINT64_MAX;
 	enter_term(o);
+	note_commit(o);
 	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS && o->raft.role == RAFT_LEADER; id++)
 	{
 		struct order_receiver *r = &o->leader.receiver[id];

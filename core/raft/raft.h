@@ -136,7 +136,8 @@ struct raft_msg
 	bool		success;
 	uint64_t	match;			/* success: agrees with the sender's log and is
 								 * durable here; failure: term of entry hint */
-	uint64_t	hint;			/* failure: leader continues at or below this */
+	uint64_t	hint;			/* failure: leader continues at or below this;
+								 * success: not looked at here */
 
 	/* REBUILD */
 	uint64_t	first_index;	/* oldest entry that the leader still has */

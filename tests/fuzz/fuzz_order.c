@@ -626,6 +626,7 @@ step(struct member *m)
 			local.applied = local.durable_applied = local.needed_seen = m->decided;
 			local.state = ORDER_NODE_ONLINE;
 			order_set_local(m->order, &local);
+			order_set_unused(m->order, m->now_ms % 2 == 0);
 			if (take(m) % 2 == 0)
 				order_push_status(m->order);
 			break;

@@ -457,6 +457,8 @@ node_pump(struct node *n)
 	local.durable_applied = n->flushed;
 	local.needed_seen = needed_seen(n);
 	order_set_local(n->order, &local);
+	/* now so, now so */
+	order_set_unused(n->order, n->applied % 8 >= 2);
 	order_flush(n->order, model_now_ms(w));
 	if (w->mutation == MUTATE_ACK_EARLY)
 		order_persisted(n->order, sim_disk_last(&n->disk), model_now_ms(w));

@@ -62,6 +62,7 @@ struct member
 	bool		copied;			/* its database, before it had a log */
 	bool		far_behind;		/* says so to the others */
 	bool		behind;
+	bool		unused;
 	unsigned	n_changed;
 	struct notes decided;
 	struct notes verdicts;
@@ -416,6 +417,7 @@ flush_member(struct cluster *c, struct member *m)
 	};
 
 	order_set_local(m->order, &local);
+	order_set_unused(m->order, m->unused);
 	order_flush(m->order, c->now_ms);
 	if (!m->sync_held && !m->disk_fails)
 		order_persisted(m->order, m->last, c->now_ms);

@@ -259,6 +259,73 @@ test_sends_at_once_when_all_are_waited_for(void **state)
 	cluster_free(c);
 }
 
+static struct cluster *
+start_with_unused_followers(void)
+{
+	struct cluster *c = cluster_start();
+
+	c->member[2].unused = c->member[3].unused = true;
+	pass(c, 2 * HEARTBEAT_MS);
+	return c;
+}
+
+/* S7 */
+static void
+test_sends_seldom_to_who_is_unused(void **state)
+{
+	struct cluster *c = start_with_unused_followers();
+
+	submit_many(c, 1, N_ENTRIES);
+	assert_true(c->n_appends[2] >= N_ENTRIES);
+	assert_in_range(c->n_appends[3], N_ENTRIES / 20, N_ENTRIES / 20 + 1);
+	pass_by_itself(c, 20);
+	assert_int_equal(order_decided_index(c->member[3].order), c->member[1].last);
+	cluster_free(c);
+}
+
+/* Member 3 has just got something, and lacks the 10 entries since */
+static void
+submit_halfway(struct cluster *c)
+{
+	uint64_t	key = 1;
+
+	do
+		submit_many(c, key++, 1);
+	while (c->n_appends[3] == 0);
+	submit_many(c, 1000, 10);
+	assert_int_equal(c->member[3].last + 10, c->member[1].last);
+}
+
+/* S7: no time has to pass */
+static void
+test_sends_at_once_to_who_is_used_again(void **state)
+{
+	struct cluster *c = start_with_unused_followers();
+
+	submit_halfway(c);
+	c->member[3].unused = false;
+	settle(c);
+	assert_int_equal(order_decided_index(c->member[3].order), c->member[1].last);
+	submit_many(c, 2000, N_ENTRIES);
+	assert_in_range(c->n_appends[3], N_ENTRIES / 10, N_ENTRIES / 4);
+	cluster_free(c);
+}
+
+/* S7: the one that makes the majority hangs, and no further entry comes */
+static void
+test_lets_no_commit_wait_longer_for_who_is_unused(void **state)
+{
+	struct cluster *c = start_with_unused_followers();
+
+	submit_halfway(c);
+	c->link[2][1].held = true;
+	submit_many(c, 2000, 1);
+	assert_true(order_decided_index(c->member[1].order) < c->member[1].last);
+	pass_by_itself(c, 5);
+	assert_int_equal(order_decided_index(c->member[1].order), c->member[1].last);
+	cluster_free(c);
+}
+
 int
 main(void)
 {
@@ -275,6 +342,9 @@ main(void)
 		cmocka_unit_test(test_sends_at_once_where_clients_wait),
 		cmocka_unit_test(test_lets_the_origin_make_the_majority),
 		cmocka_unit_test(test_sends_at_once_when_all_are_waited_for),
+		cmocka_unit_test(test_sends_seldom_to_who_is_unused),
+		cmocka_unit_test(test_sends_at_once_to_who_is_used_again),
+		cmocka_unit_test(test_lets_no_commit_wait_longer_for_who_is_unused),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -497,9 +497,22 @@ kept_for_fragments(void)
 	return mtm_fragments_unfinished(&first) != 0 ? log_bytes_from(history.store, first) : 0;
 }
 
+static void
+tell_if_unused(struct order *order)
+{
+	static bool told = false;
+
+	if (told == mtm_turn->long_unused)
+		return;
+	told = !told;
+	order_set_unused(order, told);
+	elog(DEBUG1, "this node asks for the log %s", told ? "less often" : "as usual");
+}
+
 void
 mtm_database_tick(struct order *order, uint64 now_ms)
 {
+	tell_if_unused(order);
 	mtm_streaming_watch(now_ms, kept_for_fragments);
 	(void) end_given_up(order, now_ms);
 	note_orphans(order);

@@ -103,6 +103,7 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 void
 mtm_database_tick(struct order *order, uint64 now_ms)
 {
+	order_set_unused(order, true);
 }
 
 uint64

@@ -14,6 +14,8 @@
  *	   and no entry came for which another node waits.  These end the sleep, too, and so does
  *	   a local transaction whose turn depends on the applier (turn.c, T3).
  * G4. Nothing depends on that: the sleep ends by itself.
+ * G5. When G1 and G3 have held for LONG_UNUSED_MS, the node asks for the log less often
+ *	   (core/order/order_send.c, S7).  What ends the sleep ends that, and wakes the worker.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,21 +29,27 @@
 #define UNUSED_MS		20
 /* With more time between transactions, hardly any would meet */
 #define MOST_APART_MS	5
+/* G5 */
+#define LONG_UNUSED_MS	500
 
 static void
 end_sleep(bool awaited)
 {
 	MtmTurn    *s = mtm_turn;
 	bool		wake;
+	bool		tell;
 
 	SpinLockAcquire(&s->mutex);
 	wake = s->gathering;
+	tell = s->long_unused;
 	mtm_shared->node_used = true;
 	s->applier_awaited |= awaited;
-	s->gathering = false;
+	s->gathering = s->long_unused = false;
 	SpinLockRelease(&s->mutex);
 	if (wake)
 		mtm_wake_applier();
+	if (tell)
+		mtm_wake_worker();
 }
 
 pg_attribute_hot void
@@ -76,6 +84,7 @@ mtm_turn_let_gather(void)
 {
 	static uint64 period_began_ms = 0;
 	static uint64 applied_then = 0;
+	static uint64 used_ms = 0;
 	static bool was_unused = false;
 	static bool was_awaited = true;
 	MtmTurn    *s = mtm_turn;
@@ -90,6 +99,9 @@ mtm_turn_let_gather(void)
 		was_unused = !mtm_shared->node_used &&
 			(applied - applied_then) * MOST_APART_MS >= now_ms - period_began_ms;
 		was_awaited = s->applier_awaited;
+		if (!was_unused || was_awaited || pg_atomic_read_u32(&s->applied_waiters) > 0)
+			used_ms = now_ms;
+		s->long_unused = now_ms - used_ms >= LONG_UNUSED_MS;
 		mtm_shared->node_used = s->applier_awaited = false;
 		period_began_ms = now_ms;
 		applied_then = applied;

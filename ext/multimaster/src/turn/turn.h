@@ -133,6 +133,7 @@ typedef struct MtmTurn
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
 	bool		gathering;		/* only a local commit wakes the applier (gather.c, G3) */
+	volatile bool long_unused;	/* gather.c, G5; may be read without */
 	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
