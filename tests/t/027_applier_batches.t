@@ -63,7 +63,12 @@ SKIP:
 }
 
 # ---- batches of a backlog are long, unless they change the same rows again or hold many tables ----
-$c->query(1, 'CREATE TABLE done (kind text, i int)');
+$c->query(1, <<'SQL');
+CREATE TABLE done (kind text, i int);
+CREATE FUNCTION rest() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.02); RETURN NEW; END $$;
+CREATE TRIGGER rest BEFORE INSERT ON done FOR EACH ROW WHEN (NEW.kind = 'slow') EXECUTE FUNCTION rest();
+ALTER TABLE done ENABLE REPLICA TRIGGER rest;
+SQL
 $c->query(1, "DO \$\$ BEGIN FOR i IN 0 .. 19 LOOP EXECUTE format('CREATE TABLE many%s (v int)', i); END LOOP; END \$\$");
 $c->sync;
 $c->stop(3);
@@ -76,6 +81,7 @@ for my $kind (sort keys %statement)
 {
 	$c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 800 LOOP $statement{$kind}; INSERT INTO done VALUES ('$kind', i); COMMIT; END LOOP; END \$\$;");
 }
+$c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 60 LOOP INSERT INTO done VALUES ('slow', i); COMMIT; END LOOP; END \$\$;");
 $c->start(3);
 ok($c->wait_online(120), 'a node catches up again');
 $c->sync;
@@ -89,6 +95,7 @@ sub longest_batch
 cmp_ok(longest_batch('plain'), '>', 64, 'in long batches');
 cmp_ok(longest_batch('plain'), '<=', 256, 'that have an end');
 cmp_ok(longest_batch($_), '<=', 64, "$_: in short ones") for 'one row', 'many tables';
+cmp_ok(longest_batch('slow'), '<=', 13, 'and none goes on for more than a quarter of a second');
 
 # ---- after a batch has failed, what it had come to goes singly; the rest of the backlog does not ----
 # Once for each row: a session's advisory lock outlasts the error

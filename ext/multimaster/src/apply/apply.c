@@ -47,6 +47,8 @@
 #define BATCH_MANY_TABLES	16
 #define BATCH_MANY_REWRITES	16
 #define BATCH_MAX_BYTES		(1024 * 1024)
+/* Until it ends nobody sees progress, not those who go by its speed either (pace.c, make_way.c) */
+#define BATCH_MAX_MS		250
 /* An entry of this size gains nothing from company */
 #define ALONE_BYTES			(256 * 1024)
 
@@ -68,6 +70,7 @@ typedef struct Batch
 	uint64		transactions;
 	uint64		rows;
 	uint64		bytes;
+	uint64		until_ms;		/* it takes no further entry then */
 	TimestampTz commit_time;	/* of the last transaction */
 	MtmChangeReader *reader;	/* of all its entries; NULL: no local transaction was started */
 	MtmTwoPhase two_phase;		/* how it ends, if not with COMMIT */
@@ -302,6 +305,7 @@ open_batch(uint64 from, uint64 upto, Batch *batch)
 	mtm_tables_begin_batch(batch_context);
 	batch->reader = mtm_change_reader_create(batch_context, mtm_entries_stream_read, NULL);
 	mtm_read_ahead(from, upto, batch->reader);
+	batch->until_ms = mtm_lease_clock_ms() + BATCH_MAX_MS;
 }
 
 /*
@@ -342,7 +346,8 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 								WIRE_TXN_PREPARE | WIRE_TXN_FINISH)) != 0 ||
 			wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
-			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes)))
+			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
+			 mtm_lease_clock_ms() >= batch->until_ms))
 			break;
 		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
 		if (index > noted_upto)
