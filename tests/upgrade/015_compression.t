@@ -47,7 +47,15 @@ is(written("BEGIN;\nALTER EXTENSION multimaster UPDATE;\nROLLBACK;\nROWS;"), 'pl
 change($old, 2, 'referee');
 $c->is_identical('so members can go back');
 
-change($new, 2, 'referee');
+change($new, 2);
+$c->stop('referee');
+poll_until(60, sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 'f' });
+my $began = time;
+like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1], qr/node 3 runs release 1\.4.*when it was last heard/s,
+	'no update while a member that had 1.4 is away');
+cmp_ok(time - $began, '>=', 4, 'it was given time to come back with another release');
+$new->start($c, 'referee');
+$c->wait_online(60, 1, 2, 'referee') or die "the referee is not online\n";
 is(written("BEGIN;\nALTER EXTENSION multimaster UPDATE;\nROWS;\nCOMMIT;"), 'plain', 'in the transaction of the update');
 is(written(), 'compressed', 'after it');
 $c->is_identical('all nodes');
@@ -73,6 +81,8 @@ ok($c->wait_online(60, 1, 'referee'), 'node 1 has started without node 2');
 is(written(), 'plain', 'while that has not told its release');
 $new->start($c, 2);
 ok($c->wait_online(60, 1, 2, 'referee'), 'it is back');
+# It may have reached the leader only
+poll_until(60, sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 't' });
 is(written(), 'compressed', 'and has');
 $c->is_identical('at the end');
 

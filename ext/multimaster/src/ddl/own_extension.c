@@ -30,6 +30,7 @@
 #include "nodes/value.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/timestamp.h"
 
 #include "../agree/agree.h"
 #include "../capture/capture.h"
@@ -38,6 +39,7 @@
 
 #define NAME	"multimaster"
 #define CONNECT_TIMEOUT_S	5
+#define POLL_MS				20
 
 bool
 mtm_own_extension_has(Oid class, Oid object)
@@ -175,6 +177,28 @@ ask_releases(MtmMemberStatus *members)
 	}
 }
 
+/*
+ * A member that was just restarted with the release is online as soon as it has the leader.
+ * This node may hear of it a moment later.
+ */
+static void
+await_releases(MtmMemberStatus *members, uint32 release)
+{
+	const TimestampTz deadline = mtm_remote_deadline_in(CONNECT_TIMEOUT_S);
+
+	for (;;)
+	{
+		bool		in_doubt = false;
+
+		for (int id = 1; id <= MTM_MAX_NODES; id++)
+			in_doubt |= members[id].id != 0 && !members[id].connected && members[id].product_version < release;
+		if (!in_doubt || GetCurrentTimestamp() >= deadline)
+			return;
+		mtm_remote_pause_ms(POLL_MS);
+		mtm_members_copy(members);
+	}
+}
+
 static void
 require_release_everywhere(const char *version)
 {
@@ -184,6 +208,8 @@ require_release_everywhere(const char *version)
 	mtm_members_copy(members);
 	if (mtm_shared->eventual)
 		ask_releases(members);
+	else
+		await_releases(members, release);
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
 		const MtmMemberStatus *m = &members[id];
@@ -201,6 +227,9 @@ require_release_everywhere(const char *version)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot update extension \"%s\" to version %s: node %d runs release %u.%u",
 						NAME, version, id, m->product_version / 10000, m->product_version / 100 % 100),
+				 m->connected || mtm_shared->eventual ? 0 :
+				 errdetail("It said so when it was last heard. This node has waited %d s for a connection to it.",
+						   CONNECT_TIMEOUT_S),
 				 errhint("Install release %s on that server and restart it, then repeat the statement.",
 						 version)));
 	}
