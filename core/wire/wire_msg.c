@@ -12,6 +12,7 @@
  *							round u64, n_entries u32, then each entry:
  *							term u64, type u8, length u32, data
  *	APPEND_REPLY			term u64, round u64, success u8, match u64, hint u64
+ *							(with success, hint is 0 or ORDER_HINT_UNUSED)
  *	TIMEOUT_NOW				term u64
  *	REBUILD					term u64, first_index u64
  *	PROPOSE					term u64, epoch u32, seq u64, acked_seq u64,
