@@ -53,6 +53,9 @@
 #include "commit.h"
 #include "commit_private.h"
 
+/* Streamed fragments that share one round of messages and flushes */
+#define STREAMED_TOGETHER	4
+
 int			mtm_commit_wait;
 
 static const struct config_enum_entry commit_wait_options[] = {
@@ -430,7 +433,7 @@ mtm_commit_stream(void)
 
 	if (size < Max(current.stream_at, (uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES) || !mtm_ship_may_stream())
 		return;
-	current.stream_at = size + MTM_FRAGMENT_BYTES;
+	current.stream_at = size + (uint64) STREAMED_TOGETHER * MTM_FRAGMENT_BYTES;
 	if (!current.streams)
 	{
 		if (!mtm_streaming_claim())

@@ -167,9 +167,9 @@ transaction_buffer(size_t size)
 	return buffer;
 }
 
-/* The next len bytes of the write set */
+/* The next len bytes of the write set.  more: another one follows at once, and wakes the worker. */
 static void
-send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, bool trial, size_t len)
+send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, bool trial, size_t len, bool more)
 {
 	MtmProposal head = {.number = txid->number,.attempt = attempt};
 	struct wire_entry e = {
@@ -186,7 +186,8 @@ send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, 
 	size = wire_entry_encode(&e, NULL, encoded, size);
 	if (size == 0)
 		elog(ERROR, "could not encode a fragment");
-	mtm_group_propose(&head, &e, encoded, size);
+	if (!more || !mtm_ring_try_put(mtm_turn->proposals, &head, sizeof(head), encoded, size))
+		mtm_group_propose(&head, &e, encoded, size);
 }
 
 static uint64
@@ -215,7 +216,7 @@ mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun, uint32 *n_fr
 		if (!wait_for_window(*n_fragments))
 			return false;
 		*begun = true;
-		send_fragment(txid, attempt, (*n_fragments)++, trial, Min(*left, MTM_FRAGMENT_BYTES));
+		send_fragment(txid, attempt, (*n_fragments)++, trial, Min(*left, MTM_FRAGMENT_BYTES), false);
 		CHECK_FOR_INTERRUPTS();
 	}
 
@@ -254,7 +255,12 @@ mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments)
 	limit = slot->lost ? 0 : slot->n_fragments + FRAGMENT_WINDOW;
 	SpinLockRelease(&slot->mutex);
 	while (*n_fragments < limit && is_sent_so_far(*n_fragments) && bytes_left() > MTM_FRAGMENT_BYTES)
-		send_fragment(txid, 0, (*n_fragments)++, false, MTM_FRAGMENT_BYTES);
+	{
+		const uint32 number = (*n_fragments)++;
+
+		send_fragment(txid, 0, number, false, MTM_FRAGMENT_BYTES,
+					  *n_fragments < limit && bytes_left() > 2 * MTM_FRAGMENT_BYTES);
+	}
 }
 
 bool
