@@ -109,4 +109,19 @@ SQL
 ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM busy') eq '4000' }), 'what has gathered is sent, though nobody asks');
 cmp_ok($c->query(2, 'SELECT count(DISTINCT xmin::text) FROM busy'), '<', 50, '80 bursts of commits are merged in fewer transactions');
 
+# ---- but a merge holds its rows, and hides them, for no long time ----
+$c->query(1, <<'SQL');
+CREATE TABLE slow (id int PRIMARY KEY);
+CREATE FUNCTION rest() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.02); RETURN NEW; END $$;
+CREATE TRIGGER rest BEFORE INSERT ON slow FOR EACH ROW EXECUTE FUNCTION rest();
+ALTER TABLE slow ENABLE REPLICA TRIGGER rest;
+SQL
+$c->sync;
+kill 'STOP', $exchange{2};
+$c->script(1, 'DO $$ BEGIN FOR i IN 1 .. 60 LOOP INSERT INTO slow VALUES (i); COMMIT; END LOOP; END $$;');
+kill 'CONT', $exchange{2};
+$c->everywhere_is('SELECT count(*) FROM slow', '60', 'rows that take their time are merged');
+cmp_ok($c->query(2, 'SELECT max(n) FROM (SELECT count(*) AS n FROM slow GROUP BY xmin::text) x'), '<=', 13,
+	'in transactions of a quarter of a second');
+
 done_testing;

@@ -28,6 +28,8 @@
 /* Of one local transaction */
 #define BATCH_ENTRIES	256
 #define BATCH_BYTES		(1024 * 1024)
+/* It takes no further entry then: sessions wait for its rows */
+#define BATCH_MS		250
 
 /* The entry that is read, part by part */
 typedef struct Parts
@@ -61,6 +63,7 @@ static MemoryContext entry_context;
 static merge_version upto[MTM_MAX_NODES + 1];
 static bool changed[MTM_MAX_NODES + 1];
 static bool is_open = false;
+static uint64 opened_ms;		/* is_open */
 static int	generation;			/* is_open.  This process changes it, between transactions */
 
 void
@@ -303,6 +306,7 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 		mtm_tables_begin_batch(batch_context);
 		MemoryContextSwitchTo(batch_context);
 		is_open = true;
+		opened_ms = mtm_lease_clock_ms();
 	}
 	mtm_numbers_note(entry->last);
 	mine.place = mtm_numbers_take(1, &last, &mine.generation);
@@ -385,7 +389,8 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 			entries++;
 		}
 		*place = parts.place;
-		if (one_by_one || entries >= BATCH_ENTRIES || parts.bytes >= BATCH_BYTES || mtm_members_are_changing())
+		if (one_by_one || entries >= BATCH_ENTRIES || parts.bytes >= BATCH_BYTES || mtm_members_are_changing() ||
+			(is_open && mtm_lease_clock_ms() >= opened_ms + BATCH_MS))
 		{
 			bool		other_members = mtm_members_are_changing();
 
