@@ -46,6 +46,8 @@ read_status(PGconn *conn, int timeout_ms, struct node_status *status)
 			hint("Connect to the replicated database; CREATE EXTENSION multimaster and mtm.init_cluster() make one.");
 		return rc;
 	}
+	if (status->unstarted)
+		return fail(MTM_EXIT_CONFIG, "%s", status->message);
 	if (status->id == 0)
 	{
 		fail(MTM_EXIT_CONFIG, "the server is in no cluster yet");

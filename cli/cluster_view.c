@@ -192,7 +192,7 @@ worth_waiting(const char *conninfo, int timeout_ms)
 	PQfinish(conn);
 	if (rc != MTM_EXIT_OK)
 		return rc == MTM_EXIT_CONNECT;
-	return status.id != 0 &&
+	return (status.id != 0 || status.unstarted) &&
 		(strcmp(status.state, "online") != 0 || status.online != status.configured || status.joining != 0);
 }
 

@@ -96,8 +96,11 @@ node_status_read(PGconn *conn, int timeout_ms, struct node_status *status, const
 	static const char query[] =
 		"SELECT *, pg_catalog.current_setting('multimaster.mode', true) AS mode,"
 		" ARRAY(SELECT id FROM mtm.nodes() WHERE kind = 'learner') AS joining FROM mtm.status()";
+	enum mtm_exit rc = status_read(conn, query, "multimaster", timeout_ms, status, error);
 
-	return status_read(conn, query, "multimaster", timeout_ms, status, error);
+	status->unstarted = rc == MTM_EXIT_OK && status->state != NULL && strcmp(status->state, "recovery") == 0 &&
+		(status->configured | status->joining) == 0;
+	return rc;
 }
 
 enum mtm_exit

@@ -26,6 +26,7 @@ struct node_status
 	uint32_t	online;			/* of those that count for a majority */
 	uint32_t	configured;
 	uint32_t	joining;		/* have no vote yet, and are in none of the two */
+	bool		unstarted;		/* its worker has not started: it knows no members, perhaps not its id */
 	bool		eventual;		/* an asynchronous cluster: each node writes by itself */
 };
 

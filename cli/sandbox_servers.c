@@ -97,7 +97,7 @@ sandbox_wait_online(const struct sandbox *sb, node_set nodes, int timeout_s)
 			{
 				if ((sandbox_is_referee(sb, n) ? referee_status_read : node_status_read)
 					(conn, ANSWER_MS, &status, &said) == MTM_EXIT_OK)
-					said = status.id == 0 ? "not in the cluster yet" : status.state;
+					said = status.id == 0 && !status.unstarted ? "not in the cluster yet" : status.state;
 				PQfinish(conn);
 			}
 			if (last[n] == NULL || strcmp(last[n], said) != 0)

@@ -57,7 +57,7 @@ look_at(const struct sandbox *sb, int node, struct node_row *row)
 	if ((sandbox_is_referee(sb, node) ? referee_status_read : node_status_read)
 		(conn, ANSWER_MS, &status, &row->detail) == MTM_EXIT_OK)
 	{
-		row->state = status.id == 0 ? "not in a cluster" : status.state;
+		row->state = status.id == 0 && !status.unstarted ? "not in a cluster" : status.state;
 		row->detail = strcmp(row->state, "online") == 0 ? NULL : status.message;
 		row->connected = status.connected;
 		row->eventual = status.eventual;

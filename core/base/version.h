@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.3"
-#define MTM_PRODUCT_VERSION	10503
+#define MTM_VERSION			"1.5.4"
+#define MTM_PRODUCT_VERSION	10504
 
 #endif							/* VERSION_H */

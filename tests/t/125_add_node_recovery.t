@@ -12,7 +12,7 @@ use MtmCommand;
 use MtmServer qw(free_ports pg_program run_as_server);
 
 my $c = MtmCluster->new(nodes => 2);
-my $port = free_ports(2);
+my $port = free_ports(3);
 my $dir = "$c->{dir}.new";
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', $dir, '--port', $port, '--host', '127.0.0.1');
 my $learners = "SELECT count(*) FROM mtm.nodes() WHERE kind = 'learner'";
@@ -80,5 +80,22 @@ my ($id, $error) = $admin->receive(120);
 like($id, qr/^\d$/, 'it is asked again') or diag($error);
 has_joined($its_port, 'and becomes a node');
 
-run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for $dir, $lagging;
+# --- its recovery has ended, and its worker has not started ----------------------------------
+
+my $unstarted = "$c->{dir}.unstarted";
+my $call = "SELECT mtm.add_node('host=127.0.0.1 port=" . ($port + 2) . "')";
+mtm_ok('another standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $unstarted, '--port', $port + 2);
+run_as_server('mkdir', "$unstarted/pg_multimaster/epoch.new");
+$admin->send($call);
+ok(poll_until(60, sub { slurp("$unstarted.mtm/server.log") =~ /could not create file.*epoch/ }), 'its worker cannot start');
+$c->query(2, "SELECT pg_cancel_backend($admin->{backend})");
+like(($admin->receive(60))[1], qr/^57014/, 'the call is given up');
+$admin->query("SET statement_timeout = '2s'");
+$admin->send($call);
+like(($admin->receive(60))[1], qr/^57014/, 'the next one waits for it, too');
+rmdir "$unstarted/pg_multimaster/epoch.new" or die $!;
+like($c->query(2, $call), qr/^\d$/, 'and makes it a node when it can be one');
+has_joined($port + 2, 'which serves');
+
+run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for $dir, $lagging, $unstarted;
 done_testing();

@@ -142,7 +142,7 @@ startup_memory(void)
 	{
 		/* first: what this server is depends on it */
 		mtm_copied_check();
-		mtm_shared->is_node = mtm_gate_is_node();
+		mtm_shared->is_node = mtm_node_file_exists();
 	}
 }
 

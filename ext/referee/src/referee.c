@@ -75,9 +75,21 @@ referee_status(PG_FUNCTION_ARGS)
 	int			n_connected = 0;
 	char		reason[MTM_REASON_MAX];
 	int			state;
+	MtmUnstarted unstarted;
 
 	require_loaded();
 	mtm_row_begin(&row, fcinfo);
+	if (mtm_unstarted(&unstarted))
+	{
+		mtm_row_text(&row, "status", mtm_node_state_name(ORDER_NODE_RECOVERY));
+		mtm_row_text(&row, "status_text", mtm_unstarted_sentence("Referee"));
+		if (unstarted.node_id != 0)
+		{
+			mtm_row_int(&row, "node_id", unstarted.node_id);
+			mtm_row_text(&row, "cluster_id", unstarted.cluster_uuid);
+		}
+		return mtm_row_result(&row);
+	}
 	if (s->my_id == 0)
 	{
 		mtm_row_text(&row, "status", "disabled");
@@ -205,6 +217,7 @@ referee_alter_node(PG_FUNCTION_ARGS)
 
 	require_loaded();
 	require_superuser();
+	mtm_require_started();
 	mtm_members_copy(members);
 	if (mtm_shared->my_id == 0 || node < 1 || node > MTM_MAX_NODES || members[node].id == 0)
 		ereport(ERROR,

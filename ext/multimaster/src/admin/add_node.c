@@ -142,6 +142,7 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 	const char *copy_hint = "Make a standby of one of the nodes, and name that.";
 	char	   *cluster;
 	char	   *id;
+	bool		standby;
 
 	if (!is_true(a, "pg_catalog.to_regproc('mtm.node_join') IS NOT NULL"))
 		ereport(ERROR,
@@ -163,6 +164,8 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 				 cluster ? errdetail("It has to do with cluster %s.", cluster) :
 				 errdetail("It is in no cluster, and was copied from none."),
 				 errhint("%s", copy_hint)));
+	/* in this order: one that an earlier call has told may end its recovery in between */
+	standby = is_true(a, "pg_catalog.pg_is_in_recovery()");
 	id = ask(a, "SELECT my_node_id FROM mtm.status()");
 	if (id != NULL)
 	{
@@ -175,7 +178,7 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 				 members[a->id].id != 0 ? 0 : errdetail("It was taken out, and does not come back."),
 				 members[a->id].id != 0 ? 0 : errhint("%s", copy_hint)));
 	}
-	if (!is_true(a, "pg_catalog.pg_is_in_recovery()"))
+	if (!standby)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the server given as new node is no standby any more"),

@@ -15,8 +15,6 @@
 extern void mtm_gate_init(void);
 extern void mtm_referee_init(void);
 
-/* In the postmaster: does this data directory belong to a node? */
-extern bool mtm_gate_is_node(void);
 /* This session's database will be one of a cluster in a moment: others wait for that */
 extern void mtm_gate_opening(void);
 

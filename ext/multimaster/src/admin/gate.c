@@ -32,8 +32,6 @@
  */
 #include "postgres.h"
 
-#include <sys/stat.h>
-
 #include "access/parallel.h"
 #include "access/relation.h"
 #include "access/transam.h"
@@ -59,15 +57,6 @@
 /* until the cluster is made, or given up: somebody who waits longer looks elsewhere */
 #define OPENING_LIMIT_MS	10000
 #define POLL_MS				10
-
-bool
-mtm_gate_is_node(void)
-{
-	struct stat st;
-
-	/* whatever hides the file: a node is safe when it is taken for one */
-	return stat(MTM_DIRECTORY "/node", &st) == 0 || errno != ENOENT;
-}
 
 /* ---- a database that becomes one of a cluster (G3) ---- */
 

@@ -353,11 +353,9 @@ check_local(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("mtm.init_cluster() cannot run inside a transaction block")));
-	if (mtm_shared->my_id != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is already node %d of a cluster", mtm_shared->my_id),
-				 errhint("See mtm.nodes().")));
+	/* not is_node: close_database() sets that before the file is written */
+	if (mtm_shared->my_id != 0 || mtm_node_file_exists())
+		mtm_refuse_second_cluster();
 }
 
 /* Step 1: look */

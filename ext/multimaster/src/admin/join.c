@@ -112,10 +112,7 @@ static void
 check_no_node(void)
 {
 	if (mtm_shared->is_node)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is already node %d of a cluster", mtm_shared->my_id),
-				 errhint("See mtm.nodes().")));
+		mtm_refuse_second_cluster();
 }
 
 /* The string by which others reach this server: does it? */
@@ -384,7 +381,8 @@ finish(void)
 	PG_TRY();
 	{
 		const char *who = "the cluster";
-		int			node = atoi(mtm_remote_ask(conn, who, "SELECT mtm.my_node_id()", 0, NULL));
+		int			node = atoi(mtm_remote_ask(conn, who, "SELECT COALESCE(mtm.my_node_id(), 0)", 0, NULL));
+		/* an error, if it is no node that works */
 		char	   *position = mtm_remote_ask(conn, who, "SELECT mtm.journal_position()", 0, NULL);
 
 		/* however long that takes; then it is only a moment's work that all wait for */
@@ -584,6 +582,7 @@ Datum
 mtm_finish_join(PG_FUNCTION_ARGS)
 {
 	check_local("mtm.finish_join()");
+	mtm_require_started();
 	if (!mtm_shared->is_node || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -51,11 +51,7 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 	int			leader;
 	bool		can_lead;
 
-	if (mtm_my_id() == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster"),
-				 errhint("Create one with mtm.init_cluster().")));
+	mtm_require_node();
 	mtm_needs_log("mtm.set_leader()", "Here no node leads.");
 	if (target < 1 || target > MTM_MAX_NODES)
 		ereport(ERROR,

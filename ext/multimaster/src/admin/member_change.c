@@ -50,11 +50,7 @@ require_node(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to change the cluster's members")));
 	mtm_require_loaded();
-	if (mtm_shared->my_id == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster"),
-				 errhint("Create one with mtm.init_cluster().")));
+	mtm_require_node();
 }
 
 void

@@ -44,6 +44,7 @@ require_member(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to change the members of the cluster")));
+	mtm_require_started();
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -84,6 +84,8 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 			return psprintf("Node applies what it has missed and will be online in a moment: %s.",
 							progress_text(self));
 		case ORDER_NODE_RECOVERY:
+			if (mtm_start_error() != NULL)
+				return mtm_unstarted_sentence("Node");
 			if (self->target <= self->applied)
 				return "Node has started and asks the others what it has missed.";
 			return psprintf("Node is far behind and applies what it has missed: %s.  See mtm.catchup.",
@@ -157,9 +159,21 @@ mtm_status(PG_FUNCTION_ARGS)
 	int			writer;
 	int			i;
 	MtmNodeConfig copied;
+	MtmUnstarted unstarted;
 
 	mtm_require_loaded();
 	mtm_row_begin(&row, fcinfo);
+	if (mtm_unstarted(&unstarted))
+	{
+		mtm_row_text(&row, "status", mtm_node_state_name(ORDER_NODE_RECOVERY));
+		mtm_row_text(&row, "status_text", mtm_unstarted_sentence("Node"));
+		if (unstarted.node_id != 0)
+		{
+			mtm_row_int(&row, "my_node_id", unstarted.node_id);
+			mtm_row_text(&row, "cluster_id", unstarted.cluster_uuid);
+		}
+		return mtm_row_result(&row);
+	}
 	if (s->my_id == 0)
 	{
 		bool		copy = mtm_copied_load(&copied);
@@ -366,10 +380,14 @@ mtm_ping(PG_FUNCTION_ARGS)
 Datum
 mtm_my_node_id(PG_FUNCTION_ARGS)
 {
+	MtmUnstarted unstarted;
+	int			id;
+
 	mtm_require_loaded();
-	if (mtm_shared->my_id == 0)
+	id = mtm_unstarted(&unstarted) ? unstarted.node_id : mtm_shared->my_id;
+	if (id == 0)
 		PG_RETURN_NULL();
-	PG_RETURN_INT32(mtm_shared->my_id);
+	PG_RETURN_INT32(id);
 }
 
 Datum

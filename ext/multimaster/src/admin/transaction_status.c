@@ -96,6 +96,7 @@ is_prepare(const struct raft_entry *entry)
 Datum
 mtm_current_transaction_id(PG_FUNCTION_ARGS)
 {
+	mtm_require_started();
 	if (!mtm_capture_active())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -116,10 +117,7 @@ mtm_transaction_status(PG_FUNCTION_ARGS)
 	bool		settled = false;
 	const char *answer = NULL;
 
-	if (mtm_shared == NULL || mtm_shared->my_id == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster")));
+	mtm_require_node();
 
 	if (id.origin == mtm_shared->my_id && id.epoch == mtm_shared->epoch && in_commit_here(id.number))
 		PG_RETURN_TEXT_P(cstring_to_text("unknown"));

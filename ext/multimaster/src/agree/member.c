@@ -48,6 +48,7 @@ require_node(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to act as a node")));
+	mtm_require_started();
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

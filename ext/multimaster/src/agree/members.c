@@ -155,9 +155,7 @@ mtm_node_begin(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to create a cluster")));
 	if (mtm_shared->is_node)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is already node %d of a cluster", mtm_shared->my_id)));
+		mtm_refuse_second_cluster();
 	for (size_t i = 0; i < lengthof(types); i++)
 	{
 		values[i] = PG_GETARG_DATUM(i);

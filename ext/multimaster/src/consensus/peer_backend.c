@@ -63,6 +63,7 @@ check_caller(int from, uint64 cluster)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to act as a node of the cluster"),
 				 errhint("Use a role with the REPLICATION attribute in the nodes' connection strings.")));
+	mtm_require_started();
 	if (mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -630,6 +630,7 @@ wait_for_node(void)
 {
 	while (!mtm_node_file_load(&node))
 	{
+		mtm_start_error_set(NULL);
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH, -1L, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
@@ -661,6 +662,35 @@ publish_node(void)
 	s->my_id = node.node_id;
 	s->is_node = true;
 	LWLockRelease(s->status_lock);
+}
+
+/* Until this server is known as a node.  What ends that is told to those who ask (node/unstarted.c). */
+static void
+start_node(void)
+{
+	PG_TRY();
+	{
+		if (mtm_has_database)
+			mtm_copied_settle();
+		wait_for_node();
+		mtm_renewal_carry_out(&node);
+		/* before anybody can ask for a number */
+		if (node.eventual)
+			mtm_database_prepare(&node);
+		else
+			mtm_received_start(receive_frame);
+		publish_node();
+		mtm_database_restart(&node);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(TopMemoryContext);
+		LWLockReleaseAll();
+		mtm_start_error_set(CopyErrorData()->message);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	mtm_start_error_set(NULL);
 }
 
 static void
@@ -898,22 +928,12 @@ mtm_consensus_main(Datum arg)
 	before_shmem_exit(forget_worker, 0);
 	mtm_shared->worker_procno = mtm_my_procno;
 
-	if (mtm_has_database)
-		mtm_copied_settle();
-	wait_for_node();
-	mtm_renewal_carry_out(&node);
+	start_node();
 	if (node.eventual)
 	{
-		/* before anybody can ask for a number */
-		mtm_database_prepare(&node);
-		publish_node();
-		mtm_database_restart(&node);
 		serve_alone();
 		proc_exit(1);
 	}
-	mtm_received_start(receive_frame);
-	publish_node();
-	mtm_database_restart(&node);
 	open_store();
 	if (store == NULL || order == NULL)
 	{

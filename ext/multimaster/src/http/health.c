@@ -86,7 +86,7 @@ node_traffic(const char **why)
 	}
 	if (mtm_shared->my_id == 0)
 	{
-		*why = "the server is in no cluster";
+		*why = mtm_unstarted(NULL) ? mtm_unstarted_why() : "the server is in no cluster";
 		return HTTP_REFUSE;
 	}
 	if (!mtm_http_worker_alive())

@@ -347,7 +347,8 @@ mtm_http_sentence(void)
 	if (s->standby)
 		return "This server is a physical standby.";
 	if (s->my_id == 0)
-		return "This server is in no cluster.";
+		return mtm_unstarted(NULL) ? psprintf("This node takes no part in its cluster: %s.", mtm_unstarted_why()) :
+			"This server is in no cluster.";
 	if (!mtm_http_worker_alive())
 		return "This node's consensus worker does not answer: the node serves no writes.";
 	if (mtm_http_dropped())

@@ -26,6 +26,7 @@ static void
 require_eventual(void)
 {
 	mtm_require_loaded();
+	mtm_require_started();
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

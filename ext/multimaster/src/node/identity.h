@@ -74,6 +74,7 @@ extern uint64 mtm_log_epoch(void);
  * on: stop applying, refuse service, tell why in mtm.status(). */
 extern void mtm_node_disable(const char *reason);
 
+extern bool mtm_node_file_exists(void);
 /* false: this node is in no cluster.  A damaged file is an ERROR. */
 extern bool mtm_node_file_load(MtmNodeConfig *config);
 extern bool mtm_node_file_load_from(const char *path, MtmNodeConfig *config);

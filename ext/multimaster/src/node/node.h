@@ -32,6 +32,7 @@
 #include "shared_area.h"		/* shared memory of other modules */
 #include "stats.h"				/* counters */
 #include "stuck.h"				/* does an error keep it from applying? */
+#include "unstarted.h"			/* a node whose worker has not started */
 #include "utility.h"			/* a statement on its way through the modules */
 
 #endif							/* MTM_NODE_H */

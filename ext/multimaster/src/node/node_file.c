@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -163,6 +164,15 @@ mtm_node_file_load_from(const char *path, MtmNodeConfig *config)
 				 errmsg("file \"%s\" is damaged", path),
 				 errhint("Restore the file from a backup of the data directory, or rebuild this node.")));
 	return true;
+}
+
+bool
+mtm_node_file_exists(void)
+{
+	struct stat st;
+
+	/* whatever hides the file: a node is safe when it is taken for one */
+	return stat(MTM_NODE_FILE, &st) == 0 || errno != ENOENT;
 }
 
 bool

@@ -13,6 +13,7 @@
 #include "refusal.h"
 #include "stats.h"
 #include "stuck.h"
+#include "unstarted.h"
 
 bool		mtm_allow_stale_reads;
 
@@ -35,11 +36,11 @@ mtm_refuse(int elevel, MtmRefused what)
 		why = "single-user mode has no part in the cluster";
 		hint = "Start the server as usual.";
 	}
-	else if (mtm_place_unknown())
+	else if (mtm_place_unknown() || mtm_start_error() != NULL)
 	{
 		name = "recovery";
-		why = "it has not read its place in the cluster yet";
-		hint = "Retry in a moment.  If it lasts, the server log says what keeps it from reading pg_multimaster/node.";
+		why = mtm_unstarted_why();
+		hint = mtm_unstarted_remedy();
 	}
 	else if (state == ORDER_NODE_DISABLED || mtm_shared->disabled)
 	{

@@ -22,6 +22,7 @@
 #include "members.h"
 #include "server_stop.h"
 #include "service.h"
+#include "unstarted.h"
 
 #define SERVICE_FILE	MTM_DIRECTORY "/service"
 #define LOOK_MS			100
@@ -175,11 +176,7 @@ mtm_set_service(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid service state: \"%s\"", name),
 				 errhint("Valid states are \"active\", \"draining\" and \"out\".")));
-	if (mtm_my_id() == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster"),
-				 errhint("Create one with mtm.init_cluster().")));
+	mtm_require_node();
 
 	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
 	before = set_service();

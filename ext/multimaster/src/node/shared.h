@@ -120,6 +120,7 @@ typedef struct MtmShared
 	LWLock	   *status_lock;
 	volatile int node_state;	/* enum order_node_state; read without lock */
 	char		reason[MTM_REASON_MAX]; /* why DISABLED; "" otherwise */
+	char		start_error[MTM_REASON_MAX];	/* has ended the worker's last start; "": none */
 	volatile bool disabled;		/* mtm_node_disable() was called */
 	uint64		term;
 	int			version;		/* of messages that all members speak */

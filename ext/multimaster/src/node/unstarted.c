@@ -1,0 +1,123 @@
+/*-------------------------------------------------------------------------
+ *
+ * unstarted.c
+ *		Is this server a node?  Also while its consensus worker has not started.
+ *
+ * Shared memory has a node's number only when the worker has read the node file and saved
+ * its next epoch.  With a full disk, a damaged file or no slot for the worker, that
+ * takes until somebody helps.
+ *
+ * U1. The node file makes a server a node, not the number in shared memory.  Nobody is
+ *	   told that such a server is in no cluster, and nothing makes it one of another
+ *	   cluster: that would remove its log and its votes.
+ * U2. A standby is none, although it gets its node file before its recovery ends (copied.c, C4).
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <unistd.h>
+
+#include "access/xlog.h"
+
+#include "identity.h"
+#include "shared.h"
+#include "unstarted.h"
+
+/* No error for a bad file: who asks is to learn what is wrong with it from the worker */
+static MtmUnstarted
+peek_at_node_file(void)
+{
+	const char *text = access(MTM_NODE_FILE, R_OK) == 0 ? mtm_read_text_file(MTM_NODE_FILE) : NULL;
+	const char *id = mtm_find_text_value(text, "node_id");
+	MtmUnstarted node = {.node_id = id ? (int) strtol(id, NULL, 10) : 0,.cluster_uuid = mtm_find_text_value(text, "cluster")};
+
+	if (node.node_id < 1 || node.node_id > MTM_MAX_NODES || node.cluster_uuid == NULL)
+		return (MtmUnstarted) {0};
+	return node;
+}
+
+bool
+mtm_unstarted(MtmUnstarted *node)
+{
+	if (mtm_shared == NULL || mtm_shared->my_id != 0 || RecoveryInProgress() || !mtm_node_file_exists())
+		return false;
+	if (node != NULL)
+		*node = peek_at_node_file();
+	return true;
+}
+
+void
+mtm_start_error_set(const char *error)
+{
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	strlcpy(mtm_shared->start_error, error ? error : "", sizeof(mtm_shared->start_error));
+	LWLockRelease(mtm_shared->status_lock);
+}
+
+const char *
+mtm_start_error(void)
+{
+	char		error[MTM_REASON_MAX];
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	strlcpy(error, mtm_shared->start_error, sizeof(error));
+	LWLockRelease(mtm_shared->status_lock);
+	return error[0] != '\0' ? pstrdup(error) : NULL;
+}
+
+const char *
+mtm_unstarted_why(void)
+{
+	const char *error = mtm_start_error();
+
+	return error ? psprintf("its consensus worker cannot start: %s", error) : "its consensus worker has not started yet";
+}
+
+const char *
+mtm_unstarted_remedy(void)
+{
+	return mtm_start_error() ? "It tries again every second.  Remove the cause; the server log has more." :
+		"Retry in a moment.  If it lasts, see max_worker_processes and the server log.";
+}
+
+const char *
+mtm_unstarted_sentence(const char *who)
+{
+	return psprintf("%s takes no part in its cluster: %s.  %s", who, mtm_unstarted_why(), mtm_unstarted_remedy());
+}
+
+void
+mtm_require_started(void)
+{
+	if (mtm_unstarted(NULL))
+		ereport(ERROR,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this node takes no part in its cluster: %s", mtm_unstarted_why()),
+				 errhint("%s", mtm_unstarted_remedy())));
+}
+
+void
+mtm_require_node(void)
+{
+	mtm_require_started();
+	if (mtm_shared == NULL || mtm_shared->my_id == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this server is in no cluster"),
+				 errhint("Create one with mtm.init_cluster().")));
+}
+
+void
+mtm_refuse_second_cluster(void)
+{
+	MtmUnstarted node = {0};
+	bool		unstarted = mtm_unstarted(&node);
+	int			id = unstarted ? node.node_id : mtm_shared->my_id;
+
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 id != 0 ? errmsg("this server is already node %d of a cluster", id) :
+			 errmsg("this server is already a node of a cluster"),
+			 unstarted ? errdetail("%s", mtm_unstarted_sentence("It")) : errhint("See mtm.nodes().")));
+}
