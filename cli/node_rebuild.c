@@ -170,6 +170,12 @@ identify(struct rebuild *r, const struct primary *p)
 		return fail(MTM_EXIT_USAGE, "\"%s\" is no node's number", word ? word : id);
 	if (word != NULL && id != NULL && strcmp(word, id) != 0 && !force)
 		return fail(MTM_EXIT_REFUSED, "%s is that of node %s, not %s", r->s.dir, id, word);
+	if (id == NULL && text != NULL && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "the node file in %s is damaged: it does not tell which node that was", r->s.dir);
+		hint("If it is the directory of node %d, repeat the command with --force.", r->number);
+		return MTM_EXIT_REFUSED;
+	}
 	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !force)
 		return fail(MTM_EXIT_REFUSED, "%s is no node's data directory, and not empty", r->s.dir);
 	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && line_value(text, "ended") == NULL && !force)

@@ -4,8 +4,7 @@
  *		Is this server a node?  Also while its consensus worker has not started.
  *
  * Shared memory has a node's number only when the worker has read the node file and saved
- * its next epoch.  With a full disk, a damaged file or no slot for the worker, that
- * takes until somebody helps.
+ * its next epoch.  With a full disk or a damaged file, that takes until somebody helps.
  *
  * U1. The node file makes a server a node, not the number in shared memory.  Nobody is
  *	   told that such a server is in no cluster, and nothing makes it one of another
@@ -78,7 +77,7 @@ const char *
 mtm_unstarted_remedy(void)
 {
 	return mtm_start_error() ? "It tries again every second.  Remove the cause; the server log has more." :
-		"Retry in a moment.  If it lasts, see max_worker_processes and the server log.";
+		"Retry in a moment.  If it lasts, see the server log.";
 }
 
 const char *
