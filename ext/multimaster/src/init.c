@@ -12,7 +12,6 @@
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
-#include "utils/varlena.h"
 
 #include "admin/admin.h"
 #include "agree/agree.h"
@@ -42,30 +41,6 @@ static int	n_workers = 0;
 
 void		_PG_init(void);
 PGDLLEXPORT void mtm_applier_main(Datum arg);
-
-/*
- * Other libraries' commit callbacks run before ours only if ours was
- * registered first (the list is last-in, first-out).
- */
-static void
-check_load_order(void)
-{
-	char	   *libraries = pstrdup(shared_preload_libraries_string);
-	List	   *names = NIL;
-	const char *first;
-
-	if (!SplitDirectoriesString(libraries, ',', &names) || names == NIL)
-		return;
-	first = last_dir_separator((char *) linitial(names));
-	first = first ? first + 1 : (char *) linitial(names);
-	if (strcmp(first, "multimaster") != 0 && strcmp(first, "multimaster.so") != 0 &&
-		strcmp(first, "bdr") != 0 && strcmp(first, "bdr.so") != 0)	/* which loads it */
-		ereport(FATAL,
-				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("multimaster must be the first of shared_preload_libraries"),
-				 errdetail("\"%s\" comes before it: its commit callback would run after the cluster has decided.", first),
-				 errhint("Set shared_preload_libraries = 'multimaster, ...'.")));
-}
 
 /* PostgreSQL leaves out those for which there is no room, with a line in the log */
 static void
@@ -180,7 +155,7 @@ _PG_init(void)
 	if (!process_shared_preload_libraries_in_progress)
 		return;					/* the SQL functions tell what is missing */
 
-	check_load_order();
+	mtm_preload_check_order();
 
 	prev_shmem_request = shmem_request_hook;
 	shmem_request_hook = request_memory;

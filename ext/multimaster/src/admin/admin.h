@@ -14,6 +14,8 @@
 /* In _PG_init(): settings */
 extern void mtm_gate_init(void);
 extern void mtm_referee_init(void);
+/* ... FATAL unless this library is loaded first */
+extern void mtm_preload_check_order(void);
 
 /* This session's database will be one of a cluster in a moment: others wait for that */
 extern void mtm_gate_opening(void);
@@ -29,5 +31,6 @@ extern void mtm_gate_transaction(XactEvent event);
 /* up_to_date: as far as the session wants it */
 extern void mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date);
 extern void mtm_gate_utility(MtmUtility *call);
+extern void mtm_preload_utility(MtmUtility *call);
 
 #endif							/* MTM_ADMIN_H */

@@ -1,0 +1,124 @@
+/*-------------------------------------------------------------------------
+ *
+ * preload.c
+ *		The library has to be the first of shared_preload_libraries, and to stay there.
+ *
+ * A node that starts without it is an ordinary server, and nothing of ours runs to say so:
+ * it takes writes that stay there.  The manuals of other extensions have the setting replaced,
+ * not added to.  That gets a warning and no error, because it is also how a node is
+ * repaired by hand.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "utils/guc.h"
+#include "utils/varlena.h"
+
+#include "admin.h"
+
+#define SETTING		"shared_preload_libraries"
+
+/* Without their directories; NIL also for a list that is none */
+static List *
+libraries_of(const char *setting)
+{
+	List	   *names = NIL;
+	ListCell   *lc;
+
+	if (!SplitDirectoriesString(pstrdup(setting), ',', &names))
+		return NIL;
+	foreach(lc, names)
+	{
+		char	   *separator = last_dir_separator((char *) lfirst(lc));
+
+		if (separator != NULL)
+			lfirst(lc) = separator + 1;
+	}
+	return names;
+}
+
+static bool
+is_ours(const char *name)
+{
+	return strcmp(name, "multimaster") == 0 || strcmp(name, "multimaster.so") == 0 ||
+		strcmp(name, "bdr") == 0 || strcmp(name, "bdr.so") == 0;	/* which loads it */
+}
+
+/*
+ * Other libraries' commit callbacks run before ours only if ours was
+ * registered first (the list is last-in, first-out).
+ */
+void
+mtm_preload_check_order(void)
+{
+	List	   *names = libraries_of(shared_preload_libraries_string);
+
+	if (names != NIL && !is_ours(linitial(names)))
+		ereport(FATAL,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("multimaster must be the first of shared_preload_libraries"),
+				 errdetail("\"%s\" comes before it: its commit callback would run after the cluster has decided.",
+						   (char *) linitial(names)),
+				 errhint("Set shared_preload_libraries = 'multimaster, ...'.")));
+}
+
+/* What the next start will find; mistakes in the files are not told here */
+static const char *
+setting_in_files(void)
+{
+	ConfigVariable *head = NULL;
+	ConfigVariable *tail = NULL;
+	const char *value = "";
+
+	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG3, &head, &tail);
+	(void) ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG3, &head, &tail);
+	for (const ConfigVariable *item = head; item != NULL; item = item->next)
+	{
+		if (!item->ignore && pg_strcasecmp(item->name, SETTING) == 0)
+			value = item->value;
+	}
+	return value;
+}
+
+static void
+warn_unless_first(const char *setting)
+{
+	List	   *names = libraries_of(setting);
+	ListCell   *lc;
+	bool		listed = false;
+
+	if (names != NIL && is_ours(linitial(names)))
+		return;
+	foreach(lc, names)
+		listed |= is_ours(lfirst(lc));
+	ereport(WARNING,
+			(errcode(ERRCODE_WARNING),
+			 errmsg("multimaster is no longer the first of shared_preload_libraries"),
+			 listed ? errdetail("This node will not start like that.") :
+			 errdetail("From its next start on, this node will take writes that no other node gets."),
+			 errhint("ALTER SYSTEM SET shared_preload_libraries = multimaster, ... with each library as a value of its own.")));
+}
+
+void
+mtm_preload_utility(MtmUtility *call)
+{
+	const Node *stmt = call->pstmt->utilityStmt;
+	const VariableSetStmt *set = IsA(stmt, AlterSystemStmt) ? ((const AlterSystemStmt *) stmt)->setstmt : NULL;
+	const char *before;
+	const char *after;
+
+	if (set == NULL || mtm_shared == NULL || !mtm_shared->is_node ||
+		(set->kind != VAR_RESET_ALL && pg_strcasecmp(set->name, SETTING) != 0))
+	{
+		mtm_utility_next(call);
+		return;
+	}
+	before = setting_in_files();
+	mtm_utility_next(call);
+	after = setting_in_files();
+	/* files that never had it are no news: the server's command line does */
+	if (strcmp(before, after) != 0)
+		warn_unless_first(after);
+}
