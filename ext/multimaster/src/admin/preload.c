@@ -94,8 +94,7 @@ warn_unless_first(const char *setting)
 	foreach(lc, names)
 		listed |= is_ours(lfirst(lc));
 	ereport(WARNING,
-			(errcode(ERRCODE_WARNING),
-			 errmsg("multimaster is no longer the first of shared_preload_libraries"),
+			(errmsg("multimaster is no longer the first of shared_preload_libraries"),
 			 listed ? errdetail("This node will not start like that.") :
 			 errdetail("From its next start on, this node will take writes that no other node gets."),
 			 errhint("ALTER SYSTEM SET shared_preload_libraries = multimaster, ... with each library as a value of its own.")));
