@@ -235,6 +235,7 @@ ok(poll_until(20, sub { (run_sql($servers[0], 'SELECT count(*) FROM t'))[1] eq '
 $bare->stop;
 for (
 	[ 'order of the libraries', qr/multimaster must be the first of shared_preload_libraries/, 'shared_preload_libraries=auto_explain,multimaster' ],
+	(map { [ "referee beside $_", qr/"referee" and "$_" cannot both be/, "shared_preload_libraries=referee,\$libdir/$_" ] } 'multimaster', 'bdr'),
 	[ 'wal_level', qr/needs wal_level "replica" or higher/, 'wal_level=minimal', 'max_wal_senders=0' ],
 	[ 'no replication origin', qr/needs at least one replication origin/,
 		(postgres_version() >= 18 ? 'max_active_replication_origins' : 'max_replication_slots') . '=0' ],

@@ -14,9 +14,9 @@
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
-#include "utils/varlena.h"
 
 #include "../../multimaster/src/consensus/consensus.h"
+#include "../../multimaster/src/node/node.h"
 
 PG_MODULE_MAGIC;
 
@@ -30,22 +30,13 @@ void		_PG_init(void);
 static void
 refuse_multimaster(void)
 {
-	List	   *names = NIL;
-	ListCell   *lc;
+	const char *name = mtm_libraries_find_ours(mtm_libraries_of(shared_preload_libraries_string));
 
-	if (!SplitDirectoriesString(pstrdup(shared_preload_libraries_string), ',', &names))
-		return;
-	foreach(lc, names)
-	{
-		const char *name = last_dir_separator((char *) lfirst(lc));
-
-		name = name ? name + 1 : (char *) lfirst(lc);
-		if (strcmp(name, "multimaster") == 0 || strcmp(name, "multimaster.so") == 0)
-			ereport(FATAL,
-					(errcode(ERRCODE_CONFIG_FILE_ERROR),
-					 errmsg("\"referee\" and \"multimaster\" cannot both be in shared_preload_libraries"),
-					 errhint("The referee needs a server of its own, best on a machine of its own.")));
-	}
+	if (name != NULL)
+		ereport(FATAL,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("\"referee\" and \"%s\" cannot both be in shared_preload_libraries", name),
+				 errhint("The referee needs a server of its own, best on a machine of its own.")));
 }
 
 static void

@@ -14,37 +14,11 @@
 
 #include "miscadmin.h"
 #include "utils/guc.h"
-#include "utils/varlena.h"
 
+#include "../node/node.h"
 #include "admin.h"
 
 #define SETTING		"shared_preload_libraries"
-
-/* Without their directories; NIL also for a list that is none */
-static List *
-libraries_of(const char *setting)
-{
-	List	   *names = NIL;
-	ListCell   *lc;
-
-	if (!SplitDirectoriesString(pstrdup(setting), ',', &names))
-		return NIL;
-	foreach(lc, names)
-	{
-		char	   *separator = last_dir_separator((char *) lfirst(lc));
-
-		if (separator != NULL)
-			lfirst(lc) = separator + 1;
-	}
-	return names;
-}
-
-static bool
-is_ours(const char *name)
-{
-	return strcmp(name, "multimaster") == 0 || strcmp(name, "multimaster.so") == 0 ||
-		strcmp(name, "bdr") == 0 || strcmp(name, "bdr.so") == 0;	/* which loads it */
-}
 
 /*
  * Other libraries' commit callbacks run before ours only if ours was
@@ -53,9 +27,9 @@ is_ours(const char *name)
 void
 mtm_preload_check_order(void)
 {
-	List	   *names = libraries_of(shared_preload_libraries_string);
+	List	   *names = mtm_libraries_of(shared_preload_libraries_string);
 
-	if (names != NIL && !is_ours(linitial(names)))
+	if (names != NIL && mtm_libraries_find_ours(names) != linitial(names))
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("multimaster must be the first of shared_preload_libraries"),
@@ -85,17 +59,14 @@ setting_in_files(void)
 static void
 warn_unless_first(const char *setting)
 {
-	List	   *names = libraries_of(setting);
-	ListCell   *lc;
-	bool		listed = false;
+	List	   *names = mtm_libraries_of(setting);
+	const char *ours = mtm_libraries_find_ours(names);
 
-	if (names != NIL && is_ours(linitial(names)))
+	if (ours != NULL && ours == linitial(names))
 		return;
-	foreach(lc, names)
-		listed |= is_ours(lfirst(lc));
 	ereport(WARNING,
 			(errmsg("multimaster is no longer the first of shared_preload_libraries"),
-			 listed ? errdetail("This node will not start like that.") :
+			 ours != NULL ? errdetail("This node will not start like that.") :
 			 errdetail("From its next start on, this node will take writes that no other node gets."),
 			 errhint("ALTER SYSTEM SET shared_preload_libraries = multimaster, ... with each library as a value of its own.")));
 }

@@ -12,8 +12,9 @@
 #include "blockers.h"			/* who waits for this process? */
 #include "freed_memory.h"		/* the C library is to keep it */
 #include "identity.h"			/* the node's file and its members */
-#include "link_cause.h"			/* why there is no connection to one */
-#include "members.h"			/* ... as they are now */
+#include "libraries.h"			/* ours in shared_preload_libraries */
+#include "link_cause.h"			/* why there is no connection to a member */
+#include "members.h"			/* the members as they are now */
 #include "node_session.h"		/* sessions of nodes */
 #include "own_addresses.h"		/* connection strings for this node alone */
 #include "own_rights.h"			/* our tables in a user's session */
