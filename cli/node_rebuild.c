@@ -611,8 +611,7 @@ prepare_as_owner(void *arg)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	sandbox_clear_environment();
-	if (p.node_id == 0)
-		rc = fail(MTM_EXIT_CONFIG, "--from leads to no node of a cluster, or not to the cluster's database");
+	rc = primary_require_node(&p);
 	/* what was left of a rebuild that had ended */
 	if (rc == MTM_EXIT_OK && r->step == NULL && !forget_settings(r))
 		rc = MTM_EXIT_CONFIG;

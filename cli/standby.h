@@ -117,6 +117,8 @@ extern PGconn *open_asking(const char *conninfo, int timeout_ms, const char **er
  * is needed and there is a terminal.
  */
 extern enum mtm_exit primary_open(const struct invocation *inv, struct standby *s, struct primary *p);
+/* Refuses one that has no node's number */
+extern enum mtm_exit primary_require_node(const struct primary *p);
 /* May this be the primary of a new standby?  Prints every reason against it. */
 extern enum mtm_exit primary_check(const struct standby *s, const struct primary *p);
 /* What of a connection string can be shown, and is kept: no password, not even a masked one */

@@ -315,11 +315,8 @@ create_as_owner(void *arg)
 	rc = standby_settle(c->inv, s, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = primary_check(s, &p);
-	if (rc == MTM_EXIT_OK && c->host != NULL && p.node_id == 0)
-	{
-		rc = fail(MTM_EXIT_CONFIG, "--from leads to no node of a cluster, or not to the cluster's database");
-		hint("Name the database in --from, or name the node by its number and any node's database with -d.");
-	}
+	if (rc == MTM_EXIT_OK && c->host != NULL)
+		rc = primary_require_node(&p);
 	if (rc == MTM_EXIT_OK && c->host != NULL)
 	{
 		const char *state = primary_value(&p, "SELECT status FROM mtm.status()");

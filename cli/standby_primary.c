@@ -342,6 +342,26 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 	return rc;
 }
 
+enum mtm_exit
+primary_require_node(const struct primary *p)
+{
+	struct node_status status;
+	const char *error;
+
+	if (p->node_id != 0)
+		return MTM_EXIT_OK;
+	/* its node file is damaged */
+	if (node_status_read(p->conn, STANDBY_ANSWER_MS, &status, &error) == MTM_EXIT_OK && status.unstarted)
+	{
+		fail(MTM_EXIT_REFUSED, "--from leads to a node that is not online: copy another one");
+		hint("%s", status.message);
+		return MTM_EXIT_REFUSED;
+	}
+	fail(MTM_EXIT_CONFIG, "--from leads to no node of a cluster, or not to the cluster's database");
+	hint("Name the database in --from, or name the node by its number and any node's database with -d.");
+	return MTM_EXIT_CONFIG;
+}
+
 static struct server
 as_server(const struct primary *p)
 {

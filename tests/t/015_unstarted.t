@@ -11,7 +11,7 @@ use Test::More;
 use MtmCluster;
 use MtmCommand;
 use MtmHttp;
-use MtmServer qw(run_as_server);
+use MtmServer qw(free_ports run_as_server);
 
 my $c = MtmCluster->new(referee => 1, http => 1);
 my $cluster = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
@@ -66,6 +66,7 @@ mtm_is('and the command', 2, $cause, 'status', '-d', $c->uri(2));
 my $said;
 poll_until(60, sub { ($said = ($c->command('status', '-d', $c->uri(1)))[1]) =~ $cause });
 like($said, $cause, 'also when it asks another node');
+like($said, qr/after a change of password or address: SELECT mtm.alter_node/, 'which does not blame its connection string');
 poll_until(60, sub { http_status($c->http_port(2), '/health') == 200 });
 my $answer = http_get($c->http_port(2), '/');
 is($answer->{status}, 503, 'load balancers leave it out');
@@ -93,6 +94,11 @@ write_node_file("\0" x length $node_file);
 $c->start(2);
 status_becomes(2, qr/^\|\|recovery\|.*cannot start: file "pg_multimaster\/node"/, 'without its number it is a node all the same');
 mtm_is('for the command, too', 2, qr/cannot start: file "pg_multimaster\/node"/, 'status', '-d', $c->uri(2));
+for my $command ([ 'add', '--port', free_ports(1) ], [ 'rebuild', 1, '--yes' ])
+{
+	mtm_is("node $command->[0] does not copy it", 6, qr/a node that is not online.*cannot start: file/s,
+		'node', @$command, '--from', $c->uri(2), '--dir', "$c->{dir}/copy", '--host', '127.0.0.1');
+}
 $before = kept();
 like(error_of(2, $init), qr/^55000: this server is already a node of a cluster/, 'and makes no new cluster');
 is(kept(), $before, 'its log is there');
@@ -104,9 +110,11 @@ $c->everywhere_is('SELECT count(*) FROM t', '2', 'with all rows');
 
 my $obstacle = $c->data_directory('referee') . '/pg_multimaster/epoch.new';
 run_as_server('mkdir', $obstacle);
+$c->query('referee', "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'referee consensus'");
+status_becomes('referee', qr/^3\|$cluster\|recovery\|Referee .*$cause/, 'a referee tells the same');
 $c->stop('referee');
 $c->start('referee');
-status_becomes('referee', qr/^3\|$cluster\|recovery\|Referee .*$cause/, 'a referee tells the same');
+status_becomes('referee', qr/^3\|$cluster\|recovery\|Referee .*$cause/, 'also after a start of its server');
 rmdir $obstacle or die $!;
 ok($c->wait_online(60, 'referee'), 'and comes back');
 

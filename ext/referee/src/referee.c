@@ -54,6 +54,8 @@ state_sentence(int state, const char *reason, int n_connected)
 			return "Referee votes and stores the log; one node is connected, and works with it.  See referee.nodes().";
 		case ORDER_NODE_CATCHUP:
 		case ORDER_NODE_RECOVERY:
+			if (mtm_start_error() != NULL)
+				return mtm_unstarted_sentence("Referee");
 			return "Referee fetches the log that it lacks, and votes.";
 		case ORDER_NODE_ISOLATED:
 			return n_connected > 1 ?

@@ -21,7 +21,10 @@ typedef enum MtmRefused
 	MTM_REFUSED_COMMIT
 } MtmRefused;
 
-/* A node that has not read its place in the cluster yet */
+/*
+ * A node that has not read its place in the cluster yet, or a server that is just being made
+ * one and has no node file.  For the gate; what users are told goes by mtm_unstarted().
+ */
 static inline bool
 mtm_place_unknown(void)
 {
