@@ -21,6 +21,7 @@ GROW ?=
 BACKLOG ?=
 
 bench:
+	$(MAKE) -C ../tools bare_commit
 	./bench.pl $(BENCH)
 
 size:

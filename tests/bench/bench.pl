@@ -3,7 +3,7 @@
 #
 #	bench.pl [--systems physical,cluster,spread] [--cells n:8,tpcb:8,insert:1] [--seconds 4]
 #			 [--rounds 5] [--scale 10] [--on leader|follower|NODE] [--previous PGBIN]
-#			 [--flushes] [--raw FILE] [--plot FILE.svg]
+#			 [--flushes] [--bare] [--raw FILE] [--plot FILE.svg]
 #
 # Systems, each next to the stock server:
 #	physical	streaming replication to two standbys, ANY 1, remote_apply
@@ -20,6 +20,8 @@
 #	hot		UPDATE of one row by all clients
 #	alter	ALTER TABLE of a small table	create	CREATE TABLE and DROP TABLE
 #	copy	COPY of 1,000,000 rows by each client; "tps" are rows
+# With --bare, ../tools/bare_commit takes its turns in the cell insert:1.  What its messages and its second
+# flush add to the stock server's time is the least that a cluster can add on this machine.
 #
 # A machine's speed changes from one second to the next.  So the systems take turns of less
 # than a second, in changing order, until each was measured for --seconds; that is a round.
@@ -41,7 +43,7 @@ use Getopt::Long;
 use List::Util qw(max min sum0 uniq);
 use MtmCluster;
 use MtmFlushes qw(count_flushes server_processes);
-use MtmServer qw(pg_program run_as_server);
+use MtmServer qw(pg_program run_as_server short_tempdir);
 use MtmSession;
 use POSIX qw(strftime);
 use Time::HiRes qw(sleep time);
@@ -51,8 +53,9 @@ use constant COPY_ROWS => 1_000_000;
 use constant { WARM_S => 0.2, MEASURED_S => 0.4 };
 
 my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster');
-GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s')
+GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'bare!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s')
 	or die "usage: see the beginning of $0\n";
+die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
 alarm 0;
 
 my @settings = ('shared_buffers = 256MB', 'max_wal_size = 4GB', 'checkpoint_timeout = 30min', 'max_connections = 100',
@@ -388,17 +391,37 @@ sub end_clients
 		p99_ms => $latencies[ @latencies * 0.99 ] / 1000 };
 }
 
+my @bare_us;	# for each round: of a commit, by shape
+
+# Adds to the commits and the time of each shape
+sub take_bare_turns
+{
+	my ($sums) = @_;
+	state $logs = [ map { short_tempdir() . '/log' } 1, 2 ];
+	for my $shape (qw(single worker session))
+	{
+		my ($text) = run_clients([ "$FindBin::Bin/../tools/bare_commit", $shape, 1000 * WARM_S, 1000 * MEASURED_S, @$logs ]);
+		my ($commits, $us) = split ' ', $text;
+		$sums->{$shape}{commits} += $commits;
+		$sums->{$shape}{us} += $us;
+	}
+	return;
+}
+
 # One round of a cell: the results, by system
 sub measure
 {
 	my ($workload, $clients, @names) = @_;
 	return map { $_ => measure_copy($system{$_}, $clients) } @names if $workload eq 'copy';
 	my @runs = map { start_clients($_, $workload, $clients) } @names;
+	my %bare;
 	for (1 .. POSIX::ceil($options{seconds} / MEASURED_S))
 	{
 		take_turn($_) for @runs;
+		take_bare_turns(\%bare) if $options{bare} && "$workload:$clients" eq 'insert:1';
 		push @runs, shift @runs;
 	}
+	push @bare_us, { map { $_ => $bare{$_}{us} / $bare{$_}{commits} } keys %bare } if %bare;
 	return map { $_->{name} => end_clients($_) } @runs;
 }
 
@@ -478,6 +501,25 @@ for my $cell (@cells)
 			sprintf('%.1f', median_of($cell, 'switches', $name));
 		push @row, $workload eq 'copy' ? '' : measure_flushes($name, $workload, $clients) if $options{flushes};
 		push @row, sum0(map { $_->{failed} } @{ $results{"@$cell"}{$name} });
+		print '| ', join(' | ', @row), " |\n";
+	}
+}
+
+# The ratio to a system of a cluster that adds nothing else to the stock server's insert
+sub bare_ratio
+{
+	my ($shape, $to) = @_;
+	my ($stock, $base) = @{ $results{'insert 1'} }{ 'stock', $to };
+	return median(map { 1e6 / $base->[$_]{tps} / (1e6 / $stock->[$_]{tps} + $bare_us[$_]{$shape} - $bare_us[$_]{single}) } 0 .. $#bare_us);
+}
+
+if (@bare_us)
+{
+	print "\n| bare commit | us | insert at best, to stock |", $to_physical ? ' to physical |' : '', "\n", '|---' x ($to_physical ? 4 : 3), "|\n";
+	for my $shape (qw(single worker session))
+	{
+		my @row = ($shape, sprintf '%.0f', median(map { $_->{$shape} } @bare_us));
+		push @row, map { sprintf '%.2f', bare_ratio($shape, $_) } 'stock', $to_physical ? 'physical' : ();
 		print '| ', join(' | ', @row), " |\n";
 	}
 }

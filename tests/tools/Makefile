@@ -1,6 +1,6 @@
 # Tools of the tests: histcheck (judges list-append histories), mtmload (load,
-# end-state comparison), mtmiso (isolation specs over several nodes) and at_step.so
-# (interrupts a program before a certain step).
+# end-state comparison), mtmiso (isolation specs over several nodes), at_step.so
+# (interrupts a program before a certain step) and bare_commit (times messages and flushes).
 #
 # Needs libjansson-dev and libpq-dev.
 CC ?= cc
@@ -10,7 +10,7 @@ TOOL_CFLAGS = -std=c11 -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-pr
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 PQ_CFLAGS = -I$(shell $(PG_CONFIG) --includedir)
 PQ_LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq
-PROGRAMS = histcheck mtmload mtmiso at_step.so
+PROGRAMS = histcheck mtmload mtmiso at_step.so bare_commit
 
 HISTCHECK = histcheck.o history.o check_items.o check_graph.o util.o
 MTMLOAD = load.o client.o clear.o nodes.o verify.o util.o $(patsubst %.c,%.o,$(wildcard work_*.c))
@@ -26,6 +26,9 @@ mtmload: $(MTMLOAD)
 
 mtmiso: $(MTMISO)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(MTMISO) $(PQ_LIBS)
+
+bare_commit: bare_commit.o util.o
+	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^
 
 at_step.so: at_step.c
 	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(LDFLAGS) -shared -fPIC -o $@ $< -ldl
