@@ -22,6 +22,8 @@
 #define ANSWER_MS 5000			/* a proxy on the same machine or in the same room */
 #define POLL_MS 100
 #define ENDPOINT_MS 5000		/* an HAProxy that asks the endpoint notices within that */
+#define LOGINS_MS 5000			/* server_connect_timeout in our pgbouncer.ini */
+#define LOGINS_POLL_MS 10
 
 /* Sessions of clients: not ours, not the peers' links */
 #define SESSIONS_FROM \
@@ -468,6 +470,43 @@ timed_out(struct drain *d)
 	return MTM_EXIT_TIMEOUT;
 }
 
+/* A console that does not answer has none: the next command tells what is wrong */
+static bool
+has_logins(PGconn *console)
+{
+	PGresult   *pools = connection_command(console, "SHOW POOLS", ANSWER_MS);
+	int			column = PQresultStatus(pools) == PGRES_TUPLES_OK ? PQfnumber(pools, "sv_login") : -1;
+	bool		found = false;
+
+	for (int r = 0; column >= 0 && r < PQntuples(pools) && !found; r++)
+		found = atoi(PQgetvalue(pools, r, column)) > 0;
+	PQclear(pools);
+	return found;
+}
+
+/*
+ * RECONNECT breaks off the logins that are under way, and PgBouncer takes that for
+ * a failure: the pool refuses its clients until it has a connection again.  Just now
+ * HAProxy may hold one, which came while the writer changed.
+ */
+static enum mtm_exit
+wait_for_logins(const struct drain *d, PGconn *console, const char *name)
+{
+	int64_t		deadline = clock_ms() + LOGINS_MS;
+
+	while (has_logins(console) && !process_interrupted)
+	{
+		if (clock_ms() > deadline)
+		{
+			warning("PgBouncer %s has been logging in to servers for %d s; those pools may refuse clients for a moment",
+					name, LOGINS_MS / 1000);
+			break;
+		}
+		sleep_ms(LOGINS_POLL_MS);
+	}
+	return check_interrupt(d);
+}
+
 enum mtm_exit
 drain_reconnect_pools(struct drain *d)
 {
@@ -487,6 +526,9 @@ drain_reconnect_pools(struct drain *d)
 			rc = fail(MTM_EXIT_CONNECT, "PgBouncer %s does not let us to its console: %s", name, error);
 			break;
 		}
+		rc = wait_for_logins(d, conns[i], name);
+		if (rc != MTM_EXIT_OK)
+			break;
 		result = connection_command(conns[i], "RECONNECT", ANSWER_MS);
 		if (PQresultStatus(result) != PGRES_COMMAND_OK)
 			rc = fail(MTM_EXIT_INTERNAL, "RECONNECT on PgBouncer %s failed: %s", name, result_error(result, conns[i]));

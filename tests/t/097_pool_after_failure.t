@@ -1,6 +1,6 @@
 # PgBouncer refuses all clients of a pool without connections whose last login failed: a
 # switchover, which makes all connections anew, must not meet that.  So no login may fail
-# while the writer changes.
+# while the writer changes, and RECONNECT must not break one off.
 
 use strict;
 use warnings;
@@ -10,6 +10,7 @@ use lib $FindBin::Bin;
 use IO::Socket::UNIX;
 use MtmCluster;
 use MtmSession;
+use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
@@ -23,11 +24,12 @@ sub haproxy
 	return do { local $/; <$socket> };
 }
 
+my $console = $c->proxy_uri('any') =~ s/dbname=\S+/dbname=pgbouncer/r;
+
 sub console
 {
 	my ($sql) = @_;
-	(my $uri = $c->proxy_uri('any')) =~ s/dbname=\S+/dbname=pgbouncer/;
-	return scalar qx(psql -XAtq -d '$uri' -c '$sql' 2>&1);
+	return scalar qx(psql -XAtq -d '$console' -c '$sql' 2>&1);
 }
 
 sub servers
@@ -60,5 +62,25 @@ need_connection_without_writer(0.5);
 sleep 1;
 console('RECONNECT');
 is(eval { $_->query('SELECT 3') } // $@, '3', 'and no login has failed meanwhile') for @session;
+
+# A drain meets a login that waits for a writer.  It is not told of HAProxy, or it would wait for one, too.
+my $node = 1 + $c->query(1, 'SELECT leader_id FROM mtm.status()') % 3;
+console($_) for 'RECONNECT', 'WAIT_CLOSE';
+servers('drain');
+$session[1]->send('SELECT 4');
+my $drain = fork // die "fork: $!";
+if ($drain == 0)
+{
+	($code, $text) = $c->command('node', 'drain', $node, '-d', $c->uri($node), '--pgbouncer', $console, '--check-interval', 100);
+	print STDERR $text if $code != 0;
+	POSIX::_exit($code);
+}
+sleep 0.6;
+$session[0]->send('SELECT 4');
+sleep 0.1;
+servers('ready');
+is(join('', $_->receive), '4', 'a drain lets a login end before connections are made anew') for @session;
+waitpid $drain, 0;
+is($?, 0, 'and is done then');
 
 done_testing();
