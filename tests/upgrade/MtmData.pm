@@ -76,7 +76,6 @@ INSERT INTO keyless VALUES ('$name', 1), ('$name', 1);
 UPDATE keyless SET at = at + 1 WHERE what = '$name';
 INSERT INTO child (parent) SELECT 1 + g % 50 FROM generate_series(1, 10) g;
 SELECT nextval('plain_sequence');
-SELECT setval('plain_sequence', nextval('plain_sequence') + 100);
 CREATE TABLE "t $name" (id int PRIMARY KEY, v text);
 INSERT INTO "t $name" SELECT g, repeat('x', 1000) FROM generate_series(1, 2000) g;
 ALTER TABLE "t $name" ADD COLUMN w int DEFAULT 7;
@@ -90,6 +89,14 @@ NOTIFY anybody, '$name';
 BEGIN; INSERT INTO used VALUES ('two-phase $name'); PREPARE TRANSACTION '$name'; COMMIT PREPARED '$name';
 DROP TABLE "t $name";
 SQL
+	# it conflicts with a block of values that another node takes for its clients meanwhile
+	my $error;
+	for (1 .. 10)
+	{
+		(undef, $error) = $c->try($node, "SELECT setval('plain_sequence', nextval('plain_sequence') + 100)");
+		last if $error !~ /^40001: /;
+	}
+	die "setval() on node $node: $error\n" if $error ne '';
 	$c->sync(@online);
 	return;
 }
