@@ -170,6 +170,7 @@ order_create(const struct order_options *opt, const struct order_ops *ops, void 
 	o->local.applied = opt->applied;
 	o->status_due_ms = now_ms;
 	origin_init(o);
+	read_init(o);
 	o->send_entries = malloc(WIRE_MAX_ENTRIES * sizeof(struct raft_entry));
 	if (o->send_entries == NULL || !leader_init(o))
 	{

@@ -301,6 +301,7 @@ extern void table_truncate(struct order *o, uint64_t from);
 extern void table_forget(struct order *o);
 
 /* order_read.c */
+extern void read_init(struct order *o);
 extern void read_free(struct order *o);
 extern void read_follow(struct order *o);
 extern void read_tick(struct order *o);

@@ -8,11 +8,24 @@
  * and all questions that reach the leader between two flushes share one quorum
  * round.
  *
+ * A question is known by the number of its batch.  The answer to one of an
+ * earlier life may come in this one, and would be too old for it: so the
+ * numbers of each life are its own.
+ *
  *-------------------------------------------------------------------------
  */
 #include <stdlib.h>
 
 #include "order_internal.h"
+
+/* Of a batch's number; the epoch stands above them */
+#define BATCH_BITS		48
+
+void
+read_init(struct order *o)
+{
+	o->reads.next_batch = (uint64_t) o->opt.epoch << BATCH_BITS;
+}
 
 static bool
 list_add(struct order_read_list *list, const struct order_read_wait *w)

@@ -35,6 +35,37 @@ test_earlier_life_is_refused(void **state)
 	cluster_free(c);
 }
 
+/* The leader's answer is under way while its asker starts anew, and asks again */
+static void
+test_read_of_an_earlier_life_is_not_taken(void **state)
+{
+	struct cluster *c = cluster_start();
+	struct member *m = &c->member[2];
+	struct link *late = calloc(1, sizeof(*late));
+	uint64_t	index;
+
+	order_read(m->order, 7, c->now_ms);
+	c->link[1][2].held = true;
+	settle(c);
+	*late = c->link[1][2];
+	c->link[1][2].n = 0;
+	restart(c, 2, order_decided_index(m->order));
+	submit_key(&c->member[1], 1, 1);
+	pass(c, 100);
+	index = assert_committed(c, &c->member[1], 1);
+
+	order_read(m->order, 8, c->now_ms);
+	flush_member(c, m);
+	c->link[1][2] = *late;
+	c->link[1][2].held = false;
+	settle(c);
+	assert_int_equal(m->reads.n, 1);
+	assert_true(m->reads.note[0].ok);
+	assert_true(m->reads.note[0].index >= index);
+	free(late);
+	cluster_free(c);
+}
+
 static void
 test_earlier_life_is_remote(void **state)
 {
@@ -374,6 +405,7 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_earlier_life_is_refused),
+		cmocka_unit_test(test_read_of_an_earlier_life_is_not_taken),
 		cmocka_unit_test(test_earlier_life_is_remote),
 		cmocka_unit_test(test_lives_are_certified_against_each_other),
 		cmocka_unit_test(test_new_leader_certifies_after_restart),
