@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.5"
-#define MTM_PRODUCT_VERSION	10505
+#define MTM_VERSION			"1.5.6"
+#define MTM_PRODUCT_VERSION	10506
 
 #endif							/* VERSION_H */

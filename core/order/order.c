@@ -308,6 +308,7 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 		case RAFT_MSG_APPEND_REPLY:
 		case RAFT_MSG_TIMEOUT_NOW:
 		case RAFT_MSG_REBUILD:
+		case RAFT_MSG_COMMIT_IF:
 			receive_raft(o, msg);
 			break;
 		case WIRE_PROPOSE:
@@ -638,6 +639,12 @@ order_next_due(const struct order *o)
 		due = o->leader.send_due_ms;
 	t = origin_next_due(o);
 	return t < due ? t : due;
+}
+
+bool
+order_sync_has_news(const struct order *o)
+{
+	return o->decided < raft_commit(&o->raft) || leader_others_wait(o);
 }
 
 const struct raft *

@@ -26,6 +26,9 @@
  * S7. One of S3's rest that says that nobody uses it gets it every ORDER_UNUSED_MS only,
  *	   while the commit index moves without it.  It says so in each answer, and repeats the
  *	   last one when it is used again.  Releases before 1.5.3 neither say nor heed it.
+ * S8. Where that member's disk is all that a majority lacks for its client's entry, it is
+ *	   told so, in the place of S5's news, if it speaks version 3.  Of three voters that is
+ *	   when the leader's own sync ends: the commit takes one round trip.
  *
  *-------------------------------------------------------------------------
  */
@@ -213,8 +216,11 @@ answers(const struct order *o, uint8_t id)
 static bool
 gets_it_anyway(const struct order *o, uint8_t id)
 {
+	const struct raft_progress *p = &o->raft.progress[id];
+
+	/* S8: until its answer comes, it knows of more commits than the leader */
 	return client_waits(o, id) ||
-		(o->leader.receiver[id].own_n > 0 && o->raft.progress[id].next > o->raft.last_index);
+		((o->leader.receiver[id].own_n > 0 || p->sent_commit > o->raft.commit) && p->next > o->raft.last_index);
 }
 
 /* S3 */
@@ -304,47 +310,91 @@ may_wait(struct order *o, const struct raft_send *send, uint64_t *until_ms)
 		p->sent_round >= o->raft.round;
 }
 
+static void
+send_due(struct order *o, uint8_t id)
+{
+	struct order_receiver *r = &o->leader.receiver[id];
+	struct raft_send send;
+	uint64_t	until_ms;
+	unsigned	n = 0;
+
+	if (!raft_next_send(&o->raft, id, &send))
+		return;
+	if (may_wait(o, &send, &until_ms))
+	{
+		if (until_ms < o->leader.send_due_ms)
+			o->leader.send_due_ms = until_ms;
+		return;
+	}
+	r->sent_ms = o->now_ms;
+	if (r->asked_index == 0 && send.upto >= send.from)
+	{
+		r->asked_index = send.from;
+		r->asked_ms = o->now_ms;
+	}
+	do
+	{
+		if (n++ == ORDER_SEND_MESSAGES)
+		{
+			o->more = true;
+			break;
+		}
+	} while (send_append(o, &send) && raft_next_send(&o->raft, id, &send));
+}
+
+/* S5: its entries of which it has been told */
+static void
+forget_own(struct order *o, uint8_t id)
+{
+	struct order_receiver *r = &o->leader.receiver[id];
+
+	while (r->own_n > 0 && r->own[r->own_head] <= o->raft.progress[id].sent_commit)
+	{
+		r->own_head = (r->own_head + 1) % ORDER_OWN;
+		r->own_n--;
+	}
+}
+
+/* S8 */
+static void
+send_commit_if(struct order *o, uint8_t id)
+{
+	const struct order_receiver *r = &o->leader.receiver[id];
+	struct wire_msg m;
+
+	if (r->own_n == 0 || !wire_knows(o->peer[id].speaks, RAFT_MSG_COMMIT_IF) ||
+		!raft_commit_if(&o->raft, id, r->own[r->own_head], &m.u.raft))
+		return;
+	order_msg_init(o, &m, RAFT_MSG_COMMIT_IF, id);
+	o->ops.send(o->arg, &m);
+	forget_own(o, id);
+}
+
 void
 leader_send_log(struct order *o)
 {
-	struct raft_send send;
-
 	o->leader.send_due_ms = UINT64_MAX;
 	enter_term(o);
 	note_commit(o);
 	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS && o->raft.role == RAFT_LEADER; id++)
 	{
-		struct order_receiver *r = &o->leader.receiver[id];
-		uint64_t	until_ms;
-		unsigned	n = 0;
-
-		if (id == o->opt.raft.id || !o->peer[id].up ||
-			!raft_next_send(&o->raft, id, &send))
+		if (id == o->opt.raft.id || !o->peer[id].up)
 			continue;
-		if (may_wait(o, &send, &until_ms))
-		{
-			if (until_ms < o->leader.send_due_ms)
-				o->leader.send_due_ms = until_ms;
-			continue;
-		}
-		r->sent_ms = o->now_ms;
-		if (r->asked_index == 0 && send.upto >= send.from)
-		{
-			r->asked_index = send.from;
-			r->asked_ms = o->now_ms;
-		}
-		do
-		{
-			if (n++ == ORDER_SEND_MESSAGES)
-			{
-				o->more = true;
-				break;
-			}
-		} while (send_append(o, &send) && raft_next_send(&o->raft, id, &send));
-		while (r->own_n > 0 && r->own[r->own_head] <= o->raft.progress[id].sent_commit)
-		{
-			r->own_head = (r->own_head + 1) % ORDER_OWN;
-			r->own_n--;
-		}
+		send_due(o, id);
+		forget_own(o, id);
+		send_commit_if(o, id);
 	}
+}
+
+bool
+leader_others_wait(const struct order *o)
+{
+	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS && o->raft.role == RAFT_LEADER; id++)
+	{
+		const struct order_receiver *r = &o->leader.receiver[id];
+
+		if (r->own_n > 0 && r->own[r->own_head] <= o->raft.durable)
+			return true;
+	}
+	return false;
 }

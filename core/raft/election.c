@@ -95,6 +95,9 @@ raft_become_follower(struct raft *r, uint64_t term, uint8_t leader, uint64_t now
 
 		/* Only the committed part is sure to agree with the next leader's log */
 		r->verified = r->commit;
+#ifndef MUTATE_COMMIT_IF_OUTLIVES_TERM
+		r->commit_if = 0;
+#endif
 		r->ack_pending = false;
 		r->ack_round = 0;
 		r->answered_round = 0;

@@ -136,12 +136,9 @@ raft_quorum_size(const struct raft *r)
 	return raft_count_voters(r, UINT32_MAX) / 2 + 1;
 }
 
-/*
- * The largest value that a majority of the voters has reached.  "own" is this
- * node's, which counts only if it votes.
- */
-uint64_t
-raft_quorum_figure(const struct raft *r, enum raft_figure figure, uint64_t own)
+/* peer: counts with "its" in the place of what is known of it; 0: none does */
+static uint64_t
+quorum_figure(const struct raft *r, enum raft_figure figure, uint64_t own, uint8_t peer, uint64_t its)
 {
 	uint64_t	value[RAFT_MAX_MEMBERS];
 	unsigned	n = 0;
@@ -158,12 +155,35 @@ raft_quorum_figure(const struct raft *r, enum raft_figure figure, uint64_t own)
 			continue;
 		if (id == r->opt.id)
 			v = own;
+		else if (id == peer)
+			v = its;
 		for (; at > 0 && value[at - 1] < v; at--)
 			value[at] = value[at - 1];
 		value[at] = v;
 		n++;
 	}
 	return n == 0 ? 0 : value[n / 2];
+}
+
+/*
+ * The largest value that a majority of the voters has reached.  "own" is this
+ * node's, which counts only if it votes.
+ */
+uint64_t
+raft_quorum_figure(const struct raft *r, enum raft_figure figure, uint64_t own)
+{
+	return quorum_figure(r, figure, own, 0, 0);
+}
+
+/* Up to where a majority has the log on disk, once this peer has it up to match */
+uint64_t
+raft_quorum_match_with(const struct raft *r, uint8_t peer, uint64_t match)
+{
+#ifdef MUTATE_COMMIT_IF_UNSYNCED
+	return quorum_figure(r, RAFT_FIGURE_MATCH, r->last_index, peer, match);
+#else
+	return quorum_figure(r, RAFT_FIGURE_MATCH, r->durable, peer, match);
+#endif
 }
 
 /* ---- proposals ---- */
@@ -363,7 +383,11 @@ answer_read(struct raft *r, unsigned i, bool ok, struct raft_output *out)
 	out->n_read++;
 }
 
-/* Those whose round a majority has answered; rounds rise along the queue */
+/*
+ * Those whose round a majority has answered.  What a follower may have committed
+ * by itself has to be committed here first: else the reader could wait for an
+ * entry that a later leader does not have.  Both rise along the queue.
+ */
 void
 raft_answer_reads(struct raft *r, struct raft_output *out)
 {
@@ -376,7 +400,7 @@ raft_answer_reads(struct raft *r, struct raft_output *out)
 #ifdef MUTATE_READ_NO_ROUND
 	round = r->round;
 #endif
-	while (n < r->n_reads && r->reads[n].round <= round)
+	while (n < r->n_reads && r->reads[n].round <= round && r->reads[n].commit_if <= r->commit)
 		answer_read(r, n++, true, out);
 	r->n_reads -= n;
 	memmove(&r->reads[0], &r->reads[n], r->n_reads * sizeof(r->reads[0]));
@@ -417,6 +441,12 @@ raft_read(struct raft *r, uint64_t ctx, uint64_t now_ms, struct raft_output *out
 		r->reads[r->n_reads].index = raft_max(r->commit, r->term_start);
 #ifdef MUTATE_READ_BEFORE_NOOP
 		r->reads[r->n_reads].index = r->commit;
+#endif
+
+		/* R7 */
+		r->reads[r->n_reads].commit_if = r->commit_if;
+#ifndef MUTATE_READ_BEFORE_COMMIT_IF
+		r->reads[r->n_reads].index = raft_max(r->reads[r->n_reads].index, r->commit_if);
 #endif
 		r->n_reads++;
 		raft_answer_reads(r, out);

@@ -284,6 +284,7 @@ message_sane(const struct raft *r, const struct raft_msg *msg)
 		case RAFT_MSG_APPEND_REPLY:
 		case RAFT_MSG_TIMEOUT_NOW:
 		case RAFT_MSG_REBUILD:
+		case RAFT_MSG_COMMIT_IF:
 			return true;
 		default:
 			return false;
@@ -363,6 +364,9 @@ raft_recv(struct raft *r, const struct raft_msg *msg, uint64_t now_ms, struct ra
 				break;
 			case RAFT_MSG_REBUILD:
 				raft_handle_rebuild(r, msg, out);
+				break;
+			case RAFT_MSG_COMMIT_IF:
+				raft_handle_commit_if(r, msg);
 				break;
 			default:
 				break;

@@ -31,7 +31,8 @@
  * R1. at most one leader per term; R2. log matching; R3. leader completeness;
  * R4. commit never covers an entry that is not durable here; R5. only entries
  * of the leader's own term are committed by counting (Raft, 5.4.2); R6. an
- * (index, term) pair is never reused for another entry.
+ * (index, term) pair is never reused for another entry; R7. a follower may know
+ * of a commit before its leader (raft_commit_if()), but no read misses it.
  *
  * Source: D. Ongaro, "Consensus: Bridging Theory and Practice", 2014; section
  * numbers in the sources refer to it.
@@ -108,7 +109,8 @@ enum raft_msg_type
 	RAFT_MSG_APPEND,			/* n_entries = 0: heartbeat or commit push */
 	RAFT_MSG_APPEND_REPLY,
 	RAFT_MSG_TIMEOUT_NOW,		/* leadership transfer: start an election */
-	RAFT_MSG_REBUILD			/* "what you lack is no longer in my log" */
+	RAFT_MSG_REBUILD,			/* "what you lack is no longer in my log" */
+	RAFT_MSG_COMMIT_IF			/* "committed, once it is on your disk too" */
 };
 
 struct raft_msg
@@ -127,7 +129,7 @@ struct raft_msg
 	/* APPEND */
 	uint64_t	prev_index;
 	uint64_t	prev_term;
-	uint64_t	commit;			/* leader's commit index */
+	uint64_t	commit;			/* leader's commit index; COMMIT_IF: the conditional one */
 	uint64_t	round;			/* echoed in the reply: check-quorum and reads */
 	unsigned	n_entries;
 	const struct raft_entry *entries;
@@ -267,6 +269,8 @@ struct raft
 	uint64_t	durable;		/* last index that is on disk here */
 	uint64_t	verified;		/* follower: matches the current leader's log */
 	uint64_t	commit;
+	uint64_t	commit_if;		/* highest conditional commit index of this term: sent
+								 * to anybody, or received */
 	struct raft_config config;
 	uint64_t	config_index;
 
@@ -300,6 +304,7 @@ struct raft
 		uint64_t	ctx;
 		uint64_t	round;
 		uint64_t	index;
+		uint64_t	commit_if;	/* when it was asked */
 	}			reads[RAFT_MAX_READS];
 };
 
@@ -365,6 +370,14 @@ extern enum raft_error raft_read(struct raft *r, uint64_t ctx, uint64_t now_ms,
 extern bool raft_next_send(struct raft *r, uint8_t peer, struct raft_send *send);
 extern void raft_sent(struct raft *r, const struct raft_send *send,
 					  const struct raft_entry *entries, unsigned n, struct raft_msg *msg);
+
+/*
+ * Leader: somebody at this peer waits for the entry "awaited".  true: the peer's
+ * disk is all that a majority lacks for it, and *msg, a COMMIT_IF, tells it so.
+ * It then commits a round trip before the leader could tell it to.  The driver is
+ * free never to ask; it must not for a peer that does not know the message.
+ */
+extern bool raft_commit_if(struct raft *r, uint8_t peer, uint64_t awaited, struct raft_msg *msg);
 
 /* When raft_tick() wants to be called next, absolute ms */
 extern uint64_t raft_next_due(const struct raft *r);

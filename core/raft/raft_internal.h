@@ -94,6 +94,7 @@ extern void raft_refuse_append(const struct raft *r, const struct raft_msg *msg,
 extern void raft_handle_append_reply(struct raft *r, const struct raft_msg *msg, uint64_t now_ms,
 									 struct raft_output *out);
 extern void raft_handle_rebuild(struct raft *r, const struct raft_msg *msg, struct raft_output *out);
+extern void raft_handle_commit_if(struct raft *r, const struct raft_msg *msg);
 extern void raft_advance_commit(struct raft *r);
 
 /* membership.c */
@@ -102,6 +103,7 @@ extern bool raft_config_sane(const struct raft_config *config);
 extern unsigned raft_quorum_size(const struct raft *r);
 extern unsigned raft_count_voters(const struct raft *r, uint32_t bits);
 extern uint64_t raft_quorum_figure(const struct raft *r, enum raft_figure figure, uint64_t own);
+extern uint64_t raft_quorum_match_with(const struct raft *r, uint8_t peer, uint64_t match);
 extern void raft_set_config(struct raft *r, const struct raft_config *config, uint64_t index,
 							uint64_t now_ms, struct raft_output *out);
 extern void raft_maybe_hand_over(struct raft *r, uint64_t now_ms, struct raft_output *out);

@@ -18,6 +18,11 @@
  * any leader's log; everything up to "verified" agrees with this leader's.
  * It never answers for, nor commits, anything above (R2, R3).
  *
+ * Who counts the majority does not matter, so a follower may: COMMIT_IF tells
+ * it up to where the others' disks are enough with its own.  It then follows
+ * the leader's rules: durable entries only, within this term, and from an entry
+ * of this term on (R5).
+ *
  *-------------------------------------------------------------------------
  */
 #include <string.h>
@@ -211,6 +216,33 @@ raft_sent(struct raft *r, const struct raft_send *send, const struct raft_entry 
 		p->leaving = false;
 }
 
+bool
+raft_commit_if(struct raft *r, uint8_t peer, uint64_t awaited, struct raft_msg *msg)
+{
+	struct raft_progress *p;
+	uint64_t	index;
+
+	if (r->role != RAFT_LEADER || !tracked(r, peer))
+		return false;
+	p = &r->progress[peer];
+	if (!p->connected || p->probing || awaited <= p->sent_commit)
+		return false;
+	index = raft_min(raft_quorum_match_with(r, peer, p->next - 1), p->next - 1);
+	if (index < awaited || index < r->term_start)
+		return false;
+
+	memset(msg, 0, sizeof(*msg));
+	msg->type = RAFT_MSG_COMMIT_IF;
+	msg->from = r->opt.id;
+	msg->to = peer;
+	msg->term = r->term;
+	msg->commit = index;
+	r->commit_if = raft_max(r->commit_if, index);
+	/* It needs no other news of these; if this is lost, a heartbeat brings them */
+	p->sent_commit = index;
+	return true;
+}
+
 /* ---- leader: answers ---- */
 
 /*
@@ -320,6 +352,32 @@ raft_append_is_sane(const struct raft_msg *msg)
 		term = e->term;
 	}
 	return true;
+}
+
+/* Count the majority with our own disk */
+static void
+commit_if_durable(struct raft *r)
+{
+	const uint64_t index = raft_min(r->commit_if, raft_min(r->verified, r->durable));
+	bool		own_term;
+
+	if (index <= r->commit)
+		return;
+	own_term = raft_log_term(r, index) == r->term;
+#ifdef MUTATE_COMMIT_IF_PRIOR_TERM
+	own_term = true;
+#endif
+	if (own_term)
+		r->commit = index;
+}
+
+void
+raft_handle_commit_if(struct raft *r, const struct raft_msg *msg)
+{
+	if (r->role != RAFT_FOLLOWER || r->leader != msg->from)
+		return;
+	r->commit_if = raft_max(r->commit_if, msg->commit);
+	commit_if_durable(r);
 }
 
 static void
@@ -511,10 +569,12 @@ raft_persisted(struct raft *r, uint64_t durable_index, uint64_t now_ms, struct r
 		if (r->role == RAFT_LEADER)
 		{
 			raft_advance_commit(r);
+			raft_answer_reads(r, out);
 			raft_maybe_hand_over(r, now_ms, out);
 		}
 		else if (r->ack_pending && r->role == RAFT_FOLLOWER && r->leader != 0)
 		{
+			commit_if_durable(r);
 			r->ack_pending = r->durable < r->verified;
 			answer_append(r, r->ack_round, out);
 		}

@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		2	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		3	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	2	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -286,6 +286,8 @@ struct wire_msg
 	}			u;
 };
 
+/* Does one who speaks this version know messages of this type? */
+extern bool wire_knows(uint8_t version, uint8_t type);
 extern size_t wire_msg_size(const struct wire_msg *m);	/* upper bound, header included */
 /* 0: size is too small, or a limit (WIRE_MAX_FRAME too) is exceeded, or the receiver
  * does not know such messages */

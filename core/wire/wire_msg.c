@@ -15,6 +15,7 @@
  *							(with success, hint is 0 or ORDER_HINT_UNUSED)
  *	TIMEOUT_NOW				term u64
  *	REBUILD					term u64, first_index u64
+ *	COMMIT_IF				term u64, commit u64
  *	PROPOSE					term u64, epoch u32, seq u64, acked_seq u64,
  *							length u32, data
  *	PROPOSE_ACK				term u64, epoch u32, seq u64, n_rejects u32, then
@@ -59,7 +60,7 @@ static const struct
 	uint8_t		version;
 }			releases[] = {
 	{10099, 1},
-	{10199, 2}
+	{10505, 2}
 };
 
 uint8_t
@@ -86,10 +87,18 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 2 ? 1 : 2;
 	if (type == WIRE_TRIAL)
 		return version < 2 ? 0 : 2;
+	if (type == RAFT_MSG_COMMIT_IF)
+		return version < 3 ? 0 : 3;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
 		(type >= WIRE_PROPOSE && type <= WIRE_FENCE_REPLY))
 		return 1;
 	return 0;
+}
+
+bool
+wire_knows(uint8_t version, uint8_t type)
+{
+	return layout_version(type, version) != 0;
 }
 
 /* ---- encoding ---- */
@@ -187,6 +196,9 @@ encode_raft(struct bytes_out *out, const struct raft_msg *r, uint8_t type)
 			break;
 		case RAFT_MSG_REBUILD:
 			out_number(out, r->first_index);
+			break;
+		case RAFT_MSG_COMMIT_IF:
+			out_number(out, r->commit);
 			break;
 	}
 }
@@ -447,6 +459,9 @@ decode_raft(struct bytes_in *in, struct wire_msg *m,
 			break;
 		case RAFT_MSG_REBUILD:
 			r->first_index = in_number(in);
+			break;
+		case RAFT_MSG_COMMIT_IF:
+			r->commit = in_number(in);
 			break;
 	}
 }

@@ -9,6 +9,7 @@
 #	make steps			nodes that write without asking each other are killed at every step
 #	make soak MINUTES=30 [SEED=7] [ONLY=partition]
 #	make failover		how long a cluster stands still when a node goes
+#	make distance		how many round trips a commit takes
 CC ?= cc
 CFLAGS ?= -O2 -g
 WARNINGS = -Wall -Wextra -Werror
@@ -61,7 +62,10 @@ soak: all
 failover: all
 	perl failover.pl $(RUNS)
 
+distance: all
+	perl distance.pl
+
 clean:
 	rm -rf $(PROGRAMS) log
 
-.PHONY: all check robust measured calls steps soak failover clean
+.PHONY: all check robust measured calls steps soak failover distance clean

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/version.h"
 #include "fuzz.h"
 #include "order/order.h"
 #include "wire_samples.h"
@@ -411,6 +412,9 @@ fill_raft(struct member *m, struct wire_msg *msg, struct raft_entry *entries, ui
 		case RAFT_MSG_REBUILD:
 			r->first_index = take_near(m, raft->last_index);
 			break;
+		case RAFT_MSG_COMMIT_IF:
+			r->commit = take_near(m, raft->last_index);
+			break;
 	}
 }
 
@@ -442,6 +446,7 @@ receive(struct member *m, uint8_t type)
 	uint8_t    *copy;
 
 	memset(&msg, 0, sizeof(msg));
+	msg.version = WIRE_VERSION;
 	msg.type = type;
 	msg.from = take_peer(m);
 	msg.to = ME;
@@ -477,6 +482,7 @@ receive(struct member *m, uint8_t type)
 			break;
 		case WIRE_HELLO:
 			msg.u.hello.epoch = (uint32_t) take_near(m, EPOCH);
+			msg.u.hello.product_version = take(m) % 4 == 0 ? 0 : MTM_PRODUCT_VERSION;
 			break;
 		case WIRE_FENCE:
 			msg.u.fence.term = take_near(m, order_raft(m->order)->term);

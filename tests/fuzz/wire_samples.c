@@ -16,7 +16,7 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_PREVOTE, RAFT_MSG_PREVOTE_REPLY, RAFT_MSG_VOTE, RAFT_MSG_VOTE_REPLY,
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
-	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL
+	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -160,6 +160,10 @@ sample_raft(uint64_t *rng, struct msg_sample *s)
 			break;
 		case RAFT_MSG_REBUILD:
 			r->first_index = some63(rng);
+			break;
+		case RAFT_MSG_COMMIT_IF:
+			s->msg.version = 3; /* the first that has them */
+			r->commit = some63(rng);
 			break;
 	}
 }

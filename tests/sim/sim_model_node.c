@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/version.h"
 #include "order/order_internal.h"
 #include "sim_model.h"
 
@@ -617,6 +618,8 @@ start_worker(struct node *n, uint64_t applied)
 		.vote = n->disk.vote,
 		.certification_memory = CERT_MIN_MEMORY,
 		.propose_window_bytes = PROPOSE_WINDOW,
+		/* now and then one that knows no COMMIT_IF */
+		.product_version = sim_chance(&w->rng, 200) ? 10505 : MTM_PRODUCT_VERSION,
 		.data = !n->referee
 	};
 

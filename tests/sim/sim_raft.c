@@ -83,6 +83,7 @@ main(int argc, char **argv)
 	bool		scripts = true;
 	bool		scripts_only = false;
 	uint64_t	acked = 0,
+				on_follower = 0,
 				reads = 0,
 				elections = 0,
 				changes = 0,
@@ -152,6 +153,7 @@ main(int argc, char **argv)
 			return 1;
 		}
 		acked += w.n_acked;
+		on_follower += w.n_first_on_follower;
 		reads += w.n_reads;
 		elections += w.n_elections;
 		changes += w.n_changes;
@@ -162,9 +164,10 @@ main(int argc, char **argv)
 	}
 	clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &end);
 	seconds = (double) (end.tv_sec - begin.tv_sec) + (double) (end.tv_nsec - begin.tv_nsec) / 1e9;
-	printf("sim_raft: %llu seeds ok, %.0f per minute of CPU time; %llu entries committed, %llu reads, %llu elections, "
-		   "%llu changes, %llu transfers, %llu restarts, %llu rebuilds\n",
+	printf("sim_raft: %llu seeds ok, %.0f per minute of CPU time; %llu entries committed, %llu first on a follower, "
+		   "%llu reads, %llu elections, %llu changes, %llu transfers, %llu restarts, %llu rebuilds\n",
 		   (unsigned long long) seeds, (double) seeds * 60 / seconds, (unsigned long long) acked,
+		   (unsigned long long) on_follower,
 		   (unsigned long long) reads, (unsigned long long) elections, (unsigned long long) changes,
 		   (unsigned long long) transfers, (unsigned long long) restarts, (unsigned long long) rebuilds);
 	free(w.known);

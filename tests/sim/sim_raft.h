@@ -119,6 +119,7 @@ struct profile
 	unsigned	weight[16];		/* by enum fault */
 	unsigned	unnoticed;		/* per thousand: a closed link shows only later */
 	bool		trims;
+	unsigned	awaited;		/* per thousand: a leader tries COMMIT_IF */
 };
 
 struct world
@@ -140,6 +141,7 @@ struct world
 	bool		reconnecting[SIM_MAX_NODES + 1][SIM_MAX_NODES + 1];
 	uint64_t	next_id;		/* payload of the next proposal */
 	uint64_t	n_acked;
+	uint64_t	n_first_on_follower;	/* commits that no leader knew of yet */
 	uint64_t	n_reads;
 	uint64_t	n_elections;
 	uint64_t	n_changes;

@@ -180,6 +180,8 @@ check_committed(struct world *w, struct node *n)
 				w->ledger_last = i;
 			if (e.type == RAFT_ENTRY_DATA)
 				w->n_acked++;
+			if (n->raft.role != RAFT_LEADER && n->raft.commit_if >= i)
+				w->n_first_on_follower++;
 		}
 		else if (line->term != e.term || line->print != print_of(&e))
 			fail(w, "state machine safety: node %d has term %llu committed at %llu, another had term %llu",

@@ -46,6 +46,7 @@ fault_profile(struct world *w)
 	p->down_us = sim_chance(rng, 500) ? 20000 : 3000000;
 	p->unnoticed = sim_chance(rng, 500) ? (unsigned) sim_below(rng, 800) : 0;
 	p->trims = sim_chance(rng, 600);
+	p->awaited = sim_chance(rng, 500) ? 1000 : (unsigned) sim_below(rng, 300);
 	kinds = (unsigned) sim_between(rng, 1, N_FAULTS);
 	for (unsigned i = 0; i < kinds; i++)
 		p->weight[sim_below(rng, N_FAULTS)] = (unsigned) sim_between(rng, 1, 10);

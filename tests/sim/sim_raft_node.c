@@ -146,6 +146,9 @@ carry_out(struct world *w, struct node *n)
 			fail(w, "node %d: read at %llu misses what was committed before it was asked: %llu",
 				 n->id, (unsigned long long) out->read[i].index,
 				 (unsigned long long) w->read_floor[out->read[i].ctx]);
+		if (out->read[i].ok && out->read[i].index > n->raft.commit && out->read[i].index > n->raft.term_start)
+			fail(w, "node %d: read at %llu, which may never be committed", n->id,
+				 (unsigned long long) out->read[i].index);
 	}
 	if (w->trace && (out->role_changed || out->leader_changed || out->config_changed))
 		trace(w, "%d is %s in term %llu, leader %d, config of %llu", n->id,
@@ -161,11 +164,11 @@ send_all(struct world *w, struct node *n)
 	for (int peer = 1; peer <= (int) w->n_nodes; peer++)
 	{
 		struct raft_send send;
+		struct raft_msg msg;
 
 		while (raft_next_send(&n->raft, (uint8_t) peer, &send))
 		{
 			struct raft_entry entry[MAX_BATCH];
-			struct raft_msg msg;
 			unsigned	count = 0;
 			uint64_t	bytes = 0;
 
@@ -188,6 +191,9 @@ send_all(struct world *w, struct node *n)
 				return false;
 			send_message(w, n, &msg);
 		}
+		if (n->raft.role == RAFT_LEADER && sim_chance(&w->rng, w->profile.awaited) &&
+			raft_commit_if(&n->raft, (uint8_t) peer, n->raft.progress[peer].sent_commit + 1, &msg))
+			send_message(w, n, &msg);
 	}
 	return true;
 }

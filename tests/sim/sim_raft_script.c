@@ -245,6 +245,42 @@ figure_8(struct world *w)
 }
 
 /*
+ * The same for a follower that counts by itself: it gets the old term's entry and
+ * a COMMIT_IF, but not the no-op between them.
+ */
+static void
+figure_8_on_a_follower(struct world *w)
+{
+	w->profile.awaited = 1000;
+	elect(w, 1, nodes_of(1, 2, 3, 3));
+	spread(w, 1);
+	node_propose(w, &w->node[1], 1);	/* 2: at 1 only */
+	sync_disk(w, 1);
+	lose(w, ANY, ANY);
+	crash(w, 1);
+	elect(w, 3, nodes_of(2, 3, 3, 3));	/* another entry 2 in 3's log */
+	lose(w, ANY, ANY);
+	sync_disk(w, 3);
+	crash(w, 3);
+	start(w, 1);
+	elect(w, 1, nodes_of(1, 2, 2, 2));
+	sync_disk(w, 1);
+	while (w->node[1].raft.progress[2].probing && !w->failed && deliver(w, 1, 2) > 0)
+		deliver(w, 2, 1);
+	move_messages(w, 1, 2, 1, false);
+	move_messages(w, 1, 2, 1, true);
+	deliver(w, 1, 2);
+	sync_disk(w, 2);
+	EXPECT(w, w->node[2].raft.commit_if == 3 && sim_disk_last(&w->node[2].disk) == 2);
+	lose(w, ANY, ANY);
+	crash(w, 1);
+	start(w, 3);
+	elect(w, 3, nodes_of(2, 3, 3, 3));
+	spread(w, 3);
+	EXPECT(w, term_at(w, 2, 2) == term_at(w, 3, 2) && raft_commit(&w->node[2].raft) > 2);
+}
+
+/*
  * A follower with a stale tail answers a heartbeat: it may only answer for what
  * the heartbeat proved, not for its last index.
  */
@@ -615,6 +651,7 @@ run_scripts(bool verbose)
 		unsigned	n_nodes;	/* 0: makes its own worlds */
 	}			script[] = {
 		{"figure_8", figure_8, 5},
+		{"figure_8_on_a_follower", figure_8_on_a_follower, 3},
 		{"stale_tail", stale_tail, 5},
 		{"rebuild_while_applying", rebuild_while_applying, 3},
 		{"rebuild_after_isolation", rebuild_after_isolation, 3},

@@ -20,6 +20,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/version.h"
 #include "order/order.h"
 
 #define N_MEMBERS		3
@@ -52,6 +53,7 @@ struct member
 	struct cluster *c;
 	uint8_t		id;
 	uint32_t	epoch;
+	uint32_t	release;		/* 0: this one */
 	struct order *order;
 	struct raft_entry log[MAX_LOG + 1];
 	uint64_t	last;
@@ -333,7 +335,7 @@ start_member(struct cluster *c, uint8_t id, uint64_t applied)
 		.certification_memory = 1 << 22,
 		.propose_window_bytes = c->window_bytes,
 		.server_version = 150000,
-		.product_version = 1,
+		.product_version = m->release != 0 ? m->release : MTM_PRODUCT_VERSION,
 		.data = c->config.member[id - 1].kind != RAFT_REFEREE,
 		.copied = m->copied
 	};

@@ -236,6 +236,126 @@ test_lets_the_origin_make_the_majority(void **state)
 	cluster_free(c);
 }
 
+/* Member 3 proposes, and the leader hears nothing more of anybody.  Returns the entry's index. */
+static uint64_t
+submit_unanswered(struct cluster *c)
+{
+	pass(c, 2 * HEARTBEAT_MS);
+	submit_key(&c->member[3], 1, 1);
+	flush_member(c, &c->member[3]);
+	while (deliver_one(c, 3, 1))
+		;
+	c->link[2][1].held = c->link[3][1].held = true;
+	settle(c);
+	return c->member[1].last;
+}
+
+/* S8 */
+static void
+test_a_follower_commits_in_one_round_trip(void **state)
+{
+	struct cluster *c = cluster_start();
+	const uint64_t index = submit_unanswered(c);
+
+	assert_int_equal(decided_at(&c->member[3], index)->what, ORDER_LOCAL);
+	assert_null(decided_at(&c->member[1], index));
+
+	/* and is not told again */
+	c->n_appends[3] = 0;
+	heal(c);
+	settle(c);
+	pass_by_itself(c, 5);
+	assert_committed(c, &c->member[3], 1);
+	assert_int_equal(c->n_appends[3], 0);
+	cluster_free(c);
+}
+
+/* S8: that takes both disks, in either order */
+static void
+test_one_disk_commits_nothing(void **state)
+{
+	for (uint8_t slow = 1; slow <= 3; slow += 2)
+	{
+		struct cluster *c = cluster_start();
+		struct member *m = &c->member[slow];
+		uint64_t	index;
+
+		m->sync_held = true;
+		index = submit_unanswered(c);
+		assert_null(decided_at(&c->member[3], index));
+		assert_false(order_sync_has_news(m->order));
+
+		m->sync_held = false;
+		order_persisted(m->order, m->last, c->now_ms);
+		assert_true(order_sync_has_news(m->order));
+		settle(c);
+		assert_non_null(decided_at(&c->member[3], index));
+		assert_false(order_sync_has_news(m->order));
+		cluster_free(c);
+	}
+}
+
+/* S8: the leader dies without having known of the commit */
+static void
+test_a_commit_that_only_its_origin_knows_stays(void **state)
+{
+	struct cluster *c = cluster_start();
+	uint64_t	index;
+
+	c->link[1][2].held = true;
+	index = submit_unanswered(c);
+	assert_non_null(decided_at(&c->member[3], index));
+	assert_true(c->member[2].last < index);
+	isolate(c, 1);
+	pass(c, 4 * ELECTION_MS);
+	heal(c);
+	pass(c, 4 * ELECTION_MS);
+	assert_int_equal(assert_committed(c, &c->member[3], 1), index);
+	cluster_free(c);
+}
+
+/* R7: member 2 confirms the leader, but has the entry on disk only later */
+static void
+test_a_strong_read_has_what_a_follower_has_committed(void **state)
+{
+	struct cluster *c = cluster_start();
+	struct notes *reads = &c->member[1].reads;
+	uint64_t	index;
+
+	c->member[2].sync_held = true;
+	index = submit_unanswered(c);
+	assert_non_null(decided_at(&c->member[3], index));
+	c->link[2][1].held = false;
+	order_read(c->member[1].order, 7, c->now_ms);
+	pass(c, 2 * HEARTBEAT_MS);
+	assert_int_equal(reads->n, 0);
+
+	c->member[2].sync_held = false;
+	settle(c);
+	assert_int_equal(reads->n, 1);
+	assert_true(reads->note[0].ok);
+	assert_int_equal(reads->note[0].index, index);
+	cluster_free(c);
+}
+
+/* S5, not S8 */
+static void
+test_an_earlier_release_waits_for_the_commit_index(void **state)
+{
+	struct cluster *c = cluster_start();
+	uint64_t	index;
+
+	c->member[3].release = 10505;
+	restart(c, 3, order_decided_index(c->member[3].order));
+	index = submit_unanswered(c);
+	assert_int_equal(c->member[3].last, index);
+	assert_null(decided_at(&c->member[3], index));
+	heal(c);
+	settle(c);
+	assert_int_equal(decided_at(&c->member[3], index)->what, ORDER_LOCAL);
+	cluster_free(c);
+}
+
 /* S6: a client of the leader waits for all nodes */
 static void
 test_sends_at_once_when_all_are_waited_for(void **state)
@@ -341,6 +461,11 @@ main(void)
 		cmocka_unit_test(test_prefers_who_answers_first),
 		cmocka_unit_test(test_sends_at_once_where_clients_wait),
 		cmocka_unit_test(test_lets_the_origin_make_the_majority),
+		cmocka_unit_test(test_a_follower_commits_in_one_round_trip),
+		cmocka_unit_test(test_one_disk_commits_nothing),
+		cmocka_unit_test(test_a_commit_that_only_its_origin_knows_stays),
+		cmocka_unit_test(test_a_strong_read_has_what_a_follower_has_committed),
+		cmocka_unit_test(test_an_earlier_release_waits_for_the_commit_index),
 		cmocka_unit_test(test_sends_at_once_when_all_are_waited_for),
 		cmocka_unit_test(test_sends_seldom_to_who_is_unused),
 		cmocka_unit_test(test_sends_at_once_to_who_is_used_again),

@@ -260,7 +260,7 @@ the_past_is_told_the_term(void **state)
 	assert_int_equal(answer(&m)->term, 5);
 	assert_false(answer(&m)->success);
 	assert_int_equal(m.r.leader, 0);
-	for (unsigned type = RAFT_MSG_PREVOTE; type <= RAFT_MSG_REBUILD; type++)
+	for (unsigned type = RAFT_MSG_PREVOTE; type <= RAFT_MSG_COMMIT_IF; type++)
 	{
 		if (type == RAFT_MSG_PREVOTE || type == RAFT_MSG_VOTE || type == RAFT_MSG_APPEND)
 			continue;

@@ -114,7 +114,8 @@ release_text(uint32 product_version)
 
 /*
  * What release the members that hold the others back have; NULL: none does.  A node
- * that was not heard since this server's start counts as of the first release.
+ * that was not heard since this server's start counts as of the first release.  Of all
+ * messages only TRIAL needs every member to know it.
  */
 static const char *
 earlier_releases(const MtmMemberStatus *members, int version)
@@ -122,14 +123,14 @@ earlier_releases(const MtmMemberStatus *members, int version)
 	StringInfoData buf;
 	int			i;
 
-	if (version >= WIRE_VERSION)
+	if (wire_knows(version, WIRE_TRIAL))
 		return NULL;
 	initStringInfo(&buf);
 	for (i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		const MtmMemberStatus *m = &members[i];
 
-		if (m->id == 0 || wire_version_of(m->product_version) >= WIRE_VERSION)
+		if (m->id == 0 || wire_knows(wire_version_of(m->product_version), WIRE_TRIAL))
 			continue;
 		appendStringInfo(&buf, "%snode %d %s", buf.len > 0 ? ", " : "", i,
 						 m->product_version == 0 ? "was not heard yet" :

@@ -854,8 +854,8 @@ take_turn(void)
 		mtm_links_flush(now_ms);
 		if (!mtm_disk_start(now_ms))
 			return;
-		/* its own sync was the last that was missing */
-		if (order_decided_index(order) < raft_commit(order_raft(order)))
+		/* its own sync was the last that was missing, here or for a follower */
+		if (order_sync_has_news(order))
 		{
 			order_flush(order, now_ms);
 			mtm_links_flush(now_ms);
