@@ -379,15 +379,34 @@ answer_read(struct raft *r, unsigned i, bool ok, struct raft_output *out)
 		return;
 	out->read[out->n_read].ctx = r->reads[i].ctx;
 	out->read[out->n_read].ok = ok;
-	out->read[out->n_read].index = ok ? r->reads[i].index : 0;
+	out->read[out->n_read].index =
+		ok ? raft_max(r->reads[i].index, raft_min(r->reads[i].commit_if, r->commit)) : 0;
 	out->n_read++;
 }
 
 /*
- * Those whose round a majority has answered.  What a follower may have committed
- * by itself has to be committed here first: else the reader could wait for an
- * entry that a later leader does not have.  Both rise along the queue.
+ * R7: is all committed here that followers had committed by themselves when read i
+ * was asked?  One that has since told how far its disk is did not get further.  So
+ * a disk that stalls holds up no read.
  */
+static bool
+knows_followers_commits(const struct raft *r, unsigned i)
+{
+	for (unsigned id = 1; r->reads[i].commit_if > r->commit && id <= RAFT_MAX_MEMBERS; id++)
+	{
+		const struct raft_progress *p = &r->progress[id];
+		bool		told_since = p->match_round >= r->reads[i].round;
+
+#ifdef MUTATE_READ_BY_OLD_MATCH
+		told_since = true;
+#endif
+		if (p->commit_if > r->commit && (!told_since || p->match > r->commit))
+			return false;
+	}
+	return true;
+}
+
+/* Those whose round a majority has answered; rounds rise along the queue */
 void
 raft_answer_reads(struct raft *r, struct raft_output *out)
 {
@@ -400,7 +419,7 @@ raft_answer_reads(struct raft *r, struct raft_output *out)
 #ifdef MUTATE_READ_NO_ROUND
 	round = r->round;
 #endif
-	while (n < r->n_reads && r->reads[n].round <= round && r->reads[n].commit_if <= r->commit)
+	while (n < r->n_reads && r->reads[n].round <= round && knows_followers_commits(r, n))
 		answer_read(r, n++, true, out);
 	r->n_reads -= n;
 	memmove(&r->reads[0], &r->reads[n], r->n_reads * sizeof(r->reads[0]));
@@ -442,11 +461,9 @@ raft_read(struct raft *r, uint64_t ctx, uint64_t now_ms, struct raft_output *out
 #ifdef MUTATE_READ_BEFORE_NOOP
 		r->reads[r->n_reads].index = r->commit;
 #endif
-
-		/* R7 */
 		r->reads[r->n_reads].commit_if = r->commit_if;
-#ifndef MUTATE_READ_BEFORE_COMMIT_IF
-		r->reads[r->n_reads].index = raft_max(r->reads[r->n_reads].index, r->commit_if);
+#ifdef MUTATE_READ_BEFORE_COMMIT_IF
+		r->reads[r->n_reads].commit_if = 0;
 #endif
 		r->n_reads++;
 		raft_answer_reads(r, out);

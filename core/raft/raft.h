@@ -239,7 +239,11 @@ struct raft_progress
 	uint32_t	inflight_msgs;
 	uint64_t	sent_commit;	/* newest commit index sent that it can use */
 	uint64_t	sent_round;		/* 0: send something now */
+	uint64_t	commit_if;		/* newest conditional commit index sent */
 	uint64_t	acked_round;
+	uint64_t	match_round;	/* newest round whose answer had a match not below
+								 * what it may have committed by itself */
+	uint64_t	short_round;	/* newest one with an APPEND that ended below commit_if */
 	uint64_t	last_ack_ms;
 
 	/* 4.2.1: it has caught up when the last stretch took less than T */

@@ -82,6 +82,7 @@ raft_progress_probe(struct raft_progress *p)
 	const uint64_t next = p->match > 0 ? p->match + 1 : p->next;
 
 	p->match = 0;
+	p->match_round = 0;
 	p->caught_up = false;
 	probe_from(p, next);
 }
@@ -97,7 +98,10 @@ raft_progress_reset(struct raft *r, uint8_t id, uint64_t now_ms)
 	p->leaving = false;
 	p->leaving_index = 0;
 	p->sent_commit = 0;
+	p->commit_if = 0;
 	p->acked_round = 0;
+	p->match_round = 0;
+	p->short_round = 0;
 	p->last_ack_ms = now_ms;
 	p->caught_up = false;
 	p->stretch_end = r->last_index;
@@ -207,6 +211,11 @@ raft_sent(struct raft *r, const struct raft_send *send, const struct raft_entry 
 		p->inflight_bytes += (uint32_t) bytes;
 		p->next = prev + n + 1;
 	}
+#ifndef MUTATE_READ_BY_SHORT_MATCH
+	/* One that has started anew answers for no more than this, whatever its disk has */
+	if (prev + n < p->commit_if)
+		p->short_round = r->round;
+#endif
 	p->sent_round = r->round;
 	r->round_sent = true;
 	p->sent_commit = raft_max(p->sent_commit, raft_min(r->commit, prev + n));
@@ -237,6 +246,7 @@ raft_commit_if(struct raft *r, uint8_t peer, uint64_t awaited, struct raft_msg *
 	msg->to = peer;
 	msg->term = r->term;
 	msg->commit = index;
+	p->commit_if = raft_max(p->commit_if, index);
 	r->commit_if = raft_max(r->commit_if, index);
 	/* It needs no other news of these; if this is lost, a heartbeat brings them */
 	p->sent_commit = index;
@@ -309,6 +319,8 @@ raft_handle_append_reply(struct raft *r, const struct raft_msg *msg, uint64_t no
 	{
 		p->rebuild = false;
 		p->probing = false;
+		if (msg->round > p->short_round)
+			p->match_round = raft_max(p->match_round, msg->round);
 		if (msg->match > p->match)
 		{
 			p->match = msg->match;

@@ -157,6 +157,59 @@ a_read_waits_for_what_was_told(void **state)
 	assert_int_equal(m.out.read[0].index, 2);
 }
 
+/* It answers, and its disk has got no further */
+static void
+a_stalled_disk_holds_up_no_read(void **state)
+{
+	lead_with_two_entries("vvv");
+	persisted(&m, 3);
+	assert_int_equal(told(2, 2), 3);
+	assert_int_equal(raft_read(&m.r, 77, m.now, &m.out), RAFT_OK);
+	act(&m);
+	refuse(&m, 2, 0, 0);		/* says nothing of its disk */
+	assert_int_equal(m.out.n_read, 0);
+	ack(&m, 2, 1);
+	assert_int_equal(m.out.n_read, 1);
+	assert_int_equal(m.out.read[0].index, 1);
+}
+
+/* It has started anew, and answers a probe: its disk may have more than it says */
+static void
+a_probe_says_nothing_of_the_disk(void **state)
+{
+	lead_with_two_entries("vvv");
+	persisted(&m, 3);
+	assert_int_equal(told(2, 2), 3);
+	raft_peer_up(&m.r, 2, m.now, &m.out);
+	assert_int_equal(raft_read(&m.r, 77, m.now, &m.out), RAFT_OK);
+	assert_true(send_to(&m, 2, &sent));
+	ack(&m, 2, sent.prev_index);
+	assert_int_equal(m.out.n_read, 0);
+	send_all();
+	ack(&m, 2, 3);
+	assert_int_equal(m.out.n_read, 1);
+	assert_int_equal(m.out.read[0].index, 3);
+}
+
+/* What it has said counts no more */
+static void
+a_read_waits_for_who_is_gone(void **state)
+{
+	lead_with_two_entries("vvvvv");
+	persisted(&m, 3);
+	ack(&m, 3, 3);
+	assert_int_equal(told(2, 2), 3);
+	raft_peer_down(&m.r, 3, m.now, &m.out);
+	assert_int_equal(raft_read(&m.r, 77, m.now, &m.out), RAFT_OK);
+	ack(&m, 2, 3);
+	raft_peer_down(&m.r, 2, m.now, &m.out);
+	ack(&m, 4, 3);
+	assert_int_equal(m.out.n_read, 0);
+	ack(&m, 5, 3);
+	assert_int_equal(m.out.n_read, 1);
+	assert_int_equal(m.out.read[0].index, 3);
+}
+
 /* Member 3's disk and the leader's make the majority, the leader's last */
 static void
 the_own_sync_ends_a_read(void **state)
@@ -232,6 +285,9 @@ main(void)
 		cmocka_unit_test(nothing_is_told_before_the_noop),
 		cmocka_unit_test(a_new_link_hears_the_commit_index_again),
 		cmocka_unit_test(a_read_waits_for_what_was_told),
+		cmocka_unit_test(a_stalled_disk_holds_up_no_read),
+		cmocka_unit_test(a_probe_says_nothing_of_the_disk),
+		cmocka_unit_test(a_read_waits_for_who_is_gone),
 		cmocka_unit_test(the_own_sync_ends_a_read),
 		cmocka_unit_test(it_commits_what_is_on_its_disk),
 		cmocka_unit_test(earlier_terms_follow_the_noop),
