@@ -6,7 +6,7 @@
  *
  * All reads that arrive between two flushes share one question to the leader,
  * and all questions that reach the leader between two flushes share one quorum
- * round.
+ * round.  Where the asker and the leader are a majority, none is needed.
  *
  * A question is known by the number of its batch.  The answer to one of an
  * earlier life may come in this one, and would be too old for it: so the
@@ -85,6 +85,20 @@ finish_own(struct order *o, uint64_t batch, bool ok, uint64_t index)
 	}
 }
 
+static void
+send_reply(struct order *o, const struct order_read_wait *w, bool ok, uint64_t index)
+{
+	struct wire_msg m;
+
+	order_msg_init(o, &m, WIRE_READ_REPLY, w->from);
+	m.u.read.term = o->raft.term;
+	m.u.read.ctx = w->ctx;
+	m.u.read.ok = ok;
+	m.u.read.index = index;
+	if (o->peer[w->from].up)
+		o->ops.send(o->arg, &m);
+}
+
 /* Answer the members' batches of one quorum round; round 0: all */
 static void
 finish_served(struct order *o, uint64_t round, bool ok, uint64_t index)
@@ -94,7 +108,6 @@ finish_served(struct order *o, uint64_t round, bool ok, uint64_t index)
 	for (size_t i = 0; i < served->n;)
 	{
 		struct order_read_wait w;
-		struct wire_msg m;
 
 		if (round != 0 && served->item[i].batch != round)
 		{
@@ -103,17 +116,9 @@ finish_served(struct order *o, uint64_t round, bool ok, uint64_t index)
 		}
 		w = list_take(served, i);
 		if (w.from == o->opt.raft.id)
-		{
 			finish_own(o, w.ctx, ok, index);
-			continue;
-		}
-		order_msg_init(o, &m, WIRE_READ_REPLY, w.from);
-		m.u.read.term = o->raft.term;
-		m.u.read.ctx = w.ctx;
-		m.u.read.ok = ok;
-		m.u.read.index = index;
-		if (o->peer[w.from].up)
-			o->ops.send(o->arg, &m);
+		else
+			send_reply(o, &w, ok, index);
 	}
 }
 
@@ -241,12 +246,16 @@ void
 read_receive(struct order *o, uint8_t from, const struct wire_read *r)
 {
 	struct order_read_wait w = {.ctx = r->ctx,.from = from};
+	uint64_t	index;
 
 	/* Not ours to answer: the asker notices the change of leader, or the time */
 	if (o->raft.role != RAFT_LEADER || r->term != o->raft.term)
 		return;
 	leader_send_eagerly(o, from);
-	(void) list_add(&o->reads.served, &w);
+	if (raft_read_for(&o->raft, from, &index))
+		send_reply(o, &w, true, index);
+	else
+		(void) list_add(&o->reads.served, &w);
 }
 
 void

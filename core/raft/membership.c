@@ -471,3 +471,19 @@ raft_read(struct raft *r, uint64_t ctx, uint64_t now_ms, struct raft_output *out
 	raft_step_end(r, out, &before);
 	return error;
 }
+
+bool
+raft_read_for(const struct raft *r, uint8_t asker, uint64_t *index)
+{
+	bool		confirmed;
+
+	/* R5, R7: else its commit index may lag behind what clients were told */
+	if (r->role != RAFT_LEADER || !raft_valid_id(asker) || r->commit < raft_max(r->term_start, r->commit_if))
+		return false;
+	confirmed = raft_count_voters(r, (UINT32_C(1) << r->opt.id) | (UINT32_C(1) << asker)) >= raft_quorum_size(r);
+#ifdef MUTATE_READ_FOR_A_MINORITY
+	confirmed = true;
+#endif
+	*index = r->commit;
+	return confirmed;
+}

@@ -364,6 +364,13 @@ extern enum raft_error raft_read(struct raft *r, uint64_t ctx, uint64_t now_ms,
 								 struct raft_output *out);
 
 /*
+ * Leader: the same without a round, for a member that has asked in this term, after
+ * its reads began.  It had voted for no later leader then, nor has this one now;
+ * that is enough where the two are a majority.  false: use raft_read().
+ */
+extern bool raft_read_for(const struct raft *r, uint8_t asker, uint64_t *index);
+
+/*
  * Is there something to send to this peer now (entries within the window, a
  * heartbeat that is due, or a commit index it has not heard of)?  The driver
  * reads entries send->from .. send->upto within send->max_bytes and calls

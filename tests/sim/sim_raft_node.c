@@ -516,6 +516,17 @@ node_read(struct world *w, struct node *n)
 	if ((ctx & (ctx - 1)) == 0)
 		w->read_floor = sim_xrealloc(w->read_floor, (ctx == 0 ? 1 : 2 * ctx) * sizeof(*w->read_floor));
 	w->read_floor[ctx] = w->ledger_last;
+	/* Whoever is in its term could have asked just now */
+	for (int id = 1; id <= (int) w->n_nodes; id++)
+	{
+		const struct node *asker = &w->node[id];
+		uint64_t	index;
+
+		if (asker != n && asker->state == NODE_UP && asker->raft.term == n->raft.term &&
+			raft_read_for(&n->raft, (uint8_t) id, &index) && index < w->ledger_last)
+			fail(w, "node %d: read of node %d at %llu misses what was committed: %llu", n->id, id,
+				 (unsigned long long) index, (unsigned long long) w->ledger_last);
+	}
 	raft_read(&n->raft, ctx, node_now_ms(w, n), &n->out);
 	after_step(w, n);
 }

@@ -35,6 +35,25 @@ test_read_index(void **state)
 	cluster_free(c);
 }
 
+/* The leader hears nothing but the question */
+static void
+test_read_of_a_follower_takes_one_round_trip(void **state)
+{
+	struct cluster *c = cluster_start();
+	struct member *m = &c->member[2];
+
+	order_read(m->order, 1, c->now_ms);
+	flush_member(c, m);
+	while (deliver_one(c, 2, 1))
+		;
+	c->link[2][1].held = c->link[3][1].held = true;
+	settle(c);
+	assert_int_equal(m->reads.n, 1);
+	assert_true(m->reads.note[0].ok);
+	assert_int_equal(m->reads.note[0].index, c->member[1].last);
+	cluster_free(c);
+}
+
 static void
 test_read_waits_for_a_leader_then_fails(void **state)
 {
@@ -454,6 +473,7 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_read_index),
+		cmocka_unit_test(test_read_of_a_follower_takes_one_round_trip),
 		cmocka_unit_test(test_read_waits_for_a_leader_then_fails),
 		cmocka_unit_test(test_read_of_a_cut_off_leader_fails),
 		cmocka_unit_test(test_read_fails_with_its_leader),

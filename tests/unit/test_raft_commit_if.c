@@ -140,9 +140,13 @@ a_new_link_hears_the_commit_index_again(void **state)
 static void
 a_read_waits_for_what_was_told(void **state)
 {
+	uint64_t	index;
+
 	lead_with_two_entries("vvv");
 	persisted(&m, 2);
+	assert_true(raft_read_for(&m.r, 3, &index));
 	assert_int_equal(told(2, 2), 2);
+	assert_false(raft_read_for(&m.r, 3, &index));
 	assert_int_equal(raft_read(&m.r, 77, m.now, &m.out), RAFT_OK);
 	act(&m);
 	ack(&m, 3, 1);

@@ -434,6 +434,28 @@ reads_before_the_noop_wait_for_it(void **state)
 }
 
 static void
+who_makes_a_majority_needs_no_round(void **state)
+{
+	uint64_t	index = 0;
+
+	lead("vvrl");
+	assert_true(raft_read_for(&m.r, 2, &index));
+	assert_int_equal(index, 1);
+	assert_true(raft_read_for(&m.r, 3, &index));
+	assert_false(raft_read_for(&m.r, 4, &index));
+	assert_false(raft_read_for(&m.r, 1, &index));
+	assert_false(raft_read_for(&m.r, 9, &index));
+	assert_false(raft_read_for(&m.r, 200, &index));
+	lead("vvvv");
+	assert_false(raft_read_for(&m.r, 2, &index));
+
+	member_start(&m, 1, "vvv", 4, 3, TERMS(1, 2, 4));
+	assert_false(raft_read_for(&m.r, 2, &index));
+	make_leader(&m);
+	assert_false(raft_read_for(&m.r, 2, &index));	/* before the no-op */
+}
+
+static void
 reads_fail_with_leadership(void **state)
 {
 	lead("vvv");
@@ -472,6 +494,7 @@ main(void)
 		cmocka_unit_test(a_referee_hands_over),
 		cmocka_unit_test(a_read_needs_a_majority_asked_later),
 		cmocka_unit_test(reads_before_the_noop_wait_for_it),
+		cmocka_unit_test(who_makes_a_majority_needs_no_round),
 		cmocka_unit_test(reads_fail_with_leadership),
 	};
 
