@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.6"
-#define MTM_PRODUCT_VERSION	10506
+#define MTM_VERSION			"1.5.7"
+#define MTM_PRODUCT_VERSION	10507
 
 #endif							/* VERSION_H */
