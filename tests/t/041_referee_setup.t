@@ -130,6 +130,8 @@ not_dropped(7, qr/^42704: the cluster has no node 7/, 'not one that there is not
 $three->query(1, 'CREATE TABLE t (a int PRIMARY KEY)');
 $three->set_leader(3);
 not_dropped(3, qr/^55000: node 3 leads the cluster/, 'not the leader');
+like(($three->try(3, "SELECT mtm.change_member(3, 'none', '')"))[1],
+	qr/^55000: node 3 leads the cluster/, 'nor one that has been elected since it was looked at');
 $three->kill(3);
 my ($code, $text);
 ok(poll_until(60, sub { ($code, $text) = $three->mtm('node', 'drop', 3); $code == 0 }), 'a node that is lost') or diag($text);

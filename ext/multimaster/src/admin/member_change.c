@@ -354,6 +354,12 @@ mtm_change_member_sql(PG_FUNCTION_ARGS)
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("another change of the cluster's members is under way")));
 			break;
+		case MTM_CHANGE_LEADS:
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("node %d leads the cluster", id),
+					 errhint("Let a node that stays lead, with mtm.set_leader(), and try again.")));
+			break;
 		case MTM_CHANGE_INVALID:
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

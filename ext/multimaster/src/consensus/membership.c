@@ -180,6 +180,13 @@ change(struct order *order, struct log_store *store, const ChangeRequest *r, Mtm
 		base->term = log_term(store, base->index);
 		return MTM_CHANGE_DONE;
 	}
+
+	/*
+	 * Who asked has seen to it, but this node may have been elected since.  Were it
+	 * to crash with its removal in no other log, it would neither stand nor vote.
+	 */
+	if (r->kind == 0 && r->id == order_raft(order)->opt.id && order_raft(order)->role == RAFT_LEADER)
+		return MTM_CHANGE_LEADS;
 	if (!log_config_at(store, log_last(store), &config, &len, &config_index))
 		return MTM_CHANGE_INVALID;
 	n = mtm_config_parse(config, len, members);

@@ -28,6 +28,7 @@ typedef enum MtmChangeResult
 	MTM_CHANGE_BUSY,			/* ask again: another change is not committed, the member has
 								 * not caught up, leadership is being handed over */
 	MTM_CHANGE_INVALID,
+	MTM_CHANGE_LEADS,			/* the leader itself is not removed */
 	MTM_CHANGE_OVERTAKEN		/* by another request */
 } MtmChangeResult;
 
