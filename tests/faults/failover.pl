@@ -28,6 +28,9 @@ use FaultCluster;
 use MtmCluster;
 use Time::HiRes qw(sleep time);
 
+# It takes as long as its arguments ask for
+alarm 0;
+
 my $runs = @ARGV && $ARGV[0] =~ /^\d+$/ ? shift @ARGV : 10;
 my $c = FaultCluster->new(nodes => 3, set => \@ARGV);
 my $bad = 0;

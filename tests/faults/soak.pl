@@ -39,6 +39,8 @@ sub say_all { print @_; return; }
 
 while (time < $end)
 {
+	# The limit of a test is that of a round here
+	alarm($ENV{MTM_TEST_LIMIT} // 600);
 	if ($rounds % 5 == 0)
 	{
 		$c->destroy if $c;
