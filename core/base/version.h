@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.7"
-#define MTM_PRODUCT_VERSION	10507
+#define MTM_VERSION			"1.5.8"
+#define MTM_PRODUCT_VERSION	10508
 
 #endif							/* VERSION_H */
