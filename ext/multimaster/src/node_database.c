@@ -254,7 +254,7 @@ mtm_database_read_done(struct order *order, uint64 ctx, bool ok, uint64 index)
 void
 mtm_database_fence_done(uint64 ctx, bool ok, uint64 index)
 {
-	mtm_ddl_fence_done(ctx, ok, index);
+	mtm_fence_done(ctx, ok, index);
 }
 
 /* ---- transactions that are tried ---- */
@@ -458,7 +458,7 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 void
 mtm_database_fence(struct order *order, uint64 now_ms, bool stopped)
 {
-	mtm_ddl_fence_serve(order, now_ms, stopped);
+	mtm_fence_serve(order, now_ms, stopped);
 }
 
 void

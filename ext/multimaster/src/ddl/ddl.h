@@ -76,13 +76,4 @@ extern void mtm_guard_executor_start(const QueryDesc *query, int eflags);
 extern void mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, void *arg);
 extern void mtm_touched_object_access(ObjectAccessType access, Oid class, Oid object, int sub);
 
-/* ---- the consensus worker's side of the fence around tables (fence.c) ---- */
-
-/* ---- the consensus worker's side ---- */
-
-/* Hand what backends ask for to order_fence(); stopped: consensus has ended */
-extern void mtm_ddl_fence_serve(struct order *order, uint64 now_ms, bool stopped);
-/* Its answer */
-extern void mtm_ddl_fence_done(uint64 ctx, bool ok, uint64 index);
-
 #endif							/* MTM_DDL_H */

@@ -15,13 +15,6 @@
  * tells whether its holder waits for us, and behind it for a key at the leader that no
  * row and no table has.
  *
- *	 state		who			what
- *	 FREE
- *	 ASKED		backend		wants these keys; none: gives up what it has
- *	 SENT		worker		has asked the leader
- *	 GRANTED	worker		they are held; index is to be applied first
- *	 REFUSED	worker		somebody else has one of them, or there is no leader
- *
  * F1. The fence only saves repetitions.  When it can't be had within
  *	   multimaster.ddl_fence_timeout, or is lost, the statement runs without: then
  *	   certification judges, as ever.
@@ -44,7 +37,6 @@
 #include "pgstat.h"
 #include "storage/latch.h"
 #include "storage/lock.h"
-#include "storage/spin.h"
 #include "utils/fmgrprotos.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
@@ -64,43 +56,11 @@ int			mtm_ddl_fence_timeout;
 #define ANSWER_MS		500
 /* Between two attempts while somebody else has the fence */
 #define RETRY_MS		10
-/* A doom is looked for so often while the past is applied */
-#define LOOK_MS			20
 /* Between two looks whether who is alone waits for us, and through how many others */
 #define DEADLOCK_MS		100
 
 /* Of who is alone with its DDL; no transaction is ever certified with it */
 #define ALONE_KEY		UINT64CONST(0x6d746d2d6f6e6521)
-
-typedef enum FenceState
-{
-	FENCE_FREE = 0,
-	FENCE_ASKED,
-	FENCE_SENT,
-	FENCE_GRANTED,
-	FENCE_REFUSED
-} FenceState;
-
-/* All fields: mutex of the area */
-typedef struct FenceSlot
-{
-	FenceState	state;
-	uint64		ctx;			/* of the newest request */
-	int			n_keys;
-	uint32		timeout_ms;
-	uint64		index;			/* GRANTED */
-	uint64		key[WIRE_MAX_FENCE_KEYS];
-} FenceSlot;
-
-typedef struct FenceArea
-{
-	pg_atomic_uint32 asked;		/* some slot is ASKED */
-	slock_t		mutex;
-	uint64		next_ctx;		/* mutex */
-	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno */
-} FenceArea;
-
-static FenceArea *shared = NULL;
 
 /* What this transaction has asked for; given up at its end */
 static uint64 keys[WIRE_MAX_FENCE_KEYS];
@@ -113,105 +73,30 @@ static bool has_lock = false;
 /* It has waited for that, or for the key, in vain (F5) */
 static bool not_alone = false;
 
-/* ---- the worker ---- */
-
-void
-mtm_ddl_fence_serve(struct order *order, uint64 now_ms, bool stopped)
-{
-	int			i;
-
-	if (pg_atomic_exchange_u32(&shared->asked, 0) == 0)
-		return;
-	for (i = 0; i < mtm_turn->n_slots; i++)
-	{
-		FenceSlot  *slot = &shared->slot[i];
-		FenceSlot	request;
-
-		SpinLockAcquire(&shared->mutex);
-		request = *slot;
-		if (slot->state == FENCE_ASKED)
-			slot->state = slot->n_keys > 0 ? FENCE_SENT : FENCE_FREE;
-		SpinLockRelease(&shared->mutex);
-		if (request.state != FENCE_ASKED)
-			continue;
-		if (!stopped)
-			order_fence(order, i, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
-		else if (request.n_keys > 0)
-			mtm_ddl_fence_done(request.ctx, false, 0);
-	}
-}
-
-void
-mtm_ddl_fence_done(uint64 ctx, bool ok, uint64 index)
-{
-	int			procno = mtm_txn_number_procno(ctx);
-	FenceSlot  *slot;
-	bool		wake = false;
-
-	if (procno >= mtm_turn->n_slots)
-		return;
-	slot = &shared->slot[procno];
-	SpinLockAcquire(&shared->mutex);
-	if (slot->state == FENCE_SENT && slot->ctx == ctx)
-	{
-		slot->state = ok ? FENCE_GRANTED : FENCE_REFUSED;
-		slot->index = index;
-		wake = true;
-	}
-	SpinLockRelease(&shared->mutex);
-	if (wake)
-		mtm_wake_procno(procno);
-}
-
-/* ---- the backend ---- */
+/* ---- asking the leader ---- */
 
 static void
 ask(const uint64 *wanted, int n)
 {
-	FenceSlot  *slot = &shared->slot[mtm_my_procno];
-
 	asked = (n > 0);
 	asked_at = GetCurrentTimestamp();
-	SpinLockAcquire(&shared->mutex);
-	slot->state = FENCE_ASKED;
-	slot->ctx = mtm_txn_number(shared->next_ctx++, mtm_my_procno);
-	slot->n_keys = n;
-	slot->timeout_ms = mtm_ddl_fence_timeout;
-	if (n > 0)
-		memcpy(slot->key, wanted, n * sizeof(uint64));
-	SpinLockRelease(&shared->mutex);
-	pg_atomic_write_u32(&shared->asked, 1);
-	mtm_wake_worker();
-}
-
-static void
-wait_unless_doomed(long ms)
-{
-	if (mtm_txn_doomed())
-		mtm_doom_raise();
-	CHECK_FOR_INTERRUPTS();
-	mtm_nap(ms);
+	mtm_fence_ask(wanted, n, mtm_ddl_fence_timeout);
 }
 
 /* false: refused, or no answer */
 static bool
 wait_for_answer(uint64 *index)
 {
-	FenceSlot  *slot = &shared->slot[mtm_my_procno];
 	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ANSWER_MS);
 
 	for (;;)
 	{
 		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
-		FenceState	state;
+		MtmFenceState state = mtm_fence_state(index);
 
-		SpinLockAcquire(&shared->mutex);
-		state = slot->state;
-		*index = slot->index;
-		SpinLockRelease(&shared->mutex);
-		if (state == FENCE_GRANTED || state == FENCE_REFUSED || left <= 0)
-			return state == FENCE_GRANTED;
-		wait_unless_doomed(left);
+		if (state == MTM_FENCE_GRANTED || state == MTM_FENCE_REFUSED || left <= 0)
+			return state == MTM_FENCE_GRANTED;
+		mtm_fence_nap(left);
 	}
 }
 
@@ -274,7 +159,7 @@ be_alone(TimestampTz deadline)
 				return false;
 			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
 		}
-		wait_unless_doomed(RETRY_MS);
+		mtm_fence_nap(RETRY_MS);
 	}
 	has_lock = true;
 	not_alone = false;
@@ -363,15 +248,9 @@ get_fence(List *wanted, bool may_wait, TimestampTz deadline)
 			n_keys -= added;
 			return false;
 		}
-		wait_unless_doomed(RETRY_MS);
+		mtm_fence_nap(RETRY_MS);
 	}
-	/* in another term the log may never come to this index */
-	while (!mtm_wait_applied(index, LOOK_MS) && mtm_shared->term == term &&
-		   GetCurrentTimestamp() < deadline)
-	{
-		if (mtm_txn_doomed())
-			mtm_doom_raise();
-	}
+	mtm_fence_wait_applied(index, term, deadline);
 	return true;
 }
 
@@ -415,16 +294,6 @@ mtm_ddl_fence_renew(void)
 		ask(keys, n_keys);
 }
 
-/* ---- shared memory ---- */
-
-static void
-init_memory(void *memory)
-{
-	shared = memory;
-	pg_atomic_init_u32(&shared->asked, 0);
-	SpinLockInit(&shared->mutex);
-}
-
 void
 mtm_ddl_fence_init(void)
 {
@@ -433,5 +302,4 @@ mtm_ddl_fence_init(void)
 							"So long it also waits for another one that has them.  0: it does neither, and may have to be repeated often on a busy table.",
 							&mtm_ddl_fence_timeout,
 							10000, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
-	mtm_shared_area_add("multimaster ddl fence", offsetof(FenceArea, slot), sizeof(FenceSlot), init_memory);
 }

@@ -14,6 +14,7 @@
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
  *	 doom.c			local transactions that must make way for the applier
+ *	 fence.c		requests to the leader to keep other nodes' writes out
  *	 applier_lock.c	a table lock that lets the applier through
  *	 fragments.c	how far back the log is needed for large transactions
  *	 streaming.c	who may send fragments while its statement runs
@@ -418,6 +419,33 @@ extern MtmDoomInfo *mtm_doom_info(int procno);
  */
 #define MTM_DOOM_RELID		1
 
+/* ---- requests to the leader to keep other nodes' writes out (fence.c) ---- */
+
+typedef enum MtmFenceState
+{
+	MTM_FENCE_FREE = 0,
+	MTM_FENCE_ASKED,
+	MTM_FENCE_SENT,
+	MTM_FENCE_GRANTED,
+	MTM_FENCE_REFUSED
+} MtmFenceState;
+
+/* Who waits for a fence looks so often whether that is still of use */
+#define MTM_FENCE_LOOK_MS	20
+
+/* In place of what the session has; n = 0: nothing any more.  Raises no error */
+extern void mtm_fence_ask(const uint64 *keys, int n, int timeout_ms);
+/* Of the newest request; GRANTED: with the index that is to be applied first */
+extern MtmFenceState mtm_fence_state(uint64 *index);
+/* Both raise an error when the transaction is doomed or cancelled */
+extern void mtm_fence_nap(long ms);
+extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
+
+/* Worker: hand what backends ask for to the leader; stopped: consensus has ended */
+extern void mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped);
+/* Its answer */
+extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
+
 /* ---- a table lock that lets the applier through (applier_lock.c) ---- */
 
 /* For the session.  Waits as PostgreSQL does. */
@@ -517,6 +545,7 @@ extern void mtm_doom_log_message(ErrorData *edata);
 
 extern void mtm_applier_lock_init(void);
 extern void mtm_doom_init(void);
+extern void mtm_fence_init(void);
 extern void mtm_flow_init(void);
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
