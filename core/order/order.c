@@ -326,6 +326,9 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 		case WIRE_FENCE:
 			fence_receive(o, msg->from, &msg->u.fence);
 			break;
+		case WIRE_ROW_FENCE:
+			row_fence_receive(o, msg->from, &msg->u.fence);
+			break;
 		case WIRE_FENCE_REPLY:
 			fence_receive_reply(o, &msg->u.fence_reply);
 			break;
@@ -371,6 +374,7 @@ order_peer_down(struct order *o, uint8_t id, uint64_t now_ms)
 	o->peer[id].speaks = 0;
 	origin_link_changed(o, id);
 	fence_peer_down(o, id);
+	row_fence_peer_down(o, id);
 	if (o->stopped)
 		return;
 	raft_peer_down(&o->raft, id, o->now_ms, &o->out);
@@ -582,6 +586,7 @@ order_flush(struct order *o, uint64_t now_ms)
 	{
 		origin_flush(o);
 		read_flush(o);
+		row_fence_flush(o);
 		leader_send_log(o);
 		leader_flush(o);
 		decide(o);
@@ -637,6 +642,9 @@ order_next_due(const struct order *o)
 		due = t;
 	if (o->leader.send_due_ms < due)
 		due = o->leader.send_due_ms;
+	t = row_fence_next_due(o);
+	if (t < due)
+		due = t;
 	t = origin_next_due(o);
 	return t < due ? t : due;
 }

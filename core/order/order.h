@@ -25,9 +25,9 @@
  * O1. A transaction enters the log at most once.  A proposal is valid in one
  *	   term only; within the term the leader takes each seq once; a ticket gets
  *	   RETRY only after an entry of a later term is committed here while none
- *	   of the ticket's own was, or after a REJECT_RETRY; only then may it be
- *	   submitted again, with attempt + 1.  While only fragments of it were
- *	   submitted, a later attempt may begin at any time.
+ *	   of the ticket's own was, or after a REJECT_RETRY or a row's fence;
+ *	   only then may it be submitted again, with attempt + 1.  While only
+ *	   fragments of it were submitted, a later attempt may begin at any time.
  * O2. Each submitted ticket gets exactly one of: decided(LOCAL), verdict(REJECTED),
  *	   verdict(RETRY); unless the member stops.
  * O3. A proposal that the leader did not acknowledge is kept, and sent again
@@ -94,8 +94,9 @@ struct order_ops
 	void		(*decided) (void *arg, uint64_t index, const struct raft_entry *entry,
 							enum order_decided what, uint64_t ticket);
 	void		(*read_done) (void *arg, uint64_t ctx, bool ok, uint64_t index);
-	/* Answer to order_fence() with keys; it may get lost.  ok: nobody else's write of
-	 * them is ordered above index while they are held. */
+	/* Answer to order_fence() or order_row_fence() with keys; it may get lost.  ok: nobody
+	 * else's write of them is ordered above index while they are held; else see
+	 * struct wire_fence_reply. */
 	void		(*fence_done) (void *arg, uint64_t ctx, bool ok, uint64_t index);
 	/* role, leader, configuration or quorum changed, or we must be rebuilt */
 	void		(*changed) (void *arg);
@@ -193,7 +194,15 @@ extern void order_read(struct order *o, uint64_t ctx, uint64_t now_ms);
  */
 extern void order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys,
 						unsigned n, uint32_t timeout_ms, uint64_t now_ms);
-/* Say something about one; it may get lost */
+/*
+ * Get in line for the last of these keys, which is a row's; the answer comes when it is this
+ * member's turn.  Of what the holder has had so far, it keeps the other keys.  holder:
+ * wire_holder_of() its transaction's number.  timeout_ms: for the place in line, and again
+ * for the fence.  n as above.
+ */
+extern void order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys,
+							unsigned n, uint32_t timeout_ms, uint64_t now_ms);
+/* Say something about a transaction that is tried; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 extern void order_set_local(struct order *o, const struct order_local *local);
 /* Nobody would notice if this member got the log a little later (order_send.c, S7) */

@@ -108,6 +108,33 @@ leads(const struct order *o)
 }
 
 void
+fence_fill(const struct order *o, struct wire_fence *f, uint64_t holder, uint64_t ctx,
+		   const uint64_t *keys, unsigned n, uint32_t timeout_ms)
+{
+	f->term = o->raft.term;
+	f->holder = holder;
+	f->ctx = ctx;
+	f->timeout_ms = timeout_ms;
+	f->n_keys = n;
+	for (unsigned i = 0; i < n; i++)
+		f->key[i] = keys[i];
+}
+
+/* To a request of that term; it may be our own */
+void
+fence_answer(struct order *o, uint8_t to, uint64_t term, uint64_t ctx, bool ok, uint64_t index)
+{
+	struct wire_msg m;
+
+	order_msg_init(o, &m, WIRE_FENCE_REPLY, to);
+	m.u.fence_reply = (struct wire_fence_reply) {.term = term,.ctx = ctx,.ok = ok,.index = index};
+	if (to == o->opt.raft.id)
+		fence_receive_reply(o, &m.u.fence_reply);
+	else if (o->peer[to].up)
+		o->ops.send(o->arg, &m);
+}
+
+void
 order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys, unsigned n,
 			uint32_t timeout_ms, uint64_t now_ms)
 {
@@ -117,13 +144,7 @@ order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys
 	if (now_ms > o->now_ms)
 		o->now_ms = now_ms;
 	order_msg_init(o, &m, WIRE_FENCE, leader);
-	m.u.fence.term = o->raft.term;
-	m.u.fence.holder = holder;
-	m.u.fence.ctx = ctx;
-	m.u.fence.timeout_ms = timeout_ms;
-	m.u.fence.n_keys = n;
-	for (unsigned i = 0; i < n; i++)
-		m.u.fence.key[i] = keys[i];
+	fence_fill(o, &m.u.fence, holder, ctx, keys, n, timeout_ms);
 
 	if (leads(o))
 	{
@@ -141,22 +162,18 @@ order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys
 void
 fence_receive(struct order *o, uint8_t from, const struct wire_fence *f)
 {
-	struct wire_msg m;
+	bool		ok = leads(o) && f->term == o->raft.term && order_is_member(o, from) && take(o, from, f);
 
-	order_msg_init(o, &m, WIRE_FENCE_REPLY, from);
-	m.u.fence_reply.term = f->term;
-	m.u.fence_reply.ctx = f->ctx;
-	m.u.fence_reply.ok = leads(o) && f->term == o->raft.term && order_is_member(o, from) &&
-		take(o, from, f);
-	m.u.fence_reply.index = m.u.fence_reply.ok ? o->raft.last_index : 0;
-	if (f->n_keys > 0 && o->peer[from].up)
-		o->ops.send(o->arg, &m);
+	if (f->n_keys > 0)
+		fence_answer(o, from, f->term, f->ctx, ok, ok ? o->raft.last_index : 0);
 }
 
 void
 fence_receive_reply(struct order *o, const struct wire_fence_reply *r)
 {
-	o->ops.fence_done(o->arg, r->ctx, r->ok && r->term == o->raft.term, r->index);
+	const bool	holds = r->term == o->raft.term;
+
+	o->ops.fence_done(o->arg, r->ctx, holds && r->ok, holds ? r->index : 0);
 }
 
 /* The member that holds one of the entry's keys (o->keys) against it, or 0 */

@@ -9,6 +9,7 @@
  *	order_table.c	keeps the certification table in step with the log
  *	order_read.c	strong reads
  *	order_fence.c	keys held for one transaction while this member leads
+ *	order_row_fence.c	... and keys of rows, which members have in turn
  *
  * Callbacks happen at the end of a step or in a flush, when no pointer into
  * growing state is held: the driver may call order_submit(), order_read(),
@@ -34,6 +35,8 @@
 
 /* Keys that a leader holds for transactions */
 #define ORDER_MAX_FENCES		256
+/* The same of rows, with those that are waited for */
+#define ORDER_MAX_ROW_FENCES	512
 
 /* Entries of one member that a leader watches on their way; with more at once it gets everything
  * at once */
@@ -212,6 +215,27 @@ struct order_fences
 	struct order_fence_item item[ORDER_MAX_FENCES];
 };
 
+struct order_row_fence
+{
+	uint8_t		origin;
+	bool		granted;		/* else in line */
+	bool		marked;			/* scratch */
+	uint32_t	timeout_ms;
+	uint64_t	holder;			/* among those of origin; in one line at most */
+	uint64_t	ctx;			/* for the answer */
+	uint64_t	key;
+	uint64_t	due_ms;
+};
+
+struct order_row_fences
+{
+	uint64_t	term;			/* they were asked for in it */
+	uint64_t	due_ms;			/* none ends by itself before */
+	bool		changed;		/* it may be the turn of somebody in line */
+	unsigned	n;
+	struct order_row_fence item[ORDER_MAX_ROW_FENCES];	/* in the order of arrival */
+};
+
 /* ---- the member ---- */
 
 struct order
@@ -251,6 +275,7 @@ struct order
 	struct order_leader leader;
 	struct order_reads reads;
 	struct order_fences fences;
+	struct order_row_fences row_fences;
 };
 
 /* order.c */
@@ -297,6 +322,7 @@ extern bool table_load(struct order *o);
 extern void table_append(struct order *o, uint64_t index, const struct raft_entry *entry);
 extern bool table_keys(struct order *o, const struct wire_entry *e);
 extern struct cert_verdict table_check(const struct order *o, const struct wire_entry *e);
+extern uint64_t table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash);
 extern void table_add(struct order *o, uint64_t index, const struct wire_entry *e);
 extern void table_epoch(struct order *o, const struct wire_txid *txid);
 extern void table_truncate(struct order *o, uint64_t from);
@@ -314,10 +340,22 @@ extern void read_receive_reply(struct order *o, uint8_t from, const struct wire_
 extern uint64_t read_next_due(const struct order *o);
 
 /* order_fence.c */
+extern void fence_fill(const struct order *o, struct wire_fence *f, uint64_t holder, uint64_t ctx,
+					   const uint64_t *keys, unsigned n, uint32_t timeout_ms);
+extern void fence_answer(struct order *o, uint8_t to, uint64_t term, uint64_t ctx, bool ok,
+						 uint64_t index);
 extern void fence_peer_down(struct order *o, uint8_t id);
 extern void fence_receive(struct order *o, uint8_t from, const struct wire_fence *f);
 extern void fence_receive_reply(struct order *o, const struct wire_fence_reply *r);
 extern uint8_t fence_against(struct order *o, const struct wire_entry *e, uint64_t *key);
 extern void fence_passed(struct order *o, const struct wire_entry *e);
+
+/* order_row_fence.c */
+extern void row_fence_peer_down(struct order *o, uint8_t id);
+extern void row_fence_receive(struct order *o, uint8_t from, const struct wire_fence *m);
+extern void row_fence_flush(struct order *o);
+extern uint64_t row_fence_next_due(const struct order *o);
+extern bool row_fence_against(struct order *o, const struct wire_entry *e, uint64_t *key);
+extern void row_fence_passed(struct order *o, const struct wire_entry *e);
 
 #endif							/* ORDER_INTERNAL_H */

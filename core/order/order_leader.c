@@ -190,6 +190,9 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 		default:
 			return WIRE_REJECT_RETRY;
 	}
+	/* after certification: who has lost already need not wait to hear it */
+	if (row_fence_against(o, e, &reject->hash))
+		return WIRE_REJECT_FENCED;
 
 	if (!wire_entry_stamp(data, len, first_fragment))
 		return WIRE_REJECT_MALFORMED;
@@ -197,6 +200,7 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 		return WIRE_REJECT_RETRY;
 	table_add(o, index, e);
 	fence_passed(o, e);
+	row_fence_passed(o, e);
 	return 0;
 }
 

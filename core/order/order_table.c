@@ -54,6 +54,24 @@ table_check(const struct order *o, const struct wire_entry *e)
 	return cert_check(o->cert, table_origin(o, &e->txid), o->keys, e->n_keys);
 }
 
+/* What a member must have applied, so that a change of this row by it would pass */
+uint64_t
+table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash)
+{
+	const struct wire_txid txid = {.origin = origin};
+	struct cert_key key = {.hash = hash,.mode = CERT_NO_KEY_UPDATE};
+
+	/* each verdict names a higher index, and there is one for each mode at most */
+	for (;;)
+	{
+		struct cert_verdict v = cert_check(o->cert, table_origin(o, &txid), &key, 1);
+
+		if (v.index <= key.seen)
+			return key.seen < o->raft.last_index ? key.seen : o->raft.last_index;
+		key.seen = v.index;
+	}
+}
+
 /* It is in the log at index; its keys are in o->keys. */
 void
 table_add(struct order *o, uint64_t index, const struct wire_entry *e)

@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		3	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		4	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	2	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -131,7 +131,8 @@ enum wire_msg_type
 	WIRE_HELLO,					/* first message on a link */
 	WIRE_FENCE,					/* any -> leader: keep writers of relations out */
 	WIRE_FENCE_REPLY,
-	WIRE_TRIAL					/* about a transaction that is carried out before it is certified */
+	WIRE_TRIAL,					/* about a transaction that is carried out before it is certified */
+	WIRE_ROW_FENCE				/* any -> leader: get in line for a row; FENCE_REPLY answers */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */
@@ -143,7 +144,8 @@ enum wire_reject_reason
 	WIRE_REJECT_TOO_OLD = 2,	/* seen is below the window: 40001 */
 	WIRE_REJECT_RETRY = 3,		/* not taken (hand-over, stale epoch); send again */
 	WIRE_REJECT_MALFORMED = 4,
-	WIRE_REJECT_FENCED = 5		/* a key is held for a DDL statement: 40001 */
+	WIRE_REJECT_FENCED = 5		/* a key is held for a DDL statement: 40001; or see
+								 * wire_is_row_fenced() */
 };
 
 struct wire_propose
@@ -165,6 +167,13 @@ struct wire_reject
 	uint64_t	hash;			/* the key */
 };
 
+/* It is another member's turn with that row: wait, and send again.  From version 4 on. */
+static inline bool
+wire_is_row_fenced(const struct wire_reject *reject)
+{
+	return reject->reason == WIRE_REJECT_FENCED && reject->index == 0;
+}
+
 struct wire_propose_ack
 {
 	uint64_t	term;
@@ -184,6 +193,16 @@ struct wire_read
 
 #define WIRE_MAX_FENCE_KEYS	32		/* in one message */
 
+/* ROW_FENCE: so many bits of a transaction's number name its holder */
+#define WIRE_HOLDER_BITS	16
+
+static inline uint64_t
+wire_holder_of(uint64_t number)
+{
+	return number & ((UINT64_C(1) << WIRE_HOLDER_BITS) - 1);
+}
+
+/* FENCE, and ROW_FENCE: of that one, only the last key is asked for */
 struct wire_fence
 {
 	uint64_t	term;
@@ -200,8 +219,12 @@ struct wire_fence_reply
 	uint64_t	term;
 	uint64_t	ctx;
 	bool		ok;
-	uint64_t	index;			/* nobody else's write of them is ordered above */
+	uint64_t	index;			/* nobody else's write of them is ordered above; not ok: 0, or
+								 * WIRE_FENCE_DEADLOCK */
 };
+
+/* To a ROW_FENCE: its holder would wait for one that waits for it */
+#define WIRE_FENCE_DEADLOCK	1
 
 #define WIRE_MAX_PROBLEM	200		/* with its zero byte */
 

@@ -24,7 +24,7 @@
  *	READ_REPLY				term u64, ctx u64, ok u8, index u64
  *	STATUS, HELLO			the struct's members in order
  *	STATUS, version 2		then length u8 and bytes of problem
- *	FENCE					term u64, holder u64, ctx u64, timeout_ms u32,
+ *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
  *	FENCE_REPLY				term u64, ctx u64, ok u8, index u64
  *	TRIAL					what u8, origin u8, epoch u32, number u64, attempt u32,
@@ -60,7 +60,8 @@ static const struct
 	uint8_t		version;
 }			releases[] = {
 	{10099, 1},
-	{10505, 2}
+	{10505, 2},
+	{10507, 3}
 };
 
 uint8_t
@@ -89,6 +90,8 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 2 ? 0 : 2;
 	if (type == RAFT_MSG_COMMIT_IF)
 		return version < 3 ? 0 : 3;
+	if (type == WIRE_ROW_FENCE)
+		return version < 4 ? 0 : 4;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
 		(type >= WIRE_PROPOSE && type <= WIRE_FENCE_REPLY))
 		return 1;
@@ -121,6 +124,7 @@ wire_msg_size(const struct wire_msg *m)
 			size += (size_t) m->u.propose_ack.n_rejects * REJECT_SIZE;
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
 			size += (size_t) m->u.fence.n_keys * sizeof(uint64_t);
 			break;
 		case WIRE_STATUS:
@@ -353,6 +357,7 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			bytes_out32(&out, m->u.hello.product_version);
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
 			encode_fence(&out, &m->u.fence);
 			break;
 		case WIRE_FENCE_REPLY:
@@ -661,6 +666,7 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			m->u.hello.product_version = bytes_in32(&in);
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
 			decode_fence(&in, &m->u.fence);
 			break;
 		case WIRE_FENCE_REPLY:

@@ -485,6 +485,7 @@ receive(struct member *m, uint8_t type)
 			msg.u.hello.product_version = take(m) % 4 == 0 ? 0 : MTM_PRODUCT_VERSION;
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
 			msg.u.fence.term = take_near(m, order_raft(m->order)->term);
 			msg.u.fence.holder = take(m) % 4;
 			msg.u.fence.timeout_ms = take(m) * 4u;
@@ -620,7 +621,8 @@ step(struct member *m)
 			order_read(m->order, take(m), m->now_ms);
 			for (unsigned k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
 				keys[k] = take(m) % 8;
-			order_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) * 4u, m->now_ms);
+			(take(m) % 2 ? order_fence : order_row_fence) (m->order, take(m) % 4, 1, keys, take(m) % 4,
+														   take(m) * 4u, m->now_ms);
 			break;
 		case 10:
 			(void) order_transfer(m->order, take_peer(m), m->now_ms);

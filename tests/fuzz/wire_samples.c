@@ -16,7 +16,7 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_PREVOTE, RAFT_MSG_PREVOTE_REPLY, RAFT_MSG_VOTE, RAFT_MSG_VOTE_REPLY,
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
-	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF
+	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -265,6 +265,9 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			m->u.hello.product_version = some32(rng);
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
+			if (m->type == WIRE_ROW_FENCE)
+				m->version = 4; /* the first that has them */
 			m->u.fence.term = some64(rng);
 			m->u.fence.holder = some64(rng);
 			m->u.fence.ctx = some64(rng);

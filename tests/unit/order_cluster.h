@@ -557,6 +557,7 @@ struct txn
 	uint64_t	number;
 	uint32_t	attempt;
 	uint32_t	n_fragments;
+	uint8_t		flags;
 	uint64_t	seen;
 	unsigned	n_keys;
 	struct cert_key key[4];
@@ -568,6 +569,7 @@ encode_txn(struct member *m, const struct txn *t, uint8_t *buf, size_t size)
 	struct wire_entry e = {
 		.kind = WIRE_ENTRY_TXN,
 		.txid = {.origin = m->id,.epoch = m->epoch,.number = t->number},
+		.flags = t->flags,
 		.attempt = t->attempt,
 		.n_fragments = t->n_fragments,
 		.seen = t->seen,

@@ -122,6 +122,10 @@ test_versions(void **state)
 	assert_int_equal(wire_version_of(10506), 3);
 	assert_false(wire_knows(2, RAFT_MSG_COMMIT_IF));
 	assert_true(wire_knows(3, RAFT_MSG_COMMIT_IF));
+	assert_int_equal(wire_version_of(10507), 3);
+	assert_int_equal(wire_version_of(10508), 4);
+	assert_false(wire_knows(3, WIRE_ROW_FENCE));
+	assert_true(wire_knows(4, WIRE_ROW_FENCE));
 	/* a new version of messages comes with a new release, and a line in releases[] */
 	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
 	assert_int_equal(wire_version_of(990000), WIRE_VERSION);

@@ -459,6 +459,7 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(a->u.hello.product_version == b->u.hello.product_version);
 			break;
 		case WIRE_FENCE:
+		case WIRE_ROW_FENCE:
 			assert_true(a->u.fence.term == b->u.fence.term && a->u.fence.ctx == b->u.fence.ctx);
 			assert_true(a->u.fence.holder == b->u.fence.holder);
 			assert_int_equal(a->u.fence.timeout_ms, b->u.fence.timeout_ms);
@@ -608,7 +609,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_TRIAL + 1);
+	REFUSED_WITH(3, WIRE_ROW_FENCE + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -760,7 +761,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_TRIAL + 1;
+	m.type = WIRE_ROW_FENCE + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

@@ -91,6 +91,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */
+	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
 	run_utility
 };
@@ -228,6 +229,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);
 	mtm_reads_subtransaction(event);
+	mtm_row_fence_subtransaction(event);
 }
 
 static pg_attribute_hot void

@@ -224,7 +224,7 @@ mtm_database_verdict(uint64 ticket, enum order_verdict verdict, const struct wir
 	if (verdict == ORDER_REJECTED)
 		mtm_txn_reject(ticket, reject);
 	else
-		mtm_txn_retry(ticket);
+		mtm_txn_retry(ticket, reject);
 }
 
 void

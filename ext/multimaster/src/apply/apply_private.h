@@ -125,6 +125,9 @@ extern void mtm_clear_xid(TransactionId xid);
 /* Applier: abort the processes that a deadlock report names */
 extern void mtm_clear_deadlock(const char *detail);
 
+/* Counts up whenever this process has told a transaction to abort */
+extern uint64 mtm_clear_dooms;
+
 extern int	mtm_max_apply_delay;		/* ms */
 
 #endif							/* MTM_APPLY_PRIVATE_H */

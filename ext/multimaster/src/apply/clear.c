@@ -57,6 +57,7 @@
 #include "early_private.h"
 
 int			mtm_max_apply_delay;
+uint64		mtm_clear_dooms = 0;
 
 #define LOOK_AGAIN_MIN_MS	2
 #define LOOK_AGAIN_MAX_MS	50
@@ -268,6 +269,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	switch (mtm_txn_doom(procno, lxid))
 	{
 		case MTM_DOOM_MARKED:
+			mtm_clear_dooms++;
 			signal_victim(proc, info, now);
 			break;
 		case MTM_DOOM_IN_COMMIT:

@@ -49,6 +49,7 @@
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
+#include "../turn/turn.h"
 #include "apply_private.h"
 #include "early_private.h"
 
@@ -579,9 +580,26 @@ apply_lock(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		unexpected_result(result);
 }
 
+/* A transaction of this node has lost over the row that was looked up */
+static void
+note_contention(MtmTable *table)
+{
+	MemoryContext old = MemoryContextSwitchTo(GetPerTupleMemoryContext(table->estate));
+	const MtmRelation *rel = mtm_relation(table->rel);
+	int			settings = rel->text_settings ? mtm_text_settings_begin() : 0;
+	uint64		key;
+
+	if (mtm_identity_hash(rel, table->old_slot, &key))
+		mtm_contention_raise(rel->relid, key);
+	mtm_text_settings_end(settings);
+	MemoryContextSwitchTo(old);
+}
+
 static void
 apply_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {
+	const uint64 dooms = mtm_clear_dooms;
+
 	switch (change->kind)
 	{
 		case MTM_CHANGE_INSERT:
@@ -600,6 +618,8 @@ apply_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			apply_delete(table, link, change);
 			break;
 	}
+	if (mtm_clear_dooms != dooms && (change->kind == MTM_CHANGE_UPDATE || change->kind == MTM_CHANGE_LOCK))
+		note_contention(table);
 }
 
 void

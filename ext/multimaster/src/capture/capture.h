@@ -220,6 +220,8 @@ extern void mtm_former_row_key(const MtmRelation *rel, TupleTableSlot *slot, Mtm
 extern bool mtm_columns_differ(const MtmRelation *rel, const Bitmapset *attrs,
 							   TupleTableSlot *a, TupleTableSlot *b);
 
+/* The key under which its versions conflict; false: there is none that they share */
+extern bool mtm_identity_hash(const MtmRelation *rel, TupleTableSlot *row, uint64 *hash);
 /* A row that does not travel, of a table that other nodes' statements may change */
 extern void mtm_keys_unsent(const MtmRelation *rel);
 extern void mtm_keys_insert(const MtmRelation *rel, TupleTableSlot *row);
@@ -245,6 +247,8 @@ extern bool mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 m
 							MtmKeySource source);
 /* Was the key entered as written, in this mode or a stronger one? */
 extern bool mtm_key_set_written(uint64 hash, uint8 mode);
+/* The same, or as locked */
+extern bool mtm_key_set_has(uint64 hash, uint8 mode);
 extern bool mtm_key_set_is_coarse(uint64 relation_key);
 /* The key that every two DDL transactions share */
 extern void mtm_key_set_add_ddl(uint64 seen);

@@ -318,6 +318,12 @@ mtm_key_set_written(uint64 hash, uint8 mode)
 }
 
 bool
+mtm_key_set_has(uint64 hash, uint8 mode)
+{
+	return context != NULL && is_dominated(hash, mode, MTM_SEEN_AT_PROPOSAL, false);
+}
+
+bool
 mtm_key_set_is_coarse(uint64 relation_key)
 {
 	return context != NULL && relations[find_relation(relation_key, InvalidOid)].coarse;

@@ -56,6 +56,12 @@ old_value_seen(const MtmRelation *rel, const MtmUniqueKey *key, uint64 seen)
 	return stands_for_row ? seen : MTM_SEEN_AT_PROPOSAL;
 }
 
+bool
+mtm_identity_hash(const MtmRelation *rel, TupleTableSlot *row, uint64 *hash)
+{
+	return rel->identity >= 0 && mtm_unique_hash(rel, &rel->unique[rel->identity], row, hash);
+}
+
 /*
  * A transaction that is in commit cannot be aborted any more by the applier, which
  * may need the table for a DDL statement that was ordered before.  It would not find
@@ -97,7 +103,7 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 	add(rel, rel->key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
 	if (rel->identity >= 0)
 	{
-		if (mtm_unique_hash(rel, &rel->unique[rel->identity], old ? old : row, &hash))
+		if (mtm_identity_hash(rel, old ? old : row, &hash))
 			add(rel, hash, key_update ? CERT_UPDATE : CERT_NO_KEY_UPDATE, seen);
 	}
 	else
@@ -146,7 +152,7 @@ mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 	(void) add_lock(rel, rel->key, CERT_KEY_SHARE, seen);
 	if (rel->identity >= 0)
 	{
-		if (mtm_unique_hash(rel, &rel->unique[rel->identity], row, &hash))
+		if (mtm_identity_hash(rel, row, &hash))
 			is_new = add_lock(rel, hash, mode, seen);
 	}
 	else

@@ -24,6 +24,7 @@
 
 #include "access/tableam.h"
 #include "access/transam.h"
+#include "access/xact.h"
 #include "commands/extension.h"
 #include "catalog/namespace.h"
 #include "executor/tuptable.h"
@@ -33,6 +34,7 @@
 
 #include "../compat/patch.h"
 #include "../compat/table_am.h"
+#include "../turn/turn.h"
 #include "capture.h"
 
 static TableAmRoutine heap;		/* the original */
@@ -136,6 +138,36 @@ fetch_old(Relation relation, const MtmRelation *rel, ItemPointer tid)
 		elog(ERROR, "could not read the old version of a changed row of table \"%s\"",
 			 rel->relname);
 	return slot;
+}
+
+/* Before the row at tid is locked: if other nodes keep writing it, wait for our turn */
+static void
+before_lock(Relation relation, const MtmRelation *rel, ItemPointer tid)
+{
+	MemoryContext old;
+	MemoryContext context;
+	TupleTableSlot *row;
+	int			settings;
+	uint64		key;
+	bool		found;
+
+	if (!mtm_row_fence_is_likely(rel->relid) || rel->identity < 0 || mtm_shared->eventual)
+		return;
+	context = begin_record(&old, rel, &settings);
+	row = MakeSingleTupleTableSlot(rel->desc, &TTSOpsBufferHeapTuple);
+	found = heap.tuple_fetch_row_version(relation, tid, SnapshotAny, row) && mtm_identity_hash(rel, row, &key);
+	ExecDropSingleTupleTableSlot(row);
+	end_record(context, old, settings);
+	/* with its lock, we would wait behind nodes that wait for sessions that wait for us */
+	if (found && !mtm_key_set_has(key, CERT_SHARE))
+		mtm_row_fence(rel->relid, key);
+}
+
+static void
+after_lock(TM_Result result)
+{
+	if (result == TM_Updated && IsolationUsesXactSnapshot())
+		mtm_row_fence_outdated();
 }
 
 /*
@@ -242,12 +274,16 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 					 Snapshot crosscheck, bool wait, TM_FailureData *tmfd, bool changingPart)
 {
 	MtmRelation *rel = before_write(relation);
-	uint64		counted = mtm_unseen_before(relation);
+	uint64		counted;
 	TM_Result	result;
 
+	if (rel != NULL && wait)
+		before_lock(relation, rel, tid);
+	counted = mtm_unseen_before(relation);
 	result = heap.tuple_delete(relation, tid, cid, snapshot, crosscheck, wait, tmfd,
 							   changingPart);
 	mtm_unseen_after(relation, counted);
+	after_lock(result);
 	if (rel != NULL && result == TM_Ok)
 	{
 		MemoryContext old_context;
@@ -362,16 +398,33 @@ wrapped_tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, 
 					 LockTupleMode *lockmode, MtmUpdateIndexes *update_indexes)
 {
 	MtmRelation *rel = before_write(relation);
-	uint64		counted = mtm_unseen_before(relation);
+	uint64		counted;
 	TM_Result	result;
 
+	if (rel != NULL && wait)
+		before_lock(relation, rel, otid);
+	counted = mtm_unseen_before(relation);
 	result = heap.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd,
 							   lockmode, update_indexes);
 	mtm_unseen_after(relation, counted);
+	after_lock(result);
 	if (rel != NULL && result == TM_Ok)
 		record_update(relation, rel, otid, slot, *lockmode == LockTupleExclusive,
 					  mtm_unique_indexes_updated(*update_indexes));
 	return result;
+}
+
+/* NULL: locks of its rows concern no other node */
+static MtmRelation *
+with_certified_locks(Relation relation)
+{
+	MtmRelation *rel;
+
+	if (RelationGetRelid(relation) < FirstNormalObjectId || creating_extension || !mtm_capture_active() ||
+		mtm_shared->eventual)
+		return NULL;
+	rel = mtm_relation(relation);
+	return rel->kind == MTM_RELATION_CAPTURED ? rel : NULL;
 }
 
 static TM_Result
@@ -379,16 +432,16 @@ wrapped_tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleT
 				   CommandId cid, LockTupleMode mode, LockWaitPolicy wait_policy, uint8 flags,
 				   TM_FailureData *tmfd)
 {
+	MtmRelation *rel = with_certified_locks(relation);
 	TM_Result	result;
-	MtmRelation *rel;
 
+	if (rel != NULL && mode != LockTupleKeyShare && wait_policy == LockWaitBlock)
+		before_lock(relation, rel, tid);
 	result = heap.tuple_lock(relation, tid, snapshot, slot, cid, mode, wait_policy, flags, tmfd);
-	if (result != TM_Ok || RelationGetRelid(relation) < FirstNormalObjectId ||
-		creating_extension || !mtm_capture_active() || mtm_shared->eventual)
-		return result;
-
-	rel = mtm_relation(relation);
-	if (rel->kind == MTM_RELATION_CAPTURED)
+	after_lock(result);
+	/* as it is after the wait */
+	rel = result == TM_Ok ? with_certified_locks(relation) : NULL;
+	if (rel != NULL)
 	{
 		MemoryContext old;
 		int			settings;

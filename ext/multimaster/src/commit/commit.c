@@ -156,6 +156,8 @@ raise_serialization_failure(const MtmTxnSlot *slot)
 				 errdetail("A transaction of node %d is changing the definition of a table that was written.",
 						   (int) slot->reject_index),
 				 errhint("The transaction might succeed if retried.")));
+	mtm_contention_raise(relid, slot->reject_hash);
+	mtm_contention_session_lost();
 	if (OidIsValid(relid) && get_rel_name(relid) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
@@ -508,6 +510,7 @@ mtm_commit_order(void)
 	{
 		MtmTxnState verdict;
 		uint64		number = current.number;
+		uint64		key;
 
 		take_id();
 		if (attempt > 0 || current.number != number)
@@ -523,6 +526,14 @@ mtm_commit_order(void)
 			mtm_require_writable();	/* it may have come back in this moment */
 		CHECK_FOR_INTERRUPTS();
 		attempt++;
+		if (mtm_txn_row_fenced(&key))
+		{
+			/* the other node's transaction is likely to need our lock */
+			mtm_txn_open(current.number, attempt);
+			mtm_row_fence_in_commit(mtm_writeset_key_relation(key), key);
+			/* other nodes would take the wait for their own lag */
+			now = GetCurrentTimestamp();
+		}
 	}
 
 	/* C2: nothing but the commit itself from here on */
@@ -600,6 +611,7 @@ mtm_commit_forget(bool in_log)
 {
 	mtm_truth_end();
 	forget_id(in_log);
+	mtm_row_fence_end(in_log);
 	mtm_sequence_end();
 	mtm_notify_end();
 	mtm_two_phase_end();

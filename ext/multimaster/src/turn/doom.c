@@ -116,6 +116,7 @@ note_doom(void)
 	doom_origin = info->origin;
 	mtm_count_abort(MTM_ABORT_APPLIER);
 	mtm_count_conflict(info->relid, MTM_ABORT_APPLIER);
+	mtm_contention_session_lost();
 }
 
 static void

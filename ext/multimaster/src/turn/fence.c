@@ -4,14 +4,16 @@
  *		A session's requests for fences, on their way to the leader and back.
  *
  * A fence has the leader keep other nodes' writes of some keys out.  Who wants one, and
- * how long it waits, is for ../ddl/fence.c to say.
+ * how long it waits, is for ../ddl/fence.c and row_fence.c to say.  A session has a slot
+ * for each of the two.
  *
  *	 state		who			what
  *	 FREE
  *	 ASKED		backend		wants these keys; none: gives up what it has
  *	 SENT		worker		has asked the leader
  *	 GRANTED	worker		they are held; index is to be applied first
- *	 REFUSED	worker		somebody else has one of them, or there is no leader
+ *	 REFUSED	worker		they can't be had, or there is no leader
+ *	 DEADLOCK	worker		the session would wait for one that waits for it
  *
  * A request names all keys of its session, so one that the worker has not seen yet may
  * be replaced by the next.
@@ -28,7 +30,9 @@
 #include "../node/node.h"
 #include "turn.h"
 
-/* All fields: mutex of the area */
+StaticAssertDecl(MTM_PROCNO_BITS == WIRE_HOLDER_BITS, "the leader finds a transaction's holder in its number");
+
+/* All fields: mutex of the area.  state and n_keys may be read without, to pass a slot over. */
 typedef struct FenceSlot
 {
 	MtmFenceState state;
@@ -41,39 +45,51 @@ typedef struct FenceSlot
 
 typedef struct FenceArea
 {
-	pg_atomic_uint32 asked;		/* some slot is ASKED */
+	pg_atomic_uint32 asked;		/* a bit for each kind of which some slot is ASKED */
 	slock_t		mutex;
 	uint64		next_ctx;		/* mutex */
-	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno */
+	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER][MTM_FENCE_KINDS];	/* by pgprocno */
 } FenceArea;
 
 static FenceArea *shared = NULL;
 
 /* ---- the worker ---- */
 
+static void
+serve(struct order *order, uint64 now_ms, bool stopped, MtmFenceKind kind, int procno)
+{
+	FenceSlot  *slot = &shared->slot[procno][kind];
+	FenceSlot	request;
+
+	if (slot->state != MTM_FENCE_ASKED)
+		return;
+	SpinLockAcquire(&shared->mutex);
+	request = *slot;
+	if (slot->state == MTM_FENCE_ASKED)
+		slot->state = slot->n_keys > 0 ? MTM_FENCE_SENT : MTM_FENCE_FREE;
+	SpinLockRelease(&shared->mutex);
+	if (request.state != MTM_FENCE_ASKED)
+		return;
+	if (stopped)
+		mtm_fence_done(request.ctx, false, 0);
+	else if (kind == MTM_FENCE_TABLES)
+		order_fence(order, procno, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
+	else
+	{
+		mtm_group_note_contention();
+		order_row_fence(order, procno, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
+	}
+}
+
 void
 mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped)
 {
-	int			i;
+	uint32		kinds = pg_atomic_exchange_u32(&shared->asked, 0);
 
-	if (pg_atomic_exchange_u32(&shared->asked, 0) == 0)
-		return;
-	for (i = 0; i < mtm_turn->n_slots; i++)
+	for (int kind = 0; kind < MTM_FENCE_KINDS; kind++)
 	{
-		FenceSlot  *slot = &shared->slot[i];
-		FenceSlot	request;
-
-		SpinLockAcquire(&shared->mutex);
-		request = *slot;
-		if (slot->state == MTM_FENCE_ASKED)
-			slot->state = slot->n_keys > 0 ? MTM_FENCE_SENT : MTM_FENCE_FREE;
-		SpinLockRelease(&shared->mutex);
-		if (request.state != MTM_FENCE_ASKED)
-			continue;
-		if (!stopped)
-			order_fence(order, i, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
-		else if (request.n_keys > 0)
-			mtm_fence_done(request.ctx, false, 0);
+		for (int i = 0; (kinds & (1 << kind)) != 0 && i < mtm_turn->n_slots; i++)
+			serve(order, now_ms, stopped, kind, i);
 	}
 }
 
@@ -81,16 +97,18 @@ void
 mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 {
 	int			procno = mtm_txn_number_procno(ctx);
-	FenceSlot  *slot;
 	bool		wake = false;
 
 	if (procno >= mtm_turn->n_slots)
 		return;
-	slot = &shared->slot[procno];
 	SpinLockAcquire(&shared->mutex);
-	if (slot->state == MTM_FENCE_SENT && slot->ctx == ctx)
+	for (int kind = 0; kind < MTM_FENCE_KINDS; kind++)
 	{
-		slot->state = ok ? MTM_FENCE_GRANTED : MTM_FENCE_REFUSED;
+		FenceSlot  *slot = &shared->slot[procno][kind];
+
+		if (slot->state != MTM_FENCE_SENT || slot->ctx != ctx)
+			continue;
+		slot->state = ok ? MTM_FENCE_GRANTED : index == WIRE_FENCE_DEADLOCK ? MTM_FENCE_DEADLOCK : MTM_FENCE_REFUSED;
 		slot->index = index;
 		wake = true;
 	}
@@ -102,9 +120,9 @@ mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 /* ---- the backend ---- */
 
 void
-mtm_fence_ask(const uint64 *keys, int n, int timeout_ms)
+mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, int n, int timeout_ms)
 {
-	FenceSlot  *slot = &shared->slot[mtm_my_procno];
+	FenceSlot  *slot = &shared->slot[mtm_my_procno][kind];
 
 	SpinLockAcquire(&shared->mutex);
 	slot->state = MTM_FENCE_ASKED;
@@ -114,14 +132,25 @@ mtm_fence_ask(const uint64 *keys, int n, int timeout_ms)
 	if (n > 0)
 		memcpy(slot->key, keys, n * sizeof(uint64));
 	SpinLockRelease(&shared->mutex);
-	pg_atomic_write_u32(&shared->asked, 1);
+	(void) pg_atomic_fetch_or_u32(&shared->asked, 1 << kind);
 	mtm_wake_worker();
 }
 
-MtmFenceState
-mtm_fence_state(uint64 *index)
+void
+mtm_fence_forget(MtmFenceKind kind)
 {
-	const FenceSlot *slot = &shared->slot[mtm_my_procno];
+	FenceSlot  *slot = &shared->slot[mtm_my_procno][kind];
+
+	SpinLockAcquire(&shared->mutex);
+	slot->state = MTM_FENCE_FREE;
+	slot->n_keys = 0;
+	SpinLockRelease(&shared->mutex);
+}
+
+MtmFenceState
+mtm_fence_state(MtmFenceKind kind, uint64 *index)
+{
+	const FenceSlot *slot = &shared->slot[mtm_my_procno][kind];
 	MtmFenceState state;
 
 	SpinLockAcquire(&shared->mutex);
@@ -129,6 +158,21 @@ mtm_fence_state(uint64 *index)
 	*index = slot->index;
 	SpinLockRelease(&shared->mutex);
 	return state;
+}
+
+int
+mtm_fence_rows_of(int procno, int least, uint64 *keys)
+{
+	const FenceSlot *slot = &shared->slot[procno][MTM_FENCE_ROWS];
+	int			n;
+
+	if (slot->n_keys < least)
+		return 0;
+	SpinLockAcquire(&shared->mutex);
+	n = slot->n_keys;
+	memcpy(keys, slot->key, n * sizeof(uint64));
+	SpinLockRelease(&shared->mutex);
+	return n >= least ? n : 0;
 }
 
 void
@@ -165,5 +209,6 @@ init_memory(void *memory)
 void
 mtm_fence_init(void)
 {
-	mtm_shared_area_add("multimaster fences", offsetof(FenceArea, slot), sizeof(FenceSlot), init_memory);
+	mtm_shared_area_add("multimaster fences", offsetof(FenceArea, slot), MTM_FENCE_KINDS * sizeof(FenceSlot),
+						init_memory);
 }

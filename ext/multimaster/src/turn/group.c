@@ -169,6 +169,12 @@ mtm_group_note_own(uint64 number)
 	taken = true;
 }
 
+void
+mtm_group_note_contention(void)
+{
+	load.conflicts++;
+}
+
 bool
 mtm_group_admit(const void *encoded, uint32 len)
 {
@@ -244,7 +250,7 @@ plan_period(uint64 now_ms)
 	else if (now_ms >= told_at_ms + TOLD_MS)
 		load.queued_us = 0;
 	mtm_figures_read(&figures);
-	load.conflicts = figures.conflicts - conflicts_before;
+	load.conflicts += figures.conflicts - conflicts_before;
 	load.sessions = pg_popcount64(sessions);
 	load.steady = group_steady_sessions(own_commits, lengthof(own_commits));
 	load.entries = mtm_turn_applied() - applied_before;

@@ -15,6 +15,8 @@
  *	 reads.c		waiting until this node has applied enough
  *	 doom.c			local transactions that must make way for the applier
  *	 fence.c		requests to the leader to keep other nodes' writes out
+ *	 row_fence.c	a session waits for a row that several nodes keep writing
+ *	 contention.c	... and which rows those are
  *	 applier_lock.c	a table lock that lets the applier through
  *	 fragments.c	how far back the log is needed for large transactions
  *	 streaming.c	who may send fragments while its statement runs
@@ -262,7 +264,10 @@ extern bool mtm_txn_turn(int procno, uint64 index);
 extern void mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint32 bytes,
 									 uint64 index);
 extern void mtm_txn_reject(uint64 number, const struct wire_reject *reject);
-extern void mtm_txn_retry(uint64 number);
+/* reject: the leader's word, if it has said any */
+extern void mtm_txn_retry(uint64 number, const struct wire_reject *reject);
+/* The backend, after RETRY: was that because it is another node's turn with a row? */
+extern bool mtm_txn_row_fenced(uint64 *key);
 /* The node lost its majority: answer all that wait for a verdict */
 extern void mtm_txn_lost_majority(void);
 /* The node is disabled: the same, and those that wait for their turn as well */
@@ -341,7 +346,9 @@ extern void mtm_group_end(void);
 extern bool mtm_group_waits(uint64 now_ms);
 /* ... it has taken one of this node */
 extern void mtm_group_note_own(uint64 number);
-/* ... one of another node has come; true: it is to wait until mtm_group_waits() says no */
+/* ... a session waits for a row that other nodes write: as bad for a group as a conflict */
+extern void mtm_group_note_contention(void);
+/* ... a proposal of another node has come; true: it is to wait until mtm_group_waits() says no */
 extern bool mtm_group_admit(const void *encoded, uint32 len);
 /* ... it has taken all */
 extern void mtm_group_begin(uint64 now_ms);
@@ -421,22 +428,35 @@ extern MtmDoomInfo *mtm_doom_info(int procno);
 
 /* ---- requests to the leader to keep other nodes' writes out (fence.c) ---- */
 
+typedef enum MtmFenceKind
+{
+	MTM_FENCE_TABLES,			/* order_fence() */
+	MTM_FENCE_ROWS				/* order_row_fence() */
+} MtmFenceKind;
+
+#define MTM_FENCE_KINDS		(MTM_FENCE_ROWS + 1)
+
 typedef enum MtmFenceState
 {
 	MTM_FENCE_FREE = 0,
 	MTM_FENCE_ASKED,
 	MTM_FENCE_SENT,
 	MTM_FENCE_GRANTED,
-	MTM_FENCE_REFUSED
+	MTM_FENCE_REFUSED,
+	MTM_FENCE_DEADLOCK
 } MtmFenceState;
 
 /* Who waits for a fence looks so often whether that is still of use */
 #define MTM_FENCE_LOOK_MS	20
 
 /* In place of what the session has; n = 0: nothing any more.  Raises no error */
-extern void mtm_fence_ask(const uint64 *keys, int n, int timeout_ms);
+extern void mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, int n, int timeout_ms);
+/* The leader has ended them by itself */
+extern void mtm_fence_forget(MtmFenceKind kind);
 /* Of the newest request; GRANTED: with the index that is to be applied first */
-extern MtmFenceState mtm_fence_state(uint64 *index);
+extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
+/* The rows of that session's newest request, and how many; 0 if they are fewer than least */
+extern int	mtm_fence_rows_of(int procno, int least, uint64 *keys);
 /* Both raise an error when the transaction is doomed or cancelled */
 extern void mtm_fence_nap(long ms);
 extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
@@ -445,6 +465,31 @@ extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadli
 extern void mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped);
 /* Its answer */
 extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
+
+/* ---- rows that several nodes keep writing (contention.c, row_fence.c) ---- */
+
+/* A transaction of this node has lost over this row, or had to wait for it */
+extern void mtm_contention_raise(Oid relid, uint64 key);
+/* Its fence was needless */
+extern void mtm_contention_lower(uint64 key);
+/* For this session's transaction: may a row of the table be contended?  Is this one? */
+extern bool mtm_contention_in_table(Oid relid);
+extern bool mtm_contention_of_row(uint64 key);
+/* That transaction has lost against another node's, or is in the log */
+extern void mtm_contention_session_lost(void);
+extern void mtm_contention_session_won(void);
+
+/* Is it worth finding the key of a row of this table?  Cheap. */
+extern bool mtm_row_fence_is_likely(Oid relid);
+/* If so, before the row is locked; may wait, and raise 40001 */
+extern void mtm_row_fence(Oid relid, uint64 key);
+/* The leader has told the transaction, which is OPEN again, to wait for this row.  Returns when it
+ * is to be proposed again, or raises 40001 */
+extern void mtm_row_fence_in_commit(Oid relid, uint64 key);
+/* A row is newer than the transaction's snapshot, so that it fails */
+extern void mtm_row_fence_outdated(void);
+/* Raises nothing */
+extern void mtm_row_fence_end(bool in_log);
 
 /* ---- a table lock that lets the applier through (applier_lock.c) ---- */
 
@@ -537,6 +582,8 @@ extern void mtm_reads_executor_started(void);
 extern void mtm_reads_object_access(ObjectAccessType access);
 extern void mtm_reads_transaction(XactEvent event);
 extern void mtm_reads_subtransaction(SubXactEvent event);
+extern void mtm_row_fence_utility(MtmUtility *call);
+extern void mtm_row_fence_subtransaction(SubXactEvent event);
 extern void mtm_doom_utility(MtmUtility *call);
 extern void mtm_doom_transaction(XactEvent event);
 extern void mtm_doom_log_message(ErrorData *edata);
@@ -544,10 +591,12 @@ extern void mtm_doom_log_message(ErrorData *edata);
 /* ---- parts of mtm_turn_init() ---- */
 
 extern void mtm_applier_lock_init(void);
+extern void mtm_contention_init(void);
 extern void mtm_doom_init(void);
 extern void mtm_fence_init(void);
 extern void mtm_flow_init(void);
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
+extern void mtm_row_fence_init(void);
 
 #endif							/* MTM_TURN_H */

@@ -11,7 +11,7 @@
  *	 SUBMITTED		REFUSED			worker		no majority: definitely not proposed
  *	 SUBMITTED		RETRY			worker		an earlier fragment was lost
  *	 TAKEN			REJECTED		worker		certification
- *	 TAKEN			RETRY			worker		the proposal was lost
+ *	 TAKEN			RETRY			worker		the proposal was lost, or is to wait for a row
  *	 TAKEN			UNKNOWN			worker		no majority, or worker restarted
  *	 TAKEN			ORDERED			worker		decided (turn's mutex held)
  *	 ORDERED		TURN			any			everything below is visible (turn's mutex held)
@@ -100,6 +100,7 @@ mtm_txn_open(uint64 number, uint32 attempt)
 	slot->state = MTM_TXN_OPEN;
 	slot->number = number;
 	slot->attempt = attempt;
+	slot->reject_reason = 0;
 	slot->lost = false;
 	slot->n_fragments = 0;
 	slot->fragment_bytes = 0;
@@ -438,9 +439,22 @@ mtm_txn_reject(uint64 number, const struct wire_reject *reject)
 }
 
 void
-mtm_txn_retry(uint64 number)
+mtm_txn_retry(uint64 number, const struct wire_reject *reject)
 {
-	give_verdict(number, MTM_TXN_RETRY, NULL);
+	give_verdict(number, MTM_TXN_RETRY, reject);
+}
+
+bool
+mtm_txn_row_fenced(uint64 *key)
+{
+	MtmTxnSlot *slot = mtm_my_slot();
+	bool		fenced;
+
+	SpinLockAcquire(&slot->mutex);
+	fenced = slot->state == MTM_TXN_RETRY && slot->reject_reason == WIRE_REJECT_FENCED;
+	*key = slot->reject_hash;
+	SpinLockRelease(&slot->mutex);
+	return fenced;
 }
 
 void
