@@ -10,6 +10,7 @@
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
 #	ungrouped	as cluster, without group commit
+#	unfenced	as spread, without fences around rows
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
 #	apart		two nodes that write without asking each other
 #	alone		one of two such nodes, while the other is away
@@ -170,11 +171,12 @@ for my $name (@others)
 	{
 		$system{$name} = physical();
 	}
-	elsif ($name eq 'cluster' || $name eq 'spread' || $name eq 'ungrouped')
+	elsif ($name =~ /^(?:cluster|spread|ungrouped|unfenced)$/)
 	{
-		my $three = MtmCluster->new(set => [ @set, $name eq 'ungrouped' ? 'multimaster.max_commit_delay=0' : () ]);
+		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0');
+		my $three = MtmCluster->new(set => [ @set, $without{$name} // () ]);
 		$system{$name} = of_cluster($three);
-		$system{$name}{uris} = $name ne 'spread' ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
+		$system{$name}{uris} = $name !~ /^(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
 	elsif ($name eq 'previous')
 	{
@@ -530,7 +532,7 @@ if (@bare_us)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', previous => '#c9a227', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);
