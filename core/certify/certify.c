@@ -86,6 +86,12 @@ valid_mode(uint8_t mode)
 	return mode <= CERT_UPDATE ? mode : CERT_UPDATE;
 }
 
+bool
+cert_modes_conflict(uint8_t a, uint8_t b)
+{
+	return (conflicting_modes[valid_mode(a)] >> valid_mode(b) & 1) != 0;
+}
+
 /* ---- the table ---- */
 
 static size_t

@@ -56,6 +56,8 @@ enum cert_mode
 	CERT_UPDATE = 3
 };
 
+extern bool cert_modes_conflict(uint8_t a, uint8_t b);
+
 struct cert_key
 {
 	uint64_t	hash;

@@ -195,13 +195,13 @@ extern void order_read(struct order *o, uint64_t ctx, uint64_t now_ms);
 extern void order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys,
 						unsigned n, uint32_t timeout_ms, uint64_t now_ms);
 /*
- * Get in line for the last of these keys, which is a row's; the answer comes when it is this
- * member's turn.  Of what the holder has had so far, it keeps the other keys.  holder:
- * wire_holder_of() its transaction's number.  timeout_ms: for the place in line, and again
- * for the fence.  n as above.
+ * Get in line for the last of these keys, which is a row's, in that enum cert_mode; the answer
+ * comes when it is this member's turn.  Of what the holder has had so far, it keeps the other
+ * keys; the last may be among them, in a weaker mode.  holder: wire_holder_of() its
+ * transaction's number.  timeout_ms: for the place in line, and again for the fence.  n as above.
  */
 extern void order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys,
-							unsigned n, uint32_t timeout_ms, uint64_t now_ms);
+							unsigned n, uint8_t mode, uint32_t timeout_ms, uint64_t now_ms);
 /* Say something about a transaction that is tried; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 extern void order_set_local(struct order *o, const struct order_local *local);

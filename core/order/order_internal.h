@@ -218,7 +218,9 @@ struct order_fences
 struct order_row_fence
 {
 	uint8_t		origin;
+	uint8_t		mode;			/* enum cert_mode */
 	bool		granted;		/* else in line */
+	bool		upgrade;		/* its holder had the key when it asked */
 	bool		marked;			/* scratch */
 	uint32_t	timeout_ms;
 	uint64_t	holder;			/* among those of origin; in one line at most */
@@ -322,7 +324,7 @@ extern bool table_load(struct order *o);
 extern void table_append(struct order *o, uint64_t index, const struct raft_entry *entry);
 extern bool table_keys(struct order *o, const struct wire_entry *e);
 extern struct cert_verdict table_check(const struct order *o, const struct wire_entry *e);
-extern uint64_t table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash);
+extern uint64_t table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash, uint8_t mode);
 extern void table_add(struct order *o, uint64_t index, const struct wire_entry *e);
 extern void table_epoch(struct order *o, const struct wire_txid *txid);
 extern void table_truncate(struct order *o, uint64_t from);

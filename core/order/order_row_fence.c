@@ -12,15 +12,16 @@
  *	in line --it is its member's turn--> granted --R3--> gone
  *
  * R1. It is a courtesy, as in N1: certification judges all that it lets through.
- * R2. Those that have a key are of one member, whose locks put them in order.  When the
- *	   last has gone, the member of the first in line is next, with all of its own that
- *	   wait then.  Later ones join them only while no other member waits.
+ * R2. Fences of different members conflict as row locks of their modes do; those of one member
+ *	   never, for its locks put them in order.  Who is in line waits for those that conflict
+ *	   and are granted or ahead.  But when it is one's turn, all of its member that wait then
+ *	   move up to it; and who has the key in a weaker mode waits for nobody in line.
  * R3. A place in line and a fence each end with their timeout, with the leader's term, with
  *	   the link to the member, when they are given up, and with their transaction's entry.
  * R4. Who would wait for somebody who waits for him is refused.  Waits for the locks of a
  *	   member are not seen here.
- * R5. Let through is what must not fail, what would cost much to send again, what only needs
- *	   the row to be there (KEY SHARE), and all of a member that does not know how to wait.
+ * R5. Let through is what must not fail, what would cost much to send again, and a key for
+ *	   which its member does not know how to wait.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +34,20 @@ static bool
 is_of(const struct order_row_fence *item, uint8_t origin, uint64_t holder)
 {
 	return item->origin == origin && item->holder == holder;
+}
+
+/* R2 */
+static bool
+conflicts(const struct order_row_fence *item, uint8_t origin, uint64_t key, uint8_t mode)
+{
+	return item->key == key && item->origin != origin && cert_modes_conflict(item->mode, mode);
+}
+
+/* R2, of two places in line */
+static bool
+is_ahead(const struct order_row_fences *f, unsigned place, unsigned of)
+{
+	return place < of && !f->item[of].upgrade;
 }
 
 /* Take out what is marked; the rest keeps its order */
@@ -145,8 +160,8 @@ last_waits_for_itself(struct order_row_fences *f)
 			struct order_row_fence *ahead = &f->item[i];
 			unsigned	next;
 
-			if (ahead->marked || ahead->key != f->item[waiter].key ||
-				ahead->origin == f->item[waiter].origin || (!ahead->granted && i > waiter))
+			if (ahead->marked || !conflicts(&f->item[waiter], ahead->origin, ahead->key, ahead->mode) ||
+				(!ahead->granted && !is_ahead(f, i, waiter)))
 				continue;
 			if (is_of(ahead, last->origin, last->holder))
 				return true;
@@ -175,8 +190,10 @@ get_in_line(struct order *o, uint8_t origin, const struct wire_fence *m, uint64_
 	*item = (struct order_row_fence)
 	{
 		.origin = origin,.holder = m->holder,.ctx = m->ctx,.key = m->key[m->n_keys - 1],
-			.timeout_ms = m->timeout_ms
+			.mode = m->mode,.timeout_ms = m->timeout_ms
 	};
+	for (unsigned i = 0; i + 1 < f->n; i++)
+		item->upgrade |= f->item[i].key == item->key && is_of(&f->item[i], origin, m->holder);
 	if (last_waits_for_itself(f))
 	{
 		f->n--;
@@ -190,7 +207,7 @@ get_in_line(struct order *o, uint8_t origin, const struct wire_fence *m, uint64_
 
 void
 order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys, unsigned n,
-				uint32_t timeout_ms, uint64_t now_ms)
+				uint8_t mode, uint32_t timeout_ms, uint64_t now_ms)
 {
 	const uint8_t leader = o->stopped ? 0 : order_leader_id(o);
 	struct wire_msg m;
@@ -201,6 +218,7 @@ order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *
 		o->now_ms = now_ms;
 	order_msg_init(o, &m, WIRE_ROW_FENCE, leader);
 	fence_fill(o, &m.u.fence, holder, ctx, keys, n, timeout_ms);
+	m.u.fence.mode = mode;
 	if (leader == o->opt.raft.id)
 		asked = get_in_line(o, leader, &m.u.fence, &why);
 	else if (leader != 0 && o->peer[leader].up && wire_knows(m.version, WIRE_ROW_FENCE))
@@ -225,34 +243,21 @@ row_fence_receive(struct order *o, uint8_t from, const struct wire_fence *m)
 
 /* ---- whose turn it is ---- */
 
-/* One that has the key, else the first in line for it; NULL: neither */
-static const struct order_row_fence *
-first_of(const struct order_row_fences *f, uint64_t key)
-{
-	const struct order_row_fence *first = NULL;
-
-	for (unsigned i = 0; i < f->n; i++)
-	{
-		if (f->item[i].key == key && f->item[i].granted)
-			return &f->item[i];
-		if (f->item[i].key == key && first == NULL)
-			first = &f->item[i];
-	}
-	return first;
-}
-
-/* R2 */
+/* R2.  Those ahead of it that are next, too, are marked */
 static bool
 is_next(const struct order_row_fences *f, unsigned place)
 {
 	const struct order_row_fence *item = &f->item[place];
-	const struct order_row_fence *first = first_of(f, item->key);
+	bool		moves_up = false;
 
-	if (first->origin != item->origin)
-		return false;
-	for (unsigned i = 0; first->granted && i < place; i++)
+	for (unsigned i = 0; i < f->n; i++)
 	{
-		if (f->item[i].key == item->key && f->item[i].origin != item->origin)
+		const struct order_row_fence *other = &f->item[i];
+		const bool	next = i < place && other->marked;
+
+		moves_up |= next && other->key == item->key && other->origin == item->origin;
+		if (conflicts(other, item->origin, item->key, item->mode) &&
+			(other->granted || next || (!moves_up && is_ahead(f, i, place))))
 			return false;
 	}
 	return true;
@@ -282,7 +287,7 @@ row_fence_flush(struct order *o)
 		/* it is going to wait for the entry that the answer names */
 		leader_send_eagerly(o, item->origin);
 		fence_answer(o, item->origin, f->term, item->ctx, true,
-					 table_newest_of_others(o, item->origin, item->key));
+					 table_newest_of_others(o, item->origin, item->key, item->mode));
 	}
 }
 
@@ -298,27 +303,43 @@ row_fence_next_due(const struct order *o)
 
 /* ---- entries ---- */
 
+/* By those that have the key; if nobody has, by the first in line, who is about to */
+static bool
+is_kept_out(const struct order_row_fences *f, uint8_t origin, const struct cert_key *key)
+{
+	const struct order_row_fence *first = NULL;
+
+	for (unsigned i = 0; i < f->n; i++)
+	{
+		const struct order_row_fence *item = &f->item[i];
+
+		if (item->granted && conflicts(item, origin, key->hash, key->mode))
+			return true;
+		if (item->key == key->hash && (first == NULL || item->granted))
+			first = item;
+	}
+	return first != NULL && conflicts(first, origin, key->hash, key->mode);
+}
+
 /* Is it another member's turn with one of the entry's keys (o->keys)? */
 bool
 row_fence_against(struct order *o, const struct wire_entry *e, uint64_t *key)
 {
 	const struct order_row_fences *f = &o->row_fences;
 	const uint8_t origin = e->txid.origin;
+	const uint8_t speaks = origin == o->opt.raft.id ? WIRE_VERSION : o->peer[origin].speaks;
 
 	/* R5 */
 	if (f->n == 0 || (e->flags & (WIRE_TXN_FINISH | WIRE_TXN_DDL | WIRE_TXN_LARGE)) != 0 ||
-		e->n_keys > MOST_KEYS ||
-		(origin != o->opt.raft.id && !wire_knows(o->peer[origin].speaks, WIRE_ROW_FENCE)))
+		e->n_keys > MOST_KEYS || !wire_knows(speaks, WIRE_ROW_FENCE))
 		return false;
 	forget_old(o);
 	for (uint32_t k = 0; k < e->n_keys; k++)
 	{
-		const struct order_row_fence *first =
-			o->keys[k].mode > CERT_KEY_SHARE ? first_of(f, o->keys[k].hash) : NULL;
-
-		if (first != NULL && first->origin != origin)
+		if ((o->keys[k].mode > CERT_KEY_SHARE || speaks >= WIRE_FENCE_MODES_SINCE) &&
+			is_kept_out(f, origin, &o->keys[k]))
 		{
-			*key = first->key;
+			*key = o->keys[k].hash;
 			return true;
 		}
 	}

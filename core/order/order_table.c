@@ -54,12 +54,12 @@ table_check(const struct order *o, const struct wire_entry *e)
 	return cert_check(o->cert, table_origin(o, &e->txid), o->keys, e->n_keys);
 }
 
-/* What a member must have applied, so that a change of this row by it would pass */
+/* What a member must have applied, so that this key of it would pass */
 uint64_t
-table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash)
+table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash, uint8_t mode)
 {
 	const struct wire_txid txid = {.origin = origin};
-	struct cert_key key = {.hash = hash,.mode = CERT_NO_KEY_UPDATE};
+	struct cert_key key = {.hash = hash,.mode = mode};
 
 	/* each verdict names a higher index, and there is one for each mode at most */
 	for (;;)

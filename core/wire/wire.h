@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		4	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		5	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	2	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -202,6 +202,9 @@ wire_holder_of(uint64_t number)
 	return number & ((UINT64_C(1) << WIRE_HOLDER_BITS) - 1);
 }
 
+/* ROW_FENCE has a mode from this version on.  Before, it stands for CERT_NO_KEY_UPDATE */
+#define WIRE_FENCE_MODES_SINCE	5
+
 /* FENCE, and ROW_FENCE: of that one, only the last key is asked for */
 struct wire_fence
 {
@@ -212,6 +215,7 @@ struct wire_fence
 	uint32_t	n_keys;			/* in place of those that the holder has; 0: none any more,
 								 * and no reply */
 	uint64_t	key[WIRE_MAX_FENCE_KEYS];
+	uint8_t		mode;			/* ROW_FENCE: enum cert_mode of the last key */
 };
 
 struct wire_fence_reply

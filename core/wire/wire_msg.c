@@ -26,6 +26,7 @@
  *	STATUS, version 2		then length u8 and bytes of problem
  *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
+ *	ROW_FENCE, version 5	then mode u8
  *	FENCE_REPLY				term u64, ctx u64, ok u8, index u64
  *	TRIAL					what u8, origin u8, epoch u32, number u64, attempt u32,
  *							index u64, sqlstate u32, then two texts: length u32, bytes
@@ -61,7 +62,8 @@ static const struct
 }			releases[] = {
 	{10099, 1},
 	{10505, 2},
-	{10507, 3}
+	{10507, 3},
+	{10508, 4}
 };
 
 uint8_t
@@ -91,7 +93,7 @@ layout_version(uint8_t type, uint8_t version)
 	if (type == RAFT_MSG_COMMIT_IF)
 		return version < 3 ? 0 : 3;
 	if (type == WIRE_ROW_FENCE)
-		return version < 4 ? 0 : 4;
+		return version < 4 ? 0 : version < 5 ? 4 : 5;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
 		(type >= WIRE_PROPOSE && type <= WIRE_FENCE_REPLY))
 		return 1;
@@ -273,7 +275,7 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 }
 
 static void
-encode_fence(struct bytes_out *out, const struct wire_fence *f)
+encode_fence(struct bytes_out *out, const struct wire_fence *f, uint8_t version)
 {
 	bytes_out64(out, f->term);
 	bytes_out64(out, f->holder);
@@ -284,6 +286,11 @@ encode_fence(struct bytes_out *out, const struct wire_fence *f)
 		out->ok = false;
 	for (uint32_t i = 0; out->ok && i < f->n_keys; i++)
 		bytes_out64(out, f->key[i]);
+	if (version < WIRE_FENCE_MODES_SINCE)
+		return;
+	if (f->mode > CERT_UPDATE)
+		out->ok = false;
+	bytes_out8(out, f->mode);
 }
 
 static void
@@ -358,7 +365,7 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:
-			encode_fence(&out, &m->u.fence);
+			encode_fence(&out, &m->u.fence, version);
 			break;
 		case WIRE_FENCE_REPLY:
 			bytes_out64(&out, m->u.fence_reply.term);
@@ -545,7 +552,7 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 }
 
 static void
-decode_fence(struct bytes_in *in, struct wire_fence *f)
+decode_fence(struct bytes_in *in, struct wire_fence *f, uint8_t version)
 {
 	f->term = bytes_in64(in);
 	f->holder = bytes_in64(in);
@@ -556,6 +563,9 @@ decode_fence(struct bytes_in *in, struct wire_fence *f)
 		in->ok = false;
 	for (uint32_t i = 0; in->ok && i < f->n_keys; i++)
 		f->key[i] = bytes_in64(in);
+	f->mode = version < WIRE_FENCE_MODES_SINCE ? CERT_NO_KEY_UPDATE : bytes_in8(in);
+	if (f->mode > CERT_UPDATE)
+		in->ok = false;
 }
 
 static void
@@ -667,7 +677,7 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:
-			decode_fence(&in, &m->u.fence);
+			decode_fence(&in, &m->u.fence, m->version);
 			break;
 		case WIRE_FENCE_REPLY:
 			m->u.fence_reply.term = bytes_in64(&in);

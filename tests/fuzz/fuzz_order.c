@@ -489,6 +489,7 @@ receive(struct member *m, uint8_t type)
 			msg.u.fence.term = take_near(m, order_raft(m->order)->term);
 			msg.u.fence.holder = take(m) % 4;
 			msg.u.fence.timeout_ms = take(m) * 4u;
+			msg.u.fence.mode = take(m) % 4;
 			msg.u.fence.n_keys = take(m) % 4;
 			for (uint32_t k = 0; k < msg.u.fence.n_keys; k++)
 				msg.u.fence.key[k] = take(m) % 8;
@@ -621,8 +622,10 @@ step(struct member *m)
 			order_read(m->order, take(m), m->now_ms);
 			for (unsigned k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
 				keys[k] = take(m) % 8;
-			(take(m) % 2 ? order_fence : order_row_fence) (m->order, take(m) % 4, 1, keys, take(m) % 4,
-														   take(m) * 4u, m->now_ms);
+			if (take(m) % 2)
+				order_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) * 4u, m->now_ms);
+			else
+				order_row_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) % 4, take(m) * 4u, m->now_ms);
 			break;
 		case 10:
 			(void) order_transfer(m->order, take_peer(m), m->now_ms);

@@ -267,7 +267,9 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:
 			if (m->type == WIRE_ROW_FENCE)
-				m->version = 4; /* the first that has them */
+				m->version = (uint8_t) (4 + sample_below(rng, 2));	/* those that have them */
+			m->u.fence.mode = m->type == WIRE_ROW_FENCE && m->version >= WIRE_FENCE_MODES_SINCE ?
+				(uint8_t) sample_below(rng, CERT_UPDATE + 1) : CERT_NO_KEY_UPDATE;
 			m->u.fence.term = some64(rng);
 			m->u.fence.holder = some64(rng);
 			m->u.fence.ctx = some64(rng);

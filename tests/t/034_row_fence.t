@@ -17,14 +17,15 @@ my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.row_fence_timeout=10mi
 	'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s' ]);
 my $rows = 0;
 
-$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0, code int UNIQUE)');
 $c->query(1, 'CREATE TABLE child (t int REFERENCES t)');
-$c->query(1, 'INSERT INTO t SELECT generate_series(1, 100)');
+$c->query(1, 'INSERT INTO t SELECT generate_series(1, 200)');
 $c->set_leader(1);
 $c->sync;
 
 sub new_row { return ++$rows; }
 sub add { my ($id, $n) = @_; return sprintf 'UPDATE t SET v = v + %d WHERE id = %d', $n // 1, $id; }
+sub locked { my ($id, $mode) = @_; return "SELECT FROM t WHERE id = $id FOR $mode"; }
 sub value { my ($id) = @_; $c->sync; return $c->query(1, "SELECT v FROM t WHERE id = $id"); }
 
 # The session loses against another node, which leaves the row's value as it is
@@ -238,6 +239,7 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	$first->is_busy(0.2);
 	is($second->state(add($x)), '40001', "nodes @$nodes: who closes a circle fails");
 	like($second->{answer}, qr/row of table "t" might have put the transaction into a deadlock.*same order/s, 'and is told why');
+	is($second->{answer} =~ /another node/ ? 3 : 2, $nodes->[1], 'and where');
 	is($first->received_state . $first->state('COMMIT'), '', 'the other one commits');
 }
 
@@ -253,6 +255,82 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	is($unfenced->state('COMMIT'), '40001', 'whose holder does not wait for that fence');
 	is($near->received_state . $far->received_state . $far->state('COMMIT'), '', 'the others commit');
 	is(value($x) . value($y), '12', 'each once');
+}
+
+for my $nodes ([ 2, 3 ], [ 2, 2 ])
+{
+	my ($x, $y) = (new_row(), new_row());
+	my ($first, $second) = map { loser($_, $x, $y) } @$nodes;
+	begin($first, locked($x, 'SHARE'), add(new_row()));
+	begin($second, locked($y, 'SHARE'), add(new_row()));
+	$first->send(locked($y, 'SHARE'));
+	$first->is_busy(0.2);
+	is($second->state(locked($x, 'SHARE')) . $first->received_state, '', "nodes @$nodes: FOR SHARE in opposite orders is no circle");
+	is($first->state('COMMIT') . $second->state('COMMIT'), '', 'both commit');
+
+	($first, $second) = map { loser($_, $x, $y) } @$nodes;
+	begin($first, add($x));
+	begin($second, 'SAVEPOINT s', 'SAVEPOINT inner_one', add($y), 'RELEASE inner_one', 'ROLLBACK TO s');
+	$first->send(add($y));
+	$first->is_busy(0.2);
+	$second->send(add($x));
+	$second->is_busy(0.2);
+	is($first->received_state . $first->state('ROLLBACK'), '', 'nor is a lock that was undone');
+	is($second->received_state . $second->state('COMMIT'), '', 'its transaction commits');
+	is(value($x) . value($y), '10', 'what it has kept');
+}
+
+{
+	my $id = new_row();
+	my ($first, $second) = map { loser(2, $id) } 1, 2;
+	begin($_, locked($id, 'SHARE')) for $first, $second;
+	$first->send(add($id));
+	$c->wait_until_waits($first, "wait_event_type = 'Lock'");
+	is($second->state(add($id)), '40001', 'two that share a row and change it are a circle');
+	is($first->received_state . $first->state('COMMIT'), '', 'the first commits');
+}
+
+# --- F7: modes
+
+{
+	my $id = new_row();
+	my ($writer, @sharers) = map { loser($_, $id) } 1 .. 3;
+	begin($_, locked($id, 'SHARE'), add(new_row())) for @sharers;
+	my $unfenced = begin($c->session(1), locked($id, 'SHARE NOWAIT'), add(new_row()));
+	is($unfenced->state('COMMIT'), '', 'FOR SHARE waits for no other FOR SHARE');
+	ok(waits($writer, add($id)), 'a change waits');
+	is($sharers[0]->state('COMMIT'), '', 'for the one');
+	ok($writer->is_busy(0.2), 'and the other');
+	is($sharers[1]->state('COMMIT') . $writer->received_state, '', 'then it commits');
+}
+
+{
+	my $id = new_row();
+	my ($parent, $child) = map { loser($_, $id) } 2, 3;
+	begin($parent, locked($id, 'UPDATE'), add($id));
+	$child->query('BEGIN');
+	ok(waits($child, "INSERT INTO child VALUES ($id)"), 'a foreign key waits for FOR UPDATE');
+	my $unfenced = $c->session(1);
+	ok(waits($unfenced, "INSERT INTO child VALUES ($id)"), 'in COMMIT, if it has not lost before');
+	is($parent->state('COMMIT') . $child->received_state, '', 'which commits');
+	is($unfenced->received_state, '40001', 'to the cost of that one');
+	$parent = loser(2, $id);
+	ok(waits($parent, "DELETE FROM t WHERE id = $id"), 'DELETE waits for a foreign key');
+	is($child->state('COMMIT'), '', 'which updates of the row have not disturbed');
+	is($parent->received_state, '23503', 'and finds its row, as on one server');
+}
+
+{
+	my $id = new_row();
+	my ($first, $second, $third) = map { loser($_, $id) } 2, 3, 1;
+	begin($_, locked($id, 'SHARE')) for $first, $second;
+	ok(waits($first, add($id)), 'who shares a row waits for the others to change it');
+	$second->query(add($id));
+	is($first->received_state . $first->state('COMMIT'), '', 'of two that do, the first commits');
+	is($second->state('COMMIT'), '40001', 'the second fails');
+	begin($second, locked($id, 'SHARE'));
+	ok(waits($third, locked($id, 'SHARE')), 'its repetition shares with no other node');
+	is($second->state(add($id)) . $second->state('COMMIT') . $third->received_state, '', 'and commits');
 }
 
 # --- when a row is contended
@@ -279,23 +357,37 @@ sub is_contended
 	$c->query(2, add($id)) for 1 .. 4;
 	$c->sync;
 	ok(!is_contended($id), 'no more when fences were needless');
+
+	# H4
+	$id = new_row();
+	lose($c->session(2), $id) for 1, 2;
+	my $child = begin($c->session(2), "INSERT INTO child VALUES ($id)");
+	is($c->session(1, setup => ['SET multimaster.row_fence_timeout = 0'])->state("DELETE FROM t WHERE id = $id"), '',
+		'nor for foreign keys, when only updates have lost');
 }
 
 # --- under load: a slow transaction gets its turn against quick ones
 
+# Of ten slow transactions
+sub most_attempts
 {
-	my $id = new_row();
-	my $quick = MtmSmall->new($c, add($id) . ' -- %d');
+	my ($sql) = @_;
 	my $slow = $c->session(2);
 	my $most = 0;
 	for (1 .. 10)
 	{
 		my $attempts = 1;
-		$attempts++ while $attempts < 20 && $slow->state('DO $$ BEGIN ' . add($id, 1000000) . '; PERFORM pg_sleep(0.05); END $$') ne '';
+		$attempts++ while $attempts < 20 && $slow->state("DO \$\$ BEGIN $sql; PERFORM pg_sleep(0.05); END \$\$") ne '';
 		$most = $attempts if $attempts > $most;
 		sleep 0.1;
 	}
-	cmp_ok($most, '<=', 3, 'at its third attempt at the latest');
+	return $most;
+}
+
+{
+	my $id = new_row();
+	my $quick = MtmSmall->new($c, add($id) . ' -- %d');
+	cmp_ok(most_attempts(add($id, 1000000)), '<=', 3, 'at its third attempt at the latest');
 	my $sum = 10 * 1000000;
 	for my $r ($quick->stop)
 	{
@@ -303,6 +395,17 @@ sub is_contended
 		$sum += $r->{commits};
 	}
 	is(value($id), $sum, 'each commit counts once');
+}
+
+for my $case ([ 'FOR UPDATE', 'a foreign key' ], [ 'a foreign key', 'FOR UPDATE' ], [ 'a change of the key', 'a foreign key' ])
+{
+	my $id = new_row();
+	my %sql = ('FOR UPDATE' => "UPDATE t SET v = v + 1 WHERE id = (SELECT id FROM t WHERE id = $id FOR UPDATE)",
+		'a change of the key' => "UPDATE t SET code = coalesce(code, 0) + 1 WHERE id = $id",
+		'a foreign key' => "INSERT INTO child VALUES ($id)");
+	my $quick = MtmSmall->new($c, "$sql{ $case->[1] } -- %d");
+	cmp_ok(most_attempts($sql{ $case->[0] }), '<=', 4, "so does $case->[0] against $case->[1]");
+	$quick->stop;
 }
 
 $c->is_identical('all nodes');

@@ -126,6 +126,7 @@ test_versions(void **state)
 	assert_int_equal(wire_version_of(10508), 4);
 	assert_false(wire_knows(3, WIRE_ROW_FENCE));
 	assert_true(wire_knows(4, WIRE_ROW_FENCE));
+	assert_int_equal(wire_version_of(10509), 5);
 	/* a new version of messages comes with a new release, and a line in releases[] */
 	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
 	assert_int_equal(wire_version_of(990000), WIRE_VERSION);

@@ -15,7 +15,7 @@
 
 /* A holder's requests have its number as their ctx: only the newest answer counts */
 static void
-ask_for(struct cluster *c, uint8_t id, uint64_t holder, const uint64_t *keys, unsigned n)
+ask_for(struct cluster *c, uint8_t id, uint64_t holder, uint8_t mode, const uint64_t *keys, unsigned n)
 {
 	struct notes *answers = &c->member[id].fences;
 
@@ -24,13 +24,14 @@ ask_for(struct cluster *c, uint8_t id, uint64_t holder, const uint64_t *keys, un
 		if (answers->note[i].ticket == holder)
 			answers->note[i].ticket = UINT64_MAX;
 	}
-	order_row_fence(c->member[id].order, holder, holder, keys, n, TIMEOUT_MS, c->now_ms);
+	order_row_fence(c->member[id].order, holder, holder, keys, n, mode, TIMEOUT_MS, c->now_ms);
 	settle(c);
 }
 
-#define ask(c, id, holder, ...) \
-	ask_for(c, id, holder, (uint64_t[]) {__VA_ARGS__}, sizeof((uint64_t[]) {__VA_ARGS__}) / sizeof(uint64_t))
-#define give_up(c, id, holder) ask_for(c, id, holder, NULL, 0)
+#define ask_in(c, id, holder, mode, ...) \
+	ask_for(c, id, holder, mode, (uint64_t[]) {__VA_ARGS__}, sizeof((uint64_t[]) {__VA_ARGS__}) / sizeof(uint64_t))
+#define ask(c, id, holder, ...) ask_in(c, id, holder, CERT_NO_KEY_UPDATE, __VA_ARGS__)
+#define give_up(c, id, holder) ask_for(c, id, holder, 0, NULL, 0)
 
 static const struct note *
 answer_to(struct cluster *c, uint8_t id, uint64_t holder)
@@ -77,12 +78,14 @@ run(struct member *m, const struct txn *t)
 }
 
 static void
-update(struct cluster *c, uint8_t id, uint64_t number, uint64_t key)
+commit_key(struct cluster *c, uint8_t id, uint64_t number, uint64_t key, uint8_t mode)
 {
-	struct txn	t = change_of(&c->member[id], number, key, CERT_NO_KEY_UPDATE);
+	struct txn	t = change_of(&c->member[id], number, key, mode);
 
 	run(&c->member[id], &t);
 }
+
+#define update(c, id, number, key) commit_key(c, id, number, key, CERT_NO_KEY_UPDATE)
 
 static void
 assert_told_to_wait(struct cluster *c, uint8_t id, uint64_t number)
@@ -180,7 +183,7 @@ test_next_in_line_is_heeded(void **state)
 
 	ask(c, 1, 1, ROW);
 	ask(c, 2, 1, ROW);
-	order_row_fence(c->member[1].order, 1, 1, NULL, 0, 0, c->now_ms);
+	order_row_fence(c->member[1].order, 1, 1, NULL, 0, 0, 0, c->now_ms);
 	assert_int_equal(order_next_due(c->member[1].order), c->now_ms);
 	run(&c->member[1], &t);
 	assert_told_to_wait(c, 1, 9);
@@ -251,7 +254,7 @@ test_timeouts(void **state)
 	uint64_t	key = ROW;
 
 	ask(c, 2, 5, ROW);
-	order_row_fence(c->member[1].order, 5, 5, &key, 1, TIMEOUT_MS / 2, c->now_ms);
+	order_row_fence(c->member[1].order, 5, 5, &key, 1, CERT_NO_KEY_UPDATE, TIMEOUT_MS / 2, c->now_ms);
 	pass(c, 100);
 	ask(c, 3, 5, ROW);
 	pass(c, TIMEOUT_MS - 110);
@@ -372,18 +375,44 @@ test_let_through(void **state)
 	cluster_free(c);
 }
 
-static void
-test_earlier_release(void **state)
+static struct cluster *
+with_third_of_release(uint32_t release)
 {
 	struct cluster *c = cluster_start();
 	uint64_t	applied = order_decided_index(c->member[3].order);
 
 	isolate(c, 3);
 	stop_member(c, 3);
-	c->member[3].release = 10507;
+	c->member[3].release = release;
 	start_member(c, 3, applied);
 	heal(c);
 	pass(c, 200);
+	return c;
+}
+
+static void
+test_release_without_modes(void **state)
+{
+	struct cluster *c = with_third_of_release(10508);
+
+	ask_in(c, 2, 5, CERT_UPDATE, ROW);
+	commit_key(c, 3, 1, ROW, CERT_KEY_SHARE);
+	assert_committed(c, &c->member[3], 1);
+	commit_key(c, 3, 2, ROW, CERT_SHARE);
+	assert_told_to_wait(c, 3, 2);
+
+	make_leader(c, 3);
+	ask_in(c, 1, 5, CERT_SHARE, ROW);
+	ask_in(c, 2, 5, CERT_SHARE, ROW);
+	assert_is(c, 1, 5, "granted");
+	assert_is(c, 2, 5, "in line");
+	cluster_free(c);
+}
+
+static void
+test_earlier_release(void **state)
+{
+	struct cluster *c = with_third_of_release(10507);
 
 	ask(c, 2, 5, ROW);
 	assert_is(c, 2, 5, "granted");
@@ -416,6 +445,158 @@ test_room(void **state)
 	cluster_free(c);
 }
 
+/* R2: PostgreSQL's matrix, for fences, for entries, and for the index in the answer */
+static void
+test_modes(void **state)
+{
+	static const char *const matrix[] = {"---c", "--cc", "-ccc", "cccc"};
+
+	for (unsigned pair = 0; pair < 16; pair++)
+	{
+		const uint8_t held = pair / 4;
+		const uint8_t wanted = pair % 4;
+		const bool	conflict = matrix[held][wanted] == 'c';
+		struct cluster *c = cluster_start();
+
+		c->old_seen = true;
+		pass(c, 200);
+		ask_in(c, 2, 5, held, ROW);
+		commit_key(c, 3, 1, ROW, wanted);
+		if (conflict)
+			assert_told_to_wait(c, 3, 1);
+		else
+			assert_committed(c, &c->member[3], 1);
+		ask_in(c, 3, 5, wanted, ROW);
+		assert_is(c, 3, 5, conflict ? "in line" : "granted");
+		commit_key(c, 2, 5, ROW, held);
+		ask_in(c, 3, 5, wanted, ROW);
+		assert_int_equal(answer_to(c, 3, 5)->index == assert_committed(c, &c->member[2], 5), conflict);
+		cluster_free(c);
+	}
+}
+
+static void
+test_nobody_starves(void **state)
+{
+	struct cluster *c = cluster_start();
+
+	ask_in(c, 1, 1, CERT_SHARE, ROW);
+	ask_in(c, 2, 1, CERT_SHARE, ROW);
+	ask(c, 3, 1, ROW);
+	ask_in(c, 1, 2, CERT_SHARE, ROW);
+	ask_in(c, 2, 2, CERT_SHARE, ROW);
+	/* who may pass the writer takes nobody with him */
+	ask_in(c, 1, 3, CERT_KEY_SHARE, ROW);
+	assert_is(c, 1, 3, "granted");
+	assert_is(c, 1, 2, "in line");
+	give_up(c, 1, 1);
+	assert_is(c, 3, 1, "in line");
+	give_up(c, 2, 1);
+	assert_is(c, 3, 1, "granted");
+	ask(c, 3, 2, ROW);
+	give_up(c, 3, 1);
+	assert_is(c, 1, 2, "granted");
+	assert_is(c, 2, 2, "granted");
+	assert_is(c, 3, 2, "in line");
+	cluster_free(c);
+}
+
+static void
+test_upgrades(void **state)
+{
+	struct cluster *c = cluster_start();
+
+	ask_in(c, 1, 1, CERT_SHARE, ROW);
+	ask_in(c, 2, 1, CERT_SHARE, ROW);
+	ask(c, 3, 1, ROW);
+	ask(c, 1, 1, ROW, ROW);
+	assert_is(c, 1, 1, "in line");
+	ask(c, 2, 1, ROW, ROW);
+	assert_is(c, 2, 1, "deadlock");
+	give_up(c, 2, 1);
+	assert_is(c, 1, 1, "granted");
+	assert_is(c, 3, 1, "in line");
+	update(c, 1, 1, ROW);
+	assert_is(c, 3, 1, "granted");
+	cluster_free(c);
+}
+
+#define SESSIONS	9
+#define LOCKS		3
+
+/* A transaction that asks for LOCKS fences, one after the other */
+struct session
+{
+	unsigned	n;				/* asked for */
+	uint64_t	key[LOCKS];
+	uint8_t		mode[LOCKS];
+};
+
+#define member_of(session) ((uint8_t) (1 + (session) % 3))
+
+static unsigned
+granted_to(struct cluster *c, const struct session *all, unsigned s)
+{
+	const struct note *answer = answer_to(c, member_of(s), s);
+
+	return all[s].n == 0 || (answer != NULL && answer->ok) ? all[s].n : all[s].n - 1;
+}
+
+static void
+assert_no_conflict(struct cluster *c, const struct session *all, unsigned a, unsigned b)
+{
+	for (unsigned i = 0; member_of(a) != member_of(b) && i < granted_to(c, all, a); i++)
+	{
+		for (unsigned j = 0; j < granted_to(c, all, b); j++)
+			assert_false(all[a].key[i] == all[b].key[j] && cert_modes_conflict(all[a].mode[i], all[b].mode[j]));
+	}
+}
+
+static void
+take_step(struct cluster *c, struct session *all, unsigned s, unsigned choice)
+{
+	struct session *me = &all[s];
+
+	if (me->n > 0 && answer_to(c, member_of(s), s) == NULL)
+		return;
+	if (me->n == LOCKS || granted_to(c, all, s) < me->n)
+		me->n = 0;
+	else
+	{
+		me->key[me->n] = ROW + choice / 4 % 3;
+		me->mode[me->n++] = choice % 4;
+	}
+	ask_for(c, member_of(s), s, choice % 4, me->key, me->n);
+	for (unsigned pair = 0; pair < SESSIONS * SESSIONS; pair++)
+		assert_no_conflict(c, all, pair / SESSIONS, pair % SESSIONS);
+}
+
+/* R2, R4.  No time passes: a circle that is missed would stay */
+static void
+test_random_transactions_end(void **state)
+{
+	uint32_t	random = 1;
+
+	for (int round = 0; round < 300; round++)
+	{
+		struct cluster *c = cluster_start();
+		struct session all[SESSIONS] = {0};
+
+		for (int step = 0; step < 1500; step++)
+		{
+			unsigned	s;
+
+			random = random * 1103515245 + 12345;
+			s = (random >> 8) % SESSIONS;
+			if (step < 200 || all[s].n > 0)
+				take_step(c, all, s, random >> 20);
+		}
+		for (unsigned s = 0; s < SESSIONS; s++)
+			assert_int_equal(all[s].n, 0);
+		cluster_free(c);
+	}
+}
+
 int
 main(void)
 {
@@ -430,7 +611,12 @@ main(void)
 		cmocka_unit_test(test_deadlocks),
 		cmocka_unit_test(test_let_through),
 		cmocka_unit_test(test_earlier_release),
+		cmocka_unit_test(test_release_without_modes),
 		cmocka_unit_test(test_room),
+		cmocka_unit_test(test_modes),
+		cmocka_unit_test(test_nobody_starves),
+		cmocka_unit_test(test_upgrades),
+		cmocka_unit_test(test_random_transactions_end),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -462,6 +462,7 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 		case WIRE_ROW_FENCE:
 			assert_true(a->u.fence.term == b->u.fence.term && a->u.fence.ctx == b->u.fence.ctx);
 			assert_true(a->u.fence.holder == b->u.fence.holder);
+			assert_int_equal(a->u.fence.mode, b->u.fence.mode);
 			assert_int_equal(a->u.fence.timeout_ms, b->u.fence.timeout_ms);
 			assert_int_equal(a->u.fence.n_keys, b->u.fence.n_keys);
 			for (uint32_t i = 0; i < a->u.fence.n_keys; i++)
@@ -659,6 +660,15 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(24 + 22, 0x80);
 	REFUSED_WITH(24 + 24 + 8, 0);	/* reason */
 	REFUSED_WITH(24 + 24 + 8, WIRE_REJECT_FENCED + 1);
+
+	memset(&m, 0, sizeof(m));
+	m.version = 5;
+	m.type = WIRE_ROW_FENCE;
+	len = encode_msg(&m, buf, sizeof(buf));
+	REFUSED_WITH(24 + 32, CERT_UPDATE + 1);
+	REFUSED_WITH(2, 4);			/* that version has no mode */
+	m.u.fence.mode = CERT_UPDATE + 1;
+	assert_int_equal(wire_msg_encode(&m, buf, sizeof(buf)), 0);
 
 	memset(&m, 0, sizeof(m));
 	m.version = 2;

@@ -1,4 +1,5 @@
 # A node of a release without fences around rows is never told to wait for one, nor asked for one.
+# One whose fences have no modes takes turns with the others.
 
 use strict;
 use warnings;
@@ -13,7 +14,7 @@ plan skip_all => why_not() if why_not();
 
 my $c = MtmRelease->of('1.5')->cluster;
 
-$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)');
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0), (4, 0)');
 for my $node (1, 2)
 {
 	$c->stop($node);
@@ -26,7 +27,7 @@ sub add { my ($id) = @_; return "UPDATE t SET v = v + 1 WHERE id = $id"; }
 # An open transaction on node 2 that has lost twice over the row, and so has asked for its fence
 sub holder
 {
-	my ($id) = @_;
+	my ($id, @sql) = @_;
 	my $s = $c->session(2);
 	for (1, 2)
 	{
@@ -36,7 +37,7 @@ sub holder
 		$s->state('COMMIT') eq '40001' or die "node 2 has not lost\n";
 	}
 	$c->sync;
-	$s->query($_) for 'BEGIN', "SET LOCAL multimaster.row_fence_timeout = '10min'", add($id);
+	$s->query($_) for 'BEGIN', "SET LOCAL multimaster.row_fence_timeout = '10min'", @sql ? @sql : add($id);
 	return $s;
 }
 
@@ -53,6 +54,23 @@ $s = holder(2);
 is(impatient()->state(add(2)), '', 'with an old leader nobody waits');
 is($s->state('COMMIT'), '40001', 'and the first to commit wins');
 
-unlike($c->log(3), qr/dropped a message/, 'the old node has got nothing that it does not know');
+$c->stop(3);
+MtmRelease->of('1.5.8', '13215f4eb77e44a2fbb8b1e2b17c8d22d5358975')->start($c, 3);
+$c->wait_online(60) or die "node 3 is not online with release 1.5.8\n";
+
+for my $case ([ 1, 3, 'new' ], [ 3, 4, 'old' ])
+{
+	my ($leader, $id, $which) = @$case;
+	$c->set_leader($leader);
+	$s = holder($id, "SELECT FROM t WHERE id = $id FOR SHARE");
+	my $old = $c->session(3);
+	$old->query("SET multimaster.row_fence_timeout = '10min'");
+	$old->send(add($id));
+	ok($old->is_busy(0.5), "$which leader: a node without modes waits for FOR SHARE");
+	is($s->state(add($id)) . $s->state('COMMIT'), '', 'whose transaction changes the row, and commits');
+	is($old->received_state, '40001', 'then the other fails');
+}
+
+unlike($c->log(3), qr/dropped a (?:malformed )?message/, 'the old node has got nothing that it does not know');
 $c->is_identical('all nodes');
 done_testing;

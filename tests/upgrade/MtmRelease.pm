@@ -125,10 +125,12 @@ sub _install
 		__PACKAGE__;
 }
 
+# One that brought no new SQL objects has no line in "releases", and needs its commit
 sub of
 {
-	my ($class, $version) = @_;
-	my ($release) = grep { $_->[0] eq $version } _all_commits() or die "there is no release $version\n";
+	my ($class, $version, $commit) = @_;
+	my ($release) = defined $commit ? [ $version, $commit ] : grep { $_->[0] eq $version } _all_commits()
+		or die "there is no release $version\n";
 	return $installed{$version} //= _install($version, _build(@$release), _installed());
 }
 

@@ -229,7 +229,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);
 	mtm_reads_subtransaction(event);
-	mtm_row_fence_subtransaction(event);
+	mtm_row_fence_subtransaction(event, subid);
 }
 
 static pg_attribute_hot void

@@ -590,7 +590,7 @@ note_contention(MtmTable *table)
 	uint64		key;
 
 	if (mtm_identity_hash(rel, table->old_slot, &key))
-		mtm_contention_raise(rel->relid, key);
+		mtm_contention_raise(rel->relid, key, CERT_NO_KEY_UPDATE);
 	mtm_text_settings_end(settings);
 	MemoryContextSwitchTo(old);
 }

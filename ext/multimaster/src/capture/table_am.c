@@ -142,7 +142,7 @@ fetch_old(Relation relation, const MtmRelation *rel, ItemPointer tid)
 
 /* Before the row at tid is locked: if other nodes keep writing it, wait for our turn */
 static void
-before_lock(Relation relation, const MtmRelation *rel, ItemPointer tid)
+before_lock(Relation relation, const MtmRelation *rel, ItemPointer tid, LockTupleMode mode)
 {
 	MemoryContext old;
 	MemoryContext context;
@@ -158,14 +158,14 @@ before_lock(Relation relation, const MtmRelation *rel, ItemPointer tid)
 	found = heap.tuple_fetch_row_version(relation, tid, SnapshotAny, row) && mtm_identity_hash(rel, row, &key);
 	ExecDropSingleTupleTableSlot(row);
 	end_record(context, old, settings);
-	/* with its lock, we would wait behind nodes that wait for sessions that wait for us */
-	if (found && !mtm_key_set_has(key, CERT_SHARE))
-		mtm_row_fence(rel->relid, key);
+	if (found && !mtm_key_set_has(key, mode))
+		mtm_row_fence(rel->relid, key, mode, mtm_key_set_has(key, CERT_SHARE));
 }
 
 static void
 after_lock(TM_Result result)
 {
+	mtm_row_locks_tried(result == TM_Ok);
 	if (result == TM_Updated && IsolationUsesXactSnapshot())
 		mtm_row_fence_outdated();
 }
@@ -278,7 +278,7 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 	TM_Result	result;
 
 	if (rel != NULL && wait)
-		before_lock(relation, rel, tid);
+		before_lock(relation, rel, tid, LockTupleExclusive);
 	counted = mtm_unseen_before(relation);
 	result = heap.tuple_delete(relation, tid, cid, snapshot, crosscheck, wait, tmfd,
 							   changingPart);
@@ -401,8 +401,9 @@ wrapped_tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, 
 	uint64		counted;
 	TM_Result	result;
 
+	/* whether a key changes is not known yet: row_fence.c, F7 */
 	if (rel != NULL && wait)
-		before_lock(relation, rel, otid);
+		before_lock(relation, rel, otid, LockTupleNoKeyExclusive);
 	counted = mtm_unseen_before(relation);
 	result = heap.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd,
 							   lockmode, update_indexes);
@@ -435,8 +436,8 @@ wrapped_tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleT
 	MtmRelation *rel = with_certified_locks(relation);
 	TM_Result	result;
 
-	if (rel != NULL && mode != LockTupleKeyShare && wait_policy == LockWaitBlock)
-		before_lock(relation, rel, tid);
+	if (rel != NULL && wait_policy == LockWaitBlock)
+		before_lock(relation, rel, tid, mode);
 	result = heap.tuple_lock(relation, tid, snapshot, slot, cid, mode, wait_policy, flags, tmfd);
 	after_lock(result);
 	/* as it is after the wait */

@@ -118,8 +118,21 @@ current_txid(void)
 	return (struct wire_txid) {.origin = mtm_my_id(),.epoch = current.epoch,.number = current.number};
 }
 
+static uint8
+strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash)
+{
+	uint8		mode = CERT_KEY_SHARE;
+
+	for (unsigned i = 0; i < n_keys; i++)
+	{
+		if (keys[i].hash == hash)
+			mode = Max(mode, keys[i].mode);
+	}
+	return mode;
+}
+
 static void
-raise_serialization_failure(const MtmTxnSlot *slot)
+raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys, unsigned n_keys)
 {
 	Oid			relid = InvalidOid;
 
@@ -156,8 +169,7 @@ raise_serialization_failure(const MtmTxnSlot *slot)
 				 errdetail("A transaction of node %d is changing the definition of a table that was written.",
 						   (int) slot->reject_index),
 				 errhint("The transaction might succeed if retried.")));
-	mtm_contention_raise(relid, slot->reject_hash);
-	mtm_contention_session_lost();
+	mtm_row_fence_rejected(relid, slot->reject_hash, strongest_mode(keys, n_keys, slot->reject_hash));
 	if (OidIsValid(relid) && get_rel_name(relid) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
@@ -521,7 +533,7 @@ mtm_commit_order(void)
 		mtm_truth_end();
 		mtm_overlap_let_pass();
 		if (verdict == MTM_TXN_REJECTED)
-			raise_serialization_failure(mtm_my_slot());
+			raise_serialization_failure(mtm_my_slot(), keys, n_keys);
 		if (verdict == MTM_TXN_REFUSED)
 			mtm_require_writable();	/* it may have come back in this moment */
 		CHECK_FOR_INTERRUPTS();
@@ -530,7 +542,7 @@ mtm_commit_order(void)
 		{
 			/* the other node's transaction is likely to need our lock */
 			mtm_txn_open(current.number, attempt);
-			mtm_row_fence_in_commit(mtm_writeset_key_relation(key), key);
+			mtm_row_fence_in_commit(mtm_writeset_key_relation(key), key, strongest_mode(keys, n_keys, key));
 			/* other nodes would take the wait for their own lag */
 			now = GetCurrentTimestamp();
 		}

@@ -80,7 +80,7 @@ ask(const uint64 *wanted, int n)
 {
 	asked = (n > 0);
 	asked_at = GetCurrentTimestamp();
-	mtm_fence_ask(MTM_FENCE_TABLES, wanted, n, mtm_ddl_fence_timeout);
+	mtm_fence_ask(MTM_FENCE_TABLES, wanted, NULL, n, mtm_ddl_fence_timeout);
 }
 
 /* false: refused, or no answer */

@@ -13,6 +13,8 @@
  * H2. Points count for REMEMBER_MS after the last one was given.  A session that has lost twice
  *	   in a row heeds every row that is known, however long its transactions take.
  * H3. Where no row of a table is contended, a change of it reads one word here, without a lock.
+ * H4. KEY SHARE has points of its own: checks of foreign keys do not conflict with the updates
+ *	   that make most rows contended.
  *
  *-------------------------------------------------------------------------
  */
@@ -52,6 +54,13 @@ static Contention *shared = NULL;
 
 /* H2: transactions of this session since the last that was committed */
 static int	lost = 0;
+
+/* H4 */
+static uint64
+key_in_mode(uint64 key, uint8 mode)
+{
+	return mode == CERT_KEY_SHARE ? key + 1 : key;
+}
 
 static Row *
 set_of(uint64 key)
@@ -98,15 +107,15 @@ enter(uint64 key, TimestampTz now)
 }
 
 void
-mtm_contention_raise(Oid relid, uint64 key)
+mtm_contention_raise(Oid relid, uint64 key, uint8 mode)
 {
 	TimestampTz now = GetCurrentTimestamp();
 	Row		   *row;
 
 	SpinLockAcquire(&shared->mutex);
-	row = find(key);
+	row = find(key_in_mode(key, mode));
 	if (row == NULL)
-		row = enter(key, now);
+		row = enter(key_in_mode(key, mode), now);
 	row->points = Min(points_of(row, now) + CONFLICT_POINTS, MOST_POINTS);
 	row->until = TimestampTzPlusMilliseconds(now, REMEMBER_MS);
 	if (row->points > CONFLICT_POINTS)
@@ -115,12 +124,12 @@ mtm_contention_raise(Oid relid, uint64 key)
 }
 
 void
-mtm_contention_lower(uint64 key)
+mtm_contention_lower(uint64 key, uint8 mode)
 {
 	Row		   *row;
 
 	SpinLockAcquire(&shared->mutex);
-	row = find(key);
+	row = find(key_in_mode(key, mode));
 	if (row != NULL && row->points > 0)
 		row->points--;
 	SpinLockRelease(&shared->mutex);
@@ -134,14 +143,17 @@ mtm_contention_in_table(Oid relid)
 }
 
 bool
-mtm_contention_of_row(uint64 key)
+mtm_contention_of_row(uint64 key, uint8 mode)
 {
 	TimestampTz began = GetCurrentTransactionStartTimestamp();
 	const Row  *row;
 	bool		contended;
 
 	SpinLockAcquire(&shared->mutex);
-	row = find(key);
+	row = find(key_in_mode(key, mode));
+	/* the applier does not know in which mode its victim had the row */
+	if (row == NULL && lost >= 2)
+		row = find(key);
 	contended = row != NULL && (lost >= 2 || points_of(row, began) > CONFLICT_POINTS);
 	SpinLockRelease(&shared->mutex);
 	return contended;

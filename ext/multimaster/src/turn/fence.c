@@ -32,7 +32,7 @@
 
 StaticAssertDecl(MTM_PROCNO_BITS == WIRE_HOLDER_BITS, "the leader finds a transaction's holder in its number");
 
-/* All fields: mutex of the area.  state and n_keys may be read without, to pass a slot over. */
+/* All fields: mutex of the area.  state may be read without, to pass a slot over. */
 typedef struct FenceSlot
 {
 	MtmFenceState state;
@@ -41,6 +41,7 @@ typedef struct FenceSlot
 	uint32		timeout_ms;
 	uint64		index;			/* GRANTED */
 	uint64		key[WIRE_MAX_FENCE_KEYS];
+	uint8		mode[WIRE_MAX_FENCE_KEYS];	/* of rows */
 } FenceSlot;
 
 typedef struct FenceArea
@@ -77,7 +78,8 @@ serve(struct order *order, uint64 now_ms, bool stopped, MtmFenceKind kind, int p
 	else
 	{
 		mtm_group_note_contention();
-		order_row_fence(order, procno, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
+		order_row_fence(order, procno, request.ctx, request.key, request.n_keys,
+						request.mode[Max(request.n_keys - 1, 0)], request.timeout_ms, now_ms);
 	}
 }
 
@@ -120,7 +122,7 @@ mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 /* ---- the backend ---- */
 
 void
-mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, int n, int timeout_ms)
+mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms)
 {
 	FenceSlot  *slot = &shared->slot[mtm_my_procno][kind];
 
@@ -131,6 +133,8 @@ mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, int n, int timeout_ms)
 	slot->timeout_ms = timeout_ms;
 	if (n > 0)
 		memcpy(slot->key, keys, n * sizeof(uint64));
+	if (modes != NULL)
+		memcpy(slot->mode, modes, n);
 	SpinLockRelease(&shared->mutex);
 	(void) pg_atomic_fetch_or_u32(&shared->asked, 1 << kind);
 	mtm_wake_worker();
@@ -160,19 +164,16 @@ mtm_fence_state(MtmFenceKind kind, uint64 *index)
 	return state;
 }
 
-int
-mtm_fence_rows_of(int procno, int least, uint64 *keys)
+void
+mtm_fence_rows_of(int procno, MtmRowModes *rows)
 {
 	const FenceSlot *slot = &shared->slot[procno][MTM_FENCE_ROWS];
-	int			n;
 
-	if (slot->n_keys < least)
-		return 0;
 	SpinLockAcquire(&shared->mutex);
-	n = slot->n_keys;
-	memcpy(keys, slot->key, n * sizeof(uint64));
+	rows->n = slot->n_keys;
+	memcpy(rows->key, slot->key, rows->n * sizeof(uint64));
+	memcpy(rows->mode, slot->mode, rows->n);
 	SpinLockRelease(&shared->mutex);
-	return n >= least ? n : 0;
 }
 
 void

@@ -18,12 +18,17 @@
  *	   state OPEN: the transaction can be cancelled, and doomed.
  * F3. Who has waited in vain gives up all that he has, and no later statement of that
  *	   transaction waits.
- * F4. Who would close a circle of waits for fenced rows fails at once, with 40001.  The leader
- *	   sees those between nodes, the session those of its own node: PostgreSQL would find them,
- *	   but all nodes would wait for deadlock_timeout.
+ * F4. Who would close a circle of locks of fenced rows on this node fails at once, with 40001
+ *	   (row_locks.c).  The leader sees circles of fences.  Who would close one of those fails if
+ *	   it has locked all of its rows exclusively; else there may be no conflict, and it has
+ *	   waited in vain.
  * F5. A circle may also pass through both the line and a lock.  So a session in line has waited
  *	   in vain when it holds up one that keeps other nodes from a row that it does not itself.
+ *	   In COMMIT it fails then, with 40001.
  * F6. The entry of a transaction ends its fences.  If there is none, the session does.
+ * F7. A fence has the mode of its lock, so those who do not conflict neither wait for each other
+ *	   nor keep the row contended.  Where that mode has proved too weak, the repetition asks for
+ *	   the stronger one at its first lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -40,16 +45,13 @@
 #include "../node/node.h"
 #include "turn.h"
 
-/* F4: rows that are followed; PostgreSQL finds a circle that this misses */
-#define MOST_FOLLOWED	32
 /* F5: between two looks */
 #define LOOK_MS			5
 
 static int	row_fence_timeout;	/* ms */
 
 /* What this transaction has, in the order in which it came to them */
-static uint64 keys[WIRE_MAX_FENCE_KEYS];
-static int	n_keys = 0;
+static MtmRowModes fences;
 /* The last of them is only asked for; so it stays when an error ends the wait */
 static bool in_line = false;
 
@@ -59,9 +61,24 @@ static bool waited_in_vain = false;
 static TimestampTz commit_deadline = 0;
 
 /* What a transaction had when its snapshot proved too old, and until when it may be repeated */
-static uint64 again[WIRE_MAX_FENCE_KEYS];
-static int	n_again = 0;
+static MtmRowModes again;
 static TimestampTz again_until;
+
+/* F7: for the next fence of that row, unless a transaction gets into the log first */
+typedef struct Needed
+{
+	uint64		key;
+	uint8		mode;
+} Needed;
+
+static Needed needed;
+
+typedef enum Failure
+{
+	TIME_IS_OVER,
+	CIRCLE_OF_NODES,
+	CIRCLE_ON_THIS_NODE
+} Failure;
 
 typedef enum Moment
 {
@@ -70,31 +87,21 @@ typedef enum Moment
 	IN_COMMIT
 } Moment;
 
-static bool
-is_among(uint64 key, const uint64 *list, int n)
-{
-	for (int i = 0; i < n; i++)
-	{
-		if (list[i] == key)
-			return true;
-	}
-	return false;
-}
-
 static void
 give_up(void)
 {
-	if (n_keys > 0)
-		mtm_fence_ask(MTM_FENCE_ROWS, NULL, 0, 0);
-	n_keys = 0;
+	if (fences.n > 0)
+		mtm_fence_ask(MTM_FENCE_ROWS, NULL, NULL, 0, 0);
+	fences.n = 0;
 	in_line = false;
 }
 
 static void
-raise_conflict(Oid relid, bool deadlock)
+raise_conflict(Oid relid, Failure failure)
 {
 	const char *table = get_rel_name(relid);
 
+	give_up();
 	mtm_count_abort(MTM_ABORT_CERTIFICATION);
 	mtm_count_conflict(relid, MTM_ABORT_CERTIFICATION);
 	mtm_contention_session_lost();
@@ -102,40 +109,29 @@ raise_conflict(Oid relid, bool deadlock)
 		table = "?";
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			 failure == CIRCLE_ON_THIS_NODE ?
+			 errmsg("could not serialize access due to concurrent update") :
 			 errmsg("could not serialize access due to concurrent update on another node"),
-			 deadlock ?
+			 failure != TIME_IS_OVER ?
 			 errdetail("To wait for its turn with a row of table \"%s\" might have put the transaction into a deadlock.", table) :
 			 errdetail("The transaction could not wait any longer for its turn with a row of table \"%s\".", table),
-			 deadlock ?
+			 failure != TIME_IS_OVER ?
 			 errhint("The transaction might succeed if retried.  Consider changing rows in the same order in all transactions.") :
 			 errhint("The transaction might succeed if retried.  Consider raising multimaster.row_fence_timeout.")));
 }
 
-/* ---- circles on this node ---- */
+/* ---- circles ---- */
 
-/* F4.  A session has locked all of its rows but the last, for which it may wait. */
+/* F4, in line */
 static bool
-closes_circle(void)
+has_locked_all_exclusively(void)
 {
-	uint64		wanted[MOST_FOLLOWED] = {keys[n_keys - 1]};
-	int			n_wanted = 1;
-
-	for (int w = 0; w < n_wanted; w++)
+	for (int i = 0; i < fences.n - 1; i++)
 	{
-		for (int procno = 0; procno < mtm_turn->n_slots; procno++)
-		{
-			uint64		its[WIRE_MAX_FENCE_KEYS];
-			int			n = procno == mtm_my_procno ? 0 : mtm_fence_rows_of(procno, 2, its);
-
-			if (n == 0 || !is_among(wanted[w], its, n - 1))
-				continue;
-			if (is_among(its[n - 1], keys, n_keys - 1))
-				return true;
-			if (n_wanted < MOST_FOLLOWED && !is_among(its[n - 1], wanted, n_wanted))
-				wanted[n_wanted++] = its[n - 1];
-		}
+		if (!mtm_row_locks_has(fences.key[i], Max(fences.mode[i], CERT_NO_KEY_UPDATE)))
+			return false;
 	}
-	return false;
+	return true;
 }
 
 /* F5 */
@@ -145,13 +141,15 @@ holds_up_other_fences(void)
 	for (int procno = 0; procno < mtm_turn->n_slots; procno++)
 	{
 		const volatile PGPROC *proc = &ProcGlobal->allProcs[procno];
-		uint64		its[WIRE_MAX_FENCE_KEYS];
-		int			n = proc->waitLock == NULL ? 0 : mtm_fence_rows_of(procno, 1, its);
+		MtmRowModes its;
 		int			i = 0;
 
-		while (i < n && is_among(its[i], keys, n_keys - 1))
+		if (proc->waitLock == NULL)
+			continue;
+		mtm_fence_rows_of(procno, &its);
+		while (i < its.n && mtm_row_modes_cover(&fences, fences.n - 1, its.key[i], its.mode[i]))
 			i++;
-		if (i < n && mtm_waits_for_me(proc->pid))
+		if (i < its.n && mtm_waits_for_me(proc->pid))
 			return true;
 	}
 	return false;
@@ -170,7 +168,7 @@ deadline_from_now(void)
 
 /* Returns GRANTED, DEADLOCK, or REFUSED for all else */
 static MtmFenceState
-wait_for_answer(uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
+wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
 {
 	TimestampTz look_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LOOK_MS);
 
@@ -188,94 +186,135 @@ wait_for_answer(uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
 		{
 			/* a statement may go on without; COMMIT would be told to wait again */
 			if (holds_up_other_fences())
-				return moment == IN_COMMIT ? MTM_FENCE_DEADLOCK : MTM_FENCE_REFUSED;
+			{
+				if (moment == IN_COMMIT)
+					raise_conflict(relid, CIRCLE_OF_NODES);
+				return MTM_FENCE_REFUSED;
+			}
 			look_at = TimestampTzPlusMilliseconds(now, LOOK_MS);
 		}
 		mtm_fence_nap(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)));
 	}
 }
 
-/* There is room for the key.  false: F3 */
-static bool
-get_fence(Oid relid, uint64 key, Moment moment, TimestampTz deadline)
+/* There is room for the key.  Returns as wait_for_answer(); unless GRANTED, F3 */
+static MtmFenceState
+get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline)
 {
 	const uint64 applied = mtm_turn_applied();
 	const uint64 term = mtm_shared->term;
 	MtmFenceState answer;
 	uint64		index = 0;
 
-	/* it may have no XID yet, and must hear of its end */
-	mtm_involved = true;
-	keys[n_keys++] = key;
+	mtm_row_modes_add(&fences, key, mode);
 	in_line = true;
-	/* first: of two that close a circle at once, one at least is to see it */
-	mtm_fence_ask(MTM_FENCE_ROWS, keys, n_keys, row_fence_timeout);
-	if (moment == BEFORE_LOCK && n_keys > 1 && closes_circle())
-		answer = MTM_FENCE_DEADLOCK;
-	else
-		answer = wait_for_answer(term, moment, deadline, &index);
+	mtm_fence_ask(MTM_FENCE_ROWS, fences.key, fences.mode, fences.n, row_fence_timeout);
+	answer = wait_for_answer(relid, term, moment, deadline, &index);
 	if (answer != MTM_FENCE_GRANTED)
 	{
+		/* nobody expects BEGIN to fail */
+		if (answer == MTM_FENCE_DEADLOCK && moment != BEFORE_SNAPSHOT && has_locked_all_exclusively())
+			raise_conflict(relid, CIRCLE_OF_NODES);
 		give_up();
-		/* nobody expects BEGIN to fail; and it has no lock that would keep the circle closed */
-		if (answer == MTM_FENCE_DEADLOCK && moment != BEFORE_SNAPSHOT)
-			raise_conflict(relid, true);
 		waited_in_vain = true;
-		return false;
+		return answer;
 	}
 	in_line = false;
 	if (index <= applied)
-		mtm_contention_lower(key);
+		mtm_contention_lower(key, mode);
 	else
 	{
-		mtm_contention_raise(relid, key);
+		mtm_contention_raise(relid, key, mode);
 		mtm_fence_wait_applied(index, term, deadline);
 	}
-	return true;
+	return answer;
 }
 
 pg_attribute_hot bool
 mtm_row_fence_is_likely(Oid relid)
 {
 	return mtm_contention_in_table(relid) && row_fence_timeout > 0 && !waited_in_vain &&
-		n_keys < WIRE_MAX_FENCE_KEYS && mtm_shared->node_state == ORDER_NODE_ONLINE;
+		fences.n < WIRE_MAX_FENCE_KEYS && mtm_shared->node_state == ORDER_NODE_ONLINE;
+}
+
+/* Without status_lock: F1 */
+static bool
+leader_knows_modes(void)
+{
+	return wire_version_of(mtm_shared->member[mtm_shared->leader].product_version) >= WIRE_FENCE_MODES_SINCE;
 }
 
 void
-mtm_row_fence(Oid relid, uint64 key)
+mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 {
-	if (!is_among(key, keys, n_keys) && mtm_contention_of_row(key))
-		(void) get_fence(relid, key, BEFORE_LOCK, deadline_from_now());
+	const bool	fenced = mtm_row_modes_cover(&fences, fences.n, key, CERT_KEY_SHARE);
+	uint8		asked = mode;
+
+	/* with its lock but no fence, we would wait behind nodes that wait for sessions that wait for us */
+	if (!fenced && (shared || !mtm_contention_of_row(key, mode)))
+		return;
+	if (!leader_knows_modes())
+	{
+		if (mode == CERT_KEY_SHARE)
+			return;
+		asked = CERT_NO_KEY_UPDATE;
+	}
+	else if (!fenced && needed.key == key)
+	{
+		asked = Max(mode, needed.mode);
+		needed = (Needed) {0};
+	}
+	else if (fenced && !mtm_row_modes_cover(&fences, fences.n, key, mode))
+		needed = (Needed) {key, mode};
+
+	/* it may have no XID yet, and must hear of its end */
+	mtm_involved = true;
+	if (!mtm_row_locks_want(key, mode))
+		raise_conflict(relid, CIRCLE_ON_THIS_NODE);
+	if (!mtm_row_modes_cover(&fences, fences.n, key, asked))
+		(void) get_fence(relid, key, asked, BEFORE_LOCK, deadline_from_now());
 }
 
 void
-mtm_row_fence_in_commit(Oid relid, uint64 key)
+mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 {
-	int			kept = 0;
+	const MtmRowModes had = fences;
 
-	mtm_contention_raise(relid, key);
+	mtm_contention_raise(relid, key, mode);
+	needed = (Needed) {key, mode};
 	if (commit_deadline == 0)
 		commit_deadline = deadline_from_now();
 	if (GetCurrentTimestamp() >= commit_deadline)
-		raise_conflict(relid, false);
+		raise_conflict(relid, TIME_IS_OVER);
 	/* if it had this one, that has run out */
-	for (int i = 0; i < n_keys && kept < WIRE_MAX_FENCE_KEYS - 1; i++)
+	fences.n = 0;
+	for (int i = 0; i < had.n && fences.n < WIRE_MAX_FENCE_KEYS - 1; i++)
 	{
-		if (keys[i] != key)
-			keys[kept++] = keys[i];
+		if (had.key[i] != key || had.mode[i] < mode)
+			mtm_row_modes_add(&fences, had.key[i], had.mode[i]);
 	}
-	n_keys = kept;
-	/* there is one more attempt in any case: the other's fence may have gone, too */
-	if (!get_fence(relid, key, IN_COMMIT, commit_deadline))
+
+	/*
+	 * There is one more attempt in any case: the other's fence may have gone, too.  After
+	 * DEADLOCK it may also wait again, for it has no fence left to close a circle with.
+	 */
+	if (get_fence(relid, key, mode, IN_COMMIT, commit_deadline) == MTM_FENCE_REFUSED)
 		commit_deadline = GetCurrentTimestamp();
+}
+
+void
+mtm_row_fence_rejected(Oid relid, uint64 key, uint8 mode)
+{
+	mtm_contention_raise(relid, key, mode);
+	mtm_contention_session_lost();
+	needed = (Needed) {key, mode};
 }
 
 void
 mtm_row_fence_outdated(void)
 {
-	n_again = n_keys;
-	memcpy(again, keys, n_keys * sizeof(uint64));
-	if (n_again > 0)
+	again = fences;
+	if (again.n > 0)
 		again_until = deadline_from_now();
 }
 
@@ -291,27 +330,31 @@ may_choose_isolation(Node *stmt)
 void
 mtm_row_fence_utility(MtmUtility *call)
 {
-	const bool	may_begin = n_again > 0 && may_choose_isolation(call->pstmt->utilityStmt);
+	const bool	may_begin = again.n > 0 && may_choose_isolation(call->pstmt->utilityStmt);
 	TimestampTz deadline;
 	int			n;
 
 	mtm_utility_next(call);
 	if (!may_begin || !IsTransactionBlock() || !IsolationUsesXactSnapshot() || FirstSnapshotSet)
 		return;
-	n = n_again;
-	n_again = 0;
-	if (XactReadOnly || n_keys > 0 || row_fence_timeout == 0 || GetCurrentTimestamp() >= again_until)
+	n = again.n;
+	again.n = 0;
+	if (XactReadOnly || fences.n > 0 || row_fence_timeout == 0 || GetCurrentTimestamp() >= again_until)
 		return;
 	deadline = deadline_from_now();
-	for (int i = 0; i < n && get_fence(InvalidOid, again[i], BEFORE_SNAPSHOT, deadline); i++)
-		;
+	mtm_involved = true;
+	for (int i = 0; i < n && !waited_in_vain; i++)
+		(void) get_fence(InvalidOid, again.key[i], again.mode[i], BEFORE_SNAPSHOT, deadline);
 }
 
 void
-mtm_row_fence_subtransaction(SubXactEvent event)
+mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid)
 {
+	if (event != SUBXACT_EVENT_ABORT_SUB)
+		return;
+	mtm_row_locks_undo(subid);
 	/* nobody waits for the answer any more */
-	if (event == SUBXACT_EVENT_ABORT_SUB && in_line)
+	if (in_line)
 		give_up();
 }
 
@@ -321,11 +364,13 @@ mtm_row_fence_end(bool in_log)
 	/* F6 */
 	if (in_log)
 	{
-		if (n_keys > 0)
+		if (fences.n > 0)
 			mtm_fence_forget(MTM_FENCE_ROWS);
-		n_keys = n_again = 0;
+		fences.n = again.n = 0;
+		needed = (Needed) {0};
 		mtm_contention_session_won();
 	}
+	mtm_row_locks_end();
 	give_up();
 	waited_in_vain = false;
 	commit_deadline = 0;

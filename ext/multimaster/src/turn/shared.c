@@ -80,6 +80,7 @@ mtm_turn_init(void)
 						8 * sizeof(MtmTurnEntry), init_memory);
 	mtm_applier_lock_init();
 	mtm_contention_init();
+	mtm_row_locks_init();
 	mtm_doom_init();
 	mtm_fence_init();
 	mtm_flow_init();

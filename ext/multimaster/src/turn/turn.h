@@ -16,6 +16,7 @@
  *	 doom.c			local transactions that must make way for the applier
  *	 fence.c		requests to the leader to keep other nodes' writes out
  *	 row_fence.c	a session waits for a row that several nodes keep writing
+ *	 row_locks.c	who has locked such rows, and who waits for whom
  *	 contention.c	... and which rows those are
  *	 applier_lock.c	a table lock that lets the applier through
  *	 fragments.c	how far back the log is needed for large transactions
@@ -449,14 +450,42 @@ typedef enum MtmFenceState
 /* Who waits for a fence looks so often whether that is still of use */
 #define MTM_FENCE_LOOK_MS	20
 
-/* In place of what the session has; n = 0: nothing any more.  Raises no error */
-extern void mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, int n, int timeout_ms);
+/* Rows, each in an enum cert_mode.  One may be there again in a stronger mode */
+typedef struct MtmRowModes
+{
+	int			n;
+	uint8		mode[WIRE_MAX_FENCE_KEYS];
+	uint64		key[WIRE_MAX_FENCE_KEYS];
+} MtmRowModes;
+
+static inline void
+mtm_row_modes_add(MtmRowModes *rows, uint64 key, uint8 mode)
+{
+	Assert(rows->n < WIRE_MAX_FENCE_KEYS);
+	rows->key[rows->n] = key;
+	rows->mode[rows->n++] = mode;
+}
+
+/* Is it among the first n, in that mode or a stronger one? */
+static inline bool
+mtm_row_modes_cover(const MtmRowModes *rows, int n, uint64 key, uint8 mode)
+{
+	for (int i = 0; i < n; i++)
+	{
+		if (rows->key[i] == key && rows->mode[i] >= mode)
+			return true;
+	}
+	return false;
+}
+
+/* In place of what the session has; n = 0: nothing any more.  Only rows have modes.  Raises no error */
+extern void mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms);
 /* The leader has ended them by itself */
 extern void mtm_fence_forget(MtmFenceKind kind);
 /* Of the newest request; GRANTED: with the index that is to be applied first */
 extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
-/* The rows of that session's newest request, and how many; 0 if they are fewer than least */
-extern int	mtm_fence_rows_of(int procno, int least, uint64 *keys);
+/* The rows of that session's newest request */
+extern void mtm_fence_rows_of(int procno, MtmRowModes *rows);
 /* Both raise an error when the transaction is doomed or cancelled */
 extern void mtm_fence_nap(long ms);
 extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
@@ -466,30 +495,42 @@ extern void mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped);
 /* Its answer */
 extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
 
-/* ---- rows that several nodes keep writing (contention.c, row_fence.c) ---- */
+/* ---- rows that several nodes keep writing (contention.c, row_fence.c, row_locks.c) ---- */
 
-/* A transaction of this node has lost over this row, or had to wait for it */
-extern void mtm_contention_raise(Oid relid, uint64 key);
+/* A transaction of this node has lost over this row, or had to wait for it, in that enum cert_mode */
+extern void mtm_contention_raise(Oid relid, uint64 key, uint8 mode);
 /* Its fence was needless */
-extern void mtm_contention_lower(uint64 key);
+extern void mtm_contention_lower(uint64 key, uint8 mode);
 /* For this session's transaction: may a row of the table be contended?  Is this one? */
 extern bool mtm_contention_in_table(Oid relid);
-extern bool mtm_contention_of_row(uint64 key);
+extern bool mtm_contention_of_row(uint64 key, uint8 mode);
 /* That transaction has lost against another node's, or is in the log */
 extern void mtm_contention_session_lost(void);
 extern void mtm_contention_session_won(void);
 
 /* Is it worth finding the key of a row of this table?  Cheap. */
 extern bool mtm_row_fence_is_likely(Oid relid);
-/* If so, before the row is locked; may wait, and raise 40001 */
-extern void mtm_row_fence(Oid relid, uint64 key);
+/* If so, before the row is locked; may wait, and raise 40001.  shared: it is locked FOR SHARE or more already */
+extern void mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared);
 /* The leader has told the transaction, which is OPEN again, to wait for this row.  Returns when it
  * is to be proposed again, or raises 40001 */
-extern void mtm_row_fence_in_commit(Oid relid, uint64 key);
+extern void mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode);
+/* The leader has found a conflict with that key */
+extern void mtm_row_fence_rejected(Oid relid, uint64 key, uint8 mode);
 /* A row is newer than the transaction's snapshot, so that it fails */
 extern void mtm_row_fence_outdated(void);
 /* Raises nothing */
 extern void mtm_row_fence_end(bool in_log);
+
+/* The session is about to lock a fenced row.  false: that would be a deadlock on this node */
+extern bool mtm_row_locks_want(uint64 key, uint8 mode);
+/* After each attempt to lock a row, fenced or not */
+extern void mtm_row_locks_tried(bool locked);
+/* In that mode or a stronger one */
+extern bool mtm_row_locks_has(uint64 key, uint8 mode);
+/* That subtransaction is rolled back; the transaction ends.  They raise nothing */
+extern void mtm_row_locks_undo(SubTransactionId subid);
+extern void mtm_row_locks_end(void);
 
 /* ---- a table lock that lets the applier through (applier_lock.c) ---- */
 
@@ -583,7 +624,7 @@ extern void mtm_reads_object_access(ObjectAccessType access);
 extern void mtm_reads_transaction(XactEvent event);
 extern void mtm_reads_subtransaction(SubXactEvent event);
 extern void mtm_row_fence_utility(MtmUtility *call);
-extern void mtm_row_fence_subtransaction(SubXactEvent event);
+extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_doom_utility(MtmUtility *call);
 extern void mtm_doom_transaction(XactEvent event);
 extern void mtm_doom_log_message(ErrorData *edata);
@@ -598,5 +639,6 @@ extern void mtm_flow_init(void);
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
 extern void mtm_row_fence_init(void);
+extern void mtm_row_locks_init(void);
 
 #endif							/* MTM_TURN_H */
