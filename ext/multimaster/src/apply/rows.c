@@ -618,7 +618,9 @@ apply_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			apply_delete(table, link, change);
 			break;
 	}
-	if (mtm_clear_dooms != dooms && (change->kind == MTM_CHANGE_UPDATE || change->kind == MTM_CHANGE_LOCK))
+	/* a mere hint, and its hash function may be what the last attempt failed in */
+	if (mtm_clear_dooms != dooms && !mtm_apply_position.lasting &&
+		(change->kind == MTM_CHANGE_UPDATE || change->kind == MTM_CHANGE_LOCK))
 		note_contention(table);
 }
 
