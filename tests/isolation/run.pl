@@ -25,7 +25,9 @@ sub is_known
 	return $spec !~ m{/pg(\d+)-[^/]*$} || $1 <= postgres_version();
 }
 
-my $c = MtmCluster->new;
+# Permutations reuse their rows.  With fences, a step would wait for one that has yet to be sent,
+# and two timeouts would race for the outcome
+my $c = MtmCluster->new(set => ['multimaster.row_fence_timeout=0']);
 mkdir "$here/results";
 
 for my $spec (@specs)
