@@ -316,7 +316,7 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	is($unfenced->received_state, '40001', 'to the cost of that one');
 	$parent = loser(2, $id);
 	ok(waits($parent, "DELETE FROM t WHERE id = $id"), 'DELETE waits for a foreign key');
-	is($child->state('COMMIT'), '', 'which updates of the row have not disturbed');
+	is($child->state('COMMIT'), '', 'which commits');
 	is($parent->received_state, '23503', 'and finds its row, as on one server');
 }
 
@@ -331,6 +331,13 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	begin($second, locked($id, 'SHARE'));
 	ok(waits($third, locked($id, 'SHARE')), 'its repetition shares with no other node');
 	is($second->state(add($id)) . $second->state('COMMIT') . $third->received_state, '', 'and commits');
+	lose($second, $id) for 1, 2;
+	begin($second, locked($id, 'SHARE'));
+	ok(waits($third, locked($id, 'SHARE')), 'nor does its next transaction');
+	$second->query('COMMIT');
+	$third->receive;
+	begin($second, locked($id, 'SHARE'));
+	is($third->state(locked($id, 'SHARE')), '', 'after one that has not changed the row, it shares again');
 }
 
 # --- when a row is contended

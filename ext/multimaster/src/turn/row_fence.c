@@ -27,8 +27,8 @@
  *	   In COMMIT it fails then, with 40001.
  * F6. The entry of a transaction ends its fences.  If there is none, the session does.
  * F7. A fence has the mode of its lock, so those who do not conflict neither wait for each other
- *	   nor keep the row contended.  Where that mode has proved too weak, the repetition asks for
- *	   the stronger one at its first lock.
+ *	   nor keep the row contended.  Where that mode has proved too weak, the session's next
+ *	   transaction with that row asks for the stronger one at its first lock.
  *
  *-------------------------------------------------------------------------
  */
@@ -47,6 +47,8 @@
 
 /* F5: between two looks */
 #define LOOK_MS			5
+/* F7 */
+#define NEEDED_ROWS		64
 
 static int	row_fence_timeout;	/* ms */
 
@@ -64,14 +66,14 @@ static TimestampTz commit_deadline = 0;
 static MtmRowModes again;
 static TimestampTz again_until;
 
-/* F7: for the next fence of that row, unless a transaction gets into the log first */
+/* F7: for the next fence of that row; rows may push each other out */
 typedef struct Needed
 {
 	uint64		key;
 	uint8		mode;
 } Needed;
 
-static Needed needed;
+static Needed needed[NEEDED_ROWS];
 
 typedef enum Failure
 {
@@ -118,6 +120,25 @@ raise_conflict(Oid relid, Failure failure)
 			 failure != TIME_IS_OVER ?
 			 errhint("The transaction might succeed if retried.  Consider changing rows in the same order in all transactions.") :
 			 errhint("The transaction might succeed if retried.  Consider raising multimaster.row_fence_timeout.")));
+}
+
+/* F7 */
+static void
+note_needed(uint64 key, uint8 mode)
+{
+	needed[key % NEEDED_ROWS] = (Needed) {key, mode};
+}
+
+/* F7; once, so that a session which goes on to share the row does share it */
+static uint8
+take_needed(uint64 key, uint8 mode)
+{
+	const Needed was = needed[key % NEEDED_ROWS];
+
+	if (was.key != key)
+		return mode;
+	note_needed(key, CERT_KEY_SHARE);
+	return Max(mode, was.mode);
 }
 
 /* ---- circles ---- */
@@ -259,13 +280,10 @@ mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 			return;
 		asked = CERT_NO_KEY_UPDATE;
 	}
-	else if (!fenced && needed.key == key)
-	{
-		asked = Max(mode, needed.mode);
-		needed = (Needed) {0};
-	}
-	else if (fenced && !mtm_row_modes_cover(&fences, fences.n, key, mode))
-		needed = (Needed) {key, mode};
+	else if (!fenced)
+		asked = take_needed(key, mode);
+	else if (mtm_row_locks_has(key, CERT_KEY_SHARE))
+		note_needed(key, mode);
 
 	/* it may have no XID yet, and must hear of its end */
 	mtm_involved = true;
@@ -281,7 +299,7 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 	const MtmRowModes had = fences;
 
 	mtm_contention_raise(relid, key, mode);
-	needed = (Needed) {key, mode};
+	note_needed(key, mode);
 	if (commit_deadline == 0)
 		commit_deadline = deadline_from_now();
 	if (GetCurrentTimestamp() >= commit_deadline)
@@ -307,7 +325,7 @@ mtm_row_fence_rejected(Oid relid, uint64 key, uint8 mode)
 {
 	mtm_contention_raise(relid, key, mode);
 	mtm_contention_session_lost();
-	needed = (Needed) {key, mode};
+	note_needed(key, mode);
 }
 
 void
@@ -367,7 +385,6 @@ mtm_row_fence_end(bool in_log)
 		if (fences.n > 0)
 			mtm_fence_forget(MTM_FENCE_ROWS);
 		fences.n = again.n = 0;
-		needed = (Needed) {0};
 		mtm_contention_session_won();
 	}
 	mtm_row_locks_end();
