@@ -148,6 +148,20 @@ note_stretch(struct raft *r, struct raft_progress *p, uint64_t now_ms)
 
 /* ---- leader: sending ---- */
 
+/*
+ * Who has its own removal does not stand, nor does it vote for a log without it.  Were it the
+ * only one, the others would lack its vote.  So it gets that entry when it is committed.
+ */
+static uint64_t
+last_to_send(const struct raft *r, const struct raft_progress *p)
+{
+#ifndef MUTATE_REMOVAL_BEFORE_COMMIT
+	if (p->leaving && r->commit < p->leaving_index)
+		return p->leaving_index - 1;
+#endif
+	return r->last_index;
+}
+
 bool
 raft_next_send(struct raft *r, uint8_t peer, struct raft_send *send)
 {
@@ -164,14 +178,14 @@ raft_next_send(struct raft *r, uint8_t peer, struct raft_send *send)
 	if (p->next < first)
 		probe_from(p, first);
 
-	entries = !p->probing && p->next <= r->last_index && window_open(r, p);
+	entries = !p->probing && p->next <= last_to_send(r, p) && window_open(r, p);
 	if (!entries && p->sent_round >= r->round &&
 		(p->probing || raft_min(r->commit, p->next - 1) <= p->sent_commit))
 		return false;
 
 	send->to = peer;
 	send->from = p->next;
-	send->upto = entries ? r->last_index : p->next - 1;
+	send->upto = entries ? last_to_send(r, p) : p->next - 1;
 	send->max_bytes = entries ?
 		(uint32_t) raft_min(r->opt.max_append_bytes, r->opt.max_inflight_bytes - p->inflight_bytes) : 0;
 	return true;

@@ -445,6 +445,20 @@ change_during_leader_loss(struct world *w)
 	}
 }
 
+/* Only the member that is to go hears from the leader, which is then lost: three of four go on */
+static void
+removal_during_leader_loss(struct world *w)
+{
+	elect(w, 1, nodes_of(1, 2, 3, 4));
+	spread(w, 1);
+	remove_member(w, 1, 4);
+	deliver(w, 1, 4);
+	sync_disk(w, 4);
+	lose(w, ANY, ANY);
+	crash(w, 1);
+	elect(w, 2, nodes_of(2, 3, 4, 4));
+}
+
 /*
  * "Bug in single-server membership changes" (raft-dev, 2015): two leaders each
  * change one member from the same configuration; the two results do not overlap.
@@ -657,6 +671,7 @@ run_scripts(bool verbose)
 		{"rebuild_after_isolation", rebuild_after_isolation, 3},
 		{"stale_rebuild", stale_rebuild, 3},
 		{"change_during_leader_loss", change_during_leader_loss, 5},
+		{"removal_during_leader_loss", removal_during_leader_loss, 4},
 		{"change_before_noop", change_before_noop, 4},
 		{"change_while_pending", change_while_pending, 5},
 		{"vote_after_crash", vote_after_crash, 3},

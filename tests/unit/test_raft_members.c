@@ -205,14 +205,12 @@ who_is_removed_is_told(void **state)
 {
 	lead("vvvv");
 	assert_int_equal(change(&m, "vvv"), RAFT_OK);
-	assert_true(send_to(&m, 4, &sent));	/* its removal ... */
-	assert_int_equal(sent.n_entries, 1);
-	ack(&m, 4, 2);
-	assert_int_equal(raft_commit(&m.r), 1);	/* it does not count any more */
+	assert_false(send_to(&m, 4, &sent));	/* not yet */
 	persisted(&m, 2);
 	ack(&m, 2, 2);
-	assert_int_equal(raft_commit(&m.r), 2);
-	assert_true(send_to(&m, 4, &sent));	/* ... and that it is final */
+	assert_int_equal(raft_commit(&m.r), 2); /* it does not count any more */
+	assert_true(send_to(&m, 4, &sent));	/* its removal, and that it is final */
+	assert_int_equal(sent.n_entries, 1);
 	assert_int_equal(sent.commit, 2);
 	propose(&m, 1, 0);
 	m.now += BEAT;
