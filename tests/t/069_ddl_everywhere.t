@@ -268,6 +268,23 @@ SQL
 	ok($c->wait_online(120), 'the node is back');
 	$c->everywhere_is("SELECT to_regclass('without_one'), (SELECT count(*) FROM pg_extension WHERE extname = 'mtm_test_slow')", 'without_one|0', 'and has what it missed');
 }
+
+# A node that starts while a member is away has not heard which release that one has
+{
+	$c->stop($_) for 3, 2;
+	$c->start(2);
+	$c->wait_online(60, 1, 2) or die "two nodes are not online\n";
+	my $s = $c->session(1);
+	$s->send('CREATE TABLE without_three (id int PRIMARY KEY)');
+	ok(!$s->is_busy(30), 'a node has started while another is away: it answers for DDL') or die "DDL hangs\n";
+	is($s->received_state, '', 'which commits');
+	$c->query(2, 'DROP EXTENSION mtm_test_ready');
+	set_value(1, 'log_temp_files', '2MB');
+	like(($c->try(2, 'CREATE EXTENSION mtm_test_ready'))[1],
+		qr/node 1 cannot carry out this transaction/, 'and its own DDL is tried by the others');
+	$c->start(3);
+	ok($c->wait_online(120), 'all are online');
+}
 $c->is_identical('after all');
 
 done_testing();

@@ -123,7 +123,7 @@ earlier_releases(const MtmMemberStatus *members, int version)
 	StringInfoData buf;
 	int			i;
 
-	if (wire_knows(version, WIRE_TRIAL))
+	if (wire_knows(version, WIRE_TRIAL) || mtm_trials_are_on())
 		return NULL;
 	initStringInfo(&buf);
 	for (i = 1; i <= MTM_MAX_NODES; i++)

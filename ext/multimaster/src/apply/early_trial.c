@@ -160,9 +160,10 @@ mtm_trial_keep_processes(void)
 	int			n = count_processes();
 	TimestampTz since;
 
-	if (!mtm_trials_are_on())
-		return;
 	since = waiting_since(n == 0 && told_no_process);
+	/* the origin decides what is tried: it may know of members that this node has not heard */
+	if (since == 0 && !wire_knows(mtm_shared->version, WIRE_TRIAL))
+		return;
 	if (n == 0 ||
 		(since != 0 && TimestampDifferenceExceeds(since, GetCurrentTimestamp(), BUSY_MS)))
 		start_process(n);

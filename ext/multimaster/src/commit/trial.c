@@ -32,8 +32,8 @@
 #include "../turn/turn.h"
 #include "commit.h"
 
-/* Of messages: the first that has them */
-#define TRIAL_VERSION	2
+/* The first release that has them */
+#define TRIALS_SINCE	10100
 
 #define LOOK_MS			100		/* at the nodes, at most */
 #define ASK_MS			500
@@ -157,7 +157,8 @@ mtm_trial_answered(int from, const struct wire_trial *answer)
 bool
 mtm_trials_are_on(void)
 {
-	return mtm_shared->version >= TRIAL_VERSION;
+	/* of a member that was not heard since this server started, the SQL objects tell enough */
+	return wire_knows(mtm_shared->version, WIRE_TRIAL) || mtm_objects_stay_since(TRIALS_SINCE);
 }
 
 void
