@@ -23,6 +23,7 @@ sub add_node
 	my $port = $first_port + @made;
 	push @made, $dir;
 	my $said = mtm_ok($name, 'node', 'add', '--from', $from, '--dir', $dir, '--port', $port, '--host', '127.0.0.1');
+	unlike($said, qr/are left on the node/, 'and nothing is left behind');
 	push @{ $c->{uris} }, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 	$c->{nodes}++;
 	return $said;
@@ -55,7 +56,14 @@ $c->is_identical('with node 3');
 # --- the one that leads is one that the log does not know at its beginning ------
 
 $c->set_leader(3);
+$c->stop(2);
 like(add_node('a node joins while a later one leads', $c->uri(1)), qr/node 4 is online/, 'as node 4');
+
+# --- and one that was away meanwhile does not know the leader -------------------
+
+$c->query(3, "SELECT mtm.set_leader(4, '30 s')");
+$c->start(2);
+ok($c->wait_online(30), 'a node comes back while one leads that was added without it') or diag($c->status_of(2));
 $c->query($_, "INSERT INTO t VALUES (-$_)") for $c->nodes;
 $c->is_identical('with node 4');
 

@@ -24,4 +24,7 @@ extern void mtm_handover_if_stuck(struct order *order, struct log_store *store, 
 /* K4 in retention.c */
 extern void mtm_handover_if_log_is_kept(struct order *order, struct log_store *store, uint64 now_ms);
 
+/* A member does not know this node, and so gets no log */
+extern void mtm_handover_if_unknown(struct order *order, uint64 now_ms);
+
 #endif							/* MTM_HANDOVER_H */

@@ -845,6 +845,7 @@ take_turn(void)
 	if (!stopped)
 	{
 		mtm_handover_if_asked(order, now_ms);
+		mtm_handover_if_unknown(order, now_ms);
 		order_tick(order, now_ms);
 		mtm_database_tick(order, now_ms);
 		/* a leader sends before its own sync; the others' answers wait for theirs */
