@@ -226,6 +226,21 @@ $c->set_leader(1);
 	is($holder->state('COMMIT'), '40001', 'then its holder loses');
 }
 
+{
+	my $id = new_row();
+	my $timeout = "SET LOCAL multimaster.row_fence_timeout = '8s'";
+	my $worker = $c->worker_pid(1, 'consensus');
+	my $holder = loser(2, $id);
+	my $other = begin($c->session(3), $timeout, add($id));
+	begin($holder, $timeout, add($id));
+	$other->send('COMMIT');
+	$other->is_busy(0.2);
+	kill 'STOP', $worker;
+	sleep 0.3;
+	kill 'CONT', $worker;
+	is($other->received_state, '', 'COMMIT outlasts an idle holder with the same timeout, though the leader has lost a moment');
+}
+
 # --- F4, F5: deadlocks
 
 for my $nodes ([ 2, 3 ], [ 2, 2 ])

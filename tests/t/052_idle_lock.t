@@ -22,7 +22,7 @@ my $LIMIT_MS = 100;
 # a machine that stalls for a second must not look like a lost majority
 my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');
-$c->query(1, 'INSERT INTO t SELECT g FROM generate_series(1, 10) g');
+$c->query(1, "INSERT INTO t SELECT g FROM generate_series(1, 2 * $RUNS) g");
 $c->sync;
 
 my $writer = $c->session(2);
@@ -42,10 +42,11 @@ my $row = 0;
 for my $wait ('origin', 'all')
 {
 	$writer->query("SET multimaster.commit_wait = '$wait'");
-	$row++;
 	my (@free, @held, @states, @alive);
 	for my $run (1 .. $RUNS)
 	{
+		# over the same one, the nodes would soon take turns
+		$row++;
 		$c->sync;
 		push @free, commit_ms($row);
 		my $idle = $c->session(1);
@@ -64,7 +65,7 @@ for my $wait ('origin', 'all')
 	cmp_ok(min(@held) - min(@free), '<=', $LIMIT_MS, "commit_wait = $wait: the commit is not held up");
 	is("@states", join(' ', ('40001') x $RUNS), "commit_wait = $wait: the idle session gets 40001");
 	is("@alive", join(' ', (1) x $RUNS), "commit_wait = $wait: its connection lives");
-	$c->everywhere_is("SELECT v FROM t WHERE id = $row", 2 * $RUNS, "commit_wait = $wait: nothing is lost");
+	$c->everywhere_is('SELECT count(*) FROM t WHERE v = 2', $row, "commit_wait = $wait: nothing is lost");
 }
 
 done_testing;

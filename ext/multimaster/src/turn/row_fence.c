@@ -187,6 +187,16 @@ deadline_from_now(void)
 	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
 }
 
+/*
+ * Less than others wait with the same setting, so that an idle holder makes no COMMIT fail.
+ * The leader's clock falls behind whenever its worker does not run (consensus/clock.c).
+ */
+static int
+fence_lasts_ms(void)
+{
+	return row_fence_timeout - row_fence_timeout / 8;
+}
+
 /* Returns GRANTED, DEADLOCK, or REFUSED for all else */
 static MtmFenceState
 wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
@@ -229,7 +239,7 @@ get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline
 
 	mtm_row_modes_add(&fences, key, mode);
 	in_line = true;
-	mtm_fence_ask(MTM_FENCE_ROWS, fences.key, fences.mode, fences.n, row_fence_timeout);
+	mtm_fence_ask(MTM_FENCE_ROWS, fences.key, fences.mode, fences.n, fence_lasts_ms());
 	answer = wait_for_answer(relid, term, moment, deadline, &index);
 	if (answer != MTM_FENCE_GRANTED)
 	{
@@ -398,7 +408,7 @@ mtm_row_fence_init(void)
 {
 	DefineCustomIntVariable("multimaster.row_fence_timeout",
 							"How long a transaction waits for its turn with a row that several nodes keep writing.",
-							"So long it then keeps the other nodes' writes of that row out.  0: it does neither, and may have to be repeated often.",
+							"Nearly as long it then keeps the other nodes' writes of that row out.  0: it does neither, and may have to be repeated often.",
 							&row_fence_timeout,
 							1000, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 }
