@@ -115,6 +115,7 @@ for my $round (0 .. $#ORDERS)
 	{
 		if ($start =~ /own/)
 		{
+			sleep 1;	# as above
 			rename $data, "$data.copy" or die $!;
 			rename "$data.own", $data or die $!;
 		}
