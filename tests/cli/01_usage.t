@@ -3,7 +3,12 @@ use strict;
 use warnings;
 
 use MtmCli;
+use File::Temp qw(tempdir);
 use Test::More;
+
+my $parent = tempdir(CLEANUP => 1);
+my $dir = "$parent/x";
+chmod 0755, $parent;
 
 my ($rc, $out, $err) = mtm();
 is($rc, 1, 'no command: exit code');
@@ -25,14 +30,14 @@ mtm_fails('argument where none belongs', 1, qr/cannot use "now": it takes no arg
 mtm_fails('very many arguments', 1, qr/too many arguments: "17"/, 'help', 1 .. 17);
 
 mtm_fails('unknown option', 1, qr/has no option --node\b.*Did you mean --nodes\?/s,
-	'sandbox', 'create', '/tmp/x', '--node', '3');
+	'sandbox', 'create', $dir, '--node', '3');
 mtm_fails('unknown letter', 1, qr/has no option -Z/, 'status', '-Z');
 mtm_fails('an option of another command', 1, qr/"mtm sandbox uri" has no option --nodes/,
-	'sandbox', 'uri', '/tmp/x', '--nodes', '3');
-mtm_fails('option without its value', 1, qr/--port needs a value: PORT/, 'sandbox', 'create', '/tmp/x', '--port');
+	'sandbox', 'uri', $dir, '--nodes', '3');
+mtm_fails('option without its value', 1, qr/--port needs a value: PORT/, 'sandbox', 'create', $dir, '--port');
 mtm_fails('value for a switch', 1, qr/--json takes no value: --json=yes/, 'status', '--json=yes');
 mtm_fails('option given twice', 1, qr/--port is given twice: "7700" and "7800"/,
-	'sandbox', 'create', '/tmp/x', '--port', '7700', '--port=7800');
+	'sandbox', 'create', $dir, '--port', '7700', '--port=7800');
 mtm_fails('not one of the choices', 1, qr/--format "xml" is not one of: table json tsv/, 'status', '-f', 'xml');
 mtm_fails('part of a choice', 1, qr/--format "js" is not one of/, 'status', '--format=js');
 mtm_fails('empty choice', 1, qr/--format "" is not one of/, 'status', '--format=');
@@ -40,38 +45,38 @@ mtm_fails('empty choice', 1, qr/--format "" is not one of/, 'status', '--format=
 foreach my $bad ('abc', '', '3x', '1', '17', '99999999999999999999', '-3')
 {
 	mtm_fails("--nodes \"$bad\"", 1, qr/--nodes "\Q$bad\E" is not a number from 2 to 16/,
-		'sandbox', 'create', '/tmp/x', "--nodes=$bad");
+		'sandbox', 'create', $dir, "--nodes=$bad");
 }
 foreach my $bad ('0', '80', '65536')
 {
 	mtm_fails("--port $bad", 1, qr/--port "$bad" is not a number from 1024 to 65535/,
-		'sandbox', 'create', '/tmp/x', "--port=$bad");
+		'sandbox', 'create', $dir, "--port=$bad");
 }
 mtm_fails('ports past the highest', 1, qr/ports 65535 to 65537 are needed/,
-	'sandbox', 'create', '/tmp/x', '--port=65535');
+	'sandbox', 'create', $dir, '--port=65535');
 mtm_fails('--timeout 0', 1, qr/--timeout "0" is not a number/, 'status', '-t0');
 
 foreach my $bad ('work_mem', '=1', 'a b=1', '1a=2', "a=1\nb=2")
 {
-	mtm_fails("--set \"$bad\"", 1, qr/is not NAME=VALUE/, 'sandbox', 'create', '/tmp/x', '--set', $bad);
+	mtm_fails("--set \"$bad\"", 1, qr/is not NAME=VALUE/, 'sandbox', 'create', $dir, '--set', $bad);
 }
 mtm_fails('too many --set', 1, qr/--set can be given 64 times/,
-	'sandbox', 'create', '/tmp/x', map { ('--set', "a.b=$_") } 1 .. 65);
+	'sandbox', 'create', $dir, map { ('--set', "a.b=$_") } 1 .. 65);
 foreach my $bad ('', 'postgres', 'template1', 'a b', "a'b", 'a=b', 'x' x 64)
 {
 	mtm_fails("--database \"$bad\"", 1, qr/--database "\Q$bad\E"/,
-		'sandbox', 'create', '/tmp/x', '--database', $bad);
+		'sandbox', 'create', $dir, '--database', $bad);
 }
 mtm_fails('unknown shell', 1, qr/no completion for the shell "fish"/, 'completion', 'fish');
 
-ok(!-e '/tmp/x', 'nothing was made');
+ok(!-e $dir, 'nothing was made');
 
 # -h is the host where there is a server to ask; a script must not take the help for "all online"
 mtm_fails('-h HOST of a server that is not there', 3, qr/could not connect/, 'status', '-h', '127.0.0.1', '-p', '1', '-U', 'x');
 mtm_fails('-h without its host', 1, qr/cannot use "5432"/, 'status', '-h', '-p', '5432');
 mtm_fails('-h HOST where it has no meaning', 1, qr/no option -h with a value: 127\.0\.0\.1/, 'sandbox', 'status', '-h', '127.0.0.1');
 mtm_fails('a wrong option and --help', 1, qr/has no option --frob/, 'status', '--frob', '--help');
-mtm_fails('-h and --sandbox', 1, qr/--host and --sandbox both name the cluster/, 'status', '-h', 'localhost', '--sandbox', '/tmp/x');
+mtm_fails('-h and --sandbox', 1, qr/--host and --sandbox both name the cluster/, 'status', '-h', 'localhost', '--sandbox', $dir);
 like(mtm_ok('-h alone', 'status', '-h'), qr/^mtm status - /, 'is the help');
 mtm_fails('a node without a number', 1, qr/"three" is no node's number/, 'node', 'drop', 'three');
 
