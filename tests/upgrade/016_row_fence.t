@@ -34,6 +34,8 @@ sub holder
 		$c->sync;
 		$s->query($_) for 'BEGIN', add($id);
 		$c->query(3, add($id));
+		# an abort in the moment before COMMIT begins would leave the block open
+		$c->sync;
 		$s->state('COMMIT') eq '40001' or die "node 2 has not lost\n";
 	}
 	$c->sync;
