@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.9"
-#define MTM_PRODUCT_VERSION	10509
+#define MTM_VERSION			"1.5.10"
+#define MTM_PRODUCT_VERSION	10510
 
 #endif							/* VERSION_H */
