@@ -43,11 +43,9 @@ $c->everywhere_is('SELECT count(*), (SELECT count(*) FROM pgbench_tellers) FROM 
 $c->everywhere_is("SELECT count(*) FROM pg_constraint WHERE contype = 'p' AND conrelid::regclass::text LIKE 'pgbench%'", '3',
 	'with their primary keys');
 
-# Not with -M prepared: pgbench takes a statement for prepared whose preparation
-# failed, as it does in a transaction that was aborted meanwhile.
 my $history = 0;
 for my $run ([ 'TPC-B-like', 'tpcb-like', 'simple', 1 ], [ '-N', 'simple-update', 'simple', 1 ],
-	[ 'TPC-B-like, extended', 'tpcb-like', 'extended', 0.5 ], [ '-N, extended', 'simple-update', 'extended', 0.5 ])
+	[ 'TPC-B-like, prepared', 'tpcb-like', 'prepared', 0.5 ], [ '-N, extended', 'simple-update', 'extended', 0.5 ])
 {
 	my ($name, $builtin, $protocol, $factor) = @$run;
 	my @results = run_all(map {

@@ -6,9 +6,8 @@ use warnings;
 use FindBin;
 use lib $FindBin::Bin;
 
-use IO::Select;
-use IO::Socket::UNIX;
 use MtmCluster;
+use MtmWire;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
@@ -393,88 +392,10 @@ for ([ 'a local table', "CREATE TABLE own (a int); SELECT mtm.make_table_local('
 
 # --- clients that cannot be told ---
 
-# The least of the protocol: enough to stop in the middle of it
-package Wire;
-
-sub new
-{
-	my ($class, $uri) = @_;
-	my ($host) = $uri =~ /host=([^\s&]+)/;
-	my ($port) = $uri =~ /port=(\d+)/;
-	if (!defined $port)
-	{
-		($host, $port) = $uri =~ m{//(?:[^@/]*@)?([^:/]+):(\d+)};
-	}
-	my $socket = IO::Socket::INET->new(PeerAddr => ($host =~ m{^/} ? '127.0.0.1' : $host), PeerPort => $port) // die "$uri: $!";
-	my $self = bless { socket => $socket, in => '' }, $class;
-	my $body = pack('N', 196608) . "user\0postgres\0database\0mydb\0\0";
-	$self->{socket}->syswrite(pack('N', 4 + length $body) . $body);
-	$self->wait_for('Z');
-	return $self;
-}
-
-sub put
-{
-	my ($self, $type, $body) = @_;
-	$self->{socket}->syswrite($type . pack('N', 4 + length $body) . $body);
-	return;
-}
-
-# Parse, Bind, Execute; no Sync
-sub execute
-{
-	my ($self, $sql) = @_;
-	$self->put('P', "\0$sql\0" . pack('n', 0));
-	$self->put('B', "\0\0" . pack('nnn', 0, 0, 0));
-	$self->put('E', "\0" . pack('N', 0));
-	return;
-}
-
-# Next message as (type, body); ('', '') when the server has hung up
-sub get
-{
-	my ($self, $timeout) = @_;
-	for (;;)
-	{
-		if (length $self->{in} >= 5)
-		{
-			my ($type, $length) = unpack 'aN', $self->{in};
-			if (length $self->{in} >= 1 + $length)
-			{
-				my $body = substr $self->{in}, 5, $length - 4;
-				$self->{in} = substr $self->{in}, 1 + $length;
-				return ($type, $body);
-			}
-		}
-		IO::Select->new($self->{socket})->can_read($timeout // 20) or die 'no answer in time';
-		$self->{socket}->sysread($self->{in}, 65536, length $self->{in}) or return ('', '');
-	}
-}
-
-sub wait_for
-{
-	my ($self, $wanted) = @_;
-	for (;;)
-	{
-		my ($type, $body) = $self->get;
-		return $body if $type eq $wanted || $type eq '';
-	}
-}
-
-# SQLSTATE and severity of the next error
-sub error
-{
-	my ($self) = @_;
-	my %field = map { (substr($_, 0, 1) => substr($_, 1)) } split /\0/, $self->wait_for('E');
-	return ($field{C} // 'none', $field{V} // 'none');
-}
-
-package main;
-
 {
 	my $name = 'pipeline in a block, paused before Sync';
 	$id = ++$next;
-	my $w = Wire->new($c->uri(1));
+	my $w = MtmWire->new($c->uri(1));
 	$w->execute('BEGIN');
 	$w->put('S', '');
 	$w->wait_for('Z');
@@ -493,7 +414,7 @@ package main;
 {
 	my $name = 'pipeline without a block, paused before Sync';
 	$id = ++$next;
-	my $w = Wire->new($c->uri(1));
+	my $w = MtmWire->new($c->uri(1));
 	$w->execute("UPDATE t SET v = 1000 WHERE id = $id");
 	$w->put('H', '');
 	$w->wait_for('C');
@@ -503,7 +424,7 @@ package main;
 {
 	my $name = 'COPY from a silent client';
 	$id = ++$next;
-	my $w = Wire->new($c->uri(1));
+	my $w = MtmWire->new($c->uri(1));
 	$w->put('Q', "BEGIN; UPDATE t SET v = 1000 WHERE id = $id; COPY t FROM STDIN\0");
 	$w->wait_for('G');
 	ok(remote_update($id), "$name: the applier goes on");

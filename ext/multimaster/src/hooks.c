@@ -26,6 +26,7 @@
 #include "storage/proc.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
+#include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/resowner.h"
 
@@ -114,6 +115,7 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 static PlannedStmt *
 plan(Query *query, const char *query_string, int options, ParamListInfo params)
 {
+	mtm_doom_check();
 	query = mtm_sequence_plan(query);
 	mtm_extension_plan(query);
 	return (prev_planner ? prev_planner : standard_planner) (query, query_string, options, params);
@@ -122,8 +124,10 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 static pg_attribute_hot void
 executor_start(QueryDesc *query, int eflags)
 {
-	bool		up_to_date = mtm_reads_executor_start(query, eflags);
+	bool		up_to_date;
 
+	mtm_doom_check();
+	up_to_date = mtm_reads_executor_start(query, eflags);
 	mtm_gate_executor_start(query, eflags, up_to_date);
 	mtm_guard_executor_start(query, eflags);
 	(prev_executor_start ? prev_executor_start : standard_ExecutorStart) (query, eflags);
@@ -153,6 +157,13 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	if (changes ||
 		(access == OAT_FUNCTION_EXECUTE && (object >= FirstGenbkiObjectId || mtm_is_patched(object))))
 		mtm_involved = true;
+	if (access == OAT_FUNCTION_EXECUTE)
+	{
+		/* a call by the fast path has no executor */
+		mtm_doom_check();
+		if (object == F_SET_CONFIG)
+			mtm_doom_note_context_change();
+	}
 	/* before the first name is looked up */
 	mtm_reads_object_access(access);
 	if (changes)

@@ -10,10 +10,12 @@
  *	 running, or waiting for a lock		the SIGUSR2 handler requests a cancel; the
  *			resulting 57014 becomes 40001 on its way to log and client.  As a
  *			query cancel it is not caught by PL/pgSQL's WHEN OTHERS.
+ *	 in a block, between two statements' runs	the cancel is put off until the
+ *			next one runs (D3)
  *	 idle in a transaction block		a catch-up interrupt makes the backend
  *			read invalidations; ours calls relcache_callback() in the middle
  *			of the wait for the client.  It aborts the transaction and opens an
- *			aborted block in its place, so nothing has to be sent: the client
+ *			empty block, its stand-in, so nothing has to be sent: the client
  *			finds out with its next statement or COMMIT (40001), or never
  *			(ROLLBACK).
  *	 idle with subtransactions			the same; all levels go
@@ -26,7 +28,14 @@
  * D1. The mark names a transaction (lxid), so a signal that comes late hits
  *	   nothing.  A cancel request that was not served dies with its transaction.
  * D2. A doomed transaction cannot commit: PRE_COMMIT looks at the mark under the
- *	   slot's mutex (txn.c), a block aborted in place has nothing to commit.
+ *	   slot's mutex (txn.c), a stand-in has nothing to commit.
+ * D3. Drivers count on what one server does: a COMMIT that fails ends the block,
+ *	   ROLLBACK does not fail, and no conflict keeps a statement from being prepared.
+ *	   A cancel while one of these is parsed or bound would break that.
+ * D4. A stand-in prepares statements and runs none.  Where a statement might mean
+ *	   something else there than in the transaction, it is an aborted block at once.
+ * D5. Only a block that the client has begun gets a stand-in.  The client of an implicit
+ *	   one sends no COMMIT, and takes a Sync without an error for one.
  *
  *-------------------------------------------------------------------------
  */
@@ -45,6 +54,7 @@
 #include "utils/inval.h"
 #include "utils/ps_status.h"
 #include "utils/resowner.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "../compat/locks.h"
@@ -55,10 +65,26 @@
 /* libpq/libpq.h wants the headers of every library PostgreSQL was built with */
 extern bool pq_is_reading_msg(void);
 
+/* What is still analyzed or planned after so many signals is cancelled: some 15 ms */
+#define SIGNALS_PUT_OFF		4
+/* So long the Execute of a COMMIT or ROLLBACK that is bound is waited for */
+#define EXECUTE_WAIT_MS		10
+
+#define WAIT_CLASS_MASK		0xFF000000U
+
+volatile sig_atomic_t mtm_doom_pending = false;
+
 static MtmDoomInfo *doom_infos = NULL;
 
 /* The transaction block this session is in was aborted while it sat idle */
 static bool aborted_in_place = false;
+
+/* D4: the present transaction may have changed settings or definitions */
+static bool changed_context = false;
+
+/* Of the present transaction: towards SIGNALS_PUT_OFF, and for EXECUTE_WAIT_MS (0: not begun) */
+static volatile sig_atomic_t signals_put_off = 0;
+static TimestampTz execute_awaited_since = 0;
 
 /* What doomed it; kept for as long as the client may ask */
 static uint64 doom_index = 0;
@@ -177,19 +203,6 @@ mtm_doom_raise(void)
 	pg_unreachable();
 }
 
-static void
-raise_if_aborted(void)
-{
-	if (!aborted_in_place)
-		return;
-	leave_aborted_block();
-	if (!IsAbortedTransactionBlockState())
-		return;
-	/* the block ends with this error, as with any COMMIT that fails */
-	(void) UserAbortTransactionBlock(false);
-	raise_doom();
-}
-
 /*
  * Give the client what it can act on, whatever way the abort took.
  */
@@ -208,7 +221,7 @@ rewrite_error(ErrorData *edata)
 			break;
 		case ERRCODE_IN_FAILED_SQL_TRANSACTION:
 		case ERRCODE_UNDEFINED_CURSOR:	/* went with the transaction */
-			if (!aborted_in_place || !IsAbortedTransactionBlockState())
+			if (!aborted_in_place)
 				return;
 			break;
 		default:
@@ -239,6 +252,57 @@ mtm_doom_log_message(ErrorData *edata)
 
 /* ---- running victims ---- */
 
+/* ROLLBACK TO is among them */
+static bool
+ends_block(Portal portal)
+{
+	return portal->commandTag == CMDTAG_COMMIT || portal->commandTag == CMDTAG_ROLLBACK ||
+		portal->commandTag == CMDTAG_PREPARE_TRANSACTION;
+}
+
+/* For something that may take long, other than the client's next message */
+static bool
+is_waiting(void)
+{
+	uint32		event = MyProc->wait_event_info;
+
+	return event != 0 && event != WAIT_EVENT_CLIENT_READ &&
+		(event & WAIT_CLASS_MASK) != PG_WAIT_LWLOCK && (event & WAIT_CLASS_MASK) != PG_WAIT_IO;
+}
+
+/*
+ * D3.  The statement is not known before it has a portal.  But one that ends a block
+ * neither waits nor has a snapshot until it has done so.  For the signal handler: these
+ * functions of PostgreSQL only read a variable.
+ */
+static bool
+put_cancel_off(void)
+{
+	if (MyBackendType != B_BACKEND || !IsTransactionBlock() || is_waiting() ||
+		(ActivePortal != NULL && !ends_block(ActivePortal)))
+		return false;
+	return !ActiveSnapshotSet() || signals_put_off++ < SIGNALS_PUT_OFF;
+}
+
+/* From now on the applier counts the time after which it ends the session */
+static void
+note_seen(void)
+{
+	MtmDoomInfo *info = &doom_infos[mtm_my_procno];
+
+	if (info->seen_at == 0)
+		info->seen_at = GetCurrentTimestamp();
+}
+
+static void
+request_cancel(void)
+{
+	note_seen();
+	cancel_requested = true;
+	QueryCancelPending = true;
+	InterruptPending = true;
+}
+
 static void
 doom_signal_handler(SIGNAL_ARGS)
 {
@@ -247,17 +311,26 @@ doom_signal_handler(SIGNAL_ARGS)
 	mtm_involved = true;
 	if (mtm_txn_doomed())
 	{
-		MtmDoomInfo *info = &doom_infos[mtm_my_procno];
-
-		if (info->seen_at == 0)
-			info->seen_at = GetCurrentTimestamp();
 		lower_log_level();
-		cancel_requested = true;
-		QueryCancelPending = true;
-		InterruptPending = true;
+		if (put_cancel_off())
+			mtm_doom_pending = true;
+		else
+			request_cancel();
 	}
 	SetLatch(MyLatch);
 	errno = save_errno;
+}
+
+void
+mtm_doom_serve(void)
+{
+	if (aborted_in_place)
+		raise_doom();
+	mtm_doom_pending = false;
+	if (!mtm_txn_doomed())
+		return;
+	request_cancel();
+	CHECK_FOR_INTERRUPTS();
 }
 
 /*
@@ -289,9 +362,14 @@ mtm_doom_transaction(XactEvent event)
 	counted = false;
 	quiet = false;
 	forget_mark();
+	mtm_doom_pending = false;
+	changed_context = false;
+	signals_put_off = 0;
+	execute_awaited_since = 0;
 
-	/* Before SET LOCAL is undone, which has the last word */
-	restore_log_level();
+	/* Before SET LOCAL is undone, which has the last word.  A stand-in has none, and more to tell */
+	if (!aborted_in_place)
+		restore_log_level();
 	if (cancel_requested)
 	{
 		/* D1: it was meant for the transaction that ends here */
@@ -348,17 +426,34 @@ mtm_doom_in_commit(bool (*touches) (Oid relid))
 
 /* ---- idle victims ---- */
 
+void
+mtm_doom_note_context_change(void)
+{
+	changed_context = true;
+	mtm_involved = true;
+}
+
 static void
 abort_in_place(void)
 {
 	MemoryContext old = CurrentMemoryContext;
+	SavedTransactionCharacteristics characteristics;
+	bool		may_prepare = !changed_context && !IsAbortedTransactionBlockState();
+	Oid			user = GetUserId();
 
 	note_doom();
+	SaveTransactionCharacteristics(&characteristics);
 	AbortOutOfAnyTransaction();
 	StartTransactionCommand();
 	BeginTransactionBlock();
 	CommitTransactionCommand();
-	AbortCurrentTransaction();
+	/* for ROLLBACK AND CHAIN */
+	RestoreTransactionCharacteristics(&characteristics);
+	/* D4.  What it prepares takes locks, so it may be doomed in turn */
+	mtm_doom_pending = true;
+	counted = true;
+	if (!may_prepare || GetUserId() != user)
+		AbortCurrentTransaction();
 	MemoryContextSwitchTo(old);
 	aborted_in_place = true;
 	lower_log_level();
@@ -367,45 +462,77 @@ abort_in_place(void)
 }
 
 /*
+ * D5.  From PostgreSQL 18 on a pipeline is an implicit block.  No function tells that
+ * from the client's own; these two change nothing but that state, and back.
+ */
+static bool
+is_explicit_block(void)
+{
+	bool		is_explicit;
+
+	if (!IsTransactionBlock())
+		return false;
+	EndImplicitTransactionBlock();
+	is_explicit = IsTransactionBlock();
+	BeginImplicitTransactionBlock();
+	return is_explicit;
+}
+
+/* D3: the portal would go with the transaction, and its Execute fail without ending the block */
+static bool
+awaits_execute(void)
+{
+	Portal		portal = GetPortalByName("");
+
+	if (portal == NULL || portal->status != PORTAL_READY || !ends_block(portal))
+		return false;
+	if (execute_awaited_since == 0)
+		execute_awaited_since = GetCurrentTimestamp();
+	return !TimestampDifferenceExceeds(execute_awaited_since, GetCurrentTimestamp(), EXECUTE_WAIT_MS);
+}
+
+/*
  * Every backend comes here for MTM_DOOM_RELID; only one that waits for its
- * client's next command may go on.  A transaction without a block (an implicit
- * one, before Sync) is left alone: nothing could tell its client.
+ * client's next command may go on.
  */
 static void
 relcache_callback(Datum arg, Oid relid)
 {
 	if (relid != MTM_DOOM_RELID || MyProc == NULL || !mtm_txn_doomed())
 		return;
-	if (!pq_is_reading_msg() || ActivePortal != NULL || !IsTransactionBlock())
+	if (!pq_is_reading_msg() || ActivePortal != NULL)
 		return;
-	abort_in_place();
+	if (!is_explicit_block())
+		note_seen();
+	else if (!awaits_execute())
+		abort_in_place();
 }
 
-/*
- * What may still be said in a block that was aborted in place.
- */
 static void
 transaction_statement(const TransactionStmt *stmt)
 {
-	if (!IsAbortedTransactionBlockState())
-	{
-		leave_aborted_block();	/* it is over */
-		return;
-	}
 	switch (stmt->kind)
 	{
 		case TRANS_STMT_COMMIT:
 		case TRANS_STMT_PREPARE:
-			raise_if_aborted();
+			if (!aborted_in_place)
+				break;			/* D2 */
+			leave_aborted_block();
+			/* the block ends with this error, as with any COMMIT that fails */
+			(void) UserAbortTransactionBlock(false);
+			raise_doom();
 			break;
 		case TRANS_STMT_ROLLBACK:
-			leave_aborted_block();
+			if (aborted_in_place)
+				leave_aborted_block();
 			break;
 		case TRANS_STMT_ROLLBACK_TO:
 			/* the savepoint went with all the rest */
-			raise_doom();
+			if (aborted_in_place)
+				raise_doom();
 			break;
 		default:
+			mtm_doom_check();
 			break;
 	}
 }
@@ -414,8 +541,13 @@ void
 mtm_doom_utility(MtmUtility *call)
 {
 	mtm_doom_backend_init();
-	if (aborted_in_place && IsA(call->pstmt->utilityStmt, TransactionStmt))
+	if (IsA(call->pstmt->utilityStmt, TransactionStmt))
 		transaction_statement((TransactionStmt *) call->pstmt->utilityStmt);
+	else
+	{
+		mtm_doom_check();
+		mtm_doom_note_context_change();
+	}
 	mtm_utility_next(call);
 }
 

@@ -34,6 +34,8 @@
 #ifndef MTM_TURN_H
 #define MTM_TURN_H
 
+#include <signal.h>
+
 #include "storage/condition_variable.h"
 #include "storage/lock.h"
 
@@ -404,7 +406,7 @@ typedef struct MtmDoomInfo
 	int			signals;		/* so many times signalled */
 	TimestampTz terminated_at;	/* last SIGTERM, 0: none */
 	volatile int handler_pid;	/* victim: its SIGUSR2 handler is installed */
-	volatile TimestampTz seen_at;	/* victim: handler's first run for lxid */
+	volatile TimestampTz seen_at;	/* victim: its first try to end lxid */
 	volatile int maintenance_pid;	/* process: the applier waits while it works */
 
 	/* In commit, and holds one of MTM_WEAK_LOCKS that is in the way: to be given up */
@@ -628,6 +630,18 @@ extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId su
 extern void mtm_doom_utility(MtmUtility *call);
 extern void mtm_doom_transaction(XactEvent event);
 extern void mtm_doom_log_message(ErrorData *edata);
+extern void mtm_doom_note_context_change(void);
+
+/* Before anything of a statement runs: raises the error that a victim has not had yet */
+extern volatile sig_atomic_t mtm_doom_pending;
+extern void mtm_doom_serve(void);
+
+static inline void
+mtm_doom_check(void)
+{
+	if (unlikely(mtm_doom_pending))
+		mtm_doom_serve();
+}
 
 /* ---- parts of mtm_turn_init() ---- */
 
