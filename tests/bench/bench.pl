@@ -244,11 +244,9 @@ my $series = 0;
 
 sub pgbench_arguments
 {
-	my ($workload, $clients, $seconds, $conflicts, $threads) = @_;
+	my ($workload, $clients, $seconds, $threads) = @_;
 	$series++;
-
-	# pgbench takes a statement for prepared although its transaction has to be repeated
-	return (@{ $arguments{$workload} // die "unknown workload $workload\n" }, '-n', '-M', $conflicts ? 'extended' : 'prepared', '-c', $clients,
+	return (@{ $arguments{$workload} // die "unknown workload $workload\n" }, '-n', '-M', 'prepared', '-c', $clients,
 		'-j', min($clients, $threads // 2), '-T', $seconds, '--max-tries=100', '-s', $options{scale}, '-D', 'n=0', '-D',
 		'base=' . ($series * 1_000_000_000_000));
 }
@@ -316,7 +314,7 @@ sub start_clients
 	for my $place (@places)
 	{
 		$place->{pid} = open $place->{out}, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'),
-			pgbench_arguments($workload, $place->{clients}, 86400, @places > 1 && $workload eq 'tpcb', $threads), '--log',
+			pgbench_arguments($workload, $place->{clients}, 86400, $threads), '--log',
 			'--random-seed=rand',	# by the clock two may get the same, and then write the same rows
 			"--log-prefix=$run->{log}/log", $place->{uri} or die "fork: $!";
 		$running{ $place->{pid} } = $place->{out};
