@@ -86,7 +86,7 @@ sub error
 	return ($field{C} // 'none', $field{V} // 'none');
 }
 
-# Up to ReadyForQuery: the first value of each row, SQLSTATEs, and the transaction's status or "lost"
+# Up to ReadyForQuery: the first value of each row, lines of COPY, SQLSTATEs, and the transaction's status or "lost"
 sub answer
 {
 	my ($self) = @_;
@@ -95,6 +95,7 @@ sub answer
 	{
 		my ($type, $body) = $self->get;
 		push @said, unpack 'x2 N/a', $body if $type eq 'D';
+		push @said, $body =~ s/\n//r if $type eq 'd';
 		push @said, $body =~ /\0C(\w{5})\0/ if $type eq 'E';
 		return join ' ', @said, $body || 'lost' if $type eq 'Z' || $type eq '';
 	}

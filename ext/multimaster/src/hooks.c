@@ -85,6 +85,7 @@ run_utility(MtmUtility *call)
 }
 
 static const MtmUtilityStep utility_steps[] = {
+	mtm_reads_snapshot_utility, /* COPY TO, CALL and the like of a strong read wait */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_doom_utility,			/* nor in a block that was aborted for the applier */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
@@ -137,6 +138,8 @@ executor_start(QueryDesc *query, int eflags)
 static pg_attribute_hot void
 executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
+	bool		resumed = mtm_read_consistency == MTM_READ_STRONG && mtm_reads_resume();
+
 	if (mtm_user_code_is_replayed(query))
 	{
 		/* the receiver is started all the same: SPI wants its empty result */
@@ -145,6 +148,8 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 		query->estate->es_auxmodifytables = NIL;
 	}
 	(prev_executor_run ? prev_executor_run : standard_ExecutorRun) (MTM_EXECUTOR_RUN_ARGUMENTS);
+	if (resumed)
+		mtm_reads_resumed();
 }
 
 /* ---- an object is looked up, made, changed or dropped ---- */

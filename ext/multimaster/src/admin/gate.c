@@ -271,7 +271,7 @@ mtm_gate_utility(MtmUtility *call)
 	}
 	if (unlikely(mtm_session_is_closed()) && is_lonely_utility(stmt))
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
-	if (unlikely(mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))
+	if (unlikely(call->is_behind || mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))
 	{
 		CopyStmt   *copy = (CopyStmt *) stmt;
 		Oid			relid;

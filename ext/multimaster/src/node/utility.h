@@ -33,6 +33,7 @@ struct MtmUtility
 	DestReceiver *dest;
 	QueryCompletion *qc;
 	const MtmUtilityStep *step; /* the one that has it */
+	bool		is_behind;		/* a strong read that has given up its wait */
 };
 
 /* Can be called more than once: what is made of the call later changes nothing here */

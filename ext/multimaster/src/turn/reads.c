@@ -10,10 +10,10 @@
  *
  *	 READ COMMITTED		wait when the first name is looked up, in the parser or
  *						before a cached plan is used, so that functions and tables
- *						are the cluster's, too; at the latest in ExecutorStart,
- *						where the snapshot is exchanged
- *	 REPEATABLE READ,	wait at BEGIN / START TRANSACTION; a statement outside
- *	 SERIALIZABLE		of a transaction block is refused
+ *						are the cluster's, too; at the latest in ExecutorStart or
+ *						ProcessUtility, where the snapshot is exchanged
+ *	 REPEATABLE READ,	wait at BEGIN / START TRANSACTION, or at a SET before the
+ *	 SERIALIZABLE		first query; a transaction without that is refused
  *
  * A node that does not serve refuses statements that read replicated tables
  * (admin/gate.c).  What comes through, as mtm.status(), waits for nothing.
@@ -34,6 +34,7 @@
 #include "pgstat.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
+#include "tcop/pquery.h"
 #include "utils/inval.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
@@ -70,6 +71,9 @@ static TimestampTz waited_message = 0;
 /* ... and whose snapshot is right: what runs inside of it (functions, triggers) uses
  * the snapshots that PostgreSQL gives it */
 static TimestampTz strong_message = 0;
+
+/* The same while a message runs a portal that got its snapshot earlier: Execute, FETCH */
+static TimestampTz resumed_message = 0;
 
 bool
 mtm_wait_applied(uint64 index, int64 timeout_ms)
@@ -266,50 +270,67 @@ mtm_reads_subtransaction(SubXactEvent event)
 		forget_search_path();
 }
 
+/* The snapshot that PostgreSQL has taken for what begins now may be too old */
+static inline bool
+needs_snapshot(void)
+{
+	return strong_reads() && strong_message != GetCurrentStatementStartTimestamp() &&
+		resumed_message != GetCurrentStatementStartTimestamp() && !IsParallelWorker();
+}
+
+static void
+require_strong_block(void)
+{
+	if (strong_lxid != mtm_proc_lxid(MyProc))
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("a strong read at this isolation level needs a transaction block"),
+				 errdetail("This transaction's snapshot was taken before this node could be brought up to date."),
+				 errhint("Use BEGIN or START TRANSACTION, and set multimaster.read_consistency before the first query; or use READ COMMITTED.")));
+	strong_message = GetCurrentStatementStartTimestamp();
+}
+
+/* false: the node does not serve.  Should it do so in a moment, the next query waits */
+static bool
+wait_for_message(void)
+{
+	TimestampTz message = GetCurrentStatementStartTimestamp();
+
+	if (waited_message != message && !wait_strong(is_refused_later))
+		return false;
+	strong_message = waited_message = message;
+	return true;
+}
+
 pg_attribute_hot bool
 mtm_reads_executor_start(QueryDesc *query, int eflags)
 {
-	bool		up_to_date = true;
+	Snapshot	snapshot;
 
 	if (MyBackendType == B_BACKEND)
 		mtm_turn_note_use();
-	if (strong_reads() && strong_message != GetCurrentStatementStartTimestamp() &&
-		!(eflags & EXEC_FLAG_EXPLAIN_ONLY) &&
-		query->snapshot != NULL && !IsParallelWorker())
+	if (!needs_snapshot() || (eflags & EXEC_FLAG_EXPLAIN_ONLY) || query->snapshot == NULL)
+		return true;
+	if (IsolationUsesXactSnapshot())
 	{
-		strong_message = GetCurrentStatementStartTimestamp();
-		if (IsolationUsesXactSnapshot())
-		{
-			if (strong_lxid != mtm_proc_lxid(MyProc))
-				ereport(ERROR,
-						(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-						 errmsg("a strong read at this isolation level needs a transaction block"),
-						 errdetail("The snapshot of a single statement is taken before this node can be brought up to date."),
-						 errhint("Use BEGIN, or START TRANSACTION, or READ COMMITTED.")));
-		}
-		else if (query->snapshot->snapshot_type == SNAPSHOT_MVCC)
-		{
-			Snapshot	snapshot;
-
-			if (waited_message != strong_message)
-				up_to_date = wait_strong(is_refused_later);
-			/* should the node serve in a moment, the next query waits */
-			if (!up_to_date)
-				strong_message = 0;
-			waited_message = strong_message;
-			snapshot = GetTransactionSnapshot();
-			snapshot->curcid = query->snapshot->curcid;
-			UnregisterSnapshot(query->snapshot);
-			query->snapshot = RegisterSnapshot(snapshot);
-			if (ActiveSnapshotSet())
-			{
-				/* functions of the statement see what the statement sees */
-				PopActiveSnapshot();
-				PushCopiedSnapshot(query->snapshot);
-			}
-		}
+		require_strong_block();
+		return true;
 	}
-	return up_to_date;
+	if (query->snapshot->snapshot_type != SNAPSHOT_MVCC)
+		return true;
+	if (!wait_for_message())
+		return false;
+	snapshot = GetTransactionSnapshot();
+	snapshot->curcid = query->snapshot->curcid;
+	UnregisterSnapshot(query->snapshot);
+	query->snapshot = RegisterSnapshot(snapshot);
+	if (ActiveSnapshotSet())
+	{
+		/* functions of the statement see what the statement sees */
+		PopActiveSnapshot();
+		PushCopiedSnapshot(query->snapshot);
+	}
+	return true;
 }
 
 pg_attribute_hot void
@@ -320,10 +341,92 @@ mtm_reads_executor_started(void)
 		forget_search_path();
 }
 
+bool
+mtm_reads_resume(void)
+{
+	if (!needs_snapshot() || ActivePortal == NULL || ActivePortal->queryDesc == NULL ||
+		strong_message < ActivePortal->creation_time)
+		return false;
+	resumed_message = GetCurrentStatementStartTimestamp();
+	return true;
+}
+
+void
+mtm_reads_resumed(void)
+{
+	resumed_message = 0;
+}
+
+static bool
+copies_table_out(const Node *stmt)
+{
+	return IsA(stmt, CopyStmt) && ((const CopyStmt *) stmt)->relation != NULL && !((const CopyStmt *) stmt)->is_from;
+}
+
+/* With its own snapshot: it has no executor, or functions may run before that starts */
+static bool
+reads_rows(const Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_CopyStmt:
+			return !((const CopyStmt *) stmt)->is_from;
+		case T_CallStmt:
+		case T_CreateTableAsStmt:
+		case T_DeclareCursorStmt:
+		case T_DoStmt:
+		case T_ExecuteStmt:
+		case T_ExplainStmt:
+			return true;
+		default:
+			return false;
+	}
+}
+
+static void
+renew_active_snapshot(void)
+{
+	bool		of_portal = ActivePortal != NULL && ActivePortal->portalSnapshot == GetActiveSnapshot();
+
+	PopActiveSnapshot();
+	PushActiveSnapshotWithLevel(GetTransactionSnapshot(),
+								of_portal ? ActivePortal->createLevel : GetCurrentTransactionNestLevel());
+	if (of_portal)
+		ActivePortal->portalSnapshot = GetActiveSnapshot();
+}
+
+void
+mtm_reads_snapshot_utility(MtmUtility *call)
+{
+	const Node *stmt = call->pstmt->utilityStmt;
+
+	if (needs_snapshot() && reads_rows(stmt) && ActiveSnapshotSet())
+	{
+		if (IsolationUsesXactSnapshot())
+		{
+			/* the others are refused when they come to a query */
+			if (copies_table_out(stmt))
+				require_strong_block();
+		}
+		else if (wait_for_message())
+			renew_active_snapshot();
+		else
+			call->is_behind = true;
+	}
+	mtm_utility_next(call);
+}
+
+static bool
+may_become_strong_block(void)
+{
+	return strong_reads() && !FirstSnapshotSet && strong_lxid != mtm_proc_lxid(MyProc);
+}
+
 void
 mtm_reads_utility(MtmUtility *call)
 {
 	bool		begin = false;
+	bool		set = IsA(call->pstmt->utilityStmt, VariableSetStmt);
 
 	if (IsA(call->pstmt->utilityStmt, TransactionStmt))
 	{
@@ -331,12 +434,16 @@ mtm_reads_utility(MtmUtility *call)
 
 		begin = (kind == TRANS_STMT_BEGIN || kind == TRANS_STMT_START);
 	}
-	if (begin && strong_reads() && !IsTransactionBlock())
+	if (begin && may_become_strong_block())
 	{
 		mtm_wait_strong();
+		waited_message = GetCurrentStatementStartTimestamp();
 		strong_lxid = mtm_proc_lxid(MyProc);
 	}
 	mtm_utility_next(call);
+	if (set && IsTransactionBlock() && IsolationUsesXactSnapshot() && may_become_strong_block() &&
+		wait_strong(is_refused_later))
+		strong_lxid = mtm_proc_lxid(MyProc);
 }
 
 void

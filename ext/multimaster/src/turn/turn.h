@@ -618,10 +618,14 @@ extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
 
 /* ---- steps of hooks.c ---- */
 
+extern void mtm_reads_snapshot_utility(MtmUtility *call);
 extern void mtm_reads_utility(MtmUtility *call);
 /* false: it could not wait, so the query may read nothing that is replicated */
 extern bool mtm_reads_executor_start(QueryDesc *query, int eflags);
 extern void mtm_reads_executor_started(void);
+/* Around ExecutorRun; the second one if the first has returned true */
+extern bool mtm_reads_resume(void);
+extern void mtm_reads_resumed(void);
 extern void mtm_reads_object_access(ObjectAccessType access);
 extern void mtm_reads_transaction(XactEvent event);
 extern void mtm_reads_subtransaction(SubXactEvent event);
