@@ -21,6 +21,8 @@
  *	   PREPARE, the prepared transaction, which it holds for itself at first.
  * C6. The COMMIT, PREPARE and ABORT callbacks raise no error and ask for no memory:
  *	   after a commit PostgreSQL would stop the whole server.
+ * C7. A cancel that came too late for the commit does not fail its statement afterwards,
+ *	   unless that has more to do, as a procedure has.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,6 +38,7 @@
 #include "storage/latch.h"
 #include "storage/predicate.h"
 #include "storage/proc.h"
+#include "tcop/pquery.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
@@ -597,6 +600,16 @@ pre_commit(void)
 	mtm_commit_order();
 }
 
+/* C7: it would be served after the next line for the server log, as that of a slow statement */
+static void
+forget_late_cancel(void)
+{
+	if (QueryCancelPending && MyBackendType == B_BACKEND &&
+		(ActivePortal == NULL || ActivePortal->commandTag == CMDTAG_COMMIT_PREPARED ||
+		 ActivePortal->commandTag == CMDTAG_ROLLBACK_PREPARED))
+		QueryCancelPending = false;
+}
+
 /* The index is visible, or void: pass the turn on */
 void
 mtm_commit_done(XLogRecPtr lsn)
@@ -612,6 +625,9 @@ mtm_commit_done(XLogRecPtr lsn)
 		 SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
 	/* the client is to hear of the commit */
 	mtm_forget_transaction_timeout();
+	/* else it ends those waits first */
+	if (!after_commit.pending)
+		forget_late_cancel();
 	RESUME_INTERRUPTS();
 	mtm_count_commit();
 	mtm_make_way_note();
@@ -701,6 +717,7 @@ wait_after_commit(void *arg)
 		SyncRepWaitForLSN(after_commit.lsn, true);
 	if (after_commit.wait_all)
 		wait_applied_everywhere(after_commit.index);
+	forget_late_cancel();
 }
 
 /*
