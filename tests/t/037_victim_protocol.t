@@ -203,8 +203,17 @@ for my $sql (q{SET LOCAL timezone = 'Asia/Tokyo'}, q{SELECT set_config('timezone
 {
 	my $w = victim('BEGIN', $sql);
 	lose();
+	is($w->sync, 'T', "after $sql the block has not failed before its error");
 	$w->put_parse(q{SELECT timestamptz '2000-01-01' FROM other});
-	is($w->sync, '40001 E', "nothing is prepared after $sql");
+	is($w->sync, '40001 E', 'but nothing is prepared');
+}
+for ([ 'TABLE gone', '40001 E' ], [ 'COMMIT', '40001 I' ], [ 'ROLLBACK', 'I' ])
+{
+	my ($sql, $expected) = @$_;
+	my $w = victim('BEGIN', 'CREATE TEMP TABLE gone (a int)');
+	lose();
+	$w->execute($sql);
+	is($w->sync, $expected, "its table has gone with it: $sql");
 }
 
 for my $sql ('SELECT 1', 'SET LOCAL work_mem = 999')

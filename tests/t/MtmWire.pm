@@ -6,6 +6,7 @@ use warnings;
 
 use IO::Select;
 use IO::Socket::INET;
+use Socket qw(IPPROTO_TCP TCP_NODELAY);
 
 sub new
 {
@@ -17,6 +18,7 @@ sub new
 		($host, $port) = $uri =~ m{//(?:[^@/]*@)?([^:/]+):(\d+)};
 	}
 	my $socket = IO::Socket::INET->new(PeerAddr => ($host =~ m{^/} ? '127.0.0.1' : $host), PeerPort => $port) // die "$uri: $!";
+	$socket->setsockopt(IPPROTO_TCP, TCP_NODELAY, 1);
 	my $self = bless { socket => $socket, in => '' }, $class;
 	my $body = pack('N', 196608) . "user\0postgres\0database\0mydb\0\0";
 	$self->{socket}->syswrite(pack('N', 4 + length $body) . $body);

@@ -23,6 +23,7 @@
 #include "libpq/auth.h"
 #include "miscadmin.h"
 #include "optimizer/planner.h"
+#include "parser/analyze.h"
 #include "storage/proc.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
@@ -49,6 +50,7 @@
 
 static ClientAuthentication_hook_type prev_authentication = NULL;
 static ProcessUtility_hook_type prev_utility = NULL;
+static post_parse_analyze_hook_type prev_analyzed = NULL;
 static planner_hook_type prev_planner = NULL;
 static ExecutorStart_hook_type prev_executor_start = NULL;
 static ExecutorRun_hook_type prev_executor_run = NULL;
@@ -112,6 +114,15 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 }
 
 /* ---- a query ---- */
+
+static void
+analyzed(ParseState *state, Query *query, JumbleState *jumble)
+{
+	if (unlikely(mtm_doom_pending))
+		mtm_doom_analyzed(query);
+	if (prev_analyzed)
+		prev_analyzed(state, query, jumble);
+}
 
 static PlannedStmt *
 plan(Query *query, const char *query_string, int options, ParamListInfo params)
@@ -329,6 +340,8 @@ mtm_hooks_init(void)
 	ClientAuthentication_hook = authentication;
 	prev_utility = ProcessUtility_hook;
 	ProcessUtility_hook = utility;
+	prev_analyzed = post_parse_analyze_hook;
+	post_parse_analyze_hook = analyzed;
 	prev_planner = planner_hook;
 	planner_hook = plan;
 	prev_executor_start = ExecutorStart_hook;

@@ -33,7 +33,8 @@
  *	   ROLLBACK does not fail, and no conflict keeps a statement from being prepared.
  *	   A cancel while one of these is parsed or bound would break that.
  * D4. A stand-in prepares statements and runs none.  Where a statement might mean
- *	   something else there than in the transaction, it is an aborted block at once.
+ *	   something else there than in the transaction, it prepares none either.  It is no
+ *	   failed block until the client has had an error: drivers would roll back without one.
  * D5. Only a block that the client has begun gets a stand-in.  The client of an implicit
  *	   one sends no COMMIT, and takes a Sync without an error for one.
  *
@@ -79,7 +80,7 @@ static MtmDoomInfo *doom_infos = NULL;
 /* The transaction block this session is in was aborted while it sat idle */
 static bool aborted_in_place = false;
 
-/* D4: the present transaction may have changed settings or definitions */
+/* D4: the present transaction, or the one that it stands in for, may have changed settings or definitions */
 static bool changed_context = false;
 
 /* Of the present transaction: towards SIGNALS_PUT_OFF, and for EXECUTE_WAIT_MS (0: not begun) */
@@ -203,30 +204,32 @@ mtm_doom_raise(void)
 	pg_unreachable();
 }
 
+static bool
+comes_of_doom(const ErrorData *edata)
+{
+	switch (edata->sqlerrcode)
+	{
+		case ERRCODE_QUERY_CANCELED:
+			return mtm_txn_doomed();
+		case ERRCODE_ADMIN_SHUTDOWN:
+			return mtm_txn_doomed() && mtm_doom_info(mtm_my_procno)->terminated_at != 0;
+		case ERRCODE_IN_FAILED_SQL_TRANSACTION:
+		case ERRCODE_UNDEFINED_CURSOR:	/* went with the transaction */
+			return aborted_in_place;
+		default:
+			/* D4: so may have the table that the parser misses */
+			return aborted_in_place && changed_context && edata->elevel == ERROR;
+	}
+}
+
 /*
  * Give the client what it can act on, whatever way the abort took.
  */
 static void
 rewrite_error(ErrorData *edata)
 {
-	switch (edata->sqlerrcode)
-	{
-		case ERRCODE_QUERY_CANCELED:
-			if (!mtm_txn_doomed())
-				return;
-			break;
-		case ERRCODE_ADMIN_SHUTDOWN:
-			if (!mtm_txn_doomed() || mtm_doom_info(mtm_my_procno)->terminated_at == 0)
-				return;
-			break;
-		case ERRCODE_IN_FAILED_SQL_TRANSACTION:
-		case ERRCODE_UNDEFINED_CURSOR:	/* went with the transaction */
-			if (!aborted_in_place)
-				return;
-			break;
-		default:
-			return;
-	}
+	if (!comes_of_doom(edata))
+		return;
 	if (edata->sqlerrcode == ERRCODE_QUERY_CANCELED || edata->sqlerrcode == ERRCODE_ADMIN_SHUTDOWN)
 		note_doom();
 	edata->sqlerrcode = ERRCODE_T_R_SERIALIZATION_FAILURE;
@@ -236,6 +239,7 @@ rewrite_error(ErrorData *edata)
 			 _("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held."),
 			 (unsigned long long) doom_index, doom_origin);
 	edata->detail_log = NULL;
+	edata->cursorpos = 0;
 	edata->hint = MemoryContextStrdup(edata->assoc_context, _(doom_hint));
 }
 
@@ -438,7 +442,8 @@ abort_in_place(void)
 {
 	MemoryContext old = CurrentMemoryContext;
 	SavedTransactionCharacteristics characteristics;
-	bool		may_prepare = !changed_context && !IsAbortedTransactionBlockState();
+	bool		had_changed_context = changed_context;
+	bool		had_failed = IsAbortedTransactionBlockState();
 	Oid			user = GetUserId();
 
 	note_doom();
@@ -449,10 +454,12 @@ abort_in_place(void)
 	CommitTransactionCommand();
 	/* for ROLLBACK AND CHAIN */
 	RestoreTransactionCharacteristics(&characteristics);
-	/* D4.  What it prepares takes locks, so it may be doomed in turn */
+	/* D4 */
 	mtm_doom_pending = true;
+	changed_context = had_changed_context || GetUserId() != user;
+	/* what it prepares takes locks, so it may be doomed in turn */
 	counted = true;
-	if (!may_prepare || GetUserId() != user)
+	if (had_failed)
 		AbortCurrentTransaction();
 	MemoryContextSwitchTo(old);
 	aborted_in_place = true;
@@ -506,6 +513,15 @@ relcache_callback(Datum arg, Oid relid)
 		note_seen();
 	else if (!awaits_execute())
 		abort_in_place();
+}
+
+/* D4 */
+void
+mtm_doom_analyzed(const Query *query)
+{
+	if (aborted_in_place && changed_context &&
+		(query->utilityStmt == NULL || !IsA(query->utilityStmt, TransactionStmt)))
+		raise_doom();
 }
 
 static void

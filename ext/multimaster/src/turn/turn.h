@@ -632,6 +632,7 @@ extern void mtm_reads_subtransaction(SubXactEvent event);
 extern void mtm_row_fence_utility(MtmUtility *call);
 extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_doom_utility(MtmUtility *call);
+extern void mtm_doom_analyzed(const Query *query);
 extern void mtm_doom_transaction(XactEvent event);
 extern void mtm_doom_log_message(ErrorData *edata);
 extern void mtm_doom_note_context_change(void);
