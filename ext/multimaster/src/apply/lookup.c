@@ -14,18 +14,20 @@
  *
  * Without: the whole old row travelled.  Rows that are the same as it are
  * preferred to those that are merely equal (numeric 1.0 and 1.00), so that all
- * nodes choose alike; among identical rows any will do.  The first few are looked
- * for in the table, or with the help of any index; from then on a transient hash
- * of the table says where to look (row_hash.c).
+ * nodes choose alike; among identical rows any will do that no prepared transaction
+ * holds.  The first few are looked for in the table, or with the help of any index;
+ * from then on a transient hash of the table says where to look (row_hash.c).
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/heapam.h"
 #include "access/htup_details.h"
 #include "access/nbtree.h"
 #include "access/tableam.h"
 #include "access/transam.h"
+#include "access/twophase.h"
 #include "access/xact.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_index.h"
@@ -227,6 +229,7 @@ find_by_key(MtmTable *table)
 typedef struct WholeRow
 {
 	int			natts;
+	bool		shares;			/* it is only to be locked, FOR SHARE */
 	bool	   *compare;		/* this column travelled */
 	bool	   *names;			/* mtm_type_names_objects(): may be another one */
 	Datum	   *values;
@@ -241,6 +244,7 @@ prepare_whole_row(WholeRow *row, MtmTable *table, MtmTableLink *link, const MtmC
 	int			i;
 
 	row->natts = desc->natts;
+	row->shares = change->kind == MTM_CHANGE_LOCK && change->lock_mode <= LockTupleShare;
 	row->compare = palloc0(sizeof(bool) * desc->natts);
 	row->names = palloc0(sizeof(bool) * desc->natts);
 	row->values = palloc0(sizeof(Datum) * desc->natts);
@@ -265,8 +269,30 @@ prepare_whole_row(WholeRow *row, MtmTable *table, MtmTableLink *link, const MtmC
  * nodes in any way (value_format.c).  So all other columns come first: whatever is
  * chosen among rows that have the same in these, all nodes keep the same in them.
  */
+#define BEST_ROW		7		/* the same, and not held */
 #define SAME_ROW		6
 #define SAME_VALUES		4		/* else some are merely equal */
+
+/*
+ * The origin has taken one of identical rows that no prepared transaction holds, so there
+ * is such a one here.  To wait for another one would be for ever.
+ */
+static bool
+is_held(const WholeRow *row, TupleTableSlot *slot)
+{
+	HeapTuple	tuple = ExecFetchSlotHeapTuple(slot, false, NULL);
+	Buffer		buffer = ((BufferHeapTupleTableSlot *) slot)->buffer;
+	HeapTupleHeader header = tuple->t_data;
+	bool		held;
+
+	LockBuffer(buffer, BUFFER_LOCK_SHARE);
+	held = HeapTupleSatisfiesUpdate(tuple, GetCurrentCommandId(false), buffer) == TM_BeingModified &&
+		!(row->shares && HEAP_XMAX_IS_SHR_LOCKED(header->t_infomask)) &&
+		((header->t_infomask & HEAP_XMAX_IS_MULTI) != 0 ||
+		 !TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetRawXmax(header)));
+	LockBuffer(buffer, BUFFER_LOCK_UNLOCK);
+	return held;
+}
 
 /*
  * Images of one value may differ where it travels as text: those of a composite type
@@ -312,6 +338,8 @@ compare_whole_row(const WholeRow *row, TupleTableSlot *slot)
 			return 0;
 		values = 1;
 	}
+	if (values + names == SAME_ROW && (max_prepared_xacts == 0 || !is_held(row, slot)))
+		return BEST_ROW;
 	return values + names;
 }
 
@@ -370,7 +398,7 @@ find_by_hash(MtmTable *table, const WholeRow *row, MemoryContext temp)
 		match = compare_whole_row(row, slot);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(temp);
-		if (match == SAME_ROW)
+		if (match == BEST_ROW)
 			return true;
 		if (match > best)
 		{
@@ -428,7 +456,7 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		match = compare_whole_row(&row, slot);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(temp);
-		if (match == SAME_ROW)
+		if (match == BEST_ROW)
 		{
 			found = true;
 			break;

@@ -37,6 +37,7 @@ lock_relation(const MtmLockedRelation *locked)
 		if (locked->modes & LOCKBIT_ON(mode))
 			LockRelationOid(relid, mode);
 	}
+	mtm_lock_list_prepared_uses(relid, locked->modes);
 }
 
 void

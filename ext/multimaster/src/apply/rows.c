@@ -561,7 +561,8 @@ apply_delete(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 /*
  * The origin held this lock to its commit.  Whoever holds one here that
  * conflicts, or would take one before this entry is visible, has to give way
- * as it would there.
+ * as it would there.  FOR KEY SHARE lets an update pass that is under way, and has
+ * to hold for the version which that has made.
  */
 static void
 apply_lock(MtmTable *table, MtmTableLink *link, const MtmChange *change)
@@ -571,11 +572,16 @@ apply_lock(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	ItemPointerData tid;
 
 	if (!mtm_lookup(table, link, change))
+	{
+		/* with an old snapshot a transaction gets this one for a row that it has deleted */
+		if (change->lock_mode == LockTupleKeyShare)
+			return;
 		missing_row(table, link, change);
+	}
 	tid = table->old_slot->tts_tid;
 	result = table_tuple_lock(table->rel, &tid, GetActiveSnapshot(), table->old_slot,
 							  GetCurrentCommandId(false), (LockTupleMode) change->lock_mode,
-							  LockWaitBlock, 0, &failure);
+							  LockWaitBlock, TUPLE_LOCK_FLAG_LOCK_UPDATE_IN_PROGRESS, &failure);
 	if (result != TM_Ok)
 		unexpected_result(result);
 }

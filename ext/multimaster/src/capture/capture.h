@@ -209,6 +209,8 @@ extern Datum mtm_delta_sum(Oid type, Datum value, Datum after, Datum before);
 extern bool mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key,
 							TupleTableSlot *slot, uint64 *hash);
 extern uint64 mtm_row_hash(const MtmRelation *rel, TupleTableSlot *slot);
+/* Of the image of its identity, or of the whole row: tells rows apart, on this node only */
+extern uint64 mtm_row_name(const MtmRelation *rel, TupleTableSlot *slot);
 /* By which an asynchronous cluster remembers what happened to a row.  rel has an identity; the slot
  * needs no other columns */
 extern void mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row);
@@ -291,11 +293,10 @@ extern void mtm_encode_finish(StringInfo out, const char *gid, bool commit);
 
 /* ---- locks that the applier must take (lock_list.c) ---- */
 
-/* A row was locked in this mode.  hash: its key */
-extern void mtm_lock_list_row(MtmRelation *rel, TupleTableSlot *row, uint64 hash,
-							  LockTupleMode mode);
-/* The same FOR KEY SHARE, which travels only if the transaction is prepared */
-extern void mtm_lock_list_key_share(MtmRelation *rel, TupleTableSlot *row, uint64 hash);
+/* A row was locked in this mode.  FOR KEY SHARE travels only if the transaction is prepared */
+extern void mtm_lock_list_row(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode);
+/* A row with the identity of old was updated or deleted, which stands for a lock of this mode */
+extern void mtm_lock_list_write(const MtmRelation *rel, TupleTableSlot *old, LockTupleMode mode);
 /* Tables were locked; text: the statement that locks them elsewhere */
 extern void mtm_lock_list_statement(const char *text);
 /* Before something is appended to the write set: what must come before it */
@@ -308,6 +309,8 @@ extern void mtm_lock_list_truncate(uint32 mark);
 extern void mtm_lock_list_finish(void);
 /* At PREPARE TRANSACTION, with the locks of foreign key checks */
 extern void mtm_lock_list_finish_prepare(void);
+/* On every node: the transaction is going to be prepared with these locks of a relation */
+extern void mtm_lock_list_prepared_uses(Oid relid, LOCKMASK modes);
 extern void mtm_lock_list_reset(void);
 
 /* ---- writes that capture does not see (unseen.c) ---- */

@@ -215,6 +215,26 @@ mtm_row_hash(const MtmRelation *rel, TupleTableSlot *slot)
 	return h;
 }
 
+uint64
+mtm_row_name(const MtmRelation *rel, TupleTableSlot *slot)
+{
+	uint64		h = rel->key;
+
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const MtmColumn *column = &rel->columns[i];
+		const MtmColumnHash image = {.typlen = column->typlen,.typbyval = column->typbyval};
+		bool		isnull;
+		Datum		value;
+
+		if (rel->identity >= 0 && !column->key)
+			continue;
+		value = slot_getattr(slot, column->attnum, &isnull);
+		h = hash_combine64(h, isnull ? NULL_HASH : hash_image(&image, value, HASH_SEED));
+	}
+	return h;
+}
+
 /*
  * May the two rows differ in one of these columns?  Compares images, as
  * heap_update() does.

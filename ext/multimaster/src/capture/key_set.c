@@ -10,7 +10,7 @@
  * K1. A key that is dominated by an older one of the same hash (weaker or
  *	   equal mode, same or later seen) is not entered: modes form a chain, each
  *	   conflicts with all that the weaker ones conflict with.  Only a written
- *	   key dominates a written key: lock_list.c asks what was written.
+ *	   key dominates a written key: lock_list.c asks which relations were.
  * K2. With every key of a row comes the relation's key in mode KEY SHARE, with
  *	   the same seen: the other side may have only the relation's key (coarse,
  *	   below), and a row's key with an explicit seen must not miss it there.

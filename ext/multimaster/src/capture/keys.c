@@ -121,6 +121,8 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 		add_old_value(rel, key, old, old_value_seen(rel, key, seen));
 		add_new_value(rel, key, row);
 	}
+	mtm_lock_list_write(rel, old ? old : row,
+						key_update || rel->identity < 0 ? LockTupleExclusive : LockTupleNoKeyExclusive);
 }
 
 void
@@ -133,12 +135,13 @@ mtm_keys_delete(const MtmRelation *rel, TupleTableSlot *old)
 		add_old_value(rel, &rel->unique[i], old, old_value_seen(rel, &rel->unique[i], seen));
 	if (rel->identity < 0)
 		add(rel, mtm_row_hash(rel, old), CERT_UPDATE, seen);
+	mtm_lock_list_write(rel, old, LockTupleExclusive);
 }
 
-static bool
+static void
 add_lock(const MtmRelation *rel, uint64 hash, uint8 mode, uint64 seen)
 {
-	return mtm_key_set_add(rel->key, rel->relid, hash, mode, seen, MTM_KEY_LOCK);
+	(void) mtm_key_set_add(rel->key, rel->relid, hash, mode, seen, MTM_KEY_LOCK);
 }
 
 void
@@ -147,13 +150,12 @@ mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 	uint64		seen = mode == LockTupleKeyShare ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now();
 	uint64		hash = 0;
 	bool		found = false;
-	bool		is_new = false;
 
-	(void) add_lock(rel, rel->key, CERT_KEY_SHARE, seen);
+	add_lock(rel, rel->key, CERT_KEY_SHARE, seen);
 	if (rel->identity >= 0)
 	{
 		if (mtm_identity_hash(rel, row, &hash))
-			is_new = add_lock(rel, hash, mode, seen);
+			add_lock(rel, hash, mode, seen);
 	}
 	else
 	{
@@ -161,21 +163,12 @@ mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 		{
 			if (rel->unique[i].fk_target && mtm_unique_hash(rel, &rel->unique[i], row, &hash))
 			{
-				(void) add_lock(rel, hash, mode, seen);
+				add_lock(rel, hash, mode, seen);
 				found = true;
 			}
 		}
 		if (!found || mode != LockTupleKeyShare)
-		{
-			hash = mtm_row_hash(rel, row);
-			is_new = add_lock(rel, hash, mode, seen);
-		}
+			add_lock(rel, mtm_row_hash(rel, row), mode, seen);
 	}
-	if (mode == LockTupleKeyShare)
-	{
-		if (is_new || rel->identity < 0 || mtm_key_set_is_coarse(rel->key))
-			mtm_lock_list_key_share(rel, row, hash);
-	}
-	else if (is_new || mtm_key_set_is_coarse(rel->key))
-		mtm_lock_list_row(rel, row, hash, mode);
+	mtm_lock_list_row(rel, row, mode);
 }

@@ -339,6 +339,7 @@ locked_relations(MtmLockedRelation **result)
 		if (nspname == NULL || relname == NULL || isAnyTempNamespace(nsp) ||
 			nsp == PG_TOAST_NAMESPACE || strcmp(nspname, "mtm") == 0)
 			continue;
+		mtm_lock_list_prepared_uses(h->relid, h->modes);
 		key = mtm_relation_key(nspname, relname);
 		(void) mtm_key_set_add(key, h->relid, key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL,
 							   MTM_KEY_LOCK);
