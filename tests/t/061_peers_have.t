@@ -29,8 +29,9 @@ my (undef, $error) = $c->try(1, $function);
 like($error, qr/^55000: .*library "refint" is not installed on node 2/, 'a library that node 2 lacks');
 (undef, $error) = $c->try(2, $function);
 like($error, qr/^58P01: /, 'on that node it is the ordinary error');
-$c->everywhere_is("SELECT count(*) FROM pg_proc WHERE proname = 'check_primary_key'", '0', 'no node has the function');
+# PostgreSQL 18 looks for our own library there, too
 library_path(2, '$libdir');
+$c->everywhere_is("SELECT count(*) FROM pg_proc WHERE proname = 'check_primary_key'", '0', 'no node has the function');
 $c->query(1, $function);
 $c->sync;
 $c->query(3, 'CREATE EXTENSION hstore; CREATE TABLE h (id int PRIMARY KEY, v hstore)');

@@ -142,7 +142,6 @@ try_pair(@$_) for (
 	[ 'parent', 'lock, undo delete', 'refer', 'waits' ],
 	[ 'parent', 'lock, set option', 'update', 'waits' ],
 	[ 'parent', 'lock, rename', 'read', 'waits' ],
-	[ 'parent', 'grant', 'lock, rename', 'commits' ],
 	[ 'many', 'lock', 'update', 'waits' ],
 	[ 'many', 'update', 'lock', 'waits' ],
 	[ 'many', 'upsert', 'update', 'commits' ],
@@ -176,7 +175,7 @@ commit_prepared();
 # --- the same locks meet open transactions when they come with a plain commit ---
 
 for ([ 'unhashed', 'lock both', q{UPDATE unhashed SET id = id WHERE id = B'1'} ], [ 'many', 'lock', $statements{many}{'update of them'} ],
-	[ 'parent', 'lock, rewrite', $statements{parent}{update} ])
+	[ 'parent', 'lock, rename', $statements{parent}{update} ], [ 'parent', 'lock, rewrite', $statements{parent}{update} ])
 {
 	my ($table, $name, $update) = @$_;
 	reset_table($table);

@@ -32,8 +32,8 @@ my $highest = $c->query(2, 'SELECT max(id) FROM t');
 my $moment = $c->query(2, 'SELECT clock_timestamp()');
 $c->query(1, 'DROP TABLE t');
 $c->sync;
-$c->query(2, 'SELECT pg_switch_wal()');
-ok(poll_until(40, sub { $c->query(2, 'SELECT last_archived_wal >= pg_walfile_name(pg_current_wal_lsn() - 1) FROM pg_stat_archiver') eq 't' }), 'its WAL is kept');
+my $last_file = $c->query(2, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
+ok(poll_until(40, sub { $c->query(2, "SELECT last_archived_wal >= '$last_file' FROM pg_stat_archiver") eq 't' }), 'its WAL is kept');
 $c->stop;
 
 # --- restored ---
