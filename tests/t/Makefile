@@ -3,7 +3,8 @@
 #
 #	make check					two tests at a time (JOBS=2)
 #	make check TESTS=003_*.t
-#	make long					loads of a minute each, COPY of a million rows, a slow recovery
+#	make long					loads of a minute each, COPY of a million rows, a slow recovery,
+#								clients that use the protocol at random
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
 #								and killed before each of its steps (or STEP_SIGNAL=INT)
 #	make pictures				the status page in chromium, into log/pictures
@@ -24,7 +25,7 @@ check: tools
 	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(PROVE_FLAGS) --timer $(TESTS)
 
 long: tools
-	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t"
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t"
 
 pictures: tools
 	prove -v 082_status_page.t
