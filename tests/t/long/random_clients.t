@@ -1,6 +1,6 @@
 # Clients on all nodes fight over a few rows with random statements, sent in all the ways
 # that drivers have, while they are cancelled and a table is altered.  What each was told has
-# to be true, and has to leave its session as one server would.
+# to be true, and has to leave its session as one server would.  In the second half nodes crash, too.
 use strict;
 use warnings;
 
@@ -38,6 +38,9 @@ CREATE FUNCTION add(i int) RETURNS SETOF int LANGUAGE plpgsql AS
 	'BEGIN UPDATE hot SET v = v + 1 WHERE id = i; EXCEPTION WHEN division_by_zero THEN NULL; END'
 SQL
 $c->sync;
+
+my $calm_until = time + load_seconds(3);
+my $until = $calm_until + load_seconds(3);
 
 sub any { my (@choices) = @_; return $choices[ rand @choices ]; }
 
@@ -106,7 +109,9 @@ sub transaction
 		my ($good, $bad, @sql) = @_;
 		my $answer = $send{$way}->($w, @sql);
 		# a cancel may meet any statement, as on one server
-		$answer =~ /^(?:$good|(?:$errors) $bad|57014 [IE]|40001 lost)$/ or die "$way: @sql: $answer\n";
+		$answer =~ /^(?:$good|(?:$errors) $bad|57014 [IE]|40001 lost)$/
+			or time > $calm_until && $answer =~ /^(?:57P03 [IE]|08007 I|.*lost)$/
+			or die "$way: @sql: $answer\n";
 		$w->{lost} = $answer =~ /lost/;
 		return $answer eq $good ? '' : $answer;
 	};
@@ -122,7 +127,7 @@ sub transaction
 		$error ||= $ask->('I', $end eq 'ROLLBACK' ? 'never' : 'I', $end);
 	}
 	for (my $left = $error; $left =~ /E$/;) { $left = $ask->('I', 'never', 'ROLLBACK') }
-	return 'unknown' if $error =~ /^08007/;
+	return 'unknown' if $error =~ /^08007|(?<!40001 )lost/;
 	return 'aborted' if $error || $end eq 'ROLLBACK';
 	return 'committed' if $end !~ /^PREPARE/;
 	# what stays prepared is committed by the one who disturbs
@@ -132,7 +137,7 @@ sub transaction
 
 sub run_client
 {
-	my ($number, $until) = @_;
+	my ($number) = @_;
 	open my $out, '>', "$files/$number" or die $!;
 	my $impatient = $number >= 6;
 	my $errors = '40001|40P01|23503|23505|23P01' . ($impatient ? '|55P03|08007' : '');
@@ -141,7 +146,14 @@ sub run_client
 	{
 		if (!$w || $w->{lost} || $n % 50 == 0)
 		{
-			$w = MtmWire->new($c->uri(1 + $number % 3));
+			$w = eval { MtmWire->new($c->uri(1 + $number % 3)) };
+			if (!$w || !$w->{pid})
+			{
+				die "no connection: $@" if time < $calm_until;
+				undef $w;
+				sleep 0.05;
+				next;
+			}
 			$w->query(join '; ', 'SET multimaster.row_fence_timeout = ' . any(0, 100), 'SET multimaster.read_consistency = ' . any(qw(local local strong)),
 				sprintf("SET multimaster.commit_wait = '%s'", any(qw(origin origin all))),
 				$impatient ? ('SET application_name = impatient', any('SET lock_timeout = 3', 'SET statement_timeout = 10')) : ());
@@ -153,7 +165,6 @@ sub run_client
 	return;
 }
 
-my $until = time + load_seconds(6);
 my %running;
 for my $number (0 .. $CLIENTS - 1)
 {
@@ -161,12 +172,27 @@ for my $number (0 .. $CLIENTS - 1)
 	if ($pid == 0)
 	{
 		srand;
-		POSIX::_exit(eval { run_client($number, $until); 1 } ? 0 : do { warn $@; 1 });
+		POSIX::_exit(eval { run_client($number); 1 } ? 0 : do { warn $@; 1 });
 	}
 	$running{$pid} = 1;
 }
 
-my @sessions = map { $c->session($_, setup => ['SET statement_timeout = 500']) } $c->nodes;
+sub open_sessions { return map { $c->session($_, setup => ['SET statement_timeout = 500']) } $c->nodes; }
+
+my @sessions = open_sessions();
+my $crashes = 0;
+
+sub crash
+{
+	my $node = any($c->nodes);
+	$c->kill($node, 'KILL');
+	sleep rand 1;
+	$c->start($node);
+	$c->wait_online(60) or die "node $node does not come back\n";
+	@sessions = open_sessions();
+	$crashes++;
+	return;
+}
 
 sub commit_left_over
 {
@@ -185,6 +211,7 @@ SQL
 
 while (%running)
 {
+	crash() if time > $calm_until && time < $until && rand() < 0.01;
 	my $s = any(@sessions);
 	$s->query(q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name = 'impatient'});
 	commit_left_over($s, '100 ms');
@@ -217,6 +244,7 @@ for my $number (0 .. $CLIENTS - 1)
 	}
 }
 note(join ', ', map { "$count{$_} $_" } sort keys %count);
+ok($crashes, "nodes have crashed $crashes times");
 ok($count{$_}, "some have $_") for qw(committed aborted);
 is(scalar @wrong, 0, 'every answer was true') or diag(splice @wrong, 0, 30);
 $c->everywhere_is('SELECT sum(v) - (SELECT sum(added) FROM ledger) FROM hot', '0', 'no update is lost, and none is too many');
