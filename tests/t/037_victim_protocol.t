@@ -197,6 +197,12 @@ for ([ 'SELECT 1', 'E' ], [ 'SHOW work_mem', 'E' ], [ 'BEGIN', 'E' ], [ 'SAVEPOI
 	$w->put('F', pack('Nnnn', $here->query(q{SELECT 'pg_backend_pid'::regproc::oid}), 0, 0, 0));
 	is($w->answer, '40001 E', 'nor a call by the fast path');
 }
+{
+	my $w = victim('SET multimaster.read_consistency = strong', 'BEGIN ISOLATION LEVEL REPEATABLE READ');
+	lose();
+	wait_until(activity($w, q{state = 'idle in transaction (aborted)' AND xact_start IS NULL}));
+	is($w->query('COPY t TO STDOUT'), '40001 E', 'nor a strong read');
+}
 
 # The statement would be kept with another meaning than it had in the transaction
 for my $sql (q{SET LOCAL timezone = 'Asia/Tokyo'}, q{SELECT set_config('timezone', 'Asia/Tokyo', true)}, 'CREATE TEMP TABLE other (id text)')

@@ -172,6 +172,14 @@ $c->sync;
 is(run($_, $statements{parent}{delete}, 'COMMIT', '20ms'), 'waits', "its new version is locked on node $_") for $c->nodes;
 commit_prepared();
 
+# --- an old version of a row is locked after its newest was deleted ---
+
+reset_table('parent');
+$s{1}->query('BEGIN; DECLARE k CURSOR FOR SELECT id FROM parent WHERE id = 1 FOR KEY SHARE');
+$c->query(1, $statements{parent}{update});
+is($s{1}->query("$statements{parent}{delete}; FETCH k; PREPARE TRANSACTION 'p'"), '1', 'a cursor locks a row that is gone');
+commit_prepared();
+
 # --- the same locks meet open transactions when they come with a plain commit ---
 
 for ([ 'unhashed', 'lock both', q{UPDATE unhashed SET id = id WHERE id = B'1'} ], [ 'many', 'lock', $statements{many}{'update of them'} ],

@@ -87,9 +87,9 @@ run_utility(MtmUtility *call)
 }
 
 static const MtmUtilityStep utility_steps[] = {
+	mtm_doom_utility,			/* not in a block that was aborted for the applier */
 	mtm_reads_snapshot_utility, /* COPY TO, CALL and the like of a strong read wait */
 	mtm_gate_utility,			/* not on a node that does not serve */
-	mtm_doom_utility,			/* nor in a block that was aborted for the applier */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */

@@ -465,6 +465,7 @@ abort_in_place(void)
 	aborted_in_place = true;
 	lower_log_level();
 	pgstat_report_activity(STATE_IDLEINTRANSACTION_ABORTED, NULL);
+	pgstat_report_xact_timestamp(0);
 	set_ps_display("idle in transaction (aborted)");
 }
 
