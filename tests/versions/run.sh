@@ -18,8 +18,8 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(cd "$here/../.." && pwd)
 dir=${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}
-tests=${TESTS:-001_init.t 002_replication.t 003_conflicts.t 006_crash.t 060_ddl_load.t \
-	062_dump_restore.t 068_*.t 070_sequences.t 073_two_phase.t 101_newer_versions.t 110_merge.t 119_*.t 127_rebuild_again.t}
+tests=${TESTS:-001_init.t 002_replication.t 003_conflicts.t 006_crash.t 03[7-9]_*.t 060_ddl_load.t \
+	062_dump_restore.t 068_*.t 070_sequences.t 073_*.t 101_newer_versions.t 110_merge.t 119_*.t 127_rebuild_again.t}
 . "$here/chroot.sh"
 
 packages()
