@@ -172,6 +172,18 @@ $c->sync;
 is(run($_, $statements{parent}{delete}, 'COMMIT', '20ms'), 'waits', "its new version is locked on node $_") for $c->nodes;
 commit_prepared();
 
+# --- of two identical rows, the one that is not the prepared transaction's is held, too ---
+
+for my $first ('first', 'share')
+{
+	reset_table('twins');
+	prepare($statements{twins}{$first});
+	$updater->query("BEGIN; SAVEPOINT a; $statements{twins}{last}");
+	is(run(1, $statements{twins}{last}, 'COMMIT', 0), 'commits', "next to \"$first\" the applier takes the open transaction's row");
+	is($updater->state('COMMIT'), '40001', 'and that gives way');
+	commit_prepared();
+}
+
 # --- an old version of a row is locked after its newest was deleted ---
 
 reset_table('parent');

@@ -22,9 +22,10 @@
  */
 #include "postgres.h"
 
-#include "access/heapam.h"
 #include "access/htup_details.h"
+#include "access/multixact.h"
 #include "access/nbtree.h"
+#include "access/subtrans.h"
 #include "access/tableam.h"
 #include "access/transam.h"
 #include "access/twophase.h"
@@ -269,9 +270,17 @@ prepare_whole_row(WholeRow *row, MtmTable *table, MtmTableLink *link, const MtmC
  * nodes in any way (value_format.c).  So all other columns come first: whatever is
  * chosen among rows that have the same in these, all nodes keep the same in them.
  */
-#define BEST_ROW		7		/* the same, and not held */
+#define BEST_ROW		7		/* the same, and no prepared transaction's */
 #define SAME_ROW		6
 #define SAME_VALUES		4		/* else some are merely equal */
+
+/* It runs without a process.  Asked twice, for one that has just ended has none either */
+static bool
+is_prepared(TransactionId xid)
+{
+	return TransactionIdIsInProgress(xid) && BackendXidGetPid(SubTransGetTopmostTransaction(xid)) == 0 &&
+		TransactionIdIsInProgress(xid);
+}
 
 /*
  * The origin has taken one of identical rows that no prepared transaction holds, so there
@@ -280,17 +289,25 @@ prepare_whole_row(WholeRow *row, MtmTable *table, MtmTableLink *link, const MtmC
 static bool
 is_held(const WholeRow *row, TupleTableSlot *slot)
 {
-	HeapTuple	tuple = ExecFetchSlotHeapTuple(slot, false, NULL);
+	HeapTupleHeader header = ExecFetchSlotHeapTuple(slot, false, NULL)->t_data;
 	Buffer		buffer = ((BufferHeapTupleTableSlot *) slot)->buffer;
-	HeapTupleHeader header = tuple->t_data;
-	bool		held;
+	MultiXactMember *members;
+	TransactionId xmax;
+	uint16		infomask;
+	bool		held = false;
+	int			n;
 
 	LockBuffer(buffer, BUFFER_LOCK_SHARE);
-	held = HeapTupleSatisfiesUpdate(tuple, GetCurrentCommandId(false), buffer) == TM_BeingModified &&
-		!(row->shares && HEAP_XMAX_IS_SHR_LOCKED(header->t_infomask)) &&
-		((header->t_infomask & HEAP_XMAX_IS_MULTI) != 0 ||
-		 !TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetRawXmax(header)));
+	xmax = HeapTupleHeaderGetRawXmax(header);
+	infomask = header->t_infomask;
 	LockBuffer(buffer, BUFFER_LOCK_UNLOCK);
+	if ((infomask & HEAP_XMAX_INVALID) != 0 || (row->shares && HEAP_XMAX_IS_SHR_LOCKED(infomask)))
+		return false;
+	if ((infomask & HEAP_XMAX_IS_MULTI) == 0)
+		return is_prepared(xmax);
+	n = GetMultiXactIdMembers(xmax, &members, HEAP_LOCKED_UPGRADED(infomask), HEAP_XMAX_IS_LOCKED_ONLY(infomask));
+	for (int i = 0; i < n && !held; i++)
+		held = is_prepared(members[i].xid);
 	return held;
 }
 
