@@ -9,7 +9,9 @@
  * A plain transaction is a session's that has only read, with queries that call built-in
  * functions.  No module has kept anything of it, so none is told that it commits: that
  * would cost a small SELECT 2 % of its time.  Every other way into this library takes
- * an XID, or sets mtm_involved: the hooks below, and the signal of turn/doom.c.
+ * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of turn/doom.c.
+ * For a plain transaction the hooks call nothing in another file: each page of code or data that
+ * they touch is a miss in the TLB, and those are most of what they cost.
  *
  *-------------------------------------------------------------------------
  */
@@ -133,16 +135,30 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 	return (prev_planner ? prev_planner : standard_planner) (query, query_string, options, params);
 }
 
+/* Nothing that executor_start() calls has anything to do with such a query */
+static inline bool
+is_plain_query(const QueryDesc *query)
+{
+	return !mtm_doom_pending && mtm_read_consistency != MTM_READ_STRONG && mtm_shared != NULL &&
+		mtm_shared->node_used && !mtm_session_is_closed() && query->plannedstmt->resultRelations == NIL;
+}
+
 static pg_attribute_hot void
 executor_start(QueryDesc *query, int eflags)
 {
+	ExecutorStart_hook_type start = prev_executor_start ? prev_executor_start : standard_ExecutorStart;
 	bool		up_to_date;
 
+	if (is_plain_query(query))
+	{
+		start(query, eflags);
+		return;
+	}
 	mtm_doom_check();
 	up_to_date = mtm_reads_executor_start(query, eflags);
 	mtm_gate_executor_start(query, eflags, up_to_date);
 	mtm_guard_executor_start(query, eflags);
-	(prev_executor_start ? prev_executor_start : standard_ExecutorStart) (query, eflags);
+	start(query, eflags);
 	mtm_reads_executor_started();
 }
 
@@ -151,7 +167,7 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
 	bool		resumed = mtm_read_consistency == MTM_READ_STRONG && mtm_reads_resume();
 
-	if (mtm_user_code_is_replayed(query))
+	if (mtm_am_applier && mtm_user_code_is_replayed(query))
 	{
 		/* the receiver is started all the same: SPI wants its empty result */
 		direction = NoMovementScanDirection;
@@ -181,7 +197,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 			mtm_doom_note_context_change();
 	}
 	/* before the first name is looked up */
-	mtm_reads_object_access(access);
+	if (access == OAT_NAMESPACE_SEARCH)
+		mtm_reads_namespace_search();
 	if (changes)
 		mtm_own_extension_object_access(access, class, object, arg);
 	if (prev_object_access)
@@ -218,7 +235,7 @@ static inline bool
 is_plain(void)
 {
 	return !mtm_involved && MyBackendType == B_BACKEND && mtm_read_consistency != MTM_READ_STRONG &&
-		!TransactionIdIsValid(GetTopTransactionIdIfAny()) && mtm_writeset_is_empty();
+		!TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
 
 /*
@@ -336,6 +353,7 @@ emit_log(ErrorData *edata)
 void
 mtm_hooks_init(void)
 {
+	mtm_involved = true;
 	prev_authentication = ClientAuthentication_hook;
 	ClientAuthentication_hook = authentication;
 	prev_utility = ProcessUtility_hook;

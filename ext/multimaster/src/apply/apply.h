@@ -26,7 +26,7 @@ extern void mtm_clear_settings(void);
 extern void mtm_apply_transaction(XactEvent event);
 /* The applier may go on behind a transaction that was applied before its turn */
 extern void mtm_early_locks_released(bool commit);
-/* A function of a user that the applier runs writes what comes by itself (user_code.c) */
+/* In the applier: a function of a user that it runs writes what comes by itself (user_code.c) */
 extern bool mtm_user_code_is_replayed(const QueryDesc *query);
 /* Applier: what emit_log_hook is to do with a message; true: it was about a
  * lock wait and is not to be logged */

@@ -34,8 +34,8 @@ writes_replicated(const PlannedStmt *plan)
 	return false;
 }
 
-pg_attribute_hot bool
+bool
 mtm_user_code_is_replayed(const QueryDesc *query)
 {
-	return mtm_am_applier && !creating_extension && writes_replicated(query->plannedstmt);
+	return !creating_extension && writes_replicated(query->plannedstmt);
 }

@@ -241,6 +241,7 @@ mtm_writeset_append_only(const StringInfo change)
 	}
 	memcpy(memory + in_memory, change->data, len);
 	in_memory += len;
+	mtm_involved = true;
 }
 
 void

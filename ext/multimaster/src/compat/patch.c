@@ -19,7 +19,9 @@
 
 #include "patch.h"
 
-#define MAX_PATCHED		32
+/* Aligned as the small variables are, so that the linker puts it with them */
+Oid			mtm_patched[MTM_MAX_PATCHED] pg_attribute_aligned(sizeof(Oid));
+int			mtm_n_patched = 0;
 
 void
 mtm_patch_refuse(const char *detail, const char *hint)
@@ -89,20 +91,6 @@ mtm_patch(const void *target, const void *content, size_t size, const char *what
 		mtm_patch_refuse(psprintf("The memory of %s could not be changed.", what), hint);
 }
 
-static Oid	patched[MAX_PATCHED];
-static int	n_patched = 0;
-
-pg_attribute_hot bool
-mtm_is_patched(Oid function)
-{
-	for (int i = 0; i < n_patched; i++)
-	{
-		if (patched[i] == function)
-			return true;
-	}
-	return false;
-}
-
 void
 mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 {
@@ -118,7 +106,7 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 	changed = fmgr_builtins[i];
 	changed.func = replacement;
 	mtm_patch(&fmgr_builtins[i], &changed, sizeof(changed), "the table of built-in functions");
-	if (n_patched >= MAX_PATCHED)
-		elog(FATAL, "more than %d functions are replaced", MAX_PATCHED);
-	patched[n_patched++] = function;
+	if (mtm_n_patched >= MTM_MAX_PATCHED)
+		elog(FATAL, "more than %d functions are replaced", MTM_MAX_PATCHED);
+	mtm_patched[mtm_n_patched++] = function;
 }

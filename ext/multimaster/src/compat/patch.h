@@ -18,7 +18,21 @@ pg_noreturn extern void mtm_patch_refuse(const char *detail, const char *hint);
 extern void mtm_patch(const void *target, const void *content, size_t size, const char *what);
 /* Replace a built-in function.  expected: what must be there now */
 extern void mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement);
-/* Did that replace it? */
-extern bool mtm_is_patched(Oid function);
+
+/* Those that it has replaced */
+#define MTM_MAX_PATCHED		32
+extern Oid	mtm_patched[MTM_MAX_PATCHED] pg_attribute_aligned(sizeof(Oid));
+extern int	mtm_n_patched;
+
+static inline bool
+mtm_is_patched(Oid function)
+{
+	for (int i = 0; i < mtm_n_patched; i++)
+	{
+		if (mtm_patched[i] == function)
+			return true;
+	}
+	return false;
+}
 
 #endif							/* MTM_COMPAT_PATCH_H */

@@ -20,7 +20,8 @@ bool		mtm_am_early_applier = false;
 bool		mtm_am_builder = false;
 bool		mtm_am_merging = false;
 
-volatile sig_atomic_t mtm_involved = true;
+/* Set by mtm_hooks_init(): with an initializer it would lie on another page than the others */
+volatile sig_atomic_t mtm_involved;
 
 MtmApplyPosition mtm_apply_position;
 bool		mtm_applier_step = false;

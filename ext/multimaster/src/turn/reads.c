@@ -233,7 +233,7 @@ strong_reads(void)
 	return mtm_read_consistency == MTM_READ_STRONG && mtm_capture_active();
 }
 
-/* The next name is looked up through mtm_reads_object_access() */
+/* The next name is looked up through mtm_reads_namespace_search() */
 static void
 forget_search_path(void)
 {
@@ -241,9 +241,9 @@ forget_search_path(void)
 }
 
 pg_attribute_hot void
-mtm_reads_object_access(ObjectAccessType access)
+mtm_reads_namespace_search(void)
 {
-	if (access == OAT_NAMESPACE_SEARCH && strong_reads() && !IsParallelWorker() &&
+	if (strong_reads() && !IsParallelWorker() &&
 		waited_message != GetCurrentStatementStartTimestamp() &&
 		IsTransactionState() && !IsolationUsesXactSnapshot())
 	{

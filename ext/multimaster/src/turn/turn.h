@@ -626,7 +626,7 @@ extern void mtm_reads_executor_started(void);
 /* Around ExecutorRun; the second one if the first has returned true */
 extern bool mtm_reads_resume(void);
 extern void mtm_reads_resumed(void);
-extern void mtm_reads_object_access(ObjectAccessType access);
+extern void mtm_reads_namespace_search(void);
 extern void mtm_reads_transaction(XactEvent event);
 extern void mtm_reads_subtransaction(SubXactEvent event);
 extern void mtm_row_fence_utility(MtmUtility *call);
