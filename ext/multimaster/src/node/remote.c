@@ -60,6 +60,22 @@ wait_for_connect(const MtmConnect *c, uint64 deadline_ms)
 	return (rc & WL_SOCKET_MASK) != 0;
 }
 
+/* Not each one is an error, so the result may still be needed */
+static void
+serve_interrupts(PGresult *res)
+{
+	PG_TRY();
+	{
+		CHECK_FOR_INTERRUPTS();
+	}
+	PG_CATCH();
+	{
+		PQclear(res);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+}
+
 /* *rolled_back: the error is a conflict, after which the statement can be repeated */
 static char *
 read_answer(PGconn *conn, char **error, bool *rolled_back)
@@ -80,12 +96,7 @@ read_answer(PGconn *conn, char **error, bool *rolled_back)
 											   PQsocket(conn), -1L, PG_WAIT_EXTENSION);
 
 			ResetLatch(MyLatch);
-			if (InterruptPending)
-			{
-				PQclear(res);
-				res = NULL;
-			}
-			CHECK_FOR_INTERRUPTS();
+			serve_interrupts(res);
 			if ((rc & WL_SOCKET_READABLE) && !PQconsumeInput(conn))
 			{
 				*error = one_line(PQerrorMessage(conn));
