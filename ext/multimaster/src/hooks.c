@@ -269,6 +269,7 @@ static void
 subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId parent, void *arg)
 {
 	mtm_involved = true;
+	mtm_agree_subtransaction(event, subid);
 	mtm_notify_subtransaction(event);
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);

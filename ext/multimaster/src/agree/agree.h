@@ -39,11 +39,14 @@ extern void mtm_agree_begin(void);
 extern void mtm_agree_begin_without(int lost);
 /* Has this transaction closed them? */
 extern bool mtm_agree_has_begun(void);
-/* In COMMIT, with the entry in this node's journal: have it stored by all */
+/* Then in COMMIT, with the entry in this node's journal: have it stored by all */
 extern void mtm_agree_store(const MtmJournalEntry *entry);
+/* Has that come so far that the statement may happen without this transaction? */
+extern bool mtm_agree_may_happen(void);
 
-/* Step of hooks.c */
+/* Steps of hooks.c */
 extern void mtm_agree_transaction(XactEvent event);
+extern void mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid);
 
 /* ---- members (members.c) ---- */
 

@@ -225,6 +225,8 @@ note_change(void)
 		RegisterXactCallback(at_end, NULL);
 	registered = true;
 	changed = true;
+	/* other nodes act on the answer: no crash may take it back, whatever synchronous_commit is */
+	ForceSyncCommit();
 }
 
 /*

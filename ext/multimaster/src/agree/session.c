@@ -3,6 +3,12 @@
  * session.c
  *		The session in which a statement that changes definitions was given.
  *
+ * A1. The nodes stay closed as a lock is held: to the end of the transaction, or until the
+ *	   subtransaction that has closed them is taken back.  So nothing is left of an attempt
+ *	   that has failed, and the next one asks all nodes again.
+ * A2. Once the last node is asked to store the statement it may happen, whatever becomes of
+ *	   this transaction.  An error must say so (commit/commit.c).
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -32,6 +38,8 @@ static int	ddl_timeout;		/* ms */
 /* The sessions to all members, this one included; by id */
 static PGconn *conn[MTM_MAX_NODES + 1];
 static bool closed = false;
+static SubTransactionId closed_in;	/* A1; valid while closed */
+static bool may_happen = false; /* A2 */
 
 static void
 end_sessions(void)
@@ -42,7 +50,7 @@ end_sessions(void)
 			PQfinish(conn[i]);
 		conn[i] = NULL;
 	}
-	closed = false;
+	closed = may_happen = false;
 }
 
 /* Raises no error and asks for no memory */
@@ -50,6 +58,14 @@ pg_attribute_hot void
 mtm_agree_transaction(XactEvent event)
 {
 	if (closed && (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE))
+		end_sessions();
+}
+
+/* A1.  Those that began within a subtransaction have greater ids */
+void
+mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
+{
+	if (closed && event == SUBXACT_EVENT_ABORT_SUB && closed_in >= subid)
 		end_sessions();
 }
 
@@ -260,7 +276,7 @@ mtm_agree_begin_without(int lost)
 
 	if (closed)
 		return;
-	closed = true;
+	closed_in = GetCurrentSubTransactionId();
 	/* while they were being closed, one may have joined or gone */
 	do
 	{
@@ -288,6 +304,12 @@ mtm_agree_has_begun(void)
 }
 
 /* ---- COMMIT ---- */
+
+bool
+mtm_agree_may_happen(void)
+{
+	return may_happen;
+}
 
 static void
 send_part(const MtmJournalEntry *entry, int part, StringInfo changes)
@@ -359,21 +381,17 @@ store(int id, bool last, const char *version)
 {
 	char	   *error;
 
+	may_happen = last;
 	(void) mtm_remote_query(conn[id], "COMMIT", 0, NULL, &error);
 	if (error == NULL)
 		return;
-	if (id == mtm_shared->my_id)
-		fail(id, "could not store the statement", error);
-	if (!last)
-	{
+	if (last)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("node %d was lost while it stored it: %s", id, error)));
+	if (id != mtm_shared->my_id)
 		refuse_here(version);
-		fail(id, "could not store the statement", error);
-	}
-	ereport(ERROR,
-			(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
-			 errmsg("it is not known whether the statement has happened"),
-			 errdetail("Node %d was lost while it stored it: %s", id, error),
-			 errhint("This node takes no writes until it knows.  Look at the definitions then, before you repeat the statement.")));
+	fail(id, "could not store the statement", error);
 }
 
 void
@@ -384,8 +402,7 @@ mtm_agree_store(const MtmJournalEntry *entry)
 	char		version[32];
 	const char *params[1] = {version};
 
-	if (!closed)
-		return;
+	Assert(closed);
 	snprintf(version, sizeof(version), INT64_FORMAT, entry->version);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 		others += conn[i] != NULL && i != me;

@@ -571,6 +571,47 @@ mtm_commit_order(void)
 	MemoryContextDelete(context);
 }
 
+/* C1: what PostgreSQL's commit does after our callback, and may fail */
+static void
+fail_now_or_never(void)
+{
+	mtm_notify_pre_commit();
+
+	/*
+	 * ON COMMIT actions that are done already are not done again, and what they delete no
+	 * later transaction would have seen.
+	 */
+	if (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE)
+		PreCommit_on_commit_actions();
+}
+
+static bool
+tell_may_happen(const char *failure)
+{
+	if (!mtm_agree_may_happen())
+		return false;
+	errmsg("it is not known whether the statement has happened");
+	errdetail("This session failed with: %s", failure);
+	errhint("This node takes no writes until it knows.  Look at the definitions then, before you repeat the statement.");
+	return true;
+}
+
+/* In an asynchronous cluster.  Only a transaction that all nodes store is decided before its local commit */
+static void
+commit_to_journal(void)
+{
+	MtmJournalEntry entry = mtm_journal_pre_commit();
+
+	if (!mtm_agree_has_begun())
+		return;
+	fail_now_or_never();
+	if (IsolationIsSerializable())
+		PreCommit_CheckForSerializationFailure();
+	mtm_truth_prepare();
+	mtm_truth_begin(tell_may_happen);
+	mtm_agree_store(&entry);
+}
+
 static void
 pre_commit(void)
 {
@@ -582,20 +623,11 @@ pre_commit(void)
 		return;
 	if (mtm_shared->eventual)
 	{
-		MtmJournalEntry entry = mtm_journal_pre_commit();
-
-		mtm_agree_store(&entry);
+		commit_to_journal();
 		return;
 	}
 	mtm_commit_check();
-	mtm_notify_pre_commit();
-
-	/*
-	 * C1: ON COMMIT actions may fail.  Those that are done already are not done
-	 * again, and what they delete no later transaction would have seen.
-	 */
-	if (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE)
-		PreCommit_on_commit_actions();
+	fail_now_or_never();
 	mtm_ddl_pre_commit();
 	mtm_commit_order();
 }
