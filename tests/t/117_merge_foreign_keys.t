@@ -86,6 +86,19 @@ begin_with($parent, child('ON DELETE CASCADE'), 'CREATE TABLE heir (PRIMARY KEY 
 $one->query($_) for 'INSERT INTO heir VALUES (1, 0, 1)', 'DELETE FROM parent WHERE id = 1';
 rows_are('{2}|{{1,1}}', 'a table that inherits has no part in the constraint');
 
+begin_with($parent =~ s/id int/id bigint/r, 'CREATE TABLE narrow (p int REFERENCES parent)', child('') =~ s/p int/p bigint/r);
+$one->query($_) for 'INSERT INTO narrow VALUES (1)', 'INSERT INTO parent VALUES (5000000000)', 'INSERT INTO child VALUES (1, 0, 5000000000)';
+rows_are('{1,2,5000000000}|{{1,5000000000}}', 'columns of two types refer to the same key');
+
+begin_with($parent, child(''), 'CREATE TABLE long (k text PRIMARY KEY REFERENCES long)', 'ALTER TABLE long ALTER k SET STORAGE EXTERNAL');
+$one->query($_) for "INSERT INTO long VALUES (repeat('x', 2500))", 'BEGIN; DELETE FROM long; TRUNCATE long; INSERT INTO long VALUES (repeat($$y$$, 2500)); COMMIT';
+rows_are('{1,2}|', 'a key that is stored out of line, in a table that is then emptied');
+
+begin_with($parent =~ s/UNIQUE/, pad text/r, child(''));
+$one->query($_) for "UPDATE parent SET pad = (SELECT string_agg(md5(g::text), '') FROM generate_series(1, 500) g)",
+	'DELETE FROM parent WHERE id = 1', 'ALTER TABLE parent DROP pad';
+rows_are('{2}|', 'definitions change while a large deleted row is kept');
+
 # Any transactions: the same ones on temporary tables tell what one server makes of them
 my @family = ($parent, child('ON UPDATE CASCADE DEFERRABLE INITIALLY DEFERRED'),
 	'CREATE TABLE other (id int PRIMARY KEY, v int REFERENCES child ON DELETE CASCADE, p int REFERENCES parent (u) ON DELETE SET NULL)');
@@ -166,6 +179,78 @@ apart("SET LOCAL session_replication_role = replica; INSERT INTO child VALUES (7
 	"SET LOCAL session_replication_role = replica; INSERT INTO child VALUES (8, 0, 8); RESET session_replication_role; $refer");
 rows_are('{2}|{{7,7},{8,8}}', 'only rows that were not checked are left alone');
 
+# ---- the row that is to come back refers to a deleted one itself ----
+
+sub with_grandparent
+{
+	my ($action, @more) = @_;
+	return begin_with('CREATE TABLE top (id int PRIMARY KEY)', 'INSERT INTO top VALUES (1), (2)', $parent =~ s/UNIQUE/UNIQUE REFERENCES top $action/r, @more);
+}
+
+sub own_entries { return join ' ', map { $_->query('SELECT count(*) FROM mtm.journal1') } $one, $two; }
+
+my $delete_both = "$delete; DELETE FROM top WHERE id = 1";
+for (
+	[ 'both come back', '{1,2}|{{1,1}}', '', child('') ],
+	[ 'it comes back without the other', '{1,2}|{{1,1}}', 'ON DELETE SET NULL', child('') ],
+	[ 'not if it is referred to by that very column', '{2}|', 'ON DELETE SET NULL', child('(u)') ],
+	[ 'nor if it cannot be without', '{2}|', 'ON DELETE SET NULL NOT NULL', child('') ],
+	[ 'nor if it goes with the other', '{2}|', 'ON DELETE CASCADE', child('') ],
+	[ 'not for a row without a key either', '{2}|{{1,1}}', 'ON DELETE CASCADE', child('') =~ s/PRIMARY KEY//r ])
+{
+	my ($name, $expected, @definitions) = @$_;
+	with_grandparent(@definitions);
+	apart($delete_both, $refer);
+	rows_are($expected, $name);
+	my $entries = own_entries();
+	settle();
+	is(own_entries(), $entries, 'and the nodes come to rest');
+}
+
+with_grandparent('ON DELETE CASCADE', child(''), 'CREATE TABLE holds (id int PRIMARY KEY REFERENCES top)');
+apart($delete_both, "$refer; INSERT INTO holds VALUES (1)");
+rows_are('{1,2}|{{1,1}}', 'unless the other comes back for a reason of its own');
+
+begin_with($parent, child('ON DELETE CASCADE'), 'CREATE TABLE holds (id int PRIMARY KEY REFERENCES parent)');
+apart($delete, "$refer; INSERT INTO holds VALUES (1)");
+rows_are('{1,2}|{{1,1}}', 'nothing goes with a row that comes back');
+
+begin_with($parent =~ s/UNIQUE/REFERENCES parent/r, child(''));
+$one->query('UPDATE parent SET u = 3 - id');
+settle();
+apart('DELETE FROM parent', $refer);
+rows_are('{1,2}|{{1,1}}', 'rows that refer to each other');
+
+begin_with($parent, child('ON DELETE SET NULL CHECK (p IS NOT NULL OR id = 2)'));
+apart($delete, "$refer, (2, 0, 1)");
+rows_are('{2}|{{2,NULL}}', 'a row that cannot be set takes no other with it');
+
+for ([ 'text', map { [ $_, $_ ] } '', 'a b', 'a"b', '\\', 'x\\y', '.5', '(1,2)', 'a.b' ], [ 'numeric', [ '1.50', '1.5' ], [ '2', '2.0' ], [ '-0.5', '-.50' ] ],
+	[ 'interval', [ '1 day', '24 hours' ] ], [ 'bpchar', [ 'a', 'a ' ] ])
+{
+	my ($type, @pairs) = @$_;
+	my ($keys, $references) = map { my $side = $_; join ', ', map { "('$_->[$side]')" } @pairs } 0, 1;
+	begin_with($parent, "CREATE TABLE p (k $type PRIMARY KEY)", "CREATE TABLE c (k $type PRIMARY KEY REFERENCES p)", "INSERT INTO p VALUES $keys");
+	apart('DELETE FROM p', "INSERT INTO c VALUES $references");
+	settle();
+	is($one->query('SELECT count(*) FROM p JOIN c USING (k)'), scalar @pairs, "deleted rows are found by keys of type $type");
+}
+
+begin_with($parent, 'CREATE SEQUENCE s START 100', child("ON DELETE SET DEFAULT DEFAULT nextval('s')"));
+apart($delete, $refer);
+rows_are('{2}|', 'a default that is another one each time, and never there');
+
+begin_with($parent, 'CREATE TABLE middle (id int PRIMARY KEY, p int REFERENCES parent ON DELETE CASCADE) PARTITION BY RANGE (id)',
+	'CREATE TABLE part (p int, id int NOT NULL)', 'ALTER TABLE middle ATTACH PARTITION part DEFAULT', child('ON DELETE CASCADE') =~ s/parent/part/r);
+kill 'STOP', @exchange;
+$one->query($delete);
+$two->query('INSERT INTO middle VALUES (7, 1); INSERT INTO child VALUES (1, 0, 7)');
+kill 'CONT', $exchange[1];
+wait_for($two, 1, $one);
+is($two->query($rows), '{2}|', 'a constraint that only a partition has');
+kill 'CONT', $exchange[0];
+settle();
+
 # ---- a session inserts the row that is to come back ----
 
 begin_with($parent, child(''));
@@ -178,6 +263,27 @@ $one->query('COMMIT');
 wait_for($one, 2, $two);
 kill 'CONT', $exchange[1];
 rows_are('{1,2}|{{1,1}}', 'whose row is the one that is referred to');
+
+# ---- many rows ----
+
+sub private_kb
+{
+	open my $status, '<', "/proc/$exchange[1]/status" or die $!;
+	return (map { /^RssAnon:\s+(\d+)/ } <$status>)[0];
+}
+
+begin_with($parent, child(''), 'CREATE INDEX ON child (p)');
+my $kb = private_kb();
+$two->query('BEGIN; SELECT FROM parent WHERE id = 2 FOR UPDATE');
+$one->query('INSERT INTO child SELECT g, 0, 1 + g / 100000 FROM generate_series(1, 100000) g');
+ok(poll_until(120, sub { $two->query("SELECT pg_blocking_pids($exchange[1]) <> '{}'") eq 't' }), 'the last of 100,000 references is looked at');
+cmp_ok(private_kb() - $kb, '<', 30_000, 'and memory has not grown with them');
+$two->query('COMMIT');
+$one->query('TRUNCATE child; INSERT INTO parent SELECT generate_series(3, 20000)');
+settle();
+apart('DELETE FROM parent', 'INSERT INTO child SELECT g, 0, g FROM generate_series(1, 20000, 10) g');
+settle();
+is($_->query('SELECT count(*), count(p) FROM parent LEFT JOIN child ON p = parent.id'), '2000|2000', 'many of many deleted rows come back') for $one, $two;
 
 # ---- the transaction that deletes takes an hour ----
 

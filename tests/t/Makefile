@@ -25,7 +25,7 @@ check: tools
 	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(PROVE_FLAGS) --timer $(TESTS)
 
 long: tools
-	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t"
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t"
 
 pictures: tools
 	prove -v 082_status_page.t

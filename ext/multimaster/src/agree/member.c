@@ -315,6 +315,8 @@ mtm_agree_merged(merge_version version)
 
 	if (mtm_journal->unsettled != version)
 		return;
+	/* there is none at a commit, and rows with values out of line cannot be changed without one */
+	PushActiveSnapshot(GetLatestSnapshot());
 	/* whatever this transaction's snapshot shows */
 	rel = mtm_own_table_open("statements", RowExclusiveLock);
 	ScanKeyInit(&key, MTM_STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
@@ -335,6 +337,7 @@ mtm_agree_merged(merge_version version)
 	table_close(rel, NoLock);
 	mtm_deleted_forget_all();
 	left_unsettled = mtm_statements_unsettled(SnapshotSelf);
+	PopActiveSnapshot();
 	note_change();
 	done = version;
 }

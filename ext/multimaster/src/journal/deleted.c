@@ -17,17 +17,20 @@
 #include "catalog/indexing.h"
 #include "catalog/pg_inherits.h"
 #include "commands/trigger.h"
-#include "executor/spi.h"
+#include "miscadmin.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "journal.h"
 
+#define DELETED_RELATION	1
 #define DELETED_AT			2
+#define DELETED_ROW			3
 #define DELETED_COLUMNS		3
 
 static bool
@@ -98,32 +101,41 @@ mtm_deleted_keep(Relation rel, TupleTableSlot *row)
 	table_close(to, NoLock);
 }
 
-List *
-mtm_deleted_rows(Oid relid)
+char *
+mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void *arg)
 {
-	MemoryContext context = CurrentMemoryContext;
-	Oid			types[] = {OIDOID};
-	Datum		values[] = {ObjectIdGetDatum(relid)};
-	List	   *rows = NIL;
+	Relation	rel = mtm_own_table_open("deleted_rows", AccessShareLock);
+	Relation	index = mtm_only_index_open(rel, AccessShareLock);
+	MemoryContext of_row = AllocSetContextCreate(CurrentMemoryContext, "multimaster deleted row", ALLOCSET_DEFAULT_SIZES);
+	char	   *found = NULL;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
 
-	if (SPI_connect() != SPI_OK_CONNECT ||
-		SPI_execute_with_args("SELECT row FROM mtm.deleted_rows WHERE relation = $1 ORDER BY deleted_at DESC",
-							  1, types, values, NULL, false, 0) != SPI_OK_SELECT)
-		elog(ERROR, "could not read mtm.deleted_rows");
-	for (uint64 i = 0; i < SPI_processed; i++)
+	ScanKeyInit(&key, DELETED_RELATION, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	scan = systable_beginscan_ordered(rel, index, SnapshotSelf, 1, &key);
+	while (found == NULL && HeapTupleIsValid(tuple = systable_getnext_ordered(scan, BackwardScanDirection)))
 	{
-		MemoryContext old = MemoryContextSwitchTo(context);
+		MemoryContext old = MemoryContextSwitchTo(of_row);
+		bool		isnull;
+		const char *row = TextDatumGetCString(heap_getattr(tuple, DELETED_ROW, RelationGetDescr(rel), &isnull));
 
-		rows = lappend(rows, pstrdup(SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1)));
+		CHECK_FOR_INTERRUPTS();
+		if (is_wanted(row, arg))
+			found = MemoryContextStrdup(old, row);
 		MemoryContextSwitchTo(old);
+		MemoryContextReset(of_row);
 	}
-	SPI_finish();
-	return rows;
+	systable_endscan_ordered(scan);
+	MemoryContextDelete(of_row);
+	index_close(index, NoLock);
+	table_close(rel, NoLock);
+	return found;
 }
 
 /*
  * A statement changes definitions: all nodes have the same rows, so nobody refers to a deleted one.
- * And those that are kept may not fit their tables any more.
+ * And those that are kept may not fit their tables any more.  With an active snapshot.
  */
 void
 mtm_deleted_forget_all(void)

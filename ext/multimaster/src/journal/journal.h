@@ -249,8 +249,8 @@ extern void mtm_burst_step(void);
 extern bool mtm_rows_can_change(Oid relid);
 /* The row is being deleted */
 extern void mtm_deleted_keep(Relation rel, TupleTableSlot *row);
-/* As text, the newest first */
-extern List *mtm_deleted_rows(Oid relid);
+/* The newest of the table's that is wanted, as text; NULL: none.  What is_wanted allocates is freed */
+extern char *mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void *arg);
 extern void mtm_deleted_forget(merge_version horizon);
 extern void mtm_deleted_forget_all(void);
 

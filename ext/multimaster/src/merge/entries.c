@@ -280,10 +280,11 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	{
 		/* nobody else wrote meanwhile, so its origin has checked what refers to what; and its
 		 * rows may be of tables that are different by now */
-		mtm_foreign_forget();
+		mtm_foreign_end();
 	}
 	mtm_rows_see_own_changes();
-	mtm_foreign_settle(entry_context);
+	mtm_foreign_settle();
+	mtm_foreign_end();
 	mtm_rows_end_entry();
 	PopActiveSnapshot();
 	MemoryContextReset(mtm_change_context);

@@ -21,623 +21,424 @@
  *	   check at the origin: a reference that has not changed, tables that inherit, rows written
  *	   with the triggers off.  Under a constraint that is NOT VALID a row may never have had
  *	   its parent; there only deletions are looked at, which the row's origin merges, too.
+ * F6. It ends: first rows only come back, then they are only deleted or set, and no reference
+ *	   is set twice.
+ * F7. It ends among the nodes, too.  A row comes back with all that it needs to stay, or the
+ *	   attempt is taken back.  And all that is done for one entry travels as one, so that nobody
+ *	   mends a state in between.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/xact.h"
-#include "catalog/pg_constraint.h"
-#include "catalog/pg_inherits.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
-#include "executor/spi.h"
+#include "executor/executor.h"
 #include "miscadmin.h"
-#include "nodes/parsenodes.h"
-#include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
-#include "utils/syscache.h"
+#include "utils/tuplestore.h"
 
-#include "../compat/foreign_key.h"
-#include "../compat/row.h"
-#include "merge_private.h"
+#include "reference.h"
 
-#define MOST_PLANS	64
+/* ---- references that are to be looked at ---- */
 
-typedef struct Touched
+/* In a temporary file beyond work_mem: an entry may have any number of rows */
+typedef struct Queue
 {
-	Oid			relid;
-	bool		gone;			/* else written */
-	HeapTuple	row;
-	HeapTuple	before;			/* what a written one has replaced; NULL: nothing, or not known */
-} Touched;
+	Tuplestorestate *store;
+	TupleTableSlot *slot;
+	uint64		length;
+} Queue;
 
-/* Of the entry that is merged */
-static List *touched = NIL;
-
-static bool
-is_at_work(const Trigger *trigger, int type)
+enum
 {
-	return trigger->tgisinternal && trigger->tgenabled != TRIGGER_DISABLED && RI_FKey_trigger_type(trigger->tgfoid) == type;
-}
+	QUEUE_CONSTRAINT, QUEUE_CAUSE, QUEUE_VALUES, QUEUE_COLUMNS
+};
 
-static bool
-has_trigger(Relation rel, int type)
+/* Of the entry that is merged; NULL: none yet */
+static Queue *touched = NULL;
+
+/* To be ended in the same subtransaction */
+static Queue *
+queue_begin(MemoryContext context)
 {
-	const TriggerDesc *triggers = rel->trigdesc;
+	MemoryContext old = MemoryContextSwitchTo(context);
+	Queue	   *queue = palloc0(sizeof(Queue));
+	TupleDesc	desc = CreateTemplateTupleDesc(QUEUE_COLUMNS);
 
-	for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++)
-	{
-		if (is_at_work(&triggers->triggers[i], type))
-			return true;
-	}
-	return false;
+	TupleDescInitEntry(desc, QUEUE_CONSTRAINT + 1, NULL, OIDOID, -1, 0);
+	TupleDescInitEntry(desc, QUEUE_CAUSE + 1, NULL, INT4OID, -1, 0);
+	TupleDescInitEntry(desc, QUEUE_VALUES + 1, NULL, BYTEAOID, -1, 0);
+	queue->store = tuplestore_begin_heap(false, false, work_mem);
+	queue->slot = MakeSingleTupleTableSlot(desc, &TTSOpsMinimalTuple);
+	MemoryContextSwitchTo(old);
+	return queue;
 }
 
 static void
-note(Relation rel, bool gone, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
+queue_put(Queue *queue, const MtmReference *ref)
 {
-	MemoryContext old;
-	Touched    *t;
+	Datum		columns[QUEUE_COLUMNS];
+	bool		nulls[QUEUE_COLUMNS] = {false};
+	Size		size = VARHDRSZ;
+	char	   *bytes = palloc(size);
 
-	if (!has_trigger(rel, gone ? RI_TRIGGER_PK : RI_TRIGGER_FK))
-		return;
-	old = MemoryContextSwitchTo(context);
-	t = palloc(sizeof(Touched));
-	t->relid = RelationGetRelid(rel);
-	t->gone = gone;
-	t->row = ExecCopySlotHeapTuple(row);
-	t->before = before != NULL ? ExecCopySlotHeapTuple(before) : NULL;
-	touched = lappend(touched, t);
+	for (int i = 0; i < ref->params.n; i++)
+	{
+		Datum		value = ref->params.values[i];
+		int16		len;
+		bool		by_value;
+		char	   *end;
+
+		get_typlenbyval(ref->params.types[i], &len, &by_value);
+		/* the entry may go on to empty the table, with what it has out of line */
+		if (len == -1)
+			value = PointerGetDatum(PG_DETOAST_DATUM_PACKED(value));
+		bytes = repalloc(bytes, size + datumEstimateSpace(value, false, by_value, len));
+		end = bytes + size;
+		datumSerialize(value, false, by_value, len, &end);
+		size = end - bytes;
+	}
+	SET_VARSIZE(bytes, size);
+	columns[QUEUE_CONSTRAINT] = ObjectIdGetDatum(ref->key.constraint);
+	columns[QUEUE_CAUSE] = Int32GetDatum(ref->cause);
+	columns[QUEUE_VALUES] = PointerGetDatum(bytes);
+	tuplestore_putvalues(queue->store, queue->slot->tts_tupleDescriptor, columns, nulls);
+	queue->length++;
+}
+
+/* The oldest; there must be one */
+static void
+queue_take(Queue *queue, MtmReference *ref)
+{
+	const Datum *columns = queue->slot->tts_values;
+	char	   *bytes;
+	bool		isnull;
+
+	CHECK_FOR_INTERRUPTS();
+	if (!tuplestore_gettupleslot(queue->store, true, false, queue->slot))
+		elog(ERROR, "a reference that was noted is missing");
+	queue->length--;
+	slot_getallattrs(queue->slot);
+	mtm_reference_init(ref, DatumGetObjectId(columns[QUEUE_CONSTRAINT]), DatumGetInt32(columns[QUEUE_CAUSE]));
+	bytes = VARDATA_ANY(DatumGetPointer(columns[QUEUE_VALUES]));
+	for (int i = 0; i < ref->params.n; i++)
+		ref->params.values[i] = datumRestore(&bytes, &isnull);
+	ExecClearTuple(queue->slot);
+}
+
+/* ---- a row's references ---- */
+
+/* Those in which the table is the parent, or the child, and that PostgreSQL checks (F5) */
+static List *
+constraints_of(Relation rel, MtmReferenceCause cause)
+{
+	int			type = cause == MTM_PARENT_GONE ? RI_TRIGGER_PK : RI_TRIGGER_FK;
+	List	   *constraints = NIL;
+
+	for (int i = 0; rel->trigdesc != NULL && i < rel->trigdesc->numtriggers; i++)
+	{
+		const Trigger *trigger = &rel->trigdesc->triggers[i];
+
+		if (trigger->tgisinternal && trigger->tgenabled != TRIGGER_DISABLED && RI_FKey_trigger_type(trigger->tgfoid) == type)
+			constraints = list_append_unique_oid(constraints, trigger->tgconstraint);
+	}
+	return constraints;
+}
+
+/* False: a value is null, or all are as in the row's other version, which may be NULL (F5) */
+static bool
+read_values(MtmReference *ref, TupleTableSlot *row, TupleTableSlot *other)
+{
+	bool		same = other != NULL;
+
+	for (int i = 0; i < ref->params.n; i++)
+	{
+		Form_pg_attribute att = TupleDescAttr(row->tts_tupleDescriptor, ref->columns[i] - 1);
+		bool		isnull;
+
+		ref->params.values[i] = slot_getattr(row, att->attnum, &isnull);
+		if (isnull)
+			return false;
+		same = same && !slot_attisnull(other, att->attnum) &&
+			datum_image_eq(ref->params.values[i], slot_getattr(other, att->attnum, &isnull), att->attbyval, att->attlen);
+	}
+	return !same;
+}
+
+/* F5 */
+static bool
+was_checked(const MtmReference *ref)
+{
+	return ref->cause != MTM_CHILD_WRITTEN || ref->key.valid;
+}
+
+static void
+note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
+{
+	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
+	ListCell   *lc;
+
+	foreach(lc, constraints_of(rel, cause))
+	{
+		MtmReference ref;
+
+		mtm_reference_init(&ref, lfirst_oid(lc), cause);
+		if (!was_checked(&ref) || !read_values(&ref, row, before))
+			continue;
+		if (touched == NULL)
+			touched = queue_begin(context);
+		queue_put(touched, &ref);
+	}
 	MemoryContextSwitchTo(old);
 }
 
 void
 mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
 {
-	note(rel, false, row, before, context);
+	note_merged(rel, MTM_CHILD_WRITTEN, row, before, context);
 }
 
 void
 mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context)
 {
-	note(rel, true, row, NULL, context);
+	note_merged(rel, MTM_PARENT_GONE, row, NULL, context);
 }
 
-void
-mtm_foreign_forget(void)
+static bool
+is_set_by(const MtmForeignKey *key, const char *column)
 {
-	touched = NIL;
+	AttrNumber	attnum = get_attnum(key->child, column);
+
+	for (int i = 0; i < key->n_set; i++)
+	{
+		if (key->set[i] == attnum)
+			return true;
+	}
+	return false;
 }
 
-/* ---- one constraint ---- */
-
-typedef struct Key
-{
-	Oid			child;
-	Oid			parent;
-	char		on_delete;
-	bool		valid;
-	int			n;
-	AttrNumber	child_column[INDEX_MAX_KEYS];
-	AttrNumber	parent_column[INDEX_MAX_KEYS];
-	Oid			equality[INDEX_MAX_KEYS];	/* parent = child */
-	int			n_set;
-	AttrNumber	set[INDEX_MAX_KEYS];	/* of the child, by SET NULL and SET DEFAULT */
-} Key;
-
+/* F3.  setter, unless NULL: only the columns that it sets have changed */
 static void
-read_key(Oid constraint, Key *key)
+note_own(Queue *queue, MtmReferenceCause cause, const MtmFoundRow *row, const MtmForeignKey *setter)
 {
-	HeapTuple	tuple = SearchSysCache1(CONSTROID, ObjectIdGetDatum(constraint));
-	Form_pg_constraint form;
+	Relation	rel = relation_open(row->relid, AccessShareLock);
+	ListCell   *lc;
 
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "cache lookup failed for constraint %u", constraint);
-	form = (Form_pg_constraint) GETSTRUCT(tuple);
-	key->child = form->conrelid;
-	key->parent = form->confrelid;
-	key->on_delete = form->confdeltype;
-	key->valid = form->convalidated;
-	mtm_read_foreign_key(tuple, &key->n, key->child_column, key->parent_column, key->equality, &key->n_set, key->set);
-	ReleaseSysCache(tuple);
-	if (key->n_set == 0)
+	foreach(lc, constraints_of(rel, cause))
 	{
-		key->n_set = key->n;
-		memcpy(key->set, key->child_column, sizeof(key->set));
-	}
-}
+		MtmReference ref;
+		bool		changed = setter == NULL;
+		bool		isnull = false;
 
-static char *
-table_name(Oid relid)
-{
-	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
-}
+		mtm_reference_init(&ref, lfirst_oid(lc), cause);
+		for (int i = 0; i < ref.params.n && !isnull; i++)
+		{
+			/* by name: a partition may have its columns in another order */
+			const char *column = get_attname(row->relid, ref.columns[i], false);
 
-/* The rows for which the constraint holds */
-static char *
-rows_of(Oid relid)
-{
-	return psprintf("%s%s", get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? "" : "ONLY ", table_name(relid));
-}
-
-static char *
-column_name(Oid relid, AttrNumber attnum)
-{
-	return (char *) quote_identifier(get_attname(relid, attnum, false));
-}
-
-/* Values of these columns as parameters; false: one is null */
-static bool
-get_values(HeapTuple row, Oid relid, const AttrNumber *columns, int n, Oid *types, Datum *values)
-{
-	Relation	rel = relation_open(relid, AccessShareLock);
-	bool		all = true;
-
-	for (int i = 0; i < n; i++)
-	{
-		bool		isnull;
-
-		types[i] = TupleDescAttr(RelationGetDescr(rel), columns[i] - 1)->atttypid;
-		values[i] = heap_getattr(row, columns[i], RelationGetDescr(rel), &isnull);
-		all = all && !isnull;
+			ref.params.values[i] = GetAttributeByName(row->values, column, &isnull);
+			changed = changed || is_set_by(setter, column);
+		}
+		if (changed && !isnull && was_checked(&ref))
+			queue_put(queue, &ref);
 	}
 	relation_close(rel, NoLock);
-	return all;
 }
 
-/* "x.a OPERATOR(=) $1 AND ..." */
-static char *
-condition(const Key *key, Oid relid, const AttrNumber *columns, const Oid *types, bool is_parent)
+/* ---- what is done ---- */
+
+static MemoryContext
+make_scratch(void)
 {
-	StringInfoData text;
-
-	initStringInfo(&text);
-	for (int i = 0; i < key->n; i++)
-	{
-		char	   *column = psprintf("x.%s", column_name(relid, columns[i]));
-		char	   *value = psprintf("$%d", i + 1);
-
-		if (i > 0)
-			appendStringInfoString(&text, " AND ");
-		if (is_parent)
-			generate_operator_clause(&text, column, get_atttype(relid, columns[i]), key->equality[i], value, types[i]);
-		else
-			generate_operator_clause(&text, value, types[i], key->equality[i], column, get_atttype(relid, columns[i]));
-	}
-	return text.data;
+	return AllocSetContextCreate(CurrentMemoryContext, "multimaster references", ALLOCSET_DEFAULT_SIZES);
 }
 
-/* Plans are made once */
-static SPIPlanPtr
-plan_of(const char *query, int n, Oid *types)
+/* F4.  The entry may have changed either side since; first what is nearly always the answer */
+static bool
+has_orphans(const MtmReference *ref)
 {
-	static struct
-	{
-		char	   *query;
-		SPIPlanPtr	plan;
-	}			known[MOST_PLANS];
-	static int	next = 0;
+	if (ref->cause == MTM_PARENT_GONE)
+		return mtm_reference_has_children(ref) && !mtm_reference_lock_parent(ref);
+	return !mtm_reference_lock_parent(ref) && mtm_reference_has_children(ref);
+}
 
-	for (int i = 0; i < MOST_PLANS; i++)
+static bool
+needs_parent(const MtmForeignKey *key)
+{
+	return key->on_delete == FKCONSTR_ACTION_NOACTION || key->on_delete == FKCONSTR_ACTION_RESTRICT ||
+		!mtm_rows_can_change(key->child);
+}
+
+/* False: it could not be set, and nothing else is allowed */
+static bool
+settle_orphan(Queue *queue, const MtmReference *ref, const MtmFoundRow *orphan, bool only_set)
+{
+	const MtmForeignKey *key = &ref->key;
+	bool		can_change = mtm_rows_can_change(orphan->relid);
+	const MtmFoundRow *set = NULL;
+	Relation	rel;
+
+	if (can_change && ref->cause != MTM_CHILD_SET &&
+		(key->on_delete == FKCONSTR_ACTION_SETNULL || key->on_delete == FKCONSTR_ACTION_SETDEFAULT))
+		set = mtm_reference_set_child(ref, orphan);
+	if (set == NULL && only_set)
+		return false;
+	rel = relation_open(key->child, AccessShareLock);
+	mtm_conflict_note_row(rel, MTM_CONFLICT_PARENT_MISSING, PointerGetDatum(orphan->values));
+	relation_close(rel, NoLock);
+	if (set != NULL)
 	{
-		if (known[i].query != NULL && strcmp(known[i].query, query) == 0 && SPI_plan_is_valid(known[i].plan))
-			return known[i].plan;
+		/* the default may be missing, too, and others may refer to the columns that were set */
+		note_own(queue, MTM_CHILD_SET, set, key);
+		note_own(queue, MTM_PARENT_GONE, orphan, key);
 	}
-	next = (next + 1) % MOST_PLANS;
-	if (known[next].query != NULL)
+	else if (can_change)
 	{
-		pfree(known[next].query);
-		known[next].query = NULL;
-		SPI_freeplan(known[next].plan);
+		mtm_reference_delete_child(ref, orphan);
+		note_own(queue, MTM_PARENT_GONE, orphan, NULL);
 	}
-	known[next].plan = SPI_prepare(query, n, types);
-	if (known[next].plan == NULL || SPI_keepplan(known[next].plan) != 0)
-		elog(ERROR, "could not plan \"%s\"", query);
-	known[next].query = MemoryContextStrdup(TopMemoryContext, query);
-	return known[next].plan;
+	return true;
+}
+
+/* The second step of F6; returns as settle_orphan() */
+static bool
+settle_orphans(Queue *queue, bool only_set)
+{
+	MemoryContext of_row = make_scratch();
+	MemoryContext of_reference = make_scratch();
+	MemoryContext old = CurrentMemoryContext;
+	bool		done = true;
+
+	while (queue->length > 0 && done)
+	{
+		MtmReference ref;
+		List	   *orphans;
+
+		MemoryContextReset(of_reference);
+		MemoryContextSwitchTo(of_reference);
+		queue_take(queue, &ref);
+		orphans = has_orphans(&ref) ? mtm_reference_lock_children(&ref) : NIL;
+		/* a session may have inserted the parent meanwhile, and children of its own */
+		if (orphans == NIL || mtm_reference_lock_parent(&ref))
+			continue;
+		MemoryContextSwitchTo(of_row);
+		for (int i = 0; i < list_length(orphans) && done; i++)
+		{
+			done = settle_orphan(queue, &ref, list_nth(orphans, i), only_set);
+			MemoryContextReset(of_row);
+		}
+	}
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(of_reference);
+	MemoryContextDelete(of_row);
+	return done;
 }
 
 /*
- * As the owner of the table, whose index expressions, domains and the like run here.  Returns
- * how many rows; copies of those go to rows, if asked for.
+ * The first step of F6: leaves the references whose parent does not come back.  One that does
+ * may be what another has lacked, so the rest is looked at again.
  */
-static uint64
-run(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **rows)
+static void
+restore_parents(Queue *queue, bool (*restore) (Queue *, const MtmReference *))
 {
-	MemoryContext context = CurrentMemoryContext;
-	uint64		processed;
-	Relation	rel = relation_open(owner_of, AccessShareLock);
-	Oid			user;
-	int			sec_context;
+	MemoryContext of_reference = make_scratch();
+	MemoryContext old = MemoryContextSwitchTo(of_reference);
+	bool		any = true;
 
-	GetUserIdAndSecContext(&user, &sec_context);
-	SetUserIdAndSecContext(rel->rd_rel->relowner,
-						   sec_context | SECURITY_RESTRICTED_OPERATION | SECURITY_NOFORCE_RLS);
-	relation_close(rel, NoLock);
-	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute_plan(plan_of(query, n, types), values, NULL, false, 0) < 0)
-		elog(ERROR, "could not run \"%s\"", query);
-	processed = SPI_processed;
-	for (uint64 i = 0; rows != NULL && i < processed; i++)
+	while (any)
 	{
-		bool		isnull;
-		HeapTupleHeader row = mtm_datum_row(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull));
-		HeapTupleData tuple = {.t_len = HeapTupleHeaderGetDatumLength(row),.t_data = row};
-		MemoryContext old = MemoryContextSwitchTo(context);
+		any = false;
+		for (uint64 n = queue->length; n > 0; n--)
+		{
+			MtmReference ref;
 
-		*rows = lappend(*rows, heap_copytuple(&tuple));
-		MemoryContextSwitchTo(old);
+			MemoryContextReset(of_reference);
+			queue_take(queue, &ref);
+			if (!has_orphans(&ref))
+				continue;
+			if (needs_parent(&ref.key) && restore(queue, &ref))
+				any = true;
+			else
+				queue_put(queue, &ref);
+		}
 	}
-	SPI_finish();
-	SetUserIdAndSecContext(user, sec_context);
-	return processed;
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(of_reference);
 }
 
-/* F2: as a session of this node would, and its own entry */
-static uint64
-run_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **rows)
-{
-	volatile uint64 processed = 0;
-
-	mtm_am_applier = false;
-	PG_TRY();
-	{
-		processed = run(owner_of, query, n, types, values, rows);
-	}
-	PG_FINALLY();
-	{
-		mtm_am_applier = true;
-	}
-	PG_END_TRY();
-	if (!mtm_writeset_is_empty())
-		mtm_journal_write_own(MTM_JOURNAL_PLAIN);
-	return processed;
-}
-
-/*
- * The same where a constraint may be against it.  False: one is, and nothing has happened.
- * *index: the unique index, if it is one.
- */
+/* What it refers to itself is added to the queue */
 static bool
-try_own(Oid owner_of, const char *query, int n, Oid *types, Datum *values, List **rows, char *index)
+restore_one(Queue *queue, const MtmReference *ref)
+{
+	const MtmFoundRow *parent = mtm_reference_restore_parent(ref);
+
+	if (parent != NULL)
+		note_own(queue, MTM_CHILD_WRITTEN, parent, NULL);
+	/* what was in its way may be the very row, from a session that was waited for */
+	return mtm_reference_lock_parent(ref);
+}
+
+/* F7.  An error ends the whole transaction, and this subtransaction with it */
+static bool
+restore_all_or_none(Queue *unused, const MtmReference *ref)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool done = false;
+	Queue	   *needed;
+	bool		done;
 
-	index[0] = '\0';
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
-	PG_TRY();
+	needed = queue_begin(context);
+	done = restore_one(needed, ref);
+	if (done)
 	{
-		(void) run_own(owner_of, query, n, types, values, rows);
+		restore_parents(needed, restore_one);
+		done = settle_orphans(needed, true);
+	}
+	tuplestore_end(needed->store);
+	if (done)
 		ReleaseCurrentSubTransaction();
-		done = true;
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-
-		MemoryContextSwitchTo(context);
-		error = CopyErrorData();
-		FlushErrorState();
+	else
 		RollbackAndReleaseCurrentSubTransaction();
-		mtm_writeset_reset();
-		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
-			ReThrowError(error);
-		if (error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION && error->constraint_name != NULL)
-			strlcpy(index, error->constraint_name, NAMEDATALEN);
-		FreeErrorData(error);
-	}
-	PG_END_TRY();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
 	return done;
 }
 
-static bool
-has_children(const Key *key, Oid *types, Datum *values)
-{
-	char	   *where = condition(key, key->child, key->child_column, types, false);
-
-	return run(key->child, psprintf("SELECT 1 FROM %s x WHERE %s LIMIT 1", rows_of(key->child), where), key->n, types,
-			   values, NULL) > 0;
-}
-
-/* F4 */
-static bool
-lock_parent(const Key *key, Oid *types, Datum *values)
-{
-	char	   *where = condition(key, key->parent, key->parent_column, types, true);
-
-	return run(key->parent, psprintf("SELECT 1 FROM %s x WHERE %s FOR KEY SHARE", rows_of(key->parent), where), key->n,
-			   types, values, NULL) > 0;
-}
-
-/* ---- what is done ---- */
-
-static void
-note_rows(Oid relid, bool gone, List *rows, MemoryContext context)
-{
-	MemoryContext old = MemoryContextSwitchTo(context);
-	ListCell   *lc;
-
-	foreach(lc, rows)
-	{
-		Touched    *t = palloc(sizeof(Touched));
-
-		*t = (Touched) {relid, gone, heap_copytuple(lfirst(lc)), NULL};
-		touched = lappend(touched, t);
-	}
-	MemoryContextSwitchTo(old);
-}
-
-/* Rows that refer to a missing one, with the condition by which they were found: into the history */
-static List *
-lose_children(const Key *key, const char *where, Oid *types, Datum *values)
-{
-	List	   *rows = NIL;
-	ListCell   *lc;
-	Relation	rel;
-
-	(void) run(key->child, psprintf("SELECT x.*::%s FROM %s x WHERE %s FOR UPDATE", table_name(key->child),
-									rows_of(key->child), where), key->n, types, values, &rows);
-	rel = relation_open(key->child, AccessShareLock);
-	foreach(lc, rows)
-		mtm_conflict_note_row(rel, MTM_CONFLICT_PARENT_MISSING, heap_copy_tuple_as_datum(lfirst(lc), RelationGetDescr(rel)));
-	relation_close(rel, NoLock);
-	return rows;
-}
-
-/* False: another constraint does not allow it */
-static bool
-set_children(const Key *key, const char *to, const char *where, Oid *types, Datum *values, MemoryContext context)
-{
-	StringInfoData query;
-	char		index[NAMEDATALEN];
-	List	   *rows = NIL;
-
-	initStringInfo(&query);
-	appendStringInfo(&query, "UPDATE %s x SET ", rows_of(key->child));
-	for (int i = 0; i < key->n_set; i++)
-		appendStringInfo(&query, "%s%s = %s", i > 0 ? ", " : "", column_name(key->child, key->set[i]), to);
-	appendStringInfo(&query, " WHERE %s RETURNING x.*::%s", where, table_name(key->child));
-	if (!try_own(key->child, query.data, key->n, types, values, &rows, index))
-		return false;
-	/* the default may be missing, too */
-	note_rows(key->child, false, rows, context);
-	return true;
-}
-
-/* The columns of a unique index that was in the way, as NULL; false: not all may be */
-static bool
-leave_out(const char *index, Oid relid, bool *null_column, int natts)
-{
-	Oid			oid = get_relname_relid(index, get_rel_namespace(relid));
-	Relation	rel = OidIsValid(oid) ? RelationIdGetRelation(oid) : NULL;
-	bool		any = false;
-
-	if (rel == NULL || rel->rd_index == NULL)
-		return false;
-	for (int i = 0; i < rel->rd_index->indnkeyatts; i++)
-	{
-		AttrNumber	attnum = rel->rd_index->indkey.values[i];
-		HeapTuple	tuple = attnum > 0 ? SearchSysCacheAttNum(relid, attnum) : NULL;
-
-		if (!HeapTupleIsValid(tuple))
-			continue;
-		if (!((Form_pg_attribute) GETSTRUCT(tuple))->attnotnull && attnum <= natts && !null_column[attnum - 1])
-			any = null_column[attnum - 1] = true;
-		ReleaseSysCache(tuple);
-	}
-	relation_close(rel, NoLock);
-	return any;
-}
-
-/* Insert the row, in a subtransaction; *index: what was in its way */
-static bool
-try_insert(Oid relid, char *row, const bool *null_column, char *index)
-{
-	Relation	rel = relation_open(relid, AccessShareLock);
-	StringInfoData columns;
-	StringInfoData values;
-	Oid			types[] = {TEXTOID};
-	Datum		params[] = {CStringGetTextDatum(row)};
-
-	initStringInfo(&columns);
-	initStringInfo(&values);
-	for (int i = 0; i < RelationGetDescr(rel)->natts; i++)
-	{
-		Form_pg_attribute att = TupleDescAttr(RelationGetDescr(rel), i);
-
-		if (att->attisdropped || att->attgenerated != '\0')
-			continue;
-		appendStringInfo(&columns, "%s%s", columns.len > 0 ? ", " : "", quote_identifier(NameStr(att->attname)));
-		appendStringInfo(&values, "%s%s%s", values.len > 0 ? ", " : "", null_column[i] ? "NULL" : "(r).",
-						 null_column[i] ? "" : quote_identifier(NameStr(att->attname)));
-	}
-	relation_close(rel, NoLock);
-	return try_own(relid, psprintf("INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %s FROM (SELECT $1::%s AS r) s",
-								   table_name(relid), columns.data, values.data, table_name(relid)), 1, types, params, NULL, index);
-}
-
-/* The newest deleted row with these values, as text; NULL: there is none */
-static char *
-find_deleted(const Key *key, const char *where, Oid *types, Datum *values)
-{
-	List	   *deleted = mtm_deleted_rows(key->parent);
-	Oid			all_types[INDEX_MAX_KEYS + 1];
-	Datum		all_values[INDEX_MAX_KEYS + 1];
-	char	   *query = psprintf("SELECT ROW() FROM (SELECT ($%d::%s).*) x WHERE %s", key->n + 1, table_name(key->parent), where);
-	ListCell   *lc;
-
-	memcpy(all_types, types, sizeof(Oid) * key->n);
-	memcpy(all_values, values, sizeof(Datum) * key->n);
-	all_types[key->n] = TEXTOID;
-	foreach(lc, deleted)
-	{
-		char		index[NAMEDATALEN];
-		List	   *found = NIL;
-
-		all_values[key->n] = CStringGetTextDatum(lfirst(lc));
-		/* a domain's constraint that is NOT VALID may be against reading it */
-		if (try_own(key->parent, query, key->n + 1, all_types, all_values, &found, index) && found != NIL)
-			return lfirst(lc);
-	}
-	return NULL;
-}
-
-static int
-number_of_columns(Oid relid)
-{
-	Relation	rel = relation_open(relid, AccessShareLock);
-	int			n = RelationGetNumberOfAttributes(rel);
-
-	relation_close(rel, NoLock);
-	return n;
-}
-
-/* The deleted row that has these values comes back, without what others have by now */
-static bool
-restore_row(const Key *key, const char *where, Oid *types, Datum *values, MemoryContext context)
-{
-	char	   *row = find_deleted(key, where, types, values);
-	int			natts = number_of_columns(key->parent);
-	bool	   *null_column = palloc0(sizeof(bool) * natts);
-	char		index[NAMEDATALEN];
-	List	   *restored = NIL;
-
-	if (row == NULL)
-		return false;
-	while (!try_insert(key->parent, row, null_column, index))
-	{
-		if (index[0] == '\0' || !leave_out(index, key->parent, null_column, natts))
-			return false;
-	}
-	/* it may refer to others itself */
-	(void) run(key->parent, psprintf("SELECT x.*::%s FROM %s x WHERE %s", table_name(key->parent), rows_of(key->parent), where),
-			   key->n, types, values, &restored);
-	note_rows(key->parent, false, restored, context);
-	return restored != NIL;
-}
-
-static bool
-restore_parent(const Key *key, Oid *types, Datum *values, MemoryContext context)
-{
-	/* by the names of the columns, which are the same in all partitions */
-	char	   *where = condition(key, key->parent, key->parent_column, types, true);
-	List	   *tables = get_rel_relkind(key->parent) == RELKIND_PARTITIONED_TABLE ?
-		find_all_inheritors(key->parent, AccessShareLock, NULL) : list_make1_oid(key->parent);
-	ListCell   *lc;
-
-	foreach(lc, tables)
-	{
-		Key			of_table = {.parent = lfirst_oid(lc),.n = key->n};
-
-		if (restore_row(&of_table, where, types, values, context))
-			return true;
-	}
-	/* what was in its way may be the very row, from a session that was waited for */
-	return lock_parent(key, types, values);
-}
-
-/* Nothing has these values of the parent's columns: what about those that refer to them? */
-static void
-settle_children(const Key *key, Oid *types, Datum *values, MemoryContext context)
-{
-	char	   *where = condition(key, key->child, key->child_column, types, false);
-	bool		can_change = mtm_rows_can_change(key->child);
-	const char *to = key->on_delete == FKCONSTR_ACTION_SETNULL ? "NULL" :
-		key->on_delete == FKCONSTR_ACTION_SETDEFAULT ? "DEFAULT" : NULL;
-	List	   *rows;
-
-	if ((!can_change || key->on_delete == FKCONSTR_ACTION_NOACTION || key->on_delete == FKCONSTR_ACTION_RESTRICT) &&
-		restore_parent(key, types, values, context))
-		return;
-	rows = lose_children(key, where, types, values);
-	if (!can_change)
-		return;
-	/* the default may be the very value */
-	if (to == NULL || !set_children(key, to, where, types, values, context) || has_children(key, types, values))
-		(void) run_own(key->child, psprintf("DELETE FROM %s x WHERE %s", rows_of(key->child), where), key->n, types,
-					   values, NULL);
-	/* F3; others may refer to the columns that were set, too */
-	note_rows(key->child, true, rows, context);
-}
-
-/* F5 */
-static bool
-refers_as_before(const Touched *t, const Key *key, const Datum *values)
-{
-	Oid			types[INDEX_MAX_KEYS];
-	Datum		before[INDEX_MAX_KEYS];
-
-	if (t->before == NULL || !get_values(t->before, t->relid, key->child_column, key->n, types, before))
-		return false;
-	for (int i = 0; i < key->n; i++)
-	{
-		if (!datum_image_eq(values[i], before[i], get_typbyval(types[i]), get_typlen(types[i])))
-			return false;
-	}
-	return true;
-}
-
-static void
-look_at(const Touched *t, Oid constraint, MemoryContext context)
-{
-	Key			key;
-	Oid			types[INDEX_MAX_KEYS];
-	Datum		values[INDEX_MAX_KEYS];
-	bool		orphans;
-
-	read_key(constraint, &key);
-	if (!get_values(t->row, t->relid, t->gone ? key.parent_column : key.child_column, key.n, types, values))
-		return;
-	/* the entry may have changed either since; first what is nearly always the answer */
-	if (t->gone)
-		orphans = has_children(&key, types, values) && !lock_parent(&key, types, values);
-	else
-		orphans = key.valid && !refers_as_before(t, &key, values) &&
-			!lock_parent(&key, types, values) && has_children(&key, types, values);
-	if (orphans)
-		settle_children(&key, types, values, context);
-}
-
 void
-mtm_foreign_settle(MemoryContext context)
+mtm_foreign_settle(void)
 {
 	MtmOwnRights rights;
 
-	if (touched == NIL)
+	if (touched == NULL)
 		return;
 	mtm_own_rights_begin(&rights);
-	/* F3: the list grows */
-	for (int i = 0; i < list_length(touched); i++)
-	{
-		const Touched *t = list_nth(touched, i);
-		Relation	rel = relation_open(t->relid, AccessShareLock);
-		int			n = rel != NULL && rel->trigdesc != NULL ? rel->trigdesc->numtriggers : 0;
-		List	   *constraints = NIL;
-		ListCell   *lc;
-
-		for (int j = 0; j < n; j++)
-		{
-			const Trigger *trigger = &rel->trigdesc->triggers[j];
-
-			if (is_at_work(trigger, t->gone ? RI_TRIGGER_PK : RI_TRIGGER_FK))
-				constraints = list_append_unique_oid(constraints, trigger->tgconstraint);
-		}
-		if (rel != NULL)
-			relation_close(rel, NoLock);
-		CommandCounterIncrement();
-		foreach(lc, constraints)
-			look_at(t, lfirst_oid(lc), context);
-	}
-	touched = NIL;
+	restore_parents(touched, restore_all_or_none);
+	if (touched->length > 0)
+		(void) settle_orphans(touched, false);
+	/* F2, F7 */
+	if (!mtm_writeset_is_empty())
+		mtm_journal_write_own(MTM_JOURNAL_PLAIN);
 	mtm_own_rights_end(&rights);
+}
+
+void
+mtm_foreign_end(void)
+{
+	if (touched != NULL)
+		tuplestore_end(touched->store);
+	touched = NULL;
+}
+
+void
+mtm_foreign_forget(void)
+{
+	touched = NULL;
 }

@@ -8,6 +8,8 @@
  *	 rows.c			one row: which change stays
  *	 truncate.c		TRUNCATE
  *	 foreign.c		rows that refer to what is not there
+ *	 reference.c	... the statements that find and change them
+ *	 own_sql.c		... and how those are run
  *	 unique.c		two rows with the same value of a unique key
  *	 history.c		what has lost: mtm.conflict_history
  *	 settle.c		statements that change definitions: what became of them?

@@ -100,7 +100,10 @@ extern void mtm_own_delete(MtmTable *table, TupleTableSlot *row);
 extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context);
 extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context);
 /* At its end: what refers to what is not there? */
-extern void mtm_foreign_settle(MemoryContext context);
+extern void mtm_foreign_settle(void);
+/* After that, or in its place */
+extern void mtm_foreign_end(void);
+/* After an error */
 extern void mtm_foreign_forget(void);
 
 /* ---- history.c ---- */

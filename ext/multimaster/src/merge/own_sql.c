@@ -1,0 +1,168 @@
+/*-------------------------------------------------------------------------
+ *
+ * own_sql.c
+ *		Statements on users' tables that a merge runs by itself.
+ *
+ * They run as the table's owner, whose index expressions, domains and the like they may
+ * call.  What they change enters the write set, as a session's changes do.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/relation.h"
+#include "access/xact.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
+
+#include "reference.h"
+
+#define MOST_PLANS	64
+
+typedef struct KeptPlan
+{
+	char	   *query;			/* NULL: not in use */
+	SPIPlanPtr	plan;
+} KeptPlan;
+
+/* The text alone does not tell: "x.id = $1" is the same for an int and a bigint */
+static bool
+is_plan_of(const KeptPlan *kept, const char *query, const MtmParameters *params)
+{
+	if (kept->query == NULL || strcmp(kept->query, query) != 0 || SPI_getargcount(kept->plan) != params->n)
+		return false;
+	for (int i = 0; i < params->n; i++)
+	{
+		if (SPI_getargtypeid(kept->plan, i) != params->types[i])
+			return false;
+	}
+	return SPI_plan_is_valid(kept->plan);
+}
+
+static SPIPlanPtr
+plan_of(const char *query, const MtmParameters *params)
+{
+	static KeptPlan kept[MOST_PLANS];
+	static int	next = 0;
+
+	for (int i = 0; i < MOST_PLANS; i++)
+	{
+		if (is_plan_of(&kept[i], query, params))
+			return kept[i].plan;
+	}
+	next = (next + 1) % MOST_PLANS;
+	if (kept[next].query != NULL)
+	{
+		pfree(kept[next].query);
+		kept[next].query = NULL;
+		SPI_freeplan(kept[next].plan);
+	}
+	kept[next].plan = SPI_prepare(query, params->n, (Oid *) params->types);
+	if (kept[next].plan == NULL || SPI_keepplan(kept[next].plan) != 0)
+		elog(ERROR, "could not plan \"%s\"", query);
+	kept[next].query = MemoryContextStrdup(TopMemoryContext, query);
+	return kept[next].plan;
+}
+
+static List *
+copy_rows(MemoryContext context)
+{
+	MemoryContext old = MemoryContextSwitchTo(context);
+	TupleDesc	desc = SPI_tuptable->tupdesc;
+	List	   *rows = NIL;
+
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		HeapTuple	tuple = SPI_tuptable->vals[i];
+		MtmFoundRow *row = palloc(sizeof(MtmFoundRow));
+		bool		isnull;
+
+		row->relid = DatumGetObjectId(SPI_getbinval(tuple, desc, 1, &isnull));
+		row->tid = *(ItemPointer) DatumGetPointer(SPI_getbinval(tuple, desc, 2, &isnull));
+		row->values = (HeapTupleHeader) PG_DETOAST_DATUM_COPY(SPI_getbinval(tuple, desc, 3, &isnull));
+		rows = lappend(rows, row);
+	}
+	MemoryContextSwitchTo(old);
+	return rows;
+}
+
+uint64
+mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List **rows)
+{
+	MemoryContext context = CurrentMemoryContext;
+	uint64		processed;
+	Relation	rel = relation_open(table, AccessShareLock);
+	Oid			user;
+	int			sec_context;
+
+	GetUserIdAndSecContext(&user, &sec_context);
+	SetUserIdAndSecContext(rel->rd_rel->relowner,
+						   sec_context | SECURITY_RESTRICTED_OPERATION | SECURITY_NOFORCE_RLS);
+	relation_close(rel, NoLock);
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute_plan(plan_of(query, params), (Datum *) params->values, NULL, false, 0) < 0)
+		elog(ERROR, "could not run \"%s\"", query);
+	processed = SPI_processed;
+	if (rows != NULL)
+		*rows = processed > 0 ? copy_rows(context) : NIL;
+	SPI_finish();
+	SetUserIdAndSecContext(user, sec_context);
+	return processed;
+}
+
+uint64
+mtm_own_sql_write(Oid table, const char *query, const MtmParameters *params, List **rows)
+{
+	volatile uint64 processed = 0;
+
+	mtm_am_applier = false;
+	PG_TRY();
+	{
+		processed = mtm_own_sql_read(table, query, params, rows);
+	}
+	PG_FINALLY();
+	{
+		mtm_am_applier = true;
+	}
+	PG_END_TRY();
+	return processed;
+}
+
+uint64
+mtm_own_sql_try(Oid table, const char *query, const MtmParameters *params, List **rows, char **index)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile uint64 processed = 0;
+
+	if (index != NULL)
+		*index = NULL;
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		processed = mtm_own_sql_write(table, query, params, rows);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+		int			category;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+		category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+		if (category != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION && category != ERRCODE_DATA_EXCEPTION)
+			ReThrowError(error);
+		if (index != NULL && error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION)
+			*index = error->constraint_name;
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return processed;
+}
