@@ -9,6 +9,7 @@ use lib $FindBin::Bin;
 use MtmCluster qw(load_seconds poll_until);
 use MtmCommand qw(psql psql_ok slurp);
 use MtmServer qw(run_as_server);
+use MtmSession;
 use Test::More;
 use Time::HiRes qw(sleep);
 
@@ -79,7 +80,17 @@ sql($_, 'CREATE EXTENSION multimaster') for 2, 3;
 
 my @load = start_load(load_seconds(0.5), 1);
 sleep 1;
-sql(2, "SELECT mtm.join_cluster('@{[ uri(1) ]}', 'two', '@{[ uri(2) ]}')");
+sql(1, 'CREATE TABLE locked ()', 'CREATE TABLE rewritten AS SELECT 1 AS id');
+my ($holder, $joiner) = map { MtmSession->new(uri($_)) } 1, 2;
+$holder->query('BEGIN; LOCK locked');
+$joiner->send("SELECT mtm.join_cluster('@{[ uri(1) ]}', 'two', '@{[ uri(2) ]}')");
+ok(poll_until(60, sub { sql(1, "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'locked'::regclass") }), 'the copy waits for its locks');
+sql(1, 'ALTER TABLE rewritten ALTER id TYPE bigint');
+$holder->close;
+is($joiner->received_state(120), '', 'the second node joins');
+is(sql(2, 'TABLE rewritten'), 1, 'with the rows of a table that was rewritten meanwhile');
+$joiner->close;
+sql(1, 'DROP TABLE locked, rewritten');
 push @load, start_load(load_seconds(0.5), 2);
 sleep 0.5;
 sql(3, "SELECT mtm.start_join('@{[ uri(2) ]}', 'three', '@{[ uri(3) ]}')");

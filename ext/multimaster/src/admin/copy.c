@@ -8,6 +8,10 @@
  * of processes.  psql has one transaction, which is committed only after pg_dump has come to
  * its end.
  *
+ * A snapshot does not hold definitions still: a table that is rewritten before pg_dump has
+ * locked it seems empty.  It has all its locks when it writes its first line.  The caller's
+ * question is asked then, and nothing is copied unless the answer is yes.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -26,6 +30,8 @@
 #define COPY_NAME			"multimaster copy"
 /* What psql says after COMMIT */
 #define DONE				"multimaster: the copy is complete"
+/* ... and the shell, if the answer is no */
+#define OUTDATED			"multimaster: the snapshot is outdated"
 /* Of what the programs say, the end */
 #define OUTPUT_MAX			2000
 
@@ -143,8 +149,8 @@ read_output(FILE *pipe, StringInfo output)
 	}
 }
 
-void
-mtm_copy_database(const char *from, const char *to, const char *snapshot)
+bool
+mtm_copy_database(const char *from, const char *to, const char *snapshot, const char *is_current)
 {
 	char	   *dump = program("pg_dump");
 	char	   *psql = program("psql");
@@ -165,10 +171,12 @@ mtm_copy_database(const char *from, const char *to, const char *snapshot)
 	resetStringInfo(&text);
 	/* snapshot: hexadecimal digits and dashes */
 	appendStringInfo(&text, "{ export PGSERVICEFILE=%s PGAPPNAME='" COPY_NAME "'; unset PGOPTIONS;"
-					 " { echo 'SET synchronous_commit = off; BEGIN;';"
-					 " %s --no-subscriptions --snapshot=%s --dbname=service=from && echo 'COMMIT;' && printf '%%s\\n' '\\echo " DONE "'; } |"
+					 " { %s --no-subscriptions --snapshot=%s --dbname=service=from && echo 'COMMIT;' && printf '%%s\\n' '\\echo " DONE "'; } |"
+					 " { IFS= read -r first && answer=$(%s -XqAt -c %s --dbname=service=from </dev/null) &&"
+					 " if [ \"$answer\" = t ]; then printf '%%s\\n' 'SET synchronous_commit = off; BEGIN;' \"$first\"; cat;"
+					 " else echo '" OUTDATED "' >&2; fi; } |"
 					 " %s -XqAt -v ON_ERROR_STOP=1 -o /dev/null --dbname=service=to; } 2>&1",
-					 file, dump, snapshot, psql);
+					 file, dump, snapshot, psql, quoted(is_current), psql);
 
 	initStringInfo(&output);
 	PG_TRY();
@@ -193,6 +201,8 @@ mtm_copy_database(const char *from, const char *to, const char *snapshot)
 	PG_END_TRY();
 	status = ClosePipeStream(pipe);
 	FileClose(services);
+	if (strstr(output.data, OUTDATED) != NULL)
+		return false;
 	/* without COMMIT psql is content, too */
 	if (status != 0 || strstr(output.data, DONE) == NULL)
 		ereport(ERROR,
@@ -200,4 +210,5 @@ mtm_copy_database(const char *from, const char *to, const char *snapshot)
 				 errmsg("could not copy the database"),
 				 errdetail_internal("%s", output.data),
 				 errhint("Nothing of it was kept here.  Remove the cause and try again.")));
+	return true;
 }

@@ -7,7 +7,8 @@
  *	 1. look, change nothing: this database empty, like that one, its roles there; all
  *		members reach this server, and it reaches them;
  *	 2. mtm.add_member() there.  While nobody writes, a snapshot is taken;
- *	 3. its definitions and rows are copied.  The cluster goes on writing;
+ *	 3. its definitions and rows are copied.  The cluster goes on writing.  If it changes
+ *		definitions before the copy has its locks, back to 2;
  *	 4. this server is a node, fetches what came since, and is closed to clients;
  *	 5. mtm.activate_member(): when it has merged that, it serves.
  * What fails before 4 is undone.  From then on the node is there, and the same call again goes
@@ -36,6 +37,7 @@
 #define THIS_SERVER			"this server"
 #define ONLINE_TIMEOUT_S	60
 #define POLL_MS				50
+#define COPY_ATTEMPTS		10
 
 PG_FUNCTION_INFO_V1(mtm_create_cluster);
 PG_FUNCTION_INFO_V1(mtm_join_cluster);
@@ -273,13 +275,14 @@ check_group(Joining *j)
 
 /* ---- 2 and 3 ---- */
 
-/* Returns up to where the copy has everything */
+/* Returns up to where the copy has everything; NULL: definitions have changed, and nothing was copied */
 static char *
-copy_database(Joining *j)
+try_copy(Joining *j)
 {
 	const char *params[2] = {j->name, j->conninfo};
 	char	   *snapshot;
 	char	   *position;
+	bool		copied;
 
 	j->snapshot = connect_to(j->target, "the cluster");
 	(void) mtm_remote_ask(j->snapshot, "the cluster", "SET idle_in_transaction_session_timeout = 0", 0, NULL);
@@ -291,9 +294,28 @@ copy_database(Joining *j)
 	position = mtm_remote_ask(j->snapshot, "the cluster", "SELECT mtm.journal_position()", 0, NULL);
 	(void) ask_member(j, "COMMIT");
 
-	mtm_copy_database(j->target, j->conninfo, snapshot);
+	/* one statement has added this member.  None is forgotten: the horizon waits for this server */
+	copied = mtm_copy_database(j->target, j->conninfo, snapshot,
+							   psprintf("SELECT count(*) <= 1 FROM mtm.statements WHERE state = 'done' AND version > %lld",
+										strtoll(position, NULL, 10)));
 	PQfinish(j->snapshot);
 	j->snapshot = NULL;
+	return copied ? position : NULL;
+}
+
+static char *
+copy_database(Joining *j)
+{
+	char	   *position = NULL;
+
+	for (int attempt = 0; attempt < COPY_ATTEMPTS && position == NULL; attempt++)
+		position = try_copy(j);
+	if (position == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("could not copy the database"),
+				 errdetail("The cluster changed definitions each of %d times while they were read.", COPY_ATTEMPTS),
+				 errhint("Join when no DDL runs.")));
 	return position;
 }
 

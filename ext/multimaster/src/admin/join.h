@@ -20,7 +20,10 @@ extern const char *const mtm_shared_query;
 
 /* ---- copy.c ---- */
 
-/* Copy the other database into this one, as that snapshot shows it: all or nothing */
-extern void mtm_copy_database(const char *from, const char *to, const char *snapshot);
+/*
+ * Copy the other database into this one, as that snapshot shows it: all or nothing.  The query
+ * is_current tells there whether the definitions are still the snapshot's; false: they were not.
+ */
+extern bool mtm_copy_database(const char *from, const char *to, const char *snapshot, const char *is_current);
 
 #endif							/* MTM_JOIN_H */
