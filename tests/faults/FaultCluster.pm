@@ -37,7 +37,7 @@ sub new
 	my $nodes = $options{nodes} // 3;
 	my $dir = short_tempdir();
 	my $self = bless { dir => $dir, nodes => $nodes, owner => $$, proxy => $options{proxy} // 0,
-		net => FaultNet->new($nodes), mode => 'synchronous', log_mb => $options{log_mb} // 512, tools => "$here/../tools" }, $class;
+		net => FaultNet->new($nodes), mode => $options{mode} // 'synchronous', log_mb => $options{log_mb} // 512, tools => "$here/../tools" }, $class;
 
 	$alive{$self} = $self;
 	chown((getpwnam 'postgres')[ 2, 3 ], $dir);
@@ -48,8 +48,8 @@ sub new
 	$self->start_server($self->nodes);
 	run_as_server('psql', '-Xq', '-d', $self->_maintenance_uri($_), '-c', 'CREATE DATABASE mydb') for $self->nodes;
 	$self->query(1, 'CREATE EXTENSION multimaster');
-	$self->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s])}, $self->peer_conninfo(1),
-		join ', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes);
+	$self->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
+		join(', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes), $self->{mode});
 	$self->wait_online(60) or die "the cluster was not online after its creation\n";
 	return $self;
 }

@@ -438,11 +438,11 @@ classify(const ErrorData *error)
 static void
 sleep_ms(long ms)
 {
-	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), ms);
 
 	for (;;)
 	{
-		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
 
 		CHECK_FOR_INTERRUPTS();
 		if (left <= 0)

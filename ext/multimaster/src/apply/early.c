@@ -208,7 +208,7 @@ free_slot(MtmEarlySlot *slot)
 static void
 take_slot(MtmEarlySlot *slot, const struct wire_entry *entry, uint64 index, uint64 first)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 
 	SpinLockAcquire(&slot->mutex);
 	slot->state = MTM_EARLY_STARTING;

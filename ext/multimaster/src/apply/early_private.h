@@ -39,7 +39,7 @@ typedef struct MtmEarlySlot
 	uint32		attempt;
 	uint64		first;			/* index of fragment 0 */
 	bool		trial;			/* its origin wants an answer */
-	TimestampTz taken_at;
+	TimestampTz taken_at;		/* by mtm_steady_time() */
 
 	/* Written by the applier */
 	uint64		available;		/* fragments up to here may be read */

@@ -95,7 +95,7 @@ static void
 start_process(int n)
 {
 	BackgroundWorker worker = {0};
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 
 	if (n >= MAX_PROCESSES ||
 		(asked_at != 0 && asked_with == n && !TimestampDifferenceExceeds(asked_at, now, START_AGAIN_MS)))
@@ -128,7 +128,7 @@ start_process(int n)
 static TimestampTz
 waiting_since(bool in_vain)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 	TimestampTz since = 0;
 
 	for (int i = 0; i < N_TRIAL_SLOTS; i++)
@@ -165,7 +165,7 @@ mtm_trial_keep_processes(void)
 	if (since == 0 && !wire_knows(mtm_shared->version, WIRE_TRIAL))
 		return;
 	if (n == 0 ||
-		(since != 0 && TimestampDifferenceExceeds(since, GetCurrentTimestamp(), BUSY_MS)))
+		(since != 0 && TimestampDifferenceExceeds(since, mtm_steady_time(), BUSY_MS)))
 		start_process(n);
 }
 
@@ -276,7 +276,7 @@ set_idle(bool idle)
 MtmEarlySlot *
 mtm_trial_next(void)
 {
-	TimestampTz since = GetCurrentTimestamp();
+	TimestampTz since = mtm_steady_time();
 	MtmEarlySlot *slot = NULL;
 
 	/* one that comes late is about what is over */
@@ -288,7 +288,7 @@ mtm_trial_next(void)
 		slot = take_first();
 		if (slot != NULL ||
 			(count_processes() > 1 &&
-			 TimestampDifferenceExceeds(since, GetCurrentTimestamp(), NOT_NEEDED_MS)))
+			 TimestampDifferenceExceeds(since, mtm_steady_time(), NOT_NEEDED_MS)))
 			break;
 		/* the log is open until then: to find one's place in it anew takes its time */
 		if (!mtm_background_sleep(IDLE_MS))

@@ -109,7 +109,7 @@ static const char *
 reason_to_end(void)
 {
 	const MtmMemberStatus *m = &mtm_shared->member[my_slot->txid.origin];
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 	bool		connected;
 
 	if (mtm_my_id() == 0 || mtm_shared->disabled)

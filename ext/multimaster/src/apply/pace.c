@@ -105,7 +105,7 @@ mtm_pace(bool behind, TimestampTz applied_commit_time)
 		period_began = 0;
 		return;
 	}
-	now = GetCurrentTimestamp();
+	now = mtm_steady_time();
 	if (period_began != 0)
 	{
 		ms = TimestampDifferenceMilliseconds(period_began, now);

@@ -62,7 +62,7 @@ typedef struct Shipping
 static bool
 sleep_for_progress(Shipping *shipping, uint64 progress, int patience_ms)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 
 	if (mtm_txn_doomed())
 		mtm_doom_raise();

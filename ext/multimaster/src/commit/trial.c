@@ -279,7 +279,7 @@ bool
 mtm_trial_wait(uint32 n_fragments)
 {
 	MtmTxnSlot *slot = mtm_my_slot();
-	TimestampTz asked_at = GetCurrentTimestamp();
+	TimestampTz asked_at = mtm_steady_time();
 	TimestampTz heard_at = asked_at;
 	TimestampTz began = asked_at;
 	bool		told = false;
@@ -306,7 +306,7 @@ mtm_trial_wait(uint32 n_fragments)
 			return false;
 		if (wait.refused_by != 0)
 			raise_refusal(&wait);
-		now = GetCurrentTimestamp();
+		now = mtm_steady_time();
 		if (decided == n_fragments)
 		{
 			nodes = lacking(&wait, nodes_to_answer(), index);

@@ -105,7 +105,7 @@ static char *
 ask(PGconn *conn, int node, const char *query, int n, const char *const *parameters,
 	long limit_ms, char **error)
 {
-	TimestampTz since = GetCurrentTimestamp();
+	TimestampTz since = mtm_steady_time();
 	TimestampTz online_at = since;
 	PGresult   *result = NULL;
 	char	   *answer = NULL;
@@ -145,9 +145,9 @@ ask(PGconn *conn, int node, const char *query, int n, const char *const *paramet
 		}
 		CHECK_FOR_INTERRUPTS();
 		if (is_online(node))
-			online_at = GetCurrentTimestamp();
-		if (TimestampDifferenceExceeds(online_at, GetCurrentTimestamp(), GONE_MS) ||
-			(limit_ms > 0 && TimestampDifferenceExceeds(since, GetCurrentTimestamp(), limit_ms)))
+			online_at = mtm_steady_time();
+		if (TimestampDifferenceExceeds(online_at, mtm_steady_time(), GONE_MS) ||
+			(limit_ms > 0 && TimestampDifferenceExceeds(since, mtm_steady_time(), limit_ms)))
 		{
 			PQclear(result);
 			*error = no_answer;
@@ -188,7 +188,7 @@ static bool
 try_hold(void)
 {
 	LOCKTAG		tag;
-	TimestampTz since = GetCurrentTimestamp();
+	TimestampTz since = mtm_steady_time();
 
 	set_tag(&tag);
 	for (;;)
@@ -200,7 +200,7 @@ try_hold(void)
 			/* of a session that is gone */
 			(void) LockRelease(&tag, ExclusiveLock, true);
 		}
-		if (TimestampDifferenceExceeds(since, GetCurrentTimestamp(), TRY_MS))
+		if (TimestampDifferenceExceeds(since, mtm_steady_time(), TRY_MS))
 			return false;
 		nap(ASK_MAX_MS / 5);
 	}
@@ -291,7 +291,7 @@ mtm_cancel_build(PG_FUNCTION_ARGS)
 static void
 tell_waiting(MtmInTurn *turn)
 {
-	if (turn->told || !TimestampDifferenceExceeds(turn->began, GetCurrentTimestamp(), TELL_MS))
+	if (turn->told || !TimestampDifferenceExceeds(turn->began, mtm_steady_time(), TELL_MS))
 		return;
 	turn->told = true;
 	ereport(NOTICE,
@@ -330,7 +330,7 @@ mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive)
 
 	turn->name = name;
 	turn->exclusive = exclusive;
-	turn->began = GetCurrentTimestamp();
+	turn->began = mtm_steady_time();
 	PG_TRY();
 	{
 		for (int node = 1; node <= MTM_MAX_NODES; node++)

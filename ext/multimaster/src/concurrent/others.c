@@ -100,7 +100,7 @@ tell(Wait *wait, int node, const MtmMemberStatus *member)
 {
 	Other	   *other = &wait->other[node];
 
-	if (other->told || !TimestampDifferenceExceeds(wait->since, GetCurrentTimestamp(), NOTICE_MS))
+	if (other->told || !TimestampDifferenceExceeds(wait->since, mtm_steady_time(), NOTICE_MS))
 		return;
 	other->told = true;
 	if (mtm_member_is_online(member))
@@ -167,7 +167,7 @@ mtm_others_wait(int64 id, const char *state, const char *name, bool everybody)
 	wait->state = state;
 	wait->name = name;
 	wait->everybody = everybody;
-	wait->since = GetCurrentTimestamp();
+	wait->since = mtm_steady_time();
 	PG_TRY();
 	{
 		while (!ask_all(wait))

@@ -79,7 +79,7 @@ static void
 ask(const uint64 *wanted, int n)
 {
 	asked = (n > 0);
-	asked_at = GetCurrentTimestamp();
+	asked_at = mtm_steady_time();
 	mtm_fence_ask(MTM_FENCE_TABLES, wanted, NULL, n, mtm_ddl_fence_timeout);
 }
 
@@ -87,11 +87,11 @@ ask(const uint64 *wanted, int n)
 static bool
 wait_for_answer(uint64 *index)
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ANSWER_MS);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), ANSWER_MS);
 
 	for (;;)
 	{
-		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
+		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), deadline);
 		MtmFenceState state = mtm_fence_state(MTM_FENCE_TABLES, index);
 
 		if (state == MTM_FENCE_GRANTED || state == MTM_FENCE_REFUSED || left <= 0)
@@ -138,7 +138,7 @@ lock_holder(const LOCKTAG *tag)
 static bool
 be_alone(TimestampTz deadline)
 {
-	TimestampTz look_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), DEADLOCK_MS);
+	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), DEADLOCK_MS);
 	LOCKTAG		tag;
 
 	if (has_lock || not_alone)
@@ -147,7 +147,7 @@ be_alone(TimestampTz deadline)
 	not_alone = true;
 	while (!take_lock(&tag))
 	{
-		TimestampTz now = GetCurrentTimestamp();
+		TimestampTz now = mtm_steady_time();
 
 		if (now >= deadline)
 			return false;
@@ -242,7 +242,7 @@ get_fence(List *wanted, bool may_wait, TimestampTz deadline)
 		if (wait_for_answer(&index))
 			break;
 		/* F2, F5, F1 */
-		if (!may_wait || GetCurrentTimestamp() >= deadline ||
+		if (!may_wait || mtm_steady_time() >= deadline ||
 			mtm_shared->node_state != ORDER_NODE_ONLINE)
 		{
 			n_keys -= added;
@@ -272,7 +272,7 @@ mtm_ddl_fence(Node *stmt, bool changes_definitions)
 	if (mtm_ddl_fence_timeout == 0 || mtm_shared->node_state != ORDER_NODE_ONLINE ||
 		mtm_fence_is_needless(stmt))
 		return;
-	deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), mtm_ddl_fence_timeout);
+	deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_ddl_fence_timeout);
 	wanted = mtm_fence_targets(stmt);
 	if (!changes_definitions)
 		(void) get_fence(wanted, may_wait, deadline);
@@ -290,7 +290,7 @@ void
 mtm_ddl_fence_renew(void)
 {
 	if (n_keys > 0 &&
-		TimestampDifferenceExceeds(asked_at, GetCurrentTimestamp(), mtm_ddl_fence_timeout / 2))
+		TimestampDifferenceExceeds(asked_at, mtm_steady_time(), mtm_ddl_fence_timeout / 2))
 		ask(keys, n_keys);
 }
 

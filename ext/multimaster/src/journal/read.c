@@ -357,7 +357,7 @@ Datum
 mtm_wait_for_news(PG_FUNCTION_ARGS)
 {
 	int			node = PG_GETARG_INT32(0);
-	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PG_GETARG_INT32(1));
+	int64		until_ms = (int64) mtm_lease_clock_ms() + PG_GETARG_INT32(1);
 
 	mtm_require_loaded();
 	if (node < 1 || node > MTM_MAX_NODES)
@@ -378,7 +378,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 
 		start_waiting(node);
 		while (pg_atomic_read_u64(&mtm_journal->news) == news_read &&
-			   (left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until)) > 0)
+			   (left = (long) (until_ms - (int64) mtm_lease_clock_ms())) > 0)
 		{
 			if (mtm_server_is_stopping())
 				ereport(ERROR,

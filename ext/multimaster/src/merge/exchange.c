@@ -83,10 +83,11 @@ static uint64 next_housekeeping_ms = 0;
 
 int			mtm_clock_skew_warning;
 
+/* Not the time of day: that may be set back */
 static uint64
 now_ms(void)
 {
-	return (uint64) GetCurrentTimestamp() / 1000;
+	return mtm_lease_clock_ms();
 }
 
 int

@@ -21,7 +21,6 @@
 #include "utils/builtins.h"
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
-#include "utils/timestamp.h"
 
 #include "merge_private.h"
 
@@ -296,7 +295,7 @@ void
 mtm_settle(void)
 {
 	static merge_version waits_for = 0;
-	static TimestampTz since = 0;
+	static uint64 since_ms = 0;
 	merge_version version;
 	bool		closed;
 	Statement	statement;
@@ -311,10 +310,9 @@ mtm_settle(void)
 	if (version == 0 || closed || version != waits_for)
 	{
 		waits_for = closed ? 0 : version;
-		since = GetCurrentTimestamp();
+		since_ms = mtm_lease_clock_ms();
 	}
-	else if (TimestampDifferenceExceeds(since, GetCurrentTimestamp(), PATIENCE_MS) &&
-			 is_unsettled(version, &statement))
+	else if (mtm_lease_clock_ms() >= since_ms + PATIENCE_MS && is_unsettled(version, &statement))
 		ask_others(&statement);
 	mtm_settle_end();
 }

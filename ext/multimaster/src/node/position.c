@@ -46,6 +46,7 @@
 #include "utils/timestamp.h"
 
 #include "position.h"
+#include "shared.h"
 #include "release.h"
 #include "shared_area.h"
 
@@ -196,9 +197,9 @@ mtm_position_prepare(void)
 	MemoryContext context = CurrentMemoryContext;
 
 	if (!XLogLogicalInfoActive() || position->has_notes ||
-		!TimestampDifferenceExceeds(tried_at, GetCurrentTimestamp(), PREPARE_PERIOD_MS))
+		!TimestampDifferenceExceeds(tried_at, mtm_steady_time(), PREPARE_PERIOD_MS))
 		return;
-	tried_at = GetCurrentTimestamp();
+	tried_at = mtm_steady_time();
 	PG_TRY();
 	{
 		bool		ready;

@@ -37,17 +37,11 @@ one_line(const char *message)
 	return copy;
 }
 
-static uint64
-clock_ms(void)
-{
-	return (uint64) GetCurrentTimestamp() / 1000;
-}
-
 /* Until something happens on the socket (true), or c wants to be asked, or the deadline */
 static bool
 wait_for_connect(const MtmConnect *c, uint64 deadline_ms)
 {
-	uint64		now_ms = clock_ms();
+	uint64		now_ms = mtm_lease_clock_ms();
 	uint64		until_ms = Min(deadline_ms, c->due_ms) + 1;
 	int			rc = WaitLatchOrSocket(MyLatch,
 									   WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
@@ -164,7 +158,7 @@ keep_parameters_out_of_log(PGconn *conn, char **error)
 PGconn *
 mtm_remote_connect(const char *conninfo, int timeout_s, char **error)
 {
-	uint64		deadline_ms = clock_ms() + timeout_s * 1000;
+	uint64		deadline_ms = mtm_lease_clock_ms() + timeout_s * 1000;
 	MtmConnect *c = palloc(sizeof(MtmConnect));
 	MtmConnectState state = MTM_CONNECT_GOES_ON;
 	PGconn	   *conn;
@@ -175,15 +169,15 @@ mtm_remote_connect(const char *conninfo, int timeout_s, char **error)
 		*error = psprintf("the connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1);
 		return NULL;
 	}
-	mtm_connect_start(c, conninfo, "multimaster", true, clock_ms());
+	mtm_connect_start(c, conninfo, "multimaster", true, mtm_lease_clock_ms());
 	PG_TRY();
 	{
 		bool		ready = false;
 
 		for (;;)
 		{
-			state = mtm_connect_poll(c, ready, clock_ms());
-			if (state != MTM_CONNECT_GOES_ON || clock_ms() >= deadline_ms)
+			state = mtm_connect_poll(c, ready, mtm_lease_clock_ms());
+			if (state != MTM_CONNECT_GOES_ON || mtm_lease_clock_ms() >= deadline_ms)
 				break;
 			ready = wait_for_connect(c, deadline_ms);
 		}

@@ -17,6 +17,7 @@
 
 #include <time.h>
 
+#include "datatype/timestamp.h"
 #include "port/atomics.h"
 #include "replication/origin.h"
 #include "storage/lwlock.h"
@@ -178,6 +179,19 @@ mtm_lease_clock_ms(void)
 
 	clock_gettime(CLOCK_BOOTTIME, &ts);
 	return (uint64) ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
+}
+
+/*
+ * For waits and periods, in the place of GetCurrentTimestamp(): a clock that is set back must not
+ * prolong them.  It is no time of day, and the same in all processes.  0 is long ago.
+ */
+static inline TimestampTz
+mtm_steady_time(void)
+{
+	struct timespec ts;
+
+	clock_gettime(CLOCK_MONOTONIC, &ts);
+	return USECS_PER_DAY + ts.tv_sec * USECS_PER_SEC + ts.tv_nsec / 1000;
 }
 
 #endif							/* MTM_SHARED_H */

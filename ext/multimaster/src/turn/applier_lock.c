@@ -260,9 +260,9 @@ mtm_applier_lock_serve(long idle_ms)
 	if (!mtm_applier_lock_is_asked())
 		return idle_ms;
 	/* a look takes all partitions of the lock table */
-	if (!TimestampDifferenceExceeds(looked_at, GetCurrentTimestamp(), LOOK_MS))
+	if (!TimestampDifferenceExceeds(looked_at, mtm_steady_time(), LOOK_MS))
 		return LOOK_MS;
-	looked_at = GetCurrentTimestamp();
+	looked_at = mtm_steady_time();
 	SpinLockAcquire(&shared->mutex);
 	now = *shared;
 	SpinLockRelease(&shared->mutex);

@@ -495,8 +495,8 @@ awaits_execute(void)
 	if (portal == NULL || portal->status != PORTAL_READY || !ends_block(portal))
 		return false;
 	if (execute_awaited_since == 0)
-		execute_awaited_since = GetCurrentTimestamp();
-	return !TimestampDifferenceExceeds(execute_awaited_since, GetCurrentTimestamp(), EXECUTE_WAIT_MS);
+		execute_awaited_since = mtm_steady_time();
+	return !TimestampDifferenceExceeds(execute_awaited_since, mtm_steady_time(), EXECUTE_WAIT_MS);
 }
 
 /*

@@ -190,7 +190,7 @@ mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline)
 {
 	/* in another term the log may never come to this index */
 	while (!mtm_wait_applied(index, MTM_FENCE_LOOK_MS) && mtm_shared->term == term &&
-		   GetCurrentTimestamp() < deadline)
+		   mtm_steady_time() < deadline)
 	{
 		if (mtm_txn_doomed())
 			mtm_doom_raise();

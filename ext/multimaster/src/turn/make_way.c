@@ -67,12 +67,12 @@ mtm_make_way_wait(void)
 	paused_us = 0;
 	if (owed_us < SHORTEST_PAUSE_US)
 		return;
-	began = GetCurrentTimestamp();
+	began = mtm_steady_time();
 	end = began + owed_us;
 	owed_us = 0;
 	for (;;)
 	{
-		TimestampTz now = GetCurrentTimestamp();
+		TimestampTz now = mtm_steady_time();
 
 		paused_us = now - began;
 		if (now >= end || pg_atomic_read_u32(&mtm_turn->flow.slowdown_percent) == 0)

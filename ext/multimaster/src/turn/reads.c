@@ -85,7 +85,7 @@ mtm_wait_applied(uint64 index, int64 timeout_ms)
 	if (mtm_turn_applied() >= index)
 		return true;
 	if (timeout_ms >= 0)
-		deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
+		deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), timeout_ms);
 
 	pg_atomic_fetch_add_u32(&s->applied_waiters, 1);
 	mtm_turn_hurry();
@@ -98,7 +98,7 @@ mtm_wait_applied(uint64 index, int64 timeout_ms)
 
 			if (timeout_ms >= 0)
 			{
-				nap = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
+				nap = TimestampDifferenceMilliseconds(mtm_steady_time(), deadline);
 				if (nap <= 0)
 				{
 					reached = false;
@@ -170,7 +170,7 @@ ask_index(TimestampTz deadline, bool (*gives_up) (void))
 				return index;
 			if (gives_up())
 				return 0;
-			left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), deadline);
+			left = TimestampDifferenceMilliseconds(mtm_steady_time(), deadline);
 			if (left <= 0)
 				raise_read_timeout();
 			if (state == READ_FAILED)
@@ -186,7 +186,7 @@ ask_index(TimestampTz deadline, bool (*gives_up) (void))
 static bool
 wait_strong(bool (*gives_up) (void))
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), mtm_read_timeout);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_read_timeout);
 	uint64		index;
 
 	if (mtm_shared->eventual)
@@ -201,7 +201,7 @@ wait_strong(bool (*gives_up) (void))
 	{
 		if (gives_up())
 			return false;
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			raise_read_timeout();
 	}
 	return true;

@@ -184,7 +184,7 @@ deadline_from_now(void)
 {
 	int			ms = LockTimeout > 0 ? Min(LockTimeout, row_fence_timeout) : row_fence_timeout;
 
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ms);
+	return TimestampTzPlusMilliseconds(mtm_steady_time(), ms);
 }
 
 /*
@@ -201,12 +201,12 @@ fence_lasts_ms(void)
 static MtmFenceState
 wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
 {
-	TimestampTz look_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LOOK_MS);
+	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), LOOK_MS);
 
 	for (;;)
 	{
 		MtmFenceState state = mtm_fence_state(MTM_FENCE_ROWS, index);
-		TimestampTz now = GetCurrentTimestamp();
+		TimestampTz now = mtm_steady_time();
 
 		if (state != MTM_FENCE_ASKED && state != MTM_FENCE_SENT)
 			return state;
@@ -312,7 +312,7 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 	note_needed(key, mode);
 	if (commit_deadline == 0)
 		commit_deadline = deadline_from_now();
-	if (GetCurrentTimestamp() >= commit_deadline)
+	if (mtm_steady_time() >= commit_deadline)
 		raise_conflict(relid, TIME_IS_OVER);
 	/* if it had this one, that has run out */
 	fences.n = 0;
@@ -327,7 +327,7 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 	 * DEADLOCK it may also wait again, for it has no fence left to close a circle with.
 	 */
 	if (get_fence(relid, key, mode, IN_COMMIT, commit_deadline) == MTM_FENCE_REFUSED)
-		commit_deadline = GetCurrentTimestamp();
+		commit_deadline = mtm_steady_time();
 }
 
 void
@@ -367,7 +367,7 @@ mtm_row_fence_utility(MtmUtility *call)
 		return;
 	n = again.n;
 	again.n = 0;
-	if (XactReadOnly || fences.n > 0 || row_fence_timeout == 0 || GetCurrentTimestamp() >= again_until)
+	if (XactReadOnly || fences.n > 0 || row_fence_timeout == 0 || mtm_steady_time() >= again_until)
 		return;
 	deadline = deadline_from_now();
 	mtm_involved = true;
