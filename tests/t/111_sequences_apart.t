@@ -9,7 +9,7 @@ use lib $FindBin::Bin;
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['statement_timeout=30s']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'statement_timeout=30s', 'multimaster.max_apply_delay=60s' ]);
 my @sessions = map { $c->session($_) } ($c->nodes) x 3;
 my $tables = 0;
 
@@ -45,5 +45,24 @@ $t = table_with('smallint', 'MAXVALUE 40 CYCLE');
 is($c->query(2, insert($t, 4) . ' RETURNING id'), "2\n18\n34\n2", 'a node has each sixteenth value of a small range');
 like(($c->try(1, copy($t, 3)))[1], qr/^0A000: .*too small for COPY/, 'which leaves COPY no room');
 like(($c->try(2, insert(table_with('smallint', 'MAXVALUE 40'), 4)))[1], qr/^2200H: /, 'and comes to its end');
+
+# A sequence gets a new file, and the same transaction draws from it
+for my $change ("SELECT setval('%s_id_seq', 10)", 'ALTER TABLE %s ALTER id SET CACHE 2')
+{
+	$t = table_with('bigint', 'CACHE 1');
+	$c->query(2, insert($t, 100));
+	$c->query(1, sprintf($change, $t) . '; ' . insert($t, 2000));
+	$c->everywhere_is("SELECT count(DISTINCT id) FROM $t", 2100, sprintf "$change leaves a node in its own blocks", $t);
+}
+
+$t = table_with('bigint', 'CACHE 1');
+my $drawer = $sessions[0];
+$drawer->query('BEGIN; ' . insert($t, 1));
+$c->query(2, "SELECT setval('${t}_id_seq', 10)");
+ok(poll_until(30, sub { $drawer->query('SELECT count(*) FROM pg_locks WHERE NOT granted') }), "another node's setval() waits for who draws");
+$drawer->query(insert($t, 99) . '; COMMIT');
+$c->sync;
+$c->query(1, insert($t, 100));
+is($c->query(1, "SELECT count(DISTINCT id) FROM $t"), 200, 'and does not set back what he has drawn since');
 
 done_testing;

@@ -6,7 +6,8 @@
  * A sequence whose file is of this transaction cannot be used by another
  * session of this node, and on other nodes not before the transaction is
  * there.  So PostgreSQL's own nextval() may run free on it, and its position
- * enters the write set at PRE_COMMIT, when it stands still.
+ * enters the write set at PRE_COMMIT, when it stands still.  Not always so in an
+ * asynchronous cluster: session.c.
  *
  * A1. The catalogs and the relation cache say at PRE_COMMIT what became of a
  *	   sequence, so rolled back subtransactions need no bookkeeping but one:
@@ -139,8 +140,8 @@ mtm_altered_restarted(Oid relid)
 	MemoryContextSwitchTo(old);
 }
 
-static bool
-is_restarted(Oid relid)
+bool
+mtm_altered_is_restarted(Oid relid)
 {
 	ListCell   *lc;
 
@@ -270,7 +271,7 @@ move_on(Oid relid)
 	MtmSequenceDef def;
 	MtmPosition pos;
 
-	if (t == NULL || t->nspname == NULL || is_restarted(relid))
+	if (t == NULL || t->nspname == NULL || mtm_altered_is_restarted(relid))
 		return;
 	rel = try_relation_open(relid, NoLock);
 	if (rel == NULL)

@@ -25,6 +25,7 @@
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "parser/parse_node.h"
+#include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -203,7 +204,9 @@ set_and_replicate(Oid relid, int64 value, bool called)
 		set_value(relid, value, called);
 	else						/* its file is of this transaction already */
 		mtm_sequence_set_page(relid, value, called);
-	mtm_altered_restarted(relid);
+	/* other nodes of an asynchronous cluster only move forward */
+	if (!mtm_shared->eventual)
+		mtm_altered_restarted(relid);
 	PG_RETURN_INT64(value);
 }
 
@@ -219,6 +222,17 @@ our_setval3(PG_FUNCTION_ARGS)
 	return set_and_replicate(PG_GETARG_OID(0), PG_GETARG_INT64(1), PG_GETARG_BOOL(2));
 }
 
+static bool
+has_passed(Oid relid, int64 value)
+{
+	MtmSequenceDef def;
+	MtmPosition page;
+
+	mtm_sequence_def(relid, &def);
+	mtm_sequence_page(relid, &def, &page);
+	return page.exhausted || (def.increment > 0 ? value < page.next : value > page.next);
+}
+
 /* apply_setval(sequence regclass, value int8, is_called bool): in the applier */
 Datum
 mtm_apply_setval(PG_FUNCTION_ARGS)
@@ -230,13 +244,11 @@ mtm_apply_setval(PG_FUNCTION_ARGS)
 				 errhint("Use setval().")));
 	if (mtm_shared->eventual)
 	{
-		/* this node may be further: forward only */
-		MtmSequenceDef def;
-		MtmPosition page;
-
-		mtm_sequence_def(PG_GETARG_OID(0), &def);
-		mtm_sequence_page(PG_GETARG_OID(0), &def, &page);
-		if (page.exhausted || (def.increment > 0) != (PG_GETARG_INT64(1) >= page.next))
+		/* forward only.  Sessions draw on while the lock is waited for, so it is asked again then */
+		if (has_passed(PG_GETARG_OID(0), PG_GETARG_INT64(1)))
+			PG_RETURN_VOID();
+		LockRelationOid(PG_GETARG_OID(0), ShareRowExclusiveLock);
+		if (has_passed(PG_GETARG_OID(0), PG_GETARG_INT64(1)))
 			PG_RETURN_VOID();
 	}
 	set_value(PG_GETARG_OID(0), PG_GETARG_INT64(1), PG_GETARG_BOOL(2));

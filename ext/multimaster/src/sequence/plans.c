@@ -222,7 +222,21 @@ mtm_copy_gate(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
-/* Sequences of the identity columns that COPY does not get values for */
+/* From version 16 on a row can ask for the default of any column */
+static bool
+has_default_marker(const CopyStmt *stmt)
+{
+	ListCell   *lc;
+
+	foreach(lc, stmt->options)
+	{
+		if (strcmp(lfirst_node(DefElem, lc)->defname, "default") == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Sequences of the identity columns that COPY may get no values for */
 static List *
 copied_sequences(const CopyStmt *stmt)
 {
@@ -246,7 +260,7 @@ copied_sequences(const CopyStmt *stmt)
 			if (strcmp(strVal(lfirst(lc)), NameStr(att->attname)) == 0)
 				given = true;
 		}
-		if (!given)
+		if (!given || has_default_marker(stmt))
 			result = lappend_oid(result, mtm_identity_sequence(rel, att->attnum));
 	}
 	table_close(rel, NoLock);

@@ -135,6 +135,7 @@ extern void mtm_altered_init(void);
 extern void mtm_altered_known_names(Oid relid, char **nspname, char **relname);
 /* Its position is what its page says */
 extern void mtm_altered_restarted(Oid relid);
+extern bool mtm_altered_is_restarted(Oid relid);
 /* Around every utility statement; an error in it must end it, too */
 extern bool mtm_altered_begin_statement(Node *stmt);
 extern void mtm_altered_end_statement(bool saved);

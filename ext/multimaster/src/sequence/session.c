@@ -85,6 +85,19 @@ mtm_sequence_is_own(Relation rel)
 		mtm_rel_first_file_subid(rel) != InvalidSubTransactionId;
 }
 
+/*
+ * May this transaction draw without blocks?  In an asynchronous cluster the page is not behind what other
+ * nodes have drawn, and they may go on: so only from a sequence that begins anew on all of them.
+ */
+static bool
+runs_free(Relation rel)
+{
+	if (!mtm_sequence_is_own(rel))
+		return false;
+	return !mtm_shared->eventual || mtm_am_applier || rel->rd_createSubid != InvalidSubTransactionId ||
+		mtm_altered_is_restarted(RelationGetRelid(rel));
+}
+
 static void
 look_up(MtmSessionSequence *seq)
 {
@@ -104,7 +117,7 @@ look_up(MtmSessionSequence *seq)
 		return;
 	if (rel->rd_rel->relkind == RELKIND_SEQUENCE &&
 		rel->rd_rel->relpersistence == RELPERSISTENCE_PERMANENT &&
-		!mtm_sequence_is_own(rel))
+		!runs_free(rel))
 	{
 		seq->gated = true;
 		if (seq->file != rel->rd_rel->relfilenode)
