@@ -117,6 +117,17 @@ if (postgres_version() >= 16)
 	$c->script($_, "COPY marked FROM stdin (DEFAULT 'next');\n" . "next\n" x 100 . "\\.\n") for $c->nodes;
 	$c->everywhere_is('SELECT count(DISTINCT id) FROM marked', 300, 'COPY whose rows ask for the default');
 }
+$c->query(1, 'CREATE TABLE parted (id serial) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF parted DEFAULT');
+$c->query(1, "CREATE TABLE of_node (id serial); SELECT mtm.make_table_local('of_node')");
+for my $table ('parted', 'of_node')
+{
+	$c->sync;
+	draw($_, "${table}_id_seq", 1) for $c->nodes;
+	$c->sync;
+	$c->query(1, "TRUNCATE $table RESTART IDENTITY");
+	$c->sync;
+	is((all_differ("after TRUNCATE $table RESTART IDENTITY", "${table}_id_seq", 1, 100))[0], 1, 'from the start');
+}
 $c->query(2, 'CREATE TABLE plans (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, a int UNIQUE)');
 $c->sync;
 for my $node ($c->nodes)

@@ -17,6 +17,9 @@
  *	   behind what was granted elsewhere.  It is moved there at once, and the
  *	   position is changed, too, so that a node that takes a block meanwhile
  *	   conflicts with us.
+ * A4. Other nodes must give up their blocks when the position goes back.  A TRUNCATE tells
+ *	   them only of tables whose rows are replicated: not of a partitioned or a local one.
+ *	   The restart of such a table's sequence travels as a setval().
  *
  *-------------------------------------------------------------------------
  */
@@ -54,6 +57,7 @@ typedef struct Restart
 {
 	Oid			relid;
 	SubTransactionId subid;
+	bool		only_here;		/* A4 */
 } Restart;
 
 /* All below: this transaction's, in context */
@@ -128,16 +132,38 @@ touch(Oid relid, bool is_new)
 	mtm_session_recheck();
 }
 
-void
-mtm_altered_restarted(Oid relid)
+static void
+note_restart(Oid relid, bool only_here)
 {
 	MemoryContext old = enter_context();
 	Restart    *r = palloc(sizeof(*r));
 
 	r->relid = relid;
 	r->subid = GetCurrentSubTransactionId();
+	r->only_here = only_here;
 	restarts = lappend(restarts, r);
 	MemoryContextSwitchTo(old);
+}
+
+void
+mtm_altered_restarted(Oid relid)
+{
+	note_restart(relid, false);
+}
+
+static bool
+is_restarted_only_here(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, restarts)
+	{
+		const Restart *r = lfirst(lc);
+
+		if (r->relid == relid && r->only_here)
+			return true;
+	}
+	return false;
 }
 
 bool
@@ -211,16 +237,28 @@ touch_schema(Oid schema)
 	list_free(relids);
 }
 
+/* A4.  Takes no lock: TRUNCATE is about to ask for a stronger one */
+static bool
+travels_in_truncate(Oid relid)
+{
+	const char *nspname = get_namespace_name(get_rel_namespace(relid));
+	const char *relname = get_rel_name(relid);
+
+	return nspname != NULL && relname != NULL && get_rel_relkind(relid) == RELKIND_RELATION &&
+		get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT && !mtm_relation_is_listed_local(nspname, relname);
+}
+
 static void
 truncated(Oid relid)
 {
 	List	   *owned = getOwnedSequences(relid);
+	bool		only_here = owned != NIL && !travels_in_truncate(relid);
 	ListCell   *lc;
 
 	foreach(lc, owned)
 	{
 		touch(lfirst_oid(lc), false);
-		mtm_altered_restarted(lfirst_oid(lc));
+		note_restart(lfirst_oid(lc), only_here);
 	}
 	list_free(owned);
 }
@@ -338,6 +376,13 @@ mtm_altered_settle_statement(void)
 
 /* ---- commit ---- */
 
+static char *
+setval_statement(const char *nspname, const char *relname, int64 next)
+{
+	return psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", false)",
+					quote_literal_cstr(quote_qualified_identifier(nspname, relname)), next);
+}
+
 /* Where a sequence stands whose file is of this transaction.  Nobody has a block
  * of it after the commit, not even we: whoever comes first goes on. */
 static void
@@ -352,11 +397,11 @@ settle(Oid relid, const char *nspname, const char *relname, const MtmPosition *k
 	{
 		/* the other nodes begin behind what was drawn here: it may be of their stripes */
 		if (pos.next != (def.increment > 0 ? def.min : def.max))
-			mtm_statement_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", false)",
-										  quote_literal_cstr(quote_qualified_identifier(nspname, relname)),
-										  pos.next));
+			mtm_statement_record(setval_statement(nspname, relname, pos.next));
 		return;
 	}
+	if (is_restarted_only_here(relid))
+		mtm_ddl_record(setval_statement(nspname, relname, pos.next));
 	pos.version = known ? known->version + 1 : 0;
 	mtm_position_put(nspname, relname, &pos);
 }
