@@ -184,7 +184,6 @@ prepare_executor(MtmTable *table)
 	Bitmapset  *updated = NULL;
 	int			i;
 
-	table->estate = CreateExecutorState();
 	rte = makeNode(RangeTblEntry);
 	rte->rtekind = RTE_RELATION;
 	rte->relid = RelationGetRelid(rel);
@@ -278,6 +277,9 @@ open_table(const MtmChangeRelation *rel)
 		fresh.rel = local;
 		fresh.owner = local->rd_rel->relowner;
 		fresh.switch_user = !superuser_arg(fresh.owner);
+		fresh.estate = CreateExecutorState();
+		/* goes when it is closed: one entry may have it opened anew for each row */
+		MemoryContextSwitchTo(fresh.estate->es_query_cxt);
 		prepare_executor(&fresh);
 		table = hash_search(tables, &key, HASH_ENTER, &found);
 		fresh.key = key;
@@ -351,8 +353,13 @@ mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link)
 
 	if (l == NULL || l->generation != generation)
 	{
-		l = make_link(rel, open_table(rel));
-		rel->apply_state = l;
+		rel->apply_state = make_link(rel, open_table(rel));
+		if (l != NULL)
+		{
+			pfree(l->source);
+			pfree(l);
+		}
+		l = rel->apply_state;
 	}
 	*link = l;
 	return l->table;

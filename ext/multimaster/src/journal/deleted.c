@@ -65,7 +65,7 @@ is_kept_by_reference(Relation rel)
 {
 	const TriggerDesc *triggers = rel->trigdesc;
 
-	for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++)
+	for (int i = 0; i < triggers->numtriggers; i++)
 	{
 		Oid			function = triggers->triggers[i].tgfoid;
 
@@ -78,16 +78,14 @@ is_kept_by_reference(Relation rel)
 	return false;
 }
 
-void
-mtm_deleted_keep(Relation rel, TupleTableSlot *row)
+static void
+keep(Relation rel, TupleTableSlot *row)
 {
 	Relation	to;
 	Datum		values[DELETED_COLUMNS];
 	bool		nulls[DELETED_COLUMNS] = {false};
 	int			settings;
 
-	if (!is_kept_by_reference(rel))
-		return;
 	settings = mtm_text_settings_begin();
 	values[0] = ObjectIdGetDatum(RelationGetRelid(rel));
 	/* by the clock that the horizon follows, which may be ahead of the server's */
@@ -99,6 +97,23 @@ mtm_deleted_keep(Relation rel, TupleTableSlot *row)
 	to = mtm_own_table_open("deleted_rows", RowExclusiveLock);
 	CatalogTupleInsert(to, heap_form_tuple(RelationGetDescr(to), values, nulls));
 	table_close(to, NoLock);
+}
+
+void
+mtm_deleted_keep(Relation rel, TupleTableSlot *row)
+{
+	MemoryContext context;
+	MemoryContext old;
+
+	if (rel->trigdesc == NULL)
+		return;
+	/* a merge's own memory lasts as long as the table is open */
+	context = AllocSetContextCreate(CurrentMemoryContext, "multimaster deleted row", ALLOCSET_DEFAULT_SIZES);
+	old = MemoryContextSwitchTo(context);
+	if (is_kept_by_reference(rel))
+		keep(rel, row);
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(context);
 }
 
 char *

@@ -260,13 +260,17 @@ mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry *entry, boo
 				  TupleTableSlot *remote, TupleTableSlot *local, merge_version local_version)
 {
 	Lost		lost = {conflict, remote_wins, mtm_version_node(entry->version), mtm_version_time(entry->version)};
+	MemoryContext old;
 
 	if (conflict == MERGE_NONE || conflict_name[conflict] == NULL)
 		return;
+	/* the caller's memory lasts as long as the table is open */
+	old = MemoryContextSwitchTo(mtm_change_context);
 	lost.remote = remote != NULL ? ExecFetchSlotHeapTupleDatum(remote) : 0;
 	lost.local = local != NULL ? ExecFetchSlotHeapTupleDatum(local) : 0;
 	lost.local_version = local_version;
 	write_line(table->rel, &lost);
+	MemoryContextSwitchTo(old);
 }
 
 void

@@ -18,6 +18,7 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 #include "merge_private.h"
@@ -56,6 +57,7 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 {
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	TableScanDesc scan = table_beginscan(rel, GetActiveSnapshot(), 0, NULL);
+	MemoryContext of_row = AllocSetContextCreate(CurrentMemoryContext, "multimaster truncated row", ALLOCSET_DEFAULT_SIZES);
 
 	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
 	{
@@ -75,9 +77,16 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 		if (row.known && row.born > truncated)
 			continue;
 		if (row.known && row.version > entry->horizon)
+		{
+			MemoryContext old = MemoryContextSwitchTo(of_row);
+
 			mtm_conflict_note_row(rel, MERGE_TRUNCATED, ExecFetchSlotHeapTupleDatum(slot));
+			MemoryContextSwitchTo(old);
+			MemoryContextReset(of_row);
+		}
 		simple_table_tuple_delete(rel, &slot->tts_tid, GetActiveSnapshot());
 	}
+	MemoryContextDelete(of_row);
 	table_endscan(scan);
 	ExecDropSingleTupleTableSlot(slot);
 }
