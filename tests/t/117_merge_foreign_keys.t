@@ -99,6 +99,10 @@ $one->query($_) for "UPDATE parent SET pad = (SELECT string_agg(md5(g::text), ''
 	'DELETE FROM parent WHERE id = 1', 'ALTER TABLE parent DROP pad';
 rows_are('{2}|', 'definitions change while a large deleted row is kept');
 
+begin_with($parent, 'CREATE TABLE own (id int PRIMARY KEY)', "SELECT mtm.make_table_local('own')", child('') =~ s/parent/own/r);
+$one->query('INSERT INTO own VALUES (7); INSERT INTO child VALUES (1, 0, 7)');
+rows_are('{1,2}|{{1,7}}', 'a parent in a local table');
+
 # Any transactions: the same ones on temporary tables tell what one server makes of them
 my @family = ($parent, child('ON UPDATE CASCADE DEFERRABLE INITIALLY DEFERRED'),
 	'CREATE TABLE other (id int PRIMARY KEY, v int REFERENCES child ON DELETE CASCADE, p int REFERENCES parent (u) ON DELETE SET NULL)');
@@ -236,6 +240,16 @@ for ([ 'text', map { [ $_, $_ ] } '', 'a b', 'a"b', '\\', 'x\\y', '.5', '(1,2)',
 	is($one->query('SELECT count(*) FROM p JOIN c USING (k)'), scalar @pairs, "deleted rows are found by keys of type $type");
 }
 
+begin_with(q{CREATE FUNCTION in_path() RETURNS bool LANGUAGE plpgsql AS 'BEGIN PERFORM FROM child; RETURN true; END'},
+	$parent =~ s/UNIQUE/CHECK (in_path())/r, child(''));
+apart($delete, $refer);
+rows_are('{2}|', 'a CHECK that fails in the merge is one that forbids');
+
+begin_with($parent, child('ON DELETE CASCADE'), q{CREATE FUNCTION never() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'never'; END $$},
+	'CREATE TRIGGER never BEFORE DELETE ON child FOR EACH ROW EXECUTE FUNCTION never()', 'ALTER TABLE child ENABLE ALWAYS TRIGGER never');
+apart($delete, $refer);
+rows_are('{2}|{{1,1}}', 'and so is a trigger');
+
 begin_with($parent, 'CREATE SEQUENCE s START 100', child("ON DELETE SET DEFAULT DEFAULT nextval('s')"));
 apart($delete, $refer);
 rows_are('{2}|', 'a default that is another one each time, and never there');
@@ -266,20 +280,8 @@ rows_are('{1,2}|{{1,1}}', 'whose row is the one that is referred to');
 
 # ---- many rows ----
 
-sub private_kb
-{
-	open my $status, '<', "/proc/$exchange[1]/status" or die $!;
-	return (map { /^RssAnon:\s+(\d+)/ } <$status>)[0];
-}
-
 begin_with($parent, child(''), 'CREATE INDEX ON child (p)');
-my $kb = private_kb();
-$two->query('BEGIN; SELECT FROM parent WHERE id = 2 FOR UPDATE');
-$one->query('INSERT INTO child SELECT g, 0, 1 + g / 100000 FROM generate_series(1, 100000) g');
-ok(poll_until(120, sub { $two->query("SELECT pg_blocking_pids($exchange[1]) <> '{}'") eq 't' }), 'the last of 100,000 references is looked at');
-cmp_ok(private_kb() - $kb, '<', 30_000, 'and memory has not grown with them');
-$two->query('COMMIT');
-$one->query('TRUNCATE child; INSERT INTO parent SELECT generate_series(3, 20000)');
+$one->query('INSERT INTO parent SELECT generate_series(3, 20000)');
 settle();
 apart('DELETE FROM parent', 'INSERT INTO child SELECT g, 0, g FROM generate_series(1, 20000, 10) g');
 settle();

@@ -21,6 +21,7 @@
  *	   check at the origin: a reference that has not changed, tables that inherit, rows written
  *	   with the triggers off.  Under a constraint that is NOT VALID a row may never have had
  *	   its parent; there only deletions are looked at, which the row's origin merges, too.
+ *	   Nor is a parent missed in a local table: it is at the origin.
  * F6. It ends: first rows only come back, then they are only deleted or set, and no reference
  *	   is set twice.
  * F7. It ends among the nodes, too.  A row comes back with all that it needs to stay, or the
@@ -265,7 +266,8 @@ has_orphans(const MtmReference *ref)
 {
 	if (ref->cause == MTM_PARENT_GONE)
 		return mtm_reference_has_children(ref) && !mtm_reference_lock_parent(ref);
-	return !mtm_reference_lock_parent(ref) && mtm_reference_has_children(ref);
+	/* F5 */
+	return !mtm_reference_lock_parent(ref) && mtm_relation_is_replicated(ref->key.parent) && mtm_reference_has_children(ref);
 }
 
 static bool

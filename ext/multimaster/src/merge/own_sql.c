@@ -14,6 +14,7 @@
 #include "access/xact.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
@@ -112,8 +113,8 @@ mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List
 	return processed;
 }
 
-uint64
-mtm_own_sql_write(Oid table, const char *query, const MtmParameters *params, List **rows)
+static uint64
+run_captured(Oid table, const char *query, const MtmParameters *params, List **rows)
 {
 	volatile uint64 processed = 0;
 
@@ -130,6 +131,30 @@ mtm_own_sql_write(Oid table, const char *query, const MtmParameters *params, Lis
 	return processed;
 }
 
+/*
+ * Is it about the moment, or this server?  Any other error would come again until definitions
+ * change, and they cannot while the merge stands still.
+ */
+static bool
+may_pass(int sqlerrcode)
+{
+	switch (ERRCODE_TO_CATEGORY(sqlerrcode))
+	{
+		case ERRCODE_CONNECTION_EXCEPTION:
+		case ERRCODE_INVALID_TRANSACTION_STATE:
+		case ERRCODE_TRANSACTION_ROLLBACK:
+		case ERRCODE_INSUFFICIENT_RESOURCES:
+		case ERRCODE_PROGRAM_LIMIT_EXCEEDED:
+		case ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE:
+		case ERRCODE_OPERATOR_INTERVENTION:
+		case ERRCODE_SYSTEM_ERROR:
+		case ERRCODE_INTERNAL_ERROR:
+			return true;
+		default:
+			return false;
+	}
+}
+
 uint64
 mtm_own_sql_try(Oid table, const char *query, const MtmParameters *params, List **rows, char **index)
 {
@@ -143,21 +168,23 @@ mtm_own_sql_try(Oid table, const char *query, const MtmParameters *params, List 
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		processed = mtm_own_sql_write(table, query, params, rows);
+		processed = run_captured(table, query, params, rows);
 		ReleaseCurrentSubTransaction();
 	}
 	PG_CATCH();
 	{
 		ErrorData  *error;
-		int			category;
 
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
-		category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
-		if (category != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION && category != ERRCODE_DATA_EXCEPTION)
+		if (may_pass(error->sqlerrcode))
 			ReThrowError(error);
+		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
+			ereport(LOG,
+					(errmsg("could not change table \"%s\" for a foreign key: %s", get_rel_name(table), error->message),
+					 errdetail("That counts as a constraint which forbids it.")));
 		if (index != NULL && error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION)
 			*index = error->constraint_name;
 	}

@@ -151,7 +151,7 @@ mtm_reference_delete_child(const MtmReference *ref, const MtmFoundRow *child)
 {
 	MtmParameters place = place_of(child);
 
-	(void) mtm_own_sql_write(ref->key.child, psprintf("DELETE FROM %s WHERE " AT_PLACE, rows_of(ref->key.child)), &place, NULL);
+	(void) mtm_own_sql_try(ref->key.child, psprintf("DELETE FROM %s WHERE " AT_PLACE, rows_of(ref->key.child)), &place, NULL, NULL);
 }
 
 MtmFoundRow *

@@ -33,10 +33,9 @@ typedef struct MtmFoundRow
 
 /* As the owner of the table.  Returns how many rows; rows, unless NULL, gets them as MtmFoundRows */
 extern uint64 mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List **rows);
-extern uint64 mtm_own_sql_write(Oid table, const char *query, const MtmParameters *params, List **rows);
 /*
- * The same where a constraint or a type may be against the values: then nothing happens, and it
- * returns 0.  index, unless NULL, gets the name of the unique index that was, or NULL.
+ * The same for one that may write.  If a constraint, a type or a user's function is against it,
+ * nothing happens, and it returns 0.  index, unless NULL, gets the name of the unique index that was, or NULL.
  */
 extern uint64 mtm_own_sql_try(Oid table, const char *query, const MtmParameters *params, List **rows, char **index);
 
