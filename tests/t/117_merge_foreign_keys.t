@@ -73,6 +73,12 @@ $one->query($_) for 'SET session_replication_role = replica', 'INSERT INTO child
 	'RESET session_replication_role', 'UPDATE child SET v = 1';
 rows_are('|{{1,7},{2,2}}', 'rows that are loaded with session_replication_role = replica');
 
+begin_with($parent, child('ON DELETE CASCADE'));
+kill 'STOP', @exchange;
+$one->query($_) for 'DELETE FROM parent', 'SET session_replication_role = replica', 'INSERT INTO child VALUES (1, 0, 1)', 'RESET session_replication_role';
+kill 'CONT', @exchange;
+rows_are('|{{1,1}}', 'also when they are merged together with a deletion that was checked');
+
 begin_with($parent, child(''), 'ALTER TABLE child DISABLE TRIGGER ALL');
 $one->query('INSERT INTO child VALUES (1, 0, 7)');
 rows_are('{1,2}|{{1,7}}', 'and with the triggers disabled, as by pg_restore');

@@ -9,6 +9,8 @@
  * E2. It gets a place of its own here, so that who reads this node's journal in order gets
  *	   no effect before its cause.  With two members there is nobody to read it.
  * E3. The commit is asynchronous.  What others are told is on disk (journal/read.c).
+ * E4. Foreign keys are repaired before the commit.  If there is something to repair and the
+ *	   journal has more, the transaction goes on for a while: its node's repair may follow.
  *
  *-------------------------------------------------------------------------
  */
@@ -30,6 +32,8 @@
 #define BATCH_BYTES		(1024 * 1024)
 /* It takes no further entry then: sessions wait for its rows */
 #define BATCH_MS		250
+/* E4: ... or so much longer */
+#define LOOK_AHEAD_MS	1000
 
 /* The entry that is read, part by part */
 typedef struct Parts
@@ -64,6 +68,7 @@ static merge_version upto[MTM_MAX_NODES + 1];
 static bool changed[MTM_MAX_NODES + 1];
 static bool is_open = false;
 static uint64 opened_ms;		/* is_open */
+static uint64 broken_ms;		/* is_open: since when E4 keeps it so; 0: it does not */
 static int	generation;			/* is_open.  This process changes it, between transactions */
 
 void
@@ -128,19 +133,30 @@ begin_part(Parts *p)
 	p->row++;
 }
 
+/* The last row of an answer has no changes */
+static bool
+answer_has_more(const Parts *p)
+{
+	return p->row < PQntuples(p->answer) - 1;
+}
+
+/* What follows that part of the entry at hand */
+static void
+fetch_after(Parts *p, int part)
+{
+	PGresult   *next = mtm_peer_next_parts(p->peer, p->place, part);
+
+	PQclear(fetched);
+	fetched = next;
+	p->answer = next;
+	p->row = 0;
+}
+
 static void
 next_part(Parts *p)
 {
-	/* the last row of an answer has no changes */
-	if (p->row >= PQntuples(p->answer) - 1)
-	{
-		PGresult   *next = mtm_peer_next_parts(p->peer, p->place, p->part - 1);
-
-		PQclear(fetched);
-		fetched = next;
-		p->answer = next;
-		p->row = 0;
-	}
+	if (!answer_has_more(p))
+		fetch_after(p, p->part - 1);
 	begin_part(p);
 }
 
@@ -271,7 +287,6 @@ merge_input(Input *input, MtmMergeEntry *entry)
 {
 	struct wire_txid txid = {.origin = mtm_version_node(entry->version),.number = (uint64) entry->version};
 
-	entry->context = entry_context;
 	entry->checked = true;
 	mtm_apply_note_entry((uint64) entry->version, &txid);
 	PushActiveSnapshot(GetLatestSnapshot());
@@ -280,11 +295,10 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	{
 		/* nobody else wrote meanwhile, so its origin has checked what refers to what; and its
 		 * rows may be of tables that are different by now */
-		mtm_foreign_end();
+		mtm_foreign_discard();
 	}
 	mtm_rows_see_own_changes();
-	mtm_foreign_settle();
-	mtm_foreign_end();
+	mtm_foreign_check();
 	mtm_rows_end_entry();
 	PopActiveSnapshot();
 	MemoryContextReset(mtm_change_context);
@@ -308,6 +322,7 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 		MemoryContextSwitchTo(batch_context);
 		is_open = true;
 		opened_ms = mtm_lease_clock_ms();
+		broken_ms = 0;
 	}
 	mtm_numbers_note(entry->last);
 	mine.place = mtm_numbers_take(1, &last, &mine.generation);
@@ -334,6 +349,7 @@ commit(int id, merge_version place)
 {
 	if (!is_open)
 		return;
+	mtm_foreign_repair();
 	/* once, also for a row that each of the entries has changed */
 	mtm_versions_flush(generation);
 	mtm_tables_close_all();
@@ -358,6 +374,31 @@ commit(int id, merge_version place)
 	pgstat_report_stat(false);
 }
 
+/* E4, between entries.  If so, the answer has another one */
+static bool
+awaits_repair(Parts *p)
+{
+	bool		at_end = !answer_has_more(p) && !PQgetisnull(p->answer, p->row, ANSWER_UPTO);
+
+	if (!is_open || at_end || (broken_ms != 0 && mtm_lease_clock_ms() >= broken_ms + LOOK_AHEAD_MS))
+		return false;
+	/* once for each answer: it may have to read whole tables */
+	if ((broken_ms == 0 || !answer_has_more(p)) && !mtm_foreign_is_broken())
+		return false;
+	if (broken_ms == 0)
+		broken_ms = mtm_lease_clock_ms();
+	if (!answer_has_more(p))
+		fetch_after(p, PG_INT32_MAX);
+	return answer_has_more(p);
+}
+
+static bool
+batch_is_over(const Parts *p, int entries)
+{
+	return !answer_has_more(p) || entries >= BATCH_ENTRIES || p->bytes >= BATCH_BYTES ||
+		(is_open && mtm_lease_clock_ms() >= opened_ms + BATCH_MS);
+}
+
 void
 mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_version *place)
 {
@@ -366,7 +407,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 	int			entries = 0;
 	int			rows = 0;
 
-	while (parts.row < PQntuples(parts.answer) - 1)
+	while (answer_has_more(&parts))
 	{
 		MtmMergeEntry entry;
 
@@ -380,8 +421,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 		if (entry.version <= upto[mtm_version_node(entry.version)])
 		{
 			/* it came from somebody else meanwhile; the rest of it need not be fetched */
-			while (parts.row < PQntuples(parts.answer) - 1 &&
-				   mtm_answer_int(parts.answer, parts.row, ANSWER_PLACE) == parts.place)
+			while (answer_has_more(&parts) && mtm_answer_int(parts.answer, parts.row, ANSWER_PLACE) == parts.place)
 				parts.row++;
 		}
 		else
@@ -390,8 +430,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 			entries++;
 		}
 		*place = parts.place;
-		if (one_by_one || entries >= BATCH_ENTRIES || parts.bytes >= BATCH_BYTES || mtm_members_are_changing() ||
-			(is_open && mtm_lease_clock_ms() >= opened_ms + BATCH_MS))
+		if (one_by_one || mtm_members_are_changing() || (batch_is_over(&parts, entries) && !awaits_repair(&parts)))
 		{
 			bool		other_members = mtm_members_are_changing();
 
@@ -404,8 +443,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 				(void) mtm_members_load(members);
 		}
 	}
-	commit(mtm_peer_id(peer), *place);
-	mtm_count_applied(rows + entries, 0);
+	mtm_count_applied(rows, 0);
 	PQclear(fetched);
 	fetched = NULL;
 }
@@ -432,6 +470,7 @@ mtm_merge_try(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 
 	mtm_tables_begin_batch(batch_context);
 	merge_input(&input, entry);
+	mtm_foreign_discard();
 	mtm_tables_close_all();
 	mtm_versions_forget();
 	MemoryContextSwitchTo(old);

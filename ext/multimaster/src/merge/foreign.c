@@ -13,7 +13,7 @@
  * F1. It is looked for from both sides: the parents of rows that were written, and rows that
  *	   refer to what was deleted.
  * F2. What is done is done by SQL statements of this node, and travels as such.  Several nodes
- *	   may do the same, which does no harm.
+ *	   may do the same, which does no harm if they do it at once.
  * F3. No trigger fires; what follows from a deletion is looked for in the same way.
  * F4. Whoever writes a row that refers to another one locks that one, here as everywhere.  So
  *	   a session of this node is met by one side or the other.
@@ -25,8 +25,11 @@
  * F6. It ends: first rows only come back, then they are only deleted or set, and no reference
  *	   is set twice.
  * F7. It ends among the nodes, too.  A row comes back with all that it needs to stay, or the
- *	   attempt is taken back.  And all that is done for one entry travels as one, so that nobody
- *	   mends a state in between.
+ *	   attempt is taken back.  And all that is done travels as one entry, so that nobody mends a
+ *	   state in between.
+ * F8. A repair is newer than all that was written since the conflict, and would replace it.  So
+ *	   a node that is behind first looks whether the others' repair follows (entries.c, E4).
+ *	   One that is joining leaves it to them: it has no rows of its own, and no readers.
  *
  *-------------------------------------------------------------------------
  */
@@ -42,6 +45,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
+#include "utils/snapmgr.h"
 #include "utils/tuplestore.h"
 
 #include "reference.h"
@@ -51,6 +55,7 @@
 /* In a temporary file beyond work_mem: an entry may have any number of rows */
 typedef struct Queue
 {
+	MemoryContext context;
 	Tuplestorestate *store;
 	TupleTableSlot *slot;
 	uint64		length;
@@ -61,13 +66,15 @@ enum
 	QUEUE_CONSTRAINT, QUEUE_CAUSE, QUEUE_VALUES, QUEUE_COLUMNS
 };
 
-/* Of the entry that is merged; NULL: none yet */
-static Queue *touched = NULL;
+/* NULL: none yet */
+static Queue *touched = NULL;	/* by the entry that is merged */
+static Queue *broken = NULL;	/* by the entries of this transaction */
 
 /* To be ended in the same subtransaction */
 static Queue *
-queue_begin(MemoryContext context)
+queue_begin(void)
 {
+	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "multimaster queue", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	Queue	   *queue = palloc0(sizeof(Queue));
 	TupleDesc	desc = CreateTemplateTupleDesc(QUEUE_COLUMNS);
@@ -75,10 +82,21 @@ queue_begin(MemoryContext context)
 	TupleDescInitEntry(desc, QUEUE_CONSTRAINT + 1, NULL, OIDOID, -1, 0);
 	TupleDescInitEntry(desc, QUEUE_CAUSE + 1, NULL, INT4OID, -1, 0);
 	TupleDescInitEntry(desc, QUEUE_VALUES + 1, NULL, BYTEAOID, -1, 0);
+	queue->context = context;
 	queue->store = tuplestore_begin_heap(false, false, work_mem);
 	queue->slot = MakeSingleTupleTableSlot(desc, &TTSOpsMinimalTuple);
 	MemoryContextSwitchTo(old);
 	return queue;
+}
+
+static void
+queue_end(Queue **queue)
+{
+	if (*queue == NULL)
+		return;
+	tuplestore_end((*queue)->store);
+	MemoryContextDelete((*queue)->context);
+	*queue = NULL;
 }
 
 static void
@@ -180,11 +198,15 @@ was_checked(const MtmReference *ref)
 }
 
 static void
-note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
+note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTableSlot *before)
 {
-	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
+	MemoryContext old;
 	ListCell   *lc;
 
+	/* F8 */
+	if (mtm_shared->member[mtm_shared->my_id].kind == RAFT_LEARNER)
+		return;
+	old = MemoryContextSwitchTo(mtm_change_context);
 	foreach(lc, constraints_of(rel, cause))
 	{
 		MtmReference ref;
@@ -193,22 +215,22 @@ note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTab
 		if (!was_checked(&ref) || !read_values(&ref, row, before))
 			continue;
 		if (touched == NULL)
-			touched = queue_begin(context);
+			touched = queue_begin();
 		queue_put(touched, &ref);
 	}
 	MemoryContextSwitchTo(old);
 }
 
 void
-mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context)
+mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before)
 {
-	note_merged(rel, MTM_CHILD_WRITTEN, row, before, context);
+	note_merged(rel, MTM_CHILD_WRITTEN, row, before);
 }
 
 void
-mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context)
+mtm_foreign_gone(Relation rel, TupleTableSlot *row)
 {
-	note_merged(rel, MTM_PARENT_GONE, row, NULL, context);
+	note_merged(rel, MTM_PARENT_GONE, row, NULL);
 }
 
 static bool
@@ -260,7 +282,7 @@ make_scratch(void)
 	return AllocSetContextCreate(CurrentMemoryContext, "multimaster references", ALLOCSET_DEFAULT_SIZES);
 }
 
-/* F4.  The entry may have changed either side since; first what is nearly always the answer */
+/* F4.  Entries may have changed either side since; first what is nearly always the answer */
 static bool
 has_orphans(const MtmReference *ref)
 {
@@ -397,14 +419,14 @@ restore_all_or_none(Queue *unused, const MtmReference *ref)
 
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
-	needed = queue_begin(context);
+	needed = queue_begin();
 	done = restore_one(needed, ref);
 	if (done)
 	{
 		restore_parents(needed, restore_one);
 		done = settle_orphans(needed, true);
 	}
-	tuplestore_end(needed->store);
+	queue_end(&needed);
 	if (done)
 		ReleaseCurrentSubTransaction();
 	else
@@ -414,33 +436,83 @@ restore_all_or_none(Queue *unused, const MtmReference *ref)
 	return done;
 }
 
+/* Ends the queue; its references that have orphans are added to broken */
+static void
+sift(Queue **from)
+{
+	Queue	   *queue = *from;
+	MtmOwnRights rights;
+	MemoryContext of_reference;
+	MemoryContext old;
+
+	if (queue == NULL)
+		return;
+	*from = NULL;
+	PushActiveSnapshot(GetLatestSnapshot());
+	mtm_own_rights_begin(&rights);
+	of_reference = make_scratch();
+	old = MemoryContextSwitchTo(of_reference);
+	while (queue->length > 0)
+	{
+		MtmReference ref;
+
+		MemoryContextReset(of_reference);
+		queue_take(queue, &ref);
+		if (!has_orphans(&ref))
+			continue;
+		if (broken == NULL)
+			broken = queue_begin();
+		queue_put(broken, &ref);
+	}
+	MemoryContextSwitchTo(old);
+	MemoryContextDelete(of_reference);
+	mtm_own_rights_end(&rights);
+	PopActiveSnapshot();
+	queue_end(&queue);
+}
+
+/* F5: not later, for the next entry may write without checks */
 void
-mtm_foreign_settle(void)
+mtm_foreign_check(void)
+{
+	sift(&touched);
+}
+
+bool
+mtm_foreign_is_broken(void)
+{
+	sift(&broken);
+	return broken != NULL;
+}
+
+void
+mtm_foreign_repair(void)
 {
 	MtmOwnRights rights;
 
-	if (touched == NULL)
+	if (broken == NULL)
 		return;
+	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_own_rights_begin(&rights);
-	restore_parents(touched, restore_all_or_none);
-	if (touched->length > 0)
-		(void) settle_orphans(touched, false);
+	restore_parents(broken, restore_all_or_none);
+	(void) settle_orphans(broken, false);
+	queue_end(&broken);
 	/* F2, F7 */
 	if (!mtm_writeset_is_empty())
 		mtm_journal_write_own(MTM_JOURNAL_PLAIN);
 	mtm_own_rights_end(&rights);
+	PopActiveSnapshot();
 }
 
 void
-mtm_foreign_end(void)
+mtm_foreign_discard(void)
 {
-	if (touched != NULL)
-		tuplestore_end(touched->store);
-	touched = NULL;
+	queue_end(&touched);
+	queue_end(&broken);
 }
 
 void
 mtm_foreign_forget(void)
 {
-	touched = NULL;
+	touched = broken = NULL;
 }

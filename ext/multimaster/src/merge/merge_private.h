@@ -57,7 +57,6 @@ typedef struct MtmMergeEntry
 	merge_version last;
 	merge_version horizon;
 	int			generation;		/* where this node writes it */
-	MemoryContext context;		/* lives until it is merged */
 	bool		checked;		/* its origin has checked foreign keys for the change at hand */
 } MtmMergeEntry;
 
@@ -96,13 +95,16 @@ extern void mtm_own_delete(MtmTable *table, TupleTableSlot *row);
 
 /* ---- foreign.c ---- */
 
-/* A row was written or deleted by the entry.  before: what it replaces, or NULL; context lives until it is merged */
-extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before, MemoryContext context);
-extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row, MemoryContext context);
-/* At its end: what refers to what is not there? */
-extern void mtm_foreign_settle(void);
-/* After that, or in its place */
-extern void mtm_foreign_end(void);
+/* A row was written or deleted by an entry.  before: what it replaces, or NULL */
+extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before);
+extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row);
+/* At its end: find what refers to what is not there */
+extern void mtm_foreign_check(void);
+/* Between entries: is anything left of what this transaction has found? */
+extern bool mtm_foreign_is_broken(void);
+/* Before its commit, one of these */
+extern void mtm_foreign_repair(void);
+extern void mtm_foreign_discard(void);
 /* After an error */
 extern void mtm_foreign_forget(void);
 

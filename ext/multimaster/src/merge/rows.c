@@ -188,7 +188,7 @@ merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, 
 		tid = table->old_slot->tts_tid;
 		if (mtm_row_delete(table, &tid) == TM_Ok)
 		{
-			mtm_foreign_gone(table->rel, table->old_slot, entry->context);
+			mtm_foreign_gone(table->rel, table->old_slot);
 			/* it may stand for insertions of which the sender knew nothing */
 			mtm_own_delete(table, table->old_slot);
 		}
@@ -201,7 +201,7 @@ merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, 
 		return;
 	mtm_row_insert(table, link, slot);
 	if (entry->checked)
-		mtm_foreign_written(table->rel, slot, NULL, entry->context);
+		mtm_foreign_written(table->rel, slot, NULL);
 }
 
 static void
@@ -269,7 +269,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 					mtm_conflict_note(table, result.conflict, entry, true, NULL, old, before);
 				mtm_deleted_keep(table->rel, old);
 				if (entry->checked)
-					mtm_foreign_gone(table->rel, old, entry->context);
+					mtm_foreign_gone(table->rel, old);
 			}
 			mtm_versions_set(&key, &row);
 			return;
@@ -297,7 +297,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			else
 			{
 				mtm_deleted_keep(table->rel, old);
-				mtm_foreign_gone(table->rel, old, entry->context);
+				mtm_foreign_gone(table->rel, old);
 			}
 			return;
 		}
@@ -308,9 +308,9 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			else if (result.conflict != MERGE_NONE)
 				mtm_conflict_note(table, result.conflict, entry, true, slot, old, before);
 			if (entry->checked)
-				mtm_foreign_written(table->rel, slot, old, entry->context);
+				mtm_foreign_written(table->rel, slot, old);
 			if (entry->checked && old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
-				mtm_foreign_gone(table->rel, old, entry->context);
+				mtm_foreign_gone(table->rel, old);
 			mtm_versions_set(&key, &row);
 			if (old != NULL && table->relinfo->ri_TrigDesc == NULL)
 				mtm_versions_hold(&key);

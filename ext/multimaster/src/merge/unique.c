@@ -169,7 +169,7 @@ choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer t
 		{
 			mtm_conflict_note(table, MTM_CONFLICT_UNIQUE, entry, true, slot, other, version.version);
 			mtm_deleted_keep(table->rel, other);
-			mtm_foreign_gone(table->rel, other, entry->context);
+			mtm_foreign_gone(table->rel, other);
 			mtm_own_delete(table, other);
 			mtm_merge_look_again(table);
 			result = MTM_UNIQUE_FREE;
@@ -193,7 +193,7 @@ choose_without_key(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const
 			result = MTM_UNIQUE_LOST;
 		else if (mtm_row_delete(table, tid) == TM_Ok)
 		{
-			mtm_foreign_gone(table->rel, other, entry->context);
+			mtm_foreign_gone(table->rel, other);
 			mtm_merge_look_again(table);
 			result = MTM_UNIQUE_FREE;
 		}
