@@ -99,7 +99,7 @@ sub _make_node
 		$self->log_directory($node)) == 0
 		or die "mount: failed\n";
 	open $f, '>', $self->_fault_file($node) or die $!;
-	print $f pack('l<4 q< l<', (0) x 6);
+	print $f pack('l<4 q< l<2', (0) x 7);
 	close $f;
 	return;
 }
@@ -224,7 +224,7 @@ sub disturbances
 sub _fault_file { my ($self, $node) = @_; return "$self->{dir}/node$node.faults"; }
 
 my %place = (sync_errno => [ 0, 'l<' ], write_errno => [ 4, 'l<' ], sync_ms => [ 8, 'l<' ], all_files => [ 12, 'l<' ],
-	clock_us => [ 16, 'q<' ], lookup_ms => [ 24, 'l<' ]);
+	clock_us => [ 16, 'q<' ], lookup_ms => [ 24, 'l<' ], mark_ms => [ 28, 'l<' ]);
 
 # What the shim does from now on
 sub disk

@@ -22,7 +22,7 @@ RUNS ?= 10
 TESTS ?= $(sort $(wildcard *.t))
 PG_CONFIG ?= pg_config
 # They measure times, or take the processors from everybody
-MEASURED = 020_starved.t 030_stalled_disk.t 040_machine_stall.t
+MEASURED = 020_starved.t 030_stalled_disk.t 031_stalled_mark.t 040_machine_stall.t
 PROGRAMS = linkproxy mtm_fault_shim.so mtm_backend_faults.so mtm_steps.so
 
 all: $(PROGRAMS)

@@ -35,6 +35,7 @@ struct faults
 	volatile int32_t all_files;		/* not only those of the log */
 	volatile int64_t clock_us;		/* added to the wall clock */
 	volatile int32_t lookup_ms;		/* looking up a host name takes so much longer */
+	volatile int32_t mark_ms;		/* and so does writing the log's mark */
 };
 
 static const struct faults none;
@@ -57,20 +58,24 @@ map_faults(void)
 }
 
 static int
-is_hit(int fd)
+path_has(int fd, const char *part)
 {
 	char		link[64];
 	char		path[4096];
 	ssize_t		len;
 
-	if (faults->all_files)
-		return 1;
 	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
 	len = readlink(link, path, sizeof(path) - 1);
 	if (len <= 0)
 		return 0;
 	path[len] = '\0';
-	return strstr(path, "/pg_multimaster/") != NULL;
+	return strstr(path, part) != NULL;
+}
+
+static int
+is_hit(int fd)
+{
+	return faults->all_files || path_has(fd, "/pg_multimaster/");
 }
 
 #define REAL(name) \
@@ -105,7 +110,10 @@ static int
 write_fault(int fd)
 {
 	const int32_t error = faults->write_errno;
+	const int32_t ms = faults->mark_ms;
 
+	if (ms > 0 && path_has(fd, "/pg_multimaster/log/mark"))
+		sleep_ms(ms);
 	if (error == 0 || !is_hit(fd))
 		return 0;
 	errno = error;

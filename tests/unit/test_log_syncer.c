@@ -10,6 +10,8 @@
 #include <poll.h>
 #include <pthread.h>
 
+#include "log/log_format.h"
+
 /* A disk that answers when it is told to */
 static pthread_mutex_t disk_lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t disk_changed = PTHREAD_COND_INITIALIZER;
@@ -194,6 +196,71 @@ test_sync_here(void **state)
 
 	ls = open_with(&small);
 	assert_true(log_last(ls) > 3);
+	log_close(ls);
+}
+
+static struct log_mark
+mark_in_file(void)
+{
+	struct log_mark mark;
+	char		path[300];
+	FILE	   *f;
+
+	snprintf(path, sizeof(path), "%s/" LOG_MARK_NAME, dir);
+	f = fopen(path, "rb");
+	assert_non_null(f);
+	assert_int_equal(fread(&mark, sizeof(mark), 1, f), 1);
+	fclose(f);
+	return mark;
+}
+
+/* Returns the index that the mark has then */
+static uint64_t
+sync_alone(struct log_store *ls)
+{
+	enum log_status status;
+
+	is_alone = true;
+	assert_true(log_wants_sync(ls));
+	assert_true(log_sync_here(ls, alone, &status));
+	assert_ok(ls, status);
+	assert_int_equal(log_durable(ls), log_last(ls));
+	return mark_in_file().index;
+}
+
+static void
+test_mark_follows(void **state)
+{
+	struct log_store *ls = open_with(&small);
+
+	append(ls, 1, 1, RAFT_ENTRY_DATA, len_of(1));
+	assert_int_equal(sync_alone(ls), 0);
+	/* it takes no flush */
+	disk_error = EIO;
+	assert_int_equal(sync_alone(ls), 1);
+	disk_error = 0;
+	assert_false(log_wants_sync(ls));
+
+	/* never more than one sync behind */
+	append(ls, 2, 1, RAFT_ENTRY_DATA, len_of(2));
+	assert_int_equal(sync_alone(ls), 1);
+	append(ls, 3, 1, RAFT_ENTRY_DATA, len_of(3));
+	assert_int_equal(sync_alone(ls), 3);
+
+	/* readers learn of a truncation at once */
+	assert_ok(ls, log_truncate(ls, 3));
+	append(ls, 3, 2, RAFT_ENTRY_DATA, len_of(3));
+	assert_int_equal(sync_alone(ls), 3);
+	assert_int_equal(mark_in_file().epoch, log_epoch(ls));
+	assert_false(log_wants_sync(ls));
+
+	/* what it does not name yet is found nevertheless */
+	append(ls, 4, 2, RAFT_ENTRY_DATA, len_of(4));
+	assert_int_equal(sync_alone(ls), 3);
+	log_close(ls);
+	ls = open_with(&small);
+	check_range(ls, 3, 4, 2);
+	assert_int_equal(mark_in_file().index, 4);
 	log_close(ls);
 }
 
@@ -389,6 +456,7 @@ main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_goes_on, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_sync_here, setup, mend_disk),
+		cmocka_unit_test_setup_teardown(test_mark_follows, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_truncate_waits, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_vote_and_trim, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_failure, setup, mend_disk),

@@ -49,6 +49,7 @@ static enum
 	DISK_VOTE
 }			disk_job = DISK_IDLE;
 static uint64 sync_started_ms;	/* DISK_SYNC */
+static bool only_mark;			/* DISK_SYNC: the entries are durable already */
 static bool has_deputy = false;
 static bool alone;				/* the worker's, which waited; the deputy must not touch it */
 static uint32 sync_us = 0;		/* that the worker has waited for: a running average */
@@ -131,6 +132,8 @@ release_frames(void)
 static void
 synced(uint64 now_ms)
 {
+	if (only_mark)
+		return;
 	syncs++;
 	pg_atomic_write_u64(&mtm_shared->log_epoch, log_epoch(store));
 	order_persisted(order, log_durable(store), now_ms);
@@ -210,7 +213,8 @@ sync_here(uint64 now_ms, bool *turns_passed)
 	INSTR_TIME_SET_CURRENT(took);
 	INSTR_TIME_SUBTRACT(took, began);
 	quick_us = order_raft(order)->role == RAFT_LEADER ? QUICK_LEADER_SYNC_US : QUICK_SYNC_US;
-	sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), SLOWEST_COUNTED * quick_us)) / 16;
+	if (!only_mark)
+		sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), SLOWEST_COUNTED * quick_us)) / 16;
 	if (sync_us > quick_us)
 		leave_to_thread();
 	if (callbacks.ok(status))
@@ -237,14 +241,23 @@ mtm_disk_start(uint64 now_ms)
 			disk_job = DISK_TRIM;
 		trim_from = 0;
 	}
-	else if (log_durable(store) < log_last(store) &&
-			 (!has_deputy || now_ms < slow_until_ms || !sync_here(now_ms, &turns_passed)) &&
-			 !turns_passed && callbacks.ok(log_sync_start(store)))
+	else if (log_wants_sync(store))
 	{
-		disk_job = DISK_SYNC;
-		sync_started_ms = now_ms;
+		only_mark = log_durable(store) == log_last(store);
+		if ((!has_deputy || now_ms < slow_until_ms || !sync_here(now_ms, &turns_passed)) &&
+			!turns_passed && callbacks.ok(log_sync_start(store)))
+		{
+			disk_job = DISK_SYNC;
+			sync_started_ms = now_ms;
+		}
 	}
 	return !turns_passed;
+}
+
+bool
+mtm_disk_is_due(void)
+{
+	return !callbacks.stopped() && disk_job == DISK_IDLE && log_wants_sync(store);
 }
 
 void

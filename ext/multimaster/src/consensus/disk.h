@@ -30,6 +30,8 @@ extern void mtm_disk_trim(uint64 below);
 
 /* Begin what there is to do.  false: turns of the loop have passed meanwhile */
 extern bool mtm_disk_start(uint64 now_ms);
+/* It is to be called again before the loop sleeps */
+extern bool mtm_disk_is_due(void);
 /* Learn what was finished */
 extern void mtm_disk_collect(uint64 now_ms);
 

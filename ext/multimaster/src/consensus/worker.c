@@ -11,7 +11,8 @@
  *		proposals may wait for their group (turn/group.c)
  *	 4. order_flush() and the sockets: a leader sends before its own sync
  *	 5. if the store is free: begin to save the vote, to trim, or to sync what was
- *		appended.  A quick disk is waited for; otherwise the store's thread does it
+ *		appended.  A quick disk is waited for; otherwise the store's thread does it.
+ *		The log's mark follows when the answers are out, before the loop sleeps
  *	 6. now and then: publish the status
  *
  * W1. Nothing that is not durable is acknowledged: order_persisted() is told
@@ -733,7 +734,7 @@ time_to_wait(uint64 now_ms)
 {
 	uint64		due = Min(order_next_due(order), Min(mtm_links_next_due(), mtm_database_next_due()));
 
-	return due <= now_ms ? 0 : (long) Min(due - now_ms, (uint64) MTM_CLOCK_STEP_MS);
+	return due <= now_ms || mtm_disk_is_due() ? 0 : (long) Min(due - now_ms, (uint64) MTM_CLOCK_STEP_MS);
 }
 
 /* What others may wait for: CHECK_FOR_INTERRUPTS() is not all of it */

@@ -106,6 +106,17 @@ log_durable(struct log_store *ls)
 	return durable;
 }
 
+bool
+log_wants_sync(struct log_store *ls)
+{
+	bool		wants;
+
+	log_lock(ls);
+	wants = ls->durable < ls->last || (ls->mark_behind && !ls->cut_pending);
+	log_unlock(ls);
+	return wants;
+}
+
 uint64_t
 log_bytes(struct log_store *ls)
 {
@@ -258,12 +269,12 @@ flush_some(struct log_store *ls, uint64_t upto, unsigned *n)
 		log_segment_advance(seg, log_tail_get(&ls->tail, ls->flushed + 1 + i));
 	seg->end = seg->scan_off;
 	ls->flushed += *n;
-	ls->mark_dirty = true;
+	ls->mark_behind = true;
 	return LOG_OK;
 }
 
 enum log_status
-log_sync_locked(struct log_store *ls, uint64_t upto, uint64_t *bytes)
+log_sync_locked(struct log_store *ls, uint64_t upto, bool mark_later, uint64_t *bytes)
 {
 	enum log_status status;
 	unsigned	n;
@@ -294,7 +305,7 @@ log_sync_locked(struct log_store *ls, uint64_t upto, uint64_t *bytes)
 				status = log_segment_settle(ls);
 		}
 	}
-	if (status == LOG_OK && ls->mark_dirty)
+	if (status == LOG_OK && (ls->mark_dirty || (ls->mark_behind && !mark_later)))
 		status = log_write_mark(ls);
 	if (status == LOG_OK)
 		ls->durable = ls->flushed;
@@ -308,7 +319,7 @@ log_sync(struct log_store *ls)
 	enum log_status status;
 
 	log_lock(ls);
-	status = log_sync_locked(ls, ls->last, &bytes);
+	status = log_sync_locked(ls, ls->last, false, &bytes);
 	if (status == LOG_OK)
 	{
 		log_tail_shrink(&ls->tail, ls->flushed, ls->opt.tail_bytes);

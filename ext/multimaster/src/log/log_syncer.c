@@ -86,7 +86,7 @@ run_jobs(void *arg)
 		if (s->job == LOG_JOB_SYNC)
 		{
 			uint64_t	bytes;
-			enum log_status status = log_sync_locked(ls, s->index, &bytes);
+			enum log_status status = log_sync_locked(ls, s->index, false, &bytes);
 
 			tell_done(ls, status);
 			if (status == LOG_OK)
@@ -208,7 +208,7 @@ log_sync_here(struct log_store *ls, bool (*alone) (void), enum log_status *statu
 	}
 	s->state = LOG_JOB_WORKING;
 	s->busy = true;
-	*status = log_sync_locked(ls, ls->last, &bytes);
+	*status = log_sync_locked(ls, ls->last, !ls->mark_behind, &bytes);
 	s->busy = false;
 	pthread_cond_signal(&s->rested);
 	was_alone = alone();
