@@ -801,6 +801,7 @@ take_turn(void)
 	int			n;
 	int			i;
 
+	mtm_received_before_wait();
 	changed = mtm_links_changed();
 	changed |= mtm_received_changed();
 	if (changed || set == NULL)
