@@ -9,6 +9,7 @@ use File::Temp ();
 use MtmCluster qw(poll_until);
 use MtmCommand qw(slurp);
 use Test::More;
+use Time::HiRes qw(sleep);
 
 use constant COMMITS => 200;
 
@@ -17,25 +18,57 @@ $c->query(1, 'CREATE TABLE t (id bigserial PRIMARY KEY)');
 $c->set_leader(1);
 my $s = $c->session(1);
 
+# Those system calls of a process while the code runs
+sub calls_during
+{
+	my ($pid, $names, $code) = @_;
+	my $calls = File::Temp->new;
+	my $strace = fork // die "fork: $!";
+	exec 'strace', '-qq', '-e', "trace=$names", '-o', "$calls", '-p', $pid or die "strace: $!" if $strace == 0;
+	poll_until(60, sub { slurp("/proc/$pid/status") =~ /^TracerPid:\s+$strace$/m }) or die "strace does not attach\n";
+	$code->();
+	kill 'TERM', $strace;
+	waitpid $strace, 0;
+	return slurp("$calls");
+}
+
 # ---- a session that waits for its commit ----
-my $calls = File::Temp->new;
-my $strace = fork // die "fork: $!";
-exec 'strace', '-qq', '-e', 'trace=futex', '-o', "$calls", '-p', $s->{backend} or die "strace: $!" if $strace == 0;
-poll_until(60, sub { slurp("/proc/$s->{backend}/status") =~ /^TracerPid:\s+$strace$/m }) or die "strace does not attach\n";
 # it is to be asleep when the verdict comes
 my $worker = $c->worker_pid(1, 'consensus');
-for (1 .. COMMITS)
-{
-	kill 'STOP', $worker;
-	$s->send('INSERT INTO t DEFAULT VALUES');
-	$s->is_busy(0.003);
-	kill 'CONT', $worker;
-	$s->receive;
-}
-kill 'TERM', $strace;
-waitpid $strace, 0;
-my @ends = slurp("$calls") =~ /FUTEX_WAIT, 0, .* = (0|-1 ETIMEDOUT)/g;
+my @ends = calls_during($s->{backend}, 'futex', sub {
+	for (1 .. COMMITS)
+	{
+		kill 'STOP', $worker;
+		$s->send('INSERT INTO t DEFAULT VALUES');
+		$s->is_busy(0.003);
+		kill 'CONT', $worker;
+		$s->receive;
+	}
+}) =~ /FUTEX_WAIT, 0, .* = (0|-1 ETIMEDOUT)/g;
 cmp_ok(scalar(grep { $_ eq '0' } @ends), '>', @ends / 2, 'is woken in its futex, of ' . @ends . ' times');
+
+# ---- the consensus worker ----
+# a session has no other eventfd
+my ($bell) = map { /(\d+)$/ } grep { (readlink($_) // '') =~ /eventfd/ } glob "/proc/$s->{backend}/fd/*";
+for my $life ('the worker', 'one that has started anew')
+{
+	my $rings = () = calls_during($worker, 'read', sub {
+		for (1 .. COMMITS)
+		{
+			sleep 0.005;
+			$s->query('INSERT INTO t DEFAULT VALUES');
+		}
+	}) =~ /^read\($bell, .* = 8$/mg;
+	cmp_ok($rings, '>', COMMITS / 4, "$life is woken by its bell");
+	my @timeouts = calls_during($worker, '/^epoll_p?wait$', sub { sleep 2 }) =~ /, (\d+)(?:, NULL, 8)?\)\s+= 0$/mg;
+	ok(scalar(grep { $_ > 0 } @timeouts), 'and sleeps until its timer afterwards: neither bell nor socket stays readable');
+	last if $life ne 'the worker';
+	kill 'TERM', $worker;
+	poll_until(60, sub { ($c->worker_pid(1, 'consensus') || $worker) != $worker }) or die "no new worker\n";
+	$c->wait_online(60) or die "the node does not come back\n";
+	$worker = $c->worker_pid(1, 'consensus');
+	$c->set_leader(1);
+}
 
 # ---- a node that nobody uses ----
 sub comes_to_ask

@@ -13,11 +13,21 @@
  * N3. SetLatch() by PostgreSQL itself, and the postmaster's death, do not end that sleep.
  *	   So it lasts FUTEX_MS at most, and mtm_nap() follows.
  *
+ * The consensus worker waits for sockets, too.  It has a bell among them: an eventfd that every
+ * process has from the postmaster, and which it need not read before it goes to work.
+ *
+ *	 AWAKE --the worker--> ASLEEP --who wakes it--> RUNG; either --the worker--> AWAKE
+ *
+ * N4. The worker says AWAKE before it looks for work.  So who finds another state, after
+ *	   he has made work, will be served.  Who finds AWAKE sets the latch.
+ * N5. It reads the bell only before it says ASLEEP, so no ring is lost.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include <linux/futex.h>
+#include <sys/eventfd.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -35,7 +45,16 @@
 /* N3 */
 #define FUTEX_MS	20
 
+enum
+{
+	WORKER_AWAKE,
+	WORKER_ASLEEP,
+	WORKER_RUNG
+};
+
 MtmShared  *mtm_shared = NULL;
+
+static int	bell = -1;
 
 static Size
 shared_size(void)
@@ -46,6 +65,11 @@ shared_size(void)
 void
 mtm_shared_request(void)
 {
+	bell = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+	if (bell < 0)
+		ereport(FATAL,
+				(errcode_for_file_access(),
+				 errmsg("could not create an eventfd for the consensus worker: %m")));
 	RequestAddinShmemSpace(shared_size());
 	RequestNamedLWLockTranche("multimaster", 2);
 	mtm_shared_areas_request();
@@ -69,6 +93,7 @@ mtm_shared_startup(void)
 		pg_atomic_init_u64(&s->log_epoch, 0);
 		pg_atomic_init_u64(&s->writer_until_ms, 0);
 		pg_atomic_init_u32(&s->service, 0);
+		pg_atomic_init_u32(&s->worker_sleep, WORKER_AWAKE);
 		pg_atomic_init_u32(&s->transfer_to, 0);
 		pg_atomic_init_u32(&s->addresses_changed, 0);
 		locks = GetNamedLWLockTranche("multimaster");
@@ -137,7 +162,48 @@ mtm_wake_procno(int procno)
 void
 mtm_wake_worker(void)
 {
-	mtm_wake_procno(mtm_shared->worker_procno);
+	uint32		found = WORKER_ASLEEP;
+
+	/* N4: with a barrier, also if it fails */
+	if (pg_atomic_compare_exchange_u32(&mtm_shared->worker_sleep, &found, WORKER_RUNG) ?
+		eventfd_write(bell, 1) != 0 : found == WORKER_AWAKE)
+		mtm_wake_procno(mtm_shared->worker_procno);
+}
+
+void
+mtm_worker_add_bell(WaitEventSet *set)
+{
+	AddWaitEventToSet(set, WL_SOCKET_READABLE, bell, NULL, &bell);
+}
+
+void
+mtm_worker_is_awake(void)
+{
+	/* N4: with a barrier */
+	(void) pg_atomic_exchange_u32(&mtm_shared->worker_sleep, WORKER_AWAKE);
+}
+
+int
+mtm_worker_wait(WaitEventSet *set, long ms, WaitEvent *events, int max_events)
+{
+	static bool rang = false;
+	eventfd_t	rings;
+	int			n;
+
+	/* N5 */
+	if (rang)
+		(void) eventfd_read(bell, &rings);
+	rang = false;
+	pg_atomic_write_u32(&mtm_shared->worker_sleep, WORKER_ASLEEP);
+	n = WaitEventSetWait(set, ms, events, max_events, PG_WAIT_EXTENSION);
+	mtm_worker_is_awake();
+	for (int i = 0; i < n && !rang; i++)
+	{
+		rang = events[i].user_data == &bell;
+		if (rang)
+			events[i] = events[--n];
+	}
+	return n;
 }
 
 void

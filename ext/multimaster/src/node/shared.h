@@ -20,6 +20,7 @@
 #include "datatype/timestamp.h"
 #include "port/atomics.h"
 #include "replication/origin.h"
+#include "storage/latch.h"
 #include "storage/lwlock.h"
 
 #include "../../../../core/order/order.h"
@@ -155,6 +156,9 @@ typedef struct MtmShared
 	pg_atomic_uint64 published_ms;
 	pg_atomic_uint64 writer_until_ms;
 
+	/* Atomic (shared.c, N4).  Each commit writes it, so it is far from what each statement reads */
+	pg_atomic_uint32 worker_sleep;
+
 	/* By number of a process: written by it alone, read without lock (shared.c, N1) */
 	volatile bool in_futex[FLEXIBLE_ARRAY_MEMBER];
 } MtmShared;
@@ -170,6 +174,13 @@ extern void mtm_nap_lightly(long ms);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);
+/*
+ * The consensus worker's WaitEventSetWait(), which mtm_wake_worker() may end without an event.
+ * The set has its latch and the bell.  After an error it says that it is awake.
+ */
+extern int	mtm_worker_wait(WaitEventSet *set, long ms, WaitEvent *events, int max_events);
+extern void mtm_worker_add_bell(WaitEventSet *set);
+extern void mtm_worker_is_awake(void);
 
 /* The clock of leases; it goes on while the machine sleeps */
 static inline uint64
