@@ -65,4 +65,16 @@ $c->sync;
 $c->query(1, insert($t, 100));
 is($c->query(1, "SELECT count(DISTINCT id) FROM $t"), 200, 'and does not set back what he has drawn since');
 
+$c->query(1, 'CREATE UNLOGGED TABLE loaded (id bigserial)');
+$c->query(1, $_) for 'INSERT INTO loaded SELECT FROM generate_series(1, 3000)', 'ALTER TABLE loaded SET LOGGED';
+$c->sync;
+cmp_ok($c->query(2, "SELECT nextval('loaded_id_seq')"), '>', 3000, 'after SET LOGGED other nodes go on behind the rows');
+
+$c->query(1, 'CREATE TABLE numbered (id bigserial)');
+$c->sync;
+$c->query(2, "INSERT INTO numbered SELECT generate_series(1, 20); SELECT nextval('numbered_id_seq')");
+$c->query(2, 'SELECT mtm.alter_sequences()');
+$c->sync;
+cmp_ok($c->query(1, "SELECT nextval('numbered_id_seq')"), '>', 20, 'and after mtm.alter_sequences() on a node that has passed them');
+
 done_testing;

@@ -16,10 +16,13 @@
  * A3. ALTER SEQUENCE without RESTART keeps the page of this node, which may be
  *	   behind what was granted elsewhere.  It is moved there at once, and the
  *	   position is changed, too, so that a node that takes a block meanwhile
- *	   conflicts with us.
+ *	   conflicts with us.  From then on the page is right, as after A2.
  * A4. Other nodes must give up their blocks when the position goes back.  A TRUNCATE tells
  *	   them only of tables whose rows are replicated: not of a partitioned or a local one.
  *	   The restart of such a table's sequence travels as a setval().
+ * A5. SET LOGGED and SET UNLOGGED give a sequence a new file, and no hook tells.  One that
+ *	   was unlogged is as a new one.  One that becomes so goes on as in A3, on every node:
+ *	   each keeps the rows of all.
  *
  *-------------------------------------------------------------------------
  */
@@ -34,9 +37,11 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_namespace.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -299,35 +304,95 @@ mtm_sequence_object_access(ObjectAccessType access, Oid class, Oid object, int s
 		truncated(object);
 }
 
+static char *
+setval_statement(const char *nspname, const char *relname, int64 next)
+{
+	return psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", false)",
+					quote_literal_cstr(quote_qualified_identifier(nspname, relname)), next);
+}
+
+/* Of this transaction, while the sequence is older */
+static bool
+has_new_file(Oid relid)
+{
+	Relation	rel = try_relation_open(relid, NoLock);
+	bool		result;
+
+	if (rel == NULL)
+		return false;
+	result = mtm_sequence_is_own(rel) && rel->rd_createSubid == InvalidSubTransactionId;
+	relation_close(rel, NoLock);
+	return result;
+}
+
 /* A3 */
 static void
 move_on(Oid relid)
 {
-	Touched    *t = find_touched(relid);
-	Relation	rel;
-	bool		own;
+	const Touched *t = find_touched(relid);
+
+	if (mtm_shared->eventual || t == NULL || t->nspname == NULL || mtm_altered_is_restarted(relid) ||
+		!has_new_file(relid))
+		return;
+	mtm_sequence_continue(relid, t->nspname, t->relname);
+	mtm_altered_restarted(relid);
+}
+
+/* A5: the sequences that this statement may have made logged or unlogged */
+static List *
+with_other_persistence(Node *stmt)
+{
+	ListCell   *lc;
+
+	if (!IsA(stmt, AlterTableStmt))
+		return NIL;
+	foreach(lc, ((AlterTableStmt *) stmt)->cmds)
+	{
+		AlterTableType type = lfirst_node(AlterTableCmd, lc)->subtype;
+		Oid			relid;
+
+		if (type != AT_SetLogged && type != AT_SetUnLogged)
+			continue;
+		relid = RangeVarGetRelid(((AlterTableStmt *) stmt)->relation, NoLock, true);
+		if (!OidIsValid(relid))
+			return NIL;
+		return get_rel_relkind(relid) == RELKIND_SEQUENCE ? list_make1_oid(relid) : getOwnedSequences(relid);
+	}
+	return NIL;
+}
+
+/* A5 */
+static void
+follow_persistence(Oid relid)
+{
+	bool		first = find_touched(relid) == NULL;
 	MtmSequenceDef def;
-	MtmPosition pos;
+	MtmPosition page;
+	char	   *nspname;
+	char	   *relname;
 
-	if (t == NULL || t->nspname == NULL || mtm_altered_is_restarted(relid))
+	/* a statement that had nothing to do has not locked it */
+	LockRelationOid(relid, AccessShareLock);
+	if (!has_new_file(relid))
 		return;
-	rel = try_relation_open(relid, NoLock);
-	if (rel == NULL)
+	touch(relid, true);
+	if (!mtm_sequence_was_permanent(relid))
 		return;
-	own = mtm_sequence_is_own(rel) && rel->rd_createSubid == InvalidSubTransactionId;
-	relation_close(rel, NoLock);
-	if (!own || !mtm_position_peek(t->nspname, t->relname, &pos))
-		return;
+	nspname = get_namespace_name(get_rel_namespace(relid));
+	relname = get_rel_name(relid);
+	if (first)
+	{
+		Touched    *t = find_touched(relid);
 
+		t->nspname = MemoryContextStrdup(context, nspname);
+		t->relname = MemoryContextStrdup(context, relname);
+	}
+	move_on(relid);
+	if (mtm_shared->eventual || get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT)
+		return;
 	mtm_sequence_def(relid, &def);
-	if (pos.next >= def.min && pos.next <= def.max)
-		mtm_sequence_set_page(relid, pos.next, pos.exhausted);
-	pos.version++;
-	if (!mtm_position_update(t->nspname, t->relname, &pos, pos.version - 1))
-		ereport(ERROR,
-				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("could not serialize access to sequence \"%s\" due to concurrent use", t->relname),
-				 errhint("The transaction might succeed if retried.")));
+	mtm_sequence_page(relid, &def, &page);
+	mtm_ddl_record(setval_statement(nspname, relname, page.next));
 }
 
 static bool
@@ -360,28 +425,24 @@ mtm_altered_end_statement(bool saved)
 }
 
 void
-mtm_altered_settle_statement(void)
+mtm_altered_settle_statement(Node *stmt)
 {
+	List	   *others = with_other_persistence(stmt);
 	List	   *relids = to_move;
 	ListCell   *lc;
 
 	to_move = NIL;
-	if (relids == NIL)
+	if (relids == NIL && others == NIL)
 		return;
 	CommandCounterIncrement();
+	foreach(lc, others)
+		follow_persistence(lfirst_oid(lc));
 	foreach(lc, relids)
 		move_on(lfirst_oid(lc));
 	mtm_session_recheck();
 }
 
 /* ---- commit ---- */
-
-static char *
-setval_statement(const char *nspname, const char *relname, int64 next)
-{
-	return psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", false)",
-					quote_literal_cstr(quote_qualified_identifier(nspname, relname)), next);
-}
 
 /* Where a sequence stands whose file is of this transaction.  Nobody has a block
  * of it after the commit, not even we: whoever comes first goes on. */

@@ -390,7 +390,7 @@ mtm_sequence_utility(MtmUtility *call)
 			copy_depth--;
 	}
 	PG_END_TRY();
-	mtm_altered_settle_statement();
+	mtm_altered_settle_statement(stmt);
 }
 
 void

@@ -153,6 +153,23 @@ mtm_position_insert(const char *nspname, const char *relname, const MtmPosition 
 				   nspname, relname, pos, 0) != 0;
 }
 
+MtmPosition
+mtm_position_claim(const char *nspname, const char *relname, const MtmPosition *page)
+{
+	MtmPosition pos = *page;
+	bool		known = mtm_position_peek(nspname, relname, &pos);
+	MtmPosition claimed = pos;
+
+	claimed.version++;
+	if (known ? !mtm_position_update(nspname, relname, &claimed, pos.version) :
+		!mtm_position_insert(nspname, relname, &claimed))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not serialize access to sequence \"%s\" due to concurrent use", relname),
+				 errhint("The transaction might succeed if retried.")));
+	return pos;
+}
+
 void
 mtm_position_put(const char *nspname, const char *relname, const MtmPosition *pos)
 {

@@ -12,6 +12,7 @@
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
@@ -88,6 +89,53 @@ last_in_column(const Owned *owned, bool ascending, int64 *value)
 	return !isnull;
 }
 
+static void
+set_value(Oid relid, int64 value, bool called)
+{
+	(void) OidFunctionCall3(F_SETVAL_REGCLASS_INT8_BOOL, ObjectIdGetDatum(relid), Int64GetDatum(value),
+							BoolGetDatum(called));
+}
+
+/* What comes next; nobody moves it any more without a conflict */
+static MtmPosition
+hold_position(Oid relid, const MtmSequenceDef *def)
+{
+	MtmPosition page;
+	char	   *nspname;
+	char	   *relname;
+
+	LockRelationOid(relid, ShareRowExclusiveLock);
+	mtm_sequence_page(relid, def, &page);
+	if (mtm_shared->eventual || !mtm_session_sequence(relid)->gated)
+		return page;
+	mtm_altered_known_names(relid, &nspname, &relname);
+	return mtm_position_claim(nspname, relname, &page);
+}
+
+static void
+repair(const Owned *owned)
+{
+	MtmSequenceDef def;
+	MtmPosition pos;
+	int64		value = 0;
+
+	if (get_rel_name(owned->sequence) == NULL)
+		return;					/* dropped meanwhile */
+	mtm_sequence_def(owned->sequence, &def);
+	if (!last_in_column(owned, def.increment > 0, &value) || value < def.min || value > def.max)
+		return;
+	pos = hold_position(owned->sequence, &def);
+	if (pos.exhausted || (def.increment > 0 ? value < pos.next : value > pos.next))
+	{
+		/* it stays, but some node's block may still hold the column's values */
+		set_value(owned->sequence, pos.next, pos.exhausted);
+		return;
+	}
+	set_value(owned->sequence, value, true);
+	ereport(NOTICE,
+			(errmsg("sequence %s goes on after %lld", owned->name, (long long) value)));
+}
+
 /* alter_sequences() returns bool */
 Datum
 mtm_alter_sequences(PG_FUNCTION_ARGS)
@@ -105,27 +153,6 @@ mtm_alter_sequences(PG_FUNCTION_ARGS)
 				 errmsg("this database is not in a multimaster cluster")));
 	sequences = owned_sequences();
 	foreach(lc, sequences)
-	{
-		Owned	   *owned = lfirst(lc);
-		MtmSequenceDef def;
-		MtmPosition pos;
-		int64		value = 0;
-		char	   *schema = get_namespace_name(get_rel_namespace(owned->sequence));
-		char	   *name = get_rel_name(owned->sequence);
-
-		if (schema == NULL || name == NULL)
-			continue;			/* dropped meanwhile */
-		mtm_sequence_def(owned->sequence, &def);
-		if (!mtm_position_peek(schema, name, &pos))
-			mtm_sequence_page(owned->sequence, &def, &pos);
-		if (pos.exhausted || !last_in_column(owned, def.increment > 0, &value) ||
-			value < def.min || value > def.max ||
-			(def.increment > 0 ? value < pos.next : value > pos.next))
-			continue;
-		(void) OidFunctionCall3(F_SETVAL_REGCLASS_INT8_BOOL, ObjectIdGetDatum(owned->sequence),
-								Int64GetDatum(value), BoolGetDatum(true));
-		ereport(NOTICE,
-				(errmsg("sequence %s goes on after %lld", owned->name, (long long) value)));
-	}
+		repair(lfirst(lc));
 	PG_RETURN_BOOL(true);
 }

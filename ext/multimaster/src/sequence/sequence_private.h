@@ -8,6 +8,7 @@
  *	 blocks.c		the blocks that this node holds
  *	 session.c		what this backend knows about the sequences it uses
  *	 altered.c		sequences that this transaction created or altered
+ *	 continue.c		where one of these goes on
  *	 functions.c	nextval() and setval(), in place of PostgreSQL's own
  *	 plans.c		identity columns, in plans and in COPY; pg_dump
  *	 repair.c		mtm.alter_sequences()
@@ -60,6 +61,11 @@ extern bool mtm_position_update(const char *nspname, const char *relname,
 extern bool mtm_position_insert(const char *nspname, const char *relname,
 								const MtmPosition *pos);
 /*
+ * The position, or the page if there is none yet.  Who takes a block from now on conflicts with
+ * this transaction.  The caller's lock keeps this node's sessions from asking for one.
+ */
+extern MtmPosition mtm_position_claim(const char *nspname, const char *relname, const MtmPosition *page);
+/*
  * For the only sequence of that name.  A row that is there is of a former one: it
  * was dropped while the granting process served a session that had used it.
  */
@@ -104,6 +110,7 @@ extern void mtm_session_init(void);
 extern void mtm_session_recheck(void);	/* look everything up anew */
 extern void mtm_session_drop_cached(Oid relid); /* InvalidOid: all */
 extern void mtm_sequence_def(Oid relid, MtmSequenceDef *def);
+extern void mtm_sequence_def_of(HeapTuple tuple, MtmSequenceDef *def); /* of pg_sequence */
 /* Where the sequence's page stands */
 extern void mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos);
 /* PostgreSQL's setval(), as superuser */
@@ -140,7 +147,12 @@ extern bool mtm_altered_is_restarted(Oid relid);
 extern bool mtm_altered_begin_statement(Node *stmt);
 extern void mtm_altered_end_statement(bool saved);
 /* After it, when it succeeded */
-extern void mtm_altered_settle_statement(void);
+extern void mtm_altered_settle_statement(Node *stmt);
+
+/* ---- continue.c: for a sequence that is older than this transaction ---- */
+extern bool mtm_sequence_was_permanent(Oid relid);
+/* Once, before the transaction draws from the new file.  The names are those of its position */
+extern void mtm_sequence_continue(Oid relid, const char *nspname, const char *relname);
 
 /* ---- functions.c ---- */
 /* In FuncExpr.location: an identity column's, without a check of privileges */

@@ -62,19 +62,25 @@ mtm_session_drop_cached(Oid relid)
 }
 
 void
-mtm_sequence_def(Oid relid, MtmSequenceDef *def)
+mtm_sequence_def_of(HeapTuple tuple, MtmSequenceDef *def)
 {
-	HeapTuple	tuple = SearchSysCache1(SEQRELID, ObjectIdGetDatum(relid));
-	Form_pg_sequence form;
+	Form_pg_sequence form = (Form_pg_sequence) GETSTRUCT(tuple);
 
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "cache lookup failed for sequence %u", relid);
-	form = (Form_pg_sequence) GETSTRUCT(tuple);
 	def->increment = form->seqincrement;
 	def->min = form->seqmin;
 	def->max = form->seqmax;
 	def->cache = form->seqcache;
 	def->cycle = form->seqcycle;
+}
+
+void
+mtm_sequence_def(Oid relid, MtmSequenceDef *def)
+{
+	HeapTuple	tuple = SearchSysCache1(SEQRELID, ObjectIdGetDatum(relid));
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for sequence %u", relid);
+	mtm_sequence_def_of(tuple, def);
 	ReleaseSysCache(tuple);
 }
 

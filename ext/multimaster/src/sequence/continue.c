@@ -1,0 +1,108 @@
+/*-------------------------------------------------------------------------
+ *
+ * continue.c
+ *		Where a sequence goes on that has got a new file without RESTART.
+ *
+ * PostgreSQL copies this node's page, and other nodes may have drawn what follows it.
+ * The page is to stand as one server's would that had given all that was granted.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_sequence.h"
+#include "common/int.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+
+#include "sequence_private.h"
+
+/* The row of a catalog whose first column is relid, without this transaction's changes */
+static HeapTuple
+committed_row(Oid catalog, Oid index, Oid relid)
+{
+	Relation	rel = table_open(catalog, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	PushCopiedSnapshot(GetLatestSnapshot());
+	GetActiveSnapshot()->curcid = FirstCommandId;
+	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	scan = systable_beginscan(rel, index, true, GetActiveSnapshot(), 1, &key);
+	tuple = heap_copytuple(systable_getnext(scan));
+	if (tuple == NULL)
+		elog(ERROR, "sequence %u has no committed row in \"%s\"", relid, RelationGetRelationName(rel));
+	systable_endscan(scan);
+	PopActiveSnapshot();
+	table_close(rel, AccessShareLock);
+	return tuple;
+}
+
+static Form_pg_class
+committed_class(Oid relid)
+{
+	return (Form_pg_class) GETSTRUCT(committed_row(RelationRelationId, ClassOidIndexId, relid));
+}
+
+bool
+mtm_sequence_was_permanent(Oid relid)
+{
+	return committed_class(relid)->relpersistence == RELPERSISTENCE_PERMANENT;
+}
+
+static bool
+in_range(int64 value, const MtmSequenceDef *def)
+{
+	return value >= def->min && value <= def->max;
+}
+
+/* False: none, as at the beginning of a cycle */
+static bool
+last_granted(const MtmPosition *pos, const MtmSequenceDef *def, int64 *last)
+{
+	*last = pos->next;
+	return pos->exhausted || (!pg_sub_s64_overflow(pos->next, def->increment, last) && in_range(*last, def));
+}
+
+void
+mtm_sequence_continue(Oid relid, const char *nspname, const char *relname)
+{
+	MtmSequenceDef before;
+	MtmSequenceDef def;
+	MtmPosition page;
+	MtmPosition pos;
+	int64		last;
+
+	mtm_sequence_def_of(committed_row(SequenceRelationId, SequenceRelidIndexId, relid), &before);
+	mtm_sequence_def(relid, &def);
+	mtm_sequence_page(relid, &before, &page);
+	pos = mtm_position_claim(nspname, relname, &page);
+
+	/* no other node was granted anything beyond the page */
+	if ((page.next == pos.next && page.exhausted == pos.exhausted) ||
+		mtm_block_version(relid, committed_class(relid)->relfilenode) == pos.version)
+		return;
+
+	if (last_granted(&pos, &before, &last) && in_range(last, &def))
+	{
+		MtmGrant	grant;
+
+		/* a whole step of the new increment, which its user may fill with numbers of his own */
+		pos = (MtmPosition) {.next = last};
+		(void) mtm_position_take(&pos, &def, 1, &grant);
+	}
+	if (in_range(pos.next, &def))
+		mtm_sequence_set_page(relid, pos.next, pos.exhausted);
+	else if (!def.cycle)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("sequence \"%s\" has passed its new range", get_rel_name(relid)),
+				 errdetail("The nodes were granted the values before %lld, and may have used them.", (long long) pos.next),
+				 errhint("Add RESTART with a value beyond all that were used.")));
+}
