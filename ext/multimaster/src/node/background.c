@@ -105,11 +105,9 @@ mtm_background_housekeeping(void)
 bool
 mtm_background_sleep(long ms)
 {
-	int			events = WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms,
-								   PG_WAIT_EXTENSION);
+	bool		woken = mtm_nap(ms);
 
-	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
 	mtm_background_housekeeping();
-	return (events & WL_LATCH_SET) != 0;
+	return woken;
 }

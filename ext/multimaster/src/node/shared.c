@@ -5,6 +5,7 @@
  *
  * A latch costs a signal, a wait set and a read for each wake-up.  A session that waits for its
  * commit sleeps in a futex instead, on the word of its latch that says whether it is set.
+ * So does the applier, for which commits wait where several nodes write.
  *
  * N1. The sleeper notes that it sleeps so, then the kernel reads the word; mtm_wake_procno()
  *	   sets the word, then reads the note.  One of them sees the other.  Only the sleeper
@@ -107,11 +108,13 @@ mtm_shared_startup(void)
 	mtm_shared_areas_startup();
 }
 
-void
+bool
 mtm_nap(long ms)
 {
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_EXTENSION);
+	int			events = WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_EXTENSION);
+
 	ResetLatch(MyLatch);
+	return (events & WL_LATCH_SET) != 0;
 }
 
 /* Fails when the latch is set, a signal comes or the time is over; nobody needs to know which */
@@ -122,7 +125,7 @@ latch_futex(Latch *latch, int operation, int value, const struct timespec *timeo
 	(void) syscall(SYS_futex, &latch->is_set, operation, value, timeout, NULL, 0);
 }
 
-void
+bool
 mtm_nap_lightly(long ms)
 {
 	const long	first_ms = Min(ms, FUTEX_MS);
@@ -138,10 +141,10 @@ mtm_nap_lightly(long ms)
 		pgstat_report_wait_end();
 		mtm_shared->in_futex[mtm_my_procno] = false;
 	}
-	if (MyLatch->is_set)
-		ResetLatch(MyLatch);
-	else
-		mtm_nap(ms - first_ms);	/* N3 */
+	if (!MyLatch->is_set)
+		return mtm_nap(ms - first_ms);	/* N3 */
+	ResetLatch(MyLatch);
+	return true;
 }
 
 void

@@ -167,10 +167,10 @@ extern MtmShared *mtm_shared;
 
 extern void mtm_shared_request(void);	/* shmem_request_hook */
 extern void mtm_shared_startup(void);	/* shmem_startup_hook */
-/* Sleep until somebody sets our latch, or for ms; the caller checks for interrupts */
-extern void mtm_nap(long ms);
+/* Sleep until somebody sets our latch (true), or for ms; the caller checks for interrupts */
+extern bool mtm_nap(long ms);
 /* The same at less cost, for a sleep that mtm_wake_procno() ends soon as a rule */
-extern void mtm_nap_lightly(long ms);
+extern bool mtm_nap_lightly(long ms);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);

@@ -118,5 +118,5 @@ mtm_turn_let_gather(void)
 	s->gathering = sleep_ms > 0;
 	SpinLockRelease(&s->mutex);
 	if (sleep_ms > 0)
-		mtm_nap(sleep_ms);
+		mtm_nap_lightly(sleep_ms);
 }

@@ -174,11 +174,10 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 		uint64		next;
 		uint64		last;
 		uint32		pos;
-		int			events = WL_LATCH_SET | WL_EXIT_ON_PM_DEATH;
 
 		CHECK_FOR_INTERRUPTS();
 		/* what is applied next is applied with the settings of now */
-		if (ConfigReloadPending && timeout_ms >= 0)
+		if (ConfigReloadPending)
 			return false;
 
 		SpinLockAcquire(&s->mutex);
@@ -203,14 +202,9 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 			*upto = last;
 			return true;
 		}
-		if (waited && timeout_ms >= 0)
+		if (waited)
 			return false;
-		if (timeout_ms >= 0)
-			events |= WL_TIMEOUT;
-		if ((WaitLatch(MyLatch, events, timeout_ms, PG_WAIT_EXTENSION) & WL_TIMEOUT) ||
-			mtm_applier_lock_is_asked())
-			waited = true;
-		ResetLatch(MyLatch);
+		waited = !mtm_nap_lightly(timeout_ms) || mtm_applier_lock_is_asked();
 	}
 }
 

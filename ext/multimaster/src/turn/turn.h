@@ -289,8 +289,8 @@ extern uint64 mtm_turn_applied(void);
 /*
  * Applier: next range that is its own to make visible, all decided and
  * consecutive, starting at applied + 1.  Waits (CHECK_FOR_INTERRUPTS inside)
- * at most timeout_ms (-1: forever); false: none yet, or first the settings are to
- * be read again (not with -1).
+ * at most timeout_ms; false: none yet, or first the settings are to
+ * be read again.
  */
 extern bool mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms);
 /*
