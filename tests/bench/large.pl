@@ -39,7 +39,7 @@ my $cluster = MtmCluster->new(set => [ 'shared_buffers=256MB', 'max_wal_size=1GB
 my @nodes = $cluster->nodes;
 my %data = map { $_ => $cluster->data_directory($_) } @nodes;
 
-$cluster->query(1, 'CREATE TABLE large (id int PRIMARY KEY, v int NOT NULL, pad text)');
+$cluster->query(1, 'CREATE TABLE large (id int PRIMARY KEY, v int NOT NULL, pad text); ALTER TABLE large ALTER pad SET STORAGE EXTERNAL');
 # Many rows a node: while the large one runs nobody may remove their old versions, and
 # a single row would have tens of thousands, on any server
 my $small_rows = 2000;

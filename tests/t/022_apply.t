@@ -151,7 +151,7 @@ $c->everywhere_is('SELECT id, length(big), m, twice, late, later FROM g ORDER BY
 
 # --- large transactions, their fragments mixed ---
 
-$c->query(1, 'CREATE TABLE big (id int PRIMARY KEY, x text)');
+$c->query(1, 'CREATE TABLE big (id int PRIMARY KEY, x text); ALTER TABLE big ALTER x SET STORAGE EXTERNAL');
 $c->sync;
 {
 	my @s = map { $c->session($_) } 1 .. 3;

@@ -14,7 +14,7 @@ my $c = MtmCluster->new(nodes => 3,
 		# the rows are to fill the log
 		'multimaster.writeset_compression=off' ]);
 
-$c->query(1, 'CREATE TABLE b (id int PRIMARY KEY, s text)');
+$c->query(1, 'CREATE TABLE b (id int PRIMARY KEY, s text); ALTER TABLE b ALTER s SET STORAGE EXTERNAL');
 $c->sync;
 
 $c->query(1, "INSERT INTO b SELECT g, repeat('x', 400) FROM generate_series(1, 200000) g");

@@ -12,7 +12,7 @@ use Test::More;
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v text)');
-$c->query(1, 'CREATE TABLE large (id int PRIMARY KEY, v text)');
+$c->query(1, 'CREATE TABLE large (id int PRIMARY KEY, v text); ALTER TABLE large ALTER v SET STORAGE EXTERNAL');
 $c->query(1, "INSERT INTO t SELECT g, 'first' FROM generate_series(1, 100) g");
 my $inserted = $c->query(1, 'SELECT mtm.journal_position()');
 ok(poll_until(60, sub { $c->query(1, 'SELECT upto FROM mtm.progress WHERE node = 0') > $inserted }),

@@ -5,6 +5,7 @@
 CREATE SCHEMA spilled;
 SET search_path = spilled;
 CREATE TABLE lines (n int PRIMARY KEY, line text);
+ALTER TABLE lines ALTER line SET STORAGE EXTERNAL;
 CREATE TABLE failures (what text);
 SET multimaster.writeset_mem = '64kB';
 SET temp_file_limit = '2MB';

@@ -269,10 +269,12 @@ extern void mtm_key_set_reset(void);
 extern void mtm_encode_description(StringInfo out, const MtmRelation *rel);
 extern void mtm_encode_relation(StringInfo out, const MtmRelation *rel);
 extern void mtm_encode_version(StringInfo out, const MtmRowKey *row);
-extern void mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row);
+/* stored: NULL, or the same row as TOAST has left it in the table */
+extern void mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row,
+							  TupleTableSlot *stored);
 /* old: NULL unless its values are needed.  send_old: its identity travels. */
 extern void mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
-							  TupleTableSlot *row, bool send_old);
+							  TupleTableSlot *row, TupleTableSlot *stored, bool send_old);
 extern void mtm_encode_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
 /* The values by which a row is found, for mtm_encode_lock() */
 extern void mtm_encode_identity(StringInfo out, const MtmRelation *rel, TupleTableSlot *row);

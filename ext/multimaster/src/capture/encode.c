@@ -217,9 +217,27 @@ is_unchanged(const MtmColumn *column, Datum value, bool isnull, TupleTableSlot *
 			   VARSIZE_EXTERNAL(DatumGetPointer(value))) == 0;
 }
 
+/*
+ * To compress a value takes several times as long as all else that an applier does with it.
+ * So where TOAST has just done that here, its result travels.
+ */
+static Datum
+as_stored(const MtmColumn *column, Datum value, TupleTableSlot *stored)
+{
+	bool		isnull;
+	struct varlena *v = (struct varlena *) DatumGetPointer(slot_getattr(stored, column->attnum, &isnull));
+	struct varatt_external pointer;
+
+	if (!VARATT_IS_EXTERNAL_ONDISK(v))
+		return VARATT_IS_COMPRESSED(v) ? PointerGetDatum(v) : value;
+	VARATT_EXTERNAL_GET_POINTER(pointer, v);
+	return VARATT_EXTERNAL_IS_COMPRESSED(pointer) ? PointerGetDatum(v) : value;
+}
+
 /* Values of a new row.  old: NULL, or the row that it replaces. */
 static void
-put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *old)
+put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *stored,
+			TupleTableSlot *old)
 {
 	for (int i = 0; i < rel->n_columns; i++)
 	{
@@ -229,6 +247,8 @@ put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTa
 
 		if (is_unchanged(column, value, isnull, old))
 			appendStringInfoCharMacro(out, MTM_VALUE_UNCHANGED);
+		else if (stored != NULL && !isnull && column->format == MTM_FORMAT_VARLENA)
+			put_varlena(out, rel, column, as_stored(column, value, stored));
 		else
 			put_value(out, rel, column, value, isnull);
 	}
@@ -291,18 +311,18 @@ mtm_encode_version(StringInfo out, const MtmRowKey *row)
 }
 
 void
-mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row)
+mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *stored)
 {
 	int			start = begin_record(out, MTM_CHANGE_INSERT);
 
 	put_number(out, rel->number);
-	put_new_row(out, rel, row, NULL);
+	put_new_row(out, rel, row, stored, NULL);
 	end_record(out, start);
 }
 
 void
 mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
-				  TupleTableSlot *row, bool send_old)
+				  TupleTableSlot *row, TupleTableSlot *stored, bool send_old)
 {
 	int			start = begin_record(out, MTM_CHANGE_UPDATE);
 
@@ -311,7 +331,7 @@ mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 	if (send_old)
 		put_old_row(out, rel, old);
 	/* to be merged, it travels whole: it may be missing elsewhere */
-	put_new_row(out, rel, row, mtm_shared->eventual ? NULL : old);
+	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old);
 	end_record(out, start);
 }
 

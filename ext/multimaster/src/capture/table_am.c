@@ -22,6 +22,7 @@
 
 #include <dlfcn.h>
 
+#include "access/heaptoast.h"
 #include "access/tableam.h"
 #include "access/transam.h"
 #include "access/xact.h"
@@ -128,16 +129,41 @@ end_record(MemoryContext context, MemoryContext old, int settings)
 	MemoryContextDelete(context);
 }
 
-/* The version of a row at tid, which this transaction has just replaced */
+/* The version of a row at tid, which this transaction has just replaced or written */
 static TupleTableSlot *
-fetch_old(Relation relation, const MtmRelation *rel, ItemPointer tid)
+fetch_version(Relation relation, const MtmRelation *rel, ItemPointer tid)
 {
 	TupleTableSlot *slot = MakeSingleTupleTableSlot(rel->desc, &TTSOpsBufferHeapTuple);
 
 	if (!heap.tuple_fetch_row_version(relation, tid, SnapshotAny, slot))
-		elog(ERROR, "could not read the old version of a changed row of table \"%s\"",
+		elog(ERROR, "could not read a version of a changed row of table \"%s\"",
 			 rel->relname);
 	return slot;
+}
+
+/* The row that was just written, as the table has it; NULL: TOAST had nothing to do */
+static TupleTableSlot *
+fetch_stored(Relation relation, const MtmRelation *rel, TupleTableSlot *row)
+{
+	HeapTuple	tuple;
+	bool		is_copy;
+	bool		is_toasted;
+
+	if (!rel->has_varlena)
+		return NULL;
+	tuple = ExecFetchSlotHeapTuple(row, false, &is_copy);
+	is_toasted = tuple->t_len > TOAST_TUPLE_THRESHOLD || HeapTupleHasExternal(tuple);
+	if (is_copy)
+		heap_freetuple(tuple);
+	/* without a snapshot PostgreSQL reads nothing that is out of line */
+	return is_toasted && ActiveSnapshotSet() ? fetch_version(relation, rel, &row->tts_tid) : NULL;
+}
+
+static void
+drop_version(TupleTableSlot *slot)
+{
+	if (slot != NULL)
+		ExecDropSingleTupleTableSlot(slot);
 }
 
 /* Before the row at tid is locked: if other nodes keep writing it, wait for our turn */
@@ -194,7 +220,7 @@ record_row(StringInfo change, const MtmRelation *rel, TupleTableSlot *row, const
 }
 
 static void
-record_inserts(MtmRelation *rel, TupleTableSlot **slots, int n)
+record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int n)
 {
 	MemoryContext old;
 	int			settings;
@@ -205,12 +231,15 @@ record_inserts(MtmRelation *rel, TupleTableSlot **slots, int n)
 	mtm_writeset_declare(rel);
 	for (int i = 0; i < n; i++)
 	{
+		TupleTableSlot *stored = fetch_stored(relation, rel, slots[i]);
+
 		resetStringInfo(&change);
 		if (mtm_shared->eventual)
 			record_row(&change, rel, slots[i], NULL);
 		else
 			mtm_keys_insert(rel, slots[i]);
-		mtm_encode_insert(&change, rel, slots[i]);
+		mtm_encode_insert(&change, rel, slots[i], stored);
+		drop_version(stored);
 		mtm_writeset_append(&change);
 	}
 	end_record(context, old, settings);
@@ -226,7 +255,7 @@ wrapped_tuple_insert(Relation relation, TupleTableSlot *slot, CommandId cid, int
 	heap.tuple_insert(relation, slot, cid, options, bistate);
 	mtm_unseen_after(relation, counted);
 	if (rel != NULL)
-		record_inserts(rel, &slot, 1);
+		record_inserts(relation, rel, &slot, 1);
 }
 
 static void
@@ -239,7 +268,7 @@ wrapped_multi_insert(Relation relation, TupleTableSlot **slots, int n, CommandId
 	heap.multi_insert(relation, slots, n, cid, options, bistate);
 	mtm_unseen_after(relation, counted);
 	if (rel != NULL)
-		record_inserts(rel, slots, n);
+		record_inserts(relation, rel, slots, n);
 }
 
 /* A speculative insertion is none until it is completed */
@@ -266,7 +295,7 @@ wrapped_tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint
 	heap.tuple_complete_speculative(relation, slot, token, succeeded);
 	mtm_unseen_after(relation, counted);
 	if (rel != NULL && succeeded)
-		record_inserts(rel, &slot, 1);
+		record_inserts(relation, rel, &slot, 1);
 }
 
 static TM_Result
@@ -289,7 +318,7 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 		MemoryContext old_context;
 		int			settings;
 		MemoryContext context = begin_record(&old_context, rel, &settings);
-		TupleTableSlot *old = fetch_old(relation, rel, tid);
+		TupleTableSlot *old = fetch_version(relation, rel, tid);
 		StringInfoData change;
 
 		initStringInfo(&change);
@@ -332,7 +361,8 @@ static void
 record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
 					   bool key_update, StringInfo change)
 {
-	TupleTableSlot *old = (key_update && rel->identity >= 0) || rel->has_delta ? fetch_old(relation, rel, otid) : NULL;
+	TupleTableSlot *old = (key_update && rel->identity >= 0) || rel->has_delta ? fetch_version(relation, rel, otid) : NULL;
+	TupleTableSlot *stored = fetch_stored(relation, rel, slot);
 
 	if (old != NULL && rel->identity >= 0 &&
 		mtm_columns_differ(rel, rel->unique[rel->identity].attrs, old, slot))
@@ -341,17 +371,17 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 		mtm_on_delete(relation, old);
 		mtm_encode_delete(change, rel, old);
 		record_row(change, rel, slot, "update");
-		mtm_encode_insert(change, rel, slot);
+		mtm_encode_insert(change, rel, slot, stored);
 	}
 	else
 	{
 		record_row(change, rel, slot, "update");
 		if (rel->has_delta)
 			mtm_delta_check(rel, old, slot);
-		mtm_encode_update(change, rel, old, slot, rel->has_delta);
+		mtm_encode_update(change, rel, old, slot, stored, rel->has_delta);
 	}
-	if (old != NULL)
-		ExecDropSingleTupleTableSlot(old);
+	drop_version(stored);
+	drop_version(old);
 }
 
 static void
@@ -362,6 +392,7 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	int			settings;
 	MemoryContext context = begin_record(&old_context, rel, &settings);
 	TupleTableSlot *old = NULL;
+	TupleTableSlot *stored;
 	StringInfoData change;
 	bool		send_old = false;
 
@@ -378,17 +409,18 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	/* HOT: no index, and hence no key, was touched */
 	if (rel->identity < 0 || key_update || rel->names_objects || (indexes_updated && rel->n_unique > 1) ||
 		has_external_value(rel, slot))
-		old = fetch_old(relation, rel, otid);
+		old = fetch_version(relation, rel, otid);
 	if (rel->identity < 0)
 		send_old = true;
 	else if (key_update)
 		send_old = mtm_columns_differ(rel, rel->unique[rel->identity].attrs, old, slot);
 
-	mtm_encode_update(&change, rel, old, slot, send_old);
+	stored = fetch_stored(relation, rel, slot);
+	mtm_encode_update(&change, rel, old, slot, stored, send_old);
+	drop_version(stored);
 	mtm_keys_update(rel, old, slot, key_update);
 	mtm_writeset_append(&change);
-	if (old != NULL)
-		ExecDropSingleTupleTableSlot(old);
+	drop_version(old);
 	end_record(context, old_context, settings);
 }
 

@@ -323,7 +323,7 @@ send_inserts(Relation heap, MtmRelation *rel)
 		initStringInfo(&change);
 		if (mtm_shared->eventual && rel->identity >= 0 && rel->cannot_merge == NULL)
 			record_new_life(&change, rel, slot);
-		mtm_encode_insert(&change, rel, slot);
+		mtm_encode_insert(&change, rel, slot, NULL);
 		mtm_writeset_append(&change);
 		mtm_text_settings_end(settings);
 		MemoryContextSwitchTo(old);
