@@ -70,6 +70,22 @@ for my $life ('the worker', 'one that has started anew')
 	$c->set_leader(1);
 }
 
+# ---- an applier without work: autovacuum goes by what it tells of its last rows then ----
+{
+	my $applier = $c->worker_pid(2, 'applier');
+	my $observer = $c->session(2);
+	$s->query('CREATE TABLE counted (n int)');
+	# PostgreSQL takes no second report within a second
+	for my $n (1 .. 3)
+	{
+		$s->query("INSERT INTO counted VALUES ($n)");
+		$observer->query(sprintf "SELECT mtm.wait_for(%d, '60 s')", $s->query('SELECT mtm.applied_index()'));
+	}
+	my $told = "SELECT state, pg_stat_get_tuples_inserted('counted'::regclass) FROM pg_stat_activity WHERE pid = $applier";
+	ok(poll_until(30, sub { kill('USR1', $applier) && $observer->query($told) eq 'idle|3' }),
+		'an applier without work gets idle and reports its rows, however often it is woken');
+}
+
 # ---- a node that nobody uses ----
 sub comes_to_ask
 {

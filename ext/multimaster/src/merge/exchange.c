@@ -232,18 +232,25 @@ PGresult *
 mtm_peer_next_parts(MtmPeer *peer, merge_version place, int part)
 {
 	PGresult   *result;
+	uint64		heard_ms;
 
 	if (!send_question(peer, place, part))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
 				 errmsg("lost the connection to node %d", peer->id)));
+	heard_ms = now_ms();
 	while (!is_complete(peer))
 	{
+		/* a wake-up does not begin the time anew */
+		const uint64 silent_ms = now_ms() - heard_ms;
 		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-											   PQsocket(peer->conn), SILENCE_MS, PG_WAIT_EXTENSION);
+											   PQsocket(peer->conn), (long) (SILENCE_MS - Min(silent_ms, SILENCE_MS)),
+											   PG_WAIT_EXTENSION);
 
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
+		if (events & WL_SOCKET_READABLE)
+			heard_ms = now_ms();
 		if ((events & WL_TIMEOUT) || ((events & WL_SOCKET_READABLE) && !PQconsumeInput(peer->conn)))
 			ereport(ERROR,
 					(errcode(ERRCODE_CONNECTION_FAILURE),

@@ -167,10 +167,13 @@ bool
 mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 {
 	MtmTurn    *s = mtm_turn;
+	/* a wake-up does not begin the time anew: the applier's pulse is one (node/stuck.c, K4) */
+	const uint64 until_ms = mtm_lease_clock_ms() + timeout_ms;
 	bool		waited = false;
 
 	for (;;)
 	{
+		uint64		now_ms;
 		uint64		next;
 		uint64		last;
 		uint32		pos;
@@ -202,9 +205,10 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 			*upto = last;
 			return true;
 		}
-		if (waited)
+		now_ms = mtm_lease_clock_ms();
+		if (waited || now_ms >= until_ms)
 			return false;
-		waited = !mtm_nap_lightly(timeout_ms) || mtm_applier_lock_is_asked();
+		waited = !mtm_nap_lightly((long) (until_ms - now_ms)) || mtm_applier_lock_is_asked();
 	}
 }
 
