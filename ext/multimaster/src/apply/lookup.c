@@ -10,7 +10,8 @@
  * With an identity index: one index scan.  PostgreSQL's own function for this
  * uses a dirty snapshot, which can miss a row that is being updated while the
  * index is read (one version is passed before, the other after it came).  An
- * MVCC snapshot cannot, and rows.c R1 says why it shows the row.
+ * MVCC snapshot cannot, and rows.c R1 says why it shows the row.  Rows that follow
+ * each other in the table need no index (neighbour.c).
  *
  * Without: the whole old row travelled.  Rows that are the same as it are
  * preferred to those that are merely equal (numeric 1.0 and 1.00), so that all
@@ -48,6 +49,7 @@
 
 #include "../compat/index.h"
 #include "apply_private.h"
+#include "neighbour.h"
 
 #define KEY_TEXT_MAX	64		/* of one value in a message */
 #define CACHE_LINE_BYTES	64	/* PG_CACHE_LINE_SIZE is an upper bound */
@@ -537,8 +539,14 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	ExecClearTuple(table->old_slot);
 	if (table->index_exact)
 	{
-		position_scan(table, link, change);
-		found = find_by_key(table);
+		found = mtm_neighbour_find(table, link, change);
+		if (!found)
+		{
+			position_scan(table, link, change);
+			found = find_by_key(table);
+		}
+		if (found)
+			mtm_neighbour_note(&table->run, &table->old_slot->tts_tid);
 	}
 	else
 		found = find_whole_row(table, link, change);

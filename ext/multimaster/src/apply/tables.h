@@ -24,6 +24,14 @@ typedef struct MtmTableKey
 	NameData	relname;
 } MtmTableKey;
 
+/* Rows that were looked up one behind the other (neighbour.c) */
+typedef struct MtmRun
+{
+	ItemPointerData last;
+	int			length;
+	BlockNumber n_blocks;		/* the table has at least so many */
+} MtmRun;
+
 /* A table that is open, with what the executor needs */
 typedef struct MtmTable
 {
@@ -55,6 +63,7 @@ typedef struct MtmTable
 	bool		index_exact;	/* at most one row per key */
 	IndexScanDesc scan;
 	bool		prunes;			/* the last one pruned a page that was in shared_buffers */
+	MtmRun		run;
 	int			n_keys;
 	AttrNumber	key_attno[INDEX_MAX_KEYS];
 	ScanKeyData key_scan[INDEX_MAX_KEYS];
