@@ -111,7 +111,7 @@ get_flag(Body *body)
 }
 
 static uint32
-get_number(Body *body)
+get_any_number(Body *body)
 {
 	uint64		n = 0;
 
@@ -129,6 +129,15 @@ get_number(Body *body)
 	}
 	corrupted("A number is too large.");
 	return 0;
+}
+
+/* Most have one byte */
+static inline uint32
+get_number(Body *body)
+{
+	if (likely(body->p < body->end && (*body->p & 0x80) == 0))
+		return (unsigned char) *body->p++;
+	return get_any_number(body);
 }
 
 /* A count of things that take at least one byte each */
@@ -191,11 +200,8 @@ get_values(Body *body, MtmChangeValue *values, int n)
  * there is none at all.
  */
 static bool
-need(MtmChangeReader *reader, size_t n)
+fill(MtmChangeReader *reader, size_t n)
 {
-	if (reader->len - reader->pos >= n)
-		return true;
-
 	if (reader->pos > 0)
 	{
 		memmove(reader->buf, reader->buf + reader->pos, reader->len - reader->pos);
@@ -225,6 +231,12 @@ need(MtmChangeReader *reader, size_t n)
 		reader->len += got;
 	}
 	return true;
+}
+
+static inline bool
+need(MtmChangeReader *reader, size_t n)
+{
+	return likely(reader->len - reader->pos >= n) || fill(reader, n);
 }
 
 MtmChangeReader *
@@ -553,7 +565,13 @@ read_image(const char *data, uint32 len, Form_pg_attribute att)
 		wrong_type(att);
 	if (att->attbyval)
 	{
-		memcpy(image.bytes, data, len);
+		/* with a constant length it is no call */
+		if (len == sizeof(Datum))
+			memcpy(image.bytes, data, sizeof(Datum));
+		else if (len == sizeof(int32))
+			memcpy(image.bytes, data, sizeof(int32));
+		else
+			memcpy(image.bytes, data, len);
 		return fetch_att(image.bytes, true, att->attlen);
 	}
 	copy = palloc(len);

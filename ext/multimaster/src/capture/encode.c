@@ -34,12 +34,28 @@ write_number(unsigned char *p, uint32 n)
 	return len;
 }
 
-static void
+/* Where up to len more bytes can be written, before wrote_upto().  A call would cost more than most of them. */
+static inline unsigned char *
+room_for(StringInfo out, size_t len)
+{
+	if (unlikely(len >= (size_t) (out->maxlen - out->len)))
+		enlargeStringInfo(out, len);
+	return (unsigned char *) out->data + out->len;
+}
+
+static inline void
+wrote_upto(StringInfo out, unsigned char *end)
+{
+	out->len = (char *) end - out->data;
+	*end = '\0';
+}
+
+static inline void
 put_number(StringInfo out, uint32 n)
 {
-	unsigned char bytes[MTM_NUMBER_BYTES];
+	unsigned char *p = room_for(out, MTM_NUMBER_BYTES);
 
-	appendBinaryStringInfo(out, (char *) bytes, write_number(bytes, n));
+	wrote_upto(out, p + write_number(p, n));
 }
 
 static void
@@ -53,9 +69,10 @@ static int
 begin_record(StringInfo out, MtmChangeKind kind)
 {
 	int			start = out->len;
+	unsigned char *p = room_for(out, MTM_RECORD_HEADER);
 
-	appendBinaryStringInfo(out, "\0\0\0\0", 4);
-	appendStringInfoCharMacro(out, (char) kind);
+	p[MTM_RECORD_HEADER - 1] = (unsigned char) kind;
+	wrote_upto(out, p + MTM_RECORD_HEADER);
 	return start;
 }
 
@@ -83,13 +100,24 @@ put_bytes(StringInfo out, const MtmRelation *rel, MtmValueKind kind, const char 
 						rel->nspname, rel->relname),
 				 errdetail("The values of a changed row must have less than 1 GB together."),
 				 errhint("Write the large columns in separate statements.")));
-	enlargeStringInfo(out, len + 1 + MTM_NUMBER_BYTES);
-	p = (unsigned char *) out->data + out->len;
+	p = room_for(out, len + 1 + MTM_NUMBER_BYTES);
 	*p++ = (unsigned char) kind;
 	p += write_number(p, len);
 	memcpy(p, data, len);
-	out->len = (char *) p + len - out->data;
-	out->data[out->len] = '\0';
+	wrote_upto(out, p + len);
+}
+
+static inline void
+put_by_value(StringInfo out, Datum value, int len)
+{
+	unsigned char *p = room_for(out, 2 + sizeof(Datum));
+	Datum		image = 0;
+
+	store_att_byval(&image, value, len);
+	p[0] = MTM_VALUE_BINARY;
+	p[1] = len;					/* as write_number() */
+	memcpy(p + 2, &image, sizeof(image));
+	wrote_upto(out, p + 2 + len);
 }
 
 /*
@@ -173,13 +201,8 @@ put_value(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value
 	switch (column->format)
 	{
 		case MTM_FORMAT_BYVAL:
-			{
-				Datum		image = 0;
-
-				store_att_byval(&image, value, column->typlen);
-				put_bytes(out, rel, MTM_VALUE_BINARY, (char *) &image, column->typlen);
-				break;
-			}
+			put_by_value(out, value, column->typlen);
+			break;
 		case MTM_FORMAT_FIXED:
 			put_bytes(out, rel, MTM_VALUE_BINARY, DatumGetPointer(value), column->typlen);
 			break;
