@@ -1,10 +1,11 @@
 #!/usr/bin/perl
-# What a commit costs as things grow: rows, transactions, tables, connections, nodes.
+# What a commit costs as things grow, next to one stock server: rows, transactions, tables, connections, nodes.
 #
 #	size.pl [--seconds 3] [--only rows,transactions,tables,connections,nodes]
 #
-# One client on the leader of three nodes, where nothing else is said.  CPU is that of
-# all processes of all nodes; memory is the private part of a process, from smaps_rollup.
+# One client on the leader of three nodes, where nothing else is said.  The stock server does the same
+# before and after the cluster, and the mean of both counts.  CPU is that of all processes of all nodes,
+# until each has applied everything; memory is what a process has allocated itself.
 # Prints tables in Markdown.
 
 use strict;
@@ -12,165 +13,248 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
-use BenchCpu ();
+use BenchCpu qw(cpu_seconds);
 use File::Temp ();
 use Getopt::Long;
-use List::Util qw(max sum0);
+use List::Util qw(max min);
 use MtmCluster;
 use MtmFlushes qw(server_processes);
 use MtmServer qw(pg_program);
+use MtmSession;
 use POSIX qw(strftime);
 use Time::HiRes qw(time);
+
+use constant CLIENTS => 8;
+use constant TABLE_COMMITS => 3000;
+# Connections of one pgbench: each takes a descriptor
+use constant IDLE_TOGETHER => 500;
 
 my %options = (seconds => 3, only => 'rows,transactions,tables,connections,nodes');
 GetOptions(\%options, 'seconds=f', 'only=s') or die "usage: see the beginning of $0\n";
 alarm 0;
 my %only = map { $_ => 1 } split /,/, $options{only};
 my $files = File::Temp->newdir;
+my @settings = qw(shared_buffers=256MB max_wal_size=4GB checkpoint_timeout=30min max_connections=1100);
+my $ROWS_TABLE = 'CREATE TABLE r (id bigserial PRIMARY KEY, v text)';
 
 sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
 
-sub cluster
+# --- the systems ---------------------------------------------------------
+
+sub new_system
 {
-	my (%more) = @_;
-	return MtmCluster->new(set => [ qw(shared_buffers=256MB max_wal_size=4GB checkpoint_timeout=30min max_connections=1100) ], %more);
+	my (%system) = @_;
+	$system{session} = MtmSession->new($system{uri});
+	$system{session}->query($ROWS_TABLE);
+	$system{settle}->();
+	return \%system;
 }
 
-sub leader { my ($c) = @_; return $c->query(1, 'SELECT leader_id FROM mtm.status()'); }
-
-sub cpu_seconds { my ($c) = @_; return BenchCpu::cpu_seconds([ map { $c->data_directory($_) } $c->nodes ]); }
-
-# Private kB of the processes with this in their title: the largest
-sub private_kb
+sub new_cluster
 {
-	my ($c, $title) = @_;
-	my @sizes = (0);
-	for my $node ($c->nodes)
-	{
-		my $processes = server_processes($c->data_directory($node));
-		for my $pid (grep { $processes->{$_} =~ /$title/ } keys %$processes)
-		{
-			open my $f, '<', "/proc/$pid/smaps_rollup" or next;
-			push @sizes, sum0(map { /^Private_(?:Clean|Dirty):\s+(\d+)/ ? $1 : () } <$f>);
-		}
-	}
-	return max(@sizes);
+	my ($nodes) = @_;
+	my $c = MtmCluster->new(set => \@settings, nodes => $nodes);
+	$c->set_leader(1);
+	return new_system(cluster => $c, uri => $c->uri(1), directories => [ map { $c->data_directory($_) } 1 .. $nodes ],
+		settle => sub { $c->sync });
 }
 
-# Transactions a second, ms and CPU us a transaction
-sub pgbench
-{
-	my ($c, $clients, @script) = @_;
-	open my $f, '>', "$files/script" or die $!;
-	print $f "$_\n" for @script;
-	close $f;
-	my $uri = $c->uri(leader($c));
-	my $cpu = cpu_seconds($c);
-	open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), '-n', '-c', $clients, '-j',
-		$clients > 1 ? 2 : 1, '-T', $options{seconds}, '--max-tries=100', '-f', "$files/script", $uri or die "pgbench: $!";
-	my $text = do { local $/; <$out> };
-	close $out or die $text;
-	$c->sync;
-	my ($n) = $text =~ /number of transactions actually processed: (\d+)/;
-	my ($tps) = $text =~ /^tps = ([\d.]+)/m;
-	my ($ms) = $text =~ /^latency average = ([\d.]+)/m;
-	return ($tps, $ms, 1e6 * (cpu_seconds($c) - $cpu) / max($n, 1));
-}
+my $server = MtmServer->new(conf => \@settings);
+my $stock = new_system(uri => $server->uri, directories => [ $server->{data} ], settle => sub { });
+my $three = new_cluster(3);
 
-sub table
+sub run
 {
-	my ($head, @rows) = @_;
-	print "\n| ", join(' | ', @$head), " |\n", '|---' x @$head, "|\n";
-	print '| ', join(' | ', map { /^-?\d+\.\d+$/ ? $_ >= 100 ? sprintf('%.0f', $_) : sprintf('%.2f', $_) : $_ } @$_), " |\n" for @rows;
+	my ($system, $sql) = @_;
+	my $error = $system->{session}->state($sql, 3600);
+	die "$sql: $error\n" if $error ne '';
 	return;
 }
 
-my $c = cluster();
-my $leader = leader($c);
-$c->query($leader, 'CREATE TABLE r (id bigserial PRIMARY KEY, v text)');
+# Of the processes with this in their title: the largest
+sub own_mb
+{
+	my ($system, $title) = @_;
+	my @kb = (0);
+	for my $processes (map { server_processes($_) } @{ $system->{directories} })
+	{
+		for my $pid (grep { $processes->{$_} =~ /$title/ } keys %$processes)
+		{
+			open my $f, '<', "/proc/$pid/status" or next;
+			push @kb, map { /^RssAnon:\s+(\d+)/ } <$f>;
+		}
+	}
+	return sprintf '%.0f', max(@kb) / 1024;
+}
+
+# --- kinds of work: each returns how much it has done, and in how many seconds ---
+
+sub write_script
+{
+	my ($name, $line) = @_;
+	open my $f, '>', "$files/$name" or die $!;
+	print $f "$line\n";
+	close $f or die $!;
+	return "$files/$name";
+}
+
+sub pgbench
+{
+	my ($clients, $sql) = @_;
+	return sub {
+		my ($system) = @_;
+		open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), '-n', '-c', $clients, '-j', $clients > 1 ? 2 : 1,
+			'-T', POSIX::ceil($options{seconds}), '-f', write_script('work', $sql), $system->{uri} or die "pgbench: $!";
+		my $text = do { local $/; <$out> };
+		close $out or die $text;
+		my ($done) = $text =~ /number of transactions actually processed: (\d+)/;
+		return ($done, $done / ($text =~ /^tps = ([\d.]+)/m)[0]);
+	};
+}
+
+# A statement that counts so many times, again and again for these seconds
+sub statement
+{
+	my ($sql, $counts, $seconds) = @_;
+	return sub {
+		my ($system) = @_;
+		my ($done, $start) = (0, time);
+		do { run($system, $sql); $done += $counts } while time < $start + $seconds;
+		return ($done, time - $start);
+	};
+}
+
+# --- measuring -----------------------------------------------------------
+
+sub measure
+{
+	my ($system, $work, $before) = @_;
+	run($system, $before) if defined $before;
+	$system->{settle}->();
+	my $cpu = cpu_seconds($system->{directories});
+	my ($done, $seconds) = $work->($system);
+	$system->{settle}->();
+	return { us => 1e6 * $seconds / $done, cpu_us => 1e6 * (cpu_seconds($system->{directories}) - $cpu) / $done };
+}
+
+my @COMPARED = ('us', 'to stock', 'CPU us', 'to stock');
+
+# The columns @COMPARED
+sub compare
+{
+	my ($cluster, $work, $before) = @_;
+	my ($first, $own, $last) = map { measure($_, $work, $before) } $stock, $cluster, $stock;
+	return map { (sprintf('%.*f', $own->{$_} < 100 ? 1 : 0, $own->{$_}), sprintf('%.1f', 2 * $own->{$_} / ($first->{$_} + $last->{$_}))) }
+		qw(us cpu_us);
+}
+
+sub print_row { print '| ', join(' | ', @_), " |\n"; return; }
+
+sub print_head
+{
+	my (@head) = @_;
+	progress($head[0]);
+	print "\n";
+	print_row(@head);
+	print '|---' x @head, "|\n";
+	return;
+}
+
+local $| = 1;
 
 if ($only{rows})
 {
-	my @rows;
-	for my $bytes (100, 1_000, 10_000, 100_000, 1_000_000)
+	my %piece = ('text that compresses' => q{'{"id": ' || lpad(i::text, 5) || ', "state": "shipped"},'}, 'random digits' => 'md5(i::text)');
+	print_head('a row of bytes', 'of', @COMPARED);
+	for my $kind (sort keys %piece)
 	{
-		progress("rows of $bytes bytes");
-		my ($tps, $ms, $us) = pgbench($c, 1, "INSERT INTO r (v) SELECT string_agg(md5(i::text), '') FROM generate_series(1, greatest(1, $bytes / 32)) i;");
-		push @rows, [ $bytes, $ms, $us, $us / ($bytes / 1000) ];
+		for my $bytes (100, 10_000, 1_000_000)
+		{
+			# as a client would send it: not compressed, and without work to make it
+			my $before = 'DROP TABLE IF EXISTS value; CREATE TABLE value (v text); ALTER TABLE value ALTER v SET STORAGE EXTERNAL; '
+				. "INSERT INTO value SELECT left(string_agg($piece{$kind}, ''), $bytes) FROM generate_series(1, $bytes / 25) i";
+			print_row($bytes, $kind, compare($three, pgbench(1, 'INSERT INTO r (v) TABLE value;'), $before));
+		}
 	}
-	table([ 'bytes of the row', 'ms', 'CPU us', 'CPU us per kB' ], @rows);
 }
 
 if ($only{transactions})
 {
-	my @rows;
-	for my $n (1, 100, 10_000, 1_000_000)
-	{
-		progress("transactions of $n rows");
-		my $session = $c->session($leader);
-		my ($runs, $cpu, $start) = (0, cpu_seconds($c), time);
-		do
-		{
-			my $error = $session->state("INSERT INTO r (v) SELECT i FROM generate_series(1, $n) i");
-			die "$error\n" if $error ne '';
-			$runs++;
-		} while (time < $start + $options{seconds});
-		my $took = time - $start;
-		$c->sync;
-		$cpu = cpu_seconds($c) - $cpu;
-		push @rows, [ $n, 1000 * $took / $runs, 1e6 * $cpu / $runs / $n, private_kb($c, 'multimaster consensus') / 1024 ];
-	}
-	table([ 'rows of the transaction', 'ms', 'CPU us per row', 'consensus worker, MB' ], @rows);
+	my $insert = sub { "INSERT INTO r (v) SELECT i FROM generate_series(1, $_[0]) i" };
+	my $memory = sub { own_mb($three, 'multimaster consensus'), own_mb($three, 'postgres mydb') };
+	print_head('each row of a transaction of', @COMPARED, 'consensus worker, MB', 'session, MB');
+	print_row("$_ inserted", compare($three, statement($insert->($_), $_, $options{seconds}), 'TRUNCATE r'), $memory->())
+		for 1, 100, 10_000, 1_000_000;
+	my %sql = (updated => "UPDATE r SET v = v || '.'", deleted => 'DELETE FROM r');
+	print_row("300000 $_", compare($three, statement($sql{$_}, 300_000, 0), 'TRUNCATE r; ' . $insert->(300_000)), $memory->())
+		for 'updated', 'deleted';
 }
 
 if ($only{tables})
 {
-	my @rows;
 	my $made = 0;
+	print_head('tables that are written in turn', @COMPARED, 'applier, MB', 'session, MB');
 	for my $n (100, 1_000, 10_000)
 	{
-		progress("$n tables");
-		while ($made < $n)
+		my $each = sub {
+			my ($from, $to, $sql, $number) = @_;
+			return "DO \$\$ BEGIN FOR i IN $from .. $to LOOP EXECUTE format('$sql', $number); COMMIT; END LOOP; END \$\$";
+		};
+		my $insert = 'INSERT INTO many_%s VALUES (random() * 1e18)';
+		for (; $made < $n; $made += 100)
 		{
-			my $from = $made + 1;
-			$made += 100;
-			$c->query($leader, "DO \$\$ BEGIN FOR i IN $from .. $made LOOP EXECUTE format('CREATE TABLE many_%s (id bigserial PRIMARY KEY, v int)', i); END LOOP; END \$\$");
+			run($_, join '', map { "CREATE TABLE many_$_ (id bigint PRIMARY KEY);" } $made + 1 .. $made + 100) for $stock, $three;
 		}
-		$c->sync;
-		my ($tps, $ms, $us) = pgbench($c, 1, "\\set t random(1, $n)", 'INSERT INTO many_:t (v) VALUES (1);');
-		push @rows, [ $n, $ms, $us, private_kb($c, 'multimaster applier') / 1024 ];
+		# a process looks into the catalog when it first writes to a table
+		run($_, $each->(1, $n, $insert, 'i')) for $stock, $three;
+		print_row($n, compare($three, statement($each->(1, TABLE_COMMITS, $insert, "i * 7919 % $n + 1"), TABLE_COMMITS, $options{seconds})),
+			own_mb($three, 'multimaster applier'), own_mb($three, 'postgres mydb'));
 	}
-	table([ 'tables written to', 'ms', 'CPU us', 'applier, MB' ], @rows);
 }
+
+# The output of each pgbench that only keeps connections open, by process id
+my %idle;
+my $owner = $$;
+END { kill 'KILL', keys %idle if $$ == $owner; }
+
+sub open_connections
+{
+	my ($system, $n) = @_;
+	my $open = sub { $system->{session}->query("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'idle'") };
+	while ((my $have = $open->()) < $n)
+	{
+		my $more = min($n - $have, IDLE_TOGETHER);
+		local $ENV{PGAPPNAME} = 'idle';
+		my $pid = open my $out, '-|', pg_program('pgbench'), '-n', '-c', $more, '-t', 1, '-f', write_script('idle', '\sleep 1800 s'),
+			$system->{uri} or die "pgbench: $!";
+		$idle{$pid} = $out;
+		poll_until(60, sub { $open->() >= $have + $more }) or die "pgbench does not connect\n";
+	}
+	return;
+}
+
+my $small_inserts = pgbench(CLIENTS, 'INSERT INTO r (v) VALUES (1);');
 
 if ($only{connections})
 {
-	my @rows;
-	my @open;
+	print_head('connections, ' . CLIENTS . ' of them at work', @COMPARED);
 	for my $n (10, 100, 1_000)
 	{
-		progress("$n connections");
-		push @open, $c->session($leader) while @open < $n - 8;
-		my ($tps, $ms, $us) = pgbench($c, 8, 'INSERT INTO r (v) VALUES (1);');
-		push @rows, [ $n, $tps, $ms, $us ];
+		open_connections($_, $n - CLIENTS) for $stock, $three;
+		print_row($n, compare($three, $small_inserts));
 	}
-	table([ 'connections, 8 of them at work', 'tps', 'ms', 'CPU us' ], @rows);
-	@open = ();
+	kill 'KILL', keys %idle;
+	%idle = ();
 }
 
-undef $c;
+$three->{cluster}->destroy;
 if ($only{nodes})
 {
-	my @rows;
+	print_head('nodes, ' . CLIENTS . ' clients', @COMPARED);
 	for my $n (2, 3, 5, 7)
 	{
-		progress("$n nodes");
-		my $other = cluster(nodes => $n);
-		$other->query(1, 'CREATE TABLE r (id bigserial PRIMARY KEY, v text)');
-		$other->sync;
-		my ($tps, $ms, $us) = pgbench($other, 8, 'INSERT INTO r (v) VALUES (1);');
-		push @rows, [ $n, $tps, $ms, $us, $us / $n ];
-		$other->destroy;
+		my $cluster = new_cluster($n);
+		print_row($n, compare($cluster, $small_inserts));
+		$cluster->{cluster}->destroy;
 	}
-	table([ 'nodes', 'tps, 8 clients', 'ms', 'CPU us', 'per node' ], @rows);
 }
