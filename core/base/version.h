@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.13"
-#define MTM_PRODUCT_VERSION	10513
+#define MTM_VERSION			"1.5.14"
+#define MTM_PRODUCT_VERSION	10514
 
 #endif							/* VERSION_H */
