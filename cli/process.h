@@ -73,7 +73,10 @@ struct server_state
  */
 extern void server_inspect(const char *data_dir, struct server_state *state);
 
-/* Signals the whole tree.  SIGKILL: returns when it is gone.  false: still there */
+/*
+ * Signals the whole tree.  SIGKILL: returns when it is gone, and its files in
+ * /dev/shm with it.  false: still there
+ */
 extern bool server_signal(const char *data_dir, int signum, int timeout_ms);
 
 /* Call when no process is left: PostgreSQL takes a zombie for a running postmaster */

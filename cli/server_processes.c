@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/ipc.h>
 #include <sys/shm.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "connection.h"
@@ -30,6 +31,8 @@
 #define SOCKET_DIR_LINE 5
 #define SHARED_MEMORY_LINE 7	/* "key id" of the System V segment */
 #define STATUS_LINE 8
+
+#define SHARED_FILE	"/dev/shm/PostgreSQL.%u"
 
 struct process
 {
@@ -241,8 +244,8 @@ server_inspect(const char *data_dir, struct server_state *state)
  * and continued last.  Processes that another one had just made are found by
  * the next scan, until a scan finds nothing new to do.
  */
-bool
-server_signal(const char *data_dir, int signum, int timeout_ms)
+static bool
+signal_all(const char *data_dir, int signum, int timeout_ms)
 {
 	int64_t		deadline = clock_ms() + timeout_ms;
 
@@ -277,6 +280,66 @@ server_signal(const char *data_dir, int signum, int timeout_ms)
 	}
 }
 
+/* A file of PostgreSQL's dynamic shared memory */
+struct shared_file
+{
+	struct shared_file *next;
+	unsigned	handle;
+	unsigned long inode;
+};
+
+/* Those that the server's processes have mapped; some more than once */
+static struct shared_file *
+shared_files(const char *data_dir)
+{
+	pid_t		postmaster;
+	struct process_list found = scan(data_dir, &postmaster);
+	struct shared_file *files = NULL;
+
+	for (int i = 0; i < found.n; i++)
+	{
+		FILE	   *maps = fopen(text_format("/proc/%d/maps", (int) found.p[i].pid), "r");
+		char		line[PATH_MAX + 128];
+		struct shared_file file;
+
+		if (maps == NULL)
+			continue;
+		while (fgets(line, sizeof(line), maps) != NULL)
+		{
+			if (sscanf(line, "%*s %*s %*s %*s %lu " SHARED_FILE, &file.inode, &file.handle) != 2)
+				continue;
+			file.next = files;
+			files = text_alloc(sizeof(file));
+			*files = file;
+		}
+		fclose(maps);
+	}
+	return files;
+}
+
+/*
+ * Once a server is killed nobody can tell which files in /dev/shm were its own.
+ * They have a megabyte at least, and a container has room for 64.
+ */
+bool
+server_signal(const char *data_dir, int signum, int timeout_ms)
+{
+	const struct shared_file *file = signum == SIGKILL ? shared_files(data_dir) : NULL;
+
+	if (!signal_all(data_dir, signum, timeout_ms))
+		return false;
+	for (; file != NULL; file = file->next)
+	{
+		const char *path = text_format(SHARED_FILE, file->handle);
+		struct stat st;
+
+		/* the name may have been given to somebody else's since */
+		if (stat(path, &st) == 0 && st.st_ino == file->inode)
+			unlink(path);
+	}
+	return true;
+}
+
 /*
  * A server that was killed leaves a System V segment, by which the next one in
  * this directory knows whether processes of it are left; that one removes it.
@@ -299,8 +362,8 @@ remove_segment(const char *data_dir)
 }
 
 /*
- * An immediate shutdown first: it takes the files in /dev/shm with it, which
- * nobody else could find.
+ * An immediate shutdown first: it takes all files in /dev/shm with it, also
+ * those that no process has mapped.
  */
 bool
 server_end_for_good(const char *data_dir, int timeout_ms)

@@ -6,6 +6,7 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::Bin;
+use List::Util qw(uniq);
 use MtmCluster;
 use Test::More;
 
@@ -29,10 +30,8 @@ sub segments
 sub files
 {
 	my ($c, $node) = @_;
-	open my $f, '<', $c->data_directory($node) . '/postmaster.pid' or return;
-	my $pid = <$f> + 0;
-	open my $maps, '<', "/proc/$pid/maps" or return;
-	return map { m{(/dev/shm/PostgreSQL\.\d+)} ? $1 : () } <$maps>;
+	my @lines = map { my $maps; open($maps, '<', "/proc/$_/maps") ? <$maps> : () } $c->pids($node);
+	return uniq map { m{(/dev/shm/PostgreSQL\.\d+)} ? $1 : () } @lines;
 }
 
 my $c = MtmCluster->new(nodes => 3);
@@ -42,7 +41,11 @@ my %there = segments();
 is(scalar(grep { $there{$_} } @ours), 3, 'the machine shows them');
 
 ok(kill('KILL', $c->pids(1)) > 1, 'a server is killed');
+my %files = map { $_ => [ files($c, $_) ] } 2, 3;
+cmp_ok(scalar @{ $files{2} }, '>', 1, 'another one has files in /dev/shm');
 $c->kill(2);
+is(join(' ', grep { -e } @{ $files{2} }), '', 'which go when mtm kills it');
+is(join(' ', grep { !-e } @{ $files{3} }), '', 'those of its neighbour stay');
 $c->start(2);
 push @ours, segment($c, 2);
 $c->stop(3);
