@@ -172,6 +172,25 @@ like($why, qr/^[\x20-\x7e]{10,}$/, 'and the log says how');
 $c->start(2);
 $c->wait_online(60);
 
+# ---- a node falls silent in the midst of a transaction that takes several answers ----
+$c->query(1, 'CREATE TABLE long_one (id int PRIMARY KEY, v text)');
+$c->query(1, 'CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3); RETURN NEW; END $$');
+$c->query(1, 'CREATE TRIGGER linger BEFORE INSERT ON long_one FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION linger()');
+$c->query(1, 'ALTER TABLE long_one ENABLE REPLICA TRIGGER linger');
+$c->sync;
+$c->query(1, 'INSERT INTO long_one SELECT g, md5(g::text) FROM generate_series(1, 50000) g');
+poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or die "node 2 does not merge\n";
+my $log_from = length $c->log(2);
+$c->kill(1, 'STOP');
+# as a server wakes its processes for many a reason
+ok(poll_until(40, sub { kill 'USR1', $merging->(2); substr($c->log(2), $log_from) =~ /lost the connection to node 1/ }),
+	'who is woken often gives up a silent node all the same');
+$c->query(3, 'INSERT INTO above VALUES (8, 1)');
+ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM above WHERE tenant = 8') }), 'and merges what others write');
+$c->kill(1, 'CONT');
+merged('the silent one answers again');
+$c->everywhere_is('SELECT count(*) FROM long_one', 50000, 'and all have its transaction');
+
 # ---- a statement that was stored cannot be carried out (112_apart_differs.t) ----
 $c->query(1, 'CREATE TABLE twice (a int PRIMARY KEY)');
 $c->sync;
