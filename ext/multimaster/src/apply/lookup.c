@@ -561,24 +561,10 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	return found;
 }
 
-/* Other keys are read by input functions, which want the writer's rights and settings */
-static bool
-key_is_binary(const MtmTable *table, MtmTableLink *link, const MtmChange *change)
-{
-	for (int i = 0; i < table->n_keys; i++)
-	{
-		const MtmChangeValue *value =
-			mtm_change_value(link, change->has_old ? change->old_values : change->new_values, table->key_attno[i]);
-
-		if (value == NULL || value->kind != MTM_VALUE_BINARY)
-			return false;
-	}
-	return true;
-}
-
 bool
 mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 {
+	const MtmChangeValue *key[INDEX_MAX_KEYS];
 	MemoryContext old;
 	ItemPointer tid = NULL;
 
@@ -587,7 +573,8 @@ mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	if (!table->lookup_ready)
 		prepare_lookup(table, false);
-	if (key_is_binary(table, link, change))
+	/* others are read by input functions, which want the writer's rights and settings */
+	if (mtm_binary_key(table, link, change, key))
 	{
 		position_scan(table, link, change);
 		tid = index_getnext_tid(table->scan, ForwardScanDirection);

@@ -26,7 +26,7 @@
 
 #include "neighbour.h"
 
-/* So many rows are looked at, for about half of what the index costs */
+/* So many rows are looked at before the index is asked */
 #define WINDOW		32
 /* Guessing begins at this length of a run, which counts no further than twice that */
 #define LEAST_RUN	4
@@ -136,14 +136,9 @@ mtm_neighbour_find(MtmTable *table, const MtmTableLink *link, const MtmChange *c
 	BlockNumber block;
 	int			window = WINDOW;
 
-	if (table->run.length < LEAST_RUN || table->rel->rd_tableam != GetHeapamTableAmRoutine())
+	if (table->run.length < LEAST_RUN || table->rel->rd_tableam != GetHeapamTableAmRoutine() ||
+		!mtm_binary_key(table, link, change, key))
 		return false;
-	for (int i = 0; i < table->n_keys; i++)
-	{
-		key[i] = mtm_change_value(link, change->has_old ? change->old_values : change->new_values, table->key_attno[i]);
-		if (key[i] == NULL || key[i]->kind != MTM_VALUE_BINARY)
-			return false;
-	}
 	block = ItemPointerGetBlockNumber(&table->run.last);
 	return find_in_page(table, key, block, ItemPointerGetOffsetNumber(&table->run.last), &window) ||
 		(window > 0 && has_block(table, block + 1) &&

@@ -124,4 +124,17 @@ mtm_change_value(const MtmTableLink *link, const MtmChangeValue *values, int att
 	return source >= 0 ? &values[source] : NULL;
 }
 
+/* The values by which the change's row is looked up; false: not all have travelled as images */
+static inline bool
+mtm_binary_key(const MtmTable *table, const MtmTableLink *link, const MtmChange *change, const MtmChangeValue **key)
+{
+	for (int i = 0; i < table->n_keys; i++)
+	{
+		key[i] = mtm_change_value(link, change->has_old ? change->old_values : change->new_values, table->key_attno[i]);
+		if (key[i] == NULL || key[i]->kind != MTM_VALUE_BINARY)
+			return false;
+	}
+	return true;
+}
+
 #endif							/* MTM_APPLY_TABLES_H */
