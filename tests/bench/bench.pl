@@ -26,11 +26,12 @@
 #
 # A machine's speed changes from one second to the next.  So the systems take turns of less
 # than a second, in changing order, until each was measured for --seconds; that is a round.
-# The clients of the others are stopped meanwhile.  All have the
+# The clients of the others are stopped meanwhile.  Of COPY a turn is one statement.  All have the
 # same settings, over TCP on 127.0.0.1; the figure to look at is the ratio.  CPU is
 # that of all processes of all servers of a system, switches are theirs from one
 # process to another.  No checkpoint comes in between: every page was written since the
-# last one, so that none writes whole pages into its WAL, and is in shared_buffers.  Prints a table in Markdown.
+# last one, so that none writes whole pages into its WAL, and is in shared_buffers.  Prints a table in Markdown:
+# medians of the rounds, and behind a ratio its least and greatest.  Five rounds of copy:1 leave 2 GB of WAL on each server.
 
 use strict;
 use warnings;
@@ -49,9 +50,11 @@ use MtmSession;
 use POSIX qw(strftime);
 use Time::HiRes qw(sleep time);
 
-use constant COPY_ROWS => 1_000_000;
+use constant { COPY_ROWS => 1_000_000, COPY_TURNS => 3 };
 # Of a turn.  Work that lags behind the commits, as a merge does, has begun when the measuring does
 use constant { WARM_S => 0.2, MEASURED_S => 0.4 };
+# Reads leave no such work, so their turns can be short, which makes their ratios the more exact
+use constant { READ_WARM_S => 0.02, READ_MEASURED_S => 0.05 };
 
 my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster');
 GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'bare!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s')
@@ -59,7 +62,7 @@ GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!',
 die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
 alarm 0;
 
-my @settings = ('shared_buffers = 256MB', 'max_wal_size = 4GB', 'checkpoint_timeout = 30min', 'max_connections = 100',
+my @settings = ('shared_buffers = 256MB', 'max_wal_size = 8GB', 'checkpoint_timeout = 30min', 'max_connections = 100',
 	'autovacuum = on');
 my $files = File::Temp->newdir;
 chmod 0755, $files;
@@ -270,9 +273,10 @@ sub run_clients
 	return @texts;
 }
 
-sub measure_copy
+# Adds to the time and the processor time
+sub take_copy_turn
 {
-	my ($system, $clients) = @_;
+	my ($system, $clients, $sums) = @_;
 	my $file = "$files/rows";
 	if (!-e $file)
 	{
@@ -287,13 +291,35 @@ sub measure_copy
 	my ($cpu, $start) = (cpu_seconds($system->{directories}), time);
 	run_clients(map { [ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $uris[ $_ % @uris ], '-c', "\\copy $tables[$_] FROM '$file'" ] }
 			0 .. $#tables);
-	my $took = time - $start;
+	$sums->{took} += time - $start;
 	$system->{settle}->();
-	$cpu = cpu_seconds($system->{directories}) - $cpu;
+	$sums->{cpu} += cpu_seconds($system->{directories}) - $cpu;
 	run_psql($uris[0], map { "DROP TABLE $_" } @tables);
-	my $rows = COPY_ROWS * $clients;
-	return { tps => $rows / $took, failed => 0, cpu_us => 1e6 * $cpu / $rows, switches => 0, map { $_ => 1000 * $took } qw(p50_ms p95_ms p99_ms) };
+	$system->{settle}->();
+	return;
 }
+
+sub measure_copy
+{
+	my ($clients, @names) = @_;
+	my %sums = map { $_ => {} } @names;
+	my $rows = COPY_TURNS * COPY_ROWS * $clients;
+	for (1 .. COPY_TURNS)
+	{
+		take_copy_turn($system{$_}, $clients, $sums{$_}) for @names;
+		push @names, shift @names;
+	}
+	my %results;
+	for my $name (@names)
+	{
+		my ($took, $cpu) = @{ $sums{$name} }{qw(took cpu)};
+		$results{$name} = { tps => $rows / $took, failed => 0, cpu_us => 1e6 * $cpu / $rows, switches => 0,
+			map { $_ => 1000 * $took / COPY_TURNS } qw(p50_ms p95_ms p99_ms) };
+	}
+	return %results;
+}
+
+sub turn_seconds { my ($workload) = @_; return $workload eq 'read' ? (READ_WARM_S, READ_MEASURED_S) : (WARM_S, MEASURED_S); }
 
 # The output of each pgbench, by process id.  Kept open up to END: to close it waits for one that may be stopped
 my %running;
@@ -311,6 +337,7 @@ sub start_clients
 	# Each pgbench has one at least.  More than the other systems' two would take the servers' processors
 	my $threads = @places > 1 ? 1 : 2;
 	my $run = { name => $name, system => $system, places => \@places, log => File::Temp->newdir, turns => [], cpu => 0, switches => 0 };
+	@$run{qw(warm_s measured_s)} = turn_seconds($workload);
 	for my $place (@places)
 	{
 		$place->{pid} = open $place->{out}, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'),
@@ -344,7 +371,7 @@ sub take_turn
 	my ($cpu, $before) = (cpu_seconds($directories), switches($directories));
 	my $began = time;
 	signal_clients($run, 'CONT');
-	sleep WARM_S + MEASURED_S;
+	sleep $run->{warm_s} + $run->{measured_s};
 	my $ended = time;
 	signal_clients($run, 'STOP');
 	$run->{system}{settle}->();
@@ -379,13 +406,13 @@ sub end_clients
 			shift @turns while @turns && $at > $turns[0][1];
 			next if !@turns || $at < $turns[0][0] || $latency !~ /^\d+$/;
 			$transactions++;
-			push @latencies, $latency if $at >= $turns[0][0] + WARM_S;
+			push @latencies, $latency if $at >= $turns[0][0] + $run->{warm_s};
 		}
 	}
 	@latencies = sort { $a <=> $b } @latencies;
 	die "$run->{name}: nothing was done\n" unless @latencies;
 	return {
-		tps => @latencies / sum0(map { $_->[1] - $_->[0] - WARM_S } @{ $run->{turns} }), failed => $failed,
+		tps => @latencies / sum0(map { $_->[1] - $_->[0] - $run->{warm_s} } @{ $run->{turns} }), failed => $failed,
 		cpu_us => 1e6 * $run->{cpu} / $transactions, switches => $run->{switches} / $transactions,
 		p50_ms => $latencies[ @latencies / 2 ] / 1000, p95_ms => $latencies[ @latencies * 0.95 ] / 1000,
 		p99_ms => $latencies[ @latencies * 0.99 ] / 1000 };
@@ -412,10 +439,10 @@ sub take_bare_turns
 sub measure
 {
 	my ($workload, $clients, @names) = @_;
-	return map { $_ => measure_copy($system{$_}, $clients) } @names if $workload eq 'copy';
+	return measure_copy($clients, @names) if $workload eq 'copy';
 	my @runs = map { start_clients($_, $workload, $clients) } @names;
 	my %bare;
-	for (1 .. POSIX::ceil($options{seconds} / MEASURED_S))
+	for (1 .. POSIX::ceil($options{seconds} / $runs[0]{measured_s}))
 	{
 		take_turn($_) for @runs;
 		take_bare_turns(\%bare) if $options{bare} && "$workload:$clients" eq 'insert:1';
@@ -472,32 +499,42 @@ for my $round (1 .. $options{rounds})
 	}
 }
 
-# Medians of the ratios of each round
-sub ratio
+# One for each round
+sub ratios
 {
 	my ($cell, $field, $name, $to) = @_;
 	my ($of, $base) = @{ $results{"@$cell"} }{ $name, $to };
-	return median(map { $of->[$_]{$field} / ($base->[$_]{$field} || 1) } 0 .. $#$of);
+	return map { $of->[$_]{$field} / ($base->[$_]{$field} || 1) } 0 .. $#$of;
+}
+
+sub ratio { my (@arguments) = @_; return median(ratios(@arguments)); }
+
+sub ratio_text
+{
+	my ($cell, $field, $name, $to) = @_;
+	my @ratios = ratios($cell, $field, $name, $to);
+	return $name eq $to || $name eq 'stock' ? '' : sprintf '**%.3f** (%.2f-%.2f)', median(@ratios), min(@ratios), max(@ratios);
 }
 
 sub median_of { my ($cell, $field, $name) = @_; return median(map { $_->{$field} } @{ $results{"@$cell"}{$name} }); }
 
 my $to_physical = grep { $_ eq 'physical' } @others;
+my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} && $system{spread} ? 'cluster' : ());
 printf "PostgreSQL %s; %d cores; pgbench scale %d, -M prepared; clients on: %s; %d rounds of %g s each, medians.\n\n",
 	run_psql($stock_server->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, $options{scale}, $options{on}, $options{rounds},
 	$options{seconds};
-print '| workload | clients | system | tps | to stock |', $to_physical ? ' to physical |' : '',
+print '| workload | clients | system | tps |', (map { " to $_ |" } @bases),
 	' p50 / p95 / p99 ms | CPU us | to stock | switches |', $options{flushes} ? ' flushes |' : '', " failed |\n";
-print '|---' x (10 + ($to_physical ? 1 : 0) + ($options{flushes} ? 1 : 0)), "|\n";
+print '|---' x (9 + @bases + ($options{flushes} ? 1 : 0)), "|\n";
 for my $cell (@cells)
 {
 	my ($workload, $clients) = @$cell;
 	for my $name ('stock', @others)
 	{
-		my @row = ($workload, $clients, $name, sprintf('%.0f', median_of($cell, 'tps', $name)), sprintf('**%.2f**', ratio($cell, 'tps', $name, 'stock')));
-		push @row, sprintf '%.2f', ratio($cell, 'tps', $name, 'physical') if $to_physical;
+		my @row = ($workload, $clients, $name, sprintf('%.0f', median_of($cell, 'tps', $name)));
+		push @row, map { ratio_text($cell, 'tps', $name, $_) } @bases;
 		push @row, join ' / ', map { sprintf '%.2f', median_of($cell, $_, $name) } qw(p50_ms p95_ms p99_ms);
-		push @row, sprintf('%.0f', median_of($cell, 'cpu_us', $name)), sprintf('%.2f', ratio($cell, 'cpu_us', $name, 'stock')),
+		push @row, sprintf('%.0f', median_of($cell, 'cpu_us', $name)), ratio_text($cell, 'cpu_us', $name, 'stock'),
 			sprintf('%.1f', median_of($cell, 'switches', $name));
 		push @row, $workload eq 'copy' ? '' : measure_flushes($name, $workload, $clients) if $options{flushes};
 		push @row, sum0(map { $_->{failed} } @{ $results{"@$cell"}{$name} });

@@ -10,6 +10,14 @@ use Time::HiRes qw(sleep time);
 
 our @EXPORT_OK = qw(count_flushes server_processes);
 
+# Not every kernel has the file; ps takes a hundred times as long
+sub _children
+{
+	my ($pid) = @_;
+	open my $f, '<', "/proc/$pid/task/$pid/children" or return split ' ', scalar qx(ps -o pid= --ppid $pid);
+	return split ' ', <$f> // '';
+}
+
 # The postmaster of a data directory and its children: pid => title
 sub server_processes
 {
@@ -17,7 +25,7 @@ sub server_processes
 	open my $f, '<', "$directory/postmaster.pid" or die "$directory/postmaster.pid: $!";
 	chomp(my $postmaster = <$f>);
 	my %processes;
-	for my $pid ($postmaster, split ' ', scalar qx(ps -o pid= --ppid $postmaster))
+	for my $pid ($postmaster, _children($postmaster))
 	{
 		open my $c, '<', "/proc/$pid/cmdline" or next;
 		my $title = do { local $/; <$c> } // '';
