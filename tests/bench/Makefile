@@ -1,8 +1,8 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								the figures of docs/performance.md
-#	make bench BENCH="--seconds 4 --rounds 1"
+#	make bench								the throughput of docs/performance.md (40 minutes, some 30 GB); its plot in build/
+#	make bench BENCH="--rounds 1"			a quick look (see bench.pl)
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
@@ -12,7 +12,8 @@
 #	make away								asynchronous nodes that write alone for ten minutes
 #	make away AWAY="--changes 50000000"		(20 GB)
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
-BENCH ?=
+BENCH ?= --systems physical,cluster,spread --cells n:1,n:8,n:32,tpcb:1,tpcb:8,tpcb:32,insert:1,read:8,hot:3,copy:1 \
+	--seconds 6 --bare --plot ../../build/throughput.svg
 SIZE ?=
 CATCHUP ?=
 LARGE ?=
@@ -22,6 +23,7 @@ BACKLOG ?=
 
 bench:
 	$(MAKE) -C ../tools bare_commit
+	mkdir -p ../../build
 	./bench.pl $(BENCH)
 
 size:
