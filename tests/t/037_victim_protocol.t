@@ -10,6 +10,7 @@ use lib $FindBin::Bin;
 use MtmCluster;
 use MtmWire;
 use Test::More;
+use Time::HiRes ();
 
 # Without fences around rows: who has lost before is to lose again
 my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.row_fence_timeout=0', 'log_min_error_statement=panic' ]);
@@ -63,7 +64,17 @@ sub lose_while_stopped
 
 # --- the abort comes between the reading of a statement and its run ---
 
-# Empty statements make that moment long.  A victim that was through before it could be stopped is replaced.
+# Empty statements make that moment long.  But not too long: a victim that does not react
+# for two seconds is ended (apply/clear.c, TERMINATE_SIGNALS).
+my $empty_statements = do {
+	my ($seconds, $sample) = (0.4, 1_000_000);
+	my $w = MtmWire->new($c->uri(1));
+	my $began = Time::HiRes::time;
+	$w->query(';' x $sample);
+	';' x ($sample * $seconds / (Time::HiRes::time - $began));
+};
+
+# A victim that was through before it could be stopped is replaced
 sub lose_in_parser
 {
 	my ($send, $sql, @statements) = @_;
@@ -71,7 +82,7 @@ sub lose_in_parser
 	{
 		my $w = victim(@statements);
 		my $is_active = 'SELECT EXISTS (' . activity($w, q{state = 'active' AND backend_xid IS NOT NULL}) . ')';
-		$send->($w, $sql . ';' x 10_000_000);
+		$send->($w, $sql . $empty_statements);
 		next unless poll_until(5, sub { $here->query($is_active) eq 't' });
 		kill 'STOP', $w->{pid};
 		my $caught = $here->query($is_active) eq 't';
