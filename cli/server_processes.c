@@ -319,7 +319,7 @@ shared_files(const char *data_dir)
 
 /*
  * Once a server is killed nobody can tell which files in /dev/shm were its own.
- * They have a megabyte at least, and a container has room for 64.
+ * Together they have a megabyte at least, and a container has room for 64.
  */
 bool
 server_signal(const char *data_dir, int signum, int timeout_ms)

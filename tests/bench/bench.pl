@@ -62,7 +62,7 @@ GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!',
 die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
 alarm 0;
 
-my @settings = ('shared_buffers = 256MB', 'max_wal_size = 8GB', 'checkpoint_timeout = 30min', 'max_connections = 100',
+my @settings = ('shared_buffers = 256MB', 'max_wal_size = 8GB', 'checkpoint_timeout = 1d', 'max_connections = 100',
 	'autovacuum = on');
 my $files = File::Temp->newdir;
 chmod 0755, $files;

@@ -10,7 +10,7 @@ use Time::HiRes qw(sleep time);
 
 our @EXPORT_OK = qw(count_flushes server_processes);
 
-# Not every kernel has the file; ps takes a hundred times as long
+# Not every kernel has the file; ps reads all processes of the machine
 sub _children
 {
 	my ($pid) = @_;
