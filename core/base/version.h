@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.14"
-#define MTM_PRODUCT_VERSION	10514
+#define MTM_VERSION			"1.5.15"
+#define MTM_PRODUCT_VERSION	10515
 
 #endif							/* VERSION_H */
