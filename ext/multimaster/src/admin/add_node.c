@@ -405,8 +405,8 @@ wait_for_newcomer(Newcomer *a)
 		if (known && has >= round_end)
 		{
 			caught_up |= round_end != 0 &&
-				!TimestampDifferenceExceeds(round_start, GetCurrentTimestamp(), ROUND_MS);
-			round_start = GetCurrentTimestamp();
+				!TimestampDifferenceExceeds(round_start, mtm_steady_time(), ROUND_MS);
+			round_start = mtm_steady_time();
 			round_end = commit_index;
 		}
 		if (caught_up)
@@ -419,7 +419,7 @@ wait_for_newcomer(Newcomer *a)
 		}
 		if (seen == 0 && has_replayed_more(a))
 			deadline = mtm_remote_deadline_in(CATCHUP_TIMEOUT_S);
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the new node, member %d, gets no further", a->id),

@@ -96,7 +96,7 @@ wait_for_address(int node, const char *conninfo)
 
 	for (;;)
 	{
-		TimestampTz now = GetCurrentTimestamp();
+		TimestampTz now = mtm_steady_time();
 		bool		done;
 		bool		online;
 
@@ -179,7 +179,7 @@ mtm_free_number(PG_FUNCTION_ARGS)
 static bool
 reaches_leader(void)
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), 2 * mtm_heartbeat_recv_timeout);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), 2 * mtm_heartbeat_recv_timeout);
 
 	for (;;)
 	{
@@ -192,7 +192,7 @@ reaches_leader(void)
 		LWLockRelease(mtm_shared->status_lock);
 		if (mtm_shared->node_state == ORDER_NODE_ISOLATED)
 			return false;
-		if (reached || GetCurrentTimestamp() >= deadline)
+		if (reached || mtm_steady_time() >= deadline)
 			return reached;
 		mtm_remote_pause_ms(POLL_MS);
 	}

@@ -316,7 +316,7 @@ wait_for_renewal(const char *uuid, bool online)
 		/* the log may be long */
 		if (mtm_renewal_pending())
 			deadline = mtm_remote_deadline_in(ONLINE_TIMEOUT_S);
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 done ? errmsg("this node is in the new cluster, and did not come online within %d s", ONLINE_TIMEOUT_S) :
@@ -449,7 +449,7 @@ wait_until_settled(uint64 base)
 		LWLockRelease(mtm_shared->status_lock);
 		if (applied >= decided && durable >= base)
 			return;
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this node has applied log entry " UINT64_FORMAT " of " UINT64_FORMAT ", and gets no further",

@@ -584,7 +584,7 @@ create_nodes(Attempt *a)
 static void
 wait_until_online(Attempt *a)
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), ONLINE_TIMEOUT_S * 1000);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), ONLINE_TIMEOUT_S * 1000);
 	int			i = 0;
 
 	while (i < a->n)
@@ -598,7 +598,7 @@ wait_until_online(Attempt *a)
 			i++;
 			continue;
 		}
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("node %d did not come online within %d s", a->peers[i].id, ONLINE_TIMEOUT_S),

@@ -379,7 +379,7 @@ wait_until_online(void)
 
 	while (!mtm_serves())
 	{
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this node did not come online within %d s", ONLINE_TIMEOUT_S),

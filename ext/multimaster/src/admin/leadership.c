@@ -58,11 +58,11 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid node: %d", target),
 				 errhint("mtm.nodes() lists the nodes.")));
-	end = GetCurrentTimestamp() + timeout->time +
+	end = mtm_steady_time() + timeout->time +
 		((int64) timeout->day + (int64) timeout->month * DAYS_PER_MONTH) * USECS_PER_DAY;
 	for (;;)
 	{
-		TimestampTz now = GetCurrentTimestamp();
+		TimestampTz now = mtm_steady_time();
 
 		CHECK_FOR_INTERRUPTS();
 		look(target, &leader, &can_lead);

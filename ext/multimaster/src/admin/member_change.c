@@ -218,7 +218,7 @@ ask_until_done(Leader *leader, int id, const char *kind, const char *conninfo, i
 			seen = progress;
 			deadline = mtm_remote_deadline_in(timeout_s);
 		}
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the cluster's members could not be changed within %d s", timeout_s),
@@ -256,7 +256,7 @@ mtm_member_try_change(int id, const char *kind, const char *conninfo, int timeou
 	bool		done;
 
 	while (!(done = ask_leader(&leader, id, kind, conninfo, true) != NULL) &&
-		   GetCurrentTimestamp() < deadline)
+		   mtm_steady_time() < deadline)
 		pg_usleep(POLL_MS * 1000L);
 	PQfinish(leader.conn);
 	return done;
@@ -278,7 +278,7 @@ mtm_member_wait_for_kind(int id, int kind)
 		LWLockRelease(mtm_shared->status_lock);
 		if (done)
 			return;
-		if (GetCurrentTimestamp() >= deadline)
+		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the change of the cluster's members was not completed within %d s",

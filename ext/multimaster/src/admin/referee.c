@@ -195,7 +195,7 @@ begin_act(Act *a)
 		/* it may have come online just now, and not told us yet */
 		while (!mtm_member_is_online(&members[i]))
 		{
-			if (GetCurrentTimestamp() >= deadline)
+			if (mtm_steady_time() >= deadline)
 				ereport(ERROR,
 						(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						 errmsg("node %d is not online", i),

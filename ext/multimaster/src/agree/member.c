@@ -106,7 +106,7 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 {
 	MtmJournal *j = mtm_journal;
 	int			allowed = PG_GETARG_INT32(0);
-	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PG_GETARG_INT32(1));
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
 	bool		anyway = PG_GETARG_BOOL(2);
 	bool		mine = false;
 
@@ -129,7 +129,7 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 		SpinLockRelease(&j->mutex);
 		if (quiet)
 			break;
-		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
 		if (left <= 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
@@ -150,7 +150,7 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 Datum
 mtm_merge_all(PG_FUNCTION_ARGS)
 {
-	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PG_GETARG_INT32(1));
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
 	Datum	   *newest;
 	int			n;
 
@@ -159,7 +159,7 @@ mtm_merge_all(PG_FUNCTION_ARGS)
 					  NULL, &n);
 	for (int i = 0; i < n; i++)
 	{
-		long		left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
 
 		if (i + 1 == mtm_shared->my_id || DatumGetInt64(newest[i]) == 0)
 			continue;

@@ -667,6 +667,7 @@ mtm_apply_begin_process(void)
 {
 	static ErrorContextCallback callback = {0};
 
+	mtm_pulse_begin();
 	choose_settings();
 	mtm_clear_init();
 	mtm_change_context = AllocSetContextCreate(TopMemoryContext, "multimaster change",
@@ -680,7 +681,7 @@ void
 mtm_apply_log(void)
 {
 	mtm_apply_begin_process();
-	mtm_stuck_begin_pulse();
+	mtm_stuck_show_pulse();
 	mtm_early_applier_starts();
 	batch_context = AllocSetContextCreate(TopMemoryContext, "multimaster batch",
 										  ALLOCSET_DEFAULT_SIZES);

@@ -10,6 +10,8 @@
  * waiting" after 1 ms and at every later wake-up, in process context and with
  * no lock of its own held.  emit_log_hook takes the report, and instead of
  * logging it clears the way; a timer wakes the wait for the next look.
+ * Where a clock that was set back delays these two timers, the pulse stands in
+ * for them (node/pulse.c).
  *
  * Who is in the way				what is done
  *	 a transaction not in commit		doomed at once (doom.c)
@@ -167,14 +169,15 @@ signal_victim(PGPROC *proc, MtmDoomInfo *info, TimestampTz now)
  * that waits for a lock may wait for somebody who waits for us.
  */
 static bool
-is_maintenance_at_work(PGPROC *proc, const MtmDoomInfo *info, TimestampTz now)
+is_maintenance_at_work(PGPROC *proc, const MtmDoomInfo *info)
 {
 	TimestampTz waits_since;
 
 	if (info->maintenance_pid != proc->pid)
 		return false;
 	waits_since = pg_atomic_read_u64(&proc->waitStart);
-	return waits_since == 0 || ms_since(waits_since, now) < mtm_max_apply_delay;
+	/* a time of day: if it lies far ahead, the clock was set back, and the wait may be long */
+	return waits_since == 0 || llabs(GetCurrentTimestamp() - waits_since) / 1000 < mtm_max_apply_delay;
 }
 
 /*
@@ -204,7 +207,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 {
 	int			procno;
 	MtmDoomInfo *info;
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_steady_time();
 	bool		gentle = is_gentle();
 	bool		patient = gentle || reads;
 	bool		other_in_turn;
@@ -231,7 +234,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	}
 	info = mtm_doom_info(procno);
 
-	if (is_maintenance_at_work(proc, info, now))
+	if (is_maintenance_at_work(proc, info))
 	{
 		report_blocker(proc->pid, "VACUUM FULL, CLUSTER or REINDEX on this node", waited_ms, now);
 		return;
@@ -376,12 +379,26 @@ kept_long(const LOCKTAG *tag)
 	}
 }
 
+/* Since the first look at this wait.  PostgreSQL's waitStart is a time of day: it only tells waits apart. */
+static long
+lock_wait_ms(TimestampTz now)
+{
+	static uint64 last_wait = 0;
+	static TimestampTz first_look = 0;
+	uint64		wait = pg_atomic_read_u64(&MyProc->waitStart);
+
+	if (wait == 0 || wait != last_wait)
+		first_look = now;
+	last_wait = wait;
+	return ms_since(first_look, now);
+}
+
 static void
 clear_blockers(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(clear_context);
-	TimestampTz now = GetCurrentTimestamp();
-	long		waited_ms = ms_since(pg_atomic_read_u64(&MyProc->waitStart), now);
+	TimestampTz now = mtm_steady_time();
+	long		waited_ms = lock_wait_ms(now);
 	BlockedProcsData *data = GetBlockerStatusData(MyProcPid);
 	int			p;
 	int			i;

@@ -192,7 +192,7 @@ await_releases(MtmMemberStatus *members, uint32 release)
 
 		for (int id = 1; id <= MTM_MAX_NODES; id++)
 			in_doubt |= members[id].id != 0 && !members[id].connected && members[id].product_version < release;
-		if (!in_doubt || GetCurrentTimestamp() >= deadline)
+		if (!in_doubt || mtm_steady_time() >= deadline)
 			return;
 		mtm_remote_pause_ms(POLL_MS);
 		mtm_members_copy(members);

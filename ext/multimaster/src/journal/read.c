@@ -194,7 +194,7 @@ look(const Question *q, Answer *answer)
 	int			n;
 
 	news_read = pg_atomic_read_u64(&mtm_journal->news);
-	read_at = GetCurrentTimestamp();
+	read_at = mtm_steady_time();
 	/* J1: what is known, then the lowest in commit, then the snapshot */
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
@@ -345,9 +345,7 @@ let_gather(void)
 	long		left;
 
 	ConditionVariablePrepareToSleep(&mtm_journal->hurry);
-	/* more than the limit is left if the clock was set back */
-	while (!is_hurried() && (left = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until)) > 0 &&
-		   left <= max_send_delay)
+	while (!is_hurried() && (left = TimestampDifferenceMilliseconds(mtm_steady_time(), until)) > 0)
 		(void) ConditionVariableTimedSleep(&mtm_journal->hurry, left, PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
 }

@@ -82,13 +82,13 @@ merged_from(int node)
 static bool
 wait_until(bool there, int node, merge_version position, int64 timeout_ms)
 {
-	TimestampTz until = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), timeout_ms);
 	bool		reached;
 
 	ConditionVariablePrepareToSleep(&mtm_journal->progressed);
 	while (!(reached = (there ? confirmed_by(node) : merged_from(node)) >= position))
 	{
-		long		left = timeout_ms < 0 ? 1000 : TimestampDifferenceMilliseconds(GetCurrentTimestamp(), until);
+		long		left = timeout_ms < 0 ? 1000 : TimestampDifferenceMilliseconds(mtm_steady_time(), until);
 
 		if (left <= 0)
 			break;

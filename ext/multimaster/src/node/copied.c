@@ -131,7 +131,7 @@ mtm_copied_wait(const MtmNodeConfig *config, uint64 index, int64 timeout_ms)
 	TimestampTz deadline = 0;
 
 	if (timeout_ms >= 0)
-		deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms);
+		deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), timeout_ms);
 	while (mtm_copied_applied(config) < index)
 	{
 		if (!RecoveryInProgress())
@@ -139,7 +139,7 @@ mtm_copied_wait(const MtmNodeConfig *config, uint64 index, int64 timeout_ms)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("log index " UINT64_FORMAT " will not arrive here", index),
 					 errdetail("%s", mtm_copied_sentence(config))));
-		if (timeout_ms >= 0 && GetCurrentTimestamp() >= deadline)
+		if (timeout_ms >= 0 && mtm_steady_time() >= deadline)
 			return false;
 		mtm_nap(POLL_MS);
 		CHECK_FOR_INTERRUPTS();

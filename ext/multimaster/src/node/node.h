@@ -21,6 +21,7 @@
 #include "peer_connect.h"		/* connecting to a peer without waiting */
 #include "position.h"			/* up to which log entry the database is found */
 #include "process.h"			/* what this process does */
+#include "pulse.h"				/* an alarm that does not depend on the time of day */
 #include "refusal.h"			/* may this node serve? */
 #include "release.h"				/* numbers of releases */
 #include "remote.h"				/* short conversations with other servers */

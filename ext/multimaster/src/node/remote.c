@@ -297,5 +297,5 @@ mtm_remote_pause_ms(long ms)
 TimestampTz
 mtm_remote_deadline_in(int seconds)
 {
-	return TimestampTzPlusMilliseconds(GetCurrentTimestamp(), seconds * INT64CONST(1000));
+	return TimestampTzPlusMilliseconds(mtm_steady_time(), seconds * INT64CONST(1000));
 }

@@ -36,6 +36,7 @@ extern char *mtm_remote_ask(struct pg_conn *conn, const char *who, const char *q
 extern void mtm_check_leads_to(int node, bool referee, const char *conninfo);
 /* Between two questions.  Interruptible. */
 extern void mtm_remote_pause_ms(long ms);
+/* By mtm_steady_time() */
 extern TimestampTz mtm_remote_deadline_in(int seconds);
 
 #endif							/* MTM_REMOTE_H */

@@ -13,8 +13,8 @@
  *	   often it was tried: a single attempt may take minutes.
  * K3. An applier that cannot start, or ends, has failed as well.
  * K4. So has one whose process does not run, since a disk does not answer or somebody
- *	   has stopped it.  An alarm in it counts the seconds; the consensus worker looks
- *	   whether it does.
+ *	   has stopped it.  Its pulse (pulse.c) counts the seconds; the consensus worker
+ *	   looks whether it does.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,9 +22,8 @@
 
 #include "storage/lwlock.h"
 #include "utils/guc.h"
-#include "utils/timeout.h"
-#include "utils/timestamp.h"
 
+#include "pulse.h"
 #include "shared.h"
 #include "shared_area.h"
 #include "stuck.h"
@@ -34,7 +33,6 @@ int			mtm_apply_error_timeout;
 #define AREA_NAME	"multimaster applier's error"
 
 /* K4: a disk may be silent for longer than an error may last */
-#define PULSE_MS			1000
 #define PULSE_TIMEOUTS		4
 
 typedef struct Stuck
@@ -42,7 +40,7 @@ typedef struct Stuck
 	LWLock	   *lock;
 	/* Lease clock; 0: nothing is wrong.  Written by the applier with the lock, read without */
 	pg_atomic_uint64 since_ms;
-	/* K4.  Written by the applier's alarm, read by the worker */
+	/* K4.  Written by the applier's pulse, read by the worker */
 	pg_atomic_uint32 pulse;
 	/* With the lock */
 	bool		no_pulse;		/* that is what is wrong */
@@ -160,18 +158,10 @@ mtm_stuck_over(void)
 		pg_atomic_write_u64(&stuck->since_ms, 0);
 }
 
-static void
-count_pulse(void)
-{
-	pg_atomic_fetch_add_u32(&stuck->pulse, 1);
-}
-
 void
-mtm_stuck_begin_pulse(void)
+mtm_stuck_show_pulse(void)
 {
-	TimeoutId	alarm = RegisterTimeout(USER_TIMEOUT, count_pulse);
-
-	enable_timeout_every(alarm, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), PULSE_MS), PULSE_MS);
+	mtm_pulse_count_in(&stuck->pulse);
 }
 
 /* ---- the consensus worker ---- */

@@ -21,7 +21,7 @@ extern void mtm_stuck_over(void);
 extern void mtm_stuck_no_process(void);
 
 /* Applier: its process runs, as long as this counts */
-extern void mtm_stuck_begin_pulse(void);
+extern void mtm_stuck_show_pulse(void);
 /* Consensus worker: does it?  By the clock that judges the silence of others (consensus/clock.c) */
 extern void mtm_stuck_watch_pulse(bool runs, uint64 now_ms);
 

@@ -164,7 +164,7 @@ size_to_ask_for(const MtmBlock *block, const MtmSequenceDef *def)
 {
 	int64		size = FIRST_BLOCK_VALUES;
 	int64		limit = mtm_block_size_limit(def);
-	long		age_ms = TimestampDifferenceMilliseconds(block->granted_at, GetCurrentTimestamp());
+	long		age_ms = TimestampDifferenceMilliseconds(block->granted_at, mtm_steady_time());
 
 	if (block->size > 0 && age_ms < SLOW_MS)
 		size = age_ms < QUICK_MS ? block->size * 4 : block->size;
@@ -213,7 +213,7 @@ take_grant(MtmSessionSequence *seq, const MtmGrant *grant)
 			block->at_end = grant->at_end;
 			block->version = grant->version;
 			block->size = grant->count;
-			block->granted_at = GetCurrentTimestamp();
+			block->granted_at = mtm_steady_time();
 		}
 	}
 	LWLockRelease(lock_of(seq->relid));

@@ -295,7 +295,7 @@ note_seen(void)
 	MtmDoomInfo *info = &doom_infos[mtm_my_procno];
 
 	if (info->seen_at == 0)
-		info->seen_at = GetCurrentTimestamp();
+		info->seen_at = mtm_steady_time();
 }
 
 static void

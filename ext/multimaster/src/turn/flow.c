@@ -87,9 +87,9 @@ set_gate(bool closed, uint64 lag_ms)
 
 	if (!closed)
 		ConditionVariableBroadcast(&flow->opened);
-	else if (reported_at == 0 || now >= reported_at + REPORT_PERIOD_US)
+	else if (mtm_steady_time() >= reported_at + REPORT_PERIOD_US)
 	{
-		reported_at = now;
+		reported_at = mtm_steady_time();
 		ereport(LOG,
 				(errmsg("commits on this node are held back: it is %llu ms behind the cluster",
 						(unsigned long long) lag_ms),

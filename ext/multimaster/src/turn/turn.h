@@ -402,7 +402,7 @@ typedef struct MtmDoomInfo
 	uint64		index;			/* entry that needs the lock */
 	int			origin;
 	Oid			relid;
-	TimestampTz doomed_at;
+	TimestampTz doomed_at;		/* these times are by mtm_steady_time() */
 	int			signals;		/* so many times signalled */
 	TimestampTz terminated_at;	/* last SIGTERM, 0: none */
 	volatile int handler_pid;	/* victim: its SIGUSR2 handler is installed */

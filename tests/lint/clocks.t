@@ -1,0 +1,43 @@
+# Waits and periods go by mtm_steady_time(), since the time of day may be set.  A file
+# of the extension that reads the latter, or uses PostgreSQL's timeouts, which go by it, says
+# here how often, and why.
+
+use strict;
+use warnings;
+
+use FindBin;
+use Test::More;
+
+my %expected = (
+	'admin/progress.c' => [ 1, 'since a time that is shown' ],
+	'agree/members.c' => [ 1, 'stored' ],
+	'apply/clear.c' => [ 2, "another process's waitStart; a timeout for which the pulse stands in" ],
+	'commit/commit.c' => [ 2, 'the time of the commit' ],
+	'commit/trial.c' => [ 1, 'since heard_at, which the worker keeps writing anew' ],
+	'consensus/worker.c' => [ 2, 'shown; a seed' ],
+	'http/snapshot.c' => [ 1, 'shown' ],
+	'journal/clock.c' => [ 2, 'versions' ],
+	'journal/read.c' => [ 1, 'for the other node to compare' ],
+	'merge/exchange.c' => [ 4, 'shown, or compared with versions and with the other clock' ],
+	'merge/history.c' => [ 1, 'stored' ],
+	'merge/status.c' => [ 2, 'compared with versions' ],
+	'node/link_cause.c' => [ 1, 'shown' ],
+	'node_database.c' => [ 1, 'since the time of a commit' ],
+	'sequence/positions.c' => [ 1, 'a version' ],
+	'turn/contention.c' => [ 1, "a hint, compared with a transaction's start" ],
+	'turn/flow.c' => [ 1, 'shown' ],
+	'turn/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
+	'turn/turn.c' => [ 1, 'any jump wakes the WAL writer' ],
+);
+
+chdir "$FindBin::Bin/../../ext/multimaster/src" or die $!;
+my %found;
+for my $file (glob '*.[ch] */*.[ch]')
+{
+	open my $f, '<', $file or die "$file: $!";
+	my $code = do { local $/; <$f> } =~ s{/\*.*?\*/}{}gsr;
+	$found{$file}++ while $code =~ /\b(?:GetCurrentTimestamp|gettimeofday|enable_timeout\w*)\(/g;
+}
+is_deeply(\%found, { map { $_ => $expected{$_}[0] } keys %expected }, 'the time of day is read only where it is meant');
+
+done_testing();
