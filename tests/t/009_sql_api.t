@@ -77,6 +77,11 @@ is($c->session(1)->query('SELECT mtm.last_commit() IS NULL OR mtm.last_commit() 
 my $start = time;
 is($s{2}->query("SELECT mtm.wait_for($token + 1000000, '300 ms')"), 'f', 'wait_for() a token that does not come: false');
 cmp_ok(time - $start, '<', 3, 'and in time');
+for my $timeout ('400000 years', MtmCluster::postgres_version() >= 17 ? 'infinity' : ())
+{
+	like(($c->try(2, "SET statement_timeout = '200ms'; SELECT mtm.wait_for($token + 1000000, '$timeout')"))[1], qr/^57014/,
+		"a timeout of $timeout does not pass");
+}
 
 # --- settings ------------------------------------------------------------
 

@@ -92,7 +92,7 @@ for my $to (2, 3, 1)
 {
 	my $from = agreed_leader();
 	next if $from == $to;
-	is($c->query($from, "SELECT mtm.set_leader($to, '30 s')"), 't', "node $from hands over to node $to");
+	is($c->query($from, "SELECT mtm.set_leader($to, '400000 years')"), 't', "node $from hands over to node $to");
 	ok(poll_until(30, sub { join(' ', map { leader($_) } $c->nodes) eq "$to $to $to" }), 'all follow it');
 	ok(poll_until(30, sub { writers() eq "$to $to $to" }), 'and call it the writer') or diag(writers());
 }

@@ -112,6 +112,8 @@ my $later = $c->query(1, 'SELECT mtm.journal_position()');
 ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE connected AND NOT is_self") eq '2' }), 'it has read their journals');
 is($c->query(1, $followers), 0, 'but merges no row that follows the statement');
 is($c->query(2, "SELECT mtm.wait_for_node(1, $later, '2 s')"), 'f', 'and promises nothing beyond it: the others would forget it');
+like(($c->try(2, "SET statement_timeout = '200ms'; SELECT mtm.wait_for_node(1, $later, '400000 years')"))[1], qr/^57014/,
+	'however long one would wait');
 $closer->close;
 ok(poll_until(60, sub { state_on(1) eq 'done' }), 'it asks, though nobody asks it');
 is(comment_on(1), 'stored', 'then it carries the statement out, too');

@@ -58,8 +58,7 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid node: %d", target),
 				 errhint("mtm.nodes() lists the nodes.")));
-	end = mtm_steady_time() + timeout->time +
-		((int64) timeout->day + (int64) timeout->month * DAYS_PER_MONTH) * USECS_PER_DAY;
+	end = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_timeout_ms(timeout));
 	for (;;)
 	{
 		TimestampTz now = mtm_steady_time();

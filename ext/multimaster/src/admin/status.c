@@ -430,10 +430,7 @@ mtm_wait_for(PG_FUNCTION_ARGS)
 				 errhint("Use a value that mtm.last_commit() returned.")));
 	if (!PG_ARGISNULL(1))
 	{
-		Interval   *t = PG_GETARG_INTERVAL_P(1);
-
-		timeout_ms = t->time / 1000 + ((int64) t->day + (int64) t->month * DAYS_PER_MONTH) *
-			SECS_PER_DAY * 1000;
+		timeout_ms = mtm_timeout_ms(PG_GETARG_INTERVAL_P(1));
 		if (timeout_ms < 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

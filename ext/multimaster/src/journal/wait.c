@@ -92,7 +92,7 @@ wait_until(bool there, int node, merge_version position, int64 timeout_ms)
 
 		if (left <= 0)
 			break;
-		(void) ConditionVariableTimedSleep(&mtm_journal->progressed, left, PG_WAIT_EXTENSION);
+		(void) ConditionVariableTimedSleep(&mtm_journal->progressed, Min(left, 1000), PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
 	return reached;
@@ -107,12 +107,9 @@ mtm_wait_merged(int node, merge_version position, int64 timeout_ms)
 static int64
 timeout_of(FunctionCallInfo fcinfo, int arg)
 {
-	Interval   *timeout;
-
 	if (PG_ARGISNULL(arg))
 		return -1;
-	timeout = PG_GETARG_INTERVAL_P(arg);
-	return Max(0, (timeout->time + (timeout->day + timeout->month * INT64CONST(30)) * USECS_PER_DAY) / 1000);
+	return Max(0, mtm_timeout_ms(PG_GETARG_INTERVAL_P(arg)));
 }
 
 static void

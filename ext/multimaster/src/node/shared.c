@@ -108,6 +108,17 @@ mtm_shared_startup(void)
 	mtm_shared_areas_startup();
 }
 
+int64
+mtm_timeout_ms(const Interval *timeout)
+{
+	const int64 day_ms = USECS_PER_DAY / 1000;
+	const int64 century_ms = 36525 * day_ms;
+	/* in ms no interval overflows, not even the infinite ones of PostgreSQL 17 */
+	int64		ms = timeout->time / 1000 + (timeout->day + (int64) timeout->month * DAYS_PER_MONTH) * day_ms;
+
+	return Max(Min(ms, century_ms), -century_ms);
+}
+
 bool
 mtm_nap(long ms)
 {

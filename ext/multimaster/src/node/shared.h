@@ -171,6 +171,8 @@ extern void mtm_shared_startup(void);	/* shmem_startup_hook */
 extern bool mtm_nap(long ms);
 /* The same at less cost, for a sleep that mtm_wake_procno() ends soon as a rule */
 extern bool mtm_nap_lightly(long ms);
+/* A user's timeout in ms, cut down so that a deadline can be made of it */
+extern int64 mtm_timeout_ms(const Interval *timeout);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);
