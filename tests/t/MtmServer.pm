@@ -196,7 +196,8 @@ sub destroy
 {
 	my ($self) = @_;
 	return unless delete $alive{$self};
-	eval { $self->stop('immediate') } if -e "$self->{data}/postmaster.pid";
+	# not {data}, which a test may have pointed at a directory with only the configuration
+	eval { $self->stop('immediate') } if -e "$self->{dir}/data/postmaster.pid";
 	return;
 }
 
