@@ -53,10 +53,18 @@ sub new_system
 sub new_cluster
 {
 	my ($nodes) = @_;
-	my $c = MtmCluster->new(set => \@settings, nodes => $nodes);
+	my $c = MtmCluster->new(set => \@settings, nodes => max($nodes, 2));
 	$c->set_leader(1);
+	# no cluster is made with one node, but one may be left of it
+	if ($nodes == 1)
+	{
+		$c->stop(2);
+		poll_until(30, sub { $c->status_of(1) eq 'isolated' }) or die "node 2 is not missed\n";
+		my ($code, $text) = $c->command('cluster', 'force-quorum', '-d', $c->uri(1), '--yes');
+		die $text if $code != 0;
+	}
 	return new_system(cluster => $c, uri => $c->uri(1), directories => [ map { $c->data_directory($_) } 1 .. $nodes ],
-		settle => sub { $c->sync });
+		settle => sub { $c->sync(1 .. $nodes) });
 }
 
 my $server = MtmServer->new(conf => \@settings);
@@ -251,7 +259,7 @@ $three->{cluster}->destroy;
 if ($only{nodes})
 {
 	print_head('nodes, ' . CLIENTS . ' clients', @COMPARED);
-	for my $n (2, 3, 5, 7)
+	for my $n (1, 2, 3, 5, 7)
 	{
 		my $cluster = new_cluster($n);
 		print_row($n, compare($cluster, $small_inserts));
