@@ -55,12 +55,26 @@ for my $change ("SELECT setval('%s_id_seq', 10)", 'ALTER TABLE %s ALTER id SET C
 	$c->everywhere_is("SELECT count(DISTINCT id) FROM $t", 2100, sprintf "$change leaves a node in its own blocks", $t);
 }
 
-$t = table_with('bigint', 'CACHE 1');
+# Another node's setval() waits for who draws, but only for 10 ms
 my $drawer = $sessions[0];
-$drawer->query('BEGIN; ' . insert($t, 1));
-$c->query(2, "SELECT setval('${t}_id_seq', 10)");
-ok(poll_until(30, sub { $drawer->query('SELECT count(*) FROM pg_locks WHERE NOT granted') }), "another node's setval() waits for who draws");
-$drawer->query(insert($t, 99) . '; COMMIT');
+my $until_it_waits = 'DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.001); END LOOP; END $$';
+
+sub draw_while_setval_waits
+{
+	my ($then) = @_;
+	$t = table_with('bigint', 'CACHE 1');
+	$drawer->query('BEGIN; ' . insert($t, 1));
+	$drawer->send("$until_it_waits; " . insert($t, 99) . "; $then");
+	$c->query(2, "SELECT setval('${t}_id_seq', 10)");
+	my $state = $drawer->received_state;
+	$drawer->query('ROLLBACK') if $state ne '';
+	return $state;
+}
+
+is(draw_while_setval_waits('SELECT pg_sleep(60)'), '40001', "who has drawn, and goes on, gives way to another node's setval()");
+my $state;
+poll_until(120, sub { ($state = draw_while_setval_waits('COMMIT')) ne '40001' });
+is($state, '', 'which waits for one who commits at once');
 $c->sync;
 $c->query(1, insert($t, 100));
 is($c->query(1, "SELECT count(DISTINCT id) FROM $t"), 200, 'and does not set back what he has drawn since');
