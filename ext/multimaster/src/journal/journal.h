@@ -30,6 +30,8 @@
  * J3. A number that was given or promised is below the bound in pg_multimaster/clock,
  *	   and the clock begins there after a start.
  * J4. The horizon is on disk before anybody uses it.  It never goes back.
+ * J5. It moves while sessions commit.  What is said of a row that was forgotten goes by a
+ *	   horizon that was read after the row was looked up, so that it lies behind its birth.
  *
  *-------------------------------------------------------------------------
  */

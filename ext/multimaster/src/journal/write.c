@@ -166,6 +166,7 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 	struct merge_row row;
 	merge_version life;
 	merge_version replaced;
+	merge_version horizon;
 	merge_version own = numbers->next;
 
 	memcpy(&key.relid, body, sizeof(key.relid));
@@ -175,8 +176,10 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 	op = key.key == 0 ? MERGE_OP_DELETE : operation(next_kind);
 
 	mtm_versions_get(&key, mtm_am_merging, &row);
-	life = op == MERGE_OP_INSERT || key.key == 0 ? own : merge_life(&row, numbers->horizon);
-	replaced = row.known ? row.version : 0;
+	/* J5: the horizon may have moved since the entry was begun, and this row been forgotten by that */
+	horizon = mtm_horizon();
+	life = op == MERGE_OP_INSERT || key.key == 0 ? own : merge_life(&row, horizon);
+	replaced = row.known ? row.version : horizon > numbers->horizon ? horizon : 0;
 	/* TRUNCATE: the marker's version is its own number, so that it ends what came before */
 	merge_local(&row, op, key.key == 0 ? own : numbers->version, own);
 	mtm_versions_set(&key, &row);
