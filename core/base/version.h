@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.5.15"
-#define MTM_PRODUCT_VERSION	10515
+#define MTM_VERSION			"1.6.0"
+#define MTM_PRODUCT_VERSION	10600
 
 #endif							/* VERSION_H */
