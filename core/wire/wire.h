@@ -32,13 +32,18 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		5	/* of messages: the newest that this build speaks */
-#define WIRE_ENTRY_VERSION	2	/* of log entries: the same */
+#define WIRE_VERSION		6	/* of messages: the newest that this build speaks */
+#define WIRE_ENTRY_VERSION	3	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
 #define WIRE_MAX_PAYLOAD	(256 * 1024)	/* changes in one log entry */
 #define WIRE_MAX_KEYS		(1 << 18)		/* more: use coarser keys */
 #define WIRE_MAX_ENTRY		(5 * 1024 * 1024)	/* encoded, with so many keys */
+/* The codec reads larger entries than a log stores.  No larger one is proposed or appended. */
+#define WIRE_MAX_LOGGED		(1024 * 1024)
+#define WIRE_TXN_OVERHEAD	68	/* a TXN entry without its keys and changes, at most */
+#define WIRE_KEY_SIZE		9	/* a key with the entry's seen */
+#define WIRE_KEY_MAX_SIZE	17	/* a key with its own */
 
 /* The newest version of messages that a member of this release (1.2.3: 10203) speaks;
  * of a release that this build does not know: WIRE_VERSION, for it speaks that, too.
@@ -75,6 +80,7 @@ struct wire_entry
 {
 	uint8_t		kind;			/* enum wire_entry_kind */
 	uint8_t		flags;			/* WIRE_TXN_* */
+	bool		extended;		/* the changes may contain records of entry version 3 */
 	struct wire_txid txid;
 	/* attempt: a transaction whose proposal was lost is sent again; fragments
 	 * of an older attempt do not count */
@@ -254,6 +260,9 @@ struct wire_trial
 	char		detail[WIRE_TRIAL_TEXT];
 };
 
+/* STATUS has the figures for flow control from this version on; before, they read as 0 */
+#define WIRE_FLOW_SINCE		6
+
 /* What the others show of a member; counters of its server's present life */
 struct wire_figures
 {
@@ -261,6 +270,11 @@ struct wire_figures
 	uint64_t	conflicts;		/* 40001 told to its clients */
 	uint64_t	commit_us;		/* time that its commits took, in sum */
 	uint64_t	max_prepared;	/* prepared transactions that it has room for */
+	/* from WIRE_FLOW_SINCE on */
+	uint64_t	apply_index;	/* last entry that its applier has processed, visible or not */
+	uint64_t	apply_us;		/* time that its applier had worked by then, in sum */
+	uint32_t	max_log_mb;		/* its limit for the size of the log */
+	uint8_t		throttled_by;	/* member for which it throttles its writers; 0: none */
 };
 
 struct wire_status

@@ -24,6 +24,8 @@
  *	READ_REPLY				term u64, ctx u64, ok u8, index u64
  *	STATUS, HELLO			the struct's members in order
  *	STATUS, version 2		then length u8 and bytes of problem
+ *	STATUS, version 6		then apply_index u64, apply_us u64, max_log_mb u32,
+ *							throttled_by u8, which earlier versions leave out
  *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
  *	ROW_FENCE, version 5	then mode u8
@@ -47,6 +49,7 @@
 #define FIXED_BODY_MAX		112		/* all bodies without entries, data, rejects */
 #define ENTRY_HEADER_SIZE	13
 #define REJECT_SIZE			25
+#define STATUS_FLOW_SIZE	21
 
 /*
  * Consensus counts terms, indexes and rounds up from 0, so none ever gets near
@@ -63,7 +66,8 @@ static const struct
 	{10099, 1},
 	{10505, 2},
 	{10507, 3},
-	{10508, 4}
+	{10508, 4},
+	{10599, 5}
 };
 
 uint8_t
@@ -87,7 +91,7 @@ static uint8_t
 layout_version(uint8_t type, uint8_t version)
 {
 	if (type == WIRE_STATUS)
-		return version < 2 ? 1 : 2;
+		return version < 2 ? 1 : version < 6 ? 2 : 6;
 	if (type == WIRE_TRIAL)
 		return version < 2 ? 0 : 2;
 	if (type == RAFT_MSG_COMMIT_IF)
@@ -130,7 +134,7 @@ wire_msg_size(const struct wire_msg *m)
 			size += (size_t) m->u.fence.n_keys * sizeof(uint64_t);
 			break;
 		case WIRE_STATUS:
-			size += WIRE_MAX_PROBLEM;
+			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE;
 			break;
 		case WIRE_TRIAL:
 			size += 2 * WIRE_TRIAL_TEXT;
@@ -272,6 +276,14 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 		return;
 	bytes_out8(out, (uint8_t) len);
 	bytes_out_raw(out, s->problem, len);
+	if (version < WIRE_FLOW_SINCE)
+		return;
+	if (s->figures.throttled_by > RAFT_MAX_MEMBERS)
+		out->ok = false;
+	bytes_out64(out, s->figures.apply_index);
+	bytes_out64(out, s->figures.apply_us);
+	bytes_out32(out, s->figures.max_log_mb);
+	bytes_out8(out, s->figures.throttled_by);
 }
 
 static void
@@ -533,6 +545,7 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 	s->apply_lag_us = (int64_t) bytes_in64(in);
 	s->writer = bytes_in_bool(in);
 	s->early = bytes_in64(in);
+	memset(&s->figures, 0, sizeof(s->figures));
 	s->figures.commits = bytes_in64(in);
 	s->figures.conflicts = bytes_in64(in);
 	s->figures.commit_us = bytes_in64(in);
@@ -549,6 +562,14 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 	}
 	memcpy(s->problem, problem, len);
 	s->problem[len] = '\0';
+	if (version < WIRE_FLOW_SINCE)
+		return;
+	s->figures.apply_index = bytes_in64(in);
+	s->figures.apply_us = bytes_in64(in);
+	s->figures.max_log_mb = bytes_in32(in);
+	s->figures.throttled_by = bytes_in8(in);
+	if (s->figures.throttled_by > RAFT_MAX_MEMBERS)
+		in->ok = false;
 }
 
 static void

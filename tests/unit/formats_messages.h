@@ -60,7 +60,7 @@
 		.u.status = {.state = 0x11, .service = 0x12, .epoch = 0x13, .applied = 0x14, .durable_applied = 0x15,
 					 .log_first = 0x16, .log_last = 0x17, .needed_seen = 0x18, .log_bytes = 0x19,
 					 .server_version = 0x1a, .product_version = 0x1b, .apply_lag_us = 0x1c, .writer = true,
-					 .early = 0x1d, .figures = {0x1e, 0x1f, 0x20, 0x21}, .problem = "full"}},
+					 .early = 0x1d, .figures = {0x1e, 0x1f, 0x20, 0x21, 0x22, 0x23, 0x24, 3}, .problem = "full"}},
 	 "4d4d01240203000001020304050607086f000000ab63c0c8111213000000140000000000000015000000000000001600"
 	 "0000000000001700000000000000180000000000000019000000000000001a0000001b0000001c00000000000000011d"
 	 "000000000000001e000000000000001f0000000000000020000000000000002100000000000000"},
@@ -68,10 +68,19 @@
 		.u.status = {.state = 0x11, .service = 0x12, .epoch = 0x13, .applied = 0x14, .durable_applied = 0x15,
 					 .log_first = 0x16, .log_last = 0x17, .needed_seen = 0x18, .log_bytes = 0x19,
 					 .server_version = 0x1a, .product_version = 0x1b, .apply_lag_us = 0x1c, .writer = true,
-					 .early = 0x1d, .figures = {0x1e, 0x1f, 0x20, 0x21}, .problem = "full"}},
+					 .early = 0x1d, .figures = {0x1e, 0x1f, 0x20, 0x21, 0x22, 0x23, 0x24, 3}, .problem = "full"}},
 	 "4d4d022402030000010203040506070874000000580fe18f111213000000140000000000000015000000000000001600"
 	 "0000000000001700000000000000180000000000000019000000000000001a0000001b0000001c00000000000000011d"
 	 "000000000000001e000000000000001f00000000000000200000000000000021000000000000000466756c6c"},
+{"STATUS of version 6", {.version = 6, .type = WIRE_STATUS,
+		.u.status = {.state = 0x11, .service = 0x12, .epoch = 0x13, .applied = 0x14, .durable_applied = 0x15,
+					 .log_first = 0x16, .log_last = 0x17, .needed_seen = 0x18, .log_bytes = 0x19,
+					 .server_version = 0x1a, .product_version = 0x1b, .apply_lag_us = 0x1c, .writer = true,
+					 .early = 0x1d, .figures = {0x1e, 0x1f, 0x20, 0x21, 0x22, 0x23, 0x24, 3}, .problem = "full"}},
+	 "4d4d062402030000010203040506070889000000d0709d69111213000000140000000000000015000000000000001600"
+	 "0000000000001700000000000000180000000000000019000000000000001a0000001b0000001c00000000000000011d"
+	 "000000000000001e000000000000001f00000000000000200000000000000021000000000000000466756c6c22000000"
+	 "0000000023000000000000002400000003"},
 {"TRIAL of version 2", {.version = 2, .type = WIRE_TRIAL,
 		.u.trial = {.what = 5, .txid = {.origin = 2, .epoch = 0x11, .number = 0x12}, .attempt = 0x13,
 					.index = 0x14, .sqlstate = 0x15, .message = "no", .detail = "why"}},
