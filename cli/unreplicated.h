@@ -1,0 +1,39 @@
+/*-------------------------------------------------------------------------
+ *
+ * unreplicated.h
+ *		What each server has for itself: other databases, and its WAL archive.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef UNREPLICATED_H
+#define UNREPLICATED_H
+
+#include <stdio.h>
+
+#include "cluster_state.h"
+
+/* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
+#define ARCHIVE_WANTED "mtm.archive_wanted"
+
+struct unreplicated
+{
+	const char *replicated;		/* the cluster's database */
+	struct table *databases;	/* all others: node, database */
+	uint32_t	not_asked;		/* bit N: node N did not answer */
+	bool		archiver_fails; /* on some node */
+};
+
+/* Asks every connected node.  Archiving problems are added to the table of cluster_problems(). */
+extern struct unreplicated unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems);
+extern void unreplicated_print(FILE *out, const struct unreplicated *u);
+
+/* Further members of a JSON object, each preceded by a comma */
+extern void unreplicated_print_json(FILE *out, const struct unreplicated *u);
+
+/*
+ * Warns if users have created other databases on this server.  "replicated" is the
+ * cluster's database, or NULL to ask the server; "consequence" is printed as the hint.
+ */
+extern void unreplicated_warn(PGconn *conn, const char *who, const char *replicated, const char *consequence);
+
+#endif							/* UNREPLICATED_H */
