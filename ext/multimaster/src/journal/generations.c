@@ -42,6 +42,15 @@ static const char *const table_name[] = {
 	[MTM_TABLE_VERSIONS] = "row_versions"
 };
 
+static Oid
+table_oid(int generation, MtmJournalTable table)
+{
+	char		name[NAMEDATALEN];
+
+	snprintf(name, sizeof(name), "%s%d", table_name[table], generation + 1);
+	return mtm_own_table_oid(name, false);
+}
+
 Relation
 mtm_generation_open(int generation, MtmJournalTable table, LOCKMODE mode)
 {
@@ -51,10 +60,7 @@ mtm_generation_open(int generation, MtmJournalTable table, LOCKMODE mode)
 
 	if (rel == NULL)
 	{
-		char		name[NAMEDATALEN];
-
-		snprintf(name, sizeof(name), "%s%d", table_name[table], generation + 1);
-		rel = mtm_own_table_open(name, mode);
+		rel = table_open(table_oid(generation, table), mode);
 		*relid = RelationGetRelid(rel);
 	}
 	return rel;
@@ -174,11 +180,7 @@ lock_all(int generation)
 {
 	for (MtmJournalTable t = MTM_TABLE_JOURNAL; t <= MTM_TABLE_VERSIONS; t++)
 	{
-		Relation	rel = mtm_generation_open(generation, t, NoLock);
-		Oid			relid = RelationGetRelid(rel);
-
-		relation_close(rel, NoLock);
-		if (!ConditionalLockRelationOid(relid, AccessExclusiveLock))
+		if (!ConditionalLockRelationOid(table_oid(generation, t), AccessExclusiveLock))
 			return false;
 	}
 	return true;

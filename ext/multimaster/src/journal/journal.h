@@ -168,6 +168,7 @@ extern void mtm_progress_confirmed(int node, merge_version upto);
 extern merge_version mtm_statements_unsettled(Snapshot snapshot);
 
 /* A table of schema mtm */
+extern Oid	mtm_own_table_oid(const char *name, bool missing_ok);
 extern Relation mtm_own_table_open(const char *name, LOCKMODE mode);
 
 /* ---- tables (generations.c) ---- */

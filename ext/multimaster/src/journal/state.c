@@ -44,17 +44,23 @@
 
 MtmJournal *mtm_journal = NULL;
 
-Relation
-mtm_own_table_open(const char *name, LOCKMODE mode)
+Oid
+mtm_own_table_oid(const char *name, bool missing_ok)
 {
 	Oid			relid = get_relname_relid(name, get_namespace_oid(MTM_EXTENSION_SCHEMA, false));
 
-	if (!OidIsValid(relid))
+	if (!OidIsValid(relid) && !missing_ok)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),
 				 errmsg("table \"mtm.%s\" does not exist", name),
 				 errhint("Update the extension with ALTER EXTENSION multimaster UPDATE.")));
-	return table_open(relid, mode);
+	return relid;
+}
+
+Relation
+mtm_own_table_open(const char *name, LOCKMODE mode)
+{
+	return table_open(mtm_own_table_oid(name, false), mode);
 }
 
 static int64

@@ -19,6 +19,7 @@
 #include "nodes/makefuncs.h"
 #include "storage/spin.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #include "journal_private.h"
 
@@ -55,6 +56,7 @@ write_part(MtmJournalWriter *w, bool final)
 	Relation	index = mtm_only_index_open(rel, RowExclusiveLock);
 	Datum		values[JOURNAL_COLUMNS];
 	bool		nulls[JOURNAL_COLUMNS] = {false};
+	bool		needs_snapshot = OidIsValid(rel->rd_rel->reltoastrelid) && !ActiveSnapshotSet();
 	HeapTuple	tuple;
 
 	SET_VARSIZE(w->changes, VARHDRSZ + w->len);
@@ -66,7 +68,12 @@ write_part(MtmJournalWriter *w, bool final)
 	values[JOURNAL_FINAL - 1] = BoolGetDatum(final);
 	values[JOURNAL_CHANGES - 1] = PointerGetDatum(w->changes);
 	tuple = heap_form_tuple(RelationGetDescr(rel), values, nulls);
+	/* Writing to a table that has a TOAST table requires a snapshot, and there is none at commit */
+	if (needs_snapshot)
+		PushActiveSnapshot(GetLatestSnapshot());
 	heap_insert(rel, tuple, GetCurrentCommandId(true), 0, NULL);
+	if (needs_snapshot)
+		PopActiveSnapshot();
 	index_insert(index, values, nulls, &tuple->t_self, rel, UNIQUE_CHECK_YES, false, w->index_info);
 	heap_freetuple(tuple);
 	index_close(index, NoLock);
