@@ -14,6 +14,8 @@
  * L4. A large transaction is taken only when all fragments of the same attempt
  *	   precede it in this term: an entry never refers to fragments that a
  *	   change of leader cut off.
+ * L5. A proposal that the log cannot store is rejected before Raft sees it, so
+ *	   a failed append always means a failure of this member.
  *
  *-------------------------------------------------------------------------
  */
@@ -223,7 +225,7 @@ leader_take(struct order *o, uint8_t origin, uint32_t epoch, void *data, size_t 
 	}
 	reject->index = 0;
 	reject->hash = 0;
-	if (len > UINT32_MAX || !wire_entry_decode(&e, data, len) ||
+	if (len > WIRE_MAX_LOGGED || !wire_entry_decode(&e, data, len) ||
 		e.txid.origin != origin || e.txid.epoch != epoch)
 	{
 		reject->reason = WIRE_REJECT_MALFORMED;

@@ -41,13 +41,16 @@
 #define COMPRESSED_VERSION	2
 
 #define KEY_HAS_SEEN		0x80
-#define KEY_MAX_SIZE		17
 
 #define ALL_FLAGS			(WIRE_TXN_WAIT_ALL | WIRE_TXN_DDL | WIRE_TXN_LARGE | \
 							 WIRE_TXN_PREPARE | WIRE_TXN_FINISH)
 
-_Static_assert(TXN_SIZE + PLAIN_LEN_SIZE + WIRE_MAX_KEYS * KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
+_Static_assert(TXN_SIZE + PLAIN_LEN_SIZE + WIRE_MAX_KEYS * WIRE_KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
 			   "the largest entry must fit");
+_Static_assert(TXN_SIZE + PLAIN_LEN_SIZE == WIRE_TXN_OVERHEAD, "origins budget their keys by this size");
+_Static_assert(WIRE_TXN_OVERHEAD + WIRE_MAX_PAYLOAD <= WIRE_MAX_LOGGED, "an entry without keys must fit into the log");
+_Static_assert(WIRE_MAX_LOGGED <= WIRE_MAX_ENTRY && WIRE_MAX_LOGGED / WIRE_KEY_SIZE <= WIRE_MAX_KEYS,
+			   "the codec must accept every entry that fits into the log");
 
 static bool
 prefix_is_valid(const struct wire_entry *e)
@@ -85,7 +88,7 @@ decode_lengths(struct bytes_in *in, struct wire_entry *e, bool compressed)
 size_t
 wire_entry_size(const struct wire_entry *e)
 {
-	return TXN_SIZE + PLAIN_LEN_SIZE + (size_t) e->n_keys * KEY_MAX_SIZE + e->len;
+	return TXN_SIZE + PLAIN_LEN_SIZE + (size_t) e->n_keys * WIRE_KEY_MAX_SIZE + e->len;
 }
 
 static void

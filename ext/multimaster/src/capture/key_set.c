@@ -23,6 +23,9 @@
  *	   ends that.
  * K4. Where memory runs out all stays as it was: the rollback that follows works
  *	   on the same arrays.
+ * K5. The keys that are proposed fit into one log entry beside its changes.  The
+ *	   relations with the most keys become coarse until they do; if the relations'
+ *	   own keys are too many, the transaction fails before anything is proposed.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,9 +36,15 @@
 #include "../turn/turn.h"
 #include "capture.h"
 
-/* The log entry that holds the keys has a limit, see core/wire/wire.h */
+/* Row keys that are tracked while the transaction runs */
 #define MAX_KEYS			65536
 #define MAX_RELATION_KEYS	32768
+
+/* K5 */
+#define MAX_KEY_BYTES		(WIRE_MAX_LOGGED - WIRE_TXN_OVERHEAD - MTM_FRAGMENT_BYTES)
+
+StaticAssertDecl(MAX_RELATION_KEYS * WIRE_KEY_MAX_SIZE < MAX_KEY_BYTES,
+				 "the row keys of one relation must fit into a log entry");
 
 #define NO_ENTRY			PG_UINT32_MAX
 #define DDL_KEY				UINT64CONST(0x6d746d2d64646c21)
@@ -451,47 +460,103 @@ is_redundant(uint32 i)
 		is_dominated(relation_key, CERT_UPDATE, entry->seen, false);
 }
 
-unsigned
-mtm_writeset_keys(struct cert_key **keys)
+/* Upper bound of a key's encoded size */
+static inline size_t
+key_bytes(uint64 seen)
+{
+	return seen == MTM_SEEN_AT_PROPOSAL ? WIRE_KEY_SIZE : WIRE_KEY_MAX_SIZE;
+}
+
+/* Returns the number of keys that are not redundant; *bytes is their encoded size */
+static unsigned
+collect_keys(struct cert_key **keys, size_t *bytes)
 {
 	unsigned	n = 0;
 
-	mtm_lock_list_finish();
 	*keys = palloc_extended(sizeof(**keys) * Max(n_journal, 1), MCXT_ALLOC_HUGE);
-	if (context == NULL)
-		return 0;
-
-	/* Rollbacks can have brought back more than the limit (K3) */
-	for (;;)
+	*bytes = 0;
+	for (uint32 i = 0; i < n_journal; i++)
 	{
-		uint32		largest = 0;
-		uint32		rows = 0;
-		uint32	   *count = palloc0(sizeof(uint32) * Max(n_relations, 1));
+		const JournalEntry *entry = &journal[i];
 
-		n = 0;
-		for (uint32 i = 0; i < n_journal; i++)
+		if (is_redundant(i))
+			continue;
+		(*keys)[n++] = (struct cert_key)
 		{
-			JournalEntry *entry = &journal[i];
-
-			if (is_redundant(i))
-				continue;
-			(*keys)[n++] = (struct cert_key)
-			{
-				.hash = entry->hash,.seen = entry->seen,.mode = entry->mode
-			};
-			if (entry->hash != relations[entry->relation].key)
-			{
-				rows++;
-				if (++count[entry->relation] > count[largest])
-					largest = entry->relation;
-			}
-		}
-		pfree(count);
-		if (rows <= MAX_KEYS)
-			return n;
-		(void) enter(largest, relations[largest].key, CERT_UPDATE,
-					 relations[largest].lowest_seen, false);
-		relations[largest].coarse = true;
-		*keys = repalloc_huge(*keys, sizeof(**keys) * n_journal);
+			.hash = entry->hash,.seen = entry->seen,.mode = entry->mode
+		};
+		*bytes += key_bytes(entry->seen);
 	}
+	return n;
+}
+
+/* The keys of one relation, its own included */
+typedef struct KeyUsage
+{
+	uint32		relation;
+	size_t		bytes;
+	uint64		lowest_seen;
+} KeyUsage;
+
+static int
+largest_first(const void *a, const void *b)
+{
+	size_t		x = ((const KeyUsage *) a)->bytes;
+	size_t		y = ((const KeyUsage *) b)->bytes;
+
+	return (x < y) - (x > y);
+}
+
+/* K5: replace all keys of a relation by one, until the total is small enough */
+static void
+coarsen_to_fit(size_t bytes)
+{
+	KeyUsage   *usage = palloc_extended(sizeof(KeyUsage) * n_relations, MCXT_ALLOC_HUGE);
+
+	for (uint32 i = 0; i < n_relations; i++)
+		usage[i] = (KeyUsage) {.relation = i,.lowest_seen = MTM_SEEN_AT_PROPOSAL};
+	for (uint32 i = 0; i < n_journal; i++)
+	{
+		KeyUsage   *u = &usage[journal[i].relation];
+
+		if (is_redundant(i))
+			continue;
+		u->bytes += key_bytes(journal[i].seen);
+		u->lowest_seen = Min(u->lowest_seen, journal[i].seen);
+	}
+	qsort(usage, n_relations, sizeof(KeyUsage), largest_first);
+	for (uint32 i = 0; i < n_relations && bytes > MAX_KEY_BYTES; i++)
+	{
+		const KeyUsage *u = &usage[i];
+
+		if (u->bytes <= key_bytes(u->lowest_seen))
+			continue;
+		(void) enter(u->relation, relations[u->relation].key, CERT_UPDATE, u->lowest_seen, false);
+		bytes -= u->bytes - key_bytes(u->lowest_seen);
+	}
+	pfree(usage);
+}
+
+unsigned
+mtm_writeset_keys(struct cert_key **keys)
+{
+	unsigned	n;
+	size_t		bytes;
+
+	mtm_lock_list_finish();
+	n = collect_keys(keys, &bytes);
+	if (likely(bytes <= MAX_KEY_BYTES))
+		return n;
+
+	pfree(*keys);
+	coarsen_to_fit(bytes);
+	n = collect_keys(keys, &bytes);
+	if (bytes > MAX_KEY_BYTES)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("transaction uses too many relations to be replicated"),
+				 errdetail("It changed or locked %u relations, and a log entry is only sure to have room for %d.",
+						   n, MAX_KEY_BYTES / WIRE_KEY_MAX_SIZE),
+				 errhint("Split the work into several transactions.")));
+	return n;
 }

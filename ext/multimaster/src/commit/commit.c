@@ -377,16 +377,10 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	}
 	e.seen = seen;
 	len = wire_entry_encode(&e, keys, buf, buf_size);
-	if (len == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("the transaction's log entry is too large"),
-				 errdetail("It has %u keys and %u bytes of changes.", n_keys, wire_entry_plain_len(&e))));
-	if (sizeof(head) + len > mtm_ring_max_frame(mtm_turn->proposals))
-		ereport(ERROR,
-				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("the transaction's log entry is too large"),
-				 errdetail("It has %zu bytes.", len)));
+	/* mtm_writeset_keys() has left room for the changes */
+	if (len == 0 || len > WIRE_MAX_LOGGED)
+		elog(ERROR, "could not encode a log entry with %u keys and %u bytes of changes",
+			 n_keys, wire_entry_plain_len(&e));
 	mtm_truth_begin(tell_unfinished);
 	if (!mtm_txn_submit())
 		mtm_doom_raise();

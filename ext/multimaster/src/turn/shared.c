@@ -12,6 +12,11 @@
 #define PROPOSALS_BYTES		(8 * 1024 * 1024)
 #define LEAST_QUEUE			1024
 
+/* See mtm_ring_max_frame() */
+StaticAssertDecl(sizeof(MtmProposal) + WIRE_MAX_LOGGED <= PROPOSALS_BYTES / 4,
+				 "the largest proposal must fit into the queue");
+StaticAssertDecl(MTM_FRAGMENT_BYTES <= WIRE_MAX_PAYLOAD, "a fragment must fit into an entry");
+
 MtmTurn    *mtm_turn = NULL;
 
 static uint32
