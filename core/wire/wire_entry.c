@@ -15,7 +15,9 @@
  *	EPOCH		settled_below u64
  *
  * Version 2 is for those whose data is compressed: plain length u32, which is greater,
- * follows the data length.  All others are written in version 1.
+ * follows the data length.  Version 3 is for those whose changes may contain records that
+ * release 1.6 introduced.  It has the layout of version 2, with a plain length of 0 if the
+ * data is not compressed.  All others are written in version 1.
  *
  * A key is hash u64 | mode u8, with KEY_HAS_SEEN in mode when seen u64 follows,
  * which is so when it differs from the entry's.  There is one encoding for each
@@ -39,6 +41,7 @@
 
 #define PLAIN_VERSION		1
 #define COMPRESSED_VERSION	2
+#define EXTENDED_VERSION	3
 
 #define KEY_HAS_SEEN		0x80
 
@@ -56,7 +59,7 @@ static bool
 prefix_is_valid(const struct wire_entry *e)
 {
 	return e->kind >= WIRE_ENTRY_TXN && e->kind <= WIRE_ENTRY_EPOCH &&
-		(e->flags & ~ALL_FLAGS) == 0 &&
+		(e->flags & ~ALL_FLAGS) == 0 && !(e->extended && e->kind == WIRE_ENTRY_EPOCH) &&
 		e->txid.origin >= 1 && e->txid.origin <= RAFT_MAX_MEMBERS;
 }
 
@@ -68,21 +71,30 @@ lengths_are_valid(const struct wire_entry *e)
 	return e->kind != WIRE_ENTRY_EPOCH && e->len > 0 && e->len < e->plain_len && e->plain_len <= WIRE_MAX_PAYLOAD;
 }
 
+/* The oldest version that can express the entry */
+static unsigned
+version_for(const struct wire_entry *e)
+{
+	if (e->extended)
+		return EXTENDED_VERSION;
+	return e->plain_len != 0 ? COMPRESSED_VERSION : PLAIN_VERSION;
+}
+
 static void
 encode_lengths(struct bytes_out *out, const struct wire_entry *e)
 {
 	bytes_out32(out, e->len);
-	if (e->plain_len != 0)
+	if (version_for(e) != PLAIN_VERSION)
 		bytes_out32(out, e->plain_len);
 }
 
 static bool
-decode_lengths(struct bytes_in *in, struct wire_entry *e, bool compressed)
+decode_lengths(struct bytes_in *in, struct wire_entry *e, unsigned version)
 {
 	e->len = bytes_in32(in);
-	if (compressed)
+	if (version != PLAIN_VERSION)
 		e->plain_len = bytes_in32(in);
-	return in->ok && compressed == (e->plain_len != 0) && lengths_are_valid(e);
+	return in->ok && version == version_for(e) && lengths_are_valid(e);
 }
 
 size_t
@@ -133,7 +145,7 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 	bytes_out8(&out, e->kind);
 	bytes_out8(&out, e->flags);
 	bytes_out8(&out, e->txid.origin);
-	bytes_out8(&out, (e->plain_len != 0 ? COMPRESSED_VERSION : PLAIN_VERSION) - 1);
+	bytes_out8(&out, version_for(e) - 1);
 	bytes_out32(&out, e->txid.epoch);
 	bytes_out64(&out, e->txid.number);
 	bytes_out32(&out, e->attempt);
@@ -175,8 +187,9 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 	e->flags = bytes_in8(&in);
 	e->txid.origin = bytes_in8(&in);
 	version = bytes_in8(&in) + 1u;
-	if (version > (e->kind == WIRE_ENTRY_EPOCH ? PLAIN_VERSION : COMPRESSED_VERSION))
+	if (version > (e->kind == WIRE_ENTRY_EPOCH ? PLAIN_VERSION : EXTENDED_VERSION))
 		return false;
+	e->extended = (version == EXTENDED_VERSION);
 	e->txid.epoch = bytes_in32(&in);
 	e->txid.number = bytes_in64(&in);
 	e->attempt = bytes_in32(&in);
@@ -192,7 +205,7 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 			e->commit_time_us = (int64_t) bytes_in64(&in);
 			e->n_fragments = bytes_in32(&in);
 			e->n_keys = bytes_in32(&in);
-			if (!decode_lengths(&in, e, version == COMPRESSED_VERSION) || e->n_keys > WIRE_MAX_KEYS)
+			if (!decode_lengths(&in, e, version) || e->n_keys > WIRE_MAX_KEYS)
 				return false;
 			e->keys = in.p;
 			for (uint32_t i = 0; i < e->n_keys; i++)
@@ -205,7 +218,7 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 			break;
 		case WIRE_ENTRY_FRAGMENT:
 			e->fragment_no = bytes_in32(&in);
-			if (!decode_lengths(&in, e, version == COMPRESSED_VERSION))
+			if (!decode_lengths(&in, e, version))
 				return false;
 			break;
 		case WIRE_ENTRY_EPOCH:

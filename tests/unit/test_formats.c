@@ -222,9 +222,9 @@ test_compressed_entries(void **state)
 	assert_true(wire_entry_decode(&back, buf, len));
 	assert_int_equal(wire_entry_plain_len(&back), 0x108);
 
-	buf[3]++;
+	buf[3] = WIRE_ENTRY_VERSION;
 	assert_false(wire_entry_decode(&back, buf, len));
-	buf[3]--;
+	buf[3] = 1;
 	for (unsigned i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
 	{
 		bytes_put32(buf + 28, bad[i]);
@@ -232,6 +232,33 @@ test_compressed_entries(void **state)
 	}
 	e.plain_len = e.len;
 	assert_int_equal(wire_entry_encode(&e, NULL, buf, sizeof(buf)), 0);
+}
+
+/* Version 3 */
+static void
+test_extended_entries(void **state)
+{
+	struct wire_entry e = {
+		.kind = WIRE_ENTRY_FRAGMENT,.extended = true,.txid = {.origin = 3,.epoch = 4,.number = 5},
+		.attempt = 6,.fragment_no = 7,.len = 3,.data = "xyz"
+	};
+	struct wire_entry back;
+	uint8_t		buf[256];
+	size_t		len;
+
+	len = wire_entry_encode(&e, NULL, buf, sizeof(buf));
+	assert_bytes("an extended fragment", buf, len,
+				 "020003020400000005000000000000000600000007000000030000000000000078797a");
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_true(back.extended);
+	assert_int_equal(wire_entry_plain_len(&back), 3);
+
+	e.plain_len = 0x108;
+	len = wire_entry_encode(&e, NULL, buf, sizeof(buf));
+	assert_bytes("an extended, compressed fragment", buf, len,
+				 "020003020400000005000000000000000600000007000000030000000801000078797a");
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_int_equal(wire_entry_plain_len(&back), 0x108);
 }
 
 static void
@@ -342,6 +369,7 @@ main(void)
 		cmocka_unit_test(test_versions),
 		cmocka_unit_test(test_entries),
 		cmocka_unit_test(test_compressed_entries),
+		cmocka_unit_test(test_extended_entries),
 		cmocka_unit_test(test_members),
 		cmocka_unit_test(test_log_files),
 		cmocka_unit_test(test_newer_files),

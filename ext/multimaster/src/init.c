@@ -31,6 +31,7 @@
 #include "notify/notify.h"
 #include "sequence/sequence.h"
 #include "turn/turn.h"
+#include "wal/wal.h"
 
 PG_MODULE_MAGIC;
 
@@ -175,6 +176,8 @@ _PG_init(void)
 	mtm_large_object_init();
 	mtm_sequence_init();
 	mtm_notify_init();
+	mtm_wal_flush_init();
+	mtm_wal_message_init();
 	mtm_build_init();
 	mtm_ddl_init();
 	mtm_commit_init();

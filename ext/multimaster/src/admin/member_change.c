@@ -297,14 +297,15 @@ check_release_of_learner(int id)
 {
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	const MtmMemberStatus *m = &members[id];
+	const uint32 needed = mtm_objects_are_since(MTM_EXTENDED_SINCE) ? MTM_EXTENDED_SINCE : MTM_COMPRESSION_SINCE;
 
 	mtm_members_copy(members);
-	if (m->id == 0 || m->kind != RAFT_LEARNER || !mtm_objects_are_since(MTM_COMPRESSION_SINCE))
+	if (m->id == 0 || m->kind != RAFT_LEARNER || !mtm_objects_are_since(needed))
 		return true;
 	/* until then it is that of who had the number before */
 	if (!m->connected)
 		return false;
-	if (m->product_version < MTM_COMPRESSION_SINCE)
+	if (m->product_version < needed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the new member runs release %u.%u of multimaster, which cannot read this cluster's log",

@@ -59,6 +59,7 @@ read_for_change(const MtmChange *change, int *pages)
 			*pages += mtm_lookup_ahead(table, link, change);
 			return true;
 		case MTM_CHANGE_INSERT:
+		case MTM_CHANGE_MESSAGE:
 			return true;
 		case MTM_CHANGE_DDL:
 			/* without a text: settings of the rows that follow */

@@ -21,6 +21,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
@@ -37,6 +38,7 @@
 #include "../large_object/large_object.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
+#include "../wal/wal.h"
 #include "apply_private.h"
 #include "early_private.h"
 
@@ -74,6 +76,7 @@ typedef struct Batch
 	TimestampTz commit_time;	/* of the last transaction */
 	MtmChangeReader *reader;	/* of all its entries; NULL: no local transaction was started */
 	MtmTwoPhase two_phase;		/* how it ends, if not with COMMIT */
+	bool		own;			/* clients of this node wrote it; see changes_origin() */
 } Batch;
 
 typedef enum Failure
@@ -190,6 +193,11 @@ mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *tw
 		case MTM_CHANGE_LARGE_OBJECT:
 			mtm_large_object_apply(change);
 			break;
+		case MTM_CHANGE_MESSAGE:
+			/* keep its place among the rows in the WAL */
+			mtm_rows_see_own_changes();
+			mtm_wal_message_apply(change);
+			break;
 		case MTM_CHANGE_PREPARE:
 		case MTM_CHANGE_FINISH:
 			mtm_two_phase_change(change, context, two_phase);
@@ -240,6 +248,7 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	CommandCounterIncrement();
 
 	batch->transactions++;
+	batch->own = (entry->txid.origin == mtm_my_id());
 	batch->bytes += wire_entry_plain_len(entry);
 	batch->commit_time = entry->commit_time_us;
 	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
@@ -261,7 +270,7 @@ mtm_apply_transaction(XactEvent event)
 }
 
 void
-mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_phase)
+mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_phase, bool own)
 {
 	if (two_phase->kind == MTM_CHANGE_PREPARE)
 	{
@@ -271,7 +280,8 @@ mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_p
 	}
 	/* A2 */
 	HOLD_INTERRUPTS();
-	mtm_turn_begin_commit(index, commit_time, InvalidTransactionId);
+	mtm_turn_begin_commit(index, commit_time,
+						  own && two_phase->kind == 0 ? GetTopTransactionIdIfAny() : InvalidTransactionId);
 	commit_upto = index;
 	if (two_phase->kind == MTM_CHANGE_PREPARE)
 		mtm_two_phase_apply_prepare(two_phase);
@@ -322,6 +332,16 @@ mtm_batch_is_full(uint64 transactions, uint64 bytes)
 }
 
 /*
+ * Logical decoding tells this node's own transactions from others by the commit record
+ * (node/position.c, P2), so the two kinds cannot share one.
+ */
+static bool
+changes_origin(const Batch *batch, const struct wire_entry *entry)
+{
+	return XLogLogicalInfoActive() && batch->own != (entry->txid.origin == mtm_my_id());
+}
+
+/*
  * Apply entries from from on, at most max_entries transactions, in one local
  * transaction, and make them visible.
  */
@@ -347,7 +367,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
-			 mtm_lease_clock_ms() >= batch->until_ms))
+			 changes_origin(batch, &entry) || mtm_lease_clock_ms() >= batch->until_ms))
 			break;
 		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
 		if (index > noted_upto)
@@ -375,7 +395,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 	if (batch->reader != NULL)
 	{
 		mtm_tables_close_all();
-		mtm_apply_commit(batch->last, batch->commit_time, &batch->two_phase);
+		mtm_apply_commit(batch->last, batch->commit_time, &batch->two_phase, batch->own);
 		mtm_count_applied(batch->transactions, batch->rows);
 		pgstat_report_stat(false);
 	}

@@ -40,9 +40,9 @@ extern MtmTrialOutcome mtm_apply_trial_failed(const ErrorData *error, bool distu
 /* Is the present batch to end early, after so many transactions with so many bytes of changes? */
 extern bool mtm_batch_is_full(uint64 transactions, uint64 bytes);
 /* End the local transaction (as two_phase says) as the one that makes everything
- * up to index visible.  It is the caller's turn. */
+ * up to index visible.  It is the caller's turn.  own: clients of this node wrote it. */
 extern void mtm_apply_commit(uint64 index, TimestampTz commit_time,
-							 const MtmTwoPhase *two_phase);
+							 const MtmTwoPhase *two_phase, bool own);
 /* After an error, before the local transaction is aborted */
 extern void mtm_apply_forget(void);
 

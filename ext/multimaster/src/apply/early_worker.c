@@ -257,6 +257,7 @@ may_come_early(const MtmChange *change)
 		case MTM_CHANGE_DELETE:
 		case MTM_CHANGE_LOCK:
 		case MTM_CHANGE_RELATION:
+		case MTM_CHANGE_MESSAGE:
 		case MTM_CHANGE_PREPARE:
 			return true;
 		case MTM_CHANGE_DDL:
@@ -320,7 +321,8 @@ apply_transaction(void)
 	if (mtm_txn_doomed())
 		mtm_early_give_up("it stood in the way of an earlier transaction");
 	in_commit = (two_phase.kind == 0);
-	mtm_apply_commit(stream.index, stream.entry->commit_time_us, &two_phase);
+	mtm_apply_commit(stream.index, stream.entry->commit_time_us, &two_phase,
+					 my_slot->txid.origin == mtm_my_id());
 	mtm_count_applied(1, rows);
 	pgstat_report_stat(true);
 }

@@ -514,6 +514,12 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 TM_Result
 mtm_row_delete(MtmTable *table, ItemPointer tid)
 {
+	return mtm_row_delete_ext(table, tid, false);
+}
+
+TM_Result
+mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved)
+{
 	TriggerDesc *triggers = table->relinfo->ri_TrigDesc;
 	TM_FailureData failure;
 	TM_Result	result;
@@ -521,7 +527,7 @@ mtm_row_delete(MtmTable *table, ItemPointer tid)
 	if (triggers && triggers->trig_delete_before_row && !before_delete(table, tid))
 		return TM_Ok;
 	result = table_tuple_delete(table->rel, tid, GetCurrentCommandId(true),
-								GetActiveSnapshot(), InvalidSnapshot, true, &failure, false);
+								GetActiveSnapshot(), InvalidSnapshot, true, &failure, moved);
 	if (result != TM_Ok)
 		return result;
 	own_changes = true;
@@ -553,7 +559,7 @@ apply_delete(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	if (!mtm_lookup(table, link, change))
 		missing_row(table, link, change);
 	tid = table->old_slot->tts_tid;
-	result = mtm_row_delete(table, &tid);
+	result = mtm_row_delete_ext(table, &tid, change->moved);
 	if (result != TM_Ok)
 		unexpected_result(result);
 }

@@ -83,5 +83,7 @@ extern TupleTableSlot *mtm_row_new(MtmTable *table, MtmTableLink *link, const Mt
 extern void mtm_row_insert(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot);
 extern TM_Result mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableSlot *slot);
 extern TM_Result mtm_row_delete(MtmTable *table, ItemPointer tid);
+/* moved: a concurrent statement that wants to change the row gets a serialization failure */
+extern TM_Result mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved);
 
 #endif							/* MTM_APPLY_ROWS_H */

@@ -276,6 +276,9 @@ extern void mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTable
 extern void mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 							  TupleTableSlot *row, TupleTableSlot *stored, bool send_old);
 extern void mtm_encode_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
+/* These two need mtm_writeset_extend() */
+extern void mtm_encode_moved(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
+extern void mtm_encode_message(StringInfo out, const char *prefix, const char *content, size_t len);
 /* The values by which a row is found, for mtm_encode_lock() */
 extern void mtm_encode_identity(StringInfo out, const MtmRelation *rel, TupleTableSlot *row);
 extern void mtm_encode_lock(StringInfo out, const MtmRelation *rel, LockTupleMode mode,
@@ -354,6 +357,8 @@ extern void mtm_writeset_note_ddl(void);
 /* Another node might be unable to do what is appended next: it is to be asked first */
 extern void mtm_writeset_note_trial(void);
 extern void mtm_writeset_note_local(void);
+/* Announce an extended record (wire_bytes.h).  Returns false if the cluster is not upgraded yet. */
+extern bool mtm_writeset_extend(void);
 /* Take back what was appended after the mark, if it is the last thing */
 extern bool mtm_writeset_take_back(uint64 mark, uint64 end);
 

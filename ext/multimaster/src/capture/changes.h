@@ -24,6 +24,9 @@
 /* Each record begins with its length, u32, and its kind */
 #define MTM_RECORD_HEADER	5
 
+/* The release that introduced the extended records, see wire_bytes.h */
+#define MTM_EXTENDED_SINCE	10600
+
 typedef enum MtmChangeKind
 {
 	MTM_CHANGE_RELATION = 'R',	/* never returned by the reader */
@@ -34,6 +37,7 @@ typedef enum MtmChangeKind
 	MTM_CHANGE_TRUNCATE = 'T',
 	MTM_CHANGE_DDL = 'Q',
 	MTM_CHANGE_LARGE_OBJECT = 'O',
+	MTM_CHANGE_MESSAGE = 'M',	/* transactional logical decoding message */
 	MTM_CHANGE_PREPARE = 'P',	/* the last one of its transaction */
 	MTM_CHANGE_FINISH = 'F',	/* the only one of its transaction */
 	MTM_CHANGE_VERSION = 'V'	/* never returned: what the next one says about the row
@@ -107,6 +111,8 @@ typedef struct MtmChange
 	 * LockTupleKeyShare only in what is prepared) in which the applier must get
 	 * the row's lock */
 	int			lock_mode;
+	/* DELETE: it is half of an UPDATE, and the row lives on elsewhere */
+	bool		moved;
 
 	/* TRUNCATE */
 	int			n_truncate;
@@ -128,6 +134,10 @@ typedef struct MtmChange
 	Oid			object;
 	uint64		object_offset;	/* WRITE; TRUNCATE: the new length */
 	MtmChangeValue object_data; /* WRITE */
+
+	/* MESSAGE */
+	const char *prefix;
+	MtmChangeValue message;
 
 	/* PREPARE and FINISH */
 	const char *gid;

@@ -164,6 +164,15 @@ get_string(Body *body)
 }
 
 static void
+get_rest(Body *body, MtmChangeValue *value)
+{
+	value->kind = MTM_VALUE_BINARY;
+	value->data = body->p;
+	value->len = body->end - body->p;
+	body->p = body->end;
+}
+
+static void
 get_values(Body *body, MtmChangeValue *values, int n)
 {
 	for (int i = 0; i < n; i++)
@@ -430,10 +439,7 @@ read_large_object(Body *body, MtmChange *change)
 	change->role = get_string(body);
 	change->object_offset = (uint64) get_number(body) << 32;
 	change->object_offset |= get_number(body);
-	change->object_data.kind = MTM_VALUE_BINARY;
-	change->object_data.data = body->p;
-	change->object_data.len = body->end - body->p;
-	body->p = body->end;
+	get_rest(body, &change->object_data);
 }
 
 bool
@@ -490,6 +496,7 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				change->has_old = true;
 				get_values(&body, reader->old_values, change->rel->natts);
 				change->old_values = reader->old_values;
+				change->moved = body.p < body.end && get_flag(&body);
 				break;
 			case MTM_CHANGE_LOCK:
 				change->rel = get_relation(reader, &body);
@@ -508,6 +515,10 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				break;
 			case MTM_CHANGE_LARGE_OBJECT:
 				read_large_object(&body, change);
+				break;
+			case MTM_CHANGE_MESSAGE:
+				change->prefix = get_string(&body);
+				get_rest(&body, &change->message);
 				break;
 			case MTM_CHANGE_PREPARE:
 				read_prepare(reader, &body, change);

@@ -369,6 +369,28 @@ mtm_encode_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old)
 }
 
 void
+mtm_encode_moved(StringInfo out, const MtmRelation *rel, TupleTableSlot *old)
+{
+	int			start = out->len;
+
+	Assert(mtm_writeset_is_extended());
+	mtm_encode_delete(out, rel, old);
+	appendStringInfoCharMacro(out, 1);
+	end_record(out, start);
+}
+
+void
+mtm_encode_message(StringInfo out, const char *prefix, const char *content, size_t len)
+{
+	int			start = begin_record(out, MTM_CHANGE_MESSAGE);
+
+	Assert(mtm_writeset_is_extended());
+	put_string(out, prefix);
+	appendBinaryStringInfo(out, content, len);
+	end_record(out, start);
+}
+
+void
 mtm_encode_identity(StringInfo out, const MtmRelation *rel, TupleTableSlot *row)
 {
 	put_old_row(out, rel, row);

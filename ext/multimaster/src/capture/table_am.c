@@ -298,6 +298,19 @@ wrapped_tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint
 		record_inserts(relation, rel, &slot, 1);
 }
 
+/*
+ * An UPDATE that is replicated as a DELETE and an INSERT must say so.  A concurrent statement
+ * on another node would otherwise take the row for deleted, and skip it without an error.
+ */
+static void
+record_delete(StringInfo change, const MtmRelation *rel, TupleTableSlot *old, bool moved)
+{
+	if (moved && mtm_writeset_extend())
+		mtm_encode_moved(change, rel, old);
+	else
+		mtm_encode_delete(change, rel, old);
+}
+
 static TM_Result
 wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapshot,
 					 Snapshot crosscheck, bool wait, TM_FailureData *tmfd, bool changingPart)
@@ -330,7 +343,7 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 		}
 		else
 			mtm_keys_delete(rel, old);
-		mtm_encode_delete(&change, rel, old);
+		record_delete(&change, rel, old, changingPart);
 		mtm_writeset_append(&change);
 		ExecDropSingleTupleTableSlot(old);
 		end_record(context, old_context, settings);
@@ -369,7 +382,7 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 	{
 		record_row(change, rel, old, "update");
 		mtm_on_delete(relation, old);
-		mtm_encode_delete(change, rel, old);
+		record_delete(change, rel, old, true);
 		record_row(change, rel, slot, "update");
 		mtm_encode_insert(change, rel, slot, stored);
 	}

@@ -11,13 +11,17 @@
  *				per column: name, key u8
  *	 'I'		relation, new values
  *	 'U'		relation, has_old u8, [old values,] new values
- *	 'D'		relation, old values
+ *	 'D'		relation, old values [, moved u8]
  *	 'L'		relation, LockTupleMode u8, old values
  *	 'T'		restart_seqs u8, count, relations
  *	 'Q'		query, search_path, role, settings, per setting: name, value
  *	 'V'		in a journal: 4 bytes of 0, life i64, replaced i64, before the row's change
  *	 'O'		MtmLargeObjectOp u8, OID, owner, offset (high, low 32 bits), data
+ *	 'M'		prefix, content
  *	 value		MtmValueKind u8; BINARY and TEXT: length, bytes
+ *
+ * 'M', and 'D' with its last byte, are the extended records.  They need version 3 of
+ * log entries or of journal entries.
  *
  *-------------------------------------------------------------------------
  */

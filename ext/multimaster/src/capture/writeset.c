@@ -68,6 +68,7 @@ static uint64 read_at = 0;
 
 static bool begun = false;
 static bool wrote_local = false;
+static bool extended = false;
 static uint64 first_ddl = NONE; /* place in the stream */
 static uint64 first_trial = NONE;	/* the same; mtm_writeset_note_trial() */
 static uint64 path_at = NONE;	/* place in the stream of the last search_path */
@@ -114,6 +115,19 @@ void
 mtm_writeset_note_local(void)
 {
 	wrote_local = true;
+}
+
+bool
+mtm_writeset_extend(void)
+{
+	extended = mtm_objects_stay_since(MTM_EXTENDED_SINCE);
+	return extended;
+}
+
+bool
+mtm_writeset_is_extended(void)
+{
+	return extended;
 }
 
 uint32
@@ -479,6 +493,7 @@ mtm_writeset_reset(void)
 	read_at = 0;
 	begun = false;
 	wrote_local = false;
+	extended = false;
 	first_ddl = NONE;
 	first_trial = NONE;
 	path_at = NONE;

@@ -31,6 +31,8 @@ extern bool mtm_writeset_has_ddl(void);
 extern bool mtm_writeset_needs_trial(void);
 /* Wrote permanent data that is not replicated: its WAL must be flushed */
 extern bool mtm_writeset_wrote_local(void);
+/* May it contain extended records (wire_bytes.h)? */
+extern bool mtm_writeset_is_extended(void);
 extern uint64 mtm_writeset_size(void);	/* bytes of changes */
 /* Asynchronous cluster: rows that were changed */
 extern uint32 mtm_writeset_rows(void);

@@ -53,6 +53,7 @@
 #include "../notify/notify.h"
 #include "../sequence/sequence.h"
 #include "../turn/turn.h"
+#include "../wal/wal.h"
 #include "commit.h"
 #include "commit_private.h"
 
@@ -72,9 +73,9 @@ static struct
 {
 	bool		pending;
 	bool		prepared;		/* PREPARE TRANSACTION */
-	bool		flush;			/* local data was written: flush our WAL */
+	bool		flush;			/* something depends on the local WAL */
 	bool		wait_all;
-	int			syncrep_level;	/* session's synchronous_commit */
+	bool		wait_standbys;	/* synchronous ones */
 	uint64		index;
 	XLogRecPtr	lsn;			/* end of the record that made it visible */
 }			after_commit;
@@ -342,6 +343,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 		return false;
 
 	e.kind = WIRE_ENTRY_TXN;
+	e.extended = mtm_writeset_is_extended();
 	if (e.n_fragments > 0)
 		e.flags |= WIRE_TXN_LARGE;
 	if (mtm_writeset_has_ddl())
@@ -556,9 +558,9 @@ mtm_commit_order(void)
 	index = mtm_my_slot()->index;
 	after_commit.index = index;
 	after_commit.prepared = false;
-	after_commit.flush = mtm_writeset_wrote_local();
+	after_commit.wait_standbys = mtm_wal_waits_for_standbys();
+	after_commit.flush = mtm_writeset_wrote_local() || mtm_wal_commit_needs_flush();
 	after_commit.wait_all = (mtm_commit_wait == MTM_COMMIT_WAIT_ALL);
-	after_commit.syncrep_level = synchronous_commit;
 	mtm_turn_begin_commit(index, now, mtm_two_phase_flags() == 0 ?
 						  GetTopTransactionIdIfAny() : InvalidTransactionId);
 	MemoryContextSwitchTo(old);
@@ -646,9 +648,7 @@ mtm_commit_done(XLogRecPtr lsn)
 	mtm_truth_end();
 	last_commit_index = after_commit.index;
 	after_commit.lsn = lsn;
-	after_commit.pending = after_commit.flush || after_commit.wait_all ||
-		(after_commit.syncrep_level > SYNCHRONOUS_COMMIT_LOCAL_FLUSH &&
-		 SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
+	after_commit.pending = after_commit.flush || after_commit.wait_all;
 	/* the client is to hear of the commit */
 	mtm_forget_transaction_timeout();
 	/* else it ends those waits first */
@@ -737,9 +737,10 @@ static void
 wait_after_commit(void *arg)
 {
 	after_commit.pending = false;
+	Assert(after_commit.flush || !after_commit.wait_standbys);
 	if (after_commit.flush)
 		XLogFlush(after_commit.lsn);
-	if (after_commit.syncrep_level > SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
+	if (after_commit.wait_standbys)
 		SyncRepWaitForLSN(after_commit.lsn, true);
 	if (after_commit.wait_all)
 		wait_applied_everywhere(after_commit.index);

@@ -10,8 +10,9 @@
  *	   applier carry it.  In the memory of a running server it is always exact, and
  *	   so it is after a clean shutdown.
  * P2. With wal_level = logical there may be subscribers that ask for changes without
- *	   an origin.  These are to get what this node's own clients write.  Such a commit
- *	   record has no origin.  Before it, under the same transaction id, stands a note:
+ *	   an origin.  These are to get what this node's own clients write, also when
+ *	   the applier commits it after a crash or a cancel.  Such a commit record
+ *	   has no origin.  Before it, under the same transaction id, stands a note:
  *	   the index and that id, as the progress of another origin.  The entry is applied
  *	   if the transaction has committed.
  * P3. There are two notes, written in turns, so that the one of the last commit stays
@@ -40,6 +41,7 @@
 #include "access/xloginsert.h"
 #include "catalog/indexing.h"
 #include "catalog/pg_replication_origin.h"
+#include "storage/proc.h"
 #include "storage/procarray.h"
 #include "utils/builtins.h"
 #include "utils/rel.h"
@@ -253,22 +255,38 @@ bool
 mtm_position_note(uint64 index, TransactionId xid)
 {
 	xl_replorigin_set record = {0};
-	XLogRecPtr	lsn;
 
 	if (!position->has_notes || !TransactionIdIsValid(xid))
 		return false;
 	record.node_id = notes[1 - position->last].origin;	/* P3 */
 	record.remote_lsn = (XLogRecPtr) (index << 32 | xid);
 	record.force = true;
-	XLogBeginInsert();
-	XLogRegisterData((char *) &record, sizeof(record));
-	lsn = XLogInsert(RM_REPLORIGIN_ID, XLOG_REPLORIGIN_SET);
 
 	/*
-	 * A checkpoint flushes the WAL up to lsn before it saves the note.  Else
-	 * recovery could find a note whose transaction id is given out once more.
+	 * A checkpoint whose redo pointer is past the record must save the note, so it
+	 * has to wait until the note is in memory too.
 	 */
-	replorigin_advance(record.node_id, record.remote_lsn, lsn, true, false);
+	Assert((MyProc->delayChkptFlags & DELAY_CHKPT_START) == 0);
+	MyProc->delayChkptFlags |= DELAY_CHKPT_START;
+	PG_TRY();
+	{
+		XLogRecPtr	lsn;
+
+		XLogBeginInsert();
+		XLogRegisterData((char *) &record, sizeof(record));
+		lsn = XLogInsert(RM_REPLORIGIN_ID, XLOG_REPLORIGIN_SET);
+
+		/*
+		 * A checkpoint flushes the WAL up to lsn before it saves the note.  Else
+		 * recovery could find a note whose transaction id is given out once more.
+		 */
+		replorigin_advance(record.node_id, record.remote_lsn, lsn, true, false);
+	}
+	PG_FINALLY();
+	{
+		MyProc->delayChkptFlags &= ~DELAY_CHKPT_START;
+	}
+	PG_END_TRY();
 	return true;
 }
 

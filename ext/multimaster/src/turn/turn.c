@@ -335,6 +335,9 @@ mtm_turn_end_commit(uint64 index)
 	/* whoever goes on by itself needs no wake-up */
 	if (wake != MTM_NO_PROC && wake != mtm_my_procno)
 		mtm_wake_procno(wake);
+
+	/* A waiter registers and then reads applied.  Releasing a spinlock does not order later loads. */
+	pg_memory_barrier();
 	if (pg_atomic_read_u32(&s->applied_waiters) > 0)
 		ConditionVariableBroadcast(&s->applied_cv);
 	if (pg_atomic_read_u64(&s->wait_all_upto) >= index)
