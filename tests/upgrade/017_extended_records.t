@@ -1,0 +1,50 @@
+# Moved rows and logical messages need version 3 of log entries, which release 1.5 cannot read.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin, "$FindBin::Bin/../t";
+use MtmCluster;
+use MtmRelease qw(why_not);
+use Test::More;
+
+plan skip_all => why_not() if why_not();
+
+my $old = MtmRelease->of('1.5');
+my $new = MtmRelease->present;
+my $c = $old->cluster(referee => 1);
+
+sub upgrade
+{
+	my (@members) = @_;
+	for my $member (@members)
+	{
+		$c->stop($member);
+		$new->start($c, $member);
+		$c->wait_online(60, 1, 2, 'referee') or die "timed out waiting for $member\n";
+	}
+	return;
+}
+
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2);
+	CREATE TABLE rest PARTITION OF t DEFAULT; INSERT INTO t VALUES (1)');
+my $work = "UPDATE t SET id = id + 1; SELECT pg_logical_emit_message(true, 'outbox', '<message>')";
+
+upgrade(1);
+$c->query(1, $work);
+$c->everywhere_is('TABLE t', 2, 'a node of 1.5 applies a moved row');
+is($c->count_in_entries(2, '<message>'), 0, 'and gets no message');
+
+upgrade(2, 'referee');
+$c->query(1, 'ALTER EXTENSION multimaster UPDATE');
+$c->query(1, $work);
+$c->everywhere_is('TABLE t', 3, 'the row moves after the update');
+is($c->count_in_entries(2, '<message>'), 1, 'and the message is replicated');
+
+$c->query(1, 'SELECT mtm.drop_referee()');
+$c->stop('referee');
+$old->start($c, 'referee');
+like(($c->try(1, 'SELECT mtm.add_referee()'))[1], qr/runs release 1\.5 of multimaster, which cannot read/, 'a new member of 1.5 is refused');
+
+done_testing();
