@@ -441,7 +441,6 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	TableScanDesc heap_scan = NULL;
 	ItemPointerData best_tid;
 	int			best = 0;
-	bool		found = false;
 	uint64		pages;
 
 	old = MemoryContextSwitchTo(mtm_change_context);
@@ -475,27 +474,26 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		match = compare_whole_row(&row, slot);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(temp);
-		if (match == BEST_ROW)
-		{
-			found = true;
-			break;
-		}
 		if (match > best)
 		{
 			best_tid = slot->tts_tid;
 			best = match;
 		}
+		if (match == BEST_ROW)
+			break;
 		CHECK_FOR_INTERRUPTS();
 	}
-	if (!found && best > 0)
-		found = table_tuple_fetch_row_version(table->rel, &best_tid, GetActiveSnapshot(), slot);
 	/* rows that the scan passed over, being dead, cost as much as those it returned */
 	pages = pages_read() - pages;
 	table->lookup_cost += heap_scan ? pages * ROWS_PER_BLOCK : pages;
+
+	/* A sequential scan leaves the slot pointing into the scan descriptor, so fetch the row again. */
+	ExecClearTuple(slot);
 	if (heap_scan)
 		table_endscan(heap_scan);
 	MemoryContextDelete(temp);
-	return found;
+	return best > 0 &&
+		table_tuple_fetch_row_version(table->rel, &best_tid, GetActiveSnapshot(), slot);
 }
 
 /* ---- */
