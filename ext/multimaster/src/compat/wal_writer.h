@@ -7,10 +7,13 @@
  * page is full: a change of process or two for every transaction.  Version 17
  * wakes it when wal_writer_flush_after has come together, and so does this.
  *
- * PostgreSQL finds the process to wake in ProcGlobal.  While that says that there
- * is none, others' asynchronous commits do not wake it, either: they are flushed
+ * PostgreSQL finds the process to wake in ProcGlobal.  While that points to a dummy
+ * latch, others' asynchronous commits do not wake it, either: they are flushed
  * when it looks by itself, after wal_writer_delay, as it does for a while after
  * each wake-up that gave it something to do.
+ *
+ * The pointer must never go back to NULL: XLogSetAsyncXactLSN() tests it and then
+ * uses it without a lock, and the compiler may load it twice.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +31,7 @@ typedef struct MtmWalWriterWoken
 {
 	TimestampTz at;
 	XLogRecPtr	lsn;
+	Latch		dummy;			/* zeroed and never owned: setting it wakes nobody */
 } MtmWalWriterWoken;
 
 #if PG_VERSION_NUM < 170000
@@ -51,7 +55,8 @@ mtm_wal_writer_hide(MtmWalWriterWoken *woken, TimestampTz now)
 		return NULL;
 	}
 	hidden = ProcGlobal->walwriterLatch;
-	ProcGlobal->walwriterLatch = NULL;
+	if (hidden != NULL)
+		ProcGlobal->walwriterLatch = &woken->dummy;
 	return hidden;
 }
 
@@ -59,7 +64,7 @@ static inline void
 mtm_wal_writer_show(Latch *hidden)
 {
 	/* a new one may have come meanwhile */
-	if (hidden != NULL && ProcGlobal->walwriterLatch == NULL)
+	if (hidden != NULL && ProcGlobal->walwriterLatch->owner_pid == 0)
 		ProcGlobal->walwriterLatch = hidden;
 }
 

@@ -178,7 +178,11 @@ mtm_wake_worker(void)
 {
 	uint32		found = WORKER_ASLEEP;
 
-	/* N4: with a barrier, also if it fails */
+	/*
+	 * N4: the caller's work must be visible before we read the state.  On ARM
+	 * a compare-and-exchange that fails does not order earlier stores.
+	 */
+	pg_memory_barrier();
 	if (pg_atomic_compare_exchange_u32(&mtm_shared->worker_sleep, &found, WORKER_RUNG) ?
 		eventfd_write(bell, 1) != 0 : found == WORKER_AWAKE)
 		mtm_wake_procno(mtm_shared->worker_procno);
@@ -193,8 +197,9 @@ mtm_worker_add_bell(WaitEventSet *set)
 void
 mtm_worker_is_awake(void)
 {
-	/* N4: with a barrier */
-	(void) pg_atomic_exchange_u32(&mtm_shared->worker_sleep, WORKER_AWAKE);
+	/* N4: pairs with the barrier in mtm_wake_worker() */
+	pg_atomic_write_u32(&mtm_shared->worker_sleep, WORKER_AWAKE);
+	pg_memory_barrier();
 }
 
 int
