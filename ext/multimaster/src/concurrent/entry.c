@@ -164,8 +164,12 @@ parse(const char *definition, Oid *relid)
 	IndexStmt  *stmt = castNode(IndexStmt, linitial_node(RawStmt, raws)->stmt);
 
 	mtm_adapt_index_statement((Node *) stmt);
-	/* weaker than PostgreSQL's: nothing else here changes definitions */
-	*relid = mtm_named_relation(stmt->relation, RowExclusiveLock, false);
+
+	/*
+	 * index_create() sets relhasindex in place.  With a weaker lock, a VACUUM
+	 * that began when the table had no index could reset it afterwards.
+	 */
+	*relid = mtm_named_relation(stmt->relation, ShareUpdateExclusiveLock, false);
 	return transformIndexStmt(*relid, stmt, definition);
 }
 

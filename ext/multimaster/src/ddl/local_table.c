@@ -188,7 +188,8 @@ mtm_local_list_after(List *tables)
 	CommandCounterIncrement();
 	foreach(lc, tables)
 	{
-		Relation	rel = try_relation_open(((Listed *) lfirst(lc))->relid, NoLock);
+		/* ALTER SCHEMA ... RENAME has not locked the tables in the schema */
+		Relation	rel = try_relation_open(((Listed *) lfirst(lc))->relid, AccessShareLock);
 
 		if (rel == NULL)
 			continue;

@@ -75,11 +75,13 @@ mtm_node_session_begin(const Port *port)
 	role = get_role_oid(port->user_name, true);
 	if (!OidIsValid(role) || (!superuser_arg(role) && !has_rolreplication(role)))
 		return;
+	/* SetConfigOption() would ask for the current user, which is not set during authentication. */
 	for (int i = 0; i < lengthof(settings); i++)
 	{
 		if ((settings[i].all || is_node(port)) &&
 			GetConfigOption(settings[i].name, true, false) != NULL) /* else not in this version */
-			SetConfigOption(settings[i].name, settings[i].value, PGC_SU_BACKEND, PGC_S_CLIENT);
+			(void) set_config_option_ext(settings[i].name, settings[i].value, PGC_SU_BACKEND, PGC_S_CLIENT,
+										 role, GUC_ACTION_SET, true, 0, false);
 	}
 }
 

@@ -49,6 +49,7 @@
 #include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../compat/locks.h"
 #include "sequence_private.h"
 
 typedef struct Touched
@@ -311,16 +312,40 @@ setval_statement(const char *nspname, const char *relname, int64 next)
 					quote_literal_cstr(quote_qualified_identifier(nspname, relname)), next);
 }
 
+/*
+ * Opens the relation if this transaction gave it its file; otherwise returns NULL.
+ *
+ * In that case we hold a lock on it.  Others, such as the sequences of an altered
+ * schema, may be unlocked and must not be opened.  Locking them here would make
+ * COMMIT wait, and could exhaust the lock table.
+ */
+static Relation
+open_if_own(Oid relid)
+{
+	LOCKTAG		tag;
+	bool		locked = false;
+	Relation	rel;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	for (LOCKMODE mode = AccessExclusiveLock; mode > NoLock && !locked; mode--)
+		locked = mtm_lock_held_by_me(&tag, mode);
+	rel = locked ? try_relation_open(relid, NoLock) : NULL;
+	if (rel == NULL || mtm_sequence_is_own(rel))
+		return rel;
+	relation_close(rel, NoLock);
+	return NULL;
+}
+
 /* Of this transaction, while the sequence is older */
 static bool
 has_new_file(Oid relid)
 {
-	Relation	rel = try_relation_open(relid, NoLock);
+	Relation	rel = open_if_own(relid);
 	bool		result;
 
 	if (rel == NULL)
 		return false;
-	result = mtm_sequence_is_own(rel) && rel->rd_createSubid == InvalidSubTransactionId;
+	result = rel->rd_createSubid == InvalidSubTransactionId;
 	relation_close(rel, NoLock);
 	return result;
 }
@@ -371,8 +396,6 @@ follow_persistence(Oid relid)
 	char	   *nspname;
 	char	   *relname;
 
-	/* a statement that had nothing to do has not locked it */
-	LockRelationOid(relid, AccessShareLock);
 	if (!has_new_file(relid))
 		return;
 	touch(relid, true);
@@ -486,12 +509,11 @@ mtm_sequence_pre_commit(void)
 	foreach(lc, touched)
 	{
 		Touched    *t = lfirst(lc);
-		Relation	rel = try_relation_open(t->relid, NoLock);
-		bool		same = t->nspname != NULL && rel != NULL && !mtm_sequence_is_own(rel) &&
-			!is_renamed(t);
+		Relation	own = open_if_own(t->relid);
+		bool		same = t->nspname != NULL && own == NULL && !is_renamed(t);
 
-		if (rel != NULL)
-			relation_close(rel, NoLock);
+		if (own != NULL)
+			relation_close(own, NoLock);
 		if (t->nspname != NULL && !same)
 		{
 			was_known[i] = mtm_position_peek(t->nspname, t->relname, &known[i]);
@@ -506,19 +528,19 @@ mtm_sequence_pre_commit(void)
 	foreach(lc, touched)
 	{
 		Touched    *t = lfirst(lc);
-		Relation	rel = try_relation_open(t->relid, NoLock);
+		Relation	own = open_if_own(t->relid);
 		char	   *nspname;
 		char	   *relname;
 
-		if (rel != NULL && sequence_names(t->relid, &nspname, &relname))
+		if (sequence_names(t->relid, &nspname, &relname))
 		{
-			if (mtm_sequence_is_own(rel))
+			if (own != NULL)
 				settle(t->relid, nspname, relname, was_known[i] ? &known[i] : NULL);
 			else if (was_known[i])
 				mtm_position_put(nspname, relname, &known[i]);
 		}
-		if (rel != NULL)
-			relation_close(rel, NoLock);
+		if (own != NULL)
+			relation_close(own, NoLock);
 		i++;
 	}
 	MemoryContextSwitchTo(old);

@@ -169,7 +169,7 @@ mtm_session_sequence(Oid relid)
 void
 mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos)
 {
-	Relation	rel = relation_open(relid, NoLock);
+	Relation	rel = relation_open(relid, AccessShareLock);
 	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, snapshot, 0, NULL);
 	HeapTuple	tuple = systable_getnext(scan);
@@ -180,7 +180,7 @@ mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos)
 	data = *(Form_pg_sequence_data) GETSTRUCT(tuple);
 	systable_endscan(scan);
 	UnregisterSnapshot(snapshot);
-	relation_close(rel, NoLock);
+	relation_close(rel, AccessShareLock);
 
 	pos->version = 0;
 	pos->exhausted = false;
