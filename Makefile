@@ -5,6 +5,7 @@
 #	make install	puts them where PostgreSQL and the shell find them
 #	make demo		a cluster in action; installs what is missing, as root
 #	make check		every test; installs what is missing, as root
+#	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	build and test with PostgreSQL 17 and 18, as root
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make sim SEEDS=1000
@@ -63,6 +64,12 @@ check:
 	$(MAKE) --no-print-directory installed
 	tests/run-all.sh
 
+# Builds that PostgreSQL once, from its source package.  Takes LAYERS, TESTS and JOBS.
+check-assert:
+	scripts/install-packages.sh test
+	scripts/install-packages.sh assert
+	tests/assert/run.sh
+
 sim: core
 	$(MAKE) -C tests/sim sim SEEDS=$(SEEDS)
 
@@ -95,4 +102,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-versions check-packages sim bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-packages sim bench pgregress soak failover hooks docs clean
