@@ -11,8 +11,9 @@
 # ("skipped: ..."); it counts as skipped, not as passed, and the last line then ends with
 # ", K skipped".
 #
-# Layers run side by side, and so do tests of whole clusters.  One of these that fails so,
-# and passes alone at the end, is printed as "flaky NAME" and counts as passed.
+# Layers run side by side, and so do tests of whole clusters.  One of these that failed only
+# by a timeout (t/MtmVerdict.pm decides) is retried alone at the end.  If it passes then,
+# it is printed as "flaky NAME" and counts as passed.  Any other failure is final.
 #
 # MTM_TEST_DIR: where the servers of the tests keep their data.  Without it that
 # is /dev/shm where there is room, else /tmp: what a test waits for should be the
@@ -75,7 +76,7 @@ layers=(
 	"last faults measured"
 )
 
-# Those whose tests are tried again alone
+# Those whose tests are retried after a timeout
 with_clusters=(t upgrade faults seeds)
 
 # Prints "passed failed skipped" of one log; $2: it is of mutants, who fail on purpose.
@@ -152,7 +153,7 @@ run_layer()
 		return
 	fi
 	# shellcheck disable=SC2016
-	sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$label.pid" timeout -k 30 "$limit_s" \
+	MTM_TEST_TIMEOUTS=$logs/$label.timeouts sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$label.pid" timeout -k 30 "$limit_s" \
 		make -k -j"$(nproc)" --no-print-directory -C "$tests/$name" "$@" </dev/null 2>&1 | tee "$log"
 	rc=${PIPESTATUS[0]}
 	rm "$logs/$label.pid"
@@ -213,13 +214,15 @@ judge_layer()
 		report+=("$(printf '%-14s missing' "$label")")
 		return
 	fi
-	if [ "$rc" != 0 ] && [ "$rc" != 124 ] && [[ " ${with_clusters[*]} " == *" $name "* ]]; then
+	# Retries can clear a layer only if it ran to its end: make exits with 2 then.
+	if [ "$rc" = 2 ] && [[ " ${with_clusters[*]} " == *" $name "* ]] && ! grep -q 'Further testing stopped' "$log"; then
 		rm -f "$log.again"
 		while read -r file; do
+			grep -qsxF "$file" "$logs/$label.timeouts" || continue
 			passes_alone "$tests/$name" "$file" "$log.again" || continue
 			flaky+=("flaky $file")
 			# not counted as failed any more
-			sed -i "s/^$file *(Wstat/$file passed alone (/" "$log"
+			sed -i "s|^$file *(Wstat|$file passed alone (|" "$log"
 			rc=0
 		done < <(sed -nE 's/^([^ ]+\.t) +\(Wstat: .*/\1/p' "$log")
 	fi
@@ -250,7 +253,7 @@ label_of()
 }
 
 mkdir -p "$logs"
-rm -f "$logs"/*.end "$logs"/*.pid
+rm -f "$logs"/*.end "$logs"/*.pid "$logs"/*.timeouts
 flaky=()
 total_passed=0
 total_failed=0

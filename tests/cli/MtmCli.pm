@@ -10,6 +10,10 @@ use File::Basename qw(dirname);
 use IPC::Run qw(run timeout);
 use Test::More;
 
+use lib dirname(abs_path(__FILE__)) . '/../t';
+use MtmLogs qw(open_logs watch_logs);
+use MtmVerdict ();
+
 our @EXPORT = qw(mtm mtm_ok mtm_says mtm_fails $MTM $BASE_PORT scratch_name);
 
 our $MTM = abs_path(dirname(__FILE__) . '/../../cli/mtm');
@@ -23,6 +27,7 @@ sub mtm
 	my @args = @_;
 	my ($out, $err) = ('', '');
 
+	open_logs();
 	run([ $MTM, @args ], '<', \undef, '>', \$out, '2>', \$err, timeout(180));
 	return ($? & 127 ? "signal " . ($? & 127) : $? >> 8, $out, $err);
 }
@@ -66,6 +71,7 @@ sub scratch_name
 	my $name = ($ENV{MTM_TEST_DIR} // '/tmp') . "/mtm-cli-test-$$-" . scalar(@scratch);
 
 	push @scratch, $name;
+	watch_logs($name);
 	return $name;
 }
 

@@ -85,7 +85,7 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 	sleep 2;
 	ok(poll_until($lookup_s, sub { ($c->try($_, 'INSERT INTO after_cuts VALUES (1) ON CONFLICT DO NOTHING'))[1] eq '' }),
 		"node $_ commits") for 1, 2;
-	cmp_ok(time - $start, '<', $lookup_s - 5, 'while the name of the lost node is looked up');
+	in_time(time - $start, '<', $lookup_s - 5, 'while the name of the lost node is looked up');
 	$c->disk($_, lookup_ms => 0) for 1, 2;
 	$c->start_server(3);
 	ok($c->wait_online(90), 'and node 3 comes back');

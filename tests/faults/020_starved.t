@@ -67,7 +67,7 @@ for my $node ($c->nodes)
 {
 	my $away = (figures($node))[1] - $away_before{$node};
 	cmp_ok($away, '<=', 1 + $seconds / 10, "starved nodes: node $node stays in service (left it $away times)");
-	cmp_ok($summary->{nodes}[ $node - 1 ]{longest_gap_ms}, '<', $seconds * 500, "starved nodes: node $node goes on");
+	in_time($summary->{nodes}[ $node - 1 ]{longest_gap_ms}, '<', $seconds * 500, "starved nodes: node $node goes on");
 }
 ok($c->wait_online(60), 'all online');
 $c->is_identical('after a time without processor time');

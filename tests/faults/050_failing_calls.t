@@ -99,6 +99,7 @@ my $n = 0;
 my %expected;					# N: 1 there, 0 not there, undef: the same on all nodes
 my %story;
 my @wrong;
+END { MtmVerdict::forbid_retry() if @wrong; }
 
 sub opened
 {

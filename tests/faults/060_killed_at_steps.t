@@ -12,7 +12,7 @@ use File::Copy qw(copy);
 use FindBin;
 use lib "$FindBin::Bin/../t";
 
-use MtmCluster qw(poll_until);
+use MtmCluster qw(expect_kills poll_until);
 use MtmServer qw(short_tempdir);
 use Test::More;
 use Time::HiRes qw(sleep time);
@@ -29,6 +29,7 @@ my $step_bytes = 48;
 my $dir = short_tempdir();
 copy("$FindBin::Bin/mtm_steps.so", "$dir/mtm_steps.so") or die "$dir/mtm_steps.so: $!";
 chmod 0755, "$dir/mtm_steps.so";
+expect_kills();
 my $c = MtmCluster->new(nodes => 3, mode => 'eventual', set => [ "shared_preload_libraries=multimaster,$dir/mtm_steps.so",
 	'checkpoint_timeout=30s' ]);
 
@@ -99,6 +100,7 @@ sub arm
 my $n = 0;
 my %acknowledged;
 my @wrong;
+END { MtmVerdict::forbid_retry() if @wrong; }
 my %session;
 
 # A killed server may let somebody in before its postmaster has noticed

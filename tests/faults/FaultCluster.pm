@@ -20,6 +20,7 @@ use FaultNet;
 use File::Basename qw(dirname);
 use File::Path qw(make_path);
 use MtmCluster;
+use MtmLogs qw(open_logs);
 use MtmServer qw(pg_program programs_for_initdb run_as_server short_tempdir);
 use POSIX ();
 use Time::HiRes qw(sleep time);
@@ -50,7 +51,7 @@ sub new
 	$self->query(1, 'CREATE EXTENSION multimaster');
 	$self->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
 		join(', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes), $self->{mode});
-	$self->wait_online(60) or die "the cluster was not online after its creation\n";
+	$self->wait_online(60) or timed_out('the cluster was not online after its creation');
 	return $self;
 }
 
@@ -335,6 +336,7 @@ sub destroy
 		waitpid $self->{proxy_pid}, 0;
 	}
 	$self->{net}->destroy;
+	open_logs();
 	system('rm', '-rf', $self->{dir});
 	return;
 }

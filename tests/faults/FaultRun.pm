@@ -106,6 +106,8 @@ sub round
 	my %loads;
 	my $history = "$c->{dir}/history.json";
 
+	# A retry would draw other faults, and findings are reported only at the end.
+	MtmVerdict::forbid_retry();
 	srand $options{seed};
 	my $deadline = time + $options{seconds};
 	for my $name (sort keys %workloads)

@@ -46,6 +46,7 @@ sub kill_process
 {
 	my ($c, $node, $what, $condition) = @_;
 	my $pid = $c->process_like($node, $condition) // return "no $what on node $node to kill";
+	MtmCluster::expect_kills();
 	CORE::kill('KILL', $pid);
 	return "a $what of node $node";
 }

@@ -16,8 +16,12 @@ chmod 755 "$dir"
 
 remove_sandbox()
 {
+	local status=$?
+
+	"$here/../tools/check-logs" "$dir" || status=1
 	"$mtm" sandbox destroy "$dir/c" >"$dir/destroy.log" 2>&1 || cat "$dir/destroy.log"
 	rm -rf "$dir"
+	exit "$status"
 }
 trap remove_sandbox EXIT
 

@@ -42,7 +42,7 @@ sub is_victim
 {
 	my ($name, $session, $seconds) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	cmp_ok($seconds, '<', 60, "$name: is aborted at once, not after deadlock_timeout");
+	in_time($seconds, '<', 60, "$name: is aborted at once, not after deadlock_timeout");
 	is($session->query('SELECT 1'), '1', "$name: the connection lives on");
 	is($c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND relation = 't'::regclass AND pid = $session->{backend}"),
 		'0', "$name: holds no lock any more");

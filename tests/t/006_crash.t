@@ -99,6 +99,7 @@ sub kill_process
 		$pid = eval { $c->query($node, "SELECT pid FROM pg_stat_activity WHERE $condition LIMIT 1") };
 		return $pid;
 	}) or return fail("no $what found to kill");
+	expect_kills();
 	return ok(kill('KILL', $pid), "kill -9 of a $what (process $pid)");
 }
 
@@ -162,7 +163,7 @@ for my $round (1 .. 4)
 	for my $node (1, 3)
 	{
 		my $gap = $summary->{nodes}[ $node - 1 ]{longest_gap_ms};
-		cmp_ok($gap, '<', $hung, "node 2 hangs: node $node goes on after $gap ms");
+		in_time($gap, '<', $hung, "node 2 hangs: node $node goes on after $gap ms");
 	}
 }
 

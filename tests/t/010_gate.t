@@ -60,7 +60,7 @@ sub refused
 	my $start = time;
 	my $state = $session->state($sql);
 	is($state, '57P03', $name);
-	cmp_ok(time - $start, '<', 5, "$name: at once");
+	in_time(time - $start, '<', 5, "$name: at once");
 	return;
 }
 refused($before, 'SELECT count(*) FROM shared', 'a read in an old session');

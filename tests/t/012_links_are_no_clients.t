@@ -73,7 +73,7 @@ if ($stop == 0)
 }
 my $began = time;
 ok(poll_until(10, sub { http_status($c->http_port(1), '/read-write') == 404 }), 'new clients are told to go elsewhere');
-cmp_ok(time - $began, '<', 5, 'soon');
+in_time(time - $began, '<', 5, 'soon');
 ok(poll_until(30, sub { $c->query(2, 'SELECT coalesce(leader_id, 0) FROM mtm.status()') =~ /[23]/ }), 'another node leads');
 ok(poll_until(30, sub { $c->query(2, 'SELECT service FROM mtm.nodes() WHERE id = 1') eq 'draining' }), 'and knows why');
 is(waitpid($stop, 1), 0, 'the server waits for its client');
@@ -83,7 +83,7 @@ $client->close;
 $began = time;
 waitpid $stop, 0;
 is($?, 0, 'the last client has gone: the server ends');
-cmp_ok(time - $began, '<', 20, 'without waiting for links');
+in_time(time - $began, '<', 20, 'without waiting for links');
 $c->start(1);
 ok($c->wait_online(60), 'and comes back');
 $c->is_identical('after that');

@@ -350,7 +350,7 @@ for my $column ('id', 'u')
 		sleep 0.1;
 	}
 	is(($_->receive)[1], q{}, "$name: nobody fails") for @sessions;
-	cmp_ok($took, '<', $AT_ONCE, "$name: nor waits");
+	in_time($took, '<', $AT_ONCE, "$name: nor waits");
 	unlike($c->log(1), qr/was waiting for its turn to commit/, "$name: nor is handed over");
 }
 

@@ -125,7 +125,7 @@ sub sum_is
 	sum_is($ROWS, 'it is everywhere');
 	my @results = $small->stop;
 	my $longest = max(map { $_->{longest} } @results);
-	cmp_ok($longest, '<', max(1, $seconds / 2), sprintf 'nobody waited for it (commit %.1f s, longest wait %.2f s)', $seconds, $longest);
+	in_time($longest, '<', max(1, $seconds / 2), sprintf 'nobody waited for it (commit %.1f s, longest wait %.2f s)', $seconds, $longest);
 	is(scalar(grep { $_->{commits} == 0 || $_->{failures} > 0 } @results), 0, 'nobody failed');
 	is(said(2) + said(3), $before, 'no node had to apply it in its turn');
 	$c->everywhere_is('SELECT v, count(*) FROM plain GROUP BY 1 ORDER BY 1', "1|5000\n2|5000", 'a table without a key');
@@ -175,7 +175,7 @@ sub sum_is
 	ok(poll_until(30, sub { said(3, 'it stood in the way') > $before }), 'where the large one had been applied it is aborted');
 	kill 'CONT', $s->{backend};
 	sum_is(1000, 'it is everywhere');
-	cmp_ok(time - $began, '<', 40, 'and waited for nobody');
+	in_time(time - $began, '<', 40, 'and waited for nobody');
 	is($s->received_state(120), '40001', 'the large one conflicts with it');
 	wait_no_early('nobody applies it any more', 2, 3);
 	is(said(3, 'it stood in the way'), $before + 1, 'it was aborted once');

@@ -49,7 +49,7 @@ for my $case (
 	{
 		my $gap = $summary->{nodes}[ $node - 1 ]{longest_gap_ms};
 		note("node $node stood still for $gap ms");
-		cmp_ok($gap, '<', 7000, "$what: node $node goes on long before the timeout");
+		in_time($gap, '<', 7000, "$what: node $node goes on long before the timeout");
 	}
 	ok($c->wait_online(90), "$what: all online again");
 }

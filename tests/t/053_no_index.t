@@ -48,7 +48,7 @@ note(sprintf '%d rows: UPDATE applied %.1f s, DELETE %.1f s after its commit', $
 same('plain', 10, 'every row changed');
 
 # A quadratic search examines 2 * 10^8 rows, more than 30 s of computing
-cmp_ok($update + $delete, '<', 30, 'the search is not quadratic');
+in_time($update + $delete, '<', 30, 'the search is not quadratic');
 
 # Rows that a hash must not mix up
 $c->query(1, 'CREATE TABLE odd (n numeric, f float8, t text, j json, p point)');

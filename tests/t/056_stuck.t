@@ -99,7 +99,7 @@ is($old_session->state('SELECT count(*) FROM t'), '57P03', 'clients that were th
 $old_session->query('SET multimaster.read_consistency = strong');
 $began = time;
 is($old_session->state('BEGIN'), '57P03', 'nor does a strong read begin');
-cmp_ok(time - $began, '<', 5, 'which does not wait for what does not come');
+in_time(time - $began, '<', 5, 'which does not wait for what does not come');
 is(ask($STUCK, "SELECT state || ': ' || advice FROM mtm.catchup WHERE id = $STUCK"),
 	'stuck: stuck: an error keeps it from applying, see mtm.status()', 'mtm.catchup there');
 

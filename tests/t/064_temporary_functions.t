@@ -92,6 +92,7 @@ is($other->query('SELECT a FROM mine'), '1', 'and nobody else');
 	my $user = $c->session(2);
 	$user->query('CREATE TEMP VIEW v AS SELECT b FROM parent');
 	my $applier = $c->worker_pid(2, 'applier');
+	expect_kills();
 	kill 'KILL', $user->query('SELECT pg_backend_pid()');
 	ok(poll_until(60, sub { ($c->worker_pid(2, 'applier') // $applier) != $applier && ($c->try(2, 'SELECT mtm.ping()'))[0] eq 't' }),
 		'node 2 is back');

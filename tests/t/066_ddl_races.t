@@ -178,12 +178,14 @@ for my $case (@cases)
 					@answers = map { join "\n", sort grep { /\S/ } split /\n/, $session{$_}->query("SET search_path = ''; $sql") =~ s/^SET\n//r } $c->nodes;
 					return !grep { $_ ne $answers[0] } @answers;
 				});
+				MtmVerdict::forbid_retry() if @problems;
 			}
 			if (defined $promise && $states[0] eq '')
 			{
 				$session{1}->query("SET search_path = $schema");
 				my $broken = $session{1}->query($promise);
 				push @problems, "$name: $broken rows break the promise" if $broken ne '0';
+				MtmVerdict::forbid_retry() if @problems;
 			}
 		}
 	}

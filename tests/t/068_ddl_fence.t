@@ -122,7 +122,7 @@ for my $case (
 	$both[0]->query('ALTER TABLE other ADD COLUMN h int');
 	my $began = time;
 	$both[1]->state('ALTER TABLE t ADD COLUMN h int');
-	cmp_ok(time - $began, '<', 300, 'crosswise nobody waits for the timeout');
+	in_time(time - $began, '<', 300, 'crosswise nobody waits for the timeout');
 	$_->state('COMMIT') for @both;
 	let_in('then they are let in');
 

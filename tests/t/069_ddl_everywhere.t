@@ -187,7 +187,7 @@ SQL
 	$b->send('ALTER TABLE one ADD COLUMN b int');
 	$c->wait_until_waits($b, "wait_event_type = 'Lock'");
 	is($a->state('ALTER TABLE one ADD COLUMN a int'), '', 'a session changes the table that it has written, and that another one wants to change');
-	cmp_ok(time - $began, '<', 9, 'without waiting for ddl_fence_timeout');
+	in_time(time - $began, '<', 9, 'without waiting for ddl_fence_timeout');
 	is($a->state('COMMIT'), '', 'it commits');
 	is($b->received_state(60), '', 'then the other one can');
 	is($b->state('COMMIT'), '', 'and commits');
@@ -216,7 +216,7 @@ SQL
 	like($s->{answer}, qr/NOTICE: .*waiting for node [23] to carry out this transaction/, 'the client was told whom it waits for');
 	my $began = time;
 	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'a reader elsewhere');
-	cmp_ok(time - $began, '<', 20, 'does not wait for the end of the statement');
+	in_time(time - $began, '<', 20, 'does not wait for the end of the statement');
 	$c->everywhere_is("SELECT count(*) FROM pg_extension WHERE extname = 'mtm_test_slow'", '0', 'it has not happened');
 }
 
@@ -232,7 +232,7 @@ SQL
 	my $seconds = time - $began;
 	my @results = $small->stop;
 	my $longest = max(map { $_->{longest} } @results);
-	cmp_ok($longest, '<', max(0.5, $seconds / 2), sprintf 'nobody waits for it (it took %.1f s, longest wait %.2f s)', $seconds, $longest);
+	in_time($longest, '<', max(0.5, $seconds / 2), sprintf 'nobody waits for it (it took %.1f s, longest wait %.2f s)', $seconds, $longest);
 	$c->everywhere_is("SELECT sum(v), max(pg_typeof(v)::text) FROM big", (150000 * 150001 / 2) . '|bigint', 'it is everywhere');
 }
 
@@ -249,7 +249,7 @@ SQL
 	is($s->state(q{PREPARE TRANSACTION 'ddl'}), '', 'prepared');
 	my $began = time;
 	is($c->session(2)->state('CREATE TABLE mixed.after (id int PRIMARY KEY)'), '', 'others go on');
-	cmp_ok(time - $began, '<', 8, 'and do not wait for its end');
+	in_time(time - $began, '<', 8, 'and do not wait for its end');
 	is($c->session(3)->state(q{COMMIT PREPARED 'ddl'}), '', 'committed elsewhere');
 	$c->everywhere_is("SELECT count(*) FROM pg_class WHERE relname IN ('prepared', 'after')", '2', 'both are everywhere');
 }
@@ -262,7 +262,7 @@ SQL
 	$c->kill(1);
 	my $began = time;
 	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'its node is killed: a reader elsewhere');
-	cmp_ok(time - $began, '<', 20, 'waits until that is noticed, not for the statement');
+	in_time(time - $began, '<', 20, 'waits until that is noticed, not for the statement');
 	ok(poll_until(60, sub { $c->session(3)->state('CREATE TABLE without_one (id int PRIMARY KEY)') eq '' }), 'the others make a table');
 	$c->start(1);
 	ok($c->wait_online(120), 'the node is back');

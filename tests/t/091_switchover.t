@@ -146,7 +146,7 @@ $s->query('INSERT INTO written (client, node) VALUES (100, mtm.my_node_id())');
 my $start = time;
 ($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', 4);
 is($code, 7, 'an open transaction: the switchover gives up at its timeout');
-cmp_ok(time - $start, '<', 40, 'in bounded time');
+in_time(time - $start, '<', 40, 'in bounded time');
 like($text, qr/idle in transaction/, 'and says what holds it');
 is(service($node), 'draining', 'the node goes on draining');
 is($s->state('COMMIT'), '', 'the transaction was not broken off');

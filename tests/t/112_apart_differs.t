@@ -17,7 +17,7 @@ sub refused
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $began = time;
 	like(($c->try(1, $statement))[1], $pattern, $statement);
-	return cmp_ok(time - $began, '<', 5, 'at once');
+	return in_time(time - $began, '<', 5, 'at once');
 }
 
 is($c->query(1, 'SHOW multimaster.mode'), 'eventual', 'the mode is shown');

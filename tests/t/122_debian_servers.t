@@ -12,6 +12,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 use MtmCommand;
+use MtmLogs qw(watch_logs);
 use MtmServer qw(free_ports pg_program);
 
 plan skip_all => 'needs root and Debian\'s pg_createcluster' if $> != 0 || !-x '/usr/bin/pg_createcluster';
@@ -40,6 +41,7 @@ SH
 		$from, $root, $share, "/usr/share/postgresql/$version", $^X, $0 or die;
 }
 
+watch_logs('/var/log/postgresql', '/var/lib/postgresql');
 delete @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PGPASSWORD)};
 my $version = $ENV{MTM_IN_NAMESPACE};
 my $port = free_ports(3);

@@ -9,6 +9,7 @@ use lib $FindBin::Bin;
 use Test::More;
 
 use MtmCommand;
+use MtmLogs qw(watch_logs);
 use MtmServer qw(free_ports short_tempdir);
 
 my ($version) = reverse sort { $a <=> $b } map { m{/(\d+)/} } glob '/usr/lib/postgresql/*/bin/postgres';
@@ -19,6 +20,7 @@ my $bin = "/usr/lib/postgresql/$version/bin";
 my $dir = short_tempdir();
 chmod 0777, $dir;
 my ($one, $two) = map { "mtmd_$$\_$_" } 1, 2;
+watch_logs(map { "/var/log/postgresql/postgresql-$version-$_.log" } $one, $two);
 my $port = free_ports(2);
 my ($port1, $port2) = ($port, $port + 1);
 

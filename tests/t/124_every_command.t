@@ -96,7 +96,7 @@ for my $what (sort keys %wrong)
 		# what works on a directory sees first that there is none
 		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:no standby made by mtm|not a data directory)/;
 		ok($code =~ /^[236]$/ && $is_told, "$command, $what: it says so") or diag("exit code $code: $said");
-		cmp_ok(time - $start, '<', 30, 'soon');
+		in_time(time - $start, '<', 30, 'soon');
 		ok(!-e $new && !-e "$new.mtm" && !-e "$new.rebuild", 'and makes nothing');
 	}
 }

@@ -10,7 +10,8 @@
 #	make pictures				the status page in chromium, into log/pictures
 #	make statements				10,000 random utility statements
 #	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
-#	make large					a transaction of 10 million rows, see long/
+#	make large					a transaction of 10 million rows and one with many relations, see long/
+#	make backups				pgBackRest restores every archived row after node add and node rebuild
 TESTS ?= $(sort $(wildcard *.t))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
@@ -25,7 +26,7 @@ check: tools
 	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(PROVE_FLAGS) --timer $(TESTS)
 
 long: tools
-	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t"
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t long/pgbackrest.t"
 
 pictures: tools
 	prove -v 082_status_page.t
@@ -41,9 +42,12 @@ merges: tools
 		xargs -P$(JOBS) -I@ env MTM_NODES=@ prove --timer 110_merge.t
 
 large: tools
-	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t
+	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t long/many_relations.t
+
+backups: tools
+	prove $(PROVE_FLAGS) --timer long/pgbackrest.t
 
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large pictures clean
+.PHONY: tools check long interrupted statements merges large backups pictures clean

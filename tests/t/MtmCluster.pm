@@ -34,19 +34,22 @@ use POSIX qw(ceil);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+use MtmLogs qw(expect_kills log_problems open_logs);
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
+use MtmVerdict qw(forbid_retry in_time timed_out);
 
-our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version);
+our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version expect_kills in_time timed_out);
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));
 my $tools = "$here/../tools";
 my $mtm = $ENV{MTM} // "$here/../../cli/mtm";
+my $EXIT_TIMEOUT = 7;	# of mtm
 my %alive;
 
 # One that waits for ever would hold up all others
-$SIG{ALRM} = sub { die "the test has taken too long\n" };
+$SIG{ALRM} = sub { timed_out('the test has taken too long') };
 alarm($ENV{MTM_TEST_LIMIT} // 600);
 
 # How long a load lasts, and the longer ones in proportion
@@ -97,6 +100,7 @@ sub run_program
 	}
 	my $text = do { local $/; <$out> } // '';
 	close $out;
+	open_logs() if $command[0] eq $mtm;
 	return ($? >> 8, $text);
 }
 
@@ -104,6 +108,7 @@ sub _mtm
 {
 	my (@arguments) = @_;
 	my ($code, $text) = run_program($mtm, @arguments);
+	timed_out("mtm @arguments\n$text") if $code == $EXIT_TIMEOUT;
 	die "mtm @arguments: exit code $code\n$text" if $code != 0;
 	return $text;
 }
@@ -182,7 +187,7 @@ sub wait_until_waits
 	my ($self, $session, $condition) = @_;
 	my $sql = "SELECT count(*) FROM pg_stat_activity WHERE pid = $session->{backend} AND state = 'active' AND ($condition)";
 	poll_until(60, sub { ($self->try_anyway($session->{node}, $sql))[0] eq '1' })
-		or die "node $session->{node}: never came to $condition: $session->{pending}\n";
+		or timed_out("node $session->{node}: never came to $condition: $session->{pending}");
 	return;
 }
 
@@ -196,7 +201,7 @@ sub wait_until_in_commit
 	poll_until(60, sub {
 		open my $f, '<', "/proc/$worker/stat" or die "consensus worker: $!";
 		return <$f> =~ /\) S /;
-	}) or die "the consensus worker of node $session->{node} never sleeps\n";
+	}) or timed_out("the consensus worker of node $session->{node} never sleeps");
 	return;
 }
 
@@ -345,11 +350,11 @@ sub set_leader
 	my $from = 0;
 
 	poll_until(30, sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^(\d+)(?: \1)*$/ })
-		or die "the nodes do not agree on a leader\n";
+		or timed_out('the nodes do not agree on a leader');
 	return if $from == $node;
 	$self->query($from, "SELECT mtm.set_leader($node, '30 s')");
 	poll_until(30, sub { !grep { $leader->($_) ne $node } $self->nodes })
-		or die "not all nodes follow node $node\n";
+		or timed_out("not all nodes follow node $node");
 	return;
 }
 
@@ -429,6 +434,7 @@ sub _summary
 	my $summary = eval { decode_json($text =~ /(^\{.*^\})/ms ? $1 : $text) }
 		// { anomalies => [$text], commits => 0 };
 	$summary->{exit_code} = $code;
+	forbid_retry() if @{ $summary->{anomalies} // [] };
 	return $summary;
 }
 
@@ -515,7 +521,7 @@ sub destroy
 	my ($self) = @_;
 	return unless delete $alive{$self};
 	return unless -e $self->{dir};
-	$self->_keep_logs unless Test::More->builder->is_passing && $self->{status} == 0;
+	$self->_keep_logs if log_problems() || !Test::More->builder->is_passing || $self->{status} != 0;
 	run_program($mtm, 'sandbox', 'destroy', $self->{dir}, '--quiet');
 	return;
 }

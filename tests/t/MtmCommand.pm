@@ -17,6 +17,7 @@ use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+use MtmLogs qw(open_logs);
 use MtmServer qw(as_server_user pg_program);
 
 our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok wait_for watch_processes world_readable slurp);
@@ -51,7 +52,10 @@ sub mtm
 			$standbys{ $arguments[ $i + 1 ] } = $$ if $arguments[$i] eq '--dir';
 		}
 	}
-	return _run($mtm, @arguments);
+	open_logs();
+	my @result = _run($mtm, @arguments);
+	open_logs();
+	return wantarray ? @result : $result[-1];
 }
 
 # Ends with 0; returns what was said

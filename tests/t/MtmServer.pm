@@ -16,6 +16,9 @@ use File::Copy qw(copy);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 
+use MtmLogs qw(open_logs watch_logs);
+use MtmVerdict ();
+
 our @EXPORT_OK = qw(free_ports short_tempdir run_as_server as_server_user pg_program programs_for_initdb);
 
 my %alive;
@@ -67,6 +70,7 @@ sub short_tempdir
 {
 	my $dir = tempdir('mtm.XXXXXX', DIR => $ENV{MTM_TEST_DIR} // '/tmp', CLEANUP => 1);
 	chmod 0755, $dir;
+	watch_logs($dir);
 	return $dir;
 }
 
@@ -107,6 +111,7 @@ sub as_server_user
 sub run_as_server
 {
 	my @command = as_server_user(@_);
+	open_logs();
 	my $pid = open(my $out, '-|') // die "fork: $!";
 	if ($pid == 0)
 	{
@@ -114,6 +119,7 @@ sub run_as_server
 		exec @command or exit 127;
 	}
 	my $text = do { local $/; <$out> };
+	open_logs();
 	close $out or die "@command: $text";
 	return $text;
 }

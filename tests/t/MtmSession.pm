@@ -16,6 +16,8 @@ use IO::Select;
 use IPC::Open2;
 use Time::HiRes qw(time);
 
+use MtmVerdict qw(timed_out);
+
 my $PSQL = $ENV{PSQL} // 'psql';
 
 sub new
@@ -71,7 +73,7 @@ sub receive
 {
 	my ($self, $timeout) = @_;
 	die 'nothing was sent' unless defined $self->{pending};
-	$self->_read($timeout // 60) or die "no answer in time to: $self->{pending}";
+	$self->_read($timeout // 60) or timed_out("no answer to: $self->{pending}");
 	my $answer = $self->{buffer};
 	$answer =~ s/---$self->{count}---\n.*//s or $answer .= "\nconnection lost";
 	@$self{qw(buffer pending answer)} = ('', undef, $answer);

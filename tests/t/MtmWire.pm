@@ -6,6 +6,8 @@ use warnings;
 
 use IO::Select;
 use IO::Socket::INET;
+
+use MtmVerdict qw(timed_out);
 use Socket qw(IPPROTO_TCP TCP_NODELAY);
 
 sub new
@@ -65,7 +67,7 @@ sub get
 				return ($type, $body);
 			}
 		}
-		IO::Select->new($self->{socket})->can_read($timeout // 20) or die 'no answer in time';
+		IO::Select->new($self->{socket})->can_read($timeout // 20) or timed_out('no answer');
 		$self->{socket}->sysread($self->{in}, 65536, length $self->{in}) or return ('', '');
 	}
 }

@@ -37,7 +37,7 @@ at_step.so: at_step.c
 	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
 
 check: all
-	prove $(PROVE_FLAGS) histcheck.t mtmload.t spread.t
+	prove $(PROVE_FLAGS) histcheck.t mtmload.t runner.t spread.t
 
 clean:
 	rm -f $(PROGRAMS) *.o

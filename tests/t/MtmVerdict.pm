@@ -1,0 +1,97 @@
+# Decides how a test with servers has ended, beyond what its assertions say.
+#
+# A test fails if a server's log shows a crash (MtmLogs.pm).
+#
+# tests/run-all.sh retries a failed test only if the test has added its name to the
+# file MTM_TEST_TIMEOUTS.  It does so when every failure came from one of these:
+#
+#	timed_out('no answer to ...');					# dies
+#	in_time(time - $start, '<', 5, 'name');			# cmp_ok() for a duration
+#
+# Never use them in a wait for data: a row that does not arrive may be a lost commit.
+package MtmVerdict;
+
+use strict;
+use warnings;
+
+use Exporter 'import';
+use List::Util qw(head);
+use Test::More;
+
+use MtmLogs qw(dead_postmasters log_lines log_problems);
+
+our @EXPORT_OK = qw(timed_out in_time forbid_retry);
+
+# What a node logs when its data does not fit a change from another node
+my $REPLICATION_STOPPED = qr/applier cannot go on|node stops applying|cannot merge|diverge/;
+
+my $late_assertions = 0;
+my $died_of_timeout;
+my $retry_forbidden;
+my $owner = $$;
+
+sub timed_out
+{
+	my ($what) = @_;
+	die "timed out: $what\n";
+}
+
+sub in_time
+{
+	my ($duration, $operator, $limit, $name) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return 1 if cmp_ok($duration, $operator, $limit, $name);
+	$late_assertions++;
+	return 0;
+}
+
+# For code that collects findings and asserts later: a timeout may come in between.
+sub forbid_retry { $retry_forbidden = 1; return; }
+
+$SIG{__DIE__} = sub {
+	my ($error) = @_;
+	return if $^S // 1;	# it will be caught
+
+	# The test never gets to its checks, and a dead or diverged node may be why it waited.
+	if ($error =~ /^timed out: / && !dead_postmasters() && !log_lines(sub { /$REPLICATION_STOPPED/ }))
+	{
+		$died_of_timeout = 1;
+	}
+	else
+	{
+		forbid_retry();
+	}
+};
+
+sub _only_timed_out
+{
+	my ($status) = @_;
+	my $builder = Test::More->builder;
+
+	return 0 if $retry_forbidden || (grep { !$_ } $builder->summary) != $late_assertions;
+	return $died_of_timeout || ($late_assertions && $status == 0 && $builder->expected_tests == $builder->current_test);
+}
+
+# Runs after the END blocks of the modules that use this one, which stop the servers.
+END
+{
+	my $status = $?;
+
+	if ($$ == $owner)
+	{
+		if (my @problems = log_problems())
+		{
+			diag(join "\n", 'error: a server crashed or reported a bug:', head(10, @problems));
+			$status ||= 1;
+		}
+		elsif ($ENV{MTM_TEST_TIMEOUTS} && _only_timed_out($status))
+		{
+			open my $f, '>>', $ENV{MTM_TEST_TIMEOUTS} or die "$ENV{MTM_TEST_TIMEOUTS}: $!\n";
+			print $f "$0\n";
+			close $f;
+		}
+	}
+	$? = $status;
+}
+
+1;
