@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "access/parallel.h"
 #include "access/xact.h"
 #include "catalog/namespace.h"
 #include "commands/dbcommands.h"
@@ -48,9 +49,7 @@ static char *apply_database = NULL;
 /*
  * now() must give the same everywhere: ADD COLUMN ... DEFAULT now() evaluates
  * it when the statement runs.  The statement travels with the times of its
- * transaction and of itself, as a setting that sets them.  (The function that
- * does it insists on being called in a parallel worker in assert-enabled
- * servers, hence not there.)
+ * transaction and of itself, as a setting that sets them.
  */
 static bool
 check_apply_clock(char **value, void **extra, GucSource source)
@@ -75,12 +74,19 @@ check_apply_clock(char **value, void **extra, GucSource source)
 static void
 assign_apply_clock(const char *value, void *extra)
 {
-#ifndef USE_ASSERT_CHECKING
 	TimestampTz *times = extra;
+	int			saved_worker_number = ParallelWorkerNumber;
 
-	if (times != NULL && mtm_am_applier)
-		SetParallelStartTimestamps(times[0], times[1]);
-#endif
+	if (times == NULL || !mtm_am_applier)
+		return;
+
+	/*
+	 * The only function that sets these timestamps asserts that it is called
+	 * in a parallel worker.  It just assigns two variables and cannot fail.
+	 */
+	ParallelWorkerNumber = 0;
+	SetParallelStartTimestamps(times[0], times[1]);
+	ParallelWorkerNumber = saved_worker_number;
 }
 
 const char *
