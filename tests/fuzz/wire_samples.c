@@ -113,6 +113,7 @@ sample_entry(uint64_t *rng, uint8_t kind, struct entry_sample *s)
 		e->len = some_data(rng, s->data);
 	if (e->len > 0 && sample_below(rng, 3) == 0)
 		e->plain_len = e->len + 1 + sample_below(rng, WIRE_MAX_PAYLOAD - e->len);
+	e->extended = kind != WIRE_ENTRY_EPOCH && sample_below(rng, 4) == 0;
 	e->data = s->data;
 }
 
@@ -223,6 +224,10 @@ sample_status(uint64_t *rng, struct wire_status *st)
 	st->figures.conflicts = some64(rng);
 	st->figures.commit_us = some64(rng);
 	st->figures.max_prepared = some64(rng);
+	st->figures.apply_index = some64(rng);
+	st->figures.apply_us = some64(rng);
+	st->figures.max_log_mb = some32(rng);
+	st->figures.throttled_by = (uint8_t) sample_below(rng, RAFT_MAX_MEMBERS + 1);
 	for (uint32_t i = 0, len = sample_below(rng, 2) * sample_below(rng, WIRE_MAX_PROBLEM); i < len; i++)
 		st->problem[i] = (char) (1 + sample_below(rng, 255));
 }

@@ -452,6 +452,10 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(s->figures.conflicts == t->figures.conflicts);
 			assert_true(s->figures.commit_us == t->figures.commit_us);
 			assert_true(s->figures.max_prepared == t->figures.max_prepared);
+			assert_true(t->figures.apply_index == (b->version >= WIRE_FLOW_SINCE ? s->figures.apply_index : 0));
+			assert_true(t->figures.apply_us == (b->version >= WIRE_FLOW_SINCE ? s->figures.apply_us : 0));
+			assert_true(t->figures.max_log_mb == (b->version >= WIRE_FLOW_SINCE ? s->figures.max_log_mb : 0));
+			assert_true(t->figures.throttled_by == (b->version >= WIRE_FLOW_SINCE ? s->figures.throttled_by : 0));
 			break;
 		case WIRE_HELLO:
 			assert_true(a->u.hello.epoch == b->u.hello.epoch);
