@@ -28,7 +28,7 @@ sub outcome
 	$gate->query('SELECT pg_advisory_lock(1)');
 	$reader->send($sql);
 	poll_until(60, sub { $gate->query("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted") })
-		or die "timed out waiting for $sql\n";
+		or timed_out("waiting for $sql");
 	$writer->($change);
 	$gate->query('SELECT pg_advisory_unlock(1)');
 	return substr(($reader->receive)[1], 0, 5) . '/' . $gate->query('TABLE account');

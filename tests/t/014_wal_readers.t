@@ -26,7 +26,7 @@ sub pause_wal_writer
 		return 1 if $c->query($node, "SELECT wait_event $from") eq 'WalWriterMain';
 		kill 'CONT', $pid;
 		return 0;
-	}) or die "timed out waiting for the WAL writer to sleep\n";
+	}) or timed_out("waiting for the WAL writer to sleep");
 	return;
 }
 
@@ -57,7 +57,7 @@ sub crash
 	my ($node) = @_;
 	$c->kill($node);
 	$c->start($node);
-	$c->wait_online(60) or die "timed out waiting for node $node\n";
+	$c->wait_online(60) or timed_out("waiting for node $node");
 	$c->sync;
 	return;
 }
@@ -91,7 +91,7 @@ is(($c->try(1, 'SELECT pg_switch_wal(), pg_current_wal_lsn()'))[1], '', 'it work
 spawn(pg_program('pg_receivewal'), '--synchronous', '-n', '-D', $dir, '-d', $c->uri(1) . ' application_name=archive');
 $c->script(1, "ALTER SYSTEM SET synchronous_standby_names = 'archive';\nSELECT pg_reload_conf();\nCHECKPOINT;");
 poll_until(60, sub { $c->query(1, 'SELECT sync_state FROM pg_stat_replication') eq 'sync' })
-	or die "timed out waiting for pg_receivewal\n";
+	or timed_out("waiting for pg_receivewal");
 my $s = $c->session(1);
 $s->send(row('sync') =~ s/;/ RETURNING pg_current_wal_insert_lsn()/r);
 ok(!$s->is_busy(30), 'a commit with a synchronous standby does not wait for the WAL writer');
@@ -147,9 +147,9 @@ SKIP:
 	spawn(qw(gdb -nx -batch -readnever -iex), 'set auto-solib-add off', '-iex', 'set debuginfod enabled off', '-p', $s->{backend},
 		map { ('-ex', $_) } 'handle SIGUSR1 SIGURG nostop noprint pass', 'break replorigin_advance', "shell touch $dir/attached",
 		'continue', "shell touch $dir/stopped; while [ -e $dir/stopped ]; do sleep 0.1; done", 'detach');
-	poll_until(60, sub { -e "$dir/attached" }) or die "timed out waiting for gdb\n";
+	poll_until(60, sub { -e "$dir/attached" }) or timed_out("waiting for gdb");
 	$s->send(row('once'));
-	poll_until(60, sub { -e "$dir/stopped" }) or die "timed out waiting for the breakpoint\n";
+	poll_until(60, sub { -e "$dir/stopped" }) or timed_out("waiting for the breakpoint");
 	my $checkpoint = $c->session(1);
 	$checkpoint->send('CHECKPOINT');
 	ok($checkpoint->is_busy(1), 'the checkpoint waits');

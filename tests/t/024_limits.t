@@ -72,13 +72,13 @@ $c->sync;
 my $FITTING_ROWS = int((1024 * 1024 - 68 - 128 * 1024) / 17) - 2;
 on_both(map { "INSERT INTO $_ SELECT g, 0 FROM generate_series(0, 33000) g" } 'a', 'b');
 
-# Locks take the same keys as a DELETE.  Returns the SQLSTATE of COMMIT.
+# Locks take the same keys as a DELETE, and NOTIFY is a write without keys.  Returns the SQLSTATE of COMMIT.
 sub commit_beside
 {
 	my ($in_a, $in_b, $concurrent) = @_;
 	$c->sync;
 	$session->query("BEGIN; SELECT count(*) FROM (SELECT FROM a WHERE id BETWEEN 1 AND $in_a FOR UPDATE) r;
-		SELECT count(*) FROM (SELECT FROM b WHERE id BETWEEN 1 AND $in_b FOR UPDATE) r; UPDATE a SET v = v WHERE id = 1");
+		SELECT count(*) FROM (SELECT FROM b WHERE id BETWEEN 1 AND $in_b FOR UPDATE) r; NOTIFY locked");
 	$c->query(3, $concurrent);
 	$c->sync;
 	return $session->state('COMMIT');
