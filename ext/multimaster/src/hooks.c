@@ -37,6 +37,7 @@
 #include "agree/agree.h"
 #include "apply/apply.h"
 #include "capture/capture.h"
+#include "capture/key_seed.h"
 #include "commit/commit.h"
 #include "compat/executor.h"
 #include "compat/patch.h"
@@ -96,6 +97,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
+	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */
 	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
@@ -207,6 +209,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		return;
 	/* what others refuse has not happened */
 	mtm_touched_object_access(access, class, object, sub);
+	mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
 }
 

@@ -192,7 +192,7 @@ settle_without(void)
 	for (int i = 1; i <= MTM_MAX_NODES && version == NULL; i++)
 	{
 		if (conn[i] != NULL)
-			version = ask(i, "SELECT version FROM mtm.statements WHERE state = 'stored'", 0, NULL);
+			version = ask(i, "SELECT version FROM mtm.statements WHERE state = 'stored' ORDER BY 1 LIMIT 1", 0, NULL);
 	}
 	if (version == NULL)
 		return;
@@ -336,7 +336,7 @@ static void
 send_parts(const MtmJournalEntry *entry)
 {
 	Relation	rel = mtm_generation_open(entry->generation, MTM_TABLE_JOURNAL, AccessShareLock);
-	Relation	index = mtm_only_index_open(rel, AccessShareLock);
+	Relation	index = mtm_journal_index_open(rel);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, SnapshotSelf, 1);
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	ScanKeyData key;

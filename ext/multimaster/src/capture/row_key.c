@@ -10,8 +10,8 @@
  *	   PostgreSQL's hash functions promise only the first: with any seed, they fold a bigint or
  *	   timestamp into 32 bits, and leave out a numeric's sign and an array's shape.  Such
  *	   values are taken apart here.  Any other type's function is trusted.
- * K2. A statement may give rows other keys.  Then the table gets another index for them, whose
- *	   OID is in all its names, also that of its last TRUNCATE.  So all that was remembered
+ * K2. A statement may give rows other keys.  Then the table gets another seed (key_seed.c),
+ *	   which is in all its names, also that of its last TRUNCATE.  So all that was remembered
  *	   ends at once, on each node at that statement; no conflict reaches across one (agree/).
  * K3. The names of a table are neighbours in the index of the versions, and in the order of its
  *	   key if that is one number.  So a change costs about as much as one more index of its
@@ -38,7 +38,7 @@
 #include "utils/typcache.h"
 
 #include "../compat/row.h"
-#include "capture.h"
+#include "key_seed.h"
 
 /* K3: of a hash, so many bits tell the place among the table's names */
 #define PLACE_BITS		48
@@ -256,7 +256,7 @@ static void
 make_name(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
 {
 	const MtmUniqueKey *key = &rel->unique[rel->identity];
-	uint64		table = hash_bytes_uint32_extended(rel->identity_index, 0);
+	uint64		table = hash_bytes_uint32_extended(mtm_key_seed(rel), 0);
 	Digest		h = {{table, ~table}};
 	bool		is_number = false;
 	int64		n = 0;
@@ -305,5 +305,5 @@ mtm_truncate_key(const MtmRelation *rel, MtmRowKey *all)
 	memset(all, 0, sizeof(*all));
 	all->relid = rel->relid;
 	if (mtm_objects_are_since(MTM_ROW_KEYS_SINCE))
-		all->key2 = rel->identity_index;
+		all->key2 = mtm_key_seed(rel);
 }

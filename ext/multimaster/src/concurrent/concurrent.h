@@ -38,6 +38,8 @@ extern bool mtm_build_is_index_statement(Node *stmt);
 extern bool mtm_build_makes_valid(const ReindexStmt *stmt);
 /* What a failed REINDEX CONCURRENTLY has left on this node only */
 extern bool mtm_build_is_leftover(Oid relid);
+/* Does the statement say CONCURRENTLY? */
+extern bool mtm_reindex_is_concurrent(const ReindexStmt *stmt);
 /* An index is about to be filled, with writers kept out */
 extern void mtm_build_check_fill(Relation index, const IndexInfo *info);
 /* A statement of the first kind begins; it commits several times before it ends.

@@ -111,7 +111,6 @@ typedef struct MtmPart
 
 /* NIL: PostgreSQL is to do it as a whole, or to complain */
 extern List *mtm_parts(Node *stmt);
-extern bool mtm_reindex_is_concurrent(const ReindexStmt *stmt);
 /* Text for the other nodes; NULL if it is about nothing that they have */
 extern char *mtm_parts_text(Node *stmt);
 /* "VACUUM FULL", "CLUSTER", "REINDEX" */

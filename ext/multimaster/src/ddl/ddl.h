@@ -67,6 +67,7 @@ extern void mtm_ddl_init(void);
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_ddl_utility(MtmUtility *call);
+extern void mtm_reindex_utility(MtmUtility *call);
 extern void mtm_ddl_fence_transaction(XactEvent event);
 extern void mtm_overlap_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);

@@ -260,6 +260,8 @@ mtm_journal_transaction(XactEvent event)
 			mtm_count_commit();
 			mtm_latency_count(&began, &began);
 		}
+		/* A reader that finds us finished must also see commit_lsn (J2) */
+		pg_memory_barrier();
 		pg_atomic_write_u64(&j->in_commit[mtm_my_procno], 0);
 		if (event == XACT_EVENT_COMMIT)
 			mtm_journal_tell_news();

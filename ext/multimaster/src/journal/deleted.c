@@ -18,6 +18,7 @@
 #include "catalog/pg_inherits.h"
 #include "commands/trigger.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -26,7 +27,7 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
-#include "journal.h"
+#include "journal_private.h"
 
 #define DELETED_RELATION	1
 #define DELETED_AT			2
@@ -88,9 +89,14 @@ keep(Relation rel, TupleTableSlot *row)
 
 	settings = mtm_text_settings_begin();
 	values[0] = ObjectIdGetDatum(RelationGetRelid(rel));
-	/* by the clock that the horizon follows, which may be ahead of the server's */
+
+	/*
+	 * Use the clock that the horizon follows, which may be ahead of the server's.  No two rows
+	 * get the same time, or their physical order would decide which is the newer.
+	 */
 	SpinLockAcquire(&mtm_journal->mutex);
-	values[1] = TimestampTzGetDatum(mtm_version_time(mtm_journal->clock));
+	mtm_journal->deleted_at = Max(mtm_journal->deleted_at + 1, mtm_version_time(mtm_journal->clock));
+	values[1] = TimestampTzGetDatum(mtm_journal->deleted_at);
 	SpinLockRelease(&mtm_journal->mutex);
 	values[2] = CStringGetTextDatum(OidOutputFunctionCall(F_RECORD_OUT, ExecFetchSlotHeapTupleDatum(row)));
 	mtm_text_settings_end(settings);
@@ -120,7 +126,7 @@ char *
 mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void *arg)
 {
 	Relation	rel = mtm_own_table_open("deleted_rows", AccessShareLock);
-	Relation	index = mtm_only_index_open(rel, AccessShareLock);
+	Relation	index = mtm_valid_index_open(rel, DELETED_RELATION, 2);
 	MemoryContext of_row = AllocSetContextCreate(CurrentMemoryContext, "multimaster deleted row", ALLOCSET_DEFAULT_SIZES);
 	char	   *found = NULL;
 	ScanKeyData key;
@@ -143,9 +149,22 @@ mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void
 	}
 	systable_endscan_ordered(scan);
 	MemoryContextDelete(of_row);
-	index_close(index, NoLock);
-	table_close(rel, NoLock);
+	index_close(index, AccessShareLock);
+	table_close(rel, AccessShareLock);
 	return found;
+}
+
+/*
+ * Only one transaction at a time deletes rows.  A self-conflicting lock on the table would also
+ * wait for REINDEX CONCURRENTLY, which in turn waits for our snapshot.
+ */
+static Relation
+open_to_delete(void)
+{
+	Relation	rel = mtm_own_table_open("deleted_rows", RowExclusiveLock);
+
+	LockDatabaseObject(RelationRelationId, RelationGetRelid(rel), 0, ExclusiveLock);
+	return rel;
 }
 
 /*
@@ -155,7 +174,7 @@ mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void
 void
 mtm_deleted_forget_all(void)
 {
-	Relation	rel = mtm_own_table_open("deleted_rows", ShareRowExclusiveLock);
+	Relation	rel = open_to_delete();
 	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, SnapshotSelf, 0, NULL);
 	HeapTuple	tuple;
 
@@ -169,7 +188,7 @@ mtm_deleted_forget_all(void)
 static void
 forget_before(TimestampTz time, TransactionId xid)
 {
-	Relation	rel = mtm_own_table_open("deleted_rows", RowExclusiveLock);
+	Relation	rel = open_to_delete();
 	ScanKeyData key;
 	SysScanDesc scan;
 	HeapTuple	tuple;
@@ -178,7 +197,8 @@ forget_before(TimestampTz time, TransactionId xid)
 	scan = systable_beginscan(rel, InvalidOid, false, SnapshotSelf, 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		if (TransactionIdPrecedes(HeapTupleHeaderGetXmin(tuple->t_data), xid))
+		/* The raw xmin, because VACUUM FULL and CLUSTER freeze even the newest rows */
+		if (TransactionIdPrecedes(HeapTupleHeaderGetRawXmin(tuple->t_data), xid))
 			CatalogTupleDelete(rel, &tuple->t_self);
 	}
 	systable_endscan(scan);

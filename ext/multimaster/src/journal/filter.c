@@ -53,7 +53,10 @@ mtm_filter_may_have(int generation, const MtmRowKey *key)
 	uint32		bits;
 	pg_atomic_uint32 *word = bits_of(generation, key, &bits);
 
-	return pg_atomic_read_u32(&filters[generation].is_valid) == 0 || (pg_atomic_read_u32(word) & bits) == bits;
+	if (pg_atomic_read_u32(&filters[generation].is_valid) == 0)
+		return true;
+	pg_read_barrier();			/* pairs with the barrier before is_valid is set */
+	return (pg_atomic_read_u32(word) & bits) == bits;
 }
 
 void

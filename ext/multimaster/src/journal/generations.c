@@ -67,18 +67,9 @@ mtm_generation_open(int generation, MtmJournalTable table, LOCKMODE mode)
 }
 
 Relation
-mtm_only_index_open(Relation rel, LOCKMODE mode)
+mtm_journal_index_open(Relation journal)
 {
-	List	   *indexes = RelationGetIndexList(rel);
-	Oid			index = indexes != NIL ? linitial_oid(indexes) : InvalidOid;
-
-	if (!OidIsValid(index))
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("table \"mtm.%s\" has lost its index", RelationGetRelationName(rel)),
-				 errhint("Rebuild this node.")));
-	list_free(indexes);
-	return index_open(index, mode);
+	return mtm_valid_index_open(journal, JOURNAL_PLACE, 2);
 }
 
 int

@@ -11,6 +11,7 @@
  *	 clock.c		numbers that are greater than all before, on every node
  *	 state.c		what is known of the others, in memory and on disk
  *	 generations.c	the tables, which are emptied in turn
+ *	 indexes.c		... and their indexes
  *	 versions.c		rows that were changed lately
  *	 filter.c		... and that most others were not
  *	 deleted.c		rows that may have to come back
@@ -93,6 +94,7 @@ typedef struct MtmJournal
 	uint64		bytes;			/* of the journal, lately */
 	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* its clock, of this node's; PG_INT64_MIN: unknown */
 	merge_version own_newest;	/* this node has written nothing above it */
+	TimestampTz deleted_at;		/* of the newest row of mtm.deleted_rows */
 	int			joining;		/* session of mtm.join_cluster(); 0: none */
 	int			closed_by;		/* session that keeps writers out; 0: none */
 	int			allowed;		/* ... but for this process */
@@ -164,7 +166,7 @@ extern void mtm_progress_confirmed(int node, merge_version upto);
 #define MTM_STATEMENT_STATE		4
 #define MTM_STATEMENT_COLUMNS	7
 
-/* One that was stored, and is not settled; 0: none */
+/* The oldest that was stored, and is not settled; 0: none */
 extern merge_version mtm_statements_unsettled(Snapshot snapshot);
 
 /* A table of schema mtm */
@@ -180,7 +182,8 @@ typedef enum MtmJournalTable
 } MtmJournalTable;
 
 extern Relation mtm_generation_open(int generation, MtmJournalTable table, LOCKMODE mode);
-extern Relation mtm_only_index_open(Relation rel, LOCKMODE mode);
+/* A valid index on place and part, with AccessShareLock */
+extern Relation mtm_journal_index_open(Relation journal);
 /* Generations that have something, the newest first; returns how many */
 extern int	mtm_generations_used(int *generation);
 /* Now and then, by the exchange process, outside of transactions */

@@ -29,6 +29,16 @@
 #define VERSIONS_DEAD		6
 #define VERSIONS_COLUMNS	6
 
+/* ---- indexes.c ---- */
+
+/* A valid index on n_columns consecutive columns, with AccessShareLock */
+extern Relation mtm_valid_index_open(Relation rel, AttrNumber first, int n_columns);
+/* The indexes that a writer must maintain */
+extern List *mtm_ready_indexes_open(Relation rel);
+/* row: the values of all columns, none of which is null */
+extern void mtm_ready_indexes_insert(List *indexes, Relation rel, const Datum *row, ItemPointer tid);
+extern void mtm_ready_indexes_close(List *indexes);
+
 /* ---- read.c ---- */
 
 extern void mtm_journal_read_init(void);

@@ -135,7 +135,7 @@ static void
 read_generation(int generation, const Question *q, merge_version settled, Snapshot snapshot, Answer *answer)
 {
 	Relation	rel = mtm_generation_open(generation, MTM_TABLE_JOURNAL, AccessShareLock);
-	Relation	index = mtm_only_index_open(rel, AccessShareLock);
+	Relation	index = mtm_journal_index_open(rel);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, snapshot, 1);
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	ScanKeyData key;

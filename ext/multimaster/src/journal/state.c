@@ -128,8 +128,13 @@ mtm_statements_unsettled(Snapshot snapshot)
 
 	ScanKeyInit(&key, MTM_STATEMENT_STATE, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum("stored"));
 	scan = systable_beginscan(rel, InvalidOid, false, snapshot, 1, &key);
-	if (HeapTupleIsValid(tuple = systable_getnext(scan)))
-		version = get_int(tuple, MTM_STATEMENT_VERSION, RelationGetDescr(rel));
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		merge_version found = get_int(tuple, MTM_STATEMENT_VERSION, RelationGetDescr(rel));
+
+		if (version == 0 || found < version)
+			version = found;
+	}
 	systable_endscan(scan);
 	table_close(rel, AccessShareLock);
 	return version;

@@ -20,6 +20,8 @@
  * V5. Of several rows about a key in one generation, the one that says most is replaced.  So
  *	   as long as that one tells of the same life, and not of its end, the others have nothing
  *	   to add either.  A session remembers where it is, and needs no index for a busy row.
+ * V6. A TID is remembered with its relfilenode.  The table's lock is not always kept, so VACUUM
+ *	   FULL or CLUSTER may have put another row there.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,7 +33,6 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "common/hashfn.h"
-#include "nodes/makefuncs.h"
 #include "storage/bufmgr.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
@@ -54,6 +55,7 @@ typedef struct Place
 {
 	uint64		key2;
 	merge_version born;
+	Oid			file;			/* V6 */
 	Buffer		buffer;			/* that had the page */
 	ItemPointerData root;		/* of the HOT chain */
 } Place;
@@ -65,6 +67,7 @@ typedef struct Row
 	bool		set;			/* by this transaction, and not written yet */
 	bool		held;			/* this transaction has the row's lock: V3 */
 	int			generation;		/* where tid is; -1: nowhere */
+	Oid			file;			/* V6 */
 	ItemPointerData tid;
 	Place		place;			/* where tid was found */
 } Row;
@@ -156,6 +159,7 @@ take_in(Row *row, int generation, Relation rel, HeapTuple tuple)
 	if (says_most)
 	{
 		row->generation = generation;
+		row->file = rel->rd_rel->relfilenode;
 		row->tid = tuple->t_self;
 	}
 	return says_most;
@@ -183,7 +187,7 @@ read_chain(Relation rel, int generation, Buffer buffer, ItemPointerData root, Ro
 	while (heap_hot_search_buffer(&tid, rel, buffer, snapshot, &tuple, &all_dead, first))
 	{
 		if (take_in(row, generation, rel, &tuple))
-			row->place = (Place) {row->key.key2, row->row.born, buffer, root};
+			row->place = (Place) {row->key.key2, row->row.born, row->file, buffer, root};
 		first = false;
 	}
 	UnlockReleaseBuffer(buffer);
@@ -196,7 +200,7 @@ look_at_place(Relation rel, int generation, const Place *place, Row *row)
 {
 	Row			found = *row;
 
-	if (place->key2 != row->key.key2 || !BufferIsValid(place->buffer) ||
+	if (place->key2 != row->key.key2 || place->file != rel->rd_rel->relfilenode ||
 		!mtm_pin_recent(rel, ItemPointerGetBlockNumber(&place->root), place->buffer))
 		return false;
 	(void) read_chain(rel, generation, place->buffer, place->root, &found, SnapshotSelf);
@@ -209,7 +213,7 @@ look_at_place(Relation rel, int generation, const Place *place, Row *row)
 static void
 look_in_index(Relation rel, int generation, Row *row, Snapshot snapshot)
 {
-	Relation	index = mtm_only_index_open(rel, AccessShareLock);
+	Relation	index = mtm_valid_index_open(rel, VERSIONS_KEY, 1);
 	IndexScanDesc scan = mtm_index_beginscan(rel, index, snapshot, 1);
 	ScanKeyData key;
 
@@ -320,10 +324,9 @@ mtm_versions_hold(const MtmRowKey *key)
 }
 
 static void
-write_row(Relation rel, Relation index, int generation, Row *row)
+write_row(Relation rel, List *indexes, int generation, Row *row)
 {
-	static IndexInfo *info = NULL;
-	bool		here = row->generation == generation;
+	bool		here = row->generation == generation && row->file == rel->rd_rel->relfilenode;
 	Datum		values[VERSIONS_COLUMNS];
 	bool		nulls[VERSIONS_COLUMNS] = {false};
 	HeapTuple	tuple;
@@ -341,17 +344,8 @@ write_row(Relation rel, Relation index, int generation, Row *row)
 	if (!here)
 		heap_insert(rel, tuple, GetCurrentCommandId(true), 0, NULL);
 	if (!here || !HeapTupleIsHeapOnly(tuple))
-	{
-		if (info == NULL)
-		{
-			MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-
-			info = makeNode(IndexInfo);
-			MemoryContextSwitchTo(old);
-		}
-		index_insert(index, &values[VERSIONS_KEY - 1], &nulls[VERSIONS_KEY - 1], &tuple->t_self, rel,
-					 UNIQUE_CHECK_NO, false, info);
-	}
+		mtm_ready_indexes_insert(indexes, rel, values, &tuple->t_self);
+	row->file = rel->rd_rel->relfilenode;
 	row->tid = tuple->t_self;
 	row->generation = generation;
 	row->set = false;
@@ -362,15 +356,15 @@ void
 mtm_versions_flush(int generation)
 {
 	Relation	rel = mtm_generation_open(generation, MTM_TABLE_VERSIONS, RowExclusiveLock);
-	Relation	index = mtm_only_index_open(rel, RowExclusiveLock);
+	List	   *indexes = mtm_ready_indexes_open(rel);
 
 	for (uint32 i = 0; i < n_rows; i++)
 	{
 		if (rows[i].set)
-			write_row(rel, index, generation, &rows[i]);
+			write_row(rel, indexes, generation, &rows[i]);
 		mtm_burst_step();
 	}
-	index_close(index, NoLock);
+	mtm_ready_indexes_close(indexes);
 	relation_close(rel, NoLock);
 	/* a row that was written may change again */
 	CommandCounterIncrement();

@@ -11,12 +11,9 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
 #include "access/heapam.h"
 #include "access/htup_details.h"
 #include "access/relation.h"
-#include "nodes/execnodes.h"
-#include "nodes/makefuncs.h"
 #include "storage/spin.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -29,7 +26,6 @@
 struct MtmJournalWriter
 {
 	MtmJournalEntry entry;
-	IndexInfo  *index_info;
 	int			part;
 	struct varlena *changes;	/* of this part */
 	size_t		len;
@@ -43,7 +39,6 @@ mtm_journal_writer(const MtmJournalEntry *entry)
 	MtmJournalWriter *w = palloc0(sizeof(MtmJournalWriter));
 
 	w->entry = *entry;
-	w->index_info = makeNode(IndexInfo);
 	w->changes = palloc(VARHDRSZ + PART_BYTES);
 	return w;
 }
@@ -53,7 +48,7 @@ static void
 write_part(MtmJournalWriter *w, bool final)
 {
 	Relation	rel = mtm_generation_open(w->entry.generation, MTM_TABLE_JOURNAL, RowExclusiveLock);
-	Relation	index = mtm_only_index_open(rel, RowExclusiveLock);
+	List	   *indexes = mtm_ready_indexes_open(rel);
 	Datum		values[JOURNAL_COLUMNS];
 	bool		nulls[JOURNAL_COLUMNS] = {false};
 	bool		needs_snapshot = OidIsValid(rel->rd_rel->reltoastrelid) && !ActiveSnapshotSet();
@@ -74,9 +69,9 @@ write_part(MtmJournalWriter *w, bool final)
 	heap_insert(rel, tuple, GetCurrentCommandId(true), 0, NULL);
 	if (needs_snapshot)
 		PopActiveSnapshot();
-	index_insert(index, values, nulls, &tuple->t_self, rel, UNIQUE_CHECK_YES, false, w->index_info);
+	mtm_ready_indexes_insert(indexes, rel, values, &tuple->t_self);
 	heap_freetuple(tuple);
-	index_close(index, NoLock);
+	mtm_ready_indexes_close(indexes);
 	relation_close(rel, NoLock);
 	w->len = 0;
 }
@@ -104,7 +99,6 @@ void
 mtm_journal_end(MtmJournalWriter *w)
 {
 	write_part(w, true);
-	pfree(w->index_info);
 	pfree(w->changes);
 	pfree(w);
 }
