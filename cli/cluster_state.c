@@ -52,14 +52,15 @@ find_member(struct cluster_state *state, int id)
 }
 
 static enum mtm_exit
-read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *has_links)
+read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *has_links, bool *has_throttle)
 {
 	static const char query[] =
 		"SELECT n.id, n.kind, n.state, CASE WHEN n.is_self THEN s.service ELSE n.service END AS service, n.conninfo,"
 		" n.connected, n.id = s.leader_id AS leads,"
 		" n.id = s.writer_id AS writes, p.lag_bytes, extract(epoch FROM p.lag_time) AS lag_s,"
 		" extract(epoch FROM clock_timestamp() - p.last_heard) AS heard_s, extract(epoch FROM c.time_left) AS left_s,"
-		" c.log_kept_percent, c.rebuild_needed, s.log_bytes, to_regprocedure('mtm.stat_links()') IS NOT NULL AS has_links"
+		" c.log_kept_percent, c.rebuild_needed, s.log_bytes, to_regprocedure('mtm.stat_links()') IS NOT NULL AS has_links,"
+		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_throttle"
 		" FROM mtm.nodes() n CROSS JOIN mtm.status() s"
 		" LEFT JOIN mtm.stat_peers p USING (id) LEFT JOIN mtm.catchup c USING (id) ORDER BY n.id";
 	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
@@ -87,6 +88,7 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		m->rebuild = truth(result, r, "rebuild_needed");
 		state->kept_bytes = number(result, r, "log_bytes");
 		*has_links = truth(result, r, "has_links");
+		*has_throttle = truth(result, r, "has_throttle");
 		/* whose log is gone cannot be measured by it */
 		if (m->rebuild)
 			m->lag_bytes = m->lag_s = -1;
@@ -114,6 +116,25 @@ read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
 			continue;
 		m->fault = value(result, r, "fault");
 		m->error = value(result, r, "error");
+	}
+	PQclear(result);
+}
+
+/* Which nodes throttle their writers, and for whom; since release 1.6 */
+static void
+read_throttle(PGconn *conn, int timeout_ms, struct cluster_state *state)
+{
+	PGresult   *result = connection_query(conn, "SELECT id, throttled_by FROM mtm.stat_throttle", 0, NULL, timeout_ms);
+
+	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
+	{
+		struct member_state *writer = find_member(state, (int) number(result, r, "id"));
+		struct member_state *slow = find_member(state, (int) number(result, r, "throttled_by"));
+
+		if (writer == NULL || slow == NULL)
+			continue;
+		writer->throttled_by = slow->id;
+		slow->sets_pace = true;
 	}
 	PQclear(result);
 }
@@ -176,16 +197,19 @@ cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
 	enum mtm_exit rc;
 	bool		has_links = false;
+	bool		has_throttle = false;
 
 	memset(state, 0, sizeof(*state));
 	rc = read_status(conn, timeout_ms, &state->status);
 	if (rc == MTM_EXIT_OK)
-		rc = read_members(conn, timeout_ms, state, &has_links);
+		rc = read_members(conn, timeout_ms, state, &has_links, &has_throttle);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	/* an error would stand in the server's log, with --watch again and again */
 	if (has_links)
 		read_links(conn, timeout_ms, state);
+	if (has_throttle)
+		read_throttle(conn, timeout_ms, state);
 	if (state->status.eventual)
 	{
 		read_exchange(conn, timeout_ms, state);

@@ -37,6 +37,8 @@ struct member_state
 	double		left_s;			/* until it has caught up; -1: not known */
 	double		kept_percent;	/* of multimaster.max_log_size is kept for it */
 	double		clock_s;		/* asynchronous cluster: its clock is that much ahead, if that is too much; else 0 */
+	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
+	bool		sets_pace;		/* it is that node for some member */
 	bool		rebuild;		/* needs log that is gone */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */

@@ -70,6 +70,12 @@ takes_clients(const struct member_state *m)
 }
 
 static bool
+sets_pace(const struct member_state *m)
+{
+	return m->sets_pace;
+}
+
+static bool
 knows_us_not(const struct member_state *m)
 {
 	return m->fault != NULL && strcmp(m->fault, "no member") == 0;
@@ -179,13 +185,14 @@ cluster_summary(const struct cluster_state *state)
 		return node_sentence(state);
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
-	return text_format("%s%s%s%s%s%s%s%s",
+	return text_format("%s%s%s%s%s%s%s%s%s",
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual),
 					   cluster_merge_error(s) ? text_format(" Node %d cannot merge what the others write.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
 					   who(state, is_draining, "is draining", "are draining"),
+					   who(state, sets_pace, "cannot keep up, so writes are throttled", "cannot keep up, so writes are throttled"),
 					   serving == 0 ? " No node takes clients." : "",
 					   who(state, is_joining, s->eventual ? "is joining" : "is joining, and has no vote yet",
 						   s->eventual ? "are joining" : "are joining, and have no vote yet"));

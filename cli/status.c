@@ -17,6 +17,7 @@
 #include "connection.h"
 #include "table.h"
 #include "text.h"
+#include "unreplicated.h"
 #include "watch.h"
 
 #define WAIT_TIMEOUT_S 60
@@ -40,7 +41,7 @@ static struct table *
 plain_table(const struct cluster_state *state)
 {
 	static const char *const columns[] = {"node", "state", "self", "connected", "conninfo", "role", "writer", "service",
-	"lag_bytes", "lag_seconds", "name"};
+	"lag_bytes", "lag_seconds", "name", "throttled_by"};
 	struct table *t = table_new(sizeof(columns) / sizeof(columns[0]), columns);
 
 	for (int i = 0; i < state->n; i++)
@@ -61,6 +62,8 @@ plain_table(const struct cluster_state *state)
 		row[8] = cell_number(m->lag_bytes, 0);
 		row[9] = cell_number(m->lag_s, 3);
 		row[10] = cell_text(m->name);
+		if (m->throttled_by != 0)
+			row[11] = cell_int(m->throttled_by);
 	}
 	return t;
 }
@@ -126,7 +129,8 @@ short_table(const struct cluster_state *state)
 }
 
 static void
-print_json(FILE *out, const struct cluster_state *state, const struct table *problems, enum mtm_exit rc)
+print_json(FILE *out, const struct cluster_state *state, const struct table *problems,
+		   const struct unreplicated *local, enum mtm_exit rc)
 {
 	fputs("{\"health\": ", out);
 	json_string(out, health_word(rc));
@@ -146,6 +150,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 		fputs(",\n \"conflicts\": ", out);
 		json_rows(out, state->lost, 1);
 	}
+	unreplicated_print_json(out, local);
 	fputs("}\n", out);
 }
 
@@ -165,10 +170,12 @@ print_problems(FILE *out, const struct table *problems)
 }
 
 static void
-print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems)
+print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems,
+				 const struct unreplicated *local)
 {
 	fprintf(out, "%s\n\n", cluster_summary(state));
 	table_print(out, short_table(state), TABLE_ALIGNED);
+	unreplicated_print(out, local);
 	print_problems(out, problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
 	{
@@ -187,6 +194,7 @@ look(const struct invocation *inv, FILE *out)
 	int			timeout_ms;
 	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
 	struct table *problems;
+	struct unreplicated local;
 
 	if (conn == NULL)
 		return rc;
@@ -195,12 +203,15 @@ look(const struct invocation *inv, FILE *out)
 	{
 		problems = cluster_problems(inv, conn, &state);
 		rc = cluster_health(&state);
+		local = unreplicated_read(conn, &state, problems);
+		if (rc == MTM_EXIT_OK && local.archiver_fails)
+			rc = MTM_EXIT_DEGRADED;
 		if (format == TABLE_JSON)
-			print_json(out, &state, problems, rc);
+			print_json(out, &state, problems, &local, rc);
 		else if (format == TABLE_TSV)
 			table_print(out, plain_table(&state), format);
 		else
-			print_for_people(out, &state, problems);
+			print_for_people(out, &state, problems, &local);
 	}
 	PQfinish(conn);
 	return rc;

@@ -2,3 +2,14 @@
 
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION multimaster UPDATE TO '1.6'" to load this file. \quit
+
+CREATE FUNCTION mtm.get_stat_throttle(
+	OUT id int, OUT is_self bool, OUT throttled_by int, OUT apply_work_left interval,
+	OUT stopped bool, OUT waiting int, OUT waits int8, OUT wait_time interval)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_stat_throttle' LANGUAGE C VOLATILE;
+
+CREATE VIEW mtm.stat_throttle AS SELECT * FROM mtm.get_stat_throttle();
+COMMENT ON VIEW mtm.stat_throttle IS
+	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
+GRANT SELECT ON mtm.stat_throttle TO PUBLIC;

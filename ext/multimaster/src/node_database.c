@@ -157,6 +157,7 @@ void
 mtm_database_start(uint64 applied)
 {
 	mtm_turn_start(applied);
+	mtm_throttle_start(applied);
 }
 
 uint64
@@ -195,8 +196,10 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 					 uint64 ticket)
 {
 	struct wire_entry e;
-	unsigned	flags = !skip && wire_entry_decode(&e, entry->data, entry->len) ? e.flags : 0;
+	bool		is_txn = !skip && wire_entry_decode(&e, entry->data, entry->len);
+	unsigned	flags = is_txn ? e.flags : 0;
 
+	mtm_throttle_decided(index, is_txn ? &e : NULL);
 	/* in order: while the past is being read, this one's time comes */
 	if (history.state == HISTORY_KNOWN)
 		note_entry(index, entry);
@@ -325,6 +328,7 @@ mtm_database_end(void)
 	mtm_writer_give_up();
 	mtm_flow_control(false, 0);
 	mtm_make_way_end();
+	mtm_throttle_end();
 }
 
 void
@@ -520,6 +524,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_service_tick(now_ms);
 	mtm_writer_tick(order, now_ms);
 	mtm_make_way_decide(order, now_ms);
+	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);
 	read_history(order, now_ms);
 }
@@ -529,6 +534,7 @@ mtm_database_next_due(void)
 {
 	uint64		due = Min(mtm_writer_next_due(), mtm_group_next_due());
 
+	due = Min(due, mtm_throttle_next_due());
 	return history.state == HISTORY_READING ? Min(due, history.due_ms) : due;
 }
 
@@ -649,4 +655,5 @@ mtm_database_local(const struct order *order, struct order_local *local)
 										 mtm_progress_target(order)));
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);
+	mtm_throttle_figures(&local->figures);
 }

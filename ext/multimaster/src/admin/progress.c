@@ -1,8 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * progress.c
- *		mtm.catchup and mtm.flow_control.  They read shared memory only, hence
- *		answer in every state of the node.
+ *		mtm.catchup, mtm.flow_control and mtm.stat_throttle.  They read shared memory
+ *		only, hence answer in every state of the node.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,6 +16,7 @@
 
 PG_FUNCTION_INFO_V1(mtm_catchup);
 PG_FUNCTION_INFO_V1(mtm_flow_control_state);
+PG_FUNCTION_INFO_V1(mtm_stat_throttle);
 
 /* What a DBA is to make of this member */
 static const char *
@@ -113,4 +114,40 @@ mtm_flow_control_state(PG_FUNCTION_ARGS)
 	mtm_row_bigint(&row, "max_log_bytes", (int64) mtm_max_log_size * 1024 * 1024);
 	mtm_row_int(&row, "catchup_slowdown", (int32) pg_atomic_read_u32(&flow->slowdown_percent));
 	return mtm_row_result(&row);
+}
+
+Datum
+mtm_stat_throttle(PG_FUNCTION_ARGS)
+{
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	MtmRow		row;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	mtm_members_copy(members);
+	for (int i = 1; i <= MTM_MAX_NODES && mtm_shared->my_id != 0; i++)
+	{
+		const MtmMemberStatus *m = &members[i];
+		double		work_ms = mtm_throttle_work_ms(i);
+
+		if (m->id == 0 || m->referee)
+			continue;
+		mtm_row_int(&row, "id", i);
+		mtm_row_bool(&row, "is_self", i == mtm_shared->my_id);
+		if (mtm_throttled_by(m) != 0)
+			mtm_row_int(&row, "throttled_by", mtm_throttled_by(m));
+		if (work_ms >= 0)
+			mtm_row_interval(&row, "apply_work_left", (int64) Min(work_ms, (double) INT_MAX) * 1000);
+		if (i == mtm_shared->my_id)
+		{
+			MtmThrottleStats stats = mtm_throttle_stats();
+
+			mtm_row_bool(&row, "stopped", stats.stopped);
+			mtm_row_int(&row, "waiting", (int32) stats.waiting);
+			mtm_row_bigint(&row, "waits", (int64) stats.waits);
+			mtm_row_interval(&row, "wait_time", (int64) stats.wait_us);
+		}
+		mtm_rows_add(&row);
+	}
+	return (Datum) 0;
 }

@@ -12,6 +12,7 @@
 
 #include "access/xlog.h"
 #include "fmgr.h"
+#include "miscadmin.h"
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
@@ -139,6 +140,26 @@ earlier_releases(const MtmMemberStatus *members, int version)
 	return buf.len > 0 ? buf.data : NULL;
 }
 
+/* To be appended to the status text; empty unless some node throttles its writers */
+static const char *
+throttle_sentences(const MtmMemberStatus *members)
+{
+	StringInfoData buf;
+
+	initStringInfo(&buf);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (mtm_throttled_by(&members[i]) != 0)
+			appendStringInfo(&buf, "  Writes on node %d are throttled because node %d cannot apply them fast enough.",
+							 i, mtm_throttled_by(&members[i]));
+	}
+	if (mtm_throttle_stats().stopped)
+		appendStringInfoString(&buf, "  Commits on this node are stopped until the backlog shrinks: it is close to multimaster.max_log_size.");
+	if (buf.len > 0)
+		appendStringInfoString(&buf, "  Reduce the write load, or check the slow node's applier in pg_stat_activity.");
+	return buf.data;
+}
+
 Datum
 mtm_status(PG_FUNCTION_ARGS)
 {
@@ -229,6 +250,11 @@ mtm_status(PG_FUNCTION_ARGS)
 	if (state == ORDER_NODE_ONLINE && earlier != NULL)
 		sentence = psprintf("%s  What needs release %s on all nodes is off, as to carry out DDL everywhere before it is committed: %s.",
 							sentence, MTM_VERSION, earlier);
+	if (state == ORDER_NODE_ONLINE)
+		sentence = psprintf("%s%s", sentence, throttle_sentences(members));
+	if (MyDatabaseId != s->database_oid)
+		sentence = psprintf("%s  The current database is not replicated: the cluster replicates only database \"%s\".",
+							sentence, s->database);
 
 	mtm_row_int(&row, "my_node_id", s->my_id);
 	mtm_row_text(&row, "status", mtm_node_state_name(state));

@@ -352,6 +352,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 	bool		only_fragments = true;
 
 	batch->last = from - 1;
+	mtm_throttle_apply_begins();
 	for (index = from; index <= upto; index++)
 	{
 		struct wire_entry entry;
@@ -386,6 +387,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			if (batch->reader == NULL)
 				open_batch(index, alone ? index : Min(upto, index + max_entries - 1), batch);
 			apply_entry(index, &entry, batch);
+			mtm_throttle_apply_reached(index);
 			if (alone)
 				max_entries = 0;
 		}
@@ -406,6 +408,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			mtm_turn_record(batch->last);
 		mtm_turn_end_commit(batch->last);
 	}
+	mtm_throttle_apply_reached(batch->last);
 	mtm_early_sweep();
 	MemoryContextSwitchTo(TopMemoryContext);
 	MemoryContextReset(batch_context);

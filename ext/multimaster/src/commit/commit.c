@@ -471,6 +471,9 @@ mtm_commit_check(void)
 	mtm_require_writable();
 	mtm_flow_wait();
 	mtm_make_way_wait();
+	/* the work of a prepared transaction was charged at PREPARE, and its end releases locks */
+	if (!(mtm_two_phase_flags() & WIRE_TXN_FINISH))
+		mtm_throttle_commit(mtm_writeset_size());
 	mtm_group_note_commit();
 	if (mtm_txn_doomed())
 		mtm_doom_raise();

@@ -213,6 +213,7 @@ mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun, uint32 *n_fr
 	/* all but the last MTM_FRAGMENT_BYTES go ahead; all, if it is to be tried */
 	while ((*left = bytes_left()) > (trial ? 0 : MTM_FRAGMENT_BYTES))
 	{
+		mtm_throttle_fragment();
 		if (!wait_for_window(*n_fragments))
 			return false;
 		*begun = true;
@@ -235,7 +236,8 @@ mtm_ship_may_stream(void)
 	/* in a subtransaction an error might be caught, with half a fragment read */
 	return stream_inserts && ActivePortal != NULL &&
 		(ActivePortal->commandTag == CMDTAG_COPY || ActivePortal->commandTag == CMDTAG_INSERT) &&
-		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_turn->flow.closed;
+		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_turn->flow.closed &&
+		!mtm_throttle_is_active();
 }
 
 /* Is what was sent still the beginning of the write set? */

@@ -11,11 +11,16 @@
  *	   80 % of max_log_size, on every node.
  * K3. What this node has not applied durably itself is never forgotten: after a
  *	   crash it goes on from what its WAL says is applied (turn/turn.c, T4).  Should
- *	   that alone exceed max_log_size, the node leaves consensus ("rebuild
- *	   needed") rather than fill its disk.
+ *	   what it has yet to apply exceed max_log_size, the node leaves consensus
+ *	   ("rebuild needed") rather than fill its disk.
  * K4. The fragments of a large transaction that may still get its entry are never
  *	   forgotten.  Should that exceed max_log_size while its node has gone, the
  *	   leader hands over: no entry refers to fragments of an earlier term.
+ * K5. Neither K2 nor K3 gives up a member that a majority needs: the log grows
+ *	   beyond max_log_size instead.  Flow control (core/flow) normally prevents
+ *	   that, but this rule does not rely on it.  A node leaves only if it sees a
+ *	   majority that is far ahead of it, so the most advanced majority always stays,
+ *	   even if nodes decide at the same moment or have different limits.
  *
  *-------------------------------------------------------------------------
  */
@@ -95,12 +100,12 @@ warn_about(int id, uint64 kept, bool lost)
 		ereport(WARNING,
 				(errmsg("this node is far behind: %llu MB of the replicated log are not applied, %d %% of multimaster.max_log_size",
 						(unsigned long long) (kept / (1024 * 1024)), percent),
-				 errhint("At 100 %% it leaves the cluster and must be rebuilt.  See mtm.catchup for what it does.")));
+				 errhint("At 100 %% it leaves the cluster and must be rebuilt, unless a majority needs it.  See mtm.catchup for what it does.")));
 	else
 		ereport(WARNING,
 				(errmsg("node %d is far behind: %llu MB of the replicated log are kept for it, %d %% of multimaster.max_log_size",
 						id, (unsigned long long) (kept / (1024 * 1024)), percent),
-				 errhint("At 100 %% it must be rebuilt.  Bring it back, or raise multimaster.max_log_size.")));
+				 errhint("At 100 %% it must be rebuilt, unless a majority needs it.  Bring it back, or raise multimaster.max_log_size.")));
 }
 
 /* Newest index such that the entries from it on take at least bytes */
@@ -120,6 +125,51 @@ index_for_bytes(struct log_store *store, uint64 bytes)
 			high = mid - 1;
 	}
 	return low;
+}
+
+/*
+ * K5: have a majority of the voters reached index, in applying or else in storing
+ * the log?  Only those count that are connected and take part.  As in flow control,
+ * a referee counts only in place of a node that is not online.
+ */
+static bool
+majority_has(uint64 index, bool applied)
+{
+	int			voters = 0;
+	int			online = 0;
+	int			nodes = 0;
+	int			referees = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		const MtmMemberStatus *m = &mtm_shared->member[i];
+		bool		has = (applied ? m->applied : m->log_last) >= index;
+
+		if (m->id == 0 || m->kind == RAFT_LEARNER)
+			continue;
+		voters++;
+		if (!m->connected || !m->status_known || m->state == ORDER_NODE_DISABLED)
+			continue;
+		if (m->referee)
+			referees += has;
+		else
+		{
+			nodes += has;
+			online += m->state == ORDER_NODE_ONLINE;
+		}
+	}
+	return nodes + (online > voters / 2 ? 0 : referees) > voters / 2;
+}
+
+/*
+ * K3.  The durable index would not do here: it stays before the fragments of a
+ * large transaction even on a node that keeps up.
+ */
+static bool
+must_leave(struct log_store *store, const struct order *order)
+{
+	return log_bytes_from(store, mtm_database_applied(order) + 1) > max_bytes() &&
+		majority_has(index_for_bytes(store, max_bytes() / 2), true);
 }
 
 bool
@@ -146,7 +196,7 @@ mtm_retention_run(struct log_store *store, const struct order *order, bool *over
 	uint64		keep;
 	int			i;
 
-	*overrun = false;
+	*overrun = must_leave(store, order);
 	*trim_from = 0;
 	for (i = 1; i <= MTM_MAX_NODES; i++)
 	{
@@ -161,8 +211,6 @@ mtm_retention_run(struct log_store *store, const struct order *order, bool *over
 		}
 		kept = mtm_retention_kept_for(store, order, i, &lost);
 		warn_about(i, kept, lost);
-		if (i == mtm_shared->my_id && kept > max_bytes())
-			*overrun = true;
 	}
 
 	if (fragments == 0)
@@ -171,7 +219,12 @@ mtm_retention_run(struct log_store *store, const struct order *order, bool *over
 		return true;
 	keep = index_for_bytes(store, keep_bytes);
 	if (total > max_bytes())
-		needed = Max(needed, index_for_bytes(store, max_bytes()));
+	{
+		uint64		limit = index_for_bytes(store, max_bytes());
+
+		if (majority_has(limit, false))
+			needed = Max(needed, limit);
+	}
 	keep = Min(keep, needed);
 	keep = Min(keep, mtm_database_durable() + 1);
 	keep = Min(keep, fragments);

@@ -21,7 +21,7 @@ extern bool mtm_retention_due(struct log_store *store, uint64 now_ms);
  * Warn about members that fall behind, and tell what need not be kept: entries
  * below *trim_from, 0 when there is nothing to forget.  Returns false when the log
  * could not be read.  *overrun: this node itself lags so far behind its own log
- * that the log can't stay within max_log_size.
+ * that the log can't stay within max_log_size, and a majority can do without it.
  */
 extern bool mtm_retention_run(struct log_store *store, const struct order *order, bool *overrun,
 							  uint64 *trim_from);

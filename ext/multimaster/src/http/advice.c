@@ -105,5 +105,12 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		case HTTP_ONLINE:
 			break;
 	}
+	if (m->sets_pace)
+	{
+		*remedy = "Reduce the write load, or check its applier in pg_stat_activity";
+		return "It cannot apply writes as fast as they arrive, and a majority needs it.";
+	}
+	if (m->throttled_by != 0)
+		return psprintf("Its writes are throttled to the pace of node %d.", m->throttled_by);
 	return m->learner ? "It joins, and has no vote yet." : NULL;
 }

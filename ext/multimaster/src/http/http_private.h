@@ -55,6 +55,9 @@ typedef struct HttpMember
 	char		name[NAMEDATALEN];	/* asynchronous cluster; else "" */
 	bool		lost;			/* needs log that is gone */
 	double		left_s;			/* until it has caught up; -1: not known */
+	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
+	bool		sets_pace;		/* it is that node for some member */
+	double		work_ms;		/* apply work that it has left; negative: not known */
 	MtmLinkCause cause;			/* why there is no connection to it */
 } HttpMember;
 

@@ -56,6 +56,7 @@ mtm_http_status_json(StringInfo to)
 		mtm_http_json_u64(to, "applied_index", s->applied);
 		mtm_http_json_u64(to, "lag_bytes", me->lag_bytes);
 		mtm_http_json_ms(to, "lag_ms", me->lag_us);
+		mtm_http_json_u64(to, "throttled_by", me->throttled_by);
 		mtm_http_json_u64(to, "log_first", s->log_first);
 		mtm_http_json_u64(to, "log_last", s->log_last);
 		mtm_http_json_u64(to, "log_bytes", s->log_bytes);
@@ -84,6 +85,7 @@ member_json(StringInfo to, const HttpMember *m)
 		mtm_http_json_u64(to, "lag_entries", s->commit_index > m->applied ? s->commit_index - m->applied : 0);
 		mtm_http_json_u64(to, "lag", m->lag_bytes);
 		mtm_http_json_ms(to, "lag_ms", m->lag_us);
+		mtm_http_json_u64(to, "throttled_by", m->throttled_by);
 		mtm_http_json_u64(to, "commits", m->figures.commits);
 		mtm_http_json_u64(to, "conflicts", m->figures.conflicts);
 		mtm_http_json_time(to, "last_heard", m->heard_at);

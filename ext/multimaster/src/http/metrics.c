@@ -13,6 +13,7 @@
 #include <math.h>
 
 #include "../node/node.h"
+#include "../turn/turn.h"
 #include "http_private.h"
 
 static StringInfo out;
@@ -122,6 +123,20 @@ log_and_lag(bool node)
 }
 
 static void
+throttling(bool node)
+{
+	const HttpMember *me = &mtm_http_snapshot.member[mtm_http_snapshot.my_id];
+	MtmThrottleStats stats = mtm_throttle_stats();
+
+	gauge("mtm_throttled", "1 if writes on this node are throttled.", !node ? NAN : me->throttled_by != 0);
+	gauge("mtm_throttle_stopped", "1 if commits are stopped because a needed node's log is nearly full.",
+		  !node ? NAN : stats.stopped);
+	gauge("mtm_throttle_waiting", "Sessions that wait because of throttling.", !node ? NAN : stats.waiting);
+	counter("mtm_throttle_waits_total", "Waits because of throttling.", stats.waits);
+	counter("mtm_throttle_wait_seconds_total", "Time that sessions have waited because of throttling.", stats.wait_us / 1e6);
+}
+
+static void
 counters(void)
 {
 	MtmCounters c;
@@ -211,6 +226,18 @@ peer_lag_seconds(const HttpMember *m)
 	return m->known && m->connected && !m->referee ? m->lag_us / 1e6 : NAN;
 }
 
+static double
+peer_work_seconds(const HttpMember *m)
+{
+	return m->work_ms >= 0 ? m->work_ms / 1000 : NAN;
+}
+
+static double
+peer_throttling(const HttpMember *m)
+{
+	return mtm_http_snapshot.member[mtm_http_snapshot.my_id].throttled_by == m->id;
+}
+
 static void
 peers(void)
 {
@@ -226,6 +253,8 @@ peers(void)
 		{"mtm_peer_applied_index", "Last log entry visible on the other node.", peer_applied},
 		{"mtm_peer_apply_lag_bytes", "Log that is not visible on the other node.", peer_lag_bytes},
 		{"mtm_peer_apply_lag_seconds", "Age of what the other node shows.", peer_lag_seconds},
+		{"mtm_peer_apply_work_seconds", "Estimated time that the other node needs to apply its backlog.", peer_work_seconds},
+		{"mtm_peer_throttling", "1 if writes on this node are throttled to the pace of the other node.", peer_throttling},
 	};
 	const HttpSnapshot *s = &mtm_http_snapshot;
 	int			i;
@@ -275,6 +304,7 @@ mtm_http_metrics(StringInfo to)
 	node_state();
 	cluster(node);
 	log_and_lag(node);
+	throttling(node);
 	counters();
 	latency();
 	peers();

@@ -269,6 +269,9 @@ mtm_http_page(StringInfo to, int minutes)
 	if (s->my_id != 0)
 	{
 		members(to);
+		appendStringInfoString(to, "<p>Only database <b>");
+		mtm_http_html(to, s->database);
+		appendStringInfoString(to, "</b> is replicated; other databases on these servers are not.</p>\n");
 		choose_span(to, minutes);
 		/* the style sheet shows those that fit */
 		pictures(to, minutes, false);

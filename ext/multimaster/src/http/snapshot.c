@@ -157,6 +157,11 @@ take_member(HttpSnapshot *s, int id)
 	m->figures = from->figures;
 	m->lost = from->lost;
 	m->left_s = from->left_s;
+	m->throttled_by = mtm_throttled_by(from);
+	m->sets_pace = false;
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		m->sets_pace |= mtm_throttled_by(&members[i]) == id;
+	m->work_ms = mtm_throttle_work_ms(id);
 	m->cause = causes[id];
 	strlcpy(m->name, names[id], sizeof(m->name));
 
@@ -259,6 +264,12 @@ static bool
 is_joining(const HttpMember *m)
 {
 	return m->learner;
+}
+
+static bool
+sets_pace(const HttpMember *m)
+{
+	return m->sets_pace;
 }
 
 /* " Not online: node 2 and node 3."; "" if there is none */
@@ -368,6 +379,7 @@ mtm_http_sentence(void)
 		default:
 			break;
 	}
-	return psprintf("%s%s%s%s%s", serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
-					those("Draining", is_draining), those("Joining", is_joining));
+	return psprintf("%s%s%s%s%s%s", serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
+					those("Draining", is_draining), those("Joining", is_joining),
+					those("Writes are throttled to the pace of", sets_pace));
 }

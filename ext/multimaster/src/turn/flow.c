@@ -5,8 +5,8 @@
  *
  * The consensus worker closes the gate when an entry of the log waits for longer
  * than multimaster.max_apply_lag to be applied here, and opens it again at half
- * of that.  The other nodes are not asked to slow down: the slow one is left
- * behind, and its clients are the ones that notice.
+ * of that.  The other nodes slow down only if a majority needs this one
+ * (throttle.h).
  *
  * F1. A transaction is held before it is proposed, in state OPEN: it can be
  *	   cancelled, and it can be doomed.  The applier never waits for one that
@@ -114,14 +114,16 @@ mtm_flow_control(bool online, uint64 lag_ms)
 void
 mtm_flow_init(void)
 {
+	mtm_throttle_init();
+	mtm_throttle_rate_init();
 	DefineCustomIntVariable("multimaster.catchup_slowdown",
 							"Percentage of their pace that clients of this node may lose to a node that catches up.",
 							"They lose it only while that one would need too long otherwise.",
 							&mtm_catchup_slowdown,
 							30, 0, 90, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.max_apply_lag",
-							"How far this node may be behind before its own commits are held back.",
-							"-1 turns this flow control off.",
+							"Limit for the apply lag of this node and of a majority, enforced by delaying commits.",
+							"With -1, commits are delayed only to stay within multimaster.max_log_size.",
 							&mtm_max_apply_lag,
 							5000, -1, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

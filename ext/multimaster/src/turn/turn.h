@@ -23,6 +23,7 @@
  *	 streaming.c	who may send fragments while its statement runs
  *	 flow.c			a node that falls behind holds back its own commits
  *	 make_way.c		... and those of the others, while it catches up too slowly
+ *	 throttle.h		writers go at the pace of a majority's appliers
  *	 lock_levels.c	locks that a session holds for itself and for its transaction
  *	 shared.c		the memory of all that
  *
@@ -42,6 +43,7 @@
 #include "../compat/noreturn.h"
 #include "../compat/wal_writer.h"
 #include "../node/node.h"
+#include "throttle.h"
 
 struct order;
 

@@ -1,0 +1,100 @@
+/*-------------------------------------------------------------------------
+ *
+ * flow.h
+ *		Flow control: at what rate may the clients of this node commit?
+ *
+ * Every node decides for itself, from its own log and the members' status
+ * messages.  The leader has no part in it, so a failover loses no state.
+ *
+ * L1. A member's work left is the weight of its backlog (backlog.h) times the
+ *	   measured cost of its applier.  The age of the backlog would not do: five
+ *	   seconds of many sessions can be minutes of work for one applier.
+ * L2. Its pressure is the larger of work left / time limit and unapplied bytes /
+ *	   size limit of the log.
+ * L3. The pace is set by the last member that is needed to form a majority with
+ *	   this node, taking members in order of pressure.  A referee applies nothing,
+ *	   and counts only in place of a node that is not online.
+ * L4. The rate is that member's capacity times a factor that falls continuously
+ *	   with its pressure and never reaches zero.  Nodes that write share the rate.
+ * L5. Writers are stopped only when that member's log is nearly full.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef FLOW_H
+#define FLOW_H
+
+#include "backlog.h"
+
+/* What is known of a voter other than this node */
+struct flow_report
+{
+	bool		present;		/* reachable and taking part; else the rest is unused */
+	bool		online;
+	bool		referee;
+	bool		measures;		/* apply_index and apply_us are valid */
+	uint32_t	epoch;
+	uint32_t	delay_ms;		/* a report may normally be this old */
+	uint64_t	log_last;
+	uint64_t	applied;
+	uint64_t	apply_index;	/* see struct wire_figures */
+	uint64_t	apply_us;
+	double		log_used;		/* unapplied bytes / size limit of the log */
+};
+
+struct flow_input
+{
+	uint8_t		self;
+	unsigned	voters;			/* including this node and absent ones */
+	int			max_lag_ms;		/* negative: only bytes count */
+	bool		waited;			/* a session has waited since the last call */
+	struct flow_report report[RAFT_MAX_MEMBERS + 1];
+};
+
+struct flow_member
+{
+	bool		known;
+	uint32_t	epoch;
+	uint64_t	position;		/* highest index that it has processed */
+	uint64_t	progress_ms;	/* when it last advanced or had nothing to do */
+
+	/* the last measurement */
+	uint64_t	sample_index;
+	uint64_t	sample_us;
+	uint64_t	sample_log_last;
+	double		sample_ms;		/* working time that it covered */
+	unsigned	samples_behind; /* in a row that did not reach the previous log_last */
+	uint64_t	behind_us;		/* replaces apply_us if the member does not measure */
+
+	/* a short and a long average of the measurements */
+	double		recent_cost_ms;
+	double		sum_ms;
+	double		sum_weight;
+
+	bool		behind;			/* by more than the delay of its reports explains */
+	double		cost_ms;		/* per unit of weight */
+	double		work_ms;		/* L1 */
+	double		pressure;		/* L2 */
+};
+
+struct flow
+{
+	struct backlog backlog;
+	struct flow_member member[RAFT_MAX_MEMBERS + 1];
+	bool		throttling;
+	uint64_t	decided_ms;
+	uint64_t	needed_ms;		/* when throttling was last of use */
+	uint64_t	forgiven_ms;
+};
+
+struct flow_decision
+{
+	uint8_t		pacer;			/* L3; 0: no throttling, and the rest is unused */
+	double		rate;			/* weight per millisecond; 0: stopped (L5) */
+	bool		forgive;		/* cancel the debt of the last transaction admitted */
+};
+
+extern void flow_init(struct flow *f, uint64_t index);
+/* Call several times per delay_ms, after backlog_add() for what was committed */
+extern struct flow_decision flow_decide(struct flow *f, const struct flow_input *in, uint64_t now_ms);
+
+#endif							/* FLOW_H */
