@@ -213,7 +213,8 @@ typedef enum MtmJournalFormat
 {
 	MTM_JOURNAL_PLAIN = 1,
 	MTM_JOURNAL_DELETES_WITHOUT_KEY = 2,
-	MTM_JOURNAL_NEWEST = MTM_JOURNAL_DELETES_WITHOUT_KEY
+	MTM_JOURNAL_EXTENDED = 3,	/* may contain extended records, see capture/wire_bytes.h */
+	MTM_JOURNAL_NEWEST = MTM_JOURNAL_EXTENDED
 } MtmJournalFormat;
 
 typedef struct MtmJournalEntry

@@ -245,6 +245,8 @@ write_entry(char format)
 	mtm_journal->own_newest = Max(mtm_journal->own_newest, entry.last);
 	SpinLockRelease(&mtm_journal->mutex);
 
+	if (mtm_writeset_is_extended())
+		format = MTM_JOURNAL_EXTENDED;
 	w = mtm_journal_writer(&entry);
 	mtm_journal_put(w, &format, 1);
 	copy_changes(w, &numbers);

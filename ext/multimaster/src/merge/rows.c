@@ -260,7 +260,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			if (old != NULL)
 			{
 				tid = old->tts_tid;
-				if (mtm_row_delete(table, &tid) != TM_Ok)
+				if (mtm_row_delete_ext(table, &tid, change->moved) != TM_Ok)
 				{
 					mtm_merge_look_again(table);
 					continue;
