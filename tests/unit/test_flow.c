@@ -1,0 +1,359 @@
+/*-------------------------------------------------------------------------
+ *
+ * test_flow.c
+ *		Flow control against a model of a cluster, in virtual time.
+ *
+ * The model knows what each transaction really costs each applier.  Flow control
+ * sees only sizes and delayed reports, and is judged by the real work left.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "flow/flow.h"
+
+#define NODES		5
+#define MAX_LAG_MS	5000
+#define MAX_ENTRIES	1000000
+#define MB			(1024 * 1024)
+
+static struct node
+{
+	/* set by the test */
+	double		offered;		/* transactions per second */
+	double		speed;			/* of its applier; 1 is normal */
+	bool		down, referee, catching_up, old_release;
+
+	struct flow flow;
+	struct flow_decision decision;
+	struct flow_report report;
+	double		ready, credit, spent_ms, work_ms;
+	uint64_t	applied, apply_us;
+	bool		waited;
+
+	/* results of the last run() */
+	unsigned	commits, longest_gap_ms, most_work_ms, most_bytes;
+	uint64_t	committed_ms;
+}			node[NODES + 1];
+
+static struct
+{
+	uint8_t		origin;
+	double		cost_ms;
+	uint64_t	end;
+}			entry[MAX_ENTRIES];
+
+/* Every rare_every-th transaction is of the second kind */
+static struct kind
+{
+	unsigned	bytes;
+	double		cost_ms;
+}			usual, rare;
+static unsigned rare_every, n_nodes;
+static int	max_lag_ms;
+static uint64_t now, last, max_log;
+
+static void
+begin(unsigned nodes, double offered)
+{
+	memset(node, 0, sizeof(node));
+	n_nodes = nodes;
+	for (unsigned i = 1; i <= nodes; i++)
+	{
+		node[i].speed = 1;
+		flow_init(&node[i].flow, 0);
+	}
+	node[1].offered = offered;
+	usual = (struct kind) {100, 10};
+	max_lag_ms = MAX_LAG_MS;
+	max_log = UINT64_C(4096) * MB;
+	now = last = rare_every = 0;
+}
+
+static void
+write_for_a_ms(uint8_t id)
+{
+	struct node *n = &node[id];
+
+	if (n->ready < 1)
+		n->ready += n->offered / 1000;
+	if (n->credit < 0)
+		n->credit += n->decision.rate;
+	for (; n->ready >= 1; n->ready--)
+	{
+		const struct kind *k = rare_every != 0 && (last + 1) % rare_every == 0 ? &rare : &usual;
+
+		if (n->decision.pacer != 0 && (n->credit < 0 || n->decision.rate == 0))
+		{
+			n->waited = true;
+			return;
+		}
+		n->credit = n->decision.pacer != 0 ? n->credit - backlog_weight(k->bytes) : 0;
+		assert_true(++last < MAX_ENTRIES);
+		entry[last].origin = id;
+		entry[last].cost_ms = k->cost_ms;
+		entry[last].end = entry[last - 1].end + k->bytes;
+		for (unsigned i = 1; i <= n_nodes; i++)
+		{
+			backlog_add(&node[i].flow.backlog, last, id, backlog_weight(k->bytes));
+			node[i].work_ms += i == id ? 0 : k->cost_ms;
+		}
+		n->commits++;
+		n->committed_ms = now;
+	}
+}
+
+static void
+apply_for_a_ms(uint8_t id)
+{
+	struct node *n = &node[id];
+
+	for (n->spent_ms += n->speed; n->applied < last; n->applied++)
+	{
+		double		cost = entry[n->applied + 1].origin == id ? 0 : entry[n->applied + 1].cost_ms;
+
+		if (cost > n->spent_ms || n->speed == 0)
+			return;
+		n->spent_ms -= cost;
+		n->work_ms -= cost;
+		n->apply_us += 1000 * cost / n->speed;
+	}
+	n->spent_ms = 0;
+}
+
+static void
+decide(uint8_t id)
+{
+	struct node *n = &node[id];
+	struct flow_input in = {.self = id,.voters = n_nodes,.max_lag_ms = max_lag_ms,.waited = n->waited};
+
+	for (unsigned i = 1; i <= n_nodes; i++)
+	{
+		in.report[i] = node[i].report;
+		in.report[i].present &= i != id;
+		in.report[i].log_used = (double) (entry[last].end - entry[node[i].report.applied].end) / max_log;
+	}
+	n->decision = flow_decide(&n->flow, &in, now);
+	n->waited = false;
+	if (n->decision.forgive)
+		n->credit = 0;
+}
+
+static void
+raise_to(unsigned *most, double value)
+{
+	if (value > *most)
+		*most = (unsigned) value;
+}
+
+static void
+run(unsigned seconds)
+{
+	for (struct node *n = &node[1]; n <= &node[n_nodes]; n++)
+		n->commits = n->longest_gap_ms = n->most_work_ms = n->most_bytes = 0;
+	for (const uint64_t end = now + seconds * 1000; now < end; now++)
+	{
+		for (uint8_t id = 1; id <= n_nodes; id++)
+		{
+			struct node *n = &node[id];
+
+			write_for_a_ms(id);
+			apply_for_a_ms(id);
+			if ((now + 7 * id) % (n->old_release ? 300 : 60) == 0)
+				n->report = (struct flow_report) {
+					.present = !n->down,.online = !n->catching_up,.referee = n->referee,.delay_ms = 200,
+					.log_last = last,.applied = n->applied,.measures = !n->old_release,
+					.apply_index = n->old_release ? 0 : n->applied,.apply_us = n->old_release ? 0 : n->apply_us
+				};
+			if (now % 20 == 0)
+				decide(id);
+			raise_to(&n->longest_gap_ms, now - n->committed_ms);
+			raise_to(&n->most_work_ms, n->speed > 0 ? n->work_ms / n->speed : 0);
+			raise_to(&n->most_bytes, entry[last].end - entry[n->applied].end);
+		}
+	}
+}
+
+/* After it has settled, node 1 writes steadily at about this rate, and that node keeps up */
+static void
+assert_paced(unsigned per_second, uint8_t by)
+{
+	run(40);
+	run(60);
+	assert_in_range(node[1].commits, 60 * per_second * 9 / 10, 60 * per_second * 11 / 10);
+	assert_in_range(node[1].longest_gap_ms, 0, 4 * 1000 / per_second + 10);
+	assert_in_range(node[by].most_work_ms, 0, MAX_LAG_MS / 2);
+}
+
+static void
+assert_not_paced(void)
+{
+	run(3);
+	run(30);
+	assert_in_range(node[1].commits, 30 * node[1].offered - 1, 30 * node[1].offered + 1);
+	assert_int_equal(node[1].decision.pacer, 0);
+}
+
+static void
+test_overload(void **state)
+{
+	for (unsigned offered = 120; offered < 4000; offered *= 3)
+	{
+		begin(3, offered);
+		run(10);
+		assert_in_range(node[2].most_work_ms, 0, 2 * MAX_LAG_MS);
+		assert_in_range(node[1].longest_gap_ms, 0, 100);
+		assert_paced(100, 2);
+		node[1].offered = 70;
+		assert_not_paced();
+	}
+}
+
+static void
+test_who_sets_the_pace(void **state)
+{
+	begin(3, 90);
+	node[3].speed = 0.5;
+	assert_not_paced();
+	node[2].down = true;
+	assert_paced(50, 3);
+	assert_int_equal(node[1].decision.pacer, 3);
+
+	begin(3, 300);
+	node[3].speed = 0.5;
+	assert_paced(100, 2);
+
+	begin(5, 90);
+	node[4].speed = 0.2;
+	node[5].speed = 0;
+	assert_not_paced();
+	node[3].speed = 0.5;
+	assert_paced(50, 3);
+
+	begin(1, 300);
+	assert_not_paced();
+}
+
+static void
+test_referee(void **state)
+{
+	begin(3, 300);
+	node[3].referee = true;
+	node[3].speed = 1000;
+	assert_paced(100, 2);
+	node[2].catching_up = true;
+	assert_not_paced();
+	node[3].down = true;
+	run(60);
+	assert_paced(100, 2);
+}
+
+static void
+test_nearly_equal_node_does_not_drift(void **state)
+{
+	begin(3, 300);
+	node[3].speed = 0.93;
+	run(200);
+	assert_paced(93, 3);
+}
+
+static void
+test_writers_share(void **state)
+{
+	begin(5, 1000);
+	node[2].offered = 200;
+	assert_paced(50, 3);
+	node[2].offered = 10;
+	assert_paced(90, 3);
+	assert_in_range(node[2].commits, 595, 605);
+}
+
+static void
+test_cost_changes(void **state)
+{
+	/* 16 cores: first cheap rows beyond the appliers' capacity, then expensive ones */
+	begin(3, 4000);
+	usual.cost_ms = 0.5;
+	run(20);
+	usual.cost_ms = 50;
+	node[1].offered = 16 * 20;
+	run(20);
+	assert_in_range(node[2].most_work_ms, 0, 2 * MAX_LAG_MS);
+	assert_paced(20, 2);
+	usual.cost_ms = 0.5;
+	assert_not_paced();
+}
+
+static void
+test_mixed_transactions(void **state)
+{
+	static const struct kind kinds[] = {{100, 500}, {100, 2000}, {MB, 5}, {MB, 500}};
+
+	for (unsigned i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++)
+	{
+		const double capacity = 200 * 1000 / (199 * 5 + kinds[i].cost_ms);
+
+		begin(3, 5 * capacity);
+		usual.cost_ms = 5;
+		rare = kinds[i];
+		rare_every = 200;
+		run(30);
+		run(200);
+		assert_in_range(node[2].most_work_ms, 0, 2 * MAX_LAG_MS);
+		assert_in_range(node[1].commits / 200, 0.75 * capacity, 1.1 * capacity);
+	}
+}
+
+static void
+test_bytes(void **state)
+{
+	begin(3, 300);
+	max_lag_ms = -1;
+	assert_not_paced();
+
+	begin(3, 300);
+	max_lag_ms = -1;
+	max_log = 64 * MB;
+	usual.bytes = 32768;
+	assert_paced(100, 2);
+	node[2].speed = node[3].speed = 0;
+	run(200);
+	assert_in_range(node[2].most_bytes, 32 * MB, 50 * MB);
+	node[3].speed = 1;
+	run(20);
+	assert_paced(100, 3);
+}
+
+static void
+test_old_release(void **state)
+{
+	begin(3, 70);
+	node[2].old_release = node[3].old_release = true;
+	assert_not_paced();
+	node[1].offered = 300;
+	assert_paced(100, 2);
+}
+
+int
+main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_overload),
+		cmocka_unit_test(test_who_sets_the_pace),
+		cmocka_unit_test(test_referee),
+		cmocka_unit_test(test_nearly_equal_node_does_not_drift),
+		cmocka_unit_test(test_writers_share),
+		cmocka_unit_test(test_cost_changes),
+		cmocka_unit_test(test_mixed_transactions),
+		cmocka_unit_test(test_bytes),
+		cmocka_unit_test(test_old_release),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
