@@ -44,6 +44,9 @@ if [ -z "${MTM_TEST_DIR:-}" ]; then
 fi
 export MTM_TEST_DIR
 
+# Debian's psql and pgbench in /usr/bin are Perl wrappers, several times slower to start.
+PATH=$("${PG_CONFIG:-pg_config}" --bindir):$PATH
+
 # What initdb makes, for copies of it; see tests/tools/initdb
 MTM_TEST_INITDB=$(mktemp -d "$MTM_TEST_DIR/mtm-initdb.XXXXXX") || exit 1
 export MTM_TEST_INITDB
@@ -52,7 +55,7 @@ trap 'rm -rf "$MTM_TEST_INITDB"' EXIT
 
 # Layers of different lanes run side by side, because clusters wait more than they work:
 #
-#	clusters	two tests of clusters at a time
+#	clusters	two tests of clusters at a time, three once "single" has ended (or JOBS)
 #	single		one at a time
 #	processor	no clusters, only work: takes what the others leave
 #	last		after all clusters
@@ -273,9 +276,21 @@ trap interrupted INT TERM
 	run_lane processor
 } &
 processor=$!
-run_lane clusters &
+mkdir -p "$logs/slots"
+touch "$logs/slots/"{1,2,3}
+# The third slot belongs to "single" until that ends.
+exec 8<"$logs/slots/3"
+flock -n 8
+if [ -n "${JOBS:-}" ]; then
+	run_lane clusters &
+else
+	JOBS=3 SLOTS=$logs/slots run_lane clusters &
+fi
 clusters=$!
-run_lane single &
+{
+	run_lane single
+	flock -u 8
+} &
 wait "$clusters" $!
 run_lane last &
 wait $! "$processor"

@@ -23,7 +23,7 @@ tools:
 	$(MAKE) -C ../tools all
 
 check: tools
-	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(PROVE_FLAGS) --timer $(TESTS)
+	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(if $(SLOTS),--exec '../tools/in-slot $(SLOTS)') $(PROVE_FLAGS) --timer $(TESTS)
 
 long: tools
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t long/pgbackrest.t"

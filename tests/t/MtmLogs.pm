@@ -36,14 +36,15 @@ sub watch_logs { push @watched, @_; return; }
 
 sub expect_kills { $kills_expected = 1; return; }
 
-# The plain files at or below a path.  Of a data directory's subdirectories only "log" is entered.
+# The plain files at or below a path.  Of a data directory's subdirectories only "log" is entered,
+# and copies of an installation are skipped.
 sub _files
 {
 	my ($path) = @_;
 	lstat $path or return;
 	return $path if -f _;
 	return unless -d _ && opendir(my $dir, $path);
-	my @names = grep { !/^\.\.?$/ } readdir $dir;
+	my @names = grep { !/^(?:\.\.?|bin|lib|share)$/ } readdir $dir;
 	@names = grep { $_ eq 'log' || !-d "$path/$_" } @names if -d "$path/base";
 	return map { _files("$path/$_") } @names;
 }

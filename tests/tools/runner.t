@@ -52,14 +52,15 @@ sub run_all
 	my (%tests) = @_;
 	my $top = tempdir(CLEANUP => 1);
 
-	make_path("$top/tests/t");
-	symlink "$FindBin::Bin/../run-all.sh", "$top/tests/run-all.sh" or die "symlink: $!";
-	write_file("$top/tests/t/Makefile", "TESTS = *.t\ncheck:\n\tprove -I '$FindBin::Bin/../t' \$(TESTS)\n");
+	make_path("$top/tests/t", "$top/tests/tools");
+	symlink "$FindBin::Bin/../$_", "$top/tests/$_" or die "$_: $!" for qw(run-all.sh t/Makefile tools/in-slot);
+	write_file("$top/tests/tools/Makefile", "all:\n");
 	while (my ($name, $code) = each %tests)
 	{
 		write_file("$top/tests/t/$name.t", $TEMPLATE =~ s/FIRST/$code->[0]/r =~ s{AGAIN}{$code->[1] // ''}er);
 	}
-	my $output = qx(env -u MAKEFLAGS -u MTM_TEST_WARNINGS $top/tests/run-all.sh t 2>&1);
+	local $ENV{PERL5LIB} = "$FindBin::Bin/../t";
+	my $output = qx(env -u MAKEFLAGS -u TESTS -u JOBS -u MTM_TEST_WARNINGS $top/tests/run-all.sh t 2>&1);
 	return ($? >> 8, $output);
 }
 
@@ -105,7 +106,7 @@ like($output, qr/^what failed:/m, 'the summary has a section for them');
 like($output, qr/\(PID \d+\) was terminated by signal 11/, 'the line from the server log is shown');
 like($output, qr/terminating any other active server processes/, 'also for a crash without a signal');
 
-($code) = run_all(a => $flaky{timeout}, b => [q{BAIL_OUT('no use')}]);
+($code) = run_all(a => $flaky{timeout}, b => [q{poll_until(60, sub { -s $ENV{MTM_TEST_TIMEOUTS} }); sleep 1; BAIL_OUT('no use')}]);
 is($code, 1, 'a flaky test does not hide that the layer ended early');
 
 done_testing();
