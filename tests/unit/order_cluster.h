@@ -95,7 +95,7 @@ struct cluster
 	uint32_t	window_bytes;
 	bool		old_seen;		/* transactions may come with any seen */
 	struct wire_msg last_propose;	/* newest PROPOSE that was sent, payload below */
-	uint8_t		last_propose_data[4096];
+	uint8_t		last_propose_data[WIRE_MAX_LOGGED];
 	unsigned	n_proposes;
 	unsigned	n_acks;
 	unsigned	n_appends[N_MEMBERS + 1];	/* by receiver, also of those that got lost */
