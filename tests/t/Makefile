@@ -12,6 +12,7 @@
 #	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
 #	make large					a transaction of 10 million rows and one with many relations, see long/
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
+#	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 TESTS ?= $(sort $(wildcard *.t))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
@@ -26,7 +27,7 @@ check: tools
 	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(if $(SLOTS),--exec '../tools/in-slot $(SLOTS)') $(PROVE_FLAGS) --timer $(TESTS)
 
 long: tools
-	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t long/pgbackrest.t"
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t"
 
 pictures: tools
 	prove -v 082_status_page.t
@@ -45,9 +46,12 @@ large: tools
 	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t long/many_relations.t
 
 backups: tools
-	prove $(PROVE_FLAGS) --timer long/pgbackrest.t
+	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t
+
+overload: tools
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large backups pictures clean
+.PHONY: tools check long interrupted statements merges large backups overload pictures clean
