@@ -137,6 +137,11 @@ order_carry_out(struct order *o)
 	for (unsigned i = 0; i < out->n_msg; i++)
 		send_raft(o, &out->msg[i]);
 
+	if (o->raft.diverged_from != 0)
+	{
+		order_fail(o);
+		return;
+	}
 	if (out->role_changed || out->leader_changed || out->config_changed)
 		o->tell_changed = true;
 	if (out->need_rebuild && !o->needs_rebuild)
@@ -148,6 +153,28 @@ order_carry_out(struct order *o)
 	for (unsigned i = 0; i < out->n_read; i++)
 		read_result(o, &out->read[i]);
 	read_follow(o);
+}
+
+/* Earlier releases work with tagged terms, but would show them with the tag */
+#define TAGGED_TERMS_SINCE	10600
+
+/*
+ * A member that has not been heard does not prevent tags: an election in its
+ * absence is where they are needed.
+ */
+static void
+choose_term_tags(struct order *o)
+{
+	bool		on = o->opt.product_version >= TAGGED_TERMS_SINCE;
+
+	for (unsigned i = 0; i < o->raft.config.n; i++)
+	{
+		uint32_t	release = o->peer[o->raft.config.member[i].id].status.product_version;
+
+		if (release != 0 && release < TAGGED_TERMS_SINCE)
+			on = false;
+	}
+	raft_tag_terms(&o->raft, on);
 }
 
 /* ---- life ---- */
@@ -237,6 +264,7 @@ receive_raft(struct order *o, const struct wire_msg *msg)
 	m.type = msg->type;
 	m.from = msg->from;
 	m.to = msg->to;
+	choose_term_tags(o);
 	raft_recv(&o->raft, &m, o->now_ms, &o->out);
 	order_carry_out(o);
 	if (m.type == RAFT_MSG_APPEND_REPLY)
@@ -387,6 +415,7 @@ order_tick(struct order *o, uint64_t now_ms)
 	see_time(o, now_ms);
 	if (!o->stopped)
 	{
+		choose_term_tags(o);
 		raft_tick(&o->raft, o->now_ms, &o->out);
 		order_carry_out(o);
 		origin_tick(o);
@@ -402,6 +431,12 @@ order_persisted(struct order *o, uint64_t index, uint64_t now_ms)
 		return;
 	raft_persisted(&o->raft, index, o->now_ms, &o->out);
 	order_carry_out(o);
+}
+
+void
+order_challenge(struct order *o, uint8_t from, uint64_t index, uint64_t term)
+{
+	raft_history_challenge(&o->raft, from, index, term);
 }
 
 void

@@ -164,6 +164,8 @@ extern void order_persisted(struct order *o, uint64_t index, uint64_t now_ms);
  * synced: sends what is to be sent (proposals, appends, acknowledgements,
  * status), takes our own proposals when we lead, calls decided(). */
 extern void order_flush(struct order *o, uint64_t now_ms);
+/* See raft_history_challenge() */
+extern void order_challenge(struct order *o, uint8_t from, uint64_t index, uint64_t term);
 /* The disk failed: no further acknowledgement, ever. */
 extern void order_stop(struct order *o);
 

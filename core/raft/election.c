@@ -68,7 +68,7 @@ first_delay(struct raft *r)
 		referee_handicap(r, 2 * (uint64_t) r->opt.heartbeat_ms);
 }
 
-/* The leader's connection was closed */
+/* The leader's connection was closed, or a rival has deposed it */
 void
 raft_leader_lost(struct raft *r, uint64_t now_ms)
 {
@@ -86,15 +86,18 @@ raft_become_follower(struct raft *r, uint64_t term, uint8_t leader, uint64_t now
 		raft_fail_reads(r, out);
 		raft_end_transfer(r);
 		raft_reset_election_timer(r, now_ms);
-		r->verified = r->commit;
 	}
 	if (term != r->term)
 	{
 		r->term = term;
 		r->vote = 0;
 
-		/* Only the committed part is sure to agree with the next leader's log */
+		/* Not even the committed part is sure to agree with the next leader's log (H2) */
+		r->verified = 0;
+#ifdef MUTATE_HISTORY_ASSUMED
 		r->verified = r->commit;
+#endif
+		r->conflict_index = 0;
 #ifndef MUTATE_COMMIT_IF_OUTLIVES_TERM
 		r->commit_if = 0;
 #endif
@@ -192,7 +195,7 @@ raft_start_prevote(struct raft *r, uint64_t now_ms, struct raft_output *out)
 void
 raft_start_election(struct raft *r, bool transfer, uint64_t now_ms, struct raft_output *out)
 {
-	raft_become_follower(r, r->term + 1, 0, now_ms, out);
+	raft_become_follower(r, raft_next_term(r), 0, now_ms, out);
 	r->role = RAFT_CANDIDATE;
 	r->vote = r->opt.id;
 	r->votes = bit(r->opt.id);
@@ -227,7 +230,7 @@ raft_handle_vote_reply(struct raft *r, const struct raft_msg *msg, uint64_t now_
 	if (!raft_is_voter(r, msg->from) ||
 		r->role != (prevote ? RAFT_PRECANDIDATE : RAFT_CANDIDATE))
 		return;
-	if (msg->granted)
+	if (raft_history_counts_vote(r, msg, now_ms))
 	{
 		if (msg->term != r->term + (prevote ? 1 : 0))
 			return;
@@ -285,6 +288,7 @@ raft_handle_prevote(struct raft *r, const struct raft_msg *msg, uint64_t now_ms,
 
 	memset(&reply, 0, sizeof(reply));
 	reply.type = RAFT_MSG_PREVOTE_REPLY;
+	raft_history_describe(r, &reply);
 	reply.granted = msg->term > r->term && log_complete(r, msg) && !raft_sticky(r, now_ms);
 	reply.term = reply.granted ? msg->term : r->term;
 	raft_send(r, out, msg->from, &reply);
@@ -306,6 +310,7 @@ raft_handle_vote(struct raft *r, const struct raft_msg *msg, uint64_t now_ms,
 
 	memset(&reply, 0, sizeof(reply));
 	reply.type = RAFT_MSG_VOTE_REPLY;
+	raft_history_describe(r, &reply);
 	reply.term = r->term;
 	reply.granted = (r->vote == 0 || r->vote == msg->from) && r->leader == 0 &&
 		log_complete(r, msg);

@@ -109,7 +109,6 @@ raft_init(struct raft *r, const struct raft_options *opt, uint64_t term, uint8_t
 	r->commit = raft_max(known_commit, first - 1);
 	if (r->commit > r->last_index)
 		return RAFT_BAD_ARGUMENT;
-	r->verified = r->commit;
 
 	/* A rebuilt member's log may begin in a term that it never heard of */
 	if (r->last_term > r->term)
@@ -176,6 +175,7 @@ tick_leader(struct raft *r, uint64_t now_ms, struct raft_output *out)
 		r->round_sent = false;
 		r->timeout_now_sent = false;	/* it may have been lost */
 	}
+	raft_history_tick_leader(r);
 	raft_maybe_hand_over(r, now_ms, out);
 	raft_maybe_timeout_now(r, out);
 }
@@ -307,10 +307,18 @@ settle_term(struct raft *r, const struct raft_msg *msg, uint64_t now_ms, struct 
 
 	if (msg->term > r->term)
 	{
+		/*
+		 * Two candidates of one election have different tags, so the slower one
+		 * may depose the winner.  Then elect again without waiting for a timeout.
+		 */
+		const bool	rival = raft_term_number(msg->term) == raft_term_number(r->term);
+
 		/* 4.2.3: who hears a leader is not led astray by a vote request */
-		if (msg->type == RAFT_MSG_VOTE && !msg->transfer && raft_sticky(r, now_ms))
+		if (msg->type == RAFT_MSG_VOTE && !msg->transfer && !rival && raft_sticky(r, now_ms))
 			return false;
 		raft_become_follower(r, msg->term, 0, now_ms, out);
+		if (rival)
+			raft_leader_lost(r, now_ms);
 		return true;
 	}
 	if (msg->term < r->term)

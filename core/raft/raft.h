@@ -26,6 +26,8 @@
  * D4. raft_next_send()/raft_sent() are called after each step until there is
  *	   nothing to send: a leader sends before its own sync.
  * D5. Time (now_ms) never goes backwards.
+ * D6. Serve clients only while raft_history_confirmed().  When diverged_from is
+ *	   set, call raft_stop(), and never start on the same data again.
  *
  * Invariants the core keeps (checked by tests/sim at every step):
  * R1. at most one leader per term; R2. log matching; R3. leader completeness;
@@ -126,6 +128,9 @@ struct raft_msg
 	bool		transfer;		/* sent on behalf of TIMEOUT_NOW */
 	bool		granted;		/* *_REPLY */
 
+	/* VOTE_REPLY, PREVOTE_REPLY: term of the voter's entry "commit"; both 0 if not told */
+	uint64_t	commit_term;
+
 	/* APPEND */
 	uint64_t	prev_index;
 	uint64_t	prev_term;
@@ -170,7 +175,8 @@ struct raft_options
 	uint32_t	max_inflight_bytes;		/* per peer, sent but not acknowledged */
 	uint32_t	max_inflight_msgs;
 	uint32_t	max_append_bytes;		/* one APPEND message */
-	uint64_t	seed;					/* of the election timers */
+	uint64_t	seed;					/* of election timers and term tags; must
+										 * differ at every start */
 	const struct raft_log_ops *log_ops;
 	void	   *log;
 };
@@ -233,6 +239,8 @@ struct raft_progress
 	bool		probing;		/* empty APPENDs only, until one succeeds */
 	bool		connected;		/* as told by raft_peer_up/down() */
 	bool		rebuild;		/* told to rebuild */
+	bool		diverged;		/* its last vote named a committed entry that
+								 * differs from one committed here */
 	bool		leaving;		/* removed; still gets the log up to its removal */
 	uint64_t	leaving_index;	/* entry that removed it */
 	uint32_t	inflight_bytes;
@@ -290,6 +298,13 @@ struct raft
 	uint64_t	answered_round; /* follower: newest round it has answered */
 	uint64_t	rejected_index; /* follower: last place where the leader's log */
 	uint64_t	rejected_term;	/* (this term there) was found to differ */
+	uint64_t	conflict_index; /* a committed entry that this term's leader
+								 * lacks; 0: none is known (history.c) */
+	uint8_t		challenger;		/* leader: who has committed that entry */
+	uint64_t	challenge_round;	/* leader: first round after it learned that */
+	uint8_t		diverged_from;	/* member that proved to have another history */
+	uint64_t	yield_until_ms; /* votes that cannot be checked do not count before */
+	bool		tag_terms;		/* see raft_tag_terms() */
 	unsigned	attempts;		/* elections since a leader was heard */
 	uint64_t	rng;
 	uint32_t	votes;			/* bit per id */
@@ -321,6 +336,18 @@ struct raft
 extern enum raft_error raft_init(struct raft *r, const struct raft_options *opt,
 								 uint64_t term, uint8_t vote,
 								 uint64_t known_commit, uint64_t now_ms);
+
+/*
+ * Make the terms of this member's elections unique (history.c, H1).  Off after
+ * raft_init(); but the successors of a tagged term are always tagged.
+ */
+extern void raft_tag_terms(struct raft *r, bool on);
+/* A term without its tag, for display: it increases by one with each election */
+extern uint64_t raft_term_number(uint64_t term);
+/* Is there a leader whose log is known to contain all that is committed here? */
+extern bool raft_history_confirmed(const struct raft *r);
+/* A working member outside of our configuration has committed this entry (H5) */
+extern void raft_history_challenge(struct raft *r, uint8_t from, uint64_t index, uint64_t term);
 
 /* Events */
 extern void raft_tick(struct raft *r, uint64_t now_ms, struct raft_output *out);

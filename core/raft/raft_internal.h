@@ -7,6 +7,7 @@
  *		election.c		pre-vote, votes, change of role
  *		replication.c	APPEND and its answers, windows, commit index
  *		membership.c	configurations, hand-over, linearizable reads
+ *		history.c		detection of members whose committed entries differ
  *
  *-------------------------------------------------------------------------
  */
@@ -96,6 +97,13 @@ extern void raft_handle_append_reply(struct raft *r, const struct raft_msg *msg,
 extern void raft_handle_rebuild(struct raft *r, const struct raft_msg *msg, struct raft_output *out);
 extern void raft_handle_commit_if(struct raft *r, const struct raft_msg *msg);
 extern void raft_advance_commit(struct raft *r);
+
+/* history.c */
+extern uint64_t raft_next_term(struct raft *r);
+extern bool raft_history_accepts(struct raft *r, const struct raft_msg *msg);
+extern void raft_history_describe(const struct raft *r, struct raft_msg *reply);
+extern bool raft_history_counts_vote(struct raft *r, const struct raft_msg *reply, uint64_t now_ms);
+extern void raft_history_tick_leader(struct raft *r);
 
 /* membership.c */
 extern uint8_t raft_kind_in(const struct raft_config *config, uint8_t id);

@@ -14,9 +14,9 @@
  * term is not above the leader's (hint, with its term there); the leader goes
  * on where its own term is not above that.  Each such step passes a whole term.
  *
- * What a follower may count on: everything up to its commit index agrees with
- * any leader's log; everything up to "verified" agrees with this leader's.
- * It never answers for, nor commits, anything above (R2, R3).
+ * What a follower may count on: everything up to "verified" agrees with this
+ * leader's log.  It never answers for, nor commits, anything above (R2, R3).
+ * Committed entries are never replaced; history.c handles a difference there.
  *
  * Who counts the majority does not matter, so a follower may: COMMIT_IF tells
  * it up to where the others' disks are enough with its own.  It then follows
@@ -508,13 +508,15 @@ raft_handle_append(struct raft *r, const struct raft_msg *msg, uint64_t now_ms,
 	/* Two leaders in one term: a forged or broken message */
 	if (r->role == RAFT_LEADER || (r->leader != 0 && r->leader != msg->from))
 		return;
+	if (!raft_history_accepts(r, msg))
+		return;
 	r->role = RAFT_FOLLOWER;
 	r->leader = msg->from;
 	r->leader_heard_ms = now_ms;
 	r->attempts = 0;
 	raft_reset_election_timer(r, now_ms);
 
-	/* Everything committed agrees with any leader; so prev may be forgotten here */
+	/* Committed entries were compared above, and may have been trimmed */
 	if (msg->prev_index > r->commit &&
 		(msg->prev_index > r->last_index ||
 		 raft_log_term(r, msg->prev_index) != msg->prev_term))

@@ -8,6 +8,7 @@
  *	PREVOTE, VOTE			term u64, last_index u64, last_term u64, transfer u8
  *	PREVOTE_REPLY, VOTE_REPLY
  *							term u64, granted u8
+ *	the same, version 6		then commit u64, commit_term u64
  *	APPEND					term u64, prev_index u64, prev_term u64, commit u64,
  *							round u64, n_entries u32, then each entry:
  *							term u64, type u8, length u32, data
@@ -92,6 +93,8 @@ layout_version(uint8_t type, uint8_t version)
 {
 	if (type == WIRE_STATUS)
 		return version < 2 ? 1 : version < 6 ? 2 : 6;
+	if (type == RAFT_MSG_PREVOTE_REPLY || type == RAFT_MSG_VOTE_REPLY)
+		return version < 6 ? 1 : 6;
 	if (type == WIRE_TRIAL)
 		return version < 2 ? 0 : 2;
 	if (type == RAFT_MSG_COMMIT_IF)
@@ -178,7 +181,7 @@ encode_append(struct bytes_out *out, const struct raft_msg *r)
 }
 
 static void
-encode_raft(struct bytes_out *out, const struct raft_msg *r, uint8_t type)
+encode_raft(struct bytes_out *out, const struct raft_msg *r, uint8_t type, uint8_t version)
 {
 	out_number(out, r->term);
 	switch (type)
@@ -192,6 +195,10 @@ encode_raft(struct bytes_out *out, const struct raft_msg *r, uint8_t type)
 		case RAFT_MSG_PREVOTE_REPLY:
 		case RAFT_MSG_VOTE_REPLY:
 			bytes_out8(out, r->granted);
+			if (version < 6)
+				break;
+			out_number(out, r->commit);
+			out_number(out, r->commit_term);
 			break;
 		case RAFT_MSG_APPEND:
 			encode_append(out, r);
@@ -389,7 +396,7 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			encode_trial(&out, &m->u.trial);
 			break;
 		default:
-			encode_raft(&out, &m->u.raft, m->type);
+			encode_raft(&out, &m->u.raft, m->type, version);
 			break;
 	}
 	if (!out.ok)
@@ -469,6 +476,10 @@ decode_raft(struct bytes_in *in, struct wire_msg *m,
 		case RAFT_MSG_PREVOTE_REPLY:
 		case RAFT_MSG_VOTE_REPLY:
 			r->granted = bytes_in_bool(in);
+			if (m->version < 6)
+				break;
+			r->commit = in_number(in);
+			r->commit_term = in_number(in);
 			break;
 		case RAFT_MSG_APPEND:
 			decode_append(in, r, entries, max_entries);

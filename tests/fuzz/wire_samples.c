@@ -137,6 +137,10 @@ sample_raft(uint64_t *rng, struct msg_sample *s)
 		case RAFT_MSG_PREVOTE_REPLY:
 		case RAFT_MSG_VOTE_REPLY:
 			r->granted = sample_below(rng, 2) == 1;
+			if (s->msg.version < 6)
+				break;
+			r->commit = some63(rng);
+			r->commit_term = some63(rng);
 			break;
 		case RAFT_MSG_APPEND:
 			r->prev_index = some63(rng);

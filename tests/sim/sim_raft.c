@@ -67,8 +67,12 @@ number(const char *option, const char *text)
 static void
 run(struct world *w, uint64_t seed, unsigned nodes, uint64_t steps)
 {
+	w->restores = seed % 5 == 0;
 	world_init(w, seed, nodes > 0 ? nodes : seed % 2 == 0 ? 3 : 5);
-	world_run(w, steps);
+	if (w->restores)
+		restore_run(w);
+	else
+		world_run(w, steps);
 }
 
 int
@@ -89,6 +93,7 @@ main(int argc, char **argv)
 				changes = 0,
 				transfers = 0,
 				rebuilds = 0,
+				diverged = 0,
 				restarts = 0;
 	struct timespec begin,
 				end;
@@ -159,17 +164,19 @@ main(int argc, char **argv)
 		changes += w.n_changes;
 		transfers += w.n_transfers;
 		rebuilds += w.n_rebuilds;
+		diverged += w.n_diverged;
 		restarts += w.n_restarts;
 		world_clear(&w);
 	}
 	clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &end);
 	seconds = (double) (end.tv_sec - begin.tv_sec) + (double) (end.tv_nsec - begin.tv_nsec) / 1e9;
 	printf("sim_raft: %llu seeds ok, %.0f per minute of CPU time; %llu entries committed, %llu first on a follower, "
-		   "%llu reads, %llu elections, %llu changes, %llu transfers, %llu restarts, %llu rebuilds\n",
+		   "%llu reads, %llu elections, %llu changes, %llu transfers, %llu restarts, %llu rebuilds, %llu diverged\n",
 		   (unsigned long long) seeds, (double) seeds * 60 / seconds, (unsigned long long) acked,
 		   (unsigned long long) on_follower,
 		   (unsigned long long) reads, (unsigned long long) elections, (unsigned long long) changes,
-		   (unsigned long long) transfers, (unsigned long long) restarts, (unsigned long long) rebuilds);
+		   (unsigned long long) transfers, (unsigned long long) restarts, (unsigned long long) rebuilds,
+		   (unsigned long long) diverged);
 	free(w.known);
 	return 0;
 }

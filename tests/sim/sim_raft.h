@@ -8,6 +8,7 @@
  *		sim_raft_world.c	the loop, links, clients, healing, liveness
  *		sim_raft_fault.c	what goes wrong, and membership changes
  *		sim_raft_check.c	what must always hold
+ *		sim_raft_restore.c	disks that are restored from snapshots
  *		sim_raft_script.c	fixed stories that once went wrong somewhere
  *
  *-------------------------------------------------------------------------
@@ -42,7 +43,7 @@ struct packet
 
 enum node_state
 {
-	NODE_ABSENT,				/* never started */
+	NODE_ABSENT,				/* never started, or switched off */
 	NODE_UP,
 	NODE_DOWN,					/* will come back with what is on its disk */
 	NODE_BROKEN					/* its log is lost; needs a peer's copy */
@@ -94,7 +95,7 @@ struct ledger_line
 	uint64_t	seen_in;		/* term of the member where it was first seen */
 };
 
-/* Entries by (index, term): log matching */
+/* Entries by (index, term): log matching.  Index 0 has the term's leader in print. */
 struct known_entry
 {
 	uint64_t	index;
@@ -103,8 +104,6 @@ struct known_entry
 	uint64_t	print;
 	uint32_t	run;			/* slot is in use if this is the present run */
 };
-
-#define MAX_TERM_SEEN	65536
 
 /* How a run goes wrong: weights and chances, drawn from the seed */
 struct profile
@@ -119,6 +118,7 @@ struct profile
 	unsigned	weight[16];		/* by enum fault */
 	unsigned	unnoticed;		/* per thousand: a closed link shows only later */
 	bool		trims;
+	unsigned	tagging;		/* per thousand: a member that starts tags its terms */
 	unsigned	awaited;		/* per thousand: a leader tries COMMIT_IF */
 };
 
@@ -137,6 +137,8 @@ struct world
 	bool		healed;			/* no more faults */
 	bool		quiet;			/* no more clients */
 	bool		new_leader;		/* somebody has just been elected */
+	bool		restores;		/* a run of sim_raft_restore.c */
+	bool		restored;		/* ... and commits may have been lost by now */
 	bool		scripted;		/* nothing happens by itself */
 	bool		reconnecting[SIM_MAX_NODES + 1][SIM_MAX_NODES + 1];
 	uint64_t	next_id;		/* payload of the next proposal */
@@ -148,11 +150,11 @@ struct world
 	uint64_t	n_transfers;
 	uint64_t	n_rebuilds;
 	uint64_t	n_restarts;
+	uint64_t	n_diverged;
 
 	struct ledger_line *ledger; /* [index], from 1 */
 	size_t		ledger_size;
 	uint64_t	ledger_last;
-	uint8_t		leader_of[MAX_TERM_SEEN];
 	struct known_entry *known;
 	size_t		known_slots;	/* a power of two */
 	size_t		n_known;
@@ -208,9 +210,14 @@ extern void fault_new_leader(struct world *w);
 /* sim_raft_check.c */
 extern void check_append(struct world *w, const struct node *n, uint64_t first,
 						 const struct raft_entry *entries, unsigned count);
+extern struct known_entry *check_known_entry(struct world *w, uint64_t index, uint64_t term);
 extern void check_step(struct world *w, struct node *n);
 extern void check_message(struct world *w, const struct node *n, const struct raft_msg *msg);
 extern void check_start(struct world *w, struct node *n);
+
+/* sim_raft_restore.c */
+extern void restore_run(struct world *w);
+extern void restore_check(struct world *w, struct node *n);
 
 /* sim_raft_script.c */
 extern unsigned run_scripts(bool verbose);	/* returns how many failed */

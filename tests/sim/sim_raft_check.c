@@ -33,6 +33,37 @@ print_of(const struct raft_entry *e)
 	return h;
 }
 
+/* The slot of that entry, or the free one where it belongs */
+struct known_entry *
+check_known_entry(struct world *w, uint64_t index, uint64_t term)
+{
+	for (size_t slot = (size_t) ((index * UINT64_C(0x9E3779B97F4A7C15) +
+								  term * UINT64_C(0xD1B54A32D192ED03)) >> 32);; slot++)
+	{
+		struct known_entry *k = &w->known[slot & (w->known_slots - 1)];
+
+		if (k->run != w->run || (k->index == index && k->term == term))
+			return k;
+	}
+}
+
+/* false: something else is known under this index and term */
+static bool
+remember(struct world *w, uint64_t index, uint64_t term, uint64_t prev_term, uint64_t print)
+{
+	struct known_entry *k = check_known_entry(w, index, term);
+
+	if (k->run == w->run)
+		return k->prev_term == prev_term && k->print == print;
+	if (w->n_known++ >= w->known_slots / 2)
+		fail(w, "more entries than the checker can remember: use fewer steps");
+	else
+		*k = (struct known_entry) {
+			.index = index, .term = term, .prev_term = prev_term, .print = print, .run = w->run
+		};
+	return true;
+}
+
 /* R2, R6.  The entries are in n's log already. */
 void
 check_append(struct world *w, const struct node *n, uint64_t first,
@@ -45,35 +76,10 @@ check_append(struct world *w, const struct node *n, uint64_t first,
 		const uint64_t prev_term = i > 0 ? entries[i - 1].term :
 			index == 1 ? 0 : sim_disk_log_ops.term((void *) &n->disk, index - 1);
 		const uint64_t print = print_of(&entries[i]);
-		size_t		slot = (size_t) ((index * UINT64_C(0x9E3779B97F4A7C15) +
-									  term * UINT64_C(0xD1B54A32D192ED03)) >> 32) & (w->known_slots - 1);
 
-		if (w->n_known >= w->known_slots / 2)
-		{
-			fail(w, "more entries than the checker can remember: use fewer steps");
-			return;
-		}
-		for (;; slot = (slot + 1) & (w->known_slots - 1))
-		{
-			struct known_entry *k = &w->known[slot];
-
-			if (k->run != w->run)
-			{
-				*k = (struct known_entry) {
-					.index = index, .term = term, .prev_term = prev_term, .print = print,
-					.run = w->run
-				};
-				w->n_known++;
-				break;
-			}
-			if (k->index == index && k->term == term)
-			{
-				if (k->prev_term != prev_term || k->print != print)
-					fail(w, "log matching: node %d puts another entry at index %llu term %llu",
-						 n->id, (unsigned long long) index, (unsigned long long) term);
-				break;
-			}
-		}
+		if (!remember(w, index, term, prev_term, print))
+			fail(w, "log matching: node %d puts another entry at index %llu term %llu",
+				 n->id, (unsigned long long) index, (unsigned long long) term);
 	}
 }
 
@@ -103,18 +109,14 @@ check_leader(struct world *w, struct node *n)
 	const struct raft *r = &n->raft;
 	unsigned	voters = 0;
 
-	if (r->term < MAX_TERM_SEEN)
-	{
-		if (w->leader_of[r->term] != 0 && w->leader_of[r->term] != n->id)
-			fail(w, "election safety: nodes %d and %d lead in term %llu",
-				 w->leader_of[r->term], n->id, (unsigned long long) r->term);
-		w->leader_of[r->term] = (uint8_t) n->id;
-	}
+	if (!remember(w, 0, r->term, 0, (uint64_t) n->id))
+		fail(w, "election safety: nodes %d and %d lead in term %llu",
+			 (int) check_known_entry(w, 0, r->term)->print, n->id, (unsigned long long) r->term);
 	if (n->seen_role != RAFT_LEADER || n->seen_term != r->term)
 	{
 		w->n_elections++;
 		w->new_leader = true;
-		for (uint64_t i = n->disk.now.first; i <= w->ledger_last; i++)
+		for (uint64_t i = n->disk.now.first; i <= w->ledger_last && !w->restored; i++)
 		{
 			const struct ledger_line *line = &w->ledger[i];
 
@@ -183,7 +185,7 @@ check_committed(struct world *w, struct node *n)
 			if (n->raft.role != RAFT_LEADER && n->raft.commit_if >= i)
 				w->n_first_on_follower++;
 		}
-		else if (line->term != e.term || line->print != print_of(&e))
+		else if (!w->restored && (line->term != e.term || line->print != print_of(&e)))
 			fail(w, "state machine safety: node %d has term %llu committed at %llu, another had term %llu",
 				 n->id, (unsigned long long) e.term, (unsigned long long) i,
 				 (unsigned long long) line->term);
@@ -243,6 +245,7 @@ check_step(struct world *w, struct node *n)
 	if (r->role == RAFT_LEADER)
 		check_leader(w, n);
 	check_committed(w, n);
+	restore_check(w, n);
 	n->seen_role = r->role;
 	n->seen_term = r->term;
 }

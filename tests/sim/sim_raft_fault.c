@@ -53,6 +53,13 @@ fault_profile(struct world *w)
 	p->weight[FAULT_HEAL] = 2 * kinds;
 	if (sim_chance(rng, 300))
 		p->weight[FAULT_CHANGE] = 20;
+	/* Every third seed has members of releases before 1.6: all, or some */
+	p->tagging = w->seed % 3 != 0 || w->restores ? 1000 : w->seed % 9 == 0 ? 300 : 0;
+	if (w->restores)
+	{
+		p->weight[FAULT_CHANGE] = p->weight[FAULT_CORRUPT] = 0;
+		p->trims = false;
+	}
 	p->referee = sim_chance(rng, 250) && p->n_nodes > 1;
 	p->n_spares = p->weight[FAULT_CHANGE] > 0 ? (unsigned) sim_below(rng, 3) : 0;
 	w->n_nodes = p->n_nodes + p->n_spares;

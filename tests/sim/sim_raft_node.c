@@ -223,6 +223,13 @@ after_step(struct world *w, struct node *n)
 	if (!carry_out(w, n) || !send_all(w, n))
 		return;
 	check_step(w, n);
+	if (w->restored && (n->raft.diverged_from != 0 || n->out.need_rebuild))
+	{
+		trace(w, "%d stops for good", n->id);
+		node_crash(w, n);
+		n->state = NODE_ABSENT;
+		return;
+	}
 	if (n->out.need_rebuild)
 	{
 		node_break(w, n);
@@ -275,7 +282,7 @@ node_start(struct world *w, struct node *n)
 	memset(n->linked, 0, sizeof(n->linked));
 	w->n_restarts++;
 	if (raft_init(&n->raft, &opt, n->disk.term, n->disk.vote,
-				  sim_chance(&w->rng, 500) ? n->applied_durable : 0, node_now_ms(w, n)) != RAFT_OK)
+				  w->restores || sim_chance(&w->rng, 500) ? n->applied_durable : 0, node_now_ms(w, n)) != RAFT_OK)
 	{
 		fail(w, "node %d cannot start", n->id);
 		return;
@@ -283,6 +290,7 @@ node_start(struct world *w, struct node *n)
 	trace(w, "%d starts: term %llu vote %d log %llu..%llu", n->id, (unsigned long long) n->disk.term,
 		  n->disk.vote, (unsigned long long) n->disk.now.first,
 		  (unsigned long long) sim_disk_last(&n->disk));
+	raft_tag_terms(&n->raft, opt.seed % 1000 < w->profile.tagging);
 	check_start(w, n);
 	if (w->scripted)
 		return;
@@ -515,7 +523,10 @@ node_read(struct world *w, struct node *n)
 
 	if ((ctx & (ctx - 1)) == 0)
 		w->read_floor = sim_xrealloc(w->read_floor, (ctx == 0 ? 1 : 2 * ctx) * sizeof(*w->read_floor));
-	w->read_floor[ctx] = w->ledger_last;
+	w->read_floor[ctx] = w->restored ? 0 : w->ledger_last;
+	/* What was really committed must not stop a leader, even a deposed one */
+	if (w->read_floor[ctx] > 0)
+		raft_history_challenge(&n->raft, SIM_MAX_NODES, w->ledger_last, w->ledger[w->ledger_last].term);
 	/* Whoever is in its term could have asked just now */
 	for (int id = 1; id <= (int) w->n_nodes; id++)
 	{
@@ -523,7 +534,7 @@ node_read(struct world *w, struct node *n)
 		uint64_t	index;
 
 		if (asker != n && asker->state == NODE_UP && asker->raft.term == n->raft.term &&
-			raft_read_for(&n->raft, (uint8_t) id, &index) && index < w->ledger_last)
+			raft_read_for(&n->raft, (uint8_t) id, &index) && index < w->read_floor[ctx])
 			fail(w, "node %d: read of node %d at %llu misses what was committed: %llu", n->id, id,
 				 (unsigned long long) index, (unsigned long long) w->ledger_last);
 	}

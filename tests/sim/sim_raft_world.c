@@ -388,6 +388,11 @@ all_applied(const struct world *w, const struct node *leader, uint64_t target)
 	{
 		const struct node *n = &w->node[leader->raft.config.member[i].id];
 
+		if (w->restored && n->state == NODE_ABSENT)
+			continue;
+		/* its indexes may be those of another history */
+		if (w->restored && !raft_history_confirmed(&n->raft))
+			return false;
 		if (n->state != NODE_UP || n->applied < target)
 			return false;
 	}

@@ -384,6 +384,7 @@ assert_same_raft(const struct raft_msg *a, const struct raft_msg *b)
 	assert_true(a->last_index == b->last_index && a->last_term == b->last_term);
 	assert_int_equal(a->transfer, b->transfer);
 	assert_int_equal(a->granted, b->granted);
+	assert_true(a->commit_term == b->commit_term);
 	assert_true(a->prev_index == b->prev_index && a->prev_term == b->prev_term);
 	assert_true(a->commit == b->commit && a->round == b->round);
 	assert_int_equal(a->success, b->success);

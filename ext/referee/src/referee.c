@@ -112,7 +112,7 @@ referee_status(PG_FUNCTION_ARGS)
 	mtm_row_text(&row, "cluster_id", s->cluster_uuid);
 	if (s->leader != 0)
 		mtm_row_int(&row, "leader_id", s->leader);
-	mtm_row_bigint(&row, "term", s->term);
+	mtm_row_bigint(&row, "term", raft_term_number(s->term));
 	mtm_row_bigint(&row, "commit_index", s->commit_index);
 	mtm_row_bigint(&row, "log_first", s->log_first);
 	mtm_row_bigint(&row, "log_last", s->log_last);

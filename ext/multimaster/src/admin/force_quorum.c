@@ -244,7 +244,7 @@ mtm_find_survivors(PG_FUNCTION_ARGS)
 			mtm_row_text(&row, "detail", found[i].detail);
 		if (found[i].last != 0)
 		{
-			mtm_row_bigint(&row, "log_term", found[i].term);
+			mtm_row_bigint(&row, "log_term", raft_term_number(found[i].term));
 			mtm_row_bigint(&row, "log_last", found[i].last);
 		}
 		mtm_rows_add(&row);
@@ -285,7 +285,8 @@ check_found(const MtmMemberStatus *members, const Found *found, bool force)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("node %d has a longer log than this one", i),
 					 errdetail("It ends at " UINT64_FORMAT " in term " UINT64_FORMAT ", this one at " UINT64_FORMAT
-							   " in term " UINT64_FORMAT ".", found[i].last, found[i].term, self->last, self->term),
+							   " in term " UINT64_FORMAT ".", found[i].last, (uint64) raft_term_number(found[i].term),
+							   self->last, (uint64) raft_term_number(self->term)),
 					 errhint("Call the function on node %d.", i)));
 		if (found[i].what == FOUND_UNCLEAR && !force)
 			ereport(ERROR,

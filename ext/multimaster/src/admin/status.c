@@ -228,7 +228,7 @@ mtm_status(PG_FUNCTION_ARGS)
 	state = s->disabled ? ORDER_NODE_DISABLED : s->node_state;
 	strlcpy(reason, s->reason, sizeof(reason));
 	version = s->version;
-	mtm_row_bigint(&row, "gen_num", s->term);
+	mtm_row_bigint(&row, "gen_num", raft_term_number(s->term));
 	if (s->leader != 0)
 		mtm_row_int(&row, "leader_id", s->leader);
 	mtm_row_bigint(&row, "commit_index", s->commit_index);

@@ -14,6 +14,7 @@
 #include "../node/node.h"
 #include "links.h"
 #include "renewal.h"
+#include "stranger.h"
 
 #define RETRY_FIRST_MS		50
 #define RETRY_MAX_MS		1000
@@ -21,6 +22,8 @@
 #define START_LIMIT_MS		3000
 /* queued for one peer beyond what consensus windows allow: something is wrong */
 #define QUEUE_LIMIT_BYTES	(64 * 1024 * 1024)
+
+StaticAssertDecl(WIRE_MAX_FRAME <= QUEUE_LIMIT_BYTES, "a frame must fit into the queue of a link");
 
 typedef enum LinkState
 {
@@ -322,10 +325,10 @@ static void
 start_link(int id, uint64 now_ms)
 {
 	Link	   *l = &links[id];
-	char		call[128];
+	char		call[192];
 
-	snprintf(call, sizeof(call), "CALL %s.peer_link(%d, '" INT64_FORMAT "', %u)",
-			 l->schema, self, (int64) cluster_id, self_epoch);
+	snprintf(call, sizeof(call), "CALL %s.peer_link(%d, '" INT64_FORMAT "', %u)%s",
+			 l->schema, self, (int64) cluster_id, self_epoch, mtm_stranger_comment());
 	if (PQsetnonblocking(l->conn, 1) != 0 || !PQsendQuery(l->conn, call))
 	{
 		close_with_libpq_error(id, now_ms);

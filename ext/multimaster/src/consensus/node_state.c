@@ -17,6 +17,8 @@
  * S5. A learner serves nobody: it may be taken out again.
  * S6. Nor does a node that cannot apply the log: it shows old rows.
  *	   When it gets further, S1 holds again.
+ * S7. A leader counts only when its log is known to contain all that is committed
+ *	   here.  Until then its indexes may belong to another history (raft.h, D6).
  *
  *-------------------------------------------------------------------------
  */
@@ -117,8 +119,8 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	uint64		target;
 
 	look_at_clock();
-	/* S3 */
-	if (quorum_seen_ms == 0 || (r->leader != 0 && raft_has_quorum(r, now_ms)))
+	/* S3, S7 */
+	if (quorum_seen_ms == 0 || (raft_history_confirmed(r) && raft_has_quorum(r, now_ms)))
 		quorum_seen_ms = now_ms;
 	if (disabled || now_ms > quorum_seen_ms + (uint64) mtm_heartbeat_recv_timeout)
 	{
@@ -137,7 +139,7 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	if (online)
 		return ORDER_NODE_ONLINE;
 
-	if (r->leader == 0)
+	if (!raft_history_confirmed(r))
 		return ORDER_NODE_RECOVERY;
 	if (r->role == RAFT_LEADER)
 		target = raft_commit(r);

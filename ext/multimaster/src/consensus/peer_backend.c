@@ -45,6 +45,7 @@
 #include "../node/node.h"
 #include "received.h"
 #include "renewal.h"
+#include "stranger.h"
 
 PG_FUNCTION_INFO_V1(mtm_peer_link);
 
@@ -85,6 +86,8 @@ check_caller(int from, uint64 cluster)
 		/* its log has yet to tell who came before this node (own_addresses.c) */
 		known |= mtm_shared->joined && mtm_shared->member[mtm_shared->my_id].id == 0;
 		LWLockRelease(mtm_shared->status_lock);
+		if (!known)
+			mtm_stranger_refused(from, debug_query_string);
 	}
 	if (!known)
 		ereport(ERROR,

@@ -56,6 +56,7 @@
 #define PEEK_BYTES		4096
 
 #define INBOX_BYTES		(32 * 1024 * 1024)
+StaticAssertDecl(WIRE_MAX_FRAME <= INBOX_BYTES / 4, "a frame must fit into the inbox");
 
 typedef struct Handover
 {

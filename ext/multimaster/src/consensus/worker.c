@@ -33,6 +33,9 @@
  * W6. A data directory that was put back to an earlier state lacks what the node
  *	   had acknowledged and its sequences had given.  The log tells: it has the
  *	   beginning of each life.  Such a node leaves before it is online.
+ * W7. A node whose committed entries are not the cluster's (core/raft/history.c),
+ *	   or whose database does not belong to its log (anchor.c), leaves for good.
+ *	   Its data stays as it is: it may have the only copy of some commits.
  *
  *-------------------------------------------------------------------------
  */
@@ -54,6 +57,7 @@
 #include "../compat/wait_events.h"
 #include "../log/log.h"
 #include "../node/node.h"
+#include "anchor.h"
 #include "clock.h"
 #include "consensus.h"
 #include "deferred.h"
@@ -64,6 +68,7 @@
 #include "retention.h"
 #include "received.h"
 #include "renewal.h"
+#include "stranger.h"
 
 #define SEGMENT_BYTES			(16 * 1024 * 1024)
 #define TAIL_BYTES				(8 * 1024 * 1024)
@@ -78,6 +83,12 @@
 #define LOOP_EVENTS				(4 + MTM_LINKS_EVENTS + MTM_RECEIVED_EVENTS)
 /* published at most this often, and at least with every heartbeat */
 #define STATUS_PERIOD_MS		20
+
+StaticAssertDecl(WIRE_MAX_LOGGED <= LOG_MAX_PAYLOAD, "the log must store every entry that the leader accepts");
+StaticAssertDecl(MTM_CONFIG_MAX <= WIRE_MAX_LOGGED, "the list of members must fit into an entry");
+StaticAssertDecl(APPEND_BYTES + WIRE_MAX_LOGGED <= WIRE_MAX_FRAME / 2, "an APPEND must fit into a frame, with all headers");
+StaticAssertDecl(WIRE_MAX_LOGGED <= SEGMENT_BYTES / 2 && WIRE_MAX_LOGGED <= TAIL_BYTES,
+				 "an entry must fit into a segment and the cached tail");
 
 static struct order *order = NULL;
 static struct log_store *store = NULL;
@@ -111,6 +122,7 @@ stop_consensus(const char *why)
 	ereport(LOG,
 			(errmsg("this node leaves consensus: %s", why),
 			 errdetail("PostgreSQL stays up; the node refuses replicated writes."),
+			 node.ended[0] != '\0' ? 0 :
 			 errhint("Remove the cause, then restart the server, or rebuild the node.")));
 	if (order)
 		order_stop(order);
@@ -125,6 +137,57 @@ need_rebuild(const char *why)
 {
 	needs_rebuild = true;
 	stop_consensus(psprintf("this node is too far behind: %s; rebuild needed", why));
+}
+
+/* W7.  If the node file cannot be written, the next worker finds the same cause. */
+static void
+leave_diverged(const char *evidence)
+{
+	if (mtm_has_database)
+		snprintf(node.ended, sizeof(node.ended),
+				 "its history has diverged from the cluster's, probably because a member's disk was restored from a snapshot: %s; "
+				 "rebuild needed: save the commits that only this node has (set multimaster.allow_stale_reads to read them), then run \"mtm node rebuild\"",
+				 evidence);
+	else
+		snprintf(node.ended, sizeof(node.ended),
+				 "its history has diverged from the cluster's, probably because a member's disk was restored from a snapshot: %s; "
+				 "it must be dropped and added again", evidence);
+	stop_consensus(node.ended);
+	mtm_node_file_save(&node);
+}
+
+static void
+check_anchor(uint64 upto)
+{
+	uint64		index = stopped ? 0 : mtm_anchor_check(store, upto);
+
+	if (index != 0)
+		leave_diverged(psprintf("log entry " UINT64_FORMAT " is not the one that this database has applied", index));
+}
+
+/* W7 */
+static void
+check_history(void)
+{
+	static bool warned[MTM_MAX_NODES + 1];
+	const struct raft *r = order_raft(order);
+
+	if (!stopped && r->diverged_from != 0)
+		leave_diverged(psprintf("node %d and this node disagree about committed log entry " UINT64_FORMAT,
+								r->diverged_from, (uint64) r->conflict_index));
+	check_anchor(raft_commit(r));
+
+	/* While neither history has a majority, nobody leads and nobody leaves */
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		if (!r->progress[id].diverged || warned[id])
+			continue;
+		warned[id] = true;
+		ereport(WARNING,
+				(errmsg("the histories of node %d and this node have diverged", id),
+				 errdetail("They have committed different log entries, and cannot form a majority together."),
+				 errhint("Start the other members.  See \"A disk was restored from a snapshot\" in the operations manual.")));
+	}
 }
 
 static bool
@@ -228,6 +291,7 @@ static void
 op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		   enum order_decided what, uint64_t ticket)
 {
+	check_anchor(index);
 	if (stopped)
 		return;
 	if (entry->type == RAFT_ENTRY_DATA && wire_entry_version(entry->data, entry->len) > WIRE_ENTRY_VERSION)
@@ -245,6 +309,7 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		stop_consensus("this data directory is an old copy of the node, which has worked since; rebuild needed");
 		return;
 	}
+	mtm_anchor_advance(index, entry->term);
 	mtm_database_decided(index, entry, what == ORDER_LOCAL, what == ORDER_SKIP, ticket);
 }
 
@@ -591,9 +656,16 @@ open_store(void)
 	misfit = mtm_database_open(&node, store, &applied);
 	if (misfit)
 	{
-		stop_consensus(misfit);
+		stop_consensus(psprintf("%s; if the database or directory \"%s\" was restored without the other, rebuild needed",
+								misfit, MTM_DIRECTORY));
 		return;
 	}
+	mtm_anchor_load(node.cluster);
+	check_anchor(Min(applied, log_last(store)));
+	if (stopped)
+		return;
+	if (!node.joining)
+		mtm_anchor_advance(applied, log_term(store, applied));
 
 	oo.raft.id = node.node_id;
 	oo.raft.election_timeout_ms = Max(mtm_heartbeat_recv_timeout / 2, 2 * mtm_heartbeat_send_timeout);
@@ -601,7 +673,9 @@ open_store(void)
 	oo.raft.max_inflight_bytes = PEER_WINDOW_BYTES;
 	oo.raft.max_inflight_msgs = PEER_WINDOW_MESSAGES;
 	oo.raft.max_append_bytes = APPEND_BYTES;
-	oo.raft.seed = (uint64) GetCurrentTimestamp() ^ ((uint64) MyProcPid << 32) ^ node.node_id;
+	/* a restored machine may repeat its clock and its process ids */
+	if (!pg_strong_random(&oo.raft.seed, sizeof(oo.raft.seed)))
+		oo.raft.seed = (uint64) GetCurrentTimestamp() ^ ((uint64) MyProcPid << 32) ^ node.node_id;
 	oo.raft.log_ops = &log_store_raft_ops;
 	oo.raft.log = store;
 	oo.cluster = node.cluster;
@@ -706,6 +780,7 @@ forget_worker(int code, Datum arg)
 	mtm_database_end();
 	mtm_received_end();
 	mtm_links_close_all();
+	mtm_anchor_save();
 }
 
 static bool
@@ -866,6 +941,8 @@ take_turn(void)
 		}
 		mtm_handover_if_stuck(order, store, mtm_disk_syncing_ms(now_ms), now_ms);
 	}
+	check_history();
+	mtm_stranger_serve(order, store);
 	if (mtm_own_addresses_changed() || config_dirty)
 		update_members();
 	if (node.joining && !stopped)
@@ -911,6 +988,7 @@ mtm_consensus_init(void)
 	mtm_define_consensus_settings();
 	mtm_received_init();
 	mtm_membership_init();
+	mtm_stranger_init();
 }
 
 void

@@ -208,7 +208,7 @@ mtm_http_snapshot_take(void)
 	strlcpy(s->cluster_uuid, shared->cluster_uuid, sizeof(s->cluster_uuid));
 	s->node_state = shared->disabled ? ORDER_NODE_DISABLED : shared->node_state;
 	strlcpy(s->reason, shared->reason, sizeof(s->reason));
-	s->term = shared->term;
+	s->term = raft_term_number(shared->term);
 	s->leader = shared->leader;
 	s->config_index = shared->config_index;
 	s->commit_index = shared->commit_index;
