@@ -69,8 +69,8 @@ mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUT
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
 	@script=$$(./$< --scripts 2>/dev/null | sed -n 's/.*script \([a-z0-9_]*\) failed.*/\1/p' | head -1); \
-	seed=$$(./$< --no-scripts --seeds $(SEEDS_MUT) 2>/dev/null | sed -n 's/sim_raft: \(seed [0-9]*\) failed/\1/p'); \
-	echo "MUTATE_$*: script $${script:-none}; $${seed:-not within $(SEEDS_MUT) seeds}"; \
+	seed=$$([ -n "$$script" ] || ./$< --no-scripts --seeds $(SEEDS_MUT) 2>/dev/null | sed -n 's/sim_raft: \(seed [0-9]*\) failed/\1/p'); \
+	echo "MUTATE_$*: $${script:+script $$script}$$seed"; \
 	[ -n "$$script$$seed" ] || { echo "MUTATE_$*: NOT CAUGHT"; exit 1; }
 
 # The same program breaks a rule when told to; it prints the seed that showed it
