@@ -322,6 +322,23 @@ check_use(const char *data_dir)
 	return MTM_EXIT_CONFIG;
 }
 
+/* What this authority did not issue cannot be made again */
+static bool
+back_up_installed(const char *dir, const char *data_dir)
+{
+	const char *ca = in_dir(dir, "ca", ".crt");
+	const char *root = in_dir(data_dir, "root", ".crt");
+	const char *crt = in_dir(data_dir, "server", ".crt");
+	const char *key = in_dir(data_dir, "server", ".key");
+	const char *compare[] = {"cmp", "-s", "--", ca, root, NULL};
+	const char *verify[] = {"openssl", "verify", "-no_check_time", "-trusted", ca, crt, NULL};
+	const char *output;
+
+	if (process_capture(compare, &output) != 0 && !file_back_up(root, root))
+		return false;
+	return process_capture(verify, &output) == 0 || (file_back_up(crt, crt) && file_back_up(key, key));
+}
+
 enum mtm_exit
 cert_install(const char *dir, const char *name, const char *data_dir)
 {
@@ -337,6 +354,8 @@ cert_install(const char *dir, const char *name, const char *data_dir)
 		{in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key"), 0600},
 	};
 
+	if (!back_up_installed(dir, data_dir))
+		return MTM_EXIT_CONFIG;
 	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
 	{
 		if (!file_copy(files[i].from, files[i].to, files[i].mode))

@@ -15,6 +15,7 @@
 #include "node_status.h"
 #include "result_table.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define DROP_TIMEOUT_S 90
 
@@ -71,6 +72,7 @@ run_nodes(const struct invocation *inv)
 	rc = read_status(conn, timeout_ms, &status);
 	if (rc == MTM_EXIT_OK)
 	{
+		unreplicated_warn(conn, text_format("node %d", status.id), NULL, "\"mtm status\" lists those of every node.");
 		t = read_nodes(conn, timeout_ms, &rc);
 		if (t != NULL)
 			table_print(stdout, t, table_format_of(inv));

@@ -15,6 +15,7 @@
 #include "connection.h"
 #include "process.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define DEFAULT_TIMEOUT_S	300
 #define BEGIN_MS			5000	/* for a server to begin a statement */
@@ -339,6 +340,10 @@ create(const struct invocation *inv, struct creation *c)
 
 	preflight(c);
 	print_findings(inv, c);
+	for (int i = 0; i < c->nodes; i++)
+		if (c->member[i].s.conn != NULL && c->database != NULL)
+			unreplicated_warn(c->member[i].s.conn, c->member[i].name, c->database,
+							  "They stay on that server alone, and need backups of their own.");
 	if (option_given(inv, OPT_DRY_RUN) || c->exists || c->by_hand > 0)
 		return verdict_of(c);
 	if (c->n == 2 && c->nodes == 2)

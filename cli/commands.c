@@ -99,6 +99,8 @@ const struct option_def option_defs[OPT_COUNT] = {
 	[OPT_CA] = {"ca", 0, "FILE", .help = "certificate of the authority that signed the primary's (sslrootcert of --from)"},
 	[OPT_CERT] = {"cert", 0, "FILE", .help = "the standby's own server certificate"},
 	[OPT_KEY] = {"key", 0, "FILE", .help = "the key that belongs to --cert"},
+	[OPT_ARCHIVE_COMMAND] = {"archive-command", 0, "COMMAND",
+		.help = "archive_command of this server, for an archive of its own (it does not archive)"},
 	[OPT_WAL_ARCHIVE] = {"wal-archive", 0, "DIR",
 		.help = "where the primary archives its WAL, and the standby finds it: one directory, on both machines"},
 	[OPT_SLOT] = {"slot", 0, .help = "a replication slot, so that the primary keeps what the standby lacks, within a limit"},

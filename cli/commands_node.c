@@ -71,6 +71,10 @@ const struct command node_commands[] = {
 		"included. Until the copy is a member, a failure removes what was made. From\n"
 		"then on it is left, and the same command goes on where it ended.\n"
 		"\n"
+		"The new node does not inherit its source's WAL archive: archiving is off\n"
+		"unless --archive-command is given. Other databases are copied once, and are\n"
+		"not replicated.\n"
+		"\n"
 		"In the place of a lost or damaged node, use \"mtm node rebuild\".",
 		.example =
 		"mtm node add --from \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
@@ -78,7 +82,7 @@ const struct command node_commands[] = {
 		"mtm node add --from 2 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4 --tls --ca ca.crt",
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_node_add,
 	},
 	{
@@ -88,6 +92,12 @@ const struct command node_commands[] = {
 		"For a node that needs a rebuild or finds a difference, and for the machine\n"
 		"that takes the place of a lost one. It keeps its number, its address, its\n"
 		"files of settings and the options that its server was started with.\n"
+		"\n"
+		"First it lists what exists only on this server. Files that are not\n"
+		"PostgreSQL's own stay in place. Other databases, rows of local and unlogged\n"
+		"tables, replication slots, roles and tablespaces would be lost, which is\n"
+		"refused without --force. A rebuilt node cannot continue its WAL archive:\n"
+		"archiving is turned off unless --archive-command names a new one.\n"
 		"\n"
 		"The server is stopped, the other nodes go on without it, its data becomes a\n"
 		"copy of the node that --from names, and joins, as with \"mtm node add\". Of a\n"
@@ -104,7 +114,7 @@ const struct command node_commands[] = {
 		"    --from \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
 		.arguments = {{"NODE", ARG_NODE, .optional = true, .help = "the node's number (what its data directory says)"}},
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
+			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
 		.run = run_node_rebuild,
 	},
 	{

@@ -82,6 +82,9 @@ const struct command standby_commands[] = {
 		"that stays away cannot fill it. --wal-archive gives the standby a second\n"
 		"source for what the primary no longer has; archive_mode must be on.\n"
 		"\n"
+		"The standby does not inherit the primary's archive settings. After a\n"
+		"promotion it archives only if --archive-command was given.\n"
+		"\n"
 		"The copy of one of Debian's servers is another one of them: pg_lsclusters\n"
 		"lists it, its configuration is in /etc/postgresql, and the system starts it.\n"
 		"Elsewhere a unit for systemd is in DIR.mtm.\n"
@@ -94,7 +97,8 @@ const struct command standby_commands[] = {
 		"    --tls --ca ca.crt --slot\n"
 		"mtm standby create --from 2 -d \"host=10.0.0.1 dbname=mydb\" --dir /srv/s2",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE, OPT_SYNC,
-			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND,
+			OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_standby_create,
 	},
 	{
@@ -131,13 +135,15 @@ const struct command standby_commands[] = {
 		"For a former primary, and for a standby that was left behind. Stops the\n"
 		"server in DIR, brings its files in line with the primary by\n"
 		"pg_rewind, and where that is not possible says why and makes a new copy.\n"
-		"What DIR has that the primary has not is lost. For a directory that \"mtm\n"
+		"Data that only DIR has is lost; files that are not PostgreSQL's own are kept.\n"
+		"Archiving is turned off as for create. For a directory that \"mtm\n"
 		"standby\" did not make, options are as for create, but it listens where it did;\n"
 		"one of Debian's servers keeps its configuration.",
 		.example = "mtm standby rejoin --from \"host=db2 user=postgres\" \\\n"
 		"    --dir /var/lib/postgresql/15/main --tls --ca ca.crt --slot",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE,
-			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_PGBIN, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND,
+			OPT_PGBIN, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_rejoin,
 	},
 	{
@@ -147,7 +153,8 @@ const struct command standby_commands[] = {
 		"Drops the role, the slot, the lines in pg_hba.conf and the name in\n"
 		"synchronous_standby_names on the primary, stops the server, and removes DIR\n"
 		"and DIR.mtm. Refused for a server that was promoted. --force goes on when\n"
-		"the primary cannot be reached, and tells what is left there.",
+		"the primary cannot be reached, and tells what is left there. Files that were\n"
+		"added to these directories after the copy are kept.",
 		.example = "mtm standby remove --dir /var/lib/postgresql/15/standby",
 		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_remove,

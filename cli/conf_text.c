@@ -31,7 +31,10 @@ conf_quoted(const char *value)
 	{
 		if (*p == '\\' || *p == '\'')
 			text_add(&quoted, p, 1);
-		text_add(&quoted, p, 1);
+		if (*p == '\n')
+			text_add(&quoted, "\\n", 2);
+		else
+			text_add(&quoted, p, 1);
 	}
 	text_add(&quoted, "'", 1);
 	return quoted.data;

@@ -16,6 +16,7 @@
 #include "sandbox.h"
 #include "table.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define DEFAULT_TIMEOUT_S 60
 #define DEFAULT_CHECK_MS 2000
@@ -123,6 +124,8 @@ drain_open(const struct invocation *inv, const char *node, struct drain *d)
 	rc = cluster_open(inv, &d->view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	unreplicated_warn(d->view.conn, text_format("node %d", d->view.my_id), NULL,
+					  "Their clients will not find the same data on another node.");
 	d->node = cluster_node_named(&d->view, node);
 	rc = d->node == NULL ? MTM_EXIT_USAGE : check_proxies(d);
 	if (rc != MTM_EXIT_OK)

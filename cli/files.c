@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "connection.h"
+#include "process.h"
 #include "text.h"
 
 #define LOCK_TIMEOUT_MS 30000
@@ -219,7 +220,7 @@ file_append(const char *path, const char *text)
 bool
 file_write(const char *path, const char *text, mode_t mode)
 {
-	const char *temp = text_format("%s.new", path);
+	const char *temp = text_format("%s" TEMP_SUFFIX, path);
 	size_t		len = strlen(text);
 	int			fd;
 	bool		ok;
@@ -276,4 +277,103 @@ file_copy(const char *from, const char *to, mode_t mode)
 	const char *text = file_read(from, false);
 
 	return text != NULL && file_write(to, text, mode);
+}
+
+bool
+path_exists(const char *path)
+{
+	struct stat st;
+
+	return lstat(path, &st) == 0;
+}
+
+const char **
+directory_names(const char *path)
+{
+	struct dirent **entries = NULL;
+	int			n = scandir(path, &entries, NULL, alphasort);
+	int			used = 0;
+	const char **names;
+
+	if (n < 0 && errno != ENOENT && errno != ENOTDIR)
+	{
+		fail(MTM_EXIT_CONFIG, "could not read the directory %s: %s", path, strerror(errno));
+		return NULL;
+	}
+	names = text_alloc(sizeof(*names) * (size_t) (n + 2));
+	for (int i = 0; i < n; i++)
+	{
+		if (!is_dots(entries[i]->d_name))
+			names[used++] = text_copy(entries[i]->d_name);
+		free(entries[i]);
+	}
+	free(entries);
+	return names;
+}
+
+const char *
+path_for_backup(const char *path)
+{
+	const char *name = text_format("%s.before-mtm", path);
+
+	for (int n = 2; path_exists(name); n++)
+		name = text_format("%s.before-mtm.%d", path, n);
+	return name;
+}
+
+bool
+directory_make(const char *path)
+{
+	if (mkdir(path, 0700) == 0 || errno == EEXIST)
+		return true;
+	fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+	return false;
+}
+
+bool
+path_remove(const char *path)
+{
+	struct stat st;
+
+	if (lstat(path, &st) == 0)
+	{
+		if (S_ISDIR(st.st_mode) && !directory_clear(path))
+			return false;
+		if ((S_ISDIR(st.st_mode) ? rmdir(path) : unlink(path)) == 0)
+			return true;
+	}
+	if (errno == ENOENT)
+		return true;
+	fail(MTM_EXIT_CONFIG, "could not remove %s: %s", path, strerror(errno));
+	return false;
+}
+
+bool
+path_move(const char *from, const char *to)
+{
+	const char *argv[] = {"mv", "-T", "--backup=numbered", "--", from, to, NULL};
+	const char *output;
+
+	if ((!path_exists(to) && rename(from, to) == 0) || process_capture(argv, &output) == 0)
+		return true;
+	fail(MTM_EXIT_CONFIG, "could not move %s to %s: %s", from, to, output);
+	return false;
+}
+
+bool
+file_back_up(const char *path, const char *name)
+{
+	const char *backup = path_for_backup(name);
+	const char *argv[] = {"cp", "-pT", "--", path, backup, NULL};
+	const char *output;
+
+	if (access(path, F_OK) != 0)
+		return true;
+	if (process_capture(argv, &output) != 0)
+	{
+		fail(MTM_EXIT_CONFIG, "could not keep a copy of %s, so it is not replaced: %s", path, output);
+		return false;
+	}
+	progress("the previous %s is kept as %s", path, backup);
+	return true;
 }

@@ -13,6 +13,9 @@
 
 #include "exit_codes.h"
 
+/* Of a file while it is written.  People use ".new" and ".tmp" for files of their own. */
+#define TEMP_SUFFIX ".mtm-new"
+
 /* Absolute, without symbolic links in the part that exists.  NULL: an error was printed */
 extern const char *path_absolute(const char *path);
 /* false also when it cannot be read */
@@ -41,5 +44,22 @@ extern bool file_write(const char *path, const char *text, mode_t mode);
 extern const char *file_read(const char *path, bool may_miss);
 /* As file_write(), with the text of another file */
 extern bool file_copy(const char *from, const char *to, mode_t mode);
+
+/* Also true for a dangling symbolic link */
+extern bool path_exists(const char *path);
+/* The sorted names in a directory, ending with NULL; none if it is missing.  NULL: an error was printed */
+extern const char **directory_names(const char *path);
+/* PATH.before-mtm, numbered if that exists */
+extern const char *path_for_backup(const char *path);
+
+/* These print an error when they return false. */
+/* An existing directory is accepted */
+extern bool directory_make(const char *path);
+/* A file, a link or a whole tree; a missing one is accepted */
+extern bool path_remove(const char *path);
+/* Also between file systems.  If the target exists, it is kept under a numbered name. */
+extern bool path_move(const char *from, const char *to);
+/* Copies a file, if it exists, to path_for_backup(name), and says so */
+extern bool file_back_up(const char *path, const char *name);
 
 #endif							/* FILES_H */

@@ -4,7 +4,8 @@
  *		mtm node rebuild: a node gets a new copy of another one's data, and keeps its
  *		number, address and settings.
  *
- * In this order; DIR.rebuild has what is kept, and how far it has come:
+ * It first lists what exists only on this server (inventory.c), and refuses to lose it.
+ * Then, in this order; DIR.rebuild has what is kept, and how far it has come:
  *	 clear		the server ends, the cluster goes on without the node, its number
  *				becomes free, its data goes (all of it, where nothing in it is of use);
  *	 copy		a base backup into the same directory, by what differs if that can be
@@ -18,7 +19,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#include <dirent.h>
+#include "node_rebuild.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -28,8 +30,10 @@
 
 #include "confirm.h"
 #include "connection.h"
+#include "data_directory.h"
 #include "debian.h"
 #include "files.h"
+#include "inventory.h"
 #include "node_status.h"
 #include "process.h"
 #include "sandbox.h"
@@ -37,6 +41,7 @@
 #include "standby.h"
 #include "standby_options.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define STOP_TIMEOUT_S		60
 #define START_TIMEOUT_S		60
@@ -44,24 +49,6 @@
 #define ENDED_TIMEOUT_MS	10000
 #define ONLINE_TIMEOUT_MS	(3600 * 1000)
 #define POLL_MS				100
-
-struct rebuild
-{
-	const struct invocation *inv;
-	struct standby s;
-	int			timeout_s;
-	const char *kept;			/* DIR.rebuild */
-	/* in rebuild.conf there */
-	const char *step;			/* NULL: it has not begun */
-	int			number;
-	const char *host;
-	const char *port;			/* NULL: the one of the node that is copied */
-	const char *options;		/* of the server's command line; NULL: there was none */
-	bool		refresh;		/* the old data is used: most of it may be alike */
-	int			source;			/* the node that is copied; 0: not noted */
-	const char *name;			/* of the role and slot there */
-	bool		wal_limit;		/* it had no max_slot_wal_keep_size, and gets one for the copy */
-};
 
 /* ---- what is known ---- */
 
@@ -104,6 +91,10 @@ write_conf(struct rebuild *r, const char *step)
 		text = text_format("%ssource = %d\nname = %s\n", text, r->source, r->name);
 	if (r->wal_limit)
 		text = text_format("%swal_limit = on\n", text);
+	if (r->own_rules)
+		text = text_format("%sown_rules = on\n", text);
+	if (r->archived)
+		text = text_format("%sarchived = on\n", text);
 	r->step = step;
 	return file_write(conf_path(r), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
@@ -125,6 +116,8 @@ read_conf(struct rebuild *r)
 	r->options = line_value(text, "options");
 	r->refresh = line_value(text, "refresh") != NULL;
 	r->wal_limit = line_value(text, "wal_limit") != NULL;
+	r->own_rules = line_value(text, "own_rules") != NULL;
+	r->archived = line_value(text, "archived") != NULL;
 	source = line_value(text, "source");
 	r->name = line_value(text, "name");
 	r->source = source && r->name ? atoi(source) : 0;
@@ -243,14 +236,7 @@ static enum mtm_exit
 find_address(struct rebuild *r, const struct primary *p)
 {
 	const char *conninfo = member_value(r, p, "conninfo");
-	const char *state = member_value(r, p, "state");
 
-	if (state != NULL && strcmp(state, "online") == 0 && !option_given(r->inv, OPT_FORCE))
-	{
-		fail(MTM_EXIT_REFUSED, "node %d is online", r->number);
-		hint("Nothing is to be rebuilt there. --force does it all the same.");
-		return MTM_EXIT_REFUSED;
-	}
 	/* an interrupted command has taken it out of the cluster, and noted its address */
 	if (conninfo == NULL && r->step != NULL)
 		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
@@ -269,113 +255,45 @@ find_address(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-/* ---- clear ---- */
-
-/* What a copy brings, or the server makes */
-static bool
-is_servers_own(const char *name)
+/* Lists what exists only here, and refuses to lose it without --force */
+static enum mtm_exit
+check_losses(struct rebuild *r, const struct primary *p)
 {
-	static const char *const names[] = {
-		"PG_VERSION", "postmaster.opts", "postmaster.pid", "backup_label", "backup_label.old", "backup_manifest",
-		"tablespace_map", "tablespace_map.old", "current_logfiles", "standby.signal", "recovery.signal"
+	struct inventory v = {
+		.s = &r->s,
+		.source = p,
+		.options = r->options ? r->options : "",
+		.host = r->host,
+		.port = r->port ? r->port : p->port,
+		.database_oid = line_value(file_read(identity_path(r), true), "database_oid"),
+		.scratch = text_format("%s/scratch", r->kept)
 	};
+	bool		force = option_given(r->inv, OPT_FORCE);
+	enum mtm_exit rc;
 
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (strcmp(name, names[i]) == 0)
-			return true;
-	return false;
+	/* a standby has taken no writes of its own, unlike a copy that was promoted */
+	if (v.database_oid == NULL && path_exists(text_format("%s/standby.signal", r->s.dir)))
+		v.database_oid = line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
+	progress("looking for data that exists only in %s", r->s.dir);
+	rc = inventory_take(&v);
+	r->look_again = v.running && !force;
+	return rc == MTM_EXIT_OK ? inventory_judge(&v, force) : rc;
 }
 
-/* Settings, rules of access, certificates: all other files at the top of a data directory */
+/* After the list of losses: --force overrides both refusals */
 static enum mtm_exit
-for_settings(const char *dir, const char *to)
+check_not_online(const struct rebuild *r, const struct primary *p)
 {
-	DIR		   *d = opendir(dir);
-	const struct dirent *entry;
-	enum mtm_exit rc = MTM_EXIT_OK;
+	const char *state = member_value(r, p, "state");
 
-	if (d == NULL)
-		return fail(MTM_EXIT_CONFIG, "could not read %s: %s", dir, strerror(errno));
-	while (rc == MTM_EXIT_OK && (entry = readdir(d)) != NULL)
-	{
-		const char *path = text_format("%s/%s", dir, entry->d_name);
-		struct stat st;
-
-		if (is_servers_own(entry->d_name) || stat(path, &st) != 0 || !S_ISREG(st.st_mode))
-			continue;
-		if (to == NULL ? unlink(path) != 0 : !file_copy(path, text_format("%s/%s", to, entry->d_name), st.st_mode & 0777))
-			rc = fail(MTM_EXIT_CONFIG, "could not keep %s", path);
-	}
-	closedir(d);
-	return rc;
-}
-
-static const char *
-settings_dir(const struct rebuild *r)
-{
-	return text_format("%s/settings", r->kept);
-}
-
-/* Only while rebuild.conf does not count on them */
-static bool
-forget_settings(const struct rebuild *r)
-{
-	if (access(settings_dir(r), F_OK) != 0)
-		return true;
-	if (!directory_clear(settings_dir(r)))
-		return false;
-	(void) rmdir(settings_dir(r));
-	return true;
-}
-
-static enum mtm_exit
-keep_settings(struct rebuild *r)
-{
-	const char *opts = file_read(text_format("%s/postmaster.opts", r->s.dir), true);
-	const char *directory = text_format("\"-D\" \"%s\"", r->s.dir);
-
-	if (opts == NULL)			/* no server was here */
+	if (state == NULL || strcmp(state, "online") != 0 || option_given(r->inv, OPT_FORCE))
 		return MTM_EXIT_OK;
-	opts = strchr(opts, ' ');
-	/* pg_ctl names the directory itself */
-	while (opts != NULL && strncmp(opts + 1, directory, strlen(directory)) == 0)
-		opts += 1 + strlen(directory);
-	r->options = opts && *opts == ' ' ? text_format("%.*s", (int) strcspn(opts + 1, "\n"), opts + 1) : "";
-	if (mkdir(settings_dir(r), 0700) != 0 && errno != EEXIST)
-		return fail(MTM_EXIT_CONFIG, "could not make %s: %s", settings_dir(r), strerror(errno));
-	return for_settings(r->s.dir, settings_dir(r));
+	fail(MTM_EXIT_REFUSED, "node %d is online", r->number);
+	hint("Nothing is to be rebuilt there. --force does it all the same.");
+	return MTM_EXIT_REFUSED;
 }
 
-/* pg_basebackup wants them empty */
-static enum mtm_exit
-clear_tablespaces(const struct rebuild *r)
-{
-	const char *links = text_format("%s/pg_tblspc", r->s.dir);
-	DIR		   *d = opendir(links);
-	const struct dirent *entry;
-	bool		ok = true;
-
-	while (d != NULL && ok && (entry = readdir(d)) != NULL)
-	{
-		char	   *target = entry->d_name[0] == '.' ? NULL : realpath(text_format("%s/%s", links, entry->d_name), NULL);
-		DIR		   *t = target ? opendir(target) : NULL;
-		const struct dirent *version;
-
-		while (t != NULL && ok && (version = readdir(t)) != NULL)
-		{
-			const char *path = text_format("%s/%s", target, version->d_name);
-
-			if (strncmp(version->d_name, "PG_", 3) == 0)
-				ok = directory_clear(path) && rmdir(path) == 0;
-		}
-		if (t != NULL)
-			closedir(t);
-		free(target);
-	}
-	if (d != NULL)
-		closedir(d);
-	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
-}
+/* ---- clear ---- */
 
 /*
  * With its server here stopped, nobody may answer as this node: another machine would have
@@ -494,6 +412,13 @@ clear(struct rebuild *r, const struct primary *p)
 		if (rc != MTM_EXIT_OK && server_end_for_good(r->s.dir, STANDBY_ANSWER_MS))
 			rc = MTM_EXIT_OK;
 	}
+	/* clients could write until now, and pg_hba.conf may have hidden a database from us */
+	if (rc == MTM_EXIT_OK && r->look_again && (rc = check_losses(r, p)) != MTM_EXIT_OK)
+	{
+		hint("The server was stopped; its data is intact.");
+		if (path_remove(conf_path(r)))
+			(void) keep_forget(r);
+	}
 	if (rc == MTM_EXIT_OK)
 		rc = check_ended(r, p);
 	if (rc == MTM_EXIT_OK)
@@ -502,11 +427,7 @@ clear(struct rebuild *r, const struct primary *p)
 		rc = remove_identity(r);
 	if (rc == MTM_EXIT_OK)
 		rc = primary_execute(p, text_format("SELECT mtm.free_number(%d)", r->number));
-	if (rc == MTM_EXIT_OK && there && !r->refresh)
-		rc = clear_tablespaces(r);
-	if (rc == MTM_EXIT_OK && there && !r->refresh && !standby_clear(&r->s))
-		rc = MTM_EXIT_CONFIG;
-	if (rc == MTM_EXIT_OK && access(r->s.side, F_OK) == 0 && !directory_clear(r->s.side))
+	if (rc == MTM_EXIT_OK && !keep_and_clear(r, p))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = release_source(r, p);
@@ -586,13 +507,34 @@ begin(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = check_others(r, p);
 	if (rc == MTM_EXIT_OK)
+		rc = data_check_tablespaces(r->s.dir, p);
+	if (rc == MTM_EXIT_OK)
+		rc = keep_examine(r, path_exists(identity_path(r)));
+	if (rc == MTM_EXIT_OK)
 	{
-		warning("node %d (%s) gets a new copy of node %d; what %s holds is removed", r->number, r->host, p->node_id, r->s.dir);
+		rc = check_losses(r, p);
+		if ((rc == MTM_EXIT_OK || rc == MTM_EXIT_REFUSED) && check_not_online(r, p) != MTM_EXIT_OK)
+			rc = MTM_EXIT_REFUSED;
+	}
+	if (rc == MTM_EXIT_OK)
+	{
+		const char *ended = line_value(file_read(identity_path(r), true), "ended");
+
+		if (ended != NULL)
+		{
+			warning("node %d may hold commits that no other node has: %s", r->number, ended);
+			hint("To keep them, dump its database first, with PGOPTIONS='-c multimaster.allow_stale_reads=on'.");
+		}
+		if (!r->archived && r->s.archive_command == NULL && strcmp(p->archive_mode, "off") != 0)
+			progress("node %d will not archive its WAL: the archive settings of node %d are not copied", r->number, p->node_id);
+		unreplicated_warn(p->conn, text_format("node %d", p->node_id), NULL,
+						  "The rebuilt node gets a copy of them, which is independent from then on.");
+		warning("node %d (%s) gets a new copy of node %d; all databases in %s are replaced", r->number, r->host, p->node_id, r->s.dir);
 		hint("If the node was on another machine before, that server must never be started again.");
 		rc = confirm(r->inv, "Rebuild it?");
 	}
-	if (rc == MTM_EXIT_OK)
-		rc = keep_settings(r);
+	if (rc == MTM_EXIT_OK && !keep_settings(r))
+		rc = MTM_EXIT_CONFIG;
 	r->refresh = r->options != NULL && refresh_possible(r->s.dir, p);
 	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
 }
@@ -612,8 +554,10 @@ prepare_as_owner(void *arg)
 		return rc;
 	sandbox_clear_environment();
 	rc = primary_require_node(&p);
+	if (rc == MTM_EXIT_OK && r->step == NULL)
+		rc = keep_check_directory(r);
 	/* what was left of a rebuild that had ended */
-	if (rc == MTM_EXIT_OK && r->step == NULL && !forget_settings(r))
+	if (rc == MTM_EXIT_OK && r->step == NULL && !keep_forget(r))
 		rc = MTM_EXIT_CONFIG;
 	/* the server may have been started again since it was stopped */
 	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
@@ -656,8 +600,10 @@ make_node(struct rebuild *r, const struct primary *p)
 	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->s.port);
 	const char *summary = NULL;
 	PGresult   *result;
-	enum mtm_exit rc = r->refresh ? refresh_directory(r->s.dir, p) : standby_copy(&r->s, p);
+	enum mtm_exit rc = r->refresh ? refresh_directory(r->s.dir, p) : data_receive(&r->s, p, false);
 
+	if (rc == MTM_EXIT_OK && !keep_for_copy(r))
+		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(&r->s, p);
 	if (rc == MTM_EXIT_OK)
@@ -785,9 +731,7 @@ restore_as_owner(void *arg)
 	umask(0077);
 	progress("the server starts with the settings that node %d had", r->number);
 	rc = standby_stop(&r->s, STOP_TIMEOUT_S);
-	if (rc == MTM_EXIT_OK)
-		rc = for_settings(r->s.dir, NULL);
-	return rc == MTM_EXIT_OK ? for_settings(settings_dir(r), r->s.dir) : rc;
+	return rc == MTM_EXIT_OK && !keep_restore_settings(r) ? MTM_EXIT_CONFIG : rc;
 }
 
 static int
@@ -800,7 +744,7 @@ start_as_owner(void *arg)
 	sandbox_clear_environment();
 	/* the options name the configuration, where that is elsewhere */
 	s.conf = s.dir;
-	return standby_start(&s, r->options, START_TIMEOUT_S);
+	return standby_start(&s, keep_start_options(r), START_TIMEOUT_S);
 }
 
 /* By pg_ctlcluster, which goes through systemd where that runs */
@@ -842,7 +786,7 @@ finish_as_owner(void *arg)
 	/* first: with it, the next command would put back what is left of the settings */
 	if (rc == MTM_EXIT_OK && unlink(conf_path(r)) != 0)
 		rc = fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
-	if (rc == MTM_EXIT_OK && !directory_clear(r->kept))
+	if (rc == MTM_EXIT_OK && !keep_forget(r))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		progress("node %d is online again", r->number);
@@ -886,6 +830,7 @@ run_node_rebuild(const struct invocation *inv)
 		return rc;
 	r.s.tls = option_given(inv, OPT_TLS);
 	r.s.slot = true;
+	r.s.archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	r.kept = text_format("%s.rebuild", r.s.dir);
 	rc = make_directory(&r, r.kept);
 	/* on a new machine there is no data directory yet */
@@ -907,6 +852,8 @@ run_node_rebuild(const struct invocation *inv)
 	}
 	if (rc == MTM_EXIT_OK)
 		rc = settle(&r);
+	if (rc == MTM_EXIT_OK && !keep_finish(&r))
+		rc = MTM_EXIT_CONFIG;
 	/* only when it is empty */
 	(void) rmdir(r.kept);
 	if (rc != MTM_EXIT_OK && access(conf_path(&r), F_OK) == 0)

@@ -25,6 +25,7 @@
 #include "process.h"
 #include "proxy_config.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define HAPROXY_PORT 5433
 #define PGBOUNCER_PORT 6432
@@ -50,7 +51,7 @@ find_program(const char *name)
 static const char *
 write_beside(const char *path, const char *text, mode_t mode)
 {
-	const char *temp = text_format("%s.new", path);
+	const char *temp = text_format("%s" TEMP_SUFFIX, path);
 	int			fd = open(temp, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
 	bool		ok = fd >= 0 && fchmod(fd, mode) == 0;
 	size_t		left = strlen(text);
@@ -327,6 +328,8 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	rc = cluster_open(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	unreplicated_warn(view.conn, text_format("node %d", view.my_id), NULL,
+					  "Do not reach them through HAProxy: each node would answer with data of its own.");
 	if (opt.endpoint)
 		rc = require_endpoints(&view);
 	text = rc == MTM_EXIT_OK ? haproxy_config_text(&view, &opt) : NULL;

@@ -10,7 +10,8 @@
  * Changes are spread: where one page of a hundred differs, so does nearly each longer piece.
  *
  * Left out are the files that pg_basebackup leaves out, and for the same reasons; the WAL
- * comes through the standby's slot.
+ * comes through the standby's slot.  The user's files are neither copied nor touched here
+ * (data_directory.h), except for postgresql.auto.conf.
  *
  * One process would leave disks, processors and network idle in turns.  So it has workers,
  * each with a connection of its own.  They take the largest file that nobody has, it takes the
@@ -36,6 +37,7 @@
 
 #include "../ext/multimaster/src/admin/page_digests.h"
 #include "connection.h"
+#include "data_directory.h"
 #include "files.h"
 #include "process.h"
 #include "text.h"
@@ -57,7 +59,7 @@
 /* Their contents are the running server's own */
 #define EMPTIED \
 	"'pg_wal', 'pg_replslot', 'pg_dynshmem', 'pg_notify', 'pg_serial', 'pg_snapshots', 'pg_stat_tmp', 'pg_subtrans'," \
-	" 'pg_multimaster/log', 'pg_multimaster/log.next', 'log'"
+	" 'pg_multimaster/log', 'pg_multimaster/log.next'"
 
 struct remote_file
 {
@@ -157,13 +159,16 @@ list_files(struct refresh *r)
 {
 	static const char query[] =
 		"WITH RECURSIVE f(path, isdir, size) AS ("
-		" SELECT n, s.isdir, s.size FROM pg_ls_dir('.', true, false) n, LATERAL pg_stat_file(n, true) s"
+		" SELECT n, s.isdir, s.size FROM (SELECT n FROM pg_ls_dir('.', true, false) n"
+		"  WHERE n ~ $1 OR n = 'postgresql.auto.conf' OFFSET 0) d, LATERAL pg_stat_file(n, true) s"
 		" UNION ALL"
-		" SELECT f.path || '/' || n, s.isdir, s.size FROM f, LATERAL pg_ls_dir(f.path, true, false) n,"
+		" SELECT f.path || '/' || n, s.isdir, s.size FROM f,"
+		"  LATERAL (SELECT n FROM pg_ls_dir(f.path, true, false) n WHERE f.path || '/' || n ~ $1 OFFSET 0) d,"
 		"  LATERAL pg_stat_file(f.path || '/' || n, true) s"
 		" WHERE f.isdir AND f.path NOT IN (" EMPTIED "))"
 		"SELECT path, isdir, size FROM f WHERE isdir IS NOT NULL ORDER BY path COLLATE \"C\"";
-	PGresult   *result = connection_query(r->conn, query, 0, NULL, ANSWER_MS);
+	const char *own = DATA_OWN_PATTERN;
+	PGresult   *result = connection_query(r->conn, query, 1, &own, ANSWER_MS);
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK || PQntuples(result) == 0)
@@ -195,12 +200,6 @@ compare_paths(const void *a, const void *b)
 
 /* ---- what is here, and not there ---- */
 
-static bool
-remove_path(const char *path, bool is_dir)
-{
-	return is_dir ? directory_clear(path) && rmdir(path) == 0 : unlink(path) == 0;
-}
-
 /* below: "" or a path that ends with a slash */
 static enum mtm_exit
 remove_others(const struct refresh *r, const char *below)
@@ -222,25 +221,17 @@ remove_others(const struct refresh *r, const char *below)
 		struct stat st;
 		bool		is_dir;
 
-		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 || strcmp(key.path, "log") == 0)
+		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 || !data_is_own(key.path))
 			continue;
 		/* pg_wal may be a link to another disk, and stays one */
 		if ((strcmp(key.path, "pg_wal") == 0 ? stat : lstat) (local(r, key.path), &st) != 0)
 			continue;
 		is_dir = S_ISDIR(st.st_mode);
 		there = bsearch(&key, r->files, (size_t) r->n, sizeof(*r->files), compare_paths);
-		if (there == NULL || there->is_dir != is_dir || (!is_dir && is_left_out(key.path)))
+		if (there == NULL || there->is_dir != is_dir || S_ISLNK(st.st_mode) || (is_dir ? is_emptied : is_left_out) (key.path))
 		{
-			if (!remove_path(local(r, key.path), is_dir))
-				rc = failed_here(r, key.path);
-		}
-		else if (is_dir && is_emptied(key.path))
-		{
-			char	   *target = realpath(local(r, key.path), NULL);
-
-			if (target == NULL || !directory_clear(target))
-				rc = failed_here(r, key.path);
-			free(target);
+			if (!data_remove(r->dir, key.path))
+				rc = MTM_EXIT_CONFIG;
 		}
 		else if (is_dir)
 			rc = remove_others(r, text_format("%s/", key.path));
@@ -568,7 +559,7 @@ sync_directories(const struct refresh *r)
 
 	for (int i = 0; rc == MTM_EXIT_OK && i < r->n; i++)
 	{
-		if (r->files[i].is_dir && strcmp(r->files[i].path, "log") != 0)
+		if (r->files[i].is_dir)
 			rc = sync_directory(r, r->files[i].path);
 	}
 	return rc;

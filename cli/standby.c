@@ -124,6 +124,7 @@ standby_conf_write(const struct standby *s)
 	text = conf_line(text, "primary", s->primary);
 	text = conf_line(text, "address", s->address);
 	text = conf_line(text, "archive", s->archive);
+	text = conf_line(text, "own_archive", s->own_archive ? "on" : "off");
 	text = conf_line(text, "cert", s->cert);
 	text = conf_line(text, "key", s->key);
 	text = conf_line(text, "debian", s->debian);
@@ -179,6 +180,7 @@ standby_conf_read(struct standby *s, bool *found)
 	s->primary = conf_value(text, "primary");
 	s->address = conf_value(text, "address");
 	s->archive = conf_value(text, "archive");
+	s->own_archive = conf_on(text, "own_archive");
 	s->cert = conf_value(text, "cert");
 	s->key = conf_value(text, "key");
 	s->debian = conf_value(text, "debian");
@@ -233,9 +235,8 @@ standby_replication_conninfo(const struct standby *s, const struct primary *p)
 					   conninfo_value(text_format("%s/root.crt", s->side)));
 }
 
-/* The server's port and socket, which somebody may have changed since it was made */
-static void
-find_socket(const struct standby *s, const char **directory, int *port)
+void
+standby_find_socket(const struct standby *s, const char **directory, int *port)
 {
 	const char *text = file_read(text_format("%s/postmaster.pid", s->dir), true);
 	const char *line[5] = {NULL};
@@ -262,7 +263,7 @@ standby_connect(const struct standby *s, const char *password, const char **erro
 	const char *user = conninfo_option(s->primary, "user");
 	const char *database = conninfo_option(s->primary, "dbname");
 
-	find_socket(s, &directory, &port);
+	standby_find_socket(s, &directory, &port);
 	return connection_open(text_format("host=%s port=%d user=%s dbname=%s sslmode=disable gssencmode=disable%s%s",
 									   conninfo_value(directory), port, conninfo_value(user ? user : "postgres"),
 									   conninfo_value(database ? database : "postgres"),

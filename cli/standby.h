@@ -28,9 +28,11 @@
 
 #include "command.h"
 #include "table.h"
+#include "text.h"
 
 #define STANDBY_CONF "standby.conf" /* in DIR.mtm */
 #define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
+#define STANDBY_ROLE_COMMENT "standby made by mtm"
 #define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
 
 struct standby
@@ -48,6 +50,8 @@ struct standby
 	const char *primary;		/* how a superuser connects to the primary; no password */
 	const char *address;		/* in pg_hba.conf; NULL: a Unix socket */
 	const char *archive;		/* NULL: none */
+	const char *archive_command;	/* --archive-command, or NULL; not kept */
+	bool		own_archive;	/* its archive settings are not inherited from its source */
 	const char *cert;
 	const char *key;
 	const char *system_id;
@@ -96,6 +100,8 @@ extern const char *standby_log(const struct standby *s);
 extern const char *standby_start_command(const struct standby *s);
 /* conninfo of the replication role at the primary; no secret in it */
 extern const char *standby_replication_conninfo(const struct standby *s, const struct primary *p);
+/* The server's port and socket, which somebody may have changed since it was made */
+extern void standby_find_socket(const struct standby *s, const char **directory, int *port);
 /* As superuser to the standby itself; NULL: *error tells why */
 extern PGconn *standby_connect(const struct standby *s, const char *password, const char **error);
 /* The superuser's password, as far as libpq's environment or a connection to the primary tells */
@@ -173,12 +179,25 @@ extern bool primary_reset(const struct primary *p, const struct granted *g);
 extern enum mtm_exit hba_update(const struct standby *s, const struct primary *p, bool present);
 
 /* ---- standby_copy.c ---- */
-extern enum mtm_exit standby_copy(const struct standby *s, const struct primary *p);
-/* Removes the data.  What an interruption leaves passes for no data directory and no node. */
+/* pg_basebackup into an empty directory, with further options unless NULL */
+extern enum mtm_exit standby_copy(const struct standby *s, const struct primary *p, const char *target,
+								  const struct text_list *options);
+/* Empties a directory that only mtm has filled.  What an interruption leaves passes for no data directory and no node. */
 extern bool standby_clear(const struct standby *s);
 /* Unless it runs.  options: of the server's command line, or NULL */
 extern enum mtm_exit standby_start(const struct standby *s, const char *options, int timeout_s);
 extern enum mtm_exit standby_stop(const struct standby *s, int timeout_s);
+
+/* ---- standby_files.c; false: an error was printed ---- */
+/* Did mtm make the file of that name in DIR.mtm? */
+extern bool standby_side_is_ours(const char *name);
+/* Removes those, and the one named "last" last */
+extern bool standby_clear_side(const struct standby *s, const char *last);
+/* Removes the data and what was copied with it, but not what was added later */
+extern bool standby_remove_files(const struct standby *s);
+/* Around pg_rewind, which deletes and overwrites the user's files.  Both can be repeated. */
+extern bool standby_save_user_files(const struct standby *s);
+extern bool standby_restore_user_files(const struct standby *s);
 
 /* ---- standby_preflight.c ---- */
 /* host: how the other nodes will reach a new one; NULL: it will be a standby */

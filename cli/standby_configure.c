@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archive.h"
 #include "conf_text.h"
 #include "connection.h"
 #include "debian.h"
@@ -48,7 +49,8 @@ static const char *const following[] = {
  */
 static const char *const recovering[][2] = {
 	{"recovery_target", ""}, {"recovery_target_lsn", ""}, {"recovery_target_name", ""}, {"recovery_target_time", ""},
-	{"recovery_target_xid", ""}, {"recovery_min_apply_delay", "0"}, {"archive_cleanup_command", ""}
+	{"recovery_target_xid", ""}, {"recovery_min_apply_delay", "0"}, {"archive_cleanup_command", ""},
+	{"recovery_end_command", ""}
 };
 
 /* The primary's for as long as it is copied */
@@ -483,7 +485,7 @@ standby_configure(const struct standby *s, const struct primary *p)
 
 	if (rc == MTM_EXIT_OK)
 		rc = let_us_in(s);
-	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s) || !reset_recovery(s) ||
+	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s) || !reset_recovery(s) || !archive_detach(s) ||
 							  !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)

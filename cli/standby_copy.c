@@ -81,12 +81,13 @@ wait_with_progress(struct write_behind *copy, const struct standby *s, const str
 }
 
 enum mtm_exit
-standby_copy(const struct standby *s, const struct primary *p)
+standby_copy(const struct standby *s, const struct primary *p, const char *target, const struct text_list *options)
 {
 	const char *output = text_format("%s/basebackup.log", s->side);
-	const char *argv[] = {
+	struct text_list argv = {0};
+	const char *words[] = {
 		text_format("%s/pg_basebackup", s->pgbin), "-d", standby_replication_conninfo(s, p),
-		"-D", s->dir, "-X", "stream", "-c", "fast", "--no-password",
+		"-D", target, "-X", "stream", "-c", "fast", "--no-password",
 		s->slot ? "--slot" : NULL, s->name, NULL
 	};
 	const char *size = primary_value(p, "SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
@@ -94,9 +95,14 @@ standby_copy(const struct standby *s, const struct primary *p)
 	struct write_behind copy = {.clock_ms = clock_ms};
 	int			rc;
 
+	for (int i = 0; words[i] != NULL; i++)
+		text_list_add(&argv, words[i]);
+	for (int i = 0; options != NULL && i < options->n; i++)
+		text_list_add(&argv, options->item[i]);
+	text_list_add(&argv, NULL);
 	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);
 	unlink(output);
-	copy.pid = process_start_stoppable(argv, output);
+	copy.pid = process_start_stoppable(argv.item, output);
 	if (copy.pid < 0)
 		return MTM_EXIT_INTERNAL;
 	rc = wait_with_progress(&copy, s, p);

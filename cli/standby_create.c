@@ -23,6 +23,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archive.h"
 #include "connection.h"
 #include "debian.h"
 #include "files.h"
@@ -30,6 +31,7 @@
 #include "sandbox.h"
 #include "standby_options.h"
 #include "text.h"
+#include "unreplicated.h"
 
 struct creation
 {
@@ -97,10 +99,17 @@ clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
 		s->name = former.name;
 		return MTM_EXIT_OK;
 	}
+	if (path_exists(text_format("%s/PG_VERSION", s->dir)) && !path_exists(text_format("%s/backup_label", s->dir)) &&
+		!path_exists(text_format("%s/standby.signal", s->dir)))
+	{
+		fail(MTM_EXIT_REFUSED, "%s is no longer the copy that an interrupted attempt left: it may have data of its own", s->dir);
+		hint("If it is not needed, stop its server, remove the directory and repeat the command.");
+		return MTM_EXIT_REFUSED;
+	}
 	progress("an earlier attempt was interrupted: what it made in %s and on the primary is removed", s->dir);
 	server_end_for_good(s->dir, STANDBY_ANSWER_MS);
 	server_forget_zombie(s->dir);
-	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !directory_clear_last(s->side, STANDBY_UNFINISHED))
+	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !standby_clear_side(s, STANDBY_UNFINISHED))
 		return MTM_EXIT_CONFIG;
 	return MTM_EXIT_OK;
 }
@@ -128,7 +137,7 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
 		hint("Give the same command again when the primary answers: it removes them first.");
 	}
-	else if (standby_clear(&c->s) && directory_clear_last(c->s.side, STANDBY_UNFINISHED))
+	else if (standby_clear(&c->s) && standby_clear_side(&c->s, STANDBY_UNFINISHED))
 		progress("what was made in %s and on the primary was removed", c->s.dir);
 }
 
@@ -138,14 +147,18 @@ make_running(struct creation *c, const struct primary *p)
 {
 	struct standby *s = &c->s;
 	const char *summary = NULL;
-	enum mtm_exit rc = standby_copy(s, p);
+	enum mtm_exit rc = standby_copy(s, p, s->dir, NULL);
 
+	s->own_archive = false;
 	/* Debian may know one there: whose data was lost, or removed for a new copy */
 	standby_find_configuration(s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_renew_configuration(s, p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(s, p);
+	s->own_archive = rc == MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK)
+		archive_report(s, p, c->host ? "the new node" : "the standby");
 	if (rc == MTM_EXIT_OK)
 		rc = standby_register(s, p);
 	if (rc == MTM_EXIT_OK)
@@ -330,6 +343,9 @@ create_as_owner(void *arg)
 		rc = primary_check_name(s, &p);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_preflight(s, &p, c->host);
+	if (rc == MTM_EXIT_OK && c->host != NULL)
+		unreplicated_warn(p.conn, text_format("node %d", p.node_id), NULL,
+						  "The new node gets a copy of them, which is independent from then on.");
 	if (rc == MTM_EXIT_OK)
 		rc = note_unfinished(s, &p);
 	if (rc == MTM_EXIT_OK)
@@ -347,7 +363,7 @@ create_as_owner(void *arg)
 			undo(c, &p, &g);
 	}
 	else if (access(s->dir, F_OK) != 0 || directory_is_empty(s->dir))
-		(void) directory_clear(s->side);
+		(void) standby_clear_side(s, STANDBY_UNFINISHED);
 	PQfinish(p.conn);
 	return rc;
 }

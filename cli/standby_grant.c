@@ -17,7 +17,6 @@
 #include "text.h"
 
 #define PASSWORD_BYTES 32
-#define ROLE_COMMENT "standby made by mtm"
 #define SMALLEST_KEEP_MB 64
 #define SENDER_END_MS 3000
 #define ROLE_MS 60000				/* a commit of the cluster, whose nodes may be busy */
@@ -56,10 +55,17 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 	char	   *verifier;
 	enum mtm_exit rc;
 
-	if (comment != NULL && strcmp(comment, ROLE_COMMENT) != 0)
+	if (comment != NULL && strcmp(comment, STANDBY_ROLE_COMMENT) != 0)
 	{
 		fail(MTM_EXIT_REFUSED, "the primary has a role \"%s\" that mtm did not make", s->name);
 		hint("Choose another name with --name.");
+		return MTM_EXIT_REFUSED;
+	}
+	/* before the role exists: an idle slot that has the name of one of our roles is taken over */
+	if (comment == NULL && primary_value(p, text_format("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", sql_literal(p, s->name))))
+	{
+		fail(MTM_EXIT_REFUSED, "the primary has a slot \"%s\" that mtm did not make", s->name);
+		hint("Choose another name with --name, or drop the slot if nothing uses it.");
 		return MTM_EXIT_REFUSED;
 	}
 	if (password == NULL)
@@ -79,7 +85,7 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 																	 "%s ROLE %s WITH LOGIN REPLICATION NOSUPERUSER CONNECTION LIMIT 4 PASSWORD %s;"
 																	 " COMMENT ON ROLE %s IS '%s'",
 																	 comment ? "ALTER" : "CREATE", sql_name(p, s->name),
-																	 sql_literal(p, verifier), sql_name(p, s->name), ROLE_COMMENT),
+																	 sql_literal(p, verifier), sql_name(p, s->name), STANDBY_ROLE_COMMENT),
 												ROLE_MS);
 
 		g->role = comment == NULL;
@@ -348,7 +354,7 @@ drop_role(const struct standby *s, const struct primary *p)
 {
 	const char *ours = primary_value(p, text_format(
 													"SELECT true FROM pg_roles WHERE rolname = %s AND shobj_description(oid, 'pg_authid') = '%s'",
-													sql_literal(p, s->name), ROLE_COMMENT));
+													sql_literal(p, s->name), STANDBY_ROLE_COMMENT));
 
 	return ours == NULL || primary_execute(p, text_format("DROP ROLE %s", sql_name(p, s->name))) == MTM_EXIT_OK;
 }

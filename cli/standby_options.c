@@ -93,6 +93,7 @@ standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 	s->name = option_text(inv, OPT_STANDBY_NAME, found ? s->name : standby_default_name(s->dir));
 	s->listen = option_text(inv, OPT_LISTEN, found ? s->listen : NULL);
 	s->archive = option_text(inv, OPT_WAL_ARCHIVE, s->archive);
+	s->archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	s->address = option_text(inv, OPT_ADDRESS, s->address);
 	s->tls = s->tls || option_given(inv, OPT_TLS);
 	s->slot = s->slot || option_given(inv, OPT_SLOT);

@@ -14,6 +14,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "archive.h"
 #include "connection.h"
 #include "node_status.h"
 #include "server_sql.h"
@@ -469,5 +470,5 @@ primary_check(const struct standby *s, const struct primary *p)
 	if (s->archive != NULL && strcmp(p->archive_mode, "off") == 0)
 		bad += complain("archive_mode is off on the primary, and only a restart can change that",
 						"ALTER SYSTEM SET archive_mode = on, restart it, then repeat the command.");
-	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+	return bad == 0 ? archive_check_command(s, p) : MTM_EXIT_CONFIG;
 }

@@ -10,7 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive.h"
 #include "connection.h"
+#include "files.h"
 #include "sandbox.h"
 #include "text.h"
 
@@ -23,6 +25,7 @@ struct promotion
 	struct standby s;
 	const struct invocation *inv;
 	int			timeout_s;
+	bool		primary_answers;
 };
 
 /* First column of the first row; NULL: no answer */
@@ -34,7 +37,7 @@ ask(PGconn *conn, const char *sql)
 
 /* Two servers that take writes of the same data never come together again */
 static enum mtm_exit
-check_primary_gone(const struct promotion *m)
+check_primary_gone(struct promotion *m)
 {
 	const char *error;
 	const char *recovery = NULL;
@@ -53,6 +56,7 @@ check_primary_gone(const struct promotion *m)
 		return MTM_EXIT_OK;
 	if (option_given(m->inv, OPT_FORCE))
 	{
+		m->primary_answers = true;
 		warning("the primary still answers: from now on there are two servers that take writes");
 		return MTM_EXIT_OK;
 	}
@@ -149,6 +153,10 @@ promote(struct promotion *m, PGconn *conn)
 		hint("A query on the standby may hold it up: see pg_stat_activity. Repeat with a longer --timeout.");
 		return MTM_EXIT_TIMEOUT;
 	}
+	/* the standby of a node never takes that node's place */
+	if (archive_before_promotion(&m->s, conn, m->primary_answers ||
+								 path_exists(text_format("%s/pg_multimaster/copied_from", m->s.dir))) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
 	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
 	if (why == NULL)
 		why = await(conn, "SELECT NOT pg_is_in_recovery()", m->timeout_s);

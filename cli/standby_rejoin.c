@@ -20,7 +20,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archive.h"
 #include "connection.h"
+#include "data_directory.h"
 #include "files.h"
 #include "process.h"
 #include "sandbox.h"
@@ -35,6 +37,7 @@ struct rejoining
 	struct standby s;
 	const struct invocation *inv;
 	int			timeout_s;
+	bool		prepared;		/* prepare_replacement() has run */
 };
 
 /* One line "Name:   value" of pg_controldata; NULL: it cannot be read */
@@ -105,6 +108,25 @@ check_directory(const struct rejoining *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
+/* Before the primary's files replace those here, its configuration included */
+static bool
+prepare_replacement(struct rejoining *r)
+{
+	struct standby *s = &r->s;
+	const char **slot = directory_names(text_format("%s/pg_replslot", s->dir));
+
+	s->own_archive = false;
+	if (r->prepared || is_half_replaced(s))
+		return true;
+	r->prepared = true;
+	for (; slot != NULL && *slot != NULL; slot++)
+		progress("replication slot \"%s\" of this server is removed", *slot);
+	for (const char *const *name = data_config_files; *name != NULL; name++)
+		if (!file_back_up(text_format("%s/%s", s->dir, *name), text_format("%s/%s", s->side, *name)))
+			return false;
+	return standby_conf_write(s) == MTM_EXIT_OK;
+}
+
 /* ---- the three ways ---- */
 
 /*
@@ -122,7 +144,7 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	const char *output;
 	int			rc;
 
-	if (primary_execute(p, "CHECKPOINT") != MTM_EXIT_OK)
+	if (primary_execute(p, "CHECKPOINT") != MTM_EXIT_OK || !standby_save_user_files(s))
 		return false;
 	/* not in the arguments, where everybody could read it */
 	if (password != NULL)
@@ -169,19 +191,22 @@ try_to_follow(const struct rejoining *r, const struct primary *p, const char **w
 }
 
 static enum mtm_exit
-copy_anew(const struct rejoining *r, const struct primary *p)
+copy_anew(struct rejoining *r, const struct primary *p)
 {
 	const struct standby *s = &r->s;
 	const char *summary = NULL;
 	enum mtm_exit rc = standby_stop(s, r->timeout_s);
 
-	/* the settings are in the directory, too */
 	if (rc == MTM_EXIT_OK)
-		rc = standby_conf_write(s);
-	if (rc == MTM_EXIT_OK && (!file_write(replacing_path(s), "", 0600) || !standby_clear(s)))
+		rc = data_check_tablespaces(s->dir, p);
+	if (rc == MTM_EXIT_OK && (!prepare_replacement(r) || !file_write(replacing_path(s), "", 0600) ||
+							  !data_clear_tablespaces(s->dir, p) || !data_clear(s->dir)))
 		rc = MTM_EXIT_CONFIG;
+	for (const char *const *name = data_config_files; rc == MTM_EXIT_OK && *name != NULL; name++)
+		if (!path_remove(text_format("%s/%s", s->dir, *name)))
+			rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
-		rc = standby_copy(s, p);
+		rc = data_receive(s, p, true);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(s, p);
 	if (rc == MTM_EXIT_OK)
@@ -196,20 +221,33 @@ copy_anew(const struct rejoining *r, const struct primary *p)
 }
 
 static enum mtm_exit
-follow(const struct rejoining *r, const struct primary *p)
+follow(struct rejoining *r, const struct primary *p)
 {
 	const struct standby *s = &r->s;
 	const char *system_id = control_value(s, "Database system identifier:");
 	bool		same = system_id != NULL && strcmp(system_id, p->system_id) == 0;
 	bool		standby = has_file(s, "standby.signal");
+	bool		rewound = false;
 	const char *why = "it holds another system";
 
+	/* an earlier attempt may have been interrupted in pg_rewind */
+	if (!standby_restore_user_files(s))
+		return MTM_EXIT_CONFIG;
 	if (is_half_replaced(s))
 	{
 		progress("an earlier attempt was interrupted while it copied: a new copy is made");
 		return copy_anew(r, p);
 	}
-	if (same && (standby || rewind_directory(r, p)))
+	if (same && !standby)
+	{
+		if (!prepare_replacement(r))
+			return MTM_EXIT_CONFIG;
+		rewound = rewind_directory(r, p);
+		/* the manifest is the primary's, and says nothing about the files here */
+		if (!standby_restore_user_files(s) || !data_remove(s->dir, "backup_manifest"))
+			return MTM_EXIT_CONFIG;
+	}
+	if (same && (standby || rewound))
 	{
 		if (try_to_follow(r, p, &why) == MTM_EXIT_OK)
 			return MTM_EXIT_OK;
@@ -275,6 +313,9 @@ rejoin_as_owner(void *arg)
 		rc = primary_grant(s, &p, &g);
 	if (rc == MTM_EXIT_OK)
 		rc = follow(r, &p);
+	s->own_archive = rc == MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK)
+		archive_report(s, &p, "the standby");
 	if (rc == MTM_EXIT_OK)
 		rc = standby_offer_unit(s);
 	if (rc == MTM_EXIT_OK)

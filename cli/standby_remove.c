@@ -81,9 +81,20 @@ remove_as_owner(void *arg)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)
 		progress("its configuration in %s was not made by mtm, and stays: pg_dropcluster removes it", r->s.conf);
-	if (rc == MTM_EXIT_OK && (!standby_clear(&r->s) || !directory_clear_last(r->s.side, STANDBY_CONF)))
+	if (rc == MTM_EXIT_OK && (!standby_remove_files(&r->s) || !standby_clear_side(&r->s, STANDBY_CONF)))
 		rc = MTM_EXIT_CONFIG;
 	return rc;
+}
+
+static void
+remove_directory(const char *path)
+{
+	if (rmdir(path) == 0 || errno == ENOENT)
+		return;
+	if (errno == ENOTEMPTY)
+		warning("%s stays: it holds files that mtm is not known to have made", path);
+	else
+		warning("could not remove the directory %s: %s", path, strerror(errno));
 }
 
 enum mtm_exit
@@ -100,9 +111,9 @@ run_standby_remove(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	/* their places belong to whoever made them: root, when root did */
-	if (rmdir(r.s.side) != 0 || rmdir(r.s.dir) != 0)
-		warning("the empty directories %s and %s could not both be removed: %s", r.s.dir, r.s.side, strerror(errno));
+	remove_directory(r.s.side);
+	remove_directory(r.s.dir);
 	debian_tell_system();
-	progress("removed %s", r.s.dir);
+	progress("removed %s%s", path_exists(r.s.dir) ? "the standby in " : "", r.s.dir);
 	return MTM_EXIT_OK;
 }

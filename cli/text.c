@@ -237,3 +237,18 @@ text_single_blanks(const char *s)
 	*out = '\0';
 	return copy;
 }
+
+void
+text_list_add(struct text_list *list, const char *s)
+{
+	if (list->n == list->size)
+	{
+		const char **old = list->item;
+
+		list->size = 2 * list->size + 8;
+		list->item = text_alloc(sizeof(*old) * (size_t) list->size);
+		for (int i = 0; i < list->n; i++)
+			list->item[i] = old[i];
+	}
+	list->item[list->n++] = s;
+}

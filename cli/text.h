@@ -33,6 +33,16 @@ struct text_buffer
 
 extern void text_add(struct text_buffer *buffer, const char *s, size_t len);
 
+/* A growing array of strings, which are not copied; begins as {0} */
+struct text_list
+{
+	const char **item;
+	int			n;
+	int			size;
+};
+
+extern void text_list_add(struct text_list *list, const char *s);
+
 /*
  * Lines of files that people edit.  Returns the bytes of the first one with its end
  * (LF or CR LF); *len is without.  text_line_end(): how the text ends its lines.

@@ -198,12 +198,80 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 	return false;
 }
 
-/* Everybody who is there must reach it, and be reached */
+/*
+ * Where a server archives its WAL, or NULL.  A library's destination is in settings of its
+ * own, which a session that has not loaded it finds only in the files.
+ */
+#define ARCHIVE_QUERY \
+	"SELECT CASE WHEN pg_catalog.current_setting('archive_mode') = 'off' THEN NULL" \
+	" WHEN l <> '' THEN pg_catalog.concat(l, ARRAY(SELECT setting FROM pg_catalog.pg_file_settings WHERE applied" \
+	"  AND pg_catalog.strpos(name, '.') > 0 AND pg_catalog.strpos(l, pg_catalog.split_part(name, '.', 1)) > 0 ORDER BY name))" \
+	" WHEN c NOT IN ('', ':', 'true', '/bin/true', '/usr/bin/true') THEN c END" \
+	" FROM pg_catalog.current_setting('archive_library') l, pg_catalog.current_setting('archive_command') c"
+
+/*
+ * The new node starts a timeline.  If that got into another node's archive, a restore of
+ * that node's backups would follow it, and silently lose all that was written since.
+ */
 static void
-check_reach(const Newcomer *a, const MtmMemberStatus *members)
+check_archive_differs(const char *archive, PGconn *conn, const char *who)
+{
+	const char *theirs = archive ? mtm_remote_ask(conn, who, ARCHIVE_QUERY, 0, NULL) : NULL;
+
+	if (theirs != NULL && strcmp(theirs, archive) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the new node would write to the WAL archive of %s", who),
+				 errdetail("Both have the same archive_command or archive_library."),
+				 errhint("Give the new node an archive of its own, or turn archive_mode off there. "
+						 "If the same command leads to another archive there, append a shell comment to it.")));
+}
+
+/* These run in recovery or at its end, and typically remove files from an archive */
+static void
+check_cleanup_differs(const Newcomer *a, PGconn *conn, const char *who)
+{
+	static const char *const settings[] = {"recovery_end_command", "archive_cleanup_command"};
+
+	for (int i = 0; i < lengthof(settings); i++)
+	{
+		const char *query = psprintf("SHOW %s", settings[i]);
+		const char *command = ask(a, query);
+
+		if (command[0] != '\0' && strcmp(command, mtm_remote_ask(conn, who, query, 0, NULL)) == 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the new node would run the %s of %s", settings[i], who),
+					 errdetail("That command may remove files from another server's WAL archive."),
+					 errhint("Set %s to '' on the new node.", settings[i])));
+	}
+}
+
+/* It must be possible to compare with the node whose settings it has inherited */
+static void
+check_source_online(const Newcomer *a, const MtmMemberStatus *members)
+{
+	const char *id = mtm_find_text_value(ask(a, "SELECT pg_catalog.pg_read_file('" MTM_COPIED_FILE "')"), "node_id");
+	int			source = id ? atoi(id) : 0;
+
+	if (source < 1 || source > MTM_MAX_NODES || !mtm_member_is_online(&members[source]))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the new node might write to the WAL archive of node %d", source),
+				 errdetail("It was copied from that node, which is not online to compare the settings with."),
+				 errhint("Set archive_command and archive_library to '' on the new node until it has joined, "
+						 "then give it an archive of its own.")));
+}
+
+/* Everybody who is there must reach it, be reached, and have another WAL archive */
+static void
+check_with_members(const Newcomer *a, const MtmMemberStatus *members)
 {
 	char	   *identity = ask(a, MTM_IDENTITY_QUERY);
+	char	   *archive = ask(a, ARCHIVE_QUERY);
 
+	if (archive != NULL)
+		check_source_online(a, members);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		const MtmMemberStatus *m = &members[i];
@@ -227,6 +295,8 @@ check_reach(const Newcomer *a, const MtmMemberStatus *members)
 				ereport(ERROR,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						 errmsg("the connection string leads to %s", who)));
+			check_archive_differs(archive, conn, who);
+			check_cleanup_differs(a, conn, who);
 			mtm_member_check_reach(conn, who, m->referee ? "referee" : "mtm", a->conninfo,
 								   NEWCOMER, identity);
 			mtm_member_check_reach(a->conn, NEWCOMER, "mtm", m->conninfo, who, theirs);
@@ -485,7 +555,7 @@ mtm_add_node(PG_FUNCTION_ARGS)
 		}
 		else
 		{
-			check_reach(a, members);
+			check_with_members(a, members);
 			a->id = learner_at(a->conninfo, members);
 			if (a->id != 0)
 				renew_address(a, members);

@@ -115,6 +115,7 @@ extern bool mtm_ddl_is_our_extension(const char *name);
  * every node needs? */
 extern bool mtm_ddl_concerns_cluster(Node *stmt);
 extern void mtm_ddl_run_elsewhere(MtmUtility *call);
+extern void mtm_ddl_notice_new_database(const CreatedbStmt *stmt);
 
 /* names.c */
 typedef enum MtmTarget

@@ -94,3 +94,15 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 	/* whatever else the transaction writes in this database is of this node only */
 	mtm_writeset_note_local();
 }
+
+/* In whichever database the statement was given: createdb connects to "postgres" */
+void
+mtm_ddl_notice_new_database(const CreatedbStmt *stmt)
+{
+	if (mtm_shared == NULL || mtm_shared->my_id == 0)
+		return;
+	ereport(NOTICE,
+			(errmsg("CREATE DATABASE affects this node only"),
+			 errdetail("Database \"%s\" is not replicated. The cluster replicates only database \"%s\".",
+					   stmt->dbname, mtm_shared->database)));
+}

@@ -249,9 +249,12 @@ run_local_notice(MtmUtility *call, MtmDdlScope *scope)
 		if (ItemPointerEquals(&before, &after))
 			return;
 	}
-	ereport(NOTICE,
-			(errmsg("%s affects this node only", GetCommandTagName(tag)),
-			 errhint("Run it on the other nodes too, if they need it.")));
+	if (IsA(call->pstmt->utilityStmt, CreatedbStmt))
+		mtm_ddl_notice_new_database((CreatedbStmt *) call->pstmt->utilityStmt);
+	else
+		ereport(NOTICE,
+				(errmsg("%s affects this node only", GetCommandTagName(tag)),
+				 errhint("Run it on the other nodes too, if they need it.")));
 }
 
 static void
@@ -496,6 +499,8 @@ process(MtmUtility *call)
 			mtm_maintenance(stmt, true, run_part, call);
 		else
 			mtm_utility_next(call);
+		if (IsA(stmt, CreatedbStmt))
+			mtm_ddl_notice_new_database((CreatedbStmt *) stmt);
 		return;
 	}
 

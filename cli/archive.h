@@ -1,0 +1,45 @@
+/*-------------------------------------------------------------------------
+ *
+ * archive.h
+ *		Keeps a copy of a server from writing to another server's WAL archive.
+ *
+ * A copy has its source's system identifier and settings, and starts a new timeline
+ * when its recovery ends.  If it archived the history file of that timeline, a
+ * restore of the source's backup would follow it, and end early without an error.
+ * A rebuilt node is such a copy with regard to its own former archive.
+ *
+ * So a copy does not archive until it is given a command of its own.  The settings
+ * in effect are asked of "postgres -C", whichever file they come from, and are
+ * overridden in postgresql.auto.conf, which is read last.  archive_mode is turned
+ * off: an empty command would fill pg_wal, and "true" would feign success.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef ARCHIVE_H
+#define ARCHIVE_H
+
+#include "standby.h"
+
+/* Would a server with these values of archive_command and archive_library store WAL anywhere? */
+extern bool archive_stores(const char *command, const char *library);
+
+/* The text of a postgresql.auto.conf, changed to archive by that command, or not at all if it is NULL */
+extern const char *archive_override(const char *text, const char *command);
+
+/* Refuses an --archive-command that is the source's */
+extern enum mtm_exit archive_check_command(const struct standby *s, const struct primary *p);
+
+/* Before a copy first starts.  false: an error was printed */
+extern bool archive_detach(const struct standby *s);
+
+/* Says what became of archiving; "who" is the copy */
+extern void archive_report(const struct standby *s, const struct primary *p, const char *who);
+extern void archive_hint(void);
+
+/*
+ * Before a promotion, on a connection to the standby.  source_goes_on: the server that it
+ * was copied from may still write to its archive.
+ */
+extern enum mtm_exit archive_before_promotion(const struct standby *s, PGconn *conn, bool source_goes_on);
+
+#endif							/* ARCHIVE_H */
