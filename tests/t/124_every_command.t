@@ -177,7 +177,7 @@ sub is_pair
 	return $key ne '' && $key eq `openssl x509 -noout -pubkey -in '$work/pki/$name.crt'`;
 }
 
-sub plain_file { my ($file) = @_; return !-e "$file.new" && -s $file; }
+sub plain_file { my ($file) = @_; return !-e "$file.mtm-new" && -s $file; }
 
 my @sandbox = ('--sandbox', $c->{dir});
 my @from = ('--from', $c->uri(1), '--dir', $new);
