@@ -151,12 +151,6 @@ ok(poll_until(30, sub { sql(1, 'SELECT mtm.journal_position()') && (sql(3, 'SELE
 $server[2]->stop;
 run_as_server('rm', '-r', $data);
 run_as_server('mv', "$data.old", $data);
-# the file allows for some seconds
-open my $clock, '+<', "$data/pg_multimaster/clock" or die $!;
-my ($bound) = <$clock> =~ /(\d+)/;
-seek $clock, 0, 0;
-printf $clock "bound = %s\n", $bound - 20 * 1_000_000 * 4096;
-close $clock;
 $server[2]->start;
 ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /data directory is that of an earlier time, and node [12] has changes from here/ }),
 	'it finds out, and serves nobody') or diag((psql(anyway(3), 'SELECT status_text FROM mtm.status()'))[1]);

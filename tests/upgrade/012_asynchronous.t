@@ -27,7 +27,8 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 	$c->query(1, $_) for 'CREATE TABLE counter (id int PRIMARY KEY, n int NOT NULL)', "SELECT mtm.set_delta_column('counter', 'n')",
 		'INSERT INTO counter VALUES (1, 0)', 'CREATE TABLE t (id bigint PRIMARY KEY, v int)',
 		'CREATE TABLE no_key (a int UNIQUE, b int UNIQUE)', 'CREATE TABLE emptied (id int PRIMARY KEY)',
-		'INSERT INTO emptied VALUES (1), (2)';
+		'INSERT INTO emptied VALUES (1), (2)', 'CREATE TABLE named (id int PRIMARY KEY, code text NOT NULL UNIQUE)',
+		'ALTER TABLE named REPLICA IDENTITY USING INDEX named_code_key', "INSERT INTO named VALUES (1, 'a')";
 	$c->sync;
 	for my $node ($c->nodes)
 	{
@@ -76,7 +77,13 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		like($@, qr/has version \S+ here, and \Q$v\E in the cluster/, "$v: nobody joins who has the update already");
 	}
 
-	# The update gives rows other names, so no conflict may reach across it
+	if ($v =~ /^1\.[2-5]$/)
+	{
+		like(($c->try(1, 'REINDEX TABLE CONCURRENTLY t'))[1], qr/^55000: .*ALTER EXTENSION multimaster UPDATE/s,
+			"$v: no REINDEX CONCURRENTLY while rows are named by the index");
+	}
+
+	# The update may give rows other names, so no conflict may reach across it
 	if ($new->default_version ne $v)
 	{
 		my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
@@ -98,6 +105,13 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 	$add->($c->nodes);
 	$c->everywhere_is("SELECT extversion, n FROM pg_extension, counter WHERE extname = 'multimaster'",
 		$new->default_version . "|$added", "$v: the SQL objects are updated on all nodes, which go on");
+	if ($v !~ /^1\.[23]$/)
+	{
+		$c->query(1, $_) for 'REINDEX SCHEMA CONCURRENTLY public', 'UPDATE named SET id = 2';
+		$add->(1);
+		$c->everywhere_is("SELECT count(DISTINCT (key, key2)) FROM mtm.row_versions1 WHERE relation = '$_'::regclass", 1,
+			"$v: the row of $_ has kept its name through the update and a REINDEX") for qw(counter named);
+	}
 	$c->destroy;
 }
 

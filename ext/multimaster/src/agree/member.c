@@ -32,6 +32,7 @@
 
 #include "../compat/proc.h"
 #include "../compat/relation.h"
+#include "../journal/timelines.h"
 #include "agree.h"
 
 PG_FUNCTION_INFO_V1(mtm_close_tables);
@@ -53,6 +54,9 @@ require_node(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is no node of an asynchronous cluster")));
+	/* It may have forgotten statements, and merges nothing any more */
+	if (mtm_is_set_back())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 }
 

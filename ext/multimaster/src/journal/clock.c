@@ -21,6 +21,7 @@
 
 #include "../compat/proc.h"
 #include "journal_private.h"
+#include "timelines.h"
 
 #define CLOCK_FILE		MTM_DIRECTORY "/clock"
 #define TIME_BITS		12
@@ -91,6 +92,7 @@ mtm_journal_start(void)
 	bound = j->clock;
 	SpinLockRelease(&j->mutex);
 	move_bound(bound);
+	mtm_run_begin(bound);
 }
 
 merge_version

@@ -125,6 +125,31 @@ mtm_journal_bytes(void)
 	return bytes;
 }
 
+merge_version
+mtm_journal_newest_of(int node)
+{
+	merge_version newest = mtm_horizon();
+
+	for (int g = 0; g < MTM_GENERATIONS; g++)
+	{
+		Relation	rel = mtm_generation_open(g, MTM_TABLE_JOURNAL, AccessShareLock);
+		SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, SnapshotSelf, 0, NULL);
+		HeapTuple	tuple;
+
+		while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+		{
+			bool		isnull;
+			merge_version last = DatumGetInt64(heap_getattr(tuple, JOURNAL_LAST, RelationGetDescr(rel), &isnull));
+
+			if (mtm_version_node(last) == node)
+				newest = Max(newest, last);
+		}
+		systable_endscan(scan);
+		relation_close(rel, AccessShareLock);
+	}
+	return newest;
+}
+
 static void
 write_serial(int generation, int64 serial)
 {

@@ -17,6 +17,8 @@
  *	 deleted.c		rows that may have to come back
  *	 write.c		a transaction's changes into the journal, at its commit
  *	 read.c			mtm.read_journal()
+ *	 runs.c			this server's starts, to detect a restored data directory
+ *	 timelines.c	... and those of the other nodes
  *	 burst.c		... and neither it nor the merge holds up sessions
  *	 wait.c			until changes have arrived
  *	 gate.c			tables closed to writers, while definitions change
@@ -81,6 +83,8 @@ typedef struct MtmJournal
 	merge_version start_clock;	/* ... when the server started: no earlier life has promised more */
 	merge_version start_time;	/* ... as the server's clock said: what this life promises is above */
 	merge_version promised;		/* by this life, or given */
+	TimestampTz run_started;	/* identifies the current run (runs.c); 0: not recorded yet */
+	uint64		withdrawals;	/* counts mtm_progress_withdraw() */
 	merge_version bound;		/* J3 */
 	merge_version horizon;		/* J4 */
 	merge_version upto[MTM_MAX_NODES + 1];	/* all of that node up to here is visible here */
@@ -158,6 +162,8 @@ extern void mtm_horizon_move(merge_version horizon);
 extern void mtm_progress_write(int node, merge_version upto, merge_version place);
 extern void mtm_progress_read(int node, merge_version *upto, merge_version *place);
 extern void mtm_progress_publish(const merge_version *upto);
+/* Lowers upto[node], which rested on promises of a restored node.  In a transaction. */
+extern void mtm_progress_withdraw(int node, merge_version upto);
 /* That node has all of this one up to here */
 extern void mtm_progress_confirmed(int node, merge_version upto);
 
@@ -189,6 +195,8 @@ extern int	mtm_generations_used(int *generation);
 /* Now and then, by the exchange process, outside of transactions */
 extern void mtm_generations_housekeeping(void);
 extern uint64 mtm_journal_bytes(void);
+/* The highest number of that node in the journal, or the horizon if higher.  Reads all of it. */
+extern merge_version mtm_journal_newest_of(int node);
 /* By the exchange process, outside of transactions: what is faster then (filter.c) */
 extern void mtm_filter_fill(void);
 

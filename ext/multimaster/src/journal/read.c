@@ -4,9 +4,10 @@
  *		mtm.read_journal(): what another node fetches from here.
  *
  * It asks for all that became visible here after a place, but for what it has: upto says
- * how much of each node that is.  The last row of an answer has no changes: its place is
+ * how much of each node that is.  The last row of an answer is not an entry: its place is
  * where to go on, and if the end was reached, its upto says how much of each node is here.
- * Of this node itself the asker then has as much.
+ * Of this node itself the asker then has as much.  For an asker of release 1.6 or later, the
+ * last row carries the timelines (timelines.h) in its column "changes".
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +20,7 @@
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "fmgr.h"
+#include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
@@ -33,6 +35,7 @@
 #include "../compat/index.h"
 #include "../compat/proc.h"
 #include "journal_private.h"
+#include "timelines.h"
 
 PG_FUNCTION_INFO_V1(mtm_read_journal);
 PG_FUNCTION_INFO_V1(mtm_wait_for_news);
@@ -56,6 +59,7 @@ typedef struct Question
 	int			part;			/* ... and after this part of that entry */
 	merge_version upto[MTM_MAX_NODES + 1];
 	int64		max_bytes;
+	bool		wants_timelines;
 } Question;
 
 typedef struct Answer
@@ -185,12 +189,27 @@ upto_array(const merge_version *upto)
 										   TYPALIGN_DOUBLE));
 }
 
+static Datum
+timelines(Snapshot snapshot, XLogRecPtr flushed, merge_version promised)
+{
+	StringInfoData out;
+
+	pq_begintypsend(&out);
+	mtm_timelines_read(&out, snapshot);
+	/* If a join fails, another server may get this id, and must not inherit our timeline */
+	if (mtm_shared->member[mtm_shared->my_id].id != 0 && mtm_shared->member[mtm_shared->my_id].kind == RAFT_VOTER)
+		mtm_timeline_encode(&out, mtm_shared->my_id, mtm_own_timeline(flushed, promised));
+	return PointerGetDatum(pq_endtypsend(&out));
+}
+
 static void
 look(const Question *q, Answer *answer)
 {
 	int			used[MTM_GENERATIONS];
 	merge_version settled;
 	Snapshot	snapshot;
+	XLogRecPtr	flushed;
+	uint64		withdrawals;
 	int			n;
 
 	news_read = pg_atomic_read_u64(&mtm_journal->news);
@@ -198,13 +217,18 @@ look(const Question *q, Answer *answer)
 	/* J1: what is known, then the lowest in commit, then the snapshot */
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
+	withdrawals = mtm_journal->withdrawals;
 	hurried_read = mtm_journal->hurried;
 	gathered = mtm_journal->written - written_read;
 	written_read = mtm_journal->written;
 	SpinLockRelease(&mtm_journal->mutex);
 	settled = mtm_numbers_settled();
-	answer->upto[mtm_shared->my_id] = settled - 1;
 	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	SpinLockAcquire(&mtm_journal->mutex);
+	if (withdrawals != mtm_journal->withdrawals)
+		memset(answer->upto, 0, sizeof(answer->upto));
+	SpinLockRelease(&mtm_journal->mutex);
+	answer->upto[mtm_shared->my_id] = settled - 1;
 
 	answer->place = q->after;
 	n = mtm_generations_used(used);
@@ -219,9 +243,12 @@ look(const Question *q, Answer *answer)
 		mtm_burst_end();
 	}
 	PG_END_TRY();
-	UnregisterSnapshot(snapshot);
 	/* J2: in general it is, but for asynchronous commits */
-	XLogFlush(pg_atomic_read_u64(&mtm_journal->commit_lsn));
+	flushed = pg_atomic_read_u64(&mtm_journal->commit_lsn);
+	XLogFlush(flushed);
+	if (q->wants_timelines)
+		mtm_row_set(&answer->row, "changes", timelines(snapshot, flushed, settled - 1));
+	UnregisterSnapshot(snapshot);
 
 	mtm_row_set(&answer->row, "place", Int64GetDatum(answer->place));
 	if (!answer->full)
@@ -231,7 +258,8 @@ look(const Question *q, Answer *answer)
 
 /*
  * Does the asker have something of this node that it never promised?  Then its data directory was
- * set back, and what is lost here will not come again.  Journals are not for that.
+ * set back, and what is lost here will not come again.  This works only in the first run after
+ * that, and is for askers that know no timeline of this node, as during an upgrade.
  */
 static void
 check_memory(const Question *q)
@@ -244,10 +272,26 @@ check_memory(const Question *q)
 	SpinLockAcquire(&mtm_journal->mutex);
 	lost = has > j->start_clock && (has < j->start_time || has > j->promised);
 	SpinLockRelease(&mtm_journal->mutex);
-	if (!lost)
-		return;
-	mtm_journal_give_up(psprintf("its data directory is that of an earlier time, and node %d has changes from here that it lacks", q->node));
-	mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	if (lost)
+		mtm_disable_set_back(q->node);
+}
+
+/* T4 of core/merge/timeline.h */
+static void
+check_timeline(const Question *q, const Datum *known)
+{
+	int64		runs = DatumGetInt64(known[MTM_KNOWN_RUNS]);
+	struct timeline_run last = {
+		.started = DatumGetInt64(known[MTM_KNOWN_STARTED]),
+		.lsn = DatumGetInt64(known[MTM_KNOWN_LSN]),
+		.promised = DatumGetInt64(known[MTM_KNOWN_PROMISED])
+	};
+
+	if (runs < 1 || runs > PG_INT32_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("node %d sent an invalid number of server starts: %lld", q->node, (long long) runs)));
+	(void) mtm_own_timeline_check(&(struct timeline) {(int) runs - 1, 1, &last}, q->node);
 }
 
 /*
@@ -267,7 +311,14 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 					  NULL, &n);
 	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
 		q.upto[i + 1] = DatumGetInt64(upto[i]);
-	check_memory(&q);
+	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
+	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
+		check_timeline(&q, upto + MTM_MAX_NODES);
+	else
+		check_memory(&q);
+	/* Also for a node that knows nothing of the loss: it must not follow us */
+	if (mtm_is_set_back())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 	mtm_rows_begin(&answer.row, fcinfo);
 	look(&q, &answer);

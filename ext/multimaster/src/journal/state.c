@@ -195,6 +195,8 @@ mtm_journal_begin(merge_version position)
 		if (SPI_execute_with_args(steps[i], i == 2 ? 2 : 0, types, values, NULL, false, 0) < 0)
 			elog(ERROR, "could not run \"%s\"", steps[i]);
 	}
+	if (OidIsValid(mtm_own_table_oid("timelines", true)) && SPI_execute("TRUNCATE mtm.timelines", false, 0) < 0)
+		elog(ERROR, "could not empty mtm.timelines");
 	SPI_finish();
 	for (int g = 0; g < MTM_GENERATIONS; g++)
 		mtm_filter_clear(g);
@@ -204,6 +206,7 @@ mtm_journal_begin(merge_version position)
 	mtm_journal->horizon = 0;
 	mtm_journal->clock = position;
 	mtm_journal->bound = 0;
+	mtm_journal->run_started = 0;
 	mtm_journal->unsettled = 0;
 	mtm_journal->own_newest = 0;
 	memset(mtm_journal->upto, 0, sizeof(mtm_journal->upto));
@@ -216,12 +219,16 @@ mtm_journal_give_up(const char *reason)
 {
 	MtmNodeConfig config;
 
-	if (mtm_shared->disabled || !mtm_node_file_load(&config))
-		return;
-	strlcpy(config.ended, reason, sizeof(config.ended));
-	mtm_node_file_save(&config);
-	mtm_node_disable(reason);
-	(void) pg_atomic_fetch_add_u32(&mtm_journal->members_changed, 1);
+	/* Several nodes may tell us at the same time */
+	LWLockAcquire(mtm_journal->lock, LW_EXCLUSIVE);
+	if (!mtm_shared->disabled && mtm_node_file_load(&config))
+	{
+		strlcpy(config.ended, reason, sizeof(config.ended));
+		mtm_node_file_save(&config);
+		mtm_node_disable(reason);
+		(void) pg_atomic_fetch_add_u32(&mtm_journal->members_changed, 1);
+	}
+	LWLockRelease(mtm_journal->lock);
 }
 
 /* ---- progress ---- */
@@ -284,6 +291,17 @@ mtm_progress_publish(const merge_version *upto)
 	}
 	SpinLockRelease(&mtm_journal->mutex);
 	ConditionVariableBroadcast(&mtm_journal->progressed);
+}
+
+void
+mtm_progress_withdraw(int node, merge_version upto)
+{
+	mtm_progress_write(node, upto, 0);
+	/* Before the commit, so that no reader passes the promises on with the new timeline */
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->upto[node] = upto;
+	mtm_journal->withdrawals++;
+	SpinLockRelease(&mtm_journal->mutex);
 }
 
 void

@@ -119,7 +119,7 @@ mtm_merge_forget(void)
 static void
 begin_part(Parts *p)
 {
-	if (PQgetisnull(p->answer, p->row, ANSWER_CHANGES) ||
+	if (PQgetisnull(p->answer, p->row, ANSWER_PART) ||
 		mtm_answer_int(p->answer, p->row, ANSWER_PLACE) != p->place ||
 		mtm_answer_int(p->answer, p->row, ANSWER_PART) != p->part)
 		ereport(ERROR,
@@ -133,7 +133,7 @@ begin_part(Parts *p)
 	p->row++;
 }
 
-/* The last row of an answer has no changes */
+/* The last row of an answer is not part of an entry */
 static bool
 answer_has_more(const Parts *p)
 {
@@ -145,11 +145,17 @@ static void
 fetch_after(Parts *p, int part)
 {
 	PGresult   *next = mtm_peer_next_parts(p->peer, p->place, part);
+	int			forked;
 
 	PQclear(fetched);
 	fetched = next;
 	p->answer = next;
 	p->row = 0;
+	forked = mtm_forks_check(mtm_peer_id(p->peer), next, false);
+	if (forked != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not read the journal of node %d: " MTM_FORK_MESSAGE, mtm_peer_id(p->peer), forked)));
 }
 
 static void

@@ -33,6 +33,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/wait_events.h"
+#include "../journal/timelines.h"
 #include "merge_private.h"
 
 #define ANSWER_BYTES		(1024 * 1024)
@@ -164,7 +165,7 @@ send_question(MtmPeer *peer, merge_version place, int part)
 	static const char query[] = "SELECT * FROM mtm.read_journal($1, $2, $3, $4, $5, $6)";
 	const merge_version *upto = mtm_merged_upto();
 	char		numbers[4][32];
-	char		array[MTM_MAX_NODES * 24];
+	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS) * 24];
 	const char *params[6] = {mtm_shared->cluster_uuid, numbers[0], numbers[1], numbers[2], array, numbers[3]};
 	size_t		len = 0;
 
@@ -175,6 +176,8 @@ send_question(MtmPeer *peer, merge_version place, int part)
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 		len += snprintf(array + len, sizeof(array) - len, "%c" INT64_FORMAT, i == 1 ? '{' : ',',
 						i == mtm_shared->my_id ? PG_INT64_MAX : upto[i]);
+	for (int i = 0; i < MTM_KNOWN_ELEMENTS; i++)
+		len += snprintf(array + len, sizeof(array) - len, "," INT64_FORMAT, mtm_forks_last_run(peer->id)[i]);
 	strlcat(array, "}", sizeof(array));
 	return PQsendQueryParams(peer->conn, query, lengthof(params), NULL, params, NULL, NULL, 1) != 0;
 }
@@ -372,17 +375,53 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12), ERROR_RETRY_MAX_MS);
 }
 
+void
+mtm_peers_forget_promises(int node)
+{
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		/* An answer that is under way leaves out what we claimed to have */
+		if (peers[i].id != 0)
+			rest(&peers[i], "a node was set back to an earlier time");
+		peers[i].known[node] = 0;
+	}
+}
+
+/* If not, the peer rests */
+static bool
+has_same_history(MtmPeer *peer, const PGresult *answer)
+{
+	char		why[128];
+	int			forked;
+
+	StartTransactionCommand();
+	forked = mtm_forks_check(peer->id, answer, true);
+	CommitTransactionCommand();
+	if (forked == 0)
+		return true;
+	/* Promises may have been withdrawn */
+	mtm_merge_forget();
+	snprintf(why, sizeof(why), MTM_FORK_MESSAGE, forked);
+	rest(peer, why);
+	return false;
+}
+
 /* False: it has failed, and the peer rests */
 static bool
 try_merge(MtmPeer *peer, const PGresult *answer)
 {
 	ErrorData  *volatile error = NULL;
 	MemoryContext context = CurrentMemoryContext;
+	volatile bool usable = false;
 
 	PG_TRY();
 	{
-		mtm_merge_answer(peer, answer, peer->attempts > 0, &peer->place);
-		note_knowledge(peer, answer);
+		usable = has_same_history(peer, answer);
+		if (usable)
+		{
+			mtm_merge_answer(peer, answer, peer->attempts > 0, &peer->place);
+			note_knowledge(peer, answer);
+		}
 	}
 	PG_CATCH();
 	{
@@ -403,7 +442,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 	}
 	peer->attempts = 0;
 	review_failures();
-	return true;
+	return usable;
 }
 
 static void
@@ -753,6 +792,7 @@ mtm_exchange(void)
 	MemoryContextSwitchTo(TopMemoryContext);
 	StartTransactionCommand();
 	mtm_journal_load();
+	mtm_forks_start();
 	CommitTransactionCommand();
 	MemoryContextSwitchTo(TopMemoryContext);
 	mtm_entries_start();

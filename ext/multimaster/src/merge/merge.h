@@ -4,6 +4,7 @@
  *		What the other nodes of an asynchronous cluster wrote is fetched and merged.
  *
  *	 exchange.c		one process, with a connection to each of the others
+ *	 forks.c		has a node been set back to an earlier time?
  *	 entries.c		what it gets: entries of journals, in transactions of this node
  *	 rows.c			one row: which change stays
  *	 truncate.c		TRUNCATE

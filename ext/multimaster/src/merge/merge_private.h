@@ -36,6 +36,24 @@ enum
 
 extern int64 mtm_answer_int(const PGresult *answer, int row, int column);
 
+/* Closes all connections, and forgets what was said over them about that node's progress */
+extern void mtm_peers_forget_promises(int node);
+
+/* ---- forks.c ---- */
+
+#define MTM_FORK_MESSAGE	"it knows another history of node %d, whose data directory was set back"
+
+/* In a transaction, when the exchange begins */
+extern void mtm_forks_start(void);
+/* For a question to that node: MTM_KNOWN_ELEMENTS numbers */
+extern const int64 *mtm_forks_last_run(int node);
+
+/*
+ * Stores the answer's timelines and returns 0, or returns a node whose history has forked: then
+ * nothing of the answer may be used.  resolve: no merge is under way, so this node can give way.
+ */
+extern int	mtm_forks_check(int sender, const PGresult *answer, bool resolve);
+
 /* ---- entries.c ---- */
 
 extern void mtm_entries_start(void);
