@@ -34,7 +34,7 @@ sub start
 sub back_up
 {
 	my ($node) = @_;
-	run('cp', '-a', $c->data_directory($node), "$c->{dir}/backup");
+	run('cp', '-a', "$c->{dir}/node$node", "$c->{dir}/backup");
 	return;
 }
 
@@ -54,10 +54,12 @@ sub restore
 {
 	my ($node) = @_;
 	$c->stop;
-	run('rm', '-r', $c->data_directory($node));
-	run('mv', "$c->{dir}/backup", $c->data_directory($node));
+	run('rm', '-r', "$c->{dir}/node$node");
+	run('mv', "$c->{dir}/backup", "$c->{dir}/node$node");
 	return;
 }
+
+sub remove { return $c->query(1, "SELECT mtm.part_node(name, true) FROM mtm.members WHERE id = $_[0]"); }
 
 sub is_disabled
 {
@@ -117,6 +119,8 @@ for my $writes (0, 1)
 	{
 		is_disabled(2, qr/merged changes from node 3, whose data directory/, 'a node with changes of the restored one is disabled');
 		is($c->query(1, $rows), '1 2', 'the witness keeps its history');
+		remove($_) for 3, 2;
+		is(($c->try(1, 'CREATE TABLE u ()'))[1], '', 'and can remove both');
 		next;
 	}
 	$c->sync(1, 2);
@@ -126,7 +130,7 @@ for my $writes (0, 1)
 	start(2);
 	is_disabled(3, $set_back, 'the restored node is detected by one that only heard of the loss');
 	start(1);
-	$c->query(1, 'SELECT mtm.drop_node(3, true)');
+	remove(3);
 	is(($c->try(2, 'CREATE TABLE u ()'))[1], '', 'the cluster goes on without it');
 }
 

@@ -32,7 +32,6 @@
 
 #include "../compat/proc.h"
 #include "../compat/relation.h"
-#include "../journal/timelines.h"
 #include "agree.h"
 
 PG_FUNCTION_INFO_V1(mtm_close_tables);

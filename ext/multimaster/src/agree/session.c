@@ -228,17 +228,42 @@ newest_of_lost(int lost)
 	return newest;
 }
 
+/*
+ * One restore can disable several nodes for good, and they must not block each other's removal.
+ * Returns their ids as a bit mask.
+ */
+static uint32
+excuse_set_back(void)
+{
+	const char *params[1] = {MTM_SET_BACK_PHRASE};
+	uint32		excused = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (conn[i] == NULL || i == mtm_shared->my_id ||
+			ask(i, "SELECT 1 FROM mtm.status() WHERE status = 'disabled' AND pg_catalog.strpos(status_text, $1) > 0",
+				1, params) == NULL)
+			continue;
+		PQfinish(conn[i]);
+		conn[i] = NULL;
+		excused |= 1U << i;
+	}
+	return excused;
+}
+
 static void
 close_all(const MtmMember *members, int n, int lost)
 {
 	merge_version newest[MTM_MAX_NODES + 1] = {0};
 	char		timeout[16];
 	char		pid[16];
+	uint32		absent;
 
 	snprintf(timeout, sizeof(timeout), "%d", ddl_timeout);
 	snprintf(pid, sizeof(pid), "%d", MyProcPid);
 	for (int i = 0; i < n; i++)
 		connect_member(&members[i]);
+	absent = lost != 0 ? 1U << lost | excuse_set_back() : 0;
 	/* in the order of their ids: two such sessions cannot wait for each other */
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
@@ -248,9 +273,11 @@ close_all(const MtmMember *members, int n, int lost)
 			newest[i] = strtoll(ask(i, "SELECT mtm.close_tables($1, $2, $3)", 3, params), NULL, 10);
 	}
 	if (lost != 0)
-	{
 		settle_without();
-		newest[lost] = newest_of_lost(lost);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if ((absent & 1U << i) != 0)
+			newest[i] = newest_of_lost(i);
 	}
 	drain(newest, timeout);
 }

@@ -21,7 +21,6 @@
 
 #include "../compat/proc.h"
 #include "journal_private.h"
-#include "timelines.h"
 
 #define CLOCK_FILE		MTM_DIRECTORY "/clock"
 #define TIME_BITS		12

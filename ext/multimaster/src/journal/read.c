@@ -35,7 +35,6 @@
 #include "../compat/index.h"
 #include "../compat/proc.h"
 #include "journal_private.h"
-#include "timelines.h"
 
 PG_FUNCTION_INFO_V1(mtm_read_journal);
 PG_FUNCTION_INFO_V1(mtm_wait_for_news);

@@ -17,7 +17,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
-#include "timelines.h"
+#include "journal.h"
 
 #define RUNS_FILE		MTM_DIRECTORY "/runs"
 #define RUNS_HEADER		"version = 1\n"
@@ -130,7 +130,7 @@ void
 mtm_disable_set_back(int witness)
 {
 	mtm_journal_give_up(psprintf("its " MTM_SET_BACK_PHRASE ", and node %d has changes from here that it lacks, or knows of them;"
-								 " call mtm.part_node() for it on another node, and let it join again",
+								 " call mtm.part_node() with force on another node, and let it join again",
 								 witness));
 }
 

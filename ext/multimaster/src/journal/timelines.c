@@ -20,7 +20,7 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/relation.h"
-#include "timelines.h"
+#include "journal.h"
 
 #define TIMELINES_NODE		1
 #define TIMELINES_RUNS		2

@@ -33,7 +33,6 @@
 #include "utils/timestamp.h"
 
 #include "../compat/wait_events.h"
-#include "../journal/timelines.h"
 #include "merge_private.h"
 
 #define ANSWER_BYTES		(1024 * 1024)

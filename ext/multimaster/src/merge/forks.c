@@ -12,7 +12,6 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "../journal/timelines.h"
 #include "merge_private.h"
 
 /* The last run that we know of each node, since questions are sent outside of transactions */
