@@ -61,8 +61,8 @@ seeds_table(void)
 	return get_relname_relid("key_seeds", get_namespace_oid(MTM_EXTENSION_SCHEMA, true));
 }
 
-bool
-mtm_key_seeds_are_stored(void)
+static bool
+seeds_are_stored(void)
 {
 	return OidIsValid(seeds_table());
 }
@@ -134,7 +134,7 @@ read_seed(const MtmRelation *rel)
 	uint32		seed;
 
 	/* S3 */
-	if (!mtm_key_seeds_are_stored())
+	if (!seeds_are_stored())
 		return rel->identity_index;
 	seeds = table_open(seeds_table(), AccessShareLock);
 	seed = seed_of(seeds, find_row(seeds, rel->relid), rel->relid);
@@ -243,7 +243,7 @@ mtm_key_seed_object_access(ObjectAccessType access, Oid class, Oid object, int s
 	bool		drops = access == OAT_DROP && class == RelationRelationId && sub == 0;
 	bool		alters = access == OAT_POST_ALTER && class == IndexRelationId;
 
-	if (!(drops || alters) || !is_asynchronous_node() || !is_users_relation(object) || !mtm_key_seeds_are_stored())
+	if (!(drops || alters) || !is_asynchronous_node() || !is_users_relation(object) || !seeds_are_stored())
 		return;
 	if (get_rel_relkind(object) == RELKIND_RELATION)
 		remove_seed(object);

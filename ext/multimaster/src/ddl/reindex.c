@@ -30,9 +30,11 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#include "../capture/key_seed.h"
 #include "../concurrent/concurrent.h"
 #include "ddl.h"
+
+/* See S3 in capture/key_seed.c */
+#define KEY_SEEDS_SINCE	10600
 
 /* The OIDs of the invalid copies of unique indexes, including those that are still being built */
 static List *
@@ -126,7 +128,7 @@ before_reindex(const ReindexStmt *stmt)
 				 errhint("Drop it with DROP INDEX.")));
 	if (!mtm_reindex_is_concurrent(stmt))
 		drop_leftovers((const Node *) stmt);
-	else if (!mtm_key_seeds_are_stored())
+	else if (!mtm_objects_are_since(KEY_SEEDS_SINCE))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("REINDEX CONCURRENTLY requires version 1.6 of extension \"multimaster\" in an asynchronous cluster"),

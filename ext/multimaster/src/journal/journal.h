@@ -52,6 +52,7 @@
 #include "../../../../core/merge/merge.h"
 #include "../capture/capture.h"
 #include "../node/node.h"
+#include "timelines.h"
 
 #define MTM_GENERATIONS		3
 

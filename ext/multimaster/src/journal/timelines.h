@@ -9,7 +9,9 @@
 #ifndef MTM_TIMELINES_H
 #define MTM_TIMELINES_H
 
-#include "journal.h"
+#include "access/xlogdefs.h"
+#include "lib/stringinfo.h"
+#include "utils/snapshot.h"
 
 #include "../../../../core/merge/timeline.h"
 
