@@ -176,6 +176,19 @@ publish(uint8 throttled_by, const struct flow_member *members)
 	SpinLockRelease(&shared->mutex);
 }
 
+/* Equally slow nodes set the pace by turns; keep naming the same one */
+static uint8
+pacer_to_show(uint8 pacer)
+{
+	static uint8 shown = 0;
+	const struct flow_member *before = &flow->member[shown];
+	double		pressure = flow->member[pacer].pressure;
+
+	if (pacer == 0 || !before->known || before->pressure < pressure / 2 || before->pressure > pressure * 2)
+		shown = pacer;
+	return shown;
+}
+
 static void
 decide(const struct order *order, struct log_store *store, uint64 now_ms)
 {
@@ -201,7 +214,7 @@ decide(const struct order *order, struct log_store *store, uint64 now_ms)
 		show_until_ms = now_ms + SHOW_MS;
 		log_throttling(decision.pacer, now_ms);
 	}
-	publish(now_ms < show_until_ms ? decision.pacer : 0, flow->member);
+	publish(pacer_to_show(now_ms < show_until_ms ? decision.pacer : 0), flow->member);
 }
 
 void
