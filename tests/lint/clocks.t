@@ -27,6 +27,7 @@ my %expected = (
 	'turn/contention.c' => [ 1, "a hint, compared with a transaction's start" ],
 	'turn/flow.c' => [ 1, 'shown' ],
 	'turn/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
+	'turn/throttle.c' => [ 1, "resumes PostgreSQL's own statement_timeout" ],
 	'turn/turn.c' => [ 1, 'any jump wakes the WAL writer' ],
 );
 

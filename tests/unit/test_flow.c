@@ -55,12 +55,13 @@ static struct kind
 	unsigned	bytes;
 	double		cost_ms;
 }			usual, rare;
-static unsigned rare_every, n_nodes;
+static unsigned rare_every;
+static uint8_t n_nodes;
 static int	max_lag_ms;
 static uint64_t now, last, max_log;
 
 static void
-begin(unsigned nodes, double offered)
+begin(uint8_t nodes, double offered)
 {
 	memset(node, 0, sizeof(node));
 	n_nodes = nodes;
