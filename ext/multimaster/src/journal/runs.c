@@ -15,7 +15,6 @@
 #include "access/xlogrecovery.h"
 #include "storage/spin.h"
 #include "utils/memutils.h"
-#include "utils/timestamp.h"
 
 #include "journal.h"
 
@@ -74,7 +73,7 @@ end_of_previous_run(void)
 void
 mtm_run_begin(merge_version first)
 {
-	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz now = mtm_version_time(mtm_journal->start_time);
 	XLogRecPtr	end = end_of_previous_run();
 	const char *text;
 

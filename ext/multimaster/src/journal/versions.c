@@ -76,6 +76,7 @@ static Place places[PLACES];
 
 static Row *rows = NULL;
 static uint32 n_rows = 0;
+static uint32 first_set = 0;	/* no row before this one has to be written */
 static uint32 *slots = NULL;	/* open addressing: position in rows + 1; 0: free */
 static uint32 n_slots = 0;		/* a power of 2, and at least twice n_rows */
 
@@ -119,7 +120,7 @@ mtm_versions_forget(void)
 {
 	if (n_rows == 0)
 		return;
-	n_rows = 0;
+	n_rows = first_set = 0;
 	if (n_slots > KEEP_SLOTS)
 	{
 		pfree(slots);
@@ -315,6 +316,7 @@ mtm_versions_set(const MtmRowKey *key, const struct merge_row *row)
 
 	r->row = *row;
 	r->set = true;
+	first_set = Min(first_set, (uint32) (r - rows));
 }
 
 void
@@ -358,12 +360,14 @@ mtm_versions_flush(int generation)
 	Relation	rel = mtm_generation_open(generation, MTM_TABLE_VERSIONS, RowExclusiveLock);
 	List	   *indexes = mtm_ready_indexes_open(rel);
 
-	for (uint32 i = 0; i < n_rows; i++)
+	for (uint32 i = first_set; i < n_rows; i++)
 	{
-		if (rows[i].set)
-			write_row(rel, indexes, generation, &rows[i]);
+		if (!rows[i].set)
+			continue;
+		write_row(rel, indexes, generation, &rows[i]);
 		mtm_burst_step();
 	}
+	first_set = n_rows;
 	mtm_ready_indexes_close(indexes);
 	relation_close(rel, NoLock);
 	/* a row that was written may change again */
