@@ -98,14 +98,28 @@ own_setting(const struct rebuild *r, const char *name)
 	if (process_capture(argv, &output) == 0)
 		return conf_answer(output);
 	fail(MTM_EXIT_CONFIG, "the configuration of node %d is not accepted: %s", r->number, output);
-	hint("The rebuilt node would not start with it. Correct it, and repeat the command.");
+	hint("The rebuilt node would not start with it. Correct it, or the command line in its postmaster.opts, and repeat the command.");
 	return NULL;
+}
+
+/* In a directory that was moved or copied, the settings may still lead to another server */
+static bool
+leads_here(const struct rebuild *r)
+{
+	const char *used = own_setting(r, "data_directory");
+
+	used = used ? path_absolute(used) : NULL;
+	if (used == NULL || strcmp(used, r->s.dir) == 0)
+		return used != NULL;
+	fail(MTM_EXIT_CONFIG, "the settings in %s are those of the server in %s", r->s.dir, used);
+	hint("Correct the path in its postmaster.opts or in data_directory, and repeat the command.");
+	return false;
 }
 
 static enum mtm_exit
 examine_settings(struct rebuild *r)
 {
-	const char *rules = own_setting(r, "hba_file");
+	const char *rules = leads_here(r) ? own_setting(r, "hba_file") : NULL;
 	const char *mode = rules ? own_setting(r, "archive_mode") : NULL;
 	const char *library = mode ? own_setting(r, "archive_library") : NULL;
 	const char *command = library ? own_setting(r, "archive_command") : NULL;

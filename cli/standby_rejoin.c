@@ -129,6 +129,23 @@ prepare_replacement(struct rejoining *r)
 
 /* ---- the three ways ---- */
 
+/* pg_rewind takes everything in a tablespace location for this server's */
+static bool
+shares_tablespace(const struct standby *s, const struct primary *p)
+{
+	const char *version = data_version_directory(p);
+	const char **oid = version ? directory_names(text_format("%s/pg_tblspc", s->dir)) : NULL;
+
+	for (; oid != NULL && *oid != NULL; oid++)
+	{
+		const char **name = directory_names(text_format("%s/pg_tblspc/%s", s->dir, *oid));
+
+		if (name == NULL || (name[0] != NULL && (name[1] != NULL || strcmp(name[0], version) != 0)))
+			return true;
+	}
+	return oid == NULL;
+}
+
 /*
  * Right after a promotion the primary's control file still names its old
  * timeline, and pg_rewind would find nothing to do.
@@ -144,6 +161,11 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	const char *output;
 	int			rc;
 
+	if (shares_tablespace(s, p))
+	{
+		progress("a new copy is needed, because pg_rewind would remove other files from a tablespace location");
+		return false;
+	}
 	if (primary_execute(p, "CHECKPOINT") != MTM_EXIT_OK || !standby_save_user_files(s))
 		return false;
 	/* not in the arguments, where everybody could read it */
@@ -238,6 +260,10 @@ follow(struct rejoining *r, const struct primary *p)
 		progress("an earlier attempt was interrupted while it copied: a new copy is made");
 		return copy_anew(r, p);
 	}
+	/* its archive settings are about to be overridden, and may have been the user's own */
+	if (same && standby && !s->own_archive &&
+		!file_back_up(text_format("%s/postgresql.auto.conf", s->dir), text_format("%s/postgresql.auto.conf", s->side)))
+		return MTM_EXIT_CONFIG;
 	if (same && !standby)
 	{
 		if (!prepare_replacement(r))

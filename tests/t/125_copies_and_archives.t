@@ -68,10 +68,12 @@ is(psql_ok($standby, 'SHOW archive_mode', 'SHOW archive_cleanup_command', 'SHOW 
 shell("sed -i '/^archive_\\(mode\\|library\\)/d' s/postgresql.auto.conf; sed -i /^own_archive/d s.mtm/standby.conf");
 pg_ctl('s', 'restart');
 mtm_is('an older standby', 0, qr/WAL archiving is suspended/, 'standby', 'promote', @standby, '--force');
+shell('mkdir -p space/PG_14_202107181; touch space/PG_14_202107181/16385');
+psql_ok($standby, "CREATE TABLESPACE fast LOCATION '$top/space'");
 stop_and_check('s', 'an older standby');
 
-shell('rm s/global/pg_control');
-mtm_is('rejoin by a new copy', 0, qr/a new copy is needed.*WAL archiving is off/s, 'standby', 'rejoin', @standby, '--force');
+mtm_is('rejoin by a new copy', 0, qr/a new copy is needed.*WAL archiving is off/s, 'standby', 'rejoin', @standby);
+ok(-e "$top/space/PG_14_202107181/16385", "another server's files in a tablespace location stay");
 mtm_ok('an authority', 'cert', 'init-ca', "$top/pki");
 mtm_ok("cert $_", 'cert', $_, "$top/pki", 's', '--install', "$top/s") for 'issue', 'rotate';
 is(shell('cat s/server.key.before-mtm*'), "mine\n", 'only the key that mtm did not make is backed up');

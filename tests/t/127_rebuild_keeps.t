@@ -66,7 +66,9 @@ is(psql_ok(in_database(2, 'crm'), 'SELECT count(*) FROM leads') . $c->query(2, '
 
 shell('mkdir node2.rebuild; echo mine > node2.rebuild/notes');
 mtm_is('a DIR.rebuild of the user', 6, qr/holds "notes", which mtm did not make/, @rebuild, '--force');
-shell('rm node2.rebuild/notes');
+shell('rm node2.rebuild/notes; mkdir -p copied/pg_multimaster; cd node2; cp --parents postmaster.opts pg_multimaster/node ../copied');
+mtm_is('settings that lead to another directory', 2, qr/are those of the server in \Q$dir/,
+	'node', 'rebuild', '--dir', "$c->{dir}/copied", '--from', $c->uri(1), '--yes', '--force');
 mtm_is('a tablespace of the source on this machine', 6, qr/holds another server's files/,
 	'node', 'rebuild', '--dir', $c->data_directory(3), '--from', $c->uri(2), '--yes', '--force');
 
