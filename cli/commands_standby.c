@@ -154,7 +154,7 @@ const struct command standby_commands[] = {
 		"synchronous_standby_names on the primary, stops the server, and removes DIR\n"
 		"and DIR.mtm. Refused for a server that was promoted. --force goes on when\n"
 		"the primary cannot be reached, and tells what is left there. Files that were\n"
-		"added to these directories after the copy are kept.",
+		"added to these directories after the copy are kept in *.before-mtm.",
 		.example = "mtm standby remove --dir /var/lib/postgresql/15/standby",
 		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_remove,

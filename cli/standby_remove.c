@@ -86,13 +86,16 @@ remove_as_owner(void *arg)
 	return rc;
 }
 
+/* One that is not empty is renamed, so that a new standby can be made in its place */
 static void
 remove_directory(const char *path)
 {
+	const char *backup = path_for_backup(path);
+
 	if (rmdir(path) == 0 || errno == ENOENT)
 		return;
 	if (errno == ENOTEMPTY)
-		warning("%s stays: it holds files that mtm is not known to have made", path);
+		warning("files that mtm is not known to have made are kept in %s", rename(path, backup) == 0 ? backup : path);
 	else
 		warning("could not remove the directory %s: %s", path, strerror(errno));
 }

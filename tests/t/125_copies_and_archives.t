@@ -78,8 +78,8 @@ mtm_ok('an authority', 'cert', 'init-ca', "$top/pki");
 mtm_ok("cert $_", 'cert', $_, "$top/pki", 's', '--install', "$top/s") for 'issue', 'rotate';
 is(shell('cat s/server.key.before-mtm*'), "mine\n", 'only the key that mtm did not make is backed up');
 system('rm', '-r', "$top/pki");
-mtm_is('standby remove', 0, qr{/s stays}, 'standby', 'remove', @standby);
-ok(-s "$top/s/dumps/monday" && !-e "$top/s/base", 'removes the data, but not the dumps');
+mtm_is('standby remove', 0, qr{kept in .*/s[.]before-mtm}, 'standby', 'remove', @standby);
+ok(-s "$top/s.before-mtm/dumps/monday" && !-e "$top/s.before-mtm/base" && !-e "$top/s", 'removes the data, but not the dumps');
 
 # --- a copy made by hand ---
 
