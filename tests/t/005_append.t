@@ -31,7 +31,7 @@ for my $run (
 	my $summary = $c->load('append', isolation => $isolation, seconds => search_seconds($factor), clients_per_node => 3,
 		history => $file, %$options);
 	MtmCluster::load_is_fine($summary, "$name: load");
-	cmp_ok($summary->{commits}, '>', 100, "$name: enough was committed");
+	in_time($summary->{commits}, '>', 100, "$name: enough was committed");
 	MtmCluster::history_is_fine($file, "$name: history", @$arguments);
 }
 $c->is_identical('at the end');

@@ -6,7 +6,7 @@
 # file MTM_TEST_TIMEOUTS.  It does so when every failure came from one of these:
 #
 #	timed_out('no answer to ...');					# dies
-#	in_time(time - $start, '<', 5, 'name');			# cmp_ok() for a duration
+#	in_time(time - $start, '<', 5, 'name');			# cmp_ok() for a duration, or for the commits of a timed load
 #
 # Never use them in a wait for data: a row that does not arrive may be a lost commit.
 package MtmVerdict;
@@ -38,9 +38,9 @@ sub timed_out
 
 sub in_time
 {
-	my ($duration, $operator, $limit, $name) = @_;
+	my ($measured, $operator, $limit, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return 1 if cmp_ok($duration, $operator, $limit, $name);
+	return 1 if cmp_ok($measured, $operator, $limit, $name);
 	$late_assertions++;
 	return 0;
 }
