@@ -393,6 +393,9 @@ reset_recovery(const struct standby *s)
 	{
 		const char *value = standby_setting(s, recovering[i][0]);
 
+		/* one that cleans up an archive needs %r; others have nothing to do with it */
+		if (value != NULL && strcmp(recovering[i][0], "recovery_end_command") == 0 && strstr(value, "%r") == NULL)
+			continue;
 		if (value == NULL || (strcmp(value, recovering[i][1]) != 0 &&
 							  !file_append(text_format("%s/postgresql.auto.conf", s->dir),
 										   conf_setting(recovering[i][0], recovering[i][1]))))

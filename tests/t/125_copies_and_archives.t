@@ -43,7 +43,7 @@ cat > node1/conf.d/archive.conf <<EOT
 archive_library = basic_archive
 basic_archive.archive_directory = '$top/archive'
 archive_cleanup_command = 'touch $top/archive/cleanup'
-recovery_end_command = 'touch $top/archive/end'
+recovery_end_command = 'touch $top/archive/end.%r'
 EOT
 END
 $c->query(1, 'SELECT pg_reload_conf()');

@@ -227,7 +227,7 @@ check_archive_differs(const char *archive, PGconn *conn, const char *who)
 						 "If the same command leads to another archive there, append a shell comment to it.")));
 }
 
-/* These run in recovery or at its end, and typically remove files from an archive */
+/* These run in recovery or at its end, and with %r they remove older files from an archive */
 static void
 check_cleanup_differs(const Newcomer *a, PGconn *conn, const char *who)
 {
@@ -238,7 +238,7 @@ check_cleanup_differs(const Newcomer *a, PGconn *conn, const char *who)
 		const char *query = psprintf("SHOW %s", settings[i]);
 		const char *command = ask(a, query);
 
-		if (command[0] != '\0' && strcmp(command, mtm_remote_ask(conn, who, query, 0, NULL)) == 0)
+		if (strstr(command, "%r") != NULL && strcmp(command, mtm_remote_ask(conn, who, query, 0, NULL)) == 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the new node would run the %s of %s", settings[i], who),
