@@ -86,5 +86,22 @@ is($?, 0, 'the last client has gone: the server ends');
 in_time(time - $began, '<', 20, 'without waiting for links');
 $c->start(1);
 ok($c->wait_online(60), 'and comes back');
+
+# --- a link that ends only after the checkpointer has saved the statistics ---
+
+my $pid_of = 'SELECT min(pid) FROM pg_stat_activity WHERE';
+my $late_link = $c->query(1, "$pid_of query LIKE 'link of node%'") or die "node 1 has no link\n";
+my $checkpointer = $c->query(1, "$pid_of backend_type = 'checkpointer'");
+my ($postmaster) = $c->pids(1);
+my $logged = length $c->log(1);
+kill 'STOP', $late_link;
+kill 'INT', $postmaster;
+# From PostgreSQL 18 on, the checkpointer is the last to exit.
+poll_until(60, sub { !kill 0, $checkpointer }) or timed_out('the checkpointer does not exit') if postgres_version() < 18;
+kill 'CONT', $late_link;
+poll_until(60, sub { !-e $c->data_directory(1) . '/postmaster.pid' }) or timed_out('node 1 does not stop');
+unlike(substr($c->log(1), $logged), qr/abnormal database system shutdown/, 'a late link does not spoil the shutdown');
+$c->start(1);
+ok($c->wait_online(60), 'the node comes back');
 $c->is_identical('after that');
 done_testing;

@@ -129,6 +129,14 @@ end_earlier_receiver(int from)
 static void
 stop_being_client(void)
 {
+	/*
+	 * We may outlive the checkpointer, after which nobody may report
+	 * statistics.  So keep none pending, and do not report the end of a
+	 * session at exit, as a regular backend would.
+	 */
+	pgstat_report_stat(true);
+	MyBackendType = B_WAL_SENDER;
+
 	/* what the function asserts */
 	am_walsender = true;
 	MarkPostmasterChildWalSender();
@@ -156,7 +164,10 @@ serve_server(void)
 		ProcessConfigFile(PGC_SIGHUP);
 	}
 	if (catchupInterruptPending)
+	{
 		ProcessCatchupInterrupt();
+		pgstat_report_stat(true);	/* see stop_being_client() */
+	}
 }
 
 static WaitEventSet *
