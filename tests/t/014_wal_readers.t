@@ -116,6 +116,18 @@ $c->query(1, "SELECT pg_logical_emit_message(false, 'outbox', '<local>');" . row
 $c->sync;
 is(decoded(1, 0) . ', ' . decoded(2, 0), 'local r3, r3', 'a non-transactional message stays on its node');
 
+$c->query(1, q{CREATE TABLE audited (n int);
+	CREATE FUNCTION emit() RETURNS trigger LANGUAGE plpgsql AS
+		$$BEGIN PERFORM pg_logical_emit_message(true, 'audit', '<t>'); RETURN NULL; END$$;
+	CREATE TRIGGER emit AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION emit()});
+for ([ '', 't, t' ], [ 'ALWAYS', 't, t' ], [ 'REPLICA', ', t' ])
+{
+	my ($when, $expected) = @$_;
+	$c->script(1, "ALTER TABLE audited ENABLE $when TRIGGER emit;\nINSERT INTO audited VALUES (1);");
+	$c->sync;
+	is(decoded(1, 0) . ', ' . decoded(2, 0), $expected, "the message of a trigger with ENABLE $when is not duplicated");
+}
+
 $c->query(1, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
 spawn(pg_program('pg_recvlogical'), '--start', '-n', '-S', 'stream', '-f', "$dir/stream", '-d', $c->uri(1));
 $c->query(1, row('streamed'));

@@ -50,6 +50,7 @@
 #include "../compat/executor.h"
 #include "../compat/relation.h"
 #include "../turn/turn.h"
+#include "../wal/wal.h"
 #include "apply_private.h"
 #include "early_private.h"
 
@@ -141,6 +142,7 @@ mtm_rows_forget(void)
 	kept.n = 0;
 	kept.bytes = 0;
 	kept.ring = NULL;
+	mtm_wal_message_triggers(NULL);
 }
 
 static bool
@@ -674,7 +676,10 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 
 	mtm_table_enter(table, &save);
 	if (triggers)
+	{
 		AfterTriggerBeginQuery();
+		mtm_wal_message_triggers(table->relinfo->ri_TrigDesc);
+	}
 	table->estate->es_output_cid = GetCurrentCommandId(true);
 	table->estate->es_snapshot = GetActiveSnapshot();
 
@@ -687,6 +692,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 		mtm_rows_see_own_changes();
 		table->estate->es_snapshot = GetActiveSnapshot();
 		AfterTriggerEndQuery(table->estate);
+		mtm_wal_message_triggers(NULL);
 		own_changes = true;
 	}
 	ExecClearTuple(table->new_slot);
