@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "cluster_view.h"
 #include "conf_text.h"
 #include "connection.h"
 #include "files.h"
@@ -16,6 +17,7 @@
 #include "unreplicated.h"
 
 #define POLL_MS 20
+#define MEMBER_ANSWER_MS 3000
 
 static const char *
 auto_conf(const struct standby *s)
@@ -51,17 +53,37 @@ archive_override(const char *text, const char *command)
 					   conf_setting("archive_command", command ? command : ""), conf_setting("archive_library", ""));
 }
 
+/* The node that archives by this command, or 0.  mtm.add_node() checks those that do not answer here. */
+static int
+node_with_command(const struct primary *p, const char *command)
+{
+	int			found = strcmp(command, p->archive_command) == 0 ? p->node_id : 0;
+
+	for (int id = 1; id <= MAX_NODE_ID && found == 0; id++)
+	{
+		PGconn	   *conn = id != p->node_id ? cluster_connect_member(p->conn, id, MEMBER_ANSWER_MS) : NULL;
+		const char *theirs = conn ? connection_value(conn, "SHOW archive_command", 0, MEMBER_ANSWER_MS) : NULL;
+
+		if (theirs != NULL && strcmp(theirs, command) == 0)
+			found = id;
+		PQfinish(conn);
+	}
+	return found;
+}
+
 enum mtm_exit
 archive_check_command(const struct standby *s, const struct primary *p)
 {
+	int			node;
+
 	if (s->archive_command == NULL)
 		return MTM_EXIT_OK;
 	if (s->archive_command[0] == '\0')
 		return fail(MTM_EXIT_USAGE, "--archive-command must not be empty");
 	/* a plain standby may be told to continue the archive of the primary that it replaces */
-	if (p->node_id == 0 || !archive_stores(s->archive_command, "") || strcmp(s->archive_command, p->archive_command) != 0)
+	if (p->node_id == 0 || !archive_stores(s->archive_command, "") || (node = node_with_command(p, s->archive_command)) == 0)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_REFUSED, "--archive-command is that of node %d: two servers must not share a WAL archive", p->node_id);
+	fail(MTM_EXIT_REFUSED, "--archive-command is that of node %d: two servers must not share a WAL archive", node);
 	hint("Name another archive. If the same command leads to another archive here, append a shell comment to it.");
 	return MTM_EXIT_REFUSED;
 }

@@ -26,7 +26,7 @@ extern bool archive_stores(const char *command, const char *library);
 /* The text of a postgresql.auto.conf, changed to archive by that command, or not at all if it is NULL */
 extern const char *archive_override(const char *text, const char *command);
 
-/* Refuses an --archive-command that is the source's */
+/* Refuses an --archive-command that is a node's */
 extern enum mtm_exit archive_check_command(const struct standby *s, const struct primary *p);
 
 /* Before a copy first starts.  false: an error was printed */

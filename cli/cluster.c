@@ -17,6 +17,7 @@
 #include "text.h"
 #include "unreplicated.h"
 
+#define MEMBER_ANSWER_MS 5000
 #define DROP_TIMEOUT_S 90
 
 /* mtm.nodes() as a table; NULL: an error was printed */
@@ -81,6 +82,21 @@ run_nodes(const struct invocation *inv)
 	return rc;
 }
 
+/* The server of a dropped node is usually deleted next */
+static void
+warn_before_drop(PGconn *conn, int id)
+{
+	const char *connected = connection_value(conn, text_format("SELECT connected FROM mtm.nodes() WHERE id = %d AND kind <> 'referee'", id),
+											 0, MEMBER_ANSWER_MS);
+	PGconn	   *node = connected != NULL && connected[0] == 't' ? cluster_connect_member(conn, id, MEMBER_ANSWER_MS) : NULL;
+
+	if (node != NULL)
+		unreplicated_warn(node, text_format("node %d", id), NULL, "Dump them before you delete that server.");
+	else if (connected != NULL)
+		progress("only database \"%s\" is replicated; could not ask node %d whether it has others", PQdb(conn), id);
+	PQfinish(node);
+}
+
 enum mtm_exit
 run_node_drop(const struct invocation *inv)
 {
@@ -100,6 +116,7 @@ run_node_drop(const struct invocation *inv)
 	rc = read_status(conn, timeout_ms, &status);
 	if (rc == MTM_EXIT_OK)
 	{
+		warn_before_drop(conn, id);
 		/* the server has deadlines of its own */
 		result = connection_query(conn, "SELECT mtm.drop_node($1::int)", 1, &node,
 								  option_given(inv, OPT_TIMEOUT) ? timeout_ms : DROP_TIMEOUT_S * 1000);

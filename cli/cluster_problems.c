@@ -129,6 +129,11 @@ note_absent(struct problems *p, const struct member_state *m)
 	else if (m->kept_percent >= KEPT_WARNING)
 		text = text_format("%s The others keep the log for it until that has multimaster.max_log_size; %.0f %% of it are in use.",
 						   text, m->kept_percent);
+	if (strcmp(m->state, "disabled") == 0)
+	{
+		add(p, m->id, text, text_format("on %s: see the server log", host_of(m)), drop_command(p, m));
+		return;
+	}
 	add(p, m->id, text, refused ? text_format("on %s: see the server log; after a change of password or address: "
 											  "SELECT mtm.alter_node(%d, '...')", host_of(m), m->id) : start_command(p, m, "start"),
 		drop_command(p, m));

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "cluster_view.h"
+#include "cluster_view.h"
 #include "connection.h"
 #include "result_table.h"
 #include "text.h"
@@ -102,6 +103,22 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 	return rc;
 }
 
+/* A disabled node of an asynchronous cluster refuses its peers, so they do not learn its state */
+static void
+ask_if_disabled(PGconn *conn, int timeout_ms, struct member_state *m)
+{
+	PGconn	   *node = cluster_connect_member(conn, m->id, timeout_ms);
+	struct node_status status;
+	const char *error;
+
+	if (node != NULL && node_status_read(node, timeout_ms, &status, &error) == MTM_EXIT_OK && strcmp(status.state, "disabled") == 0)
+	{
+		m->state = status.state;
+		m->error = status.message;
+	}
+	PQfinish(node);
+}
+
 /* Why there is no connection to a member; since release 1.2 */
 static void
 read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
@@ -116,6 +133,8 @@ read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
 			continue;
 		m->fault = value(result, r, "fault");
 		m->error = value(result, r, "error");
+		if (state->status.eventual && !m->connected && m->fault != NULL && strcmp(m->fault, "not let in") == 0)
+			ask_if_disabled(conn, timeout_ms, m);
 	}
 	PQclear(result);
 }

@@ -384,6 +384,34 @@ cluster_connect(const struct cluster_view *view, const struct cluster_node *node
 	return connect_like(view->conn, conninfo, view->timeout_ms, error);
 }
 
+PGconn *
+cluster_connect_member(PGconn *conn, int id, int timeout_ms)
+{
+	const char *conninfo = connection_value(conn, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d AND kind <> 'referee'", id),
+											0, timeout_ms);
+	struct cluster_view view = {.conn = conn,.timeout_ms = timeout_ms};
+	struct cluster_node node = {0};
+	const char *port;
+	const char *error;
+	const char *answer;
+	PGconn	   *other;
+
+	if (conninfo == NULL)
+		return NULL;
+	port = conninfo_option(conninfo, "port");
+	node.port = port ? atoi(port) : 5432;
+	node.host = conninfo_option(conninfo, "host");
+	if (node.host == NULL)
+		node.host = conninfo_option(conninfo, "hostaddr");
+	other = node.host ? cluster_connect(&view, &node, &error) : NULL;
+	/* from this machine the address may lead to another server */
+	answer = other ? connection_value(other, "SELECT mtm.my_node_id()", 0, timeout_ms) : NULL;
+	if (answer != NULL && atoi(answer) == id)
+		return other;
+	PQfinish(other);
+	return NULL;
+}
+
 void
 cluster_read_endpoints(struct cluster_view *view)
 {

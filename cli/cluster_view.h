@@ -68,4 +68,7 @@ extern PGconn *connect_like(PGconn *like, const char *conninfo, int timeout_ms, 
 /* Ask each node for its http_port; nodes that do not answer keep -1 */
 extern void cluster_read_endpoints(struct cluster_view *view);
 
+/* To a node by its number, with the login of conn; NULL, silently, if that node does not answer */
+extern PGconn *cluster_connect_member(PGconn *conn, int id, int timeout_ms);
+
 #endif							/* CLUSTER_VIEW_H */

@@ -28,12 +28,13 @@ data_is_own(const char *path)
 	if (!compiled && regcomp(&pattern, DATA_OWN_PATTERN, REG_EXTENDED | REG_NOSUB) != 0)
 		exit(fail(MTM_EXIT_INTERNAL, "out of memory"));
 	compiled = true;
-	return regexec(&pattern, path, 0, NULL, 0) == 0;
+	/* any directory may be a mount point */
+	return regexec(&pattern, path, 0, NULL, 0) == 0 && strstr(path, "/lost+found") == NULL;
 }
 
 /* D2 */
-static bool
-is_directory(const char *dir, const char *path)
+bool
+data_is_directory(const char *dir, const char *path)
 {
 	struct stat st;
 
@@ -52,7 +53,7 @@ find_user_files(const char *dir, const char *below, struct text_list *found)
 
 		if (!data_is_own(path))
 			text_list_add(found, path);
-		else if (is_directory(dir, path) && !find_user_files(dir, text_format("%s/", path), found))
+		else if (data_is_directory(dir, path) && !find_user_files(dir, text_format("%s/", path), found))
 			return false;
 	}
 	return name != NULL;
@@ -89,7 +90,7 @@ data_remove(const char *dir, const char *path)
 
 	if (!data_is_own(path))
 		return true;
-	if (!is_directory(dir, path))
+	if (!data_is_directory(dir, path))
 		return path_remove(full);
 	if (!remove_below(dir, text_format("%s/", path)))
 		return false;
@@ -110,6 +111,19 @@ const char *
 data_version_directory(const struct primary *p)
 {
 	return primary_value(p, text_format("SELECT 'PG_%d_' || catalog_version_no FROM pg_control_system()", p->version_num / 10000));
+}
+
+const char **
+data_tablespaces(const char *dir)
+{
+	const char **name = directory_names(text_format("%s/pg_tblspc", dir));
+	struct text_list found = {0};
+
+	for (; name != NULL && *name != NULL; name++)
+		if (data_is_own(text_format("pg_tblspc/%s", *name)) && path_exists(text_format("%s/pg_tblspc/%s/", dir, *name)))
+			text_list_add(&found, *name);
+	text_list_add(&found, NULL);
+	return name != NULL ? found.item : NULL;
 }
 
 /* D3 */

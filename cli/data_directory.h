@@ -8,6 +8,9 @@
  * D2. Symbolic links are not followed, except pg_wal and those in pg_tblspc.
  * D3. In a tablespace location, only the subdirectory of this server's version
  * 	   belongs to it.
+ * D4. As an exception to D1, an unknown file in one of DATA_STATE_DIRECTORIES, or a
+ * 	   plain file where the server expects a directory, is a "stray".  Strays must
+ * 	   be moved out before a server's data is removed.
  *
  * Functions that return false or NULL have printed an error.
  *
@@ -24,12 +27,15 @@
 #define DATA_RELATION_FILE \
 	"(t[0-9]+_)?[0-9]+(_fsm|_vm|_init)?([.][0-9]+)?|pg_filenode[.]map([.]tmp)?|pg_internal[.]init([.][0-9]+)?"
 
+#define DATA_STATE_DIRECTORIES \
+	"pg_(commit_ts|dynshmem|logical|multimaster|multixact|notify|replslot|serial|snapshots|stat|stat_tmp" \
+	"|subtrans|twophase|xact)|base/pgsql_tmp|pg_wal/(archive_status|summaries)"
+
 /* For paths relative to the data directory; valid both for regcomp() and in SQL */
 #define DATA_OWN_PATTERN \
 	"^(PG_VERSION|postmaster[.](pid|opts)|(backup_label|tablespace_map)([.]old)?|backup_manifest" \
 	"|current_logfiles([.]tmp)?|(standby|recovery)[.]signal|promote" \
-	"|(pg_(commit_ts|dynshmem|logical|multimaster|multixact|notify|replslot|serial|snapshots|stat|stat_tmp" \
-	"|subtrans|twophase|xact)|base/pgsql_tmp|pg_tblspc/[0-9]+|pg_wal/(archive_status|summaries)|" DATA_STAGING ")(/.*)?" \
+	"|(" DATA_STATE_DIRECTORIES "|pg_tblspc/[0-9]+|" DATA_STAGING ")(/.*)?" \
 	"|pg_tblspc|global(/(pg_control|" DATA_RELATION_FILE "))?" \
 	"|base(/[0-9]+(/(PG_VERSION|" DATA_RELATION_FILE "))?)?" \
 	"|pg_wal(/([0-9A-F]{24}([.]partial|[.][0-9A-F]{8}[.]backup)?|[0-9A-F]{8}[.]history|xlogtemp[.][0-9]+" \
@@ -39,6 +45,10 @@
 extern const char *const data_config_files[];
 
 extern bool data_is_own(const char *path);
+extern bool data_is_directory(const char *dir, const char *path);
+
+/* The names in pg_tblspc that lead to a tablespace; ends with NULL */
+extern const char **data_tablespaces(const char *dir);
 
 /* The user's files and directories, as relative paths; ends with NULL */
 extern const char **data_user_files(const char *dir);
@@ -52,6 +62,15 @@ extern bool data_clear(const char *dir);
 /* "PG_15_202209061", for servers of the source's version */
 extern const char *data_version_directory(const struct primary *p);
 extern bool data_clear_tablespaces(const char *dir, const struct primary *p);
+
+/* ---- data_strays.c ---- */
+
+/* As relative paths; ends with NULL */
+extern const char **data_strays(const char *dir);
+
+/* Moves dir/path to target/path, creating target and the directories below it */
+extern bool data_move(const char *dir, const char *path, const char *target);
+extern bool data_move_strays(const char *dir, const char *target);
 
 /* ---- data_replace.c ---- */
 

@@ -141,11 +141,14 @@ debian_places(const char *conf, const char *data_dir)
 bool
 debian_forget(const struct debian_server *d)
 {
-	if (access(d->conf, F_OK) == 0 && (!directory_clear(d->conf) || rmdir(d->conf) != 0))
-	{
-		warning("%s could not be removed: %s", d->conf, strerror(errno));
-		return false;
-	}
+	/* what pg_createcluster makes; without the last one, Debian's tools ignore the directory */
+	static const char *const made[] = {"environment", "pg_ctl.conf", "start.conf", "pg_hba.conf", "pg_ident.conf", "postgresql.conf", NULL};
+
+	for (const char *const *name = made; *name != NULL; name++)
+		if (!path_remove(text_format("%s/%s", d->conf, *name)))
+			return false;
+	(void) rmdir(text_format("%s/conf.d", d->conf));	/* if it is empty */
+	directory_retire(d->conf);
 	if (unlink(d->log) != 0 && errno != ENOENT)
 		warning("%s could not be removed: %s", d->log, strerror(errno));
 	unlink(text_format("/var/run/postgresql/%s-%s.pid", d->version, d->name));

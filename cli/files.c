@@ -377,3 +377,16 @@ file_back_up(const char *path, const char *name)
 	progress("the previous %s is kept as %s", path, backup);
 	return true;
 }
+
+void
+directory_retire(const char *path)
+{
+	const char *backup = path_for_backup(path);
+
+	if (rmdir(path) == 0 || errno == ENOENT)
+		return;
+	if (errno == ENOTEMPTY)
+		warning("files that mtm is not known to have made are kept in %s", rename(path, backup) == 0 ? backup : path);
+	else
+		warning("could not remove the directory %s: %s", path, strerror(errno));
+}

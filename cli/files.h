@@ -51,6 +51,8 @@ extern bool path_exists(const char *path);
 extern const char **directory_names(const char *path);
 /* PATH.before-mtm, numbered if that exists */
 extern const char *path_for_backup(const char *path);
+/* Removes an empty directory; renames any other to path_for_backup(), with a warning, to free its name */
+extern void directory_retire(const char *path);
 
 /* These print an error when they return false. */
 /* An existing directory is accepted */

@@ -16,6 +16,7 @@
 #include "message.h"
 #include "table.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define UNDEFINED_FUNCTION	"42883"
 #define LOOK_TIMEOUT_MS	(5 * 60 * 1000)
@@ -97,6 +98,8 @@ force(const struct invocation *inv, PGconn *conn)
 		 "survivors lost sight of them.\n"
 		 "Their servers must never be started again as they are. If one of them may come back, wait for it instead: "
 		 "then nothing is lost.");
+	hint("Their databases other than \"%s\" were never replicated: the survivors have no copy of them.", PQdb(conn));
+	unreplicated_warn(conn, "this node", NULL, "They do not hold what was written to databases of the same name on other nodes.");
 	rc = confirm(inv, "Give them up?");
 	if (rc != MTM_EXIT_OK)
 		return rc;

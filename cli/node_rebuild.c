@@ -255,6 +255,13 @@ find_address(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
+/* Why the node has left its cluster for good; NULL: it has not */
+static const char *
+end_reason(const struct rebuild *r)
+{
+	return line_value(file_read(identity_path(r), true), "ended");
+}
+
 /* Lists what exists only here, and refuses to lose it without --force */
 static enum mtm_exit
 check_losses(struct rebuild *r, const struct primary *p)
@@ -269,6 +276,7 @@ check_losses(struct rebuild *r, const struct primary *p)
 		.scratch = text_format("%s/scratch", r->kept)
 	};
 	bool		force = option_given(r->inv, OPT_FORCE);
+	const char *ended;
 	enum mtm_exit rc;
 
 	/* a standby has taken no writes of its own, unlike a copy that was promoted */
@@ -276,6 +284,10 @@ check_losses(struct rebuild *r, const struct primary *p)
 		v.database_oid = line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
 	progress("looking for data that exists only in %s", r->s.dir);
 	rc = inventory_take(&v);
+	ended = end_reason(r);
+	/* whoever forced a quorum has already agreed to lose the commits of the nodes left out */
+	if (ended != NULL && strstr(ended, "goes on without this node") == NULL)
+		text_list_add(&v.lost, text_format("any acknowledged commits that no other node has: %s", ended));
 	r->look_again = v.running && !force;
 	return rc == MTM_EXIT_OK ? inventory_judge(&v, force) : rc;
 }
@@ -518,7 +530,7 @@ begin(struct rebuild *r, const struct primary *p)
 	}
 	if (rc == MTM_EXIT_OK)
 	{
-		const char *ended = line_value(file_read(identity_path(r), true), "ended");
+		const char *ended = end_reason(r);
 
 		if (ended != NULL)
 		{
@@ -684,6 +696,7 @@ copy(struct rebuild *r)
 	r->s.listen = "*";
 	r->s.slot = true;
 	r->s.conf = r->s.dir;
+	r->s.interim_conf = true;
 	r->s.log = text_format("%s/server.log", r->s.side);
 	if (rc == MTM_EXIT_OK)
 		rc = make_directory(r, r->s.side);

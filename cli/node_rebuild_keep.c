@@ -143,19 +143,24 @@ enum mtm_exit
 keep_examine(struct rebuild *r, bool is_node)
 {
 	const char **path = data_user_files(r->s.dir);
+	const char **strays = data_strays(r->s.dir);
 	struct text_buffer list = {0};
 
-	if (path == NULL)
+	if (path == NULL || strays == NULL)
 		return MTM_EXIT_CONFIG;
 	r->options = read_options(r, is_node);
 	for (; *path != NULL; path++)
 	{
+		if (conf_is_one_of(*path, strays))
+			continue;
 		text_add(&list, ", ", 2);
 		text_add(&list, *path, strlen(*path));
 	}
 	if (list.len > 0)
 		progress("kept in %s: %s", r->options ? r->s.dir : path_for_backup(r->s.dir), list.data + 2);
-	for (path = directory_names(in(r->s.dir, "pg_tblspc")); path != NULL && *path != NULL; path++)
+	for (; *strays != NULL; strays++)
+		progress("will be moved to %s: %s", path_for_backup(r->s.dir), *strays);
+	for (path = data_tablespaces(r->s.dir); path != NULL && *path != NULL; path++)
 	{
 		const char *location = path_absolute(text_format("%s/pg_tblspc/%s", r->s.dir, *path));
 
@@ -233,12 +238,7 @@ keep_settings(const struct rebuild *r)
 static bool
 save(const struct rebuild *r, const char *dir, const char *path)
 {
-	const char *to = text_format("%s/saved/%s", r->kept, path);
-
-	for (const char *slash = to + strlen(r->kept); (slash = strchr(slash + 1, '/')) != NULL;)
-		if (!directory_make(text_format("%.*s", (int) (slash - to), to)))
-			return false;
-	return path_move(in(dir, path), to);
+	return data_move(dir, path, in(r->kept, "saved"));
 }
 
 /* The node's former backups need it to be restored to their end */
@@ -294,6 +294,8 @@ keep_and_clear(const struct rebuild *r, const struct primary *p)
 	/* in a later step the data is that of an interrupted copy */
 	bool		original = strcmp(r->step, "clear") == 0;
 
+	if (!data_move_strays(r->s.dir, in(r->kept, "saved")))
+		return false;
 	if ((original && r->archived && !save_unarchived_wal(r)) || !data_clear_tablespaces(r->s.dir, p))
 		return false;
 	if (r->options == NULL)
@@ -380,7 +382,7 @@ keep_finish(const struct rebuild *r)
 		return true;
 	if (!path_move(in(r->kept, "saved"), target))
 		return false;
-	warning("%s holds %s", target, r->archived ? "the former " AUTO_CONF ", and any WAL that was waiting to be archived" :
+	warning("%s holds %s", target, r->archived ? "the former " AUTO_CONF ", any WAL that was waiting to be archived, and any files that were in the way" :
 			"the files that were in the way of the copy");
 	return true;
 }

@@ -15,6 +15,7 @@
 #include "node_status.h"
 #include "table.h"
 #include "text.h"
+#include "unreplicated.h"
 
 #define ANSWER_MS 3000
 
@@ -29,7 +30,7 @@ struct node_row
 };
 
 static void
-look_at(const struct sandbox *sb, int node, struct node_row *row)
+look_at(const struct sandbox *sb, int node, struct node_row *row, struct unreplicated *local)
 {
 	struct server_state server;
 	struct node_status status;
@@ -61,6 +62,8 @@ look_at(const struct sandbox *sb, int node, struct node_row *row)
 		row->detail = strcmp(row->state, "online") == 0 ? NULL : status.message;
 		row->connected = status.connected;
 		row->eventual = status.eventual;
+		if (!sandbox_is_referee(sb, node))
+			(void) unreplicated_add(local, conn, node);
 	}
 	PQfinish(conn);
 }
@@ -131,15 +134,17 @@ run_sandbox_status(const struct invocation *inv)
 	int			online = 0;
 	bool		eventual = false;
 	const char *sentence;
+	struct unreplicated local;
 	enum mtm_exit rc;
 
 	sandbox_clear_environment();
 	rc = sandbox_open(inv->argument[0], &sb);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	local = unreplicated_new(sb.database);
 	for (int n = 1; n <= sb.servers; n++)
 	{
-		look_at(&sb, n, &rows[n]);
+		look_at(&sb, n, &rows[n], &local);
 		eventual |= rows[n].eventual;
 		online += rows[n].state != NULL && strcmp(rows[n].state, "online") == 0;
 	}
@@ -161,6 +166,7 @@ run_sandbox_status(const struct invocation *inv)
 			fputs(",\n \"proxies\": ", stdout);
 			json_rows(stdout, make_proxy_table(&sb), 1);
 		}
+		unreplicated_print_json(stdout, &local);
 		fputs("}\n", stdout);
 		return rc;
 	}
@@ -173,5 +179,7 @@ run_sandbox_status(const struct invocation *inv)
 		printf("\n");
 		table_print(stdout, make_proxy_table(&sb), format);
 	}
+	if (format == TABLE_ALIGNED)
+		unreplicated_print(stdout, &local);
 	return rc;
 }

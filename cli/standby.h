@@ -60,6 +60,7 @@ struct standby
 	bool		sync;
 	bool		promoted;
 	bool		read_only;		/* the command changes nothing, so it takes no lock */
+	bool		interim_conf;	/* its own configuration files will be put back; not kept */
 	bool		wal_limit;		/* the primary has one for this copy only; not kept */
 	const char *put_aside;		/* what was added to the names of an earlier configuration's files; NULL */
 };
@@ -195,6 +196,8 @@ extern bool standby_side_is_ours(const char *name);
 extern bool standby_clear_side(const struct standby *s, const char *last);
 /* Removes the data and what was copied with it, but not what was added later */
 extern bool standby_remove_files(const struct standby *s);
+/* To DIR.mtm/kept; see data_directory.h */
+extern bool standby_move_strays(const struct standby *s);
 /* Around pg_rewind, which deletes and overwrites the user's files.  Both can be repeated. */
 extern bool standby_save_user_files(const struct standby *s);
 extern bool standby_restore_user_files(const struct standby *s);

@@ -230,7 +230,8 @@ supply_configuration(const struct standby *s, const struct primary *p)
 			return MTM_EXIT_CONFIG;
 		if (strcmp(files[i].name, "pg_hba.conf") == 0 && supply_included(s, p, text) != MTM_EXIT_OK)
 			return MTM_EXIT_CONFIG;
-		progress("%s: written from the primary's", path);
+		if (!s->interim_conf)
+			progress("%s: written from the primary's", path);
 	}
 	return MTM_EXIT_OK;
 }

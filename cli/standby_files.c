@@ -69,10 +69,21 @@ remove_if_copied(const char *dir, const char *path, const char *manifest)
 }
 
 bool
+standby_move_strays(const struct standby *s)
+{
+	const char *target = text_format("%s/kept", s->side);
+	const char **path = data_strays(s->dir);
+
+	for (; path != NULL && *path != NULL; path++)
+		progress("moving %s to %s", *path, target);
+	return path != NULL && data_move_strays(s->dir, target);
+}
+
+bool
 standby_remove_files(const struct standby *s)
 {
 	const char *manifest = file_read(text_format("%s/backup_manifest", s->dir), true);
-	const char **path = data_user_files(s->dir);
+	const char **path = standby_move_strays(s) ? data_user_files(s->dir) : NULL;
 	bool		ok = path != NULL && data_remove(s->dir, "pg_multimaster/node") && data_remove(s->dir, "PG_VERSION");
 
 	for (; ok && *path != NULL; path++)
@@ -118,7 +129,8 @@ standby_save_user_files(const struct standby *s)
 {
 	const char *temp = text_format("%s" TEMP_SUFFIX, saved_path(s));
 
-	if (path_remove(temp) && directory_make(temp) && copy_user_files(s->dir, temp) && path_move(temp, saved_path(s)))
+	if (standby_move_strays(s) && path_remove(temp) && directory_make(temp) &&
+		copy_user_files(s->dir, temp) && path_move(temp, saved_path(s)))
 		return true;
 	(void) path_remove(temp);
 	return false;

@@ -134,7 +134,7 @@ static bool
 shares_tablespace(const struct standby *s, const struct primary *p)
 {
 	const char *version = data_version_directory(p);
-	const char **oid = version ? directory_names(text_format("%s/pg_tblspc", s->dir)) : NULL;
+	const char **oid = version ? data_tablespaces(s->dir) : NULL;
 
 	for (; oid != NULL && *oid != NULL; oid++)
 	{
@@ -222,7 +222,7 @@ copy_anew(struct rejoining *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = data_check_tablespaces(s->dir, p);
 	if (rc == MTM_EXIT_OK && (!prepare_replacement(r) || !file_write(replacing_path(s), "", 0600) ||
-							  !data_clear_tablespaces(s->dir, p) || !data_clear(s->dir)))
+							  !standby_move_strays(s) || !data_clear_tablespaces(s->dir, p) || !data_clear(s->dir)))
 		rc = MTM_EXIT_CONFIG;
 	for (const char *const *name = data_config_files; rc == MTM_EXIT_OK && *name != NULL; name++)
 		if (!path_remove(text_format("%s/%s", s->dir, *name)))

@@ -10,7 +10,6 @@
  */
 #include "standby.h"
 
-#include <errno.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -86,20 +85,6 @@ remove_as_owner(void *arg)
 	return rc;
 }
 
-/* One that is not empty is renamed, so that a new standby can be made in its place */
-static void
-remove_directory(const char *path)
-{
-	const char *backup = path_for_backup(path);
-
-	if (rmdir(path) == 0 || errno == ENOENT)
-		return;
-	if (errno == ENOTEMPTY)
-		warning("files that mtm is not known to have made are kept in %s", rename(path, backup) == 0 ? backup : path);
-	else
-		warning("could not remove the directory %s: %s", path, strerror(errno));
-}
-
 enum mtm_exit
 run_standby_remove(const struct invocation *inv)
 {
@@ -114,8 +99,8 @@ run_standby_remove(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	/* their places belong to whoever made them: root, when root did */
-	remove_directory(r.s.side);
-	remove_directory(r.s.dir);
+	directory_retire(r.s.side);
+	directory_retire(r.s.dir);
 	debian_tell_system();
 	progress("removed %s%s", path_exists(r.s.dir) ? "the standby in " : "", r.s.dir);
 	return MTM_EXIT_OK;

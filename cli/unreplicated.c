@@ -10,7 +10,6 @@
  */
 #include "unreplicated.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "cluster_view.h"
@@ -30,8 +29,8 @@ replicated_database(PGconn *conn)
 	return name ? name : text_copy(PQdb(conn));
 }
 
-static bool
-read_databases(struct unreplicated *u, PGconn *conn, int node)
+bool
+unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
 {
 	PGresult   *result = connection_query(conn, "SELECT datname" OTHER_DATABASES " ORDER BY 1", 1, &u->replicated, ANSWER_MS);
 	bool		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
@@ -72,34 +71,18 @@ read_archiver(struct unreplicated *u, PGconn *conn, int node, struct table *prob
 	row[2] = cell_text("see the archiver's error in its server log");
 }
 
-static PGconn *
-connect_member(PGconn *conn, const char *database, const struct member_state *m)
+struct unreplicated
+unreplicated_new(const char *replicated)
 {
-	const char *host = conninfo_option(m->conninfo, "host");
-	const char *port = conninfo_option(m->conninfo, "port");
-	struct cluster_view view = {.conn = conn,.database = database,.timeout_ms = ANSWER_MS};
-	struct cluster_node node = {.port = port ? atoi(port) : 5432};
-	const char *error;
-	const char *id;
-	PGconn	   *other;
+	static const char *const columns[] = {"node", "database"};
 
-	node.host = host ? host : conninfo_option(m->conninfo, "hostaddr");
-	if (!m->connected || node.host == NULL)
-		return NULL;
-	other = cluster_connect(&view, &node, &error);
-	/* from this machine the address may lead to another server */
-	id = other ? connection_value(other, "SELECT mtm.my_node_id()", 0, ANSWER_MS) : NULL;
-	if (id != NULL && atoi(id) == m->id)
-		return other;
-	PQfinish(other);
-	return NULL;
+	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns)};
 }
 
 struct unreplicated
 unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems)
 {
-	static const char *const columns[] = {"node", "database"};
-	struct unreplicated u = {.replicated = replicated_database(conn),.databases = table_new(2, columns)};
+	struct unreplicated u = unreplicated_new(replicated_database(conn));
 
 	for (int i = 0; i < state->n; i++)
 	{
@@ -108,8 +91,8 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 
 		if (strcmp(m->kind, "referee") == 0)
 			continue;
-		node = m->id == state->status.id ? conn : connect_member(conn, u.replicated, m);
-		if (node != NULL && read_databases(&u, node, m->id))
+		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
+		if (node != NULL && unreplicated_add(&u, node, m->id))
 			read_archiver(&u, node, m->id, problems);
 		else if (m->connected)
 			u.not_asked |= 1U << m->id;

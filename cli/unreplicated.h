@@ -23,6 +23,11 @@ struct unreplicated
 	bool		archiver_fails; /* on some node */
 };
 
+extern struct unreplicated unreplicated_new(const char *replicated);
+
+/* Adds the databases of one node; false: it did not answer */
+extern bool unreplicated_add(struct unreplicated *u, PGconn *conn, int node);
+
 /* Asks every connected node.  Archiving problems are added to the table of cluster_problems(). */
 extern struct unreplicated unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems);
 extern void unreplicated_print(FILE *out, const struct unreplicated *u);

@@ -98,6 +98,9 @@ start(1);
 is_disabled(2, $set_back, 'a node that lost only merged changes is detected, after three starts and new writes');
 is($c->query(1, $rows), '1 2 3 4', 'the other one has taken nothing from it');
 like(($c->try(1, 'CREATE TABLE u ()'))[1], $set_back, 'DDL fails with the cause');
+my $status;
+ok(poll_until(40, sub { ($status = ($c->command('status', '-d', $c->uri(1)))[1]) =~ /^ +2 +disabled .*$set_back.*join again/ms }),
+	'mtm status on the other node shows its state and the whole reason') or diag($status);
 
 # ---- only node 1 knows of the loss, and returns when node 2 has followed the restored node ----
 

@@ -129,8 +129,12 @@ like($said, qr/\Q$etc\E: its settings are not enough/, 'whose settings are not e
 like(line_of($one), qr/^$version +$one +$port1 +online,recovery /, 'it is there, too');
 ok(-e "$etc/postgresql.conf.before-mtm", 'and the settings are kept');
 mtm_ok('this one is removed', 'standby', 'remove', '--dir', "$dir/$one");
+spew("/etc/postgresql/$version/$two/conf.d/notes", "mine\n");
 mtm_ok('the one that mtm made', 'standby', 'remove', '--dir', "$dir/$two", '--force');
 is(line_of($two), '', 'is gone from the list, too');
 ok(!-e "/etc/postgresql/$version/$two", 'with its configuration');
+my $kept = "/etc/postgresql/$version/$two.before-mtm";
+is(qx(find $kept -type f | sort), "$kept/admins\n$kept/conf.d/notes\n", 'except for a file that the user added, and one that pg_hba.conf included');
+system('rm', '-rf', $kept);
 
 done_testing();

@@ -59,9 +59,11 @@ mtm_is('standby create', 0, qr/WAL archiving is off/, 'standby', 'create', @from
 mtm_is('standby promote', 0, qr/WAL archiving is off/, 'standby', 'promote', @standby, '--force');
 stop_and_check('s', 'promoted');
 
+shell('echo mine > s/pg_xact/0000.orig');
 shell('mkdir s/dumps; echo mine > s/dumps/monday; echo mine > s/server.key; echo source > node1/server.key');
 mtm_is('standby rejoin', 0, qr/pg_rewind brought.*WAL archiving is off/s, 'standby', 'rejoin', @standby);
 is(shell('cat s/dumps/monday s/server.key'), "mine\nmine\n", 'the files survive pg_rewind');
+is(shell('find s.mtm/kept -type f'), "s.mtm/kept/pg_xact/0000.orig\n", "also one in a directory of the server");
 is(psql_ok($standby, 'SHOW archive_mode', 'SHOW archive_cleanup_command', 'SHOW archive_library'), "off\n\n", 'the settings that it brought are off');
 
 # as releases before 1.6 left a standby
@@ -98,6 +100,9 @@ ok(poll_until(40, sub { -e "$top/own/00000002.history" }), 'which is used');
 
 # --- the rebuild of a node that archives ---
 
+mtm_is("a third node's archive", 6, qr/--archive-command is that of node 3/,
+	'node', 'rebuild', @from, '--dir', $c->data_directory(2), '--yes', '--force', '--archive-command', "cp %p $top/own/%f");
+is($c->query(2, 'SELECT status FROM mtm.status()'), 'online', 'is refused before the node is touched');
 $c->query(1, 'CREATE TABLE t (a int)');
 shell('chmod 500 own');
 my $waiting = psql_ok($third, 'CHECKPOINT', 'SELECT pg_walfile_name(pg_switch_wal())');

@@ -42,6 +42,7 @@ sub pg_ctl
 	return run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', "$c->{dir}/node$node", '-l', "$c->{dir}/log$node", @words);
 }
 
+$c->query(1, 'CREATE DATABASE crm');
 $c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int)');
 $c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") for $c->nodes;
 $c->sync;
@@ -79,6 +80,7 @@ refused(2, qr/node 1 has a longer log.*Call the function on node 1/, 'the one wi
 my ($code, $text) = force(1, '--yes');
 is($code, 0, 'the two that are left go on') or diag($text);
 unlike($text, qr/does not go on with this one/, 'both');
+like($text, qr/not replicated on this node: "crm"/, 'other databases are named');
 my $after = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
 isnt($after, $before, 'as another cluster');
 state_is($_, 'online', "node $_ is online") for 1, 2;

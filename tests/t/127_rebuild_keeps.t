@@ -30,6 +30,7 @@ like(psql_ok(in_database($_, 'postgres'), 'CREATE DATABASE crm'), qr/"crm" is no
 psql_ok($c->uri(2), q{CREATE DATABASE "-pay 'roll"});
 mtm_is('status', 0, qr/Only database "mydb" is replicated\. Not replicated: "crm" \(nodes 1, 2\), .*"-pay 'roll" \(node 2\)/,
 	'status', '-d', $c->uri(3));
+mtm_is('sandbox status', 0, qr/Not replicated: "crm" \(nodes 1, 2\)/, 'sandbox', 'status', $c->{dir});
 like(psql_ok(in_database(1, 'crm'), 'CREATE EXTENSION multimaster', 'SELECT status_text FROM mtm.status()'),
 	qr/current database is not replicated/, 'mtm.status() in another database');
 
@@ -44,7 +45,16 @@ psql_ok($c->uri(2), 'CREATE UNLOGGED TABLE staging AS SELECT 1 AS a', "CREATE TA
 psql_ok(in_database(2, 'template1'), 'CREATE EXTENSION pg_stat_statements', 'CREATE EXTENSION hstore');
 psql_ok(in_database(2, 'postgres'), 'CREATE FUNCTION f() RETURNS int RETURN 1', 'SELECT lo_create(7)');
 psql_ok(in_database(2, 'crm'), 'CREATE TABLE leads AS SELECT generate_series(1, 100) AS id');
-my @lost = (
+# what is the same on the source is no loss
+psql_ok(in_database($_, 'postgres'), "ALTER DATABASE postgres SET work_mem = '${_}MB'", 'ALTER DATABASE postgres SET jit = off',
+	'REVOKE ALL ON SCHEMA public FROM PUBLIC') for 1, 2;
+psql_ok(in_database(2, 'postgres'), 'REVOKE CONNECT ON DATABASE postgres FROM PUBLIC', 'REVOKE ALL ON pg_user FROM PUBLIC',
+	"SELECT pg_replication_origin_create('etl')");
+psql_ok($c->uri(2), (map { "CREATE UNLOGGED SEQUENCE $_" } qw(fresh drawn moved)), "SELECT nextval('drawn'), setval('moved', 500, false)");
+my @unlogged = ('the rows of unlogged table public.staging', map { "the position of unlogged sequence public.$_" } qw(drawn moved));
+my @lost = sort { $a cmp $b } (
+	(map { "$_ (not the same on node 1)" } 'replication origin "etl"', 'setting work_mem in database "postgres"',
+		'the privileges of database "postgres"', 'the privileges on view pg_catalog.pg_user in database "postgres"'),
 	q{database "-pay 'roll", which node 1 does not have},
 	'database "crm", which is not replicated: table public.leads',
 	'database "postgres", which is not replicated: function public.f(), large object 7',
@@ -52,7 +62,7 @@ my @lost = (
 	'tablespace "fast", which node 1 does not have',
 	'the rows of local table public.mine');
 
-is_deeply(losses('running'), [ @lost, 'the rows of unlogged table public.staging' ], 'running: the list');
+is_deeply(losses('running'), [ sort @lost, @unlogged ], 'running: the list');
 $c->kill(2);
 is_deeply(losses('crashed'), \@lost, 'crashed: the list, with what is only in the WAL');
 shell('mv node2/global/pg_control .');
@@ -92,20 +102,32 @@ find *.conf* server.key conf.d pg_dumps base/1/*.bak pg_wal pg_wal/ballast ../no
 	-printf '%p %y %m %l\n' -type f -exec cksum {} + | sort
 END
 my $before = shell($files);
+my @strays = qw(base/20240101 pg_multimaster/old/node pg_replslot/notes pg_stat/report.csv pg_tblspc/README pg_xact/0000.orig);
+my $scatter = "cd node2; mkdir pg_multimaster/old; for f in @strays; do echo \$f > \$f; done";
+my $gather = 'find node2.before-mtm -type f -exec cat {} + | LC_ALL=C sort; rm -r node2.before-mtm';
+shell($scatter);
 
 like(mtm_ok('with --force', @rebuild, '--force'), qr/kept in .*conf\.d.*destroys.*"crm"/s, 'it says what it keeps and what it destroys');
 is(shell($files), $before, 'a whole copy leaves the files alone');
+is(shell($gather), join("\n", @strays, ''), "those in the server's directories are moved out, and nothing else is");
 is(shell('ls space'), "PG_14_202107181\n", 'and removes only its own part of the tablespace');
 is($c->query(2, 'SHOW work_mem'), '77MB', 'the included settings are in effect');
 
 psql_ok($c->uri(2), 'DROP DATABASE crm');
 $c->stop(2);
 poll_until(40, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' });
-like(mtm_ok('with nothing to lose it needs no --force', @rebuild), qr/differed, and were copied/, 'by what differs');
+shell($scatter);
+my $said = mtm_ok('with nothing to lose it needs no --force', @rebuild);
+like($said, qr/differed, and were copied/, 'by what differs');
+like($said, qr{moved to \S+: pg_tblspc/README}, 'it names the files that it moves');
+unlike($said, qr/written from|kept in .*README|could not/, 'and does not contradict itself');
+is(shell($gather), join("\n", @strays, ''), 'they are intact');
 is(shell($files), $before, 'that leaves the files alone, too');
 ok(!-e "$dir/only_there" && !-e "$dir/dumps", "the source's files are not copied");
 $c->query(2, 'INSERT INTO t VALUES (2)');
 $c->sync;
 is($c->query($_, 'SELECT sum(a) FROM t'), 3, "node $_ has the rows") for $c->nodes;
+
+mtm_is('node drop', 0, qr/not replicated on node 2: "crm"/, 'node', 'drop', 2, '-d', $c->uri(3));
 
 done_testing();
