@@ -10,7 +10,8 @@
 #	make pictures				the status page in chromium, into log/pictures
 #	make statements				10,000 random utility statements
 #	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
-#	make large					a transaction of 10 million rows and one with many relations, see long/
+#	make large					a transaction of 10 million rows, see long/
+#	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 TESTS ?= $(sort $(wildcard *.t))
@@ -43,7 +44,10 @@ merges: tools
 		xargs -P$(JOBS) -I@ env MTM_NODES=@ prove --timer 110_merge.t
 
 large: tools
-	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t long/many_relations.t
+	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t
+
+limits: tools
+	prove $(PROVE_FLAGS) --timer 024_key_limits.t long/limits.t long/many_relations.t
 
 backups: tools
 	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t
@@ -54,4 +58,4 @@ overload: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large backups overload pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups overload pictures clean

@@ -5,7 +5,7 @@ use strict;
 use warnings;
 
 use FindBin;
-use lib $FindBin::Bin;
+use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmServer;
 use MtmSession;
@@ -44,7 +44,7 @@ sub begin_cluster
 	$session = $c->session(2);
 	$stock->query('SET client_min_messages = error; DROP SCHEMA public CASCADE; CREATE SCHEMA public');
 	$session->query('SET multimaster.writeset_compression = off');
-	on_both('CREATE TABLE a (id int PRIMARY KEY, v int)', 'CREATE TABLE b (id int PRIMARY KEY, v int)',
+	on_both('CREATE TABLE a (id int PRIMARY KEY, v int)',
 		'CREATE TABLE doc (id int PRIMARY KEY, body text)', 'ALTER TABLE doc ALTER body SET STORAGE EXTERNAL');
 	return;
 }
@@ -65,38 +65,7 @@ $c->set_leader(1);
 $c->query(1, 'CREATE TABLE other (n int)');
 $c->sync;
 
-# --- the keys of one log entry
-
-# The keys of a DELETE have their largest size once something else has committed.  Two tables
-# have one key each for themselves.
-my $FITTING_ROWS = int((1024 * 1024 - 68 - 128 * 1024) / 17) - 2;
-on_both(map { "INSERT INTO $_ SELECT g, 0 FROM generate_series(0, 33000) g" } 'a', 'b');
-
-# Locks take the same keys as a DELETE, and NOTIFY is a write without keys.  Returns the SQLSTATE of COMMIT.
-sub commit_beside
-{
-	my ($in_a, $in_b, $concurrent) = @_;
-	$c->sync;
-	$session->query("BEGIN; SELECT count(*) FROM (SELECT FROM a WHERE id BETWEEN 1 AND $in_a FOR UPDATE) r;
-		SELECT count(*) FROM (SELECT FROM b WHERE id BETWEEN 1 AND $in_b FOR UPDATE) r; NOTIFY locked");
-	$c->query(3, $concurrent);
-	$c->sync;
-	return $session->state('COMMIT');
-}
-
-my $other_row = 'UPDATE a SET v = v WHERE id = 0';
-my $other_table = 'INSERT INTO other VALUES (1)';
-is(commit_beside(30000, $FITTING_ROWS - 30000, $other_row), '', 'keys that just fit are certified row by row');
-is(commit_beside(30000, $FITTING_ROWS - 29999, $other_row), '40001', 'with one more, the largest table is certified as a whole');
-is(commit_beside(30000, $FITTING_ROWS - 29999, 'UPDATE b SET v = v WHERE id = 0'), '', 'and only that table');
-is(commit_beside(32767, 1, $other_row), '', 'one row less than the limit of a table');
-is(commit_beside(32768, 1, $other_row), '40001', 'at that limit it is certified as a whole');
-is(commit_beside(32769, 32767, $other_table), '', 'more row locks than are replicated one by one');
-
-on_both('BEGIN', 'DELETE FROM a WHERE id < 32767', 'SAVEPOINT s', 'DELETE FROM a', 'ROLLBACK TO s', 'DELETE FROM b WHERE id < 32767');
-$c->query(2, $other_table);
-on_both('COMMIT');
-like_stock('a purge of two tables, whose row keys a rollback has brought back', 'a', 'b');
+# --- the keys of one log entry; see also 024_key_limits.t
 
 on_both('CREATE TABLE part (id int PRIMARY KEY) PARTITION BY LIST (id)', 'CREATE TABLE spread (id int PRIMARY KEY) PARTITION BY HASH (id)',
 	join '; ', map { "CREATE TABLE part$_ PARTITION OF part FOR VALUES IN ($_);
@@ -104,7 +73,7 @@ on_both('CREATE TABLE part (id int PRIMARY KEY) PARTITION BY LIST (id)', 'CREATE
 for my $rows (65535, 65537)
 {
 	on_both('TRUNCATE spread', "INSERT INTO spread SELECT generate_series(0, $rows)", 'BEGIN', 'DELETE FROM spread WHERE id > 0');
-	$c->query(2, $other_table);
+	$c->query(2, 'INSERT INTO other VALUES (1)');
 	on_both("PREPARE TRANSACTION '" . 'g' x 199 . "'", "COMMIT PREPARED '" . 'g' x 199 . "'");
 	like_stock("$rows keys in many partitions, prepared under the longest identifier", 'spread');
 }
