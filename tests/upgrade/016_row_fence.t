@@ -12,7 +12,7 @@ use Test::More;
 
 plan skip_all => why_not() if why_not();
 
-my $c = MtmRelease->of('1.5')->cluster;
+my $c = MtmRelease->of('1.5.0', '1d2d1d5f2c1603fb2d541150f3cefc841f76b178')->cluster;
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0), (4, 0)');
 for my $node (1, 2)

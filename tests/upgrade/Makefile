@@ -4,7 +4,10 @@
 #
 #	make check					from the oldest release and the last two
 #	make long					from every release
-TESTS ?= $(sort $(wildcard *.t))
+
+# These have to build further releases
+LONG_TESTS = 013_rebuild.t 016_row_fence.t
+TESTS ?= $(filter-out $(if $(MTM_TEST_RELEASES),,$(LONG_TESTS)),$(sort $(wildcard *.t)))
 JOBS ?= 2
 
 tools:
