@@ -16,7 +16,7 @@
 	X(USAGE, 1, "The command line is wrong; nothing was done.") \
 	X(CONFIG, 2, "Something on this machine or in the configuration stands in the way: a file, a program, a port, a permission, a rejected setting.") \
 	X(CONNECT, 3, "No server could be reached, or it refused the login.") \
-	X(DEGRADED, 4, "The cluster answers and has a majority, but not every node is online. A node cannot archive its WAL, a standby does not follow, or a certificate is near its end.") \
+	X(DEGRADED, 4, "The cluster answers and has a majority, but not every node is online. A standby does not follow, or a certificate is near its end.") \
 	X(NO_QUORUM, 5, "The cluster answers but has no majority: it accepts no writes.") \
 	X(REFUSED, 6, "A safety check refused; nothing was done.") \
 	X(TIMEOUT, 7, "It did not finish in time. The outcome may still change.") \

@@ -204,8 +204,6 @@ look(const struct invocation *inv, FILE *out)
 		problems = cluster_problems(inv, conn, &state);
 		rc = cluster_health(&state);
 		local = unreplicated_read(conn, &state, problems);
-		if (rc == MTM_EXIT_OK && local.archiver_fails)
-			rc = MTM_EXIT_DEGRADED;
 		if (format == TABLE_JSON)
 			print_json(out, &state, problems, &local, rc);
 		else if (format == TABLE_TSV)

@@ -47,7 +47,7 @@ unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
 }
 
 static void
-read_archiver(struct unreplicated *u, PGconn *conn, int node, struct table *problems)
+read_archiver(PGconn *conn, int node, struct table *problems)
 {
 	static const char sql[] =
 		"SELECT CASE WHEN current_setting('archive_mode') = 'off'"
@@ -66,7 +66,6 @@ read_archiver(struct unreplicated *u, PGconn *conn, int node, struct table *prob
 		row[2] = cell_text("give it a new archive and take a base backup; if it needs none: ALTER SYSTEM RESET " ARCHIVE_WANTED);
 		return;
 	}
-	u->archiver_fails = true;
 	row[1] = cell_text(text_format("Node %d cannot archive WAL file %s: its backups fall behind, and pg_wal grows.", node, answer));
 	row[2] = cell_text("see the archiver's error in its server log");
 }
@@ -93,7 +92,7 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 			continue;
 		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
 		if (node != NULL && unreplicated_add(&u, node, m->id))
-			read_archiver(&u, node, m->id, problems);
+			read_archiver(node, m->id, problems);
 		else if (m->connected)
 			u.not_asked |= 1U << m->id;
 		if (node != conn)

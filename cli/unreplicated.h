@@ -20,7 +20,6 @@ struct unreplicated
 	const char *replicated;		/* the cluster's database */
 	struct table *databases;	/* all others: node, database */
 	uint32_t	not_asked;		/* bit N: node N did not answer */
-	bool		archiver_fails; /* on some node */
 };
 
 extern struct unreplicated unreplicated_new(const char *replicated);
