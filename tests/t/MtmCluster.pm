@@ -125,7 +125,7 @@ sub new
 		referee => $referee, owner => $$, status => 0 }, $class;
 
 	$alive{$self} = $self;
-	$self->{http} = free_ports($nodes) if $options{http};
+	$self->{http} = free_ports($servers) if $options{http};
 	$self->{mode} = $options{mode} // 'synchronous';
 	{
 		my $pgbin = dirname(pg_program('postgres'));
