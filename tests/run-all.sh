@@ -73,14 +73,14 @@ layers=(
 	"single regress check"
 	"single isolation check"
 	"clusters t check"
-	"single seeds check"
+	"single manual check"
 	"single upgrade check JOBS=1"
 	"single faults robust"
 	"last faults measured"
 )
 
 # Those whose tests are retried after a timeout
-with_clusters=(t upgrade faults seeds)
+with_clusters=(t upgrade faults manual)
 
 # Prints "passed failed skipped" of one log; $2: it is of mutants, who fail on purpose.
 #

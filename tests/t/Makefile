@@ -2,7 +2,7 @@
 # mtm built and the extension installed.
 #
 #	make check					two tests at a time (JOBS=2)
-#	make check TESTS=003_*.t
+#	make check TESTS='ddl/*.t conflicts/moved_rows.t'
 #	make long					loads of a minute each, COPY of a million rows, a slow recovery,
 #								clients that use the protocol at random
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
@@ -14,7 +14,7 @@
 #	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
-TESTS ?= $(sort $(wildcard *.t))
+TESTS ?= $(filter-out long/%,$(sort $(wildcard */*.t)))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
@@ -31,23 +31,23 @@ long: tools
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/slow_recovery.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t long/restored_disks.t"
 
 pictures: tools
-	prove -v 082_status_page.t
+	prove -v monitoring/status_page_browser.t
 
 interrupted: tools
-	MTM_TEST_LIMIT=0 MTM_TEST_MOMENTS=$(MOMENTS) MTM_TEST_STEPS=$(STEP_SIGNAL) prove -v --timer 124_every_command.t
+	MTM_TEST_LIMIT=0 MTM_TEST_MOMENTS=$(MOMENTS) MTM_TEST_STEPS=$(STEP_SIGNAL) prove -v --timer commands/every_command.t
 
 statements: tools
-	MTM_TEST_LIMIT=0 MTM_TEST_STATEMENTS=$(STATEMENTS) prove -v --timer 078_random_statements.t
+	MTM_TEST_LIMIT=0 MTM_TEST_STATEMENTS=$(STATEMENTS) prove -v --timer ddl/random_statements.t
 
 merges: tools
 	for i in 1 2 3 4 5; do echo 2; echo 3; done | MTM_TEST_LIMIT=0 MTM_ROUNDS=20 MTM_CUT_OFF=120 \
-		xargs -P$(JOBS) -I@ env MTM_NODES=@ prove --timer 110_merge.t
+		xargs -P$(JOBS) -I@ env MTM_NODES=@ prove --timer async/merge.t
 
 large: tools
 	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t
 
 limits: tools
-	prove $(PROVE_FLAGS) --timer 024_key_limits.t long/limits.t long/many_relations.t
+	prove $(PROVE_FLAGS) --timer commit/key_limits.t long/limits.t long/many_relations.t
 
 backups: tools
 	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t

@@ -43,6 +43,7 @@ our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version expect_
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));
+my $test_name = basename(dirname(abs_path($0))) . '/' . basename($0, '.pl', '.t');
 my $tools = "$here/../tools";
 my $mtm = $ENV{MTM} // "$here/../../cli/mtm";
 my $EXIT_TIMEOUT = 7;	# of mtm
@@ -503,7 +504,7 @@ sub history_is_fine
 sub _keep_logs
 {
 	my ($self) = @_;
-	my $to = "$here/log/" . basename($0, '.pl', '.t');
+	my $to = "$here/log/$test_name";
 	make_path($to);
 	for my $node ($self->nodes, $self->{referee} ? 'referee' : ())
 	{

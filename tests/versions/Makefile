@@ -1,7 +1,7 @@
 # Other versions of PostgreSQL than this system's, each in a chroot.  Needs root.
 #
 #	make check
-#	make check VERSIONS=18 TESTS=002_replication.t
+#	make check VERSIONS=18 TESTS=commit/replication.t
 #	make remove				the chroots
 VERSIONS ?=
 

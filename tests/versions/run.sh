@@ -18,8 +18,10 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(cd "$here/../.." && pwd)
 dir=${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}
-tests=${TESTS:-001_init.t 002_replication.t 003_conflicts.t 006_crash.t 03[7-9]_*.t 060_ddl_load.t \
-	062_dump_restore.t 068_*.t 070_sequences.t 073_*.t 101_newer_versions.t 110_merge.t 119_*.t 127_rebuild_again.t}
+tests=${TESTS:-$(echo node/{init,newer_versions}.t conflicts/{conflicts,victim_protocol}.t consensus/crash.t \
+	commit/{replication,strong_reads,late_cancel,prepared_locks,two_phase}.t \
+	ddl/{ddl_load,dump_restore,ddl_fence,ddl_overlap}.t sequences/sequences.t \
+	async/{merge,horizon_in_commit,merge_without_versions}.t members/rebuild_again.t)}
 . "$here/chroot.sh"
 
 packages()

@@ -65,7 +65,7 @@ $c->set_leader(1);
 $c->query(1, 'CREATE TABLE other (n int)');
 $c->sync;
 
-# --- the keys of one log entry; see also 024_key_limits.t
+# --- the keys of one log entry; see also commit/key_limits.t
 
 on_both('CREATE TABLE part (id int PRIMARY KEY) PARTITION BY LIST (id)', 'CREATE TABLE spread (id int PRIMARY KEY) PARTITION BY HASH (id)',
 	join '; ', map { "CREATE TABLE part$_ PARTITION OF part FOR VALUES IN ($_);

@@ -1,4 +1,4 @@
-# Restored disks, beyond 057_restored_disk.t: two nodes, the referee, a part of the data
+# Restored disks, beyond consensus/restored_disk.t: two nodes, the referee, a part of the data
 # directory, and a snapshot from before the other nodes were added.
 
 use strict;

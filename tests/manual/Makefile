@@ -1,0 +1,9 @@
+# Follows the manual's pages on standbys, TLS, proxies and the asynchronous mode from end to end,
+# with real servers on the loopback.  Needs the command mtm built.
+TESTS ?= $(sort $(wildcard *.t))
+
+check:
+	$(MAKE) -C ../tools all
+	prove -I . -I ../t $(PROVE_FLAGS) --timer $(TESTS)
+
+.PHONY: check

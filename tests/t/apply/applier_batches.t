@@ -1,0 +1,150 @@
+# The applier takes transactions together where nobody waits for them, and asks for their pages
+# together where those come from a disk.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster qw(poll_until run_program);
+use Test::More;
+
+# Not in memory
+$ENV{MTM_TEST_DIR} = '/tmp';
+my $c = MtmCluster->new(nodes => 3, set => [ 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
+
+$c->query(1, <<'SQL');
+CREATE TYPE colour AS ENUM ('red');
+CREATE TABLE wide (id int PRIMARY KEY, v int, pad text) WITH (fillfactor = 10);
+CREATE TABLE by_name (id colour PRIMARY KEY, v int);
+CREATE TABLE no_key (v int);
+CREATE TABLE stream (id int PRIMARY KEY);
+INSERT INTO wide SELECT g, 0, repeat('x', 500) FROM generate_series(0, 1999) g;
+INSERT INTO by_name VALUES ('red', 0);
+INSERT INTO no_key VALUES (0);
+SQL
+$c->sync;
+
+# ---- a stream that ends, and nobody on the other nodes who would ask for its rest ----
+$c->script(1, 'DO $$ BEGIN FOR i IN 1 .. 1000 LOOP INSERT INTO stream VALUES (i); COMMIT; END LOOP; END $$;');
+my $last = $c->query(1, 'SELECT mtm.applied_index()');
+ok(poll_until(60, sub { $c->query(1, "SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
+	'what has gathered is applied without anybody asking');
+
+# ---- a backlog whose pages are on the disk only, with definitions that change in it ----
+my $file = $c->data_directory(3) . '/' . $c->query(3, "SELECT pg_relation_filepath('wide')");
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+$c->script(1, <<'SQL');
+DO $$
+BEGIN
+	FOR i IN 1 .. 600 LOOP
+		UPDATE wide SET v = v + 1 WHERE id = i * 769 % 2000;
+		UPDATE by_name SET v = v + 1;
+		UPDATE no_key SET v = v + 1;
+		IF i % 100 = 0 THEN
+			EXECUTE format('ALTER TABLE wide ADD c%s int', i);
+		END IF;
+		COMMIT;
+	END LOOP;
+END
+$$;
+SQL
+run_program('dd', "if=$file", 'iflag=nocache', 'count=0');
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up');
+$c->everywhere_is('SELECT sum(v) FROM wide UNION ALL SELECT v FROM by_name UNION ALL TABLE no_key', "600\n600\n600", 'with all changes');
+unlike($c->log(3), qr/the applier cannot go on/, 'at the first attempt');
+SKIP:
+{
+	open my $io, '<', '/proc/' . $c->worker_pid(3, 'applier') . '/io' or skip 'this system does not count what a process reads', 1;
+	skip '/tmp is on no disk', 1 unless grep { /^read_bytes: (\d+)/ && $1 > 300 * 8192 } <$io>;
+	like($c->log(3), qr/the applier reads [1-9]\d+ pages ahead/, 'and has read ahead');
+}
+
+# ---- batches of a backlog are long, unless they change the same rows again or hold many tables ----
+$c->query(1, <<'SQL');
+CREATE TABLE done (kind text, i int);
+CREATE FUNCTION rest() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.02); RETURN NEW; END $$;
+CREATE TRIGGER rest BEFORE INSERT ON done FOR EACH ROW WHEN (NEW.kind = 'slow') EXECUTE FUNCTION rest();
+ALTER TABLE done ENABLE REPLICA TRIGGER rest;
+SQL
+$c->query(1, "DO \$\$ BEGIN FOR i IN 0 .. 19 LOOP EXECUTE format('CREATE TABLE many%s (v int)', i); END LOOP; END \$\$");
+$c->sync;
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+my %statement = (
+	plain => 'UPDATE wide SET v = v + 1 WHERE id = i',
+	'one row' => 'UPDATE wide SET v = v + 1 WHERE id = 0',
+	'many tables' => "EXECUTE format('INSERT INTO many%s VALUES (1)', i % 20)");
+for my $kind (sort keys %statement)
+{
+	$c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 800 LOOP $statement{$kind}; INSERT INTO done VALUES ('$kind', i); COMMIT; END LOOP; END \$\$;");
+}
+$c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 60 LOOP INSERT INTO done VALUES ('slow', i); COMMIT; END LOOP; END \$\$;");
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up again');
+$c->sync;
+
+# Transactions in the longest one
+sub longest_batch
+{
+	my ($kind) = @_;
+	return $c->query(3, "SELECT max(n) FROM (SELECT count(*) AS n FROM done WHERE kind = '$kind' GROUP BY xmin::text) b");
+}
+cmp_ok(longest_batch('plain'), '>', 64, 'in long batches');
+cmp_ok(longest_batch('plain'), '<=', 256, 'that have an end');
+cmp_ok(longest_batch($_), '<=', 64, "$_: in short ones") for 'one row', 'many tables';
+cmp_ok(longest_batch('slow'), '<=', 13, 'and none goes on for more than a quarter of a second');
+
+# ---- after a batch has failed, what it had come to goes singly; the rest of the backlog does not ----
+# Once for each row: a session's advisory lock outlasts the error
+$c->query(1, <<'SQL');
+CREATE FUNCTION fail_once() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	IF NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() AND objid = NEW.i) THEN
+		PERFORM pg_advisory_lock(NEW.i);
+		RAISE serialization_failure;
+	END IF;
+	RETURN NEW;
+END
+$$;
+SQL
+$c->sync;
+$c->stop(3);
+$c->wait_online(60, 1, 2);
+my @failing = (5, 150);
+for my $at (@failing)
+{
+	# a batch begins after DDL
+	$c->script(1, <<"SQL");
+CREATE TABLE fails_$at (i int);
+CREATE TRIGGER fail BEFORE INSERT ON fails_$at FOR EACH ROW WHEN (NEW.i = $at) EXECUTE FUNCTION fail_once();
+ALTER TABLE fails_$at ENABLE REPLICA TRIGGER fail;
+DO \$\$ BEGIN FOR i IN 1 .. 500 LOOP INSERT INTO fails_$at VALUES (i); COMMIT; END LOOP; END \$\$;
+SQL
+}
+$c->start(3);
+ok($c->wait_online(120), 'a node catches up although batches fail');
+$c->sync;
+for my $at (@failing)
+{
+	my %single = map { $_ => 1 } split /\n/, $c->query(3, "SELECT min(i) FROM fails_$at GROUP BY xmin::text HAVING count(*) = 1");
+	$c->everywhere_is("SELECT count(*), count(DISTINCT i) FROM fails_$at", '500|500', "failure at $at: each entry is applied once");
+	ok($single{$at}, "failure at $at: that entry alone");
+	cmp_ok(scalar(grep { $_ > $at } keys %single), '<=', 70, "failure at $at: and few of those after it");
+}
+
+# ---- a page that it asks for ahead is still pruned, which any other pin would prevent ----
+$c->query(1, 'CREATE TABLE packed (id int PRIMARY KEY, v int, pad char(900)) WITH (fillfactor = 80, autovacuum_enabled = off)');
+$c->query(1, "INSERT INTO packed SELECT g, 0, '' FROM generate_series(1, 60) g");
+$c->sync;
+my $size = $c->query(1, "SELECT pg_relation_size('packed')");
+for (1 .. 8)
+{
+	$c->query(1, 'UPDATE packed SET v = v + 1 WHERE id % 6 = 0');
+	$c->sync;
+}
+cmp_ok($c->query(2, "SELECT pg_relation_size('packed')"), '<=', 1.2 * $size, 'updates find room in their pages');
+
+done_testing;

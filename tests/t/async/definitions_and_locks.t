@@ -1,0 +1,76 @@
+# A session that has read or locked rows and then waits to write, until definitions have changed, may
+# be waited for itself.  PostgreSQL's deadlock detector does not see that; the session finds out.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
+
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int)');
+$c->query(1, 'INSERT INTO t SELECT g, 0 FROM generate_series(1, 10) g');
+$c->sync;
+my ($here, $there) = map { $c->session($_) } 1, 2;
+
+# --- the statement waits for the session -------------------------------------------------
+
+my $n = 0;
+for my $read ('SELECT count(*) FROM t', 'SELECT count(*) FROM (SELECT FROM t FOR UPDATE) x')
+{
+	my $session = $c->session(1);
+	$n++;
+	$session->query($_) for 'BEGIN', $read;
+	$here->send("ALTER TABLE t ADD c$n int");
+	$c->wait_until_waits($here, "wait_event_type = 'Lock'");
+	is($session->state('UPDATE t SET v = v + 1 WHERE id = 1'), '40P01', "who wants to write after $read gives way");
+	is($here->received_state, '', 'the statement is carried out');
+	is($session->state('ROLLBACK'), '', 'and the session goes on');
+	is($session->state('UPDATE t SET v = v + 1 WHERE id = 1'), '', 'with the transaction repeated');
+	$c->sync;
+}
+
+# --- what was written before the statement waits for the session ---------------------------
+
+$there->query($_) for 'BEGIN', 'SELECT FROM t WHERE id = 2 FOR UPDATE';
+$c->query(1, 'UPDATE t SET v = 7 WHERE id = 2');
+$here->send('ALTER TABLE t ADD last int');
+$c->wait_until_waits($here, "wait_event_type = 'Extension'");
+is($there->state('INSERT INTO t VALUES (11)'), '40P01', 'who holds a row that is to be merged gives way');
+is($here->received_state, '', 'so that the statement is carried out');
+$there->query('ROLLBACK');
+$c->everywhere_is('SELECT v, last IS NULL FROM t WHERE id = 2', '7|t', 'all have both');
+
+# --- not only rows travel by the names of their tables ---------------------------------------
+
+$c->query(1, 'CREATE SEQUENCE s; CREATE SCHEMA first');
+for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
+{
+	$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+	like(($c->try(2, "SET statement_timeout = '300ms'; $write"))[1], qr/^57014/, "$write waits while definitions change");
+	$here->query('ROLLBACK');
+
+	$there->query($_) for 'BEGIN', $write;
+	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; COMMENT ON TABLE t IS 'early'"))[1], qr/has changed rows does not end/,
+		'and is waited for');
+	$there->query('COMMIT');
+}
+
+# A stream of them would keep the nodes from ever having all of each other
+$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+$there->send('NOTIFY anybody');
+$c->wait_until_waits($there, "wait_event = 'Extension'");
+$here->query('ROLLBACK');
+is($there->received_state, '', 'NOTIFY waits in its COMMIT');
+
+# --- IF NOT EXISTS needs all nodes unless it has nothing to do -------------------------------
+
+$c->stop(2);
+is(($c->try(1, 'CREATE TABLE IF NOT EXISTS t ()'))[1], '', 'a table that exists needs nobody');
+like(($c->try(1, "SET search_path = first, public; $_"))[1], qr/node 2 cannot be reached/, "$_ in another schema does")
+	for 'CREATE TABLE IF NOT EXISTS t ()', 'CREATE SEQUENCE IF NOT EXISTS s';
+
+done_testing;

@@ -1,0 +1,129 @@
+# A strong read sees what was committed before it, and has one snapshot, whatever
+# kind of statement it is and however a driver sends it.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use IO::Select;
+use MtmCluster;
+use MtmWire;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 3);
+my ($here, $there) = map { $c->session($_) } 1, 2;
+
+$there->query(<<'SQL');
+CREATE TABLE t (id int PRIMARY KEY, v int);
+INSERT INTO t VALUES (1, 0);
+CREATE FUNCTION v() RETURNS int STABLE LANGUAGE sql AS 'SELECT v FROM public.t';
+CREATE FUNCTION looped_v() RETURNS int STABLE LANGUAGE plpgsql AS 'DECLARE r int; BEGIN FOR r IN SELECT v FROM public.t LOOP END LOOP; RETURN r; END';
+CREATE FUNCTION strong_v() RETURNS int STABLE LANGUAGE sql SET multimaster.read_consistency = strong AS 'SELECT v FROM public.t';
+CREATE PROCEDURE echo(INOUT a int) LANGUAGE plpgsql AS 'BEGIN END';
+CREATE PROCEDURE echo_later(INOUT a int) LANGUAGE plpgsql AS 'BEGIN COMMIT; END'
+SQL
+$c->sync;
+
+my $applier = $c->worker_pid(1, 'applier');
+my $STRONG = 'SET multimaster.read_consistency = strong';
+my $REPEATABLE = 'BEGIN ISOLATION LEVEL REPEATABLE READ';
+
+sub reader
+{
+	my (@statements) = @_;
+	my $w = MtmWire->new($c->uri(1));
+	$w->query($_) =~ /^[IT]$/ or die "$_ has failed\n" for @statements;
+	return $w;
+}
+
+sub change { return $there->query('UPDATE t SET v = v + 1 RETURNING v'); }
+
+# Node 1 lacks a commit until the reader has answered, or waits.  Returns the committed value.
+sub while_behind
+{
+	my ($w, $send) = @_;
+	$c->sync;
+	kill 'STOP', $applier;
+	my $v = change();
+	$send->();
+	my $settled = poll_until(30, sub {
+		IO::Select->new($w->{socket})->can_read(0)
+			|| $here->query("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $w->{pid}") eq 'Extension' });
+	kill 'CONT', $applier;
+	$settled or die "the reader neither answers nor waits\n";
+	return $v;
+}
+
+my %send = (
+	simple => sub { my ($w, @sql) = @_; $w->put('Q', join('; ', @sql) . "\0") },
+	extended => sub { my ($w, @sql) = @_; $w->execute($_) for @sql; $w->put('S', '') });
+
+# What the session has done before; the statements; the transaction's status after them
+my @cases = (
+	[ [$STRONG], ['SELECT v FROM t'] ],
+	[ [$STRONG], ['SELECT public.v()'] ],
+	[ [$STRONG], ['COPY t (v) TO STDOUT'] ],
+	[ [$STRONG], ['COPY public.t (v) TO STDOUT'] ],
+	[ [ $STRONG, 'BEGIN' ], ['COPY public.t (v) TO STDOUT'], 'T' ],
+	[ [$STRONG], ['COPY (SELECT v FROM t WHERE v <= v()) TO STDOUT'] ],
+	[ [$STRONG], ['CALL echo(v())'] ],
+	[ [$STRONG], ['CALL echo_later(looped_v())'] ],
+	[ [ $STRONG, 'PREPARE p (int) AS SELECT v FROM t WHERE v <= $1' ], ['EXECUTE p (looped_v())'] ],
+	[ [$STRONG], [ 'CREATE TEMP TABLE kept AS SELECT v FROM t WHERE v <= looped_v()', 'TABLE kept' ] ],
+	[ [ $STRONG, 'BEGIN' ], [ 'DECLARE k CURSOR FOR SELECT v FROM t WHERE v <= looped_v()', 'FETCH k' ], 'T' ],
+	[ [ $STRONG, 'BEGIN', 'DECLARE k CURSOR FOR SELECT v()' ], [ 'MOVE k', 'SELECT v FROM t' ], 'T' ],
+	[ [], ['SELECT strong_v()'] ],
+	[ [$STRONG], [ $REPEATABLE, 'SELECT v FROM t' ], 'T' ],
+	[ [$STRONG], [ $REPEATABLE, 'COPY t (v) TO STDOUT' ], 'T' ],
+	[ [], [ $STRONG, $REPEATABLE, 'SELECT v FROM t' ], 'T' ],
+	[ [$REPEATABLE], [ 'SET LOCAL multimaster.read_consistency = strong', 'SELECT v FROM t' ], 'T' ]);
+for my $protocol (sort keys %send)
+{
+	for (@cases)
+	{
+		my ($before, $statements, $status) = @$_;
+		my $w = reader(@$before);
+		my $v = while_behind($w, sub { $send{$protocol}->($w, @$statements) });
+		is($w->answer, "$v " . ($status // 'I'), "$protocol protocol: " . join '; ', @$statements);
+	}
+}
+
+# --- a snapshot that is taken already ---
+
+for my $sql ('SELECT v FROM t', 'COPY t TO STDOUT')
+{
+	is(reader($STRONG, q{SET default_transaction_isolation = 'repeatable read'})->query($sql), '0A000 I', "$sql: refused outside of a block");
+	is(reader($REPEATABLE, 'SELECT WHERE false', $STRONG)->query($sql), '0A000 E', 'and after a read that was not strong');
+	is(reader($STRONG, $REPEATABLE, 'COMMIT AND CHAIN')->query($sql), '0A000 E', 'and in a chained transaction');
+}
+
+# --- a STABLE function sees what its statement sees ---
+
+for my $function ('v()', 'looped_v()')
+{
+	my $w = reader($STRONG);
+	$w->put_parse("SELECT $function - v FROM t");
+	$w->put_bind;
+	$w->put('H', '');
+	$w->wait_for('2');
+	change();
+	$w->put_execute;
+	is($w->sync, '0 I', "$function, with a commit between Bind and Execute");
+
+	$w = reader($STRONG, 'BEGIN', "DECLARE k CURSOR FOR SELECT $function - v FROM t");
+	change();
+	is($w->query('FETCH k'), '0 T', 'and between DECLARE and FETCH');
+}
+
+# --- the node loses the others while COPY waits ---
+
+{
+	my $w = reader($STRONG);
+	$c->kill($_, 'STOP') for 2, 3;
+	is($w->query('COPY public.t TO STDOUT'), '57P03 I', 'COPY is refused without a majority');
+	is($w->query('COPY (SELECT my_node_id FROM mtm.status()) TO STDOUT'), '1 I', 'what is not replicated can be read');
+	$c->kill($_, 'CONT') for 2, 3;
+}
+
+done_testing();

@@ -1,0 +1,108 @@
+# Rows that C code writes past the table access method, and catalogs that change
+# without a statement for it, can't be sent to other nodes: whoever does it is told.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmServer qw(short_tempdir);
+use Test::More;
+
+my $dir = short_tempdir();
+open my $source, '>', "$dir/rows.c" or die $!;
+print $source <<'C';
+#include "postgres.h"
+
+#include "access/heapam.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "fmgr.h"
+#include "utils/snapmgr.h"
+
+PG_MODULE_MAGIC;
+PG_FUNCTION_INFO_V1(remove_first);
+
+Datum
+remove_first(PG_FUNCTION_ARGS)
+{
+	Relation	table = table_open(PG_GETARG_OID(0), RowExclusiveLock);
+	TableScanDesc scan = table_beginscan(table, GetActiveSnapshot(), 0, NULL);
+	HeapTuple	row = heap_getnext(scan, ForwardScanDirection);
+
+	if (row != NULL)
+		simple_heap_delete(table, &row->t_self);
+	table_endscan(scan);
+	table_close(table, NoLock);
+	PG_RETURN_BOOL(row != NULL);
+}
+C
+close $source;
+chomp(my $headers = qx(pg_config --includedir-server));
+system('cc', '-shared', '-fPIC', "-I$headers", "$dir/rows.c", '-o', "$dir/rows.so") == 0 or die 'the compiler failed';
+
+my $c = MtmCluster->new(nodes => 2);
+$c->script(1, <<"SQL");
+CREATE FUNCTION remove_first(regclass) RETURNS bool LANGUAGE c AS '$dir/rows.so', 'remove_first';
+CREATE TABLE job (id int PRIMARY KEY, note text);
+INSERT INTO job SELECT i, repeat('x', 5000) FROM generate_series(1, 20) i;
+CREATE TABLE here (id int PRIMARY KEY);
+INSERT INTO here SELECT generate_series(1, 20);
+SELECT mtm.make_table_local('here');
+CREATE UNLOGGED TABLE cache (id int);
+INSERT INTO cache SELECT generate_series(1, 20);
+CREATE TYPE colour AS ENUM ('red', 'green');
+SQL
+$c->sync;
+
+# All statements of $sql are one transaction
+sub refused
+{
+	my ($name, $error, $sql) = @_;
+	my (undef, $got) = $c->try(1, $sql);
+	return like($got, $error, $name);
+}
+
+sub accepted
+{
+	my ($name, $sql) = @_;
+	my (undef, $got) = $c->try(1, $sql);
+	return is($got, '', $name);
+}
+
+my $no_sql = qr/^0A000: .*change of table "job" that a C function made without SQL.*make_table_local/s;
+
+refused('a row that a C function deletes', $no_sql, q{SELECT remove_first('job')});
+refused('with others that a statement deletes', $no_sql,
+	q{DELETE FROM job WHERE id > 18; SELECT remove_first('job'); INSERT INTO job VALUES (30)});
+refused('before DDL', $no_sql, q{SELECT remove_first('job'); ALTER TABLE job ADD COLUMN late int});
+refused('in a subtransaction', $no_sql,
+	q{DO $$ BEGIN INSERT INTO job VALUES (31); BEGIN PERFORM remove_first('job'); EXCEPTION WHEN division_by_zero THEN NULL; END; END $$});
+refused('after TRUNCATE', $no_sql, q{TRUNCATE job; INSERT INTO job VALUES (1), (2); SELECT remove_first('job')});
+refused('in a transaction that is prepared', qr/^0A000: .*"job"|^55000/, q{BEGIN; SELECT remove_first('job'); PREPARE TRANSACTION 'p'});
+accepted('one that was rolled back',
+	q{DO $$ BEGIN INSERT INTO job VALUES (40, 'a'); BEGIN UPDATE job SET note = 'b' WHERE id < 5; PERFORM remove_first('job'); PERFORM 1 / 0;
+		EXCEPTION WHEN division_by_zero THEN INSERT INTO job VALUES (41, 'b'); END; UPDATE job SET note = 'c' WHERE id = 40; END $$});
+accepted('a local table', q{SELECT remove_first('here')});
+accepted('an unlogged table', q{SELECT remove_first('cache')});
+accepted('a temporary table', q{CREATE TEMP TABLE t AS SELECT 1 AS id; SELECT remove_first('t')});
+accepted('statements of all kinds',
+	q{BEGIN; INSERT INTO job VALUES (41, 'x'), (50, 'y') ON CONFLICT (id) DO UPDATE SET note = repeat('z', 9000); CREATE TABLE made AS SELECT * FROM job;
+		DELETE FROM made; ALTER TABLE job ADD COLUMN n int DEFAULT random() * 10; SAVEPOINT a; INSERT INTO job VALUES (51); RELEASE a; DROP TABLE made; COMMIT});
+$c->everywhere_is(q{SELECT count(*), sum(id), md5(string_agg(note, ',' ORDER BY id)) FROM job},
+	$c->query(1, q{SELECT count(*), sum(id), md5(string_agg(note, ',' ORDER BY id)) FROM job}), 'all nodes have the same rows');
+
+my $no_statement = qr/^0A000: .*system catalog "\w+" without a statement.*allow_system_table_mods/s;
+
+refused('a row of a catalog', $no_statement, q{DELETE FROM pg_enum WHERE enumlabel = 'green'});
+refused('an update of one', $no_statement, q{UPDATE pg_proc SET procost = 7 WHERE proname = 'remove_first'});
+refused('a function that changes one', $no_statement, q{SELECT pg_import_system_collations('public')});
+refused('the same after DDL', $no_statement, q{CREATE TABLE u (id int); SELECT pg_import_system_collations('public')});
+accepted('statistics', q{DELETE FROM pg_statistic WHERE starelid = 'job'::regclass});
+accepted('a repair of this node', q{SET allow_system_table_mods = on; UPDATE pg_proc SET procost = 7 WHERE proname = 'remove_first'});
+is($c->query(2, q{SELECT procost FROM pg_proc WHERE proname = 'remove_first'}), '1', 'is of this node');
+$c->everywhere_is(q{SELECT string_agg(enumlabel, ',') FROM pg_enum}, 'red,green', 'the catalogs are the same');
+is($c->query(2, q{SELECT status FROM mtm.status()}), 'online', 'and nobody has left');
+
+done_testing;

@@ -1,0 +1,58 @@
+# A leader that is gone is noticed by its closed connections, not by its silence:
+# with a heartbeat timeout of 20 s the others still go on at once, whether the
+# whole server was killed or only its consensus worker ended.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use List::Util qw(all);
+use MtmCluster;
+use Test::More;
+use Time::HiRes qw(sleep);
+
+my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=20s' ]);
+
+sub leader
+{
+	my $leader;
+	poll_until(60, sub { $leader = eval { $c->query(1, 'SELECT leader_id FROM mtm.status()') } });
+	return $leader;
+}
+
+sub commits { my ($node) = @_; return ($c->try_anyway($node, 'SELECT commits FROM mtm.stat_node'))[0] || 0; }
+
+for my $case (
+	[ 'the consensus worker of the leader ends', sub {
+		my ($node) = @_;
+		$c->query($node, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type LIKE 'multimaster consensus%'");
+	} ],
+	[ 'the server of the leader is killed', sub { my ($node) = @_; $c->kill($node); } ])
+{
+	my ($what, $harm) = @$case;
+	my $leader = leader();
+	my @others = grep { $_ != $leader } $c->nodes;
+	my $load = $c->start_load('set', seconds => 60, reconnect => undef, isolation => 'rc', settle => 90);
+
+	sleep 1;
+	$harm->($leader);
+	# more than what was under way
+	my %before = map { $_ => commits($_) } @others;
+	ok(poll_until(40, sub { all { commits($_) > $before{$_} + 20 } @others }), "$what: the others go on");
+	$c->start($leader) if $what =~ /killed/;
+	sleep 1;
+	$load->('end');
+	my $summary = $load->();
+	MtmCluster::load_is_fine($summary, "$what: nothing is lost");
+	for my $node (@others)
+	{
+		my $gap = $summary->{nodes}[ $node - 1 ]{longest_gap_ms};
+		note("node $node stood still for $gap ms");
+		in_time($gap, '<', 7000, "$what: node $node goes on long before the timeout");
+	}
+	ok($c->wait_online(90), "$what: all online again");
+}
+$c->is_identical('after two leaders were lost');
+
+done_testing();

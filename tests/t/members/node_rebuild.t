@@ -1,0 +1,89 @@
+# A node that finds a difference gets a new copy, and keeps its number and settings; so does
+# one whose machine is gone.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use MtmCommand;
+use MtmServer qw(pg_program run_as_server);
+use POSIX ();
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 3, set => ['work_mem=7MB']);
+my ($dir2, $dir3) = map { "$c->{dir}/node$_" } 2, 3;
+my @from = ('--from', $c->uri(1));
+
+sub members_are
+{
+	my ($expected, $name) = @_;
+	my $found;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	poll_until(40, sub { $found = $c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()"); $found eq $expected });
+	return is($found, $expected, $name);
+}
+
+$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int)');
+$c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") for $c->nodes;
+
+# --- refused ---
+
+mtm_is('a node that is online', 6, qr/node 2 is online/, 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
+mtm_is('from itself', 1, qr/leads to node 2 itself/, 'node', 'rebuild', '--dir', $dir2, '--from', $c->uri(2), '--yes');
+mtm_is('another one\'s directory', 6, qr/is that of node 2, not 3/, 'node', 'rebuild', 3, '--dir', $dir2, @from, '--yes');
+
+# --- a difference ---
+
+$c->stop(2);
+run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $dir2, '-o', "-c shared_preload_libraries=''", '-l', "$c->{dir}/alone", 'start');
+psql_ok($c->uri(2), 'DROP TABLE t');
+run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $dir2, 'stop');
+run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $dir2, '-o', "-c maintenance_work_mem=17MB", '-l', "$c->{dir}/again", 'start');
+$c->query(1, 'INSERT INTO t (node) VALUES (1)');
+members_are('1 node online, 2 node disabled, 3 node online', 'node 2 finds a difference');
+
+mtm_is('a node of another machine', 6, qr/node 2 runs on another machine/, 'node', 'rebuild', 2, '--dir', "$c->{dir}/elsewhere", @from, '--yes');
+members_are('1 node online, 2 node disabled, 3 node online', 'and it is left alone');
+run_as_server('rm', '-rf', "$c->{dir}/elsewhere.rebuild");
+mtm_is('without an answer', 6, qr/repeat the command with --yes/, 'node', 'rebuild', '--dir', $dir2, @from);
+mtm_ok('it is rebuilt', 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
+members_are('1 node online, 2 node online, 3 node online', 'under its number');
+is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
+ok(!-e "$dir2.rebuild", 'nothing is left to do');
+$c->query(2, 'INSERT INTO t (node) VALUES (2)');
+$c->is_identical('all nodes');
+
+# --- its node file is damaged ---
+
+$c->stop(3);
+truncate "$dir3/pg_multimaster/node", 0 or die $!;
+$c->start(3);
+mtm_is('a directory that does not tell whose it is', 6, qr/node file .* is damaged.*--force/s, 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes');
+mtm_ok('is rebuilt for who knows it', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes', '--force');
+members_are('1 node online, 2 node online, 3 node online', 'under its number');
+
+# --- the machine is gone ---
+
+$c->kill(3);
+run_as_server('rm', '-rf', $dir3);
+mtm_is('nobody knows the number', 1, qr/does not tell which node it was/, 'node', 'rebuild', '--dir', $dir3, @from, '--yes');
+
+# all processes of the command are killed when it has begun to copy
+my $pid = fork // die "fork: $!";
+if ($pid == 0)
+{
+	setpgrp;
+	open STDOUT, '>', '/dev/null' or POSIX::_exit(1);
+	open STDERR, '>&', \*STDOUT or POSIX::_exit(1);
+	exec "$FindBin::Bin/../../../cli/mtm", 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes' or POSIX::_exit(1);
+}
+ok(poll_until(40, sub { -e "$dir3/base" }), 'the copy has begun');
+kill 'KILL', -$pid;
+waitpid $pid, 0;
+like(mtm_ok('a new machine takes the place of node 3', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes'),
+	qr/going on to rebuild node 3, from step "copy"/, 'in spite of an interruption');
+members_are('1 node online, 2 node online, 3 node online', 'under its number');
+
+done_testing();

@@ -1,0 +1,58 @@
+# What PostgreSQL 17 brought and a cluster must get along with: transaction_timeout
+# and event triggers on login.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use Test::More;
+use Time::HiRes qw(sleep);
+
+plan skip_all => 'only PostgreSQL 17 and later have them' if postgres_version() < 17;
+
+my $TIMEOUT_S = 4;
+my $c = MtmCluster->new;
+
+# --- a login trigger that writes does not keep the nodes from finding each other
+
+$c->query(1, q{CREATE TABLE t (id int PRIMARY KEY);
+	CREATE TABLE logins (id uuid DEFAULT gen_random_uuid() PRIMARY KEY, name text);
+	CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER AS
+		'BEGIN INSERT INTO public.logins (name) VALUES (current_setting(''application_name'')); END';
+	CREATE EVENT TRIGGER note ON login EXECUTE FUNCTION note()});
+$c->sync;
+for my $node ($c->nodes)
+{
+	$c->query($node, "ALTER SYSTEM SET transaction_timeout = '${TIMEOUT_S}s'");
+	# nobody minds that the majority falls silent for a while
+	$c->query($node, "ALTER SYSTEM SET multimaster.heartbeat_recv_timeout = '12s'");
+}
+$c->stop;
+$c->start;
+ok($c->wait_online(60), 'all nodes come back');
+is($c->query(2, q{SELECT count(*) > 0, count(*) FILTER (WHERE name <> 'psql') FROM logins}), 't|0',
+	'it notes the sessions of clients only');
+$c->query(1, 'DROP EVENT TRIGGER note');
+
+# --- a commit that takes longer than transaction_timeout is a commit
+
+$c->set_leader(1);
+my $s = $c->session(1);
+my @others = map { $c->pids($_) } 2, 3;
+kill 'STOP', @others;
+$s->send('INSERT INTO t VALUES (1)');
+$c->wait_until_in_commit($s);
+sleep $TIMEOUT_S + 1;
+kill 'CONT', @others;
+is(($s->receive)[1], '', 'the client is told of the commit');
+is($s->query('SELECT count(*) FROM t'), '1', 'and its session goes on');
+
+# --- nor does it end the links between the nodes, or those who apply
+
+my $log = join '', map { $c->log($_) } $c->nodes;
+unlike($log, qr/terminating connection due to transaction timeout/, 'nobody was terminated');
+$c->is_identical('at the end');
+
+done_testing;
