@@ -500,6 +500,14 @@ sub history_is_fine
 
 # --- end -----------------------------------------------------------------
 
+# For a test that leaves the nodes different on purpose
+sub skip_comparison
+{
+	my ($self, $reason) = @_;
+	$self->{not_compared} = $reason or die 'skip_comparison() needs a reason';
+	return;
+}
+
 # Server logs of a failed test stay in log/
 sub _keep_logs
 {
