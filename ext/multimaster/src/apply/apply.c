@@ -49,7 +49,7 @@
 #define BATCH_MANY_TABLES	16
 #define BATCH_MANY_REWRITES	16
 #define BATCH_MAX_BYTES		(1024 * 1024)
-/* Until it ends nobody sees progress, not those who go by its speed either (pace.c, make_way.c) */
+/* Until it ends nobody sees progress, not those who go by its speed either (make_way.c) */
 #define BATCH_MAX_MS		250
 /* An entry of this size gains nothing from company */
 #define ALONE_BYTES			(256 * 1024)
@@ -721,7 +721,6 @@ mtm_apply_log(void)
 		mtm_background_housekeeping();
 		mtm_position_prepare();
 		idle_ms = mtm_applier_lock_serve(IDLE_MS);
-		mtm_pace(mtm_shared->node_state != ORDER_NODE_ONLINE, applied_commit_time);
 		if (!mtm_turn_wait(&from, &upto, idle_ms))
 		{
 			mtm_stuck_over();

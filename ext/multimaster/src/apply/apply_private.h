@@ -93,12 +93,6 @@ extern void mtm_entries_close(void);
 /* In a new batch, which is to have these entries; with its reader */
 extern void mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader);
 
-/* ---- the share of the CPU (pace.c) ---- */
-
-/* behind: the node is not online; applied_commit_time: of the last applied entry.
- * Cheap when the node is online. */
-extern void mtm_pace(bool behind, TimestampTz applied_commit_time);
-
 /* ---- TRUNCATE and DDL (statements.c) ---- */
 
 extern void mtm_statement_truncate(const MtmChange *change);

@@ -19,7 +19,6 @@
  *	 read.c			mtm.read_journal()
  *	 runs.c			this server's starts, to detect a restored data directory
  *	 timelines.c	... and those of the other nodes
- *	 burst.c		... and neither it nor the merge holds up sessions
  *	 wait.c			until changes have arrived
  *	 gate.c			tables closed to writers, while definitions change
  *
@@ -251,13 +250,6 @@ extern void mtm_journal_end(MtmJournalWriter *writer);
 
 /* Somebody is about to wait for the others: they are to fetch now what there is */
 extern void mtm_journal_hurry(void);
-
-/* ---- work for the other nodes, beside sessions (burst.c) ---- */
-
-extern void mtm_burst_begin(void);
-extern void mtm_burst_end(void);
-/* Often, and without an LWLock: between these two it may sleep for an instant */
-extern void mtm_burst_step(void);
 
 /* ---- deleted rows that may have to come back (deleted.c) ---- */
 

@@ -152,7 +152,6 @@ read_generation(int generation, const Question *q, merge_version settled, Snapsh
 		int			part;
 
 		CHECK_FOR_INTERRUPTS();
-		mtm_burst_step();
 		slot_getallattrs(slot);
 		place = DatumGetInt64(slot->tts_values[JOURNAL_PLACE - 1]);
 		part = DatumGetInt32(slot->tts_values[JOURNAL_PART - 1]);
@@ -231,17 +230,8 @@ look(const Question *q, Answer *answer)
 
 	answer->place = q->after;
 	n = mtm_generations_used(used);
-	mtm_burst_begin();
-	PG_TRY();
-	{
-		for (int i = n - 1; i >= 0 && !answer->full; i--)
-			read_generation(used[i], q, settled, snapshot, answer);
-	}
-	PG_FINALLY();
-	{
-		mtm_burst_end();
-	}
-	PG_END_TRY();
+	for (int i = n - 1; i >= 0 && !answer->full; i--)
+		read_generation(used[i], q, settled, snapshot, answer);
 	/* J2: in general it is, but for asynchronous commits */
 	flushed = pg_atomic_read_u64(&mtm_journal->commit_lsn);
 	XLogFlush(flushed);

@@ -365,7 +365,6 @@ mtm_versions_flush(int generation)
 		if (!rows[i].set)
 			continue;
 		write_row(rel, indexes, generation, &rows[i]);
-		mtm_burst_step();
 	}
 	first_set = n_rows;
 	mtm_ready_indexes_close(indexes);

@@ -253,7 +253,6 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	while (mtm_change_read(reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
-		mtm_burst_step();
 		mtm_apply_position.change = change.kind;
 		switch (change.kind)
 		{

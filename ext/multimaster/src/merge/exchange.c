@@ -453,11 +453,7 @@ merge(MtmPeer *peer, PGresult *answer)
 	bool		failed;
 
 	note_clock(peer, mtm_answer_int(answer, PQntuples(answer) - 1, ANSWER_CLOCK));
-	/* who is behind has no time to spare */
-	if (!more)
-		mtm_burst_begin();
 	failed = !too_early && !try_merge(peer, answer);
-	mtm_burst_end();
 	PQclear(answer);
 	if (failed)
 		return;
