@@ -48,6 +48,7 @@
 #include "large_object/large_object.h"
 #include "node/node.h"
 #include "notify/notify.h"
+#include "peer/peer.h"
 #include "sequence/sequence.h"
 #include "turn/turn.h"
 

@@ -29,6 +29,7 @@
 #include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
+#include "peer/peer.h"
 #include "sequence/sequence.h"
 #include "turn/turn.h"
 #include "wal/wal.h"

@@ -38,6 +38,7 @@
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "member_change.h"
 
 #define NEWCOMER			"the new node"

@@ -13,6 +13,7 @@
 #include "utils/builtins.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 
 PG_FUNCTION_INFO_V1(mtm_check_peer);
 

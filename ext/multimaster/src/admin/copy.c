@@ -25,6 +25,7 @@
 #include "storage/fd.h"
 #include "storage/latch.h"
 
+#include "../peer/peer.h"
 #include "join.h"
 
 #define COPY_NAME			"multimaster copy"

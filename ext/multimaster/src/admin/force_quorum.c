@@ -34,6 +34,7 @@
 #include "utils/timestamp.h"
 
 #include "../consensus/consensus.h"
+#include "../peer/peer.h"
 #include "../turn/turn.h"
 #include "member_change.h"
 

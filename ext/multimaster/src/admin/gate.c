@@ -52,6 +52,7 @@
 #include "../capture/capture.h"
 #include "../compat/login_trigger.h"
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "admin.h"
 
 /* until the cluster is made, or given up: somebody who waits longer looks elsewhere */

@@ -47,6 +47,7 @@
 
 #include "../agree/agree.h"
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "admin.h"
 #include "database_queries.h"
 #include "join.h"

@@ -32,6 +32,7 @@
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
+#include "../peer/peer.h"
 #include "join.h"
 
 #define THIS_SERVER			"this server"

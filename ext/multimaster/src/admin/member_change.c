@@ -20,6 +20,7 @@
 
 #include "../capture/capture.h"
 #include "../consensus/consensus.h"
+#include "../peer/peer.h"
 #include "member_change.h"
 
 #define POLL_MS				50

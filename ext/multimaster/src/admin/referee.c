@@ -30,6 +30,7 @@
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "admin.h"
 #include "member_change.h"
 #include "referee.h"

@@ -27,6 +27,7 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/index.h"
+#include "../peer/peer.h"
 #include "agree.h"
 
 #define CONNECT_TIMEOUT_S	5

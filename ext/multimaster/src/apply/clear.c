@@ -11,7 +11,7 @@
  * no lock of its own held.  emit_log_hook takes the report, and instead of
  * logging it clears the way; a timer wakes the wait for the next look.
  * Where a clock that was set back delays these two timers, the pulse stands in
- * for them (node/pulse.c).
+ * for them (util/pulse.c).
  *
  * Who is in the way				what is done
  *	 a transaction not in commit		doomed at once (doom.c)

@@ -12,6 +12,7 @@
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "../turn/turn.h"
 #include "concurrent_private.h"
 

@@ -12,6 +12,7 @@
 #include "utils/memutils.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "links.h"
 #include "renewal.h"
 #include "stranger.h"

@@ -16,6 +16,7 @@
 #include "storage/latch.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "membership.h"
 
 #define POLL_MS		10

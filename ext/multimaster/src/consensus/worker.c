@@ -57,6 +57,7 @@
 #include "../compat/wait_events.h"
 #include "../log/log.h"
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "anchor.h"
 #include "clock.h"
 #include "consensus.h"

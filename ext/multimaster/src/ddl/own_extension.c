@@ -35,6 +35,7 @@
 #include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "ddl_private.h"
 
 #define NAME	"multimaster"

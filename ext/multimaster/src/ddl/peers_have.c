@@ -18,6 +18,7 @@
 #include "utils/builtins.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
 

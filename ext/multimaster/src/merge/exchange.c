@@ -33,6 +33,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/wait_events.h"
+#include "../peer/peer.h"
 #include "merge_private.h"
 
 #define ANSWER_BYTES		(1024 * 1024)

@@ -22,6 +22,7 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
+#include "../peer/peer.h"
 #include "merge_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_try_statement);

@@ -17,8 +17,8 @@
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 
+#include "../util/util.h"
 #include "background.h"
-#include "freed_memory.h"
 #include "shared.h"
 
 #define MOST_STACK_BYTES	(100 * 1024 * 1024)

@@ -13,7 +13,7 @@
 
 #include "port/pg_bitutils.h"
 
-#include "shared_area.h"
+#include "../util/util.h"
 #include "stats.h"
 
 #define FIRST_BUCKET_BITS	7	/* up to 128 us */

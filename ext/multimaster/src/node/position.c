@@ -47,10 +47,9 @@
 #include "utils/rel.h"
 #include "utils/timestamp.h"
 
+#include "../util/util.h"
 #include "position.h"
 #include "shared.h"
-#include "release.h"
-#include "shared_area.h"
 
 #define SETTLE_ENTRIES	(UINT64CONST(1) << 20)
 #define NOTES_SINCE		10300

@@ -18,9 +18,9 @@
 #include "fmgr.h"
 #include "utils/builtins.h"
 
+#include "../util/util.h"
 #include "identity.h"
 #include "members.h"
-#include "server_stop.h"
 #include "service.h"
 #include "unstarted.h"
 

@@ -40,8 +40,8 @@
 #include "storage/shmem.h"
 
 #include "../compat/proc.h"
+#include "../util/util.h"
 #include "shared.h"
-#include "shared_area.h"
 
 /* N3 */
 #define FUTEX_MS	20

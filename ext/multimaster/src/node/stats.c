@@ -18,8 +18,8 @@
 #include "storage/shmem.h"
 #include "utils/hsearch.h"
 
+#include "../util/util.h"
 #include "identity.h"
-#include "row.h"
 #include "stats.h"
 
 #define MAX_CONFLICT_TABLES 1024

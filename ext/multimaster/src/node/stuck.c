@@ -23,9 +23,8 @@
 #include "storage/lwlock.h"
 #include "utils/guc.h"
 
-#include "pulse.h"
+#include "../util/util.h"
 #include "shared.h"
-#include "shared_area.h"
 #include "stuck.h"
 
 int			mtm_apply_error_timeout;

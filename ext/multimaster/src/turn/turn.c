@@ -167,7 +167,7 @@ bool
 mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 {
 	MtmTurn    *s = mtm_turn;
-	/* a wake-up does not begin the time anew: the applier's pulse is one (node/pulse.c) */
+	/* a wake-up does not begin the time anew: the applier's pulse is one (util/pulse.c) */
 	const uint64 until_ms = mtm_lease_clock_ms() + timeout_ms;
 	bool		waited = false;
 

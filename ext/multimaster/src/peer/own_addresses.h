@@ -13,7 +13,7 @@
 #ifndef MTM_OWN_ADDRESSES_H
 #define MTM_OWN_ADDRESSES_H
 
-#include "identity.h"
+#include "../node/node.h"
 
 /* Any backend: durable when it returns, and the consensus worker knows */
 extern void mtm_own_address_set(int node, const char *conninfo);

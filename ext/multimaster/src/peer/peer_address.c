@@ -18,8 +18,8 @@
 #include "libpq-fe.h"
 #include "port/atomics.h"
 
+#include "../node/node.h"
 #include "peer_address.h"
-#include "shared.h"
 
 typedef enum LookupState
 {

@@ -16,8 +16,8 @@
 
 #include "postgres.h"
 
+#include "../node/node.h"
 #include "peer_address.h"
-#include "shared.h"
 
 typedef enum MtmConnectState
 {
