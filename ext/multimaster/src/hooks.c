@@ -9,7 +9,7 @@
  * A plain transaction is a session's that has only read, with queries that call built-in
  * functions.  No module has kept anything of it, so none is told that it commits: that
  * would cost a small SELECT 2 % of its time.  Every other way into this library takes
- * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of turn/doom.c.
+ * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of lock/doom.c.
  * For a plain transaction the hooks call nothing in another file: each page of code or data that
  * they touch is a miss in the TLB, and those are most of what they cost.
  *
@@ -46,6 +46,7 @@
 #include "hooks.h"
 #include "journal/journal.h"
 #include "large_object/large_object.h"
+#include "lock/lock.h"
 #include "node/node.h"
 #include "notify/notify.h"
 #include "peer/peer.h"

@@ -26,6 +26,7 @@
 #include "http/http.h"
 #include "journal/journal.h"
 #include "large_object/large_object.h"
+#include "lock/lock.h"
 #include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
@@ -170,6 +171,7 @@ _PG_init(void)
 	mtm_latency_init();
 	mtm_consensus_init();
 	mtm_turn_init();
+	mtm_lock_init();
 	mtm_capture_init();
 	mtm_journal_init();
 	mtm_agree_init();

@@ -19,6 +19,7 @@
 #include "consensus/consensus.h"
 #include "ddl/ddl.h"
 #include "journal/journal.h"
+#include "lock/lock.h"
 #include "node/node.h"
 #include "turn/turn.h"
 

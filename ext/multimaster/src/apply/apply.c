@@ -36,6 +36,7 @@
 #include "../compat/proc.h"
 #include "../concurrent/concurrent.h"
 #include "../large_object/large_object.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
@@ -721,7 +722,7 @@ mtm_apply_log(void)
 		mtm_background_housekeeping();
 		mtm_position_prepare();
 		idle_ms = mtm_applier_lock_serve(IDLE_MS);
-		if (!mtm_turn_wait(&from, &upto, idle_ms))
+		if (!mtm_turn_wait(&from, &upto, idle_ms, mtm_applier_lock_is_asked))
 		{
 			mtm_stuck_over();
 			record_when_idle();

@@ -53,6 +53,7 @@
 #include "utils/wait_event.h"
 
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "apply_private.h"

@@ -37,6 +37,7 @@
 
 #include "../commit/commit.h"
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "apply.h"

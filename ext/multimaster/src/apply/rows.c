@@ -49,6 +49,7 @@
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
+#include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
 #include "apply_private.h"

@@ -35,6 +35,7 @@
 
 #include "../compat/patch.h"
 #include "../compat/table_am.h"
+#include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "capture.h"
 

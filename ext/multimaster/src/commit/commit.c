@@ -49,6 +49,7 @@
 #include "../concurrent/concurrent.h"
 #include "../ddl/ddl.h"
 #include "../journal/journal.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../notify/notify.h"
 #include "../sequence/sequence.h"
@@ -855,4 +856,5 @@ mtm_commit_init(void)
 							 NULL, NULL, NULL);
 	mtm_trial_wait_init();
 	mtm_ship_init();
+	mtm_flow_init();
 }

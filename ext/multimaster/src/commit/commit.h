@@ -132,4 +132,35 @@ typedef struct MtmPrepared
 /* The server's prepared transactions, of all databases */
 extern List *mtm_prepared_list(void);
 
+/* ---- fragments that are sent while their statement runs (streaming.c) ---- */
+
+/* Backend: may it begin?  Cheap when not */
+extern bool mtm_streaming_claim(void);
+/* After mtm_txn_open() */
+extern void mtm_streaming_begin(void);
+/* In COMMIT; false: what was sent is lost.  mtm_txn_close() ends it, too */
+extern bool mtm_streaming_end(void);
+/* Worker.  kept_bytes: of the log, for fragments that wait for their entry */
+extern void mtm_streaming_watch(uint64 now_ms, uint64 (*kept_bytes) (void));
+
+/* ---- commits that are held back (flow.c, make_way.c) ---- */
+
+/* Backend, before it proposes: sleep while the node is too far behind */
+extern void mtm_flow_wait(void);
+/* ... and pause for what its earlier transactions owe to one that catches up */
+extern void mtm_make_way_wait(void);
+/* Backend, in the commit: note what this transaction owes.  Raises nothing. */
+extern void mtm_make_way_note(void);
+
+/* Worker: how far behind is this node?  Not online: nobody is held. */
+extern void mtm_flow_control(bool online, uint64 lag_ms);
+/* Worker, each turn of its loop: by how much are clients to be slowed down? */
+extern void mtm_make_way_decide(const struct order *order, uint64 now_ms);
+/* Worker, at its end: nobody is */
+extern void mtm_make_way_end(void);
+
+extern int	mtm_catchup_slowdown;		/* percent */
+
+extern void mtm_flow_init(void);
+
 #endif							/* MTM_COMMIT_H */

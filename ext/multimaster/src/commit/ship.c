@@ -5,7 +5,7 @@
  *
  * That happens in COMMIT.  But a large COPY or INSERT that is a transaction of its own is
  * streamed: its fragments go while it runs, so the other nodes work at the same time.
- * turn/streaming.c has the limits.  Not so in a transaction block: a rollback to a savepoint,
+ * commit/streaming.c has the limits.  Not so in a transaction block: a rollback to a savepoint,
  * DDL or a pause would often follow, and leave the other nodes with dead rows.
  *
  *-------------------------------------------------------------------------
@@ -22,6 +22,7 @@
 #include "utils/timestamp.h"
 
 #include "../capture/capture.h"
+#include "../lock/lock.h"
 #include "commit.h"
 #include "commit_private.h"
 

@@ -28,6 +28,7 @@
 
 #include "../compat/proc.h"
 #include "../ddl/ddl.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "commit.h"

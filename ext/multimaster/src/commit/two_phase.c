@@ -38,6 +38,7 @@
 
 #include "../capture/capture.h"
 #include "../ddl/ddl.h"
+#include "../lock/lock.h"
 #include "../notify/notify.h"
 #include "../sequence/sequence.h"
 #include "../turn/turn.h"

@@ -10,7 +10,7 @@
  * worked on, and nothing after that becomes visible there; the others go on.
  *
  * M1. Of all nodes at most one is at work.
- * M2. A table is locked through the fence (turn/applier_lock.c), so that whoever has it works
+ * M2. A table is locked through the fence (lock/applier_lock.c), so that whoever has it works
  *	   to the end, and whoever waits for it holds up nobody but local newcomers.
  * M3. The index that CLUSTER uses next time is part of the table's definition: it
  *	   is marked before, in a transaction that is ordered, and each node goes by the
@@ -34,6 +34,7 @@
 #include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "concurrent_private.h"

@@ -39,6 +39,7 @@
 #include "../capture/capture.h"
 #include "../compat/portal.h"
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "concurrent_private.h"

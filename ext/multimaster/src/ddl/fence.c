@@ -45,6 +45,7 @@
 
 #include "../agree/agree.h"
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"

@@ -50,6 +50,7 @@
 #include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
 

@@ -8,7 +8,7 @@
  * says so (ORDER_NODE_STUCK) and serves nobody, until the applier gets further.
  *
  * K1. An applier that waits for a lock, or needs long for a large transaction, is slow
- *	   (turn/flow.c), not stuck.
+ *	   (commit/flow.c), not stuck.
  * K2. What counts is the time since the first failure at the same place, not how
  *	   often it was tried: a single attempt may take minutes.
  * K3. An applier that cannot start, or ends, has failed as well.

@@ -35,6 +35,7 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "sequence_private.h"

@@ -83,13 +83,6 @@ mtm_turn_init(void)
 						mtm_ring_size(PROPOSALS_BYTES),
 						MAXALIGN(sizeof(MtmTxnSlot)) + MAXALIGN(sizeof(MtmReadSlot)) +
 						8 * sizeof(MtmTurnEntry), init_memory);
-	mtm_applier_lock_init();
-	mtm_contention_init();
-	mtm_row_locks_init();
-	mtm_doom_init();
-	mtm_fence_init();
-	mtm_flow_init();
 	mtm_group_init();
 	mtm_reads_init();
-	mtm_row_fence_init();
 }

@@ -28,6 +28,7 @@
 #include "utils/timeout.h"
 
 #include "../compat/proc.h"
+#include "../lock/lock.h"
 #include "turn.h"
 
 /* Unused credit is kept for this long, to make up for late wake-ups */

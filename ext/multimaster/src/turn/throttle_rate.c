@@ -17,6 +17,8 @@
 #include "../log/log.h"
 #include "turn.h"
 
+int			mtm_max_apply_lag;
+
 #define DECIDE_MS			20
 /* Progress is reported this often whatever the heartbeat, and sooner with a backlog */
 #define REPORT_MS			100

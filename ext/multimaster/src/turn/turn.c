@@ -164,7 +164,7 @@ mtm_turn_orphan(uint64 index)
 }
 
 bool
-mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
+mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms, bool (*has_other_work) (void))
 {
 	MtmTurn    *s = mtm_turn;
 	/* a wake-up does not begin the time anew: the applier's pulse is one (util/pulse.c) */
@@ -208,7 +208,7 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms)
 		now_ms = mtm_lease_clock_ms();
 		if (waited || now_ms >= until_ms)
 			return false;
-		waited = !mtm_nap_lightly((long) (until_ms - now_ms)) || mtm_applier_lock_is_asked();
+		waited = !mtm_nap_lightly((long) (until_ms - now_ms)) || has_other_work();
 	}
 }
 

@@ -1,8 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * turn.h
- *		The order of commits on this node: whose turn it is, who gives way, who
- *		is held back.
+ *		The order of commits on this node: whose turn it is.
  *
  * An entry may become visible when everything below it is.  The owner of the next
  * index is either a local backend that waits in PRE_COMMIT or, for everything else,
@@ -13,18 +12,8 @@
  *	 gather.c		... and when the applier lets its own wait
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
- *	 doom.c			local transactions that must make way for the applier
- *	 fence.c		requests to the leader to keep other nodes' writes out
- *	 row_fence.c	a session waits for a row that several nodes keep writing
- *	 row_locks.c	who has locked such rows, and who waits for whom
- *	 contention.c	... and which rows those are
- *	 applier_lock.c	a table lock that lets the applier through
  *	 fragments.c	how far back the log is needed for large transactions
- *	 streaming.c	who may send fragments while its statement runs
- *	 flow.c			a node that falls behind holds back its own commits
- *	 make_way.c		... and those of the others, while it catches up too slowly
  *	 throttle.h		writers go at the pace of a majority's appliers
- *	 lock_levels.c	locks that a session holds for itself and for its transaction
  *	 shared.c		the memory of all that
  *
  * Locking levels: mutex before any slot's mutex, and nothing below that one.
@@ -35,12 +24,9 @@
 #ifndef MTM_TURN_H
 #define MTM_TURN_H
 
-#include <signal.h>
-
 #include "storage/condition_variable.h"
 #include "storage/lock.h"
 
-#include "../compat/noreturn.h"
 #include "../compat/wal_writer.h"
 #include "../node/node.h"
 #include "throttle.h"
@@ -101,7 +87,7 @@ typedef struct MtmReadSlot
 	uint64		ctx;
 } MtmReadSlot;
 
-/* Flow control (flow.c).  Written by the worker, with status_lock where not read without. */
+/* Flow control (commit/flow.c).  Written by the worker, with status_lock where not read without. */
 typedef struct MtmFlow
 {
 	volatile bool closed;		/* commits of this node wait; read without lock */
@@ -111,7 +97,7 @@ typedef struct MtmFlow
 	int64		paused_us;		/* of the pauses that are over */
 	pg_atomic_uint32 waiting;	/* backends */
 	pg_atomic_uint64 held;		/* transactions that ever waited */
-	pg_atomic_uint32 slowdown_percent;	/* for who catches up (make_way.c) */
+	pg_atomic_uint32 slowdown_percent;	/* for who catches up (commit/make_way.c) */
 	ConditionVariable opened;
 } MtmFlow;
 
@@ -155,7 +141,7 @@ typedef struct MtmTurn
 	pg_atomic_uint32 orphaned;
 	/* The same for gave_up of some slot */
 	pg_atomic_uint32 given_up;
-	/* Set by the worker, taken by one backend (streaming.c) */
+	/* Set by the worker, taken by one backend (commit/streaming.c) */
 	pg_atomic_uint32 may_stream;
 
 	MtmGroup	group;
@@ -292,9 +278,10 @@ extern uint64 mtm_turn_applied(void);
  * Applier: next range that is its own to make visible, all decided and
  * consecutive, starting at applied + 1.  Waits (CHECK_FOR_INTERRUPTS inside)
  * at most timeout_ms; false: none yet, or first the settings are to
- * be read again.
+ * be read again, or has_other_work() returned true after a wakeup.
  */
-extern bool mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms);
+extern bool mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms,
+						  bool (*has_other_work) (void));
 /*
  * Just before CommitTransactionCommand(): let the commit record tell that index is
  * applied; asynchronous commit.  own: a client of this node commits that transaction,
@@ -376,184 +363,6 @@ typedef enum MtmReadConsistency
 extern int	mtm_read_consistency;		/* MtmReadConsistency */
 extern int	mtm_read_timeout;			/* ms */
 
-/* ---- local transactions that must make way for the applier (doom.c) ---- */
-
-/* In each backend, once, from the first hook call; cheap when repeated */
-extern void mtm_doom_backend_init(void);
-/*
- * While a backend waits in PRE_COMMIT, after each wake-up: gives up a read lock
- * that the applier needs (it is not going to read any more).  touches: has the
- * transaction rows of the relation, which it wrote or locked?
- */
-extern void mtm_doom_in_commit(bool (*touches) (Oid relid));
-/* This process holds locks for work that must not be cut short (apply/clear.c) */
-extern void mtm_doom_set_maintenance(bool at_work);
-/* Keep back what is less than an error; for attempts at LockRelease() */
-extern void mtm_warnings_off(bool off);
-/* The 40001 of a transaction that must abort for the applier; counts it */
-pg_noreturn extern void mtm_doom_raise(void);
-
-/* Shared: why a process was doomed, and what it did about it.  One per PGPROC;
- * written by the applier before the signal, except where noted. */
-typedef struct MtmDoomInfo
-{
-	/* transaction that the rest is about; a PGPROC's next user may come to the
-	 * same lxid again */
-	int			pid;
-	LocalTransactionId lxid;
-	uint64		index;			/* entry that needs the lock */
-	int			origin;
-	Oid			relid;
-	TimestampTz doomed_at;		/* these times are by mtm_steady_time() */
-	int			signals;		/* so many times signalled */
-	TimestampTz terminated_at;	/* last SIGTERM, 0: none */
-	volatile int handler_pid;	/* victim: its SIGUSR2 handler is installed */
-	volatile TimestampTz seen_at;	/* victim: its first try to end lxid */
-	volatile int maintenance_pid;	/* process: the applier waits while it works */
-
-	/* In commit, and holds one of MTM_WEAK_LOCKS that is in the way: to be given up */
-	LOCKTAG		release_tag;
-	volatile LocalTransactionId release_lxid;	/* invalid: nothing; a stale one only
-												 * gives up what is not needed */
-} MtmDoomInfo;
-
-/* Of a table that a statement reads, or whose rows it locks or changes, if it finds any */
-#define MTM_WEAK_LOCKS \
-	(LOCKBIT_ON(AccessShareLock) | LOCKBIT_ON(RowShareLock) | LOCKBIT_ON(RowExclusiveLock))
-
-extern MtmDoomInfo *mtm_doom_info(int procno);
-
-#define MTM_DOOM_SIGNAL		SIGUSR2
-
-/*
- * An invalidation for this "relation" makes every backend look whether it is
- * doomed.  No table can ever have this OID: it is that of a database.
- */
-#define MTM_DOOM_RELID		1
-
-/* ---- requests to the leader to keep other nodes' writes out (fence.c) ---- */
-
-typedef enum MtmFenceKind
-{
-	MTM_FENCE_TABLES,			/* order_fence() */
-	MTM_FENCE_ROWS				/* order_row_fence() */
-} MtmFenceKind;
-
-#define MTM_FENCE_KINDS		(MTM_FENCE_ROWS + 1)
-
-typedef enum MtmFenceState
-{
-	MTM_FENCE_FREE = 0,
-	MTM_FENCE_ASKED,
-	MTM_FENCE_SENT,
-	MTM_FENCE_GRANTED,
-	MTM_FENCE_REFUSED,
-	MTM_FENCE_DEADLOCK
-} MtmFenceState;
-
-/* Who waits for a fence looks so often whether that is still of use */
-#define MTM_FENCE_LOOK_MS	20
-
-/* Rows, each in an enum cert_mode.  One may be there again in a stronger mode */
-typedef struct MtmRowModes
-{
-	int			n;
-	uint8		mode[WIRE_MAX_FENCE_KEYS];
-	uint64		key[WIRE_MAX_FENCE_KEYS];
-} MtmRowModes;
-
-static inline void
-mtm_row_modes_add(MtmRowModes *rows, uint64 key, uint8 mode)
-{
-	Assert(rows->n < WIRE_MAX_FENCE_KEYS);
-	rows->key[rows->n] = key;
-	rows->mode[rows->n++] = mode;
-}
-
-/* Is it among the first n, in that mode or a stronger one? */
-static inline bool
-mtm_row_modes_cover(const MtmRowModes *rows, int n, uint64 key, uint8 mode)
-{
-	for (int i = 0; i < n; i++)
-	{
-		if (rows->key[i] == key && rows->mode[i] >= mode)
-			return true;
-	}
-	return false;
-}
-
-/* In place of what the session has; n = 0: nothing any more.  Only rows have modes.  Raises no error */
-extern void mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms);
-/* The leader has ended them by itself */
-extern void mtm_fence_forget(MtmFenceKind kind);
-/* Of the newest request; GRANTED: with the index that is to be applied first */
-extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
-/* The rows of that session's newest request */
-extern void mtm_fence_rows_of(int procno, MtmRowModes *rows);
-/* Both raise an error when the transaction is doomed or cancelled */
-extern void mtm_fence_nap(long ms);
-extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
-
-/* Worker: hand what backends ask for to the leader; stopped: consensus has ended */
-extern void mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped);
-/* Its answer */
-extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
-
-/* ---- rows that several nodes keep writing (contention.c, row_fence.c, row_locks.c) ---- */
-
-/* A transaction of this node has lost over this row, or had to wait for it, in that enum cert_mode */
-extern void mtm_contention_raise(Oid relid, uint64 key, uint8 mode);
-/* Its fence was needless */
-extern void mtm_contention_lower(uint64 key, uint8 mode);
-/* For this session's transaction: may a row of the table be contended?  Is this one? */
-extern bool mtm_contention_in_table(Oid relid);
-extern bool mtm_contention_of_row(uint64 key, uint8 mode);
-/* That transaction has lost against another node's, or is in the log */
-extern void mtm_contention_session_lost(void);
-extern void mtm_contention_session_won(void);
-
-/* Is it worth finding the key of a row of this table?  Cheap. */
-extern bool mtm_row_fence_is_likely(Oid relid);
-/* If so, before the row is locked; may wait, and raise 40001.  shared: it is locked FOR SHARE or more already */
-extern void mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared);
-/* The leader has told the transaction, which is OPEN again, to wait for this row.  Returns when it
- * is to be proposed again, or raises 40001 */
-extern void mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode);
-/* The leader has found a conflict with that key */
-extern void mtm_row_fence_rejected(Oid relid, uint64 key, uint8 mode);
-/* A row is newer than the transaction's snapshot, so that it fails */
-extern void mtm_row_fence_outdated(void);
-/* Raises nothing */
-extern void mtm_row_fence_end(bool in_log);
-
-/* The session is about to lock a fenced row.  false: that would be a deadlock on this node */
-extern bool mtm_row_locks_want(uint64 key, uint8 mode);
-/* After each attempt to lock a row, fenced or not */
-extern void mtm_row_locks_tried(bool locked);
-/* In that mode or a stronger one */
-extern bool mtm_row_locks_has(uint64 key, uint8 mode);
-/* That subtransaction is rolled back; the transaction ends.  They raise nothing */
-extern void mtm_row_locks_undo(SubTransactionId subid);
-extern void mtm_row_locks_end(void);
-
-/* ---- a table lock that lets the applier through (applier_lock.c) ---- */
-
-/* For the session.  Waits as PostgreSQL does. */
-extern void mtm_applier_lock(Oid relid, LOCKMODE mode);
-extern void mtm_applier_unlock(Oid relid, LOCKMODE mode);
-
-/* Applier, between two batches: returns how long it may sleep */
-extern long mtm_applier_lock_serve(long idle_ms);
-/* Does somebody wait for that? */
-extern bool mtm_applier_lock_is_asked(void);
-/* Applier: its session's locks are gone, or must go now */
-extern void mtm_applier_lock_lost(void);
-extern void mtm_applier_lock_leave(void);
-
-/* Does this session hold a lock at session level of which the transaction has
- * one, too?  (lock_levels.c) */
-extern bool mtm_locks_at_both_levels(void);
-
 /* ---- large transactions in the log (fragments.c) ---- */
 
 /*
@@ -588,34 +397,8 @@ extern uint64 mtm_fragments_needed_from(uint64 durable_applied);
  * get an entry; 0: there is none */
 extern int	mtm_fragments_unfinished(uint64 *first);
 
-/* ---- fragments that are sent while their statement runs (streaming.c) ---- */
+/* ---- flow control (throttle_rate.c) ---- */
 
-/* Backend: may it begin?  Cheap when not */
-extern bool mtm_streaming_claim(void);
-/* After mtm_txn_open() */
-extern void mtm_streaming_begin(void);
-/* In COMMIT; false: what was sent is lost.  mtm_txn_close() ends it, too */
-extern bool mtm_streaming_end(void);
-/* Worker.  kept_bytes: of the log, for fragments that wait for their entry */
-extern void mtm_streaming_watch(uint64 now_ms, uint64 (*kept_bytes) (void));
-
-/* ---- commits that are held back (flow.c, make_way.c) ---- */
-
-/* Backend, before it proposes: sleep while the node is too far behind */
-extern void mtm_flow_wait(void);
-/* ... and pause for what its earlier transactions owe to one that catches up */
-extern void mtm_make_way_wait(void);
-/* Backend, in the commit: note what this transaction owes.  Raises nothing. */
-extern void mtm_make_way_note(void);
-
-/* Worker: how far behind is this node?  Not online: nobody is held. */
-extern void mtm_flow_control(bool online, uint64 lag_ms);
-/* Worker, each turn of its loop: by how much are clients to be slowed down? */
-extern void mtm_make_way_decide(const struct order *order, uint64 now_ms);
-/* Worker, at its end: nobody is */
-extern void mtm_make_way_end(void);
-
-extern int	mtm_catchup_slowdown;		/* percent */
 extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
 
 /* ---- steps of hooks.c ---- */
@@ -631,35 +414,10 @@ extern void mtm_reads_resumed(void);
 extern void mtm_reads_namespace_search(void);
 extern void mtm_reads_transaction(XactEvent event);
 extern void mtm_reads_subtransaction(SubXactEvent event);
-extern void mtm_row_fence_utility(MtmUtility *call);
-extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
-extern void mtm_doom_utility(MtmUtility *call);
-extern void mtm_doom_analyzed(const Query *query);
-extern void mtm_doom_transaction(XactEvent event);
-extern void mtm_doom_log_message(ErrorData *edata);
-extern void mtm_doom_note_context_change(void);
-
-/* Before anything of a statement runs: raises the error that a victim has not had yet */
-extern volatile sig_atomic_t mtm_doom_pending;
-extern void mtm_doom_serve(void);
-
-static inline void
-mtm_doom_check(void)
-{
-	if (unlikely(mtm_doom_pending))
-		mtm_doom_serve();
-}
 
 /* ---- parts of mtm_turn_init() ---- */
 
-extern void mtm_applier_lock_init(void);
-extern void mtm_contention_init(void);
-extern void mtm_doom_init(void);
-extern void mtm_fence_init(void);
-extern void mtm_flow_init(void);
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
-extern void mtm_row_fence_init(void);
-extern void mtm_row_locks_init(void);
 
 #endif							/* MTM_TURN_H */

@@ -21,7 +21,7 @@
 
 #include "../compat/proc.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "lock.h"
 
 /* Only its session writes it, with the mutex.  Others may read "waits" without, to pass it over. */
 typedef struct LockSlot

@@ -23,7 +23,8 @@
 #include "utils/wait_event.h"
 
 #include "../node/node.h"
-#include "turn.h"
+#include "../turn/turn.h"
+#include "commit.h"
 
 #define WATCH_MS			100
 #define PATIENCE_MS			5000

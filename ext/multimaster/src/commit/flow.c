@@ -25,11 +25,12 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "../lock/lock.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "../turn/turn.h"
+#include "commit.h"
 
 int			mtm_catchup_slowdown;
-int			mtm_max_apply_lag;
 
 /* A pause is told to the server log at most this often */
 #define REPORT_PERIOD_US	(60 * USECS_PER_SEC)

@@ -30,8 +30,10 @@
 #include "storage/latch.h"
 #include "utils/timestamp.h"
 
+#include "../lock/lock.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "../turn/turn.h"
+#include "commit.h"
 
 /* Seconds of the log in a second */
 #define HOPELESS			0.2

@@ -28,7 +28,7 @@
 
 #include "../compat/proc.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "lock.h"
 
 StaticAssertDecl(MTM_PROCNO_BITS == WIRE_HOLDER_BITS, "the leader finds a transaction's holder in its number");
 

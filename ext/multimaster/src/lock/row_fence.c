@@ -43,7 +43,7 @@
 
 #include "../compat/proc.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "lock.h"
 
 /* F5: between two looks */
 #define LOOK_MS			5

@@ -19,7 +19,7 @@
 #include "storage/lock.h"
 #include "utils/resowner.h"
 
-#include "turn.h"
+#include "lock.h"
 
 /* Does the session (or else the transaction) own this lock that we hold? */
 static bool

@@ -42,7 +42,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/proc.h"
-#include "turn.h"
+#include "lock.h"
 
 #define LOOK_MS		20
 

@@ -61,7 +61,7 @@
 #include "../compat/locks.h"
 #include "../compat/proc.h"
 #include "../node/node.h"
-#include "turn.h"
+#include "lock.h"
 
 /* libpq/libpq.h wants the headers of every library PostgreSQL was built with */
 extern bool pq_is_reading_msg(void);

@@ -25,7 +25,7 @@
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
-#include "turn.h"
+#include "lock.h"
 
 #define SETS			256
 #define WAYS			4

@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * init.c
+ *		Registers the settings and shared memory of this folder.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "lock.h"
+
+void
+mtm_lock_init(void)
+{
+	mtm_applier_lock_init();
+	mtm_contention_init();
+	mtm_row_locks_init();
+	mtm_doom_init();
+	mtm_fence_init();
+	mtm_row_fence_init();
+}
