@@ -12,11 +12,8 @@ PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/co
 # Each commit passes dozens of our functions.  They call each other directly, not through the
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
 PG_CFLAGS = -fno-semantic-interposition -fno-plt
-# What each query or commit passes is marked pg_attribute_hot, and so lies on a few pages instead of one
-# for each module.  This does the same for their variables: it puts the large ones apart.
-PG_CFLAGS += -fdata-sections
 SHLIB_LINK_INTERNAL = $(libpq)
-SHLIB_LINK = -Wl,-Bsymbolic-functions,--sort-section=alignment $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
+SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
 # a change of a header rebuilds everything: simple, and never wrong
 ALL_HEADERS = $(wildcard src/*.h src/*/*.h $(CORE)/*/*.h)
 

@@ -10,8 +10,9 @@ MULTIMASTER = ../multimaster/src
 CORE = ../../core
 
 SHARED = admin/check_peer admin/leave \
-	node/copied node/libraries node/link_cause node/members node/node_file node/node_session node/own_addresses node/peer_address node/peer_connect node/position node/release node/remote node/ring node/row \
-	node/server_stop node/settings node/shared node/shared_area node/unstarted \
+	util/libraries util/release util/row util/server_stop util/shared_area \
+	node/copied node/link_cause node/members node/node_file node/position node/ring node/settings node/shared node/unstarted \
+	peer/node_session peer/own_addresses peer/peer_address peer/peer_connect peer/remote \
 	log/log_format log/log_io log/log_raft_ops log/log_read log/log_recover log/log_segment log/log_store log/log_syncer log/log_tail log/log_vote \
 	consensus/anchor consensus/clock consensus/deferred consensus/deputy consensus/disk consensus/handover consensus/links consensus/membership consensus/node_state \
 	consensus/peer_backend consensus/progress consensus/received consensus/renewal consensus/retention \

@@ -11,7 +11,7 @@ use Test::More;
 my %expected = (
 	'admin/progress.c' => [ 1, 'since a time that is shown' ],
 	'agree/members.c' => [ 1, 'stored' ],
-	'apply/clear.c' => [ 2, "another process's waitStart; a timeout for which the pulse stands in" ],
+	'replay/clear.c' => [ 2, "another process's waitStart; a timeout for which the pulse stands in" ],
 	'commit/commit.c' => [ 2, 'the time of the commit' ],
 	'commit/trial.c' => [ 1, 'since heard_at, which the worker keeps writing anew' ],
 	'consensus/worker.c' => [ 2, 'shown; a seed' ],
@@ -24,10 +24,10 @@ my %expected = (
 	'node/link_cause.c' => [ 1, 'shown' ],
 	'node_database.c' => [ 1, 'since the time of a commit' ],
 	'sequence/positions.c' => [ 1, 'a version' ],
-	'turn/contention.c' => [ 1, "a hint, compared with a transaction's start" ],
-	'turn/flow.c' => [ 1, 'shown' ],
-	'turn/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
-	'turn/throttle.c' => [ 1, "resumes PostgreSQL's own statement_timeout" ],
+	'lock/contention.c' => [ 1, "a hint, compared with a transaction's start" ],
+	'commit/flow.c' => [ 1, 'shown' ],
+	'commit/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
+	'commit/throttle.c' => [ 1, "resumes PostgreSQL's own statement_timeout" ],
 	'turn/turn.c' => [ 1, 'any jump wakes the WAL writer' ],
 );
 

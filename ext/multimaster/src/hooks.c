@@ -147,7 +147,7 @@ is_plain_query(const QueryDesc *query)
 		mtm_shared->node_used && !mtm_session_is_closed() && query->plannedstmt->resultRelations == NIL;
 }
 
-static pg_attribute_hot void
+static void
 executor_start(QueryDesc *query, int eflags)
 {
 	ExecutorStart_hook_type start = prev_executor_start ? prev_executor_start : standard_ExecutorStart;
@@ -166,7 +166,7 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_reads_executor_started();
 }
 
-static pg_attribute_hot void
+static void
 executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
 	bool		resumed = mtm_read_consistency == MTM_READ_STRONG && mtm_reads_resume();
@@ -185,7 +185,7 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 
 /* ---- an object is looked up, made, changed or dropped ---- */
 
-static pg_attribute_hot void
+static void
 object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg)
 {
 	bool		changes = access != OAT_FUNCTION_EXECUTE && access != OAT_NAMESPACE_SEARCH;
@@ -247,7 +247,7 @@ is_plain(void)
  * PostgreSQL calls the youngest callback first, so those of other libraries come
  * before this one (init.c sees to it).
  */
-static pg_attribute_hot void
+static void
 transaction(XactEvent event, void *arg)
 {
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
@@ -282,7 +282,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_row_fence_subtransaction(event, subid);
 }
 
-static pg_attribute_hot void
+static void
 resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *arg)
 {
 	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level || !mtm_involved)

@@ -17,6 +17,7 @@
 
 #include "../../multimaster/src/consensus/consensus.h"
 #include "../../multimaster/src/node/node.h"
+#include "../../multimaster/src/peer/peer.h"
 
 PG_MODULE_MAGIC;
 

@@ -16,6 +16,7 @@
 #include "utils/timestamp.h"
 
 #include "../../multimaster/src/node/node.h"
+#include "../../multimaster/src/peer/peer.h"
 
 PG_FUNCTION_INFO_V1(referee_status);
 PG_FUNCTION_INFO_V1(referee_nodes);

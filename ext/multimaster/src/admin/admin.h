@@ -10,6 +10,7 @@
 #define MTM_ADMIN_H
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 
 /* In _PG_init(): settings */
 extern void mtm_gate_init(void);

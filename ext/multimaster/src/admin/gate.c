@@ -187,7 +187,7 @@ mtm_gate_authentication(const Port *port)
 }
 
 /* G1: no hook can tell yet what is replicated */
-pg_attribute_hot void
+void
 mtm_gate_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_PRE_COMMIT || MyBackendType != B_BACKEND || mtm_shared == NULL ||
@@ -239,7 +239,7 @@ is_lonely_write(const QueryDesc *queryDesc)
 		(queryDesc->operation != CMD_SELECT || queryDesc->plannedstmt->hasModifyingCTE);
 }
 
-pg_attribute_hot void
+void
 mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date)
 {
 	ListCell   *lc;

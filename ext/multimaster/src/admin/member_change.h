@@ -9,6 +9,7 @@
 #define MTM_MEMBER_CHANGE_H
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 
 /* ERROR unless a superuser of a node asks, outside of a transaction block */
 extern void mtm_members_may_change(const char *function);

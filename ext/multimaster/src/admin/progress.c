@@ -11,6 +11,7 @@
 #include "fmgr.h"
 #include "utils/timestamp.h"
 
+#include "../commit/commit.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 

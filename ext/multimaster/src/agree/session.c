@@ -55,7 +55,7 @@ end_sessions(void)
 }
 
 /* Raises no error and asks for no memory */
-pg_attribute_hot void
+void
 mtm_agree_transaction(XactEvent event)
 {
 	if (closed && (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE))

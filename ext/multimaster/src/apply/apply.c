@@ -33,6 +33,7 @@
 #include "utils/timestamp.h"
 
 #include "../capture/capture.h"
+#include "../commit/commit.h"
 #include "../compat/proc.h"
 #include "../concurrent/concurrent.h"
 #include "../large_object/large_object.h"
@@ -65,7 +66,6 @@
 #define TRIAL_ATTEMPTS		3
 #define TRIAL_LOST_RACES	50
 #define TRIAL_RETRY_MAX_MS	200
-
 
 typedef struct Batch
 {
@@ -104,18 +104,15 @@ static int	lost_races = 0;
 /* The local transaction in commit makes visible everything up to here; 0: none */
 static uint64 commit_upto = 0;
 
-/* Of the last transaction that was applied; 0: none yet */
-static TimestampTz applied_commit_time = 0;
-
 /* Batches have come up to here, and noted what happens to large transactions */
 static uint64 noted_upto = 0;
 
 static MemoryContext batch_context;
 static MemoryContext entry_context;
-MemoryContext mtm_change_context;
 
-bool
-mtm_apply_changes_rights(void)
+/* After a lasting failure, users' code has other rights in every second attempt */
+static bool
+changes_rights(void)
 {
 	return mtm_apply_position.lasting && trouble.attempts % 2 == 1;
 }
@@ -258,7 +255,7 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 /* ---- one batch ---- */
 
 /* A2 */
-pg_attribute_hot void
+void
 mtm_apply_transaction(XactEvent event)
 {
 	if ((event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE) && commit_upto != 0)
@@ -611,8 +608,6 @@ try_batch(uint64 from, uint64 upto)
 
 	if (error == NULL)
 	{
-		if (batch.commit_time != 0)
-			applied_commit_time = batch.commit_time;
 		if (trouble.reported)
 			ereport(LOG,
 					(errmsg("the applier goes on after log entry %llu",
@@ -690,7 +685,17 @@ void
 mtm_apply_begin_process(void)
 {
 	static ErrorContextCallback callback = {0};
+	static const MtmReplayCallbacks replay_callbacks = {
+		.changes_rights = changes_rights,
+		.is_trial = mtm_early_is_trial,
+		.in_turn = mtm_early_in_turn,
+		.is_worker = mtm_early_is_worker,
+		.gives_way = mtm_early_gives_way,
+		.check_wait = mtm_early_check_wait,
+		.give_up = mtm_early_give_up,
+	};
 
+	mtm_replay_callbacks = &replay_callbacks;
 	mtm_pulse_begin();
 	choose_settings();
 	mtm_clear_init();

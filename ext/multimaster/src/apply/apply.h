@@ -11,26 +11,37 @@
 
 #include "../../../../core/wire/wire.h"
 #include "../node/node.h"
-#include "rows.h"
+#include "../replay/replay.h"
+
+/* How a transaction ends, if not with COMMIT (prepared.c) */
+typedef struct MtmTwoPhase
+{
+	MtmChangeKind kind;			/* PREPARE, FINISH; 0: neither */
+	char	   *gid;
+	char	   *role;			/* PREPARE */
+	uint32		max_prepared;	/* PREPARE */
+	bool		commit;			/* FINISH */
+} MtmTwoPhase;
+
+/* Settings and callbacks of a process that applies */
+extern void mtm_apply_begin_process(void);
+/* mtm_apply_position is in this entry from here on */
+extern void mtm_apply_note_entry(uint64 index, const struct wire_txid *txid);
+/* One change of the entry; returns the number of rows that it has changed.  How
+ * the transaction is to end, if not with COMMIT, goes to two_phase and context. */
+extern int	mtm_apply_change(const MtmChange *change, MemoryContext context,
+							 MtmTwoPhase *two_phase);
 
 /* The applier's process begins; returns when this server is a node */
 extern void mtm_applier_start(void);
 /* Until the node leaves the cluster */
 extern void mtm_apply_log(void);
 
-/* In _PG_init(): a setting */
-extern void mtm_clear_settings(void);
-
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_apply_transaction(XactEvent event);
 /* The applier may go on behind a transaction that was applied before its turn */
 extern void mtm_early_locks_released(bool commit);
-/* In the applier: a function of a user that it runs writes what comes by itself (user_code.c) */
-extern bool mtm_user_code_is_replayed(const QueryDesc *query);
-/* Applier: what emit_log_hook is to do with a message; true: it was about a
- * lock wait and is not to be logged */
-extern bool mtm_clear_log_message(const ErrorData *edata);
 
 /* ---- transactions that are applied before their turn (early.c) ---- */
 

@@ -19,10 +19,6 @@
 
 /* ---- where the applier is; for messages (apply.c) ---- */
 
-/* It has failed before for a lasting reason, so that users' code has other rights in every second
- * attempt (tables.c) */
-extern bool mtm_apply_changes_rights(void);
-
 /* Before its turn a transaction is tried after the same rules; what comes after an
  * attempt that failed */
 typedef enum MtmTrialOutcome
@@ -93,11 +89,6 @@ extern void mtm_entries_close(void);
 /* In a new batch, which is to have these entries; with its reader */
 extern void mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader);
 
-/* ---- TRUNCATE and DDL (statements.c) ---- */
-
-extern void mtm_statement_truncate(const MtmChange *change);
-extern void mtm_statement_ddl(const MtmChange *change);
-
 /* ---- PREPARE TRANSACTION and what ends it (prepared.c) ---- */
 
 /* Copies what is needed at the end of the batch into context */
@@ -108,20 +99,5 @@ extern void mtm_two_phase_begin_prepare(void);
 /* In the turn: both end the local transaction */
 extern void mtm_two_phase_apply_prepare(const MtmTwoPhase *two_phase);
 extern void mtm_two_phase_apply_finish(const MtmTwoPhase *two_phase);
-
-/* ---- clearing the way (doom.c: victim; clear.c: applier) ---- */
-
-/* Applier: install what makes lock waits short */
-extern void mtm_clear_init(void);
-/* Applier: abort the holder of this transaction id, if it is a local
- * transaction that is not in commit.  Does not wait. */
-extern void mtm_clear_xid(TransactionId xid);
-/* Applier: abort the processes that a deadlock report names */
-extern void mtm_clear_deadlock(const char *detail);
-
-/* Counts up whenever this process has told a transaction to abort */
-extern uint64 mtm_clear_dooms;
-
-extern int	mtm_max_apply_delay;		/* ms */
 
 #endif							/* MTM_APPLY_PRIVATE_H */

@@ -461,7 +461,7 @@ leave_slot(MtmEarlyState state)
 }
 
 /* W5.  Raises no error and asks for no memory */
-pg_attribute_hot void
+void
 mtm_early_locks_released(bool commit)
 {
 	if (in_commit && commit)

@@ -396,7 +396,7 @@ mtm_key_set_truncate(uint32 mark)
 	}
 }
 
-pg_attribute_hot void
+void
 mtm_key_set_reset(void)
 {
 	if (lowest_seen != MTM_SEEN_AT_PROPOSAL)

@@ -451,7 +451,7 @@ mtm_lock_list_finish_prepare(void)
 	finish(true);
 }
 
-pg_attribute_hot void
+void
 mtm_lock_list_reset(void)
 {
 	finished = false;

@@ -577,7 +577,7 @@ mtm_relation(Relation heap)
 	return rel;
 }
 
-pg_attribute_hot void
+void
 mtm_relation_end_transaction(void)
 {
 	while (garbage != NULL)

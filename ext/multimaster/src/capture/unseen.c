@@ -238,7 +238,7 @@ concerned(void)
 	return mtm_capture_active() && statements == 0 && !proc_exit_inprogress && IsTransactionState();
 }
 
-pg_attribute_hot void
+void
 mtm_unseen_check(void)
 {
 	/* without an XID it has written nothing, and the server has no counts to ask for */
@@ -320,7 +320,7 @@ mtm_unseen_subtransaction(SubXactEvent event)
 		end_level(GetCurrentTransactionNestLevel(), event == SUBXACT_EVENT_COMMIT_SUB);
 }
 
-pg_attribute_hot void
+void
 mtm_unseen_reset(void)
 {
 	newest = NULL;

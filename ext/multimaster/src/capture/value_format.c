@@ -13,7 +13,7 @@
  * So the image goes along with the text, for a node where the name means nothing.
  * It means nothing there either, but the row is there.  Hence these values may
  * differ between nodes, and no row is looked for by them (mtm_identity_index(),
- * apply/lookup.c).
+ * replay/lookup.c).
  *
  *-------------------------------------------------------------------------
  */

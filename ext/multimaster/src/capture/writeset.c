@@ -93,7 +93,7 @@ mtm_writeset_size(void)
 	return in_file + in_memory;
 }
 
-pg_attribute_hot bool
+bool
 mtm_writeset_is_empty(void)
 {
 	return mtm_writeset_size() == 0;
@@ -469,7 +469,7 @@ mtm_writeset_read(void *buf, size_t size)
 	return n;
 }
 
-pg_attribute_hot void
+void
 mtm_writeset_reset(void)
 {
 	if (file != 0)

@@ -664,7 +664,7 @@ mtm_commit_done(XLogRecPtr lsn)
 	mtm_latency_count(&commit_began, &turn_came);
 }
 
-pg_attribute_hot void
+void
 mtm_commit_forget(bool in_log)
 {
 	mtm_truth_end();
@@ -766,7 +766,7 @@ wait_when_detached(void)
 	MemoryContextRegisterResetCallback(TopTransactionContext, &callback);
 }
 
-pg_attribute_hot void
+void
 mtm_commit_transaction(XactEvent event)
 {
 	bool		in_log;
@@ -834,7 +834,7 @@ mtm_commit_transaction(XactEvent event)
 	}
 }
 
-pg_attribute_hot void
+void
 mtm_commit_locks_released(bool commit)
 {
 	if (!after_commit.pending || after_commit.prepared)

@@ -12,6 +12,7 @@
 
 #include "../../../../core/wire/wire.h"
 #include "../turn/turn.h"
+#include "throttle.h"
 
 /* In _PG_init(): settings, shared memory */
 extern void mtm_commit_init(void);
@@ -160,6 +161,7 @@ extern void mtm_make_way_decide(const struct order *order, uint64 now_ms);
 extern void mtm_make_way_end(void);
 
 extern int	mtm_catchup_slowdown;		/* percent */
+extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
 
 extern void mtm_flow_init(void);
 

@@ -66,7 +66,7 @@ mtm_truth_begin(MtmTell new_tell)
 }
 
 /* An error has taken it off already */
-pg_attribute_hot void
+void
 mtm_truth_end(void)
 {
 	for (ErrorContextCallback **c = &error_context_stack; *c != NULL; c = &(*c)->previous)

@@ -565,14 +565,14 @@ finish_prepared(const char *given, bool commit)
 	current.finished = true;
 }
 
-pg_attribute_hot void
+void
 mtm_two_phase_pre_commit(void)
 {
 	if (current.finished)
 		mtm_truth_begin(tell_finished);
 }
 
-pg_attribute_hot void
+void
 mtm_two_phase_end(void)
 {
 	current.flags = 0;

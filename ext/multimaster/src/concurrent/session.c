@@ -362,7 +362,7 @@ reindexed(void)
 	return OidIsValid(index) && index_flags(index, &ready, &valid) && valid ? index : InvalidOid;
 }
 
-pg_attribute_hot void
+void
 mtm_build_pre_commit(void)
 {
 	if (!current.active || current.finished || current.in_step)

@@ -5,7 +5,7 @@
  *		other, while the applier goes on.
  *
  * B1. It holds nothing up: whatever lock it has that the applier needs, it
- *	   loses within multimaster.max_apply_delay (apply/clear.c), and begins anew.
+ *	   loses within multimaster.max_apply_delay (replay/clear.c), and begins anew.
  *	   But see maintenance.c.
  * B2. What was running when the server stopped is done again.
  *
@@ -71,7 +71,7 @@ mtm_worker_wake_at_commit(void)
 	wake_at_commit = true;
 }
 
-pg_attribute_hot void
+void
 mtm_build_transaction(XactEvent event)
 {
 	if (!wake_at_commit || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))

@@ -181,7 +181,7 @@ be_alone_no_more(void)
 	has_lock = false;
 }
 
-pg_attribute_hot void
+void
 mtm_ddl_fence_transaction(XactEvent event)
 {
 	switch (event)

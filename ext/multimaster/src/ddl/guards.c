@@ -108,7 +108,7 @@ mtm_guard_first_superuser(Node *stmt)
 }
 
 /* Tables that existed before the node joined a cluster */
-pg_attribute_hot void
+void
 mtm_guard_executor_start(const QueryDesc *query, int eflags)
 {
 	ListCell   *lc;

@@ -430,7 +430,7 @@ mtm_overlap_propose(void)
 	mine.since = ring->end;
 }
 
-pg_attribute_hot void
+void
 mtm_overlap_let_pass(void)
 {
 	if (!mine.has_ring)
@@ -442,7 +442,7 @@ mtm_overlap_let_pass(void)
 }
 
 /* Raises no error and asks for no memory */
-pg_attribute_hot void
+void
 mtm_overlap_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)

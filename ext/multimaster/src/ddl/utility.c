@@ -366,7 +366,7 @@ typedef struct ClassRules
 	/* It changes definitions: one node at a time, and tried by all before the commit */
 	bool		defines;
 	/* Given by a user's function that the applier runs, it comes by itself, from where
-	 * that function ran first (apply/user_code.c) */
+	 * that function ran first (replay/user_code.c) */
 	bool		travels;
 } ClassRules;
 

@@ -12,6 +12,7 @@
 
 #include <math.h>
 
+#include "../commit/commit.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "http_private.h"

@@ -18,6 +18,7 @@
 #include "replication/walreceiver.h"
 #include "utils/timestamp.h"
 
+#include "../commit/commit.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "../merge/merge.h"

@@ -235,7 +235,7 @@ note_commit_record(void)
 }
 
 /* J1: visible by now, or gone.  Raises no error and asks for no memory */
-pg_attribute_hot void
+void
 mtm_journal_transaction(XactEvent event)
 {
 	MtmJournal *j = mtm_journal;

@@ -98,7 +98,7 @@ mtm_journal_enter(void)
 		ConditionVariableCancelSleep();
 }
 
-pg_attribute_hot void
+void
 mtm_journal_leave(void)
 {
 	MtmJournal *j = mtm_journal;

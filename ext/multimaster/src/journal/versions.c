@@ -115,7 +115,7 @@ make_room(uint32 n)
 }
 
 /* Raises no error and asks for no memory */
-pg_attribute_hot void
+void
 mtm_versions_forget(void)
 {
 	if (n_rows == 0)

@@ -76,7 +76,7 @@ object_of(int fd)
 	return objects[fd];
 }
 
-pg_attribute_hot void
+void
 mtm_large_object_transaction(XactEvent event)
 {
 	if (max_objects > 0 &&

@@ -25,8 +25,8 @@
  * F1. While somebody waits here the applier never waits for him, but in two
  *	   cases: it rolled back a batch in between, or it applied a PREPARE
  *	   TRANSACTION.  Both end its session's lock.  Then he gives way after
- *	   multimaster.max_apply_delay (apply/clear.c).
- * F2. While somebody works with the lock, the applier waits (apply/clear.c).
+ *	   multimaster.max_apply_delay (replay/clear.c).
+ * F2. While somebody works with the lock, the applier waits (replay/clear.c).
  *
  *-------------------------------------------------------------------------
  */

@@ -135,7 +135,7 @@ mtm_contention_lower(uint64 key, uint8 mode)
 	SpinLockRelease(&shared->mutex);
 }
 
-pg_attribute_hot bool
+bool
 mtm_contention_in_table(Oid relid)
 {
 	return lost >= 2 ||

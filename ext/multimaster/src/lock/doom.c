@@ -358,7 +358,7 @@ forget_mark(void)
 	SpinLockRelease(&slot->mutex);
 }
 
-pg_attribute_hot void
+void
 mtm_doom_transaction(XactEvent event)
 {
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)

@@ -34,7 +34,7 @@ extern void mtm_doom_backend_init(void);
  * transaction rows of the relation, which it wrote or locked?
  */
 extern void mtm_doom_in_commit(bool (*touches) (Oid relid));
-/* This process holds locks for work that must not be cut short (apply/clear.c) */
+/* This process holds locks for work that must not be cut short (replay/clear.c) */
 extern void mtm_doom_set_maintenance(bool at_work);
 /* Keep back what is less than an error; for attempts at LockRelease() */
 extern void mtm_warnings_off(bool off);

@@ -261,7 +261,7 @@ get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline
 	return answer;
 }
 
-pg_attribute_hot bool
+bool
 mtm_row_fence_is_likely(Oid relid)
 {
 	return mtm_contention_in_table(relid) && row_fence_timeout > 0 && !waited_in_vain &&
@@ -386,7 +386,7 @@ mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid)
 		give_up();
 }
 
-pg_attribute_hot void
+void
 mtm_row_fence_end(bool in_log)
 {
 	/* F6 */

@@ -113,7 +113,7 @@ mtm_row_locks_want(uint64 key, uint8 mode)
 	return mine->rows.n == 1 || !closes_circle(key, mode);
 }
 
-pg_attribute_hot void
+void
 mtm_row_locks_tried(bool locked)
 {
 	if (mine != NULL && mine->waits)
@@ -139,7 +139,7 @@ mtm_row_locks_undo(SubTransactionId subid)
 	keep_first(n);
 }
 
-pg_attribute_hot void
+void
 mtm_row_locks_end(void)
 {
 	if (mine != NULL)

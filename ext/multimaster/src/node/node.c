@@ -50,7 +50,7 @@ mtm_log_epoch(void)
 	return pg_atomic_read_u64(&mtm_shared->log_epoch);
 }
 
-pg_attribute_hot bool
+bool
 mtm_capture_active(void)
 {
 	return mtm_shared != NULL && mtm_shared->my_id != 0 && !mtm_am_applier && !mtm_am_builder &&

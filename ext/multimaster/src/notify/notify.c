@@ -206,7 +206,7 @@ mtm_notify_pre_commit(void)
 				 errhint("A session that listens is in a long transaction, or does not read what it is sent; see pg_stat_activity.")));
 }
 
-pg_attribute_hot void
+void
 mtm_notify_end(void)
 {
 	said = NULL;

@@ -490,7 +490,7 @@ settle(Oid relid, const char *nspname, const char *relname, const MtmPosition *k
 	mtm_position_put(nspname, relname, &pos);
 }
 
-pg_attribute_hot void
+void
 mtm_sequence_pre_commit(void)
 {
 	MemoryContext old;
@@ -546,7 +546,7 @@ mtm_sequence_pre_commit(void)
 	MemoryContextSwitchTo(old);
 }
 
-pg_attribute_hot void
+void
 mtm_sequence_end(void)
 {
 	/* it goes with the transaction's */

@@ -52,7 +52,7 @@ end_sleep(bool awaited)
 		mtm_wake_worker();
 }
 
-pg_attribute_hot void
+void
 mtm_turn_note_use(void)
 {
 	/* a busy node's sessions only read this, but for once in a period */

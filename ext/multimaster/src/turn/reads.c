@@ -240,7 +240,7 @@ forget_search_path(void)
 	assign_search_path(NULL, NULL);
 }
 
-pg_attribute_hot void
+void
 mtm_reads_namespace_search(void)
 {
 	if (strong_reads() && !IsParallelWorker() &&
@@ -255,7 +255,7 @@ mtm_reads_namespace_search(void)
 	}
 }
 
-pg_attribute_hot void
+void
 mtm_reads_transaction(XactEvent event)
 {
 	if (mtm_read_consistency == MTM_READ_STRONG &&
@@ -302,7 +302,7 @@ wait_for_message(void)
 	return true;
 }
 
-pg_attribute_hot bool
+bool
 mtm_reads_executor_start(QueryDesc *query, int eflags)
 {
 	Snapshot	snapshot;
@@ -333,7 +333,7 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 	return true;
 }
 
-pg_attribute_hot void
+void
 mtm_reads_executor_started(void)
 {
 	/* a transaction block goes on with another message */

@@ -13,7 +13,6 @@
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
  *	 fragments.c	how far back the log is needed for large transactions
- *	 throttle.h		writers go at the pace of a majority's appliers
  *	 shared.c		the memory of all that
  *
  * Locking levels: mutex before any slot's mutex, and nothing below that one.
@@ -29,7 +28,6 @@
 
 #include "../compat/wal_writer.h"
 #include "../node/node.h"
-#include "throttle.h"
 
 struct order;
 
@@ -396,10 +394,6 @@ extern uint64 mtm_fragments_needed_from(uint64 durable_applied);
 /* Node whose transaction has fragments, the oldest from *first on, and may still
  * get an entry; 0: there is none */
 extern int	mtm_fragments_unfinished(uint64 *first);
-
-/* ---- flow control (throttle_rate.c) ---- */
-
-extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
 
 /* ---- steps of hooks.c ---- */
 

@@ -278,7 +278,7 @@ mtm_txn_seen_now(void)
 	return mtm_turn_applied();
 }
 
-pg_attribute_hot void
+void
 mtm_txn_forget_seen(void)
 {
 	MtmTxnSlot *slot = mtm_my_slot();

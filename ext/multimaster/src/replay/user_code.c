@@ -19,7 +19,7 @@
 
 #include "../capture/capture.h"
 #include "../ddl/ddl.h"
-#include "apply_private.h"
+#include "replay.h"
 
 static bool
 writes_replicated(const PlannedStmt *plan)

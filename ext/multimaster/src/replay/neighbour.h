@@ -5,8 +5,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MTM_APPLY_NEIGHBOUR_H
-#define MTM_APPLY_NEIGHBOUR_H
+#ifndef MTM_REPLAY_NEIGHBOUR_H
+#define MTM_REPLAY_NEIGHBOUR_H
 
 #include "tables.h"
 
@@ -15,4 +15,4 @@ extern void mtm_neighbour_note(MtmRun *run, const ItemPointerData *tid);
 /* Into table->old_slot, which is empty, by the identity index's key; false: it may be elsewhere */
 extern bool mtm_neighbour_find(MtmTable *table, const MtmTableLink *link, const MtmChange *change);
 
-#endif							/* MTM_APPLY_NEIGHBOUR_H */
+#endif							/* MTM_REPLAY_NEIGHBOUR_H */

@@ -56,8 +56,7 @@
 #include "../lock/lock.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
-#include "apply_private.h"
-#include "early_private.h"
+#include "replay.h"
 
 int			mtm_max_apply_delay;
 uint64		mtm_clear_dooms = 0;
@@ -103,7 +102,7 @@ ms_since(TimestampTz then, TimestampTz now)
 static bool
 is_gentle(void)
 {
-	return mtm_am_early_applier && !mtm_early_in_turn();
+	return mtm_am_early_applier && !mtm_replay_callbacks->in_turn();
 }
 
 /*
@@ -225,7 +224,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	procno = mtm_procno(proc);
 	if (mtm_am_early_applier &&
 		(procno == mtm_shared->applier_procno ||
-		 (mtm_early_is_worker(procno, &other_in_turn) && (gentle || other_in_turn))))
+		 (mtm_replay_callbacks->is_worker(procno, &other_in_turn) && (gentle || other_in_turn))))
 		return;
 	if (lxid == InvalidLocalTransactionId)
 	{
@@ -254,7 +253,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	if (weak_lock && !gentle)
 		ask_for_release(proc, info, lxid, weak_lock);
 	if ((patient && waited_ms < mtm_max_apply_delay) ||
-		(gentle && mtm_early_gives_way(procno, lxid)))
+		(gentle && mtm_replay_callbacks->gives_way(procno, lxid)))
 		return;
 
 	if (info->pid != proc->pid || info->lxid != lxid)
@@ -406,7 +405,7 @@ clear_blockers(void)
 	int			w;
 
 	if (mtm_am_early_applier)
-		mtm_early_check_wait();
+		mtm_replay_callbacks->check_wait();
 	for (p = 0; p < data->nprocs; p++)
 	{
 		const BlockedProcData *me = &data->procs[p];

@@ -31,7 +31,7 @@
 #include "../compat/portal.h"
 #include "../compat/truncate.h"
 #include "../ddl/ddl.h"
-#include "apply_private.h"
+#include "replay.h"
 
 void
 mtm_statement_truncate(const MtmChange *change)

@@ -15,7 +15,8 @@
 #include "utils/memutils.h"
 
 #include "../log/log.h"
-#include "turn.h"
+#include "../turn/turn.h"
+#include "commit.h"
 
 int			mtm_max_apply_lag;
 

@@ -5,8 +5,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MTM_APPLY_TABLES_H
-#define MTM_APPLY_TABLES_H
+#ifndef MTM_REPLAY_TABLES_H
+#define MTM_REPLAY_TABLES_H
 
 
 #include "access/genam.h"
@@ -137,4 +137,4 @@ mtm_binary_key(const MtmTable *table, const MtmTableLink *link, const MtmChange 
 	return true;
 }
 
-#endif							/* MTM_APPLY_TABLES_H */
+#endif							/* MTM_REPLAY_TABLES_H */

@@ -33,7 +33,7 @@
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
-#include "apply_private.h"
+#include "replay.h"
 
 MtmBatchUse mtm_batch_use;
 
@@ -383,7 +383,7 @@ void
 mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save)
 {
 	bool		owner_first = writer_is_superuser || table->owner_first;
-	bool		as_writer = OidIsValid(writer) && owner_first == mtm_apply_changes_rights();
+	bool		as_writer = OidIsValid(writer) && owner_first == mtm_replay_callbacks->changes_rights();
 
 	save->switched = as_writer ? !writer_is_superuser : table->switch_user;
 	if (!save->switched)

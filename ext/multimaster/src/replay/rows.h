@@ -5,32 +5,13 @@
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MTM_APPLY_ROWS_H
-#define MTM_APPLY_ROWS_H
+#ifndef MTM_REPLAY_ROWS_H
+#define MTM_REPLAY_ROWS_H
 
 #include "access/tableam.h"
 
 #include "../../../../core/wire/wire.h"
 #include "tables.h"
-
-/* How a transaction ends, if not with COMMIT (prepared.c) */
-typedef struct MtmTwoPhase
-{
-	MtmChangeKind kind;			/* PREPARE, FINISH; 0: neither */
-	char	   *gid;
-	char	   *role;			/* PREPARE */
-	uint32		max_prepared;	/* PREPARE */
-	bool		commit;			/* FINISH */
-} MtmTwoPhase;
-
-/* Settings and callbacks of a process that applies */
-extern void mtm_apply_begin_process(void);
-/* mtm_apply_position is in this entry from here on */
-extern void mtm_apply_note_entry(uint64 index, const struct wire_txid *txid);
-/* One change of the entry; returns the number of rows that it has changed.  How
- * the transaction is to end, if not with COMMIT, goes to two_phase and context. */
-extern int	mtm_apply_change(const MtmChange *change, MemoryContext context,
-							 MtmTwoPhase *two_phase);
 
 /* ---- rows (tables.c, rows.c, lookup.c) ---- */
 
@@ -86,4 +67,4 @@ extern TM_Result mtm_row_delete(MtmTable *table, ItemPointer tid);
 /* moved: a concurrent statement that wants to change the row gets a serialization failure */
 extern TM_Result mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved);
 
-#endif							/* MTM_APPLY_ROWS_H */
+#endif							/* MTM_REPLAY_ROWS_H */

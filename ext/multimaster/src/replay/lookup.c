@@ -48,8 +48,8 @@
 #include "utils/typcache.h"
 
 #include "../compat/index.h"
-#include "apply_private.h"
 #include "neighbour.h"
+#include "replay.h"
 
 #define KEY_TEXT_MAX	64		/* of one value in a message */
 #define CACHE_LINE_BYTES	64	/* PG_CACHE_LINE_SIZE is an upper bound */

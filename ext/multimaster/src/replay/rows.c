@@ -52,8 +52,10 @@
 #include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
-#include "apply_private.h"
-#include "early_private.h"
+#include "replay.h"
+
+const MtmReplayCallbacks *mtm_replay_callbacks = NULL;
+MemoryContext mtm_change_context;
 
 #define IS_TOASTED(datum) \
 	(VARATT_IS_COMPRESSED(DatumGetPointer(datum)) || VARATT_IS_EXTERNAL(DatumGetPointer(datum)))
@@ -659,8 +661,8 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	triggers = (table->relinfo->ri_TrigDesc != NULL && change->kind != MTM_CHANGE_LOCK);
 	/* they may look at what else is visible, which must be what it is in the turn */
-	if (triggers && mtm_am_early_applier && !mtm_early_is_trial())
-		mtm_early_give_up("it fires triggers");
+	if (triggers && mtm_am_early_applier && !mtm_replay_callbacks->is_trial())
+		mtm_replay_callbacks->give_up("it fires triggers");
 
 	/* a trigger may look at what came before; and merge/ whether the row is there */
 	if (triggers || mtm_shared->eventual)

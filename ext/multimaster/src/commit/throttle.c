@@ -29,7 +29,8 @@
 
 #include "../compat/proc.h"
 #include "../lock/lock.h"
-#include "turn.h"
+#include "../turn/turn.h"
+#include "commit.h"
 
 /* Unused credit is kept for this long, to make up for late wake-ups */
 #define BURST_MS		50
@@ -213,7 +214,7 @@ wait_for_admission(uint32 weight)
 	PG_END_ENSURE_ERROR_CLEANUP(leave_queue, 0);
 }
 
-pg_attribute_hot void
+void
 mtm_throttle_commit(uint64 bytes)
 {
 	if (throttle->active)

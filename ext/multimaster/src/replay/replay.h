@@ -1,0 +1,65 @@
+/*-------------------------------------------------------------------------
+ *
+ * replay.h
+ *		Applies single changes of other nodes to this node's tables.
+ *
+ * The callers decide which changes are applied, and when they are committed.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_REPLAY_H
+#define MTM_REPLAY_H
+
+#include "../node/node.h"
+#include "rows.h"
+
+/* What this folder needs to know about the process that uses it */
+typedef struct MtmReplayCallbacks
+{
+	/* Is this a retry in which users' code is to run as the other role (tables.c)? */
+	bool		(*changes_rights) (void);
+
+	/* The rest is called only if mtm_am_early_applier; see apply/early_private.h */
+	bool		(*is_trial) (void);
+	bool		(*in_turn) (void);
+	bool		(*is_worker) (int procno, bool *in_turn);
+	bool		(*gives_way) (int procno, LocalTransactionId lxid);
+	void		(*check_wait) (void);
+	void		(*give_up) (const char *why);	/* does not return */
+} MtmReplayCallbacks;
+
+/* Set by each process before it applies its first change */
+extern const MtmReplayCallbacks *mtm_replay_callbacks;
+
+/* ---- TRUNCATE and DDL (statements.c) ---- */
+
+extern void mtm_statement_truncate(const MtmChange *change);
+extern void mtm_statement_ddl(const MtmChange *change);
+
+/* ---- clearing the way (lock/doom.c: victim; clear.c: applier) ---- */
+
+/* Applier: install what makes lock waits short */
+extern void mtm_clear_init(void);
+/* Applier: abort the holder of this transaction id, if it is a local
+ * transaction that is not in commit.  Does not wait. */
+extern void mtm_clear_xid(TransactionId xid);
+/* Applier: abort the processes that a deadlock report names */
+extern void mtm_clear_deadlock(const char *detail);
+
+/* Counts up whenever this process has told a transaction to abort */
+extern uint64 mtm_clear_dooms;
+
+extern int	mtm_max_apply_delay;		/* ms */
+
+/* In _PG_init(): a setting */
+extern void mtm_clear_settings(void);
+
+/* ---- steps of hooks.c ---- */
+
+/* In the applier: a function of a user that it runs writes what comes by itself (user_code.c) */
+extern bool mtm_user_code_is_replayed(const QueryDesc *query);
+/* Applier: what emit_log_hook is to do with a message; true: it was about a
+ * lock wait and is not to be logged */
+extern bool mtm_clear_log_message(const ErrorData *edata);
+
+#endif							/* MTM_REPLAY_H */
