@@ -6,6 +6,8 @@
 #	make mutations SEEDS_MUT=n	build core/raft with one rule broken at a time;
 #								each mutant must be caught within n seeds; and
 #								the same for what the others can break themselves
+#	make models					the seeds and mutations of the MODELS, which contain no
+#								product code; not a part of "make check"
 CC ?= cc
 CFLAGS ?= -O2 -g
 SIM_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter
@@ -13,13 +15,15 @@ SEEDS ?= 1000
 SEEDS_MUT ?= 2000
 SEEDS_MODEL_MUT ?= 200
 CORE = ../../core
+include $(CORE)/pgport.mk
 OBJ = ../../build/sim
-COMPILE = $(CC) $(CFLAGS) $(SIM_CFLAGS) $(SIM_DEFINES) -I$(CORE)
+COMPILE = $(CC) $(CFLAGS) $(SIM_CFLAGS) $(SIM_DEFINES) -I$(CORE) $(PGPORT_CFLAGS)
 CORE_OBJS := $(patsubst $(CORE)/%.c,$(OBJ)/core/%.o,$(sort $(wildcard $(CORE)/*/*.c)))
 LIB_OBJS := $(patsubst %.c,$(OBJ)/%.o,$(sort $(wildcard sim_lib_*.c)))
 HEADERS := $(wildcard $(CORE)/*/*.h *.h)
 PARTS := $(wildcard sim_*_*.c)
 SIMS := $(patsubst %.c,%,$(sort $(filter-out $(PARTS),$(wildcard sim_*.c))))
+MODELS = sim_agree sim_journal
 MODEL_MUTATIONS = ack-early no-identity-key no-unique-key no-share-key no-update-key late-update-seen \
 	lock-not-applied no-lock-key out-of-order old-term no-barrier settled-too-soon same-epoch
 MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-outlives-delete last-to-arrive-wins \
@@ -49,7 +53,7 @@ $(OBJ)/libcore.a: $(CORE_OBJS)
 
 .SECONDEXPANSION:
 $(SIMS): %: $(OBJ)/%.o $$(addprefix $(OBJ)/,$$(addsuffix .o,$$(basename $$(wildcard $$*_*.c)))) $(LIB_OBJS) $(OBJ)/libcore.a
-	$(CC) $(CFLAGS) -o $@ $(filter %.o,$^) $(OBJ)/libcore.a -lm
+	$(CC) $(CFLAGS) -o $@ $(filter %.o,$^) $(OBJ)/libcore.a $(PGPORT_LIBS) -lm
 
 # This one can break rules of the merge: it has a merge.o of its own
 sim_merge: $(OBJ)/mistakes/merge.o
@@ -58,14 +62,16 @@ $(OBJ)/mistakes/merge.o: $(CORE)/merge/merge.c $(HEADERS)
 	@mkdir -p $(@D)
 	$(COMPILE) -DMERGE_MISTAKES -c -o $@ $<
 
-sim: $(addprefix run-,$(SIMS))
+sim: $(addprefix run-,$(filter-out $(MODELS),$(SIMS)))
+
+models: $(addprefix run-,$(MODELS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
+	$(addprefix caught-agree-,$(AGREE_MUTATIONS))
 
 run-%: %
 	./$* --seeds $(SEEDS)
 
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
-	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
-	$(addprefix caught-agree-,$(AGREE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS))
+	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS))
 
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
@@ -91,5 +97,5 @@ clean:
 	rm -f $(SIMS) $(wildcard sim_raft-*)
 	rm -rf $(OBJ)
 
-.PHONY: all sim mutations clean
+.PHONY: all sim mutations models clean
 .SECONDARY:
