@@ -52,12 +52,12 @@ sub run_all
 	my (%tests) = @_;
 	my $top = tempdir(CLEANUP => 1);
 
-	make_path("$top/tests/t", "$top/tests/tools");
+	make_path("$top/tests/t/some", "$top/tests/tools");
 	symlink "$FindBin::Bin/../$_", "$top/tests/$_" or die "$_: $!" for qw(run-all.sh t/Makefile tools/in-slot);
 	write_file("$top/tests/tools/Makefile", "all:\n");
 	while (my ($name, $code) = each %tests)
 	{
-		write_file("$top/tests/t/$name.t", $TEMPLATE =~ s/FIRST/$code->[0]/r =~ s{AGAIN}{$code->[1] // ''}er);
+		write_file("$top/tests/t/some/$name.t", $TEMPLATE =~ s/FIRST/$code->[0]/r =~ s{AGAIN}{$code->[1] // ''}er);
 	}
 	local $ENV{PERL5LIB} = "$FindBin::Bin/../t";
 	my $output = qx(env -u MAKEFLAGS -u TESTS -u JOBS -u MTM_TEST_WARNINGS $top/tests/run-all.sh t 2>&1);
@@ -96,12 +96,12 @@ my %failing = (
 
 my ($code, $output) = run_all(%passing, %flaky);
 is($code, 0, 'timeouts and intended kills do not fail the run') or diag($output);
-is_deeply([ sort $output =~ /^flaky (\w+)\.t$/mg ], [ sort keys %flaky ], 'the timeouts are reported as flaky');
+is_deeply([ sort $output =~ /^flaky some\/(\w+)\.t$/mg ], [ sort keys %flaky ], 'the timeouts are reported as flaky');
 
 ($code, $output) = run_all(%failing, timeout => $flaky{timeout});
 is($code, 1, 'other failures fail the run, also beside a flaky test');
-like($output, qr/^$_\.t +\(Wstat/m, "$_ fails") for sort keys %failing;
-is_deeply([ $output =~ /^flaky (\w+)\.t$/mg ], ['timeout'], 'none of them is forgiven');
+like($output, qr/^some\/$_\.t +\(Wstat/m, "$_ fails") for sort keys %failing;
+is_deeply([ $output =~ /^flaky some\/(\w+)\.t$/mg ], ['timeout'], 'none of them is forgiven');
 like($output, qr/^what failed:/m, 'the summary has a section for them');
 like($output, qr/\(PID \d+\) was terminated by signal 11/, 'the line from the server log is shown');
 like($output, qr/terminating any other active server processes/, 'also for a crash without a signal');
