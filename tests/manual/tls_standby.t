@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# A hot standby over TLS: docs/standby.md, "Make one", and docs/tls.md.
+# A hot standby over TLS: docs/standby.md, "Create a standby", and docs/tls.md.
 #
 # What their reader wants: a copy of the database next to the web server, fed
 # over TLS, checked by comparing positions.  And what can go wrong with that.

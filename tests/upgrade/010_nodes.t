@@ -18,9 +18,9 @@ use Time::HiRes qw(time);
 plan skip_all => why_not() if why_not();
 
 my $new = MtmRelease->present;
-my @proxies = page_steps('The proxies, first');
-my @steps = page_steps('One node after another');
-my @update = page_steps('The SQL objects, last');
+my @proxies = page_steps('Upgrade mtm and the proxy configuration');
+my @steps = page_steps('Upgrade each node');
+my @update = page_steps('Update the extension');
 
 my @pids;
 

@@ -18,8 +18,8 @@ use Test::More;
 plan skip_all => why_not() if why_not();
 
 my $new = MtmRelease->present;
-my @referee_steps = page_steps('The referee');
-my @update = page_steps('The SQL objects, last');
+my @referee_steps = page_steps('Upgrade the referee');
+my @update = page_steps('Update the extension');
 
 for my $old (MtmRelease->released)
 {

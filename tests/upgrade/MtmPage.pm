@@ -1,7 +1,7 @@
-# The steps of docs/upgrade.md: the commands of its code blocks, carried out on a
+# The steps of docs/upgrade.md: the commands of its "sh" blocks, carried out on a
 # sandbox.  What an administrator would copy is what runs here.
 #
-#	my @steps = page_steps('One node after another');	# lines, comments removed
+#	my @steps = page_steps('Upgrade each node');	# lines, comments removed
 #	page_run($c, $release, $node, @steps);				# dies at the first that fails
 package MtmPage;
 
@@ -23,8 +23,8 @@ sub page_steps
 	my ($title) = @_;
 	open my $f, '<', $page or die "$page: $!";
 	my $text = do { local $/; <$f> };
-	my ($section) = $text =~ /^## \Q$title\E\n(.*?)(?=^## |\z)/ms or die "$page has no section \"$title\"\n";
-	my ($block) = $section =~ /^```\n(.*?)^```$/ms or die "$page, \"$title\": no commands\n";
+	my ($section) = $text =~ /^##+ \Q$title\E\n(.*?)(?=^##+ |\z)/ms or die "$page has no section \"$title\"\n";
+	my ($block) = $section =~ /^```sh\n(.*?)^```$/ms or die "$page, \"$title\": no commands\n";
 	$block =~ s/\\\n\s*//g;
 	return map { s/\s+#.*//r } split /\n/, $block;
 }
@@ -50,8 +50,8 @@ sub _here
 	{
 		$step =~ s/ --(?:haproxy \S+|pgbouncer "[^"]*")//g;
 	}
-	$step =~ s/host=10\.0\.0\.(\d+) dbname=mydb user=mtmuser/$c->uri($1 == 2 ? $node : $1)/ge;
-	$step =~ s/host=10\.0\.0\.\d+ dbname=postgres user=mtmuser/$c->uri('referee')/e;
+	$step =~ s/host=10\.0\.0\.(\d+) dbname=mydb user=postgres/$c->uri($1 == 2 ? $node : $1)/ge;
+	$step =~ s/host=10\.0\.0\.\d+ dbname=postgres user=postgres/$c->uri('referee')/e;
 	$step =~ s/(--from|undrain) 2\b/$1 $node/;
 	return $step;
 }
