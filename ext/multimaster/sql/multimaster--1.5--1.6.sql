@@ -14,6 +14,78 @@ COMMENT ON VIEW mtm.stat_throttle IS
 	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
 GRANT SELECT ON mtm.stat_throttle TO PUBLIC;
 
+-- ---- comparing the nodes' rows ----
+
+CREATE FUNCTION mtm.verify_relations(tables regclass[] DEFAULT NULL,
+	OUT relid oid, OUT relation text, OUT bytes int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_list_relations' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.verify_relations IS 'the relations whose rows mtm.verify_tables() compares';
+
+CREATE FUNCTION mtm.verify_tables(tables regclass[] DEFAULT NULL, rate int DEFAULT 0,
+	exact bool DEFAULT false, max_rows int8 DEFAULT 100, progress bool DEFAULT false,
+	slice_bytes int8 DEFAULT 0,
+	OUT kind text, OUT relid oid, OUT relation text, OUT verdict text, OUT nodes int[],
+	OUT odd_nodes int[], OUT rows int8, OUT differences int8, OUT key text,
+	OUT key_columns text[], OUT key_values text[], OUT copies int8[], OUT columns text[],
+	OUT node_values jsonb, OUT detail text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_tables' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.verify_tables IS 'compares the rows of all nodes while the cluster is in use';
+
+-- the steps of a comparison, which it runs on each node
+CREATE FUNCTION mtm.verify_prepare_mark(cluster int8, node int, token int)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_verify_prepare_mark' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_commit_mark(token int)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_verify_commit_mark' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_take_snapshot()
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_verify_take_snapshot' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_positions(OUT node int, OUT upto int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_positions' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_digest(nspname name, relname name, start text[], stop text[], rate int,
+	OUT shape text, OUT rows int8, OUT misplaced int8, OUT sums text)
+RETURNS record
+AS 'MODULE_PATHNAME', 'mtm_verify_digest' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_list(nspname name, relname name, start text[], stop text[], rate int,
+	buckets text, keys int8[], OUT key_hash int8, OUT row_hash int8, OUT tid tid, OUT flags int)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_list' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_fetch(nspname name, relname name, tid tid,
+	OUT attname text, OUT key_position int, OUT hash int8, OUT value text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_fetch' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_slice_end(nspname name, relname name, start text[], bytes int8)
+RETURNS text[]
+AS 'MODULE_PATHNAME', 'mtm_verify_slice_end' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_unchanged(nspname name, relname name)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_verify_unchanged' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_catalogs_changed(catalogs regclass[])
+RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_verify_catalogs_changed' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_query(query text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_query' LANGUAGE C VOLATILE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.verify_relations, mtm.verify_tables, mtm.verify_prepare_mark,
+	mtm.verify_commit_mark, mtm.verify_take_snapshot, mtm.verify_positions, mtm.verify_digest,
+	mtm.verify_list, mtm.verify_fetch, mtm.verify_slice_end, mtm.verify_unchanged,
+	mtm.verify_catalogs_changed, mtm.verify_query FROM PUBLIC;
+
 -- ---- asynchronous clusters ----
 
 CREATE TABLE mtm.key_seeds (

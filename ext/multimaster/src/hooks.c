@@ -52,6 +52,7 @@
 #include "peer/peer.h"
 #include "sequence/sequence.h"
 #include "turn/turn.h"
+#include "verify/verify.h"
 
 static ClientAuthentication_hook_type prev_authentication = NULL;
 static ProcessUtility_hook_type prev_utility = NULL;
@@ -266,6 +267,8 @@ transaction(XactEvent event, void *arg)
 	mtm_reads_transaction(event);
 	/* last before a commit: nothing may fail any more once the log has decided */
 	mtm_commit_transaction(event);
+	/* a mark takes its snapshot when all earlier commits are visible */
+	mtm_verify_transaction(event);
 	/* what it has defined is visible to others by now */
 	mtm_overlap_transaction(event);
 }

@@ -33,6 +33,7 @@
 #include "peer/peer.h"
 #include "sequence/sequence.h"
 #include "turn/turn.h"
+#include "verify/verify.h"
 #include "wal/wal.h"
 
 PG_MODULE_MAGIC;
@@ -186,6 +187,7 @@ _PG_init(void)
 	mtm_commit_init();
 	mtm_clear_settings();
 	mtm_early_init();
+	mtm_verify_init();
 	mtm_gate_init();
 	mtm_referee_init();
 	mtm_http_init();

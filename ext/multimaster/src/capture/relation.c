@@ -40,6 +40,7 @@
 
 #include "../compat/relation.h"
 #include "capture.h"
+#include "relation_kind.h"
 
 #define LOCAL_LIST			"local_tables"
 #define POSITIONS			"sequence_positions"
@@ -387,11 +388,9 @@ build_columns(MtmRelation *rel)
 	}
 }
 
-static MtmRelationKind
-find_kind(Relation heap, const char *nspname)
+MtmRelationKind
+mtm_relation_kind(Form_pg_class form, const char *nspname)
 {
-	Form_pg_class form = heap->rd_rel;
-
 	if ((form->relkind != RELKIND_RELATION && form->relkind != RELKIND_MATVIEW) ||
 		form->relpersistence != RELPERSISTENCE_PERMANENT ||
 		OidIsValid(form->relrewrite) ||
@@ -486,7 +485,8 @@ mtm_relation_is_replicated(Oid relid)
 	if (rel == NULL)
 		return false;
 	nspname = get_namespace_name(RelationGetNamespace(rel));
-	result = find_kind(rel, nspname) == MTM_RELATION_CAPTURED && strcmp(nspname, MTM_EXTENSION_SCHEMA) != 0;
+	result = mtm_relation_kind(rel->rd_rel, nspname) == MTM_RELATION_CAPTURED &&
+		strcmp(nspname, MTM_EXTENSION_SCHEMA) != 0;
 	if (rel->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
 	{
 		ListCell   *lc;
@@ -511,7 +511,7 @@ build(Relation heap)
 	rel->relid = RelationGetRelid(heap);
 	rel->context = context;
 	rel->identity = -1;
-	rel->kind = find_kind(heap, nspname);
+	rel->kind = mtm_relation_kind(heap->rd_rel, nspname);
 	if (is_common(heap, nspname))
 		rel->key = mtm_relation_key(nspname, RelationGetRelationName(heap));
 	if (rel->kind == MTM_RELATION_CAPTURED || rel->kind == MTM_RELATION_MATVIEW)
