@@ -133,105 +133,13 @@ test_peers(void **state)
 	assert_int_equal(size_for(load), 1);
 }
 
-/* One of three nodes that write, on two processors */
-static const struct group_load shared = {
-	.period_ms = 100,.own = 80,.sessions = 3,.steady = 3,.entries = 220,.queued_us = 900,.ran_us = 400,.processors = 2
-};
-
-static void
-test_all_together(void **state)
-{
-	struct group_load load = shared;
-	struct group_plan plan = group_plan_for(&load, MAX_WAIT_MS);
-
-	assert_true(plan.own_only);
-	assert_int_equal(plan.size, 3);
-	assert_int_equal(plan.wait_ms, MAX_WAIT_MS);
-	/* there is nobody else to wait for */
-	assert_int_equal(group_size(&plan, 2), 3);
-	assert_int_equal(group_plan_for(&load, 0).size, 1);
-
-	/* the same at the leader */
-	load.of_peers = 140;
-	load.sessions = 8;
-	plan = group_plan_for(&load, MAX_WAIT_MS);
-	assert_true(plan.own_only);
-	assert_int_equal(plan.size, 3);
-
-	/* with one session it groups those of all nodes */
-	load.steady = 1;
-	plan = group_plan_for(&load, MAX_WAIT_MS);
-	assert_false(plan.own_only);
-	assert_int_equal(plan.size, 4);
-}
-
-static void
-test_not_all_together(void **state)
-{
-	struct group_load load = shared;
-
-	load.entries = 150;			/* the others write less */
-	assert_int_equal(size_for(load), 1);
-	load = shared;
-	load.queued_us = 300;		/* processors are mostly free */
-	assert_int_equal(size_for(load), 1);
-	load = shared;
-	load.ran_us = 1000;			/* they would be idle while the group commits */
-	assert_int_equal(size_for(load), 1);
-	load = shared;
-	load.own = 40;				/* the group would not get full in time */
-	load.queued_us = 2000;
-	assert_int_equal(size_for(load), 1);
-	load = shared;
-	load.conflicts = 20;
-	assert_int_equal(size_for(load), 1);
-
-	load = (struct group_load) {
-		.period_ms = 100,.own = 1000,.steady = GROUP_MAX_SIZE,.entries = 3000,.queued_us = 900,.ran_us = 100,.processors = 8
-	};
-	assert_true(group_plan_for(&load, MAX_WAIT_MS).own_only);
-	load.steady++;
-	assert_false(group_plan_for(&load, MAX_WAIT_MS).own_only);
-}
-
-/* A group that counted on a session that commits now and then would never get full */
-static void
-test_steady(void **state)
-{
-	const uint32_t commits[] = {0, 0, 27, 1, 24, 13, 26};
-
-	assert_int_equal(group_steady_sessions(commits, 7), 3);
-	assert_int_equal(group_steady_sessions(commits, 2), 0);
-}
-
-static void
-test_gather(void **state)
-{
-	struct group_load load = shared;
-
-	assert_int_equal(group_gather_ms(&load, MAX_WAIT_MS), 4);
-	assert_int_equal(group_gather_ms(&load, 100), 4);
-	assert_int_equal(group_gather_ms(&load, 3), 3);
-	assert_int_equal(group_gather_ms(&load, 0), 0);
-	load.queued_us = 100;
-	assert_int_equal(group_gather_ms(&load, MAX_WAIT_MS), 0);
-	load = shared;
-	load.own = 30;
-	assert_int_equal(group_gather_ms(&load, MAX_WAIT_MS), 0);
-	load = shared;
-	load.conflicts = 1;
-	assert_int_equal(group_gather_ms(&load, MAX_WAIT_MS), 0);
-}
-
 int
 main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_as_many_as_queue), cmocka_unit_test(test_half_of_the_sessions),
 		cmocka_unit_test(test_nobody_waits_in_vain), cmocka_unit_test(test_time),
-		cmocka_unit_test(test_those_before), cmocka_unit_test(test_conflicts), cmocka_unit_test(test_peers),
-		cmocka_unit_test(test_all_together), cmocka_unit_test(test_not_all_together), cmocka_unit_test(test_steady),
-		cmocka_unit_test(test_gather)
+		cmocka_unit_test(test_those_before), cmocka_unit_test(test_conflicts), cmocka_unit_test(test_peers)
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

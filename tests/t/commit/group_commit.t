@@ -124,18 +124,6 @@ ok(shares_flushes(2, reverse $c->nodes), 'sessions of all nodes wait for each ot
 $_->() for @ends;
 set_delay($_, '50ms') for 2, 3;
 
-# Few on each node, which the others keep from the processor
-my %from = map { $_ => length $c->log($_) } $c->nodes;
-@ends = map { start_clients($_, 3) } $c->nodes;
-for my $node ($c->nodes)
-{
-	ok(poll_until(60, sub { substr($c->log($node), $from{$node}) =~ /groups of 3, all of this node's sessions/ }),
-		"node $node: all sessions go together");
-	ok(poll_until(60, sub { substr($c->log($node), $from{$node}) =~ /entries of other nodes gather for up to [1-9]/ }),
-		"node $node: and its applier waits for them");
-}
-ok(shares_flushes(2, $c->nodes), 'they share the flushes');
-$_->() for @ends;
 my $last = max(map { $session{$_}->query('SELECT mtm.applied_index()') } $c->nodes);
 ok(poll_until(60, sub { $session{1}->query("SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
 	'all is applied although no further commit comes');

@@ -8,20 +8,17 @@
  *
  * G1. On a node that nobody uses: where many entries come, after a whole period in which no
  *	   session has logged in, run a query or committed here.  Any of these ends the sleep.
- * G2. On a node that is short of processors, and whose own commits follow each other closely
- *	   (group_plan.c, P5): until the next of them, which would split the batch otherwise.
- * G3. Neither unless a whole period has passed in which no session has waited for the applier,
+ * G2. Not unless a whole period has passed in which no session has waited for the applier,
  *	   and no entry came for which another node waits.  These end the sleep, too, and so does
  *	   a local transaction whose turn depends on the applier (turn.c, T3).
- * G4. Nothing depends on that: the sleep ends by itself.
- * G5. When G1 and G3 have held for LONG_UNUSED_MS, the node asks for the log less often
+ * G3. Nothing depends on that: the sleep ends by itself.
+ * G4. When G1 and G2 have held for LONG_UNUSED_MS, the node asks for the log less often
  *	   (core/order/order_send.c, S7).  What ends the sleep ends that, and wakes the worker.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "group_plan.h"
 #include "turn.h"
 
 #define PERIOD_MS		100
@@ -29,7 +26,7 @@
 #define UNUSED_MS		20
 /* With more time between transactions, hardly any would meet */
 #define MOST_APART_MS	5
-/* G5 */
+/* G4 */
 #define LONG_UNUSED_MS	500
 
 static void
@@ -67,18 +64,6 @@ mtm_turn_hurry(void)
 		end_sleep(true);
 }
 
-/* With the mutex: G2 is not for a backlog, nor for what a local transaction waits behind */
-static bool
-may_wait_for_commit(uint64 applied)
-{
-	const MtmTurn *s = mtm_turn;
-	const MtmTurnEntry *first = mtm_turn_queue_at(s->queue_head);
-
-	if (s->queue_head == s->queue_tail)
-		return s->decided - applied <= GROUP_MAX_SIZE;
-	return first->index == applied + 1 && first->procno != MTM_NO_PROC;
-}
-
 void
 mtm_turn_let_gather(void)
 {
@@ -90,7 +75,7 @@ mtm_turn_let_gather(void)
 	MtmTurn    *s = mtm_turn;
 	uint64		now_ms = mtm_lease_clock_ms();
 	uint64		applied;
-	long		sleep_ms = 0;
+	bool		gather;
 
 	SpinLockAcquire(&s->mutex);
 	applied = pg_atomic_read_u64(&s->applied);
@@ -106,17 +91,12 @@ mtm_turn_let_gather(void)
 		period_began_ms = now_ms;
 		applied_then = applied;
 	}
-	/* G3 */
-	if (!was_awaited && !s->applier_awaited && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
-		mtm_shared->node_state == ORDER_NODE_ONLINE)
-	{
-		if (was_unused && !mtm_shared->node_used && s->decided == applied)
-			sleep_ms = UNUSED_MS;
-		else if (may_wait_for_commit(applied))
-			sleep_ms = s->group.gather_ms;
-	}
-	s->gathering = sleep_ms > 0;
+	/* G1, G2 */
+	gather = was_unused && !mtm_shared->node_used && s->decided == applied &&
+		!was_awaited && !s->applier_awaited && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
+		mtm_shared->node_state == ORDER_NODE_ONLINE;
+	s->gathering = gather;
 	SpinLockRelease(&s->mutex);
-	if (sleep_ms > 0)
-		mtm_nap_lightly(sleep_ms);
+	if (gather)
+		mtm_nap_lightly(UNUSED_MS);
 }

@@ -21,17 +21,12 @@
  * G3. A proposal that waits is SUBMITTED: it can be withdrawn and refused as ever.
  * G4. What is large or has DDL ends the group, and so does an applier that waits for a
  *	   transaction in commit.
- * G5. A group of all sessions is empty while they end their last transactions and run the
- *	   next.  Its time begins when it was last seen empty, but no later than it would have ended.
- * G6. Those that have missed such a group make the next one by themselves: else they would
- *	   wait for the others' next transactions.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include <fcntl.h>
-#include <sched.h>
 #include <unistd.h>
 
 #include "port/pg_bitutils.h"
@@ -54,12 +49,9 @@ static int	max_commit_delay;	/* ms */
 /* The worker's */
 static struct group_plan plan = {.size = 1,.most = 1};
 static uint64 group_until_ms = 0;	/* 0: no group */
-static uint64 group_began_ms;
-static uint32 missed = 0;		/* G6 */
 static bool taken = false;		/* proposals, since the last group */
 static struct group_load load;	/* of this period, so far */
 static uint64 sessions = 0;		/* a bit for each; some may share one */
-static uint32 own_commits[64];	/* the same for this node's sessions */
 
 static bool
 may_wait(const struct wire_entry *entry)
@@ -84,9 +76,9 @@ take_room(void)
 
 /* ---- sessions ---- */
 
-/* Time that this process has had a processor, and waited for one; false: the kernel does not tell */
+/* Time that this process has waited for a processor; false: the kernel does not tell */
 static bool
-read_times(uint64 *ran_ns, uint64 *queued_ns)
+read_queued_time(uint64 *queued_ns)
 {
 	/* it stays open: to open it takes ten times as long as to read it */
 	static int	fd = -1;
@@ -107,7 +99,6 @@ read_times(uint64 *ran_ns, uint64 *queued_ns)
 	second = strchr(text, ' ');
 	if (second == NULL)
 		return false;
-	*ran_ns = strtou64(text, NULL, 10);
 	*queued_ns = strtou64(second, NULL, 10);
 	return true;
 }
@@ -116,19 +107,15 @@ void
 mtm_group_note_commit(void)
 {
 	static uint32 commits = 0;
-	static uint64 told_ran_ns = 0;
 	static uint64 told_queued_ns = 0;
-	uint64		ran_ns;
 	uint64		queued_ns;
 
-	if (max_commit_delay == 0 || ++commits % TELL_AFTER != 0 || !read_times(&ran_ns, &queued_ns))
+	if (max_commit_delay == 0 || ++commits % TELL_AFTER != 0 || !read_queued_time(&queued_ns))
 		return;
 	SpinLockAcquire(&mtm_turn->group.mutex);
-	mtm_turn->group.ran_ns += ran_ns - told_ran_ns;
 	mtm_turn->group.queued_ns += queued_ns - told_queued_ns;
 	mtm_turn->group.commits += TELL_AFTER;
 	SpinLockRelease(&mtm_turn->group.mutex);
-	told_ran_ns = ran_ns;
 	told_queued_ns = queued_ns;
 }
 
@@ -164,7 +151,6 @@ void
 mtm_group_note_own(uint64 number)
 {
 	note_proposal(mtm_my_id(), number);
-	own_commits[mtm_txn_number_procno(number) % lengthof(own_commits)]++;
 	load.own++;
 	taken = true;
 }
@@ -185,8 +171,6 @@ mtm_group_admit(const void *encoded, uint32 len)
 	note_proposal(entry.txid.origin, entry.txid.number);
 	load.of_peers++;
 	taken = true;
-	if (plan.own_only)
-		return false;
 	(void) take_room();
 	return group_until_ms != 0;
 }
@@ -194,28 +178,12 @@ mtm_group_admit(const void *encoded, uint32 len)
 bool
 mtm_group_waits(uint64 now_ms)
 {
-	uint32		room = pg_atomic_read_u32(&mtm_turn->group.room);
-
-	/* G5 */
-	if (now_ms < group_until_ms && plan.own_only && room == plan.size)
-		group_until_ms = Min(now_ms, group_began_ms + plan.wait_ms) + plan.wait_ms;
-	if (now_ms < group_until_ms && room > 0)
+	if (now_ms < group_until_ms && pg_atomic_read_u32(&mtm_turn->group.room) > 0)
 		return true;
-	if (group_until_ms != 0)
-		missed = plan.own_only && room < plan.size ? room : 0;
 	group_until_ms = 0;
 	/* G2 */
 	(void) pg_atomic_exchange_u32(&mtm_turn->group.room, 0);
 	return false;
-}
-
-static int
-count_processors(void)
-{
-	cpu_set_t	set;
-
-	/* it fails where there are more than the set holds */
-	return sched_getaffinity(0, sizeof(set), &set) == 0 ? CPU_COUNT(&set) : CPU_SETSIZE;
 }
 
 static void
@@ -224,26 +192,21 @@ plan_period(uint64 now_ms)
 	static uint64 began_ms = 0;
 	static uint64 told_at_ms = 0;
 	static uint64 conflicts_before = 0;
-	static uint64 applied_before = 0;
 	MtmGroup   *group = &mtm_turn->group;
 	struct group_plan before = plan;
-	unsigned	gather_ms;
 	struct wire_figures figures;
-	uint64		ran_ns;
 	uint64		queued_ns;
 	uint64		commits;
 
 	if (now_ms < began_ms + PERIOD_MS)
 		return;
 	SpinLockAcquire(&group->mutex);
-	ran_ns = group->ran_ns;
 	queued_ns = group->queued_ns;
 	commits = group->commits;
-	group->ran_ns = group->queued_ns = group->commits = 0;
+	group->queued_ns = group->commits = 0;
 	SpinLockRelease(&group->mutex);
 	if (commits > 0)
 	{
-		load.ran_us = ran_ns / commits / 1000;
 		load.queued_us = queued_ns / commits / 1000;
 		told_at_ms = now_ms;
 	}
@@ -252,23 +215,14 @@ plan_period(uint64 now_ms)
 	mtm_figures_read(&figures);
 	load.conflicts += figures.conflicts - conflicts_before;
 	load.sessions = pg_popcount64(sessions);
-	load.steady = group_steady_sessions(own_commits, lengthof(own_commits));
-	load.entries = mtm_turn_applied() - applied_before;
-	load.processors = count_processors();
 	load.period_ms = now_ms - began_ms;
 
 	plan = group_plan_for(&load, max_commit_delay);
-	if (plan.size != before.size || plan.own_only != before.own_only)
-		elog(DEBUG1, "commits go in groups of %u%s", plan.size, plan.own_only ? ", all of this node's sessions" : "");
-	gather_ms = group_gather_ms(&load, max_commit_delay);
-	if ((gather_ms > 0) != (group->gather_ms > 0))
-		elog(DEBUG1, "entries of other nodes gather for up to %u ms", gather_ms);
-	group->gather_ms = gather_ms;
+	if (plan.size != before.size)
+		elog(DEBUG1, "commits go in groups of %u", plan.size);
 
-	applied_before += load.entries;
-	load = (struct group_load) {.queued_us = load.queued_us,.ran_us = load.ran_us};
+	load = (struct group_load) {.queued_us = load.queued_us};
 	sessions = 0;
-	memset(own_commits, 0, sizeof(own_commits));
 	conflicts_before = figures.conflicts;
 	began_ms = now_ms;
 }
@@ -279,10 +233,8 @@ mtm_group_begin(uint64 now_ms)
 	plan_period(now_ms);
 	if (taken && plan.size > 1)
 	{
-		group_began_ms = now_ms;
 		group_until_ms = now_ms + plan.wait_ms;
-		pg_atomic_write_u32(&mtm_turn->group.room,
-							plan.own_only && missed > 0 ? missed : group_size(&plan, mtm_turn_waiting()));
+		pg_atomic_write_u32(&mtm_turn->group.room, group_size(&plan, mtm_turn_waiting()));
 	}
 	taken = false;
 }

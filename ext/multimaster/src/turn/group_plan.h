@@ -9,7 +9,6 @@
 #ifndef MTM_GROUP_PLAN_H
 #define MTM_GROUP_PLAN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* With more, a round's cost is spread thinly enough */
@@ -22,12 +21,8 @@ struct group_load
 	uint64_t	own;			/* proposals of its sessions */
 	uint64_t	of_peers;		/* ... and of other nodes, if it leads */
 	uint64_t	sessions;		/* that made them */
-	uint64_t	steady;			/* of its own sessions: group_steady_sessions() */
-	uint64_t	entries;		/* that it has applied, its own among them */
 	uint64_t	conflicts;		/* of its own transactions */
 	uint64_t	queued_us;		/* time that a transaction of its own waits for a processor */
-	uint64_t	ran_us;			/* ... and has one */
-	uint64_t	processors;
 };
 
 struct group_plan
@@ -35,14 +30,9 @@ struct group_plan
 	unsigned	size;			/* 1: nobody waits */
 	unsigned	most;			/* with those that still wait for their turn */
 	unsigned	wait_ms;		/* no longer than that for the rest of a group */
-	bool		own_only;		/* proposals of other nodes are no part of it, and do not wait */
 };
 
-/* Of n sessions with so many commits in a period, those that others may wait for */
-extern unsigned group_steady_sessions(const uint32_t *commits, unsigned n);
 extern struct group_plan group_plan_for(const struct group_load *load, unsigned max_wait_ms);
-/* How long the applier may let entries gather for the node's next commit; 0: not */
-extern unsigned group_gather_ms(const struct group_load *load, unsigned max_wait_ms);
 /* Of a group that begins while so many sessions of earlier ones wait for their turn */
 extern unsigned group_size(const struct group_plan *plan, unsigned before);
 

@@ -103,10 +103,8 @@ typedef struct MtmFlow
 typedef struct MtmGroup
 {
 	pg_atomic_uint32 room;		/* proposals that the group lacks; 0: there is none */
-	volatile uint32 gather_ms;	/* of the plan; the worker's, read without lock */
 	slock_t		mutex;			/* protects the rest */
 	uint64		queued_ns;		/* that sessions have waited for a processor ... */
-	uint64		ran_ns;			/* ... and have had one ... */
 	uint64		commits;		/* ... for so many, since the worker last looked */
 } MtmGroup;
 
@@ -124,8 +122,8 @@ typedef struct MtmTurn
 	uint32		queue_size;		/* power of 2 */
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
-	bool		gathering;		/* only a local commit wakes the applier (gather.c, G3) */
-	volatile bool long_unused;	/* gather.c, G5; may be read without */
+	bool		gathering;		/* only a local commit wakes the applier (gather.c, G2) */
+	volatile bool long_unused;	/* gather.c, G4; may be read without */
 	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
