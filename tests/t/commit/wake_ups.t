@@ -32,43 +32,10 @@ sub calls_during
 	return slurp("$calls");
 }
 
-# ---- a session that waits for its commit ----
-# it is to be asleep when the verdict comes
-my $worker = $c->worker_pid(1, 'consensus');
-my @ends = calls_during($s->{backend}, 'futex', sub {
-	for (1 .. COMMITS)
-	{
-		kill 'STOP', $worker;
-		$s->send('INSERT INTO t DEFAULT VALUES');
-		$s->is_busy(0.003);
-		kill 'CONT', $worker;
-		$s->receive;
-	}
-}) =~ /FUTEX_WAIT, 0, .* = (0|-1 ETIMEDOUT)/g;
-cmp_ok(scalar(grep { $_ eq '0' } @ends), '>', @ends / 2, 'is woken in its futex, of ' . @ends . ' times');
-
 # ---- the consensus worker ----
-# a session has no other eventfd
-my ($bell) = map { /(\d+)$/ } grep { (readlink($_) // '') =~ /eventfd/ } glob "/proc/$s->{backend}/fd/*";
-for my $life ('the worker', 'one that has started anew')
-{
-	my $rings = () = calls_during($worker, 'read', sub {
-		for (1 .. COMMITS)
-		{
-			sleep 0.005;
-			$s->query('INSERT INTO t DEFAULT VALUES');
-		}
-	}) =~ /^read\($bell, .* = 8$/mg;
-	cmp_ok($rings, '>', COMMITS / 4, "$life is woken by its bell");
-	my @timeouts = calls_during($worker, '/^epoll_p?wait$', sub { sleep 2 }) =~ /, (\d+)(?:, NULL, 8)?\)\s+= 0$/mg;
-	ok(scalar(grep { $_ > 0 } @timeouts), 'and sleeps until its timer afterwards: neither bell nor socket stays readable');
-	last if $life ne 'the worker';
-	kill 'TERM', $worker;
-	poll_until(60, sub { ($c->worker_pid(1, 'consensus') || $worker) != $worker }) or die "no new worker\n";
-	$c->wait_online(60) or die "the node does not come back\n";
-	$worker = $c->worker_pid(1, 'consensus');
-	$c->set_leader(1);
-}
+$s->query('INSERT INTO t DEFAULT VALUES') for 1 .. COMMITS;
+my @timeouts = calls_during($c->worker_pid(1, 'consensus'), '/^epoll_p?wait$', sub { sleep 2 }) =~ /, (\d+)(?:, NULL, 8)?\)\s+= 0$/mg;
+ok(scalar(grep { $_ > 0 } @timeouts), 'an idle worker sleeps until its timer: no socket stays readable');
 
 # ---- an applier without work: autovacuum goes by what it tells of its last rows then ----
 {

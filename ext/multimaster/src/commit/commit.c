@@ -306,7 +306,7 @@ wait_for_verdict(void)
 				elog(ERROR, "transaction slot is in unexpected state %d", (int) state);
 		}
 
-		mtm_nap_lightly(1000);
+		mtm_nap(1000);
 		/* a schema change ahead in the log may need a table that was only read */
 		mtm_doom_in_commit(mtm_writeset_touches);
 	}

@@ -27,8 +27,6 @@
  * R6. Nothing is sent back on these connections, so Linux would acknowledge each message in a
  *	   packet of its own, while it is read.  It is asked to treat them as those of clients,
  *	   and then acknowledges every second one.  It forgets that after a pause.
- * R7. That packet is sent by the call that empties the socket, and a commit would wait for it.
- *	   So a little is only peeked at, and taken out before the next read or wait.
  *
  *-------------------------------------------------------------------------
  */
@@ -52,8 +50,6 @@
 #define LAST_READS		16
 /* R6: asked again after so many */
 #define DELAY_ACK_READS	32
-/* R7 */
-#define PEEK_BYTES		4096
 
 #define INBOX_BYTES		(32 * 1024 * 1024)
 StaticAssertDecl(WIRE_MAX_FRAME <= INBOX_BYTES / 4, "a frame must fit into the inbox");
@@ -83,7 +79,6 @@ typedef struct Received
 	int			pid;			/* R1 */
 	MtmStream	stream;
 	uint32		reads;			/* R6 */
-	size_t		peeked;			/* R7: dealt with, and still in the socket */
 } Received;
 
 /* Inherited by every process of the server: backends write, the worker reads */
@@ -179,7 +174,6 @@ drop(Received *r)
 	close(r->sock);
 	ReleaseExternalFD();
 	r->sock = PGINVALID_SOCKET;
-	r->peeked = 0;
 	mtm_stream_free(&r->stream);
 }
 
@@ -256,52 +250,13 @@ delay_acknowledgements(Received *r)
 #endif
 }
 
-/* R7.  False: they are not there any more, so the connection has ended */
-static bool
-take_peeked(Received *r)
-{
-	char		again[PEEK_BYTES];
-
-	while (r->peeked > 0)
-	{
-		ssize_t		n = recv(r->sock, again, r->peeked, MSG_DONTWAIT);
-
-		if (n > 0)
-			r->peeked -= n;
-		else if (n == 0 || errno != EINTR)
-		{
-			/* R1 */
-			(void) shutdown(r->sock, SHUT_RDWR);
-			return false;
-		}
-	}
-	return true;
-}
-
-/* As recv(), into the stream's room */
-static ssize_t
-receive(Received *r)
-{
-	char	   *into = r->stream.buf + r->stream.have;
-	size_t		room = r->stream.size - r->stream.have;
-	ssize_t		n;
-
-	if (!take_peeked(r))
-		return 0;
-	n = recv(r->sock, into, Min(room, PEEK_BYTES), MSG_DONTWAIT | MSG_PEEK);
-	if (n == PEEK_BYTES)
-		return recv(r->sock, into, room, MSG_DONTWAIT);
-	r->peeked = Max(n, 0);
-	return n;
-}
-
 /* True: there was something, and the connection still stands */
 static bool
 read_once(int from, uint64 now_ms)
 {
 	Received   *r = &received[from];
 	MtmStream  *s = &r->stream;
-	ssize_t		n = receive(r);
+	ssize_t		n = recv(r->sock, s->buf + s->have, s->size - s->have, MSG_DONTWAIT);
 
 	if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR))
 		return false;
@@ -355,16 +310,6 @@ mtm_received_end(void)
 	pg_memory_barrier();		/* R3 */
 	for (i = 1; i <= MTM_MAX_NODES; i++)
 		end_receiver(i);
-}
-
-void
-mtm_received_before_wait(void)
-{
-	for (int from = 1; from <= MTM_MAX_NODES; from++)
-	{
-		if (!take_peeked(&received[from]))
-			drop(&received[from]);
-	}
 }
 
 bool

@@ -51,8 +51,6 @@ extern bool mtm_received_give(int from);
 /* In the worker; start before peers can be known, so that all of them are given */
 extern void mtm_received_start(MtmStreamTaker handler);
 extern void mtm_received_end(void);
-/* No socket is readable any more for what has been dealt with */
-extern void mtm_received_before_wait(void);
 /* The wait set must be made anew */
 extern bool mtm_received_changed(void);
 extern void mtm_received_add_events(WaitEventSet *set);

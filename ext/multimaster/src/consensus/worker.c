@@ -5,7 +5,7 @@
  *		store, the links and the queues in shared memory.
  *
  * One turn of the loop
- *	 1. wait for: own latch and bell (queues), sockets, the end of a sync, the next timer
+ *	 1. wait for: own latch (queues), sockets, the end of a sync, the next timer
  *	 2. order_persisted() if a sync has ended: acks, commits
  *	 3. sockets of the peers, inbox -> order_receive(), proposals -> order_submit(), timers;
  *		proposals may wait for their group (turn/group.c)
@@ -80,8 +80,8 @@
 #define PROPOSE_WINDOW_BYTES	(2 * 1024 * 1024)
 /* taken from the queues in one turn of the loop, so that no timer waits long */
 #define BATCH_BYTES				(512 * 1024)
-/* own latch and bell, end of the postmaster, end of a disk job, sockets */
-#define LOOP_EVENTS				(4 + MTM_LINKS_EVENTS + MTM_RECEIVED_EVENTS)
+/* own latch, end of the postmaster, end of a disk job, sockets */
+#define LOOP_EVENTS				(3 + MTM_LINKS_EVENTS + MTM_RECEIVED_EVENTS)
 /* published at most this often, and at least with every heartbeat */
 #define STATUS_PERIOD_MS		20
 
@@ -775,7 +775,6 @@ forget_worker(int code, Datum arg)
 	/* an error may have come with a lock held that is needed here */
 	LWLockReleaseAll();
 	mtm_shared->worker_procno = MTM_NO_PROC;
-	mtm_worker_is_awake();
 	if (mtm_shared->node_state == ORDER_NODE_ONLINE)
 		mtm_shared->node_state = ORDER_NODE_RECOVERY;
 	mtm_database_end();
@@ -801,7 +800,6 @@ make_wait_set(WaitEventSet *old)
 	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
 	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
 	AddWaitEventToSet(set, WL_SOCKET_READABLE, log_job_fd(store), NULL, store);
-	mtm_worker_add_bell(set);
 	mtm_links_add_events(set);
 	mtm_received_add_events(set);
 	return set;
@@ -879,7 +877,6 @@ take_turn(void)
 	int			n;
 	int			i;
 
-	mtm_received_before_wait();
 	changed = mtm_links_changed();
 	changed |= mtm_received_changed();
 	if (changed || set == NULL)
@@ -887,7 +884,7 @@ take_turn(void)
 	now_ms = mtm_clock_ms();
 	/* then no socket is looked at: received.c, R5 */
 	blind = MyLatch->is_set;
-	n = mtm_worker_wait(set, time_to_wait(now_ms), events, lengthof(events));
+	n = WaitEventSetWait(set, time_to_wait(now_ms), events, lengthof(events), PG_WAIT_EXTENSION);
 	ResetLatch(MyLatch);
 	serve_server();
 	if (ConfigReloadPending)

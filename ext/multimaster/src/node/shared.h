@@ -155,12 +155,6 @@ typedef struct MtmShared
 	 * Written by the worker alone, read without lock. */
 	pg_atomic_uint64 published_ms;
 	pg_atomic_uint64 writer_until_ms;
-
-	/* Atomic (shared.c, N4).  Each commit writes it, so it is far from what each statement reads */
-	pg_atomic_uint32 worker_sleep;
-
-	/* By number of a process: written by it alone, read without lock (shared.c, N1) */
-	volatile bool in_futex[FLEXIBLE_ARRAY_MEMBER];
 } MtmShared;
 
 extern MtmShared *mtm_shared;
@@ -169,20 +163,11 @@ extern void mtm_shared_request(void);	/* shmem_request_hook */
 extern void mtm_shared_startup(void);	/* shmem_startup_hook */
 /* Sleep until somebody sets our latch (true), or for ms; the caller checks for interrupts */
 extern bool mtm_nap(long ms);
-/* The same at less cost, for a sleep that mtm_wake_procno() ends soon as a rule */
-extern bool mtm_nap_lightly(long ms);
 /* A user's timeout in ms, cut down so that a deadline can be made of it */
 extern int64 mtm_timeout_ms(const Interval *timeout);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);
-/*
- * The consensus worker's WaitEventSetWait(), which mtm_wake_worker() may end without an event.
- * The set has its latch and the bell.  After an error it says that it is awake.
- */
-extern int	mtm_worker_wait(WaitEventSet *set, long ms, WaitEvent *events, int max_events);
-extern void mtm_worker_add_bell(WaitEventSet *set);
-extern void mtm_worker_is_awake(void);
 
 /* The clock of leases; it goes on while the machine sleeps */
 static inline uint64
