@@ -1,4 +1,4 @@
-# The pure core: no PostgreSQL, no I/O, no clock.  Builds libmtmcore.a, which
+# The pure core: no server, no I/O, no clock.  Builds libmtmcore.a, which
 # the extension, the unit tests and the simulator link.
 CC ?= cc
 CFLAGS ?= -O2 -g
@@ -7,11 +7,15 @@ CORE_CFLAGS = -std=c11 -fPIC -fvisibility=hidden -Wall -Wextra -Werror -Wmissing
 SRCS := $(sort $(wildcard */*.c))
 OBJS := $(SRCS:.c=.o)
 
+include pgport.mk
+
 all: libmtmcore.a
 
 libmtmcore.a: $(OBJS)
 	rm -f $@
 	$(AR) rcs $@ $(OBJS)
+
+base/crc32c.o: CORE_CFLAGS += $(PGPORT_CFLAGS)
 
 %.o: %.c $(wildcard */*.h)
 	$(CC) $(CFLAGS) $(CORE_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<

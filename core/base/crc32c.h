@@ -15,7 +15,4 @@
 
 extern uint32_t crc32c(uint32_t crc, const void *data, size_t len);
 
-/* The same without help of the CPU; crc32c() picks the faster one */
-extern uint32_t crc32c_portable(uint32_t crc, const void *data, size_t len);
-
 #endif							/* CRC32C_H */

@@ -12,6 +12,7 @@ N ?= 200000
 SECONDS ?= 60
 TARGET ?= fuzz_wire
 TOP = ../..
+include $(TOP)/core/pgport.mk
 OBJ = $(TOP)/build/fuzz
 FUZZ_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -I$(TOP)/core \
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
@@ -24,7 +25,7 @@ CORPUS = $(wildcard corpus/wire/*)
 all: $(TARGETS)
 
 fuzz_%: fuzz_%.c standalone.c wire_samples.c $(SANITIZED) $(HEADERS)
-	$(CC) $(CFLAGS) $(FUZZ_CFLAGS) -o $@ $(filter %.c %.a,$^)
+	$(CC) $(CFLAGS) $(FUZZ_CFLAGS) -o $@ $(filter %.c %.a,$^) $(PGPORT_LIBS)
 
 # The unit tests compile the core with the same sanitizers
 $(SANITIZED): FORCE
@@ -34,7 +35,7 @@ FORCE:
 
 $(OBJ)/fuzz_%: fuzz_%.c wire_samples.c $(CORE_SRCS) $(HEADERS)
 	@mkdir -p $(@D)
-	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) -fsanitize=fuzzer -o $@ $(filter %.c,$^)
+	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) $(PGPORT_CFLAGS) -fsanitize=fuzzer -o $@ $(filter %.c,$^) $(PGPORT_LIBS)
 
 # A script for a member takes as long as twenty inputs to the decoders
 check: all

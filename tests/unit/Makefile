@@ -6,7 +6,8 @@ TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD \
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 TOP = ../..
 OBJ = $(TOP)/build/unit
-INCLUDES = -I$(TOP)/core -I$(TOP)/ext/multimaster/src
+include $(TOP)/core/pgport.mk
+INCLUDES = -I$(TOP)/core -I$(TOP)/ext/multimaster/src $(PGPORT_CFLAGS)
 LIB_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c \
 	$(addprefix $(TOP)/ext/multimaster/src/log/,log_*.c)))
 LIB_OBJS := $(patsubst $(TOP)/%.c,$(OBJ)/%.o,$(LIB_SRCS))
@@ -28,7 +29,7 @@ $(OBJ)/libtested.a: $(LIB_OBJS)
 	$(AR) rcs $@ $^
 
 test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
-	$(CC) $(CFLAGS) $(TEST_CFLAGS) -o $@ $(filter-out %.a,$^) $(OBJ)/libtested.a $(TEST_LDFLAGS) -lcmocka
+	$(CC) $(CFLAGS) $(TEST_CFLAGS) -o $@ $(filter-out %.a,$^) $(OBJ)/libtested.a $(TEST_LDFLAGS) $(PGPORT_LIBS) -lcmocka
 
 # What single tests need on top
 test_certify: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc

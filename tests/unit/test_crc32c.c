@@ -15,7 +15,6 @@
 #include <cmocka.h>
 
 #include "base/crc32c.h"
-#include "base/crc32c_table.h"
 
 #define POLYNOMIAL	0x82f63b78	/* 0x1edc6f41 reflected */
 
@@ -37,7 +36,6 @@ static void
 check_vector(const uint8_t *p, size_t len, uint32_t expected)
 {
 	assert_int_equal(crc32c(0, p, len), expected);
-	assert_int_equal(crc32c_portable(0, p, len), expected);
 	assert_int_equal(slow_crc(0, p, len), expected);
 }
 
@@ -67,22 +65,6 @@ test_vectors(void **state)
 	check_vector(buf, 0, 0);
 }
 
-static void
-test_table(void **state)
-{
-	for (unsigned byte = 0; byte < 256; byte++)
-	{
-		uint32_t	remainder = byte;
-
-		for (unsigned zeros = 0; zeros < 8; zeros++)
-		{
-			for (int bit = 0; bit < 8; bit++)
-				remainder = remainder >> 1 ^ (remainder & 1 ? POLYNOMIAL : 0);
-			assert_int_equal(crc32c_table[zeros][byte], remainder);
-		}
-	}
-}
-
 /* Every length and alignment, in exact buffers so that an overread shows */
 static void
 test_lengths(void **state)
@@ -101,7 +83,6 @@ test_lengths(void **state)
 				p[i] = (uint8_t) (i * 167 + len * 31 + offset);
 			expected = slow_crc(start, p, len);
 			assert_int_equal(crc32c(start, p, len), expected);
-			assert_int_equal(crc32c_portable(start, p, len), expected);
 			free(block);
 		}
 	}
@@ -119,8 +100,6 @@ test_pieces(void **state)
 	for (size_t cut = 0; cut <= sizeof(buf); cut++)
 	{
 		assert_int_equal(crc32c(crc32c(0, buf, cut), buf + cut, sizeof(buf) - cut), whole);
-		assert_int_equal(crc32c_portable(crc32c_portable(0, buf, cut), buf + cut,
-										 sizeof(buf) - cut), whole);
 	}
 }
 
@@ -129,7 +108,6 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_vectors),
-		cmocka_unit_test(test_table),
 		cmocka_unit_test(test_lengths),
 		cmocka_unit_test(test_pieces),
 	};
