@@ -1,0 +1,100 @@
+/*-------------------------------------------------------------------------
+ *
+ * publish.c
+ *		Copies the consensus worker's view of the cluster to shared memory.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "utils/timestamp.h"
+
+#include "consensus.h"
+#include "disk.h"
+#include "links.h"
+#include "publish.h"
+#include "retention.h"
+
+/* With status_lock held */
+static void
+publish_progress(struct order *order, struct log_store *store, MtmMemberStatus *m,
+				 uint64 now_ms, uint64 target)
+{
+	MtmProgressRate rate;
+
+	mtm_progress_note(m->id, now_ms, m->applied, target);
+	rate = mtm_progress_rate(m->id);
+	m->target = target;
+	m->entries_per_s = rate.entries_per_s;
+	m->left_s = rate.left_s;
+	m->kept_bytes = mtm_retention_kept_for(store, order, m->id, &m->lost);
+}
+
+void
+mtm_publish_status(struct order *order, struct log_store *store, const struct order_local *local,
+				   int my_id, bool needs_rebuild, uint64 now_ms)
+{
+	MtmShared  *s = mtm_shared;
+	const struct raft *r = order_raft(order);
+	uint64		target = mtm_progress_target(order);
+	int			i;
+
+	LWLockAcquire(s->status_lock, LW_EXCLUSIVE);
+	s->node_state = local->state;
+	s->term = r->term;
+	s->version = order_version(order);
+	s->leader = r->leader;
+	s->role = r->role;
+	s->commit_index = raft_commit(r);
+	s->log_first = log_first(store);
+	s->log_last = log_last(store);
+	s->log_durable = log_durable(store);
+	s->log_bytes = log_bytes(store);
+	s->durable_applied = local->durable_applied;
+	s->cert_low = cert_low(order_cert(order));
+	s->cert_memory = cert_memory(order_cert(order));
+	s->syncs = mtm_disk_syncs();
+	for (i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		MtmMemberStatus *m = &s->member[i];
+		const struct order_peer *peer = order_peer(order, i);
+		bool		self = (i == my_id);
+		const struct wire_status *says = self ? order_own_status(order) : &peer->status;
+
+		if (m->id == 0)
+			continue;
+		/* and heard on this link: its server may have started anew in an instant */
+		m->connected = self ||
+			(mtm_link_is_up(i) && peer->speaks != 0 && now_ms < peer->heard_ms + (uint64) mtm_heartbeat_recv_timeout);
+		m->status_known = self || peer->known;
+		m->match = self ? log_durable(store) : r->role == RAFT_LEADER ? r->progress[i].match : 0;
+		/* HELLO tells it, before there is a status */
+		m->product_version = says->product_version;
+		if (!m->status_known)
+			continue;
+		strlcpy(m->problem, says->problem, sizeof(m->problem));
+		m->state = says->state;
+		m->service = says->service;
+		m->applied = says->applied;
+		m->durable_applied = says->durable_applied;
+		m->log_last = says->log_last;
+		m->server_version = says->server_version;
+		m->lag_us = says->apply_lag_us;
+		m->epoch = says->epoch;
+		m->writer = says->writer;
+		m->figures = says->figures;
+		m->lag_bytes = m->applied < log_last(store) && m->applied + 1 >= log_first(store) ?
+			log_bytes_from(store, m->applied + 1) : 0;
+		m->heard_at = GetCurrentTimestamp() -
+			(self ? 0 : (int64) (now_ms - Min(peer->heard_ms, now_ms)) * 1000);
+		publish_progress(order, store, m, now_ms, self ? target : raft_commit(r));
+		if (!self)
+			continue;
+		m->lost = needs_rebuild;
+		/* of what has not come yet, the size is not known here */
+		if (target > log_last(store) && log_last(store) >= log_first(store))
+			m->lag_bytes += (target - log_last(store)) *
+				(log_bytes_from(store, log_first(store)) / (log_last(store) - log_first(store) + 1));
+	}
+	LWLockRelease(s->status_lock);
+}

@@ -1,0 +1,18 @@
+/*-------------------------------------------------------------------------
+ *
+ * publish.h
+ *		Copies the consensus worker's view of the cluster to shared memory.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_PUBLISH_H
+#define MTM_PUBLISH_H
+
+#include "../log/log.h"
+#include "../node/node.h"
+
+/* Takes status_lock */
+extern void mtm_publish_status(struct order *order, struct log_store *store, const struct order_local *local,
+							   int my_id, bool needs_rebuild, uint64 now_ms);
+
+#endif							/* MTM_PUBLISH_H */
