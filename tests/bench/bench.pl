@@ -6,12 +6,14 @@
 #			 [--flushes] [--bare] [--raw FILE] [--plot FILE.svg]
 #
 # Systems, each next to the stock server:
-#	physical	streaming replication to two standbys, ANY 1, remote_apply
+#	physical	streaming replication to two standbys, ANY 1, synchronous_commit = on: as in a
+#				cluster, a commit waits until one other server has flushed it
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
 #	ungrouped	as cluster, without group commit
 #	unfenced	as spread, without fences around rows
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
+#	previous_spread	that build, clients on all nodes
 #	apart		two nodes that write without asking each other
 #	alone		one of two such nodes, while the other is away
 # Cells are WORKLOAD:CLIENTS:
@@ -143,7 +145,7 @@ sub physical
 		$standby->start;
 		push @servers, $standby;
 	}
-	$primary->append_conf("synchronous_standby_names = 'ANY 1 (s1, s2)'", 'synchronous_commit = remote_apply');
+	$primary->append_conf("synchronous_standby_names = 'ANY 1 (s1, s2)'", 'synchronous_commit = on');
 	run_as_server(pg_program('pg_ctl'), '-D', $primary->{data}, '-s', 'reload');
 	my $settled = sub {
 		ask($primary->uri, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()") == 2;
@@ -181,12 +183,12 @@ for my $name (@others)
 		$system{$name} = of_cluster($three);
 		$system{$name}{uris} = $name !~ /^(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
-	elsif ($name eq 'previous')
+	elsif ($name =~ /^previous(?:_spread)?$/)
 	{
 		local $ENV{PGBIN} = $options{previous} // die "--systems previous needs --previous\n";
 		my $cluster = MtmCluster->new(set => \@set);
 		$system{$name} = of_cluster($cluster);
-		$system{$name}{uris} = sub { chosen_node($cluster) };
+		$system{$name}{uris} = $name eq 'previous' ? sub { chosen_node($cluster) } : sub { map { on_tcp($cluster->uri($_)) } $cluster->nodes };
 	}
 	elsif ($name eq 'apart' || $name eq 'alone')
 	{
@@ -567,7 +569,7 @@ if (@bare_us)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);
