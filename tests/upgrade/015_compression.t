@@ -51,7 +51,7 @@ change($new, 2);
 $c->stop('referee');
 poll_until(60, sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 'f' });
 my $began = time;
-like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1], qr/node 3 runs release 1\.4.*when it was last heard/s,
+like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1], qr/node 3 runs release 1\.4.*it last reported/s,
 	'no update while a member that had 1.4 is away');
 cmp_ok(time - $began, '>=', 4, 'it was given time to come back with another release');
 $new->start($c, 'referee');

@@ -37,7 +37,7 @@ refuse_multimaster(void)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("\"referee\" and \"%s\" cannot both be in shared_preload_libraries", name),
-				 errhint("The referee needs a server of its own, best on a machine of its own.")));
+				 errhint("The referee needs a separate server, preferably on a separate machine.")));
 }
 
 static void

@@ -40,7 +40,7 @@ require_superuser(void)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to change what this server is the referee of")));
+				 errmsg("must be superuser to change the referee's cluster membership")));
 }
 
 /* What the state means and what to do about it */
@@ -52,18 +52,18 @@ state_sentence(int state, const char *reason, int n_connected)
 		case ORDER_NODE_ONLINE:
 			if (n_connected > 2)
 				return "Referee votes and stores the log; both nodes are connected.";
-			return "Referee votes and stores the log; one node is connected, and works with it.  See referee.nodes().";
+			return "Referee votes and stores the log; one node is connected, and forms a majority with it.  See referee.nodes().";
 		case ORDER_NODE_CATCHUP:
 		case ORDER_NODE_RECOVERY:
 			if (mtm_start_error() != NULL)
 				return mtm_unstarted_sentence("Referee");
-			return "Referee fetches the log that it lacks, and votes.";
+			return "Referee is catching up, and can vote.";
 		case ORDER_NODE_ISOLATED:
 			return n_connected > 1 ?
-				"Referee is connected to a node, but they have no leader: that node must have all that was committed, or the other one must come back.  See referee.nodes()." :
+				"Referee is connected to a node, but they have no leader: either that node must have all committed transactions, or the other node must come back.  See referee.nodes()." :
 				"Referee has no connection to any node.  Check the network and the other servers.";
 		default:
-			return psprintf("Referee has left consensus: %s.  Remove the cause and restart the server; or take it out with mtm.drop_referee() on a node, and add it again.",
+			return psprintf("Referee has left consensus: %s.  Fix the cause and restart the server; or remove it with mtm.drop_referee() on a node, and add it again.",
 							reason[0] ? reason : "stopped");
 	}
 }
@@ -97,7 +97,7 @@ referee_status(PG_FUNCTION_ARGS)
 	{
 		mtm_row_text(&row, "status", "disabled");
 		mtm_row_text(&row, "status_text",
-					 "This server is nobody's referee.  SELECT mtm.add_referee() on a node makes it one.");
+					 "This server is not the referee of any cluster.  To make it one, run SELECT mtm.add_referee() on a node.");
 		return mtm_row_result(&row);
 	}
 

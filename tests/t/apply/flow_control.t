@@ -88,7 +88,7 @@ $c->query(1, 'UPDATE own SET v = v + 1 WHERE id = 1');
 ok(poll_until(20, sub { flow($SLOW, 'paused') eq 't' }), 'the slow node holds back its commits')
 	or diag($c->query($SLOW, 'SELECT * FROM mtm.flow_control'));
 is(flow($SLOW, "apply_lag > max_apply_lag AND paused_since IS NOT NULL AND paused_time > '0'"), 't', 'and shows it');
-logs($SLOW, qr/commits on this node are held back/, 'and its log tells');
+logs($SLOW, qr/commits on this node are throttled/, 'and its log tells');
 
 my $waits = $c->session($SLOW);
 $waits->query('BEGIN');

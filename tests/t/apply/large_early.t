@@ -42,7 +42,7 @@ sub said
 	my ($node, $why) = @_;
 	my $text = $c->log($node);
 	$why //= '';
-	return () = $text =~ /is not applied before its turn: $why/g;
+	return () = $text =~ /is not applied ahead of its commit: $why/g;
 }
 
 # All rows, one of them after half of the others: what comes last travels with the
@@ -160,7 +160,7 @@ sub sum_is
 # E3: who has one of its rows and commits first wins, at once, also where all of
 # the large one has been applied, and nothing of that stays
 {
-	my $before = said(3, 'it stood in the way');
+	my $before = said(3, 'it blocked an earlier');
 	my $first = $c->session(2);
 	$first->query('BEGIN');
 	$first->query("UPDATE l SET v = v + 1000 WHERE id = $MIDDLE");
@@ -172,13 +172,13 @@ sub sum_is
 	kill 'STOP', $s->{backend};
 	my $began = time;
 	is($first->state('COMMIT'), '', 'the earlier one commits');
-	ok(poll_until(30, sub { said(3, 'it stood in the way') > $before }), 'where the large one had been applied it is aborted');
+	ok(poll_until(30, sub { said(3, 'it blocked an earlier') > $before }), 'where the large one had been applied it is aborted');
 	kill 'CONT', $s->{backend};
 	sum_is(1000, 'it is everywhere');
 	in_time(time - $began, '<', 40, 'and waited for nobody');
 	is($s->received_state(120), '40001', 'the large one conflicts with it');
 	wait_no_early('nobody applies it any more', 2, 3);
-	is(said(3, 'it stood in the way'), $before + 1, 'it was aborted once');
+	is(said(3, 'it blocked an earlier'), $before + 1, 'it was aborted once');
 	sum_is(0, 'only the earlier one is there');
 }
 

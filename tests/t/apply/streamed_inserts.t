@@ -36,7 +36,7 @@ my $EARLY = "FROM pg_stat_activity WHERE backend_type = 'multimaster early appli
 sub insert { my ($id, $more) = @_; return "INSERT INTO t SELECT $id, repeat('x', 400) FROM generate_series(1, $ROWS) g " . ($more // ''); }
 sub writes_early { my ($node) = @_; return $c->query($node, "SELECT count(*) $EARLY AND backend_xid IS NOT NULL"); }
 sub count_in_log { my ($node, $text) = @_; return scalar(() = $c->log($node) =~ /$text/g); }
-sub in_turn { return count_in_log(2, 'not applied before its turn') + count_in_log(3, 'not applied before its turn'); }
+sub in_turn { return count_in_log(2, 'not applied ahead of its commit') + count_in_log(3, 'not applied ahead of its commit'); }
 
 sub ends_elsewhere
 {

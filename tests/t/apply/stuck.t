@@ -71,7 +71,7 @@ is($changes->state('CREATE TABLE made_without (id int PRIMARY KEY)'), '', 'DDL w
 cmp_ok(time - $began, '>', 3, 'as long as it may pass');
 is($c->status_of($STUCK), 'stuck', 'it is stuck then');
 like(ask($STUCK, 'SELECT status_text FROM mtm.status()'),
-	qr/for \d+ s .*: the applier's process does not run\.  Look whether a disk of the server does not answer/, 'and says why');
+	qr/for \d+ s .*: the applier's process does not run\.  Check whether a disk is unresponsive/, 'and says why');
 kill 'CONT', $applier;
 becomes('online', 'it goes on by itself');
 is($c->query($STUCK, 'SELECT count(*) FROM made_without'), '0', 'and has what the others made');
@@ -126,7 +126,7 @@ is(decode_json(answer($STUCK, '/status')->{body})->{state}, 'stuck', '/status');
 my ($samples) = parse_metrics(answer($STUCK, '/metrics')->{body});
 is((map { $samples->{$_} } grep { /^mtm_node_state\{.*state="stuck"/ } keys %$samples)[0], 1, '/metrics');
 ok(poll_until(20, sub { answer(1, '/cluster')->{body} =~ /"id":\s*$STUCK,.*?"state":\s*"stuck"/ }), '/cluster of another node');
-like(http_get($c->http_port($STUCK), '/', accept => 'text/html')->{body}, qr/This node is stuck and does not serve/, 'the status page');
+like(http_get($c->http_port($STUCK), '/', accept => 'text/html')->{body}, qr/This node is stuck and accepts no clients/, 'the status page');
 ok(poll_until(30, sub { grep { answer($_, '/writer')->{status} == 200 } 1, 3 }), 'another node is the writer')
 	or diag($c->query(1, 'SELECT leader_id FROM mtm.status()'));
 

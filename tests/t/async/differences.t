@@ -31,12 +31,12 @@ is(join(' ', map { $c->query($_, 'SELECT * FROM own') } $c->nodes), '1 2', 'a lo
 is($c->query(1, 'SELECT count(*) FROM t'), '1', 'and a replicated one');
 
 refused("SELECT mtm.make_table_replicated('own')", qr/cannot become a replicated one.*Create another table/s);
-refused("SET multimaster.read_consistency = strong; SELECT * FROM t", qr/no strong reads.*mtm\.wait_for_node/s);
-refused("SELECT mtm.add_node('host=nowhere')", qr/for synchronous clusters.*mtm\.join_cluster/s);
-refused("SELECT mtm.add_referee('host=nowhere')", qr/for synchronous clusters.*writes alone/s);
-refused('SELECT mtm.set_leader(2)', qr/for synchronous clusters.*no node leads/s);
+refused("SET multimaster.read_consistency = strong; SELECT * FROM t", qr/strong reads are not supported.*mtm\.wait_for_node/s);
+refused("SELECT mtm.add_node('host=nowhere')", qr/only supported in synchronous clusters.*mtm\.join_cluster/s);
+refused("SELECT mtm.add_referee('host=nowhere')", qr/only supported in synchronous clusters.*without a majority/s);
+refused('SELECT mtm.set_leader(2)', qr/only supported in synchronous clusters.*has no leader/s);
 refused('SELECT lo_create(0)', qr/large objects/i);
-refused('CREATE INDEX CONCURRENTLY ON t (v)', qr/CONCURRENTLY is not supported.*Leave out/s);
+refused('CREATE INDEX CONCURRENTLY ON t (v)', qr/CONCURRENTLY is not supported.*Omit/s);
 refused('CREATE TABLE bad (a int, EXCLUDE USING btree (a WITH =)); INSERT INTO bad VALUES (1)', qr/an exclusion constraint.*make_table_local/s);
 refused("SELECT mtm.set_delta_column('t', 'v')", qr/cannot be a delta column.*may be null/s);
 

@@ -93,7 +93,7 @@ accepted('statements of all kinds',
 $c->everywhere_is(q{SELECT count(*), sum(id), md5(string_agg(note, ',' ORDER BY id)) FROM job},
 	$c->query(1, q{SELECT count(*), sum(id), md5(string_agg(note, ',' ORDER BY id)) FROM job}), 'all nodes have the same rows');
 
-my $no_statement = qr/^0A000: .*system catalog "\w+" without a statement.*allow_system_table_mods/s;
+my $no_statement = qr/^0A000: .*direct change of system catalog "\w+".*allow_system_table_mods/s;
 
 refused('a row of a catalog', $no_statement, q{DELETE FROM pg_enum WHERE enumlabel = 'green'});
 refused('an update of one', $no_statement, q{UPDATE pg_proc SET procost = 7 WHERE proname = 'remove_first'});

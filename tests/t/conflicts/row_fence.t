@@ -197,7 +197,7 @@ $c->set_leader(1);
 		is($other->state(add($next)), '', 'the next one does not wait') if $setting =~ /50/;
 		$other->query("SET LOCAL $setting");
 		is($other->state('COMMIT'), '40001', 'COMMIT fails');
-		like($other->{answer}, qr/could not wait any longer for its turn with a row of table "t".*row_fence_timeout/s, 'and says why');
+		like($other->{answer}, qr/timed out waiting for the cluster-wide lock on a row of table "t".*row_fence_timeout/s, 'and says why');
 	}
 
 	for my $sql (add($id), 'COMMIT')
@@ -253,7 +253,7 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	$c->wait_until_waits($first, "wait_event_type IN ('Extension', 'Lock')");
 	$first->is_busy(0.2);
 	is($second->state(add($x)), '40001', "nodes @$nodes: who closes a circle fails");
-	like($second->{answer}, qr/row of table "t" might have put the transaction into a deadlock.*same order/s, 'and is told why');
+	like($second->{answer}, qr/row of table "t" could have caused a deadlock.*same order/s, 'and is told why');
 	is($second->{answer} =~ /another node/ ? 3 : 2, $nodes->[1], 'and where');
 	is($first->received_state . $first->state('COMMIT'), '', 'the other one commits');
 }

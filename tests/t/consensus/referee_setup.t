@@ -92,7 +92,7 @@ ok($c->wait_online(60), 'both online');
 
 $c->query(1, 'SELECT mtm.drop_referee()');
 ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'taken out');
-referee_tells('SELECT status_text FROM referee.status()', qr/nobody's referee/, 'and it knows');
+referee_tells('SELECT status_text FROM referee.status()', qr/not the referee of any cluster/, 'and it knows');
 $c->query(1, "SELECT mtm.add_referee('" . $referee->uri . "')");
 is($c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE kind = 'referee' AND state = 'online'"), '1', 'added again');
 $c->query(2, 'INSERT INTO t VALUES (3)');
@@ -129,9 +129,9 @@ not_dropped(1, qr/^55000: node 1 cannot drop itself/, 'not the node that is aske
 not_dropped(7, qr/^42704: the cluster has no node 7/, 'not one that there is not');
 $three->query(1, 'CREATE TABLE t (a int PRIMARY KEY)');
 $three->set_leader(3);
-not_dropped(3, qr/^55000: node 3 leads the cluster/, 'not the leader');
+not_dropped(3, qr/^55000: node 3 is the leader/, 'not the leader');
 like(($three->try(3, "SELECT mtm.change_member(3, 'none', '')"))[1],
-	qr/^55000: node 3 leads the cluster/, 'nor one that has been elected since it was looked at');
+	qr/^55000: node 3 is the leader/, 'nor one that has been elected since it was looked at');
 $three->kill(3);
 my ($code, $text);
 ok(poll_until(60, sub { ($code, $text) = $three->mtm('node', 'drop', 3); $code == 0 }), 'a node that is lost') or diag($text);
@@ -144,7 +144,7 @@ on_referee('SELECT referee.node_forget(cluster_id) FROM referee.status()');
 $three->query(1, "SELECT mtm.add_referee('" . $referee->uri . "')");
 is($three->query(1, "SELECT id FROM mtm.nodes() WHERE kind = 'referee'"), '4', 'the referee does not get the number of a node that may come back');
 $three->start(3);
-ok(poll_until(60, sub { $three->log(3) =~ /node 3 is no member of the cluster/ }), 'which it does, and is told');
+ok(poll_until(60, sub { $three->log(3) =~ /node 3 is not a member of the cluster/ }), 'which it does, and is told');
 isnt(($three->try(3, 'INSERT INTO t VALUES (2)'))[1], '', 'it takes no writes');
 $three->kill(2);
 ok(poll_until(60, sub { ($three->try(1, 'INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING'))[1] eq '' }), 'one more may fail now');

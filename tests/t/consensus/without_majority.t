@@ -96,7 +96,7 @@ $c->everywhere_is("SELECT string_agg(id::text, ' ' ORDER BY id) FROM t", '1 2 3'
 $c->query(1, 'CREATE ROLE plain LOGIN SUPERUSER REPLICATION');
 is(($c->try(1, sprintf q{SELECT mtm.alter_node(%d, '%s')}, $_, $new{$_} =~ s/user=\S+/user=plain/r))[1], '', "node $_ is reached by it") for $c->nodes;
 is(($c->try(1, $_))[1], '', $_) for 'ALTER ROLE plain NOSUPERUSER', 'ALTER ROLE plain CONNECTION LIMIT 1';
-like(($c->try(1, $_))[1], qr/^55006: role "plain" connects the nodes/, "refused: $_")
+like(($c->try(1, $_))[1], qr/^55006: role "plain" is used for connections between the nodes/, "refused: $_")
 	for 'REVOKE CONNECT ON DATABASE mydb FROM PUBLIC', 'ALTER ROLE plain CONNECTION LIMIT 0';
 like(elsewhere(1, 'REVOKE CONNECT ON DATABASE mydb FROM PUBLIC'), qr/^55006/, 'nor from another database');
 done_testing;

@@ -74,7 +74,7 @@ END $$;
 SQL
 	set_value(1, 'log_temp_files', '1MB');
 	my (undef, $error) = $c->try(1, 'CREATE TABLE with_it (id int PRIMARY KEY); CREATE EXTENSION mtm_test_ready');
-	like($error, qr/^P0001: node [23] cannot carry out this transaction: log_temp_files must be 1MB.*It counts temporary files\.  Nothing was changed on any node/s,
+	like($error, qr/^P0001: node [23] cannot execute this transaction: log_temp_files must be 1MB.*It counts temporary files\.  Nothing was changed on any node/s,
 		'the client is told what is wrong elsewhere');
 	$c->everywhere_is("SELECT to_regclass('with_it'), (SELECT count(*) FROM pg_extension WHERE extname = 'mtm_test_ready')", '|0', 'nothing of it happened');
 	all_online('nobody is lost');
@@ -213,7 +213,7 @@ SQL
 	ok($s->is_busy(11), 'nothing is committed without an answer');
 	$c->query(1, "SELECT pg_cancel_backend($s->{backend})");
 	is($s->received_state(30), '57014', 'it can be cancelled');
-	like($s->{answer}, qr/NOTICE: .*waiting for node [23] to carry out this transaction/, 'the client was told whom it waits for');
+	like($s->{answer}, qr/NOTICE: .*waiting for node [23] to execute this transaction/, 'the client was told whom it waits for');
 	my $began = time;
 	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'a reader elsewhere');
 	in_time(time - $began, '<', 20, 'does not wait for the end of the statement');
@@ -281,7 +281,7 @@ SQL
 	$c->query(2, 'DROP EXTENSION mtm_test_ready');
 	set_value(1, 'log_temp_files', '2MB');
 	like(($c->try(2, 'CREATE EXTENSION mtm_test_ready'))[1],
-		qr/node 1 cannot carry out this transaction/, 'and its own DDL is tried by the others');
+		qr/node 1 cannot execute this transaction/, 'and its own DDL is tried by the others');
 	$c->start(3);
 	ok($c->wait_online(120), 'all are online');
 }

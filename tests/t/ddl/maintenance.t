@@ -243,7 +243,7 @@ is($repeatable->received_state(30), '', 'until it has ended, also under REPEATAB
 $c->query(1, 'CREATE FUNCTION fails() RETURNS int LANGUAGE sql IMMUTABLE AS $$SELECT 1$$; CREATE INDEX t_fails ON t ((id / fails()))');
 $c->sync;
 $c->query(3, q{SET allow_system_table_mods = on; UPDATE pg_proc SET prosrc = 'SELECT 0' WHERE proname = 'fails'});
-like(($c->try(1, 'VACUUM FULL t'))[1], qr/VACUUM FULL failed on node 3: division by zero.*done on: 1, 2\..*HINT/s, 'a node that fails is named');
+like(($c->try(1, 'VACUUM FULL t'))[1], qr/VACUUM FULL failed on node 3: division by zero.*completed on: 1, 2\..*HINT/s, 'a node that fails is named');
 $c->query(1, 'DROP INDEX t_fails');
 
 # --- a node that stops in the middle, and one that is not there
@@ -256,7 +256,7 @@ ok(is_at_work(3), 'node 3 is at work');
 $c->kill(3);
 is(($s->receive)[1], '', 'the others do not wait for a node that is gone');
 is($c->query($_, $small), 't', "node $_ is done") for 1, 2;
-like(told(1, 'REINDEX TABLE other'), qr/WARNING:  REINDEX was not carried out on node 3, which is not online.*HINT/s, 'a node that is not online is named');
+like(told(1, 'REINDEX TABLE other'), qr/WARNING:  REINDEX was not executed on node 3, which is not online.*HINT/s, 'a node that is not online is named');
 $c->query(2, 'INSERT INTO t VALUES (70000, $$while node 3 is down$$)');
 $c->start(3);
 ok($c->wait_online(60), 'node 3 is back');

@@ -74,7 +74,7 @@ is(($c->try(1, 'BEGIN; DROP OWNED BY team; DROP ROLE team; COMMIT'))[1], '', 'in
 like($error, qr/^55006: .*this server is node 1/, 'a node needs the extension');
 like(elsewhere(1, 'DROP DATABASE mydb WITH (FORCE)'), qr/^55006: .*belongs to a multimaster cluster/, 'and its database');
 
-like(elsewhere(1, 'ALTER DATABASE mydb ALLOW_CONNECTIONS false'), qr/^55006: .*connects the nodes/, 'open');
+like(elsewhere(1, 'ALTER DATABASE mydb ALLOW_CONNECTIONS false'), qr/^55006: .*connections between the nodes/, 'open');
 
 # The nodes get another role to connect with, and keep it
 $c->query(1, "CREATE ROLE link SUPERUSER LOGIN PASSWORD 'known'");
@@ -83,7 +83,7 @@ my @uris = map { $c->uri($_) . ' user=link password=known' } $c->nodes;
 (undef, $error) = $c->try(1, "SELECT mtm.alter_node(2, '$uris[2]')");
 like($error, qr/^22023: .*does not lead to node 2.*leads to node 3/s, 'a string that leads to another node');
 is(($c->try($_ % 3 + 1, "SELECT mtm.alter_node($_, '$uris[$_ - 1]')"))[1], '', "node $_ gets another connection string") for $c->nodes;
-like(($c->try(2, $_))[1], qr/^55006: role "link" connects the nodes/, "refused: $_")
+like(($c->try(2, $_))[1], qr/^55006: role "link" is used for connections between the nodes/, "refused: $_")
 	for q{ALTER ROLE link PASSWORD 'other'}, 'ALTER ROLE link NOLOGIN', 'ALTER ROLE link NOSUPERUSER', q{ALTER ROLE link VALID UNTIL '2100-01-01'}, 'ALTER ROLE link RENAME TO chain', 'DROP ROLE link';
 is(($c->try(2, $_))[1], '', "allowed: $_") for q{ALTER ROLE link PASSWORD 'known'}, q{ALTER ROLE link VALID UNTIL 'infinity'};
 ok(poll_until(60, sub { $c->query(1, q{SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity WHERE application_name LIKE 'multimaster node%'}) eq 'link' }),
@@ -111,14 +111,14 @@ sub by_hand
 }
 by_hand(3, 'CREATE TABLE odd (a int)');
 $c->wait_online(120);
-like(($c->try(1, 'CREATE TABLE odd (id int PRIMARY KEY)'))[1], qr/^42P07: node 3 cannot carry out this transaction: relation "odd" already exists/,
+like(($c->try(1, 'CREATE TABLE odd (id int PRIMARY KEY)'))[1], qr/^42P07: node 3 cannot execute this transaction: relation "odd" already exists/,
 	'a statement that fails on a node that differs is refused');
 $c->stop(3);
 $c->query(1, 'CREATE TABLE odd (id int PRIMARY KEY)');
 $c->start(3);
 my $text;
 ok(poll_until(60, sub { ($text) = $c->try_anyway(3, 'SELECT status_text FROM mtm.status()'); ($text // '') =~ /has left/ }), 'a node that was not asked, and differs, stops');
-like($text, qr/relation "odd" already exists\.  Remove the cause and restart the server/, 'and says what to do');
+like($text, qr/relation "odd" already exists\.  Fix the cause and restart the server/, 'and says what to do');
 by_hand(3, 'DROP TABLE odd');
 ok($c->wait_online(120), 'it goes on where it stopped');
 $c->is_identical('at the end');

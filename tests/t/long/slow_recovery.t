@@ -40,7 +40,7 @@ $readers[0]->query('COMMIT');
 sleep 45;
 ok($admin->is_busy, 'it waits for longer than a minute while replay goes on');
 $admin->receive(60);
-like($admin->{answer}, qr/gets no further.*Its recovery stands at/s, 'and no longer when that stands still');
+like($admin->{answer}, qr/is not making progress.*Its recovery has reached/s, 'and no longer when that stands still');
 
 $readers[1]->query('COMMIT');
 ok(poll_until(60, sub { $c->query(1, "SELECT connected FROM mtm.nodes() WHERE id = 3") eq 't' }), 'the copy goes on by itself');

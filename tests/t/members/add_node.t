@@ -119,7 +119,7 @@ my ($dir, $port) = place(1);
 push @made, 1;
 refused('a server that does not answer', conninfo(1), qr/^08001: could not connect to the new node/);
 mtm_ok('a standby of node 4', 'standby', 'create', '--from', $c->uri(4), '--dir', $dir, '--port', $port);
-refused('another database', conninfo(1) . ' dbname=postgres', qr/^55000: .*no copy of a node/);
+refused('another database', conninfo(1) . ' dbname=postgres', qr/^55000: .*not a copy of a node/);
 
 my $copied_from = slurp("$dir/pg_multimaster/copied_from");
 sub say_copied_from
@@ -130,7 +130,7 @@ sub say_copied_from
 	return;
 }
 say_copied_from($copied_from =~ s/^cluster = \K\w{8}/00000000/mr);
-refused('a copy of another cluster\'s node', conninfo(1), qr/^55000: .*no copy of a node of this cluster/);
+refused('a copy of another cluster\'s node', conninfo(1), qr/^55000: .*not a copy of a node of this cluster/);
 say_copied_from($copied_from);
 
 # What it has must be followed by what the others keep

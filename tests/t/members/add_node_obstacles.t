@@ -32,7 +32,7 @@ sub nothing_was_made
 
 # --- all at once ------------------------------------------------------------
 
-my $said = mtm_is('nobody would reach it', 2, qr/the cluster has a referee, which is for two nodes/, @add, '--host', '/nowhere');
+my $said = mtm_is('nobody would reach it', 2, qr/the cluster has a referee, which is only supported with two nodes/, @add, '--host', '/nowhere');
 like($said, qr{$_ cannot reach this machine as /nowhere, port $port: .*No such file}, "$_ would not") for 'node 1', 'node 2', 'the referee';
 unlike($said, qr/copying/, 'before it is copied');
 nothing_was_made('refused');

@@ -79,7 +79,7 @@ refused(2, qr/node 1 has a longer log.*Call the function on node 1/, 'the one wi
 
 my ($code, $text) = force(1, '--yes');
 is($code, 0, 'the two that are left go on') or diag($text);
-unlike($text, qr/does not go on with this one/, 'both');
+unlike($text, qr/could not join the new cluster/, 'both');
 like($text, qr/not replicated on this node: "crm"/, 'other databases are named');
 my $after = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
 isnt($after, $before, 'as another cluster');

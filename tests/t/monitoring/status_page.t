@@ -29,13 +29,13 @@ unlike($page, qr/class="why/, 'no advice');
 like($page, qr/Database <b>mydb</, 'the database');
 
 is(($c->mtm('node', 'drain', 2, '--quiet'))[0], 0, 'node 2 drains');
-page_says(1, qr/ Draining: node 2\..*class="why">.*It takes no new clients\.<br><b>mtm node undrain 2</s, 'how to end that');
+page_says(1, qr/ Draining: node 2\..*class="why">.*It accepts no new clients\.<br><b>mtm node undrain 2</s, 'how to end that');
 is(($c->mtm('node', 'undrain', 2, '--quiet'))[0], 0, 'it does');
 
 $c->set_leader(1);
 $c->query(1, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 user=somebody dbname=mydb')");
 page_says(1, qr/<h1>All 3 nodes are online; the cluster can lose 1\. Joining: node 4\.</, 'a newcomer counts for no majority');
-page_says(1, qr/It does not answer: connection to server at &quot;127\.0\.0\.1&quot;, port 1 failed: Connection refused\./, 'why it is lost');
+page_says(1, qr/It is not responding: connection to server at &quot;127\.0\.0\.1&quot;, port 1 failed: Connection refused\./, 'why it is lost');
 is(($c->mtm('node', 'drop', 4))[0], 0, 'it is given up');
 
 # One that lets nobody in says whom in its error, which is not for everybody
@@ -47,7 +47,7 @@ close $f;
 my $link = $c->query(3, 'SELECT receiver_pid FROM mtm.nodes() WHERE id = 1');
 $c->query(3, 'SELECT pg_reload_conf()');
 kill 'TERM', $link;
-page_says(1, qr/class="why bad">.*Its server answers, but does not let node 1 in\.<br><b>See its server log/, 'a node that refuses the others');
+page_says(1, qr/class="why bad">.*Its server is running, but rejects connections from node 1\.<br><b>Check its server log/, 'a node that refuses the others');
 unlike($page, qr/pg_hba\.conf rejects|postgres&quot;/, 'no name of a role');
 like(($c->mtm('status'))[1], qr/^Node 3 answers, but does not let node 1 in: .*pg_hba\.conf rejects connection/m, 'mtm status says it in full');
 $c->stop(3);
@@ -57,7 +57,7 @@ close $f;
 
 is(($c->mtm('node', 'drop', 3))[0], 0, 'node 3 is dropped');
 $c->start(3);
-page_says(3, qr/<h1>This node was dropped from the cluster.*The others know no such node any more\./s, 'and says so');
+page_says(3, qr/<h1>This node was dropped from the cluster.*It has been removed from the cluster\./s, 'and says so');
 like(http_get($c->http_port(3), '/status')->{body}, qr/"summary": "This node was dropped/, 'as data, too');
 $c->destroy;
 
@@ -66,9 +66,9 @@ $c = MtmCluster->new(nodes => 2, mode => 'eventual', http => 1);
 $c->query(1, q{UPDATE mtm.members SET name = '<b>O''Neil & "Co"</b>' WHERE id = 2});
 $c->stop;
 $c->start(1);
-page_says(1, qr/<h1>1 of 2 nodes is online; each writes by itself, and keeps what the others lack\. Not online: node 2 \(/, 'an asynchronous cluster');
+page_says(1, qr/<h1>1 of 2 nodes is online; writes continue, and changes are retained for the other nodes\. Not online: node 2 \(/, 'an asynchronous cluster');
 like($page, qr/<i>&lt;b&gt;O'Neil &amp; &quot;Co&quot;&lt;\/b&gt;</, 'the name of a node');
-like($page, qr/kept for the others: [\d.]+ k?B/, 'what is kept');
+like($page, qr/retained journal: [\d.]+ k?B/, 'what is kept');
 page_says(1, qr/Connection refused\.<br><b>Start its server.*mtm\.part_node\('&lt;b&gt;O''Neil/, 'why it is lost, and what to do');
 
 done_testing();

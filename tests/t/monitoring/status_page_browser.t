@@ -77,7 +77,7 @@ $c->kill(3);
 says(qr/Not online: node 3\./);
 sleep 5;
 my $dom = look('2-lost');
-like($dom, qr/2 of 3 nodes are online; the cluster serves, but can lose none more\. Not online: node 3\./, 'lost: the sentence');
+like($dom, qr/2 of 3 nodes are online; the cluster is available, but cannot tolerate another failure\. Not online: node 3\./, 'lost: the sentence');
 like($dom, qr/class="why bad">.*Connection refused\..*mtm node drop 3</, 'lost: why, and what to do');
 like($dom, qr/class="s-unreachable"/, 'lost: a red stretch');
 like($dom, qr/class="shade"/, 'lost: the plots are shaded');

@@ -177,10 +177,10 @@ must_run($servers[0], 'CREATE ROLE nobody LOGIN', 'postgres');
 	ok($code != 0 && $text =~ /transaction block|ERROR/, 'not inside a transaction block') or diag($text);
 }
 must_run($servers[0], 'DROP ROLE nobody', 'postgres');
-is_refused('a role that another node lacks', init(@uris), 'node 1 has other roles or extensions than node 3.*CREATE ROLE clerk LOGIN; CREATE ROLE teller SUPERUSER LOGIN');
+is_refused('a role that another node lacks', init(@uris), 'node 1 has different roles or extensions than node 3.*CREATE ROLE clerk LOGIN; CREATE ROLE teller SUPERUSER LOGIN');
 must_run($servers[2], 'DROP ROLE teller; DROP ROLE clerk', 'postgres');
 must_run($servers[0], 'CREATE EXTENSION hstore');
-is_refused('an extension that another node lacks', init(@uris), 'node 2 has other roles or extensions than node 1.*CREATE EXTENSION hstore');
+is_refused('an extension that another node lacks', init(@uris), 'node 2 has different roles or extensions than node 1.*CREATE EXTENSION hstore');
 must_run($servers[0], 'DROP EXTENSION hstore');
 
 # --- now a right one -----------------------------------------------------

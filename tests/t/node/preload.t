@@ -12,7 +12,7 @@ use MtmServer qw(pg_program);
 
 my $c = MtmCluster->new(nodes => 2);
 my $setting = 'shared_preload_libraries';
-my $stays_here = qr/WARNING: +multimaster is no longer the first.*writes that no other node gets/s;
+my $stays_here = qr/WARNING: +multimaster is no longer the first.*writes without replicating them/s;
 
 sub said
 {

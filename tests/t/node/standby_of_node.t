@@ -95,10 +95,10 @@ like($said, qr/transactions up to log index \d+, and is no member/, 'it says wha
 is(psql_ok($there, 'SELECT my_node_id IS NULL, status FROM mtm.status()'), 't|disabled', 'a promoted standby is no node');
 like(psql_ok($there, 'SELECT status_text FROM mtm.status()'), qr/copied from node 2/, 'and knows where it came from');
 is(psql_ok($there, "INSERT INTO t VALUES (2000, 'local')", 'SELECT count(*) FROM t WHERE id = 2000'), '1', 'it takes writes, as a plain server');
-like(($c->try(1, "SELECT mtm.add_node('host=$dir.mtm port=$port')"))[1], qr/^55000: .*no standby any more/,
+like(($c->try(1, "SELECT mtm.add_node('host=$dir.mtm port=$port')"))[1], qr/^55000: .*no longer a standby/,
 	'so it cannot become a node');
 my ($code, $text) = psql($there, "SELECT mtm.wait_for(1000000000)");
-like($text, qr/will not arrive here/, 'nobody waits there for what never comes');
+like($text, qr/will never be applied on this server/, 'nobody waits there for what never comes');
 $c->query(2, "INSERT INTO t VALUES (2001, 'cluster')");
 $c->everywhere_is('SELECT string_agg(id::text, \',\') FROM t WHERE id >= 2000', '2001', 'the cluster goes on without it');
 is($c->query(1, 'SELECT gen_num FROM mtm.status()'), $term, 'no election was held');

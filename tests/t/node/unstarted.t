@@ -72,7 +72,7 @@ my $answer = http_get($c->http_port(2), '/');
 is($answer->{status}, 503, 'load balancers leave it out');
 like($answer->{body}, qr/cannot start/, 'and learn why');
 like(http_get($c->http_port(2), '/', accept => 'text/html')->{body},
-	qr/<h1>This node takes no part in its cluster: its consensus worker cannot start/, 'the page');
+	qr/<h1>This node is not participating in its cluster: its consensus worker cannot start/, 'the page');
 
 my $before = kept();
 like(error_of(2, $init), qr/^55000: this server is already node 2 of a cluster.*$cause/s, 'it makes no new cluster');

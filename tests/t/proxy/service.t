@@ -100,7 +100,7 @@ MtmCluster::load_is_fine($load->(), 'no client saw more than a conflict');
 my $leads = agreed_leader();
 my ($follower, $third) = grep { $_ != $leads } $c->nodes;
 like(($c->try($follower, "SELECT mtm.set_leader($third)"))[1], qr/^55000: this node is not the leader.*on node $leads/s, 'only the leader can hand over');
-like(($c->try($leads, 'SELECT mtm.set_leader(7)'))[1], qr/^55000: node 7 cannot lead/, 'not to a stranger');
+like(($c->try($leads, 'SELECT mtm.set_leader(7)'))[1], qr/^55000: node 7 cannot become the leader/, 'not to a stranger');
 like(($c->try(1, 'SELECT mtm.set_leader(99)'))[1], qr/^22023: invalid node: 99/, 'nor to what is no node');
 
 # --- who may, and what ---------------------------------------------------

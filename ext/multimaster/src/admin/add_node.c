@@ -133,14 +133,14 @@ connect_newcomer(Newcomer *a, const MtmMemberStatus *members)
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to the new node"),
 				 errdetail("%s", error),
-				 errhint("Check the connection string, that the server runs, and its pg_hba.conf.")));
+				 errhint("Check the connection string, that the server is running, and its pg_hba.conf.")));
 }
 
 /* Returns true if it is a learner already, and only has to go on */
 static bool
 check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 {
-	const char *copy_hint = "Make a standby of one of the nodes, and name that.";
+	const char *copy_hint = "Create a standby of one of the nodes, and specify its connection string.";
 	char	   *cluster;
 	char	   *id;
 	bool		standby;
@@ -148,7 +148,7 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 	if (!is_true(a, "pg_catalog.to_regproc('mtm.node_join') IS NOT NULL"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the server given as new node is no copy of a node"),
+				 errmsg("the server given as new node is not a copy of a node"),
 				 errdetail("Its database \"%s\" does not have the extension multimaster.",
 						   ask(a, "SELECT pg_catalog.current_database()")),
 				 errhint("%s", copy_hint)));
@@ -161,9 +161,9 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 	if (cluster == NULL || strcmp(cluster, mtm_shared->cluster_uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the server given as new node is no copy of a node of this cluster"),
-				 cluster ? errdetail("It has to do with cluster %s.", cluster) :
-				 errdetail("It is in no cluster, and was copied from none."),
+				 errmsg("the server given as new node is not a copy of a node of this cluster"),
+				 cluster ? errdetail("It belongs to cluster %s.", cluster) :
+				 errdetail("It is neither a member of a cluster nor a copy of one."),
 				 errhint("%s", copy_hint)));
 	/* in this order: one that an earlier call has told may end its recovery in between */
 	standby = is_true(a, "pg_catalog.pg_is_in_recovery()");
@@ -176,26 +176,26 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("the server given as new node is already node %d of this cluster", a->id),
-				 members[a->id].id != 0 ? 0 : errdetail("It was taken out, and does not come back."),
+				 members[a->id].id != 0 ? 0 : errdetail("It was removed from the cluster and cannot rejoin."),
 				 members[a->id].id != 0 ? 0 : errhint("%s", copy_hint)));
 	}
 	if (!standby)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the server given as new node is no standby any more"),
+				 errmsg("the server given as new node is no longer a standby"),
 				 errdetail("It may have taken writes that the cluster lacks."),
 				 errhint("%s", copy_hint)));
 	if (strcmp(ask(a, "SELECT pg_catalog.current_database()"), mtm_shared->database) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the connection string leads to another database than \"%s\"",
+				 errmsg("the connection string points to a database other than \"%s\"",
 						mtm_shared->database)));
 	/* each would begin to take what the node that was copied takes */
 	if (is_true(a, "EXISTS (SELECT subname FROM pg_catalog.pg_subscription WHERE subenabled)"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the copied server has subscriptions to logical replication"),
-				 errhint("ALTER SUBSCRIPTION ... DISABLE on the node that was copied, until the new one is online.")));
+				 errhint("Run ALTER SUBSCRIPTION ... DISABLE on the source node, and leave them disabled until the new node is online.")));
 	return false;
 }
 
@@ -331,7 +331,7 @@ check_count(const MtmMemberStatus *members)
 	if (referee && !lost && nodes > 1)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the cluster has a referee, which is for two nodes"),
+				 errmsg("the cluster has a referee, which is only supported with two nodes"),
 				 errhint("SELECT mtm.drop_referee() first: three nodes have a majority without it.")));
 }
 
@@ -379,8 +379,8 @@ tell_newcomer(Newcomer *a, const MtmMemberBase *base)
 	if (strtoull(base->index, NULL, 10) > strtoull(ask(a, "SELECT mtm.applied_index()"), NULL, 10))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the copy is too old: the cluster has no longer the log that follows it"),
-				 errdetail("The log that is kept begins after index %s.", base->index),
+				 errmsg("the copy is too old: the cluster no longer has the Raft log that it needs"),
+				 errdetail("The retained Raft log begins after log index %s.", base->index),
 				 errhint("Let the standby catch up with the node that it follows, or make a new one.")));
 	a->told = true;
 	(void) mtm_remote_ask(a->conn, NEWCOMER,
@@ -472,7 +472,7 @@ wait_for_newcomer(Newcomer *a)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the new node, member %d, has left consensus", a->id),
-					 errhint("mtm.status() there says why.")));
+					 errhint("See mtm.status() there for the reason.")));
 		if (known && has >= round_end)
 		{
 			caught_up |= round_end != 0 &&
@@ -493,11 +493,10 @@ wait_for_newcomer(Newcomer *a)
 		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the new node, member %d, gets no further", a->id),
-					 known ? errdetail("Its log ends at " UINT64_FORMAT ", it has applied " UINT64_FORMAT
-									   ", the cluster has committed " UINT64_FORMAT ".",
+					 errmsg("the new node, member %d, is not making progress", a->id),
+					 known ? errdetail("Its Raft log ends at " UINT64_FORMAT ", it has applied " UINT64_FORMAT ", and the cluster has committed " UINT64_FORMAT ".",
 									   m.log_last, m.applied, commit_index) :
-					 seen == 0 && a->replayed != NULL ? errdetail("Its recovery stands at %s.", a->replayed) :
+					 seen == 0 && a->replayed != NULL ? errdetail("Its recovery has reached %s.", a->replayed) :
 					 errdetail("This node has no connection to it."),
 					 errhint("See the log of that server.")));
 		mtm_remote_pause_ms(POLL_MS);
@@ -517,10 +516,10 @@ end_attempt(int code, Datum arg)
 	if (a->told)
 		ereport(WARNING,
 				(errmsg("the new node is member %d, a learner, and has not become a node yet", a->id),
-				 errhint("Call mtm.add_node() again with the same connection string to go on, or mtm.drop_node(%d) to give it up.", a->id)));
+				 errhint("Call mtm.add_node() again with the same connection string to continue, or mtm.drop_node(%d) to cancel.", a->id)));
 	else if (a->added && !mtm_member_try_change(a->id, "unused", a->conninfo, UNDO_TIMEOUT_S))
 		ereport(WARNING,
-				(errmsg("the new node, member %d, could not be taken out again", a->id),
+				(errmsg("the new node, member %d, could not be removed again", a->id),
 				 errhint("SELECT mtm.drop_node(%d).", a->id)));
 }
 
@@ -599,7 +598,7 @@ mtm_node_join(PG_FUNCTION_ARGS)
 	if (!RecoveryInProgress() || !mtm_copied_load(&config) || strcmp(config.cluster_uuid, uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no standby of a node of cluster %s", uuid)));
+				 errmsg("this server is not a standby of a node of cluster %s", uuid)));
 
 	/* the database's name and number, and the origin, are those of the copied node */
 	config.node_id = PG_GETARG_INT32(1);

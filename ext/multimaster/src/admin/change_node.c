@@ -55,14 +55,14 @@ check_drop(int node)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("node %d cannot drop itself", node),
-				 errhint("Call mtm.drop_node(%d) on a node that stays.", node)));
+				 errhint("Call mtm.drop_node(%d) on one of the remaining nodes.", node)));
 	mtm_members_copy(members);
 	check_is_member(members, node);
 	if (members[node].referee)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("member %d is the referee", node),
-				 errhint("Use mtm.drop_referee(), and mtm.add_referee() if it is to come back.")));
+				 errhint("Use mtm.drop_referee(), followed by mtm.add_referee() to add it again.")));
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (i == node || members[i].id == 0 || members[i].referee)
@@ -76,7 +76,7 @@ check_drop(int node)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a cluster cannot have less than %d nodes", LEAST_NODES),
-				 errhint("To give the cluster up, SELECT mtm.node_forget(cluster_id) FROM mtm.status() on every node.")));
+				 errhint("To dissolve the cluster, run SELECT mtm.node_forget(cluster_id) FROM mtm.status() on every node.")));
 	if (online <= staying / 2)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -139,7 +139,7 @@ mtm_drop_node(PG_FUNCTION_ARGS)
 	if (leads)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d leads the cluster", node),
+				 errmsg("node %d is the leader", node),
 				 errhint("SELECT mtm.set_leader(%d) on node %d first.", mtm_my_id(), node)));
 	mtm_member_change(node, "none", "", CHANGE_TIMEOUT_S, NULL);
 	mtm_member_wait_for_kind(node, 0);
@@ -157,12 +157,12 @@ mtm_free_number(PG_FUNCTION_ARGS)
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 
 	mtm_members_may_change("mtm.free_number()");
-	mtm_needs_log("mtm.free_number()", "Numbers of an asynchronous cluster are not used again.");
+	mtm_needs_log("mtm.free_number()", "Node IDs are not reused in an asynchronous cluster.");
 	mtm_members_copy(members);
 	if (node < 1 || node > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("members have numbers from 1 to %d", MTM_MAX_NODES)));
+				 errmsg("node IDs must be between 1 and %d", MTM_MAX_NODES)));
 	if (members[node].id != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -231,9 +231,9 @@ mtm_alter_node(PG_FUNCTION_ARGS)
 		mtm_own_address_set(node, conninfo);
 		/* for whoever does this on each node, no news */
 		ereport(LOG,
-				(errmsg("only this node was told the new connection string of node %d", node),
-				 errdetail("It does not reach a majority of the cluster."),
-				 errhint("Tell the other nodes as well.  When they find each other, the cluster keeps it.")));
+				(errmsg("the new connection string of node %d was stored on this node only", node),
+				 errdetail("This node cannot reach a majority of the cluster."),
+				 errhint("Make the same change on the other nodes.  It is stored cluster-wide once they have reconnected.")));
 	}
 	PG_RETURN_VOID();
 }

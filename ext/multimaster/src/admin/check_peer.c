@@ -55,7 +55,7 @@ warn_of_end(PGconn *conn, const char *who)
 
 	if (role != NULL)
 		ereport(WARNING,
-				(errmsg("%s will let the nodes in only as long as the password of role \"%s\" is valid", who, role),
+				(errmsg("%s will accept connections from the other nodes only until the password of role \"%s\" expires", who, role),
 				 errhint("ALTER ROLE %s VALID UNTIL 'infinity'.", quote_identifier(role))));
 }
 
@@ -72,7 +72,7 @@ mtm_check_leads_to(int node, bool referee, const char *conninfo)
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to %s", who),
 				 errdetail("%s", error),
-				 errhint("Check the connection string, that the server runs, and its pg_hba.conf.")));
+				 errhint("Check the connection string, that the server is running, and its pg_hba.conf.")));
 	PG_TRY();
 	{
 		found = mtm_remote_ask(conn, who, referee ?
@@ -90,5 +90,5 @@ mtm_check_leads_to(int node, bool referee, const char *conninfo)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the connection string does not lead to %s", who),
 				 found ? errdetail("It leads to node %d of cluster %s.", atoi(found), strchr(found, ' ') + 1) :
-				 errdetail("It leads to a server that is in no cluster.")));
+				 errdetail("It leads to a server that is not in a cluster.")));
 }

@@ -210,6 +210,6 @@ mtm_copy_database(const char *from, const char *to, const char *snapshot, const 
 				(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
 				 errmsg("could not copy the database"),
 				 errdetail_internal("%s", output.data),
-				 errhint("Nothing of it was kept here.  Remove the cause and try again.")));
+				 errhint("The partial copy was discarded.  Fix the cause and retry.")));
 	return true;
 }

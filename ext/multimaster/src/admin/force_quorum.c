@@ -91,7 +91,7 @@ get_log_end(uint64 *term, uint64 *last)
 	if (mtm_change_member(mtm_my_id(), MTM_CHANGE_LOOK, "", &index, base) != MTM_CHANGE_DONE)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("another change of the cluster's members is under way")));
+				 errmsg("another change of the cluster's members is in progress")));
 	*term = base->term;
 	*last = base->index;
 	pfree(base);
@@ -105,7 +105,7 @@ mtm_log_end(PG_FUNCTION_ARGS)
 	uint64		last;
 
 	mtm_members_may_change("mtm.log_end()");
-	mtm_needs_log("mtm.log_end()", "There is no log.");
+	mtm_needs_log("mtm.log_end()", "An asynchronous cluster has no Raft log.");
 	if (!lock_call(ShareLock, false))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -147,7 +147,7 @@ ask_member(const MtmMemberStatus *m, PGconn *conn, Found *f)
 	state = mtm_remote_query(conn, psprintf("SELECT status || ' in cluster ' || cluster_id FROM %s.status()",
 											m->referee ? "referee" : "mtm"), 0, NULL, &error);
 	f->detail = error ? psprintf("It answers: %s", error) : state ? psprintf("It is %s.", state) :
-		pstrdup("It answers, and is in no cluster.");
+		pstrdup("It answers, and is not in a cluster.");
 	if (state == NULL || strcmp(strrchr(state, ' ') + 1, mtm_shared->cluster_uuid) != 0 ||
 		strncmp(state, "disabled", 8) == 0 || strncmp(state, "online", 6) == 0 || strncmp(state, "stuck", 5) == 0)
 		return;
@@ -209,7 +209,7 @@ static void
 check_self(const char *function, LOCKMODE mode)
 {
 	mtm_members_may_change(function);
-	mtm_needs_log(function, "Its nodes need no majority: take the lost ones out with mtm.drop_node().");
+	mtm_needs_log(function, "An asynchronous cluster needs no majority.  Remove the lost nodes with mtm.drop_node().");
 	(void) lock_call(mode, true);
 	if (mtm_shared->node_state == ORDER_NODE_ISOLATED)
 		return;
@@ -217,9 +217,9 @@ check_self(const char *function, LOCKMODE mode)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("this node is %s, not isolated", mtm_node_state_name(mtm_shared->node_state)),
 			 mtm_shared->node_state == ORDER_NODE_DISABLED ?
-			 errhint("mtm.status() says why.  Call the function on another survivor, or rebuild the node.") :
+			 errhint("See mtm.status() for the reason.  Call the function on another survivor, or rebuild the node.") :
 			 mtm_shared->node_state == ORDER_NODE_ONLINE ?
-			 errhint("The cluster has its majority.  Take lost nodes out with mtm.drop_node().") :
+			 errhint("The cluster still has a majority.  Remove lost nodes with mtm.drop_node().") :
 			 errhint("Wait until it knows whether there is a majority.")));
 }
 
@@ -277,8 +277,8 @@ check_found(const MtmMemberStatus *members, const Found *found, bool force)
 	if (there > voters / 2)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("%d of the %d members are there, which is a majority", there, voters),
-				 errhint("Help them to reach each other, see mtm.nodes() on each.  Nothing is lost then.")));
+				 errmsg("%d of the %d members are running, which is a majority", there, voters),
+				 errhint("Restore the connections between them, which loses no data.  See mtm.nodes() on each.")));
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (found[i].what == FOUND_SURVIVOR && is_longer(&found[i], self))
@@ -292,9 +292,9 @@ check_found(const MtmMemberStatus *members, const Found *found, bool force)
 		if (found[i].what == FOUND_UNCLEAR && !force)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("member %d may live", i),
+					 errmsg("member %d might still be running", i),
 					 errdetail("%s", found[i].detail),
-					 errhint("It may go on with others that this node does not reach.  Make sure that its server is switched off and never starts again; then mtm.force_quorum(true).")));
+					 errhint("It might form a majority with nodes that this one cannot reach, causing a split brain.  Make sure that its server is shut down permanently, then call mtm.force_quorum(true).")));
 	}
 }
 
@@ -322,7 +322,7 @@ wait_for_renewal(const char *uuid, bool online)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 done ? errmsg("this node is in the new cluster, and did not come online within %d s", ONLINE_TIMEOUT_S) :
-					 errmsg("this node did not get into the new cluster"),
+					 errmsg("this node could not join the new cluster"),
 					 errhint("See this server's log.")));
 		mtm_remote_pause_ms(POLL_MS);
 	}
@@ -395,7 +395,7 @@ try_to_take_along(const MtmMemberStatus *m, const char *uuid, const char *former
 			PG_RE_THROW();
 		FlushErrorState();
 		ereport(WARNING,
-				(errmsg("node %d does not go on with this one: %s", m->id, error->message),
+				(errmsg("node %d could not join the new cluster: %s", m->id, error->message),
 				 errhint("SELECT mtm.drop_node(%d) if mtm.nodes() has it, then rebuild it.", m->id)));
 	}
 	PG_END_TRY();
@@ -454,7 +454,7 @@ wait_until_settled(uint64 base)
 		if (mtm_steady_time() >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("this node has applied log entry " UINT64_FORMAT " of " UINT64_FORMAT ", and gets no further",
+					 errmsg("this node has applied log entry " UINT64_FORMAT " of " UINT64_FORMAT ", and is not making progress",
 							applied, decided),
 					 errdetail("The log that it would follow begins after " UINT64_FORMAT ".", base)));
 		mtm_remote_pause_ms(POLL_MS);
@@ -486,7 +486,7 @@ mtm_node_follow(PG_FUNCTION_ARGS)
 		(mtm_shared->node_state == ORDER_NODE_DISABLED && (!mtm_node_file_load(&node) || node.ended[0] == '\0')))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no survivor of cluster %s", r.former)));
+				 errmsg("this server is not a survivor of cluster %s", r.former)));
 	wait_until_settled(r.base_index);
 	mtm_renewal_ask(&r);
 	wait_for_renewal(r.cluster, false);

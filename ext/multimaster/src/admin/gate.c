@@ -292,8 +292,8 @@ void
 mtm_gate_init(void)
 {
 	DefineCustomBoolVariable("multimaster.allow_stale_reads",
-							 "Lets a session read replicated tables on a node that is not online.",
-							 "Such a node refuses new sessions otherwise, unless their startup asks for this.  Writes are refused in any case.",
+							 "Allows a session to read replicated tables on a node that is not online.",
+							 "Such a node refuses new sessions unless they set this at connection time.  Writes are always refused.",
 							 &mtm_allow_stale_reads,
 							 false, PGC_USERSET, 0, NULL, NULL, NULL);
 }

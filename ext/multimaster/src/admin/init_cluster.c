@@ -158,7 +158,7 @@ check_report(const Peer *peer, char **field, char **mine)
 		strcmp(field[REPORT_CTYPE], mine[REPORT_CTYPE]) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the database on node %d has another encoding or locale", peer->id),
+				 errmsg("the database on node %d has a different encoding or locale", peer->id),
 				 errdetail("Node %d: %s, %s, %s.  This server: %s, %s, %s.", peer->id,
 						   field[REPORT_ENCODING], field[REPORT_COLLATE], field[REPORT_CTYPE],
 						   mine[REPORT_ENCODING], mine[REPORT_COLLATE], mine[REPORT_CTYPE]),
@@ -181,8 +181,7 @@ check_empty(const Peer *peer, char **field)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the database on node %d is not empty", peer->id),
 				 errdetail("It holds %s objects: tables, views, functions, types, schemas or others.", field[REPORT_OBJECTS]),
-				 errhint("Create the cluster from empty databases, then load the data through any node.  "
-						 "Or make a cluster of that server alone, with '{}' for the others, and add these as copies of it: \"mtm node add\".")));
+				 errhint("Create the cluster from empty databases, then load the data through any node.  Alternatively, create a single-node cluster on that server by passing '{}' as the other nodes, and add those with \"mtm node add\".")));
 }
 
 /* Ask a peer; an error of the peer becomes ours */
@@ -199,9 +198,9 @@ lacks(int has_id, int lacks_id, const char *what)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("node %d has other roles or extensions than node %d", lacks_id, has_id),
-			 errdetail("It lacks what these make: %s.", what),
-			 errhint("Run them there, or drop on node %d what the cluster does not need.", has_id)));
+			 errmsg("node %d has different roles or extensions than node %d", lacks_id, has_id),
+			 errdetail("These commands create the missing objects: %s.", what),
+			 errhint("Run them on that node, or drop the unneeded objects on node %d.", has_id)));
 }
 
 static void
@@ -295,12 +294,12 @@ parse_arguments(FunctionCallInfo fcinfo, Attempt *a)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("my_conninfo must not be null"),
-				 errhint("Give the connection string by which the other nodes reach this server.")));
+				 errhint("Specify the connection string by which the other nodes reach this server.")));
 	if (PG_ARGISNULL(1))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("the list of the other nodes must not be null"),
-				 errhint("'{}' makes a cluster of this server alone.")));
+				 errhint("Pass '{}' to create a single-node cluster.")));
 	array = PG_GETARG_ARRAYTYPE_P(1);
 	deconstruct_array(array, TEXTOID, -1, false, TYPALIGN_INT, &elements, &nulls, &n);
 	if (n + 1 > MTM_MAX_NODES)
@@ -386,7 +385,7 @@ examine_peers(Attempt *a)
 					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 					 errmsg("could not connect to node %d", p->id),
 					 errdetail("%s", error),
-					 errhint("Check its connection string, that the server runs, and its pg_hba.conf.")));
+					 errhint("Check its connection string, that the server is running, and its pg_hba.conf.")));
 		report = ask(p, report_query, 0, NULL);
 		split_report(report, field);
 		p->identity = psprintf("%s/%s", field[REPORT_SYSTEM_ID], field[REPORT_START]);
@@ -400,7 +399,7 @@ examine_peers(Attempt *a)
 						 errmsg("my_conninfo leads to another server or database"),
 						 errdetail("It leads to database \"%s\" of the server with system identifier %s.",
 								   field[REPORT_DATABASE], field[REPORT_SYSTEM_ID]),
-						 errhint("Give the connection string by which the other nodes reach this database.")));
+						 errhint("Specify the connection string by which the other nodes reach this database.")));
 		}
 		for (j = 0; j < i; j++)
 		{
@@ -408,7 +407,7 @@ examine_peers(Attempt *a)
 				ereport(ERROR,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						 errmsg("nodes %d and %d are the same server", a->peers[j].id, p->id),
-						 errhint("Give one connection string per server.")));
+						 errhint("Specify one connection string per server.")));
 		}
 		if (strcmp(field[REPORT_EXTENSION], "0") != 0 && strcmp(field[REPORT_LOADED], "0") != 0)
 		{
@@ -418,7 +417,7 @@ examine_peers(Attempt *a)
 				ereport(ERROR,
 						(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						 errmsg("the server given as node %d is already node %s of a cluster", p->id, id),
-						 errhint("Name another server, or take it out of its cluster first.")));
+						 errhint("Specify another server, or remove this one from its cluster first.")));
 		}
 		check_report(p, field, mine);
 		if (a->n > 1)
@@ -472,9 +471,9 @@ check_misfits(const Peer *self)
 	if (misfits != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the database has what a node of a cluster cannot have"),
+				 errmsg("the database contains objects that are not supported in a cluster"),
 				 errdetail("%s", misfits),
-				 errhint("Change that first.  Nothing was done.")));
+				 errhint("Change or drop them first.  Nothing was changed.")));
 }
 
 /*
@@ -503,7 +502,7 @@ close_database(Attempt *a)
 	if (CountOtherDBBackends(MyDatabaseId, &backends, &prepared))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("%d sessions of this database do not end", backends),
+				 errmsg("could not terminate %d sessions of this database", backends),
 				 errhint("See pg_stat_activity.  Nothing was changed.")));
 	self->conn = mtm_remote_connect(self->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
 	if (self->conn == NULL)
@@ -637,7 +636,7 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("no other server was named"),
-				 errhint("mtm.create_cluster() makes an asynchronous cluster of this server alone, with its rows.")));
+				 errhint("Use mtm.create_cluster() to create a single-node asynchronous cluster from this database.")));
 
 	if (mtm_referee_connstring[0] != '\0' && !a->eventual)
 	{
@@ -660,7 +659,7 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 			mtm_referee_add(mtm_referee_connstring);
 		else if (a->n == 2 && !a->eventual)
 			ereport(WARNING,
-					(errmsg("a cluster of two nodes has no majority without one of them: the failure of either stops all writes"),
+					(errmsg("a cluster of two nodes needs both for a majority: the failure of either stops all writes"),
 					 errhint("Add a third node with \"mtm node add\", or a referee with mtm.add_referee().")));
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(undo_attempt, PointerGetDatum(a));

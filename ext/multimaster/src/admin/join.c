@@ -79,7 +79,7 @@ connect_to(const char *conninfo, const char *who)
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to %s", who),
 				 errdetail("%s", error),
-				 errhint("Check the connection string, that the server runs, and its pg_hba.conf.")));
+				 errhint("Check the connection string, that the server is running, and its pg_hba.conf.")));
 	return conn;
 }
 
@@ -132,7 +132,7 @@ connect_self(Joining *j)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the connection string of this node leads to another server or database"),
-				 errhint("Give the one by which the other nodes reach this database.")));
+				 errhint("Specify the connection string that the other nodes use to reach this database.")));
 	if (strcmp(ask_self(j, "SELECT rolsuper::int FROM pg_catalog.pg_roles WHERE rolname = current_user"), "1") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -152,7 +152,7 @@ check_release(const Joining *j)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("extension \"multimaster\" has version %s here, and %s in the cluster", here, there),
-				 errhint("Update the older one, or make it anew here with CREATE EXTENSION multimaster VERSION '%s'.", there)));
+				 errhint("Update the older one, or recreate it here with CREATE EXTENSION multimaster VERSION '%s'.", there)));
 }
 
 static void
@@ -171,15 +171,15 @@ check_like_member(const Joining *j)
 	if (strcmp(here, there) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this database is of another kind than the cluster's"),
+				 errmsg("this database is not compatible with the cluster's database"),
 				 errdetail("This one: %s.  The cluster's: %s.", here, there),
 				 errhint("All nodes must have the same major version, encoding and locale.")));
 	if (strcmp(ask_self(j, mtm_objects_query), "0") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this database is not empty"),
-				 errdetail("A node that joins gets the rows of the others."),
-				 errhint("Join from a new database.  If these rows are to stay, create the cluster here, and have the other server join it.")));
+				 errdetail("A joining node receives a copy of the cluster's data."),
+				 errhint("Join from an empty database.  To keep this data, create the cluster here and let the other server join it.")));
 	theirs[0] = ask_member(j, mtm_shared_query);
 	missing = mtm_remote_ask(j->self, THIS_SERVER,
 							 psprintf("SELECT pg_catalog.string_agg(s, '; ') FROM"
@@ -190,7 +190,7 @@ check_like_member(const Joining *j)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server lacks roles that the cluster has"),
-				 errdetail("These make them: %s.", missing),
+				 errdetail("These commands create them: %s.", missing),
 				 errhint("Run them here.  Passwords are copied by pg_dumpall --roles-only.")));
 }
 
@@ -251,7 +251,7 @@ connect_member(Joining *j)
 		strcmp(ask_member(j, "SELECT pg_catalog.count(*) FROM mtm.members m WHERE state = 'active' AND id = mtm.my_node_id()"), "1") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the server to join is no node of an asynchronous cluster"),
+				 errmsg("the server to join is not a node of an asynchronous cluster"),
 				 errdetail("Its database is \"%s\".", ask_member(j, "SELECT pg_catalog.current_database()")),
 				 errhint("Name a server and database where bdr.create_node_group() was called, or mtm.init_cluster() with mode \"eventual\".")));
 	if (strcmp(ask_member(j, MTM_IDENTITY_QUERY), ask_self(j, MTM_IDENTITY_QUERY)) == 0)
@@ -315,8 +315,8 @@ copy_database(Joining *j)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("could not copy the database"),
-				 errdetail("The cluster changed definitions each of %d times while they were read.", COPY_ATTEMPTS),
-				 errhint("Join when no DDL runs.")));
+				 errdetail("Concurrent DDL invalidated each of %d attempts to copy the schema.", COPY_ATTEMPTS),
+				 errhint("Retry when no DDL is running.")));
 	return position;
 }
 
@@ -384,7 +384,7 @@ wait_until_online(void)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this node did not come online within %d s", ONLINE_TIMEOUT_S),
-					 errhint("mtm.status() and the server log say why.")));
+					 errhint("See mtm.status() and the server log for the reason.")));
 		mtm_remote_pause_ms(POLL_MS);
 	}
 }
@@ -470,7 +470,7 @@ end_join(int code, Datum arg)
 	if (j->created)
 	{
 		ereport(WARNING,
-				(errmsg("this server is node %s, and does not serve yet", j->id),
+				(errmsg("this server is node %s, but is not online yet", j->id),
 				 errhint("SELECT mtm.finish_join() goes on, or SELECT mtm.drop_node(%s) on another node gives it up.", j->id)));
 		return;
 	}
@@ -609,7 +609,7 @@ mtm_finish_join(PG_FUNCTION_ARGS)
 	if (!mtm_shared->is_node || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no node of an asynchronous cluster")));
+				 errmsg("this server is not a node of an asynchronous cluster")));
 	finish();
 	PG_RETURN_VOID();
 }
@@ -683,7 +683,7 @@ mtm_peer_position(PG_FUNCTION_ARGS)
 	if (node < 1 || node > MTM_MAX_NODES || members[node].id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no node %d", node),
+				 errmsg("there is not a node %d", node),
 				 errhint("See mtm.members.")));
 	conn = connect_to(members[node].conninfo, psprintf("node %d", node));
 	PG_TRY();

@@ -52,7 +52,7 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 	bool		can_lead;
 
 	mtm_require_node();
-	mtm_needs_log("mtm.set_leader()", "Here no node leads.");
+	mtm_needs_log("mtm.set_leader()", "An asynchronous cluster has no leader.");
 	if (target < 1 || target > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -72,9 +72,9 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 		if (!can_lead)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("node %d cannot lead", target),
-					 errdetail("It is no member with data and a vote, or it is not online as this node sees it."),
-					 errhint("mtm.nodes() tells the nodes' states.")));
+					 errmsg("node %d cannot become the leader", target),
+					 errdetail("It is not a voting data node, or this node does not see it as online."),
+					 errhint("See mtm.nodes() for the state of each node.")));
 		if (leader != 0 && leader != mtm_my_id())
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -23,7 +23,7 @@ mtm_node_leave(const char *uuid)
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to take a server out of its cluster")));
+				 errmsg("must be superuser to remove a server from its cluster")));
 	if (!mtm_node_file_load(&config))
 		return false;
 	if (strcmp(config.cluster_uuid, uuid) != 0)

@@ -70,7 +70,7 @@ mtm_needs_log(const char *function, const char *hint)
 	if (mtm_shared != NULL && mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("%s is for synchronous clusters", function),
+				 errmsg("%s is only supported in synchronous clusters", function),
 				 errhint("%s", hint)));
 }
 
@@ -97,8 +97,8 @@ mtm_member_free_id(bool referee)
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-			 errmsg("no number is left for another member"),
-			 errdetail("There are %d, and those of former nodes are not given again.", MTM_MAX_NODES),
+			 errmsg("no node ID is left for another member"),
+			 errdetail("There are %d node IDs, and those of removed nodes are not reused.", MTM_MAX_NODES),
 			 errhint("SELECT mtm.free_number(n) gives back that of a dropped node whose server will never start again.")));
 }
 
@@ -170,7 +170,7 @@ ask_leader(Leader *leader, int id, const char *kind, const char *conninfo, bool 
 	if (!quiet)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
-				 errmsg("could not connect to node %d, which leads", now.id),
+				 errmsg("could not connect to the leader, node %d", now.id),
 				 errdetail("%s", error),
 				 errhint("Call the function on node %d.", now.id)));
 	return NULL;
@@ -354,13 +354,13 @@ mtm_change_member_sql(PG_FUNCTION_ARGS)
 		case MTM_CHANGE_OVERTAKEN:
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_IN_USE),
-					 errmsg("another change of the cluster's members is under way")));
+					 errmsg("another change of the cluster's members is in progress")));
 			break;
 		case MTM_CHANGE_LEADS:
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("node %d leads the cluster", id),
-					 errhint("Let a node that stays lead, with mtm.set_leader(), and try again.")));
+					 errmsg("node %d is the leader", id),
+					 errhint("Move the leadership to a remaining node with mtm.set_leader(), and retry.")));
 			break;
 		case MTM_CHANGE_INVALID:
 			ereport(ERROR,

@@ -48,7 +48,7 @@ require_member(void)
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no node of an asynchronous cluster")));
+				 errmsg("this server is not a node of an asynchronous cluster")));
 	if (!mtm_serves())
 		mtm_refuse(ERROR, MTM_REFUSED_COMMIT);
 }
@@ -111,8 +111,8 @@ free_id(void)
 	if (id > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("the cluster has had %d nodes, and cannot get another one", MTM_MAX_NODES),
-				 errdetail("The number of a node that was taken out is not used again."),
+				 errmsg("the cluster has used all of its %d node IDs", MTM_MAX_NODES),
+				 errdetail("The ID of a removed node is not reused."),
 				 errhint("Create a new cluster with bdr.create_node_group(), and have the other servers join that.")));
 	return id;
 }
@@ -138,12 +138,12 @@ mtm_add_member(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("the cluster has a node \"%s\" already", name),
 				 strcmp(row.state, "parted") != 0 ? errhint("Give the new node another name.") :
-				 errhint("It was taken out.  SELECT bdr.drop_node() forgets its name.")));
+				 errhint("That node was removed.  Call bdr.drop_node() to release its name.")));
 	if (find("state = 'joining' AND name <> $1", TEXTOID, PG_GETARG_DATUM(0), &row))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("node \"%s\" is joining the cluster", row.name),
-				 errhint("Wait until it has, or give it up with SELECT mtm.drop_node(%d).", row.id)));
+				 errhint("Wait for the join to finish, or cancel it with SELECT mtm.drop_node(%d).", row.id)));
 	/* an attempt before this one has come to nothing, and the node never served */
 	if (find("state = 'joining' AND name = $1", TEXTOID, PG_GETARG_DATUM(0), &row))
 		id = row.id;
@@ -168,7 +168,7 @@ mtm_activate_member(PG_FUNCTION_ARGS)
 	if (strcmp(row.state, "parted") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d was taken out of the cluster", row.id)));
+				 errmsg("node %d was removed from the cluster", row.id)));
 	mtm_member_put(row.id, row.name, row.conninfo, "active");
 	PG_RETURN_VOID();
 }
@@ -195,7 +195,7 @@ mtm_member_part(int id, bool force)
 	if (strcmp(row.state, "parted") == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d was taken out already", id)));
+				 errmsg("node %d was already removed", id)));
 	if (strcmp(row.state, "joining") == 0)
 	{
 		mtm_member_put(id, row.name, row.conninfo, "unused");
@@ -204,8 +204,8 @@ mtm_member_part(int id, bool force)
 	if (id == mtm_shared->my_id)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d cannot take itself out", id),
-				 errhint("Call this on a node that stays.")));
+				 errmsg("node %d cannot remove itself", id),
+				 errhint("Call this on one of the remaining nodes.")));
 	if (force)
 		mtm_agree_begin_without(id);
 	else
@@ -244,7 +244,7 @@ mtm_forget_member(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("node \"%s\" is a member of the cluster", row.name),
-				 errhint("Take it out first, with bdr.part_node().")));
+				 errhint("Remove it first with bdr.part_node().")));
 	mtm_member_put(row.id, NULL, row.conninfo, "parted");
 	PG_RETURN_VOID();
 }

@@ -66,8 +66,8 @@ warn_unless_first(const char *setting)
 		return;
 	ereport(WARNING,
 			(errmsg("multimaster is no longer the first of shared_preload_libraries"),
-			 ours != NULL ? errdetail("This node will not start like that.") :
-			 errdetail("From its next start on, this node will take writes that no other node gets."),
+			 ours != NULL ? errdetail("This node will not start with this setting.") :
+			 errdetail("After its next restart, this node will accept writes without replicating them."),
 			 errhint("ALTER SYSTEM SET shared_preload_libraries = multimaster, ... with each library as a value of its own.")));
 }
 

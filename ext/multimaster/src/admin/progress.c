@@ -35,8 +35,8 @@ advice(const MtmMemberStatus *m, uint64 left)
 	if (m->state == ORDER_NODE_ONLINE || left == 0)
 		return "follows";
 	if (m->left_s < 0)
-		return "does not come nearer at this rate";
-	return "catches up by itself";
+		return "not catching up at the current rate";
+	return "catching up";
 }
 
 Datum

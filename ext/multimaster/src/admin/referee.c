@@ -75,7 +75,7 @@ mtm_referee_check_count(int n_nodes)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a referee is for a cluster of two nodes, this one has %d", n_nodes),
-				 errhint("Clear multimaster.referee_connstring in postgresql.conf and reload: three nodes and more have a majority without a referee.  Of three, mtm.drop_node() takes out one that is lost.")));
+				 errhint("Clear multimaster.referee_connstring in postgresql.conf and reload: three or more nodes do not need a referee.  If one of three nodes is lost, remove it with mtm.drop_node().")));
 }
 
 static PGconn *
@@ -95,7 +95,7 @@ connect_referee(const char *conninfo)
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to the referee"),
 				 errdetail("%s", error),
-				 errhint("Check multimaster.referee_connstring, that the server runs, and its pg_hba.conf.")));
+				 errhint("Check multimaster.referee_connstring, that the server is running, and its pg_hba.conf.")));
 	return conn;
 }
 
@@ -127,7 +127,7 @@ check_referee(PGconn *conn)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the server given as referee has multimaster loaded"),
 				 errdetail("A node of a cluster cannot be a referee."),
-				 errhint("Name a server of its own, with shared_preload_libraries = 'referee'.")));
+				 errhint("Use a separate server with shared_preload_libraries = 'referee'.")));
 	if (!is_true(conn, "EXISTS (SELECT FROM pg_catalog.pg_available_extensions WHERE name = 'referee')"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -146,7 +146,7 @@ check_referee(PGconn *conn)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the server given as referee is already the referee of a cluster"),
 				 errdetail("It belongs to cluster %s.", cluster),
-				 errhint("Name another server; or, if that cluster has no use for it any more, SELECT referee.node_forget('%s') there.",
+				 errhint("Specify another server.  If that cluster no longer needs it, run SELECT referee.node_forget('%s') there.",
 						 cluster)));
 }
 
@@ -200,7 +200,7 @@ begin_act(Act *a)
 				ereport(ERROR,
 						(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 						 errmsg("node %d is not online", i),
-						 errdetail("The referee can be added and taken out only while both nodes are online."),
+						 errdetail("The referee can be added and removed only while both nodes are online."),
 						 errhint("See mtm.nodes().")));
 			mtm_remote_pause_ms(POLL_MS);
 			mtm_members_copy(members);
@@ -230,7 +230,7 @@ end_act(int code, Datum arg)
 
 	if (!a->succeeded && a->added && !mtm_member_try_change(a->id, "none", a->conninfo, UNDO_TIMEOUT_S))
 		ereport(WARNING,
-				(errmsg("the referee, member %d, could not be taken out again", a->id),
+				(errmsg("the referee, member %d, could not be removed again", a->id),
 				 errhint("SELECT mtm.drop_referee().")));
 	if (!a->succeeded && a->conn != NULL && (a->created_node || a->created_extension))
 	{
@@ -266,7 +266,7 @@ add_steps(Act *a)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("the cluster already has a referee, member %d", a->id),
-				 errhint("Take it out with mtm.drop_referee() first.")));
+				 errhint("Remove it with mtm.drop_referee() first.")));
 	a->id = mtm_member_free_id(true);
 	a->conn = connect_referee(a->conninfo);
 	check_referee(a->conn);
@@ -328,7 +328,7 @@ mtm_add_referee(PG_FUNCTION_ARGS)
 	const char *conninfo;
 
 	mtm_members_may_change("mtm.add_referee()");
-	mtm_needs_log("mtm.add_referee()", "Here each node writes alone when it must, and needs no majority.");
+	mtm_needs_log("mtm.add_referee()", "The nodes of an asynchronous cluster accept writes without a majority.");
 	conninfo = PG_ARGISNULL(0) ? mtm_referee_connstring : text_to_cstring(PG_GETARG_TEXT_PP(0));
 	if (conninfo[0] == '\0')
 		ereport(ERROR,
@@ -368,7 +368,7 @@ mtm_drop_referee(PG_FUNCTION_ARGS)
 			(void) mtm_remote_query(a->conn, "SELECT referee.node_forget($1)", 1, params, &error);
 		if (error)
 			ereport(WARNING,
-					(errmsg("the referee was taken out of the cluster, but could not be told: %s", error),
+					(errmsg("the referee was removed from the cluster, but could not be notified: %s", error),
 					 errhint("On that server: SELECT referee.node_forget('%s');", a->uuid)));
 		a->succeeded = true;
 	}
@@ -381,7 +381,7 @@ void
 mtm_referee_init(void)
 {
 	DefineCustomStringVariable("multimaster.referee_connstring",
-							   "Connection string of the referee of a cluster of two nodes.",
+							   "Sets the connection string of the referee (witness) of a two-node cluster.",
 							   "Used by mtm.init_cluster() and mtm.add_referee().",
 							   &mtm_referee_connstring,
 							   "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL, NULL, NULL);

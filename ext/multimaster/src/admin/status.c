@@ -50,7 +50,7 @@ stuck_sentence(void)
 {
 	MtmStuckCause cause = mtm_stuck_cause();
 
-	return psprintf("Node is stuck: for %ld s an error has kept it from applying what the others commit: %s.  %s  It goes on by itself when the cause is removed.",
+	return psprintf("Node is stuck: for %ld s an error has kept it from applying replicated transactions: %s.  %s  It resumes automatically once the cause is fixed.",
 					cause.seconds, cause.error, cause.remedy);
 }
 
@@ -82,26 +82,26 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 			return psprintf("Node is online; %d of %d nodes are connected.  See mtm.nodes().",
 							n_connected, n_members);
 		case ORDER_NODE_CATCHUP:
-			return psprintf("Node applies what it has missed and will be online in a moment: %s.",
+			return psprintf("Node is catching up and will be online in a moment: %s.",
 							progress_text(self));
 		case ORDER_NODE_RECOVERY:
 			if (mtm_start_error() != NULL)
 				return mtm_unstarted_sentence("Node");
 			if (self->target <= self->applied)
-				return "Node has started and asks the others what it has missed.";
-			return psprintf("Node is far behind and applies what it has missed: %s.  See mtm.catchup.",
+				return "Node has started and is contacting the other nodes.";
+			return psprintf("Node is far behind and is catching up: %s.  See mtm.catchup.",
 							progress_text(self));
 		case ORDER_NODE_STUCK:
 			return stuck_sentence();
 		case ORDER_NODE_ISOLATED:
 			if (was_dropped())
-				return "Node was dropped from the cluster: the others know no such member.  It serves nobody, and does not come back.  SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes it a server of its own.";
-			return psprintf("Node has no connection to a majority (%d of %d nodes are connected).  It serves no writes.  Check the network and the other servers.",
+				return "Node was dropped from the cluster.  It accepts no clients and cannot rejoin.  To make it a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().";
+			return psprintf("Node has no connection to a majority (%d of %d nodes are connected).  It accepts no writes.  Check the network and the other servers.",
 							n_connected, n_members);
 		default:
 			if (strstr(reason, "rebuild needed") != NULL)
 				return psprintf("Node has left consensus: %s.", reason);
-			return psprintf("Node has left consensus: %s.  Remove the cause and restart the server, or rebuild the node.",
+			return psprintf("Node has left consensus: %s.  Fix the cause and restart the server, or rebuild the node.",
 							reason[0] ? reason : "stopped");
 	}
 }
@@ -134,7 +134,7 @@ earlier_releases(const MtmMemberStatus *members, int version)
 		if (m->id == 0 || wire_knows(wire_version_of(m->product_version), WIRE_TRIAL))
 			continue;
 		appendStringInfo(&buf, "%snode %d %s", buf.len > 0 ? ", " : "", i,
-						 m->product_version == 0 ? "was not heard yet" :
+						 m->product_version == 0 ? "has not connected yet" :
 						 psprintf("has release %s", release_text(m->product_version)));
 	}
 	return buf.len > 0 ? buf.data : NULL;
@@ -202,7 +202,7 @@ mtm_status(PG_FUNCTION_ARGS)
 
 		mtm_row_text(&row, "status", copy && RecoveryInProgress() ? "standby" : "disabled");
 		mtm_row_text(&row, "status_text", copy ? mtm_copied_sentence(&copied) :
-					 "This server is in no cluster.  Create one with mtm.init_cluster().");
+					 "This server is not in a cluster.  Create one with mtm.init_cluster().");
 		if (copy)
 		{
 			mtm_row_bigint(&row, "applied_index", (int64) mtm_copied_applied(&copied));
@@ -242,13 +242,13 @@ mtm_status(PG_FUNCTION_ARGS)
 	if (s->eventual && state == ORDER_NODE_ONLINE)
 		sentence = mtm_exchange_sentence();
 	else if (s->eventual && state == ORDER_NODE_CATCHUP)
-		sentence = "Node joins the cluster: it fetches what was written since its copy began.  SELECT mtm.finish_join() when nothing happens.";
+		sentence = "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";
 	if (state == ORDER_NODE_ONLINE && !has_referee && mtm_referee_connstring[0] != '\0')
 		sentence = psprintf("%s  multimaster.referee_connstring is set, but the cluster has no referee: SELECT mtm.add_referee().",
 							sentence);
 	earlier = earlier_releases(members, version);
 	if (state == ORDER_NODE_ONLINE && earlier != NULL)
-		sentence = psprintf("%s  What needs release %s on all nodes is off, as to carry out DDL everywhere before it is committed: %s.",
+		sentence = psprintf("%s  Features that need release %s on all nodes are disabled, such as executing DDL on every node before commit: %s.",
 							sentence, MTM_VERSION, earlier);
 	if (state == ORDER_NODE_ONLINE)
 		sentence = psprintf("%s%s", sentence, throttle_sentences(members));

@@ -46,7 +46,7 @@ parse_txid(const char *text, uint64 *since)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
 				 errmsg("invalid transaction id: \"%s\"", text),
-				 errhint("Use the id that the error message with SQLSTATE 08007 named, or that mtm.current_transaction_id() gave.")));
+				 errhint("Use the ID from the error message with SQLSTATE 08007, or from mtm.current_transaction_id().")));
 	*since = above;
 	id.origin = origin;
 	id.epoch = epoch;
@@ -100,7 +100,7 @@ mtm_current_transaction_id(PG_FUNCTION_ARGS)
 	if (!mtm_capture_active())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this database is in no cluster")));
+				 errmsg("this database is not in a cluster")));
 	PG_RETURN_TEXT_P(cstring_to_text(mtm_current_id()));
 }
 

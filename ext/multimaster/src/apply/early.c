@@ -97,8 +97,8 @@ void
 mtm_early_init(void)
 {
 	DefineCustomIntVariable("multimaster.large_transaction_workers",
-							"How many large transactions of other nodes are applied before their turn at the same time.",
-							"Each takes one of max_worker_processes while it lasts.  0: all are applied in their turn, and hold up what comes after them.",
+							"Sets the maximum number of large remote transactions that are applied while they are still being streamed.",
+							"Each uses one of max_worker_processes.  With 0, they are applied at commit and delay all later transactions.",
 							&mtm_large_transaction_workers,
 							2, 0, 8, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	mtm_shared_area_add("multimaster early appliers", MTM_EARLY_SLOTS * sizeof(MtmEarlySlot), 0, init_memory);
@@ -292,8 +292,8 @@ start_worker(const struct wire_entry *entry, uint64 index)
 	{
 		told_no_worker = true;
 		ereport(LOG,
-				(errmsg("no process is free to apply a large transaction before its turn"),
-				 errdetail("What comes after it in the log will wait until it is applied."),
+				(errmsg("no background worker is free to apply a large transaction ahead of its commit"),
+				 errdetail("Later transactions will wait until it has been applied."),
 				 errhint("Consider raising max_worker_processes.")));
 	}
 }

@@ -115,8 +115,8 @@ start_process(int n)
 	{
 		told_no_process = true;
 		ereport(LOG,
-				(errmsg("no process is free to carry out other nodes' DDL before it is certified"),
-				 errdetail("Until there is one, DDL fails on all nodes."),
+				(errmsg("no background worker is free to execute DDL from other nodes"),
+				 errdetail("DDL fails on all nodes until a worker slot is free."),
 				 errhint("Consider raising max_worker_processes.")));
 	}
 }

@@ -114,7 +114,7 @@ reason_to_end(void)
 	bool		connected;
 
 	if (mtm_my_id() == 0 || mtm_shared->disabled)
-		return "this node applies nothing any more";
+		return "this node has stopped applying";
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	connected = m->id != 0 && m->connected;
 	LWLockRelease(mtm_shared->status_lock);
@@ -123,7 +123,7 @@ reason_to_end(void)
 	else if (origin_lost_at == 0)
 		origin_lost_at = now;
 	else if (TimestampDifferenceExceeds(origin_lost_at, now, ORIGIN_LOST_MS))
-		return "the node that it comes from is not connected";
+		return "its origin node is not connected";
 	return NULL;
 }
 
@@ -182,7 +182,7 @@ read_final(MtmEntryStream *stream, uint64 index)
 	uint64		term;
 
 	if (!mtm_entries_read(index, &entry, &term))
-		mtm_early_give_up("its entry is not what it should be");
+		mtm_early_give_up("its log entry does not match the streamed changes");
 	mtm_entries_stream_end(stream, &entry, index);
 	stream->wait = NULL;
 	mtm_entries_next_piece(stream);
@@ -229,7 +229,7 @@ next_piece(MtmEntryStream *stream)
 			return;
 		}
 		if (ended)
-			mtm_early_give_up("it was given up by its node");
+			mtm_early_give_up("it was aborted on its origin node");
 		/* W2 */
 		if (waited_ms == LOOK_MS)
 			mtm_tables_close_all();
@@ -282,7 +282,7 @@ apply_transaction(void)
 	while (!mtm_wait_applied(my_slot->first, LOOK_MS))
 	{
 		if (my_slot->ended)
-			mtm_early_give_up("it was given up by its node");
+			mtm_early_give_up("it was aborted on its origin node");
 		(void) wait_for_news();
 	}
 
@@ -320,7 +320,7 @@ apply_transaction(void)
 
 	/* somebody ordered before us may have asked for what we have, in vain */
 	if (mtm_txn_doomed())
-		mtm_early_give_up("it stood in the way of an earlier transaction");
+		mtm_early_give_up("it blocked an earlier transaction");
 	in_commit = (two_phase.kind == 0);
 	mtm_apply_commit(stream.index, stream.entry->commit_time_us, &two_phase,
 					 my_slot->txid.origin == mtm_my_id());
@@ -411,11 +411,11 @@ handle_failure(int attempt)
 	/* that the origin has rolled back is nobody's concern */
 	if (!again)
 		ereport(ended ? DEBUG1 : LOG,
-				(errmsg(my_slot->trial ? "transaction %d-%u-%llu cannot be carried out here: %s" :
-						"large transaction %d-%u-%llu is not applied before its turn: %s",
+				(errmsg(my_slot->trial ? "transaction %d-%u-%llu cannot be executed here: %s" :
+						"large transaction %d-%u-%llu is not applied ahead of its commit: %s",
 						my_slot->txid.origin, my_slot->txid.epoch,
 						(unsigned long long) my_slot->txid.number,
-						doomed ? "it stood in the way of an earlier transaction" :
+						doomed ? "it blocked an earlier transaction" :
 						cancel_reason ? cancel_reason : error->message),
 				 error->detail ? errdetail_internal("%s", error->detail) : 0));
 	FreeErrorData(error);
@@ -529,7 +529,7 @@ mtm_early_main(Datum arg)
 	before_shmem_exit(leave_at_exit, 0);
 
 	start();
-	pgstat_report_activity(STATE_RUNNING, "applying a large transaction before its turn");
+	pgstat_report_activity(STATE_RUNNING, "applying a large transaction ahead of its commit");
 	apply_or_give_up();
 	proc_exit(0);
 }
@@ -552,7 +552,7 @@ mtm_trial_main(Datum arg)
 		my_slot = mtm_trial_next();
 		if (my_slot == NULL)
 			break;
-		pgstat_report_activity(STATE_RUNNING, "carrying out another node's statements before they are certified");
+		pgstat_report_activity(STATE_RUNNING, "executing another node's statements before they are certified");
 		mtm_apply_trial_begins();
 		apply_or_give_up();
 		memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));

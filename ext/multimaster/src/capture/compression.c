@@ -114,7 +114,7 @@ mtm_compression_init(void)
 	};
 
 	DefineCustomEnumVariable("multimaster.writeset_compression",
-							 "Compresses the changes of larger transactions for the log and the network.",
+							 "Compresses large transactions in the Raft log and on the network.",
 							 NULL,
 							 &compression,
 							 COMPRESSION_LZ4, methods, PGC_SUSET, 0, NULL, NULL, NULL);

@@ -136,7 +136,7 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 	Form_pg_attribute att = TupleDescAttr(RelationGetDescr(rel), attnum - 1);
 
 	if (att->atttypid != INT2OID && att->atttypid != INT4OID && att->atttypid != INT8OID && att->atttypid != NUMERICOID)
-		return "a delta column that is no smallint, integer, bigint or numeric";
+		return "a delta column that is not of type smallint, integer, bigint or numeric";
 	if (!att->attnotnull)
 		return "a delta column that may be null";
 	if (att->attgenerated != '\0')
@@ -197,8 +197,8 @@ mtm_set_delta_column(PG_FUNCTION_ARGS)
 	if (!mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("delta columns are for asynchronous clusters"),
-				 errdetail("In a synchronous one no change is lost.")));
+				 errmsg("delta columns are only supported in asynchronous clusters"),
+				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	if (name == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),
@@ -246,7 +246,7 @@ mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 			ereport(ERROR,
 					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
 					 errmsg("cannot change delta column \"%s\" of table \"%s\" where it is NaN or infinite", column->name, rel->relname),
-					 errdetail("There is no difference that the other nodes could add."),
+					 errdetail("The change cannot be expressed as an increment."),
 					 errhint("Delete the row, and insert it with the new value.")));
 	}
 }

@@ -197,14 +197,14 @@ void
 mtm_statement_init(void)
 {
 	DefineCustomStringVariable(CLOCK_SETTING,
-							   "Times under which the applier runs a statement.",
+							   "Timestamps that the applier uses for a replicated statement.",
 							   NULL,
 							   &apply_clock, "", PGC_SUSET,
 							   GUC_NO_SHOW_ALL | GUC_NO_RESET_ALL | GUC_NOT_IN_SAMPLE |
 							   GUC_DISALLOW_IN_FILE,
 							   check_apply_clock, assign_apply_clock, NULL);
 	DefineCustomStringVariable(DATABASE_SETTING,
-							   "Name that the database has on the node where a statement was given.",
+							   "Name of the database on the node where a replicated statement was issued.",
 							   NULL,
 							   &apply_database, "", PGC_SUSET,
 							   GUC_NO_SHOW_ALL | GUC_NO_RESET_ALL | GUC_NOT_IN_SAMPLE |

@@ -189,7 +189,7 @@ refuse_catalog(const char *name)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("cannot change system catalog \"%s\" without a statement that the other nodes can carry out",
+			 errmsg("cannot replicate a direct change of system catalog \"%s\"",
 					name),
 			 errhint("Use the SQL command for such objects.  To repair this node's catalogs alone, SET allow_system_table_mods = on.")));
 }
@@ -222,7 +222,7 @@ judge(Oid relid)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot replicate a change of table \"%s\" that a C function made without SQL",
 						get_rel_name(relid)),
-				 errhint("Change the table with SQL commands, or keep it on each node by itself with mtm.make_table_local().")));
+				 errhint("Change the table with SQL commands, or exclude it from replication with mtm.make_table_local().")));
 }
 
 /* What the server has counted in the present level */

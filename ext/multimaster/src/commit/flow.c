@@ -92,7 +92,7 @@ set_gate(bool closed, uint64 lag_ms)
 	{
 		reported_at = mtm_steady_time();
 		ereport(LOG,
-				(errmsg("commits on this node are held back: it is %llu ms behind the cluster",
+				(errmsg("commits on this node are throttled: it is %llu ms behind the cluster",
 						(unsigned long long) lag_ms),
 				 errdetail("The limit is multimaster.max_apply_lag (%d ms).", mtm_max_apply_lag),
 				 errhint("See mtm.flow_control.")));
@@ -118,8 +118,8 @@ mtm_flow_init(void)
 	mtm_throttle_init();
 	mtm_throttle_rate_init();
 	DefineCustomIntVariable("multimaster.catchup_slowdown",
-							"Percentage of their pace that clients of this node may lose to a node that catches up.",
-							"They lose it only while that one would need too long otherwise.",
+							"Sets the percentage by which writes on this node may be throttled to let another node catch up.",
+							"Writes are throttled only if that node would otherwise take too long.",
 							&mtm_catchup_slowdown,
 							30, 0, 90, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.max_apply_lag",

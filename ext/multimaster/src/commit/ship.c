@@ -276,13 +276,13 @@ void
 mtm_ship_init(void)
 {
 	DefineCustomIntVariable("multimaster.large_transaction_wait",
-							"How long a large transaction waits in COMMIT while other nodes get no further in applying it.",
-							"Then it is committed all the same, and what comes after it waits where it is not applied.",
+							"Sets how long the commit of a large transaction waits for nodes that make no progress in applying it.",
+							"After that it commits anyway, and delays later transactions on those nodes.",
 							&mtm_large_transaction_wait,
 							1500, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomBoolVariable("multimaster.stream_inserts",
 							 "Sends the rows of a large COPY or INSERT to the other nodes while it runs.",
-							 "Only of one that is not in a transaction block.  All others are sent by COMMIT.",
+							 "This applies only outside transaction blocks.  Other changes are sent at commit.",
 							 &stream_inserts,
 							 true, PGC_USERSET, 0, NULL, NULL, NULL);
 }

@@ -187,11 +187,11 @@ raise_refusal(const TrialWait *wait)
 
 	ereport(ERROR,
 			(errcode(wait->sqlstate),
-			 errmsg("node %d cannot carry out this transaction: %s", wait->refused_by, wait->message),
+			 errmsg("node %d cannot execute this transaction: %s", wait->refused_by, wait->message),
 			 errdetail("%s%sNothing was changed on any node.", wait->detail,
 					   wait->detail[0] != '\0' ? "  " : ""),
 			 may_pass ? errhint("The transaction might succeed if retried.") :
-			 errhint("Remove the cause on that node, and repeat it.")));
+			 errhint("Fix the cause on that node, and retry it.")));
 }
 
 /* T2 */
@@ -270,7 +270,7 @@ prepare_again(uint32 nodes)
 	if (++times_again > MAX_AGAIN)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("node %d did not come to carrying out this transaction", first_node(nodes)),
+				 errmsg("node %d could not start executing this transaction", first_node(nodes)),
 				 errdetail("Nothing was changed on any node."),
 				 errhint("The transaction might succeed if retried.")));
 	nap(AGAIN_MS);
@@ -324,7 +324,7 @@ mtm_trial_wait(uint32 n_fragments)
 			else if (TimestampDifferenceExceeds(heard_at, now, SILENCE_MS))
 				ereport(ERROR,
 						(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-						 errmsg("node %d does not say whether it can carry out this transaction",
+						 errmsg("node %d has not reported whether it can execute this transaction",
 								first_node(nodes & ~wait.heard)),
 						 errdetail("Nothing was changed on any node."),
 						 errhint("The transaction might succeed if retried.")));
@@ -332,8 +332,8 @@ mtm_trial_wait(uint32 n_fragments)
 			{
 				told = true;
 				ereport(NOTICE,
-						(errmsg("waiting for node %d to carry out this transaction", first_node(nodes)),
-						 errdetail("It is online, but not done with it yet.  Nothing has changed so far; you may cancel.")));
+						(errmsg("waiting for node %d to execute this transaction", first_node(nodes)),
+						 errdetail("The node is online but has not finished yet.  Nothing has been committed, so it is safe to cancel.")));
 			}
 			if (TimestampDifferenceExceeds(asked_at, now, ASK_MS))
 			{

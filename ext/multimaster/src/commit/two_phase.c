@@ -207,8 +207,8 @@ tell_outcome(const char *failure)
 		return false;
 	if (!current.valid)
 	{
-		errmsg("it is not known here what came of prepared transaction \"%s\"", current.gid);
-		errdetail("The applier finds out.  This session failed with: %s", failure);
+		errmsg("the outcome of prepared transaction \"%s\" is not known here", current.gid);
+		errdetail("The applier will resolve it.  This session failed with: %s", failure);
 		errhint("See pg_prepared_xacts.");
 		return true;
 	}
@@ -221,8 +221,8 @@ tell_outcome(const char *failure)
 	else
 		errmsg("prepared transaction \"%s\" is rolled back in the cluster although that failed on this node",
 			   current.gid);
-	errdetail("The applier does it here.  This session failed with: %s", failure);
-	errhint("Do not repeat it.");
+	errdetail("The applier will complete it on this node.  This session failed with: %s", failure);
+	errhint("Do not retry it.");
 	return true;
 }
 
@@ -235,7 +235,7 @@ tell_finished(const char *failure)
 	else
 		errmsg("prepared transaction \"%s\" is rolled back although the statement failed", current.gid);
 	errdetail("This session failed with: %s", failure);
-	errhint("Do not repeat it.");
+	errhint("Do not retry it.");
 	return true;
 }
 
@@ -380,7 +380,7 @@ mtm_two_phase_pre_prepare(void)
 	if (!mtm_writeset_is_empty() && !mtm_capture_active())
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot PREPARE a transaction that has changed roles in another database than the cluster's")));
+				 errmsg("cannot PREPARE a transaction that has changed roles outside the replicated database")));
 	if (mtm_shared->eventual && mtm_capture_active())
 	{
 		if (!mtm_writeset_is_empty())

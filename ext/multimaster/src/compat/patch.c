@@ -101,8 +101,8 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 		i = fmgr_builtin_oid_index[function];
 	if (i == InvalidOidBuiltinMapping || fmgr_builtins[i].foid != function ||
 		fmgr_builtins[i].func != expected)
-		mtm_patch_refuse(psprintf("Built-in function %u is not what it is in PostgreSQL.", function),
-						 "Take libraries that replace it out of shared_preload_libraries.");
+		mtm_patch_refuse(psprintf("Built-in function %u has been replaced by another library.", function),
+						 "Remove that library from shared_preload_libraries.");
 	changed = fmgr_builtins[i];
 	changed.func = replacement;
 	mtm_patch(&fmgr_builtins[i], &changed, sizeof(changed), "the table of built-in functions");

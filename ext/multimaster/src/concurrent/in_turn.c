@@ -445,7 +445,7 @@ tell_lost(const MtmInTurn *turn, int node)
 {
 	ereport(WARNING,
 			(errmsg("node %d stopped before it was done with %s", node, turn->name),
-			 errhint("It goes on when it is back; its table mtm.builds tells how that went.")));
+			 errhint("The node continues when it restarts.  See mtm.builds there for the result.")));
 }
 
 /* False: it is not there */
@@ -515,8 +515,8 @@ report_failure(const MtmInTurn *turn)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("%s failed on node %d: %s", turn->name, turn->error_node, turn->error),
-			 errdetail("It is done on: %s.", nodes.data),
-			 errhint("Repeat it, or repeat it on that node alone with multimaster.maintenance set to \"local\".")));
+			 errdetail("It has completed on: %s.", nodes.data),
+			 errhint("Retry it, or run it on that node alone with multimaster.maintenance set to \"local\".")));
 }
 
 void
@@ -535,8 +535,8 @@ mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text)
 		{
 			turn->running_id = 0;
 			ereport(WARNING,
-					(errmsg("%s was not carried out on node %d, which is not online", turn->name, node),
-					 errhint("When it is back, repeat it there with multimaster.maintenance set to \"local\".")));
+					(errmsg("%s was not executed on node %d, which is not online", turn->name, node),
+					 errhint("When the node is back, run the command there with multimaster.maintenance set to \"local\".")));
 			continue;
 		}
 		if (turn->error_node != node)

@@ -242,7 +242,7 @@ only_here(Maintenance *m, bool tell)
 	if (text != NULL)
 		ereport(NOTICE,
 				(errmsg("%s in a transaction block affects this node only", mtm_parts_name(m->stmt)),
-				 errhint("Outside of a transaction block it is carried out on every node.")));
+				 errhint("Outside of a transaction block it is executed on every node.")));
 }
 
 void
@@ -282,7 +282,7 @@ void
 mtm_maintenance_init(void)
 {
 	DefineCustomEnumVariable("multimaster.maintenance",
-							 "Where VACUUM FULL, CLUSTER and REINDEX are carried out.",
+							 "Sets which nodes execute VACUUM FULL, CLUSTER and REINDEX.",
 							 "\"all\": on one node after the other; \"local\": on this node only.",
 							 &mtm_maintenance_on,
 							 MTM_MAINTENANCE_ALL, maintenance_options, PGC_USERSET, 0,

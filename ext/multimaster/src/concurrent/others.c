@@ -54,7 +54,7 @@ failed(const Wait *wait, int node, const char *error)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("index \"%s\" could not be built on node %d", wait->name, node),
 			 errdetail_internal("%s", error),
-			 errhint("It is there on every node, and not valid.  Drop it, and try again.")));
+			 errhint("The index exists on every node but is invalid.  Drop it and retry.")));
 }
 
 /* "state applied error" of that node */
@@ -107,12 +107,12 @@ tell(Wait *wait, int node, const MtmMemberStatus *member)
 	if (mtm_member_is_online(member))
 		ereport(NOTICE,
 				(errmsg("waiting for index \"%s\" to be built on node %d", wait->name, node),
-				 errhint("Table mtm.builds on that node shows how far it is.")));
+				 errhint("See mtm.builds on that node for its progress.")));
 	else
 		ereport(NOTICE,
 				(errmsg("waiting for node %d, which is not online, to build index \"%s\"",
 						node, wait->name),
-				 errhint("If you cancel the statement, the index stays, and is not valid.")));
+				 errhint("If you cancel the statement, an invalid index is left behind.")));
 }
 
 /* One round; true if nobody is waited for any more */

@@ -168,9 +168,9 @@ mtm_build_check_fill(Relation index, const IndexInfo *info)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("unique index \"%s\" is not valid, and cannot become so on this node alone",
+			 errmsg("unique index \"%s\" is not valid, and cannot be made valid on this node alone",
 					RelationGetRelationName(index)),
-			 errhint("Wait until it is built, or give REINDEX INDEX or DROP INDEX for it first.")));
+			 errhint("Wait until it is built, or run REINDEX INDEX or DROP INDEX on it first.")));
 }
 
 static Oid

@@ -29,7 +29,7 @@ mtm_known_tablespace(char *name)
 		(OidIsValid(tablespace) && mtm_may_use_tablespace(tablespace, GetUserId())))
 		return name;
 	ereport(LOG,
-			(errmsg("tablespace \"%s\" cannot be used on this node: the default is", name)));
+			(errmsg("cannot use tablespace \"%s\" on this node, using the default tablespace", name)));
 	return NULL;
 }
 

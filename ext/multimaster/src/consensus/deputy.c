@@ -80,7 +80,7 @@ run_loop(void)
 	PG_exception_stack = &on_error;
 	error_context_stack = NULL;
 	pthread_sigmask(SIG_SETMASK, NULL, &before);
-	elog(DEBUG1, "the consensus worker's deputy goes on while the disk does not answer");
+	elog(DEBUG1, "the consensus worker's deputy thread takes over while the disk is not responding");
 	while (pg_atomic_read_u32(&wanted_back) == 0)
 	{
 		/* D4: setting the mask makes the kernel look for signals */

@@ -78,7 +78,7 @@ mtm_handover_if_log_is_kept(struct order *order, struct log_store *store, uint64
 		to = hand_over(order, 0, now_ms);
 	if (to != 0)
 		ereport(LOG,
-				(errmsg("handing the leadership over to node %d: a large transaction of a node that is not there keeps more of the log than multimaster.max_log_size (%d MB)",
+				(errmsg("handing the leadership over to node %d: a large transaction of an unreachable node retains more Raft log than multimaster.max_log_size (%d MB)",
 						to, mtm_max_log_size)));
 }
 

@@ -68,12 +68,12 @@ check_caller(int from, uint64 cluster)
 	if (mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster")));
+				 errmsg("this server is not in a cluster")));
 	if (mtm_shared->cluster != cluster && mtm_renewal_is_former(cluster))
 		ereport(ERROR,
 				(errcode(MTM_GIVEN_UP),
 				 errmsg("the cluster goes on without node %d", from),
-				 errdetail("It was given up as lost when this node became a member of cluster %s.", mtm_shared->cluster_uuid)));
+				 errdetail("It was declared lost when this node became a member of cluster %s.", mtm_shared->cluster_uuid)));
 	if (mtm_shared->cluster != cluster)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -92,7 +92,7 @@ check_caller(int from, uint64 cluster)
 	if (!known)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("node %d is no member of the cluster, as node %d sees it", from, mtm_shared->my_id)));
+				 errmsg("node %d is not a member of the cluster, as node %d sees it", from, mtm_shared->my_id)));
 }
 
 static void

@@ -228,7 +228,7 @@ take_handovers(void)
 		{
 			ereport(LOG,
 					(errmsg("could not take over the connection of node %d", from),
-					 errhint("Look at the limit of open files of the server's processes.")));
+					 errhint("Check the server's limit on open files.")));
 			if (from >= 1 && from <= MTM_MAX_NODES)
 				end_receiver(from);
 			continue;

@@ -191,7 +191,7 @@ make_log(MtmNodeConfig *node, const MtmRenewal *r)
 	node->base_index = log_first(from) - 1;
 	node->base_term = log_term(from, node->base_index);
 	if (!log_config_at(from, node->base_index, &config, &len, &config_index))
-		why = "the log does not tell the cluster's members";
+		why = "the Raft log does not contain the list of members";
 	else
 	{
 		node->config = memcpy(palloc(len), config, len);
@@ -270,13 +270,13 @@ mtm_renewal_carry_out(MtmNodeConfig *node)
 		mtm_shared->reason[0] = '\0';
 		LWLockRelease(mtm_shared->status_lock);
 		ereport(LOG,
-				(errmsg("this node goes on in cluster %s, which takes the place of %s", r.cluster, r.former)));
+				(errmsg("this node continues in cluster %s, which replaces %s", r.cluster, r.former)));
 	}
 	else
 	{
 		remove_log(NEW_LOG);
 		ereport(LOG,
-				(errmsg("this node does not go on in a new cluster: %s", why)));
+				(errmsg("this node cannot continue in a new cluster: %s", why)));
 		/* as it was */
 		(void) mtm_node_file_load(node);
 	}
@@ -312,7 +312,7 @@ mtm_renewal_told(int by, const char *why)
 			 "node %d says that the cluster goes on without this node, which was given up as lost; rebuild needed", by);
 	mtm_node_file_save(&config);
 	ereport(LOG,
-			(errmsg("this node takes no part in the cluster any more: %s", config.ended),
+			(errmsg("this node no longer participates in the cluster: %s", config.ended),
 			 errdetail("%s", why)));
 	/* the next one knows it from the beginning */
 	proc_exit(1);

@@ -83,7 +83,7 @@ warn_about(int id, uint64 kept, bool lost)
 			ereport(WARNING,
 					(errmsg("node %d must be rebuilt: the replicated log that it lacks is no longer kept", id),
 					 errdetail("The log is kept up to multimaster.max_log_size (%d MB).", mtm_max_log_size),
-					 errhint("Keep it out of service; the other nodes go on without it.  See \"A node that must be rebuilt\" in the operations manual.")));
+					 errhint("Keep it out of service; the other nodes continue without it.  See \"A node that must be rebuilt\" in the operations manual.")));
 		told_lost[id] = true;
 		return;
 	}
@@ -100,7 +100,7 @@ warn_about(int id, uint64 kept, bool lost)
 		ereport(WARNING,
 				(errmsg("this node is far behind: %llu MB of the replicated log are not applied, %d %% of multimaster.max_log_size",
 						(unsigned long long) (kept / (1024 * 1024)), percent),
-				 errhint("At 100 %% it leaves the cluster and must be rebuilt, unless a majority needs it.  See mtm.catchup for what it does.")));
+				 errhint("At 100 %% it leaves the cluster and must be rebuilt, unless a majority needs it.  See mtm.catchup for its progress.")));
 	else
 		ereport(WARNING,
 				(errmsg("node %d is far behind: %llu MB of the replicated log are kept for it, %d %% of multimaster.max_log_size",

@@ -154,7 +154,7 @@ mtm_ddl_allow_create(Node *stmt)
 	mtm_own_rights_end(&rights);
 	CommandCounterIncrement();
 	ereport(LOG,
-			(errmsg("role \"%s\" may now create in the database of this node, as on others", role)));
+			(errmsg("granted CREATE on this node's database to role \"%s\", to match the other nodes", role)));
 }
 
 /*
@@ -185,7 +185,7 @@ mtm_ddl_empty_unlogged(Node *stmt)
 		{
 			mtm_delete_all_rows(rel);
 			ereport(LOG,
-					(errmsg("emptied unlogged table \"%s\": its rows may be in the way of another node's statement",
+					(errmsg("emptied unlogged table \"%s\": its rows might conflict with DDL from another node",
 							RelationGetRelationName(rel))));
 		}
 		relation_close(rel, NoLock);

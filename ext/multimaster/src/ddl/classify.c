@@ -72,7 +72,7 @@ classify_grant(const GrantStmt *stmt)
 
 		if (class != MTM_DDL_PASS && one != class)
 			refuse("GRANT and REVOKE on the cluster's database and another one in one statement",
-				   "Name each in a statement of its own.");
+				   "Use a separate statement for each database.");
 		class = one;
 	}
 
@@ -172,7 +172,7 @@ mtm_ddl_classify_node(Node *stmt)
 						 errmsg("database \"%s\" belongs to a multimaster cluster",
 								((DropdbStmt *) stmt)->dbname),
 						 errdetail("This server is node %d.", mtm_shared->my_id),
-						 errhint("To take the server out of the cluster, connect to that database: SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
+						 errhint("To remove the server from the cluster, connect to that database and run SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
 			return OidIsValid(get_database_oid(((DropdbStmt *) stmt)->dbname, true)) ?
 				MTM_DDL_LOCAL_NOTICE : MTM_DDL_LOCAL;
 		case T_DropTableSpaceStmt:
@@ -218,7 +218,7 @@ mtm_ddl_classify_node(Node *stmt)
 			break;
 		case T_AlterExtensionContentsStmt:
 			if (mtm_ddl_is_our_extension(((AlterExtensionContentsStmt *) stmt)->extname) && !allowSystemTableMods)
-				mtm_own_extension_refuse("what extension \"multimaster\" consists of");
+				mtm_own_extension_refuse("the member objects of extension \"multimaster\"");
 			break;
 
 		default:

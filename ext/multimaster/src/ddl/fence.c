@@ -299,8 +299,8 @@ void
 mtm_ddl_fence_init(void)
 {
 	DefineCustomIntVariable("multimaster.ddl_fence_timeout",
-							"How long a DDL statement keeps other nodes' writes of its tables out before it is committed.",
-							"So long it also waits for another one that has them.  0: it does neither, and may have to be repeated often on a busy table.",
+							"Sets the maximum time that uncommitted DDL blocks writes to its tables on other nodes.",
+							"This also limits the wait for other DDL on those tables.  0 disables both, so DDL on a busy table may need many retries.",
 							&mtm_ddl_fence_timeout,
 							10000, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -125,7 +125,7 @@ require_applier(void)
 	if (!mtm_applier_take_step())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the functions mtm.apply_...() are for the applier"),
+				 errmsg("the functions mtm.apply_...() can only be called by the applier"),
 				 errhint("Use REFRESH MATERIALIZED VIEW.")));
 }
 

@@ -340,8 +340,8 @@ mtm_ddl_target(Node *stmt)
 	if (targets.temporary > 0 || targets.ours > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot replicate a statement that also names objects of this node only"),
-				 errhint("Name temporary objects, and those of schema \"%s\", in a statement of their own.",
+				 errmsg("cannot replicate a statement that refers to both replicated and node-local objects"),
+				 errhint("Use a separate statement for temporary objects and for objects in schema \"%s\".",
 						 MTM_EXTENSION_SCHEMA)));
 	return MTM_TARGET_SHARED;
 }

@@ -99,10 +99,10 @@ refuse_if_used(const char *role, bool new_password)
 			continue;
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("role \"%s\" connects the nodes of the cluster", role),
-				 new_password ? errdetail("The connection string of node %d has another password.", i) :
+				 errmsg("role \"%s\" is used for connections between the nodes", role),
+				 new_password ? errdetail("The connection string of node %d contains a different password.", i) :
 				 errdetail("The connection string of node %d names it.", i),
-				 errhint("Give the nodes connection strings with another role first: mtm.alter_node().")));
+				 errhint("First switch the connection strings to another role with mtm.alter_node().")));
 	}
 }
 
@@ -149,7 +149,7 @@ keep_database_open(const AlterDatabaseStmt *stmt)
 		if (strcmp(o->defname, "allow_connections") == 0 && !defGetBoolean(o))
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_IN_USE),
-					 errmsg("database \"%s\" connects the nodes of the cluster", stmt->dbname),
+					 errmsg("database \"%s\" is used for connections between the nodes", stmt->dbname),
 					 errhint("To keep clients out, use pg_hba.conf or REVOKE CONNECT.")));
 	}
 }

@@ -418,9 +418,9 @@ mtm_overlap_propose(void)
 	if (is_overtaken())
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("could not serialize access due to concurrent change of definitions"),
-				 errdetail("Another transaction of this node has committed DDL that may give a statement of this one another meaning on the other nodes."),
-				 errhint("The transaction might succeed if retried.  With a higher multimaster.ddl_fence_timeout the one waits for the other.")));
+				 errmsg("could not serialize access due to concurrent DDL"),
+				 errdetail("Another transaction on this node committed DDL that could change the meaning of this transaction's statements on the other nodes."),
+				 errhint("The transaction might succeed if retried.  Raise multimaster.ddl_fence_timeout to make such transactions wait for each other.")));
 
 	/* one at least, for who reads all */
 	publish((PublishedName) {mine.changes_all ? ALL : NOTHING, ALL});

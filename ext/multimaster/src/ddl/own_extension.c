@@ -63,7 +63,7 @@ mtm_own_extension_refuse(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("cannot change %s: the nodes of the cluster need it", what),
-			 errhint("Only ALTER EXTENSION \"%s\" UPDATE changes such objects.  GRANT and REVOKE say who may use them.",
+			 errhint("Such objects can only be changed by ALTER EXTENSION \"%s\" UPDATE.  Use GRANT and REVOKE to control access to them.",
 					 NAME)));
 }
 
@@ -162,7 +162,7 @@ ask_releases(MtmMemberStatus *members)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("cannot update extension \"%s\": node %d cannot be reached", NAME, id),
 					 errdetail_internal("%s", error),
-					 errhint("Repeat the statement when it is back, or take it out with mtm.part_node().")));
+					 errhint("Retry the statement when it is back, or remove it with mtm.part_node().")));
 		PG_TRY();
 		{
 			char	   *release = mtm_remote_ask(conn, psprintf("node %d", id),
@@ -220,18 +220,18 @@ require_release_everywhere(const char *version)
 		if (m->product_version == 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("cannot update extension \"%s\" to version %s: node %d was not heard since this server's start",
+					 errmsg("cannot update extension \"%s\" to version %s: node %d has not connected since this server started",
 							NAME, version, id),
-					 errhint("Start that node with release %s, or take it out of the cluster with mtm.drop_node(%d).",
+					 errhint("Start that node with release %s, or remove it from the cluster with mtm.drop_node(%d).",
 							 version, id)));
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot update extension \"%s\" to version %s: node %d runs release %u.%u",
 						NAME, version, id, m->product_version / 10000, m->product_version / 100 % 100),
 				 m->connected || mtm_shared->eventual ? 0 :
-				 errdetail("It said so when it was last heard. This node has waited %d s for a connection to it.",
+				 errdetail("That is the release it last reported.  This node has waited %d s for a connection to it.",
 						   CONNECT_TIMEOUT_S),
-				 errhint("Install release %s on that server and restart it, then repeat the statement.",
+				 errhint("Install release %s on that server and restart it, then retry the statement.",
 						 version)));
 	}
 }

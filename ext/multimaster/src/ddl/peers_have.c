@@ -173,7 +173,7 @@ check_role(const char *name, bool alone)
 		"    AND s.classid IN ('pg_catalog.pg_database'::regclass, 'pg_catalog.pg_tablespace'::regclass))))";
 	need.wait = true;
 	need.problem = psprintf("role \"%s\" still has objects or privileges", name);
-	need.hint = "Use REASSIGN OWNED and DROP OWNED there, in every database that it has something in.";
+	need.hint = "Run REASSIGN OWNED and DROP OWNED on that node, in every database where the role has objects or privileges.";
 	check_peers(&need);
 }
 

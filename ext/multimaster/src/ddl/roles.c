@@ -119,7 +119,7 @@ add_option(StringInfo text, const DefElem *option, const char *role)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot replicate role option \"%s\" together with a password",
 						option->defname),
-				 errhint("Set the password in a statement of its own.")));
+				 errhint("Set the password in a separate statement.")));
 }
 
 char *

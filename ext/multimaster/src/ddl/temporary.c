@@ -323,7 +323,7 @@ mtm_temporary_move_away(void)
 		ereport(LOG,
 				(errmsg("renamed %llu functions of sessions of this node that use temporary objects",
 						(unsigned long long) SPI_processed),
-				 errdetail("One of them may have been in the way of another node's statement.")));
+				 errdetail("One of them might have blocked DDL from another node.")));
 	SPI_finish();
 	mtm_own_rights_end(&rights);
 	CommandCounterIncrement();
@@ -404,7 +404,7 @@ mtm_temporary_end_users(void)
 			continue;
 		}
 		ereport(LOG,
-				(errmsg("ending session with PID %d, whose temporary objects are in the way of another node's statement",
+				(errmsg("terminating session with PID %d, whose temporary objects block DDL from another node",
 						pid)));
 		(void) kill(pid, SIGTERM);
 		for (int waited = 0; waited < END_WAIT_MS && session_of(nsp) == pid; waited += END_POLL_MS)

@@ -133,8 +133,8 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 		if (!mtm_writeset_take_back(mark, end))
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("cannot replicate a statement that makes a temporary object and changes others"),
-					 errhint("Name the temporary object TEMPORARY in a statement of its own.")));
+					 errmsg("cannot replicate a statement that creates a temporary object and changes permanent ones"),
+					 errhint("Create the temporary object in a separate statement, using TEMPORARY.")));
 		return;
 	}
 
@@ -439,7 +439,7 @@ class_in_eventual(MtmDdlClass class, const Node *stmt)
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("%s CONCURRENTLY is not supported in an asynchronous cluster",
 							GetCommandTagName(CreateCommandTag((Node *) stmt))),
-					 errhint("Leave out CONCURRENTLY.  Writers of all tables wait meanwhile.")));
+					 errhint("Omit CONCURRENTLY.  Writes to all tables are blocked while the command runs.")));
 			break;
 		default:
 			break;
@@ -454,7 +454,7 @@ require_agreement(void)
 	if (mtm_shared->eventual && !mtm_agree_has_begun())
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("could not serialize access due to concurrent change of definitions"),
+				 errmsg("could not serialize access due to concurrent DDL"),
 				 errhint("The transaction might succeed if retried.")));
 }
 

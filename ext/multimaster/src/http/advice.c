@@ -35,36 +35,36 @@ absent(const HttpMember *m, char **remedy)
 	int			len = question ? (int) (question - m->cause.error) : (int) strlen(m->cause.error);
 
 	if (me->state == HTTP_DISABLED)
-		return "This node has stopped looking: ask another one.";
+		return "Its state is unknown because this node is disabled. Open the status page of another node.";
 	if (m->lost)
 	{
-		*remedy = "On its machine: mtm node rebuild";
-		return "It was away for too long: the others no longer have the log that it lacks.";
+		*remedy = "Run on its host: mtm node rebuild";
+		return "It was down for too long: the other nodes no longer have the Raft log that it needs.";
 	}
 	switch (m->cause.fault)
 	{
 		case MTM_LINK_NO_MEMBER:
-			return "It does not know this node.";
+			return "It does not recognize this node as a member.";
 		case MTM_LINK_NOT_LET_IN:
-			*remedy = "See its server log. After a change of password or address: SELECT mtm.alter_node()";
-			return psprintf("Its server answers, but does not let node %d in.", mtm_http_snapshot.my_id);
+			*remedy = "Check its server log. If its password or address has changed, call mtm.alter_node()";
+			return psprintf("Its server is running, but rejects connections from node %d.", mtm_http_snapshot.my_id);
 		case MTM_LINK_UNREACHABLE:
 		case MTM_LINK_FINE:
 			break;
 	}
-	*remedy = "Start its server, or mend the network.";
+	*remedy = "Start its server, or fix the network.";
 	/* without a majority nobody can be dropped; and who is not online does not know who is lost */
 	if (me->state >= HTTP_OUT)
-		*remedy = psprintf("%s If it is lost for good: %s", *remedy, if_lost(m));
-	return len == 0 ? "It does not answer." : psprintf("It does not answer: %.*s.", len, m->cause.error);
+		*remedy = psprintf("%s If it is permanently lost, run: %s", *remedy, if_lost(m));
+	return len == 0 ? "It is not responding." : psprintf("It is not responding: %.*s.", len, m->cause.error);
 }
 
 static char *
 catching_up(const HttpMember *m)
 {
 	if (m->left_s < 0)
-		return "It applies what it has missed.";
-	return psprintf("It applies what it has missed, for about %.0f s more.", ceil(m->left_s));
+		return "It is catching up.";
+	return psprintf("It is catching up, with about %.0f s remaining.", ceil(m->left_s));
 }
 
 char *
@@ -79,29 +79,29 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		case HTTP_UNREACHABLE:
 			return absent(m, remedy);
 		case HTTP_DISABLED:
-			*remedy = self ? "Remove the cause and restart the server" :
-				psprintf("SELECT status_text FROM mtm.status() on node %d tells the cause", m->id);
-			return "It takes no part in the cluster's work.";
+			*remedy = self ? "Fix the cause and restart the server" :
+				psprintf("To see the cause, run on node %d: SELECT status_text FROM mtm.status()", m->id);
+			return "It is disabled and accepts no clients.";
 		case HTTP_ISOLATED:
 			if (self && mtm_http_dropped())
 			{
-				*remedy = "SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes it a server of its own, with its data";
-				return "The others know no such node any more.";
+				*remedy = "To make it a standalone server that keeps its data, run: SELECT mtm.node_forget(cluster_id) FROM mtm.status()";
+				return "It has been removed from the cluster.";
 			}
-			*remedy = "Look at the other servers, and at the network between them. If a majority is lost for good: mtm cluster force-quorum";
-			return "It sees no majority of the nodes.";
+			*remedy = "Check the other servers and the network between them. If a majority is permanently lost, run: mtm cluster force-quorum";
+			return "It cannot reach a majority of the nodes.";
 		case HTTP_STUCK:
-			*remedy = psprintf("SELECT status_text FROM mtm.status() on node %d tells which, and what to do", m->id);
-			return "An error keeps it from applying what the others commit. It goes on by itself when the cause is gone.";
+			*remedy = psprintf("To see the error and its remedy, run on node %d: SELECT status_text FROM mtm.status()", m->id);
+			return "An error keeps it from applying replicated transactions. It resumes automatically once the cause is fixed.";
 		case HTTP_RECOVERY:
 		case HTTP_CATCHUP:
 			return catching_up(m);
 		case HTTP_OUT:
 			*remedy = psprintf("mtm node undrain %d", m->id);
-			return "It was taken out of service, and takes no clients.";
+			return "It was taken out of service and accepts no clients.";
 		case HTTP_DRAINING:
 			*remedy = psprintf("mtm node undrain %d", m->id);
-			return "It takes no new clients.";
+			return "It accepts no new clients.";
 		case HTTP_ONLINE:
 			break;
 	}
@@ -112,5 +112,5 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 	}
 	if (m->throttled_by != 0)
 		return psprintf("Its writes are throttled to the pace of node %d.", m->throttled_by);
-	return m->learner ? "It joins, and has no vote yet." : NULL;
+	return m->learner ? "It is joining the cluster and cannot vote yet." : NULL;
 }

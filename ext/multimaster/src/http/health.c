@@ -86,7 +86,7 @@ node_traffic(const char **why)
 	}
 	if (mtm_shared->my_id == 0)
 	{
-		*why = mtm_unstarted(NULL) ? mtm_unstarted_why() : "the server is in no cluster";
+		*why = mtm_unstarted(NULL) ? mtm_unstarted_why() : "the server is not in a cluster";
 		return HTTP_REFUSE;
 	}
 	if (!mtm_http_worker_alive())
@@ -105,7 +105,7 @@ node_traffic(const char **why)
 			*why = "the node has no connection to a majority";
 			return HTTP_REFUSE;
 		case ORDER_NODE_STUCK:
-			*why = psprintf("an error keeps the node from applying what the others commit: %s",
+			*why = psprintf("an error keeps the node from applying replicated transactions: %s",
 							mtm_stuck_cause().public_error);
 			return HTTP_REFUSE;
 		case ORDER_NODE_ONLINE:
@@ -175,7 +175,7 @@ standby(const LagLimit *limit, const char **why)
 	}
 	if (is_stopping(why))
 		return HTTP_KEEP;
-	*why = "the standby follows";
+	*why = "the standby is replicating";
 	return HTTP_TAKE;
 }
 
@@ -250,7 +250,7 @@ mtm_http_health(const char *path, const char *lag, const char *mode,
 	else if (is_one_of(path, never_paths))
 	{
 		*traffic = HTTP_REFUSE;
-		why = "no server of a multi-master cluster is that";
+		why = "this role does not exist in a multi-master cluster";
 	}
 	else if (strcmp(path, "/health") == 0)
 	{
@@ -263,7 +263,7 @@ mtm_http_health(const char *path, const char *lag, const char *mode,
 			worker_silence_ms() <= LIVENESS_MS;
 
 		*traffic = alive ? HTTP_TAKE : HTTP_REFUSE;
-		why = alive ? "the server's workers run" : "the consensus worker does not answer";
+		why = alive ? "the server's workers are running" : "the consensus worker does not answer";
 	}
 	else
 		return false;

@@ -200,7 +200,7 @@ mtm_http_listen_stop(void)
 	{
 		n_listeners--;
 		ereport(LOG,
-				(errmsg("the HTTP endpoint leaves %s", listeners[n_listeners].address)));
+				(errmsg("the HTTP endpoint stops listening on %s", listeners[n_listeners].address)));
 		MHD_stop_daemon(listeners[n_listeners].daemon);
 	}
 	told[0] = '\0';
@@ -247,13 +247,13 @@ void
 mtm_http_init(void)
 {
 	DefineCustomStringVariable("multimaster.http_listen_address",
-							   "Addresses that the HTTP endpoint listens on.",
-							   "A list separated by commas; \"*\" means all of the machine's.  Whoever reaches them may read: there is no login.",
+							   "Sets the addresses that the HTTP endpoint listens on.",
+							   "A comma-separated list; \"*\" means all addresses.  The endpoint is read-only and has no authentication.",
 							   &mtm_http_listen_address,
 							   "localhost", PGC_SIGHUP, GUC_LIST_INPUT, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.http_port",
-							"Port of the HTTP endpoint.",
-							"0: there is none.",
+							"Sets the TCP port of the HTTP endpoint.",
+							"0 disables the endpoint.",
 							&mtm_http_port,
 							0, 0, 65535, PGC_SIGHUP, 0, NULL, NULL, NULL);
 }

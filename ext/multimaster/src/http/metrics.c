@@ -83,17 +83,17 @@ cluster(bool node)
 	const HttpSnapshot *s = &mtm_http_snapshot;
 	const HttpMember *me = &s->member[s->my_id];
 
-	gauge("mtm_quorum", "1 if the node has a majority.", !node ? NAN :
+	gauge("mtm_quorum", "1 if the node is connected to a majority (has quorum).", !node ? NAN :
 		  s->node_state >= ORDER_NODE_RECOVERY && mtm_http_worker_alive());
-	gauge("mtm_worker_up", "1 if the consensus worker runs its loop.", !node ? NAN : mtm_http_worker_alive());
-	gauge("mtm_generation", "Log index of the cluster's configuration.", !node ? NAN : s->config_index);
-	gauge("mtm_term", "Term of consensus.", !node ? NAN : s->term);
-	gauge("mtm_leader", "1 if this node leads.", !node ? NAN : s->leader == s->my_id);
-	gauge("mtm_leader_id", "The node that leads, NaN if none is known.",
+	gauge("mtm_worker_up", "1 if the consensus worker is responsive.", !node ? NAN : mtm_http_worker_alive());
+	gauge("mtm_generation", "Raft log index of the current membership configuration.", !node ? NAN : s->config_index);
+	gauge("mtm_term", "Current Raft term.", !node ? NAN : s->term);
+	gauge("mtm_leader", "1 if this node is the Raft leader.", !node ? NAN : s->leader == s->my_id);
+	gauge("mtm_leader_id", "Node ID of the Raft leader, NaN if unknown.",
 		  !node || s->leader == 0 ? NAN : s->leader);
-	gauge("mtm_writer", "1 if this node is the cluster's one writer.", !node ? NAN : me->writer);
-	gauge("mtm_members", "Members of the cluster.", !node ? NAN : s->n_members);
-	gauge("mtm_members_online", "Members that are online.", !node ? NAN : s->n_online);
+	gauge("mtm_writer", "1 if this node is the designated writer.", !node ? NAN : me->writer);
+	gauge("mtm_members", "Number of cluster members.", !node ? NAN : s->n_members);
+	gauge("mtm_members_online", "Number of members that are online.", !node ? NAN : s->n_online);
 }
 
 static void
@@ -102,25 +102,25 @@ log_and_lag(bool node)
 	const HttpSnapshot *s = &mtm_http_snapshot;
 	const HttpMember *me = &s->member[s->my_id];
 
-	gauge("mtm_commit_index", "Last log entry known to be committed.", !node ? NAN : s->commit_index);
-	gauge("mtm_applied_index", "Last log entry visible on this node.", !node ? NAN : s->applied);
-	gauge("mtm_apply_queue", "Committed log entries that are not visible on this node.", !node ? NAN :
+	gauge("mtm_commit_index", "Last Raft log index known to be committed.", !node ? NAN : s->commit_index);
+	gauge("mtm_applied_index", "Last Raft log index applied on this node.", !node ? NAN : s->applied);
+	gauge("mtm_apply_queue", "Committed Raft log entries not yet applied on this node.", !node ? NAN :
 		  s->commit_index > s->applied ? s->commit_index - s->applied : 0);
-	gauge("mtm_apply_lag_bytes", "Log that is not visible on this node.", !node ? NAN : me->lag_bytes);
-	gauge("mtm_apply_lag_seconds", "Age of what this node shows, 0 if it has applied everything.",
+	gauge("mtm_apply_lag_bytes", "Bytes of Raft log not yet applied on this node.", !node ? NAN : me->lag_bytes);
+	gauge("mtm_apply_lag_seconds", "Replication lag of this node, 0 if it has applied everything.",
 		  !node ? NAN : me->lag_us / 1e6);
-	gauge("mtm_apply_error_seconds", "How long an error has kept this node from applying or merging, 0 if none does.",
+	gauge("mtm_apply_error_seconds", "Time for which an error has blocked replication on this node, 0 if there is no error.",
 		  !node ? NAN : mtm_stuck_cause().seconds);
-	gauge("mtm_recovery_remaining_bytes", "Log to be applied before the node is online.", !node ? NAN :
+	gauge("mtm_recovery_remaining_bytes", "Raft log that must be applied before the node is online.", !node ? NAN :
 		  s->node_state == ORDER_NODE_ONLINE ? 0 : me->lag_bytes);
-	gauge("mtm_log_first_index", "Oldest log entry that is kept.", !node ? NAN : s->log_first);
-	gauge("mtm_log_last_index", "Newest log entry.", !node ? NAN : s->log_last);
-	gauge("mtm_log_durable_index", "Newest log entry on disk.", !node ? NAN : s->log_durable);
+	gauge("mtm_log_first_index", "Oldest retained Raft log index.", !node ? NAN : s->log_first);
+	gauge("mtm_log_last_index", "Newest Raft log index.", !node ? NAN : s->log_last);
+	gauge("mtm_log_durable_index", "Newest Raft log index flushed to disk.", !node ? NAN : s->log_durable);
 	gauge("mtm_log_size_bytes", "Size of the replicated log.", !node ? NAN : s->log_bytes);
 	counter("mtm_log_syncs_total", "Flushes of the replicated log.", !node ? NAN : s->syncs);
-	gauge("mtm_clock_skew_seconds", "Largest difference to another node's clock (asynchronous cluster).",
+	gauge("mtm_clock_skew_seconds", "Largest clock skew relative to another node (asynchronous cluster).",
 		  !node ? NAN : s->clock_skew_us / 1e6);
-	gauge("mtm_certification_memory_bytes", "Memory of the keys of recent transactions.", !node ? NAN : s->cert_memory);
+	gauge("mtm_certification_memory_bytes", "Memory used for conflict detection (certification).", !node ? NAN : s->cert_memory);
 }
 
 static void
@@ -143,7 +143,7 @@ counters(void)
 	MtmCounters c;
 
 	mtm_counters_read(&c);
-	family("mtm_commits_total", "counter", "Replicated transactions of this node's clients, by what became of them.");
+	family("mtm_commits_total", "counter", "Replicated transactions of this node's clients, by outcome.");
 	series("mtm_commits_total", ",outcome=\"committed\"", c.commits);
 	series("mtm_commits_total", ",outcome=\"conflict\"",
 		   c.aborts[MTM_ABORT_CERTIFICATION] + c.aborts[MTM_ABORT_TOO_OLD] + c.aborts[MTM_ABORT_APPLIER]);
@@ -152,7 +152,7 @@ counters(void)
 	family("mtm_certification_aborts_total", "counter", "Transactions that the leader rejected.");
 	series("mtm_certification_aborts_total", ",reason=\"conflict\"", c.aborts[MTM_ABORT_CERTIFICATION]);
 	series("mtm_certification_aborts_total", ",reason=\"too_old\"", c.aborts[MTM_ABORT_TOO_OLD]);
-	family("mtm_conflicts_total", "counter", "Conflicts with other nodes' transactions, by how they were met.");
+	family("mtm_conflicts_total", "counter", "Conflicts with transactions of other nodes, by how they were detected.");
 	series("mtm_conflicts_total", ",type=\"certification\",resolution=\"abort\"", c.aborts[MTM_ABORT_CERTIFICATION]);
 	series("mtm_conflicts_total", ",type=\"applier\",resolution=\"abort\"", c.aborts[MTM_ABORT_APPLIER]);
 	/* one of them lost, and is in mtm.conflict_history */
@@ -169,7 +169,7 @@ latency(void)
 	int			phase;
 	int			i;
 
-	family("mtm_commit_latency_seconds", "histogram", "Time of the commits of this node's clients, by phase.");
+	family("mtm_commit_latency_seconds", "histogram", "Commit latency of this node's clients, by phase.");
 	for (phase = 0; phase < MTM_COMMIT_PHASES; phase++)
 	{
 		MtmLatency	l;
@@ -250,10 +250,10 @@ peers(void)
 	}			list[] = {
 		{"mtm_peer_up", "1 if the other node is connected.", peer_up},
 		{"mtm_peer_online", "1 if the other node is online.", peer_online},
-		{"mtm_peer_heartbeat_age_seconds", "Time since the other node was last heard.", peer_age},
-		{"mtm_peer_applied_index", "Last log entry visible on the other node.", peer_applied},
-		{"mtm_peer_apply_lag_bytes", "Log that is not visible on the other node.", peer_lag_bytes},
-		{"mtm_peer_apply_lag_seconds", "Age of what the other node shows.", peer_lag_seconds},
+		{"mtm_peer_heartbeat_age_seconds", "Time since the last message from the other node.", peer_age},
+		{"mtm_peer_applied_index", "Last Raft log index applied on the other node.", peer_applied},
+		{"mtm_peer_apply_lag_bytes", "Bytes of Raft log not yet applied on the other node.", peer_lag_bytes},
+		{"mtm_peer_apply_lag_seconds", "Replication lag of the other node.", peer_lag_seconds},
 		{"mtm_peer_apply_work_seconds", "Estimated time that the other node needs to apply its backlog.", peer_work_seconds},
 		{"mtm_peer_throttling", "1 if writes on this node are throttled to the pace of the other node.", peer_throttling},
 	};
@@ -283,7 +283,7 @@ endpoint(void)
 	for (i = 2; i <= 5; i++)
 		series("mtm_http_requests_total", psprintf(",code=\"%dxx\"", i), mtm_http_traffics.requests[i]);
 	gauge("mtm_http_connections", "Open connections of this endpoint.", mtm_http_traffics.connections);
-	family("mtm_http_closed_total", "counter", "Connections that this endpoint ended.");
+	family("mtm_http_closed_total", "counter", "Connections closed by this endpoint.");
 	series("mtm_http_closed_total", ",reason=\"timeout\"", mtm_http_traffics.closed_timeout);
 	series("mtm_http_closed_total", ",reason=\"limit\"", mtm_http_traffics.closed_limit);
 }
@@ -296,7 +296,7 @@ mtm_http_metrics(StringInfo to)
 
 	out = to;
 	/* by the names of postgres_exporter, where the meaning is the same */
-	gauge("pg_up", "1: the server answers.", 1);
+	gauge("pg_up", "1 if the server is running.", 1);
 	gauge("pg_replication_is_replica", "1 if the server is a physical standby.", s->standby);
 	gauge("pg_replication_lag_seconds", "Replay lag of a physical standby.", s->standby ? s->replay_lag_us / 1e6 : 0);
 	family("mtm_build_info", "gauge", "1, with the versions as labels.");

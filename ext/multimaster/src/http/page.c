@@ -169,7 +169,7 @@ members(StringInfo to)
 
 	appendStringInfoString(to, "<table><thead><tr><th>node</th><th>address</th><th>state</th><th>role</th>"
 						   "<th class=\"n\">commits</th><th class=\"n\">latency</th><th class=\"n\">conflicts</th>"
-						   "<th class=\"n\">applied index</th><th class=\"n\">behind</th><th class=\"n\">last heard</th>"
+						   "<th class=\"n\">applied index</th><th class=\"n\">lag</th><th class=\"n\">last contact</th>"
 						   "</tr></thead><tbody>\n");
 	for (id = 1; id <= MTM_MAX_NODES; id++)
 	{
@@ -207,7 +207,7 @@ events(StringInfo to)
 	int			n = Min(mtm_http_events_count(), EVENTS_SHOWN);
 	int			i;
 
-	appendStringInfoString(to, "<h2>What happened</h2><ol>");
+	appendStringInfoString(to, "<h2>Recent events</h2><ol>");
 	for (i = 0; i < n; i++)
 	{
 		const HttpEvent *e = mtm_http_event(i);
@@ -229,7 +229,7 @@ pictures(StringInfo to, int minutes, bool narrow)
 	mtm_http_lanes(to, &span);
 	mtm_http_plot(to, &span, "Commits per second", "/s", commits);
 	mtm_http_plot(to, &span, "Commit latency, ms", " ms", commit_ms);
-	mtm_http_plot(to, &span, "Behind, ms", " ms", lag_ms);
+	mtm_http_plot(to, &span, "Replication lag, ms", " ms", lag_ms);
 	mtm_http_plot(to, &span, "Conflicts per second", "/s", conflicts);
 }
 
@@ -247,7 +247,7 @@ mtm_http_page(StringInfo to, int minutes)
 					 "<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>"
 					 "<title>%s: multimaster, node %d</title><link rel=\"stylesheet\" href=\"/page.css\">"
 					 "<script src=\"/page.js\" defer></script></head><body>\n"
-					 "<p id=\"stale\">This node does not answer. What you see is old.</p>\n<main>\n"
+					 "<p id=\"stale\">This node is not responding. The information below is out of date.</p>\n<main>\n"
 					 "<header class=\"g-%s\"><h1>", words[gravity], s->my_id, words[gravity]);
 	mtm_http_html(to, mtm_http_sentence());
 	appendStringInfoString(to, "</h1><p>");
@@ -260,7 +260,7 @@ mtm_http_page(StringInfo to, int minutes)
 	time_text(to, s->taken_at, "%Y-%m-%d %H:%M:%S %Z");
 	if (s->my_id != 0)
 	{
-		appendStringInfo(to, " &middot; %s ", mtm_shared->eventual ? "kept for the others:" : "log:");
+		appendStringInfo(to, " &middot; %s ", mtm_shared->eventual ? "retained journal:" : "log:");
 		bytes(to, s->log_bytes);
 		appendStringInfo(to, " &middot; multimaster %s, PostgreSQL %.*s &middot; cluster %s", MTM_VERSION,
 						 (int) strcspn(release, " "), release, s->cluster_uuid);

@@ -222,7 +222,7 @@ draw_unrecorded(StringInfo to, const HttpSpan *span)
 		return;
 	clock_text(text, sizeof(text), mtm_http_sample(oldest)->at, true);
 	appendStringInfo(to, "<text class=\"tick\" text-anchor=\"end\" x=\"%.1f\" y=\"%d\">"
-					 "this node did not run before %s</text>", x - 8, LANES_TOP + 17, text);
+					 "this node started at %s</text>", x - 8, LANES_TOP + 17, text);
 }
 
 void

@@ -80,7 +80,7 @@ mtm_http_event_text(const HttpEvent *event)
 	{
 		case HTTP_EVENT_LEADER:
 			return event->node == 0 ? psprintf("no leader") :
-				psprintf("node %d leads (term " UINT64_FORMAT ")", event->node, event->term);
+				psprintf("node %d is the leader (term " UINT64_FORMAT ")", event->node, event->term);
 		case HTTP_EVENT_WRITER:
 			return event->node == 0 ? psprintf("no node is the writer") :
 				psprintf("node %d is the writer", event->node);
@@ -90,7 +90,7 @@ mtm_http_event_text(const HttpEvent *event)
 	if (event->to == HTTP_UNREACHABLE)
 		return psprintf("node %d lost", event->node);
 	if (event->to == HTTP_NONE)
-		return psprintf("node %d is no member any more", event->node);
+		return psprintf("node %d is no longer a member", event->node);
 	return psprintf("node %d: %s", event->node, mtm_http_state_name(event->to));
 }
 

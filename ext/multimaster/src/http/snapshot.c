@@ -339,8 +339,8 @@ serving_sentence(void)
 	const char *are = s->n_voters_online == 1 ? "is" : "are";
 
 	if (mtm_shared->eventual)
-		return s->n_voters_online == s->n_voters ? psprintf("All %d nodes are online; each writes by itself.", s->n_voters) :
-			psprintf("%d of %d nodes %s online; each writes by itself, and keeps what the others lack.",
+		return s->n_voters_online == s->n_voters ? psprintf("All %d nodes are online; replication is asynchronous.", s->n_voters) :
+			psprintf("%d of %d nodes %s online; writes continue, and changes are retained for the other nodes.",
 					 s->n_voters_online, s->n_voters, are);
 	if (s->n_voters == 1)
 		return "The only node is online.";
@@ -348,7 +348,7 @@ serving_sentence(void)
 		return psprintf("All %d nodes are online; the cluster can lose %s.", s->n_voters, spare > 0 ? psprintf("%d", spare) : "none");
 	if (spare > 0)
 		return psprintf("%d of %d nodes are online; the cluster can lose %d more.", s->n_voters_online, s->n_voters, spare);
-	return psprintf("%d of %d nodes are online; the cluster serves, but can lose none more.", s->n_voters_online, s->n_voters);
+	return psprintf("%d of %d nodes are online; the cluster is available, but cannot tolerate another failure.", s->n_voters_online, s->n_voters);
 }
 
 char *
@@ -359,24 +359,24 @@ mtm_http_sentence(void)
 	if (s->standby)
 		return "This server is a physical standby.";
 	if (s->my_id == 0)
-		return mtm_unstarted(NULL) ? psprintf("This node takes no part in its cluster: %s.", mtm_unstarted_why()) :
-			"This server is in no cluster.";
+		return mtm_unstarted(NULL) ? psprintf("This node is not participating in its cluster: %s.", mtm_unstarted_why()) :
+			"This server is not in a cluster.";
 	if (!mtm_http_worker_alive())
-		return "This node's consensus worker does not answer: the node serves no writes.";
+		return "This node's consensus worker is not responding, so the node accepts no writes.";
 	if (mtm_http_dropped())
-		return "This node was dropped from the cluster: it takes no clients, and does not come back.";
+		return "This node was dropped from the cluster: it accepts no clients and cannot rejoin.";
 	switch (s->member[s->my_id].state)
 	{
 		case HTTP_DISABLED:
 			return psprintf("This node has left consensus: %s.", s->reason[0] ? s->reason : "stopped");
 		case HTTP_ISOLATED:
-			return psprintf("This node cannot reach a majority (%d of %d nodes): it serves no writes, and what it says of the others is old.",
+			return psprintf("This node cannot reach a majority (%d of %d nodes): it accepts no writes, and its view of the other nodes is out of date.",
 							s->n_connected, s->n_members);
 		case HTTP_STUCK:
-			return psprintf("This node is stuck and does not serve: %s.", mtm_stuck_cause().public_error);
+			return psprintf("This node is stuck and accepts no clients: %s.", mtm_stuck_cause().public_error);
 		case HTTP_RECOVERY:
 		case HTTP_CATCHUP:
-			return "This node applies what it has missed and does not serve yet.";
+			return "This node is catching up and does not accept clients yet.";
 		default:
 			break;
 	}

@@ -54,8 +54,8 @@ move_bound(merge_version used)
 		ereport(ERROR,
 				(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
 				 errmsg("the clock of this server is wrong"),
-				 errdetail("It is %s, and later than a node can count.", timestamptz_to_str(GetCurrentTimestamp())),
-				 errhint("Set it, and repeat the transaction.")));
+				 errdetail("The system time is %s, which is beyond the supported range.", timestamptz_to_str(GetCurrentTimestamp())),
+				 errhint("Correct the clock, and retry the transaction.")));
 	LWLockAcquire(mtm_journal->lock, LW_EXCLUSIVE);
 	bound = Max(used, wall_clock()) + AHEAD;
 	if (mtm_journal->bound < bound - AHEAD / 2)

@@ -88,8 +88,8 @@ mtm_journal_enter(void)
 				ereport(ERROR,
 						(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
 						 errmsg("deadlock detected"),
-						 errdetail("This transaction waits to write until a statement has changed definitions on all nodes, and that waits for a lock of this transaction."),
-						 errhint("Repeat the transaction.")));
+						 errdetail("This transaction is waiting for DDL to finish on all nodes, and that DDL is waiting for a lock held by this transaction."),
+						 errhint("Retry the transaction.")));
 			look_ms = Min(look_ms * 2, LOOK_MAX_MS);
 		}
 		waits = true;

@@ -85,15 +85,15 @@ check_asker(const char *cluster, int node)
 	if (!mtm_shared->eventual || strcmp(cluster, mtm_shared->cluster_uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no node of that cluster")));
+				 errmsg("this server is not a node of that cluster")));
 	if (node >= 1 && node <= MTM_MAX_NODES && (mtm_shared->retired & MTM_RETIRED_NODE(node)) != 0)
 		ereport(ERROR,
 				(errcode(MAKE_SQLSTATE('0', '8', '0', '0', '4')),	/* MTM_PARTED_SQLSTATE */
-				 errmsg("node %d was taken out of this cluster", node)));
+				 errmsg("node %d was removed from this cluster", node)));
 	if (node < 1 || node > MTM_MAX_NODES || mtm_shared->member[node].id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d is no member of this cluster", node),
+				 errmsg("node %d is not a member of this cluster", node),
 				 errhint("This node has not heard of it yet.")));
 }
 
@@ -401,7 +401,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 	if (node < 1 || node > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("there is no node %d", node)));
+				 errmsg("there is not a node %d", node)));
 
 	/* a snapshot would keep all sessions of this server from clearing away old rows */
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
@@ -435,7 +435,7 @@ void
 mtm_journal_read_init(void)
 {
 	DefineCustomIntVariable("multimaster.max_send_delay",
-							"How long commits of a busy node may gather before the other nodes get them.",
-							"For asynchronous clusters.  0 sends each at once.",
+							"Sets how long a busy node may batch commits before sending them to the other nodes.",
+							"Applies to asynchronous clusters.  0 sends each commit immediately.",
 							&max_send_delay, 100, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

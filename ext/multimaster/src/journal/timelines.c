@@ -66,7 +66,7 @@ mtm_timelines_decode(const char *data, int len, struct timeline *timelines)
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
 					 errmsg("invalid timeline of version %d for node %d", version, node),
-					 errhint("Install the release of multimaster on this node that the others have.")));
+					 errhint("Install the same release of multimaster as on the other nodes.")));
 		run = palloc(sizeof(struct timeline_run) * n);
 		for (int i = 0; i < n; i++)
 		{

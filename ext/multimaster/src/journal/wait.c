@@ -30,8 +30,8 @@ require_eventual(void)
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no node of an asynchronous cluster"),
-				 errhint("In a synchronous one, see mtm.wait_for().")));
+				 errmsg("this server is not a node of an asynchronous cluster"),
+				 errhint("In a synchronous cluster, use mtm.wait_for().")));
 	mtm_journal_load();
 }
 
@@ -118,7 +118,7 @@ check_node(int node)
 	if (node < 1 || node > MTM_MAX_NODES || mtm_shared->member[node].id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is no node %d", node),
+				 errmsg("there is not a node %d", node),
 				 errhint("See mtm.members.")));
 }
 

@@ -71,7 +71,7 @@ record(MtmLargeObjectOp op, Oid object, bool created, uint64 offset, const char 
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot replicate large objects in an asynchronous cluster"),
-				 errdetail("Two nodes would give the same number to different ones."),
+				 errdetail("Two nodes could assign the same OID to different large objects."),
 				 errhint("Keep the data in a column of type bytea.")));
 	add_key(object, created ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now());
 	initStringInfo(&change);
@@ -209,6 +209,6 @@ mtm_large_object_guard(Relation relation)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot change table \"%s\" directly on a node of a multimaster cluster",
 						RelationGetRelationName(relation)),
-				 errdetail("Changes of large objects travel to other nodes as calls of their functions."),
+				 errdetail("Large objects are replicated only when changed through the large object functions."),
 				 errhint("Use lo_create(), lo_put(), lo_unlink() and the other functions for large objects.")));
 }

@@ -115,8 +115,8 @@ raise_conflict(Oid relid, Failure failure)
 			 errmsg("could not serialize access due to concurrent update") :
 			 errmsg("could not serialize access due to concurrent update on another node"),
 			 failure != TIME_IS_OVER ?
-			 errdetail("To wait for its turn with a row of table \"%s\" might have put the transaction into a deadlock.", table) :
-			 errdetail("The transaction could not wait any longer for its turn with a row of table \"%s\".", table),
+			 errdetail("Waiting for the cluster-wide lock on a row of table \"%s\" could have caused a deadlock.", table) :
+			 errdetail("The transaction timed out waiting for the cluster-wide lock on a row of table \"%s\".", table),
 			 failure != TIME_IS_OVER ?
 			 errhint("The transaction might succeed if retried.  Consider changing rows in the same order in all transactions.") :
 			 errhint("The transaction might succeed if retried.  Consider raising multimaster.row_fence_timeout.")));
@@ -407,8 +407,8 @@ void
 mtm_row_fence_init(void)
 {
 	DefineCustomIntVariable("multimaster.row_fence_timeout",
-							"How long a transaction waits for its turn with a row that several nodes keep writing.",
-							"Nearly as long it then keeps the other nodes' writes of that row out.  0: it does neither, and may have to be repeated often.",
+							"Sets the maximum time to wait for the cluster-wide lock on a hot row.",
+							"The lock is held for nearly the same time at most.  0 disables these locks, which can cause many retries.",
 							&row_fence_timeout,
 							1000, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -75,7 +75,7 @@ mtm_copied_check(void)
 	else
 		durable_rename(MTM_NODE_FILE, MTM_COPIED_FILE, FATAL);
 	ereport(LOG,
-			(errmsg("this data directory is a copy of a cluster's node: it takes no part in the cluster"),
+			(errmsg("this data directory is a copy of a cluster's node: it is not participating in the cluster"),
 			 errdetail("There is a file \"%s\"; file \"%s\" became \"%s\".",
 					   sign, MTM_NODE_FILE, MTM_COPIED_FILE)));
 	/* they are the node's, and worth nothing here */
@@ -116,8 +116,7 @@ mtm_copied_sentence(const MtmNodeConfig *config)
 	if (RecoveryInProgress())
 		return psprintf("This server is a standby of node %d.  It has replayed that node's transactions up to log index "
 						UINT64_FORMAT ".", config->node_id, applied);
-	return psprintf("This server was copied from node %d and holds its transactions up to log index "
-					UINT64_FORMAT ".  It is in no cluster, and what is written here stays here.",
+	return psprintf("This server was copied from node %d and holds its transactions up to log index " UINT64_FORMAT ".  It is not in a cluster, and changes made here are not replicated.",
 					config->node_id, applied);
 }
 
@@ -137,7 +136,7 @@ mtm_copied_wait(const MtmNodeConfig *config, uint64 index, int64 timeout_ms)
 		if (!RecoveryInProgress())
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("log index " UINT64_FORMAT " will not arrive here", index),
+					 errmsg("log index " UINT64_FORMAT " will never be applied on this server", index),
 					 errdetail("%s", mtm_copied_sentence(config))));
 		if (timeout_ms >= 0 && mtm_steady_time() >= deadline)
 			return false;

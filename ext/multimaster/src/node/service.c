@@ -141,7 +141,7 @@ read_service_file(int node_id)
 		ereport(LOG,
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("file \"%s\" is damaged, this node stays out of service", SERVICE_FILE),
-				 errhint("Say what holds with mtm.set_service().")));
+				 errhint("Set the service state with mtm.set_service().")));
 		return MTM_SERVICE_OUT;
 	}
 	return atoi(id) == node_id ? service : MTM_SERVICE_ACTIVE;

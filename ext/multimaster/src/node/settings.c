@@ -24,27 +24,27 @@ void
 mtm_define_consensus_settings(void)
 {
 	DefineCustomIntVariable("multimaster.certification_memory",
-							"Memory for the keys of recent transactions on the leader.",
-							"A transaction that is older than what fits is aborted with a serialization failure.",
+							"Sets the memory that the leader uses to detect conflicts between recent transactions.",
+							"A transaction older than the history that fits is aborted with a serialization failure.",
 							&mtm_certification_memory,
 							64, 1, 16384, PGC_POSTMASTER, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.heartbeat_recv_timeout",
-							"Silence after which a node counts as lost.",
+							"Sets the time without messages after which a node is considered down.",
 							NULL,
 							&mtm_heartbeat_recv_timeout,
 							1000, 50, 60000, PGC_POSTMASTER, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.heartbeat_send_timeout",
-							"Time between heartbeats.",
+							"Sets the time between heartbeats.",
 							NULL,
 							&mtm_heartbeat_send_timeout,
 							100, 5, 10000, PGC_POSTMASTER, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.log_keep_size",
-							"Replicated log kept for nodes that come back.",
+							"Sets the minimum amount of Raft log retained for nodes that need to catch up.",
 							NULL,
 							&mtm_log_keep_size,
 							256, 16, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.max_log_size",
-							"Replicated log kept for the slowest member at most.",
+							"Sets the maximum amount of Raft log retained for a lagging member.",
 							"A member that needs older entries must be rebuilt.",
 							&mtm_max_log_size,
 							4096, 64, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);

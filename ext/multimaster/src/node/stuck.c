@@ -63,8 +63,8 @@ void
 mtm_stuck_init(void)
 {
 	DefineCustomIntVariable("multimaster.apply_error_timeout",
-							"How long an error may keep this node from applying what others commit before it refuses its clients.",
-							"Until then they read old rows.  A disk that does not answer may do so for four times as long.  -1: always.",
+							"Sets how long an error may block replication on this node before it refuses clients.",
+							"Until then, clients read stale data.  An unresponsive disk is tolerated four times as long.  -1 disables the limit.",
 							&mtm_apply_error_timeout,
 							5, -1, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
 	mtm_shared_area_add(AREA_NAME, sizeof(Stuck), 0, area_init);
@@ -101,13 +101,13 @@ remedy_of(const ErrorData *error)
 	switch (error->sqlerrcode)
 	{
 		case ERRCODE_DISK_FULL:
-			return "Make room on that disk.";
+			return "Free up space on that disk.";
 		case ERRCODE_OUT_OF_MEMORY:
 			return "Give the server more memory.";
 		case ERRCODE_CONFIGURATION_LIMIT_EXCEEDED:
 			return "Raise that limit, and reload the server's settings.";
 		default:
-			return "Remove the cause; the server log has more of it.";
+			return "Fix the cause; see the server log for details.";
 	}
 }
 
@@ -147,7 +147,7 @@ void
 mtm_stuck_no_process(void)
 {
 	if (pg_atomic_read_u64(&stuck->since_ms) == 0)
-		note("the applier does not run", "the applier does not run", "The server log tells why.");
+		note("the applier does not run", "the applier does not run", "See the server log for the reason.");
 }
 
 void
@@ -194,7 +194,7 @@ mtm_stuck_watch_pulse(bool runs, uint64 now_ms)
 	else if (told && pg_atomic_read_u64(&stuck->since_ms) == 0)
 	{
 		write_cause("the applier's process does not run", "the applier's process does not run",
-					"Look whether a disk of the server does not answer, or somebody has stopped that process.");
+					"Check whether a disk is unresponsive or the process has been suspended.");
 		stuck->no_pulse = true;
 		pg_atomic_write_u64(&stuck->since_ms, mtm_lease_clock_ms() - silent_ms);
 	}

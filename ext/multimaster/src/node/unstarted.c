@@ -76,14 +76,14 @@ mtm_unstarted_why(void)
 const char *
 mtm_unstarted_remedy(void)
 {
-	return mtm_start_error() ? "It tries again every second.  Remove the cause; the server log has more." :
-		"Retry in a moment.  If it lasts, see the server log.";
+	return mtm_start_error() ? "It retries every second.  Fix the cause; see the server log for details." :
+		"Retry in a moment.  If the problem persists, see the server log.";
 }
 
 const char *
 mtm_unstarted_sentence(const char *who)
 {
-	return psprintf("%s takes no part in its cluster: %s.  %s", who, mtm_unstarted_why(), mtm_unstarted_remedy());
+	return psprintf("%s is not participating in its cluster: %s.  %s", who, mtm_unstarted_why(), mtm_unstarted_remedy());
 }
 
 void
@@ -92,7 +92,7 @@ mtm_require_started(void)
 	if (mtm_unstarted(NULL))
 		ereport(ERROR,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
-				 errmsg("this node takes no part in its cluster: %s", mtm_unstarted_why()),
+				 errmsg("this node is not participating in its cluster: %s", mtm_unstarted_why()),
 				 errhint("%s", mtm_unstarted_remedy())));
 }
 
@@ -103,7 +103,7 @@ mtm_require_node(void)
 	if (mtm_shared == NULL || mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is in no cluster"),
+				 errmsg("this server is not in a cluster"),
 				 errhint("Create one with mtm.init_cluster().")));
 }
 

@@ -203,7 +203,7 @@ mtm_notify_pre_commit(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("too many notifications in the NOTIFY queue"),
-				 errhint("A session that listens is in a long transaction, or does not read what it is sent; see pg_stat_activity.")));
+				 errhint("A listening session is in a long transaction or is not reading its notifications; see pg_stat_activity.")));
 }
 
 void

@@ -127,7 +127,7 @@ report_blocker(int pid, const char *what, long waited_ms, TimestampTz now)
 	ereport(WARNING,
 			(errmsg("the applier has been waiting for %ld ms for %s", waited_ms, what),
 			 pid != 0 ? errdetail("It is held by process %d.", pid) : 0,
-			 errhint("Nothing of the other nodes becomes visible here until it ends.")));
+			 errhint("No changes from other nodes are applied here until it is released.")));
 }
 
 static void
@@ -460,8 +460,8 @@ void
 mtm_clear_settings(void)
 {
 	DefineCustomIntVariable("multimaster.max_apply_delay",
-							"How long a local reader may hold up the applier.",
-							"A query that blocks a schema change of another node is cancelled after this time.",
+							"Sets the maximum time that a local query may block the applier.",
+							"A query that blocks DDL from another node is canceled after this time.",
 							&mtm_max_apply_delay,
 							1000, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

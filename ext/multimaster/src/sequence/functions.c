@@ -240,7 +240,7 @@ mtm_apply_setval(PG_FUNCTION_ARGS)
 	if (!mtm_applier_take_step())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("mtm.apply_setval() is for the applier"),
+				 errmsg("mtm.apply_setval() can only be called by the applier"),
 				 errhint("Use setval().")));
 	if (mtm_shared->eventual)
 	{

@@ -133,7 +133,7 @@ repair(const Owned *owned)
 	}
 	set_value(owned->sequence, value, true);
 	ereport(NOTICE,
-			(errmsg("sequence %s goes on after %lld", owned->name, (long long) value)));
+			(errmsg("sequence %s continues after %lld", owned->name, (long long) value)));
 }
 
 /* alter_sequences() returns bool */

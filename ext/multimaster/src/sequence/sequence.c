@@ -17,8 +17,8 @@ void
 mtm_sequence_init(void)
 {
 	DefineCustomBoolVariable("multimaster.monotonic_sequences",
-							 "nextval() returns nothing before a value that this node has seen from another.",
-							 "A node that finds that another one took values after it takes new ones itself.",
+							 "Keeps nextval() from returning a value lower than one this node has seen from another node.",
+							 "A node allocates a new block of values when it sees that another node has allocated a later one.",
 							 &mtm_monotonic_sequences,
 							 false, PGC_USERSET, 0, NULL, NULL, NULL);
 	mtm_requests_init();

@@ -249,8 +249,8 @@ void
 mtm_group_init(void)
 {
 	DefineCustomIntVariable("multimaster.max_commit_delay",
-							"Longest time that a commit waits on this node for others to go with it.",
-							"It waits only while sessions queue for a processor.  0 turns this off.",
+							"Sets the maximum time that a commit waits to be grouped with others.",
+							"Commits wait only while the CPUs are saturated.  0 disables the wait.",
 							&max_commit_delay,
 							5, 0, 100, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -192,8 +192,8 @@ wait_strong(bool (*gives_up) (void))
 	if (mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("an asynchronous cluster has no strong reads"),
-				 errdetail("Other nodes commit without telling this one."),
+				 errmsg("strong reads are not supported in an asynchronous cluster"),
+				 errdetail("Other nodes commit without waiting for this one."),
 				 errhint("Set multimaster.read_consistency = local.  mtm.wait_for_node() waits for what another node has committed.")));
 	if (gives_up() || (index = ask_index(deadline, gives_up)) == 0)
 		return false;
@@ -450,13 +450,13 @@ void
 mtm_reads_init(void)
 {
 	DefineCustomEnumVariable("multimaster.read_consistency",
-							 "What a read may miss.",
-							 "\"local\": what this node has not applied yet; \"strong\": nothing that was committed anywhere before the statement began.",
+							 "Sets whether reads wait for transactions committed on other nodes.",
+							 "\"local\" reads what this node has applied; \"strong\" sees everything committed on any node before the statement began.",
 							 &mtm_read_consistency,
 							 MTM_READ_LOCAL, read_consistency_options, PGC_USERSET, 0,
 							 NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.read_timeout",
-							"Longest wait of a strong read.",
+							"Sets the maximum time that a strong read waits for this node to catch up.",
 							NULL,
 							&mtm_read_timeout,
 							10000, 1, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
