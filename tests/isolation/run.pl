@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Runs the isolation specs over a sandbox of three nodes and compares what they
-# print with expected/NAME.out.  Prints TAP.
+# print with expected/NAME.out.  Each runs with the default settings, and again
+# without row fences, where certification alone must give the same result.  Prints TAP.
 #
 #	run.pl [NAME...]		only these specs
 #	run.pl --accept NAME...	take what is printed as expected; review it!
@@ -25,15 +26,14 @@ sub is_known
 	return $spec !~ m{/pg(\d+)-[^/]*$} || $1 <= postgres_version();
 }
 
-# Permutations reuse their rows.  With fences, a step would wait for one that has yet to be sent,
-# and two timeouts would race for the outcome
-my $c = MtmCluster->new(set => ['multimaster.row_fence_timeout=0']);
+my $c = MtmCluster->new;
 mkdir "$here/results";
 
-for my $spec (@specs)
+sub run_spec
 {
+	my ($spec, $variant, $options) = @_;
 	my ($name) = $spec =~ m{([^/]+)\.spec$};
-	my $result = "$here/results/$name.out";
+	my $result = "$here/results/$name.$variant.out";
 	my $expected = "$here/expected/$name.out";
 	my @command = ("$here/../tools/mtmiso", (map { ('-d', $c->uri($_)) } $c->nodes), $spec);
 
@@ -42,17 +42,25 @@ for my $spec (@specs)
 	{
 		open STDOUT, '>', $result or die "$result: $!";
 		open STDERR, '>&', \*STDOUT;
+		$ENV{PGOPTIONS} = $options;
 		exec @command or exit 127;
 	}
 	waitpid $pid, 0;
 	my $code = $? >> 8;
-	if ($accept)
+	if ($accept && $variant eq 'default')
 	{
 		require File::Copy;
 		File::Copy::copy($result, $expected) or die "$expected: $!";
 	}
 	my $diff = -e $expected ? qx(diff -u '$expected' '$result') : "there is no $expected\n";
-	ok($code == 0 && $diff eq '', $name) or diag("exit code $code\n$diff");
+	ok($code == 0 && $diff eq '', "$name ($variant)") or diag("exit code $code\n$diff");
+	return;
+}
+
+for my $spec (@specs)
+{
+	run_spec($spec, 'default', '');
+	run_spec($spec, 'unfenced', '-c multimaster.row_fence_timeout=0');
 }
 $c->is_identical('after all specs');
 done_testing();

@@ -11,6 +11,10 @@
  * commit on the other nodes' sessions (a transaction that stands in its way is
  * aborted there) has happened before the next step starts.
  *
+ * Each permutation runs in a schema of its own.  Nodes remember recent conflicts by
+ * table name and key, and would otherwise queue the writers of a row because of
+ * what happened in earlier permutations.
+ *
  * Of class 40 errors only the SQLSTATE is printed: the text may name indexes.
  * Exit code 0 when the spec ran, 1 when the nodes differed or did not settle.
  *
@@ -25,6 +29,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "util.h"
 
@@ -47,6 +52,7 @@ struct driver
 	const char **conninfos;
 	size_t		node_count;
 	size_t		node_room;
+	char		schema[64];		/* of the current permutation */
 	PGconn	  **controls;		/* by node */
 	struct session *sessions;
 	bool		is_bad;
@@ -304,6 +310,15 @@ check_nodes(struct driver *driver)
 }
 
 static void
+run_on_schema(const struct driver *driver, PGconn *conn, const char *command)
+{
+	char		sql[128];
+
+	snprintf(sql, sizeof sql, "%s %s", command, driver->schema);
+	must_run(conn, sql);
+}
+
+static void
 start_sessions(struct driver *driver)
 {
 	for (size_t s = 0; s < driver->spec->session_count; s++)
@@ -312,6 +327,7 @@ start_sessions(struct driver *driver)
 		PGconn	   *conn = connect_to(driver, session->node, session->name);
 
 		must_run(conn, "SET client_min_messages = warning");
+		run_on_schema(driver, conn, "SET search_path =");
 		if (session->setup != NULL)
 			must_run(conn, session->setup);
 		driver->sessions[s] = (struct session) {.conn = conn,.pid = PQbackendPID(conn),.waiting = MAP_NONE};
@@ -345,6 +361,11 @@ run_permutation(struct driver *driver, const struct spec_permutation *permutatio
 		printf(" %s", driver->spec->steps[permutation->steps[i]].name);
 	putchar('\n');
 
+	snprintf(driver->schema, sizeof driver->schema, "permutation_%d_%td", (int) getpid(),
+			 permutation - driver->spec->permutations);
+	run_on_schema(driver, driver->controls[0], "CREATE SCHEMA");
+	for (size_t n = 0; n < driver->node_count; n++)
+		run_on_schema(driver, driver->controls[n], "SET search_path =");
 	if (driver->spec->setup != NULL)
 		must_run(driver->controls[0], driver->spec->setup);
 	settle(driver);
@@ -360,6 +381,7 @@ run_permutation(struct driver *driver, const struct spec_permutation *permutatio
 		check_nodes(driver);
 	if (driver->spec->teardown != NULL)
 		must_run(driver->controls[0], driver->spec->teardown);
+	run_on_schema(driver, driver->controls[0], "DROP SCHEMA");
 	settle(driver);
 }
 
