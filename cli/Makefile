@@ -12,7 +12,7 @@ zshcompletiondir ?= $(prefix)/share/zsh/site-functions
 CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes -Wpointer-arith -Wshadow \
 	-I$(shell $(PG_CONFIG) --includedir)
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lcrypto
-SRCS := $(sort $(wildcard *.c))
+SRCS := $(sort $(wildcard *.c */*.c))
 # Both sides of a comparison have the same source
 DIGESTS = ../ext/multimaster/src/admin/page_digests
 OBJS := $(SRCS:.c=.o) page_digests.o
@@ -22,13 +22,13 @@ all: mtm
 mtm: $(OBJS)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(OBJS) $(LIBS)
 
-%.o: %.c $(wildcard *.h) Makefile
+%.o: %.c $(wildcard *.h */*.h) Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
 
 page_digests.o: $(DIGESTS).c $(DIGESTS).h Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
 
-refresh.o: $(DIGESTS).h
+standby/refresh.o: $(DIGESTS).h
 
 install: all
 	install -d $(DESTDIR)$(bindir) $(DESTDIR)$(mandir)/man1 $(DESTDIR)$(bashcompletiondir) $(DESTDIR)$(zshcompletiondir)
@@ -45,6 +45,6 @@ uninstall:
 	rm -f $(DESTDIR)$(bashcompletiondir)/mtm $(DESTDIR)$(zshcompletiondir)/_mtm
 
 clean:
-	rm -f mtm $(OBJS)
+	rm -f mtm *.o */*.o
 
 .PHONY: all install uninstall clean

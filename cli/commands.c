@@ -5,14 +5,19 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "command.h"
+#include "commands.h"
+
+#include "cluster/run.h"
+#include "proxy/run.h"
+#include "sandbox/run.h"
+#include "status/run.h"
 
 #define NODE_OPTIONAL \
 	{"NODE", ARG_NODE, .optional = true, .help = "the node's number or \"referee\"; without it, every server"}
 #define SANDBOX_DIR \
 	{"DIR", ARG_DIR, .help = "the sandbox's directory"}
 
-const struct option_def option_defs[OPT_COUNT] = {
+const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_DBNAME] = {"dbname", 'd', "CONNINFO",
 		.help = "libpq connection string or URI of any node; without it, libpq's environment variables"},
 	[OPT_SERVER_HOST] = {"host", 'h', "HOST", .help = "the node's address, as psql has it; \"-h\" at the end prints this help"},

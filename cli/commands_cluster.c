@@ -5,7 +5,9 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "command.h"
+#include "commands.h"
+
+#include "cluster/run.h"
 
 const struct command cluster_commands[] = {
 	{

@@ -5,7 +5,11 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "command.h"
+#include "commands.h"
+
+#include "cluster/run.h"
+#include "proxy/run.h"
+#include "standby/run.h"
 
 #define NODE_ARGUMENT \
 	{"NODE", ARG_NODE, .help = "the node's number"}

@@ -5,7 +5,10 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "command.h"
+#include "commands.h"
+
+#include "cert/run.h"
+#include "standby/run.h"
 
 #define PKI_DIR \
 	{"DIR", ARG_DIR, .help = "the authority's directory"}

@@ -5,13 +5,13 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "command.h"
+#include "commands.h"
 
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
 
-#include "text.h"
+#include "base/text.h"
 
 int
 main(int argc, char **argv)
@@ -21,7 +21,7 @@ main(int argc, char **argv)
 	/* A reader that went away is an error of printing, not a reason to die. */
 	signal(SIGPIPE, SIG_IGN);
 
-	rc = command_main(argc, argv);
+	rc = command_main(&mtm_command, mtm_options, argc, argv);
 	if (fflush(stdout) != 0 || ferror(stdout))
 	{
 		int			cause = errno;

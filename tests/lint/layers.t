@@ -1,5 +1,7 @@
 # Each folder of the extension uses only those above it, and knows them by one
 # header.  The order is that of the table in ext/multimaster/README.md.
+# The folders of cli/ follow the table in cli/README.md, and may use any header
+# of a folder above them.  No folder may grow too large to survey.
 
 use strict;
 use warnings;
@@ -27,8 +29,8 @@ my @folders = $readme =~ m{^\| \[`(\w+)/`\]\(src/\w+/README\.md\) \|}mg;
 # What is wrong with the includes of the files below this directory
 sub faults
 {
-	my ($src) = @_;
-	my %level = map { $folders[$_] => $_ } 0 .. $#folders;
+	my ($src, $one_header, @order) = @_;
+	my %level = map { $order[$_] => $_ } 0 .. $#order;
 	my @faults;
 
 	for my $file (sort glob "$src/*/*.[ch]")
@@ -46,7 +48,7 @@ sub faults
 			{
 				push @faults, "$folder/$name uses $used, which comes later";
 			}
-			elsif ($other ne 'compat' && $header ne "$other.h")
+			elsif ($one_header && $other ne 'compat' && $header ne "$other.h")
 			{
 				push @faults, "$folder/$name uses $used, not $other/$other.h";
 			}
@@ -57,8 +59,34 @@ sub faults
 
 my %there = map { m{/(\w+)/[^/]*$} ? ($1 => 1) : () } glob "$top/ext/multimaster/src/*/*.[ch]";
 is(join(' ', sort @folders), join(' ', sort keys %there), 'the README has each folder');
-is(join("\n", faults("$top/ext/multimaster/src")), '', 'no folder uses one below it');
+is(join("\n", faults("$top/ext/multimaster/src", 1, @folders)), '', 'no folder uses one below it');
 is(join(' ', grep { !-e "$top/ext/multimaster/src/$_/README.md" } @folders), '', 'each has a README');
+
+my @cli = slurp("$top/cli/README.md") =~ m{^\| \[`(\w+)/`\]}mg;
+my %in_cli = map { m{/(\w+)/[^/]*$} ? ($1 => 1) : () } glob "$top/cli/*/*.[ch]";
+is(join(' ', sort @cli), join(' ', sort keys %in_cli), 'cli: the README has each folder');
+is(join("\n", faults("$top/cli", 0, @cli)), '', 'cli: no folder uses one below it');
+
+# Declaring a function in another folder's header would hide a dependency.
+my (%defined_in, @misplaced);
+for my $file (glob "$top/cli/{,*/}*.c")
+{
+	$defined_in{$_} = dirname($file) for slurp($file) =~ /^(?!static)\w.*\n(\w+)\(/mg;
+}
+for my $file (glob "$top/cli/{,*/}*.[ch]")
+{
+	push @misplaced,
+	  grep { ($defined_in{$_} // '') ne dirname($file) } slurp($file) =~ /^extern [^(;]*?(\w+)\(/mg;
+}
+is("@misplaced", '', 'cli: each function is declared in the folder that defines it');
+
+# consensus/ is over the limit, and must be split before it grows further.
+my %most_files = ('ext/multimaster/src/consensus' => 38);
+my %files;
+$files{ substr dirname($_), length "$top/" }++
+  for glob "$top/{cli,core,ext/multimaster/src,tests/t}/{,*/}*.{c,h,t,pm}";
+is(join(', ', map { "$_ has $files{$_}" } grep { $files{$_} > ($most_files{$_} // 35) } sort keys %files),
+	'', 'no folder has too many source files');
 
 # It would be found
 my $dir = tempdir(CLEANUP => 1);
@@ -75,7 +103,7 @@ for (
 	open my $f, '>', "$src/$file" or die $!;
 	print $f "#include \"postgres.h\"\n\n#include \"$used\"\n";
 	close $f or die $!;
-	is(join("\n", faults($src)), $fault, "$file with $used");
+	is(join("\n", faults($src, 1, @folders)), $fault, "$file with $used");
 }
 
 done_testing;

@@ -38,7 +38,7 @@ test_log_crash: $(OBJ)/log_disk_model.o
 test_group_plan: $(OBJ)/ext/multimaster/src/turn/group_plan.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
-test_write_behind: $(OBJ)/cli/write_behind.o
+test_write_behind: $(OBJ)/cli/standby/write_behind.o
 test_write_behind: TEST_LDFLAGS = -Wl,--wrap=sync_file_range
 
 check: all

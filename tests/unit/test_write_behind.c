@@ -18,7 +18,7 @@
 
 #include <cmocka.h>
 
-#include "../../cli/write_behind.h"
+#include "../../cli/standby/write_behind.h"
 
 #define MB ((off_t) 1024 * 1024)
 

@@ -1,0 +1,121 @@
+/*-------------------------------------------------------------------------
+ *
+ * watch.c
+ *		A command's output again and again, in place on a terminal.
+ *
+ * Each picture is made whole before it is drawn, so that nothing flickers while a
+ * server does not answer.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "watch.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "clock.h"
+#include "process.h"
+#include "table.h"
+#include "text.h"
+
+/* control sequences that every terminal of today knows */
+#define HOME			"\033[H"
+#define REST_OF_LINE	"\033[K"
+#define REST_OF_SCREEN	"\033[J"
+
+/* As many rows as a line takes on a terminal of that width */
+static int
+rows_of(const char *line, size_t len, int width)
+{
+	int			characters = 0;
+
+	for (size_t i = 0; i < len; i++)
+		characters += ((unsigned char) line[i] & 0xC0) != 0x80;
+	return characters == 0 ? 1 : (characters + width - 1) / width;
+}
+
+/* What does not fit is left out at the end: the beginning says most */
+static void
+draw(const char *picture)
+{
+	struct winsize size = {0};
+	int			left;
+
+	if (ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) != 0 || size.ws_row == 0 || size.ws_col == 0)
+		size = (struct winsize) {.ws_row = 24,.ws_col = 80};
+	left = size.ws_row - 1;
+	fputs(HOME, stdout);
+	while (*picture != '\0')
+	{
+		size_t		len = strcspn(picture, "\n");
+
+		left -= rows_of(picture, len, size.ws_col);
+		if (left < 0)
+			break;
+		printf("%.*s%s\n", (int) len, picture, REST_OF_LINE);
+		picture += len + (picture[len] == '\n');
+	}
+	fputs(REST_OF_SCREEN, stdout);
+}
+
+static const char *
+time_of_day(void)
+{
+	time_t		now = time(NULL);
+	struct tm	local;
+	char		text[64] = "";
+
+	if (localtime_r(&now, &local) != NULL)
+		strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S %Z", &local);
+	return text_copy(text);
+}
+
+enum mtm_exit
+watch(const struct invocation *inv, enum mtm_exit (*look) (const struct invocation *inv, FILE *out), int seconds)
+{
+	bool		terminal = isatty(STDOUT_FILENO);
+	bool		first = true;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	process_catch_signals();
+	while (!process_interrupted)
+	{
+		struct text_block *mark = text_mark();
+		int64_t		due = clock_ms() + (int64_t) seconds * 1000;
+		char	   *picture = NULL;
+		size_t		len = 0;
+		FILE	   *out = open_memstream(&picture, &len);
+		enum mtm_exit now;
+
+		if (out == NULL)
+			return fail(MTM_EXIT_INTERNAL, "out of memory");
+		if (terminal)
+		{
+			fprintf(out, "%s, every %d s; Ctrl-C ends it\n\n", time_of_day(), seconds);
+			message_set_output(out);
+		}
+		now = look(inv, out);
+		message_set_output(NULL);
+		fclose(out);
+		/* an answer that the signal broke off says nothing of the cluster */
+		if (!process_interrupted)
+		{
+			rc = now;
+			if (terminal)
+				draw(picture);
+			else
+				printf("%s%s", first || table_format_of(inv) != TABLE_ALIGNED ? "" : "\n", picture);
+			first = false;
+		}
+		free(picture);
+		text_release(mark);
+		if (fflush(stdout) != 0 || rc == MTM_EXIT_USAGE)
+			break;
+		while (!process_interrupted && clock_ms() < due)
+			sleep_ms((int) (due - clock_ms()));
+	}
+	return rc;
+}

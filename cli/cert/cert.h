@@ -1,0 +1,53 @@
+/*-------------------------------------------------------------------------
+ *
+ * cert.h
+ *		Certificates: an authority in a directory, made and read by the
+ *		program openssl.
+ *
+ *	 DIR/ca.crt, DIR/ca.key			the authority; its key never leaves DIR
+ *	 DIR/NAME.crt, DIR/NAME.key		one pair per server
+ *
+ * Keys are made with mode 0600 and stay so.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef CERT_H
+#define CERT_H
+
+#include <stdbool.h>
+#include <time.h>
+
+#include "../base/exit_codes.h"
+
+#define CERT_WARN_DAYS 30		/* a certificate that ends sooner is named */
+
+struct cert_facts
+{
+	const char *subject;
+	const char *names;			/* subjectAltName: "DNS:db1, IP Address:10.0.0.1"; "" without */
+	time_t		not_before;
+	time_t		not_after;
+	const char *expires;		/* not_after as "2027-11-22 06:05:53 UTC" */
+};
+
+/* Runs openssl with these words; false: an error was printed */
+extern bool openssl_run(const char *const *argv);
+
+/* Reads a certificate file.  false: *error tells why, in one line */
+extern bool cert_read(const char *path, struct cert_facts *facts, const char **error);
+/* "until DATE (N days)", "expired on DATE", "not valid before DATE" */
+extern const char *cert_validity(const struct cert_facts *facts);
+extern int	cert_days_left(const struct cert_facts *facts);	/* negative: expired */
+
+/* A NAME of a certificate or an authority goes into file names and subjects */
+extern bool cert_name_ok(const char *name);
+
+/*
+ * Makes key and certificate signed by the authority in dir, as NAME.key and
+ * NAME.crt; names is a subjectAltName in openssl's syntax.
+ */
+extern enum mtm_exit cert_make(const char *dir, const char *name, const char *names, int days);
+/* Copies pair and authority into a data directory, and has its server read them */
+extern enum mtm_exit cert_install(const char *dir, const char *name, const char *data_dir);
+
+#endif							/* CERT_H */

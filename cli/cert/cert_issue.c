@@ -1,0 +1,516 @@
+/*-------------------------------------------------------------------------
+ *
+ * cert_issue.c
+ *		mtm cert init-ca, issue and rotate
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cert.h"
+
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <errno.h>
+#include <signal.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/command.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/conf_text.h"
+#include "../server/debian.h"
+#include "../server/server_processes.h"
+#include "run.h"
+
+#define CA_DAYS 3650
+#define SERVER_DAYS 365
+#define MAX_DAYS 36500
+
+static const char *
+in_dir(const char *dir, const char *name, const char *ending)
+{
+	return text_format("%s/%s%s", dir, name, ending);
+}
+
+static bool
+exists(const char *path)
+{
+	return access(path, F_OK) == 0;
+}
+
+/*
+ * One configuration file for requests and extensions: nothing depends on the
+ * machine's openssl.cnf.
+ */
+static bool
+write_config(const char *path, const char *name, const char *names)
+{
+	return file_write(path, text_format(
+										"[req]\n"
+										"distinguished_name = dn\n"
+										"prompt = no\n"
+										"[dn]\n"
+										"CN = %s\n"
+										"[ca]\n"
+										"basicConstraints = critical, CA:TRUE, pathlen:0\n"
+										"keyUsage = critical, keyCertSign, cRLSign\n"
+										"subjectKeyIdentifier = hash\n"
+										"[server]\n"
+										"basicConstraints = critical, CA:FALSE\n"
+										"keyUsage = critical, digitalSignature\n"
+										"extendedKeyUsage = serverAuth, clientAuth\n"
+										"subjectKeyIdentifier = hash\n"
+										"authorityKeyIdentifier = keyid\n"
+										"%s%s\n",
+										name, names ? "subjectAltName = " : "", names ? names : ""), 0600);
+}
+
+static bool
+make_key(const char *path)
+{
+	const char *argv[] = {"openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256",
+	"-out", path, NULL};
+
+	umask(0077);
+	unlink(path);
+	return openssl_run(argv) && chmod(path, 0600) == 0;
+}
+
+/* Gives a file to whom the directory belongs: root may keep the authority of another user */
+static void
+give_to_owner_of(const char *dir, const char *path)
+{
+	struct stat st;
+
+	if (geteuid() == 0 && stat(dir, &st) == 0 && chown(path, st.st_uid, st.st_gid) != 0)
+		warning("could not give %s to the owner of %s: %s", path, dir, strerror(errno));
+}
+
+/*
+ * A pair gets its names one after the other, the key first.  A key whose certificate still has
+ * the other name is that of an interrupted command, and of no use to anybody.
+ */
+static void
+remove_half_pair(const char *key, const char *crt, const char *new_key, const char *new_crt)
+{
+	if (!exists(crt) && exists(new_crt) && !exists(new_key))
+		unlink(key);
+}
+
+enum mtm_exit
+run_cert_init_ca(const struct invocation *inv)
+{
+	const char *dir = inv->argument[0];
+	const char *name = option_text(inv, OPT_CA_NAME, "multimaster-ca");
+	const char *key = in_dir(dir, "ca", ".key");
+	const char *crt = in_dir(dir, "ca", ".crt");
+	const char *config = in_dir(dir, ".ca", ".cnf");
+
+	/* under other names: what an interruption leaves must not pass for an authority */
+	const char *new_key = in_dir(dir, ".ca", ".key.new");
+	const char *new_crt = in_dir(dir, ".ca", ".crt.new");
+	const char *error;
+	struct cert_facts facts;
+	int			days;
+
+	if (!option_int(inv, OPT_DAYS, CA_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
+		return MTM_EXIT_USAGE;
+	if (mkdir(dir, 0755) != 0 && errno != EEXIST)
+		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", dir, strerror(errno));
+	remove_half_pair(key, crt, new_key, new_crt);
+	if (exists(key) || exists(crt))
+	{
+		fail(MTM_EXIT_REFUSED, "there is an authority in %s already", dir);
+		hint("A new one makes every certificate of the old one worthless. Use another directory.");
+		return MTM_EXIT_REFUSED;
+	}
+	{
+		const char *days_text = text_format("%d", days);
+		const char *argv[] = {"openssl", "req", "-x509", "-new", "-sha256", "-key", new_key, "-days", days_text,
+		"-config", config, "-extensions", "ca", "-out", new_crt, NULL};
+		bool		ok = write_config(config, name, NULL) && make_key(new_key) && openssl_run(argv) &&
+			chmod(new_crt, 0644) == 0;
+
+		unlink(config);
+		if (ok && (rename(new_key, key) != 0 || rename(new_crt, crt) != 0))
+		{
+			fail(MTM_EXIT_CONFIG, "could not put the authority into %s: %s", dir, strerror(errno));
+			ok = false;
+		}
+		if (!ok)
+		{
+			unlink(new_key);
+			unlink(new_crt);
+			unlink(key);
+			unlink(crt);
+			return MTM_EXIT_CONFIG;
+		}
+	}
+	give_to_owner_of(dir, key);
+	give_to_owner_of(dir, crt);
+	if (!cert_read(crt, &facts, &error))
+		return fail(MTM_EXIT_INTERNAL, "%s", error);
+	progress("%s: authority %s, %s", crt, facts.subject, cert_validity(&facts));
+	progress("%s: its key. Whoever has it can pass for any server: keep it off the servers.", key);
+	return MTM_EXIT_OK;
+}
+
+/* The authority must be there, and live as long as what it signs */
+static enum mtm_exit
+check_authority(const char *dir, int days)
+{
+	const char *crt = in_dir(dir, "ca", ".crt");
+	struct cert_facts facts;
+	const char *error;
+
+	if (!exists(crt) || !exists(in_dir(dir, "ca", ".key")))
+	{
+		fail(MTM_EXIT_CONFIG, "there is no authority in %s: ca.crt or ca.key is missing", dir);
+		hint("\"mtm cert init-ca %s\" makes one.", dir);
+		return MTM_EXIT_CONFIG;
+	}
+	if (!cert_read(crt, &facts, &error))
+		return fail(MTM_EXIT_CONFIG, "%s", error);
+	if (cert_days_left(&facts) < days)
+	{
+		fail(MTM_EXIT_REFUSED, "the authority %s is %s, and a certificate for %d days would outlive it",
+			 crt, cert_validity(&facts), days);
+		hint(cert_days_left(&facts) < 1 ? "Make a new authority in another directory, and give its ca.crt to all servers and clients first." :
+			 "Choose fewer days with --days.");
+		return MTM_EXIT_REFUSED;
+	}
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+cert_make(const char *dir, const char *name, const char *names, int days)
+{
+	const char *key = in_dir(dir, name, ".key.tmp");
+	const char *crt = in_dir(dir, name, ".crt.tmp");
+	const char *csr = in_dir(dir, name, ".csr.tmp");
+	const char *config = in_dir(dir, name, ".cnf.tmp");
+	uint64_t	serial;
+	enum mtm_exit rc = check_authority(dir, days);
+	bool		ok;
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (getrandom(&serial, sizeof(serial), 0) != sizeof(serial))
+		return fail(MTM_EXIT_INTERNAL, "could not get random bytes: %s", strerror(errno));
+	{
+		const char *request[] = {"openssl", "req", "-new", "-sha256", "-key", key, "-config", config,
+		"-out", csr, NULL};
+		const char *sign[] = {"openssl", "x509", "-req", "-sha256", "-in", csr,
+			"-CA", in_dir(dir, "ca", ".crt"), "-CAkey", in_dir(dir, "ca", ".key"),
+			"-set_serial", text_format("0x%016llx", (unsigned long long) (serial >> 1) | 1),
+			"-days", text_format("%d", days), "-extfile", config, "-extensions", "server",
+		"-out", crt, NULL};
+
+		ok = write_config(config, name, names) && make_key(key) && openssl_run(request) &&
+			openssl_run(sign) && chmod(crt, 0644) == 0;
+	}
+	unlink(config);
+	unlink(csr);
+	give_to_owner_of(dir, key);
+	give_to_owner_of(dir, crt);
+	if (ok && (rename(key, in_dir(dir, name, ".key")) != 0 || rename(crt, in_dir(dir, name, ".crt")) != 0))
+		ok = fail(MTM_EXIT_CONFIG, "could not rename %s or %s: %s", key, crt, strerror(errno)) == MTM_EXIT_OK;
+	if (!ok)
+	{
+		unlink(key);
+		unlink(crt);
+	}
+	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* SIGHUP to the server that runs in it */
+static void
+reload_server(const char *data_dir)
+{
+	struct server_state state;
+
+	server_inspect(data_dir, &state);
+	if (state.postmaster != 0 && kill(state.postmaster, SIGHUP) == 0)
+		progress("%s: the server reads its certificate anew", data_dir);
+	else
+		progress("%s: no server runs there now", data_dir);
+}
+
+/*
+ * A setting of the server in data_dir, whose configuration may lie elsewhere
+ * (Debian): its last command line says where, or the system's list of servers.  NULL: it was
+ * never started, and its configuration is not to be found.
+ */
+static const char *
+server_setting(const char *data_dir, const char *name)
+{
+	const char *line = file_read(in_dir(data_dir, "postmaster", ".opts"), true);
+	const char *dir = path_absolute(data_dir);
+	const char *argv[64] = {NULL, "-C", name};
+	const char *output;
+	struct debian_server d;
+	int			n = 3;
+
+	if (line != NULL)
+	{
+		argv[0] = text_format("%.*s", (int) strcspn(line, " \n"), line);
+		for (const char *p = strchr(line, '"'); p != NULL && n < 63; p = strchr(p, '"'))
+		{
+			size_t		len = strcspn(++p, "\"");
+
+			argv[n++] = text_format("%.*s", (int) len, p);
+			p += len + (p[len] == '"');
+		}
+	}
+	else if (dir != NULL && debian_find(dir, &d))
+	{
+		argv[0] = text_format("/usr/lib/postgresql/%s/bin/postgres", d.version);
+		argv[n++] = "-D";
+		argv[n++] = d.conf;
+	}
+	else
+		return NULL;
+	return process_capture(argv, &output) == 0 ? conf_answer(output) : NULL;
+}
+
+/*
+ * Has the server read what was put there, and not what another file says: Debian's
+ * servers share one pair, which is not ours to replace.
+ */
+static enum mtm_exit
+set_use(const char *data_dir)
+{
+	static const char *const settings[][2] = {{"ssl_cert_file", "server.crt"}, {"ssl_key_file", "server.key"}};
+	const char *path = in_dir(data_dir, "postgresql.auto", ".conf");
+	const char *text = file_read(path, true);
+	bool		changed = false;
+
+	text = text ? text : "";
+	for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++)
+	{
+		const char *const names[] = {settings[i][0], NULL};
+		const char *used = server_setting(data_dir, settings[i][0]);
+
+		if (used == NULL || strcmp(used, settings[i][1]) == 0 ||
+			strcmp(used, text_format("%s/%s", data_dir, settings[i][1])) == 0)
+			continue;
+		progress("%s: its %s was %s, and is %s from now on", data_dir, settings[i][0], used, settings[i][1]);
+		text = text_format("%s%s", conf_without(text, names), conf_setting(settings[i][0], settings[i][1]));
+		changed = true;
+	}
+	if (!changed)
+		return MTM_EXIT_OK;
+	if (!conf_rewrite(path, text))
+		return MTM_EXIT_CONFIG;
+	give_to_owner_of(data_dir, path);
+	return MTM_EXIT_OK;
+}
+
+/* The command line goes before all files */
+static enum mtm_exit
+check_use(const char *data_dir)
+{
+	const char *used = server_setting(data_dir, "ssl_cert_file");
+
+	if (used == NULL || strcmp(used, "server.crt") == 0 || strcmp(used, in_dir(data_dir, "server", ".crt")) == 0)
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_CONFIG, "the server does not use them: its ssl_cert_file is \"%s\"", used);
+	hint("Take that out of the command line that starts it.");
+	return MTM_EXIT_CONFIG;
+}
+
+/* What this authority did not issue cannot be made again */
+static bool
+back_up_installed(const char *dir, const char *data_dir)
+{
+	const char *ca = in_dir(dir, "ca", ".crt");
+	const char *root = in_dir(data_dir, "root", ".crt");
+	const char *crt = in_dir(data_dir, "server", ".crt");
+	const char *key = in_dir(data_dir, "server", ".key");
+	const char *compare[] = {"cmp", "-s", "--", ca, root, NULL};
+	const char *verify[] = {"openssl", "verify", "-no_check_time", "-trusted", ca, crt, NULL};
+	const char *output;
+
+	if (process_capture(compare, &output) != 0 && !file_back_up(root, root))
+		return false;
+	return process_capture(verify, &output) == 0 || (file_back_up(crt, crt) && file_back_up(key, key));
+}
+
+enum mtm_exit
+cert_install(const char *dir, const char *name, const char *data_dir)
+{
+	const struct
+	{
+		const char *from;
+		const char *to;
+		mode_t		mode;
+	}			files[] = {
+		/* the key last: a server that reloads in between keeps its old pair */
+		{in_dir(dir, "ca", ".crt"), in_dir(data_dir, "root", ".crt"), 0644},
+		{in_dir(dir, name, ".crt"), in_dir(data_dir, "server", ".crt"), 0644},
+		{in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key"), 0600},
+	};
+
+	if (!back_up_installed(dir, data_dir))
+		return MTM_EXIT_CONFIG;
+	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
+	{
+		if (!file_copy(files[i].from, files[i].to, files[i].mode))
+			return MTM_EXIT_CONFIG;
+		give_to_owner_of(data_dir, files[i].to);
+	}
+	progress("%s: server.crt, server.key and root.crt installed, for a server with ssl = on", data_dir);
+	if (set_use(data_dir) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
+	reload_server(data_dir);
+	return check_use(data_dir);
+}
+
+/* Before a pair is made that would have nowhere to go */
+static enum mtm_exit
+check_install(const struct invocation *inv)
+{
+	const char *data_dir = inv->option[OPT_INSTALL];
+
+	if (!option_given(inv, OPT_INSTALL) || exists(in_dir(data_dir, "PG_VERSION", "")))
+		return MTM_EXIT_OK;
+	return fail(MTM_EXIT_CONFIG, "%s is not a data directory: it has no file PG_VERSION", data_dir);
+}
+
+static enum mtm_exit
+report_and_install(const struct invocation *inv)
+{
+	const char *crt = in_dir(inv->argument[0], inv->argument[1], ".crt");
+	struct cert_facts facts;
+	const char *error;
+
+	if (!cert_read(crt, &facts, &error))
+		return fail(MTM_EXIT_INTERNAL, "%s", error);
+	progress("%s: for %s, %s", crt, facts.names, cert_validity(&facts));
+	if (option_given(inv, OPT_INSTALL))
+		return cert_install(inv->argument[0], inv->argument[1], inv->option[OPT_INSTALL]);
+	return MTM_EXIT_OK;
+}
+
+/* One --host in openssl's syntax; NULL: an error was printed */
+static const char *
+alternative_name(const char *host)
+{
+	unsigned char address[16];
+	size_t		len = strlen(host);
+
+	if (inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1)
+		return text_format("IP:%s", host);
+	for (size_t i = 0; i < len; i++)
+		if (!isalnum((unsigned char) host[i]) && strchr(".-", host[i]) == NULL && !(i == 0 && host[i] == '*'))
+			len = 0;
+	if (len > 0 && len < 254)
+		return text_format("DNS:%s", host);
+	fail(MTM_EXIT_USAGE, "--host \"%s\" is neither a host name nor an address", host);
+	return NULL;
+}
+
+enum mtm_exit
+run_cert_issue(const struct invocation *inv)
+{
+	const char *dir = inv->argument[0];
+	const char *name = inv->argument[1];
+	const char *const *alternatives;
+	const char *names = NULL;
+	enum mtm_exit rc;
+	int			n_alternatives;
+	int			days;
+
+	if (!option_int(inv, OPT_DAYS, SERVER_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
+		return MTM_EXIT_USAGE;
+	if (strcmp(name, "ca") == 0)
+		return fail(MTM_EXIT_USAGE, "the name \"ca\" is the authority's");
+	n_alternatives = option_values(inv, OPT_HOST, &alternatives);
+	if (n_alternatives == 0)
+		names = alternative_name(name);
+	for (int i = 0; i < n_alternatives; i++)
+	{
+		const char *one = alternative_name(alternatives[i]);
+
+		if (one == NULL)
+			return MTM_EXIT_USAGE;
+		names = names ? text_format("%s,%s", names, one) : one;
+	}
+	if (names == NULL)
+		return MTM_EXIT_USAGE;
+	remove_half_pair(in_dir(dir, name, ".key"), in_dir(dir, name, ".crt"),
+					 in_dir(dir, name, ".key.tmp"), in_dir(dir, name, ".crt.tmp"));
+	if (exists(in_dir(dir, name, ".crt")) || exists(in_dir(dir, name, ".key")))
+	{
+		fail(MTM_EXIT_REFUSED, "there is a certificate %s in %s already", name, dir);
+		hint("\"mtm cert rotate %s %s\" replaces it.", dir, name);
+		return MTM_EXIT_REFUSED;
+	}
+	rc = check_install(inv);
+	if (rc == MTM_EXIT_OK)
+		rc = cert_make(dir, name, names, days);
+	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
+}
+
+/* "DNS:db1, IP Address:10.0.0.1" as openssl prints it, in the syntax that it reads */
+static const char *
+names_as_read(const char *printed)
+{
+	static const char address[] = "IP Address:";
+	const char *names = "";
+
+	while (*printed != '\0')
+	{
+		size_t		len = strcspn(printed, ",");
+
+		if (strncmp(printed, address, sizeof(address) - 1) == 0)
+			names = text_format("%s%sIP:%.*s", names, names[0] ? "," : "",
+								(int) (len - sizeof(address) + 1), printed + sizeof(address) - 1);
+		else
+			names = text_format("%s%s%.*s", names, names[0] ? "," : "", (int) len, printed);
+		printed += len;
+		printed += strspn(printed, ", ");
+	}
+	return names;
+}
+
+enum mtm_exit
+run_cert_rotate(const struct invocation *inv)
+{
+	const char *dir = inv->argument[0];
+	const char *name = inv->argument[1];
+	const char *crt = in_dir(dir, name, ".crt");
+	struct cert_facts facts;
+	const char *error;
+	enum mtm_exit rc;
+	int			days;
+
+	if (!option_int(inv, OPT_DAYS, SERVER_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
+		return MTM_EXIT_USAGE;
+	if (strcmp(name, "ca") == 0)
+	{
+		fail(MTM_EXIT_REFUSED, "an authority is not rotated in place: every certificate it signed would fail at once");
+		hint("Make a new one in another directory, append its ca.crt to every root.crt, then issue from it.");
+		return MTM_EXIT_REFUSED;
+	}
+	if (!exists(crt))
+	{
+		fail(MTM_EXIT_CONFIG, "there is no certificate %s in %s", name, dir);
+		hint("\"mtm cert issue %s %s --host HOST\" makes it.", dir, name);
+		return MTM_EXIT_CONFIG;
+	}
+	if (!cert_read(crt, &facts, &error))
+		return fail(MTM_EXIT_CONFIG, "%s", error);
+	if (facts.names[0] == '\0')
+		return fail(MTM_EXIT_CONFIG, "%s names no host, so verify-full would refuse it", crt);
+	progress("%s: the old one is %s", crt, cert_validity(&facts));
+	rc = check_install(inv);
+	if (rc == MTM_EXIT_OK)
+		rc = cert_make(dir, name, names_as_read(facts.names), days);
+	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
+}

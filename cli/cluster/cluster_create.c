@@ -1,0 +1,383 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_create.c
+ *		mtm cluster create: running servers become one cluster.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_create.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../status/unreplicated.h"
+#include "run.h"
+
+#define DEFAULT_TIMEOUT_S	300
+#define BEGIN_MS			5000	/* for a server to begin a statement */
+#define CANCEL_MS			30000	/* mtm.init_cluster() undoes what it did */
+#define DEFAULT_ROLE		"mtmuser"
+
+/* ---- the command line ---- */
+
+static enum mtm_exit
+password_in_sight(void)
+{
+	fail(MTM_EXIT_USAGE, "a password on the command line can be seen in the list of processes");
+	hint("Leave it out: it is asked for, or taken from PGPASSWORD or the password file (PGPASSFILE).");
+	return MTM_EXIT_USAGE;
+}
+
+/* The string as keywords, but for the database, which has its own way */
+static enum mtm_exit
+take_conninfo(struct creation *c, struct member *m, const char *conninfo)
+{
+	char	   *error = NULL;
+	PQconninfoOption *options = PQconninfoParse(conninfo, &error);
+	const char *database = NULL;
+	bool		password = false;
+
+	if (options == NULL)
+	{
+		fail(MTM_EXIT_USAGE, "%s: not a connection string: %s", m->name, error ? error : "out of memory");
+		PQfreemem(error);
+		return MTM_EXIT_USAGE;
+	}
+	m->given = "";
+	for (PQconninfoOption *o = options; o->keyword != NULL; o++)
+	{
+		if (o->val == NULL)
+			continue;
+		password = password || strcmp(o->keyword, "password") == 0 || strcmp(o->keyword, "sslpassword") == 0;
+		if (strcmp(o->keyword, "dbname") == 0 && !m->referee)
+			database = text_copy(o->val);
+		else
+			m->given = text_format("%s%s%s=%s", m->given, m->given[0] ? " " : "", o->keyword, conninfo_value(o->val));
+	}
+	PQconninfoFree(options);
+	if (password)
+		return password_in_sight();
+	if (database != NULL && c->database != NULL && strcmp(database, c->database) != 0)
+		return fail(MTM_EXIT_USAGE, "the database is \"%s\" for one server and \"%s\" for another: it must be one name",
+					c->database, database);
+	if (database != NULL)
+		c->database = database;
+	return MTM_EXIT_OK;
+}
+
+static enum mtm_exit
+take_server(struct creation *c, const char *word)
+{
+	struct member *m = &c->member[c->n];
+	const char *equals = strchr(word, '=');
+	const char *name = text_format("%.*s", equals ? (int) (equals - word) : 0, word);
+
+	if (name[0] == '\0' || strpbrk(name, " :/'\"") != NULL || conninfo_option(word, name) != NULL)
+	{
+		fail(MTM_EXIT_USAGE, "\"%s\" has no name before the connection string", conninfo_without_password(word));
+		hint("Call each server something: a=\"host=10.0.0.1 dbname=mydb\".");
+		return MTM_EXIT_USAGE;
+	}
+	for (int i = 0; i < c->n; i++)
+		if (strcmp(c->member[i].name, name) == 0)
+			return fail(MTM_EXIT_USAGE, "two servers are called \"%s\"", name);
+	m->name = name;
+	m->s.who = name;
+	c->n++;
+	return take_conninfo(c, m, equals + 1);
+}
+
+static enum mtm_exit
+take_line(const struct invocation *inv, struct creation *c)
+{
+	const char *referee = option_text(inv, OPT_REFEREE_AT, NULL);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	c->role = option_text(inv, OPT_NODES_ROLE, DEFAULT_ROLE);
+	c->password_file = option_text(inv, OPT_PASSWORD_FILE, NULL);
+	c->nodes_from = option_text(inv, OPT_NODES_FROM, NULL);
+	if (c->nodes_from != NULL && (strchr(c->nodes_from, '/') == NULL ||
+								  c->nodes_from[strspn(c->nodes_from, "0123456789abcdefABCDEF.:/")] != '\0'))
+		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is no network such as 10.0.0.0/24", c->nodes_from);
+	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &c->timeout_s))
+		return MTM_EXIT_USAGE;
+	if (strchr(c->role, '"') != NULL)
+		return fail(MTM_EXIT_USAGE, "--role: a name without double quotes");
+	for (int i = 0; i < inv->narguments && rc == MTM_EXIT_OK; i++)
+		rc = take_server(c, inv->argument[i]);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	c->nodes = c->n;
+	if (c->database == NULL)
+	{
+		fail(MTM_EXIT_USAGE, "no database was named");
+		hint("The nodes share one: %s=\"%s dbname=mydb\".", c->member[0].name, c->member[0].given);
+		return MTM_EXIT_USAGE;
+	}
+	if (referee == NULL)
+		return rc;
+	if (c->nodes != 2)
+		return fail(MTM_EXIT_USAGE, "a referee is for two nodes: %d have a majority without it, or none to win", c->nodes);
+	c->member[c->n].name = c->member[c->n].s.who = "referee";
+	c->member[c->n].referee = true;
+	return take_conninfo(c, &c->member[c->n++], referee);
+}
+
+/* ---- what was found ---- */
+
+static const char *
+names_to_restart(const struct creation *c)
+{
+	const char *names = "";
+
+	for (int i = 0; i < c->n; i++)
+		if (c->member[i].restart)
+			names = text_format("%s%s%s", names, names[0] ? ", " : "", c->member[i].name);
+	return names;
+}
+
+static const char *
+summary_of(const struct creation *c)
+{
+	const char *names = names_to_restart(c);
+
+	if (c->exists)
+		return text_format("The cluster is there: %s.", c->nodes == 1 ? "the server is its node" : "these servers are its nodes");
+	if (c->by_hand > 0)
+		return text_format("%d point%s for you to change first. Nothing was changed.", c->by_hand, c->by_hand == 1 ? " is" : "s are");
+	if (c->joined)
+		return "The cluster is there, and can get the referee.";
+	return text_format("Ready to become a cluster with %d change%s%s%s.", c->to_mend, c->to_mend == 1 ? "" : "s",
+					   names[0] ? " and a restart of " : "", names);
+}
+
+static void
+print_findings(const struct invocation *inv, const struct creation *c)
+{
+	enum table_format format = table_format_of(inv);
+
+	if (format == TABLE_JSON)
+	{
+		printf("{\"verdict\": \"%s\",\n \"summary\": ", c->exists ? "exists" : c->by_hand > 0 ? "blocked" : "ready");
+		json_string(stdout, summary_of(c));
+		fputs(",\n \"servers\": ", stdout);
+		json_rows(stdout, c->table, 1);
+		fputs("}\n", stdout);
+	}
+	else
+	{
+		if (c->table->nrows > 0)
+			table_print(stdout, c->table, format);
+		if (format == TABLE_ALIGNED)
+			printf("%s%s\n", c->table->nrows > 0 ? "\n" : "", summary_of(c));
+	}
+	fflush(stdout);
+}
+
+static enum mtm_exit
+verdict_of(const struct creation *c)
+{
+	return c->exists ? MTM_EXIT_OK : c->unreachable > 0 ? MTM_EXIT_CONNECT : c->by_hand > 0 ? MTM_EXIT_CONFIG :
+		MTM_EXIT_DIFFERENT;
+}
+
+static bool
+has_consent(const struct invocation *inv)
+{
+	char		line[16];
+
+	if (option_given(inv, OPT_YES))
+		return true;
+	if (!isatty(STDIN_FILENO))
+	{
+		fail(MTM_EXIT_REFUSED, "nothing was changed: there is no terminal to ask at");
+		hint("Look at it with --dry-run, then give --yes.");
+		return false;
+	}
+	fprintf(stderr, "Change that, and make the cluster? [y/N] ");
+	if (fgets(line, sizeof(line), stdin) != NULL && strncasecmp(line, "y", 1) == 0)
+		return true;
+	fail(MTM_EXIT_REFUSED, "nothing was changed");
+	return false;
+}
+
+/* ---- the cluster ---- */
+
+/* Until the server has answered; false: it is late, or somebody interrupted us */
+static bool
+wait_for_answer(PGconn *conn, int64_t deadline, bool heed_interrupts)
+{
+	while (PQconsumeInput(conn) && PQisBusy(conn))
+	{
+		if (clock_ms() >= deadline || (heed_interrupts && process_interrupted))
+			return false;
+		sleep_ms(20);
+	}
+	return true;
+}
+
+/*
+ * A server drops a cancel that comes before it has read the whole statement, and a second
+ * one would end its undoing.  So wait until it waits for something else than for us.
+ */
+static void
+wait_until_it_runs(const struct member *m)
+{
+	const int64_t deadline = clock_ms() + BEGIN_MS;
+	const char *query = text_format("SELECT state = 'active' AND wait_event_type IN ('Extension', 'IPC', 'Lock', 'Timeout')"
+									" IS TRUE FROM pg_stat_activity WHERE pid = %d", PQbackendPID(m->db));
+
+	while (!wait_for_answer(m->db, clock_ms() + 1, false) && clock_ms() < deadline)
+	{
+		const char *runs = connection_value(m->s.conn, query, 0, BEGIN_MS);
+
+		if (runs == NULL || strcmp(runs, "t") == 0)
+			return;
+	}
+}
+
+/* What fails is undone by the server; so it is when we are interrupted */
+static enum mtm_exit
+run_on_first(const struct creation *c, const char *sql, int nparams, const char *const *params)
+{
+	PGconn	   *conn = c->member[0].db;
+	bool		in_time = PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, 0) &&
+		wait_for_answer(conn, clock_ms() + (int64_t) c->timeout_s * 1000, true);
+	bool		ended = in_time;
+	PGresult   *result;
+	ExecStatusType status;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (!in_time)
+	{
+		PGcancel   *cancel = PQgetCancel(conn);
+		char		why[256];
+
+		wait_until_it_runs(&c->member[0]);
+		ended = cancel != NULL && PQcancel(cancel, why, sizeof(why)) &&
+			wait_for_answer(conn, clock_ms() + CANCEL_MS, false);
+		PQfreeCancel(cancel);
+	}
+	result = ended ? PQgetResult(conn) : NULL;
+	status = PQresultStatus(result);
+	if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK)
+		;						/* also when the cancel came too late */
+	else if (in_time)
+		rc = fail(MTM_EXIT_REFUSED, "the servers are no cluster: %s", result_error(result, conn));
+	else
+	{
+		rc = fail(MTM_EXIT_TIMEOUT, "%s: %s", process_interrupted ? "interrupted" : "no answer in time",
+				  result != NULL ? "the servers are as they were, but for their settings" : "the outcome is not known here");
+		hint("Give the command again: it goes on, or says that the cluster is there.");
+	}
+	PQclear(result);
+	while (ended && (result = PQgetResult(conn)) != NULL)
+		PQclear(result);
+	return rc;
+}
+
+static enum mtm_exit
+make_cluster(const struct creation *c, const char *password)
+{
+	const char *others = "";
+	const char *params[2] = {member_conninfo(c, &c->member[0], password), NULL};
+	struct server first = {c->member[0].db, c->member[0].s.who};
+	enum mtm_exit rc = server_prepare(&first);
+
+	for (int i = 1; i < c->nodes; i++)
+	{
+		const char *conninfo = member_conninfo(c, &c->member[i], password);
+		const char *quoted = "";
+
+		for (const char *p = conninfo; *p != '\0'; p++)
+			quoted = text_format("%s%s%c", quoted, *p == '"' || *p == '\\' ? "\\" : "", *p);
+		others = text_format("%s%s\"%s\"", others, i > 1 ? "," : "", quoted);
+	}
+	params[1] = text_format("{%s}", others);
+	if (rc == MTM_EXIT_OK)
+		rc = server_execute(&first, "CREATE EXTENSION IF NOT EXISTS multimaster");
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (!c->joined)
+	{
+		progress("making the cluster");
+		rc = run_on_first(c, "SELECT mtm.init_cluster($1, $2::pg_catalog.text[])", 2, params);
+	}
+	if (rc == MTM_EXIT_OK && c->n > c->nodes)
+	{
+		const char *referee = member_conninfo(c, &c->member[c->nodes], password);
+
+		progress("adding the referee");
+		rc = run_on_first(c, "SELECT mtm.add_referee($1)", 1, &referee);
+	}
+	return rc;
+}
+
+static void
+tell_success(const struct creation *c)
+{
+	const struct member *m = &c->member[0];
+	const char *login = text_format("%s dbname=%s", m->given, conninfo_value(c->database));
+
+	for (int i = 0; i < c->nodes && !c->joined; i++)
+		progress("%s: node %d is online", c->member[i].name, i + 1);
+	if (c->n > c->nodes)
+		progress("the referee votes");
+	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->s.conn)[0] == '/' ? "sudo -u postgres " : "", login);
+	if (c->nodes == 1)
+		progress("next: \"mtm node add\" makes a copy of it the second node");
+}
+
+static enum mtm_exit
+create(const struct invocation *inv, struct creation *c)
+{
+	const char *password;
+	enum mtm_exit rc;
+
+	preflight(c);
+	print_findings(inv, c);
+	for (int i = 0; i < c->nodes; i++)
+		if (c->member[i].s.conn != NULL && c->database != NULL)
+			unreplicated_warn(c->member[i].s.conn, c->member[i].name, c->database,
+							  "They stay on that server alone, and need backups of their own.");
+	if (option_given(inv, OPT_DRY_RUN) || c->exists || c->by_hand > 0)
+		return verdict_of(c);
+	if (c->n == 2 && c->nodes == 2)
+	{
+		warning("two nodes have no majority without one of them: the failure of either stops all writes");
+		hint("--referee names a small third server that only votes.");
+	}
+	if (c->member[0].has_data)
+		warning("the sessions of database \"%s\" are ended when it becomes a node; new ones get in within a second",
+				c->database);
+	if (!has_consent(inv))
+		return MTM_EXIT_REFUSED;
+	process_catch_signals();
+	rc = mend(c, &password);
+	if (rc == MTM_EXIT_OK)
+		rc = restart_members(c);
+	if (rc == MTM_EXIT_OK)
+		rc = make_cluster(c, password);
+	if (rc == MTM_EXIT_OK)
+		tell_success(c);
+	return rc;
+}
+
+enum mtm_exit
+run_cluster_create(const struct invocation *inv)
+{
+	struct creation *c = text_alloc(sizeof(*c));
+	enum mtm_exit rc = take_line(inv, c);
+
+	if (rc == MTM_EXIT_OK)
+		rc = create(inv, c);
+	for (int i = 0; i < c->n; i++)
+		member_disconnect(&c->member[i]);
+	return rc;
+}

@@ -1,0 +1,138 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_create.h
+ *		mtm cluster create: running servers become one cluster.
+ *
+ * In this order, each step safe to repeat:
+ *	 1. preflight.c: connect to all, look, print one table of all that matters;
+ *	 2. cluster_create_mend.c: after consent, settings, role, pg_hba.conf, databases;
+ *	 3. cluster_create_restart.c: restart those whose settings need it;
+ *	 4. mtm.init_cluster(), which undoes what it did when it fails.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef CLUSTER_CREATE_H
+#define CLUSTER_CREATE_H
+
+#include <stdbool.h>
+
+#include "../base/command.h"
+#include "../base/table.h"
+#include "../server/server_sql.h"
+
+#define MAX_MEMBERS		17		/* 16 nodes and a referee */
+#define MAX_CHANGES		8		/* settings of one server */
+#define MAX_ADDRESSES	8
+
+struct setting_change
+{
+	const char *name;
+	const char *value;			/* as ALTER SYSTEM has it */
+};
+
+struct member
+{
+	const char *name;			/* as the administrator calls it */
+	const char *given;			/* its connection string, without a password */
+	bool		referee;
+	struct server s;			/* s.conn: to a database that is there in any case */
+	PGconn	   *db;				/* to the cluster's; NULL: there is none yet */
+	bool		db_exists;
+	const char *password;		/* of the administrator, where one was used */
+
+	/* what it is */
+	int			version_num;
+	const char *identity;		/* tells servers apart */
+	const char *data_directory;
+	const char *config_file;
+	const char *hba_file;
+	const char *locale;			/* encoding and locale of the database, for people */
+	const char *create_options; /* ... and for CREATE DATABASE */
+	const char *cluster_id;		/* NULL: in none */
+	const char *node_id;
+	bool		has_data;
+	bool		here;			/* runs on this machine */
+
+	/* how the others reach it */
+	const char *host;
+	const char *port;
+	const char *address[MAX_ADDRESSES];	/* of host */
+	int			naddresses;
+	const char *our_address;	/* as the server sees this command; NULL: a Unix socket */
+
+	/* what is to be done */
+	bool		has_role;
+	struct setting_change changes[MAX_CHANGES];
+	int			nchanges;
+	const char *old_settings;	/* postgresql.auto.conf before the first change; NULL: none */
+	bool		restart;
+	bool		hba;
+	bool		shared;			/* lacks roles or extensions */
+};
+
+struct creation
+{
+	struct member member[MAX_MEMBERS];
+	int			n;				/* with the referee, which is the last */
+	int			nodes;
+	const char *database;
+	const char *role;			/* by which the nodes log in to each other */
+	const char *password_file;	/* NULL: a new password, or that with which the role logs in here */
+	const char *nodes_from;		/* network of nodes to come; NULL: not said */
+	int			timeout_s;
+
+	const char *create_options; /* of CREATE DATABASE */
+	struct table *table;
+	int			to_mend;
+	int			by_hand;		/* only a person can */
+	int			unreachable;
+	bool		joined;			/* the nodes are one cluster already */
+	bool		exists;			/* ... and with the referee, if one is wanted */
+};
+
+/* ---- preflight_connect.c ---- */
+/* Connects, or again after a restart; false: *error tells why */
+extern bool member_connect(const struct creation *c, struct member *m, const char **error);
+extern void member_disconnect(struct member *m);
+/* Fills host, port and address */
+extern void member_locate(struct member *m);
+/* Nobody on another machine can reach it by what was given */
+extern bool member_is_local_only(const struct member *m);
+extern bool member_wants_tls(const struct member *m);
+/* How the others log in; password NULL: without */
+extern const char *member_conninfo(const struct creation *c, const struct member *m, const char *password);
+/* That the nodes log in to: the cluster's, or the referee's own */
+extern const char *server_database(const struct creation *c, const struct member *m);
+/* From where m connects to the server "to"; returns how many */
+extern int	member_sources(const struct member *m, const struct member *to, const char **sources);
+#define MAX_SOURCES		(MAX_ADDRESSES + 2)
+/* Lines for pg_hba.conf of m that let all members in */
+extern const char *login_lines(const struct creation *c, const struct member *m);
+
+/* Did we log in as the nodes' role ourselves? */
+extern bool is_nodes_role(const struct creation *c, const struct member *m);
+
+/* ---- preflight.c ---- */
+extern void preflight(struct creation *c);
+/* Statements that make the roles and extensions which one has and the other lacks; "" */
+extern const char *missing_shared(const struct creation *c, const struct member *has, const struct member *lacks);
+/*
+ * Roles of both whose password is not stored alike: their names, or statements that make it
+ * so.  A pool logs in on all nodes with what one of them has stored.  NULL: none.
+ */
+extern const char *other_passwords(const struct creation *c, const struct member *from, const struct member *to,
+								   bool as_statements);
+
+/* ---- cluster_create_mend.c ---- */
+/* *password is that of the nodes' role */
+extern enum mtm_exit mend(struct creation *c, const char **password);
+
+/* ---- cluster_create_restart.c ---- */
+extern bool is_here(const struct member *m);
+/* What restarts it, as a person types it */
+extern const char *restart_command(const struct member *m);
+/* Can this process do that? */
+extern bool can_restart(const struct member *m);
+extern enum mtm_exit restart_members(struct creation *c);
+
+#endif							/* CLUSTER_CREATE_H */

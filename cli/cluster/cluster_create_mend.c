@@ -1,0 +1,180 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_create_mend.c
+ *		Makes of servers what preflight.c asked for, through SQL.
+ *
+ * Each change is one that may be made twice, so whoever was interrupted gives the
+ * command again.  The nodes' password is made here, and no person has to know it: the servers
+ * get one verifier, the same everywhere, and the nodes' connection strings the password.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_create.h"
+
+#include <string.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../standby/standby.h"
+
+#define ANSWER_MS 60000
+
+static const struct hba_block cluster_block = {
+	"# BEGIN mtm cluster (made by \"mtm cluster create\"; what is changed in here is lost)",
+	"# END mtm cluster"
+};
+
+static const char *
+find_password(const struct creation *c)
+{
+	const char *text;
+
+	if (c->password_file == NULL)
+	{
+		/* somebody knows it, and will want to use it again */
+		if (is_nodes_role(c, &c->member[0]) && c->member[0].password != NULL)
+			return c->member[0].password;
+		text = make_password();
+		if (text == NULL)
+			fail(MTM_EXIT_INTERNAL, "could not get random bytes");
+		return text;
+	}
+	text = file_read(c->password_file, false);
+	if (text == NULL)
+		return NULL;
+	text = text_format("%.*s", (int) strcspn(text, "\r\n"), text);
+	if (text[0] != '\0')
+		return text;
+	fail(MTM_EXIT_CONFIG, "the first line of %s is empty: it is to be the password", c->password_file);
+	return NULL;
+}
+
+static enum mtm_exit
+change_settings(struct member *m)
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (m->nchanges == 0)
+		return rc;
+	m->old_settings = server_file(&m->s, text_format("%s/postgresql.auto.conf", m->data_directory));
+	if (m->old_settings == NULL)
+		return MTM_EXIT_CONFIG;
+	for (int i = 0; i < m->nchanges && rc == MTM_EXIT_OK; i++)
+		rc = server_execute(&m->s, text_format("ALTER SYSTEM SET %s = %s", m->changes[i].name, m->changes[i].value));
+	return rc;
+}
+
+/* Where we came in as that role, we have to come in again */
+static enum mtm_exit
+set_role(const struct creation *c, struct member *m, const char *password, const char *verifier)
+{
+	if (is_nodes_role(c, m))
+		m->password = password;
+	return server_execute(&m->s, text_format("%s ROLE %s WITH SUPERUSER LOGIN VALID UNTIL 'infinity' PASSWORD %s",
+											 m->has_role ? "ALTER" : "CREATE", server_name(&m->s, c->role),
+											 server_literal(&m->s, verifier)));
+}
+
+static enum mtm_exit
+make_database(const struct creation *c, struct member *m)
+{
+	const char *error;
+	enum mtm_exit rc = server_execute(&m->s, text_format("CREATE DATABASE %s%s", server_name(&m->s, c->database),
+														 c->create_options));
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	member_disconnect(m);
+	return member_connect(c, m, &error) ? MTM_EXIT_OK :
+		fail(MTM_EXIT_CONNECT, "could not connect to the new database of %s: %s", m->s.who, error);
+}
+
+static enum mtm_exit
+mend_server(const struct creation *c, struct member *m, const char *password, const char *verifier)
+{
+	bool		is_node = c->joined && !m->referee;
+	enum mtm_exit rc = server_prepare(&m->s);
+
+	if (rc == MTM_EXIT_OK && !is_node)
+		rc = change_settings(m);
+	if (rc == MTM_EXIT_OK && !is_node)
+		rc = set_role(c, m, password, verifier);
+	if (rc == MTM_EXIT_OK && m->hba)
+		rc = hba_file_update(&m->s, m->hba_file, &cluster_block, c->role, login_lines(c, m));
+	if (rc == MTM_EXIT_OK)
+		rc = server_execute(&m->s, "SELECT pg_reload_conf()");
+	if (rc == MTM_EXIT_OK && !m->db_exists && !m->referee)
+		rc = make_database(c, m);
+	return rc;
+}
+
+/* In one transaction; NULL or "": nothing */
+static enum mtm_exit
+run_statements(const struct server *s, const char *statements)
+{
+	PGresult   *result;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (statements == NULL || statements[0] == '\0')
+		return rc;
+	rc = server_prepare(s);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	result = connection_command(s->conn, statements, ANSWER_MS);
+	if (PQresultStatus(result) != PGRES_COMMAND_OK)
+		rc = fail(MTM_EXIT_CONFIG, "on %s: %s", s->who, result_error(result, s->conn));
+	PQclear(result);
+	return rc;
+}
+
+/* Roles and extensions, then the passwords, which the statements do not have */
+static enum mtm_exit
+copy_shared(const struct creation *c, const struct member *from, const struct member *to)
+{
+	const char *missing = missing_shared(c, from, to);
+	struct server s = {to->db, to->s.who};
+	enum mtm_exit rc;
+
+	if (missing[0] != '\0')
+		progress("%s: %s", to->name, missing);
+	rc = run_statements(&s, missing);
+	return rc == MTM_EXIT_OK ? run_statements(&s, other_passwords(c, from, to, true)) : rc;
+}
+
+enum mtm_exit
+mend(struct creation *c, const char **password)
+{
+	char	   *verifier;
+	const char *copy;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	*password = find_password(c);
+	if (*password == NULL)
+		return MTM_EXIT_CONFIG;
+	verifier = PQencryptPasswordConn(c->member[0].s.conn, *password, c->role, "scram-sha-256");
+	if (verifier == NULL)
+		return fail(MTM_EXIT_INTERNAL, "could not make a password: %s", PQerrorMessage(c->member[0].s.conn));
+	copy = text_copy(verifier);
+	PQfreemem(verifier);
+	for (int i = 0; i < c->n && rc == MTM_EXIT_OK && !process_interrupted; i++)
+	{
+		if (c->joined && !c->member[i].referee)
+			progress("%s: pg_hba.conf", c->member[i].name);
+		else
+			progress("%s: settings, role %s, pg_hba.conf%s", c->member[i].name, c->role,
+					 c->member[i].db_exists || c->member[i].referee ? "" : ", database");
+		rc = mend_server(c, &c->member[i], *password, copy);
+	}
+	for (int to = 0; to < c->nodes && !c->joined; to++)
+		for (int from = 0; from < c->nodes && rc == MTM_EXIT_OK && !process_interrupted; from++)
+			if (from != to)
+				rc = copy_shared(c, &c->member[from], &c->member[to]);
+	if (rc == MTM_EXIT_OK && process_interrupted)
+	{
+		rc = fail(MTM_EXIT_TIMEOUT, "interrupted: no server was restarted, and there is no cluster yet");
+		hint("Give the command again: it goes on from there.");
+	}
+	return rc;
+}

@@ -1,0 +1,302 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_create_restart.c
+ *		Restarts servers so that they load the library.
+ *
+ * One on this machine is restarted by what started it: Debian's pg_ctlcluster, which goes
+ * through systemd where that runs, or pg_ctl.  One that does not come back with its
+ * new settings gets the old ones again.  Elsewhere a person does it, and this waits.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_create.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+
+#define PG_CTLCLUSTER	"/usr/bin/pg_ctlcluster"
+#define DEBIAN_CONFIG	"/etc/postgresql/"
+#define BOOT_ID			"/proc/sys/kernel/random/boot_id"
+#define POLL_MS			500
+#define MANY_LINES		100
+#define MAX_WORDS		80		/* of a command line */
+
+/*
+ * The same boot of the same machine, and a file that names the process and the second of
+ * its start: two machines may have a server with the same directory and port.
+ */
+bool
+is_here(const struct member *m)
+{
+	const char *pid_file = text_format("%s/postmaster.pid", m->data_directory);
+	const char *path[] = {BOOT_ID, pid_file};
+
+	if (access(pid_file, R_OK) != 0)
+		return false;
+	for (int i = 0; i < 2; i++)
+	{
+		const char *ours = file_tail(path[i], MANY_LINES);
+		const char *theirs = server_value(&m->s, text_format("SELECT rtrim(pg_read_file(%s), E'\\n')", server_literal(&m->s, path[i])));
+
+		if (ours[0] == '\0' || theirs == NULL || strcmp(ours, theirs) != 0)
+			return false;
+	}
+	return true;
+}
+
+/* Version and name as Debian's tools have them; false: not made by them */
+static bool
+debian_cluster(const struct member *m, const char **version, const char **name)
+{
+	const char *p = m->config_file;
+	size_t		len;
+
+	if (strncmp(p, DEBIAN_CONFIG, strlen(DEBIAN_CONFIG)) != 0)
+		return false;
+	p += strlen(DEBIAN_CONFIG);
+	len = strcspn(p, "/");
+	*version = text_format("%.*s", (int) len, p);
+	p += len + (p[len] == '/');
+	len = strcspn(p, "/");
+	*name = text_format("%.*s", (int) len, p);
+	return p[len] == '/';
+}
+
+const char *
+restart_command(const struct member *m)
+{
+	const char *version;
+	const char *name;
+
+	return debian_cluster(m, &version, &name) ? text_format("pg_ctlcluster %s %s restart", version, name) :
+		text_format("pg_ctl restart -D %s", text_shell_word(m->data_directory));
+}
+
+static pid_t
+postmaster_of(const struct member *m)
+{
+	return atoi(file_tail(text_format("%s/postmaster.pid", m->data_directory), MANY_LINES));
+}
+
+bool
+can_restart(const struct member *m)
+{
+	const char *version;
+	const char *name;
+	const char *group;
+	struct stat st;
+
+	if (!m->here || stat(m->data_directory, &st) != 0 || (geteuid() != 0 && geteuid() != st.st_uid))
+		return false;
+	if (debian_cluster(m, &version, &name))
+		return access(PG_CTLCLUSTER, X_OK) == 0;
+	/* a service of somebody's own: its manager would take it for dead */
+	group = file_tail(text_format("/proc/%d/cgroup", (int) postmaster_of(m)), MANY_LINES);
+	return strstr(group, "postgres") == NULL;
+}
+
+struct restart
+{
+	struct member *m;
+	const char *verb;			/* restart, start */
+	const char *pg_ctl;
+	const char *log;
+	const char *output;			/* what the program says */
+};
+
+/*
+ * Without the settings of our own login: the server would keep them, and log in elsewhere
+ * with our password.
+ */
+static int
+run_program(const char *const *program, const char *output)
+{
+	const char *argv[MAX_WORDS] = {"/usr/bin/env"};
+	int			n = 1;
+	pid_t		pid;
+
+	for (char **variable = environ; *variable != NULL && n < MAX_WORDS / 2; variable++)
+	{
+		if (strncmp(*variable, "PG", 2) != 0)
+			continue;
+		argv[n++] = "-u";
+		argv[n++] = text_format("%.*s", (int) strcspn(*variable, "="), *variable);
+	}
+	while (*program != NULL && n < MAX_WORDS - 1)
+		argv[n++] = *program++;
+	/* a session of its own: an interrupt at the terminal would leave the server stopped */
+	pid = process_start_daemon(argv, "/", output);
+	return pid < 0 ? MTM_EXIT_INTERNAL : process_wait(pid);
+}
+
+static int
+run_pg_ctl(void *arg)
+{
+	const struct restart *r = arg;
+	const char *argv[] = {r->pg_ctl, r->verb, "-D", r->m->data_directory, "-w", "-l", r->log, "-m", "fast", NULL};
+
+	if (strcmp(r->verb, "start") == 0)
+		argv[7] = NULL;
+	return run_program(argv, r->output);
+}
+
+static int
+put_settings_back(void *arg)
+{
+	const struct restart *r = arg;
+
+	return file_write(text_format("%s/postgresql.auto.conf", r->m->data_directory), r->m->old_settings, 0600) ?
+		MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+static int
+run(struct restart *r, uid_t owner)
+{
+	const char *version;
+	const char *name;
+	const char *argv[] = {PG_CTLCLUSTER, NULL, NULL, r->verb, NULL};
+
+	if (!debian_cluster(r->m, &version, &name))
+		return process_as_user(owner, run_pg_ctl, r);
+	argv[1] = version;
+	argv[2] = name;
+	return run_program(argv, r->output);
+}
+
+/* Where the server writes its messages, unless that is its own affair */
+static const char *
+link_of(pid_t pid, const char *what)
+{
+	char		target[4096];
+	ssize_t		len = readlink(text_format("/proc/%d/%s", (int) pid, what), target, sizeof(target) - 1);
+
+	if (len <= 0 || target[0] != '/')
+		return "/dev/null";
+	target[len] = '\0';
+	return text_copy(target);
+}
+
+static enum mtm_exit
+restart_here(struct member *m)
+{
+	char		output[] = "/tmp/mtm-restart.XXXXXX";
+	int			fd = mkstemp(output);
+	pid_t		postmaster = postmaster_of(m);
+	struct restart r = {m, "restart", NULL, link_of(postmaster, "fd/2"), output};
+	const char *program = link_of(postmaster, "exe");
+	const char *version;
+	const char *name;
+	struct stat st;
+	enum mtm_exit rc;
+	bool		back;
+
+	if (fd < 0 || stat(m->data_directory, &st) != 0)
+		return fail(MTM_EXIT_INTERNAL, "could not make a file in /tmp, or find %s", m->data_directory);
+	/* who runs the program opens it: in /tmp only its owner may */
+	if (!debian_cluster(m, &version, &name) && fchown(fd, st.st_uid, (gid_t) -1) != 0)
+		return fail(MTM_EXIT_INTERNAL, "could not give %s to the server's user", output);
+	close(fd);
+	r.pg_ctl = text_format("%.*s/pg_ctl", (int) (strrchr(program, '/') - program), program);
+	if (run(&r, st.st_uid) == 0)
+	{
+		unlink(output);
+		return MTM_EXIT_OK;
+	}
+	rc = fail(MTM_EXIT_CONFIG, "%s did not restart:\n%s", m->name, file_tail(output, 12));
+	r.verb = "start";
+	back = m->old_settings != NULL && process_as_user(st.st_uid, put_settings_back, &r) == MTM_EXIT_OK;
+	if (kill(postmaster, 0) == 0)
+		hint("It still runs. Restart it (%s), and give the command again.", restart_command(m));
+	else if (run(&r, st.st_uid) == 0 && back)
+		hint("It runs again with its old settings. Remove the cause, and give the command again.");
+	else
+		hint("It does not run. Remove the cause, start it, and give the command again.");
+	unlink(output);
+	return rc;
+}
+
+/* Until it was restarted and lets us in */
+static enum mtm_exit
+wait_for_restart(struct creation *c, struct member *m, int64_t deadline)
+{
+	const char *old = m->identity;
+	const char *error = "it was not restarted";
+
+	while (!process_interrupted && clock_ms() < deadline)
+	{
+		member_disconnect(m);
+		if (member_connect(c, m, &error))
+		{
+			m->identity = server_value(&m->s, "SELECT (SELECT system_identifier FROM pg_control_system()) || '/' ||"
+									   " extract(epoch FROM pg_postmaster_start_time())");
+			if (m->identity != NULL && strcmp(m->identity, old) != 0)
+				return MTM_EXIT_OK;
+			error = "it was not restarted";
+		}
+		sleep_ms(POLL_MS);
+	}
+	fail(MTM_EXIT_TIMEOUT, "%s: %s", m->name, process_interrupted ? "interrupted before it was restarted" : error);
+	hint("Restart it (%s), then give the command again: it goes on from there.", restart_command(m));
+	return MTM_EXIT_TIMEOUT;
+}
+
+static pid_t
+begin_restart(const struct creation *c, struct member *m)
+{
+	pid_t		pid;
+
+	progress("%s: restarting", m->name);
+	fflush(NULL);
+	pid = fork();
+	if (pid != 0)
+		return pid;
+	/* what it has to write when it stops is then little */
+	PQclear(connection_query(m->s.conn, "CHECKPOINT", 0, NULL, c->timeout_s * 1000));
+	_exit(restart_here(m));
+}
+
+enum mtm_exit
+restart_members(struct creation *c)
+{
+	int64_t		deadline = clock_ms() + (int64_t) c->timeout_s * 1000;
+	pid_t		children[MAX_MEMBERS] = {0};
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	for (int i = 0; i < c->n; i++)
+		if (c->member[i].restart && !can_restart(&c->member[i]))
+			progress("%s: restart it now, on its machine: %s", c->member[i].name, restart_command(&c->member[i]));
+	if (process_interrupted)
+		return fail(MTM_EXIT_TIMEOUT, "interrupted before any server was restarted");
+	/* at the same time: they have no clients in common yet */
+	for (int i = 0; i < c->n; i++)
+		if (c->member[i].restart && can_restart(&c->member[i]))
+			children[i] = begin_restart(c, &c->member[i]);
+	for (int i = 0; i < c->n; i++)
+	{
+		int			code = children[i] == 0 ? MTM_EXIT_OK : children[i] < 0 ?
+			(int) fail(MTM_EXIT_INTERNAL, "could not start a process to restart %s", c->member[i].name) : process_wait(children[i]);
+
+		if (rc == MTM_EXIT_OK)
+			rc = (enum mtm_exit) code;
+	}
+	if (process_interrupted)
+	{
+		fail(MTM_EXIT_TIMEOUT, "interrupted: the servers work, and are no cluster yet");
+		hint("Give the command again: it goes on from there.");
+		return MTM_EXIT_TIMEOUT;
+	}
+	for (int i = 0; i < c->n && rc == MTM_EXIT_OK; i++)
+		if (c->member[i].restart)
+			rc = wait_for_restart(c, &c->member[i], deadline);
+	return rc;
+}

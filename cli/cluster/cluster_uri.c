@@ -1,0 +1,81 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_uri.c
+ *		mtm cluster uri: one connection string of all nodes, for clients that
+ *		choose a node by themselves.
+ *
+ * A node that does not take traffic refuses the login with SQLSTATE 57P03,
+ * at which libpq goes on to the next host of the list.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "../base/command.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "run.h"
+
+#define CONNECT_TIMEOUT_S 3
+
+/* For a part of a URI */
+static const char *
+percent_encoded(const char *s)
+{
+	char	   *out = text_alloc(strlen(s) * 3 + 1);
+	char	   *p = out;
+
+	for (; *s != '\0'; s++)
+	{
+		if (isalnum((unsigned char) *s) || strchr("-._~", *s) != NULL)
+			*p++ = *s;
+		else
+			p += sprintf(p, "%%%02X", (unsigned char) *s);
+	}
+	return out;
+}
+
+static const char *
+uri_host(const char *host)
+{
+	if (host[0] == '\0')
+		return "localhost";
+	if (host[0] == '/')
+		return percent_encoded(host);
+	return strchr(host, ':') != NULL ? text_format("[%s]", host) : host;
+}
+
+enum mtm_exit
+run_cluster_uri(const struct invocation *inv)
+{
+	const char *format = option_text(inv, OPT_URI_FORMAT, "libpq");
+	const char *hosts = "";
+	struct cluster_view view;
+	const char *user;
+	enum mtm_exit rc = cluster_open(inv, &view);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	user = percent_encoded(option_text(inv, OPT_USER, PQuser(view.conn)));
+	for (int i = 0; i < view.n && rc == MTM_EXIT_OK; i++)
+	{
+		const struct cluster_node *node = &view.node[i];
+
+		if (node->host[0] == '/' && strcmp(format, "libpq") != 0)
+			rc = fail(MTM_EXIT_CONFIG, "node %d is known by its Unix socket %s, which only libpq can use",
+					  node->id, node->host);
+		hosts = text_format("%s%s%s:%d", hosts, i > 0 ? "," : "", uri_host(node->host), node->port);
+	}
+	if (rc == MTM_EXIT_OK && strcmp(format, "jdbc") == 0)
+		printf("jdbc:postgresql://%s/%s?user=%s&targetServerType=primary&connectTimeout=%d&loadBalanceHosts=true\n",
+			   hosts, percent_encoded(view.database), user, CONNECT_TIMEOUT_S);
+	else if (rc == MTM_EXIT_OK)
+		/* libpq, and pgx of Go, which reads the same form */
+		printf("postgresql://%s@%s/%s?target_session_attrs=read-write&connect_timeout=%d\n",
+			   user, hosts, percent_encoded(view.database), CONNECT_TIMEOUT_S);
+	cluster_close(&view);
+	return rc;
+}

@@ -1,0 +1,142 @@
+/*-------------------------------------------------------------------------
+ *
+ * force_quorum.c
+ *		mtm cluster force-quorum: the survivors go on without a majority.
+ *
+ * The server looks, decides and does it (mtm.force_quorum()).  Here stands what it may cost.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "../base/confirm.h"
+#include "../base/message.h"
+#include "../base/table.h"
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+#include "../status/unreplicated.h"
+#include "run.h"
+
+#define UNDEFINED_FUNCTION	"42883"
+#define LOOK_TIMEOUT_MS	(5 * 60 * 1000)
+#define DO_TIMEOUT_MS	(24 * 3600 * 1000)	/* the server gives up when nothing moves */
+
+static void
+pass_on(void *arg, const PGresult *result)
+{
+	const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+	const char *advice = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
+
+	(void) arg;
+	if (message != NULL)
+		warning("%s", message);
+	if (advice != NULL)
+		hint("%s", advice);
+}
+
+/* Prints who is there; *lost: the others, as words; *unclear: one of them that may live, or "" */
+static enum mtm_exit
+print_members(PGconn *conn, const char **lost, const char **unclear)
+{
+	static const char *const columns[] = {"node", "finding", "detail"};
+	struct table *t = table_new(3, columns);
+	PGresult   *result = connection_query(conn, "SELECT id, finding, detail FROM mtm.find_survivors() ORDER BY id", 0, NULL,
+										  LOOK_TIMEOUT_MS);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	*lost = *unclear = "";
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		rc = fail(PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL ? MTM_EXIT_REFUSED : MTM_EXIT_CONNECT,
+				  "nothing was done: %s", result_error(result, conn));
+	if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL &&
+		strcmp(PQresultErrorField(result, PG_DIAG_SQLSTATE), UNDEFINED_FUNCTION) == 0)
+		hint("The database has the SQL objects of release 1.1 or before, and without a majority they cannot be updated. "
+			 "SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes the survivor a plain server with its data; "
+			 "make a new cluster of that.");
+	for (int r = 0; rc == MTM_EXIT_OK && r < PQntuples(result); r++)
+	{
+		const char *id = text_copy(PQgetvalue(result, r, 0));
+		const char *finding = text_copy(PQgetvalue(result, r, 1));
+		struct cell *row = table_row(t);
+
+		row[0] = cell_raw(id);
+		row[1] = cell_text(finding);
+		row[2] = cell_text(text_copy(PQgetvalue(result, r, 2)));
+		if (strcmp(finding, "gone") == 0 || strcmp(finding, "may live") == 0)
+			*lost = text_format("%s%s%s", *lost, **lost ? ", " : "", id);
+		if (strcmp(finding, "may live") == 0)
+			*unclear = id;
+	}
+	PQclear(result);
+	if (rc == MTM_EXIT_OK)
+		table_print(stdout, t, TABLE_ALIGNED);
+	fflush(stdout);
+	return rc;
+}
+
+static enum mtm_exit
+force(const struct invocation *inv, PGconn *conn)
+{
+	const char *forced = option_given(inv, OPT_FORCE_IT) ? "true" : "false";
+	const char *lost;
+	const char *unclear;
+	PGresult   *result;
+	enum mtm_exit rc = print_members(conn, &lost, &unclear);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (unclear[0] != '\0' && !option_given(inv, OPT_FORCE_IT))
+	{
+		fail(MTM_EXIT_REFUSED, "nothing was done: member %s may live", unclear);
+		hint("It may go on with others that this node does not reach. Make sure that its server is switched off and never "
+			 "starts again, then use --force.");
+		return MTM_EXIT_REFUSED;
+	}
+	warning("the cluster goes on for good without: %s", lost);
+	hint("What only those have is lost: transactions of the last moments, and whatever they have acknowledged since the "
+		 "survivors lost sight of them.\n"
+		 "Their servers must never be started again as they are. If one of them may come back, wait for it instead: "
+		 "then nothing is lost.");
+	hint("Their databases other than \"%s\" were never replicated: the survivors have no copy of them.", PQdb(conn));
+	unreplicated_warn(conn, "this node", NULL, "They do not hold what was written to databases of the same name on other nodes.");
+	rc = confirm(inv, "Give them up?");
+	if (rc != MTM_EXIT_OK)
+		return rc;
+
+	progress("the log is written anew, and takes as much disk again for that time");
+	PQsetNoticeReceiver(conn, pass_on, NULL);
+	result = connection_query(conn, "SELECT mtm.force_quorum($1::bool)", 1, &forced, DO_TIMEOUT_MS);
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+	{
+		progress("the survivors are cluster %s now, and take writes", PQgetvalue(result, 0, 0));
+		hint("Make new nodes in the place of the lost ones: \"mtm node rebuild\" on their machines, or \"mtm node add\".");
+	}
+	else if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
+		rc = fail(MTM_EXIT_REFUSED, "the cluster does not go on: %s", result_error(result, conn));
+	else
+	{
+		rc = fail(MTM_EXIT_TIMEOUT, "the cluster may go on or not: %s", result_error(result, conn));
+		hint("\"mtm status\" tells.");
+	}
+	PQclear(result);
+	return rc;
+}
+
+enum mtm_exit
+run_cluster_force_quorum(const struct invocation *inv)
+{
+	struct node_status status;
+	enum mtm_exit rc;
+	int			timeout_ms;
+	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+
+	if (conn == NULL)
+		return rc;
+	rc = read_status(conn, timeout_ms, &status);
+	if (rc == MTM_EXIT_OK)
+		rc = force(inv, conn);
+	PQfinish(conn);
+	return rc;
+}

@@ -1,0 +1,668 @@
+/*-------------------------------------------------------------------------
+ *
+ * preflight.c
+ *		What of each server matters before they are a cluster: as it is, as it must be,
+ *		and what is to be done.  Changes nothing.
+ *
+ * mtm.init_cluster() looks at most of it again: it has the last word.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_create.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "../../ext/multimaster/src/admin/database_queries.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+
+#define OLDEST_VERSION_NUM	150000
+#define ANSWER_MS			30000
+#define MORE_WORKERS		8	/* than a server has without multimaster */
+
+enum verdict
+{
+	FINE,
+	MEND,						/* the command does it, if told to */
+	BY_HAND
+};
+
+static void
+note(struct creation *c, const struct member *m, const char *what, const char *current,
+	 const char *required, enum verdict verdict, const char *todo)
+{
+	struct cell *row = table_row(c->table);
+
+	row[0] = cell_text(m->name);
+	row[1] = cell_text(what);
+	row[2] = current != NULL ? cell_text(current) : (struct cell) {CELL_NULL, NULL};
+	row[3] = cell_text(required);
+	row[4] = cell_text(verdict == FINE ? "ok" : verdict == MEND ? "change" : "by hand");
+	row[5] = verdict == FINE ? (struct cell) {CELL_NULL, NULL} : cell_text(todo);
+	c->to_mend += verdict == MEND;
+	c->by_hand += verdict == BY_HAND;
+}
+
+/* ---- facts ---- */
+
+static const char *
+column(const PGresult *result, const char *name)
+{
+	int			i = PQfnumber(result, name);
+
+	return i < 0 || PQgetisnull(result, 0, i) ? NULL : text_copy(PQgetvalue(result, 0, i));
+}
+
+static bool
+is_true(const PGresult *result, const char *name)
+{
+	const char *value = column(result, name);
+
+	return value != NULL && value[0] == 't';
+}
+
+/* One row, or NULL: an error was printed */
+static PGresult *
+ask(const struct member *m, PGconn *conn, const char *sql)
+{
+	PGresult   *result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
+
+	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
+		return result;
+	fail(MTM_EXIT_INTERNAL, "%s did not tell about itself: %s", m->s.who, result_error(result, conn));
+	PQclear(result);
+	return NULL;
+}
+
+/* ---- settings ---- */
+
+struct setting
+{
+	const char *name;
+	const char *running;
+	const char *configured;		/* in the files; from the next restart on */
+};
+
+static void
+read_setting(const struct member *m, const char *name, struct setting *s)
+{
+	const char *literal = server_literal(&m->s, name);
+
+	s->name = name;
+	s->running = server_value(&m->s, text_format("SELECT current_setting(%s, true)", literal));
+	s->configured = server_value(&m->s, text_format("SELECT setting FROM pg_file_settings WHERE name = %s"
+													" ORDER BY seqno DESC LIMIT 1", literal));
+	if (s->running == NULL)
+		s->running = "";		/* an error was printed */
+	if (s->configured == NULL)
+		s->configured = s->running;
+}
+
+static void
+judge_setting(struct creation *c, struct member *m, const struct setting *s, bool running_fits,
+			  bool configured_fits, const char *required, const char *new_value)
+{
+	if (running_fits)
+		note(c, m, s->name, s->running, required, FINE, NULL);
+	else
+	{
+		m->restart = true;
+		note(c, m, s->name, s->running, required, MEND, configured_fits ? "restart" :
+			 text_format("ALTER SYSTEM SET %s = %s, restart", s->name, new_value));
+		if (!configured_fits)
+			m->changes[m->nchanges++] = (struct setting_change) {s->name, new_value};
+	}
+}
+
+/* The names in a list such as shared_preload_libraries, one after the other */
+static bool
+next_name(const char **list, const char **name)
+{
+	size_t		len;
+
+	*list += strspn(*list, " ,\"'");
+	len = strcspn(*list, " ,\"'");
+	*name = text_format("%.*s", (int) len, *list);
+	*list += len;
+	return len > 0;
+}
+
+static bool
+is_library(const char *name, const char *library)
+{
+	const char *file = strrchr(name, '/');
+	size_t		len = strlen(library);
+
+	name = file ? file + 1 : name;
+	return strncmp(name, library, len) == 0 && (name[len] == '\0' || strcmp(name + len, ".so") == 0);
+}
+
+static bool
+begins_with_library(const char *list, const char *library)
+{
+	const char *first;
+
+	return next_name(&list, &first) &&
+		(is_library(first, library) || (strcmp(library, "multimaster") == 0 && is_library(first, "bdr")));
+}
+
+static void
+judge_libraries(struct creation *c, struct member *m, const char *library)
+{
+	struct setting s;
+	const char *list;
+	const char *name;
+	const char *value = text_format("'%s'", library);
+
+	read_setting(m, "shared_preload_libraries", &s);
+	list = s.configured;
+	while (next_name(&list, &name))
+		if (!is_library(name, library))
+			value = text_format("%s, %s", value, server_literal(&m->s, name));
+	judge_setting(c, m, &s, begins_with_library(s.running, library), begins_with_library(s.configured, library),
+				  text_format("%s, as the first", library), value);
+}
+
+static void
+judge_number(struct creation *c, struct member *m, const char *name, int least, int wanted)
+{
+	struct setting s;
+
+	read_setting(m, name, &s);
+	judge_setting(c, m, &s, atoi(s.running) >= least, atoi(s.configured) >= least,
+				  text_format("%d or more", least), text_format("%d", wanted));
+}
+
+static bool
+listens_here(const char *list)
+{
+	const char *name;
+
+	while (next_name(&list, &name))
+		if (strcmp(name, "*") == 0 || strcmp(name, "0.0.0.0") == 0 || strcmp(name, "localhost") == 0 ||
+			strcmp(name, "127.0.0.1") == 0)
+			return true;
+	return false;
+}
+
+/* It is reached through TCP by the others; where we came in that way, it is proven */
+static void
+judge_listening(struct creation *c, struct member *m)
+{
+	struct setting s;
+
+	read_setting(m, "listen_addresses", &s);
+	if (PQhost(m->s.conn)[0] != '/')
+		note(c, m, s.name, s.running, "the others reach it", FINE, NULL);
+	else
+		judge_setting(c, m, &s, listens_here(s.running), listens_here(s.configured), "localhost, *",
+					  s.configured[0] != '\0' ?
+					  server_literal(&m->s, text_format("%s,localhost", s.configured)) : "'localhost'");
+}
+
+static void
+judge_safety(struct creation *c, struct member *m, const char *name)
+{
+	const char *value = server_value(&m->s, text_format("SHOW %s", name));
+	bool		on = value != NULL && strcmp(value, "on") == 0;
+
+	note(c, m, name, value, "on", on ? FINE : MEND, text_format("ALTER SYSTEM SET %s = on, reload", name));
+	if (!on)
+		m->changes[m->nchanges++] = (struct setting_change) {name, "on"};
+}
+
+static void
+judge_settings(struct creation *c, struct member *m)
+{
+	struct setting workers;
+	struct setting level;
+	bool		loaded = server_value(&m->s, "SELECT current_setting('multimaster.commit_wait', true)") != NULL;
+	int			least;
+
+	judge_libraries(c, m, m->referee ? "referee" : "multimaster");
+	judge_listening(c, m);
+	judge_safety(c, m, "fsync");
+	judge_safety(c, m, "full_page_writes");
+	if (m->referee)
+		return;
+	read_setting(m, "wal_level", &level);
+	judge_setting(c, m, &level, strcmp(level.running, "minimal") != 0, strcmp(level.configured, "minimal") != 0,
+				  "replica or logical", "replica");
+	judge_number(c, m, m->version_num >= 180000 ? "max_active_replication_origins" : "max_replication_slots", 1, 10);
+	read_setting(m, "max_worker_processes", &workers);
+	least = atoi(workers.running) + (loaded ? 0 : MORE_WORKERS);
+	judge_setting(c, m, &workers, loaded, atoi(workers.configured) >= least,
+				  text_format("%d or more", least), text_format("%d", least));
+	judge_number(c, m, "superuser_reserved_connections", c->nodes > 3 ? c->nodes : 3, c->nodes > 3 ? c->nodes : 3);
+}
+
+/* ---- role and pg_hba.conf ---- */
+
+/* Those of the members' addresses that the first line which fits does not let in with a password */
+static const char *
+locked_out(const struct creation *c, const struct member *m)
+{
+	const char *list = "";
+
+	for (int i = 0; i < c->n; i++)
+	{
+		const char *sources[MAX_SOURCES];
+		int			n = member_sources(&c->member[i], m, sources);
+
+		for (int a = 0; a < n; a++)
+			list = text_format("%s%s('%s')", list, list[0] ? ", " : "", sources[a]);
+	}
+	/* by its first address */
+	if (c->nodes_from != NULL)
+		list = text_format("%s%s('%.*s')", list, list[0] ? ", " : "", (int) strcspn(c->nodes_from, "/"), c->nodes_from);
+	if (list[0] == '\0')
+		return NULL;
+	return server_value(&m->s, text_format(
+		"SELECT string_agg(DISTINCT a, ', ') FROM (VALUES %s) v (a) WHERE coalesce("
+		"(SELECT auth_method FROM pg_hba_file_rules WHERE error IS NULL"
+		" AND type IN ('host', %s)"
+		" AND (%s = ANY (database) OR 'all' = ANY (database)) AND (%s = ANY (user_name) OR 'all' = ANY (user_name))"
+		" AND CASE WHEN address = 'all' THEN true WHEN address IN ('samehost', 'samenet') THEN a LIKE '127.%%' OR a = '::1'"
+		"  WHEN netmask IS NULL OR family(address::inet) <> family(a::inet) THEN false"
+		"  ELSE (a::inet & netmask::inet) = (address::inet & netmask::inet) END"
+		" ORDER BY line_number LIMIT 1), 'no line') NOT IN ('scram-sha-256', 'md5', 'password', 'trust')",
+		list, member_wants_tls(m) ? "'hostssl'" : "CASE WHEN current_setting('ssl')::bool THEN 'hostssl' ELSE 'hostnossl' END",
+		server_literal(&m->s, server_database(c, m)), server_literal(&m->s, c->role)));
+}
+
+static void
+judge_login(struct creation *c, struct member *m)
+{
+	const char *role = server_value(&m->s, text_format(
+		"SELECT concat_ws(', ', CASE WHEN rolsuper THEN 'superuser' ELSE 'no superuser' END,"
+		" CASE WHEN rolcanlogin THEN 'login' ELSE 'no login' END) FROM pg_roles WHERE rolname = %s",
+		server_literal(&m->s, c->role)));
+	const char *out = locked_out(c, m);
+
+	m->has_role = role != NULL;
+	m->hba = out != NULL;
+	/* a node's login is what the others use */
+	if (m->referee || !c->joined)
+		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
+			 MEND, text_format("%s ROLE, %s password", m->has_role ? "ALTER" : "CREATE", c->password_file ? "the given" :
+											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the present" : "a new"));
+	note(c, m, "pg_hba.conf", out ? text_format("keeps out %s", out) : "lets the nodes in",
+		 text_format("lets %s in from all nodes", c->role), out ? MEND : FINE, "lines at its top, reload");
+}
+
+/* ---- database ---- */
+
+static void
+judge_locale(struct creation *c, struct member *m, const struct member *model)
+{
+	if (m->db_exists && model != m)
+		note(c, m, "encoding and locale", m->locale, model->locale,
+			 strcmp(m->locale, model->locale) == 0 ? FINE : BY_HAND,
+			 text_format("DROP DATABASE, if it may go: it is made anew like that of %s", model->name));
+	else
+		note(c, m, "encoding and locale", m->db_exists ? m->locale : "none yet", model->locale, FINE, NULL);
+}
+
+static void
+judge_database(struct creation *c, struct member *m)
+{
+	PGresult   *result;
+	const char *objects;
+	const char *prepared;
+	const char *misfits;
+
+	if (!m->db_exists)
+	{
+		note(c, m, text_format("database %s", c->database), "none", c->nodes > 1 ? "empty" : "any", MEND, "CREATE DATABASE");
+		return;
+	}
+	result = ask(m, m->db, "SELECT " MTM_OBJECTS " AS objects, pg_size_pretty(pg_database_size(current_database())) AS size,"
+				 " (SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()) AS prepared,"
+				 " (" MTM_MISFITS_QUERY ") AS misfits");
+	if (result == NULL)
+	{
+		c->by_hand++;
+		return;
+	}
+	objects = column(result, "objects");
+	prepared = column(result, "prepared");
+	misfits = column(result, "misfits");
+	m->has_data = strcmp(objects, "0") != 0;
+	note(c, m, text_format("database %s", c->database),
+		 m->has_data ? text_format("%s objects, %s", objects, column(result, "size")) : "empty",
+		 c->nodes > 1 ? "empty" : "any", m->has_data && c->nodes > 1 ? BY_HAND : FINE,
+		 text_format("make a cluster of %s alone, then \"mtm node add\" copies it", m->name));
+	if (strcmp(prepared, "0") != 0)
+		note(c, m, "prepared transactions", prepared, "0", BY_HAND, "COMMIT PREPARED or ROLLBACK PREPARED");
+	if (misfits != NULL)
+		note(c, m, "what nodes cannot have", misfits, "none", BY_HAND, "as it says");
+	PQclear(result);
+}
+
+/* ---- what all must have alike ---- */
+
+const char *
+missing_shared(const struct creation *c, const struct member *has, const struct member *lacks)
+{
+	/* without a database only roles can be compared */
+	bool		both = has->db != NULL && lacks->db != NULL;
+	struct server from = {both ? has->db : has->s.conn, has->s.who};
+	struct server to = {both ? lacks->db : lacks->s.conn, lacks->s.who};
+	const char *theirs = server_value(&from, MTM_SHARED_QUERY);
+	const char *missing;
+
+	if (theirs == NULL)
+		return "";
+	missing = server_value(&to, text_format(
+		"SELECT string_agg(s, '; ') FROM (SELECT unnest(%s::text[]) AS s EXCEPT SELECT unnest((%s)) ORDER BY s) d"
+		" WHERE s !~ ('^CREATE ROLE ' || %s || '( |$)')%s",
+		server_literal(&to, theirs), MTM_SHARED_QUERY,
+		server_literal(&to, server_name(&to, c->role)), both ? "" : " AND s NOT LIKE 'CREATE EXTENSION%'"));
+	return missing ? missing : "";
+}
+
+/*
+ * The first server's passwords count, and anybody's where there is none yet.  Not that of
+ * the role by which we got in: we have to get in again.
+ */
+const char *
+other_passwords(const struct creation *c, const struct member *from, const struct member *to, bool as_statements)
+{
+	const char *stored = NULL;
+	const char *params[3] = {NULL, as_statements ? "t" : "f", from == &c->member[0] ? "t" : "f"};
+	const char *found = NULL;
+	PGresult   *result;
+
+	if (server_prepare(&from->s) == MTM_EXIT_OK && server_prepare(&to->s) == MTM_EXIT_OK)
+		stored = server_value(&from->s, text_format("SELECT json_object_agg(rolname, rolpassword) FROM pg_authid"
+													" WHERE rolpassword IS NOT NULL AND rolcanlogin AND rolname <> %s",
+													server_literal(&from->s, c->role)));
+	if (stored == NULL)
+		return NULL;
+	params[0] = stored;
+	result = connection_query(to->s.conn,
+							  "SELECT string_agg(CASE WHEN $2::bool THEN format('ALTER ROLE %I PASSWORD %L', rolname, value)"
+							  " ELSE quote_ident(rolname) END, CASE WHEN $2::bool THEN '; ' ELSE ', ' END ORDER BY rolname)"
+							  " FROM pg_authid JOIN json_each_text($1::json) ON key = rolname"
+							  " WHERE rolname <> current_user AND (rolpassword IS NULL OR $3::bool AND rolpassword <> value)",
+							  3, params, ANSWER_MS);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		fail(MTM_EXIT_INTERNAL, "on %s: %s", to->s.who, result_error(result, to->s.conn));
+	else if (!PQgetisnull(result, 0, 0))
+		found = text_copy(PQgetvalue(result, 0, 0));
+	PQclear(result);
+	return found;
+}
+
+/* A role that both have and that is not the same: which is right, nobody can tell from here */
+static const char *
+contradiction(const struct member *m, const char *missing)
+{
+	return server_value(&m->s, text_format(
+		"SELECT string_agg(rolname, ', ') FROM pg_roles WHERE %s ~ ('(^|; )CREATE ROLE ' || quote_ident(rolname) || '( |;|$)')",
+		server_literal(&m->s, missing)));
+}
+
+static void
+judge_shared(struct creation *c, struct member *m)
+{
+	const char *all = "";
+	const char *both = NULL;
+
+	for (int i = 0; i < c->nodes; i++)
+	{
+		const struct member *other = &c->member[i];
+		const char *missing;
+
+		if (other == m || other->s.conn == NULL)
+			continue;
+		missing = missing_shared(c, other, m);
+		if (missing[0] == '\0')
+			continue;
+		if (strstr(all, missing) == NULL)
+			all = text_format("%s%s%s", all, all[0] ? "; " : "", missing);
+		if (both == NULL)
+			both = contradiction(m, missing);
+	}
+	m->shared = all[0] != '\0';
+	if (both != NULL)
+		note(c, m, "roles and extensions", text_format("others have another %s", both), "the same on all nodes", BY_HAND, "ALTER ROLE");
+	else
+		note(c, m, "roles and extensions", m->shared ? "some are missing" : "the same", "the same on all nodes",
+			 m->shared ? MEND : FINE, all);
+	if (m != &c->member[0] && c->member[0].s.conn != NULL)
+	{
+		const char *roles = other_passwords(c, &c->member[0], m, false);
+
+		note(c, m, "passwords of roles", roles ? text_format("not stored alike: %s", roles) : "the same",
+			 text_format("as on %s", c->member[0].name), roles ? MEND : FINE, "ALTER ROLE ... PASSWORD");
+	}
+}
+
+/* ---- all of it ---- */
+
+/* A server that does not tell about itself has no identity then */
+static void
+look(struct creation *c, struct member *m)
+{
+	static const char facts[] =
+		"SELECT current_setting('server_version_num')::int AS version_num, current_setting('server_version') AS version,"
+		" (SELECT system_identifier FROM pg_control_system()) || '/' || extract(epoch FROM pg_postmaster_start_time()) AS identity,"
+		" pg_is_in_recovery() AS standby, current_setting('data_directory') AS data_directory,"
+		" current_setting('config_file') AS config_file, current_setting('hba_file') AS hba_file,"
+		" (SELECT count(*) > 0 FROM pg_available_extensions WHERE name = %s) AS available";
+	const char *package = m->referee ? "referee" : "multimaster";
+	const char *superuser = server_value(&m->s, "SELECT rolsuper FROM pg_roles WHERE rolname = current_user");
+	PGresult   *result;
+	bool		available;
+
+	note(c, m, "login", PQuser(m->s.conn), "a superuser", superuser != NULL && superuser[0] == 't' ? FINE : BY_HAND,
+		 text_format("name a superuser in %s=...", m->name));
+	if (superuser == NULL || superuser[0] != 't')
+		return;
+	result = ask(m, m->s.conn, text_format(facts, server_literal(&m->s, package)));
+	if (result == NULL)
+	{
+		c->by_hand++;
+		return;
+	}
+	m->version_num = atoi(column(result, "version_num"));
+	m->identity = column(result, "identity");
+	m->data_directory = column(result, "data_directory");
+	m->config_file = column(result, "config_file");
+	m->hba_file = column(result, "hba_file");
+	available = is_true(result, "available");
+	note(c, m, "PostgreSQL", column(result, "version"), text_format("%d", c->member[0].version_num >= OLDEST_VERSION_NUM ?
+																	c->member[0].version_num / 10000 : OLDEST_VERSION_NUM / 10000),
+		 m->version_num >= OLDEST_VERSION_NUM && (m->referee || c->member[0].version_num == 0 ||
+												  m->version_num / 10000 == c->member[0].version_num / 10000) ? FINE : BY_HAND,
+		 "all nodes need the same major version, 15 or later");
+	if (is_true(result, "standby"))
+		note(c, m, "state", "standby", "takes writes", BY_HAND, "promote it, or name another server");
+	PQclear(result);
+	m->here = is_here(m);
+	if (!available)
+	{
+		note(c, m, "package", "not installed", package, BY_HAND, "install multimaster on that machine");
+		return;
+	}
+	/* finds out what is missing on the machine before a restart does */
+	result = connection_query(m->s.conn, text_format("LOAD '%s'", package), 0, NULL, ANSWER_MS);
+	if (PQresultStatus(result) == PGRES_COMMAND_OK)
+		note(c, m, "package", "installed", package, FINE, NULL);
+	else
+		note(c, m, "package", result_error(result, m->s.conn), package, BY_HAND, "install it anew, with what it needs");
+	PQclear(result);
+}
+
+static void
+read_locale(struct creation *c, struct member *m)
+{
+	/* newer versions have other names for the locale of ICU */
+	PGresult   *result = ask(m, m->s.conn, text_format(
+		"SELECT concat_ws(', ', e, datcollate, nullif(datctype, datcollate), l) AS locale,"
+		" format(' TEMPLATE template0 ENCODING %%L LC_COLLATE %%L LC_CTYPE %%L', e, datcollate, datctype) ||"
+		" CASE datlocprovider WHEN 'i' THEN format(' LOCALE_PROVIDER icu ICU_LOCALE %%L', l)"
+		"  WHEN 'b' THEN format(' LOCALE_PROVIDER builtin BUILTIN_LOCALE %%L', l) ELSE '' END AS options"
+		" FROM (SELECT d.*, pg_encoding_to_char(encoding) AS e,"
+		"   coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale') AS l FROM pg_database d"
+		"   WHERE datname IN (%s, 'template1') ORDER BY datname = 'template1' LIMIT 1) q",
+		server_literal(&m->s, c->database)));
+
+	m->locale = result ? column(result, "locale") : "";
+	m->create_options = result ? column(result, "options") : "";
+	PQclear(result);
+}
+
+static void
+read_cluster(struct member *m)
+{
+	const char *schema = m->referee ? "referee" : "mtm";
+	PGresult   *result;
+
+	if (m->db == NULL || connection_value(m->db, text_format("SELECT to_regproc('%s.status')", schema), 0, ANSWER_MS) == NULL)
+		return;
+	/* an error where the library is not loaded */
+	result = connection_query(m->db, text_format("SELECT cluster_id, %s::text AS id FROM %s.status()",
+												 m->referee ? "node_id" : "my_node_id", schema), 0, NULL, ANSWER_MS);
+	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
+	{
+		m->cluster_id = column(result, "cluster_id");
+		m->node_id = column(result, "id");
+	}
+	PQclear(result);
+}
+
+/* Sets joined and exists */
+static void
+judge_clusters(struct creation *c)
+{
+	const struct member *last = &c->member[c->n - 1];
+	int			in = 0;
+	bool		same = true;
+
+	for (int i = 0; i < c->nodes; i++)
+	{
+		const struct member *m = &c->member[i];
+
+		in += m->node_id != NULL;
+		same = same && m->node_id != NULL && strcmp(m->cluster_id, c->member[0].cluster_id) == 0;
+	}
+	c->joined = same;
+	c->exists = same && (!last->referee ||
+						 (last->cluster_id != NULL && strcmp(last->cluster_id, c->member[0].cluster_id) == 0));
+	if (c->exists)
+		return;
+	for (int i = 0; i < c->n; i++)
+	{
+		const struct member *m = &c->member[i];
+
+		if (m->s.conn != NULL && (!same || m->referee))
+			note(c, m, "cluster", m->node_id ? text_format("node %s of %s", m->node_id, m->cluster_id) : "none", "none",
+				 m->node_id ? BY_HAND : FINE, in < c->nodes ? "add the other servers to it with \"mtm node add\", or name another server" : "name another server");
+	}
+}
+
+static void
+judge_identity(struct creation *c, const struct member *m)
+{
+	for (const struct member *other = c->member; other < m; other++)
+		if (other->identity != NULL && strcmp(other->identity, m->identity) == 0)
+			note(c, m, "server", text_format("the same as %s", other->name), "one of its own", BY_HAND,
+				 "give one connection string for each server");
+}
+
+/* On one machine they may use its own address; else each needs one that the others reach */
+static void
+judge_address(struct creation *c, const struct member *m, bool spread)
+{
+	bool		bad = spread && member_is_local_only(m);
+
+	note(c, m, "address", text_format("%s:%s", m->host, m->port), "reached by all others", bad ? BY_HAND : FINE,
+		 text_format("name in %s=... the host by which the other machines reach it", m->name));
+}
+
+/* The rows came as things were found out */
+static void
+group_by_server(struct creation *c)
+{
+	struct table *sorted = table_new(c->table->ncolumns, c->table->columns);
+
+	for (int i = 0; i < c->n; i++)
+	{
+		for (int r = 0; r < c->table->nrows; r++)
+		{
+			const struct cell *row = &c->table->cells[r * c->table->ncolumns];
+
+			if (strcmp(row[0].text, c->member[i].name) == 0)
+				memcpy(table_row(sorted), row, sizeof(*row) * (size_t) c->table->ncolumns);
+		}
+	}
+	c->table = sorted;
+}
+
+void
+preflight(struct creation *c)
+{
+	static const char *const columns[] = {"server", "what", "is", "required", "verdict", "to do"};
+	const struct member *model = &c->member[0];
+	bool		spread = false;
+
+	c->table = table_new(6, columns);
+	for (int i = 0; i < c->n; i++)
+	{
+		struct member *m = &c->member[i];
+		const char *error;
+
+		if (!member_connect(c, m, &error))
+		{
+			note(c, m, "connection", error, "a superuser gets in", BY_HAND, connection_wanted_password() ?
+				 "give the password in PGPASSWORD or a password file" :
+				 "see that it runs; from another machine it needs listen_addresses = '*' and a line in pg_hba.conf");
+			c->unreachable++;
+			continue;
+		}
+		member_locate(m);
+		spread = spread || !member_is_local_only(m);
+		read_cluster(m);
+	}
+	judge_clusters(c);
+	if (c->exists)
+		return;
+	for (int i = 0; i < c->n; i++)
+	{
+		struct member *m = &c->member[i];
+
+		if (m->s.conn == NULL)
+			continue;
+		look(c, m);
+		if (m->identity == NULL)
+			continue;
+		judge_identity(c, m);
+		judge_address(c, m, spread);
+		read_locale(c, m);
+		if (!model->db_exists && m->db_exists && !m->referee)
+			model = m;
+	}
+	for (int i = 0; i < c->n; i++)
+	{
+		struct member *m = &c->member[i];
+
+		if (m->identity == NULL)
+			continue;
+		if (m->referee || !c->joined)
+			judge_settings(c, m);
+		judge_login(c, m);
+		if (m->referee || c->joined)
+			continue;
+		judge_database(c, m);
+		if (model->locale != NULL)
+			judge_locale(c, m, model);
+		if (c->nodes > 1)
+			judge_shared(c, m);
+	}
+	c->create_options = model->create_options;
+	group_by_server(c);
+}

@@ -1,0 +1,250 @@
+/*-------------------------------------------------------------------------
+ *
+ * preflight_connect.c
+ *		Logging in on the servers that are to become a cluster, and what each is.
+ *
+ * Given by root, the command logs in through a Unix socket as the server's user, as
+ * "sudo -u postgres psql" does: that is how Debian's new servers let a superuser in.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_create.h"
+
+#include <arpa/inet.h>
+#include <netdb.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../standby/standby.h"
+
+#define CONNECT_MS		10000
+#define LOOPBACK		"127.0.0.1"
+
+static const char *
+host_given(const struct member *m)
+{
+	const char *host = conninfo_option(m->given, "host");
+
+	return host != NULL ? host : getenv("PGHOST");
+}
+
+static bool
+is_socket(const struct member *m)
+{
+	const char *host = host_given(m);
+
+	return conninfo_option(m->given, "hostaddr") == NULL &&
+		(host == NULL || host[0] == '/' || host[0] == '@' || host[0] == '\0');
+}
+
+/* libpq tells the server who we are, and the server asks the kernel */
+static PGconn *
+open_as_server_user(const struct member *m, const char *conninfo, const char **error)
+{
+	uid_t		uid;
+	PGconn	   *conn;
+
+	if (process_server_user(&uid) != MTM_EXIT_OK || seteuid(uid) != 0)
+		return NULL;
+	if (conninfo_option(m->given, "user") == NULL && getenv("PGUSER") == NULL)
+		conninfo = text_format("%s user=" ROOTS_USER, conninfo);
+	conn = connection_open(conninfo, CONNECT_MS, error);
+	if (seteuid(0) != 0)
+		abort();				/* nobody else can go on */
+	return conn;
+}
+
+static PGconn *
+open_database(struct member *m, const char *database, const char **error)
+{
+	const char *conninfo = text_format("%s dbname=%s", m->given, conninfo_value(database));
+	PGconn	   *conn = NULL;
+
+	*error = NULL;
+	if (m->password != NULL)
+		conninfo = text_format("%s password=%s", conninfo, conninfo_value(m->password));
+	if (geteuid() == 0 && is_socket(m))
+		conn = open_as_server_user(m, conninfo, error);
+	if (conn == NULL && (*error == NULL || connection_wanted_password()))
+		conn = open_asking(conninfo, CONNECT_MS, error);
+	if (conn != NULL && PQconnectionUsedPassword(conn))
+		m->password = text_copy(PQpass(conn));
+	return conn;
+}
+
+static void
+ignore_notice(void *arg, const PGresult *result)
+{
+	(void) arg;
+	(void) result;
+}
+
+bool
+member_connect(const struct creation *c, struct member *m, const char **error)
+{
+	const char *database = server_database(c, m);
+
+	/* the cluster's may not be there yet, and the other one may be closed to us */
+	m->s.conn = open_database(m, "postgres", error);
+	if (m->s.conn == NULL && !connection_wanted_password())
+		m->s.conn = open_database(m, database, error);
+	if (m->s.conn == NULL)
+		return false;
+	PQsetNoticeReceiver(m->s.conn, ignore_notice, NULL);
+	m->db_exists = server_value(&m->s, text_format("SELECT 1 FROM pg_database WHERE datname = %s",
+												   server_literal(&m->s, database))) != NULL;
+	if (!m->db_exists)
+		return true;
+	m->db = open_database(m, database, error);
+	if (m->db == NULL)
+	{
+		member_disconnect(m);
+		return false;
+	}
+	PQsetNoticeReceiver(m->db, ignore_notice, NULL);
+	return true;
+}
+
+void
+member_disconnect(struct member *m)
+{
+	PQfinish(m->db);
+	PQfinish(m->s.conn);
+	m->db = m->s.conn = NULL;
+}
+
+bool
+is_nodes_role(const struct creation *c, const struct member *m)
+{
+	return m->s.conn != NULL && strcmp(PQuser(m->s.conn), c->role) == 0;
+}
+
+/* ---- how the others reach it ---- */
+
+static bool
+is_loopback(const char *host)
+{
+	return strcmp(host, "localhost") == 0 || strncmp(host, "127.", 4) == 0 || strcmp(host, "::1") == 0;
+}
+
+bool
+member_is_local_only(const struct member *m)
+{
+	return is_socket(m) || is_loopback(m->host);
+}
+
+void
+member_locate(struct member *m)
+{
+	struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+	struct addrinfo *list = NULL;
+
+	m->port = text_copy(PQport(m->s.conn));
+	m->host = is_socket(m) ? LOOPBACK : text_copy(PQhost(m->s.conn));
+	m->our_address = server_value(&m->s, "SELECT host(inet_client_addr())");
+	m->naddresses = 0;
+	if (getaddrinfo(conninfo_option(m->given, "hostaddr") ? conninfo_option(m->given, "hostaddr") : m->host,
+					NULL, &hints, &list) != 0)
+		return;
+	for (struct addrinfo *a = list; a != NULL && m->naddresses < MAX_ADDRESSES; a = a->ai_next)
+	{
+		char		text[INET6_ADDRSTRLEN];
+
+		if (getnameinfo(a->ai_addr, a->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0 &&
+			strchr(text, '%') == NULL)
+			m->address[m->naddresses++] = text_copy(text);
+	}
+	freeaddrinfo(list);
+}
+
+/* What the nodes' connection string keeps of the administrator's: how to be sure whom it talks to */
+const char *
+member_conninfo(const struct creation *c, const struct member *m, const char *password)
+{
+	static const char *const kept[] = {"hostaddr", "sslmode", "sslrootcert", "sslcrl", "gssencmode"};
+	const char *s = text_format("host=%s port=%s dbname=%s user=%s", conninfo_value(m->host), m->port,
+								conninfo_value(server_database(c, m)), conninfo_value(c->role));
+
+	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++)
+	{
+		const char *value = conninfo_option(m->given, kept[i]);
+
+		if (value != NULL)
+			s = text_format("%s %s=%s", s, kept[i], conninfo_value(value));
+	}
+	return password == NULL ? s : text_format("%s password=%s", s, conninfo_value(password));
+}
+
+const char *
+server_database(const struct creation *c, const struct member *m)
+{
+	const char *own = m->referee ? conninfo_option(m->given, "dbname") : NULL;
+
+	return own != NULL ? own : m->referee ? "postgres" : c->database;
+}
+
+/* ---- pg_hba.conf ---- */
+
+/*
+ * Its host's addresses, as a rule.  But a machine may know its own name as 127.0.1.1
+ * (Debian's /etc/hosts): where we are on the same machine, the other server sees the right
+ * one in our own connection.
+ */
+int
+member_sources(const struct member *m, const struct member *to, const char **sources)
+{
+	bool		loopback = false;
+	int			n = 0;
+
+	for (int a = 0; a < m->naddresses; a++)
+	{
+		sources[n++] = m->address[a];
+		loopback = loopback || strncmp(m->address[a], "127.", 4) == 0;
+	}
+	if (loopback)
+		sources[n++] = LOOPBACK;
+	if (m->here && to->our_address != NULL)
+		sources[n++] = to->our_address;
+	return n;
+}
+
+bool
+member_wants_tls(const struct member *m)
+{
+	const char *mode = conninfo_option(m->given, "sslmode");
+
+	return mode != NULL && (strcmp(mode, "require") == 0 || strncmp(mode, "verify", 6) == 0);
+}
+
+static const char *
+login_line(const struct creation *c, const struct member *m, const char *network)
+{
+	return text_format("%s  \"%s\"  \"%s\"  %s  scram-sha-256\n", member_wants_tls(m) ? "hostssl" : "host   ",
+					   text_double_quotes(server_database(c, m), '"'), text_double_quotes(c->role, '"'), network);
+}
+
+const char *
+login_lines(const struct creation *c, const struct member *m)
+{
+	const char *lines = c->nodes_from ? login_line(c, m, c->nodes_from) : "";
+
+	for (int i = 0; i < c->n; i++)
+	{
+		const char *sources[MAX_SOURCES];
+		int			n = member_sources(&c->member[i], m, sources);
+
+		for (int a = 0; a < n; a++)
+		{
+			const char *line = login_line(c, m, text_format("%s/%s", sources[a],
+															strchr(sources[a], ':') != NULL ? "128" : "32"));
+
+			if (strstr(lines, line) == NULL)
+				lines = text_format("%s%s", lines, line);
+		}
+	}
+	return lines;
+}

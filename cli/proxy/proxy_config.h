@@ -1,0 +1,62 @@
+/*-------------------------------------------------------------------------
+ *
+ * proxy_config.h
+ *		Configuration files for HAProxy and PgBouncer, from the cluster's own
+ *		list of nodes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef PROXY_CONFIG_H
+#define PROXY_CONFIG_H
+
+#include <stdbool.h>
+
+#include "../server/cluster_view.h"
+
+/* HAProxy's front ends: ports from haproxy_options.port on */
+enum front
+{
+	FRONT_ANY,					/* any node that takes traffic */
+	FRONT_WRITER,				/* one node at a time */
+	FRONT_READERS,				/* any node that may be read */
+	FRONT_COUNT
+};
+
+/* The name of the front end, of PgBouncer's database minus the database's own name */
+extern const char *front_name(enum front front);
+extern const char *front_database(const char *database, enum front front);
+
+struct haproxy_options
+{
+	const char *listen;			/* an address, or "*" */
+	int			port;
+	const char *admin_socket;
+	bool		system;			/* user, group, chroot and log as Debian's package has them */
+	bool		endpoint;		/* ask the nodes' health endpoints; else only PostgreSQL */
+	const char *check_user;		/* without endpoint: the role that the check names */
+	const char *const *peers;	/* NAME=ADDRESS:PORT of each HAProxy that shares the pin */
+	int			npeers;
+};
+
+/* NULL: an error was printed */
+extern const char *haproxy_config_text(const struct cluster_view *view, const struct haproxy_options *opt);
+
+struct pgbouncer_options
+{
+	const char *listen;
+	int			port;
+	const char *haproxy_host;
+	int			haproxy_port;	/* of FRONT_ANY */
+	const char *auth_type;
+	const char *auth_file;
+	const char *admin_users;
+	const char *pool_mode;
+	const char *socket_dir;		/* "" for none */
+	const char *log_file;
+	const char *pid_file;
+};
+
+/* NULL: an error was printed */
+extern const char *pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt);
+
+#endif							/* PROXY_CONFIG_H */

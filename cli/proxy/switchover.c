@@ -1,0 +1,185 @@
+/*-------------------------------------------------------------------------
+ *
+ * switchover.c
+ *		mtm switchover, mtm node drain, undrain and maintenance.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "../base/command.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "../base/text.h"
+#include "drain.h"
+#include "run.h"
+
+/* The successor that --to names, or the first that can; 0: an error was printed */
+static int
+choose_successor(struct drain *d, const char *to)
+{
+	const struct cluster_node *node;
+	int			id;
+
+	if (to == NULL)
+	{
+		id = drain_successor(d);
+		if (id == 0)
+		{
+			fail(MTM_EXIT_REFUSED, "no other node takes clients: there is nobody to take over from node %d", d->node->id);
+			hint("\"mtm nodes\" tells the others' state and service.");
+		}
+		return id;
+	}
+	node = cluster_node_named(&d->view, to);
+	if (node == NULL)
+		return 0;
+	if (node == d->node)
+	{
+		fail(MTM_EXIT_USAGE, "--from and --to name the same node");
+		return 0;
+	}
+	if (strcmp(node->state, "online") != 0 || node->service == NULL || strcmp(node->service, "active") != 0)
+	{
+		fail(MTM_EXIT_REFUSED, "node %d is %s, its service %s: it cannot take over", node->id, node->state,
+			 node->service ? node->service : "unknown");
+		hint("\"mtm nodes\" tells the nodes' state and service.");
+		return 0;
+	}
+	return node->id;
+}
+
+static void
+print_plan(const struct drain *d, int to, bool move)
+{
+	int			id = d->node->id;
+	int			step = 1;
+
+	printf("Nothing was done. The steps would be:\n\n");
+	if (move)
+		printf("%d. node %d takes over the leadership from node %d, and is the writer\n", step++, to, d->view.leader);
+	printf("%d. node %d: draining; its health endpoint answers 404\n", step++, id);
+	if (d->nhaproxies == 0)
+		printf("%d. wait %.1f s for the proxies to notice\n", step++, d->check_ms / 1000.0);
+	for (int i = 0; i < d->nhaproxies; i++)
+		printf("%d. wait until HAProxy on %s gives it no new connections\n", step++, d->haproxies[i]);
+	for (int i = 0; i < d->npgbouncers; i++)
+		printf("%d. PgBouncer %s: RECONNECT, WAIT_CLOSE\n", step++, pgbouncer_name(d->pgbouncers[i]));
+	printf("%d. wait until node %d has no sessions, %d s at most in all\n", step++, id, d->timeout_s);
+	printf("%d. node %d: out of service; its health endpoint answers 503\n", step, id);
+}
+
+/* From active to no sessions */
+static enum mtm_exit
+drain_steps(struct drain *d, int to)
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (to != 0)
+		rc = drain_move_leadership(d, to);
+	if (rc == MTM_EXIT_OK)
+		rc = drain_set_service(d, "draining");
+	if (rc == MTM_EXIT_OK)
+		rc = drain_wait_proxies(d);
+	if (rc == MTM_EXIT_OK)
+		rc = drain_reconnect_pools(d);
+	if (rc == MTM_EXIT_OK)
+		rc = drain_wait_sessions(d);
+	return rc;
+}
+
+static enum mtm_exit
+out_steps(struct drain *d)
+{
+	enum mtm_exit rc = drain_set_service(d, "out");
+
+	if (rc == MTM_EXIT_OK)
+		rc = drain_proxies_maint(d);
+	if (rc == MTM_EXIT_OK)
+		progress("node %d is free for work; \"mtm node undrain %d\" brings it back", d->node->id, d->node->id);
+	return rc;
+}
+
+enum mtm_exit
+run_switchover(const struct invocation *inv)
+{
+	const char *from = option_text(inv, OPT_FROM_NODE, NULL);
+	struct drain d;
+	enum mtm_exit rc;
+	int			to;
+	bool		move;
+
+	if (from == NULL)
+	{
+		fail(MTM_EXIT_USAGE, "\"mtm switchover\" needs --from NODE: the node that is to be free for work");
+		return MTM_EXIT_USAGE;
+	}
+	rc = drain_open(inv, from, &d);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	to = choose_successor(&d, option_text(inv, OPT_TO, NULL));
+	if (to == 0)
+		rc = MTM_EXIT_REFUSED;
+	else
+		rc = drain_check_majority(&d);
+	move = d.view.leader != to && (d.view.leader == d.node->id || option_given(inv, OPT_TO));
+	if (rc == MTM_EXIT_OK && option_given(inv, OPT_DRY_RUN))
+		print_plan(&d, to, move);
+	else if (rc == MTM_EXIT_OK)
+	{
+		rc = drain_steps(&d, move ? to : 0);
+		if (rc == MTM_EXIT_OK)
+			rc = out_steps(&d);
+	}
+	drain_close(&d);
+	return rc;
+}
+
+enum mtm_exit
+run_node_drain(const struct invocation *inv)
+{
+	struct drain d;
+	enum mtm_exit rc = drain_open(inv, inv->argument[0], &d);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = drain_steps(&d, d.view.leader == d.node->id ? drain_successor(&d) : 0);
+	drain_close(&d);
+	return rc;
+}
+
+enum mtm_exit
+run_node_maintenance(const struct invocation *inv)
+{
+	struct drain d;
+	enum mtm_exit rc = drain_open(inv, inv->argument[0], &d);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = drain_check_majority(&d);
+	if (rc == MTM_EXIT_OK && !d.force && strcmp(d.node->service ? d.node->service : "", "active") == 0)
+	{
+		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be cut off", d.node->id);
+		hint("\"mtm node drain %d\" moves them away first; \"mtm switchover --from %d\" does both; --force cuts them off.",
+			 d.node->id, d.node->id);
+	}
+	if (rc == MTM_EXIT_OK)
+		rc = out_steps(&d);
+	drain_close(&d);
+	return rc;
+}
+
+enum mtm_exit
+run_node_undrain(const struct invocation *inv)
+{
+	struct drain d;
+	enum mtm_exit rc = drain_open(inv, inv->argument[0], &d);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = drain_set_service(&d, "active");
+	if (rc == MTM_EXIT_OK)
+		rc = drain_proxies_ready(&d);
+	drain_close(&d);
+	return rc;
+}

@@ -1,0 +1,158 @@
+/*-------------------------------------------------------------------------
+ *
+ * conf_text.c
+ *		The text of postgresql.conf and postgresql.auto.conf.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "conf_text.h"
+
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+
+#include "../base/files.h"
+#include "../base/text.h"
+
+#define BLOCK_BEGIN "# BEGIN mtm (what \"mtm\" has set for this machine)"
+#define BLOCK_END "# END mtm"
+/* of earlier releases, in postgresql.auto.conf */
+#define OLD_MARK "# Written by \"mtm standby\""
+
+#define BLANKS " \t"
+
+const char *
+conf_quoted(const char *value)
+{
+	struct text_buffer quoted = {0};
+
+	text_add(&quoted, "'", 1);
+	for (const char *p = value; *p != '\0'; p++)
+	{
+		if (*p == '\\' || *p == '\'')
+			text_add(&quoted, p, 1);
+		if (*p == '\n')
+			text_add(&quoted, "\\n", 2);
+		else
+			text_add(&quoted, p, 1);
+	}
+	text_add(&quoted, "'", 1);
+	return quoted.data;
+}
+
+const char *
+conf_setting(const char *name, const char *value)
+{
+	return text_format("%s = %s\n", name, conf_quoted(value));
+}
+
+bool
+conf_is_one_of(const char *name, const char *const *names)
+{
+	for (; *names != NULL; names++)
+	{
+		if (strcasecmp(name, *names) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* What a line sets; "": nothing */
+static const char *
+name_in(const char *line)
+{
+	line += strspn(line, BLANKS);
+	return text_format("%.*s", (int) strcspn(line, BLANKS "=#\r\n"), line);
+}
+
+static bool
+is_line(const char *line, size_t len, const char *expected)
+{
+	return len == strlen(expected) && strncmp(line, expected, len) == 0;
+}
+
+const char *
+conf_without(const char *text, const char *const *names)
+{
+	struct text_buffer rest = {0};
+	size_t		len;
+
+	while (*text != '\0')
+	{
+		size_t		next = text_line(text, &len);
+		struct text_block *mark = text_mark();
+		bool		drop = conf_is_one_of(name_in(text), names) || is_line(text, len, OLD_MARK);
+
+		text_release(mark);
+		if (!drop)
+			text_add(&rest, text, next);
+		text += next;
+	}
+	if (rest.len > 0 && rest.data[rest.len - 1] != '\n')
+		text_add(&rest, "\n", 1);
+	return rest.len > 0 ? rest.data : "";
+}
+
+/* Does one of the lines set that? */
+static bool
+sets(const char *lines, const char *name)
+{
+	size_t		len;
+
+	for (; name[0] != '\0' && *lines != '\0'; lines += text_line(lines, &len))
+	{
+		if (strcasecmp(name_in(lines), name) == 0)
+			return true;
+	}
+	return false;
+}
+
+const char *
+conf_with_block(const char *text, const char *lines)
+{
+	struct text_buffer all = {0};
+	const char *block = text_format(BLOCK_BEGIN "\n%s" BLOCK_END "\n", lines);
+	bool		inside = false;
+	size_t		len;
+
+	while (*text != '\0')
+	{
+		size_t		next = text_line(text, &len);
+
+		if (is_line(text, len, BLOCK_BEGIN))
+			inside = true;
+		else if (inside && is_line(text, len, BLOCK_END))
+			inside = false;
+		else if (!sets(lines, name_in(text)))
+			text_add(&all, text, next);
+		else if (!inside)
+		{
+			text_add(&all, "#", 1);
+			text_add(&all, text, next);
+		}
+		text += next;
+	}
+	if (all.len > 0 && all.data[all.len - 1] != '\n')
+		text_add(&all, "\n", 1);
+	text_add(&all, block, strlen(block));
+	return all.data;
+}
+
+bool
+conf_rewrite(const char *path, const char *text)
+{
+	struct stat st;
+
+	return file_write(path, text, stat(path, &st) == 0 ? st.st_mode & 0777 : 0600);
+}
+
+const char *
+conf_answer(const char *output)
+{
+	size_t		len = strlen(output);
+	const char *last;
+
+	output = text_format("%.*s", (int) (len > 0 && output[len - 1] == '\n' ? len - 1 : len), output);
+	last = strrchr(output, '\n');
+	return last ? last + 1 : output;
+}

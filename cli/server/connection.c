@@ -1,0 +1,426 @@
+/*-------------------------------------------------------------------------
+ *
+ * connection.c
+ *		libpq with a deadline on everything.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "connection.h"
+
+#include <arpa/inet.h>
+#include <ctype.h>
+#include <errno.h>
+#include <libpq-events.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "addresses.h"
+
+/* false: the deadline passed, or we were interrupted */
+static bool
+wait_socket(const PGconn *conn, short events, int64_t deadline)
+{
+	struct pollfd fd = {.fd = PQsocket(conn), .events = events};
+
+	for (;;)
+	{
+		int64_t		left = deadline - clock_ms();
+		int			n;
+
+		if (left <= 0)
+			return false;
+		n = poll(&fd, 1, (int) left);
+		if (n > 0)
+			return true;
+		if (n < 0 && (errno != EINTR || process_interrupted))
+			return false;
+	}
+}
+
+/* Line breaks and runs of blanks become one blank */
+static const char *
+one_line(const char *message)
+{
+	char	   *s = text_copy(message);
+	char	   *out = s;
+
+	for (const char *p = s; *p != '\0'; p++)
+	{
+		if (!isspace((unsigned char) *p))
+			*out++ = *p;
+		else if (out > s && out[-1] != ' ')
+			*out++ = ' ';
+	}
+	if (out > s && out[-1] == ' ')
+		out--;
+	*out = '\0';
+	return s;
+}
+
+static bool wanted_password = false;
+
+bool
+connection_wanted_password(void)
+{
+	return wanted_password;
+}
+
+/* Until it stands or has failed; false: it did not answer by then */
+static bool
+finish_connecting(PGconn *conn, int64_t deadline)
+{
+	PostgresPollingStatusType state = PGRES_POLLING_WRITING;
+
+	while (PQstatus(conn) != CONNECTION_BAD && state != PGRES_POLLING_OK &&
+		   state != PGRES_POLLING_FAILED)
+	{
+		if (!wait_socket(conn, state == PGRES_POLLING_READING ? POLLIN : POLLOUT, deadline))
+			return false;
+		state = PQconnectPoll(conn);
+	}
+	return true;
+}
+
+/* Each address has an equal share of the time that is left; not more than this, but for the last */
+#define ADDRESS_MS		3000
+
+/*
+ * One address after the other, where conn was begun for several.  NULL: conn shall
+ * go its own way, which tells best why none of the servers wants us.
+ */
+static PGconn *
+try_addresses(PGconn *conn, int64_t deadline)
+{
+	struct address list[ADDRESSES_MAX];
+	int			n = addresses_of(conn, list);
+	PQconninfoOption *options = n > 1 ? PQconninfo(conn) : NULL;
+	PGconn	   *found = NULL;
+	bool		silent = false;
+
+	for (int i = 0; options != NULL && i < n && found == NULL && !process_interrupted; i++)
+	{
+		int64_t		share = (deadline - clock_ms()) / (n - i);
+		PGconn	   *one = address_connect(options, &list[i]);
+
+		if (one == NULL)
+			break;
+		if (i < n - 1 && share > ADDRESS_MS)
+			share = ADDRESS_MS;
+		if (!finish_connecting(one, clock_ms() + share))
+			silent = true;
+		else if (PQstatus(one) == CONNECTION_OK || (silent && i == n - 1) ||
+				 PQconnectionNeedsPassword(one) || PQconnectionUsedPassword(one))
+		{
+			/* what a server says about the login holds for all, as in libpq */
+			found = one;
+			break;
+		}
+		PQfinish(one);
+	}
+	PQconninfoFree(options);
+	return found;
+}
+
+PGconn *
+connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
+{
+	/* by this name a node lets us in that is not online */
+	const char *keywords[] = {"dbname", "application_name", NULL};
+	const char *values[] = {conninfo ? conninfo : "", "mtm", NULL};
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGconn	   *conn = PQconnectStartParams(keywords, values, 1);
+	PGconn	   *found;
+
+	if (conn == NULL)
+	{
+		*error = "out of memory";
+		return NULL;
+	}
+	found = PQstatus(conn) == CONNECTION_BAD ? NULL : try_addresses(conn, deadline);
+	if (found != NULL)
+	{
+		PQfinish(conn);
+		conn = found;
+	}
+	else if (!finish_connecting(conn, deadline))
+	{
+		*error = process_interrupted ? "interrupted" :
+			text_format("no answer within %.1f s", timeout_ms / 1000.0);
+		PQfinish(conn);
+		return NULL;
+	}
+	wanted_password = PQstatus(conn) != CONNECTION_OK &&
+		(PQconnectionNeedsPassword(conn) || PQconnectionUsedPassword(conn));
+	if (PQstatus(conn) != CONNECTION_OK)
+	{
+		*error = one_line(PQerrorMessage(conn));
+		PQfinish(conn);
+		return NULL;
+	}
+	return conn;
+}
+
+/* The last result of what was sent */
+static PGresult *
+last_result(PGconn *conn, int timeout_ms)
+{
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGresult   *last = NULL;
+	PGresult   *next;
+
+	for (;;)
+	{
+		while (PQisBusy(conn))
+		{
+			if (!wait_socket(conn, POLLIN, deadline) || !PQconsumeInput(conn))
+			{
+				PQclear(last);
+				return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+			}
+		}
+		next = PQgetResult(conn);
+		if (next == NULL)
+			return last ? last : PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+		PQclear(last);
+		last = next;
+	}
+}
+
+/*
+ * We are often a superuser, and a database's owner decides what a name means in its search_path.
+ * No query of ours is worth compiling, but some look so.  $1: for this transaction only.
+ */
+#define OWN_SETTINGS \
+	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', $1), pg_catalog.set_config('jit', 'off', $1)"
+
+/* Marks a connection to a pool: other clients get its sessions, so no setting may stay there */
+static int
+pooled(PGEventId event, void *info, void *arg)
+{
+	(void) event;
+	(void) info;
+	(void) arg;
+	return 1;
+}
+
+PGconn *
+connection_open(const char *conninfo, int timeout_ms, const char **error)
+{
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGconn	   *conn = connection_open_bare(conninfo, timeout_ms, error);
+	const char *params[2] = {"false"};
+	PGresult   *result;
+
+	if (conn == NULL)
+		return NULL;
+	/* a pool tells a number of its own */
+	params[1] = text_format("%d", PQbackendPID(conn));
+	result = connection_query(conn, OWN_SETTINGS " WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $2", 2, params,
+							  (int) (deadline - clock_ms()));
+	if (PQresultStatus(result) != PGRES_TUPLES_OK ||
+		(PQntuples(result) == 0 && !(PQregisterEventProc(conn, pooled, "pooled", NULL) && PQsetInstanceData(conn, pooled, conn))))
+	{
+		*error = result_error(result, conn);
+		PQfinish(conn);
+		conn = NULL;
+	}
+	PQclear(result);
+	return conn;
+}
+
+/* In one transaction with the settings */
+static PGresult *
+query_pooled(PGconn *conn, const char *sql, int nparams, const char *const *params, int format, int timeout_ms)
+{
+	const char *local = "true";
+	int64_t		deadline = clock_ms() + timeout_ms;
+	PGresult   *answer = NULL;
+
+	if (!PQenterPipelineMode(conn) || !PQsendQueryParams(conn, OWN_SETTINGS, 1, NULL, &local, NULL, NULL, 0) ||
+		!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, format) || !PQpipelineSync(conn))
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	for (;;)
+	{
+		PGresult   *next = last_result(conn, (int) (deadline - clock_ms()));
+		bool		synced = PQresultStatus(next) == PGRES_PIPELINE_SYNC;
+		bool		lost = PQresultStatus(next) == PGRES_FATAL_ERROR && PQresultErrorField(next, PG_DIAG_SQLSTATE) == NULL;
+
+		/* the first error, or else the last result */
+		if (synced || (answer != NULL && PQresultStatus(answer) == PGRES_FATAL_ERROR))
+			PQclear(next);
+		else
+		{
+			PQclear(answer);
+			answer = next;
+		}
+		if (synced)
+			(void) PQexitPipelineMode(conn);
+		if (synced || lost)
+			return answer;
+	}
+}
+
+static PGresult *
+query(PGconn *conn, const char *sql, int nparams, const char *const *params, int format, int timeout_ms)
+{
+	/* these look up no function or operator, and want a transaction of their own */
+	bool		alone = strncmp(sql, "ALTER SYSTEM ", 13) == 0 || strncmp(sql, "CREATE DATABASE ", 16) == 0;
+
+	if (PQinstanceData(conn, pooled) != NULL && !alone)
+		return query_pooled(conn, sql, nparams, params, format, timeout_ms);
+	if (!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, format))
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	return last_result(conn, timeout_ms);
+}
+
+PGresult *
+connection_query(PGconn *conn, const char *sql, int nparams, const char *const *params,
+				 int timeout_ms)
+{
+	return query(conn, sql, nparams, params, 0, timeout_ms);
+}
+
+PGresult *
+connection_query_binary(PGconn *conn, const char *sql, int nparams, const char *const *params, int timeout_ms)
+{
+	return query(conn, sql, nparams, params, 1, timeout_ms);
+}
+
+PGresult *
+connection_result(PGconn *conn, int timeout_ms)
+{
+	return last_result(conn, timeout_ms);
+}
+
+PGresult *
+connection_command(PGconn *conn, const char *sql, int timeout_ms)
+{
+	if (!PQsendQuery(conn, sql))
+		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+	return last_result(conn, timeout_ms);
+}
+
+const char *
+connection_value(PGconn *conn, const char *sql, int column, int timeout_ms)
+{
+	PGresult   *result = connection_query(conn, sql, 0, NULL, timeout_ms);
+	const char *value = NULL;
+
+	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) > 0 &&
+		column < PQnfields(result) && !PQgetisnull(result, 0, column))
+		value = text_copy(PQgetvalue(result, 0, column));
+	PQclear(result);
+	return value;
+}
+
+int
+port_error(int port)
+{
+	struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t) port),
+	.sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	int			one = 1;
+	int			fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	int			failed = 0;
+
+	if (fd < 0)
+		return errno;
+	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+	if (bind(fd, (const struct sockaddr *) &address, sizeof(address)) != 0 || listen(fd, 1) != 0)
+		failed = errno;
+	close(fd);
+	return failed;
+}
+
+const char *
+result_error(const PGresult *result, const PGconn *conn)
+{
+	const char *primary = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+	const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
+	const char *help = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
+
+	if (primary == NULL)
+	{
+		if (PQerrorMessage(conn)[0] != '\0')
+			return one_line(PQerrorMessage(conn));
+		return "no answer in time";
+	}
+	return one_line(text_format("%s (%s)%s%s%s%s", primary,
+								PQresultErrorField(result, PG_DIAG_SQLSTATE),
+								detail ? ". " : "", detail ? detail : "",
+								help ? " " : "", help ? help : ""));
+}
+
+const char *
+conninfo_value(const char *value)
+{
+	char	   *out = text_alloc(strlen(value) * 2 + 3);
+	char	   *p = out;
+
+	if (value[0] != '\0' && strpbrk(value, " \t\n'\\") == NULL)
+		return text_copy(value);
+	*p++ = '\'';
+	for (; *value != '\0'; value++)
+	{
+		if (*value == '\'' || *value == '\\')
+			*p++ = '\\';
+		*p++ = *value;
+	}
+	*p++ = '\'';
+	return out;
+}
+
+const char *
+conninfo_option(const char *conninfo, const char *keyword)
+{
+	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
+	const char *value = NULL;
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+		if (strcmp(o->keyword, keyword) == 0 && o->val != NULL)
+			value = text_copy(o->val);
+	PQconninfoFree(options);
+	return value;
+}
+
+/* With a mark in the place of its passwords, or without them */
+static const char *
+conninfo_masked(const char *conninfo, const char *mark)
+{
+	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
+	const char *s = "";
+	bool		secret = false;
+
+	if (options == NULL)
+		return "(not a connection string)";
+	for (PQconninfoOption *o = options; o->keyword != NULL; o++)
+	{
+		bool		hidden = strstr(o->keyword, "password") != NULL;
+
+		if (o->val == NULL)
+			continue;
+		secret = secret || hidden;
+		if (hidden && mark == NULL)
+			continue;
+		s = text_format("%s%s%s=%s", s, s[0] ? " " : "", o->keyword, hidden ? mark : conninfo_value(o->val));
+	}
+	PQconninfoFree(options);
+	return secret ? s : text_copy(conninfo);
+}
+
+const char *
+conninfo_without_password(const char *conninfo)
+{
+	return conninfo_masked(conninfo, "********");
+}
+
+const char *
+conninfo_to_show(const char *conninfo)
+{
+	return conninfo_masked(conninfo, NULL);
+}

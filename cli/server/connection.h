@@ -1,0 +1,64 @@
+/*-------------------------------------------------------------------------
+ *
+ * connection.h
+ *		libpq with a deadline on everything: a paused server answers nothing,
+ *		and no command may hang on it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef CONNECTION_H
+#define CONNECTION_H
+
+#include <libpq-fe.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * Connects to a conninfo string or URI.  NULL: *error tells why, in one line
+ * without the word "error".  The search_path of its queries is pg_catalog.
+ */
+extern PGconn *connection_open(const char *conninfo, int timeout_ms, const char **error);
+/* The same for what speaks no SQL: nothing is set */
+extern PGconn *connection_open_bare(const char *conninfo, int timeout_ms, const char **error);
+
+/* Did the last connection_open() fail because a password is missing or wrong? */
+extern bool connection_wanted_password(void);
+
+/*
+ * Runs one statement with text parameters.  The result is never NULL; check
+ * PQresultStatus().  A timeout gives PGRES_FATAL_ERROR, and ends the
+ * connection's use.
+ */
+extern PGresult *connection_query(PGconn *conn, const char *sql, int nparams,
+								  const char *const *params, int timeout_ms);
+
+/* The same with values in binary format */
+extern PGresult *connection_query_binary(PGconn *conn, const char *sql, int nparams,
+										 const char *const *params, int timeout_ms);
+/* Of a query that the caller has sent */
+extern PGresult *connection_result(PGconn *conn, int timeout_ms);
+
+/* The same in the simple protocol: for what speaks no other, such as PgBouncer's console */
+extern PGresult *connection_command(PGconn *conn, const char *sql, int timeout_ms);
+
+/* A value of the first row; NULL: there is none, it is null, or an error, which is not printed */
+extern const char *connection_value(PGconn *conn, const char *sql, int column, int timeout_ms);
+
+/* Errno of listening on a port of 127.0.0.1; 0: it is free */
+extern int	port_error(int port);
+
+/* The message of a failed result in one line: primary, detail and hint */
+extern const char *result_error(const PGresult *result, const PGconn *conn);
+
+/* A conninfo with its passwords replaced */
+extern const char *conninfo_without_password(const char *conninfo);
+/* The same without a trace of them, to be used in a command */
+extern const char *conninfo_to_show(const char *conninfo);
+
+/* One option of a conninfo string or URI; NULL: not in it */
+extern const char *conninfo_option(const char *conninfo, const char *keyword);
+
+/* Quoted for use as a value in a conninfo string */
+extern const char *conninfo_value(const char *value);
+
+#endif							/* CONNECTION_H */

@@ -1,0 +1,166 @@
+/*-------------------------------------------------------------------------
+ *
+ * debian.c
+ *		Servers as Debian's postgresql-common keeps them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "debian.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "conf_text.h"
+
+#define CONF_ROOT "/etc/postgresql"
+#define LOG_ROOT "/var/log/postgresql"
+#define PROGRAMS "/usr/lib/postgresql/%d/bin"
+
+/* Version, name, port, status, owner, data directory, log */
+#define DIRECTORY_COLUMN 5
+
+/* The columns of a line of pg_lsclusters; returns how many there are */
+static int
+split(char *line, const char **column, int most)
+{
+	int			n = 0;
+
+	for (char *word = strtok(line, " "); word != NULL && n < most; word = strtok(NULL, " "))
+		column[n++] = word;
+	return n;
+}
+
+static void
+fill(struct debian_server *d, const char *version, const char *name)
+{
+	d->version = version;
+	d->name = name;
+	d->conf = text_format(CONF_ROOT "/%s/%s", version, name);
+	d->log = text_format(LOG_ROOT "/postgresql-%s-%s.log", version, name);
+}
+
+bool
+debian_find(const char *data_dir, struct debian_server *d)
+{
+	const char *argv[] = {"pg_lsclusters", "--no-header", NULL};
+	const char *output;
+
+	if (access(CONF_ROOT, F_OK) != 0 || process_capture(argv, &output) != 0)
+		return false;
+	while (*output != '\0')
+	{
+		size_t		len;
+		size_t		next = text_line(output, &len);
+		const char *column[DIRECTORY_COLUMN + 1];
+		const char *dir;
+
+		if (split(text_format("%.*s", (int) len, output), column, DIRECTORY_COLUMN + 1) > DIRECTORY_COLUMN)
+		{
+			dir = realpath(column[DIRECTORY_COLUMN], NULL);
+			if (dir != NULL && strcmp(dir, data_dir) == 0)
+			{
+				fill(d, column[0], column[1]);
+				return true;
+			}
+		}
+		output += next;
+	}
+	return false;
+}
+
+const char *
+debian_free_name(const char *data_dir, const char *pgbin, int major, int port, const char **why)
+{
+	const char *root = text_format(CONF_ROOT "/%d", major);
+	const char *programs = realpath(text_format(PROGRAMS, major), NULL);
+	char	   *name = text_copy(basename(text_copy(data_dir)));
+	const char *found = name;
+
+	*why = NULL;
+	if (programs == NULL || strcmp(programs, pgbin) != 0 ||
+		access("/usr/bin/pg_createcluster", X_OK) != 0)
+		return NULL;
+	if (strchr(data_dir, ' ') != NULL)
+		*why = "the name of its directory has a space";
+	else if (port < 1024)
+		*why = "Debian's servers have ports from 1024 on";
+	else if (access(access(root, F_OK) == 0 ? root : CONF_ROOT, W_OK) != 0)
+		*why = text_format("the server's user may not write to %s", access(root, F_OK) == 0 ? root : CONF_ROOT);
+	else if (access(LOG_ROOT, W_OK) != 0)
+		*why = "the server's user may not write to " LOG_ROOT;
+	if (*why != NULL)
+		return NULL;
+	/* a dash has a meaning in the names of systemd's units */
+	for (char *p = name; *p != '\0'; p++)
+		*p = isalnum((unsigned char) *p) ? *p : '_';
+	for (int i = 2; access(text_format("%s/%s", root, found), F_OK) == 0; i++)
+		found = text_format("%s_%d", name, i);
+	return found;
+}
+
+enum mtm_exit
+debian_adopt(const char *data_dir, const char *side, const char *name, int major, int port, struct debian_server *d)
+{
+	const char *defaults = text_format("%s/createcluster.conf", side);
+	const char *version = text_format("%d", major);
+	const char *argv[] = {"pg_createcluster", "--quiet", "--datadir", data_dir, "--port", text_format("%d", port),
+		"--createclusterconf", defaults, "--start-conf", "auto", version, name, NULL};
+	const char *output;
+
+	/* not the site's for new servers: the settings are another server's already */
+	if (!file_write(defaults, "cluster_name = '%v/%c'\nadd_include_dir = 'conf.d'\n", 0600))
+		return MTM_EXIT_CONFIG;
+	if (process_capture(argv, &output) != 0)
+		return fail(MTM_EXIT_CONFIG, "pg_createcluster failed: %s", output);
+	unlink(defaults);
+	fill(d, version, name);
+	return MTM_EXIT_OK;
+}
+
+const char *
+debian_places(const char *conf, const char *data_dir)
+{
+	const char *name = basename(text_copy(conf));
+	const char *version = basename(dirname(text_copy(conf)));
+
+	return text_format("%s%s%s%s%s%s", conf_setting("data_directory", data_dir),
+					   conf_setting("hba_file", text_format("%s/pg_hba.conf", conf)),
+					   conf_setting("ident_file", text_format("%s/pg_ident.conf", conf)),
+					   conf_setting("external_pid_file", text_format("/var/run/postgresql/%s-%s.pid", version, name)),
+					   conf_setting("unix_socket_directories", "/var/run/postgresql"),
+					   conf_setting("cluster_name", text_format("%s/%s", version, name)));
+}
+
+bool
+debian_forget(const struct debian_server *d)
+{
+	/* what pg_createcluster makes; without the last one, Debian's tools ignore the directory */
+	static const char *const made[] = {"environment", "pg_ctl.conf", "start.conf", "pg_hba.conf", "pg_ident.conf", "postgresql.conf", NULL};
+
+	for (const char *const *name = made; *name != NULL; name++)
+		if (!path_remove(text_format("%s/%s", d->conf, *name)))
+			return false;
+	(void) rmdir(text_format("%s/conf.d", d->conf));	/* if it is empty */
+	directory_retire(d->conf);
+	if (unlink(d->log) != 0 && errno != ENOENT)
+		warning("%s could not be removed: %s", d->log, strerror(errno));
+	unlink(text_format("/var/run/postgresql/%s-%s.pid", d->version, d->name));
+	return true;
+}
+
+void
+debian_tell_system(void)
+{
+	const char *argv[] = {"systemctl", "daemon-reload", NULL};
+	const char *output;
+
+	if (geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 && process_capture(argv, &output) != 0)
+		warning("systemctl daemon-reload failed: %s", output);
+}

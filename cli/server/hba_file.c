@@ -1,0 +1,151 @@
+/*-------------------------------------------------------------------------
+ *
+ * hba_file.c
+ *		A managed block in a server's pg_hba.conf.
+ *
+ * The block is the first thing in the file, because the first line that fits
+ * decides: a role gets in as its lines say and in no other way, whatever
+ * comes below.  The file is read and written by the server itself, so it may be
+ * on another machine; it is replaced as a whole, and put back when the server finds
+ * an error in it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "server_sql.h"
+
+#include <string.h>
+
+#include "../base/text.h"
+#include "connection.h"
+
+/* Does this line of the block speak of that role? */
+static bool
+is_line_of(const char *line, size_t len, const char *name)
+{
+	const char *quoted = text_format("\"%s\"", name);
+	const char *found = memmem(line, len, quoted, strlen(quoted));
+
+	return found != NULL;
+}
+
+static bool
+is_line(const char *line, size_t len, const char *expected)
+{
+	return len == strlen(expected) && strncmp(line, expected, len) == 0;
+}
+
+static void
+add_line(struct text_buffer *to, const char *line, size_t len, const char *end)
+{
+	text_add(to, line, len);
+	text_add(to, end, strlen(end));
+}
+
+/*
+ * The file's text with new_lines in place of the role's.  People edit it: its lines may
+ * end in CR LF, the last one in nothing.
+ */
+static const char *
+edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines)
+{
+	const char *end = text_line_end(text);
+	struct text_buffer block = {0};
+	struct text_buffer rest = {0};
+	struct text_buffer all = {0};
+	bool		inside = false;
+	size_t		len;
+
+	while (*text != '\0')
+	{
+		size_t		next = text_line(text, &len);
+
+		if (is_line(text, len, marks->begin))
+			inside = true;
+		else if (inside && is_line(text, len, marks->end))
+			inside = false;
+		else if (!inside)
+			text_add(&rest, text, next);
+		else if (!is_line_of(text, len, owner))
+			add_line(&block, text, len, end);
+		text += next;
+	}
+	while (*new_lines != '\0')
+	{
+		size_t		next = text_line(new_lines, &len);
+
+		add_line(&block, new_lines, len, end);
+		new_lines += next;
+	}
+	if (block.len > 0)
+	{
+		add_line(&all, marks->begin, strlen(marks->begin), end);
+		text_add(&all, block.data, block.len);
+		add_line(&all, marks->end, strlen(marks->end), end);
+	}
+	text_add(&all, rest.len > 0 ? rest.data : "", rest.len);
+	return all.data;
+}
+
+/*
+ * Replaces the file on the server's machine, not a symbolic link to it.  cp -p
+ * first: the new file gets the mode of the old one before its text.  base64,
+ * because COPY would escape tabs and backslashes.
+ */
+static enum mtm_exit
+replace_file(const struct server *s, const char *hba_file, const char *text)
+{
+	const char *program = text_format("f=$(readlink -f -- %s) && cp -p -- \"$f\" \"$f.mtm\" && "
+									  "{ base64 -d > \"$f.mtm\" && sync \"$f.mtm\" && mv -f -- \"$f.mtm\" \"$f\" || "
+									  "{ rm -f -- \"$f.mtm\"; exit 1; }; }", text_shell_word(hba_file));
+	unsigned char *bytes;
+	size_t		len;
+	const char *sql;
+
+	bytes = PQescapeByteaConn(s->conn, (const unsigned char *) text, strlen(text), &len);
+	if (bytes == NULL)
+		return fail(MTM_EXIT_INTERNAL, "out of memory");
+	sql = text_format("COPY (SELECT translate(encode('%s'::bytea, 'base64'), E'\\n', '')) TO PROGRAM %s",
+					  (char *) bytes, server_literal(s, program));
+	PQfreemem(bytes);
+	return server_execute(s, sql);
+}
+
+enum mtm_exit
+hba_file_update(const struct server *s, const char *hba_file, const struct hba_block *block,
+				const char *owner, const char *new_lines)
+{
+	static const char *const errors =
+		"SELECT string_agg(format('line %s: %s', line_number, error), '; ') FROM pg_hba_file_rules WHERE error IS NOT NULL";
+	const char *old = server_file(s, hba_file);
+	const char *text;
+	const char *error;
+	enum mtm_exit rc;
+
+	if (old == NULL)
+		return fail(MTM_EXIT_CONFIG, "could not read %s on %s", hba_file, s->who);
+	error = server_value(s, errors);
+	if (error != NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "%s on %s has errors already: %s", hba_file, s->who, error);
+		hint("Repair it first: the server goes on with the old rules, and would not take new ones.");
+		return MTM_EXIT_CONFIG;
+	}
+	text = edit(old, block, owner, new_lines);
+	if (strcmp(text, old) == 0)
+		return MTM_EXIT_OK;
+	rc = replace_file(s, hba_file, text);
+	if (rc != MTM_EXIT_OK)
+	{
+		hint("The server must be able to write %s and its directory. By hand, at its top:\n%s", hba_file,
+			 new_lines[0] != '\0' ? new_lines : text_format("take the lines of \"%s\" out", owner));
+		return rc == MTM_EXIT_INTERNAL ? MTM_EXIT_CONFIG : rc;
+	}
+	error = server_value(s, errors);
+	if (error != NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "%s on %s would have an error: %s; it was put back as it was", hba_file, s->who, error);
+		(void) replace_file(s, hba_file, old);
+		return MTM_EXIT_CONFIG;
+	}
+	return server_execute(s, "SELECT pg_reload_conf()");
+}

@@ -1,0 +1,47 @@
+/*-------------------------------------------------------------------------
+ *
+ * server_processes.h
+ *		The process tree of a server.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef SERVER_PROCESSES_H
+#define SERVER_PROCESSES_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct server_state
+{
+	pid_t		postmaster;		/* 0: not running */
+	bool		paused;			/* the postmaster is stopped by a signal */
+	bool		starting;		/* it lets nobody in yet */
+	bool		stopping;		/* it was told to shut down */
+	int			processes;		/* of the whole tree */
+};
+
+/*
+ * A server's processes are those of PostgreSQL, HAProxy or PgBouncer whose working
+ * directory is the data directory, and their descendants.  That holds for orphans of a
+ * dead postmaster, too, and hits neither a stranger that got a recycled process id nor
+ * somebody's shell in that directory.
+ * Only the server's own user and root can see it.
+ */
+extern void server_inspect(const char *data_dir, struct server_state *state);
+
+/*
+ * Signals the whole tree.  SIGKILL: returns when it is gone, and its files in
+ * /dev/shm with it.  false: still there
+ */
+extern bool server_signal(const char *data_dir, int signum, int timeout_ms);
+
+/* Call when no process is left: PostgreSQL takes a zombie for a running postmaster */
+extern void server_forget_zombie(const char *data_dir);
+
+/*
+ * Ends a server that will not be started again, and removes its shared memory.
+ * false: some process is still there.
+ */
+extern bool server_end_for_good(const char *data_dir, int timeout_ms);
+
+#endif							/* SERVER_PROCESSES_H */

@@ -1,0 +1,50 @@
+/*-------------------------------------------------------------------------
+ *
+ * server_sql.h
+ *		SQL on one of several servers; errors are printed with its name.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef SERVER_SQL_H
+#define SERVER_SQL_H
+
+#include <libpq-fe.h>
+
+#include "../base/exit_codes.h"
+
+struct server
+{
+	PGconn	   *conn;			/* of a superuser */
+	const char *who;			/* "node a", "the primary" */
+};
+
+extern enum mtm_exit server_execute(const struct server *s, const char *sql);
+/* First column of the first row; NULL: an error was printed, or SQL null */
+extern const char *server_value(const struct server *s, const char *sql);
+/* A file on its machine, byte by byte: it may be in any encoding */
+extern const char *server_file(const struct server *s, const char *path);
+extern const char *server_literal(const struct server *s, const char *text);
+extern const char *server_name(const struct server *s, const char *text);
+/*
+ * What follows in this session is in no log of the server, whatever it logs of statements, and
+ * what is set for users does not end it.
+ */
+extern enum mtm_exit server_prepare(const struct server *s);
+
+/* ---- hba_file.c: a managed block at the top of pg_hba.conf ---- */
+
+/* The lines that mark a block, without their ends */
+struct hba_block
+{
+	const char *begin;
+	const char *end;
+};
+
+/*
+ * In the block, puts new_lines (each with its "\n", or "") in the place of those that
+ * name "owner" in double quotes.  The block goes with its last line.
+ */
+extern enum mtm_exit hba_file_update(const struct server *s, const char *hba_file, const struct hba_block *block,
+									 const char *owner, const char *new_lines);
+
+#endif							/* SERVER_SQL_H */

@@ -1,0 +1,878 @@
+/*-------------------------------------------------------------------------
+ *
+ * node_rebuild.c
+ *		mtm node rebuild: a node gets a new copy of another one's data, and keeps its
+ *		number, address and settings.
+ *
+ * It first lists what exists only on this server (inventory.c), and refuses to lose it.
+ * Then, in this order; DIR.rebuild has what is kept, and how far it has come:
+ *	 clear		the server ends, the cluster goes on without the node, its number
+ *				becomes free, its data goes (all of it, where nothing in it is of use);
+ *	 copy		a base backup into the same directory, by what differs if that can be
+ *				(refresh.c), which becomes a node as with "mtm node add";
+ *	 settings	the node's own files of settings come back, and the server starts with them.
+ *				Those that Debian has in /etc are not touched: until then the copy has others.
+ * The command can be given again after any interruption, and goes on with its step.
+ *
+ * The number may be given again because the server that had it is ended and its identity removed
+ * first: it can never come back as that member.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "node_rebuild.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/confirm.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
+#include "../server/node_status.h"
+#include "../server/sandbox.h"
+#include "../server/server_processes.h"
+#include "../status/unreplicated.h"
+#include "data_directory.h"
+#include "inventory.h"
+#include "refresh.h"
+#include "run.h"
+#include "standby.h"
+#include "standby_options.h"
+
+#define STOP_TIMEOUT_S		60
+#define START_TIMEOUT_S		60
+#define DROP_TIMEOUT_MS		60000
+#define ENDED_TIMEOUT_MS	10000
+#define ONLINE_TIMEOUT_MS	(3600 * 1000)
+#define POLL_MS				100
+
+/* ---- what is known ---- */
+
+/* The value of "key = value"; NULL: no such line */
+static const char *
+line_value(const char *text, const char *key)
+{
+	size_t		len = strlen(key);
+
+	while (text != NULL && *text != '\0')
+	{
+		size_t		n;
+		size_t		next = text_line(text, &n);
+
+		if (n > len + 2 && strncmp(text, key, len) == 0 && strncmp(text + len, " = ", 3) == 0)
+			return text_format("%.*s", (int) (n - len - 3), text + len + 3);
+		text += next;
+	}
+	return NULL;
+}
+
+static const char *
+conf_path(const struct rebuild *r)
+{
+	return text_format("%s/rebuild.conf", r->kept);
+}
+
+static enum mtm_exit
+write_conf(struct rebuild *r, const char *step)
+{
+	const char *text = text_format("step = %s\nnumber = %d\nhost = %s\n", step, r->number, r->host);
+
+	if (r->port != NULL)
+		text = text_format("%sport = %s\n", text, r->port);
+	if (r->options != NULL)
+		text = text_format("%soptions = %s\n", text, r->options);
+	if (r->refresh)
+		text = text_format("%srefresh = on\n", text);
+	if (r->source != 0)
+		text = text_format("%ssource = %d\nname = %s\n", text, r->source, r->name);
+	if (r->wal_limit)
+		text = text_format("%swal_limit = on\n", text);
+	if (r->own_rules)
+		text = text_format("%sown_rules = on\n", text);
+	if (r->archived)
+		text = text_format("%sarchived = on\n", text);
+	r->step = step;
+	return file_write(conf_path(r), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+static enum mtm_exit
+read_conf(struct rebuild *r)
+{
+	const char *text = file_read(conf_path(r), true);
+	const char *number;
+	const char *source;
+
+	r->step = NULL;
+	if (text == NULL)
+		return MTM_EXIT_OK;
+	number = line_value(text, "number");
+	r->step = line_value(text, "step");
+	r->host = line_value(text, "host");
+	r->port = line_value(text, "port");
+	r->options = line_value(text, "options");
+	r->refresh = line_value(text, "refresh") != NULL;
+	r->wal_limit = line_value(text, "wal_limit") != NULL;
+	r->own_rules = line_value(text, "own_rules") != NULL;
+	r->archived = line_value(text, "archived") != NULL;
+	source = line_value(text, "source");
+	r->name = line_value(text, "name");
+	r->source = source && r->name ? atoi(source) : 0;
+	if (r->step == NULL || r->host == NULL || number == NULL || !text_to_int(number, 1, MAX_NODE_ID, &r->number))
+		return fail(MTM_EXIT_CONFIG, "%s is damaged", conf_path(r));
+	return MTM_EXIT_OK;
+}
+
+static const char *
+identity_path(const struct rebuild *r)
+{
+	return text_format("%s/pg_multimaster/node", r->s.dir);
+}
+
+static const char *
+member_value(const struct rebuild *r, const struct primary *p, const char *column)
+{
+	return primary_value(p, text_format("SELECT %s FROM mtm.nodes() WHERE id = %d", column, r->number));
+}
+
+/* Which node, from the argument or its files; is it one to rebuild? */
+static enum mtm_exit
+identify(struct rebuild *r, const struct primary *p)
+{
+	const char *word = r->inv->argument[0];
+	const char *text = file_read(identity_path(r), true);
+	const char *id;
+	const char *cluster;
+	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
+	bool		force = option_given(r->inv, OPT_FORCE);
+
+	if (text == NULL)
+		text = file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true);
+	id = line_value(text, "node_id");
+	cluster = line_value(text, "cluster");
+	if (word == NULL && id == NULL)
+	{
+		fail(MTM_EXIT_USAGE, "%s does not tell which node it was", r->s.dir);
+		hint("Name its number: mtm node rebuild 3 --dir ...");
+		return MTM_EXIT_USAGE;
+	}
+	if (!text_to_int(word ? word : id, 1, MAX_NODE_ID, &r->number))
+		return fail(MTM_EXIT_USAGE, "\"%s\" is no node's number", word ? word : id);
+	if (word != NULL && id != NULL && strcmp(word, id) != 0 && !force)
+		return fail(MTM_EXIT_REFUSED, "%s is that of node %s, not %s", r->s.dir, id, word);
+	if (id == NULL && text != NULL && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "the node file in %s is damaged: it does not tell which node that was", r->s.dir);
+		hint("If it is the directory of node %d, repeat the command with --force.", r->number);
+		return MTM_EXIT_REFUSED;
+	}
+	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !force)
+		return fail(MTM_EXIT_REFUSED, "%s is no node's data directory, and not empty", r->s.dir);
+	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && line_value(text, "ended") == NULL && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, --from leads to cluster %s", r->s.dir, cluster, ours);
+		hint("If the one has taken the place of the other, repeat the command with --force.");
+		return MTM_EXIT_REFUSED;
+	}
+	/* there the number may be another server's */
+	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && member_value(r, p, "id") != NULL)
+	{
+		fail(MTM_EXIT_REFUSED, "%s was node %d of another cluster, and in this one another server is node %d", r->s.dir,
+			 r->number, r->number);
+		hint("Remove the directory, and make a new node with \"mtm node add\".");
+		return MTM_EXIT_REFUSED;
+	}
+	if (r->number == p->node_id)
+		return fail(MTM_EXIT_USAGE, "--from leads to node %d itself: name another node", r->number);
+	return MTM_EXIT_OK;
+}
+
+static int
+hex_byte(const char *hex, size_t at)
+{
+	char		digits[3] = {0};
+
+	if (strlen(hex) < 2 * at + 2)
+		return 0;
+	memcpy(digits, hex + 2 * at, 2);
+	return (int) strtol(digits, NULL, 16);
+}
+
+/*
+ * How the others reached this node, as its own file has it: for one that its cluster has
+ * forgotten.  The format is that of configuration entries (identity.h of the extension).
+ */
+static const char *
+own_conninfo(const struct rebuild *r)
+{
+	const char *hex = line_value(file_read(identity_path(r), true), "members");
+	int			n = hex ? hex_byte(hex, 0) : 0;
+	size_t		at = 1 + 2 * (size_t) n;
+
+	for (int i = 0; i < n; i++)
+	{
+		size_t		len = (size_t) (hex_byte(hex, at) | (hex_byte(hex, at + 1) & 0x7f) << 8);
+		char	   *conninfo;
+
+		at += 2;
+		if (strlen(hex) < 2 * (at + len))
+			return NULL;
+		if (hex_byte(hex, 1 + 2 * (size_t) i) == r->number)
+		{
+			conninfo = text_alloc(len + 1);
+			for (size_t c = 0; c < len; c++)
+				conninfo[c] = (char) hex_byte(hex, at + c);
+			return conninfo;
+		}
+		at += len;
+	}
+	return NULL;
+}
+
+static enum mtm_exit
+find_address(struct rebuild *r, const struct primary *p)
+{
+	const char *conninfo = member_value(r, p, "conninfo");
+
+	/* an interrupted command has taken it out of the cluster, and noted its address */
+	if (conninfo == NULL && r->step != NULL)
+		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
+	if (conninfo == NULL)
+		conninfo = own_conninfo(r);
+	r->host = option_text(r->inv, OPT_NODE_HOST, conninfo ? conninfo_option(conninfo, "host") : NULL);
+	if (r->host == NULL && conninfo != NULL)
+		r->host = conninfo_option(conninfo, "hostaddr");
+	r->port = option_text(r->inv, OPT_STANDBY_PORT, conninfo ? conninfo_option(conninfo, "port") : NULL);
+	if (r->host == NULL)
+	{
+		fail(MTM_EXIT_USAGE, "node %d is no member any more: name this machine with --host, and --port, as the other nodes reach it",
+			 r->number);
+		return MTM_EXIT_USAGE;
+	}
+	return MTM_EXIT_OK;
+}
+
+/* Why the node has left its cluster for good; NULL: it has not */
+static const char *
+end_reason(const struct rebuild *r)
+{
+	return line_value(file_read(identity_path(r), true), "ended");
+}
+
+/* Lists what exists only here, and refuses to lose it without --force */
+static enum mtm_exit
+check_losses(struct rebuild *r, const struct primary *p)
+{
+	struct inventory v = {
+		.s = &r->s,
+		.source = p,
+		.options = r->options ? r->options : "",
+		.host = r->host,
+		.port = r->port ? r->port : p->port,
+		.database_oid = line_value(file_read(identity_path(r), true), "database_oid"),
+		.scratch = text_format("%s/scratch", r->kept)
+	};
+	bool		force = option_given(r->inv, OPT_FORCE);
+	const char *ended;
+	enum mtm_exit rc;
+
+	/* a standby has taken no writes of its own, unlike a copy that was promoted */
+	if (v.database_oid == NULL && path_exists(text_format("%s/standby.signal", r->s.dir)))
+		v.database_oid = line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
+	progress("looking for data that exists only in %s", r->s.dir);
+	rc = inventory_take(&v);
+	ended = end_reason(r);
+	/* whoever forced a quorum has already agreed to lose the commits of the nodes left out */
+	if (ended != NULL && strstr(ended, "goes on without this node") == NULL)
+		text_list_add(&v.lost, text_format("any acknowledged commits that no other node has: %s", ended));
+	r->look_again = v.running && !force;
+	return rc == MTM_EXIT_OK ? inventory_judge(&v, force) : rc;
+}
+
+/* After the list of losses: --force overrides both refusals */
+static enum mtm_exit
+check_not_online(const struct rebuild *r, const struct primary *p)
+{
+	const char *state = member_value(r, p, "state");
+
+	if (state == NULL || strcmp(state, "online") != 0 || option_given(r->inv, OPT_FORCE))
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_REFUSED, "node %d is online", r->number);
+	hint("Nothing is to be rebuilt there. --force does it all the same.");
+	return MTM_EXIT_REFUSED;
+}
+
+/* ---- clear ---- */
+
+/*
+ * With its server here stopped, nobody may answer as this node: another machine would have
+ * it, and two servers would get one number.
+ */
+static enum mtm_exit
+check_ended(const struct rebuild *r, const struct primary *p)
+{
+	int64_t		deadline = clock_ms() + ENDED_TIMEOUT_MS;
+	const char *state;
+
+	while ((state = member_value(r, p, "state")) != NULL && strcmp(state, "unknown") != 0)
+	{
+		if (clock_ms() >= deadline || process_interrupted)
+		{
+			fail(MTM_EXIT_REFUSED, "node %d runs on another machine, and is %s", r->number, state);
+			hint("Run the command there. If this machine is to take its place, stop it first.");
+			return MTM_EXIT_REFUSED;
+		}
+		sleep_ms(POLL_MS);
+	}
+	return MTM_EXIT_OK;
+}
+
+/* The others go on without it.  A leader that was ended is followed first. */
+static enum mtm_exit
+leave_cluster(const struct rebuild *r, const struct primary *p)
+{
+	int64_t		deadline = clock_ms() + DROP_TIMEOUT_MS;
+	const char *number = text_format("%d", r->number);
+
+	while (member_value(r, p, "id") != NULL)
+	{
+		PGresult   *result = connection_query(p->conn, "SELECT mtm.drop_node($1::int)", 1, &number, DROP_TIMEOUT_MS);
+		bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
+
+		if (!done && (clock_ms() >= deadline || process_interrupted))
+		{
+			enum mtm_exit rc = fail(MTM_EXIT_REFUSED, "the cluster does not go on without node %d: %s", r->number,
+									result_error(result, p->conn));
+
+			PQclear(result);
+			return rc;
+		}
+		PQclear(result);
+		if (!done)
+			sleep_ms(POLL_MS);
+	}
+	return MTM_EXIT_OK;
+}
+
+/* From then on it is no member, whoever starts it, also after a loss of power */
+static enum mtm_exit
+remove_identity(const struct rebuild *r)
+{
+	int			fd;
+	bool		ok;
+
+	if (access(identity_path(r), F_OK) != 0)
+		return MTM_EXIT_OK;
+	fd = open(text_format("%s/pg_multimaster", r->s.dir), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	ok = fd >= 0 && unlink(identity_path(r)) == 0 && fsync(fd) == 0;
+	if (!ok)
+		fail(MTM_EXIT_CONFIG, "could not remove %s: %s", identity_path(r), strerror(errno));
+	if (fd >= 0)
+		close(fd);
+	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* Role, slot and limit that an interrupted copy has left on its source */
+static enum mtm_exit
+release_source(const struct rebuild *r, const struct primary *p)
+{
+	struct granted g = {.role = true,.hba = true,.slot = true,.wal_limit = r->wal_limit};
+	struct standby s = r->s;
+
+	s.name = r->name;
+	if (r->source != 0 && r->source != p->node_id)
+		warning("role, slot and lines in pg_hba.conf named \"%s\" may be left on node %d, which was copied before",
+				s.name, r->source);
+	if (r->source != p->node_id)
+		return MTM_EXIT_OK;
+	if (!primary_undo(&s, p, &g))
+		return fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+					s.name, p->node_id);
+	return MTM_EXIT_OK;
+}
+
+/* Before anything is made there */
+static void
+note_source(struct rebuild *r, const struct primary *p)
+{
+	const char *limit = primary_value(p, "SELECT nullif(setting, '-1') FROM pg_settings WHERE name = 'max_slot_wal_keep_size'");
+
+	/* the limit of an earlier attempt may be in force for a moment longer */
+	r->wal_limit = limit == NULL || (r->wal_limit && r->source == p->node_id);
+	r->source = p->node_id;
+	r->name = primary_unused_name(p, standby_default_name(r->s.dir));
+}
+
+static enum mtm_exit
+clear(struct rebuild *r, const struct primary *p)
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+	bool		there = access(r->s.dir, F_OK) == 0;
+
+	/* each time: after an interruption --from may name another node */
+	if (r->refresh && !refresh_is_offered(p))
+	{
+		progress("node %d is copied as a whole: to compare needs version 1.4 of the extension there", p->node_id);
+		r->refresh = false;
+	}
+	if (there)
+	{
+		rc = standby_stop(&r->s, STOP_TIMEOUT_S);
+		if (rc != MTM_EXIT_OK && server_end_for_good(r->s.dir, STANDBY_ANSWER_MS))
+			rc = MTM_EXIT_OK;
+	}
+	/* clients could write until now, and pg_hba.conf may have hidden a database from us */
+	if (rc == MTM_EXIT_OK && r->look_again && (rc = check_losses(r, p)) != MTM_EXIT_OK)
+	{
+		hint("The server was stopped; its data is intact.");
+		if (path_remove(conf_path(r)))
+			(void) keep_forget(r);
+	}
+	if (rc == MTM_EXIT_OK)
+		rc = check_ended(r, p);
+	if (rc == MTM_EXIT_OK)
+		rc = leave_cluster(r, p);
+	if (rc == MTM_EXIT_OK)
+		rc = remove_identity(r);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_execute(p, text_format("SELECT mtm.free_number(%d)", r->number));
+	if (rc == MTM_EXIT_OK && !keep_and_clear(r, p))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		rc = release_source(r, p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	note_source(r, p);
+	return write_conf(r, "copy");
+}
+
+/* ---- copy ---- */
+
+/* A copy has the identity of the node that was copied, until it is a member itself */
+static bool
+has_joined(const struct rebuild *r, const struct primary *p)
+{
+	const char *id = line_value(file_read(identity_path(r), true), "node_id");
+
+	return id != NULL && atoi(id) == r->number && member_value(r, p, "id") != NULL;
+}
+
+/* It was interrupted when the copy was a member already: that goes on */
+static enum mtm_exit
+finish_joining(struct rebuild *r, const struct primary *p)
+{
+	const char *kind = member_value(r, p, "kind");
+	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->port ? atoi(r->port) : atoi(p->port));
+	PGresult   *result;
+	enum mtm_exit rc = kind ? standby_start(&r->s, NULL, START_TIMEOUT_S) : MTM_EXIT_INTERNAL;
+
+	if (rc != MTM_EXIT_OK || strcmp(kind, "learner") != 0)
+		return rc;
+	progress("node %d goes on to join the cluster", r->number);
+	result = primary_add_node(p, conninfo);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_REFUSED, "node %d does not join: %s", r->number, result_error(result, p->conn));
+	PQclear(result);
+	return rc;
+}
+
+/* Would the copy come to nothing, when the data is gone already? */
+static enum mtm_exit
+check_others(const struct rebuild *r, const struct primary *p)
+{
+	struct node_status status;
+	const char *error;
+	const char *enough;
+	enum mtm_exit rc = node_status_read(p->conn, STANDBY_ANSWER_MS, &status, &error);
+
+	if (rc != MTM_EXIT_OK)
+		return fail(rc, "could not read the status of node %d: %s", p->node_id, error);
+	if (status.eventual)
+	{
+		fail(MTM_EXIT_REFUSED, "\"mtm node rebuild\" is for synchronous clusters");
+		hint("Take the node out with mtm.drop_node(), and let an empty database join with mtm.join_cluster().");
+		return MTM_EXIT_REFUSED;
+	}
+	if (strcmp(status.state, "online") != 0)
+		return fail(MTM_EXIT_REFUSED, "node %d is %s: copy one that is online", p->node_id, status.state);
+	enough = primary_value(p, text_format("SELECT 2 * count(*) FILTER (WHERE state = 'online') > count(*) FROM mtm.nodes()"
+										  " WHERE kind <> 'referee' AND id <> %d", r->number));
+	if (enough == NULL || enough[0] != 't')
+	{
+		fail(MTM_EXIT_REFUSED, "without node %d the cluster would have no majority", r->number);
+		hint("Bring other nodes back first; \"mtm status\" shows them.");
+		return MTM_EXIT_REFUSED;
+	}
+	return primary_check(&r->s, p);
+}
+
+static enum mtm_exit
+begin(struct rebuild *r, const struct primary *p)
+{
+	enum mtm_exit rc = identify(r, p);
+
+	if (rc == MTM_EXIT_OK)
+		rc = find_address(r, p);
+	if (rc == MTM_EXIT_OK)
+		rc = check_others(r, p);
+	if (rc == MTM_EXIT_OK)
+		rc = data_check_tablespaces(r->s.dir, p);
+	if (rc == MTM_EXIT_OK)
+		rc = keep_examine(r, path_exists(identity_path(r)));
+	if (rc == MTM_EXIT_OK)
+	{
+		rc = check_losses(r, p);
+		if ((rc == MTM_EXIT_OK || rc == MTM_EXIT_REFUSED) && check_not_online(r, p) != MTM_EXIT_OK)
+			rc = MTM_EXIT_REFUSED;
+	}
+	if (rc == MTM_EXIT_OK)
+	{
+		const char *ended = end_reason(r);
+
+		if (ended != NULL)
+		{
+			warning("node %d may hold commits that no other node has: %s", r->number, ended);
+			hint("To keep them, dump its database first, with PGOPTIONS='-c multimaster.allow_stale_reads=on'.");
+		}
+		if (!r->archived && r->s.archive_command == NULL && strcmp(p->archive_mode, "off") != 0)
+			progress("node %d will not archive its WAL: the archive settings of node %d are not copied", r->number, p->node_id);
+		unreplicated_warn(p->conn, text_format("node %d", p->node_id), NULL,
+						  "The rebuilt node gets a copy of them, which is independent from then on.");
+		warning("node %d (%s) gets a new copy of node %d; all databases in %s are replaced", r->number, r->host, p->node_id, r->s.dir);
+		hint("If the node was on another machine before, that server must never be started again.");
+		rc = confirm(r->inv, "Rebuild it?");
+	}
+	if (rc == MTM_EXIT_OK && !keep_settings(r))
+		rc = MTM_EXIT_CONFIG;
+	r->refresh = r->options != NULL && refresh_possible(r->s.dir, p);
+	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
+}
+
+/* As the server's user: all that comes before the new copy */
+static int
+prepare_as_owner(void *arg)
+{
+	struct rebuild *r = arg;
+	struct primary p;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	rc = primary_open(r->inv, &r->s, &p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	sandbox_clear_environment();
+	rc = primary_require_node(&p);
+	if (rc == MTM_EXIT_OK && r->step == NULL)
+		rc = keep_check_directory(r);
+	/* what was left of a rebuild that had ended */
+	if (rc == MTM_EXIT_OK && r->step == NULL && !keep_forget(r))
+		rc = MTM_EXIT_CONFIG;
+	/* the server may have been started again since it was stopped */
+	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
+		rc = begin(r, &p);
+	else if (rc == MTM_EXIT_OK)
+		progress("going on to rebuild node %d, from step \"%s\"", r->number, r->step);
+	if (rc == MTM_EXIT_OK && strcmp(r->step, "copy") == 0 && has_joined(r, &p))
+	{
+		rc = finish_joining(r, &p);
+		if (rc == MTM_EXIT_OK)
+			rc = release_source(r, &p);
+		if (rc == MTM_EXIT_OK)
+		{
+			unlink(text_format("%s/%s", r->s.side, STANDBY_UNFINISHED));
+			rc = write_conf(r, "settings");
+		}
+	}
+	/* also what an interrupted copy has left */
+	if (rc == MTM_EXIT_OK && strcmp(r->step, "settings") != 0)
+		rc = clear(r, &p);
+	PQfinish(p.conn);
+	return rc;
+}
+
+static enum mtm_exit
+make_directory(const struct rebuild *r, const char *path)
+{
+	/* also an empty one: an interrupted command may have made it */
+	if ((mkdir(path, 0700) == 0 || directory_is_empty(path)) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
+	if (access(path, F_OK) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+	return MTM_EXIT_OK;
+}
+
+/* The steps of "mtm node add", in a directory that is there, for a server with settings of its own */
+static enum mtm_exit
+make_node(struct rebuild *r, const struct primary *p)
+{
+	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->s.port);
+	const char *summary = NULL;
+	PGresult   *result;
+	enum mtm_exit rc = r->refresh ? refresh_directory(r->s.dir, p) : data_receive(&r->s, p, false);
+
+	if (rc == MTM_EXIT_OK && !keep_for_copy(r))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		rc = standby_configure(&r->s, p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_start(&r->s, NULL, r->timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_conf_write(&r->s);
+	if (rc == MTM_EXIT_OK)
+	{
+		rc = standby_compare(&r->s, p, r->timeout_s, NULL, &summary);
+		if (rc != MTM_EXIT_OK)
+			return fail(rc, "the copy runs, but does not follow: %s. The last lines of %s:\n%s", summary, standby_log(&r->s),
+						file_tail(standby_log(&r->s), 5));
+	}
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	result = primary_add_node(p, conninfo);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
+	PQclear(result);
+	return rc;
+}
+
+static int
+copy_as_owner(void *arg)
+{
+	struct rebuild *r = arg;
+	struct granted g = {0};
+	struct primary p;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	rc = primary_open(r->inv, &r->s, &p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	sandbox_clear_environment();
+	rc = standby_settle(r->inv, &r->s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_grant(&r->s, &p, &g);
+	r->s.wal_limit = g.wal_limit;
+	if (rc == MTM_EXIT_OK)
+		rc = make_node(r, &p);
+	process_block_signals();
+	if (primary_is_busy(&p))
+		PQclear(connection_result(p.conn, STANDBY_ANSWER_MS));
+	/* where nothing is known nothing is undone: the next command finds out */
+	if (PQtransactionStatus(p.conn) != PQTRANS_IDLE)
+		rc = rc != MTM_EXIT_OK ? rc : fail(MTM_EXIT_CONNECT, "the connection to node %d was lost", p.node_id);
+	else if (rc == MTM_EXIT_OK || has_joined(r, &p))
+	{
+		r->s.promoted = true;
+		g.wal_limit = g.wal_limit || r->wal_limit;
+		if (standby_conf_write(&r->s) != MTM_EXIT_OK || !primary_revoke(&r->s, &p) || !primary_reset(&p, &g))
+			rc = fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+					  r->s.name, p.node_id);
+	}
+	else
+	{
+		(void) standby_stop(&r->s, STOP_TIMEOUT_S);
+		(void) primary_undo(&r->s, &p, &g);
+	}
+	PQfinish(p.conn);
+	return rc;
+}
+
+static enum mtm_exit
+copy(struct rebuild *r)
+{
+	struct invocation inv = *r->inv;
+	enum mtm_exit rc;
+
+	inv.option[OPT_STANDBY_NAME] = r->name;
+	inv.option[OPT_NODE_HOST] = r->host;
+	inv.option[OPT_STANDBY_PORT] = r->port;
+	if (r->options == NULL)
+		return run_node_add(&inv);
+	rc = standby_options(&inv, &r->s, &r->timeout_s);
+	r->s.listen = "*";
+	r->s.slot = true;
+	r->s.conf = r->s.dir;
+	r->s.interim_conf = true;
+	r->s.log = text_format("%s/server.log", r->s.side);
+	if (rc == MTM_EXIT_OK)
+		rc = make_directory(r, r->s.side);
+	return rc == MTM_EXIT_OK ? (enum mtm_exit) standby_as_owner(r->inv, &r->s, copy_as_owner, r) : rc;
+}
+
+/* ---- settings ---- */
+
+static enum mtm_exit
+wait_until_online(const struct rebuild *r, const struct primary *p)
+{
+	int64_t		deadline = clock_ms() + ONLINE_TIMEOUT_MS;
+	const char *state;
+
+	do
+	{
+		state = member_value(r, p, "state");
+		if (state != NULL && strcmp(state, "online") == 0)
+			return MTM_EXIT_OK;
+		sleep_ms(POLL_MS);
+	}
+	while (state != NULL && clock_ms() < deadline && !process_interrupted);
+	return fail(MTM_EXIT_TIMEOUT, "node %d is %s; the last lines of %s:\n%s", r->number, state ? state : "no member",
+				standby_log(&r->s), file_tail(standby_log(&r->s), 5));
+}
+
+/* Is it one of Debian's, started as Debian does it?  Then the system is to know that it runs. */
+static bool
+is_debians(const struct rebuild *r, struct debian_server *d)
+{
+	/* the second is how "mtm node add" starts one */
+	return geteuid() == 0 && r->options != NULL && debian_find(r->s.dir, d) &&
+		(strcmp(r->options, text_format("\"-c\" \"config_file=%s/postgresql.conf\"", d->conf)) == 0 ||
+		 strcmp(r->options, text_format("\"-D\" \"%s\"", d->conf)) == 0);
+}
+
+/* The server of the copy ends, and the node's own files come back */
+static int
+restore_as_owner(void *arg)
+{
+	struct rebuild *r = arg;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	progress("the server starts with the settings that node %d had", r->number);
+	rc = standby_stop(&r->s, STOP_TIMEOUT_S);
+	return rc == MTM_EXIT_OK && !keep_restore_settings(r) ? MTM_EXIT_CONFIG : rc;
+}
+
+static int
+start_as_owner(void *arg)
+{
+	const struct rebuild *r = arg;
+	struct standby s = r->s;
+
+	umask(0077);
+	sandbox_clear_environment();
+	/* the options name the configuration, where that is elsewhere */
+	s.conf = s.dir;
+	return standby_start(&s, keep_start_options(r), START_TIMEOUT_S);
+}
+
+/* By pg_ctlcluster, which goes through systemd where that runs */
+static int
+start_as_debian(const struct debian_server *d)
+{
+	char		output[] = "/tmp/mtm-start.XXXXXX";
+	const char *argv[] = {
+		"/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "pg_ctlcluster", d->version, d->name, "start", NULL
+	};
+	int			fd = mkstemp(output);
+	int			code;
+
+	if (fd < 0)
+		return fail(MTM_EXIT_INTERNAL, "could not make a file in /tmp: %s", strerror(errno));
+	close(fd);
+	code = process_wait(process_start_daemon(argv, "/", output));
+	if (code != 0)
+		progress("pg_ctlcluster %s %s start: %s", d->version, d->name, file_tail(output, 10));
+	unlink(output);
+	return code;
+}
+
+static int
+finish_as_owner(void *arg)
+{
+	const struct rebuild *r = arg;
+	struct primary p;
+	struct standby s = r->s;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	rc = primary_open(r->inv, &s, &p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = wait_until_online(r, &p);
+	PQfinish(p.conn);
+	/* first: with it, the next command would put back what is left of the settings */
+	if (rc == MTM_EXIT_OK && unlink(conf_path(r)) != 0)
+		rc = fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
+	if (rc == MTM_EXIT_OK && !keep_forget(r))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		progress("node %d is online again", r->number);
+	return rc;
+}
+
+static enum mtm_exit
+settle(struct rebuild *r)
+{
+	struct debian_server d;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (r->options != NULL)
+	{
+		rc = (enum mtm_exit) process_as_user(r->s.owner, restore_as_owner, r);
+		if (rc != MTM_EXIT_OK)
+			return rc;
+		standby_find_configuration(&r->s);
+		if (!is_debians(r, &d))
+			rc = (enum mtm_exit) process_as_user(r->s.owner, start_as_owner, r);
+		else if (start_as_debian(&d) != 0)
+			rc = fail(MTM_EXIT_CONFIG, "the server did not start; the last lines of %s:\n%s", standby_log(&r->s),
+					  file_tail(standby_log(&r->s), 10));
+	}
+	return rc == MTM_EXIT_OK ? (enum mtm_exit) standby_as_owner(r->inv, &r->s, finish_as_owner, r) : rc;
+}
+
+/* ---- the command ---- */
+
+enum mtm_exit
+run_node_rebuild(const struct invocation *inv)
+{
+	struct rebuild r = {.inv = inv};
+	enum mtm_exit rc = standby_locate(inv, &r.s);
+
+	if (rc == MTM_EXIT_OK && geteuid() != 0 && geteuid() != r.s.owner)
+		rc = fail(MTM_EXIT_CONFIG, "%s belongs to another user", r.s.dir);
+	if (rc == MTM_EXIT_OK)
+		rc = pgbin_find(option_text(inv, OPT_PGBIN, NULL), &r.s.pgbin);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	r.s.tls = option_given(inv, OPT_TLS);
+	r.s.slot = true;
+	r.s.archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
+	r.kept = text_format("%s.rebuild", r.s.dir);
+	rc = make_directory(&r, r.kept);
+	/* on a new machine there is no data directory yet */
+	if (rc == MTM_EXIT_OK)
+		rc = directory_lock(r.kept);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = read_conf(&r);
+	/* what the work does as the server's user, it tells by the file */
+	if (rc == MTM_EXIT_OK)
+		rc = standby_as_owner(inv, &r.s, prepare_as_owner, &r);
+	if (rc == MTM_EXIT_OK)
+		rc = read_conf(&r);
+	if (rc == MTM_EXIT_OK && r.step != NULL && strcmp(r.step, "copy") == 0)
+	{
+		rc = copy(&r);
+		if (rc == MTM_EXIT_OK)
+			rc = write_conf(&r, "settings");
+	}
+	if (rc == MTM_EXIT_OK)
+		rc = settle(&r);
+	if (rc == MTM_EXIT_OK && !keep_finish(&r))
+		rc = MTM_EXIT_CONFIG;
+	/* only when it is empty */
+	(void) rmdir(r.kept);
+	if (rc != MTM_EXIT_OK && access(conf_path(&r), F_OK) == 0)
+		hint("The same command goes on where this one ended.");
+	return rc;
+}

@@ -1,0 +1,388 @@
+/*-------------------------------------------------------------------------
+ *
+ * node_rebuild_keep.c
+ *		What a rebuilt node keeps: its files, its settings and its unarchived WAL.
+ *
+ * The user's files stay in place (data_directory.h).  Only the main configuration
+ * files are put aside, because the copy first runs as a standby, with the source's
+ * settings.  A directory without a configuration is filled by "mtm node add",
+ * which needs it empty; what it holds is moved to saved/.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "node_rebuild.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../server/conf_text.h"
+#include "../status/unreplicated.h"
+#include "archive.h"
+#include "data_directory.h"
+
+#define AUTO_CONF "postgresql.auto.conf"
+
+static const char *const work_files[] = {
+	"scratch", "tls.conf", ("tls.conf" TEMP_SUFFIX), ("rebuild.conf" TEMP_SUFFIX), "rebuild.conf.new", "settings", NULL
+};
+
+static const char *
+in(const char *dir, const char *name)
+{
+	return text_format("%s/%s", dir, name);
+}
+
+enum mtm_exit
+keep_check_directory(const struct rebuild *r)
+{
+	const char **name = directory_names(r->kept);
+
+	for (; name != NULL && *name != NULL; name++)
+	{
+		if (conf_is_one_of(*name, work_files) || strcmp(*name, "saved") == 0)
+			continue;
+		fail(MTM_EXIT_REFUSED, "%s holds \"%s\", which mtm did not make", r->kept, *name);
+		hint("The rebuild needs that directory for itself. Rename it, and repeat the command.");
+		return MTM_EXIT_REFUSED;
+	}
+	return name != NULL ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+bool
+keep_forget(const struct rebuild *r)
+{
+	for (const char *const *name = work_files; *name != NULL; name++)
+		if (!path_remove(in(r->kept, *name)))
+			return false;
+	return true;
+}
+
+/* ---- before anything changes ---- */
+
+/* NULL: no configured server is here */
+static const char *
+read_options(const struct rebuild *r, bool is_node)
+{
+	const char *opts = file_read(in(r->s.dir, "postmaster.opts"), true);
+	const char *directory = text_format("\"-D\" \"%s\"", r->s.dir);
+
+	/* backup tools leave that file out */
+	if (opts == NULL && is_node && strcmp(r->s.conf, r->s.dir) != 0)
+		return text_format("\"-c\" \"config_file=%s/postgresql.conf\"", r->s.conf);
+	if (opts == NULL)
+		return is_node && path_exists(in(r->s.dir, "postgresql.conf")) ? "" : NULL;
+	opts = strchr(opts, ' ');
+	/* pg_ctl names the directory itself, and a relative -D means nothing from here */
+	while (opts != NULL && strncmp(opts + 1, directory, strlen(directory)) == 0)
+		opts += 1 + strlen(directory);
+	if (opts != NULL && strncmp(opts, " \"-D\" \"", 7) == 0 && opts[7] != '/')
+		opts = strstr(opts + 7, " \"");
+	return opts && *opts == ' ' ? text_format("%.*s", (int) strcspn(opts + 1, "\n"), opts + 1) : "";
+}
+
+/* As the node's files and command line set it; NULL: an error was printed */
+static const char *
+own_setting(const struct rebuild *r, const char *name)
+{
+	const char *argv[] = {
+		"sh", "-c", text_format("exec \"$1/postgres\" -C \"$2\" -D \"$3\" %s", r->options), "sh", r->s.pgbin, name, r->s.dir, NULL
+	};
+	const char *output;
+
+	if (process_capture(argv, &output) == 0)
+		return conf_answer(output);
+	fail(MTM_EXIT_CONFIG, "the configuration of node %d is not accepted: %s", r->number, output);
+	hint("The rebuilt node would not start with it. Correct it, or the command line in its postmaster.opts, and repeat the command.");
+	return NULL;
+}
+
+/* In a directory that was moved or copied, the settings may still lead to another server */
+static bool
+leads_here(const struct rebuild *r)
+{
+	const char *used = own_setting(r, "data_directory");
+
+	used = used ? path_absolute(used) : NULL;
+	if (used == NULL || strcmp(used, r->s.dir) == 0)
+		return used != NULL;
+	fail(MTM_EXIT_CONFIG, "the settings in %s are those of the server in %s", r->s.dir, used);
+	hint("Correct the path in its postmaster.opts or in data_directory, and repeat the command.");
+	return false;
+}
+
+static enum mtm_exit
+examine_settings(struct rebuild *r)
+{
+	const char *rules = leads_here(r) ? own_setting(r, "hba_file") : NULL;
+	const char *mode = rules ? own_setting(r, "archive_mode") : NULL;
+	const char *library = mode ? own_setting(r, "archive_library") : NULL;
+	const char *command = library ? own_setting(r, "archive_command") : NULL;
+
+	if (command == NULL)
+		return MTM_EXIT_CONFIG;
+	r->own_rules = strcmp(rules, in(r->s.dir, "pg_hba.conf")) == 0;
+	r->archived = strcmp(mode, "off") != 0 && archive_stores(command, library);
+	if (r->archived && r->s.archive_command != NULL && strcmp(r->s.archive_command, command) == 0)
+	{
+		fail(MTM_EXIT_REFUSED, "--archive-command is the one that node %d has now: its new WAL would ruin the backups in that archive", r->number);
+		hint("Name a new archive.");
+		return MTM_EXIT_REFUSED;
+	}
+	if (r->archived)
+		progress("node %d will stop writing to its WAL archive, which its new WAL does not continue", r->number);
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+keep_examine(struct rebuild *r, bool is_node)
+{
+	const char **path = data_user_files(r->s.dir);
+	const char **strays = data_strays(r->s.dir);
+	struct text_buffer list = {0};
+
+	if (path == NULL || strays == NULL)
+		return MTM_EXIT_CONFIG;
+	r->options = read_options(r, is_node);
+	for (; *path != NULL; path++)
+	{
+		if (conf_is_one_of(*path, strays))
+			continue;
+		text_add(&list, ", ", 2);
+		text_add(&list, *path, strlen(*path));
+	}
+	if (list.len > 0)
+		progress("kept in %s: %s", r->options ? r->s.dir : path_for_backup(r->s.dir), list.data + 2);
+	for (; *strays != NULL; strays++)
+		progress("will be moved to %s: %s", path_for_backup(r->s.dir), *strays);
+	for (path = data_tablespaces(r->s.dir); path != NULL && *path != NULL; path++)
+	{
+		const char *location = path_absolute(text_format("%s/pg_tblspc/%s", r->s.dir, *path));
+
+		if (location != NULL)
+			progress("kept in %s: everything but this server's tablespace directory", location);
+	}
+	return r->options ? examine_settings(r) : MTM_EXIT_OK;
+}
+
+/* Makes "to" what "from" is: a text file, a symbolic link, or missing */
+static bool
+mirror(const char *from, const char *to)
+{
+	char		target[PATH_MAX] = {0};
+	struct stat st;
+
+	if (lstat(from, &st) != 0)
+	{
+		if (errno == ENOENT)
+			return path_remove(to);
+	}
+	else if (!S_ISLNK(st.st_mode))
+		return file_copy(from, to, st.st_mode & 0777);
+	else if (readlink(from, target, sizeof(target) - 1) > 0 && path_remove(to) && symlink(target, to) == 0)
+		return true;
+	fail(MTM_EXIT_CONFIG, "could not copy %s to %s: %s", from, to, strerror(errno));
+	return false;
+}
+
+/* "path" becomes the present postgresql.auto.conf, without the former archive */
+static bool
+write_archiving(const struct rebuild *r, const char *path)
+{
+	const char *text = archive_override(file_read(in(r->s.dir, AUTO_CONF), true), r->s.archive_command);
+
+	return file_write(path, text_format("%s%s", text, r->s.archive_command ? "" : conf_setting(ARCHIVE_WANTED, "on")), 0600);
+}
+
+bool
+keep_settings(const struct rebuild *r)
+{
+	static const char *const tls[] = {
+		"ssl", "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "ssl_dh_params_file",
+		"ssl_passphrase_command", NULL
+	};
+	const char *settings = in(r->kept, "settings");
+	const char *lines = "";
+
+	if (r->options == NULL)
+		return true;
+	if (!directory_make(settings))
+		return false;
+	for (const char *const *name = data_config_files; *name != NULL; name++)
+		if (!mirror(in(r->s.dir, *name), in(settings, *name)))
+			return false;
+	if (r->archived && (!directory_make(in(r->kept, "saved")) || !mirror(in(r->s.dir, AUTO_CONF), in(r->kept, "saved/" AUTO_CONF))))
+		return false;
+	/* now, so that the new data never stands beside the old archive settings */
+	if ((r->archived || r->s.archive_command != NULL) && !write_archiving(r, in(settings, AUTO_CONF)))
+		return false;
+	for (const char *const *name = tls; *name != NULL; name++)
+	{
+		const char *value = own_setting(r, *name);
+
+		if (value == NULL)
+			return false;
+		lines = text_format("%s%s", lines, conf_setting(*name, value));
+	}
+	return file_write(in(r->kept, "tls.conf"), lines, 0600);
+}
+
+/* ---- making room ---- */
+
+/* Moves dir/path to saved/path */
+static bool
+save(const struct rebuild *r, const char *dir, const char *path)
+{
+	return data_move(dir, path, in(r->kept, "saved"));
+}
+
+/* The node's former backups need it to be restored to their end */
+static bool
+save_unarchived_wal(const struct rebuild *r)
+{
+	const char **name = directory_names(in(r->s.dir, "pg_wal/archive_status"));
+
+	for (; name != NULL && *name != NULL; name++)
+	{
+		const char *suffix = strrchr(*name, '.');
+		const char *path;
+
+		if (suffix == NULL || strcmp(suffix, ".ready") != 0)
+			continue;
+		path = text_format("pg_wal/%.*s", (int) (suffix - *name), *name);
+		if (path_exists(in(r->s.dir, path)) && !save(r, r->s.dir, path))
+			return false;
+	}
+	return name != NULL;
+}
+
+static bool
+save_user_files(const struct rebuild *r)
+{
+	const char **path = data_user_files(r->s.dir);
+	const char **name = directory_names(r->s.side);
+	bool		ok = path != NULL && name != NULL;
+
+	for (; ok && *path != NULL; path++)
+		ok = save(r, r->s.dir, *path);
+	for (; ok && *name != NULL; name++)
+		ok = standby_side_is_ours(*name) || save(r, r->s.side, *name);
+	return ok;
+}
+
+/* A rebuild that a release before 1.6 began has put all files at the top of DIR aside */
+static bool
+restore_other_files(const struct rebuild *r)
+{
+	const char *settings = in(r->kept, "settings");
+	const char **name = directory_names(settings);
+
+	for (; name != NULL && *name != NULL; name++)
+		if (!conf_is_one_of(*name, data_config_files) && !mirror(in(settings, *name), in(r->s.dir, *name)))
+			return false;
+	return name != NULL;
+}
+
+bool
+keep_and_clear(const struct rebuild *r, const struct primary *p)
+{
+	/* in a later step the data is that of an interrupted copy */
+	bool		original = strcmp(r->step, "clear") == 0;
+
+	if (!data_move_strays(r->s.dir, in(r->kept, "saved")))
+		return false;
+	if ((original && r->archived && !save_unarchived_wal(r)) || !data_clear_tablespaces(r->s.dir, p))
+		return false;
+	if (r->options == NULL)
+		return (!original || save_user_files(r)) && (!path_exists(r->s.dir) || standby_clear(&r->s)) &&
+			standby_clear_side(&r->s, STANDBY_CONF);
+	if (!r->refresh && !data_clear(r->s.dir))
+		return false;
+	if (!r->own_rules && (!path_remove(in(r->s.dir, "pg_hba.conf")) || !path_remove(in(r->s.dir, "pg_ident.conf"))))
+		return false;
+	return path_remove(in(r->s.dir, "postgresql.conf")) && path_remove(in(r->s.dir, AUTO_CONF)) && restore_other_files(r) &&
+		path_remove(in(r->s.side, STANDBY_CONF)) && path_remove(in(r->s.side, STANDBY_UNFINISHED));
+}
+
+/* ---- the new data ---- */
+
+bool
+keep_for_copy(const struct rebuild *r)
+{
+	const char *tls = file_read(in(r->kept, "tls.conf"), true);
+
+	/* after a reboot the system may start the copy with the node's configuration in /etc */
+	return (!r->archived || write_archiving(r, in(r->s.dir, AUTO_CONF))) &&
+		(tls == NULL || file_append(in(r->s.dir, AUTO_CONF), text_format("\n%s", tls)));
+}
+
+bool
+keep_restore_settings(struct rebuild *r)
+{
+	for (const char *const *name = data_config_files; *name != NULL; name++)
+		if (!mirror(in(in(r->kept, "settings"), *name), in(r->s.dir, *name)))
+			return false;
+	/* a release before 1.6 began this rebuild, and did not look at archiving */
+	if (!path_exists(in(r->kept, "tls.conf")) && (!restore_other_files(r) || examine_settings(r) != MTM_EXIT_OK))
+		return false;
+	/* once more: --archive-command may differ from that of an interrupted attempt */
+	return (!r->archived && r->s.archive_command == NULL) || write_archiving(r, in(r->s.dir, AUTO_CONF));
+}
+
+/* The command line would override postgresql.auto.conf.  Its words are in double quotes. */
+const char *
+keep_start_options(const struct rebuild *r)
+{
+	static const char *const prefixes[] = {"\"-c\" \"", "\"-c", "\"--"};
+	static const char *const names[] = {
+		"archive_mode", "archive_command", "archive_library", "archive-mode", "archive-command", "archive-library", NULL
+	};
+	const char *rest = "";
+
+	if (!r->archived && r->s.archive_command == NULL)
+		return r->options;
+	for (const char *word = r->options; *word != '\0';)
+	{
+		const char *setting = NULL;
+		const char *end;
+
+		for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]) && setting == NULL; i++)
+			if (strncmp(word, prefixes[i], strlen(prefixes[i])) == 0)
+				setting = word + strlen(prefixes[i]);
+		/* up to the next option: a command may contain quotes itself */
+		end = strstr(word + 1, "\" \"-");
+		end = end ? end + 2 : word + strlen(word);
+		if (setting == NULL || !conf_is_one_of(text_format("%.*s", (int) strcspn(setting, "="), setting), names))
+			rest = text_format("%s%.*s", rest, (int) (end - word), word);
+		word = end;
+	}
+	return rest;
+}
+
+bool
+keep_finish(const struct rebuild *r)
+{
+	const char *target = path_for_backup(r->s.dir);
+
+	if (r->s.archive_command != NULL)
+		warning("node %d archives its WAL by --archive-command; take a base backup for that archive now", r->number);
+	else if (r->archived)
+	{
+		warning("WAL archiving is now off on node %d: its new WAL would ruin the backups in its former archive", r->number);
+		archive_hint();
+	}
+	if (r->options != NULL && strcmp(keep_start_options(r), r->options) != 0)
+		warning("the archive settings were left out of the server's command line; remove them from whatever starts it");
+	if (!path_exists(in(r->kept, "saved")))
+		return true;
+	if (!path_move(in(r->kept, "saved"), target))
+		return false;
+	warning("%s holds %s", target, r->archived ? "the former " AUTO_CONF ", any WAL that was waiting to be archived, and any files that were in the way" :
+			"the files that were in the way of the copy");
+	return true;
+}

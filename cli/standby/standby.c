@@ -1,0 +1,343 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby.c
+ *		What a standby is: its directories, its record, its connections.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
+#include "../server/node_status.h"
+
+#define CONF_VERSION "1"
+#define LONGEST_SOCKET_PATH 107
+
+void
+standby_find_configuration(struct standby *s)
+{
+	struct debian_server d;
+
+	s->conf = s->dir;
+	s->log = text_format("%s/server.log", s->side);
+	if (access(text_format("%s/PG_VERSION", s->dir), F_OK) == 0 &&
+		access(text_format("%s/postgresql.conf", s->dir), F_OK) != 0 && debian_find(s->dir, &d))
+	{
+		s->conf = d.conf;
+		s->log = d.log;
+	}
+}
+
+enum mtm_exit
+standby_locate(const struct invocation *inv, struct standby *s)
+{
+	struct stat st;
+	enum mtm_exit rc;
+
+	if (!option_given(inv, OPT_DIR))
+	{
+		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --dir: the standby's data directory", inv->path);
+		return MTM_EXIT_USAGE;
+	}
+	s->dir = path_absolute(inv->option[OPT_DIR]);
+	if (s->dir == NULL)
+		return MTM_EXIT_CONFIG;
+	for (const char *p = s->dir; *p != '\0'; p++)
+		if (iscntrl((unsigned char) *p) || strchr("'\"\\%:", *p) != NULL)
+			return fail(MTM_EXIT_USAGE, "--dir %s cannot be used: its name has a quote, a backslash, \"%%\", \":\" or a control character", s->dir);
+	s->side = text_format("%s.mtm", s->dir);
+	if (strlen(s->side) + strlen("/.s.PGSQL.65535") > LONGEST_SOCKET_PATH)
+		return fail(MTM_EXIT_USAGE, "--dir %s cannot be used: the path of a socket beside it would be longer than %d characters",
+					s->dir, LONGEST_SOCKET_PATH);
+	/* before anything there is looked at */
+	if (!s->read_only && (rc = directory_lock(s->dir)) != MTM_EXIT_OK)
+		return rc;
+	standby_find_configuration(s);
+	if (stat(s->side, &st) == 0 || stat(s->dir, &st) == 0)
+	{
+		s->owner = st.st_uid;
+		if (s->owner != 0)
+			return MTM_EXIT_OK;
+	}
+	return process_server_user(&s->owner);
+}
+
+static const char *
+conf_path(const struct standby *s)
+{
+	return text_format("%s/%s", s->side, STANDBY_CONF);
+}
+
+const char *
+standby_passfile(const struct standby *s)
+{
+	return text_format("%s/passfile", s->side);
+}
+
+const char *
+standby_log(const struct standby *s)
+{
+	return s->log;
+}
+
+const char *
+standby_start_command(const struct standby *s)
+{
+	const char *name = strrchr(s->conf, '/');
+
+	if (strcmp(s->conf, s->dir) == 0)
+		return text_format("pg_ctl -D %s -l %s start", s->dir, s->log);
+	/* .../VERSION/NAME */
+	while (name > s->conf && name[-1] != '/')
+		name--;
+	return text_format("pg_ctlcluster %.*s %s start", (int) strcspn(name, "/"), name, strrchr(name, '/') + 1);
+}
+
+static const char *
+conf_line(const char *text, const char *key, const char *value)
+{
+	return value == NULL ? text : text_format("%s%s = %s\n", text, key, value);
+}
+
+enum mtm_exit
+standby_conf_write(const struct standby *s)
+{
+	const char *text = "# Made by \"mtm standby\", for its later commands. No secret is in here.\n";
+
+	text = conf_line(text, "version", CONF_VERSION);
+	text = conf_line(text, "name", s->name);
+	text = conf_line(text, "port", text_format("%d", s->port));
+	text = conf_line(text, "listen", s->listen);
+	text = conf_line(text, "pgbin", s->pgbin);
+	text = conf_line(text, "primary", s->primary);
+	text = conf_line(text, "address", s->address);
+	text = conf_line(text, "archive", s->archive);
+	text = conf_line(text, "own_archive", s->own_archive ? "on" : "off");
+	text = conf_line(text, "cert", s->cert);
+	text = conf_line(text, "key", s->key);
+	text = conf_line(text, "debian", s->debian);
+	text = conf_line(text, "system_id", s->system_id);
+	text = conf_line(text, "tls", s->tls ? "on" : "off");
+	text = conf_line(text, "slot", s->slot ? "on" : "off");
+	text = conf_line(text, "sync", s->sync ? "on" : "off");
+	text = conf_line(text, "promoted", s->promoted ? "on" : "off");
+	return file_write(conf_path(s), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* NULL: no such line */
+static const char *
+conf_value(const char *text, const char *key)
+{
+	size_t		len = strlen(key);
+
+	for (const char *line = text; line != NULL && *line != '\0'; line = strchr(line, '\n'))
+	{
+		line += strspn(line, "\n");
+		if (strncmp(line, key, len) == 0 && strncmp(line + len, " = ", 3) == 0)
+			return text_format("%.*s", (int) strcspn(line + len + 3, "\n"), line + len + 3);
+	}
+	return NULL;
+}
+
+static bool
+conf_on(const char *text, const char *key)
+{
+	const char *value = conf_value(text, key);
+
+	return value != NULL && strcmp(value, "on") == 0;
+}
+
+enum mtm_exit
+standby_conf_read(struct standby *s, bool *found)
+{
+	const char *text;
+	const char *version;
+	const char *port;
+
+	*found = access(conf_path(s), F_OK) == 0;
+	if (!*found)
+		return MTM_EXIT_OK;
+	text = file_read(conf_path(s), false);
+	if (text == NULL)
+		return MTM_EXIT_CONFIG;
+	version = conf_value(text, "version");
+	port = conf_value(text, "port");
+	s->name = conf_value(text, "name");
+	s->listen = conf_value(text, "listen");
+	s->pgbin = conf_value(text, "pgbin");
+	s->primary = conf_value(text, "primary");
+	s->address = conf_value(text, "address");
+	s->archive = conf_value(text, "archive");
+	s->own_archive = conf_on(text, "own_archive");
+	s->cert = conf_value(text, "cert");
+	s->key = conf_value(text, "key");
+	s->debian = conf_value(text, "debian");
+	s->system_id = conf_value(text, "system_id");
+	s->tls = conf_on(text, "tls");
+	s->slot = conf_on(text, "slot");
+	s->sync = conf_on(text, "sync");
+	s->promoted = conf_on(text, "promoted");
+	if (version == NULL || strcmp(version, CONF_VERSION) != 0 || port == NULL ||
+		!text_to_int(port, 1, 65535, &s->port) || s->name == NULL || s->listen == NULL ||
+		s->pgbin == NULL || s->primary == NULL || s->system_id == NULL)
+		return fail(MTM_EXIT_CONFIG, "%s is damaged, or of another version of mtm", conf_path(s));
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+standby_open(const struct invocation *inv, struct standby *s)
+{
+	const struct passwd *pw;
+	enum mtm_exit rc = standby_locate(inv, s);
+	bool		found;
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (geteuid() != 0 && geteuid() != s->owner)
+	{
+		pw = getpwuid(s->owner);
+		fail(MTM_EXIT_CONFIG, "%s belongs to the user %s", s->dir, pw ? pw->pw_name : "unknown");
+		hint("Run the command as that user or as root.");
+		return MTM_EXIT_CONFIG;
+	}
+	rc = standby_conf_read(s, &found);
+	if (rc == MTM_EXIT_OK && !found)
+	{
+		fail(MTM_EXIT_CONFIG, "%s is no standby made by mtm: there is no %s", s->dir, conf_path(s));
+		hint("\"mtm standby create\" makes one; \"mtm standby rejoin\" takes over an existing data directory.");
+		return MTM_EXIT_CONFIG;
+	}
+	return rc;
+}
+
+const char *
+standby_replication_conninfo(const struct standby *s, const struct primary *p)
+{
+	const char *text = text_format("host=%s port=%s user=%s passfile=%s application_name=%s connect_timeout=10",
+								   conninfo_value(p->host), p->port, conninfo_value(s->name),
+								   conninfo_value(standby_passfile(s)), conninfo_value(s->name));
+
+	if (!s->tls)
+		return text;
+	return text_format("%s gssencmode=disable sslmode=verify-full sslrootcert=%s", text,
+					   conninfo_value(text_format("%s/root.crt", s->side)));
+}
+
+void
+standby_find_socket(const struct standby *s, const char **directory, int *port)
+{
+	const char *text = file_read(text_format("%s/postmaster.pid", s->dir), true);
+	const char *line[5] = {NULL};
+	size_t		len[5] = {0};
+
+	*directory = s->side;
+	*port = s->port;
+	for (int i = 0; text != NULL && i < 5; i++)
+	{
+		line[i] = text;
+		text += text_line(text, &len[i]);
+	}
+	/* process, data directory, start, port, first of the socket directories */
+	if (line[4] == NULL || len[4] == 0 || !text_to_int(text_format("%.*s", (int) len[3], line[3]), 1, 65535, port))
+		return;
+	*directory = text_format("%.*s", (int) len[4], line[4]);
+}
+
+PGconn *
+standby_connect(const struct standby *s, const char *password, const char **error)
+{
+	const char *directory;
+	int			port;
+	const char *user = conninfo_option(s->primary, "user");
+	const char *database = conninfo_option(s->primary, "dbname");
+
+	standby_find_socket(s, &directory, &port);
+	return connection_open(text_format("host=%s port=%d user=%s dbname=%s sslmode=disable gssencmode=disable%s%s",
+									   conninfo_value(directory), port, conninfo_value(user ? user : "postgres"),
+									   conninfo_value(database ? database : "postgres"),
+									   password ? " password=" : "",
+									   password ? conninfo_value(password) : ""),
+						   STANDBY_ANSWER_MS, error);
+}
+
+const char *
+standby_password(const struct standby *s)
+{
+	const char *error;
+	const char *password = NULL;
+	PGconn	   *conn;
+
+	if (getenv("PGPASSWORD") != NULL)
+		return getenv("PGPASSWORD");
+	/* the password file speaks of the primary, not of our socket */
+	conn = connection_open(s->primary, 3000, &error);
+	if (conn != NULL && PQconnectionUsedPassword(conn))
+		password = text_copy(PQpass(conn));
+	PQfinish(conn);
+	return password;
+}
+
+/* The caller's password for that server, from the file that libpq would take; NULL: none */
+static const char *
+password_in_file(const char *conninfo)
+{
+	const char *keywords[] = {"dbname", NULL};
+	const char *values[] = {conninfo, NULL};
+	PGconn	   *conn = PQconnectStartParams(keywords, values, 1);
+	const char *password = conn ? PQpass(conn) : NULL;
+
+	/* known before anything is sent */
+	password = password != NULL && password[0] != '\0' ? text_copy(password) : NULL;
+	PQfinish(conn);
+	return password;
+}
+
+/* Of whoever gave the command, when that is not the server's user */
+static const char *callers_passfile = NULL;
+
+const char *
+standby_passfiles(void)
+{
+	const char *home = getenv("HOME");
+	const char *own = getenv("PGPASSFILE");
+
+	if (own == NULL)
+		own = text_format("%s/.pgpass", home ? home : "~");
+	return callers_passfile == NULL || strcmp(callers_passfile, own) == 0 ? own :
+		text_format("%s or %s", callers_passfile, own);
+}
+
+int
+standby_as_owner(const struct invocation *inv, const struct standby *s, int (*work) (void *arg), void *arg)
+{
+	const char *from = option_text(inv, OPT_FROM, s->primary);
+	const char *password = NULL;
+	int			node;
+	int			rc;
+
+	/* a node's number: -d says whom to ask, and the login is the same */
+	if (from != NULL && text_to_int(from, 1, MAX_NODE_ID, &node))
+		from = option_text(inv, OPT_DBNAME, "");
+	if (geteuid() != s->owner)
+		callers_passfile = standby_passfiles();
+	if (geteuid() != s->owner && getenv("PGPASSWORD") == NULL && from != NULL)
+		password = password_in_file(from);
+	if (password != NULL)
+		setenv("PGPASSWORD", password, 1);
+	rc = process_as_user(s->owner, work, arg);
+	if (password != NULL)
+		unsetenv("PGPASSWORD");
+	return rc;
+}

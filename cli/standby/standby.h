@@ -1,0 +1,242 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby.h
+ *		A physical standby: what it is, and the steps that its commands share.
+ *
+ * Beside the data directory DIR there is DIR.mtm (mode 0700), which a new
+ * copy or pg_rewind leaves alone:
+ *
+ *	 standby.conf	what the commands have to know later; no secret
+ *	 passfile		password of the replication role, 0600
+ *	 root.crt		authority of the primary's certificate
+ *	 server.log		the standby's log, 0600; Debian's servers have theirs in /var/log/postgresql
+ *	 NAME.service	a unit for systemd, where the server is none of Debian's
+ *	 .s.PGSQL.PORT	its Unix socket
+ *
+ * Role, slot and application_name of a standby are its name.  The password
+ * is made here, is known to no person, and goes to the primary as a SCRAM
+ * verifier.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef STANDBY_H
+#define STANDBY_H
+
+#include <libpq-fe.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+#include "../base/command.h"
+#include "../base/table.h"
+#include "../base/text.h"
+
+#define STANDBY_CONF "standby.conf" /* in DIR.mtm */
+#define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
+#define STANDBY_ROLE_COMMENT "standby made by mtm"
+#define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
+
+struct standby
+{
+	const char *dir;			/* absolute */
+	const char *side;			/* DIR.mtm */
+	const char *conf;			/* where its postgresql.conf is; dir, but for Debian's servers */
+	const char *log;
+	const char *debian;			/* "15/name", where mtm has made it one of Debian's; NULL */
+	uid_t		owner;
+	const char *name;
+	int			port;			/* 0: the primary's */
+	const char *listen;			/* NULL: as the primary */
+	const char *pgbin;
+	const char *primary;		/* how a superuser connects to the primary; no password */
+	const char *address;		/* in pg_hba.conf; NULL: a Unix socket */
+	const char *archive;		/* NULL: none */
+	const char *archive_command;	/* --archive-command, or NULL; not kept */
+	bool		own_archive;	/* its archive settings are not inherited from its source */
+	const char *cert;
+	const char *key;
+	const char *system_id;
+	bool		tls;
+	bool		slot;
+	bool		sync;
+	bool		promoted;
+	bool		read_only;		/* the command changes nothing, so it takes no lock */
+	bool		interim_conf;	/* its own configuration files will be put back; not kept */
+	bool		wal_limit;		/* the primary has one for this copy only; not kept */
+	const char *put_aside;		/* what was added to the names of an earlier configuration's files; NULL */
+};
+
+/* The server that is copied */
+struct primary
+{
+	PGconn	   *conn;			/* of a superuser */
+	const char *conninfo;		/* complete, with the password: never print it */
+	const char *host;
+	const char *port;
+	const char *system_id;
+	const char *archive_mode;
+	const char *archive_command;
+	const char *sync_names;
+	const char *hba_file;
+	const char *config_file;
+	const char *listen;			/* its listen_addresses */
+	const char *client_address; /* NULL: a Unix socket */
+	int			version_num;
+	int			node_id;		/* 0: no cluster's node */
+	bool		in_recovery;
+};
+
+/* ---- standby.c ---- */
+/* Fills dir and side from --dir, and owner; false: an error was printed */
+extern enum mtm_exit standby_locate(const struct invocation *inv, struct standby *s);
+/* Fills conf and log: those of Debian's servers are not in the data directory */
+extern void standby_find_configuration(struct standby *s);
+extern enum mtm_exit standby_conf_write(const struct standby *s);
+/* Fills what standby.conf says; *found is false without such a file */
+extern enum mtm_exit standby_conf_read(struct standby *s, bool *found);
+/* Both of the above, for a command that needs a standby made here; checks the user */
+extern enum mtm_exit standby_open(const struct invocation *inv, struct standby *s);
+extern const char *standby_passfile(const struct standby *s);
+extern const char *standby_log(const struct standby *s);
+/* The command that starts it, for a hint */
+extern const char *standby_start_command(const struct standby *s);
+/* conninfo of the replication role at the primary; no secret in it */
+extern const char *standby_replication_conninfo(const struct standby *s, const struct primary *p);
+/* The server's port and socket, which somebody may have changed since it was made */
+extern void standby_find_socket(const struct standby *s, const char **directory, int *port);
+/* As superuser to the standby itself; NULL: *error tells why */
+extern PGconn *standby_connect(const struct standby *s, const char *password, const char **error);
+/* The superuser's password, as far as libpq's environment or a connection to the primary tells */
+extern const char *standby_password(const struct standby *s);
+
+/*
+ * Does the work as the owner of the data directory, who may not read the caller's
+ * password file: what that says about the primary goes along.
+ */
+extern const char *standby_passfiles(void);	/* which are read, for a hint */
+extern int	standby_as_owner(const struct invocation *inv, const struct standby *s, int (*work) (void *arg), void *arg);
+
+/* ---- standby_primary.c ---- */
+/* connection_open(), asking for a password if one is wanted and there is a terminal */
+extern PGconn *open_asking(const char *conninfo, int timeout_ms, const char **error);
+/*
+ * Connects as --from says (a conninfo, or a node's number looked up through
+ * -d), or else as s->primary; sets s->primary.  Asks for a password when one
+ * is needed and there is a terminal.
+ */
+extern enum mtm_exit primary_open(const struct invocation *inv, struct standby *s, struct primary *p);
+/* Refuses one that has no node's number */
+extern enum mtm_exit primary_require_node(const struct primary *p);
+/* May this be the primary of a new standby?  Prints every reason against it. */
+extern enum mtm_exit primary_check(const struct standby *s, const struct primary *p);
+/* What of a connection string can be shown, and is kept: no password, not even a masked one */
+extern const char *conninfo_without_secrets(const char *conninfo);
+extern enum mtm_exit primary_execute(const struct primary *p, const char *sql);
+/* Has it yet to answer a statement that we no longer waited for? */
+extern bool primary_is_busy(const struct primary *p);
+/* mtm.add_node().  An interrupt waits a little for the outcome; busy afterwards: it is still open. */
+extern PGresult *primary_add_node(const struct primary *p, const char *conninfo);
+/* First column of the first row; NULL: an error was printed, or SQL null */
+extern const char *primary_value(const struct primary *p, const char *sql);
+/* A file on its machine, byte by byte: it may be in any encoding; path is an SQL expression */
+extern const char *primary_file(const struct primary *p, const char *path);
+/* Prints what is in the way, and its remedy; returns 1 */
+extern int	complain(const char *what, const char *remedy);
+extern const char *sql_literal(const struct primary *p, const char *text);
+extern const char *sql_name(const struct primary *p, const char *text);
+
+/* ---- standby_grant.c: what the standby needs on the primary ---- */
+/* A new one, of letters and digits; NULL: no random bytes */
+extern const char *make_password(void);
+
+struct granted
+{
+	bool		role;			/* made by us */
+	bool		slot;
+	bool		hba;
+	bool		wal_limit;		/* max_slot_wal_keep_size was changed */
+	bool		archive;		/* archive_command was */
+};
+
+/*
+ * Directories on several machines may have one name.  Before primary_grant() takes a role over:
+ * does another standby use it?  A copy that needs one for a while only takes an unused name.
+ */
+extern enum mtm_exit primary_check_name(const struct standby *s, const struct primary *p);
+extern const char *primary_unused_name(const struct primary *p, const char *name);
+/* A pg_basebackup that was ended leaves the process that streams its WAL, until that loses its connection */
+extern void primary_end_senders(const struct standby *s, const struct primary *p);
+
+extern enum mtm_exit primary_grant(const struct standby *s, const struct primary *p, struct granted *g);
+/* false: something is left there, and was named */
+extern bool primary_revoke(const struct standby *s, const struct primary *p);
+extern bool primary_undo(const struct standby *s, const struct primary *p, const struct granted *g);
+extern enum mtm_exit primary_set_sync(const struct standby *s, const struct primary *p, bool on);
+
+/* The settings as they were; those of a standby with a slot stay as long as it does */
+extern bool primary_reset(const struct primary *p, const struct granted *g);
+
+/* ---- standby_hba.c ---- */
+/* Writes the lines of this standby into the managed block; present false: takes them out */
+extern enum mtm_exit hba_update(const struct standby *s, const struct primary *p, bool present);
+
+/* ---- standby_copy.c ---- */
+/* pg_basebackup into an empty directory, with further options unless NULL */
+extern enum mtm_exit standby_copy(const struct standby *s, const struct primary *p, const char *target,
+								  const struct text_list *options);
+/* Empties a directory that only mtm has filled.  What an interruption leaves passes for no data directory and no node. */
+extern bool standby_clear(const struct standby *s);
+/* Unless it runs.  options: of the server's command line, or NULL */
+extern enum mtm_exit standby_start(const struct standby *s, const char *options, int timeout_s);
+extern enum mtm_exit standby_stop(const struct standby *s, int timeout_s);
+
+/* ---- standby_files.c; false: an error was printed ---- */
+/* Did mtm make the file of that name in DIR.mtm? */
+extern bool standby_side_is_ours(const char *name);
+/* Removes those, and the one named "last" last */
+extern bool standby_clear_side(const struct standby *s, const char *last);
+/* Removes the data and what was copied with it, but not what was added later */
+extern bool standby_remove_files(const struct standby *s);
+/* To DIR.mtm/kept; see data_directory.h */
+extern bool standby_move_strays(const struct standby *s);
+/* Around pg_rewind, which deletes and overwrites the user's files.  Both can be repeated. */
+extern bool standby_save_user_files(const struct standby *s);
+extern bool standby_restore_user_files(const struct standby *s);
+
+/* ---- standby_preflight.c ---- */
+/* host: how the other nodes will reach a new one; NULL: it will be a standby */
+extern enum mtm_exit standby_preflight(const struct standby *s, const struct primary *p, const char *host);
+
+/* ---- standby_configure.c ---- */
+extern enum mtm_exit standby_configure(const struct standby *s, const struct primary *p);
+/*
+ * Where Debian has a configuration for the directory of a new copy: puts it aside unless it
+ * is good for that, as the one of an earlier copy is
+ */
+extern enum mtm_exit standby_renew_configuration(struct standby *s, const struct primary *p);
+/* As its configuration says; NULL: an error was printed */
+extern const char *standby_setting(const struct standby *s, const char *name);
+/*
+ * Has the system start it: makes a copy of one of Debian's servers another one of them,
+ * else offers a unit for systemd
+ */
+extern enum mtm_exit standby_register(struct standby *s, const struct primary *p);
+/* The latter alone; nothing for one of Debian's */
+extern enum mtm_exit standby_offer_unit(const struct standby *s);
+/* Takes back the former, and what was put aside, without the data directory */
+extern bool standby_unregister(const struct standby *s);
+
+/* ---- standby_verify.c ---- */
+/*
+ * Compares standby and primary, waiting up to timeout_s for the probe row.
+ * The findings go into t, one row each, when it is not NULL.
+ */
+extern enum mtm_exit standby_compare(const struct standby *s, const struct primary *p, int timeout_s,
+									 struct table *t, const char **summary);
+/* Removes this standby's probe row, and the table after the last one */
+extern bool probe_remove(const struct standby *s, const struct primary *p);
+
+/* ---- standby_tls.c ---- */
+/* Says what is wrong with the certificate that a server shows, if anything is */
+extern void tls_explain(const char *host, const char *port, const char *ca_file);
+
+#endif							/* STANDBY_H */

@@ -1,0 +1,589 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_configure.c
+ *		The settings of a copy: what the primary has, but for what belongs to
+ *		the machine.
+ *
+ * Where it listens stands in a marked block at the end of postgresql.conf, and
+ * whom it follows in postgresql.auto.conf, as pg_basebackup -R has it.  What names
+ * the place of a configuration file stands in neither: Debian's pg_createcluster
+ * moves those.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <errno.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/conf_text.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
+#include "archive.h"
+
+/* Those of the machine, for which the copy has values of its own */
+static const char *const places[] = {
+	"port", "listen_addresses", "unix_socket_directories", "cluster_name", "external_pid_file",
+	"data_directory", "config_file", "hba_file", "ident_file", NULL
+};
+
+/* Those that make a server a standby */
+static const char *const following[] = {
+	"hot_standby", "primary_conninfo", "primary_slot_name", "restore_command", "recovery_target_timeline",
+	"recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid",
+	"synchronous_standby_names", NULL
+};
+
+/*
+ * What the primary once recovered with: a copy would stop where it did or stay behind, or
+ * remove what it has yet to read.  Name and the value without effect
+ */
+static const char *const recovering[][2] = {
+	{"recovery_target", ""}, {"recovery_target_lsn", ""}, {"recovery_target_name", ""}, {"recovery_target_time", ""},
+	{"recovery_target_xid", ""}, {"recovery_min_apply_delay", "0"}, {"archive_cleanup_command", ""},
+	{"recovery_end_command", ""}
+};
+
+/* The primary's for as long as it is copied */
+static const char *const passing[] = {"max_slot_wal_keep_size", NULL};
+
+/* ---- a configuration that was not copied ---- */
+
+/*
+ * The files that the primary's pg_hba.conf names with @ or include, beside it: the
+ * server does not start without them.  Those by absolute paths are the machine's own.
+ */
+static enum mtm_exit
+supply_included(const struct standby *s, const struct primary *p, const char *rules)
+{
+	while (*rules != '\0')
+	{
+		size_t		len;
+		size_t		next = text_line(rules, &len);
+		const char *line = text_format("%.*s", (int) len, rules);
+		bool		include = strncmp(line, "include ", 8) == 0 || strncmp(line, "include_if_exists ", 18) == 0;
+
+		line = text_format("%.*s", (int) strcspn(line, "#"), line);
+		for (const char *word = line + strspn(line, " \t,"); *word != '\0';)
+		{
+			size_t		n = strcspn(word, " \t,");
+			const char *name = text_format("%.*s", (int) n, word);
+			const char *path;
+			const char *text;
+
+			word += n;
+			word += strspn(word, " \t,");
+			if (include ? strncmp(name, "include", 7) == 0 : name[0] != '@' || name[1] == '\0')
+				continue;
+			name += name[0] == '@';
+			path = text_format("%s/%s", s->conf, name);
+			if (name[0] == '/' || access(path, F_OK) == 0)
+				continue;
+			if (strchr(name, '/') != NULL)
+				return fail(MTM_EXIT_CONFIG, "the primary's pg_hba.conf includes %s, which is not copied: put that file beside it", name);
+			text = primary_file(p, text_format("regexp_replace(current_setting('hba_file'), '[^/]*$', '') || %s", sql_literal(p, name)));
+			if (text == NULL || !file_write(path, text, 0600))
+				return MTM_EXIT_CONFIG;
+			progress("%s: written from the primary's", path);
+		}
+		rules += next;
+	}
+	return MTM_EXIT_OK;
+}
+
+/* A file of the primary's machine may be there on this one, too, and be meant so */
+static bool
+is_usable_here(const char *name, const char *value)
+{
+	int			port;
+
+	if (strcmp(name, "multimaster.http_port") == 0)
+		return !text_to_int(value, 1, 65535, &port) || port_error(port) == 0;
+	if (strcmp(name, "log_directory") == 0)
+		return value[0] != '/';
+	return value[0] != '/' || access(value, R_OK) == 0;
+}
+
+/* Which belong to the machine only when what they name is not here */
+static bool
+names_a_resource(const char *name)
+{
+	return strncmp(name, "ssl_", 4) == 0 || strcmp(name, "krb_server_keyfile") == 0 ||
+		strcmp(name, "log_directory") == 0 || strcmp(name, "multimaster.http_port") == 0;
+}
+
+/*
+ * The primary's settings, from all of its files; those of ALTER SYSTEM come with the
+ * copy.  What is not in effect there for want of a restart is not taken.  NULL: an error
+ * was printed.
+ */
+static const char *
+primary_settings(const struct standby *s, const struct primary *p)
+{
+	static const char *const sql =
+		"WITH written AS (SELECT DISTINCT ON (lower(f.name)) lower(f.name) AS name,"
+		" CASE WHEN f.applied OR s.name IS NULL THEN f.setting ELSE s.reset_val END AS value"
+		" FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name)"
+		" WHERE f.name IS NOT NULL AND f.sourcefile !~ '/postgresql[.]auto[.]conf$' ORDER BY lower(f.name), f.seqno DESC)"
+		" SELECT name, value FROM written UNION ALL"
+		/* what is in effect from a file that has changed since; and what must be as on the primary, also where it is
+		 * the default there, or stands in its command line */
+		" SELECT lower(name), reset_val FROM pg_settings WHERE lower(name) NOT IN (SELECT name FROM written) AND"
+		" (source = 'configuration file' AND sourcefile !~ '/postgresql[.]auto[.]conf$' OR lower(name) IN"
+		" ('max_connections', 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions',"
+		"  'max_locks_per_transaction', 'max_replication_slots', 'shared_preload_libraries', 'wal_level',"
+		"  'archive_mode', 'archive_command', 'wal_log_hints', 'password_encryption', 'max_slot_wal_keep_size',"
+		"  'lc_messages', 'lc_monetary', 'lc_numeric', 'lc_time', 'default_text_search_config', 'timezone', 'datestyle'))"
+		" ORDER BY name";
+	PGresult   *result = connection_query(p->conn, sql, 0, NULL, STANDBY_ANSWER_MS);
+	struct text_buffer text = {0};
+	const char *left_out = "";
+	bool		ssl_here = true;
+
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+	{
+		fail(MTM_EXIT_CONFIG, "could not read the primary's settings: %s", result_error(result, p->conn));
+		PQclear(result);
+		return NULL;
+	}
+	for (int i = 0; i < PQntuples(result); i++)
+	{
+		const char *name = PQgetvalue(result, i, 0);
+		const char *value = PQgetvalue(result, i, 1);
+		const char *line;
+
+		if (conf_is_one_of(name, places) || conf_is_one_of(name, following) ||
+			(s->wal_limit && conf_is_one_of(name, passing)))
+			continue;
+		if (names_a_resource(name) && !is_usable_here(name, value))
+		{
+			left_out = text_format("%s%s%s = %s", left_out, left_out[0] ? ", " : "", name, conf_quoted(value));
+			ssl_here = ssl_here && strcmp(name, "ssl_cert_file") != 0 && strcmp(name, "ssl_key_file") != 0;
+			continue;
+		}
+		line = conf_setting(name, value);
+		text_add(&text, line, strlen(line));
+	}
+	PQclear(result);
+	if (!ssl_here)
+	{
+		/* it would not start with the one and without the other */
+		left_out = text_format("%s, ssl", left_out);
+		text_add(&text, "ssl = off\n", strlen("ssl = off\n"));
+	}
+	if (left_out[0] != '\0')
+		progress("settings of the primary that were left out, as they belong to its machine: %s", left_out);
+	return text.len > 0 ? text.data : "";
+}
+
+/* A copied postgresql.conf may include files that only the primary's machine has */
+static bool
+is_accepted(const struct standby *s)
+{
+	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", "data_directory", NULL};
+	const char *output;
+
+	if (process_capture(argv, &output) == 0)
+		return true;
+	progress("the postgresql.conf that was copied is not good for this machine: %s", output);
+	return false;
+}
+
+/*
+ * Where the primary's configuration lies outside of its data directory
+ * (Debian), the copy has none: it gets the primary's settings, but for those that
+ * belong to the machine, and its rules of access.
+ */
+static enum mtm_exit
+supply_configuration(const struct standby *s, const struct primary *p)
+{
+	const struct
+	{
+		const char *name;
+		const char *file;		/* the primary's; NULL: settings */
+	}			files[] = {
+		{"postgresql.conf", NULL},
+		{"pg_hba.conf", "current_setting('hba_file')"},
+		{"pg_ident.conf", "current_setting('ident_file')"},
+	};
+
+	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
+	{
+		const char *path = text_format("%s/%s", s->conf, files[i].name);
+		const char *text;
+
+		if (access(path, F_OK) == 0 && (files[i].file != NULL || is_accepted(s)))
+			continue;
+		text = files[i].file ? primary_file(p, files[i].file) : primary_settings(s, p);
+		if (text == NULL)
+			return fail(MTM_EXIT_CONFIG, "could not read what %s has to hold from the primary", files[i].name);
+		if (!file_write(path, text_format("%s\n", text), 0600))
+			return MTM_EXIT_CONFIG;
+		if (strcmp(files[i].name, "pg_hba.conf") == 0 && supply_included(s, p, text) != MTM_EXIT_OK)
+			return MTM_EXIT_CONFIG;
+		if (!s->interim_conf)
+			progress("%s: written from the primary's", path);
+	}
+	return MTM_EXIT_OK;
+}
+
+/* ---- a configuration that Debian has for the directory ---- */
+
+static const char *const conf_files[] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf", "conf.d", NULL};
+
+/* A standby does not start with less than its primary, and a node is none without its library */
+static bool
+is_enough(const struct standby *s, const struct primary *p)
+{
+	static const char *const numbers[] = {
+		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",
+		"max_locks_per_transaction", NULL
+	};
+	const char *there = primary_value(p, "SHOW shared_preload_libraries");
+	const char *here = standby_setting(s, "shared_preload_libraries");
+
+	if (there == NULL || here == NULL || strcmp(here, there) != 0)
+		return false;
+	for (const char *const *name = numbers; *name != NULL; name++)
+	{
+		there = primary_value(p, text_format("SHOW %s", *name));
+		here = standby_setting(s, *name);
+		if (here == NULL || there == NULL || atoi(here) < atoi(there))
+			return false;
+	}
+	return true;
+}
+
+/* Put aside, or back */
+static bool
+move_files(const struct standby *s, bool aside)
+{
+	const char *more = text_format("%s/conf.d", s->conf);
+
+	if (!aside)
+		(void) rmdir(more);
+	for (const char *const *name = conf_files; *name != NULL; name++)
+	{
+		const char *path = text_format("%s/%s", s->conf, *name);
+		const char *other = text_format("%s%s", path, s->put_aside);
+
+		if (rename(aside ? path : other, aside ? other : path) != 0 && errno != ENOENT)
+		{
+			fail(MTM_EXIT_CONFIG, "could not rename %s: %s", aside ? path : other, strerror(errno));
+			return false;
+		}
+	}
+	return !aside || mkdir(more, 0755) == 0 || fail(MTM_EXIT_CONFIG, "could not make %s: %s", more, strerror(errno)) == MTM_EXIT_OK;
+}
+
+enum mtm_exit
+standby_renew_configuration(struct standby *s, const struct primary *p)
+{
+	const char *path = text_format("%s/postgresql.conf", s->conf);
+	const char *text;
+	enum mtm_exit rc;
+
+	if (strcmp(s->conf, s->dir) == 0 || is_enough(s, p))
+		return MTM_EXIT_OK;
+	s->put_aside = ".before-mtm";
+	for (int i = 2; access(text_format("%s%s", path, s->put_aside), F_OK) == 0; i++)
+		s->put_aside = text_format(".before-mtm%d", i);
+	progress("%s: its settings are not enough for a copy of this server; they are kept as *%s", s->conf, s->put_aside);
+	if (!move_files(s, true))
+		return MTM_EXIT_CONFIG;
+	rc = supply_configuration(s, p);
+	text = rc == MTM_EXIT_OK ? file_read(path, false) : NULL;
+	if (text == NULL)
+		return rc == MTM_EXIT_OK ? MTM_EXIT_CONFIG : rc;
+	/* pg_lsclusters reads it for everybody */
+	text = text_format("%sinclude_dir = 'conf.d'\n%s", text, debian_places(s->conf, s->dir));
+	return file_write(path, text, 0644) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* ---- who gets in ---- */
+
+/* Puts lines at the top of a file that has them not */
+static bool
+file_prepend(const char *path, const char *lines)
+{
+	const char *text = file_read(path, false);
+
+	return text != NULL && (strstr(text, lines) != NULL || conf_rewrite(path, text_format("%s%s", lines, text)));
+}
+
+/*
+ * The primary's rules of access are the standby's, too, and may let the role that
+ * mtm logs in as in from elsewhere only.  On our socket the server's user and
+ * root are that role.
+ */
+static enum mtm_exit
+let_us_in(const struct standby *s)
+{
+	const char *role = conninfo_option(s->primary, "user");
+	const struct passwd *pw = getpwuid(geteuid());
+
+	if (pw == NULL)
+		return fail(MTM_EXIT_CONFIG, "user %d has no name on this machine", (int) geteuid());
+	role = text_format("\"%s\"", text_double_quotes(role ? role : "postgres", '"'));
+	if (!file_prepend(text_format("%s/pg_hba.conf", s->conf),
+					  text_format("local  all  %s  peer  map=mtm_standby\n", role)) ||
+		!file_prepend(text_format("%s/pg_ident.conf", s->conf),
+					  text_format("mtm_standby  \"%s\"  %s\nmtm_standby  root  %s\n", pw->pw_name, role, role)))
+		return MTM_EXIT_CONFIG;
+	return MTM_EXIT_OK;
+}
+
+/* ---- settings of its own ---- */
+
+const char *
+standby_setting(const struct standby *s, const char *name)
+{
+	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", name, NULL};
+	const char *output;
+
+	if (process_capture(argv, &output) != 0)
+	{
+		fail(MTM_EXIT_CONFIG, "the standby's configuration is not accepted: %s", output);
+		return NULL;
+	}
+	return conf_answer(output);
+}
+
+/* Whom it follows: over whatever came with the copy */
+static bool
+write_following(const struct standby *s, const struct primary *p)
+{
+	const char *path = text_format("%s/postgresql.auto.conf", s->dir);
+	const char *text = file_read(path, true);
+
+	text = conf_without(conf_without(text ? text : "", places), following);
+	if (s->wal_limit)
+		text = conf_without(text, passing);
+	text = text_format("%s%s%s%s%s%s%s", text,
+					   conf_setting("hot_standby", "on"),
+					   conf_setting("primary_conninfo", standby_replication_conninfo(s, p)),
+					   conf_setting("primary_slot_name", s->slot ? s->name : ""),
+					   conf_setting("restore_command",
+									s->archive ? text_format("cp %s/%%f \"%%p\"", text_shell_word(s->archive)) : ""),
+					   conf_setting("recovery_target_timeline", "latest"),
+					   conf_setting("synchronous_standby_names", ""));
+	if (s->cert != NULL)
+	{
+		static const char *const pair[] = {"ssl", "ssl_cert_file", "ssl_key_file", NULL};
+
+		text = text_format("%s%s%s%s", conf_without(text, pair), conf_setting("ssl", "on"),
+						   conf_setting("ssl_cert_file", s->cert), conf_setting("ssl_key_file", s->key));
+	}
+	return file_write(path, text, 0600);
+}
+
+/* Over those in a postgresql.conf that was copied, too */
+static bool
+reset_recovery(const struct standby *s)
+{
+	for (size_t i = 0; i < sizeof(recovering) / sizeof(recovering[0]); i++)
+	{
+		const char *value = standby_setting(s, recovering[i][0]);
+
+		/* one that cleans up an archive needs %r; others have nothing to do with it */
+		if (value != NULL && strcmp(recovering[i][0], "recovery_end_command") == 0 && strstr(value, "%r") == NULL)
+			continue;
+		if (value == NULL || (strcmp(value, recovering[i][1]) != 0 &&
+							  !file_append(text_format("%s/postgresql.auto.conf", s->dir),
+										   conf_setting(recovering[i][0], recovering[i][1]))))
+			return false;
+	}
+	return true;
+}
+
+/* One that is not here keeps the server from starting */
+static bool
+check_certificate(const struct standby *s)
+{
+	const char *ssl = standby_setting(s, "ssl");
+	const char *cert = standby_setting(s, "ssl_cert_file");
+	const char *key = standby_setting(s, "ssl_key_file");
+
+	if (ssl == NULL || cert == NULL || key == NULL)
+		return false;
+	if (strcmp(ssl, "on") != 0 || ((cert[0] != '/' || access(cert, R_OK) == 0) && (key[0] != '/' || access(key, R_OK) == 0)))
+		return true;
+	warning("ssl is off on this server: it has no %s or %s; \"mtm cert issue --install\" gives it a certificate", cert, key);
+	return file_append(text_format("%s/postgresql.auto.conf", s->dir), conf_setting("ssl", "off"));
+}
+
+/* Where it is: in a configuration that came with the copy, or over what Debian has */
+static bool
+write_places(const struct standby *s)
+{
+	const char *path = text_format("%s/postgresql.conf", s->conf);
+	const char *port = text_format("%d", s->port);
+	const char *text = file_read(path, false);
+	const char *lines = text_format("%s%s", conf_setting("port", port), conf_setting("listen_addresses", s->listen));
+	const char *had;
+
+	if (text == NULL)
+		return false;
+	/* no value switches external_pid_file off again: an empty one is an error at each start */
+	if (strcmp(s->conf, s->dir) == 0)
+		lines = text_format("%s%s%s%s", lines, conf_setting("unix_socket_directories", s->side),
+							conf_setting("cluster_name", s->name),
+							conf_setting("external_pid_file", text_format("%s/server.pid", s->side)));
+	else
+	{
+		had = standby_setting(s, "port");
+		if (had != NULL && strcmp(had, port) == 0)
+		{
+			had = standby_setting(s, "listen_addresses");
+			if (had != NULL && strcmp(had, s->listen) == 0)
+				return true;
+		}
+	}
+	return conf_rewrite(path, conf_with_block(text, lines));
+}
+
+/* The server must use its own files, whatever the configuration that was copied says */
+static enum mtm_exit
+check_files(const struct standby *s)
+{
+	static const struct
+	{
+		const char *name;
+		const char *file;
+	}			files[] = {{"hba_file", "pg_hba.conf"}, {"ident_file", "pg_ident.conf"}};
+	const char *path = text_format("%s/postgresql.conf", s->conf);
+	const char *used = standby_setting(s, "data_directory");
+
+	if (used == NULL)
+		return MTM_EXIT_CONFIG;
+	if (strcmp(used, s->dir) != 0)
+	{
+		fail(MTM_EXIT_CONFIG, "the configuration that was copied sets data_directory to another place: %s", used);
+		hint("Take data_directory out of the primary's postgresql.conf.");
+		return MTM_EXIT_CONFIG;
+	}
+	for (size_t i = 0; strcmp(s->conf, s->dir) == 0 && i < sizeof(files) / sizeof(files[0]); i++)
+	{
+		const char *own = text_format("%s/%s", s->dir, files[i].file);
+
+		used = standby_setting(s, files[i].name);
+		if (used == NULL || (strcmp(used, own) != 0 && !file_append(path, conf_setting(files[i].name, own))))
+			return MTM_EXIT_CONFIG;
+	}
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+standby_configure(const struct standby *s, const struct primary *p)
+{
+	enum mtm_exit rc = supply_configuration(s, p);
+
+	if (rc == MTM_EXIT_OK)
+		rc = let_us_in(s);
+	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s) || !reset_recovery(s) || !archive_detach(s) ||
+							  !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		rc = check_files(s);
+	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
+}
+
+/* ---- the system's list of servers ---- */
+
+/* What starts it after a reboot where Debian's package does not */
+enum mtm_exit
+standby_offer_unit(const struct standby *s)
+{
+	const struct passwd *pw = getpwuid(geteuid());
+	const char *unit = text_format("%s.service", s->name);
+	const char *path = text_format("%s/%s", s->side, unit);
+	const char *text = text_format("[Unit]\n"
+								   "Description=PostgreSQL server in %s\n"
+								   "After=network-online.target\n"
+								   "Wants=network-online.target\n"
+								   "RequiresMountsFor=\"%s\"\n"
+								   "\n"
+								   "[Service]\n"
+								   "Type=forking\n"
+								   "User=%s\n"
+								   "ExecStart=\"%s/pg_ctl\" start -s -w -t 86400 -D \"%s\" -l \"%s\"\n"
+								   "ExecStop=\"%s/pg_ctl\" stop -s -w -t 86400 -m fast -D \"%s\"\n"
+								   "ExecReload=\"%s/pg_ctl\" reload -s -D \"%s\"\n"
+								   "PIDFile=%s/postmaster.pid\n"
+								   "TimeoutSec=infinity\n"
+								   "OOMScoreAdjust=-900\n"
+								   "Environment=PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj\n"
+								   "\n"
+								   "[Install]\n"
+								   "WantedBy=multi-user.target\n",
+								   s->dir, s->dir, pw ? pw->pw_name : "postgres", s->pgbin, s->dir, standby_log(s),
+								   s->pgbin, s->dir, s->pgbin, s->dir, s->dir);
+
+	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0)
+		return MTM_EXIT_OK;
+	if (!file_write(path, text, 0644))
+		return MTM_EXIT_CONFIG;
+	progress("to have the system start it after a reboot, as root: cp %s /etc/systemd/system/ && systemctl enable %s",
+			 text_shell_word(path), unit);
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+standby_register(struct standby *s, const struct primary *p)
+{
+	const char *why = NULL;
+	const char *name;
+	const char *rules;
+	struct debian_server d;
+	enum mtm_exit rc;
+
+	if (strcmp(s->conf, s->dir) != 0)
+	{
+		progress("%s has the configuration that is in %s", s->dir, s->conf);
+		return MTM_EXIT_OK;
+	}
+	name = strncmp(p->config_file, "/etc/postgresql/", 16) == 0 ?
+		debian_free_name(s->dir, s->pgbin, p->version_num / 10000, s->port, &why) : NULL;
+	if (why != NULL)
+		progress("pg_lsclusters will not know this server: %s", why);
+	if (name == NULL)
+		return standby_offer_unit(s);
+	rc = debian_adopt(s->dir, s->side, name, p->version_num / 10000, s->port, &d);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	s->debian = text_format("%s/%s", d.version, d.name);
+	s->conf = d.conf;
+	s->log = d.log;
+	/* Debian moves the rules without the files that they include */
+	rules = file_read(text_format("%s/pg_hba.conf", s->conf), false);
+	if (rules == NULL || supply_included(s, p, rules) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
+	progress("%s is Debian's server %s %s: its configuration is in %s, and the system starts it", s->dir, d.version, d.name,
+			 d.conf);
+	return MTM_EXIT_OK;
+}
+
+bool
+standby_unregister(const struct standby *s)
+{
+	const char *slash = s->debian ? strchr(s->debian, '/') : NULL;
+	struct debian_server d = {.conf = s->conf,.log = s->log};
+
+	if (s->put_aside != NULL)
+		return move_files(s, false);
+	/* taken out of the list by somebody else: nothing is left */
+	if (slash == NULL || strcmp(s->conf, s->dir) == 0)
+		return true;
+	d.version = text_format("%.*s", (int) (slash - s->debian), s->debian);
+	d.name = slash + 1;
+	return debian_forget(&d);
+}

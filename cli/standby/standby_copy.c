@@ -1,0 +1,193 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_copy.c
+ *		The data directory of a standby: pg_basebackup, start, stop.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/server_processes.h"
+#include "../server/server_start.h"
+#include "write_behind.h"
+
+#define PROGRESS_MS 1000
+#define LOOK_MS 10
+#define MB (1024.0 * 1024.0)
+
+/* ---- copying ---- */
+
+/* One line a second: how far, how fast, how long */
+static void
+show_progress(const struct standby *s, const struct primary *p, int64_t started)
+{
+	struct text_block *mark = text_mark();
+	const char *name = s->name;
+	PGresult   *result = connection_query(p->conn,
+										  "SELECT b.phase, b.backup_streamed, b.backup_total"
+										  " FROM pg_stat_progress_basebackup b JOIN pg_stat_activity a USING (pid)"
+										  " WHERE a.application_name = $1", 1, &name, STANDBY_ANSWER_MS);
+
+	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) > 0)
+	{
+		double		done = atof(PQgetvalue(result, 0, 1));
+		double		total = atof(PQgetvalue(result, 0, 2));
+		double		seconds = (double) (clock_ms() - started) / 1000;
+
+		if (total > 0 && done > 0 && seconds > 0)
+			progress("copied %.0f of %.0f MB (%.0f %%), %.0f MB/s, %.0f s left", done / MB, total / MB,
+					 100 * done / total, done / MB / seconds,
+					 done < total ? (total - done) / (done / seconds) : 0.0);
+		else
+			progress("%s", PQgetvalue(result, 0, 0));
+	}
+	PQclear(result);
+	text_release(mark);
+}
+
+/* Exit code of the program; it is ended when we are interrupted */
+static int
+wait_with_progress(struct write_behind *copy, const struct standby *s, const struct primary *p)
+{
+	pid_t		pid = copy->pid;
+	int64_t		started = clock_ms();
+	int64_t		shown = started;
+	int			code;
+
+	while (!process_ended(pid, &code))
+	{
+		if (process_interrupted)
+			kill(pid, SIGKILL);
+		if (clock_ms() - shown >= PROGRESS_MS)
+		{
+			show_progress(s, p, started);
+			shown = clock_ms();
+		}
+		if (!write_behind_step(copy))
+			sleep_ms(LOOK_MS);
+	}
+	return code;
+}
+
+enum mtm_exit
+standby_copy(const struct standby *s, const struct primary *p, const char *target, const struct text_list *options)
+{
+	const char *output = text_format("%s/basebackup.log", s->side);
+	struct text_list argv = {0};
+	const char *words[] = {
+		text_format("%s/pg_basebackup", s->pgbin), "-d", standby_replication_conninfo(s, p),
+		"-D", target, "-X", "stream", "-c", "fast", "--no-password",
+		s->slot ? "--slot" : NULL, s->name, NULL
+	};
+	const char *size = primary_value(p, "SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
+	int64_t		started = clock_ms();
+	struct write_behind copy = {.clock_ms = clock_ms};
+	int			rc;
+
+	for (int i = 0; words[i] != NULL; i++)
+		text_list_add(&argv, words[i]);
+	for (int i = 0; options != NULL && i < options->n; i++)
+		text_list_add(&argv, options->item[i]);
+	text_list_add(&argv, NULL);
+	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);
+	unlink(output);
+	copy.pid = process_start_stoppable(argv.item, output);
+	if (copy.pid < 0)
+		return MTM_EXIT_INTERNAL;
+	rc = wait_with_progress(&copy, s, p);
+	write_behind_end(&copy);
+	if (rc == 0 && copy.error != 0)
+		return fail(MTM_EXIT_CONFIG, "could not write the copy to %s: %s", s->dir, strerror(copy.error));
+	if (rc != 0)
+	{
+		if (!primary_is_busy(p))
+			primary_end_senders(s, p);
+		fail(process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG, "pg_basebackup failed%s: %s",
+			 process_interrupted ? " (interrupted)" : "", file_tail(output, 5));
+		return process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG;
+	}
+	unlink(output);
+	progress("copied in %.1f s", (double) (clock_ms() - started) / 1000);
+	return MTM_EXIT_OK;
+}
+
+bool
+standby_clear(const struct standby *s)
+{
+	static const char *const first[] = {"pg_multimaster/node", "PG_VERSION"};
+
+	for (size_t i = 0; i < sizeof(first) / sizeof(first[0]); i++)
+	{
+		const char *path = text_format("%s/%s", s->dir, first[i]);
+
+		if (unlink(path) != 0 && errno != ENOENT)
+		{
+			fail(MTM_EXIT_CONFIG, "could not remove %s: %s", path, strerror(errno));
+			return false;
+		}
+	}
+	return directory_clear(s->dir);
+}
+
+/* ---- start and stop ---- */
+
+enum mtm_exit
+standby_start(const struct standby *s, const char *options, int timeout_s)
+{
+	struct server_start start = {
+		.name = text_format("the server in %s", s->dir),
+		.pgbin = s->pgbin,
+		.data_dir = s->dir,
+		.conf_dir = s->conf,
+		.log = standby_log(s),
+		.options = options,
+		.timeout_s = timeout_s
+	};
+	struct stat st;
+	enum mtm_exit rc;
+
+	/* pg_ctl makes it readable for the group in some set-ups */
+	if (stat(standby_log(s), &st) != 0 && !file_write(standby_log(s), "", 0600))
+		return MTM_EXIT_CONFIG;
+	rc = server_start_begin(&start);
+	if (rc == MTM_EXIT_OK)
+		rc = server_start_wait(&start);
+	if (rc == MTM_EXIT_CONFIG)
+		progress("The last lines of %s:\n%s", standby_log(s), file_tail(standby_log(s), 10));
+	return rc;
+}
+
+enum mtm_exit
+standby_stop(const struct standby *s, int timeout_s)
+{
+	const char *argv[] = {
+		text_format("%s/pg_ctl", s->pgbin), "stop", "-s", "-w", "-t", text_format("%d", timeout_s),
+		"-D", s->dir, "-m", "fast", NULL
+	};
+	const char *output;
+	struct server_state state;
+
+	server_inspect(s->dir, &state);
+	if (state.postmaster == 0)
+		return MTM_EXIT_OK;
+	if (state.paused)
+		server_signal(s->dir, SIGCONT, STANDBY_ANSWER_MS);
+	(void) process_capture(argv, &output);
+	server_inspect(s->dir, &state);
+	if (state.postmaster == 0)
+		return MTM_EXIT_OK;
+	return fail(MTM_EXIT_TIMEOUT, "the server in %s did not stop within %d s: %s", s->dir, timeout_s, output);
+}

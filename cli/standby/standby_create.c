@@ -1,0 +1,455 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_create.c
+ *		mtm standby create, mtm node add
+ *
+ * A new node is a standby first, until the cluster takes it in.
+ *
+ * Everything that can be refused is refused before anything is made.  What
+ * fails later is undone on both sides, in the opposite order.  Who is killed
+ * leaves DIR.mtm/unfinished, which tells what there is to undo: the same command
+ * does that and begins anew, or goes on with what is a member of the cluster already.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
+#include "../server/sandbox.h"
+#include "../server/server_processes.h"
+#include "../status/unreplicated.h"
+#include "archive.h"
+#include "run.h"
+#include "standby_options.h"
+
+struct creation
+{
+	struct standby s;
+	const struct invocation *inv;
+	int			timeout_s;
+	const char *host;			/* of a new node; NULL: it stays a standby */
+	bool		again;			/* an earlier attempt was killed */
+	bool		untidy;			/* something is left on the node that was copied */
+};
+
+/* ---- what a killed attempt leaves ---- */
+
+static const char *
+unfinished_path(const struct standby *s)
+{
+	return text_format("%s/%s", s->side, STANDBY_UNFINISHED);
+}
+
+/* Before anything is made on the primary: all that may have to be undone there */
+static enum mtm_exit
+note_unfinished(const struct standby *s, const struct primary *p)
+{
+	const char *limit = primary_value(p, "SELECT current_setting('max_slot_wal_keep_size')");
+	bool		archives = p->archive_command[0] != '\0' && strcmp(p->archive_command, "(disabled)") != 0;
+	const char *text = text_format("name %s;\n%s%s%s%s", s->name, s->slot ? "slot\n" : "", s->sync ? "sync\n" : "",
+								   s->slot && limit != NULL && strcmp(limit, "-1") == 0 ? "wal_limit\n" : "",
+								   s->archive != NULL && !archives ? "archive\n" : "");
+	int			fd = open(unfinished_path(s), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (fd < 0 || write(fd, text, strlen(text)) != (ssize_t) strlen(text) || fsync(fd) != 0)
+		rc = fail(MTM_EXIT_CONFIG, "could not write %s: %s", unfinished_path(s), strerror(errno));
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
+/* The copy has become a member, or is about to: it has a node's file, and was started since it was copied */
+static bool
+is_member(const struct standby *s)
+{
+	return access(text_format("%s/pg_multimaster/node", s->dir), F_OK) == 0 &&
+		access(text_format("%s/backup_label", s->dir), F_OK) != 0;
+}
+
+/* Undoes it, but for a member of the cluster */
+static enum mtm_exit
+clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
+{
+	struct standby former = *s;
+	const char *text = file_read(unfinished_path(s), false);
+
+	if (text == NULL)
+		return MTM_EXIT_CONFIG;
+	g->role = g->hba = true;
+	g->slot = strstr(text, "slot\n") != NULL;
+	g->wal_limit = strstr(text, "wal_limit\n") != NULL;
+	g->archive = strstr(text, "archive\n") != NULL;
+	former.sync = strstr(text, "sync\n") != NULL;
+	if (strncmp(text, "name ", 5) == 0)
+		former.name = text_format("%.*s", (int) strcspn(text + 5, ";"), text + 5);
+	if (is_member(s))
+	{
+		s->name = former.name;
+		return MTM_EXIT_OK;
+	}
+	if (path_exists(text_format("%s/PG_VERSION", s->dir)) && !path_exists(text_format("%s/backup_label", s->dir)) &&
+		!path_exists(text_format("%s/standby.signal", s->dir)))
+	{
+		fail(MTM_EXIT_REFUSED, "%s is no longer the copy that an interrupted attempt left: it may have data of its own", s->dir);
+		hint("If it is not needed, stop its server, remove the directory and repeat the command.");
+		return MTM_EXIT_REFUSED;
+	}
+	progress("an earlier attempt was interrupted: what it made in %s and on the primary is removed", s->dir);
+	server_end_for_good(s->dir, STANDBY_ANSWER_MS);
+	server_forget_zombie(s->dir);
+	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !standby_clear_side(s, STANDBY_UNFINISHED))
+		return MTM_EXIT_CONFIG;
+	return MTM_EXIT_OK;
+}
+
+static void
+undo(const struct creation *c, const struct primary *p, const struct granted *g)
+{
+	bool		undone;
+
+	process_block_signals();
+	if (option_given(c->inv, OPT_KEEP))
+	{
+		unlink(unfinished_path(&c->s));
+		progress("what was made was left: %s, %s, and role, slot and pg_hba.conf on the primary", c->s.dir, c->s.side);
+		return;
+	}
+	server_end_for_good(c->s.dir, STANDBY_ANSWER_MS);
+	server_forget_zombie(c->s.dir);
+	undone = primary_undo(&c->s, p, g);
+	(void) standby_unregister(&c->s);
+	if (!undone)
+	{
+		/* the record of it stays, as after a kill */
+		(void) standby_clear(&c->s);
+		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
+		hint("Give the same command again when the primary answers: it removes them first.");
+	}
+	else if (standby_clear(&c->s) && standby_clear_side(&c->s, STANDBY_UNFINISHED))
+		progress("what was made in %s and on the primary was removed", c->s.dir);
+}
+
+/* A copy that runs, and a row that has arrived */
+static enum mtm_exit
+make_running(struct creation *c, const struct primary *p)
+{
+	struct standby *s = &c->s;
+	const char *summary = NULL;
+	enum mtm_exit rc = standby_copy(s, p, s->dir, NULL);
+
+	s->own_archive = false;
+	/* Debian may know one there: whose data was lost, or removed for a new copy */
+	standby_find_configuration(s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_renew_configuration(s, p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_configure(s, p);
+	s->own_archive = rc == MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK)
+		archive_report(s, p, c->host ? "the new node" : "the standby");
+	if (rc == MTM_EXIT_OK)
+		rc = standby_register(s, p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_start(s, NULL, c->timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_conf_write(s);
+	if (rc == MTM_EXIT_OK)
+	{
+		rc = standby_compare(s, p, c->timeout_s, NULL, &summary);
+		if (rc != MTM_EXIT_OK)
+			fail(rc, "the standby runs, but does not follow: %s. The last lines of %s:\n%s", summary,
+				 standby_log(s), file_tail(standby_log(s), 5));
+	}
+	/* last: from here on commits wait for it */
+	if (rc == MTM_EXIT_OK && s->sync)
+		rc = primary_set_sync(s, p, true);
+	if (rc == MTM_EXIT_OK)
+		progress("%s", summary);
+	return rc;
+}
+
+/* It needs nothing more of the node that was copied */
+static enum mtm_exit
+settle_node(struct creation *c, const struct primary *p, const struct granted *g)
+{
+	bool		ok;
+
+	process_block_signals();
+	c->s.promoted = true;
+	ok = standby_conf_write(&c->s) == MTM_EXIT_OK;
+	ok = primary_revoke(&c->s, p) && ok;
+	ok = primary_reset(p, g) && ok;
+	c->untidy = !ok;
+	if (c->untidy)
+	{
+		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the node that was copied", c->s.name);
+		hint("The same command removes them.");
+	}
+	return MTM_EXIT_OK;
+}
+
+/* The cluster may list a copy that has not learned of it; all nodes would keep their logs for it */
+static void
+drop_learner(const struct creation *c, const struct primary *p)
+{
+	PGresult   *learners = connection_query(p->conn, "SELECT id, conninfo FROM mtm.nodes() WHERE kind = 'learner'",
+											0, NULL, STANDBY_ANSWER_MS);
+
+	if (PQresultStatus(learners) != PGRES_TUPLES_OK)
+		hint("If mtm.nodes() lists the copy as a learner, take it out with mtm.drop_node().");
+	for (int i = 0; i < PQntuples(learners); i++)
+	{
+		const char *id = PQgetvalue(learners, i, 0);
+		const char *host = conninfo_option(PQgetvalue(learners, i, 1), "host");
+		const char *port = conninfo_option(PQgetvalue(learners, i, 1), "port");
+
+		if (host == NULL || port == NULL || strcmp(host, c->host) != 0 || atoi(port) != c->s.port)
+			continue;
+		if (primary_execute(p, text_format("SELECT mtm.drop_node(%s)", id)) == MTM_EXIT_OK)
+			progress("member %s, which the copy was to be, was taken out again", id);
+		else
+			hint("The copy is still listed as a learner: SELECT mtm.drop_node(%s).", id);
+	}
+	PQclear(learners);
+}
+
+/* *useless: it has not been told that it is a member, and is to be removed */
+static enum mtm_exit
+make_node(struct creation *c, const struct primary *p, const struct granted *g, bool *useless)
+{
+	const char *conninfo = text_format("host=%s port=%d", conninfo_value(c->host), c->s.port);
+	PGresult   *result = primary_add_node(p, conninfo);
+	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	*useless = false;
+	if (done)
+		progress("node %s is online", PQgetvalue(result, 0, 0));
+	else if (primary_is_busy(p))
+	{
+		rc = fail(MTM_EXIT_TIMEOUT, "interrupted while the copy becomes a node");
+		hint("The same command goes on from there.");
+	}
+	else
+	{
+		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
+		*useless = !is_member(&c->s);
+		if (!*useless)
+			hint("It is a member, and goes on to catch up. When the cause is removed, give the same command again, "
+				 "or on any other node: SELECT mtm.add_node('%s')", conninfo);
+		else if (!option_given(c->inv, OPT_KEEP))
+			drop_learner(c, p);
+	}
+	PQclear(result);
+	if (!*useless && !primary_is_busy(p))
+		(void) settle_node(c, p, g);
+	return rc;
+}
+
+/* An earlier attempt was killed when the copy was a member already */
+static enum mtm_exit
+go_on(struct creation *c, const struct primary *p, const struct granted *g)
+{
+	const char *text = file_read(text_format("%s/pg_multimaster/node", c->s.dir), false);
+	const char *id = text ? strstr(text, "\nnode_id = ") : NULL;
+	const char *kind;
+	bool		useless = false;
+	enum mtm_exit rc;
+
+	if (id == NULL)
+		return fail(MTM_EXIT_CONFIG, "%s does not tell which node it is", c->s.dir);
+	id = text_format("%d", atoi(id + strlen("\nnode_id = ")));
+	rc = standby_start(&c->s, NULL, c->timeout_s);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	kind = primary_value(p, text_format("SELECT coalesce(min(kind), '') FROM mtm.nodes() WHERE id = %s", id));
+	if (kind == NULL)
+		return MTM_EXIT_INTERNAL;
+	if (strcmp(kind, "learner") == 0)
+	{
+		progress("an earlier attempt was interrupted: node %s goes on to join the cluster", id);
+		return make_node(c, p, g, &useless);
+	}
+	if (kind[0] == '\0')
+	{
+		fail(MTM_EXIT_REFUSED, "%s was node %s, and was taken out of the cluster", c->s.dir, id);
+		hint("Stop its server and remove %s and %s, then give the command again.", c->s.dir, c->s.side);
+		return MTM_EXIT_REFUSED;
+	}
+	progress("node %s is a member already", id);
+	return settle_node(c, p, g);
+}
+
+static int
+create_as_owner(void *arg)
+{
+	struct creation *c = arg;
+	struct standby *s = &c->s;
+	struct granted g = {0};
+	struct primary p;
+	bool		useless = true;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	if (s->cert != NULL && (access(s->cert, R_OK) != 0 || access(s->key, R_OK) != 0))
+		return fail(MTM_EXIT_CONFIG, "%s or %s cannot be read by the server's user", s->cert, s->key);
+	rc = primary_open(c->inv, s, &p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	sandbox_clear_environment();
+	if (c->again)
+		rc = clear_unfinished(s, &p, &g);
+	if (rc != MTM_EXIT_OK)
+	{
+		PQfinish(p.conn);
+		return rc;
+	}
+	if (c->again && is_member(s))
+	{
+		rc = c->host != NULL ? go_on(c, &p, &g) : fail(MTM_EXIT_REFUSED, "%s is a node", s->dir);
+		if (rc == MTM_EXIT_OK && !c->untidy)
+			unlink(unfinished_path(s));
+		PQfinish(p.conn);
+		return rc;
+	}
+	rc = standby_settle(c->inv, s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_check(s, &p);
+	if (rc == MTM_EXIT_OK && c->host != NULL)
+		rc = primary_require_node(&p);
+	if (rc == MTM_EXIT_OK && c->host != NULL)
+	{
+		const char *state = primary_value(&p, "SELECT status FROM mtm.status()");
+
+		if (state == NULL || strcmp(state, "online") != 0)
+			rc = fail(MTM_EXIT_REFUSED, "node %d is not online: copy another one", p.node_id);
+	}
+	if (rc == MTM_EXIT_OK && c->host != NULL && !option_given(c->inv, OPT_STANDBY_NAME))
+		s->name = primary_unused_name(&p, s->name);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_check_name(s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_preflight(s, &p, c->host);
+	if (rc == MTM_EXIT_OK && c->host != NULL)
+		unreplicated_warn(p.conn, text_format("node %d", p.node_id), NULL,
+						  "The new node gets a copy of them, which is independent from then on.");
+	if (rc == MTM_EXIT_OK)
+		rc = note_unfinished(s, &p);
+	if (rc == MTM_EXIT_OK)
+	{
+		memset(&g, 0, sizeof(g));
+		rc = primary_grant(s, &p, &g);
+		s->wal_limit = g.wal_limit;
+		if (rc == MTM_EXIT_OK)
+			rc = make_running(c, &p);
+		if (rc == MTM_EXIT_OK && c->host != NULL)
+			rc = make_node(c, &p, &g, &useless);
+		if (rc == MTM_EXIT_OK && !c->untidy)
+			unlink(unfinished_path(s));
+		else if (rc != MTM_EXIT_OK && useless)
+			undo(c, &p, &g);
+	}
+	else if (access(s->dir, F_OK) != 0 || directory_is_empty(s->dir))
+		(void) standby_clear_side(s, STANDBY_UNFINISHED);
+	PQfinish(p.conn);
+	return rc;
+}
+
+/* *made: we made it */
+static enum mtm_exit
+make_directory(const char *path, uid_t owner, bool *made)
+{
+	enum mtm_exit rc;
+
+	*made = mkdir(path, 0700) == 0;
+	if (!*made && errno != EEXIST)
+		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+	/* another command may have found it before we have the lock */
+	rc = directory_lock(path);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (access(path, F_OK) != 0)
+		return fail(MTM_EXIT_REFUSED, "another command was at work on %s: give this one again", path);
+	if (!directory_is_empty(path))
+	{
+		fail(MTM_EXIT_REFUSED, "%s exists and is not empty", path);
+		if (access(text_format("%s/pg_multimaster/node", path), F_OK) == 0)
+			hint("It is a node's data directory: \"mtm status\" shows that node, \"mtm node rebuild\" gives it a new copy.");
+		else
+			hint("\"mtm standby rejoin\" takes over an existing data directory, \"mtm standby remove\" removes a standby.");
+		return MTM_EXIT_REFUSED;
+	}
+	if ((geteuid() == 0 && chown(path, owner, (gid_t) -1) != 0) || chmod(path, 0700) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
+	return MTM_EXIT_OK;
+}
+
+static enum mtm_exit
+create(const struct invocation *inv, const char *host)
+{
+	struct creation c = {.inv = inv,.host = host};
+	enum mtm_exit rc = standby_options(inv, &c.s, &c.timeout_s);
+	bool		made_dir = false;
+	bool		made_side = false;
+
+	if (host != NULL)
+	{
+		c.s.listen = "*";
+		c.s.slot = true;		/* the node must keep what the copy has yet to replay */
+	}
+	if (rc == MTM_EXIT_OK && !option_given(inv, OPT_FROM))
+	{
+		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --from: the server to copy", inv->path);
+		rc = MTM_EXIT_USAGE;
+	}
+	c.again = rc == MTM_EXIT_OK && access(unfinished_path(&c.s), F_OK) == 0;
+	if (rc == MTM_EXIT_OK && (!c.again || access(c.s.dir, F_OK) != 0))
+		rc = make_directory(c.s.dir, c.s.owner, &made_dir);
+	if (rc == MTM_EXIT_OK && !c.again)
+		rc = make_directory(c.s.side, c.s.owner, &made_side);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_as_owner(inv, &c.s, create_as_owner, &c);
+	if (rc != MTM_EXIT_OK)
+	{
+		/* only when they are empty: --keep leaves them */
+		if (made_side || c.again)
+			rmdir(c.s.side);
+		if ((made_dir || c.again) && access(unfinished_path(&c.s), F_OK) != 0)
+			rmdir(c.s.dir);
+	}
+	else
+		debian_tell_system();
+	return rc;
+}
+
+enum mtm_exit
+run_standby_create(const struct invocation *inv)
+{
+	return create(inv, NULL);
+}
+
+enum mtm_exit
+run_node_add(const struct invocation *inv)
+{
+	if (!option_given(inv, OPT_NODE_HOST))
+	{
+		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --host: how the other nodes reach this machine", inv->path);
+		return MTM_EXIT_USAGE;
+	}
+	return create(inv, inv->option[OPT_NODE_HOST]);
+}

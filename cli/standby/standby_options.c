@@ -1,0 +1,223 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_options.c
+ *		The options that mtm standby create and rejoin share.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby_options.h"
+
+#include <ctype.h>
+#include <libgen.h>
+#include <netdb.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/sandbox.h"
+
+#define DEFAULT_TIMEOUT_S 60
+#define LONGEST_NAME 63
+
+/* A slot's name: letters in lower case, digits, underscores */
+const char *
+standby_default_name(const char *dir)
+{
+	char	   *name = text_format("standby_%s", basename(text_copy(dir)));
+
+	for (char *p = name; *p != '\0'; p++)
+		*p = isalnum((unsigned char) *p) ? (char) tolower((unsigned char) *p) : '_';
+	name[strnlen(name, LONGEST_NAME)] = '\0';
+	return name;
+}
+
+static enum mtm_exit
+check_name(const char *name)
+{
+	size_t		len = strlen(name);
+
+	if (len > 0 && len <= LONGEST_NAME && strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789_") == len &&
+		strncmp(name, "pg_", 3) != 0)
+		return MTM_EXIT_OK;
+	return fail(MTM_EXIT_USAGE, "--name \"%s\" cannot be used: it must have 1 to %d lower-case letters, digits and "
+				"underscores, and not begin with pg_", name, LONGEST_NAME);
+}
+
+static enum mtm_exit
+check_archive(const char *dir)
+{
+	bool		good = dir[0] == '/';
+
+	for (const char *p = dir; good && *p != '\0'; p++)
+		good = !iscntrl((unsigned char) *p) && strchr("'\"\\%", *p) == NULL;
+	return good ? MTM_EXIT_OK :
+		fail(MTM_EXIT_USAGE, "--wal-archive \"%s\" is not an absolute path without quotes, backslashes and \"%%\"", dir);
+}
+
+/* "10.0.0.4/32"; the value goes into pg_hba.conf */
+static enum mtm_exit
+check_address(const char *address)
+{
+	size_t		len = strlen(address);
+
+	if (len > 0 && strspn(address, "0123456789abcdefABCDEF.:/") == len && strchr(address, '/') != NULL)
+		return MTM_EXIT_OK;
+	return fail(MTM_EXIT_USAGE, "--address \"%s\" is not an address with a mask, such as 10.0.0.4/32", address);
+}
+
+enum mtm_exit
+standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+	bool		found;
+
+	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, timeout_s) ||
+		!option_int(inv, OPT_STANDBY_PORT, 0, 1, 65535, &s->port))
+		return MTM_EXIT_USAGE;
+	if (s->dir == NULL)
+		rc = standby_locate(inv, s);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (geteuid() != 0 && geteuid() != s->owner)
+		return fail(MTM_EXIT_CONFIG, "%s belongs to another user", s->dir);
+	rc = standby_conf_read(s, &found);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (!option_int(inv, OPT_STANDBY_PORT, s->port, 1, 65535, &s->port))
+		return MTM_EXIT_USAGE;
+	s->name = option_text(inv, OPT_STANDBY_NAME, found ? s->name : standby_default_name(s->dir));
+	s->listen = option_text(inv, OPT_LISTEN, found ? s->listen : NULL);
+	s->archive = option_text(inv, OPT_WAL_ARCHIVE, s->archive);
+	s->archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
+	s->address = option_text(inv, OPT_ADDRESS, s->address);
+	s->tls = s->tls || option_given(inv, OPT_TLS);
+	s->slot = s->slot || option_given(inv, OPT_SLOT);
+	s->sync = s->sync || option_given(inv, OPT_SYNC);
+	if (option_given(inv, OPT_CERT) != option_given(inv, OPT_KEY))
+		return fail(MTM_EXIT_USAGE, "--cert and --key go together");
+	if (option_given(inv, OPT_CERT))
+	{
+		s->cert = path_absolute(inv->option[OPT_CERT]);
+		s->key = path_absolute(inv->option[OPT_KEY]);
+		if (s->cert == NULL || s->key == NULL)
+			return MTM_EXIT_CONFIG;
+	}
+	rc = check_name(s->name);
+	if (rc == MTM_EXIT_OK && s->archive != NULL)
+		rc = check_archive(s->archive);
+	if (rc == MTM_EXIT_OK && s->address != NULL)
+		rc = check_address(s->address);
+	if (rc == MTM_EXIT_OK && (!found || option_given(inv, OPT_PGBIN)))
+		rc = pgbin_find(option_text(inv, OPT_PGBIN, NULL), &s->pgbin);
+	return rc;
+}
+
+static enum mtm_exit
+check_port(int port)
+{
+	int			failed = port_error(port);
+
+	if (failed == 0)
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_CONFIG, "port %d of this machine cannot be used for the standby: %s", port, strerror(failed));
+	hint("Choose another one with --port.");
+	return MTM_EXIT_CONFIG;
+}
+
+/* Can a server on this machine listen there? */
+static bool
+is_ours(const char *host)
+{
+	struct addrinfo hints = {.ai_socktype = SOCK_STREAM,.ai_flags = AI_PASSIVE};
+	struct addrinfo *found;
+	bool		ours = false;
+
+	if (strcmp(host, "*") == 0)
+		return true;
+	if (getaddrinfo(host, NULL, &hints, &found) != 0)
+		return false;
+	for (const struct addrinfo *ai = found; ai != NULL && !ours; ai = ai->ai_next)
+	{
+		int			fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+		ours = fd >= 0 && bind(fd, ai->ai_addr, ai->ai_addrlen) == 0;
+		if (fd >= 0)
+			close(fd);
+	}
+	freeaddrinfo(found);
+	return ours;
+}
+
+/*
+ * Where the primary does: a standby that is promoted has to be reachable as it was.  An
+ * address of the primary's machine becomes the one that this machine has towards it.
+ */
+static const char *
+listen_as(const struct primary *p)
+{
+	const char *all = "";
+	const char *here = p->client_address;
+	bool		added = false;
+
+	for (const char *word = p->listen + strspn(p->listen, ", "); *word != '\0';)
+	{
+		const char *host = text_format("%.*s", (int) strcspn(word, ", "), word);
+
+		word += strlen(host);
+		word += strspn(word, ", ");
+		if (!is_ours(host))
+		{
+			if (here == NULL || !is_ours(here))
+				return "*";
+			if (added)
+				continue;
+			added = true;
+			host = here;
+		}
+		all = text_format("%s%s%s", all, all[0] ? "," : "", host);
+	}
+	return all;
+}
+
+enum mtm_exit
+standby_settle(const struct invocation *inv, struct standby *s, const struct primary *p)
+{
+	const char *version = NULL;
+	const char *argv[] = {text_format("%s/postgres", s->pgbin), "--version", NULL};
+	const char *digits;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (s->port == 0)
+		s->port = atoi(p->port);
+	if (s->listen == NULL)
+		s->listen = listen_as(p);
+	if (!option_given(inv, OPT_ADDRESS) && s->address == NULL && p->client_address != NULL)
+		s->address = text_format("%s/%d", p->client_address, strchr(p->client_address, ':') ? 128 : 32);
+	if (p->host[0] == '/')
+		s->address = NULL;
+	s->system_id = p->system_id;
+	s->promoted = false;
+	if (s->tls)
+	{
+		const char *ca = conninfo_option(s->primary, "sslrootcert");
+		const char *own = text_format("%s/root.crt", s->side);
+
+		/* a copy: the standby must not depend on somebody's home directory */
+		if (strcmp(ca, own) != 0 && !file_copy(ca, own, 0644))
+			return MTM_EXIT_CONFIG;
+		s->primary = text_format("%s sslrootcert=%s", s->primary, conninfo_value(own));
+	}
+	if (process_capture(argv, &version) != 0 || (digits = strpbrk(version, "0123456789")) == NULL ||
+		atoi(digits) != p->version_num / 10000)
+	{
+		fail(MTM_EXIT_CONFIG, "the primary is PostgreSQL %d, the programs in %s are: %s", p->version_num / 10000, s->pgbin, version);
+		hint("Name those of the same major version with --pgbin.");
+		rc = MTM_EXIT_CONFIG;
+	}
+	return rc == MTM_EXIT_OK ? check_port(s->port) : rc;
+}

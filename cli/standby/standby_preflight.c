@@ -1,0 +1,371 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_preflight.c
+ *		What would stop a copy, or keep it from becoming a node: found before
+ *		anything is made.
+ *
+ * Each obstacle is named with its remedy, all of them in one run.  What cannot be
+ * told from here is left to the server, which checks again.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <errno.h>
+#include <locale.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <pwd.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/conf_text.h"
+#include "../server/connection.h"
+
+#define MB (1024 * 1024)
+#define REACH_MS 20000			/* the other side gives up earlier */
+
+/* ---- this machine ---- */
+
+static int
+check_space(const struct standby *s, const struct primary *p)
+{
+	const char *size = primary_value(p, "SELECT (pg_tablespace_size('pg_default') + pg_tablespace_size('pg_global')) / 1048576");
+	struct statvfs fs;
+	long long	needed = size ? atoll(size) : 0;
+	long long	available;
+
+	if (statvfs(s->dir, &fs) != 0)
+		return 0;
+	available = (long long) fs.f_bavail * (long long) fs.f_frsize / MB;
+	if (available >= needed)
+		return 0;
+	return complain(text_format("the disk with %s has %lld MB free, and the copy takes %lld MB", s->dir, available, needed),
+					"Make room there, or choose another directory with --dir.");
+}
+
+/* What pg_config of the programs here says; NULL: it is not installed */
+static const char *
+config_value(const struct standby *s, const char *option)
+{
+	const char *argv[] = {text_format("%s/pg_config", s->pgbin), option, NULL};
+	const char *output;
+
+	return process_capture(argv, &output) == 0 ? conf_answer(output) : NULL;
+}
+
+/* One library as the server names it: "multimaster", "$libdir/hstore", "/srv/x.so" */
+static bool
+has_library(const char *libdir, const char *name)
+{
+	const char *path;
+
+	if (strncmp(name, "$libdir/", 8) == 0)
+		name += 8;
+	path = name[0] == '/' ? name : text_format("%s/%s", libdir, name);
+	return access(path, R_OK) == 0 || access(text_format("%s.so", path), R_OK) == 0;
+}
+
+/* Those without which it does not start; and for a node, those that functions need */
+static int
+check_libraries(const struct standby *s, const struct primary *p, bool node)
+{
+	static const char *const sql =
+		"SELECT string_agg(DISTINCT lib, E'\\n') FROM (SELECT trim(both E' \"' FROM x) AS lib"
+		" FROM string_to_table(current_setting('shared_preload_libraries'), ',') x WHERE %s"
+		" UNION ALL SELECT probin FROM pg_proc WHERE probin IS NOT NULL AND %s) l WHERE lib <> ''";
+	const char *libdir = config_value(s, "--pkglibdir");
+	/* elsewhere, names without a directory may be found in places of that machine */
+	const char *text = primary_value(p, text_format(sql, "current_setting('dynamic_library_path') = '$libdir'",
+													node ? "true" : "false"));
+	const char *missing = "";
+
+	for (size_t len, next; libdir != NULL && text != NULL && *text != '\0'; text += next)
+	{
+		const char *name;
+
+		next = text_line(text, &len);
+		name = text_format("%.*s", (int) len, text);
+		if (!has_library(libdir, name))
+			missing = text_format("%s%s%s", missing, missing[0] ? ", " : "", name);
+	}
+	if (missing[0] == '\0')
+		return 0;
+	return complain(text_format("libraries that the server to copy uses are not in %s: %s", libdir, missing),
+					"Install the same extensions here, for the same PostgreSQL.");
+}
+
+/* The functions of the database want a library of their release or a later one */
+static int
+check_extension(const struct standby *s, const struct primary *p)
+{
+	static const char key[] = "default_version";
+	const char *there = primary_value(p, "SELECT extversion FROM pg_extension WHERE extname = 'multimaster'");
+	const char *share = config_value(s, "--sharedir");
+	const char *text = share ? file_read(text_format("%s/extension/multimaster.control", share), true) : NULL;
+	const char *here = text ? strstr(text, key) : NULL;
+
+	if (there == NULL || here == NULL)
+		return 0;
+	here += sizeof(key) - 1;
+	here += strspn(here, " =\t'");
+	here = text_format("%.*s", (int) strcspn(here, "'\n"), here);
+	if (strverscmp(here, there) >= 0)
+		return 0;
+	return complain(text_format("multimaster %s is installed here, and the cluster has %s", here, there),
+					"Install the same release as on the other nodes.");
+}
+
+static int
+check_locales(const struct primary *p)
+{
+	static const char *const sql =
+		"SELECT string_agg(DISTINCT l, E'\\n') FROM (SELECT datcollate AS l FROM pg_database UNION ALL SELECT datctype FROM pg_database"
+		" UNION ALL SELECT reset_val FROM pg_settings WHERE name IN ('lc_messages', 'lc_monetary', 'lc_numeric', 'lc_time')) x WHERE l <> ''";
+	const char *text = primary_value(p, sql);
+	int			bad = 0;
+
+	for (size_t len, next; text != NULL && *text != '\0'; text += next)
+	{
+		const char *name;
+		locale_t	locale;
+
+		next = text_line(text, &len);
+		name = text_format("%.*s", (int) len, text);
+		locale = newlocale(LC_ALL_MASK, name, (locale_t) 0);
+		if (locale != (locale_t) 0)
+			freelocale(locale);
+		else
+			bad += complain(text_format("the server to copy uses the locale %s, which this machine does not have", name),
+							"Make it (Debian: dpkg-reconfigure locales).");
+	}
+	return bad;
+}
+
+/* ---- the way from the other members to this machine ---- */
+
+/* A socket where the new server will listen */
+static int
+listen_there(int port)
+{
+	struct sockaddr_in6 any = {.sin6_family = AF_INET6,.sin6_port = htons((uint16_t) port),.sin6_addr = in6addr_any};
+	struct sockaddr_in any4 = {.sin_family = AF_INET,.sin_port = htons((uint16_t) port)};
+	int			on = 1;
+	int			off = 0;
+	int			fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (fd >= 0)
+	{
+		setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off));
+		if (bind(fd, (const struct sockaddr *) &any, sizeof(any)) == 0 && listen(fd, 8) == 0)
+			return fd;
+		close(fd);
+	}
+	fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (fd < 0)
+		return -1;
+	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+	if (bind(fd, (const struct sockaddr *) &any4, sizeof(any4)) == 0 && listen(fd, 8) == 0)
+		return fd;
+	close(fd);
+	return -1;
+}
+
+/* Who has come there; NULL: nobody */
+static const char *
+caller(int listener)
+{
+	struct sockaddr_storage address;
+	socklen_t	len = sizeof(address);
+	char		text[NI_MAXHOST];
+	int			fd = accept4(listener, (struct sockaddr *) &address, &len, SOCK_CLOEXEC);
+
+	if (fd < 0)
+		return NULL;
+	close(fd);
+	if (getnameinfo((const struct sockaddr *) &address, len, text, sizeof(text), NULL, 0, NI_NUMERICHOST) != 0)
+		return NULL;
+	return text_copy(strncmp(text, "::ffff:", 7) == 0 ? text + 7 : text);
+}
+
+/*
+ * Has a member connect to this machine, where nobody answers yet.  Returns the address that
+ * it came from; NULL: it did not, and *answer is what it says
+ */
+static const char *
+call_us(PGconn *conn, const char *schema, const char *host, int port, const char **answer)
+{
+	const char *conninfo = text_format("host=%s port=%d connect_timeout=10", conninfo_value(host), port);
+	const char *sql = text_format("SELECT %s.check_peer($1)", schema);
+	int			listener = listen_there(port);
+	int64_t		deadline = clock_ms() + REACH_MS;
+	const char *from = NULL;
+	PGresult   *result;
+
+	*answer = "no answer";
+	if (listener < 0 || !PQsendQueryParams(conn, sql, 1, NULL, &conninfo, NULL, NULL, 0))
+	{
+		*answer = listener < 0 ? text_format("port %d cannot be used here", port) : "the connection was lost";
+		if (listener >= 0)
+			close(listener);
+		return NULL;
+	}
+	while (PQconsumeInput(conn) && PQisBusy(conn) && clock_ms() < deadline && !process_interrupted)
+	{
+		struct pollfd fds[2] = {{.fd = PQsocket(conn),.events = POLLIN}, {.fd = listener,.events = POLLIN}};
+
+		if (poll(fds, 2, 1000) > 0 && (fds[1].revents & POLLIN) != 0)
+		{
+			const char *now = caller(listener);
+
+			from = now ? now : from;
+		}
+	}
+	/* it may have come and gone between two looks */
+	for (const char *now = caller(listener); now != NULL; now = caller(listener))
+		from = now;
+	close(listener);
+	while (!PQisBusy(conn) && (result = PQgetResult(conn)) != NULL)
+	{
+		if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
+			*answer = text_copy(PQgetvalue(result, 0, 0));
+		else
+			*answer = result_error(result, conn);
+		PQclear(result);
+	}
+	return from;
+}
+
+/*
+ * The new node has the rules of the one that is copied.  The first that fits decides;
+ * where a rule cannot be judged from here, nothing is said.
+ */
+static int
+check_rules(const struct primary *p, const char *from, int node, const char *user)
+{
+	static const char *const sql =
+		"SELECT coalesce((SELECT CASE WHEN unsure THEN 'unsure' ELSE auth_method END FROM ("
+		"SELECT line_number, auth_method,"
+		" type = 'hostnossl' OR address !~ '^([0-9.]+|[0-9a-f:.]*:[0-9a-f:.]*|all)$'"
+		" OR EXISTS (SELECT FROM unnest(database || user_name) n WHERE n ~ '^([+/]|same)') AS unsure,"
+		" (database && ARRAY['all', current_database()::text] AND user_name && ARRAY['all', %s]"
+		"  AND (address = 'all' OR CASE WHEN address ~ '^([0-9.]+|[0-9a-f:.]*:[0-9a-f:.]*)$' AND family(address::inet) = family(%s::inet)"
+		"   THEN (address::inet & netmask::inet) = (%s::inet & netmask::inet) END)) AS fits"
+		" FROM pg_hba_file_rules WHERE error IS NULL AND type IN ('host', 'hostssl', 'hostnossl', 'hostnogssenc')) r"
+		" WHERE fits OR unsure ORDER BY line_number LIMIT 1), 'none')";
+	const char *address = sql_literal(p, from);
+	const char *method = primary_value(p, text_format(sql, sql_literal(p, user), address, address));
+
+	if (method == NULL || (strcmp(method, "none") != 0 && strcmp(method, "reject") != 0))
+		return 0;
+	return complain(text_format("the new node gets the pg_hba.conf of node %d, which does not let in %s from %s: node %d connects from there",
+								p->node_id, user, from, node),
+					text_format("Add to %s on node %d, and reload: host  %s  %s  %s/%d  scram-sha-256", p->hba_file, p->node_id,
+								PQdb(p->conn), user, from, strchr(from, ':') ? 128 : 32));
+}
+
+/* ---- the members ---- */
+
+struct member
+{
+	int			id;
+	const char *who;
+	const char *schema;
+	const char *conninfo;		/* with a password that is not shown, or without any */
+};
+
+/* The new node logs in there as the others do, with their connection string */
+static int
+check_member(const struct standby *s, const struct primary *p, const struct member *m, const char *host)
+{
+	const char *conninfo = conninfo_without_secrets(m->conninfo);
+	bool		has_password = conninfo_option(m->conninfo, "password") != NULL;
+	const char *user = conninfo_option(m->conninfo, "user");
+	const struct passwd *pw = getpwuid(geteuid());
+	const char *answer;
+	const char *from;
+	const char *error;
+	PGconn	   *conn = connection_open(conninfo, STANDBY_ANSWER_MS, &error);
+	int			bad = 0;
+
+	if (conn == NULL && !connection_wanted_password())
+		return complain(text_format("this machine cannot connect to %s (%s): %s", m->who, conninfo, error),
+						"The new node has to: see pg_hba.conf there, and the way between the two.");
+	if (conn == NULL && !has_password)
+		return complain(text_format("%s asks for a password, and the user %s of this machine has none for it", m->who,
+									pw ? pw->pw_name : "of the server"),
+						text_format("The new server runs as that user: give it the password file that the other nodes have, %s/.pgpass.",
+									pw ? pw->pw_dir : "~"));
+	/* often all have one password */
+	if (conn == NULL && user != NULL && strcmp(user, PQuser(p->conn)) == 0 && PQconnectionUsedPassword(p->conn))
+		conn = connection_open(text_format("%s password=%s", conninfo, conninfo_value(PQpass(p->conn))), STANDBY_ANSWER_MS, &error);
+	if (conn == NULL)
+		return 0;
+	from = call_us(conn, m->schema, host, s->port, &answer);
+	if (from == NULL)
+		bad = complain(text_format("%s cannot reach this machine as %s, port %d: %s", m->who, host, s->port, answer),
+					   "See --host and --port, and what is between the two: the other nodes have to reach the new one there.");
+	else
+		bad = check_rules(p, from, m->id, user ? user : PQuser(p->conn));
+	PQfinish(conn);
+	return bad;
+}
+
+static int
+check_cluster(const struct standby *s, const struct primary *p, const char *host)
+{
+	PGresult   *result = connection_query(p->conn, "SELECT id, conninfo, kind, state FROM mtm.nodes() ORDER BY id", 0, NULL,
+										  STANDBY_ANSWER_MS);
+	bool		referee = false;
+	bool		lost = false;
+	int			nodes = 0;
+	int			bad = 0;
+
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		bad = complain(text_format("node %d does not tell who the members are: %s", p->node_id, result_error(result, p->conn)),
+					   "Copy another one.");
+	for (int i = 0; i < PQntuples(result) && !process_interrupted; i++)
+	{
+		bool		is_referee = strcmp(PQgetvalue(result, i, 2), "referee") == 0;
+		struct member m = {
+			.id = atoi(PQgetvalue(result, i, 0)),
+			.who = is_referee ? "the referee" : text_format("node %s", PQgetvalue(result, i, 0)),
+			.schema = is_referee ? "referee" : "mtm",
+			.conninfo = PQgetvalue(result, i, 1)
+		};
+
+		referee |= is_referee;
+		nodes += !is_referee;
+		if (strcmp(PQgetvalue(result, i, 3), "online") == 0)
+			bad += check_member(s, p, &m, host);
+		else
+			lost |= !is_referee;
+	}
+	PQclear(result);
+	/* as mtm.add_node() has it */
+	if (referee && !lost && nodes > 1)
+		bad += complain("the cluster has a referee, which is for two nodes",
+						"SELECT mtm.drop_referee() first: three nodes have a majority without it.");
+	return bad;
+}
+
+enum mtm_exit
+standby_preflight(const struct standby *s, const struct primary *p, const char *host)
+{
+	int			bad = check_space(s, p) + check_libraries(s, p, host != NULL) + check_locales(p);
+
+	if (host != NULL)
+		bad += check_extension(s, p) + check_cluster(s, p, host);
+	if (process_interrupted)
+		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was made");
+	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}

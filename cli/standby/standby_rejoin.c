@@ -1,0 +1,377 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_rejoin.c
+ *		mtm standby rejoin: an existing data directory follows a primary.
+ *
+ * The cheapest way that works, in this order, saying why when one does not:
+ *	 1. a standby that never took writes just goes on, with a new slot and
+ *		whatever the archive has;
+ *	 2. a former primary is brought back by pg_rewind to where its past and
+ *		the primary's parted;
+ *	 3. a new copy.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/sandbox.h"
+#include "../server/server_processes.h"
+#include "archive.h"
+#include "data_directory.h"
+#include "run.h"
+#include "standby_options.h"
+
+#define GONE_ON_MESSAGE "has already been removed"
+#define LOST_SLOT_MESSAGE "has been invalidated"
+
+struct rejoining
+{
+	struct standby s;
+	const struct invocation *inv;
+	int			timeout_s;
+	bool		prepared;		/* prepare_replacement() has run */
+};
+
+/* One line "Name:   value" of pg_controldata; NULL: it cannot be read */
+static const char *
+control_value(const struct standby *s, const char *name)
+{
+	const char *argv[] = {"env", "LC_ALL=C", text_format("%s/pg_controldata", s->pgbin), "-D", s->dir, NULL};
+	const char *output;
+	const char *line;
+
+	if (process_capture(argv, &output) != 0 || (line = strstr(output, name)) == NULL)
+		return NULL;
+	line += strlen(name);
+	line += strspn(line, " \t");
+	return text_format("%.*s", (int) strcspn(line, "\n"), line);
+}
+
+static bool
+has_file(const struct standby *s, const char *name)
+{
+	return access(text_format("%s/%s", s->dir, name), F_OK) == 0;
+}
+
+/* There while the directory's content is replaced: what an interrupted command leaves is worth nothing */
+static const char *
+replacing_path(const struct standby *s)
+{
+	return text_format("%s/replacing", s->side);
+}
+
+static bool
+is_half_replaced(const struct standby *s)
+{
+	return access(replacing_path(s), F_OK) == 0;
+}
+
+/* What would be lost by mistake */
+static enum mtm_exit
+check_directory(const struct rejoining *r, const struct primary *p)
+{
+	const struct standby *s = &r->s;
+	const char *system_id = control_value(s, "Database system identifier:");
+	bool		force = option_given(r->inv, OPT_FORCE);
+	struct server_state state;
+
+	if (is_half_replaced(s))
+		return MTM_EXIT_OK;
+	server_inspect(s->dir, &state);
+	if (state.postmaster != 0 && !has_file(s, "standby.signal") && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "a server that is no standby runs in %s: clients may be writing to it", s->dir);
+		hint("Stop it first, or use --force.");
+		return MTM_EXIT_REFUSED;
+	}
+	if (has_file(s, "pg_multimaster/node") && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: as a standby it would be none any more", s->dir);
+		hint("A node that was down catches up by itself when it is started. --force makes it a standby.");
+		return MTM_EXIT_REFUSED;
+	}
+	if ((system_id == NULL || strcmp(system_id, p->system_id) != 0) && !force)
+	{
+		fail(MTM_EXIT_REFUSED, "%s holds another system (%s) than the primary (%s): all of it would be replaced by a copy",
+			 s->dir, system_id ? system_id : "unknown", p->system_id);
+		hint("Check --from and --dir; --force replaces it.");
+		return MTM_EXIT_REFUSED;
+	}
+	return MTM_EXIT_OK;
+}
+
+/* Before the primary's files replace those here, its configuration included */
+static bool
+prepare_replacement(struct rejoining *r)
+{
+	struct standby *s = &r->s;
+	const char **slot = directory_names(text_format("%s/pg_replslot", s->dir));
+
+	s->own_archive = false;
+	if (r->prepared || is_half_replaced(s))
+		return true;
+	r->prepared = true;
+	for (; slot != NULL && *slot != NULL; slot++)
+		progress("replication slot \"%s\" of this server is removed", *slot);
+	for (const char *const *name = data_config_files; *name != NULL; name++)
+		if (!file_back_up(text_format("%s/%s", s->dir, *name), text_format("%s/%s", s->side, *name)))
+			return false;
+	return standby_conf_write(s) == MTM_EXIT_OK;
+}
+
+/* ---- the three ways ---- */
+
+/* pg_rewind takes everything in a tablespace location for this server's */
+static bool
+shares_tablespace(const struct standby *s, const struct primary *p)
+{
+	const char *version = data_version_directory(p);
+	const char **oid = version ? data_tablespaces(s->dir) : NULL;
+
+	for (; oid != NULL && *oid != NULL; oid++)
+	{
+		const char **name = directory_names(text_format("%s/pg_tblspc/%s", s->dir, *oid));
+
+		if (name == NULL || (name[0] != NULL && (name[1] != NULL || strcmp(name[0], version) != 0)))
+			return true;
+	}
+	return oid == NULL;
+}
+
+/*
+ * Right after a promotion the primary's control file still names its old
+ * timeline, and pg_rewind would find nothing to do.
+ */
+static bool
+rewind_directory(const struct rejoining *r, const struct primary *p)
+{
+	const struct standby *s = &r->s;
+	const char *argv[] = {text_format("%s/pg_rewind", s->pgbin), "-D", s->dir,
+	"--source-server", s->primary, strcmp(s->conf, s->dir) == 0 ? NULL : "--config-file",
+	text_format("%s/postgresql.conf", s->conf), NULL};
+	const char *password = PQconnectionUsedPassword(p->conn) ? PQpass(p->conn) : NULL;
+	const char *output;
+	int			rc;
+
+	if (shares_tablespace(s, p))
+	{
+		progress("a new copy is needed, because pg_rewind would remove other files from a tablespace location");
+		return false;
+	}
+	if (primary_execute(p, "CHECKPOINT") != MTM_EXIT_OK || !standby_save_user_files(s))
+		return false;
+	/* not in the arguments, where everybody could read it */
+	if (password != NULL)
+		setenv("PGPASSWORD", password, 1);
+	rc = process_capture(argv, &output);
+	unsetenv("PGPASSWORD");
+	if (rc == 0)
+	{
+		progress("pg_rewind brought %s in line with the primary", s->dir);
+		return true;
+	}
+	(void) file_write(text_format("%s/rewind.log", s->side), output, 0600);
+	progress("a new copy is needed, because pg_rewind could not do it: %s",
+			 file_tail(text_format("%s/rewind.log", s->side), 2));
+	return false;
+}
+
+/* Starts it and compares; on a failure the reason is in *why and the server is stopped */
+static enum mtm_exit
+try_to_follow(const struct rejoining *r, const struct primary *p, const char **why)
+{
+	const struct standby *s = &r->s;
+	struct stat st = {0};
+	const char *log;
+	enum mtm_exit rc = standby_configure(s, p);
+
+	if (stat(standby_log(s), &st) != 0)
+		st.st_size = 0;
+	if (rc == MTM_EXIT_OK)
+		rc = standby_start(s, NULL, r->timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_compare(s, p, r->timeout_s, NULL, why);
+	else
+		*why = "the server did not start";
+	if (rc == MTM_EXIT_OK)
+		return rc;
+	/* what the server itself says is nearer to the cause */
+	log = file_read(standby_log(s), true);
+	if (log != NULL && strlen(log) > (size_t) st.st_size &&
+		(strstr(log + st.st_size, GONE_ON_MESSAGE) != NULL || strstr(log + st.st_size, LOST_SLOT_MESSAGE) != NULL))
+		*why = "the primary no longer has the WAL that it lacks, and no archive has it";
+	(void) standby_stop(s, r->timeout_s);
+	return rc;
+}
+
+static enum mtm_exit
+copy_anew(struct rejoining *r, const struct primary *p)
+{
+	const struct standby *s = &r->s;
+	const char *summary = NULL;
+	enum mtm_exit rc = standby_stop(s, r->timeout_s);
+
+	if (rc == MTM_EXIT_OK)
+		rc = data_check_tablespaces(s->dir, p);
+	if (rc == MTM_EXIT_OK && (!prepare_replacement(r) || !file_write(replacing_path(s), "", 0600) ||
+							  !standby_move_strays(s) || !data_clear_tablespaces(s->dir, p) || !data_clear(s->dir)))
+		rc = MTM_EXIT_CONFIG;
+	for (const char *const *name = data_config_files; rc == MTM_EXIT_OK && *name != NULL; name++)
+		if (!path_remove(text_format("%s/%s", s->dir, *name)))
+			rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		rc = data_receive(s, p, true);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_configure(s, p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_start(s, NULL, r->timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_compare(s, p, r->timeout_s, NULL, &summary);
+	if (summary != NULL && rc != MTM_EXIT_OK)
+		fail(rc, "the standby runs, but does not follow: %s", summary);
+	if (rc == MTM_EXIT_OK)
+		unlink(replacing_path(s));
+	return rc;
+}
+
+static enum mtm_exit
+follow(struct rejoining *r, const struct primary *p)
+{
+	const struct standby *s = &r->s;
+	const char *system_id = control_value(s, "Database system identifier:");
+	bool		same = system_id != NULL && strcmp(system_id, p->system_id) == 0;
+	bool		standby = has_file(s, "standby.signal");
+	bool		rewound = false;
+	const char *why = "it holds another system";
+
+	/* an earlier attempt may have been interrupted in pg_rewind */
+	if (!standby_restore_user_files(s))
+		return MTM_EXIT_CONFIG;
+	if (is_half_replaced(s))
+	{
+		progress("an earlier attempt was interrupted while it copied: a new copy is made");
+		return copy_anew(r, p);
+	}
+	/* its archive settings are about to be overridden, and may have been the user's own */
+	if (same && standby && !s->own_archive &&
+		!file_back_up(text_format("%s/postgresql.auto.conf", s->dir), text_format("%s/postgresql.auto.conf", s->side)))
+		return MTM_EXIT_CONFIG;
+	if (same && !standby)
+	{
+		if (!prepare_replacement(r))
+			return MTM_EXIT_CONFIG;
+		rewound = rewind_directory(r, p);
+		/* the manifest is the primary's, and says nothing about the files here */
+		if (!standby_restore_user_files(s) || !data_remove(s->dir, "backup_manifest"))
+			return MTM_EXIT_CONFIG;
+	}
+	if (same && (standby || rewound))
+	{
+		if (try_to_follow(r, p, &why) == MTM_EXIT_OK)
+			return MTM_EXIT_OK;
+		progress("a new copy is needed, because %s", why);
+	}
+	else if (!same)
+		progress("a new copy is needed, because %s", why);
+	return copy_anew(r, p);
+}
+
+/*
+ * A server that mtm has not configured listens where it did: its clients know it there.
+ * Debian's configuration is the machine's own, whatever was noted when the standby was made.
+ */
+static void
+keep_places(const struct invocation *inv, struct standby *s)
+{
+	bool		debian = strcmp(s->conf, s->dir) != 0;
+	const char *port = debian && !option_given(inv, OPT_STANDBY_PORT) ? standby_setting(s, "port") : NULL;
+
+	if (port != NULL)
+		s->port = atoi(port);
+	if ((debian || s->listen == NULL) && !option_given(inv, OPT_LISTEN))
+		s->listen = standby_setting(s, "listen_addresses");
+}
+
+static int
+rejoin_as_owner(void *arg)
+{
+	struct rejoining *r = arg;
+	struct standby *s = &r->s;
+	struct granted g = {0};
+	struct primary p;
+	struct server_state state;
+	bool		is_follower;
+	enum mtm_exit rc;
+
+	process_catch_signals();
+	umask(0077);
+	rc = primary_open(r->inv, s, &p);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	sandbox_clear_environment();
+	keep_places(r->inv, s);
+	rc = check_directory(r, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_check(s, &p);
+	/* a standby that runs here may be the one that has the name */
+	server_inspect(s->dir, &state);
+	is_follower = state.postmaster != 0 && has_file(s, "standby.signal");
+	/* the interrupted copy had the name that is on record */
+	if (rc == MTM_EXIT_OK && is_half_replaced(s) && !option_given(r->inv, OPT_STANDBY_NAME))
+		primary_end_senders(s, &p);
+	if (rc == MTM_EXIT_OK && !is_follower)
+		rc = primary_check_name(s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_stop(s, r->timeout_s);
+	if (rc == MTM_EXIT_OK && is_follower)
+		rc = primary_check_name(s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_settle(r->inv, s, &p);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_grant(s, &p, &g);
+	if (rc == MTM_EXIT_OK)
+		rc = follow(r, &p);
+	s->own_archive = rc == MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK)
+		archive_report(s, &p, "the standby");
+	if (rc == MTM_EXIT_OK)
+		rc = standby_offer_unit(s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_conf_write(s);
+	if (rc == MTM_EXIT_OK)
+		progress("the standby %s follows %s:%s", s->name, p.host, p.port);
+	PQfinish(p.conn);
+	return rc;
+}
+
+enum mtm_exit
+run_standby_rejoin(const struct invocation *inv)
+{
+	struct rejoining r = {.inv = inv};
+	enum mtm_exit rc = standby_options(inv, &r.s, &r.timeout_s);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (!has_file(&r.s, "PG_VERSION") && !is_half_replaced(&r.s))
+	{
+		fail(MTM_EXIT_CONFIG, "%s is not a data directory: it has no file PG_VERSION", r.s.dir);
+		hint("\"mtm standby create\" makes a standby where there is nothing.");
+		return MTM_EXIT_CONFIG;
+	}
+	if (mkdir(r.s.side, 0700) != 0 && errno != EEXIST)
+		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", r.s.side, strerror(errno));
+	if (geteuid() == 0 && chown(r.s.side, r.s.owner, (gid_t) -1) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", r.s.side, strerror(errno));
+	rc = standby_as_owner(inv, &r.s, rejoin_as_owner, &r);
+	return rc;
+}

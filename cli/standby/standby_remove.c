@@ -1,0 +1,108 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_remove.c
+ *		mtm standby remove
+ *
+ * The primary first: a slot without its standby keeps WAL, and a name left
+ * in synchronous_standby_names stops all commits.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
+#include "../server/sandbox.h"
+#include "run.h"
+
+#define DEFAULT_TIMEOUT_S 60
+
+struct removal
+{
+	struct standby s;
+	const struct invocation *inv;
+	int			timeout_s;
+};
+
+/* A promoted server holds the only copy of what was written to it */
+static enum mtm_exit
+check_not_promoted(const struct removal *r)
+{
+	bool		signal_there = access(text_format("%s/standby.signal", r->s.dir), F_OK) == 0;
+	bool		data_there = access(text_format("%s/PG_VERSION", r->s.dir), F_OK) == 0;
+
+	if (!data_there || (signal_there && !r->s.promoted) || option_given(r->inv, OPT_FORCE))
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_REFUSED, "%s is no standby any more: it was promoted, and has data of its own", r->s.dir);
+	hint("If it is to go all the same: --force.");
+	return MTM_EXIT_REFUSED;
+}
+
+static int
+remove_as_owner(void *arg)
+{
+	struct removal *r = arg;
+	struct primary p;
+	bool		reached;
+	enum mtm_exit rc = check_not_promoted(r);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	reached = primary_open(r->inv, &r->s, &p) == MTM_EXIT_OK;
+	if (!reached && !option_given(r->inv, OPT_FORCE))
+	{
+		hint("With --force the standby is removed here, and role, slot and lines in pg_hba.conf named \"%s\" stay there.", r->s.name);
+		return MTM_EXIT_CONNECT;
+	}
+	sandbox_clear_environment();
+	if (reached && strcmp(p.system_id, r->s.system_id) != 0)
+	{
+		PQfinish(p.conn);
+		return fail(MTM_EXIT_REFUSED, "%s:%s is another server now than the one %s was made from", p.host, p.port, r->s.dir);
+	}
+	/* commits must not wait for a server that is about to stop */
+	if (reached)
+		rc = primary_set_sync(&r->s, &p, false);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_stop(&r->s, r->timeout_s);
+	if (rc == MTM_EXIT_OK && reached && !primary_revoke(&r->s, &p))
+		rc = fail(MTM_EXIT_INTERNAL, "the primary was not cleaned up; the standby is stopped, its files are left");
+	if (reached)
+		PQfinish(p.conn);
+	else if (rc == MTM_EXIT_OK)
+		warning("left on the primary (%s): role, slot and lines in pg_hba.conf named \"%s\"", r->s.primary, r->s.name);
+	if (rc == MTM_EXIT_OK && !standby_unregister(&r->s))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)
+		progress("its configuration in %s was not made by mtm, and stays: pg_dropcluster removes it", r->s.conf);
+	if (rc == MTM_EXIT_OK && (!standby_remove_files(&r->s) || !standby_clear_side(&r->s, STANDBY_CONF)))
+		rc = MTM_EXIT_CONFIG;
+	return rc;
+}
+
+enum mtm_exit
+run_standby_remove(const struct invocation *inv)
+{
+	struct removal r = {.inv = inv};
+	enum mtm_exit rc;
+
+	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &r.timeout_s))
+		return MTM_EXIT_USAGE;
+	rc = standby_open(inv, &r.s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_as_owner(inv, &r.s, remove_as_owner, &r);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	/* their places belong to whoever made them: root, when root did */
+	directory_retire(r.s.side);
+	directory_retire(r.s.dir);
+	debian_tell_system();
+	progress("removed %s%s", path_exists(r.s.dir) ? "the standby in " : "", r.s.dir);
+	return MTM_EXIT_OK;
+}

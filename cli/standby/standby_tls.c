@@ -1,0 +1,72 @@
+/*-------------------------------------------------------------------------
+ *
+ * standby_tls.c
+ *		Why a server's certificate was refused.
+ *
+ * libpq only says "certificate verify failed".  openssl s_client speaks
+ * PostgreSQL's start of TLS and shows the certificate itself.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "standby.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../base/text.h"
+#include "../cert/cert.h"
+
+#define BEGIN_CERTIFICATE "-----BEGIN CERTIFICATE-----"
+#define END_CERTIFICATE "-----END CERTIFICATE-----"
+
+/* The first certificate in openssl's output, read; false: there is none */
+static bool
+shown_certificate(const char *output, struct cert_facts *facts)
+{
+	const char *begin = strstr(output, BEGIN_CERTIFICATE);
+	const char *end = begin ? strstr(begin, END_CERTIFICATE) : NULL;
+	char	   *path = text_copy("/tmp/mtm-cert-XXXXXX");
+	const char *error;
+	int			fd;
+	bool		ok;
+
+	if (end == NULL || (fd = mkstemp(path)) < 0)
+		return false;
+	close(fd);
+	ok = file_append(path, text_format("%.*s\n", (int) (end - begin + (long) strlen(END_CERTIFICATE)), begin)) &&
+		cert_read(path, facts, &error);
+	unlink(path);
+	return ok;
+}
+
+void
+tls_explain(const char *host, const char *port, const char *ca_file)
+{
+	const char *argv[] = {"timeout", "10", "openssl", "s_client", "-starttls", "postgres",
+		"-connect", text_format(strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port),
+	"-CAfile", ca_file, NULL};
+	struct cert_facts facts;
+	struct cert_facts ca;
+	const char *output;
+	const char *verdict;
+	const char *error;
+
+	if (cert_read(ca_file, &ca, &error) && cert_days_left(&ca) < 0)
+		hint("The authority's certificate %s %s.", ca_file, cert_validity(&ca));
+	(void) process_capture(argv, &output);
+	if (!shown_certificate(output, &facts))
+		return;					/* no TLS at all: libpq's message says so */
+	verdict = strstr(output, "Verify return code: ");
+	verdict = verdict ? text_format("%.*s", (int) strcspn(verdict, "\n"), verdict) : "not verified";
+	if (cert_days_left(&facts) < 0)
+		hint("The server's certificate (%s) %s. \"mtm cert rotate DIR NAME --install DATADIR\" makes a new one there.",
+			 facts.subject, cert_validity(&facts));
+	else if (strstr(verdict, ": 0 (ok)") == NULL)
+		hint("The server's certificate (%s) was not signed by the authority in %s. %s.", facts.subject, ca_file, verdict);
+	else
+		hint("The server's certificate (%s) is signed by the right authority, %s, for these names: %s. Connect by one of them.",
+			 facts.subject, cert_validity(&facts), facts.names[0] ? facts.names : "none");
+}

@@ -1,0 +1,317 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_problems.c
+ *		What is wrong in a cluster, and the command that mends it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_state.h"
+
+#include <string.h>
+
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+
+#define ANSWER_MS		2000	/* of another node, which may hang */
+#define LARGE_LAG_S		10
+#define KEPT_WARNING	50		/* percent of multimaster.max_log_size */
+
+struct problems
+{
+	struct table *table;
+	const struct cluster_state *state;
+	PGconn	   *conn;
+	const char *target;			/* options that lead to the node that was asked */
+	const char *sandbox;		/* NULL: none */
+};
+
+/* node 0: it concerns all */
+static void
+add(struct problems *p, int node, const char *problem, const char *remedy, const char *if_lost)
+{
+	struct cell *row = table_row(p->table);
+
+	if (node != 0)
+		row[0] = cell_int(node);
+	row[1] = cell_text(problem);
+	row[2] = cell_text(remedy);
+	row[3] = cell_text(if_lost);
+}
+
+static const char *
+time_span(double s)
+{
+	if (s < 120)
+		return text_format("%.0f s", s);
+	if (s < 7200)
+		return text_format("%.0f min", s / 60);
+	return s < 172800 ? text_format("%.0f h", s / 3600) : text_format("%.0f days", s / 86400);
+}
+
+static const char *
+size(double bytes)
+{
+	return bytes < 10 * 1024 * 1024 ? text_format("%.0f kB", bytes / 1024) : text_format("%.0f MB", bytes / 1024 / 1024);
+}
+
+static const char *
+host_of(const struct member_state *m)
+{
+	const char *host = conninfo_option(m->conninfo, "host");
+
+	if (host == NULL)
+		host = conninfo_option(m->conninfo, "hostaddr");
+	return host == NULL || host[0] == '/' ? "its machine" : host;
+}
+
+static const char *
+start_command(const struct problems *p, const struct member_state *m, const char *verb)
+{
+	/* a machine that says no is there; of another one nobody knows */
+	if (p->sandbox == NULL && !m->connected && (m->error == NULL || strstr(m->error, "refused") == NULL))
+		return text_format("see whether %s runs, and can be reached; then there: systemctl restart postgresql", host_of(m));
+	if (p->sandbox == NULL)
+		return text_format("on %s: systemctl %s postgresql", host_of(m), verb);
+	if (strcmp(m->kind, "referee") == 0)
+		return text_format("mtm sandbox start %s referee", p->sandbox);
+	return text_format("mtm sandbox start %s %d", p->sandbox, m->id);
+}
+
+/* A member that will not come back */
+static const char *
+drop_command(const struct problems *p, const struct member_state *m)
+{
+	/* without a majority nobody can be dropped; and who is not online does not know who is lost */
+	if (strcmp(p->state->status.state, "online") != 0)
+		return NULL;
+	if (strcmp(m->kind, "referee") == 0)
+		return "SELECT mtm.drop_referee()";
+	if (p->state->status.eventual)
+		return text_format("SELECT mtm.part_node('%s', force := true)",
+						   m->name ? text_double_quotes(m->name, '\'') : text_format("node%d", m->id));
+	return text_format("mtm node drop %d%s", m->id, p->target);
+}
+
+/* libpq's question is answered by what we say to do */
+static const char *
+without_question(const char *error)
+{
+	const char *question = strstr(error, " Is the server running");
+
+	return question ? text_format("%.*s", (int) (question - error), error) : error;
+}
+
+static void
+note_absent(struct problems *p, const struct member_state *m)
+{
+	bool		refused = m->fault != NULL && strcmp(m->fault, "not let in") == 0;
+	const char *who = strcmp(m->kind, "referee") == 0 ? "The referee" : text_format("Node %d", m->id);
+	const char *text;
+
+	/* the others do not talk to it because it is none of them */
+	if (cluster_dropped(p->state))
+		return;
+	if (refused)
+		text = text_format("%s answers, but does not let node %d in", who, p->state->status.id);
+	else if (m->heard_s >= 0)
+		text = text_format("%s has not answered for %s", who, time_span(m->heard_s));
+	else
+		text = text_format("%s has not answered since this server's start", who);
+	if (m->error != NULL)
+		text = text_format("%s: %s", text, without_question(m->error));
+	if (text[strlen(text) - 1] != '.')
+		text = text_format("%s.", text);
+	if (p->state->status.eventual && p->state->kept_bytes > 0)
+		text = text_format("%s What it lacks is kept for it: %s.", text, size(p->state->kept_bytes));
+	if (m->kept_percent >= 100)
+		text = text_format("%s It lacks more log than multimaster.max_log_size, which the others need not keep.", text);
+	else if (m->kept_percent >= KEPT_WARNING)
+		text = text_format("%s The others keep the log for it until that has multimaster.max_log_size; %.0f %% of it are in use.",
+						   text, m->kept_percent);
+	if (strcmp(m->state, "disabled") == 0)
+	{
+		add(p, m->id, text, text_format("on %s: see the server log", host_of(m)), drop_command(p, m));
+		return;
+	}
+	add(p, m->id, text, refused ? text_format("on %s: see the server log; after a change of password or address: "
+											  "SELECT mtm.alter_node(%d, '...')", host_of(m), m->id) : start_command(p, m, "start"),
+		drop_command(p, m));
+}
+
+/* What a node that does not serve says itself */
+static const char *
+own_words(const struct problems *p, const struct member_state *m)
+{
+	struct cluster_view view = {.conn = p->conn,.timeout_ms = ANSWER_MS};
+	struct cluster_node node = {.id = m->id};
+	struct node_status status;
+	const char *port = conninfo_option(m->conninfo, "port");
+	const char *error;
+	const char *said = NULL;
+	PGconn	   *conn;
+
+	node.host = conninfo_option(m->conninfo, "host");
+	if (node.host == NULL)
+		node.host = conninfo_option(m->conninfo, "hostaddr");
+	node.port = 5432;
+	if (node.host == NULL || (port != NULL && !text_to_int(port, 1, 65535, &node.port)))
+		return NULL;
+	conn = cluster_connect(&view, &node, &error);
+	if (conn == NULL)
+		return NULL;
+	if (node_status_read(conn, ANSWER_MS, &status, &error) == MTM_EXIT_OK && status.id == m->id)
+		said = status.message ? cluster_node_words(&status) : NULL;
+	PQfinish(conn);
+	return said;
+}
+
+static void
+note_not_serving(struct problems *p, const struct member_state *m)
+{
+	const char *said;
+
+	if (strcmp(m->state, "recovery") == 0 || strcmp(m->state, "catchup") == 0)
+	{
+		const char *text = text_format("Node %d applies what it has missed", m->id);
+
+		if (m->lag_bytes >= 0)
+			text = text_format("%s: %s left", text, size(m->lag_bytes));
+		if (m->left_s >= 0)
+			text = text_format("%s, about %s", text, time_span(m->left_s));
+		add(p, m->id, text_format("%s.", text), text_format("mtm status --wait%s", p->target), NULL);
+		return;
+	}
+	said = own_words(p, m);
+	add(p, m->id, said ? said :
+		text_format("Node %d is %s. Its mtm.status() and its server log tell why.", m->id, m->state),
+		strcmp(m->state, "disabled") == 0 ? start_command(p, m, "restart") : NULL, NULL);
+}
+
+static void
+note_service(struct problems *p, const struct member_state *m)
+{
+	const char *undrain = text_format("mtm node undrain %d%s", m->id, p->target);
+
+	if (m->service != NULL && strcmp(m->service, "out") == 0)
+		add(p, m->id, text_format("Node %d is out of service: it takes no clients.", m->id), undrain, NULL);
+	else if (m->service != NULL && strcmp(m->service, "draining") == 0)
+		add(p, m->id, text_format("Node %d is draining: it takes no new clients.", m->id), undrain, NULL);
+	if (m->clock_s != 0)
+		add(p, m->id, text_format("The clock of node %d is %.1f s %s that of node %d: of two changes to a row, the wrong one may stay.",
+								  m->id, m->clock_s > 0 ? m->clock_s : -m->clock_s, m->clock_s > 0 ? "ahead of" : "behind",
+								  p->state->status.id),
+			text_format("on %s: timedatectl set-ntp true", host_of(m)), NULL);
+	if (m->lag_s >= LARGE_LAG_S)
+		add(p, m->id, m->lag_bytes >= 0 ?
+			text_format("Node %d is %s behind, %s: who reads there sees old rows.", m->id, time_span(m->lag_s), size(m->lag_bytes)) :
+			text_format("Node %d is %s behind: who reads there sees old rows.", m->id, time_span(m->lag_s)), NULL, NULL);
+}
+
+/* On the machine of a node that lacks log, or differs; the copy is that of another one */
+static const char *
+rebuild_command(const struct problems *p, const struct member_state *m)
+{
+	const char *from = "...";
+
+	for (int i = p->state->n - 1; i >= 0; i--)
+	{
+		const struct member_state *other = &p->state->member[i];
+		const char *port = conninfo_option(other->conninfo, "port");
+
+		if (other->id != m->id && strcmp(other->kind, "node") == 0 && !other->rebuild)
+			from = text_format("host=%s port=%s dbname=%s", conninfo_value(host_of(other)), port ? port : "5432",
+							   conninfo_value(PQdb(p->conn)));
+	}
+	return text_format("on %s: mtm node rebuild --dir DATADIR --from %s", host_of(m), text_command_word(from));
+}
+
+/* The node that was asked has stopped working: what it knows of the others is of no use */
+static void
+note_disabled(struct problems *p)
+{
+	const struct node_status *s = &p->state->status;
+
+	for (int i = 0; i < p->state->n; i++)
+	{
+		const struct member_state *m = &p->state->member[i];
+
+		if (m->id != s->id)
+			continue;
+		if (s->message != NULL && strstr(s->message, "rebuild needed") != NULL)
+			add(p, m->id, text_format("Node %d needs a new copy of the data.", m->id), rebuild_command(p, m), NULL);
+		else
+			add(p, m->id, text_format("Node %d takes no part until its server is started anew.", m->id),
+				start_command(p, m, "restart"), NULL);
+	}
+	add(p, 0, "It knows nothing of the others: ask one of them, too.", NULL, NULL);
+}
+
+static void
+note_member(struct problems *p, const struct member_state *m)
+{
+	bool		self = m->id == p->state->status.id;
+
+	if (m->rebuild && !self)
+		add(p, m->id, text_format("Node %d was away for too long: the others no longer have the log that it lacks.", m->id),
+			rebuild_command(p, m), NULL);
+	else if (!m->connected && !self)
+		note_absent(p, m);
+	else if (strcmp(m->state, "online") == 0)
+		note_service(p, m);
+	/* of the node that was asked, the summary says it */
+	else if (!self)
+		note_not_serving(p, m);
+}
+
+/* What an online node has to say besides how many are connected, and who is away */
+static const char *
+further_words(const struct node_status *s)
+{
+	static const char counts[] = " connected.";
+	static const char see[] = "  See mtm.nodes().";
+	const char *rest;
+
+	if (s->message == NULL || strcmp(s->state, "online") != 0)
+		return NULL;
+	if (s->eventual)
+		return cluster_merge_error(s);
+	rest = strstr(s->message, counts);
+	if (rest == NULL)
+		return NULL;
+	rest += strlen(counts);
+	if (strncmp(rest, see, strlen(see)) == 0)
+		rest += strlen(see);
+	rest += strspn(rest, " ");
+	return rest[0] == '\0' ? NULL : rest;
+}
+
+struct table *
+cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluster_state *state)
+{
+	static const char *const columns[] = {"node", "problem", "remedy", "if_lost"};
+	struct problems p = {
+		.table = table_new(4, columns),
+		.state = state,
+		.conn = conn,
+		.target = target_words(inv),
+		.sandbox = option_given(inv, OPT_SANDBOX) ? text_command_word(option_text(inv, OPT_SANDBOX, "")) : NULL,
+	};
+	const char *further = further_words(&state->status);
+
+	if (cluster_dropped(state))
+		add(&p, state->status.id, text_format("Node %d is no member any more.", state->status.id),
+			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes it a server of its own, with its data", NULL);
+	if (strcmp(state->status.state, "disabled") == 0)
+	{
+		note_disabled(&p);
+		return p.table;
+	}
+	for (int i = 0; i < state->n; i++)
+		note_member(&p, &state->member[i]);
+	if (strcmp(state->status.state, "isolated") == 0 && !cluster_dropped(state))
+		add(&p, 0, "Nothing can be written before a majority is back.", NULL, text_format("mtm cluster force-quorum%s", p.target));
+	if (further != NULL)
+		add(&p, 0, text_single_blanks(further), NULL, NULL);
+	return p.table;
+}

@@ -1,0 +1,237 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_state.c
+ *		Reads what one node knows of its cluster.
+ *
+ * A server that has not been upgraded yet lacks functions that later releases
+ * have: what they tell is left out then.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "cluster_state.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+#include "../server/result_table.h"
+
+static const char *
+value(const PGresult *result, int row, const char *column)
+{
+	int			c = PQfnumber(result, column);
+
+	return c < 0 || PQgetisnull(result, row, c) ? NULL : text_copy(PQgetvalue(result, row, c));
+}
+
+static double
+number(const PGresult *result, int row, const char *column)
+{
+	const char *text = value(result, row, column);
+
+	return text == NULL ? -1 : atof(text);
+}
+
+static bool
+truth(const PGresult *result, int row, const char *column)
+{
+	const char *text = value(result, row, column);
+
+	return text != NULL && text[0] == 't';
+}
+
+static struct member_state *
+find_member(struct cluster_state *state, int id)
+{
+	for (int i = 0; i < state->n; i++)
+		if (state->member[i].id == id)
+			return &state->member[i];
+	return NULL;
+}
+
+static enum mtm_exit
+read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *has_links, bool *has_throttle)
+{
+	static const char query[] =
+		"SELECT n.id, n.kind, n.state, CASE WHEN n.is_self THEN s.service ELSE n.service END AS service, n.conninfo,"
+		" n.connected, n.id = s.leader_id AS leads,"
+		" n.id = s.writer_id AS writes, p.lag_bytes, extract(epoch FROM p.lag_time) AS lag_s,"
+		" extract(epoch FROM clock_timestamp() - p.last_heard) AS heard_s, extract(epoch FROM c.time_left) AS left_s,"
+		" c.log_kept_percent, c.rebuild_needed, s.log_bytes, to_regprocedure('mtm.stat_links()') IS NOT NULL AS has_links,"
+		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_throttle"
+		" FROM mtm.nodes() n CROSS JOIN mtm.status() s"
+		" LEFT JOIN mtm.stat_peers p USING (id) LEFT JOIN mtm.catchup c USING (id) ORDER BY n.id";
+	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_INTERNAL, "could not read the cluster's nodes: %s", result_error(result, conn));
+	for (int r = 0; rc == MTM_EXIT_OK && r < PQntuples(result) && r < MAX_NODE_ID; r++)
+	{
+		struct member_state *m = &state->member[state->n++];
+
+		m->id = (int) number(result, r, "id");
+		m->kind = value(result, r, "kind");
+		m->state = value(result, r, "state");
+		m->service = value(result, r, "service");
+		m->conninfo = conninfo_without_password(value(result, r, "conninfo"));
+		m->connected = truth(result, r, "connected");
+		m->leads = truth(result, r, "leads");
+		m->writes = truth(result, r, "writes");
+		m->lag_bytes = number(result, r, "lag_bytes");
+		m->lag_s = number(result, r, "lag_s");
+		m->heard_s = number(result, r, "heard_s");
+		m->left_s = number(result, r, "left_s");
+		m->kept_percent = number(result, r, "log_kept_percent");
+		m->rebuild = truth(result, r, "rebuild_needed");
+		state->kept_bytes = number(result, r, "log_bytes");
+		*has_links = truth(result, r, "has_links");
+		*has_throttle = truth(result, r, "has_throttle");
+		/* whose log is gone cannot be measured by it */
+		if (m->rebuild)
+			m->lag_bytes = m->lag_s = -1;
+		/* one that is away says nothing new of its lag */
+		if (!m->connected && m->lag_bytes > 0 && m->heard_s > m->lag_s)
+			m->lag_s = m->heard_s;
+		if (m->kind != NULL && strcmp(m->kind, "referee") == 0)
+			m->lag_bytes = m->lag_s = -1;
+	}
+	PQclear(result);
+	return rc;
+}
+
+/* A disabled node of an asynchronous cluster refuses its peers, so they do not learn its state */
+static void
+ask_if_disabled(PGconn *conn, int timeout_ms, struct member_state *m)
+{
+	PGconn	   *node = cluster_connect_member(conn, m->id, timeout_ms);
+	struct node_status status;
+	const char *error;
+
+	if (node != NULL && node_status_read(node, timeout_ms, &status, &error) == MTM_EXIT_OK && strcmp(status.state, "disabled") == 0)
+	{
+		m->state = status.state;
+		m->error = status.message;
+	}
+	PQfinish(node);
+}
+
+/* Why there is no connection to a member; since release 1.2 */
+static void
+read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
+{
+	PGresult   *result = connection_query(conn, "SELECT node, fault, error FROM mtm.stat_links()", 0, NULL, timeout_ms);
+
+	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
+	{
+		struct member_state *m = find_member(state, (int) number(result, r, "node"));
+
+		if (m == NULL)
+			continue;
+		m->fault = value(result, r, "fault");
+		m->error = value(result, r, "error");
+		if (state->status.eventual && !m->connected && m->fault != NULL && strcmp(m->fault, "not let in") == 0)
+			ask_if_disabled(conn, timeout_ms, m);
+	}
+	PQclear(result);
+}
+
+/* Which nodes throttle their writers, and for whom; since release 1.6 */
+static void
+read_throttle(PGconn *conn, int timeout_ms, struct cluster_state *state)
+{
+	PGresult   *result = connection_query(conn, "SELECT id, throttled_by FROM mtm.stat_throttle", 0, NULL, timeout_ms);
+
+	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
+	{
+		struct member_state *writer = find_member(state, (int) number(result, r, "id"));
+		struct member_state *slow = find_member(state, (int) number(result, r, "throttled_by"));
+
+		if (writer == NULL || slow == NULL)
+			continue;
+		writer->throttled_by = slow->id;
+		slow->sets_pace = true;
+	}
+	PQclear(result);
+}
+
+/* How far each other node is behind this one.  Nobody knows in bytes. */
+static void
+read_exchange(PGconn *conn, int timeout_ms, struct cluster_state *state)
+{
+	static const char query[] =
+		"SELECT node, CASE WHEN has_all THEN 0 ELSE extract(epoch FROM clock_timestamp() - sent_upto) END AS lag_s,"
+		" extract(epoch FROM clock_timestamp() - last_heard) AS heard_s,"
+		" CASE WHEN connected AND limit_s > 0 AND abs(extract(epoch FROM clock_ahead)) > limit_s"
+		" THEN extract(epoch FROM clock_ahead) END AS clock_s"
+		" FROM mtm.stat_exchange(),"
+		" extract(epoch FROM current_setting('multimaster.clock_skew_warning')::interval) AS limit_s";
+	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
+
+	for (int i = 0; i < state->n; i++)
+		state->member[i].lag_bytes = state->member[i].lag_s = -1;
+	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
+	{
+		struct member_state *m = find_member(state, (int) number(result, r, "node"));
+
+		if (m == NULL)
+			continue;
+		m->lag_s = number(result, r, "lag_s");
+		m->heard_s = number(result, r, "heard_s");
+		if (value(result, r, "clock_s") != NULL)
+			m->clock_s = number(result, r, "clock_s");
+	}
+	PQclear(result);
+
+	result = connection_query(conn, "SELECT id, name FROM mtm.members", 0, NULL, timeout_ms);
+	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
+	{
+		struct member_state *m = find_member(state, (int) number(result, r, "id"));
+
+		if (m != NULL)
+			m->name = value(result, r, "name");
+	}
+	PQclear(result);
+}
+
+/* The tables with most conflicts */
+static struct table *
+read_lost(PGconn *conn, int timeout_ms)
+{
+	static const char query[] =
+		"SELECT schemaname AS schema, relname AS \"table\", applier AS conflicts FROM mtm.stat_conflicts"
+		" WHERE applier > 0 ORDER BY applier DESC, 1, 2 LIMIT 10";
+	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
+	struct table *t = PQresultStatus(result) == PGRES_TUPLES_OK ? result_table(result) : NULL;
+
+	PQclear(result);
+	return t;
+}
+
+enum mtm_exit
+cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
+{
+	enum mtm_exit rc;
+	bool		has_links = false;
+	bool		has_throttle = false;
+
+	memset(state, 0, sizeof(*state));
+	rc = read_status(conn, timeout_ms, &state->status);
+	if (rc == MTM_EXIT_OK)
+		rc = read_members(conn, timeout_ms, state, &has_links, &has_throttle);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	/* an error would stand in the server's log, with --watch again and again */
+	if (has_links)
+		read_links(conn, timeout_ms, state);
+	if (has_throttle)
+		read_throttle(conn, timeout_ms, state);
+	if (state->status.eventual)
+	{
+		read_exchange(conn, timeout_ms, state);
+		state->lost = read_lost(conn, timeout_ms);
+	}
+	return MTM_EXIT_OK;
+}

@@ -1,0 +1,79 @@
+/*-------------------------------------------------------------------------
+ *
+ * cluster_state.h
+ *		All that "mtm status" tells of a cluster, as one of its nodes sees it.
+ *
+ *	 cluster_state.c	reads it from that node
+ *	 cluster_problems.c	what is wrong, and the command that mends it
+ *	 cluster_summary.c	the sentence
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef CLUSTER_STATE_H
+#define CLUSTER_STATE_H
+
+#include <libpq-fe.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "../base/command.h"
+#include "../base/table.h"
+#include "../server/node_status.h"
+
+struct member_state
+{
+	int			id;
+	const char *name;			/* in an asynchronous cluster; NULL: it has none */
+	const char *kind;			/* node, learner, referee */
+	const char *state;			/* as it says itself; "unknown" when it is not connected */
+	const char *service;		/* active, draining, out; NULL: never heard */
+	const char *conninfo;		/* without its password */
+	bool		connected;
+	bool		leads;
+	bool		writes;			/* the preferred writer */
+	double		lag_bytes;		/* not visible there yet; -1: not known */
+	double		lag_s;
+	double		heard_s;		/* since it was last heard; -1: never */
+	double		left_s;			/* until it has caught up; -1: not known */
+	double		kept_percent;	/* of multimaster.max_log_size is kept for it */
+	double		clock_s;		/* asynchronous cluster: its clock is that much ahead, if that is too much; else 0 */
+	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
+	bool		sets_pace;		/* it is that node for some member */
+	bool		rebuild;		/* needs log that is gone */
+	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
+	const char *error;			/* ... and the error */
+};
+
+struct cluster_state
+{
+	struct node_status status;	/* of the node that was asked */
+	double		kept_bytes;		/* asynchronous cluster: of changes that somebody lacks */
+	int			n;
+	struct member_state member[MAX_NODE_ID];
+	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */
+};
+
+/* Errors are printed */
+extern enum mtm_exit cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
+
+/* One sentence or two: can it serve, and who does not take part? */
+extern const char *cluster_summary(const struct cluster_state *state);
+/* How it is as an exit code; MTM_EXIT_OK: every node is online */
+extern enum mtm_exit cluster_health(const struct cluster_state *state);
+/* What keeps a node of an asynchronous cluster from merging, in its own words; NULL: nothing */
+extern const char *cluster_merge_error(const struct node_status *status);
+/* What a node says of itself ("Node is ...", "Node has ..."), with its number and state */
+extern const char *cluster_node_words(const struct node_status *status);
+/* Does no other node know this one any more?  Only of one that is isolated. */
+extern bool cluster_dropped(const struct cluster_state *state);
+
+/*
+ * Rows of node, problem and remedy; node is null for what concerns all.  conn leads
+ * to the node that was asked, whose login is used to ask others.
+ */
+extern struct table *cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluster_state *state);
+
+/* "2 and 3", "1, 2 and 3"; of the members for which that holds, *n of them */
+extern const char *cluster_list(const struct cluster_state *state, bool (*is) (const struct member_state *m), int *n);
+
+#endif							/* CLUSTER_STATE_H */

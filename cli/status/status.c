@@ -1,0 +1,240 @@
+/*-------------------------------------------------------------------------
+ *
+ * status.c
+ *		mtm status: a sentence, a line per node, and what is to be mended.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "../base/command.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "../base/table.h"
+#include "../base/text.h"
+#include "../base/watch.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+#include "cluster_state.h"
+#include "run.h"
+#include "unreplicated.h"
+
+#define WAIT_TIMEOUT_S 60
+
+static const char *
+role(const struct member_state *m, bool eventual)
+{
+	if (strcmp(m->kind, "node") != 0)
+		return m->kind;
+	return m->leads ? "leader" : eventual ? "node" : "voter";
+}
+
+static struct cell
+cell_number(double value, int digits)
+{
+	return value < 0 ? (struct cell) {CELL_NULL, NULL} : cell_raw(text_format("%.*f", digits, value));
+}
+
+/* For programs: columns that were there stay where they are */
+static struct table *
+plain_table(const struct cluster_state *state)
+{
+	static const char *const columns[] = {"node", "state", "self", "connected", "conninfo", "role", "writer", "service",
+	"lag_bytes", "lag_seconds", "name", "throttled_by"};
+	struct table *t = table_new(sizeof(columns) / sizeof(columns[0]), columns);
+
+	for (int i = 0; i < state->n; i++)
+	{
+		const struct member_state *m = &state->member[i];
+		struct cell *row = table_row(t);
+		bool		self = m->id == state->status.id;
+
+		row[0] = cell_int(m->id);
+		row[1] = cell_text(m->state);
+		row[2] = cell_bool(self);
+		if (!self)
+			row[3] = cell_bool(m->connected);
+		row[4] = cell_text(m->conninfo);
+		row[5] = cell_text(role(m, state->status.eventual));
+		row[6] = cell_bool(m->writes);
+		row[7] = cell_text(m->service);
+		row[8] = cell_number(m->lag_bytes, 0);
+		row[9] = cell_number(m->lag_s, 3);
+		row[10] = cell_text(m->name);
+		if (m->throttled_by != 0)
+			row[11] = cell_int(m->throttled_by);
+	}
+	return t;
+}
+
+static const char *
+size(double bytes)
+{
+	static const char *const units[] = {"B", "kB", "MB", "GB", "TB"};
+	int			i = 0;
+
+	for (; bytes >= 1024 && i < 4; i++)
+		bytes /= 1024;
+	return text_format(i == 0 || bytes >= 100 ? "%.0f %s" : "%.1f %s", bytes, units[i]);
+}
+
+static const char *
+lag(const struct member_state *m)
+{
+	if (m->lag_bytes < 0 && m->lag_s < 0)
+		return NULL;
+	if (m->lag_bytes < 0)
+		return m->lag_s < 0.1 ? "0" : text_format("%.1f s", m->lag_s);
+	if (m->lag_s < 0.1)
+		return m->lag_bytes < 1 ? "0" : size(m->lag_bytes);
+	return text_format("%s, %.1f s", size(m->lag_bytes), m->lag_s);
+}
+
+static const char *
+address(const struct member_state *m)
+{
+	const char *host = conninfo_option(m->conninfo, "host");
+	const char *port = conninfo_option(m->conninfo, "port");
+
+	if (host == NULL)
+		host = conninfo_option(m->conninfo, "hostaddr");
+	return text_format("%s:%s", host ? host : "localhost", port ? port : "5432");
+}
+
+/* For people */
+static struct table *
+short_table(const struct cluster_state *state)
+{
+	static const char *const columns[] = {"node", "state", "role", "service", "behind", "address", "name"};
+	bool		eventual = state->status.eventual;
+	struct table *t = table_new(eventual ? 7 : 6, columns);
+
+	for (int i = 0; i < state->n; i++)
+	{
+		const struct member_state *m = &state->member[i];
+		struct cell *row = table_row(t);
+
+		row[0] = cell_int(m->id);
+		row[1] = cell_text(m->state);
+		row[2] = cell_text(text_format("%s%s", role(m, eventual), m->writes ? ", writer" : ""));
+		/* what it wanted before it went says nothing */
+		row[3] = cell_text(m->connected ? m->service : NULL);
+		row[4] = cell_text(lag(m));
+		row[5] = cell_text(text_format("%s%s", address(m), m->id == state->status.id ? " (asked)" : ""));
+		if (eventual)
+			row[6] = cell_text(m->name);
+	}
+	return t;
+}
+
+static void
+print_json(FILE *out, const struct cluster_state *state, const struct table *problems,
+		   const struct unreplicated *local, enum mtm_exit rc)
+{
+	fputs("{\"health\": ", out);
+	json_string(out, health_word(rc));
+	fputs(",\n \"summary\": ", out);
+	json_string(out, cluster_summary(state));
+	fprintf(out, ",\n \"my_node_id\": %d,\n \"state\": ", state->status.id);
+	json_string(out, state->status.state);
+	fprintf(out, ",\n \"mode\": \"%s\"", state->status.eventual ? "eventual" : "synchronous");
+	if (state->status.eventual)
+		fprintf(out, ",\n \"kept_bytes\": %.0f", state->kept_bytes);
+	fputs(",\n \"nodes\": ", out);
+	json_rows(out, plain_table(state), 1);
+	fputs(",\n \"problems\": ", out);
+	json_rows(out, problems, 1);
+	if (state->lost != NULL)
+	{
+		fputs(",\n \"conflicts\": ", out);
+		json_rows(out, state->lost, 1);
+	}
+	unreplicated_print_json(out, local);
+	fputs("}\n", out);
+}
+
+static void
+print_problems(FILE *out, const struct table *problems)
+{
+	for (int r = 0; r < problems->nrows; r++)
+	{
+		const struct cell *row = &problems->cells[r * problems->ncolumns];
+
+		fprintf(out, "\n%s\n", row[1].text);
+		if (row[2].text != NULL)
+			fprintf(out, "    %s\n", row[2].text);
+		if (row[3].text != NULL)
+			fprintf(out, "    if it is lost for good: %s\n", row[3].text);
+	}
+}
+
+static void
+print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems,
+				 const struct unreplicated *local)
+{
+	fprintf(out, "%s\n\n", cluster_summary(state));
+	table_print(out, short_table(state), TABLE_ALIGNED);
+	unreplicated_print(out, local);
+	print_problems(out, problems);
+	if (state->lost != NULL && state->lost->nrows > 0)
+	{
+		fprintf(out, "\nChanges that lost against others since the server's start, see mtm.conflict_history:\n\n");
+		table_print(out, state->lost, TABLE_ALIGNED);
+	}
+}
+
+/* Asks once and prints */
+static enum mtm_exit
+look(const struct invocation *inv, FILE *out)
+{
+	struct cluster_state state;
+	enum table_format format = table_format_of(inv);
+	enum mtm_exit rc;
+	int			timeout_ms;
+	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+	struct table *problems;
+	struct unreplicated local;
+
+	if (conn == NULL)
+		return rc;
+	rc = cluster_state_read(conn, timeout_ms, &state);
+	if (rc == MTM_EXIT_OK)
+	{
+		problems = cluster_problems(inv, conn, &state);
+		rc = cluster_health(&state);
+		local = unreplicated_read(conn, &state, problems);
+		if (format == TABLE_JSON)
+			print_json(out, &state, problems, &local, rc);
+		else if (format == TABLE_TSV)
+			table_print(out, plain_table(&state), format);
+		else
+			print_for_people(out, &state, problems, &local);
+	}
+	PQfinish(conn);
+	return rc;
+}
+
+enum mtm_exit
+run_status(const struct invocation *inv)
+{
+	enum mtm_exit rc;
+	int			seconds;
+
+	if (option_given(inv, OPT_WATCH) && option_given(inv, OPT_WAIT_ALL))
+		return fail(MTM_EXIT_USAGE, "--watch and --wait cannot be used together");
+	if (option_given(inv, OPT_WATCH))
+	{
+		if (!option_int(inv, OPT_WATCH, 0, 1, 3600, &seconds))
+			return MTM_EXIT_USAGE;
+		return watch(inv, look, seconds);
+	}
+	if (option_given(inv, OPT_WAIT_ALL))
+	{
+		rc = wait_all_online(inv, WAIT_TIMEOUT_S);
+		if (rc != MTM_EXIT_OK)
+			return rc;
+	}
+	return look(inv, stdout);
+}

@@ -1,0 +1,156 @@
+/*-------------------------------------------------------------------------
+ *
+ * unreplicated.c
+ *		What each server has for itself: other databases, and its WAL archive.
+ *
+ * A cluster replicates one database.  The nodes tell each other nothing about the
+ * rest, so each is asked directly, in SQL that every release understands.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unreplicated.h"
+
+#include <string.h>
+
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+
+#define ANSWER_MS 2000
+#define OTHER_DATABASES " FROM pg_database WHERE datname NOT IN ($1, 'template0', 'template1')"
+
+/* The session may be in another database that has the extension too */
+static const char *
+replicated_database(PGconn *conn)
+{
+	const char *conninfo = connection_value(conn, "SELECT conninfo FROM mtm.nodes() WHERE is_self", 0, ANSWER_MS);
+	const char *name = conninfo ? conninfo_option(conninfo, "dbname") : NULL;
+
+	return name ? name : text_copy(PQdb(conn));
+}
+
+bool
+unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
+{
+	PGresult   *result = connection_query(conn, "SELECT datname" OTHER_DATABASES " ORDER BY 1", 1, &u->replicated, ANSWER_MS);
+	bool		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
+
+	for (int i = 0; i < PQntuples(result); i++)
+	{
+		struct cell *row = table_row(u->databases);
+
+		row[0] = cell_int(node);
+		row[1] = cell_text(text_copy(PQgetvalue(result, i, 0)));
+	}
+	PQclear(result);
+	return ok;
+}
+
+static void
+read_archiver(PGconn *conn, int node, struct table *problems)
+{
+	static const char sql[] =
+		"SELECT CASE WHEN current_setting('archive_mode') = 'off'"
+		"  THEN CASE WHEN current_setting('" ARCHIVE_WANTED "', true) = 'on' THEN 'off' END"
+		" WHEN last_failed_time > coalesce(last_archived_time, '-infinity') THEN last_failed_wal END FROM pg_stat_archiver";
+	const char *answer = connection_value(conn, sql, 0, ANSWER_MS);
+	struct cell *row;
+
+	if (answer == NULL)
+		return;
+	row = table_row(problems);
+	row[0] = cell_int(node);
+	if (strcmp(answer, "off") == 0)
+	{
+		row[1] = cell_text(text_format("Node %d has not archived its WAL since it was rebuilt.", node));
+		row[2] = cell_text("give it a new archive and take a base backup; if it needs none: ALTER SYSTEM RESET " ARCHIVE_WANTED);
+		return;
+	}
+	row[1] = cell_text(text_format("Node %d cannot archive WAL file %s: its backups fall behind, and pg_wal grows.", node, answer));
+	row[2] = cell_text("see the archiver's error in its server log");
+}
+
+struct unreplicated
+unreplicated_new(const char *replicated)
+{
+	static const char *const columns[] = {"node", "database"};
+
+	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns)};
+}
+
+struct unreplicated
+unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems)
+{
+	struct unreplicated u = unreplicated_new(replicated_database(conn));
+
+	for (int i = 0; i < state->n; i++)
+	{
+		const struct member_state *m = &state->member[i];
+		PGconn	   *node;
+
+		if (strcmp(m->kind, "referee") == 0)
+			continue;
+		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
+		if (node != NULL && unreplicated_add(&u, node, m->id))
+			read_archiver(node, m->id, problems);
+		else if (m->connected)
+			u.not_asked |= 1U << m->id;
+		if (node != conn)
+			PQfinish(node);
+	}
+	return u;
+}
+
+void
+unreplicated_print(FILE *out, const struct unreplicated *u)
+{
+	const struct cell *cells = u->databases->cells;
+	int			n = u->databases->nrows;
+	bool	   *printed = text_alloc((size_t) n + 1);
+
+	fprintf(out, "\nOnly database \"%s\" is replicated.", u->replicated);
+	for (int i = 0; i < n; i++)
+	{
+		const char *name = cells[2 * i + 1].text;
+		const char *more = "";
+
+		if (printed[i])
+			continue;
+		for (int k = i + 1; k < n; k++)
+		{
+			if (strcmp(cells[2 * k + 1].text, name) != 0)
+				continue;
+			more = text_format("%s, %s", more, cells[2 * k].text);
+			printed[k] = true;
+		}
+		fprintf(out, "%s \"%s\" (node%s %s%s)", i == 0 ? " Not replicated:" : ",", name, more[0] ? "s" : "", cells[2 * i].text, more);
+	}
+	fputs(n > 0 ? ".\n" : "\n", out);
+	for (int id = 1; id <= MAX_NODE_ID; id++)
+		if (u->not_asked & (1U << id))
+			fprintf(out, "Could not ask node %d about its databases and its WAL archive.\n", id);
+}
+
+void
+unreplicated_print_json(FILE *out, const struct unreplicated *u)
+{
+	fputs(",\n \"database\": ", out);
+	json_string(out, u->replicated);
+	fputs(",\n \"not_replicated\": ", out);
+	json_rows(out, u->databases, 1);
+}
+
+void
+unreplicated_warn(PGconn *conn, const char *who, const char *replicated, const char *consequence)
+{
+	const char *name = replicated ? replicated : replicated_database(conn);
+	PGresult   *result = connection_query(conn, "SELECT string_agg('\"' || datname || '\"', ', ' ORDER BY datname)" OTHER_DATABASES
+										  " HAVING bool_or(datname <> 'postgres')", 1, &name, ANSWER_MS);
+
+	if (PQntuples(result) == 1)
+	{
+		warning("only database \"%s\" is replicated; not replicated on %s: %s", name, who, PQgetvalue(result, 0, 0));
+		hint("%s", consequence);
+	}
+	PQclear(result);
+}
