@@ -12,6 +12,7 @@
 #	make away								asynchronous nodes that write alone for ten minutes
 #	make away AWAY="--changes 50000000"		(20 GB)
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
+#	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
 BENCH ?= --systems physical,cluster,spread --cells n:1,n:8,n:32,tpcb:1,tpcb:8,tpcb:32,insert:1,read:8,hot:3,copy:1 \
 	--seconds 6 --bare --plot ../../build/throughput.svg
 SIZE ?=
@@ -20,6 +21,7 @@ LARGE ?=
 AWAY ?= --seconds 600
 GROW ?=
 BACKLOG ?=
+VERIFY ?=
 
 bench:
 	$(MAKE) -C ../tools bare_commit
@@ -44,4 +46,7 @@ away:
 grow:
 	./grow.pl $(GROW)
 
-.PHONY: bench size catchup large backlog away grow
+verify:
+	./verify.pl $(VERIFY)
+
+.PHONY: bench size catchup large backlog away grow verify

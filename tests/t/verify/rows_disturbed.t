@@ -35,7 +35,7 @@ for (
 	like(($c->try(1, $_->[0]))[1], $_->[1], "refused: $_->[0]");
 }
 
-my $s = $c->session(1);
+my $s = do { local $ENV{PGAPPNAME} = 'mtm'; $c->session(1) };
 my $SCANS = q{FROM pg_stat_activity WHERE query LIKE 'SELECT shape%' AND state = 'active'};
 
 sub verdicts { return "SELECT verdict, nodes, rows, detail FROM mtm.verify_tables('{big,small}', $_[0])"; }
@@ -60,6 +60,7 @@ cmp_ok(Time::HiRes::time() - $began, '>', 1.3, 'the rate is not exceeded');
 
 start_slow_scan();
 $c->query(2, 'ALTER TABLE big SET (fillfactor = 90)');
+$c->query(1, 'CREATE INDEX CONCURRENTLY ON big (length(v))');
 $c->sync;
 ok($s->is_busy, 'DDL is applied on all nodes during a scan');
 $c->query(2, q{TRUNCATE big; INSERT INTO big VALUES (0, 'new')});
@@ -96,6 +97,20 @@ $c->start(3);
 $c->wait_online(60);
 like($c->query(3, verdicts($_)), qr/^not compared\|\{1,2\}\|1000\|node 3: invalid page in block 5 .*\nsame/, "an unreadable page, $_")
 	for 'slice_bytes => 0', 'slice_bytes => 300000';
+
+# This takes 15 seconds, so only the long runs do it
+if ($ENV{MTM_TEST_COMPARISONS})
+{
+	$c->set_leader(1);
+	$c->query(1, "TRUNCATE big; $FILL");
+	start_slow_scan();
+	my @frozen = $c->pids(3);
+	kill 'STOP', @frozen;
+	$c->query(1, 'TRUNCATE big');
+	my ($answer) = $s->receive;
+	kill 'CONT', @frozen;
+	like($answer, qr/^(not compared\|\{1,2\}\|0\|node 3: lost the connection: the server does not respond\n?){2}\z/, 'a frozen node');
+}
 
 $c->stop($_) for 2, 3;
 $s->query(q{SET multimaster.verify_timeout = '1s'});

@@ -11,10 +11,13 @@
 #include "postgres.h"
 
 #include "common/pg_prng.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
 #include "utils/resowner.h"
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
+#include "../peer/peer.h"
 #include "coordinator.h"
 
 /* Small tables share a mark, but an old one holds back VACUUM and is likely to meet DDL */
@@ -164,12 +167,25 @@ mtm_verify_release(MtmVerify *verify)
 	verify->reuse_until = 0;
 }
 
+/* The command mtm or one of our workers.  Any other caller might go on to read through a new index. */
+static bool
+caller_only_compares(void)
+{
+	if (IsolationUsesXactSnapshot() || IsTransactionBlock())
+		return false;
+	if (MyBgworkerEntry != NULL)
+		return strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") == 0;
+	return MyProcPort != NULL && mtm_is_ours(MyProcPort);
+}
+
 MtmNodeSet
 mtm_verify_mark(MtmVerify *verify, bool confirm)
 {
 	int			token = (int) pg_prng_uint64_range(&pg_global_prng_state, 1, INT_MAX);
 	MtmNodeSet	connected = 0;
 
+	if (caller_only_compares())
+		mtm_verify_unblock_index_builds();
 	mtm_verify_release(verify);
 	mtm_foreach_node(id, verify->members & ~verify->excluded)
 	{

@@ -64,7 +64,7 @@ mtm_session_close(MtmVerifySession *session)
 static void
 lose_connection(MtmVerify *verify, MtmVerifySession *session, const char *why)
 {
-	mtm_session_set_problem(verify, session, psprintf("connection lost: %s", pnstrdup(why, strcspn(why, "\n"))));
+	mtm_session_set_problem(verify, session, psprintf("lost the connection: %s", pnstrdup(why, strcspn(why, "\n"))));
 	mtm_session_close(session);
 }
 

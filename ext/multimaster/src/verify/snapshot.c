@@ -21,6 +21,7 @@
 #include "access/tableam.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -91,6 +92,20 @@ check_protocol(bool in_order)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this function can only be called as a step of a comparison"),
 				 errhint("Use mtm.verify_tables().")));
+}
+
+/*
+ * V1.  CREATE INDEX CONCURRENTLY waits for all older snapshots, because the new index
+ * lacks rows that only they can see.  That does not matter to a heap scan, and a slice that
+ * meets a new key index is covered by V3.  The flag lasts until the transaction ends.
+ */
+void
+mtm_verify_unblock_index_builds(void)
+{
+	LWLockAcquire(ProcArrayLock, LW_EXCLUSIVE);
+	MyProc->statusFlags |= PROC_IN_SAFE_IC;
+	ProcGlobal->statusFlags[MyProc->pgxactoff] = MyProc->statusFlags;
+	LWLockRelease(ProcArrayLock);
 }
 
 static void
@@ -190,6 +205,7 @@ mtm_verify_prepare_mark(PG_FUNCTION_ARGS)
 	if (!mtm_shared->eventual)
 		reserve_slot(PG_GETARG_INT32(2));
 	prepared = true;
+	mtm_verify_unblock_index_builds();
 	PG_RETURN_VOID();
 }
 

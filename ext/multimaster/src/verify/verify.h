@@ -166,6 +166,9 @@ extern Snapshot mtm_verify_snapshot(void);
 /* Raises an error unless a superuser calls in the replicated database of a node */
 extern void mtm_verify_check_caller(void);
 
+/* Promises that this transaction will not use a newer index with its present snapshots */
+extern void mtm_verify_unblock_index_builds(void);
+
 /* For _PG_init() and hooks.c */
 extern void mtm_verify_init(void);
 extern void mtm_verify_transaction(XactEvent event);
