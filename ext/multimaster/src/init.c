@@ -86,7 +86,7 @@ check_settings(void)
 	if (mtm_process_count() > MTM_MAX_PROCS)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("multimaster can number at most %d processes and prepared transactions",
+				 errmsg("multimaster supports at most %d processes and prepared transactions",
 						MTM_MAX_PROCS),
 				 errdetail("The settings of this server allow %d.", mtm_process_count()),
 				 errhint("Decrease max_connections, autovacuum_max_workers, max_worker_processes, max_wal_senders, or max_prepared_transactions.")));
@@ -111,8 +111,8 @@ startup_memory(void)
 	if (!memory_requested)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("a library of shared_preload_libraries keeps those before it from asking for shared memory"),
-				 errhint("Take it out; plprofiler is one, and works when session_preload_libraries names it.")));
+				 errmsg("a library in shared_preload_libraries prevents earlier ones from requesting shared memory"),
+				 errhint("Remove that library.  plprofiler is known to do this; load it with session_preload_libraries instead.")));
 	if (prev_shmem_startup)
 		prev_shmem_startup();
 	mtm_shared_startup();
