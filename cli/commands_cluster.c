@@ -12,44 +12,49 @@
 const struct command cluster_commands[] = {
 	{
 		.name = "create",
-		.summary = "make a cluster of running servers",
+		.summary = "create a cluster from running servers",
 		.description =
-		"Connects to all servers and prints one table: settings, role, login lines,\n"
-		"library, locale and version as they are, as they must be, and what is to be\n"
-		"done. Then, if you agree, it does that, restarts the servers that need it, and\n"
-		"returns when all nodes are online. It may be given again at any time: it goes\n"
-		"on where it ended, or says that the cluster is there.\n"
+		"Connects to all servers and checks their settings, roles, pg_hba.conf\n"
+		"entries, library, locale and version. It prints the current values, the\n"
+		"required values and the planned changes. After you confirm, it applies the\n"
+		"changes, restarts servers where necessary, and returns when all nodes are\n"
+		"online. It is safe to run the command again: it resumes where it stopped, or\n"
+		"reports that the cluster already exists.\n"
 		"\n"
-		"Each CONNINFO is that of a superuser, without a password: it comes from\n"
-		"PGPASSWORD or a password file, or is asked for. Given by root, the command\n"
-		"logs in through a Unix socket as the user postgres. The host is also how the\n"
-		"other nodes reach the server. All have one dbname; the database is made where\n"
-		"it is missing, and must be empty where it is there.\n"
+		"Each CONNINFO must connect as a superuser and must not contain a password.\n"
+		"The password is taken from PGPASSWORD or the password file, or prompted for.\n"
+		"When run as root, the command makes Unix socket connections as the user\n"
+		"postgres. The other nodes use the same host to reach the server. All servers\n"
+		"use the same database name. The database is created if it does not exist;\n"
+		"otherwise it must be empty.\n"
 		"\n"
-		"A server alone may have a database with data: it becomes a cluster of one, and\n"
-		"\"mtm node add\" makes its copies the next nodes.\n"
+		"To start from a database that contains data, specify only that server. It\n"
+		"becomes a one-node cluster, which you can extend with \"mtm node add\".\n"
 		"\n"
-		"A server on this machine is restarted with pg_ctlcluster or pg_ctl; for one\n"
-		"elsewhere the command is printed, and waited for up to --timeout (300).\n"
+		"Local servers are restarted with pg_ctlcluster or pg_ctl. For a remote\n"
+		"server, mtm prints the restart command and waits for you to run it, for up\n"
+		"to --timeout seconds (default: 300).\n"
 		"\n"
-		"Exit codes of --dry-run: 0 the cluster is there, 8 it can be made, 2 something\n"
-		"has to be changed by you, 3 a server cannot be reached.",
+		"With --dry-run, the exit code is 0 if the cluster already exists, 8 if it\n"
+		"can be created, 2 if you must change something first, and 3 if a server\n"
+		"cannot be reached.",
 		.example =
 		"mtm cluster create a=\"host=10.0.0.1 dbname=mydb\" b=host=10.0.0.2 \\\n"
 		"    c=host=10.0.0.3\n"
 		"mtm cluster create a=\"port=5433 dbname=mydb\" b=port=5434 c=port=5435 --yes\n"
 		"mtm cluster create main=\"host=10.0.0.1 dbname=shop\" --nodes-from 10.0.0.0/24",
-		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a server: what you call it, and how a superuser connects to it"}},
+		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a name for the server and a superuser connection string"}},
 		.options = {OPT_REFEREE_AT, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_create,
 	},
 	{
 		.name = "uri",
-		.summary = "print one connection string of all nodes",
+		.summary = "print a connection string that lists all nodes",
 		.description =
-		"For clients that choose a node by themselves, without a proxy. A node that is\n"
-		"not online refuses the login with SQLSTATE 57P03, and the client goes on to\n"
-		"the next. Passwords are not printed.",
+		"Prints a multi-host connection string for client-side failover without a\n"
+		"proxy. A node that is not online rejects the connection with SQLSTATE 57P03\n"
+		"(cannot_connect_now), and the client tries the next one. Passwords are not\n"
+		"printed.",
 		.example =
 		"mtm cluster uri -d \"host=10.0.0.1 dbname=mydb user=app\"\n"
 		"mtm cluster uri -d \"host=10.0.0.1 dbname=mydb user=app\" --format jdbc",
@@ -58,19 +63,22 @@ const struct command cluster_commands[] = {
 	},
 	{
 		.name = "force-quorum",
-		.summary = "let survivors go on when a majority is lost",
+		.summary = "recover from the permanent loss of a majority",
 		.description =
-		"Ask a survivor. It tries every other member and prints what it found. Then the\n"
-		"survivors become a new cluster, with all that is in the longest of their logs;\n"
-		"the command names the node to ask when that is another one's.\n"
+		"Run this command against a surviving node. That node probes every other\n"
+		"member, and the results are printed. The survivors then form a new cluster\n"
+		"from the longest of their Raft logs. If another survivor has that log, the\n"
+		"command tells you which node to connect to instead.\n"
 		"\n"
-		"Transactions that only lost members have are lost. Those must never be started\n"
-		"again as they are: one that comes back is told by the survivors, if it reaches\n"
-		"them, and serves nobody.\n"
+		"Transactions that exist only on the lost members are lost. Never restart\n"
+		"those members with their old data, because that risks a split brain. If one\n"
+		"does restart and can reach the survivors, it learns that it was removed and\n"
+		"rejects clients.\n"
 		"\n"
-		"Refused while a majority is there, and when a member may live: it answers, or\n"
-		"nothing does. \"Connection refused\" alone tells that a server is down. When\n"
-		"you have made sure that the others are off, --force goes on.",
+		"The command refuses to run if a majority is available, or if a lost member\n"
+		"might still be running. Only \"Connection refused\" shows that a server is\n"
+		"down; no response could also mean a network partition. Use --force after you\n"
+		"have made sure that the other members are shut down.",
 		.example =
 		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
 		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"

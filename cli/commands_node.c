@@ -12,22 +12,25 @@
 #include "standby/run.h"
 
 #define NODE_ARGUMENT \
-	{"NODE", ARG_NODE, .help = "the node's number"}
+	{"NODE", ARG_NODE, .help = "node ID"}
 
 const struct command node_commands[] = {
 	{
 		.name = "drain",
 		.summary = "move a node's clients to the other nodes",
 		.description =
-		"Marks the node as draining: its health endpoint answers 404, HAProxy gives it\n"
-		"no new connections. If it leads, another node takes over. Then every PgBouncer\n"
-		"makes its connections anew (RECONNECT, WAIT_CLOSE), each after its present\n"
-		"transaction. Returns when the node has no sessions; no transaction is broken\n"
-		"off. The node goes on to replicate. An HAProxy that does not ask the endpoint\n"
-		"is drained over its admin socket.\n"
+		"Marks the node as draining. Its health endpoint then returns 404, and\n"
+		"HAProxy sends it no new connections. An HAProxy that does not use the\n"
+		"endpoint is updated through its admin socket. If the node is the Raft\n"
+		"leader, another node takes over that role.\n"
 		"\n"
-		"When sessions are left at the timeout, they are printed, the node stays\n"
-		"draining, and the exit code is 7.",
+		"Each PgBouncer then replaces its server connections as their current\n"
+		"transactions finish (RECONNECT and WAIT_CLOSE). No transaction is aborted,\n"
+		"and the node continues to replicate. The command returns when the node has\n"
+		"no client sessions.\n"
+		"\n"
+		"If sessions remain when the timeout expires, the command lists them, leaves\n"
+		"the node draining, and exits with code 7.",
 		.example =
 		"mtm node drain 2 -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --haproxy /run/haproxy/admin.sock \\\n"
@@ -39,10 +42,10 @@ const struct command node_commands[] = {
 	},
 	{
 		.name = "undrain",
-		.summary = "bring a node back into service",
+		.summary = "return a node to service",
 		.description =
-		"Marks the node as active, and returns when every HAProxy that was named has\n"
-		"it again.",
+		"Marks the node as active, and returns when every specified HAProxy considers\n"
+		"it available again.",
 		.example = "mtm node undrain 2 --sandbox /tmp/demo",
 		.arguments = {NODE_ARGUMENT},
 		.options = {DRAIN_OPTIONS, OPT_QUIET, OPT_HELP},
@@ -52,10 +55,12 @@ const struct command node_commands[] = {
 		.name = "maintenance",
 		.summary = "take a drained node out of service",
 		.description =
-		"Marks the node as out of service: its health endpoint answers 503, and HAProxy\n"
-		"ends what sessions it still has. That outlasts a restart of the server, until\n"
-		"\"mtm node undrain\". A node in active service is refused without --force, and\n"
-		"so is one without which the cluster would have no majority.",
+		"Marks the node as out of service. Its health endpoint then returns 503, and\n"
+		"HAProxy closes any remaining sessions. The state persists across server\n"
+		"restarts until you run \"mtm node undrain\".\n"
+		"\n"
+		"Unless you use --force, the command refuses if the node has not been\n"
+		"drained, or if the cluster would have no majority without it.",
 		.example = "mtm node maintenance 2 --sandbox /tmp/demo",
 		.arguments = {NODE_ARGUMENT},
 		.options = {DRAIN_OPTIONS, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
@@ -63,73 +68,80 @@ const struct command node_commands[] = {
 	},
 	{
 		.name = "add",
-		.summary = "make a new node on this machine, while the cluster works",
+		.summary = "add a node on this machine to a running cluster",
 		.description =
-		"Copies a node with pg_basebackup, as \"mtm standby create\" does, lets the copy\n"
-		"follow it until it has caught up, makes it a member of the cluster, and\n"
-		"returns when it is online. Nobody stops writing. Role, slot and lines in\n"
-		"pg_hba.conf that the copy needs are gone then.\n"
+		"Copies an existing node with pg_basebackup, streams WAL until the copy has\n"
+		"caught up, and adds the copy to the cluster. The cluster accepts writes\n"
+		"throughout. The command returns when the new node is online, and removes the\n"
+		"temporary role, replication slot and pg_hba.conf entries. Use --max-rate to\n"
+		"limit the load that the copy puts on disks and the network.\n"
 		"\n"
-		"The other nodes log in on the new one as they do on the one that is copied:\n"
-		"that one's pg_hba.conf must let in all nodes, itself and the new one\n"
-		"included. Until the copy is a member, a failure removes what was made. From\n"
-		"then on it is left, and the same command goes on where it ended.\n"
+		"The new node inherits the source node's pg_hba.conf, which must therefore\n"
+		"allow connections from all nodes, including the source and the new node. If\n"
+		"the command fails before the node becomes a member, it removes everything it\n"
+		"created. After that point, run the same command again to resume.\n"
 		"\n"
-		"The new node does not inherit its source's WAL archive: archiving is off\n"
-		"unless --archive-command is given. Other databases are copied once, and are\n"
-		"not replicated.\n"
+		"The new node does not inherit the source node's WAL archive: archiving is\n"
+		"off unless you specify --archive-command. Other databases are copied once\n"
+		"and are not replicated.\n"
 		"\n"
-		"In the place of a lost or damaged node, use \"mtm node rebuild\".",
+		"To replace a lost or damaged node, use \"mtm node rebuild\".",
 		.example =
 		"mtm node add --from \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4\n"
 		"mtm node add --from 2 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4 --tls --ca ca.crt",
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_node_add,
 	},
 	{
 		.name = "rebuild",
-		.summary = "give a node a new copy of the data, on its machine",
+		.summary = "replace a node's data with a copy from another node",
 		.description =
-		"For a node that needs a rebuild or finds a difference, and for the machine\n"
-		"that takes the place of a lost one. It keeps its number, its address, its\n"
-		"files of settings and the options that its server was started with.\n"
+		"Rebuilds a node that has fallen too far behind or has diverged, or recreates\n"
+		"a lost node on a replacement machine. Run the command on that node's\n"
+		"machine. The node keeps its ID, address, configuration files and server\n"
+		"start options.\n"
 		"\n"
-		"First it lists what exists only on this server. Files that are not\n"
-		"PostgreSQL's own are kept. Other databases with their settings and privileges,\n"
-		"local and unlogged data, replication slots and origins, roles, tablespaces and\n"
-		"the commits of a node whose history has diverged would be lost, which is\n"
-		"refused without --force. A rebuilt node cannot continue its WAL archive:\n"
-		"archiving is turned off unless --archive-command names a new one.\n"
+		"The command first lists everything that exists only on this server. Files\n"
+		"that do not belong to PostgreSQL are kept. Unless you use --force, it\n"
+		"refuses to discard other databases (including their settings and\n"
+		"privileges), local and unlogged data, replication slots and origins, roles,\n"
+		"tablespaces, or the commits of a node whose history has diverged. A rebuilt\n"
+		"node cannot continue its WAL archive, so archiving is turned off unless\n"
+		"--archive-command specifies a new one.\n"
 		"\n"
-		"The server is stopped, the other nodes go on without it, its data becomes a\n"
-		"copy of the node that --from names, and joins, as with \"mtm node add\". Of a\n"
-		"directory that was a copy of a node before, only what differs is copied. After\n"
-		"an interruption the same command goes on where it ended: DIR.rebuild has what\n"
-		"it needs for that.\n"
+		"The server is then stopped while the other nodes continue without it. Its\n"
+		"data is replaced with a copy of the node given by --from, and it joins the\n"
+		"cluster as with \"mtm node add\". If both data directories originate from the\n"
+		"same server, only the pages that differ are copied. In that case --max-rate\n"
+		"limits the transfer of those pages, but not the reading needed to find them.\n"
 		"\n"
-		"NODE is needed only where the data directory is lost, too. The server that had\n"
-		"the number before must never be started again then.",
+		"If the command is interrupted, run it again to resume. Its progress is\n"
+		"recorded in DIR.rebuild.\n"
+		"\n"
+		"NODE is required only if the data directory has been lost. The server that\n"
+		"previously had that node ID must then never be started again.",
 		.example =
 		"mtm node rebuild --dir /srv/node2 \\\n"
 		"    --from \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
 		"mtm node rebuild 2 --dir /srv/node2 \\\n"
 		"    --from \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
-		.arguments = {{"NODE", ARG_NODE, .optional = true, .help = "the node's number (what its data directory says)"}},
+		.arguments = {{"NODE", ARG_NODE, .optional = true, .help = "node ID (default: read from the data directory)"}},
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
+			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
 		.run = run_node_rebuild,
 	},
 	{
 		.name = "drop",
-		.summary = "take a lost or unwanted node out of the cluster",
+		.summary = "remove a node from the cluster permanently",
 		.description =
-		"The others count their majority without it from then on. It does not come\n"
-		"back: a server that was dropped refuses its clients. Refused for the node\n"
-		"that is asked, and when the others would have no majority. Of three nodes two\n"
-		"are left, which need a referee to outlive one more failure.",
+		"Removes a node, which then no longer counts toward the majority. A dropped\n"
+		"server cannot rejoin and rejects client connections. You cannot drop the\n"
+		"node you are connected to, or a node without which the others would have no\n"
+		"majority. If only two nodes remain, they need a referee (witness) to\n"
+		"tolerate another failure.",
 		.example = "mtm node drop 3 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
 		.arguments = {NODE_ARGUMENT},
 		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},

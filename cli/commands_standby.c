@@ -11,17 +11,17 @@
 #include "standby/run.h"
 
 #define PKI_DIR \
-	{"DIR", ARG_DIR, .help = "the authority's directory"}
+	{"DIR", ARG_DIR, .help = "directory of the certificate authority"}
 #define CERT_NAME \
-	{"NAME", ARG_WORD, .help = "name of the pair: files NAME.crt and NAME.key"}
+	{"NAME", ARG_WORD, .help = "base name of the files NAME.crt and NAME.key"}
 
 const struct command cert_commands[] = {
 	{
 		.name = "init-ca",
-		.summary = "make an authority that signs certificates",
+		.summary = "create a certificate authority (CA)",
 		.description =
-		"Makes ca.key and ca.crt in DIR. Every server and client gets ca.crt; ca.key\n"
-		"stays where it is.",
+		"Creates ca.key and ca.crt in DIR. Distribute ca.crt to every server and\n"
+		"client, and keep ca.key private.",
 		.example = "mtm cert init-ca /etc/mtm/pki",
 		.arguments = {PKI_DIR},
 		.options = {OPT_DAYS, OPT_CA_NAME, OPT_QUIET, OPT_HELP},
@@ -29,14 +29,16 @@ const struct command cert_commands[] = {
 	},
 	{
 		.name = "issue",
-		.summary = "make a key and a certificate for a server",
+		.summary = "create a private key and certificate for a server",
 		.description =
-		"Makes NAME.key and NAME.crt in DIR, signed by the authority there, for the\n"
-		"host names and addresses given (subjectAltName: what sslmode=verify-full\n"
-		"compares). --install copies them to a data directory as server.key and\n"
-		"server.crt, and ca.crt as root.crt, with the right owner and mode, and has the\n"
-		"server read them: where its settings name other files, as Debian's do, they\n"
-		"are changed.",
+		"Creates NAME.key and NAME.crt in DIR, signed by the CA in that directory.\n"
+		"The host names and addresses are stored in subjectAltName, which clients\n"
+		"check when they use sslmode=verify-full.\n"
+		"\n"
+		"With --install, the key, the certificate and ca.crt are copied to a data\n"
+		"directory as server.key, server.crt and root.crt, with the correct owner and\n"
+		"permissions, and the server is reloaded. If the server's settings refer to\n"
+		"other files, as they do on Debian, the settings are updated.",
 		.example = "mtm cert issue /etc/mtm/pki db1 --host db1.example.com --host 10.0.0.1\n"
 		"mtm cert issue /etc/mtm/pki db2 --install /var/lib/postgresql/15/main",
 		.arguments = {PKI_DIR, CERT_NAME},
@@ -45,10 +47,11 @@ const struct command cert_commands[] = {
 	},
 	{
 		.name = "rotate",
-		.summary = "replace a server's key and certificate",
+		.summary = "replace a server's private key and certificate",
 		.description =
-		"Makes a new pair for the same host names. With --install the server takes it\n"
-		"at once: new connections use it, open ones stay.",
+		"Creates a new key and certificate for the same host names. With --install,\n"
+		"the server uses them immediately for new connections. Existing connections\n"
+		"are not affected.",
 		.example = "mtm cert rotate /etc/mtm/pki db1 --install /var/lib/postgresql/15/main",
 		.arguments = {PKI_DIR, CERT_NAME},
 		.options = {OPT_DAYS, OPT_INSTALL, OPT_QUIET, OPT_HELP},
@@ -56,10 +59,10 @@ const struct command cert_commands[] = {
 	},
 	{
 		.name = "list",
-		.summary = "list the certificates of a directory and when they expire",
+		.summary = "list certificates and their expiry dates",
 		.description =
-		"Exit code 4 when one has expired, is not valid yet or cannot be read, or\n"
-		"expires within 30 days.",
+		"Lists the certificates in DIR. The exit code is 4 if any certificate has\n"
+		"expired, expires within 30 days, is not yet valid, or cannot be read.",
 		.example = "mtm cert list /etc/mtm/pki",
 		.arguments = {PKI_DIR},
 		.options = {OPT_FORMAT, OPT_JSON, OPT_HELP},
@@ -71,93 +74,106 @@ const struct command cert_commands[] = {
 const struct command standby_commands[] = {
 	{
 		.name = "create",
-		.summary = "make a standby on this machine and start it",
+		.summary = "create and start a standby on this machine",
 		.description =
-		"Makes a role with REPLICATION and a generated password on the primary, lets\n"
-		"it in from this machine only (a marked block at the top of pg_hba.conf),\n"
-		"copies the primary with pg_basebackup, starts the copy as a standby, and\n"
-		"returns when a row written to the primary has arrived. A failed creation\n"
-		"removes what it made, here and on the primary.\n"
+		"Creates a replication role with a generated password on the primary, and\n"
+		"allows it to connect from this machine only, using a marked block at the top\n"
+		"of pg_hba.conf. The command then copies the primary with pg_basebackup,\n"
+		"starts the standby, and returns when a test write has been replicated. If it\n"
+		"fails, it removes everything it created on both servers.\n"
 		"\n"
-		"--tls lets the role in over TLS only, and the standby checks the primary's\n"
-		"certificate and host name. --slot makes a replication slot and, where it is\n"
-		"not limited, sets max_slot_wal_keep_size by the size of the disk: a standby\n"
-		"that stays away cannot fill it. --wal-archive gives the standby a second\n"
-		"source for what the primary no longer has; archive_mode must be on.\n"
+		"With --tls, the role can connect only over TLS, and the standby verifies the\n"
+		"primary's certificate and host name. With --slot, a replication slot is\n"
+		"created; if max_slot_wal_keep_size is unlimited, it is set according to the\n"
+		"disk size so that a disconnected standby cannot fill the disk. With\n"
+		"--wal-archive, the standby can restore WAL that the primary has already\n"
+		"removed; this requires archive_mode to be on. Use --max-rate to limit the\n"
+		"load that the initial copy puts on disks and the network.\n"
 		"\n"
-		"The standby does not inherit the primary's archive settings. After a\n"
-		"promotion it archives only if --archive-command was given.\n"
+		"The standby does not inherit the primary's archive settings. After\n"
+		"promotion, it archives WAL only if you specified --archive-command.\n"
 		"\n"
-		"The copy of one of Debian's servers is another one of them: pg_lsclusters\n"
-		"lists it, its configuration is in /etc/postgresql, and the system starts it.\n"
-		"Elsewhere a unit for systemd is in DIR.mtm.\n"
+		"If the primary is managed by Debian's postgresql-common, the standby is too:\n"
+		"it appears in pg_lsclusters, is configured in /etc/postgresql, and starts at\n"
+		"boot. Otherwise, a systemd unit file is written to DIR.mtm.\n"
 		"\n"
-		"A password that is needed to log in is asked for, or taken from PGPASSWORD or\n"
-		"the password file; in --from it would show in the list of processes and is\n"
-		"refused.",
+		"If a password is required, it is taken from PGPASSWORD or the password file,\n"
+		"or prompted for. A password in --from is rejected, because it would be\n"
+		"visible in the process list.",
 		.example =
 		"mtm standby create --from \"host=db1 user=postgres\" --dir /srv/s1 \\\n"
 		"    --tls --ca ca.crt --slot\n"
 		"mtm standby create --from 2 -d \"host=10.0.0.1 dbname=mydb\" --dir /srv/s2",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE, OPT_SYNC,
-			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND,
+			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
 			OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_standby_create,
 	},
 	{
 		.name = "verify",
-		.summary = "tell whether a standby follows its primary",
+		.summary = "check that a standby is replicating from its primary",
 		.description =
-		"Compares the two servers' identity and timeline, what was received and\n"
-		"replayed, lag in bytes and time, TLS, the slot and the archive, and writes a\n"
-		"row on the primary that must arrive on the standby. Exit code 0: it follows;\n"
-		"4: it does not, or not in time; 8: it is no standby of that primary any more.",
+		"Checks the system identifier and timeline of both servers, the received and\n"
+		"replayed WAL positions, replication lag, TLS, the replication slot and the\n"
+		"WAL archive. It also makes a test write on the primary and waits for it to\n"
+		"reach the standby.\n"
+		"\n"
+		"The exit code is 0 if replication works, 4 if it has stopped or is too slow,\n"
+		"and 8 if the server is no longer a standby of that primary.",
 		.example = "mtm standby verify --dir /var/lib/postgresql/15/standby",
 		.options = {OPT_DIR, OPT_FROM, OPT_DBNAME, OPT_TIMEOUT, OPT_FORMAT, OPT_JSON, OPT_HELP},
 		.run = run_standby_verify,
 	},
 	{
 		.name = "promote",
-		.summary = "make a standby a primary",
+		.summary = "promote a standby to a primary",
 		.description =
-		"Waits until what was received is replayed, ends recovery, and returns when\n"
-		"the server accepts writes, and tells on which addresses. While the primary\n"
-		"still answers this is refused: two servers would take writes. --force does it\n"
-		"all the same.\n"
+		"Waits until all received WAL has been replayed, and ends recovery. The\n"
+		"command returns when the server accepts writes, and prints the addresses it\n"
+		"listens on. To prevent a split brain, it refuses to run while the primary is\n"
+		"still reachable, unless you use --force.\n"
 		"\n"
-		"The standby of a cluster's node becomes a plain server with that node's data;\n"
-		"it does not become the node.",
+		"A promoted standby of a cluster node is a standalone server with that node's\n"
+		"data. It does not replace the node in the cluster.",
 		.example = "mtm standby promote --dir /var/lib/postgresql/15/standby",
 		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_promote,
 	},
 	{
 		.name = "rejoin",
-		.summary = "make an existing data directory follow a primary",
+		.summary = "turn an existing data directory into a standby",
 		.description =
-		"For a former primary, and for a standby that was left behind. Stops the\n"
-		"server in DIR, brings its files in line with the primary by\n"
-		"pg_rewind, and where that is not possible says why and makes a new copy.\n"
-		"Data that only DIR has is lost; files that are not PostgreSQL's own are kept.\n"
-		"Archiving is turned off as for create. For a directory that \"mtm\n"
-		"standby\" did not make, options are as for create, but it listens where it did;\n"
-		"one of Debian's servers keeps its configuration.",
+		"Reattaches a former primary after a failover, or a standby that has fallen\n"
+		"too far behind. The command stops the server in DIR and synchronizes it with\n"
+		"the primary, using pg_rewind if necessary. If that is not possible, it\n"
+		"reports the reason and takes a new base backup. --max-rate applies only to\n"
+		"the base backup, because pg_rewind cannot be throttled.\n"
+		"\n"
+		"Data that exists only in DIR is lost. Files that do not belong to PostgreSQL\n"
+		"are kept. Archiving is turned off, as with \"mtm standby create\".\n"
+		"\n"
+		"If the directory was not created by \"mtm standby\", the options work as for\n"
+		"\"mtm standby create\", except that the server keeps its listen addresses. A\n"
+		"server managed by Debian's postgresql-common keeps its configuration.",
 		.example = "mtm standby rejoin --from \"host=db2 user=postgres\" \\\n"
 		"    --dir /var/lib/postgresql/15/main --tls --ca ca.crt --slot",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE,
-			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND,
+			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
 			OPT_PGBIN, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_rejoin,
 	},
 	{
 		.name = "remove",
-		.summary = "stop a standby and remove it, here and on its primary",
+		.summary = "remove a standby and clean up its primary",
 		.description =
-		"Drops the role, the slot, the lines in pg_hba.conf and the name in\n"
-		"synchronous_standby_names on the primary, stops the server, and removes DIR\n"
-		"and DIR.mtm. Refused for a server that was promoted. --force goes on when\n"
-		"the primary cannot be reached, and tells what is left there. Files that were\n"
-		"added to these directories after the copy are kept in *.before-mtm.",
+		"Removes the standby's role, replication slot, pg_hba.conf entries and\n"
+		"synchronous_standby_names entry from the primary. It then stops the standby\n"
+		"and removes DIR and DIR.mtm. Files that were added to these directories\n"
+		"after the copy are kept in *.before-mtm.\n"
+		"\n"
+		"The command refuses to remove a server that has been promoted. With --force,\n"
+		"it continues even if the primary cannot be reached, and lists what remains\n"
+		"to be removed there.",
 		.example = "mtm standby remove --dir /var/lib/postgresql/15/standby",
 		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_remove,

@@ -12,16 +12,16 @@
 
 /* X(name, number, meaning) */
 #define MTM_EXIT_CODES(X) \
-	X(OK, 0, "Done. For a status command: every node is online.") \
-	X(USAGE, 1, "The command line is wrong; nothing was done.") \
-	X(CONFIG, 2, "Something on this machine or in the configuration stands in the way: a file, a program, a port, a permission, a rejected setting.") \
-	X(CONNECT, 3, "No server could be reached, or it refused the login.") \
-	X(DEGRADED, 4, "The cluster answers and has a majority, but not every node is online. A standby does not follow, or a certificate is near its end.") \
-	X(NO_QUORUM, 5, "The cluster answers but has no majority: it accepts no writes.") \
-	X(REFUSED, 6, "A safety check refused; nothing was done.") \
-	X(TIMEOUT, 7, "It did not finish in time. The outcome may still change.") \
-	X(DIFFERENT, 8, "A comparison found differences: with a file, or between servers and what a cluster needs. A standby is none of that primary any more.") \
-	X(INTERNAL, 9, "An unexpected failure: a rejected query, no memory, a failed system call.")
+	X(OK, 0, "The command succeeded. For a status command, every node is online.") \
+	X(USAGE, 1, "The command line is invalid. Nothing was changed.") \
+	X(CONFIG, 2, "There is a problem with this machine or the configuration, such as a missing file or program, a port in use, insufficient permissions or a rejected setting.") \
+	X(CONNECT, 3, "No server could be reached, or authentication failed.") \
+	X(DEGRADED, 4, "The cluster has a majority, but not every node is online. This code is also used when a standby is not replicating, a proxy check fails, a comparison of the nodes is incomplete, or a certificate is invalid or about to expire.") \
+	X(NO_QUORUM, 5, "The cluster is reachable but has no majority (quorum), so it does not accept writes.") \
+	X(REFUSED, 6, "A safety check refused the operation. Nothing was changed.") \
+	X(TIMEOUT, 7, "The operation timed out. It might still complete.") \
+	X(DIFFERENT, 8, "A comparison found differences: between nodes, from a configuration file, or from the settings that a cluster requires. This code is also used when a server is no longer a standby of its primary.") \
+	X(INTERNAL, 9, "An unexpected error occurred, such as a failed query or system call, or lack of memory.")
 
 enum mtm_exit
 {

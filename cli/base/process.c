@@ -81,9 +81,9 @@ close_other_files(void)
 		close(fd);
 }
 
-/* dir: its working directory and a session of its own; NULL: ours, and our end sends it signum */
+/* dir: its working directory and a session of its own; NULL: ours, and our end sends it SIGTERM */
 static pid_t
-start(const char *const *argv, const char *dir, int signum, const char *output_path)
+start(const char *const *argv, const char *dir, const char *output_path)
 {
 	pid_t		pid;
 	pid_t		self = getpid();
@@ -110,7 +110,7 @@ start(const char *const *argv, const char *dir, int signum, const char *output_p
 		close_other_files();
 		signal(SIGPIPE, SIG_DFL);
 		if (dir == NULL)
-			end_with(self, signum);
+			end_with(self, SIGTERM);
 		execv(argv[0], (char *const *) argv);
 		fprintf(stderr, "could not run %s: %s\n", argv[0], strerror(errno));
 		_exit(127);
@@ -121,19 +121,13 @@ start(const char *const *argv, const char *dir, int signum, const char *output_p
 pid_t
 process_start(const char *const *argv, const char *output_path)
 {
-	return start(argv, NULL, SIGTERM, output_path);
-}
-
-pid_t
-process_start_stoppable(const char *const *argv, const char *output_path)
-{
-	return start(argv, NULL, SIGKILL, output_path);
+	return start(argv, NULL, output_path);
 }
 
 pid_t
 process_start_daemon(const char *const *argv, const char *dir, const char *output_path)
 {
-	return start(argv, dir, 0, output_path);
+	return start(argv, dir, output_path);
 }
 
 pid_t

@@ -24,8 +24,6 @@ extern void process_block_signals(void);
  * output_path, no other file open.  -1: an error was printed.
  */
 extern pid_t process_start(const char *const *argv, const char *output_path);
-/* The same for one that we may stop: it is killed when we end, since it would heed nothing else */
-extern pid_t process_start_stoppable(const char *const *argv, const char *output_path);
 /* The same for a program that outlives us: in a session of its own, working in dir */
 extern pid_t process_start_daemon(const char *const *argv, const char *dir, const char *output_path);
 /* Runs work() in a child, which is killed when we end.  -1: there is none */

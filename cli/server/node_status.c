@@ -154,13 +154,13 @@ health_sentence(int online, int configured, bool eventual)
 									online == 1 ? "is" : "are");
 
 	if (configured == 1 && online == 1)
-		return "The only node is online: \"mtm node add\" makes the next one.";
+		return "The only node is online. Use \"mtm node add\" to add another.";
 	if (eventual)
-		return text_format("%s: each writes by itself, and gets what the others wrote.", count);
+		return text_format("%s: each accepts writes independently and replicates them asynchronously.", count);
 	if (spare < 0)
 		return text_format("%s: there is no majority, and the cluster accepts no writes.", count);
 	if (spare == 0)
-		return text_format("%s: the cluster works, and stops accepting writes if one more fails.", count);
-	return text_format("%s: the cluster works, also if any %d of them fail%s.", count, spare,
-					   spare == 1 ? "s" : "");
+		return text_format("%s: the cluster works, but will stop accepting writes if one more fails.", count);
+	return text_format("%s: the cluster works and can tolerate %d node failure%s.", count, spare,
+					   spare == 1 ? "" : "s");
 }

@@ -615,7 +615,7 @@ make_node(struct rebuild *r, const struct primary *p)
 	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->s.port);
 	const char *summary = NULL;
 	PGresult   *result;
-	enum mtm_exit rc = r->refresh ? refresh_directory(r->s.dir, p) : data_receive(&r->s, p, false);
+	enum mtm_exit rc = r->refresh ? refresh_directory(r->s.dir, p, r->s.max_rate_kb) : data_receive(&r->s, p, false);
 
 	if (rc == MTM_EXIT_OK && !keep_for_copy(r))
 		rc = MTM_EXIT_CONFIG;
@@ -836,8 +836,12 @@ enum mtm_exit
 run_node_rebuild(const struct invocation *inv)
 {
 	struct rebuild r = {.inv = inv};
-	enum mtm_exit rc = standby_locate(inv, &r.s);
+	enum mtm_exit rc;
 
+	/* The copy step checks these too, but by then the old data is gone. */
+	rc = standby_check_options(inv, &r.s, &r.timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_locate(inv, &r.s);
 	if (rc == MTM_EXIT_OK && geteuid() != 0 && geteuid() != r.s.owner)
 		rc = fail(MTM_EXIT_CONFIG, "%s belongs to another user", r.s.dir);
 	if (rc == MTM_EXIT_OK)

@@ -32,6 +32,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -42,7 +43,6 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "data_directory.h"
-#include "write_behind.h"
 
 #define PAGE			MTM_DIGEST_PAGE
 #define FETCH_BYTES		(2 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
@@ -77,6 +77,7 @@ struct shared
 	atomic_int	failure;		/* the first one, which alone is told: enum mtm_exit */
 	_Atomic int64_t compared;
 	_Atomic int64_t fetched;
+	_Atomic int64_t reserved_until_us;	/* see throttle() */
 };
 
 struct refresh
@@ -84,6 +85,7 @@ struct refresh
 	const char *dir;
 	const char *conninfo;
 	const char *session;		/* that has begun the backup */
+	int			max_rate_kb;	/* per second, for all processes together; 0: unlimited */
 	bool		is_worker;
 	bool		has_written;	/* to the file at hand */
 	struct shared *shared;
@@ -303,10 +305,30 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 		if (len == 0 ? offset < *end : len < read_int64(PQgetvalue(result, i, 1)) || offset + len > *end)
 			*end = offset + len;
 	}
-	/* not more at a time, or others' commits would wait behind it */
-	if (rc == MTM_EXIT_OK && !write_behind_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE))
-		rc = failed_here(r, path);
 	PQclear(result);
+	return rc;
+}
+
+/*
+ * Waits until --max-rate allows this many bytes to be fetched.  The processes
+ * reserve consecutive time slots.  Unused time is not saved up, so a long run
+ * of identical pages is not followed by a burst.
+ */
+static enum mtm_exit
+throttle(struct refresh *r, int64_t bytes)
+{
+	int64_t		now = clock_ms() * 1000;
+	int64_t		previous = atomic_load(&r->shared->reserved_until_us);
+	int64_t		until;
+	enum mtm_exit rc;
+
+	if (r->max_rate_kb == 0)
+		return MTM_EXIT_OK;
+	do
+		until = MAX(previous, now) + bytes * 1000000 / 1024 / r->max_rate_kb;
+	while (!atomic_compare_exchange_weak(&r->shared->reserved_until_us, &previous, until));
+	while ((rc = check_stop(r)) == MTM_EXIT_OK && clock_ms() < until / 1000)
+		sleep_ms(1);
 	return rc;
 }
 
@@ -314,6 +336,8 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 static enum mtm_exit
 fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const bool *same, int64_t *end)
 {
+	/* When throttled, fetch an eighth of a second's worth at a time, as pg_basebackup does. */
+	int64_t		batch = r->max_rate_kb > 0 ? MIN(FETCH_BYTES, r->max_rate_kb * 1024 / 8) : FETCH_BYTES;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	for (int64_t page = 0; rc == MTM_EXIT_OK && page < npages;)
@@ -323,12 +347,12 @@ fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const 
 		struct text_buffer lengths = {0};
 		int64_t		bytes = 0;
 
-		for (int runs = 0; page < npages && runs < FETCH_RUNS && bytes < FETCH_BYTES;)
+		for (int runs = 0; page < npages && runs < FETCH_RUNS && bytes < batch;)
 		{
 			int64_t		first = page;
 			const char *word;
 
-			while (page < npages && !same[page] && bytes + (page - first) * PAGE < FETCH_BYTES)
+			while (page < npages && !same[page] && bytes + (page - first) * PAGE < batch)
 				page++;
 			if (page == first)
 			{
@@ -342,7 +366,7 @@ fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const 
 			bytes += (page - first) * PAGE;
 			runs++;
 		}
-		if (bytes > 0)
+		if (bytes > 0 && (rc = throttle(r, bytes)) == MTM_EXIT_OK)
 			rc = fetch(r, fd, path, offsets.data, lengths.data, end);
 		text_release(mark);
 		if (rc == MTM_EXIT_OK)
@@ -619,9 +643,9 @@ refresh_possible(const char *dir, const struct primary *p)
 }
 
 enum mtm_exit
-refresh_directory(const char *dir, const struct primary *p)
+refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 {
-	struct refresh r = {.dir = dir,.conninfo = p->conninfo,.conn = p->conn,.shown_ms = clock_ms()};
+	struct refresh r = {.dir = dir,.conninfo = p->conninfo,.conn = p->conn,.max_rate_kb = max_rate_kb,.shown_ms = clock_ms()};
 	enum mtm_exit rc;
 
 	if (RAND_bytes(r.key, sizeof(r.key)) != 1)

@@ -23,6 +23,6 @@ extern bool refresh_is_offered(const struct primary *p);
  * The directory's server must be ended.  From the beginning to a successful end it has no
  * control file, and no server starts in it.  Can be repeated.
  */
-extern enum mtm_exit refresh_directory(const char *dir, const struct primary *p);
+extern enum mtm_exit refresh_directory(const char *dir, const struct primary *p, int max_rate_kb);
 
 #endif							/* REFRESH_H */

@@ -51,6 +51,7 @@ struct standby
 	const char *address;		/* in pg_hba.conf; NULL: a Unix socket */
 	const char *archive;		/* NULL: none */
 	const char *archive_command;	/* --archive-command, or NULL; not kept */
+	int			max_rate_kb;	/* --max-rate in kB/s, or 0; not kept */
 	bool		own_archive;	/* its archive settings are not inherited from its source */
 	const char *cert;
 	const char *key;

@@ -22,7 +22,6 @@
 #include "../server/connection.h"
 #include "../server/server_processes.h"
 #include "../server/server_start.h"
-#include "write_behind.h"
 
 #define PROGRESS_MS 1000
 #define LOOK_MS 10
@@ -60,9 +59,8 @@ show_progress(const struct standby *s, const struct primary *p, int64_t started)
 
 /* Exit code of the program; it is ended when we are interrupted */
 static int
-wait_with_progress(struct write_behind *copy, const struct standby *s, const struct primary *p)
+wait_with_progress(pid_t pid, const struct standby *s, const struct primary *p)
 {
-	pid_t		pid = copy->pid;
 	int64_t		started = clock_ms();
 	int64_t		shown = started;
 	int			code;
@@ -76,8 +74,7 @@ wait_with_progress(struct write_behind *copy, const struct standby *s, const str
 			show_progress(s, p, started);
 			shown = clock_ms();
 		}
-		if (!write_behind_step(copy))
-			sleep_ms(LOOK_MS);
+		sleep_ms(LOOK_MS);
 	}
 	return code;
 }
@@ -94,23 +91,22 @@ standby_copy(const struct standby *s, const struct primary *p, const char *targe
 	};
 	const char *size = primary_value(p, "SELECT pg_size_pretty(sum(pg_database_size(oid))) FROM pg_database");
 	int64_t		started = clock_ms();
-	struct write_behind copy = {.clock_ms = clock_ms};
+	pid_t		pid;
 	int			rc;
 
 	for (int i = 0; words[i] != NULL; i++)
 		text_list_add(&argv, words[i]);
 	for (int i = 0; options != NULL && i < options->n; i++)
 		text_list_add(&argv, options->item[i]);
+	if (s->max_rate_kb > 0)
+		text_list_add(&argv, text_format("--max-rate=%d", s->max_rate_kb));
 	text_list_add(&argv, NULL);
 	progress("copying %s from %s:%s to %s", size ? size : "the data", p->host, p->port, s->dir);
 	unlink(output);
-	copy.pid = process_start_stoppable(argv.item, output);
-	if (copy.pid < 0)
+	pid = process_start(argv.item, output);
+	if (pid < 0)
 		return MTM_EXIT_INTERNAL;
-	rc = wait_with_progress(&copy, s, p);
-	write_behind_end(&copy);
-	if (rc == 0 && copy.error != 0)
-		return fail(MTM_EXIT_CONFIG, "could not write the copy to %s: %s", s->dir, strerror(copy.error));
+	rc = wait_with_progress(pid, s, p);
 	if (rc != 0)
 	{
 		if (!primary_is_busy(p))

@@ -24,6 +24,10 @@
 #define DEFAULT_TIMEOUT_S 60
 #define LONGEST_NAME 63
 
+/* The range that pg_basebackup accepts */
+#define MIN_RATE_KB 32
+#define MAX_RATE_KB (1024 * 1024)
+
 /* A slot's name: letters in lower case, digits, underscores */
 const char *
 standby_default_name(const char *dir)
@@ -70,16 +74,54 @@ check_address(const char *address)
 	return fail(MTM_EXIT_USAGE, "--address \"%s\" is not an address with a mask, such as 10.0.0.4/32", address);
 }
 
+/*
+ * Parses --max-rate in pg_basebackup's syntax.  Leaving the check to
+ * pg_basebackup would report a typo only after the old data has been removed.
+ */
+static bool
+parse_max_rate(const char *value, int *rate_kb)
+{
+	char	   *unit;
+	double		rate = strtod(value, &unit);
+	bool		decimal = unit == value + strspn(value, "0123456789.");
+
+	if (strcmp(unit, "M") == 0)
+		rate *= 1024;
+	else if (strcmp(unit, "k") != 0 && unit[0] != '\0')
+		rate = 0;
+	if (!decimal || rate < MIN_RATE_KB || rate > MAX_RATE_KB)
+	{
+		fail(MTM_EXIT_USAGE, "--max-rate \"%s\" is not a rate from %dk to %dM", value, MIN_RATE_KB, MAX_RATE_KB / 1024);
+		hint("Specify kilobytes or megabytes per second, for example 500k or 50M.");
+		return false;
+	}
+	*rate_kb = (int) rate;
+	return true;
+}
+
+enum mtm_exit
+standby_check_options(const struct invocation *inv, struct standby *s, int *timeout_s)
+{
+	int			port;
+
+	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, timeout_s) ||
+		!option_int(inv, OPT_STANDBY_PORT, 0, 1, 65535, &port))
+		return MTM_EXIT_USAGE;
+	if (option_given(inv, OPT_MAX_RATE) && !parse_max_rate(inv->option[OPT_MAX_RATE], &s->max_rate_kb))
+		return MTM_EXIT_USAGE;
+	if (option_given(inv, OPT_CERT) != option_given(inv, OPT_KEY))
+		return fail(MTM_EXIT_USAGE, "--cert and --key must be specified together");
+	return option_given(inv, OPT_ADDRESS) ? check_address(inv->option[OPT_ADDRESS]) : MTM_EXIT_OK;
+}
+
 enum mtm_exit
 standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 {
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc = standby_check_options(inv, s, timeout_s);
 	bool		found;
 
-	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, timeout_s) ||
-		!option_int(inv, OPT_STANDBY_PORT, 0, 1, 65535, &s->port))
-		return MTM_EXIT_USAGE;
-	if (s->dir == NULL)
+	s->port = 0;
+	if (rc == MTM_EXIT_OK && s->dir == NULL)
 		rc = standby_locate(inv, s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
@@ -98,8 +140,6 @@ standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 	s->tls = s->tls || option_given(inv, OPT_TLS);
 	s->slot = s->slot || option_given(inv, OPT_SLOT);
 	s->sync = s->sync || option_given(inv, OPT_SYNC);
-	if (option_given(inv, OPT_CERT) != option_given(inv, OPT_KEY))
-		return fail(MTM_EXIT_USAGE, "--cert and --key go together");
 	if (option_given(inv, OPT_CERT))
 	{
 		s->cert = path_absolute(inv->option[OPT_CERT]);

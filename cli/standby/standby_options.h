@@ -12,6 +12,8 @@
 
 /* Of role, slot and application, without --name */
 extern const char *standby_default_name(const char *dir);
+/* Rejects malformed values without looking at any file; sets *timeout_s and s->max_rate_kb */
+extern enum mtm_exit standby_check_options(const struct invocation *inv, struct standby *s, int *timeout_s);
 /* Checks the options and puts those given into s, over what it holds */
 extern enum mtm_exit standby_options(const struct invocation *inv, struct standby *s, int *timeout_s);
 /* What only the primary can tell: its port as default, the address, a free port */

@@ -170,6 +170,8 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	}
 	if (primary_execute(p, "CHECKPOINT") != MTM_EXIT_OK || !standby_save_user_files(s))
 		return false;
+	if (s->max_rate_kb > 0)
+		progress("trying pg_rewind, which is not limited by --max-rate");
 	/* not in the arguments, where everybody could read it */
 	if (password != NULL)
 		setenv("PGPASSWORD", password, 1);

@@ -70,7 +70,7 @@ start_command(const struct problems *p, const struct member_state *m, const char
 {
 	/* a machine that says no is there; of another one nobody knows */
 	if (p->sandbox == NULL && !m->connected && (m->error == NULL || strstr(m->error, "refused") == NULL))
-		return text_format("see whether %s runs, and can be reached; then there: systemctl restart postgresql", host_of(m));
+		return text_format("check that %s is up and reachable, then run there: systemctl restart postgresql", host_of(m));
 	if (p->sandbox == NULL)
 		return text_format("on %s: systemctl %s postgresql", host_of(m), verb);
 	if (strcmp(m->kind, "referee") == 0)
@@ -113,21 +113,23 @@ note_absent(struct problems *p, const struct member_state *m)
 	if (cluster_dropped(p->state))
 		return;
 	if (refused)
-		text = text_format("%s answers, but does not let node %d in", who, p->state->status.id);
+		text = text_format("%s is reachable, but rejects connections from node %d", who, p->state->status.id);
 	else if (m->heard_s >= 0)
 		text = text_format("%s has not answered for %s", who, time_span(m->heard_s));
 	else
-		text = text_format("%s has not answered since this server's start", who);
+		text = text_format("%s has not answered since this server started", who);
 	if (m->error != NULL)
 		text = text_format("%s: %s", text, without_question(m->error));
 	if (text[strlen(text) - 1] != '.')
 		text = text_format("%s.", text);
 	if (p->state->status.eventual && p->state->kept_bytes > 0)
-		text = text_format("%s What it lacks is kept for it: %s.", text, size(p->state->kept_bytes));
+		text = text_format("%s Changes retained for it: %s.", text, size(p->state->kept_bytes));
 	if (m->kept_percent >= 100)
-		text = text_format("%s It lacks more log than multimaster.max_log_size, which the others need not keep.", text);
+		text = text_format("%s It is more than multimaster.max_log_size behind, so the other nodes may discard the "
+						   "Raft log it needs.", text);
 	else if (m->kept_percent >= KEPT_WARNING)
-		text = text_format("%s The others keep the log for it until that has multimaster.max_log_size; %.0f %% of it are in use.",
+		text = text_format("%s The other nodes retain the Raft log for it up to multimaster.max_log_size, of which "
+						   "%.0f %% is in use.",
 						   text, m->kept_percent);
 	if (strcmp(m->state, "disabled") == 0)
 	{
@@ -173,7 +175,7 @@ note_not_serving(struct problems *p, const struct member_state *m)
 
 	if (strcmp(m->state, "recovery") == 0 || strcmp(m->state, "catchup") == 0)
 	{
-		const char *text = text_format("Node %d applies what it has missed", m->id);
+		const char *text = text_format("Node %d is catching up", m->id);
 
 		if (m->lag_bytes >= 0)
 			text = text_format("%s: %s left", text, size(m->lag_bytes));
@@ -184,7 +186,7 @@ note_not_serving(struct problems *p, const struct member_state *m)
 	}
 	said = own_words(p, m);
 	add(p, m->id, said ? said :
-		text_format("Node %d is %s. Its mtm.status() and its server log tell why.", m->id, m->state),
+		text_format("Node %d is %s. See mtm.status() and the server log on that node for the reason.", m->id, m->state),
 		strcmp(m->state, "disabled") == 0 ? start_command(p, m, "restart") : NULL, NULL);
 }
 
@@ -194,18 +196,20 @@ note_service(struct problems *p, const struct member_state *m)
 	const char *undrain = text_format("mtm node undrain %d%s", m->id, p->target);
 
 	if (m->service != NULL && strcmp(m->service, "out") == 0)
-		add(p, m->id, text_format("Node %d is out of service: it takes no clients.", m->id), undrain, NULL);
+		add(p, m->id, text_format("Node %d is out of service: proxies send it no clients.", m->id), undrain, NULL);
 	else if (m->service != NULL && strcmp(m->service, "draining") == 0)
-		add(p, m->id, text_format("Node %d is draining: it takes no new clients.", m->id), undrain, NULL);
+		add(p, m->id, text_format("Node %d is draining: proxies send it no new clients.", m->id), undrain, NULL);
 	if (m->clock_s != 0)
-		add(p, m->id, text_format("The clock of node %d is %.1f s %s that of node %d: of two changes to a row, the wrong one may stay.",
+		add(p, m->id, text_format("The clock of node %d is %.1f s %s that of node %d: last-write-wins conflict "
+								  "resolution may keep the wrong change.",
 								  m->id, m->clock_s > 0 ? m->clock_s : -m->clock_s, m->clock_s > 0 ? "ahead of" : "behind",
 								  p->state->status.id),
 			text_format("on %s: timedatectl set-ntp true", host_of(m)), NULL);
 	if (m->lag_s >= LARGE_LAG_S)
 		add(p, m->id, m->lag_bytes >= 0 ?
-			text_format("Node %d is %s behind, %s: who reads there sees old rows.", m->id, time_span(m->lag_s), size(m->lag_bytes)) :
-			text_format("Node %d is %s behind: who reads there sees old rows.", m->id, time_span(m->lag_s)), NULL, NULL);
+			text_format("Node %d is %s behind, %s: queries on it may return stale data.",
+						m->id, time_span(m->lag_s), size(m->lag_bytes)) :
+			text_format("Node %d is %s behind: queries on it may return stale data.", m->id, time_span(m->lag_s)), NULL, NULL);
 }
 
 /* On the machine of a node that lacks log, or differs; the copy is that of another one */
@@ -241,10 +245,10 @@ note_disabled(struct problems *p)
 		if (s->message != NULL && strstr(s->message, "rebuild needed") != NULL)
 			add(p, m->id, text_format("Node %d needs a new copy of the data.", m->id), rebuild_command(p, m), NULL);
 		else
-			add(p, m->id, text_format("Node %d takes no part until its server is started anew.", m->id),
+			add(p, m->id, text_format("Node %d is disabled until its server is restarted.", m->id),
 				start_command(p, m, "restart"), NULL);
 	}
-	add(p, 0, "It knows nothing of the others: ask one of them, too.", NULL, NULL);
+	add(p, 0, "This node has no information about the others. Check the status on another node as well.", NULL, NULL);
 }
 
 static void
@@ -253,7 +257,8 @@ note_member(struct problems *p, const struct member_state *m)
 	bool		self = m->id == p->state->status.id;
 
 	if (m->rebuild && !self)
-		add(p, m->id, text_format("Node %d was away for too long: the others no longer have the log that it lacks.", m->id),
+		add(p, m->id, text_format("Node %d was down for too long: the other nodes no longer have the Raft log it "
+								  "needs to catch up.", m->id),
 			rebuild_command(p, m), NULL);
 	else if (!m->connected && !self)
 		note_absent(p, m);
@@ -300,8 +305,8 @@ cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluste
 	const char *further = further_words(&state->status);
 
 	if (cluster_dropped(state))
-		add(&p, state->status.id, text_format("Node %d is no member any more.", state->status.id),
-			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes it a server of its own, with its data", NULL);
+		add(&p, state->status.id, text_format("Node %d is no longer a member of the cluster.", state->status.id),
+			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() turns it into a standalone server and keeps its data", NULL);
 	if (strcmp(state->status.state, "disabled") == 0)
 	{
 		note_disabled(&p);
@@ -310,7 +315,8 @@ cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluste
 	for (int i = 0; i < state->n; i++)
 		note_member(&p, &state->member[i]);
 	if (strcmp(state->status.state, "isolated") == 0 && !cluster_dropped(state))
-		add(&p, 0, "Nothing can be written before a majority is back.", NULL, text_format("mtm cluster force-quorum%s", p.target));
+		add(&p, 0, "Writes are not possible until a majority of the nodes is available.",
+			NULL, text_format("mtm cluster force-quorum%s", p.target));
 	if (further != NULL)
 		add(&p, 0, text_single_blanks(further), NULL, NULL);
 	return p.table;

@@ -161,17 +161,18 @@ node_sentence(const struct cluster_state *state)
 	{
 		const char *list = cluster_list(state, knows_us_not, &n);
 
-		return text_format("Node %d was dropped from the cluster: node%s %s know%s no such member. It takes no clients, "
-						   "and does not come back.", s->id, n == 1 ? "" : "s", list, n == 1 ? "s" : "");
+		return text_format("Node %d was dropped from the cluster: node%s %s no longer list%s it as a member. It "
+						   "rejects clients and cannot rejoin.", s->id, n == 1 ? "" : "s", list, n == 1 ? "s" : "");
 	}
 	if (s->message != NULL)
 		return cluster_node_words(s);
 	if (strcmp(s->state, "isolated") == 0)
-		return text_format("Node %d is isolated: it sees no majority of the %d nodes and accepts no writes.",
+		return text_format("Node %d is isolated: it cannot reach a majority of the %d nodes and accepts no writes.",
 						   s->id, count_nodes(s->configured));
 	if (strcmp(s->state, "disabled") == 0)
-		return text_format("Node %d is disabled: it takes no part in the cluster; its server log tells why.", s->id);
-	return text_format("Node %d is in state %s: it takes no traffic until it has caught up.", s->id, s->state);
+		return text_format("Node %d is disabled and does not participate in the cluster. See its server log for the reason.",
+						   s->id);
+	return text_format("Node %d is in state %s: it accepts no clients until it has caught up.", s->id, s->state);
 }
 
 const char *
@@ -187,13 +188,13 @@ cluster_summary(const struct cluster_state *state)
 	cluster_list(state, is_missing_referee, &referee);
 	return text_format("%s%s%s%s%s%s%s%s%s",
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual),
-					   cluster_merge_error(s) ? text_format(" Node %d cannot merge what the others write.", s->id) : "",
+					   cluster_merge_error(s) ? text_format(" Node %d cannot merge changes from the other nodes.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
 					   who(state, is_draining, "is draining", "are draining"),
 					   who(state, sets_pace, "cannot keep up, so writes are throttled", "cannot keep up, so writes are throttled"),
-					   serving == 0 ? " No node takes clients." : "",
+					   serving == 0 ? " No node is in service." : "",
 					   who(state, is_joining, s->eventual ? "is joining" : "is joining, and has no vote yet",
 						   s->eventual ? "are joining" : "are joining, and have no vote yet"));
 }

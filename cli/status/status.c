@@ -166,7 +166,7 @@ print_problems(FILE *out, const struct table *problems)
 		if (row[2].text != NULL)
 			fprintf(out, "    %s\n", row[2].text);
 		if (row[3].text != NULL)
-			fprintf(out, "    if it is lost for good: %s\n", row[3].text);
+			fprintf(out, "    if permanently lost: %s\n", row[3].text);
 	}
 }
 
@@ -180,7 +180,7 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct tabl
 	print_problems(out, problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
 	{
-		fprintf(out, "\nChanges that lost against others since the server's start, see mtm.conflict_history:\n\n");
+		fprintf(out, "\nChanges discarded by conflict resolution since the server started (see mtm.conflict_history):\n\n");
 		table_print(out, state->lost, TABLE_ALIGNED);
 	}
 }

@@ -63,7 +63,7 @@ read_archiver(PGconn *conn, int node, struct table *problems)
 	if (strcmp(answer, "off") == 0)
 	{
 		row[1] = cell_text(text_format("Node %d has not archived its WAL since it was rebuilt.", node));
-		row[2] = cell_text("give it a new archive and take a base backup; if it needs none: ALTER SYSTEM RESET " ARCHIVE_WANTED);
+		row[2] = cell_text("configure a new archive and take a base backup; if no archive is needed: ALTER SYSTEM RESET " ARCHIVE_WANTED);
 		return;
 	}
 	row[1] = cell_text(text_format("Node %d cannot archive WAL file %s: its backups fall behind, and pg_wal grows.", node, answer));
@@ -128,7 +128,7 @@ unreplicated_print(FILE *out, const struct unreplicated *u)
 	fputs(n > 0 ? ".\n" : "\n", out);
 	for (int id = 1; id <= MAX_NODE_ID; id++)
 		if (u->not_asked & (1U << id))
-			fprintf(out, "Could not ask node %d about its databases and its WAL archive.\n", id);
+			fprintf(out, "Could not query node %d for its databases and WAL archive status.\n", id);
 }
 
 void

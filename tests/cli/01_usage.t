@@ -91,4 +91,17 @@ SKIP:
 }
 is(system('bash', '-c', "set -o pipefail; $MTM help --markdown | true") >> 8, 0, 'reader went away: exit code 0');
 
+# Commands that copy a data directory check their options before they touch it
+foreach my $command ('standby create', 'standby rejoin', 'node add', 'node rebuild')
+{
+	my @copy = (split(/ /, $command), '--dir', '/proc/nowhere/data', '--from', 'host=/proc/nowhere',
+		$command eq 'node add' ? ('--host', '127.0.0.1') : ());
+
+	mtm_fails("$command --max-rate '$_'", 1, qr/--max-rate "\Q$_\E" is not a rate from 32k to 1024M/, @copy, '--max-rate', $_)
+	  foreach '', qw(0 31 -64 1025M 1048577 1G 50MB M nan 0x40 1.2.3M 99999999999999999999);
+	mtm_fails("$command --max-rate $_ is accepted", 2, qr{/proc/nowhere}, @copy, '--max-rate', $_)
+	  foreach qw(32 32k 0.5M 1024M);
+	mtm_fails("$command $_ x", 1, qr/error: $_ /, @copy, $_, 'x') foreach qw(--timeout --port --address --cert);
+}
+
 done_testing();

@@ -1,4 +1,4 @@
-# Unit tests of the pure core, the log store, the plan of groups and two parts of a copy.  Each
+# Unit tests of the pure core, the log store, the plan of groups and page digests.  Each
 # test_*.c is a cmocka program that prints TAP; "make check" runs them all through prove.
 CC ?= cc
 CFLAGS ?= -O1 -g
@@ -38,8 +38,6 @@ test_log_crash: $(OBJ)/log_disk_model.o
 test_group_plan: $(OBJ)/ext/multimaster/src/turn/group_plan.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
-test_write_behind: $(OBJ)/cli/standby/write_behind.o
-test_write_behind: TEST_LDFLAGS = -Wl,--wrap=sync_file_range
 
 check: all
 	CMOCKA_MESSAGE_OUTPUT=TAP prove -e '' $(addprefix ./,$(TESTS))

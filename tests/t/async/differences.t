@@ -79,11 +79,11 @@ for my $case ([ 'all', 1, 2 ], [ 'the first', 1 ])
 
 my ($code, $text) = $c->mtm('status');
 is($code, 0, 'mtm status') or diag($text);
-like($text, qr/^2 of 2 nodes are online: each writes by itself/, 'says how it is');
+like($text, qr/^2 of 2 nodes are online: each accepts writes independently/, 'says how it is');
 $c->stop(2);
 $c->query(1, 'INSERT INTO t VALUES (3, 3)');
 ok(poll_until(30, sub { ($code, $text) = $c->mtm('status'); $code == 4 && $text =~ /Connection refused/ }), 'a node is away: exit code 4') or diag($text);
-like($text, qr/^Node 2 has not answered for \d+ s: .*Connection refused\.( What it lacks is kept for it: \d+ kB\.)?\n +mtm sandbox start \S+ 2\n/m,
+like($text, qr/^Node 2 has not answered for \d+ s: .*Connection refused\.( Changes retained for it: \d+ kB\.)?\n +mtm sandbox start \S+ 2\n/m,
 	'and the status says since when, why, and what to do');
 like($text, qr/mtm\.part_node\('node2', force := true\)/, 'also if it is lost');
 $c->start(2);

@@ -37,7 +37,7 @@ sub mend
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY, x text)');
 $c->sync;
 $c->set_leader(2);
-says(qr/^3 of 3 nodes are online: the cluster works, also if any 1 of them fails\.\n/, 'all well');
+says(qr/^3 of 3 nodes are online: the cluster works and can tolerate 1 node failure\.\n/, 'all well');
 says(qr/^ +2 +online +leader, writer +active /m, 'who leads, and is the writer');
 like($text, qr/^ +1 +online +voter +active +\S.* 127\.0\.0\.1:\d+ \(asked\)$/m, 'and who does not');
 unlike($text, qr/mtm /, 'there is nothing to mend');
@@ -58,7 +58,7 @@ says(qr/^2 of 3 nodes are online: .* Node 3 is not online\.\n/, 'one is lost');
 is($code, 4, 'exit code');
 says(qr/^ +3 +unknown +voter +\d+ kB, [1-9][\d.]* s /m, 'how far it is behind');
 says(qr/^Node 3 has not answered for \d+ s: .*Connection refused\.$/m, 'since when, and why');
-like($text, qr/lost for good: mtm node drop 3 --sandbox /, 'and what to do if it stays away');
+like($text, qr/permanently lost: mtm node drop 3 --sandbox /, 'and what to do if it stays away');
 ($code, my $json) = $c->mtm('status', '--json');
 my $data = decode_json($json);
 is($data->{health}, 'degraded', 'as data: health');
@@ -72,11 +72,11 @@ says(qr/^3 of 3 nodes are online/, 'it is back');
 # --- one that joins ------------------------------------------------------
 
 $c->query(2, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 dbname=mydb')");
-says(qr/^3 of 3 nodes are online: the cluster works, also if any 1 of them fails\. Node 4 is joining, and has no vote yet\.\n/,
+says(qr/^3 of 3 nodes are online: the cluster works and can tolerate 1 node failure\. Node 4 is joining, and has no vote yet\.\n/,
 	'a newcomer counts for no majority');
 is($code, 4, 'but not every node is online');
 like($text, qr/^ +4 +unknown +learner /m, 'its role');
-like($text, qr/^    if it is lost for good: mtm node drop 4 /m, 'how to give it up');
+like($text, qr/^    if permanently lost: mtm node drop 4 /m, 'how to give it up');
 is(($c->mtm('node', 'drop', 4))[0], 0, 'it is given up');
 
 # --- dropped -------------------------------------------------------------
@@ -85,11 +85,11 @@ $c->stop(3);
 is(($c->mtm('node', 'drop', 3))[0], 0, 'node 3 is dropped while it is away');
 $c->start(3);
 my $at = $c->uri(3) . " password=7h9";
-ok(poll_until(30, sub { ($code, $text) = $c->command('status', '-d', $at); $text =~ /^Node 3 was dropped from the cluster: nodes 1 and 2 know no such member/ }),
+ok(poll_until(30, sub { ($code, $text) = $c->command('status', '-d', $at); $text =~ /^Node 3 was dropped from the cluster: nodes 1 and 2 no longer list it as a member/ }),
 	'it is told so when it comes back') or diag($text);
 is($code, 5, 'exit code');
 unlike($text, qr/network|7h9/, 'and nobody looks for a fault in the network');
-says(qr/^2 of 2 nodes are online: the cluster works, and stops accepting writes if one more fails\.\n/, 'the others do not miss it');
+says(qr/^2 of 2 nodes are online: the cluster works, but will stop accepting writes if one more fails\.\n/, 'the others do not miss it');
 
 # --- again and again -----------------------------------------------------
 

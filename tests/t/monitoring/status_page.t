@@ -49,7 +49,7 @@ $c->query(3, 'SELECT pg_reload_conf()');
 kill 'TERM', $link;
 page_says(1, qr/class="why bad">.*Its server is running, but rejects connections from node 1\.<br><b>Check its server log/, 'a node that refuses the others');
 unlike($page, qr/pg_hba\.conf rejects|postgres&quot;/, 'no name of a role');
-like(($c->mtm('status'))[1], qr/^Node 3 answers, but does not let node 1 in: .*pg_hba\.conf rejects connection/m, 'mtm status says it in full');
+like(($c->mtm('status'))[1], qr/^Node 3 is reachable, but rejects connections from node 1: .*pg_hba\.conf rejects connection/m, 'mtm status says it in full');
 $c->stop(3);
 open $f, '>', $hba or die $!;
 print $f @hba;
