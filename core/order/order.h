@@ -104,11 +104,15 @@ struct order_ops
 	void		(*trial) (void *arg, uint8_t from, const struct wire_trial *trial);
 };
 
+/* The number in an EPOCH entry's txid has the nonce above these bits */
+#define ORDER_NONCE_SHIFT	32
+
 struct order_options
 {
 	struct raft_options raft;	/* log_ops and log included */
 	uint64_t	cluster;
 	uint32_t	epoch;			/* higher than in any earlier life of this member */
+	uint32_t	nonce;			/* random: distinguishes copies of a member with one epoch */
 	uint64_t	applied;		/* last index visible here at start */
 	uint64_t	known_commit;
 	uint64_t	term;			/* as last saved */

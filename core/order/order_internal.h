@@ -110,6 +110,7 @@ struct order_proposer
 	uint64_t	term;
 	uint32_t	epoch;
 	uint64_t	last_seq;
+	uint64_t	opening;		/* number of the EPOCH entry with seq 1, or 0 (L6) */
 	bool		ack_due;
 	unsigned	n_rejects;
 	struct wire_reject reject[WIRE_MAX_REJECTS];	/* by ascending seq */

@@ -16,6 +16,9 @@
  *	   change of leader cut off.
  * L5. A proposal that the log cannot store is rejected before Raft sees it, so
  *	   a failed append always means a failure of this member.
+ * L6. A different EPOCH entry with seq 1 is not a duplicate.  It comes from a copy
+ *	   of the member's data directory that took the same epoch.  It enters the
+ *	   log, so that the other directory learns of the copy.
  *
  *-------------------------------------------------------------------------
  */
@@ -266,12 +269,39 @@ forget_rejects(struct order_proposer *p, uint64_t seq)
 	}
 }
 
+/* The number of the EPOCH entry with which an origin opens; 0 for other proposals */
+static uint64_t
+opening_of(const struct wire_propose *m)
+{
+	struct wire_txid txid;
+	uint8_t		kind;
+
+	if (m->seq == 1 && wire_entry_peek(m->data, m->len, &kind, &txid) && kind == WIRE_ENTRY_EPOCH)
+		return txid.number;
+	return 0;
+}
+
+static enum order_taken
+take_proposal(struct order *o, uint8_t from, const struct wire_propose *m, struct wire_reject *reject)
+{
+	void	   *copy = o->leader.copy;
+	enum order_taken taken;
+
+	if (!order_reserve(&copy, &o->leader.copy_size, m->len))
+		return ORDER_NOT_NOW;
+	o->leader.copy = copy;
+	memcpy(copy, m->data, m->len);
+	taken = leader_take(o, from, m->epoch, copy, m->len, reject);
+	if (taken == ORDER_TAKEN && m->seq == 1)
+		o->leader.proposer[from].opening = opening_of(m);
+	return taken;
+}
+
 void
 leader_receive_propose(struct order *o, uint8_t from, const struct wire_propose *m)
 {
 	struct order_proposer *p = &o->leader.proposer[from];
 	struct wire_reject reject;
-	void	   *copy = o->leader.copy;
 
 	if (o->raft.role != RAFT_LEADER || m->term != o->raft.term || !order_is_member(o, from))
 		return;
@@ -288,6 +318,10 @@ leader_receive_propose(struct order *o, uint8_t from, const struct wire_propose 
 	forget_rejects(p, m->acked_seq);
 	if (m->seq <= p->last_seq)
 	{
+		uint64_t	opening = opening_of(m);
+
+		if (opening != 0 && opening != p->opening && take_proposal(o, from, m, &reject) == ORDER_NOT_NOW)
+			return;
 		p->ack_due = true;
 		return;
 	}
@@ -299,11 +333,7 @@ leader_receive_propose(struct order *o, uint8_t from, const struct wire_propose 
 		return;
 	}
 
-	if (!order_reserve(&copy, &o->leader.copy_size, m->len))
-		return;					/* as if it had been lost on the way */
-	o->leader.copy = copy;
-	memcpy(copy, m->data, m->len);
-	switch (leader_take(o, from, m->epoch, copy, m->len, &reject))
+	switch (take_proposal(o, from, m, &reject))
 	{
 		case ORDER_TAKEN:
 			leader_note_own(o, from, o->raft.last_index);

@@ -169,6 +169,7 @@ void
 origin_init(struct order *o)
 {
 	o->origin.epoch_state = o->opt.data ? ORDER_EPOCH_NEEDED : ORDER_EPOCH_DECIDED;
+	o->origin.epoch_number = (uint64_t) o->opt.nonce << ORDER_NONCE_SHIFT;
 	o->origin.next_seq = 1;
 	tickets_grow(&o->origin.tickets);
 }

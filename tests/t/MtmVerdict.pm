@@ -23,7 +23,7 @@ use MtmLogs qw(dead_postmasters log_lines log_problems);
 our @EXPORT_OK = qw(timed_out in_time forbid_retry);
 
 # What a node logs when its data does not fit a change from another node
-my $REPLICATION_STOPPED = qr/applier cannot go on|node stops applying|cannot merge|diverge/;
+my $REPLICATION_STOPPED = qr/applier (?:cannot go on|failed and will retry)|node stops applying|cannot merge|diverge/;
 
 my $late_assertions = 0;
 my $died_of_timeout;

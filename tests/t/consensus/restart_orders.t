@@ -75,7 +75,7 @@ for my $round (0 .. $#ORDERS)
 	close $f;
 	chmod 0644, $sql;
 	my $said = run_as_server('sh', '-c', 'exec "$0" --single -D "$1" mydb < "$2" 2>&1', pg_program('postgres'), $data, $sql);
-	is(scalar(() = $said =~ /ERROR:  .*single-user mode has no part in the cluster/g), scalar @refused, 'single-user mode changes nothing')
+	is(scalar(() = $said =~ /ERROR:  .*replication is not available in single-user mode/g), scalar @refused, 'single-user mode changes nothing')
 		or diag($said);
 	is(scalar(() = $said =~ /ERROR: /g), scalar @refused, 'but VACUUM and ALTER SYSTEM work');
 	$c->start(3);
@@ -103,11 +103,12 @@ for my $round (0 .. $#ORDERS)
 {
 	my $data = $c->data_directory(3);
 	$c->stop(3);
+
+	# As if the clock had been set back: both directories will take the same epoch.
+	system('sed', '-i', '1i 2000000000 7', "$data/pg_multimaster/epoch") == 0 or die 'sed failed';
 	system('cp', '-a', $data, "$data.copy") == 0 or die 'cp failed';
 	$c->start(3);
 	ok($c->wait_online(60), 'all are online after a copy was made');
-	# lives of a node are told apart by the second in which they began
-	sleep 2;
 	$c->stop(3);
 	rename $data, "$data.own" or die $!;
 	rename "$data.copy", $data or die $!;
@@ -115,7 +116,6 @@ for my $round (0 .. $#ORDERS)
 	{
 		if ($start =~ /own/)
 		{
-			sleep 1;	# as above
 			rename $data, "$data.copy" or die $!;
 			rename "$data.own", $data or die $!;
 		}

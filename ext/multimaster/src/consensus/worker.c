@@ -102,7 +102,6 @@ static MtmService told_service = MTM_SERVICE_ACTIVE;	/* to the peers */
 static bool config_dirty = true;
 static char *frame_buf = NULL;
 static size_t frame_size = 0;
-static uint32 epoch_before;		/* of this data directory's last life; 0: none */
 
 static void
 set_reason(const char *reason)
@@ -125,7 +124,7 @@ stop_consensus(const char *why)
 			(errmsg("this node leaves consensus: %s", why),
 			 errdetail("PostgreSQL stays up; the node refuses replicated writes."),
 			 node.ended[0] != '\0' ? 0 :
-			 errhint("Remove the cause, then restart the server, or rebuild the node.")));
+			 errhint("Fix the cause, then restart the server, or rebuild the node.")));
 	if (order)
 		order_stop(order);
 	mtm_database_end();
@@ -283,10 +282,10 @@ is_of_unknown_life(const struct raft_entry *entry)
 	struct wire_txid txid;
 	uint8_t		kind;
 
-	return epoch_before != 0 && entry->type == RAFT_ENTRY_DATA &&
+	return entry->type == RAFT_ENTRY_DATA &&
 		wire_entry_peek(entry->data, entry->len, &kind, &txid) &&
 		kind == WIRE_ENTRY_EPOCH && txid.origin == node.node_id &&
-		txid.epoch > epoch_before && txid.epoch != mtm_shared->epoch;
+		mtm_epoch_is_foreign(txid.epoch, txid.number >> ORDER_NONCE_SHIFT);
 }
 
 static void
@@ -306,9 +305,9 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 	if (is_of_unknown_life(entry))
 	{
 		/* so that the next start finds it, too */
-		mtm_save_epoch(epoch_before);
+		mtm_epoch_retract();
 		needs_rebuild = true;
-		stop_consensus("this data directory is an old copy of the node, which has worked since; rebuild needed");
+		stop_consensus("this data directory is an old copy of the node, which has run since the copy was made; rebuild needed");
 		return;
 	}
 	mtm_anchor_advance(index, entry->term);
@@ -607,6 +606,7 @@ open_store(void)
 	oo.raft.log = store;
 	oo.cluster = node.cluster;
 	oo.epoch = mtm_shared->epoch;
+	oo.nonce = mtm_epoch_nonce();
 	oo.applied = applied;
 	oo.known_commit = applied;
 	log_load_vote(store, &oo.term, &oo.vote);
@@ -646,7 +646,7 @@ publish_node(void)
 	MtmMember	members[MTM_MAX_NODES];
 	int			n = mtm_config_parse(node.config, node.config_len, members);
 	/* not under the lock: the disk may take its time, or fail */
-	uint32		epoch = mtm_next_epoch(&epoch_before);
+	uint32		epoch = mtm_next_epoch();
 
 	LWLockAcquire(s->status_lock, LW_EXCLUSIVE);
 	/* until the log tells better, so that no peer is taken for a stranger */

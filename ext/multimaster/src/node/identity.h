@@ -5,7 +5,7 @@
  *
  * $PGDATA/pg_multimaster/
  *	 node		who this node is: text, written new, fsynced, renamed
- *	 epoch		number of the consensus worker's present life
+ *	 epoch		the consensus worker's recent starts
  *	 service	whether the node wants clients (service.h); absent: it does
  *	 addresses	connection strings that this node was told alone (own_addresses.h)
  *	 log/		the replicated log (log/log_store.h)
@@ -92,9 +92,16 @@ extern const char *mtm_find_text_value(const char *text, const char *key);
 /* This server is no member any more: ends the worker's role, removes the files.
  * false: it was none.  Another cluster's: ERROR. */
 extern bool mtm_node_leave(const char *uuid);
-/* Durably take the next epoch */
-extern uint32 mtm_next_epoch(uint32 *before);
-extern void mtm_save_epoch(uint32 epoch);
+
+/* ---- starts of the consensus worker (epoch.c) ---- */
+
+/* Durably record a new start, and return its epoch */
+extern uint32 mtm_next_epoch(void);
+extern uint32 mtm_epoch_nonce(void);
+/* Did another data directory of this node make that start? */
+extern bool mtm_epoch_is_foreign(uint32 epoch, uint32 nonce);
+/* Remove the current start from the file */
+extern void mtm_epoch_retract(void);
 
 /* ---- copies of a node (copied.c) ---- */
 

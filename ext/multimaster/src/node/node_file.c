@@ -9,7 +9,6 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "libpq-fe.h"
@@ -21,7 +20,6 @@
 /* An asynchronous cluster's, and that of a node that was given up, is of version 2: an
  * earlier release would take part in what is not its cluster */
 #define FILE_VERSION	2
-#define EPOCHS_BEGIN	INT64CONST(1577836800)	/* 2020-01-01 */
 #define REFEREE_BIT		0x8000	/* in the length of a conninfo */
 
 char *
@@ -234,31 +232,6 @@ mtm_node_files_remove(void)
 	if (access(MTM_DIRECTORY, F_OK) == 0 && !rmtree(MTM_DIRECTORY, true))
 		ereport(WARNING,
 				(errmsg("some files in directory \"%s\" could not be removed", MTM_DIRECTORY)));
-}
-
-/*
- * At least the number of seconds since 2020, so that a data directory that was
- * put back to an earlier state does not use a number again.
- */
-uint32
-mtm_next_epoch(uint32 *before)
-{
-	char	   *text = mtm_read_text_file(MTM_EPOCH_FILE);
-	int64		seconds = (int64) time(NULL) - EPOCHS_BEGIN;
-	uint32		epoch;
-
-	*before = text ? (uint32) strtoul(text, NULL, 10) : 0;
-	epoch = *before + 1;
-	if (seconds > epoch && seconds < PG_INT32_MAX)
-		epoch = (uint32) seconds;
-	mtm_save_epoch(epoch);
-	return epoch;
-}
-
-void
-mtm_save_epoch(uint32 epoch)
-{
-	mtm_write_text_file(MTM_EPOCH_FILE, psprintf("%u\n", epoch));
 }
 
 void *

@@ -33,7 +33,7 @@ mtm_refuse(int elevel, MtmRefused what)
 	if (!IsUnderPostmaster)
 	{
 		name = "disabled";
-		why = "single-user mode has no part in the cluster";
+		why = "replication is not available in single-user mode";
 		hint = "Start the server as usual.";
 	}
 	else if (mtm_place_unknown() || mtm_start_error() != NULL)
@@ -47,15 +47,15 @@ mtm_refuse(int elevel, MtmRefused what)
 		name = "disabled";
 		why = psprintf("it has left consensus: %s", reason[0] ? reason : "stopped");
 		hint = strcmp(reason, MTM_PARTED_REASON) == 0 ?
-			"Use another node.  SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes this one a server of its own." :
-			"Use another node; remove the cause and restart this one, or rebuild it.";
+			"Use another node.  To make this one a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status()." :
+			"Use another node; fix the cause and restart this one, or rebuild it.";
 	}
 	else if (state == ORDER_NODE_STUCK)
 	{
 		MtmStuckCause cause = mtm_stuck_cause();
 
-		why = psprintf("an error keeps it from applying what the others commit: %s", cause.error);
-		hint = psprintf("%s  This node goes on by itself then; use another one meanwhile.", cause.remedy);
+		why = psprintf("an error keeps it from applying replicated transactions: %s", cause.error);
+		hint = psprintf("%s  This node then resumes automatically; use another one meanwhile.", cause.remedy);
 	}
 	else if (state == ORDER_NODE_ISOLATED)
 	{
@@ -75,14 +75,14 @@ mtm_refuse(int elevel, MtmRefused what)
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 					 errmsg("this node accepts no sessions: %s", why),
 					 errdetail("The node's state is \"%s\".", name),
-					 errhint("%s  To look around here, connect with options='-c multimaster.allow_stale_reads=on'.", hint)));
+					 errhint("%s  To inspect this node, connect with options='-c multimaster.allow_stale_reads=on'.", hint)));
 			break;
 		case MTM_REFUSED_STATEMENT:
 			ereport(elevel,
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 					 errmsg("this node does not serve replicated tables: %s", why),
 					 errdetail("The node's state is \"%s\".  Nothing was changed.", name),
-					 errhint("%s  To read here what may be out of date, set multimaster.allow_stale_reads = on.", hint)));
+					 errhint("%s  To read possibly stale data here, set multimaster.allow_stale_reads = on.", hint)));
 			break;
 		case MTM_REFUSED_COMMIT:
 			ereport(elevel,
