@@ -1,5 +1,5 @@
 # Earlier releases and this one in the same cluster.  Needs the whole history of the
-# repository, which the earlier ones are built from (into build/releases), else the
+# repository, which the earlier ones are built from, else the
 # tests are skipped.
 #
 #	make check					from the oldest release and the last two

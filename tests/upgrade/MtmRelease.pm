@@ -9,13 +9,14 @@
 #
 # PostgreSQL finds its libraries and scripts relative to its programs, so a copy of
 # its directories below another root is a complete installation.  What was compiled
-# stays in build/releases.
+# stays in the cache (scripts/cache-dir.sh).
 package MtmRelease;
 
 use strict;
 use warnings;
 
 use Cwd qw(abs_path);
+use Digest::MD5 qw(md5_hex);
 use Exporter 'import';
 use Fcntl ':flock';
 use File::Basename qw(basename dirname);
@@ -72,10 +73,9 @@ sub why_not
 sub _compiled
 {
 	my ($version, $commit) = @_;
-	my $releases = "$top/build/releases";
-	my $tree = "$releases/$version-" . substr($commit, 0, 12) . "-pg" . (_pg('version') =~ /([\d.]+)/)[0];
+	my $releases = _run("$top/scripts/cache-dir.sh", 'releases');
+	my $tree = "$releases/$version-" . substr($commit, 0, 12) . '-' . substr(md5_hex(_run($pg_config)), 0, 12);
 
-	make_path($releases);
 	open my $lock, '>>', "$tree.lock" or die "$tree.lock: $!";
 	flock $lock, LOCK_EX or die "$tree.lock: $!";
 	return $tree if -e "$tree/complete";
