@@ -14,7 +14,13 @@
 #	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
-TESTS ?= $(filter-out long/%,$(sort $(wildcard */*.t)))
+#	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
+
+# These start first, so that the run does not end with one of them running alone.
+SLOWEST = $(wildcard consensus/crash.t commit/replication.t consensus/restart_orders.t ddl/ddl_races.t \
+	apply/streamed_inserts.t apply/large_early.t async/merge_obstacles.t proxy/proxy_files.t \
+	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
+TESTS ?= $(SLOWEST) $(filter-out long/% $(SLOWEST),$(sort $(wildcard */*.t)))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
@@ -55,7 +61,10 @@ backups: tools
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
+comparisons: tools
+	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t
+
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups overload pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups overload comparisons pictures clean
