@@ -22,11 +22,11 @@ confirm(const struct invocation *inv, const char *question)
 		return MTM_EXIT_OK;
 	if (!isatty(STDIN_FILENO))
 	{
-		fail(MTM_EXIT_REFUSED, "nothing was done: nobody can be asked here");
-		hint("Read what is said above, then repeat the command with --yes.");
+		fail(MTM_EXIT_REFUSED, "nothing was done: confirmation is required, but there is no terminal");
+		hint("Review the messages above, then run the command again with --yes.");
 		return MTM_EXIT_REFUSED;
 	}
-	fprintf(stderr, "%s Type \"yes\" to go on: ", question);
+	fprintf(stderr, "%s Type \"yes\" to continue: ", question);
 	if (fgets(answer, sizeof(answer), stdin) != NULL && strcmp(answer, "yes\n") == 0)
 		return MTM_EXIT_OK;
 	return fail(MTM_EXIT_REFUSED, "nothing was done");

@@ -52,7 +52,7 @@ path_absolute(const char *path)
 	real = realpath(parent, NULL);
 	if (real == NULL)
 	{
-		fail(MTM_EXIT_CONFIG, "the directory %s, in which %s would be, cannot be used: %s",
+		fail(MTM_EXIT_CONFIG, "the directory %s, which would contain %s, cannot be used: %s",
 			 parent, base, strerror(errno));
 		return NULL;
 	}
@@ -193,12 +193,12 @@ directory_lock(const char *path)
 			return fail(MTM_EXIT_CONFIG, "could not lock %s: %s", path, strerror(error));
 		if (clock_ms() >= deadline)
 		{
-			fail(MTM_EXIT_REFUSED, "another command is at work on %s", path);
-			hint("Give this one again when that has ended.");
+			fail(MTM_EXIT_REFUSED, "another command is using %s", path);
+			hint("Retry when that command has finished.");
 			return MTM_EXIT_REFUSED;
 		}
 		if (!told)
-			progress("another command is at work on %s: waiting for it", path);
+			progress("another command is using %s: waiting for it", path);
 		told = true;
 		sleep_ms(LOCK_POLL_MS);
 	}
@@ -326,7 +326,7 @@ directory_make(const char *path)
 {
 	if (mkdir(path, 0700) == 0 || errno == EEXIST)
 		return true;
-	fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+	fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
 	return false;
 }
 
@@ -386,7 +386,7 @@ directory_retire(const char *path)
 	if (rmdir(path) == 0 || errno == ENOENT)
 		return;
 	if (errno == ENOTEMPTY)
-		warning("files that mtm is not known to have made are kept in %s", rename(path, backup) == 0 ? backup : path);
+		warning("files that might not belong to mtm are kept in %s", rename(path, backup) == 0 ? backup : path);
 	else
 		warning("could not remove the directory %s: %s", path, strerror(errno));
 }

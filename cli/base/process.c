@@ -104,7 +104,7 @@ start(const char *const *argv, const char *dir, const char *output_path)
 			_exit(126);
 		if (dir != NULL && (setsid() < 0 || chdir(dir) != 0))
 		{
-			fprintf(stderr, "could not go to %s: %s\n", dir, strerror(errno));
+			fprintf(stderr, "could not change directory to %s: %s\n", dir, strerror(errno));
 			_exit(126);
 		}
 		close_other_files();
@@ -191,7 +191,7 @@ process_capture(const char *const *argv, const char **output)
 	*output = text;
 	if (pipe2(ends, O_CLOEXEC) != 0)
 	{
-		fail(MTM_EXIT_INTERNAL, "could not make a pipe: %s", strerror(errno));
+		fail(MTM_EXIT_INTERNAL, "could not create a pipe: %s", strerror(errno));
 		return 127;
 	}
 	fflush(NULL);
@@ -282,7 +282,7 @@ become_user(uid_t uid)
 		return fail(MTM_EXIT_CONFIG, "could not become the user %s: %s", pw->pw_name, strerror(errno));
 	/* PostgreSQL's programs do not start where they cannot tell the directory */
 	if (chdir("/") != 0)
-		return fail(MTM_EXIT_INTERNAL, "could not go to /: %s", strerror(errno));
+		return fail(MTM_EXIT_INTERNAL, "could not change directory to /: %s", strerror(errno));
 	setenv("HOME", pw->pw_dir, 1);
 	setenv("USER", pw->pw_name, 1);
 	setenv("LOGNAME", pw->pw_name, 1);
@@ -319,7 +319,7 @@ process_as_user(uid_t uid, int (*work) (void *arg), void *arg)
 		if (waitpid(pid, &status, 0) == pid)
 			return WIFEXITED(status) ? WEXITSTATUS(status) : MTM_EXIT_INTERNAL;
 		if (errno != EINTR)
-			return fail(MTM_EXIT_INTERNAL, "lost the child process: %s", strerror(errno));
+			return fail(MTM_EXIT_INTERNAL, "could not wait for the child process: %s", strerror(errno));
 		/* a signal to us alone (kill PID) is meant for the work */
 		kill(pid, SIGTERM);
 	}

@@ -94,7 +94,7 @@ watch(const struct invocation *inv, enum mtm_exit (*look) (const struct invocati
 			return fail(MTM_EXIT_INTERNAL, "out of memory");
 		if (terminal)
 		{
-			fprintf(out, "%s, every %d s; Ctrl-C ends it\n\n", time_of_day(), seconds);
+			fprintf(out, "%s, every %d s; press Ctrl-C to quit\n\n", time_of_day(), seconds);
 			message_set_output(out);
 		}
 		now = look(inv, out);

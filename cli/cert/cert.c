@@ -157,7 +157,7 @@ run_cert_list(const struct invocation *inv)
 	{
 		free(entries);
 		fail(MTM_EXIT_CONFIG, "there is no certificate in %s", dir);
-		hint("\"mtm cert init-ca %s\" makes an authority there.", dir);
+		hint("Use \"mtm cert init-ca %s\" to create a certificate authority there.", dir);
 		return MTM_EXIT_CONFIG;
 	}
 	for (int i = 0; i < n; i++)
@@ -189,6 +189,6 @@ run_cert_list(const struct invocation *inv)
 	free(entries);
 	table_print(stdout, t, table_format_of(inv));
 	if (bad > 0)
-		hint("\"mtm cert rotate %s NAME\" makes a new pair for a server.", dir);
+		hint("Use \"mtm cert rotate %s NAME\" to replace a server's key and certificate.", dir);
 	return bad > 0 ? MTM_EXIT_DEGRADED : MTM_EXIT_OK;
 }

@@ -88,7 +88,7 @@ give_to_owner_of(const char *dir, const char *path)
 	struct stat st;
 
 	if (geteuid() == 0 && stat(dir, &st) == 0 && chown(path, st.st_uid, st.st_gid) != 0)
-		warning("could not give %s to the owner of %s: %s", path, dir, strerror(errno));
+		warning("could not change the owner of %s to the owner of %s: %s", path, dir, strerror(errno));
 }
 
 /*
@@ -121,12 +121,12 @@ run_cert_init_ca(const struct invocation *inv)
 	if (!option_int(inv, OPT_DAYS, CA_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
 		return MTM_EXIT_USAGE;
 	if (mkdir(dir, 0755) != 0 && errno != EEXIST)
-		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", dir, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", dir, strerror(errno));
 	remove_half_pair(key, crt, new_key, new_crt);
 	if (exists(key) || exists(crt))
 	{
-		fail(MTM_EXIT_REFUSED, "there is an authority in %s already", dir);
-		hint("A new one makes every certificate of the old one worthless. Use another directory.");
+		fail(MTM_EXIT_REFUSED, "a certificate authority already exists in %s", dir);
+		hint("Replacing it would invalidate every certificate it has signed. Use another directory.");
 		return MTM_EXIT_REFUSED;
 	}
 	{
@@ -139,7 +139,7 @@ run_cert_init_ca(const struct invocation *inv)
 		unlink(config);
 		if (ok && (rename(new_key, key) != 0 || rename(new_crt, crt) != 0))
 		{
-			fail(MTM_EXIT_CONFIG, "could not put the authority into %s: %s", dir, strerror(errno));
+			fail(MTM_EXIT_CONFIG, "could not store the certificate authority in %s: %s", dir, strerror(errno));
 			ok = false;
 		}
 		if (!ok)
@@ -155,8 +155,8 @@ run_cert_init_ca(const struct invocation *inv)
 	give_to_owner_of(dir, crt);
 	if (!cert_read(crt, &facts, &error))
 		return fail(MTM_EXIT_INTERNAL, "%s", error);
-	progress("%s: authority %s, %s", crt, facts.subject, cert_validity(&facts));
-	progress("%s: its key. Whoever has it can pass for any server: keep it off the servers.", key);
+	progress("%s: certificate authority %s, %s", crt, facts.subject, cert_validity(&facts));
+	progress("%s: private key of the CA. Anyone who has it can impersonate any server, so do not store it on the servers.", key);
 	return MTM_EXIT_OK;
 }
 
@@ -170,17 +170,18 @@ check_authority(const char *dir, int days)
 
 	if (!exists(crt) || !exists(in_dir(dir, "ca", ".key")))
 	{
-		fail(MTM_EXIT_CONFIG, "there is no authority in %s: ca.crt or ca.key is missing", dir);
-		hint("\"mtm cert init-ca %s\" makes one.", dir);
+		fail(MTM_EXIT_CONFIG, "there is no certificate authority in %s: ca.crt or ca.key is missing", dir);
+		hint("Use \"mtm cert init-ca %s\" to create one.", dir);
 		return MTM_EXIT_CONFIG;
 	}
 	if (!cert_read(crt, &facts, &error))
 		return fail(MTM_EXIT_CONFIG, "%s", error);
 	if (cert_days_left(&facts) < days)
 	{
-		fail(MTM_EXIT_REFUSED, "the authority %s is %s, and a certificate for %d days would outlive it",
+		fail(MTM_EXIT_REFUSED, "the CA certificate %s is %s, and a certificate for %d days would outlive it",
 			 crt, cert_validity(&facts), days);
-		hint(cert_days_left(&facts) < 1 ? "Make a new authority in another directory, and give its ca.crt to all servers and clients first." :
+		hint(cert_days_left(&facts) < 1 ? "Create a new CA in another directory, and distribute its ca.crt to all "
+			 "servers and clients first." :
 			 "Choose fewer days with --days.");
 		return MTM_EXIT_REFUSED;
 	}
@@ -236,9 +237,9 @@ reload_server(const char *data_dir)
 
 	server_inspect(data_dir, &state);
 	if (state.postmaster != 0 && kill(state.postmaster, SIGHUP) == 0)
-		progress("%s: the server reads its certificate anew", data_dir);
+		progress("%s: reloading the server's certificate", data_dir);
 	else
-		progress("%s: no server runs there now", data_dir);
+		progress("%s: the server is not running", data_dir);
 }
 
 /*
@@ -299,7 +300,7 @@ set_use(const char *data_dir)
 		if (used == NULL || strcmp(used, settings[i][1]) == 0 ||
 			strcmp(used, text_format("%s/%s", data_dir, settings[i][1])) == 0)
 			continue;
-		progress("%s: its %s was %s, and is %s from now on", data_dir, settings[i][0], used, settings[i][1]);
+		progress("%s: changed %s from %s to %s", data_dir, settings[i][0], used, settings[i][1]);
 		text = text_format("%s%s", conf_without(text, names), conf_setting(settings[i][0], settings[i][1]));
 		changed = true;
 	}
@@ -319,8 +320,8 @@ check_use(const char *data_dir)
 
 	if (used == NULL || strcmp(used, "server.crt") == 0 || strcmp(used, in_dir(data_dir, "server", ".crt")) == 0)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_CONFIG, "the server does not use them: its ssl_cert_file is \"%s\"", used);
-	hint("Take that out of the command line that starts it.");
+	fail(MTM_EXIT_CONFIG, "the server does not use the installed files: its ssl_cert_file is \"%s\"", used);
+	hint("Remove that setting from the server's command line.");
 	return MTM_EXIT_CONFIG;
 }
 
@@ -429,7 +430,7 @@ run_cert_issue(const struct invocation *inv)
 	if (!option_int(inv, OPT_DAYS, SERVER_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
 		return MTM_EXIT_USAGE;
 	if (strcmp(name, "ca") == 0)
-		return fail(MTM_EXIT_USAGE, "the name \"ca\" is the authority's");
+		return fail(MTM_EXIT_USAGE, "the name \"ca\" is reserved for the certificate authority");
 	n_alternatives = option_values(inv, OPT_HOST, &alternatives);
 	if (n_alternatives == 0)
 		names = alternative_name(name);
@@ -447,7 +448,7 @@ run_cert_issue(const struct invocation *inv)
 					 in_dir(dir, name, ".key.tmp"), in_dir(dir, name, ".crt.tmp"));
 	if (exists(in_dir(dir, name, ".crt")) || exists(in_dir(dir, name, ".key")))
 	{
-		fail(MTM_EXIT_REFUSED, "there is a certificate %s in %s already", name, dir);
+		fail(MTM_EXIT_REFUSED, "certificate %s already exists in %s", name, dir);
 		hint("\"mtm cert rotate %s %s\" replaces it.", dir, name);
 		return MTM_EXIT_REFUSED;
 	}
@@ -494,20 +495,20 @@ run_cert_rotate(const struct invocation *inv)
 		return MTM_EXIT_USAGE;
 	if (strcmp(name, "ca") == 0)
 	{
-		fail(MTM_EXIT_REFUSED, "an authority is not rotated in place: every certificate it signed would fail at once");
-		hint("Make a new one in another directory, append its ca.crt to every root.crt, then issue from it.");
+		fail(MTM_EXIT_REFUSED, "cannot rotate a certificate authority in place: every certificate it signed would become invalid");
+		hint("Create a new CA in another directory, append its ca.crt to every root.crt, then issue new certificates from it.");
 		return MTM_EXIT_REFUSED;
 	}
 	if (!exists(crt))
 	{
 		fail(MTM_EXIT_CONFIG, "there is no certificate %s in %s", name, dir);
-		hint("\"mtm cert issue %s %s --host HOST\" makes it.", dir, name);
+		hint("Use \"mtm cert issue %s %s --host HOST\" to create it.", dir, name);
 		return MTM_EXIT_CONFIG;
 	}
 	if (!cert_read(crt, &facts, &error))
 		return fail(MTM_EXIT_CONFIG, "%s", error);
 	if (facts.names[0] == '\0')
-		return fail(MTM_EXIT_CONFIG, "%s names no host, so verify-full would refuse it", crt);
+		return fail(MTM_EXIT_CONFIG, "%s contains no host names, so sslmode=verify-full would reject it", crt);
 	progress("%s: the old one is %s", crt, cert_validity(&facts));
 	rc = check_install(inv);
 	if (rc == MTM_EXIT_OK)

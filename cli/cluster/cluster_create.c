@@ -30,7 +30,7 @@ static enum mtm_exit
 password_in_sight(void)
 {
 	fail(MTM_EXIT_USAGE, "a password on the command line can be seen in the list of processes");
-	hint("Leave it out: it is asked for, or taken from PGPASSWORD or the password file (PGPASSFILE).");
+	hint("Omit the password. It is taken from PGPASSWORD or the password file (PGPASSFILE), or prompted for.");
 	return MTM_EXIT_USAGE;
 }
 
@@ -64,7 +64,8 @@ take_conninfo(struct creation *c, struct member *m, const char *conninfo)
 	if (password)
 		return password_in_sight();
 	if (database != NULL && c->database != NULL && strcmp(database, c->database) != 0)
-		return fail(MTM_EXIT_USAGE, "the database is \"%s\" for one server and \"%s\" for another: it must be one name",
+		return fail(MTM_EXIT_USAGE, "the database is \"%s\" for one server and \"%s\" for another: the name must be "
+					"the same on all servers",
 					c->database, database);
 	if (database != NULL)
 		c->database = database;
@@ -81,7 +82,7 @@ take_server(struct creation *c, const char *word)
 	if (name[0] == '\0' || strpbrk(name, " :/'\"") != NULL || conninfo_option(word, name) != NULL)
 	{
 		fail(MTM_EXIT_USAGE, "\"%s\" has no name before the connection string", conninfo_without_password(word));
-		hint("Call each server something: a=\"host=10.0.0.1 dbname=mydb\".");
+		hint("Give each server a name, for example a=\"host=10.0.0.1 dbname=mydb\".");
 		return MTM_EXIT_USAGE;
 	}
 	for (int i = 0; i < c->n; i++)
@@ -104,11 +105,11 @@ take_line(const struct invocation *inv, struct creation *c)
 	c->nodes_from = option_text(inv, OPT_NODES_FROM, NULL);
 	if (c->nodes_from != NULL && (strchr(c->nodes_from, '/') == NULL ||
 								  c->nodes_from[strspn(c->nodes_from, "0123456789abcdefABCDEF.:/")] != '\0'))
-		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is no network such as 10.0.0.0/24", c->nodes_from);
+		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is not a network address such as 10.0.0.0/24", c->nodes_from);
 	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &c->timeout_s))
 		return MTM_EXIT_USAGE;
 	if (strchr(c->role, '"') != NULL)
-		return fail(MTM_EXIT_USAGE, "--role: a name without double quotes");
+		return fail(MTM_EXIT_USAGE, "--role must be a valid role name without double quotes");
 	for (int i = 0; i < inv->narguments && rc == MTM_EXIT_OK; i++)
 		rc = take_server(c, inv->argument[i]);
 	if (rc != MTM_EXIT_OK)
@@ -116,14 +117,14 @@ take_line(const struct invocation *inv, struct creation *c)
 	c->nodes = c->n;
 	if (c->database == NULL)
 	{
-		fail(MTM_EXIT_USAGE, "no database was named");
-		hint("The nodes share one: %s=\"%s dbname=mydb\".", c->member[0].name, c->member[0].given);
+		fail(MTM_EXIT_USAGE, "no database was specified");
+		hint("Specify the database to replicate, for example %s=\"%s dbname=mydb\".", c->member[0].name, c->member[0].given);
 		return MTM_EXIT_USAGE;
 	}
 	if (referee == NULL)
 		return rc;
 	if (c->nodes != 2)
-		return fail(MTM_EXIT_USAGE, "a referee is for two nodes: %d have a majority without it, or none to win", c->nodes);
+		return fail(MTM_EXIT_USAGE, "a referee requires exactly two nodes, not %d", c->nodes);
 	c->member[c->n].name = c->member[c->n].s.who = "referee";
 	c->member[c->n].referee = true;
 	return take_conninfo(c, &c->member[c->n++], referee);
@@ -148,11 +149,13 @@ summary_of(const struct creation *c)
 	const char *names = names_to_restart(c);
 
 	if (c->exists)
-		return text_format("The cluster is there: %s.", c->nodes == 1 ? "the server is its node" : "these servers are its nodes");
+		return text_format("The cluster already exists: %s.",
+						   c->nodes == 1 ? "the server is its node" : "these servers are its nodes");
 	if (c->by_hand > 0)
-		return text_format("%d point%s for you to change first. Nothing was changed.", c->by_hand, c->by_hand == 1 ? " is" : "s are");
+		return text_format("%d problem%s left for you to fix first. Nothing was changed.",
+						   c->by_hand, c->by_hand == 1 ? " is" : "s are");
 	if (c->joined)
-		return "The cluster is there, and can get the referee.";
+		return "The cluster already exists, and the referee can be added.";
 	return text_format("Ready to become a cluster with %d change%s%s%s.", c->to_mend, c->to_mend == 1 ? "" : "s",
 					   names[0] ? " and a restart of " : "", names);
 }
@@ -196,11 +199,11 @@ has_consent(const struct invocation *inv)
 		return true;
 	if (!isatty(STDIN_FILENO))
 	{
-		fail(MTM_EXIT_REFUSED, "nothing was changed: there is no terminal to ask at");
-		hint("Look at it with --dry-run, then give --yes.");
+		fail(MTM_EXIT_REFUSED, "nothing was changed: confirmation is required, but there is no terminal");
+		hint("Review the changes with --dry-run, then run the command with --yes.");
 		return false;
 	}
-	fprintf(stderr, "Change that, and make the cluster? [y/N] ");
+	fprintf(stderr, "Apply these changes and create the cluster? [y/N] ");
 	if (fgets(line, sizeof(line), stdin) != NULL && strncasecmp(line, "y", 1) == 0)
 		return true;
 	fail(MTM_EXIT_REFUSED, "nothing was changed");
@@ -269,12 +272,12 @@ run_on_first(const struct creation *c, const char *sql, int nparams, const char 
 	if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK)
 		;						/* also when the cancel came too late */
 	else if (in_time)
-		rc = fail(MTM_EXIT_REFUSED, "the servers are no cluster: %s", result_error(result, conn));
+		rc = fail(MTM_EXIT_REFUSED, "could not create the cluster: %s", result_error(result, conn));
 	else
 	{
 		rc = fail(MTM_EXIT_TIMEOUT, "%s: %s", process_interrupted ? "interrupted" : "no answer in time",
-				  result != NULL ? "the servers are as they were, but for their settings" : "the outcome is not known here");
-		hint("Give the command again: it goes on, or says that the cluster is there.");
+				  result != NULL ? "the servers are unchanged except for their settings" : "the outcome is unknown");
+		hint("Run the command again. It will resume, or report that the cluster already exists.");
 	}
 	PQclear(result);
 	while (ended && (result = PQgetResult(conn)) != NULL)
@@ -306,7 +309,7 @@ make_cluster(const struct creation *c, const char *password)
 		return rc;
 	if (!c->joined)
 	{
-		progress("making the cluster");
+		progress("creating the cluster");
 		rc = run_on_first(c, "SELECT mtm.init_cluster($1, $2::pg_catalog.text[])", 2, params);
 	}
 	if (rc == MTM_EXIT_OK && c->n > c->nodes)
@@ -328,10 +331,10 @@ tell_success(const struct creation *c)
 	for (int i = 0; i < c->nodes && !c->joined; i++)
 		progress("%s: node %d is online", c->member[i].name, i + 1);
 	if (c->n > c->nodes)
-		progress("the referee votes");
+		progress("the referee is a voting member");
 	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->s.conn)[0] == '/' ? "sudo -u postgres " : "", login);
 	if (c->nodes == 1)
-		progress("next: \"mtm node add\" makes a copy of it the second node");
+		progress("next: use \"mtm node add\" to add a second node");
 }
 
 static enum mtm_exit
@@ -350,11 +353,11 @@ create(const struct invocation *inv, struct creation *c)
 		return verdict_of(c);
 	if (c->n == 2 && c->nodes == 2)
 	{
-		warning("two nodes have no majority without one of them: the failure of either stops all writes");
-		hint("--referee names a small third server that only votes.");
+		warning("a two-node cluster needs both nodes for a majority: the failure of either stops all writes");
+		hint("Use --referee to add a witness: a small third server that only votes.");
 	}
 	if (c->member[0].has_data)
-		warning("the sessions of database \"%s\" are ended when it becomes a node; new ones get in within a second",
+		warning("sessions in database \"%s\" will be terminated when it becomes a node; clients can reconnect within a second",
 				c->database);
 	if (!has_consent(inv))
 		return MTM_EXIT_REFUSED;

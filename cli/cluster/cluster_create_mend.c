@@ -47,7 +47,7 @@ find_password(const struct creation *c)
 	text = text_format("%.*s", (int) strcspn(text, "\r\n"), text);
 	if (text[0] != '\0')
 		return text;
-	fail(MTM_EXIT_CONFIG, "the first line of %s is empty: it is to be the password", c->password_file);
+	fail(MTM_EXIT_CONFIG, "the first line of %s is empty: it must contain the password", c->password_file);
 	return NULL;
 }
 
@@ -155,7 +155,7 @@ mend(struct creation *c, const char **password)
 		return MTM_EXIT_CONFIG;
 	verifier = PQencryptPasswordConn(c->member[0].s.conn, *password, c->role, "scram-sha-256");
 	if (verifier == NULL)
-		return fail(MTM_EXIT_INTERNAL, "could not make a password: %s", PQerrorMessage(c->member[0].s.conn));
+		return fail(MTM_EXIT_INTERNAL, "could not generate a password: %s", PQerrorMessage(c->member[0].s.conn));
 	copy = text_copy(verifier);
 	PQfreemem(verifier);
 	for (int i = 0; i < c->n && rc == MTM_EXIT_OK && !process_interrupted; i++)
@@ -174,7 +174,7 @@ mend(struct creation *c, const char **password)
 	if (rc == MTM_EXIT_OK && process_interrupted)
 	{
 		rc = fail(MTM_EXIT_TIMEOUT, "interrupted: no server was restarted, and there is no cluster yet");
-		hint("Give the command again: it goes on from there.");
+		hint("Run the command again to resume.");
 	}
 	return rc;
 }

@@ -201,10 +201,10 @@ restart_here(struct member *m)
 	bool		back;
 
 	if (fd < 0 || stat(m->data_directory, &st) != 0)
-		return fail(MTM_EXIT_INTERNAL, "could not make a file in /tmp, or find %s", m->data_directory);
+		return fail(MTM_EXIT_INTERNAL, "could not create a file in /tmp, or find %s", m->data_directory);
 	/* who runs the program opens it: in /tmp only its owner may */
 	if (!debian_cluster(m, &version, &name) && fchown(fd, st.st_uid, (gid_t) -1) != 0)
-		return fail(MTM_EXIT_INTERNAL, "could not give %s to the server's user", output);
+		return fail(MTM_EXIT_INTERNAL, "could not change the owner of %s to the server's user", output);
 	close(fd);
 	r.pg_ctl = text_format("%.*s/pg_ctl", (int) (strrchr(program, '/') - program), program);
 	if (run(&r, st.st_uid) == 0)
@@ -216,11 +216,11 @@ restart_here(struct member *m)
 	r.verb = "start";
 	back = m->old_settings != NULL && process_as_user(st.st_uid, put_settings_back, &r) == MTM_EXIT_OK;
 	if (kill(postmaster, 0) == 0)
-		hint("It still runs. Restart it (%s), and give the command again.", restart_command(m));
+		hint("It is still running. Restart it (%s), and run the command again.", restart_command(m));
 	else if (run(&r, st.st_uid) == 0 && back)
-		hint("It runs again with its old settings. Remove the cause, and give the command again.");
+		hint("It is running again with its old settings. Fix the cause, and run the command again.");
 	else
-		hint("It does not run. Remove the cause, start it, and give the command again.");
+		hint("It is not running. Fix the cause, start it, and run the command again.");
 	unlink(output);
 	return rc;
 }
@@ -246,7 +246,7 @@ wait_for_restart(struct creation *c, struct member *m, int64_t deadline)
 		sleep_ms(POLL_MS);
 	}
 	fail(MTM_EXIT_TIMEOUT, "%s: %s", m->name, process_interrupted ? "interrupted before it was restarted" : error);
-	hint("Restart it (%s), then give the command again: it goes on from there.", restart_command(m));
+	hint("Restart it (%s), then run the command again to resume.", restart_command(m));
 	return MTM_EXIT_TIMEOUT;
 }
 
@@ -291,8 +291,8 @@ restart_members(struct creation *c)
 	}
 	if (process_interrupted)
 	{
-		fail(MTM_EXIT_TIMEOUT, "interrupted: the servers work, and are no cluster yet");
-		hint("Give the command again: it goes on from there.");
+		fail(MTM_EXIT_TIMEOUT, "interrupted: the servers are running, but do not form a cluster yet");
+		hint("Run the command again to resume.");
 		return MTM_EXIT_TIMEOUT;
 	}
 	for (int i = 0; i < c->n && rc == MTM_EXIT_OK; i++)

@@ -65,7 +65,7 @@ run_cluster_uri(const struct invocation *inv)
 		const struct cluster_node *node = &view.node[i];
 
 		if (node->host[0] == '/' && strcmp(format, "libpq") != 0)
-			rc = fail(MTM_EXIT_CONFIG, "node %d is known by its Unix socket %s, which only libpq can use",
+			rc = fail(MTM_EXIT_CONFIG, "the address of node %d is the Unix socket %s, which only libpq can use",
 					  node->id, node->host);
 		hosts = text_format("%s%s%s:%d", hosts, i > 0 ? "," : "", uri_host(node->host), node->port);
 	}

@@ -52,9 +52,9 @@ print_members(PGconn *conn, const char **lost, const char **unclear)
 				  "nothing was done: %s", result_error(result, conn));
 	if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL &&
 		strcmp(PQresultErrorField(result, PG_DIAG_SQLSTATE), UNDEFINED_FUNCTION) == 0)
-		hint("The database has the SQL objects of release 1.1 or before, and without a majority they cannot be updated. "
-			 "SELECT mtm.node_forget(cluster_id) FROM mtm.status() makes the survivor a plain server with its data; "
-			 "make a new cluster of that.");
+		hint("The database has the SQL objects of release 1.1 or earlier, which cannot be updated without a "
+			 "majority. Run SELECT mtm.node_forget(cluster_id) FROM mtm.status() to turn the survivor into a "
+			 "standalone server with its data, then create a new cluster from it.");
 	for (int r = 0; rc == MTM_EXIT_OK && r < PQntuples(result); r++)
 	{
 		const char *id = text_copy(PQgetvalue(result, r, 0));
@@ -89,36 +89,36 @@ force(const struct invocation *inv, PGconn *conn)
 		return rc;
 	if (unclear[0] != '\0' && !option_given(inv, OPT_FORCE_IT))
 	{
-		fail(MTM_EXIT_REFUSED, "nothing was done: member %s may live", unclear);
-		hint("It may go on with others that this node does not reach. Make sure that its server is switched off and never "
-			 "starts again, then use --force.");
+		fail(MTM_EXIT_REFUSED, "nothing was done: member %s might still be running", unclear);
+		hint("It could form a majority with other unreachable members (split brain). Make sure that its server is "
+			 "shut down and never starts again, then use --force.");
 		return MTM_EXIT_REFUSED;
 	}
-	warning("the cluster goes on for good without: %s", lost);
-	hint("What only those have is lost: transactions of the last moments, and whatever they have acknowledged since the "
-		 "survivors lost sight of them.\n"
-		 "Their servers must never be started again as they are. If one of them may come back, wait for it instead: "
-		 "then nothing is lost.");
+	warning("these members will be removed permanently: %s", lost);
+	hint("Transactions that exist only on those members will be lost: the most recent commits, and any they "
+		 "acknowledged after losing contact with the survivors.\n"
+		 "Never restart those servers with their old data. If one of them can be recovered, wait for it instead, and "
+		 "nothing will be lost.");
 	hint("Their databases other than \"%s\" were never replicated: the survivors have no copy of them.", PQdb(conn));
 	unreplicated_warn(conn, "this node", NULL, "They do not hold what was written to databases of the same name on other nodes.");
-	rc = confirm(inv, "Give them up?");
+	rc = confirm(inv, "Remove these members permanently?");
 	if (rc != MTM_EXIT_OK)
 		return rc;
 
-	progress("the log is written anew, and takes as much disk again for that time");
+	progress("rewriting the Raft log, which temporarily doubles its disk usage");
 	PQsetNoticeReceiver(conn, pass_on, NULL);
 	result = connection_query(conn, "SELECT mtm.force_quorum($1::bool)", 1, &forced, DO_TIMEOUT_MS);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 	{
-		progress("the survivors are cluster %s now, and take writes", PQgetvalue(result, 0, 0));
-		hint("Make new nodes in the place of the lost ones: \"mtm node rebuild\" on their machines, or \"mtm node add\".");
+		progress("the survivors now form cluster %s and accept writes", PQgetvalue(result, 0, 0));
+		hint("Replace the lost nodes with \"mtm node rebuild\" on their machines, or with \"mtm node add\".");
 	}
 	else if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
-		rc = fail(MTM_EXIT_REFUSED, "the cluster does not go on: %s", result_error(result, conn));
+		rc = fail(MTM_EXIT_REFUSED, "could not force a quorum: %s", result_error(result, conn));
 	else
 	{
-		rc = fail(MTM_EXIT_TIMEOUT, "the cluster may go on or not: %s", result_error(result, conn));
-		hint("\"mtm status\" tells.");
+		rc = fail(MTM_EXIT_TIMEOUT, "it is unknown whether the quorum was forced: %s", result_error(result, conn));
+		hint("Use \"mtm status\" to check the outcome.");
 	}
 	PQclear(result);
 	return rc;

@@ -71,7 +71,7 @@ ask(const struct member *m, PGconn *conn, const char *sql)
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
 		return result;
-	fail(MTM_EXIT_INTERNAL, "%s did not tell about itself: %s", m->s.who, result_error(result, conn));
+	fail(MTM_EXIT_INTERNAL, "could not read the status of %s: %s", m->s.who, result_error(result, conn));
 	PQclear(result);
 	return NULL;
 }
@@ -162,7 +162,7 @@ judge_libraries(struct creation *c, struct member *m, const char *library)
 		if (!is_library(name, library))
 			value = text_format("%s, %s", value, server_literal(&m->s, name));
 	judge_setting(c, m, &s, begins_with_library(s.running, library), begins_with_library(s.configured, library),
-				  text_format("%s, as the first", library), value);
+				  text_format("%s, as on the first server", library), value);
 }
 
 static void
@@ -195,7 +195,7 @@ judge_listening(struct creation *c, struct member *m)
 
 	read_setting(m, "listen_addresses", &s);
 	if (PQhost(m->s.conn)[0] != '/')
-		note(c, m, s.name, s.running, "the others reach it", FINE, NULL);
+		note(c, m, s.name, s.running, "reachable by the other nodes", FINE, NULL);
 	else
 		judge_setting(c, m, &s, listens_here(s.running), listens_here(s.configured), "localhost, *",
 					  s.configured[0] != '\0' ?
@@ -287,9 +287,9 @@ judge_login(struct creation *c, struct member *m)
 	if (m->referee || !c->joined)
 		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
 			 MEND, text_format("%s ROLE, %s password", m->has_role ? "ALTER" : "CREATE", c->password_file ? "the given" :
-											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the present" : "a new"));
-	note(c, m, "pg_hba.conf", out ? text_format("keeps out %s", out) : "lets the nodes in",
-		 text_format("lets %s in from all nodes", c->role), out ? MEND : FINE, "lines at its top, reload");
+											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the current" : "a new"));
+	note(c, m, "pg_hba.conf", out ? text_format("rejects %s", out) : "allows the nodes",
+		 text_format("allows %s from all nodes", c->role), out ? MEND : FINE, "add entries at the top, reload");
 }
 
 /* ---- database ---- */
@@ -337,7 +337,7 @@ judge_database(struct creation *c, struct member *m)
 	if (strcmp(prepared, "0") != 0)
 		note(c, m, "prepared transactions", prepared, "0", BY_HAND, "COMMIT PREPARED or ROLLBACK PREPARED");
 	if (misfits != NULL)
-		note(c, m, "what nodes cannot have", misfits, "none", BY_HAND, "as it says");
+		note(c, m, "what nodes cannot have", misfits, "none", BY_HAND, "fix the listed objects");
 	PQclear(result);
 }
 
@@ -428,7 +428,8 @@ judge_shared(struct creation *c, struct member *m)
 	}
 	m->shared = all[0] != '\0';
 	if (both != NULL)
-		note(c, m, "roles and extensions", text_format("others have another %s", both), "the same on all nodes", BY_HAND, "ALTER ROLE");
+		note(c, m, "roles and extensions", text_format("others have a different %s",
+													   both), "the same on all nodes", BY_HAND, "ALTER ROLE");
 	else
 		note(c, m, "roles and extensions", m->shared ? "some are missing" : "the same", "the same on all nodes",
 			 m->shared ? MEND : FINE, all);
@@ -436,7 +437,7 @@ judge_shared(struct creation *c, struct member *m)
 	{
 		const char *roles = other_passwords(c, &c->member[0], m, false);
 
-		note(c, m, "passwords of roles", roles ? text_format("not stored alike: %s", roles) : "the same",
+		note(c, m, "passwords of roles", roles ? text_format("stored differently: %s", roles) : "the same",
 			 text_format("as on %s", c->member[0].name), roles ? MEND : FINE, "ALTER ROLE ... PASSWORD");
 	}
 }
@@ -459,7 +460,7 @@ look(struct creation *c, struct member *m)
 	bool		available;
 
 	note(c, m, "login", PQuser(m->s.conn), "a superuser", superuser != NULL && superuser[0] == 't' ? FINE : BY_HAND,
-		 text_format("name a superuser in %s=...", m->name));
+		 text_format("specify a superuser in %s=...", m->name));
 	if (superuser == NULL || superuser[0] != 't')
 		return;
 	result = ask(m, m->s.conn, text_format(facts, server_literal(&m->s, package)));
@@ -480,7 +481,7 @@ look(struct creation *c, struct member *m)
 												  m->version_num / 10000 == c->member[0].version_num / 10000) ? FINE : BY_HAND,
 		 "all nodes need the same major version, 15 or later");
 	if (is_true(result, "standby"))
-		note(c, m, "state", "standby", "takes writes", BY_HAND, "promote it, or name another server");
+		note(c, m, "state", "standby", "accepts writes", BY_HAND, "promote it, or specify another server");
 	PQclear(result);
 	m->here = is_here(m);
 	if (!available)
@@ -493,7 +494,7 @@ look(struct creation *c, struct member *m)
 	if (PQresultStatus(result) == PGRES_COMMAND_OK)
 		note(c, m, "package", "installed", package, FINE, NULL);
 	else
-		note(c, m, "package", result_error(result, m->s.conn), package, BY_HAND, "install it anew, with what it needs");
+		note(c, m, "package", result_error(result, m->s.conn), package, BY_HAND, "reinstall it with its dependencies");
 	PQclear(result);
 }
 
@@ -561,7 +562,8 @@ judge_clusters(struct creation *c)
 
 		if (m->s.conn != NULL && (!same || m->referee))
 			note(c, m, "cluster", m->node_id ? text_format("node %s of %s", m->node_id, m->cluster_id) : "none", "none",
-				 m->node_id ? BY_HAND : FINE, in < c->nodes ? "add the other servers to it with \"mtm node add\", or name another server" : "name another server");
+				 m->node_id ? BY_HAND : FINE, in < c->nodes ? "add the other servers to it with \"mtm node add\", or "
+				 "specify another server" : "specify another server");
 	}
 }
 
@@ -570,7 +572,7 @@ judge_identity(struct creation *c, const struct member *m)
 {
 	for (const struct member *other = c->member; other < m; other++)
 		if (other->identity != NULL && strcmp(other->identity, m->identity) == 0)
-			note(c, m, "server", text_format("the same as %s", other->name), "one of its own", BY_HAND,
+			note(c, m, "server", text_format("the same as %s", other->name), "a separate server", BY_HAND,
 				 "give one connection string for each server");
 }
 
@@ -580,8 +582,8 @@ judge_address(struct creation *c, const struct member *m, bool spread)
 {
 	bool		bad = spread && member_is_local_only(m);
 
-	note(c, m, "address", text_format("%s:%s", m->host, m->port), "reached by all others", bad ? BY_HAND : FINE,
-		 text_format("name in %s=... the host by which the other machines reach it", m->name));
+	note(c, m, "address", text_format("%s:%s", m->host, m->port), "reachable by all other nodes", bad ? BY_HAND : FINE,
+		 text_format("specify in %s=... a host that the other machines can reach", m->name));
 }
 
 /* The rows came as things were found out */
@@ -618,9 +620,9 @@ preflight(struct creation *c)
 
 		if (!member_connect(c, m, &error))
 		{
-			note(c, m, "connection", error, "a superuser gets in", BY_HAND, connection_wanted_password() ?
-				 "give the password in PGPASSWORD or a password file" :
-				 "see that it runs; from another machine it needs listen_addresses = '*' and a line in pg_hba.conf");
+			note(c, m, "connection", error, "a superuser can connect", BY_HAND, connection_wanted_password() ?
+				 "provide the password in PGPASSWORD or a password file" :
+				 "check that it is running; remote access needs listen_addresses = '*' and a pg_hba.conf entry");
 			c->unreachable++;
 			continue;
 		}

@@ -48,7 +48,8 @@ check_proxies(const struct drain *d)
 		if (!haproxy_list(d->haproxies[i], ANSWER_MS, list, &error))
 		{
 			fail(MTM_EXIT_CONNECT, "%s", error);
-			hint("--haproxy wants the path of HAProxy's admin socket (\"stats socket PATH level admin\"), and this user must be let in.");
+			hint("--haproxy must be the path of HAProxy's admin socket (\"stats socket PATH level admin\"), and this "
+				 "user needs access to it.");
 			return MTM_EXIT_CONNECT;
 		}
 		for (int s = 0; s < list->n && !known; s++)
@@ -57,7 +58,7 @@ check_proxies(const struct drain *d)
 		{
 			fail(MTM_EXIT_CONFIG, "HAProxy on %s has no server for node %d (%s:%d)", d->haproxies[i],
 				 d->node->id, d->node->host, d->node->port);
-			hint("\"mtm proxy config haproxy --diff FILE\" tells how its configuration should be.");
+			hint("Use \"mtm proxy config haproxy --diff FILE\" to see the required changes.");
 			return MTM_EXIT_CONFIG;
 		}
 	}
@@ -68,8 +69,9 @@ check_proxies(const struct drain *d)
 
 		if (conn == NULL)
 		{
-			fail(MTM_EXIT_CONNECT, "PgBouncer %s does not let us to its console: %s", pgbouncer_name(d->pgbouncers[i]), error);
-			hint("--pgbouncer wants a connection string of a user whom admin_users names.");
+			fail(MTM_EXIT_CONNECT, "could not connect to the admin console of PgBouncer %s: %s",
+				 pgbouncer_name(d->pgbouncers[i]), error);
+			hint("--pgbouncer must be a connection string for a user listed in admin_users.");
 			return MTM_EXIT_CONNECT;
 		}
 		PQfinish(conn);
@@ -172,9 +174,11 @@ drain_check_majority(struct drain *d)
 	left = count_nodes(status.online & ~((uint32_t) 1 << d->node->id));
 	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))) || d->force)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_REFUSED, "without node %d only %d of %d nodes would be online: no majority, and no writes anywhere",
+	fail(MTM_EXIT_REFUSED, "without node %d only %d of %d nodes would be online: the cluster would have no majority "
+		 "and accept no writes",
 		 d->node->id, left, count_nodes(status.configured));
-	hint("Bring the other nodes online first (\"mtm status\"), or use --force if the node stays up during the work.");
+	hint("Bring the other nodes online first (see \"mtm status\"), or use --force if the node will keep running "
+		 "during maintenance.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -225,7 +229,7 @@ drain_move_leadership(struct drain *d, int to)
 		return fail(MTM_EXIT_TIMEOUT, "node %d did not take over the leadership from node %d within %d s",
 					to, leader->id, d->timeout_s);
 	if (rc == MTM_EXIT_OK)
-		progress("node %d leads, and is the writer", to);
+		progress("node %d is now the leader and preferred writer", to);
 	return rc;
 }
 
@@ -285,7 +289,7 @@ server_command(const struct haproxy_server *server, const char *command)
 	if (answer == NULL)
 		return fail(MTM_EXIT_CONNECT, "%s", error);
 	if (answer[strspn(answer, "\r\n ")] != '\0')
-		return fail(MTM_EXIT_CONFIG, "HAProxy on %s answers to \"%s\": %s", server->socket_path, command,
+		return fail(MTM_EXIT_CONFIG, "HAProxy on %s rejected \"%s\": %s", server->socket_path, command,
 					text_format("%.*s", (int) strcspn(answer, "\r\n"), answer));
 	return MTM_EXIT_OK;
 }
@@ -312,7 +316,7 @@ check_interrupt(const struct drain *d)
 {
 	if (!process_interrupted)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_TIMEOUT, "interrupted; node %d stays as it is now", d->node->id);
+	fail(MTM_EXIT_TIMEOUT, "interrupted; node %d remains in its current state", d->node->id);
 	hint("\"mtm node undrain %d\" brings it back into service.", d->node->id);
 	return MTM_EXIT_TIMEOUT;
 }
@@ -339,7 +343,7 @@ backend_without_server(const struct drain *d, const struct haproxy_servers *mine
 			other = strcmp(all->server[s].socket_path, server->socket_path) == 0 &&
 				strcmp(all->server[s].backend, server->backend) == 0 && !is_drained(&all->server[s]);
 		if (!other)
-			return text_format("back end %s has no other server that takes connections", server->backend);
+			return text_format("backend %s has no other server that accepts connections", server->backend);
 	}
 	return NULL;
 }
@@ -376,20 +380,22 @@ drain_wait_proxies(struct drain *d)
 			rc = drain_by_socket(server);
 			if (rc != MTM_EXIT_OK)
 				return rc;
-			progress("%s/%s: drained over the admin socket, as its check is not the endpoint", server->backend, server->name);
+			progress("%s/%s: drained over the admin socket, because its health check does not use the HTTP endpoint",
+					 server->backend, server->name);
 		}
 		if (waiting == NULL)
 			waiting = backend_without_server(d, list);
 		if (waiting == NULL)
 		{
-			progress("HAProxy gives node %d no new connections", d->node->id);
+			progress("HAProxy sends node %d no new connections", d->node->id);
 			return MTM_EXIT_OK;
 		}
 		if (clock_ms() > d->deadline)
 		{
-			fail(MTM_EXIT_TIMEOUT, "HAProxy is not ready to do without node %d after %d s: %s", d->node->id,
+			fail(MTM_EXIT_TIMEOUT, "HAProxy has not switched away from node %d after %d s: %s", d->node->id,
 				 d->timeout_s, waiting);
-			hint("The node stays draining; \"mtm node undrain %d\" brings it back, \"mtm proxy check\" tells what is wrong.",
+			hint("The node stays draining. Use \"mtm node undrain %d\" to return it to service, or \"mtm proxy "
+				 "check\" to find the cause.",
 				 d->node->id);
 			return MTM_EXIT_TIMEOUT;
 		}
@@ -470,8 +476,8 @@ timed_out(struct drain *d)
 {
 	print_node_holders(d);
 	fail(MTM_EXIT_TIMEOUT, "node %d still has sessions after %d s; it stays draining", d->node->id, d->timeout_s);
-	hint("End them and run the command again, let it end them with --force, or bring the node back with "
-		 "\"mtm node undrain %d\".", d->node->id);
+	hint("Close the sessions and retry, use --force to terminate them, or return the node to service with \"mtm "
+		 "node undrain %d\".", d->node->id);
 	return MTM_EXIT_TIMEOUT;
 }
 
@@ -528,7 +534,7 @@ drain_reconnect_pools(struct drain *d)
 		conns[i] = pgbouncer_open(d->pgbouncers[i], ANSWER_MS, &error);
 		if (conns[i] == NULL)
 		{
-			rc = fail(MTM_EXIT_CONNECT, "PgBouncer %s does not let us to its console: %s", name, error);
+			rc = fail(MTM_EXIT_CONNECT, "could not connect to the admin console of PgBouncer %s: %s", name, error);
 			break;
 		}
 		rc = wait_for_logins(d, conns[i], name);
@@ -547,11 +553,11 @@ drain_reconnect_pools(struct drain *d)
 		PGresult   *result = connection_command(conns[i], "WAIT_CLOSE", left > 0 ? (int) left : 1);
 
 		if (PQresultStatus(result) == PGRES_COMMAND_OK)
-			progress("PgBouncer %s: connections made anew in %.1f s", name, (double) (clock_ms() - start) / 1000);
+			progress("PgBouncer %s: reconnected in %.1f s", name, (double) (clock_ms() - start) / 1000);
 		else if (PQstatus(conns[i]) != CONNECTION_OK || PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
 			rc = fail(MTM_EXIT_CONNECT, "WAIT_CLOSE on PgBouncer %s failed: %s", name, result_error(result, conns[i]));
 		else if (d->force)
-			warning("PgBouncer %s still has old connections after %d s; they are ended", name, d->timeout_s);
+			warning("PgBouncer %s still has old connections after %d s; terminating them", name, d->timeout_s);
 		else
 		{
 			rc = check_interrupt(d);
@@ -657,7 +663,7 @@ drain_wait_sessions(struct drain *d)
 		{
 			if (!d->force)
 				return timed_out(d);
-			warning("node %d still has %d sessions after %d s; they are ended", d->node->id, sessions, d->timeout_s);
+			warning("node %d still has %d sessions after %d s; terminating them", d->node->id, sessions, d->timeout_s);
 			return MTM_EXIT_OK;
 		}
 		rc = check_interrupt(d);
@@ -730,15 +736,15 @@ drain_proxies_ready(struct drain *d)
 		}
 		if (waiting == NULL && !first)
 		{
-			progress("HAProxy has node %d again", d->node->id);
+			progress("HAProxy is using node %d again", d->node->id);
 			return MTM_EXIT_OK;
 		}
 		if (clock_ms() > d->deadline)
 		{
 			if (waiting == NULL)
 				return MTM_EXIT_OK;
-			fail(MTM_EXIT_TIMEOUT, "HAProxy does not take node %d again after %d s: %s", d->node->id, d->timeout_s, waiting);
-			hint("\"mtm proxy check\" tells what is wrong.");
+			fail(MTM_EXIT_TIMEOUT, "HAProxy is still not using node %d after %d s: %s", d->node->id, d->timeout_s, waiting);
+			hint("Use \"mtm proxy check\" to find the cause.");
 			return MTM_EXIT_TIMEOUT;
 		}
 		rc = check_interrupt(d);

@@ -231,7 +231,7 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 		return false;
 	if (strncmp(answer, "# ", 2) != 0)
 	{
-		*error = text_format("what answers on %s is not HAProxy's admin socket", socket_path);
+		*error = text_format("%s is not an HAProxy admin socket", socket_path);
 		return false;
 	}
 	nnames = split_line(answer + 2, names);
@@ -245,7 +245,7 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 
 		if (list->n == MAX_HAPROXY_SERVERS)
 		{
-			*error = text_format("the HAProxys have more than %d servers", MAX_HAPROXY_SERVERS);
+			*error = text_format("the HAProxy instances have more than %d servers", MAX_HAPROXY_SERVERS);
 			return false;
 		}
 		list->n++;

@@ -205,7 +205,7 @@ write_config(const struct invocation *inv, const char *text, mode_t mode, bool h
 		return MTM_EXIT_CONFIG;
 	/* the file keeps its owner, such as the user that PgBouncer runs as */
 	if (old != NULL && chown(temp, st.st_uid, st.st_gid) != 0 && geteuid() == 0)
-		rc = fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", temp, strerror(errno));
+		rc = fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", temp, strerror(errno));
 	if (rc == MTM_EXIT_OK && haproxy)
 		rc = haproxy_accepts(temp);
 	if (rc == MTM_EXIT_OK && strange && (kept = keep_file(path)) == NULL)
@@ -222,8 +222,8 @@ write_config(const struct invocation *inv, const char *text, mode_t mode, bool h
 		return rc;
 	}
 	if (kept != NULL)
-		progress("%s: what was there is %s now", path, kept);
-	progress("%s written; \"systemctl reload %s\" makes it work", path, program);
+		progress("%s: the previous file is kept as %s", path, kept);
+	progress("%s written; run \"systemctl reload %s\" to apply it", path, program);
 	return MTM_EXIT_OK;
 }
 
@@ -243,7 +243,7 @@ diff_config(const struct invocation *inv, const char *text, bool haproxy)
 	if (strncmp(old, "\xEF\xBB\xBF", 3) == 0)
 		warning("%s begins with a byte-order mark, which %s refuses", path, haproxy ? "HAProxy" : "PgBouncer");
 	if (haproxy && old[0] != '\0' && old[strlen(old) - 1] != '\n')
-		warning("the last line of %s has no end, which HAProxy refuses", path);
+		warning("the last line of %s has no trailing newline, which HAProxy requires", path);
 	fflush(stdout);
 	/* the name goes through the environment, so that no character of it means anything to the shell */
 	setenv("MTM_DIFF_FILE", path, 1);
@@ -296,8 +296,8 @@ require_endpoints(struct cluster_view *view)
 		if (view->node[i].http_port > 0)
 			continue;
 		if (known == 0)
-			return fail(MTM_EXIT_CONNECT, "no node could be asked for its multimaster.http_port");
-		warning("node %d does not answer; its health endpoint is taken to be on port %d, as another node's",
+			return fail(MTM_EXIT_CONNECT, "could not read multimaster.http_port from any node");
+		warning("node %d does not answer; assuming that its health endpoint uses port %d, like another node's",
 				view->node[i].id, known);
 		view->node[i].http_port = known;
 	}
@@ -330,7 +330,7 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	unreplicated_warn(view.conn, text_format("node %d", view.my_id), NULL,
-					  "Do not reach them through HAProxy: each node would answer with data of its own.");
+					  "Do not access them through HAProxy: each node would return different data.");
 	if (opt.endpoint)
 		rc = require_endpoints(&view);
 	text = rc == MTM_EXIT_OK ? haproxy_config_text(&view, &opt) : NULL;

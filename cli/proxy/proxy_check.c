@@ -76,7 +76,7 @@ check_node(struct check *c, const struct cluster_view *view, const struct cluste
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		report(c, "node", to, result_error(result, conn), NULL);
 	else if (atoi(PQgetvalue(result, 0, 0)) != node->id)
-		report(c, "node", to, text_format("what answers there is node %s", PQgetvalue(result, 0, 0)), NULL);
+		report(c, "node", to, text_format("the server at this address is node %s", PQgetvalue(result, 0, 0)), NULL);
 	else if (strcmp(PQgetvalue(result, 0, 1), "online") != 0)
 		report(c, "node", to, text_format("it is %s", PQgetvalue(result, 0, 1)), NULL);
 	else
@@ -112,8 +112,8 @@ check_secrets(struct check *c, const struct cluster_view *view)
 					roles = text_format("%s%s%s", roles, roles[0] ? ", " : "", PQgetvalue(other, r, 0));
 		if (roles[0] != '\0')
 			report(c, "secrets", text_format("node %d", node->id),
-				   text_format("not those of node %d for %s, so PgBouncer can log in at one of the two only: "
-							   "ALTER ROLE ... PASSWORD, on any node, makes them the same", view->my_id, roles), NULL);
+				   text_format("they differ from node %d for %s, so PgBouncer can log in to only one of the two "
+							   "nodes: run ALTER ROLE ... PASSWORD on any node to fix this", view->my_id, roles), NULL);
 		PQclear(other);
 		PQfinish(conn);
 	}
@@ -144,7 +144,7 @@ check_endpoint(struct check *c, const struct cluster_node *node)
 	if (status == 0)
 		report(c, "endpoint", to, error, NULL);
 	else if (status != expected)
-		report(c, "endpoint", to, text_format("/read-write answers %d, but the node is %s, service %s: %d", status,
+		report(c, "endpoint", to, text_format("/read-write answers %d, but the node is %s, service %s: expected %d", status,
 											  node->state, node->service ? node->service : "unknown", expected), NULL);
 	else
 		report(c, "endpoint", to, NULL, text_format("/read-write answers %d", status));
@@ -182,12 +182,13 @@ check_haproxy(struct check *c, const struct cluster_view *view, const char *sock
 				continue;
 			found = true;
 			if (strcmp(server->status, "no check") == 0)
-				report(c, "haproxy", to, "it is not checked: a dead node would get connections", NULL);
+				report(c, "haproxy", to, "no health check: a failed node would still receive connections", NULL);
 			else if (expected == 200 && !up && !drained && !(haproxy_is_writers(server) && node->id != view->writer))
-				report(c, "haproxy", to, text_format("%s, but node %d takes clients", said, node->id), NULL);
+				report(c, "haproxy", to, text_format("%s, but node %d accepts clients", said, node->id), NULL);
 			/* of the writer's back end, NOLB is what those have that are not the writer */
 			else if (expected == 200 && drained && !server->http_check)
-				report(c, "haproxy", to, text_format("%s, but node %d takes clients: left over from a drain over the admin socket?",
+				report(c, "haproxy", to, text_format("%s, but node %d accepts clients: left over from a drain "
+													 "over the admin socket?",
 													 said, node->id), NULL);
 			else if (expected != 200 && up)
 				report(c, "haproxy", to, text_format("%s, but node %d is %s, service %s", said, node->id, node->state,
@@ -214,8 +215,8 @@ check_login(struct check *c, const struct cluster_view *view, const char *hop, c
 	{
 		/* the hop may be all right for others */
 		if (connection_wanted_password() && conninfo_option(conninfo, "password") == NULL && PQpass(view->conn)[0] == '\0')
-			error = text_format("%s. That is mtm's own login, as %s: give it the password by PGPASSWORD, or by a line of the "
-								"password file for this port", error, PQuser(view->conn));
+			error = text_format("%s. This is mtm's own login, as %s: provide the password in PGPASSWORD, or in a "
+								"password file entry for this port", error, PQuser(view->conn));
 		report(c, hop, to, error, NULL);
 		return;
 	}
@@ -223,7 +224,7 @@ check_login(struct check *c, const struct cluster_view *view, const char *hop, c
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		report(c, hop, to, result_error(result, conn), NULL);
 	else if (PQgetisnull(result, 0, 0))
-		report(c, hop, to, "the server that answers is in no cluster", NULL);
+		report(c, hop, to, "the server at this address is not in a cluster", NULL);
 	else
 		report(c, hop, to, NULL, text_format("node %s answers", PQgetvalue(result, 0, 0)));
 	PQclear(result);
@@ -288,7 +289,7 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 	else
 	{
 		check_setting(c, name, config, "server_login_retry", 5,
-					  "after one failed login clients wait that long, though another node would take them");
+					  "after a failed login, clients wait this long even if another node is available");
 		for (int r = 0; r < PQntuples(databases); r++)
 		{
 			const char *alias = PQgetvalue(databases, r, PQfnumber(databases, "name"));
@@ -301,9 +302,9 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 				continue;
 			used++;
 			if (strcmp(PQgetvalue(databases, r, PQfnumber(databases, "paused")), "1") == 0)
-				report(c, "pgbouncer", text_format("%s, database %s", name, alias), "it is paused: RESUME lets it go on", NULL);
+				report(c, "pgbouncer", text_format("%s, database %s", name, alias), "it is paused: run RESUME to continue", NULL);
 			else if (strcmp(PQgetvalue(databases, r, PQfnumber(databases, "disabled")), "1") == 0)
-				report(c, "pgbouncer", text_format("%s, database %s", name, alias), "it is disabled: ENABLE lets it go on", NULL);
+				report(c, "pgbouncer", text_format("%s, database %s", name, alias), "it is disabled: run ENABLE to continue", NULL);
 			else
 				report(c, "pgbouncer", text_format("%s, database %s", name, alias), NULL, text_format("to %s:%s", host, port));
 			check_login(c, view, "pgbouncer -> haproxy", text_format("%s:%s", host, port),
@@ -316,7 +317,7 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 									PQpass(view->conn)[0] ? conninfo_value(PQpass(view->conn)) : ""));
 		}
 		if (used == 0)
-			report(c, "pgbouncer", name, text_format("it has no database that leads to \"%s\"", view->database), NULL);
+			report(c, "pgbouncer", name, text_format("it has no database that points to \"%s\"", view->database), NULL);
 	}
 	PQclear(config);
 	PQclear(databases);
@@ -358,8 +359,8 @@ run_proxy_check(const struct invocation *inv)
 	cluster_close(&view);
 
 	if (format == TABLE_ALIGNED)
-		printf("%s\n\n", c.wrong == 0 ? text_format("All %d hops are as they should be.", c.table->nrows) :
-			   text_format("%d of %d hops are wrong, the first: %s.", c.wrong, c.table->nrows, c.first_wrong));
+		printf("%s\n\n", c.wrong == 0 ? text_format("All %d hops are working.", c.table->nrows) :
+			   text_format("%d of %d hops failed the check; the first is: %s.", c.wrong, c.table->nrows, c.first_wrong));
 	table_print(stdout, c.table, format);
 	return c.wrong == 0 ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
 }

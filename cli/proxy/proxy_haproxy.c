@@ -73,7 +73,7 @@ server_address(const struct cluster_node *node)
 	{
 		fail(MTM_EXIT_CONFIG, "node %d has the host \"%s\" in its connection string, which no proxy can use",
 			 node->id, node->host);
-		hint("The nodes of a cluster should be known to each other by names or addresses that the proxies can reach, too.");
+		hint("The nodes' connection strings must use host names or addresses that the proxies can also reach.");
 		return NULL;
 	}
 	if (strchr(node->host, ':') != NULL)

@@ -32,7 +32,7 @@ pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 	if (strspn(database, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_.-") != strlen(database))
 	{
 		fail(MTM_EXIT_CONFIG, "the database name \"%s\" cannot be written in pgbouncer.ini", database);
-		hint("PgBouncer takes letters, digits, \"_\", \".\" and \"-\".");
+		hint("PgBouncer accepts only letters, digits, \"_\", \".\" and \"-\".");
 		return NULL;
 	}
 	for (enum front f = FRONT_ANY; f < FRONT_COUNT; f++)

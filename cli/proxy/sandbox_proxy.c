@@ -146,7 +146,7 @@ sandbox_write_proxies(const struct sandbox *sb)
 		return MTM_EXIT_CONFIG;
 	for (int i = 0; i < PROXIES; i++)
 		if (mkdir(sandbox_proxy_dir(sb, proxy_names[i]), 0755) != 0)
-			return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s",
+			return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s",
 						sandbox_proxy_dir(sb, proxy_names[i]), strerror(errno));
 	if (!file_append(text_format("%s/haproxy.cfg", haproxy_dir), text) ||
 		!file_append(text_format("%s/pgbouncer.ini", pgbouncer_dir), ini) ||
@@ -216,7 +216,7 @@ sandbox_stop_proxies(const struct sandbox *sb)
 		const char *dir = sandbox_proxy_dir(sb, proxy_names[i]);
 
 		if (!server_signal(dir, SIGKILL, STOP_MS))
-			return fail(MTM_EXIT_TIMEOUT, "%s does not end", proxy_names[i]);
+			return fail(MTM_EXIT_TIMEOUT, "%s did not exit", proxy_names[i]);
 	}
 	return MTM_EXIT_OK;
 }

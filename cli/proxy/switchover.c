@@ -26,8 +26,8 @@ choose_successor(struct drain *d, const char *to)
 		id = drain_successor(d);
 		if (id == 0)
 		{
-			fail(MTM_EXIT_REFUSED, "no other node takes clients: there is nobody to take over from node %d", d->node->id);
-			hint("\"mtm nodes\" tells the others' state and service.");
+			fail(MTM_EXIT_REFUSED, "no other node is in service to take over from node %d", d->node->id);
+			hint("Use \"mtm nodes\" to see the state of the other nodes.");
 		}
 		return id;
 	}
@@ -41,9 +41,9 @@ choose_successor(struct drain *d, const char *to)
 	}
 	if (strcmp(node->state, "online") != 0 || node->service == NULL || strcmp(node->service, "active") != 0)
 	{
-		fail(MTM_EXIT_REFUSED, "node %d is %s, its service %s: it cannot take over", node->id, node->state,
+		fail(MTM_EXIT_REFUSED, "node %d is %s with service state %s: it cannot take over", node->id, node->state,
 			 node->service ? node->service : "unknown");
-		hint("\"mtm nodes\" tells the nodes' state and service.");
+		hint("Use \"mtm nodes\" to see the state of each node.");
 		return 0;
 	}
 	return node->id;
@@ -62,10 +62,10 @@ print_plan(const struct drain *d, int to, bool move)
 	if (d->nhaproxies == 0)
 		printf("%d. wait %.1f s for the proxies to notice\n", step++, d->check_ms / 1000.0);
 	for (int i = 0; i < d->nhaproxies; i++)
-		printf("%d. wait until HAProxy on %s gives it no new connections\n", step++, d->haproxies[i]);
+		printf("%d. wait until HAProxy on %s sends it no new connections\n", step++, d->haproxies[i]);
 	for (int i = 0; i < d->npgbouncers; i++)
 		printf("%d. PgBouncer %s: RECONNECT, WAIT_CLOSE\n", step++, pgbouncer_name(d->pgbouncers[i]));
-	printf("%d. wait until node %d has no sessions, %d s at most in all\n", step++, id, d->timeout_s);
+	printf("%d. wait until node %d has no sessions, for at most %d s in total\n", step++, id, d->timeout_s);
 	printf("%d. node %d: out of service; its health endpoint answers 503\n", step, id);
 }
 
@@ -96,7 +96,7 @@ out_steps(struct drain *d)
 	if (rc == MTM_EXIT_OK)
 		rc = drain_proxies_maint(d);
 	if (rc == MTM_EXIT_OK)
-		progress("node %d is free for work; \"mtm node undrain %d\" brings it back", d->node->id, d->node->id);
+		progress("node %d is ready for maintenance; use \"mtm node undrain %d\" to return it to service", d->node->id, d->node->id);
 	return rc;
 }
 
@@ -111,7 +111,7 @@ run_switchover(const struct invocation *inv)
 
 	if (from == NULL)
 	{
-		fail(MTM_EXIT_USAGE, "\"mtm switchover\" needs --from NODE: the node that is to be free for work");
+		fail(MTM_EXIT_USAGE, "\"mtm switchover\" needs --from NODE: the node to take out of service");
 		return MTM_EXIT_USAGE;
 	}
 	rc = drain_open(inv, from, &d);
@@ -159,8 +159,9 @@ run_node_maintenance(const struct invocation *inv)
 	rc = drain_check_majority(&d);
 	if (rc == MTM_EXIT_OK && !d.force && strcmp(d.node->service ? d.node->service : "", "active") == 0)
 	{
-		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be cut off", d.node->id);
-		hint("\"mtm node drain %d\" moves them away first; \"mtm switchover --from %d\" does both; --force cuts them off.",
+		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be disconnected", d.node->id);
+		hint("Run \"mtm node drain %d\" first, or \"mtm switchover --from %d\" to do both steps. Use --force to "
+			 "disconnect the clients.",
 			 d.node->id, d.node->id);
 	}
 	if (rc == MTM_EXIT_OK)

@@ -131,7 +131,7 @@ check_directory(const struct sandbox *sb)
 	if (!directory_is_empty(sb->dir))
 	{
 		fail(MTM_EXIT_REFUSED, "%s is not empty", sb->dir);
-		hint("Name a directory that does not exist.");
+		hint("Specify a directory that is empty or does not exist.");
 		return MTM_EXIT_REFUSED;
 	}
 	if (st.st_uid != geteuid() && st.st_uid != sb->owner)
@@ -154,16 +154,16 @@ make_directory(struct sandbox *sb, bool *made)
 {
 	*made = mkdir(sb->dir, 0755) == 0;
 	if (!*made && errno != EEXIST)
-		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", sb->dir, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", sb->dir, strerror(errno));
 	chmod(sb->dir, 0755);		/* the sockets are for everybody, whatever the umask */
 	if (geteuid() == sb->owner)
 		return MTM_EXIT_OK;
 	if (chown(sb->dir, sb->owner, (gid_t) -1) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not give %s to the user %s: %s", sb->dir, ROOTS_USER, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s to %s: %s", sb->dir, ROOTS_USER, strerror(errno));
 	if (process_as_user(sb->owner, probe_directory, sb) != MTM_EXIT_OK)
 	{
-		fail(MTM_EXIT_CONFIG, "the user %s, whom the servers run as, cannot get into %s", ROOTS_USER, sb->dir);
-		hint("Choose a place that everybody can reach, for example under /tmp or /var/tmp.");
+		fail(MTM_EXIT_CONFIG, "the user %s, which runs the servers, cannot access %s", ROOTS_USER, sb->dir);
+		hint("Choose a location that all users can access, for example under /tmp or /var/tmp.");
 		return MTM_EXIT_CONFIG;
 	}
 	return MTM_EXIT_OK;
@@ -391,8 +391,8 @@ create_as_owner(void *arg)
 		progress("the files were left in %s", c->sb.dir);
 	else if (directory_clear_last(c->sb.dir, SANDBOX_MARKER))
 	{
-		progress("the servers were stopped, and what was made in %s was removed", c->sb.dir);
-		hint("With --keep the files are left, and the server logs can be read.");
+		progress("the servers were stopped, and everything created in %s was removed", c->sb.dir);
+		hint("Use --keep to preserve the files, including the server logs.");
 	}
 	return rc;
 }
@@ -416,7 +416,7 @@ run_sandbox_create(const struct invocation *inv)
 	if (referee && c.sb.nodes != 2)
 		return fail(MTM_EXIT_USAGE, "--referee is for two nodes, not %d", c.sb.nodes);
 	if (referee && strcmp(c.mode, "eventual") == 0)
-		return fail(MTM_EXIT_USAGE, "--referee has no part in a cluster of mode eventual: each node writes alone");
+		return fail(MTM_EXIT_USAGE, "--referee cannot be used with --mode eventual, which needs no majority");
 	c.sb.servers = c.sb.nodes + referee;
 	if (option_given(inv, OPT_HTTP_PORT) &&
 		!option_int(inv, OPT_HTTP_PORT, 0, 1024, 65535, &c.sb.http_port))
@@ -426,7 +426,7 @@ run_sandbox_create(const struct invocation *inv)
 	if (c.sb.proxy && c.sb.http_port == 0)
 		c.sb.http_port = c.sb.port + c.sb.servers;
 	if (c.sb.http_port != 0 && abs(c.sb.http_port - c.sb.port) < c.sb.servers)
-		return fail(MTM_EXIT_USAGE, "--http-port %d: the %d ports from there on are those of the servers themselves",
+		return fail(MTM_EXIT_USAGE, "--http-port %d: the %d HTTP ports would overlap the servers' ports",
 					c.sb.http_port, c.sb.servers);
 	c.nsettings = option_values(inv, OPT_SET, &c.settings);
 	rc = check_database(c.sb.database);

@@ -72,7 +72,7 @@ start_work(void *arg)
 		if (state.paused)
 		{
 			fail(MTM_EXIT_REFUSED, "%s is running, but paused", sandbox_server_name(&a->sb, n));
-			hint("\"mtm sandbox kill %s %s --signal CONT\" lets it go on.", a->sb.dir, sandbox_server_word(&a->sb, n));
+			hint("Use \"mtm sandbox kill %s %s --signal CONT\" to resume it.", a->sb.dir, sandbox_server_word(&a->sb, n));
 			return MTM_EXIT_REFUSED;
 		}
 	}
@@ -87,7 +87,7 @@ start_work(void *arg)
 	{
 		rc = sandbox_wait_online(&a->sb, a->nodes, a->timeout_s);
 		if (rc == MTM_EXIT_TIMEOUT)
-			hint("\"mtm sandbox status %s\" tells more, and so do the server logs %s/node*.log.",
+			hint("For details, see \"mtm sandbox status %s\" and the server logs %s/node*.log.",
 				 a->sb.dir, a->sb.dir);
 	}
 	return rc;
@@ -150,7 +150,7 @@ stop_work(void *arg)
 		else
 		{
 			rc = fail(MTM_EXIT_TIMEOUT, "%s did not stop within %d s", sandbox_server_name(&a->sb, n), a->timeout_s);
-			hint("\"mtm sandbox stop %s %s --mode immediate\" does not wait for anything.", a->sb.dir,
+			hint("Use \"mtm sandbox stop %s %s --mode immediate\" to stop it without waiting.", a->sb.dir,
 				 sandbox_server_word(&a->sb, n));
 		}
 	}
@@ -185,7 +185,7 @@ kill_work(void *arg)
 			return MTM_EXIT_CONFIG;
 		}
 		if (!server_signal(data_dir, signum, KILL_MS))
-			return fail(MTM_EXIT_TIMEOUT, "some processes of %s did not take the signal within %d s",
+			return fail(MTM_EXIT_TIMEOUT, "some processes of %s did not respond to the signal within %d s",
 						sandbox_server_name(&a->sb, n), KILL_MS / 1000);
 		if (signum == SIGKILL)
 			server_forget_zombie(data_dir);
@@ -235,7 +235,7 @@ destroy_work(void *arg)
 		return MTM_EXIT_TIMEOUT;
 	for (int n = 1; n <= a->sb.servers; n++)
 		if (!server_end_for_good(sandbox_data_dir(&a->sb, n), KILL_MS))
-			return fail(MTM_EXIT_TIMEOUT, "some processes of %s do not end; nothing was removed", sandbox_server_name(&a->sb, n));
+			return fail(MTM_EXIT_TIMEOUT, "some processes of %s did not exit; nothing was removed", sandbox_server_name(&a->sb, n));
 	return directory_clear_last(a->sb.dir, SANDBOX_MARKER) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 

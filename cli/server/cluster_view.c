@@ -84,7 +84,7 @@ target_conninfo(const struct invocation *inv, enum mtm_exit *rc)
 	{
 		if (!option_given(inv, others[i]))
 			continue;
-		*rc = fail(MTM_EXIT_USAGE, "--%s and --sandbox both name the cluster: give one of them", option_defs[others[i]].name);
+		*rc = fail(MTM_EXIT_USAGE, "--%s and --sandbox cannot be used together", option_defs[others[i]].name);
 		return NULL;
 	}
 	sandbox_clear_environment();
@@ -159,13 +159,13 @@ connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
 	{
 		*rc = fail(MTM_EXIT_CONNECT, "could not connect: %s", error);
 		if (conninfo == NULL)
-			hint("Name a node with -d, for example -d \"host=10.0.0.1 dbname=mydb\".");
+			hint("Specify a node with -d, for example -d \"host=10.0.0.1 dbname=mydb\".");
 		else if (connection_wanted_password())
 		{
 			const char *databases = databases_there(conninfo);
 
 			if (databases != NULL)
-				hint("The login itself is right; the server's databases are: %s.", databases);
+				hint("Authentication succeeded; the server's databases are: %s.", databases);
 			else
 				hint("The password comes from PGPASSWORD, the password file or the connection string.");
 		}
@@ -354,7 +354,7 @@ cluster_node_named(struct cluster_view *view, const char *word)
 	for (int i = 0; i < view->n; i++)
 		ids = text_format("%s%s%d", ids, i > 0 ? ", " : "", view->node[i].id);
 	fail(MTM_EXIT_USAGE, "the cluster has no node \"%s\"", word);
-	hint("Its nodes with data are %s.", ids);
+	hint("Its data nodes are %s.", ids);
 	return NULL;
 }
 
@@ -443,15 +443,15 @@ read_status(PGconn *conn, int timeout_ms, struct node_status *status)
 	{
 		fail(rc, "could not read the node's status: %s", error);
 		if (rc == MTM_EXIT_CONFIG)
-			hint("Connect to the replicated database; CREATE EXTENSION multimaster and mtm.init_cluster() make one.");
+			hint("Connect to the replicated database. To set one up, use CREATE EXTENSION multimaster and mtm.init_cluster().");
 		return rc;
 	}
 	if (status->unstarted)
 		return fail(MTM_EXIT_CONFIG, "%s", status->message);
 	if (status->id == 0)
 	{
-		fail(MTM_EXIT_CONFIG, "the server is in no cluster yet");
-		hint("SELECT mtm.init_cluster(my_conninfo, peers_conninfo) makes one.");
+		fail(MTM_EXIT_CONFIG, "the server is not in a cluster yet");
+		hint("Create one with \"mtm cluster create\" or SELECT mtm.init_cluster(my_conninfo, peers_conninfo).");
 		return MTM_EXIT_CONFIG;
 	}
 	return MTM_EXIT_OK;

@@ -90,7 +90,7 @@ debian_free_name(const char *data_dir, const char *pgbin, int major, int port, c
 	if (strchr(data_dir, ' ') != NULL)
 		*why = "the name of its directory has a space";
 	else if (port < 1024)
-		*why = "Debian's servers have ports from 1024 on";
+		*why = "postgresql-common requires a port of 1024 or higher";
 	else if (access(access(root, F_OK) == 0 ? root : CONF_ROOT, W_OK) != 0)
 		*why = text_format("the server's user may not write to %s", access(root, F_OK) == 0 ? root : CONF_ROOT);
 	else if (access(LOG_ROOT, W_OK) != 0)

@@ -126,8 +126,8 @@ hba_file_update(const struct server *s, const char *hba_file, const struct hba_b
 	error = server_value(s, errors);
 	if (error != NULL)
 	{
-		fail(MTM_EXIT_CONFIG, "%s on %s has errors already: %s", hba_file, s->who, error);
-		hint("Repair it first: the server goes on with the old rules, and would not take new ones.");
+		fail(MTM_EXIT_CONFIG, "%s on %s already contains errors: %s", hba_file, s->who, error);
+		hint("Fix the file first. Until then, the server keeps using the old rules and cannot load new ones.");
 		return MTM_EXIT_CONFIG;
 	}
 	text = edit(old, block, owner, new_lines);
@@ -136,14 +136,15 @@ hba_file_update(const struct server *s, const char *hba_file, const struct hba_b
 	rc = replace_file(s, hba_file, text);
 	if (rc != MTM_EXIT_OK)
 	{
-		hint("The server must be able to write %s and its directory. By hand, at its top:\n%s", hba_file,
-			 new_lines[0] != '\0' ? new_lines : text_format("take the lines of \"%s\" out", owner));
+		hint("The server must be able to write %s and its directory. Alternatively, make this change at the top of the file:\n"
+			 "%s", hba_file,
+			 new_lines[0] != '\0' ? new_lines : text_format("remove the entries for \"%s\"", owner));
 		return rc == MTM_EXIT_INTERNAL ? MTM_EXIT_CONFIG : rc;
 	}
 	error = server_value(s, errors);
 	if (error != NULL)
 	{
-		fail(MTM_EXIT_CONFIG, "%s on %s would have an error: %s; it was put back as it was", hba_file, s->who, error);
+		fail(MTM_EXIT_CONFIG, "%s on %s would be invalid: %s; the previous file was restored", hba_file, s->who, error);
 		(void) replace_file(s, hba_file, old);
 		return MTM_EXIT_CONFIG;
 	}

@@ -103,7 +103,7 @@ sandbox_open(const char *dir, struct sandbox *sb)
 	if (stat(dir, &st) != 0)
 	{
 		fail(MTM_EXIT_CONFIG, "%s: %s", dir, strerror(errno));
-		hint("\"mtm sandbox create %s\" makes a sandbox there.", dir);
+		hint("Use \"mtm sandbox create %s\" to create a sandbox there.", dir);
 		return MTM_EXIT_CONFIG;
 	}
 	if (!S_ISDIR(st.st_mode))
@@ -129,7 +129,7 @@ sandbox_open(const char *dir, struct sandbox *sb)
 	sb->servers += sb->nodes;
 	if (version != MARKER_VERSION || sb->nodes == 0 || sb->port == 0 ||
 		sb->database == NULL || sb->pgbin == NULL)
-		return fail(MTM_EXIT_CONFIG, "%s is damaged, or of another version of mtm", path);
+		return fail(MTM_EXIT_CONFIG, "%s is damaged, or was written by another version of mtm", path);
 	return MTM_EXIT_OK;
 }
 

@@ -79,7 +79,7 @@ pgbin_find(const char *option, const char **pgbin)
 	if (dir == NULL)
 	{
 		fail(MTM_EXIT_CONFIG, "PostgreSQL's programs were not found: there is no pg_config in the path");
-		hint("Name their directory with --pgbin or $PGBIN, for example --pgbin /usr/lib/postgresql/15/bin.");
+		hint("Specify their directory with --pgbin or $PGBIN, for example --pgbin /usr/lib/postgresql/15/bin.");
 		return MTM_EXIT_CONFIG;
 	}
 	for (size_t i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)

@@ -55,7 +55,7 @@ server_file(const struct server *s, const char *path)
 		text[i] = (char) ((strchr(digits, hex[2 * i]) - digits) << 4 | (strchr(digits, hex[2 * i + 1]) - digits));
 	if (strlen(text) == len)
 		return text;
-	fail(MTM_EXIT_CONFIG, "the file %s on %s is no text: it has a byte 0", path, s->who);
+	fail(MTM_EXIT_CONFIG, "the file %s on %s is not a text file: it contains a zero byte", path, s->who);
 	return NULL;
 }
 

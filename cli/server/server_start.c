@@ -67,7 +67,7 @@ server_start_begin(struct server_start *s)
 	s->pg_ctl = 0;
 	server_inspect(s->data_dir, &state);
 	if (state.stopping)
-		progress("%s is shutting down: it is started when it has ended", s->name);
+		progress("%s is shutting down: waiting for it to exit before starting it", s->name);
 	if (!wait_for_rest(s, &state))
 		return not_at_rest(s, &state);
 	s->was_running = state.postmaster != 0;
@@ -75,7 +75,7 @@ server_start_begin(struct server_start *s)
 		return MTM_EXIT_OK;
 	/* left over when only the postmaster was killed: the server would refuse to start */
 	if (state.processes > 0 && !server_signal(s->data_dir, SIGKILL, KILL_MS))
-		return fail(MTM_EXIT_TIMEOUT, "former processes of %s do not end", s->name);
+		return fail(MTM_EXIT_TIMEOUT, "old processes of %s did not exit", s->name);
 	server_forget_zombie(s->data_dir);
 	s->pg_ctl = process_start_daemon(argv, "/", s->log);
 	return s->pg_ctl < 0 ? MTM_EXIT_INTERNAL : MTM_EXIT_OK;

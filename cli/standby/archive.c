@@ -84,8 +84,9 @@ archive_check_command(const struct standby *s, const struct primary *p)
 	/* a plain standby may be told to continue the archive of the primary that it replaces */
 	if (p->node_id == 0 || !archive_stores(s->archive_command, "") || (node = node_with_command(p, s->archive_command)) == 0)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_REFUSED, "--archive-command is that of node %d: two servers must not share a WAL archive", node);
-	hint("Name another archive. If the same command leads to another archive here, append a shell comment to it.");
+	fail(MTM_EXIT_REFUSED, "--archive-command is the same as on node %d: two servers must not share a WAL archive", node);
+	hint("Specify another archive. If the same command writes to a different archive on this machine, append a "
+		 "shell comment to it.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -124,7 +125,7 @@ archive_report(const struct standby *s, const struct primary *p, const char *who
 	const char *text = file_read(auto_conf(s), true);
 
 	if (s->archive_command != NULL)
-		progress("%s archives its WAL by --archive-command whenever it is not in recovery", who);
+		progress("%s archives its WAL using --archive-command whenever it is not in recovery", who);
 	else if (mode != NULL && strcmp(mode, "off") == 0 &&
 			 ((text != NULL && strstr(text, archive_override("", NULL)) != NULL) || is_archiving(p->conn)))
 	{
@@ -149,13 +150,13 @@ suspend(const struct standby *s, PGconn *conn)
 	{
 		if (clock_ms() >= deadline)
 		{
-			fail(MTM_EXIT_CONFIG, "the standby was not promoted: it may write to its source's WAL archive");
-			hint("Restart it with archive_mode = off, and repeat the command.");
+			fail(MTM_EXIT_CONFIG, "the standby was not promoted: it might write to its source's WAL archive");
+			hint("Restart it with archive_mode = off, and retry.");
 			return MTM_EXIT_CONFIG;
 		}
 		sleep_ms(POLL_MS);
 	}
-	warning("WAL archiving is suspended: the standby's settings may lead to its source's archive");
+	warning("WAL archiving is suspended: the standby's settings might point to its source's archive");
 	hint("pg_wal grows until you set an archive_command of its own with ALTER SYSTEM, or turn archive_mode off.");
 	return MTM_EXIT_OK;
 }
@@ -177,6 +178,7 @@ archive_before_promotion(const struct standby *s, PGconn *conn, bool source_goes
 	/* releases before 1.6 left the source's settings on a standby */
 	if (!s->own_archive && source_goes_on)
 		return suspend(s, conn);
-	progress("once promoted it archives its WAL, by %s", s->own_archive ? "its own settings" : "the settings of the primary that it replaces");
+	progress("after promotion it will archive its WAL using %s",
+			 s->own_archive ? "its own settings" : "the settings of the primary that it replaces");
 	return MTM_EXIT_OK;
 }

@@ -181,7 +181,7 @@ take_from_files(struct inventory *v, const struct text_list *spaces)
 {
 	struct text_list seen = {0};
 
-	warning("could not read the catalogs in %s; judging by its files", v->s->dir);
+	warning("could not read the catalogs in %s; inspecting its files instead", v->s->dir);
 	for (int i = 0; i < spaces->n; i++)
 	{
 		const char **oid = directory_names(spaces->item[i]);
@@ -316,10 +316,10 @@ inventory_judge(const struct inventory *v, bool force)
 	}
 	if (force)
 	{
-		warning("the rebuild destroys what exists only on this server:%s", list.data);
+		warning("the rebuild will destroy what exists only on this server:%s", list.data);
 		return MTM_EXIT_OK;
 	}
 	fail(MTM_EXIT_REFUSED, "a rebuild would destroy what exists only on this server:%s", list.data);
-	hint("Save what you need, for example with pg_dump, then repeat the command with --force.");
+	hint("Save what you need, for example with pg_dump, then retry with --force.");
 	return MTM_EXIT_REFUSED;
 }

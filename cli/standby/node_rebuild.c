@@ -158,38 +158,38 @@ identify(struct rebuild *r, const struct primary *p)
 	cluster = line_value(text, "cluster");
 	if (word == NULL && id == NULL)
 	{
-		fail(MTM_EXIT_USAGE, "%s does not tell which node it was", r->s.dir);
-		hint("Name its number: mtm node rebuild 3 --dir ...");
+		fail(MTM_EXIT_USAGE, "could not determine the node ID from %s", r->s.dir);
+		hint("Specify the node ID, for example: mtm node rebuild 3 --dir ...");
 		return MTM_EXIT_USAGE;
 	}
 	if (!text_to_int(word ? word : id, 1, MAX_NODE_ID, &r->number))
-		return fail(MTM_EXIT_USAGE, "\"%s\" is no node's number", word ? word : id);
+		return fail(MTM_EXIT_USAGE, "\"%s\" is not a valid node ID", word ? word : id);
 	if (word != NULL && id != NULL && strcmp(word, id) != 0 && !force)
-		return fail(MTM_EXIT_REFUSED, "%s is that of node %s, not %s", r->s.dir, id, word);
+		return fail(MTM_EXIT_REFUSED, "%s belongs to node %s, not %s", r->s.dir, id, word);
 	if (id == NULL && text != NULL && !force)
 	{
-		fail(MTM_EXIT_REFUSED, "the node file in %s is damaged: it does not tell which node that was", r->s.dir);
-		hint("If it is the directory of node %d, repeat the command with --force.", r->number);
+		fail(MTM_EXIT_REFUSED, "the node file in %s is damaged: could not determine the node ID", r->s.dir);
+		hint("If it is the directory of node %d, retry with --force.", r->number);
 		return MTM_EXIT_REFUSED;
 	}
 	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !force)
-		return fail(MTM_EXIT_REFUSED, "%s is no node's data directory, and not empty", r->s.dir);
+		return fail(MTM_EXIT_REFUSED, "%s is neither empty nor a node's data directory", r->s.dir);
 	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && line_value(text, "ended") == NULL && !force)
 	{
-		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, --from leads to cluster %s", r->s.dir, cluster, ours);
-		hint("If the one has taken the place of the other, repeat the command with --force.");
+		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, but --from points to cluster %s", r->s.dir, cluster, ours);
+		hint("If that cluster has replaced the old one, retry with --force.");
 		return MTM_EXIT_REFUSED;
 	}
 	/* there the number may be another server's */
 	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && member_value(r, p, "id") != NULL)
 	{
-		fail(MTM_EXIT_REFUSED, "%s was node %d of another cluster, and in this one another server is node %d", r->s.dir,
+		fail(MTM_EXIT_REFUSED, "%s was node %d of another cluster, and this cluster already has a different node %d", r->s.dir,
 			 r->number, r->number);
-		hint("Remove the directory, and make a new node with \"mtm node add\".");
+		hint("Remove the directory, and create a new node with \"mtm node add\".");
 		return MTM_EXIT_REFUSED;
 	}
 	if (r->number == p->node_id)
-		return fail(MTM_EXIT_USAGE, "--from leads to node %d itself: name another node", r->number);
+		return fail(MTM_EXIT_USAGE, "--from points to node %d itself: specify another node", r->number);
 	return MTM_EXIT_OK;
 }
 
@@ -251,7 +251,8 @@ find_address(struct rebuild *r, const struct primary *p)
 	r->port = option_text(r->inv, OPT_STANDBY_PORT, conninfo ? conninfo_option(conninfo, "port") : NULL);
 	if (r->host == NULL)
 	{
-		fail(MTM_EXIT_USAGE, "node %d is no member any more: name this machine with --host, and --port, as the other nodes reach it",
+		fail(MTM_EXIT_USAGE, "node %d is no longer a member: use --host and --port to specify how the other nodes "
+			 "reach this machine",
 			 r->number);
 		return MTM_EXIT_USAGE;
 	}
@@ -304,7 +305,7 @@ check_not_online(const struct rebuild *r, const struct primary *p)
 	if (state == NULL || strcmp(state, "online") != 0 || option_given(r->inv, OPT_FORCE))
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "node %d is online", r->number);
-	hint("Nothing is to be rebuilt there. --force does it all the same.");
+	hint("The node does not appear to need a rebuild. Use --force to rebuild it anyway.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -325,7 +326,7 @@ check_ended(const struct rebuild *r, const struct primary *p)
 		if (clock_ms() >= deadline || process_interrupted)
 		{
 			fail(MTM_EXIT_REFUSED, "node %d runs on another machine, and is %s", r->number, state);
-			hint("Run the command there. If this machine is to take its place, stop it first.");
+			hint("Run the command on that machine. To replace it with this machine, stop that server first.");
 			return MTM_EXIT_REFUSED;
 		}
 		sleep_ms(POLL_MS);
@@ -347,7 +348,7 @@ leave_cluster(const struct rebuild *r, const struct primary *p)
 
 		if (!done && (clock_ms() >= deadline || process_interrupted))
 		{
-			enum mtm_exit rc = fail(MTM_EXIT_REFUSED, "the cluster does not go on without node %d: %s", r->number,
+			enum mtm_exit rc = fail(MTM_EXIT_REFUSED, "could not remove node %d from the cluster: %s", r->number,
 									result_error(result, p->conn));
 
 			PQclear(result);
@@ -387,12 +388,12 @@ release_source(const struct rebuild *r, const struct primary *p)
 
 	s.name = r->name;
 	if (r->source != 0 && r->source != p->node_id)
-		warning("role, slot and lines in pg_hba.conf named \"%s\" may be left on node %d, which was copied before",
+		warning("the role, slot and pg_hba.conf entries named \"%s\" might remain on node %d, the source of an earlier attempt",
 				s.name, r->source);
 	if (r->source != p->node_id)
 		return MTM_EXIT_OK;
 	if (!primary_undo(&s, p, &g))
-		return fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+		return fail(MTM_EXIT_INTERNAL, "could not remove the role, slot or pg_hba.conf entries named \"%s\" from node %d",
 					s.name, p->node_id);
 	return MTM_EXIT_OK;
 }
@@ -418,7 +419,7 @@ clear(struct rebuild *r, const struct primary *p)
 	/* each time: after an interruption --from may name another node */
 	if (r->refresh && !refresh_is_offered(p))
 	{
-		progress("node %d is copied as a whole: to compare needs version 1.4 of the extension there", p->node_id);
+		progress("taking a full copy of node %d: an incremental copy requires extension version 1.4 or later there", p->node_id);
 		r->refresh = false;
 	}
 	if (there)
@@ -474,10 +475,10 @@ finish_joining(struct rebuild *r, const struct primary *p)
 
 	if (rc != MTM_EXIT_OK || strcmp(kind, "learner") != 0)
 		return rc;
-	progress("node %d goes on to join the cluster", r->number);
+	progress("resuming the join of node %d", r->number);
 	result = primary_add_node(p, conninfo);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		rc = fail(MTM_EXIT_REFUSED, "node %d does not join: %s", r->number, result_error(result, p->conn));
+		rc = fail(MTM_EXIT_REFUSED, "node %d could not join the cluster: %s", r->number, result_error(result, p->conn));
 	PQclear(result);
 	return rc;
 }
@@ -495,12 +496,12 @@ check_others(const struct rebuild *r, const struct primary *p)
 		return fail(rc, "could not read the status of node %d: %s", p->node_id, error);
 	if (status.eventual)
 	{
-		fail(MTM_EXIT_REFUSED, "\"mtm node rebuild\" is for synchronous clusters");
-		hint("Take the node out with mtm.drop_node(), and let an empty database join with mtm.join_cluster().");
+		fail(MTM_EXIT_REFUSED, "\"mtm node rebuild\" is supported only in synchronous clusters");
+		hint("Remove the node with mtm.drop_node(), then join an empty database with mtm.join_cluster().");
 		return MTM_EXIT_REFUSED;
 	}
 	if (strcmp(status.state, "online") != 0)
-		return fail(MTM_EXIT_REFUSED, "node %d is %s: copy one that is online", p->node_id, status.state);
+		return fail(MTM_EXIT_REFUSED, "node %d is %s: copy from a node that is online", p->node_id, status.state);
 	enough = primary_value(p, text_format("SELECT 2 * count(*) FILTER (WHERE state = 'online') > count(*) FROM mtm.nodes()"
 										  " WHERE kind <> 'referee' AND id <> %d", r->number));
 	if (enough == NULL || enough[0] != 't')
@@ -543,8 +544,9 @@ begin(struct rebuild *r, const struct primary *p)
 		if (!r->archived && r->s.archive_command == NULL && strcmp(p->archive_mode, "off") != 0)
 			progress("node %d will not archive its WAL: the archive settings of node %d are not copied", r->number, p->node_id);
 		unreplicated_warn(p->conn, text_format("node %d", p->node_id), NULL,
-						  "The rebuilt node gets a copy of them, which is independent from then on.");
-		warning("node %d (%s) gets a new copy of node %d; all databases in %s are replaced", r->number, r->host, p->node_id, r->s.dir);
+						  "The rebuilt node gets a one-time copy of them, which is not kept up to date.");
+		warning("node %d (%s) will be rebuilt from node %d; all databases in %s will be replaced",
+				r->number, r->host, p->node_id, r->s.dir);
 		hint("If the node was on another machine before, that server must never be started again.");
 		rc = confirm(r->inv, "Rebuild it?");
 	}
@@ -578,7 +580,7 @@ prepare_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
 		rc = begin(r, &p);
 	else if (rc == MTM_EXIT_OK)
-		progress("going on to rebuild node %d, from step \"%s\"", r->number, r->step);
+		progress("resuming the rebuild of node %d at step \"%s\"", r->number, r->step);
 	if (rc == MTM_EXIT_OK && strcmp(r->step, "copy") == 0 && has_joined(r, &p))
 	{
 		rc = finish_joining(r, &p);
@@ -602,9 +604,9 @@ make_directory(const struct rebuild *r, const char *path)
 {
 	/* also an empty one: an interrupted command may have made it */
 	if ((mkdir(path, 0700) == 0 || directory_is_empty(path)) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", path, strerror(errno));
 	if (access(path, F_OK) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
 	return MTM_EXIT_OK;
 }
 
@@ -629,14 +631,15 @@ make_node(struct rebuild *r, const struct primary *p)
 	{
 		rc = standby_compare(&r->s, p, r->timeout_s, NULL, &summary);
 		if (rc != MTM_EXIT_OK)
-			return fail(rc, "the copy runs, but does not follow: %s. The last lines of %s:\n%s", summary, standby_log(&r->s),
+			return fail(rc, "the copy is running but not replicating: %s. The last lines of %s:\n"
+						"%s", summary, standby_log(&r->s),
 						file_tail(standby_log(&r->s), 5));
 	}
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	result = primary_add_node(p, conninfo);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
+		rc = fail(MTM_EXIT_REFUSED, "the copy could not join the cluster: %s", result_error(result, p->conn));
 	PQclear(result);
 	return rc;
 }
@@ -672,7 +675,7 @@ copy_as_owner(void *arg)
 		r->s.promoted = true;
 		g.wal_limit = g.wal_limit || r->wal_limit;
 		if (standby_conf_write(&r->s) != MTM_EXIT_OK || !primary_revoke(&r->s, &p) || !primary_reset(&p, &g))
-			rc = fail(MTM_EXIT_INTERNAL, "some of role, slot and lines in pg_hba.conf named \"%s\" are left on node %d",
+			rc = fail(MTM_EXIT_INTERNAL, "could not remove the role, slot or pg_hba.conf entries named \"%s\" from node %d",
 					  r->s.name, p.node_id);
 	}
 	else
@@ -745,7 +748,7 @@ restore_as_owner(void *arg)
 
 	process_catch_signals();
 	umask(0077);
-	progress("the server starts with the settings that node %d had", r->number);
+	progress("restarting the server with the original settings of node %d", r->number);
 	rc = standby_stop(&r->s, STOP_TIMEOUT_S);
 	return rc == MTM_EXIT_OK && !keep_restore_settings(r) ? MTM_EXIT_CONFIG : rc;
 }
@@ -775,7 +778,7 @@ start_as_debian(const struct debian_server *d)
 	int			code;
 
 	if (fd < 0)
-		return fail(MTM_EXIT_INTERNAL, "could not make a file in /tmp: %s", strerror(errno));
+		return fail(MTM_EXIT_INTERNAL, "could not create a file in /tmp: %s", strerror(errno));
 	close(fd);
 	code = process_wait(process_start_daemon(argv, "/", output));
 	if (code != 0)
@@ -877,6 +880,6 @@ run_node_rebuild(const struct invocation *inv)
 	/* only when it is empty */
 	(void) rmdir(r.kept);
 	if (rc != MTM_EXIT_OK && access(conf_path(&r), F_OK) == 0)
-		hint("The same command goes on where this one ended.");
+		hint("Run the same command again to resume.");
 	return rc;
 }

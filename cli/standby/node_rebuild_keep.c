@@ -47,8 +47,8 @@ keep_check_directory(const struct rebuild *r)
 	{
 		if (conf_is_one_of(*name, work_files) || strcmp(*name, "saved") == 0)
 			continue;
-		fail(MTM_EXIT_REFUSED, "%s holds \"%s\", which mtm did not make", r->kept, *name);
-		hint("The rebuild needs that directory for itself. Rename it, and repeat the command.");
+		fail(MTM_EXIT_REFUSED, "%s contains \"%s\", which mtm did not create", r->kept, *name);
+		hint("The rebuild needs exclusive use of that directory. Rename it, and retry.");
 		return MTM_EXIT_REFUSED;
 	}
 	return name != NULL ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
@@ -97,8 +97,8 @@ own_setting(const struct rebuild *r, const char *name)
 
 	if (process_capture(argv, &output) == 0)
 		return conf_answer(output);
-	fail(MTM_EXIT_CONFIG, "the configuration of node %d is not accepted: %s", r->number, output);
-	hint("The rebuilt node would not start with it. Correct it, or the command line in its postmaster.opts, and repeat the command.");
+	fail(MTM_EXIT_CONFIG, "the configuration of node %d is invalid: %s", r->number, output);
+	hint("The rebuilt node would not start with it. Correct it, or the command line in its postmaster.opts, and retry.");
 	return NULL;
 }
 
@@ -111,8 +111,8 @@ leads_here(const struct rebuild *r)
 	used = used ? path_absolute(used) : NULL;
 	if (used == NULL || strcmp(used, r->s.dir) == 0)
 		return used != NULL;
-	fail(MTM_EXIT_CONFIG, "the settings in %s are those of the server in %s", r->s.dir, used);
-	hint("Correct the path in its postmaster.opts or in data_directory, and repeat the command.");
+	fail(MTM_EXIT_CONFIG, "the settings in %s belong to the server in %s", r->s.dir, used);
+	hint("Correct the path in its postmaster.opts or in data_directory, and retry.");
 	return false;
 }
 
@@ -130,8 +130,9 @@ examine_settings(struct rebuild *r)
 	r->archived = strcmp(mode, "off") != 0 && archive_stores(command, library);
 	if (r->archived && r->s.archive_command != NULL && strcmp(r->s.archive_command, command) == 0)
 	{
-		fail(MTM_EXIT_REFUSED, "--archive-command is the one that node %d has now: its new WAL would ruin the backups in that archive", r->number);
-		hint("Name a new archive.");
+		fail(MTM_EXIT_REFUSED, "--archive-command is the one that node %d uses now: its new WAL would corrupt the "
+			 "backups in that archive", r->number);
+		hint("Specify a new archive.");
 		return MTM_EXIT_REFUSED;
 	}
 	if (r->archived)
@@ -370,10 +371,10 @@ keep_finish(const struct rebuild *r)
 	const char *target = path_for_backup(r->s.dir);
 
 	if (r->s.archive_command != NULL)
-		warning("node %d archives its WAL by --archive-command; take a base backup for that archive now", r->number);
+		warning("node %d archives its WAL using --archive-command; take a base backup for that archive now", r->number);
 	else if (r->archived)
 	{
-		warning("WAL archiving is now off on node %d: its new WAL would ruin the backups in its former archive", r->number);
+		warning("WAL archiving is now off on node %d: its new WAL would corrupt the backups in its former archive", r->number);
 		archive_hint();
 	}
 	if (r->options != NULL && strcmp(keep_start_options(r), r->options) != 0)

@@ -507,7 +507,7 @@ end_workers(struct refresh *r, const pid_t *workers, enum mtm_exit rc)
 			sleep_ms(POLL_MS);
 		}
 		if (code != 0 && rc == MTM_EXIT_OK)
-			rc = failed(r, MTM_EXIT_INTERNAL, text_format("a process that compared files ended with code %d", code));
+			rc = failed(r, MTM_EXIT_INTERNAL, text_format("a file comparison worker exited with code %d", code));
 	}
 	return rc;
 }
@@ -608,7 +608,7 @@ complete(struct refresh *r)
 	}
 	label = connection_value(r->conn, "SELECT labelfile FROM pg_backup_stop(false)", 0, ANSWER_MS);
 	if (label == NULL)
-		return fail(MTM_EXIT_INTERNAL, "the backup could not be ended: %s", PQerrorMessage(r->conn));
+		return fail(MTM_EXIT_INTERNAL, "could not finish the backup: %s", PQerrorMessage(r->conn));
 	if (!file_write(local(r, "backup_label"), label, 0600))
 		return MTM_EXIT_CONFIG;
 	rc = sync_directories(r);
@@ -656,7 +656,7 @@ refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 	if (primary_execute(p, "SET statement_timeout = 0") != MTM_EXIT_OK)
 		return MTM_EXIT_INTERNAL;
 	if (connection_value(p->conn, "SELECT pg_backup_start('mtm node rebuild', true)", 0, CHECKPOINT_MS) == NULL)
-		return fail(MTM_EXIT_INTERNAL, "the backup could not be begun: %s", PQerrorMessage(p->conn));
+		return fail(MTM_EXIT_INTERNAL, "could not start the backup: %s", PQerrorMessage(p->conn));
 	r.session = primary_value(p, "SELECT " SESSION " FROM pg_stat_activity WHERE pid = pg_backend_pid()");
 	r.shared = mmap(NULL, sizeof(*r.shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (r.shared == MAP_FAILED)

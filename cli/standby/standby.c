@@ -48,7 +48,7 @@ standby_locate(const struct invocation *inv, struct standby *s)
 
 	if (!option_given(inv, OPT_DIR))
 	{
-		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --dir: the standby's data directory", inv->path);
+		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --dir: the data directory on this machine", inv->path);
 		return MTM_EXIT_USAGE;
 	}
 	s->dir = path_absolute(inv->option[OPT_DIR]);
@@ -192,7 +192,7 @@ standby_conf_read(struct standby *s, bool *found)
 	if (version == NULL || strcmp(version, CONF_VERSION) != 0 || port == NULL ||
 		!text_to_int(port, 1, 65535, &s->port) || s->name == NULL || s->listen == NULL ||
 		s->pgbin == NULL || s->primary == NULL || s->system_id == NULL)
-		return fail(MTM_EXIT_CONFIG, "%s is damaged, or of another version of mtm", conf_path(s));
+		return fail(MTM_EXIT_CONFIG, "%s is damaged, or was written by another version of mtm", conf_path(s));
 	return MTM_EXIT_OK;
 }
 
@@ -215,8 +215,8 @@ standby_open(const struct invocation *inv, struct standby *s)
 	rc = standby_conf_read(s, &found);
 	if (rc == MTM_EXIT_OK && !found)
 	{
-		fail(MTM_EXIT_CONFIG, "%s is no standby made by mtm: there is no %s", s->dir, conf_path(s));
-		hint("\"mtm standby create\" makes one; \"mtm standby rejoin\" takes over an existing data directory.");
+		fail(MTM_EXIT_CONFIG, "%s is not a standby created by mtm: there is no %s", s->dir, conf_path(s));
+		hint("Use \"mtm standby create\" to create one, or \"mtm standby rejoin\" to convert an existing data directory.");
 		return MTM_EXIT_CONFIG;
 	}
 	return rc;

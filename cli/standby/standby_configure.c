@@ -89,11 +89,12 @@ supply_included(const struct standby *s, const struct primary *p, const char *ru
 			if (name[0] == '/' || access(path, F_OK) == 0)
 				continue;
 			if (strchr(name, '/') != NULL)
-				return fail(MTM_EXIT_CONFIG, "the primary's pg_hba.conf includes %s, which is not copied: put that file beside it", name);
+				return fail(MTM_EXIT_CONFIG, "the primary's pg_hba.conf includes %s, which is not copied: copy that file manually",
+							name);
 			text = primary_file(p, text_format("regexp_replace(current_setting('hba_file'), '[^/]*$', '') || %s", sql_literal(p, name)));
 			if (text == NULL || !file_write(path, text, 0600))
 				return MTM_EXIT_CONFIG;
-			progress("%s: written from the primary's", path);
+			progress("%s: created from the primary's configuration", path);
 		}
 		rules += next;
 	}
@@ -181,7 +182,7 @@ primary_settings(const struct standby *s, const struct primary *p)
 		text_add(&text, "ssl = off\n", strlen("ssl = off\n"));
 	}
 	if (left_out[0] != '\0')
-		progress("settings of the primary that were left out, as they belong to its machine: %s", left_out);
+		progress("machine-specific settings of the primary that were not copied: %s", left_out);
 	return text.len > 0 ? text.data : "";
 }
 
@@ -194,7 +195,7 @@ is_accepted(const struct standby *s)
 
 	if (process_capture(argv, &output) == 0)
 		return true;
-	progress("the postgresql.conf that was copied is not good for this machine: %s", output);
+	progress("the copied postgresql.conf is not valid on this machine: %s", output);
 	return false;
 }
 
@@ -225,13 +226,13 @@ supply_configuration(const struct standby *s, const struct primary *p)
 			continue;
 		text = files[i].file ? primary_file(p, files[i].file) : primary_settings(s, p);
 		if (text == NULL)
-			return fail(MTM_EXIT_CONFIG, "could not read what %s has to hold from the primary", files[i].name);
+			return fail(MTM_EXIT_CONFIG, "could not read the contents for %s from the primary", files[i].name);
 		if (!file_write(path, text_format("%s\n", text), 0600))
 			return MTM_EXIT_CONFIG;
 		if (strcmp(files[i].name, "pg_hba.conf") == 0 && supply_included(s, p, text) != MTM_EXIT_OK)
 			return MTM_EXIT_CONFIG;
 		if (!s->interim_conf)
-			progress("%s: written from the primary's", path);
+			progress("%s: created from the primary's configuration", path);
 	}
 	return MTM_EXIT_OK;
 }
@@ -282,7 +283,8 @@ move_files(const struct standby *s, bool aside)
 			return false;
 		}
 	}
-	return !aside || mkdir(more, 0755) == 0 || fail(MTM_EXIT_CONFIG, "could not make %s: %s", more, strerror(errno)) == MTM_EXIT_OK;
+	return !aside || mkdir(more, 0755) == 0 || fail(MTM_EXIT_CONFIG, "could not create %s: %s",
+													more, strerror(errno)) == MTM_EXIT_OK;
 }
 
 enum mtm_exit
@@ -297,7 +299,7 @@ standby_renew_configuration(struct standby *s, const struct primary *p)
 	s->put_aside = ".before-mtm";
 	for (int i = 2; access(text_format("%s%s", path, s->put_aside), F_OK) == 0; i++)
 		s->put_aside = text_format(".before-mtm%d", i);
-	progress("%s: its settings are not enough for a copy of this server; they are kept as *%s", s->conf, s->put_aside);
+	progress("%s: its settings are insufficient for a copy of this server; they are kept as *%s", s->conf, s->put_aside);
 	if (!move_files(s, true))
 		return MTM_EXIT_CONFIG;
 	rc = supply_configuration(s, p);
@@ -352,7 +354,7 @@ standby_setting(const struct standby *s, const char *name)
 
 	if (process_capture(argv, &output) != 0)
 	{
-		fail(MTM_EXIT_CONFIG, "the standby's configuration is not accepted: %s", output);
+		fail(MTM_EXIT_CONFIG, "the standby's configuration is invalid: %s", output);
 		return NULL;
 	}
 	return conf_answer(output);
@@ -417,7 +419,7 @@ check_certificate(const struct standby *s)
 		return false;
 	if (strcmp(ssl, "on") != 0 || ((cert[0] != '/' || access(cert, R_OK) == 0) && (key[0] != '/' || access(key, R_OK) == 0)))
 		return true;
-	warning("ssl is off on this server: it has no %s or %s; \"mtm cert issue --install\" gives it a certificate", cert, key);
+	warning("ssl is off on this server: it has no %s or %s; use \"mtm cert issue --install\" to install a certificate", cert, key);
 	return file_append(text_format("%s/postgresql.auto.conf", s->dir), conf_setting("ssl", "off"));
 }
 
@@ -467,8 +469,8 @@ check_files(const struct standby *s)
 		return MTM_EXIT_CONFIG;
 	if (strcmp(used, s->dir) != 0)
 	{
-		fail(MTM_EXIT_CONFIG, "the configuration that was copied sets data_directory to another place: %s", used);
-		hint("Take data_directory out of the primary's postgresql.conf.");
+		fail(MTM_EXIT_CONFIG, "the copied configuration sets data_directory to a different directory: %s", used);
+		hint("Remove data_directory from the primary's postgresql.conf.");
 		return MTM_EXIT_CONFIG;
 	}
 	for (size_t i = 0; strcmp(s->conf, s->dir) == 0 && i < sizeof(files) / sizeof(files[0]); i++)
@@ -532,7 +534,7 @@ standby_offer_unit(const struct standby *s)
 		return MTM_EXIT_OK;
 	if (!file_write(path, text, 0644))
 		return MTM_EXIT_CONFIG;
-	progress("to have the system start it after a reboot, as root: cp %s /etc/systemd/system/ && systemctl enable %s",
+	progress("to start the server at boot, run as root: cp %s /etc/systemd/system/ && systemctl enable %s",
 			 text_shell_word(path), unit);
 	return MTM_EXIT_OK;
 }
@@ -548,13 +550,13 @@ standby_register(struct standby *s, const struct primary *p)
 
 	if (strcmp(s->conf, s->dir) != 0)
 	{
-		progress("%s has the configuration that is in %s", s->dir, s->conf);
+		progress("%s uses the configuration in %s", s->dir, s->conf);
 		return MTM_EXIT_OK;
 	}
 	name = strncmp(p->config_file, "/etc/postgresql/", 16) == 0 ?
 		debian_free_name(s->dir, s->pgbin, p->version_num / 10000, s->port, &why) : NULL;
 	if (why != NULL)
-		progress("pg_lsclusters will not know this server: %s", why);
+		progress("pg_lsclusters will not list this server: %s", why);
 	if (name == NULL)
 		return standby_offer_unit(s);
 	rc = debian_adopt(s->dir, s->side, name, p->version_num / 10000, s->port, &d);
@@ -567,7 +569,8 @@ standby_register(struct standby *s, const struct primary *p)
 	rules = file_read(text_format("%s/pg_hba.conf", s->conf), false);
 	if (rules == NULL || supply_included(s, p, rules) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
-	progress("%s is Debian's server %s %s: its configuration is in %s, and the system starts it", s->dir, d.version, d.name,
+	progress("%s is registered with postgresql-common as %s %s: its configuration is in %s, and it starts at boot",
+			 s->dir, d.version, d.name,
 			 d.conf);
 	return MTM_EXIT_OK;
 }

@@ -105,10 +105,10 @@ clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
 		!path_exists(text_format("%s/standby.signal", s->dir)))
 	{
 		fail(MTM_EXIT_REFUSED, "%s is no longer the copy that an interrupted attempt left: it may have data of its own", s->dir);
-		hint("If it is not needed, stop its server, remove the directory and repeat the command.");
+		hint("If it is not needed, stop its server, remove the directory and retry.");
 		return MTM_EXIT_REFUSED;
 	}
-	progress("an earlier attempt was interrupted: what it made in %s and on the primary is removed", s->dir);
+	progress("an earlier attempt was interrupted: cleaning up %s and the primary", s->dir);
 	server_end_for_good(s->dir, STANDBY_ANSWER_MS);
 	server_forget_zombie(s->dir);
 	if (!primary_undo(&former, p, g) || !standby_unregister(s) || !standby_clear(s) || !standby_clear_side(s, STANDBY_UNFINISHED))
@@ -125,7 +125,7 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 	if (option_given(c->inv, OPT_KEEP))
 	{
 		unlink(unfinished_path(&c->s));
-		progress("what was made was left: %s, %s, and role, slot and pg_hba.conf on the primary", c->s.dir, c->s.side);
+		progress("kept for inspection: %s, %s, and the role, slot and pg_hba.conf entries on the primary", c->s.dir, c->s.side);
 		return;
 	}
 	server_end_for_good(c->s.dir, STANDBY_ANSWER_MS);
@@ -136,11 +136,11 @@ undo(const struct creation *c, const struct primary *p, const struct granted *g)
 	{
 		/* the record of it stays, as after a kill */
 		(void) standby_clear(&c->s);
-		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the primary", c->s.name);
-		hint("Give the same command again when the primary answers: it removes them first.");
+		warning("could not remove the role, slot or pg_hba.conf entries named \"%s\" from the primary", c->s.name);
+		hint("Run the same command again when the primary is reachable. It will remove them first.");
 	}
 	else if (standby_clear(&c->s) && standby_clear_side(&c->s, STANDBY_UNFINISHED))
-		progress("what was made in %s and on the primary was removed", c->s.dir);
+		progress("everything created in %s and on the primary was removed", c->s.dir);
 }
 
 /* A copy that runs, and a row that has arrived */
@@ -171,7 +171,8 @@ make_running(struct creation *c, const struct primary *p)
 	{
 		rc = standby_compare(s, p, c->timeout_s, NULL, &summary);
 		if (rc != MTM_EXIT_OK)
-			fail(rc, "the standby runs, but does not follow: %s. The last lines of %s:\n%s", summary,
+			fail(rc, "the standby is running but not replicating: %s. The last lines of %s:\n"
+				 "%s", summary,
 				 standby_log(s), file_tail(standby_log(s), 5));
 	}
 	/* last: from here on commits wait for it */
@@ -196,8 +197,8 @@ settle_node(struct creation *c, const struct primary *p, const struct granted *g
 	c->untidy = !ok;
 	if (c->untidy)
 	{
-		warning("some of role, slot and lines in pg_hba.conf named \"%s\" are left on the node that was copied", c->s.name);
-		hint("The same command removes them.");
+		warning("could not remove the role, slot or pg_hba.conf entries named \"%s\" from the source node", c->s.name);
+		hint("Run the same command again to remove them.");
 	}
 	return MTM_EXIT_OK;
 }
@@ -210,7 +211,7 @@ drop_learner(const struct creation *c, const struct primary *p)
 											0, NULL, STANDBY_ANSWER_MS);
 
 	if (PQresultStatus(learners) != PGRES_TUPLES_OK)
-		hint("If mtm.nodes() lists the copy as a learner, take it out with mtm.drop_node().");
+		hint("If mtm.nodes() lists the copy as a learner, remove it with mtm.drop_node().");
 	for (int i = 0; i < PQntuples(learners); i++)
 	{
 		const char *id = PQgetvalue(learners, i, 0);
@@ -220,7 +221,7 @@ drop_learner(const struct creation *c, const struct primary *p)
 		if (host == NULL || port == NULL || strcmp(host, c->host) != 0 || atoi(port) != c->s.port)
 			continue;
 		if (primary_execute(p, text_format("SELECT mtm.drop_node(%s)", id)) == MTM_EXIT_OK)
-			progress("member %s, which the copy was to be, was taken out again", id);
+			progress("member %s, which had been added for the copy, was removed", id);
 		else
 			hint("The copy is still listed as a learner: SELECT mtm.drop_node(%s).", id);
 	}
@@ -241,16 +242,16 @@ make_node(struct creation *c, const struct primary *p, const struct granted *g, 
 		progress("node %s is online", PQgetvalue(result, 0, 0));
 	else if (primary_is_busy(p))
 	{
-		rc = fail(MTM_EXIT_TIMEOUT, "interrupted while the copy becomes a node");
-		hint("The same command goes on from there.");
+		rc = fail(MTM_EXIT_TIMEOUT, "interrupted while the copy was joining the cluster");
+		hint("Run the same command again to resume.");
 	}
 	else
 	{
-		rc = fail(MTM_EXIT_REFUSED, "the copy did not become a node: %s", result_error(result, p->conn));
+		rc = fail(MTM_EXIT_REFUSED, "the copy could not join the cluster: %s", result_error(result, p->conn));
 		*useless = !is_member(&c->s);
 		if (!*useless)
-			hint("It is a member, and goes on to catch up. When the cause is removed, give the same command again, "
-				 "or on any other node: SELECT mtm.add_node('%s')", conninfo);
+			hint("The copy is a member and continues to catch up. Fix the cause, then run the same command again, or "
+				 "run on any other node: SELECT mtm.add_node('%s')", conninfo);
 		else if (!option_given(c->inv, OPT_KEEP))
 			drop_learner(c, p);
 	}
@@ -271,7 +272,7 @@ go_on(struct creation *c, const struct primary *p, const struct granted *g)
 	enum mtm_exit rc;
 
 	if (id == NULL)
-		return fail(MTM_EXIT_CONFIG, "%s does not tell which node it is", c->s.dir);
+		return fail(MTM_EXIT_CONFIG, "could not determine the node ID from %s", c->s.dir);
 	id = text_format("%d", atoi(id + strlen("\nnode_id = ")));
 	rc = standby_start(&c->s, NULL, c->timeout_s);
 	if (rc != MTM_EXIT_OK)
@@ -281,16 +282,16 @@ go_on(struct creation *c, const struct primary *p, const struct granted *g)
 		return MTM_EXIT_INTERNAL;
 	if (strcmp(kind, "learner") == 0)
 	{
-		progress("an earlier attempt was interrupted: node %s goes on to join the cluster", id);
+		progress("an earlier attempt was interrupted: resuming the join of node %s", id);
 		return make_node(c, p, g, &useless);
 	}
 	if (kind[0] == '\0')
 	{
-		fail(MTM_EXIT_REFUSED, "%s was node %s, and was taken out of the cluster", c->s.dir, id);
-		hint("Stop its server and remove %s and %s, then give the command again.", c->s.dir, c->s.side);
+		fail(MTM_EXIT_REFUSED, "%s was node %s, which has been removed from the cluster", c->s.dir, id);
+		hint("Stop its server, remove %s and %s, and retry.", c->s.dir, c->s.side);
 		return MTM_EXIT_REFUSED;
 	}
-	progress("node %s is a member already", id);
+	progress("node %s is already a member", id);
 	return settle_node(c, p, g);
 }
 
@@ -337,7 +338,7 @@ create_as_owner(void *arg)
 		const char *state = primary_value(&p, "SELECT status FROM mtm.status()");
 
 		if (state == NULL || strcmp(state, "online") != 0)
-			rc = fail(MTM_EXIT_REFUSED, "node %d is not online: copy another one", p.node_id);
+			rc = fail(MTM_EXIT_REFUSED, "node %d is not online: copy from another node", p.node_id);
 	}
 	if (rc == MTM_EXIT_OK && c->host != NULL && !option_given(c->inv, OPT_STANDBY_NAME))
 		s->name = primary_unused_name(&p, s->name);
@@ -347,7 +348,7 @@ create_as_owner(void *arg)
 		rc = standby_preflight(s, &p, c->host);
 	if (rc == MTM_EXIT_OK && c->host != NULL)
 		unreplicated_warn(p.conn, text_format("node %d", p.node_id), NULL,
-						  "The new node gets a copy of them, which is independent from then on.");
+						  "The new node gets a one-time copy of them, which is not kept up to date.");
 	if (rc == MTM_EXIT_OK)
 		rc = note_unfinished(s, &p);
 	if (rc == MTM_EXIT_OK)
@@ -378,24 +379,26 @@ make_directory(const char *path, uid_t owner, bool *made)
 
 	*made = mkdir(path, 0700) == 0;
 	if (!*made && errno != EEXIST)
-		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", path, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
 	/* another command may have found it before we have the lock */
 	rc = directory_lock(path);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	if (access(path, F_OK) != 0)
-		return fail(MTM_EXIT_REFUSED, "another command was at work on %s: give this one again", path);
+		return fail(MTM_EXIT_REFUSED, "another command was using %s: run this command again", path);
 	if (!directory_is_empty(path))
 	{
 		fail(MTM_EXIT_REFUSED, "%s exists and is not empty", path);
 		if (access(text_format("%s/pg_multimaster/node", path), F_OK) == 0)
-			hint("It is a node's data directory: \"mtm status\" shows that node, \"mtm node rebuild\" gives it a new copy.");
+			hint("It is a node's data directory. Use \"mtm status\" to check that node, or \"mtm node rebuild\" "
+				 "to replace its data.");
 		else
-			hint("\"mtm standby rejoin\" takes over an existing data directory, \"mtm standby remove\" removes a standby.");
+			hint("Use \"mtm standby rejoin\" to convert an existing data directory, or \"mtm standby remove\" "
+				 "to remove a standby.");
 		return MTM_EXIT_REFUSED;
 	}
 	if ((geteuid() == 0 && chown(path, owner, (gid_t) -1) != 0) || chmod(path, 0700) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", path, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", path, strerror(errno));
 	return MTM_EXIT_OK;
 }
 

@@ -58,14 +58,14 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 
 	if (comment != NULL && strcmp(comment, STANDBY_ROLE_COMMENT) != 0)
 	{
-		fail(MTM_EXIT_REFUSED, "the primary has a role \"%s\" that mtm did not make", s->name);
+		fail(MTM_EXIT_REFUSED, "the primary has a role \"%s\" that mtm did not create", s->name);
 		hint("Choose another name with --name.");
 		return MTM_EXIT_REFUSED;
 	}
 	/* before the role exists: an idle slot that has the name of one of our roles is taken over */
 	if (comment == NULL && primary_value(p, text_format("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", sql_literal(p, s->name))))
 	{
-		fail(MTM_EXIT_REFUSED, "the primary has a slot \"%s\" that mtm did not make", s->name);
+		fail(MTM_EXIT_REFUSED, "the primary has a slot \"%s\" that mtm did not create", s->name);
 		hint("Choose another name with --name, or drop the slot if nothing uses it.");
 		return MTM_EXIT_REFUSED;
 	}
@@ -73,7 +73,7 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
 	verifier = PQencryptPasswordConn(p->conn, password, s->name, "scram-sha-256");
 	if (verifier == NULL)
-		return fail(MTM_EXIT_INTERNAL, "could not make a password: %s", PQerrorMessage(p->conn));
+		return fail(MTM_EXIT_INTERNAL, "could not generate a password: %s", PQerrorMessage(p->conn));
 	if (!file_write(standby_passfile(s), text_format("*:*:*:%s:%s\n", s->name, password), 0600))
 		return MTM_EXIT_CONFIG;
 
@@ -111,7 +111,7 @@ primary_check_name(const struct standby *s, const struct primary *p)
 		sleep_ms(100);
 	if (address == NULL)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_REFUSED, "the name \"%s\" is in use: a standby on %s follows the primary with it", s->name, address);
+	fail(MTM_EXIT_REFUSED, "the name \"%s\" is in use by a standby on %s", s->name, address);
 	hint("Choose another name with --name.");
 	return MTM_EXIT_REFUSED;
 }
@@ -176,11 +176,11 @@ limit_slots(const struct primary *p, struct granted *g)
 		return MTM_EXIT_OK;
 	}
 	if (!wal_disk(p, &size_mb, &free_mb))
-		return fail(MTM_EXIT_CONFIG, "could not find out the size of the disk with the primary's WAL");
+		return fail(MTM_EXIT_CONFIG, "could not determine the size of the primary's WAL disk");
 	keep_mb = size_mb / 4 < free_mb / 2 ? size_mb / 4 : free_mb / 2;
 	if (keep_mb < SMALLEST_KEEP_MB)
 		keep_mb = SMALLEST_KEEP_MB;
-	progress("max_slot_wal_keep_size on the primary is now %lld MB, of a disk with %lld MB and %lld MB free",
+	progress("max_slot_wal_keep_size on the primary is now %lld MB (disk size %lld MB, %lld MB free)",
 			 (long long) keep_mb, (long long) size_mb, (long long) free_mb);
 	g->wal_limit = true;
 	return primary_execute(p, text_format("ALTER SYSTEM SET max_slot_wal_keep_size = '%lldMB'", (long long) keep_mb));
@@ -258,7 +258,7 @@ set_archive(const struct standby *s, const struct primary *p, struct granted *g)
 									   sql_literal(p, text_format("cat > /dev/null; %s", probe)))) != MTM_EXIT_OK)
 	{
 		fail(MTM_EXIT_CONFIG, "the primary cannot write to the WAL archive %s", s->archive);
-		hint("Make the directory there, and let it belong to the server's user.");
+		hint("Create the directory on the primary, owned by the server's user.");
 		return MTM_EXIT_CONFIG;
 	}
 	if (strcmp(p->archive_command, wanted) == 0)
@@ -287,17 +287,17 @@ primary_set_sync(const struct standby *s, const struct primary *p, bool on)
 	if (on && now[0] != '\0' && strcmp(now, ours) != 0)
 	{
 		fail(MTM_EXIT_REFUSED, "synchronous_standby_names on the primary is '%s', and is not changed", now);
-		hint("Put \"%s\" in there by hand, as it should count among the others.", s->name);
+		hint("Add \"%s\" to that setting manually, with the priority it should have.", s->name);
 		return MTM_EXIT_REFUSED;
 	}
 	if (!on && strcmp(now, ours) != 0)
 	{
 		if (strstr(now, s->name) != NULL)
-			warning("synchronous_standby_names on the primary is '%s': take \"%s\" out by hand", now, s->name);
+			warning("synchronous_standby_names on the primary is '%s': remove \"%s\" from it manually", now, s->name);
 		return MTM_EXIT_OK;
 	}
 	if (on)
-		warning("commits on the primary wait for this standby from now on, also while it is down");
+		warning("commits on the primary now wait for this standby, even while it is down");
 	if (primary_execute(p, text_format("ALTER SYSTEM SET synchronous_standby_names = %s",
 									   on ? sql_literal(p, ours) : "''")) != MTM_EXIT_OK)
 		return MTM_EXIT_INTERNAL;

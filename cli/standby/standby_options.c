@@ -256,7 +256,7 @@ standby_settle(const struct invocation *inv, struct standby *s, const struct pri
 		atoi(digits) != p->version_num / 10000)
 	{
 		fail(MTM_EXIT_CONFIG, "the primary is PostgreSQL %d, the programs in %s are: %s", p->version_num / 10000, s->pgbin, version);
-		hint("Name those of the same major version with --pgbin.");
+		hint("Use --pgbin to specify programs of the same major version.");
 		rc = MTM_EXIT_CONFIG;
 	}
 	return rc == MTM_EXIT_OK ? check_port(s->port) : rc;

@@ -48,8 +48,8 @@ check_space(const struct standby *s, const struct primary *p)
 	available = (long long) fs.f_bavail * (long long) fs.f_frsize / MB;
 	if (available >= needed)
 		return 0;
-	return complain(text_format("the disk with %s has %lld MB free, and the copy takes %lld MB", s->dir, available, needed),
-					"Make room there, or choose another directory with --dir.");
+	return complain(text_format("the disk with %s has %lld MB free, but the copy needs %lld MB", s->dir, available, needed),
+					"Free some space, or choose another directory with --dir.");
 }
 
 /* What pg_config of the programs here says; NULL: it is not installed */
@@ -99,7 +99,7 @@ check_libraries(const struct standby *s, const struct primary *p, bool node)
 	}
 	if (missing[0] == '\0')
 		return 0;
-	return complain(text_format("libraries that the server to copy uses are not in %s: %s", libdir, missing),
+	return complain(text_format("libraries used by the source server are missing from %s: %s", libdir, missing),
 					"Install the same extensions here, for the same PostgreSQL.");
 }
 
@@ -144,8 +144,8 @@ check_locales(const struct primary *p)
 		if (locale != (locale_t) 0)
 			freelocale(locale);
 		else
-			bad += complain(text_format("the server to copy uses the locale %s, which this machine does not have", name),
-							"Make it (Debian: dpkg-reconfigure locales).");
+			bad += complain(text_format("the source server uses the locale %s, which this machine does not have", name),
+							"Generate the locale (Debian: dpkg-reconfigure locales).");
 	}
 	return bad;
 }
@@ -267,7 +267,8 @@ check_rules(const struct primary *p, const char *from, int node, const char *use
 
 	if (method == NULL || (strcmp(method, "none") != 0 && strcmp(method, "reject") != 0))
 		return 0;
-	return complain(text_format("the new node gets the pg_hba.conf of node %d, which does not let in %s from %s: node %d connects from there",
+	return complain(text_format("the new node inherits the pg_hba.conf of node %d, which does not allow %s from %s: "
+								"node %d connects from there",
 								p->node_id, user, from, node),
 					text_format("Add to %s on node %d, and reload: host  %s  %s  %s/%d  scram-sha-256", p->hba_file, p->node_id,
 								PQdb(p->conn), user, from, strchr(from, ':') ? 128 : 32));
@@ -299,9 +300,9 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 
 	if (conn == NULL && !connection_wanted_password())
 		return complain(text_format("this machine cannot connect to %s (%s): %s", m->who, conninfo, error),
-						"The new node has to: see pg_hba.conf there, and the way between the two.");
+						"The new node must be able to connect to every member. Check pg_hba.conf on that member, and the network.");
 	if (conn == NULL && !has_password)
-		return complain(text_format("%s asks for a password, and the user %s of this machine has none for it", m->who,
+		return complain(text_format("%s requires a password, but the user %s on this machine has none configured", m->who,
 									pw ? pw->pw_name : "of the server"),
 						text_format("The new server runs as that user: give it the password file that the other nodes have, %s/.pgpass.",
 									pw ? pw->pw_dir : "~"));
@@ -313,7 +314,8 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 	from = call_us(conn, m->schema, host, s->port, &answer);
 	if (from == NULL)
 		bad = complain(text_format("%s cannot reach this machine as %s, port %d: %s", m->who, host, s->port, answer),
-					   "See --host and --port, and what is between the two: the other nodes have to reach the new one there.");
+					   "The other nodes must be able to reach the new node at that address. Check --host, "
+					   "--port and any firewall.");
 	else
 		bad = check_rules(p, from, m->id, user ? user : PQuser(p->conn));
 	PQfinish(conn);
@@ -331,8 +333,8 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 	int			bad = 0;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		bad = complain(text_format("node %d does not tell who the members are: %s", p->node_id, result_error(result, p->conn)),
-					   "Copy another one.");
+		bad = complain(text_format("could not read the member list from node %d: %s", p->node_id, result_error(result, p->conn)),
+					   "Copy from another node.");
 	for (int i = 0; i < PQntuples(result) && !process_interrupted; i++)
 	{
 		bool		is_referee = strcmp(PQgetvalue(result, i, 2), "referee") == 0;
@@ -353,7 +355,7 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 	PQclear(result);
 	/* as mtm.add_node() has it */
 	if (referee && !lost && nodes > 1)
-		bad += complain("the cluster has a referee, which is for two nodes",
+		bad += complain("the cluster has a referee, which is supported only with two nodes",
 						"SELECT mtm.drop_referee() first: three nodes have a majority without it.");
 	return bad;
 }
@@ -366,6 +368,6 @@ standby_preflight(const struct standby *s, const struct primary *p, const char *
 	if (host != NULL)
 		bad += check_extension(s, p) + check_cluster(s, p, host);
 	if (process_interrupted)
-		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was made");
+		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was created");
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }

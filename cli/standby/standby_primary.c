@@ -118,7 +118,7 @@ conninfo_with(const char *conninfo, const char *more)
 	if (conninfo_option(conninfo, "password") != NULL || conninfo_option(conninfo, "sslpassword") != NULL)
 	{
 		fail(MTM_EXIT_USAGE, "a password on the command line can be seen in the list of processes");
-		hint("Leave it out: it is asked for, or taken from PGPASSWORD or the password file (PGPASSFILE).");
+		hint("Omit the password. It is taken from PGPASSWORD or the password file (PGPASSFILE), or prompted for.");
 		return NULL;
 	}
 	return text_format("%s %s", s, more);
@@ -152,11 +152,11 @@ find_node(const struct invocation *inv, int node)
 	conn = open_asking(base, STANDBY_ANSWER_MS, &error);
 	if (conn == NULL)
 	{
-		fail(MTM_EXIT_CONNECT, "could not connect to ask where node %d is: %s", node, error);
+		fail(MTM_EXIT_CONNECT, "could not connect to look up the address of node %d: %s", node, error);
 		if (connection_wanted_password())
-			hint("Give the password in PGPASSWORD, or in a password file: %s.", standby_passfiles());
+			hint("Provide the password in PGPASSWORD, or in a password file: %s.", standby_passfiles());
 		else
-			hint("Name any node of the cluster with -d, or give --from a connection string.");
+			hint("Specify any node of the cluster with -d, or pass a connection string to --from.");
 		return NULL;
 	}
 	result = connection_query(conn, "SELECT conninfo FROM mtm.nodes() WHERE id = $1::int", 1, &number,
@@ -206,7 +206,7 @@ read_facts(struct primary *p)
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 	{
-		fail(MTM_EXIT_CONNECT, "the primary did not tell about itself: %s", result_error(result, p->conn));
+		fail(MTM_EXIT_CONNECT, "could not read the primary's status: %s", result_error(result, p->conn));
 		PQclear(result);
 		return MTM_EXIT_CONNECT;
 	}
@@ -224,7 +224,7 @@ read_facts(struct primary *p)
 	if (facts_column(result, "superuser")[0] != 't')
 	{
 		fail(MTM_EXIT_CONNECT, "the user \"%s\" of the primary is not a superuser", PQuser(p->conn));
-		hint("Name a superuser in --from: role, slot, settings and pg_hba.conf are changed there.");
+		hint("Specify a superuser in --from. The command changes roles, slots, settings and pg_hba.conf on that server.");
 		PQclear(result);
 		return MTM_EXIT_CONNECT;
 	}
@@ -271,13 +271,13 @@ with_tls(const struct invocation *inv, const struct standby *s, const char *conn
 	}
 	if (ca == NULL)
 	{
-		fail(MTM_EXIT_USAGE, "--tls needs the certificate of the authority that signed the primary's");
-		hint("Give it with --ca FILE, for example the ca.crt of \"mtm cert init-ca\".");
+		fail(MTM_EXIT_USAGE, "--tls needs the certificate of the CA that signed the primary's certificate");
+		hint("Specify it with --ca FILE, for example the ca.crt created by \"mtm cert init-ca\".");
 		return NULL;
 	}
 	if (access(ca, R_OK) != 0)
 	{
-		fail(MTM_EXIT_CONFIG, "the authority's certificate %s cannot be read by the server's user", ca);
+		fail(MTM_EXIT_CONFIG, "the CA certificate %s cannot be read by the server's user", ca);
 		return NULL;
 	}
 	return conninfo_with(conninfo, text_format("sslmode=verify-full gssencmode=disable sslrootcert=%s",
@@ -293,7 +293,7 @@ explain_refusal(const char *conninfo, const char *error)
 
 	fail(MTM_EXIT_CONNECT, "could not connect to the primary (%s): %s", conninfo_without_password(conninfo), error);
 	if (connection_wanted_password())
-		hint("Give the password in PGPASSWORD, or in a password file: %s.", standby_passfiles());
+		hint("Provide the password in PGPASSWORD, or in a password file: %s.", standby_passfiles());
 	else if (ca != NULL)
 		tls_explain(host ? host : "localhost", port ? port : "5432", ca);
 	return MTM_EXIT_CONNECT;
@@ -354,12 +354,12 @@ primary_require_node(const struct primary *p)
 	/* its node file is damaged */
 	if (node_status_read(p->conn, STANDBY_ANSWER_MS, &status, &error) == MTM_EXIT_OK && status.unstarted)
 	{
-		fail(MTM_EXIT_REFUSED, "--from leads to a node that is not online: copy another one");
+		fail(MTM_EXIT_REFUSED, "--from points to a node that is not online: copy from another node");
 		hint("%s", status.message);
 		return MTM_EXIT_REFUSED;
 	}
-	fail(MTM_EXIT_CONFIG, "--from leads to no node of a cluster, or not to the cluster's database");
-	hint("Name the database in --from, or name the node by its number and any node's database with -d.");
+	fail(MTM_EXIT_CONFIG, "--from does not point to the replicated database of a cluster node");
+	hint("Include the database name in --from, or pass a node ID to --from and any node's connection string to -d.");
 	return MTM_EXIT_CONFIG;
 }
 
@@ -451,7 +451,7 @@ primary_check(const struct standby *s, const struct primary *p)
 		bad += complain(text_format("the primary is PostgreSQL %d; this needs 15 or later", p->version_num / 10000),
 						"Upgrade it first.");
 	if (p->in_recovery)
-		bad += complain("the primary is itself a standby", "Name the server that takes writes.");
+		bad += complain("the primary is itself a standby", "Specify the server that accepts writes.");
 	if (strcmp(wal_level, "minimal") == 0)
 		bad += complain("wal_level is \"minimal\" on the primary: its WAL is not enough for a standby",
 						"ALTER SYSTEM SET wal_level = 'replica', and restart it.");
@@ -464,11 +464,11 @@ primary_check(const struct standby *s, const struct primary *p)
 	if (s->tls && !PQsslInUse(p->conn))
 		bad += complain("the connection to the primary is not encrypted", "Set ssl = on there.");
 	if (s->sync && p->node_id != 0)
-		bad += complain(text_format("--sync cannot be had from node %d of a cluster: its commits are acknowledged by "
-									"a majority of the nodes, and wait for no standby", p->node_id),
-						"Leave --sync out; add a node to the cluster for one more durable copy.");
+		bad += complain(text_format("--sync is not supported for node %d of a cluster: its commits wait for a "
+									"majority of the nodes, not for a standby", p->node_id),
+						"Omit --sync. For another durable copy, add a node to the cluster.");
 	if (s->archive != NULL && strcmp(p->archive_mode, "off") == 0)
 		bad += complain("archive_mode is off on the primary, and only a restart can change that",
-						"ALTER SYSTEM SET archive_mode = on, restart it, then repeat the command.");
+						"Run ALTER SYSTEM SET archive_mode = on, restart the primary, and retry.");
 	return bad == 0 ? archive_check_command(s, p) : MTM_EXIT_CONFIG;
 }

@@ -59,11 +59,12 @@ check_primary_gone(struct promotion *m)
 	if (option_given(m->inv, OPT_FORCE))
 	{
 		m->primary_answers = true;
-		warning("the primary still answers: from now on there are two servers that take writes");
+		warning("the primary is still running: two servers will now accept writes");
 		return MTM_EXIT_OK;
 	}
-	fail(MTM_EXIT_REFUSED, "the primary still answers (%s): two servers would take writes", m->s.primary);
-	hint("Stop it first, then promote; \"mtm standby rejoin\" there makes it a standby of this one. --force promotes all the same.");
+	fail(MTM_EXIT_REFUSED, "the primary is still running (%s): two servers would accept writes (split brain)", m->s.primary);
+	hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --force "
+		 "to promote anyway.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -90,7 +91,7 @@ await(PGconn *conn, const char *sql, int timeout_s)
 		if (error != NULL)
 			return error;
 		if (clock_ms() > deadline)
-			return text_format("not within %d s", timeout_s);
+			return text_format("timed out after %d s", timeout_s);
 		sleep_ms(POLL_MS);
 	}
 }
@@ -127,16 +128,16 @@ settle(struct promotion *m, PGconn *conn)
 	rc = standby_conf_write(&m->s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	progress("promoted: %s takes writes on port %d, on timeline %s from %s on", m->s.dir, m->s.port,
+	progress("promoted: %s accepts writes on port %d, on timeline %s starting at %s", m->s.dir, m->s.port,
 			 ask(conn, "SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int"),
 			 ask(conn, "SELECT pg_current_wal_lsn()"));
 	tell_addresses(conn);
 	(void) probe_remove(&m->s, &self);
 	index = ask(conn, "SELECT to_regproc('mtm.applied_index')");
 	if (index != NULL && (index = ask(conn, "SELECT applied_index FROM mtm.status()")) != NULL)
-		progress("it holds the cluster's transactions up to log index %s, and is no member of the cluster", index);
-	hint("The former primary must not take writes again as it is: run there "
-		 "\"mtm standby rejoin --from HOST_OF_THIS_SERVER --dir ITS_DIRECTORY\".");
+		progress("it holds the cluster's transactions up to Raft log index %s, and is not a member of the cluster", index);
+	hint("Do not let the former primary accept writes again. On its machine, run \"mtm standby rejoin --from "
+		 "HOST_OF_THIS_SERVER --dir ITS_DIRECTORY\".");
 	return MTM_EXIT_OK;
 }
 
@@ -151,8 +152,8 @@ promote(struct promotion *m, PGconn *conn)
 		why = await(conn, "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)", m->timeout_s);
 	if (why != NULL)
 	{
-		fail(MTM_EXIT_TIMEOUT, "what was received is not replayed (%s); nothing was changed", why);
-		hint("A query on the standby may hold it up: see pg_stat_activity. Repeat with a longer --timeout.");
+		fail(MTM_EXIT_TIMEOUT, "the received WAL has not been fully replayed (%s); nothing was changed", why);
+		hint("A query on the standby might be blocking replay; see pg_stat_activity. Retry with a longer --timeout.");
 		return MTM_EXIT_TIMEOUT;
 	}
 	/* the standby of a node never takes that node's place */
@@ -164,8 +165,8 @@ promote(struct promotion *m, PGconn *conn)
 		why = await(conn, "SELECT NOT pg_is_in_recovery()", m->timeout_s);
 	if (why != NULL)
 	{
-		fail(MTM_EXIT_TIMEOUT, "the promotion did not end (%s); see %s", why, standby_log(&m->s));
-		hint("It may go on by itself. The same command finishes it.");
+		fail(MTM_EXIT_TIMEOUT, "the promotion did not finish (%s); see %s", why, standby_log(&m->s));
+		hint("It might still be in progress. Run the same command again to complete it.");
 		return MTM_EXIT_TIMEOUT;
 	}
 	return settle(m, conn);
@@ -193,7 +194,7 @@ promote_as_owner(void *arg)
 	}
 	recovery = ask(conn, "SELECT pg_is_in_recovery()");
 	if (recovery != NULL && recovery[0] != 't' && m->s.promoted)
-		rc = fail(MTM_EXIT_REFUSED, "%s is a primary already", m->s.dir);
+		rc = fail(MTM_EXIT_REFUSED, "%s is already a primary", m->s.dir);
 	else if (recovery != NULL && recovery[0] != 't')
 		rc = settle(m, conn);	/* an earlier command was interrupted */
 	else

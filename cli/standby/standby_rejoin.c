@@ -90,19 +90,19 @@ check_directory(const struct rejoining *r, const struct primary *p)
 	server_inspect(s->dir, &state);
 	if (state.postmaster != 0 && !has_file(s, "standby.signal") && !force)
 	{
-		fail(MTM_EXIT_REFUSED, "a server that is no standby runs in %s: clients may be writing to it", s->dir);
+		fail(MTM_EXIT_REFUSED, "the server running in %s is not a standby: clients may be writing to it", s->dir);
 		hint("Stop it first, or use --force.");
 		return MTM_EXIT_REFUSED;
 	}
 	if (has_file(s, "pg_multimaster/node") && !force)
 	{
-		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: as a standby it would be none any more", s->dir);
-		hint("A node that was down catches up by itself when it is started. --force makes it a standby.");
+		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: converting it to a standby would stop it from being one", s->dir);
+		hint("A node that was down catches up automatically when it is started. Use --force to make it a standby anyway.");
 		return MTM_EXIT_REFUSED;
 	}
 	if ((system_id == NULL || strcmp(system_id, p->system_id) != 0) && !force)
 	{
-		fail(MTM_EXIT_REFUSED, "%s holds another system (%s) than the primary (%s): all of it would be replaced by a copy",
+		fail(MTM_EXIT_REFUSED, "%s has a different system identifier (%s) from the primary (%s): all its data would be replaced",
 			 s->dir, system_id ? system_id : "unknown", p->system_id);
 		hint("Check --from and --dir; --force replaces it.");
 		return MTM_EXIT_REFUSED;
@@ -122,7 +122,7 @@ prepare_replacement(struct rejoining *r)
 		return true;
 	r->prepared = true;
 	for (; slot != NULL && *slot != NULL; slot++)
-		progress("replication slot \"%s\" of this server is removed", *slot);
+		progress("replication slot \"%s\" of this server will be removed", *slot);
 	for (const char *const *name = data_config_files; *name != NULL; name++)
 		if (!file_back_up(text_format("%s/%s", s->dir, *name), text_format("%s/%s", s->side, *name)))
 			return false;
@@ -179,11 +179,11 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	unsetenv("PGPASSWORD");
 	if (rc == 0)
 	{
-		progress("pg_rewind brought %s in line with the primary", s->dir);
+		progress("pg_rewind synchronized %s with the primary", s->dir);
 		return true;
 	}
 	(void) file_write(text_format("%s/rewind.log", s->side), output, 0600);
-	progress("a new copy is needed, because pg_rewind could not do it: %s",
+	progress("a new copy is needed, because pg_rewind failed: %s",
 			 file_tail(text_format("%s/rewind.log", s->side), 2));
 	return false;
 }
@@ -211,7 +211,7 @@ try_to_follow(const struct rejoining *r, const struct primary *p, const char **w
 	log = file_read(standby_log(s), true);
 	if (log != NULL && strlen(log) > (size_t) st.st_size &&
 		(strstr(log + st.st_size, GONE_ON_MESSAGE) != NULL || strstr(log + st.st_size, LOST_SLOT_MESSAGE) != NULL))
-		*why = "the primary no longer has the WAL that it lacks, and no archive has it";
+		*why = "the required WAL is no longer on the primary or in an archive";
 	(void) standby_stop(s, r->timeout_s);
 	return rc;
 }
@@ -240,7 +240,7 @@ copy_anew(struct rejoining *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_compare(s, p, r->timeout_s, NULL, &summary);
 	if (summary != NULL && rc != MTM_EXIT_OK)
-		fail(rc, "the standby runs, but does not follow: %s", summary);
+		fail(rc, "the standby is running but not replicating: %s", summary);
 	if (rc == MTM_EXIT_OK)
 		unlink(replacing_path(s));
 	return rc;
@@ -254,14 +254,14 @@ follow(struct rejoining *r, const struct primary *p)
 	bool		same = system_id != NULL && strcmp(system_id, p->system_id) == 0;
 	bool		standby = has_file(s, "standby.signal");
 	bool		rewound = false;
-	const char *why = "it holds another system";
+	const char *why = "the system identifiers differ";
 
 	/* an earlier attempt may have been interrupted in pg_rewind */
 	if (!standby_restore_user_files(s))
 		return MTM_EXIT_CONFIG;
 	if (is_half_replaced(s))
 	{
-		progress("an earlier attempt was interrupted while it copied: a new copy is made");
+		progress("an earlier attempt was interrupted while copying: starting a new copy");
 		return copy_anew(r, p);
 	}
 	/* its archive settings are about to be overridden, and may have been the user's own */
@@ -367,13 +367,13 @@ run_standby_rejoin(const struct invocation *inv)
 	if (!has_file(&r.s, "PG_VERSION") && !is_half_replaced(&r.s))
 	{
 		fail(MTM_EXIT_CONFIG, "%s is not a data directory: it has no file PG_VERSION", r.s.dir);
-		hint("\"mtm standby create\" makes a standby where there is nothing.");
+		hint("Use \"mtm standby create\" to create a new standby.");
 		return MTM_EXIT_CONFIG;
 	}
 	if (mkdir(r.s.side, 0700) != 0 && errno != EEXIST)
-		return fail(MTM_EXIT_CONFIG, "could not make the directory %s: %s", r.s.side, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", r.s.side, strerror(errno));
 	if (geteuid() == 0 && chown(r.s.side, r.s.owner, (gid_t) -1) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not give %s to its owner: %s", r.s.side, strerror(errno));
+		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", r.s.side, strerror(errno));
 	rc = standby_as_owner(inv, &r.s, rejoin_as_owner, &r);
 	return rc;
 }

@@ -39,8 +39,8 @@ check_not_promoted(const struct removal *r)
 
 	if (!data_there || (signal_there && !r->s.promoted) || option_given(r->inv, OPT_FORCE))
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_REFUSED, "%s is no standby any more: it was promoted, and has data of its own", r->s.dir);
-	hint("If it is to go all the same: --force.");
+	fail(MTM_EXIT_REFUSED, "%s is no longer a standby: it was promoted, and has data of its own", r->s.dir);
+	hint("Use --force to remove it anyway.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -57,14 +57,15 @@ remove_as_owner(void *arg)
 	reached = primary_open(r->inv, &r->s, &p) == MTM_EXIT_OK;
 	if (!reached && !option_given(r->inv, OPT_FORCE))
 	{
-		hint("With --force the standby is removed here, and role, slot and lines in pg_hba.conf named \"%s\" stay there.", r->s.name);
+		hint("With --force, the standby is removed, but the role, slot and pg_hba.conf entries named \"%s\" "
+			 "remain on the primary.", r->s.name);
 		return MTM_EXIT_CONNECT;
 	}
 	sandbox_clear_environment();
 	if (reached && strcmp(p.system_id, r->s.system_id) != 0)
 	{
 		PQfinish(p.conn);
-		return fail(MTM_EXIT_REFUSED, "%s:%s is another server now than the one %s was made from", p.host, p.port, r->s.dir);
+		return fail(MTM_EXIT_REFUSED, "%s:%s is no longer the server that %s was copied from", p.host, p.port, r->s.dir);
 	}
 	/* commits must not wait for a server that is about to stop */
 	if (reached)
@@ -72,15 +73,15 @@ remove_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_stop(&r->s, r->timeout_s);
 	if (rc == MTM_EXIT_OK && reached && !primary_revoke(&r->s, &p))
-		rc = fail(MTM_EXIT_INTERNAL, "the primary was not cleaned up; the standby is stopped, its files are left");
+		rc = fail(MTM_EXIT_INTERNAL, "could not clean up the primary; the standby is stopped, and its files are kept");
 	if (reached)
 		PQfinish(p.conn);
 	else if (rc == MTM_EXIT_OK)
-		warning("left on the primary (%s): role, slot and lines in pg_hba.conf named \"%s\"", r->s.primary, r->s.name);
+		warning("left on the primary (%s): the role, slot and pg_hba.conf entries named \"%s\"", r->s.primary, r->s.name);
 	if (rc == MTM_EXIT_OK && !standby_unregister(&r->s))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)
-		progress("its configuration in %s was not made by mtm, and stays: pg_dropcluster removes it", r->s.conf);
+		progress("its configuration in %s was not created by mtm and is kept; use pg_dropcluster to remove it", r->s.conf);
 	if (rc == MTM_EXIT_OK && (!standby_remove_files(&r->s) || !standby_clear_side(&r->s, STANDBY_CONF)))
 		rc = MTM_EXIT_CONFIG;
 	return rc;

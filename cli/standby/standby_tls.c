@@ -55,18 +55,19 @@ tls_explain(const char *host, const char *port, const char *ca_file)
 	const char *error;
 
 	if (cert_read(ca_file, &ca, &error) && cert_days_left(&ca) < 0)
-		hint("The authority's certificate %s %s.", ca_file, cert_validity(&ca));
+		hint("The CA certificate %s %s.", ca_file, cert_validity(&ca));
 	(void) process_capture(argv, &output);
 	if (!shown_certificate(output, &facts))
 		return;					/* no TLS at all: libpq's message says so */
 	verdict = strstr(output, "Verify return code: ");
 	verdict = verdict ? text_format("%.*s", (int) strcspn(verdict, "\n"), verdict) : "not verified";
 	if (cert_days_left(&facts) < 0)
-		hint("The server's certificate (%s) %s. \"mtm cert rotate DIR NAME --install DATADIR\" makes a new one there.",
+		hint("The server's certificate (%s) %s. Replace it with \"mtm cert rotate DIR NAME --install DATADIR\".",
 			 facts.subject, cert_validity(&facts));
 	else if (strstr(verdict, ": 0 (ok)") == NULL)
-		hint("The server's certificate (%s) was not signed by the authority in %s. %s.", facts.subject, ca_file, verdict);
+		hint("The server's certificate (%s) was not signed by the CA in %s. %s.", facts.subject, ca_file, verdict);
 	else
-		hint("The server's certificate (%s) is signed by the right authority, %s, for these names: %s. Connect by one of them.",
+		hint("The server's certificate (%s) is signed by the expected CA, %s, for these names: %s. Connect using "
+			 "one of these names.",
 			 facts.subject, cert_validity(&facts), facts.names[0] ? facts.names : "none");
 }

@@ -84,13 +84,13 @@ check_identity(struct findings *f)
 
 	if (system_id == NULL || recovery == NULL)
 	{
-		failed(f, "identity", MTM_EXIT_CONNECT, "the standby does not tell what it is");
+		failed(f, "identity", MTM_EXIT_CONNECT, "could not read the standby's status");
 		return false;
 	}
 	if (strcmp(system_id, f->p->system_id) != 0)
 	{
 		failed(f, "identity", MTM_EXIT_DIFFERENT,
-			   text_format("%s:%s is another system (%s) than the one this is a standby of (%s): the wrong host",
+			   text_format("%s:%s has a different system identifier (%s) from this standby (%s): wrong host",
 						   f->p->host, f->p->port, f->p->system_id, system_id));
 		return false;
 	}
@@ -98,14 +98,14 @@ check_identity(struct findings *f)
 	if (recovery[0] != 't')
 	{
 		failed(f, "recovery", MTM_EXIT_DIFFERENT,
-			   text_format("it was promoted: it takes writes of its own, on timeline %s", timeline ? timeline : "unknown"));
+			   text_format("it was promoted and accepts writes on timeline %s", timeline ? timeline : "unknown"));
 		return false;
 	}
 	note(f, "recovery", "ok", "it is in recovery");
 	if (f->p->in_recovery)
 	{
 		failed(f, "primary", MTM_EXIT_DIFFERENT,
-			   text_format("%s:%s is itself in recovery: it is no primary", f->p->host, f->p->port));
+			   text_format("%s:%s is itself in recovery, so it is not a primary", f->p->host, f->p->port));
 		return false;
 	}
 	return true;
@@ -119,7 +119,7 @@ check_pause(struct findings *f)
 	f->paused = state != NULL && strcmp(state, "not paused") != 0;
 	if (f->paused)
 		failed(f, "replay", MTM_EXIT_DEGRADED,
-			   "replay was stopped by pg_wal_replay_pause(): pg_wal_replay_resume() continues it");
+			   "replay was stopped by pg_wal_replay_pause(); use pg_wal_replay_resume() to continue");
 }
 
 /* ---- the row that must arrive ---- */
@@ -161,7 +161,7 @@ check_probe(struct findings *f, int timeout_s)
 		 primary_execute(f->p, "CREATE TABLE IF NOT EXISTS " PROBE_SCHEMA
 						 ".probe (name text PRIMARY KEY, token text NOT NULL, written timestamptz NOT NULL)") != MTM_EXIT_OK))
 	{
-		failed(f, "probe", MTM_EXIT_INTERNAL, "the table for the probe row could not be made on the primary");
+		failed(f, "probe", MTM_EXIT_INTERNAL, "could not create the probe table on the primary");
 		return;
 	}
 	if (primary_execute(f->p, text_format("INSERT INTO " PROBE_SCHEMA ".probe VALUES (%s, '%s', now())"
@@ -239,7 +239,7 @@ check_connection(struct findings *f, int timeout_s)
 
 	if (state == NULL)
 		failed(f, "connection", MTM_EXIT_DEGRADED, from != NULL ?
-			   text_format("the primary does not know it: it receives from %s", from) :
+			   text_format("it is not connected to this primary: it receives WAL from %s", from) :
 			   text_format("it has no connection to the primary. Its log ends with: %s", last));
 	else if (strcmp(state, "streaming") != 0)
 		failed(f, "connection", MTM_EXIT_DEGRADED, text_format("the connection is in state \"%s\"", state));
@@ -285,7 +285,7 @@ check_positions(struct findings *f)
 
 	if (flush == NULL || replay == NULL || bytes == NULL)
 	{
-		failed(f, "position", MTM_EXIT_CONNECT, "the positions could not be read");
+		failed(f, "position", MTM_EXIT_CONNECT, "could not read the WAL positions");
 		return;
 	}
 	note(f, "receive", "ok", text_format("received up to %s; the primary is at %s", receive, flush));
@@ -307,10 +307,12 @@ check_slot(struct findings *f)
 	if (!f->s->slot)
 		return;
 	if (status == NULL)
-		failed(f, "slot", MTM_EXIT_DEGRADED, text_format("the primary has no slot \"%s\": \"mtm standby rejoin --dir %s\" makes it", f->s->name, f->s->dir));
+		failed(f, "slot", MTM_EXIT_DEGRADED, text_format("the primary has no slot \"%s\": use \"mtm standby rejoin "
+														 "--dir %s\" to create it", f->s->name, f->s->dir));
 	else if (strcmp(status, "lost") == 0 || strcmp(status, "unreserved") == 0)
 		failed(f, "slot", MTM_EXIT_DEGRADED,
-			   text_format("the slot \"%s\" is %s: the standby was away for more WAL than max_slot_wal_keep_size. \"mtm standby rejoin --dir %s\" repairs it",
+			   text_format("the slot \"%s\" is %s: the standby fell more than max_slot_wal_keep_size behind. \"mtm "
+						   "standby rejoin --dir %s\" repairs it",
 						   f->s->name, status, f->s->dir));
 	else
 		note(f, "slot", "ok", left ? text_format("%s; %s bytes until it is lost", status, left) : text_format("%s, without a limit", status));
@@ -327,7 +329,7 @@ check_archive(struct findings *f)
 	if (f->s->archive == NULL)
 		return;
 	if (wal != NULL)
-		failed(f, "archive", MTM_EXIT_DEGRADED, text_format("the primary cannot archive %s: its log tells why", wal));
+		failed(f, "archive", MTM_EXIT_DEGRADED, text_format("the primary cannot archive %s: see its server log", wal));
 	else
 		note(f, "archive", "ok", text_format("%s, up to %s", f->s->archive,
 											 ask(f->p->conn, "SELECT coalesce(last_archived_wal, 'nothing yet') FROM pg_stat_archiver", 0)));
@@ -369,9 +371,9 @@ check_cluster(struct findings *f)
 	there = ask(f->p->conn, "SELECT mtm.applied_index()", 0);
 	here = ask(f->conn, "SELECT mtm.applied_index()", 0);
 	if (there == NULL || here == NULL)
-		failed(f, "cluster", MTM_EXIT_DEGRADED, "the position in the cluster cannot be read on both");
+		failed(f, "cluster", MTM_EXIT_DEGRADED, "could not read the Raft log index on both servers");
 	else
-		note(f, "cluster", "ok", text_format("node %d has applied log index %s, the standby has its transactions up to %s",
+		note(f, "cluster", "ok", text_format("node %d has applied Raft log index %s, the standby has its transactions up to %s",
 											 f->p->node_id, there, here));
 }
 

@@ -76,9 +76,9 @@ mtm_fails('-h HOST of a server that is not there', 3, qr/could not connect/, 'st
 mtm_fails('-h without its host', 1, qr/cannot use "5432"/, 'status', '-h', '-p', '5432');
 mtm_fails('-h HOST where it has no meaning', 1, qr/no option -h with a value: 127\.0\.0\.1/, 'sandbox', 'status', '-h', '127.0.0.1');
 mtm_fails('a wrong option and --help', 1, qr/has no option --frob/, 'status', '--frob', '--help');
-mtm_fails('-h and --sandbox', 1, qr/--host and --sandbox both name the cluster/, 'status', '-h', 'localhost', '--sandbox', $dir);
+mtm_fails('-h and --sandbox', 1, qr/--host and --sandbox cannot be used together/, 'status', '-h', 'localhost', '--sandbox', $dir);
 like(mtm_ok('-h alone', 'status', '-h'), qr/^mtm status - /, 'is the help');
-mtm_fails('a node without a number', 1, qr/"three" is no node's number/, 'node', 'drop', 'three');
+mtm_fails('a node without a number', 1, qr/"three" is not a valid node ID/, 'node', 'drop', 'three');
 
 # -- ends the options
 mtm_fails('a directory that begins with a dash', 2, qr/-x: No such file/, 'sandbox', 'uri', '--', '-x');

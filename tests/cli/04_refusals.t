@@ -23,7 +23,7 @@ foreach my $verb (['destroy'], ['start'], ['stop'], ['status'], ['uri'], [ 'kill
 }
 mtm_fails('create in a directory that is not empty', 6, qr/is not empty/, 'sandbox', 'create', $dir);
 mtm_fails('create over a file', 6, qr/exists and is not a directory/, 'sandbox', 'create', "$dir/precious");
-mtm_fails('create below nothing', 2, qr/the directory \S+none, in which x would be, cannot be used/,
+mtm_fails('create below nothing', 2, qr/the directory \S+none, which would contain x, cannot be used/,
 	'sandbox', 'create', "$dir/none/x");
 ok(-e "$dir/precious", 'the file is still there');
 
@@ -35,7 +35,7 @@ mtm_fails('damaged sandbox.conf', 2, qr/sandbox\.conf is damaged/, 'sandbox', 'd
 open($fh, '>', "$dir/sandbox.conf") or die;
 print $fh "version = 99\nnodes = 3\nport = 7610\ndatabase = mydb\npgbin = /nonexistent\n";
 close $fh;
-mtm_fails('sandbox.conf of another version', 2, qr/of another version/, 'sandbox', 'destroy', $dir);
+mtm_fails('sandbox.conf written by another version', 2, qr/written by another version/, 'sandbox', 'destroy', $dir);
 
 # Numbers of nodes
 open($fh, '>', "$dir/sandbox.conf") or die;
@@ -108,7 +108,7 @@ SKIP:
 	my $closed = scratch_name();
 
 	mkdir $closed, 0700 or die;
-	mtm_fails('create below a closed directory', 2, qr/the user postgres, whom the servers run as, cannot get into/,
+	mtm_fails('create below a closed directory', 2, qr/the user postgres, which runs the servers, cannot access/,
 		'sandbox', 'create', "$closed/sb", '--port', $BASE_PORT);
 	ok(!-e "$closed/sb", 'nothing is left');
 }

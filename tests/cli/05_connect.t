@@ -31,7 +31,7 @@ foreach my $command ('status', 'nodes')
 {
 	local $ENV{PGHOST} = '127.0.0.1';
 	local $ENV{PGPORT} = $BASE_PORT + 5;
-	mtm_fails('libpq variables are used', 3, qr/port @{[$BASE_PORT + 5]} failed.*Name a node with -d/s, 'status');
+	mtm_fails('libpq variables are used', 3, qr/port @{[$BASE_PORT + 5]} failed.*Specify a node with -d/s, 'status');
 }
 
 done_testing();

@@ -83,7 +83,7 @@ close $f;
 $primary->append_conf("include '$site'");
 $primary->restart;
 unlink $site or die $!;
-like(mtm_ok('a standby', @create), qr/postgresql\.conf that was copied is not good for this machine: .*site\.conf/s, 'gets no such line');
+like(mtm_ok('a standby', @create), qr/copied postgresql\.conf is not valid on this machine: .*site\.conf/s, 'gets no such line');
 is(psql_ok("host=$standby.mtm port=$create[-1] user=postgres dbname=postgres", 'SHOW work_mem'), '7MB', 'but the settings');
 mtm_ok('it is removed', 'standby', 'remove', '--dir', $standby);
 open $f, '>', $site or die "$site: $!";
@@ -94,7 +94,7 @@ mtm_ok('an authority', 'cert', 'init-ca', "$primary->{dir}/pki");
 mtm_ok('a certificate', 'cert', 'issue', "$primary->{dir}/pki", 'db1', '--install', $primary->{data});
 $primary->append_conf("ssl_cert_file = '/etc/ssl/certs/elsewhere.pem'");
 like(mtm_ok('another one', 'cert', 'rotate', "$primary->{dir}/pki", 'db1', '--install', $primary->{data}),
-	qr{its ssl_cert_file was /etc/ssl/certs/elsewhere\.pem, and is server\.crt}, 'for a server with a certificate elsewhere');
+	qr{changed ssl_cert_file from /etc/ssl/certs/elsewhere\.pem to server\.crt}, 'for a server with a certificate elsewhere');
 ok(wait_for(10, sub { psql_ok($local, 'SHOW ssl_cert_file') eq 'server.crt' }), 'which uses it');
 
 done_testing;

@@ -51,7 +51,7 @@ mtm_ok('an authority', 'cert', 'init-ca', "$dir/pki");
 mtm_ok('a certificate', 'cert', 'issue', "$dir/pki", 'db1', '--install', $data);
 spew("$etc/conf.d/tls.conf", "ssl_cert_file = '/etc/ssl/certs/elsewhere.pem'\n");
 like(mtm_ok('another one', 'cert', 'rotate', "$dir/pki", 'db1', '--install', $data),
-	qr{its ssl_cert_file was /etc/ssl/certs/elsewhere\.pem, and is server\.crt from now on}, 'goes where the server looks, too');
+	qr{changed ssl_cert_file from /etc/ssl/certs/elsewhere\.pem to server\.crt}, 'goes where the server looks, too');
 ok(wait_for(10, sub { psql_ok($primary->uri, 'SHOW ssl_cert_file') eq 'server.crt' }), 'and the server has read that');
 # Where the system starts it
 my $unit = (glob "$standby.mtm/*.service")[0];

@@ -25,7 +25,7 @@ my $standby_port = free_ports(1);
 my $said = mtm_ok('an authority', 'cert', 'init-ca', $pki);
 like($said, qr/valid until \d{4}-\d\d-\d\d .*\(36\d\d days\)/, 'its end is named');
 is((stat "$pki/ca.key")[2] & 0777, 0600, 'its key is for its owner only');
-mtm_is('a second authority in the same place', 6, qr/there is an authority/, 'cert', 'init-ca', $pki);
+mtm_is('a second authority in the same place', 6, qr/a certificate authority already exists/, 'cert', 'init-ca', $pki);
 mtm_is('a certificate that would outlive it', 6, qr/would outlive it/, 'cert', 'issue', $pki, 'db1', '--days', '9999');
 mtm_is('a place that is no data directory', 2, qr/not a data directory/, 'cert', 'issue', $pki, 'db1', '--install', $pki);
 
@@ -57,7 +57,7 @@ my @create = ('standby', 'create', '--from', $from, '--dir', $standby, '--tls', 
 }
 $ENV{PGPASSWORD} = $admin;
 mtm_ok('another authority', 'cert', 'init-ca', "$dir/other", '--name', 'other-ca');
-mtm_is('a certificate of another authority', 3, qr/certificate verify failed.*not signed by the authority/s,
+mtm_is('a certificate of another authority', 3, qr/certificate verify failed.*not signed by the CA/s,
 	@create, '--ca', "$dir/other/ca.crt");
 mtm_is('a certificate for another host', 3, qr/for these names: DNS:localhost/, 'standby', 'create', '--from',
 	"host=127.0.0.1 port=$port user=postgres dbname=postgres", '--dir', $standby, '--tls', '--ca', "$pki/ca.crt",
@@ -79,7 +79,7 @@ $local = $from;
 my $end_watch = watch_processes("$dir/processes");
 $said = mtm_ok('a standby over TLS', @create, '--ca', "$pki/ca.crt");
 my $processes = $end_watch->();
-like($said, qr/max_slot_wal_keep_size on the primary is now \d+ MB, of a disk with/, 'the slot has a limit');
+like($said, qr/max_slot_wal_keep_size on the primary is now \d+ MB \(disk size/, 'the slot has a limit');
 my ($secret) = slurp("$standby.mtm/passfile") =~ /:([0-9a-f]{64})$/m;
 ok(defined $secret, 'a password was made');
 like($processes, qr/pg_basebackup/, 'the list of processes was watched');
@@ -115,8 +115,8 @@ like($text, qr/pg_hba.conf rejects/, 'and the databases');
 
 # A hint is about what is wrong
 ($code, $text) = mtm('standby', 'verify', '--dir', $standby);
-like($text, qr/Give the password in PGPASSWORD/, 'verify without a password asks for one');
-unlike($text, qr/Connect by one of them/, 'and not for another name');
+like($text, qr/Provide the password in PGPASSWORD/, 'verify without a password asks for one');
+unlike($text, qr/Connect using one of these names/, 'and not for another name');
 $ENV{PGPASSWORD} = $admin;
 ($code, $text) = mtm('status', '-d', "$from dbname=nowhere");
 like($text, qr/database "nowhere" does not exist/, 'a wrong database');
@@ -135,7 +135,7 @@ my $stranger = MtmServer->new;
 	mtm_ok('a certificate for a stranger', 'cert', 'issue', $pki, 'db2', '--host', 'localhost', '--install', $stranger->{data});
 	$stranger->append_conf('ssl = on');
 	$stranger->restart;
-	mtm_is('the wrong host', 8, qr/another system .*: the wrong host/, 'standby', 'verify', '--dir', $standby, '--from',
+	mtm_is('the wrong host', 8, qr/different system identifier .*: wrong host/, 'standby', 'verify', '--dir', $standby, '--from',
 		"host=localhost port=$stranger->{port} user=postgres dbname=postgres");
 	is(psql_ok($stranger->uri, "SELECT count(*) FROM pg_namespace WHERE nspname = 'mtm_standby'"), '0',
 		'nothing was written to the stranger');
@@ -159,12 +159,12 @@ mtm_ok('list', 'cert', 'list', $pki);
 
 # --- promotion, and the way back -----------------------------------------
 
-mtm_is('promotion while the primary lives', 6, qr/two servers would take writes/, 'standby', 'promote', '--dir', $standby);
+mtm_is('promotion while the primary lives', 6, qr/two servers would accept writes/, 'standby', 'promote', '--dir', $standby);
 psql_ok($local, "INSERT INTO production VALUES (1001, 'before')");
 mtm_ok('it has all', 'standby', 'verify', '--dir', $standby);
 $primary->stop;
 $said = mtm_ok('promotion', 'standby', 'promote', '--dir', $standby);
-like($said, qr/takes writes on port $standby_port, on timeline 2/, 'it says where');
+like($said, qr/accepts writes on port $standby_port, on timeline 2/, 'it says where');
 is(psql_ok($there, "INSERT INTO production VALUES (1002, 'after')", 'SELECT max(id) FROM production'), '1002', 'it takes writes');
 $primary->start;
 mtm_is('a promoted standby', 8, qr/recovery +failed +it was promoted/, 'standby', 'verify', '--dir', $standby);
@@ -176,7 +176,7 @@ my @rejoin = ('standby', 'rejoin', '--from', "host=localhost port=$standby_port 
 mtm_is('a server that may have clients', 6, qr/clients may be writing/, @rejoin);
 $primary->stop;
 $said = mtm_ok('the former primary follows', @rejoin);
-like($said, qr/pg_rewind brought/, 'by pg_rewind');
+like($said, qr/pg_rewind synchronized/, 'by pg_rewind');
 my $back = "host=$primary->{data}.mtm port=$port user=postgres dbname=postgres";
 is(psql_ok($back, 'SELECT max(id) FROM production'), '1002', 'with the rows of the new primary');
 mtm_ok('verify of the former primary', 'standby', 'verify', '--dir', $primary->{data});

@@ -125,7 +125,7 @@ $primary->{data} = $etc;
 $primary->start;
 
 $said = mtm_ok('a synchronous standby of it', 'standby', 'create', '--from', $from, '--dir', $second, '--port', $second_port, '--slot', '--sync');
-like($said, qr/pg_hba\.conf: written from the primary's/, 'it gets a configuration');
+like($said, qr/pg_hba\.conf: created from the primary's/, 'it gets a configuration');
 is(psql_ok($at_second, 'SHOW max_wal_size'), '32MB', 'with the primary\'s settings');
 is(psql_ok($at_second, 'SHOW data_directory'), $second, 'and its own data directory');
 like(mtm_ok('verify it', 'standby', 'verify', '--dir', $second), qr/connection +ok +streaming, quorum/, 'commits wait for it');
@@ -136,7 +136,7 @@ psql_ok($local, "ALTER SYSTEM SET synchronous_standby_names = ''", 'SELECT pg_re
 run_as_server(pg_program('pg_ctl'), '-D', $second, '-m', 'fast', '-w', '-s', 'stop');
 ok(lose_slot('standby_s2'), 'its slot is lost');
 $said = mtm_ok('rejoin without an archive', 'standby', 'rejoin', '--dir', $second, '--timeout', 15);
-like($said, qr/a new copy is needed, because the primary no longer has the WAL that it lacks, and no archive has it/, 'says why it copies anew');
+like($said, qr/a new copy is needed, because the required WAL is no longer on the primary or in an archive/, 'says why it copies anew');
 mtm_ok('verify the new copy', 'standby', 'verify', '--dir', $second);
 
 # --- removed -------------------------------------------------------------

@@ -18,7 +18,7 @@ my @rebuild = ('node', 'rebuild', '--dir', $c->data_directory(2), '--from', $c->
 
 $c->query(1, 'CREATE TABLE t AS SELECT generate_series(1, 1000) AS a');
 mtm_ok('it becomes a copy', @rebuild);
-like(mtm_ok('and is rebuilt once more', @rebuild), qr/node 1 is copied as a whole: to compare needs version 1\.4/, 'as a whole, and says why');
+like(mtm_ok('and is rebuilt once more', @rebuild), qr/full copy of node 1: an incremental copy requires extension version 1\.4/, 'as a whole, and says why');
 $c->query(2, 'INSERT INTO t VALUES (0)');
 $c->is_identical('all nodes');
 

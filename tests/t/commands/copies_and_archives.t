@@ -52,7 +52,7 @@ $c->query(1, 'SELECT pg_reload_conf()');
 
 my @standby = ('--dir', "$top/s");
 $c->query(1, "SELECT pg_create_physical_replication_slot('barman')");
-mtm_is('a slot of the user', 6, qr/slot "barman" that mtm did not make/,
+mtm_is('a slot of the user', 6, qr/slot "barman" that mtm did not create/,
 	'standby', 'create', @from, @standby, '--port', $port, '--slot', '--name', 'barman');
 is($c->query(1, 'SELECT slot_name FROM pg_replication_slots'), 'barman', 'stays');
 mtm_is('standby create', 0, qr/WAL archiving is off/, 'standby', 'create', @from, @standby, '--port', $port);
@@ -61,7 +61,7 @@ stop_and_check('s', 'promoted');
 
 shell('echo mine > s/pg_xact/0000.orig');
 shell('mkdir s/dumps; echo mine > s/dumps/monday; echo mine > s/server.key; echo source > node1/server.key');
-mtm_is('standby rejoin', 0, qr/pg_rewind brought.*WAL archiving is off/s, 'standby', 'rejoin', @standby);
+mtm_is('standby rejoin', 0, qr/pg_rewind synchronized.*WAL archiving is off/s, 'standby', 'rejoin', @standby);
 is(shell('cat s/dumps/monday s/server.key'), "mine\nmine\n", 'the files survive pg_rewind');
 is(shell('find s.mtm/kept -type f'), "s.mtm/kept/pg_xact/0000.orig\n", "also one in a directory of the server");
 is(psql_ok($standby, 'SHOW archive_mode', 'SHOW archive_cleanup_command', 'SHOW archive_library'), "off\n\n", 'the settings that it brought are off');
@@ -100,7 +100,7 @@ ok(poll_until(40, sub { -e "$top/own/00000002.history" }), 'which is used');
 
 # --- the rebuild of a node that archives ---
 
-mtm_is("a third node's archive", 6, qr/--archive-command is that of node 3/,
+mtm_is("a third node's archive", 6, qr/--archive-command is the same as on node 3/,
 	'node', 'rebuild', @from, '--dir', $c->data_directory(2), '--yes', '--force', '--archive-command', "cp %p $top/own/%f");
 is($c->query(2, 'SELECT status FROM mtm.status()'), 'online', 'is refused before the node is touched');
 $c->query(1, 'CREATE TABLE t (a int)');
@@ -112,7 +112,7 @@ pg_ctl('third', '-m', 'immediate', 'stop');
 shell('chmod 700 own');
 my $own = shell('cksum own/*');
 my @rebuild = ('node', 'rebuild', @from, '--dir', "$top/third", '--yes', '--force');
-mtm_is('its former archive', 6, qr/would ruin the backups/, @rebuild, '--archive-command', "cp %p $top/own/%f");
+mtm_is('its former archive', 6, qr/would corrupt the backups/, @rebuild, '--archive-command', "cp %p $top/own/%f");
 mtm_is('node rebuild', 0, qr/WAL archiving is now off on node 3.*command line/s, @rebuild);
 is(psql_ok($third, 'SHOW work_mem'), '9MB', 'the rest of the command line stays');
 ok(-s "$top/third.before-mtm/pg_wal/$waiting", 'WAL that was not archived is kept');

@@ -89,7 +89,7 @@ like(line_of($two), qr/^$version +$two +$port2 +online,recovery +postgres +$dir\
 my $there = "port=$port2 dbname=postgres";
 is(psql_ok($there, q{SELECT string_agg(current_setting(s), ' ') FROM unnest('{shared_buffers,work_mem,log_min_duration_statement,site.name,listen_addresses}'::text[]) s}),
 	'24MB 7MB 3s north 127.0.0.1,localhost', 'with the settings of its primary');
-like($said, qr/left out, as they belong to its machine: .*krb_server_keyfile/, 'and a list of the others');
+like($said, qr/machine-specific settings of the primary that were not copied: .*krb_server_keyfile/, 'and a list of the others');
 is(slurp("/etc/postgresql/$version/$two/start.conf") =~ /^auto$/m ? 1 : 0, 1, 'the system starts it');
 unlike(slurp("$dir/$two/postgresql.auto.conf"), qr/^(?:hba_file|ident_file|port|unix_socket)/m, 'postgresql.auto.conf names no place');
 run('as at a reboot', 'pg_ctlcluster', $version, $two, 'restart');
@@ -104,7 +104,7 @@ psql_ok($there, 'CREATE TABLE later (a int)');
 my $rules = slurp("$etc/pg_hba.conf");
 $said = mtm_ok('the former primary rejoins', 'standby', 'rejoin', '--from', "host=localhost port=$port2 user=postgres dbname=postgres", '--dir', "$dir/$one",
 	'--pgbin', $bin, '--tls', '--ca', "$pki/ca.crt");
-like($said, qr/pg_rewind brought/, 'without a new copy');
+like($said, qr/pg_rewind synchronized/, 'without a new copy');
 like(line_of($one), qr/^$version +$one +$port1 +online,recovery /, 'as the server that it was');
 is(psql_ok("port=$port1 dbname=postgres", "SELECT current_setting('hba_file'), current_setting('work_mem'), (SELECT count(*) FROM later)"),
 	"$etc/pg_hba.conf|7MB|0", 'with its own configuration');
@@ -114,7 +114,7 @@ ok(index(slurp("$etc/pg_hba.conf"), $rules) >= 0, 'in which the rules are those 
 
 mtm_is('a promoted one is not removed by mistake', 6, qr/was promoted/, 'standby', 'remove', '--dir', "$dir/$two");
 $said = mtm_ok('the other is removed', 'standby', 'remove', '--dir', "$dir/$one");
-like($said, qr/\Q$etc\E was not made by mtm, and stays/, 'but for what mtm did not make');
+like($said, qr/\Q$etc\E was not created by mtm and is kept/, 'but for what mtm did not make');
 mtm_ok('a new copy in its place', 'standby', 'create', '--from', "host=localhost port=$port2 user=postgres dbname=postgres", '--dir', "$dir/$one",
 	'--port', $port1, '--pgbin', $bin);
 like(line_of($one), qr/^$version +$one +$port1 +online,recovery /, 'is the server that Debian knows there');
@@ -125,7 +125,7 @@ mtm_ok('it is removed', 'standby', 'remove', '--dir', "$dir/$one");
 spew("$etc/conf.d/site.conf", "max_connections = 20\n");
 $said = mtm_ok('in the place of a small one', 'standby', 'create', '--from', "host=localhost port=$port2 user=postgres dbname=postgres",
 	'--dir', "$dir/$one", '--port', $port1, '--pgbin', $bin);
-like($said, qr/\Q$etc\E: its settings are not enough/, 'whose settings are not enough');
+like($said, qr/\Q$etc\E: its settings are insufficient/, 'whose settings are insufficient');
 like(line_of($one), qr/^$version +$one +$port1 +online,recovery /, 'it is there, too');
 ok(-e "$etc/postgresql.conf.before-mtm", 'and the settings are kept');
 mtm_ok('this one is removed', 'standby', 'remove', '--dir', "$dir/$one");

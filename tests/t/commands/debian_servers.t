@@ -59,11 +59,11 @@ like($text, qr/^two: node 2 is online$/m, 'both are online');
 like(qx(pg_lsclusters), qr/one +$port online.*two +\d+ online/s, "Debian's tools know that they run");
 
 $text = mtm_ok('the same with a referee', @create, '--referee', 'port=' . ($port + 2));
-like($text, qr/^The cluster is there, and can get the referee\.$/m, 'leaves the nodes as they are');
+like($text, qr/^The cluster already exists, and the referee can be added\.$/m, 'leaves the nodes as they are');
 unlike($text, qr/one: (?:settings|restarting)/, 'and does not restart them');
 my $members = "SELECT string_agg(kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()";
 ok(wait_for(20, sub { psql_ok("port=$port dbname=mydb", $members) eq 'node online, node online, referee online' }), 'it votes');
-mtm_is('once more', 0, qr/^The cluster is there: /m, @create, '--referee', 'port=' . ($port + 2));
+mtm_is('once more', 0, qr/^The cluster already exists: /m, @create, '--referee', 'port=' . ($port + 2));
 
 # --- a node gets a new copy ---------------------------------------------------------
 

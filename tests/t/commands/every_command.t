@@ -94,7 +94,7 @@ for my $what (sort keys %wrong)
 		my $start = time;
 		my ($code, $said) = mtm(@line);
 		# what works on a directory sees first that there is none
-		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:no standby made by mtm|not a data directory)/;
+		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:not a standby created by mtm|not a data directory)/;
 		ok($code =~ /^[236]$/ && $is_told, "$command, $what: it says so") or diag("exit code $code: $said");
 		in_time(time - $start, '<', 30, 'soon');
 		ok(!-e $new && !-e "$new.mtm" && !-e "$new.rebuild", 'and makes nothing');
@@ -204,11 +204,11 @@ my %changes = (
 		holds => sub { is_in_service(2, 'out') }, after => sub { $c->mtm('node', 'undrain', 2) } },
 	'standby create' => { line => [ @from, '--port', $port ], before => \&without_copy, again => qr/exists and is not empty/,
 		holds => sub { answers('SELECT pg_is_in_recovery()', 't') }, after => sub { mtm('standby', 'remove', '--dir', $new) } },
-	'standby promote' => { line => [ '--dir', $new, '--force' ], before => \&with_standby, again => qr/is a primary already/,
+	'standby promote' => { line => [ '--dir', $new, '--force' ], before => \&with_standby, again => qr/is already a primary/,
 		holds => sub { answers('SELECT pg_is_in_recovery()', 'f') }, after => sub { mtm('standby', 'remove', '--dir', $new, '--force') } },
 	'standby rejoin' => { line => [ @from, '--port', $port, '--force' ], before => sub { with_standby(); mtm('standby', 'promote', '--dir', $new, '--force') },
 		holds => sub { answers('SELECT pg_is_in_recovery()', 't') }, after => sub { mtm('standby', 'remove', '--dir', $new) } },
-	'standby remove' => { line => [ '--dir', $new ], before => \&with_standby, again => qr/is no standby made by mtm/,
+	'standby remove' => { line => [ '--dir', $new ], before => \&with_standby, again => qr/is not a standby created by mtm/,
 		holds => sub { is_gone($new) && is_gone("$new.mtm") && nothing_left() } },
 	'node add' => { quick => 1, line => [ @from, '--port', $port, '--host', '127.0.0.1' ], before => \&without_copy, again => qr/is a node's data directory/,
 		holds => sub { poll_until(30, sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes() WHERE id > 3 AND state = \'online\'') eq '1' }) && nothing_left() },

@@ -23,7 +23,7 @@ sub add_node
 	my $port = $first_port + @made;
 	push @made, $dir;
 	my $said = mtm_ok($name, 'node', 'add', '--from', $from, '--dir', $dir, '--port', $port, '--host', '127.0.0.1');
-	unlike($said, qr/are left on the node/, 'and nothing is left behind');
+	unlike($said, qr/could not remove the role.* from the source node/, 'and nothing is left behind');
 	push @{ $c->{uris} }, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 	$c->{nodes}++;
 	return $said;

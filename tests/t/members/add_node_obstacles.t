@@ -42,7 +42,7 @@ socket my $six, AF_INET6, SOCK_STREAM, 0;
 SKIP:
 {
 	skip 'no IPv6 here', 2 unless $six && bind $six, pack_sockaddr_in6(0, inet_pton(AF_INET6, '::1'));
-	mtm_is('rules that keep the others out', 2, qr/gets the pg_hba\.conf of node 1, which does not let in postgres from ::1: node 2 connects/,
+	mtm_is('rules that keep the others out', 2, qr/inherits the pg_hba\.conf of node 1, which does not allow postgres from ::1: node 2 connects/,
 		@add, '--host', '::1');
 }
 
@@ -54,7 +54,7 @@ open my $f, '>', "$bin/pg_config" or die $!;
 print $f "#!/bin/sh\necho /nowhere\n";
 close $f;
 chmod 0755, "$bin/pg_config";
-mtm_is('libraries that are not here', 2, qr{libraries that the server to copy uses are not in /nowhere: .*multimaster}, @add,
+mtm_is('libraries that are not here', 2, qr{libraries used by the source server are missing from /nowhere: .*multimaster}, @add,
 	'--host', '127.0.0.1', '--pgbin', $bin);
 
 # A password that the others have in a file of theirs
@@ -74,7 +74,7 @@ close $f;
 $c->query(2, 'SELECT pg_reload_conf()');
 $c->query(1, "SELECT mtm.alter_node(2, 'host=127.0.0.1 port=$port2 dbname=mydb user=link passfile=$passfile')");
 rename $passfile, "$passfile.away" or die $!;
-mtm_is('a password that is not on this machine', 2, qr/node 2 asks for a password, and the user \S+ of this machine has none for it/,
+mtm_is('a password that is not on this machine', 2, qr/node 2 requires a password, but the user \S+ on this machine has none configured/,
 	@add, '--host', '127.0.0.1');
 nothing_was_made('refused');
 rename "$passfile.away", $passfile or die $!;
@@ -110,7 +110,7 @@ nothing_was_made('given up');
 
 $said = while_it_copies(sub { $c->kill(1) });
 isnt($?, 0, 'the source dies while it is copied');
-like($said, qr/are left on the primary.*same command again/s, 'which cannot be undone there');
+like($said, qr/could not remove the role.* from the primary.*same command again/s, 'which cannot be undone there');
 $c->start(1);
 $c->wait_online(60);
 

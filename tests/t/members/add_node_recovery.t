@@ -35,7 +35,7 @@ sub has_joined
 
 my $obstacle = $c->data_directory(1) . '/pg_multimaster/node.new';
 run_as_server('mkdir', $obstacle);
-mtm_is('the copy cannot write its node file', 6, qr/could not create file.*was taken out again.*was removed/s, @add);
+mtm_is('the copy cannot write its node file', 6, qr/could not create file.*added for the copy, was removed.*was removed/s, @add);
 rmdir $obstacle or die $!;
 ok(!-e $dir, 'it is removed');
 is($c->query(1, $learners), '0', 'and no log is kept for it');
@@ -52,7 +52,7 @@ if ($canceller == 0)
 	exec 'psql', '-Xq', '-o', '/dev/null', '-d', $c->uri(1), '-c',
 		"SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.add_node%'";
 }
-mtm_is('given up while the copy is in recovery', 6, qr/It is a member, and goes on/, @add);
+mtm_is('given up while the copy is in recovery', 6, qr/The copy is a member and continues/, @add);
 waitpid $canceller, 0;
 ok(-e "$dir/pg_multimaster/node", 'the copy stays');
 unlink $hold, "$hold.met";

@@ -51,9 +51,9 @@ sub untouched
 mtm_is('a server without a name', 1, qr/has no name.*a="host=/s, @create, 'host=127.0.0.1 dbname=mydb');
 mtm_is('one name twice', 1, qr/two servers are called "a"/, @create, $three[0], $three[0]);
 mtm_is('a password for all to see', 1, qr/can be seen in the list of processes/, @create, "$three[0] password=x");
-mtm_is('no database', 1, qr/no database was named/, @create, 'a=host=127.0.0.1');
-mtm_is('no network', 1, qr/is no network such as/, @create, @three, '--nodes-from', 'all');
-mtm_is('a referee for three', 1, qr/for two nodes/, @create, @three, '--referee', 'host=127.0.0.1');
+mtm_is('no database', 1, qr/no database was specified/, @create, 'a=host=127.0.0.1');
+mtm_is('no network', 1, qr/is not a network address such as/, @create, @three, '--nodes-from', 'all');
+mtm_is('a referee for three', 1, qr/requires exactly two nodes/, @create, @three, '--referee', 'host=127.0.0.1');
 
 # --- look ---------------------------------------------------------------------
 
@@ -62,14 +62,14 @@ like($findings, qr/^$_ +shared_preload_libraries .* change +ALTER SYSTEM SET sha
 	for qw(a b c);
 my $json = decode_json(mtm_is('the same as JSON', 8, qr/"verdict": "ready"/, @create, @three, '--dry-run', '--json'));
 is_deeply([ grep { $_->{verdict} eq 'by hand' } @{ $json->{servers} } ], [], 'and nothing is to be done by hand');
-mtm_is('without a terminal and --yes', 6, qr/nothing was changed.*--dry-run, then give --yes/s, @create, @three);
+mtm_is('without a terminal and --yes', 6, qr/nothing was changed.*--dry-run, then run the command with --yes/s, @create, @three);
 untouched('after looking');
 
 # Everything that is wrong, at once
 $servers[1]->stop;
 psql_ok(admin($last), 'CREATE DATABASE mydb');
 psql_ok(admin($last, 'mydb'), 'CREATE TABLE t (a int)');
-$findings = mtm_is('several problems', 3, qr/points are for you to change first/, @create, @three, named('d', $last), '--yes');
+$findings = mtm_is('several problems', 3, qr/problems are left for you to fix first/, @create, @three, named('d', $last), '--yes');
 like($findings, qr/^b +connection .*refused.* by hand/m, 'a server that does not run');
 like($findings, qr/^d +database mydb +1 objects.* by hand +make a cluster of d alone/m, 'and one that has data');
 psql_ok(admin($last), 'DROP DATABASE mydb');
@@ -82,14 +82,14 @@ $servers[1]->start;
 like((mtm(@create, @three[ 0, 1 ]))[1], qr/warning: two nodes .* the failure of either stops all writes\n.*--referee/,
 	'two nodes alone: told before consent is asked');
 like(mtm_is('a database that is not there', 3, qr/database "nix" does not exist/, 'status', '-d', "host=127.0.0.1 port=$port dbname=nix"),
-	qr/The login itself is right; the server's databases are: postgres/, 'does not blame the password');
+	qr/Authentication succeeded; the server's databases are: postgres/, 'does not blame the password');
 untouched('after the refusals');
 
 # --- interrupted, and again -------------------------------------------------
 
 psql_ok(admin($servers[2]), "CREATE ROLE app LOGIN PASSWORD 'of the application'");
 psql_ok(admin($_), "CREATE ROLE web LOGIN PASSWORD 'of the shop'") for @servers[ 0 .. 2 ];
-like(mtm_is('roles', 8, qr/Ready/, @create, @three, '--dry-run'), qr/^c +passwords of roles +not stored alike: web +as on a +change/m,
+like(mtm_is('roles', 8, qr/Ready/, @create, @three, '--dry-run'), qr/^c +passwords of roles +stored differently: web +as on a +change/m,
 	'one password is stored in two ways');
 # Each login there takes a second, so the nodes are not made before the interrupt comes
 psql_ok(admin($servers[2]), 'ALTER SYSTEM SET pre_auth_delay = 1', 'SELECT pg_reload_conf()');
@@ -121,14 +121,14 @@ while (my $line = <$out>)
 {
 	$said .= $line if $line ne "\n";
 	$backend = stop_its_backend() if $line =~ /^c: restarting/;
-	next unless $line =~ /^making the cluster/;
+	next unless $line =~ /^creating the cluster/;
 	kill 'INT', $pid;
 	select undef, undef, undef, 0.3;
 	kill 'CONT', $backend // die 'no backend was stopped';
 }
 close $out;
 is($? >> 8, 7, 'interrupted while the nodes are made') or diag($said);
-like($said, qr/interrupted: the servers are as they were, but for their settings/, 'and says how the servers are');
+like($said, qr/interrupted: the servers are unchanged except for their settings/, 'and says how the servers are');
 is(scalar(grep { -e "$_->{data}/pg_multimaster/node" } @servers), 0, 'none is a node');
 
 psql_ok(admin($servers[2]), 'ALTER SYSTEM RESET pre_auth_delay', 'SELECT pg_reload_conf()');
@@ -156,7 +156,7 @@ unlike($seen . join('', map { $_->log } @servers), qr/\Q$nodes_password\E|SCRAM-
 
 # --- the cluster is there -----------------------------------------------------
 
-mtm_is('once more', 0, qr/^The cluster is there: these servers are its nodes\.$/m, @create, @three, '--yes');
+mtm_is('once more', 0, qr/^The cluster already exists: these servers are its nodes\.$/m, @create, @three, '--yes');
 mtm_is('a node and a new server', 2, qr/^a +cluster +node 1 of .*mtm node add/m, @create, $three[0], named('d', $last), '--yes');
 
 # The function, too

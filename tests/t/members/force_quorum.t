@@ -58,7 +58,7 @@ $c->kill(4);
 state_is(1, 'isolated', "node 1 has no majority");
 pg_ctl(2, 'start');
 state_is(2, 'isolated', "nor has node 2");
-refused(1, qr/member 3 may live/, 'a server that hangs', '--yes');
+refused(1, qr/member 3 might still be running/, 'a server that hangs', '--yes');
 
 # That server holds a call up
 {
@@ -74,7 +74,7 @@ refused(1, qr/member 3 may live/, 'a server that hangs', '--yes');
 	$first->received_state(30);
 }
 $c->kill(3);
-refused(1, qr/3 +gone .*4 +gone .*goes on for good without: 3, 4.*repeat the command with --yes/s, 'without an answer');
+refused(1, qr/3 +gone .*4 +gone .*will be removed permanently: 3, 4.*run the command again with --yes/s, 'without an answer');
 refused(2, qr/node 1 has a longer log.*Call the function on node 1/, 'the one with less', '--yes');
 
 my ($code, $text) = force(1, '--yes');

@@ -70,7 +70,7 @@ ok(poll_until(40, sub { (@workers = $children->($children->($pid))) == 3 }), 'it
 kill 'KILL', $workers[0];
 poll_until(40, sub { !grep { -e "/proc/$_" } @workers });
 kill 'CONT', $postmaster;
-like(do { local $/; <$output> }, qr/a process that compared files ended with code 137/, 'it does not go on without one');
+like(do { local $/; <$output> }, qr/a file comparison worker exited with code 137/, 'it does not go on without one');
 ok(!close $output && !-e "$dir/global/pg_control", 'and leaves no backup');
 
 my $said = mtm_ok('it goes on', @rebuild);

@@ -75,9 +75,9 @@ ok($c->wait_online(60), 'after the refusals it is still a node');
 is(psql_ok(in_database(2, 'crm'), 'SELECT count(*) FROM leads') . $c->query(2, 'TABLE mine'), '1002', 'with its data');
 
 shell('mkdir node2.rebuild; echo mine > node2.rebuild/notes');
-mtm_is('a DIR.rebuild of the user', 6, qr/holds "notes", which mtm did not make/, @rebuild, '--force');
+mtm_is('a DIR.rebuild of the user', 6, qr/contains "notes", which mtm did not create/, @rebuild, '--force');
 shell('rm node2.rebuild/notes; mkdir -p copied/pg_multimaster; cd node2; cp --parents postmaster.opts pg_multimaster/node ../copied');
-mtm_is('settings that lead to another directory', 2, qr/are those of the server in \Q$dir/,
+mtm_is('settings that lead to another directory', 2, qr/belong to the server in \Q$dir/,
 	'node', 'rebuild', '--dir', "$c->{dir}/copied", '--from', $c->uri(1), '--yes', '--force');
 mtm_is('a tablespace of the source on this machine', 6, qr/holds another server's files/,
 	'node', 'rebuild', '--dir', $c->data_directory(3), '--from', $c->uri(2), '--yes', '--force');
@@ -107,7 +107,7 @@ my $scatter = "cd node2; mkdir pg_multimaster/old; for f in @strays; do echo \$f
 my $gather = 'find node2.before-mtm -type f -exec cat {} + | LC_ALL=C sort; rm -r node2.before-mtm';
 shell($scatter);
 
-like(mtm_ok('with --force', @rebuild, '--force'), qr/kept in .*conf\.d.*destroys.*"crm"/s, 'it says what it keeps and what it destroys');
+like(mtm_ok('with --force', @rebuild, '--force'), qr/kept in .*conf\.d.*will destroy.*"crm"/s, 'it says what it keeps and what it destroys');
 is(shell($files), $before, 'a whole copy leaves the files alone');
 is(shell($gather), join("\n", @strays, ''), "those in the server's directories are moved out, and nothing else is");
 is(shell('ls space'), "PG_14_202107181\n", 'and removes only its own part of the tablespace');
@@ -120,7 +120,7 @@ shell($scatter);
 my $said = mtm_ok('with nothing to lose it needs no --force', @rebuild);
 like($said, qr/differed, and were copied/, 'by what differs');
 like($said, qr{moved to \S+: pg_tblspc/README}, 'it names the files that it moves');
-unlike($said, qr/written from|kept in .*README|could not/, 'and does not contradict itself');
+unlike($said, qr/created from|kept in .*README|could not/, 'and does not contradict itself');
 is(shell($gather), join("\n", @strays, ''), 'they are intact');
 is(shell($files), $before, 'that leaves the files alone, too');
 ok(!-e "$dir/only_there" && !-e "$dir/dumps", "the source's files are not copied");

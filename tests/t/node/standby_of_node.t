@@ -36,7 +36,7 @@ $c->sync;
 
 # --- created by the node's number, through another node ------------------
 
-mtm_is('a synchronous standby of a node', 2, qr/acknowledged by a majority/, 'standby', 'create', '--from', 2,
+mtm_is('a synchronous standby of a node', 2, qr/wait for a majority/, 'standby', 'create', '--from', 2,
 	'-d', $c->uri(1), '--dir', $dir, '--port', $port, '--sync');
 my $said = mtm_ok('a standby of node 2', 'standby', 'create', '--from', 2, '-d', $c->uri(1), '--dir', $dir,
 	'--port', $port, '--slot');
@@ -65,7 +65,7 @@ is(psql_ok($there, "SELECT mtm.wait_for($last, '60 s')"), 't', 'it keeps up with
 is(psql_ok($there, 'SELECT mtm.applied_index()'), $last, 'and stands exactly where the last transaction was');
 is(psql_ok($there, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"),
 	$c->query(2, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"), 'with the node\'s rows');
-like(mtm_ok('verify', 'standby', 'verify', '--dir', $dir), qr/cluster +ok +node 2 has applied log index \d+, .* up to \d+/,
+like(mtm_ok('verify', 'standby', 'verify', '--dir', $dir), qr/cluster +ok +node 2 has applied Raft log index \d+, .* up to \d+/,
 	'verify tells both positions');
 
 # A transaction that asked for its id and wrote nothing leaves a line in the log, and no commit
@@ -82,16 +82,16 @@ is(psql_ok($there, 'SELECT status FROM mtm.status()'), 'standby', 'nor what it i
 # --- promoted while the node lives ---------------------------------------
 
 my $term = $c->query(1, 'SELECT gen_num FROM mtm.status()');
-mtm_is('promotion while the node lives', 6, qr/still answers/, 'standby', 'promote', '--dir', $dir);
+mtm_is('promotion while the node lives', 6, qr/is still running/, 'standby', 'promote', '--dir', $dir);
 my $hold = "$dir.mtm/hold";
 run_as_server('touch', $hold);
 psql_ok($there, "ALTER SYSTEM SET recovery_end_command = 'while [ -e $hold ]; do sleep 0.1; done'", 'SELECT pg_reload_conf()',
 	'SELECT pg_wal_replay_pause()');
-mtm_is("recovery does not end, attempt $_", 7, qr/did not end \(not within 3 s\).*same command/s,
+mtm_is("recovery does not end, attempt $_", 7, qr/did not finish \(timed out after 3 s\).*same command/s,
 	'standby', 'promote', '--dir', $dir, '--force', '--timeout', 3) for 1, 2;
 unlink $hold;
 $said = mtm_ok('forced', 'standby', 'promote', '--dir', $dir, '--force');
-like($said, qr/transactions up to log index \d+, and is no member/, 'it says what it is now');
+like($said, qr/transactions up to Raft log index \d+, and is not a member/, 'it says what it is now');
 is(psql_ok($there, 'SELECT my_node_id IS NULL, status FROM mtm.status()'), 't|disabled', 'a promoted standby is no node');
 like(psql_ok($there, 'SELECT status_text FROM mtm.status()'), qr/copied from node 2/, 'and knows where it came from');
 is(psql_ok($there, "INSERT INTO t VALUES (2000, 'local')", 'SELECT count(*) FROM t WHERE id = 2000'), '1', 'it takes writes, as a plain server');

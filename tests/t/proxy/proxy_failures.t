@@ -72,7 +72,7 @@ $outage = until_commit('any');
 ok(defined $outage, sprintf('others commit after %.1f s', $outage // -1));
 my ($code, $text) = $c->mtm('proxy', 'check');
 is($code, 4, 'proxy check tells');
-like($text, qr/hops are wrong, the first: node, node $node at/, 'which hop is the cause') or diag($text);
+like($text, qr/hops failed the check; the first is: node, node $node at/, 'which hop is the cause') or diag($text);
 $c->kill($node, 'CONT');
 ok($c->wait_online(60), 'all are online again');
 

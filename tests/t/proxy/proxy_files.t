@@ -231,7 +231,7 @@ SKIP:
 		chmod 0600, "$dir/pgpass";
 		($code, $text) = $c->command(@check);
 		is($code, 4, 'mtm proxy check without a password for the clients\' way');
-		like($text, qr/^client -> pgbouncer .* wrong .*That is mtm's own login, as app: give it the password by PGPASSWORD/m, 'says whose it is');
+		like($text, qr/^client -> pgbouncer .* wrong .*This is mtm's own login, as app: provide the password in PGPASSWORD/m, 'says whose it is');
 	}
 
 	# A role that was made on each server has a secret on each; here made so behind the cluster's back
@@ -244,7 +244,7 @@ SKIP:
 	$c->start(3);
 	ok($c->wait_online(60), 'node 3 is back with another secret');
 	($code, $text) = $c->command('proxy', 'check', '-d', $c->uri(1), '--pgbouncer', $console);
-	like($text, qr/^secrets +node 3 +wrong +not those of node 1 for app, .*ALTER ROLE/m, 'mtm proxy check finds that') or diag($text);
+	like($text, qr/^secrets +node 3 +wrong +they differ from node 1 for app, .*ALTER ROLE/m, 'mtm proxy check finds that') or diag($text);
 	$c->query(1, "ALTER ROLE app PASSWORD '$secret'");
 	$c->sync;
 	unlike(($c->command('proxy', 'check', '-d', $c->uri(1), '--pgbouncer', $console))[1], qr/^secrets/m, 'and what it advises helps');
