@@ -54,7 +54,7 @@ for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
 	$here->query('ROLLBACK');
 
 	$there->query($_) for 'BEGIN', $write;
-	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; COMMENT ON TABLE t IS 'early'"))[1], qr/has changed rows does not end/,
+	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; COMMENT ON TABLE t IS 'early'"))[1], qr/has changed rows is still open/,
 		'and is waited for');
 	$there->query('COMMIT');
 }

@@ -74,7 +74,7 @@ kill 'STOP', @stopped;
 $c->query(1, "INSERT INTO log VALUES ('not fetched')");
 $c->kill(1);
 start_1();
-like(($c->try(2, "SET multimaster.ddl_timeout = '1s'; ALTER TABLE log RENAME what TO other"))[1], qr/has not merged all that node 1 wrote/,
+like(($c->try(2, "SET multimaster.ddl_timeout = '1s'; ALTER TABLE log RENAME what TO other"))[1], qr/has not merged all changes from node 1/,
 	'a statement waits for rows from before the start');
 kill 'CONT', @stopped;
 $c->query(1, "COMMENT ON TABLE log IS 'something else'");

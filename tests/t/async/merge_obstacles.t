@@ -122,7 +122,7 @@ my $status = sub { join ' ', $c->command('status', '-d', $c->uri(3)) };
 my $seconds = sub { (http_get($c->http_port(3), '/metrics')->{body} =~ /^mtm_apply_error_seconds\S* (\d+)/m)[0] };
 like($status->(), qr/^4 .*Node 3 cannot merge.*there is an obstacle/s, 'the node says so, whatever others send');
 cmp_ok($seconds->(), '>=', 10, 'and since when');
-cmp_ok(scalar(() = $c->log(3) =~ /cannot merge what node 1 wrote/g), '<=', 2, 'the log not at each attempt');
+cmp_ok(scalar(() = $c->log(3) =~ /cannot merge changes from node 1/g), '<=', 2, 'the log not at each attempt');
 kill 'CONT', $merging->(2);
 $c->query(3, 'DELETE FROM obstacle');
 merged('it is merged when the obstacle has gone');
@@ -198,9 +198,9 @@ my $changes = $c->query(1, q{SELECT changes FROM (TABLE mtm.journal1 UNION ALL T
 	WHERE position('TABLE twice'::bytea IN changes) > 0 LIMIT 1});
 my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1000000000) * 16');
 $c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)") for $c->nodes;
-my $failed = qr/could not look after the journal: relation "twice" already exists/;
+my $failed = qr/could not maintain the journal: relation "twice" already exists/;
 ok(poll_until(60, sub { (() = $c->log(1) =~ /$failed/g) > 2 }), 'a stored statement cannot be carried out, and is tried again');
-unlike($c->log(1), qr/is carried out, though [^\n]*\n[^\n]*STATEMENT/, 'the log does not name what failed before');
+unlike($c->log(1), qr/stored DDL statement although [^\n]*\n[^\n]*STATEMENT/, 'the log does not name what failed before');
 unlike($c->log($_), qr/terminated by signal/, "node $_ goes on") for $c->nodes;
 
 done_testing();

@@ -52,7 +52,7 @@ require_node(void)
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is no node of an asynchronous cluster")));
+				 errmsg("this server is not a node of an asynchronous cluster")));
 	/* It may have forgotten statements, and merges nothing any more */
 	if (mtm_is_set_back())
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
@@ -136,9 +136,9 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 		if (left <= 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-					 errmsg(mine ? "a transaction that has changed rows does not end" :
-							"another statement that changes definitions is under way"),
-					 errhint("Repeat the statement, or raise multimaster.ddl_timeout.")));
+					 errmsg(mine ? "a transaction that has changed rows is still open" :
+							"another DDL statement is in progress"),
+					 errhint("Retry the statement, or raise multimaster.ddl_timeout.")));
 		(void) ConditionVariableTimedSleep(&j->gate_changed, left, PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
@@ -169,8 +169,8 @@ mtm_merge_all(PG_FUNCTION_ARGS)
 		if (!mtm_wait_merged(i + 1, DatumGetInt64(newest[i]), left))
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-					 errmsg("it has not merged all that node %d wrote", i + 1),
-					 errhint("Repeat the statement when it has caught up, or raise multimaster.ddl_timeout.")));
+					 errmsg("it has not merged all changes from node %d", i + 1),
+					 errhint("Retry the statement when it has caught up, or raise multimaster.ddl_timeout.")));
 	}
 	PG_RETURN_INT64(own_newest());
 }
@@ -250,7 +250,7 @@ mtm_put_statement(PG_FUNCTION_ARGS)
 			" ON CONFLICT DO NOTHING", lengthof(head), head_types, head) == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the statement was given up by the other nodes")));
+				 errmsg("the statement was aborted by the other nodes")));
 	(void) run("INSERT INTO mtm.statement_parts VALUES ($1, $2, $3)", 3, part_types, part);
 	/* from the commit of this on, the node is closed until it knows */
 	SpinLockAcquire(&mtm_journal->mutex);

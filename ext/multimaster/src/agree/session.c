@@ -75,9 +75,9 @@ fail(int id, const char *what, const char *why)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("cannot change definitions: node %d %s", id, what),
+			 errmsg("cannot execute DDL: node %d %s", id, what),
 			 errdetail("%s", why),
-			 errhint("All nodes of an asynchronous cluster must take part.  Repeat the statement when it is there again, or take it out with mtm.part_node().")));
+			 errhint("DDL needs all nodes of an asynchronous cluster.  Retry the statement when the node is back, or remove the node with mtm.part_node().")));
 }
 
 static char *
@@ -87,7 +87,7 @@ ask(int id, const char *query, int n, const char *const *params)
 	char	   *answer = mtm_remote_query(conn[id], query, n, params, &error);
 
 	if (error != NULL)
-		fail(id, "could not do its part", error);
+		fail(id, "reported an error", error);
 	return answer;
 }
 
@@ -108,7 +108,7 @@ ask_all(int except, const char *query, int n, const char *const *params, const i
 			else
 				(void) mtm_remote_answer(conn[i], &error);
 			if (error != NULL)
-				fail(i, "could not do its part", error);
+				fail(i, "reported an error", error);
 		}
 	}
 }
@@ -416,7 +416,7 @@ store(int id, bool last, const char *version)
 	if (last)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("node %d was lost while it stored it: %s", id, error)));
+				 errmsg("lost the connection to node %d while it was storing the statement: %s", id, error)));
 	if (id != mtm_shared->my_id)
 		refuse_here(version);
 	fail(id, "could not store the statement", error);
@@ -452,8 +452,8 @@ void
 mtm_agree_init(void)
 {
 	DefineCustomIntVariable("multimaster.ddl_timeout",
-							"How long a statement that changes definitions waits for the nodes of an asynchronous cluster.",
-							"0 means that it does not wait for writers, nor for nodes that are behind.",
+							"Sets the maximum time that DDL waits for the nodes of an asynchronous cluster.",
+							"0 means not to wait for open write transactions or lagging nodes.",
 							&ddl_timeout,
 							30000, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 }

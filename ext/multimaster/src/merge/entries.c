@@ -247,7 +247,7 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("an entry was written by version %d of the journal, this build reads up to %d", format,
 						MTM_JOURNAL_NEWEST),
-				 errhint("Install the release of multimaster on this node that the others have.")));
+				 errhint("Install the same release of multimaster as on the other nodes.")));
 	reader = mtm_change_reader_create(entry_context, read_input, input);
 	MemoryContextSwitchTo(mtm_change_context);
 	while (mtm_change_read(reader, &change))

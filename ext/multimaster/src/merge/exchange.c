@@ -292,8 +292,8 @@ note_clock(MtmPeer *peer, TimestampTz clock)
 	if (far && !peer->clock_is_far)
 		ereport(WARNING,
 				(errmsg("the clocks of node %d and of this node are %.1f s apart", peer->id, llabs(ahead_us) / 1e6),
-				 errdetail("Of two changes of a row that did not know each other, the one with the later time stays."),
-				 errhint("Set the clocks by NTP.")));
+				 errdetail("Conflicts are resolved by timestamp (last write wins)."),
+				 errhint("Synchronize the clocks with NTP.")));
 	peer->clock_is_far = far;
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->answered_at[peer->id] = GetCurrentTimestamp();
@@ -361,7 +361,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 		if (attempts == 1 || attempts == QUIET_ATTEMPTS + 1)
 			ereport(WARNING,
 					(errcode(error->sqlerrcode),
-					 errmsg("cannot merge what node %d wrote, and try again: %s", peer->id,
+					 errmsg("cannot merge changes from node %d, will retry: %s", peer->id,
 							error->message ? error->message : "unknown error"),
 					 error->detail ? errdetail_internal("%s", error->detail) : 0,
 					 error->context ? errcontext("%s", error->context) : 0));
@@ -371,7 +371,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
-	rest(peer, "it is asked again after an error");
+	rest(peer, "reconnecting after an error");
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12), ERROR_RETRY_MAX_MS);
 }
 
@@ -728,7 +728,7 @@ keep_house(void)
 	PG_END_TRY();
 	if (error != NULL)
 	{
-		ereport(LOG, (errmsg("could not look after the journal: %s", error->message)));
+		ereport(LOG, (errmsg("could not maintain the journal: %s", error->message)));
 		FreeErrorData(error);
 	}
 	pgstat_report_stat(false);
@@ -825,6 +825,6 @@ mtm_exchange(void)
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (peers[i].id != 0)
-			rest(&peers[i], "this server is no node any more");
+			rest(&peers[i], "this server is no longer a node");
 	}
 }

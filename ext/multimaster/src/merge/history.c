@@ -103,7 +103,7 @@ tell_log(const NameData *nspname, const NameData *relname, const Lost *lost)
 	ereport(LOG,
 			(errmsg("conflict %s on table \"%s.%s\": %s", conflict_name[lost->conflict], NameStr(*nspname),
 					NameStr(*relname), resolution),
-			 errdetail("The change was made on node %d at %s.  mtm.conflict_history has what was lost.",
+			 errdetail("The change was made on node %d at %s.  The discarded values are in mtm.conflict_history.",
 					   lost->origin, timestamptz_to_str(lost->time))));
 }
 

@@ -184,7 +184,7 @@ mtm_own_sql_try(Oid table, const char *query, const MtmParameters *params, List 
 		if (ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION)
 			ereport(LOG,
 					(errmsg("could not change table \"%s\" for a foreign key: %s", get_rel_name(table), error->message),
-					 errdetail("That counts as a constraint which forbids it.")));
+					 errdetail("This is treated as a constraint violation.")));
 		if (index != NULL && error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION)
 			*index = error->constraint_name;
 	}

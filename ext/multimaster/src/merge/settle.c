@@ -212,7 +212,7 @@ carry_out(Statement *s)
 	MemoryContextReset(context);
 	stored.context = context;
 
-	ereport(LOG, (errmsg("a statement that was stored here is carried out, though the session that gave it is lost")));
+	ereport(LOG, (errmsg("executing a stored DDL statement although the session that issued it was lost")));
 	mtm_merge_stored(read_stored, &stored, &s->entry);
 	MemoryContextReset(context);
 }

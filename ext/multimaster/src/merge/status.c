@@ -136,12 +136,12 @@ mtm_exchange_sentence(void)
 		else if (!members[i].connected)
 		{
 			away++;
-			appendStringInfo(&text, "  Node %d was %s.", i, e.answered_at[i] == 0 ? "not heard since this server's start" :
+			appendStringInfo(&text, "  Node %d was %s.", i, e.answered_at[i] == 0 ? "no contact since this server started" :
 							 psprintf("last heard at %s", timestamptz_to_str(e.answered_at[i])));
 		}
 		else if (e.confirmed[i] < e.own_newest &&
 				 TimestampDifferenceExceeds(mtm_version_time(e.confirmed[i]), GetCurrentTimestamp(), BEHIND_MS))
-			appendStringInfo(&text, "  Node %d has what was written here until %s.", i,
+			appendStringInfo(&text, "  Node %d has received this node's changes up to %s.", i,
 							 timestamptz_to_str(mtm_version_time(e.confirmed[i])));
 		if (members[i].connected && mtm_clock_skew_warning > 0 &&
 			llabs(e.clock_ahead_us[i]) > mtm_clock_skew_warning * INT64CONST(1000) && e.answered_at[i] != 0)
@@ -158,7 +158,7 @@ mtm_exchange_sentence(void)
 	if (away > 0)
 		appendStringInfo(&text, "  What it lacks is kept here, %s: it catches up by itself, or SELECT mtm.part_node() if it is lost.",
 						 size_text(e.bytes));
-	return psprintf("Node is online, and writes alone when it must; %d of %d other nodes are connected.%s",
+	return psprintf("Node is online and replicates asynchronously; %d of %d other nodes are connected.%s",
 					n - 1 - away, n - 1, text.data);
 }
 
@@ -174,16 +174,16 @@ mtm_merge_init(void)
 	static char *mode;
 
 	DefineCustomStringVariable("multimaster.mode",
-							   "Whether this node's cluster agrees before a commit, or later.",
+							   "Shows whether the cluster replicates synchronously or asynchronously.",
 							   NULL,
 							   &mode, "synchronous", PGC_INTERNAL,
 							   GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL, show_mode);
 	DefineCustomIntVariable("multimaster.conflict_history_days",
-							"How long mtm.conflict_history keeps what was lost in an asynchronous cluster.",
-							"0: until somebody deletes it.",
+							"Sets how long mtm.conflict_history retains the conflicts of an asynchronous cluster.",
+							"0 retains them until they are deleted manually.",
 							&mtm_conflict_history_days, 30, 0, 36500, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.clock_skew_warning",
-							"Warns when the clocks of two nodes of an asynchronous cluster are further apart.",
+							"Sets the clock skew between nodes of an asynchronous cluster above which a warning is logged.",
 							"0: never.",
 							&mtm_clock_skew_warning, 1000, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }
