@@ -86,6 +86,41 @@ REVOKE ALL ON FUNCTION mtm.verify_relations, mtm.verify_tables, mtm.verify_prepa
 	mtm.verify_list, mtm.verify_fetch, mtm.verify_slice_end, mtm.verify_unchanged,
 	mtm.verify_catalogs_changed, mtm.verify_query FROM PUBLIC;
 
+-- ---- comparing everything but rows ----
+
+CREATE FUNCTION mtm.verify_objects(max_rows int8 DEFAULT 100,
+	OUT kind text, OUT object text, OUT property text, OUT verdict text, OUT nodes int[], OUT odd_nodes int[],
+	OUT differences int8, OUT detail text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_objects_sql' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.verify_objects IS
+'compare the definitions, roles, privileges and settings of all nodes';
+
+CREATE FUNCTION mtm.verify_catalogs(OUT catalog text, OUT compared bool, OUT note text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_catalogs' LANGUAGE C STABLE;
+COMMENT ON FUNCTION mtm.verify_catalogs IS
+'which system catalogs are compared, and why the others are not';
+
+CREATE FUNCTION mtm.verify_index(index regclass)
+RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_verify_index' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.verify_index IS
+'check a B-tree index of this node with amcheck';
+
+-- the coordinator of a comparison calls these on each node
+CREATE FUNCTION mtm.verify_object_digest(salt text, OUT bucket int, OUT sum int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_object_digest' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.verify_object_facts(salt text, buckets int8,
+	OUT object text, OUT part text, OUT property text, OUT value text, OUT version int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_verify_object_facts' LANGUAGE C VOLATILE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.verify_objects, mtm.verify_index, mtm.verify_object_digest,
+	mtm.verify_object_facts FROM PUBLIC;
+
 -- ---- asynchronous clusters ----
 
 CREATE TABLE mtm.key_seeds (

@@ -400,7 +400,12 @@ follow_persistence(Oid relid)
 		return;
 	touch(relid, true);
 	if (!mtm_sequence_was_permanent(relid))
+	{
+		/* other nodes may have counted further, which would now look like an overrun */
+		if (!mtm_shared->eventual)
+			note_restart(relid, true);
 		return;
+	}
 	nspname = get_namespace_name(get_rel_namespace(relid));
 	relname = get_rel_name(relid);
 	if (first)

@@ -20,6 +20,8 @@ extern void mtm_sequence_init(void);
 extern void mtm_sequence_pre_commit(void);
 /* End of the top transaction */
 extern void mtm_sequence_end(void);
+/* Has this node used values that were never granted?  The sequence stays locked. */
+extern bool mtm_sequence_overrun(Oid relid, int64 *last_value);
 
 /* ---- steps of hooks.c ---- */
 
