@@ -141,6 +141,16 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_NODE_HOST] = {"host", 0, "HOST",
 		.help = "host name or address at which the other nodes reach this machine"},
 	[OPT_FORCE] = {"force", 0, .help = "override safety checks"},
+	[OPT_JOBS] = {"jobs", 0, "N", .help = "number of tables to compare at a time, 1 to 32 (default: 1)"},
+	[OPT_VERIFY_RATE] = {"rate", 0, "MB",
+		.help = "read at most this many megabytes of rows per second on each node; also accepts units, as in 500kB"},
+	[OPT_INDEXES] = {"indexes", 0, .help = "also check the B-tree indexes of every node with amcheck"},
+	[OPT_EXACT] = {"exact", 0,
+		.help = "in an asynchronous cluster, pause writers briefly to compare rows that keep changing"},
+	[OPT_MAX_ROWS] = {"max-rows", 0, "N", .help = "number of differences to list for each table (default: 20)"},
+	[OPT_ACKNOWLEDGE] = {"acknowledge", 0, .help = "first mark the entries of mtm.differences on every node as reviewed"},
+	[OPT_RETRY_ONLY] = {"retry-only", 0, .help = "only retry the failed transaction; never force or skip a change"},
+	[OPT_RESUME_FORCE] = {"force", 0, .help = "return a quarantined node to service without a comparison"},
 	[OPT_HELP] = {"help", 'h', .help = "print this help"},
 };
 

@@ -8,6 +8,7 @@
 #include "commands.h"
 
 #include "cluster/run.h"
+#include "verify/run.h"
 
 const struct command cluster_commands[] = {
 	{
@@ -60,6 +61,33 @@ const struct command cluster_commands[] = {
 		"mtm cluster uri -d \"host=10.0.0.1 dbname=mydb user=app\" --format jdbc",
 		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_PORT, OPT_SANDBOX, OPT_URI_FORMAT, OPT_USER, OPT_TIMEOUT, OPT_HELP},
 		.run = run_cluster_uri,
+	},
+	{
+		.name = "verify",
+		.summary = "check that all nodes have the same data",
+		.description =
+		"Compares the nodes while the cluster is in use: rows, large objects, the\n"
+		"schema, roles, privileges, settings, extension versions and sequences. It\n"
+		"also checks that rows are in the right partition. If tables are named, only\n"
+		"their rows are compared. Connect to any node as a superuser.\n"
+		"\n"
+		"Each difference is printed with its table, key, column and node. The exit\n"
+		"code is 0 if the nodes are the same, 8 if they differ, and 4 if no difference\n"
+		"was found but something could not be compared, for example because a node is\n"
+		"down or the command was interrupted.\n"
+		"\n"
+		"The result is recorded for \"mtm status\". If everything is the same, nodes\n"
+		"that were quarantined return to service. --timeout limits the wait for a\n"
+		"lagging node or a locked table, not the duration of the comparison.",
+		.example =
+		"mtm cluster verify -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
+		"mtm cluster verify orders sales.invoices --indexes --json\n"
+		"mtm cluster verify --jobs 4 --rate 200",
+		.arguments = {{"TABLE", ARG_WORD, .optional = true, .many = true,
+			.help = "a table, named as in SQL; a partitioned table includes its partitions"}},
+		.options = {NODE_TO_ASK, OPT_JOBS, OPT_VERIFY_RATE, OPT_INDEXES, OPT_EXACT, OPT_MAX_ROWS, OPT_ACKNOWLEDGE,
+			OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_cluster_verify,
 	},
 	{
 		.name = "force-quorum",

@@ -10,6 +10,7 @@
 #include "cluster/run.h"
 #include "proxy/run.h"
 #include "standby/run.h"
+#include "verify/run.h"
 
 #define NODE_ARGUMENT \
 	{"NODE", ARG_NODE, .help = "node ID"}
@@ -94,6 +95,26 @@ const struct command node_commands[] = {
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
 			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_node_add,
+	},
+	{
+		.name = "resume",
+		.summary = "restart replication on a stopped or quarantined node",
+		.description =
+		"A node stops applying transactions when one of them fails there. This command\n"
+		"retries that transaction, so remove the cause first if you can. If it fails\n"
+		"again, the node applies what it can, skips the rest, and records that in\n"
+		"mtm.differences.\n"
+		"\n"
+		"In a synchronous cluster the node is then quarantined: it keeps applying\n"
+		"transactions but refuses clients. The command compares the nodes as\n"
+		"\"mtm cluster verify\" does, and returns the node to service if they are the\n"
+		"same. Otherwise it prints the differences and exits with code 8; continue\n"
+		"with \"mtm cluster repair\". It is safe to repeat the command.",
+		.example = "mtm node resume 3 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
+		.arguments = {NODE_ARGUMENT},
+		.options = {NODE_TO_ASK, OPT_RETRY_ONLY, OPT_RESUME_FORCE, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
+			OPT_QUIET, OPT_HELP},
+		.run = run_node_resume,
 	},
 	{
 		.name = "rebuild",

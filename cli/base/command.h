@@ -17,7 +17,7 @@
 
 #include "exit_codes.h"
 
-#define COMMAND_MAX_ARGUMENTS	16	/* words after the command's name */
+#define COMMAND_MAX_ARGUMENTS	1024	/* words after the command's name */
 #define COMMAND_MAX_OPTIONS		24
 #define COMMAND_MAX_REPEATS		64	/* uses of repeatable options in one line */
 
@@ -98,6 +98,14 @@ enum option_id
 	OPT_MAX_RATE,
 	OPT_NODE_HOST,
 	OPT_FORCE,
+	OPT_JOBS,
+	OPT_VERIFY_RATE,
+	OPT_INDEXES,
+	OPT_EXACT,
+	OPT_MAX_ROWS,
+	OPT_ACKNOWLEDGE,
+	OPT_RETRY_ONLY,
+	OPT_RESUME_FORCE,
 	OPT_HELP,
 	OPT_COUNT
 };

@@ -1,0 +1,137 @@
+/*-------------------------------------------------------------------------
+ *
+ * verify.h
+ *		What the files of verify/ share.
+ *
+ * The server compares the nodes.  We divide the work into tasks, run them over
+ * one or more connections, and print the results.  A task that fails or never
+ * runs is reported as "not compared", so it cannot be mistaken for "same".
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef VERIFY_H
+#define VERIFY_H
+
+#include "../base/escape.h"
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+
+/* The verdict on several things is the greatest of theirs */
+enum verdict
+{
+	VERDICT_SAME,
+	VERDICT_NOT_COMPARED,
+	VERDICT_DIFFERS
+};
+
+/* A difference, or the verdict on a table, the definitions or an index.  Texts are not escaped yet. */
+struct finding
+{
+	const char *kind;			/* row, partition, object; table, definitions, index */
+	const char *name;
+	enum verdict verdict;
+	uint32_t	nodes;			/* those compared; bit N is node N */
+	uint32_t	odd_nodes;
+	int64_t		rows;
+	int64_t		differences;
+	const char *key;			/* this and the following may be NULL */
+	const char *property;
+	const char *values;			/* JSON */
+	const char *detail;
+};
+
+struct verify
+{
+	const struct invocation *inv;
+	PGconn	   *conn;			/* to the node that coordinates */
+	int			my_id;
+	uint32_t	nodes;			/* members with data */
+	uint32_t	joining;		/* members that do not have all data yet */
+	int			timeout_ms;
+	int			jobs;
+	int			rate;			/* kB per second and node, all jobs together; 0: no limit */
+	int			max_rows;
+	bool		exact;
+	bool		indexes;
+	const char *tables;			/* array of OIDs on that node; NULL: compare everything */
+
+	struct finding *findings;
+	int			nfindings;
+	int			capacity;
+};
+
+/* ---- session.c ---- */
+
+/* Reads the options, connects, and checks version and privileges.  Errors are printed. */
+extern enum mtm_exit verify_open(const struct invocation *inv, struct verify *v);
+extern void verify_close(struct verify *v);
+
+/* Sets v->tables from the command's arguments.  Errors are printed. */
+extern enum mtm_exit verify_name_tables(struct verify *v);
+
+/* A new session on that node, without a statement timeout; NULL, silently, if there is none */
+extern PGconn *verify_connect(const struct verify *v, int node);
+
+/* Prints "WHAT: the server's message", clears the result, and returns the exit code for it */
+extern enum mtm_exit verify_failed(PGconn *conn, PGresult *result, const char *what);
+extern bool verify_has_sqlstate(const PGresult *result, const char *prefix);
+
+/* ---- tasks.c ---- */
+
+struct task
+{
+	int			node;			/* where it runs */
+	const char *sql;
+	int64_t		bytes;			/* its share of the progress bar */
+	struct text_list names;		/* what it examines */
+
+	/* Called exactly once.  If there is an error, result is NULL or a failed one. */
+	void		(*finish) (struct verify *v, const struct task *task, const PGresult *result, const char *error);
+	struct task *next;
+};
+
+/* Runs the list from its end, v->jobs tasks at a time on each node, until a signal arrives */
+extern void tasks_run(struct verify *v, struct task *tasks, const char *activity);
+
+/* Like connection_query(), but waits as long as the server is alive, or until a signal */
+extern PGresult *query_patiently(const struct verify *v, PGconn *conn, const char *sql);
+
+/* ---- progress_bar.c ---- */
+
+extern void progress_bar_begin(const char *activity, int64_t total_bytes, bool quiet);
+extern void progress_bar_show(int64_t bytes);
+extern void progress_bar_end(void);
+
+/* ---- compare.c, indexes.c, resume.c ---- */
+
+/*
+ * Replaces v->findings with those of a new comparison, and records the outcome for
+ * "mtm status".  If everything is the same, quarantined nodes return to service.
+ * Returns MTM_EXIT_OK if there is something to report, whatever the verdict is.
+ */
+extern enum mtm_exit verify_run(struct verify *v);
+
+extern void verify_indexes(struct verify *v);
+
+/* Read the position before a comparison, and end the quarantines if it finds no difference */
+extern const char *quarantine_position(const struct verify *v);
+extern void quarantine_end(const struct verify *v, const char *position);
+
+/* ---- report.c ---- */
+
+extern void verify_add(struct verify *v, struct finding finding);
+
+/* Adds the rows of mtm.verify_tables() or mtm.verify_objects() */
+extern void verify_add_result(struct verify *v, const PGresult *result);
+
+/* The findings of one kind, or of all for NULL, combined; *count may be NULL */
+extern struct finding verify_total(const struct verify *v, const char *kind, int *count);
+extern const char *verdict_name(enum verdict verdict);
+
+/* "1,2" */
+extern const char *node_list(uint32_t nodes);
+
+/* Prints the findings, a summary and hints; returns the exit code for the verdict */
+extern enum mtm_exit verify_print(const struct verify *v);
+
+#endif							/* VERIFY_H */
