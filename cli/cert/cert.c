@@ -10,6 +10,9 @@
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -39,14 +42,12 @@ openssl_run(const char *const *argv)
 	return false;
 }
 
-/* "notAfter=Nov 22 06:05:53 2026 GMT" in the output; false: no such line */
 static bool
-find_time(const char *output, const char *key, time_t *value)
+read_time(const ASN1_TIME *asn1, time_t *value)
 {
-	const char *line = strstr(output, key);
 	struct tm	tm = {0};
 
-	if (line == NULL || strptime(line + strlen(key), "%b %e %H:%M:%S %Y", &tm) == NULL)
+	if (ASN1_TIME_to_tm(asn1, &tm) != 1)
 		return false;
 	*value = timegm(&tm);
 	return true;
@@ -63,40 +64,78 @@ time_text(time_t t)
 	return text_copy(text);
 }
 
-/* What follows key on its line, without blanks around it */
+/* Returns what was printed to a memory BIO, and empties it */
 static const char *
-rest_of_line(const char *output, const char *key)
+take_text(BIO *out)
 {
-	const char *start = strstr(output, key);
+	char	   *data;
+	long		len = BIO_get_mem_data(out, &data);
+	char	   *text = text_format("%.*s", (int) len, len > 0 ? data : "");
 
-	if (start == NULL)
-		return "";
-	start += strlen(key);
-	start += strspn(start, " \t\n");
-	return text_format("%.*s", (int) strcspn(start, "\n"), start);
+	/* The text goes to the terminal, and on rotation into openssl's configuration. */
+	for (char *p = text; *p != '\0'; p++)
+		if (iscntrl((unsigned char) *p))
+			*p = '?';
+	(void) BIO_reset(out);
+	return text;
+}
+
+static bool
+describe(const X509 *cert, struct cert_facts *facts)
+{
+	BIO		   *out = BIO_new(BIO_s_mem());
+	int			names = X509_get_ext_by_NID(cert, NID_subject_alt_name, -1);
+	bool		ok = out != NULL &&
+		read_time(X509_get0_notBefore(cert), &facts->not_before) &&
+		read_time(X509_get0_notAfter(cert), &facts->not_after) &&
+		X509_NAME_print_ex(out, X509_get_subject_name(cert), 0, XN_FLAG_RFC2253) >= 0;
+
+	if (ok)
+	{
+		facts->subject = take_text(out);
+		ok = names < 0 || X509V3_EXT_print(out, X509_get_ext(cert, names), X509V3_EXT_DEFAULT, 0) == 1;
+		facts->names = take_text(out);
+		facts->expires = time_text(facts->not_after);
+	}
+	BIO_free(out);
+	return ok;
+}
+
+/* Reads the first certificate, in PEM or DER format, and closes the input */
+static bool
+read_first(BIO *in, struct cert_facts *facts)
+{
+	X509	   *cert = NULL;
+	bool		ok;
+
+	memset(facts, 0, sizeof(*facts));
+	if (in != NULL)
+	{
+		/* The empty passphrase keeps libcrypto from prompting for one. */
+		cert = PEM_read_bio_X509_AUX(in, NULL, NULL, "");
+		if (cert == NULL && BIO_reset(in) >= 0)
+			cert = d2i_X509_bio(in, NULL);
+	}
+	ok = cert != NULL && describe(cert, facts);
+	X509_free(cert);
+	BIO_free(in);
+	/* libpq uses the same error queue. */
+	ERR_clear_error();
+	return ok;
+}
+
+bool
+cert_parse(const char *text, struct cert_facts *facts)
+{
+	return read_first(BIO_new_mem_buf(text, -1), facts);
 }
 
 bool
 cert_read(const char *path, struct cert_facts *facts, const char **error)
 {
-	const char *argv[] = {"openssl", "x509", "-in", path, "-noout", "-subject", "-nameopt", "RFC2253",
-	"-startdate", "-enddate", "-ext", "subjectAltName", NULL};
-	const char *output;
-	int			rc = process_capture(argv, &output);
-
-	memset(facts, 0, sizeof(*facts));
-	if (rc == 127)
-		*error = "the program openssl was not found";
-	else if (!find_time(output, "notBefore=", &facts->not_before) ||
-			 !find_time(output, "notAfter=", &facts->not_after))
-		*error = text_format("%s is not a certificate that can be read", path);
-	else
-	{
-		facts->subject = rest_of_line(output, "subject=");
-		facts->names = rest_of_line(output, "Subject Alternative Name:");
-		facts->expires = time_text(facts->not_after);
+	if (read_first(BIO_new_file(path, "rb"), facts))
 		return true;
-	}
+	*error = text_format("%s is not a certificate that can be read", path);
 	return false;
 }
 

@@ -1,8 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * cert.h
- *		Certificates: an authority in a directory, made and read by the
- *		program openssl.
+ *		Certificates: an authority in a directory.  They are created by the
+ *		program openssl and read with libcrypto.
  *
  *	 DIR/ca.crt, DIR/ca.key			the authority; its key never leaves DIR
  *	 DIR/NAME.crt, DIR/NAME.key		one pair per server
@@ -35,6 +35,8 @@ extern bool openssl_run(const char *const *argv);
 
 /* Reads a certificate file.  false: *error tells why, in one line */
 extern bool cert_read(const char *path, struct cert_facts *facts, const char **error);
+/* Reads the first PEM certificate in a string.  false: there is none */
+extern bool cert_parse(const char *text, struct cert_facts *facts);
 /* "until DATE (N days)", "expired on DATE", "not valid before DATE" */
 extern const char *cert_validity(const struct cert_facts *facts);
 extern int	cert_days_left(const struct cert_facts *facts);	/* negative: expired */

@@ -10,37 +10,11 @@
  */
 #include "standby.h"
 
-#include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../cert/cert.h"
-
-#define BEGIN_CERTIFICATE "-----BEGIN CERTIFICATE-----"
-#define END_CERTIFICATE "-----END CERTIFICATE-----"
-
-/* The first certificate in openssl's output, read; false: there is none */
-static bool
-shown_certificate(const char *output, struct cert_facts *facts)
-{
-	const char *begin = strstr(output, BEGIN_CERTIFICATE);
-	const char *end = begin ? strstr(begin, END_CERTIFICATE) : NULL;
-	char	   *path = text_copy("/tmp/mtm-cert-XXXXXX");
-	const char *error;
-	int			fd;
-	bool		ok;
-
-	if (end == NULL || (fd = mkstemp(path)) < 0)
-		return false;
-	close(fd);
-	ok = file_append(path, text_format("%.*s\n", (int) (end - begin + (long) strlen(END_CERTIFICATE)), begin)) &&
-		cert_read(path, facts, &error);
-	unlink(path);
-	return ok;
-}
 
 void
 tls_explain(const char *host, const char *port, const char *ca_file)
@@ -57,7 +31,7 @@ tls_explain(const char *host, const char *port, const char *ca_file)
 	if (cert_read(ca_file, &ca, &error) && cert_days_left(&ca) < 0)
 		hint("The CA certificate %s %s.", ca_file, cert_validity(&ca));
 	(void) process_capture(argv, &output);
-	if (!shown_certificate(output, &facts))
+	if (!cert_parse(output, &facts))
 		return;					/* no TLS at all: libpq's message says so */
 	verdict = strstr(output, "Verify return code: ");
 	verdict = verdict ? text_format("%.*s", (int) strcspn(verdict, "\n"), verdict) : "not verified";

@@ -340,17 +340,12 @@ static void
 check_certificate(struct findings *f)
 {
 	const char *text;
-	const char *path = text_format("%s/primary.crt", f->s->side);
 	struct cert_facts facts;
-	const char *error;
-	bool		read;
 
 	if (!f->s->tls)
 		return;
 	text = primary_file(f->p, "current_setting('ssl_cert_file')");
-	read = text != NULL && file_write(path, text, 0600) && cert_read(path, &facts, &error);
-	unlink(path);
-	if (!read)
+	if (text == NULL || !cert_parse(text, &facts))
 		note(f, "certificate", "warning", "the primary's certificate could not be read");
 	else if (cert_days_left(&facts) < 0)
 		failed(f, "certificate", MTM_EXIT_DEGRADED,
