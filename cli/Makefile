@@ -13,22 +13,18 @@ CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes
 	-I$(shell $(PG_CONFIG) --includedir)
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lcrypto
 SRCS := $(sort $(wildcard *.c */*.c))
-# Both sides of a comparison have the same source
-DIGESTS = ../ext/multimaster/src/admin/page_digests
-OBJS := $(SRCS:.c=.o) page_digests.o
+# Sources that are shared with the extension
+SHARED = $(addprefix ../ext/multimaster/src/,admin/page_digests peer/host_list)
+vpath %.c $(dir $(SHARED))
+OBJS := $(SRCS:.c=.o) $(notdir $(SHARED:=.o))
 
 all: mtm
 
 mtm: $(OBJS)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(OBJS) $(LIBS)
 
-%.o: %.c $(wildcard *.h */*.h) Makefile
+%.o: %.c $(wildcard *.h */*.h) $(SHARED:=.h) Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
-
-page_digests.o: $(DIGESTS).c $(DIGESTS).h Makefile
-	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
-
-standby/refresh.o: $(DIGESTS).h
 
 install: all
 	install -d $(DESTDIR)$(bindir) $(DESTDIR)$(mandir)/man1 $(DESTDIR)$(bashcompletiondir) $(DESTDIR)$(zshcompletiondir)

@@ -17,10 +17,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "../../ext/multimaster/src/peer/host_list.h"
 #include "../base/clock.h"
 #include "../base/process.h"
 #include "../base/text.h"
-#include "addresses.h"
 
 /* false: the deadline passed, or we were interrupted */
 static bool
@@ -97,16 +97,22 @@ finish_connecting(PGconn *conn, int64_t deadline)
 static PGconn *
 try_addresses(PGconn *conn, int64_t deadline)
 {
-	struct address list[ADDRESSES_MAX];
-	int			n = addresses_of(conn, list);
-	PQconninfoOption *options = n > 1 ? PQconninfo(conn) : NULL;
+	/* PQconninfo() has already applied the service file, whose host list must not come back. */
+	static const char *const overrides[] = {"service", "", NULL};
+	PQconninfoOption *options = PQconninfo(conn);
+	MtmAddresses addresses;
+	int			n = 0;
 	PGconn	   *found = NULL;
 	bool		silent = false;
 
-	for (int i = 0; options != NULL && i < n && found == NULL && !process_interrupted; i++)
+	/* With prefer-standby, libpq must see all hosts before it can choose one. */
+	if (strcmp(mtm_conninfo_value(options, "target_session_attrs"), "prefer-standby") != 0 &&
+		mtm_host_list_expand(options, true, &addresses) && addresses.n > 1)
+		n = addresses.n;
+	for (int i = 0; i < n && found == NULL && !process_interrupted; i++)
 	{
 		int64_t		share = (deadline - clock_ms()) / (n - i);
-		PGconn	   *one = address_connect(options, &list[i]);
+		PGconn	   *one = mtm_address_connect(options, &addresses.list[i], overrides);
 
 		if (one == NULL)
 			break;

@@ -14,23 +14,7 @@
 
 #include "postgres.h"
 
-/* more than that are not tried */
-#define MTM_ADDRESSES_MAX	16
-
-/* As libpq wants them; "": not given */
-typedef struct MtmAddress
-{
-	char		host[256];
-	char		hostaddr[64];
-	char		port[16];
-} MtmAddress;
-
-typedef struct MtmAddresses
-{
-	int			n;
-	MtmAddress	list[MTM_ADDRESSES_MAX];
-	char		error[256];		/* why there are none */
-} MtmAddresses;
+#include "host_list.h"
 
 typedef struct MtmLookup MtmLookup;
 

@@ -21,7 +21,6 @@
  */
 #define ANSWER_LIMIT_MS		1000
 #define CONNECT_LIMIT_MS	3000
-#define OPTIONS_MAX			64
 
 void
 mtm_connect_message(const PGconn *conn, char *message, size_t size)
@@ -53,33 +52,10 @@ static PGconn *
 start_libpq(const MtmConnect *c, const MtmAddress *address)
 {
 	PQconninfoOption *options = PQconninfoParse(c->conninfo, NULL);
-	const char *keywords[OPTIONS_MAX + 6];
-	const char *values[OPTIONS_MAX + 6];
-	PGconn	   *conn;
-	int			n = 0;
-
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL && n < OPTIONS_MAX; o++)
-	{
-		if (o->val == NULL || strcmp(o->keyword, "host") == 0 || strcmp(o->keyword, "hostaddr") == 0 ||
-			strcmp(o->keyword, "port") == 0)
-			continue;
-		keywords[n] = o->keyword;
-		values[n++] = o->val;
-	}
-	keywords[n] = "host";
-	values[n++] = address->host;
-	keywords[n] = "hostaddr";
-	values[n++] = address->hostaddr;
-	keywords[n] = "port";
-	values[n++] = address->port;
 	/* by this name a node lets us in that is not online */
-	keywords[n] = "application_name";
-	values[n++] = c->name;
-	keywords[n] = "tcp_user_timeout";
-	values[n++] = "5000";
-	keywords[n] = NULL;
-	values[n] = NULL;
-	conn = PQconnectStartParams(keywords, values, false);
+	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", "5000", NULL};
+	PGconn	   *conn = mtm_address_connect(options, address, overrides);
+
 	PQconninfoFree(options);
 	return conn;
 }
