@@ -51,7 +51,13 @@ table_keys(struct order *o, const struct wire_entry *e)
 struct cert_verdict
 table_check(const struct order *o, const struct wire_entry *e)
 {
-	return cert_check(o->cert, table_origin(o, &e->txid), o->keys, e->n_keys);
+	const uint16_t origin = table_origin(o, &e->txid);
+	struct cert_verdict verdict = cert_check(o->cert, origin, o->keys, e->n_keys);
+
+	/* checking in the name of any other origin finds the conflicts with this one's entries */
+	if (verdict.result == CERT_PASS && (e->flags & WIRE_TXN_REPAIR) != 0)
+		verdict = cert_check(o->cert, origin ^ 1, o->keys, e->n_keys);
+	return verdict;
 }
 
 /* What a member must have applied, so that this key of it would pass */

@@ -75,6 +75,8 @@ struct wire_txid
 #define WIRE_TXN_LARGE		0x04	/* preceded by fragments */
 #define WIRE_TXN_PREPARE	0x08	/* PREPARE TRANSACTION: not visible yet */
 #define WIRE_TXN_FINISH		0x10	/* COMMIT PREPARED or ROLLBACK PREPARED */
+#define WIRE_TXN_REPAIR		0x20	/* its origin holds no locks for its keys, so it is also
+									 * certified against that node's entries; version 3 only */
 
 struct wire_entry
 {
@@ -263,6 +265,27 @@ struct wire_trial
 /* STATUS has the figures for flow control from this version on; before, they read as 0 */
 #define WIRE_FLOW_SINCE		6
 
+#define WIRE_MAX_VERDICTS	8
+
+/* A majority of the nodes could not apply the same row of a committed entry */
+struct wire_verdict
+{
+	uint64_t	index;			/* of that entry */
+	uint64_t	upto;			/* the commit index when this was established */
+	uint8_t		odd_node;		/* its origin; 0: that node could not apply it either */
+};
+
+/* What a node knows about differences between the databases */
+struct wire_divergence
+{
+	uint64_t	stopped_at;		/* entry that it cannot apply; 0: none */
+	uint32_t	vote;			/* hash of that error if it is a matter for a vote, else 0 */
+	uint32_t	unacknowledged; /* differences that nobody has reviewed */
+	bool		quarantined;	/* it applies the log, but does not serve clients */
+	uint8_t		n_verdicts;
+	struct wire_verdict verdict[WIRE_MAX_VERDICTS]; /* the latest, oldest first */
+};
+
 /* What the others show of a member; counters of its server's present life */
 struct wire_figures
 {
@@ -275,6 +298,7 @@ struct wire_figures
 	uint64_t	apply_us;		/* time that its applier had worked by then, in sum */
 	uint32_t	max_log_mb;		/* its limit for the size of the log */
 	uint8_t		throttled_by;	/* member for which it throttles its writers; 0: none */
+	struct wire_divergence divergence;
 };
 
 struct wire_status

@@ -46,7 +46,7 @@
 #define KEY_HAS_SEEN		0x80
 
 #define ALL_FLAGS			(WIRE_TXN_WAIT_ALL | WIRE_TXN_DDL | WIRE_TXN_LARGE | \
-							 WIRE_TXN_PREPARE | WIRE_TXN_FINISH)
+							 WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)
 
 _Static_assert(TXN_SIZE + PLAIN_LEN_SIZE + WIRE_MAX_KEYS * WIRE_KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
 			   "the largest entry must fit");
@@ -60,6 +60,7 @@ prefix_is_valid(const struct wire_entry *e)
 {
 	return e->kind >= WIRE_ENTRY_TXN && e->kind <= WIRE_ENTRY_EPOCH &&
 		(e->flags & ~ALL_FLAGS) == 0 && !(e->extended && e->kind == WIRE_ENTRY_EPOCH) &&
+		(e->extended || (e->flags & WIRE_TXN_REPAIR) == 0) &&
 		e->txid.origin >= 1 && e->txid.origin <= RAFT_MAX_MEMBERS;
 }
 

@@ -26,7 +26,9 @@
  *	STATUS, HELLO			the struct's members in order
  *	STATUS, version 2		then length u8 and bytes of problem
  *	STATUS, version 6		then apply_index u64, apply_us u64, max_log_mb u32,
- *							throttled_by u8, which earlier versions leave out
+ *							throttled_by u8, stopped_at u64, vote u32,
+ *							unacknowledged u32, quarantined u8, n_verdicts u8,
+ *							then each: index u64, upto u64, odd_node u8
  *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
  *	ROW_FENCE, version 5	then mode u8
@@ -51,6 +53,7 @@
 #define ENTRY_HEADER_SIZE	13
 #define REJECT_SIZE			25
 #define STATUS_FLOW_SIZE	21
+#define DIVERGENCE_MAX_SIZE	(18 + 17 * WIRE_MAX_VERDICTS)
 
 /*
  * Consensus counts terms, indexes and rounds up from 0, so none ever gets near
@@ -137,7 +140,7 @@ wire_msg_size(const struct wire_msg *m)
 			size += (size_t) m->u.fence.n_keys * sizeof(uint64_t);
 			break;
 		case WIRE_STATUS:
-			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE;
+			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE;
 			break;
 		case WIRE_TRIAL:
 			size += 2 * WIRE_TRIAL_TEXT;
@@ -256,6 +259,26 @@ encode_propose_ack(struct bytes_out *out, const struct wire_propose_ack *a)
 }
 
 static void
+encode_divergence(struct bytes_out *out, const struct wire_divergence *d)
+{
+	bytes_out64(out, d->stopped_at);
+	bytes_out32(out, d->vote);
+	bytes_out32(out, d->unacknowledged);
+	bytes_out8(out, d->quarantined);
+	bytes_out8(out, d->n_verdicts);
+	if (d->n_verdicts > WIRE_MAX_VERDICTS)
+		out->ok = false;
+	for (unsigned i = 0; out->ok && i < d->n_verdicts; i++)
+	{
+		bytes_out64(out, d->verdict[i].index);
+		bytes_out64(out, d->verdict[i].upto);
+		bytes_out8(out, d->verdict[i].odd_node);
+		if (d->verdict[i].odd_node > RAFT_MAX_MEMBERS)
+			out->ok = false;
+	}
+}
+
+static void
 encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t version)
 {
 	const char *end = memchr(s->problem, 0, WIRE_MAX_PROBLEM);
@@ -291,6 +314,7 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 	bytes_out64(out, s->figures.apply_us);
 	bytes_out32(out, s->figures.max_log_mb);
 	bytes_out8(out, s->figures.throttled_by);
+	encode_divergence(out, &s->figures.divergence);
 }
 
 static void
@@ -537,6 +561,26 @@ decode_propose_ack(struct bytes_in *in, struct wire_propose_ack *a)
 }
 
 static void
+decode_divergence(struct bytes_in *in, struct wire_divergence *d)
+{
+	d->stopped_at = bytes_in64(in);
+	d->vote = bytes_in32(in);
+	d->unacknowledged = bytes_in32(in);
+	d->quarantined = bytes_in_bool(in);
+	d->n_verdicts = bytes_in8(in);
+	if (d->n_verdicts > WIRE_MAX_VERDICTS)
+		in->ok = false;
+	for (unsigned i = 0; in->ok && i < d->n_verdicts; i++)
+	{
+		d->verdict[i].index = bytes_in64(in);
+		d->verdict[i].upto = bytes_in64(in);
+		d->verdict[i].odd_node = bytes_in8(in);
+		if (d->verdict[i].odd_node > RAFT_MAX_MEMBERS)
+			in->ok = false;
+	}
+}
+
+static void
 decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 {
 	const uint8_t *problem;
@@ -581,6 +625,7 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 	s->figures.throttled_by = bytes_in8(in);
 	if (s->figures.throttled_by > RAFT_MAX_MEMBERS)
 		in->ok = false;
+	decode_divergence(in, &s->figures.divergence);
 }
 
 static void

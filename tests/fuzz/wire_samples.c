@@ -232,6 +232,17 @@ sample_status(uint64_t *rng, struct wire_status *st)
 	st->figures.apply_us = some64(rng);
 	st->figures.max_log_mb = some32(rng);
 	st->figures.throttled_by = (uint8_t) sample_below(rng, RAFT_MAX_MEMBERS + 1);
+	st->figures.divergence.stopped_at = some64(rng);
+	st->figures.divergence.vote = some32(rng);
+	st->figures.divergence.unacknowledged = some32(rng);
+	st->figures.divergence.quarantined = sample_below(rng, 2) != 0;
+	st->figures.divergence.n_verdicts = (uint8_t) sample_below(rng, WIRE_MAX_VERDICTS + 1);
+	for (unsigned i = 0; i < st->figures.divergence.n_verdicts; i++)
+	{
+		st->figures.divergence.verdict[i].index = some64(rng);
+		st->figures.divergence.verdict[i].upto = some64(rng);
+		st->figures.divergence.verdict[i].odd_node = (uint8_t) sample_below(rng, RAFT_MAX_MEMBERS + 1);
+	}
 	for (uint32_t i = 0, len = sample_below(rng, 2) * sample_below(rng, WIRE_MAX_PROBLEM); i < len; i++)
 		st->problem[i] = (char) (1 + sample_below(rng, 255));
 }

@@ -457,6 +457,8 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(t->figures.apply_us == (b->version >= WIRE_FLOW_SINCE ? s->figures.apply_us : 0));
 			assert_true(t->figures.max_log_mb == (b->version >= WIRE_FLOW_SINCE ? s->figures.max_log_mb : 0));
 			assert_true(t->figures.throttled_by == (b->version >= WIRE_FLOW_SINCE ? s->figures.throttled_by : 0));
+			if (b->version >= WIRE_FLOW_SINCE)
+				assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));
 			break;
 		case WIRE_HELLO:
 			assert_true(a->u.hello.epoch == b->u.hello.epoch);

@@ -85,6 +85,44 @@ REVOKE ALL ON FUNCTION mtm.verify_relations, mtm.verify_tables, mtm.verify_prepa
 	mtm.verify_commit_mark, mtm.verify_take_snapshot, mtm.verify_positions, mtm.verify_digest,
 	mtm.verify_list, mtm.verify_fetch, mtm.verify_slice_end, mtm.verify_unchanged,
 	mtm.verify_catalogs_changed, mtm.verify_query FROM PUBLIC;
+-- ---- nodes that have diverged ----
+
+CREATE TABLE mtm.differences (
+	node int NOT NULL,
+	recorded_at timestamptz NOT NULL,
+	log_index int8,
+	origin int,
+	kind text COLLATE "C" NOT NULL,
+	relation text,
+	key text,
+	local_row jsonb,
+	remote_row jsonb,
+	detail text NOT NULL,
+	acknowledged bool NOT NULL
+);
+CREATE INDEX differences_status ON mtm.differences (node, acknowledged, kind);
+-- It holds rows of any table.  Row security without a policy also keeps out pg_read_all_data.
+-- The replica identity allows updates in spite of a publication FOR ALL TABLES.
+ALTER TABLE mtm.differences ENABLE ROW LEVEL SECURITY, REPLICA IDENTITY FULL;
+REVOKE ALL ON mtm.differences FROM PUBLIC;
+COMMENT ON TABLE mtm.differences IS
+'rows that this node lost or could not apply because it differed from another node; not replicated';
+
+CREATE FUNCTION mtm.acknowledge_differences() RETURNS int8
+AS 'WITH done AS (UPDATE mtm.differences SET acknowledged = true WHERE NOT acknowledged RETURNING 1)
+	SELECT pg_catalog.count(*) FROM done' LANGUAGE sql VOLATILE;
+
+CREATE FUNCTION mtm.divergence(OUT id int, OUT stopped_at int8, OUT quarantined bool, OUT unacknowledged int)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_divergence' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.resume_node(retry_only bool DEFAULT false, OUT outcome text, OUT log_index int8, OUT detail text)
+AS 'MODULE_PATHNAME', 'mtm_resume_node' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.return_to_service(compared_since int8) RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_return_to_service' LANGUAGE C VOLATILE;
+
+REVOKE ALL ON FUNCTION mtm.acknowledge_differences(), mtm.resume_node(bool), mtm.return_to_service(int8) FROM PUBLIC;
 
 -- ---- comparing everything but rows ----
 

@@ -200,6 +200,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		mtm_doom_check();
 		if (object == F_SET_CONFIG)
 			mtm_doom_note_context_change();
+		else if (object >= FirstNormalObjectId)
+			mtm_surgery_warn(object);
 	}
 	/* before the first name is looked up */
 	if (access == OAT_NAMESPACE_SEARCH)

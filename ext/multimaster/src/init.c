@@ -168,6 +168,7 @@ _PG_init(void)
 
 	mtm_node_session_init();
 	mtm_stuck_init();
+	mtm_divergence_init();
 	mtm_position_init();
 	mtm_latency_init();
 	mtm_consensus_init();
@@ -186,6 +187,7 @@ _PG_init(void)
 	mtm_ddl_init();
 	mtm_commit_init();
 	mtm_clear_settings();
+	mtm_differences_init();
 	mtm_early_init();
 	mtm_verify_init();
 	mtm_gate_init();

@@ -139,6 +139,7 @@ mtm_database_open(const MtmNodeConfig *node, struct log_store *store, uint64 *ap
 		*applied = mtm_position_applied(node->origin);
 		mtm_position_settle(node->origin, *applied);
 		durable_applied = *applied;
+		mtm_divergence_load(node->node_id, node->joining ? *applied : 0);
 	}
 	if (*applied > log_last(store) && !node->joining)
 		return psprintf("the database has applied log entry " UINT64_FORMAT
@@ -174,6 +175,12 @@ mtm_database_is_stuck(uint64 now_ms)
 	mtm_stuck_watch_pulse(mtm_shared->applier_procno != MTM_NO_PROC, now_ms);
 	return mtm_stuck_too_long() &&
 		mtm_turn->flow.lag_ms >= (uint64) mtm_apply_error_timeout * 1000;
+}
+
+bool
+mtm_database_is_quarantined(const struct order *order)
+{
+	return mtm_divergence_listen(order);
 }
 
 /* ---- what was decided ---- */
@@ -657,4 +664,5 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);
 	mtm_throttle_figures(&local->figures);
+	mtm_divergence_read(&local->figures.divergence);
 }

@@ -47,6 +47,12 @@ mtm_database_applied(const struct order *order)
 }
 
 bool
+mtm_database_is_quarantined(const struct order *order)
+{
+	return false;
+}
+
+bool
 mtm_database_is_stuck(uint64 now_ms)
 {
 	return false;

@@ -5,7 +5,7 @@
  *		something fails.
  *
  * A1. Whatever happens, an entry is applied as a whole, once, in its turn, or
- *	   the node stops applying and says why.  Nothing is ever skipped.
+ *	   the node stops applying and says why.  stop.c decides how it continues.
  * A2. The commit record of a batch carries the batch's last index, so progress
  *	   after a crash is exact.  No interrupt is served between the commit record
  *	   and the moment the turn is passed on: in the COMMIT callback, after the
@@ -101,6 +101,9 @@ static struct
 /* Of a transaction that is tried before its turn */
 static int	lost_races = 0;
 
+/* The entry to blame if a batch of one transaction fails */
+static MtmFailedEntry current;
+
 /* The local transaction in commit makes visible everything up to here; 0: none */
 static uint64 commit_upto = 0;
 
@@ -132,6 +135,8 @@ change_name(MtmChangeKind kind)
 			return "DELETE from";
 		case MTM_CHANGE_LOCK:
 			return "lock of a row of";
+		case MTM_CHANGE_REPAIR:
+			return "repair of";
 		case MTM_CHANGE_TRUNCATE:
 			return "TRUNCATE of";
 		default:
@@ -172,6 +177,7 @@ mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *tw
 		case MTM_CHANGE_INSERT:
 		case MTM_CHANGE_UPDATE:
 		case MTM_CHANGE_DELETE:
+		case MTM_CHANGE_REPAIR:
 			at->nspname = change->rel->nspname;
 			at->relname = change->rel->relname;
 			mtm_rows_apply(change);
@@ -222,7 +228,10 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 {
 	MtmEntryStream stream;
 	MtmChange	change;
+	bool		skips = mtm_stop_choose_mode(index, entry);
 
+	if (skips)
+		mtm_tables_close_all();
 	mtm_apply_note_entry(index, &entry->txid);
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);
@@ -233,10 +242,16 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	while (mtm_change_read(batch->reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
-		batch->rows += mtm_apply_change(&change, batch_context, &batch->two_phase);
+		batch->rows += (skips ? mtm_skip_apply_change : mtm_apply_change) (&change, batch_context, &batch->two_phase);
 		MemoryContextReset(mtm_change_context);
 	}
-	mtm_rows_end_entry();
+	if (skips)
+	{
+		mtm_skip_end_entry();
+		mtm_tables_begin_batch(batch_context);
+	}
+	else
+		mtm_rows_end_entry();
 	MemoryContextSwitchTo(batch_context);
 	MemoryContextReset(mtm_change_context);
 	MemoryContextReset(entry_context);
@@ -294,6 +309,7 @@ mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_p
 		commit_upto = 0;
 	}
 	RESUME_INTERRUPTS();
+	mtm_differences_report();
 }
 
 void
@@ -302,6 +318,7 @@ mtm_apply_forget(void)
 	commit_upto = 0;
 	mtm_turn_abort_commit();
 	mtm_tables_forget();
+	mtm_differences_forget();
 }
 
 /* The local transaction for these entries, or for the first of them */
@@ -350,6 +367,8 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 	bool		only_fragments = true;
 
 	batch->last = from - 1;
+	current = (MtmFailedEntry) {.index = from};
+	mtm_stop_begin_batch();
 	mtm_throttle_apply_begins();
 	for (index = from; index <= upto; index++)
 	{
@@ -359,10 +378,20 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 		bool		changes;
 
 		CHECK_FOR_INTERRUPTS();
+		/* when looking for the entry that fails, do not let it take another one along */
+		if (batch->transactions > 0 && from <= trouble.alone_upto)
+			break;
+		current = (MtmFailedEntry) {.index = index};
+		if (batch->reader == NULL && mtm_stop_skips_entry(index) != NULL)
+		{
+			mtm_skip_entry(index, mtm_stop_skips_entry(index));
+			batch->last = index;
+			break;
+		}
 		changes = mtm_entries_read(index, &entry, &term) &&
 			(entry.len > 0 || (entry.flags & WIRE_TXN_LARGE));
 		alone = (entry.flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE |
-								WIRE_TXN_PREPARE | WIRE_TXN_FINISH)) != 0 ||
+								WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)) != 0 ||
 			wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
@@ -384,6 +413,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			}
 			if (batch->reader == NULL)
 				open_batch(index, alone ? index : Min(upto, index + max_entries - 1), batch);
+			current.origin = entry.txid.origin;
 			apply_entry(index, &entry, batch);
 			mtm_throttle_apply_reached(index);
 			if (alone)
@@ -472,24 +502,6 @@ sleep_ms(long ms)
 	}
 }
 
-/* A1: nothing goes on from here.  Returns when the node has left the cluster. */
-static void
-stop_applying(const ErrorData *error)
-{
-	char	   *reason;
-
-	reason = psprintf("%s: %s%s%s",
-					  error->context ? error->context : "applying the log",
-					  error->message ? error->message : "unknown error",
-					  error->detail ? ": " : "", error->detail ? error->detail : "");
-	mtm_node_disable(reason);
-	ereport(LOG,
-			(errmsg("the applier stops: %s", reason)));
-	pgstat_report_activity(STATE_RUNNING, reason);
-	while (mtm_my_id() != 0)
-		sleep_ms(IDLE_MS);
-}
-
 /*
  * Decide what follows a failed attempt; sleeps.
  */
@@ -517,7 +529,11 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		(failure == FAILURE_DIFFERENCE ||
 		 (failure == FAILURE_OTHER && trouble.attempts > OTHER_ATTEMPTS)))
 	{
-		stop_applying(error);
+		current.error = error;
+		mtm_stuck_over();
+		mtm_stop_at(&current);
+		/* both roles for users' code get their turn again */
+		trouble.attempts = 0;
 		return;
 	}
 
@@ -591,6 +607,7 @@ try_batch(uint64 from, uint64 upto)
 		MemoryContextSwitchTo(TopMemoryContext);
 		error = CopyErrorData();
 		FlushErrorState();
+		current.row_difference = mtm_is_row_difference(error);
 		if (error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED)
 			mtm_clear_deadlock(error->detail);
 		mtm_apply_forget();
@@ -726,6 +743,7 @@ mtm_apply_log(void)
 
 		mtm_background_housekeeping();
 		mtm_position_prepare();
+		mtm_stop_housekeeping();
 		idle_ms = mtm_applier_lock_serve(IDLE_MS);
 		if (!mtm_turn_wait(&from, &upto, idle_ms, mtm_applier_lock_is_asked))
 		{

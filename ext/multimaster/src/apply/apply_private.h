@@ -42,6 +42,35 @@ extern void mtm_apply_commit(uint64 index, TimestampTz commit_time,
 /* After an error, before the local transaction is aborted */
 extern void mtm_apply_forget(void);
 
+/* ---- entries that cannot be applied (stop.c, skip.c) ---- */
+
+typedef struct MtmFailedEntry
+{
+	uint64		index;
+	int			origin;			/* 0: unknown */
+	bool		row_difference; /* mtm_is_row_difference() */
+	const ErrorData *error;
+} MtmFailedEntry;
+
+/* The entry keeps failing.  Returns when it is to be tried again, or the node has left the cluster. */
+extern void mtm_stop_at(const MtmFailedEntry *failed);
+/* Before each batch */
+extern void mtm_stop_begin_batch(void);
+/* Sets mtm_replay_mode for this entry.  Returns whether changes that fail are skipped. */
+extern bool mtm_stop_choose_mode(uint64 index, const struct wire_entry *entry);
+/* The error for which this entry is to be skipped as a whole, or NULL */
+extern const char *mtm_stop_skips_entry(uint64 index);
+/* Between batches: keeps the status and the state file current */
+extern void mtm_stop_housekeeping(void);
+
+/* As mtm_apply_change() and mtm_rows_end_entry(), but a failure is only recorded */
+extern int	mtm_skip_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *two_phase);
+extern void mtm_skip_end_entry(void);
+/* Records the error, and commits that in place of the entry */
+extern void mtm_skip_entry(uint64 index, const char *error);
+/* Message and detail */
+extern char *mtm_error_text(const ErrorData *error);
+
 /* ---- reading the log (entries.c) ---- */
 
 /*

@@ -7,6 +7,8 @@
  *	 relation.c		what is to be done with a relation, cached
  *	 encode.c		rows to bytes (changes.h)
  *	 decode.c		bytes to rows
+ *	 checksum.c		checksums of old rows
+ *	 repair.c		repair records
  *	 value_format.c	how a type travels
  *	 object_numbers.c	composite values without names of objects
  *	 accepted_input.c	text to values, without checks
@@ -20,6 +22,7 @@
  *	 statement.c	a statement's text, with what it needs to mean the same
  *	 writeset.c		the transaction's changes
  *	 unseen.c		writes that none of these saw
+ *	 surgery.c		warning about pg_surgery
  *
  *-------------------------------------------------------------------------
  */
@@ -38,7 +41,9 @@
 
 #include "../node/node.h"
 #include "changes.h"
+#include "checksum.h"
 #include "compression.h"
+#include "repair.h"
 #include "writeset.h"
 
 #define MTM_EXTENSION_SCHEMA "mtm"
@@ -276,7 +281,11 @@ extern void mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTable
 extern void mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 							  TupleTableSlot *row, TupleTableSlot *stored, bool send_old);
 extern void mtm_encode_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
-/* These two need mtm_writeset_extend() */
+/* These five need mtm_writeset_extend().  "checked": with the checksum of the old row */
+extern void mtm_encode_checked_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
+									  TupleTableSlot *row, TupleTableSlot *stored, bool send_old);
+extern void mtm_encode_checked_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, bool moved);
+extern void mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, uint32 copies);
 extern void mtm_encode_moved(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
 extern void mtm_encode_message(StringInfo out, const char *prefix, const char *content, size_t len);
 /* The values by which a row is found, for mtm_encode_lock() */
@@ -335,6 +344,9 @@ extern void mtm_unseen_end_statement(void);
 extern void mtm_unseen_accept(void);
 extern void mtm_unseen_reset(void);
 
+/* A function that is not built in is about to be executed (surgery.c) */
+extern void mtm_surgery_warn(Oid function);
+
 /* ---- the transaction's changes (writeset.c) ---- */
 
 extern void mtm_writeset_init(void);
@@ -359,6 +371,9 @@ extern void mtm_writeset_note_trial(void);
 extern void mtm_writeset_note_local(void);
 /* Announce an extended record (wire_bytes.h).  Returns false if the cluster is not upgraded yet. */
 extern bool mtm_writeset_extend(void);
+/* The same for what is optional and frequent: a refusal stands for the rest of the transaction */
+extern bool mtm_writeset_try_extend(void);
+extern void mtm_writeset_note_repair(void);
 /* Take back what was appended after the mark, if it is the last thing */
 extern bool mtm_writeset_take_back(uint64 mark, uint64 end);
 

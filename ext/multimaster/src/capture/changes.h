@@ -34,6 +34,7 @@ typedef enum MtmChangeKind
 	MTM_CHANGE_UPDATE = 'U',
 	MTM_CHANGE_DELETE = 'D',
 	MTM_CHANGE_LOCK = 'L',		/* the row was locked, see README.md */
+	MTM_CHANGE_REPAIR = 'X',	/* what every node must have, see repair.c */
 	MTM_CHANGE_TRUNCATE = 'T',
 	MTM_CHANGE_DDL = 'Q',
 	MTM_CHANGE_LARGE_OBJECT = 'O',
@@ -113,6 +114,11 @@ typedef struct MtmChange
 	int			lock_mode;
 	/* DELETE: it is half of an UPDATE, and the row lives on elsewhere */
 	bool		moved;
+	/* UPDATE, DELETE: of the old row on the origin (checksum.c) */
+	bool		has_checksum;
+	uint32		checksum;
+	/* REPAIR: rel has exactly this many rows with the identity of new_values */
+	uint32		copies;
 
 	/* TRUNCATE */
 	int			n_truncate;

@@ -110,6 +110,15 @@ get_flag(Body *body)
 	return b == 1;
 }
 
+/* It is optional, and the last field of its record */
+static void
+get_checksum(Body *body, MtmChange *change)
+{
+	change->has_checksum = body->p < body->end;
+	for (int shift = 0; change->has_checksum && shift < 32; shift += 8)
+		change->checksum |= (uint32) get_byte(body) << shift;
+}
+
 static uint32
 get_any_number(Body *body)
 {
@@ -490,6 +499,7 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				}
 				get_values(&body, reader->new_values, change->rel->natts);
 				change->new_values = reader->new_values;
+				get_checksum(&body, change);
 				break;
 			case MTM_CHANGE_DELETE:
 				change->rel = get_relation(reader, &body);
@@ -497,6 +507,15 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				get_values(&body, reader->old_values, change->rel->natts);
 				change->old_values = reader->old_values;
 				change->moved = body.p < body.end && get_flag(&body);
+				get_checksum(&body, change);
+				break;
+			case MTM_CHANGE_REPAIR:
+				change->rel = get_relation(reader, &body);
+				change->copies = get_number(&body);
+				if (change->copies > 1 && !change->rel->whole_row)
+					corrupted("A repair asks for several rows with one key.");
+				get_values(&body, reader->new_values, change->rel->natts);
+				change->new_values = reader->new_values;
 				break;
 			case MTM_CHANGE_LOCK:
 				change->rel = get_relation(reader, &body);

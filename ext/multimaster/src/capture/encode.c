@@ -297,6 +297,32 @@ put_old_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row)
 	}
 }
 
+/* Of the values of old that are lost.  row: what replaces it, or NULL. */
+static void
+put_checksum(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row, bool deleted)
+{
+	uint32		checksum = 0;
+	unsigned char *p;
+
+	Assert(mtm_writeset_is_extended());
+	slot_getallattrs(old);
+	if (row != NULL)
+		slot_getallattrs(row);
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const int	at = rel->columns[i].attnum - 1;
+
+		if (old->tts_isnull[at] ||
+			(row != NULL && is_unchanged(&rel->columns[i], row->tts_values[at], row->tts_isnull[at], old)))
+			continue;
+		checksum += mtm_checksum_column(i, TupleDescAttr(rel->desc, at), old->tts_values[at], deleted);
+	}
+	p = room_for(out, sizeof(checksum));
+	for (int shift = 0; shift < 32; shift += 8)
+		*p++ = (unsigned char) (checksum >> shift);
+	wrote_upto(out, p);
+}
+
 void
 mtm_encode_description(StringInfo out, const MtmRelation *rel)
 {
@@ -376,6 +402,43 @@ mtm_encode_moved(StringInfo out, const MtmRelation *rel, TupleTableSlot *old)
 	Assert(mtm_writeset_is_extended());
 	mtm_encode_delete(out, rel, old);
 	appendStringInfoCharMacro(out, 1);
+	end_record(out, start);
+}
+
+void
+mtm_encode_checked_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
+						  TupleTableSlot *row, TupleTableSlot *stored, bool send_old)
+{
+	int			start = out->len;
+
+	mtm_encode_update(out, rel, old, row, stored, send_old);
+	put_checksum(out, rel, old, row, false);
+	end_record(out, start);
+}
+
+void
+mtm_encode_checked_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, bool moved)
+{
+	int			start = out->len;
+
+	mtm_encode_delete(out, rel, old);
+	appendStringInfoCharMacro(out, moved ? 1 : 0);
+	put_checksum(out, rel, old, NULL, !moved);
+	end_record(out, start);
+}
+
+void
+mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, uint32 copies)
+{
+	int			start = begin_record(out, MTM_CHANGE_REPAIR);
+
+	Assert(mtm_writeset_is_extended());
+	put_number(out, rel->number);
+	put_number(out, copies);
+	if (copies == 0)
+		put_old_row(out, rel, row);
+	else
+		put_new_row(out, rel, row, NULL, NULL);
 	end_record(out, start);
 }
 

@@ -300,13 +300,26 @@ wrapped_tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint
 }
 
 /*
+ * A row without a key is looked up by all its values anyway.  In an asynchronous cluster the
+ * old rows may differ.  Without a snapshot, out-of-line values cannot be read.
+ */
+static bool
+wants_checksum(const MtmRelation *rel)
+{
+	return mtm_row_checksums && rel->identity >= 0 && !mtm_shared->eventual &&
+		(!rel->has_varlena || ActiveSnapshotSet()) && mtm_writeset_try_extend();
+}
+
+/*
  * An UPDATE that is replicated as a DELETE and an INSERT must say so.  A concurrent statement
  * on another node would otherwise take the row for deleted, and skip it without an error.
  */
 static void
 record_delete(StringInfo change, const MtmRelation *rel, TupleTableSlot *old, bool moved)
 {
-	if (moved && mtm_writeset_extend())
+	if (wants_checksum(rel))
+		mtm_encode_checked_delete(change, rel, old, moved);
+	else if (moved && mtm_writeset_extend())
 		mtm_encode_moved(change, rel, old);
 	else
 		mtm_encode_delete(change, rel, old);
@@ -409,6 +422,8 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	TupleTableSlot *stored;
 	StringInfoData change;
 	bool		send_old = false;
+	bool		checksum = wants_checksum(rel);
+	bool		keys_touched;
 
 	initStringInfo(&change);
 	mtm_writeset_declare(rel);
@@ -421,8 +436,8 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	}
 
 	/* HOT: no index, and hence no key, was touched */
-	if (rel->identity < 0 || key_update || rel->names_objects || (indexes_updated && rel->n_unique > 1) ||
-		has_external_value(rel, slot))
+	keys_touched = rel->identity < 0 || key_update || (indexes_updated && rel->n_unique > 1);
+	if (checksum || keys_touched || rel->names_objects || has_external_value(rel, slot))
 		old = fetch_version(relation, rel, otid);
 	if (rel->identity < 0)
 		send_old = true;
@@ -430,9 +445,12 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 		send_old = mtm_columns_differ(rel, rel->unique[rel->identity].attrs, old, slot);
 
 	stored = fetch_stored(relation, rel, slot);
-	mtm_encode_update(&change, rel, old, slot, stored, send_old);
+	if (checksum)
+		mtm_encode_checked_update(&change, rel, old, slot, stored, send_old);
+	else
+		mtm_encode_update(&change, rel, old, slot, stored, send_old);
 	drop_version(stored);
-	mtm_keys_update(rel, old, slot, key_update);
+	mtm_keys_update(rel, keys_touched ? old : NULL, slot, key_update);
 	mtm_writeset_append(&change);
 	drop_version(old);
 	end_record(context, old_context, settings);
@@ -602,5 +620,6 @@ mtm_capture_init(void)
 	mtm_delta_init();
 	mtm_writeset_init();
 	mtm_compression_init();
+	mtm_checksum_init();
 	wrap(routine);
 }

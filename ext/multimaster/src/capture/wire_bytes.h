@@ -10,8 +10,9 @@
  *	 'R'		number, nspname, relname, whole_row u8, columns,
  *				per column: name, key u8
  *	 'I'		relation, new values
- *	 'U'		relation, has_old u8, [old values,] new values
- *	 'D'		relation, old values [, moved u8]
+ *	 'U'		relation, has_old u8, [old values,] new values [, checksum u32]
+ *	 'D'		relation, old values [, moved u8 [, checksum u32]]
+ *	 'X'		relation, copies, new values (only the identity if copies is 0)
  *	 'L'		relation, LockTupleMode u8, old values
  *	 'T'		restart_seqs u8, count, relations
  *	 'Q'		query, search_path, role, settings, per setting: name, value
@@ -20,8 +21,8 @@
  *	 'M'		prefix, content
  *	 value		MtmValueKind u8; BINARY and TEXT: length, bytes
  *
- * 'M', and 'D' with its last byte, are the extended records.  They need version 3 of
- * log entries or of journal entries.
+ * 'M', 'X', and 'U' and 'D' with their optional last fields, are the extended records.
+ * They need version 3 of log entries or of journal entries.  checksum.c defines the checksum.
  *
  *-------------------------------------------------------------------------
  */

@@ -69,6 +69,8 @@ static uint64 read_at = 0;
 static bool begun = false;
 static bool wrote_local = false;
 static bool extended = false;
+static bool extend_tried = false;
+static bool has_repair = false;
 static uint64 first_ddl = NONE; /* place in the stream */
 static uint64 first_trial = NONE;	/* the same; mtm_writeset_note_trial() */
 static uint64 path_at = NONE;	/* place in the stream of the last search_path */
@@ -122,6 +124,27 @@ mtm_writeset_extend(void)
 {
 	extended = mtm_objects_stay_since(MTM_EXTENDED_SINCE);
 	return extended;
+}
+
+bool
+mtm_writeset_try_extend(void)
+{
+	if (extend_tried)
+		return extended;
+	extend_tried = true;
+	return mtm_writeset_extend();
+}
+
+void
+mtm_writeset_note_repair(void)
+{
+	has_repair = true;
+}
+
+bool
+mtm_writeset_has_repair(void)
+{
+	return has_repair;
 }
 
 bool
@@ -494,6 +517,8 @@ mtm_writeset_reset(void)
 	begun = false;
 	wrote_local = false;
 	extended = false;
+	extend_tried = false;
+	has_repair = false;
 	first_ddl = NONE;
 	first_trial = NONE;
 	path_at = NONE;

@@ -33,6 +33,7 @@ extern bool mtm_writeset_needs_trial(void);
 extern bool mtm_writeset_wrote_local(void);
 /* May it contain extended records (wire_bytes.h)? */
 extern bool mtm_writeset_is_extended(void);
+extern bool mtm_writeset_has_repair(void);
 extern uint64 mtm_writeset_size(void);	/* bytes of changes */
 /* Asynchronous cluster: rows that were changed */
 extern uint32 mtm_writeset_rows(void);

@@ -349,6 +349,8 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 		e.flags |= WIRE_TXN_LARGE;
 	if (mtm_writeset_has_ddl())
 		e.flags |= WIRE_TXN_DDL;
+	if (mtm_writeset_has_repair())
+		e.flags |= WIRE_TXN_REPAIR;
 	if (mtm_commit_wait == MTM_COMMIT_WAIT_ALL)
 		e.flags |= WIRE_TXN_WAIT_ALL;
 	e.flags |= mtm_two_phase_flags();

@@ -19,6 +19,7 @@
  *	   When it gets further, S1 holds again.
  * S7. A leader counts only when its log is known to contain all that is committed
  *	   here.  Until then its indexes may belong to another history (raft.h, D6).
+ * S8. A quarantined node does not serve (node/divergence.c).  Afterwards S1 holds again.
  *
  *-------------------------------------------------------------------------
  */
@@ -119,6 +120,8 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	uint64		target;
 
 	look_at_clock();
+	/* S8 */
+	disabled |= mtm_database_is_quarantined(order);
 	/* S3, S7 */
 	if (quorum_seen_ms == 0 || (raft_history_confirmed(r) && raft_has_quorum(r, now_ms)))
 		quorum_seen_ms = now_ms;

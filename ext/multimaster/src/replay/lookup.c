@@ -237,6 +237,7 @@ typedef struct WholeRow
 	bool	   *names;			/* mtm_type_names_objects(): may be another one */
 	Datum	   *values;
 	bool	   *isnull;
+	List	  **all;			/* if not NULL, identical rows are collected here */
 } WholeRow;
 
 static void
@@ -362,6 +363,38 @@ compare_whole_row(const WholeRow *row, TupleTableSlot *slot)
 	return values + names;
 }
 
+bool
+mtm_lookup_is_held(TupleTableSlot *slot)
+{
+	const WholeRow row = {.shares = false};
+
+	return max_prepared_xacts > 0 && is_held(&row, slot);
+}
+
+static void
+collect(List **all, const TupleTableSlot *slot)
+{
+	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
+	ItemPointer tid = palloc(sizeof(*tid));
+
+	*tid = slot->tts_tid;
+	*all = lappend(*all, tid);
+	MemoryContextSwitchTo(old);
+}
+
+/* As compare_whole_row(), but no row ends a search that is to collect all */
+static int
+visit_row(const WholeRow *row, TupleTableSlot *slot)
+{
+	int			match = compare_whole_row(row, slot);
+
+	if (row->all == NULL)
+		return match;
+	if (match >= SAME_ROW)
+		collect(row->all, slot);
+	return 0;
+}
+
 /* Would a hash of the table have cost less than the lookups so far? */
 static bool
 hash_pays(const MtmTable *table)
@@ -414,7 +447,7 @@ find_by_hash(MtmTable *table, const WholeRow *row, MemoryContext temp)
 			continue;
 		}
 		old = MemoryContextSwitchTo(temp);
-		match = compare_whole_row(row, slot);
+		match = visit_row(row, slot);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(temp);
 		if (match == BEST_ROW)
@@ -431,13 +464,13 @@ find_by_hash(MtmTable *table, const WholeRow *row, MemoryContext temp)
 }
 
 static bool
-find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
+find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, List **all)
 {
 	TupleTableSlot *slot = table->old_slot;
 	MemoryContext temp = AllocSetContextCreate(mtm_change_context, "whole row comparison",
 											   ALLOCSET_SMALL_SIZES);
 	MemoryContext old;
-	WholeRow	row;
+	WholeRow	row = {.all = all};
 	TableScanDesc heap_scan = NULL;
 	ItemPointerData best_tid;
 	int			best = 0;
@@ -453,7 +486,8 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 											 table->estate->es_query_cxt);
 		table->row_hash_refused = (table->row_hash == NULL);
 	}
-	if (table->row_hash && find_by_hash(table, &row, temp))
+	/* a repair is applied alone and fires no triggers, so its hash is complete (row_hash.c, H3) */
+	if (table->row_hash && (find_by_hash(table, &row, temp) || all != NULL))
 	{
 		MemoryContextDelete(temp);
 		return true;
@@ -471,7 +505,7 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		int			match;
 
 		MemoryContextSwitchTo(temp);
-		match = compare_whole_row(&row, slot);
+		match = visit_row(&row, slot);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(temp);
 		if (match > best)
@@ -547,7 +581,7 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 			mtm_neighbour_note(&table->run, &table->old_slot->tts_tid);
 	}
 	else
-		found = find_whole_row(table, link, change);
+		found = find_whole_row(table, link, change, NULL);
 	if (found)
 	{
 		HeapTuple	tuple = ExecFetchSlotHeapTuple(table->old_slot, false, NULL);
@@ -557,6 +591,25 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		clear_row(tuple, change);
 	}
 	return found;
+}
+
+List *
+mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change)
+{
+	List	   *all = NIL;
+
+	if (!table->lookup_ready)
+		prepare_lookup(table, change->rel->whole_row);
+	ExecClearTuple(table->old_slot);
+	if (table->index_exact)
+	{
+		position_scan(table, link, change);
+		while (find_by_key(table))
+			collect(&all, table->old_slot);
+	}
+	else
+		(void) find_whole_row(table, link, change, &all);
+	return all;
 }
 
 bool

@@ -11,6 +11,7 @@
 #define MTM_REPLAY_H
 
 #include "../node/node.h"
+#include "differences.h"
 #include "rows.h"
 
 /* What this folder needs to know about the process that uses it */
@@ -30,6 +31,19 @@ typedef struct MtmReplayCallbacks
 
 /* Set by each process before it applies its first change */
 extern const MtmReplayCallbacks *mtm_replay_callbacks;
+
+/* How the current entry is applied; all false unless the nodes are known to differ */
+typedef struct MtmReplayMode
+{
+	bool		force;			/* a missing row or a duplicate key is not an error */
+	bool		quarantined;	/* the reason is that this node is quarantined */
+	bool		no_triggers;
+} MtmReplayMode;
+
+extern MtmReplayMode mtm_replay_mode;
+
+/* Is this the error for a missing row or a duplicate key, which "force" avoids?  Ask before the abort. */
+extern bool mtm_is_row_difference(const ErrorData *error);
 
 /* ---- TRUNCATE and DDL (statements.c) ---- */
 

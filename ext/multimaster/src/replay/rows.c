@@ -45,6 +45,7 @@
 #include "optimizer/optimizer.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/datum.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
 #include "../compat/executor.h"
@@ -52,6 +53,7 @@
 #include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
+#include "reconcile.h"
 #include "replay.h"
 
 const MtmReplayCallbacks *mtm_replay_callbacks = NULL;
@@ -76,6 +78,9 @@ static bool own_changes = false;
 
 /* R5: this entry has announced users' code */
 static bool runs_code = false;
+
+/* The current change is a repair record */
+static bool repairing = false;
 
 /* R4: as many as COPY keeps */
 #define KEPT_ROWS		1000
@@ -145,6 +150,7 @@ mtm_rows_forget(void)
 	kept.n = 0;
 	kept.bytes = 0;
 	kept.ring = NULL;
+	repairing = false;
 	mtm_wal_message_triggers(NULL);
 }
 
@@ -422,11 +428,17 @@ keep_insert(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		kept.bytes += change->new_values[i].len;
 }
 
+static TriggerDesc *
+triggers_of(const MtmTable *table)
+{
+	return repairing || mtm_replay_mode.no_triggers ? NULL : table->relinfo->ri_TrigDesc;
+}
+
 void
 mtm_row_insert(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot)
 {
 	ResultRelInfo *relinfo = table->relinfo;
-	TriggerDesc *triggers = relinfo->ri_TrigDesc;
+	TriggerDesc *triggers = triggers_of(table);
 	bool		triggered;
 
 	triggered = (triggers && triggers->trig_insert_before_row);
@@ -473,21 +485,11 @@ before_delete(MtmTable *table, ItemPointer tid)
 	return go_on;
 }
 
-static void
-missing_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_DATA_CORRUPTED),
-			 errmsg("row of table \"%s.%s\" with %s does not exist on this node",
-					change->rel->nspname, change->rel->relname,
-					mtm_lookup_key_text(table, link, change))));
-}
-
 TM_Result
 mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableSlot *slot)
 {
 	ResultRelInfo *relinfo = table->relinfo;
-	TriggerDesc *triggers = relinfo->ri_TrigDesc;
+	TriggerDesc *triggers = triggers_of(table);
 	TM_FailureData failure;
 	TM_Result	result;
 	LockTupleMode lockmode;
@@ -525,7 +527,7 @@ mtm_row_delete(MtmTable *table, ItemPointer tid)
 TM_Result
 mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved)
 {
-	TriggerDesc *triggers = table->relinfo->ri_TrigDesc;
+	TriggerDesc *triggers = triggers_of(table);
 	TM_FailureData failure;
 	TM_Result	result;
 
@@ -544,13 +546,23 @@ mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved)
 static void
 apply_update(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 {
+	TupleTableSlot *row;
 	ItemPointerData tid;
 	TM_Result	result;
 
 	if (!mtm_lookup(table, link, change))
-		missing_row(table, link, change);
+	{
+		mtm_reconcile_missing(table, link, change);
+		return;
+	}
 	tid = table->old_slot->tts_tid;
-	result = mtm_row_update(table, link, &tid, mtm_row_new(table, link, change, table->old_slot));
+	if (mtm_reconcile_check(table, link, change))
+		row = mtm_row_new(table, link, change, table->old_slot);
+	else
+		row = mtm_reconcile_row(table, link, change);
+	if (mtm_replay_mode.force)
+		mtm_reconcile_make_room(table, row, &tid, change);
+	result = mtm_row_update(table, link, &tid, row);
 	if (result != TM_Ok)
 		unexpected_result(result);
 }
@@ -562,8 +574,12 @@ apply_delete(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	TM_Result	result;
 
 	if (!mtm_lookup(table, link, change))
-		missing_row(table, link, change);
+	{
+		mtm_reconcile_missing(table, link, change);
+		return;
+	}
 	tid = table->old_slot->tts_tid;
+	(void) mtm_reconcile_check(table, link, change);
 	result = mtm_row_delete_ext(table, &tid, change->moved);
 	if (result != TM_Ok)
 		unexpected_result(result);
@@ -585,9 +601,9 @@ apply_lock(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	if (!mtm_lookup(table, link, change))
 	{
 		/* with an old snapshot a transaction gets this one for a row that it has deleted */
-		if (change->lock_mode == LockTupleKeyShare)
-			return;
-		missing_row(table, link, change);
+		if (change->lock_mode != LockTupleKeyShare)
+			mtm_reconcile_missing(table, link, change);
+		return;
 	}
 	tid = table->old_slot->tts_tid;
 	result = table_tuple_lock(table->rel, &tid, GetActiveSnapshot(), table->old_slot,
@@ -620,7 +636,9 @@ apply_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	switch (change->kind)
 	{
 		case MTM_CHANGE_INSERT:
-			if (table->relinfo->ri_TrigDesc == NULL)
+			if (mtm_replay_mode.force)
+				mtm_reconcile_insert(table, link, change);
+			else if (table->relinfo->ri_TrigDesc == NULL)
 				keep_insert(table, link, change);
 			else
 				mtm_row_insert(table, link, mtm_row_new(table, link, change, NULL));
@@ -631,12 +649,15 @@ apply_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		case MTM_CHANGE_LOCK:
 			apply_lock(table, link, change);
 			break;
+		case MTM_CHANGE_REPAIR:
+			mtm_reconcile_repair(table, link, change);
+			break;
 		default:
 			apply_delete(table, link, change);
 			break;
 	}
 	/* a mere hint, and its hash function may be what the last attempt failed in */
-	if (mtm_clear_dooms != dooms && !mtm_apply_position.lasting &&
+	if (mtm_clear_dooms != dooms && !mtm_apply_position.lasting && !mtm_replay_mode.force &&
 		(change->kind == MTM_CHANGE_UPDATE || change->kind == MTM_CHANGE_LOCK))
 		note_contention(table);
 }
@@ -659,13 +680,14 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	table = mtm_table_open(change->rel, &link);
 	mtm_apply_position.relid = RelationGetRelid(table->rel);
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
-	triggers = (table->relinfo->ri_TrigDesc != NULL && change->kind != MTM_CHANGE_LOCK);
+	repairing = change->kind == MTM_CHANGE_REPAIR;
+	triggers = (triggers_of(table) != NULL && change->kind != MTM_CHANGE_LOCK);
 	/* they may look at what else is visible, which must be what it is in the turn */
 	if (triggers && mtm_am_early_applier && !mtm_replay_callbacks->is_trial())
 		mtm_replay_callbacks->give_up("it fires triggers");
 
-	/* a trigger may look at what came before; and merge/ whether the row is there */
-	if (triggers || mtm_shared->eventual)
+	/* a trigger may look at what came before; merge/ and reconcile.c whether the row is there */
+	if (triggers || mtm_shared->eventual || repairing || mtm_replay_mode.force)
 		mtm_rows_see_own_changes();
 	else if (change->kind != MTM_CHANGE_INSERT)
 	{
@@ -687,6 +709,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	table->estate->es_snapshot = GetActiveSnapshot();
 
 	action(table, link, change, arg);
+	repairing = false;
 
 	if (triggers)
 	{
@@ -716,6 +739,7 @@ run_recheck(const Recheck *r)
 {
 	Relation	rel = table_open(r->relid, RowExclusiveLock);
 	Relation	index = index_open(r->indexid, RowExclusiveLock);
+	char	   *nspname = get_namespace_name(RelationGetNamespace(rel));
 	MtmTable	owner = {0};
 	MtmOwnerSwitch save;
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
@@ -726,6 +750,9 @@ run_recheck(const Recheck *r)
 	bool		lives;
 
 	mtm_apply_position.relid = r->relid;
+	mtm_apply_position.change = 0;
+	mtm_apply_position.nspname = nspname;
+	mtm_apply_position.relname = RelationGetRelationName(rel);
 	owner.owner = rel->rd_rel->relowner;
 	owner.switch_user = !superuser_arg(owner.owner);
 	mtm_table_enter(&owner, &save);
@@ -739,6 +766,8 @@ run_recheck(const Recheck *r)
 		Datum		values[INDEX_MAX_KEYS];
 		bool		isnull[INDEX_MAX_KEYS];
 
+		if (mtm_replay_mode.force)
+			mtm_reconcile_index(rel, index, slot, &tid, NULL);
 		GetPerTupleExprContext(estate)->ecxt_scantuple = slot;
 		FormIndexDatum(info, slot, estate, values, isnull);
 		if (info->ii_ExclusionOps == NULL)
@@ -750,6 +779,8 @@ run_recheck(const Recheck *r)
 	}
 	mtm_table_leave(&save);
 	ExecDropSingleTupleTableSlot(slot);
+	mtm_apply_position.nspname = mtm_apply_position.relname = NULL;
+	pfree(nspname);
 	index_close(index, NoLock);
 	table_close(rel, NoLock);
 }

@@ -107,6 +107,10 @@ extern void mtm_table_leave(const MtmOwnerSwitch *save);
 
 /* Find the row that the change names into table->old_slot (lookup.c) */
 extern bool mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change);
+/* ItemPointers of all rows with its key; without a key, of all identical rows.  In mtm_change_context */
+extern List *mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change);
+/* Has a prepared transaction locked or changed this row of a table? */
+extern bool mtm_lookup_is_held(TupleTableSlot *slot);
 /* Have the system begin to read the page where that will find it; false: there is no need, or no way */
 extern bool mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 /* The row in slot was written: a later change may name it */

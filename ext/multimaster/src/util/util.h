@@ -8,6 +8,7 @@
 #ifndef MTM_UTIL_H
 #define MTM_UTIL_H
 
+#include "attempt.h"			/* catching an error in a subtransaction */
 #include "blockers.h"			/* who waits for this process? */
 #include "freed_memory.h"		/* the C library is to keep it */
 #include "libraries.h"			/* ours in shared_preload_libraries */
