@@ -54,7 +54,7 @@ run_program('dd', "if=$file", 'iflag=nocache', 'count=0');
 $c->start(3);
 ok($c->wait_online(120), 'a node catches up');
 $c->everywhere_is('SELECT sum(v) FROM wide UNION ALL SELECT v FROM by_name UNION ALL TABLE no_key', "600\n600\n600", 'with all changes');
-unlike($c->log(3), qr/the applier cannot go on/, 'at the first attempt');
+unlike($c->log(3), qr/the applier failed and will retry/, 'at the first attempt');
 SKIP:
 {
 	open my $io, '<', '/proc/' . $c->worker_pid(3, 'applier') . '/io' or skip 'this system does not count what a process reads', 1;

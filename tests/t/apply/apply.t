@@ -71,7 +71,7 @@ my @log = map { length $c->log($_) } 2, 3;
 $c->script(1, 'CREATE ROLE writer; GRANT USAGE ON SCHEMA s TO writer; GRANT INSERT ON s.t TO writer; SET ROLE writer; INSERT INTO s.t VALUES (3, 3);');
 $c->sync;
 is($c->query($_, "SELECT who FROM s.fired WHERE what = 'INSERT AFTER 3'"), 'owner', "on node $_ also for a writer with less rights") for 2, 3;
-unlike(substr($c->log($_), $log[ $_ - 2 ]), qr/cannot go on/, 'at once') for 2, 3;
+unlike(substr($c->log($_), $log[ $_ - 2 ]), qr/failed and will retry/, 'at once') for 2, 3;
 
 # --- constraints that wait for the end ---
 
@@ -235,9 +235,9 @@ for my $code ('53100', '40001')
 	make_fault(3);
 	$c->everywhere_is("SELECT count(*) FROM f WHERE id = $code", '1', "$code: goes on when it can");
 }
-my @warnings = $c->log(3) =~ /(the applier cannot go on and tries again: made up fault)/g;
+my @warnings = $c->log(3) =~ /(the applier failed and will retry: made up fault)/g;
 is(scalar @warnings, 2, 'each told once');
-like($c->log(3), qr/the applier goes on after log entry/, 'and that it went on');
+like($c->log(3), qr/the applier resumes after log entry/, 'and that it went on');
 
 # Who wrote the row may not call the index's function any more when the row arrives
 {

@@ -104,7 +104,7 @@ $c->everywhere_is('SELECT * FROM event WHERE id > 5 ORDER BY 1', "6|1\n7|2\n8|0"
 in_one_batch('INSERT INTO event VALUES (10)', 'INSERT INTO latest VALUES (1, 10)',
 	'BEGIN; UPDATE latest SET event = 1; INSERT INTO event VALUES (11); UPDATE latest SET event = 11; COMMIT',
 	'BEGIN; SET LOCAL ROLE alice; INSERT INTO a VALUES (3); COMMIT', 'UPDATE total SET v = v + 1');
-unlike($c->log(2), qr/the applier cannot go on/, "so does users' code, which runs with the rights of its own transaction");
+unlike($c->log(2), qr/the applier failed and will retry/, "so does users' code, which runs with the rights of its own transaction");
 
 for my $table ('event', 'late')
 {

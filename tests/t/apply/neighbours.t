@@ -82,7 +82,7 @@ new_table('held', 'int', 'g');
 	like($s->state('COMMIT'), qr/^40001/, 'which is told so');
 }
 $c->is_identical('all of that');
-unlike($c->log($_), qr/the applier cannot go on|terminated by signal/, "node $_ has applied all at the first attempt") for $c->nodes;
+unlike($c->log($_), qr/the applier failed and will retry|terminated by signal/, "node $_ has applied all at the first attempt") for $c->nodes;
 $c->destroy;
 
 # Where rows are merged, some of a run may be gone or new

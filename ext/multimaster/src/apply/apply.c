@@ -551,7 +551,7 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		trouble.reported = true;
 		ereport(WARNING,
 				(errcode(error->sqlerrcode),
-				 errmsg("the applier cannot go on and tries again: %s",
+				 errmsg("the applier failed and will retry: %s",
 						error->message ? error->message : "unknown error"),
 				 error->detail ? errdetail_internal("%s", error->detail) : 0,
 				 error->context ? errcontext("%s", error->context) : 0));
@@ -627,7 +627,7 @@ try_batch(uint64 from, uint64 upto)
 	{
 		if (trouble.reported)
 			ereport(LOG,
-					(errmsg("the applier goes on after log entry %llu",
+					(errmsg("the applier resumes after log entry %llu",
 							(unsigned long long) batch.last)));
 		trouble.attempts = 0;
 		trouble.reported = false;

@@ -566,7 +566,7 @@ wrong_type(Form_pg_attribute att)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_DATATYPE_MISMATCH),
-			 errmsg("column \"%s\" has another type here than where its value comes from",
+			 errmsg("column \"%s\" has a different type here than on the origin node",
 					NameStr(att->attname)),
 			 errdetail("Its type here is %s.", format_type_be(att->atttypid))));
 }

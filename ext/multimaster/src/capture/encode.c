@@ -98,7 +98,7 @@ put_bytes(StringInfo out, const MtmRelation *rel, MtmValueKind kind, const char 
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("row of table \"%s.%s\" is too large to be replicated",
 						rel->nspname, rel->relname),
-				 errdetail("The values of a changed row must have less than 1 GB together."),
+				 errdetail("The values of a changed row must total less than 1 GB."),
 				 errhint("Write the large columns in separate statements.")));
 	p = room_for(out, len + 1 + MTM_NUMBER_BYTES);
 	*p++ = (unsigned char) kind;

@@ -48,7 +48,7 @@ refuse_to_merge(const MtmRelation *rel)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("cannot replicate changes of table \"%s\" in an asynchronous cluster", rel->relname),
 			 errdetail("It has %s.", rel->cannot_merge),
-			 errhint("Change the table, or keep it on each node by itself with mtm.make_table_local().")));
+			 errhint("Change the table, or exclude it from replication with mtm.make_table_local().")));
 }
 
 /*
@@ -581,7 +581,7 @@ check_server(const TableAmRoutine *routine)
 	{
 		if (callbacks[i] == NULL || server == NULL || object_of(callbacks[i]) != server)
 			mtm_patch_refuse("Another library has replaced callbacks of the heap access method.",
-				   "Take that library out of shared_preload_libraries.");
+				   "Remove that library from shared_preload_libraries.");
 	}
 }
 

@@ -535,12 +535,12 @@ void
 mtm_writeset_init(void)
 {
 	DefineCustomIntVariable("multimaster.max_transaction_size",
-							"Largest changes of one transaction.",
+							"Sets the maximum size of the changes made by one transaction.",
 							"0 means no limit.",
 							&mtm_max_transaction_size,
 							8192, 0, MAX_KILOBYTES, PGC_SUSET, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.writeset_mem",
-							"Memory for a transaction's changes before they go to a temporary file.",
+							"Sets the memory used for a transaction's changes before they spill to a temporary file.",
 							NULL,
 							&mtm_writeset_mem,
 							4096, 64, MAX_KILOBYTES, PGC_USERSET, GUC_UNIT_KB, NULL, NULL, NULL);

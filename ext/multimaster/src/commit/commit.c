@@ -198,7 +198,7 @@ raise_unknown(int elevel, const char *why)
 			(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
 			 errmsg("the outcome of transaction %s is not known here", current_id()),
 			 errdetail("%s", why),
-			 errhint("Do not repeat it before mtm.transaction_status('%s') says that it was aborted.",
+			 errhint("Do not retry it until mtm.transaction_status('%s') reports that it was aborted.",
 					 current_id())));
 }
 
@@ -246,7 +246,7 @@ tell_unfinished(const char *failure)
 	mtm_count_abort(MTM_ABORT_UNKNOWN);
 	errmsg("the outcome of transaction %s is not known here", current_id());
 	errdetail("This session failed while the transaction was being committed: %s", failure);
-	errhint("Do not repeat it before mtm.transaction_status('%s') says that it was aborted.",
+	errhint("Do not retry it until mtm.transaction_status('%s') reports that it was aborted.",
 			current_id());
 	return true;
 }
@@ -408,7 +408,7 @@ take_id(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("transaction %s can no longer be committed under this id", current_id()),
-				 errdetail("The consensus worker of this node has started anew meanwhile.  Nothing was changed."),
+				 errdetail("The consensus worker of this node has restarted in the meantime.  Nothing was changed."),
 				 errhint("The transaction might succeed if retried.")));
 	current.since = mtm_turn_applied();
 	current.epoch = epoch;
@@ -494,8 +494,8 @@ tell_committed(const char *failure)
 {
 	errmsg("transaction %s is committed in the cluster although its local commit failed",
 		   current_id());
-	errdetail("The applier does it here.  This session failed with: %s", failure);
-	errhint("Do not repeat it.");
+	errdetail("The applier will complete it on this node.  This session failed with: %s", failure);
+	errhint("Do not retry it.");
 	return true;
 }
 
@@ -592,9 +592,9 @@ tell_may_happen(const char *failure)
 {
 	if (!mtm_agree_may_happen())
 		return false;
-	errmsg("it is not known whether the statement has happened");
+	errmsg("it is not known whether the statement has committed");
 	errdetail("This session failed with: %s", failure);
-	errhint("This node takes no writes until it knows.  Look at the definitions then, before you repeat the statement.");
+	errhint("This node accepts no writes until the outcome is known.  Then check the schema before you retry the statement.");
 	return true;
 }
 
@@ -851,7 +851,7 @@ void
 mtm_commit_init(void)
 {
 	DefineCustomEnumVariable("multimaster.commit_wait",
-							 "Whose commit the client waits for.",
+							 "Sets which nodes a commit waits for.",
 							 "\"origin\": durable on a majority and visible here; \"all\": also visible on every online node.",
 							 &mtm_commit_wait,
 							 MTM_COMMIT_WAIT_ORIGIN, commit_wait_options, PGC_USERSET, 0,

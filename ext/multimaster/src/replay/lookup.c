@@ -179,7 +179,7 @@ position_scan(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		if (value == NULL || value->kind == MTM_VALUE_UNCHANGED || value->kind == MTM_VALUE_ABSENT)
 			ereport(ERROR,
 					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("key column \"%s\" of table \"%s.%s\" did not travel",
+					 errmsg("key column \"%s\" of table \"%s.%s\" is missing from the replicated change",
 							NameStr(att->attname), change->rel->nspname, change->rel->relname)));
 		key->sk_argument = mtm_change_datum(value, att, &isnull);
 		key->sk_flags = isnull ? (SK_ISNULL | SK_SEARCHNULL) : 0;
