@@ -59,7 +59,11 @@ sub lose_rows
 {
 	my ($c, $table, $condition, @nodes) = @_;
 	$c->sync;
-	$c->query($_, "SELECT heap_force_kill('$table', array_agg(ctid)) FROM $table WHERE $condition") for @nodes;
+	for my $node (@nodes)
+	{
+		my $tids = $c->query($node, "SELECT array_agg(ctid) FROM $table WHERE $condition");
+		$c->query($node, "SELECT heap_force_kill('$table', '$tids')");
+	}
 	return;
 }
 

@@ -69,7 +69,7 @@ for my $node ($c->nodes)
 {
 	$c->query($node, qq{SET TimeZone = 'Asia/Tokyo'; SET bytea_output = escape; SET extra_float_digits = -3;
 		DELETE FROM t WHERE id = 27 + $node;
-		UPDATE t SET touched = 1 WHERE id >= 17 AND id % 3 = $node - 1;
+		UPDATE t SET touched = 1, p.later = 1 WHERE id >= 17 AND id % 3 = $node - 1;
 		UPDATE t SET long = long || 'x', id = id + 100 WHERE id >= 17 AND id % 3 = $node - 1});
 	$c->sync;
 }
@@ -82,12 +82,12 @@ sub saved_is
 	my ($node, $what, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	$c->sync;
-	is($c->query($node, "SELECT $what FROM mtm.differences WHERE NOT acknowledged ORDER BY recorded_at"), $expected, $name);
+	is($c->query($node, "SELECT $what FROM mtm.differences WHERE NOT acknowledged ORDER BY length(key), key"), $expected, $name);
 	$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
 	return;
 }
 
-$c->query(3, 'UPDATE t SET touched = 1 WHERE id <= 15');
+$c->query(3, 'UPDATE t SET touched = 1, p.later = 1 WHERE id <= 15');
 becomes($c, 3, $COUNTS, '11 11 0', 'every node knows who has found differences');
 like($c->log(1), qr/WARNING: .*11 differences .*"checksum" in table public\.t\b/, 'there is a warning');
 $c->kill(2);
