@@ -40,7 +40,6 @@
 
 #include "../compat/relation.h"
 #include "capture.h"
-#include "relation_kind.h"
 
 #define LOCAL_LIST			"local_tables"
 #define POSITIONS			"sequence_positions"

@@ -23,7 +23,7 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#include "../capture/relation_kind.h"
+#include "../capture/capture.h"
 #include "coordinator.h"
 
 static bool
