@@ -85,6 +85,7 @@ REVOKE ALL ON FUNCTION mtm.verify_relations, mtm.verify_tables, mtm.verify_prepa
 	mtm.verify_commit_mark, mtm.verify_take_snapshot, mtm.verify_positions, mtm.verify_digest,
 	mtm.verify_list, mtm.verify_fetch, mtm.verify_slice_end, mtm.verify_unchanged,
 	mtm.verify_catalogs_changed, mtm.verify_query FROM PUBLIC;
+
 -- ---- nodes that have diverged ----
 
 CREATE TABLE mtm.differences (

@@ -371,7 +371,7 @@ mtm_differences_report(void)
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("mtm.differences is full, and %llu of these differences could not be saved",
 						(unsigned long long) pending.not_saved),
-				 errhint("Delete the rows that you have reviewed and vacuum the table, or increase multimaster.max_differences_size.")));
+				 errhint("Review and truncate the table, or increase multimaster.max_differences_size.")));
 	mtm_differences_forget();
 }
 
