@@ -31,8 +31,8 @@ $c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") fo
 # --- refused ---
 
 mtm_is('a node that is online', 6, qr/node 2 is online/, 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
-mtm_is('from itself', 1, qr/leads to node 2 itself/, 'node', 'rebuild', '--dir', $dir2, '--from', $c->uri(2), '--yes');
-mtm_is('another one\'s directory', 6, qr/is that of node 2, not 3/, 'node', 'rebuild', 3, '--dir', $dir2, @from, '--yes');
+mtm_is('from itself', 1, qr/points to node 2 itself/, 'node', 'rebuild', '--dir', $dir2, '--from', $c->uri(2), '--yes');
+mtm_is('another one\'s directory', 6, qr/belongs to node 2, not 3/, 'node', 'rebuild', 3, '--dir', $dir2, @from, '--yes');
 
 # --- a difference ---
 
@@ -47,7 +47,7 @@ members_are('1 node online, 2 node disabled, 3 node online', 'node 2 finds a dif
 mtm_is('a node of another machine', 6, qr/node 2 runs on another machine/, 'node', 'rebuild', 2, '--dir', "$c->{dir}/elsewhere", @from, '--yes');
 members_are('1 node online, 2 node disabled, 3 node online', 'and it is left alone');
 run_as_server('rm', '-rf', "$c->{dir}/elsewhere.rebuild");
-mtm_is('without an answer', 6, qr/repeat the command with --yes/, 'node', 'rebuild', '--dir', $dir2, @from);
+mtm_is('without an answer', 6, qr/run the command again with --yes/, 'node', 'rebuild', '--dir', $dir2, @from);
 mtm_ok('it is rebuilt', 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
@@ -68,7 +68,7 @@ members_are('1 node online, 2 node online, 3 node online', 'under its number');
 
 $c->kill(3);
 run_as_server('rm', '-rf', $dir3);
-mtm_is('nobody knows the number', 1, qr/does not tell which node it was/, 'node', 'rebuild', '--dir', $dir3, @from, '--yes');
+mtm_is('nobody knows the number', 1, qr/could not determine the node ID from/, 'node', 'rebuild', '--dir', $dir3, @from, '--yes');
 
 # all processes of the command are killed when it has begun to copy
 my $pid = fork // die "fork: $!";
@@ -83,7 +83,7 @@ ok(poll_until(40, sub { -e "$dir3/base" }), 'the copy has begun');
 kill 'KILL', -$pid;
 waitpid $pid, 0;
 like(mtm_ok('a new machine takes the place of node 3', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes'),
-	qr/going on to rebuild node 3, from step "copy"/, 'in spite of an interruption');
+	qr/resuming the rebuild of node 3 at step "copy"/, 'in spite of an interruption');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 
 done_testing();
