@@ -30,6 +30,20 @@ my @DDL = (
 	'TRUNCATE keyless, parts', 'ALTER TABLE altered DROP extra', q{ALTER TYPE mood RENAME VALUE 'blue' TO 'sad'},
 	'DROP TABLE fresh', 'ALTER TABLE renamed RENAME TO named');
 
+# Rows that are rewritten faster than they are replicated
+sub check_hot_rows
+{
+	my ($c) = @_;
+	my $burst = q{DO 'BEGIN FOR i IN 1..100 LOOP UPDATE hot SET v = random(); COMMIT; PERFORM pg_sleep(0.001); END LOOP; END'};
+	my $stop = start_writers($c, [ 1, 0, sub { $burst } ]);
+	my $result;
+	poll_until(60, sub { ($result) = compare_rows($c, 3, q{'{hot}'}); $result->{verdict} ne 'same' });
+	like("$result->{verdict}: $result->{detail}", qr/^not compared: 1 row kept changing; an exact/, 'a hot row is not compared');
+	is((compare_rows($c, 3, q{'{hot}', exact => true}))[0]{verdict}, 'same', 'unless the writers may be paused');
+	$stop->();
+	return;
+}
+
 sub check_mode
 {
 	my ($mode) = @_;
@@ -75,6 +89,7 @@ sub check_mode
 	}
 	my @done = $stop->();
 	ok(!grep({ $_ <= 0 } @done), "all writers were at work: @done statements");
+	check_hot_rows($c) if $mode eq 'eventual';
 	$c->destroy;
 	return;
 }

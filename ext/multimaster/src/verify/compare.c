@@ -82,8 +82,8 @@ mtm_definition_is_stable(MtmComparison *comparison)
 static MtmNodeSet
 find_odd_shapes(const MtmVerify *verify, char **description)
 {
-	const char *shapes[MTM_MAX_NODES + 1];
-	int			variant[MTM_MAX_NODES + 1];
+	const char *shapes[MTM_MAX_NODES + 1] = {0};
+	int			variant[MTM_MAX_NODES + 1] = {0};
 	MtmNodeSet	odd;
 
 	mtm_foreach_node(id, verify->marked)
@@ -91,9 +91,9 @@ find_odd_shapes(const MtmVerify *verify, char **description)
 		shapes[id] = PQgetisnull(mtm_verify_result(verify, id), 0, DIGEST_SHAPE) ? "does not exist" :
 			psprintf("has columns (%s)", digest_field(verify, id, DIGEST_SHAPE));
 		variant[id] = id;
-		mtm_foreach_node(other, verify->marked & (MTM_NODE_BIT(id) - 1))
+		for (int other = 1; other < id; other++)
 		{
-			if (strcmp(shapes[other], shapes[id]) == 0)
+			if (shapes[other] != NULL && strcmp(shapes[other], shapes[id]) == 0)
 				variant[id] = variant[other];
 		}
 	}

@@ -12,6 +12,7 @@
 #include "utils/resowner.h"
 
 #include "../capture/capture.h"
+#include "../compat/noreturn.h"
 #include "protocol.h"
 #include "verify.h"
 
@@ -27,7 +28,7 @@ extern int	mtm_mark_visibility(Relation rel, TupleTableSlot *row);
 /* ---- definition.c ---- */
 
 /* V3: raises the error that makes the coordinator take a new mark */
-extern void mtm_raise_table_changed(void);
+pg_noreturn extern void mtm_raise_table_changed(void);
 
 /* InvalidOid if there was no such table at the mark */
 extern Oid	mtm_table_at_mark(const char *nspname, const char *relname, Oid *filenode);
