@@ -155,7 +155,7 @@ counted(int64_t n, const char *one, const char *many)
 	return text_format("%" PRId64 " %s", n, n == 1 ? one : many);
 }
 
-/* "definitions, 3 tables, 1 index": what has that verdict */
+/* "the definitions, 3 tables and 1 index": what has that verdict */
 static const char *
 subjects(const struct verify *v, enum verdict verdict)
 {
@@ -171,18 +171,18 @@ subjects(const struct verify *v, enum verdict verdict)
 		if (finding->verdict != verdict)
 			continue;
 		if (is(finding, "definitions"))
-			text = ", the definitions";
+			text = "the definitions";
 		tables += is(finding, "table");
 		indexes += is(finding, "index");
 		rows += finding->rows;
 	}
 	if (tables > 0)
-		text = text_format("%s, %s", text, counted(tables, "table", "tables"));
+		text = text_format("%s%s%s", text, text[0] == '\0' ? "" : indexes > 0 ? ", " : " and ", counted(tables, "table", "tables"));
 	if (tables > 0 && verdict == VERDICT_SAME)
 		text = text_format("%s with %s", text, counted(rows, "row", "rows"));
 	if (indexes > 0)
-		text = text_format("%s, %s", text, counted(indexes, "index", "indexes"));
-	return text[0] != '\0' ? text + strlen(", ") : "nothing";
+		text = text_format("%s%s%s", text, text[0] == '\0' ? "" : " and ", counted(indexes, "index", "indexes"));
+	return text;
 }
 
 static const char *
@@ -272,8 +272,8 @@ static void
 print_hints(const struct verify *v)
 {
 	if (verify_total(v, "definitions", NULL).verdict == VERDICT_DIFFERS)
-		hint("To correct a definition, run the ALTER, GRANT or COMMENT that sets it on any node. "
-			 "If a node lacks an object or has an extra one, use \"mtm node rebuild\".");
+		hint("To correct a definition, run the ALTER, GRANT or COMMENT that sets it on the node that differs. "
+			 "If a node lacks an object or has an extra one, it has to be rebuilt.");
 	if (verify_total(v, "table", NULL).verdict == VERDICT_DIFFERS)
 		hint("To review and repair the rows, run: mtm cluster repair%s", target_words(v->inv));
 	if (verify_total(v, "index", NULL).verdict == VERDICT_DIFFERS)

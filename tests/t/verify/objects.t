@@ -51,7 +51,9 @@ sub compare_under_ddl
 		q{REINDEX TABLE CONCURRENTLY busy.t}, q{ALTER TABLE busy.t RENAME e TO f}, q{ALTER SCHEMA busy RENAME TO idle});
 	my @temporary = ('CREATE TEMP TABLE mine (id serial PRIMARY KEY, v text)',
 		q{CREATE FUNCTION public.uses(mine) RETURNS int LANGUAGE sql AS 'SELECT 1'}, 'DROP TABLE mine CASCADE');
-	my $stop = start_writers($c, [ 1, 0.03, sub { $ddl[ $_[0] % @ddl ] } ], [ 2, 0.03, sub { $temporary[ $_[0] % @temporary ] } ]);
+	my @rewrites = ('SET multimaster.maintenance = local', 'VACUUM FULL pg_constraint', 'REINDEX TABLE pg_namespace');
+	my $stop = start_writers($c, [ 1, 0.03, sub { $ddl[ $_[0] % @ddl ] } ], [ 2, 0.03, sub { $temporary[ $_[0] % @temporary ] } ],
+		[ 3, 1, sub { $rewrites[ $_[0] % @rewrites ] } ]);
 	my @results = map { $c->query(1 + $_ % 3, $COMPARE) } 1 .. $runs;
 	my @done = $stop->();
 	is(join("\n--\n", uniq @results), $expected, "$name: $runs runs");
@@ -78,6 +80,13 @@ subtest synchronous => sub {
 		$c->query(1, q{SELECT relname FROM pg_class WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' ORDER BY 1}),
 		'every system catalog is compared, or omitted for a reason');
 	check_concurrent_ddl($c);
+
+	$c->query(2, 'ALTER TABLE steady ADD CONSTRAINT positive CHECK (id > 0)');
+	my $locker = $c->session(2);
+	$locker->query($_) for 'BEGIN', 'LOCK TABLE steady';
+	like($c->query(1, "SET multimaster.verify_timeout = '2s'; $COMPARE"), qr/^not compared \{\} .*lock timeout.*positive on public.steady/,
+		'a definition that cannot be read is not called the same');
+	$locker->query('ROLLBACK');
 
 	$c->query(1, 'CREATE SEQUENCE plain; CREATE SEQUENCE cached CACHE 50; CREATE SEQUENCE turned; CREATE UNLOGGED SEQUENCE late');
 	$c->sync;

@@ -545,6 +545,7 @@ describe_catalog(Reader *reader, MemoryContext row_context)
 		mtm_lock_scope_begin();
 		describe_row(reader);
 		mtm_lock_scope_end();
+		reader->fact.object = NULL;
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(row_context);
 	}
@@ -571,18 +572,29 @@ read_local_tables(void)
 	return relids;
 }
 
+static void
+report_position(void *arg)
+{
+	const Reader *reader = arg;
+
+	errcontext("while reading %s", reader->fact.object != NULL ? reader->fact.object : reader->rule->name);
+}
+
 void
 mtm_catalog_facts(const MtmFactSink *sink)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster catalog row", ALLOCSET_DEFAULT_SIZES);
 	Reader		reader = {.sink = sink,.scopes = mtm_object_scopes(),.local_tables = read_local_tables()};
+	ErrorContextCallback callback = {error_context_stack, report_position, &reader};
 
 	Assert(HistoricSnapshotActive());
+	error_context_stack = &callback;
 	for (reader.rule = mtm_catalog_rules; reader.rule->name != NULL; reader.rule++)
 	{
 		if (reader.rule->omitted == NULL && reader.rule->indirect == NULL)
 			describe_catalog(&reader, context);
 	}
+	error_context_stack = callback.previous;
 	hash_destroy(reader.scopes);
 	MemoryContextDelete(context);
 }

@@ -109,7 +109,12 @@ describe_node(const MtmFactSink *sink)
 	if (error == NULL || error->sqlerrcode != ERRCODE_QUERY_CANCELED)
 		check_files();
 	if (error != NULL)
+	{
+		/* the coordinator reports only the primary message */
+		if (error->context != NULL)
+			error->message = psprintf("%s (%s)", error->message, error->context);
 		ReThrowError(error);
+	}
 	mtm_sequence_facts(sink);
 }
 
