@@ -323,7 +323,9 @@ sub keep_logs
 sub destroy
 {
 	my ($self) = @_;
-	return unless delete $alive{$self};
+	return unless $alive{$self};
+	$self->compare_before_destroy;
+	delete $alive{$self};
 	for my $node ($self->nodes)
 	{
 		eval { $self->resume_server($node); $self->kill_server($node) };

@@ -4,9 +4,9 @@
 #	my $run = FaultRun->new($c, say => sub { print @_ });
 #	my @wrong = $run->round(seconds => 30, seed => 7, max_pause => 10);
 #
-# What must hold: no anomaly, no acknowledged commit lost, all nodes identical,
-# all online by themselves and able to commit, no error that a client cannot
-# make sense of.
+# What must hold: no anomaly, no acknowledged commit lost, all nodes identical
+# during the load and after it, all online by themselves and able to commit, no error
+# that a client cannot make sense of.
 package FaultRun;
 
 use strict;
@@ -15,6 +15,8 @@ use warnings;
 use Faults;
 use JSON::PP;
 use MtmCluster;
+use MtmCompare qw(findings);
+use POSIX ();
 use Time::HiRes qw(sleep time);
 
 # isolation, clients per node
@@ -82,6 +84,41 @@ sub _faults
 	return;
 }
 
+# Compares the nodes repeatedly until the deadline, through each in turn.  A fault may leave a
+# comparison incomplete, but must never make it report a difference.  Returns code that waits
+# for the end and returns the differences.
+sub _start_comparing
+{
+	my ($self, $deadline) = @_;
+	my $c = $self->{c};
+	my $pid = open(my $out, '-|') // die "fork: $!";
+	if ($pid == 0)
+	{
+		# END blocks belong to the parent
+		my $ok = eval {
+			for (my $i = 0; $i == 0 || time < $deadline; $i++)
+			{
+				my ($differs, $incomplete) = findings($c->uri($i % $c->{nodes} + 1), [ $c->nodes ], "SET multimaster.verify_timeout = '5s'");
+				syswrite STDOUT, encode_json({ differs => $differs, complete => @$incomplete ? 0 : 1 }) . "\n";
+				last if @$differs;
+				sleep 3;
+			}
+			1;
+		};
+		warn $@ unless $ok;
+		POSIX::_exit($ok ? 0 : 1);
+	}
+	return sub {
+		my @results = map { decode_json($_) } <$out>;
+		my $complete = grep { $_->{complete} } @results;
+
+		close $out or return 'the comparing process failed';
+		$self->{comparisons} += $complete;
+		$self->say(sprintf "  %d comparisons under load, %d of them complete\n", scalar @results, $complete);
+		return map { "under load: $_" } map { @{ $_->{differs} } } @results;
+	};
+}
+
 sub _judge_load
 {
 	my ($self, $name, $summary, $wrong) = @_;
@@ -117,7 +154,9 @@ sub round
 			settle => $self->{settle}, isolation => $isolation, clients_per_node => $clients, seed => $options{seed},
 			$name eq 'append' ? (history => $history) : ());
 	}
+	my $differences = $self->_start_comparing($deadline);
 	$self->_faults($deadline, %options);
+	push @wrong, $differences->();
 	for my $name (sort keys %loads)
 	{
 		$self->_judge_load($name, $loads{$name}->(), \@wrong);
@@ -130,6 +169,7 @@ sub round
 	{
 		($code, $text) = MtmCluster::run_program("$c->{tools}/mtmload", 'verify', map { ('-d', $_) } @{ $c->{uris} });
 		push @wrong, "not identical: $text" if $code != 0;
+		push @wrong, map { @$_ } findings($c->uri(1), [ $c->nodes ]);
 		for my $node ($c->nodes)
 		{
 			my (undef, $error) = $c->try($node, "INSERT INTO alive VALUES ($node, 1) ON CONFLICT (node) DO UPDATE SET n = alive.n + 1");

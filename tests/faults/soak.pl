@@ -34,6 +34,7 @@ die "usage: soak.pl MINUTES [SEED] [ONLY]\n" unless ($minutes // '') =~ /^\d+(\.
 $seed = time % 1_000_000_000 | 0 unless $seed;
 my $end = time + $minutes * 60;
 my ($c, $run, $rounds, %count) = (undef, undef, 0);
+my $comparisons = 0;
 
 sub say_all { print @_; return; }
 
@@ -69,7 +70,8 @@ while (time < $end)
 	}
 	print '  ', $run->peak, "\n";
 	$count{$_}++ for @{ delete $run->{history} // [] };
+	$comparisons += delete $run->{comparisons};
 	$seed++;
 }
 print "faults: ", join(', ', map { "$count{$_} x $_" } sort keys %count), "\n";
-print "soak: $rounds rounds without fault\n";
+print "soak: $rounds rounds without fault, $comparisons complete comparisons under load\n";

@@ -46,3 +46,4 @@ fi
 "$regress" --inputdir="$here" --outputdir="$here" --bindir="${PGBIN:-$(pg_config --bindir)}" \
 	--use-existing --dbname=regression --host=127.0.0.1 --port="$port" --user=postgres \
 	"${tests[@]}"
+"$here/../tools/compare-nodes" "$dir"

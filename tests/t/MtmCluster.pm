@@ -9,7 +9,7 @@
 #	$c->try_anyway(1, '...');				# on a node that is not online, too
 #	$c->everywhere_is('SELECT ...', '42', 'name of the test');
 #	$c->load('bank', seconds => 10);		# mtmload, summary as a hash
-#	$c->is_identical('after that');			# mtmload verify
+#	$c->is_identical('after that');			# mtmload verify, which shares no code with the product
 #
 #	my $c = MtmCluster->new(mode => 'eventual');	# nodes that write without asking each other
 #	my $c = MtmCluster->new(proxy => 1);	# with HAProxy and PgBouncer
@@ -34,10 +34,12 @@ use POSIX qw(ceil);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+use MtmCompare ();
 use MtmLogs qw(expect_kills log_problems open_logs);
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
 use MtmVerdict qw(forbid_retry in_time timed_out);
+use MtmWire;
 
 our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version expect_kills in_time timed_out);
 our @EXPORT_OK = qw(run_program);
@@ -250,6 +252,13 @@ sub script
 	return $text;
 }
 
+# For the frequent read-only queries of this module: starting psql costs more than they do.
+sub _value
+{
+	my ($self, $node, $sql) = @_;
+	return MtmWire::quick_value($self->uri($node), $sql) // $self->query($node, $sql);
+}
+
 # The same where each node merges what the others wrote.  That may make it write something
 # itself: two more rounds see that, and what comes of it.
 sub _sync_eventual
@@ -257,13 +266,13 @@ sub _sync_eventual
 	my ($self, @nodes) = @_;
 	for my $round (1 .. 3)
 	{
-		my %position = map { $_ => $self->query($_, 'SELECT mtm.journal_position()') } @nodes;
+		my %position = map { $_ => $self->_value($_, 'SELECT mtm.journal_position()') } @nodes;
 		for my $node (@nodes)
 		{
 			for my $other (grep { $_ ne $node } @nodes)
 			{
 				die "node $node did not merge what node $other wrote in time"
-					if $self->query($node, "SELECT mtm.wait_for_node($other, $position{$other}, '120 s')") ne 't';
+					if $self->_value($node, "SELECT mtm.wait_for_node($other, $position{$other}, '120 s')") ne 't';
 			}
 		}
 	}
@@ -276,12 +285,12 @@ sub sync
 	my ($self, @nodes) = @_;
 	@nodes = $self->nodes unless @nodes;
 	return $self->_sync_eventual(@nodes) if $self->{mode} eq 'eventual';
-	my %applied = map { $_ => $self->query($_, 'SELECT mtm.applied_index()') } @nodes;
+	my %applied = map { $_ => $self->_value($_, 'SELECT mtm.applied_index()') } @nodes;
 	my $newest = max(values %applied);
 	for my $node (grep { $applied{$_} < $newest } @nodes)
 	{
 		die "node $node did not apply $newest in time"
-			if $self->query($node, "SELECT mtm.wait_for($newest, '60 s')") ne 't';
+			if $self->_value($node, "SELECT mtm.wait_for($newest, '60 s')") ne 't';
 	}
 	return;
 }
@@ -313,7 +322,10 @@ sub status_of
 {
 	my ($self, $node) = @_;
 	my $schema = $node eq 'referee' ? 'referee' : 'mtm';
-	my ($rows, $error) = $self->try_anyway($node, "SELECT status FROM $schema.status()");
+	my $sql = "SELECT status FROM $schema.status()";
+	my $status = MtmWire::quick_value($self->uri($node), $sql, 'multimaster.allow_stale_reads' => 'on');
+	return $status if defined $status;
+	my ($rows, $error) = $self->try_anyway($node, $sql);
 	return $error eq '' ? $rows : 'unreachable';
 }
 
@@ -500,11 +512,17 @@ sub history_is_fine
 
 # --- end -----------------------------------------------------------------
 
-# For a test that leaves the nodes different on purpose
-sub skip_comparison
+# The final comparison; see MtmCompare.pm
+sub compare_nodes { my ($self) = @_; return MtmCompare::compare_nodes($self->{dir}); }
+sub skip_comparison { my ($self, $reason) = @_; return MtmCompare::skip_comparison($self->{dir}, $reason); }
+sub expect_disabled { my ($self, $node, $reason) = @_; return MtmCompare::expect_disabled($self->{dir}, $node, $reason); }
+
+# Not in benchmarks, which assert nothing, and not after the test has ended
+sub compare_before_destroy
 {
-	my ($self, $reason) = @_;
-	$self->{not_compared} = $reason or die 'skip_comparison() needs a reason';
+	my ($self) = @_;
+	my $builder = Test::More->builder;
+	$self->compare_nodes if ${^GLOBAL_PHASE} eq 'RUN' && $builder->current_test && !$builder->has_plan;
 	return;
 }
 
@@ -528,7 +546,9 @@ sub _keep_logs
 sub destroy
 {
 	my ($self) = @_;
-	return unless delete $alive{$self};
+	return unless $alive{$self};
+	$self->compare_before_destroy;
+	delete $alive{$self};
 	return unless -e $self->{dir};
 	$self->_keep_logs if log_problems() || !Test::More->builder->is_passing || $self->{status} != 0;
 	run_program($mtm, 'sandbox', 'destroy', $self->{dir}, '--quiet');

@@ -17,6 +17,7 @@ use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+use MtmCompare ();
 use MtmLogs qw(open_logs);
 use MtmServer qw(as_server_user pg_program);
 

@@ -17,8 +17,9 @@ use strict;
 use warnings;
 
 use Exporter 'import';
+use List::Util qw(uniq);
 
-our @EXPORT_OK = qw(watch_logs open_logs expect_kills log_problems log_lines dead_postmasters);
+our @EXPORT_OK = qw(watch_logs open_logs expect_kills log_problems log_lines dead_postmasters data_directories);
 
 my $CRASH = qr/\bTRAP: |\bPANIC:  |\(PID \d+\) was terminated by signal/;
 my $KILL = qr/\(PID \d+\) was terminated by signal 9\b/;
@@ -47,6 +48,11 @@ sub _files
 	my @names = grep { !/^(?:\.\.?|bin|lib|share)$/ } readdir $dir;
 	@names = grep { $_ eq 'log' || !-d "$path/$_" } @names if -d "$path/base";
 	return map { _files("$path/$_") } @names;
+}
+
+sub data_directories
+{
+	return uniq map { m{(.*)/PG_VERSION$} } map { _files($_) } @watched;
 }
 
 sub open_logs

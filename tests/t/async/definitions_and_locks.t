@@ -72,5 +72,6 @@ $c->stop(2);
 is(($c->try(1, 'CREATE TABLE IF NOT EXISTS t ()'))[1], '', 'a table that exists needs nobody');
 like(($c->try(1, "SET search_path = first, public; $_"))[1], qr/node 2 cannot be reached/, "$_ in another schema does")
 	for 'CREATE TABLE IF NOT EXISTS t ()', 'CREATE SEQUENCE IF NOT EXISTS s';
+$c->start(2);	# for the final comparison
 
 done_testing;

@@ -191,6 +191,9 @@ $c->kill(1, 'CONT');
 merged('the silent one answers again');
 $c->everywhere_is('SELECT count(*) FROM long_one', 50000, 'and all have its transaction');
 
+$c->compare_nodes;
+$c->skip_comparison('the last case plants a statement that no node can apply');
+
 # ---- a statement that was stored cannot be carried out (async/differences.t) ----
 $c->query(1, 'CREATE TABLE twice (a int PRIMARY KEY)');
 $c->sync;

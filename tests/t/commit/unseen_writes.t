@@ -104,5 +104,6 @@ accepted('a repair of this node', q{SET allow_system_table_mods = on; UPDATE pg_
 is($c->query(2, q{SELECT procost FROM pg_proc WHERE proname = 'remove_first'}), '1', 'is of this node');
 $c->everywhere_is(q{SELECT string_agg(enumlabel, ',') FROM pg_enum}, 'red,green', 'the catalogs are the same');
 is($c->query(2, q{SELECT status FROM mtm.status()}), 'online', 'and nobody has left');
+accepted('and can be undone', q{SET allow_system_table_mods = on; UPDATE pg_proc SET procost = 1 WHERE proname = 'remove_first'});
 
 done_testing;

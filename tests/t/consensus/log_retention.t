@@ -73,5 +73,6 @@ my (undef, $error) = $c->try_anyway(3, 'INSERT INTO big VALUES (0)');
 like($error, qr/^57P03/, 'it takes no writes');
 is($c->status_of($_), 'online', "node $_ is not disturbed") for 1, 2;
 is($c->query(1, 'INSERT INTO big VALUES (-1) RETURNING id'), -1, 'the others go on');
+$c->expect_disabled(3, 'the log was trimmed past its position');
 
 done_testing;

@@ -99,4 +99,7 @@ is(($c->try(1, $_))[1], '', $_) for 'ALTER ROLE plain NOSUPERUSER', 'ALTER ROLE 
 like(($c->try(1, $_))[1], qr/^55006: role "plain" is used for connections between the nodes/, "refused: $_")
 	for 'REVOKE CONNECT ON DATABASE mydb FROM PUBLIC', 'ALTER ROLE plain CONNECTION LIMIT 0';
 like(elsewhere(1, 'REVOKE CONNECT ON DATABASE mydb FROM PUBLIC'), qr/^55006/, 'nor from another database');
+$c->query(1, 'ALTER ROLE plain SUPERUSER');	# for the final comparison
+$c->sync;
+
 done_testing;

@@ -245,6 +245,7 @@ $c->sync;
 $c->query(3, q{SET allow_system_table_mods = on; UPDATE pg_proc SET prosrc = 'SELECT 0' WHERE proname = 'fails'});
 like(($c->try(1, 'VACUUM FULL t'))[1], qr/VACUUM FULL failed on node 3: division by zero.*completed on: 1, 2\..*HINT/s, 'a node that fails is named');
 $c->query(1, 'DROP INDEX t_fails');
+$c->query(1, 'DROP FUNCTION fails');
 
 # --- a node that stops in the middle, and one that is not there
 

@@ -35,6 +35,7 @@ sub cluster
 	$c->query(1, "INSERT INTO t VALUES ($_)") for 10 .. 12;
 	$c->start(2);
 	has_diverged($c, 2, '1', 'two nodes restored');
+	$c->expect_disabled(2, 'its history has diverged');
 	all_online($c, 1, 3);
 	is(rows_of($c, 1), '10 11 12', 'the majority goes on');
 	$c->destroy;
@@ -54,6 +55,7 @@ sub cluster
 	$c->query(1, 'INSERT INTO t VALUES (10)');
 	$c->start(2);
 	has_diverged($c, 2, '1', 'the referee restored');
+	$c->expect_disabled(2, 'its history has diverged');
 	$c->destroy;
 }
 
@@ -90,6 +92,7 @@ sub cluster
 	restore($c, 3, 'pg_multimaster');
 	$c->start(3);
 	has_diverged($c, 3, '1 2', 'only pg_multimaster restored');
+	$c->expect_disabled(3, 'its history has diverged');
 	$c->destroy;
 }
 
@@ -112,6 +115,7 @@ sub cluster
 	restore($c, 1);
 	$c->start(1);
 	has_diverged($c, 1, '1', 'restored to a cluster of one');
+	$c->expect_disabled(1, 'its history has diverged');
 	is(psql_ok($second, 'SELECT count(*) FROM t'), 2, 'the added nodes go on');
 	run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for @added;
 }

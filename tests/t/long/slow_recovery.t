@@ -46,5 +46,6 @@ $readers[1]->query('COMMIT');
 ok(poll_until(60, sub { $c->query(1, "SELECT connected FROM mtm.nodes() WHERE id = 3") eq 't' }), 'the copy goes on by itself');
 is($c->query(1, $add), '3', 'and the same call makes it a node');
 
-run_as_server(pg_program('pg_ctl'), '-D', $dir, '-m', 'immediate', '-w', '-s', 'stop');
+# The final comparison needs the servers.
 done_testing();
+run_as_server(pg_program('pg_ctl'), '-D', $dir, '-m', 'immediate', '-w', '-s', 'stop');

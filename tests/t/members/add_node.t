@@ -185,5 +185,6 @@ start_server(1, 'the new node starts after a crash');
 ok($c->wait_online(60), 'and is online again');
 $c->is_identical('after its crash');
 
-stop_server($_) for @made;
+# The final comparison needs the servers.
 done_testing();
+stop_server($_) for @made;

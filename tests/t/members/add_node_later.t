@@ -94,5 +94,6 @@ push @{ $c->{uris} }, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 $c->{nodes}++;
 $c->is_identical('with node 5');
 
-run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for @made;
+# The final comparison needs the servers.
 done_testing();
+run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for @made;

@@ -120,6 +120,7 @@ like(mtm_ok('without an obstacle', @add, '--host', '127.0.0.1'), qr/earlier atte
 is($c->query(1, $set), '', 'the limit is gone with the slot');
 unlike(slurp("$dir/postgresql.auto.conf"), qr/max_slot_wal_keep_size/, 'and did not come along');
 ok(-e "$dir.mtm/standby_c_new.service", 'a unit for the system is there');
-run_as_server(pg_program('pg_ctl'), '-D', $dir, '-m', 'immediate', '-w', '-s', 'stop');
 
+# The final comparison needs the servers.
 done_testing();
+run_as_server(pg_program('pg_ctl'), '-D', $dir, '-m', 'immediate', '-w', '-s', 'stop');

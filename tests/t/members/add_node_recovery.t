@@ -97,5 +97,6 @@ rmdir "$unstarted/pg_multimaster/epoch.new" or die $!;
 like($c->query(2, $call), qr/^\d$/, 'and makes it a node when it can be one');
 has_joined($port + 2, 'which serves');
 
-run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for $dir, $lagging, $unstarted;
+# The final comparison needs the servers.
 done_testing();
+run_as_server(pg_program('pg_ctl'), '-D', $_, '-m', 'immediate', '-w', '-s', 'stop') for $dir, $lagging, $unstarted;

@@ -83,5 +83,6 @@ pg_ctl('-m', 'immediate', 'stop');
 pg_ctl('-l', "$dir.mtm/server.log", 'start');
 ok($c->wait_online(30), 'it comes back after a crash');
 
-pg_ctl('-m', 'immediate', 'stop');
+# The final comparison needs the servers.
 done_testing();
+pg_ctl('-m', 'immediate', 'stop');

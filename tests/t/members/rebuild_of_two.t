@@ -22,5 +22,6 @@ is($c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER
 
 $c->kill(1);
 ok(poll_until(40, sub { ($c->try(2, 'INSERT INTO t VALUES (1)'))[1] eq '' }), 'and goes on with the referee when the other one is lost');
+$c->start(1);	# for the final comparison
 
 done_testing();

@@ -70,5 +70,6 @@ page_says(1, qr/<h1>1 of 2 nodes is online; writes continue, and changes are ret
 like($page, qr/<i>&lt;b&gt;O'Neil &amp; &quot;Co&quot;&lt;\/b&gt;</, 'the name of a node');
 like($page, qr/retained journal: [\d.]+ k?B/, 'what is kept');
 page_says(1, qr/Connection refused\.<br><b>Start its server.*mtm\.part_node\('&lt;b&gt;O''Neil/, 'why it is lost, and what to do');
+$c->start(2);	# for the final comparison
 
 done_testing();

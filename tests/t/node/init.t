@@ -197,6 +197,7 @@ must_run($servers[0], 'INSERT INTO t VALUES (1)');
 ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT a FROM t'))[1] eq '1' }), 'and replicates');
 must_run($servers[0], 'SET ROLE app; CREATE SCHEMA apps; CREATE TABLE apps.t (a int)');
 ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT count(*) FROM apps.t'))[1] eq '0' }), 'a schema of the owner that only one has');
+must_run($servers[1], 'ALTER DATABASE mydb OWNER TO app');	# the final comparison wants the same owner
 ok(poll_until(30, sub { must_run($servers[0], 'SELECT mtm.ping()') eq 't' }), 'ping');
 
 # --- passwords: in the log of the server where they are typed, if it logs that ----
