@@ -1,4 +1,4 @@
-# Moved rows and logical messages need version 3 of log entries, which release 1.5 cannot read.
+# Moved rows, logical messages and row checksums need version 3 of log entries, which release 1.5 cannot read.
 
 use strict;
 use warnings;
@@ -35,12 +35,17 @@ upgrade(1);
 $c->query(1, $work);
 $c->everywhere_is('TABLE t', 2, 'a node of 1.5 applies a moved row');
 is($c->count_in_entries(2, '<message>'), 0, 'and gets no message');
+$c->query(1, 'CREATE TABLE plain (id int PRIMARY KEY, v int); INSERT INTO plain VALUES (1, 0), (2, 0)');
+$c->query(1, 'UPDATE plain SET v = 1; DELETE FROM plain WHERE id = 2');
+$c->everywhere_is('TABLE plain', '1|1', 'and no checksums');
 
 upgrade(2, 'referee');
 $c->query(1, 'ALTER EXTENSION multimaster UPDATE');
 $c->query(1, $work);
 $c->everywhere_is('TABLE t', 3, 'the row moves after the update');
 is($c->count_in_entries(2, '<message>'), 1, 'and the message is replicated');
+$c->query(2, 'UPDATE plain SET v = 2');
+$c->everywhere_is('SELECT v, (SELECT count(*) FROM mtm.differences) FROM plain', '2|0', 'rows from before the update match their checksums');
 
 $c->query(1, 'SELECT mtm.drop_referee()');
 $c->stop('referee');

@@ -281,4 +281,5 @@ ok(poll_until(20, sub { $c->status_of(2) eq 'disabled' }), 'an error that does n
 like(status_text(2), qr/made up fault/, 'which says what it was');
 is(($c->try_anyway(2, 'SELECT count(*) FROM f WHERE id = 22012'))[0], '0', 'and did not skip it');
 
+$c->skip_comparison('two nodes are stopped on purpose');
 done_testing();

@@ -41,4 +41,5 @@ is($c->query(1, q{SELECT verdict, nodes FROM mtm.verify_tables('{t}')}), 'same|{
 is(anyway($c, 2, "SELECT mtm.return_to_service($since)"), 't', 'and returned to service');
 ok($c->wait_online(60), 'all nodes serve');
 
+$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
 done_testing();

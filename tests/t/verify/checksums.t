@@ -130,4 +130,5 @@ is($c->query(1, q{SELECT pg_relation_size('mtm.differences') <= 73728, count(*) 
 like($c->log(1), qr/mtm.differences is full, and 500 of these/, 'the log counts what is lost');
 is($c->query(2, 'SELECT count(*) FROM mtm.differences'), 1015, 'another node still has all its rows');
 
+$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
 done_testing();

@@ -171,11 +171,11 @@ parse_number(const char *text, const char *key, bool *ok)
 }
 
 static bool
-parse_file(const char *text, int node_id, State *state)
+parse_file(const char *text, State *state)
 {
 	bool		ok = true;
 
-	if (parse_number(text, "version", &ok) != FILE_VERSION || parse_number(text, "node_id", &ok) != (uint64) node_id)
+	if (parse_number(text, "version", &ok) != FILE_VERSION)
 		return false;
 	state->told.quarantined = parse_number(text, "quarantined", &ok) != 0;
 	state->quarantined_at = state->last_difference = parse_number(text, "quarantined_at", &ok);
@@ -202,14 +202,18 @@ mtm_divergence_load(int node_id, uint64 copied_upto)
 {
 	const char *text = mtm_read_text_file(STATE_FILE);
 	State		state = {0};
+	bool		ok = true;
 
+	/* a copy of a data directory has the file of its source */
+	if (text != NULL && parse_number(text, "node_id", &ok) != (uint64) node_id && ok)
+		text = NULL;
 	if (text == NULL && copied_upto != 0)
 	{
 		/* D3: earlier verdicts are about a node that had this ID before */
 		state.equal_at = copied_upto;
 		write_file(node_id, &state);
 	}
-	else if (text != NULL && !parse_file(text, node_id, &state))
+	else if (text != NULL && !parse_file(text, &state))
 	{
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
@@ -220,6 +224,8 @@ mtm_divergence_load(int node_id, uint64 copied_upto)
 	SpinLockAcquire(&shared->mutex);
 	shared->state = state;
 	shared->saved = shared->changes;
+	shared->stopped = false;
+	shared->request = MTM_RESUME_NONE;
 	SpinLockRelease(&shared->mutex);
 	show_quarantine();
 }

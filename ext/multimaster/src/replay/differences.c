@@ -7,7 +7,8 @@
  *	   The warning follows the commit: a transaction that is applied before its turn may
  *	   find other rows than its origin did, but is then rejected.
  * F2. Nothing is deleted automatically, since the table may hold the last good copy of a value.
- *	   When it has reached its size limit, one more row says so.
+ *	   When it has reached its size limit, one more row says so.  A repair is always saved:
+ *	   "mtm cluster repair" checks the size between its transactions.
  * F3. A value that cannot be read is left out.  The row is probably saved because it is damaged.
  * F4. What the cluster overwrites on its own is a problem in the status until it is
  *	   acknowledged.  That does not apply to a repair, nor to a node that is quarantined.
@@ -336,7 +337,7 @@ mtm_difference_keep(MtmDifferenceKind kind, Relation rel, TupleTableSlot *local,
 
 	memset(row->tts_isnull, true, sizeof(bool) * N_COLUMNS);
 	set_text(row, COL_RELATION, relation);
-	if (!is_full(table))
+	if (kind == MTM_DIFFERENCE_REPAIR || !is_full(table))
 	{
 		set_rows(row, rel, local, change, detail);
 		insert_row(table, row, estate, kind, expected);
