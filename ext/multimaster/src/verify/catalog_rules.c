@@ -13,7 +13,7 @@
 
 #include "catalog/system_fk_info.h"
 
-#include "../util/row.h"
+#include "../util/util.h"
 #include "catalog.h"
 
 const MtmCatalogRule mtm_catalog_rules[] = {
