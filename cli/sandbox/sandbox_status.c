@@ -30,6 +30,7 @@ struct node_row
 	const char *detail;			/* why not online, or what helps; may be NULL */
 	uint32_t	connected;
 	bool		eventual;
+	bool		differs;
 };
 
 static void
@@ -65,6 +66,7 @@ look_at(const struct sandbox *sb, int node, struct node_row *row, struct unrepli
 		row->detail = strcmp(row->state, "online") == 0 ? NULL : status.message;
 		row->connected = status.connected;
 		row->eventual = status.eventual;
+		row->differs = status.differs;
 		if (!sandbox_is_referee(sb, node))
 			(void) unreplicated_add(local, conn, node);
 	}
@@ -136,6 +138,7 @@ run_sandbox_status(const struct invocation *inv)
 	enum table_format format = table_format_of(inv);
 	int			online = 0;
 	bool		eventual = false;
+	bool		differs = false;
 	const char *sentence;
 	struct unreplicated local;
 	enum mtm_exit rc;
@@ -149,11 +152,14 @@ run_sandbox_status(const struct invocation *inv)
 	{
 		look_at(&sb, n, &rows[n], &local);
 		eventual |= rows[n].eventual;
+		differs |= rows[n].differs;
 		online += rows[n].state != NULL && strcmp(rows[n].state, "online") == 0;
 	}
 
 	rc = health_exit(online, sb.servers, eventual);
-	sentence = health_sentence(online, sb.servers, eventual);
+	if (rc == MTM_EXIT_OK && differs)
+		rc = MTM_EXIT_DIFFERENT;
+	sentence = health_sentence(online, sb.servers, eventual, differs);
 	if (format == TABLE_JSON)
 	{
 		fputs("{\"health\": ", stdout);

@@ -78,6 +78,10 @@ status_read(PGconn *conn, const char *query, const char *extension, int timeout_
 		status->id = (text = column(result, "my_node_id")) ? atoi(text) : 0;
 		status->state = (text = column(result, "status")) ? text : "unknown";
 		status->message = column(result, "status_text");
+		text = status->message ? strstr(status->message, "  Unresolved differences") : NULL;
+		status->differs = text != NULL;
+		if (status->differs)
+			status->message = text_format("%.*s", (int) (text - status->message), status->message);
 		status->connected = (text = column(result, "connected")) ? parse_ids(text) : 0;
 		status->online = (text = column(result, "gen_members_online")) ? parse_ids(text) : 0;
 		status->configured = (text = column(result, "gen_configured")) ? parse_ids(text) : 0;
@@ -138,6 +142,7 @@ health_word(enum mtm_exit rc)
 		case MTM_EXIT_OK:
 			return "ok";
 		case MTM_EXIT_DEGRADED:
+		case MTM_EXIT_DIFFERENT:
 			return "degraded";
 		case MTM_EXIT_NO_QUORUM:
 			return "no_quorum";
@@ -147,12 +152,14 @@ health_word(enum mtm_exit rc)
 }
 
 const char *
-health_sentence(int online, int configured, bool eventual)
+health_sentence(int online, int configured, bool eventual, bool differs)
 {
 	int			spare = online - majority_of(configured);
 	const char *count = text_format("%d of %d nodes %s online", online, configured,
 									online == 1 ? "is" : "are");
 
+	if (differs && (eventual || spare >= 0))
+		return text_format("%s, but there are unresolved differences between the nodes.", count);
 	if (configured == 1 && online == 1)
 		return "The only node is online. Use \"mtm node add\" to add another.";
 	if (eventual)

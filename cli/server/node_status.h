@@ -22,6 +22,7 @@ struct node_status
 	int			id;				/* 0: the node is in no cluster */
 	const char *state;			/* online, catchup, recovery, stuck, isolated, disabled */
 	const char *message;		/* the node's own sentence; may be NULL */
+	bool		differs;		/* it reports unresolved differences; that is not in message */
 	uint32_t	connected;		/* peers it has a connection with */
 	uint32_t	online;			/* of those that count for a majority */
 	uint32_t	configured;
@@ -43,7 +44,7 @@ extern int	majority_of(int n);
 extern int	count_nodes(uint32_t set);
 
 /* "3 of 3 nodes are online; the cluster goes on if any 1 of them fails." */
-extern const char *health_sentence(int online, int configured, bool eventual);
+extern const char *health_sentence(int online, int configured, bool eventual, bool differs);
 extern enum mtm_exit health_exit(int online, int configured, bool eventual);
 /* "ok", "degraded", "no_quorum": the summary's machine word */
 extern const char *health_word(enum mtm_exit rc);

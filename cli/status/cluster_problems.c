@@ -168,6 +168,14 @@ own_words(const struct problems *p, const struct member_state *m)
 	return said;
 }
 
+static const char *
+enable_command(const struct problems *p, const struct member_state *m)
+{
+	const char *resume = differences_resume_command(m, p->target);
+
+	return resume != NULL ? resume : start_command(p, m, "restart");
+}
+
 static void
 note_not_serving(struct problems *p, const struct member_state *m)
 {
@@ -187,7 +195,7 @@ note_not_serving(struct problems *p, const struct member_state *m)
 	said = own_words(p, m);
 	add(p, m->id, said ? said :
 		text_format("Node %d is %s. See mtm.status() and the server log on that node for the reason.", m->id, m->state),
-		strcmp(m->state, "disabled") == 0 ? start_command(p, m, "restart") : NULL, NULL);
+		strcmp(m->state, "disabled") == 0 ? enable_command(p, m) : NULL, NULL);
 }
 
 static void
@@ -245,8 +253,9 @@ note_disabled(struct problems *p)
 		if (s->message != NULL && strstr(s->message, "rebuild needed") != NULL)
 			add(p, m->id, text_format("Node %d needs a new copy of the data.", m->id), rebuild_command(p, m), NULL);
 		else
-			add(p, m->id, text_format("Node %d is disabled until its server is restarted.", m->id),
-				start_command(p, m, "restart"), NULL);
+			add(p, m->id, text_format("Node %d is disabled until %s.", m->id,
+									  m->stopped || m->quarantined ? "it is resumed" : "its server is restarted"),
+				enable_command(p, m), NULL);
 	}
 	add(p, 0, "This node has no information about the others. Check the status on another node as well.", NULL, NULL);
 }
@@ -304,6 +313,7 @@ cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluste
 	};
 	const char *further = further_words(&state->status);
 
+	differences_add_problems(state, p.target, p.table);
 	if (cluster_dropped(state))
 		add(&p, state->status.id, text_format("Node %d is no longer a member of the cluster.", state->status.id),
 			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() turns it into a standalone server and keeps its data", NULL);

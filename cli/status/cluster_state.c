@@ -52,7 +52,7 @@ find_member(struct cluster_state *state, int id)
 }
 
 static enum mtm_exit
-read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *has_links, bool *has_throttle)
+read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *has_links, bool *has_1_6)
 {
 	static const char query[] =
 		"SELECT n.id, n.kind, n.state, CASE WHEN n.is_self THEN s.service ELSE n.service END AS service, n.conninfo,"
@@ -60,7 +60,7 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		" n.id = s.writer_id AS writes, p.lag_bytes, extract(epoch FROM p.lag_time) AS lag_s,"
 		" extract(epoch FROM clock_timestamp() - p.last_heard) AS heard_s, extract(epoch FROM c.time_left) AS left_s,"
 		" c.log_kept_percent, c.rebuild_needed, s.log_bytes, to_regprocedure('mtm.stat_links()') IS NOT NULL AS has_links,"
-		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_throttle"
+		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_1_6"
 		" FROM mtm.nodes() n CROSS JOIN mtm.status() s"
 		" LEFT JOIN mtm.stat_peers p USING (id) LEFT JOIN mtm.catchup c USING (id) ORDER BY n.id";
 	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
@@ -88,7 +88,7 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		m->rebuild = truth(result, r, "rebuild_needed");
 		state->kept_bytes = number(result, r, "log_bytes");
 		*has_links = truth(result, r, "has_links");
-		*has_throttle = truth(result, r, "has_throttle");
+		*has_1_6 = truth(result, r, "has_1_6");
 		/* whose log is gone cannot be measured by it */
 		if (m->rebuild)
 			m->lag_bytes = m->lag_s = -1;
@@ -215,23 +215,23 @@ cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
 	enum mtm_exit rc;
 	bool		has_links = false;
-	bool		has_throttle = false;
+	bool		has_1_6 = false;
 
 	memset(state, 0, sizeof(*state));
 	rc = read_status(conn, timeout_ms, &state->status);
 	if (rc == MTM_EXIT_OK)
-		rc = read_members(conn, timeout_ms, state, &has_links, &has_throttle);
+		rc = read_members(conn, timeout_ms, state, &has_links, &has_1_6);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	/* an error would stand in the server's log, with --watch again and again */
 	if (has_links)
 		read_links(conn, timeout_ms, state);
-	if (has_throttle)
+	if (has_1_6)
 		read_throttle(conn, timeout_ms, state);
 	if (state->status.eventual)
 	{
 		read_exchange(conn, timeout_ms, state);
 		state->lost = read_lost(conn, timeout_ms);
 	}
-	return MTM_EXIT_OK;
+	return has_1_6 ? differences_read(conn, timeout_ms, state) : MTM_EXIT_OK;
 }

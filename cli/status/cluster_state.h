@@ -6,6 +6,7 @@
  *	 cluster_state.c	reads it from that node
  *	 cluster_problems.c	what is wrong, and the command that mends it
  *	 cluster_summary.c	the sentence
+ *	 differences.c		whether the nodes hold the same data
  *
  *-------------------------------------------------------------------------
  */
@@ -40,6 +41,9 @@ struct member_state
 	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
 	bool		sets_pace;		/* it is that node for some member */
 	bool		rebuild;		/* needs log that is gone */
+	bool		stopped;		/* at a transaction that it cannot apply */
+	bool		quarantined;	/* because its data might differ */
+	bool		overwritten;	/* it has unacknowledged rows in mtm.differences */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */
 };
@@ -51,6 +55,9 @@ struct cluster_state
 	int			n;
 	struct member_state member[MAX_NODE_ID];
 	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */
+	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
+	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
+	bool		differs;		/* there is a finding, or rows were overwritten */
 };
 
 /* Errors are printed */
@@ -75,5 +82,14 @@ extern struct table *cluster_problems(const struct invocation *inv, PGconn *conn
 
 /* "2 and 3", "1, 2 and 3"; of the members for which that holds, *n of them */
 extern const char *cluster_list(const struct cluster_state *state, bool (*is) (const struct member_state *m), int *n);
+
+/* ---- differences.c; "target" is the options that select the cluster, for remedies ---- */
+
+extern enum mtm_exit differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
+extern void differences_add_problems(const struct cluster_state *state, const char *target, struct table *problems);
+/* NULL unless the node is stopped or quarantined */
+extern const char *differences_resume_command(const struct member_state *m, const char *target);
+extern void differences_print(FILE *out, const struct cluster_state *state);
+extern void differences_print_json(FILE *out, const struct cluster_state *state);
 
 #endif							/* CLUSTER_STATE_H */

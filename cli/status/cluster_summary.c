@@ -187,7 +187,7 @@ cluster_summary(const struct cluster_state *state)
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
 	return text_format("%s%s%s%s%s%s%s%s%s",
-					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual),
+					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs),
 					   cluster_merge_error(s) ? text_format(" Node %d cannot merge changes from the other nodes.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
@@ -212,5 +212,5 @@ cluster_health(const struct cluster_state *state)
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
 		if (!is_online(&state->member[i]))
 			rc = MTM_EXIT_DEGRADED;
-	return rc;
+	return rc == MTM_EXIT_OK && state->differs ? MTM_EXIT_DIFFERENT : rc;
 }

@@ -151,6 +151,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 		fputs(",\n \"conflicts\": ", out);
 		json_rows(out, state->lost, 1);
 	}
+	differences_print_json(out, state);
 	unreplicated_print_json(out, local);
 	fputs("}\n", out);
 }
@@ -177,6 +178,7 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct tabl
 	fprintf(out, "%s\n\n", cluster_summary(state));
 	table_print(out, short_table(state), TABLE_ALIGNED);
 	unreplicated_print(out, local);
+	differences_print(out, state);
 	print_problems(out, problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
 	{

@@ -28,6 +28,8 @@ my %expected = (
 	'commit/flow.c' => [ 1, 'shown' ],
 	'commit/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
 	'commit/throttle.c' => [ 1, "resumes PostgreSQL's own statement_timeout" ],
+	'verify/record.c' => [ 1, 'shown; ordered by a logical clock' ],
+	'verify/verifier_launch.c' => [ 1, 'an interval that spans restarts' ],
 	'turn/turn.c' => [ 1, 'any jump wakes the WAL writer' ],
 );
 

@@ -14,6 +14,31 @@ COMMENT ON VIEW mtm.stat_throttle IS
 	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
 GRANT SELECT ON mtm.stat_throttle TO PUBLIC;
 
+-- ---- results of comparisons ----
+
+CREATE FUNCTION mtm.comparison_status(
+	OUT last_equal timestamptz, OUT last_checked timestamptz, OUT unresolved int,
+	OUT unacknowledged int, OUT background_node int, OUT background_state text)
+AS 'MODULE_PATHNAME', 'mtm_comparison_status' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.unresolved_differences(
+	OUT subject text, OUT found_at timestamptz, OUT odd_nodes int[], OUT differences int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_unresolved_differences' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.comparison_clock() RETURNS timestamptz
+AS 'MODULE_PATHNAME', 'mtm_comparison_clock' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.record_comparison(started timestamptz, subject text, verdict text,
+	odd_nodes int[] DEFAULT '{}', differences int8 DEFAULT 0)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_record_comparison' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.merge_comparisons(record text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_merge_comparisons' LANGUAGE C VOLATILE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.comparison_clock, mtm.record_comparison, mtm.merge_comparisons FROM PUBLIC;
+
 -- ---- comparing the nodes' rows ----
 
 CREATE FUNCTION mtm.verify_relations(tables regclass[] DEFAULT NULL,

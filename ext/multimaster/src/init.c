@@ -190,6 +190,8 @@ _PG_init(void)
 	mtm_differences_init();
 	mtm_early_init();
 	mtm_verify_init();
+	mtm_record_init();
+	mtm_verifier_init();
 	mtm_gate_init();
 	mtm_referee_init();
 	mtm_http_init();

@@ -21,6 +21,7 @@
 #include "../merge/merge.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
+#include "../verify/verify.h"
 #include "referee.h"
 
 PG_FUNCTION_INFO_V1(mtm_status);
@@ -74,6 +75,8 @@ static const char *
 state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n_members,
 			   int n_connected)
 {
+	const char *remedy = mtm_divergence_remedy();
+
 	switch (state)
 	{
 		case ORDER_NODE_ONLINE:
@@ -99,10 +102,12 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 			return psprintf("Node has no connection to a majority (%d of %d nodes are connected).  It accepts no writes.  Check the network and the other servers.",
 							n_connected, n_members);
 		default:
+			if (remedy != NULL)
+				return psprintf("Node is disabled: %s.  %s", reason, remedy);
 			if (strstr(reason, "rebuild needed") != NULL)
 				return psprintf("Node has left consensus: %s.", reason);
 			return psprintf("Node has left consensus: %s.  Fix the cause and restart the server, or rebuild the node.",
-							reason[0] ? reason : "stopped");
+							reason);
 	}
 }
 
@@ -238,7 +243,7 @@ mtm_status(PG_FUNCTION_ARGS)
 	mtm_row_text(&row, "cluster_id", s->cluster_uuid);
 	LWLockRelease(s->status_lock);
 
-	sentence = state_sentence(state, reason, &members[s->my_id], n_configured, n_connected);
+	sentence = state_sentence(state, mtm_visible_reason(reason), &members[s->my_id], n_configured, n_connected);
 	if (s->eventual && state == ORDER_NODE_ONLINE)
 		sentence = mtm_exchange_sentence();
 	else if (s->eventual && state == ORDER_NODE_CATCHUP)
@@ -255,6 +260,7 @@ mtm_status(PG_FUNCTION_ARGS)
 	if (MyDatabaseId != s->database_oid)
 		sentence = psprintf("%s  The current database is not replicated: the cluster replicates only database \"%s\".",
 							sentence, s->database);
+	sentence = psprintf("%s%s", sentence, mtm_comparison_sentences());
 
 	mtm_row_int(&row, "my_node_id", s->my_id);
 	mtm_row_text(&row, "status", mtm_node_state_name(state));

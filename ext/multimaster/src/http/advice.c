@@ -67,6 +67,25 @@ catching_up(const HttpMember *m)
 	return psprintf("It is catching up, with about %.0f s remaining.", ceil(m->left_s));
 }
 
+static char *
+disabled(const HttpMember *m, bool self, char **remedy)
+{
+	char	   *ask = psprintf("To see the cause, run on node %d: SELECT status_text FROM mtm.status()", m->id);
+
+	if (m->figures.divergence.stopped_at != 0)
+	{
+		*remedy = psprintf("%s. Then run: mtm node resume %d", ask, m->id);
+		return "It has stopped at a transaction that it cannot apply.";
+	}
+	if (m->figures.divergence.quarantined)
+	{
+		*remedy = psprintf("Run mtm cluster repair, then mtm node resume %d", m->id);
+		return "It is quarantined because its data might differ from that of the other nodes.";
+	}
+	*remedy = self ? "Fix the cause and restart the server" : ask;
+	return "It is disabled and accepts no clients.";
+}
+
 char *
 mtm_http_cause(const HttpMember *m, char **remedy)
 {
@@ -79,9 +98,7 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		case HTTP_UNREACHABLE:
 			return absent(m, remedy);
 		case HTTP_DISABLED:
-			*remedy = self ? "Fix the cause and restart the server" :
-				psprintf("To see the cause, run on node %d: SELECT status_text FROM mtm.status()", m->id);
-			return "It is disabled and accepts no clients.";
+			return disabled(m, self, remedy);
 		case HTTP_ISOLATED:
 			if (self && mtm_http_dropped())
 			{
@@ -104,6 +121,11 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 			return "It accepts no new clients.";
 		case HTTP_ONLINE:
 			break;
+	}
+	if (m->figures.divergence.unacknowledged > 0)
+	{
+		*remedy = psprintf("Review mtm.differences on node %d, then run there: SELECT mtm.acknowledge_differences()", m->id);
+		return "Replication has overwritten rows on it that differed from those of another node.";
 	}
 	if (m->sets_pace)
 	{

@@ -15,6 +15,7 @@
 #include "lib/stringinfo.h"
 
 #include "../node/node.h"
+#include "../verify/verify.h"
 #include "http.h"
 
 /* ---- snapshot.c: what this node knows, copied once a tick ---- */
@@ -89,6 +90,7 @@ typedef struct HttpSnapshot
 	int			n_voters;		/* of the members: those that count for a majority */
 	int			n_voters_online;
 	HttpMember	member[MTM_MAX_NODES + 1];
+	MtmComparisonSummary comparison;
 	/* standby */
 	uint64		receive_lsn;
 	uint64		replay_lsn;

@@ -18,6 +18,16 @@ role_name(const HttpMember *m)
 	return m->referee ? "referee" : m->id == mtm_http_snapshot.leader ? "leader" : "member";
 }
 
+static void
+comparison_json(StringInfo to)
+{
+	const MtmComparisonSummary *summary = &mtm_http_snapshot.comparison;
+
+	mtm_http_json_time(to, "last_equal", summary->last_equal);
+	mtm_http_json_u64(to, "unresolved_differences", summary->unresolved);
+	mtm_http_json_u64(to, "unacknowledged_differences", summary->unacknowledged);
+}
+
 /* This server */
 void
 mtm_http_status_json(StringInfo to)
@@ -60,6 +70,7 @@ mtm_http_status_json(StringInfo to)
 		mtm_http_json_u64(to, "log_first", s->log_first);
 		mtm_http_json_u64(to, "log_last", s->log_last);
 		mtm_http_json_u64(to, "log_bytes", s->log_bytes);
+		comparison_json(to);
 	}
 	appendStringInfoString(to, "}\n");
 }
@@ -105,6 +116,7 @@ mtm_http_cluster_json(StringInfo to)
 	mtm_http_json_text(to, "health", gravity_names[mtm_http_gravity()]);
 	mtm_http_json_text(to, "summary", mtm_http_sentence());
 	mtm_http_json_u64(to, "seen_from", s->my_id);
+	comparison_json(to);
 	mtm_http_json_key(to, "members");
 	appendStringInfoChar(to, '[');
 	for (i = 1; i <= MTM_MAX_NODES; i++)

@@ -12,6 +12,8 @@
 
 #include <math.h>
 
+#include "utils/timestamp.h"
+
 #include "../commit/commit.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
@@ -275,6 +277,24 @@ peers(void)
 }
 
 static void
+comparison(bool node)
+{
+	const HttpSnapshot *s = &mtm_http_snapshot;
+	const struct wire_divergence *divergence = &s->member[s->my_id].figures.divergence;
+
+	gauge("mtm_last_equal_timestamp_seconds", "Unix time at which the nodes were last found equal, 0 if never.",
+		  !node ? NAN : s->comparison.last_equal == 0 ? 0 : (double) timestamptz_to_time_t(s->comparison.last_equal));
+	gauge("mtm_unresolved_differences", "Tables or kinds of objects in which a comparison found the nodes to differ.",
+		  !node ? NAN : s->comparison.unresolved);
+	gauge("mtm_unacknowledged_differences", "Rows of mtm.differences on this node that have not been acknowledged.",
+		  !node ? NAN : divergence->unacknowledged);
+	gauge("mtm_quarantined", "1 if this node accepts no clients because its data might differ.",
+		  !node ? NAN : divergence->quarantined);
+	gauge("mtm_apply_stopped", "1 if this node has stopped at a transaction that it cannot apply.",
+		  !node ? NAN : divergence->stopped_at != 0);
+}
+
+static void
 endpoint(void)
 {
 	int			i;
@@ -306,6 +326,7 @@ mtm_http_metrics(StringInfo to)
 	cluster(node);
 	log_and_lag(node);
 	throttling(node);
+	comparison(node);
 	counters();
 	latency();
 	peers();

@@ -140,7 +140,7 @@ member_row(StringInfo to, const HttpMember *m)
 		appendStringInfoString(to, "-</td>");
 	else
 		appendStringInfo(to, UINT64_FORMAT "</td>", m->applied);
-	cell(to, "behind");
+	cell(to, "lag");
 	if (!m->known || m->referee)
 		appendStringInfoChar(to, '-');
 	else if (mtm_shared->eventual)
@@ -152,7 +152,7 @@ member_row(StringInfo to, const HttpMember *m)
 			appendStringInfo(to, ", %.1f s", m->lag_us / 1e6);
 	}
 	appendStringInfoString(to, "</td>");
-	cell(to, "heard");
+	cell(to, "contact");
 	if (m->id == s->my_id)
 		appendStringInfoString(to, "now");
 	else if (m->known)
@@ -179,6 +179,25 @@ members(StringInfo to)
 		advice(to, &mtm_http_snapshot.member[id]);
 	}
 	appendStringInfoString(to, "</tbody></table>\n");
+}
+
+/* Tables are not named, because the page needs no login */
+static void
+comparison(StringInfo to)
+{
+	const MtmComparisonSummary *summary = &mtm_http_snapshot.comparison;
+
+	if (summary->unresolved > 0)
+		appendStringInfoString(to, "<p>A comparison found that the nodes differ. Run <b>mtm cluster verify</b> to see the "
+							   "differences, and <b>mtm cluster repair</b> to repair rows.</p>\n");
+	if (summary->last_equal != 0)
+	{
+		appendStringInfoString(to, "<p>The nodes were last found equal at ");
+		time_text(to, summary->last_equal, "%Y-%m-%d %H:%M:%S %Z");
+		appendStringInfoString(to, ".</p>\n");
+	}
+	else if (mtm_http_snapshot.n_members > 1)
+		appendStringInfoString(to, "<p>No full comparison has found the nodes equal yet.</p>\n");
 }
 
 static void
@@ -269,6 +288,7 @@ mtm_http_page(StringInfo to, int minutes)
 	if (s->my_id != 0)
 	{
 		members(to);
+		comparison(to);
 		appendStringInfoString(to, "<p>Only database <b>");
 		mtm_http_html(to, s->database);
 		appendStringInfoString(to, "</b> is replicated; other databases on these servers are not.</p>\n");

@@ -225,6 +225,7 @@ mtm_http_snapshot_take(void)
 	memcpy(names, shared->member_name, sizeof(names));
 	LWLockRelease(shared->status_lock);
 
+	s->comparison = mtm_comparison_summary();
 	s->clock_skew_us = mtm_clock_skew_us();
 	s->applied = mtm_turn_applied();
 	s->n_members = s->n_connected = s->n_online = s->n_voters = s->n_voters_online = 0;
@@ -236,7 +237,10 @@ mtm_http_snapshot_take(void)
 			s->member[i].id = 0;
 	}
 	if (s->my_id != 0)
+	{
 		mtm_figures_read(&s->member[s->my_id].figures);
+		mtm_divergence_read(&s->member[s->my_id].figures.divergence);
+	}
 }
 
 /* ---- in words ---- */
@@ -301,6 +305,12 @@ those(const char *what, MemberIs is)
 	return psprintf(" %s: %s.", what, text.data);
 }
 
+static bool
+has_differences(void)
+{
+	return mtm_http_snapshot.comparison.unresolved > 0 || mtm_http_snapshot.comparison.unacknowledged > 0;
+}
+
 int
 mtm_http_gravity(void)
 {
@@ -312,7 +322,7 @@ mtm_http_gravity(void)
 		return 1;
 	if (s->member[s->my_id].state < HTTP_OUT)
 		return s->member[s->my_id].state >= HTTP_RECOVERY ? 1 : 2;
-	return s->n_online == s->n_members ? 0 : 1;
+	return s->n_online == s->n_members && !has_differences() ? 0 : 1;
 }
 
 bool
@@ -355,6 +365,7 @@ char *
 mtm_http_sentence(void)
 {
 	const HttpSnapshot *s = &mtm_http_snapshot;
+	const struct wire_divergence *divergence = &s->member[s->my_id].figures.divergence;
 
 	if (s->standby)
 		return "This server is a physical standby.";
@@ -368,6 +379,11 @@ mtm_http_sentence(void)
 	switch (s->member[s->my_id].state)
 	{
 		case HTTP_DISABLED:
+			/* in these cases the reason can contain the values of a row */
+			if (divergence->stopped_at != 0)
+				return "This node has stopped applying replicated transactions, and accepts no clients.";
+			if (divergence->quarantined)
+				return "This node is quarantined because its data might differ, and accepts no clients.";
 			return psprintf("This node has left consensus: %s.", s->reason[0] ? s->reason : "stopped");
 		case HTTP_ISOLATED:
 			return psprintf("This node cannot reach a majority (%d of %d nodes): it accepts no writes, and its view of the other nodes is out of date.",
@@ -380,7 +396,8 @@ mtm_http_sentence(void)
 		default:
 			break;
 	}
-	return psprintf("%s%s%s%s%s%s", serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
+	return psprintf("%s%s%s%s%s%s%s", has_differences() ? "There are unresolved differences between the nodes. " : "",
+					serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
 					those("Draining", is_draining), those("Joining", is_joining),
 					those("Writes are throttled to the pace of", sets_pace));
 }

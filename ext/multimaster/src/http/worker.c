@@ -13,7 +13,9 @@
  * H2. No error passes through libmicrohttpd's frames (serve.c).
  * H3. A port that is in use, an address that is gone: LOG, and another try
  *	   later.  The worker does not end for it.
- * H4. With multimaster.http_port = 0 it sleeps until the setting changes.
+ * H4. It also launches the worker of the background check, being the one permanent
+ *	   process that is never busy for long.  With multimaster.http_port = 0 it does
+ *	   nothing else.
  *
  * Its connections are closed when it ends: a node that stops, crashes or
  * restarts refuses them, which proxies take for "out".
@@ -48,6 +50,7 @@ tick(void)
 	mtm_http_samples_note();
 	mtm_http_connections_sweep();
 	mtm_http_serve_forget();
+	mtm_verifier_launch();
 	MemoryContextSwitchTo(old);
 	MemoryContextReset(tick_context);
 }
@@ -146,7 +149,8 @@ mtm_http_main(Datum arg)
 			serve();
 			continue;
 		}
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH, -1L, PG_WAIT_EXTENSION);
+		mtm_verifier_launch();
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, MTM_VERIFIER_POLL_MS, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		if (ConfigReloadPending)
 		{

@@ -7,8 +7,12 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
+#include "libpq/libpq-be.h"
 #include "miscadmin.h"
+#include "utils/acl.h"
 
+#include "divergence.h"
 #include "identity.h"
 #include "refusal.h"
 #include "stats.h"
@@ -17,6 +21,22 @@
 
 bool		mtm_allow_stale_reads;
 
+/* The error at which the applier has stopped can contain the values of a row */
+const char *
+mtm_visible_reason(const char *reason)
+{
+	struct wire_divergence divergence;
+
+	mtm_divergence_read(&divergence);
+	if (divergence.stopped_at == 0)
+		return reason[0] != '\0' ? reason : "stopped";
+	/* during authentication there is no current user yet */
+	if (MyProcPort != NULL && IsTransactionState() &&
+		superuser_arg(IsNormalProcessingMode() ? GetUserId() : get_role_oid(MyProcPort->user_name, true)))
+		return reason;
+	return "it cannot apply a replicated transaction (a superuser can see the error in mtm.status())";
+}
+
 void
 mtm_refuse(int elevel, MtmRefused what)
 {
@@ -24,6 +44,7 @@ mtm_refuse(int elevel, MtmRefused what)
 	char		reason[MTM_REASON_MAX];
 	const char *why;
 	const char *hint;
+	const char *remedy = mtm_divergence_remedy();
 	const char *name = mtm_node_state_name(state);
 
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
@@ -42,10 +63,16 @@ mtm_refuse(int elevel, MtmRefused what)
 		why = mtm_unstarted_why();
 		hint = mtm_unstarted_remedy();
 	}
+	else if (remedy != NULL)
+	{
+		name = "disabled";
+		why = mtm_visible_reason(reason);
+		hint = psprintf("Use another node.  %s", remedy);
+	}
 	else if (state == ORDER_NODE_DISABLED || mtm_shared->disabled)
 	{
 		name = "disabled";
-		why = psprintf("it has left consensus: %s", reason[0] ? reason : "stopped");
+		why = psprintf("it has left consensus: %s", mtm_visible_reason(reason));
 		hint = strcmp(reason, MTM_PARTED_REASON) == 0 ?
 			"Use another node.  To make this one a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status()." :
 			"Use another node; fix the cause and restart this one, or rebuild it.";

@@ -15,6 +15,7 @@
 #include "utils/timestamp.h"
 
 #include "coordinator.h"
+#include "record_private.h"
 
 /* A call of mtm.verify_tables() */
 typedef struct Call
@@ -228,6 +229,7 @@ mtm_verify_tables(PG_FUNCTION_ARGS)
 	};
 	MtmVerify  *verify = mtm_verify_begin(&options);
 	MemoryContext context = AllocSetContextCreate(verify->context, "multimaster result", ALLOCSET_DEFAULT_SIZES);
+	TimestampTz started = mtm_record_clock();
 	List	   *relids;
 	ListCell   *lc;
 
@@ -253,11 +255,17 @@ mtm_verify_tables(PG_FUNCTION_ARGS)
 		}
 		if (slice_bytes > 0 ? compare_in_slices(verify, call.relid, slice_bytes, &result) :
 			mtm_verify_table(verify, call.relid, &result))
+		{
 			add_result(&call, &result);
+			/* slices trust the index, so they cannot disprove an earlier finding */
+			if (slice_bytes == 0 || result.verdict == MTM_VERDICT_DIFFERS)
+				mtm_record_result(started, result.relation, result.verdict, result.odd_nodes, result.differences);
+		}
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(context);
 	}
 	mtm_verify_end(verify);
+	mtm_record_publish();
 	return (Datum) 0;
 }
 

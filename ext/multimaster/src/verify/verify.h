@@ -28,6 +28,7 @@
 #include "utils/snapshot.h"
 
 #include "../node/node.h"
+#include "record.h"
 
 /* A set of node IDs */
 typedef uint32 MtmNodeSet;

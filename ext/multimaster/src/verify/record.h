@@ -1,0 +1,42 @@
+/*-------------------------------------------------------------------------
+ *
+ * record.h
+ *		What comparisons have found, and the background check, for other folders.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_VERIFY_RECORD_H
+#define MTM_VERIFY_RECORD_H
+
+#include "postgres.h"
+
+#include "datatype/timestamp.h"
+
+/* Contains neither names nor values, so anybody may see it.  A time of 0 means never. */
+typedef struct MtmComparisonSummary
+{
+	TimestampTz last_equal;		/* start of the last full comparison that found no difference */
+	TimestampTz last_checked;	/* end of the last full comparison, whatever its verdict */
+	int			unresolved;		/* findings of comparisons */
+	int			unacknowledged; /* rows of mtm.differences on the connected nodes */
+} MtmComparisonSummary;
+
+/* These read only shared memory (record_status.c) */
+extern MtmComparisonSummary mtm_comparison_summary(void);
+
+/* Sentences to append to the status text; empty if no difference is known */
+extern char *mtm_comparison_sentences(void);
+
+/* For _PG_init() */
+extern void mtm_record_init(void);
+extern void mtm_verifier_init(void);
+
+/*
+ * Starts the worker of the background check if it has something to do.  One permanent
+ * process calls this at least every MTM_VERIFIER_POLL_MS.  It does no I/O (verifier_launch.c).
+ */
+extern void mtm_verifier_launch(void);
+
+#define MTM_VERIFIER_POLL_MS	1000
+
+#endif							/* MTM_VERIFY_RECORD_H */
