@@ -149,6 +149,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 		.help = "in an asynchronous cluster, pause writers briefly to compare rows that keep changing"},
 	[OPT_MAX_ROWS] = {"max-rows", 0, "N", .help = "number of differences to list for each table (default: 20)"},
 	[OPT_ACKNOWLEDGE] = {"acknowledge", 0, .help = "first mark the entries of mtm.differences on every node as reviewed"},
+	[OPT_REPAIR_FROM] = {"from", 0, "NODE", .help = "ID of the node whose rows are correct (default: the majority, row by row)"},
 	[OPT_RETRY_ONLY] = {"retry-only", 0, .help = "only retry the failed transaction; never force or skip a change"},
 	[OPT_RESUME_FORCE] = {"force", 0, .help = "return a quarantined node to service without a comparison"},
 	[OPT_HELP] = {"help", 'h', .help = "print this help"},

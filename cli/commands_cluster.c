@@ -90,6 +90,32 @@ const struct command cluster_commands[] = {
 		.run = run_cluster_verify,
 	},
 	{
+		.name = "repair",
+		.summary = "make rows that differ between the nodes equal",
+		.description =
+		"Compares the nodes, shows which rows it will change on which node, and asks\n"
+		"for confirmation. For each row, the version that a majority of the data nodes\n"
+		"has is taken as correct. With two nodes, after a tie, or if the majority is\n"
+		"wrong, name the correct node with --from. Connect to any node as a superuser.\n"
+		"\n"
+		"Clients can keep writing; an asynchronous cluster pauses them for each batch\n"
+		"of rows. Triggers do not fire and nothing cascades. Each node saves the rows\n"
+		"that it loses in mtm.differences. The command is safe to interrupt and repeat.\n"
+		"\n"
+		"Finally it compares the nodes again and checks the foreign keys of the repaired\n"
+		"tables. The exit code is 0 if all is well, 8 if a difference or a foreign key\n"
+		"violation remains, 4 if the work is incomplete, and 6 if the repair was refused\n"
+		"or not confirmed. Definitions and roles are compared but not repaired.",
+		.example =
+		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
+		"mtm cluster repair orders --from 2 --yes",
+		.arguments = {{"TABLE", ARG_WORD, .optional = true, .many = true,
+			.help = "a table, named as in SQL; a partitioned table includes its partitions"}},
+		.options = {NODE_TO_ASK, OPT_REPAIR_FROM, OPT_YES, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
+			OPT_QUIET, OPT_HELP},
+		.run = run_cluster_repair,
+	},
+	{
 		.name = "force-quorum",
 		.summary = "recover from the permanent loss of a majority",
 		.description =

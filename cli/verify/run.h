@@ -11,6 +11,7 @@
 #include "../base/command.h"
 
 extern enum mtm_exit run_cluster_verify(const struct invocation *inv);
+extern enum mtm_exit run_cluster_repair(const struct invocation *inv);
 extern enum mtm_exit run_node_resume(const struct invocation *inv);
 
 #endif							/* VERIFY_RUN_H */

@@ -185,6 +185,29 @@ AS 'MODULE_PATHNAME', 'mtm_verify_object_facts' LANGUAGE C VOLATILE STRICT;
 REVOKE ALL ON FUNCTION mtm.verify_objects, mtm.verify_index, mtm.verify_object_digest,
 	mtm.verify_object_facts FROM PUBLIC;
 
+-- ---- repairing rows ----
+
+CREATE FUNCTION mtm.plan_repair(tables regclass[], source int DEFAULT 0, rate int DEFAULT 0,
+	OUT relation text, OUT key text, OUT detail text, OUT action text, OUT problem text,
+	OUT sources int[], OUT targets int[], OUT key_values jsonb, OUT present bool)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_plan_repair' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.repair_rows(relation regclass, present jsonb, absent jsonb DEFAULT '[]')
+RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_repair_rows' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.check_foreign_keys(tables regclass[],
+	OUT relation regclass, OUT constraint_name text, OUT detail text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_check_foreign_keys' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.apply_page_repair(object oid, pageno int, data bytea, owner name)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_page_repair' LANGUAGE C VOLATILE;
+
+REVOKE ALL ON FUNCTION mtm.plan_repair, mtm.repair_rows, mtm.check_foreign_keys, mtm.apply_page_repair FROM PUBLIC;
+
 -- ---- asynchronous clusters ----
 
 CREATE TABLE mtm.key_seeds (

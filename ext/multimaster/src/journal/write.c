@@ -146,6 +146,7 @@ operation(MtmChangeKind kind)
 	switch (kind)
 	{
 		case MTM_CHANGE_INSERT:
+		case MTM_CHANGE_REPAIR: /* merge/rows.c, M6 */
 			return MERGE_OP_INSERT;
 		case MTM_CHANGE_UPDATE:
 			return MERGE_OP_UPDATE;

@@ -105,6 +105,7 @@ mtm_merge_forget(void)
 	mtm_tables_forget();
 	mtm_writeset_reset();
 	mtm_foreign_forget();
+	mtm_differences_forget();
 	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
 	MemoryContextReset(entry_context);
 	MemoryContextReset(batch_context);
@@ -259,6 +260,7 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 			case MTM_CHANGE_INSERT:
 			case MTM_CHANGE_UPDATE:
 			case MTM_CHANGE_DELETE:
+			case MTM_CHANGE_REPAIR:
 				mtm_apply_position.nspname = change.rel->nspname;
 				mtm_apply_position.relname = change.rel->relname;
 				mtm_merge_row(&change, entry);
@@ -374,6 +376,7 @@ commit(int id, merge_version place)
 	CommitTransactionCommand();
 	is_open = false;
 	mtm_progress_publish(upto);
+	mtm_differences_report();
 	MemoryContextSwitchTo(TopMemoryContext);
 	MemoryContextReset(batch_context);
 	pgstat_report_stat(false);

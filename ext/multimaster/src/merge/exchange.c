@@ -654,6 +654,7 @@ publish_size(void)
 
 	StartTransactionCommand();
 	bytes = mtm_journal_bytes();
+	mtm_differences_publish();
 	CommitTransactionCommand();
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->bytes = bytes;

@@ -14,6 +14,9 @@
  * M4. So a merge that has waited for a session ends like one that came after it.
  * M5. A row that has a key and no version is not judged.  It comes with a statement that has
  *	   emptied the table, while nobody else writes (ddl/row_source.c).
+ * M6. A repair is not judged either: all nodes had merged everything before it, and stay closed
+ *	   to writers until they have it.  Their versions of the key may disagree like their rows,
+ *	   so it begins a new life of the key on every node, even if it leaves no row.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,6 +28,7 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/executor.h"
+#include "../replay/reconcile.h"
 #include "merge_private.h"
 
 void
@@ -40,7 +44,7 @@ mtm_merge_look_again(MtmTable *table)
 
 /* The columns by which a deleted row is known */
 static TupleTableSlot *
-key_of(MtmTable *table, MtmTableLink *link, const MtmChange *change)
+key_of(MtmTable *table, MtmTableLink *link, const MtmChangeValue *values)
 {
 	TupleTableSlot *slot = table->new_slot;
 	TupleDesc	desc = RelationGetDescr(table->rel);
@@ -49,7 +53,7 @@ key_of(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	ExecClearTuple(slot);
 	for (int i = 0; i < desc->natts; i++)
 	{
-		const MtmChangeValue *value = mtm_change_value(link, change->old_values, i + 1);
+		const MtmChangeValue *value = mtm_change_value(link, values, i + 1);
 
 		slot->tts_values[i] = (Datum) 0;
 		slot->tts_isnull[i] = true;
@@ -226,7 +230,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	for (;;)
 	{
 		TupleTableSlot *old = mtm_lookup(table, link, change) ? table->old_slot : NULL;
-		TupleTableSlot *slot = op == MERGE_OP_DELETE ? key_of(table, link, change) :
+		TupleTableSlot *slot = op == MERGE_OP_DELETE ? key_of(table, link, change->old_values) :
 			mtm_row_new(table, link, change, old);
 		MtmRowKey	key;
 		struct merge_row row;
@@ -320,8 +324,26 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	}
 }
 
+/* M6.  Delta columns are set like any others. */
+static void
+repair_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
+{
+	const MtmMergeEntry *entry = arg;
+
+	mtm_reconcile_repair(table, link, change);
+	if (change->life != 0 && mtm_relation(table->rel)->identity >= 0)
+	{
+		struct merge_row row = {0};
+		MtmRowKey	key;
+
+		mtm_row_key(mtm_relation(table->rel), key_of(table, link, change->new_values), &key);
+		merge_local(&row, MERGE_OP_INSERT, entry->version, change->life);
+		mtm_versions_set(&key, &row);
+	}
+}
+
 void
 mtm_merge_row(const MtmChange *change, const MtmMergeEntry *entry)
 {
-	mtm_rows_apply_by(change, merge_row, (void *) entry);
+	mtm_rows_apply_by(change, change->kind == MTM_CHANGE_REPAIR ? repair_row : merge_row, (void *) entry);
 }

@@ -1,0 +1,49 @@
+/*-------------------------------------------------------------------------
+ *
+ * repair.h
+ *		Sending rows from a node that is right to the other nodes.
+ *
+ * R1. A row is sent as it is when the repair commits.  In a synchronous cluster,
+ *	   certification ensures that; in an asynchronous one, writers are paused.
+ * R2. The absence of a row is sent only if the plan, which scanned the heap, found it
+ *	   absent too.  A damaged index on this node thus cannot delete rows elsewhere.
+ * R3. A repair states a result rather than a change, so it can be repeated.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_VERIFY_REPAIR_H
+#define MTM_VERIFY_REPAIR_H
+
+#include "executor/tuptable.h"
+#include "utils/jsonb.h"
+#include "utils/rel.h"
+
+#include "verify.h"
+
+typedef struct MtmRepairKey
+{
+	char	  **texts;			/* of the key's columns; NULL for a null */
+	bool		expected;		/* the plan found a row on this node */
+	uint32		copies;			/* found now */
+	HeapTuple	row;			/* one of them, or else just the key */
+} MtmRepairKey;
+
+typedef struct MtmRepairBatch
+{
+	Relation	rel;
+	Relation	index;			/* NULL: the whole row is the key */
+	int			n_columns;		/* of the key */
+	Form_pg_attribute *columns;
+	List	   *keys;
+} MtmRepairBatch;
+
+/* repair_keys.c.  The caller closes batch->index. */
+extern void mtm_repair_batch_init(MtmRepairBatch *batch, Relation rel, Jsonb *present, Jsonb *absent);
+/* Reads the rows with the active snapshot */
+extern void mtm_repair_batch_read(MtmRepairBatch *batch);
+
+/* repair_large_objects.c: like mtm_repair_begin() and mtm_repair_record(), for pg_largeobject */
+extern void mtm_repair_pages_begin(const MtmRepairBatch *batch);
+extern void mtm_repair_page_record(TupleTableSlot *page, bool present);
+
+#endif							/* MTM_VERIFY_REPAIR_H */

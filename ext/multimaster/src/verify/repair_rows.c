@@ -1,0 +1,159 @@
+/*-------------------------------------------------------------------------
+ *
+ * repair_rows.c
+ *		mtm.repair_rows(): makes some rows of the other nodes equal to this node's.
+ *
+ * repair.h has the rules.  replay/reconcile.c applies the records.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/table.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_largeobject.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+#include "../agree/agree.h"
+#include "coordinator.h"
+#include "repair.h"
+
+PG_FUNCTION_INFO_V1(mtm_repair_rows);
+
+/* The counterpart of mtm_repair_record(), with a row version instead of certification keys */
+static void
+record_asynchronous(Relation relation, TupleTableSlot *row, uint32 copies)
+{
+	MtmRelation *rel = mtm_relation(relation);
+	StringInfoData change;
+	int			settings;
+
+	Assert(mtm_agree_has_begun());	/* R1 */
+	if (rel->runs_code)
+		mtm_writeset_note_path(namespace_search_path);
+	settings = rel->text_settings ? mtm_text_settings_begin() : 0;
+	initStringInfo(&change);
+	mtm_writeset_declare(rel);
+	mtm_writeset_count_row();
+	if (rel->identity >= 0 && rel->cannot_merge == NULL)
+	{
+		MtmRowKey	key;
+
+		mtm_row_key(rel, row, &key);
+		mtm_encode_version(&change, &key);
+	}
+	mtm_encode_repair(&change, rel, row, copies);
+	mtm_writeset_append(&change);
+	mtm_text_settings_end(settings);
+}
+
+static int64
+send_rows(const MtmRepairBatch *batch, uint64 seen)
+{
+	TupleTableSlot *row = MakeSingleTupleTableSlot(RelationGetDescr(batch->rel), &TTSOpsHeapTuple);
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster repair row", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext outer = MemoryContextSwitchTo(context);
+	int64		sent = 0;
+	ListCell   *lc;
+
+	foreach(lc, batch->keys)
+	{
+		const MtmRepairKey *key = lfirst(lc);
+
+		CHECK_FOR_INTERRUPTS();
+		/* R2.  If a client has deleted the row, that reaches the other nodes anyway. */
+		if (key->copies == 0 && key->expected)
+			continue;
+		if (key->copies > 1 && batch->index != NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_INDEX_CORRUPTED),
+					 errmsg("table \"%s\" has several rows with the same key on this node", RelationGetRelationName(batch->rel)),
+					 errhint("Repair it from another node.")));
+		ExecStoreHeapTuple(key->row, row, false);
+		slot_getallattrs(row);
+		if (RelationGetRelid(batch->rel) == LargeObjectRelationId)
+			mtm_repair_page_record(row, key->copies > 0);
+		else if (mtm_shared->eventual)
+			record_asynchronous(batch->rel, row, key->copies);
+		else
+			mtm_repair_record(batch->rel, row, key->copies, seen);
+		sent++;
+		MemoryContextReset(context);
+	}
+	MemoryContextSwitchTo(outer);
+	MemoryContextDelete(context);
+	ExecDropSingleTupleTableSlot(row);
+	return sent;
+}
+
+static Relation
+open_replicated(Oid relid)
+{
+	Relation	rel = table_open(relid, AccessShareLock);
+	const char *nspname;
+	const char *relname;
+
+	if (!mtm_capture_active() || !mtm_verify_relation_name(relid, &nspname, &relname))
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("cannot repair \"%s\" because it has no replicated rows", RelationGetRelationName(rel)),
+				 errhint("mtm.verify_relations() lists the relations that can be repaired.")));
+	return rel;
+}
+
+/* repair_rows(relation regclass, present jsonb, absent jsonb): returns the number of keys sent */
+Datum
+mtm_repair_rows(PG_FUNCTION_ARGS)
+{
+	MtmRepairBatch batch;
+	Relation	rel;
+	uint64		seen = 0;
+	int64		sent;
+	Oid			user;
+	int			security;
+	int			guc_level;
+
+	mtm_verify_check_caller();
+	PreventCommandIfReadOnly("mtm.repair_rows()");
+	mtm_writeset_begin();
+	if (mtm_shared->eventual)
+	{
+		mtm_agree_begin();
+		mtm_journal_enter();
+	}
+	if (!mtm_writeset_extend())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot repair rows before the update of the extension is committed")));
+	(void) GetTopTransactionId();
+	rel = open_replicated(PG_GETARG_OID(0));
+
+	/* index expressions run as the current user, here and on the other nodes */
+	GetUserIdAndSecContext(&user, &security);
+	if (RelationGetRelid(rel) != LargeObjectRelationId)
+		SetUserIdAndSecContext(rel->rd_rel->relowner, security | SECURITY_RESTRICTED_OPERATION);
+	guc_level = NewGUCNestLevel();
+
+	mtm_repair_batch_init(&batch, rel, PG_GETARG_JSONB_P(1), PG_GETARG_JSONB_P(2));
+	if (RelationGetRelid(rel) == LargeObjectRelationId)
+		mtm_repair_pages_begin(&batch);
+	else if (!mtm_shared->eventual)
+		seen = mtm_repair_begin(rel);
+
+	/* R1: the statement's snapshot is too old */
+	CommandCounterIncrement();
+	PushActiveSnapshot(GetLatestSnapshot());
+	mtm_repair_batch_read(&batch);
+	sent = send_rows(&batch, seen);
+	PopActiveSnapshot();
+
+	AtEOXact_GUC(false, guc_level);
+	SetUserIdAndSecContext(user, security);
+	if (batch.index != NULL)
+		index_close(batch.index, NoLock);
+	table_close(rel, NoLock);
+	PG_RETURN_INT64(sent);
+}
