@@ -24,7 +24,7 @@ sub is_quarantined
 {
 	my ($node, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return becomes($c, $node, $STATUS, qr/^disabled\|.*quarantined/, $name);
+	return becomes($c, $node, $STATUS, qr/^disabled\|.*quarantined.*mtm cluster repair.*mtm node resume $node/, $name);
 }
 
 # All rows are equal again, as the caller goes on to check

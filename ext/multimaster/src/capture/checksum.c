@@ -70,7 +70,7 @@ hash_image(Oid type, int typlen, bool byval, Datum value)
 	/* NaN has many bit patterns */
 	if ((type == FLOAT4OID && isnan(DatumGetFloat4(value))) || (type == FLOAT8OID && isnan(DatumGetFloat8(value))))
 		return PG_UINT64_MAX;
-	if (byval)
+	if (byval && typlen > 0)
 		return (uint64) value & (PG_UINT64_MAX >> (64 - 8 * typlen));
 	if (typlen > 0)
 		return hash_data(DatumGetPointer(value), typlen);
