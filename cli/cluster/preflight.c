@@ -162,7 +162,7 @@ judge_libraries(struct creation *c, struct member *m, const char *library)
 		if (!is_library(name, library))
 			value = text_format("%s, %s", value, server_literal(&m->s, name));
 	judge_setting(c, m, &s, begins_with_library(s.running, library), begins_with_library(s.configured, library),
-				  text_format("%s, as on the first server", library), value);
+				  text_format("%s, as the first entry", library), value);
 }
 
 static void
