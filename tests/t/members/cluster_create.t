@@ -154,6 +154,10 @@ my ($nodes_password) = psql_ok($nodes[0], "SELECT encode(pg_read_binary_file('pg
 ok(length $nodes_password >= 32, 'the nodes have a long password');
 unlike($seen . join('', map { $_->log } @servers), qr/\Q$nodes_password\E|SCRAM-SHA-256\$/, 'which is in no log and no list of processes');
 
+# The command leaves the password of its own login alone, so each node has its own salt.
+# docs/verify.md gives this remedy.
+psql_ok($nodes[0], "ALTER ROLE postgres PASSWORD '$password'");
+
 # --- the cluster is there -----------------------------------------------------
 
 mtm_is('once more', 0, qr/^The cluster already exists: these servers are its nodes\.$/m, @create, @three, '--yes');

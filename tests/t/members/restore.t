@@ -34,6 +34,7 @@ $c->query(1, 'DROP TABLE t');
 $c->sync;
 my $last_file = $c->query(2, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
 ok(poll_until(40, sub { $c->query(2, "SELECT last_archived_wal >= '$last_file' FROM pg_stat_archiver") eq 't' }), 'its WAL is kept');
+$c->compare_nodes;
 $c->stop;
 
 # --- restored ---
