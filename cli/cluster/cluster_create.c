@@ -353,7 +353,7 @@ create(const struct invocation *inv, struct creation *c)
 		return verdict_of(c);
 	if (c->n == 2 && c->nodes == 2)
 	{
-		warning("a two-node cluster needs both nodes for a majority: the failure of either stops all writes");
+		warning("two nodes must both be up to form a majority: the failure of either stops all writes");
 		hint("Use --referee to add a witness: a small third server that only votes.");
 	}
 	if (c->member[0].has_data)

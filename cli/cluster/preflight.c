@@ -428,8 +428,8 @@ judge_shared(struct creation *c, struct member *m)
 	}
 	m->shared = all[0] != '\0';
 	if (both != NULL)
-		note(c, m, "roles and extensions", text_format("others have a different %s",
-													   both), "the same on all nodes", BY_HAND, "ALTER ROLE");
+		note(c, m, "roles and extensions", text_format("others have a different %s", both),
+			 "the same on all nodes", BY_HAND, "ALTER ROLE");
 	else
 		note(c, m, "roles and extensions", m->shared ? "some are missing" : "the same", "the same on all nodes",
 			 m->shared ? MEND : FINE, all);

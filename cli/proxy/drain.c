@@ -476,7 +476,7 @@ timed_out(struct drain *d)
 {
 	print_node_holders(d);
 	fail(MTM_EXIT_TIMEOUT, "node %d still has sessions after %d s; it stays draining", d->node->id, d->timeout_s);
-	hint("Close the sessions and retry, use --force to terminate them, or return the node to service with \"mtm "
+	hint("Close the sessions and retry, use --force to continue anyway, or return the node to service with \"mtm "
 		 "node undrain %d\".", d->node->id);
 	return MTM_EXIT_TIMEOUT;
 }
@@ -557,7 +557,7 @@ drain_reconnect_pools(struct drain *d)
 		else if (PQstatus(conns[i]) != CONNECTION_OK || PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
 			rc = fail(MTM_EXIT_CONNECT, "WAIT_CLOSE on PgBouncer %s failed: %s", name, result_error(result, conns[i]));
 		else if (d->force)
-			warning("PgBouncer %s still has old connections after %d s; terminating them", name, d->timeout_s);
+			warning("PgBouncer %s still has old connections after %d s; continuing anyway", name, d->timeout_s);
 		else
 		{
 			rc = check_interrupt(d);
@@ -663,7 +663,7 @@ drain_wait_sessions(struct drain *d)
 		{
 			if (!d->force)
 				return timed_out(d);
-			warning("node %d still has %d sessions after %d s; terminating them", d->node->id, sessions, d->timeout_s);
+			warning("node %d still has %d sessions after %d s; continuing anyway", d->node->id, sessions, d->timeout_s);
 			return MTM_EXIT_OK;
 		}
 		rc = check_interrupt(d);

@@ -355,7 +355,7 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 	PQclear(result);
 	/* as mtm.add_node() has it */
 	if (referee && !lost && nodes > 1)
-		bad += complain("the cluster has a referee, which is supported only with two nodes",
+		bad += complain("the cluster has a referee, which is only supported with two nodes",
 						"SELECT mtm.drop_referee() first: three nodes have a majority without it.");
 	return bad;
 }
