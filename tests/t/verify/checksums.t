@@ -123,8 +123,11 @@ ok($code == 0 && $dump !~ /differences/, 'it is not dumped') or diag(join "\n", 
 
 $c->query(1, $_) for 'TRUNCATE mtm.differences', q{ALTER SYSTEM SET multimaster.max_differences_size = '64kB'}, 'SELECT pg_reload_conf()';
 becomes($c, 1, 'SHOW multimaster.max_differences_size', '64kB', 'with a small limit');
-$c->query(3, "UPDATE bulk SET v = id WHERE id <= 1000 AND id % 2 = $_") for 0, 1;
-$c->sync;
+for my $half (0, 1)
+{
+	$c->query(3, "UPDATE bulk SET v = id WHERE id <= 1000 AND id % 2 = $half");
+	$c->sync;
+}
 is($c->query(1, q{SELECT pg_relation_size('mtm.differences') <= 73728, count(*) FROM mtm.differences WHERE kind = 'overflow'}),
 	't|1', 'it stops growing, and says so once');
 like($c->log(1), qr/mtm.differences is full, and 500 of these/, 'the log counts what is lost');
