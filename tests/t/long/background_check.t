@@ -23,7 +23,8 @@ sub becomes
 sub lose_rows
 {
 	my ($node, $table, $ids) = @_;
-	return $c->query($node, "SELECT heap_force_kill(min(tableoid), array_agg(ctid)) FROM $table WHERE id IN ($ids)");
+	my $tids = $c->query($node, "SELECT array_agg(ctid) FROM $table WHERE id IN ($ids)");
+	return $c->query($node, "SELECT heap_force_kill('$table', '$tids')");
 }
 
 sub restart_with

@@ -48,7 +48,7 @@ is(($c->mtm('switchover', '--from', $_, '--quiet'))[0], 0, "switchover from node
 says(qr/^3 of 3 nodes are online: .* Nodes 1 and 3 are out of service\.\n/, 'a forgotten undrain is in the first line');
 is($code, 0, 'all are online');
 mend("Node $_ is out of service") for 1, 3;
-says(qr/fails\.\n/, 'they are back');
+says(qr/1 node failure\.\n/, 'they are back');
 
 # --- lost ----------------------------------------------------------------
 

@@ -142,7 +142,7 @@ for my $mode ('synchronous', 'eventual')
 		$text = ($c->try_anyway(3, "SET ROLE clerk; $status"))[0] . qx(psql -X -d '@{[ $c->uri(3) ]}?user=clerk' -c '' 2>&1);
 		like($text, qr/cannot apply a replicated.*accepts no sessions: it cannot apply/s, 'other users get a general reason');
 		unlike($text . page(3), qr/secret/, 'without the key');
-		$c->skip_comparison('node 3 has stopped');
+		$c->expect_disabled(3, 'it lacks a row');
 	}
 	$c->destroy;
 }
