@@ -72,7 +72,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_CHECK_MS] = {"check-interval", 0, "MS",
 		.help = "without --haproxy, milliseconds to wait for the proxies to notice that a node is draining (default: 2000)"},
 	[OPT_FORCE_IT] = {"force", 0,
-		.help = "override safety checks; when draining a node, also terminate the sessions that remain"},
+		.help = "override safety checks; when draining a node, continue even if sessions remain at the timeout"},
 	[OPT_DRY_RUN] = {"dry-run", 0, .help = "show what would be done, without changing anything"},
 	[OPT_YES] = {"yes", 'y', .help = "do not ask for confirmation"},
 	[OPT_WRITE] = {"write", 'w', "FILE", .help = "validate the configuration and write it to this file"},
