@@ -123,6 +123,7 @@ subtest 'files are replaced by older copies' => sub {
 		@verify, qw(indexed --indexes --quiet));
 	is(join(' ', map { "$_->{name} @{ $_->{odd_nodes} }" } grep { $_->{verdict} ne 'same' } finding(verify_json($c, '--indexes'), 'index')),
 		'public.indexed_pkey 3', 'among all indexes');
+	like(($c->mtm('status'))[1], qr/indexes/, 'mtm status reports it');
 	$c->everywhere_is(q{SELECT count(*) FROM pg_proc WHERE probin ~ 'amcheck'}, 0, 'amcheck was not installed');
 };
 
