@@ -66,8 +66,9 @@ $c->query(2, 'SELECT count(*) FROM mtm.verify_tables()');
 my $COUNTS = "SELECT count(*), count(*) FILTER (WHERE subject = 'further tables') FROM mtm.unresolved_differences()";
 is($c->query(1, $COUNTS), '101|1', 'findings beyond 100 tables are combined');
 
+my $file = $c->data_directory(3) . '/pg_multimaster/comparisons';
 $c->stop(3);
-truncate $c->data_directory(3) . '/pg_multimaster/comparisons', 100 or die $!;
+truncate $file, 100 or die "$file: $!";
 $c->start(3);
 $c->wait_online(60);
 like($c->log(3), qr/ignoring file "pg_multimaster\/comparisons"/, 'a damaged record does not prevent the start');
