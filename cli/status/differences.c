@@ -144,7 +144,10 @@ differences_add_problems(const struct cluster_state *state, const char *target, 
 	{
 		if (m->overwritten)
 			add_problem(problems, m->id,
+						state->status.eventual ? text_format("Node %d has omitted changes or triggers that it could not merge.", m->id) :
 						text_format("Replication has overwritten rows on node %d that differed from those of another node.", m->id),
+						state->status.eventual ?
+						text_format("review its mtm.differences, run \"mtm cluster repair\", then: mtm cluster verify --acknowledge%s", target) :
 						text_format("on node %d: review the old values in mtm.differences, then SELECT mtm.acknowledge_differences()", m->id));
 	}
 }

@@ -121,6 +121,14 @@ resume(struct verify *v)
 	progress("node %d: %s", v->my_id, printable(PQgetvalue(result, 0, PQgetisnull(result, 0, 1) ? 0 : 1)));
 	if (strcmp(PQgetvalue(result, 0, 0), "quarantined") == 0)
 		rc = leave_quarantine(v);
+	else if (strcmp(PQgetvalue(result, 0, 0), "skipped") == 0)
+	{
+		rc = fail(MTM_EXIT_DIFFERENT, "node %d is merging again, but lacks the changes that it skipped", v->my_id);
+		hint("Review mtm.differences on that node and remove the cause. Then run \"mtm cluster repair\", "
+			 "and finally \"mtm cluster verify --acknowledge\".");
+	}
+	else if (strcmp(PQgetvalue(result, 0, 0), "forced") == 0)
+		hint("Review mtm.differences on node %d, then run: mtm cluster verify --acknowledge%s", v->my_id, target_words(v->inv));
 	PQclear(result);
 	return rc == MTM_EXIT_OK ? wait_until_online(v) : rc;
 }

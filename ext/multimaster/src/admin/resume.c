@@ -11,6 +11,7 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 
+#include "../merge/merge.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 
@@ -36,7 +37,7 @@ mtm_divergence(PG_FUNCTION_ARGS)
 
 		if (id == mtm_my_id())
 			mtm_divergence_read(says);
-		else if (m->id == 0 || m->referee || !m->connected || !m->status_known || mtm_shared->eventual)
+		else if (m->id == 0 || m->referee || !m->connected || !m->status_known)
 			continue;
 		mtm_row_int(&row, "id", id);
 		if (says->stopped_at != 0)
@@ -95,6 +96,35 @@ wait_until_past(uint64 index)
 	}
 }
 
+static Datum
+resume_merge(FunctionCallInfo fcinfo, bool force)
+{
+	MtmResumeResult result;
+	MtmRow		row;
+
+	if (mtm_shared->disabled)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot resume node %d: %s", mtm_my_id(), disabled_reason()),
+				 errhint("Remove the node with mtm.part_node(), and join it again with an empty database.")));
+	mtm_merge_resume(force, &result);
+	if (result.error[0] != '\0')
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("node %d still cannot merge: %s", mtm_my_id(), result.error),
+				 result.skipped + result.without_triggers > 0 ?
+				 errdetail("It got past earlier failures, which are recorded in mtm.differences.") : 0,
+				 errhint("Remove the cause; the node keeps retrying.")));
+
+	mtm_row_begin(&row, fcinfo);
+	mtm_row_text(&row, "outcome", result.skipped > 0 ? "skipped" : result.without_triggers > 0 ? "forced" :
+				 result.was_stopped ? "applied" : "not stopped");
+	if (result.skipped + result.without_triggers > 0)
+		mtm_row_text(&row, "detail", psprintf("changes merged without triggers: %llu, skipped: %llu",
+											  (unsigned long long) result.without_triggers, (unsigned long long) result.skipped));
+	return mtm_row_result(&row);
+}
+
 /* resume_node(retry_only bool).  The request stands even if the call is canceled. */
 Datum
 mtm_resume_node(PG_FUNCTION_ARGS)
@@ -105,6 +135,8 @@ mtm_resume_node(PG_FUNCTION_ARGS)
 	MtmRow		row;
 
 	mtm_require_node();
+	if (mtm_shared->eventual)
+		return resume_merge(fcinfo, !PG_GETARG_BOOL(0));
 	require_consensus();
 	reason = disabled_reason();
 	index = mtm_divergence_request(PG_GETARG_BOOL(0) ? MTM_RESUME_RETRY : MTM_RESUME_FORCE);

@@ -31,6 +31,8 @@ extern void mtm_apply_note_entry(uint64 index, const struct wire_txid *txid);
  * the transaction is to end, if not with COMMIT, goes to two_phase and context. */
 extern int	mtm_apply_change(const MtmChange *change, MemoryContext context,
 							 MtmTwoPhase *two_phase);
+/* Adds "<the change> was <outcome>: <error>" to mtm.differences (skip.c) */
+extern void mtm_skip_record(MtmDifferenceKind kind, const MtmChange *change, const char *outcome, const ErrorData *error);
 
 /* The applier's process begins; returns when this server is a node */
 extern void mtm_applier_start(void);

@@ -92,15 +92,15 @@ describe(const MtmChange *change)
 	}
 }
 
-static void
-record(const MtmChange *change, const char *outcome, const ErrorData *error)
+void
+mtm_skip_record(MtmDifferenceKind kind, const MtmChange *change, const char *outcome, const ErrorData *error)
 {
 	Relation	rel = NULL;
 
 	if (change->rel != NULL)
 		rel = relation_openrv_extended(makeRangeVar(pstrdup(change->rel->nspname), pstrdup(change->rel->relname), -1),
 									   AccessShareLock, true);
-	mtm_difference_keep(MTM_DIFFERENCE_SKIPPED, rel, NULL, change,
+	mtm_difference_keep(kind, rel, NULL, change,
 						psprintf("%s was %s: %s", describe(change), outcome, mtm_error_text(error)));
 	if (rel != NULL)
 		relation_close(rel, NoLock);
@@ -124,7 +124,7 @@ mtm_skip_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhas
 		mtm_replay_mode.no_triggers = false;
 	}
 	if (error != NULL)
-		record(change, applied ? "applied without triggers" : "skipped", error);
+		mtm_skip_record(MTM_DIFFERENCE_SKIPPED, change, applied ? "applied without triggers" : "skipped", error);
 	return (error == NULL || applied) && change->rel != NULL && change->kind != MTM_CHANGE_LOCK;
 }
 

@@ -283,6 +283,18 @@ check_timeline(const Question *q, const Datum *known)
 	(void) mtm_own_timeline_check(&(struct timeline) {(int) runs - 1, 1, &last}, q->node);
 }
 
+void
+mtm_journal_note_unacknowledged(int node, uint32 count)
+{
+	struct wire_divergence *divergence = &mtm_shared->member[node].figures.divergence;
+
+	if (divergence->unacknowledged == count)
+		return;
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	divergence->unacknowledged = count;
+	LWLockRelease(mtm_shared->status_lock);
+}
+
 /*
  * read_journal(cluster text, node int, after int8, part int, upto int8[], max_bytes int)
  */
@@ -300,6 +312,9 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 					  NULL, &n);
 	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
 		q.upto[i + 1] = DatumGetInt64(upto[i]);
+	/* the element after those of the timeline */
+	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS)
+		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]));
 	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
 	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
 		check_timeline(&q, upto + MTM_MAX_NODES);

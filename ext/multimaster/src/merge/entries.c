@@ -106,6 +106,7 @@ mtm_merge_forget(void)
 	mtm_writeset_reset();
 	mtm_foreign_forget();
 	mtm_differences_forget();
+	mtm_force_end_transaction(false);
 	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
 	MemoryContextReset(entry_context);
 	MemoryContextReset(batch_context);
@@ -233,6 +234,33 @@ is_definition(const MtmChange *change)
 		strncmp(change->query, "SELECT ", 7) != 0 && strncmp(change->query, "NOTIFY ", 7) != 0;
 }
 
+void
+mtm_merge_change(const MtmChange *change, const MtmMergeEntry *entry)
+{
+	MtmTwoPhase none = {0};
+
+	mtm_apply_position.change = change->kind;
+	switch (change->kind)
+	{
+		case MTM_CHANGE_INSERT:
+		case MTM_CHANGE_UPDATE:
+		case MTM_CHANGE_DELETE:
+		case MTM_CHANGE_REPAIR:
+			mtm_apply_position.nspname = change->rel->nspname;
+			mtm_apply_position.relname = change->rel->relname;
+			mtm_merge_row(change, entry);
+			mtm_versions_flush_many(entry->generation);
+			mtm_apply_position.nspname = mtm_apply_position.relname = NULL;
+			break;
+		case MTM_CHANGE_TRUNCATE:
+			mtm_merge_truncate(change, entry);
+			break;
+		default:
+			(void) mtm_apply_change(change, batch_context, &none);
+			break;
+	}
+}
+
 /* Returns whether it has changed definitions */
 static bool
 merge_changes(Input *input, MtmMergeEntry *entry)
@@ -249,37 +277,31 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 				 errmsg("an entry was written by version %d of the journal, this build reads up to %d", format,
 						MTM_JOURNAL_NEWEST),
 				 errhint("Install the same release of multimaster as on the other nodes.")));
+	if (entry->force != MTM_FORCE_NONE)
+		mtm_force_begin_entry(entry);
+	if (entry->force == MTM_FORCE_SKIP_ENTRY)
+	{
+		char		ignored[1024];
+
+		/* E2 */
+		while (read_input(input, ignored, sizeof(ignored)) > 0)
+			CHECK_FOR_INTERRUPTS();
+		return false;
+	}
 	reader = mtm_change_reader_create(entry_context, read_input, input);
 	MemoryContextSwitchTo(mtm_change_context);
 	while (mtm_change_read(reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
-		mtm_apply_position.change = change.kind;
-		switch (change.kind)
+		if (change.kind == MTM_CHANGE_DDL && change.query[0] == '\0')
+			entry->checked = !is_of_replica(&change);
+		defines |= is_definition(&change);
+		if (entry->force == MTM_FORCE_NONE)
+			mtm_merge_change(&change, entry);
+		else
 		{
-			case MTM_CHANGE_INSERT:
-			case MTM_CHANGE_UPDATE:
-			case MTM_CHANGE_DELETE:
-			case MTM_CHANGE_REPAIR:
-				mtm_apply_position.nspname = change.rel->nspname;
-				mtm_apply_position.relname = change.rel->relname;
-				mtm_merge_row(&change, entry);
-				mtm_versions_flush_many(entry->generation);
-				mtm_apply_position.nspname = mtm_apply_position.relname = NULL;
-				break;
-			case MTM_CHANGE_TRUNCATE:
-				mtm_merge_truncate(&change, entry);
-				break;
-			default:
-				{
-					MtmTwoPhase none = {0};
-
-					if (change.kind == MTM_CHANGE_DDL && change.query[0] == '\0')
-						entry->checked = !is_of_replica(&change);
-					defines |= is_definition(&change);
-					(void) mtm_apply_change(&change, batch_context, &none);
-				}
-				break;
+			mtm_force_change(&change, entry);
+			mtm_tables_begin_batch(batch_context);
 		}
 		MemoryContextReset(mtm_change_context);
 	}
@@ -304,6 +326,8 @@ merge_input(Input *input, MtmMergeEntry *entry)
 		 * rows may be of tables that are different by now */
 		mtm_foreign_discard();
 	}
+	else if (entry->force == MTM_FORCE_UNCHECKED)
+		mtm_foreign_discard();
 	mtm_rows_see_own_changes();
 	mtm_foreign_check();
 	mtm_rows_end_entry();
@@ -377,6 +401,7 @@ commit(int id, merge_version place)
 	is_open = false;
 	mtm_progress_publish(upto);
 	mtm_differences_report();
+	mtm_force_end_transaction(true);
 	MemoryContextSwitchTo(TopMemoryContext);
 	MemoryContextReset(batch_context);
 	pgstat_report_stat(false);
@@ -422,6 +447,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 		entry.version = mtm_answer_int(parts.answer, parts.row, ANSWER_VERSION);
 		entry.last = mtm_answer_int(parts.answer, parts.row, ANSWER_LAST);
 		entry.horizon = mtm_answer_int(parts.answer, parts.row, ANSWER_HORIZON);
+		entry.force = one_by_one ? mtm_resume_force(entry.version) : MTM_FORCE_NONE;
 		parts.place = mtm_answer_int(parts.answer, parts.row, ANSWER_PLACE);
 		parts.part = 0;
 		parts.final = false;
@@ -465,6 +491,7 @@ mtm_merge_stored(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 	merge_version upto_before;
 	merge_version place;
 
+	entry->force = mtm_resume_force(entry->version);
 	merge_entry(source, arg, entry);
 	mtm_progress_read(origin, &upto_before, &place);
 	commit(origin, place);

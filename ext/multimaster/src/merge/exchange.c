@@ -11,7 +11,7 @@
  * X1. What an answer brings is merged before the next question.  After an error the place
  *	   is that of the last transaction that was committed.
  * X2. A node cannot go on without an entry: an error that lasts is shown (mtm.status()) and
- *	   tried again.  Its own sessions go on writing.
+ *	   tried again, until it passes or the node is resumed (resume.c).  Its own sessions go on writing.
  * X3. A node gets its own statements from nobody.  While it does not know what became of one
  *	   (settle.c), it merges nothing: the others may have written by the new definitions.
  *
@@ -45,6 +45,7 @@
 #define CLOCK_PERIOD_MS		10000
 #define ERROR_RETRY_MIN_MS	2
 #define ERROR_RETRY_MAX_MS	5000
+#define RESUME_RETRY_MS		50
 /* So many attempts are ordinary: sessions of this node were faster */
 #define QUIET_ATTEMPTS		20
 
@@ -76,11 +77,14 @@ struct MtmPeer
 	bool		clock_is_far;
 	int			attempts;		/* that failed in a row: one entry at a time, and with pauses */
 	merge_version failed_at;	/* the entry of the last one; 0: none in particular */
+	bool		backlog;		/* it has failed, and its journal was not read to the end since */
 };
 
 static MtmPeer peers[MTM_MAX_NODES + 1];
 static bool sockets_changed = true;
 static uint64 next_housekeeping_ms = 0;
+/* A stored statement has happened, but cannot be carried out here */
+static bool statement_fails = false;
 
 int			mtm_clock_skew_warning;
 
@@ -146,7 +150,7 @@ rest(MtmPeer *peer, const char *why)
 	/* one that is about to join, or has not heard of this node, is asked again and again */
 	if (peer->answers)
 		ereport(LOG, (errmsg("lost the connection to node %d: %s", peer->id, why)));
-	peer->answers = false;
+	peer->answers = peer->backlog = false;
 	mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, why);
 	/* not before: why may be its last message */
 	PQclear(peer->answer);
@@ -165,7 +169,7 @@ send_question(MtmPeer *peer, merge_version place, int part)
 	static const char query[] = "SELECT * FROM mtm.read_journal($1, $2, $3, $4, $5, $6)";
 	const merge_version *upto = mtm_merged_upto();
 	char		numbers[4][32];
-	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS) * 24];
+	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1) * 24];
 	const char *params[6] = {mtm_shared->cluster_uuid, numbers[0], numbers[1], numbers[2], array, numbers[3]};
 	size_t		len = 0;
 
@@ -178,7 +182,7 @@ send_question(MtmPeer *peer, merge_version place, int part)
 						i == mtm_shared->my_id ? PG_INT64_MAX : upto[i]);
 	for (int i = 0; i < MTM_KNOWN_ELEMENTS; i++)
 		len += snprintf(array + len, sizeof(array) - len, "," INT64_FORMAT, mtm_forks_last_run(peer->id)[i]);
-	strlcat(array, "}", sizeof(array));
+	snprintf(array + len, sizeof(array) - len, ",%u}", mtm_shared->member[mtm_shared->my_id].figures.divergence.unacknowledged);
 	return PQsendQueryParams(peer->conn, query, lengthof(params), NULL, params, NULL, NULL, 1) != 0;
 }
 
@@ -334,7 +338,7 @@ note_knowledge(MtmPeer *peer, const PGresult *answer)
 static void
 review_failures(void)
 {
-	bool		any = false;
+	bool		any = statement_fails;
 
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
@@ -356,7 +360,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	int			attempts = ++peer->attempts;
 	merge_version upto;
 
-	if (!quiet || attempts > QUIET_ATTEMPTS)
+	if (!quiet || attempts > QUIET_ATTEMPTS || mtm_resume_is_active())
 	{
 		if (attempts == 1 || attempts == QUIET_ATTEMPTS + 1)
 			ereport(WARNING,
@@ -372,7 +376,9 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
 	rest(peer, "reconnecting after an error");
-	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12), ERROR_RETRY_MAX_MS);
+	peer->backlog = true;
+	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12),
+								  mtm_resume_is_active() ? RESUME_RETRY_MS : ERROR_RETRY_MAX_MS);
 }
 
 void
@@ -431,6 +437,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 		peer->failed_at = (merge_version) mtm_apply_position.index;
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(context);
+		mtm_resume_note_failure(error, mtm_forced_entry());
 		mtm_merge_forget();
 	}
 	PG_END_TRY();
@@ -464,6 +471,7 @@ merge(MtmPeer *peer, PGresult *answer)
 		ereport(LOG, (errmsg("connected to node %d", peer->id)));
 	}
 	peer->answers = true;
+	peer->backlog &= more || too_early;
 	publish_link(peer, true);
 	if (more)
 		ask(peer);
@@ -534,6 +542,7 @@ serve_peer(MtmPeer *peer, bool ready)
 				case MTM_CONNECT_FAILED:
 					mtm_link_failed(peer->id, peer->connect.answered ? MTM_LINK_NOT_LET_IN : MTM_LINK_UNREACHABLE,
 									peer->connect.error);
+					peer->backlog = false;
 					peer->state = PEER_RESTS;
 					peer->due_ms = now_ms() + RETRY_MS;
 					break;
@@ -654,12 +663,23 @@ publish_size(void)
 
 	StartTransactionCommand();
 	bytes = mtm_journal_bytes();
-	mtm_differences_publish();
 	CommitTransactionCommand();
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->bytes = bytes;
 	SpinLockRelease(&mtm_journal->mutex);
 	publish_lag(bytes);
+}
+
+static void
+publish_differences(void)
+{
+	struct wire_divergence divergence;
+
+	StartTransactionCommand();
+	mtm_differences_publish();
+	CommitTransactionCommand();
+	mtm_divergence_read(&divergence);
+	mtm_journal_note_unacknowledged(mtm_shared->my_id, divergence.unacknowledged);
 }
 
 static void
@@ -709,11 +729,13 @@ keep_house(void)
 	PG_TRY();
 	{
 		mtm_settle();
+		statement_fails = false;
 		mtm_filter_fill();
 		mtm_numbers_housekeeping();
 		mtm_horizon_move(find_horizon());
 		mtm_generations_housekeeping();
 		publish_size();
+		publish_differences();
 		forget_old();
 	}
 	PG_CATCH();
@@ -723,6 +745,12 @@ keep_house(void)
 		FlushErrorState();
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(TopMemoryContext);
+		statement_fails = mtm_journal->settling;
+		if (statement_fails)
+		{
+			mtm_stuck_note(error);
+			mtm_resume_note_failure(error, mtm_forced_entry());
+		}
 		mtm_merge_forget();
 		mtm_settle_end();
 	}
@@ -732,7 +760,33 @@ keep_house(void)
 		ereport(LOG, (errmsg("could not maintain the journal: %s", error->message)));
 		FreeErrorData(error);
 	}
+	review_failures();
 	pgstat_report_stat(false);
+}
+
+/* Starts the retries for mtm.resume_node(), and answers it when the backlog is merged */
+static void
+serve_resume(void)
+{
+	bool		is_new = mtm_resume_begin();
+	bool		backlog = statement_fails;
+	bool		failing = false;
+
+	if (!mtm_resume_is_active())
+		return;
+	for (MtmPeer *peer = &peers[1]; peer <= &peers[MTM_MAX_NODES]; peer++)
+	{
+		if (is_new && peer->attempts > 0)
+		{
+			peer->backlog = true;
+			if (peer->state == PEER_RESTS)
+				peer->due_ms = now_ms();
+		}
+		backlog |= peer->backlog;
+		failing |= peer->attempts > 0;
+	}
+	if (!backlog)
+		mtm_resume_end(!is_new, failing ? "no node that has the failed transaction can be reached" : NULL);
 }
 
 static WaitEventSet *
@@ -806,6 +860,7 @@ mtm_exchange(void)
 		if (mtm_members_have_changed())
 			load_members();
 		keep_house();
+		serve_resume();
 		if (sockets_changed)
 			set = make_wait_set(set);
 		pgstat_report_activity(STATE_IDLE, NULL);

@@ -471,6 +471,13 @@ sift(Queue **from)
 	queue_end(&queue);
 }
 
+void
+mtm_foreign_prepare(void)
+{
+	if (touched == NULL)
+		touched = queue_begin();
+}
+
 /* F5: not later, for the next entry may write without checks */
 void
 mtm_foreign_check(void)
@@ -494,8 +501,15 @@ mtm_foreign_repair(void)
 		return;
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_own_rights_begin(&rights);
-	restore_parents(broken, restore_all_or_none);
-	(void) settle_orphans(broken, false);
+	/* force.c, O3 */
+	if (mtm_differences_have_skipped())
+		mtm_difference_keep(MTM_DIFFERENCE_SKIPPED, NULL, NULL, NULL,
+							"a foreign key violation was not resolved, because a skipped change may have caused it");
+	else
+	{
+		restore_parents(broken, restore_all_or_none);
+		(void) settle_orphans(broken, false);
+	}
 	queue_end(&broken);
 	/* F2, F7 */
 	if (!mtm_writeset_is_empty())

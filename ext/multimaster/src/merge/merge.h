@@ -14,6 +14,8 @@
  *	 unique.c		two rows with the same value of a unique key
  *	 history.c		what has lost: mtm.conflict_history
  *	 settle.c		statements that change definitions: what became of them?
+ *	 resume.c		the request to get past an entry that keeps failing
+ *	 force.c		... and what is left out for that
  *	 members.c		who belongs to the cluster: mtm.members
  *	 status.c		how far it is
  *
@@ -28,6 +30,17 @@
 extern void mtm_merge_init(void);
 /* The applier's process, in an asynchronous cluster; until the node leaves it */
 extern void mtm_exchange(void);
+
+typedef struct MtmResumeResult
+{
+	bool		was_stopped;
+	uint64		without_triggers;	/* rows added to mtm.differences, of either kind */
+	uint64		skipped;
+	char		error[MTM_REASON_MAX];	/* why it is still stopped, or empty */
+} MtmResumeResult;
+
+/* Retries a stopped merge and waits for the result.  force: what fails again may be left out. */
+extern void mtm_merge_resume(bool force, MtmResumeResult *result);
 
 /* The largest, to those that were heard */
 extern int64 mtm_clock_skew_us(void);

@@ -68,6 +68,15 @@ extern void mtm_merge_forget(void);
 extern void mtm_merge_promised(int node, merge_version upto);
 extern const merge_version *mtm_merged_upto(void);
 
+/* How an entry is merged after mtm.resume_node(); each level is tried if the one before fails */
+typedef enum MtmForce
+{
+	MTM_FORCE_NONE,
+	MTM_FORCE_CHANGES,			/* a change that fails is merged without triggers, or skipped */
+	MTM_FORCE_UNCHECKED,		/* also, no row trigger fires and no foreign key is checked */
+	MTM_FORCE_SKIP_ENTRY
+} MtmForce;
+
 /* The entry that is being merged */
 typedef struct MtmMergeEntry
 {
@@ -76,12 +85,37 @@ typedef struct MtmMergeEntry
 	merge_version horizon;
 	int			generation;		/* where this node writes it */
 	bool		checked;		/* its origin has checked foreign keys for the change at hand */
+	MtmForce	force;
 } MtmMergeEntry;
+
+extern void mtm_merge_change(const MtmChange *change, const MtmMergeEntry *entry);
 
 /* A statement that was stored here: as if it had come from its origin */
 extern void mtm_merge_stored(MtmChangeSource source, void *arg, MtmMergeEntry *entry);
 /* Can it be done here?  In a subtransaction, which is to be taken back */
 extern void mtm_merge_try(MtmChangeSource source, void *arg, MtmMergeEntry *entry);
+
+/* ---- resume.c ---- */
+
+extern void mtm_resume_init(void);
+/* Takes a new request, if there is one */
+extern bool mtm_resume_begin(void);
+extern bool mtm_resume_is_active(void);
+/* error: NULL if the merge works */
+extern void mtm_resume_end(bool was_stopped, const char *error);
+extern MtmForce mtm_resume_force(merge_version version);
+extern void mtm_resume_note_commit(uint64 without_triggers, uint64 skipped);
+/* forced: mtm_forced_entry() of the failed transaction.  May end the request. */
+extern void mtm_resume_note_failure(const ErrorData *error, merge_version forced);
+
+/* ---- force.c ---- */
+
+extern void mtm_force_begin_entry(const MtmMergeEntry *entry);
+/* Leaves no batch of tables open */
+extern void mtm_force_change(const MtmChange *change, MtmMergeEntry *entry);
+/* The entry that the current transaction forces, or 0 */
+extern merge_version mtm_forced_entry(void);
+extern void mtm_force_end_transaction(bool committed);
 
 /* ---- settle.c ---- */
 
@@ -113,6 +147,8 @@ extern void mtm_own_delete(MtmTable *table, TupleTableSlot *row);
 
 /* ---- foreign.c ---- */
 
+/* Before an entry whose rows are merged in subtransactions */
+extern void mtm_foreign_prepare(void);
 /* A row was written or deleted by an entry.  before: what it replaces, or NULL */
 extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before);
 extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row);

@@ -152,8 +152,9 @@ mtm_exchange_sentence(void)
 	{
 		MtmStuckCause cause = mtm_stuck_cause();
 
-		appendStringInfo(&text, "  For %ld s an error has kept this node from merging what others wrote: %s.  %s",
-						 cause.seconds, cause.error, cause.remedy);
+		appendStringInfo(&text, "  For %ld s an error has kept this node from merging what others wrote: %s.  %s"
+						 "  If that is not possible, run \"mtm node resume %d\".",
+						 cause.seconds, cause.error, cause.remedy, mtm_my_id());
 	}
 	if (away > 0)
 		appendStringInfo(&text, "  What it lacks is kept here, %s: it catches up by itself, or SELECT mtm.part_node() if it is lost.",
@@ -173,6 +174,7 @@ mtm_merge_init(void)
 {
 	static char *mode;
 
+	mtm_resume_init();
 	DefineCustomStringVariable("multimaster.mode",
 							   "Shows whether the cluster replicates synchronously or asynchronously.",
 							   NULL,

@@ -110,8 +110,8 @@ compare_rows(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
 	return result;
 }
 
-void
-mtm_own_delete(MtmTable *table, TupleTableSlot *row)
+static void
+send_delete(MtmTable *table, TupleTableSlot *row)
 {
 	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
 	MtmRelation *rel = mtm_relation(table->rel);
@@ -132,6 +132,17 @@ mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 	mtm_text_settings_end(settings);
 	mtm_journal_write_own(rel->identity >= 0 ? MTM_JOURNAL_PLAIN : MTM_JOURNAL_DELETES_WITHOUT_KEY);
 	MemoryContextSwitchTo(old);
+}
+
+void
+mtm_own_delete(MtmTable *table, TupleTableSlot *row)
+{
+	/* force.c, O3 */
+	if (mtm_differences_have_skipped())
+		mtm_difference_keep(MTM_DIFFERENCE_DUPLICATE_KEY, table->rel, row, NULL,
+							"the row was deleted on this node only, because a skipped change may have caused the conflict");
+	else
+		send_delete(table, row);
 }
 
 /* False: it has changed */

@@ -58,6 +58,7 @@ static const char *const kind_names[] = {
 	[MTM_DIFFERENCE_DUPLICATE_KEY] = "duplicate key",
 	[MTM_DIFFERENCE_REPAIR] = "repair",
 	[MTM_DIFFERENCE_SKIPPED] = "skipped",
+	[MTM_DIFFERENCE_NO_TRIGGERS] = "no triggers",
 	[MTM_DIFFERENCE_OVERFLOW] = "overflow",
 };
 
@@ -354,6 +355,21 @@ mtm_difference_keep(MtmDifferenceKind kind, Relation rel, TupleTableSlot *local,
 	table_close(table, NoLock);
 	MemoryContextSwitchTo(old);
 	FreeExecutorState(estate);
+}
+
+bool
+mtm_differences_have_skipped(void)
+{
+	Relation	table;
+	bool		found;
+
+	if (!mtm_differences_available())
+		return false;
+	table = open_table(AccessShareLock);
+	found = count_unacknowledged(table, kind_names[MTM_DIFFERENCE_SKIPPED]) > 0 ||
+		count_unacknowledged(table, kind_names[MTM_DIFFERENCE_OVERFLOW]) > 0;
+	table_close(table, AccessShareLock);
+	return found;
 }
 
 /* F1 */

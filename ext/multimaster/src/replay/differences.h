@@ -19,6 +19,7 @@ typedef enum MtmDifferenceKind
 	MTM_DIFFERENCE_DUPLICATE_KEY,
 	MTM_DIFFERENCE_REPAIR,
 	MTM_DIFFERENCE_SKIPPED,
+	MTM_DIFFERENCE_NO_TRIGGERS,
 	MTM_DIFFERENCE_OVERFLOW
 } MtmDifferenceKind;
 
@@ -32,6 +33,8 @@ extern bool mtm_differences_available(void);
  */
 extern void mtm_difference_keep(MtmDifferenceKind kind, Relation rel, TupleTableSlot *local,
 								const MtmChange *change, const char *detail);
+/* May this node have skipped a change that is not acknowledged yet?  In a transaction. */
+extern bool mtm_differences_have_skipped(void);
 /* After the commit: logs a summary of what was added */
 extern void mtm_differences_report(void);
 /* After an abort */

@@ -12,8 +12,8 @@
 
 #include "attempt.h"
 
-static bool
-is_transient(int sqlerrcode)
+bool
+mtm_error_is_transient(int sqlerrcode)
 {
 	int			category = ERRCODE_TO_CATEGORY(sqlerrcode);
 
@@ -46,7 +46,7 @@ mtm_attempt(void (*function) (void *arg), void *arg)
 	PG_END_TRY();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
-	if (error != NULL && is_transient(error->sqlerrcode))
+	if (error != NULL && mtm_error_is_transient(error->sqlerrcode))
 		ReThrowError(error);
 	return error;
 }

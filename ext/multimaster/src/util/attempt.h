@@ -17,4 +17,7 @@
  */
 extern ErrorData *mtm_attempt(void (*function) (void *arg), void *arg);
 
+/* Is it one of the errors that are thrown again? */
+extern bool mtm_error_is_transient(int sqlerrcode);
+
 #endif							/* MTM_UTIL_ATTEMPT_H */
