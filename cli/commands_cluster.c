@@ -102,10 +102,10 @@ const struct command cluster_commands[] = {
 		"of rows. Triggers do not fire and nothing cascades. Each node saves the rows\n"
 		"that it loses in mtm.differences. The command is safe to interrupt and repeat.\n"
 		"\n"
-		"Finally it compares the nodes again and checks the foreign keys of the repaired\n"
-		"tables. The exit code is 0 if all is well, 8 if a difference or a foreign key\n"
-		"violation remains, 4 if the work is incomplete, and 6 if the repair was refused\n"
-		"or not confirmed. Definitions and roles are compared but not repaired.",
+		"Finally it compares the nodes again and checks the foreign keys of the\n"
+		"repaired tables. The exit code is 0 on success, 8 if a difference or a\n"
+		"foreign key violation remains, 4 if the work is incomplete, and 6 if the\n"
+		"repair was refused or not confirmed. Definitions and roles are not repaired.",
 		.example =
 		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
 		"mtm cluster repair orders --from 2 --yes",

@@ -28,7 +28,6 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/executor.h"
-#include "../replay/reconcile.h"
 #include "merge_private.h"
 
 void

@@ -77,8 +77,6 @@ extern bool mtm_definition_is_stable(MtmComparison *comparison);
 extern bool mtm_drill_down(MtmComparison *comparison, const char *buckets);
 
 /* relations.c */
-extern bool mtm_verify_relation_name(Oid relid, const char **nspname, const char **relname);
-extern List *mtm_verify_expand(List *relids);
 extern int64 mtm_verify_relation_size(Oid relid);
 
 #endif							/* MTM_VERIFY_COORDINATOR_H */

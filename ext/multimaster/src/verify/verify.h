@@ -133,6 +133,12 @@ extern void mtm_verify_release(MtmVerify *verify);
 /* OIDs of all relations whose rows are compared, in ascending order */
 extern List *mtm_verify_relations(void);
 
+/* The same for relations that a user has named, with their partitions */
+extern List *mtm_verify_expand(List *relids);
+
+/* Returns false if the relation is gone, or is not compared */
+extern bool mtm_verify_relation_name(Oid relid, const char **nspname, const char **relname);
+
 /* Returns false if the table has been dropped.  Takes marks as needed. */
 extern bool mtm_verify_table(MtmVerify *verify, Oid relid, MtmTableResult *result);
 

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * repair_rows.c
+ * rows.c
  *		mtm.repair_rows(): makes some rows of the other nodes equal to this node's.
  *
  * repair.h has the rules.  replay/reconcile.c applies the records.
@@ -18,7 +18,6 @@
 #include "utils/snapmgr.h"
 
 #include "../agree/agree.h"
-#include "coordinator.h"
 #include "repair.h"
 
 PG_FUNCTION_INFO_V1(mtm_repair_rows);

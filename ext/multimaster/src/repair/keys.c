@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * repair_keys.c
+ * keys.c
  *		Finds this node's rows for the keys of a repair plan.
  *
  * The keys are text, as the comparison printed them.  A table without a key is scanned
@@ -34,7 +34,7 @@ typedef struct Prefix
 	List	   *keys;			/* those that end here */
 } Prefix;
 
-/* The settings under which sessions.c has the keys printed.  Returns the GUC nest level. */
+/* The settings under which verify/sessions.c has the keys printed.  Returns the GUC nest level. */
 static int
 use_text_settings(void)
 {

@@ -21,8 +21,8 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#include "../util/attempt.h"
-#include "scan.h"
+#include "../util/util.h"
+#include "../verify/verify.h"
 
 PG_FUNCTION_INFO_V1(mtm_check_foreign_keys);
 

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * repair_large_objects.c
+ * large_objects.c
  *		Repairs pages of large objects.
  *
  * Rows of system catalogs are not replicated, so a page is sent as a statement that calls

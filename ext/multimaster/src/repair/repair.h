@@ -11,14 +11,14 @@
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MTM_VERIFY_REPAIR_H
-#define MTM_VERIFY_REPAIR_H
+#ifndef MTM_REPAIR_H
+#define MTM_REPAIR_H
 
 #include "executor/tuptable.h"
 #include "utils/jsonb.h"
 #include "utils/rel.h"
 
-#include "verify.h"
+#include "../verify/verify.h"
 
 typedef struct MtmRepairKey
 {
@@ -37,13 +37,13 @@ typedef struct MtmRepairBatch
 	List	   *keys;
 } MtmRepairBatch;
 
-/* repair_keys.c.  The caller closes batch->index. */
+/* keys.c.  The caller closes batch->index. */
 extern void mtm_repair_batch_init(MtmRepairBatch *batch, Relation rel, Jsonb *present, Jsonb *absent);
 /* Reads the rows with the active snapshot */
 extern void mtm_repair_batch_read(MtmRepairBatch *batch);
 
-/* repair_large_objects.c: like mtm_repair_begin() and mtm_repair_record(), for pg_largeobject */
+/* large_objects.c: like mtm_repair_begin() and mtm_repair_record(), for pg_largeobject */
 extern void mtm_repair_pages_begin(const MtmRepairBatch *batch);
 extern void mtm_repair_page_record(TupleTableSlot *page, bool present);
 
-#endif							/* MTM_VERIFY_REPAIR_H */
+#endif							/* MTM_REPAIR_H */

@@ -1,9 +1,9 @@
 /*-------------------------------------------------------------------------
  *
- * repair_plan.c
+ * plan.c
  *		mtm.plan_repair(): decides for each differing key which nodes are right.
  *
- * The plan contains keys, not rows.  repair_rows.c reads a row when it sends it, so
+ * The plan contains keys, not rows.  rows.c reads a row when it sends it, so
  * the plan remains safe however long the user takes to confirm it.
  *
  *-------------------------------------------------------------------------
@@ -11,11 +11,12 @@
 #include "postgres.h"
 
 #include "catalog/pg_type.h"
+#include "port/pg_bitutils.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/json.h"
 
-#include "coordinator.h"
+#include "../verify/verify.h"
 
 /* Concurrent DDL can make the definitions seem different */
 #define DEFINITION_ATTEMPTS 5
@@ -75,7 +76,7 @@ key_values(const MtmRowDifference *difference)
 static void
 set_action(MtmRow *row, const MtmRowDifference *difference, MtmNodeSet sources)
 {
-	int			source = mtm_first_node(sources);
+	int			source = pg_rightmost_one_pos32(sources);
 	const char *phrases[MTM_MAX_NODES + 1];
 	MtmNodeSet	targets = 0;
 
@@ -137,7 +138,7 @@ definitions_match(MtmVerify *verify, const char *nspname, const char *relname)
 			mtm_verify_run(verify, nodes, "SELECT max(d) FROM mtm.verify_query($1) AS t(d text)", 1, &query) == nodes;
 		mtm_foreach_node(id, nodes)
 			match = match && strcmp(PQgetvalue(mtm_verify_result(verify, id), 0, 0),
-									PQgetvalue(mtm_verify_result(verify, mtm_first_node(nodes)), 0, 0)) == 0;
+									PQgetvalue(mtm_verify_result(verify, pg_rightmost_one_pos32(nodes)), 0, 0)) == 0;
 	}
 	return match;
 }
