@@ -98,10 +98,6 @@ CREATE FUNCTION mtm.verify_unchanged(nspname name, relname name)
 RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_verify_unchanged' LANGUAGE C VOLATILE STRICT;
 
-CREATE FUNCTION mtm.verify_catalogs_changed(catalogs regclass[])
-RETURNS bool
-AS 'MODULE_PATHNAME', 'mtm_verify_catalogs_changed' LANGUAGE C VOLATILE STRICT;
-
 CREATE FUNCTION mtm.verify_query(query text)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_verify_query' LANGUAGE C VOLATILE STRICT;
@@ -109,7 +105,7 @@ AS 'MODULE_PATHNAME', 'mtm_verify_query' LANGUAGE C VOLATILE STRICT;
 REVOKE ALL ON FUNCTION mtm.verify_relations, mtm.verify_tables, mtm.verify_prepare_mark,
 	mtm.verify_commit_mark, mtm.verify_take_snapshot, mtm.verify_positions, mtm.verify_digest,
 	mtm.verify_list, mtm.verify_fetch, mtm.verify_slice_end, mtm.verify_unchanged,
-	mtm.verify_catalogs_changed, mtm.verify_query FROM PUBLIC;
+	mtm.verify_query FROM PUBLIC;
 
 -- ---- nodes that have diverged ----
 

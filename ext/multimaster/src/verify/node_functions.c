@@ -45,7 +45,6 @@ PG_FUNCTION_INFO_V1(mtm_verify_list);
 PG_FUNCTION_INFO_V1(mtm_verify_fetch);
 PG_FUNCTION_INFO_V1(mtm_verify_slice_end);
 PG_FUNCTION_INFO_V1(mtm_verify_unchanged);
-PG_FUNCTION_INFO_V1(mtm_verify_catalogs_changed);
 PG_FUNCTION_INFO_V1(mtm_verify_query);
 
 /* An empty array is no bound */
@@ -244,27 +243,6 @@ mtm_verify_unchanged(PG_FUNCTION_ARGS)
 			 (mtm_catalog_changed(RelationRelationId) || mtm_catalog_changed(NamespaceRelationId)))
 		mtm_raise_table_changed();	/* the DDL that creates it may have been on its way */
 	PG_RETURN_VOID();
-}
-
-/* verify_catalogs_changed(catalogs regclass[]) */
-Datum
-mtm_verify_catalogs_changed(PG_FUNCTION_ARGS)
-{
-	Datum	   *catalogs;
-	int			n;
-
-	mtm_verify_check_caller();
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), REGCLASSOID, sizeof(Oid), true, TYPALIGN_INT, &catalogs, NULL, &n);
-	for (int i = 0; i < n; i++)
-	{
-		if (get_rel_relkind(DatumGetObjectId(catalogs[i])) != RELKIND_RELATION)
-			ereport(ERROR,
-					(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-					 errmsg("relation with OID %u is not a table", DatumGetObjectId(catalogs[i]))));
-		if (mtm_catalog_changed(DatumGetObjectId(catalogs[i])))
-			PG_RETURN_BOOL(true);
-	}
-	PG_RETURN_BOOL(false);
 }
 
 /* verify_query(query text): runs a SELECT with the mark's snapshot */
