@@ -62,7 +62,8 @@ overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
 comparisons: tools
-	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t
+	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t \
+		verify/objects.t long/planted_differences.t
 
 clean:
 	rm -rf log
