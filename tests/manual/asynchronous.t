@@ -173,6 +173,10 @@ sql(1, 'SELECT bdr.wait_slot_confirm_lsn()');
 is(sql($_, "SELECT count(*) FROM t WHERE what IN ('1', '2')"), $done, 'node ' . ($_ + 1) . ' has them all') for 0, 1;
 is(sql(0, "SELECT count(DISTINCT what) FROM t WHERE what IN ('1', '2')"), 2, 'from both nodes');
 
+# Each server has salted the password by itself.  docs/verify.md gives this remedy.
+sql(0, "ALTER ROLE my_user PASSWORD \$\$$password\$\$");
+MtmCompare::compare_nodes();
+
 # --- a node goes --------------------------------------------------------------------------
 
 $server[1]->stop;

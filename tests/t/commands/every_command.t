@@ -177,6 +177,26 @@ sub is_pair
 	return $key ne '' && $key eq `openssl x509 -noout -pubkey -in '$work/pki/$name.crt'`;
 }
 
+# Node 2 loses the only row of a table
+sub lose_row
+{
+	$c->query(1, 'CREATE EXTENSION IF NOT EXISTS pg_surgery; DROP TABLE IF EXISTS damaged; CREATE TABLE damaged (id int PRIMARY KEY)');
+	$c->query(1, 'INSERT INTO damaged VALUES (1)');
+	$c->sync;
+	$c->query(2, "SELECT heap_force_kill('damaged', ARRAY(SELECT ctid FROM damaged))");
+	return;
+}
+
+sub stop_applier
+{
+	lose_row();
+	$c->query(1, 'UPDATE damaged SET id = 1');
+	poll_until(60, sub { $c->status_of(2) eq 'disabled' }) or die 'node 2 has not stopped';
+	return;
+}
+
+sub has_row { return poll_until(30, sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
+
 sub plain_file { my ($file) = @_; return !-e "$file.mtm-new" && -s $file; }
 
 my @sandbox = ('--sandbox', $c->{dir});
@@ -195,6 +215,10 @@ my %changes = (
 		holds => sub { plain_file("$work/haproxy.cfg") } },
 	'proxy config pgbouncer' => { quick => 1, line => [ @sandbox, '--write', "$work/pgbouncer.ini" ],
 		holds => sub { plain_file("$work/pgbouncer.ini") } },
+	'cluster verify' => { quick => 1, line => [@sandbox], holds => sub { $c->wait_online(30) } },
+	'cluster repair' => { line => [ @sandbox, '--yes' ], before => \&lose_row, holds => \&has_row },
+	'node resume' => { line => [ 2, @sandbox ], before => \&stop_applier, holds => \&has_row,
+		after => sub { $c->query(2, 'SELECT mtm.acknowledge_differences()') } },
 	'node drain' => { quick => 1, line => [ 2, @sandbox, '--check-interval', 100 ], before => sub { $c->mtm('node', 'undrain', 2) },
 		holds => sub { is_in_service(2, 'draining') } },
 	'node undrain' => { quick => 1, line => [ 2, @sandbox ], before => sub { $c->mtm('node', 'drain', 2) }, holds => sub { is_in_service(2, 'active') } },

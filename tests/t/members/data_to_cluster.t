@@ -36,12 +36,12 @@ psql_ok($uri, 'CREATE TABLE numbered (id int GENERATED ALWAYS AS IDENTITY PRIMAR
 psql_ok($uri, 'CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler', 'CREATE TABLE fine (a int) USING other',
 	"CREATE SUBSCRIPTION news CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false)",
 	'BEGIN', 'INSERT INTO heap VALUES (2)', "PREPARE TRANSACTION 'open'");
-$text = mtm_is('a subscription and a prepared transaction', 2, qr/2 points are for you/, @create, '--yes');
+$text = mtm_is('a subscription and a prepared transaction', 2, qr/2 problems are left for you/, @create, '--yes');
 like($text, qr/Subscription "news": DROP SUBSCRIPTION/, 'the subscription is named');
 like($text, qr/prepared transactions +1 +0 +by hand/, 'and the transaction');
 psql_ok($uri, "ROLLBACK PREPARED 'open'");
 psql_ok($uri, $_) for 'ALTER SUBSCRIPTION news SET (slot_name = NONE)', 'DROP SUBSCRIPTION news';
-like(mtm_is('with another server', 2, qr/1 point is for you/, @create, 'b=' . $other->uri('shop'), '--yes'),
+like(mtm_is('with another server', 2, qr/1 problem is left for you/, @create, 'b=' . $other->uri('shop'), '--yes'),
 	qr/make a cluster of main alone, then "mtm node add" copies it/, 'it is told how');
 
 # --- while clients write ---------------------------------------------------------
