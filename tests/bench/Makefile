@@ -1,7 +1,7 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								the throughput of docs/performance.md (40 minutes, some 30 GB); its plot in build/
+#	make bench								throughput, see docs/performance.md (40 minutes, some 30 GB); its plot in build/
 #	make bench BENCH="--rounds 1"			a quick look (see bench.pl)
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
