@@ -8,7 +8,7 @@ use warnings;
 use FindBin;
 use Test::More;
 
-my $limit = 73;
+my $limit = 90;
 
 sub mode_tests
 {
