@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "../base/clock.h"
+#include "../base/escape.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
@@ -22,6 +23,7 @@
 #define DEFAULT_TIMEOUT_S	300
 #define BEGIN_MS			5000	/* for a server to begin a statement */
 #define CANCEL_MS			30000	/* mtm.init_cluster() undoes what it did */
+#define COMPARE_MS			60000
 #define DEFAULT_ROLE		"mtmuser"
 
 /* ---- the command line ---- */
@@ -290,8 +292,7 @@ make_cluster(const struct creation *c, const char *password)
 {
 	const char *others = "";
 	const char *params[2] = {member_conninfo(c, &c->member[0], password), NULL};
-	struct server first = {c->member[0].db, c->member[0].s.who};
-	enum mtm_exit rc = server_prepare(&first);
+	enum mtm_exit rc = MTM_EXIT_OK;
 
 	for (int i = 1; i < c->nodes; i++)
 	{
@@ -303,8 +304,15 @@ make_cluster(const struct creation *c, const char *password)
 		others = text_format("%s%s\"%s\"", others, i > 1 ? "," : "", quoted);
 	}
 	params[1] = text_format("{%s}", others);
-	if (rc == MTM_EXIT_OK)
-		rc = server_execute(&first, "CREATE EXTENSION IF NOT EXISTS multimaster");
+
+	/* mtm.init_cluster() would create it as the nodes' role, which can have other default privileges */
+	for (int i = c->joined ? 0 : c->nodes - 1; i >= 0 && rc == MTM_EXIT_OK; i--)
+	{
+		struct server node = {c->member[i].db, c->member[i].s.who};
+
+		if ((rc = server_prepare(&node)) == MTM_EXIT_OK)
+			rc = server_execute(&node, "CREATE EXTENSION IF NOT EXISTS multimaster");
+	}
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	if (!c->joined)
@@ -335,6 +343,41 @@ tell_success(const struct creation *c)
 	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->s.conn)[0] == '/' ? "sudo -u postgres " : "", login);
 	if (c->nodes == 1)
 		progress("next: use \"mtm node add\" to add a second node");
+}
+
+/* Roles and databases that existed on several servers can differ; only the administrator knows which is right */
+static void
+report_differences(const struct creation *c)
+{
+	PGconn	   *conn = c->member[0].db;
+	PGresult   *result;
+
+	/* servers before release 1.6 cannot compare */
+	if (connection_value(conn, "SELECT 1 WHERE to_regproc('mtm.verify_objects') IS NULL", 0, COMPARE_MS) != NULL)
+		return;
+	result = connection_query(conn, "SELECT kind, verdict, object, detail, differences FROM mtm.verify_objects(20)"
+							  " ORDER BY kind = 'definitions', object, property", 0, NULL, COMPARE_MS);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		warning("could not compare the nodes; run \"mtm cluster verify\": %s", printable(result_error(result, conn)));
+	for (int row = 0; row < PQntuples(result); row++)
+	{
+		const char *verdict = PQgetvalue(result, row, 1);
+		const char *detail = printable(PQgetvalue(result, row, 3));
+
+		if (strcmp(PQgetvalue(result, row, 0), "definitions") != 0)
+			warning("%s: %s", printable(PQgetvalue(result, row, 2)), detail);
+		else if (strcmp(verdict, "same") == 0)
+			progress("the roles and the database are the same on all nodes");
+		else if (strcmp(verdict, "differs") == 0)
+		{
+			warning("the cluster works, but its servers were set up differently (differences: %s)", PQgetvalue(result, row, 4));
+			hint("Connect to database \"%s\" on a node that has the wrong value, and run the ALTER, GRANT, REVOKE or COMMENT "
+				 "that sets the right one. Then run \"mtm cluster verify\".", printable(c->database));
+		}
+		else
+			warning("could not compare the nodes; run \"mtm cluster verify\": %s", detail);
+	}
+	PQclear(result);
 }
 
 static enum mtm_exit
@@ -369,6 +412,8 @@ create(const struct invocation *inv, struct creation *c)
 		rc = make_cluster(c, password);
 	if (rc == MTM_EXIT_OK)
 		tell_success(c);
+	if (rc == MTM_EXIT_OK && c->nodes > 1 && !process_interrupted)
+		report_differences(c);
 	return rc;
 }
 

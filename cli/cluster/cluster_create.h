@@ -7,7 +7,8 @@
  *	 1. preflight.c: connect to all, look, print one table of all that matters;
  *	 2. cluster_create_mend.c: after consent, settings, role, pg_hba.conf, databases;
  *	 3. cluster_create_restart.c: restart those whose settings need it;
- *	 4. mtm.init_cluster(), which undoes what it did when it fails.
+ *	 4. mtm.init_cluster(), which undoes what it did when it fails;
+ *	 5. compare the definitions, and report what the servers did not have in common.
  *
  *-------------------------------------------------------------------------
  */
@@ -61,7 +62,6 @@ struct member
 	const char *our_address;	/* as the server sees this command; NULL: a Unix socket */
 
 	/* what is to be done */
-	bool		has_role;
 	struct setting_change changes[MAX_CHANGES];
 	int			nchanges;
 	const char *old_settings;	/* postgresql.auto.conf before the first change; NULL: none */
@@ -81,7 +81,7 @@ struct creation
 	const char *nodes_from;		/* network of nodes to come; NULL: not said */
 	int			timeout_s;
 
-	const char *create_options; /* of CREATE DATABASE */
+	const struct member *model; /* new databases are copies of its database */
 	struct table *table;
 	int			to_mend;
 	int			by_hand;		/* only a person can */
@@ -114,14 +114,23 @@ extern bool is_nodes_role(const struct creation *c, const struct member *m);
 
 /* ---- preflight.c ---- */
 extern void preflight(struct creation *c);
-/* Statements that make the roles and extensions which one has and the other lacks; "" */
-extern const char *missing_shared(const struct creation *c, const struct member *has, const struct member *lacks);
+
+/* ---- cluster_create_passwords.c ---- */
 /*
  * Roles of both whose password is not stored alike: their names, or statements that make it
  * so.  A pool logs in on all nodes with what one of them has stored.  NULL: none.
  */
 extern const char *other_passwords(const struct creation *c, const struct member *from, const struct member *to,
 								   bool as_statements);
+
+/* ---- cluster_create_copy.c ---- */
+/* Creates the roles and memberships that "to" lacks */
+extern enum mtm_exit copy_roles(const struct creation *c, const struct member *from, const struct member *to);
+/* The database of "to" is new, and all roles exist there */
+extern enum mtm_exit copy_database(const struct member *from, const struct member *to);
+extern enum mtm_exit copy_extensions(const struct member *from, const struct member *to);
+/* In one transaction, and without logging them; NULL or "": nothing */
+extern enum mtm_exit run_statements(const struct server *s, const char *statements);
 
 /* ---- cluster_create_mend.c ---- */
 /* *password is that of the nodes' role */

@@ -13,13 +13,12 @@
 
 #include <string.h>
 
+#include "../base/escape.h"
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../standby/standby.h"
-
-#define ANSWER_MS 60000
 
 static const struct hba_block cluster_block = {
 	"# BEGIN mtm cluster (made by \"mtm cluster create\"; what is changed in here is lost)",
@@ -70,10 +69,13 @@ change_settings(struct member *m)
 static enum mtm_exit
 set_role(const struct creation *c, struct member *m, const char *password, const char *verifier)
 {
+	bool		exists = server_value(&m->s, text_format("SELECT 1 FROM pg_roles WHERE rolname = %s",
+														 server_literal(&m->s, c->role))) != NULL;
+
 	if (is_nodes_role(c, m))
 		m->password = password;
 	return server_execute(&m->s, text_format("%s ROLE %s WITH SUPERUSER LOGIN VALID UNTIL 'infinity' PASSWORD %s",
-											 m->has_role ? "ALTER" : "CREATE", server_name(&m->s, c->role),
+											 exists ? "ALTER" : "CREATE", server_name(&m->s, c->role),
 											 server_literal(&m->s, verifier)));
 }
 
@@ -82,13 +84,24 @@ make_database(const struct creation *c, struct member *m)
 {
 	const char *error;
 	enum mtm_exit rc = server_execute(&m->s, text_format("CREATE DATABASE %s%s", server_name(&m->s, c->database),
-														 c->create_options));
+														 c->model->create_options));
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	member_disconnect(m);
-	return member_connect(c, m, &error) ? MTM_EXIT_OK :
-		fail(MTM_EXIT_CONNECT, "could not connect to the new database of %s: %s", m->s.who, error);
+	if (!member_connect(c, m, &error))
+	{
+		rc = fail(MTM_EXIT_CONNECT, "could not connect to the new database of %s: %s", m->s.who, error);
+		hint("Remove the cause, drop the new database, and run the command again.");
+	}
+	else if (m != c->model && (rc = copy_database(c->model, m)) != MTM_EXIT_OK)
+	{
+		/* the next run would take it for the administrator's, and leave it as it is */
+		PQfinish(m->db);
+		m->db = NULL;
+		(void) run_statements(&m->s, text_format("DROP DATABASE %s", server_name(&m->s, c->database)));
+	}
+	return rc;
 }
 
 static enum mtm_exit
@@ -110,37 +123,31 @@ mend_server(const struct creation *c, struct member *m, const char *password, co
 	return rc;
 }
 
-/* In one transaction; NULL or "": nothing */
-static enum mtm_exit
-run_statements(const struct server *s, const char *statements)
-{
-	PGresult   *result;
-	enum mtm_exit rc = MTM_EXIT_OK;
-
-	if (statements == NULL || statements[0] == '\0')
-		return rc;
-	rc = server_prepare(s);
-	if (rc != MTM_EXIT_OK)
-		return rc;
-	result = connection_command(s->conn, statements, ANSWER_MS);
-	if (PQresultStatus(result) != PGRES_COMMAND_OK)
-		rc = fail(MTM_EXIT_CONFIG, "on %s: %s", s->who, result_error(result, s->conn));
-	PQclear(result);
-	return rc;
-}
-
-/* Roles and extensions, then the passwords, which the statements do not have */
+/* Extensions of databases that existed before, and passwords of roles that did */
 static enum mtm_exit
 copy_shared(const struct creation *c, const struct member *from, const struct member *to)
 {
-	const char *missing = missing_shared(c, from, to);
-	struct server s = {to->db, to->s.who};
-	enum mtm_exit rc;
+	const char *roles = other_passwords(c, from, to, false);
+	enum mtm_exit rc = copy_extensions(from, to);
 
-	if (missing[0] != '\0')
-		progress("%s: %s", to->name, missing);
-	rc = run_statements(&s, missing);
-	return rc == MTM_EXIT_OK ? run_statements(&s, other_passwords(c, from, to, true)) : rc;
+	if (rc != MTM_EXIT_OK || roles == NULL)
+		return rc;
+	progress("%s: copying stored passwords from %s: %s", to->name, from->name, printable(roles));
+	return run_statements(&to->s, other_passwords(c, from, to, true));
+}
+
+/* The first server receives first, so the others then get everything from it */
+static enum mtm_exit
+between_nodes(const struct creation *c,
+			  enum mtm_exit (*copy) (const struct creation *, const struct member *, const struct member *))
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	for (int to = 0; to < c->nodes && !c->joined; to++)
+		for (int from = 0; from < c->nodes && rc == MTM_EXIT_OK && !process_interrupted; from++)
+			if (from != to)
+				rc = copy(c, &c->member[from], &c->member[to]);
+	return rc;
 }
 
 enum mtm_exit
@@ -158,6 +165,7 @@ mend(struct creation *c, const char **password)
 		return fail(MTM_EXIT_INTERNAL, "could not generate a password: %s", PQerrorMessage(c->member[0].s.conn));
 	copy = text_copy(verifier);
 	PQfreemem(verifier);
+	rc = between_nodes(c, copy_roles);
 	for (int i = 0; i < c->n && rc == MTM_EXIT_OK && !process_interrupted; i++)
 	{
 		if (c->joined && !c->member[i].referee)
@@ -167,10 +175,8 @@ mend(struct creation *c, const char **password)
 					 c->member[i].db_exists || c->member[i].referee ? "" : ", database");
 		rc = mend_server(c, &c->member[i], *password, copy);
 	}
-	for (int to = 0; to < c->nodes && !c->joined; to++)
-		for (int from = 0; from < c->nodes && rc == MTM_EXIT_OK && !process_interrupted; from++)
-			if (from != to)
-				rc = copy_shared(c, &c->member[from], &c->member[to]);
+	if (rc == MTM_EXIT_OK)
+		rc = between_nodes(c, copy_shared);
 	if (rc == MTM_EXIT_OK && process_interrupted)
 	{
 		rc = fail(MTM_EXIT_TIMEOUT, "interrupted: no server was restarted, and there is no cluster yet");

@@ -281,12 +281,11 @@ judge_login(struct creation *c, struct member *m)
 		server_literal(&m->s, c->role)));
 	const char *out = locked_out(c, m);
 
-	m->has_role = role != NULL;
 	m->hba = out != NULL;
 	/* a node's login is what the others use */
 	if (m->referee || !c->joined)
 		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
-			 MEND, text_format("%s ROLE, %s password", m->has_role ? "ALTER" : "CREATE", c->password_file ? "the given" :
+			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->password_file ? "the given" :
 											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the current" : "a new"));
 	note(c, m, "pg_hba.conf", out ? text_format("rejects %s", out) : "allows the nodes",
 		 text_format("allows %s from all nodes", c->role), out ? MEND : FINE, "add entries at the top, reload");
@@ -343,7 +342,8 @@ judge_database(struct creation *c, struct member *m)
 
 /* ---- what all must have alike ---- */
 
-const char *
+/* A summary, as statements, of the roles and extensions that one has and the other lacks; "" if none */
+static const char *
 missing_shared(const struct creation *c, const struct member *has, const struct member *lacks)
 {
 	/* without a database only roles can be compared */
@@ -361,39 +361,6 @@ missing_shared(const struct creation *c, const struct member *has, const struct 
 		server_literal(&to, theirs), MTM_SHARED_QUERY,
 		server_literal(&to, server_name(&to, c->role)), both ? "" : " AND s NOT LIKE 'CREATE EXTENSION%'"));
 	return missing ? missing : "";
-}
-
-/*
- * The first server's passwords count, and anybody's where there is none yet.  Not that of
- * the role by which we got in: we have to get in again.
- */
-const char *
-other_passwords(const struct creation *c, const struct member *from, const struct member *to, bool as_statements)
-{
-	const char *stored = NULL;
-	const char *params[3] = {NULL, as_statements ? "t" : "f", from == &c->member[0] ? "t" : "f"};
-	const char *found = NULL;
-	PGresult   *result;
-
-	if (server_prepare(&from->s) == MTM_EXIT_OK && server_prepare(&to->s) == MTM_EXIT_OK)
-		stored = server_value(&from->s, text_format("SELECT json_object_agg(rolname, rolpassword) FROM pg_authid"
-													" WHERE rolpassword IS NOT NULL AND rolcanlogin AND rolname <> %s",
-													server_literal(&from->s, c->role)));
-	if (stored == NULL)
-		return NULL;
-	params[0] = stored;
-	result = connection_query(to->s.conn,
-							  "SELECT string_agg(CASE WHEN $2::bool THEN format('ALTER ROLE %I PASSWORD %L', rolname, value)"
-							  " ELSE quote_ident(rolname) END, CASE WHEN $2::bool THEN '; ' ELSE ', ' END ORDER BY rolname)"
-							  " FROM pg_authid JOIN json_each_text($1::json) ON key = rolname"
-							  " WHERE rolname <> current_user AND (rolpassword IS NULL OR $3::bool AND rolpassword <> value)",
-							  3, params, ANSWER_MS);
-	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		fail(MTM_EXIT_INTERNAL, "on %s: %s", to->s.who, result_error(result, to->s.conn));
-	else if (!PQgetisnull(result, 0, 0))
-		found = text_copy(PQgetvalue(result, 0, 0));
-	PQclear(result);
-	return found;
 }
 
 /* A role that both have and that is not the same: which is right, nobody can tell from here */
@@ -665,6 +632,6 @@ preflight(struct creation *c)
 		if (c->nodes > 1)
 			judge_shared(c, m);
 	}
-	c->create_options = model->create_options;
+	c->model = model;
 	group_by_server(c);
 }

@@ -89,7 +89,7 @@ untouched('after the refusals');
 
 psql_ok(admin($servers[2]), "CREATE ROLE app LOGIN PASSWORD 'of the application'");
 psql_ok(admin($_), "CREATE ROLE web LOGIN PASSWORD 'of the shop'") for @servers[ 0 .. 2 ];
-like(mtm_is('roles', 8, qr/Ready/, @create, @three, '--dry-run'), qr/^c +passwords of roles +stored differently: web +as on a +change/m,
+like(mtm_is('roles', 8, qr/Ready/, @create, @three, '--dry-run'), qr/^c +passwords of roles +stored differently: postgres, web +as on a +change/m,
 	'one password is stored in two ways');
 # Each login there takes a second, so the nodes are not made before the interrupt comes
 psql_ok(admin($servers[2]), 'ALTER SYSTEM SET pre_auth_delay = 1', 'SELECT pg_reload_conf()');
@@ -136,6 +136,7 @@ my $started = time;
 $said = mtm_ok('the same command goes on', @create, @three, '--yes', '--nodes-from', '10.1.0.0/16');
 note(sprintf 'made in %.1f s', time - $started);
 like($said, qr/c: node 3 is online/, 'until all are online');
+like($said, qr/^the roles and the database are the same on all nodes$/m, 'and compares them');
 unlike($said, qr/restarting/, 'without another restart');
 my $seen = $processes->();
 unlike($seen, qr/$password/, 'no password in the list of processes');
@@ -153,10 +154,6 @@ my ($nodes_password) = psql_ok($nodes[0], "SELECT encode(pg_read_binary_file('pg
 ($nodes_password) = pack('H*', $nodes_password) =~ /password=(\w+)/;
 ok(length $nodes_password >= 32, 'the nodes have a long password');
 unlike($seen . join('', map { $_->log } @servers), qr/\Q$nodes_password\E|SCRAM-SHA-256\$/, 'which is in no log and no list of processes');
-
-# The command leaves the password of its own login alone, so each node has its own salt.
-# docs/verify.md gives this remedy.
-psql_ok($nodes[0], "ALTER ROLE postgres PASSWORD '$password'");
 
 # --- the cluster is there -----------------------------------------------------
 

@@ -115,6 +115,9 @@ describe(const Attempt *attempt, int holder, const char *const *values, MtmNodeS
 		difference->property = pstrdup(property);
 		difference->detail = psprintf("%s is %s", property, difference->detail);
 	}
+	/* usually the password is the same, and each server has salted it separately */
+	if (strcmp(property, "password verifier") == 0)
+		difference->detail = psprintf("%s; set the password again on any node, with \\password in psql", difference->detail);
 	return difference;
 }
 
