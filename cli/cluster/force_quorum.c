@@ -54,7 +54,8 @@ print_members(PGconn *conn, const char **lost, const char **unclear)
 		strcmp(PQresultErrorField(result, PG_DIAG_SQLSTATE), UNDEFINED_FUNCTION) == 0)
 		hint("The database has the SQL objects of release 1.1 or earlier, which cannot be updated without a "
 			 "majority. Run SELECT mtm.node_forget(cluster_id) FROM mtm.status() to turn the survivor into a "
-			 "standalone server with its data, then create a new cluster from it.");
+			 "standalone server with its data. Advance its sequences with setval() as described in "
+			 "docs/uninstall.md, or they will return duplicates. Then create a new cluster from it.");
 	for (int r = 0; rc == MTM_EXIT_OK && r < PQntuples(result); r++)
 	{
 		const char *id = text_copy(PQgetvalue(result, r, 0));

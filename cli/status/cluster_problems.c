@@ -316,7 +316,8 @@ cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluste
 	differences_add_problems(state, p.target, p.table);
 	if (cluster_dropped(state))
 		add(&p, state->status.id, text_format("Node %d is no longer a member of the cluster.", state->status.id),
-			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() turns it into a standalone server and keeps its data", NULL);
+			"SELECT mtm.node_forget(cluster_id) FROM mtm.status() turns it into a standalone server and keeps its data; "
+			"then advance its sequences with setval() as described in docs/uninstall.md, or they will return duplicates", NULL);
 	if (strcmp(state->status.state, "disabled") == 0)
 	{
 		note_disabled(&p);

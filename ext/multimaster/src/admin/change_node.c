@@ -76,7 +76,7 @@ check_drop(int node)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a cluster cannot have less than %d nodes", LEAST_NODES),
-				 errhint("To dissolve the cluster, run SELECT mtm.node_forget(cluster_id) FROM mtm.status() on every node.")));
+				 errhint("To dissolve the cluster, run SELECT mtm.node_forget(cluster_id) FROM mtm.status() on every node.  " MTM_FORGET_WARNING)));
 	if (online <= staying / 2)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

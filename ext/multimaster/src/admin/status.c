@@ -98,7 +98,7 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 			return stuck_sentence();
 		case ORDER_NODE_ISOLATED:
 			if (was_dropped())
-				return "Node was dropped from the cluster.  It accepts no clients and cannot rejoin.  To make it a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().";
+				return "Node was dropped from the cluster.  It accepts no clients and cannot rejoin.  To make it a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING;
 			return psprintf("Node has no connection to a majority (%d of %d nodes are connected).  It accepts no writes.  Check the network and the other servers.",
 							n_connected, n_members);
 		default:

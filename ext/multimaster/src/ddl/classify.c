@@ -172,7 +172,7 @@ mtm_ddl_classify_node(Node *stmt)
 						 errmsg("database \"%s\" belongs to a multimaster cluster",
 								((DropdbStmt *) stmt)->dbname),
 						 errdetail("This server is node %d.", mtm_shared->my_id),
-						 errhint("To remove the server from the cluster, connect to that database and run SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
+						 errhint("To remove the server from the cluster, connect to that database and run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING)));
 			return OidIsValid(get_database_oid(((DropdbStmt *) stmt)->dbname, true)) ?
 				MTM_DDL_LOCAL_NOTICE : MTM_DDL_LOCAL;
 		case T_DropTableSpaceStmt:

@@ -159,7 +159,7 @@ keep_extension(Oid extension)
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("cannot drop extension \"multimaster\": this server is node %d of a cluster",
 						mtm_my_id()),
-				 errhint("First remove the server from the cluster with SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
+				 errhint("First remove the server from the cluster with SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING)));
 }
 
 void

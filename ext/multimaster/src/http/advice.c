@@ -102,7 +102,7 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		case HTTP_ISOLATED:
 			if (self && mtm_http_dropped())
 			{
-				*remedy = "To make it a standalone server that keeps its data, run: SELECT mtm.node_forget(cluster_id) FROM mtm.status()";
+				*remedy = "To make it a standalone server that keeps its data, run SELECT mtm.node_forget(cluster_id) FROM mtm.status(). " MTM_FORGET_WARNING;
 				return "It has been removed from the cluster.";
 			}
 			*remedy = "Check the other servers and the network between them. If a majority is permanently lost, run: mtm cluster force-quorum";

@@ -32,6 +32,9 @@
 #define MTM_EPOCH_FILE		MTM_DIRECTORY "/epoch"
 /* Why such a node is disabled */
 #define MTM_PARTED_REASON	"it was taken out of its cluster, and what was written here since is nowhere else"
+/* Follows every recommendation to call mtm.node_forget() on a node with data */
+#define MTM_FORGET_WARNING \
+	"Before you write to a former node, advance its sequences with setval() as described in docs/uninstall.md, or they will return duplicates."
 
 #define MTM_COPIED_FILE		MTM_DIRECTORY "/copied_from"
 

@@ -74,7 +74,7 @@ mtm_refuse(int elevel, MtmRefused what)
 		name = "disabled";
 		why = psprintf("it has left consensus: %s", mtm_visible_reason(reason));
 		hint = strcmp(reason, MTM_PARTED_REASON) == 0 ?
-			"Use another node.  To make this one a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status()." :
+			"Use another node.  To make this one a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING :
 			"Use another node; fix the cause and restart this one, or rebuild it.";
 	}
 	else if (state == ORDER_NODE_STUCK)
