@@ -33,11 +33,18 @@ suggest_command(const struct command *group, const char *path, const char *word)
 	const char *names[32];
 	int			n = 0;
 	const char *nearest;
+	const char *in_groups = "";
 
 	for (const struct command *c = group->sub; c->name != NULL && n < 32; c++)
+	{
 		names[n++] = c->name;
+		if (group == command_root && command_child(c, word) != NULL)
+			in_groups = text_format("%s%s\"mtm %s %s\"", in_groups, in_groups[0] ? " or " : "", c->name, word);
+	}
 	nearest = text_nearest(word, names, n);
-	if (nearest != NULL)
+	if (in_groups[0] != '\0')
+		hint("Did you mean %s?", in_groups);
+	else if (nearest != NULL)
 		hint("Did you mean \"mtm %s%s%s\"?", path, path[0] ? " " : "", nearest);
 	else
 		hint("\"mtm help%s%s\" lists the commands.", path[0] ? " " : "", path);

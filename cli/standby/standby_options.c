@@ -85,9 +85,9 @@ parse_max_rate(const char *value, int *rate_kb)
 	double		rate = strtod(value, &unit);
 	bool		decimal = unit == value + strspn(value, "0123456789.");
 
-	if (strcmp(unit, "M") == 0)
+	if (strcmp(unit, "M") == 0 || strcmp(unit, "MB") == 0)
 		rate *= 1024;
-	else if (strcmp(unit, "k") != 0 && unit[0] != '\0')
+	else if (strcmp(unit, "k") != 0 && strcmp(unit, "kB") != 0 && unit[0] != '\0')
 		rate = 0;
 	if (!decimal || rate < MIN_RATE_KB || rate > MAX_RATE_KB)
 	{

@@ -257,7 +257,7 @@ note_disabled(struct problems *p)
 									  m->stopped || m->quarantined ? "it is resumed" : "its server is restarted"),
 				enable_command(p, m), NULL);
 	}
-	add(p, 0, "This node has no information about the others. Check the status on another node as well.", NULL, NULL);
+	add(p, 0, "This node's view of the others may be incomplete. Check the status on another node as well.", NULL, NULL);
 }
 
 static void

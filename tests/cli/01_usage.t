@@ -19,6 +19,7 @@ like(mtm_ok('--version', '--version'), qr/^mtm \(multimaster\) \d+\.\d+\.\d+$/, 
 
 mtm_fails('unknown command', 1, qr/no command "mtm sandbx".*Did you mean "mtm sandbox"/s, 'sandbx');
 mtm_fails('unknown command, nothing near', 1, qr/no command "mtm frobnicate".*"mtm help" lists/s, 'frobnicate');
+mtm_fails('command without its group', 1, qr/Did you mean .*"mtm cluster verify"/, 'verify');
 mtm_fails('unknown sub-command', 1, qr/no command "mtm sandbox create2".*Did you mean "mtm sandbox create"/s,
 	'sandbox', 'create2');
 mtm_fails('group without sub-command', 1, qr/"mtm sandbox" needs a sub-command/, 'sandbox');
@@ -98,9 +99,9 @@ foreach my $command ('standby create', 'standby rejoin', 'node add', 'node rebui
 		$command eq 'node add' ? ('--host', '127.0.0.1') : ());
 
 	mtm_fails("$command --max-rate '$_'", 1, qr/--max-rate "\Q$_\E" is not a rate from 32k to 1024M/, @copy, '--max-rate', $_)
-	  foreach '', qw(0 31 -64 1025M 1048577 1G 50MB M nan 0x40 1.2.3M 99999999999999999999);
+	  foreach '', qw(0 31 -64 1025M 1048577 1G 1025MB 50Mb M nan 0x40 1.2.3M 99999999999999999999);
 	mtm_fails("$command --max-rate $_ is accepted", 2, qr{/proc/nowhere}, @copy, '--max-rate', $_)
-	  foreach qw(32 32k 0.5M 1024M);
+	  foreach qw(32 32k 700kB 50MB 0.5M 1024M);
 	mtm_fails("$command $_ x", 1, qr/error: $_ /, @copy, $_, 'x') foreach qw(--timeout --port --address --cert);
 }
 

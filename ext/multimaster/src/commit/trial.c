@@ -191,7 +191,7 @@ raise_refusal(const TrialWait *wait)
 			 errdetail("%s%sNothing was changed on any node.", wait->detail,
 					   wait->detail[0] != '\0' ? "  " : ""),
 			 may_pass ? errhint("The transaction might succeed if retried.") :
-			 errhint("Fix the cause on that node, and retry it.")));
+			 errhint("Fix the cause on that node, and retry it.  If replicated rows differ, either node may be wrong: run \"mtm cluster verify\".")));
 }
 
 /* T2 */
