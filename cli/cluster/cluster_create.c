@@ -112,6 +112,8 @@ take_line(const struct invocation *inv, struct creation *c)
 		return MTM_EXIT_USAGE;
 	if (strchr(c->role, '"') != NULL)
 		return fail(MTM_EXIT_USAGE, "--role must be a valid role name without double quotes");
+	if (inv->narguments > MAX_MEMBERS - 1)
+		return fail(MTM_EXIT_USAGE, "a cluster can have at most %d nodes, not %d", MAX_MEMBERS - 1, inv->narguments);
 	for (int i = 0; i < inv->narguments && rc == MTM_EXIT_OK; i++)
 		rc = take_server(c, inv->argument[i]);
 	if (rc != MTM_EXIT_OK)

@@ -28,7 +28,8 @@ mtm_fails('option before the command', 1, qr/no option "--frob" before a command
 mtm_fails('missing argument', 1, qr/"mtm sandbox uri" needs DIR/, 'sandbox', 'uri');
 mtm_fails('too many arguments', 1, qr/cannot use "3": there are too many/, 'sandbox', 'uri', '/tmp', '2', '3');
 mtm_fails('argument where none belongs', 1, qr/cannot use "now": it takes no arguments/, 'status', 'now');
-mtm_fails('very many arguments', 1, qr/too many arguments: "17"/, 'help', 1 .. 17);
+mtm_fails('very many arguments', 1, qr/too many arguments: "1025"/, 'help', 1 .. 1025);
+mtm_fails('too many servers', 1, qr/at most 16 nodes, not 17/, 'cluster', 'create', map { "n$_=port=$_" } 1 .. 17);
 
 mtm_fails('unknown option', 1, qr/has no option --node\b.*Did you mean --nodes\?/s,
 	'sandbox', 'create', $dir, '--node', '3');
