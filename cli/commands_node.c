@@ -109,7 +109,14 @@ const struct command node_commands[] = {
 		"transactions but refuses clients. The command compares the nodes as\n"
 		"\"mtm cluster verify\" does, and returns the node to service if they are the\n"
 		"same. Otherwise it prints the differences and exits with code 8; continue\n"
-		"with \"mtm cluster repair\". It is safe to repeat the command.",
+		"with \"mtm cluster repair\". It is safe to repeat the command.\n"
+		"\n"
+		"In an asynchronous cluster the node keeps serving clients. If it has skipped\n"
+		"changes, the exit code is 8; continue with \"mtm cluster repair\".\n"
+		"\n"
+		"In both modes the exit code is also 8, although the node is online, if any\n"
+		"node has unacknowledged entries in mtm.differences, or if forced changes have\n"
+		"violated a foreign key.",
 		.example = "mtm node resume 3 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
 		.arguments = {NODE_ARGUMENT},
 		.options = {NODE_TO_ASK, OPT_RETRY_ONLY, OPT_RESUME_FORCE, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,

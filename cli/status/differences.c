@@ -148,7 +148,8 @@ differences_add_problems(const struct cluster_state *state, const char *target, 
 						text_format("Replication has overwritten rows on node %d that differed from those of another node.", m->id),
 						state->status.eventual ?
 						text_format("review its mtm.differences, run \"mtm cluster repair\", then: mtm cluster verify --acknowledge%s", target) :
-						text_format("on node %d: review the old values in mtm.differences, then SELECT mtm.acknowledge_differences()", m->id));
+						text_format("review the old values in its mtm.differences, then check foreign keys and acknowledge: "
+									"mtm cluster verify --acknowledge%s", target));
 	}
 }
 

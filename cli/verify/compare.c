@@ -146,23 +146,6 @@ verify_run(struct verify *v)
 	return MTM_EXIT_OK;
 }
 
-static bool
-acknowledge(const struct verify *v, int node)
-{
-	PGconn	   *conn = verify_connect(v, node);
-	PGresult   *result = conn != NULL ? query_patiently(v, conn, "SELECT mtm.acknowledge_differences()") : NULL;
-	bool		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
-
-	if (!ok)
-		warning("could not acknowledge the differences recorded on node %d: %s", node,
-				conn != NULL ? printable(result_error(result, conn)) : "could not connect");
-	else if (atoll(PQgetvalue(result, 0, 0)) > 0)
-		progress("node %d: acknowledged %s of the entries in mtm.differences", node, PQgetvalue(result, 0, 0));
-	PQclear(result);
-	PQfinish(conn);
-	return ok;
-}
-
 enum mtm_exit
 run_cluster_verify(const struct invocation *inv)
 {
@@ -177,13 +160,13 @@ run_cluster_verify(const struct invocation *inv)
 	process_catch_signals();
 
 	/* before the comparison: the user has not seen what is recorded while it runs */
-	for (int node = 1; option_given(inv, OPT_ACKNOWLEDGE) && node <= MAX_NODE_ID; node++)
-	{
-		if (v.nodes & 1u << node)
-			acknowledged &= acknowledge(&v, node);
-	}
+	if (option_given(inv, OPT_ACKNOWLEDGE))
+		acknowledged = verify_acknowledge(&v);
 	if ((rc = verify_name_tables(&v)) == MTM_EXIT_OK && (rc = verify_run(&v)) == MTM_EXIT_OK)
+	{
+		verify_review(&v, false, NULL);
 		rc = verify_print(&v);
+	}
 	verify_close(&v);
 	return rc == MTM_EXIT_OK && !acknowledged ? MTM_EXIT_DEGRADED : rc;
 }

@@ -58,7 +58,8 @@ make_plan(struct repair *r)
 	result = query_patiently(&r->v, r->v.conn,
 							 text_format("DECLARE plan SCROLL CURSOR WITH HOLD FOR SELECT relation,"
 										 " (SELECT bit_or(1 << n) FROM unnest(sources) n), present, key,"
-										 " (SELECT bit_or(1 << n) FROM unnest(targets) n), key_values, detail, action, problem"
+										 " (SELECT bit_or(1 << n) FROM unnest(targets) n), key_values, detail, action, problem,"
+										 " copies, (SELECT bit_or(1 << n::int) FROM jsonb_object_keys(copies) n)"
 										 " FROM mtm.plan_repair(%s, %d, %d) ORDER BY 1, 2, 3, length(key), 4",
 										 r->tables, r->from, r->v.rate));
 	if (PQresultStatus(result) != PGRES_COMMAND_OK)
@@ -88,7 +89,6 @@ show_row(struct repair *r, struct table_plan *table, const PGresult *plan, int r
 		table->deletions[node] += PQgetvalue(plan, row, PLAN_PRESENT)[0] == 'f';
 	}
 	r->sources |= atoi(PQgetvalue(plan, row, PLAN_SOURCES));
-	r->targets |= targets;
 	text_release(mark);
 }
 
@@ -145,28 +145,6 @@ show_plan(struct repair *r)
 		return verify_failed(r->v.conn, result, "could not read the repair plan");
 	PQclear(result);
 	return MTM_EXIT_OK;
-}
-
-static enum mtm_exit
-check_foreign_keys(struct repair *r, int node)
-{
-	PGconn	   *conn = repair_connection(r, node);
-	PGresult   *result;
-	int			n;
-
-	if (conn == NULL)
-		return fail(MTM_EXIT_DEGRADED, "could not connect to node %d to check its foreign keys", node);
-	result = query_patiently(&r->v, conn, text_format("SELECT relation, constraint_name, detail FROM mtm.check_foreign_keys(%s)", r->tables));
-	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		return verify_failed(conn, result, text_format("could not check the foreign keys on node %d", node));
-	n = PQntuples(result);
-	for (int row = 0; row < n; row++)
-		printf("%s: foreign key \"%s\" is violated on node %d: %s\n", printable(PQgetvalue(result, row, 0)),
-			   printable(PQgetvalue(result, row, 1)), node, printable(PQgetvalue(result, row, 2)));
-	PQclear(result);
-	if (n > 0)
-		hint("Repair both tables. If the violation remains, insert the missing rows (see mtm.differences) or delete those that refer to them.");
-	return n > 0 ? MTM_EXIT_DIFFERENT : MTM_EXIT_OK;
 }
 
 static void
@@ -234,17 +212,11 @@ repair(struct repair *r)
 	r->tables = differing_tables(&r->v);
 	if (r->tables != NULL && (rc = plan_and_repair(r)) != MTM_EXIT_OK)
 		return rc;
-	rc = verify_print(&r->v);
-	print_remedies(r);
 
 	/* the comparison has waited until the nodes applied the repair */
-	for (int node = 1; node <= MAX_NODE_ID; node++)
-	{
-		enum mtm_exit keys = r->targets & 1u << node ? check_foreign_keys(r, node) : MTM_EXIT_OK;
-
-		if (rc == MTM_EXIT_OK)
-			rc = keys;
-	}
+	verify_review(&r->v, r->v.tables == NULL, r->planned > 0 ? r->tables : NULL);
+	rc = verify_print(&r->v);
+	print_remedies(r);
 	return rc;
 }
 

@@ -17,7 +17,8 @@
 /* Columns of the cursor; sets of nodes are bit masks */
 enum
 {
-	PLAN_RELATION, PLAN_SOURCES, PLAN_PRESENT, PLAN_KEY, PLAN_TARGETS, PLAN_KEY_VALUES, PLAN_DETAIL, PLAN_ACTION, PLAN_PROBLEM
+	PLAN_RELATION, PLAN_SOURCES, PLAN_PRESENT, PLAN_KEY, PLAN_TARGETS, PLAN_KEY_VALUES, PLAN_DETAIL, PLAN_ACTION, PLAN_PROBLEM,
+	PLAN_COPIES, PLAN_NODES
 };
 
 /* A "key" can be a whole row */
@@ -31,7 +32,6 @@ struct repair
 	int64_t		planned;		/* keys */
 	int64_t		undecided;		/* keys that cannot be repaired */
 	uint32_t	sources;		/* nodes that are right about some key */
-	uint32_t	targets;		/* nodes that will change */
 	PGconn	   *conns[MAX_NODE_ID + 1];
 	uint32_t	tried;			/* nodes to which we have tried to connect */
 };

@@ -6,6 +6,8 @@
  * Each batch is one transaction on a node that is right.  A batch that fails is split,
  * so that a hot or damaged row does not keep the others from being repaired.
  *
+ * We only know how many rows were sent.  The final comparison shows what was repaired.
+ *
  *-------------------------------------------------------------------------
  */
 #include <inttypes.h>
@@ -30,7 +32,9 @@ struct batch
 	const char *relation;
 	uint32_t	sources;
 	uint32_t	targets;
+	uint32_t	nodes;			/* all that were compared */
 	struct text_list keys;		/* JSON objects */
+	struct text_list copies;	/* for each key, a JSON object: the rows in each node's heap */
 	int			absent;			/* so many at the beginning have no row on the sources */
 	size_t		bytes;
 };
@@ -42,7 +46,10 @@ struct sender
 	PGresult   *plan;			/* the rows last fetched */
 	int			next;
 	int64_t		sent;
+	int64_t		applied;		/* "sent" when we last waited for the nodes */
+	int64_t		vanished;
 	int64_t		failed;
+	uint32_t	suspect;		/* nodes whose indexes may be damaged */
 };
 
 const char *
@@ -95,6 +102,8 @@ read_batch(struct sender *s, struct batch *batch)
 		else if (sources != batch->sources || strcmp(batch->relation, PQgetvalue(s->plan, s->next, PLAN_RELATION)) != 0)
 			break;
 		text_list_add(&batch->keys, text_copy(PQgetvalue(s->plan, s->next, PLAN_KEY_VALUES)));
+		text_list_add(&batch->copies, text_copy(PQgetvalue(s->plan, s->next, PLAN_COPIES)));
+		batch->nodes |= atoi(PQgetvalue(s->plan, s->next, PLAN_NODES));
 		batch->bytes += PQgetlength(s->plan, s->next, PLAN_KEY_VALUES);
 		batch->targets |= atoi(PQgetvalue(s->plan, s->next, PLAN_TARGETS));
 		batch->absent += PQgetvalue(s->plan, s->next, PLAN_PRESENT)[0] == 'f';
@@ -103,30 +112,77 @@ read_batch(struct sender *s, struct batch *batch)
 }
 
 static const char *
-key_array(const struct batch *batch, int start, int end, bool absent)
+json_array(const struct text_list *objects, int start, int end)
 {
 	struct text_buffer json = {0};
 
 	for (int i = start; i < end; i++)
 	{
-		if ((i < batch->absent) != absent)
-			continue;
 		text_add(&json, ",", 1);
-		text_add(&json, batch->keys.item[i], strlen(batch->keys.item[i]));
+		text_add(&json, objects->item[i], strlen(objects->item[i]));
 	}
 	return escaped_literal(text_format("[%s]", json.data != NULL ? json.data + 1 : ""));
 }
 
-/* Index expressions may rely on the default search_path.  It takes effect after the query is parsed. */
+/* A failure shows in the next query */
+static void
+wait_until_applied(struct sender *s)
+{
+	if (s->applied < s->sent)
+		PQclear(query_patiently(&s->r->v, s->r->v.conn, "SELECT FROM mtm.verify_tables('{}')"));
+	s->applied = s->sent;
+}
+
+/* Sets *scan unless the node's index finds all rows that the plan saw there.  Returns a failed result, or NULL. */
 static PGresult *
-try_keys(const struct sender *s, PGconn *conn, const struct batch *batch, int start, int end)
+test_index(struct sender *s, int node, const struct batch *batch, int start, int end, bool *scan)
+{
+	PGconn	   *conn = repair_connection(s->r, node);
+	PGresult   *result = NULL;
+
+	if (conn != NULL)
+		result = query_patiently(&s->r->v, conn,
+								 text_format("SELECT FROM ROWS FROM (unnest(mtm.count_indexed_rows(%s, %s)), jsonb_array_elements(%s))"
+											 " t(indexed, copies) WHERE indexed < (copies->>'%d')::int8 LIMIT 1",
+											 escaped_literal(batch->relation), json_array(&batch->keys, start, end),
+											 json_array(&batch->copies, start, end), node));
+	if (PQntuples(result) > 0 || verify_has_sqlstate(result, "XX"))
+		s->suspect |= 1u << node;
+
+	/* the same error would stop the node's replication */
+	if (verify_has_sqlstate(result, "") && PQstatus(conn) == CONNECTION_OK)
+		return result;
+	*scan |= PQresultStatus(result) != PGRES_TUPLES_OK || PQntuples(result) > 0;
+	PQclear(result);
+	return NULL;
+}
+
+/* *at is set to the node that the result comes from */
+static PGresult *
+try_keys(struct sender *s, int source, const struct batch *batch, int start, int end, int *at)
 {
 	struct text_block *mark = text_mark();
-	PGresult   *result = query_patiently(&s->r->v, conn,
-										 text_format("SELECT mtm.repair_rows(%s, %s, %s) FROM set_config('search_path', NULL, true)",
-													 escaped_literal(batch->relation), key_array(batch, start, end, false),
-													 key_array(batch, start, end, true)));
+	int			first_present = batch->absent < start ? start : batch->absent > end ? end : batch->absent;
+	PGresult   *result = NULL;
+	bool		scan = false;
 
+	wait_until_applied(s);
+	for (int node = 1; node <= MAX_NODE_ID && result == NULL; node++)
+	{
+		*at = node;
+		if (batch->nodes & 1u << node)
+			result = test_index(s, node, batch, start, end, &scan);
+	}
+
+	/* Index expressions may rely on the default search_path.  It takes effect after the query is parsed. */
+	if (result == NULL)
+	{
+		*at = source;
+		result = query_patiently(&s->r->v, s->r->conns[source],
+								 text_format("SELECT mtm.repair_rows(%s, %s, %s, %s) FROM set_config('search_path', NULL, true)",
+											 escaped_literal(batch->relation), json_array(&batch->keys, first_present, end),
+											 json_array(&batch->keys, start, first_present), scan ? "true" : "false"));
+	}
 	text_release(mark);
 	return result;
 }
@@ -134,8 +190,8 @@ try_keys(const struct sender *s, PGconn *conn, const struct batch *batch, int st
 static enum mtm_exit
 send_keys(struct sender *s, int node, const struct batch *batch, int start, int end)
 {
-	PGconn	   *conn = s->r->conns[node];
-	PGresult   *result = try_keys(s, conn, batch, start, end);
+	int			at;
+	PGresult   *result = try_keys(s, node, batch, start, end, &at);
 	enum mtm_exit rc = MTM_EXIT_OK;
 	bool		caused_by_rows;
 
@@ -143,14 +199,17 @@ send_keys(struct sender *s, int node, const struct batch *batch, int start, int 
 	{
 		PQclear(result);
 		sleep_ms(i);
-		result = try_keys(s, conn, batch, start, end);
+		result = try_keys(s, node, batch, start, end, &at);
 	}
 
 	/* a conflict, an invalid value, too large a transaction, or corruption */
 	caused_by_rows = verify_has_sqlstate(result, "40") || verify_has_sqlstate(result, "22") ||
 		verify_has_sqlstate(result, "54") || verify_has_sqlstate(result, "XX");
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+	{
 		s->sent += atoll(PQgetvalue(result, 0, 0));
+		s->vanished += end - start - atoll(PQgetvalue(result, 0, 0));
+	}
 	else if (caused_by_rows && end - start > 1)
 	{
 		if ((rc = send_keys(s, node, batch, start, (start + end) / 2)) == MTM_EXIT_OK)
@@ -161,14 +220,14 @@ send_keys(struct sender *s, int node, const struct batch *batch, int start, int 
 		const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
 
 		detail = detail != NULL ? printable(text_copy(detail)) : NULL;
-		rc = verify_failed(conn, result, text_format("could not repair %s from node %d", printable(batch->relation), node));
+		rc = verify_failed(s->r->conns[at], result, text_format("could not repair %s: node %d", printable(batch->relation), at));
 		if (detail != NULL)
 			hint("%s", detail);
 		return rc;
 	}
 	else if (s->failed++ < MAX_WARNINGS)
-		warning("could not send %s of %s from node %d: %s", end - start > 1 ? "rows" : "a row", printable(batch->relation),
-				node, printable(result_error(result, conn)));
+		warning("could not send %s of %s: node %d: %s", end - start > 1 ? "rows" : "a row", printable(batch->relation),
+				at, printable(result_error(result, s->r->conns[at])));
 	PQclear(result);
 	return rc;
 }
@@ -178,9 +237,7 @@ send_batch(struct sender *s, const struct batch *batch)
 {
 	enum mtm_exit refused = s->sent > 0 ? MTM_EXIT_DEGRADED : MTM_EXIT_REFUSED;
 
-	/* this waits until the nodes have applied the previous batch; a failure shows below */
-	if (s->sent > 0)
-		PQclear(query_patiently(&s->r->v, s->r->v.conn, "SELECT FROM mtm.verify_tables('{}')"));
+	wait_until_applied(s);
 	if (process_interrupted)
 		return fail(MTM_EXIT_DEGRADED, "interrupted");
 	for (int node = 1; node <= MAX_NODE_ID; node++)
@@ -237,11 +294,21 @@ repair_send(struct repair *r)
 		text_release(mark);
 		if (!more || rc != MTM_EXIT_OK || clock_ms() - reported_at >= PROGRESS_MS)
 		{
-			progress("repaired %" PRId64 " of %" PRId64 " row%s", s.sent, r->planned, r->planned == 1 ? "" : "s");
+			progress("sent %" PRId64 " of %" PRId64 " row%s", s.sent, r->planned, r->planned == 1 ? "" : "s");
 			reported_at = clock_ms();
 		}
 	}
 	PQclear(s.plan);
+	if (s.vanished > 0)
+		progress("%" PRId64 " of the rows had been deleted since the plan was made", s.vanished);
+	for (int node = 1; node <= MAX_NODE_ID; node++)
+	{
+		if (s.suspect & 1u << node)
+			warning("an index on node %d did not find the expected rows; unless they were deleted meanwhile, it is corrupt", node);
+	}
+	if (s.suspect != 0)
+		hint("REINDEX what this command reports, then repair any rows that still differ: mtm cluster verify --indexes%s",
+			 target_words(r->v.inv));
 	if (rc != MTM_EXIT_OK)
 		hint("It is safe to run the command again; it continues with the rows that still differ.");
 	return rc;

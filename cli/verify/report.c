@@ -17,7 +17,14 @@
 const char *
 verdict_name(enum verdict verdict)
 {
-	return verdict == VERDICT_SAME ? "same" : verdict == VERDICT_DIFFERS ? "differs" : "not compared";
+	return verdict == VERDICT_SAME ? "same" : verdict == VERDICT_DIFFERS ? "differs" :
+		verdict == VERDICT_NEEDS_REVIEW ? "needs review" : "not compared";
+}
+
+static enum mtm_exit
+exit_code(enum verdict verdict)
+{
+	return verdict == VERDICT_SAME ? MTM_EXIT_OK : verdict == VERDICT_NOT_COMPARED ? MTM_EXIT_DEGRADED : MTM_EXIT_DIFFERENT;
 }
 
 static bool
@@ -31,6 +38,12 @@ static bool
 is_verdict(const struct finding *finding)
 {
 	return is(finding, "table") || is(finding, "definitions") || is(finding, "index");
+}
+
+static bool
+is_review(const struct finding *finding)
+{
+	return is(finding, "unacknowledged") || is(finding, "foreign key");
 }
 
 void
@@ -195,13 +208,17 @@ summary(const struct verify *v)
 	for (int i = 0; i < v->nfindings; i++)
 	{
 		incomplete |= v->findings[i].verdict == VERDICT_NOT_COMPARED;
-		if (!is(&v->findings[i], "index"))
+		if (!is(&v->findings[i], "index") && !is_review(&v->findings[i]))
 			always_compared &= v->findings[i].nodes;
 	}
 	if (v->nfindings == 0)
 		return "There is nothing to compare: the named tables have no replicated partitions.";
 	if (total.verdict == VERDICT_SAME)
 		return text_format("The nodes are the same. Checked on %s: %s.", nodes_text(total.nodes), subjects(v, VERDICT_SAME));
+	if (total.verdict == VERDICT_NEEDS_REVIEW)
+		return text_format("No difference was found between the nodes, but %s.",
+						   verify_total(v, "foreign key", NULL).nodes != 0 ? "foreign keys are violated" :
+						   "changes that were forced or omitted need review");
 	if (total.verdict == VERDICT_DIFFERS)
 		return text_format("The nodes differ. Found %s on %s, in %s.%s", counted(total.differences, "difference", "differences"),
 						   nodes_text(total.odd_nodes), subjects(v, VERDICT_DIFFERS),
@@ -221,6 +238,8 @@ print_differences(const struct verify *v)
 		const char *detail = printable(finding->detail != NULL ? finding->detail : "");
 		const char *name = printable(finding->name);
 
+		if (is_review(finding) && finding->verdict == VERDICT_NOT_COMPARED)
+			continue;
 		if (!is_verdict(finding))
 			printf("%s%s%s: %s\n", name, finding->key ? " " : "", finding->key ? printable(finding->key) : "", detail);
 		else if (finding->verdict == VERDICT_DIFFERS && is(finding, "index"))
@@ -276,6 +295,12 @@ print_hints(const struct verify *v)
 			 "If a node lacks an object or has an extra one, it has to be rebuilt.");
 	if (verify_total(v, "table", NULL).verdict == VERDICT_DIFFERS)
 		hint("To review and repair the rows, run: mtm cluster repair%s", target_words(v->inv));
+	if (verify_total(v, "foreign key", NULL).nodes != 0)
+		hint("If a foreign key is still violated when both tables are repaired, insert the missing rows "
+			 "(see local_row in mtm.differences), or update or delete the rows that refer to them.");
+	if (verify_total(v, "unacknowledged", NULL).nodes != 0)
+		hint("Review mtm.differences on %s and restore what is needed. Then run: mtm cluster verify --acknowledge%s",
+			 nodes_text(verify_total(v, "unacknowledged", NULL).nodes), target_words(v->inv));
 	if (verify_total(v, "index", NULL).verdict == VERDICT_DIFFERS)
 		hint("Rebuild a corrupt index with REINDEX INDEX on the node that has it.");
 }
@@ -331,5 +356,14 @@ verify_print(const struct verify *v)
 		printf("%s\n", summary(v));
 		print_hints(v);
 	}
-	return verdict == VERDICT_SAME ? MTM_EXIT_OK : verdict == VERDICT_DIFFERS ? MTM_EXIT_DIFFERENT : MTM_EXIT_DEGRADED;
+	return exit_code(verdict);
+}
+
+enum mtm_exit
+verify_print_review(const struct verify *v)
+{
+	print_differences(v);
+	print_not_compared(v);
+	print_hints(v);
+	return exit_code(verify_total(v, NULL, NULL).verdict);
 }

@@ -72,22 +72,6 @@ quarantine_end(const struct verify *v, const char *position)
 }
 
 static enum mtm_exit
-leave_quarantine(struct verify *v)
-{
-	enum mtm_exit rc;
-
-	if (option_given(v->inv, OPT_RESUME_FORCE))
-		return return_to_service(v, v->my_id, NULL);
-	progress("node %d applies transactions, but refuses clients until it is found equal to the others", v->my_id);
-	if ((rc = verify_run(v)) == MTM_EXIT_OK)
-		rc = verify_print(v);
-	if (rc != MTM_EXIT_OK)
-		hint("Node %d stays quarantined. When the problems above are resolved, run: mtm node resume %d%s",
-			 v->my_id, v->my_id, target_words(v->inv));
-	return rc == MTM_EXIT_OK && (quarantined_nodes(v) & 1u << v->my_id) ? MTM_EXIT_DEGRADED : rc;
-}
-
-static enum mtm_exit
 wait_until_online(const struct verify *v)
 {
 	int64_t		deadline = clock_ms() + v->timeout_ms;
@@ -109,28 +93,64 @@ wait_until_online(const struct verify *v)
 	return rc;
 }
 
+/* Entries that need review do not keep the node out of service, but they decide the exit code */
+static enum mtm_exit
+leave_quarantine(struct verify *v)
+{
+	enum mtm_exit rc;
+	bool		same = false;
+
+	progress("node %d applies transactions, but refuses clients until it is found equal to the others", v->my_id);
+	if ((rc = verify_run(v)) == MTM_EXIT_OK)
+	{
+		same = verify_total(v, NULL, NULL).verdict == VERDICT_SAME;
+		verify_review(v, true, NULL);
+		rc = verify_print(v);
+	}
+	if (same)
+	{
+		enum mtm_exit online = quarantined_nodes(v) & 1u << v->my_id ? MTM_EXIT_DEGRADED : wait_until_online(v);
+
+		return online != MTM_EXIT_OK ? online : rc;
+	}
+	hint("Node %d stays quarantined. When the problems above are resolved, run: mtm node resume %d%s",
+		 v->my_id, v->my_id, target_words(v->inv));
+	return rc;
+}
+
 static enum mtm_exit
 resume(struct verify *v)
 {
 	PGresult   *result = query_patiently(v, v->conn, text_format("SELECT outcome, detail FROM mtm.resume_node(%s)",
 																 option_given(v->inv, OPT_RETRY_ONLY) ? "true" : "false"));
 	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit reviewed;
+	const char *outcome;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		return verify_failed(v->conn, result, text_format("could not resume node %d", v->my_id));
 	progress("node %d: %s", v->my_id, printable(PQgetvalue(result, 0, PQgetisnull(result, 0, 1) ? 0 : 1)));
-	if (strcmp(PQgetvalue(result, 0, 0), "quarantined") == 0)
-		rc = leave_quarantine(v);
-	else if (strcmp(PQgetvalue(result, 0, 0), "skipped") == 0)
+	outcome = text_copy(PQgetvalue(result, 0, 0));
+	PQclear(result);
+
+	if (strcmp(outcome, "quarantined") == 0)
+	{
+		if (!option_given(v->inv, OPT_RESUME_FORCE))
+			return leave_quarantine(v);
+		rc = return_to_service(v, v->my_id, NULL);
+	}
+	if (strcmp(outcome, "skipped") == 0)
 	{
 		rc = fail(MTM_EXIT_DIFFERENT, "node %d is merging again, but lacks the changes that it skipped", v->my_id);
-		hint("Review mtm.differences on that node and remove the cause. Then run \"mtm cluster repair\", "
-			 "and finally \"mtm cluster verify --acknowledge\".");
+		hint("Remove the cause, and run \"mtm cluster repair\" before you acknowledge them.");
 	}
-	else if (strcmp(PQgetvalue(result, 0, 0), "forced") == 0)
-		hint("Review mtm.differences on node %d, then run: mtm cluster verify --acknowledge%s", v->my_id, target_words(v->inv));
-	PQclear(result);
-	return rc == MTM_EXIT_OK ? wait_until_online(v) : rc;
+	else if (rc != MTM_EXIT_OK || (rc = wait_until_online(v)) != MTM_EXIT_OK)
+		return rc;
+
+	/* what a quarantined node forces is recorded as acknowledged */
+	verify_review(v, true, NULL);
+	reviewed = verify_print_review(v);
+	return rc != MTM_EXIT_OK ? rc : reviewed;
 }
 
 /* From now on the named node coordinates, since it knows its own state without delay */

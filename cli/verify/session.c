@@ -16,12 +16,16 @@
 #define MAX_JOBS			32
 #define DEFAULT_MAX_ROWS	20
 
-/* Limits meant for applications do not apply.  Our output is UTF-8, but SQL_ASCII cannot be converted. */
+/* Defaults meant for applications do not apply.  Our output is UTF-8, but SQL_ASCII cannot be converted. */
 static const char session_settings[] =
 "SELECT set_config(name, value, false) FROM (VALUES"
 " ('statement_timeout', '0'), ('lock_timeout', '0'), ('idle_session_timeout', '0'), ('transaction_timeout', '0'),"
 " ('client_connection_check_interval', '1s'), ('client_min_messages', 'notice'), ('DateStyle', 'ISO'),"
 " ('default_transaction_isolation', 'read committed'), ('multimaster.read_consistency', 'local'),"
+" ('default_transaction_read_only', 'off'), ('idle_in_transaction_session_timeout', '0'), ('exit_on_error', 'off'),"
+" ('temp_file_limit', '-1'), ('quote_all_identifiers', 'off'), ('standard_conforming_strings', 'on'), ('array_nulls', 'on'),"
+" ('zero_damaged_pages', 'off'), ('ignore_checksum_failure', 'off'), ('multimaster.commit_wait', 'origin'),"
+" ('multimaster.ddl_timeout', CASE current_setting('multimaster.ddl_timeout') WHEN '0' THEN '30s' END),"
 " ('multimaster.allow_stale_reads', 'on'), ('multimaster.verify_timeout', $1),"
 " ('client_encoding', CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)"
 ") s(name, value) WHERE value IS NOT NULL AND current_setting(name, true) IS NOT NULL";

@@ -20,6 +20,7 @@
 enum verdict
 {
 	VERDICT_SAME,
+	VERDICT_NEEDS_REVIEW,		/* equal, but not known to be correct */
 	VERDICT_NOT_COMPARED,
 	VERDICT_DIFFERS
 };
@@ -27,7 +28,7 @@ enum verdict
 /* A difference, or the verdict on a table, the definitions or an index.  Texts are not escaped yet. */
 struct finding
 {
-	const char *kind;			/* row, partition, object; table, definitions, index */
+	const char *kind;			/* row, partition, object; table, definitions, index; unacknowledged, foreign key */
 	const char *name;
 	enum verdict verdict;
 	uint32_t	nodes;			/* those compared; bit N is node N */
@@ -117,6 +118,18 @@ extern void verify_indexes(struct verify *v);
 extern const char *quarantine_position(const struct verify *v);
 extern void quarantine_end(const struct verify *v, const char *position);
 
+/* ---- review.c ---- */
+
+/*
+ * Adds findings for unacknowledged entries of mtm.differences, and for violated foreign keys of
+ * their tables.  all_entries: check the tables of acknowledged entries too.  more_tables: an SQL
+ * expression for further ones, or NULL.
+ */
+extern void verify_review(struct verify *v, bool all_entries, const char *more_tables);
+
+/* Acknowledges the entries, except on nodes where they have left orphans.  False after a failure. */
+extern bool verify_acknowledge(const struct verify *v);
+
 /* ---- report.c ---- */
 
 extern void verify_add(struct verify *v, struct finding finding);
@@ -130,6 +143,9 @@ extern const char *verdict_name(enum verdict verdict);
 
 /* "1,2" */
 extern const char *node_list(uint32_t nodes);
+
+/* Like verify_print(), but without a summary: for a review that follows no comparison */
+extern enum mtm_exit verify_print_review(const struct verify *v);
 
 /* Prints the findings, a summary and hints; returns the exit code for the verdict */
 extern enum mtm_exit verify_print(const struct verify *v);

@@ -185,15 +185,15 @@ REVOKE ALL ON FUNCTION mtm.verify_objects, mtm.verify_index, mtm.verify_object_d
 
 CREATE FUNCTION mtm.plan_repair(tables regclass[], source int DEFAULT 0, rate int DEFAULT 0,
 	OUT relation text, OUT key text, OUT detail text, OUT action text, OUT problem text,
-	OUT sources int[], OUT targets int[], OUT key_values jsonb, OUT present bool)
+	OUT sources int[], OUT targets int[], OUT key_values jsonb, OUT present bool, OUT copies jsonb)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_plan_repair' LANGUAGE C VOLATILE STRICT;
 
-CREATE FUNCTION mtm.repair_rows(relation regclass, present jsonb, absent jsonb DEFAULT '[]')
+CREATE FUNCTION mtm.repair_rows(relation regclass, present jsonb, absent jsonb DEFAULT '[]', scan bool DEFAULT false)
 RETURNS int8
 AS 'MODULE_PATHNAME', 'mtm_repair_rows' LANGUAGE C VOLATILE STRICT;
 
-CREATE FUNCTION mtm.check_foreign_keys(tables regclass[],
+CREATE FUNCTION mtm.check_foreign_keys(tables regclass[], max_rows int DEFAULT 100,
 	OUT relation regclass, OUT constraint_name text, OUT detail text)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_check_foreign_keys' LANGUAGE C VOLATILE STRICT;
@@ -202,7 +202,16 @@ CREATE FUNCTION mtm.apply_page_repair(object oid, pageno int, data bytea, owner 
 RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_apply_page_repair' LANGUAGE C VOLATILE;
 
-REVOKE ALL ON FUNCTION mtm.plan_repair, mtm.repair_rows, mtm.check_foreign_keys, mtm.apply_page_repair FROM PUBLIC;
+CREATE FUNCTION mtm.count_indexed_rows(relation regclass, keys jsonb)
+RETURNS int[]
+AS 'MODULE_PATHNAME', 'mtm_count_indexed_rows' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.apply_unindexed_repair(relation regclass, keys jsonb)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_unindexed_repair' LANGUAGE C VOLATILE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.plan_repair, mtm.repair_rows, mtm.check_foreign_keys, mtm.apply_page_repair,
+	mtm.count_indexed_rows, mtm.apply_unindexed_repair FROM PUBLIC;
 
 -- ---- asynchronous clusters ----
 

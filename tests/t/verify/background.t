@@ -128,9 +128,9 @@ for my $mode ('synchronous', 'eventual')
 		($code, $text) = $c->command('status', '-d', $c->uri(3));
 		like("$code $text", qr/^[48] .*\n +.*mtm node resume 3/s, 'so has mtm status on that node');
 		unlike($text, qr/restart/, 'where a restart would not help');
-		is(($c->mtm('node', 'resume', 3))[0], 0, 'the node is resumed');
+		like(join(' ', $c->mtm('node', 'resume', 3)), qr/^8 .*need review.*Node 3 is online/s, 'the node is resumed');
 		$c->wait_online(60);
-		like(join(' ', $c->mtm('status')), qr/^8 .*acknowledge_differences/s, 'overwritten rows remain a problem');
+		like(join(' ', $c->mtm('status')), qr/^8 .*verify --acknowledge/s, 'overwritten rows remain a problem');
 		$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
 		ok(poll_until(60, sub { ($c->mtm('status'))[0] == 0 }), 'until they are acknowledged');
 

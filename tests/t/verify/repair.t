@@ -138,7 +138,7 @@ sub check_under_load
 	# An asynchronous UPDATE carries the whole row, so there only the delta column stays wrong.
 	my $stop = start_writers($c, map { [ $_, 0.01, sub { 'UPDATE counter SET n = n + 1 WHERE id = ' . (1 + int rand 20) } ] } 1 .. 3);
 	MtmCluster::poll_until(60, sub { $c->query(2, 'SELECT sum(n) FROM counter') > 20 });
-	repair_is($c, [qw(counter --yes)], 0, qr/repaired 20 of 20/, 'rows that all nodes keep changing are repaired');
+	repair_is($c, [qw(counter --yes)], 0, qr/sent 20 of 20/, 'rows that all nodes keep changing are repaired');
 	my $acknowledged = 0;
 	$acknowledged += $_ for $stop->();
 	$c->everywhere_is('SELECT sum(n) FROM counter', $acknowledged, "all $acknowledged increments count once");
@@ -189,7 +189,7 @@ for my $mode (qw(synchronous eventual))
 
 		$c->query(3, $_) for q{ALTER SYSTEM SET multimaster.max_differences_size = '128kB'}, 'SELECT pg_reload_conf()';
 		$c->query(3, 'TRUNCATE mtm.differences');
-		repair_is($c, [qw(many --yes)], 4, qr/no room.*repaired \d000 of 2500/s, 'it stops between batches when mtm.differences is full');
+		repair_is($c, [qw(many --yes)], 4, qr/no room.*sent \d000 of 2500/s, 'it stops between batches when mtm.differences is full');
 		$c->query(3, $_) for 'ALTER SYSTEM RESET multimaster.max_differences_size', 'SELECT pg_reload_conf()';
 
 		repair_is($c, ['--yes'], 0, qr/The nodes are the same/, 'the next run repairs the rest');

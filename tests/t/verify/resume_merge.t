@@ -70,11 +70,11 @@ is($c->query(2, $rows), '(1,0,1) (2,0,2) (3,0,3)', 'and has merged the transacti
 
 stop_merge('after_row', 'P0001', ('UPDATE t SET n = n + 1') x 5);
 mtm_is('node resume 2 --retry-only', 4, qr/still cannot merge/, '--retry-only omits nothing');
-mtm_is('node resume 2', 0, qr/without triggers: 10, skipped: 0/, 'only the failing triggers are omitted, in the whole backlog');
+mtm_is('node resume 2', 8, qr/without triggers: 10, skipped: 0/, 'only the failing triggers are omitted, in the whole backlog');
 $c->everywhere_is($rows, '(1,5,1) (2,5,2) (3,5,3)', 'each increment counts once');
 
 stop_merge('at_commit', 'P0001', 'UPDATE t SET n = n + 1');
-mtm_is('node resume 2', 0, qr/without triggers: 1, skipped: 0/, 'a failure at commit');
+mtm_is('node resume 2', 8, qr/without triggers: 1, skipped: 0/, 'a failure at commit');
 $c->everywhere_is($rows, '(1,6,1) (2,6,2) (3,6,3)', 'loses no change either');
 
 # While a member is joining, the nodes forget no row versions
@@ -97,7 +97,7 @@ my $right = '(1,7,10) (2,6,2) (3,0,3) (4,0,4) (6,0,1)';
 is($c->query(1, "SELECT ($rows), (SELECT count(*) FROM child)"), "$right|1", 'conflicts that the skip has caused delete nothing on the other node');
 
 mtm_is('cluster repair --yes', 6, qr/--from/, 'two nodes have no majority');
-mtm_is('cluster repair --from 1 --yes', 0, qr/The nodes are the same/, 'the repair');
+mtm_is('cluster repair --from 1 --yes', 8, qr/node 2 has 3 unacknowledged.*No difference was found.*need review/s, 'the repair');
 $c->everywhere_is($rows, $right, 'restores the skipped changes');
 $c->query($_, 'UPDATE t SET n = n + 1') for 1, 2;
 $c->everywhere_is('SELECT sum(n) FROM t', 23, 'later changes of the repaired rows reach both nodes');
@@ -108,7 +108,7 @@ ok(poll_until(30, sub { ($c->mtm('status'))[0] == 0 }), 'clears the status');
 stop_merge('after_row', 'P0001', 'INSERT INTO t VALUES (7)');
 $c->query(1, "UPDATE mtm.journal$_ SET changes = '\\x01010000007f'") for 1 .. 3;
 mtm_is('node resume 2', 8, qr/skipped: 1/, 'a damaged entry is skipped as a whole');
-mtm_is('cluster repair t --from 1 --yes', 0, qr/\(id\)=\(7\).*insert on node 2/s, 'and repaired');
+mtm_is('cluster repair t --from 1 --yes', 8, qr/\(id\)=\(7\).*insert on node 2.*No difference was found/s, 'and repaired');
 
 stop_merge('ddl', 'P0001', q{CREATE INDEX late ON t (pass('ddl', id))});
 mtm_is('node resume 2', 8, qr/skipped: 1/, 'DDL can be skipped too');

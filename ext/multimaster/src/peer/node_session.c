@@ -44,11 +44,11 @@ static const struct
 	{"default_transaction_isolation", "read committed", false},
 	{"default_transaction_read_only", "off", false},
 	{"default_transaction_deferrable", "off", false},
-	{"statement_timeout", "0", false},
+	{"statement_timeout", "0", true},
 	{"lock_timeout", "0", false},
 	{"idle_in_transaction_session_timeout", "0", false},
-	{"idle_session_timeout", "0", false},
-	{"transaction_timeout", "0", false},
+	{"idle_session_timeout", "0", true},
+	{"transaction_timeout", "0", true},
 };
 
 static bool

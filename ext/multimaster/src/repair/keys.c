@@ -5,13 +5,16 @@
  *
  * The keys are text, as the comparison printed them.  A table without a key is scanned
  * once for the whole batch, and matched by text, since its types may lack equality.
+ * The same scan finds the rows that a damaged index misses.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/genam.h"
+#include "access/table.h"
 #include "access/tableam.h"
+#include "catalog/pg_largeobject.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
@@ -110,22 +113,47 @@ add_keys(MtmRepairBatch *batch, Jsonb *array, bool expected)
 	for (uint32 i = 0; i < JB_ROOT_COUNT(array); i++)
 	{
 		MtmRepairKey *key = palloc0(sizeof(MtmRepairKey));
+		JsonbValue *object = getIthJsonbValueFromContainer(&array->root, i);
 
-		key->texts = parse_key(batch, getIthJsonbValueFromContainer(&array->root, i));
+		key->texts = parse_key(batch, object);
+		key->json = JsonbToCString(NULL, object->val.binary.data, object->val.binary.len);
 		key->row = form_key_row(batch, key->texts);
 		key->expected = expected;
 		batch->keys = lappend(batch->keys, key);
 	}
 }
 
-void
-mtm_repair_batch_init(MtmRepairBatch *batch, Relation rel, Jsonb *present, Jsonb *absent)
+static Relation
+open_replicated(Oid relid, LOCKMODE lockmode)
 {
+	Relation	rel = table_open(relid, lockmode);
+	const char *nspname;
+	const char *relname;
+
+	if (!mtm_verify_relation_name(relid, &nspname, &relname))
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("cannot repair \"%s\" because it has no replicated rows", RelationGetRelationName(rel)),
+				 errhint("mtm.verify_relations() lists the relations that can be repaired.")));
+	return rel;
+}
+
+void
+mtm_repair_batch_begin(MtmRepairBatch *batch, Oid relid, LOCKMODE lockmode, Jsonb *present, Jsonb *absent)
+{
+	Relation	rel = open_replicated(relid, lockmode);
 	TupleDesc	desc = CreateTupleDescCopyConstr(RelationGetDescr(rel));
 	Oid			index = mtm_identity_index(rel);
-	int			level = use_text_settings();
+	int			level;
 
 	*batch = (MtmRepairBatch) {.rel = rel,.columns = palloc(sizeof(Form_pg_attribute) * Max(desc->natts, INDEX_MAX_KEYS))};
+
+	/* index expressions run as the current user, here and on the other nodes */
+	GetUserIdAndSecContext(&batch->user, &batch->security);
+	if (relid != LargeObjectRelationId)
+		SetUserIdAndSecContext(rel->rd_rel->relowner, batch->security | SECURITY_RESTRICTED_OPERATION);
+	batch->guc_level = NewGUCNestLevel();
+
 	if (OidIsValid(index))
 	{
 		batch->index = index_open(index, AccessShareLock);
@@ -139,9 +167,43 @@ mtm_repair_batch_init(MtmRepairBatch *batch, Relation rel, Jsonb *present, Jsonb
 	}
 
 	/* deletions come first, since they free unique values */
-	add_keys(batch, absent, false);
+	level = use_text_settings();
+	if (absent != NULL)
+		add_keys(batch, absent, false);
 	add_keys(batch, present, true);
 	AtEOXact_GUC(true, level);
+}
+
+void
+mtm_repair_batch_end(MtmRepairBatch *batch)
+{
+	AtEOXact_GUC(false, batch->guc_level);
+	SetUserIdAndSecContext(batch->user, batch->security);
+	if (batch->index != NULL)
+		index_close(batch->index, NoLock);
+	table_close(batch->rel, NoLock);
+}
+
+static bool
+has_tid(const List *tids, TupleTableSlot *row)
+{
+	ListCell   *lc;
+
+	foreach(lc, tids)
+	{
+		if (ItemPointerEquals(lfirst(lc), &row->tts_tid))
+			return true;
+	}
+	return false;
+}
+
+static List *
+append_tid(List *tids, const TupleTableSlot *row)
+{
+	ItemPointer tid = palloc(sizeof(*tid));
+
+	*tid = row->tts_tid;
+	return lappend(tids, tid);
 }
 
 static void
@@ -180,8 +242,13 @@ find_in_index(const MtmRepairBatch *batch, MtmRepairKey *key, TupleTableSlot *ro
 			matches = !isnull &&
 				DatumGetBool(FunctionCall2Coll(&keys[i].sk_func, keys[i].sk_collation, value, keys[i].sk_argument));
 		}
-		if (matches)
+		if (matches && !has_tid(key->indexed, row))
+		{
+			key->indexed = append_tid(key->indexed, row);
 			note_found(key, row);
+		}
+		else
+			key->wrong_entry = true;
 	}
 	index_endscan(scan);
 }
@@ -255,7 +322,15 @@ find_in_heap(const MtmRepairBatch *batch, TupleTableSlot *row)
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(context);
 		foreach(lc, keys)
-			note_found(lfirst(lc), row);
+		{
+			MtmRepairKey *key = lfirst(lc);
+
+			if (has_tid(key->indexed, row))
+				continue;
+			if (batch->index != NULL)
+				key->unindexed = append_tid(key->unindexed, row);
+			note_found(key, row);
+		}
 		CHECK_FOR_INTERRUPTS();
 	}
 	table_endscan(scan);
@@ -264,19 +339,19 @@ find_in_heap(const MtmRepairBatch *batch, TupleTableSlot *row)
 }
 
 void
-mtm_repair_batch_read(MtmRepairBatch *batch)
+mtm_repair_batch_read(MtmRepairBatch *batch, bool scan)
 {
 	TupleTableSlot *row = table_slot_create(batch->rel, NULL);
 	int			level = use_text_settings();
 	ListCell   *lc;
 
-	if (batch->index == NULL)
-		find_in_heap(batch, row);
-	else
+	if (batch->index != NULL)
 	{
 		foreach(lc, batch->keys)
 			find_in_index(batch, lfirst(lc), row);
 	}
+	if (batch->index == NULL || scan)
+		find_in_heap(batch, row);
 	AtEOXact_GUC(true, level);
 	ExecDropSingleTupleTableSlot(row);
 }

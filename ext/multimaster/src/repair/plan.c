@@ -73,6 +73,18 @@ key_values(const MtmRowDifference *difference)
 	return DirectFunctionCall1(jsonb_in, CStringGetDatum(json.data));
 }
 
+static Datum
+copies_by_node(const MtmRowDifference *difference)
+{
+	StringInfoData json;
+
+	initStringInfo(&json);
+	mtm_foreach_node(id, difference->nodes)
+		appendStringInfo(&json, "%c\"%d\":%lld", json.len == 0 ? '{' : ',', id, (long long) difference->copies[id]);
+	appendStringInfoChar(&json, '}');
+	return DirectFunctionCall1(jsonb_in, CStringGetDatum(json.data));
+}
+
 static void
 set_action(MtmRow *row, const MtmRowDifference *difference, MtmNodeSet sources)
 {
@@ -97,6 +109,7 @@ set_action(MtmRow *row, const MtmRowDifference *difference, MtmNodeSet sources)
 	mtm_row_text(row, "action", mtm_describe_by_node(phrases, targets, 0));
 	mtm_row_set(row, "key_values", key_values(difference));
 	mtm_row_bool(row, "present", difference->copies[source] > 0);
+	mtm_row_set(row, "copies", copies_by_node(difference));
 }
 
 static void

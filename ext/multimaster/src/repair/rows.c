@@ -9,8 +9,6 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/table.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_largeobject.h"
 #include "miscadmin.h"
@@ -49,13 +47,12 @@ record_asynchronous(Relation relation, TupleTableSlot *row, uint32 copies)
 	mtm_text_settings_end(settings);
 }
 
-static int64
+static void
 send_rows(const MtmRepairBatch *batch, uint64 seen)
 {
 	TupleTableSlot *row = MakeSingleTupleTableSlot(RelationGetDescr(batch->rel), &TTSOpsHeapTuple);
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster repair row", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext outer = MemoryContextSwitchTo(context);
-	int64		sent = 0;
 	ListCell   *lc;
 
 	foreach(lc, batch->keys)
@@ -63,9 +60,6 @@ send_rows(const MtmRepairBatch *batch, uint64 seen)
 		const MtmRepairKey *key = lfirst(lc);
 
 		CHECK_FOR_INTERRUPTS();
-		/* R2.  If a client has deleted the row, that reaches the other nodes anyway. */
-		if (key->copies == 0 && key->expected)
-			continue;
 		if (key->copies > 1 && batch->index != NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_INDEX_CORRUPTED),
@@ -79,44 +73,42 @@ send_rows(const MtmRepairBatch *batch, uint64 seen)
 			record_asynchronous(batch->rel, row, key->copies);
 		else
 			mtm_repair_record(batch->rel, row, key->copies, seen);
-		sent++;
 		MemoryContextReset(context);
 	}
 	MemoryContextSwitchTo(outer);
 	MemoryContextDelete(context);
 	ExecDropSingleTupleTableSlot(row);
-	return sent;
 }
 
-static Relation
-open_replicated(Oid relid)
+/* R2.  If a client has deleted the row, that reaches the other nodes anyway. */
+static void
+omit_vanished_rows(MtmRepairBatch *batch)
 {
-	Relation	rel = table_open(relid, AccessShareLock);
-	const char *nspname;
-	const char *relname;
+	ListCell   *lc;
 
-	if (!mtm_capture_active() || !mtm_verify_relation_name(relid, &nspname, &relname))
-		ereport(ERROR,
-				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-				 errmsg("cannot repair \"%s\" because it has no replicated rows", RelationGetRelationName(rel)),
-				 errhint("mtm.verify_relations() lists the relations that can be repaired.")));
-	return rel;
+	foreach(lc, batch->keys)
+	{
+		const MtmRepairKey *key = lfirst(lc);
+
+		if (key->copies == 0 && key->expected)
+			batch->keys = foreach_delete_current(batch->keys, lc);
+	}
 }
 
-/* repair_rows(relation regclass, present jsonb, absent jsonb): returns the number of keys sent */
+/* repair_rows(relation regclass, present jsonb, absent jsonb, scan bool): returns the number of keys sent */
 Datum
 mtm_repair_rows(PG_FUNCTION_ARGS)
 {
 	MtmRepairBatch batch;
-	Relation	rel;
+	bool		scan = PG_GETARG_BOOL(3);
 	uint64		seen = 0;
-	int64		sent;
-	Oid			user;
-	int			security;
-	int			guc_level;
 
 	mtm_verify_check_caller();
 	PreventCommandIfReadOnly("mtm.repair_rows()");
+	if (!mtm_capture_active())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot repair rows from a session whose changes are not replicated")));
 	mtm_writeset_begin();
 	if (mtm_shared->eventual)
 	{
@@ -128,31 +120,23 @@ mtm_repair_rows(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot repair rows before the update of the extension is committed")));
 	(void) GetTopTransactionId();
-	rel = open_replicated(PG_GETARG_OID(0));
 
-	/* index expressions run as the current user, here and on the other nodes */
-	GetUserIdAndSecContext(&user, &security);
-	if (RelationGetRelid(rel) != LargeObjectRelationId)
-		SetUserIdAndSecContext(rel->rd_rel->relowner, security | SECURITY_RESTRICTED_OPERATION);
-	guc_level = NewGUCNestLevel();
-
-	mtm_repair_batch_init(&batch, rel, PG_GETARG_JSONB_P(1), PG_GETARG_JSONB_P(2));
-	if (RelationGetRelid(rel) == LargeObjectRelationId)
+	mtm_repair_batch_begin(&batch, PG_GETARG_OID(0), AccessShareLock, PG_GETARG_JSONB_P(1), PG_GETARG_JSONB_P(2));
+	if (RelationGetRelid(batch.rel) == LargeObjectRelationId)
 		mtm_repair_pages_begin(&batch);
 	else if (!mtm_shared->eventual)
-		seen = mtm_repair_begin(rel);
+		seen = mtm_repair_begin(batch.rel);
 
 	/* R1: the statement's snapshot is too old */
 	CommandCounterIncrement();
 	PushActiveSnapshot(GetLatestSnapshot());
-	mtm_repair_batch_read(&batch);
-	sent = send_rows(&batch, seen);
+	mtm_repair_batch_read(&batch, scan);
+	omit_vanished_rows(&batch);
+	if (scan && batch.index != NULL && batch.keys != NIL)
+		mtm_repair_record_scan(&batch);
+	send_rows(&batch, seen);
 	PopActiveSnapshot();
 
-	AtEOXact_GUC(false, guc_level);
-	SetUserIdAndSecContext(user, security);
-	if (batch.index != NULL)
-		index_close(batch.index, NoLock);
-	table_close(rel, NoLock);
-	PG_RETURN_INT64(sent);
+	mtm_repair_batch_end(&batch);
+	PG_RETURN_INT64(list_length(batch.keys));
 }

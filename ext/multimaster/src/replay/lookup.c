@@ -480,7 +480,8 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, Lis
 	prepare_whole_row(&row, table, link, change);
 	MemoryContextSwitchTo(old);
 
-	if (table->row_hash == NULL && !table->row_hash_refused && hash_pays(table))
+	/* a repair prefers the hash to an index, which may be what is damaged */
+	if (table->row_hash == NULL && !table->row_hash_refused && ((all != NULL && table->scan != NULL) || hash_pays(table)))
 	{
 		table->row_hash = mtm_row_hash_build(table->rel, GetActiveSnapshot(), row.compare, slot,
 											 table->estate->es_query_cxt);

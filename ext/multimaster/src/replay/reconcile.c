@@ -107,18 +107,16 @@ mtm_reconcile_row(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 /* ---- rows that are in the way ---- */
 
 /* N2, N4 */
-static void
-remove_row(Relation rel, TupleTableSlot *row, const MtmChange *change, const char *why)
+void
+mtm_reconcile_remove(MtmDifferenceKind kind, Relation rel, TupleTableSlot *row, const MtmChange *change, const char *why)
 {
-	bool		repair = change != NULL && change->kind == MTM_CHANGE_REPAIR;
-
 	/* its COMMIT PREPARED comes later in the log, so a wait would never end */
 	if (mtm_lookup_is_held(row))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("a row of table \"%s\" that has to be removed is locked by a prepared transaction",
 						RelationGetRelationName(rel))));
-	mtm_difference_keep(repair ? MTM_DIFFERENCE_REPAIR : MTM_DIFFERENCE_DUPLICATE_KEY, rel, row, change, why);
+	mtm_difference_keep(kind, rel, row, change, why);
 	simple_table_tuple_delete(rel, &row->tts_tid, GetActiveSnapshot());
 	CommandCounterIncrement();
 	UpdateActiveSnapshotCommandId();
@@ -175,6 +173,7 @@ mtm_reconcile_index(Relation rel, Relation index, TupleTableSlot *row, ItemPoint
 	EState	   *estate = CreateExecutorState();
 	MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
 	IndexInfo  *info = BuildIndexInfo(index);
+	bool		repair = change != NULL && change->kind == MTM_CHANGE_REPAIR;
 	ScanKeyData keys[INDEX_MAX_KEYS];
 
 	if (conflict_keys(index, info, row, estate, keys))
@@ -188,9 +187,9 @@ mtm_reconcile_index(Relation rel, Relation index, TupleTableSlot *row, ItemPoint
 			if ((self != NULL && ItemPointerEquals(self, &other->tts_tid)) ||
 				(scan->xs_recheck && !matches_keys(info, other, estate, keys)))
 				continue;
-			remove_row(rel, other, change,
-					   psprintf("the row was deleted because it conflicted with the origin's row in index \"%s\"",
-								RelationGetRelationName(index)));
+			mtm_reconcile_remove(repair ? MTM_DIFFERENCE_REPAIR : MTM_DIFFERENCE_DUPLICATE_KEY, rel, other, change,
+								 psprintf("the row was deleted because it conflicted with the origin's row in index \"%s\"",
+										  RelationGetRelationName(index)));
 		}
 		ExecDropSingleTupleTableSlot(other);
 		index_endscan(scan);
@@ -335,7 +334,7 @@ mtm_reconcile_repair(MtmTable *table, MtmTableLink *link, const MtmChange *chang
 	{
 		CHECK_FOR_INTERRUPTS();
 		fetch_row(table, list_nth(found, i));
-		remove_row(table->rel, table->old_slot, change, "the row was deleted");
+		mtm_reconcile_remove(MTM_DIFFERENCE_REPAIR, table->rel, table->old_slot, change, "the row was deleted");
 	}
 	for (uint32 i = n; i < change->copies; i++)
 	{

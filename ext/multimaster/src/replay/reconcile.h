@@ -8,6 +8,7 @@
 #ifndef MTM_REPLAY_RECONCILE_H
 #define MTM_REPLAY_RECONCILE_H
 
+#include "differences.h"
 #include "tables.h"
 
 /* Saves table->old_slot if it does not match the change's checksum, and returns false then */
@@ -16,6 +17,9 @@ extern bool mtm_reconcile_check(MtmTable *table, MtmTableLink *link, const MtmCh
 extern TupleTableSlot *mtm_reconcile_row(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 /* The row to be updated, deleted or locked does not exist: an error, unless the entry is forced */
 extern void mtm_reconcile_missing(MtmTable *table, MtmTableLink *link, const MtmChange *change);
+/* Saves and deletes a row; change may be NULL */
+extern void mtm_reconcile_remove(MtmDifferenceKind kind, Relation rel, TupleTableSlot *row, const MtmChange *change,
+								 const char *why);
 /* Saves and deletes the rows that conflict with row, except self, which may be NULL */
 extern void mtm_reconcile_make_room(MtmTable *table, TupleTableSlot *row, ItemPointer self, const MtmChange *change);
 /* The same for one unique or exclusion constraint; change may be NULL */
