@@ -138,7 +138,8 @@ verify_run(struct verify *v)
 	if (v->indexes)
 	{
 		verify_indexes(v);
-		record(v, began, "indexes", "index");
+		if (v->index_tables == NULL || verify_total(v, "index", NULL).verdict == VERDICT_DIFFERS)
+			record(v, began, "indexes", "index");
 	}
 	record(v, began, "everything", NULL);
 	if (position != NULL && !process_interrupted && verify_total(v, NULL, NULL).verdict == VERDICT_SAME)

@@ -67,7 +67,8 @@ plan_node(struct verify *v, int node, const char *tables, struct task *tasks)
 		struct task *task = text_alloc(sizeof(struct task));
 
 		task->node = node;
-		task->sql = text_format("SELECT mtm.verify_index('%s')", PQgetvalue(result, row, 0));
+		/* index expressions may rely on the default search_path */
+		task->sql = text_format("SELECT mtm.verify_index('%s') FROM set_config('search_path', NULL, true)", PQgetvalue(result, row, 0));
 		text_list_add(&task->names, text_copy(PQgetvalue(result, row, 1)));
 		task->bytes = atoll(PQgetvalue(result, row, 2));
 		task->finish = finish_index;
@@ -86,9 +87,10 @@ verify_indexes(struct verify *v)
 	struct task *tasks = NULL;
 
 	/* the other nodes have other OIDs */
-	if (v->tables != NULL)
+	if (v->tables != NULL || v->index_tables != NULL)
 	{
-		tables = connection_value(v->conn, text_format("SELECT ARRAY(SELECT relation FROM mtm.verify_relations('%s'))", v->tables),
+		tables = connection_value(v->conn, text_format("SELECT ARRAY(SELECT relation FROM mtm.verify_relations(%s))",
+													   v->index_tables != NULL ? v->index_tables : text_format("'%s'", v->tables)),
 								  0, v->timeout_ms);
 		if (tables == NULL)
 		{

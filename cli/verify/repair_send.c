@@ -49,7 +49,7 @@ struct sender
 	int64_t		applied;		/* "sent" when we last waited for the nodes */
 	int64_t		vanished;
 	int64_t		failed;
-	uint32_t	suspect;		/* nodes whose indexes may be damaged */
+	uint32_t	corrupt;		/* nodes on which a lookup has failed */
 };
 
 const char *
@@ -143,11 +143,17 @@ test_index(struct sender *s, int node, const struct batch *batch, int start, int
 	if (conn != NULL)
 		result = query_patiently(&s->r->v, conn,
 								 text_format("SELECT FROM ROWS FROM (unnest(mtm.count_indexed_rows(%s, %s)), jsonb_array_elements(%s))"
-											 " t(indexed, copies) WHERE indexed < (copies->>'%d')::int8 LIMIT 1",
+											 " t(indexed, copies) WHERE coalesce(indexed, 0) < (copies->>'%d')::int8 LIMIT 1",
 											 escaped_literal(batch->relation), json_array(&batch->keys, start, end),
 											 json_array(&batch->copies, start, end), node));
 	if (PQntuples(result) > 0 || verify_has_sqlstate(result, "XX"))
-		s->suspect |= 1u << node;
+	{
+		/* the rows may have been deleted, or the table has no key: amcheck decides in the final comparison */
+		s->r->v.indexes = true;
+		s->r->v.index_tables = s->r->tables;
+	}
+	if (verify_has_sqlstate(result, "XX"))
+		s->corrupt |= 1u << node;
 
 	/* the same error would stop the node's replication */
 	if (verify_has_sqlstate(result, "") && PQstatus(conn) == CONNECTION_OK)
@@ -303,12 +309,9 @@ repair_send(struct repair *r)
 		progress("%" PRId64 " of the rows had been deleted since the plan was made", s.vanished);
 	for (int node = 1; node <= MAX_NODE_ID; node++)
 	{
-		if (s.suspect & 1u << node)
-			warning("an index on node %d did not find the expected rows; unless they were deleted meanwhile, it is corrupt", node);
+		if (s.corrupt & 1u << node)
+			hint("On node %d, run REINDEX TABLE for the tables whose rows could not be sent. Then repeat the repair.", node);
 	}
-	if (s.suspect != 0)
-		hint("REINDEX what this command reports, then repair any rows that still differ: mtm cluster verify --indexes%s",
-			 target_words(r->v.inv));
 	if (rc != MTM_EXIT_OK)
 		hint("It is safe to run the command again; it continues with the rows that still differ.");
 	return rc;

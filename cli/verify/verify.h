@@ -55,6 +55,7 @@ struct verify
 	bool		exact;
 	bool		indexes;
 	const char *tables;			/* array of OIDs on that node; NULL: compare everything */
+	const char *index_tables;	/* SQL expression: check only the indexes of these; may be NULL */
 
 	struct finding *findings;
 	int			nfindings;

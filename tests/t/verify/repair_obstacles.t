@@ -34,11 +34,25 @@ sub without_index
 	return sprintf($set, 'false'), $statement, sprintf($set, 'true');
 }
 
+# Replaces the tables' files with so many zero bytes.  The node must be restarted next.
+sub lose_pages
+{
+	my ($node, %bytes) = @_;
+	$c->script($node, 'VACUUM (FREEZE) ' . join(', ', keys %bytes) . '; CHECKPOINT;');
+	for my $table (keys %bytes)
+	{
+		my $file = $c->data_directory($node) . '/' . $c->query($node, "SELECT pg_relation_filepath('$table')");
+		truncate($file, $_) or die "$file: $!" for 0, $bytes{$table};
+	}
+	return;
+}
+
 sub rows { return "SELECT string_agg(x::text, ' ' ORDER BY x::text) FROM $_[0] x"; }
 
 sub check_indexes
 {
-	mtm_is('cluster repair t keyless --yes', 0, qr/index on node 1 .*index on node 3 .*are the same/s, 'rows that indexes miss are repaired');
+	mtm_is('cluster repair t keyless --yes', 8, qr/t_pkey: corrupt on node 1.*nodes 1 and 3, in 2 indexes/s,
+		'rows that indexes miss are repaired');
 	$c->everywhere_is(rows('t'), '(1,a) (2,a) (3,a) (4,a)', 'on the source and on the target');
 	$c->everywhere_is(rows('keyless'), '(1)', 'and without a key');
 	is($c->query(3, q{SELECT string_agg(local_row->>'v', ' ' ORDER BY key) FROM mtm.differences}),
@@ -46,8 +60,10 @@ sub check_indexes
 
 	mtm_is('cluster repair misled --yes', 8, qr/node 3: index "misled_pkey" has a wrong entry.*sent 1 of 3/s, 'wrong entries are not followed');
 	is($c->query(3, rows('misled')), '(1,b) (2,b) (3,a)', 'but other keys are repaired');
-	$c->script($_, 'SET multimaster.maintenance = local; REINDEX TABLE t; REINDEX TABLE misled;') for 1, 3;
-	mtm_is('cluster repair misled --yes', 0, qr/sent 2 of 2/, 'and the rest after REINDEX');
+	mtm_is('cluster repair zeroed cut --yes', 8, qr/sent 0 of 4.*On node 3, run REINDEX TABLE/s, 'nor are entries for lost pages');
+	$c->script($_, 'SET multimaster.maintenance = local;' . join '', map {"REINDEX TABLE $_;"} qw(t keyless misled zeroed cut)) for 1, 3;
+	mtm_is('cluster repair misled zeroed cut --yes', 0, qr/sent 6 of 6/, 'the rest is repaired after REINDEX');
+	mtm_is('cluster verify t keyless misled zeroed cut --indexes', 0, qr/12 rows/, 'and the indexes are sound');
 	return;
 }
 
@@ -78,6 +94,8 @@ for my $mode (qw(synchronous eventual))
 			CREATE TABLE t (k text PRIMARY KEY, v text);
 			ALTER TABLE t OWNER TO keeper;
 			CREATE TABLE misled (k int PRIMARY KEY, v text);
+			CREATE TABLE zeroed (k int PRIMARY KEY);
+			CREATE TABLE cut (k int PRIMARY KEY);
 			CREATE TABLE keyless (k int);
 			CREATE INDEX ON keyless (k);
 			CREATE TABLE parent (k text COLLATE "C" PRIMARY KEY, u text UNIQUE);
@@ -86,11 +104,14 @@ for my $mode (qw(synchronous eventual))
 		$c->query(1, <<~'SQL');
 			INSERT INTO t SELECT generate_series(1, 4), 'a';
 			INSERT INTO misled SELECT generate_series(1, 3), 'a';
+			INSERT INTO zeroed VALUES (1), (2);
+			INSERT INTO cut VALUES (1), (2);
 			INSERT INTO keyless VALUES (1);
 			INSERT INTO parent VALUES (1, 'a'), (2, 'b');
 			INSERT INTO child VALUES (1, 1), (2, 2), (3, NULL);
 			SQL
 		change_alone($c, 1, q{DELETE FROM t WHERE k = '3'}, without_index('t', q{INSERT INTO t VALUES (3, 'a')}));
+		lose_pages(3, zeroed => 8192, cut => 0);
 		change_alone(
 			$c, 3,
 			q{DELETE FROM t WHERE k = '2'}, q{UPDATE t SET v = 'wrong' WHERE k = '3'},

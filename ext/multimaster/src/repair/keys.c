@@ -14,9 +14,11 @@
 #include "access/genam.h"
 #include "access/table.h"
 #include "access/tableam.h"
+#include "catalog/pg_am.h"
 #include "catalog/pg_largeobject.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "storage/bufmgr.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -213,6 +215,48 @@ note_found(MtmRepairKey *key, TupleTableSlot *row)
 		key->row = ExecCopySlotHeapTuple(row);
 }
 
+static bool
+line_pointer_exists(Relation rel, ItemPointer tid)
+{
+	OffsetNumber offset = ItemPointerGetOffsetNumber(tid);
+	Buffer		buffer;
+	Page		page;
+	bool		exists;
+
+	if (ItemPointerGetBlockNumber(tid) >= RelationGetNumberOfBlocks(rel))
+		return false;
+	buffer = ReadBuffer(rel, ItemPointerGetBlockNumber(tid));
+	LockBuffer(buffer, BUFFER_LOCK_SHARE);
+	page = BufferGetPage(buffer);
+	exists = offset <= PageGetMaxOffsetNumber(page) && ItemIdIsUsed(PageGetItemId(page, offset));
+	UnlockReleaseBuffer(buffer);
+	return exists;
+}
+
+/*
+ * Lost heap pages leave entries in all indexes, which would lead to the rows that a repair
+ * inserts.  An entry counts only if it is seen twice, since VACUUM may just have removed it.
+ */
+static bool
+has_dangling_entry(IndexScanDesc scan, ScanKey keys)
+{
+	bool		ignore_killed = scan->ignore_killed_tuples;
+	bool		dangling = true;
+
+	scan->ignore_killed_tuples = false;
+	for (int pass = 0; pass < 2 && dangling; pass++)
+	{
+		ItemPointer tid;
+
+		dangling = false;
+		index_rescan(scan, keys, scan->numberOfKeys, NULL, 0);
+		while (!dangling && (tid = index_getnext_tid(scan, ForwardScanDirection)) != NULL)
+			dangling = !line_pointer_exists(scan->heapRelation, tid);
+	}
+	scan->ignore_killed_tuples = ignore_killed;
+	return dangling;
+}
+
 static void
 find_in_index(const MtmRepairBatch *batch, MtmRepairKey *key, TupleTableSlot *row)
 {
@@ -229,6 +273,7 @@ find_in_index(const MtmRepairBatch *batch, MtmRepairKey *key, TupleTableSlot *ro
 							   get_opcode(get_opfamily_member(index->rd_opfamily[i], type, type, BTEqualStrategyNumber)),
 							   heap_getattr(key->row, batch->columns[i]->attnum, RelationGetDescr(batch->rel), &isnull));
 	}
+	key->wrong_entry = batch->rel->rd_rel->relam == HEAP_TABLE_AM_OID && has_dangling_entry(scan, keys);
 	index_rescan(scan, keys, batch->n_columns, NULL, 0);
 	while (index_getnext_slot(scan, ForwardScanDirection, row))
 	{

@@ -31,7 +31,7 @@ typedef struct MtmRepairKey
 	HeapTuple	row;			/* one of them, or else just the key */
 	List	   *indexed;		/* ItemPointers of the rows that the index finds */
 	List	   *unindexed;		/* ... and of those that only a scan finds */
-	bool		wrong_entry;	/* the index leads to another key's row, or to a row twice */
+	bool		wrong_entry;	/* the index leads nowhere, to another key's row, or to a row twice */
 } MtmRepairKey;
 
 typedef struct MtmRepairBatch

@@ -53,7 +53,7 @@ mtm_count_indexed_rows(PG_FUNCTION_ARGS)
 				ereport(ERROR,
 						(errcode(ERRCODE_INDEX_CORRUPTED),
 						 errmsg("index \"%s\" has a wrong entry for key %s", RelationGetRelationName(batch.index), key->json),
-						 errhint("REINDEX it, and repeat the repair.")));
+						 errhint("Run REINDEX TABLE, and repeat the repair.")));
 			accumArrayResult(counts, Int32GetDatum(key->copies), false, INT4OID, CurrentMemoryContext);
 		}
 	}
