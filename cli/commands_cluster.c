@@ -78,7 +78,8 @@ const struct command cluster_commands[] = {
 		"Each difference is printed with its table, key, column and node. The exit\n"
 		"code is 0 if the nodes are the same, 8 if they differ, and 4 if no difference\n"
 		"was found but something could not be compared, for example because a node is\n"
-		"down or the command was interrupted.\n"
+		"down or the command was interrupted. It is also 8 if mtm.differences has\n"
+		"unacknowledged entries; the foreign keys of their tables are then checked.\n"
 		"\n"
 		"The result is recorded for \"mtm status\". If everything is the same, nodes\n"
 		"that were quarantined return to service. --timeout limits the wait for a\n"
@@ -107,9 +108,10 @@ const struct command cluster_commands[] = {
 		"that it loses in mtm.differences. The command is safe to interrupt and repeat.\n"
 		"\n"
 		"Finally it compares the nodes again and checks the foreign keys of the\n"
-		"repaired tables. The exit code is 0 on success, 8 if a difference or a\n"
-		"foreign key violation remains, 4 if the work is incomplete, and 6 if the\n"
-		"repair was refused or not confirmed. Definitions and roles are not repaired.",
+		"repaired tables. The exit code is 0 on success, 8 if a difference, a\n"
+		"foreign key violation or an unacknowledged entry of mtm.differences remains,\n"
+		"4 if the work is incomplete, and 6 if the repair was refused or not confirmed.\n"
+		"Definitions and roles are not repaired.",
 		.example =
 		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
 		"mtm cluster repair orders --from 2 --yes",

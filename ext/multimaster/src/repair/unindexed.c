@@ -24,7 +24,6 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
-#include "../replay/reconcile.h"
 #include "../replay/replay.h"
 #include "repair.h"
 
