@@ -67,8 +67,7 @@ plan_node(struct verify *v, int node, const char *tables, struct task *tasks)
 		struct task *task = text_alloc(sizeof(struct task));
 
 		task->node = node;
-		/* index expressions may rely on the default search_path */
-		task->sql = text_format("SELECT mtm.verify_index('%s') FROM set_config('search_path', NULL, true)", PQgetvalue(result, row, 0));
+		task->sql = text_format("SELECT mtm.verify_index('%s')", PQgetvalue(result, row, 0));
 		text_list_add(&task->names, text_copy(PQgetvalue(result, row, 1)));
 		task->bytes = atoll(PQgetvalue(result, row, 2));
 		task->finish = finish_index;

@@ -49,6 +49,8 @@ struct sender
 	int64_t		applied;		/* "sent" when we last waited for the nodes */
 	int64_t		vanished;
 	int64_t		failed;
+	bool		suspect;		/* the current batch could not confirm an index */
+	const char *suspects;		/* the tables of such batches, as SQL expressions after commas */
 	uint32_t	corrupt;		/* nodes on which a lookup has failed */
 };
 
@@ -146,12 +148,7 @@ test_index(struct sender *s, int node, const struct batch *batch, int start, int
 											 " t(indexed, copies) WHERE coalesce(indexed, 0) < (copies->>'%d')::int8 LIMIT 1",
 											 escaped_literal(batch->relation), json_array(&batch->keys, start, end),
 											 json_array(&batch->copies, start, end), node));
-	if (PQntuples(result) > 0 || verify_has_sqlstate(result, "XX"))
-	{
-		/* the rows may have been deleted, or the table has no key: amcheck decides in the final comparison */
-		s->r->v.indexes = true;
-		s->r->v.index_tables = s->r->tables;
-	}
+	s->suspect |= PQntuples(result) > 0 || verify_has_sqlstate(result, "XX");
 	if (verify_has_sqlstate(result, "XX"))
 		s->corrupt |= 1u << node;
 
@@ -268,11 +265,29 @@ send_batch(struct sender *s, const struct batch *batch)
 	return refused;
 }
 
+/*
+ * The rows may just have been deleted, or the table has no key, so amcheck decides in the final
+ * comparison.  Returns true if the table is new to the list, whose memory must then be kept.
+ */
+static bool
+add_suspect(struct sender *s, const char *relation)
+{
+	const char *item = text_format(",to_regclass(%s)", escaped_literal(relation));
+
+	if (strstr(s->suspects, item) != NULL)
+		return false;
+	s->suspects = text_format("%s%s", s->suspects, item);
+	s->r->v.indexes = true;
+	s->r->v.index_tables = text_format("array_remove(ARRAY[%s], NULL)", s->suspects + 1);
+	return true;
+}
+
 enum mtm_exit
 repair_send(struct repair *r)
 {
 	struct sender s = {
 		.r = r,
+		.suspects = "",
 		.asynchronous = holds_on_node(r, r->v.my_id, "SELECT 1 WHERE current_setting('multimaster.mode') = 'eventual'")
 	};
 	int64_t		reported_at = clock_ms();
@@ -297,7 +312,9 @@ repair_send(struct repair *r)
 			rc = send_batch(&s, &batch);
 			took_ms = clock_ms() - began;
 		}
-		text_release(mark);
+		if (!s.suspect || !add_suspect(&s, batch.relation))
+			text_release(mark);
+		s.suspect = false;
 		if (!more || rc != MTM_EXIT_OK || clock_ms() - reported_at >= PROGRESS_MS)
 		{
 			progress("sent %" PRId64 " of %" PRId64 " row%s", s.sent, r->planned, r->planned == 1 ? "" : "s");

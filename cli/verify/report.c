@@ -291,7 +291,7 @@ static void
 print_hints(const struct verify *v)
 {
 	if (verify_total(v, "definitions", NULL).verdict == VERDICT_DIFFERS)
-		hint("To correct a definition, run the ALTER, GRANT or COMMENT that sets it on the node that differs. "
+		hint("To correct a definition, run the ALTER, GRANT or COMMENT that sets it on a node that has the wrong value. "
 			 "If a node lacks an object or has an extra one, it has to be rebuilt.");
 	if (verify_total(v, "table", NULL).verdict == VERDICT_DIFFERS)
 		hint("To review and repair the rows, run: mtm cluster repair%s", target_words(v->inv));

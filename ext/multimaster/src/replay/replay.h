@@ -13,7 +13,6 @@
 #include "../node/node.h"
 #include "differences.h"
 #include "reconcile.h"
-#include "reconcile.h"
 #include "rows.h"
 
 /* What this folder needs to know about the process that uses it */
