@@ -234,3 +234,8 @@ CREATE TABLE mtm.timelines (
 ) WITH (fillfactor = 50);
 COMMENT ON TABLE mtm.timelines IS
 'asynchronous cluster: the server starts and WAL positions of the other nodes, to detect a restored data directory';
+
+-- A step of the ALTER TABLE statements that send the table's rows
+CREATE FUNCTION mtm.apply_check_rows(relation regclass, ignored_columns text, checksum int8)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_check_rows' LANGUAGE C VOLATILE STRICT;

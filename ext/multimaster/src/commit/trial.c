@@ -185,6 +185,13 @@ raise_refusal(const TrialWait *wait)
 {
 	bool		may_pass = wait->sqlstate == ERRCODE_T_R_SERIALIZATION_FAILURE;
 
+	/* Its rows may differ only by a conflicting commit that has yet to doom us. */
+	if (wait->sqlstate == ERRCODE_DATA_CORRUPTED)
+	{
+		mtm_wait_strong();
+		if (mtm_txn_doomed())
+			mtm_doom_raise();
+	}
 	ereport(ERROR,
 			(errcode(wait->sqlstate),
 			 errmsg("node %d cannot execute this transaction: %s", wait->refused_by, wait->message),

@@ -16,6 +16,7 @@
  *	 roles.c		roles with a password
  *	 nodes_role.c	the role by which the nodes connect is kept
  *	 row_source.c	statements that would make other rows elsewhere
+ *	 row_check.c	... and the check that they spread no difference
  *	 materialized.c	materialized views: their rows
  *	 lock_tables.c	LOCK TABLE; renamings that no table lock protects; owners
  *	 fence.c		keeping other nodes' writers of its tables out
@@ -233,6 +234,12 @@ extern void mtm_row_source_lock(Node *stmt);
 extern void mtm_row_source_before(Node *stmt, const char *query_string, MtmRowSource *source);
 extern void mtm_row_source_empty(const MtmRowSource *source);
 extern void mtm_row_source_after(MtmRowSource *source);
+
+/* row_check.c.  ignored: names of columns that each node has filled with values of its own */
+extern void mtm_record_row_check(Oid relid, List *ignored);
+
+/* materialized.c: raises an error unless the caller is a step of a replicated transaction */
+extern void mtm_ddl_require_applier(void);
 
 /* materialized.c.  Not the statement travels, but what it does */
 extern bool mtm_materialized_keeps_readers(Node *stmt);

@@ -119,8 +119,8 @@ mtm_materialized_adapt(Node *stmt)
 		((CreateTableAsStmt *) stmt)->into->skipData = true;
 }
 
-static void
-require_applier(void)
+void
+mtm_ddl_require_applier(void)
 {
 	if (!mtm_applier_take_step())
 		ereport(ERROR,
@@ -156,7 +156,7 @@ mtm_apply_empty(PG_FUNCTION_ARGS)
 {
 	Relation	rel;
 
-	require_applier();
+	mtm_ddl_require_applier();
 	rel = table_open(PG_GETARG_OID(0), ExclusiveLock);
 	mtm_delete_all_rows(rel);
 	table_close(rel, NoLock);
@@ -169,7 +169,7 @@ mtm_apply_populated_view(PG_FUNCTION_ARGS)
 {
 	Relation	view;
 
-	require_applier();
+	mtm_ddl_require_applier();
 	view = table_open(PG_GETARG_OID(0), RowExclusiveLock);
 	SetMatViewPopulatedState(view, true);
 	table_close(view, NoLock);

@@ -264,7 +264,10 @@ mtm_row_source_empty(const MtmRowSource *source)
 	{
 		if (mtm_relation_is_replicated(lfirst_oid(lc)) &&
 			get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)
+		{
+			mtm_record_row_check(lfirst_oid(lc), NIL);
 			mtm_record_empty(lfirst_oid(lc));
+		}
 	}
 }
 
@@ -372,7 +375,11 @@ mtm_row_source_after(MtmRowSource *source)
 	relids = find_all_inheritors(source->relid, NoLock, NULL);
 	foreach(lc, relids)
 	{
-		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)
-			send_rows(lfirst_oid(lc), source->empty_first);
+		if (get_rel_relkind(lfirst_oid(lc)) != RELKIND_RELATION)
+			continue;
+		/* the rows of a table that was unlogged are expected to differ */
+		if (!source->empty_first && !(source->send && lfirst_oid(lc) == source->relid))
+			mtm_record_row_check(lfirst_oid(lc), source->new_columns);
+		send_rows(lfirst_oid(lc), source->empty_first);
 	}
 }
