@@ -182,4 +182,5 @@ my ($shared) = $c->query(1, "SELECT setting::int8 * 8 FROM pg_settings WHERE nam
 note(sprintf 'largest memory of the consensus worker of node 1: %d MB', $rss / 1024);
 cmp_ok($rss, '<', $shared + 400 * 1024, "the worker's memory is bounded");
 
+$c->expect_disabled($SLOW, 'it fell too far behind');
 done_testing;

@@ -76,7 +76,7 @@ my $pki = "$dir/pki";
 my $tls = "host=localhost user=postgres dbname=postgres sslmode=verify-full sslrootcert=$pki/ca.crt";
 mtm_ok('an authority', 'cert', 'init-ca', $pki);
 my $said = mtm_ok('a certificate, installed', 'cert', 'issue', $pki, 'db1', '--host', 'localhost', '--install', "$dir/$one");
-like($said, qr{its ssl_cert_file was $dir/own\.pem}, 'which says what was in use');
+like($said, qr{changed ssl_cert_file from $dir/own\.pem}, 'which says what was in use');
 ok(wait_for(10, sub { (psql("$tls port=$port1", 'SELECT 1'))[0] == 0 }), 'the server uses it');
 is(slurp("$dir/own.pem") =~ /BEGIN CERTIFICATE/ ? 1 : 0, 1, 'the old one is left as it was');
 
