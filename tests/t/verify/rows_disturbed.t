@@ -97,6 +97,10 @@ $c->start(3);
 $c->wait_online(60);
 like($c->query(3, verdicts($_)), qr/^not compared\|\{1,2\}\|1000\|node 3: invalid page in block 5 .*\nsame/, "an unreadable page, $_")
 	for 'slice_bytes => 0', 'slice_bytes => 300000';
+is($c->query(1, 'SELECT subject, odd_nodes FROM mtm.unresolved_differences()'), 'public.big|{3}', 'which the other nodes know of');
+my ($code, $status) = $c->command('status', '-d', $c->uri(1));
+is($code, 8, 'and which is a problem in mtm status');
+note($status);
 
 # This takes 15 seconds, so only the long runs do it
 if ($ENV{MTM_TEST_COMPARISONS})

@@ -17,6 +17,7 @@
 #include "utils/memutils.h"
 
 #include "coordinator.h"
+#include "record_private.h"
 
 #define MAX_ATTEMPTS	20
 /* Asynchronous mode: so many looks at keys that keep changing */
@@ -297,6 +298,7 @@ compare_range(MtmVerify *verify, Oid relid, const char *start, int64 slice_bytes
 		.start = start != NULL ? start : MTM_NO_BOUND,
 		.stop = slice_bytes > 0 ? NULL : MTM_NO_BOUND
 	};
+	MtmNodeSet	damaged = 0;
 	bool		exists;
 
 	memset(result, 0, sizeof(MtmTableResult));
@@ -307,8 +309,14 @@ compare_range(MtmVerify *verify, Oid relid, const char *start, int64 slice_bytes
 	{
 		if (verify->sessions[id].conn != NULL)
 			verify->reuse_until = 0;
+		if (verify->sessions[id].damaged)
+			damaged |= MTM_NODE_BIT(id);
 	}
 	verify->excluded = 0;
+
+	/* Its rows were not compared, but a node that has lost them is a problem for the status. */
+	if (exists && damaged != 0)
+		mtm_record_result(mtm_record_clock(), result->relation, MTM_VERDICT_DIFFERS, damaged, 0);
 
 	MemoryContextSwitchTo(outer);
 	result->relation = exists ? pstrdup(result->relation) : NULL;

@@ -20,6 +20,7 @@ typedef struct MtmVerifySession
 	PGresult   *result;			/* of the last statement */
 	char	   *problem;		/* why it failed, or NULL */
 	bool		transient;		/* the problem was caused by concurrent activity */
+	bool		damaged;		/* the problem is corrupt data or an I/O error */
 	TimestampTz reconnect_at;	/* no connection attempt before this steady time */
 	double		progress;		/* of the running scan, 0 to 1 */
 } MtmVerifySession;

@@ -9,7 +9,7 @@
  * copy to the other nodes, which merge it into theirs.
  *
  * R1. A finding is resolved only by a comparison that started after it was found, and
- *	   found its subject equal on all nodes.  "Not compared" changes nothing.
+ *	   found its subject equal on all nodes.  "Not compared" resolves nothing.
  * R2. Copies can be merged in any order, and repeatedly.  The later finding about a
  *	   subject wins.  A resolved finding is kept, so that an old copy cannot reopen it.
  * R3. An equal full comparison removes all earlier findings, including those of tables

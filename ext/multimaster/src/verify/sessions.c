@@ -48,6 +48,7 @@ mtm_session_set_problem(MtmVerify *verify, MtmVerifySession *session, const char
 	if (session->problem != NULL)
 		pfree(session->problem);
 	session->problem = copy;
+	session->damaged = false;
 	session->transient = false;
 }
 
@@ -168,6 +169,7 @@ receive_result(MtmVerify *verify, MtmVerifySession *session)
 		mtm_session_set_problem(verify, session, message);
 		/* class transaction_rollback, or lock_not_available */
 		session->transient = strncmp(sqlstate, "40", 2) == 0 || strcmp(sqlstate, "55P03") == 0;
+		session->damaged = strcmp(sqlstate, "XX001") == 0 || strcmp(sqlstate, "58030") == 0;
 	}
 	return false;
 }
