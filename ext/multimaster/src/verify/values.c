@@ -21,6 +21,7 @@
 #include "utils/lsyscache.h"
 #include "utils/typcache.h"
 
+#include "../compat/row.h"
 #include "scan.h"
 
 #define DISPLAY_BYTES	200
@@ -103,7 +104,7 @@ append_portable(StringInfo out, Oid type, Datum value, bool isnull)
 	else if (type_is_array(type))
 		append_array(out, DatumGetArrayTypeP(value));
 	else if (get_typtype(type) == TYPTYPE_COMPOSITE)
-		append_composite(out, type, DatumGetHeapTupleHeader(value));
+		append_composite(out, type, mtm_datum_row(value));
 	else
 		append_names(out, OidOutputFunctionCall(output, value));
 	appendStringInfo(out, ":%d;", out->len - start);
