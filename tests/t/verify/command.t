@@ -113,6 +113,7 @@ subtest 'files are replaced by older copies' => sub {
 	$c->skip_comparison('differences are planted');
 	copy("$c->{dir}/old$_", $files[$_]) or die $! for 0, 1;
 	$c->start(3);
+	$c->wait_online(60) or die "node 3 did not come back\n";
 	is(join('', sort map { "$_->{text}\n" } @{ verify_json($c)->{lines} }), <<~'TEXT', 'the lost changes');
 		public.restored (id)=(1): v is '1' on node 3, '2' on nodes 1 and 2
 		public.restored (id)=(2): the row is present on node 3, missing on nodes 1 and 2
