@@ -10,12 +10,17 @@
  * clock that is wrong does no more than to decide between changes that did not know each
  * other.
  *
+ * After a start, numbers continue from the bound on disk (J3), which may lie in the future.  A
+ * change with such a number would win against later changes of other nodes.  So a clean shutdown
+ * lowers the bound to what was used, and after a crash commits wait until its time has come.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "storage/spin.h"
 #include "utils/timestamp.h"
 
@@ -27,10 +32,10 @@
 /* In the year 2070 */
 #define LAST_NUMBER		((merge_version) 70 * 365 * USECS_PER_DAY << TIME_BITS)
 /*
- * The bound is so far ahead of what is given, and is moved when half of that is used up.  After a
- * crash the node counts from there, and wins over others until the time has come.
+ * The bound is so far ahead of what is given, and is moved when half of that is used up.  This is
+ * also the longest wait after a crash.
  */
-#define AHEAD			((merge_version) 10 * USECS_PER_SEC << TIME_BITS)
+#define AHEAD			((merge_version) 2 * USECS_PER_SEC << TIME_BITS)
 
 /* This transaction has numbers */
 static bool in_commit = false;
@@ -42,6 +47,16 @@ static merge_version
 wall_clock(void)
 {
 	return (merge_version) GetCurrentTimestamp() << TIME_BITS;
+}
+
+static void
+write_bound(merge_version bound)
+{
+	char		text[64];
+
+	Assert(LWLockHeldByMeInMode(mtm_journal->lock, LW_EXCLUSIVE));
+	snprintf(text, sizeof(text), "bound = " INT64_FORMAT "\n", bound);
+	mtm_write_text_file(CLOCK_FILE, text);
 }
 
 /* J3.  Errors out when the file can't be written. */
@@ -60,15 +75,42 @@ move_bound(merge_version used)
 	bound = Max(used, wall_clock()) + AHEAD;
 	if (mtm_journal->bound < bound - AHEAD / 2)
 	{
-		char		text[64];
-
-		snprintf(text, sizeof(text), "bound = " INT64_FORMAT "\n", bound);
-		mtm_write_text_file(CLOCK_FILE, text);
+		write_bound(bound);
 		SpinLockAcquire(&mtm_journal->mutex);
 		mtm_journal->bound = bound;
 		SpinLockRelease(&mtm_journal->mutex);
 	}
 	LWLockRelease(mtm_journal->lock);
+}
+
+/* At shutdown.  A session that still commits afterward raises the bound again. */
+static void
+lower_bound(int code, Datum arg)
+{
+	MtmJournal *j = mtm_journal;
+	merge_version bound;
+
+	if (!mtm_shared->is_node || !LWLockConditionalAcquire(j->lock, LW_EXCLUSIVE))
+		return;
+	/* In memory first, so that no number passes the value in the file */
+	SpinLockAcquire(&j->mutex);
+	bound = j->bound = Min(j->bound, j->clock + 1);
+	SpinLockRelease(&j->mutex);
+	if (bound != 0)
+		write_bound(bound);
+	LWLockRelease(j->lock);
+}
+
+/*
+ * Is the bound of the previous run still in the future?  Any excess over AHEAD comes from a wrong
+ * clock, and is not waited for.  The caller holds the mutex.
+ */
+static bool
+is_before_start(merge_version now)
+{
+	const MtmJournal *j = mtm_journal;
+
+	return now >= j->start_time && now < Min(j->start_clock, j->start_time + AHEAD);
 }
 
 /* J3 */
@@ -88,10 +130,12 @@ mtm_journal_start(void)
 	j->start_time = wall_clock();
 	j->clock = Max(j->start_clock, j->start_time);
 	j->promised = 0;
+	j->bound = Max(j->bound, bound);
 	bound = j->clock;
 	SpinLockRelease(&j->mutex);
-	move_bound(bound);
+	mtm_numbers_housekeeping();
 	mtm_run_begin(bound);
+	before_shmem_exit(lower_bound, 0);
 }
 
 merge_version
@@ -107,6 +151,14 @@ mtm_numbers_take(uint32 n, merge_version *last, int *generation)
 		bool		enough;
 
 		SpinLockAcquire(&j->mutex);
+		if (unlikely(is_before_start(now)))
+		{
+			SpinLockRelease(&j->mutex);
+			CHECK_FOR_INTERRUPTS();
+			pg_usleep(10000);
+			now = wall_clock();
+			continue;
+		}
 		first = Max(now, (j->clock / MERGE_STEP + 1) * MERGE_STEP) + mtm_shared->my_id - 1;
 		*last = first + (merge_version) MERGE_STEP * (Max(n, 1) - 1);
 		enough = *last < j->bound;
@@ -198,12 +250,14 @@ mtm_numbers_settled(void)
 void
 mtm_numbers_housekeeping(void)
 {
+	merge_version now = wall_clock();
 	merge_version used;
 	bool		enough;
 
 	SpinLockAcquire(&mtm_journal->mutex);
-	used = Max(mtm_journal->clock, wall_clock());
-	enough = used + AHEAD / 2 < mtm_journal->bound;
+	used = Max(mtm_journal->clock, now);
+	/* Otherwise each of several quick crashes would push the bound further ahead */
+	enough = is_before_start(now) || used + AHEAD / 2 < mtm_journal->bound;
 	SpinLockRelease(&mtm_journal->mutex);
 	if (!enough)
 		move_bound(used);
