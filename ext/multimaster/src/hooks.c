@@ -99,6 +99,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
+	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */

@@ -186,6 +186,8 @@ typedef struct MtmRelation
 
 extern void mtm_relation_init(void);
 extern MtmRelation *mtm_relation(Relation rel);
+/* What cannot_merge would be, also before the server is an asynchronous node */
+extern const char *mtm_merge_obstacle(Relation heap);
 /* Its kind alone, from its row in pg_class; needs no lock */
 extern MtmRelationKind mtm_relation_kind(Form_pg_class form, const char *nspname);
 /* Do its rows, or those of a partition, travel?  For users' tables */

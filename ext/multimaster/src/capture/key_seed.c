@@ -13,6 +13,8 @@
  *	   pg_upgrade preserve both.
  * S3. Releases 1.4 and 1.5 used the index's OID, and so do we until the extension is updated.
  *	   The update stores these OIDs as seeds, so that no name changes.
+ * S4. While a table has a substitute key (substitute_key.c), the seed also changes with any DDL
+ *	   that could lead to another choice.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,6 +29,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_index.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -202,7 +205,7 @@ identifies_rows(Form_pg_index index, LOCKMODE mode)
 	Relation	table;
 	bool		result;
 
-	if (!index->indisprimary && !index->indisreplident)
+	if (!index->indisunique || !index->indisvalid)
 		return false;
 	table = table_open(index->indrelid, mode);
 	result = mtm_identity_index(table) == index->indexrelid;
@@ -237,13 +240,79 @@ is_users_relation(Oid relid)
 		!isAnyTempNamespace(namespace) && namespace != get_namespace_oid(MTM_EXTENSION_SCHEMA, true);
 }
 
+bool
+mtm_key_seeds_are_in_use(void)
+{
+	return is_asynchronous_node() && seeds_are_stored();
+}
+
+/* ---- S4 ---- */
+
+void
+mtm_substitute_key_may_change(Oid relid)
+{
+	Relation	table;
+
+	if (!is_users_relation(relid) || get_rel_relkind(relid) != RELKIND_RELATION)
+		return;
+	table = table_open(relid, AccessShareLock);
+	if (OidIsValid(mtm_substitute_key(table)))
+		change_seed(relid);
+	table_close(table, AccessShareLock);
+}
+
+/* In these two, the caches still show the state before the current command */
+static void
+note_index(ObjectAccessType access, Oid indexid)
+{
+	Relation	catalog = table_open(IndexRelationId, AccessShareLock);
+	HeapTuple	tuple = find_row(catalog, indexid);
+	Form_pg_index index = tuple != NULL ? (Form_pg_index) GETSTRUCT(tuple) : NULL;
+
+	table_close(catalog, AccessShareLock);
+	/* REINDEX CONCURRENTLY creates and drops only invalid indexes, and CLUSTER makes none primary */
+	if (index != NULL && index->indisunique && index->indisvalid && (access != OAT_POST_ALTER || index->indisprimary))
+		mtm_substitute_key_may_change(index->indrelid);
+}
+
+static void
+note_column(Oid relid, AttrNumber attnum)
+{
+	HeapTuple	old = SearchSysCacheCopyAttNum(relid, attnum);
+	Relation	catalog = table_open(AttributeRelationId, AccessShareLock);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	new;
+
+	ScanKeyInit(&keys[0], Anum_pg_attribute_attrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	ScanKeyInit(&keys[1], Anum_pg_attribute_attnum, BTEqualStrategyNumber, F_INT2EQ, Int16GetDatum(attnum));
+	scan = systable_beginscan(catalog, AttributeRelidNumIndexId, true, SnapshotSelf, 2, keys);
+	new = heap_copytuple(systable_getnext(scan));
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	if (old != NULL && new != NULL)
+	{
+		Form_pg_attribute before = (Form_pg_attribute) GETSTRUCT(old);
+		Form_pg_attribute after = (Form_pg_attribute) GETSTRUCT(new);
+
+		if (before->attnotnull != after->attnotnull || strcmp(NameStr(before->attname), NameStr(after->attname)) != 0)
+			mtm_substitute_key_may_change(relid);
+	}
+}
+
 void
 mtm_key_seed_object_access(ObjectAccessType access, Oid class, Oid object, int sub)
 {
 	bool		drops = access == OAT_DROP && class == RelationRelationId && sub == 0;
 	bool		alters = access == OAT_POST_ALTER && class == IndexRelationId;
 
-	if (!(drops || alters) || !is_asynchronous_node() || !is_users_relation(object) || !seeds_are_stored())
+	if ((class != RelationRelationId && class != IndexRelationId) || !mtm_key_seeds_are_in_use())
+		return;
+	if (drops || alters || (access == OAT_POST_CREATE && sub == 0))
+		note_index(access, object);
+	else if (access == OAT_POST_ALTER && sub > 0)
+		note_column(object, (AttrNumber) sub);
+	if (!(drops || alters) || !is_users_relation(object))
 		return;
 	if (get_rel_relkind(object) == RELKIND_RELATION)
 		remove_seed(object);
@@ -282,9 +351,16 @@ mtm_store_key_seeds(PG_FUNCTION_ARGS)
 	{
 		Form_pg_index index = (Form_pg_index) GETSTRUCT(tuple);
 
-		if (is_users_relation(index->indrelid) && get_rel_relkind(index->indrelid) == RELKIND_RELATION &&
-			identifies_rows(index, AccessShareLock))
-			write_seed(seeds, NULL, index->indrelid, index->indexrelid);
+		if (!is_users_relation(index->indrelid) || get_rel_relkind(index->indrelid) != RELKIND_RELATION ||
+			!identifies_rows(index, AccessShareLock))
+			continue;
+		write_seed(seeds, NULL, index->indrelid, index->indexrelid);
+		/* The table had no key until now.  A waiting writer must not go on believing that. */
+		if (!index->indisprimary && !index->indisreplident)
+		{
+			LockRelationOid(index->indrelid, ShareLock);
+			CacheInvalidateRelcacheByRelid(index->indrelid);
+		}
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);

@@ -40,6 +40,7 @@
 
 #include "../compat/relation.h"
 #include "capture.h"
+#include "key_seed.h"
 
 #define LOCAL_LIST			"local_tables"
 #define POSITIONS			"sequence_positions"
@@ -82,7 +83,9 @@ mtm_identity_index(Relation rel)
 
 	if (!OidIsValid(index))
 		index = mtm_primary_key_index(rel);
-	return OidIsValid(index) && is_same_on_all_nodes(rel, index) ? index : InvalidOid;
+	if (!OidIsValid(index))
+		return mtm_substitute_key(rel);
+	return is_same_on_all_nodes(rel, index) ? index : InvalidOid;
 }
 
 /* The list has few rows */
@@ -574,6 +577,16 @@ mtm_relation(Relation heap)
 	slot->rel = rel;
 	last = rel;
 	return rel;
+}
+
+const char *
+mtm_merge_obstacle(Relation heap)
+{
+	/* Not the cached entry, which would outlive a change of the mode */
+	MtmRelation *rel = build(heap);
+
+	dispose(rel);
+	return rel->kind == MTM_RELATION_CAPTURED ? why_not_merged(rel, heap) : NULL;
 }
 
 void

@@ -24,4 +24,12 @@
 #define mtm_is_virtual(att)	false
 #endif
 
+/* A NOT NULL constraint can be NOT VALID */
+#if PG_VERSION_NUM >= 180000
+#define mtm_has_no_nulls(rel, att) \
+	(TupleDescCompactAttr(RelationGetDescr(rel), (att)->attnum - 1)->attnullability == ATTNULLABLE_VALID)
+#else
+#define mtm_has_no_nulls(rel, att)	((att)->attnotnull)
+#endif
+
 #endif							/* MTM_COMPAT_RELATION_H */

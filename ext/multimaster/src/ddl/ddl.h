@@ -61,12 +61,17 @@ extern void mtm_ddl_allow_create(Node *stmt);
 /* ... or this node's rows of unlogged tables */
 extern void mtm_ddl_empty_unlogged(Node *stmt);
 
+/* Asynchronous mode: error out if this table, just altered, or any table could take no writes */
+extern void mtm_require_mergeable(Oid relid);
+extern void mtm_require_all_mergeable(void);
+
 /* In _PG_init(): settings, shared memory */
 extern void mtm_ddl_init(void);
 
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_ddl_utility(MtmUtility *call);
+extern void mtm_writable_utility(MtmUtility *call);
 extern void mtm_reindex_utility(MtmUtility *call);
 extern void mtm_ddl_fence_transaction(XactEvent event);
 extern void mtm_overlap_transaction(XactEvent event);
