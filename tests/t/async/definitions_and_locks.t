@@ -38,7 +38,9 @@ for my $read ('SELECT count(*) FROM t', 'SELECT count(*) FROM (SELECT FROM t FOR
 $there->query($_) for 'BEGIN', 'SELECT FROM t WHERE id = 2 FOR UPDATE';
 $c->query(1, 'UPDATE t SET v = 7 WHERE id = 2');
 $here->send('ALTER TABLE t ADD last int');
-$c->wait_until_waits($here, "wait_event_type = 'Extension'");
+# The session shows the same wait event while it connects.  Node 2 is closed once it is asked to merge.
+poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT mtm.merge_all(%'") })
+	or die 'node 2 is not asked to merge';
 is($there->state('INSERT INTO t VALUES (11)'), '40P01', 'who holds a row that is to be merged gives way');
 is($here->received_state, '', 'so that the statement is carried out');
 $there->query('ROLLBACK');

@@ -52,7 +52,7 @@ $_->query('BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE own; INSERT INTO own VALUES
 $there->query('BEGIN; TABLE before');
 $here->query('ALTER TABLE before RENAME TO after');
 $here->send('COMMIT');
-ok(poll_until(30, sub { $there->query('SELECT count(*) FROM pg_locks WHERE NOT granted') }), 'the other node tries a statement');
+ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'before'::regclass") }), 'the other node tries a statement');
 is($beside->state('COMMIT'), '40001', 'of two serializable transactions the other one fails then');
 $there->query('COMMIT');
 is($here->received_state, '', 'and not the one that all store');
@@ -75,7 +75,7 @@ sub set_standby
 my $pid = $here->query('SELECT pg_backend_pid()');
 set_standby('absent');
 $here->send('CREATE TABLE cancelled ()');
-ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") }), 'the last node stores a statement');
+ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = 'COMMIT'") }), 'the last node stores a statement');
 $beside->query("SELECT pg_cancel_backend($pid)");
 is($here->received_state, '08007', 'a cancel then leaves its outcome unknown');
 set_standby('');

@@ -121,7 +121,7 @@ kill 'CONT', $stopped;
 refused(2, "SELECT mtm.part_node('three')", qr/node 3 cannot be reached/, 'a node that is away is not taken out like that');
 sql(2, "SELECT mtm.part_node('three', force => true)");
 is(answers('SELECT count(*) FROM log WHERE id = -1', 1, 2), '1; 1', 'both have its last row');
-is(answers("SELECT state FROM mtm.members WHERE id = 3", 1, 2), 'parted; parted', 'and both have taken it out');
+ok(poll_until(60, sub { answers("SELECT state FROM mtm.members WHERE id = 3", 1, 2) eq 'parted; parted' }), 'and both have taken it out');
 sql(1, 'ALTER TABLE t ADD note text');
 sql(2, "INSERT INTO t VALUES (1000, 1, 'written after that')");
 $server[2]->start;
@@ -166,6 +166,6 @@ same_rows('made anew, it has all', 1 .. 3);
 
 sql(1, 'SELECT mtm.drop_node(5)');
 ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /taken out of its cluster/ }), 'one that is there is told at once');
-is(sql(1, 'SELECT count(*) FROM mtm.nodes()'), '2', 'two remain');
+ok(poll_until(60, sub { sql(1, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'two remain');
 
 done_testing;
