@@ -37,6 +37,8 @@ extern void mtm_agree_begin(void);
 /* The same, but that node is lost, and nobody waits for it.  What any of the others has of
  * it, all have when this returns. */
 extern void mtm_agree_begin_without(int lost);
+/* Before a transaction changes a row of this table, or sets this sequence */
+extern void mtm_agree_before_write(Oid relid);
 /* Has this transaction closed them? */
 extern bool mtm_agree_has_begun(void);
 /* Then in COMMIT, with the entry in this node's journal: have it stored by all */

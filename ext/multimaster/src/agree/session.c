@@ -325,6 +325,12 @@ mtm_agree_begin(void)
 	mtm_agree_begin_without(0);
 }
 
+void
+mtm_agree_before_write(Oid relid)
+{
+	mtm_journal_enter();
+}
+
 bool
 mtm_agree_has_begun(void)
 {
