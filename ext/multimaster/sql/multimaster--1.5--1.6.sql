@@ -228,6 +228,26 @@ AS 'MODULE_PATHNAME', 'mtm_store_key_seeds' LANGUAGE C VOLATILE;
 SELECT mtm.store_key_seeds();
 DROP FUNCTION mtm.store_key_seeds();
 
+CREATE FUNCTION mtm.set_column_merge(relation regclass, "on" bool DEFAULT true)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_column_merge' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.set_column_merge(regclass, bool) IS
+'asynchronous cluster: resolve conflicting updates of this table column by column';
+
+CREATE TABLE mtm.delta_shares (
+	winner int8,
+	attnum int2,
+	life int8,
+	amount text NOT NULL,
+	PRIMARY KEY (winner, attnum, life)
+);
+COMMENT ON TABLE mtm.delta_shares IS
+'asynchronous cluster: what concurrent upserts have added to delta columns, until all nodes have merged them';
+
+-- A publication FOR ALL TABLES forbids UPDATE and DELETE on a table without a replica identity
+ALTER TABLE mtm.conflict_history REPLICA IDENTITY FULL;
+ALTER TABLE mtm.deleted_rows REPLICA IDENTITY FULL;
+
 CREATE TABLE mtm.timelines (
 	node int2 PRIMARY KEY,
 	runs bytea NOT NULL

@@ -166,6 +166,8 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_guard_executor_start(query, eflags);
 	start(query, eflags);
 	mtm_reads_executor_started();
+	if (mtm_shared != NULL && mtm_shared->eventual && query->plannedstmt->resultRelations != NIL)
+		mtm_upsert_executor_started(query);
 }
 
 static void

@@ -7,6 +7,7 @@
  *	 relation.c		what is to be done with a relation, cached
  *	 encode.c		rows to bytes (changes.h)
  *	 decode.c		bytes to rows
+ *	 column_record.c	which columns a change is about
  *	 checksum.c		checksums of old rows
  *	 repair.c		repair records
  *	 value_format.c	how a type travels
@@ -39,6 +40,7 @@
 #include "nodes/lockoptions.h"
 #include "utils/rel.h"
 
+#include "../columns/columns.h"
 #include "../node/node.h"
 #include "changes.h"
 #include "checksum.h"
@@ -178,6 +180,10 @@ typedef struct MtmRelation
 	char	   *description;	/* by mtm_encode_description() */
 	int			description_len;
 
+	/* set by mtm_merges_by_column() */
+	bool		groups_known;
+	int		   *groups;			/* NULL: rows are merged whole */
+
 	/* declared in this transaction's changes */
 	bool		declared;
 	uint32		number;
@@ -210,6 +216,37 @@ extern const char *mtm_delta_obstacle(Relation rel, AttrNumber attnum);
 extern void mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row);
 /* value, and what was added on the way from before to after */
 extern Datum mtm_delta_sum(Oid type, Datum value, Datum after, Datum before);
+/* Integers wrap around, as their sums do */
+extern Datum mtm_delta_from_text(Oid type, const char *text);
+/* Was column-level merge chosen for the table, or for one whose partition it is? */
+extern bool mtm_has_column_merge(Relation rel);
+
+/* ---- the COLUMNS record (column_record.c) ---- */
+
+typedef struct MtmColumnItem
+{
+	int			position;		/* in the relation's declaration */
+	AttrNumber	attnum;			/* only in a write set */
+	int64		replaced;		/* only in a journal: the column's previous version */
+	const char *base;			/* only for an upsert */
+} MtmColumnItem;
+
+typedef struct MtmColumnRecord
+{
+	bool		upsert;
+	MtmRowKey	row;			/* only in a write set */
+	int			n_items;
+	MtmColumnItem *items;
+} MtmColumnRecord;
+
+extern void mtm_columns_encode(StringInfo out, const MtmColumnRecord *record, bool in_journal);
+extern void mtm_columns_decode(const StringInfoData *body, MtmColumnRecord *record, bool in_journal);
+extern bool mtm_merges_by_column(Relation relation, MtmRelation *rel);
+/* Compares binary images, regardless of TOAST */
+extern bool mtm_column_is_same(Form_pg_attribute att, TupleTableSlot *a, TupleTableSlot *b);
+/* These append the record if it is needed, before mtm_encode_version().  Without old, all columns count. */
+extern void mtm_columns_record_update(StringInfo out, Relation relation, TupleTableSlot *old, TupleTableSlot *row);
+extern void mtm_columns_record_insert(StringInfo out, Relation relation, TupleTableSlot *row);
 
 /* ---- keys of rows (key_hash.c, row_key.c, keys.c) ---- */
 

@@ -45,6 +45,9 @@ typedef enum MtmChangeKind
 								 * that it changed; in a journal only */
 } MtmChangeKind;
 
+/* A record that is returned as a part of the next change (column_record.c) */
+#define MTM_CHANGE_COLUMNS	'C'
+
 typedef enum MtmValueKind
 {
 	MTM_VALUE_NULL = 'n',
@@ -117,6 +120,8 @@ typedef struct MtmChange
 	/* UPDATE, DELETE: of the old row on the origin (checksum.c) */
 	bool		has_checksum;
 	uint32		checksum;
+	/* INSERT, UPDATE: the body of the preceding COLUMNS record, or NULL */
+	const StringInfoData *columns;
 	/* REPAIR: rel has exactly this many rows with the identity of new_values */
 	uint32		copies;
 

@@ -57,6 +57,7 @@ struct MtmChangeReader
 	MtmChangeValue *old_values;
 	MtmChangeValue *new_values;
 	int			max_values;
+	StringInfoData columns;
 	const char **strings;
 	uint32		max_strings;
 	MtmChangeRelation **truncate;
@@ -451,9 +452,25 @@ read_large_object(Body *body, MtmChange *change)
 	get_rest(body, &change->object_data);
 }
 
+/* Makes a copy, because the buffer may move before the row's own record is read */
+static const StringInfoData *
+read_columns(MtmChangeReader *reader, Body *body)
+{
+	MemoryContext old = MemoryContextSwitchTo(reader->context);
+
+	if (reader->columns.data == NULL)
+		initStringInfo(&reader->columns);
+	resetStringInfo(&reader->columns);
+	appendBinaryStringInfo(&reader->columns, body->p, body->end - body->p);
+	body->p = body->end;
+	MemoryContextSwitchTo(old);
+	return &reader->columns;
+}
+
 bool
 mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 {
+	const StringInfoData *columns = NULL;
 	int64		life = 0;
 	int64		replaced = 0;
 
@@ -475,9 +492,15 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 		body.end = reader->buf + reader->pos + 4 + len;
 		memset(change, 0, sizeof(*change));
 		change->kind = (unsigned char) reader->buf[reader->pos + 4];
+		change->columns = columns;
 		change->life = life;
 		change->replaced = replaced;
 		reader->pos += (size_t) len + 4;
+		if ((int) change->kind == MTM_CHANGE_COLUMNS)
+		{
+			columns = read_columns(reader, &body);
+			continue;
+		}
 
 		switch (change->kind)
 		{

@@ -1,9 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * delta.c
- *		Columns in which an asynchronous cluster adds up what was added.
+ *		Delta columns and column-level merge: how users choose them, and the sums.
  *
- * Such a column has the security label 'delta' of provider multimaster: so it follows the
+ * A table that is merged column by column has the security label 'column_merge'.
+ *
+ * A delta column has the security label 'delta' of provider multimaster: so it follows the
  * table's name, goes with the column, and is in a dump.  An UPDATE tells the others the value
  * before, too; what it has added counts on each node, also when another UPDATE gives the row
  * its other values.
@@ -29,6 +31,7 @@
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "optimizer/optimizer.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/fmgroids.h"
@@ -43,8 +46,10 @@
 
 #define PROVIDER	"multimaster"
 #define LABEL		"delta"
+#define TABLE_LABEL	"column_merge"
 
 PG_FUNCTION_INFO_V1(mtm_set_delta_column);
+PG_FUNCTION_INFO_V1(mtm_set_column_merge);
 
 /* ---- which columns ---- */
 
@@ -150,48 +155,129 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 	return NULL;
 }
 
-/* ---- SECURITY LABEL FOR multimaster ON COLUMN ---- */
+/* ---- which tables ---- */
+
+/* The table itself or the nearest ancestor that has the label, or InvalidOid */
+static Oid
+labelled_table(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, lcons_oid(relid, get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL))
+	{
+		ObjectAddress table = {RelationRelationId, lfirst_oid(lc), 0};
+
+		if (GetSecurityLabel(&table, PROVIDER) != NULL)
+			return table.objectId;
+	}
+	return InvalidOid;
+}
+
+bool
+mtm_has_column_merge(Relation rel)
+{
+	return OidIsValid(labelled_table(RelationGetRelid(rel)));
+}
+
+/* ---- SECURITY LABEL FOR multimaster ---- */
 
 static void
-check_label(const ObjectAddress *object, const char *label)
+check_column_label(Relation rel, AttrNumber attnum)
 {
-	Relation	rel;
-	const char *obstacle;
+	const char *obstacle = mtm_delta_obstacle(rel, attnum);
 
-	if (label != NULL && (object->classId != RelationRelationId || object->objectSubId <= 0 || strcmp(label, LABEL) != 0))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the only security label of provider \"%s\" is '%s', for a column", PROVIDER, LABEL)));
-	if (object->classId != RelationRelationId)
-		return;
-	rel = relation_open(object->objectId, NoLock);
-	obstacle = label ? mtm_delta_obstacle(rel, object->objectSubId) : NULL;
 	if (obstacle != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("column \"%s\" of table \"%s\" cannot be a delta column",
-						NameStr(TupleDescAttr(RelationGetDescr(rel), object->objectSubId - 1)->attname),
+						NameStr(TupleDescAttr(RelationGetDescr(rel), attnum - 1)->attname),
 						RelationGetRelationName(rel)),
 				 errdetail("It would be %s.", obstacle)));
-	relation_close(rel, NoLock);
-	if (has_subclass(object->objectId))
-	{
-		ListCell   *lc;
+}
 
-		foreach(lc, find_all_inheritors(object->objectId, NoLock, NULL))
-			CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
-	}
-	else
-		CacheInvalidateRelcacheByRelid(object->objectId);
+static void
+check_table_label(Relation rel)
+{
+	if (rel->rd_rel->relkind != RELKIND_RELATION && rel->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("\"%s\" is not a table", RelationGetRelationName(rel))));
+	if (mtm_capture_active() && !mtm_objects_are_since(MTM_COLUMNS_SINCE))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("column-level merge requires version 1.6 of the extension"),
+				 errhint("Upgrade all nodes, and run ALTER EXTENSION multimaster UPDATE.")));
+}
+
+static void
+check_label(const ObjectAddress *object, const char *label)
+{
+	bool		of_table = object->objectSubId == 0;
+	Relation	rel;
+	ListCell   *lc;
+
+	if (label != NULL &&
+		(object->classId != RelationRelationId || object->objectSubId < 0 || strcmp(label, of_table ? TABLE_LABEL : LABEL) != 0))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the only security labels of provider \"%s\" are '%s' for a column and '%s' for a table",
+						PROVIDER, LABEL, TABLE_LABEL)));
+	if (object->classId != RelationRelationId)
+		return;
+	rel = relation_open(object->objectId, NoLock);
+	if (label != NULL && of_table)
+		check_table_label(rel);
+	else if (label != NULL)
+		check_column_label(rel, object->objectSubId);
+	relation_close(rel, NoLock);
+
+	/* The statement's own lock would let a writer continue with the old choice */
+	LockRelationOid(object->objectId, ShareLock);
+	foreach(lc, find_all_inheritors(object->objectId, ShareLock, NULL))
+		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
+}
+
+/* Runs SECURITY LABEL, which checks privileges and is replicated.  column may be NULL. */
+static void
+set_label(Oid relid, const char *column, const char *label)
+{
+	char	   *name = get_rel_name(relid);
+
+	if (name == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("relation with OID %u does not exist", relid)));
+	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), name);
+	name = column != NULL ? psprintf("COLUMN %s.%s", name, quote_identifier(column)) : psprintf("TABLE %s", name);
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute(psprintf("SECURITY LABEL FOR " PROVIDER " ON %s IS %s", name, label != NULL ? quote_literal_cstr(label) : "NULL"),
+					false, 0) != SPI_OK_UTILITY)
+		elog(ERROR, "could not set a security label");
+	SPI_finish();
+}
+
+/* Not one of the obstacles, because earlier releases accepted it: such tables must stay writable */
+static void
+refuse_constrained_dependent(Oid relid, const char *column)
+{
+	Relation	rel = relation_open(relid, AccessShareLock);
+	AttrNumber	generated = mtm_constrained_dependent(rel, get_attnum(relid, column));
+
+	if (generated != InvalidAttrNumber)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("column \"%s\" of table \"%s\" cannot be a delta column", column, RelationGetRelationName(rel)),
+				 errdetail("Generated column \"%s\" depends on it, and is used in a constraint or an index expression.",
+						   get_attname(relid, generated, false)),
+				 errhint("Drop that constraint or index, which a merged sum could violate.")));
+	relation_close(rel, NoLock);
 }
 
 /* set_delta_column(relation regclass, column_name name, "on" bool) */
 Datum
 mtm_set_delta_column(PG_FUNCTION_ARGS)
 {
-	Oid			relid = PG_GETARG_OID(0);
 	const char *column = NameStr(*PG_GETARG_NAME(1));
-	char	   *name = get_rel_name(relid);
 
 	mtm_require_loaded();
 	if (!mtm_shared->eventual)
@@ -199,17 +285,31 @@ mtm_set_delta_column(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("delta columns are only supported in asynchronous clusters"),
 				 errdetail("A synchronous cluster does not lose concurrent updates.")));
-	if (name == NULL)
+	set_label(PG_GETARG_OID(0), column, PG_GETARG_BOOL(2) ? LABEL : NULL);
+	if (PG_GETARG_BOOL(2))
+		refuse_constrained_dependent(PG_GETARG_OID(0), column);
+	PG_RETURN_VOID();
+}
+
+/* set_column_merge(relation regclass, "on" bool) */
+Datum
+mtm_set_column_merge(PG_FUNCTION_ARGS)
+{
+	Oid			relid = PG_GETARG_OID(0);
+	bool		on = PG_GETARG_BOOL(1);
+
+	mtm_require_loaded();
+	if (!mtm_shared->eventual)
 		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_TABLE),
-				 errmsg("relation with OID %u does not exist", relid)));
-	if (SPI_connect() != SPI_OK_CONNECT ||
-		SPI_execute(psprintf("SECURITY LABEL FOR " PROVIDER " ON COLUMN %s.%s IS %s",
-							 quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), name),
-							 quote_identifier(column), PG_GETARG_BOOL(2) ? "'" LABEL "'" : "NULL"),
-					false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not set a security label");
-	SPI_finish();
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("column-level merge is only supported in asynchronous clusters"),
+				 errdetail("A synchronous cluster does not lose concurrent updates.")));
+	set_label(relid, NULL, on ? TABLE_LABEL : NULL);
+	if (!on && OidIsValid(labelled_table(relid)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot turn off column-level merge for partition \"%s\" alone", get_rel_name(relid)),
+				 errhint("Turn it off for table \"%s\".", get_rel_name(labelled_table(relid)))));
 	PG_RETURN_VOID();
 }
 
@@ -249,6 +349,20 @@ mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 					 errdetail("The change cannot be expressed as an increment."),
 					 errhint("Delete the row, and insert it with the new value.")));
 	}
+}
+
+Datum
+mtm_delta_from_text(Oid type, const char *text)
+{
+	uint64		n = 0;
+
+	if (type == NUMERICOID)
+		return DirectFunctionCall3(numeric_in, CStringGetDatum(text), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	for (const char *p = text + (text[0] == '-'); *p >= '0' && *p <= '9'; p++)
+		n = n * 10 + (*p - '0');
+	if (text[0] == '-')
+		n = -n;
+	return type == INT2OID ? Int16GetDatum((int16) n) : type == INT4OID ? Int32GetDatum((int32) n) : Int64GetDatum((int64) n);
 }
 
 Datum

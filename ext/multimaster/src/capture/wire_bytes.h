@@ -12,6 +12,7 @@
  *	 'I'		relation, new values
  *	 'U'		relation, has_old u8, [old values,] new values [, checksum u32]
  *	 'D'		relation, old values [, moved u8 [, checksum u32]]
+ *	 'C'		before the 'V' of an 'I' or 'U'; see column_record.c
  *	 'X'		relation, copies, new values (only the identity if copies is 0)
  *	 'L'		relation, LockTupleMode u8, old values
  *	 'T'		restart_seqs u8, count, relations
@@ -21,7 +22,7 @@
  *	 'M'		prefix, content
  *	 value		MtmValueKind u8; BINARY and TEXT: length, bytes
  *
- * 'M', 'X', and 'U' and 'D' with their optional last fields, are the extended records.
+ * 'C', 'M', 'X', and 'U' and 'D' with their optional last fields, are the extended records.
  * They need version 3 of log entries or of journal entries.  checksum.c defines the checksum.
  *
  *-------------------------------------------------------------------------

@@ -14,6 +14,8 @@
  *	 indexes.c		... and their indexes
  *	 versions.c		rows that were changed lately
  *	 filter.c		... and that most others were not
+ *	 cells.c		versions of single columns
+ *	 shares.c		what concurrent upserts have added to a counter
  *	 deleted.c		rows that may have to come back
  *	 write.c		a transaction's changes into the journal, at its commit
  *	 read.c			mtm.read_journal()
@@ -51,6 +53,7 @@
 #include "../../../../core/merge/merge.h"
 #include "../capture/capture.h"
 #include "../node/node.h"
+#include "cells.h"
 #include "timelines.h"
 
 #define MTM_GENERATIONS		3

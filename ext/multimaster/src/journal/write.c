@@ -192,6 +192,29 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 	mtm_journal_put(w, record, MTM_RECORD_HEADER + MTM_VERSION_BYTES);
 }
 
+/* len includes the header.  The record may be longer than the input buffer. */
+static void
+put_columns(MtmJournalWriter *w, const Numbers *numbers, Input *in, uint64 len)
+{
+	StringInfoData record;
+
+	initStringInfo(&record);
+	in->pos += MTM_RECORD_HEADER;
+	for (len -= MTM_RECORD_HEADER; len > 0;)
+	{
+		size_t		n = Min(len, have(in, 1));
+
+		if (n == 0)
+			elog(ERROR, "a write set ends in the middle of a change");
+		appendBinaryStringInfo(&record, in->buf + in->pos, n);
+		in->pos += n;
+		len -= n;
+	}
+	mtm_cells_commit(&record, numbers->version, numbers->next);
+	mtm_journal_put(w, record.data, record.len);
+	pfree(record.data);
+}
+
 static void
 copy_changes(MtmJournalWriter *w, Numbers *numbers)
 {
@@ -211,6 +234,11 @@ copy_changes(MtmJournalWriter *w, Numbers *numbers)
 			put_version(w, numbers, in.buf + in.pos, (unsigned char) in.buf[in.pos + version_len + 4]);
 			in.pos += version_len;
 			mtm_versions_flush_many(w->entry.generation);
+			continue;
+		}
+		if (p[4] == MTM_CHANGE_COLUMNS)
+		{
+			put_columns(w, numbers, &in, left);
 			continue;
 		}
 		while (left > 0)

@@ -168,6 +168,7 @@ typedef enum MtmConflict
 {
 	/* the first ones are enum merge_conflict's */
 	MTM_CONFLICT_UNIQUE = MERGE_TRUNCATED + 1,
+	MTM_CONFLICT_GENERATED,
 	MTM_CONFLICT_PARENT_MISSING,
 	MTM_CONFLICTS
 } MtmConflict;

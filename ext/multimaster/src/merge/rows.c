@@ -28,7 +28,7 @@
 #include "utils/snapmgr.h"
 
 #include "../compat/executor.h"
-#include "merge_private.h"
+#include "combine.h"
 
 void
 mtm_merge_look_again(MtmTable *table)
@@ -112,49 +112,6 @@ write_row(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot, TupleTableS
 }
 
 /*
- * What the change has added to delta columns is added to the row that is here.  all: the others
- * of its values stay, too.  Returns false if there is nothing to add.
- */
-static bool
-add_deltas(MtmTable *table, MtmTableLink *link, const MtmChange *change, TupleTableSlot *slot, TupleTableSlot *old,
-		   bool all)
-{
-	const MtmRelation *rel = mtm_relation(table->rel);
-	TupleDesc	desc = RelationGetDescr(table->rel);
-	MemoryContext context;
-
-	if (change->kind != MTM_CHANGE_UPDATE || old == NULL || !rel->has_delta)
-		return false;
-	slot_getallattrs(old);
-	context = MemoryContextSwitchTo(mtm_change_context);
-	/* the history may have made a tuple of it */
-	if (all)
-		ExecClearTuple(slot);
-	for (int i = 0; all && i < desc->natts; i++)
-	{
-		slot->tts_values[i] = old->tts_values[i];
-		slot->tts_isnull[i] = old->tts_isnull[i];
-	}
-	for (int i = 0; i < rel->n_columns; i++)
-	{
-		int			c = rel->columns[i].attnum - 1;
-		const MtmChangeValue *before = mtm_change_value(link, change->old_values, c + 1);
-		const MtmChangeValue *after = mtm_change_value(link, change->new_values, c + 1);
-		bool		isnull;
-
-		if (!rel->columns[i].delta || before == NULL || before->kind == MTM_VALUE_ABSENT || after == NULL)
-			continue;
-		slot->tts_values[c] = mtm_delta_sum(TupleDescAttr(desc, c)->atttypid, old->tts_values[c],
-											mtm_change_datum(after, TupleDescAttr(desc, c), &isnull),
-											mtm_change_datum(before, TupleDescAttr(desc, c), &isnull));
-	}
-	MemoryContextSwitchTo(context);
-	if (all)
-		ExecStoreVirtualTuple(slot);
-	return true;
-}
-
-/*
  * M2.  An insertion has waited for whoever was writing the key, and failed if his row is there.
  * Without one, that is done here.  A row that he has deleted again shows only in the versions.
  */
@@ -235,27 +192,32 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		struct merge_row row;
 		struct merge_result result;
 		merge_version before;
+		MtmEncounter encounter;
+		MtmCombined *combined;
 		MtmUniqueResult unique = MTM_UNIQUE_FREE;
 
 		mtm_row_key(mtm_relation(table->rel), slot, &key);
 		mtm_versions_get(&key, true, &row);
 		before = row.known ? row.version : 0;
+		encounter = (MtmEncounter) {table, link, change, entry, key, row, old};
 		result = merge_apply(&row, truncated_at(mtm_relation(table->rel)), &c);
 		if (result.verdict == MERGE_SKIP)
 		{
+			if (result.conflict != MERGE_TRUNCATED && !mtm_combine_skipped(&encounter, op))
+			{
+				mtm_merge_look_again(table);
+				continue;
+			}
 			if (op != MERGE_OP_DELETE)
 				mtm_conflict_note(table, result.conflict, entry, false, slot, old, before);
 			return;
 		}
+		combined = mtm_combine(&encounter, &result, slot);
 		if (result.verdict == MERGE_KEEP)
 		{
 			mtm_conflict_note(table, result.conflict, entry, false, slot, old, before);
-			if (!add_deltas(table, link, change, slot, old, true) || write_row(table, link, slot, old))
-				return;
-			mtm_merge_look_again(table);
-			continue;
+			return;
 		}
-		(void) add_deltas(table, link, change, slot, old, false);
 		if (op == MERGE_OP_DELETE)
 		{
 			ItemPointerData tid;
@@ -310,6 +272,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				confirm_absent(table, slot, true, &key, row.born);
 			else if (result.conflict != MERGE_NONE)
 				mtm_conflict_note(table, result.conflict, entry, true, slot, old, before);
+			mtm_combine_done(combined);
 			if (entry->checked)
 				mtm_foreign_written(table->rel, slot, old);
 			if (entry->checked && old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
