@@ -9,6 +9,7 @@
 #	make check-versions	build and test with PostgreSQL 17 and 18, as root
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make sim SEEDS=1000
+#	make differential SEEDS=100	generated SQL on a cluster and on a stock server
 #	make soak MINUTES=30	random faults, as root
 #	make failover	how long a cluster stands still when a node goes, as root
 #	make hooks		a quick check before each commit
@@ -73,6 +74,14 @@ check-assert:
 sim: core
 	$(MAKE) -C tests/sim sim SEEDS=$(SEEDS)
 
+# tests/differential/README.md lists the variables.
+differential: $(if $(ASSERT)$(RELEASE),,all)
+	scripts/install-packages.sh test
+ifdef ASSERT
+	scripts/install-packages.sh assert
+endif
+	$(if $(ASSERT),tests/assert/run.sh) $(MAKE) -C tests/differential differential SCRIPT='$(abspath $(SCRIPT))'
+
 # PostgreSQL's own tests through a node; fetches its source package
 pgregress: installed
 	$(MAKE) -C tests/pgregress pgregress
@@ -102,4 +111,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-packages sim bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-packages sim differential bench pgregress soak failover hooks docs clean

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Looks for bugs in the C and shell files that are new since the first release;
+# Looks for bugs in the C, shell and Python files that are new since the first release;
 # older ones were written without it.  .clang-tidy has the checks for C.
 #
 #	lint.sh [FILE...]		only these, if they are new
@@ -45,10 +45,12 @@ fi
 c_files=()
 headers=()
 shell_files=()
+python_files=()
 for file in "${files[@]}"; do
 	case $file in
 		*.c) c_files+=("$file") ;;
 		*.h) headers+=("$file") ;;
+		*.py) python_files+=("$file") ;;
 		*.sh) shell_files+=("$file") ;;
 		*) head -n 1 "$file" 2>/dev/null | grep -aqE '^#!.*\b(ba)?sh\b' && shell_files+=("$file") ;;
 	esac
@@ -96,5 +98,8 @@ if [ ${#c_files[@]} -gt 0 ]; then
 fi
 if [ ${#shell_files[@]} -gt 0 ]; then
 	shellcheck --severity=warning "${shell_files[@]}" || failed=1
+fi
+if [ ${#python_files[@]} -gt 0 ]; then
+	pyflakes3 "${python_files[@]}" || failed=1
 fi
 exit $failed

@@ -2,6 +2,8 @@
 # Runs tests on a PostgreSQL built with --enable-cassert; see "make check-assert" in
 # ../README.md for LAYERS, TESTS, JOBS and ASSERT_CACHE.
 #
+#	run.sh [COMMAND...]		run this command in the copy instead of the tests
+#
 # The product is built from a copy of the sources in build/assert and installed
 # into this checkout's own copy of that PostgreSQL.  The ordinary build and the
 # system's PostgreSQL are not touched.
@@ -54,5 +56,7 @@ for extension in "$tree"/ext/*/Makefile; do
 	make -s -C "$(dirname "$extension")" install
 done
 
+[ $# -gt 0 ] || set -- tests/run-all.sh "${layers[@]}"
+cd "$tree"
 # A server that a test leaves behind must not hold the lock.
-"$tree/tests/run-all.sh" "${layers[@]}" 9>&-
+"$@" 9>&-

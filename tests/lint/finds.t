@@ -56,6 +56,11 @@ is("$code$said", '0', 'shell without a bug');
 is($code, 1, 'a test that is always true, in a file without an ending');
 like($said, qr/SC2070/, 'the check');
 
+($code, $said) = lint('good.py', "import sys\nprint(sys.argv)\n");
+is("$code$said", '0', 'Python without a bug');
+($code, $said) = lint('unbound.py', "print(sys.argv)\n");
+like("$code $said", qr/^1 .*undefined name 'sys'/, 'a missing import');
+
 # A repository in which an old file is moved and then rewritten, and a new one is moved
 local $ENV{SCRIPT} = <<'SH';
 mkdir -p "$1"/{scripts,tests/upgrade}

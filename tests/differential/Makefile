@@ -1,0 +1,18 @@
+# The differential tester.  README.md describes the variables.
+
+option = $(if $(2),--$(1) '$(2)')
+
+# Fixed seeds, so that a failure points at a change in the product
+check:
+	./with-release present ./main.py --seeds 4 --quick --shrink 0
+
+differential:
+	./with-release '$(or $(RELEASE),present)' ./main.py $(strip $(call option,mode,$(MODE)) \
+		$(call option,seeds,$(SEEDS)) $(call option,first,$(FIRST)) $(call option,minutes,$(MINUTES)) \
+		$(call option,without,$(WITHOUT)) $(call option,shrink,$(SHRINK)) $(call option,script,$(SCRIPT)) \
+		$(if $(VERBOSE),--verbose))
+
+clean:
+	rm -rf log
+
+.PHONY: check differential clean

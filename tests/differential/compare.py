@@ -1,0 +1,87 @@
+"""Compares the contents of servers.  It uses nothing of the product, so it works with every release.
+
+A column whose name begins with "any_" holds values that a second execution need not reproduce, such as random
+numbers.  It must be equal on all nodes, but is not compared with the stock server.
+"""
+
+import difflib
+import os
+import re
+
+from history import Failure
+from servers import pg_program, run_program
+
+TABLES = """
+    SELECT c.oid::regclass::text, pg_get_partition_constraintdef(c.oid),
+           array_agg(ARRAY[quote_ident(attname), typname::text] ORDER BY attname)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid
+    WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p'
+        AND nspname !~ '^(pg_.*|information_schema|mtm|bdr)$'
+    GROUP BY c.oid"""
+
+NOT_IN_DUMP = """
+    SELECT concat_ws(' ', 'role', rolname, rolsuper, rolinherit, rolcanlogin, rolbypassrls, rolconnlimit, rolvaliduntil)
+        FROM pg_roles
+    UNION ALL SELECT concat_ws(' ', 'member', roleid::regrole, member::regrole, admin_option) FROM pg_auth_members
+    UNION ALL SELECT concat_ws(' ', 'settings', setrole::regrole, setdatabase <> 0, setconfig) FROM pg_db_role_setting
+    UNION ALL SELECT concat_ws(' ', 'extension', extname, extversion) FROM pg_extension
+        WHERE extname NOT IN ('multimaster', 'bdr')
+    UNION ALL SELECT concat_ws(' ', 'large object', oid, lomowner::regrole, lomacl, md5(lo_get(oid)))
+        FROM pg_largeobject_metadata
+    ORDER BY 1"""
+
+# Types whose text form hides part of the value
+EXACT_FORM = {"seg": "({0}, seg_lower({0}), seg_upper({0}))", "_seg": "({0}, seg_lower({0}[1]))"}
+
+
+def read_definitions(server):
+    dump = run_program(pg_program("pg_dump"), "--schema-only", "-N", "mtm", "-N", "bdr", server.conninfo,
+                       env=os.environ | {"PGOPTIONS": server.admin.options}).stdout
+    noise = re.compile(r"$|--|\\|.* EXTENSION (IF NOT EXISTS )?(multimaster|bdr) ")
+    return [line for line in dump.splitlines() if not noise.match(line)] + [
+        line for line, in server.admin.rows(NOT_IN_DUMP)]
+
+
+def row_text(columns):
+    """An SQL expression that shows these columns, with a digest in place of a long row's tail."""
+    row = "ROW(" + ", ".join(EXACT_FORM.get(kind, "{0}").format(name) for name, kind in columns) + ")::text"
+    return f"(SELECT CASE WHEN octet_length(r) < 300 THEN r ELSE left(r, 250) || '... ' || md5(r) END FROM concat({row}) r)"
+
+
+def read_rows(server):
+    """Returns, for each row, the text of its reproducible columns and that of the others."""
+    rows = []
+    for table, bound, columns in server.admin.rows(TABLES):
+        if bound and server.admin.rows(f"SELECT 1 FROM ONLY {table} WHERE NOT ({bound}) LIMIT 1"):
+            raise Failure("a row is in the wrong partition", f"{table} on {server.name}")
+        arbitrary = [column for column in columns if column[0].startswith("any_")]
+        reproducible = [column for column in columns if column not in arbitrary]
+        query = f"SELECT {row_text(reproducible)}, {row_text(arbitrary)} FROM ONLY {table}"
+        rows += [(f"{table} {first}", second) for first, second in server.admin.rows(query)]
+    return sorted(rows)
+
+
+def require_equal(kind, one, lines, other, other_lines):
+    if lines != other_lines:
+        # difflib is quadratic, so give it only the lines from the first difference on.
+        start = len(os.path.commonprefix([lines, other_lines]))
+        window = slice(max(0, start - 1), start + 200)
+        difference = difflib.unified_diff(lines[window], other_lines[window], one.name, other.name, n=1, lineterm="")
+        raise Failure(kind, "\n" + "\n".join(list(difference)[:16]))
+
+
+def compare(nodes, stock=None):
+    """Fails unless the nodes, which must have applied everything, equal each other and the stock server."""
+    first, *others = nodes
+    definitions, rows = read_definitions(first), read_rows(first)
+    for node in others:
+        require_equal("definitions differ between nodes", first, definitions, node, read_definitions(node))
+        require_equal("rows differ between nodes", first, [" ".join(row) for row in rows],
+                      node, [" ".join(row) for row in read_rows(node)])
+    if stock:
+        require_equal("definitions differ from the stock server's",
+                      stock, [line for line in read_definitions(stock) if "any_" not in line],
+                      first, [line for line in definitions if "any_" not in line])
+        require_equal("rows differ from the stock server's", stock, [row[0] for row in read_rows(stock)],
+                      first, [row[0] for row in rows])

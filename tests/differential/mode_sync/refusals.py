@@ -1,0 +1,39 @@
+"""The errors that a node may report where a stock server does not.
+
+An entry applies only to steps that do what the manual describes, and quotes the manual.  The tester does not start if
+the quotation is no longer there.
+"""
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+DOCS = Path(__file__).resolve().parents[3] / "docs"
+
+
+@dataclass(frozen=True)
+class Refusal:
+    name: str
+    statement: str      # a pattern for a statement of the step
+    sqlstate: str
+    message: str        # a pattern
+    page: str
+    quotation: str
+
+    def __post_init__(self):
+        if self.quotation not in " ".join((DOCS / self.page).read_text(encoding="utf-8").split()):
+            raise SystemExit(f'{__file__}: docs/{self.page} no longer says "{self.quotation}"')
+
+
+REFUSALS = [
+    Refusal("direct change of a catalog", r"pg_import_system_collations|UPDATE pg_", "0A000", r"system catalog",
+            "differences.md", "on system catalogs are refused"),
+]
+
+
+def documented_refusal(step, error):
+    for refusal in REFUSALS:
+        if (error.sqlstate == refusal.sqlstate and re.search(refusal.message, error.message) and
+                any(re.search(refusal.statement, line) for line in step.sql)):
+            return refusal
+    return None
