@@ -236,7 +236,10 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 
 		resetStringInfo(&change);
 		if (mtm_shared->eventual)
+		{
+			mtm_columns_record_insert(&change, relation, slots[i]);
 			record_row(&change, rel, slots[i], NULL);
+		}
 		else
 			mtm_keys_insert(rel, slots[i]);
 		mtm_encode_insert(&change, rel, slots[i], stored);
@@ -388,7 +391,8 @@ static void
 record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
 					   bool key_update, StringInfo change)
 {
-	TupleTableSlot *old = (key_update && rel->identity >= 0) || rel->has_delta ? fetch_version(relation, rel, otid) : NULL;
+	bool		needs_old = (key_update && rel->identity >= 0) || rel->has_delta || mtm_merges_by_column(relation, rel);
+	TupleTableSlot *old = needs_old ? fetch_version(relation, rel, otid) : NULL;
 	TupleTableSlot *stored = fetch_stored(relation, rel, slot);
 
 	if (old != NULL && rel->identity >= 0 &&
@@ -402,6 +406,7 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 	}
 	else
 	{
+		mtm_columns_record_update(change, relation, old, slot);
 		record_row(change, rel, slot, "update");
 		if (rel->has_delta)
 			mtm_delta_check(rel, old, slot);
