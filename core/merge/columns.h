@@ -24,7 +24,8 @@
  *
  * A column's version and a counter's floor are each kept in a struct merge_row, called a cell,
  * whose "born" tells the life that it applies to.  Cells are stored, combined and forgotten like
- * the versions of rows.
+ * the versions of rows.  A row's birth must be kept until the horizon passes every version that
+ * the node had seen when it stored the birth, or a cell of an earlier life could apply again.
  *
  *-------------------------------------------------------------------------
  */

@@ -35,6 +35,8 @@ JOURNAL_MUTATIONS = snapshot-first no-flush entered-late promise-to-clock cleare
 AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on open-after-start majority \
 	always-given-up
 RESTORE_MUTATIONS = report-unflushed end-too-late no-gossip no-self-check promises-kept always-adopt never-adopt
+COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost base-counted truncate-keeps-shares \
+	truncated-joins
 MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CORE)/raft/*.c))
 
 all: $(SIMS)
@@ -71,7 +73,8 @@ run-%: %
 	./$* --seeds $(SEEDS)
 
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
-	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS))
+	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS)) \
+	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS))
 
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
@@ -87,7 +90,7 @@ caught-$(1)-%: sim_$(1)
 		{ echo "MUTATE_$$*: NOT CAUGHT within $(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
-$(foreach sim,model merge journal agree restore,$(eval $(call caught,$(sim))))
+$(foreach sim,model merge journal agree restore columns,$(eval $(call caught,$(sim))))
 
 # The rules are all in core/raft
 sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(wildcard $(CORE)/raft/*.c) $(HEADERS)

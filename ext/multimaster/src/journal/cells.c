@@ -3,7 +3,9 @@
  * cells.c
  *		The versions of single columns, and the floors of counters.
  *
- * versions.c stores a cell like a row, under a name that is derived from the row's.
+ * versions.c stores a cell like a row, under a name that is derived from the row's.  A birth is
+ * kept as long as core/merge/columns.h demands, because a generation is emptied only when the
+ * horizon has passed the clock at its end.
  *
  *-------------------------------------------------------------------------
  */
