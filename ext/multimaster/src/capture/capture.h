@@ -170,6 +170,7 @@ typedef struct MtmRelation
 	bool		has_delta;
 	bool		names_objects;	/* some column does */
 	bool		runs_code;		/* writing a row evaluates expressions or users' types */
+	Bitmapset  *expression_attrs;	/* columns in index expressions of variable length */
 	int			n_unique;
 	MtmUniqueKey *unique;
 	bool		has_checked_late;	/* some unique key is */
@@ -383,6 +384,13 @@ extern void mtm_unseen_begin_statement(void);
 extern void mtm_unseen_end_statement(void);
 /* What it has written is accounted for */
 extern void mtm_unseen_accept(void);
+/* Is the server's code for a utility statement running, rather than a function that it called? */
+extern bool mtm_unseen_in_statement(void);
+/* Around a call of a function; both error out if something was not seen */
+extern void mtm_unseen_begin_function(void);
+extern void mtm_unseen_end_function(bool succeeded);
+/* The transaction may update the statistics in pg_class */
+extern void mtm_unseen_allow_statistics(void);
 extern void mtm_unseen_reset(void);
 
 /* A function that is not built in is about to be executed (surgery.c) */

@@ -7,7 +7,7 @@
  * A stream of changes in the order in which they were made.  A relation is
  * declared (by qualified name, with its column names) before its first use
  * and then referred to by number.  Values travel per attribute: as the type's
- * binary image where it means the same on every node, else as the type's text.
+ * binary image where it means the same on every node, else packed or as text.
  * Dropped columns and virtual generated ones do not travel.
  *
  *-------------------------------------------------------------------------
@@ -57,6 +57,7 @@ typedef enum MtmValueKind
 	MTM_VALUE_BINARY = 'b',		/* the in-memory image */
 	MTM_VALUE_COMPRESSED = 'c', /* the same, compressed as TOAST does it */
 	MTM_VALUE_TEXT = 't',		/* the output function's text */
+	MTM_VALUE_PACKED = 'p',		/* see ../value/; extended records only */
 	MTM_VALUE_NAME = 'o'		/* text, a zero byte, and for where that cannot be
 								 * read: the image at the origin; of types that
 								 * users made, a text without names */
@@ -200,6 +201,8 @@ extern Datum mtm_change_datum(const MtmChangeValue *value, Form_pg_attribute att
 extern bool mtm_type_names_objects(Oid type);
 /* Do the values travel as text, and as the same one? */
 extern bool mtm_same_text(Oid type, Datum a, Datum b);
+/* For values with different images: would they be replicated as the same value? */
+extern bool mtm_same_value(Oid type, Datum a, Datum b);
 /* Of a type with mtm_type_names_objects(): do they name the same ones, as far as these
  * are there? */
 extern bool mtm_same_objects(Oid type, Datum a, Datum b);

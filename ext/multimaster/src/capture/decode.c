@@ -20,6 +20,7 @@
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
+#include "../value/value.h"
 #include "capture.h"
 #include "wire_bytes.h"
 
@@ -201,6 +202,7 @@ get_values(Body *body, MtmChangeValue *values, int n)
 			case MTM_VALUE_BINARY:
 			case MTM_VALUE_COMPRESSED:
 			case MTM_VALUE_TEXT:
+			case MTM_VALUE_PACKED:
 			case MTM_VALUE_NAME:
 				value->len = get_number(body);
 				if (value->len > (size_t) (body->end - body->p))
@@ -725,6 +727,26 @@ read_name(const MtmChangeValue *value, Form_pg_attribute att, MtmFormat format)
 	return datum;
 }
 
+static Datum
+read_packed_name(Oid type, const char *data, uint32 len)
+{
+	MtmChangeValue value = {MTM_VALUE_NAME, len, data};
+	FormData_pg_attribute att = {.atttypid = type,.atttypmod = -1};
+
+	get_typlenbyval(type, &att.attlen, &att.attbyval);
+	return read_name(&value, &att, MTM_FORMAT_TEXT_SETTINGS);
+}
+
+static Datum
+read_packed(const MtmChangeValue *value, Form_pg_attribute att)
+{
+	int			level = mtm_text_settings_begin();
+	Datum		datum = mtm_value_unpack(att->atttypid, value->data, value->len, read_packed_name);
+
+	mtm_text_settings_end(level);
+	return datum;
+}
+
 Datum
 mtm_change_datum(const MtmChangeValue *value, Form_pg_attribute att, bool *isnull)
 {
@@ -755,6 +777,10 @@ mtm_change_datum(const MtmChangeValue *value, Form_pg_attribute att, bool *isnul
 			if (!is_text)
 				wrong_type(att);
 			return read_name(value, att, format);
+		case MTM_VALUE_PACKED:
+			if (!is_text)
+				wrong_type(att);
+			return read_packed(value, att);
 		default:
 			elog(ERROR, "column \"%s\" has no value in this change", NameStr(att->attname));
 	}

@@ -13,10 +13,12 @@
 #include "access/transam.h"
 #include "access/tupmacs.h"
 #include "executor/tuptable.h"
+#include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+#include "../value/value.h"
 #include "capture.h"
 #include "wire_bytes.h"
 
@@ -136,12 +138,23 @@ compress_as_origin(const MtmColumn *column, struct varlena *v)
 	return compressed != (Datum) 0 ? (struct varlena *) DatumGetPointer(compressed) : v;
 }
 
+/*
+ * An index expression can return its argument, which the index compresses with the default
+ * method unless it is compressed already.  So such a column is sent in the form in which the
+ * origin's indexes got it.  default_toast_compression accompanies the row.
+ */
+static inline bool
+is_sent_as_given(const MtmRelation *rel, const MtmColumn *column)
+{
+	return rel->expression_attrs != NULL && bms_is_member(column->attnum, rel->expression_attrs);
+}
+
 static void
 put_varlena(StringInfo out, const MtmRelation *rel, const MtmColumn *column, Datum value)
 {
 	struct varlena *given = (struct varlena *) DatumGetPointer(value);
 	struct varlena *here = VARATT_IS_EXTERNAL(given) ? detoast_external_attr(given) : given;
-	struct varlena *v = compress_as_origin(column, here);
+	struct varlena *v = is_sent_as_given(rel, column) ? here : compress_as_origin(column, here);
 
 	if (VARATT_IS_COMPRESSED(v))
 		put_bytes(out, rel, MTM_VALUE_COMPRESSED, VARDATA(v), VARSIZE(v) - VARHDRSZ);
@@ -154,6 +167,37 @@ put_varlena(StringInfo out, const MtmRelation *rel, const MtmColumn *column, Dat
 }
 
 static void
+refuse_inexact(const MtmRelation *rel, const MtmColumn *column, Oid type)
+{
+	/* a merge only names rows that were replicated before */
+	if (mtm_am_applier)
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot replicate a value of column \"%s\" of table \"%s.%s\" exactly",
+					column->name, rel->nspname, rel->relname),
+			 errdetail("The text form of this value of type %s reads back as a different value.", format_type_be(type)),
+			 mtm_writeset_is_extended() ?
+			 errhint("Cast the value to text and back before storing it, use another type, or exclude the table from replication with mtm.make_table_local().") :
+			 errhint("Cast the value to text and back before storing it, or finish the upgrade with ALTER EXTENSION multimaster UPDATE.")));
+}
+
+static void
+put_packed(StringInfo out, const MtmRelation *rel, const MtmColumn *column, Datum value)
+{
+	StringInfoData packed;
+	Oid			inexact;
+
+	initStringInfo(&packed);
+	inexact = mtm_value_pack(&packed, TupleDescAttr(rel->desc, column->attnum - 1)->atttypid, value);
+	if (OidIsValid(inexact))
+		refuse_inexact(rel, column, inexact);
+	put_bytes(out, rel, MTM_VALUE_PACKED, packed.data, packed.len);
+	pfree(packed.data);
+}
+
+/* For enums, and for members that cannot read packed values */
+static void
 put_text(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value)
 {
 	Oid			type = TupleDescAttr(rel->desc, column->attnum - 1)->atttypid;
@@ -163,6 +207,9 @@ put_text(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value)
 	if (!column->names_objects)
 	{
 		put_bytes(out, rel, MTM_VALUE_TEXT, text, strlen(text));
+		if (column->format == MTM_FORMAT_TEXT_SETTINGS &&
+			mtm_value_unequal(type, value, mtm_accepted_input(type, -1, text)))
+			refuse_inexact(rel, column, type);
 		pfree(text);
 		return;
 	}
@@ -210,10 +257,40 @@ put_value(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value
 			put_varlena(out, rel, column, value);
 			break;
 		case MTM_FORMAT_TEXT:
-		case MTM_FORMAT_TEXT_SETTINGS:
 			put_text(out, rel, column, value);
 			break;
+		case MTM_FORMAT_TEXT_SETTINGS:
+			if (mtm_writeset_try_extend())
+				put_packed(out, rel, column, value);
+			else
+				put_text(out, rel, column, value);
+			break;
 	}
+}
+
+/*
+ * Could an expression index hold this value in a smaller form than the table?  An update that is
+ * HOT here can need a new index entry on another node, for which the stored form may be too large.
+ */
+static bool
+may_be_indexed_smaller(const MtmRelation *rel, const MtmColumn *column, Datum value)
+{
+	ToastCompressionId other = default_toast_compression == TOAST_PGLZ_COMPRESSION ?
+		TOAST_LZ4_COMPRESSION_ID : TOAST_PGLZ_COMPRESSION_ID;
+
+	return column->typlen == -1 && !column->names_objects && is_sent_as_given(rel, column) &&
+		toast_get_compression_id((struct varlena *) DatumGetPointer(value)) == other &&
+		toast_datum_size(value) <= 2 * BLCKSZ;
+}
+
+/* The form of such a value that gives the smaller index entry */
+static Datum
+as_indexed(Datum value)
+{
+	Datum		plain = PointerGetDatum(PG_DETOAST_DATUM(value));
+	Datum		compressed = toast_compress_datum(plain, default_toast_compression);
+
+	return compressed != (Datum) 0 && toast_datum_size(compressed) < toast_datum_size(value) ? compressed : value;
 }
 
 /*
@@ -222,12 +299,12 @@ put_value(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value
  * if they are gone.
  */
 static bool
-is_unchanged(const MtmColumn *column, Datum value, bool isnull, TupleTableSlot *old)
+is_unchanged(const MtmRelation *rel, const MtmColumn *column, Datum value, bool isnull, TupleTableSlot *old)
 {
 	Datum		old_value;
 	bool		old_isnull;
 
-	if (old == NULL || isnull ||
+	if (old == NULL || isnull || may_be_indexed_smaller(rel, column, value) ||
 		!(column->names_objects ||
 		  (column->typlen == -1 && VARATT_IS_EXTERNAL_ONDISK(DatumGetPointer(value)))))
 		return false;
@@ -257,10 +334,10 @@ as_stored(const MtmColumn *column, Datum value, TupleTableSlot *stored)
 	return VARATT_EXTERNAL_IS_COMPRESSED(pointer) ? PointerGetDatum(v) : value;
 }
 
-/* Values of a new row.  old: NULL, or the row that it replaces. */
+/* Values of a new row.  old: NULL, or the row that it replaces.  was_stored: values may come from the table. */
 static void
 put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *stored,
-			TupleTableSlot *old)
+			TupleTableSlot *old, bool was_stored)
 {
 	for (int i = 0; i < rel->n_columns; i++)
 	{
@@ -268,9 +345,11 @@ put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTa
 		bool		isnull;
 		Datum		value = slot_getattr(row, column->attnum, &isnull);
 
-		if (is_unchanged(column, value, isnull, old))
+		if (is_unchanged(rel, column, value, isnull, old))
 			appendStringInfoCharMacro(out, MTM_VALUE_UNCHANGED);
-		else if (stored != NULL && !isnull && column->format == MTM_FORMAT_VARLENA)
+		else if (was_stored && !isnull && may_be_indexed_smaller(rel, column, value))
+			put_value(out, rel, column, as_indexed(value), false);
+		else if (stored != NULL && !isnull && column->format == MTM_FORMAT_VARLENA && !is_sent_as_given(rel, column))
 			put_varlena(out, rel, column, as_stored(column, value, stored));
 		else
 			put_value(out, rel, column, value, isnull);
@@ -313,7 +392,7 @@ put_checksum(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, TupleT
 		const int	at = rel->columns[i].attnum - 1;
 
 		if (old->tts_isnull[at] ||
-			(row != NULL && is_unchanged(&rel->columns[i], row->tts_values[at], row->tts_isnull[at], old)))
+			(row != NULL && is_unchanged(rel, &rel->columns[i], row->tts_values[at], row->tts_isnull[at], old)))
 			continue;
 		checksum += mtm_checksum_column(i, TupleDescAttr(rel->desc, at), old->tts_values[at], deleted);
 	}
@@ -365,7 +444,7 @@ mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, T
 	int			start = begin_record(out, MTM_CHANGE_INSERT);
 
 	put_number(out, rel->number);
-	put_new_row(out, rel, row, stored, NULL);
+	put_new_row(out, rel, row, stored, NULL, false);
 	end_record(out, start);
 }
 
@@ -380,7 +459,7 @@ mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 	if (send_old)
 		put_old_row(out, rel, old);
 	/* to be merged, it travels whole: it may be missing elsewhere */
-	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old);
+	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old, true);
 	end_record(out, start);
 }
 
@@ -438,7 +517,7 @@ mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, u
 	if (copies == 0)
 		put_old_row(out, rel, row);
 	else
-		put_new_row(out, rel, row, NULL, NULL);
+		put_new_row(out, rel, row, NULL, NULL, true);
 	end_record(out, start);
 }
 

@@ -302,6 +302,18 @@ build_description(MtmRelation *rel)
 }
 
 static void
+add_expression_attrs(MtmRelation *rel, Relation index)
+{
+	ListCell   *lc;
+
+	foreach(lc, RelationGetIndexExpressions(index))
+	{
+		if (get_typlen(exprType(lfirst(lc))) == -1)
+			add_referenced(rel, lfirst(lc), &rel->expression_attrs);
+	}
+}
+
+static void
 build_keys(MtmRelation *rel, Relation heap)
 {
 	List	   *indexes = RelationGetIndexList(heap);
@@ -318,6 +330,7 @@ build_keys(MtmRelation *rel, Relation heap)
 		if (!heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, NULL) ||
 			!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, NULL))
 			rel->runs_code = true;
+		add_expression_attrs(rel, index);
 
 		/* one that is not ready does not reject anything yet */
 		if ((index->rd_index->indisunique || index->rd_index->indisexclusion) &&

@@ -6,9 +6,10 @@
  * Nodes have the same major version, encoding and architecture, but not the
  * same OIDs: what was created by users has a different OID on every node.
  * So a built-in type travels as its binary image, unless the image holds the
- * OID of a catalog object (reg*, aclitem); everything else travels as text.
+ * OID of a catalog object (reg*, aclitem); all other types have a text format.
+ * Their values are packed (../value/), or sent as text while older releases are members.
  *
- * Such a value may outlive its object, name a temporary one, or have a name that
+ * A value of reg* or aclitem may outlive its object, name a temporary one, or have a name that
  * is ambiguous (regproc); and a DROP of another node may be ordered before the row.
  * So the image goes along with the text, for a node where the name means nothing.
  * It means nothing there either, but the row is there.  Hence these values may
@@ -24,38 +25,17 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "utils/array.h"
 #include "utils/float.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 #include "utils/typcache.h"
+#include "utils/xml.h"
 
 #include "../compat/locale.h"
+#include "../value/value.h"
 #include "capture.h"
-
-/* Does the type's image name objects of this node's catalogs? */
-static bool
-holds_catalog_oid(Oid type)
-{
-	switch (type)
-	{
-		case REGPROCOID:
-		case REGPROCEDUREOID:
-		case REGOPEROID:
-		case REGOPERATOROID:
-		case REGCLASSOID:
-		case REGTYPEOID:
-		case REGROLEOID:
-		case REGNAMESPACEOID:
-		case REGCONFIGOID:
-		case REGDICTIONARYOID:
-		case REGCOLLATIONOID:
-		case ACLITEMOID:
-			return true;
-		default:
-			return false;
-	}
-}
 
 static MtmFormat
 find_format(Oid type)
@@ -84,7 +64,7 @@ find_format(Oid type)
 	if (form->typtype == TYPTYPE_ENUM)
 		format = MTM_FORMAT_TEXT;
 	else if (base >= FirstNormalObjectId || form->typtype == TYPTYPE_COMPOSITE ||
-			 holds_catalog_oid(base))
+			 mtm_type_is_object_name(base))
 		format = MTM_FORMAT_TEXT_SETTINGS;
 	else if (form->typbyval)
 		format = MTM_FORMAT_BYVAL;
@@ -154,13 +134,13 @@ contains(Oid type, bool (*test) (Oid base))
 bool
 mtm_type_names_objects(Oid type)
 {
-	return contains(type, holds_catalog_oid);
+	return contains(type, mtm_type_is_object_name);
 }
 
 static bool
 hashes_an_oid(Oid base)
 {
-	return holds_catalog_oid(base) || get_typtype(base) == TYPTYPE_ENUM;
+	return mtm_type_is_object_name(base) || get_typtype(base) == TYPTYPE_ENUM;
 }
 
 /*
@@ -192,7 +172,7 @@ mtm_text_settings_begin(void)
 	int			level;
 
 	if (DateStyle == USE_ISO_DATES && IntervalStyle == INTSTYLE_POSTGRES &&
-		extra_float_digits >= 3 && !path && !money)
+		extra_float_digits >= 3 && !path && !money && Array_nulls && xmloption == XMLOPTION_CONTENT)
 		return 0;
 
 	level = NewGUCNestLevel();
@@ -206,6 +186,10 @@ mtm_text_settings_begin(void)
 		set_for_text("search_path", "pg_catalog");
 	if (money)
 		set_for_text("lc_monetary", "C");
+	if (!Array_nulls)
+		set_for_text("array_nulls", "on");
+	if (xmloption != XMLOPTION_CONTENT)
+		set_for_text("xmloption", "content");
 	return level;
 }
 
@@ -262,6 +246,22 @@ mtm_same_text(Oid type, Datum a, Datum b)
 
 	return (format == MTM_FORMAT_TEXT || format == MTM_FORMAT_TEXT_SETTINGS) &&
 		compare_text(type, a, b, same_text);
+}
+
+bool
+mtm_same_value(Oid type, Datum a, Datum b)
+{
+	int			level;
+	bool		same;
+
+	if (mtm_type_names_objects(type))
+		return mtm_same_text(type, a, b);
+	if (mtm_type_format(type) != MTM_FORMAT_TEXT_SETTINGS)
+		return false;
+	level = mtm_text_settings_begin();
+	same = mtm_value_identical(type, a, b);
+	mtm_text_settings_end(level);
+	return same;
 }
 
 /* An object that is gone is printed as a number, which is another one on every node */

@@ -20,7 +20,7 @@
  *	 'V'		in a journal: 4 bytes of 0, life i64, replaced i64, before the row's change
  *	 'O'		MtmLargeObjectOp u8, OID, owner, offset (high, low 32 bits), data
  *	 'M'		prefix, content
- *	 value		MtmValueKind u8; BINARY and TEXT: length, bytes
+ *	 value		MtmValueKind u8; if it has data: length, bytes.  PACKED makes a record extended.
  *
  * 'C', 'M', 'X', and 'U' and 'D' with their optional last fields, are the extended records.
  * They need version 3 of log entries or of journal entries.  checksum.c defines the checksum.

@@ -352,9 +352,10 @@ compare_whole_row(const WholeRow *row, TupleTableSlot *slot)
 			!DatumGetBool(FunctionCall2Coll(&type->eq_opr_finfo, att->attcollation,
 											row->values[i], slot->tts_values[i])))
 			return 0;
-		if (mtm_same_text(att->atttypid, row->values[i], slot->tts_values[i]))
+		if (mtm_same_value(att->atttypid, row->values[i], slot->tts_values[i]))
 			continue;
-		if (!has_equality)
+		/* an earlier release may have sent the row as text */
+		if (!has_equality && !mtm_same_text(att->atttypid, row->values[i], slot->tts_values[i]))
 			return 0;
 		values = 1;
 	}

@@ -296,7 +296,7 @@ compare_values(void *arg)
 		value = mtm_change_datum(&c->change->new_values[c->link->source[i]], att, &isnull);
 		if (isnull != old->tts_isnull[i] ||
 			(!isnull && !datum_image_eq(value, old->tts_values[i], att->attbyval, att->attlen) &&
-			 !mtm_same_text(att->atttypid, value, old->tts_values[i])))
+			 !mtm_same_value(att->atttypid, value, old->tts_values[i])))
 			return;
 	}
 	c->equal = true;
