@@ -41,8 +41,10 @@
 #include "commit/commit.h"
 #include "compat/executor.h"
 #include "compat/patch.h"
+#include "compat/redirect.h"
 #include "concurrent/concurrent.h"
 #include "ddl/ddl.h"
+#include "guard/guard.h"
 #include "hooks.h"
 #include "journal/journal.h"
 #include "large_object/large_object.h"
@@ -96,6 +98,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_doom_utility,			/* not in a block that was aborted for the applier */
 	mtm_reads_snapshot_utility, /* COPY TO, CALL and the like of a strong read wait */
 	mtm_gate_utility,			/* not on a node that does not serve */
+	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
@@ -118,6 +121,7 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	};
 
 	mtm_involved = true;
+	mtm_redirect_loaded();
 	utility_steps[0] (&call);
 }
 
@@ -166,6 +170,8 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_guard_executor_start(query, eflags);
 	start(query, eflags);
 	mtm_reads_executor_started();
+	mtm_own_tables_query(query, eflags);
+	mtm_redirect_loaded();
 	if (mtm_shared != NULL && mtm_shared->eventual && query->plannedstmt->resultRelations != NIL)
 		mtm_upsert_executor_started(query);
 }
@@ -227,7 +233,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 static bool
 needs_fmgr(Oid function)
 {
-	return mtm_is_patched(function) || mtm_extension_needs_function(function) ||
+	return mtm_is_patched(function) || mtm_calls_needs_function(function) || mtm_extension_needs_function(function) ||
 		(prev_needs_fmgr != NULL && prev_needs_fmgr(function));
 }
 
@@ -238,6 +244,11 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 	mtm_extension_function(event, function);
 	if (prev_fmgr)
 		prev_fmgr(event, function, private);
+	/* last, because no FHET_ABORT follows an error in this hook */
+	if (event == FHET_START)
+		mtm_calls_begin(function->fn_oid);
+	else
+		mtm_calls_end(event == FHET_END);
 }
 
 /* ---- transactions ---- */
@@ -259,6 +270,7 @@ transaction(XactEvent event, void *arg)
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
 		return;
 	mtm_involved = true;
+	mtm_own_tables_transaction(event);
 	/* other nodes wait for it */
 	mtm_journal_transaction(event);
 	mtm_agree_transaction(event);

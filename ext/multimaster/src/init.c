@@ -18,10 +18,12 @@
 #include "apply/apply.h"
 #include "commit/commit.h"
 #include "compat/origin.h"
+#include "compat/redirect.h"
 #include "compat/workers.h"
 #include "concurrent/concurrent.h"
 #include "consensus/consensus.h"
 #include "ddl/ddl.h"
+#include "guard/guard.h"
 #include "hooks.h"
 #include "http/http.h"
 #include "journal/journal.h"
@@ -101,6 +103,7 @@ request_memory(void)
 	memory_requested = true;
 	/* settings of postgresql.conf are all known by now */
 	check_settings();
+	mtm_redirect_loaded();
 	mtm_shared_request();
 	mtm_stats_request();
 }
@@ -175,6 +178,7 @@ _PG_init(void)
 	mtm_turn_init();
 	mtm_lock_init();
 	mtm_capture_init();
+	mtm_calls_init();
 	mtm_journal_init();
 	mtm_agree_init();
 	mtm_merge_init();

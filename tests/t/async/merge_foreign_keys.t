@@ -297,7 +297,7 @@ is($_->query('SELECT count(*), count(p) FROM parent LEFT JOIN child ON p = paren
 
 begin_with($parent, child(''));
 kill 'STOP', @exchange;
-$one->query($_) for 'BEGIN', $delete, "UPDATE mtm.deleted_rows SET deleted_at = deleted_at - interval '1 hour'", 'COMMIT';
+$one->query($_) for 'BEGIN', $delete, "SET LOCAL allow_system_table_mods = on; UPDATE mtm.deleted_rows SET deleted_at = deleted_at - interval '1 hour'", 'COMMIT';
 $two->query($refer);
 kill 'TERM', @exchange;
 kill 'CONT', @exchange;

@@ -103,13 +103,13 @@ my @meanwhile = (
 	[ 'or another file', $other, 'VACUUM FULL mtm.row_versions1', @anew ],
 	# as a merge leaves it that has deleted the row's last life, while a session began this one
 	[ 'an older one comes before it', $other,
-		"UPDATE mtm.row_versions1 o SET key2 = n.key2, born = 1, version = 1, dead = true FROM mtm.row_versions1 n
+		"SET allow_system_table_mods = on; UPDATE mtm.row_versions1 o SET key2 = n.key2, born = 1, version = 1, dead = true FROM mtm.row_versions1 n
 		WHERE n.relation = 'busy'::regclass AND o.key = n.key AND o.key2 = 0 AND n.key2 <> 0", @anew ]);
 $one->query($_) for 'CREATE TABLE busy (id int PRIMARY KEY, v int)', 'INSERT INTO busy VALUES (1, 0)';
 for (@meanwhile)
 {
 	my ($name, $session, @statements) = @$_;
-	$one->query($_) for $name !~ /older/ ? () : ("WITH v AS (DELETE FROM mtm.row_versions1 WHERE $its_version RETURNING *)
+	$one->query($_) for $name !~ /older/ ? () : ("SET allow_system_table_mods = on; WITH v AS (DELETE FROM mtm.row_versions1 WHERE $its_version RETURNING *)
 		INSERT INTO mtm.row_versions1 SELECT relation, key, key2 * g, version, born, dead FROM v, generate_series(0, 1) g ORDER BY g");
 	$one->query('UPDATE busy SET v = 1') for 1, 2;
 	$c->sync;

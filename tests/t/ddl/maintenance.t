@@ -218,7 +218,7 @@ $quiet->send('VACUUM FULL t');
 ok(is_at_work(1), 'node 1 is at work');
 
 # The builder looks after its start who has ended without saying so
-$c->query(1, q{INSERT INTO mtm.builds (id, what, name, state, pid) VALUES (64, 'statement', 'of a session that died', 'session', 0)});
+$c->query(1, q{SET LOCAL allow_system_table_mods = on; INSERT INTO mtm.builds (id, what, name, state, pid) VALUES (64, 'statement', 'of a session that died', 'session', 0)});
 $c->query(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'multimaster builder'});
 ok(poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.builds WHERE id = 64') eq 'failed' }), 'a session that died is noted');
 is($c->query(1, "SELECT count(*) FROM mtm.builds WHERE state = 'session' AND pid = $quiet->{backend}"), '1',
@@ -231,11 +231,11 @@ is(($quiet->receive)[1], '', 'the first is done');
 is(($late->receive)[1], '', 'then the second');
 
 # What a session left behind that died is waited for, under every isolation level
-$c->query(2, q{INSERT INTO mtm.builds (id, what, name, state) VALUES (65, 'statement', 'left behind', 'running')});
+$c->query(2, q{SET LOCAL allow_system_table_mods = on; INSERT INTO mtm.builds (id, what, name, state) VALUES (65, 'statement', 'left behind', 'running')});
 my $repeatable = $c->session(2, setup => [ q{SET default_transaction_isolation = 'repeatable read'}, 'SET multimaster.maintenance = local' ]);
 $repeatable->send('REINDEX TABLE other');
 ok($repeatable->is_busy(1), 'what is left behind is waited for');
-$c->query(2, q{UPDATE mtm.builds SET state = 'failed', ended_at = now() WHERE id = 65});
+$c->query(2, q{SET LOCAL allow_system_table_mods = on; UPDATE mtm.builds SET state = 'failed', ended_at = now() WHERE id = 65});
 is($repeatable->received_state(30), '', 'until it has ended, also under REPEATABLE READ');
 
 # --- a node that fails

@@ -63,7 +63,7 @@ $c->destroy;
 
 # What users have written stays text
 $c = MtmCluster->new(nodes => 2, mode => 'eventual', http => 1);
-$c->query(1, q{UPDATE mtm.members SET name = '<b>O''Neil & "Co"</b>' WHERE id = 2});
+$c->query(1, q{SET LOCAL allow_system_table_mods = on; UPDATE mtm.members SET name = '<b>O''Neil & "Co"</b>' WHERE id = 2});
 $c->stop;
 $c->start(1);
 page_says(1, qr/<h1>1 of 2 nodes is online; writes continue, and changes are retained for the other nodes\. Not online: node 2 \(/, 'an asynchronous cluster');

@@ -231,7 +231,7 @@ $c->everywhere_is('SELECT count(*), count(DISTINCT id) FROM squad', '240|240', '
 is((draw(2, 'team_id_seq', 1))[0], '1', 'a new one has the former name');
 
 # what a session that used a dropped sequence may have left behind
-$c->query(1, "INSERT INTO mtm.sequence_positions VALUES ('public', 'former', 50, false, 3)");
+$c->query(1, "SET LOCAL allow_system_table_mods = on; INSERT INTO mtm.sequence_positions VALUES ('public', 'former', 50, false, 3)");
 $c->sync;
 $c->query(2, 'CREATE SEQUENCE former');
 $c->sync;

@@ -84,7 +84,7 @@ is($session{1}->state(insert(1)), '2200H', 'one that ends with the block is used
 # --- a sequence without a position, as those that are older than the cluster ---
 
 begin_with('TABLE');
-on(1, 'DELETE FROM mtm.sequence_positions');
+on(1, 'SET allow_system_table_mods = on; DELETE FROM mtm.sequence_positions; RESET allow_system_table_mods');
 on(1, "BEGIN; $alter CACHE 1");
 my @drawn = split /\n/, $c->query(2, "SELECT nextval('t_id_seq') FROM generate_series(1, 5)");
 $c->sync;

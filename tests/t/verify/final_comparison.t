@@ -33,7 +33,7 @@ $c->query(3, sprintf $set_cost, 7);
 ends('a different function fails', '', 1, qr/differs: .*public\.f\(\)/);
 $c->query(3, sprintf $set_cost, 100);
 
-$c->query(3, "INSERT INTO mtm.differences (node, recorded_at, kind, detail, acknowledged) VALUES (3, now(), 'test', 'planted', false)");
+$c->query(3, "SET LOCAL allow_system_table_mods = on; INSERT INTO mtm.differences (node, recorded_at, kind, detail, acknowledged) VALUES (3, now(), 'test', 'planted', false)");
 ends('a recorded difference fails', '', 1, qr/mtm\.differences of node 3: planted/);
 $c->query(3, 'SELECT mtm.acknowledge_differences()');
 

@@ -13,17 +13,20 @@
  * U1. A count belongs to a relation and a nesting level.  It is merged into the outer
  *	   level's, or dropped, when the server does that with its own; no memory is needed
  *	   for it.
- * U2. What a utility statement writes is its own affair (../ddl/), but for those that
- *	   run queries: there each write is looked at by itself.
+ * U2. The server's code for a utility statement may write catalogs and materialized views,
+ *	   because ../ddl/ knows whether the other nodes run it too.  A function that it calls may
+ *	   not, except in an extension's script, which every node runs.  So the counts are
+ *	   settled whenever control passes from one of these writers to another.
  * U3. Unseen writes end the transaction before it is proposed, at the latest; a
  *	   superuser who repairs this node alone says so with allow_system_table_mods.
  *
- * With track_counts off there is nothing to compare with.
+ * ../guard/calls.c reports function calls, and turns track_counts on for them.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/catalog.h"
@@ -43,6 +46,7 @@
 #include "storage/ipc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/syscache.h"
 
 #include "../compat/row_counts.h"
 #include "capture.h"
@@ -66,13 +70,46 @@ typedef struct SeenRelation
 
 #define FIRST_RELATIONS 32
 
-static int	statements = 0;		/* utility statements that are under way: U2 */
+/* U2 */
+typedef enum Writer
+{
+	WRITER_FUNCTION,			/* also any query outside of a utility statement */
+	WRITER_STATEMENT,
+	WRITER_SCRIPT
+} Writer;
+
+static List *writers = NIL;		/* those that are running, the innermost last */
+
+/* The catalogs among the server's counts of one subtransaction, see check_catalogs() */
+static struct
+{
+	const PgStat_TableXactStatus *first;
+	SubTransactionId subid;
+	List	   *counts;
+}			catalogs;
+
+static bool sets_statistics = false;	/* the transaction imports statistics into pg_class */
 
 static MemoryContext context = NULL;	/* the SeenRows of this transaction */
 static SeenRows *newest = NULL;
 static SeenRelation *relations = NULL;	/* open addressing */
 static uint32 n_relations = 0;
 static uint32 max_relations = 0;	/* a power of 2 */
+
+static Writer
+current_writer(void)
+{
+	return writers != NIL ? llast_int(writers) : WRITER_FUNCTION;
+}
+
+static void
+push_writer(Writer writer)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+	writers = lappend_int(writers, writer);
+	MemoryContextSwitchTo(old);
+}
 
 static SeenRelation *
 find_place(SeenRelation *table, uint32 size, Oid relid)
@@ -149,39 +186,87 @@ mtm_unseen_after(Relation relation, uint64 before)
 		seen_here(RelationGetRelid(relation))->rows += rows - before;
 }
 
+/* What the server has counted in the present level */
+static PgStat_TableXactStatus *
+server_counts(void)
+{
+	return pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel())->first;
+}
+
+static void
+judge_table(Form_pg_class form)
+{
+	MtmRelationKind kind;
+
+	if (current_writer() == WRITER_SCRIPT)
+		return;
+	kind = mtm_relation_kind(form, get_namespace_name(form->relnamespace));
+	if (kind == MTM_RELATION_CAPTURED ||
+		(kind == MTM_RELATION_MATVIEW && !list_member_int(writers, WRITER_STATEMENT) && !mtm_shared->eventual))
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot replicate a change of table \"%s\" that a C function made without SQL",
+						NameStr(form->relname)),
+				 errhint("Change the table with SQL commands, or exclude it from replication with mtm.make_table_local().")));
+}
+
 void
 mtm_unseen_truncated(Relation relation)
 {
 	SeenRows   *seen;
 
-	if (!mtm_capture_active() || relation->pgstat_info == NULL)
+	if (!mtm_capture_active())
+		return;
+	if (current_writer() == WRITER_FUNCTION)
+		judge_table(relation->rd_rel);
+	if (relation->pgstat_info == NULL)
 		return;
 	seen = seen_here(RelationGetRelid(relation));
 	seen->rows = 0;
 	seen->truncated = true;
 }
 
-/* Catalogs that are this server's own, or whose changes large objects bring with them */
 static bool
-is_local_catalog(Oid relid)
+has_written(Oid relid)
+{
+	for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
+	{
+		if (mtm_row_counts_relid(c) == relid)
+			return true;
+	}
+	return false;
+}
+
+/* Catalogs that are this server's own, or whose changes are captured in another way */
+static bool
+function_may_write(Oid relid)
 {
 	switch (relid)
 	{
-		case RelationRelationId:	/* statistics of a table; else others change, too */
 		case StatisticRelationId:
 		case StatisticExtDataRelationId:
 		case ReplicationOriginRelationId:
 		case SubscriptionRelRelationId:
 		case LargeObjectRelationId:
 		case LargeObjectMetadataRelationId:
+			return true;
+		case RelationRelationId:
+			return sets_statistics;
 		case DependRelationId:
 		case SharedDependRelationId:
 		case DescriptionRelationId:
 		case SecLabelRelationId:
-			return true;
+			/* a large object was created or removed */
+			return has_written(LargeObjectMetadataRelationId);
 		default:
 			return false;
 	}
+}
+
+void
+mtm_unseen_allow_statistics(void)
+{
+	sets_statistics = true;
 }
 
 static void
@@ -192,6 +277,16 @@ refuse_catalog(const char *name)
 			 errmsg("cannot replicate a direct change of system catalog \"%s\"",
 					name),
 			 errhint("Use the SQL command for such objects.  To repair this node's catalogs alone, SET allow_system_table_mods = on.")));
+}
+
+static void
+refuse_relation_change(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot replicate a direct change of system catalog \"%s\"", "pg_class"),
+			 errdetail("A C function has created or altered a relation, or replaced its files, on this node only."),
+			 errhint("Use SQL commands.  To rebuild a table or index, use VACUUM FULL, CLUSTER or REINDEX CONCURRENTLY.")));
 }
 
 void
@@ -205,85 +300,157 @@ mtm_unseen_guard_catalog(Relation relation)
 	refuse_catalog(RelationGetRelationName(relation));
 }
 
+static bool
+has_unseen_rows(const PgStat_TableXactStatus *c)
+{
+	const SeenRows *seen = max_relations > 0 ? find_place(relations, max_relations, mtm_row_counts_relid(c))->rows : NULL;
+
+	return mtm_row_counts_sum(c) > (seen != NULL && seen->level == c->nest_level ? seen->rows : 0);
+}
+
 static void
-judge(Oid relid)
+judge_catalog(Oid relid)
 {
-	char		kind = get_rel_relkind(relid);
-
-	if (kind == RELKIND_TOASTVALUE || kind == 0)
-		return;					/* its table's affair; or dropped */
-	if (relid < FirstNormalObjectId)
+	if (current_writer() != WRITER_FUNCTION || allowSystemTableMods || function_may_write(relid) ||
+		get_rel_relkind(relid) == RELKIND_TOASTVALUE)
+		return;
+	/* of several catalogs, name the one for which there is specific advice */
+	for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
 	{
-		if (!is_local_catalog(relid) && !allowSystemTableMods)
-			refuse_catalog(get_rel_name(relid));
+		if (mtm_row_counts_relid(c) == RelationRelationId && has_unseen_rows(c))
+			refuse_relation_change();
 	}
-	else if (kind == RELKIND_RELATION && mtm_relation_is_replicated(relid))
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot replicate a change of table \"%s\" that a C function made without SQL",
-						get_rel_name(relid)),
-				 errhint("Change the table with SQL commands, or exclude it from replication with mtm.make_table_local().")));
+	refuse_catalog(get_rel_name(relid));
 }
 
-/* What the server has counted in the present level */
-static PgStat_TableXactStatus *
-server_counts(void)
+/* Attributes the unseen rows of a relation to the current writer, or refuses them */
+static void
+settle(const PgStat_TableXactStatus *c)
 {
-	return pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel())->first;
+	Oid			relid = mtm_row_counts_relid(c);
+
+	if (!has_unseen_rows(c))
+		return;
+	if (relid < FirstNormalObjectId)
+		judge_catalog(relid);
+	else
+	{
+		HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(relid));
+
+		/* it may have been dropped */
+		if (HeapTupleIsValid(tuple))
+		{
+			judge_table((Form_pg_class) GETSTRUCT(tuple));
+			ReleaseSysCache(tuple);
+		}
+	}
+	seen_here(relid)->rows = mtm_row_counts_sum(c);
 }
 
+/*
+ * A transaction without an XID has written nothing.  An exiting session and autovacuum
+ * drop temporary objects without a statement.
+ */
 static bool
 concerned(void)
 {
-	return mtm_capture_active() && statements == 0 && !proc_exit_inprogress && IsTransactionState();
+	return TransactionIdIsValid(GetTopTransactionIdIfAny()) && mtm_capture_active() && IsTransactionState() &&
+		!proc_exit_inprogress && MyBackendType != B_AUTOVAC_WORKER;
 }
 
 void
 mtm_unseen_check(void)
 {
-	/* without an XID it has written nothing, and the server has no counts to ask for */
-	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) || !concerned())
+	if (!concerned())
 		return;
 	for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
-	{
-		Oid			relid = mtm_row_counts_relid(c);
-		uint64		rows = mtm_row_counts_sum(c);
-		const SeenRows *seen;
+		settle(c);
+}
 
-		if (rows == 0)
-			continue;
-		seen = max_relations > 0 ? find_place(relations, max_relations, relid)->rows : NULL;
-		if (seen == NULL || seen->level != c->nest_level || rows > seen->rows)
-			judge(relid);
+/*
+ * A function may be called for every row, in a transaction that has written thousands of
+ * tables.  Only catalogs have to be settled then.  The server adds counts at the head of its list.
+ */
+static void
+check_catalogs(void)
+{
+	ListCell   *lc;
+
+	if (!concerned())
+		return;
+	if (catalogs.first != server_counts() || catalogs.subid != GetCurrentSubTransactionId())
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+
+		catalogs.subid = InvalidSubTransactionId;
+		list_free(catalogs.counts);
+		catalogs.counts = NIL;
+		for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
+		{
+			if (mtm_row_counts_relid(c) < FirstNormalObjectId)
+				catalogs.counts = lappend(catalogs.counts, c);
+		}
+		MemoryContextSwitchTo(old);
+		catalogs.first = server_counts();
+		catalogs.subid = GetCurrentSubTransactionId();
 	}
+	foreach(lc, catalogs.counts)
+		settle(lfirst(lc));
+}
+
+bool
+mtm_unseen_in_statement(void)
+{
+	return current_writer() == WRITER_STATEMENT;
 }
 
 void
 mtm_unseen_begin_statement(void)
 {
 	mtm_unseen_check();
-	statements++;
-}
-
-void
-mtm_unseen_end_statement(void)
-{
-	statements--;
+	push_writer(WRITER_STATEMENT);
 }
 
 void
 mtm_unseen_accept(void)
 {
-	/* the outermost one does it for all */
-	if (!mtm_capture_active() || statements > 1 || !IsTransactionState())
-		return;
-	for (PgStat_TableXactStatus *c = server_counts(); c != NULL; c = c->next)
-	{
-		uint64		rows = mtm_row_counts_sum(c);
+	Assert(mtm_unseen_in_statement());
+	mtm_unseen_check();
+}
 
-		if (rows > 0)
-			seen_here(mtm_row_counts_relid(c))->rows = rows;
+void
+mtm_unseen_end_statement(void)
+{
+	Assert(mtm_unseen_in_statement());
+	writers = list_delete_last(writers);
+}
+
+void
+mtm_unseen_begin_function(void)
+{
+	if (current_writer() == WRITER_SCRIPT)
+		mtm_unseen_check();
+	else if (current_writer() == WRITER_STATEMENT)
+		check_catalogs();
+	push_writer(creating_extension ? WRITER_SCRIPT : WRITER_FUNCTION);
+}
+
+void
+mtm_unseen_end_function(bool succeeded)
+{
+	Assert(writers != NIL && !mtm_unseen_in_statement());
+	PG_TRY();
+	{
+		if (succeeded && current_writer() == WRITER_SCRIPT)
+			mtm_unseen_check();
+		else if (succeeded)
+			check_catalogs();
 	}
+	PG_FINALLY();
+	{
+		writers = list_delete_last(writers);
+	}
+	PG_END_TRY();
 }
 
 /* U1 */
@@ -324,6 +491,8 @@ void
 mtm_unseen_reset(void)
 {
 	newest = NULL;
+	catalogs.subid = InvalidSubTransactionId;
+	sets_statistics = false;
 	if (n_relations == 0)
 		return;
 	MemoryContextReset(context);

@@ -5,7 +5,7 @@
  *
  * The tables are read-only from the moment the server is loaded; they are
  * made writable for as long as it takes.  In the postmaster, before there is
- * another process.
+ * another process.  Only redirect.c does it later, for a library that a backend loads.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,6 +18,7 @@
 #include "utils/fmgrtab.h"
 
 #include "patch.h"
+#include "redirect.h"
 
 /* Aligned as the small variables are, so that the linker puts it with them */
 Oid			mtm_patched[MTM_MAX_PATCHED] pg_attribute_aligned(sizeof(Oid));
@@ -109,4 +110,5 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 	if (mtm_n_patched >= MTM_MAX_PATCHED)
 		elog(FATAL, "more than %d functions are replaced", MTM_MAX_PATCHED);
 	mtm_patched[mtm_n_patched++] = function;
+	mtm_redirect_add((pg_funcptr_t) expected, (pg_funcptr_t) replacement);
 }

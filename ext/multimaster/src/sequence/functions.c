@@ -6,7 +6,7 @@
  * PostgreSQL finds its built-in functions in a table, and so do expressions,
  * defaults and COPY.  The entries are changed when the library is loaded.  The
  * JIT compiler calls built-in functions by name unless somebody has asked to be
- * told of their calls; so we ask.
+ * told of their calls; so we ask.  Other libraries' direct calls are redirected here.
  *
  * nextval() reserves a value of this node's block and then lets PostgreSQL's
  * own function do the work.  setval() becomes what ALTER SEQUENCE ... RESTART
@@ -18,6 +18,7 @@
 
 #include "access/transam.h"
 #include "access/xact.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "commands/sequence.h"
@@ -30,10 +31,12 @@
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/varlena.h"
 
+#include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../compat/patch.h"
-#include "../journal/journal.h"
+#include "../compat/redirect.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_setval);
@@ -76,6 +79,8 @@ next_value(Oid relid, bool check_permissions)
 {
 	MtmSessionSequence *seq;
 
+	/* a direct call has passed no hook */
+	mtm_involved = true;
 	if (mtm_am_applier && relid >= FirstNormalObjectId)
 	{
 		seq = mtm_session_sequence(relid);
@@ -118,6 +123,15 @@ our_nextval(PG_FUNCTION_ARGS)
 		((FuncExpr *) call)->location == MTM_IDENTITY_LOCATION;
 
 	PG_RETURN_INT64(next_value(relid, !identity));
+}
+
+/* The form that takes a name, which only C code can call */
+static Datum
+our_nextval_by_name(PG_FUNCTION_ARGS)
+{
+	RangeVar   *name = makeRangeVarFromNameList(textToQualifiedNameList(PG_GETARG_TEXT_PP(0)));
+
+	PG_RETURN_INT64(next_value(RangeVarGetRelid(name, NoLock, false), true));
 }
 
 /* For COPY, which draws without coming here */
@@ -190,7 +204,7 @@ set_and_replicate(Oid relid, int64 value, bool called)
 
 	/* it travels by its name, as rows do */
 	if (mtm_shared->eventual)
-		mtm_journal_enter();
+		mtm_agree_before_write(relid);
 	seq = mtm_session_sequence(relid);
 	mtm_sequence_def(relid, &def);
 	if (value < def.min || value > def.max)
@@ -263,4 +277,6 @@ mtm_functions_init(void)
 	mtm_patch_builtin(F_NEXTVAL, nextval_oid, our_nextval);
 	mtm_patch_builtin(F_SETVAL_REGCLASS_INT8, setval_oid, our_setval);
 	mtm_patch_builtin(F_SETVAL_REGCLASS_INT8_BOOL, setval3_oid, our_setval3);
+	mtm_redirect_add((pg_funcptr_t) nextval, (pg_funcptr_t) our_nextval_by_name);
+	mtm_redirect_add((pg_funcptr_t) nextval_internal, (pg_funcptr_t) next_value);
 }

@@ -22,6 +22,8 @@ extern void mtm_sequence_pre_commit(void);
 extern void mtm_sequence_end(void);
 /* Has this node used values that were never granted?  The sequence stays locked. */
 extern bool mtm_sequence_overrun(Oid relid, int64 *last_value);
+/* After this server has left its cluster: skip all values that were granted to any node */
+extern void mtm_sequence_leave(void);
 
 /* ---- steps of hooks.c ---- */
 
