@@ -4,9 +4,9 @@ A column whose name begins with "any_" holds values that a second execution need
 numbers.  It must be equal on all nodes, but is not compared with the stock server.
 """
 
-import difflib
 import os
 import re
+from collections import Counter
 
 from history import Failure
 from servers import pg_program, run_program
@@ -64,11 +64,10 @@ def read_rows(server):
 
 def require_equal(kind, one, lines, other, other_lines):
     if lines != other_lines:
-        # difflib is quadratic, so give it only the lines from the first difference on.
-        start = len(os.path.commonprefix([lines, other_lines]))
-        window = slice(max(0, start - 1), start + 200)
-        difference = difflib.unified_diff(lines[window], other_lines[window], one.name, other.name, n=1, lineterm="")
-        raise Failure(kind, "\n" + "\n".join(list(difference)[:16]))
+        ours, theirs = Counter(lines), Counter(other_lines)
+        detail = "".join(f"\nonly on {server.name}: {line}"
+                         for server, extra in ((one, ours - theirs), (other, theirs - ours)) for line in list(extra)[:4])
+        raise Failure(kind, detail or f"{one.name} and {other.name} have the same lines in a different order")
 
 
 def compare(nodes, stock=None):

@@ -49,6 +49,9 @@ class Testbed:
 
         failure = self._failure_of(lambda: self.mode.run(steps, self.cluster, self.stock, counts, trace))
         unusable = self._failure_of(lambda: self.mode.reset(self.cluster))
+        if failure and not unusable:
+            # A difference that outlives the reset would make every later history fail.
+            unusable = self._failure_of(self.cluster.verify)
         failure = failure or unusable
         if failure and logs:
             logs.mkdir(parents=True, exist_ok=True)
@@ -167,6 +170,8 @@ def main():
             else:
                 passed += 1
                 print(f"{name}: ok, {len(steps)} steps, {time.monotonic() - started:.1f} s")
+    except (Failure, SqlError) as error:
+        sys.exit(f"error: could not set up the servers: {error}")
     finally:
         testbed.close()
         print_counts(counts)

@@ -6,10 +6,18 @@ from collections import Counter
 from dataclasses import replace
 
 # Generated names end in a number.
-NAME = re.compile(r"\b[a-z_]+\d+")
+NAME = re.compile(r"\b[a-z_]+\d+\b(?!\()")
+COMMAND = re.compile(r"\b(?:UPDATE|DELETE|MERGE|ALTER|INDEX|TRIGGER|VACUUM|ROLE \w+)\b")
+SETTING = re.compile(r"SET (LOCAL )?\S+ = ")
 
 # Removing one of these would change what is atomic.
 TRANSACTION_CONTROL = re.compile(r"BEGIN|COMMIT|PREPARE TRANSACTION|ROLLBACK(?! TO)")
+
+
+def traits(step):
+    """The objects and the kinds of commands that a step mentions."""
+    text = " ".join(step.sql)
+    return sorted(set(NAME.findall(text) + COMMAND.findall(text)))
 
 
 class Shrinker:
@@ -22,8 +30,12 @@ class Shrinker:
         self.deadline = time.monotonic() + seconds
 
     def shrink(self):
-        self._accept([step for i, step in enumerate(self.steps) if i not in self.failure.idle_steps])
-        self._remove_objects()
+        self._remove_idle_steps()
+        self._accept([step for step in self.steps if step.sql])
+        self._remove_groups()
+        self._remove_idle_steps()
+        self._accept([replace(step, sql=tuple(line for line in step.sql if not SETTING.match(line)))
+                      for step in self.steps])
         before = None
         while before != self.steps:
             before = self.steps
@@ -39,13 +51,19 @@ class Shrinker:
         self.steps, self.failure = steps, failure
         return True
 
-    def _remove_objects(self):
-        """Removes all steps that mention an object at once, since they depend on each other."""
-        def names(step):
-            return sorted(set(NAME.findall(" ".join(step.sql))))
+    def _remove_idle_steps(self):
+        self._accept([step for i, step in enumerate(self.steps) if i not in self.failure.idle_steps])
 
-        for name, _ in Counter(name for step in self.steps for name in names(step)).most_common(8):
-            self._accept([step for step in self.steps if name not in names(step)])
+    def _remove_groups(self):
+        """Removes all steps that have a trait in common, the largest group first.  This needs few attempts."""
+        tried = set(NAME.findall(str(self.failure)))
+        while groups := Counter(trait for step in self.steps for trait in traits(step) if trait not in tried):
+            trait, size = groups.most_common(1)[0]
+            if size < 3:
+                break
+            tried.add(trait)
+            # The last step is usually the one that failed.
+            self._accept([step for step in self.steps[:-1] if trait not in traits(step)] + self.steps[-1:])
 
     def _remove_steps(self):
         size = len(self.steps)

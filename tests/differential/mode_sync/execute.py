@@ -51,7 +51,6 @@ def reset(cluster):
     start_all(cluster)
     cluster.nodes[1].wipe()
     settle(cluster)
-    compare(cluster.running())
     for path in Path(os.environ["EXTENSION_DIR"]).glob("generated[0-9]*"):
         path.unlink()
 

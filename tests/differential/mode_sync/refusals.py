@@ -28,6 +28,8 @@ class Refusal:
 REFUSALS = [
     Refusal("direct change of a catalog", r"pg_import_system_collations|UPDATE pg_", "0A000", r"system catalog",
             "differences.md", "on system catalogs are refused"),
+    Refusal("PREPARE after locking rows without a key", r"PREPARE TRANSACTION", "0A000", r"has locked rows of table",
+            "differences.md", "rows of a table that has neither a primary key nor a replica identity"),
 ]
 
 

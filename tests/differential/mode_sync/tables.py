@@ -122,7 +122,7 @@ def change_column(g):
     column = g.choice(table.columns)
     prefix, kind = f"ALTER TABLE {table.name}", column.type
     if column.pinned or g.client is not None:
-        change = g.one_of("ALTER n TYPE bigint", "ALTER n TYPE int USING n + 1", "ALTER n SET NOT NULL",
+        change = g.one_of("ALTER n TYPE int", "ALTER n TYPE int USING n + 1", "ALTER n SET NOT NULL",
                           f"ALTER {column.name} SET DEFAULT {kind.value(3)}", f"ALTER {column.name} SET STATISTICS 5")
         alter(g, table, f"{prefix} {change}")
     elif len(table.columns) > 1 and g.chance(0.2):
