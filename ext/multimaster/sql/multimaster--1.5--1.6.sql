@@ -248,6 +248,15 @@ COMMENT ON TABLE mtm.delta_shares IS
 ALTER TABLE mtm.conflict_history REPLICA IDENTITY FULL;
 ALTER TABLE mtm.deleted_rows REPLICA IDENTITY FULL;
 
+-- Unlike a serial number, a uuid names no other conflict when it is used on the wrong node
+ALTER TABLE mtm.conflict_history ADD id uuid NOT NULL DEFAULT pg_catalog.gen_random_uuid(), ADD discarded_row json;
+CREATE INDEX conflict_history_id ON mtm.conflict_history (id);
+
+CREATE FUNCTION mtm.restore_row(conflict uuid, changes jsonb DEFAULT '{}', overwrite bool DEFAULT false)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_restore_row' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.restore_row IS 'asynchronous cluster: brings back a row that a conflict has discarded';
+
 CREATE TABLE mtm.timelines (
 	node int2 PRIMARY KEY,
 	runs bytea NOT NULL

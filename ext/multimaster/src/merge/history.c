@@ -206,20 +206,33 @@ as_json(Relation rel, Datum row)
 	return json;
 }
 
+/* For mtm.restore_row(): row_to_json() loses array bounds, JSON nulls and whatever a cast leaves out */
+static Datum
+as_exact_json(Relation rel, Datum row)
+{
+	int			settings = mtm_text_settings_begin();
+	Datum		json = json_of_texts(RelationGetDescr(rel), row);
+
+	mtm_text_settings_end(settings);
+	return json;
+}
+
 /* ---- the table ---- */
 
 static void
 write_line(Relation rel, const Lost *lost)
 {
-	static const char query[] =
-	"INSERT INTO mtm.conflict_history (origin, remote_time, conflict_type, resolution, nspname, relname,"
-	" remote_row, local_row, local_origin, local_time)"
-	" VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
+	bool		restorable = mtm_objects_are_since(MTM_EXTENDED_SINCE);
+	Datum		discarded = lost->remote_wins || lost->remote == 0 ? lost->local : lost->remote;
+	char	   *query = psprintf("INSERT INTO mtm.conflict_history (origin, remote_time, conflict_type, resolution,"
+								 " nspname, relname, remote_row, local_row, local_origin, local_time%s)"
+								 " VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10%s)",
+								 restorable ? ", discarded_row" : "", restorable ? ", $11" : "");
 	static const Oid types[] = {
-		INT4OID, TIMESTAMPTZOID, TEXTOID, TEXTOID, NAMEOID, NAMEOID, JSONOID, JSONOID, INT4OID, TIMESTAMPTZOID
+		INT4OID, TIMESTAMPTZOID, TEXTOID, TEXTOID, NAMEOID, NAMEOID, JSONOID, JSONOID, INT4OID, TIMESTAMPTZOID, JSONOID
 	};
 	Datum		values[lengthof(types)] = {0};
-	char		nulls[lengthof(types) + 1] = "          ";
+	char		nulls[lengthof(types) + 1] = "           ";
 	MtmOwnRights rights;
 	NameData	nspname;
 	NameData	relname;
@@ -244,6 +257,10 @@ write_line(Relation rel, const Lost *lost)
 	values[9] = TimestampTzGetDatum(mtm_version_time(lost->local_version));
 	if (lost->local_version == 0)
 		nulls[8] = nulls[9] = 'n';
+	if (restorable && discarded != 0)
+		values[10] = as_exact_json(rel, discarded);
+	else
+		nulls[10] = 'n';
 
 	mtm_own_rights_begin(&rights);
 	if (SPI_connect() != SPI_OK_CONNECT ||

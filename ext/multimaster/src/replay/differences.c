@@ -59,6 +59,7 @@ static const char *const kind_names[] = {
 	[MTM_DIFFERENCE_REPAIR] = "repair",
 	[MTM_DIFFERENCE_SKIPPED] = "skipped",
 	[MTM_DIFFERENCE_NO_TRIGGERS] = "no triggers",
+	[MTM_DIFFERENCE_CONFLICT] = "unresolvable conflict",
 	[MTM_DIFFERENCE_OVERFLOW] = "overflow",
 };
 
