@@ -15,12 +15,16 @@
  */
 #include "postgres.h"
 
+#include "access/table.h"
 #include "access/transam.h"
+#include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/objectaccess.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_namespace.h"
+#include "catalog/pg_publication.h"
+#include "catalog/pg_publication_rel.h"
 #include "commands/defrem.h"
 #include "commands/extension.h"
 #include "executor/spi.h"
@@ -30,6 +34,7 @@
 #include "nodes/value.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
@@ -75,9 +80,49 @@ is_change(ObjectAccessType access, void *arg)
 		(access == OAT_POST_CREATE && !((ObjectAccessPostCreate *) arg)->is_internal);
 }
 
+static Oid
+publication_of(Oid member)
+{
+	return GetSysCacheOid1(PUBLICATIONREL, Anum_pg_publication_rel_prpubid, ObjectIdGetDatum(member));
+}
+
+/*
+ * PostgreSQL accepts a row filter or column list that does not fit the replica identity, and then
+ * rejects every UPDATE and DELETE on the table.  For one of ours that would stop housekeeping,
+ * DDL or sequences.  Other publications are harmless, since these tables have a replica identity.
+ */
+static void
+check_publication(Oid class, Oid object)
+{
+	ListCell   *lc;
+
+	CommandCounterIncrement();
+	foreach(lc, GetPublicationRelations(class == PublicationRelationId ? object : publication_of(object), PUBLICATION_PART_ROOT))
+	{
+		Relation	rel;
+		PublicationDesc desc;
+
+		if (!mtm_own_extension_has(RelationRelationId, lfirst_oid(lc)))
+			continue;
+		rel = table_open(lfirst_oid(lc), AccessShareLock);
+		RelationBuildPublicationDesc(rel, &desc);
+		if (!desc.rf_valid_for_update || !desc.rf_valid_for_delete || !desc.cols_valid_for_update || !desc.cols_valid_for_delete)
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("publication would prevent multimaster from maintaining table \"%s.%s\"",
+							MTM_EXTENSION_SCHEMA, RelationGetRelationName(rel)),
+					 errdetail("The row filter or column list does not match the table's replica identity."),
+					 errhint("Publish the whole table, or use publish = 'insert'.")));
+		table_close(rel, AccessShareLock);
+	}
+}
+
 void
 mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, void *arg)
 {
+	if ((class == PublicationRelationId || class == PublicationRelRelationId) &&
+		(access == OAT_POST_CREATE || access == OAT_POST_ALTER) && mtm_capture_active())
+		check_publication(class, object);
 	if (is_change(access, arg) && object >= FirstNormalObjectId && !creating_extension &&
 		!allowSystemTableMods && mtm_capture_active() && mtm_own_extension_has(class, object))
 	{
