@@ -4,47 +4,16 @@ use strict;
 use warnings;
 
 use FindBin;
-use lib "$FindBin::Bin/..";
+use lib $FindBin::Bin, "$FindBin::Bin/..";
 
 use MtmCluster;
-use MtmServer qw(short_tempdir);
+use MtmFunctions;
 use Test::More;
 
-my $dir = short_tempdir();
-open my $source, '>', "$dir/rows.c" or die $!;
-print $source <<'C';
-#include "postgres.h"
-
-#include "access/heapam.h"
-#include "access/table.h"
-#include "access/tableam.h"
-#include "fmgr.h"
-#include "utils/snapmgr.h"
-
-PG_MODULE_MAGIC;
-PG_FUNCTION_INFO_V1(remove_first);
-
-Datum
-remove_first(PG_FUNCTION_ARGS)
-{
-	Relation	table = table_open(PG_GETARG_OID(0), RowExclusiveLock);
-	TableScanDesc scan = table_beginscan(table, GetActiveSnapshot(), 0, NULL);
-	HeapTuple	row = heap_getnext(scan, ForwardScanDirection);
-
-	if (row != NULL)
-		simple_heap_delete(table, &row->t_self);
-	table_endscan(scan);
-	table_close(table, NoLock);
-	PG_RETURN_BOOL(row != NULL);
-}
-C
-close $source;
-chomp(my $headers = qx(pg_config --includedir-server));
-system('cc', '-shared', '-fPIC', "-I$headers", "$dir/rows.c", '-o', "$dir/rows.so") == 0 or die 'the compiler failed';
-
+my $library = build_library();
 my $c = MtmCluster->new(nodes => 2);
 $c->script(1, <<"SQL");
-CREATE FUNCTION remove_first(regclass) RETURNS bool LANGUAGE c AS '$dir/rows.so', 'remove_first';
+CREATE FUNCTION remove_first(regclass) RETURNS bool LANGUAGE c AS '$library', 'remove_first';
 CREATE TABLE job (id int PRIMARY KEY, note text);
 INSERT INTO job SELECT i, repeat('x', 5000) FROM generate_series(1, 20) i;
 CREATE TABLE here (id int PRIMARY KEY);
