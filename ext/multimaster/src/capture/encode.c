@@ -269,42 +269,17 @@ put_value(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value
 }
 
 /*
- * Could an expression index hold this value in a smaller form than the table?  An update that is
- * HOT here can need a new index entry on another node, for which the stored form may be too large.
- */
-static bool
-may_be_indexed_smaller(const MtmRelation *rel, const MtmColumn *column, Datum value)
-{
-	ToastCompressionId other = default_toast_compression == TOAST_PGLZ_COMPRESSION ?
-		TOAST_LZ4_COMPRESSION_ID : TOAST_PGLZ_COMPRESSION_ID;
-
-	return column->typlen == -1 && !column->names_objects && is_sent_as_given(rel, column) &&
-		toast_get_compression_id((struct varlena *) DatumGetPointer(value)) == other &&
-		toast_datum_size(value) <= 2 * BLCKSZ;
-}
-
-/* The form of such a value that gives the smaller index entry */
-static Datum
-as_indexed(Datum value)
-{
-	Datum		plain = PointerGetDatum(PG_DETOAST_DATUM(value));
-	Datum		compressed = toast_compress_datum(plain, default_toast_compression);
-
-	return compressed != (Datum) 0 && toast_datum_size(compressed) < toast_datum_size(value) ? compressed : value;
-}
-
-/*
  * The update stored the same out-of-line value again: a pointer that equals the old
  * row's.  Or the same objects, which other nodes have under numbers of their own, even
  * if they are gone.
  */
 static bool
-is_unchanged(const MtmRelation *rel, const MtmColumn *column, Datum value, bool isnull, TupleTableSlot *old)
+is_unchanged(const MtmColumn *column, Datum value, bool isnull, TupleTableSlot *old)
 {
 	Datum		old_value;
 	bool		old_isnull;
 
-	if (old == NULL || isnull || may_be_indexed_smaller(rel, column, value) ||
+	if (old == NULL || isnull ||
 		!(column->names_objects ||
 		  (column->typlen == -1 && VARATT_IS_EXTERNAL_ONDISK(DatumGetPointer(value)))))
 		return false;
@@ -334,10 +309,10 @@ as_stored(const MtmColumn *column, Datum value, TupleTableSlot *stored)
 	return VARATT_EXTERNAL_IS_COMPRESSED(pointer) ? PointerGetDatum(v) : value;
 }
 
-/* Values of a new row.  old: NULL, or the row that it replaces.  was_stored: values may come from the table. */
+/* Values of a new row.  old: NULL, or the row that it replaces. */
 static void
 put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *stored,
-			TupleTableSlot *old, bool was_stored)
+			TupleTableSlot *old)
 {
 	for (int i = 0; i < rel->n_columns; i++)
 	{
@@ -345,10 +320,8 @@ put_new_row(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, TupleTa
 		bool		isnull;
 		Datum		value = slot_getattr(row, column->attnum, &isnull);
 
-		if (is_unchanged(rel, column, value, isnull, old))
+		if (is_unchanged(column, value, isnull, old))
 			appendStringInfoCharMacro(out, MTM_VALUE_UNCHANGED);
-		else if (was_stored && !isnull && may_be_indexed_smaller(rel, column, value))
-			put_value(out, rel, column, as_indexed(value), false);
 		else if (stored != NULL && !isnull && column->format == MTM_FORMAT_VARLENA && !is_sent_as_given(rel, column))
 			put_varlena(out, rel, column, as_stored(column, value, stored));
 		else
@@ -392,7 +365,7 @@ put_checksum(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, TupleT
 		const int	at = rel->columns[i].attnum - 1;
 
 		if (old->tts_isnull[at] ||
-			(row != NULL && is_unchanged(rel, &rel->columns[i], row->tts_values[at], row->tts_isnull[at], old)))
+			(row != NULL && is_unchanged(&rel->columns[i], row->tts_values[at], row->tts_isnull[at], old)))
 			continue;
 		checksum += mtm_checksum_column(i, TupleDescAttr(rel->desc, at), old->tts_values[at], deleted);
 	}
@@ -444,7 +417,7 @@ mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, T
 	int			start = begin_record(out, MTM_CHANGE_INSERT);
 
 	put_number(out, rel->number);
-	put_new_row(out, rel, row, stored, NULL, false);
+	put_new_row(out, rel, row, stored, NULL);
 	end_record(out, start);
 }
 
@@ -459,7 +432,7 @@ mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 	if (send_old)
 		put_old_row(out, rel, old);
 	/* to be merged, it travels whole: it may be missing elsewhere */
-	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old, true);
+	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old);
 	end_record(out, start);
 }
 
@@ -517,7 +490,7 @@ mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, u
 	if (copies == 0)
 		put_old_row(out, rel, row);
 	else
-		put_new_row(out, rel, row, NULL, NULL, true);
+		put_new_row(out, rel, row, NULL, NULL);
 	end_record(out, start);
 }
 

@@ -9,6 +9,7 @@
 #define MTM_VALUE_H
 
 #include "lib/stringinfo.h"
+#include "nodes/execnodes.h"
 
 /* Is it one of the reg* types, or aclitem? */
 extern bool mtm_type_is_object_name(Oid type);
@@ -29,5 +30,8 @@ extern bool mtm_value_identical(Oid type, Datum a, Datum b);
 
 /* Does the type have an equality operator that tells them apart? */
 extern bool mtm_value_unequal(Oid type, Datum a, Datum b);
+
+/* Before a replicated row is indexed.  The slot may then point into the context. */
+extern void mtm_value_fit_indexes(const ResultRelInfo *relinfo, TupleTableSlot *slot, MemoryContext context);
 
 #endif							/* MTM_VALUE_H */
