@@ -108,7 +108,7 @@ def parse_arguments():
 def histories(mode, arguments):
     """Yields the name and the steps of each history to run."""
     if arguments.script:
-        yield "script", arguments.steps
+        yield f"script {arguments.script.stem}", arguments.steps
         return
     first = arguments.first
     if first is None:
