@@ -43,6 +43,7 @@ struct member_state
 	bool		rebuild;		/* needs log that is gone */
 	bool		stopped;		/* at a transaction that it cannot apply */
 	bool		quarantined;	/* because its data might differ */
+	bool		apply_failures; /* triggers or invalid indexes have failed there */
 	bool		overwritten;	/* it has unacknowledged rows in mtm.differences */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */

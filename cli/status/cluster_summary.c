@@ -210,7 +210,7 @@ cluster_health(const struct cluster_state *state)
 	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || cluster_merge_error(s) != NULL))
 		return MTM_EXIT_DEGRADED;
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
-		if (!is_online(&state->member[i]))
+		if (!is_online(&state->member[i]) || (state->member[i].apply_failures && !state->differs))
 			rc = MTM_EXIT_DEGRADED;
 	return rc == MTM_EXIT_OK && state->differs ? MTM_EXIT_DIFFERENT : rc;
 }

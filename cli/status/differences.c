@@ -64,6 +64,7 @@ take_divergence(const PGresult *result, struct cluster_state *state)
 			m->stopped = !PQgetisnull(result, r, 1);
 			m->quarantined = PQgetvalue(result, r, 2)[0] == 't';
 			m->overwritten = atoi(PQgetvalue(result, r, 3)) > 0;
+			m->apply_failures = atoi(PQgetvalue(result, r, PQfnumber(result, "apply_failures"))) > 0;
 			state->differs |= m->overwritten;
 		}
 	}
@@ -80,7 +81,7 @@ differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 		{"SELECT " UTC_TIME("last_equal") " FROM mtm.comparison_status()", take_summary},
 		{"SELECT coalesce(subject, 'the replicated database'), " UTC_TIME("found_at") ","
 		 " '[' || array_to_string(odd_nodes, ', ') || ']' FROM mtm.unresolved_differences() ORDER BY 1", take_findings},
-		{"SELECT id, stopped_at, quarantined, unacknowledged FROM mtm.divergence()", take_divergence},
+		{"SELECT id, stopped_at, quarantined, unacknowledged, apply_failures FROM mtm.divergence()", take_divergence},
 	};
 	enum mtm_exit rc = MTM_EXIT_OK;
 
@@ -142,6 +143,11 @@ differences_add_problems(const struct cluster_state *state, const char *target, 
 	}
 	for (const struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
+		if (m->apply_failures)
+			add_problem(problems, m->id,
+						text_format("A trigger or an invalid index has failed on node %d. The replicated rows were stored.", m->id),
+						"review mtm.apply_failures() on that node; drop or rebuild an index, "
+						"or fix a trigger and run there: SELECT mtm.clear_apply_failures()");
 		if (m->overwritten)
 			add_problem(problems, m->id,
 						state->status.eventual ? text_format("Node %d has omitted changes or triggers that it could not merge.", m->id) :

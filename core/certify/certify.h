@@ -56,6 +56,13 @@ enum cert_mode
 	CERT_UPDATE = 3
 };
 
+/*
+ * DDL has this key in mode UPDATE, and rows that depend on arbitrary definitions have it in
+ * mode KEY SHARE.  The conflict is one-way: the rows lose against DDL that they have not seen,
+ * even from their own origin, where no lock orders the two.  DDL never loses against the rows.
+ */
+#define CERT_DEFINITIONS	UINT64_C(0x6d746d2064656673)
+
 extern bool cert_modes_conflict(uint8_t a, uint8_t b);
 
 struct cert_key

@@ -281,6 +281,7 @@ struct wire_divergence
 	uint64_t	stopped_at;		/* entry that it cannot apply; 0: none */
 	uint32_t	vote;			/* hash of that error if it is a matter for a vote, else 0 */
 	uint32_t	unacknowledged; /* differences that nobody has reviewed */
+	uint8_t		apply_failures; /* triggers and indexes that have failed in its applier */
 	bool		quarantined;	/* it applies the log, but does not serve clients */
 	uint8_t		n_verdicts;
 	struct wire_verdict verdict[WIRE_MAX_VERDICTS]; /* the latest, oldest first */

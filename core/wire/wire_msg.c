@@ -27,7 +27,8 @@
  *	STATUS, version 2		then length u8 and bytes of problem
  *	STATUS, version 6		then apply_index u64, apply_us u64, max_log_mb u32,
  *							throttled_by u8, stopped_at u64, vote u32,
- *							unacknowledged u32, quarantined u8, n_verdicts u8,
+ *							unacknowledged u32, apply_failures u8,
+ *							quarantined u8, n_verdicts u8,
  *							then each: index u64, upto u64, odd_node u8
  *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
@@ -264,6 +265,7 @@ encode_divergence(struct bytes_out *out, const struct wire_divergence *d)
 	bytes_out64(out, d->stopped_at);
 	bytes_out32(out, d->vote);
 	bytes_out32(out, d->unacknowledged);
+	bytes_out8(out, d->apply_failures);
 	bytes_out8(out, d->quarantined);
 	bytes_out8(out, d->n_verdicts);
 	if (d->n_verdicts > WIRE_MAX_VERDICTS)
@@ -566,6 +568,7 @@ decode_divergence(struct bytes_in *in, struct wire_divergence *d)
 	d->stopped_at = bytes_in64(in);
 	d->vote = bytes_in32(in);
 	d->unacknowledged = bytes_in32(in);
+	d->apply_failures = bytes_in8(in);
 	d->quarantined = bytes_in_bool(in);
 	d->n_verdicts = bytes_in8(in);
 	if (d->n_verdicts > WIRE_MAX_VERDICTS)

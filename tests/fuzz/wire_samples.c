@@ -235,6 +235,7 @@ sample_status(uint64_t *rng, struct wire_status *st)
 	st->figures.divergence.stopped_at = some64(rng);
 	st->figures.divergence.vote = some32(rng);
 	st->figures.divergence.unacknowledged = some32(rng);
+	st->figures.divergence.apply_failures = (uint8_t) some32(rng);
 	st->figures.divergence.quarantined = sample_below(rng, 2) != 0;
 	st->figures.divergence.n_verdicts = (uint8_t) sample_below(rng, WIRE_MAX_VERDICTS + 1);
 	for (unsigned i = 0; i < st->figures.divergence.n_verdicts; i++)

@@ -725,6 +725,25 @@ test_random_evictions(void **state)
 	}
 }
 
+static void
+test_definitions_conflict_one_way(void **state)
+{
+	struct cert *c = cert_create(CERT_MIN_MEMORY, 1);
+	struct cert_key ddl = {.hash = CERT_DEFINITIONS,.mode = CERT_UPDATE};
+	struct cert_key rows = {.hash = CERT_DEFINITIONS,.mode = CERT_KEY_SHARE};
+
+	(void) state;
+	assert_true(cert_add(c, 1, 1, &rows, 1));
+	assert_int_equal(cert_check(c, 2, &rows, 1).result, CERT_PASS);
+	assert_int_equal(cert_check(c, 2, &ddl, 1).result, CERT_PASS);
+	assert_true(cert_add(c, 2, 2, &ddl, 1));
+	assert_int_equal(cert_check(c, 1, &rows, 1).result, CERT_CONFLICT);
+	assert_int_equal(cert_check(c, 2, &rows, 1).result, CERT_CONFLICT);
+	rows.seen = 2;
+	assert_int_equal(cert_check(c, 1, &rows, 1).result, CERT_PASS);
+	cert_free(c);
+}
+
 int
 main(void)
 {
@@ -733,6 +752,7 @@ main(void)
 		cmocka_unit_test(test_unknown_mode_conflicts),
 		cmocka_unit_test(test_own_entry_does_not_hide_foreign),
 		cmocka_unit_test(test_verdict_names_the_key),
+		cmocka_unit_test(test_definitions_conflict_one_way),
 		cmocka_unit_test(test_window),
 		cmocka_unit_test(test_newer_mode_keeps_older_mode),
 		cmocka_unit_test(test_same_index_again),

@@ -134,9 +134,20 @@ CREATE FUNCTION mtm.acknowledge_differences() RETURNS int8
 AS 'WITH done AS (UPDATE mtm.differences SET acknowledged = true WHERE NOT acknowledged RETURNING 1)
 	SELECT pg_catalog.count(*) FROM done' LANGUAGE sql VOLATILE;
 
-CREATE FUNCTION mtm.divergence(OUT id int, OUT stopped_at int8, OUT quarantined bool, OUT unacknowledged int)
+CREATE FUNCTION mtm.divergence(OUT id int, OUT stopped_at int8, OUT quarantined bool, OUT unacknowledged int, OUT apply_failures int)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_divergence' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.apply_failures(OUT kind text, OUT name text, OUT relation text, OUT failed int8, OUT skipped int8,
+	OUT suspended bool, OUT first_failed_at timestamptz, OUT last_failed_at timestamptz, OUT sqlstate text, OUT message text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_apply_failures' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.clear_apply_failures() RETURNS int
+AS 'MODULE_PATHNAME', 'mtm_clear_apply_failures' LANGUAGE C VOLATILE;
+
+-- An error message can contain the values of any row.
+REVOKE ALL ON FUNCTION mtm.apply_failures(), mtm.clear_apply_failures() FROM PUBLIC;
 
 CREATE FUNCTION mtm.resume_node(retry_only bool DEFAULT false, OUT outcome text, OUT log_index int8, OUT detail text)
 AS 'MODULE_PATHNAME', 'mtm_resume_node' LANGUAGE C VOLATILE STRICT;

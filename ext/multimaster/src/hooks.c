@@ -49,10 +49,12 @@
 #include "journal/journal.h"
 #include "large_object/large_object.h"
 #include "lock/lock.h"
+#include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
 #include "peer/peer.h"
 #include "sequence/sequence.h"
+#include "shield/shield.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
 
@@ -132,6 +134,8 @@ analyzed(ParseState *state, Query *query, JumbleState *jumble)
 {
 	if (unlikely(mtm_doom_pending))
 		mtm_doom_analyzed(query);
+	if (unlikely(mtm_am_merging))
+		mtm_own_sql_analyzed(state, query);
 	if (prev_analyzed)
 		prev_analyzed(state, query, jumble);
 }
@@ -223,6 +227,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		return;
 	/* what others refuse has not happened */
 	mtm_touched_object_access(access, class, object, sub);
+	mtm_definitions_object_access(access, class, object);
 	mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
 }
@@ -233,7 +238,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 static bool
 needs_fmgr(Oid function)
 {
-	return mtm_is_patched(function) || mtm_calls_needs_function(function) || mtm_extension_needs_function(function) ||
+	return mtm_is_patched(function) || mtm_calls_needs_function(function) || mtm_extension_needs_function(function) || mtm_user_code_needs_function(function) ||
 		(prev_needs_fmgr != NULL && prev_needs_fmgr(function));
 }
 
@@ -244,6 +249,8 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 	mtm_extension_function(event, function);
 	if (prev_fmgr)
 		prev_fmgr(event, function, private);
+	/* last: nothing may fail between this and the call */
+	mtm_user_code_function(event, function);
 	/* last, because no FHET_ABORT follows an error in this hook */
 	if (event == FHET_START)
 		mtm_calls_begin(function->fn_oid);
@@ -276,6 +283,8 @@ transaction(XactEvent event, void *arg)
 	mtm_agree_transaction(event);
 	/* the applier's: whoever is next waits for it */
 	mtm_apply_transaction(event);
+	mtm_shield_transaction(event);
+	mtm_triggers_transaction(event);
 	mtm_ddl_fence_transaction(event);
 	mtm_gate_transaction(event);
 	mtm_doom_transaction(event);
@@ -300,6 +309,8 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_capture_subtransaction(event, subid);
 	mtm_reads_subtransaction(event);
 	mtm_row_fence_subtransaction(event, subid);
+	mtm_triggers_subtransaction(event, subid);
+	mtm_shield_subtransaction(event);
 }
 
 static void

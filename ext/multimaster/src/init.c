@@ -34,6 +34,7 @@
 #include "notify/notify.h"
 #include "peer/peer.h"
 #include "sequence/sequence.h"
+#include "shield/shield.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
 #include "wal/wal.h"
@@ -172,6 +173,7 @@ _PG_init(void)
 	mtm_node_session_init();
 	mtm_stuck_init();
 	mtm_divergence_init();
+	mtm_shield_init();
 	mtm_position_init();
 	mtm_latency_init();
 	mtm_consensus_init();

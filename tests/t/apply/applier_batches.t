@@ -100,13 +100,14 @@ cmp_ok(longest_batch('slow'), '<=', 13, 'and none goes on for more than a quarte
 # ---- after a batch has failed, what it had come to goes singly; the rest of the backlog does not ----
 # Once for each row: a session's advisory lock outlasts the error
 $c->query(1, <<'SQL');
-CREATE FUNCTION fail_once() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION fail_once(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
-	IF NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() AND objid = NEW.i) THEN
-		PERFORM pg_advisory_lock(NEW.i);
+	IF current_setting('session_replication_role') = 'replica' AND
+		NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() AND objid = id) THEN
+		PERFORM pg_advisory_lock(id);
 		RAISE serialization_failure;
 	END IF;
-	RETURN NEW;
+	RETURN id;
 END
 $$;
 SQL
@@ -119,8 +120,7 @@ for my $at (@failing)
 	# a batch begins after DDL
 	$c->script(1, <<"SQL");
 CREATE TABLE fails_$at (i int);
-CREATE TRIGGER fail BEFORE INSERT ON fails_$at FOR EACH ROW WHEN (NEW.i = $at) EXECUTE FUNCTION fail_once();
-ALTER TABLE fails_$at ENABLE REPLICA TRIGGER fail;
+CREATE INDEX ON fails_$at (fail_once(i)) WHERE i = $at;
 DO \$\$ BEGIN FOR i IN 1 .. 500 LOOP INSERT INTO fails_$at VALUES (i); COMMIT; END LOOP; END \$\$;
 SQL
 }

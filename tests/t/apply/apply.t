@@ -185,15 +185,14 @@ $c->everywhere_is('SELECT n FROM counter', '2000', 'each applied once');
 
 $c->script(1, <<'SQL');
 CREATE TABLE f (id int PRIMARY KEY);
-CREATE FUNCTION fault() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION fault(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
 	IF (pg_stat_file('fault', true)).size IS NOT NULL THEN
 		RAISE EXCEPTION 'made up fault' USING ERRCODE = trim(pg_read_file('fault'));
 	END IF;
-	RETURN NEW;
+	RETURN id;
 END $$;
-CREATE TRIGGER fault BEFORE INSERT ON f FOR EACH ROW EXECUTE FUNCTION fault();
-ALTER TABLE f ENABLE REPLICA TRIGGER fault;
+CREATE INDEX ON f (fault(id));
 SQL
 $c->sync;
 
@@ -253,8 +252,8 @@ SQL
 	$s->query($_) for 'SET ROLE clerk', 'BEGIN', 'INSERT INTO revoked VALUES (1)';
 	$c->query(1, 'REVOKE EXECUTE ON FUNCTION twice FROM PUBLIC');
 	$c->sync;
-	is($s->state('COMMIT'), '', 'a row whose writer has lost the right to what its index calls');
-	$c->everywhere_is('SELECT count(*) FROM revoked', '1', 'and all nodes have it');
+	is($s->state('COMMIT'), '40001', 'a row conflicts with a REVOKE of what its index calls');
+	$c->everywhere_is('SELECT count(*) FROM revoked', '0', 'and no node has it');
 }
 
 # --- what does not ---

@@ -22,15 +22,14 @@ CREATE TABLE t (id int PRIMARY KEY, v int);
 CREATE TABLE own (id int PRIMARY KEY);
 CREATE TABLE full_disk (a int);
 SELECT mtm.make_table_local('full_disk');
-CREATE FUNCTION write_to_disk() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION write_to_disk(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
 	IF EXISTS (SELECT FROM public.full_disk) THEN
 		RAISE 'could not extend file "attic"' USING ERRCODE = 'disk_full', HINT = 'Check free disk space.';
 	END IF;
-	RETURN new;
+	RETURN id;
 END $$;
-CREATE TRIGGER write_to_disk BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION write_to_disk();
-ALTER TABLE t ENABLE REPLICA TRIGGER write_to_disk;
+CREATE INDEX ON t (write_to_disk(id));
 SQL
 $c->sync;
 $c->set_leader($STUCK);

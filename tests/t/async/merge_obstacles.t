@@ -92,17 +92,16 @@ unlike($c->log(3), qr/cannot merge/, 'is merged once');
 $c->query(1, 'CREATE TABLE obstacle (a int)');
 $c->query(1, "SELECT mtm.make_table_local('obstacle')");
 $c->query(1, <<'SQL');
-CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION refuse(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
-	IF NEW.id = 14999 AND EXISTS (SELECT FROM public.obstacle) THEN
+	IF id = 14999 AND EXISTS (SELECT FROM public.obstacle) THEN
 		RAISE 'there is an obstacle';
 	END IF;
-	RETURN NEW;
+	RETURN id;
 END
 $$
 SQL
-$c->query(1, 'CREATE TRIGGER refuse BEFORE INSERT ON long FOR EACH ROW EXECUTE FUNCTION refuse()');
-$c->query(1, 'ALTER TABLE long ENABLE ALWAYS TRIGGER refuse');
+$c->query(1, 'CREATE INDEX ON long (refuse(id))');
 $c->sync;
 $c->query(3, 'INSERT INTO obstacle VALUES (1)');
 kill 'STOP', $merging->(2);

@@ -22,11 +22,15 @@ INSERT INTO t VALUES (1, 1), (2, 2);
 CREATE TABLE gone (id int);
 CREATE TABLE indexed (id int PRIMARY KEY);
 CREATE TABLE triggered (id int PRIMARY KEY);
-CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION fault(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
-	IF current_setting('work_mem') <> '5MB' OR NEW.id > 1 THEN RAISE 'made up fault'; END IF;
-	RETURN NEW;
+	IF current_setting('session_replication_role') = 'replica' AND current_setting('work_mem') <> '5MB' THEN
+		RAISE 'made up fault';
+	END IF;
+	RETURN id;
 END $$;
+CREATE INDEX ON triggered (fault(id));
+CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'this is no obstacle'; END $$;
 CREATE TRIGGER fail AFTER INSERT ON triggered FOR EACH ROW EXECUTE FUNCTION fail();
 ALTER TABLE triggered ENABLE REPLICA TRIGGER fail;
 CREATE ROLE preparer SUPERUSER;
@@ -45,7 +49,7 @@ is(anyway($c, 2, $RESUME), 'not stopped', 'a node that works is left alone');
 # --- the cause is removed ---
 
 $c->query(1, 'INSERT INTO triggered VALUES (1)');
-becomes($c, 2, $STATUS, qr/^disabled\|.*made up fault/s, 'a trigger stops the node');
+becomes($c, 2, $STATUS, qr/^disabled\|.*made up fault/s, 'an index stops the node');
 like(anyway($c, 2, 'SELECT mtm.resume_node(retry_only => true)'), qr/^55000: node 2 still cannot apply.*made up fault/s, 'a retry fails');
 like(anyway($c, 2, 'SELECT mtm.return_to_service(NULL)'), qr/^55000/, 'and a stopped node cannot serve');
 anyway($c, 2, $_) for q{ALTER SYSTEM SET work_mem = '5MB'}, 'SELECT pg_reload_conf()';
@@ -87,7 +91,6 @@ is(anyway($c, 2, 'SELECT ARRAY(TABLE triggered ORDER BY 1), ARRAY(TABLE indexed 
 	'{1,2}|{-1,1}|{7}', 'it applies all that it can');
 is(anyway($c, 2, 'SELECT relation, key, detail FROM mtm.differences ORDER BY recorded_at') . "\n", <<'END', 'and lists the rest');
 public.t|(id)=(1)|the row to be updated did not exist, and was inserted
-public.triggered|(id)=(2)|INSERT was applied without triggers: made up fault
 public.indexed|(id)=(0)|INSERT was skipped: division by zero
 public.gone||INSERT was skipped: table "public.gone" does not exist on this node
 ||change of large object 4711 was skipped: large object 4711 does not exist

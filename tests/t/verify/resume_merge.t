@@ -46,36 +46,25 @@ BEGIN
 	END IF;
 	RETURN id;
 END $$;
-CREATE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM public.pass(TG_NAME, NEW.id); RETURN NEW; END';
 CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL DEFAULT 0, u int UNIQUE);
 CREATE TABLE child (id int PRIMARY KEY, t int REFERENCES t ON DELETE CASCADE);
 CREATE INDEX ON t (pass('index', id));
-CREATE TRIGGER after_row AFTER INSERT OR UPDATE ON t FOR EACH ROW EXECUTE FUNCTION fire();
-CREATE UNLOGGED TABLE audit (id int);
-CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO public.audit VALUES (NEW.id); RETURN NEW; END';
-CREATE TRIGGER audit AFTER UPDATE ON t FOR EACH ROW EXECUTE FUNCTION audit();
-CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON audit INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fire();
-ALTER TABLE t ENABLE REPLICA TRIGGER after_row, ENABLE REPLICA TRIGGER audit;
-ALTER TABLE audit ENABLE REPLICA TRIGGER at_commit;
 SQL
 $c->query(1, q{SELECT mtm.set_delta_column('t', 'n')});
 my $rows = q{SELECT string_agg(t::text, ' ' ORDER BY id) FROM t};
 mtm_is('node resume 2', 0, qr/not stopped/, 'a working node is left alone');
 
-stop_merge('after_row', '53100', 'INSERT INTO t VALUES (1, 0, 1), (2, 0, 2), (3, 0, 3)');
+stop_merge('index', '53100', 'INSERT INTO t VALUES (1, 0, 1), (2, 0, 2), (3, 0, 3)');
 mtm_is('node resume 2', 4, qr/still cannot merge: obstacle/, 'nothing is skipped for a full disk');
 $c->query(2, 'DELETE FROM obstacle');
 mtm_is('node resume 2 --retry-only', 0, qr/is online/, 'a retry works once the cause is gone');
 is($c->query(2, $rows), '(1,0,1) (2,0,2) (3,0,3)', 'and has merged the transaction');
 
-stop_merge('after_row', 'P0001', ('UPDATE t SET n = n + 1') x 5);
+stop_merge('index', 'P0001', ('UPDATE t SET n = n + 1, u = -u') x 6);
 mtm_is('node resume 2 --retry-only', 4, qr/still cannot merge/, '--retry-only omits nothing');
-mtm_is('node resume 2', 8, qr/without triggers: 10, skipped: 0/, 'only the failing triggers are omitted, in the whole backlog');
-$c->everywhere_is($rows, '(1,5,1) (2,5,2) (3,5,3)', 'each increment counts once');
-
-stop_merge('at_commit', 'P0001', 'UPDATE t SET n = n + 1');
-mtm_is('node resume 2', 8, qr/without triggers: 1, skipped: 0/, 'a failure at commit');
-$c->everywhere_is($rows, '(1,6,1) (2,6,2) (3,6,3)', 'loses no change either');
+$c->query(2, 'DELETE FROM obstacle');
+mtm_is('node resume 2 --retry-only', 0, qr/is online|not stopped/, 'the backlog is merged without the cause');
+$c->everywhere_is($rows, '(1,6,1) (2,6,2) (3,6,3)', 'each increment counts once');
 
 # While a member is joining, the nodes forget no row versions
 my $member = "SELECT mtm.apply_member(3, 'new', conninfo || ' dbname=none', '%s', 0) FROM mtm.members WHERE id = 1";

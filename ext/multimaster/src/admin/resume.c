@@ -44,6 +44,7 @@ mtm_divergence(PG_FUNCTION_ARGS)
 			mtm_row_bigint(&row, "stopped_at", (int64) says->stopped_at);
 		mtm_row_bool(&row, "quarantined", says->quarantined);
 		mtm_row_int(&row, "unacknowledged", (int32) says->unacknowledged);
+		mtm_row_int(&row, "apply_failures", says->apply_failures);
 		mtm_rows_add(&row);
 	}
 	return (Datum) 0;

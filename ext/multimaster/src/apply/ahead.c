@@ -55,6 +55,8 @@ read_for_change(const MtmChange *change, int *pages)
 		case MTM_CHANGE_UPDATE:
 		case MTM_CHANGE_DELETE:
 		case MTM_CHANGE_LOCK:
+			if (mtm_tables_are_too_many())
+				return false;
 			table = mtm_table_open(change->rel, &link);
 			*pages += mtm_lookup_ahead(table, link, change);
 			return true;

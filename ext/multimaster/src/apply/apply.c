@@ -39,6 +39,7 @@
 #include "../large_object/large_object.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
 #include "apply_private.h"
@@ -164,6 +165,13 @@ error_context(void *arg)
 
 /* ---- one entry ---- */
 
+/* Settings, notifications and table locks are sent as statements too */
+static bool
+may_alter_tables(const char *query)
+{
+	return query[0] != '\0' && strncmp(query, "NOTIFY ", 7) != 0 && strncmp(query, "LOCK ", 5) != 0;
+}
+
 int
 mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *two_phase)
 {
@@ -189,9 +197,12 @@ mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *tw
 			mtm_rows_apply(change);
 			break;
 		case MTM_CHANGE_TRUNCATE:
-			mtm_statement_truncate(change);
+			mtm_triggers_truncate(change);
 			break;
 		case MTM_CHANGE_DDL:
+			if (may_alter_tables(change->query))
+				mtm_triggers_fire_deferred();
+			mtm_user_code_note_settings(change);
 			mtm_statement_ddl(change);
 			break;
 		case MTM_CHANGE_LARGE_OBJECT:
@@ -509,8 +520,10 @@ static void
 handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 {
 	Failure		failure = classify(error);
+	bool		suspects_triggers = !current.row_difference && mtm_suspects_note_failure(error);
 	long		wait_ms;
 
+	mtm_tables_note_failure(error);
 	if (trouble.attempts == 0 || trouble.from != from)
 	{
 		trouble.from = from;
@@ -525,7 +538,7 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		trouble.lasting = true;
 
 	/* A3 */
-	if (alone && trouble.attempts > 1 &&
+	if (alone && trouble.attempts > 1 && !suspects_triggers &&
 		(failure == FAILURE_DIFFERENCE ||
 		 (failure == FAILURE_OTHER && trouble.attempts > OTHER_ATTEMPTS)))
 	{
@@ -578,6 +591,7 @@ mtm_apply_trial_failed(const ErrorData *error, bool disturbed, long *wait_ms)
 {
 	Failure		failure = disturbed ? FAILURE_PASSING : classify(error);
 
+	mtm_tables_note_failure(error);
 	if (failure == FAILURE_PASSING)
 	{
 		trouble.attempts = Max(trouble.attempts, 1);
@@ -684,9 +698,7 @@ choose_settings(void)
 		{"log_lock_waits", "on"},
 		/* clear.c reads a deadlock's detail */
 		{"lc_messages", "C"},
-		{"row_security", "off"},
-		{"standard_conforming_strings", "on"},
-		{"array_nulls", "on"},
+		{"exit_on_error", "off"},
 		{"check_function_bodies", "off"},
 		{"jit", "off"},
 	};
@@ -716,6 +728,8 @@ mtm_apply_begin_process(void)
 	mtm_pulse_begin();
 	choose_settings();
 	mtm_clear_init();
+	mtm_triggers_begin_process();
+	mtm_user_code_begin_process();
 	mtm_change_context = AllocSetContextCreate(TopMemoryContext, "multimaster change",
 											   ALLOCSET_DEFAULT_SIZES);
 	callback.callback = error_context;

@@ -35,6 +35,7 @@
 #include "utils/memutils.h"
 
 #include "../lock/lock.h"
+#include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "apply_private.h"
 
@@ -108,6 +109,7 @@ refresh(void)
 		StartTransactionCommand();
 		upgraded = mtm_differences_available();
 		mtm_differences_publish();
+		mtm_failures_publish();
 		mtm_divergence_save();
 		CommitTransactionCommand();
 		reported = false;

@@ -32,6 +32,7 @@
 
 #include "access/attnum.h"
 #include "access/tupdesc.h"
+#include "catalog/objectaccess.h"
 #include "executor/tuptable.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
@@ -80,7 +81,7 @@ extern int	mtm_custom_settings(const char ***names, const char ***values);
 
 /* ---- settings under which a row's expressions are evaluated (row_settings.c) ---- */
 
-#define MTM_ROW_DEFAULTS	7
+#define MTM_ROW_DEFAULTS	16
 
 extern const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS];
 /* Those of this session that are not the applier's own, and mtm_custom_settings() */
@@ -171,6 +172,7 @@ typedef struct MtmRelation
 	bool		names_objects;	/* some column does */
 	bool		runs_code;		/* writing a row evaluates expressions or users' types */
 	Bitmapset  *expression_attrs;	/* columns in index expressions of variable length */
+	bool		runs_user_code; /* ... or even functions that users have defined */
 	int			n_unique;
 	MtmUniqueKey *unique;
 	bool		has_checked_late;	/* some unique key is */
@@ -279,6 +281,14 @@ extern void mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTa
 							bool key_update);
 extern void mtm_keys_delete(const MtmRelation *rel, TupleTableSlot *old);
 extern void mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode);
+
+/* ---- rows that depend on definitions (definitions.c) ---- */
+
+extern bool mtm_index_runs_user_code(Relation index);
+/* Before a row of this table runs user-defined code */
+extern void mtm_keys_use_definitions(Oid relid);
+extern void mtm_keys_change_definitions(void);
+extern void mtm_definitions_object_access(ObjectAccessType access, Oid class, Oid object);
 
 /* ---- the transaction's keys (key_set.c) ---- */
 

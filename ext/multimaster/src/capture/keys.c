@@ -21,6 +21,17 @@ add(const MtmRelation *rel, uint64 hash, uint8 mode, uint64 seen)
 	(void) mtm_key_set_add(rel->key, rel->relid, hash, mode, seen, MTM_KEY_WRITE);
 }
 
+/* Only this needs fixed settings.  Index expressions must see those of the session. */
+static uint64
+whole_row_hash(const MtmRelation *rel, TupleTableSlot *row)
+{
+	int			settings = rel->text_settings ? mtm_text_settings_begin() : 0;
+	uint64		hash = mtm_row_hash(rel, row);
+
+	mtm_text_settings_end(settings);
+	return hash;
+}
+
 /* A value of a unique key appears */
 static void
 add_new_value(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot *row)
@@ -91,7 +102,7 @@ mtm_keys_insert(const MtmRelation *rel, TupleTableSlot *row)
 
 	/* equal rows may be inserted, but a later change of it depends on it */
 	if (rel->identity < 0)
-		add(rel, mtm_row_hash(rel, row), CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
+		add(rel, whole_row_hash(rel, row), CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
 }
 
 void
@@ -108,8 +119,8 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 	}
 	else
 	{
-		add(rel, mtm_row_hash(rel, old), CERT_UPDATE, seen);
-		add(rel, mtm_row_hash(rel, row), CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
+		add(rel, whole_row_hash(rel, old), CERT_UPDATE, seen);
+		add(rel, whole_row_hash(rel, row), CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
 	}
 
 	for (int i = 0; old != NULL && i < rel->n_unique; i++)
@@ -134,7 +145,7 @@ mtm_keys_delete(const MtmRelation *rel, TupleTableSlot *old)
 	for (int i = 0; i < rel->n_unique; i++)
 		add_old_value(rel, &rel->unique[i], old, old_value_seen(rel, &rel->unique[i], seen));
 	if (rel->identity < 0)
-		add(rel, mtm_row_hash(rel, old), CERT_UPDATE, seen);
+		add(rel, whole_row_hash(rel, old), CERT_UPDATE, seen);
 	mtm_lock_list_write(rel, old, LockTupleExclusive);
 }
 
@@ -168,7 +179,7 @@ mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 			}
 		}
 		if (!found || mode != LockTupleKeyShare)
-			add_lock(rel, mtm_row_hash(rel, row), mode, seen);
+			add_lock(rel, whole_row_hash(rel, row), mode, seen);
 	}
 	mtm_lock_list_row(rel, row, mode);
 }

@@ -331,6 +331,8 @@ build_keys(MtmRelation *rel, Relation heap)
 			!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, NULL))
 			rel->runs_code = true;
 		add_expression_attrs(rel, index);
+		if (mtm_index_runs_user_code(index))
+			rel->runs_code = rel->runs_user_code = true;
 
 		/* one that is not ready does not reject anything yet */
 		if ((index->rd_index->indisunique || index->rd_index->indisexclusion) &&
@@ -548,7 +550,7 @@ build(Relation heap)
 			char		enabled = heap->trigdesc->triggers[i].tgenabled;
 
 			if (enabled == TRIGGER_FIRES_ALWAYS || enabled == TRIGGER_FIRES_ON_REPLICA)
-				rel->runs_code = true;
+				rel->runs_code = rel->runs_user_code = true;
 		}
 	}
 	/* an invalidation while we looked things up must not get lost */

@@ -29,11 +29,23 @@ const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS] = {
 	{"DateStyle", "ISO, MDY"},
 	{"IntervalStyle", "postgres"},
 	{"TimeZone", "GMT"},
+	{"array_nulls", "on"},
+	{"backslash_quote", "safe_encoding"},
 	{"bytea_output", "hex"},
 	{"default_text_search_config", "pg_catalog.simple"},
 	{"default_toast_compression", "pglz"},
-	{"extra_float_digits", "1"}
+	{"extra_float_digits", "1"},
+	{"quote_all_identifiers", "off"},
+	{"row_security", "on"},
+	{"standard_conforming_strings", "on"},
+	{"timezone_abbreviations", "Default"},
+	{"transform_null_equals", "off"},
+	{"xmlbinary", "base64"},
+	{"xmloption", "content"}
 };
+
+/* These are always sent, so that the applier can keep its server's values for rows from older releases */
+static const char *const locale_settings[] = {"lc_monetary", "lc_numeric", "lc_time"};
 
 /* A longer one is not a name that another node would know */
 #define MAX_VALUE	256
@@ -62,8 +74,8 @@ mtm_row_settings(const char ***names, const char ***values)
 	int			n_custom = mtm_custom_settings(&custom_names, &custom_values);
 	int			n = 0;
 
-	*names = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + 1 + n_custom));
-	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + 1 + n_custom));
+	*names = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + lengthof(locale_settings) + 1 + n_custom));
+	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + lengthof(locale_settings) + 1 + n_custom));
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
 		const char *value = GetConfigOption(mtm_row_defaults[i].name, false, false);
@@ -74,6 +86,11 @@ mtm_row_settings(const char ***names, const char ***values)
 		strlcpy(text[i], value, MAX_VALUE);
 		(*names)[n] = mtm_row_defaults[i].name;
 		(*values)[n++] = text[i];
+	}
+	for (size_t i = 0; i < lengthof(locale_settings); i++)
+	{
+		(*names)[n] = locale_settings[i];
+		(*values)[n++] = GetConfigOption(locale_settings[i], false, false);
 	}
 	if (is_replica())
 	{

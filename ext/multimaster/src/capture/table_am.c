@@ -93,6 +93,8 @@ before_write(Relation relation)
 				refuse_to_merge(rel);
 			mtm_writeset_begin();
 			mtm_on_first_row(relation);
+			if (rel->runs_user_code)
+				mtm_keys_use_definitions(rel->relid);
 			if (rel->runs_code || (relation->trigdesc != NULL && mtm_row_settings_tell_role()))
 				mtm_writeset_note_path(namespace_search_path);
 			return rel;
@@ -120,6 +122,14 @@ begin_record(MemoryContext *old, const MtmRelation *rel, int *settings)
 	*old = MemoryContextSwitchTo(context);
 	*settings = rel->text_settings ? mtm_text_settings_begin() : 0;
 	return context;
+}
+
+/* Keys are computed under the session's own settings, as the index entries are */
+static void
+restore_settings(int *settings)
+{
+	mtm_text_settings_end(*settings);
+	*settings = 0;
 }
 
 static void
@@ -214,7 +224,7 @@ record_row(StringInfo change, const MtmRelation *rel, TupleTableSlot *row, const
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot %s table \"%s\" because it has no key by which the other nodes would find the row",
 						verb, rel->relname),
-				 errhint("Add a primary key, or name a unique index with ALTER TABLE ... REPLICA IDENTITY.")));
+				 errhint("Add a primary key, or a unique constraint on NOT NULL columns.")));
 	}
 	mtm_row_key(rel, row, &key);
 	mtm_encode_version(change, &key);
@@ -240,12 +250,13 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 			mtm_columns_record_insert(&change, relation, slots[i]);
 			record_row(&change, rel, slots[i], NULL);
 		}
-		else
-			mtm_keys_insert(rel, slots[i]);
 		mtm_encode_insert(&change, rel, slots[i], stored);
 		drop_version(stored);
 		mtm_writeset_append(&change);
 	}
+	restore_settings(&settings);
+	for (int i = 0; i < n && !mtm_shared->eventual; i++)
+		mtm_keys_insert(rel, slots[i]);
 	end_record(context, old, settings);
 }
 
@@ -358,9 +369,10 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 			record_row(&change, rel, old, "delete from");
 			mtm_on_delete(relation, old);
 		}
-		else
-			mtm_keys_delete(rel, old);
 		record_delete(&change, rel, old, changingPart);
+		restore_settings(&settings);
+		if (!mtm_shared->eventual)
+			mtm_keys_delete(rel, old);
 		mtm_writeset_append(&change);
 		ExecDropSingleTupleTableSlot(old);
 		end_record(context, old_context, settings);
@@ -455,6 +467,7 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	else
 		mtm_encode_update(&change, rel, old, slot, stored, send_old);
 	drop_version(stored);
+	restore_settings(&settings);
 	mtm_keys_update(rel, keys_touched ? old : NULL, slot, key_update);
 	mtm_writeset_append(&change);
 	drop_version(old);

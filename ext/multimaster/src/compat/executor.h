@@ -12,6 +12,7 @@
 #include "executor/executor.h"
 #include "nodes/parsenodes.h"
 #include "parser/parse_relation.h"
+#include "rewrite/rewriteHandler.h"
 
 #include "table_am.h"
 
@@ -41,16 +42,6 @@ mtm_init_range_table(EState *estate, RangeTblEntry *rte, Bitmapset *updated)
 #else
 	rte->updatedCols = updated;
 	ExecInitRangeTable(estate, list_make1(rte));
-#endif
-}
-
-static inline void
-mtm_init_epq(EPQState *epq, EState *estate)
-{
-#if PG_VERSION_NUM >= 160000
-	EvalPlanQualInit(epq, estate, NULL, NIL, -1, NIL);
-#else
-	EvalPlanQualInit(epq, estate, NULL, NIL, -1);
 #endif
 }
 
@@ -92,41 +83,17 @@ mtm_is_unique(ResultRelInfo *relinfo, TupleTableSlot *slot, EState *estate, Oid 
 	return unique;
 }
 
-/* BEFORE ROW triggers.  False: leave the row as it is; result says if that is why */
-static inline bool
-mtm_before_update_triggers(EState *estate, EPQState *epq, ResultRelInfo *relinfo, ItemPointer tid,
-						   TupleTableSlot *slot, TM_Result *result)
+/* The WHEN condition of a trigger that has one */
+static inline Node *
+mtm_trigger_condition(const Trigger *trigger, Relation rel)
 {
-#if PG_VERSION_NUM >= 160000
-	TM_FailureData failure;
-#endif
+	Node	   *condition = stringToNode(trigger->tgqual);
 
-	*result = TM_Ok;
 #if PG_VERSION_NUM >= 180000
-	return ExecBRUpdateTriggers(estate, epq, relinfo, tid, NULL, slot, result, &failure, false);
-#elif PG_VERSION_NUM >= 160000
-	return ExecBRUpdateTriggers(estate, epq, relinfo, tid, NULL, slot, result, &failure);
-#else
-	return ExecBRUpdateTriggers(estate, epq, relinfo, tid, NULL, slot, NULL);
+	for (int varno = PRS2_OLD_VARNO; varno <= PRS2_NEW_VARNO; varno++)
+		condition = expand_generated_columns_in_expr(condition, rel, varno);
 #endif
-}
-
-static inline bool
-mtm_before_delete_triggers(EState *estate, EPQState *epq, ResultRelInfo *relinfo, ItemPointer tid,
-						   TM_Result *result)
-{
-#if PG_VERSION_NUM >= 160000
-	TM_FailureData failure;
-#endif
-
-	*result = TM_Ok;
-#if PG_VERSION_NUM >= 180000
-	return ExecBRDeleteTriggers(estate, epq, relinfo, tid, NULL, NULL, result, &failure, false);
-#elif PG_VERSION_NUM >= 160000
-	return ExecBRDeleteTriggers(estate, epq, relinfo, tid, NULL, NULL, result, &failure);
-#else
-	return ExecBRDeleteTriggers(estate, epq, relinfo, tid, NULL, NULL);
-#endif
+	return condition;
 }
 
 #endif							/* MTM_COMPAT_EXECUTOR_H */

@@ -17,4 +17,19 @@
 #define mtm_rte_check_nothing(rte)	((rte)->requiredPerms = 0)
 #endif
 
+/* Has access to the tables of this query level checked for another role, as in a view */
+static inline void
+mtm_query_check_as(Query *query, Oid role)
+{
+	ListCell   *lc;
+
+#if PG_VERSION_NUM >= 160000
+	foreach(lc, query->rteperminfos)
+		lfirst_node(RTEPermissionInfo, lc)->checkAsUser = role;
+#else
+	foreach(lc, query->rtable)
+		lfirst_node(RangeTblEntry, lc)->checkAsUser = role;
+#endif
+}
+
 #endif							/* MTM_COMPAT_RANGE_TABLE_H */

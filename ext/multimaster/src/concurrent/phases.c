@@ -37,12 +37,14 @@
 #include "utils/syscache.h"
 
 #include "../compat/index.h"
+#include "../shield/shield.h"
 #include "concurrent_private.h"
 
 typedef struct IndexState
 {
 	bool		ready;
 	bool		valid;
+	bool		unique;
 	bool		simple;			/* runs no code of users */
 } IndexState;
 
@@ -57,6 +59,7 @@ get_state(Oid index, IndexState *state)
 	form = (Form_pg_index) GETSTRUCT(tuple);
 	state->ready = form->indisready;
 	state->valid = form->indisvalid;
+	state->unique = form->indisunique;
 	state->simple = heap_attisnull(tuple, Anum_pg_index_indexprs, NULL) &&
 		heap_attisnull(tuple, Anum_pg_index_indpred, NULL);
 	ReleaseSysCache(tuple);
@@ -207,12 +210,26 @@ mtm_phases_build(Oid index)
 	return true;
 }
 
+static void
+reindex(void *index)
+{
+	mtm_reindex_index(*(Oid *) index);
+}
+
+/* If the index cannot take a row of this node, it stays invalid here and is reported. */
 void
 mtm_phases_build_in_order(Oid index)
 {
 	IndexState	state;
+	ErrorData  *error;
 
 	if (!get_state(index, &state) || state.valid)
 		return;
-	mtm_reindex_index(index);
+	error = mtm_attempt(reindex, &index);
+	if (error == NULL)
+		return;
+	/* the other nodes enforce it from now on, so this one must not accept writes without it */
+	if (state.unique)
+		ReThrowError(error);
+	mtm_failure_report_index(index, error);
 }

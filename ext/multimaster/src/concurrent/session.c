@@ -43,6 +43,7 @@
 #include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "concurrent_private.h"
 
@@ -309,6 +310,18 @@ announce(void)
 	current.announced = true;
 }
 
+static void
+require_complete(Oid index)
+{
+	const char *failure = mtm_index_failure(index);
+
+	if (failure != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("index \"%s\" could not take a row from another node: %s", current.name, failure),
+				 errhint("The index remains invalid.  Drop it, or correct the row and run REINDEX INDEX.")));
+}
+
 /* Before the commit that makes the index valid */
 static void
 make_valid(Oid index)
@@ -328,6 +341,7 @@ make_valid(Oid index)
 	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique);
 	if (unique)
 		mtm_unique_verify(index);
+	require_complete(index);
 	record(psprintf("SELECT mtm.apply_valid_index(" INT64_FORMAT ")", current.id));
 	mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
 	current.finished = true;

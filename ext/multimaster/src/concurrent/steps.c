@@ -27,6 +27,7 @@
 #include "utils/varlena.h"
 
 #include "../node/node.h"
+#include "../shield/shield.h"
 #include "concurrent_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_create_index);
@@ -127,7 +128,7 @@ mtm_apply_valid_index(PG_FUNCTION_ARGS)
 	table = lock_table_of(build.relation, RowExclusiveLock);
 	if (OidIsValid(table) && !is_valid(build.relation))
 	{
-		if (strcmp(build.state, MTM_STATE_BUILT) == 0)
+		if (strcmp(build.state, MTM_STATE_BUILT) == 0 && mtm_index_failure(build.relation) == NULL)
 			index_set_state_flags(build.relation, INDEX_CREATE_SET_VALID);
 		else
 			mtm_phases_build_in_order(build.relation);

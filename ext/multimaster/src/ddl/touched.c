@@ -262,6 +262,7 @@ mtm_touched_add_keys(const MtmDdlScope *scope)
 	if (scope->class == MTM_DDL_REPLICATE)
 		mtm_temporary_refuse_use();
 	mtm_key_set_add_ddl(scope->seen);
+	mtm_keys_change_definitions();
 	foreach(lc, scope->keys)
 	{
 		MtmTouchedKey *touched = lfirst(lc);

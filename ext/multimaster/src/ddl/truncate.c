@@ -110,6 +110,9 @@ mtm_truncate_finish(MtmDdlScope *scope)
 			continue;
 		relation = table_open(lfirst_oid(lc), NoLock);
 		rel = mtm_relation(relation);
+		/* for its triggers on the other nodes */
+		if (rel->runs_code)
+			mtm_writeset_note_path(namespace_search_path);
 		if (rel->kind == MTM_RELATION_CAPTURED)
 		{
 			if (mtm_shared->eventual)

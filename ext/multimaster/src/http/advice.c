@@ -127,6 +127,11 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		*remedy = psprintf("Review mtm.differences on node %d, then run there: SELECT mtm.acknowledge_differences()", m->id);
 		return "Replication has overwritten rows on it that differed from those of another node.";
 	}
+	if (m->figures.divergence.apply_failures > 0)
+	{
+		*remedy = psprintf("Run on node %d: SELECT * FROM mtm.apply_failures()", m->id);
+		return "A trigger or an invalid index has failed on it for a transaction from another node.";
+	}
 	if (m->sets_pace)
 	{
 		*remedy = "Reduce the write load, or check its applier in pg_stat_activity";

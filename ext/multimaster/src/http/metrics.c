@@ -288,6 +288,8 @@ comparison(bool node)
 		  !node ? NAN : s->comparison.unresolved);
 	gauge("mtm_unacknowledged_differences", "Rows of mtm.differences on this node that have not been acknowledged.",
 		  !node ? NAN : divergence->unacknowledged);
+	gauge("mtm_apply_failures", "Triggers and invalid indexes that have failed on this node for other nodes' transactions.",
+		  !node ? NAN : divergence->apply_failures);
 	gauge("mtm_quarantined", "1 if this node accepts no clients because its data might differ.",
 		  !node ? NAN : divergence->quarantined);
 	gauge("mtm_apply_stopped", "1 if this node has stopped at a transaction that it cannot apply.",

@@ -251,8 +251,8 @@ extern void mtm_journal_end(MtmJournalWriter *writer);
 
 /* ---- reading (read.c) ---- */
 
-/* For the status: that node has so many unacknowledged rows in mtm.differences */
-extern void mtm_journal_note_unacknowledged(int node, uint32 count);
+/* For the status: that node has so many unacknowledged rows in mtm.differences, and apply failures */
+extern void mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures);
 /* Somebody is about to wait for the others: they are to fetch now what there is */
 extern void mtm_journal_hurry(void);
 

@@ -284,14 +284,15 @@ check_timeline(const Question *q, const Datum *known)
 }
 
 void
-mtm_journal_note_unacknowledged(int node, uint32 count)
+mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures)
 {
 	struct wire_divergence *divergence = &mtm_shared->member[node].figures.divergence;
 
-	if (divergence->unacknowledged == count)
+	if (divergence->unacknowledged == count && divergence->apply_failures == apply_failures)
 		return;
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	divergence->unacknowledged = count;
+	divergence->apply_failures = apply_failures;
 	LWLockRelease(mtm_shared->status_lock);
 }
 
@@ -312,9 +313,10 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 					  NULL, &n);
 	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
 		q.upto[i + 1] = DatumGetInt64(upto[i]);
-	/* the element after those of the timeline */
-	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS)
-		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]));
+	/* the two elements after those of the timeline */
+	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1)
+		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]),
+										(uint8) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1]));
 	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
 	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
 		check_timeline(&q, upto + MTM_MAX_NODES);

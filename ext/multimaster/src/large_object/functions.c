@@ -35,13 +35,14 @@
 
 #include "../capture/capture.h"
 #include "../compat/patch.h"
+#include "../shield/shield.h"
 #include "large_object_private.h"
 
 /* O3 */
 static bool
 is_replayed(void)
 {
-	return mtm_am_applier && !creating_extension && mtm_apply_position.change == MTM_CHANGE_DDL;
+	return mtm_am_applier && !creating_extension && (mtm_apply_position.change == MTM_CHANGE_DDL || mtm_shielded != NULL);
 }
 
 /* ---- descriptors ---- */

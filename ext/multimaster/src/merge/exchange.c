@@ -34,6 +34,7 @@
 
 #include "../compat/wait_events.h"
 #include "../peer/peer.h"
+#include "../shield/shield.h"
 #include "merge_private.h"
 
 #define ANSWER_BYTES		(1024 * 1024)
@@ -169,7 +170,7 @@ send_question(MtmPeer *peer, merge_version place, int part)
 	static const char query[] = "SELECT * FROM mtm.read_journal($1, $2, $3, $4, $5, $6)";
 	const merge_version *upto = mtm_merged_upto();
 	char		numbers[4][32];
-	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1) * 24];
+	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2) * 24];
 	const char *params[6] = {mtm_shared->cluster_uuid, numbers[0], numbers[1], numbers[2], array, numbers[3]};
 	size_t		len = 0;
 
@@ -182,7 +183,8 @@ send_question(MtmPeer *peer, merge_version place, int part)
 						i == mtm_shared->my_id ? PG_INT64_MAX : upto[i]);
 	for (int i = 0; i < MTM_KNOWN_ELEMENTS; i++)
 		len += snprintf(array + len, sizeof(array) - len, "," INT64_FORMAT, mtm_forks_last_run(peer->id)[i]);
-	snprintf(array + len, sizeof(array) - len, ",%u}", mtm_shared->member[mtm_shared->my_id].figures.divergence.unacknowledged);
+	snprintf(array + len, sizeof(array) - len, ",%u,%u}", mtm_shared->member[mtm_shared->my_id].figures.divergence.unacknowledged,
+			 mtm_shared->member[mtm_shared->my_id].figures.divergence.apply_failures);
 	return PQsendQueryParams(peer->conn, query, lengthof(params), NULL, params, NULL, NULL, 1) != 0;
 }
 
@@ -677,9 +679,10 @@ publish_differences(void)
 
 	StartTransactionCommand();
 	mtm_differences_publish();
+	mtm_failures_publish();
 	CommitTransactionCommand();
 	mtm_divergence_read(&divergence);
-	mtm_journal_note_unacknowledged(mtm_shared->my_id, divergence.unacknowledged);
+	mtm_journal_note_unacknowledged(mtm_shared->my_id, divergence.unacknowledged, divergence.apply_failures);
 }
 
 static void

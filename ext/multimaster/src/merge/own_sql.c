@@ -6,18 +6,25 @@
  * They run as the table's owner, whose index expressions, domains and the like they may
  * call.  What they change enters the write set, as a session's changes do.
  *
+ * The owner need not have privileges on the table or its schema.  So names are resolved, and
+ * access is checked, as a superuser; no user-defined code runs during parse analysis.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/relation.h"
 #include "access/xact.h"
+#include "catalog/pg_authid.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "parser/parse_param.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 
+#include "../compat/range_table.h"
 #include "reference.h"
 
 #define MOST_PLANS	64
@@ -26,17 +33,65 @@ typedef struct KeptPlan
 {
 	char	   *query;			/* NULL: not in use */
 	SPIPlanPtr	plan;
+	MtmParameters params;		/* only their types matter */
 } KeptPlan;
+
+/* The statement that is being analyzed as a superuser, and the role to return to */
+static const ParseState *analyzing = NULL;
+static Oid	statement_owner;
+
+static void
+become(Oid role)
+{
+	Oid			user;
+	int			sec_context;
+
+	GetUserIdAndSecContext(&user, &sec_context);
+	SetUserIdAndSecContext(role, sec_context);
+}
+
+/* Also called when a cached plan has been invalidated */
+static void
+begin_analysis(ParseState *state, void *arg)
+{
+	const MtmParameters *params = arg;
+
+	setup_parse_fixed_parameters(state, params->types, params->n);
+	analyzing = state;
+	statement_owner = GetUserId();
+	become(BOOTSTRAP_SUPERUSERID);
+}
+
+static bool
+allow_access(Node *node, void *arg)
+{
+	if (node == NULL)
+		return false;
+	if (!IsA(node, Query))
+		return expression_tree_walker(node, allow_access, arg);
+	mtm_query_check_as((Query *) node, BOOTSTRAP_SUPERUSERID);
+	return query_tree_walker((Query *) node, allow_access, arg, 0);
+}
+
+void
+mtm_own_sql_analyzed(const ParseState *state, Query *query)
+{
+	if (state != analyzing)
+		return;
+	analyzing = NULL;
+	become(statement_owner);
+	(void) allow_access((Node *) query, NULL);
+}
 
 /* The text alone does not tell: "x.id = $1" is the same for an int and a bigint */
 static bool
 is_plan_of(const KeptPlan *kept, const char *query, const MtmParameters *params)
 {
-	if (kept->query == NULL || strcmp(kept->query, query) != 0 || SPI_getargcount(kept->plan) != params->n)
+	if (kept->query == NULL || strcmp(kept->query, query) != 0 || kept->params.n != params->n)
 		return false;
 	for (int i = 0; i < params->n; i++)
 	{
-		if (SPI_getargtypeid(kept->plan, i) != params->types[i])
+		if (kept->params.types[i] != params->types[i])
 			return false;
 	}
 	return SPI_plan_is_valid(kept->plan);
@@ -60,11 +115,31 @@ plan_of(const char *query, const MtmParameters *params)
 		kept[next].query = NULL;
 		SPI_freeplan(kept[next].plan);
 	}
-	kept[next].plan = SPI_prepare(query, params->n, (Oid *) params->types);
+	kept[next].params = *params;
+	kept[next].plan = SPI_prepare_params(query, begin_analysis, &kept[next].params, 0);
 	if (kept[next].plan == NULL || SPI_keepplan(kept[next].plan) != 0)
 		elog(ERROR, "could not plan \"%s\"", query);
 	kept[next].query = MemoryContextStrdup(TopMemoryContext, query);
 	return kept[next].plan;
+}
+
+static void
+execute(const char *query, const MtmParameters *params)
+{
+	ParamListInfo values = makeParamList(params->n);
+
+	for (int i = 0; i < params->n; i++)
+		values->params[i] = (ParamExternData) {.value = params->values[i],.pflags = PARAM_FLAG_CONST,.ptype = params->types[i]};
+	PG_TRY();
+	{
+		if (SPI_execute_plan_with_paramlist(plan_of(query, params), values, false, 0) < 0)
+			elog(ERROR, "could not run \"%s\"", query);
+	}
+	PG_FINALLY();
+	{
+		analyzing = NULL;
+	}
+	PG_END_TRY();
 }
 
 static List *
@@ -102,9 +177,9 @@ mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List
 	SetUserIdAndSecContext(rel->rd_rel->relowner,
 						   sec_context | SECURITY_RESTRICTED_OPERATION | SECURITY_NOFORCE_RLS);
 	relation_close(rel, NoLock);
-	if (SPI_connect() != SPI_OK_CONNECT ||
-		SPI_execute_plan(plan_of(query, params), (Datum *) params->values, NULL, false, 0) < 0)
-		elog(ERROR, "could not run \"%s\"", query);
+	if (SPI_connect() != SPI_OK_CONNECT)
+		elog(ERROR, "SPI_connect failed");
+	execute(query, params);
 	processed = SPI_processed;
 	if (rows != NULL)
 		*rows = processed > 0 ? copy_rows(context) : NIL;

@@ -18,6 +18,7 @@
 #include "utils/timestamp.h"
 
 #include "../peer/peer.h"
+#include "../shield/shield.h"
 #include "merge_private.h"
 
 #define AREA_NAME	"multimaster merge resume"
@@ -125,6 +126,9 @@ mtm_resume_note_failure(const ErrorData *error, merge_version forced)
 {
 	MtmForce	level = forced != 0 ? mtm_resume_force(forced) : MTM_FORCE_NONE;
 
+	mtm_tables_note_failure(error);
+	if (forced == 0)
+		(void) mtm_suspects_note_failure(error);
 	if (!resume.active)
 		return;
 	if (level != MTM_FORCE_NONE && level != MTM_FORCE_SKIP_ENTRY && !mtm_error_is_transient(error->sqlerrcode) &&

@@ -332,6 +332,14 @@ mtm_divergence_listen(const struct order *order)
 /* ---- a stopped applier ---- */
 
 void
+mtm_divergence_set_apply_failures(int count)
+{
+	SpinLockAcquire(&shared->mutex);
+	shared->state.told.apply_failures = Min(count, PG_UINT8_MAX);
+	SpinLockRelease(&shared->mutex);
+}
+
+void
 mtm_divergence_set_unacknowledged(uint32 count)
 {
 	SpinLockAcquire(&shared->mutex);

@@ -35,6 +35,7 @@ extern bool mtm_divergence_listen(const struct order *order);
 /* Makes verdicts and quarantine durable, if they have changed */
 extern void mtm_divergence_save(void);
 extern void mtm_divergence_set_unacknowledged(uint32 count);
+extern void mtm_divergence_set_apply_failures(int count);
 /* Tells the other members that this entry fails */
 extern void mtm_divergence_vote(uint64 index, uint32 vote);
 /* Disables the node.  resumable: the SQL objects have mtm.resume_node() */

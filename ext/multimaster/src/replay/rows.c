@@ -38,6 +38,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/index.h"
+#include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
 #include "executor/nodeModifyTable.h"
 #include "miscadmin.h"
@@ -52,7 +53,7 @@
 #include "../compat/relation.h"
 #include "../lock/lock.h"
 #include "../turn/turn.h"
-#include "../wal/wal.h"
+#include "../value/value.h"
 #include "reconcile.h"
 #include "replay.h"
 
@@ -67,6 +68,7 @@ typedef struct Recheck
 {
 	Oid			relid;
 	Oid			indexid;
+	Oid			writer;
 	ItemPointerData tid;
 } Recheck;
 
@@ -112,6 +114,7 @@ mtm_rows_begin_entry(MemoryContext context)
 	own_changes = false;
 	runs_code = false;
 	mtm_tables_set_writer(InvalidOid);
+	mtm_triggers_begin_entry(context);
 }
 
 void
@@ -151,7 +154,6 @@ mtm_rows_forget(void)
 	kept.bytes = 0;
 	kept.ring = NULL;
 	repairing = false;
-	mtm_wal_message_triggers(NULL);
 }
 
 static bool
@@ -190,6 +192,7 @@ put_off(MtmTable *table, TupleTableSlot *slot, List *indexes)
 
 		r->relid = RelationGetRelid(table->rel);
 		r->indexid = lfirst_oid(lc);
+		r->writer = mtm_tables_writer();
 		r->tid = slot->tts_tid;
 		rechecks = lappend(rechecks, r);
 	}
@@ -295,13 +298,13 @@ mtm_row_new(MtmTable *table, MtmTableLink *link, const MtmChange *change, TupleT
 
 /*
  * What the origin has computed travels, for a function may have become another one
- * since.  Compute what it lacked, and anew what a trigger may have made wrong.
+ * since.  Compute what it lacked.
  */
 static void
 compute_generated(MtmTable *table, const MtmTableLink *link, TupleTableSlot *slot,
-				  CmdType command, bool triggered)
+				  CmdType command)
 {
-	if (link->lacks_generated || (triggered && table->has_generated))
+	if (link->lacks_generated)
 		ExecComputeStoredGenerated(table->relinfo, table->estate, slot, command);
 }
 
@@ -315,8 +318,11 @@ insert_index_tuples(MtmTable *table, TupleTableSlot *slot, bool update, bool onl
 
 	if (table->relinfo->ri_NumIndices == 0)
 		return NIL;
+	mtm_value_fit_indexes(table->relinfo, slot, mtm_change_context);
 	recheck = mtm_insert_index_tuples(table->relinfo, slot, table->estate, update, lenient,
 									  table->not_enforced, only_summarizing);
+	if (table->invalid_indexes != NIL)
+		mtm_invalid_indexes_insert(table, slot, only_summarizing);
 	return lenient ? list_difference_oid(recheck, table->not_enforced) : recheck;
 }
 
@@ -418,7 +424,7 @@ keep_insert(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	table->new_slot = slot;
 	(void) mtm_row_new(table, link, change, NULL);
 	table->new_slot = usual;
-	compute_generated(table, link, slot, CMD_INSERT, false);
+	compute_generated(table, link, slot, CMD_INSERT);
 	/* the change's memory is used again */
 	ExecMaterializeSlot(slot);
 	kept.entry[kept.n].index = mtm_apply_position.index;
@@ -434,22 +440,22 @@ triggers_of(const MtmTable *table)
 	return repairing || mtm_replay_mode.no_triggers ? NULL : table->relinfo->ri_TrigDesc;
 }
 
+static void
+fire_triggers(MtmTable *table, TriggerEvent event, ItemPointer old_row, TupleTableSlot *new_row)
+{
+	if (triggers_of(table) != NULL)
+		mtm_triggers_fire(table->rel, event | TRIGGER_EVENT_ROW, old_row, new_row);
+}
+
 void
 mtm_row_insert(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot)
 {
-	ResultRelInfo *relinfo = table->relinfo;
-	TriggerDesc *triggers = triggers_of(table);
-	bool		triggered;
-
-	triggered = (triggers && triggers->trig_insert_before_row);
-	if (triggered && !ExecBRInsertTriggers(table->estate, relinfo, slot))
-		return;
-	compute_generated(table, link, slot, CMD_INSERT, triggered);
+	fire_triggers(table, TRIGGER_EVENT_BEFORE | TRIGGER_EVENT_INSERT, NULL, slot);
+	compute_generated(table, link, slot, CMD_INSERT);
 	table_tuple_insert(table->rel, slot, GetCurrentCommandId(true), 0, NULL);
 	own_changes = true;
 	fill_indexes(table, slot);
-	if (triggers)
-		ExecARInsertTriggers(table->estate, relinfo, slot, NIL, NULL);
+	fire_triggers(table, TRIGGER_EVENT_AFTER | TRIGGER_EVENT_INSERT, NULL, slot);
 }
 
 /* A row that another transaction changed while it was this entry's turn */
@@ -461,46 +467,39 @@ unexpected_result(TM_Result result)
 			 errmsg("row was changed while it was being applied (result %d)", (int) result)));
 }
 
-static bool
-before_update(MtmTable *table, ItemPointer tid, TupleTableSlot *slot)
+/* For an update, or a delete if new_row is NULL.  Locks the row, so that triggers fire only for a change that happens. */
+static TM_Result
+fire_before_change(MtmTable *table, ItemPointer tid, TupleTableSlot *new_row)
 {
+	TupleTableSlot *locked;
+	TM_FailureData failure;
 	TM_Result	result;
-	bool		go_on = mtm_before_update_triggers(table->estate, &table->epq, table->relinfo, tid,
-												   slot, &result);
 
-	if (!go_on && result != TM_Ok)
-		unexpected_result(result);
-	return go_on;
-}
-
-static bool
-before_delete(MtmTable *table, ItemPointer tid)
-{
-	TM_Result	result;
-	bool		go_on = mtm_before_delete_triggers(table->estate, &table->epq, table->relinfo, tid,
-												   &result);
-
-	if (!go_on && result != TM_Ok)
-		unexpected_result(result);
-	return go_on;
+	if (triggers_of(table) == NULL ||
+		!mtm_has_triggers(table->rel, TRIGGER_TYPE_ROW | TRIGGER_TYPE_BEFORE | (new_row ? TRIGGER_TYPE_UPDATE : TRIGGER_TYPE_DELETE)))
+		return TM_Ok;
+	locked = ExecGetTriggerOldSlot(table->estate, table->relinfo);
+	result = table_tuple_lock(table->rel, tid, GetActiveSnapshot(), locked, GetCurrentCommandId(true),
+							  new_row ? LockTupleNoKeyExclusive : LockTupleExclusive, LockWaitBlock, 0, &failure);
+	ExecClearTuple(locked);
+	if (result == TM_Ok)
+		fire_triggers(table, TRIGGER_EVENT_BEFORE | (new_row ? TRIGGER_EVENT_UPDATE : TRIGGER_EVENT_DELETE), tid, new_row);
+	return result;
 }
 
 TM_Result
 mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableSlot *slot)
 {
-	ResultRelInfo *relinfo = table->relinfo;
-	TriggerDesc *triggers = triggers_of(table);
 	TM_FailureData failure;
 	TM_Result	result;
 	LockTupleMode lockmode;
 	MtmUpdateIndexes update_indexes;
 	List	   *recheck = NIL;
-	bool		triggered;
 
-	triggered = (triggers && triggers->trig_update_before_row);
-	if (triggered && !before_update(table, tid, slot))
-		return TM_Ok;
-	compute_generated(table, link, slot, CMD_UPDATE, triggered);
+	result = fire_before_change(table, tid, slot);
+	if (result != TM_Ok)
+		return result;
+	compute_generated(table, link, slot, CMD_UPDATE);
 	result = table_tuple_update(table->rel, tid, slot, GetCurrentCommandId(true),
 								GetActiveSnapshot(), InvalidSnapshot, true,
 								&failure, &lockmode, &update_indexes);
@@ -513,8 +512,7 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 									  !mtm_unique_indexes_updated(update_indexes));
 	if (recheck != NIL)
 		put_off(table, slot, recheck);
-	if (triggers)
-		ExecARUpdateTriggers(table->estate, relinfo, NULL, NULL, tid, NULL, slot, NIL, NULL, false);
+	fire_triggers(table, TRIGGER_EVENT_AFTER | TRIGGER_EVENT_UPDATE, tid, slot);
 	return TM_Ok;
 }
 
@@ -527,19 +525,17 @@ mtm_row_delete(MtmTable *table, ItemPointer tid)
 TM_Result
 mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved)
 {
-	TriggerDesc *triggers = triggers_of(table);
 	TM_FailureData failure;
-	TM_Result	result;
+	TM_Result	result = fire_before_change(table, tid, NULL);
 
-	if (triggers && triggers->trig_delete_before_row && !before_delete(table, tid))
-		return TM_Ok;
+	if (result != TM_Ok)
+		return result;
 	result = table_tuple_delete(table->rel, tid, GetCurrentCommandId(true),
 								GetActiveSnapshot(), InvalidSnapshot, true, &failure, moved);
 	if (result != TM_Ok)
 		return result;
 	own_changes = true;
-	if (triggers)
-		ExecARDeleteTriggers(table->estate, table->relinfo, tid, NULL, NULL, false);
+	fire_triggers(table, TRIGGER_EVENT_AFTER | TRIGGER_EVENT_DELETE, tid, NULL);
 	return TM_Ok;
 }
 
@@ -677,6 +673,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	MemoryContext old;
 	bool		triggers;
 
+	mtm_tables_make_room(change->rel);
 	table = mtm_table_open(change->rel, &link);
 	mtm_apply_position.relid = RelationGetRelid(table->rel);
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
@@ -700,27 +697,12 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 		insert_kept();
 
 	mtm_table_enter(table, &save);
-	if (triggers)
-	{
-		AfterTriggerBeginQuery();
-		mtm_wal_message_triggers(table->relinfo->ri_TrigDesc);
-	}
 	table->estate->es_output_cid = GetCurrentCommandId(true);
 	table->estate->es_snapshot = GetActiveSnapshot();
 
 	action(table, link, change, arg);
 	repairing = false;
 
-	if (triggers)
-	{
-		/* what it did itself may have used up the command id */
-		own_changes = true;
-		mtm_rows_see_own_changes();
-		table->estate->es_snapshot = GetActiveSnapshot();
-		AfterTriggerEndQuery(table->estate);
-		mtm_wal_message_triggers(NULL);
-		own_changes = true;
-	}
 	ExecClearTuple(table->new_slot);
 	ExecClearTuple(table->old_slot);
 	ResetPerTupleExprContext(table->estate);
@@ -754,7 +736,7 @@ run_recheck(const Recheck *r)
 	mtm_apply_position.nspname = nspname;
 	mtm_apply_position.relname = RelationGetRelationName(rel);
 	owner.owner = rel->rd_rel->relowner;
-	owner.switch_user = !superuser_arg(owner.owner);
+	mtm_tables_set_writer(r->writer);
 	mtm_table_enter(&owner, &save);
 
 	lives = table_index_fetch_tuple(fetch, &tid, SnapshotSelf, slot, &call_again, NULL);
@@ -781,7 +763,7 @@ run_recheck(const Recheck *r)
 	ExecDropSingleTupleTableSlot(slot);
 	mtm_apply_position.nspname = mtm_apply_position.relname = NULL;
 	pfree(nspname);
-	index_close(index, NoLock);
+	index_close(index, RowExclusiveLock);
 	table_close(rel, NoLock);
 }
 
@@ -796,6 +778,7 @@ mtm_rows_end_entry(void)
 	next_command();
 	foreach(lc, rechecks)
 		run_recheck(lfirst(lc));
+	mtm_triggers_end_entry();
 	rechecks = NIL;
 	entry_context = NULL;
 }

@@ -12,6 +12,7 @@
 
 #include "../../../../core/wire/wire.h"
 #include "tables.h"
+#include "triggers.h"
 
 /* ---- rows (tables.c, rows.c, lookup.c) ---- */
 

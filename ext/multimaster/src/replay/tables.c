@@ -9,10 +9,11 @@
  * transaction's declaration to the open table carries the generation in which
  * it was made, so none survives a close.
  *
- * User code runs here: expressions of indexes and generated columns, domain
- * checks, triggers enabled for replicas.  The applier is a superuser, the
- * table's owner need not be, so all of it runs as the owner in a
- * security-restricted operation.
+ * A session releases its locks on indexes after each statement.  So that we need no more of the
+ * lock table than it did, tables are also closed when too many indexes are open.
+ *
+ * Index expressions are user-defined code, and the applier is a superuser.  They run as the role
+ * that wrote the row, in a security-restricted operation.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,6 +27,7 @@
 #include "commands/trigger.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "storage/lock.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
@@ -41,7 +43,15 @@ static HTAB *tables = NULL;
 
 /* Who wrote the rows that are applied now; InvalidOid: not known */
 static Oid	writer = InvalidOid;
-static bool writer_is_superuser = false;
+
+/* The open indexes may fill one part in so many of the lock table ... */
+#define LOCK_TABLE_SHARE	8
+/* ... but after it has overflowed, only one table is open at a time for this long */
+#define FRUGAL_MS			60000
+
+static int	open_indexes = 0;
+static uint64 frugal_until_ms = 0;
+static bool frugal = false;
 
 static MemoryContext batch_context = NULL;
 static uint64 generation = 1;
@@ -51,6 +61,8 @@ mtm_tables_begin_batch(MemoryContext context)
 {
 	batch_context = context;
 	mtm_batch_use = (MtmBatchUse) {0};
+	frugal = frugal && mtm_lease_clock_ms() < frugal_until_ms;
+	open_indexes = 0;
 	tables = NULL;
 	generation++;
 }
@@ -67,20 +79,13 @@ mtm_tables_forget(void)
 static void
 close_table(MtmTable *table)
 {
-	ListCell   *lc;
-
 	if (table->scan)
 		index_endscan(table->scan);
 	if (table->index)
-		index_close(table->index, NoLock);
-	if (table->relinfo->ri_TrigDesc)
-		EvalPlanQualEnd(&table->epq);
+		index_close(table->index, RowExclusiveLock);
 	ExecResetTupleTable(table->estate->es_tupleTable, false);
 	if (table->indices_open)
 		ExecCloseIndices(table->relinfo);
-	/* not every minor release has ExecCloseTrigTargetRelations() */
-	foreach(lc, table->estate->es_trig_target_relations)
-		table_close(((ResultRelInfo *) lfirst(lc))->ri_RelationDesc, NoLock);
 	FreeExecutorState(table->estate);
 	table_close(table->rel, NoLock);
 }
@@ -92,6 +97,7 @@ mtm_tables_close_all(void)
 	MtmTable   *table;
 
 	mtm_rows_before_close();
+	open_indexes = 0;
 	generation++;
 	if (tables == NULL)
 		return;
@@ -102,40 +108,28 @@ mtm_tables_close_all(void)
 	tables = NULL;
 }
 
-/*
- * Which triggers fire: the user's that are enabled for replicas.  What
- * PostgreSQL made for constraints was done at the origin.  A deferred one is
- * fired at once: at commit it would run outside the owner's restrictions.
- */
-static void
-choose_triggers(MtmTable *table)
+bool
+mtm_tables_are_too_many(void)
 {
-	ResultRelInfo *relinfo = table->relinfo;
-	TriggerDesc *desc = relinfo->ri_TrigDesc;
-	bool		any = false;
-	int			i;
+	return open_indexes > (frugal ? 0 : (int64) max_locks_per_xact * MaxBackends / LOCK_TABLE_SHARE);
+}
 
-	if (desc == NULL)
+void
+mtm_tables_make_room(const MtmChangeRelation *rel)
+{
+	const MtmTableLink *link = rel->apply_state;
+
+	if ((link == NULL || link->generation != generation) && mtm_tables_are_too_many())
+		mtm_tables_close_all();
+}
+
+void
+mtm_tables_note_failure(const ErrorData *error)
+{
+	if (error->sqlerrcode != ERRCODE_OUT_OF_MEMORY)
 		return;
-	for (i = 0; i < desc->numtriggers; i++)
-	{
-		Trigger    *trigger = &desc->triggers[i];
-
-		if (trigger->tgisinternal)
-			trigger->tgenabled = TRIGGER_DISABLED;
-		trigger->tgdeferrable = false;
-		trigger->tginitdeferred = false;
-		if (TRIGGER_FOR_ROW(trigger->tgtype) &&
-			(trigger->tgenabled == TRIGGER_FIRES_ALWAYS ||
-			 trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA))
-		{
-			any = true;
-			if (trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA)
-				table->owner_first = true;
-		}
-	}
-	if (!any)
-		relinfo->ri_TrigDesc = NULL;
+	frugal = true;
+	frugal_until_ms = mtm_lease_clock_ms() + FRUGAL_MS;
 }
 
 static bool
@@ -153,11 +147,8 @@ has_names(Relation rel, const Form_pg_index index)
 }
 
 /*
- * Unique indexes that are not valid: those that CREATE INDEX CONCURRENTLY is
- * building.  Not every node refuses duplicates yet, so they may come from the
- * log; whoever makes the index valid looks for them (concurrent/session.c).  And those
- * of values that name objects: a number from another node, of an object that is not
- * here, may be that of one which is.
+ * Unique indexes of values that name objects: a number from another node, of an object
+ * that is not here, may be that of one which is.
  */
 static List *
 not_enforced(const ResultRelInfo *relinfo)
@@ -168,8 +159,7 @@ not_enforced(const ResultRelInfo *relinfo)
 	{
 		Form_pg_index index = relinfo->ri_IndexRelationDescs[i]->rd_index;
 
-		if (index->indisunique &&
-			(!index->indisvalid || has_names(relinfo->ri_RelationDesc, index)))
+		if (index->indisunique && has_names(relinfo->ri_RelationDesc, index))
 			result = lappend_oid(result, index->indexrelid);
 	}
 	return result;
@@ -202,18 +192,15 @@ prepare_executor(MtmTable *table)
 
 	table->relinfo = makeNode(ResultRelInfo);
 	InitResultRelInfo(table->relinfo, rel, 1, NULL, 0);
-	choose_triggers(table);
-	if (table->relinfo->ri_TrigDesc)
-	{
-		/* a fired trigger finds its relation, and the reduced list, here */
-		table->estate->es_opened_result_relations =
-			lappend(table->estate->es_opened_result_relations, table->relinfo);
-	}
+	if (!mtm_has_triggers(rel, TRIGGER_TYPE_ROW))
+		table->relinfo->ri_TrigDesc = NULL;
 	if (rel->rd_rel->relhasindex)
 	{
 		/* asynchronous cluster: merge/ asks them who is in the way */
 		ExecOpenIndices(table->relinfo, mtm_shared->eventual);
 		table->indices_open = true;
+		open_indexes += table->relinfo->ri_NumIndices;
+		mtm_invalid_indexes_find(table);
 	}
 	table->not_enforced = not_enforced(table->relinfo);
 	for (i = 0; i < table->relinfo->ri_NumIndices; i++)
@@ -276,7 +263,7 @@ open_table(const MtmChangeRelation *rel)
 
 		fresh.rel = local;
 		fresh.owner = local->rd_rel->relowner;
-		fresh.switch_user = !superuser_arg(fresh.owner);
+		fresh.owner_is_superuser = superuser_arg(fresh.owner);
 		fresh.estate = CreateExecutorState();
 		/* goes when it is closed: one entry may have it opened anew for each row */
 		MemoryContextSwitchTo(fresh.estate->es_query_cxt);
@@ -284,8 +271,6 @@ open_table(const MtmChangeRelation *rel)
 		table = hash_search(tables, &key, HASH_ENTER, &found);
 		fresh.key = key;
 		*table = fresh;
-		if (table->relinfo->ri_TrigDesc)
-			mtm_init_epq(&table->epq, table->estate);
 	}
 	MemoryContextSwitchTo(old);
 	return table;
@@ -369,28 +354,31 @@ void
 mtm_tables_set_writer(Oid role)
 {
 	writer = role;
-	writer_is_superuser = OidIsValid(role) && superuser_arg(role);
+}
+
+Oid
+mtm_tables_writer(void)
+{
+	return writer;
 }
 
 /*
- * The writer was allowed to call what the table's indexes call, and its owner need
- * not be.  But a REVOKE may have been ordered before the row: then the owner may be.
- * A superuser's rights are lent to that code only when it fails without, which it did
- * not at the origin, where it had them.  And a trigger that fires on replicas only
- * was made for the owner's rights.
+ * The same code has just run for the same row as the writer, so that role can run it and gives
+ * it no new privileges.  The owner is tried only after a failure: a release before 1.6 lets a
+ * row commit after a REVOKE that it has not seen.
  */
 void
 mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save)
 {
-	bool		owner_first = writer_is_superuser || table->owner_first;
-	bool		as_writer = OidIsValid(writer) && owner_first == mtm_replay_callbacks->changes_rights();
+	Oid			role = OidIsValid(writer) && !mtm_replay_callbacks->changes_rights() ? writer : table->owner;
 
-	save->switched = as_writer ? !writer_is_superuser : table->switch_user;
+	GetUserIdAndSecContext(&save->user, &save->sec_context);
+	/* without a writer, the origin has announced no code that could change settings */
+	save->switched = OidIsValid(writer) || !table->owner_is_superuser;
 	if (!save->switched)
 		return;
-	GetUserIdAndSecContext(&save->user, &save->sec_context);
-	SetUserIdAndSecContext(as_writer ? writer : table->owner,
-						   save->sec_context | SECURITY_RESTRICTED_OPERATION);
+	SetUserIdAndSecContext(role, save->sec_context |
+						   (superuser_arg(role) ? SECURITY_LOCAL_USERID_CHANGE : SECURITY_RESTRICTED_OPERATION));
 	save->guc_level = NewGUCNestLevel();
 }
 

@@ -38,10 +38,10 @@ typedef struct MtmTable
 	MtmTableKey key;			/* hash key */
 	Relation	rel;
 	EState	   *estate;
-	ResultRelInfo *relinfo;		/* ri_TrigDesc: only triggers that fire here, or NULL */
-	EPQState	epq;			/* with triggers */
+	ResultRelInfo *relinfo;		/* ri_TrigDesc is NULL unless row triggers fire here */
 	bool		indices_open;
 	List	   *not_enforced;	/* OIDs of unique indexes that let duplicates in */
+	List	   *invalid_indexes;	/* MtmShielded, see invalid_index.c */
 	bool		has_checked_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
 	TupleTableSlot *old_slot;	/* row found; holds a buffer pin until cleared */
@@ -54,8 +54,7 @@ typedef struct MtmTable
 
 	/* Whose code may run: expressions, triggers, domains */
 	Oid			owner;
-	bool		switch_user;	/* owner is not a superuser */
-	bool		owner_first;	/* has triggers that did not fire for who wrote the row */
+	bool		owner_is_superuser;
 
 	/* Lookup by the identity index; opened with the first lookup */
 	bool		lookup_ready;
@@ -91,6 +90,18 @@ extern MtmTable *mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link);
 
 /* The rows that follow in this entry were written by this role */
 extern void mtm_tables_set_writer(Oid role);
+extern Oid	mtm_tables_writer(void);
+
+/* Do the open indexes take up too much of the server's lock table? */
+extern bool mtm_tables_are_too_many(void);
+/* If so, closes all tables before this one is opened */
+extern void mtm_tables_make_room(const MtmChangeRelation *rel);
+/* After an attempt has failed */
+extern void mtm_tables_note_failure(const ErrorData *error);
+
+/* invalid_index.c */
+extern void mtm_invalid_indexes_find(MtmTable *table);
+extern void mtm_invalid_indexes_insert(MtmTable *table, TupleTableSlot *row, bool only_summarizing);
 
 /* Run as who wrote the row, or the table's owner, for as long as the table's code may
  * run, which is not trusted */

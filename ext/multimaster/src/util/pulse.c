@@ -26,6 +26,7 @@
 #define PULSE_SIGNAL	SIGVTALRM
 
 static pg_atomic_uint32 *volatile count = NULL;
+static void (*volatile callback) (void) = NULL;
 
 static void
 handle_pulse(SIGNAL_ARGS)
@@ -34,6 +35,8 @@ handle_pulse(SIGNAL_ARGS)
 
 	if (count != NULL)
 		pg_atomic_fetch_add_u32(count, 1);
+	if (callback != NULL)
+		callback();
 	/* it may be overdue; if not, an early look for a deadlock does no harm */
 	if (get_timeout_active(DEADLOCK_TIMEOUT))
 		CheckDeadLockAlert();
@@ -60,4 +63,10 @@ void
 mtm_pulse_count_in(pg_atomic_uint32 *counter)
 {
 	count = counter;
+}
+
+void
+mtm_pulse_call(void (*function) (void))
+{
+	callback = function;
 }

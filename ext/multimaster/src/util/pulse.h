@@ -16,4 +16,7 @@ extern void mtm_pulse_begin(void);
 /* The pulse also adds one to this */
 extern void mtm_pulse_count_in(pg_atomic_uint32 *counter);
 
+/* ... and calls this, in its signal handler */
+extern void mtm_pulse_call(void (*function) (void));
+
 #endif							/* MTM_PULSE_H */

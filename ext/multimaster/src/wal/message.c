@@ -12,25 +12,13 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "commands/trigger.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
 
 #include "../compat/logical_message.h"
 #include "../compat/patch.h"
+#include "../shield/shield.h"
 #include "wal.h"
-
-/* The applier runs triggers that have fired at the origin too */
-static bool repeats_triggers = false;
-
-/* A replica trigger fires only here, so its messages must be kept. */
-void
-mtm_wal_message_triggers(const TriggerDesc *triggers)
-{
-	repeats_triggers = triggers != NULL && !mtm_shared->eventual;
-	for (int i = 0; repeats_triggers && i < triggers->numtriggers; i++)
-		repeats_triggers = triggers->triggers[i].tgenabled != TRIGGER_FIRES_ON_REPLICA;
-}
 
 static void
 record_message(const text *prefix, const bytea *content)
@@ -53,7 +41,8 @@ emit_message(PG_FUNCTION_ARGS)
 	Datum		result;
 
 	/* The transaction already contains this message. */
-	if (repeats_triggers && PG_GETARG_BOOL(0) && mtm_objects_stay_since(MTM_EXTENDED_SINCE))
+	if (mtm_shielded != NULL && mtm_shielded->ran_on_origin && !mtm_shared->eventual &&
+		PG_GETARG_BOOL(0) && mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		PG_RETURN_LSN(GetXLogInsertRecPtr());
 	result = pg_logical_emit_message_bytea(fcinfo);
 

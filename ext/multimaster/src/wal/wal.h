@@ -21,7 +21,5 @@ extern bool mtm_wal_commit_needs_flush(void);
 
 /* Applier: write a replicated message to the local WAL */
 extern void mtm_wal_message_apply(const MtmChange *change);
-/* Applier: these triggers are about to fire; NULL when they are done */
-extern void mtm_wal_message_triggers(const TriggerDesc *triggers);
 
 #endif							/* MTM_WAL_H */

@@ -1,0 +1,69 @@
+/*-------------------------------------------------------------------------
+ *
+ * shield.h
+ *		Keeps user-defined code from failing or stalling a committed transaction.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_SHIELD_H
+#define MTM_SHIELD_H
+
+#include "access/xact.h"
+
+#include "../node/node.h"
+
+/* Stored on disk */
+typedef enum MtmShieldedKind
+{
+	MTM_SHIELDED_TRIGGER,
+	MTM_SHIELDED_EVENT_TRIGGER,
+	MTM_SHIELDED_INDEX
+} MtmShieldedKind;
+
+/* The object whose code runs.  It has its names, because a dying process cannot look them up. */
+typedef struct MtmShielded
+{
+	MtmShieldedKind kind;
+	Oid			oid;
+	NameData	name;
+	NameData	nspname;		/* of its table; empty if there is none */
+	NameData	relname;
+	bool		ran_on_origin;
+} MtmShielded;
+
+/* ---- shield.c ---- */
+
+/* What is running behind the shield, or NULL */
+extern const MtmShielded *mtm_shielded;
+
+extern void mtm_shield_init(void);
+/* Once in every process that applies changes */
+extern void mtm_shield_begin_process(void);
+extern bool mtm_shield_is_available(void);
+/* The transaction in mtm_apply_position is about to be applied */
+extern void mtm_shield_begin_entry(void);
+extern void mtm_shield_describe(MtmShielded *object, MtmShieldedKind kind, Oid oid, const char *name, Oid table);
+
+/*
+ * Calls the function as "role", and if that lacks a privilege, again as "fallback".  InvalidOid
+ * means the current role and no second call.  Raises an error only to request a retry.
+ */
+extern void mtm_shield_run(const MtmShielded *object, Oid role, Oid fallback, void (*function) (void *arg), void *arg);
+extern void mtm_shield_transaction(XactEvent event);
+extern void mtm_shield_subtransaction(SubXactEvent event);
+
+/* ---- suspects.c ---- */
+
+/* Call after the abort.  Returns true if a retry without triggers is still to come. */
+extern bool mtm_suspects_note_failure(const ErrorData *error);
+
+/* ---- failures.c ---- */
+
+extern void mtm_failure_report(const MtmShielded *object, int sqlerrcode, const char *message);
+/* Forgets dropped and rebuilt objects, and updates the status.  In a transaction. */
+extern void mtm_failures_publish(void);
+extern void mtm_failure_report_index(Oid index, const ErrorData *error);
+/* Returns the error for which this invalid index lacks a row, or NULL */
+extern char *mtm_index_failure(Oid index);
+
+#endif							/* MTM_SHIELD_H */

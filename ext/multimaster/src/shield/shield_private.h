@@ -1,0 +1,28 @@
+/*-------------------------------------------------------------------------
+ *
+ * shield_private.h
+ *		Declarations shared by the files of this folder.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_SHIELD_PRIVATE_H
+#define MTM_SHIELD_PRIVATE_H
+
+#include "shield.h"
+
+/* failures.c */
+extern void mtm_failures_init(void);
+/* For an object that has just been reported */
+extern void mtm_failure_suspend(const MtmShielded *object, uint64 ms);
+/* Returns true, and counts a skipped call, if the object is suspended */
+extern bool mtm_failure_skips(const MtmShielded *object);
+/* Returns how many processes in a row have recently exited while running this object's code */
+extern int	mtm_failure_count_exit(const MtmShielded *object);
+
+/* suspects.c */
+extern void mtm_suspects_begin_entry(void);
+/* The trigger is about to fire.  Returns true if this attempt does without it. */
+extern bool mtm_suspects_skip(const MtmShielded *trigger);
+extern void mtm_suspects_transaction(XactEvent event);
+
+#endif							/* MTM_SHIELD_PRIVATE_H */

@@ -1,0 +1,110 @@
+# The applier stores committed rows whatever triggers, invalid indexes, privileges and settings say.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmHttp;
+use MtmTriggers;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 3, http => 1, set => [ 'max_prepared_transactions=4' ]);
+
+check_triggers($c,
+	[ changes => '', 'NEW.v := 0' ],
+	[ drops => '', 'RETURN NULL' ],
+	[ raises => 'P0001|f', q{INSERT INTO seen VALUES ('raises and is rolled back'); RAISE 'no'} ],
+	[ deadlocks => '40P01|f', 'RAISE deadlock_detected' ],
+	[ cancels => '57014|f', 'PERFORM pg_cancel_backend(pg_backend_pid())' ],
+	[ conditional => '22012|f', 'NULL', 'AFTER INSERT ON %s FOR EACH ROW WHEN (1 / (NEW.id - 7) > 0)' ],
+	[ truncates => '22012|f', 'NULL', 'BEFORE TRUNCATE ON %s WHEN (1 / 0 > 0)' ],
+	[ litters => '', 'SET search_path = nowhere; SET session_replication_role = origin; PERFORM pg_advisory_lock(7), lo_create(0); SET TRANSACTION READ ONLY' ]);
+is($c->query(2, 'SELECT pg_try_advisory_lock(7), (SELECT count(*) FROM pg_largeobject_metadata)'), 't|0', 'a trigger leaves nothing behind');
+
+# --- other kinds of triggers ---
+
+$c->query(1, add_table('notifies', 'NOTIFY news') . <<'SQL');
+CREATE TABLE line (amount int);
+CREATE FUNCTION total() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	INSERT INTO seen SELECT concat_ws(' ', 'total', TG_OP, sum(amount), current_setting('app.who', true)::int) FROM line;
+	RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER total AFTER INSERT ON line INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION total();
+CREATE TRIGGER emptied BEFORE TRUNCATE ON line EXECUTE FUNCTION total();
+ALTER TABLE line ENABLE ALWAYS TRIGGER total, ENABLE ALWAYS TRIGGER emptied;
+CREATE FUNCTION no_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no'; END $$;
+CREATE EVENT TRIGGER no_ddl ON ddl_command_start WHEN TAG IN ('CREATE VIEW') EXECUTE FUNCTION no_ddl();
+ALTER EVENT TRIGGER no_ddl ENABLE REPLICA;
+SQL
+$c->query(1, $_) for 'SET app.who = 7; INSERT INTO line VALUES (10), (-10)', 'INSERT INTO line VALUES (5)', 'TRUNCATE line', 'TRUNCATE line';
+$c->everywhere_is(q{SELECT string_agg(what, ', ' ORDER BY what) FROM seen WHERE what ~ '^total'},
+	'total INSERT 0 7, total INSERT 0 7, total INSERT 5, total TRUNCATE, total TRUNCATE 5',
+	'deferred and TRUNCATE triggers see what they saw on the origin');
+$c->script(1, q{CREATE VIEW news AS TABLE notifies; BEGIN; INSERT INTO notifies VALUES (1, 1); PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p';});
+$c->everywhere_is('TABLE news', '1|1', 'neither an event trigger nor one that makes PREPARE fail is an obstacle');
+is(failure_of($c, 'no_ddl') . ' ' . failure_of($c, 'notifies'), 'P0001|f 0A000|f', 'and both are reported');
+
+# --- the status ---
+
+sub status { return join ' ', $c->command('status', '-d', $c->uri(1)); }
+ok(poll_until(30, sub { status() =~ /^4 .*failed on node 2.*mtm\.apply_failures/s }), 'mtm status on another node reports them');
+ok(poll_until(30, sub { http_get($c->http_port(2), '/metrics')->{body} =~ /^mtm_apply_failures\S* 7$/m }), 'so does a metric');
+is($c->query($_, 'SELECT mtm.clear_apply_failures()'), 7, "node $_ is cleared") for 2, 3;
+ok(poll_until(30, sub { status() =~ /^0 / }), 'and the status is good again');
+
+# --- index expressions ---
+
+$c->query(1, <<'SQL');
+CREATE ROLE keeper;
+CREATE ROLE app;
+CREATE TABLE factor AS SELECT 2 AS n;
+ALTER TABLE factor ENABLE ROW LEVEL SECURITY;
+CREATE POLICY everyone ON factor USING (true);
+CREATE FUNCTION scaled(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT quote_ident(''x'' || $1 * n) FROM factor';
+CREATE TABLE mixed (id int, source regclass);
+CREATE UNIQUE INDEX ON mixed (scaled(id));
+ALTER TABLE mixed OWNER TO keeper;
+GRANT ALL ON mixed, factor TO app;
+CREATE FUNCTION inverse(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1 / $1';
+CREATE TABLE coded (id int);
+CREATE INDEX ON coded (inverse(id));
+CREATE TABLE plain (id int);
+CREATE INDEX ON plain (abs(id));
+SQL
+$c->query(1, 'INSERT INTO mixed VALUES (1); SET ROLE app; SET quote_all_identifiers = on; INSERT INTO mixed VALUES (2)');
+$c->everywhere_is(q{SET enable_seqscan = off; SELECT sum(id) FROM mixed WHERE scaled(id) IN ('x2', '"x4"')}, 3,
+	"each row is indexed with its writer's privileges and settings");
+
+my @sessions = map { $c->session($_) } 1, 2, 3;
+$c->query(1, 'INSERT INTO coded VALUES (2)');
+$sessions[$_]->query('BEGIN; INSERT INTO ' . ($_ < 2 ? 'coded' : 'plain') . ' VALUES (1)') for 0 .. 2;
+$c->query(1, q{CREATE OR REPLACE FUNCTION inverse(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1 / ($1 - 1) / 2'});
+is(join(',', map { $_->state('COMMIT') } @sessions), '40001,40001,', 'only rows that run user-defined code conflict with DDL, on any node');
+is($sessions[0]->state('INSERT INTO coded VALUES (1)'), '22012', 'an old session uses the new function');
+$c->query(1, 'INSERT INTO coded VALUES (0)');
+$c->everywhere_is('SELECT count(*) FROM coded', 2, 'and so do the appliers');
+
+# --- an index that is ready on some nodes only ---
+
+$sessions[2]->query('BEGIN; INSERT INTO plain VALUES (2)');
+$sessions[0]->send('CREATE INDEX CONCURRENTLY late ON plain ((1 / id))');
+for my $node (1, 2)
+{
+	poll_until(60, sub { $c->query($node, q{SELECT indisready FROM pg_index WHERE indexrelid = to_regclass('late')}) eq 't' })
+		or die "the index is not ready on node $node";
+}
+$c->query(3, 'INSERT INTO plain VALUES (0)');
+$c->everywhere_is('SELECT count(*) FROM plain', 2, 'a row that an invalid index rejects is stored');
+$c->query(2, 'SELECT mtm.clear_apply_failures()');
+is(failure_of($c, 'late'), '22012|f', 'the index is reported, and cannot be cleared');
+$c->query(3, 'DELETE FROM plain WHERE id = 0');
+$sessions[2]->query('ROLLBACK');
+like($sessions[0]->received_state(60), qr/^(55000|22012)$/, 'it does not become valid');
+$c->query(1, 'REINDEX INDEX CONCURRENTLY late');
+$c->everywhere_is(q{SELECT indisvalid FROM pg_index WHERE indexrelid = 'late'::regclass}, 't', 'until it is rebuilt');
+ok(poll_until(30, sub { status() =~ /^0 / }), 'which ends the report');
+
+done_testing();

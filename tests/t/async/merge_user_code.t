@@ -1,0 +1,43 @@
+# Neither triggers nor missing privileges stop a merge.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmTriggers;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
+
+check_triggers($c, [ changes => '', 'NEW.v := 0' ], [ raises => 'P0001|f', q{RAISE 'no'} ]);
+ok(poll_until(60, sub { $c->query(1, 'SELECT apply_failures FROM mtm.divergence() WHERE id = 2') eq '1' }), 'the other node is told');
+
+$c->query(1, <<'SQL');
+CREATE ROLE keeper;
+CREATE SCHEMA closed;
+CREATE TABLE closed.parent (id int PRIMARY KEY);
+CREATE TABLE closed.child (id int PRIMARY KEY, parent int REFERENCES closed.parent);
+INSERT INTO closed.parent VALUES (1);
+CREATE TRIGGER refuses BEFORE INSERT OR DELETE ON closed.parent FOR EACH ROW EXECUTE FUNCTION raises();
+ALTER TABLE closed.parent ENABLE REPLICA TRIGGER refuses;
+ALTER TABLE closed.child OWNER TO keeper;
+REVOKE ALL ON closed.child FROM keeper;
+SQL
+$c->sync;
+# The owner of the child can neither use the schema nor read the table
+$c->query(1, 'INSERT INTO closed.parent VALUES (2); INSERT INTO closed.child VALUES (1, 2)');
+$c->query(1, 'INSERT INTO closed.child VALUES (2, 1)');
+$c->everywhere_is('SELECT count(*) FROM closed.child', 2, "foreign keys are checked without the owner's privileges");
+
+# Deleting a parent needs those of the child's owner; inserting a child needs those of the parent's
+$c->query(1, 'DELETE FROM closed.child; GRANT USAGE ON SCHEMA closed TO keeper; GRANT SELECT (parent), UPDATE (parent) ON closed.child TO keeper');
+$c->sync;
+my @sessions = map { $c->session($_) } 1, 2;
+$sessions[1]->query('BEGIN; INSERT INTO closed.child VALUES (3, 1)');
+$sessions[0]->query('DELETE FROM closed.parent WHERE id = 1');
+$sessions[1]->query('COMMIT');
+$c->everywhere_is('SELECT c.id FROM closed.child c JOIN closed.parent p ON p.id = c.parent', 3, 'and repaired, although a trigger refuses');
+
+done_testing();
