@@ -17,7 +17,12 @@
  *		 stored it.  Server 0 passes on nothing;
  *	 A4. who knows that all have stored it carries it out;
  *	 A5. while one can't be reached of whom nothing is known, server 0 asks the others to
- *		 refuse.  Who has told nobody else may do so.
+ *		 refuse.  Who has told nobody else may do so;
+ *	 A6. a server that has learned of a forced removal ignores the removed server, and A4 and A5.
+ *		 It refuses the statement once all remaining servers, after learning of the same removals,
+ *		 have said that they do not know the outcome;
+ *	 A7. server 0 may write to other tables all the time.  Nobody stores the statement before
+ *		 all have merged the earlier rows, and it keeps its place ahead of the later ones.
  *
  * Every step is one durable write of one server.  Servers crash, come back and are cut off at
  * any time.  Then
@@ -25,9 +30,12 @@
  *	 G1. all come to the same answer, and are open when they reach each other;
  *	 G2. nobody writes by the old definition once somebody has the new one;
  *	 G3. if one server dies, and nothing else happens, it keeps nobody closed; of two servers,
- *		 only the second one does that, when it dies while it stores the statement.
+ *		 only the second one does that, when it dies while it stores the statement;
+ *	 G4. every server gets the statement at the same place among the rows of server 0.
  *
- * A seed is 1000 histories.
+ * Nothing is promised to a removed server, which may still be running.
+ *
+ * A seed is 4000 histories.
  *
  *-------------------------------------------------------------------------
  */
@@ -38,7 +46,7 @@
 
 #include "sim.h"
 
-#define HISTORIES	1000
+#define HISTORIES	4000
 #define SERVERS		5
 #define ME(x)		(1u << (x))
 
@@ -52,12 +60,17 @@ enum mistake
 	OPEN_AFTER_START,			/* though it is stored */
 	MAJORITY,					/* is taken for all */
 	ALWAYS_GIVEN_UP,			/* by who is asked, whomever he told */
+	REMOVAL_NOT_AWAITED,		/* refused before the others know of the removal */
+	REMOVED_COUNT_AS_STORED,
+	ROWS_NOT_DELIVERED,			/* before the statement is stored */
+	PLACED_LATE,				/* where server 0 learns the outcome */
 	N_MISTAKES
 };
 
 static const char *const mistake_name[N_MISTAKES] = {
 	"nothing", "stored-last-at-home", "no-refusal", "told-forgotten", "origin-passes-on",
-	"open-after-start", "majority", "always-given-up"
+	"open-after-start", "majority", "always-given-up", "removal-not-awaited", "removed-count-as-stored",
+	"rows-not-delivered", "placed-late"
 };
 
 enum outcome
@@ -76,6 +89,8 @@ struct server
 	enum outcome outcome;
 	unsigned	told;			/* whom it told that it has stored the statement */
 	unsigned	known;			/* who has stored it */
+	unsigned	dropped;		/* the removals that it knows of */
+	int			rows;			/* that server 0 wrote to other tables */
 };
 
 static struct sim_rng rng;
@@ -86,6 +101,10 @@ static bool cut[SERVERS][SERVERS];
 static bool calm;				/* G3: one server dies, and no more */
 static int	dead;				/* that one; -1: not yet */
 static bool died_while_storing;
+static unsigned doomed;			/* the servers that may be removed */
+static unsigned removed;
+static int	place;				/* G4: the rows before the statement */
+static unsigned undecided[SERVERS];	/* A6: who has said so since the last removal */
 static const char *failure;
 
 /* Server 0's session that runs the statement */
@@ -106,7 +125,7 @@ fail(const char *why)
 static bool
 reaches(int x, int y)
 {
-	return server[x].up && server[y].up && (x == y || !cut[x][y]);
+	return server[x].up && server[y].up && (x == y || !cut[x][y]) && (server[x].dropped & ME(y)) == 0;
 }
 
 static bool
@@ -126,8 +145,10 @@ settle(int x, enum outcome outcome)
 {
 	struct server *s = &server[x];
 
-	if (s->outcome != UNKNOWN && s->outcome != outcome)
+	if (s->outcome != UNKNOWN && s->outcome != outcome && (removed & ME(x)) == 0)
 		fail("G1 two answers");
+	if (x != 0 && s->outcome == UNKNOWN && outcome == DONE && s->rows != place && (removed & ME(x)) == 0)
+		fail("G4 out of order");
 	s->outcome = outcome;
 }
 
@@ -135,13 +156,39 @@ settle(int x, enum outcome outcome)
 static void
 write_row(int x)
 {
-	if (!is_open(x) || server[x].outcome == DONE)
+	if (!is_open(x) || server[x].outcome == DONE || (removed & ME(x)) != 0)
 		return;
 	for (int i = 0; i < n; i++)
 	{
-		if (server[i].outcome == DONE)
+		if (server[i].outcome == DONE && (removed & ME(i)) == 0)
 			fail("G2 a row of the old definition");
 	}
+}
+
+/* A7: x reads the journal of server 0, which ends before a statement with an unknown outcome */
+static void
+fetch(int x)
+{
+	struct server *s = &server[x];
+	bool		held_back = phase == STORING || (server[0].stored && server[0].outcome == UNKNOWN);
+
+	if (x == 0 || !reaches(x, 0))
+		return;
+	if (server[0].outcome == DONE && s->outcome == UNKNOWN)
+	{
+		s->rows = mistake == PLACED_LATE ? server[0].rows : place;
+		settle(x, DONE);
+	}
+	s->rows = held_back ? place : server[0].rows;
+}
+
+static void
+learn_removals(int x, unsigned servers)
+{
+	if ((servers & ~server[x].dropped) == 0 || (servers & ME(x)) != 0)
+		return;
+	server[x].dropped |= servers;
+	undecided[x] = 0;
 }
 
 /* x asks y; give_up: to refuse it, if it may */
@@ -185,6 +232,22 @@ count(unsigned set)
 	return c;
 }
 
+/* A6 */
+static void
+resolve_after_removal(int x, int y)
+{
+	struct server *me = &server[x];
+
+	if (y != x && reaches(x, y) && !(y == 0 && phase == STORING && server[0].dropped != 0))
+	{
+		ask(x, y, false);
+		if ((me->dropped & ~server[y].dropped) == 0 || mistake == REMOVAL_NOT_AWAITED)
+			undecided[x] |= ME(y);
+	}
+	if (me->outcome == UNKNOWN && (undecided[x] | me->dropped | ME(x)) == ME(n) - 1)
+		settle(x, REFUSED);
+}
+
 /* What a server does by itself that has stored the statement and does not know */
 static void
 resolve(int x)
@@ -196,7 +259,12 @@ resolve(int x)
 
 	if (!me->up || me->session || !me->stored || me->outcome != UNKNOWN)
 		return;
-	me->known |= ME(x) | ME(0);
+	if (me->dropped != 0 && mistake != REMOVED_COUNT_AS_STORED)
+	{
+		resolve_after_removal(x, y);
+		return;
+	}
+	me->known |= ME(x) | ME(0) | me->dropped;
 	/* A1 */
 	if (x != 0 && reaches(x, 0))
 		y = 0;
@@ -291,6 +359,10 @@ step_session(void)
 			{
 				phase = STORING;
 				next = answers = 0;
+				place = server[0].rows;
+				/* A7: directly, or through another server */
+				for (int i = 1; i < n && mistake != ROWS_NOT_DELIVERED; i++)
+					server[i].rows = place;
 			}
 			break;
 		case STORING:
@@ -298,7 +370,7 @@ step_session(void)
 			{
 				for (int i = 1; i < n; i++)
 				{
-					if (reaches(0, i) && sim_chance(&rng, 800))
+					if (reaches(i, 0) && sim_chance(&rng, 800))
 						settle(i, DONE);
 				}
 				settle(0, DONE);
@@ -317,6 +389,7 @@ crash(int x)
 {
 	server[x].up = false;
 	server[x].session = false;
+	undecided[x] = 0;
 	if (mistake == TOLD_FORGOTTEN)
 		server[x].told = 0;
 	if (x == 0)
@@ -343,6 +416,17 @@ step(void)
 		step_session();
 	else if (what < 750)
 		resolve(x);
+	else if (what < 780 && (doomed & ME(y)) != 0 && (doomed & ME(x)) == 0 && server[x].up && phase >= STORING)
+	{
+		removed |= ME(y);
+		learn_removals(x, ME(y));
+	}
+	else if (what < 810 && reaches(x, y))
+		learn_removals(x, server[y].dropped);
+	else if (what < 850 && server[0].up)
+		server[0].rows++;
+	else if (what < 880)
+		fetch(x);
 	else
 		write_row(x);
 }
@@ -352,7 +436,7 @@ resolve_all(void)
 {
 	if (phase != OVER)
 		end_session();
-	for (int i = 0; i < 400; i++)
+	for (int i = 0; i < 800; i++)
 		resolve((int) sim_below(&rng, (uint64_t) n));
 }
 
@@ -360,6 +444,7 @@ static void
 history(void)
 {
 	int			steps = (int) sim_between(&rng, 20, 150);
+	int			survivor = 0;
 
 	memset(server, 0, sizeof(server));
 	memset(cut, 0, sizeof(cut));
@@ -367,6 +452,9 @@ history(void)
 	phase = CLOSING;
 	next = 0;
 	calm = sim_chance(&rng, 300);
+	doomed = !calm && sim_chance(&rng, 400) ? (unsigned) sim_below(&rng, ME(n) - 1) : 0;
+	removed = 0;
+	memset(undecided, 0, sizeof(undecided));
 	dead = -1;
 	died_while_storing = false;
 	for (int i = 0; i < n; i++)
@@ -384,13 +472,20 @@ history(void)
 	}
 	memset(cut, 0, sizeof(cut));
 	for (int i = 0; i < n; i++)
-		server[i].up = true;
+	{
+		server[i].up = (removed & ME(i)) == 0;
+		learn_removals(i, removed);
+		if (server[i].up)
+			survivor = i;
+	}
 	resolve_all();
 	for (int i = 0; i < n; i++)
 	{
+		if (!server[i].up)
+			continue;
 		if (!is_open(i))
 			fail("G1 closed for ever");
-		if ((server[i].outcome == DONE) != (server[0].outcome == DONE))
+		if ((server[i].outcome == DONE) != (server[survivor].outcome == DONE))
 			fail("G1 not all have it");
 	}
 }

@@ -268,6 +268,25 @@ RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_restore_row' LANGUAGE C VOLATILE;
 COMMENT ON FUNCTION mtm.restore_row IS 'asynchronous cluster: brings back a row that a conflict has discarded';
 
+CREATE FUNCTION mtm.close_relations(allowed int, timeout_ms int, names text[]) RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_close_relations' LANGUAGE C VOLATILE STRICT;
+CREATE FUNCTION mtm.merge_from(node int, upto int8, timeout_ms int) RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_merge_from' LANGUAGE C VOLATILE STRICT;
+
+CREATE TABLE mtm.role_versions (
+	role oid,
+	attribute text,
+	version int8 NOT NULL,
+	PRIMARY KEY (role, attribute)
+);
+COMMENT ON TABLE mtm.role_versions IS
+'asynchronous cluster: the version of the latest change to each login attribute of a role';
+
+CREATE FUNCTION mtm.apply_role_attribute(role text, attribute text, value text, version int8) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_role_attribute' LANGUAGE C VOLATILE;
+
+REVOKE ALL ON FUNCTION mtm.close_relations, mtm.merge_from, mtm.apply_role_attribute FROM PUBLIC;
+
 CREATE TABLE mtm.timelines (
 	node int2 PRIMARY KEY,
 	runs bytea NOT NULL

@@ -19,6 +19,7 @@
 
 #include "access/transam.h"
 #include "access/xact.h"
+#include "catalog/dependency.h"
 #include "catalog/objectaccess.h"
 #include "executor/executor.h"
 #include "fmgr.h"
@@ -228,7 +229,9 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	/* what others refuse has not happened */
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_definitions_object_access(access, class, object);
-	mtm_key_seed_object_access(access, class, object, sub);
+	/* DROP INDEX CONCURRENTLY must not write yet; concurrent/asynchronous.c changes the seed */
+	if (access != OAT_DROP || (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
+		mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
 }
 
@@ -336,7 +339,7 @@ void
 mtm_on_first_row(Relation relation)
 {
 	if (mtm_shared->eventual)
-		mtm_journal_enter();
+		mtm_agree_before_write(RelationGetRelid(relation));
 	/* the table of CREATE TABLE AS must be in the write set before its rows */
 	mtm_ddl_before_row(relation);
 }

@@ -182,7 +182,7 @@ _PG_init(void)
 	mtm_capture_init();
 	mtm_calls_init();
 	mtm_journal_init();
-	mtm_agree_init();
+	mtm_agree_init(mtm_clear_process);
 	mtm_merge_init();
 	mtm_large_object_init();
 	mtm_sequence_init();

@@ -48,21 +48,21 @@ $c->everywhere_is('SELECT v, last IS NULL FROM t WHERE id = 2', '7|t', 'all have
 
 # --- not only rows travel by the names of their tables ---------------------------------------
 
-$c->query(1, 'CREATE SEQUENCE s; CREATE SCHEMA first');
+$c->query(1, 'CREATE SEQUENCE s OWNED BY t.v; CREATE SCHEMA first');
 for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
 {
-	$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+	$here->query($_) for 'BEGIN', 'ALTER TABLE t ADD keeps_them_out int';
 	like(($c->try(2, "SET statement_timeout = '300ms'; $write"))[1], qr/^57014/, "$write waits while definitions change");
 	$here->query('ROLLBACK');
 
 	$there->query($_) for 'BEGIN', $write;
-	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; COMMENT ON TABLE t IS 'early'"))[1], qr/has changed rows is still open/,
+	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; ALTER TABLE t ADD early int"))[1], qr/has changed rows is still open/,
 		'and is waited for');
 	$there->query('COMMIT');
 }
 
 # A stream of them would keep the nodes from ever having all of each other
-$here->query($_) for 'BEGIN', 'CREATE TABLE keeps_them_out ()';
+$here->query($_) for 'BEGIN', 'ALTER SCHEMA first RENAME TO closes_all';
 $there->send('NOTIFY anybody');
 $c->wait_until_waits($there, "wait_event = 'Extension'");
 $here->query('ROLLBACK');

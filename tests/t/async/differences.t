@@ -36,7 +36,6 @@ refused("SELECT mtm.add_node('host=nowhere')", qr/only supported in synchronous 
 refused("SELECT mtm.add_referee('host=nowhere')", qr/only supported in synchronous clusters.*without a majority/s);
 refused('SELECT mtm.set_leader(2)', qr/only supported in synchronous clusters.*has no leader/s);
 refused('SELECT lo_create(0)', qr/large objects/i);
-refused('CREATE INDEX CONCURRENTLY ON t (v)', qr/CONCURRENTLY is not supported.*Omit/s);
 refused('CREATE TABLE bad (a int, EXCLUDE USING btree (a WITH =)); INSERT INTO bad VALUES (1)', qr/an exclusion constraint.*make_table_local/s);
 refused("SELECT mtm.set_delta_column('t', 'v')", qr/cannot be a delta column.*may be null/s);
 

@@ -84,9 +84,9 @@ $c->sync;
 kill 'STOP', @stopped;
 
 # The exchange process reads the table while the statement is being stored, and not afterwards
-$version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
-# After its restart the node counts ahead of the clock, so its next commit gets this forged number, too.  Let that change nothing.
-$c->query(1, 'UPDATE counter SET n = n WHERE id = 3');
+$version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 2) * 16');
+# If the node counts ahead of the clock, this uses up the forged number, so that no entry has it as its place
+$c->query(1, 'UPDATE counter SET n = n');
 my $put = "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)";
 my $storer = $c->session(1);
 $storer->query($_) for 'BEGIN', $put;

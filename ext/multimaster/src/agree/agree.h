@@ -7,7 +7,7 @@
  * Rows of an old definition must not arrive where there is a new one.  So the statement
  * needs all nodes.  The session in which it was given
  *
- *	 1. closes all of them to writers, by a session to each;
+ *	 1. closes the affected tables, or all, to writers, by a session to each node;
  *	 2. waits until each has merged all that the others wrote;
  *	 3. runs it, and at COMMIT has each node try and store it: its own one first;
  *	 4. commits.  The others find the entry in its journal, as any other, and open.
@@ -17,6 +17,7 @@
  *
  *	 session.c		the session in which the statement was given
  *	 member.c		what it asks the nodes to do
+ *	 related.c		the tables that must be closed together
  *	 members.c		who belongs to the cluster
  *
  * A node is closed for as long as the session that closed it lives, or, once it has stored a
@@ -29,17 +30,26 @@
 
 #include "../journal/journal.h"
 
-/* In _PG_init(): a setting */
-extern void mtm_agree_init(void);
-/* Before a statement that changes definitions takes its first lock; returns when all nodes
- * are closed, or errors out */
+/* In _PG_init().  The function aborts the transaction of a process that is deadlocked with DDL. */
+extern void mtm_agree_init(void (*abort_transaction) (int pid));
+/* Has the extension been updated to 1.6?  Until then, every statement closes all tables. */
+extern bool mtm_agree_is_current(void);
+/* Before a statement that changes definitions takes its first lock; returns when all tables of
+ * all nodes are closed, or errors out */
 extern void mtm_agree_begin(void);
-/* The same, but that node is lost, and nobody waits for it.  What any of the others has of
- * it, all have when this returns. */
+/* Excludes other DDL, so that the caller can look up what to pass to mtm_agree_close().  False if
+ * all tables are closed instead. */
+extern bool mtm_agree_begin_confined(void);
+/* Closes these relations on all nodes, and waits until their changes are merged everywhere.  The
+ * merge may still change those that are closed alone (related.c). */
+extern void mtm_agree_close(List *with_related, List *alone);
+/* Has this transaction begun, but left some tables open? */
+extern bool mtm_agree_is_confined(void);
+/* Before a lost node is removed.  From version 1.6 on, this needs no other node and closes nothing. */
 extern void mtm_agree_begin_without(int lost);
 /* Before a transaction changes a row of this table, or sets this sequence */
 extern void mtm_agree_before_write(Oid relid);
-/* Has this transaction closed them? */
+/* Does this transaction hold the gate of all nodes? */
 extern bool mtm_agree_has_begun(void);
 /* Then in COMMIT, with the entry in this node's journal: have it stored by all */
 extern void mtm_agree_store(const MtmJournalEntry *entry);
@@ -62,6 +72,8 @@ extern void mtm_member_put(int id, const char *name, const char *conninfo, const
 
 /* An entry was merged, in this transaction: if it was stored here, it is done */
 extern void mtm_agree_merged(merge_version version);
+/* Is a session of this node still committing it? */
+extern bool mtm_agree_is_in_commit(merge_version version);
 /* At start, and after any of this was committed: keep the tables closed while there is one */
 extern void mtm_agree_refresh(void);
 

@@ -16,29 +16,39 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/indexing.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
+#include "storage/lmgr.h"
 #include "storage/procarray.h"
 #include "storage/spin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "../compat/proc.h"
 #include "../compat/relation.h"
-#include "agree.h"
+#include "agree_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_close_tables);
+PG_FUNCTION_INFO_V1(mtm_close_relations);
+PG_FUNCTION_INFO_V1(mtm_merge_from);
 PG_FUNCTION_INFO_V1(mtm_merge_all);
 PG_FUNCTION_INFO_V1(mtm_put_statement);
 PG_FUNCTION_INFO_V1(mtm_refuse_statement);
 PG_FUNCTION_INFO_V1(mtm_ask_statement);
+
+/* How often a wait checks whether it is in vain */
+#define LOOK_MS		100
+
+static void (*abort_writer) (int pid) = NULL;
 
 static void
 require_node(void)
@@ -64,39 +74,67 @@ require_node(void)
 static void
 open_tables(int code, Datum arg)
 {
-	MtmJournal *j = mtm_journal;
-
-	SpinLockAcquire(&j->mutex);
-	if (j->closed_by == MyProcPid)
-		j->closed_by = j->allowed = 0;
-	SpinLockRelease(&j->mutex);
-	ConditionVariableBroadcast(&j->gate_changed);
+	mtm_writers_release();
 	mtm_wake_applier();
 }
 
-/* With the mutex held: nobody but that process has changed a row */
-static bool
-is_quiet(int allowed)
+static void
+wait_at_gate(TimestampTz until, const char *obstacle)
 {
-	const MtmJournal *j = mtm_journal;
+	long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
 
-	for (int i = 0; i < j->n_processes; i++)
-	{
-		if (j->writes[i] && ProcGlobal->allProcs[i].pid != allowed)
-			return false;
-	}
-	return true;
+	if (left <= 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("%s", obstacle),
+				 errhint("Retry the statement, or raise multimaster.ddl_timeout.")));
+	(void) ConditionVariableTimedSleep(&mtm_journal->gate_changed, Min(left, LOOK_MS), PG_WAIT_EXTENSION);
+}
+
+static void
+acquire_gate(int allowed, bool anyway, TimestampTz until)
+{
+	static bool registered = false;
+
+	require_node();
+	if (!registered)
+		before_shmem_exit(open_tables, (Datum) 0);
+	registered = true;
+	/* the journal's housekeeping is brief, and no reason to fail if the timeout is 0 */
+	while (!mtm_writers_acquire(allowed, anyway))
+		wait_at_gate(mtm_journal->rotating ? until + USECS_PER_SEC : until, "another DDL statement is in progress");
+	ConditionVariableCancelSleep();
 }
 
 static merge_version
-own_newest(void)
+close_gate(List *relids, bool all, int allowed, TimestampTz until)
 {
-	merge_version newest;
+	List	   *awaited;
 
-	SpinLockAcquire(&mtm_journal->mutex);
-	newest = mtm_journal->own_newest;
-	SpinLockRelease(&mtm_journal->mutex);
-	return newest;
+	mtm_writers_close(relids, all);
+	while ((awaited = mtm_writers_awaited()) != NIL)
+	{
+		ListCell   *lc;
+
+		/* The DDL transaction waits for us over a connection, so PostgreSQL misses this deadlock */
+		foreach(lc, awaited)
+		{
+			if (allowed != 0 && mtm_waits_for(lfirst_int(lc), allowed))
+				abort_writer(lfirst_int(lc));
+		}
+		list_free(awaited);
+		wait_at_gate(until, "a transaction that has changed rows is still open");
+	}
+	ConditionVariableCancelSleep();
+	mtm_writers_note_quiet();
+	mtm_journal_hurry();
+	return mtm_writers_newest();
+}
+
+void
+mtm_agree_set_abort(void (*abort_transaction) (int pid))
+{
+	abort_writer = abort_transaction;
 }
 
 /*
@@ -107,48 +145,79 @@ own_newest(void)
 Datum
 mtm_close_tables(PG_FUNCTION_ARGS)
 {
-	MtmJournal *j = mtm_journal;
-	int			allowed = PG_GETARG_INT32(0);
 	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
-	bool		anyway = PG_GETARG_BOOL(2);
-	bool		mine = false;
+
+	acquire_gate(PG_GETARG_INT32(0), PG_GETARG_BOOL(2), until);
+	PG_RETURN_INT64(close_gate(NIL, true, PG_GETARG_INT32(0), until));
+}
+
+/*
+ * close_relations(allowed int, timeout_ms int, names text[]): the same for some relations, given as
+ * pairs of schema and name.  It can be called again to close more.  Relations that the DDL
+ * transaction has created do not exist here, and are ignored.
+ */
+Datum
+mtm_close_relations(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	List	   *relids = NIL;
+	Datum	   *names;
+	int			n;
+
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(2), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &n);
+	acquire_gate(PG_GETARG_INT32(0), false, until);
+	mtm_agree_see_definitions();
+	for (int i = 0; i + 1 < n; i += 2)
+	{
+		Oid			relid = get_relname_relid(TextDatumGetCString(names[i + 1]),
+											  get_namespace_oid(TextDatumGetCString(names[i]), true));
+
+		if (OidIsValid(relid))
+			relids = lappend_oid(relids, relid);
+	}
+	PG_RETURN_INT64(n > 0 && relids == NIL ? MTM_NOTHING_TO_CLOSE : close_gate(relids, false, PG_GETARG_INT32(0), until));
+}
+
+/*
+ * The previous DDL transaction gives up the gate just before it sends its cache invalidations.
+ * Its lock is released after them.
+ */
+void
+mtm_agree_see_definitions(void)
+{
+	Oid			statements = mtm_own_table_oid("statements", false);
+
+	LockDatabaseObject(RelationRelationId, statements, 0, ShareLock);
+	UnlockDatabaseObject(RelationRelationId, statements, 0, ShareLock);
+	InvalidateCatalogSnapshot();
+}
+
+/*
+ * merge_from(node int, upto int8, timeout_ms int) returns bool: waits until that node's changes up
+ * to there are here, but not for a merge that has stopped.
+ */
+Datum
+mtm_merge_from(PG_FUNCTION_ARGS)
+{
+	int			node = PG_GETARG_INT32(0);
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(2));
 
 	require_node();
-	before_shmem_exit(open_tables, (Datum) 0);
-	ConditionVariablePrepareToSleep(&j->gate_changed);
-	for (;;)
+	if (node < 1 || node > MTM_MAX_NODES)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("there is not a node %d", node)));
+	while (!mtm_wait_merged(node, PG_GETARG_INT64(1), LOOK_MS))
 	{
-		bool		quiet;
-		long		left;
-
-		SpinLockAcquire(&j->mutex);
-		if (!mine && j->closed_by == 0 && (anyway ? !j->settling : j->unsettled == 0))
-		{
-			j->closed_by = MyProcPid;
-			j->allowed = allowed;
-			mine = true;
-		}
-		quiet = mine && is_quiet(allowed);
-		SpinLockRelease(&j->mutex);
-		if (quiet)
-			break;
-		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
-		if (left <= 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-					 errmsg(mine ? "a transaction that has changed rows is still open" :
-							"another DDL statement is in progress"),
-					 errhint("Retry the statement, or raise multimaster.ddl_timeout.")));
-		(void) ConditionVariableTimedSleep(&j->gate_changed, left, PG_WAIT_EXTENSION);
+		if (mtm_journal->merge_fails || mtm_own_statement_is_unsettled() || mtm_steady_time() >= until)
+			PG_RETURN_BOOL(false);
 	}
-	ConditionVariableCancelSleep();
-	mtm_journal_hurry();
-	PG_RETURN_INT64(own_newest());
+	PG_RETURN_BOOL(true);
 }
 
 /*
  * merge_all(newest int8[], timeout_ms int): wait until all of the others up to there is here.
- * Returns the newest number of this node's own changes.
+ * Returns the newest number of this node's own changes to the closed relations.
  */
 Datum
 mtm_merge_all(PG_FUNCTION_ARGS)
@@ -160,19 +229,20 @@ mtm_merge_all(PG_FUNCTION_ARGS)
 	require_node();
 	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &newest,
 					  NULL, &n);
-	for (int i = 0; i < n; i++)
+	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
 	{
 		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
+		merge_version upto = DatumGetInt64(newest[i]);
 
-		if (i + 1 == mtm_shared->my_id || DatumGetInt64(newest[i]) == 0)
+		if (i + 1 == mtm_shared->my_id || upto == 0)
 			continue;
-		if (!mtm_wait_merged(i + 1, DatumGetInt64(newest[i]), left))
+		if (!mtm_wait_merged(i + 1, upto == MTM_ALL_OF_REMOVED ? PG_INT64_MAX : upto, left))
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("it has not merged all changes from node %d", i + 1),
 					 errhint("Retry the statement when it has caught up, or raise multimaster.ddl_timeout.")));
 	}
-	PG_RETURN_INT64(own_newest());
+	PG_RETURN_INT64(mtm_writers_newest());
 }
 
 /* ---- stored statements ---- */
@@ -255,6 +325,8 @@ mtm_put_statement(PG_FUNCTION_ARGS)
 	/* from the commit of this on, the node is closed until it knows */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->unsettled = PG_GETARG_INT64(0);
+	if (mtm_journal->closed_by != MyProcPid)
+		mtm_journal->confined = false;
 	SpinLockRelease(&mtm_journal->mutex);
 	note_change();
 	stored = PG_GETARG_INT64(0);
@@ -272,6 +344,17 @@ mtm_refuse_statement(PG_FUNCTION_ARGS)
 	(void) run("UPDATE mtm.statements SET state = 'refused' WHERE version = $1 AND state = 'stored'", 1, types, values);
 	note_change();
 	PG_RETURN_VOID();
+}
+
+bool
+mtm_agree_is_in_commit(merge_version version)
+{
+	for (int i = 0; i < mtm_journal->n_processes; i++)
+	{
+		if ((merge_version) pg_atomic_read_u64(&mtm_journal->in_commit[i]) == version)
+			return true;
+	}
+	return false;
 }
 
 /*
@@ -299,6 +382,11 @@ mtm_ask_statement(PG_FUNCTION_ARGS)
 	MemoryContext context = CurrentMemoryContext;
 
 	require_node();
+	/* After a removal, the asker concludes from "stored" that no session can still commit it */
+	if (mtm_journal->dropped != 0 && mtm_agree_is_in_commit(PG_GETARG_INT64(0)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("the statement is still being committed")));
 	if (SPI_connect() != SPI_OK_CONNECT ||
 		SPI_execute_with_args(query, lengthof(types), types, values, NULL, false, 1) != SPI_OK_INSERT_RETURNING)
 		elog(ERROR, "could not look up a statement");
@@ -322,6 +410,8 @@ mtm_agree_merged(merge_version version)
 	PushActiveSnapshot(GetLatestSnapshot());
 	/* whatever this transaction's snapshot shows */
 	rel = mtm_own_table_open("statements", RowExclusiveLock);
+	/* for mtm_agree_see_definitions() */
+	LockDatabaseObject(RelationRelationId, RelationGetRelid(rel), 0, RowExclusiveLock);
 	ScanKeyInit(&key, MTM_STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
 	scan = systable_beginscan(rel, mtm_primary_key_index(rel), true, SnapshotSelf, 1, &key);
 	old = systable_getnext(scan);

@@ -120,6 +120,23 @@ mtm_apply_member(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* The copy of a joining node omits invalid indexes, so it could not follow the remaining steps */
+static void
+refuse_unfinished_index(void)
+{
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute("SELECT i.indexrelid::pg_catalog.regclass FROM mtm.builds b JOIN pg_catalog.pg_index i"
+					" ON i.indexrelid = b.relation WHERE NOT i.indisvalid", false, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not read mtm.builds");
+	if (SPI_processed > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("cannot add a node while index %s is invalid",
+						SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1)),
+				 errhint("Wait for CREATE or DROP INDEX CONCURRENTLY to finish.  If it has failed, drop the index.")));
+	SPI_finish();
+}
+
 void
 mtm_member_put(int id, const char *name, const char *conninfo, const char *state)
 {
@@ -127,6 +144,8 @@ mtm_member_put(int id, const char *name, const char *conninfo, const char *state
 								 name ? quote_literal_cstr(name) : "NULL", quote_literal_cstr(conninfo),
 								 quote_literal_cstr(state), GetCurrentTimestamp());
 
+	if (strcmp(state, "joining") == 0 && mtm_agree_has_begun())
+		refuse_unfinished_index();
 	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute(query, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not change mtm.members");
 	SPI_finish();

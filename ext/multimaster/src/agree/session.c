@@ -8,10 +8,16 @@
  *	   that has failed, and the next one asks all nodes again.
  * A2. Once the last node is asked to store the statement it may happen, whatever becomes of
  *	   this transaction.  An error must say so (commit/commit.c).
+ * A3. A confined transaction closes relations as it needs them.  These include all that it writes
+ *	   to, so its entry meets no conflict.  They stay closed as long as the first ones.
+ * A4. A stored statement can be executed before it arrives in a journal.  So every node must have
+ *	   merged all earlier entries of this node before it stores the statement.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include <signal.h>
 
 #include "access/genam.h"
 #include "access/relation.h"
@@ -19,18 +25,24 @@
 #include "access/xact.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
 #include "../compat/index.h"
 #include "../peer/peer.h"
-#include "agree.h"
+#include "agree_private.h"
 
 #define CONNECT_TIMEOUT_S	5
+#define RECHECK_MS			10
+/* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
+#define MIN_DELIVERY_MS		5000
 /* Each costs a round trip, while no node takes a write */
 #define STORED_PART_BYTES	(4 * 1024 * 1024)
 
@@ -42,6 +54,16 @@ static bool closed = false;
 static SubTransactionId closed_in;	/* A1; valid while closed */
 static bool may_happen = false; /* A2 */
 
+/* A3; the lists are in TopTransactionContext */
+static bool confined = false;
+static bool drained = false;
+static List *closed_relations = NIL;
+static List *resting_relations = NIL;	/* those that were closed with all related ones */
+static Oid	last_written = InvalidOid;
+
+/* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
+static uint32 lost_nodes = 0;
+
 static void
 end_sessions(void)
 {
@@ -51,14 +73,19 @@ end_sessions(void)
 			PQfinish(conn[i]);
 		conn[i] = NULL;
 	}
-	closed = may_happen = false;
+	closed = may_happen = confined = drained = false;
+	closed_relations = resting_relations = NIL;
+	last_written = InvalidOid;
 }
 
 /* Raises no error and asks for no memory */
 void
 mtm_agree_transaction(XactEvent event)
 {
-	if (closed && (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE))
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
+		return;
+	lost_nodes = 0;
+	if (closed)
 		end_sessions();
 }
 
@@ -77,6 +104,7 @@ fail(int id, const char *what, const char *why)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("cannot execute DDL: node %d %s", id, what),
 			 errdetail("%s", why),
+			 PQstatus(conn[id]) == CONNECTION_OK ? errhint("Fix the cause on that node, and retry the statement.") :
 			 errhint("DDL needs all nodes of an asynchronous cluster.  Retry the statement when the node is back, or remove the node with mtm.part_node().")));
 }
 
@@ -125,7 +153,7 @@ connect_member(const MtmMember *member)
 
 /* Those that are to take part */
 static int
-find_members(MtmMember *members, int lost)
+find_members(MtmMember *members, uint32 lost)
 {
 	MtmMember	all[MTM_MAX_NODES];
 	uint32		parted;
@@ -134,10 +162,20 @@ find_members(MtmMember *members, int lost)
 
 	for (int i = 0; i < n_all; i++)
 	{
-		if (all[i].kind == RAFT_VOTER && all[i].id != lost)
+		if (all[i].kind == RAFT_VOTER && (lost & MTM_RETIRED_NODE(all[i].id)) == 0)
 			members[n++] = all[i];
 	}
 	return n;
+}
+
+static uint32
+parted_nodes(void)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	uint32		parted;
+
+	(void) mtm_members_read(members, &parted);
+	return parted;
 }
 
 static char *
@@ -231,7 +269,7 @@ newest_of_lost(int lost)
 
 /*
  * One restore can disable several nodes for good, and they must not block each other's removal.
- * Returns their ids as a bit mask.
+ * Returns their MTM_RETIRED_NODE() bits.
  */
 static uint32
 excuse_set_back(void)
@@ -247,40 +285,58 @@ excuse_set_back(void)
 			continue;
 		PQfinish(conn[i]);
 		conn[i] = NULL;
-		excused |= 1U << i;
+		excused |= MTM_RETIRED_NODE(i);
 	}
 	return excused;
 }
 
+/* Calls a function that closes tables on every node, and stores the results in newest */
 static void
-close_all(const MtmMember *members, int n, int lost)
+close_on_each(const char *query, const char *argument, merge_version *newest)
 {
-	merge_version newest[MTM_MAX_NODES + 1] = {0};
-	char		timeout[16];
-	char		pid[16];
-	uint32		absent;
-
-	snprintf(timeout, sizeof(timeout), "%d", ddl_timeout);
-	snprintf(pid, sizeof(pid), "%d", MyProcPid);
-	for (int i = 0; i < n; i++)
-		connect_member(&members[i]);
-	absent = lost != 0 ? 1U << lost | excuse_set_back() : 0;
 	/* in the order of their ids: two such sessions cannot wait for each other */
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		const char *params[3] = {i == mtm_shared->my_id ? pid : "0", timeout, lost ? "t" : "f"};
+		const char *params[3];
 
-		if (conn[i] != NULL)
-			newest[i] = strtoll(ask(i, "SELECT mtm.close_tables($1, $2, $3)", 3, params), NULL, 10);
+		if (conn[i] == NULL)
+			continue;
+		params[0] = psprintf("%d", i == mtm_shared->my_id ? MyProcPid : 0);
+		params[1] = psprintf("%d", ddl_timeout);
+		params[2] = argument;
+		newest[i] = strtoll(ask(i, query, 3, params), NULL, 10);
 	}
-	if (lost != 0)
-		settle_without();
+}
+
+/* Entries of removed nodes may still be passing between the members */
+static void
+drain_with_removed(merge_version *newest, uint32 absent)
+{
+	/* Once is enough, and a later round may run in parallel mode, which allows no new snapshot */
+	uint32		removed = drained ? 0 : parted_nodes();
+
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		if ((absent & 1U << i) != 0)
+		if ((absent & MTM_RETIRED_NODE(i)) != 0)
 			newest[i] = newest_of_lost(i);
+		else if ((removed & MTM_RETIRED_NODE(i)) != 0 && conn[i] == NULL && mtm_agree_is_current())
+			newest[i] = MTM_ALL_OF_REMOVED;
 	}
-	drain(newest, timeout);
+	drain(newest, psprintf("%d", ddl_timeout));
+	drained = true;
+}
+
+static void
+close_all(uint32 lost)
+{
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	uint32		absent = lost != 0 ? lost | excuse_set_back() : 0;
+
+	close_on_each("SELECT mtm.close_tables($1, $2, $3)", lost != 0 ? "t" : "f", newest);
+	if (lost != 0)
+		settle_without();
+	drain_with_removed(newest, absent);
+	confined = false;
 }
 
 static bool
@@ -294,41 +350,165 @@ same_members(const MtmMember *a, int n_a, const MtmMember *b, int n_b)
 	return n_a == n_b;
 }
 
-void
-mtm_agree_begin_without(int lost)
+/* Takes the gate on all members but the lost ones, and closes everything unless confine is set */
+static void
+begin(uint32 lost, bool confine)
 {
 	MtmMember	members[MTM_MAX_NODES];
 	MtmMember	now[MTM_MAX_NODES];
+	merge_version ignored[MTM_MAX_NODES + 1];
 	int			n;
-	int			n_now = find_members(now, lost);
+	int			n_now;
 
-	if (closed)
-		return;
+	Assert(!closed);
+	/* The others do not know of this transaction's removals.  Some may have been rolled back. */
+	lost |= lost_nodes & parted_nodes();
+	n_now = find_members(now, lost);
 	closed_in = GetCurrentSubTransactionId();
 	/* while they were being closed, one may have joined or gone */
 	do
 	{
 		end_sessions();
 		closed = true;
+		confined = confine && lost == 0;
 		n = n_now;
 		memcpy(members, now, sizeof(members));
-		close_all(members, n, lost);
+		for (int i = 0; i < n; i++)
+			connect_member(&members[i]);
+		if (confined)
+			close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
+		else
+			close_all(lost);
 		n_now = find_members(now, lost);
 	} while (!same_members(members, n, now, n_now));
-	/* what the others have changed is what the statement is to see */
-	AcceptInvalidationMessages();
+	mtm_agree_see_definitions();
+}
+
+bool
+mtm_agree_is_current(void)
+{
+	return mtm_objects_stay_since(10600);
 }
 
 void
 mtm_agree_begin(void)
 {
-	mtm_agree_begin_without(0);
+	if (!closed)
+		begin(0, false);
+	else if (confined)
+		close_all(0);
+}
+
+bool
+mtm_agree_begin_confined(void)
+{
+	if (!closed)
+		begin(0, mtm_agree_is_current());
+	return confined;
+}
+
+void
+mtm_agree_close(List *with_related, List *alone)
+{
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	List	   *written = NIL;
+	List	   *resting;
+	List	   *wanted;
+	bool		known;
+	MemoryContext old;
+
+	if (!mtm_agree_begin_confined())
+		return;
+	known = drained || mtm_journal_entered(&written);
+	resting = mtm_related_relations(list_concat(written, with_related), resting_relations);
+	wanted = list_difference_oid(list_union_oid(resting, alone), closed_relations);
+	if (!known || list_length(closed_relations) + list_length(wanted) > MTM_MAX_CLOSED_RELATIONS)
+	{
+		close_all(0);
+		return;
+	}
+	if (wanted != NIL || !drained)
+	{
+		close_on_each("SELECT mtm.close_relations($1, $2, $3)", mtm_relation_names(wanted), newest);
+		if (newest[mtm_shared->my_id] != MTM_NOTHING_TO_CLOSE)
+			drain_with_removed(newest, 0);
+	}
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	closed_relations = list_concat(closed_relations, wanted);
+	resting_relations = list_concat(resting_relations, resting);
+	MemoryContextSwitchTo(old);
 }
 
 void
 mtm_agree_before_write(Oid relid)
 {
-	mtm_journal_enter();
+	/* A3 */
+	if (confined && relid != last_written)
+	{
+		if (!list_member_oid(resting_relations, relid))
+			mtm_agree_close(list_make1_oid(relid), NIL);
+		last_written = relid;
+	}
+	mtm_journal_enter_relation(relid);
+}
+
+/*
+ * Lets the reachable members exchange what they have from the lost node.  This is only for the
+ * caller's convenience: members that miss it catch up later (merge/removed.c).
+ */
+static void
+exchange_changes_of(int lost)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	int			n = find_members(members, MTM_RETIRED_NODE(lost));
+	const char *params[3] = {psprintf("%d", lost), NULL, psprintf("%d", ddl_timeout)};
+	char	   *error;
+
+	for (int i = 0; i < n; i++)
+		conn[members[i].id] = mtm_remote_connect(members[i].conninfo, CONNECT_TIMEOUT_S, &error);
+	(void) excuse_set_back();
+	params[1] = psprintf(INT64_FORMAT, newest_of_lost(lost));
+	for (int i = 0; i < n; i++)
+	{
+		int			id = members[i].id;
+
+		if (conn[id] == NULL ||
+			mtm_remote_query(conn[id], "SELECT 1 WHERE mtm.merge_from($1, $2, $3)", 3, params, &error) == NULL)
+			ereport(NOTICE,
+					(errmsg("node %d may still lack changes from node %d", id, lost),
+					 conn[id] == NULL ? errdetail("It is unreachable or disabled.") : errdetail("Its merge has stopped or is behind."),
+					 errhint("DDL is possible again when it has caught up, or has been removed too.")));
+	}
+}
+
+void
+mtm_agree_begin_without(int lost)
+{
+	if (closed)
+		mtm_agree_begin();
+	else if (!mtm_agree_is_current())
+		begin(MTM_RETIRED_NODE(lost), false);
+	else
+	{
+		PG_TRY();
+		{
+			exchange_changes_of(lost);
+		}
+		PG_FINALLY();
+		{
+			end_sessions();
+		}
+		PG_END_TRY();
+		lost_nodes |= MTM_RETIRED_NODE(lost);
+		/* other nodes act on it as soon as it is visible */
+		ForceSyncCommit();
+	}
+}
+
+bool
+mtm_agree_is_confined(void)
+{
+	return confined;
 }
 
 bool
@@ -428,6 +608,31 @@ store(int id, bool last, const char *version)
 	fail(id, "could not store the statement", error);
 }
 
+/* A4 */
+static void
+deliver_earlier_entries(merge_version version)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), ddl_timeout);
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	const char *params[2];
+
+	/* A merge that waits for our locks holds the journal back (J1).  Its retry gets a later number. */
+	while (mtm_numbers_settled() < version && mtm_steady_time() < until)
+	{
+		int			applier = mtm_shared->applier_procno;
+		int			pid = applier >= 0 ? ProcGlobal->allProcs[applier].pid : 0;
+
+		if (pid != 0 && mtm_waits_for_me(pid))
+			(void) kill(pid, SIGINT);
+		mtm_remote_pause_ms(RECHECK_MS);
+	}
+	mtm_journal_hurry();
+	newest[mtm_shared->my_id] = version - 1;
+	params[0] = numbers_array(newest);
+	params[1] = psprintf("%d", Max(ddl_timeout, MIN_DELIVERY_MS));
+	ask_all(mtm_shared->my_id, "SELECT mtm.merge_all($1, $2)", 2, params, NULL, NULL);
+}
+
 void
 mtm_agree_store(const MtmJournalEntry *entry)
 {
@@ -440,6 +645,8 @@ mtm_agree_store(const MtmJournalEntry *entry)
 	snprintf(version, sizeof(version), INT64_FORMAT, entry->version);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 		others += conn[i] != NULL && i != me;
+	if (confined)
+		deliver_earlier_entries(entry->version);
 	ask_all(0, "BEGIN", 0, NULL, NULL, NULL);
 	send_parts(entry);
 	/* here it has just been done */
@@ -455,8 +662,9 @@ mtm_agree_store(const MtmJournalEntry *entry)
 }
 
 void
-mtm_agree_init(void)
+mtm_agree_init(void (*abort_transaction) (int pid))
 {
+	mtm_agree_set_abort(abort_transaction);
 	DefineCustomIntVariable("multimaster.ddl_timeout",
 							"Sets the maximum time that DDL waits for the nodes of an asynchronous cluster.",
 							"0 means not to wait for open write transactions or lagging nodes.",

@@ -472,4 +472,7 @@ extern void mtm_on_delete(Relation relation, TupleTableSlot *row);
 extern void mtm_on_new_file(Relation relation);
 extern void mtm_on_index_fill(Relation index, const IndexInfo *info);
 
+/* key_seed.c: forgets the versions of the table's rows.  All nodes must do so in the same DDL. */
+extern void mtm_key_seed_change(Oid relid);
+
 #endif							/* MTM_CAPTURE_H */

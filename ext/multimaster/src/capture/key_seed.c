@@ -173,8 +173,8 @@ mtm_key_seed(const MtmRelation *rel)
 
 /* ---- S1 ---- */
 
-static void
-change_seed(Oid relid)
+void
+mtm_key_seed_change(Oid relid)
 {
 	Relation	seeds = table_open(seeds_table(), RowExclusiveLock);
 	HeapTuple	old = find_row(seeds, relid);
@@ -257,7 +257,7 @@ mtm_substitute_key_may_change(Oid relid)
 		return;
 	table = table_open(relid, AccessShareLock);
 	if (OidIsValid(mtm_substitute_key(table)))
-		change_seed(relid);
+		mtm_key_seed_change(relid);
 	table_close(table, AccessShareLock);
 }
 
@@ -326,7 +326,7 @@ mtm_key_seed_object_access(ObjectAccessType access, Oid class, Oid object, int s
 			elog(ERROR, "cache lookup failed for index %u", object);
 		index = (Form_pg_index) GETSTRUCT(tuple);
 		if (drops ? identifies_rows(index, AccessExclusiveLock) : identity_has_moved(index))
-			change_seed(index->indrelid);
+			mtm_key_seed_change(index->indrelid);
 	}
 }
 

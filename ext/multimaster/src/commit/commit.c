@@ -602,8 +602,10 @@ tell_may_happen(const char *failure)
 static void
 commit_to_journal(void)
 {
-	MtmJournalEntry entry = mtm_journal_pre_commit();
+	MtmJournalEntry entry;
 
+	mtm_confine_pre_commit();
+	entry = mtm_journal_pre_commit();
 	if (!mtm_agree_has_begun())
 		return;
 	fail_now_or_never();

@@ -61,4 +61,9 @@ extern char *mtm_known_tablespace(char *name);
 /* CREATE INDEX, REINDEX */
 extern void mtm_adapt_index_statement(Node *stmt);
 
+/* ---- the merge of an asynchronous cluster (asynchronous.c) ---- */
+
+/* It has put a row into a unique index that it does not enforce, and the key may have been there */
+extern void mtm_build_note_possible_duplicate(void);
+
 #endif							/* MTM_CONCURRENT_H */

@@ -148,4 +148,13 @@ typedef enum MtmMaintenanceOn
 extern int	mtm_maintenance_on;			/* MtmMaintenanceOn */
 extern void mtm_maintenance_init(void);
 
+/* ---- asynchronous.c ---- */
+
+/* In the session whose transaction makes the index valid or invalid */
+extern void mtm_async_agree_on_validity(Oid index);
+/* The same for a unique index that becomes valid.  Raises an error if there are duplicates. */
+extern void mtm_async_verify_unique(Oid index);
+/* On the other nodes */
+extern void mtm_async_validity_changed(Oid index);
+
 #endif							/* MTM_CONCURRENT_PRIVATE_H */

@@ -131,6 +131,8 @@ ask_all(Wait *wait)
 		if (member->id == 0 || member->referee || member->kind == RAFT_REFEREE ||
 			node == mtm_my_id() || other->ready)
 			continue;
+		if (mtm_shared->eventual && member->kind == RAFT_LEARNER)
+			continue;
 		/* one that comes back builds the index when it gets to where it is valid */
 		if (!wait->everybody && !mtm_member_is_online(member))
 			continue;
@@ -183,6 +185,7 @@ mtm_others_wait(int64 id, const char *state, const char *name, bool everybody)
 			disconnect(&wait->other[node]);
 	}
 	PG_END_TRY();
-	wait_applied(wait);
+	if (!mtm_shared->eventual)
+		wait_applied(wait);
 	pfree(wait);
 }

@@ -42,6 +42,7 @@
 #include "utils/ruleutils.h"
 #include "utils/syscache.h"
 
+#include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../shield/shield.h"
 #include "../turn/turn.h"
@@ -261,6 +262,8 @@ static void
 record(const char *text)
 {
 	mtm_writeset_begin();
+	if (mtm_shared->eventual)
+		mtm_agree_close(NIL, NIL);
 	mtm_writeset_note_ddl();
 	mtm_statement_record(text);
 }
@@ -300,6 +303,8 @@ announce(void)
 						qualified_name());
 	MemoryContextSwitchTo(old);
 
+	if (mtm_shared->eventual && strcmp(current.what, MTM_BUILD_DROP) == 0)
+		mtm_async_agree_on_validity(current.index);
 	mtm_key_set_add_ddl(current.seen);
 	record(text);
 	build.id = current.id;
@@ -338,8 +343,12 @@ make_valid(Oid index)
 	 * A node that is not online has no writers, but what it wrote before may
 	 * not have been refused: only it can tell.
 	 */
-	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique);
-	if (unique)
+	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique || mtm_shared->eventual);
+	if (unique && mtm_shared->eventual)
+		mtm_async_verify_unique(index);
+	else if (mtm_shared->eventual)
+		mtm_async_agree_on_validity(index);
+	else if (unique)
 		mtm_unique_verify(index);
 	require_complete(index);
 	record(psprintf("SELECT mtm.apply_valid_index(" INT64_FORMAT ")", current.id));

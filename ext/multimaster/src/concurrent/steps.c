@@ -132,6 +132,7 @@ mtm_apply_valid_index(PG_FUNCTION_ARGS)
 			index_set_state_flags(build.relation, INDEX_CREATE_SET_VALID);
 		else
 			mtm_phases_build_in_order(build.relation);
+		mtm_async_validity_changed(build.relation);
 		CacheInvalidateRelcacheByRelid(table);
 	}
 	mtm_queue_set_state(id, MTM_STATE_DONE, NULL);
@@ -155,6 +156,8 @@ mtm_apply_invalid_index(PG_FUNCTION_ARGS)
 		index_set_state_flags(build.relation, INDEX_DROP_CLEAR_VALID);
 		CacheInvalidateRelcacheByRelid(table);
 	}
+	if (OidIsValid(table))
+		mtm_async_validity_changed(build.relation);
 	mtm_queue_add(&build, false);
 	PG_RETURN_VOID();
 }

@@ -30,6 +30,8 @@ extern void mtm_ddl_fence_renew(void);
 
 /* Before the transaction is proposed: keys for the locks that it holds */
 extern void mtm_ddl_pre_commit(void);
+/* Its counterpart in an asynchronous cluster (confine.c) */
+extern void mtm_confine_pre_commit(void);
 
 /*
  * Right before each proposal: errors out if DDL of another session has come between.  Others

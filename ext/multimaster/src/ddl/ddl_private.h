@@ -14,6 +14,7 @@
  *	 own_extension.c	ALTER EXTENSION multimaster UPDATE; its objects are kept
  *	 peers_have.c	are an extension's files on the other nodes?
  *	 roles.c		roles with a password
+ *	 role_login.c	... and their login attributes in an asynchronous cluster
  *	 nodes_role.c	the role by which the nodes connect is kept
  *	 row_source.c	statements that would make other rows elsewhere
  *	 row_check.c	... and the check that they spread no difference
@@ -21,6 +22,7 @@
  *	 lock_tables.c	LOCK TABLE; renamings that no table lock protects; owners
  *	 fence.c		keeping other nodes' writers of its tables out
  *	 fence_targets.c	... of which tables
+ *	 confine.c		the tables that a statement closes in an asynchronous cluster
  *	 overlap.c		transactions with DDL of one node, at the same time
  *	 local_table.c	mtm.make_table_local(), mtm.make_table_replicated()
  *	 adapt.c		a statement of another node, where this node differs
@@ -57,6 +59,7 @@ typedef enum MtmDdlClass
 	MTM_DDL_TRUNCATE,
 	MTM_DDL_LOCK,
 	MTM_DDL_ROLE,				/* names a password */
+	MTM_DDL_ROLE_LOGIN,			/* asynchronous cluster: needs no other node */
 	MTM_DDL_IMPORT				/* IMPORT FOREIGN SCHEMA: by what it makes */
 } MtmDdlClass;
 
@@ -147,6 +150,8 @@ extern void mtm_extension_rows(const Node *stmt, const MtmDdlScope *scope);
 /* Key of a replicated relation; false if it is none (any more) */
 extern bool mtm_touched_relation_key(Oid relid, uint64 *key);
 extern void mtm_touched_note(Oid relid);
+/* The permanent tables that this transaction has locked against writers */
+extern List *mtm_touched_locked_tables(void);
 /* Relation keys of all that this transaction keeps writers out of */
 extern void mtm_touched_add_locked(uint64 seen);
 /* At the end of a statement that was replicated: its keys, but those of locks that stay */
@@ -196,6 +201,13 @@ extern bool mtm_role_has_password(Node *stmt);
 extern char *mtm_role_statement(Node *stmt);
 /* The verifier; NULL for a role that has none */
 extern char *mtm_role_stored_password(const char *role);
+
+/* role_login.c */
+extern bool mtm_role_login_only(const Node *stmt);
+extern void mtm_role_login_run(MtmUtility *call, MtmDdlScope *scope);
+
+/* confine.c: closes the tables that the statement needs on all nodes */
+extern void mtm_confine_statement(Node *stmt);
 
 /* lock_tables.c: locks what the statement renames under its writers' feet */
 extern void mtm_lock_before_rename(Node *stmt);

@@ -266,8 +266,8 @@ mtm_ddl_fence(Node *stmt, bool changes_definitions)
 	if (mtm_shared->eventual)
 	{
 		if ((changes_definitions && !mtm_fence_is_needless(stmt)) ||
-			(IsA(stmt, TruncateStmt) && mtm_truncate_needs_all((TruncateStmt *) stmt)))
-			mtm_agree_begin();
+			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
+			mtm_confine_statement(stmt);
 		return;
 	}
 	if (mtm_ddl_fence_timeout == 0 || mtm_shared->node_state != ORDER_NODE_ONLINE ||

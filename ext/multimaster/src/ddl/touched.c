@@ -217,6 +217,21 @@ locked_relations(LOCKMASK mask)
 	return relids;
 }
 
+List *
+mtm_touched_locked_tables(void)
+{
+	List	   *tables = NIL;
+	ListCell   *lc;
+
+	foreach(lc, locked_relations(KEEPS_WRITERS_OUT))
+	{
+		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION &&
+			get_rel_persistence(lfirst_oid(lc)) == RELPERSISTENCE_PERMANENT)
+			tables = lappend_oid(tables, lfirst_oid(lc));
+	}
+	return tables;
+}
+
 static void
 add_locked(LOCKMASK mask, uint8 mode, uint64 seen)
 {

@@ -385,6 +385,7 @@ static const ClassRules rules[] = {
 	[MTM_DDL_TRUNCATE] = {run_truncate, true, false, true},
 	[MTM_DDL_LOCK] = {run_lock},
 	[MTM_DDL_ROLE] = {run_role, true, true, true},
+	[MTM_DDL_ROLE_LOGIN] = {mtm_role_login_run, false, false, true},
 	[MTM_DDL_IMPORT] = {run_import, true, true, true},
 };
 
@@ -435,11 +436,17 @@ class_in_eventual(MtmDdlClass class, const Node *stmt)
 		case MTM_DDL_CLUSTER:
 			return MTM_DDL_LOCAL;
 		case MTM_DDL_INDEX:
-			ereport(ERROR,
-					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("%s CONCURRENTLY is not supported in an asynchronous cluster",
-							GetCommandTagName(CreateCommandTag((Node *) stmt))),
-					 errhint("Omit CONCURRENTLY.  Writes to all tables are blocked while the command runs.")));
+			if (!mtm_agree_is_current())
+				ereport(ERROR,
+						(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+						 errmsg("%s CONCURRENTLY requires version 1.6 of extension \"multimaster\" in an asynchronous cluster",
+								GetCommandTagName(CreateCommandTag((Node *) stmt))),
+						 errhint("Run ALTER EXTENSION multimaster UPDATE, or omit CONCURRENTLY.")));
+			break;
+		case MTM_DDL_REPLICATE:
+		case MTM_DDL_ROLE:
+			if (mtm_role_login_only(stmt))
+				return MTM_DDL_ROLE_LOGIN;
 			break;
 		default:
 			break;
@@ -507,6 +514,9 @@ process(MtmUtility *call)
 	scope.class = mtm_ddl_classify(stmt, context == PROCESS_UTILITY_TOPLEVEL);
 	if (mtm_shared->eventual)
 		scope.class = class_in_eventual(scope.class, stmt);
+	/* the lock would block the merge, which the rest of a DDL transaction waits for */
+	if (IsA(stmt, LockStmt) && mtm_agree_is_confined())
+		mtm_confine_statement(stmt);
 	rule = &rules[scope.class];
 	if (rule->fenced)
 	{

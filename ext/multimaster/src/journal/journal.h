@@ -54,6 +54,7 @@
 #include "../capture/capture.h"
 #include "../node/node.h"
 #include "cells.h"
+#include "gate.h"
 #include "timelines.h"
 
 #define MTM_GENERATIONS		3
@@ -107,13 +108,15 @@ typedef struct MtmJournal
 	int			allowed;		/* ... but for this process */
 	merge_version unsettled;	/* a statement that was stored here, and may have happened: until
 								 * that is known, writers are kept out, too; 0: none */
+	bool		confined;		/* only the relations listed in gate.c are closed */
+	bool		rotating;		/* the current generation may be changing (merge/exchange.c, X4) */
+	uint32		dropped;		/* removed nodes, see R1 and R2 in merge/removed.c */
+	uint32		collected;
 	bool		settling;		/* the exchange process asks the others about it */
 	bool		statements_changed; /* mtm.statements is to be read again */
 
 	/* J1: by pgprocno; written with mutex held, cleared without */
 	pg_atomic_uint64 *in_commit;
-	/* by pgprocno: has the process written rows in its transaction?  mutex */
-	bool	   *writes;
 	int			n_processes;
 
 	/* Readers that wait for news: processes, by the node that they serve.  Read without lock */
@@ -121,6 +124,8 @@ typedef struct MtmJournal
 	pg_atomic_uint64 news;		/* counts reasons to read again: commits, mostly */
 	pg_atomic_uint64 commit_lsn;	/* end of the newest commit record of an entry */
 	pg_atomic_uint32 members_changed;	/* counts */
+	pg_atomic_uint32 possible_duplicates;	/* counts; see concurrent/asynchronous.c */
+	volatile bool merge_fails;	/* with an error that is unlikely to pass */
 	volatile int reader[MTM_MAX_NODES + 1];
 	ConditionVariable gate_changed;
 	ConditionVariable progressed;	/* upto or confirmed */
@@ -272,12 +277,7 @@ extern void mtm_deleted_forget_all(void);
 /* Until this node has merged all of that one up to there; false: not in time (-1: for ever) */
 extern bool mtm_wait_merged(int node, merge_version position, int64 timeout_ms);
 
-/* ---- tables closed to writers (gate.c) ---- */
-
-/* Before the first row that a transaction changes: waits while they are closed */
-extern void mtm_journal_enter(void);
-/* At the end of a transaction, whether it has entered or not */
-extern void mtm_journal_leave(void);
+/* ---- members (clock.c) ---- */
 
 /* When this transaction is visible, the exchange process is to read mtm.members again */
 extern void mtm_members_note_change(void);

@@ -7,7 +7,9 @@
  * how much of each node that is.  The last row of an answer is not an entry: its place is
  * where to go on, and if the end was reached, its upto says how much of each node is here.
  * Of this node itself the asker then has as much.  For an asker of release 1.6 or later, the
- * last row carries the timelines (timelines.h) in its column "changes".
+ * last row carries the timelines (timelines.h) in its column "changes".  Its columns "version" and
+ * "last" are sets of removed nodes: those that this node no longer reads, and those of them of
+ * which it has no further entry to pass on (merge/removed.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -69,6 +71,7 @@ typedef struct Answer
 	bool		full;
 	merge_version upto[MTM_MAX_NODES + 1];	/* of each node, here; and in this answer, or before */
 	int			later;			/* parts that were seen, and are for a later answer */
+	uint32		passed_on;		/* dropped nodes that have no such part */
 } Answer;
 
 /* There are more when a large transaction is being committed */
@@ -123,8 +126,10 @@ leave_for_later(Answer *answer, merge_version version)
 	merge_version *upto = &answer->upto[mtm_version_node(version)];
 
 	*upto = Min(*upto, version - 1);
+	answer->passed_on &= ~MTM_RETIRED_NODE(mtm_version_node(version));
 	if (++answer->later < MOST_LATER)
 		return true;
+	answer->passed_on = 0;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (i != mtm_shared->my_id)
@@ -208,6 +213,7 @@ look(const Question *q, Answer *answer)
 	Snapshot	snapshot;
 	XLogRecPtr	flushed;
 	uint64		withdrawals;
+	uint32		dropped;
 	int			n;
 
 	news_read = pg_atomic_read_u64(&mtm_journal->news);
@@ -216,6 +222,7 @@ look(const Question *q, Answer *answer)
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
 	withdrawals = mtm_journal->withdrawals;
+	dropped = answer->passed_on = mtm_journal->dropped;
 	hurried_read = mtm_journal->hurried;
 	gathered = mtm_journal->written - written_read;
 	written_read = mtm_journal->written;
@@ -240,6 +247,8 @@ look(const Question *q, Answer *answer)
 	UnregisterSnapshot(snapshot);
 
 	mtm_row_set(&answer->row, "place", Int64GetDatum(answer->place));
+	mtm_row_set(&answer->row, "version", Int64GetDatum(dropped));
+	mtm_row_set(&answer->row, "last", Int64GetDatum(answer->full ? 0 : answer->passed_on));
 	if (!answer->full)
 		mtm_row_set(&answer->row, "upto", upto_array(answer->upto));
 	mtm_row_set(&answer->row, "clock", Int64GetDatum(GetCurrentTimestamp()));

@@ -197,6 +197,8 @@ mtm_journal_begin(merge_version position)
 	}
 	if (OidIsValid(mtm_own_table_oid("timelines", true)) && SPI_execute("TRUNCATE mtm.timelines", false, 0) < 0)
 		elog(ERROR, "could not empty mtm.timelines");
+	if (OidIsValid(mtm_own_table_oid("role_versions", true)) && SPI_execute("TRUNCATE mtm.role_versions", false, 0) < 0)
+		elog(ERROR, "could not empty mtm.role_versions");
 	SPI_finish();
 	for (int g = 0; g < MTM_GENERATIONS; g++)
 		mtm_filter_clear(g);
@@ -209,6 +211,7 @@ mtm_journal_begin(merge_version position)
 	mtm_journal->run_started = 0;
 	mtm_journal->unsettled = 0;
 	mtm_journal->own_newest = 0;
+	mtm_journal->dropped = mtm_journal->collected = 0;
 	memset(mtm_journal->upto, 0, sizeof(mtm_journal->upto));
 	memset(mtm_journal->confirmed, 0, sizeof(mtm_journal->confirmed));
 	SpinLockRelease(&mtm_journal->mutex);
@@ -358,11 +361,11 @@ init_memory(void *memory)
 	pg_atomic_init_u64(&j->news, 0);
 	pg_atomic_init_u64(&j->commit_lsn, 0);
 	pg_atomic_init_u32(&j->members_changed, 0);
+	pg_atomic_init_u32(&j->possible_duplicates, 0);
 	for (int i = 0; i <= MTM_MAX_NODES; i++)
 		j->reader[i] = MTM_NO_PROC;
 	j->n_processes = mtm_process_count();
 	j->in_commit = (pg_atomic_uint64 *) ((char *) memory + MAXALIGN(sizeof(MtmJournal)));
-	j->writes = (bool *) (j->in_commit + j->n_processes);
 	for (int i = 0; i < j->n_processes; i++)
 		pg_atomic_init_u64(&j->in_commit[i], 0);
 }
@@ -370,9 +373,9 @@ init_memory(void *memory)
 void
 mtm_journal_init(void)
 {
-	mtm_shared_area_add(AREA_NAME, MAXALIGN(sizeof(MtmJournal)), sizeof(pg_atomic_uint64) + sizeof(bool),
-						init_memory);
+	mtm_shared_area_add(AREA_NAME, MAXALIGN(sizeof(MtmJournal)), sizeof(pg_atomic_uint64), init_memory);
 	mtm_shared_locks_add(AREA_NAME, 1);
+	mtm_writers_init();
 	mtm_filter_init();
 	mtm_journal_read_init();
 }

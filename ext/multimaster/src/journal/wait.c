@@ -73,7 +73,8 @@ merged_from(int node)
 	merge_version upto;
 
 	SpinLockAcquire(&mtm_journal->mutex);
-	upto = node == mtm_shared->my_id ? PG_INT64_MAX : mtm_journal->upto[node];
+	upto = node == mtm_shared->my_id || (mtm_journal->collected & MTM_RETIRED_NODE(node)) != 0 ?
+		PG_INT64_MAX : mtm_journal->upto[node];
 	SpinLockRelease(&mtm_journal->mutex);
 	return upto;
 }

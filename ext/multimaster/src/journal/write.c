@@ -300,5 +300,6 @@ void
 mtm_journal_write_own(MtmJournalFormat format)
 {
 	(void) write_entry((char) format);
+	mtm_writers_note_repair();
 	mtm_writeset_reset();
 }

@@ -357,6 +357,9 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 	}
 	mtm_numbers_note(entry->last);
 	mine.place = mtm_numbers_take(1, &last, &mine.generation);
+	/* X4 in exchange.c */
+	if (origin == mtm_shared->my_id)
+		mine.place = entry->version;
 	entry->generation = generation = mine.generation;
 	if (is_wanted_by_others(origin))
 		input.copy = mtm_journal_writer(&mine);
@@ -460,6 +463,9 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 		}
 		else
 		{
+			/* DDL can take long, and writers must not wait for the rows of other entries meanwhile */
+			if (entry.version == mtm_journal->unsettled)
+				commit(mtm_peer_id(peer), *place);
 			merge_entry(read_parts, &parts, &entry);
 			entries++;
 		}

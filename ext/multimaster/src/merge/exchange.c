@@ -14,6 +14,8 @@
  *	   tried again, until it passes or the node is resumed (resume.c).  Its own sessions go on writing.
  * X3. A node gets its own statements from nobody.  While it does not know what became of one
  *	   (settle.c), it merges nothing: the others may have written by the new definitions.
+ * X4. If it then executes the statement, the entry gets its original place, ahead of what was
+ *	   written to other tables meanwhile.  So the journal must still be in the same generation.
  *
  *-------------------------------------------------------------------------
  */
@@ -35,7 +37,7 @@
 #include "../compat/wait_events.h"
 #include "../peer/peer.h"
 #include "../shield/shield.h"
-#include "merge_private.h"
+#include "removed.h"
 
 #define ANSWER_BYTES		(1024 * 1024)
 #define WAIT_FOR_NEWS_MS	1000
@@ -350,15 +352,18 @@ review_failures(void)
 			peer->attempts = 0;
 		any |= peer->attempts > 0;
 	}
-	if (!any)
-		mtm_stuck_over();
+	if (any)
+		return;
+	mtm_journal->merge_fails = false;
+	mtm_stuck_over();
 }
 
 static void
 handle_error(MtmPeer *peer, ErrorData *error)
 {
 	bool		quiet = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK ||
-		error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
+		error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ||
+		error->sqlerrcode == ERRCODE_QUERY_CANCELED;
 	int			attempts = ++peer->attempts;
 	merge_version upto;
 
@@ -372,6 +377,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 					 error->detail ? errdetail_internal("%s", error->detail) : 0,
 					 error->context ? errcontext("%s", error->context) : 0));
 		mtm_stuck_note(error);
+		mtm_journal->merge_fails = true;
 	}
 	/* X1; and a question may be half answered */
 	StartTransactionCommand();
@@ -429,6 +435,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 		{
 			mtm_merge_answer(peer, answer, peer->attempts > 0, &peer->place);
 			note_knowledge(peer, answer);
+			mtm_removed_note_merged(peer->id, answer);
 		}
 	}
 	PG_CATCH();
@@ -463,6 +470,8 @@ merge(MtmPeer *peer, PGresult *answer)
 	bool		failed;
 
 	note_clock(peer, mtm_answer_int(answer, PQntuples(answer) - 1, ANSWER_CLOCK));
+	if (mtm_removed_note_answer(peer->id, answer))
+		next_housekeeping_ms = 0;
 	failed = !too_early && !try_merge(peer, answer);
 	PQclear(answer);
 	if (failed)
@@ -610,6 +619,7 @@ load_members(void)
 			CommitTransactionCommand();
 		}
 	}
+	mtm_removed_note_dropped();
 	review_failures();
 	sockets_changed = true;
 }
@@ -628,6 +638,7 @@ find_horizon(void)
 		if (!peers[j].told)
 			return 0;
 		horizon = Min(horizon, upto[j]);
+		horizon = Min(horizon, mtm_removed_horizon(j, peers[j].known));
 		for (int o = 1; o <= MTM_MAX_NODES; o++)
 		{
 			if (peers[o].id != 0 || o == mtm_shared->my_id)
@@ -707,6 +718,7 @@ forget_old(void)
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	mtm_deleted_forget(mtm_horizon());
+	mtm_shares_forget(mtm_horizon());
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	/* who has not heard of one takes it for refused */
@@ -721,6 +733,31 @@ forget_old(void)
 	CommitTransactionCommand();
 }
 
+/* X4 */
+static void
+rotate_generations(void)
+{
+	MtmJournal *j = mtm_journal;
+
+	SpinLockAcquire(&j->mutex);
+	j->rotating = j->allowed == 0 && j->unsettled == 0;
+	SpinLockRelease(&j->mutex);
+	if (!j->rotating)
+		return;
+	PG_TRY();
+	{
+		mtm_generations_housekeeping();
+	}
+	PG_FINALLY();
+	{
+		SpinLockAcquire(&j->mutex);
+		j->rotating = false;
+		SpinLockRelease(&j->mutex);
+		ConditionVariableBroadcast(&j->gate_changed);
+	}
+	PG_END_TRY();
+}
+
 static void
 keep_house(void)
 {
@@ -731,12 +768,13 @@ keep_house(void)
 	next_housekeeping_ms = now_ms() + HOUSEKEEPING_MS;
 	PG_TRY();
 	{
+		mtm_removed_adopt();
 		mtm_settle();
 		statement_fails = false;
 		mtm_filter_fill();
 		mtm_numbers_housekeeping();
 		mtm_horizon_move(find_horizon());
-		mtm_generations_housekeeping();
+		rotate_generations();
 		publish_size();
 		publish_differences();
 		forget_old();

@@ -23,7 +23,7 @@
 #include "utils/snapmgr.h"
 
 #include "../peer/peer.h"
-#include "merge_private.h"
+#include "removed.h"
 
 PG_FUNCTION_INFO_V1(mtm_try_statement);
 
@@ -230,6 +230,42 @@ is_unsettled(merge_version version, Statement *s)
 	return result;
 }
 
+/*
+ * Some of the nodes that were to store the statement have been removed (A6 in the simulator).  It
+ * has happened only if one of the others has executed it.  Once all of those have dropped the
+ * removed nodes, none can be the first to do so.
+ */
+static void
+ask_remaining(Statement *s, uint32 removed)
+{
+	bool		all_undecided = !mtm_agree_is_in_commit(s->entry.version);
+	bool		refused = false;
+
+	for (int id = 1; id <= MTM_MAX_NODES && !refused; id++)
+	{
+		char		answer[32];
+
+		if ((s->among & 1 << id) == 0 || id == mtm_shared->my_id || (removed & MTM_RETIRED_NODE(id)) != 0)
+			continue;
+		all_undecided &= mtm_removed_are_dropped_by(id, removed);
+		update("UPDATE mtm.statements SET told = told | $2 WHERE version = $1", s->entry.version, 1 << id);
+		if (!ask(id, mtm_shared->member[id].conninfo, s, false, answer, sizeof(answer)))
+			all_undecided = false;
+		else if (strcmp(answer, "done") == 0)
+		{
+			carry_out(s);
+			return;
+		}
+		else
+			refused = strcmp(answer, "refused") == 0;
+	}
+	if (refused || all_undecided)
+	{
+		update("UPDATE mtm.statements SET state = 'refused' WHERE version = $1 AND state = 'stored'", s->entry.version, 0);
+		mtm_agree_refresh();
+	}
+}
+
 static void
 ask_others(Statement *s)
 {
@@ -237,7 +273,13 @@ ask_others(Statement *s)
 	int			me = mtm_shared->my_id;
 	int			origin = mtm_version_node(version);
 	int			silent = 0;
+	uint32		removed = mtm_journal->dropped & (uint32) s->among >> 1;
 
+	if (removed != 0)
+	{
+		ask_remaining(s, removed);
+		return;
+	}
 	s->known |= 1 << me | 1 << origin;
 	for (int pass = 0; pass < 2; pass++)
 	{

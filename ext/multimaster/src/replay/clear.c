@@ -318,6 +318,16 @@ mtm_clear_xid(TransactionId xid)
 }
 
 void
+mtm_clear_process(int pid)
+{
+	PGPROC	   *proc = BackendPidGetProc(pid);
+
+	mtm_apply_position.txid.origin = mtm_shared->my_id;
+	if (proc != NULL)
+		clear_transaction(proc, mtm_proc_lxid(proc), NULL, false, 0);
+}
+
+void
 mtm_clear_deadlock(const char *detail)
 {
 	static const char blocked_by[] = "blocked by process ";

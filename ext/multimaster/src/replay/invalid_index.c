@@ -16,6 +16,7 @@
 #include "catalog/index.h"
 
 #include "../compat/executor.h"
+#include "../concurrent/concurrent.h"
 #include "../shield/shield.h"
 #include "replay.h"
 
@@ -40,7 +41,8 @@ insert(void *arg)
 	relinfo.ri_NumIndices = 1;
 	relinfo.ri_IndexRelationDescs = &index;
 	relinfo.ri_IndexRelationInfo = &info;
-	(void) mtm_insert_index_tuples(&relinfo, insertion->row, estate, false, true, NIL, insertion->only_summarizing);
+	if (mtm_insert_index_tuples(&relinfo, insertion->row, estate, false, true, NIL, insertion->only_summarizing) != NIL)
+		mtm_build_note_possible_duplicate();
 	ExecCloseIndices(&relinfo);
 	FreeExecutorState(estate);
 }

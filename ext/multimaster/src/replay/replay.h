@@ -58,6 +58,8 @@ extern void mtm_clear_init(void);
 /* Applier: abort the holder of this transaction id, if it is a local
  * transaction that is not in commit.  Does not wait. */
 extern void mtm_clear_xid(TransactionId xid);
+/* Aborts the current transaction of that process, on behalf of DDL on this node */
+extern void mtm_clear_process(int pid);
 /* Applier: abort the processes that a deadlock report names */
 extern void mtm_clear_deadlock(const char *detail);
 

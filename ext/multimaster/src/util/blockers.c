@@ -19,7 +19,7 @@
 #define MAX_BLOCKERS	64
 
 bool
-mtm_waits_for_me(int pid)
+mtm_waits_for(int pid, int holder)
 {
 	int			seen[MAX_BLOCKERS] = {pid};
 	int			n = 1;
@@ -34,7 +34,7 @@ mtm_waits_for_me(int pid)
 		{
 			bool		known = false;
 
-			if (pids[j] == MyProcPid)
+			if (pids[j] == holder)
 				return true;
 			for (int k = 0; k < n; k++)
 				known |= (seen[k] == pids[j]);
@@ -44,4 +44,10 @@ mtm_waits_for_me(int pid)
 		pfree(blockers);
 	}
 	return false;
+}
+
+bool
+mtm_waits_for_me(int pid)
+{
+	return mtm_waits_for(pid, MyProcPid);
 }

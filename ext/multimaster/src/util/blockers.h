@@ -12,5 +12,7 @@
 
 /* Does that process wait for a lock of this one, if only through others? */
 extern bool mtm_waits_for_me(int pid);
+/* ... or for a lock of that other process? */
+extern bool mtm_waits_for(int pid, int holder);
 
 #endif							/* MTM_BLOCKERS_H */

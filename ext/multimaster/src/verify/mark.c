@@ -134,7 +134,7 @@ static void
 mark_asynchronous(MtmVerify *verify, bool confirm)
 {
 	/* the caller has paused the writers already */
-	if (mtm_agree_has_begun())
+	if (mtm_agree_has_begun() && !mtm_agree_is_confined())
 	{
 		take_snapshots(verify);
 		return;
