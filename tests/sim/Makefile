@@ -33,7 +33,7 @@ MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-out
 	journal-cut-early forgotten-first
 JOURNAL_MUTATIONS = snapshot-first no-flush entered-late promise-to-clock cleared-early clock-below-promise
 AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on open-after-start majority \
-	always-given-up
+	always-given-up removal-not-awaited removed-count-as-stored rows-not-delivered placed-late
 RESTORE_MUTATIONS = report-unflushed end-too-late no-gossip no-self-check promises-kept always-adopt never-adopt
 COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost base-counted truncate-keeps-shares \
 	truncated-joins
