@@ -3,6 +3,7 @@
 # root.
 #
 #	make extensions NAMES="postgis pg_cron"		only these
+#	make popular								ordinary use of a few that are installed, in both modes
 NAMES ?=
 
 extensions:
@@ -10,4 +11,8 @@ extensions:
 	$(MAKE) -C ../tools all
 	prove $(PROVE_FLAGS) --timer -v extensions.t :: $(NAMES)
 
-.PHONY: extensions
+popular:
+	$(MAKE) -C ../tools all
+	prove $(PROVE_FLAGS) --timer -v popular.t
+
+.PHONY: extensions popular
