@@ -54,6 +54,7 @@
 #include "node/node.h"
 #include "notify/notify.h"
 #include "peer/peer.h"
+#include "result/result.h"
 #include "sequence/sequence.h"
 #include "shield/shield.h"
 #include "turn/turn.h"
@@ -107,6 +108,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
+	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */
 	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
@@ -125,6 +127,8 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 
 	mtm_involved = true;
 	mtm_redirect_loaded();
+	if (mtm_am_applier)
+		mtm_replay_note_utility(pstmt->utilityStmt);
 	utility_steps[0] (&call);
 }
 
@@ -173,6 +177,7 @@ executor_start(QueryDesc *query, int eflags)
 	up_to_date = mtm_reads_executor_start(query, eflags);
 	mtm_gate_executor_start(query, eflags, up_to_date);
 	mtm_guard_executor_start(query, eflags);
+	mtm_extension_executes(query->plannedstmt);
 	start(query, eflags);
 	mtm_reads_executor_started();
 	mtm_own_tables_query(query, eflags);
@@ -212,6 +217,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	{
 		/* a call by the fast path has no executor */
 		mtm_doom_check();
+		if (mtm_am_applier)
+			mtm_replay_note_function(object);
 		if (object == F_SET_CONFIG)
 			mtm_doom_note_context_change();
 		else if (object >= FirstNormalObjectId)
@@ -231,7 +238,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	mtm_definitions_object_access(access, class, object);
 	/* DROP INDEX CONCURRENTLY must not write yet; concurrent/asynchronous.c changes the seed */
 	if (access != OAT_DROP || (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
-		mtm_key_seed_object_access(access, class, object, sub);
+		mtm_result_object_access(access, class, object, sub, arg);
+	mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
 }
 
@@ -286,6 +294,7 @@ transaction(XactEvent event, void *arg)
 	mtm_agree_transaction(event);
 	/* the applier's: whoever is next waits for it */
 	mtm_apply_transaction(event);
+	mtm_replay_session_transaction(event);
 	mtm_shield_transaction(event);
 	mtm_triggers_transaction(event);
 	mtm_ddl_fence_transaction(event);

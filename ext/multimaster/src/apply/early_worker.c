@@ -39,6 +39,7 @@
 #include "../compat/proc.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../result/result.h"
 #include "../turn/turn.h"
 #include "apply.h"
 #include "apply_private.h"
@@ -394,7 +395,10 @@ handle_failure(int attempt)
 		FreeErrorData(error);
 		return false;
 	}
-	if (my_slot->trial)
+	/* retrying would end local sessions and empty unlogged tables to no purpose */
+	if (my_slot->trial && !doomed && mtm_result_is_mismatch(error->message))
+		outcome = MTM_TRIAL_IMPOSSIBLE;
+	else if (my_slot->trial)
 		outcome = mtm_apply_trial_failed(error, doomed || cancel_reason != NULL, &wait_ms);
 	SpinLockAcquire(&my_slot->mutex);
 	ended = my_slot->ended;

@@ -451,12 +451,29 @@ extern void mtm_ddl_encode(StringInfo out, const char *query);
 extern void mtm_ddl_record(const char *query);
 /* Append a statement with the present search_path */
 extern void mtm_statement_record(const char *query);
+/* The same for a user's statement, which may say SET ... FROM CURRENT */
+extern void mtm_statement_record_parsed(const Node *stmt, const char *query);
 extern void mtm_statement_init(void);
 extern char *mtm_statement_text(const PlannedStmt *pstmt, const char *query_string);
 /* While another node's statement runs: the name of its database there */
 extern const char *mtm_statement_database(void);
 /* mtm_statement_record() with another search_path than the session's */
 extern void mtm_statement_record_in(const char *search_path, const char *query);
+
+/* While true, statements get a pseudo-setting which says that a digest follows (result/) */
+extern bool mtm_statement_checked;
+#define MTM_STATEMENT_CHECKED	"multimaster.apply_checked"
+
+/* ---- their settings, as lists of DefElem (statement_settings.c) ---- */
+
+/* Prefix of the pseudo-setting that holds the value for SET ... FROM CURRENT */
+#define MTM_CURRENT_VALUE_OF	"multimaster.apply_current."
+
+/* stmt may be NULL */
+extern List *mtm_statement_settings(const Node *stmt);
+extern List *mtm_add_setting(List *settings, const char *name, const char *value);
+/* The statement's VariableSetStmts that say FROM CURRENT */
+extern List *mtm_from_current_clauses(const Node *stmt);
 
 /* ---- what others have to do with rows that are written (../hooks.c) ---- */
 

@@ -13,6 +13,7 @@
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 
 #include "../compat/guc.h"
 #include "../node/node.h"
@@ -22,26 +23,7 @@
 #define CLOCK_SETTING		"multimaster.apply_clock"
 #define DATABASE_SETTING	"multimaster.apply_database"
 
-/* How literals are read, and what goes into the catalogs or into rows from a setting */
-static const char *const settings[] = {
-	"DateStyle",
-	"IntervalStyle",
-	"TimeZone",
-	"array_nulls",
-	"backslash_quote",
-	"bytea_output",
-	"createrole_self_grant",
-	"default_table_access_method",
-	"default_text_search_config",
-	"default_toast_compression",
-	"extra_float_digits",
-	"lc_monetary",
-	"lc_numeric",
-	"lc_time",
-	"standard_conforming_strings",
-	"transform_null_equals",
-	"xmloption"
-};
+bool		mtm_statement_checked = false;
 
 static char *apply_clock = NULL;
 static char *apply_database = NULL;
@@ -108,74 +90,72 @@ mtm_statement_text(const PlannedStmt *pstmt, const char *query_string)
 }
 
 static void
-encode(StringInfo out, const char *search_path, const char *query)
+encode(StringInfo out, const char *search_path, const char *query, List *settings)
 {
-	const char **custom_names = NULL;
-	const char **custom_values = NULL;
-	int			n_custom = mtm_custom_settings(&custom_names, &custom_values);
-	const char **names = palloc(sizeof(char *) * (lengthof(settings) + 6 + n_custom));
-	const char **values = palloc(sizeof(char *) * (lengthof(settings) + 6 + n_custom));
-	int			n = 0;
+	const char **names;
+	const char **values;
+	ListCell   *lc;
 
-	for (size_t i = 0; i < lengthof(settings); i++)
-	{
-		const char *value = GetConfigOption(settings[i], true, false);
-
-		if (value == NULL)
-			continue;			/* not in this version */
-		names[n] = settings[i];
-		values[n] = pstrdup(value);
-		n++;
-	}
 	/* bodies were checked here, and the user was warned here */
-	names[n] = "check_function_bodies";
-	values[n++] = "off";
-	names[n] = "escape_string_warning";
-	values[n++] = "off";
-	names[n] = CLOCK_SETTING;
-	values[n++] = psprintf("%lld %lld", (long long) GetCurrentTransactionStartTimestamp(),
-						   (long long) GetCurrentStatementStartTimestamp());
-	names[n] = DATABASE_SETTING;
-	values[n++] = get_database_name(mtm_shared->database_oid);
-	/* who that is, where the statement names it; nobody may rename himself */
-	if (strcasestr(query, "session_user") != NULL || strcasestr(query, "rename") != NULL)
-	{
-		names[n] = "session_authorization";
-		values[n++] = GetUserNameFromId(GetSessionUserId(), false);
-	}
-
+	settings = mtm_add_setting(settings, "check_function_bodies", "off");
+	settings = mtm_add_setting(settings, "escape_string_warning", "off");
+	settings = mtm_add_setting(settings, CLOCK_SETTING,
+							   psprintf("%lld %lld", (long long) GetCurrentTransactionStartTimestamp(),
+										(long long) GetCurrentStatementStartTimestamp()));
+	settings = mtm_add_setting(settings, DATABASE_SETTING, get_database_name(mtm_shared->database_oid));
+	/* who that is, where the statement or a script may name it; nobody may rename himself */
+	if (strcasestr(query, "session_user") != NULL || strcasestr(query, "rename") != NULL ||
+		strcasestr(query, "extension") != NULL)
+		settings = mtm_add_setting(settings, "session_authorization", GetUserNameFromId(GetSessionUserId(), false));
 	/* scripts of extensions add to what a new session would have */
 	if (strcasestr(query, "extension") != NULL)
-	{
-		names[n] = MTM_NEW_SESSIONS_PATH;
-		values[n++] = pstrdup(GetConfigOptionResetString("search_path"));
-	}
+		settings = mtm_add_setting(settings, MTM_NEW_SESSIONS_PATH, GetConfigOptionResetString("search_path"));
 
-	for (int i = 0; i < n_custom; i++)
+	names = palloc(sizeof(char *) * list_length(settings));
+	values = palloc(sizeof(char *) * list_length(settings));
+	foreach(lc, settings)
 	{
-		names[n] = custom_names[i];
-		values[n++] = custom_values[i];
+		names[foreach_current_index(lc)] = lfirst_node(DefElem, lc)->defname;
+		values[foreach_current_index(lc)] = strVal(lfirst_node(DefElem, lc)->arg);
 	}
-
-	mtm_encode_statement(out, query, search_path,
-						 GetUserNameFromId(GetUserId(), false), n, names, values);
+	mtm_encode_statement(out, query, search_path, GetUserNameFromId(GetUserId(), false),
+						 list_length(settings), names, values);
 }
 
+/* NOTIFY and LOCK TABLE are frequent, and we write them so that they depend on no setting */
 void
 mtm_ddl_encode(StringInfo out, const char *query)
 {
-	encode(out, namespace_search_path, query);
+	encode(out, namespace_search_path, query, NIL);
+}
+
+static void
+record(const char *search_path, const char *query, const Node *stmt)
+{
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster statement", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old = MemoryContextSwitchTo(context);
+	List	   *settings = mtm_statement_settings(stmt);
+	StringInfoData change;
+
+	if (mtm_statement_checked)
+		settings = mtm_add_setting(settings, MTM_STATEMENT_CHECKED, "");
+	initStringInfo(&change);
+	encode(&change, search_path, query, settings);
+	MemoryContextSwitchTo(old);
+	mtm_writeset_append(&change);
+	MemoryContextDelete(context);
 }
 
 void
 mtm_statement_record_in(const char *search_path, const char *query)
 {
-	StringInfoData change;
+	record(search_path, query, NULL);
+}
 
-	initStringInfo(&change);
-	encode(&change, search_path, query);
-	mtm_writeset_append(&change);
-	pfree(change.data);
+void
+mtm_statement_record_parsed(const Node *stmt, const char *query)
+{
+	record(namespace_search_path, query, stmt);
 }
 
 void

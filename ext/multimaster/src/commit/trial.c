@@ -30,6 +30,7 @@
 #include "../ddl/ddl.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../result/result.h"
 #include "../turn/turn.h"
 #include "commit.h"
 
@@ -191,6 +192,9 @@ raise_refusal(const TrialWait *wait)
 		mtm_wait_strong();
 		if (mtm_txn_doomed())
 			mtm_doom_raise();
+		/* ... and its definitions only by concurrent DDL of this node. */
+		if (mtm_result_is_mismatch(wait->message))
+			mtm_overlap_propose();
 	}
 	ereport(ERROR,
 			(errcode(wait->sqlstate),
@@ -198,6 +202,8 @@ raise_refusal(const TrialWait *wait)
 			 errdetail("%s%sNothing was changed on any node.", wait->detail,
 					   wait->detail[0] != '\0' ? "  " : ""),
 			 may_pass ? errhint("The transaction might succeed if retried.") :
+			 mtm_result_is_mismatch(wait->message) ?
+			 errhint("Make the statement independent of the node on which it runs, and install the same extension files on all nodes.  To find earlier differences, run \"mtm cluster verify\".") :
 			 errhint("Fix the cause on that node, and retry it.  If replicated rows differ, either node may be wrong: run \"mtm cluster verify\".")));
 }
 

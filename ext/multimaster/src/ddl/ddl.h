@@ -78,6 +78,7 @@ extern void mtm_reindex_utility(MtmUtility *call);
 extern void mtm_ddl_fence_transaction(XactEvent event);
 extern void mtm_overlap_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);
+extern void mtm_extension_executes(const PlannedStmt *plan);
 extern bool mtm_extension_needs_function(Oid function);
 extern void mtm_extension_function(FmgrHookEventType event, FmgrInfo *function);
 extern void mtm_guard_executor_start(const QueryDesc *query, int eflags);

@@ -67,6 +67,7 @@ typedef enum MtmDdlClass
 typedef struct MtmOverlap
 {
 	const char *text;			/* NULL: it changes no definitions */
+	const char *digest;			/* the names in its digest, or NULL */
 	uint64		since;
 	bool		reads_all;
 	bool		changes_all;
@@ -139,11 +140,13 @@ extern bool mtm_ddl_is_like_temporary(const CreateStmt *stmt);
 
 /* With values for the functions in a partition's bounds; NULL: there are none */
 extern char *mtm_bounds_evaluated(const PlannedStmt *pstmt, const char *query_string);
-/* COPY, which needs no plan */
-extern void mtm_extension_copies(const CopyStmt *copy);
-/* extension.c: ALTER EXTENSION ... UPDATE with the version that is meant; NULL: it is as it should be */
+/* extension.c: after a utility statement that may be part of a script */
+extern void mtm_extension_utility_done(const Node *stmt);
+/* extension_version.c: what other nodes run for CREATE EXTENSION; NULL: the statement as it is */
+extern char *mtm_extension_creation_text(const Node *stmt);
+/* ALTER EXTENSION ... UPDATE with the version that is meant; NULL: it is as it should be */
 extern char *mtm_extension_with_version(const Node *stmt);
-/* After it, or CREATE EXTENSION: the rows of the tables that its script has made */
+/* After it, or CREATE EXTENSION: the rows of the tables that its script has written */
 extern void mtm_extension_rows(const Node *stmt, const MtmDdlScope *scope);
 
 /* touched.c */

@@ -89,8 +89,8 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 	mtm_writeset_note_ddl();
 	mtm_writeset_note_trial();
 	mtm_key_set_add_ddl(seen);
-	mtm_statement_record(password ? mtm_role_statement(stmt) :
-						 mtm_statement_text(call->pstmt, call->query_string));
+	mtm_statement_record_parsed(stmt, password ? mtm_role_statement(stmt) :
+								mtm_statement_text(call->pstmt, call->query_string));
 	/* whatever else the transaction writes in this database is of this node only */
 	mtm_writeset_note_local();
 }

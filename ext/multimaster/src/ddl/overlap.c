@@ -19,6 +19,8 @@
  *	   does not name fails for anything.  When in doubt it fails.
  * O3. One at a time goes from there to the end of its commit.  So the order of the names is that
  *	   of the log, and the ring needs no lock.
+ * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
+ *	   them would make the digest wrong, so that counts too.
  *
  *-------------------------------------------------------------------------
  */
@@ -65,6 +67,9 @@
 #define ALL				0
 #define NOTHING			1
 
+/* O4: keeps the words of digests apart from those of statements */
+#define IN_DIGEST		0x5bd1e995U
+
 #define NEVER			PG_UINT64_MAX
 
 /* By the hashes of their first words */
@@ -72,6 +77,7 @@ typedef struct PublishedName
 {
 	uint32		name;
 	uint32		schema;			/* ALL: it is in none */
+	bool		renamed;
 } PublishedName;
 
 typedef struct Ring
@@ -139,19 +145,26 @@ first_word(const char *name)
 }
 
 static void
-add_words(const char *text, uint64 since)
+add_marked_words(const char *text, uint32 mark, uint64 since)
 {
 	uint32		hash;
 
 	while ((hash = next_word(&text)) != ALL)
 	{
 		bool		found;
-		Word	   *word = hash_search(mine.words, &hash, HASH_ENTER, &found);
+		uint32		key = hash ^ mark;
+		Word	   *word = hash_search(mine.words, &key, HASH_ENTER, &found);
 
 		/* a statement within another one ends first */
 		if (!found || since < word->since)
 			word->since = since;
 	}
+}
+
+static void
+add_words(const char *text, uint64 since)
+{
+	add_marked_words(text, 0, since);
 }
 
 static bool
@@ -284,6 +297,7 @@ add_name(MtmOverlap *overlap, const ObjectAddress *object)
 	if (!HeapTupleIsValid(tuple))
 		return;
 	name = palloc0(sizeof(PublishedName));
+	name->renamed = overlap->renames;
 	name->name = first_word(DatumGetCString(SysCacheGetAttr(cache, tuple, get_object_attnum_name(object->classId), &isnull)));
 	if (schema != InvalidAttrNumber)
 		name->schema = first_word(get_namespace_name(DatumGetObjectId(SysCacheGetAttr(cache, tuple, schema, &isnull))));
@@ -357,6 +371,8 @@ mtm_overlap_end(MtmOverlap *overlap)
 	if (overlap->reads_all)
 		mine.reads_all_since = Min(mine.reads_all_since, overlap->since);
 	add_words(overlap->text, overlap->since);
+	if (overlap->digest != NULL)
+		add_marked_words(overlap->digest, IN_DIGEST, overlap->since);
 	add_words(namespace_search_path, overlap->since);
 	add_words("pg_catalog", overlap->since);
 	/* for $user */
@@ -388,6 +404,8 @@ is_overtaken(void)
 		const PublishedName *name = &ring->name[i % RING_NAMES];
 
 		if (name->name == ALL || (had_word(name->name, i) && (name->schema == ALL || had_word(name->schema, i))))
+			return true;
+		if (name->renamed && had_word(name->name ^ IN_DIGEST, i))
 			return true;
 	}
 	return false;

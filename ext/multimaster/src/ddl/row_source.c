@@ -39,7 +39,10 @@
 #include "utils/snapmgr.h"
 
 #include "../capture/capture.h"
+#include "../result/result.h"
 #include "ddl_private.h"
+
+static bool holds_oids(Node *node);
 
 /*
  * May the function give something else on another node, in the same transaction?
@@ -84,10 +87,19 @@ function_is_local(Oid function, void *context)
 static bool
 is_local_here(Node *node)
 {
-	return IsA(node, NextValueExpr) ||
+	/* system columns: ctid, xmin, tableoid */
+	return IsA(node, NextValueExpr) || (IsA(node, Var) && ((Var *) node)->varattno < 0) ||
 		(IsA(node, SQLValueFunction) &&
 		 ((SQLValueFunction *) node)->op == SVFOP_CURRENT_CATALOG) ||
 		check_functions_in_node(node, function_is_local, NULL);
+}
+
+/* As in 't'::regclass::oid.  A value that keeps a type such as regclass means the same everywhere. */
+static bool
+yields_oid(Node *node)
+{
+	return IsA(node, RelabelType) && (exprType(node) == OIDOID || exprType(node) == INT4OID) &&
+		holds_oids((Node *) ((RelabelType *) node)->arg);
 }
 
 static bool
@@ -95,7 +107,7 @@ is_local(Node *node, void *context)
 {
 	if (node == NULL)
 		return false;
-	return is_local_here(node) || expression_tree_walker(node, is_local, context);
+	return is_local_here(node) || yields_oid(node) || expression_tree_walker(node, is_local, context);
 }
 
 /* OIDs differ between nodes: constants that name objects, and what catalogs hold */
@@ -124,6 +136,7 @@ holds_oids(Node *node)
 		((RangeTblEntry *) node)->relid < FirstNormalObjectId;
 }
 
+/* A table in FROM may have its rows in another order elsewhere, or be written concurrently */
 bool
 mtm_query_is_local(Node *node, void *context)
 {
@@ -132,8 +145,9 @@ mtm_query_is_local(Node *node, void *context)
 	/* who knows what a variable holds */
 	if (IsA(node, Param) || holds_oids(node) || is_local_here(node))
 		return true;
+	/* the walker of the query goes on with what is in it */
 	if (IsA(node, RangeTblEntry))
-		return false;			/* the walker of the query goes on with what is in it */
+		return ((RangeTblEntry *) node)->rtekind == RTE_RELATION && ((RangeTblEntry *) node)->inFromCl;
 	if (IsA(node, Query))
 		return query_tree_walker((Query *) node, mtm_query_is_local, context, QTW_EXAMINE_RTES_BEFORE);
 	return expression_tree_walker(node, mtm_query_is_local, context);
@@ -344,6 +358,7 @@ send_rows(Oid relid, bool is_empty)
 	Relation	heap = table_open(relid, NoLock);
 	MtmRelation *rel = mtm_relation(heap);
 
+	mtm_result_note_sent(relid);
 	if (rel->kind == MTM_RELATION_MATVIEW)
 		send_inserts(heap, rel);
 	else if (rel->kind == MTM_RELATION_CAPTURED)

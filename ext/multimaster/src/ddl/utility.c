@@ -38,6 +38,7 @@
 #include "../capture/capture.h"
 #include "../concurrent/concurrent.h"
 #include "../large_object/large_object.h"
+#include "../result/result.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
 
@@ -51,11 +52,14 @@ static bool own_statement = false;
  * What it has already dropped again (a table's new heap) does not count.
  */
 static bool
-made_only_temporary(const MtmDdlScope *scope)
+made_only_temporary(const Node *stmt, const MtmDdlScope *scope)
 {
 	bool		temporary = false;
 	ListCell   *lc;
 
+	/* a script may use a temporary table while it creates functions */
+	if (IsA(stmt, CreateExtensionStmt) || IsA(stmt, AlterExtensionStmt))
+		return false;
 	foreach(lc, scope->created)
 	{
 		HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(lfirst_oid(lc)));
@@ -94,6 +98,7 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 
 	Snapshot	before;
 	char	   *afterwards = NULL;
+	char	   *text = mtm_extension_creation_text(stmt);
 	char	   *with_values = mtm_bounds_evaluated(call->pstmt, call->query_string);
 
 	if (with_values == NULL)
@@ -122,13 +127,13 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	mtm_writeset_note_ddl();
 	mtm_row_source_empty(&source);
 	if (!mtm_materialized_keeps_readers(stmt))
-		mtm_statement_record(mtm_statement_text(call->pstmt, call->query_string));
+		mtm_statement_record_parsed(stmt, text != NULL ? text : mtm_statement_text(call->pstmt, call->query_string));
 	end = mtm_writeset_size();
 	changes = count_changes();
 
 	mtm_utility_next(call);
 
-	if (mtm_temporary_made_function(scope, before) || made_only_temporary(scope))
+	if (mtm_temporary_made_function(scope, before) || made_only_temporary(stmt, scope))
 	{
 		if (!mtm_writeset_take_back(mark, end))
 			ereport(ERROR,
@@ -473,6 +478,7 @@ process(MtmUtility *call)
 	MtmDdlScope scope = {0};
 	const ClassRules *rule;
 	bool		own = own_statement;
+	bool		collects;
 	uint64		mark = mtm_writeset_size();
 
 	own_statement = false;
@@ -500,12 +506,11 @@ process(MtmUtility *call)
 	if (IsA(stmt, TransactionStmt) || context == PROCESS_UTILITY_SUBCOMMAND ||
 		creating_extension || !mtm_capture_active())
 	{
-		if (IsA(stmt, CopyStmt))
-			mtm_extension_copies((CopyStmt *) stmt);
 		if (mtm_am_builder && context == PROCESS_UTILITY_TOPLEVEL && mtm_is_maintenance(stmt))
 			mtm_maintenance(stmt, true, run_part, call);
 		else
 			mtm_utility_next(call);
+		mtm_extension_utility_done(stmt);
 		if (IsA(stmt, CreatedbStmt))
 			mtm_ddl_notice_new_database((CreatedbStmt *) stmt);
 		return;
@@ -537,6 +542,7 @@ process(MtmUtility *call)
 	if (IsA(stmt, DropOwnedStmt))
 		scope.drop_owned = roleSpecsToIds(((DropOwnedStmt *) stmt)->roles);
 
+	collects = rule->defines && mtm_result_begin();
 	mtm_ddl_scope = &scope;
 	PG_TRY();
 	{
@@ -544,12 +550,16 @@ process(MtmUtility *call)
 		if (rule->defines && mtm_writeset_size() > mark)
 		{
 			require_agreement();
+			if (collects)
+				scope.overlap.digest = mtm_result_record();
 			mtm_overlap_end(&scope.overlap);
 		}
 	}
 	PG_FINALLY();
 	{
 		mtm_ddl_scope = scope.outer;
+		if (collects)
+			mtm_result_end();
 	}
 	PG_END_TRY();
 }

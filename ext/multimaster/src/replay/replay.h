@@ -51,6 +51,16 @@ extern bool mtm_is_row_difference(const ErrorData *error);
 extern void mtm_statement_truncate(const MtmChange *change);
 extern void mtm_statement_ddl(const MtmChange *change);
 
+/* ---- session state (session.c) ---- */
+
+/* At the end of each replayed transaction; needs an active snapshot */
+extern void mtm_replay_reset_session(void);
+
+/* Steps of hooks.c */
+extern void mtm_replay_note_utility(const Node *stmt);
+extern void mtm_replay_note_function(Oid function);
+extern void mtm_replay_session_transaction(XactEvent event);
+
 /* ---- clearing the way (lock/doom.c: victim; clear.c: applier) ---- */
 
 /* Applier: install what makes lock waits short */

@@ -781,4 +781,5 @@ mtm_rows_end_entry(void)
 	mtm_triggers_end_entry();
 	rechecks = NIL;
 	entry_context = NULL;
+	mtm_replay_reset_session();
 }

@@ -31,6 +31,7 @@
 #include "../compat/portal.h"
 #include "../compat/truncate.h"
 #include "../ddl/ddl.h"
+#include "../result/result.h"
 #include "replay.h"
 
 void
@@ -142,23 +143,35 @@ set_for_change(const char *name, const char *value, GucAction action)
 }
 
 static void
-set_for_rows(const char *name, const char *value)
+set_if_different(const char *name, const char *value, GucAction action)
 {
 	const char *now = GetConfigOption(name, true, false);
 
 	if (now == NULL || strcmp(now, value) != 0)
-		set_for_change(name, value, GUC_ACTION_LOCAL);
+		set_for_change(name, value, action);
+}
+
+static void
+set_for_rows(const char *name, const char *value)
+{
+	set_if_different(name, value, GUC_ACTION_LOCAL);
+}
+
+static const char *
+sent_value(const MtmChange *change, const char *name)
+{
+	for (int i = 0; i < change->n_settings; i++)
+	{
+		if (strcmp(change->setting_name[i], name) == 0)
+			return change->setting_value[i];
+	}
+	return NULL;
 }
 
 static bool
 is_named(const MtmChange *change, const char *name)
 {
-	for (int i = 0; i < change->n_settings; i++)
-	{
-		if (strcmp(change->setting_name[i], name) == 0)
-			return true;
-	}
-	return false;
+	return sent_value(change, name) != NULL;
 }
 
 /*
@@ -262,9 +275,31 @@ run_as(RawStmt *raw, const char *query)
 	SetUserIdAndSecContext(user, sec_context);
 }
 
+/* SET ... FROM CURRENT means the value that the origin's session had */
 static void
-run_text(const char *query)
+resolve_from_current(Node *stmt, const MtmChange *change)
 {
+	ListCell   *lc;
+
+	foreach(lc, mtm_from_current_clauses(stmt))
+	{
+		VariableSetStmt *clause = lfirst(lc);
+		const char *value = sent_value(change, psprintf(MTM_CURRENT_VALUE_OF "%s", clause->name));
+		A_Const    *constant = makeNode(A_Const);
+
+		if (value == NULL)
+			continue;
+		constant->val.sval = *makeString(pstrdup(value));
+		constant->location = -1;
+		clause->kind = VAR_SET_VALUE;
+		clause->args = list_make1(constant);
+	}
+}
+
+static void
+run_text(const MtmChange *change)
+{
+	const char *query = change->query;
 	List	   *raws = pg_parse_query(query);
 	ListCell   *lc;
 
@@ -283,6 +318,7 @@ run_text(const char *query)
 		/* EXPLAIN ANALYZE of what it is told to do */
 		if (IsA(raw->stmt, ExplainStmt))
 			raw->stmt = ((ExplainStmt *) raw->stmt)->query;
+		resolve_from_current(raw->stmt, change);
 		mtm_lock_owners(raw->stmt);
 		if (mtm_apply_position.lasting)
 		{
@@ -300,7 +336,7 @@ run_text(const char *query)
  * restored in a process that did not log in.
  */
 static void
-run_text_as_session(const char *query, const char *session_user, const char *role)
+run_text_as_session(const MtmChange *change, const char *session_user)
 {
 	Oid			user;
 	Oid			session = get_role_oid(session_user, false);
@@ -310,8 +346,8 @@ run_text_as_session(const char *query, const char *session_user, const char *rol
 	SetSessionAuthorization(session, superuser_arg(session));
 	PG_TRY();
 	{
-		SetUserIdAndSecContext(get_role_oid(role, false), sec_context);
-		run_text(query);
+		SetUserIdAndSecContext(get_role_oid(change->role, false), sec_context);
+		run_text(change);
 	}
 	PG_FINALLY();
 	{
@@ -333,12 +369,12 @@ static void
 run_change(const MtmChange *change, const char *session_user, int sec_context)
 {
 	if (session_user != NULL)
-		run_text_as_session(change->query, session_user, change->role);
+		run_text_as_session(change, session_user);
 	else
 	{
 		if (change->role)
 			SetUserIdAndSecContext(get_role_oid(change->role, false), sec_context);
-		run_text(change->query);
+		run_text(change);
 	}
 }
 
@@ -351,6 +387,8 @@ mtm_statement_ddl(const MtmChange *change)
 {
 	const char *session_user = NULL;
 	const char *new_sessions_path = NULL;
+	bool		checked = false;
+	volatile bool done = false;
 	Oid			user;
 	int			sec_context;
 	int			guc_level;
@@ -363,6 +401,11 @@ mtm_statement_ddl(const MtmChange *change)
 	}
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
+	if (strcmp(change->query, MTM_RESULT_QUERY) == 0)
+	{
+		mtm_result_check(change);
+		return;
+	}
 	debug_query_string = change->query;
 	GetUserIdAndSecContext(&user, &sec_context);
 	guc_level = NewGUCNestLevel();
@@ -375,8 +418,10 @@ mtm_statement_ddl(const MtmChange *change)
 			session_user = change->setting_value[i];
 		else if (strcmp(change->setting_name[i], MTM_NEW_SESSIONS_PATH) == 0)
 			new_sessions_path = change->setting_value[i];
-		else
-			set_for_change(change->setting_name[i], change->setting_value[i], GUC_ACTION_SAVE);
+		else if (strcmp(change->setting_name[i], MTM_STATEMENT_CHECKED) == 0)
+			checked = true;
+		else if (strncmp(change->setting_name[i], MTM_CURRENT_VALUE_OF, strlen(MTM_CURRENT_VALUE_OF)) != 0)
+			set_if_different(change->setting_name[i], change->setting_value[i], GUC_ACTION_SAVE);
 	}
 
 	/* what a session of this node has made for itself must not stop the node */
@@ -387,21 +432,24 @@ mtm_statement_ddl(const MtmChange *change)
 
 	/* the entry's snapshot does not see what the statement needs to see */
 	PopActiveSnapshot();
+	if (checked)
+		(void) mtm_result_begin();
 	if (new_sessions_path != NULL)
-	{
 		set_new_sessions_path(new_sessions_path);
-		PG_TRY();
-		{
-			run_change(change, session_user, sec_context);
-		}
-		PG_FINALLY();
-		{
-			set_new_sessions_path("");
-		}
-		PG_END_TRY();
-	}
-	else
+	PG_TRY();
+	{
 		run_change(change, session_user, sec_context);
+		done = true;
+	}
+	PG_FINALLY();
+	{
+		/* a statement that is then skipped on request has no result to check */
+		if (!done)
+			mtm_result_end();
+		if (new_sessions_path != NULL)
+			set_new_sessions_path("");
+	}
+	PG_END_TRY();
 	PushActiveSnapshot(GetLatestSnapshot());
 
 	SetUserIdAndSecContext(user, sec_context);

@@ -12,6 +12,7 @@
 #include "blockers.h"			/* who waits for this process? */
 #include "freed_memory.h"		/* the C library is to keep it */
 #include "libraries.h"			/* ours in shared_preload_libraries */
+#include "lock_scope.h"			/* releasing locks early */
 #include "own_rights.h"			/* our tables in a user's session */
 #include "pulse.h"				/* an alarm that does not depend on the time of day */
 #include "release.h"				/* numbers of releases */

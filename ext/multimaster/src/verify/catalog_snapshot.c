@@ -26,7 +26,6 @@
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
-#include "catalog.h"
 #include "objects.h"
 #include "scan.h"
 
@@ -90,7 +89,7 @@ describe_node(const MtmFactSink *sink)
 	{
 		SetupHistoricSnapshot(mtm_verify_snapshot(), NULL);
 		InvalidateSystemCaches();
-		mtm_catalog_facts(sink);
+		mtm_catalog_facts(sink, mtm_verify_snapshot());
 	}
 	PG_CATCH();
 	{

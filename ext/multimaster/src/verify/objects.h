@@ -11,6 +11,7 @@
 #ifndef MTM_VERIFY_OBJECTS_H
 #define MTM_VERIFY_OBJECTS_H
 
+#include "../facts/facts.h"
 #include "verify.h"
 
 /* Facts are summed up in this many buckets, by the name of their object */
@@ -26,5 +27,8 @@ typedef struct MtmObjectDifference
 
 /* Returns the first max_rows differences, or all for -1.  Takes marks, and releases them. */
 extern List *mtm_verify_objects(MtmVerify *verify, int64 max_rows, MtmTableResult *result);
+
+/* sequences.c.  Catalog lookups must see the present. */
+extern void mtm_sequence_facts(const MtmFactSink *sink);
 
 #endif							/* MTM_VERIFY_OBJECTS_H */

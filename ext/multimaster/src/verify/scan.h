@@ -65,10 +65,6 @@ typedef struct MtmScanTable
 	int			guc_level;
 } MtmScanTable;
 
-/* All locks taken between these two calls are released by the second */
-extern void mtm_lock_scope_begin(void);
-extern void mtm_lock_scope_end(void);
-
 /* NULL if the table did not exist at the mark, and missing_ok */
 extern MtmScanTable *mtm_scan_table_open(const char *nspname, const char *relname, bool missing_ok);
 extern void mtm_scan_table_close(MtmScanTable *table);

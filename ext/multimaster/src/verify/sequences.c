@@ -18,7 +18,7 @@
 #include "miscadmin.h"
 
 #include "../sequence/sequence.h"
-#include "catalog.h"
+#include "objects.h"
 #include "scan.h"
 
 void

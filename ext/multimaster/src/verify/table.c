@@ -33,25 +33,6 @@
 
 #define LOCK_POLL_MS	5
 
-void
-mtm_lock_scope_begin(void)
-{
-	CurrentResourceOwner = ResourceOwnerCreate(CurrentResourceOwner, "multimaster comparison");
-}
-
-void
-mtm_lock_scope_end(void)
-{
-	ResourceOwner owner = CurrentResourceOwner;
-
-	/* with isCommit, the locks would be passed on to the parent */
-	ResourceOwnerRelease(owner, RESOURCE_RELEASE_BEFORE_LOCKS, true, false);
-	ResourceOwnerRelease(owner, RESOURCE_RELEASE_LOCKS, false, false);
-	ResourceOwnerRelease(owner, RESOURCE_RELEASE_AFTER_LOCKS, true, false);
-	CurrentResourceOwner = ResourceOwnerGetParent(owner);
-	ResourceOwnerDelete(owner);
-}
-
 static bool
 try_lock_all(List *relids)
 {

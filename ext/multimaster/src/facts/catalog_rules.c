@@ -14,7 +14,7 @@
 #include "catalog/system_fk_info.h"
 
 #include "../util/util.h"
-#include "catalog.h"
+#include "facts.h"
 
 const MtmCatalogRule mtm_catalog_rules[] = {
 	{"pg_aggregate",.id = "aggfnoid"},
@@ -106,6 +106,16 @@ static const char *const omitted_columns[] = {
 	"atttypid", "atttypmod", "setdatabase", "refclassid", "refobjid", "refobjsubid", "deptype",
 };
 
+/* Compared between whole nodes, but not as the result of a statement */
+static const char *const per_node_columns[] = {
+	/* these differ while the operating system is upgraded node by node */
+	"collversion", "datcollversion",
+	/* each node completes a concurrent build at its own time */
+	"indisvalid",
+	/* depends on the owner of the database; see ddl/adapt.c */
+	"datacl",
+};
+
 static const MtmColumnRule column_rules[] = {
 	/* in an asynchronous cluster, REFRESH and CLUSTER are local ... */
 	{"relispopulated", MTM_COLUMN_SYNCHRONOUS},
@@ -188,6 +198,17 @@ mtm_column_rule(const char *name)
 	if (rule.label == NULL)
 		rule.label = name;
 	return rule;
+}
+
+bool
+mtm_column_is_per_node(const char *name)
+{
+	for (int i = 0; i < lengthof(per_node_columns); i++)
+	{
+		if (strcmp(name, per_node_columns[i]) == 0)
+			return true;
+	}
+	return false;
 }
 
 Oid

@@ -26,6 +26,7 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_subscription.h"
 #include "catalog/pg_tablespace.h"
+#include "catalog/pg_trigger.h"
 #include "catalog/pg_ts_config.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
@@ -33,7 +34,7 @@
 #include "utils/lsyscache.h"
 
 #include "../node/node.h"
-#include "catalog.h"
+#include "facts.h"
 
 typedef struct ScopeEntry
 {
@@ -127,13 +128,19 @@ is_transient_name(const char *name)
 	return strstr(name, "_ccnew") != NULL || strstr(name, "_ccold") != NULL || strstr(name, "mtm_dropped_") == name;
 }
 
+static bool
+is_local_relation(Form_pg_class form)
+{
+	return form->relnamespace == PG_TOAST_NAMESPACE || form->relpersistence == RELPERSISTENCE_TEMP ||
+		(form->relkind == RELKIND_INDEX && is_transient_name(NameStr(form->relname)) && !get_index_isvalid(form->oid));
+}
+
 static void
 visit_relation(HTAB *scopes, HeapTuple tuple)
 {
 	Form_pg_class form = (Form_pg_class) GETSTRUCT(tuple);
 
-	if (form->relnamespace == PG_TOAST_NAMESPACE || form->relpersistence == RELPERSISTENCE_TEMP ||
-		(form->relkind == RELKIND_INDEX && is_transient_name(NameStr(form->relname)) && !get_index_isvalid(form->oid)))
+	if (is_local_relation(form))
 		(void) narrow(scopes, RelationRelationId, form->oid, MTM_SCOPE_LOCAL);
 	else if (OidIsValid(form->reltype) && form->relkind != RELKIND_COMPOSITE_TYPE)
 		(void) narrow(scopes, TypeRelationId, form->reltype, MTM_SCOPE_PRIVILEGES);
@@ -159,11 +166,18 @@ visit_all(HTAB *scopes, Oid catalog, void (*visit) (HTAB *, HeapTuple))
 	table_close(rel, AccessShareLock);
 }
 
+static HTAB *
+create_scopes(void)
+{
+	HASHCTL		ctl = {.keysize = 2 * sizeof(Oid),.entrysize = sizeof(ScopeEntry),.hcxt = CurrentMemoryContext};
+
+	return hash_create("multimaster object scopes", 64, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+}
+
 HTAB *
 mtm_object_scopes(void)
 {
-	HASHCTL		ctl = {.keysize = 2 * sizeof(Oid),.entrysize = sizeof(ScopeEntry),.hcxt = CurrentMemoryContext};
-	HTAB	   *scopes = hash_create("multimaster object scopes", 1024, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	HTAB	   *scopes = create_scopes();
 
 	/* those that follow dependencies come first, since they stop at objects that are listed */
 	visit_all(scopes, NamespaceRelationId, visit_schema);
@@ -198,4 +212,92 @@ mtm_object_scope(HTAB *scopes, Oid class_id, Oid id)
 		default:
 			return id < FirstNormalObjectId ? Max(scope, MTM_SCOPE_PRIVILEGES) : scope;
 	}
+}
+
+/* ---- single objects ---- */
+
+static MtmObjectScope
+schema_scope(Oid schema)
+{
+	const char *name = get_namespace_name(schema);
+
+	if (name == NULL || isAnyTempNamespace(schema))
+		return MTM_SCOPE_LOCAL;
+	return strcmp(name, "mtm") == 0 || strcmp(name, "referee") == 0 ? MTM_SCOPE_PRIVILEGES : MTM_SCOPE_ALL;
+}
+
+/* The reverse of narrow_dependents() */
+static MtmObjectScope
+inherited_scope(HTAB *known, Oid class_id, Oid id)
+{
+	Oid			key[2] = {class_id, id};
+	bool		found;
+	ScopeEntry *entry = hash_search(known, key, HASH_ENTER, &found);
+	List	   *dependencies = NIL;
+	Relation	rel;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	ListCell   *lc;
+
+	if (found)
+		return entry->scope;
+	entry->scope = class_id == NamespaceRelationId ? schema_scope(id) : MTM_SCOPE_ALL;
+
+	check_stack_depth();
+	rel = table_open(DependRelationId, AccessShareLock);
+	ScanKeyInit(&keys[0], Anum_pg_depend_classid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class_id));
+	ScanKeyInit(&keys[1], Anum_pg_depend_objid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
+	scan = systable_beginscan(rel, DependDependerIndexId, true, NULL, 2, keys);
+	while ((tuple = systable_getnext(scan)) != NULL)
+		dependencies = lappend(dependencies, heap_copytuple(tuple));
+	systable_endscan(scan);
+	table_close(rel, AccessShareLock);
+
+	foreach(lc, dependencies)
+	{
+		Form_pg_depend dep = (Form_pg_depend) GETSTRUCT((HeapTuple) lfirst(lc));
+		MtmObjectScope scope;
+
+		if (dep->objsubid != 0 || dep->refobjid < FirstNormalObjectId)
+			continue;
+		scope = inherited_scope(known, dep->refclassid, dep->refobjid);
+		if (scope == MTM_SCOPE_LOCAL || dep->deptype != DEPENDENCY_NORMAL || dep->refclassid == NamespaceRelationId)
+			entry->scope = Max(entry->scope, scope);
+	}
+	list_free_deep(dependencies);
+	return entry->scope;
+}
+
+/* Also true if the object does not exist */
+static bool
+is_implicit(Oid class_id, Oid id)
+{
+	Relation	rel = table_open(class_id, AccessShareLock);
+	HeapTuple	tuple = get_catalog_object_by_oid(rel, get_object_attnum_oid(class_id), id);
+	Form_pg_type type;
+
+	table_close(rel, AccessShareLock);
+	if (tuple == NULL)
+		return true;
+	if (class_id == RelationRelationId)
+		return is_local_relation((Form_pg_class) GETSTRUCT(tuple)) || OidIsValid(((Form_pg_class) GETSTRUCT(tuple))->relrewrite);
+	if (class_id == TriggerRelationId)
+		return ((Form_pg_trigger) GETSTRUCT(tuple))->tgisinternal;
+	Assert(class_id == TypeRelationId);
+	type = (Form_pg_type) GETSTRUCT(tuple);
+	return IsTrueArrayType(type) || (OidIsValid(type->typrelid) && get_rel_relkind(type->typrelid) != RELKIND_COMPOSITE_TYPE);
+}
+
+bool
+mtm_object_is_local(HTAB **known, Oid class_id, Oid id)
+{
+	if (class_id == DatabaseRelationId)
+		return id != MyDatabaseId;
+	if ((class_id == RelationRelationId || class_id == TriggerRelationId || class_id == TypeRelationId) &&
+		is_implicit(class_id, id))
+		return true;
+	if (*known == NULL)
+		*known = create_scopes();
+	return inherited_scope(*known, class_id, id) != MTM_SCOPE_ALL;
 }

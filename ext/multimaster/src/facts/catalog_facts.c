@@ -7,12 +7,16 @@
  * null is a property of that object.  catalog_rules.c says how a column is
  * read.  The exceptions that depend on the contents of a row are here.
  *
+ * For the rows that a statement has written, each fact also says whether it
+ * differs from the previous version of the row.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
+#include "access/reloptions.h"
 #include "access/table.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -36,14 +40,15 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/datum.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-#include "catalog.h"
-#include "scan.h"
+#include "../capture/capture.h"
+#include "facts.h"
 
 typedef struct Column
 {
@@ -58,6 +63,7 @@ typedef struct Reader
 	const MtmFactSink *sink;
 	HTAB	   *scopes;
 	List	   *local_tables;	/* OIDs */
+	bool		changes;		/* called by mtm_row_facts() */
 
 	/* The current catalog */
 	const MtmCatalogRule *rule;
@@ -68,6 +74,7 @@ typedef struct Reader
 
 	/* The current row */
 	HeapTuple	tuple;
+	HeapTuple	previous;		/* see MtmCatalogRow */
 	ObjectAddress address;
 	MtmObjectScope scope;
 	MtmFact		fact;
@@ -79,8 +86,32 @@ put(Reader *reader, const char *property, const char *value)
 {
 	reader->fact.property = property;
 	reader->fact.value = value;
-	if (value != NULL && reader->fact.object != NULL)
+	if ((value != NULL || reader->changes) && reader->fact.object != NULL)
 		reader->sink->put(&reader->fact, reader->sink->arg);
+}
+
+static void
+put_change(Reader *reader, const char *property, const char *value, bool changed)
+{
+	bool		saved = reader->fact.changed;
+
+	reader->fact.changed = changed;
+	put(reader, property, value);
+	reader->fact.changed = saved;
+}
+
+static bool
+column_changed(const Reader *reader, int attnum)
+{
+	Form_pg_attribute att = TupleDescAttr(reader->desc, attnum - 1);
+	bool		isnull;
+	bool		was_null = true;
+	Datum		value = heap_getattr(reader->tuple, attnum, reader->desc, &isnull);
+	Datum		old = reader->previous != NULL ? heap_getattr(reader->previous, attnum, reader->desc, &was_null) : 0;
+
+	if (isnull || was_null)
+		return isnull != was_null;
+	return !datum_image_eq(value, old, att->attbyval, att->attlen);
 }
 
 static void
@@ -158,26 +189,48 @@ scalar_text(const Column *column, Datum value, Oid relid)
 	return OidOutputFunctionCall(output, value);
 }
 
-static void
-put_options(Reader *reader, const char *label, Datum array, bool secret)
+/* The DefElems in an array of name=value; the tuple may be NULL */
+static List *
+options_of(const Reader *reader, HeapTuple tuple, int attnum)
 {
-	Datum	   *elements;
-	int			n = array_elements(array, &elements);
+	bool		isnull = true;
+	Datum		array = tuple != NULL ? heap_getattr(tuple, attnum, reader->desc, &isnull) : 0;
+	List	   *options = isnull ? NIL : untransformRelOptions(array);
+	ListCell   *lc;
 
-	for (int i = 0; i < n; i++)
+	/* some builds of PostgreSQL maintain this column option, on each server separately */
+	foreach(lc, options)
 	{
-		char	   *option = TextDatumGetCString(elements[i]);
-		size_t		length = strcspn(option, "=");
-		char	   *name = pnstrdup(option, length);
-		char	   *value = option + length + (option[length] == '=');
+		if (strcmp(lfirst_node(DefElem, lc)->defname, "pg_attver") == 0)
+			options = foreach_delete_current(options, lc);
+	}
+	return options;
+}
 
-		/* some builds of PostgreSQL maintain this column option, on each server separately */
-		if (strcmp(name, "pg_attver") == 0)
-			continue;
+static void
+put_options(Reader *reader, const char *label, List *options, List *old, bool secret)
+{
+	List	   *names = NIL;
+	ListCell   *lc;
+
+	foreach(lc, options)
+	{
+		DefElem    *option = lfirst(lc);
+		const char *value = option->arg != NULL ? strVal(option->arg) : "";
+
 		/* applications keep keys in custom settings, such as app.jwt_secret */
-		if (secret || strchr(name, '.') != NULL)
+		if (secret || strchr(option->defname, '.') != NULL)
 			value = mtm_secret_text(value, reader->sink->salt);
-		put(reader, psprintf("%s %s", label, name), value);
+		put_change(reader, psprintf("%s %s", label, option->defname), value,
+				   reader->fact.changed && !list_member(old, option));
+		names = lappend(names, makeString(option->defname));
+	}
+	foreach(lc, old)
+	{
+		char	   *name = lfirst_node(DefElem, lc)->defname;
+
+		if (!list_member(names, makeString(name)))
+			put(reader, psprintf("%s %s", label, name), NULL);
 	}
 }
 
@@ -187,10 +240,8 @@ put_column(Reader *reader, const Column *column, Datum value)
 	const MtmColumnRule *rule = &column->rule;
 	Oid			relid = rule->relation != NULL ? DatumGetObjectId(field(reader, rule->relation)) : InvalidOid;
 
-	if (rule->kind == MTM_COLUMN_SECRET && !column->is_array)
+	if (rule->kind == MTM_COLUMN_SECRET)
 		put(reader, rule->label, mtm_secret_text(TextDatumGetCString(value), reader->sink->salt));
-	else if (rule->kind == MTM_COLUMN_SECRET || rule->kind == MTM_COLUMN_OPTIONS)
-		put_options(reader, rule->label, value, rule->kind == MTM_COLUMN_SECRET);
 	else if (column->is_array)
 	{
 		Datum	   *elements;
@@ -211,6 +262,34 @@ has_acl(const Reader *reader)
 	return reader->acl_column != 0 && !heap_attisnull(reader->tuple, reader->acl_column, reader->desc);
 }
 
+/* A String for each item of the row's privileges */
+static List *
+acl_items(const Reader *reader, HeapTuple tuple, ObjectType type, Oid owner)
+{
+	bool		isnull = true;
+	Datum		value = tuple != NULL ? heap_getattr(tuple, reader->acl_column, reader->desc, &isnull) : 0;
+	const Acl  *acl = !isnull ? DatumGetAclP(value) : type != 0 ? acldefault(type, owner) : NULL;
+	List	   *items = NIL;
+
+	for (int i = 0; acl != NULL && i < ACL_NUM(acl); i++)
+		items = lappend(items, makeString(psprintf("privilege %s", mtm_acl_item_text(&ACL_DAT(acl)[i], owner))));
+	return items;
+}
+
+/* Item by item, because a GRANT is not responsible for what other roles have */
+static void
+put_acl_changes(Reader *reader, ObjectType type, Oid owner)
+{
+	List	   *items = acl_items(reader, reader->tuple, type, owner);
+	List	   *old = acl_items(reader, reader->previous, type, owner);
+	ListCell   *lc;
+
+	foreach(lc, items)
+		put_change(reader, strVal(lfirst(lc)), "granted", !list_member(old, lfirst(lc)));
+	foreach(lc, list_difference(old, items))
+		put_change(reader, strVal(lfirst(lc)), NULL, true);
+}
+
 /* An explicit list of the default privileges is the same as none */
 static void
 put_acl(Reader *reader)
@@ -226,6 +305,11 @@ put_acl(Reader *reader)
 		owner = DatumGetObjectId(field(reader, reader->rule->owner));
 	if (type == OBJECT_TABLE && get_rel_relkind(reader->address.objectId) == RELKIND_SEQUENCE)
 		type = OBJECT_SEQUENCE;
+	if (reader->changes)
+	{
+		put_acl_changes(reader, type, owner);
+		return;
+	}
 
 	text = mtm_acl_text(DatumGetAclP(heap_getattr(reader->tuple, reader->acl_column, reader->desc, &isnull)), owner);
 	if (type == 0 || strcmp(text, mtm_acl_text(acldefault(type, owner), owner)) != 0)
@@ -240,13 +324,8 @@ describe_relation(Reader *reader, Form_pg_class form)
 	if (list_member_oid(reader->local_tables, form->oid))
 		put(reader, "local", "true");
 	if (OidIsValid(form->reltoastrelid))
-	{
-		bool		isnull;
-		Datum		options = heap_getattr(class_row(form->reltoastrelid), Anum_pg_class_reloptions, reader->desc, &isnull);
-
-		if (!isnull)
-			put_options(reader, "TOAST option", options, false);
-	}
+		put_options(reader, "TOAST option",
+					options_of(reader, class_row(form->reltoastrelid), Anum_pg_class_reloptions), NIL, false);
 
 	/* pg_dump puts inherited columns first */
 	if (OidIsValid(form->reltype) && !(mtm_shared->eventual && has_superclass(form->oid)))
@@ -278,9 +357,30 @@ describe_column(Reader *reader, Form_pg_attribute form)
 		omit(reader, Anum_pg_attribute_attcompression);
 	}
 	else
-		put(reader, "type", format_type_with_typemod(form->atttypid, form->atttypmod));
+		put_change(reader, "type", format_type_with_typemod(form->atttypid, form->atttypmod),
+				   column_changed(reader, Anum_pg_attribute_atttypid) || column_changed(reader, Anum_pg_attribute_atttypmod));
+	if (reader->changes && reader->previous == NULL && relkind == RELKIND_RELATION)
+		put(reader, MTM_FACT_MISSING_VALUE,
+			form->atthasmissing ? OidOutputFunctionCall(F_ARRAY_OUT, field(reader, "attmissingval")) : NULL);
 	put(reader, "", "");
 	return true;
+}
+
+static void
+describe_dropped_column(Reader *reader, Form_pg_attribute previous)
+{
+	if (previous->attisdropped)
+		return;
+	reader->fact.part = psprintf("column %s", quote_identifier(NameStr(previous->attname)));
+	put_change(reader, "", NULL, true);
+}
+
+static bool
+is_local_table(const Reader *reader, Oid relid)
+{
+	if (reader->changes)
+		return mtm_relation_is_listed_local(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
+	return list_member_oid(reader->local_tables, relid);
 }
 
 static bool
@@ -293,7 +393,7 @@ describe_constraint(Reader *reader, Form_pg_constraint form)
 	if (OidIsValid(form->conindid))
 		omit(reader, Anum_pg_constraint_connoinherit);
 	/* a constraint stays NOT VALID on a node whose own rows violate it */
-	if (OidIsValid(form->conrelid) && (list_member_oid(reader->local_tables, form->conrelid) ||
+	if (OidIsValid(form->conrelid) && (is_local_table(reader, form->conrelid) ||
 									   get_rel_persistence(form->conrelid) != RELPERSISTENCE_PERMANENT))
 		omit(reader, Anum_pg_constraint_convalidated);
 	return true;
@@ -336,7 +436,8 @@ static void
 describe_type(Reader *reader, Form_pg_type form)
 {
 	if (form->typtype == TYPTYPE_ENUM)
-		put(reader, "list of labels", enum_labels(form->oid));
+		put_change(reader, "list of labels", enum_labels(form->oid),
+				   reader->previous == NULL || reader->previous == reader->tuple);
 	/* this copy of the default is not updated when something in it is renamed */
 	if (form->typtype == TYPTYPE_DOMAIN)
 		omit(reader, Anum_pg_type_typdefault);
@@ -418,11 +519,35 @@ describe_special(Reader *reader)
 /* ---- rows and catalogs ---- */
 
 static void
+describe_field(Reader *reader, int attnum)
+{
+	const Column *column = &reader->columns[attnum - 1];
+	MtmColumnKind kind = column->rule.kind;
+	bool		isnull;
+	Datum		value = heap_getattr(reader->tuple, attnum, reader->desc, &isnull);
+
+	reader->fact.changed = column_changed(reader, attnum);
+	/* PostgreSQL chooses this role by its OID, as in the script of a trusted extension */
+	if (column->references == AuthIdRelationId && !column->is_array && DatumGetObjectId(value) == BOOTSTRAP_SUPERUSERID)
+		reader->fact.changed = false;
+	reader->fact.deparsed = column->type == PG_NODE_TREEOID;
+	if (column->is_array && (kind == MTM_COLUMN_SECRET || kind == MTM_COLUMN_OPTIONS))
+		put_options(reader, column->rule.label, options_of(reader, reader->tuple, attnum),
+					options_of(reader, reader->previous, attnum), kind == MTM_COLUMN_SECRET);
+	else if (!isnull)
+		put_column(reader, column, value);
+	else if (reader->fact.changed)
+		put(reader, column->rule.label, NULL);
+	reader->fact.deparsed = false;
+}
+
+static void
 describe_row(Reader *reader)
 {
 	const ObjectAddress *address = &reader->address;
 
 	reader->omitted = NULL;
+	reader->fact.changed = reader->previous == NULL;
 	reader->fact.version = HeapTupleHeaderGetRawXmin(reader->tuple->t_data);
 	reader->fact.object = mtm_object_text(address->classId, address->objectId);
 	reader->fact.part = "";
@@ -432,11 +557,15 @@ describe_row(Reader *reader)
 	{
 		/* a dropped column has no type */
 		if (!OidIsValid(get_atttype(address->objectId, address->objectSubId)))
+		{
+			if (reader->catalog == AttributeRelationId && reader->previous != NULL)
+				describe_dropped_column(reader, (Form_pg_attribute) GETSTRUCT(reader->previous));
 			return;
+		}
 		reader->fact.part = psprintf("column %s", column_name(address->objectId, address->objectSubId));
 	}
 
-	if (has_acl(reader))
+	if (has_acl(reader) || (reader->changes && reader->acl_column != 0))
 		put_acl(reader);
 	if (reader->scope == MTM_SCOPE_PRIVILEGES || !describe_special(reader))
 		return;
@@ -446,12 +575,8 @@ describe_row(Reader *reader)
 		omit(reader, column_number(reader, reader->rule->owner));
 	for (int attnum = 1; attnum <= reader->desc->natts; attnum++)
 	{
-		const Column *column = &reader->columns[attnum - 1];
-		bool		isnull;
-		Datum		value = heap_getattr(reader->tuple, attnum, reader->desc, &isnull);
-
-		if (!isnull && column->rule.kind != MTM_COLUMN_OMITTED && !bms_is_member(attnum, reader->omitted))
-			put_column(reader, column, value);
+		if (reader->columns[attnum - 1].rule.kind != MTM_COLUMN_OMITTED && !bms_is_member(attnum, reader->omitted))
+			describe_field(reader, attnum);
 	}
 }
 
@@ -502,7 +627,9 @@ prepare_columns(Reader *reader)
 		column->references = mtm_referenced_catalog(reader->catalog, column->rule.name);
 		if (is_named(column, rule->owner))
 			column->rule.label = "owner";
-		if (column->type == ACLITEMOID)
+		if (reader->changes && mtm_column_is_per_node(column->rule.name))
+			column->rule.kind = MTM_COLUMN_OMITTED;
+		else if (column->type == ACLITEMOID)
 			reader->acl_column = att->attnum;
 		if (column->type == ACLITEMOID ||
 			is_named(column, rule->id) || is_named(column, rule->class_id) || is_named(column, rule->attnum) ||
@@ -514,38 +641,55 @@ prepare_columns(Reader *reader)
 }
 
 static void
-describe_catalog(Reader *reader, MemoryContext row_context)
+begin_catalog(Reader *reader, Relation rel)
 {
-	const MtmCatalogRule *rule = reader->rule;
-	Relation	rel = table_open(get_relname_relid(rule->name, PG_CATALOG_NAMESPACE), AccessShareLock);
-	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, NULL, 0, NULL);
-	ObjectAddress *address = &reader->address;
-
 	reader->catalog = RelationGetRelid(rel);
 	reader->desc = CreateTupleDescCopy(RelationGetDescr(rel));
 	prepare_columns(reader);
-	address->classId = rule->id != NULL ? mtm_referenced_catalog(reader->catalog, rule->id) :
+	reader->address.classId = reader->rule->id != NULL ? mtm_referenced_catalog(reader->catalog, reader->rule->id) :
 		reader->catalog == LargeObjectMetadataRelationId ? LargeObjectRelationId : reader->catalog;
+}
 
+static void
+identify_row(Reader *reader)
+{
+	const MtmCatalogRule *rule = reader->rule;
+	ObjectAddress *address = &reader->address;
+
+	if (rule->class_id != NULL)
+		address->classId = DatumGetObjectId(field(reader, rule->class_id));
+	address->objectId = DatumGetObjectId(field(reader, rule->id != NULL ? rule->id : "oid"));
+	address->objectSubId = rule->attnum != NULL ? DatumGetInt16(field(reader, rule->attnum)) : 0;
+}
+
+/* Printing an expression locks tables, and nobody is to wait for those locks later */
+static void
+describe_and_unlock(Reader *reader)
+{
+	mtm_lock_scope_begin();
+	describe_row(reader);
+	mtm_lock_scope_end();
+	reader->fact.object = NULL;
+}
+
+static void
+describe_catalog(Reader *reader, MemoryContext row_context)
+{
+	Relation	rel = table_open(get_relname_relid(reader->rule->name, PG_CATALOG_NAMESPACE), AccessShareLock);
+	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, NULL, 0, NULL);
+
+	begin_catalog(reader, rel);
 	while ((reader->tuple = systable_getnext(scan)) != NULL)
 	{
 		MemoryContext outer;
 
 		CHECK_FOR_INTERRUPTS();
-		if (rule->class_id != NULL)
-			address->classId = DatumGetObjectId(field(reader, rule->class_id));
-		address->objectId = DatumGetObjectId(field(reader, rule->id != NULL ? rule->id : "oid"));
-		reader->scope = mtm_object_scope(reader->scopes, address->classId, address->objectId);
+		identify_row(reader);
+		reader->scope = mtm_object_scope(reader->scopes, reader->address.classId, reader->address.objectId);
 		if (reader->scope == MTM_SCOPE_LOCAL || (reader->scope == MTM_SCOPE_PRIVILEGES && !has_acl(reader)))
 			continue;
-		address->objectSubId = rule->attnum != NULL ? DatumGetInt16(field(reader, rule->attnum)) : 0;
-
-		/* V1: printing an expression locks tables */
 		outer = MemoryContextSwitchTo(row_context);
-		mtm_lock_scope_begin();
-		describe_row(reader);
-		mtm_lock_scope_end();
-		reader->fact.object = NULL;
+		describe_and_unlock(reader);
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(row_context);
 	}
@@ -554,10 +698,10 @@ describe_catalog(Reader *reader, MemoryContext row_context)
 }
 
 static List *
-read_local_tables(void)
+read_local_tables(Snapshot snapshot)
 {
 	Relation	rel = table_open(get_relname_relid("local_tables", get_namespace_oid("mtm", false)), AccessShareLock);
-	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, mtm_verify_snapshot(), 0, NULL);
+	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, snapshot, 0, NULL);
 	List	   *relids = NIL;
 	HeapTuple	tuple;
 
@@ -581,10 +725,10 @@ report_position(void *arg)
 }
 
 void
-mtm_catalog_facts(const MtmFactSink *sink)
+mtm_catalog_facts(const MtmFactSink *sink, Snapshot snapshot)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster catalog row", ALLOCSET_DEFAULT_SIZES);
-	Reader		reader = {.sink = sink,.scopes = mtm_object_scopes(),.local_tables = read_local_tables()};
+	Reader		reader = {.sink = sink,.scopes = mtm_object_scopes(),.local_tables = read_local_tables(snapshot)};
 	ErrorContextCallback callback = {error_context_stack, report_position, &reader};
 
 	Assert(HistoricSnapshotActive());
@@ -597,4 +741,26 @@ mtm_catalog_facts(const MtmFactSink *sink)
 	error_context_stack = callback.previous;
 	hash_destroy(reader.scopes);
 	MemoryContextDelete(context);
+}
+
+void
+mtm_row_facts(const MtmFactSink *sink, const MtmCatalogRule *rule, Relation catalog, List *rows)
+{
+	Reader		reader = {.sink = sink,.rule = rule,.changes = true,.scope = MTM_SCOPE_ALL};
+	ErrorContextCallback callback = {error_context_stack, report_position, &reader};
+	ListCell   *lc;
+
+	error_context_stack = &callback;
+	begin_catalog(&reader, catalog);
+	foreach(lc, rows)
+	{
+		const MtmCatalogRow *row = lfirst(lc);
+
+		CHECK_FOR_INTERRUPTS();
+		reader.tuple = row->tuple;
+		reader.previous = row->previous;
+		identify_row(&reader);
+		describe_and_unlock(&reader);
+	}
+	error_context_stack = callback.previous;
 }

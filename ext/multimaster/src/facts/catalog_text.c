@@ -23,7 +23,7 @@
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
 
-#include "catalog.h"
+#include "facts.h"
 
 #define SECRET_HASH_BYTES	6
 
@@ -76,29 +76,32 @@ mtm_list_text(List *strings, bool sort)
 
 /* The owner is not named, since it is compared separately or not at all */
 char *
+mtm_acl_item_text(const AclItem *item, Oid owner)
+{
+	StringInfoData out;
+
+	initStringInfo(&out);
+	appendStringInfo(&out, "%s=", OidIsValid(owner) && item->ai_grantee == owner ? "OWNER" :
+					 mtm_reference_text(AuthIdRelationId, item->ai_grantee));
+	for (int bit = 0; bit < N_ACL_RIGHTS; bit++)
+	{
+		if (ACLITEM_GET_PRIVS(*item) & ((AclMode) 1 << bit))
+			appendStringInfoChar(&out, ACL_ALL_RIGHTS_STR[bit]);
+		if (ACLITEM_GET_GOPTIONS(*item) & ((AclMode) 1 << bit))
+			appendStringInfoChar(&out, '*');
+	}
+	if (item->ai_grantor != owner)
+		appendStringInfo(&out, "/%s", mtm_reference_text(AuthIdRelationId, item->ai_grantor));
+	return out.data;
+}
+
+char *
 mtm_acl_text(const Acl *acl, Oid owner)
 {
 	List	   *items = NIL;
 
 	for (int i = 0; i < ACL_NUM(acl); i++)
-	{
-		const AclItem *item = &ACL_DAT(acl)[i];
-		StringInfoData out;
-
-		initStringInfo(&out);
-		appendStringInfo(&out, "%s=", OidIsValid(owner) && item->ai_grantee == owner ? "OWNER" :
-						 mtm_reference_text(AuthIdRelationId, item->ai_grantee));
-		for (int bit = 0; bit < N_ACL_RIGHTS; bit++)
-		{
-			if (ACLITEM_GET_PRIVS(*item) & ((AclMode) 1 << bit))
-				appendStringInfoChar(&out, ACL_ALL_RIGHTS_STR[bit]);
-			if (ACLITEM_GET_GOPTIONS(*item) & ((AclMode) 1 << bit))
-				appendStringInfoChar(&out, '*');
-		}
-		if (item->ai_grantor != owner)
-			appendStringInfo(&out, "/%s", mtm_reference_text(AuthIdRelationId, item->ai_grantor));
-		items = lappend(items, out.data);
-	}
+		items = lappend(items, mtm_acl_item_text(&ACL_DAT(acl)[i], owner));
 	return mtm_list_text(items, true);
 }
 
