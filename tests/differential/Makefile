@@ -4,6 +4,7 @@ option = $(if $(2),--$(1) '$(2)')
 
 # Fixed seeds, so that a failure points at a change in the product
 check:
+	prove --exec './with-release present' ./selftest.py
 	./with-release present ./main.py --seeds 4 --quick --shrink 0
 
 differential:

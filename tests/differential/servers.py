@@ -24,6 +24,8 @@ NODE_SETTINGS = {
         "standard_conforming_strings": "off", "enable_indexscan": "off", "maintenance_work_mem": "1MB"},
 }
 
+EXIT_NOT_COMPARED = 4
+
 BUG_IN_LOG = re.compile(r"\bTRAP: .*|\bPANIC:  .*|was terminated by signal (?!9\b).*|\bWARNING:  .*(\bleak|not closed|"
                         r"still active|seem to remain|SPI stack|GUC nest level|missing lock|own a lock|chunk end).*")
 
@@ -169,7 +171,10 @@ class Cluster:
         """Runs the product's own comparison, if this release has one."""
         node = self.running()[0]
         if node.admin.rows("SELECT 1 FROM pg_proc WHERE proname = 'verify_tables'"):
-            done = mtm("cluster", "verify", "-d", node.conninfo, check=False)
+            done = mtm("cluster", "verify", "-d", node.conninfo, "--indexes", check=False)
+            # It cannot check indexes whose expressions depend on search_path, but must be able to check the rest.
+            if done.returncode == EXIT_NOT_COMPARED:
+                done = mtm("cluster", "verify", "-d", node.conninfo, check=False)
             if done.returncode != 0:
                 raise Failure("mtm cluster verify does not find the nodes equal", done.stdout)
 

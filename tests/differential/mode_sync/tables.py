@@ -28,8 +28,12 @@ def choose_partitions(g, table):
     """Returns the PARTITION BY clause."""
     method = g.one_of("HASH", "HASH", "RANGE", "LIST")
     needed = {"btree", "hash"} if method == "HASH" else {"btree"}
-    column = g.choice([Column("id", Type("bigint", "@k")),
-                       *(column for column in table.columns if needed <= set(column.type.methods))])
+    column = Column("id", Type("bigint", "@k"))
+    # Built-in types are the least likely to hash or sort differently on another node.
+    kinds = [kind for kind in g.types if needed <= set(kind.methods) for _ in range(4 if "." in kind.name else 1)]
+    if kinds and g.chance(0.75):
+        column = Column(g.name("c"), g.choice(kinds))
+        table.columns.append(column)
     column.pinned = column.in_key = True
     if table.key and column.name != "id":
         table.key += f", {column.name}"
@@ -194,7 +198,7 @@ def create_index(g):
     method, key, distinct = "btree", "(100 / (n + 1))", False
     if column.type.methods and g.chance(0.5):
         method, key, distinct = g.choice(column.type.methods), column.name, column.type.distinct
-    elif g.chance(0.7):
+    elif g.chance(0.7 if g.client is None else 0.3):
         argument = column.name if column.type.long == "@s" else "id"
         key, distinct = f"{g.choice(INDEX_FUNCTIONS)}({argument}::text)", True
     unique = method == "btree" and distinct and not table.partitions and g.chance(0.5)
