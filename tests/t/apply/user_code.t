@@ -78,6 +78,25 @@ $c->query(1, 'INSERT INTO mixed VALUES (1); SET ROLE app; SET quote_all_identifi
 $c->everywhere_is(q{SET enable_seqscan = off; SELECT sum(id) FROM mixed WHERE scaled(id) IN ('x2', '"x4"')}, 3,
 	"each row is indexed with its writer's privileges and settings");
 
+# A HOT update evaluates nothing on its origin.  Node 2 has no room on the page, so it must.
+$c->query(1, <<'SQL');
+CREATE ROLE clerk;
+CREATE FUNCTION nested(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT inverse($1)';
+CREATE TABLE hot (id int PRIMARY KEY, v int) WITH (autovacuum_enabled = off);
+CREATE INDEX ON hot (scaled(id));
+CREATE TABLE locked AS SELECT 5 AS id;
+CREATE INDEX ON locked (nested(id));
+GRANT ALL ON hot TO clerk;
+INSERT INTO hot VALUES (1, 0);
+SQL
+$c->sync;
+$c->script(2, 'BEGIN; INSERT INTO hot SELECT g, 0 FROM generate_series(2, 300) g; ROLLBACK;');
+$c->query(1, 'SET ROLE clerk; UPDATE hot SET v = 1');
+$c->sync;
+is($c->query(2, q{SELECT v, ctid >= '(1,0)' FROM hot}), '1|t', 'an update by a role that cannot evaluate the index');
+$c->query(1, 'SELECT FROM locked FOR UPDATE; INSERT INTO notifies VALUES (2, 2)');
+$c->everywhere_is('SELECT count(*) FROM notifies', 2, 'a row lock needs no search_path');
+
 my @sessions = map { $c->session($_) } 1, 2, 3;
 $c->query(1, 'INSERT INTO coded VALUES (2)');
 $sessions[$_]->query('BEGIN; INSERT INTO ' . ($_ < 2 ? 'coded' : 'plain') . ' VALUES (1)') for 0 .. 2;

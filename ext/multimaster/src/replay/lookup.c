@@ -73,7 +73,7 @@ usable_key_columns(Relation index, Relation rel)
 	int			n;
 
 	if (!form->indisvalid || index->rd_rel->relam != BTREE_AM_OID ||
-		RelationGetIndexPredicate(index) != NIL)
+		!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, NULL))
 		return 0;
 	for (n = 0; n < IndexRelationGetNumberOfKeyAttributes(index); n++)
 	{

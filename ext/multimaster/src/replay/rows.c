@@ -315,12 +315,16 @@ insert_index_tuples(MtmTable *table, TupleTableSlot *slot, bool update, bool onl
 	/* those in the list are filled without an error, and told to us instead */
 	bool		lenient = table->not_enforced != NIL;
 	List	   *recheck;
+	MtmOwnerSwitch save = {.switched = false};
 
 	if (table->relinfo->ri_NumIndices == 0)
 		return NIL;
 	mtm_value_fit_indexes(table->relinfo, slot, mtm_change_context);
+	if (update && table->has_expressions && mtm_tables_have_failed())
+		mtm_expressions_enter(table, slot, &save);
 	recheck = mtm_insert_index_tuples(table->relinfo, slot, table->estate, update, lenient,
 									  table->not_enforced, only_summarizing);
+	mtm_table_leave(&save);
 	if (table->invalid_indexes != NIL)
 		mtm_invalid_indexes_insert(table, slot, only_summarizing);
 	return lenient ? list_difference_oid(recheck, table->not_enforced) : recheck;
@@ -677,6 +681,8 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	table = mtm_table_open(change->rel, &link);
 	mtm_apply_position.relid = RelationGetRelid(table->rel);
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
+	if (change->kind != MTM_CHANGE_LOCK)
+		mtm_table_open_indexes(table);
 	repairing = change->kind == MTM_CHANGE_REPAIR;
 	triggers = (triggers_of(table) != NULL && change->kind != MTM_CHANGE_LOCK);
 	/* they may look at what else is visible, which must be what it is in the turn */
@@ -779,6 +785,7 @@ mtm_rows_end_entry(void)
 	foreach(lc, rechecks)
 		run_recheck(lfirst(lc));
 	mtm_triggers_end_entry();
+	mtm_tables_set_writer(InvalidOid);
 	rechecks = NIL;
 	entry_context = NULL;
 	mtm_replay_reset_session();

@@ -46,12 +46,13 @@ static Oid	writer = InvalidOid;
 
 /* The open indexes may fill one part in so many of the lock table ... */
 #define LOCK_TABLE_SHARE	8
-/* ... but after it has overflowed, only one table is open at a time for this long */
-#define FRUGAL_MS			60000
+/* How long a failure makes us take precautions */
+#define CAUTIOUS_MS			60000
 
 static int	open_indexes = 0;
-static uint64 frugal_until_ms = 0;
-static bool frugal = false;
+static uint64 cautious_until_ms = 0;
+static bool frugal = false;		/* the lock table has overflowed: one table at a time */
+static bool have_failed = false;
 
 static MemoryContext batch_context = NULL;
 static uint64 generation = 1;
@@ -61,7 +62,8 @@ mtm_tables_begin_batch(MemoryContext context)
 {
 	batch_context = context;
 	mtm_batch_use = (MtmBatchUse) {0};
-	frugal = frugal && mtm_lease_clock_ms() < frugal_until_ms;
+	if ((frugal || have_failed) && mtm_lease_clock_ms() >= cautious_until_ms)
+		frugal = have_failed = false;
 	open_indexes = 0;
 	tables = NULL;
 	generation++;
@@ -126,10 +128,19 @@ mtm_tables_make_room(const MtmChangeRelation *rel)
 void
 mtm_tables_note_failure(const ErrorData *error)
 {
-	if (error->sqlerrcode != ERRCODE_OUT_OF_MEMORY)
+	if (error->sqlerrcode == ERRCODE_OUT_OF_MEMORY)
+		frugal = true;
+	else if (!mtm_error_is_transient(error->sqlerrcode))
+		have_failed = true;
+	else
 		return;
-	frugal = true;
-	frugal_until_ms = mtm_lease_clock_ms() + FRUGAL_MS;
+	cautious_until_ms = mtm_lease_clock_ms() + CAUTIOUS_MS;
+}
+
+bool
+mtm_tables_have_failed(void)
+{
+	return have_failed;
 }
 
 static bool
@@ -165,6 +176,30 @@ not_enforced(const ResultRelInfo *relinfo)
 	return result;
 }
 
+void
+mtm_table_open_indexes(MtmTable *table)
+{
+	MemoryContext old;
+	MtmOwnerSwitch save;
+
+	if (table->indices_open)
+		return;
+	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
+	/* constant parts of expressions are evaluated now */
+	mtm_table_enter(table, &save);
+	/* asynchronous cluster: merge/ asks them who is in the way */
+	ExecOpenIndices(table->relinfo, mtm_shared->eventual);
+	mtm_table_leave(&save);
+	table->indices_open = true;
+	open_indexes += table->relinfo->ri_NumIndices;
+	mtm_invalid_indexes_find(table);
+	mtm_expressions_prepare(table);
+	table->not_enforced = not_enforced(table->relinfo);
+	for (int i = 0; i < table->relinfo->ri_NumIndices; i++)
+		table->has_checked_late |= !table->relinfo->ri_IndexRelationDescs[i]->rd_index->indimmediate;
+	MemoryContextSwitchTo(old);
+}
+
 static void
 prepare_executor(MtmTable *table)
 {
@@ -194,17 +229,6 @@ prepare_executor(MtmTable *table)
 	InitResultRelInfo(table->relinfo, rel, 1, NULL, 0);
 	if (!mtm_has_triggers(rel, TRIGGER_TYPE_ROW))
 		table->relinfo->ri_TrigDesc = NULL;
-	if (rel->rd_rel->relhasindex)
-	{
-		/* asynchronous cluster: merge/ asks them who is in the way */
-		ExecOpenIndices(table->relinfo, mtm_shared->eventual);
-		table->indices_open = true;
-		open_indexes += table->relinfo->ri_NumIndices;
-		mtm_invalid_indexes_find(table);
-	}
-	table->not_enforced = not_enforced(table->relinfo);
-	for (i = 0; i < table->relinfo->ri_NumIndices; i++)
-		table->has_checked_late |= !table->relinfo->ri_IndexRelationDescs[i]->rd_index->indimmediate;
 	table->has_generated = desc->constr != NULL && desc->constr->has_generated_stored;
 	table->new_slot = table_slot_create(rel, &table->estate->es_tupleTable);
 	table->old_slot = table_slot_create(rel, &table->estate->es_tupleTable);
@@ -255,6 +279,8 @@ open_table(const MtmChangeRelation *rel)
 				 errmsg("\"%s.%s\" is not a table on this node", rel->nspname, rel->relname)));
 
 	mtm_batch_use.tables++;
+	/* the one for lookups */
+	open_indexes++;
 
 	/* Entered only when complete, so that a close never meets half a table */
 	old = MemoryContextSwitchTo(batch_context);

@@ -44,6 +44,7 @@ typedef struct MtmTable
 	List	   *invalid_indexes;	/* MtmShielded, see invalid_index.c */
 	bool		has_checked_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
+	bool		has_expressions;	/* in a valid index */
 	TupleTableSlot *old_slot;	/* row found; holds a buffer pin until cleared */
 	TupleTableSlot *new_slot;
 
@@ -115,6 +116,16 @@ typedef struct MtmOwnerSwitch
 
 extern void mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save);
 extern void mtm_table_leave(const MtmOwnerSwitch *save);
+
+/* Before rows are written.  Locking one needs no indexes, and comes without settings for their expressions. */
+extern void mtm_table_open_indexes(MtmTable *table);
+/* Has an attempt recently failed with an error that does not go away by itself? */
+extern bool mtm_tables_have_failed(void);
+
+/* expressions.c */
+extern void mtm_expressions_prepare(MtmTable *table);
+/* Switches to a role and search_path with which the row can be indexed, until mtm_table_leave() */
+extern void mtm_expressions_enter(MtmTable *table, TupleTableSlot *row, MtmOwnerSwitch *save);
 
 /* Find the row that the change names into table->old_slot (lookup.c) */
 extern bool mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change);
