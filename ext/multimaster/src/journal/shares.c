@@ -17,9 +17,11 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/indexing.h"
+#include "catalog/pg_type.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/numeric.h"
 #include "utils/snapmgr.h"
 
 #include "journal_private.h"
@@ -31,12 +33,23 @@
 #define SHARES_AMOUNT	4
 #define SHARES_COLUMNS	4
 
+/* mtm_delta_sum() may return "plus" as it is, but our zero lacks the column's decimal places */
+static merge_amount
+sum(unsigned type, merge_amount value, merge_amount plus, merge_amount minus)
+{
+	if (type != NUMERICOID)
+		return mtm_delta_sum(type, value, plus, minus);
+	if (numeric_is_nan(DatumGetNumeric(minus)) || numeric_is_inf(DatumGetNumeric(minus)))
+		return value;
+	return DirectFunctionCall2(numeric_add, value, DirectFunctionCall2(numeric_sub, plus, minus));
+}
+
 void
 mtm_counter_init(struct merge_counter *counter, Oid type)
 {
 	Datum		zero = mtm_delta_from_text(type, "0");
 
-	*counter = (struct merge_counter) {.sum = mtm_delta_sum,.type = type,.zero = zero,.base = zero};
+	*counter = (struct merge_counter) {.sum = sum,.type = type,.zero = zero,.base = zero};
 }
 
 /* Copies of the rows of one counter */
