@@ -256,23 +256,6 @@ set_label(Oid relid, const char *column, const char *label)
 	SPI_finish();
 }
 
-/* Not one of the obstacles, because earlier releases accepted it: such tables must stay writable */
-static void
-refuse_constrained_dependent(Oid relid, const char *column)
-{
-	Relation	rel = relation_open(relid, AccessShareLock);
-	AttrNumber	generated = mtm_constrained_dependent(rel, get_attnum(relid, column));
-
-	if (generated != InvalidAttrNumber)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("column \"%s\" of table \"%s\" cannot be a delta column", column, RelationGetRelationName(rel)),
-				 errdetail("Generated column \"%s\" depends on it, and is used in a constraint or an index expression.",
-						   get_attname(relid, generated, false)),
-				 errhint("Drop that constraint or index, which a merged sum could violate.")));
-	relation_close(rel, NoLock);
-}
-
 /* set_delta_column(relation regclass, column_name name, "on" bool) */
 Datum
 mtm_set_delta_column(PG_FUNCTION_ARGS)
@@ -286,8 +269,6 @@ mtm_set_delta_column(PG_FUNCTION_ARGS)
 				 errmsg("delta columns are only supported in asynchronous clusters"),
 				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	set_label(PG_GETARG_OID(0), column, PG_GETARG_BOOL(2) ? LABEL : NULL);
-	if (PG_GETARG_BOOL(2))
-		refuse_constrained_dependent(PG_GETARG_OID(0), column);
 	PG_RETURN_VOID();
 }
 

@@ -51,6 +51,22 @@ note_invalidation(Datum arg, Oid relid)
 	MemoryContextSwitchTo(old);
 }
 
+/* A merged sum could violate the constraint.  Earlier releases allowed this, so it does not prevent writes. */
+static const char constrained_sum[] = "a constraint or index expression on a generated column that depends on a delta column";
+
+static const char *
+obstacle_of(Relation table)
+{
+	const MtmRelation *rel = mtm_relation(table);
+
+	for (int i = 0; rel->cannot_merge == NULL && i < rel->n_columns; i++)
+	{
+		if (rel->columns[i].delta && mtm_constrained_dependent(table, rel->columns[i].attnum) != InvalidAttrNumber)
+			return constrained_sum;
+	}
+	return rel->cannot_merge;
+}
+
 /* Never waits for the table: if another session has locked it exclusively, we have not changed it */
 static const char *
 find_obstacle(Oid relid, LOCKMODE if_held)
@@ -65,7 +81,7 @@ find_obstacle(Oid relid, LOCKMODE if_held)
 	if (table != NULL)
 	{
 		if (CheckRelationLockedByMe(table, if_held, true))
-			obstacle = mtm_relation(table)->cannot_merge;
+			obstacle = obstacle_of(table);
 		relation_close(table, NoLock);
 	}
 	UnlockRelationOid(relid, AccessShareLock);
@@ -124,6 +140,8 @@ mtm_require_mergeable(Oid relid)
 	if (obstacle != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 obstacle == constrained_sum ?
+				 errmsg("table \"%s\" could stop the merge of an asynchronous cluster", get_rel_name(relid)) :
 				 errmsg("table \"%s\" would accept no writes in an asynchronous cluster", get_rel_name(relid)),
 				 errdetail("Concurrent changes cannot be merged in a table with %s.", obstacle),
 				 errhint("Change the definition, or first exclude the table from replication with mtm.make_table_local().")));
