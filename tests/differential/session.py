@@ -17,7 +17,7 @@ CONNECTION_LOST = "08006"
 # The nodes' configuration files disagree on these.  Sessions override them, so that a statement means the same on
 # every server, while the appliers keep the differing values.
 BASELINE = {
-    "search_path": "app,ext,lib,public",
+    "search_path": "app,ext,lib",
     "DateStyle": "ISO,MDY",
     "IntervalStyle": "postgres",
     "TimeZone": "UTC",

@@ -30,6 +30,10 @@ REFUSALS = [
             "differences.md", "on system catalogs are refused"),
     Refusal("PREPARE after locking rows without a key", r"PREPARE TRANSACTION", "0A000", r"has locked rows of table",
             "differences.md", "rows of a table that has neither a primary key nor a replica identity"),
+    Refusal("write to a table of the extension", r"DELETE FROM mtm\.", "55000", r"cannot change table mtm\.",
+            "extensions.md", "Its tables are protected"),
+    Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
+            r"the statement has a different result", "differences.md", "If they differ, the transaction fails."),
 ]
 
 
