@@ -31,6 +31,8 @@ MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-out
 	clock-not-moved delta-lost no-foreign-keys horizon-of-one own-changes-only applied-twice horizon-too-soon \
 	foreign-keys-one-way horizon-forgotten clock-goes-back copied-before-known parted-without-exchange \
 	journal-cut-early forgotten-first
+RESOLVE_MUTATIONS = no-records no-moves no-displaced nothing-seen all-seen repair-each-change repair-stays-home \
+	repair-not-logged
 JOURNAL_MUTATIONS = snapshot-first no-flush entered-late promise-to-clock cleared-early clock-below-promise
 AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on open-after-start majority \
 	always-given-up removal-not-awaited removed-count-as-stored rows-not-delivered placed-late
@@ -73,6 +75,7 @@ run-%: %
 	./$* --seeds $(SEEDS)
 
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
+	$(addprefix caught-resolve-,$(RESOLVE_MUTATIONS)) \
 	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS)) \
 	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS))
 
@@ -90,7 +93,7 @@ caught-$(1)-%: sim_$(1)
 		{ echo "MUTATE_$$*: NOT CAUGHT within $(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
-$(foreach sim,model merge journal agree restore columns,$(eval $(call caught,$(sim))))
+$(foreach sim,model merge resolve journal agree restore columns,$(eval $(call caught,$(sim))))
 
 # The rules are all in core/raft
 sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(wildcard $(CORE)/raft/*.c) $(HEADERS)

@@ -287,6 +287,26 @@ AS 'MODULE_PATHNAME', 'mtm_apply_role_attribute' LANGUAGE C VOLATILE;
 
 REVOKE ALL ON FUNCTION mtm.close_relations, mtm.merge_from, mtm.apply_role_attribute FROM PUBLIC;
 
+CREATE TABLE mtm.row_images (
+	relation oid NOT NULL,
+	key int8 NOT NULL,
+	key2 int8 NOT NULL,
+	kept int8 NOT NULL,
+	sequence int8 NOT NULL,
+	version int8 NOT NULL,
+	born int8 NOT NULL,
+	other_key int8 NOT NULL,
+	other_key2 int8 NOT NULL,
+	other_relation oid NOT NULL,
+	shape int4 NOT NULL,
+	kind "char" NOT NULL,
+	image bytea
+);
+ALTER TABLE mtm.row_images ALTER image SET STORAGE EXTERNAL;
+CREATE INDEX row_images_key ON mtm.row_images (relation, key);
+COMMENT ON TABLE mtm.row_images IS
+'asynchronous cluster: earlier states of rows, to which conflict resolution may have to return';
+
 CREATE TABLE mtm.timelines (
 	node int2 PRIMARY KEY,
 	runs bytea NOT NULL

@@ -360,9 +360,9 @@ mtm_on_insert(void)
 }
 
 void
-mtm_on_delete(Relation relation, TupleTableSlot *row)
+mtm_on_row_change(Relation relation, TupleTableSlot *old, TupleTableSlot *row, bool moved)
 {
-	mtm_deleted_keep(relation, row);
+	mtm_images_capture(relation, old, row, moved);
 }
 
 void

@@ -165,17 +165,17 @@ for (
 
 begin_with($parent =~ s/UNIQUE/UNIQUE NOT NULL/r, child('') =~ s/PRIMARY KEY//r);
 apart("$delete; UPDATE parent SET u = 1", $refer);
-rows_are('{2}|{{1,1}}', 'where the one cannot come back, nor the other go, it stays');
+rows_are('{1,2}|{{1,1}}', 'for a row without a key, an update that is in the way is undone');
 isnt($one->query("SELECT count(*) FROM mtm.conflict_history WHERE nspname = 's$schemas' AND conflict_type = 'parent_missing'"), 0,
 	'and the history has it');
 
 begin_with($parent, child(''));
 apart('UPDATE parent SET id = 3, u = 3 WHERE id = 1', $refer);
-rows_are('{1,2,3}|{{1,1}}', 'a key that was changed comes back, too');
+rows_are('{2,3}|{{1,3}}', 'a child follows a key that was changed');
 
 begin_with($parent, child('ON DELETE CASCADE'));
 apart('UPDATE parent SET u = 7 WHERE id = 2', 'UPDATE parent SET u = 7 WHERE id = 1; INSERT INTO child VALUES (1, 0, 2)');
-rows_are('{1}|', 'a row that loses by a unique key is deleted like any other');
+rows_are('{1,2}|{{1,2}}', 'an update that loses a unique value costs no row');
 
 begin_with('CREATE DOMAIN d AS int', $parent =~ s/u int/u d/r, child(''));
 $one->query('ALTER DOMAIN d ADD CHECK (VALUE > 1) NOT VALID');
@@ -206,7 +206,7 @@ for (
 	[ 'not if it is referred to by that very column', '{2}|', 'ON DELETE SET NULL', child('(u)') ],
 	[ 'nor if it cannot be without', '{2}|', 'ON DELETE SET NULL NOT NULL', child('') ],
 	[ 'nor if it goes with the other', '{2}|', 'ON DELETE CASCADE', child('') ],
-	[ 'not for a row without a key either', '{2}|{{1,1}}', 'ON DELETE CASCADE', child('') =~ s/PRIMARY KEY//r ])
+	[ 'except for a row without a key', '{1,2}|{{1,1}}', 'ON DELETE CASCADE', child('') =~ s/PRIMARY KEY//r ])
 {
 	my ($name, $expected, @definitions) = @$_;
 	with_grandparent(@definitions);
@@ -254,7 +254,7 @@ rows_are('{2}|', 'a CHECK that fails in the merge is one that forbids');
 begin_with($parent, child('ON DELETE CASCADE'), q{CREATE FUNCTION never() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'never'; END $$},
 	'CREATE TRIGGER never BEFORE DELETE ON child FOR EACH ROW EXECUTE FUNCTION never()', 'ALTER TABLE child ENABLE ALWAYS TRIGGER never');
 apart($delete, $refer);
-rows_are('{2}|{{1,1}}', 'and so is a trigger');
+rows_are('{2}|', 'but a trigger cannot prevent a repair');
 
 begin_with($parent, 'CREATE SEQUENCE s START 100', child("ON DELETE SET DEFAULT DEFAULT nextval('s')"));
 apart($delete, $refer);

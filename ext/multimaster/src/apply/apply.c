@@ -219,6 +219,8 @@ mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *tw
 			break;
 		case MTM_CHANGE_RELATION:
 		case MTM_CHANGE_VERSION:
+		case MTM_CHANGE_SEEN:
+		case MTM_CHANGE_IMAGE:
 			break;				/* the reader keeps these to itself */
 	}
 	at->nspname = at->relname = NULL;

@@ -483,8 +483,8 @@ extern void mtm_on_catalog_write(Relation relation);
 extern void mtm_on_first_row(Relation relation);
 /* The same, for those that are inserted; no page and no speculative insertion is locked */
 extern void mtm_on_insert(void);
-/* Asynchronous cluster: after a replicated row was deleted */
-extern void mtm_on_delete(Relation relation, TupleTableSlot *row);
+/* Asynchronous cluster: before a change of a row is recorded.  One of the slots may be NULL. */
+extern void mtm_on_row_change(Relation relation, TupleTableSlot *old, TupleTableSlot *row, bool moved);
 /* The relation is about to lose its rows */
 extern void mtm_on_new_file(Relation relation);
 extern void mtm_on_index_fill(Relation index, const IndexInfo *info);

@@ -41,6 +41,8 @@ typedef enum MtmChangeKind
 	MTM_CHANGE_MESSAGE = 'M',	/* transactional logical decoding message */
 	MTM_CHANGE_PREPARE = 'P',	/* the last one of its transaction */
 	MTM_CHANGE_FINISH = 'F',	/* the only one of its transaction */
+	MTM_CHANGE_SEEN = 'K',		/* in a journal only, see journal/seen.c */
+	MTM_CHANGE_IMAGE = 'B',		/* in a write set only, see journal/images.c */
 	MTM_CHANGE_VERSION = 'V'	/* never returned: what the next one says about the row
 								 * that it changed; in a journal only */
 } MtmChangeKind;
@@ -147,7 +149,7 @@ typedef struct MtmChange
 	uint64		object_offset;	/* WRITE; TRUNCATE: the new length */
 	MtmChangeValue object_data; /* WRITE */
 
-	/* MESSAGE */
+	/* MESSAGE; SEEN has only the second */
 	const char *prefix;
 	MtmChangeValue message;
 

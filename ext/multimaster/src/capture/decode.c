@@ -564,6 +564,9 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				change->prefix = get_string(&body);
 				get_rest(&body, &change->message);
 				break;
+			case MTM_CHANGE_SEEN:
+				get_rest(&body, &change->message);
+				break;
 			case MTM_CHANGE_PREPARE:
 				read_prepare(reader, &body, change);
 				break;

@@ -247,6 +247,7 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 		resetStringInfo(&change);
 		if (mtm_shared->eventual)
 		{
+			mtm_on_row_change(relation, NULL, slots[i], false);
 			mtm_columns_record_insert(&change, relation, slots[i]);
 			record_row(&change, rel, slots[i], NULL);
 		}
@@ -367,7 +368,7 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 		if (mtm_shared->eventual)
 		{
 			record_row(&change, rel, old, "delete from");
-			mtm_on_delete(relation, old);
+			mtm_on_row_change(relation, old, NULL, changingPart);
 		}
 		record_delete(&change, rel, old, changingPart);
 		restore_settings(&settings);
@@ -403,7 +404,8 @@ static void
 record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
 					   bool key_update, StringInfo change)
 {
-	bool		needs_old = (key_update && rel->identity >= 0) || rel->has_delta || mtm_merges_by_column(relation, rel);
+	bool		needs_old = (key_update && rel->identity >= 0) || rel->has_delta || mtm_merges_by_column(relation, rel) ||
+		rel->n_unique > 1 || relation->trigdesc != NULL;
 	TupleTableSlot *old = needs_old ? fetch_version(relation, rel, otid) : NULL;
 	TupleTableSlot *stored = fetch_stored(relation, rel, slot);
 
@@ -411,13 +413,19 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 		mtm_columns_differ(rel, rel->unique[rel->identity].attrs, old, slot))
 	{
 		record_row(change, rel, old, "update");
-		mtm_on_delete(relation, old);
+		mtm_on_row_change(relation, old, NULL, true);
 		record_delete(change, rel, old, true);
+		/* What the hook appends must directly precede its change */
+		mtm_writeset_append(change);
+		resetStringInfo(change);
+		mtm_on_row_change(relation, NULL, slot, false);
 		record_row(change, rel, slot, "update");
 		mtm_encode_insert(change, rel, slot, stored);
 	}
 	else
 	{
+		if (old != NULL)
+			mtm_on_row_change(relation, old, slot, false);
 		mtm_columns_record_update(change, relation, old, slot);
 		record_row(change, rel, slot, "update");
 		if (rel->has_delta)
@@ -495,6 +503,37 @@ wrapped_tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, 
 		record_update(relation, rel, otid, slot, *lockmode == LockTupleExclusive,
 					  mtm_unique_indexes_updated(*update_indexes));
 	return result;
+}
+
+void
+mtm_capture_repair(Relation relation, ItemPointer old_tid, ItemPointer new_tid, bool moved)
+{
+	MtmRelation *rel = mtm_relation(relation);
+	TupleTableSlot *row = fetch_version(relation, rel, new_tid != NULL ? new_tid : old_tid);
+
+	Assert(mtm_am_merging && rel->identity >= 0);
+	if (rel->runs_code)
+		mtm_writeset_note_path(namespace_search_path);
+	if (old_tid == NULL)
+		record_inserts(relation, rel, &row, 1);
+	else if (new_tid != NULL)
+		record_update(relation, rel, old_tid, row, false, true);
+	else
+	{
+		MemoryContext old_context;
+		int			settings;
+		MemoryContext context = begin_record(&old_context, rel, &settings);
+		StringInfoData change;
+
+		initStringInfo(&change);
+		mtm_writeset_declare(rel);
+		record_row(&change, rel, row, "delete from");
+		mtm_on_row_change(relation, row, NULL, moved);
+		record_delete(&change, rel, row, moved);
+		mtm_writeset_append(&change);
+		end_record(context, old_context, settings);
+	}
+	drop_version(row);
 }
 
 /* NULL: locks of its rows concern no other node */

@@ -13,6 +13,7 @@
 #define MTM_WRITESET_H
 
 #include "access/xact.h"
+#include "utils/rel.h"
 
 #include "../../../../core/certify/certify.h"
 #include "../node/node.h"
@@ -23,6 +24,9 @@
 /* In _PG_init(): wrap heap's access method, install the hooks.  Errors out at
  * start when the server is not as expected. */
 extern void mtm_capture_init(void);
+
+/* Records what a merge has changed by itself, given the row's versions.  One of them may be NULL. */
+extern void mtm_capture_repair(Relation relation, ItemPointer old_tid, ItemPointer new_tid, bool moved);
 
 /* No change recorded.  Keys alone (row locks) do not count. */
 extern bool mtm_writeset_is_empty(void);

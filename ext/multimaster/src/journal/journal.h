@@ -16,7 +16,9 @@
  *	 filter.c		... and that most others were not
  *	 cells.c		versions of single columns
  *	 shares.c		what concurrent upserts have added to a counter
- *	 deleted.c		rows that may have to come back
+ *	 images.c		earlier states of rows, for conflict resolution
+ *	 deleted.c		the same before version 1.6 of the extension: deleted rows only
+ *	 seen.c			what the origin of an entry had merged
  *	 write.c		a transaction's changes into the journal, at its commit
  *	 read.c			mtm.read_journal()
  *	 runs.c			this server's starts, to detect a restored data directory
@@ -55,6 +57,7 @@
 #include "../node/node.h"
 #include "cells.h"
 #include "gate.h"
+#include "images.h"
 #include "timelines.h"
 
 #define MTM_GENERATIONS		3

@@ -29,6 +29,25 @@
 #define VERSIONS_DEAD		6
 #define VERSIONS_COLUMNS	6
 
+/* ---- records that the journal itself adds to a transaction's changes ---- */
+
+/* Returns the argument for mtm_record_end() */
+static inline int
+mtm_record_begin(StringInfo out, MtmChangeKind kind)
+{
+	const char	header[MTM_RECORD_HEADER] = {[MTM_RECORD_HEADER - 1] = (char) kind};
+
+	appendBinaryStringInfo(out, header, sizeof(header));
+	return out->len - MTM_RECORD_HEADER;
+}
+
+static inline void
+mtm_record_end(StringInfo out, int start)
+{
+	for (int i = 0; i < 4; i++)
+		out->data[start + i] = (char) ((out->len - start - 4) >> (8 * i));
+}
+
 /* ---- indexes.c ---- */
 
 /* A valid index on n_columns consecutive columns, with AccessShareLock */
@@ -38,6 +57,11 @@ extern List *mtm_ready_indexes_open(Relation rel);
 /* row: the values of all columns, none of which is null */
 extern void mtm_ready_indexes_insert(List *indexes, Relation rel, const Datum *row, ItemPointer tid);
 extern void mtm_ready_indexes_close(List *indexes);
+
+/* ---- seen.c ---- */
+
+/* Writes the record that begins an entry */
+extern void mtm_seen_put(MtmJournalWriter *writer, merge_version horizon);
 
 /* ---- read.c ---- */
 

@@ -185,6 +185,8 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 	/* TRUNCATE: the marker's version is its own number, so that it ends what came before */
 	merge_local(&row, op, key.key == 0 ? own : numbers->version, own);
 	mtm_versions_set(&key, &row);
+	if (key.key == 0 && mtm_writeset_is_extended())
+		mtm_images_truncate(key.relid, own);
 
 	memset(body, 0, 4);
 	memcpy(body + 4, &life, sizeof(life));
@@ -194,7 +196,7 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 
 /* len includes the header.  The record may be longer than the input buffer. */
 static void
-put_columns(MtmJournalWriter *w, const Numbers *numbers, Input *in, uint64 len)
+put_special(MtmJournalWriter *w, const Numbers *numbers, Input *in, char kind, uint64 len)
 {
 	StringInfoData record;
 
@@ -210,8 +212,13 @@ put_columns(MtmJournalWriter *w, const Numbers *numbers, Input *in, uint64 len)
 		in->pos += n;
 		len -= n;
 	}
-	mtm_cells_commit(&record, numbers->version, numbers->next);
-	mtm_journal_put(w, record.data, record.len);
+	if (kind == MTM_CHANGE_IMAGE)
+		mtm_images_commit(&record, numbers->version, numbers->next);
+	else
+	{
+		mtm_cells_commit(&record, numbers->version, numbers->next);
+		mtm_journal_put(w, record.data, record.len);
+	}
 	pfree(record.data);
 }
 
@@ -236,9 +243,9 @@ copy_changes(MtmJournalWriter *w, Numbers *numbers)
 			mtm_versions_flush_many(w->entry.generation);
 			continue;
 		}
-		if (p[4] == MTM_CHANGE_COLUMNS)
+		if (p[4] == MTM_CHANGE_COLUMNS || p[4] == MTM_CHANGE_IMAGE)
 		{
-			put_columns(w, numbers, &in, left);
+			put_special(w, numbers, &in, (char) p[4], left);
 			continue;
 		}
 		while (left > 0)
@@ -274,10 +281,12 @@ write_entry(char format)
 	mtm_journal->own_newest = Max(mtm_journal->own_newest, entry.last);
 	SpinLockRelease(&mtm_journal->mutex);
 
-	if (mtm_writeset_is_extended())
+	if (mtm_writeset_try_extend())
 		format = MTM_JOURNAL_EXTENDED;
 	w = mtm_journal_writer(&entry);
 	mtm_journal_put(w, &format, 1);
+	if (format == MTM_JOURNAL_EXTENDED)
+		mtm_seen_put(w, entry.horizon);
 	copy_changes(w, &numbers);
 	mtm_journal_end(w);
 	mtm_versions_flush(entry.generation);

@@ -322,7 +322,6 @@ mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)
 	MemoryContext old;
 	MtmCombined *c;
 	TupleTableSlot *slot = NULL;
-	ItemPointerData tid;
 
 	if (!mtm_relation(e->table->rel)->has_delta || e->row.dead)
 		return true;
@@ -345,8 +344,7 @@ mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)
 		mtm_merge_look_again(e->table);
 		return !mtm_lookup(e->table, e->link, e->change);
 	}
-	tid = e->old->tts_tid;
-	if (mtm_row_update(e->table, e->link, &tid, slot) != TM_Ok)
+	if (!mtm_merge_write(e, slot))
 		return false;
 	mtm_combine_done(c);
 	return true;

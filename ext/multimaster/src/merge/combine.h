@@ -40,6 +40,11 @@ extern bool mtm_combine_skipped(const MtmEncounter *e, enum merge_op op);
 extern void mtm_combine_truncated(MtmChangeRelation *name, Relation rel, TupleTableSlot *row,
 								  merge_version truncated, const MtmMergeEntry *entry);
 
+/* ---- rows.c ---- */
+
+/* Stores the row, even as a duplicate (violations.c, U1).  Returns false if the caller must look again. */
+extern bool mtm_merge_write(const MtmEncounter *e, TupleTableSlot *slot);
+
 /* ---- generated.c ---- */
 
 /*

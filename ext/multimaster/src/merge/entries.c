@@ -9,7 +9,7 @@
  * E2. It gets a place of its own here, so that who reads this node's journal in order gets
  *	   no effect before its cause.  With two members there is nobody to read it.
  * E3. The commit is asynchronous.  What others are told is on disk (journal/read.c).
- * E4. Foreign keys are repaired before the commit.  If there is something to repair and the
+ * E4. Constraints are repaired before the commit.  If there is something to repair and the
  *	   journal has more, the transaction goes on for a while: its node's repair may follow.
  *
  *-------------------------------------------------------------------------
@@ -293,6 +293,11 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	while (mtm_change_read(reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
+		if (change.kind == MTM_CHANGE_SEEN)
+		{
+			entry->is_repair = mtm_seen_decode(&entry->seen, &change);
+			continue;
+		}
 		if (change.kind == MTM_CHANGE_DDL && change.query[0] == '\0')
 			entry->checked = !is_of_replica(&change);
 		defines |= is_definition(&change);
@@ -317,10 +322,11 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	struct wire_txid txid = {.origin = mtm_version_node(entry->version),.number = (uint64) entry->version};
 
 	entry->checked = true;
+	mtm_violations_begin_entry(entry);
 	mtm_apply_note_entry((uint64) entry->version, &txid);
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);
-	if (merge_changes(input, entry))
+	if (merge_changes(input, entry) && !entry->resolves)
 	{
 		/* nobody else wrote meanwhile, so its origin has checked what refers to what; and its
 		 * rows may be of tables that are different by now */
@@ -329,7 +335,7 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	else if (entry->force == MTM_FORCE_UNCHECKED)
 		mtm_foreign_discard();
 	mtm_rows_see_own_changes();
-	mtm_foreign_check();
+	mtm_foreign_check(entry);
 	mtm_rows_end_entry();
 	PopActiveSnapshot();
 	MemoryContextReset(mtm_change_context);
@@ -384,6 +390,7 @@ commit(int id, merge_version place)
 	if (!is_open)
 		return;
 	mtm_foreign_repair();
+	mtm_violations_resolve();
 	/* once, also for a row that each of the entries has changed */
 	mtm_versions_flush(generation);
 	mtm_tables_close_all();
@@ -408,6 +415,7 @@ commit(int id, merge_version place)
 	MemoryContextSwitchTo(TopMemoryContext);
 	MemoryContextReset(batch_context);
 	pgstat_report_stat(false);
+	mtm_violations_back_off();
 }
 
 /* E4, between entries.  If so, the answer has another one */
@@ -419,7 +427,7 @@ awaits_repair(Parts *p)
 	if (!is_open || at_end || (broken_ms != 0 && mtm_lease_clock_ms() >= broken_ms + LOOK_AHEAD_MS))
 		return false;
 	/* once for each answer: it may have to read whole tables */
-	if ((broken_ms == 0 || !answer_has_more(p)) && !mtm_foreign_is_broken())
+	if ((broken_ms == 0 || !answer_has_more(p)) && !mtm_violations_exist() && !mtm_foreign_is_broken())
 		return false;
 	if (broken_ms == 0)
 		broken_ms = mtm_lease_clock_ms();

@@ -719,6 +719,7 @@ forget_old(void)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	mtm_deleted_forget(mtm_horizon());
 	mtm_shares_forget(mtm_horizon());
+	mtm_images_forget(mtm_horizon());
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	/* who has not heard of one takes it for refused */

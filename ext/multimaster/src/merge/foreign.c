@@ -3,6 +3,9 @@
  * foreign.c
  *		Foreign keys after a merge: rows that refer to what is not there.
  *
+ * This file finds them (F1, F4, F5), and passes them to violations.c.  Before version 1.6 of the
+ * extension it also repairs them, as older nodes do:
+ *
  * One node deletes a row while another one writes a row that refers to it.  Both are merged,
  * and whoever merges the second one does what the constraint says for a deletion: the row
  * that refers is deleted (CASCADE), or refers to nothing (SET NULL), or to the default.
@@ -46,6 +49,7 @@
 #include "utils/memutils.h"
 #include "utils/resowner.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 #include "utils/tuplestore.h"
 
 #include "reference.h"
@@ -63,7 +67,7 @@ typedef struct Queue
 
 enum
 {
-	QUEUE_CONSTRAINT, QUEUE_CAUSE, QUEUE_VALUES, QUEUE_COLUMNS
+	QUEUE_CONSTRAINT, QUEUE_CAUSE, QUEUE_VALUES, QUEUE_RELATION, QUEUE_TID, QUEUE_COLUMNS
 };
 
 /* NULL: none yet */
@@ -82,6 +86,8 @@ queue_begin(void)
 	TupleDescInitEntry(desc, QUEUE_CONSTRAINT + 1, NULL, OIDOID, -1, 0);
 	TupleDescInitEntry(desc, QUEUE_CAUSE + 1, NULL, INT4OID, -1, 0);
 	TupleDescInitEntry(desc, QUEUE_VALUES + 1, NULL, BYTEAOID, -1, 0);
+	TupleDescInitEntry(desc, QUEUE_RELATION + 1, NULL, OIDOID, -1, 0);
+	TupleDescInitEntry(desc, QUEUE_TID + 1, NULL, TIDOID, -1, 0);
 	queue->context = context;
 	queue->store = tuplestore_begin_heap(false, false, work_mem);
 	queue->slot = MakeSingleTupleTableSlot(desc, &TTSOpsMinimalTuple);
@@ -127,12 +133,15 @@ queue_put(Queue *queue, const MtmReference *ref)
 	columns[QUEUE_CONSTRAINT] = ObjectIdGetDatum(ref->key.constraint);
 	columns[QUEUE_CAUSE] = Int32GetDatum(ref->cause);
 	columns[QUEUE_VALUES] = PointerGetDatum(bytes);
+	columns[QUEUE_RELATION] = ObjectIdGetDatum(ref->relid);
+	columns[QUEUE_TID] = PointerGetDatum(&ref->tid);
 	tuplestore_putvalues(queue->store, queue->slot->tts_tupleDescriptor, columns, nulls);
+	pfree(bytes);
 	queue->length++;
 }
 
-/* The oldest; there must be one */
-static void
+/* The oldest; there must be one.  Returns false if DDL has dropped its constraint. */
+static bool
 queue_take(Queue *queue, MtmReference *ref)
 {
 	const Datum *columns = queue->slot->tts_values;
@@ -144,18 +153,26 @@ queue_take(Queue *queue, MtmReference *ref)
 		elog(ERROR, "a reference that was noted is missing");
 	queue->length--;
 	slot_getallattrs(queue->slot);
+	if (!SearchSysCacheExists1(CONSTROID, columns[QUEUE_CONSTRAINT]))
+	{
+		ExecClearTuple(queue->slot);
+		return false;
+	}
 	mtm_reference_init(ref, DatumGetObjectId(columns[QUEUE_CONSTRAINT]), DatumGetInt32(columns[QUEUE_CAUSE]));
 	bytes = VARDATA_ANY(DatumGetPointer(columns[QUEUE_VALUES]));
 	for (int i = 0; i < ref->params.n; i++)
 		ref->params.values[i] = datumRestore(&bytes, &isnull);
+	ref->relid = DatumGetObjectId(columns[QUEUE_RELATION]);
+	ref->tid = *(ItemPointer) DatumGetPointer(columns[QUEUE_TID]);
 	ExecClearTuple(queue->slot);
+	return true;
 }
 
 /* ---- a row's references ---- */
 
 /* Those in which the table is the parent, or the child, and that PostgreSQL checks (F5) */
-static List *
-constraints_of(Relation rel, MtmReferenceCause cause)
+List *
+mtm_foreign_constraints(Relation rel, MtmReferenceCause cause)
 {
 	int			type = cause == MTM_PARENT_GONE ? RI_TRIGGER_PK : RI_TRIGGER_FK;
 	List	   *constraints = NIL;
@@ -201,13 +218,15 @@ static void
 note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTableSlot *before)
 {
 	MemoryContext old;
+	List	   *constraints;
 	ListCell   *lc;
 
 	/* F8 */
 	if (mtm_shared->member[mtm_shared->my_id].kind == RAFT_LEARNER)
 		return;
 	old = MemoryContextSwitchTo(mtm_change_context);
-	foreach(lc, constraints_of(rel, cause))
+	constraints = mtm_foreign_constraints(rel, cause);
+	foreach(lc, constraints)
 	{
 		MtmReference ref;
 
@@ -216,8 +235,11 @@ note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTab
 			continue;
 		if (touched == NULL)
 			touched = queue_begin();
+		ref.relid = RelationGetRelid(rel);
+		ref.tid = row->tts_tid;
 		queue_put(touched, &ref);
 	}
+	list_free(constraints);
 	MemoryContextSwitchTo(old);
 }
 
@@ -253,7 +275,7 @@ note_own(Queue *queue, MtmReferenceCause cause, const MtmFoundRow *row, const Mt
 	Relation	rel = relation_open(row->relid, AccessShareLock);
 	ListCell   *lc;
 
-	foreach(lc, constraints_of(rel, cause))
+	foreach(lc, mtm_foreign_constraints(rel, cause))
 	{
 		MtmReference ref;
 		bool		changed = setter == NULL;
@@ -346,8 +368,7 @@ settle_orphans(Queue *queue, bool only_set)
 
 		MemoryContextReset(of_reference);
 		MemoryContextSwitchTo(of_reference);
-		queue_take(queue, &ref);
-		orphans = has_orphans(&ref) ? mtm_reference_lock_children(&ref) : NIL;
+		orphans = queue_take(queue, &ref) && has_orphans(&ref) ? mtm_reference_lock_children(&ref) : NIL;
 		/* a session may have inserted the parent meanwhile, and children of its own */
 		if (orphans == NIL || mtm_reference_lock_parent(&ref))
 			continue;
@@ -383,8 +404,7 @@ restore_parents(Queue *queue, bool (*restore) (Queue *, const MtmReference *))
 			MtmReference ref;
 
 			MemoryContextReset(of_reference);
-			queue_take(queue, &ref);
-			if (!has_orphans(&ref))
+			if (!queue_take(queue, &ref) || !has_orphans(&ref))
 				continue;
 			if (needs_parent(&ref.key) && restore(queue, &ref))
 				any = true;
@@ -436,9 +456,27 @@ restore_all_or_none(Queue *unused, const MtmReference *ref)
 	return done;
 }
 
-/* Ends the queue; its references that have orphans are added to broken */
 static void
-sift(Queue **from)
+report_orphans(MtmReference *ref, const MtmMergeEntry *entry)
+{
+	ListCell   *lc;
+
+	if (ref->cause == MTM_CHILD_WRITTEN)
+	{
+		mtm_violation_orphan(ref->relid, &ref->tid, ref->key.constraint, true, entry);
+		return;
+	}
+	foreach(lc, mtm_reference_lock_children(ref))
+	{
+		MtmFoundRow *child = lfirst(lc);
+
+		mtm_violation_orphan(child->relid, &child->tid, ref->key.constraint, false, entry);
+	}
+}
+
+/* Ends the queue; its references that have orphans are reported, or added to broken.  entry may be NULL. */
+static void
+sift(Queue **from, const MtmMergeEntry *entry)
 {
 	Queue	   *queue = *from;
 	MtmOwnRights rights;
@@ -457,9 +495,13 @@ sift(Queue **from)
 		MtmReference ref;
 
 		MemoryContextReset(of_reference);
-		queue_take(queue, &ref);
-		if (!has_orphans(&ref))
+		if (!queue_take(queue, &ref) || !has_orphans(&ref))
 			continue;
+		if (entry != NULL && entry->resolves)
+		{
+			report_orphans(&ref, entry);
+			continue;
+		}
 		if (broken == NULL)
 			broken = queue_begin();
 		queue_put(broken, &ref);
@@ -480,15 +522,15 @@ mtm_foreign_prepare(void)
 
 /* F5: not later, for the next entry may write without checks */
 void
-mtm_foreign_check(void)
+mtm_foreign_check(const MtmMergeEntry *entry)
 {
-	sift(&touched);
+	sift(&touched, entry);
 }
 
 bool
 mtm_foreign_is_broken(void)
 {
-	sift(&broken);
+	sift(&broken, NULL);
 	return broken != NULL;
 }
 

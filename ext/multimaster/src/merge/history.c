@@ -35,6 +35,7 @@ static const char *const conflict_name[MTM_CONFLICTS] = {
 	[MERGE_TRUNCATED] = "update_missing",
 	[MTM_CONFLICT_UNIQUE] = "multiple_unique_conflicts",
 	[MTM_CONFLICT_PARENT_MISSING] = "parent_missing",
+	[MTM_CONFLICT_GENERATED] = "generated_column_failed",
 };
 
 typedef struct Lost
@@ -46,7 +47,14 @@ typedef struct Lost
 	Datum		remote;			/* rows, as datums; 0: none */
 	Datum		local;
 	merge_version local_version;
+	const char *resolution;		/* NULL: it follows from remote_wins */
 } Lost;
+
+static const char *
+resolution_of(const Lost *lost)
+{
+	return lost->resolution != NULL ? lost->resolution : lost->remote_wins ? "apply_remote" : "skip";
+}
 
 /* ---- the server log ---- */
 
@@ -95,7 +103,7 @@ is_listed(const char *list, const char *name)
 static void
 tell_log(const NameData *nspname, const NameData *relname, const Lost *lost)
 {
-	const char *resolution = lost->remote_wins ? "apply_remote" : "skip";
+	const char *resolution = resolution_of(lost);
 
 	if (!server_log.on || !is_listed(server_log.types, conflict_name[lost->conflict]) ||
 		!is_listed(server_log.resolutions, resolution))
@@ -242,7 +250,7 @@ write_line(Relation rel, const Lost *lost)
 	values[0] = Int32GetDatum(lost->origin);
 	values[1] = TimestampTzGetDatum(lost->time);
 	values[2] = CStringGetTextDatum(conflict_name[lost->conflict]);
-	values[3] = CStringGetTextDatum(lost->remote_wins ? "apply_remote" : "skip");
+	values[3] = CStringGetTextDatum(resolution_of(lost));
 	values[4] = NameGetDatum(&nspname);
 	values[5] = NameGetDatum(&relname);
 	if (lost->remote != 0)
@@ -296,5 +304,20 @@ mtm_conflict_note_row(Relation rel, int conflict, Datum row)
 	Lost		lost = {conflict, false, mtm_shared->my_id, GetCurrentTimestamp()};
 
 	lost.local = row;
+	write_line(rel, &lost);
+}
+
+void
+mtm_conflict_note_repair(Relation rel, int conflict, const char *resolution, Datum remote, merge_version remote_version,
+						 Datum local, merge_version local_version)
+{
+	Lost		lost = {conflict, strcmp(resolution, "skip") != 0, mtm_shared->my_id, GetCurrentTimestamp(), remote, local,
+	local_version, resolution};
+
+	if (remote_version != 0)
+	{
+		lost.origin = mtm_version_node(remote_version);
+		lost.time = mtm_version_time(remote_version);
+	}
 	write_line(rel, &lost);
 }

@@ -86,6 +86,9 @@ typedef struct MtmMergeEntry
 	int			generation;		/* where this node writes it */
 	bool		checked;		/* its origin has checked foreign keys for the change at hand */
 	MtmForce	force;
+	bool		resolves;		/* by core/merge/resolve.h; false before version 1.6 of the extension */
+	bool		is_repair;		/* written by a merge, not by a client */
+	struct merge_seen seen;
 } MtmMergeEntry;
 
 extern void mtm_merge_change(const MtmChange *change, const MtmMergeEntry *entry);
@@ -145,6 +148,29 @@ extern MtmUniqueResult mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, 
 /* A row was deleted that the other nodes still have: they are told */
 extern void mtm_own_delete(MtmTable *table, TupleTableSlot *row);
 
+extern bool mtm_unique_is_enforced(Relation index);
+/* Finds a row other than "self" with the slot's value in that index.  Waits for sessions that write one. */
+extern bool mtm_unique_find(ResultRelInfo *relinfo, int index, EState *estate, TupleTableSlot *slot, ItemPointer self, ItemPointer found);
+/* Returns false if the row has changed */
+extern bool mtm_unique_lock_row(Relation rel, ItemPointerData tid, TupleTableSlot *into);
+extern int	mtm_unique_compare_keys(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b);
+/* Lists the indexes in which the row would be a duplicate, and locks its rivals.  Returns false if the caller must look again. */
+extern bool mtm_unique_lock_rivals(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, List **indexes);
+
+/* ---- violations.c ---- */
+
+/* Sets the entry's last three fields */
+extern void mtm_violations_begin_entry(MtmMergeEntry *entry);
+extern void mtm_violation_duplicate(Relation rel, ItemPointer tid, const MtmMergeEntry *entry);
+/* This life of the key has lost against another insertion */
+extern void mtm_violation_displaced(Relation rel, const MtmRowKey *key, merge_version born, const MtmMergeEntry *entry);
+/* written: the entry has written the child, rather than removed the parent */
+extern void mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, const MtmMergeEntry *entry);
+extern bool mtm_violations_exist(void);
+/* Before and after the commit */
+extern void mtm_violations_resolve(void);
+extern void mtm_violations_back_off(void);
+
 /* ---- foreign.c ---- */
 
 /* Before an entry whose rows are merged in subtransactions */
@@ -153,7 +179,7 @@ extern void mtm_foreign_prepare(void);
 extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before);
 extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row);
 /* At its end: find what refers to what is not there */
-extern void mtm_foreign_check(void);
+extern void mtm_foreign_check(const MtmMergeEntry *entry);
 /* Between entries: is anything left of what this transaction has found? */
 extern bool mtm_foreign_is_broken(void);
 /* Before its commit, one of these */
@@ -180,6 +206,9 @@ extern void mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry
 extern void mtm_conflict_log_load(void);
 /* This node deletes or changes a row by itself */
 extern void mtm_conflict_note_row(Relation rel, int conflict, Datum row);
+/* A line with any resolution.  Rows and versions may be 0; without remote_version, this node is the origin. */
+extern void mtm_conflict_note_repair(Relation rel, int conflict, const char *resolution, Datum remote, merge_version remote_version,
+									 Datum local, merge_version local_version);
 
 /* ---- members.c ---- */
 

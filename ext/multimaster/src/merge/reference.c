@@ -49,6 +49,8 @@ mtm_reference_init(MtmReference *ref, Oid constraint, MtmReferenceCause cause)
 
 	read_key(constraint, &ref->key);
 	ref->cause = cause;
+	ref->relid = InvalidOid;
+	ItemPointerSetInvalid(&ref->tid);
 	ref->columns = of_parent ? ref->key.parent_column : ref->key.child_column;
 	ref->params.n = ref->key.n;
 	for (int i = 0; i < ref->key.n; i++)

@@ -69,6 +69,8 @@ typedef struct MtmReference
 	MtmReferenceCause cause;
 	const AttrNumber *columns;	/* in key: those that the values are from */
 	MtmParameters params;
+	Oid			relid;			/* of the merged row, or InvalidOid */
+	ItemPointerData tid;
 } MtmReference;
 
 /* Fills in all but the values */
@@ -83,5 +85,9 @@ extern void mtm_reference_delete_child(const MtmReference *ref, const MtmFoundRo
 extern MtmFoundRow *mtm_reference_set_child(const MtmReference *ref, const MtmFoundRow *child);
 /* Inserts the deleted parent again, without unique values that others have by now.  NULL: it cannot */
 extern MtmFoundRow *mtm_reference_restore_parent(const MtmReference *ref);
+
+/* ---- foreign.c ---- */
+
+extern List *mtm_foreign_constraints(Relation rel, MtmReferenceCause cause);
 
 #endif							/* MTM_MERGE_REFERENCE_H */

@@ -65,18 +65,6 @@ key_of(MtmTable *table, MtmTableLink *link, const MtmChangeValue *values)
 	return slot;
 }
 
-/* Nobody else changes that while we have the table open */
-static merge_version
-truncated_at(const MtmRelation *rel)
-{
-	MtmRowKey	key;
-	struct merge_row marker;
-
-	mtm_truncate_key(rel, &key);
-	mtm_versions_get(&key, false, &marker);
-	return marker.known ? marker.version : 0;
-}
-
 static enum merge_op
 operation(const MtmChange *change)
 {
@@ -96,6 +84,27 @@ was_referred_to(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *slo
 	return false;
 }
 
+/* What conflict resolution may need later.  slot is NULL for a deletion. */
+static void
+keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result result)
+{
+	const MtmChange *change = e->change;
+	bool		inserts = change->kind == MTM_CHANGE_INSERT;
+	bool		taken = result.verdict == MERGE_TAKE;
+	MtmImagePlace place = {e->row, e->entry->version, inserts ? change->life : Min(change->life, e->row.born), taken};
+	MemoryContext context = MemoryContextSwitchTo(mtm_change_context);
+
+	if (e->entry->resolves && result.conflict != MERGE_TRUNCATED)
+	{
+		mtm_images_merged(e->table->rel, &e->key, e->old, slot, change->moved, &place);
+		if (inserts && (!taken || e->old != NULL))
+			mtm_violation_displaced(e->table->rel, &e->key, taken ? e->row.born : change->life, e->entry);
+	}
+	else if (taken && slot == NULL && e->old != NULL)
+		mtm_deleted_keep(e->table->rel, e->old);
+	MemoryContextSwitchTo(context);
+}
+
 /* Returns false if somebody else has changed the row meanwhile */
 static bool
 write_row(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot, TupleTableSlot *old)
@@ -109,6 +118,23 @@ write_row(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot, TupleTableS
 	}
 	tid = old->tts_tid;
 	return mtm_row_update(table, link, &tid, slot) == TM_Ok;
+}
+
+bool
+mtm_merge_write(const MtmEncounter *e, TupleTableSlot *slot)
+{
+	MtmTable   *table = e->table;
+	List	   *not_enforced = table->not_enforced;
+	List	   *lenient = list_copy(not_enforced);
+	bool		written = mtm_unique_lock_rivals(table, slot, e->old, &lenient);
+
+	table->not_enforced = lenient;
+	written = written && write_row(table, e->link, slot, e->old);
+	table->not_enforced = not_enforced;
+	if (written && list_length(lenient) > list_length(not_enforced))
+		mtm_violation_duplicate(table->rel, &slot->tts_tid, e->entry);
+	list_free(lenient);
+	return written;
 }
 
 /*
@@ -200,7 +226,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		mtm_versions_get(&key, true, &row);
 		before = row.known ? row.version : 0;
 		encounter = (MtmEncounter) {table, link, change, entry, key, row, old};
-		result = merge_apply(&row, truncated_at(mtm_relation(table->rel)), &c);
+		result = merge_apply(&row, mtm_truncated_at(mtm_relation(table->rel)), &c);
 		if (result.verdict == MERGE_SKIP)
 		{
 			if (result.conflict != MERGE_TRUNCATED && !mtm_combine_skipped(&encounter, op))
@@ -208,10 +234,14 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				mtm_merge_look_again(table);
 				continue;
 			}
+			keep_images(&encounter, op == MERGE_OP_DELETE ? NULL : slot, result);
 			if (op != MERGE_OP_DELETE)
 				mtm_conflict_note(table, result.conflict, entry, false, slot, old, before);
 			return;
 		}
+		/* While the slot still has the remote row.  Repeating this in a retry is harmless. */
+		if (result.verdict == MERGE_KEEP)
+			keep_images(&encounter, slot, result);
 		combined = mtm_combine(&encounter, &result, slot);
 		if (result.verdict == MERGE_KEEP)
 		{
@@ -232,7 +262,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				}
 				if (result.conflict != MERGE_NONE)
 					mtm_conflict_note(table, result.conflict, entry, true, NULL, old, before);
-				mtm_deleted_keep(table->rel, old);
+				keep_images(&encounter, NULL, result);
 				if (entry->checked)
 					mtm_foreign_gone(table->rel, old);
 			}
@@ -240,7 +270,8 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			return;
 		}
 
-		unique = mtm_unique_settle(table, slot, old, entry);
+		if (!entry->resolves)
+			unique = mtm_unique_settle(table, slot, old, entry);
 		if (unique == MTM_UNIQUE_LOST)
 		{
 			/* it was there for a moment */
@@ -266,12 +297,13 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			}
 			return;
 		}
-		if (unique == MTM_UNIQUE_FREE && write_row(table, link, slot, old))
+		if (unique == MTM_UNIQUE_FREE && (entry->resolves ? mtm_merge_write(&encounter, slot) : write_row(table, link, slot, old)))
 		{
 			if (old == NULL)
 				confirm_absent(table, slot, true, &key, row.born);
 			else if (result.conflict != MERGE_NONE)
 				mtm_conflict_note(table, result.conflict, entry, true, slot, old, before);
+			keep_images(&encounter, slot, result);
 			mtm_combine_done(combined);
 			if (entry->checked)
 				mtm_foreign_written(table->rel, slot, old);

@@ -18,42 +18,51 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "utils/array.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "merge_private.h"
+#include "combine.h"
 
 /*
  * Has this node anything about the table that the other one may not have known?  With its lock,
  * and not with the entry's snapshot: whoever was waited for has committed since.
  */
 static bool
-has_news(Oid relid, merge_version since)
+has_news(Oid relid, const struct merge_seen *seen)
 {
+	Datum		upto[MERGE_STEP];
+	ArrayType  *array;
 	int			used[MTM_GENERATIONS];
 	int			n = mtm_generations_used(used);
 	bool		found = false;
+	MtmOwnRights rights;
 
+	for (int i = 0; i < MERGE_STEP; i++)
+		upto[i] = Int64GetDatum(seen->upto[i]);
+	array = construct_array(upto, MERGE_STEP, INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE);
+	mtm_own_rights_begin(&rights);
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	for (int i = 0; i < n && !found; i++)
 	{
-		Oid			types[] = {OIDOID, INT8OID};
-		Datum		values[] = {ObjectIdGetDatum(relid), Int64GetDatum(since)};
+		Oid			types[] = {OIDOID, INT8ARRAYOID};
+		Datum		values[] = {ObjectIdGetDatum(relid), PointerGetDatum(array)};
 		char		query[256];
 
 		snprintf(query, sizeof(query), "SELECT 1 FROM mtm.row_versions%d WHERE relation = $1 AND key <> 0"
-				 " AND NOT dead AND (version > $2 OR born > $2) LIMIT 1", used[i] + 1);
+				 " AND NOT dead AND version > $2[version %% %d + 1] LIMIT 1", used[i] + 1, MERGE_STEP);
 		if (SPI_execute_with_args(query, 2, types, values, NULL, false, 1) != SPI_OK_SELECT)
 			elog(ERROR, "could not read the rows' versions");
 		found = SPI_processed > 0;
 	}
 	SPI_finish();
+	mtm_own_rights_end(&rights);
 	return found;
 }
 
 static void
-delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
+delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 {
 	TupleTableSlot *slot = table_slot_create(rel, NULL);
 	TableScanDesc scan = table_beginscan(rel, GetActiveSnapshot(), 0, NULL);
@@ -75,8 +84,11 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 		mtm_versions_get(&key, true, &row);
 		mtm_versions_flush_many(entry->generation);
 		if (row.known && row.born > truncated)
+		{
+			mtm_combine_truncated(name, rel, slot, truncated, entry);
 			continue;
-		if (row.known && row.version > entry->horizon)
+		}
+		if (row.known && !merge_has_seen(&entry->seen, row.version))
 		{
 			MemoryContext old = MemoryContextSwitchTo(of_row);
 
@@ -84,6 +96,9 @@ delete_older(Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 			MemoryContextSwitchTo(old);
 			MemoryContextReset(of_row);
 		}
+		/* A row that stays may refer to it */
+		if (entry->resolves)
+			mtm_foreign_gone(rel, slot);
 		simple_table_tuple_delete(rel, &slot->tts_tid, GetActiveSnapshot());
 	}
 	MemoryContextDelete(of_row);
@@ -109,7 +124,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 									   AccessExclusiveLock);
 
 		rels = lappend(rels, rel);
-		news = news || has_news(RelationGetRelid(rel), entry->horizon);
+		news = news || has_news(RelationGetRelid(rel), &entry->seen);
 	}
 	foreach(lc, rels)
 	{
@@ -122,11 +137,13 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 		if (news)
 		{
 			PushActiveSnapshot(GetLatestSnapshot());
-			delete_older(rel, life, entry);
+			delete_older(change->truncate[foreach_current_index(lc)], rel, life, entry);
 			PopActiveSnapshot();
 			/* an entry of release 1.4.1 or before may name the table again */
 			CommandCounterIncrement();
 		}
+		if (entry->resolves)
+			mtm_images_truncate(RelationGetRelid(rel), life);
 		mtm_truncate_key(mtm_relation(rel), &all);
 		mtm_versions_get(&all, true, &marker);
 		if (!marker.known || marker.version < life)

@@ -3,6 +3,9 @@
  * unique.c
  *		A row arrives whose value of a unique key another row has.
  *
+ * Normally this file only finds the other row, and violations.c resolves the conflict later.  It is
+ * settled at once in a table without a key, and before version 1.6 of the extension, as follows.
+ *
  * The row with the lower key stays, the other one is deleted: as by a client of this
  * node, so that the others hear of it.  The choice depends on nothing but the two keys,
  * so every node comes to the same, as often as it is made.  By version, two rows could
@@ -24,12 +27,14 @@
 #include "access/tableam.h"
 #include "access/xact.h"
 #include "executor/executor.h"
+#include "storage/lmgr.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/typcache.h"
 
 #include "../compat/executor.h"
+#include "../compat/index.h"
 #include "merge_private.h"
 
 /* Text by its bytes: nodes may have other versions of a locale */
@@ -49,8 +54,8 @@ compare_values(Form_pg_attribute att, Datum a, Datum b)
 	return DatumGetInt32(FunctionCall2Coll(&type->cmp_proc_finfo, att->attcollation, a, b));
 }
 
-static int
-compare_keys(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
+int
+mtm_unique_compare_keys(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
 {
 	const MtmUniqueKey *key = &rel->unique[rel->identity];
 
@@ -145,13 +150,12 @@ mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 		send_delete(table, row);
 }
 
-/* False: it has changed */
-static bool
-lock_row(MtmTable *table, ItemPointerData tid, TupleTableSlot *into)
+bool
+mtm_unique_lock_row(Relation rel, ItemPointerData tid, TupleTableSlot *into)
 {
 	TM_FailureData failure;
 
-	return table_tuple_lock(table->rel, &tid, GetActiveSnapshot(), into, GetCurrentCommandId(true),
+	return table_tuple_lock(rel, &tid, GetActiveSnapshot(), into, GetCurrentCommandId(true),
 							LockTupleNoKeyExclusive, LockWaitBlock, 0, &failure) == TM_Ok;
 }
 
@@ -166,12 +170,12 @@ choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer t
 	struct merge_row version;
 
 	/* with the same key it is no other row, but one that was not there when we looked */
-	if ((old == NULL || lock_row(table, old->tts_tid, other)) && lock_row(table, *tid, other) &&
-		compare_keys(rel, slot, other) != 0)
+	if ((old == NULL || mtm_unique_lock_row(table->rel, old->tts_tid, other)) && mtm_unique_lock_row(table->rel, *tid, other) &&
+		mtm_unique_compare_keys(rel, slot, other) != 0)
 	{
 		mtm_row_key(rel, other, &key);
 		mtm_versions_get(&key, true, &version);
-		if (compare_keys(rel, slot, other) > 0)
+		if (mtm_unique_compare_keys(rel, slot, other) > 0)
 		{
 			mtm_conflict_note(table, MTM_CONFLICT_UNIQUE, entry, false, slot, other, version.version);
 			result = MTM_UNIQUE_LOST;
@@ -196,7 +200,7 @@ choose_without_key(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const
 	TupleTableSlot *other = table_slot_create(table->rel, NULL);
 	MtmUniqueResult result = MTM_UNIQUE_CHANGED;
 
-	if (lock_row(table, *tid, other))
+	if (mtm_unique_lock_row(table->rel, *tid, other))
 	{
 		int			order = compare_rows(mtm_relation(table->rel), slot, other);
 
@@ -219,27 +223,129 @@ choose_without_key(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const
 	return result;
 }
 
+bool
+mtm_unique_is_enforced(Relation index)
+{
+	return index->rd_index->indisunique && index->rd_index->indisvalid && index->rd_index->indimmediate;
+}
+
+static int
+compare_index_names(const ListCell *a, const ListCell *b)
+{
+	return strcmp(RelationGetRelationName((Relation) lfirst(a)), RelationGetRelationName((Relation) lfirst(b)));
+}
+
 MtmUniqueResult
 mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, const MtmMergeEntry *entry)
 {
 	ResultRelInfo *relinfo = table->relinfo;
 	Oid			identity = mtm_relation(table->rel)->identity_index;
+	MtmUniqueResult result = MTM_UNIQUE_FREE;
+	List	   *indexes = NIL;
+	ListCell   *lc;
 
 	for (int i = 0; i < relinfo->ri_NumIndices; i++)
 	{
-		const Form_pg_index index = relinfo->ri_IndexRelationDescs[i]->rd_index;
+		Relation	index = relinfo->ri_IndexRelationDescs[i];
+
+		if (mtm_unique_is_enforced(index) && RelationGetRelid(index) != identity)
+			indexes = lappend(indexes, index);
+	}
+	/* The order affects the result, and OIDs differ between nodes */
+	if (entry->resolves)
+		list_sort(indexes, compare_index_names);
+	foreach(lc, indexes)
+	{
 		ItemPointerData other;
 
-		if (!index->indisunique || !index->indisvalid || !index->indimmediate || index->indexrelid == identity)
-			continue;
-		while (!mtm_is_unique(relinfo, slot, table->estate, index->indexrelid, old ? &old->tts_tid : NULL, &other))
-		{
-			MtmUniqueResult result = OidIsValid(identity) ? choose(table, slot, old, &other, entry) :
-				choose_without_key(table, slot, &other, entry);
-
-			if (result != MTM_UNIQUE_FREE)
-				return result;
-		}
+		while (result == MTM_UNIQUE_FREE &&
+			   !mtm_is_unique(relinfo, slot, table->estate, RelationGetRelid((Relation) lfirst(lc)), old ? &old->tts_tid : NULL, &other))
+			result = OidIsValid(identity) ? choose(table, slot, old, &other, entry) : choose_without_key(table, slot, &other, entry);
 	}
-	return MTM_UNIQUE_FREE;
+	list_free(indexes);
+	return result;
+}
+
+/* ---- indexes that may contain duplicates (violations.c, U1) ---- */
+
+/* Returns false if the row cannot conflict in this index */
+static bool
+make_scan_keys(Relation index, IndexInfo *info, EState *estate, TupleTableSlot *slot, ScanKey keys)
+{
+	Datum		values[INDEX_MAX_KEYS];
+	bool		isnull[INDEX_MAX_KEYS];
+
+	GetPerTupleExprContext(estate)->ecxt_scantuple = slot;
+	if (info->ii_Predicate != NIL && info->ii_PredicateState == NULL)
+		info->ii_PredicateState = ExecPrepareQual(info->ii_Predicate, estate);
+	if (!ExecQual(info->ii_PredicateState, GetPerTupleExprContext(estate)))
+		return false;
+	FormIndexDatum(info, slot, estate, values, isnull);
+	for (int i = 0; i < info->ii_NumIndexKeyAttrs; i++)
+	{
+		if (isnull[i] && !index->rd_index->indnullsnotdistinct)
+			return false;
+		ScanKeyEntryInitialize(&keys[i], isnull[i] ? SK_ISNULL | SK_SEARCHNULL : 0, i + 1, info->ii_UniqueStrats[i], InvalidOid,
+							   index->rd_indcollation[i], info->ii_UniqueProcs[i], values[i]);
+	}
+	return true;
+}
+
+/* Before PostgreSQL 18, ExecCheckIndexConstraints() may stop at the row itself */
+bool
+mtm_unique_find(ResultRelInfo *relinfo, int position, EState *estate, TupleTableSlot *slot, ItemPointer self, ItemPointer found)
+{
+	MemoryContext old = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
+	Relation	rel = relinfo->ri_RelationDesc;
+	Relation	index = relinfo->ri_IndexRelationDescs[position];
+	IndexInfo  *info = relinfo->ri_IndexRelationInfo[position];
+	ScanKeyData keys[INDEX_MAX_KEYS];
+	bool		exists = make_scan_keys(index, info, estate, slot, keys);
+
+	while (exists)
+	{
+		TupleTableSlot *other = table_slot_create(rel, NULL);
+		SnapshotData dirty = {.snapshot_type = SNAPSHOT_DIRTY};
+		IndexScanDesc scan = mtm_index_beginscan(rel, index, &dirty, info->ii_NumIndexKeyAttrs);
+		TransactionId writer;
+
+		index_rescan(scan, keys, info->ii_NumIndexKeyAttrs, NULL, 0);
+		do
+			exists = index_getnext_slot(scan, ForwardScanDirection, other);
+		while (exists && self != NULL && ItemPointerEquals(self, &other->tts_tid));
+		*found = other->tts_tid;
+		index_endscan(scan);
+		ExecDropSingleTupleTableSlot(other);
+		writer = TransactionIdIsValid(dirty.xmin) ? dirty.xmin : dirty.xmax;
+		if (!exists || !TransactionIdIsValid(writer))
+			break;
+		XactLockTableWait(writer, rel, found, XLTW_InsertIndex);
+	}
+	MemoryContextSwitchTo(old);
+	return exists;
+}
+
+bool
+mtm_unique_lock_rivals(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, List **indexes)
+{
+	ResultRelInfo *relinfo = table->relinfo;
+	const MtmRelation *rel = mtm_relation(table->rel);
+	bool		locked = true;
+
+	for (int i = 0; i < relinfo->ri_NumIndices && locked; i++)
+	{
+		Relation	index = relinfo->ri_IndexRelationDescs[i];
+		TupleTableSlot *other;
+		ItemPointerData tid;
+
+		if (!mtm_unique_is_enforced(index) || RelationGetRelid(index) == rel->identity_index ||
+			!mtm_unique_find(relinfo, i, table->estate, slot, old != NULL ? &old->tts_tid : NULL, &tid))
+			continue;
+		other = table_slot_create(table->rel, NULL);
+		/* With the same key, it is a version of the row that was not there when we looked */
+		locked = mtm_unique_lock_row(table->rel, tid, other) && mtm_unique_compare_keys(rel, slot, other) != 0;
+		ExecDropSingleTupleTableSlot(other);
+		*indexes = lappend_oid(*indexes, RelationGetRelid(index));
+	}
+	return locked;
 }

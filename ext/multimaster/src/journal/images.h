@@ -1,0 +1,60 @@
+/*-------------------------------------------------------------------------
+ *
+ * images.h
+ *		What the journal keeps for the conflict resolution of core/merge/resolve.h.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_JOURNAL_IMAGES_H
+#define MTM_JOURNAL_IMAGES_H
+
+#include "../../../../core/merge/resolve.h"
+#include "../capture/capture.h"
+
+/* ---- seen.c ---- */
+
+/* What the origin of any entry is known to have seen */
+extern void mtm_seen_init(struct merge_seen *seen, merge_version version, merge_version horizon);
+/* Adds what the record says.  Returns whether the entry is a repair rather than a client's transaction. */
+extern bool mtm_seen_decode(struct merge_seen *seen, const MtmChange *change);
+
+/* ---- images.c ---- */
+
+/* The position of a change in its row's past */
+typedef struct MtmImagePlace
+{
+	struct merge_row was;		/* before the change */
+	merge_version version;
+	merge_version born;			/* of the life that the change belongs to */
+	bool		taken;
+} MtmImagePlace;
+
+typedef struct MtmStoredImage
+{
+	struct merge_record record; /* without image and other */
+	MtmRowKey	key;
+	MtmRowKey	other;
+	HeapTuple	tuple;			/* NULL if there is none */
+	int64		sequence;
+} MtmStoredImage;
+
+/* For mtm_on_row_change() */
+extern void mtm_images_capture(Relation rel, TupleTableSlot *old, TupleTableSlot *row, bool moved);
+/* At commit, with the body of each record that this has added.  next: the number of its change. */
+extern void mtm_images_commit(const StringInfo body, merge_version version, merge_version next);
+/* A change of another node has met "old", which may be NULL.  row is NULL for a deletion. */
+extern void mtm_images_merged(Relation rel, const MtmRowKey *key, TupleTableSlot *old, TupleTableSlot *row, bool moved,
+							  const MtmImagePlace *place);
+/* The images of rows that were born before this number no longer count */
+extern void mtm_images_truncate(Oid relid, merge_version number);
+
+/* Visits the images of one key, or of all if key is NULL.  What the visitor allocates is freed. */
+extern void mtm_images_scan(Relation rel, const MtmRowKey *key, void (*visit) (const MtmStoredImage *image, void *arg), void *arg);
+/* No less than merge_record.kept of the images so far, and less than that of later entries */
+extern merge_version mtm_images_clock(void);
+/* The number of the table's last TRUNCATE, or 0 if that is not above the horizon */
+extern merge_version mtm_truncated_at(const MtmRelation *rel);
+/* Once a minute, with an active snapshot */
+extern void mtm_images_forget(merge_version horizon);
+
+#endif							/* MTM_JOURNAL_IMAGES_H */
