@@ -150,10 +150,11 @@ differences_add_problems(const struct cluster_state *state, const char *target, 
 						"or fix a trigger and run there: SELECT mtm.clear_apply_failures()");
 		if (m->overwritten)
 			add_problem(problems, m->id,
-						state->status.eventual ? text_format("Node %d has omitted changes or triggers that it could not merge.", m->id) :
+						state->status.eventual ? text_format("Node %d has omitted changes that it could not merge, or lost a row in a conflict.", m->id) :
 						text_format("Replication has overwritten rows on node %d that differed from those of another node.", m->id),
 						state->status.eventual ?
-						text_format("review its mtm.differences, run \"mtm cluster repair\", then: mtm cluster verify --acknowledge%s", target) :
+						text_format("review its mtm.differences, use \"mtm cluster repair\" or mtm.restore_row(), then: "
+									"mtm cluster verify --acknowledge%s", target) :
 						text_format("review the old values in its mtm.differences, then check foreign keys and acknowledge: "
 									"mtm cluster verify --acknowledge%s", target));
 	}

@@ -229,4 +229,9 @@ note($c->query(1, q{SELECT string_agg(format('%s %s %s', conflict_type, resoluti
 is($c->query($_, "SELECT count(*) FROM mtm.conflict_history WHERE remote_row IS NULL AND local_row IS NULL"), 0,
 	"node $_: no conflict without a row") for $c->nodes;
 
+# The load changes and reuses the keys of t, so conflicts may report lost rows.  Nothing else may be reported.
+is($c->query($_, "SELECT count(*) FROM mtm.differences WHERE kind <> 'unresolvable conflict' OR relation <> 'public.t'"), 0,
+	"node $_ has found no difference") for $c->nodes;
+$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
+
 done_testing;

@@ -130,6 +130,11 @@ for (my $until = time + load_seconds(6); time < $until && $wrong eq ''; $rounds+
 }
 is($wrong, '', "the same rows, and none without its parent, after each of $rounds rounds with $commits commits");
 cmp_ok($c->query(1, 'SELECT count(*) FROM mtm.conflict_history'), '>', 0, 'there were conflicts');
-is(join("\n", $c->log($_) =~ /^.*(?:WARNING: |terminated by signal|could not maintain).*$/mg), '', "node $_ has warned of nothing") for $c->nodes;
+is(join("\n", $c->log($_) =~ /^.*(?:WARNING: (?!.*unresolvable conflict)|terminated by signal|could not maintain).*$/mg), '', "node $_ has warned of nothing") for $c->nodes;
+
+# The load changes and reuses primary keys, so conflicts may report lost rows.  Nothing else may be reported.
+is($c->query($_, "SELECT count(*) FROM mtm.differences WHERE kind <> 'unresolvable conflict'"), 0,
+	"node $_ has found no difference") for $c->nodes;
+$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
 
 done_testing();

@@ -301,10 +301,7 @@ mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry *entry, boo
 void
 mtm_conflict_note_row(Relation rel, int conflict, Datum row)
 {
-	Lost		lost = {conflict, false, mtm_shared->my_id, GetCurrentTimestamp()};
-
-	lost.local = row;
-	write_line(rel, &lost);
+	mtm_conflict_note_repair(rel, conflict, "skip", 0, 0, row, 0);
 }
 
 void

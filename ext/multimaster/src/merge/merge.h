@@ -7,11 +7,14 @@
  *	 forks.c		has a node been set back to an earlier time?
  *	 entries.c		what it gets: entries of journals, in transactions of this node
  *	 rows.c			one row: which change stays
+ *	 combine.c		... by column, and with delta columns
+ *	 generated.c	... and the generated columns of such a row
  *	 truncate.c		TRUNCATE
  *	 foreign.c		rows that refer to what is not there
  *	 reference.c	... the statements that find and change them
  *	 own_sql.c		... and how those are run
  *	 unique.c		two rows with the same value of a unique key
+ *	 resolution.h	the files that repair unique and foreign keys
  *	 history.c		what has lost: mtm.conflict_history
  *	 settle.c		statements that change definitions: what became of them?
  *	 resume.c		the request to get past an entry that keeps failing
