@@ -197,6 +197,9 @@ class Execution:
     def run_unpredicted(self, step):
         outcome = self.session(step).run(step.sql)
         error = outcome.error
+        if error and (refusal := documented_refusal(step, error)):
+            self.record(step, outcome, f"refused: {refusal.name}")
+            return
         if error and error.sqlstate.startswith("XX") and not CATALOG_RACE.search(error.message):
             raise Failure(f"internal error: {error}", step.sql[len(outcome.results)])
         conflict = error and error.sqlstate.startswith("40")
