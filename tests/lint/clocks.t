@@ -18,6 +18,7 @@ my %expected = (
 	'commit/trial.c' => [ 1, 'since heard_at, which the worker keeps writing anew' ],
 	'consensus/publish.c' => [ 1, 'shown' ],
 	'consensus/worker.c' => [ 1, 'a seed' ],
+	'ddl/role_login.c' => [ 1, 'a version' ],
 	'http/snapshot.c' => [ 1, 'shown' ],
 	'journal/clock.c' => [ 2, 'versions' ],
 	'journal/read.c' => [ 1, 'for the other node to compare' ],

@@ -151,6 +151,8 @@ $ddl->query($_) for 'CREATE TABLE link (a int NOT NULL, n int NOT NULL)', 'INSER
 	'CREATE UNIQUE INDEX CONCURRENTLY link_a ON link (a)', 'UPDATE link SET n = 1', 'DROP INDEX CONCURRENTLY link_a',
 	'CREATE UNIQUE INDEX CONCURRENTLY link_a ON link (a)', "SELECT mtm.set_delta_column('link', 'n')";
 is($ddl->state('CREATE INDEX CONCURRENTLY ON link (n)'), '0A000', 'an index that would make the table unwritable is refused');
+is($ddl->state('CREATE UNIQUE INDEX CONCURRENTLY ON names (r)'), '0A000', 'also a unique one');
+is_open('names', 'afterward');
 $ddl->query('UPDATE link SET n = n + 1');
 $c->everywhere_is('TABLE link', '1|2', 'an index that was built concurrently serves as the key');
 

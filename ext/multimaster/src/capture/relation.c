@@ -334,9 +334,9 @@ build_keys(MtmRelation *rel, Relation heap)
 		if (mtm_index_runs_user_code(index))
 			rel->runs_code = rel->runs_user_code = true;
 
-		/* one that is not ready does not reject anything yet */
+		/* One that is not ready rejects nothing yet, but its creator must know if it can be merged */
 		if ((index->rd_index->indisunique || index->rd_index->indisexclusion) &&
-			index->rd_index->indisready)
+			(index->rd_index->indisready || index->rd_createSubid != InvalidSubTransactionId))
 		{
 			if (RelationGetRelid(index) == identity)
 				rel->identity = rel->n_unique;

@@ -74,7 +74,6 @@ mtm_async_agree_on_validity(Oid index)
 {
 	Form_pg_index form = index_form(index);
 
-	Assert(mtm_shared->eventual);
 	mtm_agree_close(form->indisunique ? list_make1_oid(form->indrelid) : NIL, NIL);
 	mtm_async_validity_changed(index);
 }

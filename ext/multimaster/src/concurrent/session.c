@@ -263,7 +263,12 @@ record(const char *text)
 {
 	mtm_writeset_begin();
 	if (mtm_shared->eventual)
-		mtm_agree_close(NIL, NIL);
+	{
+		if (!current.announced && strcmp(current.what, MTM_BUILD_DROP) == 0)
+			mtm_async_agree_on_validity(current.index);
+		else
+			mtm_agree_close(NIL, NIL);
+	}
 	mtm_writeset_note_ddl();
 	mtm_statement_record(text);
 }
@@ -303,8 +308,6 @@ announce(void)
 						qualified_name());
 	MemoryContextSwitchTo(old);
 
-	if (mtm_shared->eventual && strcmp(current.what, MTM_BUILD_DROP) == 0)
-		mtm_async_agree_on_validity(current.index);
 	mtm_key_set_add_ddl(current.seen);
 	record(text);
 	build.id = current.id;
@@ -332,6 +335,7 @@ static void
 make_valid(Oid index)
 {
 	HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(index));
+	bool		eventual = mtm_shared->eventual;
 	bool		unique;
 
 	if (!HeapTupleIsValid(tuple))
@@ -343,10 +347,10 @@ make_valid(Oid index)
 	 * A node that is not online has no writers, but what it wrote before may
 	 * not have been refused: only it can tell.
 	 */
-	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique || mtm_shared->eventual);
-	if (unique && mtm_shared->eventual)
+	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique || eventual);
+	if (unique && eventual)
 		mtm_async_verify_unique(index);
-	else if (mtm_shared->eventual)
+	else if (eventual)
 		mtm_async_agree_on_validity(index);
 	else if (unique)
 		mtm_unique_verify(index);

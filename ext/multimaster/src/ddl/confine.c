@@ -106,7 +106,7 @@ add_alter_table(Targets *targets, const AlterTableStmt *stmt)
 			add_mentioned(targets, list_make1(cmd->def));
 		/* ADD CONSTRAINT ... USING INDEX renames the index */
 		if (cmd->subtype == AT_DropColumn || cmd->subtype == AT_DropConstraint || cmd->subtype == AT_DropIdentity ||
-			(cmd->subtype == AT_AddConstraint && castNode(Constraint, cmd->def)->indexname != NULL))
+			(cmd->def != NULL && IsA(cmd->def, Constraint) && ((Constraint *) cmd->def)->indexname != NULL))
 			targets->removes_names = true;
 	}
 	targets->changes_row_type = AlterTableGetLockLevel(stmt->cmds) == AccessExclusiveLock;
