@@ -2,10 +2,10 @@
 
 option = $(if $(2),--$(1) '$(2)')
 
-# Fixed seeds, so that a failure points at a change in the product
+# Fixed seeds and no races, so that a failure points at a change in the product
 check:
 	prove --exec './with-release present' ./selftest.py
-	./with-release present ./main.py --seeds 4 --quick --shrink 0
+	./with-release present ./main.py --first 2 --seeds 4 --quick --without concurrency --shrink 0
 
 differential:
 	./with-release '$(or $(RELEASE),present)' ./main.py $(strip $(call option,mode,$(MODE)) \

@@ -135,9 +135,9 @@ def transaction_block(g):
     g.sql("BEGIN", *body, *end, role=None)
 
 
-def many_rows(g):
+def many_rows(g, large=False):
     table = g.table()
-    large = g.has("large") and not table.triggers and not table.pinned and g.chance(0.5)
+    large = large and not table.triggers and not table.pinned
     count = g.choice(LARGE_ROW_LIMITS if large else ROW_LIMITS) + g.randint(-1, 1)
     if g.chance(0.3) and not any(column.in_key for column in table.columns):
         table.ids.append(g.new_ids(count))
@@ -153,9 +153,9 @@ def many_rows(g):
         g.sql(f"DELETE FROM {table.name} WHERE {rows}")
 
 
-def many_tables(g):
+def many_tables(g, large=False):
     # The large variant has more indexes than the lock table has room for.
-    count, indexes = (200, 30) if g.has("large") and g.chance(0.3) else (g.choice(TABLE_LIMITS) + g.randint(-1, 1), 1)
+    count, indexes = (200, 30) if large else (g.choice(TABLE_LIMITS) + g.randint(-1, 1), 1)
     prefix = g.name("tenant")
 
     def for_tables(first, last, command):
@@ -181,5 +181,7 @@ OPERATIONS = [
     (25, None, transaction_block),
     (3, "many_rows", many_rows),
     (1, "many_tables", many_tables),
+    (2, "large", lambda g: many_rows(g, large=True)),
+    (0.5, "large", lambda g: many_tables(g, large=True)),
     (2, "large_objects", large_object),
 ]
