@@ -202,7 +202,7 @@ judge_table(Form_pg_class form)
 		return;
 	kind = mtm_relation_kind(form, get_namespace_name(form->relnamespace));
 	if (kind == MTM_RELATION_CAPTURED ||
-		(kind == MTM_RELATION_MATVIEW && !list_member_int(writers, WRITER_STATEMENT) && !mtm_shared->eventual))
+		(kind == MTM_RELATION_MATVIEW && !list_member_int(writers, WRITER_STATEMENT)))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot replicate a change of table \"%s\" that a C function made without SQL",
