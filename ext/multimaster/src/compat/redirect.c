@@ -62,6 +62,8 @@ redirect_table(const struct link_map *map, int table_tag, int size_tag, bool wit
 	size_t		size = dynamic_entry(map, size_tag);
 	bool		redirected = false;
 
+	if (table == 0)
+		return false;
 	/* some dynamic linkers leave it relative */
 	if (table < map->l_addr)
 		table += map->l_addr;
