@@ -236,10 +236,10 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	/* what others refuse has not happened */
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_definitions_object_access(access, class, object);
+	mtm_result_object_access(access, class, object, sub, arg);
 	/* DROP INDEX CONCURRENTLY must not write yet; concurrent/asynchronous.c changes the seed */
 	if (access != OAT_DROP || (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
-		mtm_result_object_access(access, class, object, sub, arg);
-	mtm_key_seed_object_access(access, class, object, sub);
+		mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
 }
 
