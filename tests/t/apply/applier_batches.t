@@ -98,16 +98,17 @@ cmp_ok(longest_batch($_), '<=', 64, "$_: in short ones") for 'one row', 'many ta
 cmp_ok(longest_batch('slow'), '<=', 13, 'and none goes on for more than a quarter of a second');
 
 # ---- after a batch has failed, what it had come to goes singly; the rest of the backlog does not ----
-# Once for each row: a session's advisory lock outlasts the error
+# Once for each row: the name of a custom setting outlasts the error
 $c->query(1, <<'SQL');
 CREATE FUNCTION fail_once(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
-	IF current_setting('session_replication_role') = 'replica' AND
-		NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid() AND objid = id) THEN
-		PERFORM pg_advisory_lock(id);
-		RAISE serialization_failure;
+	IF current_setting('session_replication_role') = 'replica' THEN
+		PERFORM current_setting('test.failed_' || id);
 	END IF;
 	RETURN id;
+EXCEPTION WHEN undefined_object THEN
+	PERFORM set_config('test.failed_' || id, 'yes', true);
+	RAISE serialization_failure;
 END
 $$;
 SQL
