@@ -15,6 +15,7 @@ my %expected = (
 	'commit/commit.c' => [ 2, 'the time of the commit' ],
 	'apply/skip.c' => [ 1, 'the time of the commit' ],
 	'replay/differences.c' => [ 1, 'stored' ],
+	'shield/failures.c' => [ 2, 'shown' ],
 	'commit/trial.c' => [ 1, 'since heard_at, which the worker keeps writing anew' ],
 	'consensus/publish.c' => [ 1, 'shown' ],
 	'consensus/worker.c' => [ 1, 'a seed' ],

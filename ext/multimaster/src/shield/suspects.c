@@ -60,8 +60,9 @@ tolerated_failures(int sqlerrcode)
 {
 	int			category = ERRCODE_TO_CATEGORY(sqlerrcode);
 
+	/* a merge gets a unique violation when a local session is faster */
 	if (category == ERRCODE_TRANSACTION_ROLLBACK || category == ERRCODE_CONNECTION_EXCEPTION ||
-		(sqlerrcode == ERRCODE_UNIQUE_VIOLATION && mtm_shared->eventual))
+		sqlerrcode == ERRCODE_UNIQUE_VIOLATION)
 		return 30;
 	return mtm_error_is_transient(sqlerrcode) ? 8 : 3;
 }
