@@ -118,7 +118,9 @@ check_refusals('synchronous');
 $c->query(1, 'BEGIN; CREATE TABLE skew (); INSERT INTO t VALUES (9); ROLLBACK; INSERT INTO t VALUES (2)');
 $c->query(1, q{CREATE TABLE k (id serial, at timestamptz DEFAULT 'now', who name DEFAULT CURRENT_USER, m mood DEFAULT 'ok');
 	ALTER TABLE t ADD r regclass DEFAULT 'k', ADD at timestamptz DEFAULT 'now';
-	ALTER TABLE t ALTER v TYPE text USING ctid; ALTER TABLE t ADD o oid DEFAULT 'k'::regclass::oid});
+	ALTER TABLE t ALTER v TYPE text USING ctid; ALTER TABLE t ADD o oid DEFAULT 'k'::regclass::oid;
+	ALTER TABLE t ADD file oid DEFAULT pg_relation_filenode('k');
+	CREATE FUNCTION same(float8 DEFAULT random()) RETURNS float8 IMMUTABLE RETURN $1; ALTER TABLE t ADD f float8 DEFAULT same()});
 as_on_origin('SELECT array_agg(t ORDER BY n) FROM t', 'times, OIDs and system columns');
 
 extension('rows', 1, q{CREATE TABLE site AS SELECT random(); CREATE MATERIALIZED VIEW lot AS SELECT random();
@@ -131,6 +133,14 @@ as_on_origin('SELECT * FROM site, lot, job, old', 'random values of scripts');
 extension('rows', '2--3', 'UPDATE parent SET n = 2');
 $c->query(1, "ALTER EXTENSION ${x}_rows UPDATE");
 $c->everywhere_is('TABLE child', 2, 'the actions of foreign keys in scripts');
+
+# No applier keeps temporary objects, so statements about them must stay on their node
+{
+	my $session = $c->session(1);
+	$session->query($_) for 'CREATE STATISTICS pg_temp.s ON n, v FROM t', 'CREATE TYPE pg_temp.span AS RANGE (subtype = int)';
+	$session->send('DROP STATISTICS pg_temp.s; DROP TYPE span');
+	is(($session->receive)[1], '', 'temporary statistics and types');
+}
 
 # Existing differences
 $c->query(2, q{BEGIN; SET LOCAL allow_system_table_mods = on;

@@ -26,6 +26,7 @@
 #include "nodes/parsenodes.h"
 #include "nodes/value.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
 #include "../capture/capture.h"
@@ -84,11 +85,26 @@ adapt_elements(List *elements)
 	adapt_constraints(elements);
 }
 
+/* Not so a foreign table, or a partitioned table without partitions */
+static bool
+can_have_rows(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
+	{
+		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)
+			return true;
+	}
+	return false;
+}
+
 static bool
 adapt_alter_table(AlterTableStmt *stmt)
 {
 	Oid			relid = RangeVarGetRelid(stmt->relation, NoLock, true);
-	bool		replicated = OidIsValid(relid) && mtm_relation_is_replicated(relid);
+	bool		replicated = OidIsValid(relid) &&
+		(mtm_relation_is_replicated(relid) || (mtm_apply_position.lasting && !can_have_rows(relid)));
 	ListCell   *lc;
 
 	foreach(lc, stmt->cmds)

@@ -90,6 +90,17 @@ count_qualified(Targets *targets, List *name)
 		targets->shared++;
 }
 
+/* Like relations, types are found in the temporary schema without qualification */
+static void
+count_type(Targets *targets, List *name)
+{
+	if (list_length(name) == 1 &&
+		TypenameGetTypid(strVal(linitial(name))) != TypenameGetTypidExtended(strVal(linitial(name)), false))
+		targets->temporary++;
+	else
+		count_qualified(targets, name);
+}
+
 /* Functions that use something temporary are temporary themselves */
 static void
 count_function(Targets *targets, ObjectType type, ObjectWithArgs *function)
@@ -151,10 +162,14 @@ count_object(Targets *targets, ObjectType type, Node *object)
 			break;
 		case OBJECT_TYPE:
 		case OBJECT_DOMAIN:
-			if (IsA(object, TypeName))
-				count_qualified(targets, ((TypeName *) object)->names);
-			else
-				count_qualified(targets, name);
+			count_type(targets, IsA(object, TypeName) ? ((TypeName *) object)->names : name);
+			break;
+		case OBJECT_COLLATION:
+		case OBJECT_CONVERSION:
+		case OBJECT_STATISTIC_EXT:
+		case OBJECT_TSCONFIGURATION:
+		case OBJECT_TSDICTIONARY:
+			count_qualified(targets, name);
 			break;
 		case OBJECT_FUNCTION:
 		case OBJECT_PROCEDURE:
@@ -243,7 +258,30 @@ count_targets(Targets *targets, Node *stmt)
 			count_relation(targets, ((AlterPolicyStmt *) stmt)->table);
 			break;
 		case T_CreateStatsStmt:
-			count_list(targets, ((CreateStatsStmt *) stmt)->relations);
+			{
+				Targets		own = {0};
+
+				count_qualified(&own, ((CreateStatsStmt *) stmt)->defnames);
+				if (own.shared == 0)
+					*targets = own;
+				else
+					count_list(targets, ((CreateStatsStmt *) stmt)->relations);
+				break;
+			}
+		case T_AlterStatsStmt:
+			count_qualified(targets, ((AlterStatsStmt *) stmt)->defnames);
+			break;
+		case T_CreateConversionStmt:
+			count_qualified(targets, ((CreateConversionStmt *) stmt)->conversion_name);
+			break;
+		case T_CreateRangeStmt:
+			count_qualified(targets, ((CreateRangeStmt *) stmt)->typeName);
+			break;
+		case T_AlterDomainStmt:
+			count_type(targets, ((AlterDomainStmt *) stmt)->typeName);
+			break;
+		case T_AlterEnumStmt:
+			count_type(targets, ((AlterEnumStmt *) stmt)->typeName);
 			break;
 		case T_RenameStmt:
 			{

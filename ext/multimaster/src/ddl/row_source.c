@@ -29,59 +29,62 @@
 #include "commands/tablecmds.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
 #include "parser/parse_expr.h"
 #include "parser/parse_node.h"
 #include "parser/parse_relation.h"
 #include "rewrite/rewriteHandler.h"
-#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 #include "../capture/capture.h"
 #include "../result/result.h"
 #include "ddl_private.h"
 
 static bool holds_oids(Node *node);
+static bool is_local(Node *node, void *context);
 
 /*
- * May the function give something else on another node, in the same transaction?
- * The time, the role and how values are written travel with the statement.
+ * Beginnings of the names of built-in functions that are stable only because they depend on the
+ * time or on settings, both of which are sent with the statement.
  */
+static const char *const portable_functions[] = {
+	"anytextcat", "array_", "cash_", "concat", "convert", "date", "domain_in", "enum_", "extract", "interval", "json",
+	"make_timestamptz", "money", "multirange_", "now", "numeric", "quote_", "range_", "record_", "row_to_json",
+	"statement_timestamp", "textanycat", "time", "to_char", "to_date", "to_json", "to_number", "to_timestamp",
+	"to_ts", "transaction_timestamp", "xml",
+};
+
+/* May the function give something else on another node, in the same transaction? */
 static bool
 function_is_local(Oid function, void *context)
 {
-	switch (func_volatile(function))
+	char		volatility = func_volatile(function);
+	const char *name;
+
+	if (volatility != PROVOLATILE_STABLE || function >= FirstNormalObjectId)
+		return volatility != PROVOLATILE_IMMUTABLE;
+	name = get_func_name(function);
+	for (int i = 0; i < lengthof(portable_functions); i++)
 	{
-		case PROVOLATILE_IMMUTABLE:
+		if (strncmp(name, portable_functions[i], strlen(portable_functions[i])) == 0)
 			return false;
-		case PROVOLATILE_VOLATILE:
-			return true;
 	}
-	switch (function)
-	{
-		case F_CURRENT_DATABASE:
-		case F_CURRENT_SETTING_TEXT:
-		case F_CURRENT_SETTING_TEXT_BOOL:
-		case F_INET_CLIENT_ADDR:
-		case F_INET_CLIENT_PORT:
-		case F_INET_SERVER_ADDR:
-		case F_INET_SERVER_PORT:
-		case F_PG_BACKEND_PID:
-		case F_PG_CONF_LOAD_TIME:
-		case F_PG_CURRENT_SNAPSHOT:
-		case F_PG_CURRENT_XACT_ID:
-		case F_PG_CURRENT_XACT_ID_IF_ASSIGNED:
-		case F_PG_MY_TEMP_SCHEMA:
-		case F_PG_POSTMASTER_START_TIME:
-		case F_TXID_CURRENT:
-		case F_TXID_CURRENT_IF_ASSIGNED:
-		case F_TXID_CURRENT_SNAPSHOT:
-			return true;
-		default:
-			/* what a user's function looks at is not known */
-			return function >= FirstNormalObjectId;
-	}
+	return true;
+}
+
+/* Default arguments are not in the expression until it is planned */
+static bool
+has_local_default(const FuncExpr *call)
+{
+	HeapTuple	function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(call->funcid));
+
+	if (function == NULL || list_length(call->args) >= ((Form_pg_proc) GETSTRUCT(function))->pronargs)
+		return false;
+	return is_local((Node *) list_difference_ptr(expand_function_arguments(call->args, false, call->funcresulttype, function),
+												 call->args), NULL);
 }
 
 static bool
@@ -91,7 +94,8 @@ is_local_here(Node *node)
 	return IsA(node, NextValueExpr) || (IsA(node, Var) && ((Var *) node)->varattno < 0) ||
 		(IsA(node, SQLValueFunction) &&
 		 ((SQLValueFunction *) node)->op == SVFOP_CURRENT_CATALOG) ||
-		check_functions_in_node(node, function_is_local, NULL);
+		check_functions_in_node(node, function_is_local, NULL) ||
+		(IsA(node, FuncExpr) && has_local_default((FuncExpr *) node));
 }
 
 /* As in 't'::regclass::oid.  A value that keeps a type such as regclass means the same everywhere. */
