@@ -30,6 +30,7 @@
 #include "utils/lsyscache.h"
 #include "utils/numeric.h"
 
+#include "../compat/executor.h"
 #include "columns.h"
 
 /* A running statement that contains an upsert */
@@ -271,11 +272,7 @@ assignment_of(const ModifyTable *plan, AttrNumber attnum)
 	{
 		const MergeAction *action = lfirst(lc);
 
-#if PG_VERSION_NUM >= 170000
-		if (action->matchKind != MERGE_WHEN_MATCHED)
-			continue;
-#endif
-		if (action->commandType == CMD_UPDATE)
+		if (action->commandType == CMD_UPDATE && mtm_is_when_matched(action))
 			found = find_assignment(action->targetList, action->updateColnos, attnum);
 	}
 	return found;

@@ -96,4 +96,11 @@ mtm_trigger_condition(const Trigger *trigger, Relation rel)
 	return condition;
 }
 
+/* Is this MergeAction a WHEN MATCHED clause? */
+#if PG_VERSION_NUM >= 170000
+#define mtm_is_when_matched(action)	((action)->matchKind == MERGE_WHEN_MATCHED)
+#else
+#define mtm_is_when_matched(action)	((action)->matched)
+#endif
+
 #endif							/* MTM_COMPAT_EXECUTOR_H */
