@@ -1,0 +1,100 @@
+# An asynchronous cluster of release 1.5 is upgraded node by node, each time with conflicting
+# journals that no node has merged.  The old rules apply until the extension is updated, and the
+# new ones from then on.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin, "$FindBin::Bin/../t";
+use MtmCluster;
+use MtmRelease qw(why_not);
+use Test::More;
+
+plan skip_all => why_not() if why_not();
+
+my $new = MtmRelease->present;
+my $c = MtmRelease->of('1.5')->cluster(nodes => 3, mode => 'eventual');
+
+# Each round has its own rows, with the number of the round in column r
+$c->query(1, <<'SQL');
+CREATE EXTENSION bdr;
+CREATE TABLE edited (r int PRIMARY KEY, a int, b int);
+CREATE TABLE signup (r int, id int, mail text, PRIMARY KEY (r, id), UNIQUE (r, mail));
+CREATE TABLE renamed (LIKE signup INCLUDING ALL);
+CREATE TABLE parent (r int, id int, PRIMARY KEY (r, id));
+CREATE TABLE restricting (r int PRIMARY KEY, parent int, FOREIGN KEY (r, parent) REFERENCES parent ON DELETE RESTRICT);
+CREATE TABLE cascading (r int PRIMARY KEY, parent int, FOREIGN KEY (r, parent) REFERENCES parent ON DELETE CASCADE);
+CREATE TABLE counter (r int, id int, n int NOT NULL, twice int GENERATED ALWAYS AS (2 * n) STORED, PRIMARY KEY (r, id));
+SELECT mtm.set_delta_column('counter', 'n');
+INSERT INTO edited SELECT r, 0, 0 FROM generate_series(1, 4) r;
+INSERT INTO parent SELECT r, id FROM edited, generate_series(1, 2) id;
+INSERT INTO renamed SELECT r, id, 'old' || id FROM parent;
+INSERT INTO counter SELECT r, 1, 100 FROM edited;
+SQL
+
+# Returns the process IDs of the exchange processes, which are left stopped
+sub write_conflicts
+{
+	my ($r) = @_;
+	$c->sync;
+	my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
+	kill 'STOP', @exchange;
+	$c->query(1, "UPDATE edited SET a = 1 WHERE r = $r; UPDATE renamed SET mail = 'new' WHERE r = $r AND id = 1");
+	$c->query(2, "UPDATE edited SET b = 2 WHERE r = $r; DELETE FROM parent WHERE r = $r");
+	$c->query(3, "UPDATE renamed SET mail = 'new' WHERE r = $r AND id = 2;
+		INSERT INTO restricting VALUES ($r, 1); INSERT INTO cascading VALUES ($r, 2)");
+	$c->query($_, "INSERT INTO signup VALUES ($r, $_, 'same');
+		INSERT INTO counter VALUES ($r, 1, 5), ($r, 2, 5) ON CONFLICT (r, id) DO UPDATE SET n = counter.n + 5") for $c->nodes;
+	is(join(' ', map { $c->query($_, "SELECT n FROM counter WHERE r = $r AND id = 1") } $c->nodes), '105 105 105',
+		"round $r: nothing is merged yet");
+	return @exchange;
+}
+
+sub check_common_rules
+{
+	my ($r) = @_;
+	$c->everywhere_is("SELECT id FROM signup WHERE r = $r", 1, "round $r: of three inserts of a unique value, the lowest key stays");
+	$c->everywhere_is("SELECT p.id, a.parent, b.parent FROM parent p FULL JOIN restricting a USING (r) FULL JOIN cascading b USING (r) WHERE r = $r",
+		'1|1|', "round $r: RESTRICT restores the parent, and CASCADE deletes the child");
+	return;
+}
+
+for my $node ($c->nodes)
+{
+	my @exchange = write_conflicts($node);
+	$c->kill($node);
+	kill 'CONT', @exchange[ grep { $_ != $node - 1 } keys @exchange ];
+	$new->start($c, $node);
+	$c->wait_online(60);
+
+	check_common_rules($node);
+	# A restart can advance the old release's clock, so the winner is known only in the first round
+	my $winners = $node == 1 ? '(0, 2)' : '(0, 2), (1, 0)';
+	$c->everywhere_is("SELECT (a, b) IN ($winners) FROM edited WHERE r = $node", 't', "round $node: one update wins the whole row");
+	$c->everywhere_is("SELECT id, mail FROM renamed WHERE r = $node", '1|new', "round $node: losing a unique value still deletes the row");
+	$c->everywhere_is("SELECT n, twice FROM counter WHERE r = $node ORDER BY id", "115|210\n5|10",
+		"round $node: updates add up; upserts and generated columns still follow the old rules");
+}
+$c->is_identical('before the extension is updated');
+
+my $by_column = "SELECT bdr.alter_table_conflict_detection('edited', 'column_modify_timestamp')";
+$c->query(1, 'ALTER EXTENSION bdr UPDATE');
+like(($c->try(1, $_))[1], qr/^55000: column-level merge requires version 1\.6/, "too early: $_")
+	for $by_column, "SECURITY LABEL FOR multimaster ON TABLE edited IS 'column_merge'";
+
+$c->query(2, 'ALTER EXTENSION multimaster UPDATE');
+$c->sync;
+my ($code, $text) = MtmCluster::run_program($new->{mtm}, 'cluster', 'verify', '-d', $c->uri(1));
+is($code, 0, 'the upgraded cluster verifies equal') or diag($text);
+
+$c->query(3, $by_column);
+kill 'CONT', write_conflicts(4);
+check_common_rules(4);
+$c->everywhere_is('SELECT a, b FROM edited WHERE r = 4', '1|2', 'new rules: updates of different columns both survive');
+$c->everywhere_is("SELECT array_agg(mail ORDER BY id) IN ('{new,old2}', '{old1,new}') FROM renamed WHERE r = 4", 't',
+	'new rules: the update that loses a unique value is undone');
+$c->everywhere_is('SELECT n, twice FROM counter WHERE r = 4 ORDER BY id', "115|230\n15|30",
+	'new rules: upserts add up, and generated columns match the sum');
+
+done_testing;
