@@ -346,6 +346,23 @@ resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 	merge_suspect(run, row[!loser], c);
 }
 
+/* The last image of this life, if it is that of a row which had moved away and was put back; else NULL */
+static const struct merge_image *
+returned_row(const struct merge_db *db, struct merge_item *item, merge_version born)
+{
+	const struct merge_image *image = NULL;
+	bool		returned = false;
+
+	for (const struct merge_record *record = item->records; record < item->records + item->n_records; record++)
+	{
+		if (record->kind == MERGE_RECORD_MOVED_OUT && merge_past_same_row(db, item, record->born, born))
+			returned = true;
+		if (record->born == born && record->image != NULL)
+			image = record->image;
+	}
+	return returned ? image : NULL;
+}
+
 void
 merge_displaced(struct merge_run *run, struct merge_item *item, merge_version born)
 {
@@ -357,14 +374,29 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 	merge_past_load(db, item);
 	move = merge_past_move(item, MERGE_RECORD_MOVED_IN, born);
 	/* Nothing is missing if both nodes made the same move, or the row has moved on */
-	if (move == NULL || merge_past_same_row(db, item, born, merge_past_born(item)) ||
+	if (merge_past_same_row(db, item, born, merge_past_born(item)) ||
 		merge_past_move(item, MERGE_RECORD_MOVED_OUT, born) != NULL)
 		return;
 	run->by_unique = true;
+	if (move == NULL)
+	{
+		image = returned_row(db, item, born);
+		if (image != NULL)
+			report_lost(run, item, image);
+		return;
+	}
 	source = move->other;
 	merge_past_load(db, source);
 	image = source->states[merge_past_before_move(item, move)].image;
-	if (source->image != NULL && image != NULL && db->equal(source->image, image))
+	/* Another node's repair may have arrived already */
+	for (int i = 0; i < source->n_records && image != NULL; i++)
+	{
+		const struct merge_record *record = &source->records[i];
+
+		if (record->born > move->born && record->image != NULL && db->equal(record->image, image))
+			return;
+	}
+	if (image != NULL && source->image == image)
 		return;
 	if (source->image != NULL || image == NULL || source->fixed || !change(run, source, image, MERGE_UNDONE))
 		report_lost(run, item, move->image);

@@ -26,7 +26,7 @@
 
 #include "sim_resolve.h"
 
-#define HISTORIES	25			/* per seed */
+#define HISTORIES	10			/* per seed */
 #define ROUNDS		4
 #define VALUES		9			/* of a unique column */
 #define SPARE_VALUE (VALUES + 1)

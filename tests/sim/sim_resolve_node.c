@@ -107,8 +107,9 @@ keep_change(struct node *x, const struct entry *e, const struct change *change, 
 	const struct merge_image *old = x->row[key];
 	merge_version born = change->c.op == MERGE_OP_INSERT || change->c.life < was.born ? change->c.life : was.born;
 	bool		arrives = change > e->change && change[-1].moved && mutation != NO_MOVES;
+	bool		restores = e->is_repair && change->c.op == MERGE_OP_INSERT;
 
-	if (!arrives && change->image != NULL &&
+	if (!arrives && !restores && change->image != NULL &&
 		(old == NULL ? taken : memcmp(old->value, change->image->value, sizeof(int) * CONSTRAINTS) == 0))
 		return;
 	if (old != NULL)

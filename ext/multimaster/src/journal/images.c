@@ -249,7 +249,8 @@ keep_change(Relation rel, const MtmRowKey *key, TupleTableSlot *old, TupleTableS
 	bool		arrives = inserts && move.owner == owner && move.root == root_of(rel);
 	Note		note = {.role = BEFORE_CHANGE};
 
-	if (!moved && !arrives)
+	/* A restored row is recorded, so that it can be told from a new one with the same key */
+	if (!moved && !arrives && !(inserts && place != NULL && place->is_repair))
 	{
 		if (row != NULL && old == NULL && (place == NULL || place->taken))
 			return;

@@ -27,6 +27,7 @@ typedef struct MtmImagePlace
 	merge_version version;
 	merge_version born;			/* of the life that the change belongs to */
 	bool		taken;
+	bool		is_repair;
 } MtmImagePlace;
 
 typedef struct MtmStoredImage

@@ -91,7 +91,8 @@ keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result res
 	const MtmChange *change = e->change;
 	bool		inserts = change->kind == MTM_CHANGE_INSERT;
 	bool		taken = result.verdict == MERGE_TAKE;
-	MtmImagePlace place = {e->row, e->entry->version, inserts ? change->life : Min(change->life, e->row.born), taken};
+	MtmImagePlace place = {e->row, e->entry->version, inserts ? change->life : Min(change->life, e->row.born), taken,
+	e->entry->is_repair};
 	MemoryContext context = MemoryContextSwitchTo(mtm_change_context);
 
 	if (e->entry->resolves && result.conflict != MERGE_TRUNCATED)

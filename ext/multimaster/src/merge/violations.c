@@ -133,9 +133,9 @@ mtm_violation_duplicate(Relation rel, ItemPointer tid, const MtmMergeEntry *entr
 }
 
 static void
-find_arrival(const MtmStoredImage *image, void *found)
+find_move(const MtmStoredImage *image, void *found)
 {
-	*(bool *) found |= image->record.kind == MERGE_RECORD_MOVED_IN;
+	*(bool *) found |= OidIsValid(image->other.relid);
 }
 
 void
@@ -144,7 +144,7 @@ mtm_violation_displaced(Relation rel, const MtmRowKey *key, merge_version born, 
 	bool		moved = false;
 	Suspect    *suspect;
 
-	mtm_images_scan(rel, key, find_arrival, &moved);
+	mtm_images_scan(rel, key, find_move, &moved);
 	if (!moved || born == 0)
 		return;
 	suspect = add_suspect(key->relid, entry);
