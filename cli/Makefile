@@ -23,7 +23,7 @@ all: mtm
 mtm: $(OBJS)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(OBJS) $(LIBS)
 
-%.o: %.c $(wildcard *.h */*.h) $(SHARED:=.h) Makefile
+%.o: %.c $(wildcard *.h */*.h) $(SHARED:=.h) $(wildcard ../ext/multimaster/src/*/*_queries.h) Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
 
 install: all

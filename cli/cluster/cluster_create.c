@@ -347,7 +347,7 @@ tell_success(const struct creation *c)
 		progress("next: use \"mtm node add\" to add a second node");
 }
 
-/* Roles and databases that existed on several servers can differ; only the administrator knows which is right */
+/* Passwords and comments that existed on several servers can still differ; only the administrator knows which is right */
 static void
 report_differences(const struct creation *c)
 {

@@ -49,6 +49,7 @@ struct member
 	const char *hba_file;
 	const char *locale;			/* encoding and locale of the database, for people */
 	const char *create_options; /* ... and for CREATE DATABASE */
+	const char *profile;		/* what all nodes must share; NULL: not read */
 	const char *cluster_id;		/* NULL: in none */
 	const char *node_id;
 	bool		has_data;
@@ -67,7 +68,6 @@ struct member
 	const char *old_settings;	/* postgresql.auto.conf before the first change; NULL: none */
 	bool		restart;
 	bool		hba;
-	bool		shared;			/* lacks roles or extensions */
 };
 
 struct creation

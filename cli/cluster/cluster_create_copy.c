@@ -15,34 +15,11 @@
  */
 #include "cluster_create.h"
 
+#include "../../ext/multimaster/src/admin/database_queries.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 
 #define ANSWER_MS 60000
-
-/*
- * A table of all ALTER ROLE/DATABASE ... SET statements.  The elements of some lists are
- * stored as identifiers; a single literal would turn such a list into one element.
- */
-#define SETTINGS \
-	"(SELECT setrole, datname, n, format('ALTER ROLE %s%s SET %I = %s'," \
-	"  coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(datname), name," \
-	"  coalesce((SELECT string_agg(quote_literal(coalesce(replace(e[1], '\"\"', '\"'), e[2])), ', ' ORDER BY i)" \
-	"    FROM regexp_matches(value, '\"((?:[^\"]|\"\")*)\"|([^\", ]+)', 'g') WITH ORDINALITY m (e, i)" \
-	"    WHERE name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries'))," \
-	"   quote_literal(value))) AS statement" \
-	" FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase," \
-	"  unnest(setconfig) WITH ORDINALITY u (setting, n), split_part(setting, '=', 1) name," \
-	"  substr(setting, length(name) + 2) value) settings"
-
-/* The GRANT statement for a row of aclexplode() */
-#define GRANT_ON(object) \
-	"format('GRANT %s ON %s TO %s%s', privilege_type, " object "," \
-	" coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)"
-
-/* Runs the statement as that role, or as ourselves if the role is null */
-#define AS_ROLE(role, statement) \
-	"concat('SET LOCAL ROLE ' || (" role ")::regrole || '; ', " statement ", '; SET LOCAL ROLE NONE')"
 
 #define MEMBERSHIP	"format('%s TO %s', roleid::regrole, member::regrole)"
 
@@ -65,10 +42,10 @@ static const char *const role_steps[] = {
 	" FROM pg_auth_members m, to_jsonb(m) j WHERE " MEMBERSHIP " <> ALL ($2::text[])"
 	" AND NOT starts_with(member::regrole::text, 'pg_')",
 
-	"SELECT n, statement FROM " SETTINGS " JOIN copied r ON r.oid = setrole WHERE datname IS NULL OR datname = $3",
+	"SELECT n, statement FROM " MTM_SETTINGS("datname") " JOIN copied r ON r.oid = setrole WHERE datname IS NULL OR datname = $3",
 
 	"SELECT ordinality, "
-	AS_ROLE("SELECT oid FROM copied WHERE oid = grantor", GRANT_ON("format('PARAMETER %I', parname)"))
+	MTM_AS_ROLE("SELECT oid FROM copied WHERE oid = grantor", MTM_GRANT_ON("format('PARAMETER %I', parname)"))
 	" FROM pg_parameter_acl, aclexplode(paracl) WITH ORDINALITY WHERE grantee IN (SELECT oid FROM copied)",
 
 	"SELECT 0, format('COMMENT ON ROLE %I IS %L', rolname, description)"
@@ -85,7 +62,7 @@ static const char role_tables[] =
 /* $1: the target's extensions.  The owner cannot be changed later, so that role runs the statement if it still may. */
 static const char extension_step[] =
 "SELECT e.oid::int8, "
-AS_ROLE("SELECT extowner FROM pg_authid r, pg_available_extension_versions v WHERE r.oid = extowner"
+MTM_AS_ROLE("SELECT extowner FROM pg_authid r, pg_available_extension_versions v WHERE r.oid = extowner"
 		" AND v.name = extname AND v.version = extversion"
 		" AND (rolsuper OR trusted AND has_database_privilege(extowner, current_database(), 'CREATE'))",
 		"format('CREATE EXTENSION %I VERSION %L%s', extname, extversion,"
@@ -100,16 +77,16 @@ static const char *const database_steps[] = {
 
 	"SELECT 0, format('REVOKE ALL ON %s FROM PUBLIC, %s', object, owner::regrole) FROM objects WHERE acl IS NOT NULL",
 
-	"SELECT ordinality, " AS_ROLE("nullif(grantor, owner)", GRANT_ON("object"))
+	"SELECT ordinality, " MTM_AS_ROLE("nullif(grantor, owner)", MTM_GRANT_ON("object"))
 	" FROM objects, aclexplode(nullif(acl, '{}')) WITH ORDINALITY",
 
 	extension_step,
 
 	"SELECT 0, format('%s REVOKE ALL ON %s FROM PUBLIC, %s', prefix, kind, defaclrole::regrole) FROM defaults",
 
-	"SELECT ordinality, prefix || ' ' || " GRANT_ON("kind") " FROM defaults, aclexplode(nullif(defaclacl, '{}')) WITH ORDINALITY",
+	"SELECT ordinality, prefix || ' ' || " MTM_GRANT_ON("kind") " FROM defaults, aclexplode(nullif(defaclacl, '{}')) WITH ORDINALITY",
 
-	"SELECT n, statement FROM " SETTINGS " WHERE datname = current_database()",
+	"SELECT n, statement FROM " MTM_SETTINGS("datname") " WHERE datname = current_database()",
 
 	"SELECT 0, format('SECURITY LABEL FOR %I ON DATABASE %I IS %L', provider, datname, label)"
 	" FROM db JOIN pg_shseclabel ON objoid = db.oid AND classoid = 'pg_database'::regclass",

@@ -15,6 +15,7 @@
 #include <strings.h>
 
 #include "../../ext/multimaster/src/admin/database_queries.h"
+#include "../../ext/multimaster/src/match/profile_queries.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 
@@ -294,17 +295,6 @@ judge_login(struct creation *c, struct member *m)
 /* ---- database ---- */
 
 static void
-judge_locale(struct creation *c, struct member *m, const struct member *model)
-{
-	if (m->db_exists && model != m)
-		note(c, m, "encoding and locale", m->locale, model->locale,
-			 strcmp(m->locale, model->locale) == 0 ? FINE : BY_HAND,
-			 text_format("DROP DATABASE, if it may go: it is made anew like that of %s", model->name));
-	else
-		note(c, m, "encoding and locale", m->db_exists ? m->locale : "none yet", model->locale, FINE, NULL);
-}
-
-static void
 judge_database(struct creation *c, struct member *m)
 {
 	PGresult   *result;
@@ -342,64 +332,87 @@ judge_database(struct creation *c, struct member *m)
 
 /* ---- what all must have alike ---- */
 
-/* A summary, as statements, of the roles and extensions that one has and the other lacks; "" if none */
-static const char *
-missing_shared(const struct creation *c, const struct member *has, const struct member *lacks)
+static void
+read_profile(struct creation *c, struct member *m)
 {
-	/* without a database only roles can be compared */
-	bool		both = has->db != NULL && lacks->db != NULL;
-	struct server from = {both ? has->db : has->s.conn, has->s.who};
-	struct server to = {both ? lacks->db : lacks->s.conn, lacks->s.who};
-	const char *theirs = server_value(&from, MTM_SHARED_QUERY);
-	const char *missing;
+	struct server s = {m->db != NULL ? m->db : m->s.conn, m->s.who};
+	const char *query = server_value(&s, MTM_PROFILE_GENERATOR);
 
-	if (theirs == NULL)
-		return "";
-	missing = server_value(&to, text_format(
-		"SELECT string_agg(s, '; ') FROM (SELECT unnest(%s::text[]) AS s EXCEPT SELECT unnest((%s)) ORDER BY s) d"
-		" WHERE s !~ ('^CREATE ROLE ' || %s || '( |$)')%s",
-		server_literal(&to, theirs), MTM_SHARED_QUERY,
-		server_literal(&to, server_name(&to, c->role)), both ? "" : " AND s NOT LIKE 'CREATE EXTENSION%'"));
-	return missing ? missing : "";
+	m->profile = query != NULL ? server_value(&s, query) : NULL;
+	if (m->profile == NULL)
+		note(c, m, "roles and database properties", "cannot be read", "the same on all nodes", BY_HAND, "see the error above");
 }
 
-/* A role that both have and that is not the same: which is right, nobody can tell from here */
+/* The command itself supplies what one server lacks, and defines the nodes' role ($6) */
+#define IS_COPIED \
+	"(class = 'membership' AND (a IS NULL OR b IS NULL) OR class IN ('role', 'extension') AND NOT on_both)"
+#define SELECTED \
+	"class = ANY ($5::text[]) AND NOT (object = format('role %I', $6::text) AND property IN ('', 'definition'))"
+
+/* Describes what m lacks and will be given, or else how it contradicts the other server; NULL if nothing */
 static const char *
-contradiction(const struct member *m, const char *missing)
+differences(struct creation *c, const struct member *m, const struct member *other, const char *classes, bool copied)
 {
-	return server_value(&m->s, text_format(
-		"SELECT string_agg(rolname, ', ') FROM pg_roles WHERE %s ~ ('(^|; )CREATE ROLE ' || quote_ident(rolname) || '( |;|$)')",
-		server_literal(&m->s, missing)));
+	const char *params[] = {m->profile, other->profile, m->name, other->name, classes, c->role};
+	const char *text = NULL;
+	PGresult   *result;
+
+	if (m == other || m->profile == NULL || other->profile == NULL)
+		return NULL;
+	result = connection_query(m->s.conn, copied ? MTM_PROFILE_DIFFERENCES(SELECTED " AND a IS NULL AND " IS_COPIED) :
+							  MTM_PROFILE_DIFFERENCES(SELECTED " AND NOT " IS_COPIED), 6, params, ANSWER_MS);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		note(c, m, "comparison", result_error(result, m->s.conn), "succeeds", BY_HAND, "remove the cause");
+	else if (!PQgetisnull(result, 0, 0))
+		text = text_copy(PQgetvalue(result, 0, 0));
+	PQclear(result);
+	return text;
+}
+
+static void
+judge_locale(struct creation *c, struct member *m, const struct member *model)
+{
+	const char *found = m->db_exists ? differences(c, m, model, "{locale}", false) : NULL;
+
+	note(c, m, "encoding and locale", found ? found : m->db_exists ? m->locale : "none yet", model->locale, found ? BY_HAND : FINE,
+		 text_format("DROP DATABASE, if it may go: it is made anew like that of %s", model->name));
+
+	/* another database with the same locale tells as much about the machine */
+	if (differences(c, m, model, "{locale}", false) == NULL && (found = differences(c, m, model, "{collation}", false)) != NULL)
+		note(c, m, "collations", found, "the same on all nodes", BY_HAND, "install the same versions of the C library and ICU");
+	if (m->version_num / 10000 == model->version_num / 10000 && (found = differences(c, m, model, "{platform}", false)) != NULL)
+		note(c, m, "architecture", found, "the same on all nodes", BY_HAND, "specify another server");
 }
 
 static void
 judge_shared(struct creation *c, struct member *m)
 {
-	const char *all = "";
-	const char *both = NULL;
+	const char *missing = "";
+	const char *contradiction = NULL;
+	const char *database = NULL;
 
-	for (int i = 0; i < c->nodes; i++)
+	for (const struct member *other = c->member; other < c->member + c->nodes; other++)
 	{
-		const struct member *other = &c->member[i];
-		const char *missing;
+		bool		both_exist = m->db != NULL && other->db != NULL;
+		const char *classes = both_exist ? "{role,membership,extension}" : "{role,membership}";
+		const char *found = differences(c, m, other, classes, true);
 
-		if (other == m || other->s.conn == NULL)
-			continue;
-		missing = missing_shared(c, other, m);
-		if (missing[0] == '\0')
-			continue;
-		if (strstr(all, missing) == NULL)
-			all = text_format("%s%s%s", all, all[0] ? "; " : "", missing);
-		if (both == NULL)
-			both = contradiction(m, missing);
+		if (found != NULL && strstr(missing, found) == NULL)
+			missing = text_format("%s%s%s", missing, missing[0] ? "; " : "", found);
+		/* only the administrator knows which server is right */
+		if (other < m && contradiction == NULL)
+			contradiction = differences(c, m, other, classes, false);
+		if (other < m && database == NULL && both_exist)
+			database = differences(c, m, other, "{database}", false);
 	}
-	m->shared = all[0] != '\0';
-	if (both != NULL)
-		note(c, m, "roles and extensions", text_format("others have a different %s", both),
-			 "the same on all nodes", BY_HAND, "ALTER ROLE");
+	if (database != NULL)
+		note(c, m, "database properties", database, "the same on all nodes", BY_HAND,
+			 "ALTER, GRANT or REVOKE; or drop the database here to have it copied");
+	if (contradiction != NULL)
+		note(c, m, "roles and extensions", contradiction, "the same on all nodes", BY_HAND, "ALTER ROLE or ALTER EXTENSION");
 	else
-		note(c, m, "roles and extensions", m->shared ? "some are missing" : "the same", "the same on all nodes",
-			 m->shared ? MEND : FINE, all);
+		note(c, m, "roles and extensions", missing[0] ? "some are missing" : "the same", "the same on all nodes",
+			 missing[0] ? MEND : FINE, missing);
 	if (m != &c->member[0] && c->member[0].s.conn != NULL)
 	{
 		const char *roles = other_passwords(c, &c->member[0], m, false);
@@ -612,6 +625,8 @@ preflight(struct creation *c)
 		judge_identity(c, m);
 		judge_address(c, m, spread);
 		read_locale(c, m);
+		if (c->nodes > 1 && !c->joined && !m->referee && m->version_num >= OLDEST_VERSION_NUM)
+			read_profile(c, m);
 		if (!model->db_exists && m->db_exists && !m->referee)
 			model = m;
 	}

@@ -58,6 +58,7 @@ struct cluster_state
 	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */
 	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
+	struct table *mismatches;	/* where the nodes are not set up alike; NULL before release 1.6 */
 	bool		differs;		/* there is a finding, or rows were overwritten */
 };
 

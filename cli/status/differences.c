@@ -30,6 +30,17 @@ field(const PGresult *result, int row, int column)
 }
 
 static void
+add_problem(struct table *problems, int node, const char *problem, const char *remedy)
+{
+	struct cell *row = table_row(problems);
+
+	if (node != 0)
+		row[0] = cell_int(node);
+	row[1] = cell_text(problem);
+	row[2] = cell_text(remedy);
+}
+
+static void
 take_summary(const PGresult *result, struct cluster_state *state)
 {
 	state->last_equal = field(result, 0, 0);
@@ -48,6 +59,20 @@ take_findings(const PGresult *result, struct cluster_state *state)
 		row[SUBJECT] = cell_text(field(result, r, SUBJECT));
 		row[FOUND_AT] = cell_text(field(result, r, FOUND_AT));
 		row[ODD_NODES] = cell_raw(field(result, r, ODD_NODES));
+		state->differs = true;
+	}
+}
+
+static void
+take_mismatches(const PGresult *result, struct cluster_state *state)
+{
+	static const char *const columns[] = {"node", "problem", "remedy"};
+
+	state->mismatches = table_new(3, columns);
+	for (int r = 0; r < PQntuples(result); r++)
+	{
+		add_problem(state->mismatches, atoi(PQgetvalue(result, r, 0)), text_single_blanks(printable(field(result, r, 1))),
+					text_single_blanks(field(result, r, 2)));
 		state->differs = true;
 	}
 }
@@ -81,6 +106,7 @@ differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 		{"SELECT " UTC_TIME("last_equal") " FROM mtm.comparison_status()", take_summary},
 		{"SELECT coalesce(subject, 'the replicated database'), " UTC_TIME("found_at") ","
 		 " '[' || array_to_string(odd_nodes, ', ') || ']' FROM mtm.unresolved_differences() ORDER BY 1", take_findings},
+		{"SELECT node_id, problem, remedy FROM mtm.mismatches()", take_mismatches},
 		{"SELECT id, stopped_at, quarantined, unacknowledged, apply_failures FROM mtm.divergence()", take_divergence},
 	};
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -97,17 +123,6 @@ differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 		PQclear(result);
 	}
 	return rc;
-}
-
-static void
-add_problem(struct table *problems, int node, const char *problem, const char *remedy)
-{
-	struct cell *row = table_row(problems);
-
-	if (node != 0)
-		row[0] = cell_int(node);
-	row[1] = cell_text(problem);
-	row[2] = cell_text(remedy);
 }
 
 static const char *
@@ -132,6 +147,9 @@ on_nodes(const char *array)
 void
 differences_add_problems(const struct cluster_state *state, const char *target, struct table *problems)
 {
+	for (int r = 0; state->mismatches != NULL && r < state->mismatches->nrows; r++)
+		memcpy(table_row(problems), &state->mismatches->cells[r * state->mismatches->ncolumns],
+			   sizeof(struct cell) * (size_t) state->mismatches->ncolumns);
 	for (int r = 0; state->findings != NULL && r < state->findings->nrows; r++)
 	{
 		const struct cell *row = &state->findings->cells[r * state->findings->ncolumns];

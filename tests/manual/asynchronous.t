@@ -80,7 +80,7 @@ refused(1, $join, qr/this database is not empty.*HINT/s, 'a database that is not
 sql(1, 'DROP TABLE in_the_way');
 refused(1, "SELECT bdr.join_node_group('dbname=my_db host=127.0.0.1 port=1')", qr/08001.*could not connect to the cluster/s, 'a wrong target');
 psql_ok(local_uri($server[0]), 'CREATE ROLE reader');
-refused(1, $join, qr/lacks roles.*CREATE ROLE reader/s, 'a role that it lacks');
+refused(1, $join, qr/different roles.*CREATE ROLE reader/s, 'a role that it lacks');
 psql_ok(local_uri($server[1]), 'CREATE ROLE reader');
 refused(1, "SELECT bdr.join_node_group(join_target_dsn:='@{[ dsn(0) ]}', synchronize_structure:='none')", qr/0A000/, 'rows without definitions');
 is(sql(0, 'SELECT count(*) FROM bdr.node_summary'), 1, 'none of that has left a trace');

@@ -192,6 +192,41 @@ AS 'MODULE_PATHNAME', 'mtm_verify_object_facts' LANGUAGE C VOLATILE STRICT;
 REVOKE ALL ON FUNCTION mtm.verify_objects, mtm.verify_index, mtm.verify_object_digest,
 	mtm.verify_object_facts FROM PUBLIC;
 
+-- ---- nodes that are not set up alike ----
+
+CREATE TABLE mtm.collations (
+	collid oid PRIMARY KEY,
+	indexed text NOT NULL,
+	expected text NOT NULL
+);
+COMMENT ON TABLE mtm.collations IS
+'how each collation behaved when this node built its indexes, and how the cluster expects it to behave';
+
+CREATE FUNCTION mtm.record_collations() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_record_collations' LANGUAGE C VOLATILE;
+SELECT mtm.record_collations();
+DROP FUNCTION mtm.record_collations();
+
+CREATE FUNCTION mtm.mismatches(OUT node_id int, OUT problem text, OUT remedy text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_mismatches' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.check_nodes(OUT node_id int, OUT problem text, OUT remedy text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_check_nodes' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.adopt_collations(force bool DEFAULT false) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_adopt_collations' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.apply_collation(name text, expected text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_collation' LANGUAGE C VOLATILE STRICT;
+
+-- A server that joins an asynchronous cluster reads user-defined types with this
+CREATE FUNCTION mtm.pack_value(value anyelement) RETURNS bytea
+AS 'MODULE_PATHNAME', 'mtm_pack_value' LANGUAGE C STABLE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.check_nodes, mtm.adopt_collations, mtm.apply_collation, mtm.pack_value FROM PUBLIC;
+
 -- ---- repairing rows ----
 
 CREATE FUNCTION mtm.plan_repair(tables regclass[], source int DEFAULT 0, rate int DEFAULT 0,

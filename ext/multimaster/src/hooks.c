@@ -50,6 +50,7 @@
 #include "journal/journal.h"
 #include "large_object/large_object.h"
 #include "lock/lock.h"
+#include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
@@ -109,6 +110,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
+	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
 	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */
 	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
@@ -299,6 +301,7 @@ transaction(XactEvent event, void *arg)
 	mtm_triggers_transaction(event);
 	mtm_ddl_fence_transaction(event);
 	mtm_gate_transaction(event);
+	mtm_collations_transaction(event);
 	mtm_doom_transaction(event);
 	mtm_build_transaction(event);
 	mtm_large_object_transaction(event);

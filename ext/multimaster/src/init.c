@@ -29,6 +29,7 @@
 #include "journal/journal.h"
 #include "large_object/large_object.h"
 #include "lock/lock.h"
+#include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
@@ -126,6 +127,8 @@ startup_memory(void)
 		/* first: what this server is depends on it */
 		mtm_copied_check();
 		mtm_shared->is_node = mtm_node_file_exists();
+		if (mtm_shared->is_node)
+			mtm_shared->collation_check = MTM_COLLATIONS_UNCHECKED;
 	}
 }
 
@@ -150,6 +153,7 @@ void
 mtm_applier_main(Datum arg)
 {
 	mtm_applier_start();
+	mtm_collations_start();
 	if (mtm_shared->eventual)
 		mtm_exchange();
 	else
@@ -195,6 +199,7 @@ _PG_init(void)
 	mtm_clear_settings();
 	mtm_differences_init();
 	mtm_early_init();
+	mtm_match_init();
 	mtm_verify_init();
 	mtm_record_init();
 	mtm_verifier_init();

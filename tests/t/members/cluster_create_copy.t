@@ -68,6 +68,9 @@ SQL
 my $expected = definitions(0);
 my @verifiers = map { verifier($_) } 0 .. 2;
 
+mtm_is('a role that exists with other settings', 2, qr/role web: setting work_mem is not set on b, '8MB' on a .*by hand/, @create);
+psql_ok(at($_), "ALTER ROLE web SET work_mem = '8MB'") for 1, 2;
+
 # This stands for an extension whose files the other servers lack
 psql_ok(at(0, 'mydb'), "UPDATE pg_extension SET extversion = '99' WHERE extname = 'tcn'");
 my $said = mtm_is('a copy that fails', 2, qr/on b: .*"tcn".*database properties of a could not be copied/s, @create);
@@ -82,9 +85,8 @@ is(verifier(1), $verifiers[0], "the administrator's verifier is aligned where th
 is(verifier(2), $verifiers[2], 'and kept where it is another');
 
 like($said, qr/warning: role postgres: password verifier .* on node 3, .* \\password /, 'which is reported with its remedy');
-like($said, qr/warning: role web: setting work_mem is '8MB' on node 1, not set on nodes 2 and 3/, 'as is a role that existed before');
-like($said, qr/\(differences: 2\)\n.*on a node that has the wrong value/, 'and nothing else');
-psql_ok(at(1, 'mydb'), "ALTER ROLE web SET work_mem = '8MB'", "ALTER ROLE postgres PASSWORD 'one'");
+like($said, qr/\(differences: 1\)\n.*on a node that has the wrong value/, 'and nothing else');
+psql_ok(at(1, 'mydb'), "ALTER ROLE postgres PASSWORD 'one'");
 mtm_is('after the remedies', 0, qr/The nodes are the same/, 'cluster', 'verify', '-d', at(0, 'mydb'));
 
 done_testing();

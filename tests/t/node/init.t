@@ -142,7 +142,7 @@ CREATE FUNCTION pg_catalog.current_setting(name text) RETURNS text LANGUAGE sql 
 	$$SELECT CASE name WHEN 'server_version_num' THEN '140001'
 		ELSE pg_catalog.real_current_setting(name) END$$
 SQL
-is_refused('other major version', init(@uris), 'PostgreSQL 14');
+is_refused('other major version', init(@uris), 'PostgreSQL is 14 on node 3');
 must_run($servers[2], <<'SQL');
 SET allow_system_table_mods = on;
 DROP FUNCTION pg_catalog.current_setting(text);
@@ -177,17 +177,27 @@ must_run($servers[0], 'CREATE ROLE nobody LOGIN', 'postgres');
 	ok($code != 0 && $text =~ /transaction block|ERROR/, 'not inside a transaction block') or diag($text);
 }
 must_run($servers[0], 'DROP ROLE nobody', 'postgres');
-is_refused('a role that another node lacks', init(@uris), 'node 1 has different roles or extensions than node 3.*CREATE ROLE clerk LOGIN; CREATE ROLE teller SUPERUSER LOGIN');
+is_refused('a role that another node lacks', init(@uris), 'node 3 has different roles than node 1.*missing on node 1 .CREATE ROLE clerk LOGIN.*CREATE ROLE teller SUPERUSER LOGIN');
 must_run($servers[2], 'DROP ROLE teller; DROP ROLE clerk', 'postgres');
 must_run($servers[0], 'CREATE EXTENSION hstore');
-is_refused('an extension that another node lacks', init(@uris), 'node 2 has different roles or extensions than node 1.*CREATE EXTENSION hstore');
+is_refused('an extension that another node lacks', init(@uris), 'node 2 has different extensions than node 1.*CREATE EXTENSION hstore');
 must_run($servers[0], 'DROP EXTENSION hstore');
+
+must_run($_, 'CREATE ROLE app') for @servers;
+for (
+	[ 'ALTER DATABASE mydb OWNER TO app', 'ALTER DATABASE mydb OWNER TO postgres', 'owner is app on node 2, postgres on node 1' ],
+	[ "ALTER DATABASE mydb SET timezone = 'Asia/Tokyo'", 'ALTER DATABASE mydb RESET ALL', "setting timezone is 'Asia/Tokyo' on node 2" ],
+	[ 'GRANT CREATE ON DATABASE mydb TO app', 'REVOKE ALL ON DATABASE mydb FROM app', 'privilege of app is CREATE on node 2' ],
+	[ "ALTER ROLE app NOINHERIT CONNECTION LIMIT 2", 'ALTER ROLE app INHERIT CONNECTION LIMIT -1', 'NOINHERIT NOLOGIN CONNECTION LIMIT 2' ])
+{
+	my ($change, $undo, $detail) = @$_;
+	must_run($servers[1], $change);
+	is_refused($change, init(@uris), "node 2 has .*different.*$detail");
+	must_run($servers[1], $undo);
+}
 
 # --- now a right one -----------------------------------------------------
 
-# the database may have another owner on one of them
-must_run($_, 'CREATE ROLE app') for @servers;
-must_run($servers[0], 'ALTER DATABASE mydb OWNER TO app');
 must_run($servers[0], init(map { "$_ password=Sesame-0" } @uris));
 ok(poll_until(30, sub {
 		!grep { (run_sql($_, 'SELECT status FROM mtm.status()'))[1] ne 'online' } @servers
@@ -195,6 +205,8 @@ ok(poll_until(30, sub {
 must_run($servers[0], 'CREATE TABLE t (a int PRIMARY KEY)');
 must_run($servers[0], 'INSERT INTO t VALUES (1)');
 ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT a FROM t'))[1] eq '1' }), 'and replicates');
+# clusters of earlier releases can have different owners
+must_run($servers[0], "SET allow_system_table_mods = on; UPDATE pg_database SET datdba = 'app'::regrole WHERE datname = 'mydb'");
 must_run($servers[0], 'SET ROLE app; CREATE SCHEMA apps; CREATE TABLE apps.t (a int)');
 ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT count(*) FROM apps.t'))[1] eq '0' }), 'a schema of the owner that only one has');
 must_run($servers[1], 'ALTER DATABASE mydb OWNER TO app');	# the final comparison wants the same owner

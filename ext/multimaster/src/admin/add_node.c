@@ -37,6 +37,7 @@
 #include "utils/fmgrprotos.h"
 #include "utils/timestamp.h"
 
+#include "../match/match.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
 #include "member_change.h"
@@ -264,6 +265,28 @@ check_source_online(const Newcomer *a, const MtmMemberStatus *members)
 						 "then give it an archive of its own.")));
 }
 
+/*
+ * A standby has its source's catalogs, although it may lag, so only the machine can differ.  With
+ * other collations it rebuilds its indexes before it serves, as after an operating system upgrade.
+ */
+static void
+check_profile(const Newcomer *a, PGconn *conn, const char *who)
+{
+	MtmProfile	newcomer = mtm_profile_read(a->conn, NEWCOMER);
+	MtmProfile	member = mtm_profile_read(conn, who);
+	bool		can_rebuild = is_true(a, "pg_catalog.to_regclass('mtm.collations') IS NOT NULL") &&
+		is_true(a, "EXISTS (SELECT FROM mtm.collations)");
+	char	   *differences;
+
+	mtm_profile_require(newcomer, member, MTM_ASPECT_PLATFORM | MTM_ASPECT_LOCALE | (can_rebuild ? 0 : MTM_ASPECT_COLLATIONS));
+	differences = mtm_profile_differences(newcomer, member, MTM_ASPECT_COLLATIONS);
+	if (differences != NULL)
+		ereport(WARNING,
+				(errmsg("the new node has different collation behavior than %s", who),
+				 errdetail("The difference is in %s.", differences),
+				 errhint("It will rebuild its indexes if necessary, and may refuse writes to some tables until most nodes have its libraries.  See \"mtm status\".")));
+}
+
 /* Everybody who is there must reach it, be reached, and have another WAL archive */
 static void
 check_with_members(const Newcomer *a, const MtmMemberStatus *members)
@@ -296,6 +319,8 @@ check_with_members(const Newcomer *a, const MtmMemberStatus *members)
 				ereport(ERROR,
 						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 						 errmsg("the connection string leads to %s", who)));
+			if (i == mtm_my_id())
+				check_profile(a, conn, who);
 			check_archive_differs(archive, conn, who);
 			check_cleanup_differs(a, conn, who);
 			mtm_member_check_reach(conn, who, m->referee ? "referee" : "mtm", a->conninfo,
@@ -498,7 +523,7 @@ wait_for_newcomer(Newcomer *a)
 									   m.log_last, m.applied, commit_index) :
 					 seen == 0 && a->replayed != NULL ? errdetail("Its recovery has reached %s.", a->replayed) :
 					 errdetail("This node has no connection to it."),
-					 errhint("See the log of that server.")));
+					 errhint("See mtm.status() and the log of that server.")));
 		mtm_remote_pause_ms(POLL_MS);
 	}
 	mtm_member_change(a->id, "node", a->conninfo, CATCHUP_TIMEOUT_S, NULL);
@@ -614,6 +639,7 @@ mtm_node_join(PG_FUNCTION_ARGS)
 				 errmsg("invalid cluster configuration")));
 
 	/* closed before it can take a write (gate.c, G1) */
+	mtm_shared->collation_check = MTM_COLLATIONS_UNCHECKED;
 	mtm_shared->is_node = true;
 	PG_TRY();
 	{

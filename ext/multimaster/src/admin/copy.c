@@ -1,215 +1,172 @@
 /*-------------------------------------------------------------------------
  *
  * copy.c
- *		A database's definitions and rows are copied into an empty one, by pg_dump
- *		and psql.
+ *		Fills the empty database of a joining server with a copy of a member's.
  *
- * Both are told where to connect by a service file, as the command line shows in the list
- * of processes.  psql has one transaction, which is committed only after pg_dump has come to
- * its end.
+ * Everything happens in one transaction of a session on the joining server, so a failure
+ * leaves nothing behind.  All definitions are created first, while the tables are empty.
+ * The rows are then stored as they are (copy_rows.c).
  *
- * A snapshot does not hold definitions still: a table that is rewritten before pg_dump has
- * locked it seems empty.  It has all its locks when it writes its first line.  The caller's
- * question is asked then, and nothing is copied unless the answer is yes.
+ * A snapshot does not protect against DDL: a table that is rewritten before we have locked
+ * it seems empty.  The copy is abandoned in that case, and the caller takes a new snapshot.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include <ctype.h>
-#include <unistd.h>
+#include "catalog/dependency.h"
+#include "catalog/pg_default_acl.h"
+#include "executor/spi.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
 
-#include "libpq-fe.h"
-#include "miscadmin.h"
-#include "pgstat.h"
-#include "storage/fd.h"
-#include "storage/latch.h"
-
+#include "../match/match.h"
 #include "../peer/peer.h"
 #include "join.h"
 
-#define COPY_NAME			"multimaster copy"
-/* What psql says after COMMIT */
-#define DONE				"multimaster: the copy is complete"
-/* ... and the shell, if the answer is no */
-#define OUTDATED			"multimaster: the snapshot is outdated"
-/* Of what the programs say, the end */
-#define OUTPUT_MAX			2000
+PG_FUNCTION_INFO_V1(mtm_load_copy);
 
-static void
-check_program(const char *path)
+void
+mtm_copy_execute(const char *statement)
 {
-	if (access(path, X_OK) != 0)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not find program \"%s\": %m", path),
-				 errhint("Install PostgreSQL's client programs on this server.")));
+	if (SPI_execute(statement, false, 0) < 0)
+		elog(ERROR, "could not execute \"%s\"", statement);
+	SPI_freetuptable(SPI_tuptable);
 }
 
+/* They would apply to all objects that we create, and the dump contains those of the source */
 static void
-add_service(StringInfo text, const char *name, const char *conninfo)
+drop_default_privileges(void)
 {
-	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
-	const char *bad = NULL;
+	SPITupleTable *rows;
 
-	appendStringInfo(text, "[%s]\n", name);
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+	if (SPI_execute("SELECT oid FROM pg_catalog.pg_default_acl", false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read pg_default_acl");
+	rows = SPI_tuptable;
+	for (uint64 i = 0; i < rows->numvals; i++)
 	{
-		size_t		len = o->val ? strlen(o->val) : 0;
+		ObjectAddress object = {DefaultAclRelationId, atooid(SPI_getvalue(rows->vals[i], rows->tupdesc, 1)), 0};
 
-		if (len == 0 || strcmp(o->keyword, "application_name") == 0)
-			continue;
-		if (strchr(o->val, '\n') != NULL || isspace((unsigned char) o->val[len - 1]))
-			bad = o->keyword;
-		appendStringInfo(text, "%s=%s\n", o->keyword, o->val);
+		performDeletion(&object, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
 	}
-	PQconninfoFree(options);
-	if (options == NULL || bad != NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the connection string cannot be used to copy a database"),
-				 bad ? errdetail("The value of \"%s\" has a newline, or ends with a space.", bad) : 0));
 }
 
-/* With quotes for the shell */
-static char *
-quoted(const char *path)
-{
-	StringInfoData text;
-
-	initStringInfo(&text);
-	appendStringInfoChar(&text, '\'');
-	for (const char *p = path; *p; p++)
-	{
-		if (*p == '\'')
-			appendStringInfoString(&text, "'\\'");
-		appendStringInfoChar(&text, *p);
-	}
-	appendStringInfoChar(&text, '\'');
-	return text.data;
-}
-
-static char *
-program(const char *name)
-{
-	char		path[MAXPGPATH];
-
-	strlcpy(path, my_exec_path, sizeof(path));
-	get_parent_directory(path);
-	strlcat(path, "/", sizeof(path));
-	strlcat(path, name, sizeof(path));
-	check_program(path);
-	return quoted(path);
-}
-
-/* The programs end when one of them loses its session */
 static void
-stop_programs(const char *to)
+create_definitions(PGconn *source, const char *script)
 {
-	static const char query[] =
-	"SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE application_name = '"
-	COPY_NAME "'";
-	char	   *error;
-	PGconn	   *conn = mtm_remote_connect(to, MTM_CONNECT_TIMEOUT_S, &error);
+	const char *setting = strstr(script, "\nSET standard_conforming_strings = ");
+	ListCell   *lc;
 
-	if (conn == NULL)
-		return;
-	(void) mtm_remote_query(conn, query, 0, NULL, &error);
-	PQfinish(conn);
-}
-
-/* Until the end of what they say; interruptible */
-static void
-read_output(FILE *pipe, StringInfo output)
-{
-	int			fd = fileno(pipe);
-
-	for (;;)
+	drop_default_privileges();
+	/* it is needed to parse the rest */
+	if (setting != NULL)
+		mtm_copy_execute(pnstrdup(setting, strcspn(setting, ";")));
+	foreach(lc, pg_parse_query(script))
 	{
-		char		buf[1024];
-		ssize_t		n;
-		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_EXIT_ON_PM_DEATH,
-											   fd, -1L, PG_WAIT_EXTENSION);
+		RawStmt    *raw = lfirst_node(RawStmt, lc);
+		char	   *statement = pnstrdup(script + raw->stmt_location, raw->stmt_len);
 
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		if ((events & WL_SOCKET_READABLE) == 0)
-			continue;
-		n = read(fd, buf, sizeof(buf));
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n <= 0)
-			return;
-		appendBinaryStringInfo(output, buf, (int) n);
-		if (output->len > 2 * OUTPUT_MAX)
+		/* pg_dump leaves the version to the files on this machine */
+		if (IsA(raw->stmt, CreateExtensionStmt))
 		{
-			memmove(output->data, output->data + output->len - OUTPUT_MAX, OUTPUT_MAX);
-			output->len = OUTPUT_MAX;
-			output->data[output->len] = '\0';
+			const char *name = ((CreateExtensionStmt *) raw->stmt)->extname;
+
+			statement = psprintf("%s VERSION %s", statement,
+								 mtm_remote_ask(source, MTM_COPY_SOURCE, "SELECT quote_literal(extversion) FROM pg_extension"
+												" WHERE extname = $1", 1, &name));
 		}
+		mtm_copy_execute(statement);
+		pfree(statement);
 	}
+}
+
+static void
+check_partition_keys(void)
+{
+	List	   *unsafe = mtm_unsafe_partition_keys();
+
+	if (unsafe != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("%s  Move its rows to a new table first.  %s", (char *) linitial(unsafe), MTM_PARTITION_KEY_HINT)));
+}
+
+static bool
+load(PGconn *source, const char *snapshot, const char *script)
+{
+	static const char settings[] =
+	"SELECT set_config(name, value, true) FROM (VALUES ('search_path', 'pg_catalog'), ('DateStyle', 'ISO'),"
+	" ('IntervalStyle', 'postgres'), ('extra_float_digits', '3'), ('lc_monetary', 'C'), ('xmloption', 'content'),"
+	" ('array_nulls', 'on'), ('standard_conforming_strings', 'on'), ('quote_all_identifiers', 'off'), ('jit', 'off')) s (name, value)";
+	List	   *relations;
+
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, "BEGIN ISOLATION LEVEL REPEATABLE READ", 0, NULL);
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, psprintf("SET TRANSACTION SNAPSHOT %s", quote_literal_cstr(snapshot)), 0, NULL);
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, settings, 0, NULL);
+	if (!mtm_copy_lock_relations(source, &relations))
+		return false;
+
+	/* keeps the copied event triggers quiet */
+	mtm_copy_execute("SET LOCAL session_replication_role = replica");
+	create_definitions(source, script);
+	check_partition_keys();
+	mtm_copy_execute(settings);
+	mtm_copy_large_objects(source);
+	mtm_copy_properties(source);
+	mtm_copy_relations(source, relations);
+	return true;
+}
+
+/* load_copy(source text, snapshot text, script text) returns bool; see mtm_copy_database() */
+Datum
+mtm_load_copy(PG_FUNCTION_ARGS)
+{
+	char	   *error;
+	PGconn	   *source = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), MTM_CONNECT_TIMEOUT_S, &error);
+	volatile bool loaded = false;
+
+	if (source == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+				 errmsg("could not connect to the cluster: %s", error)));
+	PG_TRY();
+	{
+		if (SPI_connect() != SPI_OK_CONNECT)
+			elog(ERROR, "SPI_connect failed");
+		loaded = load(source, text_to_cstring(PG_GETARG_TEXT_PP(1)), text_to_cstring(PG_GETARG_TEXT_PP(2)));
+		SPI_finish();
+	}
+	PG_FINALLY();
+	{
+		PQfinish(source);
+	}
+	PG_END_TRY();
+	PG_RETURN_BOOL(loaded);
 }
 
 bool
-mtm_copy_database(const char *from, const char *to, const char *snapshot, const char *is_current)
+mtm_copy_database(PGconn *target, const char *source, const char *snapshot, const char *script)
 {
-	char	   *dump = program("pg_dump");
-	char	   *psql = program("psql");
-	File		services = OpenTemporaryFile(false);
-	StringInfoData text;
-	StringInfoData output;
-	char	   *file = quoted(FilePathName(services));
-	FILE	   *volatile pipe = NULL;
-	int			status;
+	/* a temporary function works with every version of the extension, and nobody else can call it */
+	static const char declaration[] =
+	"SELECT format('CREATE FUNCTION pg_temp.load_copy(text, text, text) RETURNS bool STRICT LANGUAGE C"
+	" AS %L, ''mtm_load_copy''', probin) FROM pg_proc WHERE oid = 'mtm.node_begin'::regproc";
+	const char *params[] = {source, snapshot, script};
+	const char *who = "this server";
+	char	   *loaded;
+	char	   *error;
 
-	initStringInfo(&text);
-	add_service(&text, "from", from);
-	add_service(&text, "to", to);
-	if (FileWrite(services, text.data, text.len, 0, PG_WAIT_EXTENSION) != text.len)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not write to file \"%s\": %m", FilePathName(services))));
-	resetStringInfo(&text);
-	/* snapshot: hexadecimal digits and dashes */
-	appendStringInfo(&text, "{ export PGSERVICEFILE=%s PGAPPNAME='" COPY_NAME "'; unset PGOPTIONS;"
-					 " { %s --no-subscriptions --snapshot=%s --dbname=service=from && echo 'COMMIT;' && printf '%%s\\n' '\\echo " DONE "'; } |"
-					 " { IFS= read -r first && answer=$(%s -XqAt -c %s --dbname=service=from </dev/null) &&"
-					 " if [ \"$answer\" = t ]; then printf '%%s\\n' 'SET synchronous_commit = off; BEGIN;' \"$first\"; cat;"
-					 " else echo '" OUTDATED "' >&2; fi; } |"
-					 " %s -XqAt -v ON_ERROR_STOP=1 -o /dev/null --dbname=service=to; } 2>&1",
-					 file, dump, snapshot, psql, quoted(is_current), psql);
-
-	initStringInfo(&output);
-	PG_TRY();
-	{
-		pipe = OpenPipeStream(text.data, "r");
-		if (pipe == NULL)
-			ereport(ERROR,
-					(errcode_for_file_access(),
-					 errmsg("could not run pg_dump: %m")));
-		read_output(pipe, &output);
-	}
-	PG_CATCH();
-	{
-		if (pipe != NULL)
-		{
-			HOLD_INTERRUPTS();
-			stop_programs(to);
-			RESUME_INTERRUPTS();
-		}
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	status = ClosePipeStream(pipe);
-	FileClose(services);
-	if (strstr(output.data, OUTDATED) != NULL)
-		return false;
-	/* without COMMIT psql is content, too */
-	if (status != 0 || strstr(output.data, DONE) == NULL)
+	Assert(PQtransactionStatus(target) == PQTRANS_INTRANS);
+	/* the session must stop if the join is canceled */
+	(void) mtm_remote_ask(target, who, "SET LOCAL client_connection_check_interval = 100", 0, NULL);
+	(void) mtm_remote_ask(target, who, mtm_remote_ask(target, who, declaration, 0, NULL), 0, NULL);
+	loaded = mtm_remote_query(target, "SELECT pg_temp.load_copy($1, $2, $3)", lengthof(params), params, &error);
+	if (error != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
 				 errmsg("could not copy the database"),
-				 errdetail_internal("%s", output.data),
+				 errdetail_internal("%s", error),
 				 errhint("The partial copy was discarded.  Fix the cause and retry.")));
-	return true;
+	(void) mtm_remote_ask(target, who, "DROP FUNCTION pg_temp.load_copy", 0, NULL);
+	return loaded[0] == 't';
 }

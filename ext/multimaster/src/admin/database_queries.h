@@ -32,25 +32,6 @@
 "                        AND x.objid = c.oid AND x.deptype = 'e'))" \
 "   + (SELECT pg_catalog.count(*) FROM pg_catalog.pg_largeobject_metadata)"
 
-/*
- * Roles, and the extensions that the database's template has: a statement that
- * names one would stop the node that lacks it, or has it already when it is made.
- * As statements, so that the message tells what to do.
- */
-#define MTM_SHARED_QUERY \
-"SELECT pg_catalog.array_agg(s) FROM" \
-" (SELECT pg_catalog.format('CREATE ROLE %I%s%s', rolname," \
-"    CASE WHEN rolsuper THEN ' SUPERUSER' ELSE pg_catalog.concat(" \
-"     CASE WHEN rolcreaterole THEN ' CREATEROLE' END, CASE WHEN rolcreatedb THEN ' CREATEDB' END," \
-"     CASE WHEN rolbypassrls THEN ' BYPASSRLS' END) END," \
-"    CASE WHEN rolcanlogin THEN ' LOGIN' END) AS s" \
-"   FROM pg_catalog.pg_roles WHERE rolname NOT LIKE 'pg\\_%'" \
-"  UNION SELECT pg_catalog.format('GRANT %I TO %I', a.rolname, b.rolname)" \
-"   FROM pg_catalog.pg_auth_members m JOIN pg_catalog.pg_roles a ON a.oid = m.roleid" \
-"    JOIN pg_catalog.pg_roles b ON b.oid = m.member WHERE b.rolname NOT LIKE 'pg\\_%'" \
-"  UNION SELECT pg_catalog.format('CREATE EXTENSION %I VERSION %L', extname, extversion)" \
-"   FROM pg_catalog.pg_extension WHERE extname NOT IN ('plpgsql', 'multimaster')) q"
-
 /* What a database may have that a node does not take; each as a sentence */
 #define MTM_MISFITS_QUERY \
 "SELECT pg_catalog.string_agg(s, '  ') FROM" \
@@ -62,5 +43,32 @@
 "   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_am a ON a.oid = c.relam" \
 "  WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384" \
 "   AND a.amhandler <> 'pg_catalog.heap_tableam_handler'::pg_catalog.regproc) q"
+
+/* ---- parts of the queries that copy roles and the properties of a database ---- */
+
+/*
+ * A table of all ALTER ROLE/DATABASE ... SET statements.  The elements of some lists are
+ * stored as identifiers; a single literal would turn such a list into one element.
+ * The argument is an expression for the database's name in the statements.
+ */
+#define MTM_SETTINGS(database) \
+	"(SELECT setrole, datname, n, format('ALTER ROLE %s%s SET %I = %s'," \
+	"  coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(" database "), name," \
+	"  coalesce((SELECT string_agg(quote_literal(coalesce(replace(e[1], '\"\"', '\"'), e[2])), ', ' ORDER BY i)" \
+	"    FROM regexp_matches(value, '\"((?:[^\"]|\"\")*)\"|([^\", ]+)', 'g') WITH ORDINALITY m (e, i)" \
+	"    WHERE name IN ('search_path', 'temp_tablespaces', 'local_preload_libraries', 'session_preload_libraries'))," \
+	"   quote_literal(value))) AS statement" \
+	" FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase," \
+	"  unnest(setconfig) WITH ORDINALITY u (setting, n), split_part(setting, '=', 1) name," \
+	"  substr(setting, length(name) + 2) value) settings"
+
+/* The GRANT statement for a row of aclexplode() */
+#define MTM_GRANT_ON(object) \
+	"format('GRANT %s ON %s TO %s%s', privilege_type, " object "," \
+	" coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)"
+
+/* Runs the statement as that role, or as ourselves if the role is null */
+#define MTM_AS_ROLE(role, statement) \
+	"concat('SET LOCAL ROLE ' || (" role ")::regrole || '; ', " statement ", '; SET LOCAL ROLE NONE')"
 
 #endif							/* MTM_DATABASE_QUERIES_H */

@@ -74,6 +74,18 @@ is_opening(void)
 	return mtm_lease_clock_ms() < pg_atomic_read_u64(&mtm_shared->opening_until_ms);
 }
 
+/* Nothing else keeps a node of an asynchronous cluster closed after its start, so clients expect to get in */
+static void
+wait_for_collation_check(void)
+{
+	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled &&
+		 mtm_shared->node_state == ORDER_NODE_RECOVERY && mtm_shared->collation_check != MTM_COLLATIONS_REBUILDING; ms += POLL_MS)
+	{
+		mtm_nap(POLL_MS);
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
 /* Does a session of that database have to be refused, or to wait? */
 static bool
 is_closed_to(const char *database)
@@ -175,6 +187,8 @@ mtm_gate_authentication(const Port *port)
 	 */
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
+	if (is_closed_to(port->database_name))
+		wait_for_collation_check();
 	if (!is_closed_to(port->database_name) || has_business_here(port))
 		return;
 	while (is_opening() && is_closed_to(port->database_name))

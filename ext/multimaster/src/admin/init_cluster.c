@@ -4,9 +4,8 @@
  *		mtm.init_cluster(): separate servers become one cluster.
  *
  * Runs on the first node, in this order:
- *	 1. look, change nothing: every server reachable, distinct, of the same
- *		major version, locale and encoding, with the library loaded, in no
- *		cluster, its database empty, its roles those of the others;
+ *	 1. look, change nothing: every server reachable, distinct, with the library
+ *		loaded, in no cluster, its database empty, and set up like this one (../match);
  *	 2. CREATE EXTENSION on the peers; every peer must reach every other one
  *		with the connection strings given;
  *	 3. write the node files, peers first, wake the workers, wait until all
@@ -46,11 +45,12 @@
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
+#include "../match/match.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
+#include "../sequence/sequence.h"
 #include "admin.h"
 #include "database_queries.h"
-#include "join.h"
 #include "referee.h"
 
 #define ONLINE_TIMEOUT_S	60
@@ -70,17 +70,10 @@ typedef struct Peer
 	bool		created_node;
 } Peer;
 
-const char *const mtm_objects_query = "SELECT " MTM_OBJECTS;
-
-/*
- * What must be alike, in one row of text.  Also says whether the server is
- * ready; keep in step with check_report().
- */
+/* Whether the server is ready, in one row of text; keep in step with check_report() */
 static const char *const report_query =
 "SELECT pg_catalog.concat_ws('|',"
 "  (SELECT system_identifier FROM pg_catalog.pg_control_system()),"
-"  pg_catalog.current_setting('server_version_num')::int / 10000,"
-"  pg_catalog.pg_encoding_to_char(d.encoding), d.datcollate, d.datctype,"
 "  (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint,"
 "  pg_catalog.current_database(),"
 "  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_settings"
@@ -91,13 +84,11 @@ static const char *const report_query =
 "  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_extension WHERE extname = 'multimaster'),"
 "  (SELECT pg_catalog.count(*) FROM pg_catalog.pg_prepared_xacts"
 "    WHERE database = pg_catalog.current_database()),"
-"  " MTM_OBJECTS ")"
-" FROM pg_catalog.pg_database d WHERE d.datname = pg_catalog.current_database()";
+"  " MTM_OBJECTS ")";
 
 enum report_field
 {
-	REPORT_SYSTEM_ID, REPORT_MAJOR, REPORT_ENCODING, REPORT_COLLATE, REPORT_CTYPE, REPORT_START,
-	REPORT_DATABASE,
+	REPORT_SYSTEM_ID, REPORT_START, REPORT_DATABASE,
 	REPORT_LOADED, REPORT_AVAILABLE, REPORT_SUPERUSER, REPORT_RECOVERY, REPORT_EXTENSION,
 	REPORT_PREPARED, REPORT_OBJECTS, REPORT_FIELDS
 };
@@ -125,14 +116,8 @@ split_report(char *report, char **field)
 }
 
 static void
-check_report(const Peer *peer, char **field, char **mine)
+check_report(const Peer *peer, char **field)
 {
-	if (strcmp(field[REPORT_MAJOR], mine[REPORT_MAJOR]) != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("node %d runs PostgreSQL %s, this server PostgreSQL %s",
-						peer->id, field[REPORT_MAJOR], mine[REPORT_MAJOR]),
-				 errhint("All nodes must run the same major version.")));
 	if (strcmp(field[REPORT_SUPERUSER], "1") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -153,16 +138,6 @@ check_report(const Peer *peer, char **field, char **mine)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("extension \"multimaster\" is not installed on node %d", peer->id),
 				 errhint("Install the package on that server.")));
-	if (strcmp(field[REPORT_ENCODING], mine[REPORT_ENCODING]) != 0 ||
-		strcmp(field[REPORT_COLLATE], mine[REPORT_COLLATE]) != 0 ||
-		strcmp(field[REPORT_CTYPE], mine[REPORT_CTYPE]) != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("the database on node %d has a different encoding or locale", peer->id),
-				 errdetail("Node %d: %s, %s, %s.  This server: %s, %s, %s.", peer->id,
-						   field[REPORT_ENCODING], field[REPORT_COLLATE], field[REPORT_CTYPE],
-						   mine[REPORT_ENCODING], mine[REPORT_COLLATE], mine[REPORT_CTYPE]),
-				 errhint("Create the databases with the same ENCODING, LC_COLLATE and LC_CTYPE.")));
 	/* the other nodes would know nothing of it */
 	if (strcmp(field[REPORT_PREPARED], "0") != 0)
 		ereport(ERROR,
@@ -189,34 +164,6 @@ static char *
 ask(const Peer *peer, const char *query, int n_params, const char *const *params)
 {
 	return mtm_remote_ask(peer->conn, psprintf("node %d", peer->id), query, n_params, params);
-}
-
-const char *const mtm_shared_query = MTM_SHARED_QUERY;
-
-static void
-lacks(int has_id, int lacks_id, const char *what)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("node %d has different roles or extensions than node %d", lacks_id, has_id),
-			 errdetail("These commands create the missing objects: %s.", what),
-			 errhint("Run them on that node, or drop the unneeded objects on node %d.", has_id)));
-}
-
-static void
-compare_shared(const Peer *peer, const Peer *first)
-{
-	const char *query = psprintf("SELECT pg_catalog.string_agg(s, '; ') FROM"
-								 " (SELECT pg_catalog.unnest($1::text[]) AS s"
-								 "  EXCEPT SELECT pg_catalog.unnest((%s)) ORDER BY s) d", mtm_shared_query);
-	const char *theirs[1] = {ask(peer, mtm_shared_query, 0, NULL)};
-	const char *ours[1] = {ask(first, mtm_shared_query, 0, NULL)};
-	char	   *missing;
-
-	if ((missing = ask(peer, query, 1, ours)) != NULL)
-		lacks(first->id, peer->id, missing);
-	if ((missing = ask(first, query, 1, theirs)) != NULL)
-		lacks(peer->id, first->id, missing);
 }
 
 /* Everything that init_cluster() must undo if it does not get to its end */
@@ -362,7 +309,6 @@ check_local(void)
 static void
 examine_peers(Attempt *a)
 {
-	char	   *mine[REPORT_FIELDS];
 	char		my_identity[64];
 	int			i;
 	int			j;
@@ -391,7 +337,6 @@ examine_peers(Attempt *a)
 		p->identity = psprintf("%s/%s", field[REPORT_SYSTEM_ID], field[REPORT_START]);
 		if (i == 0)
 		{
-			memcpy(mine, field, sizeof(mine));
 			if (strcmp(p->identity, my_identity) != 0 ||
 				strcmp(field[REPORT_DATABASE], get_database_name(MyDatabaseId)) != 0)
 				ereport(ERROR,
@@ -419,13 +364,20 @@ examine_peers(Attempt *a)
 						 errmsg("the server given as node %d is already node %s of a cluster", p->id, id),
 						 errhint("Specify another server, or remove this one from its cluster first.")));
 		}
-		check_report(p, field, mine);
+		check_report(p, field);
 		if (a->n > 1)
 			check_empty(p, field);
 		p->created_extension = (i > 0 && strcmp(field[REPORT_EXTENSION], "0") == 0);
 	}
-	for (i = 1; i < a->n; i++)
-		compare_shared(&a->peers[i], &a->peers[0]);
+}
+
+static void
+compare_peers(const Attempt *a)
+{
+	MtmProfile	mine = mtm_profile_read(a->peers[0].conn, "node 1");
+
+	for (int i = 1; i < a->n; i++)
+		mtm_profile_require(mtm_profile_read(a->peers[i].conn, psprintf("node %d", a->peers[i].id)), mine, MTM_ASPECT_ALL);
 }
 
 /* Step 2: the extension everywhere, and everybody must reach everybody */
@@ -647,10 +599,12 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 	PG_ENSURE_ERROR_CLEANUP(undo_attempt, PointerGetDatum(a));
 	{
 		examine_peers(a);
+		compare_peers(a);
 		prepare_peers(a);
 		if (a->n == 1)
 		{
 			check_misfits(&a->peers[0]);
+			mtm_warn_of_partition_keys();
 			close_database(a);
 		}
 		create_nodes(a);
@@ -757,6 +711,7 @@ mtm_node_forget(PG_FUNCTION_ARGS)
 {
 	if (!mtm_node_leave(text_to_cstring(PG_GETARG_TEXT_PP(0))))
 		PG_RETURN_VOID();
+	mtm_sequence_leave();
 	mtm_position_drop_notes();
 	if (replorigin_by_name(MTM_ORIGIN_NAME, true) != InvalidRepOriginId)
 		replorigin_drop_by_name(MTM_ORIGIN_NAME, true, false);

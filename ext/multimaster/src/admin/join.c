@@ -4,11 +4,12 @@
  *		This server becomes a node of an asynchronous cluster: its first one, or one more.
  *
  * mtm.join_cluster() goes through one of the members:
- *	 1. look, change nothing: this database empty, like that one, its roles there; all
+ *	 1. look, change nothing: this database empty, the servers set up alike; all
  *		members reach this server, and it reaches them;
  *	 2. mtm.add_member() there.  While nobody writes, a snapshot is taken;
  *	 3. its definitions and rows are copied.  The cluster goes on writing.  If it changes
- *		definitions before the copy has its locks, back to 2;
+ *		definitions before the copy has its locks, back to 2.  The copy is committed only if
+ *		the databases are then alike in every aspect;
  *	 4. this server is a node, fetches what came since, and is closed to clients;
  *	 5. mtm.activate_member(): when it has merged that, it serves.
  * What fails before 4 is undone.  From then on the node is there, and the same call again goes
@@ -32,7 +33,10 @@
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
+#include "../ddl/ddl.h"
+#include "../match/match.h"
 #include "../peer/peer.h"
+#include "database_queries.h"
 #include "join.h"
 
 #define THIS_SERVER			"this server"
@@ -139,59 +143,35 @@ connect_self(Joining *j)
 				 errmsg("the user of this node's connection string is not a superuser")));
 }
 
-/* All nodes have to change the names of their rows by the same statement (capture/row_key.c, K4) */
+/* The version selects the rules of the merge, and all nodes must change it by the same statement */
 static void
-check_release(const Joining *j)
+check_version(const Joining *j, const char *extension)
 {
-	static const char query[] = "SELECT extversion FROM pg_catalog.pg_extension WHERE extname = 'multimaster'";
+	const char *query = psprintf("SELECT extversion FROM pg_catalog.pg_extension WHERE extname = '%s'", extension);
 	char	   *here = ask_self(j, query);
 	char	   *there = ask_member(j, query);
 
-	if (here != NULL && there != NULL &&
-		(mtm_release_of(here) >= MTM_ROW_KEYS_SINCE) != (mtm_release_of(there) >= MTM_ROW_KEYS_SINCE))
+	if (here != NULL && there != NULL && strcmp(here, there) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("extension \"multimaster\" has version %s here, and %s in the cluster", here, there),
-				 errhint("Update the older one, or recreate it here with CREATE EXTENSION multimaster VERSION '%s'.", there)));
+				 errmsg("extension \"%s\" has version %s here, and %s in the cluster", extension, here, there),
+				 errhint("Update the older one, or recreate it here with CREATE EXTENSION %s VERSION '%s'.", extension, there)));
 }
 
 static void
 check_like_member(const Joining *j)
 {
-	static const char like[] =
-	"SELECT pg_catalog.format('PostgreSQL %s, %s, %s, %s', pg_catalog.current_setting('server_version_num')::int / 10000,"
-	" pg_catalog.pg_encoding_to_char(encoding), datcollate, datctype)"
-	" FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
-	char	   *missing;
-	const char *theirs[1];
-	char	   *here = ask_self(j, like);
-	char	   *there = ask_member(j, like);
-
-	check_release(j);
-	if (strcmp(here, there) != 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this database is not compatible with the cluster's database"),
-				 errdetail("This one: %s.  The cluster's: %s.", here, there),
-				 errhint("All nodes must have the same major version, encoding and locale.")));
-	if (strcmp(ask_self(j, mtm_objects_query), "0") != 0)
+	check_version(j, "multimaster");
+	check_version(j, "bdr");
+	if (strcmp(ask_self(j, "SELECT " MTM_OBJECTS), "0") != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this database is not empty"),
 				 errdetail("A joining node receives a copy of the cluster's data."),
 				 errhint("Join from an empty database.  To keep this data, create the cluster here and let the other server join it.")));
-	theirs[0] = ask_member(j, mtm_shared_query);
-	missing = mtm_remote_ask(j->self, THIS_SERVER,
-							 psprintf("SELECT pg_catalog.string_agg(s, '; ') FROM"
-									  " (SELECT pg_catalog.unnest($1::text[]) AS s"
-									  "  EXCEPT SELECT pg_catalog.unnest((%s)) ORDER BY s) d"
-									  " WHERE s NOT LIKE 'CREATE EXTENSION %%'", mtm_shared_query), 1, theirs);
-	if (missing != NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server lacks roles that the cluster has"),
-				 errdetail("These commands create them: %s.", missing),
-				 errhint("Run them here.  Passwords are copied by pg_dumpall --roles-only.")));
+	/* the other aspects are copied */
+	mtm_profile_require(mtm_profile_read(j->self, THIS_SERVER), mtm_profile_read(j->member, "the cluster"),
+						MTM_ASPECT_ALL & ~(MTM_ASPECT_DATABASE | MTM_ASPECT_EXTENSIONS));
 }
 
 static void
@@ -276,6 +256,35 @@ check_group(Joining *j)
 
 /* ---- 2 and 3 ---- */
 
+/* Leaves a transaction open in j->self; or returns false, because definitions have changed */
+static bool
+copy_snapshot(Joining *j, const char *snapshot, const char *position)
+{
+	MtmProfile	profile = mtm_profile_read(j->snapshot, "the cluster");
+	char	   *error;
+	char	   *script = mtm_dump_definitions(j->member, snapshot, &error);
+
+	/* one statement has added this member.  None is forgotten: the horizon waits for this server */
+	if (ask_member(j, psprintf("SELECT count(*) <= 1 FROM mtm.statements WHERE state = 'done' AND version > %lld",
+							   strtoll(position, NULL, 10)))[0] != 't')
+		return false;
+	if (script == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
+				 errmsg("could not copy the database"),
+				 errdetail_internal("%s", error),
+				 errhint("Nothing was copied.  Fix the cause and retry.")));
+
+	(void) ask_self(j, "BEGIN");
+	if (!mtm_copy_database(j->self, j->target, snapshot, script))
+	{
+		(void) ask_self(j, "ROLLBACK");
+		return false;
+	}
+	mtm_profile_require(mtm_profile_read(j->self, THIS_SERVER), profile, MTM_ASPECT_ALL);
+	return true;
+}
+
 /* Returns up to where the copy has everything; NULL: definitions have changed, and nothing was copied */
 static char *
 try_copy(Joining *j)
@@ -295,10 +304,7 @@ try_copy(Joining *j)
 	position = mtm_remote_ask(j->snapshot, "the cluster", "SELECT mtm.journal_position()", 0, NULL);
 	(void) ask_member(j, "COMMIT");
 
-	/* one statement has added this member.  None is forgotten: the horizon waits for this server */
-	copied = mtm_copy_database(j->target, j->conninfo, snapshot,
-							   psprintf("SELECT count(*) <= 1 FROM mtm.statements WHERE state = 'done' AND version > %lld",
-										strtoll(position, NULL, 10)));
+	copied = copy_snapshot(j, snapshot, position);
 	PQfinish(j->snapshot);
 	j->snapshot = NULL;
 	return copied ? position : NULL;
@@ -342,6 +348,7 @@ create_node(Joining *j, const char *uuid, const char *position)
 
 	(void) mtm_remote_ask(j->self, THIS_SERVER,
 						  "SELECT mtm.node_begin($1::int[], $2::text[], $3::text[], $4::text[], $5::bigint)", 5, members);
+	(void) ask_self(j, "COMMIT");
 	j->created = true;
 	(void) mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.node_create_eventual($1, $2::int)", 2, identity);
 }
@@ -457,14 +464,14 @@ end_join(int code, Datum arg)
 	Joining    *j = (Joining *) DatumGetPointer(arg);
 	char	   *error;
 
-	if (j->error != NULL)
-		keep_error(j);
-	set_joining(MyProcPid, 0);
 	/* their transactions with them */
 	PQfinish(j->snapshot);
 	PQfinish(j->member);
 	PQfinish(j->self);
 	j->snapshot = j->member = j->self = NULL;
+	if (j->error != NULL)
+		keep_error(j);
+	set_joining(MyProcPid, 0);
 	if (j->id == NULL)
 		return;
 	if (j->created)
@@ -524,8 +531,11 @@ join_or_say_why(Joining *j)
 	}
 	PG_CATCH();
 	{
+		ErrorData  *error;
+
 		MemoryContextSwitchTo(context);
-		j->error = CopyErrorData()->message;
+		error = CopyErrorData();
+		j->error = error->detail != NULL ? psprintf("%s: %s", error->message, error->detail) : error->message;
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
@@ -622,6 +632,8 @@ mtm_create_cluster(PG_FUNCTION_ARGS)
 
 	check_local("mtm.create_cluster()");
 	check_no_node();
+	mtm_require_all_mergeable();
+	mtm_warn_of_partition_keys();
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),

@@ -9,21 +9,44 @@
 #ifndef MTM_JOIN_H
 #define MTM_JOIN_H
 
+#include "libpq-fe.h"
+
 #include "../node/node.h"
 
-/* ---- init_cluster.c: what two servers must have alike, as queries ---- */
+/* The member that is copied, in messages */
+#define MTM_COPY_SOURCE	"the cluster"
 
-/* How many objects the database has that no extension made */
-extern const char *const mtm_objects_query;
-/* An array of statements that make the roles and extensions that it has */
-extern const char *const mtm_shared_query;
+/* ---- copy_dump.c ---- */
+
+/* The definitions in that snapshot as an SQL script; or NULL, and pg_dump's messages in *error */
+extern char *mtm_dump_definitions(PGconn *source, const char *snapshot, char **error);
 
 /* ---- copy.c ---- */
 
 /*
- * Copy the other database into this one, as that snapshot shows it: all or nothing.  The query
- * is_current tells there whether the definitions are still the snapshot's; false: they were not.
+ * Copies the source database in the open transaction of "target", a session on this server.
+ * Returns false if a table has been altered since the snapshot.
  */
-extern bool mtm_copy_database(const char *from, const char *to, const char *snapshot, const char *is_current);
+extern bool mtm_copy_database(PGconn *target, const char *source, const char *snapshot, const char *script);
+
+/* The remaining functions run in that session, connected to SPI */
+extern void mtm_copy_execute(const char *statement);
+
+/* ---- copy_rows.c ---- */
+
+/* The callback runs in a short-lived memory context */
+extern void mtm_copy_each_row(PGconn *source, const char *query, void (*callback) (const PGresult *row, void *arg), void *arg);
+
+/* Executes here the statements that the query returns on the source */
+extern void mtm_copy_by_statements(PGconn *source, const char *query);
+
+/* Lists and locks the source's relations; false if one is no longer as in the snapshot */
+extern bool mtm_copy_lock_relations(PGconn *source, List **names);
+extern void mtm_copy_relations(PGconn *source, List *names);
+extern void mtm_copy_large_objects(PGconn *source);
+
+/* ---- copy_properties.c ---- */
+
+extern void mtm_copy_properties(PGconn *source);
 
 #endif							/* MTM_JOIN_H */

@@ -18,6 +18,7 @@
 
 #include "../commit/commit.h"
 #include "../consensus/consensus.h"
+#include "../match/match.h"
 #include "../merge/merge.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
@@ -244,7 +245,9 @@ mtm_status(PG_FUNCTION_ARGS)
 	LWLockRelease(s->status_lock);
 
 	sentence = state_sentence(state, mtm_visible_reason(reason), &members[s->my_id], n_configured, n_connected);
-	if (s->eventual && state == ORDER_NODE_ONLINE)
+	if (state == ORDER_NODE_RECOVERY && s->collation_check != MTM_COLLATIONS_CHECKED)
+		sentence = mtm_collations_sentence();
+	else if (s->eventual && state == ORDER_NODE_ONLINE)
 		sentence = mtm_exchange_sentence();
 	else if (s->eventual && state == ORDER_NODE_CATCHUP)
 		sentence = "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";

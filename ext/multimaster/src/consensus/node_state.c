@@ -20,6 +20,7 @@
  * S7. A leader counts only when its log is known to contain all that is committed
  *	   here.  Until then its indexes may belong to another history (raft.h, D6).
  * S8. A quarantined node does not serve (node/divergence.c).  Afterwards S1 holds again.
+ * S9. Nor does one whose indexes may have been built with other collations (match/match.h, M1).
  *
  *-------------------------------------------------------------------------
  */
@@ -131,6 +132,9 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 		barrier_state = BARRIER_NONE;
 		return disabled ? ORDER_NODE_DISABLED : ORDER_NODE_ISOLATED;
 	}
+	/* S9.  A rebuild may take long without being stuck. */
+	if (mtm_shared->collation_check == MTM_COLLATIONS_REBUILDING)
+		return ORDER_NODE_RECOVERY;
 	/* S6 */
 	if (mtm_database_is_stuck(now_ms))
 	{
@@ -142,7 +146,7 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	if (online)
 		return ORDER_NODE_ONLINE;
 
-	if (!raft_history_confirmed(r))
+	if (!raft_history_confirmed(r) || mtm_shared->collation_check != MTM_COLLATIONS_CHECKED)
 		return ORDER_NODE_RECOVERY;
 	if (r->role == RAFT_LEADER)
 		target = raft_commit(r);

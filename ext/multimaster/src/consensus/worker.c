@@ -778,6 +778,7 @@ serve_alone(void)
 	{
 		/* one that joins serves when the others know that it does */
 		mtm_shared->node_state = mtm_shared->disabled ? ORDER_NODE_DISABLED :
+			mtm_shared->collation_check != MTM_COLLATIONS_CHECKED ? ORDER_NODE_RECOVERY :
 			me->id != 0 && me->kind == RAFT_LEARNER ? ORDER_NODE_CATCHUP : ORDER_NODE_ONLINE;
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
 		mtm_nap(STATUS_PERIOD_MS * 10);

@@ -25,6 +25,9 @@ extern void mtm_ddl_before_row(Relation rel);
  * between its BEFORE and its AFTER triggers */
 extern void mtm_ddl_before_new_file(Relation rel);
 
+/* Keeps the writers of other nodes out of these tables, as before DDL */
+extern void mtm_ddl_fence_tables(List *relids);
+
 /* While it waits in COMMIT: what keeps others out of its tables is not to end */
 extern void mtm_ddl_fence_renew(void);
 

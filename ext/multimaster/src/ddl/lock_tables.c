@@ -274,3 +274,21 @@ mtm_lock_owners(Node *stmt)
 			LockSharedObject(AuthIdRelationId, lfirst_oid(lc), 0, AccessExclusiveLock);
 	}
 }
+
+void
+mtm_ddl_fence_tables(List *relids)
+{
+	/* the fence takes its tables from a statement, and this one is little more than a list */
+	TruncateStmt *stmt = makeNode(TruncateStmt);
+	ListCell   *lc;
+
+	foreach(lc, relids)
+	{
+		char	   *name = get_rel_name(lfirst_oid(lc));
+
+		if (name != NULL)
+			stmt->relations = lappend(stmt->relations, makeRangeVar(get_namespace_name(get_rel_namespace(lfirst_oid(lc))), name, -1));
+	}
+	mtm_writeset_begin();
+	mtm_ddl_fence((Node *) stmt, true);
+}

@@ -286,6 +286,7 @@ comparison(bool node)
 		  !node ? NAN : s->comparison.last_equal == 0 ? 0 : (double) timestamptz_to_time_t(s->comparison.last_equal));
 	gauge("mtm_unresolved_differences", "Tables or kinds of objects in which a comparison found the nodes to differ.",
 		  !node ? NAN : s->comparison.unresolved);
+	gauge("mtm_mismatches", "Ways in which the nodes are not set up alike.", !node ? NAN : s->comparison.mismatches);
 	gauge("mtm_unacknowledged_differences", "Rows of mtm.differences on this node that have not been acknowledged.",
 		  !node ? NAN : divergence->unacknowledged);
 	gauge("mtm_apply_failures", "Triggers and invalid indexes that have failed on this node for other nodes' transactions.",

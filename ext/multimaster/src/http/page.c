@@ -190,6 +190,8 @@ comparison(StringInfo to)
 	if (summary->unresolved > 0)
 		appendStringInfoString(to, "<p>A comparison found that the nodes differ. Run <b>mtm cluster verify</b> to see the "
 							   "differences, and <b>mtm cluster repair</b> to repair rows.</p>\n");
+	if (summary->mismatches > 0)
+		appendStringInfoString(to, "<p>The nodes are not set up alike. Run <b>mtm status</b> to see what to do.</p>\n");
 	if (summary->last_equal != 0)
 	{
 		appendStringInfoString(to, "<p>The nodes were last found equal at ");

@@ -308,7 +308,8 @@ those(const char *what, MemberIs is)
 static bool
 has_differences(void)
 {
-	return mtm_http_snapshot.comparison.unresolved > 0 || mtm_http_snapshot.comparison.unacknowledged > 0;
+	return mtm_http_snapshot.comparison.unresolved > 0 || mtm_http_snapshot.comparison.unacknowledged > 0 ||
+		mtm_http_snapshot.comparison.mismatches > 0;
 }
 
 int

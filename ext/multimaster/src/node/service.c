@@ -74,7 +74,9 @@ mtm_service(void)
 	if (mtm_shared == NULL || mtm_shared->my_id == 0)
 		return MTM_SERVICE_ACTIVE;
 	service = set_service();
-	return service == MTM_SERVICE_ACTIVE && mtm_shared->stopping ? MTM_SERVICE_DRAINING : service;
+	if (service == MTM_SERVICE_ACTIVE && (mtm_shared->stopping || mtm_shared->collations_restrict))
+		return MTM_SERVICE_DRAINING;
+	return service;
 }
 
 void

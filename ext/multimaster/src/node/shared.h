@@ -68,6 +68,14 @@ typedef struct MtmMemberStatus
 	bool		lost;			/* needs log that is gone: must be rebuilt */
 } MtmMemberStatus;
 
+/* After a start, the node serves only when its indexes are known to fit its collations (match/) */
+typedef enum MtmCollationCheck
+{
+	MTM_COLLATIONS_CHECKED,
+	MTM_COLLATIONS_UNCHECKED,
+	MTM_COLLATIONS_REBUILDING
+} MtmCollationCheck;
+
 typedef struct MtmShared
 {
 	/* Set by node_create() and at start; protected by status_lock, written
@@ -110,6 +118,10 @@ typedef struct MtmShared
 	pg_atomic_uint32 service;	/* MtmService */
 	/* A smart shutdown waits for the last client.  Written by the worker alone */
 	volatile bool stopping;
+	/* Advanced by the applier alone */
+	volatile MtmCollationCheck collation_check;
+	/* Its collations keep this node from writing some tables, so it drains (match/monitor.c) */
+	volatile bool collations_restrict;
 
 	/* A connection string for this node alone (own_addresses.c).  Written with
 	 * service_lock held, together with its file */

@@ -19,6 +19,7 @@ typedef struct MtmComparisonSummary
 	TimestampTz last_checked;	/* end of the last full comparison, whatever its verdict */
 	int			unresolved;		/* findings of comparisons */
 	int			unacknowledged; /* rows of mtm.differences on the connected nodes */
+	int			mismatches;		/* rows of mtm.mismatches() */
 } MtmComparisonSummary;
 
 /* These read only shared memory (record_status.c) */

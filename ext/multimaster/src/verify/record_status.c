@@ -13,6 +13,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "../match/match.h"
 #include "record_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_comparison_status);
@@ -30,6 +31,7 @@ mtm_comparison_summary(void)
 	if (mtm_my_id() == 0)
 		return summary;
 	mtm_record_read(&record);
+	summary.mismatches = mtm_mismatch_count();
 	summary.last_equal = record.equal.time;
 	summary.last_checked = record.checked.time;
 	for (int i = 0; i < record.n_findings; i++)
@@ -53,7 +55,9 @@ mtm_comparison_sentences(void)
 {
 	MtmComparisonSummary summary = mtm_comparison_summary();
 
-	return psprintf("%s%s",
+	return psprintf("%s%s%s",
+					summary.mismatches == 0 ? "" :
+					"  Unresolved differences exist in how the nodes are set up: see mtm.mismatches().",
 					summary.unresolved == 0 ? "" :
 					"  Unresolved differences between the nodes were found by a comparison: see mtm.unresolved_differences(), and run \"mtm cluster verify\".",
 					summary.unacknowledged == 0 ? "" :

@@ -19,6 +19,7 @@
 #include "pgstat.h"
 #include "storage/ipc.h"
 
+#include "../match/match.h"
 #include "coordinator.h"
 #include "objects.h"
 #include "record_private.h"
@@ -195,6 +196,7 @@ run_step(Position *position, bool (*step) (Position *position))
 
 		CHECK_FOR_INTERRUPTS();
 		mtm_background_housekeeping();
+		mtm_match_check_if_due();
 		if (!mtm_verifier_should_check())
 		{
 			mtm_verifier_succeeded();
@@ -254,11 +256,14 @@ mtm_verifier_main(Datum arg)
 	if (has_functions)
 		mtm_record_publish();
 	CommitTransactionCommand();
-	if (!has_functions)
-		return;
+	mtm_match_check_if_due();
 
 	if (mtm_verifier_should_check())
+	{
+		if (!has_functions)
+			return;
 		run_pass();
+	}
 	if (mtm_record_recipients() == 0)
 		mtm_verifier_succeeded();
 }

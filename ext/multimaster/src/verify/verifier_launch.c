@@ -7,7 +7,8 @@
  * nothing would be gained by a failover, and a change of leader does not affect it.
  *
  * Its worker exists only while it has work.  A permanent one would keep an upgraded
- * server from starting if max_worker_processes has no room for it.
+ * server from starting if max_worker_processes has no room for it.  On every node, the
+ * same worker also runs the check of ../match.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +22,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "../match/match.h"
 #include "record_private.h"
 
 #define MAX_LAG_S			5
@@ -194,6 +196,7 @@ mtm_verifier_launch(void)
 	static TimestampTz not_before = 0;
 	static int	delay_s = 1;
 	MtmNodeSet	recipients = mtm_record_recipients();
+	bool		match_is_due = mtm_match_poll();
 	pid_t		pid;
 
 	if (handle != NULL)
@@ -208,6 +211,6 @@ mtm_verifier_launch(void)
 	if (mtm_steady_time() < not_before)
 		return;
 	not_before = mtm_steady_time() + USECS_PER_SEC;
-	if (recipients != 0 || mtm_verifier_should_check())
+	if (recipients != 0 || match_is_due || mtm_verifier_should_check())
 		handle = start_worker();
 }

@@ -1,0 +1,100 @@
+/*-------------------------------------------------------------------------
+ *
+ * match_private.h
+ *		Declarations shared by the files of this folder.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_MATCH_PRIVATE_H
+#define MTM_MATCH_PRIVATE_H
+
+#include "match.h"
+#include "profile_queries.h"
+
+/* ---- query.c ---- */
+
+/* Runs SQL with text parameters as a superuser, and returns the first column without its nulls */
+extern List *mtm_match_query(const char *query, int n_params, const char *const *params);
+
+/* The same for at most one parameter and one row; NULL if there is none */
+extern char *mtm_match_value(const char *query, const char *param);
+
+/* The same for a column of OIDs */
+extern List *mtm_match_oids(const char *query);
+
+/* ---- profile.c ---- */
+
+/* Prepares a session for reading its profile */
+extern const char *const mtm_profile_settings;
+
+extern const char *mtm_aspect_name(MtmAspect aspect);
+extern const char *mtm_aspect_remedy(MtmAspect aspect);
+
+/* ---- collations.c ---- */
+
+/* mtm.collations; InvalidOid before version 1.6 of the extension */
+extern Oid	mtm_collations_table(void);
+
+/* How the collation behaves in this process */
+extern const char *mtm_collation_behavior(Oid collation);
+
+/* Adds the collations that are in use and not listed yet, and returns them */
+extern List *mtm_collations_add_missing(void);
+
+/* Listed collations that no longer behave as they did when the indexes were built */
+extern List *mtm_collations_changed(void);
+
+/* Makes the other nodes expect these collations to behave as they do here */
+extern void mtm_collations_announce(List *collations);
+
+/* The rows of mtm.collations whose collation still exists */
+#define MTM_LISTED_COLLATIONS	"(SELECT l.* FROM mtm.collations l JOIN pg_collation c ON c.oid = l.collid)"
+
+/* ---- collation_use.c ---- */
+
+/* Indexes whose contents might depend on one of the collations */
+extern List *mtm_collation_indexes(List *collations);
+
+/* Replicated tables in which one of them might decide about conflicts or partitions (M2) */
+extern List *mtm_collation_tables(List *collations);
+
+/* Is it a partition with a row that violates its bounds on this node? */
+extern bool mtm_has_misplaced_row(Oid relid);
+
+/* ---- collation_guard.c ---- */
+
+/* Collations that do not behave here as the cluster expects */
+extern List *mtm_collations_deviating(void);
+
+/* ---- survey.c ---- */
+
+typedef struct MtmMismatch
+{
+	int			node;			/* 0 if it concerns all */
+	bool		confirmed;
+	char		problem[1024];
+	char		remedy[320];
+} MtmMismatch;
+
+typedef struct MtmSurvey
+{
+	List	   *mismatches;
+	bool		incomplete;		/* an online node could not be compared */
+	bool		should_drain;	/* this node refuses writes that another one accepts */
+	bool		should_adopt;	/* this is the first node of a majority with new collations */
+} MtmSurvey;
+
+extern MtmSurvey mtm_survey_nodes(void);
+
+/* Calls mtm.adopt_collations() on this node, and logs the outcome */
+extern void mtm_survey_adopt(void);
+
+/* ---- collation_rebuild.c, monitor.c ---- */
+
+extern void mtm_collations_init(void);
+extern void mtm_match_request_check(void);
+
+/* Raises an error unless a superuser calls in the replicated database of a node */
+extern void mtm_match_check_caller(void);
+
+#endif							/* MTM_MATCH_PRIVATE_H */
