@@ -97,6 +97,7 @@ ok(poll_until(30, sub { ($c->mtm('status'))[0] == 0 }), 'clears the status');
 stop_merge('index', 'P0001', 'INSERT INTO t VALUES (7)');
 $c->query(1, "SET LOCAL allow_system_table_mods = on; UPDATE mtm.journal$_ SET changes = '\\x01010000007f'") for 1 .. 3;
 mtm_is('node resume 2', 8, qr/skipped: 1/, 'a damaged entry is skipped as a whole');
+$c->query(2, 'DELETE FROM obstacle');
 mtm_is('cluster repair t --from 1 --yes', 8, qr/\(id\)=\(7\).*insert on node 2.*No difference was found/s, 'and repaired');
 
 stop_merge('ddl', 'P0001', q{CREATE INDEX late ON t (pass('ddl', id))});
