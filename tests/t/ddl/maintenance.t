@@ -265,6 +265,19 @@ ok(poll_until(60, sub { $c->query(3, $small) eq 't' }), 'and goes on with what i
 ok(poll_until(30, sub { $c->query(3, qq{SELECT count(*) FROM mtm.builds WHERE state IN ('queued', 'running')}) eq '0' }), 'nothing is left to do');
 
 ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
+
+# REINDEX CONCURRENTLY waits for older snapshots, so a command that waits for it must hold none
+my ($holder, $waiter) = map { $c->session(2) } 1, 2;
+$holder->query($_) for 'BEGIN', 'LOCK TABLE other IN ROW EXCLUSIVE MODE';
+$s->send('REINDEX TABLE CONCURRENTLY other');
+ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted") > 0 }),
+	'a concurrent rebuild has begun on node 2');
+$waiter->query($_) for 'SET multimaster.maintenance = local', "SET default_transaction_isolation = 'repeatable read'";
+$waiter->send('VACUUM FULL pg_am');
+$c->wait_until_waits($waiter, "wait_event_type = 'Extension'");
+$holder->query('ROLLBACK');
+is($s->received_state, '', 'it ends although VACUUM FULL waits for it');
+is($waiter->received_state, '', 'and then VACUUM FULL runs');
 $c->is_identical('after all that');
 
 done_testing();

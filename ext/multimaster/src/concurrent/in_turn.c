@@ -25,6 +25,7 @@
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
@@ -64,6 +65,8 @@ struct MtmInTurn
 static void
 nap(long ms)
 {
+	/* We may be waiting for a REINDEX CONCURRENTLY, which waits for all older snapshots */
+	InvalidateCatalogSnapshot();
 	mtm_nap(ms);
 	CHECK_FOR_INTERRUPTS();
 }

@@ -65,6 +65,8 @@ next_transaction(const Maintenance *m)
 		PopActiveSnapshot();
 	CommitTransactionCommand();
 	StartTransactionCommand();
+	/* At a higher level, a look at the queue would keep its snapshot while we wait */
+	XactIsoLevel = XACT_READ_COMMITTED;
 	MemoryContextSwitchTo(m->context);
 }
 
@@ -204,8 +206,7 @@ in_session(Maintenance *m)
 	MtmInTurn  *turn;
 
 	/* while we wait, nobody waits for our snapshot */
-	if (everywhere || m->parts != NIL)
-		next_transaction(m);
+	next_transaction(m);
 	turn = mtm_in_turn_begin(mtm_parts_name(m->stmt), everywhere, !concurrent);
 	PG_TRY();
 	{
