@@ -134,6 +134,13 @@ extension('rows', '2--3', 'UPDATE parent SET n = 2');
 $c->query(1, "ALTER EXTENSION ${x}_rows UPDATE");
 $c->everywhere_is('TABLE child', 2, 'the actions of foreign keys in scripts');
 
+extension('filled', 1, 'CREATE TABLE filled (n int); INSERT INTO filled VALUES (1)');
+$c->query(1, q{CREATE FUNCTION widen() RETURNS event_trigger LANGUAGE plpgsql AS
+	$$BEGIN ALTER TABLE filled ADD port text DEFAULT current_setting('port'); END$$;
+	CREATE EVENT TRIGGER widen ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION widen()});
+$c->query(1, "CREATE EXTENSION ${x}_filled; DROP EVENT TRIGGER widen");
+$c->everywhere_is('TABLE filled', '1|' . $c->query(1, 'SHOW port'), 'an event trigger alters a table that the script fills later');
+
 # No applier keeps temporary objects, so statements about them must stay on their node
 {
 	my $session = $c->session(1);

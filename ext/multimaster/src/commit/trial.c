@@ -181,6 +181,13 @@ mtm_trial_begin(const struct wire_txid *txid, uint32 attempt)
 	SpinLockRelease(&wait->mutex);
 }
 
+static bool
+is_missing_object(int sqlstate)
+{
+	return sqlstate == ERRCODE_UNDEFINED_SCHEMA || sqlstate == ERRCODE_UNDEFINED_TABLE ||
+		sqlstate == ERRCODE_UNDEFINED_FUNCTION || sqlstate == ERRCODE_UNDEFINED_OBJECT;
+}
+
 static void
 raise_refusal(const TrialWait *wait)
 {
@@ -204,6 +211,8 @@ raise_refusal(const TrialWait *wait)
 			 may_pass ? errhint("The transaction might succeed if retried.") :
 			 mtm_result_is_mismatch(wait->message) ?
 			 errhint("Make the statement independent of the node on which it runs, and install the same extension files on all nodes.  To find earlier differences, run \"mtm cluster verify\".") :
+			 is_missing_object(wait->sqlstate) ?
+			 errhint("Fix the cause on that node, and retry it.  Replicated DDL cannot refer to temporary objects or internal triggers by name, because other nodes do not have them.") :
 			 errhint("Fix the cause on that node, and retry it.  If replicated rows differ, either node may be wrong: run \"mtm cluster verify\".")));
 }
 

@@ -142,6 +142,8 @@ extern bool mtm_ddl_is_like_temporary(const CreateStmt *stmt);
 extern char *mtm_bounds_evaluated(const PlannedStmt *pstmt, const char *query_string);
 /* extension.c: after a utility statement that may be part of a script */
 extern void mtm_extension_utility_done(const Node *stmt);
+/* In an event trigger that a script has fired, returns true and has the rows sent after the script */
+extern bool mtm_extension_resend_rows(Oid relid);
 /* extension_version.c: what other nodes run for CREATE EXTENSION; NULL: the statement as it is */
 extern char *mtm_extension_creation_text(const Node *stmt);
 /* ALTER EXTENSION ... UPDATE with the version that is meant; NULL: it is as it should be */

@@ -44,11 +44,11 @@ note_written(Oid relid, bool unequal)
 	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
 	{
 		mtm_result_note_rows(lfirst_oid(lc));
-		if (unequal && mtm_ddl_scope != NULL)
+		for (MtmDdlScope *scope = mtm_ddl_scope; unequal && scope != NULL; scope = scope->outer)
 		{
-			MemoryContext old = MemoryContextSwitchTo(mtm_ddl_scope->context);
+			MemoryContext old = MemoryContextSwitchTo(scope->context);
 
-			mtm_ddl_scope->unequal = list_append_unique_oid(mtm_ddl_scope->unequal, lfirst_oid(lc));
+			scope->unequal = list_append_unique_oid(scope->unequal, lfirst_oid(lc));
 			MemoryContextSwitchTo(old);
 		}
 	}
@@ -153,6 +153,21 @@ mtm_extension_rows(const Node *stmt, const MtmDdlScope *scope)
 
 /* ---- event triggers ---- */
 
+static FmgrInfo *running = NULL;	/* the event trigger that a script has set off */
+
+/*
+ * Other nodes replay what the trigger does after the whole script.  If it replaces the rows
+ * of a table, they would lose those that the rest of the script writes.
+ */
+bool
+mtm_extension_resend_rows(Oid relid)
+{
+	if (running == NULL)
+		return false;
+	note_written(relid, true);
+	return true;
+}
+
 static bool
 is_event_trigger(Oid function)
 {
@@ -168,8 +183,6 @@ mtm_extension_needs_function(Oid function)
 void
 mtm_extension_function(FmgrHookEventType event, FmgrInfo *function)
 {
-	static FmgrInfo *running = NULL;	/* the event trigger that a script has set off */
-
 	if (event == FHET_START && creating_extension && is_event_trigger(function->fn_oid))
 	{
 		running = function;

@@ -36,6 +36,9 @@ mtm_record_row_check(Oid relid, List *ignored)
 	StringInfoData names;
 	ListCell   *lc;
 
+	/* no other node sees the table as it is in the middle of a script */
+	if (mtm_extension_resend_rows(relid))
+		return;
 	if (!mtm_row_checksums || !mtm_relation_is_replicated(relid) || !mtm_writeset_try_extend())
 		return;
 	initStringInfo(&names);
