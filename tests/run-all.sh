@@ -72,6 +72,7 @@ layers=(
 	"single packages check"
 	"single regress check"
 	"single isolation check"
+	"single differential check"
 	"clusters t check"
 	"single manual check"
 	"single upgrade check JOBS=1"
@@ -89,6 +90,7 @@ with_clusters=(t upgrade faults manual)
 #	pg_regress		All 5 tests passed.  2 of 5 tests failed.
 #	simulators		sim_x: 200 seeds ok, ...  sim_x: seed 7 failed: ...
 #	mutations		MUTATE_X: how it was caught  MUTATE_X: NOT CAUGHT
+#	differential	differential: 4 seeds passed, 0 failed
 #	fuzz			... mutations, seed 1: ok
 count()
 {
@@ -117,6 +119,7 @@ count()
 		# what a mutant says of itself does not count, only whether it was caught
 		/^MUTATE_[A-Za-z_-]+: / { if (!($1 in mutant)) { mutant[$1]; run++ } }
 		/^MUTATE_[A-Za-z_-]+: NOT CAUGHT/ { failed++ }
+		/^differential: [0-9]+ seeds passed/ { run += $2 + $5; failed += $5 }
 		/mutations, seed [0-9]+: ok$/ { run++ }
 		END { printf "%d %d %d\n", run - failed, failed, skipped }' mutations="$2" "$1"
 }
