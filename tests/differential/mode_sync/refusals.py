@@ -25,6 +25,10 @@ class Refusal:
             raise SystemExit(f'{__file__}: docs/{self.page} no longer says "{self.quotation}"')
 
 
+def partitioned(method, key_type):
+    return rf"\b(\w+) ({key_type}).* PARTITION BY {method} \(\1\)"
+
+
 REFUSALS = [
     Refusal("direct change of a catalog", r"pg_import_system_collations|UPDATE pg_", "0A000", r"system catalog",
             "differences.md", "on system catalogs are refused"),
@@ -34,6 +38,13 @@ REFUSALS = [
             "extensions.md", "Its tables are protected"),
     Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
             r"the statement has a different result", "differences.md", "If they differ, the transaction fails."),
+    Refusal("hash partitioning on a user-defined type", partitioned("HASH", r"lib\.(mood|temper|pair)"), "0A000",
+            r"might place rows differently", "differences.md", "Hash partitioning on an enum or composite type"),
+    Refusal("hash partitioning that is not portable", partitioned("HASH", r"lib\.caseless_text|ext\.ean13"), "0A000",
+            r"might place rows differently", "differences.md",
+            "Hash partitioning with a nondeterministic collation, or on an extension's type other than"),
+    Refusal("partitioning on an OID", partitioned(r"\w+", "regclass"), "0A000",
+            r"might place rows differently", "differences.md", "Any key of an object identifier type"),
 ]
 
 
