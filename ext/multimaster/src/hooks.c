@@ -350,8 +350,7 @@ mtm_on_catalog_write(Relation relation)
 void
 mtm_on_first_row(Relation relation)
 {
-	if (mtm_shared->eventual)
-		mtm_agree_before_write(RelationGetRelid(relation));
+	mtm_agree_before_write(RelationGetRelid(relation));
 	/* the table of CREATE TABLE AS must be in the write set before its rows */
 	mtm_ddl_before_row(relation);
 }

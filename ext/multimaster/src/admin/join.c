@@ -615,11 +615,7 @@ Datum
 mtm_finish_join(PG_FUNCTION_ARGS)
 {
 	check_local("mtm.finish_join()");
-	mtm_require_started();
-	if (!mtm_shared->is_node || !mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is not a node of an asynchronous cluster")));
+	mtm_require_asynchronous_node(NULL);
 	finish();
 	PG_RETURN_VOID();
 }

@@ -44,11 +44,7 @@ require_member(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to change the members of the cluster")));
-	mtm_require_started();
-	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is not a node of an asynchronous cluster")));
+	mtm_require_asynchronous_node(NULL);
 	if (!mtm_serves())
 		mtm_refuse(ERROR, MTM_REFUSED_COMMIT);
 }

@@ -35,7 +35,7 @@ extern void mtm_agree_init(void (*abort_transaction) (int pid));
 /* Has the extension been updated to 1.6?  Until then, every statement closes all tables. */
 extern bool mtm_agree_is_current(void);
 /* Before a statement that changes definitions takes its first lock; returns when all tables of
- * all nodes are closed, or errors out */
+ * all nodes are closed, or errors out.  Does nothing in a synchronous cluster. */
 extern void mtm_agree_begin(void);
 /* Excludes other DDL, so that the caller can look up what to pass to mtm_agree_close().  False if
  * all tables are closed instead. */
@@ -47,10 +47,12 @@ extern void mtm_agree_close(List *with_related, List *alone);
 extern bool mtm_agree_is_confined(void);
 /* Before a lost node is removed.  From version 1.6 on, this needs no other node and closes nothing. */
 extern void mtm_agree_begin_without(int lost);
-/* Before a transaction changes a row of this table, or sets this sequence */
+/* Before a transaction changes a row of this table, or sets this sequence, in either mode */
 extern void mtm_agree_before_write(Oid relid);
 /* Does this transaction hold the gate of all nodes? */
 extern bool mtm_agree_has_begun(void);
+/* Would DDL need the gate, which this transaction does not hold? */
+extern bool mtm_agree_is_missing(void);
 /* Then in COMMIT, with the entry in this node's journal: have it stored by all */
 extern void mtm_agree_store(const MtmJournalEntry *entry);
 /* Has that come so far that the statement may happen without this transaction? */

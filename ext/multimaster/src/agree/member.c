@@ -58,11 +58,7 @@ require_node(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to act as a node")));
-	mtm_require_started();
-	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this server is not a node of an asynchronous cluster")));
+	mtm_require_asynchronous_node(NULL);
 	/* It may have forgotten statements, and merges nothing any more */
 	if (mtm_is_set_back())
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);

@@ -393,6 +393,9 @@ mtm_agree_is_current(void)
 void
 mtm_agree_begin(void)
 {
+	/* in a synchronous cluster, the Raft log orders DDL and writes */
+	if (!mtm_shared->eventual)
+		return;
 	if (!closed)
 		begin(0, false);
 	else if (confined)
@@ -442,6 +445,8 @@ mtm_agree_close(List *with_related, List *alone)
 void
 mtm_agree_before_write(Oid relid)
 {
+	if (!mtm_shared->eventual)
+		return;
 	/* A3 */
 	if (confined && relid != last_written)
 	{
@@ -509,6 +514,12 @@ bool
 mtm_agree_is_confined(void)
 {
 	return confined;
+}
+
+bool
+mtm_agree_is_missing(void)
+{
+	return mtm_shared->eventual && !mtm_agree_has_begun();
 }
 
 bool

@@ -243,6 +243,14 @@ set_label(Oid relid, const char *column, const char *label)
 {
 	char	   *name = get_rel_name(relid);
 
+	mtm_require_loaded();
+	if (!mtm_shared->eventual)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 column != NULL ?
+				 errmsg("delta columns are only supported in asynchronous clusters") :
+				 errmsg("column-level merge is only supported in asynchronous clusters"),
+				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	if (name == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),
@@ -262,12 +270,6 @@ mtm_set_delta_column(PG_FUNCTION_ARGS)
 {
 	const char *column = NameStr(*PG_GETARG_NAME(1));
 
-	mtm_require_loaded();
-	if (!mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("delta columns are only supported in asynchronous clusters"),
-				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	set_label(PG_GETARG_OID(0), column, PG_GETARG_BOOL(2) ? LABEL : NULL);
 	PG_RETURN_VOID();
 }
@@ -279,12 +281,6 @@ mtm_set_column_merge(PG_FUNCTION_ARGS)
 	Oid			relid = PG_GETARG_OID(0);
 	bool		on = PG_GETARG_BOOL(1);
 
-	mtm_require_loaded();
-	if (!mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("column-level merge is only supported in asynchronous clusters"),
-				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	set_label(relid, NULL, on ? TABLE_LABEL : NULL);
 	if (!on && OidIsValid(labelled_table(relid)))
 		ereport(ERROR,

@@ -369,11 +369,14 @@ wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot
 		{
 			record_row(&change, rel, old, "delete from");
 			mtm_on_row_change(relation, old, NULL, changingPart);
+			record_delete(&change, rel, old, changingPart);
 		}
-		record_delete(&change, rel, old, changingPart);
-		restore_settings(&settings);
-		if (!mtm_shared->eventual)
+		else
+		{
+			record_delete(&change, rel, old, changingPart);
+			restore_settings(&settings);
 			mtm_keys_delete(rel, old);
+		}
 		mtm_writeset_append(&change);
 		ExecDropSingleTupleTableSlot(old);
 		end_record(context, old_context, settings);

@@ -217,7 +217,7 @@ begin_change(Oid relid, const char *function)
 	if (!mtm_owns_relation(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 
-	if (mtm_shared->eventual && mtm_capture_active())
+	if (mtm_capture_active())
 		mtm_agree_begin();
 	/* keeps writers out, so each write is on one side of the change */
 	top = relation_open(relid, ShareRowExclusiveLock);

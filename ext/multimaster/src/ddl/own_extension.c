@@ -199,6 +199,8 @@ ask_releases(MtmMemberStatus *members)
 		PGconn	   *conn;
 		char	   *error;
 
+		/* we either get a current answer or fail */
+		m->connected = true;
 		if (m->id == 0 || id == mtm_shared->my_id)
 			continue;
 		conn = mtm_remote_connect(m->conninfo, CONNECT_TIMEOUT_S, &error);
@@ -273,7 +275,7 @@ require_release_everywhere(const char *version)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot update extension \"%s\" to version %s: node %d runs release %u.%u",
 						NAME, version, id, m->product_version / 10000, m->product_version / 100 % 100),
-				 m->connected || mtm_shared->eventual ? 0 :
+				 m->connected ? 0 :
 				 errdetail("That is the release it last reported.  This node has waited %d s for a connection to it.",
 						   CONNECT_TIMEOUT_S),
 				 errhint("Install release %s on that server and restart it, then retry the statement.",
@@ -297,8 +299,7 @@ update(AlterExtensionStmt *stmt, MtmUtility *call)
 		require_release_everywhere(wanted);
 		mtm_check_peers_have((Node *) named, false);
 		/* rows may get other names: capture/row_key.c, K4 */
-		if (mtm_shared->eventual)
-			mtm_agree_begin();
+		mtm_agree_begin();
 		mtm_ddl_record(psprintf("ALTER EXTENSION " NAME " UPDATE TO %s", quote_identifier(wanted)));
 	}
 	run_as_owner(call);

@@ -463,7 +463,7 @@ class_in_eventual(MtmDdlClass class, const Node *stmt)
 static void
 require_agreement(void)
 {
-	if (mtm_shared->eventual && !mtm_agree_has_begun())
+	if (mtm_agree_is_missing())
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to concurrent DDL"),

@@ -137,16 +137,19 @@ member_row(StringInfo to, const HttpMember *m)
 	number(to, "conflicts", f->conflicts, "/s");
 	cell(to, "applied");
 	if (!m->known || m->referee || mtm_shared->eventual)
+	{
+		/* there is no position in the Raft log */
 		appendStringInfoString(to, "-</td>");
-	else
-		appendStringInfo(to, UINT64_FORMAT "</td>", m->applied);
-	cell(to, "lag");
-	if (!m->known || m->referee)
-		appendStringInfoChar(to, '-');
-	else if (mtm_shared->eventual)
-		appendStringInfo(to, "%.1f s", m->lag_us / 1e6);
+		cell(to, "lag");
+		if (!m->known || m->referee)
+			appendStringInfoChar(to, '-');
+		else
+			appendStringInfo(to, "%.1f s", m->lag_us / 1e6);
+	}
 	else
 	{
+		appendStringInfo(to, UINT64_FORMAT "</td>", m->applied);
+		cell(to, "lag");
 		bytes(to, m->lag_bytes);
 		if (heard && m->lag_us >= USECS_PER_SEC / 10)
 			appendStringInfo(to, ", %.1f s", m->lag_us / 1e6);

@@ -22,16 +22,22 @@ PG_FUNCTION_INFO_V1(mtm_journal_position);
 PG_FUNCTION_INFO_V1(mtm_wait_for_node);
 PG_FUNCTION_INFO_V1(mtm_wait_for_others);
 
-static void
-require_eventual(void)
+void
+mtm_require_asynchronous_node(const char *hint)
 {
-	mtm_require_loaded();
 	mtm_require_started();
 	if (mtm_shared->my_id == 0 || !mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is not a node of an asynchronous cluster"),
-				 errhint("In a synchronous cluster, use mtm.wait_for().")));
+				 hint != NULL ? errhint("%s", hint) : 0));
+}
+
+static void
+require_eventual(void)
+{
+	mtm_require_loaded();
+	mtm_require_asynchronous_node("In a synchronous cluster, use mtm.wait_for().");
 	mtm_journal_load();
 }
 

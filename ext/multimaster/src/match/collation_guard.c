@@ -159,7 +159,7 @@ mtm_collations_transaction(XactEvent event)
 	if ((event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE) || mtm_writeset_is_empty() ||
 		MyDatabaseId != mtm_shared->database_oid)
 		return;
-	if (mtm_writeset_has_ddl() && mtm_writeset_needs_trial() && (!mtm_shared->eventual || mtm_agree_has_begun()))
+	if (mtm_writeset_has_ddl() && mtm_writeset_needs_trial() && !mtm_agree_is_missing())
 		announce_new_collations();
 	check_writes();
 }

@@ -33,16 +33,13 @@
 
 PG_FUNCTION_INFO_V1(mtm_apply_page_repair);
 
-/* See P1 and P2 in capture/repair.c */
+/* Synchronous clusters only.  See P1 and P2 in capture/repair.c */
 void
 mtm_repair_pages_begin(const MtmRepairBatch *batch)
 {
 	ListCell   *lc;
 	LOCKTAG		tag;
 
-	/* nobody writes large objects there */
-	if (mtm_shared->eventual)
-		return;
 	mtm_writeset_note_repair();
 	foreach(lc, batch->keys)
 		mtm_large_object_altered(((Form_pg_largeobject) GETSTRUCT(((MtmRepairKey *) lfirst(lc))->row))->loid);

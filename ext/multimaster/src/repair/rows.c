@@ -122,10 +122,14 @@ mtm_repair_rows(PG_FUNCTION_ARGS)
 	(void) GetTopTransactionId();
 
 	mtm_repair_batch_begin(&batch, PG_GETARG_OID(0), AccessShareLock, PG_GETARG_JSONB_P(1), PG_GETARG_JSONB_P(2));
-	if (RelationGetRelid(batch.rel) == LargeObjectRelationId)
-		mtm_repair_pages_begin(&batch);
-	else if (!mtm_shared->eventual)
-		seen = mtm_repair_begin(batch.rel);
+	/* an asynchronous cluster has no concurrent writers at this point */
+	if (!mtm_shared->eventual)
+	{
+		if (RelationGetRelid(batch.rel) == LargeObjectRelationId)
+			mtm_repair_pages_begin(&batch);
+		else
+			seen = mtm_repair_begin(batch.rel);
+	}
 
 	/* R1: the statement's snapshot is too old */
 	CommandCounterIncrement();

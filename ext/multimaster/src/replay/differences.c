@@ -281,7 +281,7 @@ insert_row(Relation table, TupleTableSlot *row, EState *estate, MtmDifferenceKin
 
 	set_column(row, COL_NODE, Int32GetDatum(mtm_my_id()));
 	set_column(row, COL_RECORDED_AT, TimestampTzGetDatum(GetCurrentTimestamp()));
-	if (mtm_apply_position.index != 0 && !mtm_shared->eventual)
+	if (mtm_apply_position.index != 0)
 		set_column(row, COL_LOG_INDEX, Int64GetDatum(mtm_apply_position.index));
 	if (mtm_apply_position.txid.origin != 0)
 		set_column(row, COL_ORIGIN, Int32GetDatum(mtm_apply_position.txid.origin));

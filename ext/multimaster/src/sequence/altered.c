@@ -391,6 +391,7 @@ static void
 follow_persistence(Oid relid)
 {
 	bool		first = find_touched(relid) == NULL;
+	bool		was_permanent;
 	MtmSequenceDef def;
 	MtmPosition page;
 	char	   *nspname;
@@ -399,24 +400,26 @@ follow_persistence(Oid relid)
 	if (!has_new_file(relid))
 		return;
 	touch(relid, true);
-	if (!mtm_sequence_was_permanent(relid))
-	{
-		/* other nodes may have counted further, which would now look like an overrun */
-		if (!mtm_shared->eventual)
-			note_restart(relid, true);
-		return;
-	}
+	was_permanent = mtm_sequence_was_permanent(relid);
 	nspname = get_namespace_name(get_rel_namespace(relid));
 	relname = get_rel_name(relid);
-	if (first)
+	if (first && was_permanent)
 	{
 		Touched    *t = find_touched(relid);
 
 		t->nspname = MemoryContextStrdup(context, nspname);
 		t->relname = MemoryContextStrdup(context, relname);
 	}
+	if (mtm_shared->eventual)
+		return;
+	if (!was_permanent)
+	{
+		/* other nodes may have counted further, which would now look like an overrun */
+		note_restart(relid, true);
+		return;
+	}
 	move_on(relid);
-	if (mtm_shared->eventual || get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT)
+	if (get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT)
 		return;
 	mtm_sequence_def(relid, &def);
 	mtm_sequence_page(relid, &def, &page);

@@ -203,8 +203,7 @@ set_and_replicate(Oid relid, int64 value, bool called)
 								   BoolGetDatum(called));
 
 	/* it travels by its name, as rows do */
-	if (mtm_shared->eventual)
-		mtm_agree_before_write(relid);
+	mtm_agree_before_write(relid);
 	seq = mtm_session_sequence(relid);
 	mtm_sequence_def(relid, &def);
 	if (value < def.min || value > def.max)

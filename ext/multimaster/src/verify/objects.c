@@ -282,9 +282,11 @@ is_confirmed(StringInfo history, uint64 signature)
 	int			times = 0;
 
 	appendBinaryStringInfo(history, (char *) &signature, sizeof(signature));
+	if (!mtm_shared->eventual)
+		return history->len / sizeof(uint64) >= 2;
 	for (int i = 0; i < history->len / sizeof(uint64); i++)
-		times += !mtm_shared->eventual || ((uint64 *) history->data)[i] == signature;
-	return times >= (mtm_shared->eventual ? MTM_MARK_SNAPSHOTS : 2);
+		times += ((uint64 *) history->data)[i] == signature;
+	return times >= MTM_MARK_SNAPSHOTS;
 }
 
 static char *

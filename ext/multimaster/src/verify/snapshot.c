@@ -239,11 +239,12 @@ mtm_verify_take_snapshot(PG_FUNCTION_ARGS)
 	SnapshotData snapshot;
 
 	mtm_verify_check_caller();
-	check_protocol(prepared && n_snapshots < (mtm_shared->eventual ? MTM_MARK_SNAPSHOTS : 1));
+	check_protocol(prepared && n_snapshots < MTM_MARK_SNAPSHOTS);
 	if (mtm_shared->eventual)
 		snapshot = *GetLatestSnapshot();
 	else
 	{
+		check_protocol(n_snapshots == 0);
 		wait_until_filled();
 		snapshot = *GetTransactionSnapshot();
 		snapshot.xmin = my_slot->xmin;

@@ -40,14 +40,15 @@ emit_message(PG_FUNCTION_ARGS)
 {
 	Datum		result;
 
+	/* In an asynchronous cluster the local commit is the only one, as on a single server. */
+	if (!PG_GETARG_BOOL(0) || mtm_shared == NULL || mtm_shared->eventual)
+		return pg_logical_emit_message_bytea(fcinfo);
+
 	/* The transaction already contains this message. */
-	if (mtm_shielded != NULL && mtm_shielded->ran_on_origin && !mtm_shared->eventual &&
-		PG_GETARG_BOOL(0) && mtm_objects_stay_since(MTM_EXTENDED_SINCE))
+	if (mtm_shielded != NULL && mtm_shielded->ran_on_origin && mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		PG_RETURN_LSN(GetXLogInsertRecPtr());
 	result = pg_logical_emit_message_bytea(fcinfo);
-
-	/* In an asynchronous cluster the local commit is the only one, as on a single server. */
-	if (!PG_GETARG_BOOL(0) || !mtm_capture_active() || mtm_shared->eventual)
+	if (!mtm_capture_active())
 		return result;
 	if (mtm_writeset_extend())
 		record_message(PG_GETARG_TEXT_PP(1), PG_GETARG_BYTEA_PP(2));
