@@ -168,7 +168,7 @@ differences_add_problems(const struct cluster_state *state, const char *target, 
 						"or fix a trigger and run there: SELECT mtm.clear_apply_failures()");
 		if (m->overwritten)
 			add_problem(problems, m->id,
-						state->status.eventual ? text_format("Node %d has omitted changes that it could not merge, or lost a row in a conflict.", m->id) :
+						state->status.eventual ? text_format("Node %d has omitted changes that it could not merge, or found a conflict that it could not resolve.", m->id) :
 						text_format("Replication has overwritten rows on node %d that differed from those of another node.", m->id),
 						state->status.eventual ?
 						text_format("review its mtm.differences, use \"mtm cluster repair\" or mtm.restore_row(), then: "

@@ -125,7 +125,7 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 	if (m->figures.divergence.unacknowledged > 0)
 	{
 		*remedy = psprintf("Review mtm.differences on node %d, then run there: SELECT mtm.acknowledge_differences()", m->id);
-		return "Replication has overwritten rows on it that differed from those of another node.";
+		return "Replication has overwritten differing rows on it, skipped changes, or found a conflict that it could not resolve.";
 	}
 	if (m->figures.divergence.apply_failures > 0)
 	{

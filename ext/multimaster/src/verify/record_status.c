@@ -61,7 +61,7 @@ mtm_comparison_sentences(void)
 					summary.unresolved == 0 ? "" :
 					"  Unresolved differences between the nodes were found by a comparison: see mtm.unresolved_differences(), and run \"mtm cluster verify\".",
 					summary.unacknowledged == 0 ? "" :
-					"  Unresolved differences were overwritten by replication: review mtm.differences on each node, then call mtm.acknowledge_differences() there.");
+					"  Unresolved differences or conflicts were recorded by replication: review mtm.differences on each node, then call mtm.acknowledge_differences() there.");
 }
 
 Datum
