@@ -77,6 +77,11 @@ for my $mode ('synchronous', 'eventual')
 	$c->query(2, 'UPDATE keyed SET n = n + 1 WHERE id = short(20)');
 	$c->everywhere_is('SELECT id = short(20), n FROM keyed', 't|2', "$mode: rows are found by a key that is compressed");
 	like(($c->try(2, 'INSERT INTO keyed VALUES (short(20), 0)'))[1], qr/^23505/, "$mode: and it is unique");
+
+	# Too long for the row, short enough for the index, and incompressible
+	my $key = join '', map { md5_hex($_) } 1 .. 70;
+	$c->script(2, "INSERT INTO keyed VALUES ('$key', 10); UPDATE keyed SET n = n + 1 WHERE n = 10;");
+	$c->everywhere_is("SELECT n FROM keyed WHERE id = '$key'", '11', "$mode: rows are found by a key that is stored out of line");
 	$c->is_identical($mode);
 	$c->destroy;
 }

@@ -421,18 +421,40 @@ mtm_encode_insert(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, T
 	end_record(out, start);
 }
 
+/* Would put_new_row() leave out a key column?  The new row then cannot identify the old one. */
+static bool
+omits_key(const MtmRelation *rel, TupleTableSlot *row, TupleTableSlot *old)
+{
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const MtmColumn *column = &rel->columns[i];
+		bool		isnull;
+		Datum		value;
+
+		if (!column->key)
+			continue;
+		value = slot_getattr(row, column->attnum, &isnull);
+		if (is_unchanged(column, value, isnull, old))
+			return true;
+	}
+	return false;
+}
+
 void
 mtm_encode_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 				  TupleTableSlot *row, TupleTableSlot *stored, bool send_old)
 {
 	int			start = begin_record(out, MTM_CHANGE_UPDATE);
 
+	/* to be merged, it travels whole: it may be missing elsewhere */
+	TupleTableSlot *known = mtm_shared->eventual ? NULL : old;
+
+	send_old = send_old || omits_key(rel, row, known);
 	put_number(out, rel->number);
 	appendStringInfoCharMacro(out, send_old ? 1 : 0);
 	if (send_old)
 		put_old_row(out, rel, old);
-	/* to be merged, it travels whole: it may be missing elsewhere */
-	put_new_row(out, rel, row, stored, mtm_shared->eventual ? NULL : old);
+	put_new_row(out, rel, row, stored, known);
 	end_record(out, start);
 }
 
