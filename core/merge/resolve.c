@@ -545,6 +545,45 @@ resolve_hard_orphan(struct merge_run *run, struct merge_item *child, int c)
 	merge_suspect(run, child, c);
 }
 
+/* The row as the merge found it, or NULL if the merge has not changed it */
+static const struct merge_image *
+image_before_merge(const struct merge_item *item, merge_version began, const struct merge_seen *had)
+{
+	for (const struct merge_record *record = item->records; record < item->records + item->n_records - 1; record++)
+	{
+		if (record->kept >= began && !merge_has_seen(had, record[1].version))
+			return merge_has_seen(had, record->born) ? record->image : NULL;
+	}
+	return NULL;
+}
+
+void
+merge_keep_parent(struct merge_run *run, struct merge_item *child, int c, const struct merge_seen *seen, merge_version began,
+				  const struct merge_seen *had)
+{
+	const struct merge_db *db = run->db;
+	struct merge_item *parent = NULL;
+	merge_version claim;
+
+	if (child->image == NULL || child->outcome != MERGE_UNTOUCHED)
+		return;
+	claim = merge_past_claim(db, child, c).version;
+	if (had->upto[claim % MERGE_STEP] != INT64_MAX || merge_has_seen(seen, claim))
+		return;
+	for (struct merge_list *cell = db->former_parents(child, c, child->image); cell != NULL; cell = cell->next)
+	{
+		const struct merge_image *before;
+
+		merge_past_load(db, cell->item);
+		before = image_before_merge(cell->item, began, had);
+		if (before != NULL && db->refers(child, c, child->image, before))
+			parent = cell->item;
+	}
+	parent = merge_past_heir(db, parent);
+	if (parent != NULL && !db->refers(child, c, child->image, parent->image))
+		(void) follow(run, child, c, parent);
+}
+
 static bool
 was_seen(struct merge_run *run, struct merge_item *item, const struct merge_seen *seen, merge_version kept)
 {

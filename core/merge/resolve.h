@@ -222,6 +222,15 @@ extern void merge_displaced(struct merge_run *run, struct merge_item *item, merg
 /* Repairs the suspects, and whatever follows from that */
 extern void merge_resolve(struct merge_run *run);
 
+/*
+ * After merge_resolve(), which must then be called again.  A transaction that had seen this much has
+ * taken the child's value from its parent.  If another row has the value now, nothing is violated,
+ * but a child that this node wrote still follows the parent that it had here.  "began" is this node's
+ * clock when it began to merge, and "had" is what it had merged by then, with INT64_MAX for itself.
+ */
+extern void merge_keep_parent(struct merge_run *run, struct merge_item *child, int c, const struct merge_seen *seen,
+							  merge_version began, const struct merge_seen *had);
+
 /* A line for the history, and the change to replicate.  Without "from" and "to", nothing has changed. */
 struct merge_repair
 {

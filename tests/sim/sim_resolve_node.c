@@ -21,6 +21,7 @@ struct suspect
 	int			c;				/* or DISPLACED */
 	merge_version number;		/* the displaced life, or else the clock */
 	const struct merge_seen *seen;	/* NULL if the origin had not seen the row */
+	bool		stray;
 };
 
 /* The transaction that is merging */
@@ -30,6 +31,8 @@ static const struct merge_image *rows[KEYS];
 static struct suspect suspects[MAX_SUSPECTS];
 static int	n_suspects;
 static bool client_involved;
+static merge_version began;
+static struct merge_seen had;
 
 /* ---- rows ---- */
 
@@ -392,8 +395,15 @@ repair(struct node *x)
 	{
 		if (s->c == DISPLACED)
 			merge_displaced(&run, &items[s->key], s->number);
-		else if (rows[s->key] != NULL && (s->seen == NULL || !merge_orphan_was_seen(&run, &items[s->key], s->c, s->seen, s->number)))
+		else if (!s->stray && rows[s->key] != NULL &&
+				 (s->seen == NULL || !merge_orphan_was_seen(&run, &items[s->key], s->c, s->seen, s->number)))
 			merge_suspect(&run, &items[s->key], s->c);
+	}
+	merge_resolve(&run);
+	for (struct suspect *s = suspects; s < suspects + n_suspects; s++)
+	{
+		if (s->stray)
+			merge_keep_parent(&run, &items[s->key], s->c, s->seen, began, &had);
 	}
 	n_suspects = 0;
 	merge_resolve(&run);
@@ -440,14 +450,14 @@ merge_change(struct node *x, const struct entry *e, const struct change *change)
 	{
 		log_conflict(taken ? old : change->image, MERGE_UNTOUCHED);
 		if (result.conflict == MERGE_INSERT_EXISTS && mutation != NO_DISPLACED)
-			suspect((struct suspect) {key, DISPLACED, taken ? was.born : change->c.life, NULL});
+			suspect((struct suspect) {key, DISPLACED, taken ? was.born : change->c.life, NULL, false});
 	}
 	if (taken)
 		x->row[key] = change->image;
 	for (int c = UNIQUE_1; c <= UNIQUE_2; c++)
 	{
 		if (x->row[key] != NULL && is_violated(x->row, c, x->row[key]))
-			suspect((struct suspect) {key, c, 0, NULL});
+			suspect((struct suspect) {key, c, 0, NULL, false});
 	}
 	return old;
 }
@@ -480,7 +490,9 @@ merge_entry(struct node *x, struct entry *e)
 				touched |= refers_to(x->row[k], c, old[i]) ||
 					(e->change[i].key == k && (old[i] == NULL || old[i]->value[c] != x->row[k]->value[c]));
 			if (touched && is_violated(x->row, c, x->row[k]))
-				suspect((struct suspect) {k, c, x->clock, seen ? &e->seen : NULL});
+				suspect((struct suspect) {k, c, x->clock, seen ? &e->seen : NULL, false});
+			if (touched && !seen)
+				suspect((struct suspect) {k, c, 0, &e->seen, true});
 		}
 	}
 }
@@ -497,6 +509,9 @@ fetch(struct node *x, const struct node *from, int upto)
 	}
 	n_suspects = 0;
 	client_involved = false;
+	began = x->clock + 1;
+	had = x->seen;
+	had.upto[x->id] = INT64_MAX;
 	while (x->fetched[from->id] < upto && x->fetched[from->id] < from->n_log)
 	{
 		struct entry *e = from->log[x->fetched[from->id]++];

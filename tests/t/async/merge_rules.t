@@ -48,6 +48,10 @@ my @cases = (
 		[ 'UPDATE p SET u = 7 WHERE id = 1', 'INSERT INTO p VALUES (0, 10)' ], '(1,10,0) (2,7,0)|(1,1)', 'discard undo_update' ],
 	[ 'a swap', $by_id, ['UPDATE p SET u = -u; UPDATE p SET u = 30 + u'], ['UPDATE p SET v = 1 WHERE id = 1'],
 		'(1,20,0) (2,10,0)|(1,1)', 'undo_update' ],
+	[ 'children stay with parents that swap their codes', $by_code, ['UPDATE p SET u = -u; UPDATE p SET u = 30 + u'],
+		[ 'UPDATE c SET id = id', 'INSERT INTO c VALUES (2, 20)' ], '(1,20,0) (2,10,0)|(1,20) (2,10)', 'follow_parent' ],
+	[ 'also if the swap loses', $by_code, ['UPDATE p SET u = -u; UPDATE p SET u = 30 + u'], ['UPDATE p SET v = 1'],
+		'(1,10,1) (2,20,1)|(1,10)', 'follow_parent' ],
 	[ 'a partial index on an expression',
 		"$by_id; CREATE UNIQUE INDEX ON p (abs(v)) WHERE v <> 0",
 		['UPDATE p SET v = 5 WHERE id = 2'], ['UPDATE p SET v = -5 WHERE id = 1'], '(1,10,0) (2,20,5)|(1,1)', 'undo_update' ],
@@ -96,7 +100,7 @@ for my $first (0, 1)
 		my $history = "SELECT string_agg(DISTINCT regexp_replace(resolution, 'skip|apply_remote', 'discard'), ' ')"
 		  . " FROM mtm.conflict_history WHERE nspname = '$schemas[$case]'"
 		  . ($resolutions eq '' ? '' : " AND conflict_type IN ('multiple_unique_conflicts', 'parent_missing')");
-		is(join(' / ', (map { $_->query($query) } @node), $node[$first]->query($history)), "$rows / $rows / $resolutions",
+		is(join(' / ', (map { $_->query($query) } @node), $node[$first]->query($history) || $node[ 1 - $first ]->query($history)), "$rows / $rows / $resolutions",
 			"$name, node @{[ $first + 1 ]} first");
 	}
 }

@@ -255,6 +255,12 @@ mtm_foreign_gone(Relation rel, TupleTableSlot *row)
 	note_merged(rel, MTM_PARENT_GONE, row, NULL);
 }
 
+void
+mtm_foreign_changed(Relation rel, TupleTableSlot *before, TupleTableSlot *row)
+{
+	note_merged(rel, MTM_PARENT_GONE, before, row);
+}
+
 static bool
 is_set_by(const MtmForeignKey *key, const char *column)
 {
@@ -459,18 +465,25 @@ restore_all_or_none(Queue *unused, const MtmReference *ref)
 static void
 report_orphans(MtmReference *ref, const MtmMergeEntry *entry)
 {
+	bool		orphaned;
 	ListCell   *lc;
 
 	if (ref->cause == MTM_CHILD_WRITTEN)
 	{
-		mtm_violation_orphan(ref->relid, &ref->tid, ref->key.constraint, true, entry);
+		if (has_orphans(ref))
+			mtm_violation_orphan(ref->relid, &ref->tid, ref->key.constraint, true, entry);
 		return;
 	}
+	if (!mtm_reference_has_children(ref))
+		return;
+	orphaned = !mtm_reference_lock_parent(ref);
 	foreach(lc, mtm_reference_lock_children(ref))
 	{
 		MtmFoundRow *child = lfirst(lc);
 
-		mtm_violation_orphan(child->relid, &child->tid, ref->key.constraint, false, entry);
+		if (orphaned)
+			mtm_violation_orphan(child->relid, &child->tid, ref->key.constraint, false, entry);
+		mtm_violation_stray(child->relid, &child->tid, ref->key.constraint, entry);
 	}
 }
 
@@ -495,13 +508,15 @@ sift(Queue **from, const MtmMergeEntry *entry)
 		MtmReference ref;
 
 		MemoryContextReset(of_reference);
-		if (!queue_take(queue, &ref) || !has_orphans(&ref))
+		if (!queue_take(queue, &ref))
 			continue;
 		if (entry != NULL && entry->resolves)
 		{
 			report_orphans(&ref, entry);
 			continue;
 		}
+		if (!has_orphans(&ref))
+			continue;
 		if (broken == NULL)
 			broken = queue_begin();
 		queue_put(broken, &ref);

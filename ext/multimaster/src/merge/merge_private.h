@@ -166,6 +166,8 @@ extern void mtm_violation_duplicate(Relation rel, ItemPointer tid, const MtmMerg
 extern void mtm_violation_displaced(Relation rel, const MtmRowKey *key, merge_version born, const MtmMergeEntry *entry);
 /* written: the entry has written the child, rather than removed the parent */
 extern void mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, const MtmMergeEntry *entry);
+/* The entry has taken a value from a parent.  Another row may have it now, or later in this transaction. */
+extern void mtm_violation_stray(Oid relid, ItemPointer tid, Oid constraint, const MtmMergeEntry *entry);
 extern bool mtm_violations_exist(void);
 /* Before and after the commit */
 extern void mtm_violations_resolve(void);
@@ -178,6 +180,8 @@ extern void mtm_foreign_prepare(void);
 /* A row was written or deleted by an entry.  before: what it replaces, or NULL */
 extern void mtm_foreign_written(Relation rel, TupleTableSlot *row, TupleTableSlot *before);
 extern void mtm_foreign_gone(Relation rel, TupleTableSlot *row);
+/* An update has changed values to which other rows may refer */
+extern void mtm_foreign_changed(Relation rel, TupleTableSlot *before, TupleTableSlot *row);
 /* At its end: find what refers to what is not there */
 extern void mtm_foreign_check(const MtmMergeEntry *entry);
 /* Between entries: is anything left of what this transaction has found? */

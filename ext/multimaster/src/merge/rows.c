@@ -309,7 +309,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			if (entry->checked)
 				mtm_foreign_written(table->rel, slot, old);
 			if (entry->checked && old != NULL && was_referred_to(mtm_relation(table->rel), old, slot))
-				mtm_foreign_gone(table->rel, old);
+				mtm_foreign_changed(table->rel, old, slot);
 			mtm_versions_set(&key, &row);
 			if (old != NULL && table->relinfo->ri_TrigDesc == NULL)
 				mtm_versions_hold(&key);

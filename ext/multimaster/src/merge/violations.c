@@ -40,6 +40,7 @@ typedef struct Suspect
 	Oid			constraint;		/* a foreign key, or InvalidOid for the unique keys */
 	const struct merge_seen *seen;	/* by the entry's origin; NULL if this is a conflict in any case */
 	merge_version clock;
+	bool		stray;			/* for merge_keep_parent() */
 } Suspect;
 
 /* In TopTransactionContext */
@@ -50,6 +51,11 @@ static bool client_involved = false;
 
 /* The last entry of each other node that was merged here */
 static merge_version newest[MTM_MAX_NODES + 1];
+
+/* When the current transaction began to merge, and what this node had by then */
+static TransactionId began_in = InvalidTransactionId;
+static merge_version began;
+static struct merge_seen had;
 
 /* For merge_backoff() */
 static int	streak = 0;
@@ -118,6 +124,13 @@ mtm_violations_begin_entry(MtmMergeEntry *entry)
 	if (!started)
 		memcpy(newest, mtm_merged_upto(), sizeof(newest));
 	started = true;
+	if (began_in != GetTopTransactionId())
+	{
+		began_in = GetTopTransactionId();
+		began = mtm_images_clock();
+		for (int node = 1; node <= MTM_MAX_NODES; node++)
+			had.upto[node - 1] = node == mtm_shared->my_id ? PG_INT64_MAX : Max(mtm_merged_upto()[node], mtm_horizon());
+	}
 	newest[origin] = Max(newest[origin], entry->version);
 	/* All nodes have merged everything when they update the extension */
 	entry->resolves = mtm_objects_are_since(MTM_EXTENDED_SINCE);
@@ -186,6 +199,31 @@ has_seen_row(Relation rel, ItemPointer tid, const MtmMergeEntry *entry)
 	return seen;
 }
 
+static const struct merge_seen *
+keep_seen(const MtmMergeEntry *entry)
+{
+	if (last_seen == NULL || memcmp(last_seen, &entry->seen, sizeof(entry->seen)) != 0)
+		last_seen = memcpy(MemoryContextAlloc(TopTransactionContext, sizeof(entry->seen)), &entry->seen, sizeof(entry->seen));
+	return last_seen;
+}
+
+void
+mtm_violation_stray(Oid relid, ItemPointer tid, Oid constraint, const MtmMergeEntry *entry)
+{
+	Relation	rel = relation_open(relid, AccessShareLock);
+
+	if (mtm_relation(rel)->kind == MTM_RELATION_CAPTURED && mtm_relation(rel)->identity >= 0 && !has_seen_row(rel, tid, entry))
+	{
+		Suspect    *suspect = add_suspect(relid, entry);
+
+		suspect->tid = *tid;
+		suspect->constraint = constraint;
+		suspect->seen = keep_seen(entry);
+		suspect->stray = true;
+	}
+	relation_close(rel, NoLock);
+}
+
 void
 mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, const MtmMergeEntry *entry)
 {
@@ -201,9 +239,7 @@ mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, c
 		/* A TRUNCATE of the parent leaves no images, but always includes the child's table */
 		if (replicated && (written || has_seen_row(rel, tid, entry)) && merge_has_seen(&entry->seen, mtm_truncated_at(mtm_relation(rel))))
 		{
-			if (last_seen == NULL || memcmp(last_seen, &entry->seen, sizeof(entry->seen)) != 0)
-				last_seen = memcpy(MemoryContextAlloc(TopTransactionContext, sizeof(entry->seen)), &entry->seen, sizeof(entry->seen));
-			suspect->seen = last_seen;
+			suspect->seen = keep_seen(entry);
 			suspect->clock = mtm_images_clock();
 		}
 	}
@@ -258,9 +294,11 @@ submit(struct merge_run *run, const Suspect *suspect)
 		MtmRelationship *relationship = mtm_relationship(suspect->constraint);
 		int			c = mtm_relationship_position(relationship, item->table);
 
-		if (c >= 0 && run->db->is_orphan(&item->core, c, item->core.image) &&
-			(suspect->seen == NULL || !mtm_relationship_has_images(relationship) ||
-			 !merge_orphan_was_seen(run, &item->core, c, suspect->seen, suspect->clock)))
+		if (c >= 0 && suspect->stray)
+			merge_keep_parent(run, &item->core, c, suspect->seen, began, &had);
+		else if (c >= 0 && run->db->is_orphan(&item->core, c, item->core.image) &&
+				 (suspect->seen == NULL || !mtm_relationship_has_images(relationship) ||
+				  !merge_orphan_was_seen(run, &item->core, c, suspect->seen, suspect->clock)))
 			merge_suspect(run, &item->core, c);
 	}
 }
@@ -351,21 +389,30 @@ note_unresolved_orphans(void)
 }
 
 static void
+resolve_suspects(struct merge_run *run, bool strays)
+{
+	ListCell   *lc;
+
+	foreach(lc, suspects)
+	{
+		if (((Suspect *) lfirst(lc))->stray == strays)
+			submit(run, lfirst(lc));
+		mtm_items_reset_memory();
+	}
+	merge_resolve(run);
+}
+
+static void
 resolve(bool only_here)
 {
 	struct merge_db db;
 	struct merge_run run = {.db = &db};
-	ListCell   *lc;
 
 	mtm_items_set_callbacks(&db);
 	mtm_relatives_set_callbacks(&db);
 	mtm_variants_set_callbacks(&db);
-	foreach(lc, suspects)
-	{
-		submit(&run, lfirst(lc));
-		mtm_items_reset_memory();
-	}
-	merge_resolve(&run);
+	resolve_suspects(&run, false);
+	resolve_suspects(&run, true);
 	/* U3 */
 	for (struct merge_repair *repair = merge_repairs(&run); repair != NULL; repair = repair->next)
 	{
