@@ -69,7 +69,7 @@ find_endings(const struct merge_db *db, const struct merge_item *item)
 		if (is_deletion(record))
 			endings[i] = (struct ending) {record->version, record->born + 1};
 		else if (record->kind != MERGE_RECORD_LOSER)
-			endings[i] = (struct ending) {record->born, record->born};
+			endings[i] = (struct ending) {record->version < record->born ? record->version : record->born, record->born};
 	}
 	qsort(endings, (size_t) item->n_records, sizeof(struct ending), compare_endings);
 	for (int i = 1; i < item->n_records; i++)
@@ -98,6 +98,20 @@ comes_too_late(const struct merge_record *record, const struct ending *endings, 
 	return low > 0 && record->born < endings[low - 1].born;
 }
 
+/* A change of an earlier life may name it by its origin's horizon (merge_life()) */
+static merge_version
+earlier_life(const struct merge_item *item, const struct merge_record *change)
+{
+	merge_version life = -1;
+
+	for (const struct merge_record *record = item->records; record < change; record++)
+	{
+		if (record->born <= change->born && record->born > life)
+			life = record->born;
+	}
+	return life >= 0 ? life : change->born;
+}
+
 /* Records outlive the row's version (merge_forget()), so later ones may lack what earlier ones tell */
 static void
 fill_in_forgotten(struct merge_item *item)
@@ -110,6 +124,8 @@ fill_in_forgotten(struct merge_item *item)
 	{
 		if (record->born == 0)
 			record->born = ended && record->kind == MERGE_RECORD_STATE && record->image != NULL ? newest + MERGE_STEP : life;
+		else if (record->born < record->version && (record->kind == MERGE_RECORD_LOSER || record->kind == MERGE_RECORD_MOVED_OUT))
+			record->born = record->born == life ? life : earlier_life(item, record);
 		if (record->version == 0)
 			record->version = newest > record->born ? newest : record->born;
 		if (record->version > newest)
@@ -200,6 +216,8 @@ merge_past_holder(const struct merge_db *db, struct merge_item *child, int c, co
 			continue;
 		/* This is 0 for values that were in no state, such as those of an update of a deleted row */
 		until = state + 1 < item->n_states ? item->states[state + 1].version : MERGE_NOW;
+		if (best.item != NULL && (state < 0 || best.state < 0))
+			others = MERGE_NOW;
 		if (best.item != NULL && others < (until < best.until ? until : best.until))
 			others = until < best.until ? until : best.until;
 		if (best.item == NULL || until > best.until || (until == best.until && db->compare(item, best.item) < 0))
@@ -224,6 +242,23 @@ merge_past_move(const struct merge_item *item, enum merge_record_kind kind, merg
 	return last;
 }
 
+/* Has the row lost the key to which it moved? */
+static bool
+was_displaced(const struct merge_db *db, const struct merge_item *source, const struct merge_record *move)
+{
+	struct merge_item *target = move->other;
+
+	merge_past_load(db, target);
+	for (int i = target->n_records - 1; i >= 0; i--)
+	{
+		const struct merge_record *in = &target->records[i];
+
+		if (in->kind == MERGE_RECORD_MOVED_IN && in->other == source && in->version == move->version)
+			return !merge_past_same_row(db, target, in->born, merge_past_born(target));
+	}
+	return false;
+}
+
 struct merge_item *
 merge_past_heir(const struct merge_db *db, struct merge_item *item)
 {
@@ -235,7 +270,7 @@ merge_past_heir(const struct merge_db *db, struct merge_item *item)
 			return item;
 		merge_past_load(db, item);
 		move = merge_past_move(item, MERGE_RECORD_MOVED_OUT, merge_past_born(item));
-		item = item->went_to != NULL ? item->went_to : move != NULL ? move->other : NULL;
+		item = item->went_to != NULL ? item->went_to : move != NULL && !was_displaced(db, item, move) ? move->other : NULL;
 	}
 	return NULL;
 }

@@ -243,7 +243,8 @@ without_update(struct merge_run *run, struct merge_item *item, int c, struct mer
 	const struct merge_image *before = claim.previous >= 0 ? item->states[claim.previous].image : NULL;
 	const struct merge_image *image;
 
-	if (before == NULL || claim.version == MERGE_NOW || item->given_up != 0 || merge_past_moved_since(item, claim.previous))
+	if (before == NULL || claim.version == MERGE_NOW || claim.version <= merge_past_born(item) || item->given_up != 0 ||
+		merge_past_moved_since(item, claim.previous))
 		return NULL;
 	image = run->db->undo(item, c, before, item->states[claim.previous + 1].image);
 	return image != NULL && run->db->same(item, c, image, before) ? image : NULL;
@@ -388,6 +389,12 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 	source = move->other;
 	merge_past_load(db, source);
 	image = source->states[merge_past_before_move(item, move)].image;
+	/* The row may have lost its old key as well, and then this is the image of the winner */
+	for (int i = 0; i < source->n_records && image != NULL; i++)
+	{
+		if (source->records[i].image == image && merge_past_move(source, MERGE_RECORD_MOVED_OUT, source->records[i].born) == NULL)
+			image = NULL;
+	}
 	/* Another node's repair may have arrived already */
 	for (int i = 0; i < source->n_records && image != NULL; i++)
 	{
@@ -396,8 +403,17 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 		if (record->born > move->born && record->image != NULL && db->equal(record->image, image))
 			return;
 	}
-	if (image != NULL && source->image == image)
+	if (image != NULL && source->image == image && source->outcome != MERGE_UNTOUCHED)
 		return;
+	/* A row that was inserted under the old key in the meantime gives way */
+	if (source->image != NULL && image != NULL && source->outcome == MERGE_UNTOUCHED &&
+		merge_past_born(source) > move->born && merge_past_move(source, MERGE_RECORD_MOVED_IN, merge_past_born(source)) == NULL &&
+		returned_row(db, source, merge_past_born(source)) == NULL)
+	{
+		source->reclaimed = true;
+		source->cursor = merge_past_before_move(item, move);
+		(void) change(run, source, NULL, MERGE_DISCARDED);
+	}
 	if (source->image != NULL || image == NULL || source->fixed || !change(run, source, image, MERGE_UNDONE))
 		report_lost(run, item, move->image);
 	else
@@ -406,11 +422,11 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 
 /* ---- undoing a deletion without harm to other rows (S3) ---- */
 
-static const struct merge_image *restorable_image(struct merge_run *run, struct merge_item *item, int depth);
+static const struct merge_image *restorable_image(struct merge_run *run, struct merge_item *item, int depth, bool needed);
 
 /* Will this foreign key of a restored row get a parent? */
 static bool
-finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct merge_image *image, int depth)
+finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct merge_image *image, int depth, bool needed)
 {
 	struct merge_item *parent = merge_past_holder(run->db, item, c, image, false).item;
 
@@ -418,12 +434,17 @@ finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct
 		return false;
 	if (parent->visited == run->visit || merge_past_heir(run->db, parent) != NULL)
 		return true;
-	return item->constraints[c] == MERGE_RESTRICT && (depth == MAX_ANCESTORS || restorable_image(run, parent, depth + 1) != NULL);
+	/* One server would have refused the whole cascade */
+	if (item->constraints[c] != MERGE_RESTRICT &&
+		!(needed && item->constraints[c] == MERGE_CASCADE && merge_past_deletion(item) != 0 &&
+		  merge_past_deletion(item) == merge_past_deletion(parent)))
+		return false;
+	return depth == MAX_ANCESTORS || restorable_image(run, parent, depth + 1, needed) != NULL;
 }
 
-/* The deleted row as it can come back, or NULL */
+/* The deleted row as it can come back, or NULL.  needed: a child is waiting for it. */
 static const struct merge_image *
-restorable_image(struct merge_run *run, struct merge_item *item, int depth)
+restorable_image(struct merge_run *run, struct merge_item *item, int depth, bool needed)
 {
 	const struct merge_image *image = merge_past_last_image(item);
 
@@ -436,7 +457,7 @@ restorable_image(struct merge_run *run, struct merge_item *item, int depth)
 	{
 		enum merge_constraint kind = item->constraints[c];
 
-		if (!violates(run, item, c, image) || (kind != MERGE_UNIQUE && finds_parent(run, item, c, image, depth)))
+		if (!violates(run, item, c, image) || (kind != MERGE_UNIQUE && finds_parent(run, item, c, image, depth, needed)))
 			continue;
 		image = kind == MERGE_UNIQUE || kind == MERGE_SET ? run->db->detach(item, c, image) : NULL;
 		if (image == NULL || run->db->locate(item, image) != item || violates(run, item, c, image))
@@ -470,7 +491,7 @@ restore_cascade(struct merge_run *run, struct merge_item *parent)
 		if (child->image == NULL && merge_past_deletion(child) == deletion && merge_past_last_image(child) != NULL &&
 			merge_past_heir(run->db, child) == NULL &&
 			run->db->refers(child, cell->constraint, merge_past_last_image(child), parent->image) &&
-			restore(run, child, restorable_image(run, child, 0)))
+			restore(run, child, restorable_image(run, child, 0, false)))
 			push(run, &run->restored, child, 0);
 	}
 }
@@ -493,10 +514,10 @@ provide_parent(struct merge_run *run, struct merge_item *child, int c)
 		return false;
 	heir = merge_past_heir(db, parent);
 	if (heir != NULL)
-		return follow(run, child, c, heir);
-	if (child->constraints[c] != MERGE_RESTRICT && !child->fixed)
+		return !heir->reclaimed && heir->lost == NULL && follow(run, child, c, heir);
+	if (child->constraints[c] != MERGE_RESTRICT && !child->fixed && !child->restored)
 		return false;
-	image = restorable_image(run, parent, 0);
+	image = restorable_image(run, parent, 0, true);
 	if (image == NULL || (!db->refers(child, c, child->image, image) && db->follow(child, c, image) == NULL) ||
 		!restore(run, parent, image))
 		return false;
@@ -580,7 +601,7 @@ merge_keep_parent(struct merge_run *run, struct merge_item *child, int c, const 
 			parent = cell->item;
 	}
 	parent = merge_past_heir(db, parent);
-	if (parent != NULL && !db->refers(child, c, child->image, parent->image))
+	if (parent != NULL && !parent->reclaimed && parent->lost == NULL && !db->refers(child, c, child->image, parent->image))
 		(void) follow(run, child, c, parent);
 }
 
@@ -671,6 +692,8 @@ merge_repairs(struct merge_run *run)
 	{
 		struct merge_item *heir;
 
+		if (item->reclaimed && item->image != NULL)
+			tail = add_repair(run, tail, (struct merge_repair) {MERGE_DISCARDED, item, original(item), item, NULL, NULL});
 		if (item->image != NULL || original(item) == NULL)
 			continue;
 		heir = merge_past_heir(run->db, item);
@@ -682,7 +705,7 @@ merge_repairs(struct merge_run *run)
 	}
 	for (struct merge_item *item = run->changed; item != NULL; item = item->next_changed)
 	{
-		const struct merge_image *before = original(item);
+		const struct merge_image *before = item->reclaimed && item->image != NULL ? NULL : original(item);
 
 		if (item->image != NULL && item->visited != run->visit && (before == NULL || !run->db->equal(before, item->image)))
 			tail = add_repair(run, tail, (struct merge_repair) {item->outcome < MERGE_DISCARDED ? item->outcome : MERGE_UNDONE,

@@ -131,6 +131,7 @@ struct merge_item
 	int			returns;		/* S5 */
 	struct merge_item *came_from;	/* this run has moved the row here */
 	bool		restored;
+	bool		reclaimed;		/* an old row has taken its key back from a new one */
 	uint64_t	visited;
 };
 

@@ -293,7 +293,7 @@ exchange(void)
 
 	while (news)
 	{
-		int			visible[MAX_NODES];
+		int			visible[MAX_NODES] = {0};
 
 		news = false;
 		now++;

@@ -166,8 +166,8 @@ for (
 begin_with($parent =~ s/UNIQUE/UNIQUE NOT NULL/r, child('') =~ s/PRIMARY KEY//r);
 apart("$delete; UPDATE parent SET u = 1", $refer);
 rows_are('{1,2}|{{1,1}}', 'for a row without a key, an update that is in the way is undone');
-isnt($one->query("SELECT count(*) FROM mtm.conflict_history WHERE nspname = 's$schemas' AND conflict_type = 'parent_missing'"), 0,
-	'and the history has it');
+like(join(' ', map { $_->query("SELECT resolution FROM mtm.conflict_history WHERE nspname = 's$schemas' AND conflict_type = 'parent_missing'") } $one, $two),
+	qr/undo_delete/, 'and the history of the node that was first has it');
 
 begin_with($parent, child(''));
 apart('UPDATE parent SET id = 3, u = 3 WHERE id = 1', $refer);
@@ -205,8 +205,8 @@ for (
 	[ 'it comes back without the other', '{1,2}|{{1,1}}', 'ON DELETE SET NULL', child('') ],
 	[ 'not if it is referred to by that very column', '{2}|', 'ON DELETE SET NULL', child('(u)') ],
 	[ 'nor if it cannot be without', '{2}|', 'ON DELETE SET NULL NOT NULL', child('') ],
-	[ 'nor if it goes with the other', '{2}|', 'ON DELETE CASCADE', child('') ],
-	[ 'except for a row without a key', '{1,2}|{{1,1}}', 'ON DELETE CASCADE', child('') =~ s/PRIMARY KEY//r ])
+	[ 'a cascade is undone from its top', '{1,2}|{{1,1}}', 'ON DELETE CASCADE', child('') ],
+	[ 'also for a row without a key', '{1,2}|{{1,1}}', 'ON DELETE CASCADE', child('') =~ s/PRIMARY KEY//r ])
 {
 	my ($name, $expected, @definitions) = @$_;
 	with_grandparent(@definitions);
@@ -219,7 +219,7 @@ for (
 
 with_grandparent('ON DELETE CASCADE', child(''), 'CREATE TABLE holds (id int PRIMARY KEY REFERENCES top)');
 apart($delete_both, "$refer; INSERT INTO holds VALUES (1)");
-rows_are('{1,2}|{{1,1}}', 'unless the other comes back for a reason of its own');
+rows_are('{1,2}|{{1,1}}', 'and if the other comes back for a reason of its own');
 
 begin_with($parent, child('ON DELETE CASCADE'), 'CREATE TABLE holds (id int PRIMARY KEY REFERENCES parent)');
 apart($delete, "$refer; INSERT INTO holds VALUES (1)");

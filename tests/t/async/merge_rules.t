@@ -69,8 +69,12 @@ my @cases = (
 		"$unchanged (3,30,)|(1,1)", 'follow_parent undo_update' ],
 	[ 'a changed key that loses a unique value', $by_id, ['INSERT INTO p VALUES (0, 7)'], ['UPDATE p SET id = 3, u = 7 WHERE id = 1'],
 		"(0,7,) $unchanged|(1,1)", 'follow_parent undo_update' ],
+	[ 'a deletion that loses to a changed key', $by_id, ['DELETE FROM p WHERE id = 2'], ['UPDATE p SET id = 3 WHERE id = 2'],
+		'(1,10,0) (3,20,0)|(1,1)', 'discard' ],
 	[ 'both keys of a row were given away', $by_id, [ 'UPDATE p SET id = 3 WHERE id = 2', 'INSERT INTO p VALUES (2, 21)' ],
-		['INSERT INTO p VALUES (3, 30)'], '(1,10,0) (2,21,) (3,30,)|(1,1)', 'row_lost' ]);
+		['INSERT INTO p VALUES (3, 30)'], "$unchanged (3,30,)|(1,1)", 'discard undo_update' ],
+	[ 'one of them to another old row', $by_id, [ 'UPDATE p SET id = 3 WHERE id = 2', 'UPDATE p SET id = 2 WHERE id = 1' ],
+		['INSERT INTO p VALUES (3, 30)'], '(2,10,0) (3,30,)|(1,2)', 'row_lost' ]);
 
 # The node that merges first makes the repair, and both must choose the same
 for my $first (0, 1)
@@ -99,7 +103,7 @@ for my $first (0, 1)
 		my $query = 'SELECT ' . join ', ', map { "(SELECT string_agg(t::text, ' ' ORDER BY id) FROM $schemas[$case].$_ t)" } qw(p c);
 		my $history = "SELECT string_agg(DISTINCT regexp_replace(resolution, 'skip|apply_remote', 'discard'), ' ')"
 		  . " FROM mtm.conflict_history WHERE nspname = '$schemas[$case]'"
-		  . ($resolutions eq '' ? '' : " AND conflict_type IN ('multiple_unique_conflicts', 'parent_missing')");
+		  . ($resolutions eq '' ? '' : " AND conflict_type NOT IN ('update_origin_change', 'insert_exists')");
 		is(join(' / ', (map { $_->query($query) } @node), $node[$first]->query($history) || $node[ 1 - $first ]->query($history)), "$rows / $rows / $resolutions",
 			"$name, node @{[ $first + 1 ]} first");
 	}

@@ -84,6 +84,17 @@ was_referred_to(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *slo
 	return false;
 }
 
+/* A row that was deleted or moved away here comes back if the origin has given it another key */
+static void
+note_revival(const MtmEncounter *e, TupleTableSlot *slot, bool taken)
+{
+	static merge_version moved_by = 0;
+
+	if (moved_by == e->entry->version && e->change->kind == MTM_CHANGE_INSERT && taken && e->old == NULL)
+		mtm_conflict_note(e->table, MERGE_UPDATE_DELETED, e->entry, true, slot, NULL, 0);
+	moved_by = e->change->moved && !taken && !e->entry->is_repair ? e->entry->version : 0;
+}
+
 /* What conflict resolution may need later.  slot is NULL for a deletion. */
 static void
 keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result result)
@@ -97,6 +108,7 @@ keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result res
 
 	if (e->entry->resolves && result.conflict != MERGE_TRUNCATED)
 	{
+		note_revival(e, slot, taken);
 		mtm_images_merged(e->table->rel, &e->key, e->old, slot, change->moved, &place);
 		if (inserts && (!taken || e->old != NULL))
 			mtm_violation_displaced(e->table->rel, &e->key, taken ? e->row.born : change->life, e->entry);

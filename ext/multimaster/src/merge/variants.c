@@ -75,7 +75,7 @@ variant_of(MtmImage image, MtmItemTable *table)
 	TupleDesc	desc = RelationGetDescr(table->rel);
 	Variant		v = {{table, palloc0(sizeof(Datum) * desc->natts), palloc(sizeof(bool) * desc->natts)},.generate = true,.check = true};
 
-	for (AttrNumber attnum = 1; attnum <= desc->natts; attnum++)
+	for (int attnum = 1; attnum <= desc->natts; attnum++)
 	{
 		v.image.isnull[attnum - 1] = true;
 		if (!TupleDescAttr(desc, attnum - 1)->attisdropped)
