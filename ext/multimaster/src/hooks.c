@@ -55,6 +55,7 @@
 #include "node/node.h"
 #include "notify/notify.h"
 #include "peer/peer.h"
+#include "replay/write_guard.h"
 #include "result/result.h"
 #include "sequence/sequence.h"
 #include "shield/shield.h"
@@ -112,6 +113,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
 	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
+	mtm_keep_invalid_utility,	/* no index becomes valid on this node alone */
 	mtm_reads_utility,			/* BEGIN of a strong read waits */
 	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
@@ -131,6 +133,8 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	mtm_redirect_loaded();
 	if (mtm_am_applier)
 		mtm_replay_note_utility(pstmt->utilityStmt);
+	if (mtm_shielded != NULL)
+		mtm_write_guard_utility(pstmt->utilityStmt);
 	utility_steps[0] (&call);
 }
 
@@ -231,6 +235,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		mtm_reads_namespace_search();
 	if (changes)
 		mtm_own_extension_object_access(access, class, object, arg);
+	if (access == OAT_TRUNCATE && mtm_shielded != NULL)
+		mtm_write_guard_truncate(object);
 	if (prev_object_access)
 		prev_object_access(access, class, object, sub, arg);
 	if (!changes)
@@ -290,6 +296,7 @@ transaction(XactEvent event, void *arg)
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
 		return;
 	mtm_involved = true;
+	mtm_keep_invalid_transaction(event);
 	mtm_own_tables_transaction(event);
 	/* other nodes wait for it */
 	mtm_journal_transaction(event);
@@ -342,6 +349,12 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 /* ---- rows that are written (capture/table_am.c) ---- */
 
 void
+mtm_on_shielded_write(Relation relation)
+{
+	mtm_write_guard_row(relation);
+}
+
+void
 mtm_on_catalog_write(Relation relation)
 {
 	mtm_large_object_guard(relation);
@@ -379,6 +392,7 @@ mtm_on_index_fill(Relation index, const IndexInfo *info)
 {
 	if (!mtm_ddl_is_replicated())
 		mtm_build_check_fill(index, info);
+	mtm_keep_invalid_index_fill(index);
 }
 
 /* ---- messages ---- */

@@ -94,6 +94,17 @@ $c->script(2, 'BEGIN; INSERT INTO hot SELECT g, 0 FROM generate_series(2, 300) g
 $c->query(1, 'SET ROLE clerk; UPDATE hot SET v = 1');
 $c->sync;
 is($c->query(2, q{SELECT v, ctid >= '(1,0)' FROM hot}), '1|t', 'an update by a role that cannot evaluate the index');
+SKIP:
+{
+	skip 'the server lacks lz4', 1 if $c->query(1, q{SELECT 'lz4' = ANY (enumvals) FROM pg_settings WHERE name = 'default_toast_compression'}) ne 't';
+	$c->query(1, q{CREATE TABLE packed (n int PRIMARY KEY, v int) WITH (autovacuum_enabled = off); CREATE INDEX ON packed (repeat('a', n));
+		SET default_toast_compression = lz4; INSERT INTO packed VALUES (500000, 0)});
+	$c->sync;
+	$c->script(2, 'BEGIN; INSERT INTO packed SELECT g, 0 FROM generate_series(2, 300) g; ROLLBACK;');
+	$c->query(1, 'SET default_toast_compression = pglz; UPDATE packed SET v = 1');
+	$c->sync;
+	is($c->query(2, q{SELECT v, ctid >= '(1,0)' FROM packed}), '1|t', 'or with whose compression method the entry is too large');
+}
 $c->query(1, 'SELECT FROM locked FOR UPDATE; INSERT INTO notifies VALUES (2, 2)');
 $c->everywhere_is('SELECT count(*) FROM notifies', 2, 'a row lock needs no search_path');
 
@@ -125,5 +136,59 @@ like($sessions[0]->received_state(60), qr/^(55000|22012)$/, 'it does not become 
 $c->query(1, 'REINDEX INDEX CONCURRENTLY late');
 $c->everywhere_is(q{SELECT indisvalid FROM pg_index WHERE indexrelid = 'late'::regclass}, 't', 'until it is rebuilt');
 ok(poll_until(30, sub { status() =~ /^0 / }), 'which ends the report');
+
+# --- only a rebuild on all nodes makes an index valid ---
+
+$c->query(1, 'CREATE SCHEMA rebuilt; CREATE TABLE rebuilt.t (id int PRIMARY KEY); INSERT INTO rebuilt.t VALUES (0)');
+is($sessions[0]->state('CREATE INDEX CONCURRENTLY broken ON rebuilt.t ((1 / id))'), '22012', 'an index build fails');
+my $valid = q{SELECT indisvalid FROM pg_index WHERE indexrelid = 'rebuilt.broken'::regclass};
+poll_until(60, sub { !grep { $c->query($_, q{SELECT count(*) FROM pg_stat_progress_create_index}) } $c->nodes })
+	or die 'the index is still being built';
+# A rebuild also evaluates deleted rows that a snapshot may need, so TRUNCATE comes first
+for my $sql ('TRUNCATE rebuilt.t', 'BEGIN; CLUSTER rebuilt.t USING t_pkey; COMMIT', 'VACUUM FULL rebuilt.t', 'REINDEX SCHEMA rebuilt')
+{
+	$c->query(1, $sql);
+	$c->everywhere_is($valid, 'f', "it stays invalid after $sql");
+}
+$c->query(1, 'TRUNCATE rebuilt.t; INSERT INTO rebuilt.t VALUES (0)');
+$c->everywhere_is('TABLE rebuilt.t', 0, 'and rejects no row');
+$c->query(1, 'TRUNCATE rebuilt.t; REINDEX INDEX rebuilt.broken');
+$c->everywhere_is($valid, 't', 'REINDEX INDEX makes it valid');
+
+# --- a trigger cannot change what is replicated ---
+
+$c->query(1, add_table('job', 'EXECUTE NEW.command') . <<'SQL');
+ALTER TABLE job ADD command text;
+CREATE TABLE local_parent (id int PRIMARY KEY);
+CREATE TABLE local_log (id serial);
+CREATE UNLOGGED TABLE ancestor (id int);
+CREATE TABLE kept (id int REFERENCES local_parent) INHERITS (ancestor);
+CREATE SEQUENCE counter;
+INSERT INTO local_parent VALUES (1);
+INSERT INTO kept VALUES (1);
+INSERT INTO local_log VALUES (1);
+SELECT mtm.make_table_local('local_parent'), mtm.make_table_local('local_log');
+SQL
+my $jobs = 0;
+for my $case (
+	[ 'TRUNCATE local_parent CASCADE', '38002|f' ],
+	[ 'TRUNCATE ancestor', '38002|f' ],
+	[ 'TRUNCATE local_log RESTART IDENTITY', '38002|f' ],
+	[ q{UPDATE pg_class SET relname = 'lost' WHERE relname = 'kept'}, '38002|f' ],
+	[ q{SELECT setval('counter', 5000)}, '' ],
+	[ q{SELECT nextval('counter'), nextval('counter')}, '', 'ALTER SEQUENCE counter RESTART; %s' ],
+	[ q{SELECT mtm.make_table_local('kept')}, '' ],
+	[ q{SELECT mtm.make_table_replicated('local_log')}, '' ],
+	[ 'DECLARE forgotten CURSOR FOR TABLE job', '', '%s; ALTER TABLE job ADD later int' ],
+	[ 'TRUNCATE local_log; INSERT INTO local_log VALUES (7)', '' ])
+{
+	my ($command, $report, $transaction) = @$case;
+	$jobs++;
+	$c->query(1, sprintf $transaction // '%s', "INSERT INTO job VALUES ($jobs, 0, \$\$$command\$\$)");
+	$c->everywhere_is('SELECT (TABLE kept), last_value, (SELECT count(*) FROM mtm.local_tables) FROM counter', '1|1|2', $command);
+	is(failure_of($c, 'job'), $report, 'its report');
+	$c->query($_, 'SELECT mtm.clear_apply_failures()') for $report ? (2, 3) : ();
+}
+is($c->query(2, 'TABLE local_log'), 7, 'it can change a local table');
 
 done_testing();

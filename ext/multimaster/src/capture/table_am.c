@@ -36,6 +36,7 @@
 #include "../compat/patch.h"
 #include "../compat/table_am.h"
 #include "../lock/lock.h"
+#include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "capture.h"
 
@@ -60,6 +61,8 @@ before_write(Relation relation)
 {
 	MtmRelation *rel;
 
+	if (mtm_shielded != NULL)
+		mtm_on_shielded_write(relation);
 	if (RelationGetRelid(relation) < FirstNormalObjectId)
 	{
 		mtm_on_catalog_write(relation);

@@ -46,6 +46,9 @@ extern void mtm_overlap_let_pass(void);
 /* Does a statement run that all nodes run at the same place? */
 extern bool mtm_ddl_is_replicated(void);
 
+/* Calls the function, and keeps the invalid indexes that it rebuilds invalid */
+extern void mtm_keep_invalid_during(void (*function) (void *arg), void *arg);
+
 /* In the applier, before each statement that no function of a user gives */
 extern void mtm_ddl_own_statement(void);
 
@@ -78,6 +81,9 @@ extern void mtm_ddl_init(void);
 extern void mtm_ddl_utility(MtmUtility *call);
 extern void mtm_writable_utility(MtmUtility *call);
 extern void mtm_reindex_utility(MtmUtility *call);
+extern void mtm_keep_invalid_utility(MtmUtility *call);
+extern void mtm_keep_invalid_index_fill(Relation index);
+extern void mtm_keep_invalid_transaction(XactEvent event);
 extern void mtm_ddl_fence_transaction(XactEvent event);
 extern void mtm_overlap_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);

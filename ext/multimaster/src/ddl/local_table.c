@@ -21,6 +21,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
+#include "commands/extension.h"
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "fmgr.h"
@@ -35,6 +36,7 @@
 #include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../compat/ownership.h"
+#include "../shield/shield.h"
 #include "ddl_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_list_local_table);
@@ -210,6 +212,9 @@ begin_change(Oid relid, const char *function)
 	List	   *relids;
 	char	   *name;
 
+	/* like DDL, this is skipped when a trigger calls it in an applier */
+	if (mtm_shielded != NULL && !creating_extension)
+		return NIL;
 	if (get_rel_name(relid) == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_TABLE),

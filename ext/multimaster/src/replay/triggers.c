@@ -30,6 +30,7 @@
 
 #include "../compat/executor.h"
 #include "../compat/patch.h"
+#include "../ddl/ddl.h"
 #include "../shield/shield.h"
 #include "replay.h"
 
@@ -345,6 +346,12 @@ truncated_with_triggers(const MtmChange *change)
 }
 
 static void
+truncate_tables(void *change)
+{
+	mtm_statement_truncate(change);
+}
+
+static void
 fire_truncate(List *relids, TriggerEvent timing)
 {
 	ListCell   *lc;
@@ -384,7 +391,7 @@ mtm_triggers_truncate(const MtmChange *change)
 			rel->trigdesc->trig_truncate_before_statement = rel->trigdesc->trig_truncate_after_statement = false;
 		table_close(rel, NoLock);
 	}
-	mtm_statement_truncate(change);
+	mtm_keep_invalid_during(truncate_tables, unconstify(MtmChange *, change));
 	fire_truncate(relids, TRIGGER_EVENT_AFTER);
 }
 

@@ -21,6 +21,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
+#include "commands/extension.h"
 #include "commands/sequence.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -37,6 +38,7 @@
 #include "../capture/capture.h"
 #include "../compat/patch.h"
 #include "../compat/redirect.h"
+#include "../shield/shield.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_setval);
@@ -65,6 +67,14 @@ applier_value(Oid relid)
 	return next++;
 }
 
+/* A trigger in an applier must not move a replicated sequence */
+static bool
+is_protected(Oid relid)
+{
+	return mtm_shielded != NULL && !creating_extension && get_rel_relkind(relid) == RELKIND_SEQUENCE &&
+		get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT;
+}
+
 /* Leave it to PostgreSQL to refuse? */
 static bool
 is_refused(Oid relid, bool check_permissions)
@@ -84,7 +94,7 @@ next_value(Oid relid, bool check_permissions)
 	if (mtm_am_applier && relid >= FirstNormalObjectId)
 	{
 		seq = mtm_session_sequence(relid);
-		return seq->gated ? applier_value(relid) : nextval_internal(relid, check_permissions);
+		return seq->gated || is_protected(relid) ? applier_value(relid) : nextval_internal(relid, check_permissions);
 	}
 	if (!mtm_capture_active() || is_refused(relid, check_permissions))
 		return nextval_internal(relid, check_permissions);
@@ -195,6 +205,8 @@ set_and_replicate(Oid relid, int64 value, bool called)
 	MtmSequenceDef def;
 	char	   *name;
 
+	if (is_protected(relid))
+		PG_RETURN_INT64(value);
 	if (!mtm_capture_active() || relid < FirstNormalObjectId ||
 		get_rel_relkind(relid) != RELKIND_SEQUENCE || is_refused(relid, false) ||
 		get_rel_persistence(relid) != RELPERSISTENCE_PERMANENT ||

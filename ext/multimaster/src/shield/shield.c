@@ -13,7 +13,8 @@
  *	   If it still continues, the process exits.
  * G5. An object is also suspended if processes keep exiting while it runs.
  * G6. Settings and the current role are restored after each call, and session-level advisory locks
- *	   are released with the transaction.  No trigger events are left for the commit.
+ *	   are released with the transaction.  No trigger events are left for the commit, and no
+ *	   cursors are left open, because they would make later DDL fail.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +29,7 @@
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/portal.h"
 #include "utils/resowner.h"
 
 #include "shield_private.h"
@@ -125,6 +127,7 @@ static void
 call_as(Oid role, void (*function) (void *arg), void *arg)
 {
 	int			guc_level = NewGUCNestLevel();
+	bool		had_cursors = !ThereAreNoReadyPortals();
 	Oid			user;
 	int			sec_context;
 
@@ -135,6 +138,9 @@ call_as(Oid role, void (*function) (void *arg), void *arg)
 	set_constraints_immediate();
 	function(arg);
 	set_constraints_immediate();
+	/* PostgreSQL can only close them all, and those of our caller must stay open */
+	if (!had_cursors && !ThereAreNoReadyPortals())
+		PortalHashTableDeleteAll();
 	/* it may have signaled its own process */
 	CHECK_FOR_INTERRUPTS();
 	AtEOXact_GUC(false, guc_level);

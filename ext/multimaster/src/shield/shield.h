@@ -9,6 +9,7 @@
 #define MTM_SHIELD_H
 
 #include "access/xact.h"
+#include "utils/relcache.h"
 
 #include "../node/node.h"
 
@@ -51,6 +52,9 @@ extern void mtm_shield_describe(MtmShielded *object, MtmShieldedKind kind, Oid o
 extern void mtm_shield_run(const MtmShielded *object, Oid role, Oid fallback, void (*function) (void *arg), void *arg);
 extern void mtm_shield_transaction(XactEvent event);
 extern void mtm_shield_subtransaction(SubXactEvent event);
+
+/* In hooks.c: code behind the shield is about to write a row */
+extern void mtm_on_shielded_write(Relation relation);
 
 /* ---- suspects.c ---- */
 
