@@ -53,6 +53,9 @@ CREATE MATERIALIZED VIEW earlier AS SELECT twice(21)
 CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN 3 * $1
 UPDATE pg_attribute SET atttypmod = numerictypmodin('{3}') WHERE attrelid = 'stock'::regclass AND attname = 'total'
 CREATE EXTENSION seg; CREATE TABLE measure AS SELECT '1.2345678'::seg AS s
+CREATE TABLE city (id int NOT NULL CHECK (id > 0)); CREATE TABLE "a capital" (state text COLLATE "C" DEFAULT 'x') INHERITS (city)
+CREATE TABLE former (until int GENERATED ALWAYS AS (id + 1) STORED) INHERITS ("a capital")
+ALTER TABLE city ADD size numeric(3) DEFAULT 7; INSERT INTO former VALUES (1)
 CREATE TABLE booking (during int4range, EXCLUDE USING gist (during WITH &&))
 CREATE TABLE seat (n int UNIQUE DEFERRABLE)
 CREATE FUNCTION obstacle(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN PERFORM pg_advisory_xact_lock(1); RETURN $1; END$$
@@ -89,6 +92,7 @@ is(psql_ok($one, 'SELECT count(*) FROM mtm.members'), 1, 'nor in the cluster');
 psql_ok($two, $join);
 is_deeply(contents($two), contents($one), 'the joined node has the same dump');
 is(psql_ok($two, 'SELECT * FROM stock, earlier'), '1|1998|2|42', 'nothing was checked or computed again');
+is(psql_ok($two, 'SELECT * FROM "a capital", former'), '1|x|7|1|x|2|7', 'inheritance children keep their column order');
 is(psql_ok($two, "SELECT s = '1.2345678' FROM measure"), 't', 'a value is exact although its text is rounded');
 is(psql_ok($two, 'SET enable_seqscan = off', 'SELECT parent FROM child WHERE id = 1'), 99, 'indexes have the rows');
 is(psql_ok($two, "SELECT has_table_privilege('web', 'bdr.node_summary', 'SELECT'), nextval('parent_id_seq') > 1, count(*) FROM mtm.local_tables"),

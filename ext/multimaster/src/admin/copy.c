@@ -77,6 +77,12 @@ create_definitions(PGconn *source, const char *script)
 		}
 		mtm_copy_execute(statement);
 		pfree(statement);
+		if (IsA(raw->stmt, CreateStmt) && ((CreateStmt *) raw->stmt)->inhRelations != NIL)
+		{
+			const RangeVar *child = ((CreateStmt *) raw->stmt)->relation;
+
+			mtm_copy_column_order(source, quote_qualified_identifier(child->schemaname, child->relname));
+		}
 	}
 }
 

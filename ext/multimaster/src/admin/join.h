@@ -31,6 +31,8 @@ extern bool mtm_copy_database(PGconn *target, const char *source, const char *sn
 
 /* The remaining functions run in that session, connected to SPI */
 extern void mtm_copy_execute(const char *statement);
+/* Right after an inheritance child was created.  The name is qualified and quoted. */
+extern void mtm_copy_column_order(PGconn *source, const char *table);
 
 /* ---- copy_rows.c ---- */
 
