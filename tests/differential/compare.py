@@ -34,6 +34,10 @@ NOT_IN_DUMP = """
 # Types whose text form hides part of the value
 EXACT_FORM = {"seg": "({0}, seg_lower({0}), seg_upper({0}))", "_seg": "({0}, seg_lower({0}[1]))"}
 
+# A partition bound with such a constant changes when it is printed and parsed again.  These partitions are still
+# compared with the stock server's.
+INEXACT_CONSTANT = re.compile(r"'::(seg|tsquery)\b")
+
 
 def read_definitions(server):
     dump = run_program(pg_program("pg_dump"), "--schema-only", "-N", "mtm", "-N", "bdr", server.conninfo,
@@ -53,7 +57,8 @@ def read_rows(server):
     """Returns, for each row, the text of its reproducible columns and that of the others."""
     rows = []
     for table, bound, columns in server.admin.rows(TABLES):
-        if bound and server.admin.rows(f"SELECT 1 FROM ONLY {table} WHERE NOT ({bound}) LIMIT 1"):
+        if bound and not INEXACT_CONSTANT.search(bound) and server.admin.rows(
+                f"SELECT 1 FROM ONLY {table} WHERE NOT ({bound}) LIMIT 1"):
             raise Failure("a row is in the wrong partition", f"{table} on {server.name}")
         arbitrary = [column for column in columns if column[0].startswith("any_")]
         reproducible = [column for column in columns if column not in arbitrary]
