@@ -31,6 +31,10 @@ INSERT INTO edited SELECT r, 0, 0 FROM generate_series(1, 4) r;
 INSERT INTO parent SELECT r, id FROM edited, generate_series(1, 2) id;
 INSERT INTO renamed SELECT r, id, 'old' || id FROM parent;
 INSERT INTO counter SELECT r, 1, 100 FROM edited;
+CREATE TABLE link (a int NOT NULL UNIQUE);
+INSERT INTO link VALUES (1), (2);
+CREATE TABLE cash AS SELECT 1::money AS id;
+ALTER TABLE cash ADD PRIMARY KEY (id);
 SQL
 
 # Returns the process IDs of the exchange processes, which are left stopped
@@ -83,8 +87,20 @@ $c->query(1, 'ALTER EXTENSION bdr UPDATE');
 like(($c->try(1, $_))[1], qr/^55000: column-level merge requires version 1\.6/, "too early: $_")
 	for $by_column, "SECURITY LABEL FOR multimaster ON TABLE edited IS 'column_merge'";
 
+my $session = $c->session(1);
+is($session->state('DELETE FROM link'), '55000', 'too early: a unique key in place of the primary key');
+
 $c->query(2, 'ALTER EXTENSION multimaster UPDATE');
 $c->sync;
+$session->query('DELETE FROM link WHERE a = 1');
+$c->everywhere_is('SELECT a FROM link', 2, 'after the update it serves, also in an open session');
+
+# Only the old release could give a table a key by which its rows cannot be told apart
+$c->query(1, 'ALTER TABLE cash ADD s serial');
+$c->everywhere_is('SELECT id::numeric, s IS NOT NULL FROM cash', '1.00|t', 'a table that nobody can write can be altered');
+$c->is_identical('with the same rows');
+$c->query(1, 'INSERT INTO link VALUES (7); TRUNCATE link, cash');
+$c->everywhere_is('SELECT count(*) FROM cash', 0, 'and emptied with one that was written just now');
 my ($code, $text) = MtmCluster::run_program($new->{mtm}, 'cluster', 'verify', '-d', $c->uri(1));
 is($code, 0, 'the upgraded cluster verifies equal') or diag($text);
 

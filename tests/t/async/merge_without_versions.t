@@ -86,12 +86,6 @@ settle();
 is($_->query('SELECT count(*) FROM many WHERE what = repeat(md5(id::text), 30)'), 10000, 'and arrive') for @sessions;
 $one->query('DROP TABLE many');
 
-# Rows from before their table got a key by which they cannot be told apart
-$one->query($_) for 'CREATE TABLE cash AS SELECT 1::money AS id', 'ALTER TABLE cash ADD PRIMARY KEY (id), ADD s serial';
-all_have('cash', rows_of($one, 'cash'), 'a table that nobody can write');
-$one->query($_) for 'BEGIN', 'INSERT INTO t0 VALUES (7)', 'TRUNCATE t0, cash', 'COMMIT';
-all_have('cash', '', 'is emptied with one that was written just now');
-
 # ---- unique indexes of a table without a key ----
 
 # Each node inserts its rows without knowing of the others
