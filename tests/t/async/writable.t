@@ -67,6 +67,10 @@ $two->query('REINDEX TABLE CONCURRENTLY link');
 $two->query("UPDATE link SET v = 'reindexed' WHERE a = 3");
 $c->everywhere_is('SELECT * FROM link', '3|3|reindexed', 'also after one node has replaced the index');
 
+$one->query("CREATE TABLE person (id int NOT NULL UNIQUE, email text NOT NULL UNIQUE); INSERT INTO person VALUES (1, 'a')");
+concurrently('DELETE FROM person', "UPDATE person SET email = 'b'");
+$c->everywhere_is('SELECT count(*) FROM person', '0', 'a number is preferred to text, so a new address makes no new row');
+
 $one->query('CREATE TABLE weak (a int UNIQUE, b int NOT NULL); CREATE UNIQUE INDEX ON weak (b) WHERE b > 0');
 $one->query('INSERT INTO weak VALUES (1, 1)');
 is($one->state('DELETE FROM weak'), '55000', 'a nullable or partial key does not serve');

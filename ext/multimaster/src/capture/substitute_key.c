@@ -7,7 +7,7 @@
  * primary key nor a replica identity index, a unique index on NOT NULL columns serves.
  *
  * All nodes must choose the same columns.  OIDs, index names and column numbers can differ between
- * them, so the choice goes by the number of columns and then by their names.  Indexes that tie
+ * them, so the choice goes by the types, number and names of the columns.  Indexes that tie
  * have the same notion of equality, so it does not matter which of them a node uses.  DDL that
  * can change the choice gives the table a new seed (key_seed.c).
  *
@@ -64,11 +64,25 @@ index_qualifies(Relation table, Relation index)
 	return true;
 }
 
+/* Text, such as an email address, is more likely to be updated than a number or a UUID */
+static bool
+has_variable_width(Relation table, Relation index)
+{
+	for (int i = 0; i < index->rd_index->indnkeyatts; i++)
+	{
+		if (key_column(table, index, i)->attlen < 0)
+			return true;
+	}
+	return false;
+}
+
 static bool
 is_preferred(Relation table, Relation a, Relation b)
 {
-	int			order = a->rd_index->indnkeyatts - b->rd_index->indnkeyatts;
+	int			order = has_variable_width(table, a) - has_variable_width(table, b);
 
+	if (order == 0)
+		order = a->rd_index->indnkeyatts - b->rd_index->indnkeyatts;
 	for (int i = 0; order == 0 && i < a->rd_index->indnkeyatts; i++)
 		order = strcmp(NameStr(key_column(table, a, i)->attname), NameStr(key_column(table, b, i)->attname));
 	return order < 0;
