@@ -70,10 +70,6 @@ fi
 [ "$suite" != isolation ] && gcc -O2 -w -shared -fPIC -I"$(pg_config --includedir-server)" \
 	-o "$dir/suite/regress.so" "$dir/suite/regress.c" &&
 	cp "$(pg_config --pkglibdir)"/{autoinc,refint}.so "$dir/suite/"
-# Rows whose index calls a user's function conflict with any concurrent DDL, so this test runs alone.
-if [ "$suite" = regress ]; then
-	sed -i -E 's/^(test: .+) vacuum( .*)?$/\1\2\ntest: vacuum/' "$dir/suite/parallel_schedule"
-fi
 # The specs of prepared transactions are PostgreSQL's installcheck-prepared-txns.
 if [ "$suite" = isolation ]; then
 	printf 'test: %s\n' prepared-transactions prepared-transactions-cic >>"$dir/suite/isolation_schedule"

@@ -337,7 +337,6 @@ CREATE TABLE mtm.row_images (
 	kind "char" NOT NULL,
 	image bytea
 );
-ALTER TABLE mtm.row_images ALTER image SET STORAGE EXTERNAL;
 CREATE INDEX row_images_key ON mtm.row_images (relation, key);
 COMMENT ON TABLE mtm.row_images IS
 'asynchronous cluster: earlier states of rows, to which conflict resolution may have to return';
