@@ -198,6 +198,8 @@ key_problem(Oid relid)
 	{
 		AttrNumber	attnum = key->partattrs.values[i];
 
+		if (attnum == 0 && next >= list_length(expressions))
+			elog(ERROR, "wrong number of partition key expressions");
 		type = attnum != 0 ? get_atttype(relid, attnum) : exprType(list_nth(expressions, next++));
 		problem = column_problem(key->partstrat == PARTITION_STRATEGY_HASH, type, opclasses->values[i], collations->values[i]);
 	}
