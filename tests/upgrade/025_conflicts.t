@@ -104,6 +104,10 @@ $c->everywhere_is('SELECT count(*) FROM cash', 0, 'and emptied with one that was
 my ($code, $text) = MtmCluster::run_program($new->{mtm}, 'cluster', 'verify', '-d', $c->uri(1));
 is($code, 0, 'the upgraded cluster verifies equal') or diag($text);
 
+$c->query(3, qq{SELECT mtm.restore_row(id, '{"mail": "other"}') FROM mtm.discarded_rows
+	WHERE relname = 'signup' AND discarded_row::jsonb \@> '{"r": 1, "id": 3}' LIMIT 1});
+$c->everywhere_is('SELECT mail FROM signup WHERE r = 1 AND id = 3', 'other', 'a row that the old release discarded is restored');
+
 $c->query(3, $by_column);
 kill 'CONT', write_conflicts(4);
 check_common_rules(4);

@@ -294,9 +294,23 @@ COMMENT ON TABLE mtm.delta_shares IS
 ALTER TABLE mtm.conflict_history REPLICA IDENTITY FULL;
 ALTER TABLE mtm.deleted_rows REPLICA IDENTITY FULL;
 
--- Unlike a serial number, a uuid names no other conflict when it is used on the wrong node
-ALTER TABLE mtm.conflict_history ADD id uuid NOT NULL DEFAULT pg_catalog.gen_random_uuid(), ADD discarded_row json;
-CREATE INDEX conflict_history_id ON mtm.conflict_history (id);
+-- Not more columns of mtm.conflict_history, because programs may rely on its SELECT *.
+-- Unlike a serial number, a uuid names no other row when it is used on the wrong node.
+CREATE TABLE mtm.discarded_rows (
+	noted_at timestamptz NOT NULL,
+	resolution text NOT NULL,
+	nspname name NOT NULL,
+	relname name NOT NULL,
+	discarded_row json NOT NULL,
+	exact bool NOT NULL,
+	id uuid PRIMARY KEY DEFAULT pg_catalog.gen_random_uuid()
+);
+INSERT INTO mtm.discarded_rows
+SELECT noted_at, resolution, nspname, relname, loser, false
+FROM mtm.conflict_history, COALESCE(CASE WHEN resolution = 'skip' THEN remote_row END, local_row) loser
+WHERE loser IS NOT NULL;
+CREATE INDEX discarded_rows_noted_at ON mtm.discarded_rows (noted_at);
+COMMENT ON TABLE mtm.discarded_rows IS 'asynchronous cluster: the rows that mtm.restore_row() can bring back';
 
 CREATE FUNCTION mtm.restore_row(conflict uuid, changes jsonb DEFAULT '{}', overwrite bool DEFAULT false)
 RETURNS void

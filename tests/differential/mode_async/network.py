@@ -107,7 +107,7 @@ def replace(cluster, n):
 def clear_records(node):
     node.admin.execute("DELETE FROM mtm.conflict_history")
     if node.admin.value("SELECT to_regclass('mtm.differences')"):
-        node.admin.execute("DELETE FROM mtm.differences")
+        node.admin.execute("DELETE FROM mtm.differences; DELETE FROM mtm.discarded_rows")
 
 
 def reset(cluster):

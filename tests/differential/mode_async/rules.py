@@ -81,7 +81,7 @@ class Conflicts:
                 counts["old rows lost and reported"] += 1
             if tag not in recorded:
                 raise Failure("rule three: a discarded row is not in the history", str(tag))
-            self._check_restore(tag, entries, counts)
+            self._check_restore(tag, counts)
         if self.disconnected:
             for n, view in self.last_view.items():
                 self._check_changes(n, view, final, recorded)
@@ -94,10 +94,11 @@ class Conflicts:
         wait_until("rule two: the status does not report a lost row", lambda: "mtm.differences" not in mtm(
             "status", "-d", self.cluster.nodes[1].conninfo, check=False).stdout and str(tag))
 
-    def _check_restore(self, tag, entries, counts):
-        if "id" not in entries[0][1]:
+    def _check_restore(self, tag, counts):
+        if not self.cluster.nodes[1].admin.value("SELECT to_regclass('mtm.discarded_rows')"):
             return
-        found = [(node, entry) for node, entry in entries if (entry["discarded_row"] or {}).get("tag") == str(tag[1])]
+        found = [(node, entry) for node in self.cluster.running() for entry, in node.admin.rows(
+            f"SELECT to_jsonb(d) FROM mtm.discarded_rows d WHERE discarded_row ->> 'tag' = '{tag[1]}'")]
         if not found:
             raise Failure("rule three: no entry of the history would restore a discarded row", str(tag))
         node, entry = found[-1]

@@ -112,7 +112,7 @@ for my $first (0, 1)
 is($node[0]->query("SELECT count(*) FROM mtm.differences WHERE relation::text = 's0_$#cases.p'"), 1, 'the lost row is reported');
 is($node[0]->query("SELECT count(*) FROM mtm.differences WHERE relation::text !~ '_$#cases.p'"), 0, 'nothing else is');
 ok(poll_until(60, sub { join(' ', $c->mtm('status')) =~ /^8 .*mtm\.differences/s }), 'it is a problem in the status');
-$node[0]->query(qq{SELECT mtm.restore_row(id, '{"id": 4}') FROM mtm.conflict_history WHERE nspname = 's0_$#cases' AND resolution = 'row_lost'});
+$node[0]->query(qq{SELECT mtm.restore_row(id, '{"id": 4}') FROM mtm.discarded_rows WHERE nspname = 's0_$#cases' AND resolution = 'row_lost'});
 merge_on(1);
 is($node[1]->query("SELECT * FROM s0_$#cases.p WHERE id = 4"), '4|20|0', 'one call restores it');
 $_->query('SELECT mtm.acknowledge_differences()') for @node;

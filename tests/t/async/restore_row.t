@@ -15,7 +15,7 @@ my ($one, $two) = map { $c->session($_) } $c->nodes;
 $one->query(q{CREATE TABLE "a t" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, gone int, mail text UNIQUE, "j'" jsonb,
 	a text[], f float8, i interval, twice float8 GENERATED ALWAYS AS (f * 2) STORED); ALTER TABLE "a t" DROP gone;
 	CREATE TABLE account (id int PRIMARY KEY, note text, n int NOT NULL); SELECT mtm.set_delta_column('account', 'n');
-	INSERT INTO account VALUES (1, '', 0); CREATE ROLE watcher IN ROLE pg_monitor});
+	INSERT INTO account VALUES (1, '', 0); CREATE ROLE watcher IN ROLE pg_read_all_data});
 $c->sync;
 my $values = q{SELECT "j'", a, f, i, twice FROM "a t" WHERE id = 2};
 kill 'STOP', @exchange;
@@ -26,7 +26,7 @@ my $written = $two->query($values);
 kill 'CONT', @exchange;
 $c->everywhere_is('SELECT id FROM "a t"', '1', 'the conflict costs a row');
 
-my $find = "SELECT id FROM mtm.conflict_history WHERE relname = 'a t' AND discarded_row ->> 'id' = '2' LIMIT 1";
+my $find = "SELECT id FROM mtm.discarded_rows WHERE relname = 'a t' AND discarded_row ->> 'id' = '2' LIMIT 1";
 my ($there, $elsewhere) = $one->query($find) ne '' ? ($one, $two) : ($two, $one);
 my $id = $there->query($find);
 my $restore = qq{SELECT mtm.restore_row('$id', '{"mail": "ann2"}')};
@@ -39,13 +39,9 @@ is($there->state("SET ROLE watcher; $restore"), '42501', 'reading the history do
 $there->query("RESET ROLE; SET array_nulls = off; SET intervalstyle = sql_standard; $restore");
 $c->everywhere_is($values, $written, 'with another unique value, the row is back as it was written');
 
-$restore = "SELECT mtm.restore_row(id, overwrite => %s) FROM mtm.conflict_history WHERE relname = 'account'";
+$restore = "SELECT mtm.restore_row(id, overwrite => %s) FROM mtm.discarded_rows WHERE relname = 'account'";
 is($two->state(sprintf $restore, 'false'), '23505', 'the winner is not overwritten by default');
 $two->query(sprintf $restore, 'true');
 $c->everywhere_is('SELECT note, n FROM account', 'earlier|3', 'on request it is, except for the sum');
-
-$two->query('SET allow_system_table_mods = on; UPDATE mtm.conflict_history SET discarded_row = NULL; DELETE FROM account');
-$two->query(sprintf $restore, 'false');
-$c->everywhere_is('SELECT note FROM account', 'earlier', 'an entry in the form of earlier releases');
 
 done_testing();

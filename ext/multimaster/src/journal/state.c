@@ -195,7 +195,7 @@ mtm_journal_begin(merge_version position)
 		if (SPI_execute_with_args(steps[i], i == 2 ? 2 : 0, types, values, NULL, false, 0) < 0)
 			elog(ERROR, "could not run \"%s\"", steps[i]);
 	}
-	if (OidIsValid(mtm_own_table_oid("timelines", true)) && SPI_execute("TRUNCATE mtm.row_images, mtm.timelines", false, 0) < 0)
+	if (OidIsValid(mtm_own_table_oid("timelines", true)) && SPI_execute("TRUNCATE mtm.row_images, mtm.discarded_rows, mtm.timelines", false, 0) < 0)
 		elog(ERROR, "could not empty mtm.row_images and mtm.timelines");
 	if (OidIsValid(mtm_own_table_oid("role_versions", true)) && SPI_execute("TRUNCATE mtm.role_versions", false, 0) < 0)
 		elog(ERROR, "could not empty mtm.role_versions");

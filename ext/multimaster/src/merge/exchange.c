@@ -729,6 +729,9 @@ forget_old(void)
 	if (mtm_conflict_history_days > 0)
 		run("DELETE FROM mtm.conflict_history WHERE noted_at < pg_catalog.now() - $1 * interval '1 day'",
 			mtm_conflict_history_days);
+	if (mtm_conflict_history_days > 0 && mtm_objects_are_since(MTM_EXTENDED_SINCE))
+		run("DELETE FROM mtm.discarded_rows WHERE noted_at < pg_catalog.now() - $1 * interval '1 day'",
+			mtm_conflict_history_days);
 	SPI_finish();
 	PopActiveSnapshot();
 	CommitTransactionCommand();

@@ -227,15 +227,18 @@ as_exact_json(Relation rel, Datum row)
 
 /* ---- the table ---- */
 
+#define INSERT_LINE \
+	"INSERT INTO mtm.conflict_history (origin, remote_time, conflict_type, resolution, nspname, relname," \
+	" remote_row, local_row, local_origin, local_time) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)"
+
 static void
 write_line(Relation rel, const Lost *lost)
 {
-	bool		restorable = mtm_objects_are_since(MTM_EXTENDED_SINCE);
 	Datum		discarded = lost->remote_wins || lost->remote == 0 ? lost->local : lost->remote;
-	char	   *query = psprintf("INSERT INTO mtm.conflict_history (origin, remote_time, conflict_type, resolution,"
-								 " nspname, relname, remote_row, local_row, local_origin, local_time%s)"
-								 " VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10%s)",
-								 restorable ? ", discarded_row" : "", restorable ? ", $11" : "");
+	bool		restorable = discarded != 0 && mtm_objects_are_since(MTM_EXTENDED_SINCE);
+	const char *query = !restorable ? INSERT_LINE :
+		"WITH line AS (" INSERT_LINE " RETURNING noted_at)"
+		" INSERT INTO mtm.discarded_rows SELECT noted_at, $4, $5, $6, $11, true FROM line";
 	static const Oid types[] = {
 		INT4OID, TIMESTAMPTZOID, TEXTOID, TEXTOID, NAMEOID, NAMEOID, JSONOID, JSONOID, INT4OID, TIMESTAMPTZOID, JSONOID
 	};
@@ -265,7 +268,7 @@ write_line(Relation rel, const Lost *lost)
 	values[9] = TimestampTzGetDatum(mtm_version_time(lost->local_version));
 	if (lost->local_version == 0)
 		nulls[8] = nulls[9] = 'n';
-	if (restorable && discarded != 0)
+	if (restorable)
 		values[10] = as_exact_json(rel, discarded);
 	else
 		nulls[10] = 'n';

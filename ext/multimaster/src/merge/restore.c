@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * restore.c
- *		mtm.restore_row(): brings back a row from mtm.conflict_history.
+ *		mtm.restore_row(): brings back a row from mtm.discarded_rows.
  *
  * The row is written by an ordinary INSERT with the caller's privileges, and replicated like any
  * other change.  Values are passed as parameters.
@@ -200,13 +200,11 @@ Datum
 mtm_restore_row(PG_FUNCTION_ARGS)
 {
 	static const char query[] =
-	"SELECT nspname, relname, discarded_row IS NOT NULL,"
-	" COALESCE(discarded_row, CASE WHEN resolution OPERATOR(pg_catalog.=) 'skip' THEN remote_row END, local_row)"
-	" FROM mtm.conflict_history WHERE id OPERATOR(pg_catalog.=) $1";
+	"SELECT nspname, relname, exact, discarded_row FROM mtm.discarded_rows WHERE id OPERATOR(pg_catalog.=) $1";
 	SPITupleTable *entry;
 	RestoredRow *row;
 	Datum		saved;
-	bool		isnull = true;
+	bool		isnull;
 	int			nest_level;
 
 	mtm_require_loaded();
@@ -221,13 +219,13 @@ mtm_restore_row(PG_FUNCTION_ARGS)
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	entry = select_rows(query, UUIDOID, PG_GETARG_DATUM(0));
-	saved = entry->numvals > 0 ? SPI_getbinval(entry->vals[0], entry->tupdesc, 4, &isnull) : 0;
-	if (isnull)
+	if (entry->numvals == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_NO_DATA_FOUND),
-				 errmsg("mtm.conflict_history has no discarded row with id %s",
+				 errmsg("mtm.discarded_rows has no row with id %s",
 						DatumGetCString(DirectFunctionCall1(uuid_out, PG_GETARG_DATUM(0)))),
-				 entry->numvals == 0 ? errhint("Each node has its own history.  Use the node on which you found the id.") : 0));
+				 errhint("Each node has its own history.  Use the node on which you found the id.")));
+	saved = SPI_getbinval(entry->vals[0], entry->tupdesc, 4, &isnull);
 
 	row = begin_row(SPI_getvalue(entry->vals[0], entry->tupdesc, 1), SPI_getvalue(entry->vals[0], entry->tupdesc, 2));
 	read_changes(row, PG_GETARG_DATUM(1));

@@ -422,7 +422,7 @@ resolve(bool only_here)
 		if (repair->outcome >= MERGE_ROW_LOST)
 			mtm_difference_keep(MTM_DIFFERENCE_CONFLICT, item->table->rel, mtm_image_slot(repair->before), NULL,
 								repair->outcome == MERGE_ROW_LOST ?
-								"a conflict has discarded a row that nobody deleted; see mtm.conflict_history and mtm.restore_row()" :
+								"a conflict has discarded a row that nobody deleted; see mtm.discarded_rows and mtm.restore_row()" :
 								"a conflict has left a row without its parent; see mtm.conflict_history");
 		if (only_here)
 			mtm_difference_keep(MTM_DIFFERENCE_DUPLICATE_KEY, item->table->rel, mtm_image_slot(item->sample), NULL,
