@@ -25,6 +25,7 @@
 #include "access/xact.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
@@ -141,16 +142,6 @@ ask_all(int except, const char *query, int n, const char *const *params, const i
 	}
 }
 
-static void
-connect_member(const MtmMember *member)
-{
-	char	   *error;
-
-	conn[member->id] = mtm_remote_connect(member->conninfo, CONNECT_TIMEOUT_S, &error);
-	if (conn[member->id] == NULL)
-		fail(member->id, "cannot be reached", error);
-}
-
 /* Those that are to take part */
 static int
 find_members(MtmMember *members, uint32 lost)
@@ -176,6 +167,48 @@ parted_nodes(void)
 
 	(void) mtm_members_read(members, &parted);
 	return parted;
+}
+
+/* A forced removal commits on one node, and reaches the others a moment later */
+static void
+wait_for_removals_known_to(int id)
+{
+	char	   *error;
+	const char *count = mtm_remote_query(conn[id], "SELECT pg_catalog.count(*) FROM mtm.members WHERE state = 'parted'",
+										 0, NULL, &error);
+	TimestampTz deadline = mtm_remote_deadline_in(CONNECT_TIMEOUT_S);
+
+	while (count != NULL && pg_popcount32(parted_nodes()) < atoi(count) && mtm_steady_time() < deadline)
+		mtm_remote_pause_ms(10);
+}
+
+/* Returns false if one of them has been removed meanwhile */
+static bool
+connect_members(const MtmMember *members, int n)
+{
+	char	   *errors[MTM_MAX_NODES];
+	uint32		parted;
+
+	for (int i = 0; i < n; i++)
+	{
+		int			id = members[i].id;
+
+		conn[id] = mtm_remote_connect(members[i].conninfo, CONNECT_TIMEOUT_S, &errors[i]);
+		if (conn[id] != NULL && id != mtm_shared->my_id)
+			wait_for_removals_known_to(id);
+	}
+	parted = parted_nodes();
+	for (int i = 0; i < n; i++)
+	{
+		if ((parted & MTM_RETIRED_NODE(members[i].id)) != 0)
+			return false;
+	}
+	for (int i = 0; i < n; i++)
+	{
+		if (conn[members[i].id] == NULL)
+			fail(members[i].id, "cannot be reached", errors[i]);
+	}
+	return true;
 }
 
 static char *
@@ -373,12 +406,13 @@ begin(uint32 lost, bool confine)
 		confined = confine && lost == 0;
 		n = n_now;
 		memcpy(members, now, sizeof(members));
-		for (int i = 0; i < n; i++)
-			connect_member(&members[i]);
-		if (confined)
-			close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
-		else
-			close_all(lost);
+		if (connect_members(members, n))
+		{
+			if (confined)
+				close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
+			else
+				close_all(lost);
+		}
 		n_now = find_members(now, lost);
 	} while (!same_members(members, n, now, n_now));
 	mtm_agree_see_definitions();
