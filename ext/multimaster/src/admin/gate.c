@@ -74,12 +74,22 @@ is_opening(void)
 	return mtm_lease_clock_ms() < pg_atomic_read_u64(&mtm_shared->opening_until_ms);
 }
 
+static bool
+is_about_to_open(void)
+{
+	const MtmMemberStatus *me = &mtm_shared->member[mtm_shared->my_id];
+
+	if (mtm_shared->node_state == ORDER_NODE_RECOVERY)
+		return mtm_shared->collation_check != MTM_COLLATIONS_REBUILDING;
+	/* A node that once joined takes itself for a learner until it has read mtm.members */
+	return mtm_shared->node_state == ORDER_NODE_CATCHUP && (!me->status_known || me->kind == RAFT_VOTER);
+}
+
 /* Nothing else keeps a node of an asynchronous cluster closed after its start, so clients expect to get in */
 static void
-wait_for_collation_check(void)
+wait_for_startup(void)
 {
-	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled &&
-		 mtm_shared->node_state == ORDER_NODE_RECOVERY && mtm_shared->collation_check != MTM_COLLATIONS_REBUILDING; ms += POLL_MS)
+	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled && is_about_to_open(); ms += POLL_MS)
 	{
 		mtm_nap(POLL_MS);
 		CHECK_FOR_INTERRUPTS();
@@ -188,7 +198,7 @@ mtm_gate_authentication(const Port *port)
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
 	if (is_closed_to(port->database_name))
-		wait_for_collation_check();
+		wait_for_startup();
 	if (!is_closed_to(port->database_name) || has_business_here(port))
 		return;
 	while (is_opening() && is_closed_to(port->database_name))
