@@ -62,6 +62,8 @@ $c->kill(4);
 
 # A statement of node 1, which nodes 1 and 2 have told each other and node 4 about
 my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
+# A real statement takes its number from the clock, so the clock is never behind it
+await(1, "SELECT mtm.journal_position() > $version", 't') or die 'the clock of node 1 stands still';
 my @storers = map { $c->session($_) } 1, 2;
 $_->query('SELECT mtm.close_tables(0, 60000, false)') for @storers;
 $_->query("SELECT mtm.put_statement($version, $version, 0, 0, '\\x01', 22); SET allow_system_table_mods = on;

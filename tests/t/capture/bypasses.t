@@ -63,7 +63,7 @@ sub own_tables
 	my ($c, $s) = @_;
 	my $error = qr/55000: cannot change table mtm\./;
 	my @tables = split /\n/, $s->query(q{SELECT oid::regclass FROM pg_class WHERE relnamespace = 'mtm'::regnamespace AND relkind = 'r'
-		AND relname NOT IN ('conflict_history', 'differences', 'local_tables')});
+		AND relname NOT IN ('conflict_history', 'differences', 'discarded_rows', 'local_tables')});
 
 	refused($s, $error, map { ("DELETE FROM $_", "TRUNCATE $_") } @tables);
 	refused($s, $error, 'TRUNCATE mtm.local_tables', 'DROP TRIGGER list_local_table ON mtm.local_tables',
@@ -78,7 +78,7 @@ sub own_tables
 		'CREATE TABLE child (a name, b name, FOREIGN KEY (a, b) REFERENCES @)');
 	refused($s, qr/0A000: cannot move/, 'ALTER TABLE job SET SCHEMA mtm');
 	is($s->state($_), '', $_)
-	  for 'DELETE FROM mtm.conflict_history', 'TRUNCATE mtm.conflict_history, mtm.differences', 'VACUUM ANALYZE mtm.sequence_positions';
+	  for 'DELETE FROM mtm.conflict_history', 'TRUNCATE mtm.conflict_history, mtm.differences, mtm.discarded_rows', 'VACUUM ANALYZE mtm.sequence_positions';
 
 	my $dump = "$c->{dir}/data.sql";
 	run_program(pg_program('pg_dump'), '--data-only', '--disable-triggers', '-T', 'public.*', '-f', $dump, '-d', $c->uri(1));
