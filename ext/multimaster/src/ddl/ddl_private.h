@@ -84,6 +84,7 @@ typedef struct MtmDdlScope
 	MemoryContext context;
 	MtmDdlClass class;
 	uint64		seen;			/* applied index before it began */
+	bool		spares_code;	/* see spares_code.c */
 	List	   *keys;			/* MtmTouchedKey: by names before the statement */
 	List	   *created;		/* OIDs of relations */
 	List	   *unequal;		/* ... into which a script may write other rows elsewhere */
@@ -161,6 +162,10 @@ extern List *mtm_touched_locked_tables(void);
 extern void mtm_touched_add_locked(uint64 seen);
 /* At the end of a statement that was replicated: its keys, but those of locks that stay */
 extern void mtm_touched_add_keys(const MtmDdlScope *scope);
+
+/* spares_code.c */
+extern bool mtm_statement_spares_code(Node *stmt);
+extern bool mtm_relations_hide_names(List *relids);
 
 /* temporary.c: errors out if something permanent uses something temporary */
 extern void mtm_temporary_refuse_use(void);

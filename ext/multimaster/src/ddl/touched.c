@@ -277,7 +277,8 @@ mtm_touched_add_keys(const MtmDdlScope *scope)
 	if (scope->class == MTM_DDL_REPLICATE)
 		mtm_temporary_refuse_use();
 	mtm_key_set_add_ddl(scope->seen);
-	mtm_keys_change_definitions();
+	if (!scope->spares_code || mtm_relations_hide_names(scope->created))
+		mtm_keys_change_definitions();
 	foreach(lc, scope->keys)
 	{
 		MtmTouchedKey *touched = lfirst(lc);

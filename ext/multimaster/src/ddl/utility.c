@@ -517,6 +517,7 @@ process(MtmUtility *call)
 	}
 
 	scope.class = mtm_ddl_classify(stmt, context == PROCESS_UTILITY_TOPLEVEL);
+	scope.spares_code = mtm_statement_spares_code(stmt);
 	if (mtm_shared->eventual)
 		scope.class = class_in_eventual(scope.class, stmt);
 	/* the lock would block the merge, which the rest of a DDL transaction waits for */
