@@ -6,7 +6,7 @@ from compare import compare, read_rows, require_equal
 from history import Failure
 
 from . import network
-from .rules import Conflicts, copy_to_stock
+from .rules import Conflicts, copy_to_stock, repeat_upsert
 
 ROUNDS = ("serial", "disjoint", "apart", "live")
 
@@ -98,7 +98,9 @@ class Run:
         outcome = self.on_node(step, ["BEGIN ISOLATION LEVEL REPEATABLE READ", look, *step.sql, look, "COMMIT"])
         if not outcome.error:
             self.conflicts.committed(step.node, outcome.results[1][1], outcome.results[-2][1])
-            self.stock.admin.run([statement for statement in step.sql if statement.startswith("INSERT INTO tally")])
+            for statement, (_, rows) in zip(step.sql, outcome.results[2:]):
+                if statement.startswith("INSERT INTO tally"):
+                    repeat_upsert(self.stock, statement, born=rows[0][0])
         elif not outcome.error.sqlstate.startswith(EXPECTED_ERRORS + RETRIED_ERRORS):
             raise Failure(f"a statement failed: {outcome.error.message}", str(step))
 

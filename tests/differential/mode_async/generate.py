@@ -25,7 +25,7 @@ SETUP = (
     "CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.edits := OLD.edits + 1; RETURN NEW; END'",
     "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
     "CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''not here''; END'",
-    "CREATE TABLE tally (id int PRIMARY KEY, n bigint NOT NULL, note text)",
+    "CREATE TABLE tally (id int PRIMARY KEY, n bigint NOT NULL, note text, born int)",
 )
 
 # The tester loads merged rows into the stock server as a replica would.
@@ -129,8 +129,8 @@ class Generator:
         if kind in ("serial", "apart") and self.uses("truncate", 0.015):
             return [f"TRUNCATE {table.name} CASCADE", self.insert(table, row)]
         if self.uses("tally", 0.15):
-            return [f"INSERT INTO tally VALUES ({area + rng.randrange(3)}, {rng.randint(1, 9)}, {row['note']})"
-                    " ON CONFLICT (id) DO UPDATE SET n = tally.n + excluded.n, note = excluded.note"]
+            return [f"INSERT INTO tally VALUES ({area + rng.randrange(3)}, {rng.randint(1, 9)}, {row['note']}, {row['tag']})"
+                    " ON CONFLICT (id) DO UPDATE SET n = tally.n + excluded.n, note = excluded.note RETURNING born"]
         choices = [
             (5, [self.insert(table, row)]),
             (9, [f"{update} {', '.join(f'{column} = {row[column]}' for column in changed)} {where}"]),

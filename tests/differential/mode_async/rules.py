@@ -46,6 +46,13 @@ def copy_to_stock(node, stock):
         raise Failure(f"the merged rows violate a constraint: {error.message}", error.sqlstate)
 
 
+def repeat_upsert(stock, statement, born):
+    """The value "born" identifies the row that the node wrote to.  Of conflicting rows, the one that was inserted last is kept."""
+    stock.admin.execute(statement.replace(
+        "note = excluded.note",
+        f"note = CASE WHEN {born} >= tally.born THEN excluded.note ELSE tally.note END, born = greatest(tally.born, {born})"))
+
+
 class Conflicts:
     """What the clients have done in one round of conflicting transactions."""
 
