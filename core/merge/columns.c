@@ -83,15 +83,24 @@ merge_share_step(struct merge_row *floor, const struct merge_row *row, bool exis
 	return MERGE_SHARE_CANCEL;
 }
 
+/* C5 */
+static merge_amount
+counted(const struct merge_counter *c, merge_amount share)
+{
+	return c->is_finite(c->type, share) ? share : c->zero;
+}
+
 static void
 take_over(struct merge_counter *c, merge_amount inserted)
 {
 	merge_amount own = c->sum(c->type, c->zero, c->value, c->base);
 
 	for (int i = 0; i < c->n_shares; i++)
-		own = c->sum(c->type, own, c->zero, c->shares[i].amount);
+		own = c->sum(c->type, own, c->zero, counted(c, c->shares[i].amount));
 	c->shares[c->n_shares++] = (struct merge_share) {c->life, own};
-	c->value = c->sum(c->type, inserted, c->value, c->base);
+	c->value = inserted;
+	for (int i = 0; i < c->n_shares; i++)
+		c->value = c->sum(c->type, c->value, counted(c, c->shares[i].amount), c->zero);
 }
 
 /*
@@ -103,10 +112,12 @@ add_to_share(struct merge_counter *c, merge_version life, merge_amount after, me
 {
 	for (int i = 0; i < c->n_shares; i++)
 	{
+		merge_amount old = c->shares[i].amount;
+
 		if (c->shares[i].life != life)
 			continue;
-		c->shares[i].amount = c->sum(c->type, c->shares[i].amount, after, before);
-		c->value = c->sum(c->type, c->value, after, before);
+		c->shares[i].amount = c->sum(c->type, old, after, before);
+		c->value = c->sum(c->type, c->value, counted(c, c->shares[i].amount), counted(c, old));
 	}
 }
 
@@ -120,7 +131,7 @@ cancel_shares(struct merge_counter *c, merge_version floor)
 		if (c->shares[i].life > floor)
 			c->shares[kept++] = c->shares[i];
 		else
-			c->value = c->sum(c->type, c->value, c->zero, c->shares[i].amount);
+			c->value = c->sum(c->type, c->value, c->zero, counted(c, c->shares[i].amount));
 	}
 	c->n_shares = kept;
 }

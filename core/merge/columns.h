@@ -18,6 +18,8 @@
  *		 against another upsert, its share is added to the winner's value.
  *	 C4. A DELETE, a TRUNCATE or a plain INSERT cancels the shares of all lives up to the one
  *		 that it ends or begins.  The highest such life is the "floor".
+ *	 C5. A share that has become NaN or infinite counts as zero, because it could not be
+ *		 subtracted again when it is canceled.
  *
  * A counter is thus the winner's own value plus the shares above the floor, in any order of
  * arrival.  Shares and floor are needed only until the horizon passes the winner's birth.
@@ -89,6 +91,7 @@ struct merge_counter
 {
 	/* Returns value + plus - minus */
 	merge_amount (*sum) (unsigned type, merge_amount value, merge_amount plus, merge_amount minus);
+	bool		(*is_finite) (unsigned type, merge_amount amount);
 	unsigned	type;
 	merge_amount zero;
 

@@ -27,6 +27,9 @@
 
 #define BIT(i)		((uint64_t) 1 << (i))
 
+/* No sum of the generated amounts comes near this */
+#define NOT_A_NUMBER	(UINTPTR_MAX / 2)
+
 /* Deliberate mistakes of the code that calls the rules */
 enum fault
 {
@@ -91,6 +94,17 @@ struct model
 	merge_amount count;
 };
 
+static bool
+has_become_nan(uint64_t has, merge_version life)
+{
+	for (int i = 0; i < n_events; i++)
+	{
+		if (events[i].after == NOT_A_NUMBER && events[i].true_life == life && (has & BIT(i)))
+			return true;
+	}
+	return false;
+}
+
 static struct model
 model_of(uint64_t has)
 {
@@ -123,7 +137,7 @@ model_of(uint64_t has)
 
 		if (!(has & BIT(i)))
 			continue;
-		if (e->true_life == m.life || (e->true_life > ended && e->true_life > replaced))
+		if (e->true_life == m.life || (e->true_life > ended && e->true_life > replaced && !has_become_nan(has, e->true_life)))
 			m.count += e->after - e->before;
 		for (int c = 0; e->true_life == m.life && c < COLUMNS; c++)
 		{
@@ -131,6 +145,8 @@ model_of(uint64_t has)
 				m.writer[c] = i;
 		}
 	}
+	if (has_become_nan(has, m.life))
+		m.count = NOT_A_NUMBER;
 	return m;
 }
 
@@ -173,7 +189,19 @@ check(const struct node *n)
 static merge_amount
 sum(unsigned type, merge_amount value, merge_amount plus, merge_amount minus)
 {
-	return value + plus - minus;
+	return value == NOT_A_NUMBER || plus == NOT_A_NUMBER || minus == NOT_A_NUMBER ? NOT_A_NUMBER : value + plus - minus;
+}
+
+static bool
+is_finite(unsigned type, merge_amount amount)
+{
+	return amount != NOT_A_NUMBER;
+}
+
+static merge_amount
+incremented(merge_amount value)
+{
+	return sum(0, value, sim_chance(&rng, 20) ? NOT_A_NUMBER : sim_below(&rng, 1000000), 0);
 }
 
 static void
@@ -227,7 +255,7 @@ update_locally(struct node *n, struct event *e)
 			e->replaced[c] = merge_column_local(&n->cell[c], &n->row, e->change.version, n->horizon);
 	}
 	e->before = n->counter.value;
-	n->counter.value = e->after = e->before + sim_below(&rng, 1000000);
+	n->counter.value = e->after = incremented(e->before);
 }
 
 static void
@@ -245,7 +273,7 @@ write_change(struct node *n, unsigned deletes)
 		e->change.op = MERGE_OP_INSERT;
 		e->upsert = sim_chance(&rng, 850);
 		e->before = sim_below(&rng, 1000000);
-		e->after = e->before + sim_below(&rng, 1000000);
+		e->after = incremented(e->before);
 		for (int c = 0; c < COLUMNS; c++)
 			e->value[c] = n_events + 1;
 		insert_row(n, &n->row, e);
@@ -286,7 +314,7 @@ merge_update(struct node *n, const struct event *e)
 		if (verdict == MERGE_COLUMN_TAKE && !(e->seen & BIT(m.writer[c])))
 			violation = "a value is lost without a report";
 	}
-	n->counter.value += e->after - e->before;
+	n->counter.value = sum(0, n->counter.value, e->after, e->before);
 }
 
 static void
@@ -385,7 +413,7 @@ run_history(void)
 	n_nodes = (int) sim_between(&rng, 3, MAX_NODES);
 	n_events = 0;
 	for (int i = 0; i < n_nodes; i++)
-		nodes[i] = (struct node) {.counter = {.sum = sum,.shares = nodes[i].shares}};
+		nodes[i] = (struct node) {.counter = {.sum = sum,.is_finite = is_finite,.shares = nodes[i].shares}};
 	for (int c = 0; c < COLUMNS; c++)
 		group[c] = c;
 	for (int i = 0; i < CONSTRAINTS; i++)

@@ -39,9 +39,13 @@ sum(unsigned type, merge_amount value, merge_amount plus, merge_amount minus)
 {
 	if (type != NUMERICOID)
 		return mtm_delta_sum(type, value, plus, minus);
-	if (numeric_is_nan(DatumGetNumeric(minus)) || numeric_is_inf(DatumGetNumeric(minus)))
-		return value;
 	return DirectFunctionCall2(numeric_add, value, DirectFunctionCall2(numeric_sub, plus, minus));
+}
+
+static bool
+is_finite(unsigned type, merge_amount amount)
+{
+	return type != NUMERICOID || !(numeric_is_nan(DatumGetNumeric(amount)) || numeric_is_inf(DatumGetNumeric(amount)));
 }
 
 void
@@ -49,7 +53,7 @@ mtm_counter_init(struct merge_counter *counter, Oid type)
 {
 	Datum		zero = mtm_delta_from_text(type, "0");
 
-	*counter = (struct merge_counter) {.sum = sum,.type = type,.zero = zero,.base = zero};
+	*counter = (struct merge_counter) {.sum = sum,.is_finite = is_finite,.type = type,.zero = zero,.base = zero};
 }
 
 /* Copies of the rows of one counter */
