@@ -31,6 +31,9 @@ INSERT INTO edited SELECT r, 0, 0 FROM generate_series(1, 4) r;
 INSERT INTO parent SELECT r, id FROM edited, generate_series(1, 2) id;
 INSERT INTO renamed SELECT r, id, 'old' || id FROM parent;
 INSERT INTO counter SELECT r, 1, 100 FROM edited;
+CREATE TABLE stock (id int PRIMARY KEY, n int NOT NULL, twice int GENERATED ALWAYS AS (2 * n) STORED CHECK (twice >= 0));
+SELECT mtm.set_delta_column('stock', 'n');
+INSERT INTO stock VALUES (1, 4);
 CREATE TABLE link (a int NOT NULL UNIQUE);
 INSERT INTO link VALUES (1), (2);
 CREATE TABLE cash AS SELECT 1::money AS id;
@@ -109,8 +112,11 @@ $c->query(3, qq{SELECT mtm.restore_row(id, '{"mail": "other"}') FROM mtm.discard
 $c->everywhere_is('SELECT mail FROM signup WHERE r = 1 AND id = 3', 'other', 'a row that the old release discarded is restored');
 
 $c->query(3, $by_column);
-kill 'CONT', write_conflicts(4);
+my @exchange = write_conflicts(4);
+$c->query($_, "UPDATE stock SET n = n - $_") for $c->nodes;
+kill 'CONT', @exchange;
 check_common_rules(4);
+$c->everywhere_is('SELECT n, twice FROM stock', '-2|2', 'a CHECK that the old release allowed on a generated sum does not stop the merge');
 $c->everywhere_is('SELECT a, b FROM edited WHERE r = 4', '1|2', 'new rules: updates of different columns both survive');
 $c->everywhere_is("SELECT array_agg(mail ORDER BY id) IN ('{new,old2}', '{old1,new}') FROM renamed WHERE r = 4", 't',
 	'new rules: the update that loses a unique value is undone');

@@ -22,6 +22,8 @@
 extern int *mtm_column_groups(Relation rel, const Bitmapset *key);
 /* The attribute numbers from which a generated column is computed */
 extern Bitmapset *mtm_generated_inputs(Relation rel, AttrNumber attnum);
+/* Is the column used in a constraint, a partition bound, or an index's expressions or predicate? */
+extern bool mtm_column_is_constrained(Relation rel, AttrNumber attnum);
 /* A generated column that depends on this one and is subject to a constraint, or 0 */
 extern AttrNumber mtm_constrained_dependent(Relation rel, AttrNumber attnum);
 

@@ -108,13 +108,19 @@ is_in_any(const List *sets, AttrNumber attnum)
 	return false;
 }
 
+bool
+mtm_column_is_constrained(Relation rel, AttrNumber attnum)
+{
+	return is_in_any(constraint_columns(rel), attnum);
+}
+
 AttrNumber
 mtm_constrained_dependent(Relation rel, AttrNumber attnum)
 {
 	for (int other = 1; other <= RelationGetNumberOfAttributes(rel); other++)
 	{
 		if (is_generated(rel, other) && bms_is_member(attnum, mtm_generated_inputs(rel, other)) &&
-			is_in_any(constraint_columns(rel), other))
+			mtm_column_is_constrained(rel, other))
 			return other;
 	}
 	return InvalidAttrNumber;

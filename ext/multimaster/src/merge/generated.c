@@ -9,12 +9,15 @@
  * becomes null.  Where null is not allowed, columns/groups.c prevents new combinations, except
  * for the sums in delta columns.
  *
+ * A column that is used in a constraint is never recomputed.  It either belongs to the group of its
+ * inputs, or depends on a delta column, which earlier releases allowed.  It then keeps the value
+ * of the latest update, as it did in those releases, because a sum might violate the constraint.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "executor/executor.h"
-#include "optimizer/optimizer.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/datum.h"
 #include "utils/resowner.h"
@@ -104,36 +107,11 @@ report_violation(Relation rel, Form_pg_attribute att)
 			 errhint("Update the delta column on this node, so that the sum is within the allowed range.")));
 }
 
-/* Only a delta column can cause a violation here */
-static void
-check_constraints(Relation rel, TupleTableSlot *row, Form_pg_attribute att)
-{
-	const TupleConstr *constr = RelationGetDescr(rel)->constr;
-	EState	   *estate = CreateExecutorState();
-
-	if (att->attnotnull && row->tts_isnull[att->attnum - 1])
-		report_violation(rel, att);
-	GetPerTupleExprContext(estate)->ecxt_scantuple = row;
-	for (int i = 0; i < constr->num_check; i++)
-	{
-		Node	   *check = stringToNode(constr->check[i].ccbin);
-		Bitmapset  *used = NULL;
-
-		pull_varattnos(check, 1, &used);
-		if (bms_is_member(att->attnum - FirstLowInvalidHeapAttributeNumber, used) &&
-			!ExecCheck(ExecPrepareExpr((Expr *) check, estate), GetPerTupleExprContext(estate)))
-			report_violation(rel, att);
-	}
-	FreeExecutorState(estate);
-}
-
 bool
 mtm_generated_refresh(Relation rel, TupleTableSlot *row, TupleTableSlot *remote, TupleTableSlot *local)
 {
 	TupleDesc	desc = RelationGetDescr(rel);
-	List	   *computed = NIL;
 	bool		all_done = true;
-	ListCell   *lc;
 
 	for (int i = 0; i < desc->natts; i++)
 	{
@@ -147,15 +125,15 @@ mtm_generated_refresh(Relation rel, TupleTableSlot *row, TupleTableSlot *remote,
 		inputs = mtm_generated_inputs(rel, att->attnum);
 		as_remote = has_same_inputs(desc, inputs, row, remote);
 		as_local = has_same_inputs(desc, inputs, row, local);
-		if (as_remote != as_local)
+		if ((as_remote && mtm_column_is_same(att, row, remote)) || (as_local && mtm_column_is_same(att, row, local)) ||
+			mtm_column_is_constrained(rel, att->attnum))
+			continue;
+		if (as_remote || as_local)
 			row->tts_values[i] = slot_getattr(as_remote ? remote : local, i + 1, &row->tts_isnull[i]);
-		else if (!as_remote)
-		{
+		else
 			all_done &= try_compute(rel, row, att);
-			computed = lappend(computed, att);
-		}
+		if (att->attnotnull && row->tts_isnull[i])
+			report_violation(rel, att);
 	}
-	foreach(lc, computed)
-		check_constraints(rel, row, lfirst(lc));
 	return all_done;
 }
