@@ -118,6 +118,15 @@ $c->everywhere_is('SELECT n, credit FROM counter WHERE id = 10', '110|0.00', 'a 
 apart(1 => upsert(11, 1), 1 => 'TRUNCATE counter', 2 => upsert(11, 10), 3 => upsert(11, 100));
 $c->everywhere_is('SELECT n, twice FROM counter', '110|220', 'so does TRUNCATE');
 
+my $nan = "UPDATE counter SET credit = 'NaN' WHERE id = 13";
+apart(1 => upsert(13, 1), 1 => $nan, 2 => upsert(13, 10), 1 => 'DELETE FROM counter WHERE id = 13');
+$c->everywhere_is('SELECT n, credit FROM counter WHERE id = 13', '10|100.00', 'a NaN is canceled too');
+
+$c->query(1, "CREATE TABLE hits (id serial PRIMARY KEY, page text NOT NULL UNIQUE, n int NOT NULL);
+	ALTER TABLE hits REPLICA IDENTITY USING INDEX hits_page_key; SELECT mtm.set_delta_column('hits', 'n')");
+apart(map { $_ => "INSERT INTO hits (page, n) VALUES ('a', 1) ON CONFLICT (page) DO UPDATE SET n = hits.n + 1" } ($c->nodes) x 2);
+$c->everywhere_is('SELECT page, n FROM hits', 'a|6', 'upserts with a surrogate key add up if their arbiter is the replica identity');
+
 # ---- sessions that race with the merge ----
 
 my $rounds = $ENV{MTM_ROUNDS} // 100;
@@ -172,7 +181,7 @@ like(error_of("SET LOCAL ROLE stranger; SELECT mtm.set_column_merge('pair')"), q
 like(error_of("SELECT mtm.set_column_merge('shown')"), qr/^42809: "shown" is not a table/, 'a view');
 like(error_of("SELECT mtm.set_column_merge('part', false)"), qr/^55000: .*partition "part" alone/, 'one partition');
 like(error_of("SELECT bdr.alter_table_conflict_detection('t', 'other')"), qr/^0A000/, 'an unknown method');
-like(error_of($_), qr/^0A000: table "\w+" could stop the merge/, $_)
+like(error_of($_), qr/^0A000: table "\w+" could get outdated generated values/, $_)
 	for "SELECT mtm.set_delta_column('item', 'x')", 'ALTER TABLE counter ADD CHECK (twice >= 0)';
 $c->query(3, "SELECT bdr.alter_table_conflict_detection('item', 'row_origin')");
 apart(1 => 'UPDATE item SET a = 55 WHERE id = 1', 2 => 'UPDATE item SET x = 1 WHERE id = 1');

@@ -17,7 +17,9 @@ $one->query($_) for 'BEGIN',
 	'CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, place int, price money NOT NULL UNIQUE)',
 	"SELECT mtm.set_delta_column('t', 'n')",
 	'CREATE UNLOGGED TABLE scratch (a int, EXCLUDE USING btree (a WITH =))',
-	'CREATE TABLE parts (a int UNIQUE DEFERRABLE) PARTITION BY LIST (a)',
+	'CREATE TABLE parts (a int) PARTITION BY LIST (a)', 'CREATE TABLE first PARTITION OF parts FOR VALUES IN (1)',
+	"SELECT mtm.make_table_local('parts')", 'ALTER TABLE parts ADD UNIQUE (a) DEFERRABLE',
+	'CREATE TABLE bare (a int, n int NOT NULL) PARTITION BY LIST (a)', "SELECT mtm.set_delta_column('bare', 'n')",
 	'CREATE TABLE loose (a int)',
 	'CREATE TABLE own (a int)', "SELECT mtm.make_table_local('own')",
 	'COMMIT';
@@ -34,6 +36,9 @@ for (
 	[ 'CREATE TABLE copied (LIKE scratch INCLUDING ALL)', 'copied', 'exclusion' ],
 	[ 'CREATE TABLE part PARTITION OF parts DEFAULT', 'part', 'deferrable' ],
 	[ 'ALTER TABLE parts ATTACH PARTITION loose DEFAULT', 'loose', 'deferrable' ],
+	[ 'CREATE TABLE prices (p money PRIMARY KEY) PARTITION BY RANGE (p)', 'prices', 'hash function' ],
+	[ 'ALTER TABLE bare ADD UNIQUE (a) DEFERRABLE', 'bare', 'deferrable' ],
+	[ 'CREATE INDEX ON bare (n)', 'bare', 'delta column' ],
 	[ 'CREATE SCHEMA s CREATE TABLE flags (b bit(3) PRIMARY KEY)', 'flags', 'hash function' ])
 {
 	my ($sql, $table, $cause) = @$_;
@@ -41,6 +46,8 @@ for (
 }
 is($one->state('ALTER TABLE own ADD UNIQUE (a) DEFERRABLE'), '', 'a local table can have such a constraint');
 is($one->state('ALTER TABLE own RENAME TO mine'), '', 'and can be renamed with it');
+is($one->state($_), '', "the last local partition: $_")
+	for 'ALTER TABLE parts DETACH PARTITION first', 'ALTER TABLE parts ATTACH PARTITION first DEFAULT', 'DROP TABLE first';
 $two->query('INSERT INTO t VALUES (1, 2, 3, 4)');
 $c->everywhere_is('SELECT id, n, place FROM t', '1|2|3', 'the table still takes writes');
 

@@ -58,14 +58,15 @@ CREATE TABLE former (until int GENERATED ALWAYS AS (id + 1) STORED) INHERITS ("a
 ALTER TABLE city ADD size numeric(3) DEFAULT 7; INSERT INTO former VALUES (1)
 CREATE TABLE booking (during int4range, EXCLUDE USING gist (during WITH &&))
 CREATE TABLE seat (n int UNIQUE DEFERRABLE)
+CREATE TABLE bare (n int UNIQUE DEFERRABLE) PARTITION BY LIST (n)
 CREATE FUNCTION obstacle(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN PERFORM pg_advisory_xact_lock(1); RETURN $1; END$$
 CREATE INDEX ON child (obstacle(id))
 SQL
 
 my $create = "SELECT mtm.create_cluster('one', '$one')";
-like((psql($one, $create))[1], qr/ERROR(?=.*booking)(?=.*seat)/s, 'tables that could take no writes are named');
+like((psql($one, $create))[1], qr/ERROR(?=.*booking)(?=.*seat)(?=.*bare)/s, 'tables that could take no writes are named');
 is(psql_ok($one, 'SELECT count(*) FROM mtm.members'), 0, 'before anything is changed');
-psql_ok($one, (map { "SELECT mtm.make_table_local('$_')" } qw(booking seat)), $create);
+psql_ok($one, (map { "SELECT mtm.make_table_local('$_')" } qw(booking seat)), 'DROP TABLE bare', $create);
 
 psql_ok($two, 'CREATE EXTENSION bdr CASCADE', "ALTER DATABASE mydb SET work_mem = '7MB'", 'ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app');
 my $join = "SELECT mtm.join_cluster('service=first', 'two', '$two')";

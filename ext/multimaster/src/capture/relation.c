@@ -516,7 +516,7 @@ mtm_relation_is_replicated(Oid relid)
 }
 
 static MtmRelation *
-build(Relation heap)
+build(Relation heap, Form_pg_class form)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster relation",
 												  ALLOCSET_SMALL_SIZES);
@@ -528,7 +528,7 @@ build(Relation heap)
 	rel->relid = RelationGetRelid(heap);
 	rel->context = context;
 	rel->identity = -1;
-	rel->kind = mtm_relation_kind(heap->rd_rel, nspname);
+	rel->kind = mtm_relation_kind(form, nspname);
 	if (is_common(heap, nspname))
 		rel->key = mtm_relation_key(nspname, RelationGetRelationName(heap));
 	if (rel->kind == MTM_RELATION_CAPTURED || rel->kind == MTM_RELATION_MATVIEW)
@@ -585,7 +585,7 @@ mtm_relation(Relation heap)
 		return last;
 	}
 
-	rel = build(heap);
+	rel = build(heap, heap->rd_rel);
 	slot = hash_search(cache, &relid, HASH_ENTER, &found);
 	if (found)
 		dispose(slot->rel);
@@ -597,9 +597,14 @@ mtm_relation(Relation heap)
 const char *
 mtm_merge_obstacle(Relation heap)
 {
-	/* Not the cached entry, which would outlive a change of the mode */
-	MtmRelation *rel = build(heap);
+	FormData_pg_class form = *heap->rd_rel;
+	MtmRelation *rel;
 
+	/* A partitioned table stands for a new partition, which would inherit its keys */
+	if (form.relkind == RELKIND_PARTITIONED_TABLE)
+		form.relkind = RELKIND_RELATION;
+	/* Not the cached entry, which would outlive a change of the mode */
+	rel = build(heap, &form);
 	dispose(rel);
 	return rel->kind == MTM_RELATION_CAPTURED ? why_not_merged(rel, heap) : NULL;
 }

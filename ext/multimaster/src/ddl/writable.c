@@ -7,6 +7,9 @@
  * refused.  There is no list of those statements: we check every table that a statement has both
  * invalidated and locked.
  *
+ * A partitioned table is judged by its partitions, which may all be local.  If it has none, it is
+ * judged by what it would pass on to the first one.
+ *
  * Earlier releases let such tables be created.  They can still be altered, if only to cure them.
  *
  *-------------------------------------------------------------------------
@@ -51,14 +54,29 @@ note_invalidation(Datum arg, Oid relid)
 	MemoryContextSwitchTo(old);
 }
 
-/* A merged sum could violate the constraint.  Earlier releases allowed this, so it does not prevent writes. */
+/* The merge cannot recompute such a column.  Earlier releases allowed this, so it does not prevent writes. */
 static const char constrained_sum[] = "a constraint or index expression on a generated column that depends on a delta column";
+
+static bool
+is_partitioned(Oid relid)
+{
+	return get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE;
+}
+
+static bool
+has_partitions(Oid relid)
+{
+	return is_partitioned(relid) && find_inheritance_children(relid, NoLock) != NIL;
+}
 
 static const char *
 obstacle_of(Relation table)
 {
-	const MtmRelation *rel = mtm_relation(table);
+	const MtmRelation *rel;
 
+	if (table->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
+		return mtm_merge_obstacle(table);
+	rel = mtm_relation(table);
 	for (int i = 0; rel->cannot_merge == NULL && i < rel->n_columns; i++)
 	{
 		if (rel->columns[i].delta && mtm_constrained_dependent(table, rel->columns[i].attnum) != InvalidAttrNumber)
@@ -74,8 +92,8 @@ find_obstacle(Oid relid, LOCKMODE if_held)
 	const char *obstacle = NULL;
 	Relation	table;
 
-	if (get_rel_relkind(relid) != RELKIND_RELATION || get_rel_persistence(relid) != RELPERSISTENCE_PERMANENT ||
-		!ConditionalLockRelationOid(relid, AccessShareLock))
+	if ((get_rel_relkind(relid) != RELKIND_RELATION && !is_partitioned(relid)) ||
+		get_rel_persistence(relid) != RELPERSISTENCE_PERMANENT || !ConditionalLockRelationOid(relid, AccessShareLock))
 		return NULL;
 	table = try_relation_open(relid, NoLock);
 	if (table != NULL)
@@ -137,13 +155,15 @@ mtm_require_mergeable(Oid relid)
 {
 	const char *obstacle = find_obstacle(relid, ShareUpdateExclusiveLock);
 
-	if (obstacle != NULL)
+	if (obstacle != NULL && !has_partitions(relid))
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 obstacle == constrained_sum ?
-				 errmsg("table \"%s\" could stop the merge of an asynchronous cluster", get_rel_name(relid)) :
+				 errmsg("table \"%s\" could get outdated generated values in an asynchronous cluster", get_rel_name(relid)) :
 				 errmsg("table \"%s\" would accept no writes in an asynchronous cluster", get_rel_name(relid)),
 				 errdetail("Concurrent changes cannot be merged in a table with %s.", obstacle),
+				 is_partitioned(relid) ?
+				 errhint("Change the definition, or first create the partitions and exclude them from replication with mtm.make_table_local().") :
 				 errhint("Change the definition, or first exclude the table from replication with mtm.make_table_local().")));
 }
 
@@ -164,6 +184,7 @@ void
 mtm_writable_utility(MtmUtility *call)
 {
 	static bool registered = false;
+	Node	   *stmt = call->pstmt->utilityStmt;
 	List	   *exempt;
 
 	if (!needs_check(call))
@@ -174,7 +195,7 @@ mtm_writable_utility(MtmUtility *call)
 	if (!registered)
 		CacheRegisterRelcacheCallback(note_invalidation, (Datum) 0);
 	registered = true;
-	exempt = already_unwritable(call->pstmt->utilityStmt);
+	exempt = already_unwritable(stmt);
 
 	Assert(invalidated == NIL);
 	watching = true;
@@ -189,6 +210,9 @@ mtm_writable_utility(MtmUtility *call)
 		list_deduplicate_oid(invalidated);
 		foreach(lc, invalidated)
 		{
+			/* The last local partition can be dropped */
+			if ((IsA(stmt, DropStmt) || IsA(stmt, DropOwnedStmt)) && is_partitioned(lfirst_oid(lc)))
+				continue;
 			if (!list_member_oid(exempt, lfirst_oid(lc)))
 				mtm_require_mergeable(lfirst_oid(lc));
 		}
@@ -219,7 +243,10 @@ mtm_require_all_mergeable(void)
 		const char *obstacle;
 		Relation	table;
 
-		if (mtm_relation_kind(form, schema) != MTM_RELATION_CAPTURED || strcmp(schema, MTM_EXTENSION_SCHEMA) == 0)
+		if (schema == NULL || strcmp(schema, MTM_EXTENSION_SCHEMA) == 0 || form->relpersistence != RELPERSISTENCE_PERMANENT)
+			continue;
+		if (form->relkind == RELKIND_PARTITIONED_TABLE ? has_partitions(form->oid) :
+			mtm_relation_kind(form, schema) != MTM_RELATION_CAPTURED)
 			continue;
 		table = try_relation_open(form->oid, AccessShareLock);
 		if (table == NULL)

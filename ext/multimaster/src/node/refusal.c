@@ -102,7 +102,7 @@ mtm_refuse(int elevel, MtmRefused what)
 					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 					 errmsg("this node accepts no sessions: %s", why),
 					 errdetail("The node's state is \"%s\".", name),
-					 errhint("%s  To inspect this node, connect with options='-c multimaster.allow_stale_reads=on'.", hint)));
+					 errhint("%s  To run commands on this node, connect with options='-c multimaster.allow_stale_reads=on'.", hint)));
 			break;
 		case MTM_REFUSED_STATEMENT:
 			ereport(elevel,
