@@ -278,6 +278,14 @@ $c->wait_until_waits($waiter, "wait_event_type = 'Extension'");
 $holder->query('ROLLBACK');
 is($s->received_state, '', 'it ends although VACUUM FULL waits for it');
 is($waiter->received_state, '', 'and then VACUUM FULL runs');
+
+# Commands that concern no other node must clean up after themselves too
+$waiter->query('CREATE TEMP TABLE scratch (id int PRIMARY KEY)');
+for my $sql ('REINDEX TABLE CONCURRENTLY scratch', 'CLUSTER pg_toast.pg_toast_826 USING pg_toast_826_index')
+{
+	$waiter->query($sql);
+	unlike($waiter->{answer}, qr/WARNING/, "$sql leaks no snapshot");
+}
 $c->is_identical('after all that');
 
 done_testing();

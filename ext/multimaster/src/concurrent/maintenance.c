@@ -218,9 +218,10 @@ in_session(Maintenance *m)
 		if (m->parts == NIL && !ActiveSnapshotSet())
 			PushActiveSnapshot(GetTransactionSnapshot());
 		do_share(m);
+		/* the portal would not release the snapshot that we pushed */
+		next_transaction(m);
 		if (everywhere)
 		{
-			next_transaction(m);
 			mtm_in_turn_catch_up();
 			mtm_in_turn_others(turn, m->id, m->text);
 			mtm_queue_set_state(m->id, MTM_STATE_DONE, NULL);
