@@ -55,7 +55,7 @@ extern List *mtm_unsafe_partition_keys(void);
 extern void mtm_warn_of_partition_keys(void);
 
 #define MTM_PARTITION_KEY_HINT \
-	"Partition an enum column by list or range, or use a key of a built-in type such as integer or text."
+	"Partition by list or range on a plain column, or use a key such as an integer or text with a deterministic collation."
 
 /* ---- monitor.c ---- */
 
