@@ -201,7 +201,7 @@ static struct table *
 read_lost(PGconn *conn, int timeout_ms)
 {
 	static const char query[] =
-		"SELECT schemaname AS schema, relname AS \"table\", applier AS conflicts FROM mtm.stat_conflicts"
+		"SELECT schemaname AS schema, coalesce(relname, '(dropped)') AS \"table\", applier AS conflicts FROM mtm.stat_conflicts"
 		" WHERE applier > 0 ORDER BY applier DESC, 1, 2 LIMIT 10";
 	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
 	struct table *t = PQresultStatus(result) == PGRES_TUPLES_OK ? result_table(result) : NULL;
