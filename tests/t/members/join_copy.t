@@ -56,6 +56,11 @@ CREATE EXTENSION seg; CREATE TABLE measure AS SELECT '1.2345678'::seg AS s
 CREATE TABLE city (id int NOT NULL CHECK (id > 0)); CREATE TABLE "a capital" (state text COLLATE "C" DEFAULT 'x') INHERITS (city)
 CREATE TABLE former (until int GENERATED ALWAYS AS (id + 1) STORED) INHERITS ("a capital")
 ALTER TABLE city ADD size numeric(3) DEFAULT 7; INSERT INTO former VALUES (1)
+DO $$BEGIN IF current_setting('server_version_num')::int < 180000 THEN ALTER TABLE "a capital" ALTER id DROP NOT NULL; END IF; END$$
+CREATE TABLE form (s varchar(9) CHECK (s IN ('a', '::character varying])::')), n int CHECK (n BETWEEN 1 AND 9 AND n <> 5), UNIQUE (s, n))
+CREATE INDEX ON form (n) WHERE n NOT BETWEEN 2 AND 3 OR s NOT IN ('a', 'b')
+CREATE VIEW framed AS SELECT bool_or(n > 1) OVER (ROWS BETWEEN 1 PRECEDING AND CURRENT ROW) AND true AS b FROM form
+ALTER TABLE form RENAME s TO x; ALTER TABLE form RENAME n TO s; ALTER TABLE form RENAME x TO n
 CREATE TABLE booking (during int4range, EXCLUDE USING gist (during WITH &&))
 CREATE TABLE seat (n int UNIQUE DEFERRABLE)
 CREATE TABLE bare (n int UNIQUE DEFERRABLE) PARTITION BY LIST (n)
@@ -94,6 +99,10 @@ psql_ok($two, $join);
 is_deeply(contents($two), contents($one), 'the joined node has the same dump');
 is(psql_ok($two, 'SELECT * FROM stock, earlier'), '1|1998|2|42', 'nothing was checked or computed again');
 is(psql_ok($two, 'SELECT * FROM "a capital", former'), '1|x|7|1|x|2|7', 'inheritance children keep their column order');
+my $required = 'SELECT count(*) FROM pg_attribute WHERE attinhcount > 0 AND attnotnull';
+is(psql_ok($two, $required), psql_ok($one, $required), 'and their nullable columns');
+is(psql_ok($two, "SELECT attname FROM pg_attribute WHERE attrelid = 'form_s_n_key'::regclass ORDER BY attnum"), "s\nn",
+	'an index keeps the former names of its columns');
 is(psql_ok($two, "SELECT s = '1.2345678' FROM measure"), 't', 'a value is exact although its text is rounded');
 is(psql_ok($two, 'SET enable_seqscan = off', 'SELECT parent FROM child WHERE id = 1'), 99, 'indexes have the rows');
 is(psql_ok($two, "SELECT has_table_privilege('web', 'bdr.node_summary', 'SELECT'), nextval('parent_id_seq') > 1, count(*) FROM mtm.local_tables"),

@@ -61,6 +61,7 @@ create_definitions(PGconn *source, const char *script)
 	/* it is needed to parse the rest */
 	if (setting != NULL)
 		mtm_copy_execute(pnstrdup(setting, strcspn(setting, ";")));
+	script = mtm_copy_exact_expressions(script);
 	foreach(lc, pg_parse_query(script))
 	{
 		RawStmt    *raw = lfirst_node(RawStmt, lc);

@@ -4,7 +4,8 @@
  *		Copies the properties that a dump of the definitions leaves out.
  *
  * These are the owners and privileges of the database, of large objects and of the objects
- * of extensions, and the database's settings.  The database may have another name here.
+ * of extensions, the database's settings, and some properties of columns.  The database may have
+ * another name here.
  *
  *-------------------------------------------------------------------------
  */
@@ -89,6 +90,23 @@ static const char *const source_statements[] = {
 	" WHERE classoid = 'pg_largeobject'::regclass",
 
 	"SELECT 'DROP SCHEMA IF EXISTS public' WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'public')",
+
+	/* An inheritance child may have dropped the NOT NULL that it got from its parent */
+	"SELECT DISTINCT format('ALTER TABLE ONLY %s ALTER %I DROP NOT NULL', c.oid::regclass, a.attname)"
+	" FROM pg_class c JOIN pg_inherits ON inhrelid = c.oid JOIN pg_attribute a ON a.attrelid = c.oid"
+	" WHERE relkind IN ('r', 'f') AND relpersistence <> 't' AND NOT relispartition"
+	" AND a.attinhcount > 0 AND NOT a.attnotnull AND NOT a.attisdropped",
+
+	/*
+	 * An index keeps the old name of a renamed column, and its copies on new partitions are named
+	 * after that.  It takes two steps, because names may have been swapped.
+	 */
+	"SELECT format('UPDATE pg_attribute SET attname = %s WHERE attrelid = to_regclass(%L) AND attname <> %s',"
+	"  coalesce(temporary, wanted), indexrelid::regclass, wanted)"
+	" FROM pg_index JOIN pg_class c ON c.oid = indexrelid,"
+	"  format('(%L::name[])[attnum]', ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)) wanted,"
+	"  (VALUES (1, 'gen_random_uuid()'), (2, NULL)) s (step, temporary)"
+	" WHERE c.oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace ORDER BY step",
 };
 
 /* Runs the statements that a local query returns */

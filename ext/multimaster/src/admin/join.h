@@ -33,6 +33,8 @@ extern bool mtm_copy_database(PGconn *target, const char *source, const char *sn
 extern void mtm_copy_execute(const char *statement);
 /* Right after an inheritance child was created.  The name is qualified and quoted. */
 extern void mtm_copy_column_order(PGconn *source, const char *table);
+/* Returns the dump with casts that keep the parser from simplifying its expressions */
+extern char *mtm_copy_exact_expressions(const char *script);
 
 /* ---- copy_rows.c ---- */
 
