@@ -83,13 +83,15 @@ sub pause_merges
 	return POSIX::_exit(0);
 }
 
+my $newest_entry = 'SELECT greatest(' . join(', ', map { "(SELECT max(place) FROM mtm.journal$_)" } 1 .. 3) . ')';
+
 # What a merge does itself travels, too.  False: that does not end
 sub settle
 {
 	my $before = '';
 	for (1 .. 30)
 	{
-		my $written = join ' ', map { $_->query('SELECT pg_current_snapshot()') } @watchers;
+		my $written = join ' ', map { $_->query($newest_entry) } @watchers;
 		return 1 if $written eq $before;
 		$before = $written;
 		my @positions = map { $_->query('SELECT mtm.journal_position()') } @watchers;
