@@ -717,3 +717,20 @@ merge_repairs(struct merge_run *run)
 	}
 	return first;
 }
+
+bool
+merge_repair_undoes_deletion(const struct merge_repair *repair)
+{
+	const struct merge_item *item = repair->to;
+
+	if (item == NULL || repair->from != NULL || original(item) != NULL || item->came_from != NULL || merge_past_deletion(item) == 0)
+		return false;
+	if (item->states[item->cursor].image == NULL)
+		return item->restored;
+	for (int i = 0; i < item->n_records; i++)
+	{
+		if (item->records[i].image == item->states[item->cursor].image)
+			return item->records[i].born == merge_past_born(item);
+	}
+	return false;
+}

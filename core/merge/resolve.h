@@ -245,6 +245,8 @@ struct merge_repair
 
 /* After merge_resolve(): its net effect, without the intermediate steps */
 extern struct merge_repair *merge_repairs(struct merge_run *run);
+/* Does it bring back the row that was last deleted under its key? */
+extern bool merge_repair_undoes_deletion(const struct merge_repair *repair);
 
 /*
  * Nodes that repair at the same moment can keep answering each other's repairs.  To break the

@@ -13,6 +13,7 @@
  *	   if they have changed since; no conflict reaches across DDL on its table.
  * I4. Images are kept for a minute after the horizon has passed them, because a repair can
  *	   itself be in conflict with a later change.
+ * I5. Memos are stored under names derived from the row's, so that each scan reads only what it needs.
  *
  *-------------------------------------------------------------------------
  */
@@ -26,6 +27,7 @@
 #include "catalog/partition.h"
 #include "commands/trigger.h"
 #include "common/hashfn.h"
+#include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "storage/spin.h"
 #include "utils/fmgroids.h"
@@ -48,6 +50,14 @@ typedef enum Role
 	AFTER_ARRIVING
 } Role;
 
+/* I5 */
+typedef enum Section
+{
+	RECORDS, LINKS, UPDATES
+} Section;
+
+#define SECTION_STEP	UINT64CONST(0x9E3779B97F4A7C15)
+
 /* In the write set, the tuple follows this */
 typedef struct Note
 {
@@ -55,6 +65,7 @@ typedef struct Note
 	MtmRowKey	other;
 	uint32		shape;			/* I3 */
 	Role		role;
+	bool		needs_link;		/* if it ends a move */
 } Note;
 
 /* The move whose second half is expected */
@@ -104,10 +115,25 @@ shape_of(TupleDesc desc)
 	return shape;
 }
 
+static Section
+section_of(char kind)
+{
+	if (kind == MTM_MEMO_MOVED || kind == MTM_MEMO_RESTORED || kind == MTM_MEMO_STRANGER)
+		return LINKS;
+	return kind == MTM_MEMO_UPDATE ? UPDATES : RECORDS;
+}
+
+/* Zero is reserved for TRUNCATE */
+static uint64
+name_in(Section section, const MtmRowKey *key)
+{
+	return section == RECORDS ? key->key : Max(key->key + SECTION_STEP * section, 1);
+}
+
 /* ---- writing ---- */
 
 static void
-insert_image(const Note *note, enum merge_record_kind kind, merge_version version, merge_version born, const bytea *image)
+insert_image(const Note *note, char kind, merge_version version, merge_version born, const bytea *image)
 {
 	static int64 sequence = 0;
 	Relation	rel = mtm_own_table_open("row_images", RowExclusiveLock);
@@ -115,7 +141,7 @@ insert_image(const Note *note, enum merge_record_kind kind, merge_version versio
 	bool		nulls[IMAGE_COLUMNS] = {[IMAGE_TUPLE] = image == NULL};
 	Datum		values[IMAGE_COLUMNS] = {
 		[IMAGE_RELATION] = ObjectIdGetDatum(note->key.relid),
-		[IMAGE_KEY] = UInt64GetDatum(note->key.key),
+		[IMAGE_KEY] = UInt64GetDatum(name_in(section_of(kind), &note->key)),
 		[IMAGE_KEY2] = UInt64GetDatum(note->key.key2),
 		[IMAGE_KEPT] = Int64GetDatum(mtm_images_clock()),
 		[IMAGE_SEQUENCE] = Int64GetDatum(sequence++),
@@ -125,7 +151,7 @@ insert_image(const Note *note, enum merge_record_kind kind, merge_version versio
 		[IMAGE_OTHER_KEY2] = UInt64GetDatum(note->other.key2),
 		[IMAGE_OTHER_RELATION] = ObjectIdGetDatum(note->other.relid),
 		[IMAGE_SHAPE] = UInt32GetDatum(note->shape),
-		[IMAGE_KIND] = CharGetDatum((char) kind),
+		[IMAGE_KIND] = CharGetDatum(kind),
 		[IMAGE_TUPLE] = PointerGetDatum(image)
 	};
 
@@ -164,6 +190,8 @@ store(const Note *note, const MtmImagePlace *place, const char *tuple, size_t le
 
 		insert_image(&source, MERGE_RECORD_MOVED_OUT, place->version, move.born, NULL);
 		insert_image(note, MERGE_RECORD_MOVED_IN, place->version, place->born, image);
+		if (note->needs_link)
+			mtm_images_keep_link(MTM_MEMO_MOVED, &note->other, move.born, &note->key, place->born);
 	}
 	else
 		insert_image(note, place->taken ? MERGE_RECORD_STATE : MERGE_RECORD_LOSER, place->version, place->born, image);
@@ -268,6 +296,7 @@ keep_change(Relation rel, const MtmRowKey *key, TupleTableSlot *old, TupleTableS
 	if (arrives)
 	{
 		note.other = move.from;
+		note.needs_link = place == NULL && mtm_relation(rel)->has_delta;
 		move.owner = 0;
 	}
 	else if (moved)
@@ -323,16 +352,40 @@ mtm_images_truncate(Oid relid, merge_version number)
 	insert_image(&marker, MERGE_RECORD_STATE, number, 0, NULL);
 }
 
+void
+mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next)
+{
+	Note		note = {*key, *other};
+
+	Assert(section_of(kind) == LINKS);
+	insert_image(&note, kind, next, born, NULL);
+}
+
+/* The flags follow the tuple */
+void
+mtm_images_keep_missed(const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
+{
+	TupleDesc	desc = row->tts_tupleDescriptor;
+	Note		note = {.key = *key,.shape = shape_of(desc)};
+	HeapTuple	tuple = toast_build_flattened_tuple(desc, row->tts_values, row->tts_isnull);
+	StringInfoData image;
+
+	pq_begintypsend(&image);
+	appendBinaryStringInfo(&image, (const char *) tuple->t_data, tuple->t_len);
+	appendBinaryStringInfo(&image, (const char *) changed, sizeof(bool) * desc->natts);
+	insert_image(&note, MTM_MEMO_UPDATE, version, born, pq_endtypsend(&image));
+}
+
 /* ---- reading ---- */
 
 static SysScanDesc
-begin_scan(Relation images, Relation index, Oid relid, const MtmRowKey *key)
+begin_scan(Relation images, Relation index, Oid relid, const MtmRowKey *key, Section section)
 {
 	ScanKeyData keys[2];
 
 	ScanKeyInit(&keys[0], IMAGE_RELATION + 1, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
 	if (key != NULL)
-		ScanKeyInit(&keys[1], IMAGE_KEY + 1, BTEqualStrategyNumber, F_INT8EQ, UInt64GetDatum(key->key));
+		ScanKeyInit(&keys[1], IMAGE_KEY + 1, BTEqualStrategyNumber, F_INT8EQ, UInt64GetDatum(name_in(section, key)));
 	return systable_beginscan_ordered(images, index, SnapshotSelf, key != NULL ? 2 : 1, keys);
 }
 
@@ -340,7 +393,7 @@ static merge_version
 last_truncation(Relation images, Relation index, Oid relid, merge_version *kept)
 {
 	const MtmRowKey marker = {.relid = relid};
-	SysScanDesc scan = begin_scan(images, index, relid, &marker);
+	SysScanDesc scan = begin_scan(images, index, relid, &marker, RECORDS);
 	merge_version last = 0;
 	HeapTuple	tuple;
 
@@ -366,19 +419,26 @@ tuple_of(Datum datum)
 	/* The copy is aligned */
 	tuple->t_len = VARSIZE_ANY_EXHDR(bytes);
 	tuple->t_data = memcpy(palloc(tuple->t_len), VARDATA_ANY(bytes), tuple->t_len);
+
+	/*
+	 * Recent minor releases keep the version of the row type in these fields, and refuse to read the
+	 * tuple after ALTER COLUMN TYPE, even if the type is the same.  I3 makes that check unnecessary.
+	 */
+	tuple->t_data->t_infomask &= ~HEAP_XACT_MASK;
+	ItemPointerSetInvalid(&tuple->t_data->t_ctid);
 	return tuple;
 }
 
-void
-mtm_images_scan(Relation rel, const MtmRowKey *key, void (*visit) (const MtmStoredImage *image, void *arg), void *arg)
+static void
+scan_section(Relation rel, const MtmRowKey *key, Section section, MtmImageVisitor visit, void *arg)
 {
 	uint32		shape = shape_of(RelationGetDescr(rel));
-	Relation	images = mtm_own_table_open("row_images", AccessShareLock);
+	Relation	images = mtm_own_table_open("row_images", section == UPDATES ? RowExclusiveLock : AccessShareLock);
 	Relation	index = mtm_valid_index_open(images, IMAGE_RELATION + 1, 2);
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster row image", ALLOCSET_DEFAULT_SIZES);
 	merge_version truncated_here = 0;
 	merge_version truncated = last_truncation(images, index, RelationGetRelid(rel), &truncated_here);
-	SysScanDesc scan = begin_scan(images, index, RelationGetRelid(rel), key);
+	SysScanDesc scan = begin_scan(images, index, RelationGetRelid(rel), key, section);
 	HeapTuple	tuple;
 
 	while (HeapTupleIsValid(tuple = systable_getnext_ordered(scan, ForwardScanDirection)))
@@ -393,17 +453,26 @@ mtm_images_scan(Relation rel, const MtmRowKey *key, void (*visit) (const MtmStor
 		image.key = (MtmRowKey) {RelationGetRelid(rel), 0, DatumGetUInt64(v[IMAGE_KEY]), DatumGetUInt64(v[IMAGE_KEY2])};
 		image.other = (MtmRowKey) {DatumGetObjectId(v[IMAGE_OTHER_RELATION]), 0, DatumGetUInt64(v[IMAGE_OTHER_KEY]),
 		DatumGetUInt64(v[IMAGE_OTHER_KEY2])};
-		image.record.kind = DatumGetChar(v[IMAGE_KIND]);
+		if (section == RECORDS)
+			image.record.kind = DatumGetChar(v[IMAGE_KIND]);
+		else
+			image.memo = DatumGetChar(v[IMAGE_KIND]);
 		image.record.version = DatumGetInt64(v[IMAGE_VERSION]);
 		image.record.born = DatumGetInt64(v[IMAGE_BORN]);
 		image.record.kept = DatumGetInt64(v[IMAGE_KEPT]);
 		image.sequence = DatumGetInt64(v[IMAGE_SEQUENCE]);
-		if ((key != NULL && image.key.key2 != key->key2) || image.key.key == 0 ||
+		if ((key != NULL && image.key.key2 != key->key2) || image.key.key == 0 || section_of(DatumGetChar(v[IMAGE_KIND])) != section ||
 			(image.record.born != 0 ? image.record.born < truncated : image.record.kept <= truncated_here) ||
-			(image.record.kind != MERGE_RECORD_MOVED_OUT && DatumGetUInt32(v[IMAGE_SHAPE]) != shape))
+			(section != LINKS && image.record.kind != MERGE_RECORD_MOVED_OUT && DatumGetUInt32(v[IMAGE_SHAPE]) != shape))
 			continue;
 		old = MemoryContextSwitchTo(context);
 		image.tuple = nulls[IMAGE_TUPLE] ? NULL : tuple_of(v[IMAGE_TUPLE]);
+		if (section == UPDATES && image.tuple != NULL)
+		{
+			image.tuple->t_len -= sizeof(bool) * RelationGetNumberOfAttributes(rel);
+			image.changed = (const bool *) ((const char *) image.tuple->t_data + image.tuple->t_len);
+			CatalogTupleDelete(images, &tuple->t_self);
+		}
 		visit(&image, arg);
 		MemoryContextSwitchTo(old);
 		MemoryContextReset(context);
@@ -411,7 +480,25 @@ mtm_images_scan(Relation rel, const MtmRowKey *key, void (*visit) (const MtmStor
 	systable_endscan_ordered(scan);
 	MemoryContextDelete(context);
 	index_close(index, AccessShareLock);
-	table_close(images, AccessShareLock);
+	table_close(images, section == UPDATES ? NoLock : AccessShareLock);
+}
+
+void
+mtm_images_scan(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg)
+{
+	scan_section(rel, key, RECORDS, visit, arg);
+}
+
+void
+mtm_images_scan_links(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg)
+{
+	scan_section(rel, key, LINKS, visit, arg);
+}
+
+void
+mtm_images_take_missed(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg)
+{
+	scan_section(rel, key, UPDATES, visit, arg);
 }
 
 /* I4 */

@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "executor/executor.h"
+#include "utils/datum.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -315,6 +316,27 @@ mtm_combine_done(const MtmCombined *c)
 }
 
 /* ---- a change of an earlier life ---- */
+
+Bitmapset *
+mtm_combine_changed_columns(const MtmEncounter *e, Datum *increments)
+{
+	const MtmCombined *c = begin(e);
+	Bitmapset  *columns = NULL;
+
+	for (int i = 0; i < c->rel->n_columns; i++)
+	{
+		Form_pg_attribute att = TupleDescAttr(c->rel->desc, c->rel->columns[i].attnum - 1);
+		Datum		after;
+		Datum		before;
+
+		if (c->rel->columns[i].delta && get_increment(c, att, &after, &before) && !datum_image_eq(after, before, att->attbyval, att->attlen))
+			increments[att->attnum - 1] = mtm_delta_sum(att->atttypid, mtm_delta_from_text(att->atttypid, "0"), after, before);
+		else if (c->rel->columns[i].delta || item_of(c, att->attnum) == NULL)
+			continue;
+		columns = bms_add_member(columns, att->attnum);
+	}
+	return columns;
+}
 
 bool
 mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)

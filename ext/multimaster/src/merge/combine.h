@@ -40,6 +40,14 @@ extern bool mtm_combine_skipped(const MtmEncounter *e, enum merge_op op);
 extern void mtm_combine_truncated(MtmChangeRelation *name, Relation rel, TupleTableSlot *row,
 								  merge_version truncated, const MtmMergeEntry *entry);
 
+/* The columns that an update's record lists, and the delta columns that it changes.  increments is by attnum - 1. */
+extern Bitmapset *mtm_combine_changed_columns(const MtmEncounter *e, Datum *increments);
+
+/* ---- missed.c ---- */
+
+/* For each merged change.  remote is NULL for a deletion. */
+extern void mtm_missed_note(const MtmEncounter *e, TupleTableSlot *remote, struct merge_result result);
+
 /* ---- rows.c ---- */
 
 /* Stores the row, even as a duplicate (violations.c, U1).  Returns false if the caller must look again. */

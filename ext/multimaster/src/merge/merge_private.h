@@ -168,6 +168,8 @@ extern void mtm_violation_displaced(Relation rel, const MtmRowKey *key, merge_ve
 extern void mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, const MtmMergeEntry *entry);
 /* The entry has taken a value from a parent.  Another row may have it now, or later in this transaction. */
 extern void mtm_violation_stray(Oid relid, ItemPointer tid, Oid constraint, const MtmMergeEntry *entry);
+/* An update is waiting to be added to this row (missed.c) */
+extern void mtm_violation_missed(const MtmRowKey *key);
 extern bool mtm_violations_exist(void);
 /* Before and after the commit */
 extern void mtm_violations_resolve(void);

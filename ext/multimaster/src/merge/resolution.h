@@ -7,6 +7,7 @@
  *	 items.c		finds, locks and writes the rows, and loads their past
  *	 relatives.c	their parents and children, present and former
  *	 variants.c		derives new images of a row, and checks them
+ *	 missed.c		adds concurrent updates to a row that was restored or moved
  *
  * Tables, items and images live in mtm_resolution_context, for one run.  Anything else is
  * allocated in the current context, which is reset after each callback.
@@ -27,6 +28,7 @@ typedef struct MtmWriter
 } MtmWriter;
 
 typedef struct MtmRelationship MtmRelationship;
+typedef struct MtmCatchUp MtmCatchUp;
 
 typedef struct MtmConstraint
 {
@@ -72,6 +74,7 @@ typedef struct MtmItem
 	merge_version version;		/* set with core.records */
 	bool		arrived;		/* it became a duplicate by a merged change */
 	uint64		search;			/* the last one in relatives.c that found it */
+	MtmCatchUp *catch_up;		/* set by mtm_missed_catch_up() */
 } MtmItem;
 
 static inline MtmItem *
@@ -129,6 +132,16 @@ extern void mtm_relatives_set_callbacks(struct merge_db *db);
 extern Datum mtm_cast_value(Datum value, Oid from, Oid to, int32 typmod);
 /* Can the table's index expressions be computed for it? */
 extern bool mtm_image_can_be_indexed(MtmImage image);
+/* A copy, with its generated columns recomputed if possible */
+extern MtmImage mtm_image_regenerate(MtmImage image);
 extern void mtm_variants_set_callbacks(struct merge_db *db);
+
+/* ---- missed.c ---- */
+
+extern bool mtm_missed_concerns(const MtmItemTable *table);
+/* The row with the updates that it has missed.  restored: the life that was just restored, or NULL. */
+extern MtmImage mtm_missed_catch_up(MtmItem *item, const merge_version *restored);
+/* When that row is in the journal */
+extern void mtm_missed_done(const MtmItem *item);
 
 #endif							/* MTM_MERGE_RESOLUTION_H */

@@ -109,6 +109,7 @@ keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result res
 	if (e->entry->resolves && result.conflict != MERGE_TRUNCATED)
 	{
 		note_revival(e, slot, taken);
+		mtm_missed_note(e, slot, result);
 		mtm_images_merged(e->table->rel, &e->key, e->old, slot, change->moved, &place);
 		if (inserts && (!taken || e->old != NULL))
 			mtm_violation_displaced(e->table->rel, &e->key, taken ? e->row.born : change->life, e->entry);

@@ -239,6 +239,14 @@ mtm_image_can_be_indexed(MtmImage image)
 	return true;
 }
 
+MtmImage
+mtm_image_regenerate(MtmImage image)
+{
+	Variant		v = {*image,.generate = true};
+
+	return complete(&v) != NULL ? v.result : mtm_image_copy(image->table, image->values, image->isnull);
+}
+
 /* What was added to a delta column counts even if the update loses (merge.h, R4) */
 static void
 keep_deltas(Variant *v, MtmImage present)
@@ -288,11 +296,10 @@ revert(struct merge_item *item, MtmImage before)
 {
 	Variant		v = variant_of(before, before->table);
 
-	v.check = false;
 	keep_deltas(&v, item->image);
 	if (!before->table->replicated || !mtm_relation(before->table->rel)->has_delta)
 		return before;
-	return complete(&v) != NULL ? v.result : mtm_image_copy(before->table, v.image.values, v.image.isnull);
+	return mtm_image_regenerate(&v.image);
 }
 
 static MtmImage

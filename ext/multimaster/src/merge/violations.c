@@ -8,6 +8,7 @@
  * U2. A suspect is a row that this transaction has written or locked, so its TID leads to its
  *	   latest version.  It is only a hint; the rules look at the row as it is in the end.
  * U3. The net effect of the repair is replicated as one entry, and recorded in the history.
+ * U4. A second entry adds the updates that restored and moved rows have missed (missed.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -43,8 +44,17 @@ typedef struct Suspect
 	bool		stray;			/* for merge_keep_parent() */
 } Suspect;
 
+/* U4 */
+typedef struct Outdated
+{
+	MtmRowKey	key;
+	bool		restored;		/* by this transaction ... */
+	merge_version life;			/* ... from this life */
+} Outdated;
+
 /* In TopTransactionContext */
 static List *suspects = NIL;
+static List *outdated = NIL;
 static List *writers = NIL;
 static const struct merge_seen *last_seen = NULL;
 static bool client_involved = false;
@@ -65,28 +75,36 @@ static bool backoff_due = false;
 static void
 forget(void *arg)
 {
-	suspects = writers = NIL;
+	suspects = outdated = writers = NIL;
 	last_seen = NULL;
 	client_involved = false;
 }
 
-static Suspect *
-add_suspect(Oid relid, const MtmMergeEntry *entry)
+/* Appends a zeroed element */
+static void *
+add_to(List **list, size_t size)
 {
 	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
-	Suspect    *suspect = palloc0(sizeof(Suspect));
 
-	if (suspects == NIL)
+	if (suspects == NIL && outdated == NIL)
 	{
 		MemoryContextCallback *callback = palloc0(sizeof(MemoryContextCallback));
 
 		callback->func = forget;
 		MemoryContextRegisterResetCallback(TopTransactionContext, callback);
 	}
-	suspect->key.relid = relid;
-	suspects = lappend(suspects, suspect);
-	client_involved |= !entry->is_repair;
+	*list = lappend(*list, palloc0(size));
 	MemoryContextSwitchTo(old);
+	return llast(*list);
+}
+
+static Suspect *
+add_suspect(Oid relid, const MtmMergeEntry *entry)
+{
+	Suspect    *suspect = add_to(&suspects, sizeof(Suspect));
+
+	suspect->key.relid = relid;
+	client_involved |= !entry->is_repair;
 	return suspect;
 }
 
@@ -246,6 +264,13 @@ mtm_violation_orphan(Oid relid, ItemPointer tid, Oid constraint, bool written, c
 	relation_close(rel, NoLock);
 }
 
+void
+mtm_violation_missed(const MtmRowKey *key)
+{
+	*(Outdated *) add_to(&outdated, sizeof(Outdated)) = (Outdated) {*key};
+	remember_writer(key->relid);
+}
+
 bool
 mtm_violations_exist(void)
 {
@@ -403,6 +428,15 @@ resolve_suspects(struct merge_run *run, bool strays)
 }
 
 static void
+note_restored(const MtmItem *item)
+{
+	struct merge_row row;
+
+	mtm_versions_get(&item->key, true, &row);
+	*(Outdated *) add_to(&outdated, sizeof(Outdated)) = (Outdated) {item->key, true, row.born};
+}
+
+static void
 resolve(bool only_here)
 {
 	struct merge_db db;
@@ -422,17 +456,55 @@ resolve(bool only_here)
 		if (repair->outcome >= MERGE_ROW_LOST)
 			mtm_difference_keep(MTM_DIFFERENCE_CONFLICT, item->table->rel, mtm_image_slot(repair->before), NULL,
 								repair->outcome == MERGE_ROW_LOST ?
-								"a conflict has discarded a row that nobody deleted; see mtm.discarded_rows and mtm.restore_row()" :
+								"a conflict may have discarded a row that nobody deleted; see mtm.discarded_rows and mtm.restore_row()" :
 								"a conflict has left a row without its parent; see mtm.conflict_history");
 		if (only_here)
 			mtm_difference_keep(MTM_DIFFERENCE_DUPLICATE_KEY, item->table->rel, mtm_image_slot(item->sample), NULL,
 								"the row was changed or deleted on this node only, because a skipped change may have caused the conflict");
 		else if (item->table->replicated)
 			replicate(repair);
+		if (merge_repair_undoes_deletion(repair) && mtm_missed_concerns(item->table))
+			note_restored(item);
 		mtm_items_reset_memory();
 	}
 	if (only_here)
 		note_unresolved_orphans();
+}
+
+/* U4 */
+static void
+catch_up(void)
+{
+	struct merge_db db;
+	MtmItem   **done;
+	int			n_done = 0;
+
+	mtm_items_set_callbacks(&db);
+	mtm_items_begin(writers, true);
+	mtm_rows_begin_entry(mtm_resolution_context);
+	done = mtm_items_alloc(sizeof(MtmItem *) * list_length(outdated));
+	/* Backward, so that a restoration takes precedence over other mentions of its row */
+	for (int i = list_length(outdated) - 1; i >= 0; i--)
+	{
+		const Outdated *row = list_nth(outdated, i);
+		MtmItem    *item = mtm_item_by_key(&row->key);
+
+		if (item != NULL && item->core.image != NULL && item->catch_up == NULL)
+		{
+			MtmImage	image = mtm_missed_catch_up(item, row->restored ? &row->life : NULL);
+
+			if (!db.equal(image, item->core.image) && db.write(&item->core, image))
+				capture(item->table, item, item, false);
+			done[n_done++] = item;
+		}
+		mtm_items_reset_memory();
+	}
+	mtm_rows_end_entry();
+	if (!mtm_writeset_is_empty())
+		mtm_journal_write_own(MTM_JOURNAL_EXTENDED);
+	for (int i = 0; i < n_done; i++)
+		mtm_missed_done(done[i]);
+	mtm_items_end();
 }
 
 void
@@ -441,7 +513,7 @@ mtm_violations_resolve(void)
 	MtmOwnRights rights;
 	bool		only_here;
 
-	if (suspects == NIL)
+	if (suspects == NIL && outdated == NIL)
 		return;
 	CommandCounterIncrement();
 	PushActiveSnapshot(GetLatestSnapshot());
@@ -459,6 +531,8 @@ mtm_violations_resolve(void)
 		repaired_ms = mtm_lease_clock_ms();
 		backoff_due = true;
 	}
+	if (outdated != NIL && !only_here)
+		catch_up();
 	mtm_own_rights_end(&rights);
 	PopActiveSnapshot();
 	forget(NULL);
