@@ -16,17 +16,23 @@
  *	   is used no more.
  * B4. A block that is lost (crash, restart, room for another one) leaves a gap.
  * B5. One backend at a time fetches a new block; the others wait for it.
+ * B6. An applier cannot wait for a block, because the grant would commit after
+ *	   its own transaction.  For a local table, whose values need only be unique
+ *	   on this node, it gives up the spent block and draws beyond it.  A later
+ *	   block never moves such a page back.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "commands/sequence.h"
 #include "common/int.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/atomics.h"
 #include "storage/condition_variable.h"
 #include "storage/ipc.h"
+#include "storage/lmgr.h"
 #include "storage/lwlock.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
@@ -182,9 +188,25 @@ size_to_ask_for(const MtmBlock *block, const MtmSequenceDef *def)
 	return size;
 }
 
+/* B6.  With the lock held exclusively; returns false if no value is left. */
+static bool
+skip_drawn(const MtmSessionSequence *seq, MtmGrant *grant)
+{
+	MtmPosition page;
+	int64		drawn;
+
+	mtm_sequence_page(seq->relid, &seq->def, &page);
+	drawn = mtm_position_lead(&page, &seq->def, grant->first);
+	if (drawn >= grant->count)
+		return false;
+	grant->first += drawn * seq->def.increment;
+	grant->count -= drawn;
+	return true;
+}
+
 /* Where the new values continue the old ones the page need not be moved */
 static bool
-take_grant(MtmSessionSequence *seq, const MtmGrant *grant)
+take_grant(MtmSessionSequence *seq, MtmGrant *grant, bool local)
 {
 	bool		taken = false;
 	MtmBlock   *block;
@@ -198,6 +220,12 @@ take_grant(MtmSessionSequence *seq, const MtmGrant *grant)
 		{
 			(void) pg_atomic_fetch_add_u64(&block->left, grant->count);
 			taken = true;
+		}
+		else if (local && !skip_drawn(seq, grant))
+		{
+			/* ask for more, to get ahead of the applier */
+			block->size = Min(grant->count, mtm_block_size_limit(&seq->def));
+			block->granted_at = mtm_steady_time();
 		}
 		else if (grant->count > block->ahead * seq->def.cache || grant->at_end)
 		{
@@ -311,16 +339,25 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 
 	PG_ENSURE_ERROR_CLEANUP(stop_fetching, ObjectIdGetDatum(seq->relid));
 	{
+		bool		local = mtm_sequence_of_local_table(seq->relid);
+		MtmPosition granted;
 		MtmGrant	grant;
 		char	   *nspname;
 		char	   *name;
 
 		mtm_altered_known_names(seq->relid, &nspname, &name);
 		mtm_sequence_page(seq->relid, &seq->def, &page);
+		if (local)
+		{
+			/* skip_drawn() must not wait for this lock */
+			LockRelationOid(seq->relid, AccessShareLock);
+			if (mtm_position_peek(nspname, name, &granted) && want <= PG_INT32_MAX)
+				want += mtm_position_lead(&page, &seq->def, granted.next);
+		}
 		if (mtm_shared->eventual ? !grant_own(seq, &spent, page, want, &grant) :
 			!mtm_request_grant(nspname, name, &seq->def, &page, want, &grant))
 			raise_exhausted(seq);
-		(void) take_grant(seq, &grant);
+		(void) take_grant(seq, &grant, local);
 		pfree(name);
 		pfree(nspname);
 	}
@@ -402,6 +439,24 @@ mtm_block_reserve(MtmSessionSequence *seq)
 		fetch(seq, version);
 		CHECK_FOR_INTERRUPTS();
 	}
+}
+
+int64
+mtm_block_draw_now(MtmSessionSequence *seq)
+{
+	MtmBlock   *block;
+	int64		value;
+
+	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
+	block = find(seq->relid);
+	if (block != NULL && block->file == seq->file && reserve_in(block, seq->def.cache) == 0)
+	{
+		pg_atomic_write_u64(&block->left, 0);
+		block->version = -1;
+	}
+	value = nextval_internal(seq->relid, false);
+	LWLockRelease(lock_of(seq->relid));
+	return value;
 }
 
 bool

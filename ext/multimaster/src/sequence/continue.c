@@ -89,6 +89,10 @@ mtm_sequence_continue(Oid relid, const char *nspname, const char *relname)
 		mtm_block_version(relid, committed_class(relid)->relfilenode) == pos.version)
 		return;
 
+	/* blocks.c, B6 */
+	if (mtm_position_lead(&page, &before, pos.next) > 0 && mtm_sequence_of_local_table(relid))
+		return;
+
 	if (last_granted(&pos, &before, &last) && in_range(last, &def))
 	{
 		MtmGrant	grant;

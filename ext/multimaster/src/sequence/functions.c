@@ -94,6 +94,8 @@ next_value(Oid relid, bool check_permissions)
 	if (mtm_am_applier && relid >= FirstNormalObjectId)
 	{
 		seq = mtm_session_sequence(relid);
+		if (is_protected(relid) && mtm_sequence_of_local_table(relid))
+			return seq->gated ? mtm_block_draw_now(seq) : nextval_internal(relid, false);
 		return seq->gated || is_protected(relid) ? applier_value(relid) : nextval_internal(relid, check_permissions);
 	}
 	if (!mtm_capture_active() || is_refused(relid, check_permissions))

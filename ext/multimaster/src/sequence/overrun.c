@@ -80,7 +80,8 @@ mtm_sequence_overrun(Oid relid, int64 *last_value)
 
 	if (rel == NULL)
 		return false;
-	overrun = rel->rd_rel->relkind == RELKIND_SEQUENCE && RelationIsPermanent(rel) && is_overrun(rel, last_value);
+	overrun = rel->rd_rel->relkind == RELKIND_SEQUENCE && RelationIsPermanent(rel) &&
+		is_overrun(rel, last_value) && !mtm_sequence_of_local_table(relid); /* blocks.c, B6 */
 	relation_close(rel, NoLock);
 	return overrun;
 }

@@ -113,11 +113,15 @@ static void
 dump_position(Oid relid, MtmPosition *pos)
 {
 	MtmSequenceDef def;
+	MtmPosition page;
 
 	LockRelationOid(relid, AccessShareLock);
 	mtm_sequence_def(relid, &def);
-	if (!mtm_position_peek(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), pos))
-		mtm_sequence_page(relid, &def, pos);
+	mtm_sequence_page(relid, &def, &page);
+	/* blocks.c, B6 */
+	if (!mtm_position_peek(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), pos) ||
+		(mtm_position_lead(&page, &def, pos->next) > 0 && mtm_sequence_of_local_table(relid)))
+		*pos = page;
 }
 
 /* last_value, log_cnt and is_called as a dump needs them */

@@ -205,6 +205,16 @@ values_from(int64 value, const MtmSequenceDef *def)
 	return Min(values_after(value, def), PG_UINT64_MAX - 1) + 1;
 }
 
+int64
+mtm_position_lead(const MtmPosition *page, const MtmSequenceDef *def, int64 value)
+{
+	uint64		from_value = values_from(value, def);
+	uint64		from_page = page->exhausted ? 0 : values_from(page->next, def);
+
+	/* the limit leaves room to add a block */
+	return def->cycle || from_page >= from_value ? 0 : (int64) Min(from_value - from_page, PG_INT64_MAX / 2);
+}
+
 bool
 mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want, MtmGrant *grant)
 {

@@ -72,6 +72,8 @@ extern MtmPosition mtm_position_claim(const char *nspname, const char *relname, 
 extern void mtm_position_put(const char *nspname, const char *relname,
 							 const MtmPosition *pos);
 extern void mtm_position_delete(const char *nspname, const char *relname);
+/* How many values lie between "value" and a page that has passed it; otherwise 0 */
+extern int64 mtm_position_lead(const MtmPosition *page, const MtmSequenceDef *def, int64 value);
 /* Up to want values; false: exhausted */
 extern bool mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want,
 							  MtmGrant *grant);
@@ -115,6 +117,8 @@ extern void mtm_sequence_def_of(HeapTuple tuple, MtmSequenceDef *def); /* of pg_
 extern void mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos);
 /* PostgreSQL's setval(), as superuser */
 extern void mtm_sequence_set_page(Oid relid, int64 value, bool called);
+/* Is it owned by a column of a local table?  Triggers in an applier may then draw from it (blocks.c, B6). */
+extern bool mtm_sequence_of_local_table(Oid relid);
 /* Is its file of this transaction, so that no other session can use it? */
 extern bool mtm_sequence_is_own(Relation rel);
 
@@ -129,6 +133,8 @@ extern int64 mtm_block_reserve(MtmSessionSequence *seq);
 /* The value that the visit gave; false: it is not ours, try again */
 extern bool mtm_block_check(const MtmSessionSequence *seq, int64 value);
 extern void mtm_block_release(MtmSessionSequence *seq);
+/* B6 */
+extern int64 mtm_block_draw_now(MtmSessionSequence *seq);
 /* Give the block up */
 extern void mtm_block_forget(MtmSessionSequence *seq);
 /* A COPY that has reserved its next value */

@@ -18,6 +18,7 @@
 #include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/transam.h"
+#include "catalog/dependency.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_sequence.h"
@@ -32,6 +33,7 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
+#include "../capture/capture.h"
 #include "../compat/proc.h"
 #include "../compat/sequence.h"
 #include "sequence_private.h"
@@ -82,6 +84,31 @@ mtm_sequence_def(Oid relid, MtmSequenceDef *def)
 		elog(ERROR, "cache lookup failed for sequence %u", relid);
 	mtm_sequence_def_of(tuple, def);
 	ReleaseSysCache(tuple);
+}
+
+bool
+mtm_sequence_of_local_table(Oid relid)
+{
+	Oid			table;
+	int32		column;
+	HeapTuple	tuple;
+	Form_pg_class form;
+	char	   *nspname;
+	bool		local;
+
+	if (!sequenceIsOwned(relid, DEPENDENCY_AUTO, &table, &column) && !sequenceIsOwned(relid, DEPENDENCY_INTERNAL, &table, &column))
+		return false;
+	/* nextval() must not wait for a lock on the table */
+	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(table));
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	form = (Form_pg_class) GETSTRUCT(tuple);
+	nspname = get_namespace_name(form->relnamespace);
+	local = form->relkind == RELKIND_RELATION && mtm_relation_kind(form, nspname) != MTM_RELATION_CAPTURED;
+	ReleaseSysCache(tuple);
+	if (nspname != NULL)
+		pfree(nspname);
+	return local;
 }
 
 bool
