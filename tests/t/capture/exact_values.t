@@ -84,6 +84,15 @@ SQL
 	$c->query(1, q{CREATE TABLE keyless (p pair, s seg[]); INSERT INTO keyless (s) VALUES ('{1.234561}'), ('{1.234562}'), ('{1.234563}')});
 	$c->query(1, q{DELETE FROM keyless WHERE s[1] = '1.234562'});
 	$c->everywhere_is('SELECT seg_lower(s[1]) FROM keyless ORDER BY 1', "1.234561\n1.234563", 'rows that have the same text are told apart');
+
+	# The checksums of DDL do not cover seg, so this makes the nodes differ in a digit that is not printed
+	my $port = $c->query(1, 'SHOW port');
+	$c->query(1, qq{CREATE TABLE rounded (id int PRIMARY KEY, s seg[]); INSERT INTO rounded VALUES (1);
+		CREATE FUNCTION per_node() RETURNS seg IMMUTABLE RETURN ('1.23456' || 1 + (current_setting('port') = '$port')::int)::seg});
+	$c->query(1, 'ALTER TABLE rounded ALTER s TYPE seg[] USING ARRAY[per_node()]');
+	$c->sync;
+	like(join(' ', $c->command('cluster', 'verify', '-d', $c->uri(1))), qr/^[1-9].*public\.rounded/s, 'a comparison tells them apart too');
+	$c->query(1, 'UPDATE rounded SET s = s');
 }
 
 done_testing;

@@ -75,6 +75,7 @@ typedef struct Reader
 	/* The current row */
 	HeapTuple	tuple;
 	HeapTuple	previous;		/* see MtmCatalogRow */
+	bool		removed;
 	ObjectAddress address;
 	MtmObjectScope scope;
 	MtmFact		fact;
@@ -85,7 +86,7 @@ static void
 put(Reader *reader, const char *property, const char *value)
 {
 	reader->fact.property = property;
-	reader->fact.value = value;
+	reader->fact.value = reader->removed ? NULL : value;
 	if ((value != NULL || reader->changes) && reader->fact.object != NULL)
 		reader->sink->put(&reader->fact, reader->sink->arg);
 }
@@ -534,7 +535,8 @@ describe_field(Reader *reader, int attnum)
 	if (column->is_array && (kind == MTM_COLUMN_SECRET || kind == MTM_COLUMN_OPTIONS))
 		put_options(reader, column->rule.label, options_of(reader, reader->tuple, attnum),
 					options_of(reader, reader->previous, attnum), kind == MTM_COLUMN_SECRET);
-	else if (!isnull)
+	/* what a removed expression refers to may be gone */
+	else if (!isnull && !reader->removed)
 		put_column(reader, column, value);
 	else if (reader->fact.changed)
 		put(reader, column->rule.label, NULL);
@@ -759,6 +761,7 @@ mtm_row_facts(const MtmFactSink *sink, const MtmCatalogRule *rule, Relation cata
 		CHECK_FOR_INTERRUPTS();
 		reader.tuple = row->tuple;
 		reader.previous = row->previous;
+		reader.removed = row->removed;
 		identify_row(&reader);
 		describe_and_unlock(&reader);
 	}

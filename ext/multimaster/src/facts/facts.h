@@ -126,6 +126,7 @@ typedef struct MtmCatalogRow
 {
 	HeapTuple	tuple;
 	HeapTuple	previous;		/* NULL if the row is new; "tuple" if it is unchanged */
+	bool		removed;		/* "tuple" was deleted, so its facts have no value */
 } MtmCatalogRow;
 
 /* Of a list of MtmCatalogRow */

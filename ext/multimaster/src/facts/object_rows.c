@@ -16,11 +16,16 @@
 #include "access/sysattr.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "catalog/pg_attrdef.h"
+#include "catalog/pg_auth_members.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_description.h"
 #include "catalog/pg_index.h"
 #include "catalog/pg_largeobject_metadata.h"
 #include "catalog/pg_namespace.h"
+#include "catalog/pg_shdescription.h"
 #include "catalog/pg_type.h"
+#include "miscadmin.h"
 #include "utils/datum.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -192,7 +197,7 @@ object_rows(const Access *access, Relation rel, Oid class_id, Oid id, CommandId 
 		old = read_previous_rows(access, rel, class_id, id, since);
 	foreach(lc, tuples)
 	{
-		MtmCatalogRow *row = palloc(sizeof(MtmCatalogRow));
+		MtmCatalogRow *row = palloc0(sizeof(MtmCatalogRow));
 
 		row->tuple = lfirst(lc);
 		row->previous = since == InvalidCommandId ? row->tuple : NULL;
@@ -201,6 +206,43 @@ object_rows(const Access *access, Relation rel, Oid class_id, Oid id, CommandId 
 			if (same_key(RelationGetDescr(rel), key, row->tuple, list_nth(old, i)))
 				row->previous = list_nth(old, i);
 		}
+		rows = lappend(rows, row);
+	}
+	return rows;
+}
+
+/* The defaults, comments and memberships that the object has lost since the command */
+static List *
+removed_rows(const Access *access, Relation rel, Oid class_id, Oid id, CommandId since)
+{
+	List	   *rows = NIL;
+	List	   *old;
+	List	   *remaining;
+	Bitmapset  *key;
+	ListCell   *lc;
+
+	if (access->catalog != AttrDefaultRelationId && access->catalog != AuthMemRelationId &&
+		access->catalog != DescriptionRelationId && access->catalog != SharedDescriptionRelationId)
+		return NIL;
+	old = read_previous_rows(access, rel, class_id, id, since);
+	if (old == NIL)
+		return NIL;
+	remaining = read_rows(access, rel, class_id, id, NULL, InvalidCommandId);
+	key = RelationGetIndexAttrBitmap(rel, INDEX_ATTR_BITMAP_PRIMARY_KEY);
+	foreach(lc, old)
+	{
+		HeapTuple	tuple = lfirst(lc);
+		bool		removed = TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetRawXmax(tuple->t_data));
+		MtmCatalogRow *row;
+
+		for (int i = 0; removed && i < list_length(remaining); i++)
+			removed = !same_key(RelationGetDescr(rel), key, tuple, list_nth(remaining, i));
+		/* a dropped role has no name, and is reported itself */
+		if (!removed || (access->catalog == AuthMemRelationId &&
+						 GetUserNameFromId(((Form_pg_auth_members) GETSTRUCT(tuple))->roleid, true) == NULL))
+			continue;
+		row = palloc(sizeof(MtmCatalogRow));
+		*row = (MtmCatalogRow) {.tuple = tuple,.removed = true};
 		rows = lappend(rows, row);
 	}
 	return rows;
@@ -221,6 +263,8 @@ mtm_object_facts(const MtmFactSink *sink, Oid class_id, Oid id, CommandId since)
 		/* labels are described with the type's row, which a new label does not change */
 		if (rows == NIL && access->catalog == TypeRelationId && type_is_enum(id))
 			rows = object_rows(access, rel, class_id, id, InvalidCommandId);
+		if (since != InvalidCommandId)
+			rows = list_concat(rows, removed_rows(access, rel, class_id, id, since));
 		if (rows != NIL)
 			mtm_row_facts(sink, access->rule, rel, rows);
 		table_close(rel, AccessShareLock);

@@ -11,6 +11,7 @@
 #include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/table.h"
+#include "catalog/dependency.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_authid.h"
@@ -18,8 +19,11 @@
 #include "catalog/pg_depend.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_shdepend.h"
+#include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "utils/fmgroids.h"
+#include "utils/snapmgr.h"
 
 #include "result_private.h"
 
@@ -92,6 +96,32 @@ note_granted(const GrantStmt *stmt)
 	}
 }
 
+/* DROP OWNED has deleted the dependencies that lead to the role's privileges, so look back */
+static void
+note_revoked(Oid role)
+{
+	Relation	rel = table_open(SharedDependRelationId, AccessShareLock);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	PushCopiedSnapshot(GetLatestSnapshot());
+	GetActiveSnapshot()->curcid = mtm_collection->since;
+	ScanKeyInit(&keys[0], Anum_pg_shdepend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(AuthIdRelationId));
+	ScanKeyInit(&keys[1], Anum_pg_shdepend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
+	scan = systable_beginscan(rel, SharedDependReferenceIndexId, true, GetActiveSnapshot(), 2, keys);
+	while ((tuple = systable_getnext(scan)) != NULL)
+	{
+		Form_pg_shdepend dep = (Form_pg_shdepend) GETSTRUCT(tuple);
+
+		if (dep->dbid == MyDatabaseId && dep->deptype == SHARED_DEPENDENCY_ACL)
+			note(dep->classid, dep->objid);
+	}
+	systable_endscan(scan);
+	PopActiveSnapshot();
+	table_close(rel, AccessShareLock);
+}
+
 static void
 note_targets(Node *stmt)
 {
@@ -108,6 +138,10 @@ note_targets(Node *stmt)
 			break;
 		case T_CommentStmt:
 			note_named(((CommentStmt *) stmt)->objtype, ((CommentStmt *) stmt)->object);
+			break;
+		case T_DropOwnedStmt:
+			foreach(lc, ((DropOwnedStmt *) stmt)->roles)
+				note_revoked(get_rolespec_oid(lfirst(lc), true));
 			break;
 		case T_GrantRoleStmt:
 			foreach(lc, ((GrantRoleStmt *) stmt)->grantee_roles)

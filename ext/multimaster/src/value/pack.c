@@ -13,6 +13,7 @@
 
 #include "access/detoast.h"
 #include "access/toast_compression.h"
+#include "access/transam.h"
 #include "access/tupmacs.h"
 #include "catalog/pg_collation.h"
 #include "libpq/pqformat.h"
@@ -30,6 +31,7 @@ typedef struct Packer
 {
 	StringInfo	out;
 	bool		keep_compression;
+	bool		only_structs;	/* see mtm_value_pack_structs() */
 	Oid			inexact;		/* type of a part that does not read back */
 } Packer;
 
@@ -225,6 +227,14 @@ detoast(Packer *packer, const MtmTypeLayout *layout, Datum value)
 	return PointerGetDatum(detoast_attr(v));
 }
 
+static bool
+may_contain_struct(const MtmTypeLayout *layout)
+{
+	if (layout->base < FirstNormalObjectId || layout->part == MTM_PART_TEXT)
+		return false;
+	return layout->part != MTM_PART_IMAGE || (layout->len > 0 && !layout->byval);
+}
+
 static void
 pack(Packer *packer, Oid type, Datum value, bool isnull)
 {
@@ -237,6 +247,8 @@ pack(Packer *packer, Oid type, Datum value, bool isnull)
 		return;
 	}
 	layout = mtm_type_layout(type);
+	if (packer->only_structs && !may_contain_struct(&layout))
+		return;
 	if (layout.len == -1)
 		value = detoast(packer, &layout, value);
 	switch (layout.part)
@@ -273,6 +285,14 @@ mtm_value_pack(StringInfo out, Oid type, Datum value)
 
 	pack(&packer, type, value, false);
 	return packer.inexact;
+}
+
+void
+mtm_value_pack_structs(StringInfo out, Oid type, Datum value)
+{
+	Packer		packer = {.out = out,.only_structs = true};
+
+	pack(&packer, type, value, false);
 }
 
 bool

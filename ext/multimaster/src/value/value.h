@@ -20,6 +20,12 @@ extern bool mtm_type_is_object_name(Oid type);
  */
 extern Oid	mtm_value_pack(StringInfo out, Oid type, Datum value);
 
+/*
+ * For comparisons: packs only the portable images of fixed-length extension types, such as seg, whose
+ * text is rounded.  Those of variable length can differ for equal values, as by a cached bounding box.
+ */
+extern void mtm_value_pack_structs(StringInfo out, Oid type, Datum value);
+
 /* Reads an object name, which is followed by a zero byte and its image on the origin */
 typedef Datum (*MtmNameReader) (Oid type, const char *data, uint32 len);
 

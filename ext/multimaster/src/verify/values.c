@@ -5,13 +5,14 @@
  *
  * The types' own hash functions will not do: they give equal hashes to 5 and -5 as
  * numeric, for example.  Built-in types are hashed by their decompressed image, and
- * types whose image may contain OIDs by their text, just as they are replicated.
+ * types whose image may contain OIDs by their text, and by the parts that it rounds.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/transam.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
 #include "executor/executor.h"
@@ -22,6 +23,7 @@
 #include "utils/typcache.h"
 
 #include "../compat/row.h"
+#include "../value/value.h"
 #include "scan.h"
 
 #define DISPLAY_BYTES	200
@@ -122,6 +124,13 @@ hash_text(uint64 hash, MtmScanColumn *column, Datum value)
 	StringInfoData portable;
 	char	   *string;
 
+	/* keys are passed between the nodes as text, so nothing else may distinguish them */
+	if (!column->binary && column->key_position == 0 && !column->att->attbyval && column->att->atttypid >= FirstNormalObjectId)
+	{
+		initStringInfo(&portable);
+		mtm_value_pack_structs(&portable, column->att->atttypid, value);
+		hash = hash_more(hash, portable.data, portable.len);
+	}
 	if (column->names_objects)
 	{
 		initStringInfo(&portable);
