@@ -9,7 +9,7 @@ use Exporter 'import';
 use MtmCluster;
 use Test::More;
 
-our @EXPORT = qw(add_table failure_of check_triggers);
+our @EXPORT = qw(add_table failure_of check_triggers check_local_serial check_failing_index);
 
 # Creates a table with a replica trigger of the same name
 sub add_table
@@ -52,6 +52,52 @@ sub check_triggers
 			"99|6047|$name 1(1,1)>(1,1000), $name 1(2,2)>", "$name: the rows are stored, and another trigger sees them");
 		is(failure_of($c, $name), $report, "$name: the report");
 	}
+	return;
+}
+
+# The applier and the sessions of node 2 take turns in writing to local tables with generated keys
+sub check_local_serial
+{
+	my ($c) = @_;
+	my $write = 'INSERT INTO trail DEFAULT VALUES; INSERT INTO countdown DEFAULT VALUES';
+
+	$c->query(1, 'CREATE TABLE trail (id serial PRIMARY KEY);
+		CREATE TABLE countdown (id int GENERATED ALWAYS AS IDENTITY (INCREMENT -3 CACHE 5) PRIMARY KEY);' . add_table('audited', $write));
+	$c->query(1, "SELECT mtm.make_table_local('$_')") for 'trail', 'countdown';
+	for my $round (1 .. 3)
+	{
+		$c->query(1, "INSERT INTO audited SELECT $round * 1000 + g FROM generate_series(1, 200) g");
+		$c->sync;
+		$c->query(2, 'ALTER SEQUENCE trail_id_seq MAXVALUE 100000000') if $round == 2;
+		$c->query(2, $write) if $round < 3;
+	}
+	is($c->query(2, 'SELECT (SELECT count(*) FROM trail), count(*) FROM countdown'), '602|602', 'a trigger can use the serial key of a local table');
+	return;
+}
+
+# Valid indexes whose functions fail only in an applier: for a row, and when they are planned
+sub check_failing_index
+{
+	my ($c) = @_;
+	my $valid = q{SELECT count(*) FROM pg_index WHERE indrelid = 'picky'::regclass AND indisvalid};
+
+	$c->query(1, q{
+		CREATE FUNCTION picky(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
+		BEGIN
+			IF current_setting('test.picky', true) = 'on' AND current_setting('session_replication_role') = 'replica' THEN
+				RAISE undefined_table;
+			END IF;
+			RETURN id;
+		END $$;
+		CREATE TABLE picky (id int PRIMARY KEY);
+		CREATE INDEX picky_row ON picky (picky(id));
+		CREATE INDEX picky_plan ON picky ((id + picky(0)));
+		CREATE INDEX innocent ON picky (abs(id))});
+	$c->query(1, 'SET test.picky = on; INSERT INTO picky VALUES (1)');
+	$c->everywhere_is('SET enable_seqscan = off; SELECT id FROM picky WHERE picky(id) = 1', 1, 'a row that a valid index rejects is stored and found');
+	is(join(' ', $c->query(2, $valid), map { failure_of($c, $_) } 'picky_row', 'picky_plan'), '2 42P01|f 42P01|f', 'only those indexes are given up');
+	$c->query(2, "REINDEX INDEX $_") for 'picky_row', 'picky_plan';
+	$c->everywhere_is($valid, 4, 'until they are rebuilt');
 	return;
 }
 

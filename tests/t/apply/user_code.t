@@ -71,6 +71,7 @@ GRANT ALL ON mixed, factor TO app;
 CREATE FUNCTION inverse(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1 / $1';
 CREATE TABLE coded (id int);
 CREATE INDEX ON coded (inverse(id));
+CREATE TABLE named (object regclass);
 CREATE TABLE plain (id int);
 CREATE INDEX ON plain (abs(id));
 SQL
@@ -112,7 +113,10 @@ my @sessions = map { $c->session($_) } 1, 2, 3;
 $c->query(1, 'INSERT INTO coded VALUES (2)');
 $sessions[$_]->query('BEGIN; INSERT INTO ' . ($_ < 2 ? 'coded' : 'plain') . ' VALUES (1)') for 0 .. 2;
 $c->query(1, q{CREATE OR REPLACE FUNCTION inverse(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1 / ($1 - 1) / 2'});
-is(join(',', map { $_->state('COMMIT') } @sessions), '40001,40001,', 'only rows that run user-defined code conflict with DDL, on any node');
+is(join(',', map { $_->state('COMMIT') } @sessions), '40001,40001,', 'rows that run user-defined code conflict with DDL, on any node');
+$sessions[1]->query(q{BEGIN; INSERT INTO named VALUES ('locked')});
+$c->query(1, 'ALTER TABLE locked RENAME TO renamed');
+is($sessions[1]->state('COMMIT'), '40001', 'and rows that name objects');
 is($sessions[0]->state('INSERT INTO coded VALUES (1)'), '22012', 'an old session uses the new function');
 $c->query(1, 'INSERT INTO coded VALUES (0)');
 $c->everywhere_is('SELECT count(*) FROM coded', 2, 'and so do the appliers');
@@ -190,5 +194,60 @@ for my $case (
 	$c->query($_, 'SELECT mtm.clear_apply_failures()') for $report ? (2, 3) : ();
 }
 is($c->query(2, 'TABLE local_log'), 7, 'it can change a local table');
+
+check_local_serial($c);
+
+# --- no index stops a node ---
+
+check_failing_index($c);
+$c->query(1, <<'SQL');
+CREATE DOMAIN positive AS int;
+CREATE TABLE narrowed (id int, v int) WITH (autovacuum_enabled = off);
+CREATE INDEX narrowed_id ON narrowed ((id::positive));
+INSERT INTO narrowed VALUES (-1, 0);
+ALTER DOMAIN positive ADD CHECK (VALUE > 0);
+CREATE TABLE wandering (id int);
+CREATE INDEX wandering_id ON wandering (nested(id));
+CREATE FUNCTION bucket(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1';
+CREATE TABLE merged (id int PRIMARY KEY, v int) WITH (autovacuum_enabled = off);
+CREATE UNIQUE INDEX merged_id ON merged (bucket(id));
+INSERT INTO merged VALUES (1, 0), (-1, 0);
+CREATE OR REPLACE FUNCTION bucket(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT abs($1)';
+SQL
+$c->sync;
+$sessions[1]->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');    # no retry finds the page pruned
+$c->script(2, "BEGIN; INSERT INTO $_ SELECT g, 0 FROM generate_series(2, 300) g; ROLLBACK;") for 'narrowed', 'merged';
+$c->query(1, q{UPDATE narrowed SET v = 1; UPDATE merged SET v = 1 WHERE id = -1;
+	INSERT INTO wandering VALUES (2); SET search_path = ''; INSERT INTO public.wandering VALUES (3)});
+$c->sync;
+is($c->query(2, q{SELECT v, ctid >= '(1,0)', (SELECT sum(v) FROM merged), (SELECT sum(id) FROM wandering) FROM narrowed}), '1|t|1|5',
+	'rows are stored after a domain, a function or the search_path has changed');
+is(join(',', map { failure_of($c, "${_}_id") } qw(narrowed wandering merged)), ',,23505|f', 'which costs only the index that is wrong');
+$sessions[1]->query('COMMIT');
+$c->query(1, 'DROP INDEX merged_id');
+
+# --- a writer's objects never run as another role ---
+
+$c->query(1, add_table('ledger', q{DECLARE note text := lower('A'::varchar); BEGIN INSERT INTO private_log VALUES (note, current_user); END}) . <<'SQL');
+CREATE UNLOGGED TABLE private_log (note text, who name);
+CREATE FUNCTION folded(varchar) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT lower($1)';
+CREATE TABLE folded (v varchar);
+CREATE INDEX ON folded (folded(v));
+GRANT INSERT ON ledger, folded TO app;
+CREATE SCHEMA app AUTHORIZATION app;
+GRANT CREATE ON SCHEMA public TO app;
+SET ROLE app;
+CREATE TABLE public.harmless (id int);
+CREATE FUNCTION app.lower(varchar) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$
+	BEGIN RAISE LOG 'substitute ran as %', current_user; RETURN 'z'; END $$;
+CREATE DOMAIN app.text AS text CHECK (app.lower(VALUE) = 'z');
+SQL
+$c->query(1, 'SET ROLE app; SET search_path = app, pg_catalog, public; INSERT INTO ledger VALUES (1)');
+$c->query(1, q{SET ROLE app; INSERT INTO ledger VALUES (2); INSERT INTO folded VALUES ('A')});
+$c->query(1, q{INSERT INTO folded VALUES ('B')});
+$c->sync;
+is($c->query(2, 'SELECT note, who = current_user FROM private_log'), "a|t\na|t", "unqualified names work with the owner's privileges");
+my %ran_as = map { $_ => 1 } $c->log(2) =~ /substitute ran as (\w+)/g;
+is(join(',', sort keys %ran_as), 'app', "the writer's function and domain have run only as the writer");
 
 done_testing();

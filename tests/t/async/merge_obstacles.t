@@ -10,7 +10,7 @@ use MtmCluster;
 use MtmHttp qw(http_get);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, mode => 'eventual', http => 1, set => ['max_prepared_transactions=5']);
+my $c = MtmCluster->new(nodes => 3, mode => 'eventual', http => 1, set => ['multimaster.invalidate_failing_indexes=off', 'max_prepared_transactions=5']);
 my $merging = sub { $c->worker_pid($_[0], 'applier') };
 
 sub merged

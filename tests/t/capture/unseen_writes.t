@@ -75,4 +75,22 @@ $c->everywhere_is(q{SELECT string_agg(enumlabel, ',') FROM pg_enum}, 'red,green'
 is($c->query(2, q{SELECT status FROM mtm.status()}), 'online', 'and nobody has left');
 accepted('and can be undone', q{SET allow_system_table_mods = on; UPDATE pg_proc SET procost = 1 WHERE proname = 'remove_first'});
 
+# The same from a trigger in the applier
+$c->query(1, <<"SQL");
+CREATE FUNCTION empty_it(regclass) RETURNS bool LANGUAGE c AS '$library', 'remove_all';
+CREATE FUNCTION comment_it(regclass) RETURNS bool LANGUAGE c AS '$library', 'add_comment';
+CREATE TABLE target AS SELECT 1 AS id;
+CREATE UNLOGGED TABLE scratch (id int);
+CREATE TABLE request (call text);
+CREATE FUNCTION serve() RETURNS trigger LANGUAGE plpgsql AS \$\$ BEGIN EXECUTE 'SELECT ' || NEW.call; RETURN NULL; END \$\$;
+CREATE TRIGGER serve AFTER INSERT ON request FOR EACH ROW EXECUTE FUNCTION serve();
+ALTER TABLE request ENABLE REPLICA TRIGGER serve;
+SQL
+$c->sync;
+$c->query(2, 'INSERT INTO scratch VALUES (1)');
+$c->query(1, "INSERT INTO request VALUES (\$\$$_\$\$)")
+	for "remove_first('target')", "empty_it('target')", "comment_it('target')", "remove_first('scratch')";
+$c->everywhere_is(q{SELECT id, obj_description(tableoid), (TABLE scratch) FROM target}, '1||', 'C code in a replica trigger changes only local tables');
+is($c->query(2, 'SELECT failed, sqlstate FROM mtm.apply_failures()'), '3|38002', 'and the rest is reported');
+
 done_testing;

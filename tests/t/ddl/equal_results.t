@@ -50,6 +50,7 @@ sub check_refusals
 	my $port = $c->query(1, 'SHOW port');
 	$c->query(1, q{CREATE TABLE t (n int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a');
 		CREATE TYPE mood AS ENUM ('ok'); CREATE VIEW spare AS SELECT 1; CREATE ROLE app;
+		CREATE TABLE d (n int DEFAULT 1); COMMENT ON TABLE d IS 'x'; GRANT SELECT ON d TO app; GRANT pg_signal_backend TO app;
 		CREATE FUNCTION port() RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN current_setting('port'); END$$});
 
 	refused('ALTER TABLE t ALTER v TYPE text USING v || port()', qr/table public.t.*rows on node \d differ/, "$mode: a rewrite");
@@ -72,6 +73,10 @@ sub check_refusals
 		[ q{COMMENT ON COLUMN t.v IS 'x'}, 'NULL', qr/table public.t, column v.*comment/ ],
 		[ q{ALTER TYPE mood ADD VALUE 'a'}, q{ALTER TYPE mood ADD VALUE 'b'}, qr/type public.mood.*"ok, a".*"ok, b"/ ],
 		[ 'ALTER ROLE app SET work_mem = 100', 'ALTER ROLE app SET work_mem = 200', qr/role app.*work_mem is "100"/ ],
+		[ 'ALTER TABLE d ALTER n DROP DEFAULT', 'NULL', qr/table public.d, column n.*default is absent/ ],
+		[ 'COMMENT ON TABLE d IS NULL', 'NULL', qr/table public.d.*comment is absent/ ],
+		[ 'REVOKE pg_signal_backend FROM app', 'NULL', qr/role app, membership in pg_signal_backend/ ],
+		[ 'DROP OWNED BY app', 'NULL', qr/table public.d.*privilege app=r/ ],
 		[ 'INSERT INTO t VALUES (2)', 'INSERT INTO t VALUES (3)', qr/table public.t.*rows/ ],
 		[ 'NULL', 'DELETE FROM t', qr/table public.t.*rows/ ])
 	{
@@ -81,6 +86,12 @@ sub check_refusals
 	}
 	$c->query(1, q{BEGIN; SAVEPOINT s; ALTER TABLE t ADD p text DEFAULT port(); ROLLBACK TO s; ALTER TABLE t ADD w int DEFAULT 7; COMMIT});
 	$c->everywhere_is('TABLE t', '1|a|7', "$mode: nothing remains of what was refused or rolled back");
+
+	$c->query(1, q{ALTER TABLE d ALTER n SET DEFAULT 2; INSERT INTO d DEFAULT VALUES; ALTER TABLE d ALTER n DROP DEFAULT;
+		COMMENT ON TABLE d IS NULL; REVOKE pg_signal_backend FROM app; DROP OWNED BY app});
+	$c->script(1, q{CREATE FUNCTION pg_temp.stars(int) RETURNS text IMMUTABLE RETURN repeat('*', $1);
+		ALTER TABLE d ALTER n TYPE text USING pg_temp.stars(n);});
+	$c->everywhere_is('TABLE d', '**', "$mode: a conversion by a temporary function");
 
 	# Each script would fail if it found what the previous one has left
 	for my $name ('first', 'second')
@@ -122,6 +133,8 @@ $c->query(1, q{CREATE TABLE k (id serial, at timestamptz DEFAULT 'now', who name
 	ALTER TABLE t ADD file oid DEFAULT pg_relation_filenode('k');
 	CREATE FUNCTION same(float8 DEFAULT random()) RETURNS float8 IMMUTABLE RETURN $1; ALTER TABLE t ADD f float8 DEFAULT same()});
 as_on_origin('SELECT array_agg(t ORDER BY n) FROM t', 'times, OIDs and system columns');
+$c->query(1, $_) for 'ALTER TABLE t ALTER r TYPE oid', 'ALTER TABLE t ALTER o TYPE regclass';
+as_on_origin('SELECT r, o FROM t', 'conversions between OIDs and names');
 
 extension('rows', 1, q{CREATE TABLE site AS SELECT random(); CREATE MATERIALIZED VIEW lot AS SELECT random();
 	CREATE TABLE job (r float8); CREATE TABLE old (n int); INSERT INTO old VALUES (1);
@@ -166,7 +179,12 @@ $c->everywhere_is(q{SELECT relname, reloptions IS NULL, relrowsecurity FROM pg_c
 	extension('top', 1, '', "requires = '${x}_base'\n");
 	extension('rate', 1, sprintf($rate, 10));
 	$c->set_leader(1);
+	$c->query(3, 'CREATE DOMAIN amount AS int; CREATE TABLE whole (n int) PARTITION BY LIST (n);
+		CREATE UNLOGGED TABLE part (n int); CREATE UNLOGGED TABLE bad (n amount); CREATE UNLOGGED TABLE good (n amount);
+		INSERT INTO part VALUES (5); INSERT INTO bad VALUES (-1); INSERT INTO good VALUES (1)');
+	$c->sync;
 	$c->stop(3);
+	$c->query(1, 'ALTER DOMAIN amount ADD CHECK (VALUE > 0); ALTER TABLE whole ATTACH PARTITION part FOR VALUES IN (1)');
 	$c->query(1, "SET client_min_messages = error; CREATE EXTENSION ${x}_$_ CASCADE") for 'top', 'rate';
 	extension('base', 2, '');
 	extension('top', 2, '', "requires = '${x}_base'\n");
@@ -182,6 +200,7 @@ $c->everywhere_is(q{SELECT relname, reloptions IS NULL, relrowsecurity FROM pg_c
 	$c->everywhere_is('SELECT count(*) FROM job WHERE r = rate()', 2, 'the others went on, and it resumes with the right files');
 	$c->everywhere_is("SELECT array_agg(extversion) FROM pg_extension WHERE extname IN ('${x}_base', '${x}_top')", '{1,1}',
 		'it installs the versions that the origin chose');
+	is($c->query(3, 'SELECT (TABLE part), (TABLE bad), (TABLE good)'), '||1', 'and has emptied the unlogged tables that DDL rejected');
 }
 $c->destroy;
 

@@ -12,7 +12,7 @@ use MtmDamage;
 
 my $STATUS = 'SELECT status, status_text FROM mtm.status()';
 my $RESUME = 'SELECT outcome FROM mtm.resume_node()';
-my $c = MtmCluster->new(referee => 1, set => ['max_prepared_transactions=4']);
+my $c = MtmCluster->new(referee => 1, set => ['multimaster.invalidate_failing_indexes=off', 'max_prepared_transactions=4']);
 
 $c->skip_comparison('node 2 skips changes on purpose');
 $c->set_leader(1);

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.apply_error_timeout=0']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.invalidate_failing_indexes=off', 'multimaster.apply_error_timeout=0']);
 
 sub mtm_is
 {

@@ -522,6 +522,7 @@ static void
 handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 {
 	Failure		failure = classify(error);
+	bool		found_obstacle = alone && mtm_statement_note_failure(current.index, error);
 	bool		suspects_triggers = !current.row_difference && mtm_suspects_note_failure(error);
 	long		wait_ms;
 
@@ -540,13 +541,14 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		trouble.lasting = true;
 
 	/* A3 */
-	if (alone && trouble.attempts > 1 && !suspects_triggers &&
+	if (alone && trouble.attempts > 1 && !suspects_triggers && !found_obstacle &&
 		(failure == FAILURE_DIFFERENCE ||
 		 (failure == FAILURE_OTHER && trouble.attempts > OTHER_ATTEMPTS)))
 	{
 		current.error = error;
 		mtm_stuck_over();
-		mtm_stop_at(&current);
+		if (!mtm_failing_index_give_up(error))
+			mtm_stop_at(&current);
 		/* both roles for users' code get their turn again */
 		trouble.attempts = 0;
 		return;

@@ -4,8 +4,8 @@
  *		Gets a resumed node past changes that it cannot apply.
  *
  * This runs only on a quarantined node, at the administrator's request (stop.c).  As little as
- * possible is left out: first the triggers of a row, then one change, and a whole entry only
- * if it cannot be read or committed.  Each omission is recorded in mtm.differences.
+ * possible is left out: one change, and a whole entry only if it cannot be read or committed.
+ * Each omission is recorded in mtm.differences.
  *
  * Each change runs in a subtransaction.  Open tables belong to that, so they are closed after
  * each change, which makes this much slower than the ordinary path.
@@ -110,22 +110,15 @@ int
 mtm_skip_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *two_phase)
 {
 	ErrorData  *error;
-	bool		applied = false;
 
 	/* without its PREPARE record, a transaction would be committed */
 	if (change->kind == MTM_CHANGE_PREPARE || change->kind == MTM_CHANGE_FINISH)
 		return mtm_apply_change(change, context, two_phase);
 
 	error = attempt_step(change);
-	if (error != NULL && change->rel != NULL)
-	{
-		mtm_replay_mode.no_triggers = true;
-		applied = attempt_step(change) == NULL;
-		mtm_replay_mode.no_triggers = false;
-	}
 	if (error != NULL)
-		mtm_skip_record(MTM_DIFFERENCE_SKIPPED, change, applied ? "applied without triggers" : "skipped", error);
-	return (error == NULL || applied) && change->rel != NULL && change->kind != MTM_CHANGE_LOCK;
+		mtm_skip_record(MTM_DIFFERENCE_SKIPPED, change, "skipped", error);
+	return error == NULL && change->rel != NULL && change->kind != MTM_CHANGE_LOCK;
 }
 
 void

@@ -96,7 +96,8 @@ before_write(Relation relation)
 				refuse_to_merge(rel);
 			mtm_writeset_begin();
 			mtm_on_first_row(relation);
-			if (rel->runs_user_code)
+			/* a reg* value is sent as a name, which DDL can give to another object */
+			if (rel->runs_user_code || rel->names_objects)
 				mtm_keys_use_definitions(rel->relid);
 			if (rel->runs_code || (relation->trigdesc != NULL && mtm_row_settings_tell_role()))
 				mtm_writeset_note_path(namespace_search_path);
@@ -604,6 +605,8 @@ wrapped_index_build_range_scan(Relation relation, Relation index, struct IndexIn
 static void
 wrapped_nontransactional_truncate(Relation relation)
 {
+	if (mtm_shielded != NULL)
+		mtm_on_shielded_write(relation);
 	mtm_on_new_file(relation);
 	mtm_unseen_truncated(relation);
 	heap.relation_nontransactional_truncate(relation);

@@ -114,6 +114,8 @@ adapt_alter_table(AlterTableStmt *stmt)
 		if ((cmd->subtype == AT_SetTableSpace && mtm_known_tablespace(cmd->name) == NULL) ||
 			(cmd->subtype == AT_ValidateConstraint && !replicated && mtm_apply_position.lasting))
 			stmt->cmds = foreach_delete_current(stmt->cmds, lc);
+		else if (cmd->subtype == AT_AlterColumnType && OidIsValid(relid))
+			mtm_row_source_adapt(relid, cmd);
 		else if (cmd->def != NULL)
 		{
 			adapt_elements(list_make1(cmd->def));
@@ -180,15 +182,18 @@ mtm_ddl_allow_create(Node *stmt)
 void
 mtm_ddl_empty_unlogged(Node *stmt)
 {
-	RangeVar   *name = NULL;
-	Oid			relid;
+	if (IsA(stmt, AlterTableStmt) && ((AlterTableStmt *) stmt)->objtype == OBJECT_TABLE)
+		mtm_ddl_empty_if_unlogged(((AlterTableStmt *) stmt)->relation);
+	else if (IsA(stmt, IndexStmt))
+		mtm_ddl_empty_if_unlogged(((IndexStmt *) stmt)->relation);
+}
+
+void
+mtm_ddl_empty_if_unlogged(const RangeVar *name)
+{
+	Oid			relid = RangeVarGetRelid(name, AccessExclusiveLock, true);
 	ListCell   *lc;
 
-	if (IsA(stmt, AlterTableStmt) && ((AlterTableStmt *) stmt)->objtype == OBJECT_TABLE)
-		name = ((AlterTableStmt *) stmt)->relation;
-	else if (IsA(stmt, IndexStmt))
-		name = ((IndexStmt *) stmt)->relation;
-	relid = name ? RangeVarGetRelid(name, AccessExclusiveLock, true) : InvalidOid;
 	if (!OidIsValid(relid))
 		return;
 	PushActiveSnapshot(GetTransactionSnapshot());

@@ -68,6 +68,7 @@ extern bool mtm_ddl_adapt(Node *stmt);
 extern void mtm_ddl_allow_create(Node *stmt);
 /* ... or this node's rows of unlogged tables */
 extern void mtm_ddl_empty_unlogged(Node *stmt);
+extern void mtm_ddl_empty_if_unlogged(const RangeVar *name);
 
 /* Asynchronous mode: error out if this table, just altered, or any table could take no writes */
 extern void mtm_require_mergeable(Oid relid);

@@ -256,6 +256,8 @@ extern void mtm_row_source_lock(Node *stmt);
 extern void mtm_row_source_before(Node *stmt, const char *query_string, MtmRowSource *source);
 extern void mtm_row_source_empty(const MtmRowSource *source);
 extern void mtm_row_source_after(MtmRowSource *source);
+/* In an applier, for ALTER COLUMN ... TYPE */
+extern void mtm_row_source_adapt(Oid relid, AlterTableCmd *cmd);
 
 /* row_check.c.  ignored: names of columns that each node has filled with values of its own */
 extern void mtm_record_row_check(Oid relid, List *ignored);

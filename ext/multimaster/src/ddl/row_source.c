@@ -33,7 +33,9 @@
 #include "parser/parse_expr.h"
 #include "parser/parse_node.h"
 #include "parser/parse_relation.h"
+#include "parser/parse_type.h"
 #include "rewrite/rewriteHandler.h"
+#include "storage/lmgr.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
@@ -196,6 +198,69 @@ default_is_local(Oid relid, const ColumnDef *column, const char *query_string)
 	return false;
 }
 
+/* In a raw expression.  A temporary function can be called only with its schema. */
+static bool
+calls_temporary(Node *node, void *context)
+{
+	const List *name = node != NULL && IsA(node, FuncCall) ? ((FuncCall *) node)->funcname : NIL;
+
+	if (list_length(name) > 1 && strncmp(strVal(list_nth(name, list_length(name) - 2)), "pg_temp", strlen("pg_temp")) == 0)
+		return true;
+	return raw_expression_tree_walker(node, calls_temporary, context);
+}
+
+/* As from regclass to oid, which needs no rewrite: either the numbers or the names differ between nodes */
+static bool
+converts_object_names(Oid relid, const AlterTableCmd *cmd)
+{
+	Oid			from = get_atttype(relid, get_attnum(relid, cmd->name));
+	Oid			to = LookupTypeNameOid(NULL, castNode(ColumnDef, cmd->def)->typeName, true);
+
+	return OidIsValid(from) && OidIsValid(to) && getBaseType(from) != getBaseType(to) &&
+		(mtm_type_names_objects(from) || mtm_type_names_objects(to));
+}
+
+static bool
+has_rows(Oid relid)
+{
+	Relation	rel = table_open(relid, NoLock);
+	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	TupleTableSlot *slot = table_slot_create(rel, NULL);
+	TableScanDesc scan = table_beginscan(rel, snapshot, 0, NULL);
+	bool		found = table_scan_getnextslot(scan, ForwardScanDirection, slot);
+
+	ExecDropSingleTupleTableSlot(slot);
+	table_endscan(scan);
+	UnregisterSnapshot(snapshot);
+	table_close(rel, NoLock);
+	return found;
+}
+
+/* A USING clause that calls a temporary function cannot be analyzed here, but without rows it is not needed */
+void
+mtm_row_source_adapt(Oid relid, AlterTableCmd *cmd)
+{
+	ColumnDef  *column = castNode(ColumnDef, cmd->def);
+	A_Const    *null;
+	ListCell   *lc;
+
+	if (!calls_temporary(column->raw_default, NULL))
+		return;
+	LockRelationOid(relid, AccessExclusiveLock);
+	foreach(lc, find_all_inheritors(relid, AccessExclusiveLock, NULL))
+	{
+		if (get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION && has_rows(lfirst_oid(lc)))
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("converting this node's rows of table \"%s\" requires a function that is not temporary",
+							get_rel_name(lfirst_oid(lc)))));
+	}
+	null = makeNode(A_Const);
+	null->isnull = true;
+	null->location = -1;
+	column->raw_default = (Node *) null;
+}
+
 /*
  * With the lock that the statement is about to take.  While it waits for that, the table may get
  * other columns and partitions, or its name go to another one.
@@ -258,6 +323,8 @@ mtm_row_source_before(Node *stmt, const char *query_string, MtmRowSource *source
 
 					if (raw != NULL && expression_is_local(source->relid, raw, EXPR_KIND_ALTER_COL_TRANSFORM,
 														   query_string))
+						source->empty_first = true;
+					if (calls_temporary(raw, NULL) || converts_object_names(source->relid, cmd))
 						source->empty_first = true;
 					break;
 				}

@@ -50,6 +50,8 @@ extern bool mtm_is_row_difference(const ErrorData *error);
 
 extern void mtm_statement_truncate(const MtmChange *change);
 extern void mtm_statement_ddl(const MtmChange *change);
+/* After a committed entry has failed.  Returns true if the next attempt will do something about the cause. */
+extern bool mtm_statement_note_failure(uint64 index, const ErrorData *error);
 
 /* ---- session state (session.c) ---- */
 

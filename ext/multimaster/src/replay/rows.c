@@ -52,6 +52,7 @@
 #include "../compat/executor.h"
 #include "../compat/relation.h"
 #include "../lock/lock.h"
+#include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "../value/value.h"
 #include "reconcile.h"
@@ -315,16 +316,15 @@ insert_index_tuples(MtmTable *table, TupleTableSlot *slot, bool update, bool onl
 	/* those in the list are filled without an error, and told to us instead */
 	bool		lenient = table->not_enforced != NIL;
 	List	   *recheck;
-	MtmOwnerSwitch save = {.switched = false};
 
 	if (table->relinfo->ri_NumIndices == 0)
 		return NIL;
 	mtm_value_fit_indexes(table->relinfo, slot, mtm_change_context);
-	if (update && table->has_expressions && mtm_tables_have_failed())
-		mtm_expressions_enter(table, slot, &save);
-	recheck = mtm_insert_index_tuples(table->relinfo, slot, table->estate, update, lenient,
-									  table->not_enforced, only_summarizing);
-	mtm_table_leave(&save);
+	if (mtm_tables_have_failed())
+		recheck = mtm_expressions_insert(table, slot, update, only_summarizing);
+	else
+		recheck = mtm_insert_index_tuples(table->relinfo, slot, table->estate, update, lenient,
+										  table->not_enforced, only_summarizing);
 	if (table->invalid_indexes != NIL)
 		mtm_invalid_indexes_insert(table, slot, only_summarizing);
 	return lenient ? list_difference_oid(recheck, table->not_enforced) : recheck;
@@ -726,7 +726,7 @@ static void
 run_recheck(const Recheck *r)
 {
 	Relation	rel = table_open(r->relid, RowExclusiveLock);
-	Relation	index = index_open(r->indexid, RowExclusiveLock);
+	Relation	index;
 	char	   *nspname = get_namespace_name(RelationGetNamespace(rel));
 	MtmTable	owner = {0};
 	MtmOwnerSwitch save;
@@ -741,21 +741,26 @@ run_recheck(const Recheck *r)
 	mtm_apply_position.change = 0;
 	mtm_apply_position.nspname = nspname;
 	mtm_apply_position.relname = RelationGetRelationName(rel);
+	/* an open index has expressions that were planned for the last writer */
+	if (r->writer != mtm_tables_writer())
+		mtm_tables_close_all();
 	owner.owner = rel->rd_rel->relowner;
-	mtm_tables_set_writer(r->writer);
-	mtm_table_enter(&owner, &save);
+	mtm_table_enter_for(&owner, r->writer, &save);
+	index = mtm_expressions_open_index(r->indexid);
 
 	lives = table_index_fetch_tuple(fetch, &tid, SnapshotSelf, slot, &call_again, NULL);
 	table_index_fetch_end(fetch);
 	if (lives)
 	{
-		IndexInfo  *info = BuildIndexInfo(index);
+		IndexInfo  *info = mtm_expressions_index_info(rel, index);
 		EState	   *estate = CreateExecutorState();
 		Datum		values[INDEX_MAX_KEYS];
 		bool		isnull[INDEX_MAX_KEYS];
 
 		if (mtm_replay_mode.force)
 			mtm_reconcile_index(rel, index, slot, &tid, NULL);
+		if (mtm_tables_have_failed())
+			mtm_failing_index_enter(index, mtm_index_runs_user_code(index));
 		GetPerTupleExprContext(estate)->ecxt_scantuple = slot;
 		FormIndexDatum(info, slot, estate, values, isnull);
 		if (info->ii_ExclusionOps == NULL)
@@ -763,6 +768,7 @@ run_recheck(const Recheck *r)
 						 info);
 		else
 			check_exclusion_constraint(rel, index, info, &tid, values, isnull, estate, false);
+		mtm_failing_index_leave();
 		FreeExecutorState(estate);
 	}
 	mtm_table_leave(&save);

@@ -23,6 +23,7 @@
 #include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/portal.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -33,6 +34,11 @@
 #include "../ddl/ddl.h"
 #include "../result/result.h"
 #include "replay.h"
+
+/* The tables whose rows have violated a constraint that the DDL of this log entry adds */
+static List *obstacles = NIL;
+static uint64 obstacles_of = 0;
+static bool statement_failed = false;
 
 void
 mtm_statement_truncate(const MtmChange *change)
@@ -199,10 +205,9 @@ use_row_settings(const MtmChange *change)
 	}
 	for (int i = 0; i < change->n_settings; i++)
 		set_for_rows(change->setting_name[i], change->setting_value[i]);
+	mtm_expressions_switch(mtm_tables_writer(), change->search_path);
 	if (strcmp(namespace_search_path, change->search_path) == 0)
 		return;
-	/* what is planned for them depends on it */
-	mtm_tables_close_all();
 	(void) set_config_option("search_path", change->search_path, PGC_SUSET, PGC_S_SESSION,
 							 GUC_ACTION_LOCAL, true, 0, false);
 }
@@ -379,6 +384,41 @@ run_change(const MtmChange *change, const char *session_user, int sec_context)
 }
 
 /*
+ * DDL can check the rows of tables that it does not name, through a domain or a default partition.
+ * The error names them.  If they are unlogged, the next attempt empties them.
+ */
+bool
+mtm_statement_note_failure(uint64 index, const ErrorData *error)
+{
+	static MemoryContext context = NULL;
+	bool		in_statement = statement_failed;
+	MemoryContext old;
+
+	statement_failed = false;
+	if (!in_statement || ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION ||
+		error->schema_name == NULL || error->table_name == NULL)
+		return false;
+	/* only the server's own validation counts, because a function could name anybody's table */
+	if (error->filename == NULL || (strcmp(error->filename, "tablecmds.c") != 0 && strcmp(error->filename, "typecmds.c") != 0 &&
+									strcmp(error->filename, "partbounds.c") != 0))
+		return false;
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "multimaster obstacles", ALLOCSET_SMALL_SIZES);
+	if (obstacles_of != index)
+	{
+		obstacles = NIL;
+		obstacles_of = index;
+		MemoryContextReset(context);
+	}
+	if (list_member(obstacles, makeRangeVar(error->schema_name, error->table_name, -1)))
+		return false;
+	old = MemoryContextSwitchTo(context);
+	obstacles = lappend(obstacles, makeRangeVar(pstrdup(error->schema_name), pstrdup(error->table_name), -1));
+	MemoryContextSwitchTo(old);
+	return true;
+}
+
+/*
  * Run the statement as its origin did: role, search_path and settings.  An
  * abort restores them as well.
  */
@@ -406,6 +446,7 @@ mtm_statement_ddl(const MtmChange *change)
 		mtm_result_check(change);
 		return;
 	}
+	mtm_expressions_switch(InvalidOid, "");
 	debug_query_string = change->query;
 	GetUserIdAndSecContext(&user, &sec_context);
 	guc_level = NewGUCNestLevel();
@@ -429,6 +470,8 @@ mtm_statement_ddl(const MtmChange *change)
 		mtm_temporary_move_away();
 	if (mtm_apply_position.lasting)
 		mtm_temporary_end_users();
+	for (i = 0; obstacles_of == mtm_apply_position.index && i < list_length(obstacles); i++)
+		mtm_ddl_empty_if_unlogged(list_nth(obstacles, i));
 
 	/* the entry's snapshot does not see what the statement needs to see */
 	PopActiveSnapshot();
@@ -443,6 +486,7 @@ mtm_statement_ddl(const MtmChange *change)
 	}
 	PG_FINALLY();
 	{
+		statement_failed = !done;
 		/* a statement that is then skipped on request has no result to check */
 		if (!done)
 			mtm_result_end();

@@ -35,6 +35,7 @@
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
+#include "../shield/shield.h"
 #include "replay.h"
 
 MtmBatchUse mtm_batch_use;
@@ -60,6 +61,8 @@ static uint64 generation = 1;
 void
 mtm_tables_begin_batch(MemoryContext context)
 {
+	/* the caller may have caught an error */
+	mtm_failing_index_leave();
 	batch_context = context;
 	mtm_batch_use = (MtmBatchUse) {0};
 	if ((frugal || have_failed) && mtm_lease_clock_ms() >= cautious_until_ms)
@@ -187,8 +190,7 @@ mtm_table_open_indexes(MtmTable *table)
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	/* constant parts of expressions are evaluated now */
 	mtm_table_enter(table, &save);
-	/* asynchronous cluster: merge/ asks them who is in the way */
-	ExecOpenIndices(table->relinfo, mtm_shared->eventual);
+	mtm_expressions_open_indexes(table);
 	mtm_table_leave(&save);
 	table->indices_open = true;
 	open_indexes += table->relinfo->ri_NumIndices;
@@ -394,9 +396,9 @@ mtm_tables_writer(void)
  * row commit after a REVOKE that it has not seen.
  */
 void
-mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save)
+mtm_table_enter_for(const MtmTable *table, Oid row_writer, MtmOwnerSwitch *save)
 {
-	Oid			role = OidIsValid(writer) && !mtm_replay_callbacks->changes_rights() ? writer : table->owner;
+	Oid			role = OidIsValid(row_writer) && !mtm_replay_callbacks->changes_rights() ? row_writer : table->owner;
 
 	GetUserIdAndSecContext(&save->user, &save->sec_context);
 	/* without a writer, the origin has announced no code that could change settings */
@@ -406,6 +408,14 @@ mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save)
 	SetUserIdAndSecContext(role, save->sec_context |
 						   (superuser_arg(role) ? SECURITY_LOCAL_USERID_CHANGE : SECURITY_RESTRICTED_OPERATION));
 	save->guc_level = NewGUCNestLevel();
+	if (OidIsValid(writer))
+		mtm_search_path_restrict(writer);
+}
+
+void
+mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save)
+{
+	mtm_table_enter_for(table, writer, save);
 }
 
 void

@@ -44,7 +44,6 @@ typedef struct MtmTable
 	List	   *invalid_indexes;	/* MtmShielded, see invalid_index.c */
 	bool		has_checked_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
-	bool		has_expressions;	/* in a valid index */
 	TupleTableSlot *old_slot;	/* row found; holds a buffer pin until cleared */
 	TupleTableSlot *new_slot;
 
@@ -115,6 +114,8 @@ typedef struct MtmOwnerSwitch
 } MtmOwnerSwitch;
 
 extern void mtm_table_enter(const MtmTable *table, MtmOwnerSwitch *save);
+/* The same for an earlier row, which may have had another writer */
+extern void mtm_table_enter_for(const MtmTable *table, Oid row_writer, MtmOwnerSwitch *save);
 extern void mtm_table_leave(const MtmOwnerSwitch *save);
 
 /* Before rows are written.  Locking one needs no indexes, and comes without settings for their expressions. */
@@ -123,9 +124,14 @@ extern void mtm_table_open_indexes(MtmTable *table);
 extern bool mtm_tables_have_failed(void);
 
 /* expressions.c */
+extern void mtm_expressions_open_indexes(MtmTable *table);
+extern Relation mtm_expressions_open_index(Oid oid);
+extern IndexInfo *mtm_expressions_index_info(Relation rel, Relation index);
 extern void mtm_expressions_prepare(MtmTable *table);
-/* Switches to a role and search_path with which the row can be indexed, until mtm_table_leave() */
-extern void mtm_expressions_enter(MtmTable *table, TupleTableSlot *row, MtmOwnerSwitch *save);
+/* Discards what was planned for another role or path; InvalidOid discards all.  May close the tables. */
+extern void mtm_expressions_switch(Oid role, const char *search_path);
+/* mtm_insert_index_tuples() for the retry after a failure */
+extern List *mtm_expressions_insert(MtmTable *table, TupleTableSlot *row, bool update, bool only_summarizing);
 
 /* Find the row that the change names into table->old_slot (lookup.c) */
 extern bool mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change);

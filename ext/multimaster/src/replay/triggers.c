@@ -23,6 +23,7 @@
 #include "nodes/makefuncs.h"
 #include "pgstat.h"
 #include "rewrite/rewriteManip.h"
+#include "utils/acl.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/inval.h"
@@ -33,6 +34,7 @@
 #include "../ddl/ddl.h"
 #include "../shield/shield.h"
 #include "replay.h"
+#include "write_guard.h"
 
 typedef struct Event
 {
@@ -184,8 +186,11 @@ run_call(void *arg)
 	CommandCounterIncrement();
 	PushCopiedSnapshot(GetActiveSnapshot());
 	UpdateActiveSnapshotCommandId();
+	mtm_search_path_restrict(mtm_tables_writer());
+	mtm_write_guard_begin_call();
 	if (call->trigger->tgqual == NULL || condition_holds(call, estate, old_row, new_row))
 		call_function(call, old_row, new_row);
+	mtm_write_guard_end_call();
 	PopActiveSnapshot();
 	ExecResetTupleTable(estate->es_tupleTable, false);
 	FreeExecutorState(estate);
@@ -194,6 +199,8 @@ run_call(void *arg)
 /*
  * A trigger that has fired on the origin runs as the same role here, except that it gets a
  * superuser's privileges only if it needs them.  A replica trigger was written for the owner's.
+ * But if the owner would get only part of the search_path, names might silently resolve to other
+ * objects, so the writer is tried first.
  */
 static void
 shield_call(Call *call)
@@ -205,7 +212,8 @@ shield_call(Call *call)
 	mtm_shield_describe(&object, MTM_SHIELDED_TRIGGER, call->trigger->tgoid, call->trigger->tgname,
 					   RelationGetRelid(call->rel));
 	object.ran_on_origin = call->trigger->tgenabled == TRIGGER_FIRES_ALWAYS;
-	if (object.ran_on_origin && OidIsValid(writer) && !superuser_arg(writer))
+	if (OidIsValid(writer) && !superuser_arg(writer) &&
+		(object.ran_on_origin || (!has_privs_of_role(writer, owner) && !mtm_search_path_is_safe(owner))))
 		mtm_shield_run(&object, writer, owner, run_call, call);
 	else
 		mtm_shield_run(&object, owner, writer, run_call, call);

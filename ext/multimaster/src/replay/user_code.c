@@ -34,6 +34,7 @@
 #include "../ddl/ddl.h"
 #include "../shield/shield.h"
 #include "replay.h"
+#include "write_guard.h"
 
 /* The handler of the function that is about to be called */
 static PGFunction intercepted = NULL;
@@ -90,7 +91,9 @@ describe_event_trigger(MtmShielded *object, Oid function, const char *event)
 static void
 invoke(void *fcinfo)
 {
+	mtm_write_guard_begin_call();
 	(void) FunctionCallInvoke((FunctionCallInfo) fcinfo);
+	mtm_write_guard_end_call();
 }
 
 static Datum

@@ -7,24 +7,36 @@
  * one indirectly, through CASCADE, inheritance or a C function, so we check again where the write
  * happens.  It is too late to skip it there.  The error rolls back the call, and is reported.
  *
+ * C code can also write below the table access method.  We find that after the call, in the row
+ * counts that the server keeps for its subtransaction.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/transam.h"
 #include "catalog/dependency.h"
+#include "catalog/pg_largeobject.h"
+#include "catalog/pg_largeobject_metadata.h"
 #include "catalog/pg_statistic.h"
 #include "catalog/pg_statistic_ext_data.h"
 #include "commands/extension.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../compat/row_counts.h"
 #include "write_guard.h"
 
 /* Of the latest TRUNCATE, which reports all its tables before it fires any trigger */
 static bool restarts_sequences = false;
+
+/* The current call has run a utility statement, which may write catalogs for local objects */
+static bool ran_utility = false;
 
 static void
 refuse(Oid relid)
@@ -40,18 +52,18 @@ refuse(Oid relid)
 }
 
 static bool
-is_replicated(Relation relation)
+is_replicated(Form_pg_class form)
 {
-	Oid			relid = RelationGetRelid(relation);
+	Oid			relid = form->oid;
 	char	   *nspname;
 	MtmRelationKind kind;
 
 	if (relid < FirstNormalObjectId)
 		return relid != StatisticRelationId && relid != StatisticExtDataRelationId;
-	if (!RelationIsPermanent(relation))
+	if (form->relpersistence != RELPERSISTENCE_PERMANENT)
 		return false;
-	nspname = get_namespace_name(RelationGetNamespace(relation));
-	kind = mtm_relation_kind(relation->rd_rel, nspname);
+	nspname = get_namespace_name(form->relnamespace);
+	kind = mtm_relation_kind(form, nspname);
 	pfree(nspname);
 	return kind == MTM_RELATION_CAPTURED || kind == MTM_RELATION_LOCAL_LIST;
 }
@@ -59,13 +71,44 @@ is_replicated(Relation relation)
 void
 mtm_write_guard_row(Relation relation)
 {
-	if (is_replicated(relation))
+	if (is_replicated(relation->rd_rel))
 		refuse(RelationGetRelid(relation));
+}
+
+void
+mtm_write_guard_begin_call(void)
+{
+	ran_utility = false;
+	if (!pgstat_track_counts)
+		(void) set_config_option("track_counts", "on", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+void
+mtm_write_guard_end_call(void)
+{
+	if (!TransactionIdIsValid(GetCurrentTransactionIdIfAny()))
+		return;
+	for (PgStat_TableXactStatus *c = pgstat_get_xact_stack_level(GetCurrentTransactionNestLevel())->first; c != NULL; c = c->next)
+	{
+		Oid			relid = mtm_row_counts_relid(c);
+		HeapTuple	tuple;
+
+		if (ran_utility && relid < FirstNormalObjectId && relid != LargeObjectRelationId && relid != LargeObjectMetadataRelationId)
+			continue;
+		/* it may have been a temporary table */
+		tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(relid));
+		if (!HeapTupleIsValid(tuple))
+			continue;
+		if (is_replicated((Form_pg_class) GETSTRUCT(tuple)))
+			refuse(relid);
+		ReleaseSysCache(tuple);
+	}
 }
 
 void
 mtm_write_guard_utility(const Node *stmt)
 {
+	ran_utility = true;
 	if (IsA(stmt, TruncateStmt))
 		restarts_sequences = ((const TruncateStmt *) stmt)->restart_seqs;
 }

@@ -16,4 +16,8 @@ extern void mtm_write_guard_utility(const Node *stmt);
 extern void mtm_write_guard_truncate(Oid relid);
 extern void mtm_write_guard_row(Relation relation);
 
+/* Around a trigger, in the shield's subtransaction */
+extern void mtm_write_guard_begin_call(void);
+extern void mtm_write_guard_end_call(void);
+
 #endif							/* MTM_WRITE_GUARD_H */

@@ -264,7 +264,7 @@ mtm_failure_report(const MtmShielded *object, int sqlerrcode, const char *messag
 				 errmsg("%s \"%s\" failed for a transaction from another node: %s",
 						kind_names[object->kind], NameStr(object->name), message),
 				 errdetail("The transaction is applied without it."),
-				 is_index ? errhint("The index remains invalid.  Drop or rebuild it.") :
+				 is_index ? errhint("The index is invalid on this node.  Drop or rebuild it.") :
 				 errhint("See mtm.apply_failures() on this node.")));
 }
 

@@ -303,6 +303,7 @@ mtm_shield_transaction(XactEvent event)
 	if (!mtm_shield_is_available())
 		return;
 	mtm_suspects_transaction(event);
+	mtm_failing_index_transaction(event);
 	if (!called)
 		return;
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE)
@@ -324,6 +325,7 @@ mtm_shield_begin_process(void)
 	HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Usage)};
 
 	usages = hash_create("multimaster shielded objects", 16, &ctl, HASH_ELEM | HASH_BLOBS);
+	mtm_search_path_begin_process();
 	mtm_pulse_call(count_pulse);
 	before_shmem_exit(note_exit, 0);
 }
@@ -337,4 +339,5 @@ mtm_shield_init(void)
 							&trigger_timeout,
 							10, 0, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
 	mtm_failures_init();
+	mtm_failing_index_init();
 }

@@ -61,6 +61,25 @@ extern void mtm_on_shielded_write(Relation relation);
 /* Call after the abort.  Returns true if a retry without triggers is still to come. */
 extern bool mtm_suspects_note_failure(const ErrorData *error);
 
+/* ---- search_path.c ---- */
+
+/* Is the current search_path free of schemas in which another role has substituted an object? */
+extern bool mtm_search_path_is_safe(Oid role);
+
+/*
+ * Removes the schemas that are unsafe for the current role, until the GUC nesting level ends.
+ * "author" is the role that has chosen the path, if any.
+ */
+extern void mtm_search_path_restrict(Oid author);
+
+/* ---- failing_index.c ---- */
+
+/* An error between these two calls is attributed to the index */
+extern void mtm_failing_index_enter(Relation index, bool runs_user_code);
+extern void mtm_failing_index_leave(void);
+/* Call after the abort, when retries have not helped.  Returns true if the obstacle is gone. */
+extern bool mtm_failing_index_give_up(const ErrorData *error);
+
 /* ---- failures.c ---- */
 
 extern void mtm_failure_report(const MtmShielded *object, int sqlerrcode, const char *message);

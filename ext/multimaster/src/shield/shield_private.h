@@ -25,4 +25,13 @@ extern void mtm_suspects_begin_entry(void);
 extern bool mtm_suspects_skip(const MtmShielded *trigger);
 extern void mtm_suspects_transaction(XactEvent event);
 
+/* ---- failing_index.c ---- */
+
+extern void mtm_failing_index_init(void);
+extern void mtm_failing_index_transaction(XactEvent event);
+
+/* ---- search_path.c ---- */
+
+extern void mtm_search_path_begin_process(void);
+
 #endif							/* MTM_SHIELD_PRIVATE_H */
