@@ -69,6 +69,7 @@ static int	max_size_kb;
 static struct
 {
 	uint64		count;
+	uint64		conflicts;		/* not in count, since the nodes do not differ */
 	uint64		not_saved;
 	bool		only_repairs;
 	char		first[4 * NAMEDATALEN + 128];
@@ -299,6 +300,11 @@ insert_row(Relation table, TupleTableSlot *row, EState *estate, MtmDifferenceKin
 static void
 note_pending(MtmDifferenceKind kind, const char *relation)
 {
+	if (kind == MTM_DIFFERENCE_CONFLICT)
+	{
+		pending.conflicts++;
+		return;
+	}
 	if (pending.count++ > 0 && (!pending.only_repairs || kind == MTM_DIFFERENCE_REPAIR))
 		return;
 	pending.only_repairs = kind == MTM_DIFFERENCE_REPAIR;
@@ -377,13 +383,18 @@ mtm_differences_have_skipped(void)
 void
 mtm_differences_report(void)
 {
-	if (pending.count == 0)
-		return;
-	ereport(pending.only_repairs ? LOG : WARNING,
-			(errmsg_plural("found %llu difference between this node and another one: %s",
-						   "found %llu differences between this node and another one, starting with %s",
-						   pending.count, (unsigned long long) pending.count, pending.first),
-			 errhint("See mtm.differences on this node.")));
+	if (pending.conflicts > 0)
+		ereport(WARNING,
+				(errmsg_plural("an unresolvable conflict may have left %llu row missing or without its parent",
+							   "an unresolvable conflict may have left %llu rows missing or without their parents",
+							   pending.conflicts, (unsigned long long) pending.conflicts),
+				 errhint("See mtm.differences on this node.")));
+	if (pending.count > 0)
+		ereport(pending.only_repairs ? LOG : WARNING,
+				(errmsg_plural("found %llu difference between this node and another one: %s",
+							   "found %llu differences between this node and another one, starting with %s",
+							   pending.count, (unsigned long long) pending.count, pending.first),
+				 errhint("See mtm.differences on this node.")));
 	if (pending.not_saved > 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),

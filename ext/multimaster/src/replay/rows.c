@@ -57,6 +57,7 @@
 #include "../value/value.h"
 #include "reconcile.h"
 #include "replay.h"
+#include "withheld.h"
 
 const MtmReplayCallbacks *mtm_replay_callbacks = NULL;
 MemoryContext mtm_change_context;
@@ -456,7 +457,7 @@ mtm_row_insert(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot)
 {
 	fire_triggers(table, TRIGGER_EVENT_BEFORE | TRIGGER_EVENT_INSERT, NULL, slot);
 	compute_generated(table, link, slot, CMD_INSERT);
-	table_tuple_insert(table->rel, slot, GetCurrentCommandId(true), 0, NULL);
+	mtm_tuple_insert(table->rel, slot, table->withhold);
 	own_changes = true;
 	fill_indexes(table, slot);
 	fire_triggers(table, TRIGGER_EVENT_AFTER | TRIGGER_EVENT_INSERT, NULL, slot);
@@ -494,9 +495,7 @@ fire_before_change(MtmTable *table, ItemPointer tid, TupleTableSlot *new_row)
 TM_Result
 mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableSlot *slot)
 {
-	TM_FailureData failure;
 	TM_Result	result;
-	LockTupleMode lockmode;
 	MtmUpdateIndexes update_indexes;
 	List	   *recheck = NIL;
 
@@ -504,9 +503,7 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 	if (result != TM_Ok)
 		return result;
 	compute_generated(table, link, slot, CMD_UPDATE);
-	result = table_tuple_update(table->rel, tid, slot, GetCurrentCommandId(true),
-								GetActiveSnapshot(), InvalidSnapshot, true,
-								&failure, &lockmode, &update_indexes);
+	result = mtm_tuple_update(table->rel, tid, slot, table->withhold, &update_indexes);
 	if (result != TM_Ok)
 		return result;
 	own_changes = true;
@@ -529,13 +526,11 @@ mtm_row_delete(MtmTable *table, ItemPointer tid)
 TM_Result
 mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved)
 {
-	TM_FailureData failure;
 	TM_Result	result = fire_before_change(table, tid, NULL);
 
 	if (result != TM_Ok)
 		return result;
-	result = table_tuple_delete(table->rel, tid, GetCurrentCommandId(true),
-								GetActiveSnapshot(), InvalidSnapshot, true, &failure, moved);
+	result = mtm_tuple_delete(table->rel, tid, moved);
 	if (result != TM_Ok)
 		return result;
 	own_changes = true;

@@ -41,6 +41,7 @@ typedef struct MtmTable
 	ResultRelInfo *relinfo;		/* ri_TrigDesc is NULL unless row triggers fire here */
 	bool		indices_open;
 	List	   *not_enforced;	/* OIDs of unique indexes that let duplicates in */
+	bool		withhold;		/* the row being written may be such a duplicate (withheld.c) */
 	List	   *invalid_indexes;	/* MtmShielded, see invalid_index.c */
 	bool		has_checked_late;	/* has a deferrable unique or exclusion constraint */
 	bool		has_generated;
