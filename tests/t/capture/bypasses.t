@@ -68,7 +68,7 @@ sub own_tables
 	refused($s, $error, map { ("DELETE FROM $_", "TRUNCATE $_") } @tables);
 	refused($s, $error, 'TRUNCATE mtm.local_tables', 'DROP TRIGGER list_local_table ON mtm.local_tables',
 		'DROP INDEX mtm.row_versions1_key', 'ALTER INDEX mtm.row_versions1_key RENAME TO other',
-		'INSERT INTO mtm.conflict_history DEFAULT VALUES');
+		'INSERT INTO mtm.discarded_rows DEFAULT VALUES');
 	refused($s, $error, map { s/@/mtm.sequence_positions/r }
 		  'UPDATE @ SET next_value = 1', 'INSERT INTO @ DEFAULT VALUES', q{COPY @ FROM '/dev/null'},
 		'WITH d AS (DELETE FROM @) SELECT', 'MERGE INTO @ USING job ON true WHEN MATCHED THEN DELETE', q{SELECT run('DELETE FROM @')},
@@ -78,7 +78,8 @@ sub own_tables
 		'CREATE TABLE child (a name, b name, FOREIGN KEY (a, b) REFERENCES @)');
 	refused($s, qr/0A000: cannot move/, 'ALTER TABLE job SET SCHEMA mtm');
 	is($s->state($_), '', $_)
-	  for 'DELETE FROM mtm.conflict_history', 'TRUNCATE mtm.conflict_history, mtm.differences, mtm.discarded_rows', 'VACUUM ANALYZE mtm.sequence_positions';
+	  for 'INSERT INTO mtm.conflict_history TABLE mtm.conflict_history', 'DELETE FROM mtm.conflict_history',
+	  'TRUNCATE mtm.conflict_history, mtm.differences, mtm.discarded_rows', 'VACUUM ANALYZE mtm.sequence_positions';
 
 	my $dump = "$c->{dir}/data.sql";
 	run_program(pg_program('pg_dump'), '--data-only', '--disable-triggers', '-T', 'public.*', '-f', $dump, '-d', $c->uri(1));

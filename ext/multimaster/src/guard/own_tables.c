@@ -36,7 +36,7 @@ static const struct
 	const char *table;
 	AclMode		allowed;
 }			client_uses[] = {
-	{"conflict_history", ACL_DELETE | ACL_TRUNCATE},
+	{"conflict_history", ACL_INSERT | ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE},
 	{"discarded_rows", ACL_DELETE | ACL_TRUNCATE},
 	{"differences", ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE},
 	/* a trigger handles rows that are restored from a dump; the capture refuses all others */
