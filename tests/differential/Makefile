@@ -6,6 +6,7 @@ option = $(if $(2),--$(1) '$(2)')
 check:
 	prove --exec './with-release present' ./selftest.py
 	./with-release present ./main.py --first 2 --seeds 4 --quick --without concurrency --shrink 0
+	./with-release present ./main.py --mode async --first 15 --seeds 1 --quick --shrink 0
 
 differential:
 	./with-release '$(or $(RELEASE),present)' ./main.py $(strip $(call option,mode,$(MODE)) \
