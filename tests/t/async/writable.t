@@ -81,6 +81,8 @@ $c->everywhere_is('SELECT count(*) FROM person', '0', 'a number is preferred to 
 $one->query('CREATE TABLE weak (a int UNIQUE, b int NOT NULL); CREATE UNIQUE INDEX ON weak (b) WHERE b > 0');
 $one->query('INSERT INTO weak VALUES (1, 1)');
 is($one->state('DELETE FROM weak'), '55000', 'a nullable or partial key does not serve');
+$one->query($_) for 'ALTER TABLE weak ADD id uuid PRIMARY KEY DEFAULT gen_random_uuid()', 'UPDATE weak SET b = 2';
+$c->everywhere_is('SELECT a, b FROM weak', '1|2', 'one statement gives existing rows a key');
 
 # The deleted row's old key equals the other row's new one, and must not be mistaken for it
 my $tables = 0;
