@@ -128,6 +128,15 @@ my $mark = q{SELECT string_agg(indexrelid::regclass::text, ', ' ORDER BY indexre
 $c->query(3, 'CREATE INDEX t_v ON t (v DESC)');
 $c->query(3, 'CLUSTER (VERBOSE) t USING t_v');
 $c->everywhere_is($mark, 't_v', 'CLUSTER marks its index on all nodes');
+$c->query(3, <<'SQL');
+CREATE FUNCTION fragile(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
+CREATE TABLE unsorted AS SELECT 1 AS id;
+CREATE INDEX unsorted_id ON unsorted (fragile(id));
+CREATE OR REPLACE FUNCTION fragile(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 / 0; END';
+SQL
+like(($c->try(3, 'CLUSTER unsorted USING unsorted_id'))[1], qr/^22012/, 'a CLUSTER that fails');
+$c->everywhere_is(q{SELECT indisclustered FROM pg_index WHERE indrelid = 'unsorted'::regclass}, 'f', 'leaves no mark');
+$c->query(3, 'DROP TABLE unsorted');
 $c->everywhere_is('SELECT v = max(v) OVER () FROM t LIMIT 1', 't', 'the rows are in its order');
 $c->query(2, q{CREATE TABLE p (id int, v int) PARTITION BY RANGE (id);
 	CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (1000);
@@ -267,15 +276,15 @@ ok(poll_until(30, sub { $c->query(3, qq{SELECT count(*) FROM mtm.builds WHERE st
 ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 
 # REINDEX CONCURRENTLY waits for older snapshots, so a command that waits for it must hold none
-my ($holder, $waiter) = map { $c->session(2) } 1, 2;
-$holder->query($_) for 'BEGIN', 'LOCK TABLE other IN ROW EXCLUSIVE MODE';
+my ($blocker, $waiter) = map { $c->session(2) } 1, 2;
+$blocker->query($_) for 'BEGIN', 'LOCK TABLE other IN ROW EXCLUSIVE MODE';
 $s->send('REINDEX TABLE CONCURRENTLY other');
 ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted") > 0 }),
 	'a concurrent rebuild has begun on node 2');
 $waiter->query($_) for 'SET multimaster.maintenance = local', "SET default_transaction_isolation = 'repeatable read'";
 $waiter->send('VACUUM FULL pg_am');
 $c->wait_until_waits($waiter, "wait_event_type = 'Extension'");
-$holder->query('ROLLBACK');
+$blocker->query('ROLLBACK');
 is($s->received_state, '', 'it ends although VACUUM FULL waits for it');
 is($waiter->received_state, '', 'and then VACUUM FULL runs');
 

@@ -111,6 +111,8 @@ typedef struct MtmPart
 
 /* NIL: PostgreSQL is to do it as a whole, or to complain */
 extern List *mtm_parts(Node *stmt);
+/* The index that CLUSTER uses by default, or InvalidOid */
+extern Oid	mtm_marked_index(Oid relid);
 /* Text for the other nodes; NULL if it is about nothing that they have */
 extern char *mtm_parts_text(Node *stmt);
 /* "VACUUM FULL", "CLUSTER", "REINDEX" */

@@ -13,8 +13,8 @@
  * M2. A table is locked through the fence (lock/applier_lock.c), so that whoever has it works
  *	   to the end, and whoever waits for it holds up nobody but local newcomers.
  * M3. The index that CLUSTER uses next time is part of the table's definition: it
- *	   is marked before, in a transaction that is ordered, and each node goes by the
- *	   mark.
+ *	   is marked in a transaction that is ordered, once the session has succeeded with
+ *	   the table.  The other nodes go by the mark.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,7 @@
 
 #include "access/table.h"
 #include "access/xact.h"
+#include "catalog/index.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "commands/cluster.h"
@@ -95,41 +96,67 @@ mtm_cluster_record(Oid relid, const char *index_name)
 	SetUserIdAndSecContext(user, sec_context);
 }
 
-/* M3; partitions, too */
+/* Runs CLUSTER ... USING, but leaves the mark where it was, because this transaction is not replicated */
 static void
-mark_indexes(Maintenance *m)
+cluster_without_mark(Maintenance *m, const MtmPart *part)
 {
-	const ClusterStmt *stmt = (const ClusterStmt *) m->stmt;
-	ListCell   *lc;
-	uint64		seen = mtm_txn_seen_now();
-	bool		marked = false;
+	ClusterStmt *stmt = copyObject(castNode(ClusterStmt, part->stmt));
+	Oid			table = RangeVarGetRelid(stmt->relation, AccessExclusiveLock, false);
+	Oid			before = mtm_marked_index(table);
+	Relation	rel;
 
-	foreach(lc, m->parts)
+	stmt->indexname = get_rel_name(part->index);
+	if (stmt->indexname == NULL || IndexGetRelation(part->index, true) != table)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("table \"%s\" or its index was dropped or renamed concurrently", stmt->relation->relname),
+				 errhint("Run CLUSTER again.")));
+	m->run((Node *) stmt, m->arg);
+	CommandCounterIncrement();
+	rel = table_open(table, NoLock);
+	mark_index_clustered(rel, before, true);
+	table_close(rel, NoLock);
+}
+
+static bool
+lacks_mark(const MtmPart *part)
+{
+	return get_rel_name(part->index) != NULL && !get_index_isclustered(part->index);
+}
+
+/* M3 */
+static void
+mark_index(Maintenance *m, const MtmPart *part)
+{
+	Oid			table = IndexGetRelation(part->index, true);
+	bool		replicated;
+	uint64		seen;
+	Relation	rel;
+
+	if (!lacks_mark(part))
+		return;
+	replicated = get_rel_persistence(table) != RELPERSISTENCE_TEMP;
+	/* DDL that has waited for the table would conflict with ours */
+	if (replicated)
+		mtm_in_turn_catch_up();
+	seen = mtm_txn_seen_now();
+	rel = try_table_open(table, ShareUpdateExclusiveLock);
+	if (rel == NULL)
+		return;
+	if (lacks_mark(part))
 	{
-		const MtmPart *part = lfirst(lc);
-		Oid			relid = RangeVarGetRelid(((ClusterStmt *) part->stmt)->relation,
-											 ShareUpdateExclusiveLock, true);
-		Relation	rel;
-
-		if (!OidIsValid(relid) || get_index_isclustered(part->index))
-			continue;
-		rel = table_open(relid, NoLock);
 		check_index_is_clusterable(rel, part->index, ShareUpdateExclusiveLock);
 		mark_index_clustered(rel, part->index, true);
-		table_close(rel, NoLock);
-		if (get_rel_persistence(relid) == RELPERSISTENCE_TEMP)
-			continue;
-		if (!marked)
+		if (replicated)
 		{
 			mtm_writeset_begin();
 			mtm_writeset_note_ddl();
 			mtm_key_set_add_ddl(seen);
-			marked = true;
+			mtm_cluster_record(table, get_rel_name(part->index));
 		}
-		mtm_cluster_record(relid, get_rel_name(part->index));
 	}
-	if (stmt->relation != NULL)
-		next_transaction(m);
+	table_close(rel, NoLock);
+	next_transaction(m);
 }
 
 /* ---- the share of this node ---- */
@@ -147,13 +174,18 @@ is_gone(const MtmPart *part)
 static void
 do_part(Maintenance *m, const MtmPart *part)
 {
+	bool		marks = !mtm_am_builder && IsA(m->stmt, ClusterStmt) && ((ClusterStmt *) m->stmt)->indexname != NULL;
+
 	if (OidIsValid(part->table))
 		mtm_applier_lock(part->table, part->mode);
 	if (!is_gone(part))
 	{
 		if (!IsA(part->stmt, VacuumStmt))
 			PushActiveSnapshot(GetTransactionSnapshot());
-		m->run(part->stmt, m->arg);
+		if (marks)
+			cluster_without_mark(m, part);
+		else
+			m->run(part->stmt, m->arg);
 		if (part->verbose_name != NULL)
 			ereport(INFO,
 					(errmsg("table \"%s\" was reindexed", part->verbose_name)));
@@ -161,6 +193,13 @@ do_part(Maintenance *m, const MtmPart *part)
 	next_transaction(m);
 	if (OidIsValid(part->table))
 		mtm_applier_unlock(part->table, part->mode);
+	if (marks)
+	{
+		/* a transaction that waits for its turn must give way to the applier */
+		mtm_doom_set_maintenance(false);
+		mark_index(m, part);
+		mtm_doom_set_maintenance(true);
+	}
 }
 
 static void
@@ -260,8 +299,6 @@ mtm_maintenance(Node *stmt, bool top_level, MtmRunPart run, void *arg)
 		return;
 	}
 	m.parts = mtm_parts(stmt);
-	if (session && IsA(stmt, ClusterStmt) && m.parts != NIL)
-		mark_indexes(&m);
 	if (!session)
 	{
 		do_share(&m);

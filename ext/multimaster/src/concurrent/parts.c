@@ -260,8 +260,8 @@ cluster_partition_parts(const ClusterStmt *stmt, Oid parent_index)
 	return parts;
 }
 
-static Oid
-marked_index(Oid relid)
+Oid
+mtm_marked_index(Oid relid)
 {
 	Relation	rel = table_open(relid, AccessShareLock);
 	Oid			index = InvalidOid;
@@ -293,7 +293,7 @@ cluster_parts(const ClusterStmt *stmt)
 		 get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE))
 		return NIL;
 	index = stmt->indexname != NULL ?
-		get_relname_relid(stmt->indexname, get_rel_namespace(relid)) : marked_index(relid);
+		get_relname_relid(stmt->indexname, get_rel_namespace(relid)) : mtm_marked_index(relid);
 	if (!OidIsValid(index))
 		return NIL;
 	rel = table_open(relid, AccessShareLock);
