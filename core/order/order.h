@@ -191,6 +191,8 @@ extern void order_submit(struct order *o, uint64_t ticket, const void *entry, si
  * never be.
  */
 extern void order_locks_lost(struct order *o, uint64_t settled_below);
+/* Has decided() been called for the EPOCH entry of the last such call, or of this life's start? */
+extern bool order_epoch_is_decided(const struct order *o);
 
 extern void order_read(struct order *o, uint64_t ctx, uint64_t now_ms);
 /*

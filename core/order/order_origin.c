@@ -325,6 +325,12 @@ order_locks_lost(struct order *o, uint64_t settled_below)
 		o->origin.settled_below = settled_below;
 }
 
+bool
+order_epoch_is_decided(const struct order *o)
+{
+	return o->origin.epoch_state == ORDER_EPOCH_DECIDED;
+}
+
 /* The leader refused the item. */
 static void
 rejected(struct order *o, const struct order_item *item, const struct wire_reject *reject)

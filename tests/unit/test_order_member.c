@@ -55,6 +55,21 @@ test_read_of_a_follower_takes_one_round_trip(void **state)
 }
 
 static void
+test_concurrent_reads_share_a_message(void **state)
+{
+	struct cluster *c = cluster_start();
+	struct member *m = &c->member[2];
+
+	for (uint64_t ctx = 1; ctx <= 50; ctx++)
+		order_read(m->order, ctx, c->now_ms);
+	flush_member(c, m);
+	assert_int_equal(c->link[2][1].n, 1);
+	settle(c);
+	assert_int_equal(m->reads.n, 50);
+	cluster_free(c);
+}
+
+static void
 test_read_waits_for_a_leader_then_fails(void **state)
 {
 	struct cluster *c = cluster_start();
@@ -474,6 +489,7 @@ main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_read_index),
 		cmocka_unit_test(test_read_of_a_follower_takes_one_round_trip),
+		cmocka_unit_test(test_concurrent_reads_share_a_message),
 		cmocka_unit_test(test_read_waits_for_a_leader_then_fails),
 		cmocka_unit_test(test_read_of_a_cut_off_leader_fails),
 		cmocka_unit_test(test_read_fails_with_its_leader),

@@ -7,7 +7,7 @@
  * runs last, unless said otherwise.
  *
  * A plain transaction is a session's that has only read, with queries that call built-in
- * functions.  No module has kept anything of it, so none is told that it commits: that
+ * functions, and is not SERIALIZABLE.  No module has kept anything of it, so none is told that it commits: that
  * would cost a small SELECT 2 % of its time.  Every other way into this library takes
  * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of lock/doom.c.
  * For a plain transaction the hooks call nothing in another file: each page of code or data that
@@ -114,8 +114,8 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
 	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
 	mtm_keep_invalid_utility,	/* no index becomes valid on this node alone */
-	mtm_reads_utility,			/* BEGIN of a strong read waits */
-	mtm_row_fence_utility,		/* ... and that of a repetition, for the rows that it will need */
+	mtm_reads_utility,			/* BEGIN and SET TRANSACTION SNAPSHOT of a strong read */
+	mtm_row_fence_utility,		/* BEGIN of a retry waits for the rows that it will need */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
 	run_utility
 };
@@ -283,7 +283,7 @@ static inline bool
 is_plain(void)
 {
 	return !mtm_involved && MyBackendType == B_BACKEND && mtm_read_consistency != MTM_READ_STRONG &&
-		!TransactionIdIsValid(GetTopTransactionIdIfAny());
+		!IsolationIsSerializable() && !TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
 
 /*

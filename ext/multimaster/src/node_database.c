@@ -337,6 +337,7 @@ mtm_database_end(void)
 	mtm_flow_control(false, 0);
 	mtm_make_way_end();
 	mtm_throttle_end();
+	mtm_in_doubt_end();
 }
 
 void
@@ -363,6 +364,8 @@ draw_line(struct order *order, uint64 settled_below)
 static void
 note_orphans(struct order *order)
 {
+	if (mtm_in_doubt_needs_epoch())
+		mtm_txn_note_orphan();
 	if (pg_atomic_read_u32(&mtm_turn->orphaned) != 0 &&
 		pg_atomic_exchange_u32(&mtm_turn->orphaned, 0) != 0)
 	{
@@ -453,6 +456,8 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 			continue;
 		if (!stopped)
 			note_orphans(order);
+		if (p->final && mtm_in_doubt_is_outdated(p->in_doubt))
+			mtm_txn_retry(p->number, NULL);
 		if (!online)
 			mtm_txn_refuse(p->number);
 		else if (mtm_txn_take(p))
@@ -529,6 +534,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	(void) end_given_up(order, now_ms);
 	note_orphans(order);
 	settle_orphans(order, now_ms);
+	mtm_in_doubt_tick(order, now_ms);
 	mtm_service_tick(now_ms);
 	mtm_writer_tick(order, now_ms);
 	mtm_make_way_decide(order, now_ms);
@@ -543,6 +549,7 @@ mtm_database_next_due(void)
 	uint64		due = Min(mtm_writer_next_due(), mtm_group_next_due());
 
 	due = Min(due, mtm_throttle_next_due());
+	due = Min(due, mtm_in_doubt_next_due());
 	return history.state == HISTORY_READING ? Min(due, history.due_ms) : due;
 }
 

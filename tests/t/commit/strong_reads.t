@@ -78,6 +78,16 @@ my @cases = (
 	[ [$STRONG], [ $REPEATABLE, 'COPY t (v) TO STDOUT' ], 'T' ],
 	[ [], [ $STRONG, $REPEATABLE, 'SELECT v FROM t' ], 'T' ],
 	[ [$REPEATABLE], [ 'SET LOCAL multimaster.read_consistency = strong', 'SELECT v FROM t' ], 'T' ]);
+for my $level ('repeatable read', 'serializable')
+{
+	my @before = ($STRONG, "SET default_transaction_isolation = '$level'");
+	push @cases,
+		(map { [ \@before, [$_] ] } 'SELECT v FROM t', 'SELECT v FROM t WHERE v <= looped_v()', 'COPY t (v) TO STDOUT', 'CALL echo(v())'),
+		[ [ @before, 'PREPARE p AS SELECT v FROM t' ], ['EXECUTE p'] ],
+		[ [ @before, 'BEGIN READ ONLY DEFERRABLE' ], ['SELECT v FROM t'], 'T' ],
+		[ [ @before, 'BEGIN', 'LOCK t IN ACCESS SHARE MODE', 'SAVEPOINT s' ], ['SELECT v FROM t'], 'T' ],
+		[ [ @before, 'BEGIN', 'SELECT WHERE false', 'COMMIT AND CHAIN' ], ['SELECT v FROM t'], 'T' ];
+}
 for my $protocol (sort keys %send)
 {
 	for (@cases)
@@ -93,9 +103,29 @@ for my $protocol (sort keys %send)
 
 for my $sql ('SELECT v FROM t', 'COPY t TO STDOUT')
 {
-	is(reader($STRONG, q{SET default_transaction_isolation = 'repeatable read'})->query($sql), '0A000 I', "$sql: refused outside of a block");
-	is(reader($REPEATABLE, 'SELECT WHERE false', $STRONG)->query($sql), '0A000 E', 'and after a read that was not strong');
-	is(reader($STRONG, $REPEATABLE, 'COMMIT AND CHAIN')->query($sql), '0A000 E', 'and in a chained transaction');
+	is(reader($REPEATABLE, 'SELECT WHERE false', $STRONG)->query($sql), '0A000 E', "$sql: refused after a read that was not strong");
+}
+
+for my $first ("$REPEATABLE; SELECT WHERE false", "SELECT WHERE false; COMMIT; $REPEATABLE; SELECT WHERE false", "$REPEATABLE; DO 'BEGIN END'")
+{
+	my $v = change();
+	my $w = reader($STRONG, $first);
+	change();
+	is($w->query('SELECT v FROM t'), "$v T", "the snapshot stays after $first");
+}
+
+{
+	my $begin = 'BEGIN ISOLATION LEVEL SERIALIZABLE';
+	my $exporter = reader($STRONG, $begin);
+	my $v = while_behind($exporter, sub { $send{simple}->($exporter, 'SELECT pg_export_snapshot()') });
+	my ($snapshot) = split ' ', $exporter->answer;
+	change();
+	is(reader($STRONG, $begin, "SET TRANSACTION SNAPSHOT '$snapshot'")->query('SELECT v FROM t'), "$v T",
+		'an exported snapshot is fresh, and an imported one is not replaced');
+
+	$here->query('CREATE TABLE once (id int PRIMARY KEY)');
+	my @writers = map { reader($STRONG, $begin, "INSERT INTO once SELECT $_ WHERE NOT EXISTS (TABLE once)") } 1, 2;
+	is(join(', ', map { $_->query('COMMIT') } @writers), 'I, 40001 I', 'write skew is detected with renewed snapshots');
 }
 
 # --- a STABLE function sees what its statement sees ---

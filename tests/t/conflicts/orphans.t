@@ -54,6 +54,70 @@ for my $case ([ 1, 1 ], [ 2, 3 ])
 	ok($c->wait_online(30), "$name: all online");
 }
 
+# Advisory locks and predicate locks last until the outcome is known
+$c->query(1, 'CREATE TABLE payout (who text PRIMARY KEY)');
+my $SERIALIZABLE = 'BEGIN ISOLATION LEVEL SERIALIZABLE';
+
+sub pay { my ($who) = @_; return "INSERT INTO payout SELECT '$who' WHERE NOT EXISTS (TABLE payout)"; }
+
+# Pauses the other nodes, and interrupts the COMMIT of a session on node 1
+sub leave_in_doubt
+{
+	my ($session, $how) = @_;
+	$c->kill($_, 'STOP') for 2, 3;
+	$session->send('COMMIT');
+	$c->wait_until_in_commit($session);
+	$c->query(1, "SELECT pg_${how}_backend($session->{backend})");
+	return like($session->received_state, $how eq 'cancel' ? qr/^08007$/ : qr/./, "$how: the COMMIT is interrupted");
+}
+
+sub resume { $c->kill($_, 'CONT') for 2, 3; return; }
+
+for my $case ([ 'cancel', 'pg_advisory_xact_lock' ], [ 'terminate', 'pg_advisory_lock' ])
+{
+	my ($how, $lock) = @$case;
+	my ($first, $second, $other) = map { $c->session(1) } 1 .. 3;
+
+	$first->query($_) for 'DELETE FROM payout', "BEGIN; SELECT $lock(1), ${lock}_shared(2, 3)", pay('first');
+	$second->send("BEGIN; SELECT pg_advisory_xact_lock(1); ${\pay('second')}; COMMIT");
+	leave_in_doubt($first, $how);
+	is($other->query("SELECT pg_try_advisory_xact_$_->[0]"), $_->[1], "$lock: try $_->[0]")
+		for [ 'lock_shared(1)', 'f' ], [ 'lock(2, 3)', 'f' ], [ 'lock_shared(2, 3)', 't' ], [ 'lock(0, 1)', 't' ];
+	is($other->state("SET lock_timeout = '20ms'; SELECT pg_advisory_lock(1)"), '55P03', "$lock: lock_timeout ends the wait");
+	resume();
+	is($second->received_state, '', "$lock: the next session gets the lock");
+	$c->everywhere_is('TABLE payout', 'first', "$lock: and sees what was committed under it");
+	$_->close for $first, $second, $other;
+}
+
+{
+	my ($first, $second, $reader) = map { $c->session(1) } 1 .. 3;
+
+	$first->query($_) for 'BEGIN', 'DELETE FROM payout', 'SELECT count(pg_advisory_xact_lock(i)) FROM generate_series(1, 1500) i';
+	leave_in_doubt($first, 'cancel');
+	is($second->query('SELECT bool_or(pg_try_advisory_xact_lock(i)) FROM generate_series(1, 1500) i'), 'f', 'many locks are kept, too');
+	resume();
+	$second->query('SELECT pg_advisory_xact_lock(1)');
+
+	$first->query($_) for $SERIALIZABLE, pay('first');
+	leave_in_doubt($first, 'cancel');
+	$second->query($_) for $SERIALIZABLE, pay('second');
+	is($reader->state("$SERIALIZABLE; TABLE payout; COMMIT"), '', 'a reader is serialized before the transaction in doubt');
+	resume();
+	$c->everywhere_is('TABLE payout', 'first', 'which commits');
+	is($second->state('COMMIT'), '40001', 'write skew with it is refused');
+	is($second->state("$SERIALIZABLE; DELETE FROM payout; COMMIT"), '', 'a later transaction commits');
+
+	# The first precedes the second, so nobody may see only the second
+	$first->query($_) for $SERIALIZABLE, 'TABLE account', pay('first');
+	$second->query("$SERIALIZABLE; UPDATE account SET balance = 0; COMMIT");
+	leave_in_doubt($first, 'cancel');
+	$reader->query("$SERIALIZABLE READ ONLY; TABLE account; TABLE payout");
+	resume();
+	is($reader->state('COMMIT'), '40001', 'a read-only anomaly is refused');
+	$_->close for $first, $second, $reader;
+}
+
 # What fails at COMMIT fails before the log has it
 {
 	my $s = $c->session(1);

@@ -365,6 +365,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	keys = palloc(sizeof(*keys) * Max(n_keys, 1));
 	buf_size = wire_entry_size(&e) + 64;
 	buf = palloc(buf_size);
+	head.in_doubt = mtm_in_doubt_check_serializable(true, false);
 	mtm_overlap_propose();
 
 	/*
@@ -472,6 +473,7 @@ mtm_commit_check(void)
 				 errmsg("cannot replicate changes of a session that has its own replication origin"),
 				 errhint("Call pg_replication_origin_session_reset(), or write to tables made local with mtm.make_table_local().")));
 	mtm_require_writable();
+	(void) mtm_in_doubt_check_serializable(true, true);
 	mtm_flow_wait();
 	mtm_make_way_wait();
 	/* the work of a prepared transaction was charged at PREPARE, and its end releases locks */
@@ -624,7 +626,10 @@ pre_commit(void)
 	mtm_sequence_pre_commit();
 	mtm_build_pre_commit();
 	if (mtm_writeset_is_empty())
+	{
+		(void) mtm_in_doubt_check_serializable(TransactionIdIsValid(GetTopTransactionIdIfAny()), true);
 		return;
+	}
 	if (mtm_shared->eventual)
 	{
 		commit_to_journal();
@@ -796,8 +801,8 @@ mtm_commit_transaction(XactEvent event)
 
 		case XACT_EVENT_ABORT:
 			/* whatever the error: nobody else would pass on a turn that came meanwhile */
-			if (current.number != 0 && !in_turn)
-				(void) give_up();
+			if (in_turn || (current.number != 0 && !give_up()))
+				mtm_in_doubt_keep_advisory();
 			if (in_turn)
 			{
 				/* certified, but the local commit failed: the applier's now */

@@ -18,6 +18,7 @@
 #include "replication/origin.h"
 #include "utils/memutils.h"
 
+#include "../lock/lock.h"
 #include "commit_private.h"
 
 #define RESERVE_BYTES	8192
@@ -50,6 +51,9 @@ change_error(void *arg)
 		/* an abort must not move the origin's progress, as it does from version 16 on */
 		replorigin_session_origin = InvalidRepOriginId;
 	}
+	/* the ABORT callback is too late: other sessions ignore this transaction's rows before that */
+	if (error->elevel >= ERROR && geterrcode() == ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN)
+		mtm_in_doubt_note_serializable();
 	MemoryContextSwitchTo(old);
 	MemoryContextReset(reserve);
 }

@@ -12,6 +12,8 @@
 void
 mtm_lock_init(void)
 {
+	mtm_advisory_init();
+	mtm_in_doubt_init();
 	mtm_applier_lock_init();
 	mtm_contention_init();
 	mtm_row_locks_init();

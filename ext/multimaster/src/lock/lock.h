@@ -8,6 +8,8 @@
  *	 row_fence.c	a session waits for a row that several nodes keep writing
  *	 row_locks.c	who has locked such rows, and who waits for whom
  *	 contention.c	... and which rows those are
+ *	 in_doubt.c		locks of transactions whose outcome is unknown
+ *	 advisory.c		the functions that acquire advisory locks
  *	 applier_lock.c	a table lock that lets the applier through
  *	 lock_levels.c	locks that a session holds for itself and for its transaction
  *
@@ -184,6 +186,32 @@ extern bool mtm_row_locks_has(uint64 key, uint8 mode);
 extern void mtm_row_locks_undo(SubTransactionId subid);
 extern void mtm_row_locks_end(void);
 
+/* ---- locks of transactions whose outcome is unknown (in_doubt.c) ---- */
+
+/*
+ * This session's transaction aborts, but may commit in the cluster.  Call the first function before
+ * the abort is recorded, and the second before locks are released.  They raise no error.
+ */
+extern void mtm_in_doubt_note_serializable(void);
+extern void mtm_in_doubt_keep_advisory(void);
+/* Serial number of a transaction in doubt that holds a conflicting advisory lock, or 0 */
+extern uint64 mtm_in_doubt_holder(const LOCKTAG *tag, LOCKMODE mode);
+/* Waits as for a lock, until that transaction is settled */
+extern void mtm_in_doubt_wait(uint64 serial);
+/* At commit; may raise 40001.  The result is for mtm_in_doubt_is_outdated(). */
+extern uint64 mtm_in_doubt_check_serializable(bool writes, bool wait);
+
+#define MTM_IN_DOUBT_IRRELEVANT		PG_UINT64_MAX
+
+/* Worker, before it submits a proposal: must the check be repeated? */
+extern bool mtm_in_doubt_is_outdated(uint64 checked);
+/* If this returns true, the worker must call order_locks_lost() before the next tick */
+extern bool mtm_in_doubt_needs_epoch(void);
+extern void mtm_in_doubt_tick(const struct order *order, uint64 now_ms);
+extern uint64 mtm_in_doubt_next_due(void);
+/* There will be no more ticks */
+extern void mtm_in_doubt_end(void);
+
 /* ---- a table lock that lets the applier through (applier_lock.c) ---- */
 
 /* For the session.  Waits as PostgreSQL does. */
@@ -225,6 +253,8 @@ mtm_doom_check(void)
 
 /* ---- parts of mtm_lock_init() ---- */
 
+extern void mtm_advisory_init(void);
+extern void mtm_in_doubt_init(void);
 extern void mtm_applier_lock_init(void);
 extern void mtm_contention_init(void);
 extern void mtm_doom_init(void);

@@ -12,8 +12,11 @@
  *						before a cached plan is used, so that functions and tables
  *						are the cluster's, too; at the latest in ExecutorStart or
  *						ProcessUtility, where the snapshot is exchanged
- *	 REPEATABLE READ,	wait at BEGIN / START TRANSACTION, or at a SET before the
- *	 SERIALIZABLE		first query; a transaction without that is refused
+ *	 REPEATABLE READ,	the same, but only in the statement that takes the transaction's
+ *	 SERIALIZABLE		snapshot, which is overwritten before its first use (snapshot.c)
+ *
+ * Processes other than client backends may have imported or used a snapshot without calling
+ * a hook.  At the two higher levels they wait at BEGIN instead.
  *
  * A node that does not serve refuses statements that read replicated tables
  * (admin/gate.c).  What comes through, as mtm.status(), waits for nothing.
@@ -62,8 +65,17 @@ static const struct config_enum_entry read_consistency_options[] = {
 #define READ_ANSWERED	3
 #define READ_FAILED		4
 
-/* The block of this transaction began with a strong wait */
-static LocalTransactionId strong_lxid = InvalidLocalTransactionId;
+/* The snapshot of a REPEATABLE READ or SERIALIZABLE transaction */
+typedef enum SnapshotState
+{
+	SNAPSHOT_UNUSED,			/* or not taken yet */
+	SNAPSHOT_FINAL,				/* taken after a wait, or imported */
+	SNAPSHOT_WEAK,				/* taken before read_consistency was set */
+	SNAPSHOT_BEHIND				/* taken while this node did not serve */
+} SnapshotState;
+
+static SnapshotState snapshot_state;
+static LocalTransactionId snapshot_lxid = InvalidLocalTransactionId;	/* that it applies to */
 
 /* The client's message that was waited for already */
 static TimestampTz waited_message = 0;
@@ -182,6 +194,17 @@ ask_index(TimestampTz deadline, bool (*gives_up) (void))
 	}
 }
 
+static void
+require_synchronous(void)
+{
+	if (mtm_shared->eventual)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("strong reads are not supported in an asynchronous cluster"),
+				 errdetail("Other nodes commit without waiting for this one."),
+				 errhint("Set multimaster.read_consistency = local.  mtm.wait_for_node() waits for what another node has committed.")));
+}
+
 /* false: it was given up */
 static bool
 wait_strong(bool (*gives_up) (void))
@@ -189,12 +212,7 @@ wait_strong(bool (*gives_up) (void))
 	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_read_timeout);
 	uint64		index;
 
-	if (mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("strong reads are not supported in an asynchronous cluster"),
-				 errdetail("Other nodes commit without waiting for this one."),
-				 errhint("Set multimaster.read_consistency = local.  mtm.wait_for_node() waits for what another node has committed.")));
+	require_synchronous();
 	if (gives_up() || (index = ask_index(deadline, gives_up)) == 0)
 		return false;
 	while (!mtm_wait_applied(index, LOOK_MS))
@@ -240,19 +258,61 @@ forget_search_path(void)
 	assign_search_path(NULL, NULL);
 }
 
+static SnapshotState
+get_snapshot_state(void)
+{
+	return snapshot_lxid == mtm_proc_lxid(MyProc) ? snapshot_state : SNAPSHOT_UNUSED;
+}
+
+static void
+set_snapshot_state(SnapshotState state)
+{
+	snapshot_lxid = mtm_proc_lxid(MyProc);
+	snapshot_state = state;
+}
+
+/*
+ * Waits, once for each of the client's messages.  Returns false if the node does not serve.
+ * copy: a copy of the transaction's snapshot that has to be renewed with it, or NULL.
+ */
+static bool
+catch_up(Snapshot copy)
+{
+	if (waited_message == GetCurrentStatementStartTimestamp())
+		return true;
+	/* before the wait: it may look up names itself */
+	waited_message = GetCurrentStatementStartTimestamp();
+	PG_TRY();
+	{
+		if (!wait_strong(is_refused_later))
+			waited_message = 0;
+		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
+		{
+			Assert(get_snapshot_state() == SNAPSHOT_UNUSED);
+			mtm_renew_transaction_snapshot(copy);
+			set_snapshot_state(SNAPSHOT_FINAL);
+		}
+	}
+	PG_CATCH();
+	{
+		/* a function may catch the error and go on */
+		waited_message = 0;
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	return waited_message != 0;
+}
+
 void
 mtm_reads_namespace_search(void)
 {
-	if (strong_reads() && !IsParallelWorker() &&
-		waited_message != GetCurrentStatementStartTimestamp() &&
-		IsTransactionState() && !IsolationUsesXactSnapshot())
-	{
-		/* before the wait: it may look up names itself */
-		waited_message = GetCurrentStatementStartTimestamp();
-		if (!wait_strong(is_refused_later))
-			waited_message = 0;
-		AcceptInvalidationMessages();
-	}
+	if (!strong_reads() || IsParallelWorker() || !IsTransactionState() ||
+		waited_message == GetCurrentStatementStartTimestamp())
+		return;
+	if (IsolationUsesXactSnapshot() && (MyBackendType != B_BACKEND || get_snapshot_state() != SNAPSHOT_UNUSED))
+		return;
+	(void) catch_up(NULL);
+	AcceptInvalidationMessages();
 }
 
 void
@@ -278,27 +338,41 @@ needs_snapshot(void)
 		resumed_message != GetCurrentStatementStartTimestamp() && !IsParallelWorker();
 }
 
-static void
-require_strong_block(void)
+static inline bool
+has_transaction_snapshot(void)
 {
-	if (strong_lxid != mtm_proc_lxid(MyProc))
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("a strong read at this isolation level needs a transaction block"),
-				 errdetail("This transaction's snapshot was taken before this node could be brought up to date."),
-				 errhint("Use BEGIN or START TRANSACTION, and set multimaster.read_consistency before the first query; or use READ COMMITTED.")));
-	strong_message = GetCurrentStatementStartTimestamp();
+	return strong_reads() && IsolationUsesXactSnapshot() && FirstSnapshotSet && !IsParallelWorker();
+}
+
+/* The transaction's snapshot is about to be used, and cannot change afterwards */
+static SnapshotState
+use_transaction_snapshot(Snapshot copy)
+{
+	if (get_snapshot_state() == SNAPSHOT_UNUSED)
+		set_snapshot_state(MyBackendType != B_BACKEND ? SNAPSHOT_WEAK :
+						   catch_up(copy) ? SNAPSHOT_FINAL : SNAPSHOT_BEHIND);
+	return get_snapshot_state();
+}
+
+static void
+refuse_weak_snapshot(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("cannot perform a strong read with the snapshot of this transaction"),
+			 errdetail("The snapshot was taken before this node could be brought up to date."),
+			 MyBackendType == B_BACKEND ?
+			 errhint("Set multimaster.read_consistency before the first query of the transaction, or use READ COMMITTED.") :
+			 errhint("Start the transaction with BEGIN, or use READ COMMITTED.")));
 }
 
 /* false: the node does not serve.  Should it do so in a moment, the next query waits */
 static bool
 wait_for_message(void)
 {
-	TimestampTz message = GetCurrentStatementStartTimestamp();
-
-	if (waited_message != message && !wait_strong(is_refused_later))
+	if (!catch_up(NULL))
 		return false;
-	strong_message = waited_message = message;
+	strong_message = waited_message;
 	return true;
 }
 
@@ -309,14 +383,15 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 
 	if (MyBackendType == B_BACKEND)
 		mtm_turn_note_use();
-	if (!needs_snapshot() || (eflags & EXEC_FLAG_EXPLAIN_ONLY) || query->snapshot == NULL)
+	if ((eflags & EXEC_FLAG_EXPLAIN_ONLY) || query->snapshot == NULL)
 		return true;
-	if (IsolationUsesXactSnapshot())
+	if (has_transaction_snapshot())
 	{
-		require_strong_block();
-		return true;
+		if (use_transaction_snapshot(query->snapshot) == SNAPSHOT_WEAK)
+			refuse_weak_snapshot();
+		return get_snapshot_state() == SNAPSHOT_FINAL;
 	}
-	if (query->snapshot->snapshot_type != SNAPSHOT_MVCC)
+	if (!needs_snapshot() || query->snapshot->snapshot_type != SNAPSHOT_MVCC)
 		return true;
 	if (!wait_for_message())
 		return false;
@@ -400,15 +475,16 @@ mtm_reads_snapshot_utility(MtmUtility *call)
 {
 	const Node *stmt = call->pstmt->utilityStmt;
 
-	if (needs_snapshot() && reads_rows(stmt) && ActiveSnapshotSet())
+	if (has_transaction_snapshot() && ActiveSnapshotSet())
 	{
-		if (IsolationUsesXactSnapshot())
-		{
-			/* the others are refused when they come to a query */
-			if (copies_table_out(stmt))
-				require_strong_block();
-		}
-		else if (wait_for_message())
+		/* the others are refused when they come to a query */
+		if (use_transaction_snapshot(NULL) == SNAPSHOT_WEAK && copies_table_out(stmt))
+			refuse_weak_snapshot();
+		call->is_behind = get_snapshot_state() == SNAPSHOT_BEHIND && reads_rows(stmt);
+	}
+	else if (needs_snapshot() && reads_rows(stmt) && ActiveSnapshotSet())
+	{
+		if (wait_for_message())
 			renew_active_snapshot();
 		else
 			call->is_behind = true;
@@ -417,33 +493,41 @@ mtm_reads_snapshot_utility(MtmUtility *call)
 }
 
 static bool
-may_become_strong_block(void)
+is_begin(const Node *stmt)
 {
-	return strong_reads() && !FirstSnapshotSet && strong_lxid != mtm_proc_lxid(MyProc);
+	return IsA(stmt, TransactionStmt) &&
+		(((const TransactionStmt *) stmt)->kind == TRANS_STMT_BEGIN ||
+		 ((const TransactionStmt *) stmt)->kind == TRANS_STMT_START);
 }
 
 void
 mtm_reads_utility(MtmUtility *call)
 {
-	bool		begin = false;
+	bool		begin = is_begin(call->pstmt->utilityStmt);
 	bool		set = IsA(call->pstmt->utilityStmt, VariableSetStmt);
+	bool		had_snapshot = FirstSnapshotSet;
 
-	if (IsA(call->pstmt->utilityStmt, TransactionStmt))
+	if (begin && strong_reads())
 	{
-		TransactionStmtKind kind = ((TransactionStmt *) call->pstmt->utilityStmt)->kind;
-
-		begin = (kind == TRANS_STMT_BEGIN || kind == TRANS_STMT_START);
-	}
-	if (begin && may_become_strong_block())
-	{
-		mtm_wait_strong();
-		waited_message = GetCurrentStatementStartTimestamp();
-		strong_lxid = mtm_proc_lxid(MyProc);
+		require_synchronous();
+		mtm_require_readable();
 	}
 	mtm_utility_next(call);
-	if (set && IsTransactionBlock() && IsolationUsesXactSnapshot() && may_become_strong_block() &&
-		wait_strong(is_refused_later))
-		strong_lxid = mtm_proc_lxid(MyProc);
+	if (!(begin || set) || had_snapshot || !strong_reads() || !IsolationUsesXactSnapshot())
+		return;
+	/* SET TRANSACTION SNAPSHOT, or a process whose snapshot will not be renewed */
+	if (FirstSnapshotSet ||
+		(MyBackendType != B_BACKEND && get_snapshot_state() == SNAPSHOT_UNUSED && wait_strong(is_refused_later)))
+		set_snapshot_state(SNAPSHOT_FINAL);
+}
+
+/* The hooks have not watched the snapshot so far, so it may have been used */
+static void
+assign_read_consistency(int value, void *extra)
+{
+	if (value == MTM_READ_STRONG && mtm_read_consistency != MTM_READ_STRONG && FirstSnapshotSet &&
+		get_snapshot_state() == SNAPSHOT_UNUSED)
+		set_snapshot_state(SNAPSHOT_WEAK);
 }
 
 void
@@ -454,7 +538,7 @@ mtm_reads_init(void)
 							 "\"local\" reads what this node has applied; \"strong\" sees everything committed on any node before the statement began.",
 							 &mtm_read_consistency,
 							 MTM_READ_LOCAL, read_consistency_options, PGC_USERSET, 0,
-							 NULL, NULL, NULL);
+							 NULL, assign_read_consistency, NULL);
 	DefineCustomIntVariable("multimaster.read_timeout",
 							"Sets the maximum time that a strong read waits for this node to catch up.",
 							NULL,

@@ -290,13 +290,32 @@ mtm_turn_record(uint64 index)
 }
 
 /*
- * PostgreSQL does it a moment after the callbacks.  But who waits for this index is to
+ * PostgreSQL sends invalidations a moment after the callbacks.  But who waits for this index is to
  * use functions and tables as they are with it.
  */
 void
 mtm_turn_send_invalidations(void)
 {
+	FullTransactionId xid = GetTopFullTransactionIdIfAny();
+
 	AtEOXact_Inval(true);
+	if (mtm_am_applier && FullTransactionIdIsValid(xid))
+	{
+		SpinLockAcquire(&mtm_turn->mutex);
+		mtm_turn->last_replayed = xid;
+		SpinLockRelease(&mtm_turn->mutex);
+	}
+}
+
+FullTransactionId
+mtm_turn_last_replayed(void)
+{
+	FullTransactionId xid;
+
+	SpinLockAcquire(&mtm_turn->mutex);
+	xid = mtm_turn->last_replayed;
+	SpinLockRelease(&mtm_turn->mutex);
+	return xid;
 }
 
 void

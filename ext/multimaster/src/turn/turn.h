@@ -12,6 +12,7 @@
  *	 gather.c		... and when the applier lets its own wait
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
+ *	 snapshot.c		replacing a transaction's snapshot after such a wait
  *	 fragments.c	how far back the log is needed for large transactions
  *	 shared.c		the memory of all that
  *
@@ -122,6 +123,7 @@ typedef struct MtmTurn
 	uint32		queue_size;		/* power of 2 */
 	MtmTurnEntry *queue;
 	int64		last_applied_commit_time;	/* for lag */
+	FullTransactionId last_replayed;	/* newest transaction that an applier committed in its turn */
 	bool		gathering;		/* only a local commit wakes the applier (gather.c, G2) */
 	volatile bool long_unused;	/* gather.c, G4; may be read without */
 	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
@@ -178,6 +180,7 @@ typedef struct MtmProposal
 	uint64		number;
 	uint32		attempt;
 	bool		final;			/* the TXN entry; else a fragment */
+	uint64		in_doubt;		/* final: result of mtm_in_doubt_check_serializable() */
 } MtmProposal;
 
 static inline uint64
@@ -291,6 +294,8 @@ extern void mtm_turn_end_commit(uint64 index);
 /* Applier: write to the WAL that everything up to index is applied, where no commit
  * record says so; in a transaction of its own, which may fail. */
 extern void mtm_turn_record(uint64 index);
+/* A snapshot that contains this transaction contains all that the appliers have committed so far */
+extern FullTransactionId mtm_turn_last_replayed(void);
 /* Undo mtm_turn_begin_commit() after an error */
 extern void mtm_turn_abort_commit(void);
 /* Backend: leave the queue, the applier replays */
@@ -349,6 +354,12 @@ extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
 /* Until this node has applied all that was committed anywhere before the call; errors out
  * when that takes longer than multimaster.read_timeout */
 extern void mtm_wait_strong(void);
+
+/*
+ * At REPEATABLE READ or SERIALIZABLE: makes the transaction's snapshot current, with the active one
+ * and "copy", which may be NULL.  Nothing must have been read with them (snapshot.c).
+ */
+extern void mtm_renew_transaction_snapshot(Snapshot copy);
 
 typedef enum MtmReadConsistency
 {
