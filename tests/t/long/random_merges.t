@@ -1,6 +1,7 @@
 # Clients on all nodes of an asynchronous cluster change a few rows at random, while the merges
 # pause now and then.  After each short round all nodes must have the same rows, and all
 # constraints must hold: a later round would write over what is wrong.  NODES says how many nodes.
+# A stock server with the same constraints subscribes to node 1.
 use strict;
 use warnings;
 
@@ -8,14 +9,17 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 
 use MtmCluster;
+use MtmServer;
+use MtmSession;
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $KEYS = 5;
-my $c = MtmCluster->new(nodes => $ENV{NODES} // 3, mode => 'eventual', set => [ 'deadlock_timeout=20ms', 'multimaster.max_send_delay=5' ]);
+my $c = MtmCluster->new(nodes => $ENV{NODES} // 3, mode => 'eventual',
+	set => [ 'wal_level=logical', 'deadlock_timeout=20ms', 'multimaster.max_send_delay=5' ]);
 
-$c->query(1, <<'SQL');
+my $schema = <<'SQL';
 CREATE TABLE parent (id bigint PRIMARY KEY, a int UNIQUE, b int, pad text);
 CREATE TABLE follows (id int PRIMARY KEY, a int REFERENCES parent ON UPDATE CASCADE ON DELETE CASCADE, b int, pad text) PARTITION BY RANGE (id);
 CREATE TABLE low PARTITION OF follows FOR VALUES FROM (0) TO (2);
@@ -27,13 +31,22 @@ CREATE TABLE tree (id int PRIMARY KEY, a int REFERENCES tree, b int DEFAULT 0 RE
 CREATE TABLE pairs (id numeric PRIMARY KEY, a int, b int UNIQUE NULLS NOT DISTINCT, pad text, g int GENERATED ALWAYS AS (a + b) STORED UNIQUE);
 CREATE UNIQUE INDEX ON pairs ((a % 3)) WHERE id > 1;
 CREATE TABLE sums (id int PRIMARY KEY, a int UNIQUE, b int NOT NULL, pad text);
-SELECT mtm.set_delta_column('sums', 'b')
+CREATE TABLE owes (id int PRIMARY KEY, a int REFERENCES sums, b int, pad text);
+CREATE TABLE done ()
 SQL
+my @tables = qw(parent follows holds leaf tree pairs sums owes);
+$c->query(1, "$schema; SELECT mtm.set_delta_column('sums', 'b'), mtm.set_column_merge('tree'); CREATE PUBLICATION news FOR TABLES IN SCHEMA public");
 $c->sync;
 
-my @tables = qw(parent follows holds leaf tree pairs sums);
+my $stock = MtmServer->new;
+my $subscriber = MtmSession->new($stock->uri);
+
+# PostgreSQL publishes a TRUNCATE without the partitioned table, whose foreign key would then reject it
+$subscriber->query($_) for $schema, 'ALTER TABLE follows DROP CONSTRAINT follows_a_fkey', (map { "ALTER TABLE $_ ADD c int" } @tables),
+	"CREATE SUBSCRIPTION news CONNECTION '@{[ $c->uri(1) ]}' PUBLICATION news WITH (copy_data = false)";
+
 my @references = map { [split] } 'follows a parent id', 'holds a parent id', 'holds b parent a', 'leaf a follows id', 'leaf b holds id',
-	'tree a tree id', 'tree b tree id';
+	'tree a tree id', 'tree b tree id', 'owes a sums id';
 my $rows = join(' UNION ALL ', map { "SELECT '$_', id, a, b, left(md5(pad), 4) FROM $_" } @tables) . ' ORDER BY 1, 2';
 my $orphans = join ' UNION ALL ',
 	map { "SELECT '@$_', id FROM $_->[0] c WHERE $_->[1] IS NOT NULL AND NOT EXISTS (SELECT FROM $_->[2] WHERE $_->[3] = c.$_->[1])" } @references;
@@ -107,7 +120,7 @@ sub settle
 my ($rounds, $commits, $wrong, $before) = (0, 0, '', '');
 for (my $until = time + load_seconds(6); time < $until && $wrong eq ''; $rounds++)
 {
-	my @on = @{ any([qw(parent follows)], [qw(parent holds)], [qw(parent follows holds leaf)], ['tree'], ['pairs'], ['sums']) };
+	my @on = @{ any([qw(parent follows)], [qw(parent holds)], [qw(parent follows holds leaf)], ['tree'], ['pairs'], ['sums'], [qw(sums owes)]) };
 	my $pauser = pause_merges();
 	my @done;
 	for (0 .. rand 4)
@@ -131,6 +144,15 @@ for (my $until = time + load_seconds(6); time < $until && $wrong eq ''; $rounds+
 	$before = $have[0];
 }
 is($wrong, '', "the same rows, and none without its parent, after each of $rounds rounds with $commits commits");
+
+# DDL is not published, and changes pad
+my $published = $rows =~ s/left\(md5\(pad\), 4\)/left(pad, 32)/gr;
+$c->query(1, 'INSERT INTO done DEFAULT VALUES');
+poll_until(60, sub { $stock->log =~ /ERROR/ || $subscriber->query('SELECT count(*) FROM done') });
+is($subscriber->query($published), $watchers[0]->query($published), 'the subscriber has them too');
+is(($stock->log =~ /(ERROR.*)/)[0] // '', '', 'and has had no error');
+$subscriber->query('DROP SUBSCRIPTION news');
+
 cmp_ok($c->query(1, 'SELECT count(*) FROM mtm.conflict_history'), '>', 0, 'there were conflicts');
 is(join("\n", $c->log($_) =~ /^.*(?:WARNING: (?!.*unresolvable conflict)|terminated by signal|could not maintain).*$/mg), '', "node $_ has warned of nothing") for $c->nodes;
 

@@ -577,8 +577,12 @@ write_action(MtmTable *table, MtmTableLink *link, const MtmChange *change, void 
 	/* The rules look for duplicates after each write */
 	table->not_enforced = list_copy(not_enforced);
 	for (int c = 0; c < item->table->n_constraints && item->table->kinds[c] == MERGE_UNIQUE; c++)
+	{
 		table->not_enforced = lappend_oid(table->not_enforced,
 										  RelationGetRelid(item->table->relinfo->ri_IndexRelationDescs[item->table->constraints[c].index]));
+		if (write->image != NULL && (item->core.image == NULL || !same(&item->core, c, item->core.image, write->image)))
+			table->withhold = true;
+	}
 	if (change->kind == MTM_CHANGE_DELETE)
 		result = mtm_row_delete_ext(table, &item->tid, item->core.went_to != NULL);
 	else if (change->kind == MTM_CHANGE_UPDATE)
@@ -587,6 +591,7 @@ write_action(MtmTable *table, MtmTableLink *link, const MtmChange *change, void 
 		mtm_row_insert(table, link, store_image(table->new_slot, write->image));
 	list_free(table->not_enforced);
 	table->not_enforced = not_enforced;
+	table->withhold = false;
 	if (result != TM_Ok)
 		changed_by_session(item->table);
 	if (write->image != NULL)

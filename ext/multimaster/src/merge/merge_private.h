@@ -12,6 +12,7 @@
 
 #include "../agree/agree.h"
 #include "../apply/apply.h"
+#include "../replay/withheld.h"
 #include "merge.h"
 
 /* ---- exchange.c ---- */

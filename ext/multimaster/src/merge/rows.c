@@ -141,11 +141,14 @@ mtm_merge_write(const MtmEncounter *e, TupleTableSlot *slot)
 	List	   *not_enforced = table->not_enforced;
 	List	   *lenient = list_copy(not_enforced);
 	bool		written = mtm_unique_lock_rivals(table, slot, e->old, &lenient);
+	bool		duplicate = list_length(lenient) > list_length(not_enforced);
 
 	table->not_enforced = lenient;
+	table->withhold = duplicate;
 	written = written && write_row(table, e->link, slot, e->old);
 	table->not_enforced = not_enforced;
-	if (written && list_length(lenient) > list_length(not_enforced))
+	table->withhold = false;
+	if (written && duplicate)
 		mtm_violation_duplicate(table->rel, &slot->tts_tid, e->entry);
 	list_free(lenient);
 	return written;

@@ -175,6 +175,7 @@ mtm_merge_init(void)
 	static char *mode;
 
 	mtm_resume_init();
+	mtm_withheld_init();
 	DefineCustomStringVariable("multimaster.mode",
 							   "Shows whether the cluster replicates synchronously or asynchronously.",
 							   NULL,

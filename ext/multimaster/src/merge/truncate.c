@@ -99,7 +99,8 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 		/* A row that stays may refer to it */
 		if (entry->resolves)
 			mtm_foreign_gone(rel, slot);
-		simple_table_tuple_delete(rel, &slot->tts_tid, GetActiveSnapshot());
+		if (mtm_tuple_delete(rel, &slot->tts_tid, false) != TM_Ok)
+			elog(ERROR, "a row of table \"%s\" has changed in spite of an exclusive lock", RelationGetRelationName(rel));
 	}
 	MemoryContextDelete(of_row);
 	table_endscan(scan);
@@ -142,6 +143,8 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 			/* an entry of release 1.4.1 or before may name the table again */
 			CommandCounterIncrement();
 		}
+		else
+			mtm_withheld_forget(RelationGetRelid(rel));
 		if (entry->resolves)
 			mtm_images_truncate(RelationGetRelid(rel), life);
 		mtm_truncate_key(mtm_relation(rel), &all);

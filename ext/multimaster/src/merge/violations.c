@@ -5,6 +5,7 @@
  *
  * U1. Until then a duplicate stays in its index, as under a deferred constraint.  A later change
  *	   often removes it: the rest of its transaction, or another node's repair (entries.c, E4).
+ *	   Logical decoding does not see it (replay/withheld.c).
  * U2. A suspect is a row that this transaction has written or locked, so its TID leads to its
  *	   latest version.  It is only a hint; the rules look at the row as it is in the end.
  * U3. The net effect of the repair is replicated as one entry, and recorded in the history.
@@ -535,6 +536,7 @@ mtm_violations_resolve(void)
 		catch_up();
 	mtm_own_rights_end(&rights);
 	PopActiveSnapshot();
+	mtm_withheld_release();
 	forget(NULL);
 }
 
