@@ -122,8 +122,11 @@ fill_in_forgotten(struct merge_item *item)
 
 	for (struct merge_record *record = item->records; record < item->records + item->n_records; record++)
 	{
-		if (record->born == 0)
-			record->born = ended && record->kind == MERGE_RECORD_STATE && record->image != NULL ? newest + MERGE_STEP : life;
+		/* The birth of the ended life can be greater than its transaction's version */
+		if (record->born == 0 && ended && record->kind == MERGE_RECORD_STATE && record->image != NULL)
+			record->born = (newest > life ? newest : life) + MERGE_STEP;
+		else if (record->born == 0)
+			record->born = life;
 		else if (record->born < record->version && (record->kind == MERGE_RECORD_LOSER || record->kind == MERGE_RECORD_MOVED_OUT))
 			record->born = record->born == life ? life : earlier_life(item, record);
 		if (record->version == 0)
@@ -310,9 +313,9 @@ life_restored(const struct merge_db *db, const struct merge_item *item, merge_ve
 	return -1;
 }
 
-/* Traces a life back to a client's insertion.  Each step lowers *born. */
-static struct merge_item *
-find_origin(const struct merge_db *db, struct merge_item *item, merge_version *born)
+/* Each step lowers *born */
+struct merge_item *
+merge_past_origin(const struct merge_db *db, struct merge_item *item, merge_version *born)
 {
 	for (;;)
 	{
@@ -333,10 +336,40 @@ find_origin(const struct merge_db *db, struct merge_item *item, merge_version *b
 	}
 }
 
+merge_version
+merge_past_life_of(const struct merge_item *item, const struct merge_image *image)
+{
+	for (int i = item->n_records - 1; i >= 0 && image != NULL; i--)
+	{
+		if (item->records[i].image == image)
+			return item->records[i].born;
+	}
+	return -1;
+}
+
+merge_version
+merge_past_present_life(const struct merge_item *item)
+{
+	merge_version life = merge_past_life_of(item, item->image);
+
+	if (life >= 0 || item->image == NULL || item->came_from != NULL)
+		return life;
+	/* This run has derived the image from another one */
+	life = merge_past_life_of(item, item->based_on != NULL ? item->based_on : item->states[item->cursor].image);
+	return life < 0 && item->restored ? merge_past_life_of(item, merge_past_last_image(item)) : life;
+}
+
 bool
 merge_past_same_row(const struct merge_db *db, struct merge_item *item, merge_version a, merge_version b)
 {
-	return a == b || (find_origin(db, item, &a) == find_origin(db, item, &b) && a == b);
+	return a == b || (merge_past_origin(db, item, &a) == merge_past_origin(db, item, &b) && a == b);
+}
+
+bool
+merge_past_has_moved(const struct merge_db *db, const struct merge_item *item, const struct merge_record *move,
+					 const struct merge_image *image)
+{
+	return merge_past_same_row(db, move->other, merge_past_life_of(move->other, image), life_before(item, move));
 }
 
 static bool

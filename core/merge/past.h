@@ -40,8 +40,17 @@ extern struct merge_item *merge_past_heir(const struct merge_db *db, struct merg
 
 /* ---- these need a loaded item ---- */
 
+/* The life that a recorded image belongs to, or -1 */
+extern merge_version merge_past_life_of(const struct merge_item *item, const struct merge_image *image);
+/* The life that item->image continues, or -1 */
+extern merge_version merge_past_present_life(const struct merge_item *item);
+/* Traces a life back to a client's insertion */
+extern struct merge_item *merge_past_origin(const struct merge_db *db, struct merge_item *item, merge_version *born);
 /* Do these lives of the key go back to the same insertion? */
 extern bool merge_past_same_row(const struct merge_db *db, struct merge_item *item, merge_version a, merge_version b);
+/* Does this image of move->other show the row that the move brought to the item? */
+extern bool merge_past_has_moved(const struct merge_db *db, const struct merge_item *item, const struct merge_record *move,
+								 const struct merge_image *image);
 /* Has it taken part in a move to or from a key that another row has used? */
 extern bool merge_past_is_tangled(const struct merge_db *db, struct merge_item *item);
 extern const struct merge_image *merge_past_last_image(const struct merge_item *item);

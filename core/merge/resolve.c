@@ -11,6 +11,8 @@
 #define SPARE_SHORTCUTS		4
 /* Ancestors beyond this depth are assumed to be restorable.  S2 takes over if they are not. */
 #define MAX_ANCESTORS		100
+/* S7: a row that is under none of this many keys is reported */
+#define MAX_SEARCHED		32
 
 static void
 push(struct merge_run *run, struct merge_queue *queue, struct merge_item *item, int number)
@@ -74,6 +76,8 @@ change(struct merge_run *run, struct merge_item *item, const struct merge_image 
 	if (!db->write(item, image))
 		return false;
 	item->image = image;
+	if (image == NULL || merge_past_life_of(item, image) >= 0)
+		item->based_on = image;
 	set_outcome(run, item, outcome);
 	for (int c = 0; image != NULL && c < item->n_constraints; c++)
 	{
@@ -159,6 +163,17 @@ follow(struct merge_run *run, struct merge_item *child, int c, struct merge_item
 
 /* ---- stepping back (S2) ---- */
 
+/* Is the row that "holder" has now known to be another one than that of this life of the item? */
+static bool
+is_stranger(struct merge_run *run, struct merge_item *holder, struct merge_item *item, merge_version born)
+{
+	merge_version life = merge_past_present_life(holder);
+
+	if (life < 0 || born < 0 || (holder == item && life == born))
+		return false;
+	return merge_past_origin(run->db, holder, &life) != merge_past_origin(run->db, item, &born) || life != born;
+}
+
 /* The image for an earlier state.  Later changes of unconstrained columns are kept if possible. */
 static const struct merge_image *
 image_for(struct merge_run *run, struct merge_item *item, int state)
@@ -168,7 +183,8 @@ image_for(struct merge_run *run, struct merge_item *item, int state)
 	const struct merge_image *after = state + 1 < item->n_states ? item->states[state + 1].image : NULL;
 	const struct merge_image *image;
 
-	if (before == NULL || item->image == NULL || item->came_from != NULL || merge_past_moved_since(item, state))
+	if (before == NULL || item->image == NULL || item->came_from != NULL || merge_past_moved_since(item, state) ||
+		is_stranger(run, item, item, merge_past_life_of(item, before)))
 		return before;
 	image = db->undo(item, MERGE_ALL_CONSTRAINTS, before, after != NULL ? after : before);
 	for (int c = 0; image != NULL && c < item->n_constraints; c++)
@@ -195,6 +211,9 @@ undo_moves(struct merge_run *run, struct merge_item *item, int state, struct mer
 		int			before;
 
 		if (!merge_record_is_move(move) || move->undone || move->version <= item->states[state].version)
+			continue;
+		/* That row had been deleted here already, and returning to the deletion would not bring it back */
+		if (move->kind == MERGE_RECORD_MOVED_OUT && item->states[state].image == NULL && move->born < item->states[state].version)
 			continue;
 		move->undone = true;
 		merge_past_load(run->db, move->other);
@@ -225,6 +244,7 @@ rewind_to(struct merge_run *run, struct merge_item *first, int first_state)
 		if (state < item->cursor)
 			item->given_up = item->states[state + 1].version;
 		item->cursor = state;
+		item->based_on = NULL;
 		undo_moves(run, item, state, &pending);
 		if (change(run, item, image, image != NULL || item->went_to != NULL ? MERGE_UNDONE : MERGE_DISCARDED))
 			continue;
@@ -340,7 +360,10 @@ resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 	else
 		step_back(run, row[loser], c, claim[loser]);
 	row[loser]->winner = row[!loser];
-	heir = merge_past_heir(db, row[loser]);
+	heir = row[loser];
+	if (heir->went_to != NULL && is_stranger(run, heir, heir, merge_past_life_of(heir, old[loser])))
+		heir = heir->went_to;
+	heir = merge_past_heir(db, heir);
 	if (heir != NULL)
 		take_children_along(run, heir, old[loser], claim[loser].version, claim[!loser].version);
 	/* There may be more than two */
@@ -386,15 +409,13 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 			report_lost(run, item, image);
 		return;
 	}
+	push(run, &run->displaced, item, (int) (move - item->records));
 	source = move->other;
 	merge_past_load(db, source);
 	image = source->states[merge_past_before_move(item, move)].image;
-	/* The row may have lost its old key as well, and then this is the image of the winner */
-	for (int i = 0; i < source->n_records && image != NULL; i++)
-	{
-		if (source->records[i].image == image && merge_past_move(source, MERGE_RECORD_MOVED_OUT, source->records[i].born) == NULL)
-			image = NULL;
-	}
+	/* This is another row's image if ours lost its old key as well, or only passed through it */
+	if (image != NULL && !merge_past_has_moved(db, item, move, image))
+		image = NULL;
 	/* Another node's repair may have arrived already */
 	for (int i = 0; i < source->n_records && image != NULL; i++)
 	{
@@ -673,31 +694,98 @@ original(const struct merge_item *item)
 	return item->records[item->n_records - 1].image;
 }
 
+/* This must not be replicated as an update, or later runs would take the two rows for one */
+static bool
+is_replaced(struct merge_run *run, struct merge_item *item)
+{
+	return item->image != NULL && original(item) != NULL && (item->reclaimed || is_stranger(run, item, item, merge_past_born(item)));
+}
+
+/*
+ * S7: is the row with this image now under one of the keys that moves connect the item to?  If this run
+ * has removed it, a copy that was there before does not count: another node may be removing that one.
+ * Nor does a row whose children may have stayed behind with its key.
+ */
+static bool
+survives(struct merge_run *run, struct merge_item *item, const struct merge_image *image)
+{
+	merge_version born = merge_past_life_of(item, image);
+	struct merge_queue pending = {0};
+	struct merge_list *cell;
+
+	if (born < 0)
+		return false;
+	item->visited = ++run->visit;
+	push(run, &pending, item, 0);
+	for (int n = 0; n < MAX_SEARCHED && (cell = pop(&pending)) != NULL; n++)
+	{
+		struct merge_item *other = cell->item;
+
+		merge_past_load(run->db, other);
+		if (merge_past_present_life(other) >= 0 && !is_stranger(run, other, item, born) &&
+			(image != original(item) || original(other) == NULL || is_replaced(run, other)))
+			return image != original(item) || item->image == NULL || run->db->children(other, image) == NULL;
+		for (const struct merge_record *move = other->records; move < other->records + other->n_records; move++)
+		{
+			if (!merge_record_is_move(move) || move->other->visited == run->visit)
+				continue;
+			move->other->visited = run->visit;
+			push(run, &pending, move->other, 0);
+		}
+	}
+	return false;
+}
+
+/* S7 */
+static void
+review_losses(struct merge_run *run)
+{
+	struct merge_list *cell;
+
+	for (struct merge_item *item = run->changed; item != NULL; item = item->next_changed)
+	{
+		if (item->lost != NULL && survives(run, item, item->lost))
+		{
+			item->lost = NULL;
+			if (item->outcome == MERGE_ROW_LOST)
+				item->outcome = MERGE_UNDONE;
+		}
+		if (item->lost == NULL && original(item) != NULL && item->given_up != 0 &&
+			(item->image == NULL || item->given_up <= merge_past_born(item)) && merge_past_is_tangled(run->db, item) &&
+			!survives(run, item, original(item)))
+			report_lost(run, item, original(item));
+	}
+	/* A row that has lost its new key may have had to give up the old one too */
+	while ((cell = pop(&run->displaced)) != NULL)
+	{
+		const struct merge_image *image = cell->item->records[cell->constraint].image;
+
+		if (cell->item->lost == NULL && !survives(run, cell->item, image))
+			report_lost(run, cell->item, image);
+	}
+}
+
 struct merge_repair *
 merge_repairs(struct merge_run *run)
 {
 	struct merge_repair *first = NULL;
 	struct merge_repair **tail = &first;
 
-	/* S7 */
-	for (struct merge_item *item = run->changed; item != NULL; item = item->next_changed)
-	{
-		if (item->lost == NULL && original(item) != NULL && item->given_up != 0 &&
-			(item->image == NULL || item->given_up <= merge_past_born(item)) && merge_past_is_tangled(run->db, item))
-			report_lost(run, item, original(item));
-	}
+	review_losses(run);
 	/* Deletions and moves come first, since they free unique values */
 	run->visit++;
 	for (struct merge_item *item = run->changed; item != NULL; item = item->next_changed)
 	{
 		struct merge_item *heir;
 
-		if (item->reclaimed && item->image != NULL)
-			tail = add_repair(run, tail, (struct merge_repair) {MERGE_DISCARDED, item, original(item), item, NULL, NULL});
+		if (is_replaced(run, item))
+			tail = add_repair(run, tail, (struct merge_repair) {item->reclaimed ? MERGE_DISCARDED : MERGE_UNDONE,
+							  item, original(item), item, NULL, NULL});
 		if (item->image != NULL || original(item) == NULL)
 			continue;
 		heir = merge_past_heir(run->db, item);
-		if (heir != NULL && (heir->outcome == MERGE_UNTOUCHED || original(heir) != NULL || heir->visited == run->visit))
+		if (heir != NULL && (heir->outcome == MERGE_UNTOUCHED || original(heir) != NULL || heir->visited == run->visit ||
+							 is_stranger(run, heir, item, merge_past_born(item))))
 			heir = NULL;
 		if (heir != NULL)
 			heir->visited = run->visit;
@@ -705,7 +793,7 @@ merge_repairs(struct merge_run *run)
 	}
 	for (struct merge_item *item = run->changed; item != NULL; item = item->next_changed)
 	{
-		const struct merge_image *before = item->reclaimed && item->image != NULL ? NULL : original(item);
+		const struct merge_image *before = is_replaced(run, item) ? NULL : original(item);
 
 		if (item->image != NULL && item->visited != run->visit && (before == NULL || !run->db->equal(before, item->image)))
 			tail = add_repair(run, tail, (struct merge_repair) {item->outcome < MERGE_DISCARDED ? item->outcome : MERGE_UNDONE,
@@ -725,12 +813,5 @@ merge_repair_undoes_deletion(const struct merge_repair *repair)
 
 	if (item == NULL || repair->from != NULL || original(item) != NULL || item->came_from != NULL || merge_past_deletion(item) == 0)
 		return false;
-	if (item->states[item->cursor].image == NULL)
-		return item->restored;
-	for (int i = 0; i < item->n_records; i++)
-	{
-		if (item->records[i].image == item->states[item->cursor].image)
-			return item->records[i].born == merge_past_born(item);
-	}
-	return false;
+	return merge_past_present_life(item) == merge_past_born(item);
 }

@@ -27,7 +27,8 @@
  * S6. Every row that is changed, or cannot be repaired, has an outcome for the history.
  * S7. Rows are known only by their keys.  If a conflict involves moves, and different rows have used
  *	   the same key, an old row may have no key to return to, or be mistaken for another.  Any row
- *	   that is taken from such a key is therefore reported as possibly lost.
+ *	   that is taken from such a key is therefore reported as possibly lost, unless it is known to have
+ *	   another key now.
  *
  *-------------------------------------------------------------------------
  */
@@ -130,6 +131,7 @@ struct merge_item
 	int			shortcuts;		/* S5 */
 	int			returns;		/* S5 */
 	struct merge_item *came_from;	/* this run has moved the row here */
+	const struct merge_image *based_on; /* the last recorded image written since the cursor was set */
 	bool		restored;
 	bool		reclaimed;		/* an old row has taken its key back from a new one */
 	uint64_t	visited;
@@ -206,6 +208,7 @@ struct merge_run
 	struct merge_queue orphans;
 	struct merge_queue restored;
 	struct merge_queue hard_orphans;	/* cannot be repaired without a loss */
+	struct merge_queue displaced;	/* with the position of the move among the records */
 	bool		by_unique;
 	uint64_t	visit;
 };

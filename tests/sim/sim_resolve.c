@@ -42,6 +42,9 @@ static const char *const mutation_name[MUTATIONS] = {
 	"repair-not-logged"
 };
 
+/* Each needs a rule that a short run does not reach */
+static const uint64_t rare_histories[] = {5504, 102184, 103864, 141074, 287614, 292209, 293129, 516064, 653584, 784489};
+
 struct table tables[TABLES];
 enum mutation mutation;
 int			now;
@@ -436,7 +439,11 @@ passes(uint64_t number)
 	seed = number * 0x9E3779B97F4A7C15ULL;
 	kind = (enum kind) (number % KINDS);
 	if (setjmp(on_failure) != 0)
+	{
+		printf("sim_resolve: seed %llu failed: %s (history %llu, kind %d, %d nodes, %d entries)\n",
+			   (unsigned long long) (number / HISTORIES), failure, (unsigned long long) number, kind, n_nodes, nodes[0].n_log);
 		return false;
+	}
 	history();
 	return true;
 }
@@ -482,11 +489,13 @@ main(int argc, char **argv)
 		return 2;
 	for (uint64_t i = first; i < first + count; i++)
 	{
-		if (passes(i))
-			continue;
-		printf("sim_resolve: seed %llu failed: %s (history %llu, kind %d, %d nodes, %d entries)\n",
-			   (unsigned long long) (i / HISTORIES), failure, (unsigned long long) i, kind, n_nodes, nodes[0].n_log);
-		return 1;
+		if (!passes(i))
+			return 1;
+	}
+	for (size_t i = 0; i < sizeof(rare_histories) / sizeof(rare_histories[0]) && !verbose; i++, count++)
+	{
+		if (!passes(rare_histories[i]))
+			return 1;
 	}
 	printf("sim_resolve: %llu histories passed: %ld detached, %ld followed, %ld undone, %ld discarded, %ld reported as lost\n",
 		   (unsigned long long) count, outcomes[MERGE_DETACHED], outcomes[MERGE_FOLLOWED], outcomes[MERGE_UNDONE],
