@@ -379,6 +379,8 @@ handle_error(MtmPeer *peer, ErrorData *error)
 		mtm_stuck_note(error);
 		mtm_journal->merge_fails = true;
 	}
+	if (attempts > 1 && (!quiet || attempts > QUIET_ATTEMPTS))
+		(void) mtm_failing_index_give_up(error);
 	/* X1; and a question may be half answered */
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);

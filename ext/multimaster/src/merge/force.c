@@ -93,22 +93,13 @@ void
 mtm_force_change(const MtmChange *change, MtmMergeEntry *entry)
 {
 	Step		step = {change, entry};
-	bool		triggers = entry->force == MTM_FORCE_CHANGES;
-	ErrorData  *error = attempt_step(&step, triggers);
+	ErrorData  *error = attempt_step(&step, entry->force == MTM_FORCE_CHANGES);
 
 	Assert(forced == entry->version);
 	if (error == NULL)
 		return;
-	if (triggers && change->rel != NULL && attempt_step(&step, false) == NULL)
-	{
-		without_triggers++;
-		mtm_skip_record(MTM_DIFFERENCE_NO_TRIGGERS, change, "applied without triggers", error);
-	}
-	else
-	{
-		skipped++;
-		mtm_skip_record(MTM_DIFFERENCE_SKIPPED, change, "skipped", error);
-	}
+	skipped++;
+	mtm_skip_record(MTM_DIFFERENCE_SKIPPED, change, "skipped", error);
 }
 
 merge_version

@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
+#include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
 #include "utils/resowner.h"
@@ -24,6 +25,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/row.h"
+#include "../shield/shield.h"
 #include "merge_private.h"
 
 static const char *const conflict_name[MTM_CONFLICTS] = {
@@ -203,13 +205,17 @@ as_json(Relation rel, Datum row)
 {
 	Oid			user;
 	int			sec_context;
+	int			guc_level = NewGUCNestLevel();
 	Datum		json;
 
 	GetUserIdAndSecContext(&user, &sec_context);
 	SetUserIdAndSecContext(rel->rd_rel->relowner, sec_context | SECURITY_RESTRICTED_OPERATION);
+	if (may_have_casts(RelationGetDescr(rel)))
+		mtm_search_path_restrict(mtm_tables_writer());
 	json = may_have_casts(RelationGetDescr(rel)) ? json_by_casts(row) : DirectFunctionCall1(row_to_json, row);
 	if (json == 0)
 		json = json_of_texts(RelationGetDescr(rel), row);
+	AtEOXact_GUC(false, guc_level);
 	SetUserIdAndSecContext(user, sec_context);
 	return json;
 }

@@ -73,7 +73,7 @@ extern const merge_version *mtm_merged_upto(void);
 typedef enum MtmForce
 {
 	MTM_FORCE_NONE,
-	MTM_FORCE_CHANGES,			/* a change that fails is merged without triggers, or skipped */
+	MTM_FORCE_CHANGES,			/* a change that fails is skipped */
 	MTM_FORCE_UNCHECKED,		/* also, no row trigger fires and no foreign key is checked */
 	MTM_FORCE_SKIP_ENTRY
 } MtmForce;
