@@ -42,6 +42,7 @@
 #include "utils/partcache.h"
 #include "utils/rel.h"
 
+#include "../compat/relation.h"
 #include "capture.h"
 
 #define PROVIDER	"multimaster"
@@ -106,8 +107,8 @@ is_indexed(Relation rel, AttrNumber attnum)
 
 		for (int i = 0; i < index->rd_index->indnatts; i++)
 			result |= index->rd_index->indkey.values[i] == attnum;
-		pull_varattnos((Node *) RelationGetIndexExpressions(index), 1, &attrs);
-		pull_varattnos((Node *) RelationGetIndexPredicate(index), 1, &attrs);
+		pull_varattnos(mtm_index_stored_tree(index, Anum_pg_index_indexprs), 1, &attrs);
+		pull_varattnos(mtm_index_stored_tree(index, Anum_pg_index_indpred), 1, &attrs);
 		result |= bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, attrs);
 		index_close(index, AccessShareLock);
 	}

@@ -306,7 +306,7 @@ add_expression_attrs(MtmRelation *rel, Relation index)
 {
 	ListCell   *lc;
 
-	foreach(lc, RelationGetIndexExpressions(index))
+	foreach(lc, (List *) mtm_index_stored_tree(index, Anum_pg_index_indexprs))
 	{
 		if (get_typlen(exprType(lfirst(lc))) == -1)
 			add_referenced(rel, lfirst(lc), &rel->expression_attrs);

@@ -8,7 +8,9 @@
 #ifndef MTM_COMPAT_RELATION_H
 #define MTM_COMPAT_RELATION_H
 
+#include "utils/builtins.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 #include "utils/relcache.h"
 
 #if PG_VERSION_NUM >= 180000
@@ -31,5 +33,18 @@
 #else
 #define mtm_has_no_nulls(rel, att)	((att)->attnotnull)
 #endif
+
+/*
+ * pg_index.indexprs or indpred, or NULL.  RelationGetIndexExpressions() would plan them, which
+ * calls user-defined functions and can fail.
+ */
+static inline Node *
+mtm_index_stored_tree(Relation index, AttrNumber column)
+{
+	bool		isnull;
+	Datum		tree = SysCacheGetAttr(INDEXRELID, index->rd_indextuple, column, &isnull);
+
+	return isnull ? NULL : stringToNode(TextDatumGetCString(tree));
+}
 
 #endif							/* MTM_COMPAT_RELATION_H */
