@@ -11,7 +11,7 @@ use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.writeset_mem=64kB', 'multimaster.heartbeat_recv_timeout=5s' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.invalidate_failing_indexes=off', 'multimaster.writeset_mem=64kB', 'multimaster.heartbeat_recv_timeout=5s' ]);
 
 sub status_text
 {

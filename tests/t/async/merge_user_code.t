@@ -41,5 +41,6 @@ $sessions[1]->query('COMMIT');
 $c->everywhere_is('SELECT c.id FROM closed.child c JOIN closed.parent p ON p.id = c.parent', 3, 'and repaired, although a trigger refuses');
 
 check_local_serial($c);
+check_failing_index($c);
 
 done_testing();
