@@ -12,7 +12,6 @@
 
 #include "../agree/agree.h"
 #include "../apply/apply.h"
-#include "../replay/withheld.h"
 #include "merge.h"
 
 /* ---- exchange.c ---- */

@@ -14,6 +14,7 @@
 #include "differences.h"
 #include "reconcile.h"
 #include "rows.h"
+#include "withheld.h"
 
 /* What this folder needs to know about the process that uses it */
 typedef struct MtmReplayCallbacks
