@@ -195,6 +195,17 @@ image_for(struct merge_run *run, struct merge_item *item, int state)
 	return image != NULL ? image : db->revert(item, before);
 }
 
+static bool
+is_plain_deletion(const struct merge_item *item, int state)
+{
+	for (int i = 0; i < item->n_records; i++)
+	{
+		if (item->records[i].kind == MERGE_RECORD_MOVED_OUT && item->records[i].version == item->states[state].version)
+			return false;
+	}
+	return item->states[state].image == NULL;
+}
+
 /* S4: queues the other ends of the moves that follow this state */
 static void
 undo_moves(struct merge_run *run, struct merge_item *item, int state, struct merge_queue *pending)
@@ -212,8 +223,13 @@ undo_moves(struct merge_run *run, struct merge_item *item, int state, struct mer
 
 		if (!merge_record_is_move(move) || move->undone || move->version <= item->states[state].version)
 			continue;
-		/* That row had been deleted here already, and returning to the deletion would not bring it back */
-		if (move->kind == MERGE_RECORD_MOVED_OUT && item->states[state].image == NULL && move->born < item->states[state].version)
+
+		/*
+		 * If that row had left already, this state would not bring it back, so its move stays.  The
+		 * exception is a second concurrent move, which the row would otherwise repeat by returning.
+		 */
+		if (move->kind == MERGE_RECORD_MOVED_OUT && item->states[state].image == NULL && move->born < item->states[state].version &&
+			(move->other != item->went_to || is_plain_deletion(item, state)))
 			continue;
 		move->undone = true;
 		merge_past_load(run->db, move->other);

@@ -43,7 +43,7 @@ static const char *const mutation_name[MUTATIONS] = {
 };
 
 /* Each needs a rule that a short run does not reach */
-static const uint64_t rare_histories[] = {5504, 102184, 103864, 141074, 287614, 292209, 293129, 516064, 653584, 784489};
+static const uint64_t rare_histories[] = {5504, 102184, 103864, 141074, 287614, 292209, 293129, 516064, 653584, 784489, 1486663};
 
 struct table tables[TABLES];
 enum mutation mutation;
