@@ -163,8 +163,10 @@ merge_past_load(const struct merge_db *db, struct merge_item *item)
 		/* Insertions are not recorded, so the first image of a life dates from its birth */
 		if (record->kind != MERGE_RECORD_LOSER && record->image != NULL && record->born > life)
 		{
+			struct merge_record birth = {.version = record->born,.born = record->born};
+
 			life = record->born;
-			if (life < record->version)
+			if (life < record->version && !comes_too_late(&birth, endings, item->n_records))
 				add_state(item, life, record->image);
 		}
 		if (!comes_too_late(record, endings, item->n_records))
@@ -385,19 +387,44 @@ had_several_rows(const struct merge_db *db, struct merge_item *item)
 }
 
 bool
+merge_past_moved_both_ways(const struct merge_item *item, const struct merge_item *other)
+{
+	bool		in = false;
+	bool		out = false;
+
+	for (const struct merge_record *move = item->records; move < item->records + item->n_records; move++)
+	{
+		in |= move->kind == MERGE_RECORD_MOVED_IN && move->other == other;
+		out |= move->kind == MERGE_RECORD_MOVED_OUT && move->other == other;
+	}
+	return in && out;
+}
+
+bool
 merge_past_is_tangled(const struct merge_db *db, struct merge_item *item)
 {
-	bool		moved = false;
+	struct merge_item *keys[MERGE_MAX_SEARCHED] = {item};
+	int			n_keys = 1;
 
-	for (int i = 0; i < item->n_records; i++)
+	for (int k = 0; k < n_keys; k++)
 	{
-		if (!merge_record_is_move(&item->records[i]))
-			continue;
-		if (had_several_rows(db, item->records[i].other))
+		merge_past_load(db, keys[k]);
+		for (const struct merge_record *move = keys[k]->records; move < keys[k]->records + keys[k]->n_records; move++)
+		{
+			bool		known = !merge_record_is_move(move);
+
+			for (int i = 0; i < n_keys && !known; i++)
+				known = keys[i] == move->other;
+			if (known)
+				continue;
+			if (n_keys == MERGE_MAX_SEARCHED)
+				return true;
+			keys[n_keys++] = move->other;
+		}
+		if (n_keys > 1 && had_several_rows(db, keys[k]))
 			return true;
-		moved = true;
 	}
-	return moved && had_several_rows(db, item);
+	return false;
 }
 
 int

@@ -13,6 +13,9 @@
 /* Later than every recorded version */
 #define MERGE_NOW	INT64_MAX
 
+/* S7: moves are followed through this many keys.  Beyond that, a row is reported. */
+#define MERGE_MAX_SEARCHED	32
+
 struct merge_claim
 {
 	merge_version version;		/* MERGE_NOW if this run has made up the values */
@@ -51,7 +54,8 @@ extern bool merge_past_same_row(const struct merge_db *db, struct merge_item *it
 /* Does this image of move->other show the row that the move brought to the item? */
 extern bool merge_past_has_moved(const struct merge_db *db, const struct merge_item *item, const struct merge_record *move,
 								 const struct merge_image *image);
-/* Has it taken part in a move to or from a key that another row has used? */
+extern bool merge_past_moved_both_ways(const struct merge_item *item, const struct merge_item *other);
+/* Do moves connect it to a key that several rows have used? */
 extern bool merge_past_is_tangled(const struct merge_db *db, struct merge_item *item);
 extern const struct merge_image *merge_past_last_image(const struct merge_item *item);
 extern bool merge_past_moved_since(const struct merge_item *item, int state);

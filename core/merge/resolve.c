@@ -11,8 +11,6 @@
 #define SPARE_SHORTCUTS		4
 /* Ancestors beyond this depth are assumed to be restorable.  S2 takes over if they are not. */
 #define MAX_ANCESTORS		100
-/* S7: a row that is under none of this many keys is reported */
-#define MAX_SEARCHED		32
 
 static void
 push(struct merge_run *run, struct merge_queue *queue, struct merge_item *item, int number)
@@ -348,6 +346,25 @@ take_children_along(struct merge_run *run, struct merge_item *parent, const stru
 	}
 }
 
+/*
+ * A row that concurrent changes have moved back and forth can be under both keys.  The claims of such
+ * copies depend on the order of arrival, so going by them, two nodes could each remove another one.
+ */
+static bool
+remove_copy(struct merge_run *run, struct merge_item *a, struct merge_item *b, int c)
+{
+	struct merge_item *kept = run->db->compare(a, b) < 0 ? a : b;
+	struct merge_item *copy = kept == a ? b : a;
+
+	if (a->outcome != MERGE_UNTOUCHED || b->outcome != MERGE_UNTOUCHED || !merge_past_moved_both_ways(a, b) ||
+		merge_past_is_tangled(run->db, a))
+		return false;
+	copy->went_to = copy->winner = kept;
+	(void) change(run, copy, NULL, MERGE_UNDONE);
+	merge_suspect(run, kept, c);
+	return true;
+}
+
 static void
 resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 {
@@ -365,6 +382,8 @@ resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 		claim[i] = merge_past_claim(db, row[i], c);
 		old[i] = row[i]->image;
 	}
+	if (remove_copy(run, row[0], row[1], c))
+		return;
 	if (claim[0].version == claim[1].version || (is_plain_insertion(row[0], claim[0]) && is_plain_insertion(row[1], claim[1]) &&
 												 claim[0].previous == 0 && claim[1].previous == 0))
 		loser = db->compare(row[0], row[1]) < 0;
@@ -733,7 +752,7 @@ survives(struct merge_run *run, struct merge_item *item, const struct merge_imag
 		return false;
 	item->visited = ++run->visit;
 	push(run, &pending, item, 0);
-	for (int n = 0; n < MAX_SEARCHED && (cell = pop(&pending)) != NULL; n++)
+	for (int n = 0; n < MERGE_MAX_SEARCHED && (cell = pop(&pending)) != NULL; n++)
 	{
 		struct merge_item *other = cell->item;
 

@@ -43,7 +43,9 @@ static const char *const mutation_name[MUTATIONS] = {
 };
 
 /* Each needs a rule that a short run does not reach */
-static const uint64_t rare_histories[] = {5504, 102184, 103864, 141074, 287614, 292209, 293129, 516064, 653584, 784489, 1486663};
+static const uint64_t rare_histories[] = {
+	5504, 102184, 103864, 141074, 287614, 292209, 293129, 516064, 653584, 784489, 1390534, 1486663, 3175244, 3190599, 3598554
+};
 
 struct table tables[TABLES];
 enum mutation mutation;
