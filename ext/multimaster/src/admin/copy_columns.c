@@ -61,6 +61,6 @@ mtm_copy_column_order(PGconn *source, const char *table)
 		elog(ERROR, "could not read the columns of table %s", table);
 	statements = SPI_tuptable;
 	for (uint64 i = 0; i < statements->numvals; i++)
-		mtm_copy_execute(SPI_getvalue(statements->vals[i], statements->tupdesc, 1));
+		mtm_copy_execute(mtm_copy_exact_expressions(SPI_getvalue(statements->vals[i], statements->tupdesc, 1)));
 	SPI_freetuptable(statements);
 }
