@@ -22,6 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/partcache.h"
 
+#include "../compat/relation.h"
 #include "columns.h"
 
 /* A whole-row reference uses all columns */
@@ -51,8 +52,8 @@ static Bitmapset *
 columns_tied_by_index(Relation rel, Oid index_oid)
 {
 	Relation	index = index_open(index_oid, AccessShareLock);
-	Bitmapset  *columns = bms_join(columns_in(rel, RelationGetIndexExpressions(index)),
-								   columns_in(rel, RelationGetIndexPredicate(index)));
+	Bitmapset  *columns = bms_join(columns_in(rel, mtm_index_stored_tree(index, Anum_pg_index_indexprs)),
+								   columns_in(rel, mtm_index_stored_tree(index, Anum_pg_index_indpred)));
 
 	for (int i = 0; index->rd_index->indisunique && i < IndexRelationGetNumberOfKeyAttributes(index); i++)
 	{
