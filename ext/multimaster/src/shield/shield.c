@@ -122,12 +122,23 @@ set_constraints_immediate(void)
 		AfterTriggerSetState(&all);
 }
 
+static bool
+has_cursors(void)
+{
+	Assert(IsSubTransaction());
+	if (ThereAreNoReadyPortals())
+		return false;
+	/* That function has not ended its hash table scan.  Our subtransaction has no other. */
+	AtEOSubXact_HashTables(false, GetCurrentTransactionNestLevel());
+	return true;
+}
+
 /* G6.  After an error, the abort of the subtransaction restores the same. */
 static void
 call_as(Oid role, void (*function) (void *arg), void *arg)
 {
 	int			guc_level = NewGUCNestLevel();
-	bool		had_cursors = !ThereAreNoReadyPortals();
+	bool		had_cursors = has_cursors();
 	Oid			user;
 	int			sec_context;
 
@@ -139,7 +150,7 @@ call_as(Oid role, void (*function) (void *arg), void *arg)
 	function(arg);
 	set_constraints_immediate();
 	/* PostgreSQL can only close them all, and those of our caller must stay open */
-	if (!had_cursors && !ThereAreNoReadyPortals())
+	if (!had_cursors && has_cursors())
 		PortalHashTableDeleteAll();
 	/* it may have signaled its own process */
 	CHECK_FOR_INTERRUPTS();
