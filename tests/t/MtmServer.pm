@@ -41,11 +41,12 @@ my %reserved;
 sub _reserve
 {
 	my ($port) = @_;
-	my $socket = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $port, Proto => 'tcp', Listen => 1,
-		ReuseAddr => 1);
-	return unless $socket && !$reserved{$port};
+	return if $reserved{$port};
 	open my $lock, '>>', "/tmp/.mtm-test-port-$port" or return;
 	return unless flock $lock, LOCK_EX | LOCK_NB;
+	# Only now, or the probe could keep another test's server from binding its port
+	return unless IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $port, Proto => 'tcp', Listen => 1,
+		ReuseAddr => 1);
 	$reserved{$port} = $lock;
 	return 1;
 }
