@@ -14,6 +14,7 @@
 #include "fmgr.h"
 #include "libpq/libpq-fs.h"
 #include "storage/large_object.h"
+#include "storage/lmgr.h"
 #include "utils/fmgrprotos.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
@@ -56,6 +57,8 @@ FUNCTION(swap_files)
 
 	((Form_pg_class) GETSTRUCT(a))->relfilenode = ((Form_pg_class) GETSTRUCT(b))->relfilenode;
 	((Form_pg_class) GETSTRUCT(b))->relfilenode = file;
+	LockRelationOid(PG_GETARG_OID(0), AccessExclusiveLock);
+	LockRelationOid(PG_GETARG_OID(1), AccessExclusiveLock);
 	CatalogTupleUpdate(catalog, &a->t_self, a);
 	CatalogTupleUpdate(catalog, &b->t_self, b);
 	table_close(catalog, RowExclusiveLock);
