@@ -22,9 +22,10 @@
  *								requester still waits for: lets go
  *	 FREE		the requester	has its lock
  *
- * F1. While somebody waits here the applier never waits for him, but in two
- *	   cases: it rolled back a batch in between, or it applied a PREPARE
- *	   TRANSACTION.  Both end its session's lock.  Then he gives way after
+ * F1. While somebody waits here the applier never waits for him, but in three
+ *	   cases: it rolled back a batch in between, it applied a PREPARE
+ *	   TRANSACTION, or DDL ahead in the queue waits for the applier's lock.
+ *	   All of these end its session's lock.  Then he gives way after
  *	   multimaster.max_apply_delay (replay/clear.c).
  * F2. While somebody works with the lock, the applier waits (replay/clear.c).
  *
@@ -222,9 +223,28 @@ mtm_applier_lock_leave(void)
 	lost();
 }
 
-/* Does the requester wait, first in the queue, and for nobody but me? */
+/* Does my lock block a process that is ahead of the requester in the queue? */
 static bool
-only_for_me(int pid, LOCKMODE mode)
+blocks_earlier_waiter(const BlockedProcsData *data)
+{
+	for (int i = 0; i < data->nlocks; i++)
+	{
+		const LockInstanceData *lock = &data->locks[i];
+
+		if (lock->waitLockMode == NoLock || !DoLockModesConflict(lock->waitLockMode, RowExclusiveLock))
+			continue;
+		for (int ahead = 0; ahead < data->npids; ahead++)
+		{
+			if (data->waiter_pids[ahead] == lock->pid)
+				return true;
+		}
+	}
+	return false;
+}
+
+/* Does the requester wait for nobody but me, or behind somebody who waits for me? */
+static bool
+must_let_go(int pid, LOCKMODE mode)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster fence",
 												  ALLOCSET_SMALL_SIZES);
@@ -243,7 +263,7 @@ only_for_me(int pid, LOCKMODE mode)
 			result = false;
 	}
 	if (data->npids > 0)
-		result = false;
+		result = blocks_earlier_waiter(data);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);
 	return result;
@@ -271,7 +291,7 @@ mtm_applier_lock_serve(long idle_ms)
 	{
 		if (now.state != FENCE_PASSING || now.relid != passing)
 			let_go();			/* it was given up */
-		else if (only_for_me(now.pid, now.mode))
+		else if (must_let_go(now.pid, now.mode))
 		{
 			let_go();
 			lost();
