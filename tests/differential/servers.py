@@ -44,11 +44,11 @@ LEFTOVERS = """
     ORDER BY 1"""
 
 
-def run_program(*command, check=True, **arguments):
+def run_program(*command, check=True, timeout=2 * PATIENCE, **arguments):
     words = [str(word) for word in command]
     try:
         done = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              encoding="utf-8", errors="replace", cwd="/", timeout=2 * PATIENCE, **arguments)
+                              encoding="utf-8", errors="replace", cwd="/", timeout=timeout, **arguments)
     except subprocess.TimeoutExpired:
         raise Failure("a command hangs", " ".join(words)) from None
     if check and done.returncode != 0:
@@ -60,8 +60,8 @@ def pg_program(name):
     return Path(os.environ["PGBIN"], name)
 
 
-def mtm(*words, check=True):
-    return run_program(os.environ["MTM"], *words, check=check)
+def mtm(*words, **options):
+    return run_program(os.environ["MTM"], *words, **options)
 
 
 def wait_until(kind, obstacle):
@@ -171,7 +171,9 @@ class Cluster:
         """Runs the product's own comparison, if this release has one."""
         node = self.running()[0]
         if node.admin.rows("SELECT 1 FROM pg_proc WHERE proname = 'verify_tables'"):
-            done = mtm("cluster", "verify", "-d", node.conninfo, "--indexes", check=False)
+            # Some histories create more than 10,000 indexes, and each is checked on every node.
+            timeout = 2 * PATIENCE + len(node.admin.rows("SELECT 1 FROM pg_index")) / 20
+            done = mtm("cluster", "verify", "-d", node.conninfo, "--indexes", check=False, timeout=timeout)
             # It cannot check indexes whose expressions depend on search_path, but must be able to check the rest.
             if done.returncode == EXIT_NOT_COMPARED:
                 done = mtm("cluster", "verify", "-d", node.conninfo, check=False)
