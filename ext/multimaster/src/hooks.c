@@ -112,7 +112,8 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
-	mtm_reindex_utility,		/* drops what an interrupted REINDEX CONCURRENTLY left */
+	mtm_reindex_utility,		/* drops invalid indexes that only this node has */
+	mtm_index_names_utility,	/* recreated indexes get the same names everywhere */
 	mtm_keep_invalid_utility,	/* no index becomes valid on this node alone */
 	mtm_reads_utility,			/* BEGIN and SET TRANSACTION SNAPSHOT of a strong read */
 	mtm_row_fence_utility,		/* BEGIN of a retry waits for the rows that it will need */

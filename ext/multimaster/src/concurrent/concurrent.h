@@ -38,6 +38,8 @@ extern bool mtm_build_is_index_statement(Node *stmt);
 extern bool mtm_build_makes_valid(const ReindexStmt *stmt);
 /* What a failed REINDEX CONCURRENTLY has left on this node only */
 extern bool mtm_build_is_leftover(Oid relid);
+/* Begins the name of an index that the builder has yet to drop */
+#define MTM_DROPPED_PREFIX	"mtm_dropped_"
 /* Does the statement say CONCURRENTLY? */
 extern bool mtm_reindex_is_concurrent(const ReindexStmt *stmt);
 /* An index is about to be filled, with writers kept out */

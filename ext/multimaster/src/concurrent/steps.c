@@ -176,7 +176,7 @@ mtm_apply_drop_index(PG_FUNCTION_ARGS)
 				 errmsg("table mtm.builds of this node lacks the row with id %lld", (long long) id)));
 	if (OidIsValid(lock_table_of(build.relation, ShareUpdateExclusiveLock)))
 	{
-		RenameRelationInternal(build.relation, psprintf("mtm_dropped_" INT64_FORMAT, id), true, true);
+		RenameRelationInternal(build.relation, psprintf(MTM_DROPPED_PREFIX INT64_FORMAT, id), true, true);
 		mtm_queue_set_state(id, MTM_STATE_QUEUED, NULL);
 		mtm_worker_wake_at_commit();
 	}

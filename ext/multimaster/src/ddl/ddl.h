@@ -82,6 +82,8 @@ extern void mtm_ddl_init(void);
 extern void mtm_ddl_utility(MtmUtility *call);
 extern void mtm_writable_utility(MtmUtility *call);
 extern void mtm_reindex_utility(MtmUtility *call);
+/* index_names.c */
+extern void mtm_index_names_utility(MtmUtility *call);
 extern void mtm_keep_invalid_utility(MtmUtility *call);
 extern void mtm_keep_invalid_index_fill(Relation index);
 extern void mtm_keep_invalid_transaction(XactEvent event);

@@ -1,8 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * reindex.c
- *		REINDEX CONCURRENTLY in an asynchronous cluster, where it is local to one node.
+ *		Drops invalid indexes that exist on this node only, before a statement would rebuild them.
  *
+ * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so does a rewrite of the table
+ * with an index that DROP INDEX CONCURRENTLY has left to this node's builder.  The statement would
+ * then have another result here than on the other nodes.
+ *
+ * In an asynchronous cluster, REINDEX CONCURRENTLY is local to one node.
  * If it is interrupted, an invalid copy of the index (NAME_ccnew or NAME_ccold) remains on that
  * node.  The copy of a unique index must never become valid: it would outlive a constraint that
  * is dropped later, and the merge would delete rows to enforce it.  PostgreSQL makes it valid
@@ -36,9 +41,23 @@
 /* See S3 in capture/key_seed.c */
 #define KEY_SEEDS_SINCE	10600
 
-/* The OIDs of the invalid copies of unique indexes, including those that are still being built */
+/* Kinds of invalid indexes.  Copies include those that REINDEX CONCURRENTLY is still building. */
+#define UNIQUE_COPIES	0x01
+#define OTHER_COPIES	0x02
+#define BEING_DROPPED	0x04
+
+static int
+kind_of(Form_pg_index index)
+{
+	const char *name = get_rel_name(index->indexrelid);
+
+	if (mtm_build_is_leftover(index->indexrelid))
+		return index->indisunique ? UNIQUE_COPIES : OTHER_COPIES;
+	return name != NULL && strncmp(name, MTM_DROPPED_PREFIX, strlen(MTM_DROPPED_PREFIX)) == 0 ? BEING_DROPPED : 0;
+}
+
 static List *
-unique_leftovers(void)
+find_leftovers(int kinds)
 {
 	Relation	catalog = table_open(IndexRelationId, AccessShareLock);
 	ScanKeyData key;
@@ -53,8 +72,7 @@ unique_leftovers(void)
 		Form_pg_index index = (Form_pg_index) GETSTRUCT(tuple);
 
 		/* PostgreSQL never makes the invalid index of a TOAST table valid */
-		if (index->indisunique && mtm_build_is_leftover(index->indexrelid) &&
-			!IsToastNamespace(get_rel_namespace(index->indrelid)))
+		if ((kind_of(index) & kinds) != 0 && !IsToastNamespace(get_rel_namespace(index->indrelid)))
 			found = lappend_oid(found, index->indexrelid);
 	}
 	systable_endscan(scan);
@@ -93,11 +111,13 @@ may_rebuild_indexes(const Node *stmt, Oid table)
 }
 
 static void
-drop_leftovers(const Node *stmt)
+drop_leftovers(const Node *stmt, int kinds)
 {
 	ListCell   *lc;
 
-	foreach(lc, unique_leftovers())
+	if (kinds == 0)
+		return;
+	foreach(lc, find_leftovers(kinds))
 	{
 		ObjectAddress index = {RelationRelationId, lfirst_oid(lc), 0};
 		Oid			table = IndexGetRelation(index.objectId, true);
@@ -106,11 +126,12 @@ drop_leftovers(const Node *stmt)
 			continue;
 		/* This waits for a REINDEX CONCURRENTLY that is still running */
 		LockRelationOid(table, AccessExclusiveLock);
-		if (!mtm_build_is_leftover(index.objectId))
+		if (!list_member_oid(find_leftovers(kinds), index.objectId))
 			continue;
-		ereport(NOTICE,
-				(errmsg("dropping invalid index \"%s\" left by an interrupted REINDEX CONCURRENTLY",
-						get_rel_name(index.objectId))));
+		if (mtm_build_is_leftover(index.objectId))
+			ereport(NOTICE,
+					(errmsg("dropping invalid index \"%s\" left by an interrupted REINDEX CONCURRENTLY",
+							get_rel_name(index.objectId))));
 		performDeletion(&index, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
 		CommandCounterIncrement();
 	}
@@ -120,14 +141,14 @@ static void
 before_reindex(const ReindexStmt *stmt)
 {
 	if (stmt->kind == REINDEX_OBJECT_INDEX &&
-		list_member_oid(unique_leftovers(), RangeVarGetRelid(stmt->relation, NoLock, true)))
+		list_member_oid(find_leftovers(UNIQUE_COPIES), RangeVarGetRelid(stmt->relation, NoLock, true)))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot reindex invalid index \"%s\"", stmt->relation->relname),
 				 errdetail("It was left by REINDEX CONCURRENTLY, and would enforce uniqueness on this node alone."),
 				 errhint("Drop it with DROP INDEX.")));
 	if (!mtm_reindex_is_concurrent(stmt))
-		drop_leftovers((const Node *) stmt);
+		drop_leftovers((const Node *) stmt, UNIQUE_COPIES);
 	else if (!mtm_objects_are_since(KEY_SEEDS_SINCE))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -136,18 +157,37 @@ before_reindex(const ReindexStmt *stmt)
 				 errhint("Run ALTER EXTENSION multimaster UPDATE, or leave out CONCURRENTLY.")));
 }
 
+static void
+before_alter_table(const AlterTableStmt *stmt, int kinds)
+{
+	ListCell   *lc;
+
+	foreach(lc, stmt->cmds)
+	{
+		AlterTableType type = lfirst_node(AlterTableCmd, lc)->subtype;
+
+		if (type == AT_AlterColumnType)
+			kinds |= UNIQUE_COPIES | OTHER_COPIES | BEING_DROPPED;
+		else if (type == AT_AddColumn || type == AT_SetLogged || type == AT_SetUnLogged || type == AT_SetAccessMethod)
+			kinds |= BEING_DROPPED;
+	}
+	drop_leftovers((const Node *) stmt, kinds);
+}
+
 void
 mtm_reindex_utility(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 
-	if (mtm_shared != NULL && mtm_shared->eventual && MyDatabaseId == mtm_shared->database_oid &&
+	if (mtm_shared != NULL && mtm_my_id() != 0 && MyDatabaseId == mtm_shared->database_oid &&
 		call->context != PROCESS_UTILITY_SUBCOMMAND)
 	{
-		if (IsA(stmt, ReindexStmt))
+		bool		merges = mtm_shared->eventual;
+
+		if (IsA(stmt, ReindexStmt) && merges)
 			before_reindex((ReindexStmt *) stmt);
 		else if (IsA(stmt, AlterTableStmt) && AlterTableGetLockLevel(((AlterTableStmt *) stmt)->cmds) == AccessExclusiveLock)
-			drop_leftovers(stmt);
+			before_alter_table((AlterTableStmt *) stmt, merges ? UNIQUE_COPIES : 0);
 	}
 	mtm_utility_next(call);
 }

@@ -1,0 +1,51 @@
+# ALTER TABLE recreates the same indexes on all nodes, whatever their catalogs contain besides.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, set => ['autovacuum=off']);
+
+# --- on node 2, the second index gets an earlier place in pg_depend than the first
+
+$c->query(1, <<'SQL');
+CREATE TABLE p (id int, n int) PARTITION BY LIST (id);
+CREATE TABLE p1 PARTITION OF p DEFAULT;
+DO $$ BEGIN FOR i IN 1..100 LOOP EXECUTE format('CREATE DOMAIN filler%s AS p', i); END LOOP; END $$;
+CREATE INDEX plus ON p ((n + 1));
+DO $$ BEGIN FOR i IN 1..100 LOOP EXECUTE format('DROP DOMAIN filler%s', i); END LOOP; END $$;
+SQL
+$c->sync;
+$c->query(2, 'VACUUM (INDEX_CLEANUP ON) pg_depend');
+$c->query(2, 'CREATE INDEX minus ON p ((n - 1))');
+$c->sync;
+$c->query(1, 'ALTER TABLE p ALTER n TYPE bigint');
+$c->everywhere_is(q{SELECT inhparent::regclass FROM pg_inherits WHERE inhrelid = 'p1_expr_idx'::regclass}, 'plus',
+	'the indexes of a partition keep their names');
+
+# --- node 2 has not finished a DROP INDEX CONCURRENTLY
+
+$c->query(1, 'CREATE TABLE t (id int, n int); CREATE TABLE busy (id int)');
+my $indexes = q{SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass};
+my ($blocker, $building) = ($c->session(2), $c->session(1));
+$c->sync;
+$blocker->query('BEGIN; LOCK TABLE busy IN ROW EXCLUSIVE MODE');
+$building->send('CREATE INDEX CONCURRENTLY ON busy (id)');
+poll_until(60, sub { $c->query(2, q{SELECT count(*) FROM mtm.builds WHERE state = 'running'}) }) or die 'the builder is not busy';
+for my $change ('ALTER n TYPE bigint', 'ADD r float8 DEFAULT random()')
+{
+	$c->query(1, $_) for 'CREATE UNIQUE INDEX going ON t (n)', 'DROP INDEX CONCURRENTLY going', 'INSERT INTO t (n) VALUES (1), (1)';
+	$c->sync;
+	is($c->query(2, $indexes), 1, 'node 2 still has the index');
+	$c->query(1, "ALTER TABLE t $change");
+	$c->everywhere_is($indexes, 0, "$change does not bring it back");
+	$c->query(1, 'TRUNCATE t');
+}
+$blocker->query('ROLLBACK');
+is($building->received_state(60), '', 'the builder continues');
+
+done_testing();
