@@ -112,6 +112,13 @@ $c->query(3, qq{SELECT mtm.restore_row(id, '{"mail": "other"}') FROM mtm.discard
 $c->everywhere_is('SELECT mail FROM signup WHERE r = 1 AND id = 3', 'other', 'a row that the old release discarded is restored');
 
 $c->query(3, $by_column);
+
+# Each restart of the old release has advanced the clocks by up to 10 s.  Real time decides again once it has caught up.
+$c->sync;
+my $bound = $c->query(1, q{SELECT timestamptz '2000-01-01 UTC' +
+	(substring(pg_read_file('pg_multimaster/clock'), 'bound = (\d+)')::int8 >> 12) * interval '1 microsecond'});
+note('the clock bound is ahead by ' . $c->query(1, "SELECT '$bound' - now()"));
+poll_until(60, sub { $c->query(1, "SELECT now() > '$bound'") eq 't' }) or die "the clock is still behind $bound";
 my @exchange = write_conflicts(4);
 $c->query($_, "UPDATE stock SET n = n - $_") for $c->nodes;
 kill 'CONT', @exchange;
