@@ -580,7 +580,7 @@ write_action(MtmTable *table, MtmTableLink *link, const MtmChange *change, void 
 	{
 		table->not_enforced = lappend_oid(table->not_enforced,
 										  RelationGetRelid(item->table->relinfo->ri_IndexRelationDescs[item->table->constraints[c].index]));
-		if (write->image != NULL && (item->core.image == NULL || !same(&item->core, c, item->core.image, write->image)))
+		if (change->kind != MTM_CHANGE_DELETE && (item->core.image == NULL || !same(&item->core, c, item->core.image, write->image)))
 			table->withhold = true;
 	}
 	if (change->kind == MTM_CHANGE_DELETE)
