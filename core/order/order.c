@@ -242,6 +242,7 @@ order_free(struct order *o)
 	origin_free(o);
 	leader_free(o);
 	read_free(o);
+	lock_server_free(o->locks);
 	free(o->keys);
 	free(o->send_entries);
 	free(o->send_buf);
@@ -352,13 +353,11 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 			read_receive_reply(o, msg->from, &msg->u.read);
 			break;
 		case WIRE_FENCE:
-			fence_receive(o, msg->from, &msg->u.fence);
-			break;
 		case WIRE_ROW_FENCE:
-			row_fence_receive(o, msg->from, &msg->u.fence);
-			break;
 		case WIRE_FENCE_REPLY:
-			fence_receive_reply(o, &msg->u.fence_reply);
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			locks_receive(o, msg);
 			break;
 		case WIRE_TRIAL:
 			if (o->ops.trial != NULL && order_is_member(o, msg->from))
@@ -401,8 +400,7 @@ order_peer_down(struct order *o, uint8_t id, uint64_t now_ms)
 	/* it may come back with an earlier release */
 	o->peer[id].speaks = 0;
 	origin_link_changed(o, id);
-	fence_peer_down(o, id);
-	row_fence_peer_down(o, id);
+	locks_peer_down(o, id);
 	if (o->stopped)
 		return;
 	raft_peer_down(&o->raft, id, o->now_ms, &o->out);
@@ -620,8 +618,8 @@ order_flush(struct order *o, uint64_t now_ms)
 	if (!o->stopped)
 	{
 		origin_flush(o);
+		locks_flush(o);
 		read_flush(o);
-		row_fence_flush(o);
 		leader_send_log(o);
 		leader_flush(o);
 		decide(o);
@@ -677,7 +675,7 @@ order_next_due(const struct order *o)
 		due = t;
 	if (o->leader.send_due_ms < due)
 		due = o->leader.send_due_ms;
-	t = row_fence_next_due(o);
+	t = locks_next_due(o);
 	if (t < due)
 		due = t;
 	t = origin_next_due(o);

@@ -102,7 +102,12 @@ struct order_ops
 	void		(*changed) (void *arg);
 	/* What a member says about a transaction that is tried; may be NULL */
 	void		(*trial) (void *arg, uint8_t from, const struct wire_trial *trial);
+	/* A message for this member's lock_client; may be NULL */
+	void		(*locks) (void *arg, const struct wire_locks *m);
 };
+
+/* The lease of advisory locks, in election timeouts.  It has to outlast an election. */
+#define ORDER_LEASE_ELECTIONS	6
 
 /* The number in an EPOCH entry's txid has the nonce above these bits */
 #define ORDER_NONCE_SHIFT	32
@@ -210,6 +215,10 @@ extern void order_fence(struct order *o, uint64_t holder, uint64_t ctx, const ui
  */
 extern void order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys,
 							unsigned n, uint8_t mode, uint32_t timeout_ms, uint64_t now_ms);
+/* The term of the leader, if messages of a lock_client can reach it; else 0 */
+extern uint64_t order_lock_term(const struct order *o);
+/* Sends such a message.  Never calls ops.locks. */
+extern void order_send_locks(struct order *o, const struct wire_locks *m);
 /* Say something about a transaction that is tried; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 extern void order_set_local(struct order *o, const struct order_local *local);

@@ -8,8 +8,7 @@
  *	order_leader.c	proposals of all members while this one leads
  *	order_table.c	keeps the certification table in step with the log
  *	order_read.c	strong reads
- *	order_fence.c	keys held for one transaction while this member leads
- *	order_row_fence.c	... and keys of rows, which members have in turn
+ *	order_lock.c	the lock server while this member leads, and its messages
  *
  * Callbacks happen at the end of a step or in a flush, when no pointer into
  * growing state is held: the driver may call order_submit(), order_read(),
@@ -20,6 +19,7 @@
 #ifndef ORDER_INTERNAL_H
 #define ORDER_INTERNAL_H
 
+#include "../lock/lock_server.h"
 #include "order.h"
 
 /* Work done in one flush before the driver gets to its other duties */
@@ -32,11 +32,6 @@
 
 /* Large transactions under way at once, as seen by a leader */
 #define ORDER_MAX_LARGE			65536
-
-/* Keys that a leader holds for transactions */
-#define ORDER_MAX_FENCES		256
-/* The same of rows, with those that are waited for */
-#define ORDER_MAX_ROW_FENCES	512
 
 /* Entries of one member that a leader watches on their way; with more at once it gets everything
  * at once */
@@ -179,7 +174,7 @@ struct order_read_wait
 	uint64_t	ctx;
 	uint64_t	batch;			/* 0: not yet asked for */
 	uint64_t	due_ms;
-	uint8_t		from;
+	uint8_t		from;			/* 0: the lock server of the term in ctx */
 };
 
 struct order_read_list
@@ -197,46 +192,6 @@ struct order_reads
 	uint64_t	next_round;
 	uint64_t	term;			/* own batches were asked for in this term */
 	uint8_t		leader;
-};
-
-/* ---- fences ---- */
-
-struct order_fence_item
-{
-	uint8_t		origin;
-	uint64_t	holder;			/* among those of origin */
-	uint64_t	key;
-	uint64_t	due_ms;
-};
-
-struct order_fences
-{
-	uint64_t	term;			/* the fences were given in it */
-	unsigned	n;
-	struct order_fence_item item[ORDER_MAX_FENCES];
-};
-
-struct order_row_fence
-{
-	uint8_t		origin;
-	uint8_t		mode;			/* enum cert_mode */
-	bool		granted;		/* else in line */
-	bool		upgrade;		/* its holder had the key when it asked */
-	bool		marked;			/* scratch */
-	uint32_t	timeout_ms;
-	uint64_t	holder;			/* among those of origin; in one line at most */
-	uint64_t	ctx;			/* for the answer */
-	uint64_t	key;
-	uint64_t	due_ms;
-};
-
-struct order_row_fences
-{
-	uint64_t	term;			/* they were asked for in it */
-	uint64_t	due_ms;			/* none ends by itself before */
-	bool		changed;		/* it may be the turn of somebody in line */
-	unsigned	n;
-	struct order_row_fence item[ORDER_MAX_ROW_FENCES];	/* in the order of arrival */
 };
 
 /* ---- the member ---- */
@@ -277,8 +232,8 @@ struct order
 	struct order_origin origin;
 	struct order_leader leader;
 	struct order_reads reads;
-	struct order_fences fences;
-	struct order_row_fences row_fences;
+	struct lock_server *locks;	/* use locks_server() */
+	uint64_t	locks_term;
 };
 
 /* order.c */
@@ -308,6 +263,8 @@ extern void leader_free(struct order *o);
 extern void leader_receive_propose(struct order *o, uint8_t from, const struct wire_propose *p);
 extern enum order_taken leader_take(struct order *o, uint8_t origin, uint32_t epoch, void *data,
 									size_t len, struct wire_reject *reject);
+/* Appends an entry of the leader itself, without any check */
+extern bool leader_append_own(struct order *o, void *data, size_t len);
 extern void leader_flush(struct order *o);
 
 /* order_send.c */
@@ -337,28 +294,20 @@ extern void read_free(struct order *o);
 extern void read_follow(struct order *o);
 extern void read_tick(struct order *o);
 extern void read_flush(struct order *o);
+/* The next quorum round is to end with locks_confirmed().  false: out of memory. */
+extern bool read_confirm_for_locks(struct order *o);
 extern void read_result(struct order *o, const struct raft_read_result *result);
 extern void read_receive(struct order *o, uint8_t from, const struct wire_read *r);
 extern void read_receive_reply(struct order *o, uint8_t from, const struct wire_read *r);
 extern uint64_t read_next_due(const struct order *o);
 
-/* order_fence.c */
-extern void fence_fill(const struct order *o, struct wire_fence *f, uint64_t holder, uint64_t ctx,
-					   const uint64_t *keys, unsigned n, uint32_t timeout_ms);
-extern void fence_answer(struct order *o, uint8_t to, uint64_t term, uint64_t ctx, bool ok,
-						 uint64_t index);
-extern void fence_peer_down(struct order *o, uint8_t id);
-extern void fence_receive(struct order *o, uint8_t from, const struct wire_fence *f);
-extern void fence_receive_reply(struct order *o, const struct wire_fence_reply *r);
-extern uint8_t fence_against(struct order *o, const struct wire_entry *e, uint64_t *key);
-extern void fence_passed(struct order *o, const struct wire_entry *e);
-
-/* order_row_fence.c */
-extern void row_fence_peer_down(struct order *o, uint8_t id);
-extern void row_fence_receive(struct order *o, uint8_t from, const struct wire_fence *m);
-extern void row_fence_flush(struct order *o);
-extern uint64_t row_fence_next_due(const struct order *o);
-extern bool row_fence_against(struct order *o, const struct wire_entry *e, uint64_t *key);
-extern void row_fence_passed(struct order *o, const struct wire_entry *e);
+/* order_lock.c */
+/* NULL unless this member leads, or when out of memory */
+extern struct lock_server *locks_server(struct order *o);
+extern void locks_receive(struct order *o, const struct wire_msg *m);
+extern void locks_peer_down(struct order *o, uint8_t id);
+extern void locks_confirmed(struct order *o, uint64_t term, bool ok);
+extern void locks_flush(struct order *o);
+extern uint64_t locks_next_due(const struct order *o);
 
 #endif							/* ORDER_INTERNAL_H */

@@ -108,6 +108,17 @@ append(struct order *o, void *data, size_t len, uint64_t *index)
 	return true;
 }
 
+bool
+leader_append_own(struct order *o, void *data, size_t len)
+{
+	uint64_t	index;
+
+	if (!append(o, data, len, &index))
+		return false;
+	table_append(o, index, &(struct raft_entry) {.type = RAFT_ENTRY_DATA,.len = (uint32_t) len,.data = data});
+	return true;
+}
+
 /* Returns 0 when taken, else the reason */
 static uint8_t
 take_fragment(struct order *o, const struct wire_entry *e, void *data, size_t len)
@@ -150,15 +161,30 @@ take_fragment(struct order *o, const struct wire_entry *e, void *data, size_t le
 	return 0;
 }
 
+/* An origin of an earlier release is held up only by what it knows how to wait for */
+static enum lock_obstacle
+find_obstacle(struct order *o, struct lock_server *locks, const struct wire_entry *e, uint64_t *key)
+{
+	const uint8_t speaks = e->txid.origin == o->opt.raft.id ? WIRE_VERSION : o->peer[e->txid.origin].speaks;
+
+	if (!wire_knows(speaks, WIRE_ROW_FENCE))
+		return LOCK_OBSTACLE_NONE;
+	return lock_entry_obstacle(locks, e, o->keys, speaks >= WIRE_FENCE_MODES_SINCE ? CERT_KEY_SHARE : CERT_SHARE, key);
+}
+
 static uint8_t
 take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 		 struct wire_reject *reject)
 {
 	struct order_large *large = NULL;
+	struct lock_server *locks = locks_server(o);
+	enum lock_obstacle obstacle;
 	struct cert_verdict v;
 	uint64_t	index;
 	uint64_t	first_fragment = 0;
 
+	if (locks == NULL)
+		return WIRE_REJECT_RETRY;
 	if (!table_keys(o, e))
 		return o->keys_size / sizeof(struct cert_key) > e->n_keys ?
 			WIRE_REJECT_MALFORMED : WIRE_REJECT_RETRY;
@@ -176,7 +202,7 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 		large_forget(&o->leader, &e->txid);
 	}
 
-	reject->index = fence_against(o, e, &reject->hash);
+	reject->index = lock_entry_fenced_by(locks, e, o->keys, &reject->hash);
 	if (reject->index != 0)
 		return WIRE_REJECT_FENCED;
 	v = table_check(o, e);
@@ -196,16 +222,16 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 			return WIRE_REJECT_RETRY;
 	}
 	/* after certification: who has lost already need not wait to hear it */
-	if (row_fence_against(o, e, &reject->hash))
-		return WIRE_REJECT_FENCED;
+	obstacle = find_obstacle(o, locks, e, &reject->hash);
+	if (obstacle != LOCK_OBSTACLE_NONE)
+		return obstacle == LOCK_OBSTACLE_ROW ? WIRE_REJECT_FENCED : WIRE_REJECT_RETRY;
 
 	if (!wire_entry_stamp(data, len, first_fragment))
 		return WIRE_REJECT_MALFORMED;
 	if (!append(o, data, len, &index))
 		return WIRE_REJECT_RETRY;
 	table_add(o, index, e);
-	fence_passed(o, e);
-	row_fence_passed(o, e);
+	lock_entry_appended(locks, e, o->keys);
 	return 0;
 }
 

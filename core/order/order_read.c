@@ -115,7 +115,9 @@ finish_served(struct order *o, uint64_t round, bool ok, uint64_t index)
 			continue;
 		}
 		w = list_take(served, i);
-		if (w.from == o->opt.raft.id)
+		if (w.from == 0)
+			locks_confirmed(o, w.ctx, ok);
+		else if (w.from == o->opt.raft.id)
 			finish_own(o, w.ctx, ok, index);
 		else
 			send_reply(o, &w, ok, index);
@@ -234,6 +236,12 @@ read_flush(struct order *o)
 	}
 	if (o->raft.role == RAFT_LEADER)
 		start_round(o);
+}
+
+bool
+read_confirm_for_locks(struct order *o)
+{
+	return list_add(&o->reads.served, &(struct order_read_wait) {.ctx = o->raft.term});
 }
 
 void

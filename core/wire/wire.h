@@ -140,7 +140,9 @@ enum wire_msg_type
 	WIRE_FENCE,					/* any -> leader: keep writers of relations out */
 	WIRE_FENCE_REPLY,
 	WIRE_TRIAL,					/* about a transaction that is carried out before it is certified */
-	WIRE_ROW_FENCE				/* any -> leader: get in line for a row; FENCE_REPLY answers */
+	WIRE_ROW_FENCE,				/* any -> leader: get in line for a row; FENCE_REPLY answers */
+	WIRE_LOCKS,					/* any -> leader: records for the lock manager */
+	WIRE_LOCKS_REPLY			/* leader -> any: the same */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */
@@ -237,6 +239,53 @@ struct wire_fence_reply
 
 /* To a ROW_FENCE: its holder would wait for one that waits for it */
 #define WIRE_FENCE_DEADLOCK	1
+
+#define WIRE_MAX_LOCKS		192		/* records in one message */
+
+/* See core/lock/README.md.  Fields that are not mentioned are 0. */
+enum wire_lock_what
+{
+	/* To the leader.  The first four describe a claim with all fields; value is its key. */
+	WIRE_LOCK_ASK = 1,
+	WIRE_LOCK_HOLD,				/* granted under a cover, or in an earlier stream */
+	WIRE_LOCK_RELEASE,
+	WIRE_LOCK_SUSPECT,			/* check it for a deadlock */
+	WIRE_LOCK_RETURN,			/* the cover with this space and ticket */
+	WIRE_LOCK_SYNCED,			/* all claims of earlier streams have been reported */
+	WIRE_LOCK_WAITS,			/* owner waits locally for the owner in value; ticket names the wait */
+	WIRE_LOCK_POLLED,			/* answers the POLL with this ticket, and earlier ones */
+	WIRE_LOCK_PING,				/* value: the sender's time, if it wants a lease */
+
+	/* From the leader.  The first three answer the ASK with this ticket. */
+	WIRE_LOCK_GRANT,			/* value: the index to apply first */
+	WIRE_LOCK_REFUSE,
+	WIRE_LOCK_DEADLOCK,
+	WIRE_LOCK_EXCEPT,			/* value: a key that the next COVER does not include */
+	WIRE_LOCK_COVER,			/* space, mode, ticket; value as for GRANT */
+	WIRE_LOCK_RECALL,			/* space */
+	WIRE_LOCK_POLL,				/* ticket; value is 1 to ask for WAITS as well */
+	WIRE_LOCK_LEASE				/* value: its end, by the receiver's clock; ticket: its length */
+};
+
+struct wire_lock
+{
+	uint8_t		what;			/* enum wire_lock_what */
+	uint8_t		mode;			/* enum cert_mode */
+	uint8_t		flags;
+	uint32_t	owner;
+	uint64_t	ticket;
+	uint64_t	space;
+	uint64_t	value;
+};
+
+struct wire_locks
+{
+	uint64_t	term;
+	uint64_t	stream;			/* chosen by the node, ascending */
+	uint64_t	seq;			/* from 1 in each direction; 0: the leader has closed the stream */
+	uint32_t	n;
+	struct wire_lock record[WIRE_MAX_LOCKS];
+};
 
 #define WIRE_MAX_PROBLEM	200		/* with its zero byte */
 
@@ -349,6 +398,7 @@ struct wire_msg
 		struct wire_fence fence;
 		struct wire_fence_reply fence_reply;
 		struct wire_trial trial;
+		struct wire_locks locks;
 	}			u;
 };
 

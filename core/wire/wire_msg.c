@@ -34,6 +34,8 @@
  *							n_keys u32, then each: key u64
  *	ROW_FENCE, version 5	then mode u8
  *	FENCE_REPLY				term u64, ctx u64, ok u8, index u64
+ *	LOCKS, LOCKS_REPLY		term u64, stream u64, seq u64, n u32, then each: what u8,
+ *							mode u8, flags u8, owner u32, ticket u64, space u64, value u64
  *	TRIAL					what u8, origin u8, epoch u32, number u64, attempt u32,
  *							index u64, sqlstate u32, then two texts: length u32, bytes
  *
@@ -53,6 +55,7 @@
 #define FIXED_BODY_MAX		112		/* all bodies without entries, data, rejects */
 #define ENTRY_HEADER_SIZE	13
 #define REJECT_SIZE			25
+#define LOCK_SIZE			31
 #define STATUS_FLOW_SIZE	21
 #define DIVERGENCE_MAX_SIZE	(18 + 17 * WIRE_MAX_VERDICTS)
 
@@ -103,6 +106,8 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 2 ? 0 : 2;
 	if (type == RAFT_MSG_COMMIT_IF)
 		return version < 3 ? 0 : 3;
+	if (type == WIRE_LOCKS || type == WIRE_LOCKS_REPLY)
+		return version < 6 ? 0 : 6;
 	if (type == WIRE_ROW_FENCE)
 		return version < 4 ? 0 : version < 5 ? 4 : 5;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
@@ -142,6 +147,10 @@ wire_msg_size(const struct wire_msg *m)
 			break;
 		case WIRE_STATUS:
 			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE;
+			break;
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			size += (size_t) m->u.locks.n * LOCK_SIZE;
 			break;
 		case WIRE_TRIAL:
 			size += 2 * WIRE_TRIAL_TEXT;
@@ -338,6 +347,37 @@ encode_fence(struct bytes_out *out, const struct wire_fence *f, uint8_t version)
 	bytes_out8(out, f->mode);
 }
 
+static bool
+lock_is_valid(const struct wire_lock *r)
+{
+	return r->what >= WIRE_LOCK_ASK && r->what <= WIRE_LOCK_LEASE && r->mode <= CERT_UPDATE;
+}
+
+static void
+encode_locks(struct bytes_out *out, const struct wire_locks *l)
+{
+	bytes_out64(out, l->term);
+	bytes_out64(out, l->stream);
+	bytes_out64(out, l->seq);
+	bytes_out32(out, l->n);
+	if (l->n > WIRE_MAX_LOCKS)
+		out->ok = false;
+	for (uint32_t i = 0; out->ok && i < l->n; i++)
+	{
+		const struct wire_lock *r = &l->record[i];
+
+		bytes_out8(out, r->what);
+		bytes_out8(out, r->mode);
+		bytes_out8(out, r->flags);
+		bytes_out32(out, r->owner);
+		bytes_out64(out, r->ticket);
+		bytes_out64(out, r->space);
+		bytes_out64(out, r->value);
+		if (!lock_is_valid(r))
+			out->ok = false;
+	}
+}
+
 static void
 out_text(struct bytes_out *out, const char *text)
 {
@@ -417,6 +457,10 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			bytes_out64(&out, m->u.fence_reply.ctx);
 			bytes_out8(&out, m->u.fence_reply.ok);
 			bytes_out64(&out, m->u.fence_reply.index);
+			break;
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			encode_locks(&out, &m->u.locks);
 			break;
 		case WIRE_TRIAL:
 			encode_trial(&out, &m->u.trial);
@@ -649,6 +693,31 @@ decode_fence(struct bytes_in *in, struct wire_fence *f, uint8_t version)
 }
 
 static void
+decode_locks(struct bytes_in *in, struct wire_locks *l)
+{
+	l->term = bytes_in64(in);
+	l->stream = bytes_in64(in);
+	l->seq = bytes_in64(in);
+	l->n = bytes_in32(in);
+	if (l->n > WIRE_MAX_LOCKS)
+		in->ok = false;
+	for (uint32_t i = 0; in->ok && i < l->n; i++)
+	{
+		struct wire_lock *r = &l->record[i];
+
+		r->what = bytes_in8(in);
+		r->mode = bytes_in8(in);
+		r->flags = bytes_in8(in);
+		r->owner = bytes_in32(in);
+		r->ticket = bytes_in64(in);
+		r->space = bytes_in64(in);
+		r->value = bytes_in64(in);
+		if (!lock_is_valid(r))
+			in->ok = false;
+	}
+}
+
+static void
 in_text(struct bytes_in *in, char *text)
 {
 	size_t		len = bytes_in32(in);
@@ -764,6 +833,10 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			m->u.fence_reply.ctx = bytes_in64(&in);
 			m->u.fence_reply.ok = bytes_in_bool(&in);
 			m->u.fence_reply.index = bytes_in64(&in);
+			break;
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			decode_locks(&in, &m->u.locks);
 			break;
 		case WIRE_TRIAL:
 			decode_trial(&in, &m->u.trial);

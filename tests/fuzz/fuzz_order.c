@@ -299,7 +299,7 @@ op_changed(void *arg)
 
 static const struct order_ops ops = {
 	op_save_vote, op_log_truncate, op_log_append, op_log_entry, op_send,
-	op_verdict, op_decided, op_read_done, op_fence_done, op_changed, NULL
+	op_verdict, op_decided, op_read_done, op_fence_done, op_changed, NULL, NULL
 };
 
 /* ---- events ---- */
@@ -483,6 +483,22 @@ receive(struct member *m, uint8_t type)
 		case WIRE_HELLO:
 			msg.u.hello.epoch = (uint32_t) take_near(m, EPOCH);
 			msg.u.hello.product_version = take(m) % 4 == 0 ? 0 : MTM_PRODUCT_VERSION;
+			break;
+		case WIRE_LOCKS:
+			msg.u.locks.term = take_near(m, order_raft(m->order)->term);
+			msg.u.locks.stream = take(m) % 4;
+			msg.u.locks.seq = take(m) % 3;
+			msg.u.locks.n = take(m) % 8;
+			for (struct wire_lock *r = msg.u.locks.record; r < msg.u.locks.record + msg.u.locks.n; r++)
+			{
+				r->what = WIRE_LOCK_ASK + take(m) % WIRE_LOCK_PING;
+				r->mode = take(m) % 4;
+				r->flags = take(m);
+				r->owner = take(m) % 4;
+				r->ticket = take(m) % 4;
+				r->space = take(m) % 4;
+				r->value = take(m) % 8;
+			}
 			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:

@@ -16,7 +16,7 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_PREVOTE, RAFT_MSG_PREVOTE_REPLY, RAFT_MSG_VOTE, RAFT_MSG_VOTE_REPLY,
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
-	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE
+	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -284,6 +284,24 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			m->u.hello.epoch = some32(rng);
 			m->u.hello.server_version = some32(rng);
 			m->u.hello.product_version = some32(rng);
+			break;
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			m->version = 6;
+			m->u.locks.term = some64(rng);
+			m->u.locks.stream = some64(rng);
+			m->u.locks.seq = some64(rng);
+			m->u.locks.n = sample_below(rng, 20) == 0 ? WIRE_MAX_LOCKS : (uint32_t) sample_below(rng, 5);
+			for (struct wire_lock *r = m->u.locks.record; r < m->u.locks.record + m->u.locks.n; r++)
+			{
+				r->what = (uint8_t) (WIRE_LOCK_ASK + sample_below(rng, WIRE_LOCK_LEASE));
+				r->mode = (uint8_t) sample_below(rng, CERT_UPDATE + 1);
+				r->flags = (uint8_t) some32(rng);
+				r->owner = some32(rng);
+				r->ticket = some64(rng);
+				r->space = some64(rng);
+				r->value = some64(rng);
+			}
 			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:

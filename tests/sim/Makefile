@@ -39,6 +39,7 @@ AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on
 RESTORE_MUTATIONS = report-unflushed end-too-late no-gossip no-self-check promises-kept always-adopt never-adopt
 COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost base-counted truncate-keeps-shares \
 	truncated-joins
+LOCK_MUTATIONS := $(sort $(shell sed -n 's/.*lock_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/lock/*.c sim_lock*.c))
 MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CORE)/raft/*.c))
 
 all: $(SIMS)
@@ -66,6 +67,12 @@ $(OBJ)/mistakes/merge.o: $(CORE)/merge/merge.c $(HEADERS)
 	@mkdir -p $(@D)
 	$(COMPILE) -DMERGE_MISTAKES -c -o $@ $<
 
+# The same for the rules of the lock manager
+sim_lock: $(patsubst $(CORE)/lock/%.c,$(OBJ)/mistakes/%.o,$(wildcard $(CORE)/lock/*.c))
+$(OBJ)/mistakes/lock_%.o: $(CORE)/lock/lock_%.c $(HEADERS)
+	@mkdir -p $(@D)
+	$(COMPILE) -DLOCK_MISTAKES -c -o $@ $<
+
 sim: $(addprefix run-,$(filter-out $(MODELS),$(SIMS)))
 
 models: $(addprefix run-,$(MODELS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
@@ -77,7 +84,7 @@ run-%: %
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
 	$(addprefix caught-resolve-,$(RESOLVE_MUTATIONS)) \
 	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS)) \
-	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS))
+	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS)) $(addprefix caught-lock-,$(LOCK_MUTATIONS))
 
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
@@ -93,7 +100,7 @@ caught-$(1)-%: sim_$(1)
 		{ echo "MUTATE_$$*: NOT CAUGHT within $(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
-$(foreach sim,model merge resolve journal agree restore columns,$(eval $(call caught,$(sim))))
+$(foreach sim,model merge resolve journal agree restore columns lock,$(eval $(call caught,$(sim))))
 
 # The rules are all in core/raft
 sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(wildcard $(CORE)/raft/*.c) $(HEADERS)

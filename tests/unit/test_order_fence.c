@@ -96,7 +96,7 @@ test_keeps_others_out(void **state)
 		submit_mode(c, 3, 3, RELATION, CERT_KEY_SHARE);
 		assert_fenced(c, 3, 3, asker);
 
-		/* what it was for ends it (N2) */
+		/* what it was for ends it */
 		submit_mode(c, asker, 2, RELATION, CERT_UPDATE);
 		assert_committed(c, &c->member[asker], 2);
 		submit_mode(c, 3, 4, RELATION, CERT_KEY_SHARE);
@@ -232,7 +232,7 @@ test_room(void **state)
 	cluster_free(c);
 }
 
-/* The end of a prepared transaction is let through (N3) */
+/* The end of a prepared transaction is let through */
 static void
 test_finish_passes(void **state)
 {

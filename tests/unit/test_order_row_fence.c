@@ -2,7 +2,7 @@
  *
  * test_order_row_fence.c
  *		Fences around rows: whose turn it is, who waits, and when that ends.
- *		order_row_fence.c has the invariants that are named here.
+ *		core/lock has the invariants that are named here.
  *
  *-------------------------------------------------------------------------
  */
@@ -124,7 +124,7 @@ test_others_wait(void **state)
 		update(c, 3, 3, ROW);
 		assert_told_to_wait(c, 3, 3);
 
-		/* R3: its own entry does; and who was told to wait may try again */
+		/* F1: its own entry does; and who was told to wait may try again */
 		update(c, asker, (UINT64_C(7) << WIRE_HOLDER_BITS) + 5, ROW);
 		again = change_of(&c->member[3], 3, ROW, CERT_NO_KEY_UPDATE);
 		again.attempt = 1;
@@ -135,7 +135,7 @@ test_others_wait(void **state)
 	}
 }
 
-/* R2 */
+/* Q2, F3 */
 static void
 test_turns(void **state)
 {
@@ -246,7 +246,7 @@ test_request_replaces_the_last(void **state)
 	cluster_free(c);
 }
 
-/* R3 */
+/* F1 */
 static void
 test_timeouts(void **state)
 {
@@ -302,7 +302,7 @@ test_link_and_term(void **state)
 	cluster_free(c);
 }
 
-/* R4 */
+/* F4 */
 static void
 test_deadlocks(void **state)
 {
@@ -342,7 +342,7 @@ test_deadlocks(void **state)
 	cluster_free(c);
 }
 
-/* R5 */
+/* M8 */
 static void
 test_let_through(void **state)
 {
@@ -367,7 +367,7 @@ test_let_through(void **state)
 		assert_committed(c, m, t.number);
 	}
 
-	/* R1: certification comes first */
+	/* certification comes first */
 	t = change_of(&c->member[1], 1, ROW, CERT_UPDATE);
 	t.key[0].seen = t.seen = t.seen - 1;
 	run(&c->member[1], &t);
@@ -445,7 +445,7 @@ test_room(void **state)
 	cluster_free(c);
 }
 
-/* R2: PostgreSQL's matrix, for fences, for entries, and for the index in the answer */
+/* Q1: PostgreSQL's matrix, for fences, for entries, and for the index in the answer */
 static void
 test_modes(void **state)
 {
@@ -571,7 +571,7 @@ take_step(struct cluster *c, struct session *all, unsigned s, unsigned choice)
 		assert_no_conflict(c, all, pair / SESSIONS, pair % SESSIONS);
 }
 
-/* R2, R4.  No time passes: a circle that is missed would stay */
+/* Q2, F4.  No time passes: a circle that is missed would stay */
 static void
 test_random_transactions_end(void **state)
 {

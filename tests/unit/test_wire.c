@@ -465,6 +465,19 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(a->u.hello.server_version == b->u.hello.server_version);
 			assert_true(a->u.hello.product_version == b->u.hello.product_version);
 			break;
+		case WIRE_LOCKS:
+		case WIRE_LOCKS_REPLY:
+			assert_true(a->u.locks.term == b->u.locks.term && a->u.locks.stream == b->u.locks.stream);
+			assert_true(a->u.locks.seq == b->u.locks.seq && a->u.locks.n == b->u.locks.n);
+			for (uint32_t i = 0; i < a->u.locks.n; i++)
+			{
+				const struct wire_lock *x = &a->u.locks.record[i];
+				const struct wire_lock *y = &b->u.locks.record[i];
+
+				assert_true(x->what == y->what && x->mode == y->mode && x->flags == y->flags && x->owner == y->owner);
+				assert_true(x->ticket == y->ticket && x->space == y->space && x->value == y->value);
+			}
+			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:
 			assert_true(a->u.fence.term == b->u.fence.term && a->u.fence.ctx == b->u.fence.ctx);
@@ -617,7 +630,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_ROW_FENCE + 1);
+	REFUSED_WITH(3, WIRE_LOCKS_REPLY + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -778,7 +791,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_ROW_FENCE + 1;
+	m.type = WIRE_LOCKS_REPLY + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

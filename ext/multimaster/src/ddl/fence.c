@@ -6,7 +6,7 @@
  * A statement that keeps writers out of a table loses against each write of it
  * that is ordered while the statement runs; on a busy table it would be repeated
  * for ever.  So before it takes its first lock, it has the leader keep other
- * nodes' writes of that table out (core/order/order_fence.c), and waits until
+ * nodes' writes of that table out (core/lock/lock_fence.c), and waits until
  * all that was ordered before is applied here.  What writes on this node is
  * kept out by PostgreSQL's own lock.
  *

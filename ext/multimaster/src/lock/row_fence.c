@@ -4,7 +4,7 @@
  *		A session waits for its node's turn with a row that several nodes keep writing.
  *
  * Before it locks a contended row (contention.c), it gets in line for it at the leader
- * (core/order/order_row_fence.c).  When that answers, it waits until the row's newest version
+ * (core/lock/lock_fence.c).  When that answers, it waits until the row's newest version
  * is applied here.  From then on it is as on one server: READ COMMITTED goes on with that
  * version, the other levels fail if their snapshot is older.  To wait would make it so each
  * time: the session's next transaction therefore gets the same fences at BEGIN.

@@ -1,0 +1,59 @@
+/*-------------------------------------------------------------------------
+ *
+ * lock_types.h
+ *		Definitions that both sides of the cluster lock manager share.
+ *
+ * README.md describes the protocol and its rules M1 to M9.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef LOCK_TYPES_H
+#define LOCK_TYPES_H
+
+#include "../wire/wire.h"
+
+/* The spaces of advisory locks.  Any other space is the certification key of a table. */
+#define LOCK_SPACE_ADVISORY			1
+#define LOCK_SPACE_ADVISORY_PAIR	2
+
+/* M7 applies to such a space, and M6 to all others */
+static inline bool
+lock_space_is_leased(uint64_t space)
+{
+	return space == LOCK_SPACE_ADVISORY || space == LOCK_SPACE_ADVISORY_PAIR;
+}
+
+/* Flags of a request */
+#define LOCK_TRY		0x01	/* refuse it rather than wait for a holder ... */
+#define LOCK_CONFIRM	0x02	/* ... but only once it is certain that no release is on its way */
+#define LOCK_WHOLE		0x04	/* all keys of the space; the key is ignored */
+#define LOCK_FRESH		0x08	/* not a certification key: the grant names the end of the log */
+#define LOCK_BULK		0x10	/* many more will follow */
+
+#define LOCK_MAX_EXCEPTIONS		32	/* of one cover */
+
+/* M8: a transaction that has locked all its rows has this key in mode KEY SHARE */
+#define LOCK_KEY_LOCKED		UINT64_C(0x6d746d206c6f636b)
+
+/* M7: a revocation has this key in mode UPDATE, and a holder's transaction in mode KEY SHARE */
+static inline uint64_t
+lock_lease_key(uint8_t node)
+{
+	return UINT64_C(0x6d746d206c656100) + node;
+}
+
+/* A revocation is an empty transaction with this number, which belongs to no process */
+static inline uint64_t
+lock_revocation_number(uint8_t node)
+{
+	return (uint64_t) node << WIRE_HOLDER_BITS | wire_holder_of(UINT64_MAX);
+}
+
+/* The simulator breaks one rule at a time, to prove that it would notice */
+#ifdef LOCK_MISTAKES
+extern bool lock_mistake(const char *name);
+#else
+#define lock_mistake(name)	false
+#endif
+
+#endif							/* LOCK_TYPES_H */
