@@ -472,6 +472,13 @@ lock_release(struct lock_client *c, lock_handle h)
 }
 
 void
+lock_release_all(struct lock_client *c, uint16_t owner)
+{
+	while (c->owner[owner].newest != 0)
+		lock_release(c, c->owner[owner].newest);
+}
+
+void
 lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial)
 {
 	for (lock_handle h = c->owner[owner].newest; h != 0; h = c->slot[h].next)

@@ -76,6 +76,7 @@ extern const struct lock_claim *lock_poll(struct lock_client *c, lock_handle h, 
 extern void lock_suspect(struct lock_client *c, lock_handle h);
 /* In any state */
 extern void lock_release(struct lock_client *c, lock_handle h);
+extern void lock_release_all(struct lock_client *c, uint16_t owner);
 /* M4: the owner's present locks outlast their release, until lock_client_settle() of that number */
 extern void lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial);
 /* M7: check this after reading the "seen" of a proposal */

@@ -22,6 +22,9 @@ for my $node (1, 2)
 	$c->wait_online(60) or die "node $node is not online with the present release\n";
 }
 
+is(($c->try(1, 'SET multimaster.advisory_locks = cluster; SELECT pg_advisory_lock(1)'))[1] =~ s/:.*//sr, '55000',
+	'cluster-wide locks are refused until the upgrade is finished');
+
 sub add { my ($id) = @_; return "UPDATE t SET v = v + 1 WHERE id = $id"; }
 
 # An open transaction on node 2 that has lost twice over the row, and so has asked for its fence

@@ -14,6 +14,36 @@ COMMENT ON VIEW mtm.stat_throttle IS
 	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
 GRANT SELECT ON mtm.stat_throttle TO PUBLIC;
 
+-- Cluster-wide locks
+CREATE FUNCTION mtm.node_locks(OUT node int, OUT pid int, OUT locktype text, OUT relation text, OUT space int8,
+	OUT key text, OUT mode int, OUT cluster_granted bool, OUT granted bool, OUT "nowait" bool)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_node_locks' LANGUAGE C VOLATILE ROWS 10;
+CREATE FUNCTION mtm.peer_locks(OUT node int, OUT locks json)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_peer_locks' LANGUAGE C VOLATILE ROWS 2;
+
+-- The modes are numbered from 0, and two of them conflict if their sum is at least 3.
+CREATE VIEW mtm.locks AS
+WITH claim AS (
+	SELECT * FROM mtm.node_locks()
+	UNION ALL
+	SELECT l.* FROM mtm.peer_locks() p, json_to_recordset(p.locks) l(node int, pid int, locktype text, relation text,
+		space int8, key text, mode int, cluster_granted bool, granted bool, "nowait" bool))
+SELECT c.node, c.pid, c.locktype, c.relation, c.key,
+	(ARRAY['key share', 'share', 'no key exclusive', 'exclusive'])[c.mode + 1] AS mode,
+	c.granted, b.blocking_nodes, b.blocking_pids
+FROM claim c, LATERAL (
+	SELECT array_agg(node ORDER BY node, pid) AS blocking_nodes, array_agg(pid ORDER BY node, pid) AS blocking_pids
+	FROM (SELECT DISTINCT h.node, h.pid FROM claim h
+		WHERE NOT c.granted AND NOT c."nowait" AND h.space = c.space AND h.mode + c.mode >= 3 AND
+			CASE WHEN h.node = c.node THEN h.granted AND h.key = c.key AND h.pid IS DISTINCT FROM c.pid
+			ELSE h.cluster_granted AND NOT c.cluster_granted AND coalesce(h.key = c.key, true) END) holder) b;
+COMMENT ON VIEW mtm.locks IS 'cluster-wide locks of all nodes, and who waits for whom';
+REVOKE ALL ON FUNCTION mtm.node_locks, mtm.peer_locks FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mtm.node_locks, mtm.peer_locks TO pg_read_all_stats;
+GRANT SELECT ON mtm.locks TO pg_read_all_stats;
+
 -- ---- results of comparisons ----
 
 CREATE FUNCTION mtm.comparison_status(

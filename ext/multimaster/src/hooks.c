@@ -117,6 +117,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_keep_invalid_utility,	/* no index becomes valid on this node alone */
 	mtm_reads_utility,			/* BEGIN and SET TRANSACTION SNAPSHOT of a strong read */
 	mtm_row_fence_utility,		/* BEGIN of a retry waits for the rows that it will need */
+	mtm_advisory_utility,		/* DISCARD ALL releases cluster-wide locks */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
 	run_utility
 };
@@ -314,6 +315,7 @@ transaction(XactEvent event, void *arg)
 	mtm_build_transaction(event);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
+	mtm_advisory_transaction(event);
 	/* last before a commit: nothing may fail any more once the log has decided */
 	mtm_commit_transaction(event);
 	/* a mark takes its snapshot when all earlier commits are visible */
@@ -339,7 +341,10 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 static void
 resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *arg)
 {
-	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !top_level || !mtm_involved)
+	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !mtm_involved || (commit && !top_level))
+		return;
+	mtm_advisory_locks_released(top_level);
+	if (!top_level)
 		return;
 	mtm_commit_locks_released(commit);
 	mtm_early_locks_released(commit);

@@ -78,6 +78,7 @@ mtm_database_restart(const MtmNodeConfig *node)
 {
 	mtm_service_load(node->node_id);
 	mtm_txn_worker_restart();
+	mtm_claims_start();
 }
 
 static void
@@ -207,6 +208,7 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 	bool		is_txn = !skip && wire_entry_decode(&e, entry->data, entry->len);
 	unsigned	flags = is_txn ? e.flags : 0;
 
+	mtm_claims_decided(index, entry);
 	mtm_throttle_decided(index, is_txn ? &e : NULL);
 	/* in order: while the past is being read, this one's time comes */
 	if (history.state == HISTORY_KNOWN)
@@ -266,6 +268,12 @@ void
 mtm_database_fence_done(uint64 ctx, bool ok, uint64 index)
 {
 	mtm_fence_done(ctx, ok, index);
+}
+
+void
+mtm_database_lock_reply(const struct wire_locks *m)
+{
+	mtm_claims_receive(m);
 }
 
 /* ---- transactions that are tried ---- */
@@ -473,9 +481,10 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 }
 
 void
-mtm_database_fence(struct order *order, uint64 now_ms, bool stopped)
+mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 {
 	mtm_fence_serve(order, now_ms, stopped);
+	mtm_claims_serve(order, now_ms);
 }
 
 void
@@ -549,6 +558,7 @@ mtm_database_next_due(void)
 	uint64		due = Min(mtm_writer_next_due(), mtm_group_next_due());
 
 	due = Min(due, mtm_throttle_next_due());
+	due = Min(due, mtm_claims_next_due());
 	due = Min(due, mtm_in_doubt_next_due());
 	return history.state == HISTORY_READING ? Min(due, history.due_ms) : due;
 }

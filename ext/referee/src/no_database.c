@@ -80,6 +80,11 @@ mtm_database_fence_done(uint64 ctx, bool ok, uint64 index)
 }
 
 void
+mtm_database_lock_reply(const struct wire_locks *m)
+{
+}
+
+void
 mtm_database_trial(struct order *order, int from, const struct wire_trial *trial)
 {
 }
@@ -124,7 +129,7 @@ mtm_database_read(struct order *order, uint64 now_ms, bool stopped)
 }
 
 void
-mtm_database_fence(struct order *order, uint64 now_ms, bool stopped)
+mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 {
 }
 

@@ -375,6 +375,8 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	 * what is above it before the leader has looked.
 	 */
 	seen = mtm_txn_seen_now();
+	if (mtm_advisory_holds_any())
+		mtm_claims_check_lease();
 	for (i = 0; i < n_keys; i++)
 	{
 		keys[i] = template[i];
@@ -501,6 +503,13 @@ tell_committed(const char *failure)
 	return true;
 }
 
+/* Tells the lock manager something about this transaction (core/lock/lock_types.h) */
+static void
+add_lock_key(uint64 key)
+{
+	(void) mtm_key_set_add(key, InvalidOid, key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL, MTM_KEY_LOCK);
+}
+
 void
 mtm_commit_order(void)
 {
@@ -517,6 +526,8 @@ mtm_commit_order(void)
 	context = AllocSetContextCreate(TopTransactionContext, "multimaster commit",
 									ALLOCSET_DEFAULT_SIZES);
 	old = MemoryContextSwitchTo(context);
+	if (mtm_advisory_holds_any())
+		add_lock_key(lock_lease_key(mtm_my_id()));
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();
 
@@ -802,7 +813,7 @@ mtm_commit_transaction(XactEvent event)
 		case XACT_EVENT_ABORT:
 			/* whatever the error: nobody else would pass on a turn that came meanwhile */
 			if (in_turn || (current.number != 0 && !give_up()))
-				mtm_in_doubt_keep_advisory();
+				mtm_in_doubt_keep_locks();
 			if (in_turn)
 			{
 				/* certified, but the local commit failed: the applier's now */

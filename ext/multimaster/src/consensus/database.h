@@ -47,6 +47,7 @@ extern void mtm_database_verdict(uint64 ticket, enum order_verdict verdict,
 								 const struct wire_reject *reject);
 extern void mtm_database_read_done(struct order *order, uint64 ctx, bool ok, uint64 index);
 extern void mtm_database_fence_done(uint64 ctx, bool ok, uint64 index);
+extern void mtm_database_lock_reply(const struct wire_locks *m);
 extern void mtm_database_trial(struct order *order, int from, const struct wire_trial *trial);
 
 /* Group commit (turn/group.c).  Is this proposal of another node to wait? */
@@ -63,8 +64,8 @@ extern void mtm_database_tick(struct order *order, uint64 now_ms);
 extern uint64 mtm_database_next_due(void);
 /* Hand waiting strong reads to order_read() */
 extern void mtm_database_read(struct order *order, uint64 now_ms, bool stopped);
-/* Hand the fences that DDL asks for to order_fence() */
-extern void mtm_database_fence(struct order *order, uint64 now_ms, bool stopped);
+/* Send requests for locks and fences, and watch the lease.  If stopped, order may be NULL. */
+extern void mtm_database_lock(struct order *order, uint64 now_ms, bool stopped);
 
 /* Follow what is applied and what of it is on disk; call in every turn of the loop */
 extern void mtm_database_track(const struct order *order);

@@ -330,6 +330,12 @@ op_fence_done(void *arg, uint64_t ctx, bool ok, uint64_t index)
 }
 
 static void
+op_locks(void *arg, const struct wire_locks *m)
+{
+	mtm_database_lock_reply(m);
+}
+
+static void
 op_trial(void *arg, uint8_t from, const struct wire_trial *trial)
 {
 	mtm_database_trial(order, from, trial);
@@ -353,7 +359,8 @@ static const struct order_ops ops = {
 	.read_done = op_read_done,
 	.fence_done = op_fence_done,
 	.changed = op_changed,
-	.trial = op_trial
+	.trial = op_trial,
+	.locks = op_locks
 };
 
 /* ---- links ---- */
@@ -760,6 +767,7 @@ idle_until_shutdown(void)
 	while (!is_removed())
 	{
 		drain_inbox(mtm_clock_ms());
+		mtm_database_lock(NULL, mtm_clock_ms(), true);
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
 		mtm_nap(1000);
 		serve_server();
@@ -843,7 +851,7 @@ take_turn(void)
 		mtm_database_propose(order, now_ms, stopped, BATCH_BYTES);
 	}
 	mtm_database_read(order, now_ms, stopped);
-	mtm_database_fence(order, now_ms, stopped);
+	mtm_database_lock(order, now_ms, stopped);
 	mtm_membership_serve(order, store, now_ms);
 	if (!stopped)
 	{

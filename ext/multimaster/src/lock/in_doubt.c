@@ -13,7 +13,7 @@
  *
  * D1. Until then, the advisory locks that its session held are kept here.  They are recorded
  *	   before PostgreSQL releases them, and looked up after PostgreSQL has granted one.  If
- *	   there is no room, all advisory locks count as kept.
+ *	   there is no room, all advisory locks count as kept.  Its claims are kept, too (claims.c).
  * D2. PostgreSQL cannot detect dependencies on a SERIALIZABLE transaction that it has seen
  *	   abort.  So another one that has read anything may only commit if its snapshot
  *	   contains the first one, or if it was proposed before the first one was in doubt.
@@ -73,10 +73,16 @@ static uint64 settling = 0;
 static uint64 settles_at = 0;
 static uint64 due_ms = PG_UINT64_MAX;
 
+uint64
+mtm_in_doubt_settled(void)
+{
+	return pg_atomic_read_u64(&shared->settled);
+}
+
 static inline bool
 is_settled(uint64 serial)
 {
-	return serial <= pg_atomic_read_u64(&shared->settled);
+	return serial <= mtm_in_doubt_settled();
 }
 
 /* ---- the transaction in doubt ---- */
@@ -84,7 +90,7 @@ is_settled(uint64 serial)
 void
 mtm_in_doubt_note_serializable(void)
 {
-	if (!IsolationIsSerializable() || !FirstSnapshotSet || mtm_shared->eventual)
+	if (!IsolationIsSerializable() || !FirstSnapshotSet || !mtm_claims_apply())
 		return;
 	SpinLockAcquire(&shared->mutex);
 	shared->for_writers.serial = pg_atomic_add_fetch_u64(&shared->newest, 1);
@@ -95,7 +101,7 @@ mtm_in_doubt_note_serializable(void)
 }
 
 void
-mtm_in_doubt_keep_advisory(void)
+mtm_in_doubt_keep_locks(void)
 {
 	uint64		serial = 0;
 	int			next = 0;
@@ -123,6 +129,8 @@ mtm_in_doubt_keep_advisory(void)
 		LWLockRelease(LockHashPartitionLockByIndex(partition));
 	}
 	LWLockRelease(shared->lock);
+	if (mtm_claims_any())
+		mtm_claims_keep(serial != 0 ? serial : pg_atomic_add_fetch_u64(&shared->newest, 1));
 	mtm_wake_worker();
 }
 

@@ -13,6 +13,7 @@ void
 mtm_lock_init(void)
 {
 	mtm_advisory_init();
+	mtm_claims_init();
 	mtm_in_doubt_init();
 	mtm_applier_lock_init();
 	mtm_contention_init();

@@ -9,7 +9,9 @@
  *	 row_locks.c	who has locked such rows, and who waits for whom
  *	 contention.c	... and which rows those are
  *	 in_doubt.c		locks of transactions whose outcome is unknown
- *	 advisory.c		the functions that acquire advisory locks
+ *	 claims.c		a session's locks in the cluster lock manager
+ *	 claims_worker.c	... their messages; claims_view.c: mtm.locks
+ *	 advisory.c		advisory locks
  *	 applier_lock.c	a table lock that lets the applier through
  *	 lock_levels.c	locks that a session holds for itself and for its transaction
  *
@@ -20,6 +22,7 @@
 
 #include <signal.h>
 
+#include "../../../../core/lock/lock_client.h"
 #include "../compat/noreturn.h"
 #include "../turn/turn.h"
 
@@ -186,6 +189,44 @@ extern bool mtm_row_locks_has(uint64 key, uint8 mode);
 extern void mtm_row_locks_undo(SubTransactionId subid);
 extern void mtm_row_locks_end(void);
 
+/* ---- the cluster lock manager (claims.c, claims_worker.c, advisory.c) ---- */
+
+typedef enum MtmClaimResult
+{
+	MTM_CLAIM_COVERED,			/* held, without a message */
+	MTM_CLAIM_GRANTED,			/* held */
+	MTM_CLAIM_REFUSED,			/* LOCK_TRY */
+	MTM_CLAIM_NO_ROOM
+} MtmClaimResult;
+
+/* Is this a session of a synchronous cluster's database? */
+extern bool mtm_claims_apply(void);
+/*
+ * Waits as for one of PostgreSQL's locks.  The label is the table's OID, if any.  The caller must
+ * release *handle whatever the result, also after an error, so it has to outlive the call.
+ */
+extern MtmClaimResult mtm_claim(struct lock_claim claim, lock_handle *handle);
+/* The session no longer waits for the local lock that goes with its last claim */
+extern void mtm_claim_done(void);
+/* Ignores 0, and raises no error */
+extern void mtm_claim_release(lock_handle handle);
+extern char *mtm_claim_key_text(const struct lock_claim *claim);
+pg_noreturn extern void mtm_claims_raise_no_room(void);
+extern bool mtm_claims_any(void);
+/* The session's claims outlast their release, until that transaction in doubt is settled */
+extern void mtm_claims_keep(uint64 serial);
+/* Ends the session if it has lost an advisory lock.  Call it after reading a proposal's seen. */
+extern void mtm_claims_check_lease(void);
+/* Does the session hold a cluster-wide advisory lock? */
+extern bool mtm_advisory_holds_any(void);
+
+/* Worker.  order is NULL if consensus could not start. */
+extern void mtm_claims_start(void);
+extern void mtm_claims_receive(const struct wire_locks *m);
+extern void mtm_claims_decided(uint64 index, const struct raft_entry *entry);
+extern void mtm_claims_serve(struct order *order, uint64 now_ms);
+extern uint64 mtm_claims_next_due(void);
+
 /* ---- locks of transactions whose outcome is unknown (in_doubt.c) ---- */
 
 /*
@@ -193,9 +234,11 @@ extern void mtm_row_locks_end(void);
  * the abort is recorded, and the second before locks are released.  They raise no error.
  */
 extern void mtm_in_doubt_note_serializable(void);
-extern void mtm_in_doubt_keep_advisory(void);
+extern void mtm_in_doubt_keep_locks(void);
 /* Serial number of a transaction in doubt that holds a conflicting advisory lock, or 0 */
 extern uint64 mtm_in_doubt_holder(const LOCKTAG *tag, LOCKMODE mode);
+/* All up to this serial number are settled */
+extern uint64 mtm_in_doubt_settled(void);
 /* Waits as for a lock, until that transaction is settled */
 extern void mtm_in_doubt_wait(uint64 serial);
 /* At commit; may raise 40001.  The result is for mtm_in_doubt_is_outdated(). */
@@ -232,6 +275,9 @@ extern bool mtm_locks_at_both_levels(void);
 
 /* ---- steps of hooks.c ---- */
 
+extern void mtm_advisory_utility(MtmUtility *call);
+extern void mtm_advisory_transaction(XactEvent event);
+extern void mtm_advisory_locks_released(bool top_level);
 extern void mtm_row_fence_utility(MtmUtility *call);
 extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_doom_utility(MtmUtility *call);
@@ -254,6 +300,7 @@ mtm_doom_check(void)
 /* ---- parts of mtm_lock_init() ---- */
 
 extern void mtm_advisory_init(void);
+extern void mtm_claims_init(void);
 extern void mtm_in_doubt_init(void);
 extern void mtm_applier_lock_init(void);
 extern void mtm_contention_init(void);

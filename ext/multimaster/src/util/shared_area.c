@@ -16,7 +16,7 @@
 
 #include "shared_area.h"
 
-#define MAX_AREAS	48
+#define MAX_AREAS	64
 
 static struct
 {
