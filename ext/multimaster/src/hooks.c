@@ -333,6 +333,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);
 	mtm_reads_subtransaction(event);
+	mtm_row_claims_subtransaction(event, subid);
 	mtm_row_fence_subtransaction(event, subid);
 	mtm_triggers_subtransaction(event, subid);
 	mtm_shield_subtransaction(event);
@@ -344,6 +345,7 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !mtm_involved || (commit && !top_level))
 		return;
 	mtm_advisory_locks_released(top_level);
+	mtm_row_claims_locks_released(top_level);
 	if (!top_level)
 		return;
 	mtm_commit_locks_released(commit);

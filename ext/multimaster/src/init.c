@@ -34,6 +34,7 @@
 #include "node/node.h"
 #include "notify/notify.h"
 #include "peer/peer.h"
+#include "row_wait/row_wait.h"
 #include "sequence/sequence.h"
 #include "shield/shield.h"
 #include "turn/turn.h"
@@ -184,6 +185,7 @@ _PG_init(void)
 	mtm_turn_init();
 	mtm_lock_init();
 	mtm_capture_init();
+	mtm_row_wait_init();
 	mtm_calls_init();
 	mtm_journal_init();
 	mtm_agree_init(mtm_clear_process);

@@ -26,6 +26,9 @@
  * K5. The keys that are proposed fit into one log entry beside its changes.  The
  *	   relations with the most keys become coarse until they do; if the relations'
  *	   own keys are too many, the transaction fails before anything is proposed.
+ * K6. A transaction with cluster-wide row locks takes one on all rows of a relation before that
+ *	   becomes coarse.  Row keys whose seen is older than this lock are not replaced, or
+ *	   the transaction would lose against every write of the table before it.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +36,7 @@
 
 #include "utils/memutils.h"
 
+#include "../lock/lock.h"
 #include "../turn/turn.h"
 #include "capture.h"
 
@@ -55,7 +59,8 @@ typedef struct KeyRelation
 	Oid			relid;
 	bool		coarse;
 	uint32		n_keys;			/* of rows, in the journal */
-	uint64		lowest_seen;	/* of all keys of its rows */
+	uint64		lowest_seen;	/* of the keys of its rows that would be replaced */
+	uint64		locked_at;		/* K6: applied index when all rows were locked, or 0 */
 	uint32		previous;		/* in the same bucket, or NO_ENTRY */
 } KeyRelation;
 
@@ -273,6 +278,13 @@ make_coarse(uint32 i)
 {
 	KeyRelation *rel = &relations[i];
 
+	if (mtm_row_claims_count() > 0 && rel->relid >= FirstNormalObjectId)
+	{
+		(void) mtm_row_claim((struct lock_claim) {.space = rel->key,.label = rel->relid,.flags = LOCK_WHOLE}, LockWaitBlock);
+		mtm_claim_done();
+		rel->locked_at = mtm_turn_applied();
+		rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
+	}
 	(void) enter(i, rel->key, CERT_UPDATE, rel->lowest_seen, false);
 	rel->coarse = true;
 	n_row_keys -= rel->n_keys;
@@ -294,14 +306,19 @@ mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 
 	if (hash == relation_key)
 		return enter(i, hash, mode, seen, written);
 
-	if (seen < rel->lowest_seen)
-		rel->lowest_seen = seen;
-	if (rel->coarse)
-		return enter(i, relation_key, CERT_UPDATE, rel->lowest_seen, false);
+	/* K6: the exception is the row during which the relation became coarse */
+	if (seen >= rel->locked_at)
+	{
+		rel->lowest_seen = Min(rel->lowest_seen, seen);
+		if (rel->coarse)
+			return enter(i, relation_key, CERT_UPDATE, rel->lowest_seen, false);
+	}
 	(void) enter(i, relation_key, CERT_KEY_SHARE, seen, false);
 	if (!enter(i, hash, mode, seen, written))
 		return false;
 	rel->n_keys++;
+	if (rel->coarse)
+		return true;
 	n_row_keys++;
 	if (rel->n_keys >= MAX_RELATION_KEYS)
 		make_coarse(i);

@@ -528,6 +528,8 @@ mtm_commit_order(void)
 	old = MemoryContextSwitchTo(context);
 	if (mtm_advisory_holds_any())
 		add_lock_key(lock_lease_key(mtm_my_id()));
+	if (mtm_row_claims_count() > 0)
+		add_lock_key(LOCK_KEY_LOCKED);
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();
 

@@ -20,5 +20,6 @@ mtm_lock_init(void)
 	mtm_row_locks_init();
 	mtm_doom_init();
 	mtm_fence_init();
+	mtm_row_claims_init();
 	mtm_row_fence_init();
 }

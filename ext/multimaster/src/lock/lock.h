@@ -11,6 +11,7 @@
  *	 in_doubt.c		locks of transactions whose outcome is unknown
  *	 claims.c		a session's locks in the cluster lock manager
  *	 claims_worker.c	... their messages; claims_view.c: mtm.locks
+ *	 row_claims.c	a transaction's claims on rows
  *	 advisory.c		advisory locks
  *	 applier_lock.c	a table lock that lets the applier through
  *	 lock_levels.c	locks that a session holds for itself and for its transaction
@@ -227,6 +228,22 @@ extern void mtm_claims_decided(uint64 index, const struct raft_entry *entry);
 extern void mtm_claims_serve(struct order *order, uint64 now_ms);
 extern uint64 mtm_claims_next_due(void);
 
+/* ---- a transaction's claims on rows (row_claims.c) ---- */
+
+typedef enum MtmLockWaits
+{
+	MTM_LOCK_WAITS_CONTENDED,
+	MTM_LOCK_WAITS_ALWAYS
+} MtmLockWaits;
+
+extern int	mtm_lock_waits;		/* MtmLockWaits */
+
+/* Until the end of the (sub)transaction.  false: it would have to wait, and the policy forbids that. */
+extern bool mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy);
+extern int	mtm_row_claims_count(void);
+/* Releases those that were taken since there were so many */
+extern void mtm_row_claims_truncate(int count);
+
 /* ---- locks of transactions whose outcome is unknown (in_doubt.c) ---- */
 
 /*
@@ -278,6 +295,8 @@ extern bool mtm_locks_at_both_levels(void);
 extern void mtm_advisory_utility(MtmUtility *call);
 extern void mtm_advisory_transaction(XactEvent event);
 extern void mtm_advisory_locks_released(bool top_level);
+extern void mtm_row_claims_subtransaction(SubXactEvent event, SubTransactionId subid);
+extern void mtm_row_claims_locks_released(bool top_level);
 extern void mtm_row_fence_utility(MtmUtility *call);
 extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_doom_utility(MtmUtility *call);
@@ -306,6 +325,7 @@ extern void mtm_applier_lock_init(void);
 extern void mtm_contention_init(void);
 extern void mtm_doom_init(void);
 extern void mtm_fence_init(void);
+extern void mtm_row_claims_init(void);
 extern void mtm_row_fence_init(void);
 extern void mtm_row_locks_init(void);
 

@@ -264,7 +264,8 @@ get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline
 bool
 mtm_row_fence_is_likely(Oid relid)
 {
-	return mtm_contention_in_table(relid) && row_fence_timeout > 0 && !waited_in_vain &&
+	return mtm_contention_in_table(relid) && mtm_lock_waits == MTM_LOCK_WAITS_CONTENDED &&
+		row_fence_timeout > 0 && !waited_in_vain &&
 		fences.n < WIRE_MAX_FENCE_KEYS && mtm_shared->node_state == ORDER_NODE_ONLINE;
 }
 

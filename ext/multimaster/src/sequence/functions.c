@@ -126,6 +126,10 @@ next_value(Oid relid, bool check_permissions)
 	}
 }
 
+/* The last result of our_nextval(), and the start of its statement */
+static int64 last_drawn;
+static TimestampTz drawn_in = DT_NOBEGIN;
+
 static Datum
 our_nextval(PG_FUNCTION_ARGS)
 {
@@ -134,7 +138,18 @@ our_nextval(PG_FUNCTION_ARGS)
 	bool		identity = call != NULL && IsA(call, FuncExpr) &&
 		((FuncExpr *) call)->location == MTM_IDENTITY_LOCATION;
 
-	PG_RETURN_INT64(next_value(relid, !identity));
+	last_drawn = next_value(relid, !identity);
+	drawn_in = GetCurrentStatementStartTimestamp();
+	PG_RETURN_INT64(last_drawn);
+}
+
+bool
+mtm_sequence_just_drew(int64 value)
+{
+	if (value != last_drawn || drawn_in != GetCurrentStatementStartTimestamp())
+		return false;
+	drawn_in = DT_NOBEGIN;
+	return true;
 }
 
 /* The form that takes a name, which only C code can call */

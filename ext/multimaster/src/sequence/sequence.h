@@ -24,6 +24,8 @@ extern void mtm_sequence_end(void);
 extern bool mtm_sequence_overrun(Oid relid, int64 *last_value);
 /* After this server has left its cluster: skip all values that were granted to any node */
 extern void mtm_sequence_leave(void);
+/* Is this the last result of nextval(), and from the current statement?  True once at most. */
+extern bool mtm_sequence_just_drew(int64 value);
 
 /* ---- steps of hooks.c ---- */
 

@@ -1,0 +1,193 @@
+/*-------------------------------------------------------------------------
+ *
+ * row_claims.c
+ *		The cluster-wide row locks of this session's transaction.
+ *
+ * They form a stack, so that a failed attempt or a subtransaction can give back what it took.
+ * Which keys an operation needs is decided in ../row_wait.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "utils/guc.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+
+#include "lock.h"
+
+/* A statement that has asked the leader this often for one table is a bulk statement */
+#define BULK_REQUESTS	32
+#define COUNTED_TABLES	16
+
+#define NO_MODE			(-1)
+
+static const struct config_enum_entry lock_waits_options[] = {
+	{"contended", MTM_LOCK_WAITS_CONTENDED, false},
+	{"always", MTM_LOCK_WAITS_ALWAYS, false},
+	{NULL, 0, false}
+};
+
+int			mtm_lock_waits;
+
+/* A table's own key stands for all its rows */
+typedef struct HeldKey
+{
+	uint64		key;
+	int			mode;			/* the strongest */
+} HeldKey;
+
+typedef struct RowClaim
+{
+	HeldKey    *held;
+	int			previous_mode;
+	lock_handle handle;
+	SubTransactionId subid;
+} RowClaim;
+
+static HTAB *held_keys = NULL;
+static RowClaim *stack = NULL;
+static int	depth = 0;
+static int	max_depth = 0;
+
+/* Its claims are to be released after its local locks */
+static SubTransactionId aborted = InvalidSubTransactionId;
+
+typedef struct Statement
+{
+	TimestampTz start;
+	bool		has_skipped;
+	uint8		requests[COUNTED_TABLES];
+} Statement;
+
+static Statement statement;
+
+static bool
+holds(uint64 key, int mode)
+{
+	HeldKey    *held = depth > 0 ? hash_search(held_keys, &key, HASH_FIND, NULL) : NULL;
+
+	return held != NULL && held->mode >= mode;
+}
+
+static RowClaim *
+push(uint64 key, int mode)
+{
+	HeldKey    *held;
+	bool		found;
+
+	if (held_keys == NULL)
+		held_keys = hash_create("multimaster row locks", 64,
+								&(HASHCTL) {.keysize = sizeof(key),.entrysize = sizeof(HeldKey)}, HASH_ELEM | HASH_BLOBS);
+	if (depth == max_depth)
+	{
+		int			n = 2 * max_depth + 64;
+
+		stack = stack ? repalloc(stack, n * sizeof(*stack)) : MemoryContextAlloc(TopMemoryContext, n * sizeof(*stack));
+		max_depth = n;
+	}
+	held = hash_search(held_keys, &key, HASH_ENTER, &found);
+	stack[depth] = (RowClaim) {held, found ? held->mode : NO_MODE, 0, GetCurrentSubTransactionId()};
+	held->mode = mode;
+	return &stack[depth++];
+}
+
+static void
+pop(void)
+{
+	RowClaim   *top = &stack[--depth];
+
+	mtm_claim_release(top->handle);
+	top->held->mode = top->previous_mode;
+	if (top->previous_mode == NO_MODE)
+		(void) hash_search(held_keys, &top->held->key, HASH_REMOVE, NULL);
+}
+
+static MtmClaimResult
+take(struct lock_claim claim)
+{
+	MtmClaimResult result;
+
+	if (claim.flags & LOCK_WHOLE)
+	{
+		/* as the key that certification uses for too many rows */
+		claim.key = claim.space;
+		claim.mode = CERT_UPDATE;
+	}
+	result = mtm_claim(claim, &push(claim.key, claim.mode)->handle);
+	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
+		pop();
+	return result;
+}
+
+bool
+mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
+{
+	uint8	   *requests = &statement.requests[claim.space % COUNTED_TABLES];
+	MtmClaimResult result;
+
+	if ((!(claim.flags & LOCK_WHOLE) && holds(claim.key, claim.mode)) || holds(claim.space, CERT_UPDATE))
+		return true;
+	if (statement.start != GetCurrentStatementStartTimestamp())
+		statement = (Statement) {.start = GetCurrentStatementStartTimestamp()};
+	if (policy != LockWaitBlock)
+		claim.flags |= policy == LockWaitSkip && statement.has_skipped ? LOCK_TRY : LOCK_TRY | LOCK_CONFIRM;
+	if (*requests == BULK_REQUESTS)
+		claim.flags |= LOCK_BULK;
+
+	result = take(claim);
+	if (result == MTM_CLAIM_NO_ROOM)
+	{
+		claim.flags |= LOCK_WHOLE;
+		result = take(claim);
+	}
+	if (result == MTM_CLAIM_NO_ROOM)
+		mtm_claims_raise_no_room();
+	if (result == MTM_CLAIM_GRANTED && *requests < BULK_REQUESTS)
+		(*requests)++;
+	statement.has_skipped |= result == MTM_CLAIM_REFUSED;
+	return result != MTM_CLAIM_REFUSED;
+}
+
+int
+mtm_row_claims_count(void)
+{
+	return depth;
+}
+
+void
+mtm_row_claims_truncate(int count)
+{
+	while (depth > count)
+		pop();
+}
+
+void
+mtm_row_claims_subtransaction(SubXactEvent event, SubTransactionId subid)
+{
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+		aborted = subid;
+}
+
+/* Any earlier, and the next holder's changes could find our local lock in their way */
+void
+mtm_row_claims_locks_released(bool top_level)
+{
+	SubTransactionId from = top_level ? TopSubTransactionId : aborted;
+
+	/* the subtransactions of one have higher numbers */
+	while (from != InvalidSubTransactionId && depth > 0 && stack[depth - 1].subid >= from)
+		pop();
+	aborted = InvalidSubTransactionId;
+}
+
+void
+mtm_row_claims_init(void)
+{
+	DefineCustomEnumVariable("multimaster.lock_waits",
+							 "Sets when a statement waits for the row locks of other nodes.",
+							 "\"contended\" waits only for rows that have caused conflicts; \"always\" waits as on a single server.",
+							 &mtm_lock_waits,
+							 MTM_LOCK_WAITS_CONTENDED, lock_waits_options, PGC_USERSET, 0, NULL, NULL, NULL);
+}

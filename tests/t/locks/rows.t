@@ -1,0 +1,120 @@
+# With multimaster.lock_waits = always, statements wait for the row locks of other nodes.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use MtmLocks;
+use Test::More;
+
+my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong',
+	'multimaster.heartbeat_recv_timeout=20s', 'multimaster.lock_memory=64kB', 'max_prepared_transactions=2', 'deadlock_timeout=1h' ]);
+my ($one, $two, $observer) = map { $c->session($_) } 1, 2, 1;
+my @local = map { $c->session(1, setup => ['SET search_path = stock']) } 1, 2;
+
+# Unlogged tables are not replicated, so they show what PostgreSQL does by itself
+my $tables = <<'SQL';
+CREATE TABLE t (id int PRIMARY KEY, name text UNIQUE, v int DEFAULT 0);
+CREATE TABLE child (id int REFERENCES t);
+CREATE TABLE keyless (v int)
+SQL
+$one->query("CREATE SCHEMA stock; $tables");
+$local[0]->query($tables =~ s/TABLE/UNLOGGED TABLE/gr);
+
+my $RESET = "BEGIN; DELETE FROM child; DELETE FROM t; DELETE FROM keyless; INSERT INTO t VALUES (1, 'a'), (2, 'b'); INSERT INTO keyless VALUES (0); COMMIT";
+my $ADD = 'UPDATE t SET v = v + 1 WHERE id = 1';
+
+sub waits_locally
+{
+	my ($session, $sql) = @_;
+	$session->send($sql);
+	poll_until(60, sub { !$session->is_busy(0.01) || $observer->query("SELECT cardinality(pg_blocking_pids($session->{backend}))") })
+		or timed_out("neither ends nor waits: $sql");
+	return $session->is_busy;
+}
+
+sub outcome
+{
+	my ($first, $second, $holds, $wants, $end) = @_;
+	$first->query("$RESET; BEGIN; $holds");
+	my $waits = $second == $two ? start_waiting($observer, $second, $wants) : waits_locally($second, $wants);
+	$first->query($end // 'COMMIT');
+	return join ' / ', $waits ? 'waits' : 'passes', $second->receive,
+		$second->query('ROLLBACK; TABLE t ORDER BY id; TABLE child; TABLE keyless');
+}
+
+for my $case (
+	[ $ADD, $ADD ],
+	[ $ADD, $ADD, 'ROLLBACK' ],
+	[ $ADD, $ADD, "PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p'" ],
+	[ $ADD, "$ADD AND v = 0" ],
+	[ $ADD, "BEGIN ISOLATION LEVEL REPEATABLE READ; $ADD" ],
+	[ $ADD, 'INSERT INTO child VALUES (1)' ],
+	[ $ADD, 'SELECT id FROM t FOR UPDATE SKIP LOCKED' ],
+	[ $ADD, 'SELECT id FROM t FOR SHARE NOWAIT' ],
+	[ "SAVEPOINT s; $ADD; ROLLBACK TO s", $ADD ],
+	[ 'SELECT FROM t FOR SHARE', 'SELECT id FROM t FOR SHARE' ],
+	[ 'SELECT FROM t FOR SHARE', $ADD ],
+	[ 'UPDATE t SET id = 3 WHERE id = 1', "UPDATE t SET v = 5 WHERE name = 'a'" ],
+	[ "INSERT INTO t VALUES (3, 'c')", "INSERT INTO t VALUES (4, 'c')" ],
+	[ "INSERT INTO t VALUES (3, 'c')", 'INSERT INTO t VALUES (3) ON CONFLICT (id) DO UPDATE SET v = 9' ],
+	[ "UPDATE t SET name = 'z' WHERE id = 1", "INSERT INTO t VALUES (3, 'a')" ],
+	[ 'DELETE FROM t WHERE id = 1', 'INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING' ],
+	[ 'DELETE FROM t WHERE id = 1', 'INSERT INTO child VALUES (1)' ],
+	[ 'INSERT INTO child VALUES (1)', 'DELETE FROM t WHERE id = 1' ],
+	[ 'UPDATE keyless SET v = v + 1', 'UPDATE keyless SET v = v + 1' ])
+{
+	is(outcome($one, $two, @$case), outcome(@local, @$case), join ' | ', @$case);
+}
+
+$one->query("BEGIN; SET LOCAL deadlock_timeout = '10ms'; $ADD");
+is($two->state("SET lock_timeout = '30ms'; $ADD"), '55P03', 'lock_timeout');
+$two->query('RESET lock_timeout; BEGIN; DELETE FROM t WHERE id = 2');
+start_waiting($observer, $two, "$ADD; ROLLBACK");
+is($observer->query('SELECT node, locktype, relation, mode, blocking_nodes FROM mtm.locks WHERE NOT granted'),
+	'2|row|public.t|no key exclusive|{1}', 'mtm.locks shows the wait');
+is($one->state('DELETE FROM t WHERE id = 2'), '40P01', 'a deadlock is detected');
+is($two->received_state, '', 'and the other session goes on');
+
+$one->query("ROLLBACK; BEGIN; $ADD");
+is($c->session(3, setup => [ 'SET multimaster.lock_waits = contended', 'SET multimaster.row_fence_timeout = 0' ])->state($ADD),
+	'40001', 'a writer that takes no locks does not pass a holder');
+is($one->state('COMMIT'), '', 'which commits');
+
+$one->query('BEGIN; INSERT INTO t SELECT generate_series(10, 2000)');
+is($observer->query("SELECT relation FROM mtm.locks WHERE locktype = 'all rows'"), 'public.t', 'past lock_memory, all rows are locked');
+ok(start_waiting($observer, $two, 'INSERT INTO t VALUES (2000)'), 'so another node waits');
+$one->query('COMMIT');
+is($two->received_state, '23505', 'and then sees them');
+
+# Too many keys for certification.  The other node writes between the first row and the lock on all.
+$one->query('CREATE TABLE big (id serial PRIMARY KEY); INSERT INTO big SELECT FROM generate_series(1, 33000)');
+for my $case ([ 'DELETE FROM big WHERE id = (SELECT min(id) FROM big)', 'INSERT INTO big VALUES (-1)', 'DELETE FROM big' ],
+	[ 'INSERT INTO keyless VALUES (1)', 'INSERT INTO keyless VALUES (2)', 'INSERT INTO keyless SELECT generate_series(1, 33000)' ])
+{
+	my ($first, $other, $rest) = @$case;
+	$one->query("BEGIN; $first");
+	$two->query($other);
+	$one->query($rest);
+	ok(start_waiting($observer, $two, $other), "$rest: another node waits");
+	is($one->state('COMMIT') . $two->received_state, '', 'and both commit');
+}
+is($one->query('BEGIN; INSERT INTO big SELECT FROM generate_series(1, 5); SELECT mode FROM mtm.locks WHERE node = 1; ROLLBACK'),
+	'key share', 'generated keys are not locked');
+
+$one->query("TRUNCATE keyless; $RESET");
+my @runs = start_pgbench($c, <<'SQL', '-c', 2, '-t', 3 * load_seconds());
+\set id random(3, 40)
+BEGIN;
+INSERT INTO t VALUES (:id, NULL, 1) ON CONFLICT (id) DO UPDATE SET v = t.v + 1;
+INSERT INTO child VALUES (1);
+UPDATE t SET v = v + 1 WHERE id = 1;
+COMMIT;
+SQL
+$c->set_leader($_) for 2, 3, 1;
+my ($commits, $failures) = finish_pgbench(@runs);
+is($failures, '', 'no transaction fails while the leader changes');
+$c->everywhere_is('SELECT sum(v) FROM t', 2 * $commits, "all $commits have taken effect");
+
+done_testing();
