@@ -20,9 +20,12 @@ contrib:
 isolation-spread:
 	./spread.sh
 
-pgregress: check asynchronous contrib isolation isolation-spread
+isolation-waits:
+	./spread.sh waits
+
+pgregress: check asynchronous contrib isolation isolation-spread isolation-waits
 
 clean:
 	rm -rf ../../build/pgregress
 
-.PHONY: check asynchronous contrib isolation isolation-spread pgregress clean
+.PHONY: check asynchronous contrib isolation isolation-spread isolation-waits pgregress clean

@@ -13,6 +13,7 @@
  * What the tester prints of an error is its text; here the SQLSTATE stands before.
  *
  * SPREAD_NODES: connection strings, one a line.
+ * SPREAD_WAITS: if set, a session can also be found waiting on nodes other than node 1.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,6 +32,7 @@
 typedef PGconn *(*connect_function) (const char *);
 typedef PGresult *(*exec_function) (PGconn *, const char *);
 typedef int (*send_function) (PGconn *, const char *);
+typedef PGresult *(*prepared_function) (PGconn *, const char *, int, const char *const *, const int *, const int *, int);
 typedef char *(*field_function) (const PGresult *, int);
 
 static char *node[MAX_NODES];
@@ -69,6 +71,12 @@ static const char orphans_sql[] =
 	"EXECUTE format('SELECT count(*) FROM %s c WHERE %s AND NOT EXISTS (SELECT FROM %s p WHERE %s)', "
 	" k.child, k.filled, k.parent, k.same) INTO n; "
 	"IF n > 0 THEN RAISE '% rows of % lead nowhere', n, k.conname; END IF; END LOOP; END $$";
+
+/* Does process $1 of this node wait for another session?  mtm.locks is expensive, so it comes last. */
+static const char blocked_sql[] =
+	"SELECT pg_isolation_test_session_is_blocked($1, ARRAY(SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend'))"
+	" OR CASE WHEN EXISTS (SELECT FROM mtm.node_locks() WHERE pid = $1 AND NOT cluster_granted)"
+	" THEN EXISTS (SELECT FROM mtm.locks WHERE pid = $1 AND blocking_pids IS NOT NULL) ELSE false END";
 
 static void *
 original(const char *name)
@@ -208,6 +216,23 @@ PQsendQuery(PGconn *conn, const char *query)
 	if (!in_exec)
 		settle();
 	return ((send_function) original("PQsendQuery")) (conn, query);
+}
+
+/* The tester's only prepared statement asks whether a session is blocked */
+PGresult *
+PQexecPrepared(PGconn *conn, const char *name, int n, const char *const *values, const int *lengths,
+			   const int *formats, int result_format)
+{
+	if (getenv("SPREAD_WAITS") == NULL)
+		return ((prepared_function) original("PQexecPrepared")) (conn, name, n, values, lengths, formats, result_format);
+	for (int i = 0;; i++)
+	{
+		PGresult   *result = PQexecParams(watch[i], blocked_sql, n, NULL, values, lengths, formats, result_format);
+
+		if (i == n_nodes - 1 || PQntuples(result) != 1 || *PQgetvalue(result, 0, 0) == 't')
+			return result;
+		PQclear(result);
+	}
 }
 
 char *

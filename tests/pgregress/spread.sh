@@ -5,8 +5,9 @@
 # known_differences.isolation-spread says (spread.pl).  Before each setup and
 # teardown, all nodes must hold the same rows; at the end all are online.
 #
-#	spread.sh
+#	spread.sh [waits]
 #
+# "waits" runs waits.schedule with cluster-wide locks, against known_differences.isolation-waits.
 # TESTS="a b": only these; ACCEPT=1: take what they print for the list, where each
 # new row needs a class then.
 # MTM, MTM_TEST_PORT (7960), MTM_TEST_DIR, PGSRC as elsewhere.
@@ -25,6 +26,13 @@ export LC_ALL=C
 # seconds that a step may wait
 export PGISOLATIONTIMEOUT=30
 
+variant=${1:-spread}
+settings=()
+if [ "$variant" = waits ]; then
+	settings=(--set multimaster.lock_waits=always --set multimaster.advisory_locks=cluster)
+	export SPREAD_WAITS=1
+fi
+
 finish()
 {
 	[ -e "$dir/c" ] && "$mtm" sandbox destroy "$dir/c" >"$dir/destroy.log" 2>&1
@@ -40,13 +48,13 @@ port=$(free_port "${MTM_TEST_PORT:-7960}" 3)
 "$mtm" sandbox create "$dir/c" --quiet --port "$port" --database isolation_regression \
 	--set fsync=off --set lc_messages=C --set timezone=PST8PDT --set multimaster.commit_wait=all \
 	--set multimaster.heartbeat_recv_timeout=20s --set autovacuum=off --set max_prepared_transactions=16 \
-	--set multimaster.row_fence_timeout=0
+	--set multimaster.row_fence_timeout=0 "${settings[@]}"
 mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
 SPREAD_NODES=$(printf '%s\n' "${uris[@]}")
 export SPREAD_NODES
 
 # shellcheck disable=SC2206
-tests=(${TESTS:-$(sed 's/#.*//' "$here/spread.schedule")})
+tests=(${TESTS:-$(sed 's/#.*//' "$here/$variant.schedule")})
 rm -rf "$build/spread"
 mkdir -p "$build/spread"
 # as pg_isolation_regress sets them
@@ -57,7 +65,7 @@ for name in "${tests[@]}"; do
 	PGAPPNAME=isolation/$name LD_PRELOAD=$dir/spread.so timeout -k 10 "${SPEC_LIMIT:-600}" \
 		"$testdir/isolationtester" "dbname=isolation_regression" <"$suite/specs/$name.spec" >"$out" 2>&1 ||
 		echo "the tester ended with $?" >>"$out"
-	"$here/spread.pl" "$suite" "$name" "$out" || failed=$((failed + 1))
+	"$here/spread.pl" "$suite" "$name" "$out" "$here/known_differences.isolation-$variant" || failed=$((failed + 1))
 done
 echo "$failed of ${#tests[@]} specs failed"
 
