@@ -49,7 +49,7 @@ const struct command cluster_commands[] = {
 		"mtm cluster create a=\"port=5433 dbname=mydb\" b=port=5434 c=port=5435 --yes\n"
 		"mtm cluster create main=\"host=10.0.0.1 dbname=shop\" --nodes-from 10.0.0.0/24",
 		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a name for the server and a superuser connection string"}},
-		.options = {OPT_REFEREE_AT, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_create,
 	},
 	{

@@ -190,7 +190,7 @@ print_findings(const struct invocation *inv, const struct creation *c)
 static enum mtm_exit
 verdict_of(const struct creation *c)
 {
-	return c->exists ? MTM_EXIT_OK : c->unreachable > 0 ? MTM_EXIT_CONNECT : c->by_hand > 0 ? MTM_EXIT_CONFIG :
+	return c->unreachable > 0 ? MTM_EXIT_CONNECT : c->by_hand > 0 ? MTM_EXIT_CONFIG :
 		MTM_EXIT_DIFFERENT;
 }
 
@@ -332,6 +332,31 @@ make_cluster(const struct creation *c, const char *password)
 	return rc;
 }
 
+/* The level of a cluster that existed before this run is only checked */
+static enum mtm_exit
+set_consistency(const struct invocation *inv, const struct creation *c)
+{
+	struct server first = {c->member[0].db, c->member[0].s.who};
+	const char *wanted = option_text(inv, OPT_CONSISTENCY, NULL);
+	const char *level;
+
+	if (wanted == NULL)
+		return MTM_EXIT_OK;
+	/* releases before 1.6 have no levels */
+	level = connection_value(first.conn, "SELECT mtm.consistency()", 0, COMPARE_MS);
+	if (strcmp(wanted, level ? level : "relaxed") == 0)
+		return MTM_EXIT_OK;
+	if (!c->exists && level != NULL)
+	{
+		progress("setting the consistency level to %s", wanted);
+		if (server_execute(&first, set_consistency_sql(wanted)) == MTM_EXIT_OK)
+			return MTM_EXIT_OK;
+	}
+	fail(MTM_EXIT_CONFIG, "the cluster exists, but its consistency level is not %s", wanted);
+	hint("Run SELECT mtm.set_consistency('%s') on a node. This requires release 1.6 or later.", wanted);
+	return MTM_EXIT_CONFIG;
+}
+
 static void
 tell_success(const struct creation *c)
 {
@@ -394,7 +419,9 @@ create(const struct invocation *inv, struct creation *c)
 		if (c->member[i].s.conn != NULL && c->database != NULL)
 			unreplicated_warn(c->member[i].s.conn, c->member[i].name, c->database,
 							  "They stay on that server alone, and need backups of their own.");
-	if (option_given(inv, OPT_DRY_RUN) || c->exists || c->by_hand > 0)
+	if (c->exists)
+		return set_consistency(inv, c);
+	if (option_given(inv, OPT_DRY_RUN) || c->by_hand > 0)
 		return verdict_of(c);
 	if (c->n == 2 && c->nodes == 2)
 	{
@@ -412,6 +439,8 @@ create(const struct invocation *inv, struct creation *c)
 		rc = restart_members(c);
 	if (rc == MTM_EXIT_OK)
 		rc = make_cluster(c, password);
+	if (rc == MTM_EXIT_OK)
+		rc = set_consistency(inv, c);
 	if (rc == MTM_EXIT_OK)
 		tell_success(c);
 	if (rc == MTM_EXIT_OK && c->nodes > 1 && !process_interrupted)

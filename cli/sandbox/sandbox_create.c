@@ -26,6 +26,7 @@
 #include "../base/text.h"
 #include "../proxy/sandbox_proxy.h"
 #include "../server/connection.h"
+#include "../server/server_sql.h"
 #include "../server/server_processes.h"
 #include "run.h"
 #include "sandbox_servers.h"
@@ -40,6 +41,7 @@ struct creation
 	int			nsettings;
 	int			timeout_s;
 	bool		keep;
+	bool		strict;
 	const char *mode;
 };
 
@@ -364,6 +366,8 @@ create_steps(const struct creation *c)
 	}
 	if (rc == MTM_EXIT_OK)
 		rc = sandbox_wait_online(sb, sandbox_all(sb), c->timeout_s);
+	if (rc == MTM_EXIT_OK && c->strict)
+		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql("strict"), 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_write_proxies(sb);
 	if (rc == MTM_EXIT_OK && sb->proxy)
@@ -404,6 +408,7 @@ run_sandbox_create(const struct invocation *inv)
 		.keep = option_given(inv, OPT_KEEP),
 		.sb.database = option_text(inv, OPT_DATABASE, "mydb"),
 		.mode = option_text(inv, OPT_CLUSTER_MODE, "synchronous"),
+		.strict = strcmp(option_text(inv, OPT_CONSISTENCY, "relaxed"), "strict") == 0,
 	};
 	enum mtm_exit rc;
 	const bool	referee = option_given(inv, OPT_REFEREE);
@@ -417,6 +422,8 @@ run_sandbox_create(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--referee is for two nodes, not %d", c.sb.nodes);
 	if (referee && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--referee cannot be used with --mode eventual, which needs no majority");
+	if (c.strict && strcmp(c.mode, "eventual") == 0)
+		return fail(MTM_EXIT_USAGE, "--consistency strict cannot be used with --mode eventual, whose nodes do not wait for each other");
 	c.sb.servers = c.sb.nodes + referee;
 	if (option_given(inv, OPT_HTTP_PORT) &&
 		!option_int(inv, OPT_HTTP_PORT, 0, 1024, 65535, &c.sb.http_port))

@@ -88,3 +88,10 @@ server_prepare(const struct server *s)
 						  " ('log_parameter_max_length', '0'), ('log_parameter_max_length_on_error', '0'),"
 						  " ('statement_timeout', '0'), ('lock_timeout', '0'), ('default_transaction_read_only', 'off')) v (name, value)");
 }
+
+const char *
+set_consistency_sql(const char *level)
+{
+	return text_format("SELECT pg_catalog.set_config('client_min_messages', 'warning', true), mtm.set_consistency('%s')",
+					   text_double_quotes(level, '\''));
+}

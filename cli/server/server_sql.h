@@ -47,4 +47,7 @@ struct hba_block
 extern enum mtm_exit hba_file_update(const struct server *s, const char *hba_file, const struct hba_block *block,
 									 const char *owner, const char *new_lines);
 
+/* The statement that sets the level of a new cluster, without the notice about existing sessions */
+extern const char *set_consistency_sql(const char *level);
+
 #endif							/* SERVER_SQL_H */

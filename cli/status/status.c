@@ -153,6 +153,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 	}
 	differences_print_json(out, state);
 	unreplicated_print_json(out, local);
+	consistency_print_json(out, &local->consistency);
 	fputs("}\n", out);
 }
 
@@ -178,6 +179,7 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct tabl
 	fprintf(out, "%s\n\n", cluster_summary(state));
 	table_print(out, short_table(state), TABLE_ALIGNED);
 	unreplicated_print(out, local);
+	consistency_print(out, &local->consistency);
 	differences_print(out, state);
 	print_problems(out, problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
@@ -207,6 +209,7 @@ look(const struct invocation *inv, FILE *out)
 		problems = cluster_problems(inv, conn, &state);
 		rc = cluster_health(&state);
 		local = unreplicated_read(conn, &state, problems);
+		consistency_problems(&local.consistency, problems);
 		if (format == TABLE_JSON)
 			print_json(out, &state, problems, &local, rc);
 		else if (format == TABLE_TSV)

@@ -92,7 +92,10 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 			continue;
 		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
 		if (node != NULL && unreplicated_add(&u, node, m->id))
+		{
 			read_archiver(node, m->id, problems);
+			consistency_read_node(&u.consistency, node, m->id);
+		}
 		else if (m->connected)
 			u.not_asked |= 1U << m->id;
 		if (node != conn)

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "cluster_state.h"
+#include "consistency.h"
 
 /* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
 #define ARCHIVE_WANTED "mtm.archive_wanted"
@@ -20,6 +21,7 @@ struct unreplicated
 	const char *replicated;		/* the cluster's database */
 	struct table *databases;	/* all others: node, database */
 	uint32_t	not_asked;		/* bit N: node N did not answer */
+	struct consistency consistency; /* read over the same connections */
 };
 
 extern struct unreplicated unreplicated_new(const char *replicated);

@@ -33,7 +33,8 @@ sees()
 
 sees 'three: node 3 is online'
 sees 'Ann *| *90'
-sees 'could not serialize access due to concurrent update on another node'
+sees 'Ann *| *60'
+sees 'The consistency level is strict'
 sees '^2 of 3 nodes are online'
 sees '^3 of 3 nodes are online'
 sees 'this node accepts no sessions'

@@ -136,6 +136,7 @@ sub new
 		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes, '--port', $self->{port},
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', 'mydb', ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
+			($options{consistency} ? ('--consistency', $options{consistency}) : ()),
 			map { ('--set', $_) } @{ $options{set} // [] });
 		$self->set_programs($pgbin);
 	}

@@ -14,6 +14,17 @@ COMMENT ON VIEW mtm.stat_throttle IS
 	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
 GRANT SELECT ON mtm.stat_throttle TO PUBLIC;
 
+-- Consistency levels.  ALTER DATABASE checks the privileges of the caller.
+CREATE FUNCTION mtm.set_consistency(level text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_consistency' LANGUAGE C VOLATILE SET search_path = pg_catalog, pg_temp;
+
+-- Needs pg_file_settings, but reveals only values that everybody can SHOW
+CREATE FUNCTION mtm.consistency() RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_consistency' LANGUAGE C VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+
+CREATE FUNCTION mtm.consistency_usage(OUT feature text, OUT scope text, OUT last_used timestamptz) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_consistency_usage' LANGUAGE C VOLATILE;
+
 -- Cluster-wide locks
 CREATE FUNCTION mtm.node_locks(OUT node int, OUT pid int, OUT locktype text, OUT relation text, OUT space int8,
 	OUT key text, OUT mode int, OUT cluster_granted bool, OUT granted bool, OUT "nowait" bool)

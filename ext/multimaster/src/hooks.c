@@ -50,6 +50,7 @@
 #include "journal/journal.h"
 #include "large_object/large_object.h"
 #include "lock/lock.h"
+#include "lock/usage.h"
 #include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
@@ -251,6 +252,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	if (access != OAT_DROP || (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
 		mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
+	mtm_usage_object_changed(class, object);
 }
 
 /* ---- a function is called ---- */
@@ -313,6 +315,7 @@ transaction(XactEvent event, void *arg)
 	mtm_collations_transaction(event);
 	mtm_doom_transaction(event);
 	mtm_build_transaction(event);
+	mtm_usage_transaction(event);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
 	mtm_advisory_transaction(event);

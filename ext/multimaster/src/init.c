@@ -29,6 +29,7 @@
 #include "journal/journal.h"
 #include "large_object/large_object.h"
 #include "lock/lock.h"
+#include "lock/usage.h"
 #include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
@@ -184,6 +185,7 @@ _PG_init(void)
 	mtm_consensus_init();
 	mtm_turn_init();
 	mtm_lock_init();
+	mtm_usage_init();
 	mtm_capture_init();
 	mtm_row_wait_init();
 	mtm_calls_init();

@@ -73,6 +73,7 @@ mtm_background_start(void)
 		{"idle_in_transaction_session_timeout", "0"},
 		{"transaction_timeout", "0"},
 		{"temp_file_limit", "-1"},
+		{"multimaster.read_consistency", "local"},
 	};
 
 	pqsignal(SIGTERM, die);

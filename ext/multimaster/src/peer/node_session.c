@@ -49,6 +49,8 @@ static const struct
 	{"idle_in_transaction_session_timeout", "0", false},
 	{"idle_session_timeout", "0", true},
 	{"transaction_timeout", "0", true},
+	/* a node that lags or has no leader must still answer */
+	{"multimaster.read_consistency", "local", true},
 };
 
 static bool
