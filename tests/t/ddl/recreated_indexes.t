@@ -15,6 +15,7 @@ my $c = MtmCluster->new(nodes => 2, set => ['autovacuum=off']);
 $c->query(1, <<'SQL');
 CREATE TABLE p (id int, n int) PARTITION BY LIST (id);
 CREATE TABLE p1 PARTITION OF p DEFAULT;
+CREATE TABLE a_partition_with_a_name_so_long_that_index_names_are_truncated PARTITION OF p FOR VALUES IN (1);
 DO $$ BEGIN FOR i IN 1..100 LOOP EXECUTE format('CREATE DOMAIN filler%s AS p', i); END LOOP; END $$;
 CREATE INDEX plus ON p ((n + 1));
 DO $$ BEGIN FOR i IN 1..100 LOOP EXECUTE format('DROP DOMAIN filler%s', i); END LOOP; END $$;
@@ -45,6 +46,10 @@ for my $change ('ALTER n TYPE bigint', 'ADD r float8 DEFAULT random()')
 	$c->everywhere_is($indexes, 0, "$change does not bring it back");
 	$c->query(1, 'TRUNCATE t');
 }
+$c->query(1, $_) for 'CREATE UNIQUE INDEX going ON t (n)', 'DROP INDEX CONCURRENTLY going', 'INSERT INTO t (n) VALUES (1), (1)';
+$c->sync;
+is(($c->try(2, 'SET multimaster.maintenance = local; REINDEX TABLE t'))[1], '', 'REINDEX does not try to build it');
+$c->everywhere_is($indexes, 0, 'and removes it');
 $blocker->query('ROLLBACK');
 is($building->received_state(60), '', 'the builder continues');
 

@@ -16,6 +16,7 @@
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
 #include "catalog/pg_inherits.h"
+#include "commands/defrem.h"
 #include "commands/tablecmds.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -27,6 +28,7 @@ typedef struct ChildIndex
 	Oid			oid;
 	char	   *name;
 	char	   *root_name;		/* identifies it, because this name is preserved */
+	char	   *first_choice;
 } ChildIndex;
 
 /* Sorts t_idx9 before t_idx10 */
@@ -37,6 +39,22 @@ compare_names(const ListCell *a, const ListCell *b)
 	const char *y = ((const ChildIndex *) lfirst(b))->name;
 
 	return strlen(x) != strlen(y) ? (int) strlen(x) - (int) strlen(y) : strcmp(x, y);
+}
+
+/* The name that PostgreSQL tries first.  If that is taken, it adds a number, and truncates more of the rest. */
+static char *
+first_choice(Relation table, Oid index)
+{
+	const char *separator = strrchr(get_rel_name(index), '_');
+	const char *label = separator != NULL ? separator + 1 : "";
+	const char *column;
+	StringInfoData columns;
+
+	initStringInfo(&columns);
+	for (AttrNumber attnum = 1; (column = get_attname(index, attnum, true)) != NULL; attnum++)
+		appendStringInfo(&columns, "%s%s", attnum > 1 ? "_" : "", column);
+	/* generated labels have up to four letters */
+	return makeObjectName(RelationGetRelationName(table), columns.data, pnstrdup(label, Min(strcspn(label, "0123456789"), 4)));
 }
 
 /* Sorted by name.  An event trigger may have dropped the table. */
@@ -58,21 +76,12 @@ child_indexes(Oid table)
 			continue;
 		index = palloc(sizeof(ChildIndex));
 		*index = (ChildIndex) {lfirst_oid(lc), get_rel_name(lfirst_oid(lc)), get_rel_name(llast_oid(ancestors))};
+		index->first_choice = first_choice(rel, index->oid);
 		indexes = lappend(indexes, index);
 	}
 	table_close(rel, NoLock);
 	list_sort(indexes, compare_names);
 	return indexes;
-}
-
-static char *
-without_number(const char *name)
-{
-	size_t		length = strlen(name);
-
-	while (length > 0 && isdigit((unsigned char) name[length - 1]))
-		length--;
-	return pnstrdup(name, length);
 }
 
 static void
@@ -124,7 +133,7 @@ sort_names(List *indexes)
 			char	   *first_name = first->name;
 			char	   *second_name = second->name;
 
-			if (compare_names(a, b) < 0 || strcmp(without_number(first_name), without_number(second_name)) != 0)
+			if (compare_names(a, b) < 0 || strcmp(first->first_choice, second->first_choice) != 0)
 				continue;
 			rename_index(first, psprintf("pg_temp_%u", first->oid));
 			rename_index(second, first_name);

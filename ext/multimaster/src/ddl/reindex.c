@@ -3,7 +3,7 @@
  * reindex.c
  *		Drops invalid indexes that exist on this node only, before a statement would rebuild them.
  *
- * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so does a rewrite of the table
+ * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so do REINDEX and a rewrite
  * with an index that DROP INDEX CONCURRENTLY has left to this node's builder.  The statement would
  * then have another result here than on the other nodes.
  *
@@ -115,8 +115,6 @@ drop_leftovers(const Node *stmt, int kinds)
 {
 	ListCell   *lc;
 
-	if (kinds == 0)
-		return;
 	foreach(lc, find_leftovers(kinds))
 	{
 		ObjectAddress index = {RelationRelationId, lfirst_oid(lc), 0};
@@ -164,14 +162,10 @@ before_alter_table(const AlterTableStmt *stmt, int kinds)
 
 	foreach(lc, stmt->cmds)
 	{
-		AlterTableType type = lfirst_node(AlterTableCmd, lc)->subtype;
-
-		if (type == AT_AlterColumnType)
-			kinds |= UNIQUE_COPIES | OTHER_COPIES | BEING_DROPPED;
-		else if (type == AT_AddColumn || type == AT_SetLogged || type == AT_SetUnLogged || type == AT_SetAccessMethod)
-			kinds |= BEING_DROPPED;
+		if (lfirst_node(AlterTableCmd, lc)->subtype == AT_AlterColumnType)
+			kinds |= UNIQUE_COPIES | OTHER_COPIES;
 	}
-	drop_leftovers((const Node *) stmt, kinds);
+	drop_leftovers((const Node *) stmt, kinds | BEING_DROPPED);
 }
 
 void
@@ -184,6 +178,8 @@ mtm_reindex_utility(MtmUtility *call)
 	{
 		bool		merges = mtm_shared->eventual;
 
+		if (IsA(stmt, ReindexStmt) && !mtm_reindex_is_concurrent((ReindexStmt *) stmt))
+			drop_leftovers(stmt, BEING_DROPPED);
 		if (IsA(stmt, ReindexStmt) && merges)
 			before_reindex((ReindexStmt *) stmt);
 		else if (IsA(stmt, AlterTableStmt) && AlterTableGetLockLevel(((AlterTableStmt *) stmt)->cmds) == AccessExclusiveLock)
