@@ -227,7 +227,10 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		/* a call by the fast path has no executor */
 		mtm_doom_check();
 		if (mtm_am_applier)
+		{
+			mtm_search_path_check_call(object);
 			mtm_replay_note_function(object);
+		}
 		if (object == F_SET_CONFIG)
 			mtm_doom_note_context_change();
 		else if (object >= FirstNormalObjectId)

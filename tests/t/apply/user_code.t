@@ -16,6 +16,7 @@ check_triggers($c,
 	[ changes => '', 'NEW.v := 0' ],
 	[ drops => '', 'RETURN NULL' ],
 	[ raises => 'P0001|f', q{INSERT INTO seen VALUES ('raises and is rolled back'); RAISE 'no'} ],
+	[ compiles => '0A000|f', 'PERFORM plpgsql_validator(tgfoid) FROM pg_trigger WHERE tgrelid = TG_RELID' ],
 	[ deadlocks => '40P01|f', 'RAISE deadlock_detected' ],
 	[ cancels => '57014|f', 'PERFORM pg_cancel_backend(pg_backend_pid())' ],
 	[ conditional => '22012|f', 'NULL', 'AFTER INSERT ON %s FOR EACH ROW WHEN (1 / (NEW.id - 7) > 0)' ],
@@ -51,8 +52,8 @@ is(failure_of($c, 'no_ddl') . ' ' . failure_of($c, 'notifies'), 'P0001|f 0A000|f
 
 sub status { return join ' ', $c->command('status', '-d', $c->uri(1)); }
 ok(poll_until(30, sub { status() =~ /^4 .*failed on node 2.*mtm\.apply_failures/s }), 'mtm status on another node reports them');
-ok(poll_until(30, sub { http_get($c->http_port(2), '/metrics')->{body} =~ /^mtm_apply_failures\S* 7$/m }), 'so does a metric');
-is($c->query($_, 'SELECT mtm.clear_apply_failures()'), 7, "node $_ is cleared") for 2, 3;
+ok(poll_until(30, sub { http_get($c->http_port(2), '/metrics')->{body} =~ /^mtm_apply_failures\S* 8$/m }), 'so does a metric');
+is($c->query($_, 'SELECT mtm.clear_apply_failures()'), 8, "node $_ is cleared") for 2, 3;
 ok(poll_until(30, sub { status() =~ /^0 / }), 'and the status is good again');
 
 # --- index expressions ---

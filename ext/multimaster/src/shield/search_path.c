@@ -22,6 +22,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
@@ -235,6 +236,17 @@ plpgsql_function_starts(PLpgSQL_execstate *state, PLpgSQL_function *function)
 	if (declares_user_type(function) &&
 		!mtm_search_path_is_safe(GetSysCacheOid1(PROCOID, Anum_pg_proc_proowner, ObjectIdGetDatum(function->fn_oid))))
 		mtm_plpgsql_discard(function);
+}
+
+/* P3: a validator would fill the cache without starting the function */
+void
+mtm_search_path_check_call(Oid function)
+{
+	if (function >= FirstGenbkiObjectId &&
+		function == GetSysCacheOid1(LANGNAME, Anum_pg_language_lanvalidator, CStringGetDatum("plpgsql")))
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot call %s() while applying another node's transaction", get_func_name(function))));
 }
 
 static void

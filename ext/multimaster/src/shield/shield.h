@@ -72,6 +72,9 @@ extern bool mtm_search_path_is_safe(Oid role);
  */
 extern void mtm_search_path_restrict(Oid author);
 
+/* Refuses functions that would defeat this protection */
+extern void mtm_search_path_check_call(Oid function);
+
 /* ---- failing_index.c ---- */
 
 /* An error between these two calls is attributed to the index */
