@@ -10,6 +10,7 @@
 #				cluster, a commit waits until one other server has flushed it
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
+#	strict, strict_spread	as cluster and spread, with strict consistency
 #	ungrouped	as cluster, without group commit
 #	unfenced	as spread, without fences around rows
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
@@ -176,12 +177,12 @@ for my $name (@others)
 	{
 		$system{$name} = physical();
 	}
-	elsif ($name =~ /^(?:cluster|spread|ungrouped|unfenced)$/)
+	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|ungrouped|unfenced)$/)
 	{
 		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0');
-		my $three = MtmCluster->new(set => [ @set, $without{$name} // () ]);
+		my $three = MtmCluster->new(set => [ @set, $without{$name} // () ], $name =~ /^strict/ ? (consistency => 'strict') : ());
 		$system{$name} = of_cluster($three);
-		$system{$name}{uris} = $name !~ /^(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
+		$system{$name}{uris} = $name !~ /(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
 	elsif ($name =~ /^previous(?:_spread)?$/)
 	{
@@ -569,7 +570,7 @@ if (@bare_us)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);

@@ -12,6 +12,7 @@
 # TESTS="a b": only these test files, one after the other (after test_setup), or
 # these modules.
 # MODE=eventual: through an asynchronous cluster, one test file at a time; only its nodes are compared.
+# CONSISTENCY=strict: the level of the cluster.
 # MTM: the command; MTM_TEST_PORT: first port to try (7900); PGSRC: a source
 # tree of PostgreSQL; MTM_TEST_DIR: where the servers keep their data (/tmp).
 # build/pgregress keeps the results and what differs.  SUITE_LIMIT: seconds that
@@ -213,7 +214,7 @@ options=()
 for setting in "${settings[@]}"; do
 	options+=(--set "$setting")
 done
-"$mtm" sandbox create "$dir/c" --quiet --mode "$mode" --port "$port" --database "$database" "${options[@]}"
+"$mtm" sandbox create "$dir/c" --quiet --mode "$mode" --consistency "${CONSISTENCY:-relaxed}" --port "$port" --database "$database" "${options[@]}"
 mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
 for uri in "${uris[@]}"; do
 	database_settings "$uri"

@@ -15,6 +15,7 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 
 #include "../lock/lock.h"
@@ -115,6 +116,9 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 		warn_about_roles(settings[i].name, value);
 	}
 	SPI_finish();
+	/* the next session may connect to any node */
+	if (mtm_claims_apply())
+		(void) set_config_option("multimaster.commit_wait", "all", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	ereport(NOTICE,
 			(errmsg("the consistency level applies to new sessions"),
 			 errhint("Reconnect existing sessions, including those of connection pools.")));
