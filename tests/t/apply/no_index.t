@@ -15,7 +15,7 @@ use Time::HiRes qw(time);
 my $ROWS = $ENV{MTM_TEST_ROWS} // 20_000;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(nodes => 2, set => [ 'maintenance_work_mem=64MB', 'multimaster.heartbeat_recv_timeout=5s' ]);
+my $c = MtmCluster->new(nodes => 2, set => [ 'maintenance_work_mem=1MB', 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=5s' ]);
 
 # The same rows on both nodes
 sub same
@@ -68,21 +68,54 @@ COMMIT});
 same('odd', 6000 + 500 - 200 - 300 - 100, 'rows that are alike');
 is($c->query(2, 'SELECT count(*) FROM odd WHERE n = 5 AND scale(n) = 2'), 300, 'of equal rows the identical ones were taken');
 
-# An index that hardly helps
-$c->query(1, 'CREATE TABLE low (kind int, v text)');
-$c->query(1, 'CREATE INDEX ON low (kind)');
-$c->query(1, "INSERT INTO low SELECT g % 2, md5(g::text) FROM generate_series(1, $ROWS / 2) g");
-$c->sync;
-my $seconds = apply_seconds('UPDATE low SET v = v || kind WHERE kind = 1');
-note(sprintf 'with an index of two values: %.1f s', $seconds);
-same('low', $ROWS / 2, 'an index of two values');
+# Runs a transaction that changes so many rows, and checks how many node 2 reads for it
+sub reads_at_most
+{
+	my ($table, $sql, $changes, $limit, $name) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my $stats = "FROM pg_stat_user_tables WHERE relname = '$table'";
+	$c->query(1, $sql);
+	$c->sync;
+	ok(poll_until(60, sub { $c->query(2, "SELECT n_tup_upd + n_tup_del >= $changes $stats") eq 't' }), "$name: statistics are reported");
+	cmp_ok($c->query(2, "SELECT seq_tup_read + coalesce(idx_tup_fetch, 0) $stats"), '<=', $limit, "$name: rows read");
+	same($table, $c->query(1, "SELECT count(*) FROM $table"), $name);
+	return;
+}
 
-# A hash that does not fit
-$c->query(2, 'ALTER SYSTEM SET maintenance_work_mem = \'1MB\'');
-$c->query(2, 'SELECT pg_reload_conf()');
-$c->query(1, 'CREATE TABLE big AS SELECT g AS a, 1 AS b FROM generate_series(1, 100000) g');
-$c->sync;
-$c->query(1, 'UPDATE big SET b = 2 WHERE a <= 40');
-same('big', 100000, 'more rows than maintenance_work_mem takes');
+# A statement that changes every nth row, in an order unrelated to that of the table
+sub shuffled
+{
+	my ($table, $statement, $n) = @_;
+	return "DO \$\$ DECLARE t tid; BEGIN
+		FOR t IN SELECT ctid FROM $table ORDER BY md5(ctid::text) LIMIT (SELECT count(*) / $n FROM $table)
+		LOOP $statement WHERE ctid = t; END LOOP; END \$\$;";
+}
+
+$c->query(1, q{
+CREATE TABLE big (a int, b int);
+CREATE TABLE low (kind int, v text);
+CREATE INDEX ON low (kind);
+CREATE TYPE wrapped AS (j json);
+CREATE TABLE unhashable (p point, w wrapped, long text);
+CREATE TABLE account (tenant int, state int, id int);
+CREATE INDEX ON account (tenant, state);
+CREATE UNIQUE INDEX ON account (id)});
+$c->query(1, q{
+INSERT INTO big SELECT g % 100000, 1 FROM generate_series(1, 150000) g;
+INSERT INTO low SELECT g % 2, md5(g::text) FROM generate_series(1, 10000) g;
+INSERT INTO unhashable SELECT '(1,2)', ROW(to_json(g % 50))::wrapped, lpad((g / 50)::text, 3000) FROM generate_series(1, 1000) g;
+INSERT INTO account SELECT 0, 0, generate_series(1, 5000)});
+
+# the scan can also meet new row versions in the table's last page
+reads_at_most('big', shuffled('big', 'UPDATE big SET b = 2', 30) . 'DELETE FROM big WHERE b = 2',
+	10_000, 150_300, 'more rows than fit in maintenance_work_mem');
+ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) = 0 FROM pg_ls_tmpdir()') eq 't' }), 'temporary files are removed');
+reads_at_most('low', shuffled('low', 'UPDATE low SET v = v || kind', 2), 5000, 12_500, 'an index of two values');
+reads_at_most('unhashable', shuffled('unhashable', 'DELETE FROM unhashable', 2), 500, 1000, 'long values and types without a hash function');
+reads_at_most('account', shuffled('account', 'DELETE FROM account', 100), 50, 50, 'a unique index beside a wider one');
+
+$c->query(1, q{DELETE FROM plain WHERE a = 10; ALTER TABLE plain ALTER a TYPE bigint, ADD c int DEFAULT 1; DELETE FROM plain WHERE a = 9;
+	TRUNCATE plain; INSERT INTO plain VALUES (7), (8); DELETE FROM plain WHERE a = 8});
+same('plain', 1, 'a table that is rewritten between the searches');
 
 done_testing;

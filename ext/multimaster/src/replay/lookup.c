@@ -16,8 +16,8 @@
  * Without: the whole old row travelled.  Rows that are the same as it are
  * preferred to those that are merely equal (numeric 1.0 and 1.00), so that all
  * nodes choose alike; among identical rows any will do that no prepared transaction
- * holds.  The first few are looked for in the table, or with the help of any index;
- * from then on a transient hash of the table says where to look (row_hash.c).
+ * holds.  The most selective index is used until it has led to too many wrong rows.  After
+ * that, or without an index, all searches share one scan of the table (row_hash.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +33,7 @@
 #include "access/xact.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_index.h"
+#include "catalog/pg_statistic.h"
 #include "executor/executor.h"
 #include "executor/instrument.h"
 #include "mb/pg_wchar.h"
@@ -44,7 +45,9 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
+#include "utils/selfuncs.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 #include "utils/typcache.h"
 
 #include "../compat/index.h"
@@ -54,11 +57,12 @@
 #define KEY_TEXT_MAX	64		/* of one value in a message */
 #define CACHE_LINE_BYTES	64	/* PG_CACHE_LINE_SIZE is an upper bound */
 
-/* A hash of the table costs as much as looking at this many times its rows, of
- * which there are about so many in a block, or so many at least */
-#define HASH_FACTOR		3
-#define ROWS_PER_BLOCK	20
-#define HASH_MIN_ROWS	1000
+/* An index search is selective if it reads no more than this many entries */
+#define SELECTIVE_ENTRIES	16
+/* The excess of all searches may add up to this fraction of the table's rows */
+#define INDEX_COST_FRACTION 4
+/* Assumed for a table without statistics */
+#define ROWS_PER_BLOCK		20
 
 /* ---- the index ---- */
 
@@ -94,19 +98,51 @@ usable_key_columns(Relation index, Relation rel)
 	return n;
 }
 
+/* Estimates the fraction of the table that matches a row in the first n columns of the index */
+static double
+selectivity(Relation index, Relation rel, int n)
+{
+	const bool	unique = index->rd_index->indisunique && n == IndexRelationGetNumberOfKeyAttributes(index);
+	double		matching = 1;
+	double		nulls = 0;
+
+	for (int i = 0; i < n; i++)
+	{
+		HeapTuple	tuple = SearchSysCache3(STATRELATTINH, ObjectIdGetDatum(RelationGetRelid(rel)),
+											Int16GetDatum(index->rd_index->indkey.values[i]), BoolGetDatum(false));
+		double		distinct = DEFAULT_NUM_DISTINCT;
+		double		both_null = 0;
+
+		if (HeapTupleIsValid(tuple))
+		{
+			Form_pg_statistic stats = (Form_pg_statistic) GETSTRUCT(tuple);
+
+			distinct = stats->stadistinct < 0 ? -stats->stadistinct * rel->rd_rel->reltuples : stats->stadistinct;
+			both_null = stats->stanullfrac * stats->stanullfrac;
+			ReleaseSysCache(tuple);
+		}
+		matching *= Max(1 / Max(distinct, 1), both_null);
+		nulls = Max(nulls, both_null);
+	}
+	return unique ? Min(matching, nulls) : matching;
+}
+
 static void
 open_any_index(MtmTable *table)
 {
 	List	   *indexes = RelationGetIndexList(table->rel);
 	ListCell   *lc;
+	double		best = 1;
 
 	foreach(lc, indexes)
 	{
 		Relation	index = index_open(lfirst_oid(lc), RowExclusiveLock);
 		int			n = usable_key_columns(index, table->rel);
+		double		matching = selectivity(index, table->rel, n);
 
-		if (n > table->n_keys)
+		if (n > 0 && (table->index == NULL || matching < best))
 		{
+			best = matching;
 			if (table->index)
 				index_close(table->index, NoLock);
 			table->index = index;
@@ -238,6 +274,9 @@ typedef struct WholeRow
 	Datum	   *values;
 	bool	   *isnull;
 	List	  **all;			/* if not NULL, identical rows are collected here */
+	MemoryContext temp;			/* for one comparison */
+	int			best;			/* the best match so far, or 0 */
+	ItemPointerData best_tid;
 } WholeRow;
 
 static void
@@ -383,153 +422,129 @@ collect(List **all, const TupleTableSlot *slot)
 	MemoryContextSwitchTo(old);
 }
 
-/* As compare_whole_row(), but no row ends a search that is to collect all */
-static int
-visit_row(const WholeRow *row, TupleTableSlot *slot)
+/* Considers a candidate.  Returns true if there can be no better one. */
+static bool
+visit_row(void *arg, TupleTableSlot *slot)
 {
+	WholeRow   *row = arg;
+	MemoryContext old = MemoryContextSwitchTo(row->temp);
 	int			match = compare_whole_row(row, slot);
 
-	if (row->all == NULL)
-		return match;
-	if (match >= SAME_ROW)
-		collect(row->all, slot);
-	return 0;
-}
-
-/* Would a hash of the table have cost less than the lookups so far? */
-static bool
-hash_pays(const MtmTable *table)
-{
-	return table->lookup_cost / HASH_FACTOR >
-		Max((uint64) RelationGetNumberOfBlocks(table->rel) * ROWS_PER_BLOCK, HASH_MIN_ROWS);
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(row->temp);
+	if (row->all != NULL)
+	{
+		if (match >= SAME_ROW)
+			collect(row->all, slot);
+	}
+	else if (match > row->best)
+	{
+		row->best = match;
+		row->best_tid = slot->tts_tid;
+	}
+	return row->best == BEST_ROW;
 }
 
 static uint64
-pages_read(void)
+index_cost_limit(Relation rel)
 {
-	return pgBufferUsage.shared_blks_hit + pgBufferUsage.shared_blks_read;
+	const Form_pg_class form = rel->rd_rel;
+	const double density = form->relpages > 0 && form->reltuples > 0 ? form->reltuples / form->relpages : ROWS_PER_BLOCK;
+
+	return (uint64) (Max(density / INDEX_COST_FRACTION, 1) * RelationGetNumberOfBlocks(rel));
+}
+
+/* Returns false if the index has become too expensive, which then holds for the rest of the transaction */
+static bool
+search_index(MtmTable *table, MtmTableLink *link, const MtmChange *change, WholeRow *row)
+{
+	uint64	   *cost = mtm_row_hash_index_cost(table->rel);
+	uint64		limit = 0;
+	uint64		entries = 0;
+
+	if (*cost == PG_UINT64_MAX)
+		return false;
+	position_scan(table, link, change);
+	/* count entries, not rows: those that we have deleted cost as much as the others */
+	while (index_getnext_tid(table->scan, ForwardScanDirection) != NULL)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (index_fetch_heap(table->scan, table->old_slot) && visit_row(row, table->old_slot))
+			break;
+		if (++entries == SELECTIVE_ENTRIES)
+			limit = index_cost_limit(table->rel);
+		else if (entries > SELECTIVE_ENTRIES && ++*cost > limit)
+		{
+			*cost = PG_UINT64_MAX;
+			return false;
+		}
+	}
+	return true;
 }
 
 static void
-drop_hash(MtmTable *table)
+search_hash(MtmTable *table, WholeRow *row)
 {
-	mtm_row_hash_free(table->row_hash);
-	table->row_hash = NULL;
-	table->lookup_cost = 0;
+	bool	   *use = MemoryContextAlloc(mtm_change_context, sizeof(bool) * row->natts);
+	const MtmRowSearch search = {.use = use,.values = row->values,.isnull = row->isnull,
+	.all = row->all != NULL,.visit = visit_row,.arg = row};
+
+	for (int i = 0; i < row->natts; i++)
+		use[i] = row->compare[i] && !row->names[i];
+	mtm_row_hash_search(table->rel, table->old_slot, &search);
 }
 
-void
-mtm_lookup_note_row(MtmTable *table, TupleTableSlot *slot)
-{
-	if (table->row_hash && !mtm_row_hash_add(table->row_hash, slot))
-		drop_hash(table);
-}
-
-/* As find_whole_row(), with the hash; what is not found may be there nevertheless */
-static bool
-find_by_hash(MtmTable *table, const WholeRow *row, MemoryContext temp)
+/* The last resort, for what the hash cannot find (row_hash.c, H1 and H3) */
+static void
+search_exhaustively(MtmTable *table, MtmTableLink *link, const MtmChange *change, WholeRow *row)
 {
 	TupleTableSlot *slot = table->old_slot;
-	ItemPointerData tid;
-	ItemPointerData best_tid;
-	int			best = 0;
-	bool		more;
 
-	for (more = mtm_row_hash_first(table->row_hash, row->values, row->isnull, row->compare, &tid);
-		 more; more = mtm_row_hash_next(table->row_hash, &tid))
+	if (table->scan != NULL)
 	{
-		MemoryContext old;
-		int			match;
-
-		CHECK_FOR_INTERRUPTS();
-		if (!table_tuple_fetch_row_version(table->rel, &tid, GetActiveSnapshot(), slot))
-		{
-			mtm_row_hash_drop(table->row_hash);
-			continue;
-		}
-		old = MemoryContextSwitchTo(temp);
-		match = visit_row(row, slot);
-		MemoryContextSwitchTo(old);
-		MemoryContextReset(temp);
-		if (match == BEST_ROW)
-			return true;
-		if (match > best)
-		{
-			best_tid = tid;
-			best = match;
-		}
+		position_scan(table, link, change);
+		while (index_getnext_slot(table->scan, ForwardScanDirection, slot) && !visit_row(row, slot))
+			CHECK_FOR_INTERRUPTS();
 	}
-	ExecClearTuple(slot);
-	return best > 0 &&
-		table_tuple_fetch_row_version(table->rel, &best_tid, GetActiveSnapshot(), slot);
+	else
+	{
+		TableScanDesc scan = table_beginscan(table->rel, GetActiveSnapshot(), 0, NULL);
+
+		while (table_scan_getnextslot(scan, ForwardScanDirection, slot) && !visit_row(row, slot))
+			CHECK_FOR_INTERRUPTS();
+		ExecClearTuple(slot);
+		table_endscan(scan);
+	}
+	/* the hash is out of date, and probably lacks other rows too */
+	if (row->best == BEST_ROW)
+		mtm_row_hash_discard();
 }
 
 static bool
 find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, List **all)
 {
-	TupleTableSlot *slot = table->old_slot;
-	MemoryContext temp = AllocSetContextCreate(mtm_change_context, "whole row comparison",
-											   ALLOCSET_SMALL_SIZES);
-	MemoryContext old;
+	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
 	WholeRow	row = {.all = all};
-	TableScanDesc heap_scan = NULL;
-	ItemPointerData best_tid;
-	int			best = 0;
-	uint64		pages;
 
-	old = MemoryContextSwitchTo(mtm_change_context);
+	row.temp = AllocSetContextCreate(mtm_change_context, "whole row comparison", ALLOCSET_SMALL_SIZES);
 	prepare_whole_row(&row, table, link, change);
 	MemoryContextSwitchTo(old);
 
-	/* a repair prefers the hash to an index, which may be what is damaged */
-	if (table->row_hash == NULL && !table->row_hash_refused && ((all != NULL && table->scan != NULL) || hash_pays(table)))
+	/* A repair avoids indexes, which may be what is damaged.  It is applied alone, so its hash is complete. */
+	if (all != NULL)
+		search_hash(table, &row);
+	else if (table->scan == NULL || !search_index(table, link, change, &row))
 	{
-		table->row_hash = mtm_row_hash_build(table->rel, GetActiveSnapshot(), row.compare, slot,
-											 table->estate->es_query_cxt);
-		table->row_hash_refused = (table->row_hash == NULL);
+		/* an inexact match from an abandoned search must not keep us from looking further */
+		row.best = 0;
+		search_hash(table, &row);
+		if (row.best == 0)
+			search_exhaustively(table, link, change, &row);
 	}
-	/* a repair is applied alone and fires no triggers, so its hash is complete (row_hash.c, H3) */
-	if (table->row_hash && (find_by_hash(table, &row, temp) || all != NULL))
-	{
-		MemoryContextDelete(temp);
-		return true;
-	}
-
-	if (table->scan)
-		position_scan(table, link, change);
-	else
-		heap_scan = table_beginscan(table->rel, GetActiveSnapshot(), 0, NULL);
-	pages = pages_read();
-
-	while (heap_scan ? table_scan_getnextslot(heap_scan, ForwardScanDirection, slot)
-		   : index_getnext_slot(table->scan, ForwardScanDirection, table->old_slot))
-	{
-		int			match;
-
-		MemoryContextSwitchTo(temp);
-		match = visit_row(&row, slot);
-		MemoryContextSwitchTo(old);
-		MemoryContextReset(temp);
-		if (match > best)
-		{
-			best_tid = slot->tts_tid;
-			best = match;
-		}
-		if (match == BEST_ROW)
-			break;
-		CHECK_FOR_INTERRUPTS();
-	}
-	/* rows that the scan passed over, being dead, cost as much as those it returned */
-	pages = pages_read() - pages;
-	table->lookup_cost += heap_scan ? pages * ROWS_PER_BLOCK : pages;
-
-	/* A sequential scan leaves the slot pointing into the scan descriptor, so fetch the row again. */
-	ExecClearTuple(slot);
-	if (heap_scan)
-		table_endscan(heap_scan);
-	MemoryContextDelete(temp);
-	return best > 0 &&
-		table_tuple_fetch_row_version(table->rel, &best_tid, GetActiveSnapshot(), slot);
+	MemoryContextDelete(row.temp);
+	ExecClearTuple(table->old_slot);
+	return row.best > 0 &&
+		table_tuple_fetch_row_version(table->rel, &row.best_tid, GetActiveSnapshot(), table->old_slot);
 }
 
 /* ---- */

@@ -3,233 +3,335 @@
  * row_hash.c
  *		Transient index over whole rows of a table without a suitable one.
  *
- * A transaction that changes many rows of a table without any index would cost
- * one scan of the table per row.  Instead the applier reads the table once and
- * remembers where each row is, by the hash of its columns.
+ * All searches of a local transaction share one scan of the table.  The scan advances only
+ * when a row is not among those already read, and remembers each row's location by a hash of
+ * its columns.  All tables share one map, which spills to disk beyond maintenance_work_mem.
  *
- * H1. Rows that are equal have the same hash: the types' own hash functions are
- *	   used, those that belong to the equality lookup.c compares with.  A column
- *	   whose type has none is left out, and one that may differ between nodes.
- * H2. It tells where a row may be, nothing more: whoever looks it up fetches the
- *	   row and compares.  A version that is not visible then never will be again
- *	   (nobody else commits while it is the applier's turn), and is forgotten.
- * H3. Versions that the applier writes are added.  Those that a trigger writes
- *	   are not known here, so what isn't found here is looked for in the table.
+ * Most of the rows read are never wanted, so the scan computes only a quick hash, which does
+ * not detoast long values or call functions of data types.  A row gets its full hash when a
+ * search asks for its quick hash.
+ *
+ * H1. Identical rows have the same hashes.  Rows that are merely equal need not.
+ * H2. The map only suggests candidates, which the caller compares.  A version that is no
+ *	   longer visible never will be again, and is removed.
+ * H3. Each row that was visible to the scan, or that we wrote since, is in the map exactly
+ *	   once or still ahead of the scan.  Rows that other processes commit meanwhile may be
+ *	   missing, so a failed search proves nothing unless it is this transaction's turn.
+ * H4. Identical rows are always suggested in the same order.  We therefore change the one that
+ *	   we have locked, and a prepared transaction holds no more rows than on its origin.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/detoast.h"
 #include "access/tableam.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/bufmgr.h"
+#include "utils/datum.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 #include "utils/typcache.h"
 
 #include "../capture/capture.h"
 #include "row_hash.h"
+#include "tid_map.h"
 
-#define NONE		PG_UINT32_MAX
+/* Of a longer value, the quick hash covers only the length */
+#define QUICK_BYTES		256
 
-typedef struct RowRef
+/* Each step of the scan reads this many blocks, plus a fraction of those already read */
+#define STEP_BLOCKS		4
+#define STEP_FRACTION	8
+
+typedef enum KeyKind
 {
-	uint32		hash;
-	uint32		next;			/* in the same bucket, or NONE */
-	ItemPointerData tid;
-} RowRef;
+	KEY_QUICK,
+	KEY_FULL,
+	N_KEY_KINDS
+} KeyKind;
 
-struct MtmRowHash
+typedef struct HashedTable
 {
-	MemoryContext context;		/* holds all of it */
-	MemoryContext temp;			/* of one hash computation */
-	TupleDesc	desc;
-	int			n_columns;
-	int		   *column;			/* attno - 1 */
-	TypeCacheEntry **type;		/* by the same subscript */
+	Oid			relid;			/* hash key */
+	uint64		index_cost;
+	uint32		number;			/* distinguishes its keys in the map */
+	bool	   *use;			/* by attno - 1; NULL before the first search */
+	bool	   *by_image;		/* identical values have the same bytes */
+	BlockNumber next_block;		/* the part that is still to be scanned */
+	BlockNumber end_block;
+} HashedTable;
 
-	RowRef	   *ref;
-	uint32		n;
-	uint32		max;
-	uint32	   *bucket;			/* first of the chain, or NONE */
-	uint32		n_buckets;		/* power of 2 */
-
-	/* where the search stands */
-	uint32		want;
-	uint32	   *link;			/* what points to the row returned last, or ... */
-	bool		dropped;		/* ... pointed to it before it was dropped */
-};
-
-static uint32
-hash_row(MtmRowHash *h, const Datum *values, const bool *isnull)
+static struct
 {
-	MemoryContext old = MemoryContextSwitchTo(h->temp);
-	uint32		hash = 0;
-	int			i;
+	MemoryContext context;		/* NULL if there is no state */
+	MemoryContext temp;			/* for one hash computation */
+	HTAB	   *tables;
+	MtmTidMap  *map;
+	uint32		n_scans;
+	MemoryContextCallback cleanup;
+}			state;
 
-	for (i = 0; i < h->n_columns; i++)
-	{
-		int			c = h->column[i];
-		uint32		one = 0;
-
-		if (!isnull[c])
-			one = DatumGetUInt32(FunctionCall1Coll(&h->type[i]->hash_proc_finfo,
-												   TupleDescAttr(h->desc, c)->attcollation,
-												   values[c]));
-		hash = hash_combine(hash, one);
-	}
-	MemoryContextSwitchTo(old);
-	MemoryContextReset(h->temp);
-	return hash;
-}
-
-static size_t
-memory_limit(void)
+static void
+forget_state(void *arg)
 {
-	return (size_t) maintenance_work_mem * 1024;
+	state.context = NULL;
 }
 
 static void
-push(MtmRowHash *h, uint32 i)
+create_state(void)
 {
-	uint32	   *b = &h->bucket[h->ref[i].hash & (h->n_buckets - 1)];
+	MemoryContext context = AllocSetContextCreate(TopTransactionContext, "multimaster row hash", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext old = MemoryContextSwitchTo(context);
+	HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(HashedTable),.hcxt = context};
 
-	h->ref[i].next = *b;
-	*b = i;
-}
-
-/* Room for max rows; false: that is too much memory */
-static bool
-resize(MtmRowHash *h, uint32 max)
-{
-	uint32		i;
-
-	if ((size_t) max * (sizeof(RowRef) + sizeof(uint32)) > memory_limit())
-		return false;
-	h->ref = h->ref ? repalloc_huge(h->ref, sizeof(RowRef) * max) :
-		MemoryContextAllocHuge(h->context, sizeof(RowRef) * max);
-	if (h->bucket)
-		pfree(h->bucket);
-	h->bucket = MemoryContextAllocHuge(h->context, sizeof(uint32) * max);
-	h->max = h->n_buckets = max;
-	memset(h->bucket, 0xff, sizeof(uint32) * max);
-	for (i = 0; i < h->n; i++)
-		push(h, i);
-	return true;
-}
-
-bool
-mtm_row_hash_add(MtmRowHash *h, TupleTableSlot *slot)
-{
-	RowRef	   *r;
-
-	if (h->n == h->max && !resize(h, h->max * 2))
-		return false;
-	slot_getallattrs(slot);
-	r = &h->ref[h->n];
-	r->hash = hash_row(h, slot->tts_values, slot->tts_isnull);
-	r->tid = slot->tts_tid;
-	push(h, h->n++);
-	return true;
-}
-
-MtmRowHash *
-mtm_row_hash_build(Relation rel, Snapshot snapshot, const bool *use, TupleTableSlot *slot,
-				   MemoryContext parent)
-{
-	MemoryContext context = AllocSetContextCreate(parent, "multimaster row hash",
-												  ALLOCSET_DEFAULT_SIZES);
-	MtmRowHash *h = MemoryContextAllocZero(context, sizeof(MtmRowHash));
-	TupleDesc	desc = RelationGetDescr(rel);
-	TableScanDesc scan;
-	bool		complete;
-	int			i;
-
-	h->context = context;
-	h->temp = AllocSetContextCreate(context, "multimaster row hash values",
-									ALLOCSET_SMALL_SIZES);
-	h->desc = desc;
-	h->column = MemoryContextAlloc(context, sizeof(int) * Max(desc->natts, 1));
-	h->type = MemoryContextAlloc(context, sizeof(TypeCacheEntry *) * Max(desc->natts, 1));
-	for (i = 0; i < desc->natts; i++)
-	{
-		TypeCacheEntry *type;
-
-		if (!use[i] || mtm_type_names_objects(TupleDescAttr(desc, i)->atttypid))
-			continue;
-		type = lookup_type_cache(TupleDescAttr(desc, i)->atttypid, TYPECACHE_HASH_PROC_FINFO);
-		if (!OidIsValid(type->hash_proc_finfo.fn_oid))
-			continue;
-		h->column[h->n_columns] = i;
-		h->type[h->n_columns++] = type;
-	}
-	complete = h->n_columns > 0 && resize(h, 1024);
-	if (complete)
-	{
-		scan = table_beginscan(rel, snapshot, 0, NULL);
-		while (complete && table_scan_getnextslot(scan, ForwardScanDirection, slot))
-		{
-			CHECK_FOR_INTERRUPTS();
-			complete = mtm_row_hash_add(h, slot);
-		}
-		table_endscan(scan);
-		ExecClearTuple(slot);
-	}
-	if (complete)
-		return h;
-	MemoryContextDelete(context);
-	return NULL;
+	state.temp = AllocSetContextCreate(context, "multimaster row hash values", ALLOCSET_SMALL_SIZES);
+	state.tables = hash_create("multimaster hashed tables", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	state.map = mtm_tid_map_create((Size) maintenance_work_mem * 1024);
+	state.n_scans = 0;
+	state.cleanup.func = forget_state;
+	MemoryContextRegisterResetCallback(context, &state.cleanup);
+	state.context = context;
+	MemoryContextSwitchTo(old);
 }
 
 void
-mtm_row_hash_free(MtmRowHash *h)
+mtm_row_hash_discard(void)
 {
-	MemoryContextDelete(h->context);
+	if (state.context != NULL)
+		MemoryContextDelete(state.context);
 }
 
-/* The first row with the wanted hash from *link on */
-static bool
-find(MtmRowHash *h, uint32 *link, ItemPointer tid)
+static HashedTable *
+get_table(Relation rel)
 {
-	while (*link != NONE)
-	{
-		RowRef	   *r = &h->ref[*link];
+	HashedTable *table;
+	bool		found;
 
-		if (r->hash == h->want)
+	if (state.context == NULL)
+		create_state();
+	table = hash_search(state.tables, &RelationGetRelid(rel), HASH_ENTER, &found);
+	if (!found)
+		*table = (HashedTable) {.relid = RelationGetRelid(rel)};
+	return table;
+}
+
+uint64 *
+mtm_row_hash_index_cost(Relation rel)
+{
+	return &get_table(rel)->index_cost;
+}
+
+/* For a type whose identical values can differ in their bytes */
+static uint32
+hash_by_type(Form_pg_attribute att, Datum value)
+{
+	TypeCacheEntry *type = lookup_type_cache(att->atttypid, TYPECACHE_HASH_PROC_FINFO);
+	Oid			output;
+	bool		is_varlena;
+	int			settings;
+	char	   *text;
+
+	if (OidIsValid(type->hash_proc_finfo.fn_oid))
+		return DatumGetUInt32(FunctionCall1Coll(&type->hash_proc_finfo, att->attcollation, value));
+	getTypeOutputInfo(att->atttypid, &output, &is_varlena);
+	settings = mtm_text_settings_begin();
+	text = OidOutputFunctionCall(output, value);
+	mtm_text_settings_end(settings);
+	return hash_bytes((unsigned char *) text, strlen(text));
+}
+
+static uint64
+make_key(const HashedTable *table, KeyKind kind, uint32 hash)
+{
+	const uint32 prefix = table->number * N_KEY_KINDS + kind;
+
+	/* the low bits select the bucket */
+	return (uint64) prefix << 32 | (hash ^ murmurhash32(prefix));
+}
+
+/* H1.  A quick hash that omits nothing is returned as a KEY_FULL. */
+static uint64
+row_key(const HashedTable *table, KeyKind kind, TupleDesc desc, const Datum *values, const bool *isnull)
+{
+	MemoryContext old = MemoryContextSwitchTo(state.temp);
+	bool		partial = false;
+	uint32		hash = 0;
+
+	for (int i = 0; i < desc->natts; i++)
+	{
+		Form_pg_attribute att = TupleDescAttr(desc, i);
+		uint32		one;
+
+		if (!table->use[i] || isnull[i])
+			one = 0;
+		else if (!table->by_image[i])
 		{
-			h->link = link;
-			h->dropped = false;
-			*tid = r->tid;
-			return true;
+			partial = true;
+			one = kind == KEY_QUICK ? 1 : hash_by_type(att, values[i]);
 		}
-		link = &r->next;
+		else if (kind == KEY_QUICK && att->attlen == -1 && toast_raw_datum_size(values[i]) > QUICK_BYTES)
+		{
+			partial = true;
+			one = toast_raw_datum_size(values[i]);
+		}
+		else if (att->attbyval)
+		{
+			Datum		stored = 0;
+
+			/* a Datum may or may not be sign-extended */
+			store_att_byval(&stored, values[i], att->attlen);
+			one = hash_bytes((unsigned char *) &stored, att->attlen);
+		}
+		else
+			one = datum_image_hash(values[i], false, att->attlen);
+		hash = hash_combine(hash, one);
+	}
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(state.temp);
+	return make_key(table, kind == KEY_QUICK && !partial ? KEY_FULL : kind, hash);
+}
+
+static uint64
+slot_key(const HashedTable *table, KeyKind kind, TupleTableSlot *slot)
+{
+	slot_getallattrs(slot);
+	return row_key(table, kind, slot->tts_tupleDescriptor, slot->tts_values, slot->tts_isnull);
+}
+
+void
+mtm_row_hash_add(Relation rel, TupleTableSlot *slot)
+{
+	const BlockNumber block = ItemPointerGetBlockNumber(&slot->tts_tid);
+	const HashedTable *table;
+
+	if (state.context == NULL)
+		return;
+	table = hash_search(state.tables, &RelationGetRelid(rel), HASH_FIND, NULL);
+	/* H3 */
+	if (table != NULL && table->use != NULL && (block < table->next_block || block >= table->end_block))
+		mtm_tid_map_queue(state.map, slot_key(table, KEY_QUICK, slot), &slot->tts_tid);
+}
+
+static void
+begin_scan(HashedTable *table, Relation rel, const bool *use)
+{
+	TupleDesc	desc = RelationGetDescr(rel);
+
+	table->use = MemoryContextAlloc(state.context, sizeof(bool) * desc->natts);
+	table->by_image = MemoryContextAlloc(state.context, sizeof(bool) * desc->natts);
+	for (int i = 0; i < desc->natts; i++)
+	{
+		table->use[i] = use[i];
+		if (use[i])
+		{
+			const MtmFormat format = mtm_type_format(TupleDescAttr(desc, i)->atttypid);
+
+			table->by_image[i] = format != MTM_FORMAT_TEXT && format != MTM_FORMAT_TEXT_SETTINGS;
+		}
+	}
+	table->number = state.n_scans++;
+	table->next_block = 0;
+	table->end_block = RelationGetNumberOfBlocks(rel);
+	pgstat_count_heap_scan(rel);
+}
+
+/* Reads some more blocks.  Only rows with the wanted key become searchable at once. */
+static bool
+advance_scan(HashedTable *table, Relation rel, TupleTableSlot *slot, uint64 wanted)
+{
+	const BlockNumber n = Min(table->end_block - table->next_block, STEP_BLOCKS + table->next_block / STEP_FRACTION);
+	ItemPointerData first;
+	ItemPointerData last;
+	TableScanDesc scan;
+
+	if (n == 0)
+		return false;
+	ItemPointerSet(&first, table->next_block, FirstOffsetNumber);
+	ItemPointerSet(&last, table->next_block + n - 1, MaxOffsetNumber);
+	/* like table_beginscan_tidrange(), but a large table must not flood shared_buffers */
+	scan = rel->rd_tableam->scan_begin(rel, GetActiveSnapshot(), 0, NULL, NULL,
+									   SO_TYPE_TIDRANGESCAN | SO_ALLOW_PAGEMODE | SO_ALLOW_STRAT);
+	rel->rd_tableam->scan_set_tidrange(scan, &first, &last);
+	while (table_scan_getnextslot_tidrange(scan, ForwardScanDirection, slot))
+	{
+		const uint64 key = slot_key(table, KEY_QUICK, slot);
+
+		CHECK_FOR_INTERRUPTS();
+		(key == wanted ? mtm_tid_map_add : mtm_tid_map_queue) (state.map, key, &slot->tts_tid);
+	}
+	ExecClearTuple(slot);
+	table_endscan(scan);
+	table->next_block += n;
+	return true;
+}
+
+/* H2 */
+static bool
+next_visible(MtmTidSearch *position, Relation rel, TupleTableSlot *slot)
+{
+	ItemPointerData tid;
+
+	while (mtm_tid_map_next(state.map, position, &tid))
+	{
+		if (table_tuple_fetch_row_version(rel, &tid, GetActiveSnapshot(), slot))
+			return true;
+		mtm_tid_map_remove(state.map, position);
 	}
 	return false;
 }
 
-bool
-mtm_row_hash_first(MtmRowHash *h, const Datum *values, const bool *isnull, const bool *use,
-				   ItemPointer tid)
+/* Gives the rows with this quick hash their full one */
+static void
+refine(const HashedTable *table, Relation rel, TupleTableSlot *slot, uint64 quick)
 {
-	int			i;
-
-	for (i = 0; i < h->n_columns; i++)
+	for (;;)
 	{
-		if (!use[h->column[i]])
-			return false;
+		MtmTidSearch position = {.key = quick};
+
+		if (!next_visible(&position, rel, slot))
+			return;
+		mtm_tid_map_remove(state.map, &position);
+		mtm_tid_map_add(state.map, slot_key(table, KEY_FULL, slot), &slot->tts_tid);
 	}
-	h->want = hash_row(h, values, isnull);
-	return find(h, &h->bucket[h->want & (h->n_buckets - 1)], tid);
 }
 
-bool
-mtm_row_hash_next(MtmRowHash *h, ItemPointer tid)
+static bool
+visit_rows(Relation rel, TupleTableSlot *slot, const MtmRowSearch *search, uint64 key)
 {
-	return find(h, h->dropped ? h->link : &h->ref[*h->link].next, tid);
+	MtmTidSearch position = {.key = key};
+
+	while (next_visible(&position, rel, slot))
+	{
+		if (search->visit(search->arg, slot))
+			return true;
+	}
+	return false;
 }
 
 void
-mtm_row_hash_drop(MtmRowHash *h)
+mtm_row_hash_search(Relation rel, TupleTableSlot *slot, const MtmRowSearch *search)
 {
-	*h->link = h->ref[*h->link].next;
-	h->dropped = true;
+	HashedTable *table = get_table(rel);
+	TupleDesc	desc = RelationGetDescr(rel);
+	uint64		quick;
+	uint64		full;
+
+	if (table->use == NULL || memcmp(table->use, search->use, sizeof(bool) * desc->natts) != 0)
+		begin_scan(table, rel, search->use);
+	else
+		mtm_tid_map_flush(state.map);
+
+	quick = row_key(table, KEY_QUICK, desc, search->values, search->isnull);
+	full = row_key(table, KEY_FULL, desc, search->values, search->isnull);
+	while (search->all && advance_scan(table, rel, slot, quick))
+		;
+	do
+	{
+		if (quick != full)
+			refine(table, rel, slot, quick);
+	} while (!visit_rows(rel, slot, search, full) && advance_scan(table, rel, slot, quick));
 }

@@ -11,26 +11,31 @@
 #include "postgres.h"
 
 #include "executor/tuptable.h"
-#include "storage/itemptr.h"
 #include "utils/rel.h"
-#include "utils/snapshot.h"
 
-typedef struct MtmRowHash MtmRowHash;
+typedef struct MtmRowSearch
+{
+	/* The wanted row, by attno - 1 */
+	const bool *use;			/* columns that identify it */
+	const Datum *values;
+	const bool *isnull;
+	bool		all;			/* visit every candidate, and none twice */
 
-/* Of the columns marked in use.  NULL: it would exceed maintenance_work_mem, or
- * no column can be hashed. */
-extern MtmRowHash *mtm_row_hash_build(Relation rel, Snapshot snapshot, const bool *use,
-									  TupleTableSlot *slot, MemoryContext context);
-/* A row version that was written since; false: no memory left, don't use it any more */
-extern bool mtm_row_hash_add(MtmRowHash *hash, TupleTableSlot *slot);
-extern void mtm_row_hash_free(MtmRowHash *hash);
+	/* Called for each visible row that may be identical; returns true to end the search */
+	bool		(*visit) (void *arg, TupleTableSlot *slot);
+	void	   *arg;
+} MtmRowSearch;
 
-/* Rows that might be this one; false: none, or can't tell (a column is not in use) */
-extern bool mtm_row_hash_first(MtmRowHash *hash, const Datum *values, const bool *isnull,
-							   const bool *use, ItemPointer tid);
-/* Only after true */
-extern bool mtm_row_hash_next(MtmRowHash *hash, ItemPointer tid);
-/* The row returned last is gone: forget it */
-extern void mtm_row_hash_drop(MtmRowHash *hash);
+/* Searches with the active snapshot, and uses the slot for the candidates */
+extern void mtm_row_hash_search(Relation rel, TupleTableSlot *slot, const MtmRowSearch *search);
+
+/* A counter for the caller, which like the hash survives when the table is closed */
+extern uint64 *mtm_row_hash_index_cost(Relation rel);
+
+/* Must be called for each row version that is written */
+extern void mtm_row_hash_add(Relation rel, TupleTableSlot *slot);
+
+/* Must be called when tables may have changed in any other way.  The end of the transaction implies it. */
+extern void mtm_row_hash_discard(void);
 
 #endif							/* MTM_ROW_HASH_H */

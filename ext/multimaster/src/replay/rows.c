@@ -336,7 +336,7 @@ fill_indexes(MtmTable *table, TupleTableSlot *slot)
 {
 	List	   *recheck;
 
-	mtm_lookup_note_row(table, slot);
+	mtm_row_hash_add(table->rel, slot);
 	recheck = insert_index_tuples(table, slot, false, false);
 	if (recheck != NIL)
 		put_off(table, slot, recheck);
@@ -507,7 +507,7 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 	if (result != TM_Ok)
 		return result;
 	own_changes = true;
-	mtm_lookup_note_row(table, slot);
+	mtm_row_hash_add(table->rel, slot);
 	if (mtm_indexes_updated(update_indexes))
 		recheck = insert_index_tuples(table, slot, true,
 									  !mtm_unique_indexes_updated(update_indexes));

@@ -51,6 +51,7 @@ mtm_statement_truncate(const MtmChange *change)
 
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
+	mtm_row_hash_discard();
 	for (i = 0; i < change->n_truncate; i++)
 	{
 		MtmChangeRelation *name = change->truncate[i];
@@ -446,6 +447,7 @@ mtm_statement_ddl(const MtmChange *change)
 		mtm_result_check(change);
 		return;
 	}
+	mtm_row_hash_discard();
 	mtm_expressions_switch(InvalidOid, "");
 	debug_query_string = change->query;
 	GetUserIdAndSecContext(&user, &sec_context);

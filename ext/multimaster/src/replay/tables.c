@@ -76,6 +76,9 @@ void
 mtm_tables_forget(void)
 {
 	mtm_rows_forget();
+	/* tables are left open only by an error, which may have rolled back just a subtransaction */
+	if (tables != NULL)
+		mtm_row_hash_discard();
 	tables = NULL;
 	batch_context = NULL;
 	generation++;

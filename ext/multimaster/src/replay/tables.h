@@ -68,11 +68,6 @@ typedef struct MtmTable
 	AttrNumber	key_attno[INDEX_MAX_KEYS];
 	ScanKeyData key_scan[INDEX_MAX_KEYS];
 
-	/* Lookup of whole rows, when there are many of them in the batch */
-	uint64		lookup_cost;	/* so far, in rows looked at */
-	MtmRowHash *row_hash;		/* NULL: not made, or not any more */
-	bool		row_hash_refused;	/* could not be made */
-
 	/* Default expressions of columns that a change may lack, by attno - 1 */
 	ExprState **defaults;
 } MtmTable;
@@ -142,8 +137,6 @@ extern List *mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange
 extern bool mtm_lookup_is_held(TupleTableSlot *slot);
 /* Have the system begin to read the page where that will find it; false: there is no need, or no way */
 extern bool mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change);
-/* The row in slot was written: a later change may name it */
-extern void mtm_lookup_note_row(MtmTable *table, TupleTableSlot *slot);
 /* "(a, b)=(1, 2)" of the row that the change names; for messages */
 extern char *mtm_lookup_key_text(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 
