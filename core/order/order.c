@@ -239,6 +239,7 @@ order_free(struct order *o)
 	if (o == NULL)
 		return;
 	cert_free(o->cert);
+	marks_free(o->marks);
 	origin_free(o);
 	leader_free(o);
 	read_free(o);

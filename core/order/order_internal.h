@@ -20,6 +20,7 @@
 #define ORDER_INTERNAL_H
 
 #include "../lock/lock_server.h"
+#include "../serial/marks.h"
 #include "order.h"
 
 /* Work done in one flush before the driver gets to its other duties */
@@ -214,6 +215,7 @@ struct order
 	uint64_t	decided_term;
 
 	struct cert *cert;
+	struct marks *marks;
 	uint16_t	n_epochs[RAFT_MAX_MEMBERS + 1]; /* EPOCH entries met, modulo 4096 */
 	struct cert_key *keys;		/* scratch */
 	size_t		keys_size;
@@ -284,7 +286,7 @@ extern bool table_keys(struct order *o, const struct wire_entry *e);
 extern struct cert_verdict table_check(const struct order *o, const struct wire_entry *e);
 extern uint64_t table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash, uint8_t mode);
 extern void table_add(struct order *o, uint64_t index, const struct wire_entry *e);
-extern void table_epoch(struct order *o, const struct wire_txid *txid);
+extern void table_epoch(struct order *o, uint64_t index, const struct wire_entry *e);
 extern void table_truncate(struct order *o, uint64_t from);
 extern void table_forget(struct order *o);
 

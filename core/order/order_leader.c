@@ -182,6 +182,7 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 	struct cert_verdict v;
 	uint64_t	index;
 	uint64_t	first_fragment = 0;
+	uint8_t		reason;
 
 	if (locks == NULL)
 		return WIRE_REJECT_RETRY;
@@ -221,6 +222,9 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 		default:
 			return WIRE_REJECT_RETRY;
 	}
+	reason = marks_check(o->marks, e, o->now_ms, reject);
+	if (reason != 0)
+		return reason;
 	/* after certification: who has lost already need not wait to hear it */
 	obstacle = find_obstacle(o, locks, e, &reject->hash);
 	if (obstacle != LOCK_OBSTACLE_NONE)
@@ -228,7 +232,7 @@ take_txn(struct order *o, const struct wire_entry *e, void *data, size_t len,
 
 	if (!wire_entry_stamp(data, len, first_fragment))
 		return WIRE_REJECT_MALFORMED;
-	if (!append(o, data, len, &index))
+	if (!append(o, data, wire_entry_logged_len(e, len), &index))
 		return WIRE_REJECT_RETRY;
 	table_add(o, index, e);
 	lock_entry_appended(locks, e, o->keys);
@@ -268,7 +272,7 @@ leader_take(struct order *o, uint8_t origin, uint32_t epoch, void *data, size_t 
 		/* What follows it must not enter without it (O6). */
 		if (closed || !append(o, data, len, &index))
 			return ORDER_NOT_NOW;
-		table_epoch(o, &e.txid);
+		table_epoch(o, index, &e);
 		return ORDER_TAKEN;
 	}
 	else if (closed)

@@ -345,8 +345,8 @@ rejected(struct order *o, const struct order_item *item, const struct wire_rejec
 		return;					/* an earlier part told it */
 	(void) ticket_remove(&q->tickets, item->ticket);
 	o->ops.verdict(o->arg, item->ticket,
-				   reject->reason == WIRE_REJECT_RETRY || wire_is_row_fenced(reject) ?
-				   ORDER_RETRY : ORDER_REJECTED, reject);
+				   reject->reason == WIRE_REJECT_RETRY || reject->reason == WIRE_REJECT_RESERVED ||
+				   wire_is_row_fenced(reject) ? ORDER_RETRY : ORDER_REJECTED, reject);
 }
 
 void

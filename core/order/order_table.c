@@ -28,9 +28,10 @@ table_origin(const struct order *o, const struct wire_txid *txid)
 
 /* An EPOCH entry is in the log. */
 void
-table_epoch(struct order *o, const struct wire_txid *txid)
+table_epoch(struct order *o, uint64_t index, const struct wire_entry *e)
 {
-	o->n_epochs[txid->origin] = (o->n_epochs[txid->origin] + 1) & 0xfff;
+	o->n_epochs[e->txid.origin] = (o->n_epochs[e->txid.origin] + 1) & 0xfff;
+	marks_add(o->marks, index, e, NULL);
 }
 
 /* Decode the keys of e into o->keys.  false: malformed or out of memory. */
@@ -84,6 +85,15 @@ table_add(struct order *o, uint64_t index, const struct wire_entry *e)
 {
 	/* When memory is short cert_add() itself raises the low end. */
 	(void) cert_add(o->cert, index, table_origin(o, &e->txid), o->keys, e->n_keys);
+	marks_add(o->marks, index, e, o->keys);
+}
+
+/* T1 */
+static void
+skip_up_to(struct order *o, uint64_t index)
+{
+	cert_forget_below(o->cert, index + 1);
+	marks_forget(o->marks, index);
 }
 
 void
@@ -94,15 +104,15 @@ table_append(struct order *o, uint64_t index, const struct raft_entry *entry)
 	if (entry->type != RAFT_ENTRY_DATA)
 		return;
 	if (!wire_entry_decode(&e, entry->data, entry->len))
-		cert_forget_below(o->cert, index + 1);
+		skip_up_to(o, index);
 	else if (e.kind == WIRE_ENTRY_EPOCH)
-		table_epoch(o, &e.txid);
+		table_epoch(o, index, &e);
 	else if (e.kind == WIRE_ENTRY_TXN)
 	{
 		if (table_keys(o, &e))
 			table_add(o, index, &e);
 		else
-			cert_forget_below(o->cert, index + 1);
+			skip_up_to(o, index);
 	}
 }
 
@@ -110,6 +120,7 @@ void
 table_truncate(struct order *o, uint64_t from)
 {
 	cert_truncate(o->cert, from);
+	marks_truncate(o->marks, from);
 }
 
 /* Build the table from the log's tail.  false: out of memory, or the log cannot
@@ -128,6 +139,9 @@ table_load(struct order *o)
 	if (from < first)
 		from = first;
 
+	o->marks = marks_create(o->opt.certification_memory / 4, from);
+	if (o->marks == NULL)
+		return false;
 	o->cert = cert_create(o->opt.certification_memory, from);
 	if (o->cert == NULL)
 		return false;
@@ -135,7 +149,7 @@ table_load(struct order *o)
 	{
 		if (!o->ops.log_entry(o->arg, index, &entry))
 		{
-			cert_forget_below(o->cert, last + 1);
+			skip_up_to(o, last);
 			return false;
 		}
 		table_append(o, index, &entry);

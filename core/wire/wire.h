@@ -77,6 +77,11 @@ struct wire_txid
 #define WIRE_TXN_FINISH		0x10	/* COMMIT PREPARED or ROLLBACK PREPARED */
 #define WIRE_TXN_REPAIR		0x20	/* its origin holds no locks for its keys, so it is also
 									 * certified against that node's entries; version 3 only */
+#define WIRE_TXN_SERIAL		0x40	/* has marks (core/serial); a TXN of version 3 only */
+#define WIRE_TXN_SOLO		0x80	/* ... and starts or continues a solo run */
+
+#define WIRE_READS_HEADER	12
+#define WIRE_SERIAL_OVERHEAD	(4 + WIRE_READS_HEADER)
 
 struct wire_entry
 {
@@ -98,7 +103,22 @@ struct wire_entry
 	uint32_t	len;			/* changes */
 	uint32_t	plain_len;		/* data is a block of LZ4 that expands to so many; 0: is plain */
 	const void *data;
+	/* WIRE_TXN_SERIAL: what it wrote, as encoded boxes */
+	uint32_t	marks_len;
+	const void *marks;
+	/* ... and what it read.  These are in the proposal only, and all 0 if there are no reads. */
+	uint32_t	reads_len;
+	const void *reads;
+	uint64_t	snapshot;		/* it has seen all entries up to this one */
+	uint32_t	reserve_ms;		/* if it loses, protect its retry for so long */
 };
+
+/* How many of a proposal's len bytes go into the log */
+static inline size_t
+wire_entry_logged_len(const struct wire_entry *e, size_t len)
+{
+	return e->reads_len > 0 ? len - WIRE_READS_HEADER - e->reads_len : len;
+}
 
 /* Size of an entry's changes as they are applied */
 static inline uint32_t
@@ -154,8 +174,11 @@ enum wire_reject_reason
 	WIRE_REJECT_TOO_OLD = 2,	/* seen is below the window: 40001 */
 	WIRE_REJECT_RETRY = 3,		/* not taken (hand-over, stale epoch); send again */
 	WIRE_REJECT_MALFORMED = 4,
-	WIRE_REJECT_FENCED = 5		/* a key is held for a DDL statement: 40001; or see
+	WIRE_REJECT_FENCED = 5,		/* a key is held for a DDL statement: 40001; or see
 								 * wire_is_row_fenced() */
+	/* only for WIRE_TXN_SERIAL, hence from version 6 on */
+	WIRE_REJECT_READS = 6,		/* something that it read has changed: 40001 */
+	WIRE_REJECT_RESERVED = 7	/* another transaction's retry goes first; send again later */
 };
 
 struct wire_propose

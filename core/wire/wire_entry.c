@@ -19,6 +19,9 @@
  * release 1.6 introduced.  It has the layout of version 2, with a plain length of 0 if the
  * data is not compressed.  All others are written in version 1.
  *
+ * With WIRE_TXN_SERIAL, the data is followed by marks length u32 | marks.  A proposal may go on
+ * with snapshot u64 | reserve_ms u32 | reads up to its end, which the leader cuts off.
+ *
  * A key is hash u64 | mode u8, with KEY_HAS_SEEN in mode when seen u64 follows,
  * which is so when it differs from the entry's.  There is one encoding for each
  * entry: whatever decodes, encodes to the same bytes, but for the unused ones.  These
@@ -45,9 +48,6 @@
 
 #define KEY_HAS_SEEN		0x80
 
-#define ALL_FLAGS			(WIRE_TXN_WAIT_ALL | WIRE_TXN_DDL | WIRE_TXN_LARGE | \
-							 WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)
-
 _Static_assert(TXN_SIZE + PLAIN_LEN_SIZE + WIRE_MAX_KEYS * WIRE_KEY_MAX_SIZE + WIRE_MAX_PAYLOAD <= WIRE_MAX_ENTRY,
 			   "the largest entry must fit");
 _Static_assert(TXN_SIZE + PLAIN_LEN_SIZE == WIRE_TXN_OVERHEAD, "origins budget their keys by this size");
@@ -59,7 +59,8 @@ static bool
 prefix_is_valid(const struct wire_entry *e)
 {
 	return e->kind >= WIRE_ENTRY_TXN && e->kind <= WIRE_ENTRY_EPOCH &&
-		(e->flags & ~ALL_FLAGS) == 0 && !(e->extended && e->kind == WIRE_ENTRY_EPOCH) &&
+		((e->flags & WIRE_TXN_SERIAL) ? e->extended && e->kind == WIRE_ENTRY_TXN : !(e->flags & WIRE_TXN_SOLO)) &&
+		!(e->extended && e->kind == WIRE_ENTRY_EPOCH) &&
 		(e->extended || (e->flags & WIRE_TXN_REPAIR) == 0) &&
 		e->txid.origin >= 1 && e->txid.origin <= RAFT_MAX_MEMBERS;
 }
@@ -101,7 +102,34 @@ decode_lengths(struct bytes_in *in, struct wire_entry *e, unsigned version)
 size_t
 wire_entry_size(const struct wire_entry *e)
 {
-	return TXN_SIZE + PLAIN_LEN_SIZE + (size_t) e->n_keys * WIRE_KEY_MAX_SIZE + e->len;
+	return TXN_SIZE + PLAIN_LEN_SIZE + (size_t) e->n_keys * WIRE_KEY_MAX_SIZE + e->len +
+		((e->flags & WIRE_TXN_SERIAL) ? (size_t) WIRE_SERIAL_OVERHEAD + e->marks_len + e->reads_len : 0);
+}
+
+static void
+encode_serial(struct bytes_out *out, const struct wire_entry *e)
+{
+	bytes_out32(out, e->marks_len);
+	bytes_out_raw(out, e->marks, e->marks_len);
+	if (e->reads_len == 0)
+		return;
+	bytes_out64(out, e->snapshot);
+	bytes_out32(out, e->reserve_ms);
+	bytes_out_raw(out, e->reads, e->reads_len);
+}
+
+static bool
+decode_serial(struct bytes_in *in, struct wire_entry *e)
+{
+	e->marks_len = bytes_in32(in);
+	e->marks = bytes_in_raw(in, e->marks_len);
+	if (bytes_in_done(in))
+		return true;
+	e->snapshot = bytes_in64(in);
+	e->reserve_ms = bytes_in32(in);
+	e->reads = in->p;
+	e->reads_len = (uint32_t) (in->end - in->p);
+	return in->ok && e->reads_len > 0;
 }
 
 static void
@@ -164,6 +192,8 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 			for (uint32_t i = 0; i < e->n_keys; i++)
 				encode_key(&out, &keys[i], e->seen);
 			bytes_out_raw(&out, e->data, e->len);
+			if (e->flags & WIRE_TXN_SERIAL)
+				encode_serial(&out, e);
 			break;
 		case WIRE_ENTRY_FRAGMENT:
 			bytes_out32(&out, e->fragment_no);
@@ -227,6 +257,8 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 			break;
 	}
 	e->data = bytes_in_raw(&in, e->len);
+	if (e->flags & WIRE_TXN_SERIAL)
+		return decode_serial(&in, e);
 	return bytes_in_done(&in);
 }
 

@@ -259,7 +259,7 @@ encode_propose_ack(struct bytes_out *out, const struct wire_propose_ack *a)
 	{
 		const struct wire_reject *reject = &a->reject[i];
 
-		if (reject->reason < WIRE_REJECT_CONFLICT || reject->reason > WIRE_REJECT_FENCED)
+		if (reject->reason < WIRE_REJECT_CONFLICT || reject->reason > WIRE_REJECT_RESERVED)
 			out->ok = false;
 		bytes_out64(out, reject->seq);
 		bytes_out8(out, reject->reason);
@@ -601,7 +601,7 @@ decode_propose_ack(struct bytes_in *in, struct wire_propose_ack *a)
 		reject->reason = bytes_in8(in);
 		reject->index = bytes_in64(in);
 		reject->hash = bytes_in64(in);
-		if (reject->reason < WIRE_REJECT_CONFLICT || reject->reason > WIRE_REJECT_FENCED)
+		if (reject->reason < WIRE_REJECT_CONFLICT || reject->reason > WIRE_REJECT_RESERVED)
 			in->ok = false;
 	}
 }

@@ -679,7 +679,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(24 + 20, 2);
 	REFUSED_WITH(24 + 22, 0x80);
 	REFUSED_WITH(24 + 24 + 8, 0);	/* reason */
-	REFUSED_WITH(24 + 24 + 8, WIRE_REJECT_FENCED + 1);
+	REFUSED_WITH(24 + 24 + 8, WIRE_REJECT_RESERVED + 1);
 
 	memset(&m, 0, sizeof(m));
 	m.version = 5;

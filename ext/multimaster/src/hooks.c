@@ -59,6 +59,7 @@
 #include "replay/write_guard.h"
 #include "result/result.h"
 #include "sequence/sequence.h"
+#include "serial/serial.h"
 #include "shield/shield.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
@@ -104,6 +105,7 @@ run_utility(MtmUtility *call)
 static const MtmUtilityStep utility_steps[] = {
 	mtm_doom_utility,			/* not in a block that was aborted for the applier */
 	mtm_reads_snapshot_utility, /* COPY TO, CALL and the like of a strong read wait */
+	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
@@ -168,7 +170,8 @@ static inline bool
 is_plain_query(const QueryDesc *query)
 {
 	return !mtm_doom_pending && mtm_read_consistency != MTM_READ_STRONG && mtm_shared != NULL &&
-		mtm_shared->node_used && !mtm_session_is_closed() && query->plannedstmt->resultRelations == NIL;
+		mtm_shared->node_used && !mtm_session_is_closed() && query->plannedstmt->resultRelations == NIL &&
+		!IsolationIsSerializable();
 }
 
 static void
@@ -187,7 +190,11 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_gate_executor_start(query, eflags, up_to_date);
 	mtm_guard_executor_start(query, eflags);
 	mtm_extension_executes(query->plannedstmt);
+	if (IsolationIsSerializable())
+		mtm_serial_executor_start(query);
 	start(query, eflags);
+	if (IsolationIsSerializable())
+		mtm_serial_executor_started(query, eflags);
 	mtm_reads_executor_started();
 	mtm_own_tables_query(query, eflags);
 	mtm_redirect_loaded();
@@ -210,6 +217,8 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 	(prev_executor_run ? prev_executor_run : standard_ExecutorRun) (MTM_EXECUTOR_RUN_ARGUMENTS);
 	if (resumed)
 		mtm_reads_resumed();
+	if (IsolationIsSerializable())
+		mtm_serial_executor_ran();
 }
 
 /* ---- an object is looked up, made, changed or dropped ---- */
@@ -248,6 +257,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	if (!changes)
 		return;
 	/* what others refuse has not happened */
+	if (access == OAT_TRUNCATE)
+		mtm_serial_truncate(object);
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_definitions_object_access(access, class, object);
 	mtm_result_object_access(access, class, object, sub, arg);

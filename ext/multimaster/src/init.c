@@ -37,6 +37,7 @@
 #include "peer/peer.h"
 #include "row_wait/row_wait.h"
 #include "sequence/sequence.h"
+#include "serial/serial.h"
 #include "shield/shield.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
@@ -187,6 +188,7 @@ _PG_init(void)
 	mtm_lock_init();
 	mtm_usage_init();
 	mtm_capture_init();
+	mtm_serial_init();
 	mtm_row_wait_init();
 	mtm_calls_init();
 	mtm_journal_init();

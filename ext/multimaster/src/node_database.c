@@ -21,6 +21,7 @@
 #include "journal/journal.h"
 #include "lock/lock.h"
 #include "node/node.h"
+#include "serial/serial.h"
 #include "turn/turn.h"
 
 /* how often it is seen whether all transactions before an orphan have ended */
@@ -159,6 +160,7 @@ mtm_database_open(const MtmNodeConfig *node, struct log_store *store, uint64 *ap
 void
 mtm_database_start(uint64 applied)
 {
+	mtm_serial_start();
 	mtm_turn_start(applied);
 	mtm_throttle_start(applied);
 }
@@ -205,9 +207,12 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 					 uint64 ticket)
 {
 	struct wire_entry e;
-	bool		is_txn = !skip && wire_entry_decode(&e, entry->data, entry->len);
-	unsigned	flags = is_txn ? e.flags : 0;
+	bool		is_data = entry->type == RAFT_ENTRY_DATA && wire_entry_decode(&e, entry->data, entry->len);
+	bool		is_txn = is_data && !skip;
+	unsigned	flags = is_txn ? e.flags & ~(WIRE_TXN_SERIAL | WIRE_TXN_SOLO) : 0;
 
+	if (is_data)
+		mtm_serial_decided(index, &e, local);
 	mtm_claims_decided(index, entry);
 	mtm_throttle_decided(index, is_txn ? &e : NULL);
 	/* in order: while the past is being read, this one's time comes */

@@ -53,6 +53,7 @@
 #include "../node/node.h"
 #include "../notify/notify.h"
 #include "../sequence/sequence.h"
+#include "../serial/serial.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
 #include "commit.h"
@@ -60,6 +61,9 @@
 
 /* Streamed fragments that share one round of messages and flushes */
 #define STREAMED_TOGETHER	4
+
+/* How often a proposal is repeated while a starving SERIALIZABLE transaction goes first */
+#define MAX_RESERVED_NAP_MS	50
 
 int			mtm_commit_wait;
 
@@ -141,6 +145,8 @@ raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys,
 {
 	Oid			relid = InvalidOid;
 
+	if (slot->reject_reason == WIRE_REJECT_READS)
+		mtm_serial_raise_conflict(slot->reject_hash, slot->reject_index);
 	if (slot->reject_reason == WIRE_REJECT_CONFLICT || slot->reject_reason == WIRE_REJECT_FENCED)
 	{
 		mtm_two_phase_rejected(slot->reject_hash);
@@ -326,6 +332,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	uint64		left;
 	char	   *data;
 	char	   *buf;
+	void	   *boxes;
 	size_t		buf_size;
 	size_t		len;
 	uint64		seen;
@@ -362,6 +369,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 		mtm_compress_changes(&e, palloc(left));
 	e.commit_time_us = now;
 	e.n_keys = n_keys;
+	boxes = mtm_serial_attach(&e, template);
 	keys = palloc(sizeof(*keys) * Max(n_keys, 1));
 	buf_size = wire_entry_size(&e) + 64;
 	buf = palloc(buf_size);
@@ -396,6 +404,8 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	pfree(buf);
 	pfree(keys);
 	pfree(data);
+	if (boxes != NULL)
+		pfree(boxes);
 	return true;
 }
 
@@ -566,6 +576,12 @@ mtm_commit_order(void)
 			/* other nodes would take the wait for their own lag */
 			now = GetCurrentTimestamp();
 		}
+		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_RESERVED)
+		{
+			mtm_txn_open(current.number, attempt);
+			mtm_fence_nap(Min(2 * attempt, MAX_RESERVED_NAP_MS));
+			now = GetCurrentTimestamp();
+		}
 	}
 
 	/* C2: nothing but the commit itself from here on */
@@ -638,6 +654,7 @@ pre_commit(void)
 	mtm_unseen_check();
 	mtm_sequence_pre_commit();
 	mtm_build_pre_commit();
+	mtm_serial_pre_commit();
 	if (mtm_writeset_is_empty())
 	{
 		(void) mtm_in_doubt_check_serializable(TransactionIdIsValid(GetTopTransactionIdIfAny()), true);
@@ -692,6 +709,7 @@ mtm_commit_forget(bool in_log)
 	mtm_truth_end();
 	forget_id(in_log);
 	mtm_row_fence_end(in_log);
+	mtm_serial_end(in_log);
 	mtm_sequence_end();
 	mtm_notify_end();
 	mtm_two_phase_end();
@@ -833,6 +851,7 @@ mtm_commit_transaction(XactEvent event)
 			break;
 
 		case XACT_EVENT_PRE_PREPARE:
+			mtm_serial_pre_prepare();
 			mtm_two_phase_pre_prepare();
 			break;
 

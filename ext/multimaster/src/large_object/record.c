@@ -29,6 +29,7 @@
 #include "utils/rel.h"
 
 #include "../capture/capture.h"
+#include "../serial/serial.h"
 #include "../turn/turn.h"
 #include "large_object_private.h"
 
@@ -57,6 +58,7 @@ add_key(Oid object, uint64 seen)
 {
 	uint64		all = all_objects_key();
 
+	mtm_serial_write_large_object(object);
 	(void) mtm_key_set_add(all, LargeObjectRelationId, hash_bytes_uint32_extended(object, all),
 						   CERT_UPDATE, seen, MTM_KEY_WRITE);
 }

@@ -85,4 +85,5 @@ mtm_turn_init(void)
 						8 * sizeof(MtmTurnEntry), init_memory);
 	mtm_group_init();
 	mtm_reads_init();
+	mtm_snapshot_index_init();
 }

@@ -91,6 +91,7 @@ mtm_turn_start(uint64 applied)
 		s->decided = applied;
 		s->recorded = applied;
 		s->queue_head = s->queue_tail = 0;
+		mtm_snapshot_index_reset();
 		mtm_shared->turn_ready = true;
 	}
 	SpinLockRelease(&s->mutex);
@@ -216,6 +217,7 @@ void
 mtm_turn_begin_commit(uint64 index, TimestampTz commit_time, TransactionId own)
 {
 	Assert(!in_turn_commit);
+	mtm_snapshot_index_note(index);
 	mtm_position_begin(mtm_shared->origin, index);
 	has_note = mtm_position_note(index, own);
 	mtm_origin_setup(mtm_shared->origin);

@@ -13,6 +13,7 @@
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 reads.c		waiting until this node has applied enough
  *	 snapshot.c		replacing a transaction's snapshot after such a wait
+ *	 snapshot_index.c	how much of the log a snapshot sees
  *	 fragments.c	how far back the log is needed for large transactions
  *	 shared.c		the memory of all that
  *
@@ -361,6 +362,20 @@ extern void mtm_wait_strong(void);
  */
 extern void mtm_renew_transaction_snapshot(Snapshot copy);
 
+/* A snapshot sees all entries up to low, and none above high.  COMMIT PREPARED is not accounted for. */
+typedef struct MtmSnapshotIndex
+{
+	uint64		low;
+	uint64		high;
+} MtmSnapshotIndex;
+
+extern MtmSnapshotIndex mtm_snapshot_index(Snapshot snapshot);
+/* Had this transaction ended when the snapshot was taken? */
+extern bool mtm_snapshot_contains(Snapshot snapshot, FullTransactionId xid);
+/* For turn.c: the current transaction is about to make the entries up to index visible */
+extern void mtm_snapshot_index_note(uint64 index);
+extern void mtm_snapshot_index_reset(void);
+
 typedef enum MtmReadConsistency
 {
 	MTM_READ_LOCAL,
@@ -422,5 +437,6 @@ extern void mtm_reads_subtransaction(SubXactEvent event);
 
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
+extern void mtm_snapshot_index_init(void);
 
 #endif							/* MTM_TURN_H */
