@@ -97,6 +97,8 @@ def parse_arguments():
         parser.error(f"unknown feature {min(unknown)}; the features are {', '.join(sorted(mode.FEATURES))}")
     if arguments.quick:
         arguments.without |= set(mode.SLOW_FEATURES)
+    if os.environ.get("MTM_RELEASE", "present") != "present":
+        arguments.without |= {"strict"} & set(mode.FEATURES)
     if arguments.script:
         try:
             arguments.steps = parse_script(arguments.script.read_text(encoding="utf-8"))

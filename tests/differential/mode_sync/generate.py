@@ -10,7 +10,7 @@ FEATURES = {
     "hidden_writes": 0.15, "large": 0.08, "large_objects": 0.2, "long_values": 0.6, "looping_triggers": 0.04,
     "maintenance": 0.6, "many_rows": 0.4, "many_tables": 0.15, "outages": 0.35, "partitions": 0.5, "prepared": 0.3,
     "privileges": 0.4, "replica_triggers": 0.6, "row_security": 0.4, "sequences": 0.4, "settings": 0.8,
-    "stored_settings": 0.25, "triggers": 0.6, "user_types": 0.6,
+    "stored_settings": 0.25, "strict": 0.4, "triggers": 0.6, "user_types": 0.6,
 }
 SLOW_FEATURES = ("large", "looping_triggers")
 

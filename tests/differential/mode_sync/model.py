@@ -45,6 +45,9 @@ TABLE_LIMITS = [
     32,                 # FIRST_RELATIONS, KNOWN_RELATIONS
 ]
 
+STRICT = ["SET multimaster.lock_waits = always", "SET multimaster.read_consistency = strong",
+          "SET multimaster.serializable = cluster"]
+
 SETTINGS = {
     "DateStyle": ["'SQL, DMY'", "'Postgres, YMD'", "German"],
     "IntervalStyle": ["sql_standard", "iso_8601", "postgres_verbose"],
@@ -106,7 +109,10 @@ class Generator(random.Random):
     def __init__(self, seed, features):
         super().__init__(seed)
         # Each history has only some features, types and settings, so that those meet often.
-        self.features = {name for name, share in features.items() if self.chance(share)}
+        self.features = {name for name, share in features.items() if name != "strict" and self.chance(share)}
+        # Drawn separately, so that a seed has the same history at both consistency levels.
+        if random.Random(f"strict {seed}").random() < features["strict"]:
+            self.features.add("strict")
         self.types = self.sample(BUILT_IN, 4)
         self.types += self.sample(USER_DEFINED, 2) if self.has("user_types") else []
         self.types += self.sample(CONTRIB, 2) if self.has("contrib") else []
@@ -161,7 +167,8 @@ class Generator(random.Random):
         return f"rpad(lib.noise({noise}, {next(self.numbers)}), {size}, '/a')"
 
     def settings(self):
-        return [f"SET {name} = {self.choice(SETTINGS[name])}" for name in self.setting_names if self.chance(0.25)]
+        return (STRICT if self.has("strict") else []) + [
+            f"SET {name} = {self.choice(SETTINGS[name])}" for name in self.setting_names if self.chance(0.25)]
 
     def require(self, statements):
         """Creates the objects that the statements mention, before any concurrent steps."""
