@@ -24,6 +24,8 @@ for my $node (1, 2)
 
 is(($c->try(1, 'SET multimaster.advisory_locks = cluster; SELECT pg_advisory_lock(1)'))[1] =~ s/:.*//sr, '55000',
 	'cluster-wide locks are refused until the upgrade is finished');
+is(($c->try(1, 'BEGIN ISOLATION LEVEL SERIALIZABLE; SET multimaster.serializable = cluster; TABLE t'))[1] =~ s/:.*//sr, '55000',
+	'and so is SERIALIZABLE across nodes');
 
 sub add { my ($id) = @_; return "UPDATE t SET v = v + 1 WHERE id = $id"; }
 
