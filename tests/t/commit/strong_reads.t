@@ -99,6 +99,29 @@ for my $protocol (sort keys %send)
 	}
 }
 
+# --- reads that no query begins ---
+
+{
+	my $w = reader($STRONG, 'BEGIN');
+	my $lo_open = $here->query("SELECT 'lo_open'::regproc::oid");
+	my $INV_READ = 0x40000;
+	while_behind($w, sub {
+		$there->query("SELECT lo_from_bytea(7, 'x')");
+		$w->put('F', pack 'N n n (N/a*)2 n', $lo_open, 0, 2, 7, $INV_READ, 0) });
+	is($w->answer, 'T', 'a function call message finds a new large object');
+
+	$there->query('CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent)');
+	$w = reader($STRONG);
+	$send{simple}->($w, 'COPY child FROM STDIN');
+	$w->wait_for('G');
+	while_behind($w, sub { $there->query('INSERT INTO parent VALUES (1)'); $w->put('d', "1\n"); $w->put('c', '') });
+	is($w->answer, 'I', 'the foreign key check of COPY sees what was committed while the data was sent');
+
+	my $has_role = "SELECT count(*) FROM pg_roles WHERE rolname = 'newcomer'";
+	$c->session(2, setup => [$STRONG])->query('CREATE ROLE newcomer');
+	is($here->query($has_role), 1, 'DDL is visible without a strong read, as a login needs');
+}
+
 # --- a snapshot that is taken already ---
 
 for my $sql ('SELECT v FROM t', 'COPY t TO STDOUT')

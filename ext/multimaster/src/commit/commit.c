@@ -127,6 +127,13 @@ current_txid(void)
 	return (struct wire_txid) {.origin = mtm_my_id(),.epoch = current.epoch,.number = current.number};
 }
 
+/* A login reads roles, privileges and settings before a strong read could wait for them */
+static bool
+waits_for_all(void)
+{
+	return mtm_commit_wait == MTM_COMMIT_WAIT_ALL || (mtm_read_consistency == MTM_READ_STRONG && mtm_key_set_has_ddl());
+}
+
 static uint8
 strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash)
 {
@@ -358,7 +365,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 		e.flags |= WIRE_TXN_DDL;
 	if (mtm_writeset_has_repair())
 		e.flags |= WIRE_TXN_REPAIR;
-	if (mtm_commit_wait == MTM_COMMIT_WAIT_ALL)
+	if (waits_for_all())
 		e.flags |= WIRE_TXN_WAIT_ALL;
 	e.flags |= mtm_two_phase_flags();
 	data = palloc(Max(left, 1));
@@ -597,7 +604,7 @@ mtm_commit_order(void)
 	after_commit.prepared = false;
 	after_commit.wait_standbys = mtm_wal_waits_for_standbys();
 	after_commit.flush = mtm_writeset_wrote_local() || mtm_wal_commit_needs_flush();
-	after_commit.wait_all = (mtm_commit_wait == MTM_COMMIT_WAIT_ALL);
+	after_commit.wait_all = waits_for_all();
 	mtm_turn_begin_commit(index, now, mtm_two_phase_flags() == 0 ?
 						  GetTopTransactionIdIfAny() : InvalidTransactionId);
 	MemoryContextSwitchTo(old);

@@ -38,6 +38,7 @@
 #include "storage/latch.h"
 #include "storage/proc.h"
 #include "tcop/pquery.h"
+#include "tcop/tcopprot.h"
 #include "utils/inval.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
@@ -86,6 +87,11 @@ static TimestampTz strong_message = 0;
 
 /* The same while a message runs a portal that got its snapshot earlier: Execute, FETCH */
 static TimestampTz resumed_message = 0;
+
+/* The message with a COPY FROM whose foreign keys have yet to be checked */
+static TimestampTz copy_message = 0;
+
+static void renew_active_snapshot(void);
 
 bool
 mtm_wait_applied(uint64 index, int64 timeout_ms)
@@ -239,10 +245,32 @@ mtm_wait_strong(void)
 	(void) wait_strong(never_gives_up);
 }
 
-static bool
-is_refused_later(void)
+static GucSource
+source_of(const char *setting)
 {
-	return mtm_session_is_closed() && !mtm_allow_stale_reads;
+	int			n;
+	struct config_generic **all = mtm_guc_variables(&n);
+
+	for (int i = 0; i < n; i++)
+	{
+		if (strcmp(all[i]->name, setting) == 0)
+			return all[i]->source;
+	}
+	return PGC_S_DEFAULT;
+}
+
+/* A session that asks for stale reads gets them, even if strong reads are the database's default */
+static bool
+prefers_stale_reads(void)
+{
+	return mtm_allow_stale_reads && source_of("multimaster.allow_stale_reads") > source_of("multimaster.read_consistency");
+}
+
+/* Without a wait, admin/gate.c decides what may be read */
+static bool
+is_left_to_gate(void)
+{
+	return mtm_session_is_closed() && (!mtm_allow_stale_reads || prefers_stale_reads());
 }
 
 static inline bool
@@ -284,7 +312,7 @@ catch_up(Snapshot copy)
 	waited_message = GetCurrentStatementStartTimestamp();
 	PG_TRY();
 	{
-		if (!wait_strong(is_refused_later))
+		if (!wait_strong(is_left_to_gate))
 			waited_message = 0;
 		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 		{
@@ -303,6 +331,14 @@ catch_up(Snapshot copy)
 	return waited_message != 0;
 }
 
+/* A function call message, as libpq sends for large objects, has neither a query nor a portal */
+static bool
+is_fast_path_call(void)
+{
+	return MyBackendType == B_BACKEND && IsNormalProcessingMode() && debug_query_string == NULL && ActivePortal == NULL &&
+		error_context_stack == NULL && ActiveSnapshotSet();
+}
+
 void
 mtm_reads_namespace_search(void)
 {
@@ -311,7 +347,8 @@ mtm_reads_namespace_search(void)
 		return;
 	if (IsolationUsesXactSnapshot() && (MyBackendType != B_BACKEND || get_snapshot_state() != SNAPSHOT_UNUSED))
 		return;
-	(void) catch_up(NULL);
+	if (catch_up(NULL) && !IsolationUsesXactSnapshot() && is_fast_path_call())
+		renew_active_snapshot();
 	AcceptInvalidationMessages();
 }
 
@@ -391,6 +428,9 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 			refuse_weak_snapshot();
 		return get_snapshot_state() == SNAPSHOT_FINAL;
 	}
+	/* the client may have committed the referenced rows while it was sending the data */
+	if (copy_message == GetCurrentStatementStartTimestamp() && InNoForceRLSOperation())
+		copy_message = strong_message = waited_message = 0;
 	if (!needs_snapshot() || query->snapshot->snapshot_type != SNAPSHOT_MVCC)
 		return true;
 	if (!wait_for_message())
@@ -475,6 +515,8 @@ mtm_reads_snapshot_utility(MtmUtility *call)
 {
 	const Node *stmt = call->pstmt->utilityStmt;
 
+	if (IsA(stmt, CopyStmt) && ((const CopyStmt *) stmt)->is_from)
+		copy_message = GetCurrentStatementStartTimestamp();
 	if (has_transaction_snapshot() && ActiveSnapshotSet())
 	{
 		/* the others are refused when they come to a query */
@@ -510,14 +552,16 @@ mtm_reads_utility(MtmUtility *call)
 	if (begin && strong_reads())
 	{
 		require_synchronous();
-		mtm_require_readable();
+		/* the driver of a monitoring tool may send BEGIN */
+		if (!mtm_serves() && source_of("multimaster.read_consistency") >= PGC_S_CLIENT && !prefers_stale_reads())
+			mtm_require_readable();
 	}
 	mtm_utility_next(call);
 	if (!(begin || set) || had_snapshot || !strong_reads() || !IsolationUsesXactSnapshot())
 		return;
 	/* SET TRANSACTION SNAPSHOT, or a process whose snapshot will not be renewed */
 	if (FirstSnapshotSet ||
-		(MyBackendType != B_BACKEND && get_snapshot_state() == SNAPSHOT_UNUSED && wait_strong(is_refused_later)))
+		(MyBackendType != B_BACKEND && get_snapshot_state() == SNAPSHOT_UNUSED && wait_strong(is_left_to_gate)))
 		set_snapshot_state(SNAPSHOT_FINAL);
 }
 
