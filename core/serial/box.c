@@ -12,8 +12,6 @@
 
 #include "../base/bytes.h"
 
-#define POINT_SIZE	17
-
 static unsigned
 position_of(const struct box *b, uint64_t column)
 {
@@ -110,16 +108,6 @@ bool
 box_same_group(const struct box *a, const struct box *b)
 {
 	return a->table == b->table && a->n > 0 && b->n > 0 && a->interval[0].column == b->interval[0].column;
-}
-
-size_t
-box_size(const struct box *b)
-{
-	size_t		size = BOX_MIN_SIZE;
-
-	for (unsigned i = 0; i < b->n; i++)
-		size += POINT_SIZE + (b->interval[i].low != b->interval[i].high ? sizeof(uint64_t) : 0);
-	return size;
 }
 
 void

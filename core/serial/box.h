@@ -48,7 +48,6 @@ extern void box_extend(struct box *a, const struct box *b);
 extern int	box_compare(const void *a, const void *b);
 /* Have they the same table and the same first column? */
 extern bool box_same_group(const struct box *a, const struct box *b);
-extern size_t box_size(const struct box *b);
 extern void box_encode(struct bytes_out *out, const struct box *b);
 extern bool box_decode(struct bytes_in *in, struct box *b);
 

@@ -39,6 +39,7 @@ AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on
 RESTORE_MUTATIONS = report-unflushed end-too-late no-gossip no-self-check promises-kept always-adopt never-adopt
 COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost base-counted truncate-keeps-shares \
 	truncated-joins
+SERIAL_MUTATIONS = no-reads found-rows-only no-old-mark late-snapshot snapshot-in-run own-run-after-restart no-local-check
 LOCK_MUTATIONS := $(sort $(shell sed -n 's/.*lock_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/lock/*.c sim_lock*.c))
 MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CORE)/raft/*.c))
 
@@ -84,7 +85,8 @@ run-%: %
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
 	$(addprefix caught-resolve-,$(RESOLVE_MUTATIONS)) \
 	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS)) \
-	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS)) $(addprefix caught-lock-,$(LOCK_MUTATIONS))
+	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS)) $(addprefix caught-lock-,$(LOCK_MUTATIONS)) \
+	$(addprefix caught-serial-,$(SERIAL_MUTATIONS))
 
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
@@ -100,7 +102,7 @@ caught-$(1)-%: sim_$(1)
 		{ echo "MUTATE_$$*: NOT CAUGHT within $(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
-$(foreach sim,model merge resolve journal agree restore columns lock,$(eval $(call caught,$(sim))))
+$(foreach sim,model merge resolve journal agree restore columns lock serial,$(eval $(call caught,$(sim))))
 
 # The rules are all in core/raft
 sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(wildcard $(CORE)/raft/*.c) $(HEADERS)
