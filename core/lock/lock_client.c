@@ -49,12 +49,7 @@ struct owner
 {
 	lock_handle newest;
 	uint32_t	n_lost;
-};
-
-struct exceptions
-{
-	unsigned	n;
-	uint64_t	key[LOCK_MAX_EXCEPTIONS];
+	struct lock_keys taken;
 };
 
 struct cover
@@ -64,7 +59,7 @@ struct cover
 	uint64_t	index;
 	uint8_t		mode;
 	bool		used;			/* since the last sweep */
-	struct exceptions exceptions;
+	struct lock_keys exceptions;
 };
 
 /* C2 */
@@ -77,7 +72,8 @@ struct stream
 	uint64_t	poll;			/* to be answered */
 	bool		survey;			/* ... with the local waits */
 	bool		lease_asked;	/* in the last ping */
-	struct exceptions incoming; /* for the next COVER */
+	bool		suspect;		/* lock_client_suspect_local() */
+	struct lock_keys incoming;	/* for the next COVER or REFUSE */
 	unsigned	n_returns;
 };
 
@@ -450,6 +446,12 @@ lock_suspect(struct lock_client *c, lock_handle h)
 	enqueue(c, h);
 }
 
+const struct lock_keys *
+lock_taken_keys(const struct lock_client *c, uint16_t owner)
+{
+	return &c->owner[owner].taken;
+}
+
 void
 lock_release(struct lock_client *c, lock_handle h)
 {
@@ -536,6 +538,8 @@ take_answer(struct lock_client *c, const struct lock_client_ops *ops, const stru
 	s->claim.state = state;
 	s->claim.index = r->value;
 	s->told = state == LOCK_GRANTED;
+	if (state == LOCK_REFUSED)
+		c->owner[s->claim.owner].taken = c->stream.incoming;
 	ops->wake(ops->arg, s->claim.owner);
 }
 
@@ -544,6 +548,12 @@ take_record(struct lock_client *c, const struct lock_client_ops *ops, const stru
 {
 	struct cover *cover;
 
+	if (r->flags & LOCK_WAIT_LOCAL)
+	{
+		if (ops->end_wait != NULL && r->owner < c->n_owners)
+			ops->end_wait(ops->arg, (uint16_t) r->owner, r->ticket, r->what == WIRE_LOCK_DEADLOCK);
+		return;
+	}
 	switch (r->what)
 	{
 		case WIRE_LOCK_GRANT:
@@ -551,6 +561,7 @@ take_record(struct lock_client *c, const struct lock_client_ops *ops, const stru
 			break;
 		case WIRE_LOCK_REFUSE:
 			take_answer(c, ops, r, LOCK_REFUSED);
+			c->stream.incoming.n = 0;
 			break;
 		case WIRE_LOCK_DEADLOCK:
 			take_answer(c, ops, r, LOCK_DEADLOCK);
@@ -686,6 +697,12 @@ open_stream(struct lock_client *c, const struct lock_client_ops *ops, uint64_t t
 	put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_SYNCED});
 }
 
+void
+lock_client_suspect_local(struct lock_client *c)
+{
+	c->stream.suspect = c->urgent = true;
+}
+
 bool
 lock_client_wants_waits(const struct lock_client *c)
 {
@@ -703,11 +720,17 @@ put_all(struct lock_client *c, const struct lock_client_ops *ops, const struct l
 	for (unsigned i = 0; i < stream->n_returns; i++)
 		put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_RETURN,.ticket = c->returns[i].serial,.space = c->returns[i].space});
 	for (unsigned i = 0; stream->survey && i < n_waits; i++)
-		put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_WAITS,.owner = waits[i].waiter,.ticket = waits[i].id,.value = waits[i].blocker});
+		put(c, ops, (struct wire_lock)
+		{
+			.what = WIRE_LOCK_WAITS, .flags = waits[i].flags, .owner = waits[i].waiter, .ticket = waits[i].id,
+			.value = waits[i].blocker
+		});
+	if (stream->suspect)
+		put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_SUSPECT,.flags = LOCK_WAIT_LOCAL});
 	if (stream->poll != 0)
 		put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_POLLED,.ticket = stream->poll});
 	stream->n_returns = 0;
-	stream->survey = false;
+	stream->survey = stream->suspect = false;
 	stream->poll = 0;
 
 	if (now_ms >= stream->ping_due_ms || (lease && !stream->lease_asked))

@@ -49,14 +49,23 @@ struct lock_client_ops
 	/* M7: the session has lost a lock, and must end */
 	void		(*terminate) (void *arg, uint16_t owner);
 	void	   *arg;
+	/* M9: end a local wait that was reported with a flag, by an error or by letting it pass */
+	void		(*end_wait) (void *arg, uint16_t owner, uint64_t id, bool deadlock);
 };
 
 /* M9: a session waits for a local lock of another */
 struct lock_local_wait
 {
-	uint16_t	waiter;
-	uint16_t	blocker;
+	uint32_t	waiter;			/* an owner of this node, or LOCK_OWNER_ON() */
+	uint32_t	blocker;
 	uint64_t	id;				/* distinguishes the waits of one session */
+	uint8_t		flags;
+};
+
+struct lock_keys
+{
+	unsigned	n;
+	uint64_t	key[LOCK_MAX_EXCEPTIONS];
 };
 
 extern size_t lock_client_size(unsigned n_owners, size_t claim_bytes);
@@ -74,6 +83,8 @@ extern lock_handle lock_acquire(struct lock_client *c, const struct lock_claim *
 extern const struct lock_claim *lock_poll(struct lock_client *c, lock_handle h, uint64_t applied, uint64_t now_ms);
 /* Asks for one check whether this wait is part of a deadlock */
 extern void lock_suspect(struct lock_client *c, lock_handle h);
+/* LOCK_SKIP: the keys that came with the owner's last refusal */
+extern const struct lock_keys *lock_taken_keys(const struct lock_client *c, uint16_t owner);
 /* In any state */
 extern void lock_release(struct lock_client *c, lock_handle h);
 extern void lock_release_all(struct lock_client *c, uint16_t owner);
@@ -97,6 +108,8 @@ extern bool lock_entry_revokes(const struct raft_entry *entry, uint8_t id);
 extern void lock_client_decided(struct lock_client *c, const struct lock_client_ops *ops, uint64_t index,
 								const struct raft_entry *entry);
 extern void lock_client_settle(struct lock_client *c, uint64_t serial);
+/* Asks for one check whether a local wait is part of a deadlock */
+extern void lock_client_suspect_local(struct lock_client *c);
 /* If so, collect the local waits now, and pass them to the next flush */
 extern bool lock_client_wants_waits(const struct lock_client *c);
 /* term: order_lock_term().  Returns when to call it again at the latest, or if the term changes. */

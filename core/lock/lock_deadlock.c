@@ -7,6 +7,9 @@
  * existed.  The leader therefore takes two surveys in a row.  It uses only the local waits that are in
  * both, and only those of its own that began before the first.  All of these existed at the same time.
  *
+ * A wait is soft if it can be ended without an error: a place in a queue, an optional request, or a
+ * local wait that its node has marked.  Only a cycle without soft waits is a deadlock.
+ *
  *-------------------------------------------------------------------------
  */
 #include <stdlib.h>
@@ -39,37 +42,59 @@ reach_blocker(struct lock_server *s, const struct lock *blocker, void *arg)
 	return reach(arg, blocker->owner);
 }
 
-bool
-lock_is_in_cycle(struct lock_server *s, const struct lock *l, bool holders_only, uint64_t waiting_before)
+/* Does "from" wait for "to", directly or not? */
+static bool
+waits_for(struct lock_server *s, struct lock_owner *from, const struct lock_owner *to, bool hard_only, bool with_fences,
+		  uint64_t waiting_before)
 {
-	struct search search = {.start = l->owner,.serial = ++s->serial};
+	struct search search = {.start = to,.serial = ++s->serial};
+	const uint8_t ignored = hard_only ? LOCK_TRY | LOCK_OPTIONAL : LOCK_TRY;
 
-	(void) reach(&search, l->owner);
+	(void) reach(&search, from);
 	while (search.to_visit != NULL)
 	{
 		const struct lock_owner *owner = search.to_visit;
 		const struct lock *waits = owner->waits;
 
 		search.to_visit = owner->next_to_visit;
-		/* a fence times out, so it cannot keep a claim waiting for ever */
-		if (waits != NULL && waits->arrival < waiting_before && !(waits->flags & LOCK_TRY) &&
-			(waits->kind == KIND_CLAIM || l->kind != KIND_CLAIM) &&
-			lock_visit_blockers(s, waits, holders_only, reach_blocker, &search))
+		if (waits != NULL && waits->arrival < waiting_before && !(waits->flags & ignored) &&
+			(waits->kind == KIND_CLAIM || with_fences) && lock_visit_blockers(s, waits, hard_only, reach_blocker, &search))
 			return true;
 		for (size_t i = 0; owner->n_edges > 0 && i < s->n_edges; i++)
 		{
-			if (s->edge[i].waiter == owner && s->edge[i].confirmed && reach(&search, s->edge[i].blocker))
+			const struct lock_edge *edge = &s->edge[i];
+
+			if (edge->waiter == owner && edge->confirmed && !(hard_only && (edge->flags & LOCK_WAIT_SOFT)) &&
+				reach(&search, edge->blocker))
 				return true;
 		}
 	}
 	return false;
 }
 
+bool
+lock_is_in_cycle(struct lock_server *s, const struct lock *l, bool holders_only, uint64_t waiting_before)
+{
+	/* a fence times out, so it cannot keep a claim waiting for ever */
+	return waits_for(s, l->owner, l->owner, holders_only, l->kind != KIND_CLAIM, waiting_before);
+}
+
+/* id is the waiter or the blocker of a local wait that this node has reported */
+static struct lock_owner *
+reported_owner(struct lock_server *s, uint8_t node, uint64_t id, bool create)
+{
+	const uint64_t other = id >> LOCK_OWNER_BITS;
+
+	if (other > RAFT_MAX_MEMBERS)
+		return NULL;
+	return lock_owner(s, KIND_CLAIM, other != 0 ? (uint8_t) other : node, (uint16_t) id, create);
+}
+
 /* Without memory the wait is left out, and a later check finds the deadlock */
 static void
 add_edge(struct lock_server *s, uint8_t node, const struct wire_lock *r)
 {
-	struct lock_edge edge = {.id = r->ticket};
+	struct lock_edge edge = {.id = r->ticket,.node = node,.flags = r->flags};
 
 	if (s->n_edges == s->max_edges)
 	{
@@ -81,8 +106,8 @@ add_edge(struct lock_server *s, uint8_t node, const struct wire_lock *r)
 		s->edge = more;
 		s->max_edges = max;
 	}
-	edge.waiter = lock_owner(s, KIND_CLAIM, node, r->owner, true);
-	edge.blocker = edge.waiter != NULL ? lock_owner(s, KIND_CLAIM, node, r->value, true) : NULL;
+	edge.waiter = reported_owner(s, node, r->owner, true);
+	edge.blocker = edge.waiter != NULL ? reported_owner(s, node, r->value, true) : NULL;
 	if (edge.blocker == NULL)
 	{
 		lock_forget_owner_if_unused(s, edge.waiter);
@@ -98,8 +123,12 @@ compare_edges(const void *a, const void *b)
 {
 	const struct lock_edge *x = a;
 	const struct lock_edge *y = b;
-	const uint64_t left[] = {x->id, x->waiter->item.class, x->waiter->item.key, x->blocker->item.key};
-	const uint64_t right[] = {y->id, y->waiter->item.class, y->waiter->item.key, y->blocker->item.key};
+	const uint64_t left[] = {
+		x->id, x->waiter->item.class, x->waiter->item.key, x->blocker->item.class, x->blocker->item.key, x->flags & LOCK_WAIT_SOFT
+	};
+	const uint64_t right[] = {
+		y->id, y->waiter->item.class, y->waiter->item.key, y->blocker->item.class, y->blocker->item.key, y->flags & LOCK_WAIT_SOFT
+	};
 
 	for (size_t i = 0; i < sizeof(left) / sizeof(left[0]); i++)
 	{
@@ -113,9 +142,9 @@ static void
 confirm_edge(struct lock_server *s, uint8_t node, const struct wire_lock *r)
 {
 	const struct lock_edge edge = {
-		.waiter = lock_owner(s, KIND_CLAIM, node, r->owner, false),
-		.blocker = lock_owner(s, KIND_CLAIM, node, r->value, false),
-		.id = r->ticket
+		.waiter = reported_owner(s, node, r->owner, false),
+		.blocker = reported_owner(s, node, r->value, false),
+		.id = r->ticket,.flags = r->flags
 	};
 	struct lock_edge *found;
 
@@ -172,7 +201,7 @@ lock_end_survey(struct lock_server *s)
 
 /* As in PostgreSQL, the victim is the session that asked for the check */
 static void
-resolve(struct lock_server *s)
+resolve_claims(struct lock_server *s)
 {
 	FOR_EACH_LOCK(l, &s->waiting, in_waiting)
 	{
@@ -181,8 +210,36 @@ resolve(struct lock_server *s)
 		l->suspected = 0;
 		if (lock_is_in_cycle(s, l, !lock_mistake("queue-is-deadlock"), s->survey[0]))
 			lock_deny(s, l, WIRE_LOCK_DEADLOCK);
-		else if (lock_is_in_cycle(s, l, false, s->survey[0]))
+		else if (!lock_is_in_cycle(s, l, false, s->survey[0]))
+			continue;
+		else if (l->flags & LOCK_OPTIONAL)
+			lock_deny(s, l, WIRE_LOCK_REFUSE);
+		else
 			l->jumps = s->changed = true;
+	}
+}
+
+static void
+resolve_local_waits(struct lock_server *s)
+{
+	for (size_t i = 0; i < s->n_edges; i++)
+	{
+		const struct lock_edge *edge = &s->edge[i];
+		const bool	soft = (edge->flags & LOCK_WAIT_SOFT) != 0;
+
+		if (!edge->confirmed || edge->flags == 0 || !waits_for(s, edge->blocker, edge->waiter, !soft, false, s->survey[0]))
+			continue;
+		lock_put(s, edge->node, (struct wire_lock)
+		{
+			.what = soft ? WIRE_LOCK_GRANT : WIRE_LOCK_DEADLOCK, .flags = LOCK_WAIT_LOCAL,
+			.owner = (uint32_t) edge->waiter->item.key, .ticket = edge->id
+		});
+		/* a cycle is broken in one place only */
+		for (size_t j = 0; j < s->n_edges; j++)
+		{
+			if (s->edge[j].waiter == edge->waiter && (!soft || (s->edge[j].flags & LOCK_WAIT_SOFT)))
+				s->edge[j].confirmed = false;
+		}
 	}
 }
 
@@ -197,8 +254,14 @@ lock_check_deadlocks(struct lock_server *s)
 	}
 	if (s->survey[1] != 0 && is_answered(s, s->survey[1]))
 	{
-		resolve(s);
+		resolve_claims(s);
+		resolve_local_waits(s);
 		lock_end_survey(s);
+	}
+	if (s->survey_wanted && s->survey[0] == 0)
+	{
+		s->survey_wanted = false;
+		s->survey[0] = begin_survey(s);
 	}
 	FOR_EACH_LOCK(l, &s->waiting, in_waiting)
 	{

@@ -109,6 +109,8 @@ struct lock_edge
 	struct lock_owner *waiter;
 	struct lock_owner *blocker;
 	uint64_t	id;
+	uint8_t		node;			/* that has reported it */
+	uint8_t		flags;
 	bool		confirmed;		/* by the second survey */
 };
 
@@ -159,6 +161,7 @@ struct lock_server
 
 	/* M9: serial numbers of the two surveys, 0 before they begin */
 	uint64_t	survey[2];
+	bool		survey_wanted;	/* for local waits */
 	struct lock_edge *edge;
 	size_t		n_edges;
 	size_t		max_edges;

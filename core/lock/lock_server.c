@@ -311,6 +311,7 @@ take_record(struct lock_server *s, uint8_t from, const struct wire_lock *r)
 				lock_remove(s, l);
 			break;
 		case WIRE_LOCK_SUSPECT:
+			s->survey_wanted |= (r->flags & LOCK_WAIT_LOCAL) != 0;
 			l = find_claim(s, from, r);
 			if (l != NULL && l->suspected == 0)
 				l->suspected = ++s->serial;
@@ -384,9 +385,8 @@ any_blocker(struct lock_server *s, const struct lock *blocker, void *arg)
 
 /* LOCK_CONFIRM: did the blocker still exist after the request had arrived?  If that is not known, ask. */
 static bool
-is_confirmed(struct lock_server *s, const struct lock *blocker, void *arg)
+is_confirmed(struct lock_server *s, const struct lock *blocker, const struct lock *l)
 {
-	const struct lock *l = arg;
 	const struct lock_node *n = &s->node[blocker->node];
 
 	if (!n->open || n->poll_answered > l->arrival || lock_mistake("unconfirmed-refusal"))
@@ -394,6 +394,34 @@ is_confirmed(struct lock_server *s, const struct lock *blocker, void *arg)
 	if (n->poll_sent < l->arrival)
 		lock_send_poll(s, blocker->node, false);
 	return false;
+}
+
+/* Of a scan that skips locked rows.  The keys that it tries next were probably locked at about the same time. */
+static void
+name_taken_keys(struct lock_server *s, const struct lock *l, const struct lock *blocker)
+{
+	const struct lock *other = blocker;
+
+	for (int i = 0; i < LOCK_MAX_EXCEPTIONS / 2 && TAILQ_PREV(other, lock_list, in_group) != NULL; i++)
+		other = TAILQ_PREV(other, lock_list, in_group);
+	for (int i = 0; i < LOCK_MAX_EXCEPTIONS && other != NULL; i++, other = TAILQ_NEXT(other, in_group))
+	{
+		if (other != blocker && other->granted && cert_modes_conflict(other->mode, l->mode))
+			lock_put(s, l->node, (struct wire_lock) {.what = WIRE_LOCK_EXCEPT,.value = other->resource->item.key});
+	}
+}
+
+/* Is this blocker a reason to refuse a try? */
+static bool
+justifies_refusal(struct lock_server *s, const struct lock *blocker, void *arg)
+{
+	const struct lock *l = arg;
+
+	if ((l->flags & LOCK_CONFIRM) && !is_confirmed(s, blocker, l))
+		return false;
+	if ((l->flags & LOCK_SKIP) && blocker->space == l->space)
+		name_taken_keys(s, l, blocker);
+	return true;
 }
 
 /* M2 */
@@ -424,7 +452,7 @@ serve_claim(struct lock_server *s, struct lock *l)
 		lock_offer_cover(s, l);
 		lock_put(s, l->node, (struct wire_lock) {.what = WIRE_LOCK_GRANT,.ticket = l->ticket,.value = index_of_grant(s, l)});
 	}
-	else if ((l->flags & LOCK_TRY) && (!(l->flags & LOCK_CONFIRM) || lock_visit_blockers(s, l, false, is_confirmed, l)))
+	else if ((l->flags & LOCK_TRY) && lock_visit_blockers(s, l, false, justifies_refusal, l))
 		lock_deny(s, l, WIRE_LOCK_REFUSE);
 }
 

@@ -12,9 +12,10 @@
 
 #include "../wire/wire.h"
 
-/* The spaces of advisory locks.  Any other space is the certification key of a table. */
+/* Any other space is the certification key of a table */
 #define LOCK_SPACE_ADVISORY			1
 #define LOCK_SPACE_ADVISORY_PAIR	2
+#define LOCK_SPACE_TABLES			3	/* orders table locks and DDL */
 
 /* M7 applies to such a space, and M6 to all others */
 static inline bool
@@ -29,8 +30,22 @@ lock_space_is_leased(uint64_t space)
 #define LOCK_WHOLE		0x04	/* all keys of the space; the key is ignored */
 #define LOCK_FRESH		0x08	/* not a certification key: the grant names the end of the log */
 #define LOCK_BULK		0x10	/* many more will follow */
+#define LOCK_OPTIONAL	0x20	/* refuse it rather than let it cause a deadlock */
+#define LOCK_SKIP		0x40	/* a refusal is preceded by EXCEPT records for other keys that are taken */
 
-#define LOCK_MAX_EXCEPTIONS		32	/* of one cover */
+/*
+ * M9: flags of WAITS.  With LOCK_WAIT_LOCAL, SUSPECT asks for a check of the local waits, and GRANT and
+ * DEADLOCK end the one with that owner and ticket.
+ */
+#define LOCK_WAIT_SOFT	0x01	/* the waiter could be let past the blocker */
+#define LOCK_WAIT_DUE	0x02	/* it may be chosen as the victim */
+#define LOCK_WAIT_LOCAL	0x80
+
+/* In a local wait, this names an owner of another node */
+#define LOCK_OWNER_BITS	16
+#define LOCK_OWNER_ON(node, owner)	((uint32_t) (node) << LOCK_OWNER_BITS | (owner))
+
+#define LOCK_MAX_EXCEPTIONS		64	/* of one cover or refusal */
 
 /* M8: a transaction that has locked all its rows has this key in mode KEY SHARE */
 #define LOCK_KEY_LOCKED		UINT64_C(0x6d746d206c6f636b)

@@ -157,7 +157,7 @@ node_start(struct node *n)
 	n->order = order_create(&opt, &ops, n, world.now_ms);
 	order_set_local(n->order, &(struct order_local) {.state = ORDER_NODE_ONLINE});
 	n->client = lock_client_init(memset(sim_xrealloc(NULL, size), 0, size), SESSIONS, CLAIM_BYTES);
-	n->client_ops = (struct lock_client_ops) {client_send, client_wake, client_terminate, n};
+	n->client_ops = (struct lock_client_ops) {client_send, client_wake, client_terminate, n, NULL};
 	lock_client_start(n->client, n->id, n->epoch, HEARTBEAT_MS);
 	n->orphans = n->settled = 0;
 	for (uint16_t owner = 0; owner < SESSIONS; owner++)
@@ -242,7 +242,7 @@ flush_client(struct node *n)
 		for (uint16_t b = 0; b < SESSIONS; b++)
 		{
 			if (waits_for(s, session_of(n, b)))
-				waits[n_waits++] = (struct lock_local_wait) {a, b, s->job.id * MAX_CLAIMS + s->to_take};
+				waits[n_waits++] = (struct lock_local_wait) {a, b, s->job.id * MAX_CLAIMS + s->to_take, 0};
 		}
 	}
 	(void) lock_client_flush(n->client, &n->client_ops, order_lock_term(n->order), waits, n_waits, world.now_ms);

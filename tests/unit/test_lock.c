@@ -102,7 +102,7 @@ set_up(void **state)
 	for (uint8_t id = 1; id <= NODES; id++)
 	{
 		client[id] = lock_client_init(calloc(1, lock_client_size(OWNERS, CLAIM_BYTES)), OWNERS, CLAIM_BYTES);
-		client_ops[id] = (struct lock_client_ops) {to_server, wake, terminate, &client[id]};
+		client_ops[id] = (struct lock_client_ops) {to_server, wake, terminate, &client[id], NULL};
 		lock_client_start(client[id], id, 1, 200);
 	}
 	settle();

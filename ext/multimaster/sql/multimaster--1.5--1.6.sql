@@ -26,34 +26,50 @@ CREATE FUNCTION mtm.consistency_usage(OUT feature text, OUT scope text, OUT last
 AS 'MODULE_PATHNAME', 'mtm_consistency_usage' LANGUAGE C VOLATILE;
 
 -- Cluster-wide locks
-CREATE FUNCTION mtm.node_locks(OUT node int, OUT pid int, OUT locktype text, OUT relation text, OUT space int8,
-	OUT key text, OUT mode int, OUT cluster_granted bool, OUT granted bool, OUT "nowait" bool)
+-- "conflicts" has a bit for each mode that a request waits for
+CREATE FUNCTION mtm.node_locks(advisory_only bool DEFAULT false,
+	OUT node int, OUT pid int, OUT locktype text, OUT relation text, OUT space int8,
+	OUT key text, OUT mode int, OUT conflicts int, OUT cluster_granted bool, OUT granted bool)
 RETURNS SETOF record
-AS 'MODULE_PATHNAME', 'mtm_node_locks' LANGUAGE C VOLATILE ROWS 10;
+AS 'MODULE_PATHNAME', 'mtm_node_locks' LANGUAGE C VOLATILE STRICT ROWS 10;
 CREATE FUNCTION mtm.peer_locks(OUT node int, OUT locks json)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_peer_locks' LANGUAGE C VOLATILE ROWS 2;
 
--- The modes are numbered from 0, and two of them conflict if their sum is at least 3.
 CREATE VIEW mtm.locks AS
 WITH claim AS (
 	SELECT * FROM mtm.node_locks()
 	UNION ALL
 	SELECT l.* FROM mtm.peer_locks() p, json_to_recordset(p.locks) l(node int, pid int, locktype text, relation text,
-		space int8, key text, mode int, cluster_granted bool, granted bool, "nowait" bool))
+		space int8, key text, mode int, conflicts int, cluster_granted bool, granted bool))
 SELECT c.node, c.pid, c.locktype, c.relation, c.key,
-	(ARRAY['key share', 'share', 'no key exclusive', 'exclusive'])[c.mode + 1] AS mode,
+	CASE c.locktype WHEN 'table' THEN (ARRAY['access share', 'row share', 'row exclusive', 'share update exclusive',
+		'share', 'share row exclusive', 'exclusive', 'access exclusive'])[c.mode]
+	ELSE (ARRAY['key share', 'share', 'no key exclusive', 'exclusive'])[c.mode + 1] END AS mode,
 	c.granted, b.blocking_nodes, b.blocking_pids
 FROM claim c, LATERAL (
 	SELECT array_agg(node ORDER BY node, pid) AS blocking_nodes, array_agg(pid ORDER BY node, pid) AS blocking_pids
 	FROM (SELECT DISTINCT h.node, h.pid FROM claim h
-		WHERE NOT c.granted AND NOT c."nowait" AND h.space = c.space AND h.mode + c.mode >= 3 AND
-			CASE WHEN h.node = c.node THEN h.granted AND h.key = c.key AND h.pid IS DISTINCT FROM c.pid
+		WHERE NOT c.granted AND h.space IS NOT DISTINCT FROM c.space AND c.conflicts & (1 << h.mode) <> 0 AND
+			-- a weak table lock also queues behind requests
+			CASE WHEN c.locktype = 'table' THEN h.relation = c.relation AND (h.granted OR c.mode <= 3) AND
+				(h.node, h.pid) IS DISTINCT FROM (c.node, c.pid)
+			WHEN h.node = c.node THEN h.granted AND h.key = c.key AND h.pid IS DISTINCT FROM c.pid
 			ELSE h.cluster_granted AND NOT c.cluster_granted AND coalesce(h.key = c.key, true) END) holder) b;
 COMMENT ON VIEW mtm.locks IS 'cluster-wide locks of all nodes, and who waits for whom';
-REVOKE ALL ON FUNCTION mtm.node_locks, mtm.peer_locks FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION mtm.node_locks, mtm.peer_locks TO pg_read_all_stats;
+REVOKE ALL ON FUNCTION mtm.peer_locks FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION mtm.peer_locks TO pg_read_all_stats;
 GRANT SELECT ON mtm.locks TO pg_read_all_stats;
+
+-- A session of another node holds its table locks through these.  They require the REPLICATION attribute.
+CREATE FUNCTION mtm.proxy_lock(node int, owner int, number int, schema name, relation name, mode int, no_wait bool,
+	after_index int8, deadlock_timeout int)
+RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_proxy_lock' LANGUAGE C VOLATILE STRICT;
+CREATE FUNCTION mtm.proxy_confirm() RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_proxy_confirm' LANGUAGE C VOLATILE;
+CREATE FUNCTION mtm.proxy_unlock(keep int, after_index int8) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_proxy_unlock' LANGUAGE C VOLATILE STRICT;
 
 -- ---- results of comparisons ----
 

@@ -61,6 +61,7 @@
 #include "sequence/sequence.h"
 #include "serial/serial.h"
 #include "shield/shield.h"
+#include "table_lock/table_lock.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
 
@@ -109,6 +110,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
+	mtm_table_lock_utility,		/* LOCK TABLE on all nodes */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
@@ -332,7 +334,6 @@ transaction(XactEvent event, void *arg)
 	mtm_usage_transaction(event);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
-	mtm_advisory_transaction(event);
 	/* last before a commit: nothing may fail any more once the log has decided */
 	mtm_commit_transaction(event);
 	/* a mark takes its snapshot when all earlier commits are visible */
@@ -361,6 +362,7 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 {
 	if (phase != RESOURCE_RELEASE_AFTER_LOCKS || !mtm_involved || (commit && !top_level))
 		return;
+	mtm_table_locks_released(top_level);
 	mtm_advisory_locks_released(top_level);
 	mtm_row_claims_locks_released(top_level);
 	if (!top_level)

@@ -87,10 +87,31 @@ is($one->state('SELECT pg_advisory_xact_lock(2)'), '40P01', 'a deadlock is detec
 is($two->received_state . $neighbor->received_state, '', 'and the others go on');
 reset_all();
 
+# --- pg_locks ---
+
+my $shown = "SELECT classid, objid, objsubid, mode FROM pg_locks WHERE locktype = 'advisory' AND granted";
+$one->query('SELECT pg_advisory_lock(-5000000000), pg_advisory_lock_shared(-1, -2)');
+is($two->query("$shown AND pid IS NULL ORDER BY 3"), $one->query("$shown AND pid = pg_backend_pid() ORDER BY 3") || 'two locks',
+	'pg_locks shows the locks of other nodes');
+$two->send('SELECT pg_advisory_xact_lock(-1, -2)');
+$c->wait_until_waits($two, "wait_event = 'advisory'");
+is($neighbor->query('SELECT pid, mode, pg_blocking_pids(pid) FROM pg_locks WHERE NOT granted'), "$two->{backend}|ExclusiveLock|{0}",
+	'and the wait for them');
+$one->query('SELECT pg_advisory_unlock_all()');
+$two->receive;
+
+# --- prepared transactions ---
+
+my $free = 'SELECT pg_try_advisory_xact_lock(-1), pg_try_advisory_xact_lock(1, 2), pg_try_advisory_xact_lock_shared(1, 2), pg_try_advisory_xact_lock(3)';
+$one->query($_) for "BEGIN; SELECT pg_advisory_xact_lock(-1), pg_advisory_xact_lock_shared(1, 2), pg_advisory_lock(3); PREPARE TRANSACTION 'p'",
+	'SELECT pg_advisory_unlock(3)';
+is($two->query($free), 'f|f|t|t', 'a prepared transaction keeps its own locks on all nodes');
+$two->query("COMMIT PREPARED 'p'");
+is($two->query($free), 't|t|t|t', 'until it ends');
+
 # --- limits ---
 
 is($one->state('SELECT count(pg_advisory_xact_lock(i)) FROM generate_series(1, 2000) i'), '53200', 'lock_memory is a limit');
-is($one->state("BEGIN; SELECT pg_advisory_xact_lock(1); PREPARE TRANSACTION 'p'"), '0A000', 'PREPARE is refused');
 is($one->query('SELECT count(*) FROM mtm.locks'), 0, 'no lock is left');
 is($one->state('SET ROLE nobody; TABLE mtm.locks'), '42501', 'mtm.locks needs a privilege');
 

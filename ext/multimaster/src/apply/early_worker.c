@@ -287,6 +287,7 @@ apply_transaction(void)
 		(void) wait_for_news();
 	}
 
+	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, my_slot->txid.origin, mtm_txn_number_procno(my_slot->txid.number));
 	mtm_apply_note_entry(my_slot->first, &my_slot->txid);
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();

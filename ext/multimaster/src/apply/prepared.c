@@ -20,6 +20,7 @@
 #include "utils/acl.h"
 
 #include "../commit/commit.h"
+#include "../lock/lock.h"
 #include "apply_private.h"
 
 static void
@@ -59,7 +60,12 @@ mtm_two_phase_change(const MtmChange *change, MemoryContext context, MtmTwoPhase
 		two_phase->role = pstrdup(change->role);
 		two_phase->max_prepared = change->max_prepared;
 		for (int i = 0; i < change->n_locked; i++)
-			lock_relation(&change->locked[i]);
+		{
+			if (strcmp(change->locked[i].nspname, MTM_ADVISORY_SCHEMA) == 0)
+				mtm_advisory_lock_for_prepare(change->locked[i].relname, change->locked[i].modes);
+			else
+				lock_relation(&change->locked[i]);
+		}
 	}
 	MemoryContextSwitchTo(old);
 }

@@ -280,10 +280,13 @@ make_coarse(uint32 i)
 
 	if (mtm_row_claims_count() > 0 && rel->relid >= FirstNormalObjectId)
 	{
-		(void) mtm_row_claim((struct lock_claim) {.space = rel->key,.label = rel->relid,.flags = LOCK_WHOLE}, LockWaitBlock);
+		/* it is refused if it would cause a deadlock */
+		if (mtm_row_claim((struct lock_claim) {.space = rel->key,.label = rel->relid,.flags = LOCK_WHOLE}, LockWaitBlock))
+		{
+			rel->locked_at = mtm_turn_applied();
+			rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
+		}
 		mtm_claim_done();
-		rel->locked_at = mtm_turn_applied();
-		rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
 	}
 	(void) enter(i, rel->key, CERT_UPDATE, rel->lowest_seen, false);
 	rel->coarse = true;

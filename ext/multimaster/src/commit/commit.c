@@ -569,7 +569,7 @@ mtm_commit_order(void)
 			break;
 		mtm_truth_end();
 		mtm_overlap_let_pass();
-		if (verdict == MTM_TXN_REJECTED)
+		if (verdict == MTM_TXN_REJECTED && !mtm_await_winner(keys, n_keys, attempt))
 			raise_serialization_failure(mtm_my_slot(), keys, n_keys);
 		if (verdict == MTM_TXN_REFUSED)
 			mtm_require_writable();	/* it may have come back in this moment */

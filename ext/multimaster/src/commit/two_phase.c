@@ -324,7 +324,8 @@ static int
 locked_relations(MtmLockedRelation **result)
 {
 	List	   *held = held_locks();
-	MtmLockedRelation *locked = palloc(sizeof(*locked) * Max(list_length(held), 1));
+	List	   *advisory = mtm_advisory_of_transaction();
+	MtmLockedRelation *locked = palloc(sizeof(*locked) * (list_length(held) + list_length(advisory)));
 	int			n = 0;
 	ListCell   *lc;
 
@@ -348,6 +349,12 @@ locked_relations(MtmLockedRelation **result)
 		{
 			nspname, relname, h->modes
 		};
+	}
+	foreach(lc, advisory)
+	{
+		const LOCALLOCKTAG *id = lfirst(lc);
+
+		locked[n++] = (MtmLockedRelation) {MTM_ADVISORY_SCHEMA, mtm_advisory_name(&id->lock), LOCKBIT_ON(id->mode)};
 	}
 	*result = locked;
 	return n;

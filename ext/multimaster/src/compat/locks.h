@@ -40,9 +40,25 @@ mtm_next_my_lock(int partition, PROCLOCK *lock)
 	return mtm_my_lock_at(partition, lock->procLink.next);
 }
 
+/* The holders and waiters of a lock; "after" is NULL for the first */
+static inline PROCLOCK *
+mtm_next_proclock(LOCK *lock, PROCLOCK *after)
+{
+	dlist_node *node = after != NULL ? after->lockLink.next : lock->procLocks.head.next;
+
+	return node == &lock->procLocks.head ? NULL : dlist_container(PROCLOCK, lockLink, node);
+}
+
 #else
 
 #include "storage/shmem.h"
+
+static inline PROCLOCK *
+mtm_next_proclock(LOCK *lock, PROCLOCK *after)
+{
+	return (PROCLOCK *) SHMQueueNext(&lock->procLocks, after != NULL ? &after->lockLink : &lock->procLocks,
+									 offsetof(PROCLOCK, lockLink));
+}
 
 static inline PROCLOCK *
 mtm_next_my_lock_elem(int partition, SHM_QUEUE *elem)
@@ -77,6 +93,11 @@ mtm_next_my_lock(int partition, PROCLOCK *lock)
 #else
 #define mtm_has_no_lock(partition)	SHMQueueEmpty(&MyProc->myProcLocks[partition])
 #endif
+
+#define mtm_foreach_proclock(lock, proclock) \
+	for (PROCLOCK *proclock = mtm_next_proclock(lock, NULL); \
+		 proclock != NULL; \
+		 proclock = mtm_next_proclock(lock, proclock))
 
 #define mtm_foreach_my_lock(partition, proclock) \
 	for (PROCLOCK *proclock = mtm_first_my_lock(partition); \

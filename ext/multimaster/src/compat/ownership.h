@@ -37,6 +37,13 @@
 #define mtm_owns_type(oid, role)	pg_type_ownercheck((oid), (role))
 #endif
 
+/* Each of these privileges allows LOCK TABLE in any mode */
+#if PG_VERSION_NUM >= 170000
+#define MTM_ACL_LOCK	(ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE | ACL_MAINTAIN)
+#else
+#define MTM_ACL_LOCK	(ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE)
+#endif
+
 /* VACUUM, CLUSTER, REINDEX of a table, or of an index */
 static inline bool
 mtm_may_maintain(Oid relid, Oid role)

@@ -11,6 +11,7 @@
 #include "libpq-fe.h"
 #include "utils/timestamp.h"
 
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
 #include "../turn/turn.h"
@@ -120,7 +121,7 @@ static bool
 ask_all(Wait *wait)
 {
 	MtmMemberStatus *members = palloc(sizeof(MtmMemberStatus) * (MTM_MAX_NODES + 1));
-	bool		all = true;
+	uint32		awaited = 0;
 
 	mtm_members_copy(members);
 	for (int node = 1; node <= MTM_MAX_NODES; node++)
@@ -140,12 +141,13 @@ ask_all(Wait *wait)
 			ask(wait, node, member->conninfo, other);
 		if (!other->ready)
 		{
-			all = false;
+			awaited |= UINT32_C(1) << node;
 			tell(wait, node, member);
 		}
 	}
 	pfree(members);
-	return all;
+	mtm_locker_await_builders(awaited);
+	return awaited == 0;
 }
 
 /* What they had applied must be visible here, too */

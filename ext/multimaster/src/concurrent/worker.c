@@ -389,6 +389,7 @@ mtm_build_main(Datum arg)
 {
 	mtm_background_start();
 	mtm_am_builder = true;
+	mtm_locker_set_role(MTM_LOCKER_BUILDER, 0, 0);
 	mtm_doom_backend_init();
 	choose_settings();
 	build_context = AllocSetContextCreate(TopMemoryContext, "multimaster build",

@@ -26,6 +26,8 @@
  * F5. To be alone is a courtesy, too.  Who would wait longer than the timeout, or for
  *	   somebody who waits for him, goes on with what he can get without waiting.  Between
  *	   two of one node, overlap.c judges.
+ * F6. With multimaster.lock_waits = always, the tables are locked on all nodes instead, so
+ *	   that writers wait rather than fail.
  *
  *-------------------------------------------------------------------------
  */
@@ -47,6 +49,7 @@
 #include "../compat/proc.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../table_lock/table_lock.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
 #include "ddl.h"
@@ -62,6 +65,8 @@ int			mtm_ddl_fence_timeout;
 
 /* Of who is alone with its DDL; no transaction is ever certified with it */
 #define ALONE_KEY		UINT64CONST(0x6d746d2d6f6e6521)
+
+static uint64 alone_key = ALONE_KEY;
 
 /* What this transaction has asked for; given up at its end */
 static uint64 keys[WIRE_MAX_FENCE_KEYS];
@@ -255,10 +260,34 @@ get_fence(List *wanted, bool may_wait, TimestampTz deadline)
 	return true;
 }
 
+static TimestampTz
+deadline_from_now(void)
+{
+	return TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_ddl_fence_timeout);
+}
+
+/* F6.  The key is still needed against DDL of sessions that do not have the setting. */
+static void
+lock_everywhere(Node *stmt, bool changes_definitions)
+{
+	bool		needless = mtm_fence_is_needless(stmt);
+	bool		alone = changes_definitions && !needless && !not_alone;
+
+	/* CREATE INDEX IF NOT EXISTS locks its table in any case */
+	if (XactReadOnly || (needless && !IsA(stmt, IndexStmt)))
+		return;
+	if (alone)
+		not_alone = !mtm_table_lock_definitions() || !be_alone(deadline_from_now());
+	AcceptInvalidationMessages();
+	mtm_table_lock_for_ddl(stmt);
+	if (alone && !not_alone && mtm_ddl_fence_timeout > 0)
+		(void) get_fence(list_make1(&alone_key), n_keys == 0, deadline_from_now());
+	AcceptInvalidationMessages();
+}
+
 void
 mtm_ddl_fence(Node *stmt, bool changes_definitions)
 {
-	static uint64 alone_key = ALONE_KEY;
 	bool		may_wait = (n_keys == 0);
 	List	   *wanted;
 	TimestampTz deadline;
@@ -270,10 +299,15 @@ mtm_ddl_fence(Node *stmt, bool changes_definitions)
 			mtm_confine_statement(stmt);
 		return;
 	}
+	if (mtm_waits_always() && mtm_serves())
+	{
+		lock_everywhere(stmt, changes_definitions);
+		return;
+	}
 	if (mtm_ddl_fence_timeout == 0 || mtm_shared->node_state != ORDER_NODE_ONLINE ||
 		mtm_fence_is_needless(stmt))
 		return;
-	deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_ddl_fence_timeout);
+	deadline = deadline_from_now();
 	wanted = mtm_fence_targets(stmt);
 	if (!changes_definitions)
 		(void) get_fence(wanted, may_wait, deadline);

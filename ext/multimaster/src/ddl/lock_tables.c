@@ -45,6 +45,7 @@
 #include "../capture/capture.h"
 #include "../compat/ownership.h"
 #include "../concurrent/concurrent.h"
+#include "../table_lock/table_lock.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
 
@@ -129,6 +130,8 @@ lock_tables(List *relids)
 
 		if (lfirst_oid(lc) < FirstNormalObjectId)
 			continue;
+		if (mtm_waits_always())
+			mtm_table_lock(lfirst_oid(lc), ExclusiveLock, false);
 		rel = try_relation_open(lfirst_oid(lc), ShareRowExclusiveLock);
 		if (rel == NULL)
 			continue;
@@ -177,8 +180,8 @@ mtm_lock_statement(const LockStmt *stmt)
 																	get_rel_name(relid)),
 										 modes[stmt->mode]));
 	}
-	/* what was visible when the lock was there has been met */
-	mtm_touched_add_locked(mtm_txn_seen_now());
+	/* what was visible when the lock was there has been met; on all nodes, the lock has met the rest, too */
+	mtm_touched_add_locked(mtm_waits_always() ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now());
 }
 
 void

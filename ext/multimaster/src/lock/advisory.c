@@ -24,7 +24,8 @@
 
 #include "../compat/locks.h"
 #include "../compat/patch.h"
-#include "lock.h"
+#include "claims_private.h"
+#include "usage.h"
 
 typedef enum AdvisoryScope
 {
@@ -45,8 +46,7 @@ typedef struct ClusterLock
 	LOCALLOCKTAG id;			/* hash key */
 	lock_handle handle;
 	bool		granted;
-	bool		recent;			/* requested in this transaction ... */
-	bool		transactional;	/* ... at transaction level */
+	bool		recent;			/* requested in this transaction */
 	dlist_node	node;			/* if recent */
 } ClusterLock;
 
@@ -54,6 +54,12 @@ static HTAB *cluster_locks = NULL;
 static dlist_head recent_locks = DLIST_STATIC_INIT(recent_locks);
 
 /* ---- claims ---- */
+
+bool
+mtm_advisory_is_cluster_wide(void)
+{
+	return advisory_locks == ADVISORY_CLUSTER && mtm_claims_apply();
+}
 
 bool
 mtm_advisory_holds_any(void)
@@ -143,28 +149,51 @@ mtm_advisory_locks_released(bool top_level)
 		if (top_level)
 		{
 			dlist_delete(&lock->node);
-			lock->recent = lock->transactional = false;
+			lock->recent = false;
 		}
 		release_if_unlocked(lock);
 	}
 }
 
-/* A prepared transaction can outlive its node, but a claim cannot */
-void
-mtm_advisory_transaction(XactEvent event)
+List *
+mtm_advisory_of_transaction(void)
 {
+	List	   *locks = NIL;
 	dlist_iter	iter;
 
-	if (event != XACT_EVENT_PRE_PREPARE)
-		return;
 	dlist_foreach(iter, &recent_locks)
 	{
-		if (dlist_container(ClusterLock, node, iter.cur)->transactional)
-			ereport(ERROR,
-					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("cannot PREPARE a transaction that holds cluster-wide advisory locks"),
-					 errhint("Use session-level advisory locks, or lock a row instead.")));
+		ClusterLock *lock = dlist_container(ClusterLock, node, iter.cur);
+
+		if (mtm_transaction_owns_lock(&lock->id.lock, lock->id.mode))
+			locks = lappend(locks, &lock->id);
 	}
+	return locks;
+}
+
+char *
+mtm_advisory_name(const LOCKTAG *tag)
+{
+	return psprintf("%u %u %u", tag->locktag_field2, tag->locktag_field3, tag->locktag_field4);
+}
+
+/*
+ * A prepared transaction can outlive its node, but a claim cannot, so every node takes the real lock.
+ * Only a session with advisory_locks = node can be holding it, and the applier must not wait for that.
+ */
+void
+mtm_advisory_lock_for_prepare(const char *name, LOCKMASK modes)
+{
+	char	   *end;
+	uint32		high = strtoul(name, &end, 10);
+	uint32		low = strtoul(end, &end, 10);
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_ADVISORY(tag, MyDatabaseId, high, low, strtoul(end, NULL, 10));
+	if (LockAcquire(&tag, (modes & LOCKBIT_ON(ExclusiveLock)) ? ExclusiveLock : ShareLock, false, true) == LOCKACQUIRE_NOT_AVAIL)
+		ereport(WARNING,
+				(errmsg("could not acquire advisory lock [%s] for a prepared transaction of another node", name),
+				 errhint("Set multimaster.advisory_locks to \"cluster\" in all sessions that use this lock.")));
 }
 
 void
@@ -221,11 +250,12 @@ acquire(FunctionCallInfo fcinfo, PGFunction original, LOCKMODE mode, bool sessio
 	Datum		result = BoolGetDatum(false);
 	ClusterLock *lock;
 
+	mtm_note_usage(MTM_USES_ADVISORY_LOCKS, advisory_locks == ADVISORY_CLUSTER);
 	/* right after a start, it is not known yet whether this is the cluster's database */
 	if (advisory_locks == ADVISORY_CLUSTER && mtm_place_unknown() && !RecoveryInProgress())
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	/* a lock that is cluster-wide stays so, whatever the setting is now */
-	if ((advisory_locks != ADVISORY_CLUSTER || !mtm_claims_apply()) && find_lock(&tag, mode) == NULL)
+	if (!mtm_advisory_is_cluster_wide() && find_lock(&tag, mode) == NULL)
 		return acquire_locally(fcinfo, original, mode, session, wait);
 	lock = note_request(&tag, mode);
 	if (!lock->granted)
@@ -233,7 +263,6 @@ acquire(FunctionCallInfo fcinfo, PGFunction original, LOCKMODE mode, bool sessio
 	if (lock->granted)
 		result = acquire_locally(fcinfo, original, mode, session, wait);
 	mtm_claim_done();
-	lock->transactional |= !session;
 	release_if_unlocked(lock);
 	return result;
 }

@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
@@ -23,7 +24,7 @@
 #define TRANCHE			"multimaster locks"
 #define CLAIMS_SINCE	10600
 /* How often a waiter checks that its node is still online */
-#define CHECK_MS		100
+#define CHECK_MS		MTM_SHOW_WAIT_MS
 /* A cycle may be closed by a local wait, which asks for no check.  So they are repeated. */
 #define MIN_RECHECK_MS	1000
 
@@ -102,6 +103,30 @@ mtm_claim_key_text(const struct lock_claim *claim)
 	return psprintf(INT64_FORMAT, (int64) claim->key);
 }
 
+LOCALLOCKTAG
+mtm_claim_tag(const struct lock_claim *claim)
+{
+	static const LOCKMODE tuple_modes[] = {AccessShareLock, RowShareLock, ExclusiveLock, AccessExclusiveLock};
+	LOCALLOCKTAG tag = {.mode = claim->mode == CERT_UPDATE ? ExclusiveLock : ShareLock};
+
+	if (lock_space_is_leased(claim->space))
+		SET_LOCKTAG_ADVISORY(tag.lock, MyDatabaseId, (uint32) (claim->key >> 32), (uint32) claim->key,
+							 claim->space == LOCK_SPACE_ADVISORY ? 1 : 2);
+	else if (claim->space != LOCK_SPACE_TABLES)
+	{
+		SET_LOCKTAG_TUPLE(tag.lock, MyDatabaseId, claim->label, 0, 0);
+		tag.mode = tuple_modes[claim->mode];
+	}
+	else if (OidIsValid(claim->label))
+	{
+		SET_LOCKTAG_RELATION(tag.lock, MyDatabaseId, claim->label);
+		tag.mode = mtm_locker_of(MyProc).mode;
+	}
+	else
+		SET_LOCKTAG_OBJECT(tag.lock, MyDatabaseId, DatabaseRelationId, MyDatabaseId, 0);
+	return tag;
+}
+
 static void
 raise_deadlock(const struct lock_claim *claim)
 {
@@ -124,11 +149,22 @@ require_online(void)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 }
 
+static void
+sleep_as_blocked(const struct lock_claim *claim, long ms)
+{
+	const LOCALLOCKTAG tag = mtm_claim_tag(claim);
+
+	mtm_locker_show_wait(&tag.lock, tag.mode);
+	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_LOCK | tag.lock.locktag_type);
+	ResetLatch(MyLatch);
+}
+
 /* Returns false if it was refused */
 static bool
 wait_for_claim(lock_handle handle, struct lock_claim claim)
 {
 	TimestampTz now = mtm_steady_time();
+	TimestampTz show_at = TimestampTzPlusMilliseconds(now, MTM_SHOW_WAIT_MS);
 	TimestampTz suspect_at = TimestampTzPlusMilliseconds(now, DeadlockTimeout);
 	TimestampTz deadline = LockTimeout > 0 && !(claim.flags & LOCK_TRY) ?
 		TimestampTzPlusMilliseconds(now, LockTimeout) : DT_NOEND;
@@ -147,6 +183,8 @@ wait_for_claim(lock_handle handle, struct lock_claim claim)
 		CHECK_FOR_INTERRUPTS();
 		if (claim.index != 0)
 			(void) mtm_wait_applied(claim.index, ms);
+		else if (claim.state == LOCK_WAITING && !(claim.flags & LOCK_TRY) && now >= show_at)
+			sleep_as_blocked(&claim, ms);
 		else
 			(void) mtm_nap(ms);
 
@@ -160,6 +198,7 @@ wait_for_claim(lock_handle handle, struct lock_claim claim)
 		}
 		leave();
 	}
+	mtm_locker_show_wait(NULL, NoLock);
 	if (claim.state == LOCK_DEADLOCK)
 		raise_deadlock(&claim);
 	return claim.state == LOCK_HELD;
@@ -207,6 +246,14 @@ mtm_claim_release(lock_handle handle)
 	n_claims--;
 	enter();
 	lock_release(mtm_claims.client, handle);
+	leave();
+}
+
+void
+mtm_claims_taken_keys(struct lock_keys *keys)
+{
+	enter();
+	*keys = *lock_taken_keys(mtm_claims.client, mtm_my_procno);
 	leave();
 }
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * claims_private.h
- *		The shared memory of claims.c, for the other files of this folder.
+ *		The shared memory of claims.c and lockers.c, for the other files of this folder.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,5 +20,49 @@ typedef struct MtmClaims
 } MtmClaims;
 
 extern MtmClaims mtm_claims;
+
+/* By this session's setting */
+extern bool mtm_advisory_is_cluster_wide(void);
+/* LOCK_SKIP: what came with this session's last refusal */
+extern void mtm_claims_taken_keys(struct lock_keys *keys);
+/* How PostgreSQL would name the lock */
+extern LOCALLOCKTAG mtm_claim_tag(const struct lock_claim *claim);
+/* Runs a query on another node; NULL: no answer (claims_view.c) */
+extern char *mtm_claims_ask_peer(const MtmMemberStatus *member, const char *query);
+
+/* Each process writes only its own.  All zeroes describe an ordinary session. */
+typedef struct MtmLocker
+{
+	MtmLockerRole role;
+	int			node;			/* of the session that it works for, or 0 */
+	int			owner;
+	int			deadlock_timeout;	/* 0: not known */
+
+	/* The table lock that it is requesting, if relid is valid */
+	Oid			relid;
+	LOCKMODE	mode;
+	bool		provisional;
+
+	/* Waits that PostgreSQL does not know */
+	uint32		wait_number;
+	PGPROC	   *overtaker;
+	uint32		builders;
+	LOCALLOCKTAG shown;			/* NoLock: none */
+	TimestampTz shown_since;
+} MtmLocker;
+
+extern MtmLocker mtm_locker_of(const PGPROC *proc);
+/* Is there a proxy, a request for a table lock, or a wait for builders? */
+extern bool mtm_lockers_are_active(void);
+extern bool mtm_locker_is_applier(const PGPROC *proc);
+/* Of the modes in which "holder" has a lock, those that "waiter" can never pass */
+extern LOCKMASK mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes);
+/* Ends the lock wait that began then: with a deadlock error, or with the lock if nothing binding conflicts */
+extern void mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock);
+
+/* local_waits.c, in the worker.  The first appends struct lock_local_wait; the second returns whether to ask for a check. */
+extern void mtm_local_waits_collect(StringInfo waits);
+extern bool mtm_local_waits_tick(uint64 now_ms);
+extern uint64 mtm_local_waits_next_due(void);
 
 #endif							/* MTM_CLAIMS_PRIVATE_H */

@@ -9,7 +9,11 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_authid.h"
 #include "libpq-fe.h"
+#include "miscadmin.h"
+#include "storage/procarray.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
@@ -29,7 +33,7 @@ typedef struct ShownClaim
 } ShownClaim;
 
 static List *
-copy_claims(void)
+copy_claims(bool advisory_only)
 {
 	List	   *claims = NIL;
 	const struct lock_claim *claim;
@@ -41,7 +45,7 @@ copy_claims(void)
 	{
 		ShownClaim *shown;
 
-		if (claim->state > LOCK_HELD)
+		if (claim->state > LOCK_HELD || (advisory_only && !lock_space_is_leased(claim->space)))
 			continue;
 		shown = palloc(sizeof(*shown));
 		shown->claim = *claim;
@@ -54,44 +58,141 @@ copy_claims(void)
 }
 
 static void
+set_relation(MtmRow *row, Oid relid)
+{
+	char	   *name = get_rel_name(relid);
+
+	if (name != NULL)
+		mtm_row_text(row, "relation", quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), name));
+}
+
+static void
 show_claim(MtmRow *row, const ShownClaim *shown)
 {
 	const struct lock_claim *claim = &shown->claim;
 	bool		whole = (claim->flags & LOCK_WHOLE) != 0;
-	char	   *table = get_rel_name(claim->label);
+	bool		ddl = claim->space == LOCK_SPACE_TABLES;
+	int			conflicts = 0;
 
+	for (int mode = 0; mode <= CERT_UPDATE; mode++)
+		conflicts |= (int) cert_modes_conflict(mode, claim->mode) << mode;
 	mtm_row_int(row, "node", mtm_my_id());
-	mtm_row_text(row, "locktype", lock_space_is_leased(claim->space) ? "advisory" : whole ? "all rows" : "row");
+	mtm_row_text(row, "locktype", lock_space_is_leased(claim->space) ? "advisory" : ddl ? "ddl" : whole ? "all rows" : "row");
 	mtm_row_bigint(row, "space", (int64) claim->space);
 	mtm_row_int(row, "mode", claim->mode);
+	mtm_row_int(row, "conflicts", (claim->flags & LOCK_TRY) ? 0 : conflicts);
 	mtm_row_bool(row, "cluster_granted", claim->state != LOCK_WAITING);
 	mtm_row_bool(row, "granted", claim->state == LOCK_HELD && !shown->pending);
-	mtm_row_bool(row, "nowait", (claim->flags & LOCK_TRY) != 0);
 	if (shown->pid != 0)
 		mtm_row_int(row, "pid", shown->pid);
-	if (table != NULL)
-		mtm_row_text(row, "relation", quote_qualified_identifier(get_namespace_name(get_rel_namespace(claim->label)), table));
-	if (!whole)
+	set_relation(row, claim->label);
+	if (!whole && !ddl)
 		mtm_row_text(row, "key", mtm_claim_key_text(claim));
 	mtm_rows_add(row);
 }
 
+static void
+show_table_lock(MtmRow *row, int pid, Oid relid, LOCKMODE mode, bool granted)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	mtm_row_int(row, "node", mtm_my_id());
+	mtm_row_text(row, "locktype", "table");
+	mtm_row_int(row, "mode", mode);
+	mtm_row_int(row, "conflicts", GetLockTagsMethodTable(&tag)->conflictTab[mode]);
+	mtm_row_bool(row, "cluster_granted", granted);
+	mtm_row_bool(row, "granted", granted);
+	if (pid != 0)
+		mtm_row_int(row, "pid", pid);
+	set_relation(row, relid);
+	mtm_rows_add(row);
+}
+
+/* The locks of this node's sessions on these tables, and on those that have a cluster-wide lock */
+static void
+show_table_locks(MtmRow *row, List *relids)
+{
+	const LockData *data = GetLockStatusData();
+	List	   *of_sessions = NIL;
+	ListCell   *lc;
+
+	for (PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
+	{
+		const MtmLocker locker = mtm_locker_of(proc);
+
+		if (locker.role != MTM_LOCKER_SESSION || !OidIsValid(locker.relid))
+			continue;
+		relids = list_append_unique_oid(relids, locker.relid);
+		show_table_lock(row, proc->pid, locker.relid, locker.mode, false);
+	}
+	for (LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+	{
+		const PGPROC *proc = BackendPidGetProc(lock->pid);
+		const MtmLocker locker = proc != NULL ? mtm_locker_of(proc) : (MtmLocker) {0};
+
+		if (lock->locktag.locktag_type != LOCKTAG_RELATION || lock->locktag.locktag_field1 != MyDatabaseId ||
+			lock->locktag.locktag_field2 < FirstNormalObjectId || (proc != NULL && mtm_locker_is_applier(proc)))
+			continue;
+		if (locker.role == MTM_LOCKER_PROXY)
+			relids = list_append_unique_oid(relids, lock->locktag.locktag_field2);
+		else
+			of_sessions = lappend(of_sessions, lock);
+		/* the request is shown above */
+		if (locker.relid == lock->locktag.locktag_field2)
+		{
+			lock->holdMask &= ~LOCKBIT_ON(locker.mode);
+			lock->waitLockMode = NoLock;
+		}
+	}
+	foreach(lc, of_sessions)
+	{
+		const LockInstanceData *lock = lfirst(lc);
+
+		for (LOCKMODE mode = AccessShareLock; mode <= AccessExclusiveLock; mode++)
+		{
+			if (((lock->holdMask & LOCKBIT_ON(mode)) || lock->waitLockMode == mode) &&
+				list_member_oid(relids, lock->locktag.locktag_field2))
+				show_table_lock(row, lock->pid, lock->locktag.locktag_field2, mode, lock->waitLockMode != mode);
+		}
+	}
+}
+
+/* node_locks(advisory_only bool) */
 Datum
 mtm_node_locks(PG_FUNCTION_ARGS)
 {
+	bool		advisory_only = PG_GETARG_BOOL(0);
+	List	   *tables = NIL;
 	MtmRow		row;
 	ListCell   *lc;
 
 	mtm_require_loaded();
+	/* the other nodes' role need not have more than REPLICATION */
+	if (!has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS) && !has_rolreplication(GetUserId()))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied to show cluster-wide locks"),
+				 errhint("Use a role with the privileges of pg_read_all_stats.")));
 	mtm_rows_begin(&row, fcinfo);
-	foreach(lc, mtm_claims_apply() ? copy_claims() : NIL)
-		show_claim(&row, lfirst(lc));
+	if (!mtm_claims_apply())
+		return (Datum) 0;
+	foreach(lc, copy_claims(advisory_only))
+	{
+		const ShownClaim *shown = lfirst(lc);
+
+		if (shown->claim.space == LOCK_SPACE_TABLES && OidIsValid(shown->claim.label))
+			tables = list_append_unique_oid(tables, shown->claim.label);
+		else
+			show_claim(&row, shown);
+	}
+	if (!advisory_only && (tables != NIL || mtm_lockers_are_active()))
+		show_table_locks(&row, tables);
 	return (Datum) 0;
 }
 
-/* NULL: no answer */
-static char *
-ask_peer(const MtmMemberStatus *member)
+char *
+mtm_claims_ask_peer(const MtmMemberStatus *member, const char *query)
 {
 	char	   *error;
 	PGconn	   *conn = mtm_member_is_online(member) ? mtm_remote_connect(member->conninfo, CONNECT_TIMEOUT_S, &error) : NULL;
@@ -101,7 +202,7 @@ ask_peer(const MtmMemberStatus *member)
 		return NULL;
 	PG_TRY();
 	{
-		answer = mtm_remote_query(conn, "SELECT coalesce(json_agg(l), '[]') FROM mtm.node_locks() l", 0, NULL, &error);
+		answer = mtm_remote_query(conn, query, 0, NULL, &error);
 	}
 	PG_FINALLY();
 	{
@@ -126,7 +227,7 @@ mtm_peer_locks(PG_FUNCTION_ARGS)
 
 		if (members[id].id == 0 || members[id].referee || id == mtm_my_id())
 			continue;
-		locks = ask_peer(&members[id]);
+		locks = mtm_claims_ask_peer(&members[id], "SELECT coalesce(json_agg(l), '[]') FROM mtm.node_locks() l");
 		if (locks == NULL)
 		{
 			ereport(WARNING, (errmsg("the locks of node %d are not shown because it is not available", id)));

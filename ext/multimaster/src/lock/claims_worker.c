@@ -9,10 +9,6 @@
 
 #include <signal.h>
 
-#include "utils/array.h"
-#include "utils/fmgrprotos.h"
-#include "utils/memutils.h"
-
 #include "../compat/proc.h"
 #include "claims_private.h"
 
@@ -50,7 +46,16 @@ terminate(void *arg, uint16_t owner)
 		(void) kill(pid, SIGTERM);
 }
 
-static struct lock_client_ops ops = {send_to_leader, wake, terminate};
+static void
+end_wait(void *arg, uint16_t owner, uint64_t id, bool deadlock)
+{
+	if (deadlock)
+		ereport(LOG,
+				(errmsg("ending the lock wait of process %d because of a deadlock across nodes", ProcGlobal->allProcs[owner].pid)));
+	mtm_locker_end_wait(&ProcGlobal->allProcs[owner], id, deadlock);
+}
+
+static struct lock_client_ops ops = {.send = send_to_leader,.wake = wake,.terminate = terminate,.end_wait = end_wait};
 
 void
 mtm_claims_start(void)
@@ -87,46 +92,6 @@ mtm_claims_decided(uint64 index, const struct raft_entry *entry)
 	LWLockRelease(mtm_claims.lock);
 }
 
-/* Appends a struct lock_local_wait for each process that blocks this one */
-static void
-collect_waits_of(StringInfo waits, PGPROC *proc)
-{
-	PGPROC	   *leader = proc->lockGroupLeader;
-	uint64		began = pg_atomic_read_u64(&proc->waitStart);
-	ArrayType  *pids = DatumGetArrayTypeP(DirectFunctionCall1(pg_blocking_pids, Int32GetDatum(proc->pid)));
-
-	for (int i = ArrayGetNItems(ARR_NDIM(pids), ARR_DIMS(pids)); i-- > 0;)
-	{
-		PGPROC	   *blocker = BackendPidGetProc(((int32 *) ARR_DATA_PTR(pids))[i]);
-
-		if (blocker != NULL)
-		{
-			struct lock_local_wait wait = {mtm_procno(leader ? leader : proc), mtm_procno(blocker), began};
-
-			appendBinaryStringInfo(waits, (const char *) &wait, sizeof(wait));
-		}
-	}
-}
-
-static void
-collect_waits(StringInfo waits)
-{
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster waits", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old;
-
-	initStringInfo(waits);
-	old = MemoryContextSwitchTo(context);
-	for (int procno = 0; procno < MaxBackends; procno++)
-	{
-		if (ProcGlobal->allProcs[procno].waitLock == NULL)
-			continue;
-		collect_waits_of(waits, &ProcGlobal->allProcs[procno]);
-		MemoryContextReset(context);
-	}
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
-}
-
 /* Output is tested for without the lock: whoever adds some sets our latch afterwards */
 void
 mtm_claims_serve(struct order *order, uint64 now_ms)
@@ -135,14 +100,20 @@ mtm_claims_serve(struct order *order, uint64 now_ms)
 	uint64		settled = mtm_in_doubt_settled();
 	uint64		lease_ms = mtm_lease_clock_ms();
 	StringInfoData waits = {0};
+	bool		suspect = mtm_local_waits_tick(now_ms);
 
-	if (lock_client_has_output(mtm_claims.client) || term != flushed_term || settled != flushed_settled ||
+	if (suspect || lock_client_has_output(mtm_claims.client) || term != flushed_term || settled != flushed_settled ||
 		lease_ms >= due_lease_ms)
 	{
 		if (lock_client_wants_waits(mtm_claims.client))
-			collect_waits(&waits);
+		{
+			initStringInfo(&waits);
+			mtm_local_waits_collect(&waits);
+		}
 		ops.arg = order;
 		LWLockAcquire(mtm_claims.lock, LW_EXCLUSIVE);
+		if (suspect)
+			lock_client_suspect_local(mtm_claims.client);
 		lock_client_settle(mtm_claims.client, settled);
 		due_lease_ms = lock_client_flush(mtm_claims.client, &ops, term, (const struct lock_local_wait *) waits.data,
 										 waits.len / sizeof(struct lock_local_wait), lease_ms);
@@ -158,5 +129,5 @@ mtm_claims_serve(struct order *order, uint64 now_ms)
 uint64
 mtm_claims_next_due(void)
 {
-	return lock_client_has_output(mtm_claims.client) ? 0 : due_ms;
+	return lock_client_has_output(mtm_claims.client) ? 0 : Min(due_ms, mtm_local_waits_next_due());
 }

@@ -14,6 +14,8 @@ mtm_lock_init(void)
 {
 	mtm_advisory_init();
 	mtm_claims_init();
+	mtm_lockers_init();
+	mtm_pg_locks_init();
 	mtm_in_doubt_init();
 	mtm_applier_lock_init();
 	mtm_contention_init();

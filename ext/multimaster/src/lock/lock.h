@@ -11,6 +11,9 @@
  *	 in_doubt.c		locks of transactions whose outcome is unknown
  *	 claims.c		a session's locks in the cluster lock manager
  *	 claims_worker.c	... their messages; claims_view.c: mtm.locks
+ *	 lockers.c		for whom a process holds its locks, and who may pass them
+ *	 local_waits.c	this node's part of the deadlock check
+ *	 pg_locks.c		additions to pg_locks and pg_blocking_pids()
  *	 row_claims.c	a transaction's claims on rows
  *	 advisory.c		advisory locks
  *	 applier_lock.c	a table lock that lets the applier through
@@ -220,6 +223,12 @@ extern void mtm_claims_keep(uint64 serial);
 extern void mtm_claims_check_lease(void);
 /* Does the session hold a cluster-wide advisory lock? */
 extern bool mtm_advisory_holds_any(void);
+/* The LOCALLOCKTAGs of those that its transaction holds */
+extern List *mtm_advisory_of_transaction(void);
+/* A PREPARE record lists such a lock as a relation with this schema, which cannot exist, and this name */
+#define MTM_ADVISORY_SCHEMA		""
+extern char *mtm_advisory_name(const LOCKTAG *tag);
+extern void mtm_advisory_lock_for_prepare(const char *name, LOCKMASK modes);
 
 /* Worker.  order is NULL if consensus could not start. */
 extern void mtm_claims_start(void);
@@ -238,11 +247,53 @@ typedef enum MtmLockWaits
 
 extern int	mtm_lock_waits;		/* MtmLockWaits */
 
-/* Until the end of the (sub)transaction.  false: it would have to wait, and the policy forbids that. */
+static inline bool
+mtm_waits_always(void)
+{
+	return mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS && mtm_claims_apply();
+}
+
+/* Until the end of the (sub)transaction.  false: refused, because of the policy or LOCK_OPTIONAL. */
 extern bool mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy);
 extern int	mtm_row_claims_count(void);
 /* Releases those that were taken since there were so many */
 extern void mtm_row_claims_truncate(int count);
+/* The leader has rejected these keys.  Returns true, with the slot open again, if they may pass now. */
+extern bool mtm_await_winner(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
+
+/* ---- for whom a process holds its locks (lockers.c) ---- */
+
+typedef enum MtmLockerRole
+{
+	MTM_LOCKER_SESSION,			/* for itself */
+	MTM_LOCKER_PROXY,			/* holds the table locks of a session on another node */
+	MTM_LOCKER_EARLY_APPLIER,	/* applies the open transaction of one */
+	MTM_LOCKER_BUILDER
+} MtmLockerRole;
+
+/* node and owner name that session */
+extern void mtm_locker_set_role(MtmLockerRole role, int node, int owner);
+/* Before a table lock is requested.  provisional: nothing relies on it until it is confirmed. */
+extern void mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional);
+/* After PostgreSQL has granted it: does a process that has passed it still hold a conflicting lock? */
+extern bool mtm_locker_is_overtaken(void);
+/* If not, nobody can pass it any more */
+extern bool mtm_locker_confirm(void);
+/* Is that lock kept from this process only by appliers, which will soon release it? */
+extern bool mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode);
+/* The session waits for the builders of these nodes, a bit for each */
+extern void mtm_locker_await_builders(uint32 nodes);
+/* Shows in pg_locks that the session waits for another node; NULL: no longer */
+extern void mtm_locker_show_wait(const LOCKTAG *tag, LOCKMODE mode);
+/* Ends a request and any wait.  Raises no error. */
+extern void mtm_locker_reset(void);
+/* An applier waits for a lock.  Grants it if possible, and removes from "data" what it may pass. */
+extern void mtm_lockers_let_applier_pass(BlockedProcsData *data);
+/* Is this a proxy, or a session that is requesting a table lock? */
+extern bool mtm_locker_is_passable(int pid);
+
+/* A wait for another node is shown as a lock wait after this time */
+#define MTM_SHOW_WAIT_MS	50
 
 /* ---- locks of transactions whose outcome is unknown (in_doubt.c) ---- */
 
@@ -289,11 +340,12 @@ extern void mtm_applier_lock_leave(void);
 /* Does this session hold a lock at session level of which the transaction has
  * one, too?  (lock_levels.c) */
 extern bool mtm_locks_at_both_levels(void);
+/* At PREPARE, of a lock that the session holds: is it the transaction's? */
+extern bool mtm_transaction_owns_lock(const LOCKTAG *tag, LOCKMODE mode);
 
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_advisory_utility(MtmUtility *call);
-extern void mtm_advisory_transaction(XactEvent event);
 extern void mtm_advisory_locks_released(bool top_level);
 extern void mtm_row_claims_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_row_claims_locks_released(bool top_level);
@@ -320,6 +372,8 @@ mtm_doom_check(void)
 
 extern void mtm_advisory_init(void);
 extern void mtm_claims_init(void);
+extern void mtm_lockers_init(void);
+extern void mtm_pg_locks_init(void);
 extern void mtm_in_doubt_init(void);
 extern void mtm_applier_lock_init(void);
 extern void mtm_contention_init(void);

@@ -53,6 +53,20 @@ at_both_levels(const LOCKTAG *tag, LOCKMASK modes)
 }
 
 bool
+mtm_transaction_owns_lock(const LOCKTAG *tag, LOCKMODE mode)
+{
+	ResourceOwner save = CurrentResourceOwner;
+	bool		owned;
+
+	CurrentResourceOwner = TopTransactionResourceOwner;
+	mtm_warnings_off(true);
+	owned = owned_by(tag, mode, false);
+	mtm_warnings_off(false);
+	CurrentResourceOwner = save;
+	return owned;
+}
+
+bool
 mtm_locks_at_both_levels(void)
 {
 	LockData   *locks = GetLockStatusData();

@@ -14,12 +14,18 @@
 #include "utils/guc.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 
-#include "lock.h"
+#include "claims_private.h"
 
 /* A statement that has asked the leader this often for one table is a bulk statement */
 #define BULK_REQUESTS	32
 #define COUNTED_TABLES	16
+
+/* SKIP LOCKED relies on a refusal for this long */
+#define SKIP_MS			100
+/* A transaction that loses more often than this is starving */
+#define MAX_PROPOSALS	100
 
 #define NO_MODE			(-1)
 
@@ -57,11 +63,21 @@ static SubTransactionId aborted = InvalidSubTransactionId;
 typedef struct Statement
 {
 	TimestampTz start;
-	bool		has_skipped;
 	uint8		requests[COUNTED_TABLES];
 } Statement;
 
 static Statement statement;
+
+/* The last refusal for SKIP LOCKED in this statement and transaction */
+static struct
+{
+	TimestampTz valid_until;	/* 0: none */
+	int			mode;
+	struct lock_keys taken;
+}			skipped;
+
+/* A table in which this transaction could not lock all rows without a deadlock */
+static uint64 unlockable_space = 0;
 
 static bool
 holds(uint64 key, int mode)
@@ -114,11 +130,44 @@ take(struct lock_claim claim)
 		/* as the key that certification uses for too many rows */
 		claim.key = claim.space;
 		claim.mode = CERT_UPDATE;
+		/* a single server would not take this lock, so it must not cause a deadlock */
+		claim.flags |= LOCK_OPTIONAL;
+		if (claim.space == unlockable_space)
+			return MTM_CLAIM_REFUSED;
 	}
 	result = mtm_claim(claim, &push(claim.key, claim.mode)->handle);
 	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
 		pop();
+	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_WHOLE | LOCK_TRY)) == LOCK_WHOLE)
+		unlockable_space = claim.space;
 	return result;
+}
+
+static bool
+is_known_as_taken(const struct lock_claim *claim)
+{
+	if (claim->mode < skipped.mode || mtm_steady_time() >= skipped.valid_until)
+		return false;
+	for (unsigned i = 0; i < skipped.taken.n; i++)
+	{
+		if (skipped.taken.key[i] == claim->key)
+			return true;
+	}
+	return false;
+}
+
+/* There is no room for the claim, so lock all rows instead */
+static bool
+escalate(struct lock_claim claim)
+{
+	MtmClaimResult result;
+
+	claim.flags |= LOCK_WHOLE;
+	result = take(claim);
+	/* NOWAIT and SKIP LOCKED must not report a row as locked because another one is */
+	if (result == MTM_CLAIM_NO_ROOM || (result == MTM_CLAIM_REFUSED && (claim.flags & LOCK_TRY)))
+		mtm_claims_raise_no_room();
+	return true;
 }
 
 bool
@@ -130,23 +179,30 @@ mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
 	if ((!(claim.flags & LOCK_WHOLE) && holds(claim.key, claim.mode)) || holds(claim.space, CERT_UPDATE))
 		return true;
 	if (statement.start != GetCurrentStatementStartTimestamp())
+	{
 		statement = (Statement) {.start = GetCurrentStatementStartTimestamp()};
-	if (policy != LockWaitBlock)
-		claim.flags |= policy == LockWaitSkip && statement.has_skipped ? LOCK_TRY : LOCK_TRY | LOCK_CONFIRM;
+		skipped.valid_until = 0;
+	}
+	if (policy == LockWaitSkip && is_known_as_taken(&claim))
+		return false;
+	if (policy == LockWaitSkip)
+		claim.flags |= LOCK_TRY | LOCK_SKIP | (skipped.valid_until == 0 ? LOCK_CONFIRM : 0);
+	else if (policy == LockWaitError)
+		claim.flags |= LOCK_TRY | LOCK_CONFIRM;
 	if (*requests == BULK_REQUESTS)
 		claim.flags |= LOCK_BULK;
 
 	result = take(claim);
 	if (result == MTM_CLAIM_NO_ROOM)
-	{
-		claim.flags |= LOCK_WHOLE;
-		result = take(claim);
-	}
-	if (result == MTM_CLAIM_NO_ROOM)
-		mtm_claims_raise_no_room();
+		return escalate(claim);
 	if (result == MTM_CLAIM_GRANTED && *requests < BULK_REQUESTS)
 		(*requests)++;
-	statement.has_skipped |= result == MTM_CLAIM_REFUSED;
+	if (result == MTM_CLAIM_REFUSED && policy == LockWaitSkip)
+	{
+		skipped.valid_until = TimestampTzPlusMilliseconds(mtm_steady_time(), SKIP_MS);
+		skipped.mode = claim.mode;
+		mtm_claims_taken_keys(&skipped.taken);
+	}
 	return result != MTM_CLAIM_REFUSED;
 }
 
@@ -161,6 +217,30 @@ mtm_row_claims_truncate(int count)
 {
 	while (depth > count)
 		pop();
+}
+
+/*
+ * Keys are coarser than locks, so two transactions may conflict in certification although neither
+ * has blocked the other.  For a key without its own seen, the applier finds out whether they really
+ * do, and aborts this transaction if so.  Proposing it again is the same as a later COMMIT.
+ */
+bool
+mtm_await_winner(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
+{
+	const MtmTxnSlot *slot = mtm_my_slot();
+	const uint64 index = slot->reject_index;
+
+	if (!mtm_waits_always() || IsolationIsSerializable() || slot->reject_reason != WIRE_REJECT_CONFLICT ||
+		attempt >= MAX_PROPOSALS)
+		return false;
+	for (unsigned i = 0; i < n_keys; i++)
+	{
+		if (keys[i].hash == slot->reject_hash && keys[i].seen < index)
+			return false;
+	}
+	mtm_txn_open(slot->number, attempt + 1);
+	mtm_fence_wait_applied(index, mtm_shared->term, TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_heartbeat_recv_timeout));
+	return true;
 }
 
 void
@@ -180,6 +260,11 @@ mtm_row_claims_locks_released(bool top_level)
 	while (from != InvalidSubTransactionId && depth > 0 && stack[depth - 1].subid >= from)
 		pop();
 	aborted = InvalidSubTransactionId;
+	if (top_level)
+	{
+		skipped.valid_until = 0;
+		unlockable_space = 0;
+	}
 }
 
 void

@@ -24,6 +24,7 @@
  *			blocks after EVICT_MS, a key was missing: it is handed over to the
  *			applier, which is reported loudly.
  *	 one that extends a file, and the like	waited for: it is short
+ *	 a table lock of another node		passed, with all that wait for it (lock/lockers.c)
  *	 autovacuum							cancelled
  *	 VACUUM FULL, CLUSTER, REINDEX		waited for while it works; doomed when it has
  *			waited for a lock itself for multimaster.max_apply_delay
@@ -333,6 +334,14 @@ mtm_clear_deadlock(const char *detail)
 	static const char blocked_by[] = "blocked by process ";
 	const char *at = detail;
 
+	/* the next attempt passes a cluster-wide table lock, so nobody has to be aborted */
+	while (at != NULL && (at = strstr(at, blocked_by)) != NULL)
+	{
+		at += sizeof(blocked_by) - 1;
+		if (mtm_locker_is_passable(atoi(at)))
+			return;
+	}
+	at = detail;
 	while (at != NULL && (at = strstr(at, blocked_by)) != NULL)
 	{
 		PGPROC	   *proc;
@@ -416,6 +425,7 @@ clear_blockers(void)
 
 	if (mtm_am_early_applier)
 		mtm_replay_callbacks->check_wait();
+	mtm_lockers_let_applier_pass(data);
 	for (p = 0; p < data->nprocs; p++)
 	{
 		const BlockedProcData *me = &data->procs[p];

@@ -1,0 +1,26 @@
+/*-------------------------------------------------------------------------
+ *
+ * table_lock.h
+ *		Table locks that are held on all nodes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_TABLE_LOCK_H
+#define MTM_TABLE_LOCK_H
+
+#include "../lock/lock.h"
+
+/* The first three require mtm_waits_always().  Their locks last until the end of the (sub)transaction. */
+
+/* Does nothing for a weak mode, or a relation that other nodes cannot be using */
+extern void mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait);
+/* Before DDL or TRUNCATE: the locks that it is going to take */
+extern void mtm_table_lock_for_ddl(Node *stmt);
+/* Waits for the DDL transactions of other nodes.  false: one of them is waiting for this one. */
+extern bool mtm_table_lock_definitions(void);
+
+/* Steps of hooks.c */
+extern void mtm_table_lock_utility(MtmUtility *call);
+extern void mtm_table_locks_released(bool top_level);
+
+#endif							/* MTM_TABLE_LOCK_H */

@@ -1,0 +1,50 @@
+/*-------------------------------------------------------------------------
+ *
+ * table_lock_private.h
+ *		What the files of this folder share.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_TABLE_LOCK_PRIVATE_H
+#define MTM_TABLE_LOCK_PRIVATE_H
+
+#include "table_lock.h"
+
+/* A proxy answers with its node's applied index, or with one of these.  The lowest answer decides. */
+#define MTM_PROXY_AGAIN		(-1)	/* interrupted or overtaken */
+#define MTM_PROXY_BUSY		(-2)	/* NOWAIT */
+#define MTM_PROXY_DEADLOCK	(-3)
+
+#define MTM_PROXY_POLL_MS	10
+
+typedef struct MtmTableRequest
+{
+	LOCKTAG		tag;
+	LOCKMODE	mode;
+	bool		nowait;
+	const char *name;
+	TimestampTz deadline;		/* by lock_timeout */
+} MtmTableRequest;
+
+/* table_lock.c */
+extern bool mtm_table_lock_here(const MtmTableRequest *request, bool for_session);
+extern void mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode);
+/* Raises the error, if any, that ends the wait for this request */
+extern void mtm_table_request_check(const MtmTableRequest *request);
+
+/* proxy.c */
+extern bool mtm_am_lock_proxy;
+
+/* proxy_client.c */
+extern void mtm_proxies_connect(const MtmTableRequest *request);
+/* Returns the lowest negative answer, or else the highest */
+extern int64 mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params, const char *const *params);
+/* Releases all but the first locks.  Raises no error. */
+extern void mtm_proxies_release(int keep);
+
+/* lock_statement.c: false for a table whose rows are not replicated */
+extern bool mtm_table_is_shared(Oid relid);
+/* The direct ones; NIL if the table has been dropped */
+extern List *mtm_table_children(Oid relid);
+
+#endif							/* MTM_TABLE_LOCK_PRIVATE_H */
