@@ -331,7 +331,8 @@ transaction(XactEvent event, void *arg)
 	mtm_collations_transaction(event);
 	mtm_doom_transaction(event);
 	mtm_build_transaction(event);
-	mtm_usage_transaction(event);
+	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE) && IsolationIsSerializable())
+		mtm_note_usage(MTM_USES_SERIALIZABLE, mtm_serializable == MTM_SERIALIZABLE_CLUSTER);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
 	/* last before a commit: nothing may fail any more once the log has decided */

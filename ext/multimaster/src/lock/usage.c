@@ -10,11 +10,10 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "catalog/pg_db_role_setting.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
-#include "utils/guc.h"
-#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "lock.h"
@@ -40,17 +39,6 @@ mtm_note_usage(MtmFeature feature, bool cluster_wide)
 	/* at most one write a second, so that the cache line stays shared */
 	if (now > pg_atomic_read_u64(last) + USECS_PER_SEC && mtm_claims_apply())
 		pg_atomic_write_u64(last, now);
-}
-
-void
-mtm_usage_transaction(XactEvent event)
-{
-	const char *scope;
-
-	if ((event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE) || !IsolationIsSerializable() || !FirstSnapshotSet)
-		return;
-	scope = GetConfigOption("multimaster.serializable", true, false);
-	mtm_note_usage(MTM_USES_SERIALIZABLE, scope != NULL && strcmp(scope, "cluster") == 0);
 }
 
 /* New defaults may have removed the cause of a warning.  If not, the next use brings it back. */

@@ -10,8 +10,6 @@
 
 #include "postgres.h"
 
-#include "access/xact.h"
-
 typedef enum MtmFeature
 {
 	MTM_USES_ADVISORY_LOCKS,
@@ -20,7 +18,6 @@ typedef enum MtmFeature
 
 extern void mtm_usage_init(void);
 extern void mtm_note_usage(MtmFeature feature, bool cluster_wide);
-extern void mtm_usage_transaction(XactEvent event);
 extern void mtm_usage_object_changed(Oid class, Oid object);
 
 #endif							/* MTM_USAGE_H */
