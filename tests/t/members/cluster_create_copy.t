@@ -77,7 +77,7 @@ my $said = mtm_is('a copy that fails', 2, qr/on b: .*"tcn".*database properties 
 is(psql_ok(at(1), "SELECT count(*) FROM pg_database WHERE datname = 'mydb'"), 0, 'leaves no incomplete database');
 psql_ok(at(0, 'mydb'), "UPDATE pg_extension SET extversion = '1.0' WHERE extname = 'tcn'");
 
-$said .= mtm_ok('the cluster is created', @create);
+$said .= mtm_ok('the cluster is created', @create, '--consistency', 'strict');
 note($said =~ s/^[abc]  .*\n//mgr);
 is_deeply(definitions($_), $expected, "server $_ has what the first one had") for 0 .. 2;
 unlike($said . $servers[1]->log, qr/hush|SCRAM-SHA-256\$/, 'no secret is printed or logged');
@@ -88,5 +88,9 @@ like($said, qr/warning: role postgres: password verifier .* on node 3, .* \\pass
 like($said, qr/\(differences: 1\)\n.*on a node that has the wrong value/, 'and nothing else');
 psql_ok(at(1, 'mydb'), "ALTER ROLE postgres PASSWORD 'one'");
 mtm_is('after the remedies', 0, qr/The nodes are the same/, 'cluster', 'verify', '-d', at(0, 'mydb'));
+
+is(psql_ok(at(2, 'mydb'), 'SHOW multimaster.lock_waits'), 'always', 'the cluster has the consistency level that was asked for');
+mtm_ok('the command can be repeated', @create, '--consistency', 'strict');
+mtm_is('but does not change the level of an existing cluster', 2, qr/set_consistency\('relaxed'\)/, @create, '--consistency', 'relaxed');
 
 done_testing();
