@@ -10,6 +10,7 @@
 #include "cluster/run.h"
 #include "proxy/run.h"
 #include "standby/run.h"
+#include "unattended/run.h"
 #include "verify/run.h"
 
 #define NODE_ARGUMENT \
@@ -95,6 +96,34 @@ const struct command node_commands[] = {
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
 			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_node_add,
+	},
+	{
+		.name = "run",
+		.summary = "run a node in the foreground, setting it up if necessary",
+		.description =
+		"Runs one node of a synchronous cluster in a container or under a process\n"
+		"supervisor. Start it on every node with the same --peers and password.\n"
+		"--host defaults to the machine's host name.\n"
+		"\n"
+		"If DIR contains a node, the command starts it. If DIR is empty and a peer is\n"
+		"online, it copies that peer and joins the cluster, replacing the member that\n"
+		"had this address. If all peers are running and empty, the first one creates\n"
+		"the cluster. Otherwise the command waits and logs the reason. It never\n"
+		"replaces existing data. --timeout limits the time for a copy to start and\n"
+		"catch up (default: 60), after which the copy is repeated.\n"
+		"\n"
+		"The process then becomes the PostgreSQL server, which logs to stderr and\n"
+		"handles signals as usual: SIGINT requests a fast shutdown, SIGTERM a smart\n"
+		"shutdown, and SIGHUP a reload.\n"
+		"\n"
+		"Each option can also be set in the environment, for example MTM_PEERS or\n"
+		"MTM_PASSWORD_FILE. MTM_SET takes one setting per line.",
+		.example =
+		"mtm node run --dir /srv/mtm/data --host db1 --peers db1,db2,db3 \\\n"
+		"    --password-file /run/secrets/password",
+		.options = {OPT_DIR, OPT_PEERS, OPT_NODE_HOST, OPT_RUN_PORT, OPT_DATABASE, OPT_NODES_ROLE, OPT_RUN_PASSWORD_FILE,
+			OPT_CONSISTENCY, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
+		.run = run_node_run,
 	},
 	{
 		.name = "resume",

@@ -175,8 +175,8 @@ is_choice(const char *choices, const char *value)
 	return false;
 }
 
-static enum mtm_exit
-store_option(struct invocation *inv, enum option_id id, const char *value)
+enum mtm_exit
+option_store(struct invocation *inv, enum option_id id, const char *value)
 {
 	const struct option_def *def = &option_defs[id];
 
@@ -237,7 +237,7 @@ parse_option(struct invocation *inv, int argc, char **argv, int *i)
 	{
 		if (value != NULL)
 			return fail(MTM_EXIT_USAGE, "--%s takes no value: %s", option_defs[id].name, word);
-		return store_option(inv, id, "");
+		return option_store(inv, id, "");
 	}
 	if (value == NULL && option_defs[id].otherwise != NULL &&
 		(*i + 1 >= argc || argv[*i + 1][0] == '\0' || strspn(argv[*i + 1], "0123456789") != strlen(argv[*i + 1])))
@@ -251,7 +251,7 @@ parse_option(struct invocation *inv, int argc, char **argv, int *i)
 		}
 		value = argv[++*i];
 	}
-	return store_option(inv, id, value);
+	return option_store(inv, id, value);
 }
 
 static enum mtm_exit

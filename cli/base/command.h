@@ -98,6 +98,10 @@ enum option_id
 	OPT_ADDRESS,
 	OPT_MAX_RATE,
 	OPT_NODE_HOST,
+	OPT_PEERS,
+	OPT_RUN_PORT,
+	OPT_RUN_PASSWORD_FILE,
+	OPT_RUN_SET,
 	OPT_FORCE,
 	OPT_JOBS,
 	OPT_VERIFY_RATE,
@@ -183,6 +187,8 @@ extern int	option_values(const struct invocation *inv, enum option_id id, const 
 /* false: an error was printed */
 extern bool option_int(const struct invocation *inv, enum option_id id, int dflt,
 					   int min, int max, int *value);
+/* Validates a value and records it, as if it were on the command line */
+extern enum mtm_exit option_store(struct invocation *inv, enum option_id id, const char *value);
 extern const struct command *command_child(const struct command *group, const char *name);
 /* The command named by words; NULL: an error was printed.  path gets its full name. */
 extern const struct command *command_find(const char *const *words, int n, const char **path);

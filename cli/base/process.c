@@ -271,8 +271,8 @@ process_server_user(uid_t *uid)
 	return MTM_EXIT_OK;
 }
 
-static int
-become_user(uid_t uid)
+enum mtm_exit
+process_become_user(uid_t uid)
 {
 	const struct passwd *pw = getpwuid(uid);
 
@@ -303,7 +303,7 @@ process_as_user(uid_t uid, int (*work) (void *arg), void *arg)
 		return fail(MTM_EXIT_INTERNAL, "could not start a process: %s", strerror(errno));
 	if (pid == 0)
 	{
-		int			rc = geteuid() == uid ? MTM_EXIT_OK : become_user(uid);
+		int			rc = geteuid() == uid ? MTM_EXIT_OK : process_become_user(uid);
 
 		/* a change of the user would undo it */
 		end_with(self, SIGTERM);

@@ -47,6 +47,9 @@ extern const char *file_tail(const char *path, int lines);
 /* Whom new servers belong to: us, or for root the user ROOTS_USER */
 extern enum mtm_exit process_server_user(uid_t *uid);
 
+/* Gives up root privileges permanently */
+extern enum mtm_exit process_become_user(uid_t uid);
+
 /*
  * Runs work() in a child that has become user uid for good, if it was another one, and
  * returns its exit code.  What work() changes in memory and environment ends with it.

@@ -430,3 +430,30 @@ conninfo_to_show(const char *conninfo)
 {
 	return conninfo_masked(conninfo, NULL);
 }
+
+int
+port_listen(int port)
+{
+	struct sockaddr_in6 any = {.sin6_family = AF_INET6,.sin6_port = htons((uint16_t) port),.sin6_addr = in6addr_any};
+	struct sockaddr_in any4 = {.sin_family = AF_INET,.sin_port = htons((uint16_t) port)};
+	int			on = 1;
+	int			off = 0;
+	int			fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	if (fd >= 0)
+	{
+		setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off));
+		if (bind(fd, (const struct sockaddr *) &any, sizeof(any)) == 0 && listen(fd, SOMAXCONN) == 0)
+			return fd;
+		close(fd);
+	}
+	fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (fd < 0)
+		return -1;
+	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+	if (bind(fd, (const struct sockaddr *) &any4, sizeof(any4)) == 0 && listen(fd, SOMAXCONN) == 0)
+		return fd;
+	close(fd);
+	return -1;
+}

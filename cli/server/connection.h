@@ -46,6 +46,8 @@ extern const char *connection_value(PGconn *conn, const char *sql, int column, i
 
 /* Errno of listening on a port of 127.0.0.1; 0: it is free */
 extern int	port_error(int port);
+/* A non-blocking socket that listens on all addresses; -1: see errno */
+extern int	port_listen(int port);
 
 /* The message of a failed result in one line: primary, detail and hint */
 extern const char *result_error(const PGresult *result, const PGconn *conn);

@@ -152,34 +152,6 @@ check_locales(const struct primary *p)
 
 /* ---- the way from the other members to this machine ---- */
 
-/* A socket where the new server will listen */
-static int
-listen_there(int port)
-{
-	struct sockaddr_in6 any = {.sin6_family = AF_INET6,.sin6_port = htons((uint16_t) port),.sin6_addr = in6addr_any};
-	struct sockaddr_in any4 = {.sin_family = AF_INET,.sin_port = htons((uint16_t) port)};
-	int			on = 1;
-	int			off = 0;
-	int			fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-
-	if (fd >= 0)
-	{
-		setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-		setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof(off));
-		if (bind(fd, (const struct sockaddr *) &any, sizeof(any)) == 0 && listen(fd, 8) == 0)
-			return fd;
-		close(fd);
-	}
-	fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-	if (fd < 0)
-		return -1;
-	setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
-	if (bind(fd, (const struct sockaddr *) &any4, sizeof(any4)) == 0 && listen(fd, 8) == 0)
-		return fd;
-	close(fd);
-	return -1;
-}
-
 /* Who has come there; NULL: nobody */
 static const char *
 caller(int listener)
@@ -206,7 +178,7 @@ call_us(PGconn *conn, const char *schema, const char *host, int port, const char
 {
 	const char *conninfo = text_format("host=%s port=%d connect_timeout=10", conninfo_value(host), port);
 	const char *sql = text_format("SELECT %s.check_peer($1)", schema);
-	int			listener = listen_there(port);
+	int			listener = port_listen(port);
 	int64_t		deadline = clock_ms() + REACH_MS;
 	const char *from = NULL;
 	PGresult   *result;

@@ -13,6 +13,7 @@
 #	make large					a transaction of 10 million rows, see long/
 #	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
+#	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
@@ -24,6 +25,7 @@ TESTS ?= $(SLOWEST) $(filter-out long/% $(SLOWEST),$(sort $(wildcard */*.t)))
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
+REPEATS ?= 20
 STEP_SIGNAL ?= KILL
 JOBS ?= 2
 
@@ -58,6 +60,9 @@ limits: tools
 backups: tools
 	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t
 
+unattended: tools
+	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t
+
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
@@ -68,4 +73,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups overload comparisons pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups unattended overload comparisons pictures clean

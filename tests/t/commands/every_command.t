@@ -314,7 +314,8 @@ sub goes_on
 	return $is_done && $holds;
 }
 
-for my $command (grep { !$reads{$_} } @commands)
+# "node run" does not end by itself; long/node_run.t interrupts and kills it
+for my $command (grep { !$reads{$_} && $_ ne 'node run' } @commands)
 {
 	my $how = $changes{$command};
 	ok($how, "$command: this test knows how to interrupt it") or next;

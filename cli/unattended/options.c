@@ -1,0 +1,172 @@
+/*-------------------------------------------------------------------------
+ *
+ * options.c
+ *		Reads the configuration of "mtm node run" from options and the environment.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <ctype.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+#include "../server/conf_text.h"
+#include "../server/sandbox.h"
+#include "../standby/standby_options.h"
+#include "../status/unreplicated.h"
+
+#define DEFAULT_PORT	5432
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_."
+#define PEER_SEPARATORS ", \t\r\n"
+#define LONGEST_NAME	63
+
+static enum mtm_exit
+add_peer(struct node_run *r, const char *word)
+{
+	bool		bracketed = word[0] == '[';
+	size_t		len = strspn(word + bracketed, bracketed ? NAME_CHARACTERS ":" : NAME_CHARACTERS "-");
+	const char *rest = word + bracketed + len;
+	struct peer peer = {.host = text_format("%.*s", (int) len, word + bracketed),.port = r->s.port};
+
+	if (len == 0 || (bracketed && *rest++ != ']') ||
+		(*rest != '\0' && (*rest != ':' || !text_to_int(rest + 1, 1, 65535, &peer.port))))
+		return fail(MTM_EXIT_USAGE, "\"%s\" in --peers is not HOST, HOST:PORT or [IPV6]:PORT", word);
+	peer.name = text_format(bracketed ? "[%s]:%d" : "%s:%d", peer.host, peer.port);
+	for (int i = 0; i < r->npeers; i++)
+		if (strcmp(r->peer[i].name, peer.name) == 0)
+			return fail(MTM_EXIT_USAGE, "--peers lists %s twice", peer.name);
+	if (r->npeers == MAX_NODE_ID)
+		return fail(MTM_EXIT_USAGE, "--peers lists more than %d nodes", MAX_NODE_ID);
+	r->peer[r->npeers++] = peer;
+	return MTM_EXIT_OK;
+}
+
+static enum mtm_exit
+read_peers(const struct invocation *inv, struct node_run *r)
+{
+	char		hostname[HOST_NAME_MAX + 1] = "";
+	const char *host = option_text(inv, OPT_NODE_HOST, hostname);
+	char	   *list = text_copy(option_text(inv, OPT_PEERS, ""));
+	const char *word;
+
+	(void) gethostname(hostname, sizeof(hostname) - 1);
+	if (!option_int(inv, OPT_RUN_PORT, DEFAULT_PORT, 1, 65535, &r->s.port))
+		return MTM_EXIT_USAGE;
+	while ((word = strsep(&list, PEER_SEPARATORS)) != NULL)
+		if (word[0] != '\0' && add_peer(r, word) != MTM_EXIT_OK)
+			return MTM_EXIT_USAGE;
+	if (r->npeers == 0)
+		return fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --peers: the addresses of all nodes", inv->path);
+	for (r->self = 0; r->self < r->npeers; r->self++)
+		if (strcmp(r->peer[r->self].host, host) == 0 && r->peer[r->self].port == r->s.port)
+			return MTM_EXIT_OK;
+	fail(MTM_EXIT_USAGE, "--peers does not list this node, which has host \"%s\" and port %d", host, r->s.port);
+	hint("Set --host and --port to this node's entry in the list.");
+	return MTM_EXIT_USAGE;
+}
+
+static enum mtm_exit
+read_settings(const struct invocation *inv, struct node_run *r)
+{
+	static const char *const reserved[] = {"port", "data_directory", "config_file", NULL};
+	const char *const *settings;
+	int			n = option_values(inv, OPT_RUN_SET, &settings);
+
+	r->settings = "";
+	for (int i = 0; i < n; i++)
+	{
+		size_t		len = strspn(settings[i], NAME_CHARACTERS);
+		const char *name = text_format("%.*s", (int) len, settings[i]);
+		const char *value;
+
+		if (len == 0 || settings[i][len] != '=' || strpbrk(settings[i], "\r\n") != NULL)
+			return fail(MTM_EXIT_USAGE, "--set \"%s\" is not NAME=VALUE on one line", settings[i]);
+		value = settings[i] + len + 1;
+		if (conf_is_one_of(name, reserved))
+			return fail(MTM_EXIT_USAGE, "--set cannot change %s, which follows from --dir and --port", name);
+
+		/* Without the library, the server would accept writes and not replicate them. */
+		if (strcasecmp(name, "shared_preload_libraries") == 0 &&
+			strcmp(text_format("%.*s", (int) strcspn(value, ", "), value), "multimaster") != 0)
+			return fail(MTM_EXIT_USAGE, "--set %s must list multimaster first", name);
+		r->settings = text_format("%s%s", r->settings, conf_setting(name, value));
+
+		/* A copy has archiving turned off regardless, which "mtm status" should report. */
+		if (strcasecmp(name, "archive_mode") == 0)
+			r->settings = text_format("%s%s", r->settings, conf_setting(ARCHIVE_WANTED, value));
+	}
+	return MTM_EXIT_OK;
+}
+
+static enum mtm_exit
+read_login(const struct invocation *inv, struct node_run *r)
+{
+	const char *file = option_text(inv, OPT_RUN_PASSWORD_FILE, NULL);
+	const char *text = file ? file_read(file, false) : getenv("MTM_PASSWORD");
+
+	if (file != NULL && text == NULL)
+		return MTM_EXIT_CONFIG;
+	r->password = text ? text_format("%.*s", (int) strcspn(text, "\r\n"), text) : "";
+	unsetenv("MTM_PASSWORD");
+	if (r->password[0] == '\0')
+		return fail(MTM_EXIT_USAGE, "\"mtm %s\" needs a password, in the first line of --password-file or in MTM_PASSWORD", inv->path);
+	r->database = option_text(inv, OPT_DATABASE, "mydb");
+	if (r->database[0] == '\0' || strlen(r->database) > LONGEST_NAME)
+		return fail(MTM_EXIT_USAGE, "--database must be a name of 1 to %d bytes", LONGEST_NAME);
+	r->role = option_text(inv, OPT_NODES_ROLE, "mtmuser");
+	if (r->role[0] == '\0' || strlen(r->role) > LONGEST_NAME || strchr(r->role, '"') != NULL)
+		return fail(MTM_EXIT_USAGE, "--role must be a name of 1 to %d bytes without double quotes", LONGEST_NAME);
+	return MTM_EXIT_OK;
+}
+
+/* MTM_MAX_RATE stands for --max-rate.  A repeatable option takes one value per line. */
+static enum mtm_exit
+read_variable(struct invocation *inv, enum option_id id)
+{
+	char	   *name = text_format("MTM_%s", option_defs[id].name);
+	char	   *values;
+	const char *value;
+
+	for (char *p = name; *p != '\0'; p++)
+		*p = *p == '-' ? '_' : (char) toupper((unsigned char) *p);
+	value = getenv(name);
+	values = text_copy(value ? value : "");
+	while ((value = strsep(&values, option_defs[id].repeatable ? "\r\n" : "")) != NULL)
+		if (value[0] != '\0' && option_store(inv, id, value) != MTM_EXIT_OK)
+			return MTM_EXIT_USAGE;
+	return MTM_EXIT_OK;
+}
+
+enum mtm_exit
+node_run_options(const struct invocation *given, struct node_run *r)
+{
+	struct invocation inv = *given;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	for (const enum option_id *id = inv.command->options; *id != OPT_HELP && rc == MTM_EXIT_OK; id++)
+		if (!option_given(&inv, *id))
+			rc = read_variable(&inv, *id);
+	if (rc == MTM_EXIT_OK)
+		rc = read_peers(&inv, r);
+	if (rc == MTM_EXIT_OK)
+		rc = read_settings(&inv, r);
+	if (rc == MTM_EXIT_OK)
+		rc = read_login(&inv, r);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_check_options(&inv, &r->s, &r->timeout_s);
+	r->consistency = option_text(&inv, OPT_CONSISTENCY, NULL);
+	r->max_rate = option_text(&inv, OPT_MAX_RATE, NULL);
+
+	/* We lock DIR.run instead of DIR, which can be replaced while we run. */
+	r->s.read_only = true;
+	if (rc == MTM_EXIT_OK)
+		rc = standby_locate(&inv, &r->s);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	r->work = text_format("%s.run", r->s.dir);
+	return sandbox_find_pgbin(option_text(&inv, OPT_PGBIN, NULL), &r->s.pgbin);
+}

@@ -1,0 +1,142 @@
+/*-------------------------------------------------------------------------
+ *
+ * peers.c
+ *		What "mtm node run" asks of the other nodes.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "../server/connection.h"
+#include "../server/server_sql.h"
+
+#define JOIN_LOCK "7166183, 1"	/* advisory lock key */
+
+const char *
+peer_conninfo(const struct node_run *r, int peer, const char *role, const char *database)
+{
+	return text_format("host=%s port=%d user=%s dbname=%s", r->peer[peer].host, r->peer[peer].port,
+					   conninfo_value(role), conninfo_value(database));
+}
+
+PGconn *
+peer_connect(const struct node_run *r, int peer, const char *database, const char **error)
+{
+	return connection_open(text_format("%s password=%s", peer_conninfo(r, peer, r->role, database), conninfo_value(r->password)),
+						   PEER_ANSWER_MS, error);
+}
+
+static struct peer_report
+probe_server(PGconn *conn)
+{
+	struct peer_report report = {.state = PEER_UNKNOWN};
+	struct node_status status;
+
+	if (connection_value(conn, "SELECT current_setting('" CREATING_SETTING "', true)", 0, PEER_ANSWER_MS) != NULL)
+	{
+		report.description = "creating the cluster";
+		return report;
+	}
+	if (node_status_read(conn, PEER_ANSWER_MS, &status, &report.description) != MTM_EXIT_OK)
+		return report;
+	report.identity = connection_value(conn, "SELECT cluster_id FROM mtm.status()", 0, PEER_ANSWER_MS);
+	if (status.id == 0 || report.identity == NULL)
+		report.description = "a server that is not a node";
+	else if (status.eventual)
+		report.description = "a node of an asynchronous cluster, which this command cannot join";
+	else
+	{
+		report.state = strcmp(status.state, "online") == 0 ? PEER_ONLINE : PEER_MEMBER;
+		report.description = text_format("node %d of cluster %s, %s", status.id, report.identity, status.state);
+	}
+	return report;
+}
+
+struct peer_report
+peer_probe(const struct node_run *r, int peer)
+{
+	struct peer_report report = {.state = PEER_UNKNOWN};
+	const char *error;
+	PGconn	   *conn = peer_connect(r, peer, r->database, &error);
+
+	if (conn != NULL)
+		report = probe_server(conn);
+	else if (!placeholder_answered(error))
+		report.description = error;
+	else if ((report.identity = placeholder_token(r, peer, error)) == NULL)
+		report.description = "empty, but its --peers, --host, --database or --role does not match this node's configuration";
+	else
+	{
+		report.state = PEER_EMPTY;
+		report.description = "empty";
+	}
+	PQfinish(conn);
+	return report;
+}
+
+/*
+ * Simultaneous joins would make each other fail and retry.  The lock is taken outside
+ * the replicated database, where it would depend on the membership that is changing.
+ */
+PGconn *
+peer_lock(const struct node_run *r, int peer, const char **error)
+{
+	PGconn	   *conn = peer_connect(r, peer, strcmp(r->database, "postgres") != 0 ? "postgres" : "template1", error);
+
+	if (conn == NULL)
+		return NULL;
+
+	/* The lock must last for the whole copy, but not for hours after this machine has died. */
+	PQclear(connection_command(conn, "SET idle_session_timeout = 0; SET tcp_keepalives_idle = 10;"
+							   " SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 4", PEER_ANSWER_MS));
+	if (connection_value(conn, "SELECT 1 WHERE pg_try_advisory_lock(" JOIN_LOCK ")", 0, PEER_ANSWER_MS) != NULL)
+		return conn;
+	*error = "another node is joining";
+	PQfinish(conn);
+	return NULL;
+}
+
+static bool
+is_our_address(const struct node_run *r, const char *conninfo)
+{
+	const char *host = conninfo_option(conninfo, "host");
+	const char *port = conninfo_option(conninfo, "port");
+
+	return host != NULL && strcasecmp(host, r->peer[r->self].host) == 0 && atoi(port ? port : "5432") == r->s.port;
+}
+
+static enum mtm_exit
+drop_member(const struct server *s, int id, const char *state)
+{
+	enum mtm_exit rc;
+
+	if (strcmp(state, "unknown") != 0)
+		return fail(MTM_EXIT_REFUSED, "node %d has this node's address, but is still %s according to %s", id, state, s->who);
+	progress("node %d has lost its data: replacing it with a copy of %s", id, s->who);
+	rc = server_execute(s, text_format("SELECT mtm.drop_node(%d)", id));
+	return rc == MTM_EXIT_OK ? server_execute(s, text_format("SELECT mtm.free_number(%d)", id)) : rc;
+}
+
+enum mtm_exit
+peer_drop_predecessor(const struct node_run *r, int peer)
+{
+	const char *error;
+	struct server s = {peer_connect(r, peer, r->database, &error), r->peer[peer].name};
+	enum mtm_exit rc = MTM_EXIT_OK;
+	PGresult   *members;
+
+	if (s.conn == NULL)
+		return fail(MTM_EXIT_CONNECT, "could not connect to %s: %s", s.who, error);
+	members = connection_query(s.conn, "SELECT id, conninfo, state FROM mtm.nodes()", 0, NULL, PEER_ANSWER_MS);
+	if (PQresultStatus(members) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_CONNECT, "could not read the member list from %s: %s", s.who, result_error(members, s.conn));
+	for (int i = 0; i < PQntuples(members) && rc == MTM_EXIT_OK; i++)
+		if (is_our_address(r, PQgetvalue(members, i, 1)))
+			rc = drop_member(&s, atoi(PQgetvalue(members, i, 0)), PQgetvalue(members, i, 2));
+	PQclear(members);
+	PQfinish(s.conn);
+	return rc;
+}

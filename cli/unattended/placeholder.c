@@ -1,0 +1,162 @@
+/*-------------------------------------------------------------------------
+ *
+ * placeholder.c
+ *		Answers on the server's port while the data directory is empty.
+ *
+ * A closed port says nothing about a node's data, so an empty node has to identify
+ * itself.  The placeholder rejects every connection with SQLSTATE 57P03, as a server
+ * does during startup, which makes clients try their next host.  The message contains
+ * a digest of the node's configuration and a random token for its peers.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <openssl/sha.h>
+#include <poll.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "../base/process.h"
+#include "../server/connection.h"
+
+#define MESSAGE				"this node has no data yet and is waiting for its peers"
+#define DIGEST_BYTES		8
+#define CLIENT_TIMEOUT_US	500000
+
+/* From the frontend/backend protocol */
+#define MAX_STARTUP_PACKET	10000
+#define SSL_REQUEST			80877103
+#define GSSENC_REQUEST		80877104
+
+struct service
+{
+	int			listener;
+	struct text_buffer response;
+};
+
+/* The message of that peer, up to its token */
+static const char *
+message_prefix(const struct node_run *r, int peer)
+{
+	const char *text = text_format("%d\n%s\n%s", peer, r->database, r->role);
+	unsigned char digest[SHA256_DIGEST_LENGTH];
+	const char *hex = "";
+
+	for (int i = 0; i < r->npeers; i++)
+		text = text_format("%s\n%s", text, r->peer[i].name);
+	SHA256((const unsigned char *) text, strlen(text), digest);
+	for (int i = 0; i < DIGEST_BYTES; i++)
+		hex = text_format("%s%02x", hex, digest[i]);
+	return text_format(MESSAGE " (%s/", hex);
+}
+
+bool
+placeholder_answered(const char *error)
+{
+	return strstr(error, MESSAGE) != NULL;
+}
+
+const char *
+placeholder_token(const struct node_run *r, int peer, const char *error)
+{
+	const char *prefix = message_prefix(r, peer);
+	const char *found = strstr(error, prefix);
+
+	if (found == NULL)
+		return NULL;
+	found += strlen(prefix);
+	return text_format("%.*s", (int) strcspn(found, ")"), found);
+}
+
+static struct text_buffer
+error_response(const char *message)
+{
+	const char *fields[] = {"SFATAL", "VFATAL", "C57P03", text_format("M%s", message), ""};
+	struct text_buffer response = {0};
+	uint32_t	length;
+
+	text_add(&response, "E\0\0\0\0", 1 + sizeof(length));
+	for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
+		text_add(&response, fields[i], strlen(fields[i]) + 1);
+	length = htonl((uint32_t) response.len - 1);
+	memcpy(response.data + 1, &length, sizeof(length));
+	return response;
+}
+
+/* Declines each kind of encryption, then consumes the startup packet */
+static bool
+read_startup(int fd)
+{
+	for (int packet = 0; packet < 3; packet++)
+	{
+		uint32_t	body[MAX_STARTUP_PACKET / sizeof(uint32_t)];
+		uint32_t	length;
+
+		if (recv(fd, &length, sizeof(length), MSG_WAITALL) != sizeof(length))
+			return false;
+		length = ntohl(length) - (uint32_t) sizeof(length);
+		if (length < sizeof(body[0]) || length > sizeof(body) || recv(fd, body, length, MSG_WAITALL) != (ssize_t) length)
+			return false;
+		if (ntohl(body[0]) != SSL_REQUEST && ntohl(body[0]) != GSSENC_REQUEST)
+			return true;
+		if (send(fd, "N", 1, MSG_NOSIGNAL) != 1)
+			return false;
+	}
+	return false;
+}
+
+static int
+serve(void *arg)
+{
+	const struct service *service = arg;
+	const struct timeval timeout = {.tv_usec = CLIENT_TIMEOUT_US};
+	struct pollfd waiting = {.fd = service->listener,.events = POLLIN};
+
+	while (poll(&waiting, 1, -1) >= 0 || errno == EINTR)
+	{
+		int			fd = accept(service->listener, NULL, NULL);
+
+		if (fd < 0)
+			continue;
+		if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 && read_startup(fd))
+			(void) send(fd, service->response.data, service->response.len, MSG_NOSIGNAL);
+		close(fd);
+	}
+	return fail(MTM_EXIT_INTERNAL, "could not wait for connections: %s", strerror(errno));
+}
+
+enum mtm_exit
+placeholder_start(const struct node_run *r, struct placeholder *p)
+{
+	struct service service;
+	pid_t		pid;
+
+	p->token = make_password();
+	if (p->token == NULL)
+		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
+	service.response = error_response(text_format("%s%s)", message_prefix(r, r->self), p->token));
+	service.listener = port_listen(r->s.port);
+	if (service.listener < 0)
+		return fail(MTM_EXIT_CONFIG, "could not listen on port %d: %s", r->s.port, strerror(errno));
+	pid = process_start_worker(serve, &service);
+	close(service.listener);
+	if (pid < 0)
+		return fail(MTM_EXIT_INTERNAL, "could not start a process: %s", strerror(errno));
+	p->pid = pid;
+	return MTM_EXIT_OK;
+}
+
+void
+placeholder_stop(struct placeholder *p)
+{
+	if (p->pid == 0)
+		return;
+	kill(p->pid, SIGKILL);
+	(void) process_wait(p->pid);
+	p->pid = 0;
+}

@@ -1,0 +1,226 @@
+/*-------------------------------------------------------------------------
+ *
+ * setup.c
+ *		Fills the data directory for "mtm node run".
+ *
+ * The work is done by initdb, "mtm cluster create" and "mtm node add".
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../server/conf_text.h"
+#include "../server/connection.h"
+#include "../server/server_sql.h"
+
+#define SUPERUSER		"postgres"
+#define SETTINGS_FILE	"mtm-run.conf"
+#define INCLUDE_LINE	"\ninclude_if_exists = '" SETTINGS_FILE "'\n"
+#define POLL_MS			20
+
+/* Initial settings, which the administrator can change */
+static const char initial_settings[] =
+"shared_preload_libraries = 'multimaster'\n"
+"listen_addresses = '*'\n"
+"max_worker_processes = 32\n";
+
+struct subcommand
+{
+	const char *password;
+	const char **argv;			/* ends with NULL */
+};
+
+const char *
+setup_path(const struct node_run *r, const char *name)
+{
+	return text_format("%s/%s", r->work, name);
+}
+
+/* Waits for a child, and passes a shutdown request on to it */
+static int
+wait_for_child(pid_t pid)
+{
+	bool		signaled = false;
+	int			code;
+
+	if (pid < 0)
+		return fail(MTM_EXIT_INTERNAL, "could not start a process: %s", strerror(errno));
+	while (!process_ended(pid, &code))
+	{
+		if (process_interrupted && !signaled)
+			signaled = kill(pid, SIGTERM) == 0;
+		sleep_ms(POLL_MS);
+	}
+	return code;
+}
+
+static int
+subcommand_main(void *arg)
+{
+	const struct subcommand *c = arg;
+	int			argc = 0;
+
+	while (c->argv[argc] != NULL)
+		argc++;
+	setenv("PGPASSWORD", c->password, 1);
+	return command_main(command_root, option_defs, argc, (char **) c->argv);
+}
+
+static enum mtm_exit
+run_subcommand(const struct node_run *r, const char **argv)
+{
+	struct subcommand c = {r->password, argv};
+	int			code = wait_for_child(process_start_worker(subcommand_main, &c));
+
+	return code <= MTM_EXIT_INTERNAL ? (enum mtm_exit) code : MTM_EXIT_INTERNAL;
+}
+
+/*
+ * The settings go into a file rather than on the command line, because a copy of this
+ * node needs some of them to start.  It is included last, since "mtm node add" appends
+ * settings of its own to postgresql.conf.
+ */
+bool
+setup_write_settings(const struct node_run *r)
+{
+	const char *path = text_format("%s/postgresql.conf", r->s.dir);
+	const char *text = file_read(path, false);
+	const char *include = text ? strstr(text, INCLUDE_LINE) : NULL;
+	const char *own_path = text_format("%s/" SETTINGS_FILE, r->s.dir);
+	const char *previous = file_read(own_path, true);
+	const char *settings = text_format("# Rewritten by \"mtm node run\" at every start.\nport = %d\n%s%s%s", r->s.port,
+									   conf_setting("unix_socket_directories", text_format("\"%s\"", r->work)),
+									   conf_setting("cluster_name", r->peer[r->self].name), r->settings);
+
+	if (text == NULL || ((previous == NULL || strcmp(previous, settings) != 0) && !file_write(own_path, settings, 0600)))
+		return false;
+	if (include != NULL && strcmp(include, INCLUDE_LINE) == 0)
+		return true;
+	if (include != NULL)
+		text = text_format("%.*s\n%s", (int) (include - text), text, include + strlen(INCLUDE_LINE));
+	return conf_rewrite(path, text_format("%s" INCLUDE_LINE, text));
+}
+
+/* Makes all earlier changes to DIR and DIR.run durable */
+static bool
+flush_volume(const struct node_run *r)
+{
+	int			fd = open(r->work, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	bool		ok = fd >= 0 && syncfs(fd) == 0;
+
+	if (!ok)
+		fail(MTM_EXIT_CONFIG, "could not flush the file system of %s: %s", r->work, strerror(errno));
+	if (fd >= 0)
+		close(fd);
+	return ok;
+}
+
+/* rename() cannot replace a directory that contains anything (U1) */
+enum mtm_exit
+setup_initdb(const struct node_run *r)
+{
+	const char *staging = setup_path(r, "initdb");
+	const char *password = setup_path(r, "password");
+	const char *log = setup_path(r, "setup.log");
+	const char *argv[] = {
+		text_format("%s/initdb", r->s.pgbin), "-D", staging, "-U", SUPERUSER, "--pwfile", password, "--encoding=UTF8",
+		"--data-checksums", "--auth-local=peer", "--auth-host=scram-sha-256", "--no-sync", NULL
+	};
+	int			code;
+
+	if (!path_remove(staging) || !standby_clear_side(&r->s, STANDBY_UNFINISHED) || !file_write(password, r->password, 0600))
+		return MTM_EXIT_CONFIG;
+	code = wait_for_child(process_start(argv, log));
+	unlink(password);
+	if (code != 0)
+		return fail(MTM_EXIT_CONFIG, "initdb failed: %s", file_tail(log, 5));
+	if (!file_append(text_format("%s/postgresql.conf", staging), initial_settings) ||
+		!file_append(text_format("%s/postgresql.conf", staging),
+					 text_format("superuser_reserved_connections = %d\n", r->npeers + 2)) ||
+		!file_append(text_format("%s/pg_hba.conf", staging), "host all all all scram-sha-256\n") ||
+		!file_write(setup_path(r, "creating"), "", 0600) || !flush_volume(r))
+		return MTM_EXIT_CONFIG;
+	if (rename(staging, r->s.dir) != 0)
+	{
+		fail(MTM_EXIT_CONFIG, "could not rename %s to %s: %s", staging, r->s.dir, strerror(errno));
+		unlink(setup_path(r, "creating"));
+		return MTM_EXIT_CONFIG;
+	}
+	return flush_volume(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* "mtm cluster create" would not set the level when it is repeated after a crash */
+static enum mtm_exit
+set_consistency(const struct node_run *r)
+{
+	const char *error;
+	struct server s = {peer_connect(r, r->self, r->database, &error), r->peer[r->self].name};
+	enum mtm_exit rc;
+
+	if (s.conn == NULL)
+		return fail(MTM_EXIT_CONNECT, "could not connect to %s: %s", s.who, error);
+	for (int64_t until = clock_ms() + r->timeout_s * 1000LL; clock_ms() < until && !process_interrupted; sleep_ms(POLL_MS))
+		if (connection_value(s.conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, PEER_ANSWER_MS) != NULL)
+			break;
+	rc = server_execute(&s, set_consistency_sql(r->consistency));
+	PQfinish(s.conn);
+	return rc;
+}
+
+enum mtm_exit
+setup_create_cluster(const struct node_run *r)
+{
+	const char *password = setup_path(r, "password");
+	const char *argv[] = {
+		"mtm", "cluster", "create", text_format("first=%s", peer_conninfo(r, r->self, SUPERUSER, r->database)),
+		"--role", r->role, "--password-file", password, "--yes", "--quiet", NULL
+	};
+	struct standby s = r->s;
+	enum mtm_exit rc;
+
+	s.log = setup_path(r, "setup.log");
+	if (!setup_write_settings(r))
+		return MTM_EXIT_CONFIG;
+
+	/* Health checks use the socket, and must not mistake this server for the final one. */
+	rc = standby_start(&s, "-c " CREATING_SETTING "=on -c unix_socket_directories=", SETUP_TIMEOUT_S);
+	if (rc == MTM_EXIT_OK)
+		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
+	unlink(password);
+	if (rc == MTM_EXIT_OK && r->consistency != NULL)
+		rc = set_consistency(r);
+
+	/* Stop first: without the marker, the next run would take the server for someone else's. */
+	if (rc == MTM_EXIT_OK)
+		rc = standby_stop(&s, SETUP_TIMEOUT_S);
+	if (rc == MTM_EXIT_OK && (!path_remove(setup_path(r, "creating")) || !flush_volume(r)))
+		rc = MTM_EXIT_CONFIG;
+	return rc;
+}
+
+enum mtm_exit
+setup_join(const struct node_run *r, int source)
+{
+	const char *argv[] = {
+		"mtm", "node", "add", "--from", peer_conninfo(r, source, r->role, r->database), "--dir", r->s.dir,
+		"--host", r->peer[r->self].host, "--port", text_format("%d", r->s.port), "--pgbin", r->s.pgbin,
+		"--timeout", text_format("%d", r->timeout_s), r->max_rate ? "--max-rate" : NULL, r->max_rate, NULL
+	};
+
+	/* DIR.mtm may describe a data directory that has been removed since */
+	if (!path_exists(text_format("%s/" STANDBY_UNFINISHED, r->s.side)) && !standby_clear_side(&r->s, STANDBY_CONF))
+		return MTM_EXIT_CONFIG;
+	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600))
+		return MTM_EXIT_CONFIG;
+	return run_subcommand(r, argv);
+}

@@ -1,0 +1,109 @@
+/*-------------------------------------------------------------------------
+ *
+ * unattended.h
+ *		State shared by the parts of "mtm node run".
+ *
+ * DIR.run, next to the data directory, contains:
+ *	 initdb/		a new data directory, until it is complete
+ *	 password		the superusers' password, while the cluster is being created
+ *	 creating		marks DIR as the first node of a cluster that is not finished
+ *	 setup.log		the server log of that phase
+ *	 source			the peer that is being copied
+ *	 .s.PGSQL.PORT	the server's Unix socket
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef UNATTENDED_H
+#define UNATTENDED_H
+
+#include "../server/node_status.h"
+#include "../standby/standby.h"
+
+#define PEER_ANSWER_MS		5000
+#define SETUP_TIMEOUT_S		3600	/* to start or stop a server, including recovery */
+
+/* Set on the first node until it is ready to be copied */
+#define CREATING_SETTING	"mtm.creating"
+
+struct peer
+{
+	const char *host;
+	int			port;
+	const char *name;			/* host:port */
+};
+
+struct node_run
+{
+	struct standby s;			/* data directory, port and programs */
+	const char *work;			/* DIR.run */
+	const char *database;
+	const char *role;
+	const char *password;
+	const char *consistency;	/* of a new cluster, or NULL */
+	const char *max_rate;		/* or NULL */
+	int			timeout_s;		/* for a copy to start and catch up */
+	const char *settings;		/* --set, in the syntax of postgresql.conf */
+	struct peer peer[MAX_NODE_ID];
+	int			npeers;
+	int			self;			/* index into peer[] */
+};
+
+/* ---- options.c ---- */
+
+extern enum mtm_exit node_run_options(const struct invocation *given, struct node_run *r);
+
+/* ---- placeholder.c ---- */
+
+struct placeholder
+{
+	pid_t		pid;			/* 0: not running */
+	const char *token;			/* differs for each start */
+};
+
+extern enum mtm_exit placeholder_start(const struct node_run *r, struct placeholder *p);
+extern void placeholder_stop(struct placeholder *p);
+
+/* Did this connection error come from a placeholder? */
+extern bool placeholder_answered(const char *error);
+
+/* Its token; NULL unless it stands for that peer and is configured as we are */
+extern const char *placeholder_token(const struct node_run *r, int peer, const char *error);
+
+/* ---- peers.c ---- */
+
+enum peer_state
+{
+	PEER_UNKNOWN,				/* it might have data */
+	PEER_EMPTY,
+	PEER_MEMBER,				/* a node that cannot be copied at present */
+	PEER_ONLINE
+};
+
+struct peer_report
+{
+	enum peer_state state;
+	const char *identity;		/* placeholder token or cluster ID */
+	const char *description;
+};
+
+extern const char *peer_conninfo(const struct node_run *r, int peer, const char *role, const char *database);
+extern PGconn *peer_connect(const struct node_run *r, int peer, const char *database, const char **error);
+extern struct peer_report peer_probe(const struct node_run *r, int peer);
+
+/* Lets one node join at a time, until the connection is closed.  NULL: *error says why. */
+extern PGconn *peer_lock(const struct node_run *r, int peer, const char **error);
+
+/* Removes the member that has our address, if any.  The caller has checked U3. */
+extern enum mtm_exit peer_drop_predecessor(const struct node_run *r, int peer);
+
+/* ---- setup.c ---- */
+
+extern const char *setup_path(const struct node_run *r, const char *name);
+extern bool setup_write_settings(const struct node_run *r);
+extern enum mtm_exit setup_initdb(const struct node_run *r);
+
+/* These can be repeated after an interruption, and may leave a server running */
+extern enum mtm_exit setup_create_cluster(const struct node_run *r);
+extern enum mtm_exit setup_join(const struct node_run *r, int source);
+
+#endif							/* UNATTENDED_H */

@@ -1,0 +1,44 @@
+# Three nodes on one machine; see docs/containers.md.
+name: multimaster
+
+x-node: &node
+  build:
+    context: ../..
+    dockerfile: packaging/container/Containerfile
+  environment:
+    MTM_PEERS: node1,node2,node3
+    MTM_DATABASE: mydb
+    MTM_PASSWORD: ${MTM_PASSWORD:?set MTM_PASSWORD to the superuser password}
+    MTM_SET: |
+      multimaster.http_port=8008
+      multimaster.http_listen_address=*
+  healthcheck:
+    # A node that is not online rejects this connection.
+    test: [CMD, psql, -X, -d, mydb, -c, SELECT 1]
+    interval: 5s
+    start_period: 2m
+  restart: unless-stopped
+  shm_size: 256mb
+  stop_grace_period: 2m
+
+services:
+  node1:
+    <<: *node
+    hostname: node1
+    ports: ["127.0.0.1:7541:5432"]
+    volumes: ["node1:/var/lib/multimaster"]
+  node2:
+    <<: *node
+    hostname: node2
+    ports: ["127.0.0.1:7542:5432"]
+    volumes: ["node2:/var/lib/multimaster"]
+  node3:
+    <<: *node
+    hostname: node3
+    ports: ["127.0.0.1:7543:5432"]
+    volumes: ["node3:/var/lib/multimaster"]
+
+volumes:
+  node1:
+  node2:
+  node3:

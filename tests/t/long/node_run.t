@@ -1,0 +1,190 @@
+# "mtm node run" forms one cluster, refills empty volumes, and never overrides a node that has data.
+#
+#	MTM_TEST_REPEATS	how often a cluster is formed, with and without a crash (default: 1)
+
+use strict;
+use warnings;
+
+use File::Path qw(remove_tree);
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCommand;
+use MtmServer qw(as_server_user free_ports pg_program short_tempdir);
+use POSIX ();
+use Test::More;
+use Time::HiRes qw(sleep);
+
+my $repeats = $ENV{MTM_TEST_REPEATS} // 1;
+my $top = short_tempdir();
+my $base = free_ports(3) - 1;
+my @peers = map { '127.0.0.1:' . ($base + $_) } 1 .. 3;
+my @owner = $> == 0 ? (getpwnam 'postgres')[ 2, 3 ] : ();
+my $password = q(it's a \ secret);
+my (%pid, $rows);
+
+# The server's user may be unable to read the build directory
+system('install', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", "$top/mtm") == 0 or die 'could not copy mtm';
+$ENV{PGPASSWORD} = $password;
+
+sub uri { my ($n) = @_; return "host=127.0.0.1 port=@{[ $base + $n ]} user=postgres dbname=shop"; }
+sub value { my ($n, $sql) = @_; return (psql(uri($n) . ' application_name=mtm', $sql))[1]; }
+sub output { my ($n) = @_; return slurp("$top/output$n"); }
+sub cluster_id { my ($n) = @_; return psql_ok(uri($n) . ' application_name=mtm', 'SELECT cluster_id FROM mtm.status()'); }
+
+sub await
+{
+	my ($what, $condition) = @_;
+	my @exited;
+	my $met = wait_for(150, sub { (@exited = grep { waitpid $pid{$_}, POSIX::WNOHANG } keys %pid) || $condition->() });
+	return pass($what) if $met && !@exited;
+	diag("--- node $_\n", substr(output($_), -3000)) for sort keys %pid;
+	delete @pid{@exited};
+	die @exited ? "node @exited has exited: $what" : "timed out: $what";
+}
+
+sub await_output { my ($n, $pattern) = @_; return await("node $n logs $pattern", sub { output($n) =~ $pattern }); }
+
+sub start
+{
+	my ($n, @options) = @_;
+	mkdir "$top/$n";
+	chown @owner, "$top/$n" if @owner;
+	open my $log, '>', "$top/output$n" or die $!;
+	return if $pid{$n} = fork // die "fork: $!";
+	open STDOUT, '>&', $log;
+	open STDERR, '>&', $log;
+	POSIX::setsid();
+	chdir '/';
+	delete $ENV{PGPASSWORD};
+	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), '127.0.0.1', 'shop', $password,
+		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
+	exec(@owner ? ('setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups') : (),
+		"$top/mtm", qw(node run --dir), "$top/$n/data", '--port', $base + $n, '--consistency=strict', @options) or POSIX::_exit(127);
+}
+
+# Returns the wait status
+sub stop
+{
+	my ($n, $signal) = @_;
+	kill $signal, $signal eq 'KILL' ? -$pid{$n} : $pid{$n};
+	waitpid delete $pid{$n}, 0;
+	return $?;
+}
+
+sub wipe
+{
+	for my $n (@_)
+	{
+		stop($n, 'QUIT') if $pid{$n};
+		remove_tree("$top/$n");
+	}
+	return;
+}
+
+END { local $?; stop($_, 'QUIT') for keys %pid; }
+
+# Three online voters, which have every acknowledged row
+sub check_cluster
+{
+	my ($name) = @_;
+	my $sql = "SELECT count(*), count(*) FILTER (WHERE state = 'online' AND kind = 'node') FROM mtm.nodes()";
+	await("$name: all servers are started", sub { !grep { output($_) !~ /^starting PostgreSQL/m } 1 .. 3 });
+	await("$name: all are online", sub { !grep { value($_, $sql) ne '3|3' } 1 .. 3 });
+	psql_ok(uri(1), 'CREATE TABLE t (id int PRIMARY KEY)') if $rows == 0;
+	psql_ok(uri($_), 'INSERT INTO t VALUES (' . ++$rows . ')') for 1 .. 3;
+	await("$name: all have $rows rows", sub { !grep { value($_, 'SELECT count(*) FROM t') ne $rows } 1 .. 3 });
+	return;
+}
+
+for my $try (1 .. $repeats)
+{
+	# Kill the first node while it creates the cluster, and the second while it joins
+	wipe(1 .. 3);
+	$rows = 0;
+	start($_) for 1 .. 3;
+	for my $n (1, 2)
+	{
+		my $delay = rand 2.5;
+		await_output($n, qr/creating a new cluster|joining the cluster/);
+		note("killing node $n after $delay s");
+		sleep $delay;
+		stop($n, 'KILL');
+		start($n);
+	}
+	check_cluster("crashes $try");
+
+	wipe(1 .. 3);
+	$rows = 0;
+	start($_) for 1 .. 3;
+	check_cluster("simultaneous start $try");
+}
+my $cluster = cluster_id(1);
+is(value($_, 'SHOW work_mem'), "${_}MB", "node $_ has its own settings") for 1 .. 3;
+is(value(3, 'SELECT mtm.consistency()'), 'strict', 'the cluster has the requested level');
+unlike(slurp("/proc/$pid{1}/environ") . join('', map { output($_) } 1 .. 3), qr/secret/, 'the password does not leak');
+
+kill 'HUP', $pid{2};
+await_output(2, qr/received SIGHUP/);
+is(stop(2, 'TERM'), 0, 'SIGTERM shuts the server down');
+like(output(2), qr/smart shutdown.*database system is shut down/s, 'cleanly');
+start(2);
+check_cluster('restart');
+unlike(output(2), qr/^copying/m, 'a restart uses the existing data');
+
+# The first peer is the one that could create a second cluster
+wipe(1);
+stop($_, 'INT') for 2, 3;
+start(1);
+await_output(1, qr/waiting: no cluster was found/);
+is(system(pg_program('pg_isready'), '-q', '-d', uri(1)) >> 8, 1, 'a waiting node rejects connections');
+kill 'HUP', $pid{1};
+start($_) for 2, 3;
+check_cluster('one empty volume');
+is(value(1, 'SELECT cluster_id, my_node_id FROM mtm.status()'), "$cluster|1", 'the node has its cluster and ID again');
+
+# Only the data directory is emptied, and the first copy is interrupted
+stop(3, 'QUIT');
+remove_tree("$top/3/data", { keep_root => 1 });
+start(3, '--max-rate', '32k');
+await_output(3, qr/^copied \d+ of/m);
+stop(3, 'KILL');
+start(3, '--set=archive_mode=on', '--set=multimaster.heartbeat_recv_timeout=3s');
+check_cluster('interrupted copy');
+like(mtm_ok('status', 'status', '-d', uri(1)), qr/Node 3 has not archived/, 'reports that the copy needs a new archive');
+is(value($_, 'SELECT count(*) FROM pg_replication_slots'), 0, "no slot is left on node $_") for 1 .. 3;
+
+stop(3, 'INT');
+wipe(1, 2);
+start($_) for 1, 2;
+await_output($_, qr/waiting: no cluster was found.*\n.*: empty\n.*: empty\n.*refused/) for 1, 2;
+start(3);
+await_output($_, qr/waiting: a cluster exists.*\n.*: empty\n.*: empty\n.*isolated/) for 1, 2;
+is(cluster_id(3), $cluster, 'two empty volumes: the survivor keeps its cluster');
+ok(!-e "$top/$_/data", "and node $_ creates nothing") for 1, 2;
+is(stop($_, 'TERM'), 0, "waiting node $_ stops on request") for 1, 2;
+mtm_ok('the administrator forces a quorum', qw(cluster force-quorum --yes -d), uri(3));
+start($_) for 1, 2;
+check_cluster('forced quorum');
+mtm_ok('the nodes are the same', qw(cluster verify -d), uri(1));
+
+# Two nodes that both consider themselves the first
+wipe(1 .. 3);
+start($_) for 1, 3;
+start(2, '--peers', join(',', @peers[ 1, 0, 2 ]));
+await_output($_, qr/waiting: no cluster was found.*\n.*: empty\n.*does not match.*\n.*: empty/) for 1, 2;
+ok(!-e "$top/$_/data", "different lists: node $_ creates nothing") for 1 .. 3;
+stop($_, 'INT') for 1 .. 3;
+
+system(as_server_user('sh', '-c', "mkdir $top/1/data && echo precious > $top/1/data/file"));
+$ENV{MTM_PASSWORD} = $password;
+my @run = (qw(node run --host 127.0.0.1 --port), $base + 1, '--dir', "$top/1/data", '--peers');
+mtm_is('foreign data', 6, qr/neither empty nor a node's/, @run, $peers[0]);
+is(slurp("$top/1/data/file"), "precious\n", 'is left alone');
+mtm_is("--peers $_", 1, qr/is not HOST, HOST:PORT/, @run, $_) for '127.0.0.1:x', '[::1', ':5', "a'b";
+mtm_is('a duplicate peer', 1, qr/twice/, @run, "127.0.0.1,$peers[0]");
+mtm_is('a list without this node', 1, qr/does not list this node/, @run, $peers[1]);
+mtm_is('an invalid setting', 1, qr/--set/, @run, $peers[0], '--set', $_) for 'x', 'port=1', "a=1\nb=2", 'shared_preload_libraries=pg_cron';
+delete $ENV{MTM_PASSWORD};
+mtm_is('no password', 1, qr/needs a password/, @run, $peers[0]);
+
+done_testing();
