@@ -66,7 +66,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_PROXY] = {"proxy", 0, .help = "use HAProxy and PgBouncer in front of the nodes"},
 	[OPT_FROM_NODE] = {"from", 0, "NODE", .help = "ID of the node to take out of service"},
 	[OPT_TO] = {"to", 0, "NODE",
-		.help = "ID of the node that becomes the preferred writer (default: any other node)"},
+		.help = "ID of the node that becomes the writer (default: any other node)"},
 	[OPT_HAPROXY] = {"haproxy", 0, "SOCKET", .repeatable = true,
 		.help = "HAProxy admin socket; can be repeated"},
 	[OPT_PGBOUNCER] = {"pgbouncer", 0, "CONNINFO", .repeatable = true,

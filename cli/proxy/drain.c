@@ -229,7 +229,7 @@ drain_move_leadership(struct drain *d, int to)
 		return fail(MTM_EXIT_TIMEOUT, "node %d did not take over the leadership from node %d within %d s",
 					to, leader->id, d->timeout_s);
 	if (rc == MTM_EXIT_OK)
-		progress("node %d is now the leader and preferred writer", to);
+		progress("node %d is now the leader and writer", to);
 	return rc;
 }
 

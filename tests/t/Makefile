@@ -14,6 +14,7 @@
 #	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
+#	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
@@ -63,6 +64,10 @@ backups: tools
 unattended: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t
 
+jobs: tools
+	../../scripts/install-packages.sh jobs
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/preferred_writer.t long/pg_cron.t
+
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
@@ -73,4 +78,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups unattended overload comparisons pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups unattended jobs overload comparisons pictures clean

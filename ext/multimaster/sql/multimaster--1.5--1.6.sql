@@ -14,6 +14,10 @@ COMMENT ON VIEW mtm.stat_throttle IS
 	'which nodes throttle their writers, and which node cannot apply the writes fast enough';
 GRANT SELECT ON mtm.stat_throttle TO PUBLIC;
 
+CREATE FUNCTION mtm.is_writer() RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_is_writer' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.is_writer() IS 'true on at most one node at a time, for jobs that should run once';
+
 -- Consistency levels.  ALTER DATABASE checks the privileges of the caller.
 CREATE FUNCTION mtm.set_consistency(level text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_set_consistency' LANGUAGE C VOLATILE SET search_path = pg_catalog, pg_temp;

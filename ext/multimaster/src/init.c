@@ -184,6 +184,7 @@ _PG_init(void)
 	mtm_position_init();
 	mtm_latency_init();
 	mtm_consensus_init();
+	mtm_writer_init();
 	mtm_turn_init();
 	mtm_lock_init();
 	mtm_usage_init();

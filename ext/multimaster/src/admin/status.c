@@ -23,6 +23,7 @@
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "../verify/verify.h"
+#include "member_change.h"
 #include "referee.h"
 
 PG_FUNCTION_INFO_V1(mtm_status);
@@ -31,6 +32,7 @@ PG_FUNCTION_INFO_V1(mtm_stat_peers);
 PG_FUNCTION_INFO_V1(mtm_releases);
 PG_FUNCTION_INFO_V1(mtm_ping);
 PG_FUNCTION_INFO_V1(mtm_my_node_id);
+PG_FUNCTION_INFO_V1(mtm_is_writer);
 PG_FUNCTION_INFO_V1(mtm_applied_index);
 PG_FUNCTION_INFO_V1(mtm_last_commit);
 PG_FUNCTION_INFO_V1(mtm_wait_for);
@@ -411,6 +413,16 @@ mtm_ping(PG_FUNCTION_ARGS)
 			all = false;
 	}
 	PG_RETURN_BOOL(all);
+}
+
+Datum
+mtm_is_writer(PG_FUNCTION_ARGS)
+{
+	int			writer = mtm_preferred_writer();
+
+	/* Returning false on every node would silently disable the caller's jobs. */
+	mtm_needs_log("mtm.is_writer()", "An asynchronous cluster elects no writer.  Choose a node with mtm.my_node_id().");
+	PG_RETURN_BOOL(writer != 0 && writer == mtm_my_id());
 }
 
 Datum

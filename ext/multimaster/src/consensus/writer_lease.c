@@ -25,9 +25,14 @@
  * on, to a member that serves, so that the writer moves when its node is drained or
  * stuck.
  *
+ * A healthy leader also yields to multimaster.preferred_writer, once that node has
+ * been able to serve for a while.  Elections ignore the setting.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include "utils/guc.h"
 
 #include "../node/node.h"
 #include "received.h"
@@ -39,6 +44,9 @@
 #define HANDOVER_RETRY_MS	1000
 /* A leader that is not online for so long is none for clients */
 #define SERVES_NOBODY_MS	1000
+/* How long the preferred writer must be healthy before it gets the role */
+#define MIN_FAILBACK_MS		5000
+#define MAX_FAILBACK_MS		600000
 
 /* Contexts of our reads: no process and no other part of the worker uses them */
 #define LEASE_CTX_BIT	(UINT64CONST(1) << 63)
@@ -53,12 +61,80 @@ static uint64 renew_due_ms = 0; /* worker's clock */
 static uint64 handover_due_ms = 0;
 static uint64 served_ms = 0;		/* worker's clock; this node was online then */
 
+static int	preferred_id = 0;	/* multimaster.preferred_writer */
+
+static struct
+{
+	int			id;				/* the node that the other fields refer to */
+	uint64		since_ms;		/* since when we could have yielded to it */
+	uint64		delay_ms;
+	uint64		commit;			/* commit index at since_ms */
+	uint64		yielded_ms;
+}			failback;
+
+void
+mtm_writer_init(void)
+{
+	DefineCustomIntVariable("multimaster.preferred_writer",
+							"Sets the ID of the node that should be the leader and writer whenever it is available.",
+							"Zero means no preference.",
+							&preferred_id,
+							0, 0, MTM_MAX_NODES, PGC_SIGHUP, 0, NULL, NULL, NULL);
+}
+
 void
 mtm_writer_give_up(void)
 {
 	lease_term = 0;
 	asked_ctx = 0;
 	pg_atomic_write_u64(&mtm_shared->writer_until_ms, 0);
+}
+
+/* Is that another voter, online and in active service? */
+static bool
+can_take_over(struct order *order, int id)
+{
+	const struct order_peer *peer;
+
+	/* the worker alone changes member[], so it may read it without lock */
+	if (id == order_raft(order)->opt.id || mtm_shared->member[id].id == 0 ||
+		mtm_shared->member[id].kind != RAFT_VOTER)
+		return false;
+	peer = order_peer(order, id);
+	return peer->up && peer->known && peer->status.state == ORDER_NODE_ONLINE &&
+		peer->status.service == MTM_SERVICE_ACTIVE;
+}
+
+/*
+ * A node that looks healthy can keep giving the role away, because its disk stalls or its own
+ * setting names another node.  The delay therefore doubles with each attempt.
+ */
+static void
+yield_to_preferred(struct order *order, uint64 now_ms)
+{
+	const struct raft *r = order_raft(order);
+	bool		available = preferred_id != 0 && failback.id == preferred_id && can_take_over(order, preferred_id);
+
+	if (!available || now_ms >= failback.yielded_ms + 3 * (uint64) MAX_FAILBACK_MS)
+		failback.delay_ms = MIN_FAILBACK_MS;
+	if (available && r->role == RAFT_LEADER)
+	{
+		if (now_ms < failback.since_ms + failback.delay_ms)
+			return;
+
+		/* Commits pause until the new leader has the whole log, so skip a node that lags. */
+		if (order_peer(order, preferred_id)->status.applied >= failback.commit &&
+			order_transfer(order, preferred_id, now_ms) == RAFT_OK)
+		{
+			ereport(LOG,
+					(errmsg("handing leadership to node %d because of multimaster.preferred_writer", preferred_id)));
+			failback.yielded_ms = now_ms;
+			failback.delay_ms = Min(2 * failback.delay_ms, MAX_FAILBACK_MS);
+		}
+	}
+	failback.id = preferred_id;
+	failback.since_ms = now_ms;
+	failback.commit = r->commit;
 }
 
 /* To the member in active service whose log is the most complete */
@@ -74,16 +150,7 @@ hand_over(struct order *order, uint64 now_ms)
 	handover_due_ms = now_ms + HANDOVER_RETRY_MS;
 	for (id = 1; id <= MTM_MAX_NODES; id++)
 	{
-		const struct order_peer *peer;
-
-		/* the worker alone changes member[], so it may read it without lock */
-		if (id == r->opt.id || mtm_shared->member[id].id == 0 ||
-			mtm_shared->member[id].kind != RAFT_VOTER)
-			continue;
-		peer = order_peer(order, id);
-		if (peer->up && peer->known && peer->status.state == ORDER_NODE_ONLINE &&
-			peer->status.service == MTM_SERVICE_ACTIVE &&
-			(best == 0 || r->progress[id].match > r->progress[best].match))
+		if (can_take_over(order, id) && (best == 0 || r->progress[id].match > r->progress[best].match))
 			best = id;
 	}
 	if (best != 0 && order_transfer(order, best, now_ms) == RAFT_OK)
@@ -98,6 +165,7 @@ mtm_writer_tick(struct order *order, uint64 now_ms)
 {
 	const struct raft *r = order_raft(order);
 
+	yield_to_preferred(order, now_ms);
 	if (r->role != RAFT_LEADER || mtm_shared->node_state == ORDER_NODE_ONLINE)
 		served_ms = now_ms;
 	if (r->role != RAFT_LEADER)

@@ -10,6 +10,9 @@
 
 #include "../../../../core/order/order.h"
 
+/* At library load */
+extern void mtm_writer_init(void);
+
 /* ---- consensus worker ---- */
 /* Once each turn of the loop, before order_flush() */
 extern void mtm_writer_tick(struct order *order, uint64 now_ms);

@@ -23,6 +23,8 @@
 #include "access/tableam.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
 #include "catalog/pg_trigger.h"
 #include "commands/trigger.h"
 #include "miscadmin.h"
@@ -31,7 +33,9 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
+#include "utils/syscache.h"
 
 #include "../compat/executor.h"
 #include "../compat/relation.h"
@@ -247,6 +251,26 @@ undefined_table(const MtmChangeRelation *rel)
 			 errmsg("table \"%s.%s\" does not exist on this node", rel->nspname, rel->relname)));
 }
 
+/*
+ * Extensions such as pg_cron cache a table's rows, and announce changes with a statement-level
+ * trigger in C that invalidates its relcache entry.  Such triggers do not fire for applied rows.
+ */
+static void
+invalidate_extension_caches(Relation rel)
+{
+	bool		found = false;
+
+	for (int i = 0; rel->trigdesc != NULL && i < rel->trigdesc->numtriggers && !found; i++)
+	{
+		const Trigger *trigger = &rel->trigdesc->triggers[i];
+
+		found = !TRIGGER_FOR_ROW(trigger->tgtype) && !trigger->tgisinternal &&
+			GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(trigger->tgfoid)) == ClanguageId;
+	}
+	if (found)
+		CacheInvalidateRelcache(rel);
+}
+
 static MtmTable *
 open_table(const MtmChangeRelation *rel)
 {
@@ -283,6 +307,7 @@ open_table(const MtmChangeRelation *rel)
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("\"%s.%s\" is not a table on this node", rel->nspname, rel->relname)));
 
+	invalidate_extension_caches(local);
 	mtm_batch_use.tables++;
 	/* the one for lookups */
 	open_indexes++;

@@ -1,0 +1,68 @@
+# The examples of docs/jobs.md: a job runs once a minute, also after the writer has crashed,
+# and a change of the schedule reaches every scheduler.  Takes three to four minutes.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use MtmCommand;
+use Test::More;
+
+my @examples = slurp("$FindBin::Bin/../../../docs/jobs.md") =~ /^```\w+\n(.*?)^```/msg;
+
+sub example { my ($text) = @_; return (grep { index($_, $text) >= 0 } @examples)[0] // die "no example contains $text"; }
+
+my $c = MtmCluster->new(nodes => 3,
+	set => [ 'multimaster.heartbeat_recv_timeout=5s', map { tr/ '//dr } split /\n/, example('cron.database_name') ]);
+
+# Waits until these nodes have finished the jobs of a minute that has not begun yet.  Returns who purged in it.
+sub next_round
+{
+	my (@nodes) = @_;
+	my $minute = $c->query($nodes[0], "SELECT date_trunc('minute', now() + '63 s')");
+	for my $node (@nodes)
+	{
+		my $sql = "SELECT count(*) >= (SELECT count(*) FROM cron.job) AND bool_and(status = 'succeeded')
+			AND now() > '$minute'::timestamptz + '3 s' FROM cron.job_run_details WHERE start_time >= '$minute'";
+		wait_for(100, sub { sleep 1; $c->query($node, $sql) eq 't' })
+		  or die "node $node has not run its jobs:\n", $c->query($node, 'TABLE cron.job_run_details'), $c->log($node);
+	}
+	return $c->query($nodes[0], "SELECT string_agg(node::text, ',') FROM purges WHERE at >= '$minute'");
+}
+
+sub writer
+{
+	my (@nodes) = @_;
+	my $writer;
+	poll_until(60, sub { ($writer) = grep { (($c->try_anyway($_, 'SELECT mtm.is_writer()'))[0] // '') eq 't' } @nodes }) or die 'no writer';
+	return $writer;
+}
+
+$c->set_leader(1);
+psql_ok($c->uri(2), 'CREATE TABLE purges (node int, at timestamptz)', 'CREATE TABLE bills (day date)',
+	"CREATE FUNCTION purge_sessions() RETURNS void LANGUAGE sql AS 'INSERT INTO purges VALUES (mtm.my_node_id(), now())'",
+	"CREATE PROCEDURE bill_customers() LANGUAGE sql AS 'INSERT INTO bills VALUES (current_date)'",
+	map { example($_) } 'billed_days', 'CREATE EXTENSION');
+psql_ok($c->uri(2), example('cron.schedule'));
+is(next_round(1 .. 3), 1, 'only the writer does the work');
+
+for my $node ($c->nodes)
+{
+	local @ENV{qw(PGHOST PGPORT PGUSER)} = ('127.0.0.1', $c->{port} + $node - 1, 'postgres');
+	is(system('sh', '-c', example('psql') . 'exit 7') >> 8, $node == 1 ? 7 : 0, "the shell example on node $node");
+}
+
+$c->kill(1);
+my $writer = writer(2, 3);
+is(next_round(2, 3), $writer, 'after a crash, only the new writer does');
+
+$c->start(1);
+ok($c->wait_online(60), 'the node returns');
+psql_ok($c->uri(1), example('DELETE FROM'));
+is(next_round(1 .. 3), '', 'a job that was deleted through another node no longer runs');
+is($c->query(1, 'SELECT max(n) FROM (SELECT count(*) AS n FROM bills GROUP BY day) days'), 1, 'each day was billed once');
+$c->query(1, 'DELETE FROM cron.job');
+
+done_testing();
