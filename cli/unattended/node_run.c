@@ -358,7 +358,7 @@ become_server(const struct node_run *r, char **environment)
 	if (state.processes > 0 && !server_signal(r->s.dir, SIGKILL, STANDBY_ANSWER_MS))
 		return fail(MTM_EXIT_TIMEOUT, "processes of the previous server in %s did not exit", r->s.dir);
 	server_forget_zombie(r->s.dir);
-	if (!path_remove(setup_path(r, "source")) || !setup_write_settings(r))
+	if (!setup_finish_join(r) || !setup_write_settings(r))
 		return MTM_EXIT_CONFIG;
 	handle_shutdown_signals(SIG_DFL);
 	if (process_interrupted)

@@ -22,6 +22,7 @@
 #include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/server_sql.h"
+#include "../standby/archive.h"
 
 #define SUPERUSER		"postgres"
 #define SETTINGS_FILE	"mtm-run.conf"
@@ -138,7 +139,8 @@ setup_initdb(const struct node_run *r)
 	};
 	int			code;
 
-	if (!path_remove(staging) || !standby_clear_side(&r->s, STANDBY_UNFINISHED) || !file_write(password, r->password, 0600))
+	if (!path_remove(staging) || !path_remove(setup_path(r, "source")) || !standby_clear_side(&r->s, STANDBY_UNFINISHED) ||
+		!file_write(password, r->password, 0600))
 		return MTM_EXIT_CONFIG;
 	code = wait_for_child(process_start(argv, log));
 	unlink(password);
@@ -223,4 +225,21 @@ setup_join(const struct node_run *r, int source)
 	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600))
 		return MTM_EXIT_CONFIG;
 	return run_subcommand(r, argv);
+}
+
+/*
+ * "mtm node add" has only detached the copy from its source's archive.  Our own settings may
+ * name the archive of the lost data directory, whose backups the new WAL would corrupt.
+ */
+bool
+setup_finish_join(const struct node_run *r)
+{
+	const char *marker = setup_path(r, "source");
+	const char *path = text_format("%s/postgresql.auto.conf", r->s.dir);
+	const char *text;
+
+	if (!path_exists(marker))
+		return true;
+	text = file_read(path, false);
+	return text != NULL && file_write(path, archive_override(text, NULL), 0600) && flush_volume(r) && path_remove(marker);
 }

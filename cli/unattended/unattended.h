@@ -106,4 +106,7 @@ extern enum mtm_exit setup_initdb(const struct node_run *r);
 extern enum mtm_exit setup_create_cluster(const struct node_run *r);
 extern enum mtm_exit setup_join(const struct node_run *r, int source);
 
+/* Before every start of the final server; does nothing unless the node has just joined */
+extern bool setup_finish_join(const struct node_run *r);
+
 #endif							/* UNATTENDED_H */
