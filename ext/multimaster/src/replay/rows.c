@@ -509,8 +509,11 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 	own_changes = true;
 	mtm_row_hash_add(table->rel, slot);
 	if (mtm_indexes_updated(update_indexes))
+	{
+		mtm_index_hints_set(table, tid, slot);
 		recheck = insert_index_tuples(table, slot, true,
 									  !mtm_unique_indexes_updated(update_indexes));
+	}
 	if (recheck != NIL)
 		put_off(table, slot, recheck);
 	fire_triggers(table, TRIGGER_EVENT_AFTER | TRIGGER_EVENT_UPDATE, tid, slot);

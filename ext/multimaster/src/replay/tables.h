@@ -95,6 +95,9 @@ extern void mtm_tables_make_room(const MtmChangeRelation *rel);
 /* After an attempt has failed */
 extern void mtm_tables_note_failure(const ErrorData *error);
 
+/* index_hint.c: after an update, before its index entries are inserted */
+extern void mtm_index_hints_set(MtmTable *table, ItemPointer old_tid, TupleTableSlot *new_row);
+
 /* invalid_index.c */
 extern void mtm_invalid_indexes_find(MtmTable *table);
 extern void mtm_invalid_indexes_insert(MtmTable *table, TupleTableSlot *row, bool only_summarizing);
