@@ -239,6 +239,10 @@ sub sum_is
 	is($s->received_state(120), '', 'with DDL');
 	$c->everywhere_is('SELECT count(*) FROM made', $ROWS, 'it is everywhere');
 	is(said(2, $why), $before, 'and did not have to wait');
+	$s = send_large(1, 'COMMIT', 'NOTIFY before', 'UPDATE made SET v = -1', "SELECT pg_notify('after', 'x')");
+	is($s->received_state(120), '', 'with NOTIFY');
+	$c->everywhere_is('SELECT count(*) FROM made WHERE v = -1', $ROWS, 'it is applied everywhere');
+	is(said(2, $why), $before, 'and did not have to wait either');
 	$s = send_large(1, 'COMMIT', 'UPDATE made SET v = v + 1', 'TRUNCATE plain');
 	is($s->received_state(120), '', 'with TRUNCATE');
 	$c->everywhere_is('SELECT (SELECT count(*) FROM made), (SELECT count(*) FROM plain)', "$ROWS|0", 'it is everywhere, too');

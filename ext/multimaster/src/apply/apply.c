@@ -39,6 +39,7 @@
 #include "../large_object/large_object.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../notify/notify.h"
 #include "../shield/shield.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
@@ -169,7 +170,7 @@ error_context(void *arg)
 static bool
 may_alter_tables(const char *query)
 {
-	return query[0] != '\0' && strncmp(query, "NOTIFY ", 7) != 0 && strncmp(query, "LOCK ", 5) != 0;
+	return query[0] != '\0' && !mtm_notify_is_statement(query) && strncmp(query, "LOCK ", 5) != 0;
 }
 
 int

@@ -39,6 +39,7 @@
 #include "../compat/proc.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../notify/notify.h"
 #include "../result/result.h"
 #include "../turn/turn.h"
 #include "apply.h"
@@ -263,8 +264,8 @@ may_come_early(const MtmChange *change)
 		case MTM_CHANGE_PREPARE:
 			return true;
 		case MTM_CHANGE_DDL:
-			/* without a text: settings of those that follow */
-			return change->query[0] == '\0';
+			/* without a text: settings of those that follow.  A notification has no effect before the commit. */
+			return change->query[0] == '\0' || mtm_notify_is_statement(change->query);
 		default:
 			return false;
 	}

@@ -138,6 +138,12 @@ mtm_notify_is_used(void)
 	return async_level != 0;
 }
 
+bool
+mtm_notify_is_statement(const char *query)
+{
+	return strncmp(query, "NOTIFY ", strlen("NOTIFY ")) == 0;
+}
+
 static void
 record(const char *channel, const char *payload)
 {

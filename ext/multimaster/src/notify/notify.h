@@ -23,6 +23,9 @@ extern void mtm_notify_end(void);
 extern void mtm_notify_note_use(void);
 extern bool mtm_notify_is_used(void);
 
+/* Is this replicated statement a notification? */
+extern bool mtm_notify_is_statement(const char *query);
+
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_notify_utility(MtmUtility *call);

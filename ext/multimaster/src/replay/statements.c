@@ -32,6 +32,7 @@
 #include "../compat/portal.h"
 #include "../compat/truncate.h"
 #include "../ddl/ddl.h"
+#include "../notify/notify.h"
 #include "../result/result.h"
 #include "replay.h"
 
@@ -441,14 +442,19 @@ mtm_statement_ddl(const MtmChange *change)
 		return;
 	}
 	mtm_rows_see_own_changes();
-	mtm_tables_close_all();
 	if (strcmp(change->query, MTM_RESULT_QUERY) == 0)
 	{
+		mtm_tables_close_all();
 		mtm_result_check(change);
 		return;
 	}
-	mtm_row_hash_discard();
-	mtm_expressions_switch(InvalidOid, "");
+	/* a notification uses no table, and there may be one after each row */
+	if (!mtm_notify_is_statement(change->query))
+	{
+		mtm_tables_close_all();
+		mtm_row_hash_discard();
+		mtm_expressions_switch(InvalidOid, "");
+	}
 	debug_query_string = change->query;
 	GetUserIdAndSecContext(&user, &sec_context);
 	guc_level = NewGUCNestLevel();
