@@ -26,6 +26,7 @@
 #include "postgres.h"
 
 #include "commands/sequence.h"
+#include "common/hashfn.h"
 #include "common/int.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -34,14 +35,17 @@
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "storage/lwlock.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/timestamp.h"
 
 #include "../node/node.h"
 #include "sequence_private.h"
 
-#define BLOCK_SETS			64
-#define BLOCKS_IN_SET		64	/* 4096 sequences in use at once */
+#define N_LOCKS				64
+#define BLOCKS_IN_SET		64
+/* On average, with multimaster.max_sequences in use; a set then rarely overflows */
+#define SEQUENCES_IN_SET	40
 #define FIRST_BLOCK_VALUES	32
 #define QUICK_MS			2000	/* used up faster than this: take more */
 #define SLOW_MS				60000
@@ -76,22 +80,25 @@ typedef struct BlockSet
 typedef struct BlocksShared
 {
 	pg_atomic_uint64 clock_hand;
-	BlockSet	set[BLOCK_SETS];
+	BlockSet	set[FLEXIBLE_ARRAY_MEMBER];
 } BlocksShared;
 
+static int	max_sequences = 65536;
+static int	n_sets;
 static BlocksShared *shared = NULL;
 static LWLockPadded *locks = NULL;
 
 static inline int
 set_of(Oid relid)
 {
-	return relid % BLOCK_SETS;
+	/* the OIDs of similar schemas have a regular stride */
+	return murmurhash32(relid) % n_sets;
 }
 
 static inline LWLock *
 lock_of(Oid relid)
 {
-	return &locks[set_of(relid)].lock;
+	return &locks[set_of(relid) % N_LOCKS].lock;
 }
 
 /* With the set's lock held */
@@ -524,7 +531,7 @@ init_memory(void *memory)
 {
 	shared = memory;
 	pg_atomic_init_u64(&shared->clock_hand, 1);
-	for (int i = 0; i < BLOCK_SETS; i++)
+	for (int i = 0; i < n_sets; i++)
 	{
 		BlockSet   *set = &shared->set[i];
 
@@ -541,6 +548,12 @@ init_memory(void *memory)
 void
 mtm_blocks_init(void)
 {
-	mtm_shared_area_add(AREA_NAME, sizeof(BlocksShared), 0, init_memory);
-	mtm_shared_locks_add(AREA_NAME, BLOCK_SETS);
+	DefineCustomIntVariable("multimaster.max_sequences",
+							"Sets the number of sequences for which this node keeps reserved values.",
+							"If more are in use, nextval() becomes slower and skips values.",
+							&max_sequences,
+							65536, 1024, 16 * 1024 * 1024, PGC_POSTMASTER, 0, NULL, NULL, NULL);
+	n_sets = max_sequences / SEQUENCES_IN_SET + 1;
+	mtm_shared_area_add(AREA_NAME, offsetof(BlocksShared, set) + n_sets * sizeof(BlockSet), 0, init_memory);
+	mtm_shared_locks_add(AREA_NAME, N_LOCKS);
 }
