@@ -168,7 +168,7 @@ mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot 
 		return false;
 	for (int i = 0; i < key->n_columns; i++)
 	{
-		if (isnull[i] && !key->nulls_not_distinct && !key->exclusion)
+		if (isnull[i] && !key->nulls_not_distinct)
 			return false;
 	}
 	if (key->hashable)

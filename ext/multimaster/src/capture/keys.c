@@ -39,8 +39,12 @@ add_new_value(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot *r
 	uint64		hash;
 	uint64		seen = key->checked_late ? mtm_txn_seen_now() : MTM_SEEN_AT_PROPOSAL;
 
-	if (mtm_unique_hash(rel, key, row, &hash))
-		add(rel, hash, key->exclusion ? CERT_NO_KEY_UPDATE : CERT_UPDATE, seen);
+	if (!mtm_unique_hash(rel, key, row, &hash))
+		return;
+	add(rel, hash, key->exclusion ? CERT_NO_KEY_UPDATE : CERT_UPDATE, seen);
+	/* releases before 1.6 use the seed as the key of all values; this mode conflicts only with theirs */
+	if (key->exclusion && key->hashable)
+		add(rel, key->seed, CERT_SHARE, seen);
 }
 
 /* A value of a unique key disappears */

@@ -173,6 +173,21 @@ equality_is_default(Oid type, Oid opfamily)
 		get_op_opfamily_strategy(entry->eq_opr, opfamily) == BTEqualStrategyNumber;
 }
 
+/* Does the exclusion constraint compare this column with the equality that the type's hash function is made for? */
+static bool
+excludes_by_equality(Relation index, int column, Oid type)
+{
+	Oid			base = getBaseType(type);
+	Oid		   *operators;
+	Oid		   *functions;
+	uint16	   *strategies;
+
+	RelationGetExclusionInfo(index, &operators, &functions, &strategies);
+	if (get_typtype(base) == TYPTYPE_ENUM)
+		return functions[column] == F_ENUM_EQ;
+	return operators[column] == lookup_type_cache(base, TYPECACHE_EQ_OPR)->eq_opr;
+}
+
 static int
 compare_names(const void *a, const void *b)
 {
@@ -277,8 +292,16 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 			cell = lnext(key->expressions, cell);
 		}
 		find_hash(&key->hash[i], type, index->rd_indcollation[i], rel->context);
-		if (key->hash[i].method == MTM_HASH_NONE ||
-			(key->hashable && !equality_is_default(type, index->rd_opfamily[i])))
+		if (key->exclusion)
+		{
+			/* rows that differ in such a column cannot conflict, whatever the other columns hold */
+			if (key->hash[i].method != MTM_HASH_NONE && excludes_by_equality(index, i, type))
+				key->hashable = true;
+			else
+				key->hash[i].method = MTM_HASH_NONE;
+		}
+		else if (key->hash[i].method == MTM_HASH_NONE ||
+				 (key->hashable && !equality_is_default(type, index->rd_opfamily[i])))
 			key->hashable = false;
 	}
 	add_referenced(rel, (Node *) key->expressions, &key->attrs);
