@@ -471,6 +471,11 @@ extern bool mtm_statement_checked;
 
 /* stmt may be NULL */
 extern List *mtm_statement_settings(const Node *stmt);
+/* Those among them that control the resources of an index build */
+extern List *mtm_maintenance_settings(void);
+/* The value that this node uses for a setting that another one has sent */
+extern const char *mtm_setting_within_limits(const char *name, const char *value);
+extern void mtm_statement_settings_init(void);
 extern List *mtm_add_setting(List *settings, const char *name, const char *value);
 /* The statement's VariableSetStmts that say FROM CURRENT */
 extern List *mtm_from_current_clauses(const Node *stmt);

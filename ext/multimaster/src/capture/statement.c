@@ -176,6 +176,7 @@ mtm_ddl_record(const char *query)
 void
 mtm_statement_init(void)
 {
+	mtm_statement_settings_init();
 	DefineCustomStringVariable(CLOCK_SETTING,
 							   "Timestamps that the applier uses for a replicated statement.",
 							   NULL,

@@ -7,13 +7,19 @@
  * change are sent, except for those listed here.  A setting that is new in a
  * PostgreSQL release is therefore covered.
  *
+ * Of the resource settings, only those for index builds are sent, and only if they
+ * do not come from the server's configuration, which describes its own hardware.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "optimizer/optimizer.h"
 
 #include "../compat/guc.h"
+#include "../node/node.h"
 #include "capture.h"
 
 /* Beginnings of the categories that decide how a server works, not what it stores */
@@ -48,6 +54,15 @@ static const char *const omitted_names[] = {
 	"temp_tablespaces", "vacuum_",
 	"multimaster.",
 };
+
+static const char *const maintenance_names[] = {
+	"maintenance_work_mem", "max_parallel_maintenance_workers", "min_parallel_table_scan_size",
+};
+
+/* The default limit is this part of effective_cache_size, which is our best clue to the memory available */
+#define CACHE_FRACTION	4
+
+static int	max_maintenance_work_mem = -1;
 
 static bool
 begins_with_any(const char *text, const char *const *prefixes, int n)
@@ -120,6 +135,38 @@ add_current_value(List *settings, const char *name)
 }
 
 List *
+mtm_maintenance_settings(void)
+{
+	int			n_all;
+	struct config_generic **all = mtm_guc_variables(&n_all);
+	List	   *settings = NIL;
+
+	for (int i = 0; i < n_all; i++)
+	{
+		/* earlier releases would use the value without a limit */
+		if (all[i]->source >= PGC_S_GLOBAL && begins_with_any(all[i]->name, maintenance_names, lengthof(maintenance_names)) &&
+			mtm_objects_stay_since(MTM_EXTENDED_SINCE))
+			settings = mtm_add_setting(settings, all[i]->name, GetConfigOption(all[i]->name, false, false));
+	}
+	return settings;
+}
+
+/* PostgreSQL itself limits the number of workers, by max_parallel_workers */
+const char *
+mtm_setting_within_limits(const char *name, const char *value)
+{
+	int64		limit = max_maintenance_work_mem;
+	int			wanted;
+
+	if (pg_strcasecmp(name, "maintenance_work_mem") != 0 || !parse_int(value, &wanted, GUC_UNIT_KB, NULL))
+		return value;
+	if (limit < 0)
+		limit = (int64) effective_cache_size * (BLCKSZ / 1024) / CACHE_FRACTION;
+	limit = Max(limit, maintenance_work_mem);
+	return wanted <= limit ? value : psprintf("%d", (int) limit);
+}
+
+List *
 mtm_statement_settings(const Node *stmt)
 {
 	const char **names = NULL;
@@ -127,7 +174,7 @@ mtm_statement_settings(const Node *stmt)
 	int			n_custom = mtm_custom_settings(&names, &values);
 	int			n_all;
 	struct config_generic **all = mtm_guc_variables(&n_all);
-	List	   *settings = NIL;
+	List	   *settings = mtm_maintenance_settings();
 	ListCell   *lc;
 
 	for (int i = 0; i < n_all; i++)
@@ -140,4 +187,14 @@ mtm_statement_settings(const Node *stmt)
 	foreach(lc, stmt != NULL ? mtm_from_current_clauses(stmt) : NIL)
 		settings = add_current_value(settings, lfirst_node(VariableSetStmt, lc)->name);
 	return settings;
+}
+
+void
+mtm_statement_settings_init(void)
+{
+	DefineCustomIntVariable("multimaster.max_maintenance_work_mem",
+							"Sets the limit to which a statement from another node can raise maintenance_work_mem.",
+							"-1 means a quarter of effective_cache_size.",
+							&max_maintenance_work_mem,
+							-1, -1, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 }

@@ -117,7 +117,9 @@ mtm_build_settings(void)
 	const char **names;
 	const char **values;
 	int			n = mtm_row_settings(&names, &values);
-	Datum	   *items = palloc(sizeof(Datum) * 2 * (n + 1));
+	List	   *maintenance = mtm_maintenance_settings();
+	Datum	   *items = palloc(sizeof(Datum) * 2 * (n + 1 + list_length(maintenance)));
+	ListCell   *lc;
 
 	items[0] = CStringGetTextDatum("search_path");
 	items[1] = CStringGetTextDatum(namespace_search_path);
@@ -125,6 +127,12 @@ mtm_build_settings(void)
 	{
 		items[2 * i + 2] = CStringGetTextDatum(names[i]);
 		items[2 * i + 3] = CStringGetTextDatum(values[i]);
+	}
+	foreach(lc, maintenance)
+	{
+		n++;
+		items[2 * n] = CStringGetTextDatum(lfirst_node(DefElem, lc)->defname);
+		items[2 * n + 1] = CStringGetTextDatum(strVal(lfirst_node(DefElem, lc)->arg));
 	}
 	return OidOutputFunctionCall(F_ARRAY_OUT,
 								 PointerGetDatum(construct_array(items, 2 * (n + 1), TEXTOID, -1,

@@ -195,8 +195,12 @@ use_settings(char *settings)
 	deconstruct_array(DatumGetArrayTypeP(OidInputFunctionCall(F_ARRAY_IN, settings, TEXTOID, -1)),
 					  TEXTOID, -1, false, TYPALIGN_INT, &items, NULL, &n);
 	for (int i = 0; i + 1 < n; i += 2)
-		(void) set_config_option(TextDatumGetCString(items[i]), TextDatumGetCString(items[i + 1]),
+	{
+		const char *name = TextDatumGetCString(items[i]);
+
+		(void) set_config_option(name, mtm_setting_within_limits(name, TextDatumGetCString(items[i + 1])),
 								 PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SET, true, DEBUG1, false);
+	}
 	CommitTransactionCommand();
 }
 

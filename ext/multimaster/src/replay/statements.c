@@ -146,7 +146,7 @@ is_custom(const char *name)
 static void
 set_for_change(const char *name, const char *value, GucAction action)
 {
-	(void) set_config_option(name, value, is_custom(name) ? PGC_USERSET : PGC_SUSET,
+	(void) set_config_option(name, mtm_setting_within_limits(name, value), is_custom(name) ? PGC_USERSET : PGC_SUSET,
 							 PGC_S_SESSION, action, true, DEBUG1, false);
 }
 
