@@ -28,6 +28,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "bulk.h"
+
 #define MIN_BITS		10		/* smallest table: 1024 slots */
 #define CHUNK_ITEMS		1023
 
@@ -367,7 +369,8 @@ cert_check(const struct cert *c, uint16_t origin, const struct cert_key *keys, u
 	for (unsigned k = 0; k < n; k++)
 	{
 		const struct cert_key *key = &keys[k];
-		uint8_t		modes = conflicting_modes[valid_mode(key->mode)];
+		uint8_t		mode = valid_mode(bulk_mode(keys, n, k));
+		uint8_t		modes = conflicting_modes[mode];
 
 		if (key->seen < c->low - 1)
 			return (struct cert_verdict) {.result = CERT_TOO_OLD,.key = k,.index = c->low - 1};
@@ -381,7 +384,7 @@ cert_check(const struct cert *c, uint16_t origin, const struct cert_key *keys, u
 				continue;
 			foreign = s->origin == origin ? s->other : s->newest;
 			if (key->hash == CERT_DEFINITIONS)
-				foreign = key->mode == CERT_KEY_SHARE ? s->newest : 0;
+				foreign = mode == CERT_KEY_SHARE ? s->newest : 0;
 			if (foreign > key->seen)
 				return (struct cert_verdict) {.result = CERT_CONFLICT,.key = k,.index = foreign};
 		}
@@ -391,9 +394,8 @@ cert_check(const struct cert *c, uint16_t origin, const struct cert_key *keys, u
 
 /* Enter one key.  false: there is no room for it even in an empty window */
 static bool
-add_key(struct cert *c, uint64_t index, uint16_t origin, const struct cert_key *key)
+add_key(struct cert *c, uint64_t index, uint16_t origin, const struct cert_key *key, uint8_t mode)
 {
-	uint8_t		mode = valid_mode(key->mode);
 	struct slot *s = find_slot(c->slots, c->bits, key->hash, mode);
 	bool		is_new = s->newest == 0;
 
@@ -448,7 +450,7 @@ cert_add(struct cert *c, uint64_t index, uint16_t origin, const struct cert_key 
 		/* What the window has passed, no check can ask for */
 		if (index < c->low)
 			break;
-		if (!add_key(c, index, origin, &keys[k]))
+		if (!add_key(c, index, origin, &keys[k], valid_mode(bulk_mode(keys, n, k))))
 		{
 			forget_all(c, c->last + 1);
 			return !c->malloc_failed;

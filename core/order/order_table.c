@@ -18,6 +18,7 @@
  */
 #include <stdlib.h>
 
+#include "../certify/bulk.h"
 #include "order_internal.h"
 
 static uint16_t
@@ -66,17 +67,26 @@ uint64_t
 table_newest_of_others(const struct order *o, uint8_t origin, uint64_t hash, uint8_t mode)
 {
 	const struct wire_txid txid = {.origin = origin};
-	struct cert_key key = {.hash = hash,.mode = mode};
+
+	/* a bulk transaction may have written any row of its table */
+	struct cert_key keys[] = {{.hash = hash,.mode = mode}, {.hash = hash ^ BULK_MARKER,.mode = CERT_UPDATE}};
+	uint64_t	seen = 0;
 
 	/* each verdict names a higher index, and there is one for each mode at most */
-	for (;;)
+	for (unsigned k = 0; k < 2; k++)
 	{
-		struct cert_verdict v = cert_check(o->cert, table_origin(o, &txid), &key, 1);
+		for (;;)
+		{
+			struct cert_verdict v;
 
-		if (v.index <= key.seen)
-			return key.seen < o->raft.last_index ? key.seen : o->raft.last_index;
-		key.seen = v.index;
+			keys[k].seen = seen;
+			v = cert_check(o->cert, table_origin(o, &txid), &keys[k], 1);
+			if (v.index <= seen)
+				break;
+			seen = v.index;
+		}
 	}
+	return seen < o->raft.last_index ? seen : o->raft.last_index;
 }
 
 /* It is in the log at index; its keys are in o->keys. */

@@ -304,6 +304,8 @@ typedef enum MtmKeySource
  * false if a key that stands for it was there already. */
 extern bool mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 seen,
 							MtmKeySource source);
+/* Declares how rows of the table are used, as a set of bulk_access.  Call it before reading their seen. */
+extern void mtm_key_set_access(const MtmRelation *rel, unsigned access);
 /* Was the key entered as written, in this mode or a stronger one? */
 extern bool mtm_key_set_written(uint64 hash, uint8 mode);
 /* The same, or as locked */

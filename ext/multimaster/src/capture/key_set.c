@@ -29,6 +29,10 @@
  * K6. A transaction with cluster-wide row locks takes one on all rows of a relation before that
  *	   becomes coarse.  Row keys whose seen is older than this lock are not replaced, or
  *	   the transaction would lose against every write of the table before it.
+ * K7. A table's strongest key is followed by its access keys, which let a coarse key pass
+ *	   transactions that cannot conflict with it (core/certify/bulk.h).  Earlier releases do not
+ *	   send them, so we rely on them only if all nodes were upgraded before our first row.
+ *	   A rollback does not take an access back, which can only cause a needless conflict.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,7 +40,9 @@
 
 #include "utils/memutils.h"
 
+#include "../../../../core/certify/bulk.h"
 #include "../lock/lock.h"
+#include "../node/node.h"
 #include "../turn/turn.h"
 #include "capture.h"
 
@@ -58,6 +64,7 @@ typedef struct KeyRelation
 	uint64		key;
 	Oid			relid;
 	bool		coarse;
+	uint8		access;			/* K7: set of bulk_access */
 	uint32		n_keys;			/* of rows, in the journal */
 	uint64		lowest_seen;	/* of the keys of its rows that would be replaced */
 	uint64		locked_at;		/* K6: applied index when all rows were locked, or 0 */
@@ -307,7 +314,12 @@ mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 
 	rel = &relations[i];
 
 	if (hash == relation_key)
+	{
+		/* this is more than a substitute for row keys */
+		if (mode > CERT_KEY_SHARE)
+			rel->access |= BULK_WHOLE;
 		return enter(i, hash, mode, seen, written);
+	}
 
 	/* K6: the exception is the row during which the relation became coarse */
 	if (seen >= rel->locked_at)
@@ -337,6 +349,19 @@ mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 
 		make_coarse(largest);
 	}
 	return true;
+}
+
+void
+mtm_key_set_access(const MtmRelation *rel, unsigned access)
+{
+	uint32		i;
+
+	if (context == NULL)
+		create();
+	i = find_relation(rel->key, rel->relid);
+	if (relations[i].access == 0 && !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
+		access |= BULK_WHOLE;
+	relations[i].access |= access;
 }
 
 bool
@@ -459,8 +484,11 @@ mtm_writeset_touches(Oid relid)
 Oid
 mtm_writeset_key_relation(uint64 hash)
 {
-	uint32		i = (context != NULL) ? newest(hash) : NO_ENTRY;
+	static const uint64 kinds[] = {0, BULK_ADDED, BULK_EXISTING};
+	uint32		i = NO_ENTRY;
 
+	for (int k = 0; context != NULL && i == NO_ENTRY && k < lengthof(kinds); k++)
+		i = newest(hash ^ kinds[k]);
 	return i == NO_ENTRY ? InvalidOid : relations[journal[i].relation].relid;
 }
 
@@ -487,26 +515,53 @@ key_bytes(uint64 seen)
 	return seen == MTM_SEEN_AT_PROPOSAL ? WIRE_KEY_SIZE : WIRE_KEY_MAX_SIZE;
 }
 
+/* Room for the keys that one journal entry can yield */
+#define KEYS_OF_ENTRY	(1 + BULK_MAX_KEYS)
+
+static size_t
+keys_bytes(const struct cert_key *keys, unsigned n)
+{
+	size_t		bytes = 0;
+
+	for (unsigned k = 0; k < n; k++)
+		bytes += key_bytes(keys[k].seen);
+	return bytes;
+}
+
+/* Makes the keys that are proposed for a journal entry, and returns their number */
+static unsigned
+keys_of_entry(uint32 i, struct cert_key *keys)
+{
+	const JournalEntry *entry = &journal[i];
+	const KeyRelation *rel = &relations[entry->relation];
+	uint64		oldest = MTM_SEEN_AT_PROPOSAL;
+
+	if (is_redundant(i))
+		return 0;
+	keys[0] = (struct cert_key) {.hash = entry->hash,.seen = entry->seen,.mode = entry->mode};
+	if (entry->hash != rel->key)
+		return 1;
+
+	/* K7: of several that are equally strong, the newest is never redundant */
+	for (uint32 j = newest(rel->key); j != NO_ENTRY; j = older(j, rel->key))
+	{
+		if (journal[j].mode > entry->mode || (journal[j].mode == entry->mode && j > i))
+			return 1;
+		oldest = Min(oldest, journal[j].seen);
+	}
+	return 1 + bulk_access_keys(keys, rel->access, oldest, MTM_SEEN_AT_PROPOSAL, keys + 1);
+}
+
 /* Returns the number of keys that are not redundant; *bytes is their encoded size */
 static unsigned
 collect_keys(struct cert_key **keys, size_t *bytes)
 {
 	unsigned	n = 0;
 
-	*keys = palloc_extended(sizeof(**keys) * Max(n_journal, 1), MCXT_ALLOC_HUGE);
-	*bytes = 0;
+	*keys = palloc_extended(sizeof(**keys) * (n_journal + (Size) n_relations * BULK_MAX_KEYS), MCXT_ALLOC_HUGE);
 	for (uint32 i = 0; i < n_journal; i++)
-	{
-		const JournalEntry *entry = &journal[i];
-
-		if (is_redundant(i))
-			continue;
-		(*keys)[n++] = (struct cert_key)
-		{
-			.hash = entry->hash,.seen = entry->seen,.mode = entry->mode
-		};
-		*bytes += key_bytes(entry->seen);
-	}
+		n += keys_of_entry(i, *keys + n);
+	*bytes = keys_bytes(*keys, n);
 	return n;
 }
 
@@ -527,10 +582,11 @@ largest_first(const void *a, const void *b)
 	return (x < y) - (x > y);
 }
 
-/* K5: replace all keys of a relation by one, until the total is small enough */
+/* K5: replace all keys of a relation by one, until the total is small enough.  BULK_WHOLE also drops its access keys. */
 static void
-coarsen_to_fit(size_t bytes)
+coarsen_to_fit(size_t bytes, unsigned access)
 {
+	struct cert_key keys[KEYS_OF_ENTRY];
 	KeyUsage   *usage = palloc_extended(sizeof(KeyUsage) * n_relations, MCXT_ALLOC_HUGE);
 
 	for (uint32 i = 0; i < n_relations; i++)
@@ -541,18 +597,24 @@ coarsen_to_fit(size_t bytes)
 
 		if (is_redundant(i))
 			continue;
-		u->bytes += key_bytes(journal[i].seen);
+		u->bytes += keys_bytes(keys, keys_of_entry(i, keys));
 		u->lowest_seen = Min(u->lowest_seen, journal[i].seen);
 	}
 	qsort(usage, n_relations, sizeof(KeyUsage), largest_first);
 	for (uint32 i = 0; i < n_relations && bytes > MAX_KEY_BYTES; i++)
 	{
 		const KeyUsage *u = &usage[i];
+		KeyRelation *rel = &relations[u->relation];
+		size_t		coarse_bytes;
 
-		if (u->bytes <= key_bytes(u->lowest_seen))
+		keys[0] = (struct cert_key) {.hash = rel->key,.seen = u->lowest_seen,.mode = CERT_UPDATE};
+		coarse_bytes = keys_bytes(keys, 1 + bulk_access_keys(keys, rel->access | access, u->lowest_seen,
+															 MTM_SEEN_AT_PROPOSAL, keys + 1));
+		if (u->bytes <= coarse_bytes)
 			continue;
-		(void) enter(u->relation, relations[u->relation].key, CERT_UPDATE, u->lowest_seen, false);
-		bytes -= u->bytes - key_bytes(u->lowest_seen);
+		rel->access |= access;
+		(void) enter(u->relation, rel->key, CERT_UPDATE, u->lowest_seen, false);
+		bytes -= u->bytes - coarse_bytes;
 	}
 	pfree(usage);
 }
@@ -565,12 +627,12 @@ mtm_writeset_keys(struct cert_key **keys)
 
 	mtm_lock_list_finish();
 	n = collect_keys(keys, &bytes);
-	if (likely(bytes <= MAX_KEY_BYTES))
-		return n;
-
-	pfree(*keys);
-	coarsen_to_fit(bytes);
-	n = collect_keys(keys, &bytes);
+	for (int pass = 0; pass < 2 && bytes > MAX_KEY_BYTES; pass++)
+	{
+		pfree(*keys);
+		coarsen_to_fit(bytes, pass == 0 ? 0 : BULK_WHOLE);
+		n = collect_keys(keys, &bytes);
+	}
 	if (bytes > MAX_KEY_BYTES)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),

@@ -12,6 +12,10 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
+#include "access/xact.h"
+
+#include "../../../../core/certify/bulk.h"
 #include "../turn/turn.h"
 #include "capture.h"
 
@@ -19,6 +23,14 @@ static void
 add(const MtmRelation *rel, uint64 hash, uint8 mode, uint64 seen)
 {
 	(void) mtm_key_set_add(rel->key, rel->relid, hash, mode, seen, MTM_KEY_WRITE);
+}
+
+/* Declares an access to an existing row, and returns the seen of its keys */
+static uint64
+begin_access(const MtmRelation *rel, unsigned access, bool explicit_seen)
+{
+	mtm_key_set_access(rel, access);
+	return explicit_seen ? mtm_txn_seen_now() : MTM_SEEN_AT_PROPOSAL;
 }
 
 /* Only this needs fixed settings.  Index expressions must see those of the session. */
@@ -41,6 +53,7 @@ add_new_value(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot *r
 
 	if (!mtm_unique_hash(rel, key, row, &hash))
 		return;
+	mtm_key_set_access(rel, key->checked_late ? BULK_ADDS | BULK_UNLOCKED : BULK_ADDS);
 	add(rel, hash, key->exclusion ? CERT_NO_KEY_UPDATE : CERT_UPDATE, seen);
 	/* releases before 1.6 use the seed as the key of all values; this mode conflicts only with theirs */
 	if (key->exclusion && key->hashable)
@@ -94,6 +107,7 @@ mtm_keys_unsent(const MtmRelation *rel)
 void
 mtm_keys_insert(const MtmRelation *rel, TupleTableSlot *row)
 {
+	mtm_key_set_access(rel, BULK_ADDS);
 	/* spare the hashing when the relation's key stands for them already */
 	if (!rel->has_checked_late && mtm_key_set_is_coarse(rel->key))
 	{
@@ -112,7 +126,7 @@ mtm_keys_insert(const MtmRelation *rel, TupleTableSlot *row)
 void
 mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row, bool key_update)
 {
-	uint64		seen = key_update || rel->identity < 0 ? mtm_txn_seen_now() : MTM_SEEN_AT_PROPOSAL;
+	uint64		seen = begin_access(rel, BULK_CHANGES, key_update || rel->identity < 0);
 	uint64		hash;
 
 	add(rel, rel->key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
@@ -143,7 +157,7 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 void
 mtm_keys_delete(const MtmRelation *rel, TupleTableSlot *old)
 {
-	uint64		seen = mtm_txn_seen_now();
+	uint64		seen = begin_access(rel, BULK_CHANGES, true);
 
 	add(rel, rel->key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
 	for (int i = 0; i < rel->n_unique; i++)
@@ -159,10 +173,22 @@ add_lock(const MtmRelation *rel, uint64 hash, uint8 mode, uint64 seen)
 	(void) mtm_key_set_add(rel->key, rel->relid, hash, mode, seen, MTM_KEY_LOCK);
 }
 
+static unsigned
+lock_access(TupleTableSlot *row, LockTupleMode mode)
+{
+	HeapTupleHeader header;
+
+	if (mode != LockTupleKeyShare)
+		return BULK_CHANGES;
+	/* a reference to a row that we have written, such as a new order, needs no further protection */
+	header = ExecFetchSlotHeapTuple(row, false, NULL)->t_data;
+	return TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(header)) ? 0 : BULK_REFERS;
+}
+
 void
 mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 {
-	uint64		seen = mode == LockTupleKeyShare ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now();
+	uint64		seen = begin_access(rel, lock_access(row, mode), mode != LockTupleKeyShare);
 	uint64		hash = 0;
 	bool		found = false;
 
