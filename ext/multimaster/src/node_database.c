@@ -239,7 +239,8 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 void
 mtm_database_verdict(uint64 ticket, enum order_verdict verdict, const struct wire_reject *reject)
 {
-	if (verdict == ORDER_REJECTED)
+	/* the session can make up for what the leader has forgotten (commit/recheck.c) */
+	if (verdict == ORDER_REJECTED && reject->reason != WIRE_REJECT_TOO_OLD)
 		mtm_txn_reject(ticket, reject);
 	else
 		mtm_txn_retry(ticket, reject);

@@ -411,6 +411,8 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
 			 changes_origin(batch, &entry) || mtm_lease_clock_ms() >= batch->until_ms))
 			break;
+		if (entry.kind == WIRE_ENTRY_TXN && entry.txid.origin == mtm_my_id())
+			mtm_recheck_note_replay(index);
 		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
 		if (index > noted_upto)
 		{

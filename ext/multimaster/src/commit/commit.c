@@ -95,6 +95,7 @@ static struct
 	uint64		since;			/* applied index when it got it */
 	bool		told;			/* the client knows it */
 	bool		fragments;		/* some of it may be in the log */
+	bool		too_old;		/* the leader has said so once */
 	bool		streams;		/* its first attempt has begun before COMMIT */
 	uint32		streamed;		/* fragments of that */
 	uint64		stream_at;		/* size of the write set at which there may be another */
@@ -167,7 +168,7 @@ raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to concurrent update on another node"),
 				 errdetail("The transaction is older than the certification window of the leader."),
-				 errhint("The transaction might succeed if retried.  Consider raising multimaster.certification_memory.")));
+				 errhint("The transaction might succeed if retried.  Consider raising multimaster.max_log_size and multimaster.certification_memory.")));
 	}
 	if (slot->reject_reason == WIRE_REJECT_MALFORMED)
 		ereport(ERROR,
@@ -330,7 +331,7 @@ wait_for_verdict(void)
  * were sent before.  false: it was lost on the way.
  */
 static bool
-send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, unsigned n_keys,
+send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsigned n_keys,
 			  TimestampTz now)
 {
 	struct cert_key *keys;
@@ -356,6 +357,7 @@ send_proposal(uint32 attempt, uint32 streamed, const struct cert_key *template, 
 	}
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
+	mtm_recheck_keys(template, n_keys, current.too_old);
 
 	e.kind = WIRE_ENTRY_TXN;
 	e.extended = mtm_writeset_is_extended();
@@ -569,6 +571,12 @@ mtm_commit_order(void)
 			break;
 		mtm_truth_end();
 		mtm_overlap_let_pass();
+		if (verdict == MTM_TXN_RETRY && mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD)
+		{
+			if (current.too_old)
+				verdict = MTM_TXN_REJECTED;
+			current.too_old = true;
+		}
 		if (verdict == MTM_TXN_REJECTED && !mtm_await_winner(keys, n_keys, attempt))
 			raise_serialization_failure(mtm_my_slot(), keys, n_keys);
 		if (verdict == MTM_TXN_REFUSED)
@@ -904,5 +912,6 @@ mtm_commit_init(void)
 							 NULL, NULL, NULL);
 	mtm_trial_wait_init();
 	mtm_ship_init();
+	mtm_recheck_init();
 	mtm_flow_init();
 }

@@ -165,4 +165,7 @@ extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
 
 extern void mtm_flow_init(void);
 
+/* Applier: it is about to apply a transaction of this node, whose session has left */
+extern void mtm_recheck_note_replay(uint64 index);
+
 #endif							/* MTM_COMMIT_H */

@@ -43,4 +43,10 @@ extern bool mtm_ship_end_stream(uint32 n_fragments);
 /* Exactly so many bytes of the write set */
 extern void mtm_ship_read(char *data, size_t size);
 
+/* ---- long transactions (recheck.c) ---- */
+
+extern void mtm_recheck_init(void);
+/* Advances the seen of the keys if they seem too old for the leader, or always.  Raises an error on a conflict. */
+extern void mtm_recheck_keys(struct cert_key *keys, unsigned n_keys, bool always);
+
 #endif							/* MTM_COMMIT_PRIVATE_H */

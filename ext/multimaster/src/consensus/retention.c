@@ -21,6 +21,8 @@
  *	   that, but this rule does not rely on it.  A node leaves only if it sees a
  *	   majority that is far ahead of it, so the most advanced majority always stays,
  *	   even if nodes decide at the same moment or have different limits.
+ * K6. Up to max_log_size, the log is kept for this node's open transactions, which may
+ *	   have to be certified against it (commit/recheck.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -226,6 +228,9 @@ mtm_retention_run(struct log_store *store, const struct order *order, bool *over
 			needed = Max(needed, limit);
 	}
 	keep = Min(keep, needed);
+	/* K6 */
+	if (!mtm_shared->member[mtm_shared->my_id].referee)
+		keep = Min(keep, Max(order_peer(order, mtm_shared->my_id)->status.needed_seen + 1, index_for_bytes(store, max_bytes())));
 	keep = Min(keep, mtm_database_durable() + 1);
 	keep = Min(keep, fragments);
 	if (keep > log_first(store))

@@ -1,0 +1,187 @@
+/*-------------------------------------------------------------------------
+ *
+ * test_certify_bulk.c
+ *		Bulk keys against a model that knows every row, and the probe against the key table.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "certify/bulk.h"
+#include "certify/probe.h"
+
+#define TABLE		UINT64_C(1000)
+#define MAX_KEYS	16
+
+/* What a transaction can do, as bits: each of three actions on each of two rows */
+#define ROWS		2
+#define INSERTS(t)	((t) & 3)
+#define DELETES(t)	((t) >> 2 & 3)
+#define REFERS(t)	((t) >> 4 & 3)
+#define ACTIONS		64
+
+/* The rows were deleted at index 0, and the transaction is proposed at "now" */
+static unsigned
+make_keys(unsigned t, bool bulk, uint64_t now, struct cert_key *keys)
+{
+	const unsigned access = (INSERTS(t) ? BULK_ADDS : 0) | (DELETES(t) ? BULK_CHANGES : 0) | (REFERS(t) ? BULK_REFERS : 0);
+	const uint64_t oldest = DELETES(t) ? 0 : now;
+	unsigned	n;
+
+	keys[0] = (struct cert_key) {TABLE, oldest, bulk ? CERT_UPDATE : CERT_KEY_SHARE};
+	n = 1 + bulk_access_keys(keys, access, oldest, now, keys + 1);
+	assert_true(n <= 1 + BULK_MAX_KEYS);
+	for (unsigned row = 0; !bulk && row < ROWS; row++)
+	{
+		if (INSERTS(t) >> row & 1)
+			keys[n++] = (struct cert_key) {ROWS + row, now, CERT_UPDATE};
+		if (DELETES(t) >> row & 1)
+			keys[n++] = (struct cert_key) {row, 0, CERT_UPDATE};
+		if (REFERS(t) >> row & 1)
+			keys[n++] = (struct cert_key) {row, now, CERT_KEY_SHARE};
+	}
+	return n;
+}
+
+/* applied: the second transaction's node has applied the first, so their locks have met */
+static bool
+must_conflict(unsigned first, unsigned second, bool applied)
+{
+	if (REFERS(first) & DELETES(second))
+		return true;
+	return !applied && ((INSERTS(first) & INSERTS(second)) || (DELETES(first) & (DELETES(second) | REFERS(second))));
+}
+
+/* An earlier release takes the marker for an ordinary key */
+static void
+hide_marker(struct cert_key *keys, unsigned n)
+{
+	if (n > 1 && keys[1].hash == (TABLE ^ BULK_MARKER))
+		keys[1].hash++;
+}
+
+static void
+check_pair(unsigned first, unsigned second, unsigned variant)
+{
+	const bool	applied = variant & 4;
+	const bool	old_leader = variant & 8;
+	const struct cert_key ddl = {TABLE, 0, CERT_UPDATE};
+	struct cert *c = cert_create(0, 1);
+	struct cert_key a[MAX_KEYS];
+	struct cert_key b[MAX_KEYS];
+	const unsigned n_a = make_keys(first, variant & 1, 0, a);
+	const unsigned n_b = make_keys(second, variant & 2, applied, b);
+	enum cert_result result;
+
+	if (old_leader)
+	{
+		hide_marker(a, n_a);
+		hide_marker(b, n_b);
+	}
+	assert_true(cert_add(c, 1, 1, a, n_a));
+	result = cert_check(c, 2, b, n_b).result;
+	if (must_conflict(first, second, applied))
+		assert_int_equal(result, CERT_CONFLICT);
+	if (!old_leader && ((first == INSERTS(first) && second == DELETES(second) << 2) ||
+						(second == INSERTS(second) && first == DELETES(first) << 2)))
+		assert_int_equal(result, CERT_PASS);
+
+	assert_int_equal(cert_check(c, 3, &ddl, 1).result, CERT_CONFLICT);
+	assert_true(cert_add(c, 2, 3, &ddl, 1));
+	assert_int_equal(cert_check(c, 2, b, n_b).result, CERT_CONFLICT);
+	cert_free(c);
+}
+
+static void
+test_all_pairs(void **state)
+{
+	for (unsigned first = 1; first < ACTIONS; first++)
+		for (unsigned second = 1; second < ACTIONS; second++)
+			for (unsigned variant = 0; variant < 16; variant++)
+				check_pair(first, second, variant);
+}
+
+static unsigned
+below(unsigned n)
+{
+	static uint64_t rng = 88172645463325252u;
+
+	rng ^= rng << 13;
+	rng ^= rng >> 7;
+	rng ^= rng << 17;
+	return (unsigned) ((rng >> 11) % n);
+}
+
+#define ENTRIES		12
+#define KEYS		4
+
+static void
+random_keys(struct cert_key *keys)
+{
+	for (unsigned k = 0; k < KEYS; k++)
+	{
+		keys[k].hash = below(20) == 0 ? CERT_DEFINITIONS : below(30);
+		keys[k].mode = (uint8_t) below(4);
+		keys[k].seen = below(ENTRIES + 1);
+		if (k > 0 && below(4) == 0)
+			keys[k].hash = keys[k - 1].hash ^ BULK_MARKER;
+	}
+}
+
+/* The origin checks a prefix of the log, and a new leader knows only the rest: the verdict must not change */
+static void
+test_split_certification(void **state)
+{
+	unsigned	outcomes[2] = {0};
+
+	for (int round = 0; round < 20000; round++)
+	{
+		const uint64_t split = below(ENTRIES + 1);
+		struct cert *complete = cert_create(0, 1);
+		struct cert *leader = cert_create(0, split + 1);
+		struct cert_key own[KEYS];
+		struct cert_key space[KEYS];
+		struct probe probe;
+		enum cert_result expected;
+		bool		found = false;
+
+		random_keys(own);
+		probe = probe_make(own, KEYS, split, space);
+		for (uint64_t index = 1; index <= ENTRIES; index++)
+		{
+			const uint16_t origin = (uint16_t) below(3);
+			struct cert_key keys[KEYS];
+
+			random_keys(keys);
+			assert_true(cert_add(complete, index, origin, keys, KEYS));
+			if (index > split)
+				assert_true(cert_add(leader, index, origin, keys, KEYS));
+			else
+				found |= probe_check(&probe, index, origin == 0, keys, KEYS) != NULL;
+		}
+		expected = cert_check(complete, 0, own, KEYS).result;
+		for (unsigned k = 0; k < KEYS; k++)
+			own[k].seen = own[k].seen > split ? own[k].seen : split;
+		assert_int_equal(found ? CERT_CONFLICT : cert_check(leader, 0, own, KEYS).result, expected);
+		outcomes[expected == CERT_PASS]++;
+		cert_free(complete);
+		cert_free(leader);
+	}
+	assert_true(outcomes[0] > 2000 && outcomes[1] > 2000);
+}
+
+int
+main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_all_pairs),
+		cmocka_unit_test(test_split_certification),
+	};
+
+	return cmocka_run_group_tests_name("certify_bulk", tests, NULL, NULL);
+}
