@@ -32,6 +32,8 @@ CREATE TABLE expr_u (k int PRIMARY KEY, t text);
 CREATE UNIQUE INDEX ON expr_u (lower(t));
 CREATE TABLE excl (k int PRIMARY KEY, r int4range, n int, EXCLUDE USING gist (r WITH &&));
 CREATE TABLE excl_late (k int PRIMARY KEY, r int4range, EXCLUDE USING gist (r WITH &&) DEFERRABLE INITIALLY DEFERRED);
+CREATE TABLE excl_eq (n numeric, v varchar, m mood, r int4range, EXCLUDE USING gist (n WITH =, v WITH =, m WITH =, r WITH &&) DEFERRABLE);
+CREATE TABLE excl_ne (cage int, animal int, EXCLUDE USING gist (cage WITH =, animal WITH <>) DEFERRABLE);
 CREATE TABLE late (k int PRIMARY KEY, u int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE num (k numeric PRIMARY KEY);
 CREATE TABLE flt (k float8 PRIMARY KEY);
@@ -50,7 +52,7 @@ CREATE PROCEDURE reset() LANGUAGE sql AS $$
 	DELETE FROM strict_child; DELETE FROM child; DELETE FROM parent; DELETE FROM kv; DELETE FROM other; DELETE FROM nnd;
 	TRUNCATE bare; DELETE FROM bare_child; DELETE FROM bare_parent; DELETE FROM part_u; DELETE FROM expr_u; DELETE FROM excl;
 	DELETE FROM excl_late; DELETE FROM late; DELETE FROM num; DELETE FROM flt; DELETE FROM chr; DELETE FROM ci; DELETE FROM coll;
-	DELETE FROM enu; DELETE FROM enua; DELETE FROM moved; DELETE FROM ri;
+	DELETE FROM enu; DELETE FROM enua; DELETE FROM moved; DELETE FROM ri; DELETE FROM excl_eq; DELETE FROM excl_ne;
 	INSERT INTO parent SELECT g, g, 0 FROM generate_series(1, 9) g;
 	INSERT INTO child SELECT g, g, g FROM generate_series(1, 2) g;
 	INSERT INTO kv SELECT g, g, 0 FROM generate_series(1, 9) g;
@@ -129,6 +131,12 @@ INSERT INTO cases VALUES
 (508, $$INSERT INTO excl_late VALUES (2, '[10,20)')$$, $$INSERT INTO excl_late VALUES (3, '[15,16)')$$),
 (509, $$INSERT INTO late VALUES (5, 5)$$, $$INSERT INTO late VALUES (6, 5)$$),
 (510, $$UPDATE late SET u = 5 WHERE k = 1$$, $$UPDATE late SET u = 5 WHERE k = 2$$),
+(551, $$INSERT INTO excl_eq VALUES (1.0, 'a', 'ok', '[1,5)')$$, $$INSERT INTO excl_eq VALUES (1.00, 'a', 'ok', '[4,6)')$$),
+(552, $$INSERT INTO excl_eq VALUES (1, 'a', 'ok', '[1,5)')$$, $$INSERT INTO excl_eq VALUES (2, 'a', 'ok', '[1,5)')$$),
+(553, $$INSERT INTO excl_eq VALUES (1, 'a', 'ok', '[1,5)')$$, $$INSERT INTO excl_eq VALUES (1, 'b', 'ok', '[1,5)')$$),
+(554, $$INSERT INTO excl_eq VALUES (1, 'a', 'ok', '[1,5)')$$, $$INSERT INTO excl_eq VALUES (1, 'a', 'sad', '[1,5)')$$),
+(555, $$INSERT INTO excl_eq VALUES (NULL, 'a', 'ok', '[1,5)')$$, $$INSERT INTO excl_eq VALUES (NULL, 'a', 'ok', '[1,5)')$$),
+(556, $$INSERT INTO excl_ne VALUES (1, 1)$$, $$INSERT INTO excl_ne VALUES (1, 2)$$),
 -- equal, but not the same
 (601, 'INSERT INTO num VALUES (1.0)', 'INSERT INTO num VALUES (1.00)'),
 (602, $$INSERT INTO flt VALUES ('-0')$$, 'INSERT INTO flt VALUES (0)'),
