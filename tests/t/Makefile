@@ -56,7 +56,7 @@ large: tools
 	prove $(PROVE_FLAGS) -v --timer long/large_transaction.t
 
 limits: tools
-	prove $(PROVE_FLAGS) --timer commit/key_limits.t long/limits.t long/many_relations.t
+	prove $(PROVE_FLAGS) --timer commit/key_limits.t long/limits.t long/many_relations.t long/large_workloads.t
 
 backups: tools
 	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t

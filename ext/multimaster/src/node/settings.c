@@ -25,7 +25,7 @@ mtm_define_consensus_settings(void)
 {
 	DefineCustomIntVariable("multimaster.certification_memory",
 							"Sets the memory that the leader uses to detect conflicts between recent transactions.",
-							"A transaction older than the history that fits is aborted with a serialization failure.",
+							"A transaction older than the history that fits is checked against the Raft log.",
 							&mtm_certification_memory,
 							64, 1, 16384, PGC_POSTMASTER, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("multimaster.heartbeat_recv_timeout",
