@@ -22,16 +22,20 @@ sub start_waiting
 	return $session->is_busy;
 }
 
-# Runs a script on every node, without retries
+# Runs a script (undef: pgbench's own) on every node, without retries
 sub start_pgbench
 {
 	my ($c, $script, @options) = @_;
-	my $file = short_tempdir() . '/script.sql';
-	open my $f, '>', $file or die "$file: $!";
-	print $f $script;
-	close $f or die "$file: $!";
+	if (defined $script)
+	{
+		my $file = short_tempdir() . '/script.sql';
+		open my $f, '>', $file or die "$file: $!";
+		print $f $script;
+		close $f or die "$file: $!";
+		push @options, '-f', $file;
+	}
 	return map {
-		open my $run, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), '-n', '-f', $file, @options, $c->uri($_)
+		open my $run, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), '-n', @options, $c->uri($_)
 			or die "pgbench: $!";
 		$run;
 	} $c->nodes;

@@ -29,6 +29,9 @@ static struct lock_client_ops client_ops[NODES + 1];
 static bool has_majority;
 static unsigned records;		/* sent to the leader, other than pings */
 static unsigned terminated;
+static struct lock_local_wait local_wait[NODES + 1];	/* id 0: none */
+static unsigned victims;
+static unsigned passed;
 
 static void
 to_server(void *arg, const struct wire_locks *m)
@@ -55,6 +58,17 @@ terminate(void *arg, uint16_t owner)
 	terminated++;
 }
 
+static void
+end_wait(void *arg, uint16_t owner, uint64_t id, bool deadlock)
+{
+	const struct lock_local_wait *wait = &local_wait[(struct lock_client **) arg - client];
+
+	assert_int_equal(owner, wait->waiter);
+	assert_int_equal(id, wait->id);
+	victims += deadlock;
+	passed += !deadlock;
+}
+
 static uint64_t
 last_index(void *arg)
 {
@@ -73,7 +87,7 @@ settle(void)
 	do
 	{
 		for (int id = 1; id <= NODES; id++)
-			(void) lock_client_flush(client[id], &client_ops[id], TERM, NULL, 0, now_ms);
+			(void) lock_client_flush(client[id], &client_ops[id], TERM, &local_wait[id], local_wait[id].id != 0, now_ms);
 		if (lock_server_begin_confirm(server))
 			lock_server_confirmed(server, has_majority);
 		lock_server_flush(server);
@@ -102,11 +116,12 @@ set_up(void **state)
 	for (uint8_t id = 1; id <= NODES; id++)
 	{
 		client[id] = lock_client_init(calloc(1, lock_client_size(OWNERS, CLAIM_BYTES)), OWNERS, CLAIM_BYTES);
-		client_ops[id] = (struct lock_client_ops) {to_server, wake, terminate, &client[id], NULL};
+		client_ops[id] = (struct lock_client_ops) {to_server, wake, terminate, &client[id], end_wait};
+		local_wait[id].id = 0;
 		lock_client_start(client[id], id, 1, 200);
 	}
 	settle();
-	records = terminated = 0;
+	records = terminated = victims = passed = 0;
 	return 0;
 }
 
@@ -231,6 +246,69 @@ test_no_lock_on_the_rest_of_a_lease(void **state)
 	assert_int_equal(try_lock(2, LOCK_SPACE_ADVISORY, 1, 0), LOCK_GRANTED);
 }
 
+static void
+test_refusal_names_taken_keys(void **state)
+{
+	const struct lock_keys *taken = lock_taken_keys(client[1], 0);
+	unsigned	requests = 0;
+
+	for (uint64_t key = 0; key < 640; key += 2)
+		(void) ask(2, 0, TABLE, key, CERT_UPDATE, 0);
+	for (uint64_t key = 0; key < 640; key += 2)
+	{
+		bool		known = false;
+
+		for (unsigned i = 0; i < taken->n; i++)
+		{
+			assert_int_equal(taken->key[i] % 2, 0);
+			known |= taken->key[i] == key;
+		}
+		requests += !known;
+		if (!known)
+			assert_int_equal(try_lock(1, TABLE, key, LOCK_SKIP), LOCK_REFUSED);
+	}
+	assert_in_range(requests, 5, 11);
+}
+
+static void
+test_optional_request_yields(void **state)
+{
+	lock_handle whole;
+	lock_handle row;
+
+	(void) ask(1, 0, TABLE, 1, CERT_UPDATE, 0);
+	(void) ask(2, 0, TABLE, 2, CERT_UPDATE, 0);
+	whole = ask(1, 0, TABLE, 0, CERT_UPDATE, LOCK_WHOLE | LOCK_OPTIONAL);
+	lock_suspect(client[1], whole);
+	assert_int_equal(state_of(1, whole), LOCK_WAITING);
+	row = ask(2, 0, TABLE, 1, CERT_UPDATE, 0);
+	lock_suspect(client[2], row);
+	assert_int_equal(state_of(2, row), LOCK_WAITING);
+	lock_suspect(client[1], whole);
+	assert_int_equal(state_of(1, whole), LOCK_REFUSED);
+}
+
+/* Owner 1 of node 1 waits for owner 2 of node 2, which waits as the arguments say */
+static void
+check_local_waits(uint32_t blocker, uint8_t flags, unsigned expected_victims, unsigned expected_passed)
+{
+	victims = passed = 0;
+	local_wait[1] = (struct lock_local_wait) {1, LOCK_OWNER_ON(2, 2), 11, LOCK_WAIT_DUE};
+	local_wait[2] = (struct lock_local_wait) {2, blocker, 22, flags};
+	lock_client_suspect_local(client[2]);
+	settle();
+	assert_int_equal(victims, expected_victims);
+	assert_int_equal(passed, expected_passed);
+}
+
+static void
+test_cycle_of_local_waits(void **state)
+{
+	check_local_waits(1, LOCK_WAIT_DUE, 0, 0);
+	check_local_waits(LOCK_OWNER_ON(1, 1), LOCK_WAIT_DUE, 1, 0);
+	check_local_waits(LOCK_OWNER_ON(1, 1), LOCK_WAIT_SOFT, 0, 1);
+}
+
 int
 main(void)
 {
@@ -242,6 +320,9 @@ main(void)
 		cmocka_unit_test_setup_teardown(test_holding_node_does_not_starve_another, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_deposed_leader_renews_no_lease, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_no_lock_on_the_rest_of_a_lease, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_refusal_names_taken_keys, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_optional_request_yields, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_cycle_of_local_waits, set_up, tear_down),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -51,6 +51,7 @@ for my $case (
 	[ $ADD, "$ADD AND v = 0" ],
 	[ $ADD, "BEGIN ISOLATION LEVEL REPEATABLE READ; $ADD" ],
 	[ $ADD, 'INSERT INTO child VALUES (1)' ],
+	[ $ADD, "INSERT INTO t VALUES (3, 'a') ON CONFLICT DO NOTHING", 'DELETE FROM t WHERE id = 1; COMMIT' ],
 	[ $ADD, 'SELECT id FROM t FOR UPDATE SKIP LOCKED' ],
 	[ $ADD, 'SELECT id FROM t FOR SHARE NOWAIT' ],
 	[ "SAVEPOINT s; $ADD; ROLLBACK TO s", $ADD ],
@@ -68,6 +69,18 @@ for my $case (
 	is(outcome($one, $two, @$case), outcome(@local, @$case), join ' | ', @$case);
 }
 
+my $neighbor = $c->session(1);
+$one->query('BEGIN; INSERT INTO child VALUES (1)');
+waits_locally($neighbor, 'SELECT FROM t WHERE id = 1 FOR UPDATE');
+ok(!start_waiting($observer, $two, 'INSERT INTO child VALUES (1)'), 'a request that is only waiting blocks no foreign key check');
+$one->query('ROLLBACK');
+$_->receive for $neighbor, $two;
+
+$one->query('INSERT INTO t SELECT generate_series(101, 300)');
+$one->query('BEGIN; SELECT FROM t WHERE id % 50 <> 0 FOR UPDATE');
+is($two->query('SELECT array(SELECT id FROM t ORDER BY id FOR UPDATE SKIP LOCKED)'), '{150,200,250,300}', 'SKIP LOCKED over many rows');
+$one->query('DELETE FROM t WHERE id > 100; COMMIT');
+
 $one->query("BEGIN; SET LOCAL deadlock_timeout = '10ms'; $ADD");
 is($two->state("SET lock_timeout = '30ms'; $ADD"), '55P03', 'lock_timeout');
 $two->query('RESET lock_timeout; BEGIN; DELETE FROM t WHERE id = 2');
@@ -81,6 +94,11 @@ $one->query("ROLLBACK; BEGIN; $ADD");
 is($c->session(3, setup => [ 'SET multimaster.lock_waits = contended', 'SET multimaster.row_fence_timeout = 0' ])->state($ADD),
 	'40001', 'a writer that takes no locks does not pass a holder');
 is($one->state('COMMIT'), '', 'which commits');
+
+$one->query('CREATE TABLE jobs (id int PRIMARY KEY); INSERT INTO jobs SELECT generate_series(1, 2000)');
+$two->query('BEGIN; DELETE FROM jobs WHERE id = 1');
+is($one->state('SELECT FROM jobs FOR UPDATE SKIP LOCKED'), '53200', 'past lock_memory, SKIP LOCKED does not skip free rows');
+$two->query('ROLLBACK');
 
 $one->query('BEGIN; INSERT INTO t SELECT generate_series(10, 2000)');
 is($observer->query("SELECT relation FROM mtm.locks WHERE locktype = 'all rows'"), 'public.t', 'past lock_memory, all rows are locked');
@@ -111,10 +129,12 @@ INSERT INTO t VALUES (:id, NULL, 1) ON CONFLICT (id) DO UPDATE SET v = t.v + 1;
 INSERT INTO child VALUES (1);
 UPDATE t SET v = v + 1 WHERE id = 1;
 COMMIT;
+UPDATE keyless SET v = (v + 1) % 3;
 SQL
 $c->set_leader($_) for 2, 3, 1;
 my ($commits, $failures) = finish_pgbench(@runs);
 is($failures, '', 'no transaction fails while the leader changes');
 $c->everywhere_is('SELECT sum(v) FROM t', 2 * $commits, "all $commits have taken effect");
+$c->everywhere_is('TABLE keyless', $commits % 3, 'also in a row whose values recur');
 
 done_testing();

@@ -39,6 +39,7 @@ typedef struct Operation
 	const MtmRelation *rel;
 	int			n_claims;		/* before it began */
 	bool		fresh_identity; /* the new row's identity needs no lock */
+	bool		named_by_values;	/* any update may give the row another key */
 	TupleTableSlot *row;		/* the existing one, if any */
 	MemoryContext context;
 	MemoryContext caller;
@@ -54,6 +55,7 @@ begin(Operation *op, Relation relation)
 	*op = (Operation) {.relation = relation,.rel = mtm_relation(relation),.n_claims = mtm_row_claims_count()};
 	if (op->rel->kind != MTM_RELATION_CAPTURED)
 		return false;
+	op->named_by_values = op->rel->identity < 0;
 	op->context = AllocSetContextCreate(CurrentMemoryContext, "multimaster row wait", ALLOCSET_DEFAULT_SIZES);
 	op->caller = MemoryContextSwitchTo(op->context);
 	return true;
@@ -218,9 +220,9 @@ tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token
 		mtm_row_claims_truncate(before_speculative);
 }
 
-/* Waits for a transaction that may be deleting this row.  Returns whether it should be fetched again. */
+/* Waits for a transaction that may be updating or deleting this row.  Returns whether it should be fetched again. */
 static bool
-wait_for_deleter(Relation relation, TupleTableSlot *row)
+wait_for_writer(Relation relation, TupleTableSlot *row)
 {
 	Operation	op;
 	bool		waits = true;
@@ -231,7 +233,7 @@ wait_for_deleter(Relation relation, TupleTableSlot *row)
 	for (int i = 0; i < op.rel->n_unique; i++)
 		waits &= !op.rel->unique[i].exclusion;
 	if (waits)
-		(void) lock_key(&op, key_of_row(op.rel, row), LockTupleKeyShare, LockWaitBlock);
+		(void) lock_key(&op, key_of_row(op.rel, row), LockTupleShare, LockWaitBlock);
 	mtm_row_claims_truncate(op.n_claims);
 	end(&op);
 	return waits;
@@ -253,7 +255,7 @@ index_fetch_tuple(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot sn
 		if (!inner.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead))
 			return false;
 		/* the caller waits for a local transaction itself, and then starts again */
-		if (TransactionIdIsValid(snapshot->xmin) || TransactionIdIsValid(snapshot->xmax) || !wait_for_deleter(scan->rel, slot))
+		if (TransactionIdIsValid(snapshot->xmin) || TransactionIdIsValid(snapshot->xmax) || !wait_for_writer(scan->rel, slot))
 			return true;
 		*tid = root;
 		*call_again = false;
@@ -263,6 +265,14 @@ index_fetch_tuple(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot sn
 
 /* ---- existing rows ---- */
 
+static bool
+lock_fetched_row(const Operation *op, LockTupleMode mode, LockWaitPolicy policy)
+{
+	if (policy == LockWaitBlock)
+		mtm_wait_for_weaker_holders(op->relation, op->row, mode);
+	return lock_key(op, key_of_row(op->rel, op->row), mode, policy);
+}
+
 /* new is NULL for a delete.  Returns the number of claims with that of the row, but without its values. */
 static int
 lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
@@ -271,8 +281,7 @@ lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
 
 	if (fetch_row(op, tid))
 	{
-		(void) lock_key(op, key_of_row(op->rel, op->row),
-						new != NULL ? mode_of_update(op->rel, op->row, new) : LockTupleExclusive, LockWaitBlock);
+		(void) lock_fetched_row(op, new != NULL ? mode_of_update(op->rel, op->row, new) : LockTupleExclusive, LockWaitBlock);
 		with_row = mtm_row_claims_count();
 		lock_values(op, op->row, new);
 		if (new != NULL)
@@ -282,13 +291,13 @@ lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
 	return with_row;
 }
 
-/* After TM_Updated the executor locks the newest version, so the row's claim is kept */
+/* After TM_Updated the executor locks the newest version, so the row's claim is kept if that has the same key */
 static TM_Result
 keep_what_is_needed(const Operation *op, int with_row, TM_Result result)
 {
 	mtm_claim_done();
 	if (result != TM_Ok)
-		mtm_row_claims_truncate(result == TM_Updated ? with_row : op->n_claims);
+		mtm_row_claims_truncate(result == TM_Updated && !op->named_by_values ? with_row : op->n_claims);
 	return result;
 }
 
@@ -332,15 +341,18 @@ follow_updates(Relation relation, ItemPointer tid)
 
 /* follows: also its newest version, to which the previous holder may have given another key */
 static bool
-lock_row(Operation *op, ItemPointerData tid, LockTupleMode mode, LockWaitPolicy policy, bool follows)
+lock_row(Operation *op, ItemPointer tid, LockTupleMode mode, LockWaitPolicy policy, bool follows)
 {
 	bool		locked = true;
 
-	while (fetch_row(op, &tid))
+	while (fetch_row(op, tid))
 	{
-		locked = lock_key(op, key_of_row(op->rel, op->row), mode, policy);
-		if (!locked || !follows || !follow_updates(op->relation, &tid))
+		locked = lock_fetched_row(op, mode, policy);
+		if (!locked || !follows || !follow_updates(op->relation, tid))
 			break;
+		/* the row may get its old values back, and then the order of the two keys is reversed */
+		if (op->named_by_values)
+			mtm_row_claims_truncate(op->n_claims);
 	}
 	end(op);
 	if (!locked && policy == LockWaitError)
@@ -356,14 +368,26 @@ tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot
 {
 	Operation	op;
 	Operation	again;
+	const bool	follows = (flags & TUPLE_LOCK_FLAG_FIND_LAST_VERSION) != 0;
+	ItemPointerData version = *tid;
 	TM_Result	result = TM_WouldBlock;
+	bool		claimed;
 
 	if (!needs_locks(&op, relation))
 		return inner.tuple_lock(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
-	if (lock_row(&op, *tid, mode, policy, (flags & TUPLE_LOCK_FLAG_FIND_LAST_VERSION) != 0))
+	claimed = lock_row(&op, &version, mode, policy, follows);
+	/* lock exactly the version that is claimed, since a holder on this node would leave one with another key */
+	while (claimed && follows && op.named_by_values && policy == LockWaitBlock &&
+		   inner.tuple_lock(relation, &version, snapshot, slot, cid, mode, policy, flags & ~TUPLE_LOCK_FLAG_FIND_LAST_VERSION,
+							tmfd) == TM_Updated && follow_updates(relation, &version))
+	{
+		mtm_row_claims_truncate(op.n_claims);
+		claimed = !begin(&again, relation) || lock_row(&again, &version, mode, policy, true);
+	}
+	if (claimed)
 		result = inner.tuple_lock(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
 	/* a holder on this node may have changed the key during that call */
-	if (result == TM_Ok && tmfd->traversed && begin(&again, relation) && !lock_row(&again, slot->tts_tid, mode, policy, false))
+	if (result == TM_Ok && tmfd->traversed && begin(&again, relation) && !lock_row(&again, &slot->tts_tid, mode, policy, false))
 		result = TM_WouldBlock;
 	return keep_what_is_needed(&op, mtm_row_claims_count(), result);
 }
