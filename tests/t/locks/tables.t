@@ -10,7 +10,7 @@ use Test::More;
 
 # With max_apply_delay = 0, a session is aborted at once if it blocks an applier
 my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong',
-	'multimaster.heartbeat_recv_timeout=20s', 'multimaster.max_apply_delay=0', 'deadlock_timeout=100ms' ]);
+	'multimaster.heartbeat_recv_timeout=8s', 'multimaster.max_apply_delay=0', 'deadlock_timeout=100ms' ]);
 my ($one, $two, $three, $observer) = map { $c->session($_) } 1, 2, 3, 1;
 $one->query('CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY); CREATE VIEW v AS TABLE t; CREATE ROLE nobody');
 $c->sync;

@@ -46,7 +46,13 @@ for my $leader (1, 3)
 	is($holder->state(pay('holder')), '', 'and its holder commits');
 
 	my $other = $c->session(1);
-	$c->stop(2);
+	my $waiter = $c->session(1);
+	$next->query('SELECT pg_advisory_lock(5)');
+	$waiter->send('SELECT pg_advisory_lock(5)');
+	$c->wait_until_waits($waiter, "wait_event = 'advisory'");
+	$c->kill(2);
+	is($waiter->received_state, '57P03', 'a wait ends when the majority is lost');
+	is($waiter->state('SET multimaster.lock_waits = always; BEGIN; LOCK payout'), '57P03', 'a table lock is refused');
 	like($holder->state('SELECT pg_sleep(50)'), qr/^(57P01|lost)$/, 'the holder is terminated when the lease ends');
 	is($other->state('SELECT pg_try_advisory_lock(2, 2)'), '57P03', 'no lock is granted after that');
 	$c->start;

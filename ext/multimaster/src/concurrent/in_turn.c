@@ -28,6 +28,7 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "../lock/lock.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
 #include "../turn/turn.h"
@@ -543,7 +544,11 @@ mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text)
 			continue;
 		}
 		if (turn->error_node != node)
+		{
+			mtm_locker_await_builders(UINT32_C(1) << node);
 			wait_for(turn, node, id);
+			mtm_locker_await_builders(0);
+		}
 		turn->running_id = 0;
 	}
 	pfree(members);

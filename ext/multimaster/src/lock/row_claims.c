@@ -24,8 +24,9 @@
 
 /* SKIP LOCKED relies on a refusal for this long */
 #define SKIP_MS			100
-/* A transaction that loses more often than this is starving */
+/* Limits for a transaction that keeps losing.  Each proposal sends all its changes again. */
 #define MAX_PROPOSALS	100
+#define PROPOSE_MS		5000
 
 #define NO_MODE			(-1)
 
@@ -78,6 +79,8 @@ static struct
 
 /* A table in which this transaction could not lock all rows without a deadlock */
 static uint64 unlockable_space = 0;
+/* Set when it is first rejected */
+static TimestampTz propose_until = 0;
 
 static bool
 holds(uint64 key, int mode)
@@ -238,8 +241,12 @@ mtm_await_winner(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 		if (keys[i].hash == slot->reject_hash && keys[i].seen < index)
 			return false;
 	}
+	if (propose_until == 0)
+		propose_until = TimestampTzPlusMilliseconds(mtm_steady_time(), PROPOSE_MS);
+	else if (mtm_steady_time() >= propose_until)
+		return false;
 	mtm_txn_open(slot->number, attempt + 1);
-	mtm_fence_wait_applied(index, mtm_shared->term, TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_heartbeat_recv_timeout));
+	mtm_fence_wait_applied(index, mtm_shared->term, propose_until);
 	return true;
 }
 
@@ -264,6 +271,7 @@ mtm_row_claims_locks_released(bool top_level)
 	{
 		skipped.valid_until = 0;
 		unlockable_space = 0;
+		propose_until = 0;
 	}
 }
 

@@ -163,7 +163,13 @@ answer_of(const MtmTableRequest *request, Proxy *p)
 	if (p->busy)
 		return 0;
 	if (PQresultStatus(p->result) != PGRES_TUPLES_OK || PQntuples(p->result) != 1)
-		raise_failure(request, node_of(p), pchomp(PQresultErrorMessage(p->result)));
+	{
+		char	   *cause = pchomp(PQresultErrorMessage(p->result));
+
+		/* the error has released all its locks */
+		disconnect(p);
+		raise_failure(request, node_of(p), cause);
+	}
 	return strtoi64(PQgetvalue(p->result, 0, 0), NULL, 10);
 }
 
