@@ -35,7 +35,7 @@ for my $leader (1, 3)
 	isnt($holder->received_state, '', "led by node $leader: a frozen holder cannot commit");
 	$c->wait_online(90);
 	$c->everywhere_is('TABLE payout', 'next', 'only the next holder has paid');
-	is($c->query(1, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'"), 0, 'the first is gone');
+	is($c->query(1, "SELECT count(pid), count(*) FROM pg_locks WHERE locktype = 'advisory'"), '0|1', 'the first is gone, and its node shows the next');
 }
 
 {
