@@ -16,7 +16,8 @@ my $WRITE = 'INSERT INTO sink VALUES (1)';
 $one->query(<<'SQL');
 CREATE TYPE mood AS ENUM ('sad', 'ok');
 CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
-CREATE TABLE t (id int PRIMARY KEY, a bigint, b int, s varchar, ch char(4), n numeric, f real, d date, m mood, tags int[], p point, v int);
+CREATE TABLE t (id int PRIMARY KEY, a bigint, b int, s varchar, ch char(4), n numeric, f real, d date, m mood, tags int[], p point, v int, u uuid, ts timestamptz);
+CREATE INDEX ON t (u); CREATE INDEX ON t (ts); CREATE INDEX ON t (s text_pattern_ops);
 CREATE INDEX ON t (a DESC, b); CREATE INDEX ON t (s); CREATE INDEX ON t (s COLLATE nocase); CREATE INDEX ON t (lower(s));
 CREATE INDEX ON t (ch); CREATE INDEX ON t (n); CREATE INDEX ON t (f); CREATE INDEX ON t (d) WHERE v > 0; CREATE INDEX ON t (m);
 CREATE INDEX ON t USING gin (tags); CREATE INDEX ON t USING gist (p);
@@ -75,6 +76,9 @@ for my $case (
 	[ "s = 'x'", add(s => "'x'"), add(s => "'X'") ],
 	[ "s > 'x'", add(s => "'y'") ],
 	[ "s = 'x' COLLATE nocase", add(s => "'X'") ],
+	[ "s ~>~ 'abcdefgh1' AND s ~<~ 'b'", add(s => "'abcdefgh2'"), add(s => "'abc'") ],
+	[ "u > '${\(7 x 32)}'", add(u => "'${\(8 x 32)}'"), add(u => "'${\(6 x 32)}'") ],
+	[ "SET LOCAL timezone = 9; SELECT FROM t WHERE ts >= date '2020-01-02'", add(ts => "'2020-01-01 15:00Z'"), add(ts => "'2020-01-01 14:59Z'") ],
 	[ "lower(s) = 'x'", add(s => "'X'") ],
 	[ "ch = 'x '", add(ch => "'x'"), add(ch => "'y'") ],
 	[ "m = 'ok'", add(m => "'ok'"), add(m => "'sad'") ],
@@ -121,6 +125,11 @@ for my $case (
 	$local->query("SELECT; $ddl");
 	is(finish($one, "$read; $WRITE"), '40001', join ' | ', @$case);
 }
+
+$one->query("$BEGIN; SELECT");
+commit($two, 'INSERT INTO new.q VALUES (1)');
+$local->query('SELECT');
+is(finish($one, 'CREATE INDEX ON new.q (x); ALTER TABLE new.q ADD CHECK (x > 0)'), '', 'the scans of DDL are not reads');
 
 for my $case ([ 60, 'SELECT FROM t WHERE id = 60', '40001' ], [ 61, 'SELECT', '23505' ])
 {

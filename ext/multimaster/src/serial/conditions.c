@@ -14,23 +14,47 @@
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "utils/array.h"
+#include "utils/date.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 
 #include "serial_private.h"
 
-/* Returns 0 unless ordinals follow the way in which this column of the index compares with that type */
+/* Returns 0 unless ordinals follow the way in which this column of the index compares */
 static uint64
-column_of(Relation index, int i, Oid type)
+column_of(Relation index, int i, MtmScale scale)
 {
 	AttrNumber	attnum = index->rd_index->indkey.values[i];
 	Oid			collation = index->rd_indcollation[i];
-	MtmScale	scale = mtm_scale_of(type);
 
-	if (attnum <= 0 || scale == MTM_SCALE_NONE || scale != mtm_scale_of(index->rd_opcintype[i]) ||
-		index->rd_opfamily[i] >= FirstNormalObjectId || (OidIsValid(collation) && !get_collation_isdeterministic(collation)))
+	if (attnum <= 0 || scale == MTM_SCALE_NONE || index->rd_opfamily[i] >= FirstNormalObjectId ||
+		(OidIsValid(collation) && !get_collation_isdeterministic(collation)))
 		return 0;
 	return mtm_column_id(get_attname(index->rd_index->indrelid, attnum, false), scale);
+}
+
+/* Converts a date or timestamp to the column's type, as the cross-type operators do.  Returns false for other pairs. */
+static bool
+promote(ScanKey key, Oid to)
+{
+	Oid			from = key->sk_subtype;
+	Timestamp	result;
+	int			overflow = 0;
+
+	if (key->sk_flags != 0)
+		return false;
+	if (from == DATEOID && to == TIMESTAMPOID)
+		result = date2timestamp_opt_overflow(DatumGetDateADT(key->sk_argument), &overflow);
+	else if (from == DATEOID && to == TIMESTAMPTZOID)
+		result = date2timestamptz_opt_overflow(DatumGetDateADT(key->sk_argument), &overflow);
+	else if (from == TIMESTAMPOID && to == TIMESTAMPTZOID)
+		result = timestamp2timestamptz_opt_overflow(DatumGetTimestamp(key->sk_argument), &overflow);
+	else
+		return false;
+	key->sk_argument = TimestampGetDatum(result);
+	key->sk_subtype = to;
+	return overflow == 0;
 }
 
 /* Returns the number of alternative intervals that a key allows, or -1 if it is not understood */
@@ -42,7 +66,9 @@ intervals_of(Relation index, ScanKeyData key, struct box_interval **result)
 	int			n_values = 1;
 	int			n = 0;
 	uint64		column;
-	Oid			type;
+	int			at = key.sk_attno - 1;
+	Oid			type = index->rd_opcintype[at];
+	MtmScale	scale = mtm_scale_of(type);
 
 	/* (a, b) > (1, 2) implies a >= 1.  The B-tree changes the members in place if it sorts them differently. */
 	if (key.sk_flags == SK_ROW_HEADER)
@@ -56,8 +82,14 @@ intervals_of(Relation index, ScanKeyData key, struct box_interval **result)
 	/* the operators are strict */
 	if ((key.sk_flags & ~SK_SEARCHARRAY) == SK_ISNULL)
 		return 0;
-	type = OidIsValid(key.sk_subtype) ? key.sk_subtype : index->rd_opcintype[key.sk_attno - 1];
-	column = column_of(index, key.sk_attno - 1, type);
+	if (!OidIsValid(key.sk_subtype))
+		key.sk_subtype = type;
+	if (mtm_scale_of(key.sk_subtype) != scale && !promote(&key, type))
+		return -1;
+	if (key.sk_flags == 0 && key.sk_strategy != BTEqualStrategyNumber &&
+		mtm_sorts_by_bytes(type, index->rd_opfamily[at], index->rd_indcollation[at]))
+		scale = MTM_SCALE_PREFIX;
+	column = column_of(index, at, scale);
 	if (column == 0)
 		return -1;
 	if (key.sk_flags == (SK_ISNULL | SK_SEARCHNULL) || key.sk_flags == (SK_ISNULL | SK_SEARCHNOTNULL))
@@ -84,7 +116,7 @@ intervals_of(Relation index, ScanKeyData key, struct box_interval **result)
 	for (int i = 0; i < n_values; i++)
 	{
 		if (nulls == NULL || !nulls[i])
-			(*result)[n++] = mtm_interval_of(column, key.sk_strategy, type, values[i]);
+			(*result)[n++] = mtm_interval_of(column, scale, key.sk_strategy, key.sk_subtype, values[i]);
 	}
 	return n;
 }
@@ -162,10 +194,11 @@ mtm_index_entry_box(uint64 table, Relation index, const Datum *values, const boo
 
 	for (int i = 0; i < IndexRelationGetNumberOfKeyAttributes(index); i++)
 	{
-		uint64		column = isnull[i] ? 0 : column_of(index, i, index->rd_opcintype[i]);
+		MtmScale	scale = mtm_scale_of(index->rd_opcintype[i]);
+		uint64		column = isnull[i] ? 0 : column_of(index, i, scale);
 
 		if (column != 0)
-			(void) box_restrict(&box, mtm_interval_of(column, BTEqualStrategyNumber, index->rd_opcintype[i], values[i]));
+			(void) box_restrict(&box, mtm_interval_of(column, scale, BTEqualStrategyNumber, index->rd_opcintype[i], values[i]));
 	}
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);

@@ -13,8 +13,11 @@
 
 #include <math.h>
 
+#include "catalog/pg_collation.h"
+#include "catalog/pg_opfamily.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
+#include "port/pg_bswap.h"
 #include "utils/builtins.h"
 #include "utils/uuid.h"
 
@@ -58,6 +61,13 @@ mtm_scale_of(Oid type)
 		default:
 			return MTM_SCALE_NONE;
 	}
+}
+
+bool
+mtm_sorts_by_bytes(Oid type, Oid family, Oid collation)
+{
+	return type == UUIDOID || type == BYTEAOID ||
+		(type == TEXTOID && (family == TEXT_PATTERN_BTREE_FAM_OID || collation == C_COLLATION_OID));
 }
 
 uint64
@@ -134,20 +144,36 @@ ordinal_of(Oid type, Datum value)
 	}
 }
 
+static uint64
+prefix_of(Oid type, Datum value)
+{
+	uint64		prefix = 0;
+
+	if (type == UUIDOID)
+		memcpy(&prefix, DatumGetPointer(value), sizeof(prefix));
+	else
+	{
+		struct varlena *string = PG_DETOAST_DATUM_PACKED(value);
+
+		memcpy(&prefix, VARDATA_ANY(string), Min(VARSIZE_ANY_EXHDR(string), sizeof(prefix)));
+	}
+	return pg_ntoh64(prefix);
+}
+
 struct box_interval
-mtm_interval_of(uint64 column, StrategyNumber strategy, Oid type, Datum value)
+mtm_interval_of(uint64 column, MtmScale scale, StrategyNumber strategy, Oid type, Datum value)
 {
 	struct box_interval result = {column, 0, MTM_ORDINAL_MAX};
 	uint64		ordinal;
 	bool		exclusive;
 
-	if (strategy != BTEqualStrategyNumber && mtm_scale_of(type) >= MTM_SCALE_BYTES)
+	if (strategy != BTEqualStrategyNumber && scale >= MTM_SCALE_BYTES)
 		return result;
-	ordinal = ordinal_of(type, value);
+	ordinal = scale == MTM_SCALE_PREFIX ? prefix_of(type, value) : ordinal_of(type, value);
 	ordinal = Min(ordinal, MTM_ORDINAL_MAX);
 	/* the bound itself can only be left out if no other value has its ordinal */
 	exclusive = (strategy == BTLessStrategyNumber || strategy == BTGreaterStrategyNumber) &&
-		type != NUMERICOID && ordinal > 0 && ordinal < MTM_ORDINAL_MAX;
+		scale != MTM_SCALE_NUMERIC && scale != MTM_SCALE_PREFIX && ordinal > 0 && ordinal < MTM_ORDINAL_MAX;
 	if (strategy >= BTEqualStrategyNumber)
 		result.low = ordinal + exclusive;
 	if (strategy <= BTEqualStrategyNumber)

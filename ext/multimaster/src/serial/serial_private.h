@@ -30,6 +30,7 @@ typedef enum MtmScale
 	MTM_SCALE_TIMESTAMPTZ = 4,
 	MTM_SCALE_FLOAT = 5,
 	MTM_SCALE_NUMERIC = 6,
+	MTM_SCALE_PREFIX = 7,		/* the first eight bytes; a second scale for text and uuid */
 	/* hashed */
 	MTM_SCALE_BYTES = 16,
 	MTM_SCALE_BPCHAR = 17,
@@ -42,15 +43,18 @@ typedef enum MtmScale
 
 /* type is a base type, or ANYENUMOID */
 extern MtmScale mtm_scale_of(Oid type);
+/* Does an index column with these properties sort in the order of MTM_SCALE_PREFIX? */
+extern bool mtm_sorts_by_bytes(Oid type, Oid family, Oid collation);
 extern uint64 mtm_column_id(const char *name, MtmScale scale);
 /* Where x can be if "x <B-tree strategy> value" is true */
-extern struct box_interval mtm_interval_of(uint64 column, StrategyNumber strategy, Oid type, Datum value);
+extern struct box_interval mtm_interval_of(uint64 column, MtmScale scale, StrategyNumber strategy, Oid type, Datum value);
 
 /* ---- tables (tables.c) ---- */
 
 typedef struct MtmMarkedColumn
 {
 	uint64		id;
+	MtmScale	scale;
 	AttrNumber	attnum;
 	Oid			type;
 } MtmMarkedColumn;

@@ -128,50 +128,72 @@ mtm_large_object_box(Oid object)
 	return (struct box) {LARGE_OBJECTS, 1, {{LARGE_OBJECTS, object, object}}};
 }
 
-/* Appends the plain key columns of a B-tree.  The catalogs are read directly, so as not to lock the index. */
-static List *
-add_index_columns(List *attnums, Oid index)
+static void
+add_column(Table *table, Form_pg_attribute column, bool prefix)
+{
+	MtmMarkedColumn new = {.attnum = column->attnum,.type = getBaseType(column->atttypid)};
+
+	if (type_is_enum(new.type))
+		new.type = ANYENUMOID;
+	new.scale = mtm_scale_of(new.type);
+	if (prefix && (new.scale == MTM_SCALE_BYTES || new.scale == MTM_SCALE_UUID))
+		new.scale = MTM_SCALE_PREFIX;
+	new.id = mtm_column_id(NameStr(column->attname), new.scale);
+	for (int i = 0; i < table->n_columns; i++)
+	{
+		if (table->columns[i].id == new.id)
+			return;
+	}
+	if (new.scale != MTM_SCALE_NONE && table->n_columns < BOX_MAX_COLUMNS)
+		table->columns[table->n_columns++] = new;
+}
+
+/* Adds the plain key columns of a B-tree.  The catalogs are read directly, so as not to lock the index. */
+static void
+add_index(Table *table, Relation relation, Oid index)
 {
 	HeapTuple	class = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(index));
 	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
 	Form_pg_index form;
+	oidvector  *opclasses;
+	oidvector  *collations;
+	bool		isnull;
 
 	if (!HeapTupleIsValid(class) || !HeapTupleIsValid(tuple) || ((Form_pg_class) GETSTRUCT(class))->relam != BTREE_AM_OID)
-		return attnums;
+		return;
 	form = (Form_pg_index) GETSTRUCT(tuple);
+	opclasses = (oidvector *) DatumGetPointer(SysCacheGetAttr(INDEXRELID, tuple, Anum_pg_index_indclass, &isnull));
+	collations = (oidvector *) DatumGetPointer(SysCacheGetAttr(INDEXRELID, tuple, Anum_pg_index_indcollation, &isnull));
 	for (int i = 0; i < form->indnkeyatts; i++)
 	{
-		if (form->indkey.values[i] > 0)
-			attnums = list_append_unique_int(attnums, form->indkey.values[i]);
+		Form_pg_attribute column;
+		Oid			family;
+		Oid			type;
+
+		if (form->indkey.values[i] <= 0 || !get_opclass_opfamily_and_input_type(opclasses->values[i], &family, &type))
+			continue;
+		column = TupleDescAttr(RelationGetDescr(relation), form->indkey.values[i] - 1);
+		add_column(table, column, false);
+		if (mtm_sorts_by_bytes(type, family, collations->values[i]))
+			add_column(table, column, true);
 	}
-	return attnums;
 }
 
 int
 mtm_serial_marked_columns(Relation relation, const MtmMarkedColumn **columns)
 {
 	Table	   *table = get_table(RelationGetRelid(relation));
-	List	   *attnums;
 	ListCell   *cell;
-	int			n = 0;
 
-	*columns = table->columns;
-	if (table->n_columns >= 0)
-		return table->n_columns;
-	/* the identity comes first, because a set of boxes keeps its first column most precise */
-	attnums = add_index_columns(NIL, RelationGetReplicaIndex(relation));
-	foreach(cell, RelationGetIndexList(relation))
-		attnums = add_index_columns(attnums, lfirst_oid(cell));
-	foreach(cell, attnums)
+	/* If an error interrupts this, the marks only become less precise. */
+	if (table->n_columns < 0)
 	{
-		Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), lfirst_int(cell) - 1);
-		Oid			type = getBaseType(column->atttypid);
-
-		if (type_is_enum(type))
-			type = ANYENUMOID;
-		if (mtm_scale_of(type) != MTM_SCALE_NONE && n < BOX_MAX_COLUMNS)
-			table->columns[n++] = (MtmMarkedColumn) {mtm_column_id(NameStr(column->attname), mtm_scale_of(type)), column->attnum, type};
+		table->n_columns = 0;
+		/* the identity comes first, because a set of boxes keeps its first column most precise */
+		add_index(table, relation, RelationGetReplicaIndex(relation));
+		foreach(cell, RelationGetIndexList(relation))
+			add_index(table, relation, lfirst_oid(cell));
 	}
-	table->n_columns = n;
-	return n;
+	*columns = table->columns;
+	return table->n_columns;
 }

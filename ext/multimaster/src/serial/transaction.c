@@ -18,6 +18,8 @@
 #include "access/transam.h"
 #include "common/string.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "tcop/pquery.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -82,6 +84,16 @@ static bool
 is_late(void)
 {
 	return late_lxid == mtm_proc_lxid(MyProc);
+}
+
+/* A statement is running that scans a table in order to build, check or rewrite it */
+static bool in_maintenance = false;
+
+static bool
+should_begin(void)
+{
+	return current.state == STATE_OFF && mtm_serializable == MTM_SERIALIZABLE_CLUSTER && IsolationIsSerializable() &&
+		FirstSnapshotSet && IsTransactionState() && !IsParallelWorker() && mtm_capture_active();
 }
 
 /* ---- reads and marks ---- */
@@ -164,18 +176,32 @@ before_access(Oid relid)
 {
 	uint64		table;
 
-	if ((relid < FirstNormalObjectId && !mtm_holds_large_objects(relid)) || !mtm_serial_is_active())
+	if ((relid < FirstNormalObjectId && !mtm_holds_large_objects(relid)) || (current.state == STATE_OFF && !should_begin()))
 		return 0;
 	table = mtm_serial_table_key(relid);
-	if (table != 0)
+	if (table != 0 && mtm_serial_is_active())
 		require_tracking();
 	return table;
+}
+
+/* Such a scan does not use the transaction's snapshot, and the replication of DDL orders it with all writes */
+static bool
+is_maintained(Oid relid)
+{
+	Relation	relation;
+	bool		locked;
+
+	if (!in_maintenance || relid < FirstNormalObjectId || (relation = RelationIdGetRelation(relid)) == NULL)
+		return false;
+	locked = CheckRelationLockedByMe(relation, ShareUpdateExclusiveLock, true);
+	RelationClose(relation);
+	return locked;
 }
 
 uint64
 mtm_serial_before_read(Oid relid)
 {
-	uint64		table = before_access(relid);
+	uint64		table = is_maintained(relid) ? 0 : before_access(relid);
 
 	current.reads_large_objects |= table != 0 && mtm_holds_large_objects(relid);
 	return current.reads_everything || current.checks_foreign_key ? 0 : table;
@@ -189,6 +215,14 @@ mtm_serial_before_write(Oid relid)
 
 /* ---- the snapshot ---- */
 
+/* After a COMMIT in a procedure, an expression may hold a copy of the snapshot that a renewal does not reach */
+static bool
+may_have_hidden_copy(void)
+{
+	return ActivePortal != NULL && (ActivePortal->commandTag == CMDTAG_CALL || ActivePortal->commandTag == CMDTAG_DO) &&
+		GetCurrentTransactionStartTimestamp() > GetCurrentStatementStartTimestamp();
+}
+
 /* Returns false if it lies within another node's solo run (S4) */
 static bool
 settle_snapshot(bool renewable, Snapshot copy)
@@ -197,9 +231,11 @@ settle_snapshot(bool renewable, Snapshot copy)
 	MtmSnapshotIndex index = mtm_snapshot_index(GetTransactionSnapshot());
 	uint64		needed = lost_to;
 
+	current.snapshot = index.low;
 	/* a retry that does not see the winner would lose again */
 	lost_to = 0;
-	if (renewable && index.low < needed && mtm_serves() && mtm_wait_applied(needed, Min(mtm_read_timeout, 1000)))
+	if (renewable && index.low < needed && !may_have_hidden_copy() && mtm_serves() &&
+		mtm_wait_applied(needed, Min(mtm_read_timeout, 1000)))
 	{
 		mtm_renew_transaction_snapshot(copy);
 		index = mtm_snapshot_index(GetTransactionSnapshot());
@@ -212,7 +248,8 @@ settle_snapshot(bool renewable, Snapshot copy)
 		mtm_renew_transaction_snapshot(copy);
 		index = mtm_snapshot_index(GetTransactionSnapshot());
 	}
-	current.snapshot = index.low;
+	if (!may_have_hidden_copy())
+		current.snapshot = index.low;
 	return true;
 }
 
@@ -228,8 +265,7 @@ begin(bool unused, Snapshot copy)
 {
 	static const struct box everything = {.table = BOX_ALL_TABLES};
 
-	if (current.state != STATE_OFF || mtm_serializable != MTM_SERIALIZABLE_CLUSTER || !IsolationIsSerializable() ||
-		!FirstSnapshotSet || IsParallelWorker() || !mtm_capture_active())
+	if (!should_begin())
 		return;
 	mtm_involved = true;
 	/* it stays so after an error below, which a subtransaction might catch */
@@ -259,14 +295,34 @@ mtm_serial_is_active(void)
 	return current.state != STATE_OFF;
 }
 
+static void
+run_maintenance(MtmUtility *call)
+{
+	in_maintenance = true;
+	PG_TRY();
+	{
+		mtm_utility_next(call);
+	}
+	PG_FINALLY();
+	{
+		in_maintenance = false;
+	}
+	PG_END_TRY();
+}
+
 void
 mtm_serial_utility(MtmUtility *call)
 {
-	bool		may_import = !FirstSnapshotSet && IsA(call->pstmt->utilityStmt, VariableSetStmt);
+	const Node *stmt = call->pstmt->utilityStmt;
+	bool		may_import = !FirstSnapshotSet && IsA(stmt, VariableSetStmt);
 
 	if (ActiveSnapshotSet())
 		begin(true, NULL);
-	mtm_utility_next(call);
+	if (!in_maintenance && (IsA(stmt, AlterTableStmt) || IsA(stmt, AlterDomainStmt) || IsA(stmt, IndexStmt) ||
+							IsA(stmt, ReindexStmt) || IsA(stmt, ClusterStmt) || IsA(stmt, VacuumStmt)))
+		run_maintenance(call);
+	else
+		mtm_utility_next(call);
 	if (may_import)
 		begin(false, NULL);
 }

@@ -32,7 +32,7 @@ mark_row(uint64 table, Relation relation, TupleTableSlot *row)
 		Datum		value = slot_getattr(row, c->attnum, &isnull);
 
 		box.interval[box.n++] = isnull ? (struct box_interval) {c->id, MTM_ORDINAL_NULL, MTM_ORDINAL_NULL} :
-			mtm_interval_of(c->id, BTEqualStrategyNumber, c->type, value);
+			mtm_interval_of(c->id, c->scale, BTEqualStrategyNumber, c->type, value);
 	}
 	mtm_serial_note_write(&box);
 }
