@@ -23,9 +23,12 @@ isolation-spread:
 isolation-waits:
 	./spread.sh waits
 
-pgregress: check asynchronous contrib isolation isolation-spread isolation-waits
+isolation-serializable:
+	./spread.sh serializable
+
+pgregress: check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable
 
 clean:
 	rm -rf ../../build/pgregress
 
-.PHONY: check asynchronous contrib isolation isolation-spread isolation-waits pgregress clean
+.PHONY: check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable pgregress clean

@@ -5,9 +5,10 @@
 # known_differences.isolation-spread says (spread.pl).  Before each setup and
 # teardown, all nodes must hold the same rows; at the end all are online.
 #
-#	spread.sh [waits]
+#	spread.sh [waits | serializable]
 #
 # "waits" runs waits.schedule with cluster-wide locks, against known_differences.isolation-waits.
+# "serializable" runs serializable.schedule with strict consistency, and serial_order.pl judges it.
 # TESTS="a b": only these; ACCEPT=1: take what they print for the list, where each
 # new row needs a class then.
 # MTM, MTM_TEST_PORT (7960), MTM_TEST_DIR, PGSRC as elsewhere.
@@ -28,9 +29,12 @@ export PGISOLATIONTIMEOUT=30
 
 variant=${1:-spread}
 settings=()
-if [ "$variant" = waits ]; then
+if [ "$variant" != spread ]; then
 	settings=(--set multimaster.lock_waits=always --set multimaster.advisory_locks=cluster)
 	export SPREAD_WAITS=1
+fi
+if [ "$variant" = serializable ]; then
+	settings+=(--set multimaster.serializable="${SERIALIZABLE:-cluster}" --set multimaster.read_consistency=strong)
 fi
 
 finish()
@@ -62,6 +66,11 @@ export PGTZ=PST8PDT PGDATESTYLE='Postgres, MDY' PGOPTIONS='-c intervalstyle=post
 failed=0
 for name in "${tests[@]}"; do
 	out=$build/spread/$name.out
+	if [ "$variant" = serializable ]; then
+		"$here/serial_order.pl" "$testdir/isolationtester" "$dir/spread.so" "$suite/specs/$name.spec" \
+			"${uris[0]/isolation_regression/postgres}" "$out" || failed=$((failed + 1))
+		continue
+	fi
 	PGAPPNAME=isolation/$name LD_PRELOAD=$dir/spread.so timeout -k 10 "${SPEC_LIMIT:-600}" \
 		"$testdir/isolationtester" "dbname=isolation_regression" <"$suite/specs/$name.spec" >"$out" 2>&1 ||
 		echo "the tester ended with $?" >>"$out"

@@ -192,7 +192,7 @@ test_restarted_leader(void **state)
 	struct cluster *c = cluster_start();
 	struct member *m = &c->member[2];
 	uint64_t	snapshot = order_decided_index(m->order);
-	struct raft_entry logged;
+	struct raft_entry logged = {0};
 	struct wire_entry e;
 
 	submit(c, m, proposal(1, snapshot, 1, 2));
