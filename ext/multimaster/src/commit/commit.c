@@ -588,15 +588,16 @@ mtm_commit_order(void)
 			/* the other node's transaction is likely to need our lock */
 			mtm_txn_open(current.number, attempt);
 			mtm_row_fence_in_commit(mtm_writeset_key_relation(key), key, strongest_mode(keys, n_keys, key));
-			/* other nodes would take the wait for their own lag */
-			now = GetCurrentTimestamp();
 		}
 		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_RESERVED)
 		{
 			mtm_txn_open(current.number, attempt);
 			mtm_fence_nap(Min(2 * attempt, MAX_RESERVED_NAP_MS));
-			now = GetCurrentTimestamp();
 		}
+		else
+			continue;
+		/* other nodes would take the wait for their own lag */
+		now = GetCurrentTimestamp();
 	}
 
 	/* C2: nothing but the commit itself from here on */
