@@ -22,9 +22,8 @@ COMMENT ON FUNCTION mtm.is_writer() IS 'true on at most one node at a time, for 
 CREATE FUNCTION mtm.set_consistency(level text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_set_consistency' LANGUAGE C VOLATILE SET search_path = pg_catalog, pg_temp;
 
--- Needs pg_file_settings, but reveals only values that everybody can SHOW
 CREATE FUNCTION mtm.consistency() RETURNS text
-AS 'MODULE_PATHNAME', 'mtm_consistency' LANGUAGE C VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp;
+AS 'MODULE_PATHNAME', 'mtm_consistency' LANGUAGE C VOLATILE;
 
 CREATE FUNCTION mtm.consistency_usage(OUT feature text, OUT scope text, OUT last_used timestamptz) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_consistency_usage' LANGUAGE C VOLATILE;

@@ -64,13 +64,17 @@ mtm_consistency(PG_FUNCTION_ARGS)
 		" (SELECT setting FROM pg_settings WHERE name = $1 AND source IN ('default', 'configuration file', 'command line')),"
 		" (SELECT setting FROM pg_file_settings WHERE name = $1 ORDER BY seqno DESC LIMIT 1), $2)";
 	int			n_strict = 0;
+	MtmOwnRights saved;
 
 	if (!mtm_claims_apply())
 		PG_RETURN_NULL();
+	/* for pg_file_settings; the result reveals only values that everybody can SHOW */
+	mtm_own_rights_begin(&saved);
 	SPI_connect();
 	for (int i = 0; i < N_SETTINGS; i++)
 		n_strict += pg_strcasecmp(query_setting(query, settings[i].name, settings[i].relaxed), settings[i].strict) == 0;
 	SPI_finish();
+	mtm_own_rights_end(&saved);
 	PG_RETURN_TEXT_P(cstring_to_text(n_strict == N_SETTINGS ? "strict" : n_strict == 0 ? "relaxed" : "custom"));
 }
 
