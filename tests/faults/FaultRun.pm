@@ -134,6 +134,37 @@ sub _judge_load
 	return;
 }
 
+# SERIALIZABLE transactions and advisory locks under faults.  Returns what was wrong.
+sub consistency_round
+{
+	my ($self, %options) = @_;
+	my $c = $self->{c};
+	my $history = "$c->{dir}/history.json";
+	my %common = (seconds => $options{seconds} + 5, reconnect => undef, settle => $self->{settle}, seed => $options{seed});
+	my @wrong;
+
+	MtmVerdict::forbid_retry();
+	srand $options{seed};
+	$c->wait_online($self->{settle}) or return 'the nodes are not online';
+	$c->query(1, "SELECT mtm.set_consistency('$options{level}')");
+	$c->sync;
+	my %loads = (
+		advisory => $c->start_load('advisory', %common, isolation => 'rc', clients_per_node => 1),
+		append => $c->start_load('append', %common, isolation => 'ser', history => $history, %{ $options{append} // {} }));
+	$self->_faults(time + $options{seconds}, %options);
+	for my $name (sort keys %loads)
+	{
+		my $summary = $loads{$name}->();
+		$self->_judge_load($name, $summary, \@wrong);
+		push @wrong, "$name: nothing was committed" if !$summary->{commits};
+	}
+	my ($code, $text) = MtmCluster::run_program("$c->{tools}/histcheck", '--level', 'ser', '--max', 1,
+		$options{level} eq 'strict' ? '--realtime' : (), $history);
+	$self->say($text);
+	push @wrong, "histcheck: $text" if $code != 0;
+	return @wrong;
+}
+
 # Returns what was wrong
 sub round
 {

@@ -8,6 +8,7 @@
 #	make calls			every call in the extension fails once
 #	make steps			nodes that write without asking each other are killed at every step
 #	make soak MINUTES=30 [SEED=7] [ONLY=partition]
+#	make consistency [ROUND=60] [SEED=7]	SERIALIZABLE and advisory locks under faults
 #	make failover		how long a cluster stands still when a node goes
 #	make distance		how many round trips a commit takes
 CC ?= cc
@@ -18,6 +19,7 @@ SEED ?=
 ONLY ?=
 CALLS ?= 0
 STEPS ?= 0
+ROUND ?= 60
 RUNS ?= 10
 TESTS ?= $(sort $(wildcard *.t))
 PG_CONFIG ?= pg_config
@@ -59,6 +61,9 @@ steps: all
 soak: all
 	perl soak.pl $(MINUTES) "$(SEED)" $(if $(ONLY),'$(ONLY)')
 
+consistency: all
+	MTM_TEST_LIMIT=0 perl consistency.pl $(ROUND) $(SEED)
+
 failover: all
 	perl failover.pl $(RUNS)
 
@@ -68,4 +73,4 @@ distance: all
 clean:
 	rm -rf $(PROGRAMS) log
 
-.PHONY: all check robust measured calls steps soak failover distance clean
+.PHONY: all check robust measured calls steps soak consistency failover distance clean

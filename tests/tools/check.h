@@ -22,6 +22,7 @@
  *	G1c						cycle of writes and reads
  *	G-single				cycle with one missed write (read skew)
  *	G-nonadjacent			cycle with several missed writes, no two in a row (long fork)
+ *	G2						any other cycle (write skew); only for LEVEL_SERIALIZABLE
  *
  * A cycle that needs "the same session" or "ended before the other began" to
  * close has -session or -realtime appended.  A cycle with two missed writes in
@@ -37,7 +38,8 @@
 enum check_level
 {
 	LEVEL_READ_COMMITTED,
-	LEVEL_REPEATABLE_READ
+	LEVEL_REPEATABLE_READ,
+	LEVEL_SERIALIZABLE
 };
 
 #define MAX_KINDS	32

@@ -63,6 +63,7 @@ struct graph
 
 	/* of the pair graph, node * 2 + (an rw edge may be next) */
 	unsigned	mask;			/* kinds of edges that count now */
+	bool		any_cycle;		/* rw edges may follow each other, too */
 	size_t	   *component;
 	size_t		component_count;
 };
@@ -277,7 +278,7 @@ follow(const struct graph *graph, size_t pair, const struct edge *edge)
 {
 	if ((edge->kind & graph->mask) == 0)
 		return MAP_NONE;
-	if (edge->kind != EDGE_RW)
+	if (edge->kind != EDGE_RW || graph->any_cycle)
 		return edge->to * 2 + 1;
 	return (pair & 1) ? edge->to * 2 : MAP_NONE;
 }
@@ -605,7 +606,7 @@ report_cycle(struct graph *graph, const struct walk *cycle, struct findings *fin
 	const char *suffix = "";
 
 	if (rw > 1)
-		kind = "G-nonadjacent";
+		kind = graph->any_cycle ? "G2" : "G-nonadjacent";
 	else if (rw == 1)
 		kind = "G-single";
 	else
@@ -617,7 +618,7 @@ report_cycle(struct graph *graph, const struct walk *cycle, struct findings *fin
 
 	if (finding(findings, kind, suffix))
 	{
-		printf(rw > 1 ? "a long fork of %zu readers that saw writes in different orders\n" :
+		printf(rw > 1 && !graph->any_cycle ? "a long fork of %zu readers that saw writes in different orders\n" :
 			   "a cycle\n", rw);
 		print_cycle(graph, cycle);
 	}
@@ -703,7 +704,7 @@ check_graph(const struct history *history, enum check_level level, bool with_rea
 
 	check_cycles(&graph, EDGE_WW, findings);
 	check_cycles(&graph, dep, findings);
-	if (level == LEVEL_REPEATABLE_READ)
+	if (level >= LEVEL_REPEATABLE_READ)
 	{
 		check_cycles(&graph, dep | EDGE_RW, findings);
 		check_cycles(&graph, dep | EDGE_SESSION, findings);
@@ -713,6 +714,12 @@ check_graph(const struct history *history, enum check_level level, bool with_rea
 			check_cycles(&graph, dep | EDGE_SESSION | EDGE_TIME, findings);
 			check_cycles(&graph, dep | EDGE_SESSION | EDGE_TIME | EDGE_RW, findings);
 		}
+	}
+	if (level == LEVEL_SERIALIZABLE)
+	{
+		graph.any_cycle = true;
+		check_cycles(&graph, dep | EDGE_RW, findings);
+		check_cycles(&graph, dep | EDGE_SESSION | EDGE_TIME | EDGE_RW, findings);
 	}
 	free(graph.edges);
 	free(graph.first_edge);

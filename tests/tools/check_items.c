@@ -215,7 +215,7 @@ check_internal(const struct history *history, size_t number, size_t op_number,
 		else if (expected == 0 || history->elements[read->list + --expected] != op->value)
 			wrong = true;
 	}
-	if (!wrong && level == LEVEL_REPEATABLE_READ && earlier != NULL)
+	if (!wrong && level >= LEVEL_REPEATABLE_READ && earlier != NULL)
 		wrong = expected != earlier->list_len ||
 			(expected > 0 &&
 			 memcmp(&history->elements[read->list], &history->elements[earlier->list],
@@ -469,7 +469,7 @@ check_items(struct history *history, enum check_level level, struct findings *fi
 				check_internal(history, t, i, level, findings);
 		}
 	}
-	if (level == LEVEL_REPEATABLE_READ)
+	if (level >= LEVEL_REPEATABLE_READ)
 		check_lost_updates(history, findings);
 
 	states = get_end_states(history, &count);

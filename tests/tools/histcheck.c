@@ -3,8 +3,9 @@
  * histcheck.c
  *		Judges a list-append history: is it what the cluster promises?
  *
- * Usage: histcheck [--level rr|rc] [--realtime] [--no-final] [--max N] [FILE]
+ * Usage: histcheck [--level ser|rr|rc] [--realtime] [--no-final] [--max N] [FILE]
  *
+ *	--level ser	no cycle of any kind
  *	--level rr	snapshot isolation over all nodes, with session order (default)
  *	--level rc	what read committed forbids, and nothing acknowledged is lost
  *	--realtime	a transaction that ended is seen by all that start later
@@ -33,16 +34,18 @@ struct options
 static void
 usage(void)
 {
-	die("usage: histcheck [--level rr|rc] [--realtime] [--no-final] [--max N] [FILE]");
+	die("usage: histcheck [--level ser|rr|rc] [--realtime] [--no-final] [--max N] [FILE]");
 }
 
 static enum check_level
 parse_level(const char *word)
 {
+	if (strcmp(word, "ser") == 0)
+		return LEVEL_SERIALIZABLE;
 	if (strcmp(word, "rc") == 0)
 		return LEVEL_READ_COMMITTED;
 	if (strcmp(word, "rr") != 0)
-		die("histcheck: level is rr or rc, not \"%s\"", word);
+		die("histcheck: level is ser, rr or rc, not \"%s\"", word);
 	return LEVEL_REPEATABLE_READ;
 }
 

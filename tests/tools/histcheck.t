@@ -359,4 +359,8 @@ close $f;
 (undef, $code) = check_file("$dir/cut.json");
 is($code, 2, "can't be judged: cut line");
 
+is_found([ check_file("$here/histories/$_.json", '--level', 'ser') ], ['G2'], "$_ is not serializable")
+	for 'write-skew', 'write-skew-of-three';
+is_found([ check_file("$here/histories/clean.json", '--level', 'ser') ], [], 'the clean history is');
+
 done_testing();

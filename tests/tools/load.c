@@ -6,14 +6,14 @@
  * Usage: mtmload WORKLOAD -d CONNINFO [-d CONNINFO ...] [options]
  *		  mtmload verify -d CONNINFO -d CONNINFO ... [--settle S]
  *
- * Workloads: append, bank, counter, set, fk, unique, forupdate,
+ * Workloads: append, bank, counter, set, fk, unique, forupdate, advisory,
  *		sequence.
  *
  *	-d CONNINFO				a node; repeated
  *	--clients-per-node N	default 2
  *	--seconds S				default 5; SIGTERM ends the load before
  *	--seed N				default from the clock; always printed
- *	--isolation rr|rc		default rr
+ *	--isolation ser|rr|rc	default rr
  *	--set STATEMENT			run on every connection (SET multimaster... = ...)
  *	--reconnect				connections may get lost; clients go on
  *	--strict				errors must be of the few that clients are to expect, and say what to do
@@ -44,7 +44,7 @@
 
 static const struct workload *const workloads[] = {
 	&work_append, &work_bank, &work_counter, &work_set, &work_fk, &work_unique, &work_forupdate,
-	&work_sequence
+	&work_advisory, &work_sequence
 };
 
 int64_t
@@ -353,7 +353,7 @@ usage(void)
 	fputs("usage: mtmload WORKLOAD|verify -d CONNINFO [-d CONNINFO ...] [options]\nworkloads:", stderr);
 	for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++)
 		fprintf(stderr, " %s", workloads[i]->name);
-	die("\noptions: --clients-per-node N, --seconds S, --seed N, --isolation rr|rc, --set STATEMENT, "
+	die("\noptions: --clients-per-node N, --seconds S, --seed N, --isolation ser|rr|rc, --set STATEMENT, "
 		"--reconnect, --strict, --history FILE, --settle S, --answer S, --blocks, --no-setup, --plain");
 }
 
@@ -371,10 +371,12 @@ get_number(const char *text, double lowest)
 static const char *
 get_isolation(const char *word)
 {
+	if (strcmp(word, "ser") == 0)
+		return "serializable";
 	if (strcmp(word, "rr") == 0)
 		return "repeatable read";
 	if (strcmp(word, "rc") != 0)
-		die("mtmload: isolation is rr or rc, not \"%s\"", word);
+		die("mtmload: isolation is ser, rr or rc, not \"%s\"", word);
 	return "read committed";
 }
 

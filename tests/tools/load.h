@@ -94,7 +94,7 @@ struct options
 	int			clients_per_node;
 	double		seconds;
 	uint64_t	seed;
-	const char *isolation;		/* "repeatable read" or "read committed" */
+	const char *isolation;		/* as in SQL */
 	const char *settings;		/* statement run on every connection, or NULL */
 	const char *history;		/* append: file to write */
 	double		settle_seconds; /* until all nodes must be equal */
@@ -202,6 +202,7 @@ extern const struct workload work_set;
 extern const struct workload work_fk;
 extern const struct workload work_unique;
 extern const struct workload work_forupdate;
+extern const struct workload work_advisory;
 extern const struct workload work_sequence;
 
 #endif							/* LOAD_H */

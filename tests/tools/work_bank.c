@@ -29,7 +29,7 @@ struct transfer
 static bool
 is_repeatable(const struct client *client)
 {
-	return strcmp(client->load->options.isolation, "repeatable read") == 0;
+	return strcmp(client->load->options.isolation, "read committed") != 0;
 }
 
 static void
