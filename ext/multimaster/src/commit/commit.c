@@ -188,6 +188,13 @@ raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys,
 				 errdetail("A transaction of node %d is changing the definition of a table that was written.",
 						   (int) slot->reject_index),
 				 errhint("The transaction might succeed if retried.")));
+	if (slot->reject_hash == CERT_DEFINITIONS && OidIsValid(relid) && get_rel_name(relid) != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not serialize access due to concurrent update on another node"),
+				 errdetail("DDL was committed in log entry %llu, and rows of table \"%s\" may depend on it through user-defined code in indexes or triggers, or through object names.",
+						   (unsigned long long) slot->reject_index, get_rel_name(relid)),
+				 errhint("The transaction might succeed if retried.")));
 	mtm_row_fence_rejected(relid, slot->reject_hash, strongest_mode(keys, n_keys, slot->reject_hash));
 	if (OidIsValid(relid) && get_rel_name(relid) != NULL)
 		ereport(ERROR,
