@@ -38,6 +38,7 @@
 #include "../server/node_status.h"
 #include "../server/sandbox.h"
 #include "../server/server_processes.h"
+#include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
 #include "data_directory.h"
 #include "inventory.h"
@@ -341,6 +342,7 @@ leave_cluster(const struct rebuild *r, const struct primary *p)
 	int64_t		deadline = clock_ms() + DROP_TIMEOUT_MS;
 	const char *number = text_format("%d", r->number);
 
+	rebuilds_begin(p->conn, r->number, r->host, atoi(r->port ? r->port : p->port));
 	while (member_value(r, p, "id") != NULL)
 	{
 		PGresult   *result = connection_query(p->conn, "SELECT mtm.drop_node($1::int)", 1, &number, DROP_TIMEOUT_MS);
@@ -801,6 +803,8 @@ finish_as_owner(void *arg)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	rc = wait_until_online(r, &p);
+	if (rc == MTM_EXIT_OK)
+		rebuilds_end(p.conn, r->host, atoi(r->port ? r->port : p.port));
 	PQfinish(p.conn);
 	/* first: with it, the next command would put back what is left of the settings */
 	if (rc == MTM_EXIT_OK && unlink(conf_path(r)) != 0)

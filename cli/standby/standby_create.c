@@ -30,6 +30,7 @@
 #include "../server/debian.h"
 #include "../server/sandbox.h"
 #include "../server/server_processes.h"
+#include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
 #include "archive.h"
 #include "run.h"
@@ -194,6 +195,7 @@ settle_node(struct creation *c, const struct primary *p, const struct granted *g
 	ok = standby_conf_write(&c->s) == MTM_EXIT_OK;
 	ok = primary_revoke(&c->s, p) && ok;
 	ok = primary_reset(p, g) && ok;
+	rebuilds_end(p->conn, c->host, c->s.port);
 	c->untidy = !ok;
 	if (c->untidy)
 	{

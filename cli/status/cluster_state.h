@@ -59,6 +59,7 @@ struct cluster_state
 	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
 	struct table *mismatches;	/* where the nodes are not set up alike; NULL before release 1.6 */
+	bool		rebuilding;		/* a node is missing because it is being rebuilt */
 	bool		differs;		/* there is a finding, or rows were overwritten */
 };
 

@@ -186,10 +186,11 @@ cluster_summary(const struct cluster_state *state)
 		return node_sentence(state);
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
-	return text_format("%s%s%s%s%s%s%s%s%s",
+	return text_format("%s%s%s%s%s%s%s%s%s%s",
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs),
 					   cluster_merge_error(s) ? text_format(" Node %d cannot merge changes from the other nodes.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
+					   state->rebuilding ? " A rebuild has not finished." : "",
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
 					   who(state, is_draining, "is draining", "are draining"),
@@ -207,7 +208,7 @@ cluster_health(const struct cluster_state *state)
 
 	if (strcmp(s->state, "isolated") == 0)
 		return MTM_EXIT_NO_QUORUM;
-	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || cluster_merge_error(s) != NULL))
+	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || cluster_merge_error(s) != NULL || state->rebuilding))
 		return MTM_EXIT_DEGRADED;
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
 		if (!is_online(&state->member[i]) || (state->member[i].apply_failures && !state->differs))

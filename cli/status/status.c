@@ -18,6 +18,7 @@
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
 #include "cluster_state.h"
+#include "rebuilds.h"
 #include "run.h"
 #include "unreplicated.h"
 
@@ -207,6 +208,7 @@ look(const struct invocation *inv, FILE *out)
 	if (rc == MTM_EXIT_OK)
 	{
 		problems = cluster_problems(inv, conn, &state);
+		state.rebuilding = rebuilds_add_problems(conn, problems);
 		rc = cluster_health(&state);
 		local = unreplicated_read(conn, &state, problems);
 		consistency_problems(&local.consistency, problems);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * unreplicated.c
- *		What each server has for itself: other databases, and its WAL archive.
+ *		What each server has for itself: other databases, replication slots and its WAL archive.
  *
  * A cluster replicates one database.  The nodes tell each other nothing about the
  * rest, so each is asked directly, in SQL that every release understands.
@@ -70,6 +70,31 @@ read_archiver(PGconn *conn, int node, struct table *problems)
 	row[2] = cell_text("see the archiver's error in its server log");
 }
 
+/* An active slot normally lags a little, so it counts only when it retains more than max_wal_size. */
+static void
+read_slots(PGconn *conn, int node, struct table *problems)
+{
+	static const char sql[] =
+		"SELECT slot_name, CASE WHEN wal_status = 'lost' THEN 'has lost WAL that its consumer needs'"
+		"  ELSE format('is %s and retains %s of WAL', CASE WHEN active THEN 'lagging' ELSE 'inactive' END, pg_size_pretty(bytes)) END"
+		" FROM pg_replication_slots,"
+		"  pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, restart_lsn) bytes"
+		" WHERE wal_status IN ('unreserved', 'lost')"
+		"  OR bytes > pg_size_bytes(current_setting(CASE WHEN active THEN 'max_wal_size' ELSE 'wal_segment_size' END)) ORDER BY 1";
+	PGresult   *result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
+
+	for (int i = 0; i < PQntuples(result); i++)
+	{
+		const char *name = PQgetvalue(result, i, 0);
+		struct cell *row = table_row(problems);
+
+		row[0] = cell_int(node);
+		row[1] = cell_text(text_format("Replication slot \"%s\" on node %d %s.", name, node, PQgetvalue(result, i, 1)));
+		row[2] = cell_text(text_format("check its consumer; if the slot is not needed, run on that node: SELECT pg_drop_replication_slot('%s')", name));
+	}
+	PQclear(result);
+}
+
 struct unreplicated
 unreplicated_new(const char *replicated)
 {
@@ -94,6 +119,7 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 		if (node != NULL && unreplicated_add(&u, node, m->id))
 		{
 			read_archiver(node, m->id, problems);
+			read_slots(node, m->id, problems);
 			consistency_read_node(&u.consistency, node, m->id);
 		}
 		else if (m->connected)

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * unreplicated.h
- *		What each server has for itself: other databases, and its WAL archive.
+ *		What each server has for itself: other databases, replication slots and its WAL archive.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,7 +29,7 @@ extern struct unreplicated unreplicated_new(const char *replicated);
 /* Adds the databases of one node; false: it did not answer */
 extern bool unreplicated_add(struct unreplicated *u, PGconn *conn, int node);
 
-/* Asks every connected node.  Archiving problems are added to the table of cluster_problems(). */
+/* Asks every connected node.  Archive and slot problems are added to the table of cluster_problems(). */
 extern struct unreplicated unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems);
 extern void unreplicated_print(FILE *out, const struct unreplicated *u);
 

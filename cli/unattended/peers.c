@@ -12,6 +12,7 @@
 
 #include "../server/connection.h"
 #include "../server/server_sql.h"
+#include "../status/rebuilds.h"
 
 #define JOIN_LOCK "7166183, 1"	/* advisory lock key */
 
@@ -109,13 +110,14 @@ is_our_address(const struct node_run *r, const char *conninfo)
 }
 
 static enum mtm_exit
-drop_member(const struct server *s, int id, const char *state)
+drop_member(const struct node_run *r, const struct server *s, int id, const char *state)
 {
 	enum mtm_exit rc;
 
 	if (strcmp(state, "unknown") != 0)
 		return fail(MTM_EXIT_REFUSED, "node %d has this node's address, but is still %s according to %s", id, state, s->who);
 	progress("node %d has lost its data: replacing it with a copy of %s", id, s->who);
+	rebuilds_begin(s->conn, id, r->peer[r->self].host, r->s.port);
 	rc = server_execute(s, text_format("SELECT mtm.drop_node(%d)", id));
 	return rc == MTM_EXIT_OK ? server_execute(s, text_format("SELECT mtm.free_number(%d)", id)) : rc;
 }
@@ -135,7 +137,7 @@ peer_drop_predecessor(const struct node_run *r, int peer)
 		rc = fail(MTM_EXIT_CONNECT, "could not read the member list from %s: %s", s.who, result_error(members, s.conn));
 	for (int i = 0; i < PQntuples(members) && rc == MTM_EXIT_OK; i++)
 		if (is_our_address(r, PQgetvalue(members, i, 1)))
-			rc = drop_member(&s, atoi(PQgetvalue(members, i, 0)), PQgetvalue(members, i, 2));
+			rc = drop_member(r, &s, atoi(PQgetvalue(members, i, 0)), PQgetvalue(members, i, 2));
 	PQclear(members);
 	PQfinish(s.conn);
 	return rc;

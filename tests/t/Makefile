@@ -59,7 +59,8 @@ limits: tools
 	prove $(PROVE_FLAGS) --timer commit/key_limits.t long/limits.t long/many_relations.t long/large_workloads.t
 
 backups: tools
-	prove $(PROVE_FLAGS) --timer long/pgbackrest.t long/rebuild_tablespaces.t
+	../../scripts/install-packages.sh test
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/backup_guide.t long/pgbackrest.t long/rebuild_tablespaces.t
 
 unattended: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t

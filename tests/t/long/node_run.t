@@ -148,6 +148,7 @@ remove_tree("$top/3/data", { keep_root => 1 });
 start(3, '--max-rate', '32k');
 await_output(3, qr/^copied \d+ of/m);
 stop(3, 'KILL');
+mtm_is("status on node $_", 4, qr/The rebuild of node 3 .* has not finished/, 'status', '-d', uri($_)) for 1, 2;
 start(3, '--set=archive_mode=on', '--set=multimaster.heartbeat_recv_timeout=3s');
 check_cluster('interrupted copy');
 like(mtm_ok('status', 'status', '-d', uri(1)), qr/Node 3 has not archived/, 'reports that the copy needs a new archive');

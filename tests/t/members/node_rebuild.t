@@ -50,6 +50,7 @@ run_as_server('rm', '-rf', "$c->{dir}/elsewhere.rebuild");
 mtm_is('without an answer', 6, qr/run the command again with --yes/, 'node', 'rebuild', '--dir', $dir2, @from);
 mtm_ok('it is rebuilt', 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
+is($c->query(1, "SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'rebuilding'"), 0, 'no rebuild remains recorded');
 is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
 ok(!-e "$dir2.rebuild", 'nothing is left to do');
 $c->query(2, 'INSERT INTO t (node) VALUES (2)');
@@ -82,6 +83,7 @@ if ($pid == 0)
 ok(poll_until(40, sub { -e "$dir3/base" }), 'the copy has begun');
 kill 'KILL', -$pid;
 waitpid $pid, 0;
+mtm_is('status', 4, qr/The rebuild of node 3 .* has not finished.*mtm node rebuild/s, 'status', '-d', $c->uri(1));
 like(mtm_ok('a new machine takes the place of node 3', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes'),
 	qr/resuming the rebuild of node 3 at step "copy"/, 'in spite of an interruption');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
