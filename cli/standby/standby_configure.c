@@ -530,7 +530,8 @@ standby_offer_unit(const struct standby *s)
 								   s->dir, s->dir, pw ? pw->pw_name : "postgres", s->pgbin, s->dir, standby_log(s),
 								   s->pgbin, s->dir, s->pgbin, s->dir, s->dir);
 
-	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0)
+	/* DIR.run belongs to "mtm node run", which starts the server itself */
+	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0 || path_exists(text_format("%s.run", s->dir)))
 		return MTM_EXIT_OK;
 	if (!file_write(path, text, 0644))
 		return MTM_EXIT_CONFIG;

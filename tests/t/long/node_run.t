@@ -121,6 +121,7 @@ for my $try (1 .. $repeats)
 my $cluster = cluster_id(1);
 is(value($_, 'SHOW work_mem'), "${_}MB", "node $_ has its own settings") for 1 .. 3;
 is(value(3, 'SELECT mtm.consistency()'), 'strict', 'the cluster has the requested level');
+unlike(output(2), qr/systemctl/, 'no systemd unit is suggested');
 unlike(slurp("/proc/$pid{1}/environ") . join('', map { output($_) } 1 .. 3), qr/secret/, 'the password does not leak');
 
 kill 'HUP', $pid{2};
