@@ -18,6 +18,10 @@ CREATE FUNCTION mtm.is_writer() RETURNS bool
 AS 'MODULE_PATHNAME', 'mtm_is_writer' LANGUAGE C VOLATILE;
 COMMENT ON FUNCTION mtm.is_writer() IS 'true on at most one node at a time, for jobs that should run once';
 
+-- For how many milliseconds this node's builder has been waiting for a lock, which pg_locks shows as well
+CREATE FUNCTION mtm.builder_lock_wait() RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_builder_lock_wait' LANGUAGE C VOLATILE;
+
 -- Consistency levels.  ALTER DATABASE checks the privileges of the caller.
 CREATE FUNCTION mtm.set_consistency(level text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_set_consistency' LANGUAGE C VOLATILE SET search_path = pg_catalog, pg_temp;

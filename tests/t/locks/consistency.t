@@ -59,6 +59,23 @@ is(status(), 'strict', 'the switch ends the warning');
 $_->query('SELECT pg_advisory_xact_lock(1)') for $one, $c->session(2);
 is(status(), 'strict; Nodes 1, 2 have used advisory locks', 'a session that has not reconnected brings it back');
 
+# Statements whose work on other nodes is done by a background worker
+my ($admin, $blocker) = ($c->session(1), $c->session(2));
+$admin->query('CREATE TABLE u (v int); CREATE UNIQUE INDEX going ON u (v); INSERT INTO u VALUES (1)');
+$blocker->query('BEGIN; TABLE u');
+$admin->query('DROP INDEX CONCURRENTLY going');
+is(($c->try(2, 'INSERT INTO u VALUES (1)'))[1], '', 'a dropped index is not enforced while a node keeps it for a reader');
+$blocker->query('ROLLBACK');
+$admin->query("SET lock_timeout = '100ms'");
+for my $statement ('VACUUM FULL t', 'CREATE INDEX CONCURRENTLY ON t (v)')
+{
+	$blocker->query('BEGIN; UPDATE t SET v = 0');
+	$admin->send($statement);
+	is($admin->received_state(60), '55P03', "lock_timeout ends $statement, which waits on another node");
+	$blocker->query('ROLLBACK');
+}
+$c->query(1, 'DROP INDEX IF EXISTS t_v_idx');
+
 # Strong reads as the database's default must not lock administrators out
 $c->stop($_) for 2, 3;
 poll_until(60, sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');

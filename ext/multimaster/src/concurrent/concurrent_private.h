@@ -141,6 +141,13 @@ extern void mtm_worker_cancel(void);
  * is waited for. */
 extern void mtm_others_wait(int64 id, const char *state, const char *name, bool everybody);
 
+/* With cluster-wide locks, the session's lock_timeout also limits the waits of the builders that work for it */
+extern bool mtm_others_have_lock_timeout(void);
+
+/* answer: that node's result of MTM_LOCK_WAIT_QUERY, or NULL */
+#define MTM_LOCK_WAIT_QUERY "SELECT mtm.builder_lock_wait()"
+extern void mtm_others_check_lock_wait(int node, const char *answer);
+
 typedef enum MtmMaintenanceOn
 {
 	MTM_MAINTENANCE_ALL,

@@ -294,8 +294,13 @@ mtm_cancel_build(PG_FUNCTION_ARGS)
 }
 
 static void
-tell_waiting(MtmInTurn *turn)
+keep_waiting(MtmInTurn *turn)
 {
+	if (mtm_others_have_lock_timeout() && TimestampDifferenceExceeds(turn->began, mtm_steady_time(), LockTimeout))
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout"),
+				 errdetail("Another VACUUM FULL, CLUSTER or REINDEX is running in the cluster.")));
 	if (turn->told || !TimestampDifferenceExceeds(turn->began, mtm_steady_time(), TELL_MS))
 		return;
 	turn->told = true;
@@ -323,7 +328,7 @@ hold_node(MtmInTurn *turn, int node, const char *conninfo)
 		else if (answer != NULL && strcmp(answer, "t") == 0)
 			break;
 		else
-			tell_waiting(turn);
+			keep_waiting(turn);
 	}
 }
 
@@ -343,7 +348,7 @@ mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive)
 			if (node == mtm_my_id() && exclusive)
 			{
 				while (!try_hold())
-					tell_waiting(turn);
+					keep_waiting(turn);
 				turn->held = true;
 			}
 			else if (everywhere && members[node].id != 0 && mtm_member_is_online(&members[node]))
@@ -499,6 +504,8 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 		}
 		if (answer != NULL && take_answer(turn, node, answer))
 			return;
+		if (mtm_others_have_lock_timeout())
+			mtm_others_check_lock_wait(node, ask(turn->conn[node], node, MTM_LOCK_WAIT_QUERY, 0, NULL, 0, &error));
 		nap(ms);
 		ms = Min(ms * 2, ASK_MAX_MS);
 	}

@@ -9,6 +9,7 @@
 #include "postgres.h"
 
 #include "libpq-fe.h"
+#include "storage/proc.h"
 #include "utils/timestamp.h"
 
 #include "../lock/lock.h"
@@ -77,6 +78,22 @@ take_answer(const Wait *wait, int node, Other *other, const char *answer)
 	}
 }
 
+bool
+mtm_others_have_lock_timeout(void)
+{
+	return LockTimeout > 0 && mtm_waits_always();
+}
+
+void
+mtm_others_check_lock_wait(int node, const char *answer)
+{
+	if (answer != NULL && strtoi64(answer, NULL, 10) >= LockTimeout)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout"),
+				 errdetail("The lock is held on node %d.", node)));
+}
+
 static void
 ask(const Wait *wait, int node, const char *conninfo, Other *other)
 {
@@ -95,6 +112,8 @@ ask(const Wait *wait, int node, const char *conninfo, Other *other)
 		disconnect(other);
 	else if (answer != NULL)
 		take_answer(wait, node, other, answer);
+	if (other->conn != NULL && !other->ready && mtm_others_have_lock_timeout())
+		mtm_others_check_lock_wait(node, mtm_remote_query(other->conn, MTM_LOCK_WAIT_QUERY, 0, NULL, &error));
 }
 
 static void

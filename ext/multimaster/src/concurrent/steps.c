@@ -13,8 +13,10 @@
 #include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/table.h"
 #include "access/xact.h"
 #include "catalog/index.h"
+#include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_index.h"
 #include "commands/tablecmds.h"
@@ -162,6 +164,23 @@ mtm_apply_invalid_index(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* Old readers may still use the index, so it has to be maintained, but it must no longer reject duplicates */
+static void
+clear_unique(Oid index)
+{
+	Relation	catalog = table_open(IndexRelationId, RowExclusiveLock);
+	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
+	Form_pg_index form;
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for index %u", index);
+	form = (Form_pg_index) GETSTRUCT(tuple);
+	form->indisunique = false;
+	CatalogTupleUpdate(catalog, &tuple->t_self, tuple);
+	CacheInvalidateRelcacheByRelid(form->indrelid);
+	table_close(catalog, RowExclusiveLock);
+}
+
 /* apply_drop_index(id int8): its name is free from here on; the rest can wait */
 Datum
 mtm_apply_drop_index(PG_FUNCTION_ARGS)
@@ -177,6 +196,7 @@ mtm_apply_drop_index(PG_FUNCTION_ARGS)
 	if (OidIsValid(lock_table_of(build.relation, ShareUpdateExclusiveLock)))
 	{
 		RenameRelationInternal(build.relation, psprintf(MTM_DROPPED_PREFIX INT64_FORMAT, id), true, true);
+		clear_unique(build.relation);
 		mtm_queue_set_state(id, MTM_STATE_QUEUED, NULL);
 		mtm_worker_wake_at_commit();
 	}

@@ -57,7 +57,7 @@ typedef struct WorkerShared
 } WorkerShared;
 
 PGDLLEXPORT void mtm_build_main(Datum arg);
-
+PG_FUNCTION_INFO_V1(mtm_builder_lock_wait);
 
 static WorkerShared *shared = NULL;
 static bool wake_at_commit = false;
@@ -421,6 +421,16 @@ mtm_worker_cancel(void)
 
 	if (procno != MTM_NO_PROC)
 		(void) kill(ProcGlobal->allProcs[procno].pid, SIGINT);
+}
+
+Datum
+mtm_builder_lock_wait(PG_FUNCTION_ARGS)
+{
+	int			procno = shared != NULL ? shared->procno : MTM_NO_PROC;
+	PGPROC	   *proc = procno != MTM_NO_PROC ? &ProcGlobal->allProcs[procno] : NULL;
+	TimestampTz since = proc != NULL && proc->waitLock != NULL ? (TimestampTz) pg_atomic_read_u64(&proc->waitStart) : 0;
+
+	PG_RETURN_INT64(since != 0 ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0);
 }
 
 /* ---- start ---- */
