@@ -20,9 +20,9 @@
 
 /* What a transaction can do, as bits: each of three actions on each of two rows */
 #define ROWS		2
-#define INSERTS(t)	((t) & 3)
-#define DELETES(t)	((t) >> 2 & 3)
-#define REFERS(t)	((t) >> 4 & 3)
+#define INSERTS(t)	((t) % 4)
+#define DELETES(t)	((t) / 4 % 4)
+#define REFERS(t)	((t) / 16)
 #define ACTIONS		64
 
 /* The rows were deleted at index 0, and the transaction is proposed at "now" */

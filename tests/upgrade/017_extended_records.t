@@ -39,6 +39,18 @@ $c->query(1, 'CREATE TABLE plain (id int PRIMARY KEY, v int); INSERT INTO plain 
 $c->query(1, 'UPDATE plain SET v = 1; DELETE FROM plain WHERE id = 2');
 $c->everywhere_is('TABLE plain', '1|1', 'and no checksums');
 
+# Release 1.5 does not send access keys, so a new leader must not rely on them yet.
+$c->set_leader(1);
+$c->query(1, 'CREATE TABLE parent (id int PRIMARY KEY, u int UNIQUE); CREATE TABLE child (id int REFERENCES parent);
+	INSERT INTO parent SELECT g, g FROM generate_series(1, 17000) g');
+$c->sync;
+my $purge = $c->session(1);
+$purge->query('BEGIN; DELETE FROM parent');
+$c->query(2, 'INSERT INTO child VALUES (1)');
+$c->sync;
+is($purge->state('COMMIT'), '40001', 'a large purge conflicts with a child inserted by a node of 1.5');
+$purge->close;
+
 upgrade(2, 'referee');
 $c->query(1, 'ALTER EXTENSION multimaster UPDATE');
 $c->query(1, $work);

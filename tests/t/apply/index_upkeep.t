@@ -11,7 +11,7 @@ use Test::More;
 my $c = MtmCluster->new(nodes => 2,
 	set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s', 'maintenance_work_mem=10MB', 'multimaster.max_maintenance_work_mem=50MB' ]);
 my $s = $c->session(1);
-$s->query("SET multimaster.commit_wait = 'all'; SET enable_seqscan = off");
+$s->query("SET multimaster.commit_wait = 'all'");
 
 $s->query(q{CREATE TABLE ticket (id int PRIMARY KEY, owner text, version int);
 	CREATE INDEX by_column ON ticket (owner) WITH (deduplicate_items = off);
