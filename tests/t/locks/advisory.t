@@ -24,6 +24,8 @@ sub is_free { my ($key) = @_; return $three->query("SELECT pg_try_advisory_xact_
 	my (@got, @expected, %called);
 	my $pick = sub { return $_[ rand @_ ] };
 
+	# many calls release a lock that is not held, and that warning in the log would count as a bug
+	$_->query('SET log_min_messages = error') for @spread, @local;
 	srand 1;
 	for (1 .. 500)
 	{

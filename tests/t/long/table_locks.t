@@ -64,6 +64,23 @@ $one->query("BEGIN; TRUNCATE loose; PREPARE TRANSACTION 'p'");
 is($two->state('BEGIN; LOCK loose IN ACCESS SHARE MODE NOWAIT'), '55P03', 'a prepared transaction keeps its lock');
 $two->query($_) for 'ROLLBACK', "COMMIT PREPARED 'p'";
 
+$one->query('CREATE SEQUENCE counter');
+for my $restart ("SELECT setval('counter', 1000, false)", 'ALTER SEQUENCE counter RESTART 1000')
+{
+	$one->query("BEGIN; INSERT INTO s.child VALUES (1); SELECT nextval('counter')");
+	ok(start_waiting($observer, $two, $restart), "$restart waits for a user of the sequence");
+	is($one->state("SELECT count(nextval('counter')) FROM generate_series(1, 200); COMMIT") . $two->received_state, '', 'both commit');
+	is($one->query("SELECT nextval('counter')"), 1000, 'and it takes effect');
+}
+
+# A client may hold a lock in one connection while it runs DDL in another
+$one->query('BEGIN; LOCK part; SELECT pg_advisory_xact_lock(2); INSERT INTO part VALUES (1)');
+is($two->state('ALTER TABLE parent ADD note text'), '', 'DDL does not wait for unrelated locks and writes');
+$one->query('CREATE TABLE history ()');
+$two->send("SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout = '8s'; ALTER TABLE parent DROP note");
+is($two->received_state . $one->state('COMMIT'), '55P03', 'but it waits for uncommitted DDL');
+like($two->{answer}, qr/has run DDL on another node/, 'and says so');
+
 # The index build on the waiter's node waits for the waiter's snapshot
 $one->query('SELECT pg_advisory_lock(1)');
 start_waiting($observer, $two, 'SELECT pg_advisory_lock(1)');

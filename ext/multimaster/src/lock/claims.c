@@ -27,6 +27,7 @@
 #define CHECK_MS		MTM_SHOW_WAIT_MS
 /* A cycle may be closed by a local wait, which asks for no check.  So they are repeated. */
 #define MIN_RECHECK_MS	1000
+#define EXPLAIN_MS		5000
 
 MtmClaims	mtm_claims;
 
@@ -159,12 +160,24 @@ sleep_as_blocked(const struct lock_claim *claim, long ms)
 	ResetLatch(MyLatch);
 }
 
+/* A single server would not wait here, and the other transaction may belong to the same client */
+static void
+explain_ddl_wait(void)
+{
+	ereport(WARNING,
+			(errmsg("waiting for a transaction that has run DDL on another node"),
+			 errdetail("Only one node at a time can have uncommitted DDL, even on different objects."),
+			 errhint("See mtm.locks for that session.  If one program needs both transactions open, connect it to a single node.")));
+}
+
 /* Returns false if it was refused */
 static bool
 wait_for_claim(lock_handle handle, struct lock_claim claim)
 {
 	TimestampTz now = mtm_steady_time();
 	TimestampTz show_at = TimestampTzPlusMilliseconds(now, MTM_SHOW_WAIT_MS);
+	TimestampTz explain_at = claim.space == LOCK_SPACE_TABLES && !OidIsValid(claim.label) ?
+		TimestampTzPlusMilliseconds(now, EXPLAIN_MS) : DT_NOEND;
 	TimestampTz suspect_at = TimestampTzPlusMilliseconds(now, DeadlockTimeout);
 	TimestampTz deadline = LockTimeout > 0 && !(claim.flags & LOCK_TRY) ?
 		TimestampTzPlusMilliseconds(now, LockTimeout) : DT_NOEND;
@@ -181,6 +194,11 @@ wait_for_claim(lock_handle handle, struct lock_claim claim)
 		if (mtm_txn_doomed())
 			mtm_doom_raise();
 		CHECK_FOR_INTERRUPTS();
+		if (now >= explain_at && claim.state == LOCK_WAITING)
+		{
+			explain_ddl_wait();
+			explain_at = DT_NOEND;
+		}
 		if (claim.index != 0)
 			(void) mtm_wait_applied(claim.index, ms);
 		else if (claim.state == LOCK_WAITING && !(claim.flags & LOCK_TRY) && now >= show_at)

@@ -39,6 +39,7 @@
 #include "../compat/patch.h"
 #include "../compat/redirect.h"
 #include "../shield/shield.h"
+#include "../table_lock/table_lock.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_setval);
@@ -231,6 +232,8 @@ set_and_replicate(Oid relid, int64 value, bool called)
 		return DirectFunctionCall3(setval3_oid, ObjectIdGetDatum(relid), Int64GetDatum(value),
 								   BoolGetDatum(called));
 
+	if (mtm_waits_always())
+		mtm_table_lock(relid, ShareRowExclusiveLock, false);
 	/* it travels by its name, as rows do */
 	mtm_agree_before_write(relid);
 	seq = mtm_session_sequence(relid);

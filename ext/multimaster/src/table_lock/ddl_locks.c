@@ -324,6 +324,9 @@ mtm_table_lock_for_ddl(Node *stmt)
 		case T_AlterPolicyStmt:
 			(void) lock_owned(((AlterPolicyStmt *) stmt)->table, AccessExclusiveLock, false);
 			break;
+		case T_AlterSeqStmt:
+			(void) lock_owned(((AlterSeqStmt *) stmt)->sequence, ShareRowExclusiveLock, false);
+			break;
 		case T_AlterTableStmt:
 			lock_for_alter((AlterTableStmt *) stmt);
 			break;

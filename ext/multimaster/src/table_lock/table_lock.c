@@ -111,7 +111,7 @@ mtm_table_lock_definitions(void)
 	return claim(DEFINITIONS_KEY, InvalidOid, CERT_UPDATE, false);
 }
 
-/* Returns false if the relation needs no lock on other nodes */
+/* Returns false if the relation needs no lock on other nodes.  A sequence is locked only against nextval(). */
 static bool
 look_up(MtmTableRequest *request, char **schema)
 {
@@ -126,7 +126,8 @@ look_up(MtmTableRequest *request, char **schema)
 	*schema = get_namespace_name(form->relnamespace);
 	needed = *schema != NULL && form->relpersistence != RELPERSISTENCE_TEMP && strcmp(*schema, MTM_EXTENSION_SCHEMA) != 0 &&
 		(form->relkind == RELKIND_RELATION || form->relkind == RELKIND_PARTITIONED_TABLE || form->relkind == RELKIND_VIEW ||
-		 form->relkind == RELKIND_MATVIEW || form->relkind == RELKIND_FOREIGN_TABLE);
+		 form->relkind == RELKIND_MATVIEW || form->relkind == RELKIND_FOREIGN_TABLE ||
+		 (form->relkind == RELKIND_SEQUENCE && request->mode == ShareRowExclusiveLock));
 	ReleaseSysCache(tuple);
 	return needed;
 }
