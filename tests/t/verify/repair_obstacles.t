@@ -116,7 +116,7 @@ for my $mode (qw(synchronous eventual))
 			$c, 3,
 			q{DELETE FROM t WHERE k = '2'}, q{UPDATE t SET v = 'wrong' WHERE k = '3'},
 			without_index('t', q{INSERT INTO t VALUES (1, 'duplicate'), (2, 'hidden'), (E'it''s \\\\', 'extra')}),
-			without_index('keyless', 'INSERT INTO keyless VALUES (1)'),
+			without_index('keyless', 'DELETE FROM keyless; INSERT INTO keyless VALUES (1), (1)'),
 			# a HOT update, provided that this session has not cached the table's indexes
 			without_index('misled', q{UPDATE misled SET v = 'b', k = (ARRAY[2, 1, 3])[k]}),
 			$sync ? 'SET session_replication_role = replica; DELETE FROM parent' : ());
