@@ -59,6 +59,14 @@ is(status(), 'strict', 'the switch ends the warning');
 $_->query('SELECT pg_advisory_xact_lock(1)') for $one, $c->session(2);
 is(status(), 'strict; Nodes 1, 2 have used advisory locks', 'a session that has not reconnected brings it back');
 
+my $failed = $c->session(2, setup => ['SET default_transaction_isolation = serializable']);
+$failed->send('BEGIN; SELECT 1 / (v - 42) FROM t');
+is($failed->received_state(60), '22012', 'a SERIALIZABLE transaction fails while its snapshot is active');
+$failed->query($_) for 'ROLLBACK', 'BEGIN ISOLATION LEVEL READ COMMITTED';
+is($failed->query(q{SELECT (SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND pid = pg_backend_pid()) FROM t}), 0,
+	'the next transaction, at READ COMMITTED, takes no predicate locks');
+$failed->query('ROLLBACK');
+
 # Statements whose work on other nodes is done by a background worker
 my ($admin, $blocker) = ($c->session(1), $c->session(2));
 $admin->query('CREATE TABLE u (v int); CREATE UNIQUE INDEX going ON u (v); INSERT INTO u VALUES (1)');

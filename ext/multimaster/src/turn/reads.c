@@ -378,7 +378,8 @@ needs_snapshot(void)
 static inline bool
 has_transaction_snapshot(void)
 {
-	return strong_reads() && IsolationUsesXactSnapshot() && FirstSnapshotSet && !IsParallelWorker();
+	/* an aborted transaction keeps its snapshots until ROLLBACK has run */
+	return strong_reads() && IsolationUsesXactSnapshot() && FirstSnapshotSet && IsTransactionState() && !IsParallelWorker();
 }
 
 /* The transaction's snapshot is about to be used, and cannot change afterwards */

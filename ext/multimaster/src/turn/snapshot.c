@@ -46,7 +46,7 @@ mtm_renew_transaction_snapshot(Snapshot copy)
 	static SnapshotData buffer = {SNAPSHOT_MVCC};
 	SnapshotData fresh;
 
-	Assert(FirstSnapshotSet && IsolationUsesXactSnapshot());
+	Assert(IsTransactionState() && FirstSnapshotSet && IsolationUsesXactSnapshot());
 	if (IsolationIsSerializable())
 	{
 		ReleasePredicateLocks(false, false);
