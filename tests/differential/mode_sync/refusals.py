@@ -34,6 +34,8 @@ REFUSALS = [
             "differences.md", "on system catalogs are refused"),
     Refusal("PREPARE after locking rows without a key", r"PREPARE TRANSACTION", "0A000", r"has locked rows of table",
             "differences.md", "rows of a table that has neither a primary key nor a replica identity"),
+    Refusal("PREPARE when SERIALIZABLE across nodes", r"PREPARE TRANSACTION", "0A000", r"SERIALIZABLE across nodes",
+            "serializable.md", "`PREPARE TRANSACTION` after changing replicated data"),
     Refusal("write to a table of the extension", r"DELETE FROM mtm\.", "55000", r"cannot change table mtm\.",
             "extensions.md", "Its tables are protected"),
     Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
