@@ -53,4 +53,20 @@ $c->everywhere_is($indexes, 0, 'and removes it');
 $blocker->query('ROLLBACK');
 is($building->received_state(60), '', 'the builder continues');
 
+# --- each node builds an index for a session of the other one, which must not wait with a snapshot
+
+$c->query(1, 'CREATE TABLE from1 (n int); CREATE TABLE from2 (n int)');
+$c->sync;
+my %writer = map { $_ => $c->session(3 - $_) } 1, 2;
+my %creator = map { $_ => $c->session($_) } 1, 2;
+$writer{$_}->query("BEGIN; LOCK TABLE from$_ IN ROW EXCLUSIVE MODE") for 1, 2;
+for my $node (1, 2)
+{
+	$creator{$node}->send("CREATE INDEX CONCURRENTLY ON from$node ((n + 1))");
+	poll_until(60, sub { $c->query(3 - $node, q{SELECT count(*) FROM mtm.builds WHERE state = 'running' AND name ~ '^from'}) })
+		or timed_out('the builder has not started');
+}
+$_->query('ROLLBACK') for values %writer;
+is($creator{$_}->received_state(60), '', "node $_ finishes its index while the other node creates one too") for 1, 2;
+
 done_testing();

@@ -21,6 +21,8 @@
 
 #define TICK_MS			100
 #define RECHECK_MS		1000
+/* A builder retries, so a session is the better victim.  But a cycle may contain no other lock wait. */
+#define BUILDER_GRACE_MS	5000
 /* Stands for a node's builder, whose pgprocno the other nodes do not know */
 #define BUILDER			PG_UINT16_MAX
 
@@ -48,10 +50,12 @@ static bool
 is_due(PGPROC *proc, const MtmLocker *locker)
 {
 	TimestampTz began = pg_atomic_read_u64(&proc->waitStart);
+	int64		timeout = locker->deadlock_timeout != 0 ? locker->deadlock_timeout : DeadlockTimeout;
 
+	if (locker->role == MTM_LOCKER_BUILDER)
+		timeout = (int64) DeadlockTimeout + BUILDER_GRACE_MS;
 	/* a time of day, so the clock may have been set back */
-	return began != 0 &&
-		llabs(GetCurrentTimestamp() - began) / 1000 >= (locker->deadlock_timeout != 0 ? locker->deadlock_timeout : DeadlockTimeout);
+	return began != 0 && llabs(GetCurrentTimestamp() - began) / 1000 >= timeout;
 }
 
 static bool
@@ -70,7 +74,7 @@ add_blockers(StringInfo waits, PGPROC *proc, uint64 id, const BlockedProcsData *
 {
 	const MtmLocker locker = mtm_locker_of(proc);
 	const LockInstanceData *locks = &data->locks[blocked->first_lock];
-	const bool	due = locker.role != MTM_LOCKER_BUILDER && is_due(proc, &locker);
+	const bool	due = is_due(proc, &locker);
 	LOCKMASK	conflicts = 0;
 
 	for (const LockInstanceData *lock = locks; lock < locks + blocked->num_locks; lock++)

@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/spin.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "../compat/locks.h"
@@ -106,6 +107,8 @@ mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional)
 void
 mtm_locker_await_builders(uint32 nodes)
 {
+	/* This node's builder waits for old snapshots, and may work for a session that the other builders wait for. */
+	InvalidateCatalogSnapshot();
 	prepare_entry();
 	me.wait_number += me.builders == 0;
 	me.builders = nodes;
