@@ -135,7 +135,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_STANDBY_PORT] = {"port", 'p', "PORT",
 		.help = "port of the server on this machine (default for a new server: the source server's port)"},
 	[OPT_LISTEN] = {"listen", 0, "ADDRESSES",
-		.help = "listen_addresses of the standby (default: same as the primary)"},
+		.help = "listen_addresses of the new server (default: as on the source)"},
 	[OPT_ADDRESS] = {"address", 0, "CIDR",
 		.help = "address to allow in the source server's pg_hba.conf (default: the address this command connects from)"},
 	[OPT_MAX_RATE] = {"max-rate", 0, "RATE",
@@ -373,14 +373,15 @@ static const struct command top_commands[] = {
 		"Connects to one node, which does not have to be online, and prints a\n"
 		"summary, one line per node, and any problems with the commands that fix\n"
 		"them. The exit code is 0 if all nodes are online, 4 if some are not, and 5\n"
-		"if the node cannot reach a majority.\n"
+		"if the node cannot reach a majority. Without --wait, it is also 4 if WAL\n"
+		"archiving or a replication slot needs attention.\n"
 		"\n"
 		"With --wait, the command waits until all nodes are online. Use this between\n"
 		"the steps of a rolling restart or rolling upgrade.",
 		.example =
-		"mtm status -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
-		"mtm status -h 10.0.0.1 -U mtmuser -d mydb --wait --timeout 600\n"
-		"mtm status -d postgresql://mtmuser@10.0.0.1/mydb --json",
+		"mtm status -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
+		"mtm status -h 10.0.0.1 -U postgres -d mydb --wait --timeout 600\n"
+		"mtm status -d postgresql://postgres@10.0.0.1/mydb --json",
 		.options = {NODE_TO_ASK, OPT_WAIT_ALL, OPT_WATCH, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
 		.run = run_status,
 	},
@@ -389,7 +390,7 @@ static const struct command top_commands[] = {
 		.summary = "list the nodes of the cluster as seen by one node",
 		.description =
 		"Prints the result of mtm.nodes() on one node. Passwords are not shown.",
-		.example = "mtm nodes -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" --format tsv",
+		.example = "mtm nodes -d \"host=10.0.0.1 dbname=mydb user=postgres\" --format tsv",
 		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
 		.run = run_nodes,
 	},

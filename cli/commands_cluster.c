@@ -85,7 +85,7 @@ const struct command cluster_commands[] = {
 		"that were quarantined return to service. --timeout limits the wait for a\n"
 		"lagging node or a locked table, not the duration of the comparison.",
 		.example =
-		"mtm cluster verify -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
+		"mtm cluster verify -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
 		"mtm cluster verify orders sales.invoices --indexes --json\n"
 		"mtm cluster verify --jobs 4 --rate 200",
 		.arguments = {{"TABLE", ARG_WORD, .optional = true, .many = true,
@@ -113,7 +113,7 @@ const struct command cluster_commands[] = {
 		"4 if the work is incomplete, and 6 if the repair was refused or not confirmed.\n"
 		"Definitions and roles are not repaired.",
 		.example =
-		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
+		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
 		"mtm cluster repair orders --from 2 --yes",
 		.arguments = {{"TABLE", ARG_WORD, .optional = true, .many = true,
 			.help = "a table, named as in SQL; a partitioned table includes its partitions"}},
@@ -140,8 +140,8 @@ const struct command cluster_commands[] = {
 		"down; no response could also mean a network partition. Use --force after you\n"
 		"have made sure that the other members are shut down.",
 		.example =
-		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
-		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
+		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
+		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
 		"    --force --yes",
 		.options = {NODE_TO_ASK, OPT_FORCE_IT, OPT_YES, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_force_quorum,

@@ -89,12 +89,12 @@ const struct command node_commands[] = {
 		"\n"
 		"To replace a lost or damaged node, use \"mtm node rebuild\".",
 		.example =
-		"mtm node add --from \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
+		"mtm node add --from \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4\n"
-		"mtm node add --from 2 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\" \\\n"
+		"mtm node add --from 2 -d \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4 --tls --ca ca.crt",
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+			OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_node_add,
 	},
 	{
@@ -146,7 +146,7 @@ const struct command node_commands[] = {
 		"In both modes the exit code is also 8, although the node is online, if any\n"
 		"node has unacknowledged entries in mtm.differences, or if forced changes have\n"
 		"violated a foreign key.",
-		.example = "mtm node resume 3 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
+		.example = "mtm node resume 3 -d \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {NODE_ARGUMENT},
 		.options = {NODE_TO_ASK, OPT_RETRY_ONLY, OPT_RESUME_FORCE, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
 			OPT_QUIET, OPT_HELP},
@@ -182,9 +182,9 @@ const struct command node_commands[] = {
 		"previously had that node ID must then never be started again.",
 		.example =
 		"mtm node rebuild --dir /srv/node2 \\\n"
-		"    --from \"host=10.0.0.1 dbname=mydb user=mtmuser\"\n"
+		"    --from \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
 		"mtm node rebuild 2 --dir /srv/node2 \\\n"
-		"    --from \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
+		"    --from \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {{"NODE", ARG_NODE, .optional = true, .help = "node ID (default: read from the data directory)"}},
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
 			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
@@ -199,7 +199,7 @@ const struct command node_commands[] = {
 		"node you are connected to, or a node without which the others would have no\n"
 		"majority. If only two nodes remain, they need a referee (witness) to\n"
 		"tolerate another failure.",
-		.example = "mtm node drop 3 -d \"host=10.0.0.1 dbname=mydb user=mtmuser\"",
+		.example = "mtm node drop 3 -d \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {NODE_ARGUMENT},
 		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_node_drop,
