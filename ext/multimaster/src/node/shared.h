@@ -122,6 +122,8 @@ typedef struct MtmShared
 	volatile MtmCollationCheck collation_check;
 	/* Its collations keep this node from writing some tables, so it drains (match/monitor.c) */
 	volatile bool collations_restrict;
+	/* Clients belong on the other major version.  Written by the worker alone (major/rules.c) */
+	volatile bool upgrade_drains;
 
 	/* A connection string for this node alone (own_addresses.c).  Written with
 	 * service_lock held, together with its file */
@@ -133,6 +135,7 @@ typedef struct MtmShared
 	/* Status: status_lock */
 	LWLock	   *status_lock;
 	volatile int node_state;	/* enum order_node_state; read without lock */
+	volatile bool cut_off;		/* no links to a majority, though perhaps still online; read without lock */
 	char		reason[MTM_REASON_MAX]; /* why DISABLED; "" otherwise */
 	char		start_error[MTM_REASON_MAX];	/* has ended the worker's last start; "": none */
 	volatile bool disabled;		/* mtm_node_disable() was called */
