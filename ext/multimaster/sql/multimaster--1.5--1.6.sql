@@ -291,6 +291,36 @@ AS 'MODULE_PATHNAME', 'mtm_pack_value' LANGUAGE C STABLE STRICT;
 
 REVOKE ALL ON FUNCTION mtm.check_nodes, mtm.adopt_collations, mtm.apply_collation, mtm.pack_value FROM PUBLIC;
 
+-- ---- major upgrades of PostgreSQL ----
+
+CREATE TABLE mtm.major_upgrade (
+	old_version int PRIMARY KEY,
+	new_version int NOT NULL
+);
+COMMENT ON TABLE mtm.major_upgrade IS 'has a row while the nodes are being upgraded to a new major version of PostgreSQL';
+GRANT SELECT ON mtm.major_upgrade TO PUBLIC;
+
+CREATE FUNCTION mtm.begin_major_upgrade(new_version int) RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_begin_major_upgrade' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.finish_major_upgrade() RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_finish_major_upgrade' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.cancel_major_upgrade() RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_cancel_major_upgrade' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.apply_major_upgrade(old_version int, new_version int) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_major_upgrade' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.save_position() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_save_position' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.restore_position() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_restore_position' LANGUAGE C VOLATILE STRICT;
+
+REVOKE ALL ON FUNCTION mtm.begin_major_upgrade, mtm.finish_major_upgrade, mtm.cancel_major_upgrade,
+	mtm.apply_major_upgrade, mtm.save_position, mtm.restore_position FROM PUBLIC;
+
 -- ---- repairing rows ----
 
 CREATE FUNCTION mtm.plan_repair(tables regclass[], source int DEFAULT 0, rate int DEFAULT 0,

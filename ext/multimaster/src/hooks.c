@@ -51,6 +51,7 @@
 #include "large_object/large_object.h"
 #include "lock/lock.h"
 #include "lock/usage.h"
+#include "major/major.h"
 #include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
@@ -109,6 +110,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_own_tables_utility,		/* not on the extension's tables */
+	mtm_major_utility,			/* no DDL during a major upgrade */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
 	mtm_table_lock_utility,		/* LOCK TABLE on all nodes */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
@@ -318,6 +320,8 @@ transaction(XactEvent event, void *arg)
 	mtm_involved = true;
 	mtm_keep_invalid_transaction(event);
 	mtm_own_tables_transaction(event);
+	mtm_major_state_transaction(event);
+	mtm_major_rules_transaction(event);
 	/* other nodes wait for it */
 	mtm_journal_transaction(event);
 	mtm_agree_transaction(event);

@@ -30,6 +30,7 @@
 #include "large_object/large_object.h"
 #include "lock/lock.h"
 #include "lock/usage.h"
+#include "major/major.h"
 #include "match/match.h"
 #include "merge/merge.h"
 #include "node/node.h"
@@ -156,6 +157,7 @@ void
 mtm_applier_main(Datum arg)
 {
 	mtm_applier_start();
+	mtm_major_start();
 	mtm_collations_start();
 	if (mtm_shared->eventual)
 		mtm_exchange();
@@ -170,6 +172,12 @@ _PG_init(void)
 	if (!process_shared_preload_libraries_in_progress)
 		return;					/* the SQL functions tell what is missing */
 
+	mtm_node_file_check_upgrade();
+	if (IsBinaryUpgrade)
+	{
+		mtm_binary_upgrade_init();
+		return;
+	}
 	mtm_preload_check_order();
 
 	prev_shmem_request = shmem_request_hook;
@@ -206,6 +214,7 @@ _PG_init(void)
 	mtm_clear_settings();
 	mtm_differences_init();
 	mtm_early_init();
+	mtm_major_init();
 	mtm_match_init();
 	mtm_verify_init();
 	mtm_record_init();

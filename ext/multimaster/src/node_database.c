@@ -20,6 +20,7 @@
 #include "ddl/ddl.h"
 #include "journal/journal.h"
 #include "lock/lock.h"
+#include "major/major.h"
 #include "node/node.h"
 #include "serial/serial.h"
 #include "turn/turn.h"
@@ -670,6 +671,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 {
 	int64		last_commit_time;
 
+	mtm_major_tick(mtm_lease_clock_ms());
 	local->service = mtm_service();
 	local->applied = mtm_turn_applied();
 	local->durable_applied = durable_applied;

@@ -76,6 +76,9 @@ _PG_init(void)
 	if (!process_shared_preload_libraries_in_progress)
 		return;					/* the SQL functions tell what is missing */
 
+	mtm_node_file_check_upgrade();
+	if (IsBinaryUpgrade)
+		return;
 	refuse_multimaster();
 	mtm_consensus_init();
 	mtm_node_session_init();

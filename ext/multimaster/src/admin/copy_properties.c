@@ -157,5 +157,8 @@ mtm_copy_properties(PGconn *source)
 		mtm_copy_execute("TRUNCATE mtm.collations");
 		mtm_copy_by_statements(source, "SELECT format('INSERT INTO mtm.collations SELECT c, %L, %L FROM to_regcollation(%L) c WHERE c IS NOT NULL',"
 							   " indexed, expected, collid::regcollation) FROM mtm.collations JOIN pg_collation c ON c.oid = collid");
+		mtm_copy_execute("TRUNCATE mtm.major_upgrade");
+		mtm_copy_by_statements(source, "SELECT format('INSERT INTO mtm.major_upgrade VALUES (%s, %s)', old_version, new_version)"
+							   " FROM mtm.major_upgrade");
 	}
 }

@@ -51,6 +51,7 @@
 
 #include "../capture/capture.h"
 #include "../compat/login_trigger.h"
+#include "../major/major.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
 #include "admin.h"
@@ -197,6 +198,10 @@ mtm_gate_authentication(const Port *port)
 	 */
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
+	/* superusers will want to inspect the first upgraded node */
+	if (mtm_major_is_held_back() && strcmp(port->database_name, s->database) == 0 && !has_business_here(port) &&
+		!superuser_arg(get_role_oid(port->user_name, true)))
+		mtm_major_refuse_session();
 	if (is_closed_to(port->database_name))
 		wait_for_startup();
 	if (!is_closed_to(port->database_name) || has_business_here(port))

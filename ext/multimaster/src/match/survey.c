@@ -13,6 +13,7 @@
 #include "storage/latch.h"
 #include "utils/snapmgr.h"
 
+#include "../major/major.h"
 #include "../peer/peer.h"
 #include "match_private.h"
 
@@ -28,6 +29,7 @@ typedef struct Answer
 {
 	MtmProfile	profile;
 	const char *deviation;		/* NULL if the node did not answer */
+	int			major_version;
 } Answer;
 
 static void
@@ -82,6 +84,7 @@ ask_node(const MtmMemberStatus *member, Answer *answer)
 
 	if (conn == NULL)
 		return;
+	answer->major_version = PQserverVersion(conn) / 10000;
 	PG_TRY();
 	{
 		const char *query;
@@ -107,6 +110,10 @@ compare_node(MtmSurvey *survey, const MtmMemberStatus *member, const Answer *the
 		bool		certain = (aspect & (MTM_ASPECT_PLATFORM | MTM_ASPECT_LOCALE | MTM_ASPECT_COLLATIONS)) != 0;
 
 		if (differences == NULL)
+			continue;
+		/* built-in roles and privileges differ between major versions */
+		if (theirs->major_version != PG_MAJORVERSION_NUM && mtm_major_is_upgrading() &&
+			aspect != MTM_ASPECT_LOCALE && aspect != MTM_ASPECT_COLLATIONS)
 			continue;
 		if (lagging && !certain)
 		{

@@ -82,6 +82,10 @@ extern bool mtm_node_file_exists(void);
 extern bool mtm_node_file_load(MtmNodeConfig *config);
 extern bool mtm_node_file_load_from(const char *path, MtmNodeConfig *config);
 extern void mtm_node_file_save(const MtmNodeConfig *config);
+/* In the postmaster: FATAL for pg_upgrade without "mtm node upgrade", and for a normal start during it */
+extern void mtm_node_file_check_upgrade(void);
+/* ERROR if the file was written for another database system */
+extern void mtm_node_file_check_system(const MtmNodeConfig *config);
 /* The log has all that the database was copied with */
 extern void mtm_node_file_joined(MtmNodeConfig *config);
 /* Remove all of pg_multimaster */

@@ -11,7 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "access/xlog.h"
 #include "libpq-fe.h"
+#include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"
 
@@ -198,6 +200,7 @@ mtm_node_file_save(const MtmNodeConfig *config)
 	appendStringInfo(&text, "database = %s\n", config->database);
 	appendStringInfo(&text, "database_oid = %u\n", config->database_oid);
 	appendStringInfo(&text, "origin = %u\n", config->origin);
+	appendStringInfo(&text, "system_identifier = " UINT64_FORMAT "\n", GetSystemIdentifier());
 	if (config->base_index != 0)
 		appendStringInfo(&text, "base_index = " UINT64_FORMAT "\nbase_term = " UINT64_FORMAT "\n",
 						 config->base_index, config->base_term);
@@ -209,6 +212,42 @@ mtm_node_file_save(const MtmNodeConfig *config)
 		appendStringInfo(&text, "ended = %s\n", config->ended);
 	appendStringInfo(&text, "members = %s\n", hex);
 	mtm_write_text_file(MTM_NODE_FILE, text.data);
+}
+
+void
+mtm_node_file_check_upgrade(void)
+{
+	/* the consensus worker reports a file that cannot be read */
+	const char *text = access(MTM_NODE_FILE, R_OK) == 0 ? mtm_read_text_file(MTM_NODE_FILE) : NULL;
+	bool		upgrading = mtm_find_text_value(text, "upgrading") != NULL;
+
+	if (IsBinaryUpgrade && !upgrading && mtm_node_file_exists())
+		ereport(FATAL,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot run pg_upgrade directly on a member of a multimaster cluster"),
+				 errdetail("The result would be a standalone server whose writes are not replicated."),
+				 errhint("Use \"mtm cluster upgrade begin\" and \"mtm node upgrade\".")));
+	if (!IsBinaryUpgrade && upgrading)
+		ereport(FATAL,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the major upgrade of this data directory has not finished"),
+				 errhint("Run \"mtm node upgrade\" again.")));
+}
+
+void
+mtm_node_file_check_system(const MtmNodeConfig *config)
+{
+	const char *system = mtm_find_text_value(mtm_read_text_file(MTM_NODE_FILE), "system_identifier");
+
+	/* releases before 1.6 did not record it */
+	if (system == NULL)
+		mtm_node_file_save(config);
+	else if (strtou64(system, NULL, 10) != GetSystemIdentifier())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("directory \"%s\" belongs to another database system", MTM_DIRECTORY),
+				 errdetail("It was written for system identifier %s, so it does not show which transactions this database has.", system),
+				 errhint("Rebuild this node.  To change the major version of a node, use \"mtm node upgrade\".")));
 }
 
 void

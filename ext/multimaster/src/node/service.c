@@ -74,7 +74,7 @@ mtm_service(void)
 	if (mtm_shared == NULL || mtm_shared->my_id == 0)
 		return MTM_SERVICE_ACTIVE;
 	service = set_service();
-	if (service == MTM_SERVICE_ACTIVE && (mtm_shared->stopping || mtm_shared->collations_restrict))
+	if (service == MTM_SERVICE_ACTIVE && (mtm_shared->stopping || mtm_shared->collations_restrict || mtm_shared->upgrade_drains))
 		return MTM_SERVICE_DRAINING;
 	return service;
 }
