@@ -6,7 +6,7 @@
 #	make demo		a cluster in action; installs what is missing, as root
 #	make check		every test; installs what is missing, as root
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
-#	make check-versions	build and test with PostgreSQL 17 and 18, as root
+#	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make sim SEEDS=1000
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server
@@ -86,8 +86,9 @@ endif
 pgregress: installed
 	$(MAKE) -C tests/pgregress pgregress
 
-# In chroots with the Debian releases that have them
+# Takes VERSIONS, LAYERS, TESTS and JOBS.
 check-versions:
+	scripts/install-packages.sh test
 	$(MAKE) -C tests/versions check
 
 check-packages:

@@ -104,7 +104,7 @@ count()
 			if (n == 0) { n = 1; run++ }
 			failed += n
 		}
-		/^(\[[0-9:]+\] )?[^ ]+\.t \.+ skipped: / { skipped++ }
+		/^(\[[0-9:]+\] )?[^ ]+\.(t|sql) \.+ skipped: / { skipped++ }
 		/^#? *All [0-9]+ tests passed/ {
 			n = $0; sub(/.*All /, "", n); run += n + 0
 		}

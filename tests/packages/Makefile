@@ -12,6 +12,6 @@ use:
 	./run.sh $(VERSIONS)
 
 remove:
-	$(MAKE) -C ../versions remove
+	rm -rf "$${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}"
 
 .PHONY: check use remove

@@ -14,7 +14,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 top=$(cd "$here/../.." && pwd)
 dir=${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}
-. "$here/../versions/chroot.sh"
+. "$here/chroot.sh"
 
 build_packages()
 {

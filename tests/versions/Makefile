@@ -1,14 +1,14 @@
-# Other versions of PostgreSQL than this system's, each in a chroot.  Needs root.
+# The cluster tests on other major versions of PostgreSQL; see run.sh.
 #
 #	make check
 #	make check VERSIONS=18 TESTS=commit/replication.t
-#	make remove				the chroots
+#	make remove				the servers and the builds for them
 VERSIONS ?=
 
 check:
 	./run.sh $(VERSIONS)
 
 remove:
-	rm -rf "$${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}"
+	rm -rf "$$(../../scripts/cache-dir.sh versions)" ../../build/versions
 
 .PHONY: check remove
