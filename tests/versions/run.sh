@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs all cluster tests on major versions of PostgreSQL that provide.sh installs.  See
-# "make check-versions" in ../README.md for LAYERS, TESTS and JOBS.
+# README.md for LAYERS, TESTS and JOBS.
 #
 #	run.sh [MAJOR...]		by default, all supported ones except the one that "make check" tests
 set -euo pipefail
