@@ -586,7 +586,7 @@ mtm_add_node(PG_FUNCTION_ARGS)
 				renew_address(a, members);
 			else
 			{
-				a->id = mtm_member_free_id(false);
+				a->id = mtm_member_free_id(false, a->conninfo);
 				a->added = true;
 			}
 			mtm_member_change(a->id, "newcomer", a->conninfo, LEADER_TIMEOUT_S, &base);

@@ -15,9 +15,11 @@
 #include "fmgr.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "../match/match.h"
 #include "../capture/capture.h"
 #include "../consensus/consensus.h"
 #include "../peer/peer.h"
@@ -74,14 +76,27 @@ mtm_needs_log(const char *function, const char *hint)
 				 errhint("%s", hint)));
 }
 
+static char *
+host_and_port(const char *conninfo)
+{
+	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
+	char	   *address = psprintf("%s:%s", mtm_conninfo_value(options, "host"), mtm_conninfo_value(options, "port"));
+
+	PQconninfoFree(options);
+	return address;
+}
+
 /*
  * Not a former node's, which may come back, and must not be taken for the new
- * member.  A former referee's is good for another referee.
+ * member.  A former referee's is good for another referee.  The ID of a node that is
+ * being rebuilt is reserved for its address, unless no other is left.
  */
 int
-mtm_member_free_id(bool referee)
+mtm_member_free_id(bool referee, const char *conninfo)
 {
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	uint32		preferences[] = {mtm_rebuilds_read(host_and_port(conninfo)), ~mtm_rebuilds_read(NULL), PG_UINT32_MAX};
+	uint32		available = 0;
 	uint32		retired;
 
 	mtm_members_copy(members);
@@ -93,8 +108,11 @@ mtm_member_free_id(bool referee)
 		uint32		taken = MTM_RETIRED_NODE(id) | (referee ? 0 : MTM_RETIRED_REFEREE(id));
 
 		if (members[id].id == 0 && (retired & taken) == 0)
-			return id;
+			available |= 1U << id;
 	}
+	for (int i = 0; i < lengthof(preferences); i++)
+		if ((available & preferences[i]) != 0)
+			return pg_rightmost_one_pos32(available & preferences[i]);
 	ereport(ERROR,
 			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 			 errmsg("no node ID is left for another member"),

@@ -16,7 +16,7 @@ extern void mtm_members_may_change(const char *function);
 /* ERROR in an asynchronous cluster, which has none of this */
 extern void mtm_needs_log(const char *function, const char *hint);
 /* A number for a new one */
-extern int	mtm_member_free_id(bool referee);
+extern int	mtm_member_free_id(bool referee, const char *conninfo);
 /* ERROR unless conninfo leads to the server with that identity, seen from another one
  * whose extension has that schema */
 extern void mtm_member_check_reach(struct pg_conn *from, const char *who, const char *schema,

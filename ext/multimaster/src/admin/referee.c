@@ -267,7 +267,7 @@ add_steps(Act *a)
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("the cluster already has a referee, member %d", a->id),
 				 errhint("Remove it with mtm.drop_referee() first.")));
-	a->id = mtm_member_free_id(true);
+	a->id = mtm_member_free_id(true, a->conninfo);
 	a->conn = connect_referee(a->conninfo);
 	check_referee(a->conn);
 	identity = mtm_remote_ask(a->conn, "referee", MTM_IDENTITY_QUERY, 0, NULL);

@@ -480,6 +480,28 @@ publish_members(const MtmMember *members, int n)
 	}
 }
 
+/* For a node that has left for good.  Its node file does not list it if it was added later. */
+static void
+publish_last_members(void)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	const void *config;
+	uint32		len;
+	uint64_t	index;
+	int			n;
+
+	if (store == NULL)
+		return;
+	if (log_config_at(store, log_last(store), &config, &len, &index) && (n = mtm_config_parse(config, len, members)) > 0)
+	{
+		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+		publish_members(members, n);
+		LWLockRelease(mtm_shared->status_lock);
+	}
+	log_close(store);
+	store = NULL;
+}
+
 /*
  * The entry that makes this node a voter follows all that its database was
  * copied with: from now on a log that ends before that has lost something.
@@ -573,13 +595,14 @@ open_store(void)
 	uint64		applied;
 	const char *misfit;
 
+	store = log_open(MTM_LOG_DIRECTORY, &options, node.base_index, node.base_term,
+					 node.config, node.config_len, &error);
 	if (node.ended[0] != '\0')
 	{
+		publish_last_members();
 		stop_consensus(node.ended);
 		return;
 	}
-	store = log_open(MTM_LOG_DIRECTORY, &options, node.base_index, node.base_term,
-					 node.config, node.config_len, &error);
 	if (store == NULL)
 	{
 		stop_consensus(error.message);
@@ -682,6 +705,8 @@ start_node(void)
 		if (mtm_has_database)
 			mtm_copied_settle();
 		wait_for_node();
+		if (mtm_has_database)
+			mtm_node_file_check_system(&node);
 		mtm_renewal_carry_out(&node);
 		/* before anybody can ask for a number */
 		if (node.eventual)

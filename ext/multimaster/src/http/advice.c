@@ -22,7 +22,9 @@ if_lost(const HttpMember *m)
 {
 	if (m->referee)
 		return "SELECT mtm.drop_referee()";
-	if (mtm_shared->eventual && m->name[0] != '\0')
+	if (!mtm_shared->eventual)
+		return psprintf("mtm node rebuild %d on its replacement, or mtm node drop %d", m->id, m->id);
+	if (m->name[0] != '\0')
 		return psprintf("SELECT mtm.part_node(%s, force := true)", quote_literal_cstr(m->name));
 	return psprintf("mtm node drop %d", m->id);
 }

@@ -53,7 +53,7 @@ typedef struct HttpMember
 	TimestampTz heard_at;
 	uint32		epoch;
 	struct wire_figures figures;
-	char		name[NAMEDATALEN];	/* asynchronous cluster; else "" */
+	char		name[NAMEDATALEN];	/* "": it has none */
 	bool		lost;			/* needs log that is gone */
 	double		left_s;			/* until it has caught up; -1: not known */
 	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
@@ -61,6 +61,14 @@ typedef struct HttpMember
 	double		work_ms;		/* apply work that it has left; negative: not known */
 	MtmLinkCause cause;			/* why there is no connection to it */
 } HttpMember;
+
+typedef struct HttpRisks
+{
+	bool		archiving_fails;
+	int			stalled_slots;
+	uint64		retained_bytes; /* by the oldest slot */
+	uint32		rebuilds;		/* bit N: that of node N is unfinished */
+} HttpRisks;
 
 typedef struct HttpSnapshot
 {
@@ -91,6 +99,7 @@ typedef struct HttpSnapshot
 	int			n_voters_online;
 	HttpMember	member[MTM_MAX_NODES + 1];
 	MtmComparisonSummary comparison;
+	HttpRisks	risks;
 	/* standby */
 	uint64		receive_lsn;
 	uint64		replay_lsn;
@@ -107,6 +116,16 @@ extern char *mtm_http_sentence(void);
 extern int	mtm_http_gravity(void);
 /* Do the others know no such node as this one any more? */
 extern bool mtm_http_dropped(void);
+
+/* multimaster.node_names */
+extern char *mtm_node_names;
+
+/* ---- risks.c ---- */
+
+extern HttpRisks mtm_http_risks(const HttpSnapshot *s);
+extern bool mtm_http_at_risk(const HttpRisks *risks);
+/* Each begins with a space */
+extern char *mtm_http_risk_sentences(const HttpRisks *risks);
 
 /* ---- advice.c: what is wrong with a member, and what to do ---- */
 

@@ -243,6 +243,24 @@ mtm_http_listen_timeout(void)
 	return shortest;
 }
 
+static bool
+check_node_names(char **value, void **extra, GucSource source)
+{
+	for (const char *p = *value + strspn(*value, " "); *p != '\0'; p += strspn(p, " "))
+	{
+		char	   *end;
+		long		id = strtol(p, &end, 10);
+
+		if (*p < '1' || *p > '9' || id > MTM_MAX_NODES || *end != '=' || strcspn(end, " ") < 2)
+		{
+			GUC_check_errdetail("Expected node IDs and names, as in \"1=east 2=west\".");
+			return false;
+		}
+		p = end + strcspn(end, " ");
+	}
+	return true;
+}
+
 void
 mtm_http_init(void)
 {
@@ -251,6 +269,11 @@ mtm_http_init(void)
 							   "A comma-separated list; \"*\" means all addresses.  The endpoint is read-only and has no authentication.",
 							   &mtm_http_listen_address,
 							   "localhost", PGC_SIGHUP, GUC_LIST_INPUT, NULL, NULL, NULL);
+	DefineCustomStringVariable("multimaster.node_names",
+							   "Sets the node names shown by \"mtm status\" and the status page.",
+							   "A list of ID=NAME pairs, separated by spaces.",
+							   &mtm_node_names,
+							   "", PGC_SIGHUP, 0, check_node_names, NULL, NULL);
 	DefineCustomIntVariable("multimaster.http_port",
 							"Sets the TCP port of the HTTP endpoint.",
 							"0 disables the endpoint.",

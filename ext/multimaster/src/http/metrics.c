@@ -12,6 +12,7 @@
 
 #include <math.h>
 
+#include "port/pg_bitutils.h"
 #include "utils/timestamp.h"
 
 #include "../commit/commit.h"
@@ -298,6 +299,17 @@ comparison(bool node)
 }
 
 static void
+risks(bool node)
+{
+	const HttpRisks *r = &mtm_http_snapshot.risks;
+
+	gauge("mtm_archiving_failed", "1 if WAL archiving fails, or was turned off by a rebuild.", !node ? NAN : r->archiving_fails);
+	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? NAN : r->stalled_slots);
+	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? NAN : (double) r->retained_bytes);
+	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : pg_popcount32(r->rebuilds));
+}
+
+static void
 endpoint(void)
 {
 	int			i;
@@ -330,6 +342,7 @@ mtm_http_metrics(StringInfo to)
 	log_and_lag(node);
 	throttling(node);
 	comparison(node);
+	risks(node);
 	counters();
 	latency();
 	peers();

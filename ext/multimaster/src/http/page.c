@@ -129,7 +129,7 @@ member_row(StringInfo to, const HttpMember *m)
 	appendStringInfoChar(to, ':');
 	mtm_http_html(to, m->port);
 	appendStringInfo(to, "</td><td class=\"first\"><span class=\"state b-%s\">%s</span></td><td class=\"first\">%s%s%s</td>",
-					 mtm_http_state_name(m->state), m->state == HTTP_UNREACHABLE ? "lost" : mtm_http_state_name(m->state),
+					 mtm_http_state_name(m->state), m->state == HTTP_UNREACHABLE ? "unknown" : mtm_http_state_name(m->state),
 					 m->writer ? "writer" : "", m->writer && m->id == s->leader ? ", " : "",
 					 m->id == s->leader ? "leader" : m->learner ? "learner" : "");
 	number(to, "commits", f->commits, "/s");
@@ -210,7 +210,7 @@ choose_span(StringInfo to, int minutes)
 {
 	static const int choices[] = {1, 5, 15, 60};
 	static const char *const keys[][2] = {
-		{"online", "online"}, {"catchup", "catching up"}, {"unreachable", "lost, stuck"}, {"isolated", "isolated"},
+		{"online", "online"}, {"catchup", "catching up"}, {"unreachable", "unknown, stuck"}, {"isolated", "isolated"},
 		{"draining", "draining"}, {"out", "out"}, {"writer", "writer"}
 	};
 	int			i;

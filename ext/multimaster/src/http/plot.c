@@ -138,7 +138,7 @@ draw_run(StringInfo to, const HttpSpan *span, int top, const Run *run)
 {
 	double		x1 = x_of(span, run->from);
 	double		x2 = x_of(span, run->to);
-	const char *name = run->state == HTTP_UNREACHABLE ? "lost" : mtm_http_state_name(run->state);
+	const char *name = run->state == HTTP_UNREACHABLE ? "unknown" : mtm_http_state_name(run->state);
 	char		text[64];
 	bool		inside;
 

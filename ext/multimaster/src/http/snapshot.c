@@ -15,6 +15,7 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "libpq-fe.h"
+#include "mb/pg_wchar.h"
 #include "replication/walreceiver.h"
 #include "utils/timestamp.h"
 
@@ -25,6 +26,7 @@
 #include "http_private.h"
 
 HttpSnapshot mtm_http_snapshot;
+char	   *mtm_node_names;
 
 /* The members as shared memory has them */
 static MtmMemberStatus members[MTM_MAX_NODES + 1];
@@ -126,6 +128,15 @@ state_of(const MtmMemberStatus *from, bool self, int service)
 	return HTTP_NONE;
 }
 
+static const char *
+configured_name(int id)
+{
+	const char *pair = strstr(psprintf(" %s", mtm_node_names), psprintf(" %d=", id));
+	const char *name = pair ? strchr(pair, '=') + 1 : "";
+
+	return pnstrdup(name, pg_encoding_mbcliplen(PG_UTF8, name, (int) strcspn(name, " "), NAMEDATALEN - 1));
+}
+
 static void
 take_member(HttpSnapshot *s, int id)
 {
@@ -164,7 +175,7 @@ take_member(HttpSnapshot *s, int id)
 		m->sets_pace |= mtm_throttled_by(&members[i]) == id;
 	m->work_ms = mtm_throttle_work_ms(id);
 	m->cause = causes[id];
-	strlcpy(m->name, names[id], sizeof(m->name));
+	strlcpy(m->name, names[id][0] != '\0' ? names[id] : configured_name(id), sizeof(m->name));
 
 	s->n_members++;
 	if (!m->learner)
@@ -241,6 +252,7 @@ mtm_http_snapshot_take(void)
 		mtm_figures_read(&s->member[s->my_id].figures);
 		mtm_divergence_read(&s->member[s->my_id].figures.divergence);
 	}
+	s->risks = mtm_http_risks(s);
 }
 
 /* ---- in words ---- */
@@ -323,7 +335,7 @@ mtm_http_gravity(void)
 		return 1;
 	if (s->member[s->my_id].state < HTTP_OUT)
 		return s->member[s->my_id].state >= HTTP_RECOVERY ? 1 : 2;
-	return s->n_online == s->n_members && !has_differences() ? 0 : 1;
+	return s->n_online == s->n_members && !has_differences() && !mtm_http_at_risk(&s->risks) ? 0 : 1;
 }
 
 bool
@@ -397,8 +409,8 @@ mtm_http_sentence(void)
 		default:
 			break;
 	}
-	return psprintf("%s%s%s%s%s%s%s", has_differences() ? "There are unresolved differences between the nodes. " : "",
+	return psprintf("%s%s%s%s%s%s%s%s", has_differences() ? "There are unresolved differences between the nodes. " : "",
 					serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
 					those("Draining", is_draining), those("Joining", is_joining),
-					those("Writes are throttled to the pace of", sets_pace));
+					those("Writes are throttled to the pace of", sets_pace), mtm_http_risk_sentences(&s->risks));
 }

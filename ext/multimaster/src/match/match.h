@@ -65,6 +65,12 @@ extern bool mtm_match_poll(void);
 /* In that worker, outside of a transaction */
 extern void mtm_match_check_if_due(void);
 
+/* Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Needs a transaction. */
+extern uint32 mtm_rebuilds_read(const char *address);
+
+/* The same as of the last background check, for processes without a database */
+extern uint32 mtm_rebuilds_last_seen(void);
+
 /* Number of rows in mtm.mismatches() */
 extern int	mtm_mismatch_count(void);
 

@@ -18,6 +18,7 @@
 #include "pgstat.h"
 #include "storage/lwlock.h"
 
+#include "../turn/turn.h"
 #include "../util/util.h"
 #include "match_private.h"
 
@@ -36,6 +37,7 @@ typedef struct Monitor
 	LWLock	   *lock;			/* protects all fields */
 	uint64		due_ms;			/* by the lease clock */
 	uint64		adopt_after_ms;
+	uint32		rebuilds;
 	int			n;
 	MtmMismatch mismatches[MAX_MISMATCHES];
 } Monitor;
@@ -155,6 +157,7 @@ mtm_match_poll(void)
 {
 	/* 0 while the member is not online; a restart that falls between two polls changes its epoch */
 	static uint64 seen[MTM_MAX_NODES + 1];
+	static uint64 seen_config = 0;
 	bool		serves = mtm_my_id() != 0 && mtm_serves() && !mtm_shared->stopping;
 	bool		changed = false;
 	bool		due;
@@ -168,6 +171,12 @@ mtm_match_poll(void)
 		changed |= now != seen[id] && (now != 0 || mtm_shared->collations_restrict);
 		seen[id] = now;
 	}
+	/* a rebuild is recorded before its node is dropped */
+	if (serves && mtm_shared->config_index != seen_config && mtm_turn_applied() >= mtm_shared->config_index)
+	{
+		seen_config = mtm_shared->config_index;
+		changed = true;
+	}
 	LWLockRelease(mtm_shared->status_lock);
 	if (changed)
 		schedule(SOON_MS);
@@ -178,11 +187,35 @@ mtm_match_poll(void)
 	return serves && due;
 }
 
+uint32
+mtm_rebuilds_last_seen(void)
+{
+	uint32		rebuilds;
+
+	LWLockAcquire(monitor->lock, LW_SHARED);
+	rebuilds = monitor->rebuilds;
+	LWLockRelease(monitor->lock);
+	return rebuilds;
+}
+
+static void
+check_rebuilds(void)
+{
+	uint32		rebuilds = mtm_rebuilds_read(NULL);
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	monitor->rebuilds = rebuilds;
+	LWLockRelease(monitor->lock);
+	if (rebuilds != 0)
+		schedule(REPEAT_MS);
+}
+
 static void
 check_in_background(void)
 {
 	MtmSurvey	survey;
 
+	check_rebuilds();
 	if (!OidIsValid(mtm_collations_table()))
 		return;
 	survey = mtm_survey_nodes();

@@ -52,18 +52,31 @@ static PGconn *
 start_libpq(const MtmConnect *c, const MtmAddress *address)
 {
 	PQconninfoOption *options = PQconninfoParse(c->conninfo, NULL);
+	const char *timeout = mtm_conninfo_value(options, "tcp_user_timeout");
+
 	/* by this name a node lets us in that is not online */
-	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", "5000", NULL};
+	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", timeout[0] ? timeout : "5000", NULL};
 	PGconn	   *conn = mtm_address_connect(options, address, overrides);
 
 	PQconninfoFree(options);
 	return conn;
 }
 
+/* connect_timeout can allow more time, for slow authentication */
+static uint64
+login_limit_ms(const MtmConnect *c)
+{
+	PQconninfoOption *options = PQconninfo(c->conn);
+	int64		seconds = atoi(mtm_conninfo_value(options, "connect_timeout"));
+
+	PQconninfoFree(options);
+	return Max(seconds * 1000, CONNECT_LIMIT_MS);
+}
+
 static void
 set_due(MtmConnect *c)
 {
-	uint64		limit = PQstatus(c->conn) == CONNECTION_STARTED ? ANSWER_LIMIT_MS : CONNECT_LIMIT_MS;
+	uint64		limit = PQstatus(c->conn) == CONNECTION_STARTED ? ANSWER_LIMIT_MS : login_limit_ms(c);
 
 	c->due_ms = c->patient && c->at == c->addresses.n - 1 ? PG_UINT64_MAX : c->since_ms + limit;
 }
