@@ -8,6 +8,7 @@
 #include "cluster_create.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -17,6 +18,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 #include "../status/unreplicated.h"
 #include "run.h"
 
@@ -42,8 +44,8 @@ take_conninfo(struct creation *c, struct member *m, const char *conninfo)
 {
 	char	   *error = NULL;
 	PQconninfoOption *options = PQconninfoParse(conninfo, &error);
-	const char *database = NULL;
-	bool		password = false;
+	const char *database = m->referee ? NULL : conninfo_option(conninfo, "dbname");
+	const char *separate[] = {"password", m->referee ? NULL : "dbname", NULL};
 
 	if (options == NULL)
 	{
@@ -51,20 +53,16 @@ take_conninfo(struct creation *c, struct member *m, const char *conninfo)
 		PQfreemem(error);
 		return MTM_EXIT_USAGE;
 	}
-	m->given = "";
-	for (PQconninfoOption *o = options; o->keyword != NULL; o++)
-	{
-		if (o->val == NULL)
-			continue;
-		password = password || strcmp(o->keyword, "password") == 0 || strcmp(o->keyword, "sslpassword") == 0;
-		if (strcmp(o->keyword, "dbname") == 0 && !m->referee)
-			database = text_copy(o->val);
-		else
-			m->given = text_format("%s%s%s=%s", m->given, m->given[0] ? " " : "", o->keyword, conninfo_value(o->val));
-	}
 	PQconninfoFree(options);
-	if (password)
+	if (conninfo_option(conninfo, "password") != NULL || conninfo_option(conninfo, "sslpassword") != NULL)
 		return password_in_sight();
+	conninfo = conninfo_expand_service(conninfo);
+	if (conninfo == NULL)
+		return MTM_EXIT_USAGE;
+	m->password = conninfo_option(conninfo, "password");
+	m->given = conninfo_omit(conninfo, separate);
+	if (c->default_database == NULL)
+		c->default_database = conninfo_option(conninfo, "dbname");
 	if (database != NULL && c->database != NULL && strcmp(database, c->database) != 0)
 		return fail(MTM_EXIT_USAGE, "the database is \"%s\" for one server and \"%s\" for another: the name must be "
 					"the same on all servers",
@@ -120,9 +118,12 @@ take_line(const struct invocation *inv, struct creation *c)
 		return rc;
 	c->nodes = c->n;
 	if (c->database == NULL)
+		c->database = c->default_database ? c->default_database : getenv("PGDATABASE");
+	if (c->database == NULL)
 	{
 		fail(MTM_EXIT_USAGE, "no database was specified");
-		hint("Specify the database to replicate, for example %s=\"%s dbname=mydb\".", c->member[0].name, c->member[0].given);
+		hint("Specify the database to replicate, for example %s=\"%s dbname=mydb\".", c->member[0].name,
+			 conninfo_to_show(c->member[0].given));
 		return MTM_EXIT_USAGE;
 	}
 	if (referee == NULL)
@@ -332,6 +333,30 @@ make_cluster(const struct creation *c, const char *password)
 	return rc;
 }
 
+/* For "mtm status" and the status page.  Releases before 1.6 do not have the setting. */
+static enum mtm_exit
+record_names(const struct creation *c)
+{
+	const char *names = "";
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	for (int i = 0; i < c->nodes; i++)
+		if (strcmp(c->member[i].name, text_format("node%d", i + 1)) != 0)
+			names = text_format("%s%s%d=%s", names, names[0] ? " " : "", i + 1, printable(c->member[i].name));
+	for (int i = 0; i < c->nodes && rc == MTM_EXIT_OK; i++)
+	{
+		const struct server *s = &c->member[i].s;
+		const char *present = server_value(s, "SELECT setting FROM pg_settings WHERE name = 'multimaster.node_names'");
+
+		if (present == NULL || strcmp(present, names) == 0)
+			continue;
+		rc = server_execute(s, text_format("ALTER SYSTEM SET multimaster.node_names = %s", server_literal(s, names)));
+		if (rc == MTM_EXIT_OK)
+			rc = server_execute(s, "SELECT pg_reload_conf()");
+	}
+	return rc;
+}
+
 /* The level of a cluster that existed before this run is only checked */
 static enum mtm_exit
 set_consistency(const struct invocation *inv, const struct creation *c)
@@ -361,7 +386,7 @@ static void
 tell_success(const struct creation *c)
 {
 	const struct member *m = &c->member[0];
-	const char *login = text_format("%s dbname=%s", m->given, conninfo_value(c->database));
+	const char *login = text_format("%s dbname=%s", conninfo_to_show(m->given), conninfo_value(c->database));
 
 	for (int i = 0; i < c->nodes && !c->joined; i++)
 		progress("%s: node %d is online", c->member[i].name, i + 1);
@@ -437,6 +462,8 @@ create(const struct invocation *inv, struct creation *c)
 	rc = mend(c, &password);
 	if (rc == MTM_EXIT_OK)
 		rc = restart_members(c);
+	if (rc == MTM_EXIT_OK && !c->joined)
+		rc = record_names(c);
 	if (rc == MTM_EXIT_OK)
 		rc = make_cluster(c, password);
 	if (rc == MTM_EXIT_OK)
@@ -454,6 +481,8 @@ run_cluster_create(const struct invocation *inv)
 	struct creation *c = text_alloc(sizeof(*c));
 	enum mtm_exit rc = take_line(inv, c);
 
+	/* It has been expanded, and the server's user might not be able to read its file. */
+	unsetenv("PGSERVICE");
 	if (rc == MTM_EXIT_OK)
 		rc = create(inv, c);
 	for (int i = 0; i < c->n; i++)

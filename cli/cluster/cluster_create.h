@@ -76,6 +76,7 @@ struct creation
 	int			n;				/* with the referee, which is the last */
 	int			nodes;
 	const char *database;
+	const char *default_database;	/* of the first service that names one, or NULL */
 	const char *role;			/* by which the nodes log in to each other */
 	const char *password_file;	/* NULL: a new password, or that with which the role logs in here */
 	const char *nodes_from;		/* network of nodes to come; NULL: not said */

@@ -11,7 +11,7 @@
  */
 #include "cluster_create.h"
 
-#include <signal.h>
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,6 +23,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/server_processes.h"
 
 #define PG_CTLCLUSTER	"/usr/bin/pg_ctlcluster"
 #define DEBIAN_CONFIG	"/etc/postgresql/"
@@ -88,27 +89,54 @@ postmaster_of(const struct member *m)
 	return atoi(file_tail(text_format("%s/postmaster.pid", m->data_directory), MANY_LINES));
 }
 
+/* Does it belong to a service other than the one that runs us, such as sshd? */
+static bool
+is_service(pid_t pid)
+{
+	const char *group = file_tail(text_format("/proc/%d/cgroup", (int) pid), MANY_LINES);
+
+	return strstr(group, "postgres") != NULL ||
+		(strstr(text_format("%s\n", group), ".service\n") != NULL && strcmp(group, file_tail("/proc/self/cgroup", MANY_LINES)) != 0);
+}
+
+/* A pipe or socket cannot be reopened for the new server, unless it is the logging collector's */
+static bool
+can_continue_log(const struct member *m, pid_t pid)
+{
+	struct stat st;
+
+	return (stat(text_format("/proc/%d/fd/2", (int) pid), &st) == 0 && (S_ISREG(st.st_mode) || S_ISCHR(st.st_mode))) ||
+		server_value(&m->s, "SELECT 1 WHERE current_setting('logging_collector')::bool") != NULL;
+}
+
 bool
 can_restart(const struct member *m)
 {
 	const char *version;
 	const char *name;
-	const char *group;
 	struct stat st;
+	pid_t		pid;
 
 	if (!m->here || stat(m->data_directory, &st) != 0 || (geteuid() != 0 && geteuid() != st.st_uid))
 		return false;
+
+	/*
+	 * A supervisor would take the restart for a crash.  pg_ctl gives a server its own
+	 * session, which a supervisor's child normally lacks.
+	 */
+	pid = postmaster_of(m);
+	if (pid <= 1 || getsid(pid) != pid || path_exists(text_format("%s/patroni.dynamic.json", m->data_directory)))
+		return false;
+	/* only root can restart a systemd unit */
 	if (debian_cluster(m, &version, &name))
-		return access(PG_CTLCLUSTER, X_OK) == 0;
-	/* a service of somebody's own: its manager would take it for dead */
-	group = file_tail(text_format("/proc/%d/cgroup", (int) postmaster_of(m)), MANY_LINES);
-	return strstr(group, "postgres") == NULL;
+		return access(PG_CTLCLUSTER, X_OK) == 0 && (geteuid() == 0 || !is_service(pid));
+	return !is_service(pid) && can_continue_log(m, pid);
 }
 
 struct restart
 {
 	struct member *m;
-	const char *verb;			/* restart, start */
+	const char *verb;			/* for pg_ctlcluster: restart, start */
 	const char *pg_ctl;
 	const char *log;
 	const char *output;			/* what the program says */
@@ -139,14 +167,40 @@ run_program(const char *const *program, const char *output)
 	return pid < 0 ? MTM_EXIT_INTERNAL : process_wait(pid);
 }
 
+/* The server's options with a relative -D made absolute, or NULL if they can be reused as they are */
+static const char *
+relocated_options(const struct member *m)
+{
+	static const char prefix[] = " \"-D\" \"";
+	const char *line = file_read(text_format("%s/postmaster.opts", m->data_directory), true);
+	const char *options = line ? strstr(line, " \"") : NULL;
+	const char *path = options ? strstr(options, prefix) : NULL;
+	const char *directory = m->data_directory;
+	const char *rest;
+
+	if (path == NULL)
+		return NULL;
+	path += strlen(prefix);
+	if (path[0] == '/')
+		return NULL;
+	rest = path + strcspn(path, "\"");
+	/* -D locates postgresql.conf, unless another option does */
+	if (strstr(options, "config_file=") == NULL && strstr(options, "config-file=") == NULL)
+		directory = dirname(text_copy(m->config_file));
+	return text_format("%.*s\"%s\"%.*s", (int) (path - options), options, text_shell_word(directory), (int) strcspn(rest, "\n"), rest);
+}
+
 static int
 run_pg_ctl(void *arg)
 {
 	const struct restart *r = arg;
-	const char *argv[] = {r->pg_ctl, r->verb, "-D", r->m->data_directory, "-w", "-l", r->log, "-m", "fast", NULL};
+	const char *options = relocated_options(r->m);
 
-	if (strcmp(r->verb, "start") == 0)
-		argv[7] = NULL;
+	/* This also starts a stopped server, and unlike "start" it reuses the previous options. */
+	const char *argv[] = {
+		r->pg_ctl, "restart", "-D", r->m->data_directory, "-w", "-l", r->log, "-m", "fast", options ? "-o" : NULL, options, NULL
+	};
+
 	return run_program(argv, r->output);
 }
 
@@ -198,6 +252,7 @@ restart_here(struct member *m)
 	const char *name;
 	struct stat st;
 	enum mtm_exit rc;
+	struct server_state state;
 	bool		back;
 
 	if (fd < 0 || stat(m->data_directory, &st) != 0)
@@ -214,8 +269,10 @@ restart_here(struct member *m)
 	}
 	rc = fail(MTM_EXIT_CONFIG, "%s did not restart:\n%s", m->name, file_tail(output, 12));
 	r.verb = "start";
-	back = m->old_settings != NULL && process_as_user(st.st_uid, put_settings_back, &r) == MTM_EXIT_OK;
-	if (kill(postmaster, 0) == 0)
+	server_inspect(m->data_directory, &state);
+	back = state.postmaster != postmaster && m->old_settings != NULL &&
+		process_as_user(st.st_uid, put_settings_back, &r) == MTM_EXIT_OK;
+	if (state.postmaster == postmaster)
 		hint("It is still running. Restart it (%s), and run the command again.", restart_command(m));
 	else if (run(&r, st.st_uid) == 0 && back)
 		hint("It is running again with its old settings. Fix the cause, and run the command again.");
@@ -274,7 +331,8 @@ restart_members(struct creation *c)
 
 	for (int i = 0; i < c->n; i++)
 		if (c->member[i].restart && !can_restart(&c->member[i]))
-			progress("%s: restart it now, on its machine: %s", c->member[i].name, restart_command(&c->member[i]));
+			progress("%s: restart it now, on its machine: %s (or through its supervisor, if it has one)",
+					 c->member[i].name, restart_command(&c->member[i]));
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted before any server was restarted");
 	/* at the same time: they have no clients in common yet */

@@ -19,6 +19,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 #include "../standby/standby.h"
 
 #define CONNECT_MS		10000
@@ -37,7 +38,7 @@ is_socket(const struct member *m)
 {
 	const char *host = host_given(m);
 
-	return conninfo_option(m->given, "hostaddr") == NULL &&
+	return conninfo_option(m->given, "hostaddr") == NULL && getenv("PGHOSTADDR") == NULL &&
 		(host == NULL || host[0] == '/' || host[0] == '@' || host[0] == '\0');
 }
 
@@ -161,20 +162,32 @@ member_locate(struct member *m)
 	freeaddrinfo(list);
 }
 
+/* The environment counts if the administrator's own connection required TLS */
+static const char *
+option_in_effect(const struct member *m, const char *keyword, const char *variable)
+{
+	const char *value = conninfo_option(m->given, keyword);
+
+	return value == NULL && variable != NULL && member_wants_tls(m) ? getenv(variable) : value;
+}
+
 /* What the nodes' connection string keeps of the administrator's: how to be sure whom it talks to */
 const char *
 member_conninfo(const struct creation *c, const struct member *m, const char *password)
 {
-	static const char *const kept[] = {"hostaddr", "sslmode", "sslrootcert", "sslcrl", "gssencmode"};
+	static const char *const kept[][2] = {
+		{"hostaddr", NULL}, {"sslmode", "PGSSLMODE"}, {"sslrootcert", "PGSSLROOTCERT"}, {"sslcrl", "PGSSLCRL"},
+		{"sslcrldir", "PGSSLCRLDIR"}, {"gssencmode", "PGGSSENCMODE"}
+	};
 	const char *s = text_format("host=%s port=%s dbname=%s user=%s", conninfo_value(m->host), m->port,
 								conninfo_value(server_database(c, m)), conninfo_value(c->role));
 
 	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++)
 	{
-		const char *value = conninfo_option(m->given, kept[i]);
+		const char *value = option_in_effect(m, kept[i][0], kept[i][1]);
 
 		if (value != NULL)
-			s = text_format("%s %s=%s", s, kept[i], conninfo_value(value));
+			s = text_format("%s %s=%s", s, kept[i][0], conninfo_value(value));
 	}
 	return password == NULL ? s : text_format("%s password=%s", s, conninfo_value(password));
 }
@@ -217,7 +230,7 @@ member_wants_tls(const struct member *m)
 {
 	const char *mode = conninfo_option(m->given, "sslmode");
 
-	return mode != NULL && (strcmp(mode, "require") == 0 || strncmp(mode, "verify", 6) == 0);
+	return sslmode_requires_tls(mode != NULL || is_socket(m) ? mode : getenv("PGSSLMODE"));
 }
 
 static const char *

@@ -30,9 +30,9 @@
 
 /* Sessions of clients: not ours, not the peers' links */
 #define SESSIONS_FROM \
-	" FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend'" \
-	" AND datname = current_database() AND application_name <> 'mtm' AND application_name NOT LIKE 'multimaster%'" \
+	" FROM pg_catalog.pg_stat_activity WHERE application_name <> 'mtm' AND application_name NOT LIKE 'multimaster%'" \
 	" AND pid <> pg_backend_pid()"
+#define IS_CLIENT "backend_type = 'client backend' AND datname = current_database()"
 
 /* ---- opening ---- */
 
@@ -447,6 +447,7 @@ print_node_holders(struct drain *d)
 {
 	static const char *const shown[] = {"pid", "user", "application", "client", "state", "transaction_age"};
 	struct table *t = table_new(6, shown);
+	const char *proxied = d->nhaproxies > 0 ? "true" : "false";
 	const char *error;
 	PGconn	   *conn = cluster_connect(&d->view, d->node, &error);
 	PGresult   *result;
@@ -454,8 +455,10 @@ print_node_holders(struct drain *d)
 	if (conn == NULL)
 		return;
 	result = connection_query(conn, "SELECT pid, usename, application_name, coalesce(host(client_addr), 'local'),"
-							  " state, date_trunc('second', now() - xact_start)" SESSIONS_FROM
-							  " ORDER BY xact_start, pid", 0, NULL, d->view.timeout_ms);
+							  " CASE backend_type WHEN 'walsender' THEN 'walsender' ELSE state END,"
+							  " date_trunc('second', now() - xact_start)" SESSIONS_FROM
+							  " AND (" IS_CLIENT " OR $1::bool AND backend_type IN ('client backend', 'walsender'))"
+							  " ORDER BY backend_type DESC, xact_start, pid", 1, &proxied, d->view.timeout_ms);
 	for (int r = 0; PQresultStatus(result) == PGRES_TUPLES_OK && r < PQntuples(result); r++)
 	{
 		struct cell *row = table_row(t);
@@ -466,8 +469,26 @@ print_node_holders(struct drain *d)
 	}
 	printf("\nSessions on node %d:\n\n", d->node->id);
 	table_print(stdout, t, TABLE_ALIGNED);
+	if (d->nhaproxies > 0)
+		printf("\nOnly sessions that go through HAProxy are waited for.\n");
 	PQclear(result);
 	PQfinish(conn);
+}
+
+/* These never end on their own, and their slots do not move */
+static void
+report_replication(struct drain *d)
+{
+	const char *list;
+
+	if (d->nhaproxies == 0 ||
+		node_command(d, d->node, "SELECT string_agg(format('process %s (\"%s\", slot %s)', pid, application_name,"
+					 " coalesce(slot_name, 'none')), ', ') FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid"
+					 " WHERE application_name NOT LIKE 'multimaster%'",
+					 0, NULL, d->view.timeout_ms, &list) != MTM_EXIT_OK || list[0] == '\0')
+		return;
+	warning("node %d has replication connections, which block the drain if they go through HAProxy: %s", d->node->id, list);
+	hint("Connect subscribers and standbys directly to a node. Replication slots do not move to another node.");
 }
 
 /* The timeout of a drain: the node stays draining, nothing is broken off */
@@ -630,7 +651,8 @@ count_sessions(struct drain *d)
 	{
 		const char *answer;
 
-		if (node_command(d, d->node, "SELECT count(*)" SESSIONS_FROM, 0, NULL, d->view.timeout_ms, &answer) != MTM_EXIT_OK)
+		if (node_command(d, d->node, "SELECT count(*)" SESSIONS_FROM " AND " IS_CLIENT, 0, NULL,
+						 d->view.timeout_ms, &answer) != MTM_EXIT_OK)
 			return -1;
 		sessions = atoi(answer);
 	}
@@ -656,6 +678,8 @@ drain_wait_sessions(struct drain *d)
 			progress("node %d has no sessions%s", d->node->id, d->nhaproxies > 0 ? " through HAProxy" : "");
 			return MTM_EXIT_OK;
 		}
+		if (last < 0)
+			report_replication(d);
 		if (sessions != last)
 			progress("node %d: %d session%s left", d->node->id, sessions, sessions == 1 ? "" : "s");
 		last = sessions;

@@ -17,6 +17,7 @@
 #include "../server/connection.h"
 #include "../server/node_status.h"
 #include "../server/server_processes.h"
+#include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
 #include "run.h"
 
@@ -34,7 +35,8 @@ struct node_row
 };
 
 static void
-look_at(const struct sandbox *sb, int node, struct node_row *row, struct unreplicated *local)
+look_at(const struct sandbox *sb, int node, struct node_row *row, struct unreplicated *local,
+		struct table *problems)
 {
 	struct server_state server;
 	struct node_status status;
@@ -67,8 +69,8 @@ look_at(const struct sandbox *sb, int node, struct node_row *row, struct unrepli
 		row->connected = status.connected;
 		row->eventual = status.eventual;
 		row->differs = status.differs;
-		if (!sandbox_is_referee(sb, node))
-			(void) unreplicated_add(local, conn, node);
+		if (!sandbox_is_referee(sb, node) && unreplicated_add(local, conn, node))
+			wal_consumers_read(&local->wal, conn, node, problems);
 	}
 	PQfinish(conn);
 }
@@ -140,6 +142,8 @@ run_sandbox_status(const struct invocation *inv)
 	bool		eventual = false;
 	bool		differs = false;
 	const char *sentence;
+	const char *concern = NULL;
+	struct table *problems = problems_new();
 	struct unreplicated local;
 	enum mtm_exit rc;
 
@@ -150,7 +154,12 @@ run_sandbox_status(const struct invocation *inv)
 	local = unreplicated_new(sb.database);
 	for (int n = 1; n <= sb.servers; n++)
 	{
-		look_at(&sb, n, &rows[n], &local);
+		look_at(&sb, n, &rows[n], &local, problems);
+		if (access(text_format("%s.rebuild/rebuild.conf", sandbox_data_dir(&sb, n)), F_OK) == 0)
+		{
+			rows[n].detail = "unless it is still running, repeat \"mtm node rebuild\"";
+			concern = REBUILD_CONCERN;
+		}
 		eventual |= rows[n].eventual;
 		differs |= rows[n].differs;
 		online += rows[n].state != NULL && strcmp(rows[n].state, "online") == 0;
@@ -159,7 +168,11 @@ run_sandbox_status(const struct invocation *inv)
 	rc = health_exit(online, sb.servers, eventual);
 	if (rc == MTM_EXIT_OK && differs)
 		rc = MTM_EXIT_DIFFERENT;
-	sentence = health_sentence(online, sb.servers, eventual, differs);
+	if (concern == NULL && local.wal.at_risk)
+		concern = WAL_CONCERN;
+	if (rc == MTM_EXIT_OK && concern != NULL)
+		rc = MTM_EXIT_DEGRADED;
+	sentence = health_sentence(online, sb.servers, eventual, differs, concern);
 	if (format == TABLE_JSON)
 	{
 		fputs("{\"health\": ", stdout);
@@ -175,6 +188,8 @@ run_sandbox_status(const struct invocation *inv)
 			fputs(",\n \"proxies\": ", stdout);
 			json_rows(stdout, make_proxy_table(&sb), 1);
 		}
+		fputs(",\n \"problems\": ", stdout);
+		json_rows(stdout, problems, 1);
 		unreplicated_print_json(stdout, &local);
 		fputs("}\n", stdout);
 		return rc;
@@ -189,6 +204,9 @@ run_sandbox_status(const struct invocation *inv)
 		table_print(stdout, make_proxy_table(&sb), format);
 	}
 	if (format == TABLE_ALIGNED)
+	{
 		unreplicated_print(stdout, &local);
+		problems_print(stdout, problems);
+	}
 	return rc;
 }

@@ -200,10 +200,13 @@ last_result(PGconn *conn, int timeout_ms)
 
 /*
  * We are often a superuser, and a database's owner decides what a name means in its search_path.
- * No query of ours is worth compiling, but some look so.  $1: for this transaction only.
+ * No query of ours is worth compiling, but some look so.  Our sessions are idle during long copies.
+ * $1: for this transaction only.
  */
 #define OWN_SETTINGS \
-	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', $1), pg_catalog.set_config('jit', 'off', $1)"
+	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', $1), pg_catalog.set_config('jit', 'off', $1)," \
+	" CASE WHEN pg_catalog.current_setting('idle_session_timeout', true) IS NOT NULL" \
+	" THEN pg_catalog.set_config('idle_session_timeout', '0', $1) END"
 
 /* Marks a connection to a pool: other clients get its sessions, so no setting may stay there */
 static int

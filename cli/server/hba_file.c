@@ -45,8 +45,8 @@ add_line(struct text_buffer *to, const char *line, size_t len, const char *end)
  * The file's text with new_lines in place of the role's.  People edit it: its lines may
  * end in CR LF, the last one in nothing.
  */
-static const char *
-edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines)
+const char *
+hba_text_edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines)
 {
 	const char *end = text_line_end(text);
 	struct text_buffer block = {0};
@@ -130,7 +130,7 @@ hba_file_update(const struct server *s, const char *hba_file, const struct hba_b
 		hint("Fix the file first. Until then, the server keeps using the old rules and cannot load new ones.");
 		return MTM_EXIT_CONFIG;
 	}
-	text = edit(old, block, owner, new_lines);
+	text = hba_text_edit(old, block, owner, new_lines);
 	if (strcmp(text, old) == 0)
 		return MTM_EXIT_OK;
 	rc = replace_file(s, hba_file, text);

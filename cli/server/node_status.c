@@ -152,7 +152,7 @@ health_word(enum mtm_exit rc)
 }
 
 const char *
-health_sentence(int online, int configured, bool eventual, bool differs)
+health_sentence(int online, int configured, bool eventual, bool differs, const char *concern)
 {
 	int			spare = online - majority_of(configured);
 	const char *count = text_format("%d of %d nodes %s online", online, configured,
@@ -160,6 +160,8 @@ health_sentence(int online, int configured, bool eventual, bool differs)
 
 	if (differs && (eventual || spare >= 0))
 		return text_format("%s, but there are unresolved differences between the nodes.", count);
+	if (concern != NULL && (eventual || spare >= 0))
+		return text_format("%s, but %s.", count, concern);
 	if (configured == 1 && online == 1)
 		return "The only node is online. Use \"mtm node add\" to add another.";
 	if (eventual)

@@ -50,4 +50,7 @@ extern enum mtm_exit hba_file_update(const struct server *s, const char *hba_fil
 /* The statement that sets the level of a new cluster, without the notice about existing sessions */
 extern const char *set_consistency_sql(const char *level);
 
+/* The same edit, applied to a file's text */
+extern const char *hba_text_edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines);
+
 #endif							/* SERVER_SQL_H */

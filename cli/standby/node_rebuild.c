@@ -236,6 +236,18 @@ own_conninfo(const struct rebuild *r)
 	return NULL;
 }
 
+/* The file of a node that was added later lists only the members before it */
+static const char *
+joined_conninfo(const struct rebuild *r)
+{
+	struct standby s = r->s;
+	bool		found;
+
+	if (standby_conf_read(&s, &found) != MTM_EXIT_OK || !found || s.node_host == NULL)
+		return NULL;
+	return text_format("host=%s port=%d", conninfo_value(s.node_host), s.port);
+}
+
 static enum mtm_exit
 find_address(struct rebuild *r, const struct primary *p)
 {
@@ -246,6 +258,8 @@ find_address(struct rebuild *r, const struct primary *p)
 		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
 	if (conninfo == NULL)
 		conninfo = own_conninfo(r);
+	if (conninfo == NULL)
+		conninfo = joined_conninfo(r);
 	r->host = option_text(r->inv, OPT_NODE_HOST, conninfo ? conninfo_option(conninfo, "host") : NULL);
 	if (r->host == NULL && conninfo != NULL)
 		r->host = conninfo_option(conninfo, "hostaddr");
@@ -457,12 +471,29 @@ clear(struct rebuild *r, const struct primary *p)
 
 /* ---- copy ---- */
 
+/* Servers before release 1.6 assign the lowest free ID, which need not be the former one */
+static void
+adopt_node_id(struct rebuild *r, const struct primary *p)
+{
+	const char *id = line_value(file_read(identity_path(r), true), "node_id");
+	const char *conninfo = id ? primary_value(p, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d", atoi(id))) : NULL;
+	const char *host = conninfo ? conninfo_option(conninfo, "host") : NULL;
+	const char *port = conninfo ? conninfo_option(conninfo, "port") : NULL;
+
+	if (host == NULL || port == NULL || atoi(id) == r->number || strcmp(host, r->host) != 0 ||
+		atoi(port) != atoi(r->port ? r->port : p->port))
+		return;
+	warning("node %d has rejoined as node %s", r->number, id);
+	r->number = atoi(id);
+}
+
 /* A copy has the identity of the node that was copied, until it is a member itself */
 static bool
-has_joined(const struct rebuild *r, const struct primary *p)
+has_joined(struct rebuild *r, const struct primary *p)
 {
 	const char *id = line_value(file_read(identity_path(r), true), "node_id");
 
+	adopt_node_id(r, p);
 	return id != NULL && atoi(id) == r->number && member_value(r, p, "id") != NULL;
 }
 
@@ -528,6 +559,8 @@ begin(struct rebuild *r, const struct primary *p)
 		rc = data_check_tablespaces(r->s.dir, p);
 	if (rc == MTM_EXIT_OK)
 		rc = keep_examine(r, path_exists(identity_path(r)));
+	if (rc == MTM_EXIT_OK)
+		rc = rebuild_preflight(&r->s, p, r->own_rules);
 	if (rc == MTM_EXIT_OK)
 	{
 		rc = check_losses(r, p);
@@ -604,11 +637,15 @@ prepare_as_owner(void *arg)
 static enum mtm_exit
 make_directory(const struct rebuild *r, const char *path)
 {
-	/* also an empty one: an interrupted command may have made it */
-	if ((mkdir(path, 0700) == 0 || directory_is_empty(path)) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
+	if (mkdir(path, 0700) != 0 && errno != EEXIST)
+	{
+		fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
+		hint("Progress is recorded next to the data directory. Create %s and %s, owned by the server's user.", r->kept, r->s.side);
+		return MTM_EXIT_CONFIG;
+	}
+	/* an interrupted command may have created it */
+	if (directory_is_empty(path) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", path, strerror(errno));
-	if (access(path, F_OK) != 0)
-		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
 	return MTM_EXIT_OK;
 }
 
@@ -701,7 +738,7 @@ copy(struct rebuild *r)
 	if (r->options == NULL)
 		return run_node_add(&inv);
 	rc = standby_options(&inv, &r->s, &r->timeout_s);
-	r->s.listen = "*";
+	r->s.listen = NULL;
 	r->s.slot = true;
 	r->s.conf = r->s.dir;
 	r->s.interim_conf = true;
@@ -792,7 +829,7 @@ start_as_debian(const struct debian_server *d)
 static int
 finish_as_owner(void *arg)
 {
-	const struct rebuild *r = arg;
+	struct rebuild *r = arg;
 	struct primary p;
 	struct standby s = r->s;
 	enum mtm_exit rc;
@@ -802,6 +839,7 @@ finish_as_owner(void *arg)
 	rc = primary_open(r->inv, &s, &p);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	adopt_node_id(r, &p);
 	rc = wait_until_online(r, &p);
 	if (rc == MTM_EXIT_OK)
 		rebuilds_end(p.conn, r->host, atoi(r->port ? r->port : p.port));

@@ -196,8 +196,10 @@ static bool
 write_archiving(const struct rebuild *r, const char *path)
 {
 	const char *text = archive_override(file_read(in(r->s.dir, AUTO_CONF), true), r->s.archive_command);
+	struct stat st;
 
-	return file_write(path, text_format("%s%s", text, r->s.archive_command ? "" : conf_setting(ARCHIVE_WANTED, "on")), 0600);
+	return file_write(path, text_format("%s%s", text, r->s.archive_command ? "" : conf_setting(ARCHIVE_WANTED, "on")),
+					  stat(r->s.dir, &st) == 0 ? st.st_mode & 0640 : 0600);
 }
 
 bool

@@ -60,7 +60,7 @@
 /* Their contents are the running server's own */
 #define EMPTIED \
 	"'pg_wal', 'pg_replslot', 'pg_dynshmem', 'pg_notify', 'pg_serial', 'pg_snapshots', 'pg_stat_tmp', 'pg_subtrans'," \
-	" 'pg_multimaster/log', 'pg_multimaster/log.next'"
+	" 'base/pgsql_tmp', 'pg_multimaster/log', 'pg_multimaster/log.next'"
 
 struct remote_file
 {
@@ -86,6 +86,7 @@ struct refresh
 	const char *conninfo;
 	const char *session;		/* that has begun the backup */
 	int			max_rate_kb;	/* per second, for all processes together; 0: unlimited */
+	mode_t		mask;			/* umask that preserves the directory's group access */
 	bool		is_worker;
 	bool		has_written;	/* to the file at hand */
 	struct shared *shared;
@@ -169,7 +170,11 @@ list_files(struct refresh *r)
 		"  LATERAL (SELECT n FROM pg_ls_dir(f.path, true, false) n WHERE f.path || '/' || n ~ $1 OFFSET 0) d,"
 		"  LATERAL pg_stat_file(f.path || '/' || n, true) s"
 		" WHERE f.isdir AND f.path NOT IN (" EMPTIED "))"
-		"SELECT path, isdir, size FROM f WHERE isdir IS NOT NULL ORDER BY path COLLATE \"C\"";
+		"SELECT path, isdir, size FROM f WHERE isdir IS NOT NULL"
+		/* recovery removes temporary relations, and resets unlogged ones from their init forks */
+		" AND path !~ '^base/[0-9]+/t[0-9]'"
+		" AND NOT EXISTS (SELECT FROM f i WHERE i.path = substring(f.path, '^(base/[0-9]+/[0-9]+)(?:_fsm|_vm)?(?:[.][0-9]+)?$') || '_init')"
+		" ORDER BY path COLLATE \"C\"";
 	const char *own = DATA_OWN_PATTERN;
 	PGresult   *result = connection_query(r->conn, query, 1, &own, ANSWER_MS);
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -424,7 +429,7 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 	bool	   *same = NULL;
 	int64_t		end = 0;
 	bool		gone;
-	int			fd = open(local(r, f->path), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	int			fd = open(local(r, f->path), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0640);
 	enum mtm_exit rc;
 
 	if (fd < 0)
@@ -532,7 +537,7 @@ refresh_all(struct refresh *r)
 		rc = remove_others(r, "");
 	for (int i = 0; rc == MTM_EXIT_OK && i < r->n; i++)
 	{
-		if (r->files[i].is_dir && mkdir(local(r, r->files[i].path), 0700) != 0 && errno != EEXIST)
+		if (r->files[i].is_dir && mkdir(local(r, r->files[i].path), 0750) != 0 && errno != EEXIST)
 			rc = failed_here(r, r->files[i].path);
 	}
 	if (rc != MTM_EXIT_OK || r->files == NULL)
@@ -609,10 +614,10 @@ complete(struct refresh *r)
 	label = connection_value(r->conn, "SELECT labelfile FROM pg_backup_stop(false)", 0, ANSWER_MS);
 	if (label == NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not finish the backup: %s", PQerrorMessage(r->conn));
-	if (!file_write(local(r, "backup_label"), label, 0600))
+	if (!file_write(local(r, "backup_label"), label, 0640 & ~r->mask))
 		return MTM_EXIT_CONFIG;
 	rc = sync_directories(r);
-	fd = rc == MTM_EXIT_OK ? open(local(r, CONTROL_FILE), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600) : -1;
+	fd = rc == MTM_EXIT_OK ? open(local(r, CONTROL_FILE), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0640) : -1;
 	if (rc == MTM_EXIT_OK && (fd < 0 || write(fd, PQgetvalue(control, 0, 0), (size_t) len) != len || fsync(fd) != 0))
 		rc = failed_here(r, CONTROL_FILE);
 	if (fd >= 0)
@@ -646,6 +651,8 @@ enum mtm_exit
 refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 {
 	struct refresh r = {.dir = dir,.conninfo = p->conninfo,.conn = p->conn,.max_rate_kb = max_rate_kb,.shown_ms = clock_ms()};
+	struct stat st;
+	mode_t		old_mask;
 	enum mtm_exit rc;
 
 	if (RAND_bytes(r.key, sizeof(r.key)) != 1)
@@ -661,10 +668,13 @@ refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 	r.shared = mmap(NULL, sizeof(*r.shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (r.shared == MAP_FAILED)
 		return fail(MTM_EXIT_INTERNAL, "could not get shared memory: %s", strerror(errno));
+	r.mask = stat(dir, &st) == 0 && (st.st_mode & 0750) == 0750 ? 0027 : 0077;
+	old_mask = umask(r.mask);
 	/* a failure ends it with the connection */
 	rc = refresh_all(&r);
 	if (rc == MTM_EXIT_OK)
 		rc = complete(&r);
+	umask(old_mask);
 	if (rc == MTM_EXIT_OK)
 		progress("%.0f of %.0f MB differed, and were copied", (double) atomic_load(&r.shared->fetched) / MB,
 				 (double) r.total / MB);

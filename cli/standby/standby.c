@@ -19,6 +19,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 #include "../server/debian.h"
 #include "../server/node_status.h"
 
@@ -120,6 +121,7 @@ standby_conf_write(const struct standby *s)
 	text = conf_line(text, "name", s->name);
 	text = conf_line(text, "port", text_format("%d", s->port));
 	text = conf_line(text, "listen", s->listen);
+	text = conf_line(text, "node_host", s->node_host);
 	text = conf_line(text, "pgbin", s->pgbin);
 	text = conf_line(text, "primary", s->primary);
 	text = conf_line(text, "address", s->address);
@@ -176,6 +178,7 @@ standby_conf_read(struct standby *s, bool *found)
 	port = conf_value(text, "port");
 	s->name = conf_value(text, "name");
 	s->listen = conf_value(text, "listen");
+	s->node_host = conf_value(text, "node_host");
 	s->pgbin = conf_value(text, "pgbin");
 	s->primary = conf_value(text, "primary");
 	s->address = conf_value(text, "address");
@@ -222,6 +225,20 @@ standby_open(const struct invocation *inv, struct standby *s)
 	return rc;
 }
 
+/* The data must not travel with less protection than the administrator's own connection */
+static const char *
+tls_options_of(const struct primary *p)
+{
+	const char *mode = conninfo_option(p->conninfo, "sslmode");
+	const char *ca = conninfo_option(p->conninfo, "sslrootcert");
+
+	if (!sslmode_requires_tls(mode))
+		return "";
+	if (ca != NULL && ca[0] != '/' && path_exists(ca))
+		ca = path_absolute(ca);
+	return text_format(" sslmode=%s%s%s", mode, ca ? " sslrootcert=" : "", ca ? conninfo_value(ca) : "");
+}
+
 const char *
 standby_replication_conninfo(const struct standby *s, const struct primary *p)
 {
@@ -230,7 +247,7 @@ standby_replication_conninfo(const struct standby *s, const struct primary *p)
 								   conninfo_value(standby_passfile(s)), conninfo_value(s->name));
 
 	if (!s->tls)
-		return text;
+		return text_format("%s%s", text, tls_options_of(p));
 	return text_format("%s gssencmode=disable sslmode=verify-full sslrootcert=%s", text,
 					   conninfo_value(text_format("%s/root.crt", s->side)));
 }
@@ -319,24 +336,35 @@ standby_passfiles(void)
 		text_format("%s or %s", callers_passfile, own);
 }
 
+static const char *callers_login = NULL;
+
+const char *
+standby_login(void)
+{
+	return callers_login;
+}
+
 int
 standby_as_owner(const struct invocation *inv, const struct standby *s, int (*work) (void *arg), void *arg)
 {
-	const char *from = option_text(inv, OPT_FROM, s->primary);
+	const char *service = getenv("PGSERVICE");
 	const char *password = NULL;
-	int			node;
 	int			rc;
 
-	/* a node's number: -d says whom to ask, and the login is the same */
-	if (from != NULL && text_to_int(from, 1, MAX_NODE_ID, &node))
-		from = option_text(inv, OPT_DBNAME, "");
+	service = service ? text_copy(service) : NULL;
+	callers_login = s->primary;
+	if (option_given(inv, OPT_FROM) && (callers_login = primary_login(inv)) == NULL)
+		return MTM_EXIT_USAGE;
 	if (geteuid() != s->owner)
 		callers_passfile = standby_passfiles();
-	if (geteuid() != s->owner && getenv("PGPASSWORD") == NULL && from != NULL)
-		password = password_in_file(from);
+	if ((geteuid() != s->owner || service != NULL) && getenv("PGPASSWORD") == NULL && callers_login != NULL)
+		password = password_in_file(callers_login);
 	if (password != NULL)
 		setenv("PGPASSWORD", password, 1);
+	unsetenv("PGSERVICE");
 	rc = process_as_user(s->owner, work, arg);
+	if (service != NULL)
+		setenv("PGSERVICE", service, 1);
 	if (password != NULL)
 		unsetenv("PGPASSWORD");
 	return rc;

@@ -46,6 +46,8 @@ struct standby
 	const char *name;
 	int			port;			/* 0: the primary's */
 	const char *listen;			/* NULL: as the primary */
+	const char *node_host;		/* how other nodes reach it; NULL: it stays a standby */
+	const char *label;			/* of its base backup if it is a new server, else NULL; not kept */
 	const char *pgbin;
 	const char *primary;		/* how a superuser connects to the primary; no password */
 	const char *address;		/* in pg_hba.conf; NULL: a Unix socket */
@@ -115,8 +117,16 @@ extern const char *standby_password(const struct standby *s);
  */
 extern const char *standby_passfiles(void);	/* which are read, for a hint */
 extern int	standby_as_owner(const struct invocation *inv, const struct standby *s, int (*work) (void *arg), void *arg);
+/* Within that work: primary_login() as the caller's files define it, or else s->primary */
+extern const char *standby_login(void);
+
+/* ---- standby_create.c ---- */
+/* Given that DIR.mtm/unfinished exists: does DIR hold data that the interrupted attempt did not write? */
+extern bool standby_copy_was_replaced(const struct standby *s);
 
 /* ---- standby_primary.c ---- */
+/* The connection string in --from, or in -d if --from is a node ID.  NULL: an error was printed */
+extern const char *primary_login(const struct invocation *inv);
 /* connection_open(), asking for a password if one is wanted and there is a terminal */
 extern PGconn *open_asking(const char *conninfo, int timeout_ms, const char **error);
 /*
@@ -179,8 +189,17 @@ extern bool primary_reset(const struct primary *p, const struct granted *g);
 /* ---- standby_hba.c ---- */
 /* Writes the lines of this standby into the managed block; present false: takes them out */
 extern enum mtm_exit hba_update(const struct standby *s, const struct primary *p, bool present);
+/* The text of a pg_hba.conf without those lines */
+extern const char *hba_without(const struct standby *s, const char *text);
+
+/* ---- standby_includes.c: files that pg_hba.conf and pg_ident.conf refer to ---- */
+/* Prints those that cannot be provided, and returns their number */
+extern int	includes_check(const struct standby *s, const struct primary *p);
+extern enum mtm_exit includes_copy(const struct standby *s, const struct primary *p);
 
 /* ---- standby_copy.c ---- */
+/* The name of the backup label file in DIR, which recovery changes */
+extern const char *standby_label_file(const struct standby *s);
 /* pg_basebackup into an empty directory, with further options unless NULL */
 extern enum mtm_exit standby_copy(const struct standby *s, const struct primary *p, const char *target,
 								  const struct text_list *options);
@@ -206,8 +225,12 @@ extern bool standby_restore_user_files(const struct standby *s);
 /* ---- standby_preflight.c ---- */
 /* host: how the other nodes will reach a new one; NULL: it will be a standby */
 extern enum mtm_exit standby_preflight(const struct standby *s, const struct primary *p, const char *host);
+/* The checks that apply while the old node still exists; own_rules: it keeps its pg_hba.conf throughout */
+extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules);
 
 /* ---- standby_configure.c ---- */
+/* Removes from a new node's configuration what it needed only as a standby */
+extern bool standby_unconfigure(const struct standby *s);
 extern enum mtm_exit standby_configure(const struct standby *s, const struct primary *p);
 /*
  * Where Debian has a configuration for the directory of a new copy: puts it aside unless it

@@ -14,7 +14,9 @@
 #include "standby.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <pwd.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +30,7 @@
 #include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/debian.h"
+#include "../server/server_processes.h"
 #include "archive.h"
 
 /* Those of the machine, for which the copy has values of its own */
@@ -53,53 +56,16 @@ static const char *const recovering[][2] = {
 	{"recovery_end_command", ""}
 };
 
+/* A standby does not start with lower values than its primary */
+static const char *const capacities[] = {
+	"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",
+	"max_locks_per_transaction", NULL
+};
+
 /* The primary's for as long as it is copied */
 static const char *const passing[] = {"max_slot_wal_keep_size", NULL};
 
 /* ---- a configuration that was not copied ---- */
-
-/*
- * The files that the primary's pg_hba.conf names with @ or include, beside it: the
- * server does not start without them.  Those by absolute paths are the machine's own.
- */
-static enum mtm_exit
-supply_included(const struct standby *s, const struct primary *p, const char *rules)
-{
-	while (*rules != '\0')
-	{
-		size_t		len;
-		size_t		next = text_line(rules, &len);
-		const char *line = text_format("%.*s", (int) len, rules);
-		bool		include = strncmp(line, "include ", 8) == 0 || strncmp(line, "include_if_exists ", 18) == 0;
-
-		line = text_format("%.*s", (int) strcspn(line, "#"), line);
-		for (const char *word = line + strspn(line, " \t,"); *word != '\0';)
-		{
-			size_t		n = strcspn(word, " \t,");
-			const char *name = text_format("%.*s", (int) n, word);
-			const char *path;
-			const char *text;
-
-			word += n;
-			word += strspn(word, " \t,");
-			if (include ? strncmp(name, "include", 7) == 0 : name[0] != '@' || name[1] == '\0')
-				continue;
-			name += name[0] == '@';
-			path = text_format("%s/%s", s->conf, name);
-			if (name[0] == '/' || access(path, F_OK) == 0)
-				continue;
-			if (strchr(name, '/') != NULL)
-				return fail(MTM_EXIT_CONFIG, "the primary's pg_hba.conf includes %s, which is not copied: copy that file manually",
-							name);
-			text = primary_file(p, text_format("regexp_replace(current_setting('hba_file'), '[^/]*$', '') || %s", sql_literal(p, name)));
-			if (text == NULL || !file_write(path, text, 0600))
-				return MTM_EXIT_CONFIG;
-			progress("%s: created from the primary's configuration", path);
-		}
-		rules += next;
-	}
-	return MTM_EXIT_OK;
-}
 
 /* A file of the primary's machine may be there on this one, too, and be meant so */
 static bool
@@ -229,12 +195,72 @@ supply_configuration(const struct standby *s, const struct primary *p)
 			return fail(MTM_EXIT_CONFIG, "could not read the contents for %s from the primary", files[i].name);
 		if (!file_write(path, text_format("%s\n", text), 0600))
 			return MTM_EXIT_CONFIG;
-		if (strcmp(files[i].name, "pg_hba.conf") == 0 && supply_included(s, p, text) != MTM_EXIT_OK)
+		if (strcmp(files[i].name, "pg_hba.conf") == 0 && includes_copy(s, p) != MTM_EXIT_OK)
 			return MTM_EXIT_CONFIG;
 		if (!s->interim_conf)
 			progress("%s: created from the primary's configuration", path);
 	}
 	return MTM_EXIT_OK;
+}
+
+/* ---- settings that are in none of the primary's files ---- */
+
+/* Uses postgresql.auto.conf only if that would override postgresql.conf */
+static bool
+override_setting(const struct standby *s, const char *name, const char *value)
+{
+	const char *path = text_format("%s/postgresql.auto.conf", s->dir);
+	const char *text = file_read(path, true);
+
+	if (text == NULL || strcasestr(text, name) == NULL)
+		path = text_format("%s/postgresql.conf", s->conf);
+	return file_append(path, text_format("\n%s", conf_setting(name, value)));
+}
+
+static bool
+inherit_command_line(const struct standby *s, const struct primary *p)
+{
+	PGresult   *result = connection_query(p->conn, "SELECT name, reset_val FROM pg_settings"
+										  " WHERE source = 'command line' AND name !~ '^archive_'", 0, NULL, STANDBY_ANSWER_MS);
+	bool		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
+
+	if (!ok)
+		fail(MTM_EXIT_CONFIG, "could not read the primary's settings: %s", result_error(result, p->conn));
+	for (int i = 0; ok && i < PQntuples(result); i++)
+	{
+		const char *name = PQgetvalue(result, i, 0);
+		const char *value = PQgetvalue(result, i, 1);
+
+		/* check_certificate() deals with a missing certificate or key */
+		if (conf_is_one_of(name, places) || conf_is_one_of(name, following) ||
+			(names_a_resource(name) && !is_usable_here(name, value) &&
+			 strcmp(name, "ssl_cert_file") != 0 && strcmp(name, "ssl_key_file") != 0))
+			continue;
+		progress("%s: copied from the primary's command line", name);
+		ok = override_setting(s, name, value);
+	}
+	PQclear(result);
+	return ok;
+}
+
+/* The files may have been edited since the primary was started */
+static bool
+raise_capacities(const struct standby *s, const struct primary *p)
+{
+	for (const char *const *name = capacities; *name != NULL; name++)
+	{
+		const char *there = primary_value(p, text_format("SHOW %s", *name));
+		const char *here = standby_setting(s, *name);
+
+		if (here == NULL || there == NULL)
+			return false;
+		if (atoi(here) >= atoi(there))
+			continue;
+		progress("%s: raised to the primary's value, %s", *name, there);
+		if (!override_setting(s, *name, there))
+			return false;
+	}
+	return true;
 }
 
 /* ---- a configuration that Debian has for the directory ---- */
@@ -245,16 +271,12 @@ static const char *const conf_files[] = {"postgresql.conf", "pg_hba.conf", "pg_i
 static bool
 is_enough(const struct standby *s, const struct primary *p)
 {
-	static const char *const numbers[] = {
-		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",
-		"max_locks_per_transaction", NULL
-	};
 	const char *there = primary_value(p, "SHOW shared_preload_libraries");
 	const char *here = standby_setting(s, "shared_preload_libraries");
 
 	if (there == NULL || here == NULL || strcmp(here, there) != 0)
 		return false;
-	for (const char *const *name = numbers; *name != NULL; name++)
+	for (const char *const *name = capacities; *name != NULL; name++)
 	{
 		there = primary_value(p, text_format("SHOW %s", *name));
 		here = standby_setting(s, *name);
@@ -489,14 +511,51 @@ standby_configure(const struct standby *s, const struct primary *p)
 {
 	enum mtm_exit rc = supply_configuration(s, p);
 
+	if (rc == MTM_EXIT_OK && s->label != NULL && (strcmp(s->conf, s->dir) == 0 || s->put_aside != NULL) &&
+		!inherit_command_line(s, p))
+		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = let_us_in(s);
 	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s) || !reset_recovery(s) || !archive_detach(s) ||
-							  !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
+							  !raise_capacities(s, p) || !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = check_files(s);
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
+}
+
+/* Reverses let_us_in(), including lines that the source had for another role */
+static const char *
+without_our_login(const char *text)
+{
+	struct text_buffer rest = {0};
+
+	for (size_t len, next; *text != '\0'; text += next)
+	{
+		next = text_line(text, &len);
+		if (fnmatch("local  all  \"*\"  peer  map=mtm_standby", text_format("%.*s", (int) len, text), 0) != 0)
+			text_add(&rest, text, next);
+	}
+	return rest.len > 0 ? rest.data : "";
+}
+
+bool
+standby_unconfigure(const struct standby *s)
+{
+	static const char *const upstream[] = {"primary_conninfo", "primary_slot_name", NULL};
+	const char *settings_path = text_format("%s/postgresql.auto.conf", s->dir);
+	const char *rules_path = text_format("%s/pg_hba.conf", s->conf);
+	const char *settings = file_read(settings_path, false);
+	const char *rules = file_read(rules_path, false);
+	struct server_state state;
+
+	if (settings == NULL || rules == NULL || !conf_rewrite(settings_path, conf_without(settings, upstream)) ||
+		!conf_rewrite(rules_path, without_our_login(hba_without(s, rules))))
+		return false;
+	server_inspect(s->dir, &state);
+	if (state.postmaster != 0)
+		kill(state.postmaster, SIGHUP);
+	return true;
 }
 
 /* ---- the system's list of servers ---- */
@@ -545,7 +604,6 @@ standby_register(struct standby *s, const struct primary *p)
 {
 	const char *why = NULL;
 	const char *name;
-	const char *rules;
 	struct debian_server d;
 	enum mtm_exit rc;
 
@@ -567,8 +625,7 @@ standby_register(struct standby *s, const struct primary *p)
 	s->conf = d.conf;
 	s->log = d.log;
 	/* Debian moves the rules without the files that they include */
-	rules = file_read(text_format("%s/pg_hba.conf", s->conf), false);
-	if (rules == NULL || supply_included(s, p, rules) != MTM_EXIT_OK)
+	if (includes_copy(s, p) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	progress("%s is registered with postgresql-common as %s %s: its configuration is in %s, and it starts at boot",
 			 s->dir, d.version, d.name,

@@ -98,6 +98,8 @@ standby_copy(const struct standby *s, const struct primary *p, const char *targe
 		text_list_add(&argv, words[i]);
 	for (int i = 0; options != NULL && i < options->n; i++)
 		text_list_add(&argv, options->item[i]);
+	if (s->label != NULL)
+		text_list_add(&argv, text_format("--label=%s", s->label));
 	if (s->max_rate_kb > 0)
 		text_list_add(&argv, text_format("--max-rate=%d", s->max_rate_kb));
 	text_list_add(&argv, NULL);
@@ -120,6 +122,12 @@ standby_copy(const struct standby *s, const struct primary *p, const char *targe
 	return MTM_EXIT_OK;
 }
 
+const char *
+standby_label_file(const struct standby *s)
+{
+	return path_exists(text_format("%s/backup_label", s->dir)) ? "backup_label" : "backup_label.old";
+}
+
 bool
 standby_clear(const struct standby *s)
 {
@@ -135,7 +143,7 @@ standby_clear(const struct standby *s)
 			return false;
 		}
 	}
-	return directory_clear(s->dir);
+	return directory_clear_last(s->dir, standby_label_file(s));
 }
 
 /* ---- start and stop ---- */

@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "../base/files.h"
@@ -60,7 +61,8 @@ note_unfinished(const struct standby *s, const struct primary *p)
 {
 	const char *limit = primary_value(p, "SELECT current_setting('max_slot_wal_keep_size')");
 	bool		archives = p->archive_command[0] != '\0' && strcmp(p->archive_command, "(disabled)") != 0;
-	const char *text = text_format("name %s;\n%s%s%s%s", s->name, s->slot ? "slot\n" : "", s->sync ? "sync\n" : "",
+	const char *text = text_format("name %s;\nLABEL: %s\n%s%s%s%s", s->name, s->label,
+								   s->slot ? "slot\n" : "", s->sync ? "sync\n" : "",
 								   s->slot && limit != NULL && strcmp(limit, "-1") == 0 ? "wal_limit\n" : "",
 								   s->archive != NULL && !archives ? "archive\n" : "");
 	int			fd = open(unfinished_path(s), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
@@ -79,6 +81,29 @@ is_member(const struct standby *s)
 {
 	return access(text_format("%s/pg_multimaster/node", s->dir), F_OK) == 0 &&
 		access(text_format("%s/backup_label", s->dir), F_OK) != 0;
+}
+
+/* Each attempt gives its backup a unique label.  That file is written first and removed last. */
+bool
+standby_copy_was_replaced(const struct standby *s)
+{
+	const char *record = file_read(unfinished_path(s), true);
+	const char *line = record ? strstr(record, "LABEL: ") : NULL;
+	const char *label = file_read(text_format("%s/%s", s->dir, standby_label_file(s)), true);
+
+	/* a promoted copy may have accepted writes */
+	if (path_exists(text_format("%s/PG_VERSION", s->dir)) && !path_exists(text_format("%s/backup_label", s->dir)) &&
+		!path_exists(text_format("%s/standby.signal", s->dir)))
+		return true;
+	/* releases before 1.6 recorded no label */
+	if (line == NULL)
+		return false;
+	if (label != NULL)
+		return label[0] != '\0' && strstr(label, text_format("%.*s", (int) strcspn(line, "\n"), line)) == NULL;
+	for (const char **name = directory_names(s->dir); name != NULL && *name != NULL; name++)
+		if (strcmp(*name, "pg_wal") != 0)
+			return true;
+	return false;
 }
 
 /* Undoes it, but for a member of the cluster */
@@ -102,8 +127,7 @@ clear_unfinished(struct standby *s, const struct primary *p, struct granted *g)
 		s->name = former.name;
 		return MTM_EXIT_OK;
 	}
-	if (path_exists(text_format("%s/PG_VERSION", s->dir)) && !path_exists(text_format("%s/backup_label", s->dir)) &&
-		!path_exists(text_format("%s/standby.signal", s->dir)))
+	if (standby_copy_was_replaced(s))
 	{
 		fail(MTM_EXIT_REFUSED, "%s is no longer the copy that an interrupted attempt left: it may have data of its own", s->dir);
 		hint("If it is not needed, stop its server, remove the directory and retry.");
@@ -195,6 +219,8 @@ settle_node(struct creation *c, const struct primary *p, const struct granted *g
 	ok = standby_conf_write(&c->s) == MTM_EXIT_OK;
 	ok = primary_revoke(&c->s, p) && ok;
 	ok = primary_reset(p, g) && ok;
+	if (!standby_unconfigure(&c->s))
+		warning("the new node still has its settings as a standby, which are no longer used");
 	rebuilds_end(p->conn, c->host, c->s.port);
 	c->untidy = !ok;
 	if (c->untidy)
@@ -413,10 +439,8 @@ create(const struct invocation *inv, const char *host)
 	bool		made_side = false;
 
 	if (host != NULL)
-	{
-		c.s.listen = "*";
 		c.s.slot = true;		/* the node must keep what the copy has yet to replay */
-	}
+	c.s.label = text_format("mtm copy at %lld by process %d.", (long long) time(NULL), (int) getpid());
 	if (rc == MTM_EXIT_OK && !option_given(inv, OPT_FROM))
 	{
 		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --from: the server to copy", inv->path);

@@ -35,3 +35,9 @@ hba_update(const struct standby *s, const struct primary *p, bool present)
 
 	return hba_file_update(&server, p->hba_file, &standby_block, s->name, present ? lines_of(s) : "");
 }
+
+const char *
+hba_without(const struct standby *s, const char *text)
+{
+	return hba_text_edit(text, &standby_block, s->name, "");
+}

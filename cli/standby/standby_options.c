@@ -134,6 +134,7 @@ standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 		return MTM_EXIT_USAGE;
 	s->name = option_text(inv, OPT_STANDBY_NAME, found ? s->name : standby_default_name(s->dir));
 	s->listen = option_text(inv, OPT_LISTEN, found ? s->listen : NULL);
+	s->node_host = option_text(inv, OPT_NODE_HOST, NULL);
 	s->archive = option_text(inv, OPT_WAL_ARCHIVE, s->archive);
 	s->archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	s->address = option_text(inv, OPT_ADDRESS, s->address);
@@ -224,6 +225,66 @@ listen_as(const struct primary *p)
 	return all;
 }
 
+/* The numeric addresses of a host, each between spaces */
+static const char *
+addresses_of(const char *host)
+{
+	struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+	struct addrinfo *found;
+	const char *all = " ";
+	char		text[NI_MAXHOST];
+
+	if (getaddrinfo(host, NULL, &hints, &found) != 0)
+		return all;
+	for (const struct addrinfo *ai = found; ai != NULL; ai = ai->ai_next)
+		if (getnameinfo(ai->ai_addr, ai->ai_addrlen, text, sizeof(text), NULL, 0, NI_NUMERICHOST) == 0)
+			all = text_format("%s%s ", all, text);
+	freeaddrinfo(found);
+	return all;
+}
+
+static bool
+listens_on(const char *listen, const char *host)
+{
+	const char *wanted = addresses_of(host);
+	char	   *entries = text_copy(listen);
+
+	for (const char *entry; (entry = strsep(&entries, ", ")) != NULL;)
+	{
+		char	   *addresses;
+
+		if (strcmp(entry, "*") == 0 || (strcmp(entry, "0.0.0.0") == 0 && strchr(wanted, '.') != NULL) ||
+			(strcmp(entry, "::") == 0 && strchr(wanted, ':') != NULL))
+			return true;
+		addresses = text_copy(addresses_of(entry));
+		for (const char *address; (address = strsep(&addresses, " ")) != NULL;)
+			if (strstr(wanted, text_format(" %s ", address)) != NULL)
+				return true;
+	}
+	return false;
+}
+
+/* A node must also listen where the others will connect */
+static enum mtm_exit
+listen_for_nodes(struct standby *s, bool chosen_by_user)
+{
+	const char *host = s->node_host;
+
+	if (host[0] == '/')
+		return MTM_EXIT_OK;
+
+	/* Behind NAT, or with Debian's entry for the machine's own name, the interface is unknown. */
+	if (!is_ours(host) || strstr(addresses_of(host), " 127.0.1.1 ") != NULL)
+		s->listen = chosen_by_user ? s->listen : "*";
+	else if (!listens_on(s->listen, host))
+	{
+		if (chosen_by_user)
+			return fail(MTM_EXIT_USAGE, "--listen \"%s\" must include %s, where the other nodes will connect", s->listen, host);
+		s->listen = text_format("%s%s%s", s->listen, s->listen[0] ? "," : "", host);
+	}
+	return MTM_EXIT_OK;
+}
+
 enum mtm_exit
 standby_settle(const struct invocation *inv, struct standby *s, const struct primary *p)
 {
@@ -236,6 +297,8 @@ standby_settle(const struct invocation *inv, struct standby *s, const struct pri
 		s->port = atoi(p->port);
 	if (s->listen == NULL)
 		s->listen = listen_as(p);
+	if (s->node_host != NULL && (rc = listen_for_nodes(s, option_given(inv, OPT_LISTEN))) != MTM_EXIT_OK)
+		return rc;
 	if (!option_given(inv, OPT_ADDRESS) && s->address == NULL && p->client_address != NULL)
 		s->address = text_format("%s/%d", p->client_address, strchr(p->client_address, ':') ? 128 : 32);
 	if (p->host[0] == '/')

@@ -150,6 +150,27 @@ check_locales(const struct primary *p)
 	return bad;
 }
 
+static int
+check_user(void)
+{
+	if (getpwuid(geteuid()) != NULL)
+		return 0;
+	return complain(text_format("user %d has no name on this machine", (int) geteuid()), "Add it to /etc/passwd.");
+}
+
+/* mtm.add_node() refuses these, because the copy would compete for their slots */
+static int
+check_subscriptions(const struct primary *p)
+{
+	const char *list = primary_value(p, "SELECT string_agg(format('\"%s\" in database \"%s\"', subname, datname), ', ')"
+									 " FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled");
+
+	if (list == NULL)
+		return 0;
+	return complain(text_format("the source server has subscriptions to logical replication: %s", list),
+					"Copy another node, or disable them with ALTER SUBSCRIPTION until the new node is online.");
+}
+
 /* ---- the way from the other members to this machine ---- */
 
 /* Who has come there; NULL: nobody */
@@ -335,11 +356,22 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 enum mtm_exit
 standby_preflight(const struct standby *s, const struct primary *p, const char *host)
 {
-	int			bad = check_space(s, p) + check_libraries(s, p, host != NULL) + check_locales(p);
+	int			bad = check_space(s, p) + check_libraries(s, p, host != NULL) + check_locales(p) + check_user() +
+		includes_check(s, p);
 
 	if (host != NULL)
-		bad += check_extension(s, p) + check_cluster(s, p, host);
+		bad += check_extension(s, p) + check_subscriptions(p) + check_cluster(s, p, host);
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was created");
+	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+enum mtm_exit
+rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules)
+{
+	int			bad = check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p);
+
+	if (!own_rules)
+		bad += includes_check(s, p);
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }

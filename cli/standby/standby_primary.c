@@ -16,7 +16,9 @@
 
 #include "../base/process.h"
 #include "../base/text.h"
+#include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 #include "../server/node_status.h"
 #include "../server/server_sql.h"
 #include "archive.h"
@@ -63,17 +65,16 @@ ask_password(const char *conninfo)
 	return text_copy(line);
 }
 
-/* What of a connection is kept for the next one; the rest is libpq's defaults */
+/* Is the option stored for later connections? */
 static bool
-is_kept(const char *keyword)
+is_kept(const PQconninfoOption *o)
 {
-	static const char *const kept[] = {"host", "hostaddr", "port", "dbname", "user", "passfile",
-	"sslmode", "sslrootcert", "sslcrl", "sslcert", "sslkey", "gssencmode"};
+	static const char *const always[] = {"port", "sslmode", "gssencmode", NULL};
 
-	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++)
-		if (strcmp(keyword, kept[i]) == 0)
-			return true;
-	return false;
+	/* libpq marks secrets and debug options with a display character */
+	if (o->dispchar[0] != '\0' || strcmp(o->keyword, "application_name") == 0)
+		return false;
+	return o->compiled == NULL || strcmp(o->val, o->compiled) != 0 || conf_is_one_of(o->keyword, always);
 }
 
 /* Keyword form; options may be NULL */
@@ -83,7 +84,7 @@ join_options(const PQconninfoOption *options)
 	const char *s = "";
 
 	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-		if (o->val != NULL && o->val[0] != '\0' && is_kept(o->keyword))
+		if (o->val != NULL && o->val[0] != '\0' && is_kept(o))
 			s = text_format("%s%s%s=%s", s, s[0] ? " " : "", o->keyword, conninfo_value(o->val));
 	return s;
 }
@@ -99,21 +100,27 @@ effective_conninfo(PGconn *conn)
 	return s;
 }
 
-/* Keyword form, with more options appended; NULL: an error was printed */
-static const char *
-conninfo_with(const char *conninfo, const char *more)
+const char *
+primary_login(const struct invocation *inv)
 {
+	const char *conninfo = inv->option[OPT_FROM];
 	char	   *error = NULL;
-	PQconninfoOption *options = PQconninfoParse(conninfo, &error);
-	const char *s;
+	PQconninfoOption *options;
+	int			node;
 
+	if (text_to_int(conninfo, 1, MAX_NODE_ID, &node))
+	{
+		conninfo = option_text(inv, OPT_DBNAME, "");
+		if (conninfo[0] != '\0' && strchr(conninfo, '=') == NULL && strstr(conninfo, "://") == NULL)
+			conninfo = text_format("dbname=%s", conninfo_value(conninfo));
+	}
+	options = PQconninfoParse(conninfo, &error);
 	if (options == NULL)
 	{
 		fail(MTM_EXIT_USAGE, "not a connection string: %s", error ? error : "out of memory");
 		PQfreemem(error);
 		return NULL;
 	}
-	s = join_options(options);
 	PQconninfoFree(options);
 	if (conninfo_option(conninfo, "password") != NULL || conninfo_option(conninfo, "sslpassword") != NULL)
 	{
@@ -121,7 +128,7 @@ conninfo_with(const char *conninfo, const char *more)
 		hint("Omit the password. It is taken from PGPASSWORD or the password file (PGPASSFILE), or prompted for.");
 		return NULL;
 	}
-	return text_format("%s %s", s, more);
+	return conninfo_expand_service(conninfo);
 }
 
 PGconn *
@@ -136,20 +143,29 @@ open_asking(const char *conninfo, int timeout_ms, const char **error)
 	return conn;
 }
 
+/* The member's address with the caller's login.  Nobody may know the password of the nodes' role. */
+static const char *
+redirect_login(const char *login, PGconn *conn, const char *member)
+{
+	static const char *const credentials[] = {"user", "password", "passfile", "sslcert", "sslkey", "sslpassword", NULL};
+	static const char *const destination[] = {"host", "hostaddr", "port", "dbname", "target_session_attrs", NULL};
+	const char *result = text_format("%s %s", conninfo_omit(member, credentials), conninfo_omit(login, destination));
+
+	result = text_format("%s user=%s", result, conninfo_value(PQuser(conn)));
+	return PQconnectionUsedPassword(conn) ? text_format("%s password=%s", result, conninfo_value(PQpass(conn))) : result;
+}
+
 /* conninfo of a cluster's node by its number; NULL: an error was printed */
 static const char *
-find_node(const struct invocation *inv, int node)
+find_node(const char *login, int node)
 {
-	const char *base = conninfo_with(option_text(inv, OPT_DBNAME, ""), "");
 	const char *number = text_format("%d", node);
 	const char *found = NULL;
 	const char *error;
 	PGresult   *result;
 	PGconn	   *conn;
 
-	if (base == NULL)
-		return NULL;
-	conn = open_asking(base, STANDBY_ANSWER_MS, &error);
+	conn = open_asking(login, STANDBY_ANSWER_MS, &error);
 	if (conn == NULL)
 	{
 		fail(MTM_EXIT_CONNECT, "could not connect to look up the address of node %d: %s", node, error);
@@ -166,7 +182,7 @@ find_node(const struct invocation *inv, int node)
 	else if (PQntuples(result) == 0)
 		fail(MTM_EXIT_USAGE, "there is no node %d in the cluster", node);
 	else
-		found = text_copy(PQgetvalue(result, 0, 0));
+		found = redirect_login(login, conn, PQgetvalue(result, 0, 0));
 	PQclear(result);
 	PQfinish(conn);
 	return found;
@@ -280,8 +296,7 @@ with_tls(const struct invocation *inv, const struct standby *s, const char *conn
 		fail(MTM_EXIT_CONFIG, "the CA certificate %s cannot be read by the server's user", ca);
 		return NULL;
 	}
-	return conninfo_with(conninfo, text_format("sslmode=verify-full gssencmode=disable sslrootcert=%s",
-											   conninfo_value(realpath(ca, NULL))));
+	return text_format("%s sslmode=verify-full gssencmode=disable sslrootcert=%s", conninfo, conninfo_value(realpath(ca, NULL)));
 }
 
 static enum mtm_exit
@@ -313,16 +328,10 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --from: the server to copy", inv->path);
 		return MTM_EXIT_USAGE;
 	}
-	if (text_to_int(from, 1, MAX_NODE_ID, &node))
-	{
-		from = find_node(inv, node);
-		if (from == NULL)
-			return MTM_EXIT_CONNECT;
-		/* the login is the user's own business */
-		from = conninfo_without_secrets(from);
-	}
-	from = s->tls ? with_tls(inv, s, from) : conninfo_with(from, "");
+	from = text_to_int(from, 1, MAX_NODE_ID, &node) ? find_node(standby_login(), node) : standby_login();
 	if (from == NULL)
+		return MTM_EXIT_CONNECT;
+	if (s->tls && (from = with_tls(inv, s, from)) == NULL)
 		return MTM_EXIT_USAGE;
 	p->conn = open_asking(from, STANDBY_ANSWER_MS, &error);
 	if (p->conn == NULL)

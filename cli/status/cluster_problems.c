@@ -27,7 +27,7 @@ struct problems
 };
 
 /* node 0: it concerns all */
-static void
+static struct cell *
 add(struct problems *p, int node, const char *problem, const char *remedy, const char *if_lost)
 {
 	struct cell *row = table_row(p->table);
@@ -37,6 +37,7 @@ add(struct problems *p, int node, const char *problem, const char *remedy, const
 	row[1] = cell_text(problem);
 	row[2] = cell_text(remedy);
 	row[3] = cell_text(if_lost);
+	return row;
 }
 
 static const char *
@@ -93,6 +94,28 @@ drop_command(const struct problems *p, const struct member_state *m)
 	return text_format("mtm node drop %d%s", m->id, p->target);
 }
 
+/* The value of --from: another node, preferably one that is online */
+static const char *
+rebuild_source(const struct problems *p, const struct member_state *m)
+{
+	const struct member_state *source = NULL;
+	const char *port;
+
+	for (int i = 0; i < p->state->n; i++)
+	{
+		const struct member_state *other = &p->state->member[i];
+
+		if (other->id != m->id && strcmp(other->kind, "node") == 0 && !other->rebuild &&
+			(source == NULL || (strcmp(source->state, "online") != 0 && strcmp(other->state, "online") == 0)))
+			source = other;
+	}
+	if (source == NULL)
+		return "...";
+	port = conninfo_option(source->conninfo, "port");
+	return text_command_word(text_format("host=%s port=%s dbname=%s", conninfo_value(host_of(source)), port ? port : "5432",
+										 conninfo_value(PQdb(p->conn))));
+}
+
 /* libpq's question is answered by what we say to do */
 static const char *
 without_question(const char *error)
@@ -107,7 +130,9 @@ note_absent(struct problems *p, const struct member_state *m)
 {
 	bool		refused = m->fault != NULL && strcmp(m->fault, "not let in") == 0;
 	const char *who = strcmp(m->kind, "referee") == 0 ? "The referee" : text_format("Node %d", m->id);
+	const char *remedy = start_command(p, m, "start");
 	const char *text;
+	struct cell *row;
 
 	/* the others do not talk to it because it is none of them */
 	if (cluster_dropped(p->state))
@@ -132,13 +157,13 @@ note_absent(struct problems *p, const struct member_state *m)
 						   "%.0f %% is in use.",
 						   text, m->kept_percent);
 	if (strcmp(m->state, "disabled") == 0)
-	{
-		add(p, m->id, text, text_format("on %s: see the server log", host_of(m)), drop_command(p, m));
-		return;
-	}
-	add(p, m->id, text, refused ? text_format("on %s: see the server log; after a change of password or address: "
-											  "SELECT mtm.alter_node(%d, '...')", host_of(m), m->id) : start_command(p, m, "start"),
-		drop_command(p, m));
+		remedy = text_format("on %s: see the server log", host_of(m));
+	else if (refused)
+		remedy = text_format("on %s: see the server log; after a change of password or address: "
+							 "SELECT mtm.alter_node(%d, '...')", host_of(m), m->id);
+	row = add(p, m->id, text, remedy, drop_command(p, m));
+	if (drop_command(p, m) != NULL && !p->state->status.eventual && strcmp(m->kind, "node") == 0)
+		row[4] = cell_text(text_format("mtm node rebuild %d --dir DATADIR --from %s", m->id, rebuild_source(p, m)));
 }
 
 /* What a node that does not serve says itself */
@@ -224,18 +249,7 @@ note_service(struct problems *p, const struct member_state *m)
 static const char *
 rebuild_command(const struct problems *p, const struct member_state *m)
 {
-	const char *from = "...";
-
-	for (int i = p->state->n - 1; i >= 0; i--)
-	{
-		const struct member_state *other = &p->state->member[i];
-		const char *port = conninfo_option(other->conninfo, "port");
-
-		if (other->id != m->id && strcmp(other->kind, "node") == 0 && !other->rebuild)
-			from = text_format("host=%s port=%s dbname=%s", conninfo_value(host_of(other)), port ? port : "5432",
-							   conninfo_value(PQdb(p->conn)));
-	}
-	return text_format("on %s: mtm node rebuild --dir DATADIR --from %s", host_of(m), text_command_word(from));
+	return text_format("on %s: mtm node rebuild --dir DATADIR --from %s", host_of(m), rebuild_source(p, m));
 }
 
 /* The node that was asked has stopped working: what it knows of the others is of no use */
@@ -301,11 +315,35 @@ further_words(const struct node_status *s)
 }
 
 struct table *
+problems_new(void)
+{
+	static const char *const columns[] = {"node", "problem", "remedy", "if_lost", "to_replace"};
+
+	return table_new(5, columns);
+}
+
+void
+problems_print(FILE *out, const struct table *problems)
+{
+	for (int r = 0; r < problems->nrows; r++)
+	{
+		const struct cell *row = &problems->cells[r * problems->ncolumns];
+
+		fprintf(out, "\n%s\n", row[1].text);
+		if (row[2].text != NULL)
+			fprintf(out, "    %s\n", row[2].text);
+		if (row[4].text != NULL)
+			fprintf(out, "    if its data is lost: %s\n", row[4].text);
+		if (row[3].text != NULL)
+			fprintf(out, "    if permanently lost: %s\n", row[3].text);
+	}
+}
+
+struct table *
 cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluster_state *state)
 {
-	static const char *const columns[] = {"node", "problem", "remedy", "if_lost"};
 	struct problems p = {
-		.table = table_new(4, columns),
+		.table = problems_new(),
 		.state = state,
 		.conn = conn,
 		.target = target_words(inv),

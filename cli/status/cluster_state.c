@@ -60,7 +60,8 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		" n.id = s.writer_id AS writes, p.lag_bytes, extract(epoch FROM p.lag_time) AS lag_s,"
 		" extract(epoch FROM clock_timestamp() - p.last_heard) AS heard_s, extract(epoch FROM c.time_left) AS left_s,"
 		" c.log_kept_percent, c.rebuild_needed, s.log_bytes, to_regprocedure('mtm.stat_links()') IS NOT NULL AS has_links,"
-		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_1_6"
+		" to_regclass('mtm.stat_throttle') IS NOT NULL AS has_1_6,"
+		" substring(current_setting('multimaster.node_names', true), '(?:^| )' || n.id || '=([^ ]+)') AS name"
 		" FROM mtm.nodes() n CROSS JOIN mtm.status() s"
 		" LEFT JOIN mtm.stat_peers p USING (id) LEFT JOIN mtm.catchup c USING (id) ORDER BY n.id";
 	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
@@ -73,6 +74,7 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		struct member_state *m = &state->member[state->n++];
 
 		m->id = (int) number(result, r, "id");
+		m->name = value(result, r, "name");
 		m->kind = value(result, r, "kind");
 		m->state = value(result, r, "state");
 		m->service = value(result, r, "service");

@@ -24,7 +24,7 @@
 struct member_state
 {
 	int			id;
-	const char *name;			/* in an asynchronous cluster; NULL: it has none */
+	const char *name;			/* NULL: it has none */
 	const char *kind;			/* node, learner, referee */
 	const char *state;			/* as it says itself; "unknown" when it is not connected */
 	const char *service;		/* active, draining, out; NULL: never heard */
@@ -60,6 +60,7 @@ struct cluster_state
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
 	struct table *mismatches;	/* where the nodes are not set up alike; NULL before release 1.6 */
 	bool		rebuilding;		/* a node is missing because it is being rebuilt */
+	bool		wal_at_risk;	/* see struct wal_consumers */
 	bool		differs;		/* there is a finding, or rows were overwritten */
 };
 
@@ -82,6 +83,8 @@ extern bool cluster_dropped(const struct cluster_state *state);
  * to the node that was asked, whose login is used to ask others.
  */
 extern struct table *cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluster_state *state);
+extern struct table *problems_new(void);
+extern void problems_print(FILE *out, const struct table *problems);
 
 /* "2 and 3", "1, 2 and 3"; of the members for which that holds, *n of them */
 extern const char *cluster_list(const struct cluster_state *state, bool (*is) (const struct member_state *m), int *n);

@@ -13,6 +13,8 @@
 #include <string.h>
 
 #include "../base/text.h"
+#include "rebuilds.h"
+#include "wal_consumers.h"
 
 static bool
 is_joining(const struct member_state *m)
@@ -186,11 +188,11 @@ cluster_summary(const struct cluster_state *state)
 		return node_sentence(state);
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
-	return text_format("%s%s%s%s%s%s%s%s%s%s",
-					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs),
+	return text_format("%s%s%s%s%s%s%s%s%s",
+					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs,
+									   state->rebuilding ? REBUILD_CONCERN : state->wal_at_risk ? WAL_CONCERN : NULL),
 					   cluster_merge_error(s) ? text_format(" Node %d cannot merge changes from the other nodes.", s->id) : "",
 					   who(state, is_missing, "is not online", "are not online"),
-					   state->rebuilding ? " A rebuild has not finished." : "",
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
 					   who(state, is_draining, "is draining", "are draining"),

@@ -13,6 +13,8 @@
 
 #include "../base/table.h"
 
+#define REBUILD_CONCERN "a rebuild has not finished"
+
 /*
  * Call the first before a node is dropped in order to be rebuilt, and the second after a
  * node has joined.  They only warn if they fail, because the rebuild matters more.

@@ -110,8 +110,12 @@ short_table(const struct cluster_state *state)
 {
 	static const char *const columns[] = {"node", "state", "role", "service", "behind", "address", "name"};
 	bool		eventual = state->status.eventual;
-	struct table *t = table_new(eventual ? 7 : 6, columns);
+	bool		named = eventual;
+	struct table *t;
 
+	for (int i = 0; i < state->n; i++)
+		named |= state->member[i].name != NULL;
+	t = table_new(named ? 7 : 6, columns);
 	for (int i = 0; i < state->n; i++)
 	{
 		const struct member_state *m = &state->member[i];
@@ -124,7 +128,7 @@ short_table(const struct cluster_state *state)
 		row[3] = cell_text(m->connected ? m->service : NULL);
 		row[4] = cell_text(lag(m));
 		row[5] = cell_text(text_format("%s%s", address(m), m->id == state->status.id ? " (asked)" : ""));
-		if (eventual)
+		if (named)
 			row[6] = cell_text(m->name);
 	}
 	return t;
@@ -135,7 +139,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 		   const struct unreplicated *local, enum mtm_exit rc)
 {
 	fputs("{\"health\": ", out);
-	json_string(out, health_word(rc));
+	json_string(out, health_word(rc == MTM_EXIT_OK && state->wal_at_risk ? MTM_EXIT_DEGRADED : rc));
 	fputs(",\n \"summary\": ", out);
 	json_string(out, cluster_summary(state));
 	fprintf(out, ",\n \"my_node_id\": %d,\n \"state\": ", state->status.id);
@@ -159,21 +163,6 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 }
 
 static void
-print_problems(FILE *out, const struct table *problems)
-{
-	for (int r = 0; r < problems->nrows; r++)
-	{
-		const struct cell *row = &problems->cells[r * problems->ncolumns];
-
-		fprintf(out, "\n%s\n", row[1].text);
-		if (row[2].text != NULL)
-			fprintf(out, "    %s\n", row[2].text);
-		if (row[3].text != NULL)
-			fprintf(out, "    if permanently lost: %s\n", row[3].text);
-	}
-}
-
-static void
 print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems,
 				 const struct unreplicated *local)
 {
@@ -182,7 +171,8 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct tabl
 	unreplicated_print(out, local);
 	consistency_print(out, &local->consistency);
 	differences_print(out, state);
-	print_problems(out, problems);
+	wal_consumers_print(out, &local->wal);
+	problems_print(out, problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
 	{
 		fprintf(out, "\nChanges discarded by conflict resolution since the server started (see mtm.conflict_history):\n\n");
@@ -211,6 +201,11 @@ look(const struct invocation *inv, FILE *out)
 		state.rebuilding = rebuilds_add_problems(conn, problems);
 		rc = cluster_health(&state);
 		local = unreplicated_read(conn, &state, problems);
+		state.wal_at_risk = local.wal.at_risk;
+
+		/* A rolling restart uses --wait to ask only whether it can go on. */
+		if (rc == MTM_EXIT_OK && state.wal_at_risk && !option_given(inv, OPT_WAIT_ALL))
+			rc = MTM_EXIT_DEGRADED;
 		consistency_problems(&local.consistency, problems);
 		if (format == TABLE_JSON)
 			print_json(out, &state, problems, &local, rc);

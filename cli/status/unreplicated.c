@@ -46,61 +46,12 @@ unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
 	return ok;
 }
 
-static void
-read_archiver(PGconn *conn, int node, struct table *problems)
-{
-	static const char sql[] =
-		"SELECT CASE WHEN current_setting('archive_mode') = 'off'"
-		"  THEN CASE WHEN current_setting('" ARCHIVE_WANTED "', true) = 'on' THEN 'off' END"
-		" WHEN last_failed_time > coalesce(last_archived_time, '-infinity') THEN last_failed_wal END FROM pg_stat_archiver";
-	const char *answer = connection_value(conn, sql, 0, ANSWER_MS);
-	struct cell *row;
-
-	if (answer == NULL)
-		return;
-	row = table_row(problems);
-	row[0] = cell_int(node);
-	if (strcmp(answer, "off") == 0)
-	{
-		row[1] = cell_text(text_format("Node %d has not archived its WAL since it was rebuilt.", node));
-		row[2] = cell_text("configure a new archive and take a base backup; if no archive is needed: ALTER SYSTEM RESET " ARCHIVE_WANTED);
-		return;
-	}
-	row[1] = cell_text(text_format("Node %d cannot archive WAL file %s: its backups fall behind, and pg_wal grows.", node, answer));
-	row[2] = cell_text("see the archiver's error in its server log");
-}
-
-/* An active slot normally lags a little, so it counts only when it retains more than max_wal_size. */
-static void
-read_slots(PGconn *conn, int node, struct table *problems)
-{
-	static const char sql[] =
-		"SELECT slot_name, CASE WHEN wal_status = 'lost' THEN 'has lost WAL that its consumer needs'"
-		"  ELSE format('is %s and retains %s of WAL', CASE WHEN active THEN 'lagging' ELSE 'inactive' END, pg_size_pretty(bytes)) END"
-		" FROM pg_replication_slots,"
-		"  pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END, restart_lsn) bytes"
-		" WHERE wal_status IN ('unreserved', 'lost')"
-		"  OR bytes > pg_size_bytes(current_setting(CASE WHEN active THEN 'max_wal_size' ELSE 'wal_segment_size' END)) ORDER BY 1";
-	PGresult   *result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
-
-	for (int i = 0; i < PQntuples(result); i++)
-	{
-		const char *name = PQgetvalue(result, i, 0);
-		struct cell *row = table_row(problems);
-
-		row[0] = cell_int(node);
-		row[1] = cell_text(text_format("Replication slot \"%s\" on node %d %s.", name, node, PQgetvalue(result, i, 1)));
-		row[2] = cell_text(text_format("check its consumer; if the slot is not needed, run on that node: SELECT pg_drop_replication_slot('%s')", name));
-	}
-	PQclear(result);
-}
-
 struct unreplicated
 unreplicated_new(const char *replicated)
 {
 	static const char *const columns[] = {"node", "database"};
 
-	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns)};
+	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns),.wal = wal_consumers_new()};
 }
 
 struct unreplicated
@@ -118,8 +69,7 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
 		if (node != NULL && unreplicated_add(&u, node, m->id))
 		{
-			read_archiver(node, m->id, problems);
-			read_slots(node, m->id, problems);
+			wal_consumers_read(&u.wal, node, m->id, problems);
 			consistency_read_node(&u.consistency, node, m->id);
 		}
 		else if (m->connected)
@@ -167,6 +117,8 @@ unreplicated_print_json(FILE *out, const struct unreplicated *u)
 	json_string(out, u->replicated);
 	fputs(",\n \"not_replicated\": ", out);
 	json_rows(out, u->databases, 1);
+	fputs(",\n \"wal_consumers\": ", out);
+	json_rows(out, u->wal.table, 1);
 }
 
 void

@@ -12,15 +12,14 @@
 
 #include "cluster_state.h"
 #include "consistency.h"
-
-/* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
-#define ARCHIVE_WANTED "mtm.archive_wanted"
+#include "wal_consumers.h"
 
 struct unreplicated
 {
 	const char *replicated;		/* the cluster's database */
 	struct table *databases;	/* all others: node, database */
 	uint32_t	not_asked;		/* bit N: node N did not answer */
+	struct wal_consumers wal;
 	struct consistency consistency; /* read over the same connections */
 };
 

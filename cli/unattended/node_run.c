@@ -70,7 +70,7 @@ examine(const struct node_run *r)
 	if ((access(dir, F_OK) != 0 && errno == ENOENT) || directory_is_empty(dir))
 		return DIR_EMPTY;
 	if (has_file(r->s.side, STANDBY_UNFINISHED))
-		return member ? DIR_JOINING : DIR_COPYING;
+		return member ? DIR_JOINING : standby_copy_was_replaced(&r->s) ? DIR_FOREIGN : DIR_COPYING;
 	if (has_file(dir, "recovery.signal") || has_file(dir, "standby.signal") || has_file(dir, "backup_label"))
 		return DIR_FOREIGN;
 	if (has_file(r->work, "creating"))

@@ -184,7 +184,7 @@ setup_create_cluster(const struct node_run *r)
 {
 	const char *password = setup_path(r, "password");
 	const char *argv[] = {
-		"mtm", "cluster", "create", text_format("first=%s", peer_conninfo(r, r->self, SUPERUSER, r->database)),
+		"mtm", "cluster", "create", text_format("node1=%s", peer_conninfo(r, r->self, SUPERUSER, r->database)),
 		"--role", r->role, "--password-file", password, "--yes", "--quiet", NULL
 	};
 	struct standby s = r->s;

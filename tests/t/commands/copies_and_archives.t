@@ -106,7 +106,7 @@ is($c->query(2, 'SELECT status FROM mtm.status()'), 'online', 'is refused before
 $c->query(1, 'CREATE TABLE t (a int)');
 shell('chmod 500 own');
 my $waiting = psql_ok($third, 'CHECKPOINT', 'SELECT pg_walfile_name(pg_switch_wal())');
-ok(poll_until(40, sub { my ($code, $text) = mtm('status', '-d', $c->uri(1)); $code == 0 && $text =~ /Node 3 cannot archive/ }),
+ok(poll_until(40, sub { my ($code, $text) = mtm('status', '-d', $c->uri(1)); $code == 4 && $text =~ /Node 3 cannot archive/ }),
 	'status reports a failing archiver');
 pg_ctl('third', '-m', 'immediate', 'stop');
 shell('chmod 700 own');

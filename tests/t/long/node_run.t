@@ -152,7 +152,7 @@ stop(3, 'KILL');
 mtm_is("status on node $_", 4, qr/The rebuild of node 3 .* has not finished/, 'status', '-d', uri($_)) for 1, 2;
 start(3, '--set=archive_mode=on', '--set=multimaster.heartbeat_recv_timeout=3s');
 check_cluster('interrupted copy');
-like(mtm_ok('status', 'status', '-d', uri(1)), qr/Node 3 has not archived/, 'reports that the copy needs a new archive');
+mtm_is('the copy needs a new archive', 4, qr/Node 3 has not archived/, 'status', '-d', uri(1));
 is(value($_, 'SELECT count(*) FROM pg_replication_slots'), 0, "no slot is left on node $_") for 1 .. 3;
 
 stop(3, 'INT');

@@ -1,0 +1,33 @@
+/*-------------------------------------------------------------------------
+ *
+ * wal_consumers.h
+ *		The readers of each node's WAL: its archiver, replication slots and standbys.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef WAL_CONSUMERS_H
+#define WAL_CONSUMERS_H
+
+#include <libpq-fe.h>
+#include <stdio.h>
+
+#include "../base/table.h"
+
+/* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
+#define ARCHIVE_WANTED "mtm.archive_wanted"
+
+#define WAL_CONCERN "WAL archiving or a replication slot needs attention"
+
+struct wal_consumers
+{
+	struct table *table;		/* node, kind, name, state */
+	bool		at_risk;		/* an archiver or a slot has a problem */
+};
+
+extern struct wal_consumers wal_consumers_new(void);
+
+/* Reads one node, and adds to the table of cluster_problems() */
+extern void wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct table *problems);
+extern void wal_consumers_print(FILE *out, const struct wal_consumers *w);
+
+#endif							/* WAL_CONSUMERS_H */
