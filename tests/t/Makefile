@@ -13,6 +13,7 @@
 #	make large					a transaction of 10 million rows, see long/
 #	make limits					transactions just below and above the fixed limits of commit and apply
 #	make backups				pgBackRest restores every archived row after node add and node rebuild
+#	make administration			service files, included rules, risks in the status; the guides to migration and recovery
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
@@ -62,6 +63,9 @@ backups: tools
 	../../scripts/install-packages.sh test
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/backup_guide.t long/pgbackrest.t long/rebuild_tablespaces.t
 
+administration: tools
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/administration.t long/migration_guide.t
+
 unattended: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t
 
@@ -79,4 +83,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups unattended jobs overload comparisons pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs overload comparisons pictures clean

@@ -46,6 +46,9 @@ psql_ok($c->uri(2), 'CREATE TABLE purges (node int, at timestamptz)', 'CREATE TA
 	"CREATE PROCEDURE bill_customers() LANGUAGE sql AS 'INSERT INTO bills VALUES (current_date)'",
 	map { example($_) } 'billed_days', 'CREATE EXTENSION');
 psql_ok($c->uri(2), example('cron.schedule'));
+psql_ok($c->uri(2), 'CREATE ROLE app LOGIN', example('GRANT DELETE'));
+is(psql_ok($c->uri(2) . ' user=app', "SELECT FROM cron.schedule('own', '0 0 1 1 *', 'SELECT')", 'DELETE FROM cron.job RETURNING jobname') =~ s/^\s+//r,
+	'own', 'another role deletes only its own jobs');
 is(next_round(1 .. 3), 1, 'only the writer does the work');
 
 for my $node ($c->nodes)

@@ -1,4 +1,4 @@
-# The manual's alerting rules about differences, evaluated by Prometheus's promtool.
+# The manual's alerting rules about differences and backups, evaluated by Prometheus's promtool.
 use strict;
 use warnings;
 
@@ -25,6 +25,8 @@ write_file('rules.yml', $manual =~ /^(groups:.*?)^```/ms);
 # The alert, its metric, a harmless and an alarming value.  promtool's clock starts at 0.
 for my $case ([ 'NodesDiffer', 'mtm_unresolved_differences', 0, 1 ], [ 'RowsOverwritten', 'mtm_unacknowledged_differences', 0, 1 ],
 	[ 'NodeNeedsResume', 'mtm_quarantined', 0, 1 ], [ 'NodeNeedsResume', 'mtm_apply_stopped', 0, 1 ],
+	[ 'ArchivingFailed', 'mtm_archiving_failed', 0, 1 ], [ 'SlotStalled', 'mtm_stalled_slots', 0, 1 ],
+	[ 'RebuildUnfinished', 'mtm_unfinished_rebuilds', 0, 1 ],
 	[ 'NotFoundEqual', 'mtm_last_equal_timestamp_seconds', -8 * 86400, -16 * 86400 ])
 {
 	my ($alert, $metric, $good, $bad) = @$case;

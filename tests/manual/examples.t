@@ -1,0 +1,71 @@
+# Checks the examples of all pages against the product.  mtm must accept each command's options,
+# the shell its syntax, and the server each setting and statement.  Queries are only prepared,
+# because many would contact other machines; other statements are executed and rolled back.
+# An example that needs a new table adds it below.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/../t";
+use MtmCommand;
+use MtmServer;
+use MtmSession;
+use Test::More;
+use Text::ParseWords qw(shellwords);
+
+my $server = MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'wal_level = logical', 'fsync = off' ]);
+psql_ok($server->uri, 'CREATE EXTENSION bdr CASCADE', 'CREATE EXTENSION referee', 'CREATE DATABASE app', 'CREATE ROLE mtmuser',
+	'CREATE TABLE hits (page text NOT NULL UNIQUE)', 'CREATE TABLE log ()', 'CREATE SEQUENCE s',
+	map { "CREATE TABLE $_ (id int, balance int, seat int)" } qw(account booking mytable orders queue schema_migrations));
+my $session = MtmSession->new($server->uri);
+my %checked;
+
+sub check_statement
+{
+	my ($page, $sql) = @_;
+	# long/pg_cron.t runs those of pg_cron
+	return if $sql =~ /^(?:BEGIN|COMMIT)\b|cron\b/;
+	my $command = $sql =~ /^(?:SELECT|INSERT|UPDATE|DELETE|WITH)\b/ ? "PREPARE p AS $sql" : $sql;
+	$command = "DROP $1 IF EXISTS $2" . ($1 eq 'ROLE' ? '' : ' CASCADE') . "; $sql" if $sql =~ /^CREATE (EXTENSION|ROLE) (\w+)/;
+	$command = "DROP EXTENSION bdr; $sql" if $sql =~ /^DROP EXTENSION multimaster/;
+	$command = "BEGIN; $command" if $sql !~ /^(?:ALTER SYSTEM|CREATE DATABASE|VACUUM)\b/;
+	$session->send($command);
+	is(($session->receive)[1], '', "$page: " . $sql =~ s/\n.*//sr);
+	$session->query('ROLLBACK; DEALLOCATE ALL');
+	return $checked{statements}++;
+}
+
+sub check_command
+{
+	my ($page, $line) = @_;
+	my @words = shellwords($line);
+	my ($code, $text) = mtm(@words, '--help');
+
+	# Nobody knows the password of mtmuser.
+	ok(@words && $code == 0 && $line !~ /\.\.\.|(?:user=|-U |\/\/)mtmuser/, "$page: mtm $line") or diag($code ? $text : 'cannot be typed');
+	return $checked{commands}++;
+}
+
+chdir "$FindBin::Bin/../.." or die $!;
+for my $page (glob 'README.md docs/*.md docs/*/*.md')
+{
+	my $text = slurp($page);
+	while ($text =~ /^ *```(\w*)\n(.*?)^ *```/msg)
+	{
+		my ($language, $block) = ($1, $2);
+		is(system('sh', '-n', '-c', $block), 0, "$page: shell syntax") if $language eq 'sh';
+		$block =~ s/\\\n\s*//g;
+
+		my $sql = $language eq 'sql' ? $block : $block =~ /^ERROR:/m ? '' : join "\n", $block =~ /^\w+[=-]# (.*)/mg;
+		$sql =~ s/(?:^|\s)-- .*//mg;
+		my @statements = $sql =~ /\s*((?:\$\$.*?\$\$|'[^']*'|[^;])+);/sg;
+		push @statements, map { "ALTER SYSTEM SET $_" } $block =~ /^([a-z_.]+ = (?:'.*?'|\S+))/mg if $language ne 'python';
+		check_statement($page, $_) for @statements;
+
+		my @commands = $block =~ /(?:^(?:\$ )?|\$\(|-- )mtm ((?:"[^"\n]*"|'[^'\n]*'|[^\n|>#)&;])+)/mg;
+		check_command($page, $_) for grep { !/\[--|\bCOMMAND\b/ } @commands;
+	}
+}
+cmp_ok($checked{$_}, '>', 80, "$checked{$_} $_ were found") for qw(commands statements);
+
+done_testing();
