@@ -788,7 +788,12 @@ serve_server(void)
 static void
 idle_until_shutdown(void)
 {
-	mtm_shared->node_state = ORDER_NODE_DISABLED;
+	MtmMemberStatus *self = &mtm_shared->member[node.node_id];
+
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	mtm_shared->node_state = self->state = ORDER_NODE_DISABLED;
+	self->connected = self->status_known = true;
+	LWLockRelease(mtm_shared->status_lock);
 	while (!is_removed())
 	{
 		drain_inbox(mtm_clock_ms());
