@@ -39,6 +39,7 @@
 
 #include "../agree/agree.h"
 #include "../capture/capture.h"
+#include "../guard/guard.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
 #include "ddl_private.h"
@@ -124,7 +125,8 @@ mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, 
 		(access == OAT_POST_CREATE || access == OAT_POST_ALTER) && mtm_capture_active())
 		check_publication(class, object);
 	if (is_change(access, arg) && object >= FirstNormalObjectId && !creating_extension &&
-		!allowSystemTableMods && mtm_capture_active() && mtm_own_extension_has(class, object))
+		!allowSystemTableMods && !mtm_own_tables_allow_statement() && mtm_capture_active() &&
+		mtm_own_extension_has(class, object))
 	{
 		ObjectAddress address;
 

@@ -28,4 +28,7 @@ extern void mtm_own_tables_query(const QueryDesc *query, int eflags);
 extern void mtm_own_tables_utility(MtmUtility *call);
 extern void mtm_own_tables_transaction(XactEvent event);
 
+/* Is the running statement allowed on our tables?  Since PostgreSQL 17, it calls the object access hook. */
+extern bool mtm_own_tables_allow_statement(void);
+
 #endif							/* MTM_GUARD_H */

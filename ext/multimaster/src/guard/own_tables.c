@@ -45,6 +45,9 @@ static const struct
 
 static bool committing = false;
 
+/* The innermost utility statement is an ALTER TABLE that check_alter_table() allows on any table */
+static bool alters_harmlessly = false;
+
 void
 mtm_own_tables_transaction(XactEvent event)
 {
@@ -159,20 +162,37 @@ check_clause(Node *clause)
 		check_name(((PartitionCmd *) clause)->name, ANY_CHANGE);
 }
 
-static void
-check_alter_table(const AlterTableStmt *stmt)
+/* pg_dump writes these, and they do not affect our own access */
+static bool
+is_harmless(const AlterTableStmt *stmt)
 {
 	ListCell   *lc;
 
 	foreach(lc, stmt->cmds)
 	{
-		const AlterTableCmd *cmd = lfirst_node(AlterTableCmd, lc);
+		AlterTableType type = lfirst_node(AlterTableCmd, lc)->subtype;
 
-		/* pg_dump writes these, and they do not affect our own access */
-		if (cmd->subtype != AT_DisableTrigAll && cmd->subtype != AT_EnableTrigAll && cmd->subtype != AT_EnableRowSecurity)
-			check_name(stmt->relation, ANY_CHANGE);
-		check_clause(cmd->def);
+		if (type != AT_DisableTrigAll && type != AT_EnableTrigAll && type != AT_EnableRowSecurity)
+			return false;
 	}
+	return true;
+}
+
+bool
+mtm_own_tables_allow_statement(void)
+{
+	return alters_harmlessly;
+}
+
+static void
+check_alter_table(const AlterTableStmt *stmt)
+{
+	ListCell   *lc;
+
+	if (!is_harmless(stmt))
+		check_name(stmt->relation, ANY_CHANGE);
+	foreach(lc, stmt->cmds)
+		check_clause(lfirst_node(AlterTableCmd, lc)->def);
 }
 
 /* PostgreSQL refuses to drop the tables themselves */
@@ -265,7 +285,19 @@ check_statement(Node *stmt)
 void
 mtm_own_tables_utility(MtmUtility *call)
 {
+	Node	   *stmt = call->pstmt->utilityStmt;
+	const bool	outer = alters_harmlessly;
+
 	if (mtm_capture_active())
-		check_statement(call->pstmt->utilityStmt);
-	mtm_utility_next(call);
+		check_statement(stmt);
+	alters_harmlessly = IsA(stmt, AlterTableStmt) && is_harmless((AlterTableStmt *) stmt);
+	PG_TRY();
+	{
+		mtm_utility_next(call);
+	}
+	PG_FINALLY();
+	{
+		alters_harmlessly = outer;
+	}
+	PG_END_TRY();
 }
