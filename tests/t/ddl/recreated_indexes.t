@@ -28,6 +28,23 @@ $c->query(1, 'ALTER TABLE p ALTER n TYPE bigint');
 $c->everywhere_is(q{SELECT inhparent::regclass FROM pg_inherits WHERE inhrelid = 'p1_expr_idx'::regclass}, 'plus',
 	'the indexes of a partition keep their names');
 
+if (postgres_version() >= 17)
+{
+	$c->query(1, <<'SQL');
+CREATE TABLE g (id int, n int GENERATED ALWAYS AS (id) STORED) PARTITION BY LIST (id);
+CREATE TABLE g1 PARTITION OF g DEFAULT;
+DO $$ BEGIN FOR i IN 1..200 LOOP EXECUTE format('CREATE DOMAIN filler%s AS g', i); END LOOP; END $$;
+CREATE INDEX g_plus ON g ((n + 1));
+DO $$ BEGIN FOR i IN 1..200 LOOP EXECUTE format('DROP DOMAIN filler%s', i); END LOOP; END $$;
+SQL
+	$c->sync;
+	$c->query(2, $_) for 'VACUUM (INDEX_CLEANUP ON) pg_depend', 'CREATE INDEX g_minus ON g ((n - 1))';
+	$c->sync;
+	$c->query(1, 'ALTER TABLE g ALTER n SET EXPRESSION AS (-id)');
+	$c->everywhere_is(q{SELECT inhparent::regclass FROM pg_inherits WHERE inhrelid = 'g1_expr_idx'::regclass}, 'g_plus',
+		'also after SET EXPRESSION');
+}
+
 # --- node 2 has not finished a DROP INDEX CONCURRENTLY
 
 $c->query(1, 'CREATE TABLE t (id int, n int); CREATE TABLE busy (id int)');

@@ -1,5 +1,5 @@
-# What PostgreSQL 17 brought and a cluster must get along with: transaction_timeout
-# and event triggers on login.
+# Features of PostgreSQL 17 and 18 in a synchronous cluster: login event triggers,
+# transaction_timeout and temporal foreign keys.
 
 use strict;
 use warnings;
@@ -14,6 +14,20 @@ plan skip_all => 'only PostgreSQL 17 and later have them' if postgres_version() 
 
 my $TIMEOUT_S = 4;
 my $c = MtmCluster->new;
+
+# --- the check after a repair finds a period that the parents cover only in part
+
+if (postgres_version() >= 18)
+{
+	my $violations = q{SELECT detail FROM mtm.check_foreign_keys('{room}', 10)};
+	$c->query(1, q{CREATE TABLE room (id int4range, valid int4range, PRIMARY KEY (id, valid WITHOUT OVERLAPS));
+		CREATE TABLE booking (room int4range, valid int4range, FOREIGN KEY (room, PERIOD valid) REFERENCES room);
+		INSERT INTO room VALUES ('[1,2)', '[1,5)'), ('[1,2)', '[5,9)');
+		INSERT INTO booking VALUES ('[1,2)', '[1,3)'), ('[1,2)', '[3,7)')});
+	is($c->query(1, $violations), '', 'two parents can cover a period together');
+	$c->query(1, q{SET session_replication_role = replica; DELETE FROM room WHERE valid = '[5,9)'});
+	is($c->query(1, $violations), 'Key (room, valid)=("[1,2)","[3,7)") is not present in table "room".', 'one of them does not');
+}
 
 # --- a login trigger that writes does not keep the nodes from finding each other
 

@@ -17,6 +17,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/dependency.h"
+#include "catalog/pg_constraint.h"
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_trigger.h"
 #include "catalog/pg_type.h"
@@ -39,6 +40,8 @@ typedef struct Link
 static const Link links[] = {
 	/* a foreign key has triggers on both of its tables */
 	{TriggerRelationId, TriggerRelidNameIndexId, Anum_pg_trigger_tgrelid, Anum_pg_trigger_tgconstrrelid},
+	/* one that is NOT ENFORCED has none, but ALTER TABLE on the referencing table can enforce it */
+	{ConstraintRelationId, ConstraintRelidTypidNameIndexId, Anum_pg_constraint_conrelid, Anum_pg_constraint_confrelid},
 	{InheritsRelationId, InheritsRelidSeqnoIndexId, Anum_pg_inherits_inhrelid, Anum_pg_inherits_inhparent},
 	{InheritsRelationId, InheritsParentIndexId, Anum_pg_inherits_inhparent, Anum_pg_inherits_inhrelid},
 };

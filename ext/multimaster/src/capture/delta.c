@@ -122,7 +122,10 @@ is_checked(Relation rel, AttrNumber attnum)
 	Bitmapset  *attrs = NULL;
 
 	for (int i = 0; constr != NULL && i < constr->num_check; i++)
-		pull_varattnos(stringToNode(constr->check[i].ccbin), 1, &attrs);
+	{
+		if (mtm_check_is_enforced(&constr->check[i]))
+			pull_varattnos(stringToNode(constr->check[i].ccbin), 1, &attrs);
+	}
 	return bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, attrs);
 }
 
@@ -143,7 +146,7 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 
 	if (att->atttypid != INT2OID && att->atttypid != INT4OID && att->atttypid != INT8OID && att->atttypid != NUMERICOID)
 		return "a delta column that is not of type smallint, integer, bigint or numeric";
-	if (!att->attnotnull)
+	if (!mtm_has_no_nulls(rel, att))
 		return "a delta column that may be null";
 	if (att->attgenerated != '\0')
 		return "a generated delta column";

@@ -27,6 +27,7 @@
 #include "catalog/catalog.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_constraint.h"
 #include "catalog/pg_index.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
@@ -261,7 +262,7 @@ mtm_substitute_key_may_change(Oid relid)
 	table_close(table, AccessShareLock);
 }
 
-/* In these two, the caches still show the state before the current command */
+/* In these three, the caches still show the state before the current command */
 static void
 note_index(ObjectAccessType access, Oid indexid)
 {
@@ -300,12 +301,37 @@ note_column(Oid relid, AttrNumber attnum)
 	}
 }
 
+/* Since PostgreSQL 18, NOT NULL is a constraint, and its changes are not reported for the column */
+static void
+note_constraint(ObjectAccessType access, Oid constraint)
+{
+	Relation	catalog = table_open(ConstraintRelationId, AccessShareLock);
+	HeapTuple	tuple = find_row(catalog, constraint);
+	Form_pg_constraint form = tuple != NULL ? (Form_pg_constraint) GETSTRUCT(tuple) : NULL;
+
+	table_close(catalog, AccessShareLock);
+	if (form == NULL || form->contype != 'n' || !form->convalidated || !is_users_relation(form->conrelid))
+		return;
+	/* VALIDATE CONSTRAINT admits writers, and those that wait at the gate have already looked up the key */
+	if (access == OAT_POST_ALTER)
+	{
+		Relation	table = table_open(form->conrelid, AccessShareLock);
+
+		if (!OidIsValid(mtm_primary_key_index(table)))
+			LockRelationOid(form->conrelid, ShareLock);
+		table_close(table, AccessShareLock);
+	}
+	mtm_substitute_key_may_change(form->conrelid);
+}
+
 void
 mtm_key_seed_object_access(ObjectAccessType access, Oid class, Oid object, int sub)
 {
 	bool		drops = access == OAT_DROP && class == RelationRelationId && sub == 0;
 	bool		alters = access == OAT_POST_ALTER && class == IndexRelationId;
 
+	if (class == ConstraintRelationId && mtm_key_seeds_are_in_use())
+		note_constraint(access, object);
 	if ((class != RelationRelationId && class != IndexRelationId) || !mtm_key_seeds_are_in_use())
 		return;
 	if (drops || alters || (access == OAT_POST_CREATE && sub == 0))

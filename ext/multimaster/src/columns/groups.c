@@ -22,6 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/partcache.h"
 
+#include "../compat/foreign_key.h"
 #include "../compat/relation.h"
 #include "columns.h"
 
@@ -73,10 +74,13 @@ constraint_columns(Relation rel)
 	ListCell   *lc;
 
 	for (int i = 0; constr != NULL && i < constr->num_check; i++)
-		sets = lappend(sets, columns_in(rel, stringToNode(constr->check[i].ccbin)));
+	{
+		if (mtm_check_is_enforced(&constr->check[i]))
+			sets = lappend(sets, columns_in(rel, stringToNode(constr->check[i].ccbin)));
+	}
 	foreach(lc, RelationGetIndexList(rel))
 		sets = lappend(sets, columns_tied_by_index(rel, lfirst_oid(lc)));
-	foreach(lc, RelationGetFKeyList(rel))
+	foreach(lc, mtm_enforced_foreign_keys(rel))
 	{
 		const ForeignKeyCacheInfo *key = lfirst(lc);
 		Bitmapset  *columns = NULL;
@@ -120,8 +124,11 @@ mtm_constrained_dependent(Relation rel, AttrNumber attnum)
 {
 	for (int other = 1; other <= RelationGetNumberOfAttributes(rel); other++)
 	{
+		Form_pg_attribute att = TupleDescAttr(RelationGetDescr(rel), other - 1);
+
+		/* The merge checks NOT NULL only for the values that it computes, that is, for stored columns */
 		if (is_generated(rel, other) && bms_is_member(attnum, mtm_generated_inputs(rel, other)) &&
-			mtm_column_is_constrained(rel, other))
+			(mtm_column_is_constrained(rel, other) || (att->attnotnull && mtm_is_virtual(att))))
 			return other;
 	}
 	return InvalidAttrNumber;

@@ -30,6 +30,17 @@
 	index_beginscan((heap), (index), (snapshot), (n_keys), 0)
 #endif
 
+/* Does this ALTER TABLE subcommand drop and recreate the indexes and constraints of its column? */
+static inline bool
+mtm_recreates_dependents(const AlterTableCmd *cmd)
+{
+#if PG_VERSION_NUM >= 170000
+	if (cmd->subtype == AT_SetExpression)
+		return true;
+#endif
+	return cmd->subtype == AT_AlterColumnType;
+}
+
 /* Anew, with writers kept out; leaves it valid */
 static inline void
 mtm_reindex_index(Oid index)

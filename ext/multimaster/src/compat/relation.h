@@ -26,6 +26,13 @@
 #define mtm_is_virtual(att)	false
 #endif
 
+/* A CHECK constraint can be NOT ENFORCED */
+#if PG_VERSION_NUM >= 180000
+#define mtm_check_is_enforced(check)	((check)->ccenforced)
+#else
+#define mtm_check_is_enforced(check)	true
+#endif
+
 /* A NOT NULL constraint can be NOT VALID */
 #if PG_VERSION_NUM >= 180000
 #define mtm_has_no_nulls(rel, att) \

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * index_names.c
- *		Makes ALTER COLUMN TYPE name the indexes of partitions alike on all nodes.
+ *		Makes ALTER COLUMN TYPE and SET EXPRESSION name the indexes of partitions alike on all nodes.
  *
  * PostgreSQL recreates partitioned indexes in the physical order of pg_depend, and generates new names
  * for the indexes of the partitions.  Which one becomes t_expr_idx and which t_expr_idx1 can therefore
@@ -21,6 +21,7 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
+#include "../compat/index.h"
 #include "ddl_private.h"
 
 typedef struct ChildIndex
@@ -151,7 +152,7 @@ retyped_partitions(AlterTableStmt *stmt)
 	Oid			table;
 
 	foreach(lc, stmt->cmds)
-		retypes |= lfirst_node(AlterTableCmd, lc)->subtype == AT_AlterColumnType;
+		retypes |= mtm_recreates_dependents(lfirst_node(AlterTableCmd, lc));
 	if (!retypes || XactReadOnly || get_rel_relkind(RangeVarGetRelid(stmt->relation, NoLock, true)) != RELKIND_PARTITIONED_TABLE)
 		return NIL;
 	table = AlterTableLookupRelation(stmt, AccessExclusiveLock);

@@ -35,6 +35,7 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+#include "../compat/index.h"
 #include "../concurrent/concurrent.h"
 #include "ddl.h"
 
@@ -162,7 +163,7 @@ before_alter_table(const AlterTableStmt *stmt, int kinds)
 
 	foreach(lc, stmt->cmds)
 	{
-		if (lfirst_node(AlterTableCmd, lc)->subtype == AT_AlterColumnType)
+		if (mtm_recreates_dependents(lfirst_node(AlterTableCmd, lc)))
 			kinds |= UNIQUE_COPIES | OTHER_COPIES;
 	}
 	drop_leftovers((const Node *) stmt, kinds | BEING_DROPPED);

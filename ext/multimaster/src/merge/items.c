@@ -24,6 +24,7 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
+#include "../compat/foreign_key.h"
 #include "../compat/relation.h"
 #include "resolution.h"
 
@@ -159,7 +160,7 @@ static void
 read_constraints(MtmItemTable *table)
 {
 	ResultRelInfo *relinfo = table->relinfo;
-	List	   *keys = foreign_keys ? copyObject(RelationGetFKeyList(table->rel)) : NIL;
+	List	   *keys = foreign_keys ? mtm_enforced_foreign_keys(table->rel) : NIL;
 	ListCell   *lc;
 
 	table->constraints = palloc0(sizeof(MtmConstraint) * (relinfo->ri_NumIndices + list_length(keys)));

@@ -24,6 +24,7 @@
 #include "utils/ruleutils.h"
 #include "utils/syscache.h"
 
+#include "../compat/foreign_key.h"
 #include "../util/util.h"
 #include "../verify/verify.h"
 
@@ -102,6 +103,11 @@ orphans_query(HeapTuple constraint, StringInfo names)
 		if (OidIsValid(collation))
 			appendStringInfo(join, " COLLATE %s", generate_collation_name(collation));
 	}
+	/* the parents that overlap the period must also cover it */
+	if (mtm_has_period(key))
+		appendStringInfo(join, " HAVING c.%s OPERATOR(pg_catalog.<@) pg_catalog.range_agg(p.%s)",
+						 quote_identifier(get_attname(key->conrelid, child[n - 1], false)),
+						 quote_identifier(get_attname(key->confrelid, parent[n - 1], false)));
 	return psprintf("SELECT ROW(%s)::pg_catalog.text COLLATE pg_catalog.\"C\", pg_catalog.count(*) OVER () FROM %s c"
 					" WHERE ROW(%s) IS NOT NULL AND NOT EXISTS (SELECT FROM %s p WHERE %s) GROUP BY 1 ORDER BY 1",
 					columns->data, from_item(key->conrelid), columns->data, from_item(key->confrelid), join->data);
@@ -136,9 +142,9 @@ list_orphans(MtmRow *row, HeapTuple constraint, int max_rows, const ErrorData *e
 										 RelationGetRelationName(parent)));
 
 	/* there are other violations, such as a partly null key under MATCH FULL */
-	if (SPI_processed == 0)
+	if (SPI_processed == 0 && error != NULL)
 		add_violation(row, key, error->detail != NULL ? error->detail : error->message);
-	else
+	else if (SPI_processed > 0)
 	{
 		int64		total = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 2, &isnull));
 
@@ -174,10 +180,13 @@ mtm_check_foreign_keys(PG_FUNCTION_ARGS)
 		Form_pg_constraint key = (Form_pg_constraint) GETSTRUCT((HeapTuple) lfirst(lc));
 		ErrorData  *error = mtm_attempt(validate, key);
 
-		/* it may have been dropped meanwhile */
-		if (error == NULL || !SearchSysCacheExists1(CONSTROID, ObjectIdGetDatum(key->oid)))
+		/* validate() accepts a period that is only partly covered */
+		if (error == NULL && !mtm_has_period(key))
 			continue;
-		if (error->sqlerrcode != ERRCODE_FOREIGN_KEY_VIOLATION)
+		/* it may have been dropped meanwhile */
+		if (!SearchSysCacheExists1(CONSTROID, ObjectIdGetDatum(key->oid)))
+			continue;
+		if (error != NULL && error->sqlerrcode != ERRCODE_FOREIGN_KEY_VIOLATION)
 			ReThrowError(error);
 		list_orphans(&row, lfirst(lc), Max(PG_GETARG_INT32(1), 1), error);
 	}
