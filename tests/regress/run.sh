@@ -33,15 +33,31 @@ mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
 export NODE1=${uris[0]} NODE2=${uris[1]} NODE3=${uris[2]}
 export REGRESS_INCLUDE=$here/include
 
+# The second word of a line in the schedule: a major version, or an option of the server's build
+server_has()
+{
+	local condition answer
+
+	case $1 in
+		'') return ;;
+		icu) condition="to_regcollation('\"und-x-icu\"') IS NOT NULL" ;;
+		lz4) condition="'lz4' = ANY (enumvals) FROM pg_settings WHERE name = 'default_toast_compression'" ;;
+		*) condition="current_setting('server_version_num')::int / 10000 >= $1" ;;
+	esac
+	answer=$(psql -XAt -d "$NODE1" -c "SELECT $condition") || exit
+	[ "$answer" = t ]
+}
+
 cd "$here"
 tests=("$@")
 if [ ${#tests[@]} = 0 ]; then
-	mapfile -t tests < schedule
-	# what only newer versions of PostgreSQL know
-	major=$("${PG_CONFIG:-pg_config}" --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')
-	for version in 17 18; do
-		[ "$major" -lt $version ] || tests+=("pg$version")
-	done
+	while read -r name requirement; do
+		if server_has "$requirement"; then
+			tests+=("$name")
+		elif [[ $requirement != [0-9]* ]]; then
+			echo "$name.sql .. skipped: this build of PostgreSQL lacks $requirement"
+		fi
+	done <schedule
 fi
 "$regress" --inputdir="$here" --outputdir="$here" --bindir="${PGBIN:-$(pg_config --bindir)}" \
 	--use-existing --dbname=regression --host=127.0.0.1 --port="$port" --user=postgres \

@@ -41,7 +41,7 @@ use MtmSession;
 use MtmVerdict qw(forbid_retry in_time timed_out);
 use MtmWire;
 
-our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version expect_kills in_time timed_out);
+our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version postgres_has expect_kills in_time timed_out);
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));
@@ -76,6 +76,16 @@ sub postgres_version
 	my $pg_config = $ENV{PG_CONFIG} // 'pg_config';
 	my ($version) = qx('$pg_config' --version) =~ /(\d+)/;
 	return $version;
+}
+
+# Was PostgreSQL built with this optional library, 'ICU' or 'LZ4'?
+sub postgres_has
+{
+	my ($library) = @_;
+	my $pg_config = $ENV{PG_CONFIG} // 'pg_config';
+	chomp(my $dir = qx('$pg_config' --includedir-server));
+	open my $header, '<', "$dir/pg_config.h" or die "$dir/pg_config.h: $!";
+	return scalar grep { /^#define USE_$library 1/ } <$header>;
 }
 
 # Calls the code until it is true; false when that took too long

@@ -40,7 +40,7 @@ sub quick_value
 	local ($@, $SIG{PIPE}) = ('', 'IGNORE');
 	my $socket = IO::Socket::INET->new(PeerAddr => $part{host}, PeerPort => $part{port}) // return;
 	my $self = bless { socket => $socket, in => '' };
-	my $startup = pack 'N (Z*)*', 196608, user => $part{user}, database => $part{dbname}, %settings, '';
+	my $startup = pack 'N (Z*)*', 196608, user => $part{user}, database => $part{dbname}, application_name => 'psql', %settings, '';
 	my ($sent, $value);
 
 	$socket->syswrite(pack('N', 4 + length $startup) . $startup);

@@ -8,7 +8,7 @@ setup
 	INSERT INTO parent VALUES (1, 0), (2, 0);
 	CREATE TABLE long_parent (id text PRIMARY KEY, v int);
 	CREATE TABLE long_child (id int PRIMARY KEY, p text NOT NULL REFERENCES long_parent);
-	SET default_toast_compression = lz4;
+	DO $$ BEGIN SET default_toast_compression = lz4; EXCEPTION WHEN invalid_parameter_value THEN /* built without LZ4 */ END $$;
 	INSERT INTO long_parent VALUES (repeat('x', 1000), 0);
 	RESET default_toast_compression;
 }

@@ -6,7 +6,12 @@
 CREATE SCHEMA ca;
 SET search_path = ca;
 CREATE TYPE mood AS ENUM ('sad', 'ok');
+SELECT to_regcollation('"und-x-icu"') IS NOT NULL AS has_icu \gset
+\if :has_icu
 CREATE COLLATION german (provider = icu, locale = 'de');
+\else
+CREATE COLLATION german FROM "C";
+\endif
 CREATE TABLE src (id int PRIMARY KEY, m mood, t varchar(10) COLLATE german, n numeric(8,2), a mood[]);
 INSERT INTO src SELECT g, 'ok', 't' || g, g, '{sad}' FROM generate_series(1, 5) g;
 CREATE TABLE c1 AS SELECT *, random() AS r, now() AS ts, clock_timestamp() AS ct FROM src;

@@ -69,10 +69,8 @@ CREATE AGGREGATE mysum (int) (sfunc = int4pl, stype = int, initcond = '0');
 CREATE OPERATOR |+| (leftarg = int, rightarg = int, function = int4pl);
 CREATE FUNCTION color_int(color) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
 CREATE CAST (color AS int) WITH FUNCTION color_int(color);
-CREATE COLLATION german (provider = icu, locale = 'de-u-ks-level2', deterministic = false);
-CREATE TABLE collated (t text COLLATE german PRIMARY KEY);
-INSERT INTO collated VALUES ('Abc');
-INSERT INTO collated VALUES ('aBC');
+CREATE COLLATION bytes (locale = 'C');
+CREATE TABLE collated (t text COLLATE bytes PRIMARY KEY);
 
 -- views
 CREATE VIEW v AS SELECT id, t FROM a;

@@ -13,7 +13,6 @@ CREATE EXTENSION btree_gist SCHEMA k;
 SET search_path = k;
 CREATE TYPE mood AS ENUM ('sad', 'ok');
 CREATE TYPE unused AS (a int);
-CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 CREATE TABLE parent (id int PRIMARY KEY, alt int UNIQUE, n int DEFAULT 0);
 CREATE TABLE child (id int PRIMARY KEY, p int REFERENCES parent ON DELETE CASCADE, q int REFERENCES parent (alt));
 CREATE TABLE strict_child (id int PRIMARY KEY, p int REFERENCES parent);
@@ -39,7 +38,14 @@ CREATE TABLE num (k numeric PRIMARY KEY);
 CREATE TABLE flt (k float8 PRIMARY KEY);
 CREATE TABLE chr (k char(5) PRIMARY KEY);
 CREATE TABLE ci (k citext PRIMARY KEY);
+SELECT to_regcollation('"und-x-icu"') IS NOT NULL AS has_icu \gset
+\if :has_icu
+CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 CREATE TABLE coll (k text COLLATE nocase PRIMARY KEY);
+\else
+-- without ICU, case 605 only repeats that of citext
+CREATE TABLE coll (k citext PRIMARY KEY);
+\endif
 CREATE TABLE enu (k mood PRIMARY KEY);
 CREATE TABLE enua (k mood[] PRIMARY KEY);
 CREATE TABLE moved (k int PRIMARY KEY, n int) PARTITION BY RANGE (k);

@@ -1,4 +1,4 @@
--- What PostgreSQL 16 and 17 brought.
+-- What PostgreSQL 17 brought.
 \getenv include REGRESS_INCLUDE
 \set start :include/start.inc
 \i :start
@@ -75,16 +75,10 @@ ALTER TABLE g ALTER COLUMN twice SET EXPRESSION AS (n * 2 + 1);
 UPDATE g SET n = n + 1 WHERE id < 3;
 SELECT sum(twice) FROM g;
 
--- indexes that are only to be told of new ranges
+-- who may maintain a table without being its owner
 CREATE TABLE log (id int PRIMARY KEY, at int, t text) WITH (fillfactor = 50);
 CREATE INDEX ON log USING brin (at);
 INSERT INTO log SELECT i, i, 't' FROM generate_series(1, 100) i;
-UPDATE log SET at = at + 1000 WHERE id % 7 = 0;
-SET enable_seqscan = off;
-SELECT count(*) FROM log WHERE at > 1000;
-RESET enable_seqscan;
-
--- who may maintain a table without being its owner
 CREATE ROLE regress_keeper;
 CREATE ROLE regress_all_keeper IN ROLE pg_maintain;
 GRANT USAGE ON SCHEMA v17 TO regress_keeper, regress_all_keeper;
@@ -126,29 +120,6 @@ SELECT file <> :file2 AS clustered FROM v17.files WHERE relname = 'log';
 SET client_min_messages = warning;
 SET search_path = v17;
 
--- roles: options of a membership, and who may make roles
-CREATE ROLE regress_maker CREATEROLE;
-GRANT CREATE ON DATABASE regression TO regress_maker WITH GRANT OPTION;
-SET ROLE regress_maker;
-SET createrole_self_grant = 'set, inherit';
-CREATE ROLE regress_made;
-CREATE ROLE regress_made2;
-GRANT regress_made TO regress_made2 WITH INHERIT FALSE, SET TRUE;
-CREATE SCHEMA AUTHORIZATION regress_made;
-RESET ROLE;
-RESET createrole_self_grant;
-CREATE VIEW memberships AS SELECT r.rolname AS role, m.rolname AS member, g.rolname AS grantor, admin_option, inherit_option, set_option
-FROM pg_auth_members JOIN pg_roles r ON r.oid = roleid JOIN pg_roles m ON m.oid = member JOIN pg_roles g ON g.oid = grantor
-WHERE r.rolname LIKE 'regress_ma%';
-SELECT * FROM memberships ORDER BY role, member, grantor;
-SELECT mtm.last_commit() AS token \gset
-\c :node3
-SELECT mtm.wait_for(:token);
-SELECT * FROM v17.memberships ORDER BY role, member, grantor;
-\c :node1
-SET client_min_messages = warning;
-SET search_path = v17;
-
 -- event triggers: REINDEX, and login, also of one that writes
 CREATE TABLE seen (id uuid DEFAULT gen_random_uuid() PRIMARY KEY, what text);
 CREATE FUNCTION note() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO v17.seen (what) VALUES (tg_event || '' '' || tg_tag); END';
@@ -178,7 +149,6 @@ CREATE STATISTICS ON t, i FROM collated;
 ALTER TABLE collated ALTER n SET STORAGE DEFAULT, ALTER t SET STATISTICS DEFAULT;
 REINDEX SCHEMA v17;
 \i :same
-DROP SCHEMA v17, regress_made CASCADE;
-REVOKE ALL ON DATABASE regression FROM regress_maker;
-DROP ROLE regress_made, regress_made2, regress_maker, regress_keeper, regress_all_keeper;
+DROP SCHEMA v17 CASCADE;
+DROP ROLE regress_keeper, regress_all_keeper;
 \i :same

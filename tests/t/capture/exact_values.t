@@ -48,10 +48,6 @@ CREATE FUNCTION rough_out(rough) RETURNS cstring IMMUTABLE STRICT LANGUAGE c AS 
 CREATE TYPE rough (input = rough_in, output = rough_out, like = float8);
 CREATE TYPE place AS (url citext);
 CREATE TABLE estimate (v rough, a rough[]);
-CREATE TABLE staging (url citext COMPRESSION lz4, urls citext[] COMPRESSION lz4);
-CREATE TABLE link (url citext UNIQUE, urls citext[] UNIQUE, p place UNIQUE);
-CREATE TABLE page (id int PRIMARY KEY, hits int, url text COMPRESSION lz4);
-CREATE INDEX ON page (coalesce(url, ''));
 SQL
 	my $list = join ', ', map { "$values[$_] AS v$_" } 0 .. $#values;
 	$c->query(1, "CREATE TABLE t AS SELECT 1 AS id, $list; ALTER TABLE t ADD PRIMARY KEY (id)");
@@ -66,19 +62,29 @@ SQL
 	  for q{'1.2345'}, q{NULL, '{1, 1.2345}'};
 	is(($c->try(1, q{INSERT INTO estimate VALUES ('1.2345'::rough::text::rough)}))[1], '', "$mode: the hint works");
 
-	$c->query(1, "INSERT INTO staging VALUES ($long, ARRAY[$long]); INSERT INTO link SELECT url, urls, ROW(url)::place FROM staging");
-	$c->everywhere_is('SELECT length(url), length(urls[1]), length((p).url) FROM link', '300160|300160|300160',
-		"$mode: values that fit into an index only with lz4");
+  SKIP:
+	{
+		skip 'the server lacks LZ4', 3 unless postgres_has('LZ4');
+		$c->query(1, <<'SQL');
+CREATE TABLE staging (url citext COMPRESSION lz4, urls citext[] COMPRESSION lz4);
+CREATE TABLE link (url citext UNIQUE, urls citext[] UNIQUE, p place UNIQUE);
+CREATE TABLE page (id int PRIMARY KEY, hits int, url text COMPRESSION lz4);
+CREATE INDEX ON page (coalesce(url, ''));
+SQL
+		$c->query(1, "INSERT INTO staging VALUES ($long, ARRAY[$long]); INSERT INTO link SELECT url, urls, ROW(url)::place FROM staging");
+		$c->everywhere_is('SELECT length(url), length(urls[1]), length((p).url) FROM link', '300160|300160|300160',
+			"$mode: values that fit into an index only with lz4");
 
-	# An old snapshot on node 2 keeps its page full, so that updates are HOT on node 1 only.
-	$c->query(1, q{INSERT INTO page SELECT 1, 0, string_agg('&item=' || i, '') FROM generate_series(1, 700) i});
-	cmp_ok($c->query(1, 'SELECT pg_column_size(url) FROM page'), '>', 2704, "$mode: the stored value is too large for an index");
-	$c->sync;
-	my $reader = $c->session(2, setup => [ 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1' ]);
-	my $writer = $c->session(1);
-	my $hits = grep { $writer->state('UPDATE page SET hits = hits + 1') eq '' } 1 .. 150;
-	$c->everywhere_is('SELECT hits, length(url) FROM page', "$hits|6192", "$mode: yet it is inserted and updated");
-	$_->close for $reader, $writer;
+		# An old snapshot on node 2 keeps its page full, so that updates are HOT on node 1 only.
+		$c->query(1, q{INSERT INTO page SELECT 1, 0, string_agg('&item=' || i, '') FROM generate_series(1, 700) i});
+		cmp_ok($c->query(1, 'SELECT pg_column_size(url) FROM page'), '>', 2704, "$mode: the stored value is too large for an index");
+		$c->sync;
+		my $reader = $c->session(2, setup => [ 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1' ]);
+		my $writer = $c->session(1);
+		my $hits = grep { $writer->state('UPDATE page SET hits = hits + 1') eq '' } 1 .. 150;
+		$c->everywhere_is('SELECT hits, length(url) FROM page', "$hits|6192", "$mode: yet it is inserted and updated");
+		$_->close for $reader, $writer;
+	}
 
 	next if $mode eq 'eventual';
 	$c->query(1, q{CREATE TABLE keyless (p pair, s seg[]); INSERT INTO keyless (s) VALUES ('{1.234561}'), ('{1.234562}'), ('{1.234563}')});

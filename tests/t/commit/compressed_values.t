@@ -65,8 +65,12 @@ for my $mode ('synchronous', 'eventual')
 	$arrives->('on its way to another one', 'UPDATE parted SET id = 11, v = long(10);', 'parted', 11, 'long(10)');
 	$arrives->('from a table that does not compress', 'CREATE TEMPORARY TABLE own (LIKE plain INCLUDING STORAGE); '
 			. 'INSERT INTO own VALUES (12, long(11)); INSERT INTO parted TABLE own;', 'parted', 12, 'long(11)');
-	$arrives->('with another method', 'SET default_toast_compression = lz4; INSERT INTO parted VALUES (13, long(12));', 'parted', 13, 'long(12)');
-	$c->everywhere_is('SELECT pg_column_compression(v) FROM parted WHERE id = 13', 'lz4', "$mode: which all nodes keep");
+  SKIP:
+	{
+		skip 'the server lacks LZ4', 2 unless postgres_has('LZ4');
+		$arrives->('with another method', 'SET default_toast_compression = lz4; INSERT INTO parted VALUES (13, long(12));', 'parted', 13, 'long(12)');
+		$c->everywhere_is('SELECT pg_column_compression(v) FROM parted WHERE id = 13', 'lz4', "$mode: which all nodes keep");
+	}
 
 	$c->query(1, 'INSERT INTO plain VALUES (1, long(13))');
 	$c->everywhere_is('SELECT v = long(13), pg_column_compression(v) FROM plain', 't|', "$mode: a value that is stored as it is");

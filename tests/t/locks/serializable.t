@@ -15,10 +15,9 @@ my $WRITE = 'INSERT INTO sink VALUES (1)';
 
 $one->query(<<'SQL');
 CREATE TYPE mood AS ENUM ('sad', 'ok');
-CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 CREATE TABLE t (id int PRIMARY KEY, a bigint, b int, s varchar, ch char(4), n numeric, f real, d date, m mood, tags int[], p point, v int, u uuid, ts timestamptz);
 CREATE INDEX ON t (u); CREATE INDEX ON t (ts); CREATE INDEX ON t (s text_pattern_ops);
-CREATE INDEX ON t (a DESC, b); CREATE INDEX ON t (s); CREATE INDEX ON t (s COLLATE nocase); CREATE INDEX ON t (lower(s));
+CREATE INDEX ON t (a DESC, b); CREATE INDEX ON t (s); CREATE INDEX ON t (lower(s));
 CREATE INDEX ON t (ch); CREATE INDEX ON t (n); CREATE INDEX ON t (f); CREATE INDEX ON t (d) WHERE v > 0; CREATE INDEX ON t (m);
 CREATE INDEX ON t USING gin (tags); CREATE INDEX ON t USING gist (p);
 CREATE TABLE child (id int REFERENCES t);
@@ -30,6 +29,8 @@ CREATE SCHEMA old; CREATE TABLE old.r (x int);
 CREATE FUNCTION count_t() RETURNS bigint STABLE PARALLEL SAFE LANGUAGE plpgsql AS 'BEGIN RETURN count(*) FROM t; END';
 SELECT lo_from_bytea(1, 'a'), lo_from_bytea(2, 'b')
 SQL
+$c->query(1, q{CREATE COLLATION nocase (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+	CREATE INDEX ON t (s COLLATE nocase)}) if postgres_has('ICU');
 
 sub commit { my ($session, $sql) = @_; return $session->query("$BEGIN; $sql; COMMIT"); }
 sub finish { my ($session, $sql) = @_; my $state = $session->state("$sql; COMMIT"); $session->query('ROLLBACK'); return $state; }
@@ -75,7 +76,7 @@ for my $case (
 	[ 'f > 1e30', add(f => "'NaN'") ],
 	[ "s = 'x'", add(s => "'x'"), add(s => "'X'") ],
 	[ "s > 'x'", add(s => "'y'") ],
-	[ "s = 'x' COLLATE nocase", add(s => "'X'") ],
+	postgres_has('ICU') ? [ "s = 'x' COLLATE nocase", add(s => "'X'") ] : (),
 	[ "s ~>~ 'abcdefgh1' AND s ~<~ 'b'", add(s => "'abcdefgh2'"), add(s => "'abc'") ],
 	[ "u > '${\(7 x 32)}'", add(u => "'${\(8 x 32)}'"), add(u => "'${\(6 x 32)}'") ],
 	[ "SET LOCAL timezone = 9; SELECT FROM t WHERE ts >= date '2020-01-02'", add(ts => "'2020-01-01 15:00Z'"), add(ts => "'2020-01-01 14:59Z'") ],

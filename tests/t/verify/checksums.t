@@ -53,7 +53,7 @@ UPDATE bulk SET v = 0 WHERE id = 14999;
 UPDATE bulk SET v = -1 WHERE id <= 1000;
 UPDATE parts SET long = overlay(long PLACING 'x' FROM 9000);
 -- the same values, stored in other ways
-SET default_toast_compression = lz4;
+SELECT set_config(name, 'lz4', false) FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
 UPDATE t SET packed = packed || '' WHERE id BETWEEN 20 AND 24;
 ALTER TABLE t ALTER packed SET STORAGE EXTERNAL;
 UPDATE t SET packed = packed || '' WHERE id >= 25;

@@ -15,7 +15,7 @@ open STDIN, '<', '/dev/null' or die "/dev/null: $!";
 my $LONG = q{(SELECT string_agg(md5(g::text), '') FROM generate_series(1, 400) g)};
 my $ODD = q{"odd '""; \name"};
 my @TABLES = (qw(vals child keyless no_columns parts many fired view pg_largeobject pg_largeobject_metadata), $ODD);
-my $CONTENTS = join ' UNION ALL ', map {"SELECT md5(string_agg(x::text, '' ORDER BY x::text)) FROM $_ x"} @TABLES;
+my $CONTENTS = 'SELECT ' . join ', ', map {"(SELECT md5(string_agg(x::text, '' ORDER BY x::text)) FROM $_ x)"} @TABLES;
 
 sub repair_is
 {
