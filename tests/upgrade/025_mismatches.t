@@ -21,7 +21,8 @@ for my $node ($c->nodes)
 	MtmRelease->present->start($c, $node);
 	$c->wait_online(60) or die "node $node is not online with the present release\n";
 }
-$c->query(1, 'ALTER EXTENSION multimaster UPDATE');
+# A check that starts before the commit cannot see the new objects.
+$c->query(1, 'BEGIN; ALTER EXTENSION multimaster UPDATE; SELECT pg_sleep(3); COMMIT');
 $c->everywhere_is('SELECT count(*) FROM mtm.collations', 1, 'the update records the default collation');
 
 ok(poll_until(120, sub { $c->query(1, 'SELECT count(*) FROM mtm.mismatches()') == 2 }), 'the check runs by itself');

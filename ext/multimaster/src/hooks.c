@@ -374,6 +374,7 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 		return;
 	mtm_commit_locks_released(commit);
 	mtm_early_locks_released(commit);
+	mtm_match_locks_released();
 	/* a statement that commits on its way goes on in the next transaction */
 	mtm_involved = ActivePortal != NULL;
 }

@@ -59,6 +59,9 @@ extern void mtm_warn_of_partition_keys(void);
 
 /* ---- monitor.c ---- */
 
+/* At the end of a top-level transaction */
+extern void mtm_match_locks_released(void);
+
 /* Polled by one permanent process, which then starts a worker; does no I/O */
 extern bool mtm_match_poll(void);
 

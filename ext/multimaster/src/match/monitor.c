@@ -43,6 +43,7 @@ typedef struct Monitor
 } Monitor;
 
 static Monitor *monitor;
+static bool check_requested = false;
 
 static void
 init_area(void *memory)
@@ -146,10 +147,19 @@ publish(const MtmSurvey *survey, bool confirm)
 
 /* ---- in the background ---- */
 
+/* Takes effect when the transaction ends: an earlier check would not see its changes. */
 void
 mtm_match_request_check(void)
 {
-	schedule(SOON_MS);
+	check_requested = true;
+}
+
+void
+mtm_match_locks_released(void)
+{
+	if (check_requested)
+		schedule(SOON_MS);
+	check_requested = false;
 }
 
 bool
