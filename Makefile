@@ -7,6 +7,7 @@
 #	make check		every test; installs what is missing, as root
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
+#	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make sim SEEDS=1000
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server
@@ -91,6 +92,11 @@ check-versions:
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/versions check
 
+check-parallel: installed
+	scripts/install-packages.sh test
+	$(MAKE) -C tests/t parallel
+	MTM_TEST_PARALLEL=single tests/run-all.sh regress isolation differential t
+
 check-packages:
 	$(MAKE) -C tests/packages use
 
@@ -112,4 +118,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-packages sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-parallel check-packages sim differential bench pgregress soak failover hooks docs clean

@@ -13,6 +13,8 @@ from session import PATIENCE, Session
 
 COMMON_SETTINGS = ["fsync=off", "jit=off", "shared_buffers=32MB", "max_wal_size=128MB", "max_prepared_transactions=4",
                    "max_connections=40", "max_locks_per_transaction=32"]
+if os.environ.get("MTM_TEST_PARALLEL"):
+    COMMON_SETTINGS.append(f"multimaster.debug_parallel_apply={os.environ['MTM_TEST_PARALLEL']}")
 
 # A setting that changes the meaning of statements also needs an entry in session.BASELINE.
 NODE_SETTINGS = {

@@ -16,6 +16,7 @@
 #	make administration			service files, included rules, risks in the status; the guides to migration and recovery
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
+#	make parallel				readers check the commit order while apply workers are killed
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
@@ -73,6 +74,9 @@ jobs: tools
 	../../scripts/install-packages.sh jobs
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/preferred_writer.t long/pg_cron.t
 
+parallel: tools
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/parallel_kills.t
+
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
@@ -83,4 +87,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs overload comparisons pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs parallel overload comparisons pictures clean

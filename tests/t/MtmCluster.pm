@@ -18,6 +18,7 @@
 # Environment: MTM (the command), MTM_TEST_SECONDS (length of a load, default
 # 10), MTM_TEST_PORT (first port to try, default 7700), MTM_TEST_LEADER (node
 # that leads when a test begins; who that is is left to chance without it),
+# MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
 # MTM_TEST_LIMIT (seconds after which a test is given up, default 600; 0: never).
 package MtmCluster;
 
@@ -147,6 +148,7 @@ sub new
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', 'mydb', ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
 			($options{consistency} ? ('--consistency', $options{consistency}) : ()),
+			($ENV{MTM_TEST_PARALLEL} ? ('--set', "multimaster.debug_parallel_apply=$ENV{MTM_TEST_PARALLEL}") : ()),
 			map { ('--set', $_) } @{ $options{set} // [] });
 		$self->set_programs($pgbin);
 	}

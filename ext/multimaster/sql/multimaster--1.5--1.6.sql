@@ -78,6 +78,17 @@ AS 'MODULE_PATHNAME', 'mtm_proxy_confirm' LANGUAGE C VOLATILE;
 CREATE FUNCTION mtm.proxy_unlock(keep int, after_index int8) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_proxy_unlock' LANGUAGE C VOLATILE STRICT;
 
+-- ---- parallel apply ----
+
+CREATE FUNCTION mtm.get_apply_workers(OUT pid int, OUT task text, OUT first_index int8, OUT last_index int8,
+	OUT waits_for text, OUT awaited_index int8, OUT transactions int8, OUT commits int8, OUT rollbacks int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_apply_workers' LANGUAGE C VOLATILE ROWS 16;
+
+CREATE VIEW mtm.apply_workers AS SELECT * FROM mtm.get_apply_workers();
+COMMENT ON VIEW mtm.apply_workers IS 'what each apply worker of this node does and waits for';
+GRANT SELECT ON mtm.apply_workers TO PUBLIC;
+
 -- ---- results of comparisons ----
 
 CREATE FUNCTION mtm.comparison_status(

@@ -211,6 +211,8 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
 	bool		resumed = mtm_read_consistency == MTM_READ_STRONG && mtm_reads_resume();
 
+	if (mtm_am_applier)
+		mtm_user_code_runs_query(query);
 	if (mtm_am_applier && mtm_user_code_is_replayed(query))
 	{
 		/* the receiver is started all the same: SPI wants its empty result */

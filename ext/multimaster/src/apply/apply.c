@@ -45,6 +45,7 @@
 #include "../wal/wal.h"
 #include "apply_private.h"
 #include "early_private.h"
+#include "parallel_private.h"
 
 /* A batch is one local transaction for several entries */
 #define BATCH_MAX_ENTRIES	256
@@ -68,19 +69,6 @@
 #define TRIAL_ATTEMPTS		3
 #define TRIAL_LOST_RACES	50
 #define TRIAL_RETRY_MAX_MS	200
-
-typedef struct Batch
-{
-	uint64		last;			/* applied so far */
-	uint64		transactions;
-	uint64		rows;
-	uint64		bytes;
-	uint64		until_ms;		/* it takes no further entry then */
-	TimestampTz commit_time;	/* of the last transaction */
-	MtmChangeReader *reader;	/* of all its entries; NULL: no local transaction was started */
-	MtmTwoPhase two_phase;		/* how it ends, if not with COMMIT */
-	bool		own;			/* clients of this node wrote it; see changes_origin() */
-} Batch;
 
 typedef enum Failure
 {
@@ -237,8 +225,18 @@ mtm_apply_note_entry(uint64 index, const struct wire_txid *txid)
 	mtm_apply_position.lasting = mtm_apply_position.retry && trouble.lasting;
 }
 
-static void
-apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
+void
+mtm_apply_reach_entry(uint64 index, uint64 term, const struct wire_entry *entry)
+{
+	if (index > noted_upto)
+	{
+		noted_upto = index;
+		mtm_early_passed(index, term, entry);
+	}
+}
+
+void
+mtm_batch_apply_entry(MtmBatch *batch, uint64 index, const struct wire_entry *entry, MtmChangeFunction apply)
 {
 	MtmEntryStream stream;
 	MtmChange	change;
@@ -256,7 +254,7 @@ apply_entry(uint64 index, const struct wire_entry *entry, Batch *batch)
 	while (mtm_change_read(batch->reader, &change))
 	{
 		CHECK_FOR_INTERRUPTS();
-		batch->rows += (skips ? mtm_skip_apply_change : mtm_apply_change) (&change, batch_context, &batch->two_phase);
+		batch->rows += (skips ? mtm_skip_apply_change : apply) (&change, batch_context, &batch->two_phase);
 		MemoryContextReset(mtm_change_context);
 	}
 	if (skips)
@@ -335,16 +333,49 @@ mtm_apply_forget(void)
 	mtm_differences_forget();
 }
 
-/* The local transaction for these entries, or for the first of them */
-static void
-open_batch(uint64 from, uint64 upto, Batch *batch)
+void
+mtm_batch_open(MtmBatch *batch)
 {
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 	mtm_tables_begin_batch(batch_context);
 	batch->reader = mtm_change_reader_create(batch_context, mtm_entries_stream_read, NULL);
-	mtm_read_ahead(from, upto, batch->reader);
-	batch->until_ms = mtm_lease_clock_ms() + BATCH_MAX_MS;
+}
+
+void
+mtm_batch_commit(MtmBatch *batch, bool only_fragments)
+{
+	if (batch->reader != NULL)
+	{
+		mtm_tables_close_all();
+		mtm_apply_commit(batch->last, batch->commit_time, &batch->two_phase, batch->own);
+		mtm_count_applied(batch->transactions, batch->rows);
+		pgstat_report_stat(false);
+	}
+	else if (batch->last > mtm_turn_applied())
+	{
+		/* passed over: nothing in it is to be committed (turn.c, T4) */
+		if (!only_fragments)
+			mtm_turn_record(batch->last);
+		mtm_turn_end_commit(batch->last);
+	}
+	MemoryContextSwitchTo(TopMemoryContext);
+	MemoryContextReset(batch_context);
+}
+
+void
+mtm_batch_abort(void)
+{
+	mtm_apply_forget();
+	AbortOutOfAnyTransaction();
+	mtm_applier_lock_lost();
+	mtm_entries_close();
+	debug_query_string = NULL;
+	memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
+	MemoryContextSwitchTo(TopMemoryContext);
+	MemoryContextReset(mtm_change_context);
+	MemoryContextReset(entry_context);
+	MemoryContextReset(batch_context);
 }
 
 /*
@@ -365,7 +396,7 @@ mtm_batch_is_full(uint64 transactions, uint64 bytes)
  * (node/position.c, P2), so the two kinds cannot share one.
  */
 static bool
-changes_origin(const Batch *batch, const struct wire_entry *entry)
+changes_origin(const MtmBatch *batch, const struct wire_entry *entry)
 {
 	return XLogLogicalInfoActive() && batch->own != (entry->txid.origin == mtm_my_id());
 }
@@ -375,10 +406,11 @@ changes_origin(const Batch *batch, const struct wire_entry *entry)
  * transaction, and make them visible.
  */
 static void
-apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
+apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 {
 	uint64		index;
 	bool		only_fragments = true;
+	TimestampTz began = mtm_steady_time();
 
 	batch->last = from - 1;
 	current = (MtmFailedEntry) {.index = from};
@@ -402,8 +434,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 			batch->last = index;
 			break;
 		}
-		changes = mtm_entries_read(index, &entry, &term) &&
-			(entry.len > 0 || (entry.flags & WIRE_TXN_LARGE));
+		changes = mtm_entries_read(index, &entry, &term) && mtm_entry_has_changes(&entry);
 		alone = (entry.flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE |
 								WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)) != 0 ||
 			wire_entry_plain_len(&entry) > ALONE_BYTES;
@@ -414,11 +445,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 		if (entry.kind == WIRE_ENTRY_TXN && entry.txid.origin == mtm_my_id())
 			mtm_recheck_note_replay(index);
 		only_fragments &= (entry.kind == WIRE_ENTRY_FRAGMENT);
-		if (index > noted_upto)
-		{
-			noted_upto = index;
-			mtm_early_passed(index, term, &entry);
-		}
+		mtm_apply_reach_entry(index, term, &entry);
 		if (changes)
 		{
 			if ((entry.flags & WIRE_TXN_LARGE) && mtm_early_finish(index, &entry))
@@ -428,9 +455,13 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 				break;
 			}
 			if (batch->reader == NULL)
-				open_batch(index, alone ? index : Min(upto, index + max_entries - 1), batch);
+			{
+				mtm_batch_open(batch);
+				mtm_read_ahead(index, alone ? index : Min(upto, index + max_entries - 1), batch->reader);
+				batch->until_ms = mtm_lease_clock_ms() + BATCH_MAX_MS;
+			}
 			current.origin = entry.txid.origin;
-			apply_entry(index, &entry, batch);
+			mtm_batch_apply_entry(batch, index, &entry, mtm_apply_change);
 			mtm_throttle_apply_reached(index);
 			if (alone)
 				max_entries = 0;
@@ -438,24 +469,10 @@ apply_batch(uint64 from, uint64 upto, int max_entries, Batch *batch)
 		batch->last = index;
 	}
 
-	if (batch->reader != NULL)
-	{
-		mtm_tables_close_all();
-		mtm_apply_commit(batch->last, batch->commit_time, &batch->two_phase, batch->own);
-		mtm_count_applied(batch->transactions, batch->rows);
-		pgstat_report_stat(false);
-	}
-	else if (batch->last > mtm_turn_applied())
-	{
-		/* passed over: nothing in it is to be committed (turn.c, T4) */
-		if (!only_fragments)
-			mtm_turn_record(batch->last);
-		mtm_turn_end_commit(batch->last);
-	}
+	mtm_batch_commit(batch, only_fragments);
 	mtm_throttle_apply_reached(batch->last);
 	mtm_early_sweep();
-	MemoryContextSwitchTo(TopMemoryContext);
-	MemoryContextReset(batch_context);
+	mtm_dispatch_note_work(mtm_steady_time() - began, batch->transactions);
 }
 
 /* ---- failures ---- */
@@ -538,7 +555,7 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 		trouble.reported = false;
 	}
 	/* the cause is in an entry that the batch had come to; and lost races come in runs */
-	trouble.alone_upto = Max(trouble.alone_upto, Min(upto, Max(noted_upto, from + BATCH_FEW_ENTRIES)));
+	trouble.alone_upto = Max(trouble.alone_upto, Min(upto, Max(Min(noted_upto, from + BATCH_MAX_ENTRIES), from + BATCH_FEW_ENTRIES)));
 	trouble.attempts++;
 	if (failure == FAILURE_DIFFERENCE || failure == FAILURE_OTHER)
 		trouble.lasting = true;
@@ -616,7 +633,7 @@ static void
 try_batch(uint64 from, uint64 upto)
 {
 	bool		alone = (from <= trouble.alone_upto);
-	Batch		batch = {0};
+	MtmBatch	batch = {0};
 	ErrorData  *volatile error = NULL;
 
 	PG_TRY();
@@ -631,16 +648,7 @@ try_batch(uint64 from, uint64 upto)
 		current.row_difference = mtm_is_row_difference(error);
 		if (error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED)
 			mtm_clear_deadlock(error->detail);
-		mtm_apply_forget();
-		AbortOutOfAnyTransaction();
-		mtm_applier_lock_lost();
-		mtm_entries_close();
-		debug_query_string = NULL;
-		memset(&mtm_apply_position, 0, sizeof(mtm_apply_position));
-		MemoryContextSwitchTo(TopMemoryContext);
-		MemoryContextReset(mtm_change_context);
-		MemoryContextReset(entry_context);
-		MemoryContextReset(batch_context);
+		mtm_batch_abort();
 	}
 	PG_END_TRY();
 
@@ -729,6 +737,8 @@ mtm_apply_begin_process(void)
 		.gives_way = mtm_early_gives_way,
 		.check_wait = mtm_early_check_wait,
 		.give_up = mtm_early_give_up,
+		.run_of = mtm_pool_run_of,
+		.needs_order = mtm_run_needs_order,
 	};
 
 	mtm_replay_callbacks = &replay_callbacks;
@@ -739,6 +749,10 @@ mtm_apply_begin_process(void)
 	mtm_user_code_begin_process();
 	mtm_change_context = AllocSetContextCreate(TopMemoryContext, "multimaster change",
 											   ALLOCSET_DEFAULT_SIZES);
+	batch_context = AllocSetContextCreate(TopMemoryContext, "multimaster batch",
+										  ALLOCSET_DEFAULT_SIZES);
+	entry_context = AllocSetContextCreate(TopMemoryContext, "multimaster entry",
+										  ALLOCSET_DEFAULT_SIZES);
 	callback.callback = error_context;
 	callback.previous = error_context_stack;
 	error_context_stack = &callback;
@@ -748,12 +762,9 @@ void
 mtm_apply_log(void)
 {
 	mtm_apply_begin_process();
+	mtm_dispatch_applier_starts();
 	mtm_stuck_show_pulse();
 	mtm_early_applier_starts();
-	batch_context = AllocSetContextCreate(TopMemoryContext, "multimaster batch",
-										  ALLOCSET_DEFAULT_SIZES);
-	entry_context = AllocSetContextCreate(TopMemoryContext, "multimaster entry",
-										  ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(TopMemoryContext);
 
 	while (mtm_my_id() != 0)
@@ -774,6 +785,8 @@ mtm_apply_log(void)
 			pgstat_report_activity(STATE_IDLE, NULL);
 			continue;
 		}
+		if (from > trouble.alone_upto && mtm_dispatch_backlog(from))
+			continue;
 		pgstat_report_activity(STATE_RUNNING, "applying");
 		try_batch(from, upto);
 		if (!mtm_applier_lock_is_asked())
@@ -787,6 +800,7 @@ static void
 forget_applier(int code, Datum arg)
 {
 	mtm_shared->applier_procno = MTM_NO_PROC;
+	mtm_pool_cancel_runs(0);
 	mtm_stuck_no_process();
 }
 

@@ -33,6 +33,39 @@ extern void mtm_apply_trial_begins(void);
 extern MtmTrialOutcome mtm_apply_trial_failed(const ErrorData *error, bool disturbed,
 											  long *wait_ms);
 
+/* One local transaction for several entries */
+typedef struct MtmBatch
+{
+	uint64		last;			/* applied so far */
+	uint64		transactions;
+	uint64		rows;
+	uint64		bytes;
+	uint64		until_ms;		/* it takes no further entry then */
+	TimestampTz commit_time;	/* of the last transaction */
+	MtmChangeReader *reader;	/* of all its entries; NULL: no local transaction was started */
+	MtmTwoPhase two_phase;		/* how it ends, if not with COMMIT */
+	bool		own;			/* clients of this node wrote it; see changes_origin() */
+} MtmBatch;
+
+typedef int (*MtmChangeFunction) (const MtmChange *change, MemoryContext context, MtmTwoPhase *two_phase);
+
+/* Starts the local transaction */
+extern void mtm_batch_open(MtmBatch *batch);
+/* Calls apply for each change of the entry */
+extern void mtm_batch_apply_entry(MtmBatch *batch, uint64 index, const struct wire_entry *entry, MtmChangeFunction apply);
+/* In the caller's turn: makes the entries up to batch->last visible, even if the batch was never opened */
+extern void mtm_batch_commit(MtmBatch *batch, bool only_fragments);
+/* Rolls the batch back after an error */
+extern void mtm_batch_abort(void);
+/* The applier is about to apply this entry, or to hand it to a worker, perhaps not for the first time */
+extern void mtm_apply_reach_entry(uint64 index, uint64 term, const struct wire_entry *entry);
+
+static inline bool
+mtm_entry_has_changes(const struct wire_entry *transaction)
+{
+	return transaction->len > 0 || (transaction->flags & WIRE_TXN_LARGE) != 0;
+}
+
 /* Is the present batch to end early, after so many transactions with so many bytes of changes? */
 extern bool mtm_batch_is_full(uint64 transactions, uint64 bytes);
 /* End the local transaction (as two_phase says) as the one that makes everything
@@ -95,6 +128,8 @@ typedef struct MtmEntryStream
 /* The entry at index: is it a transaction?  Its pointers are valid until the next
  * call; kind 0: not from a node.  Errors out when it cannot be read. */
 extern bool mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term);
+/* The same with a position of its own, for run_plan.c */
+extern bool mtm_entries_read_to_plan(uint64 index, struct wire_entry *entry, uint64 *term);
 /* The same for one that follows, without touching what that has returned */
 extern bool mtm_entries_read_ahead(uint64 index, struct wire_entry *entry);
 extern void mtm_entries_stream(MtmEntryStream *stream, const struct wire_entry *entry,

@@ -5,7 +5,7 @@
  *
  * A large transaction arrives as fragments and, later, the entry that ends it.
  * While the applier goes over the fragments an early applier (early_worker.c), a
- * process of its own, applies them in an open transaction.  When the turn of the
+ * worker of the pool, applies them in an open transaction.  When the turn of the
  * entry comes the applier lets that process commit, in the entry's place, and
  * goes on after it.  The origin proposes the entry only when the online nodes
  * have got so far (commit/commit.c), so this takes no longer than any other
@@ -39,7 +39,7 @@
  *	   (early_worker.c, W3): what depends on more is left to the turn.
  *
  * A slot's states:
- *	 FREE -> STARTING		applier: worker registered
+ *	 FREE -> STARTING		applier: handed to the pool
  *	 STARTING -> APPLYING	worker
  *	 STARTING -> FREE		applier: the turn came first, or the run has ended
  *	 APPLYING -> DONE		worker: committed
@@ -57,7 +57,6 @@
 
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "postmaster/bgworker.h"
 #include "storage/latch.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
@@ -67,6 +66,7 @@
 #include "apply_private.h"
 #include "apply.h"
 #include "early_private.h"
+#include "parallel_private.h"
 
 int			mtm_large_transaction_workers;
 
@@ -100,8 +100,9 @@ mtm_early_init(void)
 							"Sets the maximum number of large remote transactions that are applied while they are still being streamed.",
 							"Each uses one of max_worker_processes.  With 0, they are applied at commit and delay all later transactions.",
 							&mtm_large_transaction_workers,
-							2, 0, 8, PGC_SIGHUP, 0, NULL, NULL, NULL);
+							2, 0, MTM_MAX_LARGE_WORKERS, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	mtm_shared_area_add("multimaster early appliers", MTM_EARLY_SLOTS * sizeof(MtmEarlySlot), 0, init_memory);
+	mtm_pool_init();
 	mtm_trial_init();
 }
 
@@ -196,6 +197,12 @@ find_slot(const struct wire_entry *entry)
 	return NULL;
 }
 
+bool
+mtm_early_has_slot(const struct wire_entry *entry)
+{
+	return find_slot(entry) != NULL;
+}
+
 static void
 free_slot(MtmEarlySlot *slot)
 {
@@ -253,7 +260,6 @@ static void
 start_worker(const struct wire_entry *entry, uint64 index)
 {
 	MtmEarlySlot *slot = NULL;
-	BackgroundWorker worker = {0};
 	uint64		first;
 	int			running = 0;
 	int			i;
@@ -270,15 +276,7 @@ start_worker(const struct wire_entry *entry, uint64 index)
 		return;
 	take_slot(slot, entry, index, first);
 
-	snprintf(worker.bgw_name, BGW_MAXLEN, "multimaster early applier");
-	snprintf(worker.bgw_type, BGW_MAXLEN, "multimaster early applier");
-	snprintf(worker.bgw_library_name, BGW_MAXLEN, "multimaster");
-	snprintf(worker.bgw_function_name, BGW_MAXLEN, "mtm_early_main");
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	worker.bgw_main_arg = Int32GetDatum(mtm_early_argument((int) (slot - slots), slot->generation));
-	if (RegisterDynamicBackgroundWorker(&worker, NULL))
+	if (mtm_pool_start_large(mtm_early_argument((int) (slot - slots), slot->generation), first))
 	{
 		told_no_worker = false;
 		return;

@@ -62,7 +62,7 @@ typedef struct MtmEarlySlot
 
 extern MtmEarlySlot *mtm_early_slot(int n);
 
-/* bgw_main_arg */
+/* Names a slot for the worker that is to take it */
 #define MTM_EARLY_GENERATION_MASK	0x00ffffff
 #define mtm_early_argument(slot, generation)	((int32) (((generation) << 5) | (slot)))
 #define mtm_early_argument_slot(argument)		((argument) & (MTM_EARLY_SLOTS - 1))
@@ -90,6 +90,13 @@ extern void mtm_trial_note_news(void);
 
 /* ---- the worker (early_worker.c) ---- */
 
+/* Connects to the database, and prepares for applying */
+extern void mtm_early_begin_process(void);
+/* Applies the large transaction with this mtm_early_argument(), or gives it up */
+extern void mtm_early_apply_large(int32 argument);
+/* At process exit, whether or not that was called */
+extern void mtm_early_leave_large(int32 argument);
+
 /* Does this early applier try a transaction? */
 extern bool mtm_early_is_trial(void);
 
@@ -108,6 +115,8 @@ pg_noreturn extern void mtm_early_give_up(const char *why);
 extern void mtm_early_applier_starts(void);
 /* The applier has come to an entry, for the first time; kind 0: none of ours */
 extern void mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry);
+/* Is this transaction being applied before its turn, or was that attempted? */
+extern bool mtm_early_has_slot(const struct wire_entry *entry);
 /* After each batch: take note of what has ended */
 extern void mtm_early_sweep(void);
 /*

@@ -39,19 +39,18 @@
 #include "../compat/proc.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
-#include "../notify/notify.h"
 #include "../result/result.h"
 #include "../turn/turn.h"
 #include "apply.h"
 #include "apply_private.h"
 #include "early_private.h"
+#include "parallel_private.h"
 
 #define LOOK_MS			100		/* at most, between looks at what has changed */
 #define ORIGIN_LOST_MS	10000
 /* Attempts when it was chosen to end a deadlock */
 #define MAX_ATTEMPTS	3
 
-extern PGDLLEXPORT void mtm_early_main(Datum arg);
 extern PGDLLEXPORT void mtm_trial_main(Datum arg);
 
 static MtmEarlySlot *my_slot = NULL;
@@ -166,7 +165,9 @@ wait_for_news(void)
 {
 	const char *reason;
 
+	mtm_worker_note_wait(MTM_WAIT_ORIGIN, 0);
 	mtm_nap(LOOK_MS);
+	mtm_worker_note_wait(MTM_WAIT_NOTHING, 0);
 	CHECK_FOR_INTERRUPTS();
 	if (catchupInterruptPending)
 		ProcessCatchupInterrupt();
@@ -249,28 +250,6 @@ renew_snapshot(void)
 	snapshot_is_old = false;
 }
 
-/* W3 */
-static bool
-may_come_early(const MtmChange *change)
-{
-	switch (change->kind)
-	{
-		case MTM_CHANGE_INSERT:
-		case MTM_CHANGE_UPDATE:
-		case MTM_CHANGE_DELETE:
-		case MTM_CHANGE_LOCK:
-		case MTM_CHANGE_RELATION:
-		case MTM_CHANGE_MESSAGE:
-		case MTM_CHANGE_PREPARE:
-			return true;
-		case MTM_CHANGE_DDL:
-			/* without a text: settings of those that follow.  A notification has no effect before the commit. */
-			return change->query[0] == '\0' || mtm_notify_is_statement(change->query);
-		default:
-			return false;
-	}
-}
-
 static void
 apply_transaction(void)
 {
@@ -305,7 +284,7 @@ apply_transaction(void)
 	{
 		CHECK_FOR_INTERRUPTS();
 		/* W3 */
-		if (!my_slot->trial && !may_come_early(&change))
+		if (!my_slot->trial && change.kind != MTM_CHANGE_PREPARE && !mtm_change_is_parallel_safe(&change))
 			mtm_early_give_up("it has statements other than row changes");
 		if (snapshot_is_old)
 			renew_snapshot();
@@ -482,8 +461,8 @@ leave_at_exit(int code, Datum arg)
 		leave_slot(MTM_EARLY_FAILED);
 }
 
-static void
-start(void)
+void
+mtm_early_begin_process(void)
 {
 	mtm_background_start();
 	mtm_apply_begin_process();
@@ -525,19 +504,19 @@ apply_or_give_up(void)
 }
 
 void
-mtm_early_main(Datum arg)
+mtm_early_apply_large(int32 argument)
 {
-	mtm_am_applier = true;
-	mtm_am_early_applier = true;
-	pqsignal(SIGINT, StatementCancelHandler);
-	if (!take_slot(DatumGetInt32(arg)))
-		proc_exit(0);
-	before_shmem_exit(leave_at_exit, 0);
-
-	start();
+	if (!take_slot(argument))
+		return;
 	pgstat_report_activity(STATE_RUNNING, "applying a large transaction ahead of its commit");
 	apply_or_give_up();
-	proc_exit(0);
+}
+
+void
+mtm_early_leave_large(int32 argument)
+{
+	if (my_slot != NULL || take_slot(argument))
+		leave_slot(MTM_EARLY_FAILED);
 }
 
 /* One after the other (early_trial.c) */
@@ -551,7 +530,7 @@ mtm_trial_main(Datum arg)
 		proc_exit(0);
 	before_shmem_exit(leave_at_exit, 0);
 
-	start();
+	mtm_early_begin_process();
 	for (;;)
 	{
 		pgstat_report_activity(STATE_IDLE, NULL);

@@ -4,7 +4,7 @@
  *		The applier's view of the log: transactions, and the changes of large
  *		ones streamed out of their fragments.
  *
- * Three readers: one stands at the entry being applied, whose bytes must stay
+ * Four readers: one stands at the entry being applied, whose bytes must stay
  * valid while the others walk over the fragments that precede it, and the entries
  * that follow.  Memory is bounded by one log entry each, however large the
  * transaction.  A process reads one stream at a time: what is expanded has one buffer.
@@ -16,18 +16,23 @@
 #include "../log/log.h"
 #include "apply_private.h"
 
-static struct log_reader *entry_reader = NULL;
-
-/* What entry_reader stands at: one entry is often looked at twice, and going
+/* A reader and the entry that it stands at: one entry is often looked at twice, and going
  * back costs the reader a walk over the segment */
-static uint64 current_index = 0;
-static uint64 current_term;
-static struct wire_entry current;
+typedef struct Cursor
+{
+	struct log_reader *reader;
+	uint64		index;
+	uint64		term;
+	struct wire_entry entry;
+} Cursor;
+
+static Cursor applying;
+static Cursor planning;
 
 static struct log_reader *fragment_reader = NULL;
 static struct log_reader *ahead_reader = NULL;
 
-/* of all three */
+/* of all four */
 static uint64 read_cluster = 0;
 
 static void
@@ -90,8 +95,8 @@ malformed(uint64 index)
 			 errmsg("log entry %llu is malformed", (unsigned long long) index)));
 }
 
-bool
-mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term)
+static bool
+read_at(Cursor *cursor, uint64 index, struct wire_entry *entry, uint64 *term)
 {
 	struct raft_entry raw;
 
@@ -101,19 +106,31 @@ mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term)
 		mtm_entries_close();
 		read_cluster = mtm_cluster_id();
 	}
-	if (index != current_index)
+	if (index != cursor->index)
 	{
-		current_index = 0;
-		memset(&current, 0, sizeof(current));
-		if (read_raw(&entry_reader, index, &raw) &&
-			!wire_entry_decode(&current, raw.data, raw.len))
+		cursor->index = 0;
+		memset(&cursor->entry, 0, sizeof(cursor->entry));
+		if (read_raw(&cursor->reader, index, &raw) &&
+			!wire_entry_decode(&cursor->entry, raw.data, raw.len))
 			malformed(index);
-		current_term = raw.term;
-		current_index = index;
+		cursor->term = raw.term;
+		cursor->index = index;
 	}
-	*entry = current;
-	*term = current_term;
-	return current.kind == WIRE_ENTRY_TXN;
+	*entry = cursor->entry;
+	*term = cursor->term;
+	return entry->kind == WIRE_ENTRY_TXN;
+}
+
+bool
+mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term)
+{
+	return read_at(&applying, index, entry, term);
+}
+
+bool
+mtm_entries_read_to_plan(uint64 index, struct wire_entry *entry, uint64 *term)
+{
+	return read_at(&planning, index, entry, term);
 }
 
 bool
@@ -235,14 +252,15 @@ mtm_entries_stream_read(void *arg, void *buf, size_t size)
 void
 mtm_entries_close(void)
 {
-	if (entry_reader)
-		log_reader_close(entry_reader);
+	if (applying.reader)
+		log_reader_close(applying.reader);
+	if (planning.reader)
+		log_reader_close(planning.reader);
 	if (fragment_reader)
 		log_reader_close(fragment_reader);
 	if (ahead_reader)
 		log_reader_close(ahead_reader);
 	ahead_reader = NULL;
-	entry_reader = NULL;
 	fragment_reader = NULL;
-	current_index = 0;
+	applying = planning = (Cursor) {0};
 }

@@ -35,6 +35,10 @@
  * An early applier (early.c) goes the same ways, but dooms nobody before
  * multimaster.max_apply_delay until its own turn has come.
  *
+ * A parallel worker (apply/dispatch.c) has certified entries, so it dooms at once.  It
+ * waits for workers with earlier entries, and dooms those with later ones.  Repeated signals,
+ * evictions and warnings are left to the one worker whose turn it is.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -103,7 +107,27 @@ ms_since(TimestampTz then, TimestampTz now)
 static bool
 is_gentle(void)
 {
-	return mtm_am_early_applier && !mtm_replay_callbacks->in_turn();
+	return mtm_am_early_applier && mtm_replay_run == 0 && !mtm_replay_callbacks->in_turn();
+}
+
+/* Do other entries have to become visible before ours? */
+static bool
+is_before_turn(void)
+{
+	return mtm_replay_run != 0 ? mtm_replay_run > mtm_turn_applied() + 1 : is_gentle();
+}
+
+/* Is that process applying something that takes precedence over this early applier's work? */
+static bool
+has_precedence(int procno)
+{
+	const uint64 run = mtm_replay_callbacks->run_of(procno);
+	bool		in_turn;
+
+	if (run != 0)
+		return mtm_replay_run == 0 || run < mtm_replay_run;
+	return procno == mtm_shared->applier_procno ||
+		(mtm_replay_callbacks->is_worker(procno, &in_turn) && (is_gentle() || in_turn));
 }
 
 /*
@@ -120,7 +144,7 @@ is_patient(void)
 static void
 report_blocker(int pid, const char *what, long waited_ms, TimestampTz now)
 {
-	if (is_gentle())
+	if (is_before_turn())
 		return;
 	if (waited_ms < EVICT_MS || (reported_at != 0 && ms_since(reported_at, now) < REPORT_MS))
 		return;
@@ -211,7 +235,6 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	TimestampTz now = mtm_steady_time();
 	bool		gentle = is_gentle();
 	bool		patient = gentle || reads;
-	bool		other_in_turn;
 	PGPROC	   *leader = *(PGPROC *volatile *) &proc->lockGroupLeader;
 
 	/* a parallel worker goes with its leader; it may end in this moment */
@@ -223,9 +246,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	if (proc == MyProc || proc->pid == 0)
 		return;
 	procno = mtm_procno(proc);
-	if (mtm_am_early_applier &&
-		(procno == mtm_shared->applier_procno ||
-		 (mtm_replay_callbacks->is_worker(procno, &other_in_turn) && (gentle || other_in_turn))))
+	if (mtm_am_early_applier && has_precedence(procno))
 		return;
 	if (lxid == InvalidLocalTransactionId)
 	{
@@ -274,11 +295,12 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	{
 		case MTM_DOOM_MARKED:
 			mtm_clear_dooms++;
-			signal_victim(proc, info, now);
+			if (info->signals == 0 || gentle || !is_before_turn())
+				signal_victim(proc, info, now);
 			break;
 		case MTM_DOOM_IN_COMMIT:
 			mtm_group_end();
-			if (!gentle && waited_ms >= EVICT_MS && mtm_txn_evict(procno, lxid))
+			if (!is_before_turn() && waited_ms >= EVICT_MS && mtm_txn_evict(procno, lxid))
 			{
 				mtm_count_replayed();
 				ereport(WARNING,

@@ -535,12 +535,16 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, Lis
 		search_hash(table, &row);
 	else if (table->scan == NULL || !search_index(table, link, change, &row))
 	{
+		/* each of many short runs would scan the table */
+		mtm_replay_require_order("the table has no selective index");
 		/* an inexact match from an abandoned search must not keep us from looking further */
 		row.best = 0;
 		search_hash(table, &row);
 		if (row.best == 0)
 			search_exhaustively(table, link, change, &row);
 	}
+	if (row.best < SAME_ROW)
+		mtm_replay_require_order("the table has no identical row");
 	MemoryContextDelete(row.temp);
 	ExecClearTuple(table->old_slot);
 	return row.best > 0 &&

@@ -82,6 +82,8 @@ mtm_reconcile_check(MtmTable *table, MtmTableLink *link, const MtmChange *change
 {
 	if (!change->has_checksum || compare(compare_checksum, table, link, change))
 		return true;
+	if (mtm_replay_run != 0)
+		mtm_replay_callbacks->give_up("a row differs from the origin's");
 	mtm_difference_keep(MTM_DIFFERENCE_CHECKSUM, table->rel, table->old_slot, change,
 						change->kind == MTM_CHANGE_UPDATE ?
 						"the row differed from the origin's, and was overwritten by an UPDATE" :

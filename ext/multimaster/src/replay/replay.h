@@ -29,10 +29,23 @@ typedef struct MtmReplayCallbacks
 	bool		(*gives_way) (int procno, LocalTransactionId lxid);
 	void		(*check_wait) (void);
 	void		(*give_up) (const char *why);	/* does not return */
+	uint64		(*run_of) (int procno); /* that process's mtm_replay_run */
+	void		(*needs_order) (const char *why);	/* does not return */
 } MtmReplayCallbacks;
 
 /* Set by each process before it applies its first change */
 extern const MtmReplayCallbacks *mtm_replay_callbacks;
+
+/* In a worker that applies entries in parallel with others (apply/dispatch.c), its first index; else 0 */
+extern uint64 mtm_replay_run;
+
+/* Makes such a worker leave the current change, and its table, to the applier */
+static inline void
+mtm_replay_require_order(const char *why)
+{
+	if (mtm_replay_run != 0)
+		mtm_replay_callbacks->needs_order(why);
+}
 
 /* How the current entry is applied; all false unless the nodes are known to differ */
 typedef struct MtmReplayMode
@@ -88,6 +101,8 @@ extern void mtm_clear_settings(void);
 
 /* In the applier: a function of a user that it runs writes what comes by itself (user_code.c) */
 extern bool mtm_user_code_is_replayed(const QueryDesc *query);
+/* In the applier, before any query of such a function is executed */
+extern void mtm_user_code_runs_query(const QueryDesc *query);
 /* Applier: what emit_log_hook is to do with a message; true: it was about a
  * lock wait and is not to be logged */
 extern bool mtm_clear_log_message(const ErrorData *edata);

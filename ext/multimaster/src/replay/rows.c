@@ -10,6 +10,8 @@
  * R1. A row is found with a snapshot that shows everything below this entry
  *	   (nothing else commits while it is the applier's turn) plus this
  *	   transaction's own changes.  So a row that is not found is not there.
+ *	   A parallel worker sees at least the entries that wrote this row, and draws no
+ *	   conclusion from a missing one (apply/dispatch.c, P2 and P3).
  * R2. A change waits for every local transaction that holds its row or its
  *	   unique key; each of them is aborted or in commit (clear.c).
  * R3. A deferrable unique or exclusion constraint lets a duplicate in and checks
@@ -60,6 +62,7 @@
 #include "withheld.h"
 
 const MtmReplayCallbacks *mtm_replay_callbacks = NULL;
+uint64		mtm_replay_run = 0;
 MemoryContext mtm_change_context;
 
 #define IS_TOASTED(datum) \
@@ -684,6 +687,8 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	repairing = change->kind == MTM_CHANGE_REPAIR;
 	triggers = (triggers_of(table) != NULL && change->kind != MTM_CHANGE_LOCK);
 	/* they may look at what else is visible, which must be what it is in the turn */
+	if (triggers)
+		mtm_replay_require_order("the table has triggers");
 	if (triggers && mtm_am_early_applier && !mtm_replay_callbacks->is_trial())
 		mtm_replay_callbacks->give_up("it fires triggers");
 

@@ -120,6 +120,28 @@ mtm_tables_close_all(void)
 	tables = NULL;
 }
 
+void
+mtm_tables_release_pages(void)
+{
+	HASH_SEQ_STATUS seq;
+	MtmTable   *table;
+
+	if (tables == NULL)
+		return;
+	hash_seq_init(&seq, tables);
+	while ((table = hash_seq_search(&seq)) != NULL)
+	{
+		if (table->scan != NULL)
+			table_index_fetch_reset(table->scan->xs_heapfetch);
+	}
+}
+
+uint64
+mtm_tables_lock_count(void)
+{
+	return mtm_batch_use.tables + open_indexes;
+}
+
 bool
 mtm_tables_are_too_many(void)
 {

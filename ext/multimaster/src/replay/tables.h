@@ -88,6 +88,10 @@ extern MtmTable *mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link);
 extern void mtm_tables_set_writer(Oid role);
 extern Oid	mtm_tables_writer(void);
 
+/* An estimate of the relation locks that the batch holds */
+extern uint64 mtm_tables_lock_count(void);
+/* Unpins the heap pages of past lookups, so that others can prune them while we wait */
+extern void mtm_tables_release_pages(void);
 /* Do the open indexes take up too much of the server's lock table? */
 extern bool mtm_tables_are_too_many(void);
 /* If so, closes all tables before this one is opened */

@@ -62,6 +62,19 @@ mtm_user_code_is_replayed(const QueryDesc *query)
 	return !creating_extension && writes_replicated(query->plannedstmt);
 }
 
+/* An index function may read a table although it is declared immutable, and no key says so */
+void
+mtm_user_code_runs_query(const QueryDesc *query)
+{
+	ListCell   *lc;
+
+	foreach(lc, query->plannedstmt->relationOids)
+	{
+		if (lfirst_oid(lc) >= FirstNormalObjectId)
+			mtm_replay_require_order("a function reads a table");
+	}
+}
+
 /* ---- triggers that PostgreSQL calls ---- */
 
 /* PostgreSQL does not tell an event trigger function which trigger has called it */

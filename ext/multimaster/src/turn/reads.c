@@ -109,7 +109,6 @@ mtm_wait_applied(uint64 index, int64 timeout_ms)
 	mtm_turn_hurry();
 	PG_TRY();
 	{
-		ConditionVariablePrepareToSleep(&s->applied_cv);
 		while (mtm_turn_applied() < index)
 		{
 			long		nap = 1000;
@@ -124,9 +123,10 @@ mtm_wait_applied(uint64 index, int64 timeout_ms)
 				}
 				nap = Min(nap, 1000);
 			}
-			(void) ConditionVariableTimedSleep(&s->applied_cv, nap, PG_WAIT_EXTENSION);
+			CHECK_FOR_INTERRUPTS();
+			mtm_turn_sleep(index, nap);
+			CHECK_FOR_INTERRUPTS();
 		}
-		ConditionVariableCancelSleep();
 	}
 	PG_FINALLY();
 	{

@@ -53,7 +53,6 @@ init_memory(void *memory)
 	ConditionVariableInit(&t->applied_all_cv);
 	pg_atomic_init_u64(&t->early_all, 0);
 	ConditionVariableInit(&t->early_all_cv);
-	ConditionVariableInit(&t->applied_cv);
 	pg_atomic_init_u32(&t->applied_waiters, 0);
 	pg_atomic_init_u64(&t->wait_all_upto, 0);
 	pg_atomic_init_u32(&t->reads_asked, 0);
@@ -85,5 +84,6 @@ mtm_turn_init(void)
 						8 * sizeof(MtmTurnEntry), init_memory);
 	mtm_group_init();
 	mtm_reads_init();
+	mtm_sleepers_init();
 	mtm_snapshot_index_init();
 }

@@ -126,8 +126,37 @@ mtm_turn_decided(uint64 index, bool local, uint64 number)
 	}
 	if (pg_atomic_read_u64(&s->applied) + 1 == index || (first_in_queue && s->gathering))
 		wake = next_owner();
+	else if (index == s->wake_applier_at)
+		wake = mtm_shared->applier_procno;
 	SpinLockRelease(&s->mutex);
 	mtm_wake_procno(wake);
+}
+
+uint64
+mtm_turn_look_ahead(uint64 wake_at)
+{
+	MtmTurn    *s = mtm_turn;
+	uint64		decided;
+
+	SpinLockAcquire(&s->mutex);
+	s->wake_applier_at = wake_at;
+	decided = s->decided;
+	SpinLockRelease(&s->mutex);
+	return decided;
+}
+
+bool
+mtm_turn_needs_applier(uint64 index)
+{
+	MtmTurn    *s = mtm_turn;
+	bool		needs;
+
+	SpinLockAcquire(&s->mutex);
+	needs = index > pg_atomic_read_u64(&s->applied);
+	for (uint32 pos = s->queue_head; needs && pos != s->queue_tail && mtm_turn_queue_at(pos)->index <= index; pos++)
+		needs = mtm_turn_queue_at(pos)->index != index || mtm_turn_queue_at(pos)->procno == MTM_NO_PROC;
+	SpinLockRelease(&s->mutex);
+	return needs;
 }
 
 uint32
@@ -357,10 +386,7 @@ mtm_turn_end_commit(uint64 index)
 	if (wake != MTM_NO_PROC && wake != mtm_my_procno)
 		mtm_wake_procno(wake);
 
-	/* A waiter registers and then reads applied.  Releasing a spinlock does not order later loads. */
-	pg_memory_barrier();
-	if (pg_atomic_read_u32(&s->applied_waiters) > 0)
-		ConditionVariableBroadcast(&s->applied_cv);
+	mtm_sleepers_wake(index);
 	if (pg_atomic_read_u64(&s->wait_all_upto) >= index)
 		mtm_wake_worker();
 }

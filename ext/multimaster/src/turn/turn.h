@@ -11,6 +11,7 @@
  *	 turn.c			whose turn it is
  *	 gather.c		... and when the applier lets its own wait
  *	 group.c		proposals that wait for each other; group_plan.c: how many
+ *	 sleepers.c		sleeping until an entry is visible
  *	 reads.c		waiting until this node has applied enough
  *	 snapshot.c		replacing a transaction's snapshot after such a wait
  *	 snapshot_index.c	how much of the log a snapshot sees
@@ -116,6 +117,7 @@ typedef struct MtmTurn
 	slock_t		mutex;
 	pg_atomic_uint64 applied;
 	uint64		decided;
+	uint64		wake_applier_at;	/* when this entry is decided */
 	/* The WAL up to recorded_lsn tells recovery that recorded is applied (T4) */
 	uint64		recorded;
 	XLogRecPtr	recorded_lsn;
@@ -156,7 +158,6 @@ typedef struct MtmTurn
 	ConditionVariable early_all_cv;
 
 	/* Somebody waits for applied (wait_for, strong reads) */
-	ConditionVariable applied_cv;
 	pg_atomic_uint32 applied_waiters;
 	/* wait-all commits exist: push status at every apply */
 	pg_atomic_uint64 wait_all_upto;
@@ -282,6 +283,10 @@ extern uint64 mtm_turn_applied(void);
  */
 extern bool mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms,
 						  bool (*has_other_work) (void));
+/* Applier: returns the last decided index, and asks to be woken when wake_at is decided (0: never) */
+extern uint64 mtm_turn_look_ahead(uint64 wake_at);
+/* Does this decided entry still have to be applied, rather than committed by a waiting session? */
+extern bool mtm_turn_needs_applier(uint64 index);
 /*
  * Just before CommitTransactionCommand(): let the commit record tell that index is
  * applied; asynchronous commit.  own: a client of this node commits that transaction,
@@ -348,7 +353,11 @@ extern bool mtm_group_admit(const void *encoded, uint32 len);
 extern void mtm_group_begin(uint64 now_ms);
 extern uint64 mtm_group_next_due(void);
 
-/* ---- waiting until enough is applied (reads.c) ---- */
+/* ---- waiting until enough is applied (reads.c, sleepers.c) ---- */
+
+/* Sleeps until index is visible, the latch is set, or the time is up.  Serves no interrupts. */
+extern void mtm_turn_sleep(uint64 index, long ms);
+extern void mtm_sleepers_wake(uint64 applied);
 
 /* Sleep until applied >= index; false: timed out */
 extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
@@ -437,6 +446,7 @@ extern void mtm_reads_subtransaction(SubXactEvent event);
 
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
+extern void mtm_sleepers_init(void);
 extern void mtm_snapshot_index_init(void);
 
 #endif							/* MTM_TURN_H */

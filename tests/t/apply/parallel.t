@@ -1,0 +1,175 @@
+# Parallel apply: what overlaps, what waits, and what happens when a worker fails.
+#
+# An index function holds up the row (n) of the table "gated" for as long as the file gate<n> exists in
+# the node's data directory.  Node 1 writes, and node 2 is observed.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, set => [ map { "multimaster.$_" }
+	qw(debug_parallel_apply=single max_apply_lag=10min heartbeat_recv_timeout=10s) ]);
+$c->script(1, <<'SQL');
+BEGIN;
+CREATE FUNCTION gate(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+	$$BEGIN WHILE (pg_stat_file('gate' || n, true)).size IS NOT NULL LOOP PERFORM pg_sleep(0.02); END LOOP; RETURN n; END$$;
+CREATE TABLE gated (n int);
+CREATE INDEX ON gated (gate(n));
+CREATE TABLE t (id int PRIMARY KEY, v text);
+INSERT INTO t VALUES (1, '');
+CREATE TABLE triggered (n int);
+CREATE FUNCTION report() RETURNS trigger LANGUAGE plpgsql AS
+	$$BEGIN RAISE LOG 'the trigger sees % rows', (SELECT count(*) FROM public.gated WHERE n = NEW.n); RETURN NULL; END$$;
+CREATE TRIGGER report AFTER INSERT ON triggered FOR EACH ROW EXECUTE FUNCTION report();
+ALTER TABLE triggered ENABLE REPLICA TRIGGER report;
+CREATE FUNCTION counted(int) RETURNS int8 IMMUTABLE LANGUAGE plpgsql AS
+	$$BEGIN RETURN (SELECT count(*) FROM public.gated WHERE n = $1); EXCEPTION WHEN query_canceled THEN RETURN -1; END$$;
+CREATE TABLE reading (n int);
+CREATE INDEX ON reading (counted(n));
+COMMIT;
+SQL
+$c->sync;
+my ($writer, $observer, $local) = map { $c->session($_) } 1, 2, 2;
+my $gate = 0;
+
+sub gate_file { return $c->data_directory(2) . "/gate$gate"; }
+
+sub await
+{
+	my ($sql, $expected) = @_;
+	my $got;
+	poll_until(60, sub { ($got = $observer->query($sql)) eq $expected }) or timed_out("$sql: '$got', not '$expected'");
+	return;
+}
+
+sub runs_are
+{
+	await("SELECT string_agg(coalesce(waits_for, 'working'), ', ' ORDER BY first_index) FROM mtm.apply_workers WHERE task <> 'idle'", @_);
+	return;
+}
+
+# Commits a transaction that node 2 cannot finish; the statements come after the gate
+sub close_gate
+{
+	my (@statements) = @_;
+	poll_until(60, sub {
+		$writer->query('INSERT INTO gated VALUES (0)');
+		$observer->query("SELECT count(*) FROM mtm.apply_workers WHERE task = 'idle'") > 0;
+	}) or timed_out('no worker starts');
+	$c->sync;
+	$gate++;
+	open my $file, '>', gate_file() or die "gate: $!";
+	close $file;
+	$writer->query($_) for 'BEGIN', "INSERT INTO gated VALUES ($gate)", @statements, 'COMMIT';
+	runs_are('working');
+	return;
+}
+
+sub open_gate { unlink gate_file() or die "gate: $!"; $c->sync; return; }
+sub append { return "UPDATE t SET v = v || '$_[0]' WHERE id = 1"; }
+sub value { return $observer->query('SELECT v FROM t WHERE id = 1'); }
+sub rollbacks { return $observer->query('SELECT sum(rollbacks) FROM mtm.apply_workers'); }
+
+sub configure
+{
+	my ($name, $value) = @_;
+	$observer->query($_) for "ALTER SYSTEM SET multimaster.$name = '$value'", 'SELECT pg_reload_conf()';
+	await("SHOW multimaster.$name", $value);
+	return;
+}
+
+close_gate(append('a'));
+$writer->query($_) for "INSERT INTO t VALUES (2, '')", append('b');
+runs_are('working, commit order, dependency');
+is($observer->query("SELECT awaited_index FROM mtm.apply_workers WHERE waits_for = 'dependency'"),
+	$observer->query('SELECT min(first_index) FROM mtm.apply_workers'), 'an update waits for the previous writer of its row');
+is($observer->query('SELECT count(*) FROM t'), 1, 'a finished transaction is not visible before an earlier one');
+open_gate();
+is(value(), 'ab', 'updates of one row keep their order');
+is(rollbacks(), 0, 'nothing was repeated');
+
+$local->query($_) for 'BEGIN', append('x');
+close_gate();
+$writer->query(append('c'));
+runs_are('working, commit order');
+is($local->state('COMMIT'), '40001', 'a worker aborts a conflicting transaction before its own turn');
+$local->send("INSERT INTO t VALUES (3, '')");
+poll_until(60, sub { $writer->query('SELECT count(*) FROM t') == 3 }) or timed_out('the local transaction is not ordered');
+$writer->query($_) for "UPDATE t SET v = 'later' WHERE id = 3", "INSERT INTO t VALUES (4, '')";
+runs_are('working, commit order, dependency, commit order');
+open_gate();
+is(($local->receive)[1], '', 'a local transaction commits between two runs');
+is($observer->query('SELECT v FROM t WHERE id = 3'), 'later', 'and the next run finds its row');
+
+close_gate();
+my $leaver = $c->session(2);
+$leaver->send("INSERT INTO t VALUES (5, '')");
+poll_until(60, sub { $writer->query('SELECT count(*) FROM t') == 5 }) or timed_out('the local transaction is not ordered');
+$writer->query("UPDATE t SET v = 'later' WHERE id = 5");
+runs_are('working, dependency');
+$observer->query("SELECT pg_terminate_backend($leaver->{backend}, 30000)");
+open_gate();
+is($observer->query('SELECT v FROM t WHERE id = 5'), 'later', 'the applier takes over from a session that ends between two runs');
+
+$local->query('LISTEN news');
+close_gate();
+$writer->query("NOTIFY news, '$_'") for qw(one one two);
+runs_are('working, commit order, commit order, commit order');
+open_gate();
+my @payloads;
+poll_until(60, sub { push(@payloads, $local->query('SELECT') =~ /with payload "(\w+)"/g) >= 3 });
+is("@payloads", 'one one two', 'notifications are no barrier, and all arrive in order');
+
+my $before = rollbacks();
+close_gate();
+$writer->query("INSERT INTO triggered VALUES ($gate)");
+await('SELECT sum(rollbacks) FROM mtm.apply_workers', $before + 1);
+open_gate();
+is(join(',', $c->log(2) =~ /LOG: +the trigger sees (\d+) rows/g), '1', 'a replica trigger fires once, and sees all earlier transactions');
+
+close_gate();
+$writer->query("INSERT INTO reading VALUES ($gate)");
+await('SELECT sum(rollbacks) FROM mtm.apply_workers', $before + 2);
+open_gate();
+is($c->query(2, 'SET enable_seqscan = off; SELECT n FROM reading WHERE counted(n) = 1'), $gate,
+	'so does an index function that reads a table, even if it catches the cancel');
+
+$writer->query("INSERT INTO $_ VALUES (0)") for qw(triggered reading);
+$c->sync;
+is(rollbacks(), $before + 2, 'those tables are not given to workers again');
+
+my %victims = (
+	'the first worker is canceled' => 'pg_cancel_backend(pid) FROM mtm.apply_workers WHERE last_index > 0 AND waits_for IS NULL',
+	'a later worker is terminated' => "pg_terminate_backend(pid, 30000) FROM mtm.apply_workers WHERE waits_for = 'commit order'",
+	'the applier is terminated' => "pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE backend_type = 'multimaster applier'");
+for my $case (sort keys %victims)
+{
+	close_gate();
+	$writer->query($_) for "UPDATE t SET v = 'a$gate' WHERE id = 1", append('b');
+	runs_are('working, commit order, dependency');
+	$observer->query("SELECT $victims{$case}");
+	await('SELECT count(waits_for) FROM mtm.apply_workers', 0);
+	open_gate();
+	is(value() . $observer->query("SELECT count(*) FROM gated WHERE n = $gate"), "a${gate}b1", "all is applied once when $case");
+}
+
+# The later transaction takes the key first, as it would if a certification key were missing
+configure(debug_parallel_apply => 'no_dependencies');
+close_gate("INSERT INTO t VALUES (6, 'first')", 'DELETE FROM t WHERE id = 6');
+$writer->query("INSERT INTO t VALUES (6, 'second')");
+runs_are('working, commit order');
+open_gate();
+is($observer->query('SELECT v FROM t WHERE id = 6'), 'second', 'an earlier run aborts a later one that blocks it');
+is($observer->query('SELECT count(*) FROM mtm.differences'), 0, 'no failure was taken for a difference between the nodes');
+
+configure(apply_workers => 0);
+$writer->query("UPDATE t SET v = 'alone' WHERE id = 1");
+await('SELECT count(*) FROM mtm.apply_workers', 0);
+$c->sync;
+is(value(), 'alone', 'apply_workers = 0 ends the workers');
+
+done_testing;
