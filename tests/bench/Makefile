@@ -1,8 +1,11 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								throughput, see docs/performance.md (40 minutes, some 30 GB); its plot in build/
-#	make bench BENCH="--rounds 1"			a quick look (see bench.pl)
+#	make bench								workloads, then pgbench; see docs/performance.md
+#	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
+#	make workloads							application workloads and apply capacity (under 8 minutes, 15 GB)
+#	make workloads WORKLOADS="--only tpcc"	(see workloads.pl)
+#	make pgbench							small transactions and COPY (40 minutes, some 30 GB); its plot in build/
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
@@ -15,6 +18,7 @@
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
 BENCH ?= --systems physical,cluster,spread --cells n:1,n:8,n:32,tpcb:1,tpcb:8,tpcb:32,insert:1,read:8,hot:3,copy:1 \
 	--seconds 6 --bare --plot ../../build/throughput.svg
+WORKLOADS ?=
 SIZE ?=
 CATCHUP ?=
 LARGE ?=
@@ -23,7 +27,17 @@ GROW ?=
 BACKLOG ?=
 VERIFY ?=
 
+# Not prerequisites, which make -j would run at the same time
 bench:
+ifeq ($(origin BENCH),file)
+	$(MAKE) workloads
+endif
+	$(MAKE) pgbench
+
+workloads:
+	./workloads.pl $(WORKLOADS)
+
+pgbench:
 	$(MAKE) -C ../tools bare_commit
 	mkdir -p ../../build
 	./bench.pl $(BENCH)
@@ -49,4 +63,4 @@ grow:
 verify:
 	./verify.pl $(VERIFY)
 
-.PHONY: bench size catchup large backlog away grow verify
+.PHONY: bench workloads pgbench size catchup large backlog away grow verify

@@ -13,6 +13,7 @@
 #	strict, strict_spread	as cluster and spread, with strict consistency
 #	ungrouped	as cluster, without group commit
 #	unfenced	as spread, without fences around rows
+#	serial, serial_spread	as cluster and spread, without parallel apply
 #	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
 #	previous_spread	that build, clients on all nodes
 #	apart		two nodes that write without asking each other
@@ -43,14 +44,14 @@ use feature 'state';
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use BenchCpu qw(cpu_seconds);
+use BenchSystems qw(ask median of_cluster on_tcp physical progress run_pgbench);
 use File::Temp ();
 use Getopt::Long;
 use List::Util qw(max min sum0 uniq);
 use MtmCluster;
 use MtmFlushes qw(count_flushes server_processes);
-use MtmServer qw(pg_program run_as_server short_tempdir);
-use MtmSession;
-use POSIX qw(strftime);
+use MtmServer qw(pg_program short_tempdir);
+use POSIX ();
 use Time::HiRes qw(sleep time);
 
 use constant { COPY_ROWS => 1_000_000, COPY_TURNS => 3 };
@@ -91,68 +92,12 @@ write_script('create', 'CREATE TABLE bench_new (id int PRIMARY KEY, v int);', 'D
 
 # --- the systems -----------------------------------------------------
 
-sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
-
-# By sessions that stay: a new one costs the servers as much as dozens of transactions
-sub ask
-{
-	my ($uri, $sql) = @_;
-	state %session;
-	return ($session{$uri} //= MtmSession->new($uri))->query($sql);
-}
-
-sub settle_cluster
-{
-	my ($cluster) = @_;
-	my @uris = map { $cluster->uri($_) } $cluster->nodes;
-	my $wait = $cluster->{mode} eq 'eventual' ? sprintf("SELECT mtm.wait_for_node(1, %s, '1 s')", ask($uris[0], 'SELECT mtm.journal_position()'))
-		: sprintf("SELECT mtm.wait_for(%s, '1 s')", max(map { ask($_, 'SELECT mtm.applied_index()') } @uris));
-	for my $uri (@uris)
-	{
-		poll_until(300, sub { ask($uri, $wait) eq 't' }) or die "a node does not follow\n";
-	}
-	return;
-}
-
-# Uris are those that clients go to; settle waits until all servers have everything
-sub of_cluster
-{
-	my ($cluster) = @_;
-	return { cluster => $cluster, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
-		all => [ map { $cluster->uri($_) } $cluster->nodes ], settle => sub { settle_cluster($cluster) } };
-}
-
-sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; }
-
 sub chosen_node
 {
 	my ($cluster) = @_;
 	my $leader = ask($cluster->uri(1), 'SELECT leader_id FROM mtm.status()');
 	my ($node) = $options{on} eq 'leader' ? $leader : $options{on} eq 'follower' ? grep { $_ != $leader } $cluster->nodes : $options{on};
 	return on_tcp($cluster->uri($node));
-}
-
-sub physical
-{
-	my $primary = MtmServer->new(conf => \@settings);
-	my @servers = ($primary);
-	for my $name ('s1', 's2')
-	{
-		my $standby = MtmServer->new(stopped => 1);
-		run_as_server('rm', '-rf', $standby->{data});
-		run_as_server(pg_program('pg_basebackup'), '-c', 'fast', '-R', '-D', $standby->{data}, '-d',
-			$primary->uri . " application_name=$name");
-		$standby->append_conf("port = $standby->{port}", "unix_socket_directories = '$standby->{dir}'");
-		$standby->start;
-		push @servers, $standby;
-	}
-	$primary->append_conf("synchronous_standby_names = 'ANY 1 (s1, s2)'", 'synchronous_commit = on');
-	run_as_server(pg_program('pg_ctl'), '-D', $primary->{data}, '-s', 'reload');
-	my $settled = sub {
-		ask($primary->uri, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_lsn()") == 2;
-	};
-	return { servers => \@servers, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
-		all => [ map { $_->uri } @servers ], settle => sub { poll_until(60, $settled) or die "the standbys do not follow\n" } };
 }
 
 sub run_psql
@@ -175,11 +120,12 @@ for my $name (@others)
 	progress("$name: is made");
 	if ($name eq 'physical')
 	{
-		$system{$name} = physical();
+		$system{$name} = physical(@settings);
 	}
-	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|ungrouped|unfenced)$/)
+	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|serial|serial_spread|ungrouped|unfenced)$/)
 	{
-		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0');
+		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0',
+			map { $_ => 'multimaster.apply_workers=0' } qw(serial serial_spread));
 		my $three = MtmCluster->new(set => [ @set, $without{$name} // () ], $name =~ /^strict/ ? (consistency => 'strict') : ());
 		$system{$name} = of_cluster($three);
 		$system{$name}{uris} = $name !~ /(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
@@ -201,15 +147,6 @@ for my $name (@others)
 	{
 		die "unknown system $name\n";
 	}
-}
-
-sub run_pgbench
-{
-	my (@arguments) = @_;
-	open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), @arguments or die "fork: $!";
-	my $text = do { local $/; <$out> } // '';
-	close $out or die "pgbench @arguments: $text";
-	return $text;
 }
 
 for my $name (sort keys %system)
@@ -471,12 +408,6 @@ sub measure_flushes
 
 # --- the run -------------------------------------------------------------
 
-sub median
-{
-	my @sorted = sort { $a <=> $b } @_;
-	return @sorted % 2 ? $sorted[ $#sorted / 2 ] : ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2;
-}
-
 my @cells = map { [ split /:/ ] } split /,/, $options{cells};
 my (%results, $raw);
 if (defined $options{raw})
@@ -522,7 +453,8 @@ sub ratio_text
 sub median_of { my ($cell, $field, $name) = @_; return median(map { $_->{$field} } @{ $results{"@$cell"}{$name} }); }
 
 my $to_physical = grep { $_ eq 'physical' } @others;
-my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} && $system{spread} ? 'cluster' : ());
+my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} && $system{spread} ? 'cluster' : (),
+	grep { /^serial/ } @others);
 printf "PostgreSQL %s; %d cores; pgbench scale %d, -M prepared; clients on: %s; %d rounds of %g s each, medians.\n\n",
 	run_psql($stock_server->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, $options{scale}, $options{on}, $options{rounds},
 	$options{seconds};
@@ -570,7 +502,7 @@ if (@bare_us)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5', serial => '#1f8a8a', serial_spread => '#8fd0d0', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);

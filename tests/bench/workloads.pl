@@ -1,0 +1,268 @@
+#!/usr/bin/perl
+# Application workloads on a three-node cluster: throughput next to physical replication, and apply capacity.
+#
+#	workloads.pl [--only sysbench,tpcc,web,search,sleepy] [--clients 16] [--workers 16]
+#				 [--seconds 5] [--rounds 3] [--budget 450]
+#
+# A workload is a schema, workloads/NAME.sql, and a script, workloads/NAME.pgbench.  A round measures each twice:
+#
+#	throughput	The clients write for --seconds on the leader, and on a primary with two synchronous standbys.
+#				The time of a run includes the wait until both replicas show everything that was written.
+#	backlog		The clients write for --seconds while the appliers of both followers are stopped.  The followers
+#				then apply the same transactions one after the other, one with the applier alone and one with
+#				up to --workers workers.  "Cores" is the CPU time of the clients' backends divided by that of a
+#				process: the number of busy cores that would saturate it.  See docs/sizing.md.
+#
+# No further round begins if it would end after --budget seconds.  Prints tables in Markdown, with the median of the
+# rounds and their range.  A missed aim does not change the exit code, because the figures depend on the machine.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib $FindBin::Bin, "$FindBin::Bin/../t";
+use BenchCpu qw(ended_cpu_seconds process_usage);
+use BenchSystems qw(ask median of_cluster on_tcp physical progress run_pgbench);
+use Getopt::Long;
+use List::Util qw(max min sum0 uniq);
+use MtmCluster qw(poll_until run_program);
+use MtmFlushes qw(server_processes);
+use MtmServer qw(pg_program);
+use Time::HiRes qw(time);
+
+use constant { WRITER => 1, SERIAL => 2, PARALLEL => 3 };
+
+my %options = (only => 'sysbench,tpcc,web,search,sleepy', clients => 16, workers => 16, seconds => 5, rounds => 3, budget => 450);
+GetOptions(\%options, 'only=s', 'clients=i', 'workers=i', 'seconds=i', 'rounds=i', 'budget=i') && !@ARGV
+	or die "usage: see the beginning of $0\n";
+$options{$_} > 0 or die "--$_ must be at least 1\n" for qw(clients seconds rounds);
+my $files = "$FindBin::Bin/workloads";
+my @workloads = uniq(split /,/, $options{only}) or die "--only needs a workload\n";
+-e or die "unknown workload: $_ does not exist\n" for map { ("$files/$_.sql", "$files/$_.pgbench") } @workloads;
+
+# CPU time says nothing about work that consists of sleeping
+my @cpu_bound = grep { $_ ne 'sleepy' } @workloads;
+my $deadline = time + $options{budget};
+alarm 0;
+
+# --- the systems ---------------------------------------------------------
+
+# Autovacuum or a checkpoint of one system would run while the other is measured
+my @settings = ('shared_buffers=256MB', 'max_wal_size=8GB', 'checkpoint_timeout=1d', 'autovacuum=off',
+	'max_connections=' . max(100, $options{clients} + 20), 'max_worker_processes=' . ($options{workers} + 16));
+
+progress('creating the servers');
+my $cluster = MtmCluster->new(set => [ @settings, "multimaster.apply_workers=$options{workers}" ]);
+$cluster->set_leader(WRITER);
+my %system = (cluster => of_cluster($cluster), physical => physical(@settings));
+$system{cluster}{writer} = on_tcp($cluster->uri(WRITER));
+
+# The locale affects the cost of indexing text, so both systems need the same
+my $primary = $system{physical}{servers}[0];
+ask($primary->uri, 'CREATE DATABASE mydb TEMPLATE template0 LOCALE '
+		. ask($cluster->uri(WRITER), 'SELECT quote_literal(datcollate) FROM pg_database WHERE datname = current_database()'));
+$system{physical}{writer} = $primary->uri('mydb');
+
+for my $name (sort keys %system)
+{
+	progress("$name: loading the data");
+	my ($code, $text) = run_program(pg_program('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $system{$name}{writer},
+		'-c', 'SELECT setseed(0)', map { ('-f', "$files/$_.sql") } @workloads);
+	die "$name: $text" if $code != 0;
+	$system{$name}{settle}->();
+}
+ask($_, 'VACUUM ANALYZE') for $system{physical}{writer}, @{ $system{cluster}{all} };
+
+# --- throughput ----------------------------------------------------------
+
+# Returns the number of transactions, and the seconds that they took without connecting
+sub run_clients
+{
+	my ($name, $workload) = @_;
+	my $text = run_pgbench('-n', '-M', 'prepared', '-c', $options{clients}, '-j', 2, '-T', $options{seconds},
+		'--max-tries=100', '-f', "$files/$workload.pgbench", $system{$name}{writer});
+	my ($done, $tps) = $text =~ /actually processed: ([1-9]\d*).*^tps = ([\d.]+)/ms or die "$name, $workload: $text";
+	return ($done, $done / $tps);
+}
+
+sub measure_throughput
+{
+	my ($workload, @names) = @_;
+	my %result;
+	for my $name (@names)
+	{
+		my ($done, $took) = run_clients($name, $workload);
+		my $ended = time;
+		$system{$name}{settle}->();
+		$result{"${name}_wait"} = time - $ended;
+		$result{"${name}_tps"} = $done / ($took + $result{"${name}_wait"});
+	}
+
+	# The next workload must not inherit the rate to which this one was throttled
+	poll_until(60, sub { ask($cluster->uri(WRITER), 'SELECT count(throttled_by) FROM mtm.stat_throttle') == 0 })
+		or die "the writers are still throttled\n";
+	return (%result, to_physical => $result{cluster_tps} / $result{physical_tps});
+}
+
+# --- backlog -------------------------------------------------------------
+
+# The stopped applier of each node.  A server cannot shut down while it has one.
+my %stopped;
+my $owner = $$;
+END { kill 'CONT', values %stopped if %stopped && $$ == $owner; }
+
+sub configure
+{
+	my ($node, $name, $value) = @_;
+	ask($cluster->uri($node), $_) for "ALTER SYSTEM SET multimaster.$name = $value", 'SELECT pg_reload_conf()';
+	return;
+}
+
+# Of the processes of a node whose title matches, by process ID
+sub usage
+{
+	my ($node, $title) = @_;
+	my $titles = server_processes($cluster->data_directory($node));
+	return map { my $usage = process_usage($_); $usage ? ($_ => $usage) : () } grep { $titles->{$_} =~ $title } keys %$titles;
+}
+
+# Returns the number of transactions, and the CPU seconds of their backends and of the leader's consensus worker
+sub write_backlog
+{
+	my ($workload) = @_;
+	my $directory = $cluster->data_directory(WRITER);
+	my $consensus = $cluster->worker_pid(WRITER, 'consensus');
+	my $others = server_processes($directory);
+	my ($backends, $leader) = (ended_cpu_seconds($directory), process_usage($consensus)->{cpu});
+	my ($done) = run_clients('cluster', $workload);
+
+	# A backend's time counts once the postmaster has reaped it.  Until then, one that has exited has no title.
+	poll_until(60, sub {
+		my $titles = server_processes($directory);
+		return !grep { !exists $others->{$_} && $titles->{$_} !~ /multimaster/ } keys %$titles;
+	}) or die "the backends of pgbench do not exit\n";
+	return ($done, ended_cpu_seconds($directory) - $backends, process_usage($consensus)->{cpu} - $leader);
+}
+
+sub apply_backlog
+{
+	my ($node, $index) = @_;
+	my $applying = qr/multimaster (?:early )?applier/;
+	my %before = usage($node, $applying);
+	my ($began, $mb, %cpu) = (time, 0);
+	kill 'CONT', delete $stopped{$node};
+	poll_until(600, sub {
+		my $applied = ask($cluster->uri($node), 'SELECT mtm.applied_index()');
+		my %now = usage($node, $applying);
+		$cpu{$_} = $now{$_}{cpu} - ($before{$_}{cpu} // 0) for keys %now;
+		$mb = max($mb, map { $_->{mb} } values %now);
+		return $applied >= $index;
+	}) or die "node $node does not catch up\n";
+	return { seconds => time - $began, total => sum0(values %cpu), busiest => max(values %cpu), mb => $mb };
+}
+
+sub measure_backlog
+{
+	my ($workload, @nodes) = @_;
+	kill 'STOP', $stopped{$_} = $cluster->worker_pid($_, 'applier') // die "node $_ has no applier\n" for @nodes;
+	my ($done, $backends, $leader) = write_backlog($workload);
+	my $index = ask($cluster->uri(WRITER), 'SELECT mtm.applied_index()');
+	my %applied = map { $_ => apply_backlog($_, $index) } @nodes;
+	my ($serial, $parallel) = @applied{ SERIAL, PARALLEL };
+	return (backlog => $done, backends_us => 1e6 * $backends / $done, serial_us => 1e6 * $serial->{total} / $done,
+		serial_cores => $backends / $serial->{total}, parallel_cores => $backends / $parallel->{busiest},
+		leader_cores => $backends / $leader, cpu_to_serial => $parallel->{total} / $serial->{total},
+		speedup => $serial->{seconds} / $parallel->{seconds}, mb => $parallel->{mb});
+}
+
+# --- the run -------------------------------------------------------------
+
+my %results;	# by workload and figure, one value for each round
+
+sub record
+{
+	my ($round, $workload, %figures) = @_;
+	die "the leader has changed, so the results are not comparable\n"
+		if ask($cluster->uri(WRITER), 'SELECT leader_id FROM mtm.status()') ne WRITER;
+	push @{ $results{$workload}{$_} }, $figures{$_} for keys %figures;
+	progress("round $round, $workload: ", join ', ', map { sprintf '%s %.2f', $_, $figures{$_} } sort keys %figures);
+	return;
+}
+
+my $rounds = 0;
+while ($rounds < $options{rounds})
+{
+	my $began = time;
+	my $odd = ++$rounds % 2;
+	record($rounds, $_, measure_throughput($_, $odd ? qw(physical cluster) : qw(cluster physical))) for @workloads;
+
+	# Flow control would keep the backlog from growing
+	configure(WRITER, 'max_apply_lag', -1);
+	configure(SERIAL, 'apply_workers', 0);
+	record($rounds, $_, measure_backlog($_, $odd ? (SERIAL, PARALLEL) : (PARALLEL, SERIAL))) for @cpu_bound;
+	configure(WRITER, 'max_apply_lag', 'DEFAULT');
+	configure(SERIAL, 'apply_workers', $options{workers});
+	last if time + (time - $began) > $deadline;
+}
+
+# --- the report ----------------------------------------------------------
+
+sub print_table
+{
+	my ($head, @rows) = @_;
+	return unless @rows;
+	print "\n", map { '| ' . join(' | ', @$_) . " |\n" } $head, [ ('---') x @$head ], @rows;
+	return;
+}
+
+sub middle { my ($values, $digits) = @_; return sprintf '%.*f', $digits, median(@$values); }
+
+sub ranged
+{
+	my ($values, $digits) = @_;
+	return sprintf '%s (%.*f to %.*f)', middle($values, $digits), $digits, min(@$values), $digits, max(@$values);
+}
+
+sub throughput_row
+{
+	my ($workload) = @_;
+	my $r = $results{$workload};
+	return [ $workload, middle($r->{physical_tps}, 0), middle($r->{cluster_tps}, 0), ranged($r->{to_physical}, 2),
+		middle($r->{physical_wait}, 2), middle($r->{cluster_wait}, 2) ];
+}
+
+sub backlog_row
+{
+	my ($workload) = @_;
+	my $r = $results{$workload};
+	return [ $workload, (map { middle($r->{$_}, 0) } qw(backlog backends_us serial_us)),
+		(map { ranged($r->{$_}, 1) } qw(serial_cores parallel_cores leader_cores)),
+		(map { ranged($r->{$_}, 2) } qw(cpu_to_serial speedup)), sprintf('%.0f', max(@{ $r->{mb} })) ];
+}
+
+sub aim_rows
+{
+	my ($title, $figure, $summary, $bound, %aims) = @_;
+	my @rows;
+	for my $workload (grep { $aims{$_} } @workloads)
+	{
+		my ($value, $aim) = ($summary->(@{ $results{$workload}{$figure} }), $aims{$workload});
+		my %met = ('at least' => $value >= $aim, 'at most' => $value <= $aim, under => $value < $aim);
+		push @rows, [ $title, $workload, sprintf('%.2f', $value), "$bound $aim", $met{$bound} ? 'met' : 'missed' ];
+	}
+	return @rows;
+}
+
+printf "PostgreSQL %s; %d cores; %d clients on the leader; up to %d workers; %d of %d rounds with runs of %d s; %d s in all.\n",
+	ask($primary->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, @options{qw(clients workers)}, $rounds,
+	@options{qw(rounds seconds)}, time - $^T;
+print_table([ 'workload', 'physical, tps', 'cluster, tps', 'to physical', 'physical, catch-up s', 'cluster, catch-up s' ],
+	map { throughput_row($_) } @workloads);
+print_table([ 'backlog', 'transactions', 'backends, CPU us', 'one applier, CPU us', 'cores, one applier',
+		'cores, busiest with workers', 'cores, consensus worker', 'CPU to one applier', 'speed to one applier', 'peak MB' ],
+	map { backlog_row($_) } @cpu_bound);
+print_table([ 'figure', 'workload', 'measured', 'aim (2 cores, 16 clients, 16 workers)', 'result' ],
+	aim_rows('throughput to physical', 'to_physical', \&median, 'at least', sleepy => 0.8, sysbench => 1.1, tpcc => 1, web => 1),
+	aim_rows('cores that the busiest applying process follows', 'parallel_cores', \&median, 'at least', tpcc => 20, search => 10),
+	aim_rows('CPU of all applying processes, to one applier', 'cpu_to_serial', \&median, 'at most', map { $_ => 1.3 } @cpu_bound),
+	aim_rows('peak private memory of an applying process, MB', 'mb', \&max, 'under', map { $_ => 64 } @cpu_bound));
