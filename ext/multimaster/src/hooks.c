@@ -56,6 +56,7 @@
 #include "merge/merge.h"
 #include "node/node.h"
 #include "notify/notify.h"
+#include "overlap/overlap.h"
 #include "peer/peer.h"
 #include "replay/write_guard.h"
 #include "result/result.h"

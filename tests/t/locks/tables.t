@@ -46,7 +46,8 @@ is($observer->query('SELECT node, locktype, relation, mode, blocking_nodes FROM 
 	'2|table|public.t|access exclusive|{1}', 'mtm.locks shows that');
 is($one->state('COMMIT') . $two->received_state, '', 'the writer commits');
 ok(start_waiting($observer, $one, 'INSERT INTO t VALUES (2) RETURNING *'), 'the next one waits for the DDL');
-ok(start_waiting($observer, $three, 'CREATE TABLE w ()'), 'so does other DDL');
+is($three->state('CREATE TABLE w ()'), '', 'unrelated DDL does not');
+ok(start_waiting($observer, $three, 'GRANT SELECT ON t TO nobody'), 'but DDL on that table does');
 $two->query('COMMIT');
 is(join('', $one->receive) . $three->received_state, '2|7', 'and both continue with the new definition');
 

@@ -77,8 +77,8 @@ for my $restart ("SELECT setval('counter', 1000, false)", 'ALTER SEQUENCE counte
 $one->query('BEGIN; LOCK part; SELECT pg_advisory_xact_lock(2); INSERT INTO part VALUES (1)');
 is($two->state('ALTER TABLE parent ADD note text'), '', 'DDL does not wait for unrelated locks and writes');
 $one->query('CREATE TABLE history ()');
-$two->send("BEGIN; SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout = '8s'; ALTER TABLE parent DROP note");
-is($two->received_state . $one->state('COMMIT'), '55P03', 'but it waits for uncommitted DDL');
+$two->send("BEGIN; SET LOCAL client_min_messages = warning; SET LOCAL lock_timeout = '8s'; CREATE TABLE history ()");
+is($two->received_state . $one->state('COMMIT'), '55P03', 'but it waits for uncommitted DDL on the same name');
 like($two->{answer}, qr/has run DDL on another node/, 'and says so');
 $two->query('ROLLBACK');
 

@@ -286,7 +286,7 @@ extern void mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode m
 
 extern bool mtm_index_runs_user_code(Relation index);
 /* Before a row of this table runs user-defined code */
-extern void mtm_keys_use_definitions(Oid relid);
+extern void mtm_keys_use_definitions(const MtmRelation *rel);
 extern void mtm_keys_change_definitions(void);
 extern void mtm_definitions_object_access(ObjectAccessType access, Oid class, Oid object);
 
@@ -498,5 +498,26 @@ extern void mtm_on_index_fill(Relation index, const IndexInfo *info);
 
 /* key_seed.c: forgets the versions of the table's rows.  All nodes must do so in the same DDL. */
 extern void mtm_key_seed_change(Oid relid);
+
+/* ---- the keys by which a log entry says what kind of DDL it contains ---- */
+
+/* All DDL has this key in mode UPDATE */
+#define MTM_KEY_DDL				UINT64CONST(0x6d746d2d64646c21)
+
+/* These are only taken in mode KEY SHARE, so they never conflict at the leader.  ../overlap/overtaken.c reads them. */
+
+/* No other DDL may overlap with this one.  mtm_key_set_add_ddl() and mtm_ddl_record() add it. */
+#define MTM_KEY_EXCLUSIVE_DDL	UINT64CONST(0x6d746d2d6578636c)
+/* It can affect functions that use none of the objects which it names */
+#define MTM_KEY_ANY_CODE		UINT64CONST(0x6d746d2d636f6465)
+
+extern void mtm_key_set_add_note(uint64 key, uint64 seen);
+
+/* For DDL that publishes the names which it changes, or whose effects are confined to a relation that it has locked */
+extern void mtm_key_set_add_concurrent_ddl(uint64 seen);
+extern void mtm_concurrent_ddl_record(const char *query);
+
+/* The tables whose rows have made this transaction take CERT_DEFINITIONS.  InvalidOid stands for values that name objects. */
+extern List *mtm_keys_definition_users(void);
 
 #endif							/* MTM_CAPTURE_H */

@@ -6,6 +6,7 @@
  * The appliers evaluate a row's index expressions again, with the definitions and privileges in force
  * at the row's place in the commit order.  A function body can refer to any object without locking
  * it, so any DDL in between could make that fail.  Such rows therefore hold CERT_DEFINITIONS.
+ * If that conflicts, ../commit/past_ddl.c checks whether the DDL really concerns them.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,11 +29,14 @@
 #include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/syscache.h"
 
 #include "../compat/proc.h"
 #include "../turn/turn.h"
 #include "capture.h"
+
+static List *users = NIL;
 
 static bool
 is_interpreted(Oid function)
@@ -91,14 +95,40 @@ mtm_index_runs_user_code(Relation index)
 	return found;
 }
 
-void
-mtm_keys_use_definitions(Oid relid)
+List *
+mtm_keys_definition_users(void)
 {
+	return users;
+}
+
+static void
+forget_users(void *arg)
+{
+	users = NIL;
+}
+
+static void
+note_user(Oid relid)
+{
+	static MemoryContextCallback callback = {.func = forget_users};
+	const bool	first = users == NIL;
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+	users = list_append_unique_oid(users, relid);
+	MemoryContextSwitchTo(old);
+	if (first)
+		MemoryContextRegisterResetCallback(TopTransactionContext, &callback);
+}
+
+void
+mtm_keys_use_definitions(const MtmRelation *rel)
+{
+	note_user(rel->names_objects ? InvalidOid : rel->relid);
 	/* an older leader would also make DDL lose against the rows */
 	if (mtm_shared->eventual || mtm_key_set_has(CERT_DEFINITIONS, CERT_KEY_SHARE) ||
 		!mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		return;
-	(void) mtm_key_set_add(CERT_DEFINITIONS, relid, CERT_DEFINITIONS, CERT_KEY_SHARE, mtm_txn_seen_now(), MTM_KEY_LOCK);
+	(void) mtm_key_set_add(CERT_DEFINITIONS, rel->relid, CERT_DEFINITIONS, CERT_KEY_SHARE, mtm_txn_seen_now(), MTM_KEY_LOCK);
 	/* really see what we claim to have seen */
 	AcceptInvalidationMessages();
 }

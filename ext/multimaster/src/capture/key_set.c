@@ -57,7 +57,6 @@ StaticAssertDecl(MAX_RELATION_KEYS * WIRE_KEY_MAX_SIZE < MAX_KEY_BYTES,
 				 "the row keys of one relation must fit into a log entry");
 
 #define NO_ENTRY			PG_UINT32_MAX
-#define DDL_KEY				UINT64CONST(0x6d746d2d64646c21)
 
 typedef struct KeyRelation
 {
@@ -384,21 +383,34 @@ mtm_key_set_is_coarse(uint64 relation_key)
 }
 
 void
+mtm_key_set_add_note(uint64 key, uint64 seen)
+{
+	(void) mtm_key_set_add(key, InvalidOid, key, CERT_KEY_SHARE, seen, MTM_KEY_LOCK);
+}
+
+void
 mtm_key_set_add_ddl(uint64 seen)
 {
-	(void) mtm_key_set_add(DDL_KEY, InvalidOid, DDL_KEY, CERT_UPDATE, seen, MTM_KEY_WRITE);
+	mtm_key_set_add_concurrent_ddl(seen);
+	mtm_key_set_add_note(MTM_KEY_EXCLUSIVE_DDL, seen);
+}
+
+void
+mtm_key_set_add_concurrent_ddl(uint64 seen)
+{
+	(void) mtm_key_set_add(MTM_KEY_DDL, InvalidOid, MTM_KEY_DDL, CERT_UPDATE, seen, MTM_KEY_WRITE);
 }
 
 bool
 mtm_key_set_has_ddl(void)
 {
-	return mtm_key_set_written(DDL_KEY, CERT_UPDATE);
+	return mtm_key_set_written(MTM_KEY_DDL, CERT_UPDATE);
 }
 
 void
 mtm_key_set_add_no_ddl(void)
 {
-	(void) mtm_key_set_add(DDL_KEY, InvalidOid, DDL_KEY, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL,
+	(void) mtm_key_set_add(MTM_KEY_DDL, InvalidOid, MTM_KEY_DDL, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL,
 						   MTM_KEY_LOCK);
 }
 

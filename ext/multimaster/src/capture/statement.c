@@ -165,12 +165,21 @@ mtm_statement_record(const char *query)
 }
 
 void
-mtm_ddl_record(const char *query)
+mtm_concurrent_ddl_record(const char *query)
 {
 	mtm_writeset_begin();
 	mtm_writeset_note_ddl();
-	mtm_key_set_add_ddl(mtm_txn_seen_now());
+	mtm_key_set_add_concurrent_ddl(mtm_txn_seen_now());
 	mtm_statement_record(query);
+}
+
+void
+mtm_ddl_record(const char *query)
+{
+	uint64		seen = mtm_txn_seen_now();
+
+	mtm_concurrent_ddl_record(query);
+	mtm_key_set_add_ddl(seen);
 }
 
 void

@@ -52,6 +52,7 @@
 #include "../lock/lock.h"
 #include "../node/node.h"
 #include "../notify/notify.h"
+#include "../overlap/overlap.h"
 #include "../sequence/sequence.h"
 #include "../serial/serial.h"
 #include "../turn/turn.h"
@@ -176,6 +177,8 @@ raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys,
 				 errmsg("the leader could not read this transaction's log entry"),
 				 errdetail("The transaction was not committed on any node.")));
 
+	if (slot->reject_reason == WIRE_REJECT_CONFLICT && slot->reject_hash == CERT_DEFINITIONS)
+		mtm_past_ddl_raise_rows(relid, slot->reject_index);
 	mtm_count_abort(MTM_ABORT_CERTIFICATION);
 	mtm_count_conflict(relid, MTM_ABORT_CERTIFICATION);
 	if (slot->reject_reason == WIRE_REJECT_FENCED)
@@ -187,13 +190,6 @@ raise_serialization_failure(const MtmTxnSlot *slot, const struct cert_key *keys,
 						   (int) slot->reject_index, get_rel_name(relid)) :
 				 errdetail("A transaction of node %d is changing the definition of a table that was written.",
 						   (int) slot->reject_index),
-				 errhint("The transaction might succeed if retried.")));
-	if (slot->reject_hash == CERT_DEFINITIONS && OidIsValid(relid) && get_rel_name(relid) != NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("could not serialize access due to concurrent update on another node"),
-				 errdetail("DDL was committed in log entry %llu, and rows of table \"%s\" may depend on it through user-defined code in indexes or triggers, or through object names.",
-						   (unsigned long long) slot->reject_index, get_rel_name(relid)),
 				 errhint("The transaction might succeed if retried.")));
 	mtm_row_fence_rejected(relid, slot->reject_hash, strongest_mode(keys, n_keys, slot->reject_hash));
 	if (OidIsValid(relid) && get_rel_name(relid) != NULL)
@@ -362,8 +358,10 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		mtm_txn_open(current.number, attempt);
 		mtm_writeset_rewind();
 	}
+	mtm_past_ddl_check(template, n_keys);
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
+	mtm_past_ddl_advance(template, n_keys);
 	mtm_recheck_keys(template, n_keys, current.too_old);
 
 	e.kind = WIRE_ENTRY_TXN;
@@ -584,7 +582,7 @@ mtm_commit_order(void)
 				verdict = MTM_TXN_REJECTED;
 			current.too_old = true;
 		}
-		if (verdict == MTM_TXN_REJECTED && !mtm_await_winner(keys, n_keys, attempt))
+		if (verdict == MTM_TXN_REJECTED && !mtm_past_ddl_retry(keys, n_keys, attempt) && !mtm_await_winner(keys, n_keys, attempt))
 			raise_serialization_failure(mtm_my_slot(), keys, n_keys);
 		if (verdict == MTM_TXN_REFUSED)
 			mtm_require_writable();	/* it may have come back in this moment */

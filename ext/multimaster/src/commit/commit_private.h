@@ -49,4 +49,25 @@ extern void mtm_recheck_init(void);
 /* Advances the seen of the keys if they seem too old for the leader, or always.  Raises an error on a conflict. */
 extern void mtm_recheck_keys(struct cert_key *keys, unsigned n_keys, bool always);
 
+typedef bool (*MtmEntryVisitor) (uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg);
+
+/* Visits the applied transactions in (seen, upto].  Returns the index up to which all were read and accepted. */
+extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor, void *arg);
+
+/* ---- DDL that has committed while this transaction was open (past_ddl.c) ---- */
+
+/* Before and after the transaction is shipped.  The first raises an error on a conflict. */
+extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys);
+extern void mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
+/* Another node has refused the transaction.  Raises a serialization failure if such DDL may be the cause. */
+extern void mtm_past_ddl_refused(int node, const char *message);
+/* Returns the new seen of the rows that run user-defined code */
+extern uint64 mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
+extern void mtm_past_ddl_raise_rows(Oid relid, uint64 index);
+/* The leader has rejected the keys.  Returns true, with the slot open again, if they may pass now. */
+extern bool mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt);
+
+/* The nodes that have executed the whole of the last attempt, a bit for each (trial.c) */
+extern uint32 mtm_trial_passed_on(void);
+
 #endif							/* MTM_COMMIT_PRIVATE_H */

@@ -57,16 +57,30 @@ raise_conflict(uint64 hash, uint64 index)
 			 errhint("The transaction might succeed if retried.")));
 }
 
-/* Raises an error on a conflict.  Returns false if the entry cannot be read. */
 static bool
-check_entry(struct log_reader *reader, const struct probe *probe, uint64 index)
+check_entry(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *probe)
+{
+	const struct cert_key *conflict;
+	bool		same_origin;
+
+	/* R3; the applier wrote it before the entry became visible.  A repair takes no row locks. */
+	pg_read_barrier();
+	same_origin = entry->txid.origin == mtm_my_id() && index > pg_atomic_read_u64(replayed) && !mtm_writeset_has_repair();
+	conflict = probe_check(probe, index, same_origin, keys, entry->n_keys);
+	if (conflict != NULL)
+		raise_conflict(conflict->hash, index);
+	return true;
+}
+
+/* Returns false if the entry cannot be read, or the visitor does */
+static bool
+visit_entry(struct log_reader *reader, uint64 index, MtmEntryVisitor visitor, void *arg)
 {
 	struct log_error error = {0};
 	struct raft_entry raw;
 	struct wire_entry entry;
 	struct cert_key *keys;
-	const struct cert_key *conflict;
-	bool		same_origin;
+	bool		passed;
 
 	Assert(index <= mtm_turn_applied());
 	if (log_reader_read(reader, index, &raw, &error) != LOG_OK)
@@ -78,25 +92,16 @@ check_entry(struct log_reader *reader, const struct probe *probe, uint64 index)
 	if (entry.kind != WIRE_ENTRY_TXN)
 		return true;
 	keys = palloc(sizeof(*keys) * entry.n_keys);
-	if (!wire_entry_keys(&entry, keys, entry.n_keys))
-		return false;
-
-	/* R3; the applier wrote it before the entry became visible.  A repair takes no row locks. */
-	pg_read_barrier();
-	same_origin = entry.txid.origin == mtm_my_id() && index > pg_atomic_read_u64(replayed) && !mtm_writeset_has_repair();
-	conflict = probe_check(probe, index, same_origin, keys, entry.n_keys);
-	if (conflict != NULL)
-		raise_conflict(conflict->hash, index);
+	passed = wire_entry_keys(&entry, keys, entry.n_keys) && visitor(index, &entry, keys, arg);
 	pfree(keys);
-	return true;
+	return passed;
 }
 
-/* Returns the index up to which the entries after seen were checked */
-static uint64
-check_log(const struct probe *probe, uint64 seen)
+uint64
+mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor, void *arg)
 {
 	struct log_error error = {0};
-	struct log_reader *reader = log_reader_open(mtm_log_directory(), mtm_cluster_id(), &error);
+	struct log_reader *reader = seen < upto ? log_reader_open(mtm_log_directory(), mtm_cluster_id(), &error) : NULL;
 	volatile uint64 checked = seen;
 
 	if (reader == NULL)
@@ -105,7 +110,7 @@ check_log(const struct probe *probe, uint64 seen)
 	PG_TRY();
 	{
 		/* this catches up, since reading an entry costs far less than applying it */
-		while (checked < mtm_turn_applied() && check_entry(reader, probe, checked + 1))
+		while (checked < Min(upto, mtm_turn_applied()) && visit_entry(reader, checked + 1, visitor, arg))
 		{
 			checked++;
 			CHECK_FOR_INTERRUPTS();
@@ -132,9 +137,10 @@ mtm_recheck_keys(struct cert_key *keys, unsigned n_keys, bool always)
 	if (seen == MTM_SEEN_AT_PROPOSAL || (!always && seen + 1 >= mtm_shared->cert_low))
 		return;
 
+	(void) mtm_past_ddl_advance_rows(keys, n_keys);
 	space = palloc(sizeof(*space) * n_keys);
 	probe = probe_make(keys, n_keys, MTM_SEEN_AT_PROPOSAL, space);
-	seen = check_log(&probe, seen);
+	seen = mtm_recheck_scan(seen, PG_UINT64_MAX, check_entry, &probe);
 	for (unsigned k = 0; k < n_keys; k++)
 		keys[k].seen = Max(keys[k].seen, seen);
 	pfree(space);

@@ -30,9 +30,11 @@
 #include "../ddl/ddl.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../overlap/overlap.h"
 #include "../result/result.h"
 #include "../turn/turn.h"
 #include "commit.h"
+#include "commit_private.h"
 
 /* The first release that has them */
 #define TRIALS_SINCE	10100
@@ -75,6 +77,7 @@ static TrialWaits *shared = NULL;
 
 /* Attempts of this transaction that were sent again for want of an answer */
 static int	times_again = 0;
+static uint32 passed_on = 0;
 
 static inline uint32
 node_bit(int node)
@@ -168,6 +171,7 @@ mtm_trial_begin(const struct wire_txid *txid, uint32 attempt)
 {
 	TrialWait  *wait = &shared->wait[mtm_my_procno];
 
+	passed_on = 0;
 	if (attempt == 0)
 		times_again = 0;
 	SpinLockAcquire(&wait->mutex);
@@ -179,6 +183,12 @@ mtm_trial_begin(const struct wire_txid *txid, uint32 attempt)
 	wait->refused_by = 0;
 	wait->ask = 0;
 	SpinLockRelease(&wait->mutex);
+}
+
+uint32
+mtm_trial_passed_on(void)
+{
+	return passed_on;
 }
 
 static bool
@@ -193,6 +203,7 @@ raise_refusal(const TrialWait *wait)
 {
 	bool		may_pass = wait->sqlstate == ERRCODE_T_R_SERIALIZATION_FAILURE;
 
+	mtm_past_ddl_refused(wait->refused_by, wait->message);
 	/* Its rows may differ only by a conflicting commit that has yet to doom us. */
 	if (wait->sqlstate == ERRCODE_DATA_CORRUPTED)
 	{
@@ -335,7 +346,10 @@ mtm_trial_wait(uint32 n_fragments)
 			nodes = lacking(&wait, nodes_to_answer(), index);
 			/* T1 */
 			if (nodes == 0 && mtm_shared->node_state == ORDER_NODE_ONLINE)
+			{
+				passed_on = ~lacking(&wait, PG_UINT32_MAX, index);
 				return true;
+			}
 			if (wait.unknown & nodes)
 			{
 				prepare_again(wait.unknown & nodes);

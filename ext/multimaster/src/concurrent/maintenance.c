@@ -151,7 +151,7 @@ mark_index(Maintenance *m, const MtmPart *part)
 		{
 			mtm_writeset_begin();
 			mtm_writeset_note_ddl();
-			mtm_key_set_add_ddl(seen);
+			mtm_key_set_add_concurrent_ddl(seen);
 			mtm_cluster_record(table, get_rel_name(part->index));
 		}
 	}

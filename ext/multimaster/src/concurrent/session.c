@@ -308,7 +308,7 @@ announce(void)
 						qualified_name());
 	MemoryContextSwitchTo(old);
 
-	mtm_key_set_add_ddl(current.seen);
+	mtm_key_set_add_concurrent_ddl(current.seen);
 	record(text);
 	build.id = current.id;
 	build.relation = current.index;
@@ -370,7 +370,7 @@ mtm_build_finish(void)
 	else if (strcmp(current.what, MTM_BUILD_DROP) == 0)
 	{
 		/* what was done elsewhere to an index of this name before, was met */
-		mtm_key_set_add_ddl(MTM_SEEN_AT_PROPOSAL);
+		mtm_key_set_add_concurrent_ddl(MTM_SEEN_AT_PROPOSAL);
 		record(psprintf("SELECT mtm.apply_drop_index(" INT64_FORMAT ")", current.id));
 		mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
 		current.finished = true;

@@ -36,13 +36,6 @@ extern void mtm_ddl_pre_commit(void);
 /* Its counterpart in an asynchronous cluster (confine.c) */
 extern void mtm_confine_pre_commit(void);
 
-/*
- * Right before each proposal: errors out if DDL of another session has come between.  Others
- * with DDL wait from here to the end of the transaction, or until they are let pass.
- */
-extern void mtm_overlap_propose(void);
-extern void mtm_overlap_let_pass(void);
-
 /* Does a statement run that all nodes run at the same place? */
 extern bool mtm_ddl_is_replicated(void);
 
@@ -88,7 +81,6 @@ extern void mtm_keep_invalid_utility(MtmUtility *call);
 extern void mtm_keep_invalid_index_fill(Relation index);
 extern void mtm_keep_invalid_transaction(XactEvent event);
 extern void mtm_ddl_fence_transaction(XactEvent event);
-extern void mtm_overlap_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);
 extern void mtm_extension_executes(const PlannedStmt *plan);
 extern bool mtm_extension_needs_function(Oid function);

@@ -41,6 +41,7 @@
 #include "utils/snapshot.h"
 
 #include "../compat/noreturn.h"
+#include "../overlap/overlap.h"
 #include "ddl.h"
 
 typedef enum MtmDdlClass
@@ -62,19 +63,6 @@ typedef enum MtmDdlClass
 	MTM_DDL_ROLE_LOGIN,			/* asynchronous cluster: needs no other node */
 	MTM_DDL_IMPORT				/* IMPORT FOREIGN SCHEMA: by what it makes */
 } MtmDdlClass;
-
-/* What overlap.c keeps of a statement while it runs */
-typedef struct MtmOverlap
-{
-	const char *text;			/* NULL: it changes no definitions */
-	const char *digest;			/* the names in its digest, or NULL */
-	uint64		since;
-	bool		reads_all;
-	bool		changes_all;
-	bool		renames;
-	List	   *objects;		/* ObjectAddress: their names are known afterwards */
-	List	   *names;
-} MtmOverlap;
 
 /* The statement that runs.  Nested ones (functions, event triggers) have a
  * scope of their own. */
@@ -229,18 +217,13 @@ extern void mtm_lock_statement(const LockStmt *stmt);
 /* fence.c: returns when writes of other nodes are in nobody's way, or can't be kept out;
  * and, before definitions are changed, when nobody else in the cluster does that */
 extern void mtm_ddl_fence(Node *stmt, bool changes_definitions);
+/* Waits for the turn that a transaction with concurrent DDL has not taken yet */
+extern void mtm_ddl_fence_commit(void);
 extern void mtm_ddl_fence_init(void);
 /* fence_targets.c: palloc'd keys, uint64 each */
 extern List *mtm_fence_targets(Node *stmt);
 /* IF NOT EXISTS, and it does */
 extern bool mtm_fence_is_needless(Node *stmt);
-
-/* overlap.c: before a statement that changes definitions, for each of its objects, and after it if
- * it travels */
-extern void mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call);
-extern void mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid object);
-extern void mtm_overlap_end(MtmOverlap *overlap);
-extern void mtm_overlap_init(void);
 
 /* row_source.c */
 typedef struct MtmRowSource

@@ -25,9 +25,11 @@
  * F4. Only who may lock a table against writers gets a fence around it.
  * F5. To be alone is a courtesy, too.  Who would wait longer than the timeout, or for
  *	   somebody who waits for him, goes on with what he can get without waiting.  Between
- *	   two of one node, overlap.c judges.
+ *	   two of one node, ../overlap judges.
  * F6. With multimaster.lock_waits = always, the tables are locked on all nodes instead, so
  *	   that writers wait rather than fail.
+ * F7. Such transactions take turns only to commit.  Until then they lock the names that their statements
+ *	   are about.  An exclusive statement (../overlap/footprint.c) waits for them all, and takes the turn at once.
  *
  *-------------------------------------------------------------------------
  */
@@ -46,6 +48,8 @@
 #include "utils/timestamp.h"
 
 #include "../agree/agree.h"
+#include "../capture/capture.h"
+#include "../compat/locks.h"
 #include "../compat/proc.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
@@ -65,6 +69,11 @@ int			mtm_ddl_fence_timeout;
 
 /* Of who is alone with its DDL; no transaction is ever certified with it */
 #define ALONE_KEY		UINT64CONST(0x6d746d2d6f6e6521)
+/* F7: of all transactions with DDL, and of the one that may commit */
+#define OPEN_KEY		UINT64CONST(0x6d746d206f70656e)
+#define TURN_KEY		UINT64CONST(0x6d746d207475726e)
+/* A restore must not fill PostgreSQL's lock table with them */
+#define MAX_NAME_LOCKS	32
 
 static uint64 alone_key = ALONE_KEY;
 
@@ -74,8 +83,10 @@ static int	n_keys = 0;
 static bool asked = false;
 static TimestampTz asked_at = 0;
 
-/* Does this transaction have the lock of its node for those that change definitions? */
-static bool has_lock = false;
+/* This transaction's locks on its own node: those on names, two for OPEN_KEY and one for ALONE_KEY */
+static LOCALLOCKTAG locks[MAX_NAME_LOCKS + 3];
+static int	n_locks = 0;
+static bool preparing = false;
 /* It has waited for that, or for the key, in vain (F5) */
 static bool not_alone = false;
 
@@ -110,48 +121,54 @@ wait_for_answer(uint64 *index)
 
 /* As concurrent/in_turn.c does: what looks for advisory locks does not find it */
 static void
-set_tag(LOCKTAG *tag)
+set_tag(LOCKTAG *tag, uint64 key)
 {
-	SET_LOCKTAG_ADVISORY(*tag, mtm_shared->database_oid, 0, 1, 0);
+	SET_LOCKTAG_ADVISORY(*tag, mtm_shared->database_oid, (uint32) (key >> 32), (uint32) key, 0);
 	tag->locktag_type = LOCKTAG_USERLOCK;
 }
 
 /* For the whole transaction, whatever becomes of its subtransactions */
 static bool
-take_lock(const LOCKTAG *tag)
+take_lock(const LOCKTAG *tag, LOCKMODE mode)
 {
 	ResourceOwner owner = CurrentResourceOwner;
 	LockAcquireResult result;
 
 	CurrentResourceOwner = TopTransactionResourceOwner;
-	result = LockAcquire(tag, ExclusiveLock, false, true);
+	result = LockAcquire(tag, mode, false, true);
 	CurrentResourceOwner = owner;
 	return result != LOCKACQUIRE_NOT_AVAIL;
 }
 
-static int
-lock_holder(const LOCKTAG *tag)
+static bool
+holder_waits_for_me(const LOCKTAG *tag, LOCKMODE mode)
 {
 	int			n;
-	VirtualTransactionId *holders = GetLockConflicts(tag, ExclusiveLock, &n);
-	PGPROC	   *proc = n > 0 ? mtm_vxid_proc(holders[0]) : NULL;
+	VirtualTransactionId *holders = GetLockConflicts(tag, mode, &n);
+	bool		waits = false;
 
+	for (int i = 0; !waits && i < n; i++)
+	{
+		const PGPROC *proc = mtm_vxid_proc(holders[i]);
+		int			pid = proc != NULL ? proc->pid : 0;
+
+		waits = pid != 0 && mtm_waits_for_me(pid);
+	}
 	pfree(holders);
-	return proc != NULL ? proc->pid : 0;
+	return waits;
 }
 
 /* F5 */
 static bool
-be_alone(TimestampTz deadline)
+await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 {
 	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), DEADLOCK_MS);
 	LOCKTAG		tag;
 
-	if (has_lock || not_alone)
-		return !not_alone;
-	set_tag(&tag);
-	not_alone = true;
-	while (!take_lock(&tag))
+	set_tag(&tag, key);
+	if (mtm_lock_held_by_me(&tag, mode))
+		return true;
+	while (!take_lock(&tag, mode))
 	{
 		TimestampTz now = mtm_steady_time();
 
@@ -159,31 +176,35 @@ be_alone(TimestampTz deadline)
 			return false;
 		if (now >= look_at)
 		{
-			int			pid = lock_holder(&tag);
-
-			if (pid != 0 && mtm_waits_for_me(pid))
+			if (holder_waits_for_me(&tag, mode))
 				return false;
 			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
 		}
 		mtm_fence_nap(RETRY_MS);
 	}
-	has_lock = true;
-	not_alone = false;
+	Assert(n_locks < lengthof(locks));
+	locks[n_locks++] = (LOCALLOCKTAG) {tag, mode};
 	return true;
 }
 
-/* A prepared transaction would keep it */
+static bool
+be_alone(TimestampTz deadline)
+{
+	if (!not_alone)
+		not_alone = !await_lock(ALONE_KEY, ExclusiveLock, deadline);
+	return !not_alone;
+}
+
+/* A prepared transaction would keep them */
 static void
-be_alone_no_more(void)
+release_locks(void)
 {
 	ResourceOwner owner = CurrentResourceOwner;
-	LOCKTAG		tag;
 
-	set_tag(&tag);
 	CurrentResourceOwner = TopTransactionResourceOwner;
-	(void) LockRelease(&tag, ExclusiveLock, false);
+	for (; n_locks > 0; n_locks--)
+		(void) LockRelease(&locks[n_locks - 1].lock, locks[n_locks - 1].mode, false);
 	CurrentResourceOwner = owner;
-	has_lock = false;
 }
 
 void
@@ -194,14 +215,14 @@ mtm_ddl_fence_transaction(XactEvent event)
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_ABORT:
 		case XACT_EVENT_PREPARE:
-			has_lock = not_alone = false;
-			n_keys = 0;
+			preparing = not_alone = false;
+			n_locks = n_keys = 0;
 			if (asked)
 				ask(NULL, 0);	/* F3 */
 			break;
 		case XACT_EVENT_PRE_PREPARE:
-			if (has_lock)
-				be_alone_no_more();
+			preparing = true;
+			release_locks();
 			break;
 		default:
 			break;
@@ -266,23 +287,90 @@ deadline_from_now(void)
 	return TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_ddl_fence_timeout);
 }
 
-/* F6.  The key is still needed against DDL of sessions that do not have the setting. */
+/* F7.  Returns false if it has waited in vain. */
+static bool
+lock_definitions(uint64 key, bool exclusive)
+{
+	TimestampTz timeout;
+
+	if (!mtm_table_lock_definitions(key, exclusive))
+		return false;
+	timeout = LockTimeout > 0 ? TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout) : DT_NOEND;
+	if (await_lock(key, exclusive ? ExclusiveLock : ShareLock, Min(timeout, deadline_from_now())))
+		return true;
+	if (mtm_steady_time() >= timeout)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout")));
+	return false;
+}
+
+static void
+lock_name(const char *schema, const char *name, bool exclusive)
+{
+	const uint64 key = mtm_relation_key(schema != NULL ? schema : "", name) ^ OPEN_KEY;
+
+	if (n_locks < MAX_NAME_LOCKS)
+		(void) lock_definitions(key, exclusive);
+	else
+		(void) mtm_table_lock_definitions(key, exclusive);
+}
+
+/* The fence is needed against DDL of sessions that do not have the setting */
+static void
+take_turn(void)
+{
+	if (!not_alone)
+		not_alone = !mtm_table_lock_definitions(TURN_KEY, true);
+	if ((preparing ? !not_alone : be_alone(deadline_from_now())) && mtm_ddl_fence_timeout > 0)
+		(void) get_fence(list_make1(&alone_key), n_keys == 0, deadline_from_now());
+}
+
+/* F6, F7 */
 static void
 lock_everywhere(Node *stmt, bool changes_definitions)
 {
 	bool		needless = mtm_fence_is_needless(stmt);
-	bool		alone = changes_definitions && !needless && !not_alone;
+	const MtmFootprint *footprint = changes_definitions && !needless && !not_alone ? mtm_footprint_of(stmt) : NULL;
+	bool		exclusive = footprint != NULL && (footprint->exclusive || mtm_ddl_witnesses() == 0);
+	ListCell   *lc;
 
 	/* CREATE INDEX IF NOT EXISTS locks its table in any case */
 	if (XactReadOnly || (needless && !IsA(stmt, IndexStmt)))
 		return;
-	if (alone)
-		not_alone = !mtm_table_lock_definitions() || !be_alone(deadline_from_now());
+	if (footprint != NULL)
+		not_alone = !lock_definitions(OPEN_KEY, exclusive);
 	AcceptInvalidationMessages();
+	/* CASCADE also locks the object on this node, which would block the commit that we may have to wait for */
+	if (!IsA(stmt, DropStmt) || ((DropStmt *) stmt)->behavior != DROP_CASCADE)
+		mtm_table_lock_for_ddl(stmt);
+	if (exclusive)
+		take_turn();
+	foreach(lc, footprint != NULL && !exclusive ? footprint->targets : NIL)
+	{
+		const RangeVar *target = lfirst(lc);
+
+		if (target->schemaname != NULL)
+			lock_name(NULL, target->schemaname, false);
+		lock_name(target->schemaname, target->relname, true);
+	}
+	AcceptInvalidationMessages();
+	/* the transaction that had a name may have created a table */
 	mtm_table_lock_for_ddl(stmt);
-	if (alone && !not_alone && mtm_ddl_fence_timeout > 0)
-		(void) get_fence(list_make1(&alone_key), n_keys == 0, deadline_from_now());
-	AcceptInvalidationMessages();
+}
+
+void
+mtm_ddl_fence_commit(void)
+{
+	int			level;
+
+	if (!mtm_overlap_has_statements() || !mtm_waits_always())
+		return;
+	/* this wait is a part of the commit, like that for the other nodes */
+	level = NewGUCNestLevel();
+	(void) set_config_option("lock_timeout", "0", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	take_turn();
+	AtEOXact_GUC(true, level);
 }
 
 void

@@ -264,6 +264,7 @@ mtm_touched_add_locked(uint64 seen)
 void
 mtm_ddl_pre_commit(void)
 {
+	mtm_ddl_fence_commit();
 	add_locked(KEEPS_WRITERS_OUT, CERT_UPDATE, MTM_SEEN_AT_PROPOSAL);
 	add_locked(KEEPS_DDL_OUT, mtm_key_set_has_ddl() ? CERT_NO_KEY_UPDATE : CERT_SHARE,
 			   MTM_SEEN_AT_PROPOSAL);
@@ -276,7 +277,10 @@ mtm_touched_add_keys(const MtmDdlScope *scope)
 
 	if (scope->class == MTM_DDL_REPLICATE)
 		mtm_temporary_refuse_use();
-	mtm_key_set_add_ddl(scope->seen);
+	if (scope->overlap.text != NULL)
+		mtm_key_set_add_concurrent_ddl(scope->seen);
+	else
+		mtm_key_set_add_ddl(scope->seen);
 	if (!scope->spares_code || mtm_relations_hide_names(scope->created))
 		mtm_keys_change_definitions();
 	foreach(lc, scope->keys)

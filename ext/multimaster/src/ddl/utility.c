@@ -539,7 +539,7 @@ process(MtmUtility *call)
 	scope.fills_view = mtm_materialized_fills(stmt);
 	scope.outer = mtm_ddl_scope;
 	scope.context = CurrentMemoryContext;
-	scope.seen = mtm_txn_seen_now();
+	scope.seen = scope.overlap.text != NULL ? scope.overlap.seen : mtm_txn_seen_now();
 	if (IsA(stmt, DropOwnedStmt))
 		scope.drop_owned = roleSpecsToIds(((DropOwnedStmt *) stmt)->roles);
 

@@ -160,14 +160,14 @@ sleep_as_blocked(const struct lock_claim *claim, long ms)
 	ResetLatch(MyLatch);
 }
 
-/* A single server would not wait here, and the other transaction may belong to the same client */
+/* A single server might not wait here, and the other transaction may belong to the same client */
 static void
 explain_ddl_wait(void)
 {
 	ereport(WARNING,
 			(errmsg("waiting for a transaction that has run DDL on another node"),
-			 errdetail("Only one node at a time can have uncommitted DDL, even on different objects."),
-			 errhint("See mtm.locks for that session.  If one program needs both transactions open, connect it to a single node.")));
+			 errdetail("It is committing, or concerns an object of the same name, or one of the two cannot run concurrently with any other DDL."),
+			 errhint("See mtm.locks for that session.  If it belongs to the same program, end its transaction first.")));
 }
 
 /* Returns false if it was refused */

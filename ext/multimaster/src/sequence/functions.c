@@ -243,8 +243,8 @@ set_and_replicate(Oid relid, int64 value, bool called)
 								   BoolGetDatum(called));
 	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)),
 									  get_rel_name(relid));
-	mtm_ddl_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
-							quote_literal_cstr(name), value, called ? "true" : "false"));
+	mtm_concurrent_ddl_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
+									   quote_literal_cstr(name), value, called ? "true" : "false"));
 	if (seq->gated)
 		set_value(relid, value, called);
 	else						/* its file is of this transaction already */

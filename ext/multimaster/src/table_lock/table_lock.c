@@ -24,7 +24,6 @@
 #include "../compat/proc.h"
 #include "table_lock_private.h"
 
-#define DEFINITIONS_KEY		UINT64CONST(0x6d746d2064656673)
 /* How long appliers may take to release their locks, for NOWAIT */
 #define APPLIER_MS			1000
 
@@ -106,9 +105,9 @@ claim(uint64 key, Oid relid, uint8 mode, bool nowait)
 }
 
 bool
-mtm_table_lock_definitions(void)
+mtm_table_lock_definitions(uint64 key, bool exclusive)
 {
-	return claim(DEFINITIONS_KEY, InvalidOid, CERT_UPDATE, false);
+	return claim(key, InvalidOid, exclusive ? CERT_UPDATE : CERT_KEY_SHARE, false);
 }
 
 /* Returns false if the relation needs no lock on other nodes.  A sequence is locked only against nextval(). */

@@ -16,8 +16,8 @@
 extern void mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait);
 /* Before DDL or TRUNCATE: the locks that it is going to take */
 extern void mtm_table_lock_for_ddl(Node *stmt);
-/* Waits for the DDL transactions of other nodes.  false: one of them is waiting for this one. */
-extern bool mtm_table_lock_definitions(void);
+/* Waits for the DDL transactions of other nodes that have this key.  false: one of them is waiting for this one. */
+extern bool mtm_table_lock_definitions(uint64 key, bool exclusive);
 
 /* Steps of hooks.c */
 extern void mtm_table_lock_utility(MtmUtility *call);

@@ -9,7 +9,7 @@
  * that fits better, other default privileges, one more table for ALL TABLES IN SCHEMA.
  *
  * Of two nodes' transactions the DDL key lets only one pass.  Those of one node are not
- * certified against each other.  As a rule they take turns (fence.c), but not for ever, and to
+ * certified against each other.  As a rule they take turns (../ddl/fence.c), but not for ever, and to
  * fail them all would end a parallel pg_restore.  So they are compared here.
  *
  * O1. A transaction publishes the names that it has made, changed or dropped; or ALL, if it has
@@ -21,6 +21,7 @@
  *	   of the log, and the ring needs no lock.
  * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
  *	   them would make the digest wrong, so that counts too.
+ * O5. O2 does not apply to the transactions that overtaken.c has accepted.
  *
  *-------------------------------------------------------------------------
  */
@@ -30,62 +31,39 @@
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_attrdef.h"
-#include "catalog/pg_authid.h"
-#include "catalog/pg_class.h"
-#include "catalog/pg_collation.h"
 #include "catalog/pg_constraint.h"
+#include "catalog/pg_default_acl.h"
 #include "catalog/pg_index.h"
 #include "catalog/pg_inherits.h"
-#include "catalog/pg_namespace.h"
 #include "catalog/pg_policy.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_publication_rel.h"
 #include "catalog/pg_rewrite.h"
-#include "catalog/pg_statistic_ext.h"
 #include "catalog/pg_trigger.h"
-#include "catalog/pg_type.h"
-#include "mb/pg_wchar.h"
+#include "commands/extension.h"
 #include "miscadmin.h"
 #include "utils/hsearch.h"
 #include "utils/inval.h"
-#include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/syscache.h"
 
 #include "../capture/capture.h"
 #include "../lock/lock.h"
 #include "../turn/turn.h"
-#include "ddl_private.h"
+#include "overlap_private.h"
 
-/* Who is further behind fails; who has more than MOST_NAMES publishes ALL */
+/* Who is further behind fails; who has more than MOST_NAMES publishes MTM_WORD_ALL */
 #define RING_NAMES		16384
 #define MOST_NAMES		(RING_NAMES / 2)
-/* Of a word: a long name is cut, wherever a character ends */
-#define WORD_BYTES		48
 #define LOOK_MS			2
 
-/* No word has these hashes */
-#define ALL				0
-#define NOTHING			1
-
-/* O4: keeps the words of digests apart from those of statements */
-#define IN_DIGEST		0x5bd1e995U
-
 #define NEVER			PG_UINT64_MAX
-
-/* By the hashes of their first words */
-typedef struct PublishedName
-{
-	uint32		name;
-	uint32		schema;			/* ALL: it is in none */
-	bool		renamed;
-} PublishedName;
 
 typedef struct Ring
 {
 	pg_atomic_flag taken;		/* O3 */
 	pg_atomic_uint64 visible;	/* names below are of transactions that have ended */
 	uint64		end;			/* who has taken it */
-	PublishedName name[RING_NAMES]; /* the same */
+	MtmChangedName name[RING_NAMES]; /* the same */
 } Ring;
 
 static Ring *ring = NULL;
@@ -94,6 +72,7 @@ typedef struct Word
 {
 	uint32		hash;
 	uint64		since;			/* ring->visible before the first statement that has it */
+	uint64		seen;			/* ... and the applied index */
 } Word;
 
 /* Of the statements of this transaction that travel */
@@ -102,69 +81,37 @@ static struct
 	HTAB	   *words;			/* NULL: there is none */
 	uint64		since;			/* O2 is to be looked at from here on */
 	uint64		reads_all_since;
-	List	   *names;			/* PublishedName */
+	uint64		exclusive_since;
+	List	   *names;			/* MtmChangedName */
 	bool		changes_all;
 	bool		has_ring;
 }			mine;
 
 /* ---- words ---- */
 
-static bool
-is_in_word(unsigned char c)
-{
-	return c == '_' || IS_HIGHBIT_SET(c) || (c >= '0' && c <= '9') || ((c | 0x20) >= 'a' && (c | 0x20) <= 'z');
-}
-
-/*
- * The hash of the next one, and *text behind it; ALL: there is none.  Quotes do not count, for a
- * string may hold a name; nor does the case, which beyond ASCII depends on the encoding.
- */
-static uint32
-next_word(const char **text)
-{
-	const unsigned char *p = (const unsigned char *) *text;
-	uint32		hash = 2166136261U;
-
-	while (*p != '\0' && !is_in_word(*p))
-		p++;
-	if (*p == '\0')
-		return ALL;
-	for (int n = 0; is_in_word(*p); n++, p++)
-	{
-		if (n < WORD_BYTES && (!IS_HIGHBIT_SET(*p) || pg_database_encoding_max_length() > 1))
-			hash = (hash ^ pg_ascii_tolower(*p)) * 16777619U;
-	}
-	*text = (const char *) p;
-	return hash > NOTHING ? hash : NOTHING + 1;
-}
-
-static uint32
-first_word(const char *name)
-{
-	return name != NULL ? next_word(&name) : ALL;
-}
-
 static void
-add_marked_words(const char *text, uint32 mark, uint64 since)
+add_words(const char *text, uint32 mark, const MtmOverlap *overlap)
 {
 	uint32		hash;
 
-	while ((hash = next_word(&text)) != ALL)
+	while ((hash = mtm_next_word(&text)) != MTM_WORD_ALL)
 	{
 		bool		found;
 		uint32		key = hash ^ mark;
 		Word	   *word = hash_search(mine.words, &key, HASH_ENTER, &found);
 
 		/* a statement within another one ends first */
-		if (!found || since < word->since)
-			word->since = since;
+		word->since = found ? Min(word->since, overlap->since) : overlap->since;
+		word->seen = found ? Min(word->seen, overlap->seen) : overlap->seen;
 	}
 }
 
-static void
-add_words(const char *text, uint64 since)
+bool
+mtm_overlap_used_word(uint32 hash, uint64 index)
 {
-	add_marked_words(text, 0, since);
+	const Word *word = hash_search(mine.words, &hash, HASH_FIND, NULL);
+
+	return word != NULL && word->seen < index;
 }
 
 static bool
@@ -279,73 +226,60 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	overlap->reads_all = reach != REACH_NAMED;
 	overlap->changes_all = reach == REACH_ALL;
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
-	overlap->since = pg_atomic_read_u64(&ring->visible);
-	pg_read_barrier();
+	overlap->since = mtm_overlap_position();
+	overlap->seen = mtm_txn_seen_now();
 	AcceptInvalidationMessages();
+	overlap->footprint = mtm_footprint_of(stmt);
 }
 
 /* By the name that it has now, if it is there */
 static void
-add_name(MtmOverlap *overlap, const ObjectAddress *object)
+add_name(MtmOverlap *overlap, const ObjectAddress *object, MtmNameChange change)
 {
-	int			cache = get_object_catcache_oid(object->classId);
-	AttrNumber	schema = get_object_attnum_namespace(object->classId);
-	HeapTuple	tuple = SearchSysCache1(cache, ObjectIdGetDatum(object->objectId));
-	PublishedName *name;
-	bool		isnull;
+	MtmChangedName name = {.change = change,.renamed = overlap->renames};
 
-	if (!HeapTupleIsValid(tuple))
-		return;
-	name = palloc0(sizeof(PublishedName));
-	name->renamed = overlap->renames;
-	name->name = first_word(DatumGetCString(SysCacheGetAttr(cache, tuple, get_object_attnum_name(object->classId), &isnull)));
-	if (schema != InvalidAttrNumber)
-		name->schema = first_word(get_namespace_name(DatumGetObjectId(SysCacheGetAttr(cache, tuple, schema, &isnull))));
-	ReleaseSysCache(tuple);
-	overlap->names = lappend(overlap->names, name);
+	if (mtm_words_of_object(object, &name))
+		overlap->names = lappend(overlap->names, memcpy(palloc(sizeof(name)), &name, sizeof(name)));
+}
+
+/* The table's lock is for them, too */
+static bool
+is_part_of_table(Oid class)
+{
+	return class == AttrDefaultRelationId || class == ConstraintRelationId || class == IndexRelationId ||
+		class == InheritsRelationId || class == PolicyRelationId || class == RewriteRelationId || class == TriggerRelationId;
 }
 
 /* O1 */
 void
 mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid object)
 {
-	ObjectAddress *address;
+	const ObjectAddress address = {class, object, 0};
+	const bool	removes = access == OAT_DROP || (access == OAT_POST_ALTER && overlap->renames);
 
-	if (overlap->text == NULL || overlap->changes_all ||
-		(access != OAT_POST_CREATE && access != OAT_POST_ALTER && access != OAT_DROP))
+	if (overlap->text == NULL || (access != OAT_POST_CREATE && access != OAT_POST_ALTER && access != OAT_DROP))
 		return;
-	switch (class)
+	if (access == OAT_DROP)
+		mtm_overtaken_note_drop(class, object);
+	if (is_part_of_table(class))
+		return;
+	if (!mtm_class_has_words(class))
 	{
-		case AuthIdRelationId:
-		case CollationRelationId:
-		case NamespaceRelationId:
-		case ProcedureRelationId:
-		case RelationRelationId:
-		case StatisticExtRelationId:
-		case TypeRelationId:
-			break;
-			/* parts of a table: its lock is for them, too */
-		case AttrDefaultRelationId:
-		case ConstraintRelationId:
-		case IndexRelationId:
-		case InheritsRelationId:
-		case PolicyRelationId:
-		case RewriteRelationId:
-		case TriggerRelationId:
-			return;
-		default:
-			overlap->changes_all = true;
-			return;
-	}
-	if (access == OAT_POST_ALTER && !overlap->renames)
+		overlap->changes_all = true;
+		/* no statement and no function refers to these two */
+		if (class != DefaultAclRelationId && class != PublicationRelRelationId)
+		{
+			overlap->footprint->any_code = true;
+			overlap->footprint->exclusive |= removes;
+		}
 		return;
-	address = palloc(sizeof(ObjectAddress));
-	ObjectAddressSet(*address, class, object);
+	}
 	/* the catalog still shows it as it was before */
 	if (access != OAT_POST_CREATE)
-		add_name(overlap, address);
-	if (access != OAT_DROP)
-		overlap->objects = lappend(overlap->objects, address);
+		add_name(overlap, &address, removes ? MTM_NAME_REMOVED : MTM_NAME_ALTERED);
+	/* many functions of extensions are named like key words, so they are left to the digest */
+	if (access == OAT_POST_CREATE ? !(creating_extension && class == ProcedureRelationId) : access == OAT_POST_ALTER && removes)
+		overlap->objects = lappend(overlap->objects, memcpy(palloc(sizeof(address)), &address, sizeof(address)));
 }
 
 static void
@@ -354,7 +288,7 @@ begin_transaction(void)
 	HASHCTL		ctl = {.keysize = sizeof(uint32),.entrysize = sizeof(Word),.hcxt = TopTransactionContext};
 
 	mine.words = hash_create("multimaster words of statements", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	mine.since = mine.reads_all_since = NEVER;
+	mine.since = mine.reads_all_since = mine.exclusive_since = NEVER;
 }
 
 void
@@ -370,28 +304,60 @@ mtm_overlap_end(MtmOverlap *overlap)
 	mine.since = Min(mine.since, overlap->since);
 	if (overlap->reads_all)
 		mine.reads_all_since = Min(mine.reads_all_since, overlap->since);
-	add_words(overlap->text, overlap->since);
+	if (overlap->footprint->exclusive)
+		mine.exclusive_since = Min(mine.exclusive_since, overlap->since);
+	add_words(overlap->text, MTM_IN_TEXT, overlap);
+	if (overlap->footprint->inspects)
+		add_words(overlap->text, MTM_INSPECTED, overlap);
+	foreach(lc, overlap->footprint->whole_schemas ? overlap->footprint->targets : NIL)
+		add_words(lfirst_node(RangeVar, lc)->relname, MTM_WHOLE_SCHEMA, overlap);
 	if (overlap->digest != NULL)
-		add_marked_words(overlap->digest, IN_DIGEST, overlap->since);
-	add_words(namespace_search_path, overlap->since);
-	add_words("pg_catalog", overlap->since);
+		add_words(overlap->digest, MTM_IN_DIGEST, overlap);
+	add_words(namespace_search_path, MTM_IN_TEXT, overlap);
+	add_words("pg_catalog", MTM_IN_TEXT, overlap);
 	/* for $user */
-	add_words(GetUserNameFromId(GetUserId(), false), overlap->since);
+	add_words(GetUserNameFromId(GetUserId(), false), MTM_IN_TEXT, overlap);
 
 	if (overlap->objects != NIL)
 		CommandCounterIncrement();
 	foreach(lc, overlap->objects)
-		add_name(overlap, lfirst(lc));
+		add_name(overlap, lfirst(lc), MTM_NAME_DEFINED);
+	mtm_overtaken_publish(overlap);
 	mine.changes_all |= overlap->changes_all || list_length(mine.names) + list_length(overlap->names) > MOST_NAMES;
 	if (mine.changes_all)
 		return;
 	old = MemoryContextSwitchTo(TopTransactionContext);
 	foreach(lc, overlap->names)
-		mine.names = lappend(mine.names, memcpy(palloc(sizeof(PublishedName)), lfirst(lc), sizeof(PublishedName)));
+	{
+		if (((MtmChangedName *) lfirst(lc))->change != MTM_NAME_ALTERED)
+			mine.names = lappend(mine.names, memcpy(palloc(sizeof(MtmChangedName)), lfirst(lc), sizeof(MtmChangedName)));
+	}
 	MemoryContextSwitchTo(old);
 }
 
 /* ---- COMMIT ---- */
+
+bool
+mtm_overlap_has_statements(void)
+{
+	return mine.words != NULL && mtm_writeset_needs_trial() && mtm_key_set_has_ddl();
+}
+
+uint64
+mtm_overlap_position(void)
+{
+	uint64		position = pg_atomic_read_u64(&ring->visible);
+
+	pg_read_barrier();
+	return position;
+}
+
+/* O5 */
+void
+mtm_overlap_accept(uint64 position)
+{
+	mine.since = Max(mine.since, Min(position, mine.exclusive_since));
+}
 
 /* O2 */
 static bool
@@ -401,18 +367,18 @@ is_overtaken(void)
 		return true;
 	for (uint64 i = mine.since; i < ring->end; i++)
 	{
-		const PublishedName *name = &ring->name[i % RING_NAMES];
+		const MtmChangedName *name = &ring->name[i % RING_NAMES];
 
-		if (name->name == ALL || (had_word(name->name, i) && (name->schema == ALL || had_word(name->schema, i))))
+		if (name->name == MTM_WORD_ALL || (had_word(name->name, i) && (name->schema == MTM_WORD_ALL || had_word(name->schema, i))))
 			return true;
-		if (name->renamed && had_word(name->name ^ IN_DIGEST, i))
+		if (name->renamed && had_word(name->name ^ MTM_IN_DIGEST, i))
 			return true;
 	}
 	return false;
 }
 
 static void
-publish(PublishedName name)
+publish(MtmChangedName name)
 {
 	ring->name[ring->end++ % RING_NAMES] = name;
 }
@@ -441,9 +407,9 @@ mtm_overlap_propose(void)
 				 errhint("The transaction might succeed if retried.  Raise multimaster.ddl_fence_timeout to make such transactions wait for each other.")));
 
 	/* one at least, for who reads all */
-	publish((PublishedName) {mine.changes_all ? ALL : NOTHING, ALL});
+	publish((MtmChangedName) {mine.changes_all ? MTM_WORD_ALL : MTM_WORD_NOTHING, MTM_WORD_ALL});
 	foreach(lc, mine.changes_all ? NIL : mine.names)
-		publish(*(PublishedName *) lfirst(lc));
+		publish(*(MtmChangedName *) lfirst(lc));
 	/* it may have to be proposed again */
 	mine.since = ring->end;
 }
@@ -466,6 +432,7 @@ mtm_overlap_transaction(XactEvent event)
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
 		return;
 	mtm_overlap_let_pass();
+	mtm_overtaken_reset();
 	memset(&mine, 0, sizeof(mine));
 }
 
