@@ -138,4 +138,20 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 	$c->destroy;
 }
 
+# A frozen worker stops its node, which must say so
+my $c = create_cluster('multimaster.debug_parallel_apply=single', 'multimaster.apply_error_timeout=1');
+my $updates = 0;
+my @workers;
+poll_until(60, sub {
+	$c->query(1, 'UPDATE counter SET n = ' . ++$updates . ' WHERE id = 1');
+	@workers = split /\n/, $c->query(3, 'SELECT pid FROM mtm.apply_workers WHERE EXISTS (SELECT FROM mtm.apply_workers WHERE commits > 0)');
+}) or timed_out('no worker starts');
+$c->sync;
+kill 'STOP', @workers;
+$c->query(1, 'UPDATE counter SET n = n + 1 WHERE id = 1');
+ok(poll_until(60, sub { $c->status_of(3) eq 'stuck' }), 'a node with a frozen worker is reported as stuck');
+kill 'CONT', @workers;
+ok($c->wait_online(60), 'it is online again when the worker continues');
+$c->everywhere_is('SELECT n FROM counter WHERE id = 1', $updates + 1, 'and has the update');
+
 done_testing;
