@@ -21,6 +21,8 @@ CREATE TABLE gated (n int);
 CREATE INDEX ON gated (gate(n));
 CREATE TABLE t (id int PRIMARY KEY, v text);
 INSERT INTO t VALUES (1, '');
+CREATE TABLE wide (n int PRIMARY KEY) PARTITION BY LIST (n);
+SELECT format('CREATE TABLE wide%s PARTITION OF wide FOR VALUES IN (%1$s)', g) FROM generate_series(1, 30) g \gexec
 CREATE TABLE triggered (n int);
 CREATE FUNCTION report() RETURNS trigger LANGUAGE plpgsql AS
 	$$BEGIN RAISE LOG 'the trigger sees % rows', (SELECT count(*) FROM public.gated WHERE n = NEW.n); RETURN NULL; END$$;
@@ -114,6 +116,13 @@ runs_are('working, dependency');
 $observer->query("SELECT pg_terminate_backend($leaver->{backend}, 30000)");
 open_gate();
 is($observer->query('SELECT v FROM t WHERE id = 5'), 'later', 'the applier takes over from a session that ends between two runs');
+
+close_gate();
+$writer->query('INSERT INTO wide SELECT generate_series(1, 30)');
+runs_are('working, commit order');
+is($observer->query("SELECT count(*) FROM pg_locks WHERE relation = 'wide30'::regclass AND pid IN (SELECT pid FROM mtm.apply_workers)"),
+	1, 'a transaction with more than max_locks_per_transaction relations is applied before its turn');
+open_gate();
 
 $local->query('LISTEN news');
 close_gate();

@@ -20,6 +20,8 @@
 
 #define SLEEP_MS			1000
 #define DEBUG_MAX_DELAY_US	2000
+/* The workers divide one part in so many of the server's lock table among them */
+#define LOCK_TABLE_PART		2
 /* Flow control needs to see progress about this often */
 #define MAX_WORK_US			250000
 
@@ -29,6 +31,7 @@ typedef struct RunState
 	MtmBatch	batch;
 	MtmRunReport report;
 	bool		needs_order;
+	uint64		lock_share;
 	TimestampTz counted_until;	/* report.work_us includes the time up to here */
 	int64		longest_us;		/* of any one entry */
 	bool		done[MTM_RUN_ENTRIES];
@@ -102,7 +105,7 @@ apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *two_ph
 	if (!mtm_change_is_parallel_safe(change))
 		mtm_run_needs_order("the transaction has changes other than rows");
 	/* only one worker at a time may use more than its share of the server's lock table */
-	if (mtm_tables_lock_count() > (uint64) max_locks_per_xact)
+	if (mtm_tables_lock_count() > state.lock_share)
 		wait_until_visible(mtm_replay_run - 1, MTM_WAIT_COMMIT_ORDER);
 	return mtm_apply_change(change, context, two_phase);
 }
@@ -194,6 +197,7 @@ bool
 mtm_run_apply(MtmPoolWorker *worker, MtmRunReport *report)
 {
 	state = (RunState) {.worker = worker,.counted_until = mtm_steady_time()};
+	state.lock_share = (uint64) max_locks_per_xact * Max(MaxBackends / LOCK_TABLE_PART / Max(mtm_pool_limit(), 1), 1);
 	mtm_replay_run = worker->run.first;
 	PG_TRY();
 	{
