@@ -339,6 +339,8 @@ backend_without_server(const struct drain *d, const struct haproxy_servers *mine
 		const struct haproxy_server *server = &mine->server[m];
 		bool		other = false;
 
+		if (d->view.eventual && haproxy_is_writers(server))
+			continue;
 		for (int s = 0; s < all->n && !other; s++)
 			other = strcmp(all->server[s].socket_path, server->socket_path) == 0 &&
 				strcmp(all->server[s].backend, server->backend) == 0 && !is_drained(&all->server[s]);

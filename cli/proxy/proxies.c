@@ -226,6 +226,7 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 	const char *answer = haproxy_command(socket_path, "show stat -1 4 -1", timeout_ms, error);
 	const char *names[MAX_STAT_FIELDS];
 	int			nnames;
+	int			first = list->n;
 
 	if (answer == NULL)
 		return false;
@@ -259,6 +260,10 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 									code[0] ? "/" : "", code);
 		server->http_check = atoi(code) >= 100;
 	}
+	/* a server shows no code unless its last check was answered, but a backend checks all in the same way */
+	for (int i = first; i < list->n; i++)
+		for (int j = first; j < list->n && !list->server[i].http_check; j++)
+			list->server[i].http_check = list->server[j].http_check && strcmp(list->server[i].backend, list->server[j].backend) == 0;
 	return true;
 }
 

@@ -314,6 +314,7 @@ cluster_open(const struct invocation *inv, struct cluster_view *view)
 	rc = read_status(view->conn, view->timeout_ms, &status);
 	if (rc == MTM_EXIT_OK)
 	{
+		view->eventual = status.eventual;
 		view->database = text_copy(PQdb(view->conn));
 		rc = cluster_refresh(view, &error);
 		if (rc != MTM_EXIT_OK)

@@ -30,6 +30,7 @@ struct cluster_view
 	int			my_id;			/* that node */
 	int			leader;			/* 0: none known */
 	int			writer;			/* the preferred writer; 0: none known */
+	bool		eventual;		/* an asynchronous cluster, which has neither */
 	const char *database;
 	int			timeout_ms;		/* for each answer of a node */
 	int			n;
