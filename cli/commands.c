@@ -160,6 +160,10 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_REPAIR_FROM] = {"from", 0, "NODE", .help = "ID of the node whose rows are correct (default: the majority, row by row)"},
 	[OPT_RETRY_ONLY] = {"retry-only", 0, .help = "only retry the failed transaction; never force or skip a change"},
 	[OPT_RESUME_FORCE] = {"force", 0, .help = "return a quarantined node to service without a comparison"},
+	[OPT_TO_VERSION] = {"to", 0, "VERSION", .help = "the new major version of PostgreSQL"},
+	[OPT_NEW_PGBIN] = {"pgbin", 0, "DIRECTORY", .help = "directory of the new version's programs"},
+	[OPT_CHECK] = {"check", 0, .help = "only look for obstacles; do not stop or change the node"},
+	[OPT_UPGRADE_JOBS] = {"jobs", 0, "N", .help = "number of processes for pg_upgrade and ANALYZE, 1 to 32 (default: 1)"},
 	[OPT_HELP] = {"help", 'h', .help = "print this help"},
 };
 

@@ -8,7 +8,43 @@
 #include "commands.h"
 
 #include "cluster/run.h"
+#include "upgrade/run.h"
 #include "verify/run.h"
+
+static const struct command upgrade_commands[] = {
+	{
+		.name = "begin",
+		.summary = "allow the nodes to be upgraded",
+		.description =
+		"Begins a major upgrade. Until it ends, the cluster refuses DDL and PREPARE\n"
+		"TRANSACTION, so run \"mtm node upgrade --check\" on every node first. All data\n"
+		"nodes must be running. Connect to any of them as a superuser.",
+		.example = "mtm cluster upgrade begin --to 18 -d \"host=10.0.0.1 dbname=mydb\"",
+		.options = {OPT_TO_VERSION, NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_upgrade_begin,
+	},
+	{
+		.name = "finish",
+		.summary = "end the upgrade on the new version",
+		.description =
+		"Ends the upgrade and allows DDL again. All data nodes must be running the\n"
+		"new version. The version of a referee does not matter.",
+		.example = "mtm cluster upgrade finish -d \"host=10.0.0.1 dbname=mydb\"",
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_upgrade_finish,
+	},
+	{
+		.name = "cancel",
+		.summary = "end the upgrade on the old version",
+		.description =
+		"Ends the upgrade and allows DDL again. All data nodes must be running the\n"
+		"old version, so first rebuild or drop any that were upgraded.",
+		.example = "mtm cluster upgrade cancel -d \"host=10.0.0.1 dbname=mydb\"",
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_upgrade_cancel,
+	},
+	{.name = NULL}
+};
 
 const struct command cluster_commands[] = {
 	{
@@ -120,6 +156,15 @@ const struct command cluster_commands[] = {
 		.options = {NODE_TO_ASK, OPT_REPAIR_FROM, OPT_YES, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
 			OPT_QUIET, OPT_HELP},
 		.run = run_cluster_repair,
+	},
+	{
+		.name = "upgrade",
+		.summary = "begin or end a major upgrade of PostgreSQL",
+		.description =
+		"Between \"begin\" and \"finish\", the cluster can run two major versions of\n"
+		"PostgreSQL. Use \"mtm node upgrade\" to convert one node at a time.",
+		.options = {OPT_HELP},
+		.sub = upgrade_commands,
 	},
 	{
 		.name = "force-quorum",

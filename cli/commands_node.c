@@ -11,6 +11,7 @@
 #include "proxy/run.h"
 #include "standby/run.h"
 #include "unattended/run.h"
+#include "upgrade/run.h"
 #include "verify/run.h"
 
 #define NODE_ARGUMENT \
@@ -189,6 +190,35 @@ const struct command node_commands[] = {
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
 			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
 		.run = run_node_rebuild,
+	},
+	{
+		.name = "upgrade",
+		.summary = "upgrade a node to a new major version of PostgreSQL",
+		.description =
+		"Run this command on the machine of a running node, after \"mtm cluster\n"
+		"upgrade begin\". Connect to any online node as a superuser.\n"
+		"\n"
+		"The command first looks for obstacles and rehearses the upgrade on a copy of\n"
+		"the schema. If that fails, it exits with code 6. With --check it stops\n"
+		"there, and the cluster's upgrade need not have begun.\n"
+		"\n"
+		"It then drains the node, converts DIR in place with pg_upgrade --link,\n"
+		"collects statistics, and returns when the node is online. If pg_upgrade\n"
+		"fails, the old version is started again. WAL archiving is turned off unless\n"
+		"you specify --archive-command.\n"
+		"\n"
+		"--timeout limits the wait for sessions to end (default: 60). --force\n"
+		"continues even if sessions remain, or if the cluster is unavailable without\n"
+		"this node.\n"
+		"\n"
+		"If the command is interrupted, run it again to resume. Do not remove\n"
+		"DIR.upgrade, which holds its progress and, at times, the node's data.",
+		.example =
+		"mtm node upgrade --dir /srv/node2 --pgbin /usr/lib/postgresql/18/bin \\\n"
+		"    -d \"host=10.0.0.1 dbname=mydb user=postgres\" --check",
+		.options = {OPT_DIR, OPT_NEW_PGBIN, OPT_CHECK, DRAIN_OPTIONS, OPT_ARCHIVE_COMMAND, OPT_UPGRADE_JOBS, OPT_FORCE_IT,
+			OPT_YES, OPT_QUIET, OPT_HELP},
+		.run = run_node_upgrade,
 	},
 	{
 		.name = "drop",

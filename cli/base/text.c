@@ -252,3 +252,20 @@ text_list_add(struct text_list *list, const char *s)
 	}
 	list->item[list->n++] = s;
 }
+
+const char *
+text_line_value(const char *text, const char *key)
+{
+	size_t		len = strlen(key);
+
+	while (text != NULL && *text != '\0')
+	{
+		size_t		n;
+		size_t		next = text_line(text, &n);
+
+		if (n > len + 2 && strncmp(text, key, len) == 0 && strncmp(text + len, " = ", 3) == 0)
+			return text_format("%.*s", (int) (n - len - 3), text + len + 3);
+		text += next;
+	}
+	return NULL;
+}

@@ -49,6 +49,8 @@ extern void text_list_add(struct text_list *list, const char *s);
  */
 extern size_t text_line(const char *text, size_t *len);
 extern const char *text_line_end(const char *text);
+/* The value in the line "key = value"; NULL if there is none, or the text is NULL */
+extern const char *text_line_value(const char *text, const char *key);
 
 extern struct text_block *text_mark(void);
 extern void text_release(struct text_block *mark);

@@ -51,6 +51,8 @@ extern enum mtm_exit drain_wait_proxies(struct drain *d);
 extern enum mtm_exit drain_reconnect_pools(struct drain *d);
 /* Until no session is left; at the timeout what holds is printed */
 extern enum mtm_exit drain_wait_sessions(struct drain *d);
+/* All of the above, from active to no sessions; "to" becomes the leader unless it is 0 */
+extern enum mtm_exit drain_steps(struct drain *d, int to);
 /* HAProxys that do not ask the endpoint: no traffic, no checks */
 extern enum mtm_exit drain_proxies_maint(struct drain *d);
 /* HAProxys: take the node again, and wait until they do */

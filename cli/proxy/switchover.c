@@ -69,8 +69,7 @@ print_plan(const struct drain *d, int to, bool move)
 	printf("%d. node %d: out of service; its health endpoint answers 503\n", step, id);
 }
 
-/* From active to no sessions */
-static enum mtm_exit
+enum mtm_exit
 drain_steps(struct drain *d, int to)
 {
 	enum mtm_exit rc = MTM_EXIT_OK;

@@ -46,7 +46,7 @@ sandbox_start_servers(const struct sandbox *sb, node_set nodes, int timeout_s, n
 			continue;
 		starts[n] = (struct server_start) {
 			.name = text_format("the server of %s", sandbox_server_name(sb, n)),
-			.pgbin = sb->pgbin,
+			.pgbin = sandbox_server_pgbin(sb, n),
 			.data_dir = sandbox_data_dir(sb, n),
 			.conf_dir = sandbox_data_dir(sb, n),
 			.log = sandbox_log(sb, n),

@@ -164,3 +164,23 @@ debian_tell_system(void)
 	if (geteuid() == 0 && access("/run/systemd/system", F_OK) == 0 && process_capture(argv, &output) != 0)
 		warning("systemctl daemon-reload failed: %s", output);
 }
+
+int
+debian_start(const struct debian_server *d)
+{
+	char		output[] = "/tmp/mtm-start.XXXXXX";
+	const char *argv[] = {
+		"/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "pg_ctlcluster", d->version, d->name, "start", NULL
+	};
+	int			fd = mkstemp(output);
+	int			code;
+
+	if (fd < 0)
+		return fail(MTM_EXIT_INTERNAL, "could not create a file in /tmp: %s", strerror(errno));
+	close(fd);
+	code = process_wait(process_start_daemon(argv, "/", output));
+	if (code != 0)
+		progress("pg_ctlcluster %s %s start: %s", d->version, d->name, file_tail(output, 10));
+	unlink(output);
+	return code;
+}

@@ -42,4 +42,7 @@ extern bool debian_forget(const struct debian_server *d);
 /* Root only: has systemd look at the list of servers again */
 extern void debian_tell_system(void);
 
+/* Returns the exit code of pg_ctlcluster, which goes through systemd where that runs */
+extern int	debian_start(const struct debian_server *d);
+
 #endif							/* DEBIAN_H */

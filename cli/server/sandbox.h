@@ -8,6 +8,7 @@
  *	 nodeN/					data directory of node N
  *	 nodeN.log				what initdb, pg_ctl and the server of node N said
  *	 referee/, referee.log	the same of the referee, if there is one
+ *	 pgbin-VERSION			where the programs of upgraded nodes are
  *	 .s.PGSQL.PORT			sockets
  *	 haproxy/, pgbouncer/	with --proxy: configuration, admin socket, what they said
  *
@@ -29,6 +30,7 @@
 
 #define SANDBOX_MAX_NODES 16
 #define SANDBOX_MARKER "sandbox.conf"
+#define SANDBOX_PGBIN_FILE "%s/pgbin-%d"
 #define SANDBOX_SUPERUSER "postgres"
 
 struct sandbox
@@ -75,5 +77,10 @@ extern node_set sandbox_all(const struct sandbox *sb);
 extern enum mtm_exit pgbin_find(const char *option, const char **pgbin);
 /* and the extension is installed for them */
 extern enum mtm_exit sandbox_find_pgbin(const char *option, const char **pgbin);
+
+/* Their major version; 0 if it is unknown */
+extern int	pgbin_major(const char *pgbin);
+/* sb->pgbin, unless the server has been upgraded */
+extern const char *sandbox_server_pgbin(const struct sandbox *sb, int server);
 
 #endif							/* SANDBOX_H */

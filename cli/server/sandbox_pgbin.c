@@ -34,6 +34,30 @@ first_line(const char *command)
 	return text_copy(line);
 }
 
+static const char *
+version_line(const char *pgbin)
+{
+	return first_line(text_format("%s/postgres --version", text_shell_word(pgbin)));
+}
+
+int
+pgbin_major(const char *pgbin)
+{
+	const char *version = version_line(pgbin);
+	const char *digits = version ? strpbrk(version, "0123456789") : NULL;
+
+	return digits ? atoi(digits) : 0;
+}
+
+const char *
+sandbox_server_pgbin(const struct sandbox *sb, int server)
+{
+	const char *version = file_read(text_format("%s/PG_VERSION", sandbox_data_dir(sb, server)), true);
+	const char *pgbin = version ? file_read(text_format(SANDBOX_PGBIN_FILE, sb->dir, atoi(version)), true) : NULL;
+
+	return pgbin ? pgbin : sb->pgbin;
+}
+
 static enum mtm_exit
 check_extension(const char *pgbin)
 {
@@ -69,8 +93,6 @@ pgbin_find(const char *option, const char **pgbin)
 	const char *dir = option;
 	const char *from = "--pgbin";
 	const char *version;
-	const char *digits;
-	int			major = 0;
 
 	if (dir == NULL)
 		dir = getenv("PGBIN"), from = "$PGBIN";
@@ -91,12 +113,9 @@ pgbin_find(const char *option, const char **pgbin)
 		return MTM_EXIT_CONFIG;
 	}
 
-	version = first_line(text_format("%s/postgres --version", text_shell_word(dir)));
-	digits = version ? strpbrk(version, "0123456789") : NULL;
-	if (digits != NULL)
-		major = atoi(digits);
-	if (major < OLDEST_MAJOR)
+	if (pgbin_major(dir) < OLDEST_MAJOR)
 	{
+		version = version_line(dir);
 		fail(MTM_EXIT_CONFIG, "%s/postgres is \"%s\"; multimaster needs PostgreSQL %d or later",
 			 dir, version ? version : "unknown", OLDEST_MAJOR);
 		hint("Choose another PostgreSQL with --pgbin.");

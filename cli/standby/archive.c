@@ -16,6 +16,7 @@
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 #include "../status/unreplicated.h"
+#include "data_directory.h"
 
 #define POLL_MS 20
 #define MEMBER_ANSWER_MS 3000
@@ -181,4 +182,50 @@ archive_before_promotion(const struct standby *s, PGconn *conn, bool source_goes
 	progress("after promotion it will archive its WAL using %s",
 			 s->own_archive ? "its own settings" : "the settings of the primary that it replaces");
 	return MTM_EXIT_OK;
+}
+
+bool
+archive_save_pending(const char *dir, const char *target)
+{
+	const char **name = directory_names(text_format("%s/pg_wal/archive_status", dir));
+
+	for (; name != NULL && *name != NULL; name++)
+	{
+		const char *suffix = strrchr(*name, '.');
+		const char *path;
+
+		if (suffix == NULL || strcmp(suffix, ".ready") != 0)
+			continue;
+		path = text_format("pg_wal/%.*s", (int) (suffix - *name), *name);
+		if (path_exists(text_format("%s/%s", dir, path)) && !data_move(dir, path, target))
+			return false;
+	}
+	return name != NULL;
+}
+
+const char *
+archive_strip_options(const char *options)
+{
+	static const char *const prefixes[] = {"\"-c\" \"", "\"-c", "\"--"};
+	static const char *const names[] = {
+		"archive_mode", "archive_command", "archive_library", "archive-mode", "archive-command", "archive-library", NULL
+	};
+	const char *rest = "";
+
+	for (const char *word = options; *word != '\0';)
+	{
+		const char *setting = NULL;
+		const char *end;
+
+		for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]) && setting == NULL; i++)
+			if (strncmp(word, prefixes[i], strlen(prefixes[i])) == 0)
+				setting = word + strlen(prefixes[i]);
+		/* up to the next option: a command may contain quotes itself */
+		end = strstr(word + 1, "\" \"-");
+		end = end ? end + 2 : word + strlen(word);
+		if (setting == NULL || !conf_is_one_of(text_format("%.*s", (int) strcspn(setting, "="), setting), names))
+			rest = text_format("%s%.*s", rest, (int) (end - word), word);
+		word = end;
+	}
+	return rest;
 }

@@ -42,4 +42,10 @@ extern void archive_hint(void);
  */
 extern enum mtm_exit archive_before_promotion(const struct standby *s, PGconn *conn, bool source_goes_on);
 
+/* Moves away the WAL that is waiting to be archived, which earlier backups need.  false: an error was printed */
+extern bool archive_save_pending(const char *dir, const char *target);
+
+/* A standby_command_line() without archive settings, which would override postgresql.auto.conf */
+extern const char *archive_strip_options(const char *options);
+
 #endif							/* ARCHIVE_H */

@@ -56,24 +56,6 @@
 
 /* ---- what is known ---- */
 
-/* The value of "key = value"; NULL: no such line */
-static const char *
-line_value(const char *text, const char *key)
-{
-	size_t		len = strlen(key);
-
-	while (text != NULL && *text != '\0')
-	{
-		size_t		n;
-		size_t		next = text_line(text, &n);
-
-		if (n > len + 2 && strncmp(text, key, len) == 0 && strncmp(text + len, " = ", 3) == 0)
-			return text_format("%.*s", (int) (n - len - 3), text + len + 3);
-		text += next;
-	}
-	return NULL;
-}
-
 static const char *
 conf_path(const struct rebuild *r)
 {
@@ -113,17 +95,17 @@ read_conf(struct rebuild *r)
 	r->step = NULL;
 	if (text == NULL)
 		return MTM_EXIT_OK;
-	number = line_value(text, "number");
-	r->step = line_value(text, "step");
-	r->host = line_value(text, "host");
-	r->port = line_value(text, "port");
-	r->options = line_value(text, "options");
-	r->refresh = line_value(text, "refresh") != NULL;
-	r->wal_limit = line_value(text, "wal_limit") != NULL;
-	r->own_rules = line_value(text, "own_rules") != NULL;
-	r->archived = line_value(text, "archived") != NULL;
-	source = line_value(text, "source");
-	r->name = line_value(text, "name");
+	number = text_line_value(text, "number");
+	r->step = text_line_value(text, "step");
+	r->host = text_line_value(text, "host");
+	r->port = text_line_value(text, "port");
+	r->options = text_line_value(text, "options");
+	r->refresh = text_line_value(text, "refresh") != NULL;
+	r->wal_limit = text_line_value(text, "wal_limit") != NULL;
+	r->own_rules = text_line_value(text, "own_rules") != NULL;
+	r->archived = text_line_value(text, "archived") != NULL;
+	source = text_line_value(text, "source");
+	r->name = text_line_value(text, "name");
 	r->source = source && r->name ? atoi(source) : 0;
 	if (r->step == NULL || r->host == NULL || number == NULL || !text_to_int(number, 1, MAX_NODE_ID, &r->number))
 		return fail(MTM_EXIT_CONFIG, "%s is damaged", conf_path(r));
@@ -155,8 +137,8 @@ identify(struct rebuild *r, const struct primary *p)
 
 	if (text == NULL)
 		text = file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true);
-	id = line_value(text, "node_id");
-	cluster = line_value(text, "cluster");
+	id = text_line_value(text, "node_id");
+	cluster = text_line_value(text, "cluster");
 	if (word == NULL && id == NULL)
 	{
 		fail(MTM_EXIT_USAGE, "could not determine the node ID from %s", r->s.dir);
@@ -175,7 +157,7 @@ identify(struct rebuild *r, const struct primary *p)
 	}
 	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !force)
 		return fail(MTM_EXIT_REFUSED, "%s is neither empty nor a node's data directory", r->s.dir);
-	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && line_value(text, "ended") == NULL && !force)
+	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && text_line_value(text, "ended") == NULL && !force)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, but --from points to cluster %s", r->s.dir, cluster, ours);
 		hint("If that cluster has replaced the old one, retry with --force.");
@@ -212,7 +194,7 @@ hex_byte(const char *hex, size_t at)
 static const char *
 own_conninfo(const struct rebuild *r)
 {
-	const char *hex = line_value(file_read(identity_path(r), true), "members");
+	const char *hex = text_line_value(file_read(identity_path(r), true), "members");
 	int			n = hex ? hex_byte(hex, 0) : 0;
 	size_t		at = 1 + 2 * (size_t) n;
 
@@ -278,7 +260,7 @@ find_address(struct rebuild *r, const struct primary *p)
 static const char *
 end_reason(const struct rebuild *r)
 {
-	return line_value(file_read(identity_path(r), true), "ended");
+	return text_line_value(file_read(identity_path(r), true), "ended");
 }
 
 /* Lists what exists only here, and refuses to lose it without --force */
@@ -291,7 +273,7 @@ check_losses(struct rebuild *r, const struct primary *p)
 		.options = r->options ? r->options : "",
 		.host = r->host,
 		.port = r->port ? r->port : p->port,
-		.database_oid = line_value(file_read(identity_path(r), true), "database_oid"),
+		.database_oid = text_line_value(file_read(identity_path(r), true), "database_oid"),
 		.scratch = text_format("%s/scratch", r->kept)
 	};
 	bool		force = option_given(r->inv, OPT_FORCE);
@@ -300,7 +282,7 @@ check_losses(struct rebuild *r, const struct primary *p)
 
 	/* a standby has taken no writes of its own, unlike a copy that was promoted */
 	if (v.database_oid == NULL && path_exists(text_format("%s/standby.signal", r->s.dir)))
-		v.database_oid = line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
+		v.database_oid = text_line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
 	progress("looking for data that exists only in %s", r->s.dir);
 	rc = inventory_take(&v);
 	ended = end_reason(r);
@@ -475,7 +457,7 @@ clear(struct rebuild *r, const struct primary *p)
 static void
 adopt_node_id(struct rebuild *r, const struct primary *p)
 {
-	const char *id = line_value(file_read(identity_path(r), true), "node_id");
+	const char *id = text_line_value(file_read(identity_path(r), true), "node_id");
 	const char *conninfo = id ? primary_value(p, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d", atoi(id))) : NULL;
 	const char *host = conninfo ? conninfo_option(conninfo, "host") : NULL;
 	const char *port = conninfo ? conninfo_option(conninfo, "port") : NULL;
@@ -491,7 +473,7 @@ adopt_node_id(struct rebuild *r, const struct primary *p)
 static bool
 has_joined(struct rebuild *r, const struct primary *p)
 {
-	const char *id = line_value(file_read(identity_path(r), true), "node_id");
+	const char *id = text_line_value(file_read(identity_path(r), true), "node_id");
 
 	adopt_node_id(r, p);
 	return id != NULL && atoi(id) == r->number && member_value(r, p, "id") != NULL;
@@ -805,27 +787,6 @@ start_as_owner(void *arg)
 	return standby_start(&s, keep_start_options(r), START_TIMEOUT_S);
 }
 
-/* By pg_ctlcluster, which goes through systemd where that runs */
-static int
-start_as_debian(const struct debian_server *d)
-{
-	char		output[] = "/tmp/mtm-start.XXXXXX";
-	const char *argv[] = {
-		"/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "pg_ctlcluster", d->version, d->name, "start", NULL
-	};
-	int			fd = mkstemp(output);
-	int			code;
-
-	if (fd < 0)
-		return fail(MTM_EXIT_INTERNAL, "could not create a file in /tmp: %s", strerror(errno));
-	close(fd);
-	code = process_wait(process_start_daemon(argv, "/", output));
-	if (code != 0)
-		progress("pg_ctlcluster %s %s start: %s", d->version, d->name, file_tail(output, 10));
-	unlink(output);
-	return code;
-}
-
 static int
 finish_as_owner(void *arg)
 {
@@ -868,7 +829,7 @@ settle(struct rebuild *r)
 		standby_find_configuration(&r->s);
 		if (!is_debians(r, &d))
 			rc = (enum mtm_exit) process_as_user(r->s.owner, start_as_owner, r);
-		else if (start_as_debian(&d) != 0)
+		else if (debian_start(&d) != 0)
 			rc = fail(MTM_EXIT_CONFIG, "the server did not start; the last lines of %s:\n%s", standby_log(&r->s),
 					  file_tail(standby_log(&r->s), 10));
 	}

@@ -65,27 +65,6 @@ keep_forget(const struct rebuild *r)
 
 /* ---- before anything changes ---- */
 
-/* NULL: no configured server is here */
-static const char *
-read_options(const struct rebuild *r, bool is_node)
-{
-	const char *opts = file_read(in(r->s.dir, "postmaster.opts"), true);
-	const char *directory = text_format("\"-D\" \"%s\"", r->s.dir);
-
-	/* backup tools leave that file out */
-	if (opts == NULL && is_node && strcmp(r->s.conf, r->s.dir) != 0)
-		return text_format("\"-c\" \"config_file=%s/postgresql.conf\"", r->s.conf);
-	if (opts == NULL)
-		return is_node && path_exists(in(r->s.dir, "postgresql.conf")) ? "" : NULL;
-	opts = strchr(opts, ' ');
-	/* pg_ctl names the directory itself, and a relative -D means nothing from here */
-	while (opts != NULL && strncmp(opts + 1, directory, strlen(directory)) == 0)
-		opts += 1 + strlen(directory);
-	if (opts != NULL && strncmp(opts, " \"-D\" \"", 7) == 0 && opts[7] != '/')
-		opts = strstr(opts + 7, " \"");
-	return opts && *opts == ' ' ? text_format("%.*s", (int) strcspn(opts + 1, "\n"), opts + 1) : "";
-}
-
 /* As the node's files and command line set it; NULL: an error was printed */
 static const char *
 own_setting(const struct rebuild *r, const char *name)
@@ -149,7 +128,7 @@ keep_examine(struct rebuild *r, bool is_node)
 
 	if (path == NULL || strays == NULL)
 		return MTM_EXIT_CONFIG;
-	r->options = read_options(r, is_node);
+	r->options = standby_command_line(&r->s, is_node);
 	for (; *path != NULL; path++)
 	{
 		if (conf_is_one_of(*path, strays))
@@ -244,26 +223,6 @@ save(const struct rebuild *r, const char *dir, const char *path)
 	return data_move(dir, path, in(r->kept, "saved"));
 }
 
-/* The node's former backups need it to be restored to their end */
-static bool
-save_unarchived_wal(const struct rebuild *r)
-{
-	const char **name = directory_names(in(r->s.dir, "pg_wal/archive_status"));
-
-	for (; name != NULL && *name != NULL; name++)
-	{
-		const char *suffix = strrchr(*name, '.');
-		const char *path;
-
-		if (suffix == NULL || strcmp(suffix, ".ready") != 0)
-			continue;
-		path = text_format("pg_wal/%.*s", (int) (suffix - *name), *name);
-		if (path_exists(in(r->s.dir, path)) && !save(r, r->s.dir, path))
-			return false;
-	}
-	return name != NULL;
-}
-
 static bool
 save_user_files(const struct rebuild *r)
 {
@@ -299,7 +258,7 @@ keep_and_clear(const struct rebuild *r, const struct primary *p)
 
 	if (!data_move_strays(r->s.dir, in(r->kept, "saved")))
 		return false;
-	if ((original && r->archived && !save_unarchived_wal(r)) || !data_clear_tablespaces(r->s.dir, p))
+	if ((original && r->archived && !archive_save_pending(r->s.dir, in(r->kept, "saved"))) || !data_clear_tablespaces(r->s.dir, p))
 		return false;
 	if (r->options == NULL)
 		return (!original || save_user_files(r)) && (!path_exists(r->s.dir) || standby_clear(&r->s)) &&
@@ -337,34 +296,10 @@ keep_restore_settings(struct rebuild *r)
 	return (!r->archived && r->s.archive_command == NULL) || write_archiving(r, in(r->s.dir, AUTO_CONF));
 }
 
-/* The command line would override postgresql.auto.conf.  Its words are in double quotes. */
 const char *
 keep_start_options(const struct rebuild *r)
 {
-	static const char *const prefixes[] = {"\"-c\" \"", "\"-c", "\"--"};
-	static const char *const names[] = {
-		"archive_mode", "archive_command", "archive_library", "archive-mode", "archive-command", "archive-library", NULL
-	};
-	const char *rest = "";
-
-	if (!r->archived && r->s.archive_command == NULL)
-		return r->options;
-	for (const char *word = r->options; *word != '\0';)
-	{
-		const char *setting = NULL;
-		const char *end;
-
-		for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]) && setting == NULL; i++)
-			if (strncmp(word, prefixes[i], strlen(prefixes[i])) == 0)
-				setting = word + strlen(prefixes[i]);
-		/* up to the next option: a command may contain quotes itself */
-		end = strstr(word + 1, "\" \"-");
-		end = end ? end + 2 : word + strlen(word);
-		if (setting == NULL || !conf_is_one_of(text_format("%.*s", (int) strcspn(setting, "="), setting), names))
-			rest = text_format("%s%.*s", rest, (int) (end - word), word);
-		word = end;
-	}
-	return rest;
+	return r->archived || r->s.archive_command != NULL ? archive_strip_options(r->options) : r->options;
 }
 
 bool

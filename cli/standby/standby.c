@@ -369,3 +369,23 @@ standby_as_owner(const struct invocation *inv, const struct standby *s, int (*wo
 		unsetenv("PGPASSWORD");
 	return rc;
 }
+
+const char *
+standby_command_line(const struct standby *s, bool is_node)
+{
+	const char *opts = file_read(text_format("%s/postmaster.opts", s->dir), true);
+	const char *directory = text_format("\"-D\" \"%s\"", s->dir);
+
+	/* backup tools leave that file out */
+	if (opts == NULL && is_node && strcmp(s->conf, s->dir) != 0)
+		return text_format("\"-c\" \"config_file=%s/postgresql.conf\"", s->conf);
+	if (opts == NULL)
+		return is_node && path_exists(text_format("%s/postgresql.conf", s->dir)) ? "" : NULL;
+	opts = strchr(opts, ' ');
+	/* pg_ctl names the directory itself, and a relative -D means nothing from here */
+	while (opts != NULL && strncmp(opts + 1, directory, strlen(directory)) == 0)
+		opts += 1 + strlen(directory);
+	if (opts != NULL && strncmp(opts, " \"-D\" \"", 7) == 0 && opts[7] != '/')
+		opts = strstr(opts + 7, " \"");
+	return opts && *opts == ' ' ? text_format("%.*s", (int) strcspn(opts + 1, "\n"), opts + 1) : "";
+}

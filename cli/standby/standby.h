@@ -100,6 +100,8 @@ extern enum mtm_exit standby_conf_read(struct standby *s, bool *found);
 extern enum mtm_exit standby_open(const struct invocation *inv, struct standby *s);
 extern const char *standby_passfile(const struct standby *s);
 extern const char *standby_log(const struct standby *s);
+/* The options that its server was last started with; NULL: no configured server is here */
+extern const char *standby_command_line(const struct standby *s, bool is_node);
 /* The command that starts it, for a hint */
 extern const char *standby_start_command(const struct standby *s);
 /* conninfo of the replication role at the primary; no secret in it */

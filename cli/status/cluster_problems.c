@@ -230,6 +230,8 @@ note_service(struct problems *p, const struct member_state *m)
 
 	if (m->service != NULL && strcmp(m->service, "out") == 0)
 		add(p, m->id, text_format("Node %d is out of service: proxies send it no clients.", m->id), undrain, NULL);
+	else if (major_upgrade_drains(p->state, m))
+		add(p, m->id, text_format("Node %d is draining: clients use the other version of PostgreSQL.", m->id), NULL, NULL);
 	else if (m->service != NULL && strcmp(m->service, "draining") == 0)
 		add(p, m->id, text_format("Node %d is draining: proxies send it no new clients.", m->id), undrain, NULL);
 	if (m->clock_s != 0)
@@ -351,6 +353,7 @@ cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluste
 	};
 	const char *further = further_words(&state->status);
 
+	major_upgrade_add_problem(state, p.target, p.table);
 	differences_add_problems(state, p.target, p.table);
 	if (cluster_dropped(state))
 		add(&p, state->status.id, text_format("Node %d is no longer a member of the cluster.", state->status.id),

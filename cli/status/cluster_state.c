@@ -229,7 +229,10 @@ cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 	if (has_links)
 		read_links(conn, timeout_ms, state);
 	if (has_1_6)
+	{
 		read_throttle(conn, timeout_ms, state);
+		major_upgrade_read(conn, timeout_ms, state);
+	}
 	if (state->status.eventual)
 	{
 		read_exchange(conn, timeout_ms, state);

@@ -7,6 +7,7 @@
  *	 cluster_problems.c	what is wrong, and the command that mends it
  *	 cluster_summary.c	the sentence
  *	 differences.c		whether the nodes hold the same data
+ *	 major_upgrade.c	how far an upgrade of PostgreSQL has come
  *
  *-------------------------------------------------------------------------
  */
@@ -39,6 +40,7 @@ struct member_state
 	double		kept_percent;	/* of multimaster.max_log_size is kept for it */
 	double		clock_s;		/* asynchronous cluster: its clock is that much ahead, if that is too much; else 0 */
 	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
+	int			major;			/* of PostgreSQL, for a data node during an upgrade; 0: not known */
 	bool		sets_pace;		/* it is that node for some member */
 	bool		rebuild;		/* needs log that is gone */
 	bool		stopped;		/* at a transaction that it cannot apply */
@@ -59,6 +61,8 @@ struct cluster_state
 	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
 	struct table *mismatches;	/* where the nodes are not set up alike; NULL before release 1.6 */
+	int			old_major;		/* both are 0 unless a major upgrade is in progress */
+	int			new_major;
 	bool		rebuilding;		/* a node is missing because it is being rebuilt */
 	bool		wal_at_risk;	/* see struct wal_consumers */
 	bool		differs;		/* there is a finding, or rows were overwritten */
@@ -97,5 +101,13 @@ extern void differences_add_problems(const struct cluster_state *state, const ch
 extern const char *differences_resume_command(const struct member_state *m, const char *target);
 extern void differences_print(FILE *out, const struct cluster_state *state);
 extern void differences_print_json(FILE *out, const struct cluster_state *state);
+
+/* ---- major_upgrade.c ---- */
+
+extern void major_upgrade_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
+extern void major_upgrade_add_problem(const struct cluster_state *state, const char *target, struct table *problems);
+/* Do clients use only the other version at present? */
+extern bool major_upgrade_drains(const struct cluster_state *state, const struct member_state *m);
+extern void major_upgrade_print_json(FILE *out, const struct cluster_state *state);
 
 #endif							/* CLUSTER_STATE_H */

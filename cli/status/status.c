@@ -156,6 +156,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 		fputs(",\n \"conflicts\": ", out);
 		json_rows(out, state->lost, 1);
 	}
+	major_upgrade_print_json(out, state);
 	differences_print_json(out, state);
 	unreplicated_print_json(out, local);
 	consistency_print_json(out, &local->consistency);

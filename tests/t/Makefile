@@ -17,6 +17,7 @@
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
 #	make parallel				readers check the commit order while apply workers are killed
+#	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
@@ -30,6 +31,7 @@ STATEMENTS ?= 10000
 MOMENTS ?= 5
 REPEATS ?= 20
 STEP_SIGNAL ?= KILL
+NEW_VERSION ?= 18
 JOBS ?= 2
 
 tools:
@@ -77,6 +79,10 @@ jobs: tools
 parallel: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/parallel_kills.t
 
+major: tools
+	pgbin=$$(../versions/provide.sh $(NEW_VERSION)) && \
+		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/major_*.t
+
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
@@ -87,4 +93,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs parallel overload comparisons pictures clean
+.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs parallel major overload comparisons pictures clean

@@ -1,0 +1,115 @@
+/*-------------------------------------------------------------------------
+ *
+ * convert.c
+ *		Runs pg_upgrade on the node, and carries over what it does not preserve.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "upgrade.h"
+
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../server/connection.h"
+#include "../server/server_sql.h"
+
+#define COLLATIONS_FILE "collations.sql"
+
+/* Collations get new OIDs.  Without its record, the node would not notice a new version of ICU. */
+static const char collations_query[] =
+"SELECT concat('DELETE FROM mtm.collations;', string_agg(format("
+" 'INSERT INTO mtm.collations SELECT c, %L, %L FROM to_regcollation(%L) c WHERE c IS NOT NULL;',"
+" indexed, expected, collid::regcollation), '')) FROM mtm.collations JOIN pg_collation c ON c.oid = collid";
+
+/* Returns the first value of the last statement, or "" */
+static const char *
+run_sql(const struct upgrade *u, const char *sql)
+{
+	const char *error;
+	const char *value = NULL;
+	struct server server = {connection_open(private_conninfo(u, u->fact[FACT_DATABASE]), STANDBY_ANSWER_MS, &error), u->s.dir};
+
+	if (server.conn == NULL)
+		fail(MTM_EXIT_CONNECT, "could not connect to the server in %s: %s", u->s.dir, error);
+	else if (server_prepare(&server) == MTM_EXIT_OK)
+	{
+		PGresult   *result = connection_command(server.conn, sql, SERVER_TIMEOUT_S * 1000);
+
+		if (PQresultStatus(result) == PGRES_TUPLES_OK || PQresultStatus(result) == PGRES_COMMAND_OK)
+			value = PQntuples(result) > 0 ? text_copy(PQgetvalue(result, 0, 0)) : "";
+		else
+			fail(MTM_EXIT_INTERNAL, "on node %d: %s", u->node, result_error(result, server.conn));
+		PQclear(result);
+	}
+	PQfinish(server.conn);
+	return value;
+}
+
+/* Stops the node, and undoes an earlier run of pg_upgrade (N3) */
+static bool
+reset(const struct upgrade *u)
+{
+	const char *control = in_data(u, "global/pg_control");
+	const char **tablespace = programs_end(u, true) ? upgrade_new_tablespaces(u) : NULL;
+
+	if (tablespace == NULL)
+		return false;
+	/* the checks have shown that these did not exist before */
+	for (; *tablespace != NULL; tablespace++)
+		if (!path_remove(*tablespace))
+			return false;
+	return path_remove(in_work(u, "new")) && (path_exists(control) || path_move(text_format("%s.old", control), control));
+}
+
+static bool
+save_position(const struct upgrade *u)
+{
+	const char *collations = run_sql(u, collations_query);
+
+	return collations != NULL && file_write(in_work(u, COLLATIONS_FILE), collations, 0600) &&
+		run_sql(u, "SELECT mtm.save_position()") != NULL;
+}
+
+bool
+upgrade_convert(const struct upgrade *u)
+{
+	bool		ok = reset(u) && node_set_mark(u, true) && private_start(u, u->s.dir, u->fact[FACT_OLD_PGBIN]) &&
+		save_position(u) && programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
+
+	return programs_end(u, true) && ok;
+}
+
+bool
+upgrade_revert(const struct upgrade *u)
+{
+	return reset(u) && node_set_mark(u, false);
+}
+
+/* pg_upgrade keeps no planner statistics before version 18, and not all of them since */
+static bool
+analyze(const struct upgrade *u)
+{
+	const char *argv[] = {
+		"vacuumdb", "--all", "--analyze-only", "-j", text_format("%d", u->jobs), "--maintenance-db", private_conninfo(u, "template1"),
+		u->version >= 18 ? "--missing-stats-only" : NULL, NULL
+	};
+
+	if (!program_run(u, u->s.pgbin, argv) && !process_interrupted)
+		warning("some tables have no planner statistics; run ANALYZE when the node is online");
+	return !process_interrupted;
+}
+
+bool
+upgrade_restore_position(const struct upgrade *u)
+{
+	const char *collations = file_read(in_work(u, COLLATIONS_FILE), false);
+	bool		ok = collations != NULL && programs_end(u, true);
+
+	/* mtm.restore_position() removes the mark */
+	if (!ok || !node_is_marked(u))
+		return ok;
+	ok = private_start(u, u->s.dir, u->s.pgbin) && run_sql(u, collations) != NULL && analyze(u);
+	if (ok && leading_number(node_file_value(u, "origin")) != 0)
+		ok = run_sql(u, "SELECT coalesce(pg_replication_origin_oid('multimaster'), pg_replication_origin_create('multimaster'))") != NULL;
+	ok = ok && run_sql(u, "SELECT mtm.restore_position()") != NULL;
+	return programs_end(u, true) && ok;
+}

@@ -1,0 +1,47 @@
+/*-------------------------------------------------------------------------
+ *
+ * rehearsal.c
+ *		Upgrades an empty copy of the node's schema while the node is running.
+ *
+ * "pg_upgrade --check" does not restore the schema, which is where most upgrades fail.  It would
+ * also have to log in to the node through a socket as the bootstrap superuser.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "upgrade.h"
+
+#include <stdlib.h>
+
+#include "../base/files.h"
+
+static bool
+dump_schema(const struct upgrade *u, const char *file)
+{
+	/* the dump does not create the current role, which initdb has already done */
+	const char *argv[] = {
+		"pg_dumpall", "--schema-only", "--binary-upgrade", "--no-tablespaces", "--no-role-passwords", "--no-sync", "--no-password",
+		"--role", u->fact[FACT_SUPERUSER], "-d", u->conninfo, "-l", u->fact[FACT_DATABASE], "-f", file, NULL
+	};
+	bool		ok;
+
+	setenv("PGPASSWORD", u->password, 1);
+	ok = program_run(u, u->fact[FACT_OLD_PGBIN], argv);
+	unsetenv("PGPASSWORD");
+	return ok;
+}
+
+bool
+upgrade_rehearse(const struct upgrade *u)
+{
+	const char *old_pgbin = u->fact[FACT_OLD_PGBIN];
+	const char *copy = in_work(u, "old");
+	const char *dump = in_work(u, "schema.sql");
+	const char *restore[] = {
+		"psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null", "-d", private_conninfo(u, "template1"), "-f", dump, NULL
+	};
+	bool		ok = programs_end(u, false) && dump_schema(u, dump) && program_initdb(u, copy, true) &&
+		private_start(u, copy, old_pgbin) && program_run(u, old_pgbin, restore) && programs_end(u, false) &&
+		program_pg_upgrade(u, copy);
+
+	return programs_end(u, false) && path_remove(dump) && path_remove(copy) && path_remove(in_work(u, "new")) && ok;
+}
