@@ -137,4 +137,20 @@ is($failures, '', 'no transaction fails while the leader changes');
 $c->everywhere_is('SELECT sum(v) FROM t', 2 * $commits, "all $commits have taken effect");
 $c->everywhere_is('TABLE keyless', $commits % 3, 'also in a row whose values recur');
 
+# The node stays online for heartbeat_recv_timeout, so an error in that state has not waited for it
+$_->query('ROLLBACK; SET multimaster.advisory_locks = cluster') for $one, $two;
+$two->query('SELECT pg_advisory_lock(1)');
+start_waiting($observer, $one, 'SELECT pg_advisory_lock(1)');
+$c->kill($_) for 3, 2;
+is($one->received_state, '57P03', 'a wait ends when the majority is lost');
+for my $request ($ADD, 'BEGIN; LOCK t', 'SELECT pg_try_advisory_lock(2)')
+{
+	is($one->state($request), '57P03', "without a majority: $request");
+	like($one->{answer}, qr/no connection to a majority/, 'the error says why');
+	$one->query('ROLLBACK');
+}
+is($c->status_of(1), 'online', 'all that was before the timeout');
+$c->start;
+$c->wait_online(90);
+
 done_testing();

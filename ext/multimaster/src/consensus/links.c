@@ -45,6 +45,7 @@ typedef struct Link
 {
 	bool		wanted;
 	LinkState	state;
+	bool		failed;			/* the last attempt to connect, unless the member has called since */
 	const char *schema;			/* where its peer_link() is */
 	char		conninfo[MTM_CONNINFO_MAX];
 	MtmConnect	connect;		/* CONNECTING */
@@ -134,6 +135,7 @@ close_faulty_link(int id, uint64 now_ms, MtmLinkFault fault, const char *why)
 	drop_queue(l);
 	if (why)
 		note_error(id, fault, why);
+	l->failed = !was_up && why != NULL;
 	if (was_up)
 		l->retry_delay_ms = RETRY_FIRST_MS;
 	else
@@ -228,10 +230,17 @@ mtm_link_renew(int id, uint64 now_ms, const char *why)
 		close_link(id, now_ms, why);
 }
 
+bool
+mtm_link_is_lost(int id)
+{
+	return links[id].state != LINK_UP && links[id].failed;
+}
+
 void
 mtm_link_hurry(int id, uint64 now_ms)
 {
 	/* an attempt that is under way may have come too early, too */
+	links[id].failed = false;
 	links[id].retry_delay_ms = 0;
 	links[id].retry_ms = Min(links[id].retry_ms, now_ms);
 }

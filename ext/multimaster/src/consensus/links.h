@@ -35,6 +35,8 @@ extern void mtm_links_init(int my_id, uint64 cluster, uint32 epoch,
 /* Follow the configuration: new peers are connected to, others dropped */
 extern void mtm_links_configure(const MtmMember *logged, int n);
 extern bool mtm_link_is_up(int id);
+/* It is down, and connecting again has failed */
+extern bool mtm_link_is_lost(int id);
 /* Queue a frame; it is copied.  Dropped when the link is not up. */
 extern void mtm_link_send(int id, const void *frame, size_t len);
 /* Push out what is queued, as far as the sockets take it */

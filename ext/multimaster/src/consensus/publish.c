@@ -30,6 +30,23 @@ publish_progress(struct order *order, struct log_store *store, MtmMemberStatus *
 	m->kept_bytes = mtm_retention_kept_for(store, order, m->id, &m->lost);
 }
 
+/* Unlike the lack of a leader, this is never the case during an ordinary election */
+static bool
+is_cut_off(const struct raft *r)
+{
+	int			margin = 0;
+
+	/* a follower needs no other link */
+	if (r->role == RAFT_FOLLOWER && r->leader != 0 && !mtm_link_is_lost(r->leader))
+		return false;
+	for (unsigned i = 0; i < r->config.n; i++)
+	{
+		if (r->config.member[i].kind != RAFT_LEARNER)
+			margin += mtm_link_is_lost(r->config.member[i].id) ? -1 : 1;
+	}
+	return margin <= 0;
+}
+
 void
 mtm_publish_status(struct order *order, struct log_store *store, const struct order_local *local,
 				   int my_id, bool needs_rebuild, uint64 now_ms)
@@ -41,6 +58,7 @@ mtm_publish_status(struct order *order, struct log_store *store, const struct or
 
 	LWLockAcquire(s->status_lock, LW_EXCLUSIVE);
 	s->node_state = local->state;
+	s->cut_off = local->state == ORDER_NODE_ONLINE && is_cut_off(r);
 	s->term = r->term;
 	s->version = order_version(order);
 	s->leader = r->leader;

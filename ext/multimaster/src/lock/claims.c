@@ -146,7 +146,7 @@ raise_deadlock(const struct lock_claim *claim)
 static void
 require_online(void)
 {
-	if (!mtm_serves())
+	if (!mtm_serves() || mtm_shared->cut_off)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 }
 

@@ -84,7 +84,7 @@ mtm_refuse(int elevel, MtmRefused what)
 		why = psprintf("an error keeps it from applying replicated transactions: %s", cause.error);
 		hint = psprintf("%s  This node then resumes automatically; use another one meanwhile.", cause.remedy);
 	}
-	else if (state == ORDER_NODE_ISOLATED)
+	else if (state == ORDER_NODE_ISOLATED || (state == ORDER_NODE_ONLINE && mtm_shared->cut_off))
 	{
 		why = "it has no connection to a majority of the cluster";
 		hint = "Use another node, or see mtm.nodes() for what this one can reach.";

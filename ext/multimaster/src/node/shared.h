@@ -135,7 +135,7 @@ typedef struct MtmShared
 	/* Status: status_lock */
 	LWLock	   *status_lock;
 	volatile int node_state;	/* enum order_node_state; read without lock */
-	volatile bool cut_off;		/* no links to a majority, though perhaps still online; read without lock */
+	volatile bool cut_off;		/* no links to a majority, though still online; read without lock */
 	char		reason[MTM_REASON_MAX]; /* why DISABLED; "" otherwise */
 	char		start_error[MTM_REASON_MAX];	/* has ended the worker's last start; "": none */
 	volatile bool disabled;		/* mtm_node_disable() was called */

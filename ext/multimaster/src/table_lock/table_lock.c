@@ -84,7 +84,7 @@ mtm_table_request_check(const MtmTableRequest *request)
 	if (mtm_txn_doomed())
 		mtm_doom_raise();
 	CHECK_FOR_INTERRUPTS();
-	if (!mtm_serves())
+	if (!mtm_serves() || mtm_shared->cut_off)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	if (mtm_steady_time() >= request->deadline)
 		ereport(ERROR,

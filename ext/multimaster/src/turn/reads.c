@@ -270,7 +270,7 @@ prefers_stale_reads(void)
 static bool
 is_left_to_gate(void)
 {
-	return mtm_session_is_closed() && (!mtm_allow_stale_reads || prefers_stale_reads());
+	return (mtm_session_is_closed() || mtm_shared->cut_off) && (!mtm_allow_stale_reads || prefers_stale_reads());
 }
 
 static inline bool
