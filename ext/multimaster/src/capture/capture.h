@@ -137,6 +137,7 @@ typedef struct MtmColumn
 typedef struct MtmUniqueKey
 {
 	uint64		seed;			/* hash of the relation and of the columns' names */
+	Oid			index;
 	int			n_columns;
 	AttrNumber *attnum;			/* 0: expression */
 	MtmColumnHash *hash;
@@ -257,6 +258,8 @@ extern void mtm_columns_record_insert(StringInfo out, Relation relation, TupleTa
  * null in it, or outside the index's predicate. */
 extern bool mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key,
 							TupleTableSlot *slot, uint64 *hash);
+/* The same, but gives the values of the index's columns */
+extern bool mtm_unique_values(const MtmUniqueKey *key, TupleTableSlot *slot, Datum *values, bool *isnull);
 extern uint64 mtm_row_hash(const MtmRelation *rel, TupleTableSlot *slot);
 /* Of the image of its identity, or of the whole row: tells rows apart, on this node only */
 extern uint64 mtm_row_name(const MtmRelation *rel, TupleTableSlot *slot);

@@ -157,13 +157,8 @@ form_index_row(const MtmUniqueKey *key, TupleTableSlot *slot, Datum *values, boo
 }
 
 bool
-mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot *slot,
-				uint64 *hash)
+mtm_unique_values(const MtmUniqueKey *key, TupleTableSlot *slot, Datum *values, bool *isnull)
 {
-	Datum		values[INDEX_MAX_KEYS];
-	bool		isnull[INDEX_MAX_KEYS];
-	uint64		h = key->seed;
-
 	if (!form_index_row(key, slot, values, isnull))
 		return false;
 	for (int i = 0; i < key->n_columns; i++)
@@ -171,6 +166,19 @@ mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot 
 		if (isnull[i] && !key->nulls_not_distinct)
 			return false;
 	}
+	return true;
+}
+
+bool
+mtm_unique_hash(const MtmRelation *rel, const MtmUniqueKey *key, TupleTableSlot *slot,
+				uint64 *hash)
+{
+	Datum		values[INDEX_MAX_KEYS];
+	bool		isnull[INDEX_MAX_KEYS];
+	uint64		h = key->seed;
+
+	if (!mtm_unique_values(key, slot, values, isnull))
+		return false;
 	if (key->hashable)
 	{
 		for (int i = 0; i < key->n_columns; i++)

@@ -261,6 +261,7 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 	Form_pg_index form = index->rd_index;
 	ListCell   *cell;
 
+	key->index = RelationGetRelid(index);
 	key->exclusion = form->indisexclusion;
 	key->checked_late = !form->indimmediate;
 	key->nulls_not_distinct = form->indnullsnotdistinct;

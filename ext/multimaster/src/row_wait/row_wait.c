@@ -130,6 +130,30 @@ lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other)
 	}
 }
 
+/*
+ * The updater of a row does not lock the values that it leaves unchanged, but it may yet change them or delete the row.
+ * It would then need their claims, so this wait comes before ours.  The identity's claim is the row's own.
+ */
+static void
+wait_for_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old)
+{
+	for (int i = 0; i < op->rel->n_unique; i++)
+	{
+		const MtmUniqueKey *unique = &op->rel->unique[i];
+		const int	n_claims = mtm_row_claims_count();
+		TupleTableSlot *found;
+
+		if (unique->exclusion || unique->checked_late || i == op->rel->identity ||
+			(old != NULL && !mtm_columns_differ(op->rel, unique->attrs, row, old)))
+			continue;
+		found = MakeSingleTupleTableSlot(op->rel->desc, &TTSOpsBufferHeapTuple);
+		if (mtm_find_duplicate(op->relation, unique, row, found))
+			(void) lock_key(op, key_of_row(op->rel, found), LockTupleShare, LockWaitBlock);
+		mtm_row_claims_truncate(n_claims);
+		ExecDropSingleTupleTableSlot(found);
+	}
+}
+
 /* The mode that heap_update() is going to take */
 static LockTupleMode
 mode_of_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *new)
@@ -182,7 +206,10 @@ lock_new_rows(Relation relation, TupleTableSlot **slots, int n)
 	if (op.rel->identity < 0 || op.fresh_identity)
 		lock_any_row(&op);
 	for (int i = 0; i < n; i++)
+	{
+		wait_for_duplicates(&op, slots[i], NULL);
 		lock_values(&op, slots[i], NULL);
+	}
 	mtm_claim_done();
 	end(&op);
 }
@@ -285,7 +312,10 @@ lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
 		with_row = mtm_row_claims_count();
 		lock_values(op, op->row, new);
 		if (new != NULL)
+		{
+			wait_for_duplicates(op, new, op->row);
 			lock_values(op, new, op->row);
+		}
 	}
 	end(op);
 	return with_row;

@@ -100,7 +100,8 @@ btree_rescan(IndexScanDesc scan, ScanKey keys, int n_keys, ScanKey order, int n_
 	if (unlikely(IsolationIsSerializable()) && (keys != NULL || scan->numberOfKeys == 0) &&
 		scan->xs_snapshot->snapshot_type != SNAPSHOT_NON_VACUUMABLE)
 	{
-		uint64		table = mtm_serial_before_read(scan->indexRelation->rd_index->indrelid);
+		/* ../row_wait looks for a duplicate only in order to wait for it */
+		uint64		table = scan->xs_snapshot == SnapshotSelf ? 0 : mtm_serial_before_read(scan->indexRelation->rd_index->indrelid);
 
 		awaits_keys = InvalidOid;
 		if (table != 0)
