@@ -371,6 +371,7 @@ struct wire_figures
 	uint64_t	apply_us;		/* time that its applier had worked by then, in sum */
 	uint32_t	max_log_mb;		/* its limit for the size of the log */
 	uint8_t		throttled_by;	/* member for which it throttles its writers; 0: none */
+	uint32_t	table_lockers;	/* a bit for each node whose sessions have cluster-wide table locks on it */
 	struct wire_divergence divergence;
 };
 

@@ -325,6 +325,7 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 	bytes_out64(out, s->figures.apply_us);
 	bytes_out32(out, s->figures.max_log_mb);
 	bytes_out8(out, s->figures.throttled_by);
+	bytes_out32(out, s->figures.table_lockers);
 	encode_divergence(out, &s->figures.divergence);
 }
 
@@ -672,6 +673,7 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 	s->figures.throttled_by = bytes_in8(in);
 	if (s->figures.throttled_by > RAFT_MAX_MEMBERS)
 		in->ok = false;
+	s->figures.table_lockers = bytes_in32(in);
 	decode_divergence(in, &s->figures.divergence);
 }
 

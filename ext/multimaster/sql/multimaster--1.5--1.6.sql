@@ -75,6 +75,8 @@ RETURNS int8
 AS 'MODULE_PATHNAME', 'mtm_proxy_lock' LANGUAGE C VOLATILE STRICT;
 CREATE FUNCTION mtm.proxy_confirm() RETURNS int8
 AS 'MODULE_PATHNAME', 'mtm_proxy_confirm' LANGUAGE C VOLATILE;
+CREATE FUNCTION mtm.held_table_locks() RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_held_table_locks' LANGUAGE C VOLATILE;
 CREATE FUNCTION mtm.proxy_unlock(keep int, after_index int8) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_proxy_unlock' LANGUAGE C VOLATILE STRICT;
 

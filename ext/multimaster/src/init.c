@@ -40,6 +40,7 @@
 #include "sequence/sequence.h"
 #include "serial/serial.h"
 #include "shield/shield.h"
+#include "table_lock/table_lock.h"
 #include "turn/turn.h"
 #include "verify/verify.h"
 #include "wal/wal.h"
@@ -199,6 +200,7 @@ _PG_init(void)
 	mtm_capture_init();
 	mtm_serial_init();
 	mtm_row_wait_init();
+	mtm_rejoin_init();
 	mtm_calls_init();
 	mtm_journal_init();
 	mtm_agree_init(mtm_clear_process);

@@ -23,6 +23,7 @@
 #include "major/major.h"
 #include "node/node.h"
 #include "serial/serial.h"
+#include "table_lock/table_lock.h"
 #include "turn/turn.h"
 
 /* how often it is seen whether all transactions before an orphan have ended */
@@ -487,6 +488,12 @@ mtm_database_propose(struct order *order, uint64 now_ms, bool stopped, uint64 ma
 	SetLatch(MyLatch);
 }
 
+bool
+mtm_database_is_ready(void)
+{
+	return mtm_rejoin_is_ready(mtm_lease_clock_ms());
+}
+
 void
 mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 {
@@ -672,6 +679,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	int64		last_commit_time;
 
 	mtm_major_tick(mtm_lease_clock_ms());
+	mtm_rejoin_tick(mtm_lease_clock_ms());
 	local->service = mtm_service();
 	local->applied = mtm_turn_applied();
 	local->durable_applied = durable_applied;
@@ -688,6 +696,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 										 mtm_progress_target(order)));
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);
+	local->figures.table_lockers = mtm_lockers_nodes();
 	mtm_throttle_figures(&local->figures);
 	mtm_divergence_read(&local->figures.divergence);
 }

@@ -128,6 +128,12 @@ mtm_database_read(struct order *order, uint64 now_ms, bool stopped)
 {
 }
 
+bool
+mtm_database_is_ready(void)
+{
+	return true;
+}
+
 void
 mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 {

@@ -142,4 +142,25 @@ is($two->received_state, '', 'a wait for a node ends when that crashes');
 $c->start;
 $c->wait_online(90);
 
+$one = $c->session(1);
+$c->set_leader(2);
+$one->query('BEGIN; LOCK loose IN EXCLUSIVE MODE');
+$c->stop(3);
+$one->query('SAVEPOINT s; LOCK part');
+$two->query('BEGIN; ALTER TABLE s.child ADD late int DEFAULT 7');
+$c->start;
+$c->wait_online(90);
+my $three = $c->session(3);
+$observer = $c->session(2);
+is(join(',', map { $three->state("BEGIN; LOCK $_ MODE NOWAIT") . $three->state('ROLLBACK') }
+	'loose IN ACCESS SHARE', 'loose IN ROW SHARE', 'part1 IN ACCESS SHARE'), ',55P03,55P03', 'a restarted node has the locks of other nodes');
+ok(start_waiting($observer, $three, 'INSERT INTO s.child VALUES (1) RETURNING late'), 'its sessions wait for DDL');
+is($two->state('COMMIT') . join('', $three->receive), 7, 'and then see it');
+is($one->state('ROLLBACK TO s; LOCK loose') . $three->state('TABLE part'), '', 'a holder releases one such lock and strengthens another');
+$three->query('BEGIN; UPDATE parent SET v = 0');
+$three->send('INSERT INTO loose VALUES (1)');
+is($one->state('UPDATE parent SET v = 0') . $one->state('ROLLBACK') . $three->received_state, '40P01', 'a deadlock is detected');
+$three->query('ROLLBACK');
+ok(poll_until(60, sub { !$three->query("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'table locks'") }), 'no proxy is left');
+
 done_testing();

@@ -39,6 +39,8 @@ extern uint64 mtm_database_applied(const struct order *order);
 extern bool mtm_database_is_stuck(uint64 now_ms);
 /* Its data is known to differ from that of the others */
 extern bool mtm_database_is_quarantined(const struct order *order);
+/* It has caught up.  Does it also have the locks that clients must find? */
+extern bool mtm_database_is_ready(void);
 
 /* What the order_ops of these names say */
 extern void mtm_database_decided(uint64 index, const struct raft_entry *entry,

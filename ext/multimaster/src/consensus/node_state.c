@@ -21,6 +21,7 @@
  *	   here.  Until then its indexes may belong to another history (raft.h, D6).
  * S8. A quarantined node does not serve (node/divergence.c).  Afterwards S1 holds again.
  * S9. Nor does one whose indexes may have been built with other collations (match/match.h, M1).
+ * S10. Before it becomes online, it takes the table locks of other nodes' sessions (table_lock/rejoin.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -160,7 +161,7 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	}
 	if (applied + ONLINE_LAG_ENTRIES >= target && !is_learner(r))
 	{
-		online = barrier_state == BARRIER_KNOWN && applied >= barrier_index;
+		online = barrier_state == BARRIER_KNOWN && applied >= barrier_index && mtm_database_is_ready();
 		if (online)
 			return ORDER_NODE_ONLINE;
 		ask_for_barrier(order, now_ms);

@@ -37,6 +37,7 @@ typedef struct MtmLocker
 	int			node;			/* of the session that it works for, or 0 */
 	int			owner;
 	int			deadlock_timeout;	/* 0: not known */
+	bool		has_tables;		/* a session with cluster-wide table locks */
 
 	/* The table lock that it is requesting, if relid is valid */
 	Oid			relid;
@@ -52,7 +53,7 @@ typedef struct MtmLocker
 } MtmLocker;
 
 extern MtmLocker mtm_locker_of(const PGPROC *proc);
-/* Is there a proxy, a request for a table lock, or a wait for builders? */
+/* Is there a proxy, a holder of or request for a table lock, or a wait for builders? */
 extern bool mtm_lockers_are_active(void);
 extern bool mtm_locker_is_applier(const PGPROC *proc);
 /* Of the modes in which "holder" has a lock, those that "waiter" can never pass */

@@ -172,8 +172,8 @@ needs_help(const PGPROC *proc, const MtmLocker *locker)
 	{
 		const MtmLocker other = mtm_locker_of(&ProcGlobal->allProcs[procno]);
 
-		if (other.role == MTM_LOCKER_EARLY_APPLIER && other.node == locker->node && other.owner == locker->owner &&
-			mtm_proc_lxid(&ProcGlobal->allProcs[procno]) != InvalidLocalTransactionId)
+		if (procno != mtm_procno(proc) && other.node == locker->node && other.owner == locker->owner &&
+			(other.role == MTM_LOCKER_PROXY || mtm_proc_lxid(&ProcGlobal->allProcs[procno]) != InvalidLocalTransactionId))
 			return true;
 	}
 	return false;

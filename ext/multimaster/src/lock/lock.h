@@ -273,6 +273,12 @@ typedef enum MtmLockerRole
 
 /* node and owner name that session */
 extern void mtm_locker_set_role(MtmLockerRole role, int node, int owner);
+/* Whether this session has cluster-wide table locks.  Raises no error. */
+extern void mtm_locker_set_holder(bool has_tables);
+/* If the lock belongs to such a session, its modes without the one that is still being requested; else 0 */
+extern LOCKMASK mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock);
+/* A bit for each node that has such a session or its proxy here */
+extern uint32 mtm_lockers_nodes(void);
 /* Before a table lock is requested.  provisional: nothing relies on it until it is confirmed. */
 extern void mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional);
 /* After PostgreSQL has granted it: does a process that has passed it still hold a conflicting lock? */

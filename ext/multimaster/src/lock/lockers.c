@@ -12,7 +12,7 @@
  *	   sessions in order to resolve a deadlock.
  * L3. A lock stops being provisional only while nobody else has a conflicting lock in use.  The
  *	   lock's partition is locked for this test, and for passing.
- * L4. A proxy and an early applier that work for the same session do not exclude each other.
+ * L4. Proxies and early appliers that work for the same session do not exclude each other.
  *
  *-------------------------------------------------------------------------
  */
@@ -49,7 +49,7 @@ is_passable(const MtmLocker *locker)
 static bool
 is_active(const MtmLocker *locker)
 {
-	return is_passable(locker) || locker->builders != 0;
+	return is_passable(locker) || locker->builders != 0 || locker->has_tables;
 }
 
 static void
@@ -94,6 +94,13 @@ mtm_locker_set_role(MtmLockerRole role, int node, int owner)
 }
 
 void
+mtm_locker_set_holder(bool has_tables)
+{
+	me.has_tables = has_tables;
+	publish();
+}
+
+void
 mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional)
 {
 	prepare_entry();
@@ -131,7 +138,7 @@ mtm_locker_reset(void)
 {
 	if (!OidIsValid(me.relid) && me.builders == 0 && me.shown.mode == NoLock)
 		return;
-	me = (MtmLocker) {.role = me.role,.node = me.node,.owner = me.owner,.wait_number = me.wait_number};
+	me = (MtmLocker) {.role = me.role,.node = me.node,.owner = me.owner,.has_tables = me.has_tables,.wait_number = me.wait_number};
 	publish();
 }
 
@@ -186,6 +193,31 @@ is_user_relation(const LOCKTAG *tag)
 }
 
 LOCKMASK
+mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock)
+{
+	const MtmLocker locker = mtm_locker_of(proc);
+
+	if (!locker.has_tables || !is_user_relation(&lock->locktag))
+		return 0;
+	return lock->holdMask & ~(locker.provisional && locker.relid == lock->locktag.locktag_field2 ? LOCKBIT_ON(locker.mode) : 0);
+}
+
+uint32
+mtm_lockers_nodes(void)
+{
+	uint32		nodes = 0;
+
+	for (int procno = 0; mtm_lockers_are_active() && procno < MaxBackends; procno++)
+	{
+		const MtmLocker locker = mtm_locker_of(&ProcGlobal->allProcs[procno]);
+
+		if (locker.has_tables || locker.role == MTM_LOCKER_PROXY)
+			nodes |= (uint32) 1 << (locker.has_tables ? mtm_my_id() : locker.node);
+	}
+	return nodes;
+}
+
+LOCKMASK
 mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
 {
 	const MtmLocker w = mtm_locker_of(waiter);
@@ -198,7 +230,7 @@ mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKT
 		return modes;
 	if (h.role == MTM_LOCKER_PROXY && mtm_locker_is_applier(waiter))
 		return 0;				/* L1 */
-	if (w.role == MTM_LOCKER_PROXY && h.role == MTM_LOCKER_EARLY_APPLIER && w.node == h.node && w.owner == h.owner)
+	if (w.role == MTM_LOCKER_PROXY && w.node == h.node && w.owner == h.owner)
 		return 0;				/* L4 */
 	if (h.provisional && h.relid == tag->locktag_field2)
 		return modes & ~LOCKBIT_ON(h.mode); /* L2 */

@@ -18,6 +18,7 @@
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -32,6 +33,7 @@
 PG_FUNCTION_INFO_V1(mtm_proxy_lock);
 PG_FUNCTION_INFO_V1(mtm_proxy_confirm);
 PG_FUNCTION_INFO_V1(mtm_proxy_unlock);
+PG_FUNCTION_INFO_V1(mtm_held_table_locks);
 
 typedef struct ProxyLock
 {
@@ -209,6 +211,13 @@ mtm_proxy_confirm(PG_FUNCTION_ARGS)
 	if ((stack != NIL && !is_held(llast(stack))) || !mtm_locker_confirm())
 		PG_RETURN_INT64(MTM_PROXY_AGAIN);
 	PG_RETURN_INT64((int64) mtm_turn_applied());
+}
+
+Datum
+mtm_held_table_locks(PG_FUNCTION_ARGS)
+{
+	require_peer();
+	PG_RETURN_TEXT_P(cstring_to_text(mtm_table_locks_describe()));
 }
 
 /* proxy_unlock(number of locks to keep, index to apply first) */

@@ -13,6 +13,7 @@
 #include "access/htup_details.h"
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -167,6 +168,7 @@ push(const MtmTableRequest *request)
 	*lock = (TableLock) {request->tag, request->mode, false};
 	stack = lappend(stack, lock);
 	MemoryContextSwitchTo(old);
+	mtm_locker_set_holder(true);
 	return lock;
 }
 
@@ -247,6 +249,40 @@ mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
 	AcceptInvalidationMessages();
 }
 
+static char *
+to_hex(const char *name)
+{
+	char	   *hex = palloc0(2 * strlen(name) + 1);
+
+	(void) hex_encode(name, strlen(name), hex);
+	return hex;
+}
+
+char *
+mtm_table_locks_describe(void)
+{
+	const LockData *data = GetLockStatusData();
+	StringInfoData text;
+
+	initStringInfo(&text);
+	for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+	{
+		const PGPROC *proc = lock->fastpath ? NULL : BackendPidGetProc(lock->pid);
+		const LOCKMASK modes = proc != NULL ? mtm_locker_held_modes(proc, lock) : 0;
+
+		for (LOCKMODE mode = ShareUpdateExclusiveLock; proc != NULL && mode <= AccessExclusiveLock; mode++)
+		{
+			MtmTableRequest request = {.tag = lock->locktag,.mode = mode};
+			char	   *schema;
+
+			if ((modes & LOCKBIT_ON(mode)) != 0 && mtm_table_is_shared(lock->locktag.locktag_field2) && look_up(&request, &schema))
+				appendStringInfo(&text, "%d %u %d %s %s\n", mtm_procno(proc), mtm_proc_lxid(proc), mode, to_hex(schema), to_hex(request.name));
+		}
+	}
+	/* read last, so that it includes the commits of those that are no longer listed */
+	return psprintf(UINT64_FORMAT "\n%s", mtm_turn_applied(), text.data);
+}
+
 void
 mtm_table_locks_released(bool top_level)
 {
@@ -265,5 +301,6 @@ mtm_table_locks_released(bool top_level)
 	if (keep == list_length(stack))
 		return;
 	stack = list_truncate(stack, keep);
+	mtm_locker_set_holder(keep > 0);
 	mtm_proxies_release(keep);
 }

@@ -19,6 +19,11 @@ extern void mtm_table_lock_for_ddl(Node *stmt);
 /* Waits for the DDL transactions of other nodes that have this key.  false: one of them is waiting for this one. */
 extern bool mtm_table_lock_definitions(uint64 key, bool exclusive);
 
+/* Consensus worker.  The second is called when nothing else keeps the node from going online. */
+extern void mtm_rejoin_tick(uint64 now_ms);
+extern bool mtm_rejoin_is_ready(uint64 now_ms);
+extern void mtm_rejoin_init(void);
+
 /* Steps of hooks.c */
 extern void mtm_table_lock_utility(MtmUtility *call);
 extern void mtm_table_locks_released(bool top_level);

@@ -31,6 +31,8 @@ extern bool mtm_table_lock_here(const MtmTableRequest *request, bool for_session
 extern void mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode);
 /* Raises the error, if any, that ends the wait for this request */
 extern void mtm_table_request_check(const MtmTableRequest *request);
+/* A line with the applied index, and one for each lock of this node's sessions: owner, transaction, mode, names in hex */
+extern char *mtm_table_locks_describe(void);
 
 /* proxy.c */
 extern bool mtm_am_lock_proxy;
@@ -46,5 +48,9 @@ extern void mtm_proxies_release(int keep);
 extern bool mtm_table_is_shared(Oid relid);
 /* The direct ones; NIL if the table has been dropped */
 extern List *mtm_table_children(Oid relid);
+
+/* rejoin.c, for rejoin_worker.c: may that node still have locks without a proxy here? */
+extern bool mtm_rejoin_is_recent(int node);
+extern void mtm_rejoin_note_taken(int node);
 
 #endif							/* MTM_TABLE_LOCK_PRIVATE_H */
