@@ -50,23 +50,31 @@ name_test_dir(char *dir, size_t size, const char *test)
 			 (int) getpid());
 }
 
+/*
+ * Avoids opendir(): its buffers would fill AddressSanitizer's quarantine, which makes each
+ * of the crash test's thousands of forks slower.
+ */
 static inline void
 remove_tree(const char *dir)
 {
-	DIR		   *d = opendir(dir);
-	const struct dirent *entry;
-	char		path[4096];
+	int			fd = open(dir, O_RDONLY | O_DIRECTORY);
+	struct dirent64 buffer[16];
+	ssize_t		len;
 
-	if (d == NULL)
+	if (fd < 0)
 		return;
-	while ((entry = readdir(d)) != NULL)
+	while ((len = getdents64(fd, buffer, sizeof(buffer))) > 0)
 	{
-		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
-			continue;
-		snprintf(path, sizeof(path), "%s/%s", dir, entry->d_name);
-		unlink(path);
+		for (ssize_t at = 0; at < len;)
+		{
+			const struct dirent64 *entry = (const struct dirent64 *) ((char *) buffer + at);
+
+			if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+				unlinkat(fd, entry->d_name, 0);
+			at += entry->d_reclen;
+		}
 	}
-	closedir(d);
+	close(fd);
 	rmdir(dir);
 }
 
