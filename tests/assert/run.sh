@@ -25,6 +25,7 @@ if [ -n "${TESTS:-}" ]; then
 else
 	read -r -a layers <<<"${LAYERS:-regress isolation t}"
 	unset TESTS
+	export WITH_LOADS=${WITH_LOADS-1}
 fi
 
 # Under root the servers run as postgres, which must be able to read what is built here.

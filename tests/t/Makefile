@@ -3,6 +3,7 @@
 #
 #	make check					two tests at a time (JOBS=2)
 #	make check TESTS='ddl/*.t conflicts/moved_rows.t'
+#	make loads					the LOADS below, which "make check" includes only with WITH_LOADS=1
 #	make long					loads of a minute each, COPY of a million rows, a slow recovery,
 #								clients that use the protocol at random
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
@@ -21,11 +22,14 @@
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
+# These keep the processors busy for too long to run in continuous integration.
+LOADS = consensus/crash.t ddl/ddl_races.t apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t \
+	ddl/ddl_load.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard consensus/crash.t commit/replication.t consensus/restart_orders.t ddl/ddl_races.t \
-	apply/streamed_inserts.t apply/large_early.t async/merge_obstacles.t proxy/proxy_files.t \
+SLOWEST = $(wildcard commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
 	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
-TESTS ?= $(SLOWEST) $(filter-out long/% $(SLOWEST),$(sort $(wildcard */*.t)))
+STANDARD = $(filter-out long/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
+TESTS ?= $(if $(WITH_LOADS),$(LOADS)) $(STANDARD)
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
@@ -40,6 +44,10 @@ tools:
 check: tools
 	MTM_TEST_SECONDS=$(SECONDS_OF_LOAD) prove -j$(JOBS) $(if $(SLOTS),--exec '../tools/in-slot $(SLOTS)') $(PROVE_FLAGS) --timer $(TESTS)
 
+loads:
+	$(MAKE) check TESTS="$(LOADS)"
+
+long: WITH_LOADS = 1
 long: tools
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/advisory_failures.t long/serializable_load.t long/slow_recovery.t long/slow_triggers.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t long/restored_disks.t long/background_check.t long/late_verdict.t long/repair_interrupted.t long/concurrent_ddl.t long/table_locks.t long/tpcb.t long/sole_writer.t"
 
@@ -93,4 +101,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check long interrupted statements merges large limits backups administration unattended jobs parallel major overload comparisons pictures clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload comparisons pictures clean

@@ -58,8 +58,10 @@ sub is_identical
 	return;
 }
 
-my $newest = (MtmRelease->released)[-1]{version};
-for my $old (MtmRelease->released)
+my @released = MtmRelease->released;
+my $newest = $released[-1]{version};
+# Each round is a long load, so the releases in between are left to "make long".
+for my $old ($ENV{MTM_TEST_RELEASES} ? @released : @released[ 0, -1 ])
 {
 	my $from = "release $old->{version}";
 	# a machine that stalls for a second must not look like a lost majority

@@ -13,6 +13,7 @@ if [ -n "${TESTS:-}" ]; then
 else
 	read -r -a layers <<<"${LAYERS:-regress isolation t}"
 	unset TESTS
+	export WITH_LOADS=${WITH_LOADS-1}
 fi
 
 if [ $# = 0 ]; then
