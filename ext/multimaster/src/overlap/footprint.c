@@ -109,7 +109,7 @@ add_object(MtmFootprint *footprint, ObjectType type, const Node *name)
 			add_new(footprint, from_list(IsA(name, TypeName) ? ((const TypeName *) name)->names : (const List *) name, 0));
 			break;
 		case OBJECT_SCHEMA:
-			add_global(footprint, strVal(name));
+			add_global(footprint, ((const String *) name)->sval);
 			break;
 		default:
 			footprint->exclusive = true;
