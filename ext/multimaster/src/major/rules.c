@@ -197,7 +197,7 @@ mtm_major_rules_transaction(XactEvent event)
 				 errmsg("cannot execute PREPARE TRANSACTION during a major upgrade"),
 				 errdetail("A node with a prepared transaction cannot be upgraded."),
 				 errhint("Retry after \"mtm cluster upgrade finish\".")));
-	if (mtm_major_is_held_back() && !mtm_writeset_is_empty() && (mtm_writeset_rows() > 0 || mtm_writeset_needs_trial()))
+	if (mtm_major_is_held_back() && !mtm_writeset_is_empty())
 		ereport(ERROR,
 				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 				 errmsg("node %d does not accept writes yet", mtm_my_id()),
