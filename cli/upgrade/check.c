@@ -46,6 +46,8 @@ static const struct
 	const char *remedy;
 }			obstacles[] = {
 	{"there are prepared transactions", "SELECT gid FROM pg_prepared_xacts", "Commit them or roll them back."},
+	{"invalid indexes would be lost", INVALID_INDEXES,
+	"Wait for index builds to finish. Otherwise drop the indexes, or correct the rows they reject and use REINDEX INDEX."},
 	{"replication slots would be lost", "SELECT slot_name FROM pg_replication_slots",
 	"Let their consumers catch up, drop the slots, and create them again after the upgrade."},
 	{"standbys or backups are connected, which cannot follow the upgrade", "SELECT application_name FROM pg_stat_replication",

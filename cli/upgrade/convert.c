@@ -60,6 +60,17 @@ reset(const struct upgrade *u)
 	return path_remove(in_work(u, "new")) && (path_exists(control) || path_move(text_format("%s.old", control), control));
 }
 
+/* A row from an upgraded node can have invalidated an index since the checks */
+static bool
+check_indexes(const struct upgrade *u)
+{
+	const char *index = run_sql(u, INVALID_INDEXES);
+
+	if (index != NULL && index[0] != '\0')
+		fail(MTM_EXIT_CONFIG, "index %s has become invalid, and would be lost", index);
+	return index != NULL && index[0] == '\0';
+}
+
 static bool
 save_position(const struct upgrade *u)
 {
@@ -73,7 +84,7 @@ bool
 upgrade_convert(const struct upgrade *u)
 {
 	bool		ok = reset(u) && node_set_mark(u, true) && private_start(u, u->s.dir, u->fact[FACT_OLD_PGBIN]) &&
-		save_position(u) && programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
+		check_indexes(u) && save_position(u) && programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
 
 	return programs_end(u, true) && ok;
 }

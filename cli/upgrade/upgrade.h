@@ -27,6 +27,11 @@
 #define UPGRADE_POLL_MS		50
 #define LOCK_FILE			"programs.lock" /* in DIR.upgrade; also shows that mtm created it */
 
+/* pg_upgrade omits these, and the other nodes would still have them */
+#define INVALID_INDEXES \
+	"SELECT indexrelid::regclass FROM pg_index JOIN pg_class c ON c.oid = indexrelid" \
+	" WHERE relkind = 'i' AND relpersistence <> 't' AND NOT (indisvalid AND indisready)"
+
 enum upgrade_step
 {
 	STEP_NONE,

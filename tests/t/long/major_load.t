@@ -92,6 +92,11 @@ for my $kind ([ mode => 'eventual' ], [ nodes => 3 ], [ referee => 1 ])
 			ok(poll_until(60, sub { $c->query($node, 'SELECT service FROM mtm.status()') eq 'draining' }), 'the last old node drains');
 			commits_continue($c, $node);
 		}
+		if ($node == 1)
+		{
+			my (undef, $said, @calls) = mtm_until_step('KILL', 1, 'restore_position', '^$', upgrade_words($c, $node));
+			is(scalar @calls, 1, 'the first attempt is killed') or diag($said);
+		}
 		upgrade_ok($c, $node);
 		commits_continue($c, $node);
 		my $upgraded = join ', ', 1 .. $node;
