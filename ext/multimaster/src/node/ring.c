@@ -49,7 +49,6 @@ mtm_ring_init(MtmRing *ring, uint32 bytes)
 	ring->size = bytes;
 	pg_atomic_init_u32(&ring->waiters, 0);
 	ConditionVariableInit(&ring->room);
-	memset(ring->data, 0, bytes);
 }
 
 uint32

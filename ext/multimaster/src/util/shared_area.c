@@ -91,7 +91,12 @@ mtm_shared_areas_startup(void)
 		memory = ShmemInitStruct(areas[i].name, size_of(i), &found);
 		if (found)
 			continue;
-		memset(memory, 0, size_of(i));
+
+		/*
+		 * Every start, even after a crash, gets a new segment that the kernel has zeroed.
+		 * Clearing it again would allocate some 50 MB that most nodes never touch.
+		 */
+		Assert(*(char *) memory == 0 && memcmp(memory, (char *) memory + 1, size_of(i) - 1) == 0);
 		areas[i].init(memory);
 	}
 	LWLockRelease(AddinShmemInitLock);
