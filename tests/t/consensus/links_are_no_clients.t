@@ -103,5 +103,22 @@ poll_until(60, sub { !-e $c->data_directory(1) . '/postmaster.pid' }) or timed_o
 unlike(substr($c->log(1), $logged), qr/abnormal database system shutdown/, 'a late link does not spoil the shutdown');
 $c->start(1);
 ok($c->wait_online(60), 'the node comes back');
+
+# --- only reserved slots are left, and the nodes' role is not a superuser ---
+
+$c->query(1, 'CREATE ROLE linker LOGIN SUPERUSER');
+$c->sync;
+$c->query(1, sprintf q{SELECT mtm.alter_node(1, '%s')}, $c->uri(1) =~ s/user=\S+/user=linker/r);
+$c->query(1, $_) for 'ALTER ROLE linker NOSUPERUSER REPLICATION', 'ALTER SYSTEM SET superuser_reserved_connections = 99';
+$c->stop(1);
+$c->start(1);
+my $linkers = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'linker' AND query LIKE 'link of node %'";
+ok(poll_until(60, sub { ($c->try(1, $linkers))[0] eq '2' }), 'links use the reserved slots');
+for my $login ('user=linker', 'user=clerk application_name=multimaster')
+{
+	(undef, $text) = MtmCluster::run_program(MtmServer::pg_program('psql'), '-Xc', 'SELECT', $c->uri(1) . " $login");
+	like($text, qr/remaining connection slots are reserved/, "a client does not: $login");
+}
+$c->query(1, 'ALTER ROLE linker SUPERUSER');
 $c->is_identical('after that');
 done_testing;

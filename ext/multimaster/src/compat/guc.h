@@ -10,6 +10,7 @@
 #define MTM_COMPAT_GUC_H
 
 #include "access/xact.h"
+#include "postmaster/postmaster.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 
@@ -28,6 +29,18 @@ mtm_guc_variables(int *n)
 #else
 	*n = GetNumConfigOptions();
 	return get_guc_variables();
+#endif
+}
+
+/* During authentication: lets this process take any but the last n reserved connection slots. */
+static inline void
+mtm_limit_reserved_connections(int n)
+{
+#if PG_VERSION_NUM >= 160000
+	SuperuserReservedConnections = Min(SuperuserReservedConnections, n);
+	ReservedConnections = 0;
+#else
+	ReservedBackends = Min(ReservedBackends, n);
 #endif
 }
 

@@ -77,6 +77,9 @@ mtm_node_session_begin(const Port *port)
 	role = get_role_oid(port->user_name, true);
 	if (!OidIsValid(role) || (!superuser_arg(role) && !has_rolreplication(role)))
 		return;
+	/* Clients must not crowd out the other nodes.  One slot remains for an administrator. */
+	if (is_node(port) && !superuser_arg(role))
+		mtm_limit_reserved_connections(1);
 	/* SetConfigOption() would ask for the current user, which is not set during authentication. */
 	for (int i = 0; i < lengthof(settings); i++)
 	{
