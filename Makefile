@@ -95,7 +95,7 @@ check-versions:
 check-parallel: installed
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/t parallel
-	MTM_TEST_PARALLEL=single tests/run-all.sh regress isolation differential t
+	MTM_TEST_PARALLEL=single WITH_LOADS=1 tests/run-all.sh regress isolation differential t
 
 check-packages:
 	$(MAKE) -C tests/packages use

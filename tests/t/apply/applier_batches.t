@@ -11,7 +11,8 @@ use Test::More;
 
 # Not in memory
 $ENV{MTM_TEST_DIR} = '/tmp';
-my $c = MtmCluster->new(nodes => 3, set => [ 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
+# Apply workers would take these backlogs away from the applier
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.apply_workers=0', 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
 
 $c->query(1, <<'SQL');
 CREATE TYPE colour AS ENUM ('red');

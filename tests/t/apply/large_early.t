@@ -27,7 +27,7 @@ $c->query(1, "INSERT INTO l SELECT g, 0, repeat('x', 200) FROM generate_series(1
 $c->query(1, "INSERT INTO plain SELECT g % 2, repeat('p', 200) FROM generate_series(1, 10000) g");
 $c->sync;
 
-my $EARLY = "FROM pg_stat_activity WHERE backend_type = 'multimaster early applier'";
+my $EARLY = "FROM pg_stat_activity WHERE pid IN (SELECT pid FROM mtm.apply_workers WHERE task = 'large transaction')";
 
 sub early_appliers
 {

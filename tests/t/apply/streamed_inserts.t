@@ -31,7 +31,7 @@ BEGIN
 END \$\$;
 SQL
 
-my $EARLY = "FROM pg_stat_activity WHERE backend_type = 'multimaster early applier'";
+my $EARLY = "FROM pg_stat_activity WHERE pid IN (SELECT pid FROM mtm.apply_workers WHERE task = 'large transaction')";
 
 sub insert { my ($id, $more) = @_; return "INSERT INTO t SELECT $id, repeat('x', 400) FROM generate_series(1, $ROWS) g " . ($more // ''); }
 sub writes_early { my ($node) = @_; return $c->query($node, "SELECT count(*) $EARLY AND backend_xid IS NOT NULL"); }

@@ -92,6 +92,8 @@ GRANT ALL ON hot TO clerk;
 INSERT INTO hot VALUES (1, 0);
 SQL
 $c->sync;
+# After a worker's additional attempt the page would be pruned, and the update would need no index entry.
+$c->script(2, 'ALTER SYSTEM SET multimaster.apply_workers = 0; SELECT pg_reload_conf();');
 $c->script(2, 'BEGIN; INSERT INTO hot SELECT g, 0 FROM generate_series(2, 300) g; ROLLBACK;');
 $c->query(1, 'SET ROLE clerk; UPDATE hot SET v = 1');
 $c->sync;
@@ -107,6 +109,7 @@ SKIP:
 	$c->sync;
 	is($c->query(2, q{SELECT v, ctid >= '(1,0)' FROM packed}), '1|t', 'or with whose compression method the entry is too large');
 }
+$c->script(2, 'ALTER SYSTEM RESET multimaster.apply_workers; SELECT pg_reload_conf();');
 $c->query(1, 'SELECT FROM locked FOR UPDATE; INSERT INTO notifies VALUES (2, 2)');
 $c->everywhere_is('SELECT count(*) FROM notifies', 2, 'a row lock needs no search_path');
 

@@ -30,7 +30,8 @@ my $exchange_of_3 = $c->worker_pid(3, 'applier');
 my $closer = $c->session(2);
 $closer->query("SELECT mtm.close_tables(0, 10000, true)");	# while it lasts, node 2 settles nothing
 kill 'STOP', $exchange_of_3;
-$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)") for $c->nodes;
+# node 1 comes last, because it would abort a statement that the others do not have yet
+$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)") for reverse $c->nodes;
 
 sub state_on { return $c->query($_[0], "SELECT state FROM mtm.statements WHERE version = $version"); }
 sub comment_on { return $c->query($_[0], "SELECT obj_description('log'::regclass)"); }

@@ -199,7 +199,12 @@ $c->sync;
 my $changes = $c->query(1, q{SELECT changes FROM (TABLE mtm.journal1 UNION ALL TABLE mtm.journal2 UNION ALL TABLE mtm.journal3) j
 	WHERE position('TABLE twice'::bytea IN changes) > 0 LIMIT 1});
 my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1000000000) * 16');
-$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)") for $c->nodes;
+# a node that saw it before the others had it would have it aborted
+my @planting = map { $c->session($_) } $c->nodes;
+for my $step ('BEGIN', "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)", 'COMMIT')
+{
+	$_->query($step) for @planting;
+}
 my $failed = qr/could not maintain the journal: relation "twice" already exists/;
 ok(poll_until(60, sub { (() = $c->log(1) =~ /$failed/g) > 2 }), 'a stored statement cannot be carried out, and is tried again');
 unlike($c->log(1), qr/stored DDL statement although [^\n]*\n[^\n]*STATEMENT/, 'the log does not name what failed before');
