@@ -58,6 +58,7 @@ ok(poll_until(30, sub { status() =~ /^0 / }), 'and the status is good again');
 
 # --- index expressions ---
 
+# From PostgreSQL 17 on, CREATE INDEX ignores the session's search_path, so the functions have their own meanwhile.
 $c->query(1, <<'SQL');
 CREATE ROLE keeper;
 CREATE ROLE app;
@@ -66,7 +67,9 @@ ALTER TABLE factor ENABLE ROW LEVEL SECURITY;
 CREATE POLICY everyone ON factor USING (true);
 CREATE FUNCTION scaled(int) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT quote_ident(''x'' || $1 * n) FROM factor';
 CREATE TABLE mixed (id int, source regclass);
+ALTER FUNCTION scaled SET search_path = public;
 CREATE UNIQUE INDEX ON mixed (scaled(id));
+ALTER FUNCTION scaled RESET search_path;
 ALTER TABLE mixed OWNER TO keeper;
 GRANT ALL ON mixed, factor TO app;
 CREATE FUNCTION inverse(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1 / $1';
@@ -85,9 +88,13 @@ $c->query(1, <<'SQL');
 CREATE ROLE clerk;
 CREATE FUNCTION nested(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT inverse($1)';
 CREATE TABLE hot (id int PRIMARY KEY, v int) WITH (autovacuum_enabled = off);
+ALTER FUNCTION scaled SET search_path = public;
 CREATE INDEX ON hot (scaled(id));
+ALTER FUNCTION scaled RESET search_path;
 CREATE TABLE locked AS SELECT 5 AS id;
+ALTER FUNCTION nested SET search_path = public;
 CREATE INDEX ON locked (nested(id));
+ALTER FUNCTION nested RESET search_path;
 GRANT ALL ON hot TO clerk;
 INSERT INTO hot VALUES (1, 0);
 SQL
@@ -211,7 +218,9 @@ CREATE INDEX narrowed_id ON narrowed ((id::positive));
 INSERT INTO narrowed VALUES (-1, 0);
 ALTER DOMAIN positive ADD CHECK (VALUE > 0);
 CREATE TABLE wandering (id int);
+ALTER FUNCTION nested SET search_path = public;
 CREATE INDEX wandering_id ON wandering (nested(id));
+ALTER FUNCTION nested RESET search_path;
 CREATE FUNCTION bucket(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT $1';
 CREATE TABLE merged (id int PRIMARY KEY, v int) WITH (autovacuum_enabled = off);
 CREATE UNIQUE INDEX merged_id ON merged (bucket(id));
