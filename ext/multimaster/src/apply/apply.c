@@ -785,10 +785,9 @@ mtm_apply_log(void)
 			pgstat_report_activity(STATE_IDLE, NULL);
 			continue;
 		}
-		if (from > trouble.alone_upto && mtm_dispatch_backlog(from))
-			continue;
 		pgstat_report_activity(STATE_RUNNING, "applying");
-		try_batch(from, upto);
+		if (from <= trouble.alone_upto || !mtm_dispatch_backlog(from))
+			try_batch(from, upto);
 		if (!mtm_applier_lock_is_asked())
 			mtm_turn_let_gather();
 	}
