@@ -76,4 +76,19 @@ like(($c->try(1, "SET search_path = first, public; $_"))[1], qr/node 2 cannot be
 	for 'CREATE TABLE IF NOT EXISTS t ()', 'CREATE SEQUENCE IF NOT EXISTS s';
 $c->start(2);	# for the final comparison
 
+# The merge gives way in a deadlock, even if the session closes the cycle after the merge's first check
+{
+	$c->query(1, 'CREATE TABLE crossed (id int PRIMARY KEY, v int)');
+	$c->query(1, 'INSERT INTO crossed VALUES (1, 0), (2, 0)');
+	$c->sync;
+	my $client = $c->session(2);
+	$client->query($_) for "SET deadlock_timeout = '10s'", 'BEGIN', 'SELECT FROM crossed WHERE id = 2 FOR UPDATE';
+	$c->query(1, 'UPDATE crossed SET v = 1 WHERE id = 1; UPDATE crossed SET v = 1 WHERE id = 2');
+	poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '0.3 s'") })
+		or timed_out('the merge does not wait');
+	is($client->state('SELECT FROM crossed WHERE id = 1 FOR UPDATE'), '', 'a session wins a deadlock with the merge');
+	$client->query('ROLLBACK');
+	$c->everywhere_is('SELECT sum(v) FROM crossed', 2, 'which then retries');
+}
+
 done_testing;

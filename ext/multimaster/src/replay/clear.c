@@ -77,6 +77,7 @@ uint64		mtm_clear_dooms = 0;
  * it must have had the time to end, too */
 #define TERMINATE_SIGNALS	100
 #define EVICT_MS			1000
+#define DEADLOCK_RECHECK_MS	100
 #define REPORT_MS			10000
 
 static TimeoutId look_again;
@@ -493,8 +494,13 @@ mtm_clear_log_message(const ErrorData *edata)
 		strncmp(edata->message_id, lock_message, sizeof(lock_message) - 1) != 0 ||
 		strstr(edata->message_id, "%s on %s") == NULL)
 		return false;
-	if (strstr(edata->message_id, "still waiting for") != NULL && !is_patient())
+	if (strstr(edata->message_id, "still waiting for") == NULL)
+		return true;
+	if (!is_patient())
 		clear_blockers();
+	/* PostgreSQL checks only once, so a session that closed the cycle later would be the victim */
+	else if (mtm_my_procno == mtm_shared->applier_procno && !get_timeout_active(DEADLOCK_TIMEOUT))
+		enable_timeout_after(DEADLOCK_TIMEOUT, DEADLOCK_RECHECK_MS);
 	return true;
 }
 
