@@ -248,7 +248,7 @@ sub aim_rows
 	{
 		my ($value, $aim) = ($summary->(@{ $results{$workload}{$figure} }), $aims{$workload});
 		my %met = ('at least' => $value >= $aim, 'at most' => $value <= $aim, under => $value < $aim);
-		push @rows, [ $title, $workload, sprintf('%.2f', $value), "$bound $aim", $met{$bound} ? 'met' : 'missed' ];
+		push @rows, [ $title, $workload, sprintf('%.3f', $value), "$bound $aim", $met{$bound} ? 'met' : 'missed' ];
 	}
 	return @rows;
 }
