@@ -68,6 +68,8 @@ sub line_for
 	push @line, '--dir', $new if $copies;
 	push @line, '--host', '127.0.0.1' if $copies && $usage =~ /--host/;
 	push @line, '-d', $server if !$copies && $usage =~ /--dbname/;
+	push @line, '--to', postgres_version() + 1 if $usage =~ /--to VERSION/;
+	push @line, '--pgbin', pg_program('postgres') =~ s{/postgres$}{}r, '-d', $server if $command eq 'node upgrade';
 	push @line, '--yes' if $usage =~ /--yes/;
 	return @line;
 }
@@ -94,7 +96,7 @@ for my $what (sort keys %wrong)
 		my $start = time;
 		my ($code, $said) = mtm(@line);
 		# what works on a directory sees first that there is none
-		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:not a standby created by mtm|not a data directory)/;
+		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:not a standby created by mtm|not a data directory|not the data directory of a node)/;
 		ok($code =~ /^[236]$/ && $is_told, "$command, $what: it says so") or diag("exit code $code: $said");
 		in_time(time - $start, '<', 30, 'soon');
 		ok(!-e $new && !-e "$new.mtm" && !-e "$new.rebuild", 'and makes nothing');
@@ -197,6 +199,9 @@ sub stop_applier
 
 sub has_row { return poll_until(30, sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
 
+sub is_upgrading { $c->sync; return $c->query(3, 'SELECT count(*) FROM mtm.major_upgrade'); }
+sub cancel_upgrade { return $c->query(1, 'SELECT mtm.cancel_major_upgrade()'); }
+
 sub plain_file { my ($file) = @_; return !-e "$file.mtm-new" && -s $file; }
 
 my @sandbox = ('--sandbox', $c->{dir});
@@ -216,6 +221,10 @@ my %changes = (
 	'proxy config pgbouncer' => { quick => 1, line => [ @sandbox, '--write', "$work/pgbouncer.ini" ],
 		holds => sub { plain_file("$work/pgbouncer.ini") } },
 	'cluster verify' => { quick => 1, line => [@sandbox], holds => sub { $c->wait_online(30) } },
+	'cluster upgrade begin' => { quick => 1, line => [ @sandbox, '--to', postgres_version() + 1 ], before => \&cancel_upgrade,
+		holds => \&is_upgrading, after => \&cancel_upgrade },
+	'cluster upgrade cancel' => { quick => 1, line => [@sandbox], holds => sub { !is_upgrading() },
+		before => sub { $c->query(1, 'SELECT mtm.begin_major_upgrade(' . (postgres_version() + 1) . ')') } },
 	'cluster repair' => { line => [ @sandbox, '--yes' ], before => \&lose_row, holds => \&has_row },
 	'node resume' => { line => [ 2, @sandbox ], before => \&stop_applier, holds => \&has_row,
 		after => sub { $c->query(2, 'SELECT mtm.acknowledge_differences()') } },
@@ -314,8 +323,10 @@ sub goes_on
 	return $is_done && $holds;
 }
 
-# "node run" does not end by itself; long/node_run.t interrupts and kills it
-for my $command (grep { !$reads{$_} && $_ ne 'node run' } @commands)
+# "node run" does not end by itself; long/node_run.t interrupts and kills it.  The other two need
+# a second version of PostgreSQL: long/major_killed.t kills "node upgrade", and "finish" is one transaction, like "cancel".
+my %not_here = map { $_ => 1 } 'node run', 'node upgrade', 'cluster upgrade finish';
+for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 {
 	my $how = $changes{$command};
 	ok($how, "$command: this test knows how to interrupt it") or next;
