@@ -187,7 +187,7 @@ lock_dropped(ObjectAddress object, bool cascade, ObjectAddresses *seen)
 static ObjectAddress
 look_up_object(ObjectType type, Node *name)
 {
-	Relation	none;
+	Relation	none = NULL;	/* not set if the object is missing */
 	ObjectAddress object = get_object_address(type, name, &none, AccessExclusiveLock, true);
 	Oid			schema = OidIsValid(object.objectId) ? get_object_namespace(&object) : InvalidOid;
 
