@@ -96,6 +96,7 @@ check-parallel: installed
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/t parallel
 	MTM_TEST_PARALLEL=single WITH_LOADS=1 tests/run-all.sh regress isolation differential t
+	MTM_TEST_PARALLEL=random TESTS='verify/*.t $$(filter-out verify/%,$$(LOADS))' tests/run-all.sh t
 
 check-packages:
 	$(MAKE) -C tests/packages use

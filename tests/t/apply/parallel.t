@@ -175,6 +175,27 @@ open_gate();
 is($observer->query('SELECT v FROM t WHERE id = 6'), 'second', 'an earlier run aborts a later one that blocks it');
 is($observer->query('SELECT count(*) FROM mtm.differences'), 0, 'no failure was taken for a difference between the nodes');
 
+# A comparison's snapshot must include the transactions just before its mark.  Both workers are held up,
+# so these form a backlog.  A wrong snapshot would make the comparison commit a second mark to confirm it.
+configure(debug_parallel_apply => 'random');
+configure(apply_workers => 2);
+close_gate();
+$writer->query(append('d'));
+runs_are('working, commit order');
+my $log_end = sub { $writer->query('SELECT applied_index FROM mtm.status()') };
+my @comparing = map { $c->session(1) } 1 .. 4;
+for my $session (@comparing)
+{
+	$writer->query(append('e')) for 1 .. 2;
+	my $index = $log_end->();
+	$session->send("SELECT verdict FROM mtm.verify_tables('{t}')");
+	poll_until(60, sub { $log_end->() > $index }) or timed_out('no mark is committed');
+}
+my $last_mark = $log_end->();
+open_gate();
+is(join(' ', map { ($_->receive)[0] } @comparing), 'same same same same', 'a node with a backlog is compared');
+is($log_end->(), $last_mark, 'and its first snapshots are right');
+
 configure(apply_workers => 0);
 $writer->query("UPDATE t SET v = 'alone' WHERE id = 1");
 await('SELECT count(*) FROM mtm.apply_workers', 0);

@@ -435,9 +435,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 			break;
 		}
 		changes = mtm_entries_read(index, &entry, &term) && mtm_entry_has_changes(&entry);
-		alone = (entry.flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE |
-								WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)) != 0 ||
-			wire_entry_plain_len(&entry) > ALONE_BYTES;
+		alone = mtm_entry_commits_alone(&entry) || wire_entry_plain_len(&entry) > ALONE_BYTES;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
 			 changes_origin(batch, &entry) || mtm_lease_clock_ms() >= batch->until_ms))

@@ -60,6 +60,16 @@ extern void mtm_batch_abort(void);
 /* The applier is about to apply this entry, or to hand it to a worker, perhaps not for the first time */
 extern void mtm_apply_reach_entry(uint64 index, uint64 term, const struct wire_entry *entry);
 
+/*
+ * Must this entry have a local transaction to itself, whichever process applies it?  For example, PostgreSQL would
+ * merge equal notifications of two entries, and a comparison's snapshot would miss the rows of the other one.
+ */
+static inline bool
+mtm_entry_commits_alone(const struct wire_entry *transaction)
+{
+	return (transaction->flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE | WIRE_TXN_PREPARE | WIRE_TXN_FINISH | WIRE_TXN_REPAIR)) != 0;
+}
+
 static inline bool
 mtm_entry_has_changes(const struct wire_entry *transaction)
 {

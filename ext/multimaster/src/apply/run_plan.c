@@ -88,7 +88,7 @@ mtm_change_is_parallel_safe(const MtmChange *change)
 		case MTM_CHANGE_MESSAGE:
 			return true;
 		case MTM_CHANGE_DDL:
-			/* Without a text, it has the settings of the next rows.  A notification has no effect before the commit. */
+			/* Without a text, it has only settings.  A notification has no effect before the commit. */
 			return change->query[0] == '\0' || mtm_notify_is_statement(change->query);
 		default:
 			return false;
@@ -197,6 +197,7 @@ plan_entry(MtmApplyRun *run)
 	const bool	is_transaction = mtm_entries_read_to_plan(next, &entry, &term);
 	const uint64 visible = Min(mtm_turn_applied(), run->first - 1);
 	struct cert_key *keys = palloc(sizeof(*keys) * entry.n_keys);
+	const bool	alone = is_transaction && (mtm_entry_commits_alone(&entry) || !is_copied(&entry));
 
 	at_barrier = is_transaction && (!wire_entry_keys(&entry, keys, entry.n_keys) || is_barrier(&entry, keys));
 	if (at_barrier)
@@ -209,7 +210,7 @@ plan_entry(MtmApplyRun *run)
 		run->first = ++next;
 		return true;
 	}
-	if (is_transaction && run->n_entries > 0 && (!is_copied(&entry) || run->bytes + entry.len > MTM_RUN_BYTES))
+	if (is_transaction && run->n_entries > 0 && (alone || run->bytes + entry.len > MTM_RUN_BYTES))
 		return false;
 
 	mtm_apply_reach_entry(next, term, &entry);
@@ -217,8 +218,7 @@ plan_entry(MtmApplyRun *run)
 		add_transaction(run, &entry, depend_add(dependencies, next, run->first, visible, keys, entry.n_keys));
 	run->only_fragments &= entry.kind == WIRE_ENTRY_FRAGMENT;
 	run->last = next++;
-	/* PostgreSQL would merge equal notifications of two transactions */
-	return !is_transaction || (is_copied(&entry) && (entry.flags & WIRE_TXN_DDL) == 0);
+	return !alone;
 }
 
 bool
