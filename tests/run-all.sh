@@ -139,6 +139,13 @@ digest()
 		{ line[NR % 32] = substr($0, 1, 200) }' "$1" | grep -vE '^   (ok |\[[0-9:]+\] .* ok )' | tail -n 40
 }
 
+# The names of the failed files of one log, and the first lines of the first failed assertions
+first_failures()
+{
+	grep -E '^[^ ]+ +\(Wstat' "$1" | head -n 6
+	grep -m 2 -A 4 '#   Failed test' "$1" | cut -c 1-300
+}
+
 # label, passed, failed, skipped, seconds
 summary()
 {
@@ -245,6 +252,7 @@ judge_layer()
 	total_skipped=$((total_skipped + skipped))
 	report+=("$(summary "$label" "$passed" "$failed" "$skipped" "$seconds")")
 	[ "$failed" = 0 ] || failures+=("$label" "$(digest "$log")")
+	[ "$failed" = 0 ] || reasons+=("$(first_failures "$log")")
 }
 
 wanted=("$@")
@@ -266,6 +274,7 @@ total_failed=0
 total_skipped=0
 report=()
 failures=()
+reasons=()
 
 # Several layers use the tools: made before any of them would do it beside another
 make -j"$(nproc)" --no-print-directory -C "$tests/tools" all >"$logs/tools-all.log" 2>&1 || true
@@ -312,6 +321,7 @@ fi
 printf '\n== all layers, data in %s\n' "$MTM_TEST_DIR"
 [ ${#failures[@]} = 0 ] || printf '%s\n' "what failed:" "${failures[@]}" ""
 printf '%s\n' "${report[@]}"
+[ ${#reasons[@]} = 0 ] || printf '%s\n' "" "${reasons[@]}"
 [ ${#flaky[@]} = 0 ] || printf '%s\n' "" "${flaky[@]}"
 printf '\n%d passed, %d failed%s\n' "$total_passed" "$total_failed" \
 	"$([ "$total_skipped" = 0 ] || printf ', %d skipped' "$total_skipped")"

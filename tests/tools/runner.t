@@ -103,6 +103,7 @@ is($code, 1, 'other failures fail the run, also beside a flaky test');
 like($output, qr/^some\/$_\.t +\(Wstat/m, "$_ fails") for sort keys %failing;
 is_deeply([ $output =~ /^flaky some\/(\w+)\.t$/mg ], ['timeout'], 'none of them is forgiven');
 like($output, qr/^what failed:/m, 'the summary has a section for them');
+like($output, qr/^t +\d+ passed.*\(Wstat.*Failed test/ms, 'the last lines name files and assertions');
 like($output, qr/\(PID \d+\) was terminated by signal 11/, 'the line from the server log is shown');
 like($output, qr/terminating any other active server processes/, 'also for a crash without a signal');
 
