@@ -424,9 +424,10 @@ static const struct command top_commands[] = {
 		"service. Specify every HAProxy and PgBouncer in front of the cluster,\n"
 		"because clients of any other proxy are disconnected at the end.\n"
 		"\n"
-		"With transaction pooling, clients see no errors. With session pooling, each\n"
-		"connection is closed after its current transaction (server_fast_close = 1),\n"
-		"so the client's next statement fails and it must reconnect.\n"
+		"With transaction pooling, clients see no errors, except that transactions on\n"
+		"the old and the new node can conflict (SQLSTATE 40001). With session pooling,\n"
+		"each connection is closed after its current transaction (server_fast_close =\n"
+		"1), so the client's next statement fails and it must reconnect.\n"
 		"\n"
 		"If sessions remain when the timeout expires, the command lists them, leaves\n"
 		"the node draining, and exits with code 7.",
