@@ -99,6 +99,7 @@ check-parallel: installed
 	MTM_TEST_PARALLEL=random TESTS='verify/*.t $$(filter-out verify/%,$$(LOADS))' tests/run-all.sh t
 
 check-packages:
+	scripts/install-packages.sh packages
 	$(MAKE) -C tests/packages use
 
 bench: installed
