@@ -106,9 +106,10 @@ INSERT INTO low SELECT g % 2, md5(g::text) FROM generate_series(1, 10000) g;
 INSERT INTO unhashable SELECT '(1,2)', ROW(to_json(g % 50))::wrapped, lpad((g / 50)::text, 3000) FROM generate_series(1, 1000) g;
 INSERT INTO account SELECT 0, 0, generate_series(1, 5000)});
 
-# the scan can also meet new row versions in the table's last page
+# The scan can also meet new row versions in the table's last page.  Since PostgreSQL 16, a bulk insert
+# leaves up to 64 empty pages at the end, which have room for all 5,000.
 reads_at_most('big', shuffled('big', 'UPDATE big SET b = 2', 30) . 'DELETE FROM big WHERE b = 2',
-	10_000, 150_300, 'more rows than fit in maintenance_work_mem');
+	10_000, postgres_version() >= 16 ? 155_000 : 150_300, 'more rows than fit in maintenance_work_mem');
 ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) = 0 FROM pg_ls_tmpdir()') eq 't' }), 'temporary files are removed');
 reads_at_most('low', shuffled('low', 'UPDATE low SET v = v || kind', 2), 5000, 12_500, 'an index of two values');
 reads_at_most('unhashable', shuffled('unhashable', 'DELETE FROM unhashable', 2), 500, 1000, 'long values and types without a hash function');

@@ -10,11 +10,12 @@ use Test::More;
 
 use MtmCommand;
 use MtmLogs qw(watch_logs);
-use MtmServer qw(free_ports short_tempdir);
+use MtmServer qw(free_ports pg_program short_tempdir);
 
-my ($version) = reverse sort { $a <=> $b } map { m{/(\d+)/} } glob '/usr/lib/postgresql/*/bin/postgres';
+my ($version) = qx(@{[ pg_program('postgres') ]} --version) =~ /(\d+)/;
 plan skip_all => 'needs root' if $> != 0;
-plan skip_all => 'needs Debian\'s postgresql-common' if !-x '/usr/bin/pg_createcluster' || !$version;
+plan skip_all => 'needs Debian\'s postgresql-common' if !-x '/usr/bin/pg_createcluster';
+plan skip_all => "Debian's tools know no PostgreSQL $version here" unless -d "/usr/lib/postgresql/$version/bin";
 
 my $bin = "/usr/lib/postgresql/$version/bin";
 my $dir = short_tempdir();
