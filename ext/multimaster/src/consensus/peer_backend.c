@@ -79,7 +79,13 @@ check_caller(int from, uint64 cluster)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server belongs to another cluster"),
 				 errdetail("It is node %d of cluster %s.", mtm_shared->my_id, mtm_shared->cluster_uuid)));
-	if (from >= 1 && from <= MTM_MAX_NODES && from != mtm_shared->my_id)
+	/* The error below would make the caller report that it has been dropped. */
+	if (from == mtm_shared->my_id)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this address leads to node %d itself", from),
+				 errhint("Start each data directory at its own address, or correct the addresses with mtm.alter_node().")));
+	if (from >= 1 && from <= MTM_MAX_NODES)
 	{
 		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 		known = (mtm_shared->member[from].id == from);
