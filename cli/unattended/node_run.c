@@ -6,6 +6,7 @@
  * U1. Only an empty directory is filled, and only an unfinished copy is discarded.
  * U2. Only the first peer creates a cluster, and only after all peers have reported
  *	   being empty at the same time.  A peer that does not answer might have data.
+ *	   So might a node that is missing from the list, and tries to connect to a peer.
  * U3. An empty node has no vote.  The member that had its address is removed by the
  *	   majority of the others, and only if that address leads to this process.
  *
@@ -29,11 +30,13 @@
 #include "../base/clock.h"
 #include "../base/files.h"
 #include "../base/process.h"
+#include "../server/conf_text.h"
 #include "../server/sandbox.h"
 #include "../server/server_processes.h"
 #include "run.h"
 
 #define POLL_MS			500
+#define LISTEN_MS		3000	/* nodes try to reconnect every second */
 #define FIRST_RETRY_MS	1000
 #define LAST_RETRY_MS	60000
 
@@ -53,6 +56,7 @@ struct plan
 {
 	int			source;			/* peer to copy, or -1 to create the cluster */
 	PGconn	   *lock;			/* see peer_lock() */
+	int64_t		listen_until;	/* no cluster is created before this time */
 };
 
 static bool
@@ -100,12 +104,23 @@ others_are_empty(const struct node_run *r, const struct peer_report *reports)
 	return true;
 }
 
+/* U2.  The list may date from before the cluster grew.  Returns NULL, or the reason to wait. */
+static const char *
+check_unlisted_nodes(const struct node_run *r, const struct peer_report *reports, const struct plan *plan)
+{
+	for (int i = 0; i < r->npeers; i++)
+		if (reports[i].wanted)
+			return text_format("an existing cluster is trying to connect to %s; add its nodes to --peers", r->peer[i].name);
+	return clock_ms() < plan->listen_until ? "listening for nodes that are not in --peers" : NULL;
+}
+
 /* Returns NULL if there is a source, and otherwise the reason to wait */
 static const char *
 choose_source(const struct node_run *r, enum contents contents, const struct peer_report *reports, int *source)
 {
 	/* An interrupted attempt has left a slot there, which the next one removes. */
 	const char *previous = has_file(r->s.side, STANDBY_UNFINISHED) ? file_read(setup_path(r, "source"), true) : NULL;
+	const char *cluster = NULL;
 	bool		has_member = false;
 
 	*source = -1;
@@ -114,11 +129,16 @@ choose_source(const struct node_run *r, enum contents contents, const struct pee
 		has_member |= reports[i].state == PEER_MEMBER;
 		if (reports[i].state != PEER_ONLINE)
 			continue;
-		if (*source >= 0 && strcmp(reports[i].identity, reports[*source].identity) != 0)
+		if (cluster != NULL && strcmp(reports[i].identity, cluster) != 0)
 			return "the peers belong to different clusters";
+		cluster = reports[i].identity;
+		if (reports[i].version != r->version)
+			continue;
 		if (*source < 0 || (previous != NULL && strcmp(previous, r->peer[i].name) == 0))
 			*source = i;
 	}
+	if (*source < 0 && cluster != NULL)
+		return text_format("no online node runs PostgreSQL %d; use the same major version as the peers", r->version);
 	if (*source < 0 && has_member)
 		return "a cluster exists, but no node is online; if its majority is lost permanently, use \"mtm cluster force-quorum\"";
 	if (*source < 0 && contents != DIR_EMPTY)
@@ -144,7 +164,7 @@ decide(const struct node_run *r, enum contents contents, const char *token, cons
 	if (contents == DIR_EMPTY && (own->state != PEER_EMPTY || strcmp(own->identity, token) != 0))
 		return text_format("the address %s does not lead to this process", r->peer[r->self].name);
 	if ((contents == DIR_EMPTY || contents == DIR_CREATING) && r->self == 0 && others_are_empty(r, reports))
-		return NULL;
+		return check_unlisted_nodes(r, reports, plan);
 	if (contents == DIR_CREATING)
 		return "the creation of the cluster can only continue on the first peer, while all others are running and empty";
 	reason = choose_source(r, contents, reports, &plan->source);
@@ -232,7 +252,7 @@ static enum mtm_exit
 attempt(const struct node_run *r, enum contents contents, bool *retry)
 {
 	struct placeholder placeholder = {0};
-	struct plan plan = {.source = -1};
+	struct plan plan = {.source = -1,.listen_until = clock_ms() + LISTEN_MS};
 	enum mtm_exit rc = MTM_EXIT_OK;
 	bool		planned;
 
@@ -346,6 +366,23 @@ handle_shutdown_signals(void (*handler) (int))
 	sigaction(SIGQUIT, &action, NULL);
 }
 
+/* ALTER SYSTEM or an edited file can have removed the library, which checks its own position */
+static enum mtm_exit
+check_library(const struct node_run *r)
+{
+	const char *argv[] = {text_format("%s/postgres", r->s.pgbin), "-D", r->s.dir, "-C", "shared_preload_libraries", NULL};
+	const char *output;
+
+	if (process_capture(argv, &output) != 0)
+		return fail(MTM_EXIT_CONFIG, "the configuration in %s is invalid: %s", r->s.dir, output);
+	output = conf_answer(output);
+	if (strstr(output, "multimaster") != NULL || strstr(output, "bdr") != NULL)
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_CONFIG, "shared_preload_libraries is \"%s\", so the server would accept writes without replicating them", output);
+	hint("Make multimaster its first entry, in postgresql.auto.conf or postgresql.conf in %s.", r->s.dir);
+	return MTM_EXIT_CONFIG;
+}
+
 static enum mtm_exit
 become_server(const struct node_run *r, char **environment)
 {
@@ -360,6 +397,9 @@ become_server(const struct node_run *r, char **environment)
 	server_forget_zombie(r->s.dir);
 	if (!setup_finish_join(r) || !setup_write_settings(r))
 		return MTM_EXIT_CONFIG;
+	if (check_library(r) != MTM_EXIT_OK && !process_interrupted)
+		return MTM_EXIT_CONFIG;
+	environment = volume_ignore_stale_pid(r, environment);
 	handle_shutdown_signals(SIG_DFL);
 	if (process_interrupted)
 		return MTM_EXIT_OK;
@@ -384,8 +424,13 @@ run_node_run(const struct invocation *inv)
 		rc = geteuid() == 0 ? process_become_user(r.s.owner) : fail(MTM_EXIT_CONFIG, "%s belongs to another user", r.s.dir);
 	if (rc == MTM_EXIT_OK)
 		rc = claim_directory(&r);
+	if (rc == MTM_EXIT_OK)
+		rc = volume_lock(&r);
+	if (rc == MTM_EXIT_OK && examine(&r) != DIR_EMPTY && examine(&r) != DIR_FOREIGN)
+		rc = volume_restrict(&r);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	r.version = pgbin_major(r.s.pgbin);
 	environment = isolate_environment();
 	rc = make_node(&r);
 	return rc == MTM_EXIT_OK && !process_interrupted ? become_server(&r, environment) : rc;

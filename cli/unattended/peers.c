@@ -51,6 +51,7 @@ probe_server(PGconn *conn)
 	else
 	{
 		report.state = strcmp(status.state, "online") == 0 ? PEER_ONLINE : PEER_MEMBER;
+		report.version = PQserverVersion(conn) / 10000;
 		report.description = text_format("node %d of cluster %s, %s", status.id, report.identity, status.state);
 	}
 	return report;
@@ -72,6 +73,7 @@ peer_probe(const struct node_run *r, int peer)
 	else
 	{
 		report.state = PEER_EMPTY;
+		report.wanted = placeholder_is_wanted(error);
 		report.description = "empty";
 	}
 	PQfinish(conn);

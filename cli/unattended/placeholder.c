@@ -6,7 +6,8 @@
  * A closed port says nothing about a node's data, so an empty node has to identify
  * itself.  The placeholder rejects every connection with SQLSTATE 57P03, as a server
  * does during startup, which makes clients try their next host.  The message contains
- * a digest of the node's configuration and a random token for its peers.
+ * a digest of the node's configuration and a random token for its peers.  It also says
+ * whether a cluster is trying to reach one of its members at this address.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,10 +22,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "../base/clock.h"
 #include "../base/process.h"
 #include "../server/connection.h"
 
 #define MESSAGE				"this node has no data yet and is waiting for its peers"
+#define WANTED_MESSAGE		"; a cluster is trying to connect to it"
+#define WANTED_MS			10000
 #define DIGEST_BYTES		8
 #define CLIENT_TIMEOUT_US	500000
 
@@ -37,7 +41,11 @@ struct service
 {
 	int			listener;
 	struct text_buffer response;
+	struct text_buffer wanted_response;
 };
+
+/* Part of the startup packet of a connection between nodes */
+static const char link_parameter[] = "application_name\0multimaster node ";
 
 /* The message of that peer, up to its token */
 static const char *
@@ -59,6 +67,12 @@ bool
 placeholder_answered(const char *error)
 {
 	return strstr(error, MESSAGE) != NULL;
+}
+
+bool
+placeholder_is_wanted(const char *error)
+{
+	return strstr(error, WANTED_MESSAGE) != NULL;
 }
 
 const char *
@@ -90,7 +104,7 @@ error_response(const char *message)
 
 /* Declines each kind of encryption, then consumes the startup packet */
 static bool
-read_startup(int fd)
+read_startup(int fd, int64_t *wanted_until)
 {
 	for (int packet = 0; packet < 3; packet++)
 	{
@@ -102,6 +116,8 @@ read_startup(int fd)
 		length = ntohl(length) - (uint32_t) sizeof(length);
 		if (length < sizeof(body[0]) || length > sizeof(body) || recv(fd, body, length, MSG_WAITALL) != (ssize_t) length)
 			return false;
+		if (memmem(body, length, link_parameter, sizeof(link_parameter) - 1) != NULL)
+			*wanted_until = clock_ms() + WANTED_MS;
 		if (ntohl(body[0]) != SSL_REQUEST && ntohl(body[0]) != GSSENC_REQUEST)
 			return true;
 		if (send(fd, "N", 1, MSG_NOSIGNAL) != 1)
@@ -116,6 +132,7 @@ serve(void *arg)
 	const struct service *service = arg;
 	const struct timeval timeout = {.tv_usec = CLIENT_TIMEOUT_US};
 	struct pollfd waiting = {.fd = service->listener,.events = POLLIN};
+	int64_t		wanted_until = 0;
 
 	while (poll(&waiting, 1, -1) >= 0 || errno == EINTR)
 	{
@@ -123,8 +140,12 @@ serve(void *arg)
 
 		if (fd < 0)
 			continue;
-		if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 && read_startup(fd))
-			(void) send(fd, service->response.data, service->response.len, MSG_NOSIGNAL);
+		if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 && read_startup(fd, &wanted_until))
+		{
+			const struct text_buffer *response = clock_ms() < wanted_until ? &service->wanted_response : &service->response;
+
+			(void) send(fd, response->data, response->len, MSG_NOSIGNAL);
+		}
 		close(fd);
 	}
 	return fail(MTM_EXIT_INTERNAL, "could not wait for connections: %s", strerror(errno));
@@ -140,6 +161,7 @@ placeholder_start(const struct node_run *r, struct placeholder *p)
 	if (p->token == NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
 	service.response = error_response(text_format("%s%s)", message_prefix(r, r->self), p->token));
+	service.wanted_response = error_response(text_format("%s%s)" WANTED_MESSAGE, message_prefix(r, r->self), p->token));
 	service.listener = port_listen(r->s.port);
 	if (service.listener < 0)
 		return fail(MTM_EXIT_CONFIG, "could not listen on port %d: %s", r->s.port, strerror(errno));

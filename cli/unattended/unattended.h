@@ -9,6 +9,7 @@
  *	 creating		marks DIR as the first node of a cluster that is not finished
  *	 setup.log		the server log of that phase
  *	 source			the peer that is being copied
+ *	 server.lock	locked by the command, and then by the postmaster
  *	 .s.PGSQL.PORT	the server's Unix socket
  *
  *-------------------------------------------------------------------------
@@ -36,6 +37,7 @@ struct node_run
 {
 	struct standby s;			/* data directory, port and programs */
 	const char *work;			/* DIR.run */
+	int			version;		/* major version of the programs */
 	const char *database;
 	const char *role;
 	const char *password;
@@ -66,6 +68,9 @@ extern void placeholder_stop(struct placeholder *p);
 /* Did this connection error come from a placeholder? */
 extern bool placeholder_answered(const char *error);
 
+/* Has a node of some cluster recently tried to connect to that placeholder? */
+extern bool placeholder_is_wanted(const char *error);
+
 /* Its token; NULL unless it stands for that peer and is configured as we are */
 extern const char *placeholder_token(const struct node_run *r, int peer, const char *error);
 
@@ -84,6 +89,8 @@ struct peer_report
 	enum peer_state state;
 	const char *identity;		/* placeholder token or cluster ID */
 	const char *description;
+	bool		wanted;			/* empty, but a cluster has a member at its address */
+	int			version;		/* of PostgreSQL, if it is a node */
 };
 
 extern const char *peer_conninfo(const struct node_run *r, int peer, const char *role, const char *database);
@@ -108,5 +115,14 @@ extern enum mtm_exit setup_join(const struct node_run *r, int source);
 
 /* Before every start of the final server; does nothing unless the node has just joined */
 extern bool setup_finish_join(const struct node_run *r);
+
+/* ---- volume.c ---- */
+
+/* Excludes other runs of the command until this process, or the server it becomes, exits */
+extern enum mtm_exit volume_lock(const struct node_run *r);
+extern enum mtm_exit volume_restrict(const struct node_run *r);
+
+/* Returns the server's environment.  No process of an earlier server may be left. */
+extern char **volume_ignore_stale_pid(const struct node_run *r, char **environment);
 
 #endif							/* UNATTENDED_H */

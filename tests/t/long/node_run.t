@@ -58,8 +58,9 @@ sub start
 	delete $ENV{PGPASSWORD};
 	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), '127.0.0.1', 'shop', $password,
 		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
+	$ENV{MTM_DIR} = "$top/$n/data";
 	exec(@owner ? ('setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups') : (),
-		"$top/mtm", qw(node run --dir), "$top/$n/data", '--port', $base + $n, '--consistency=strict', @options) or POSIX::_exit(127);
+		"$top/mtm", qw(node run --port), $base + $n, '--consistency=strict', @options) or POSIX::_exit(127);
 }
 
 # Returns the wait status
@@ -132,7 +133,62 @@ start(2);
 check_cluster('restart');
 unlike(output(2), qr/^copying/m, 'a restart uses the existing data');
 
+# A start that must fail; the prefix is a command that runs it
+sub refused
+{
+	my ($name, $n, $code, $pattern, $prefix) = @_;
+	local $ENV{MTM_PASSWORD} = $password;
+	my $options = "--dir $top/$n/data --host 127.0.0.1 --port @{[ $base + $n ]} --peers " . join(',', @peers);
+	my $text = `timeout -s KILL 30 $prefix $top/mtm node run $options 2>&1`;
+	is($? >> 8, $code, "$name is refused");
+	return like($text, $pattern, 'with the reason');
+}
+
+sub overwrite
+{
+	my ($file, $text) = @_;
+	return system(as_server_user('sh', '-c', 'printf %s "$1" > "$0"', $file, $text)) == 0 || die "could not write $file";
+}
+
+my $pid_file = "$top/2/data/postmaster.pid";
+my $pid_text = slurp($pid_file);
+SKIP:
+{
+	my $container = 'unshare --pid --ipc --net --mount-proc --kill-child';
+	skip 'cannot create namespaces', 3 if system("$container true 2>/dev/null") != 0;
+	refused('a second container on the same volume', 2, 6, qr/already running/, $container);
+	is(slurp($pid_file), $pid_text, 'and has not started a server');
+}
+
+my $auto_conf = slurp("$top/2/data/postgresql.auto.conf");
+psql_ok(uri(2), 'ALTER SYSTEM SET shared_preload_libraries = pg_stat_statements');
+stop(2, 'INT');
+refused('a start without the library', 2, 2, qr/without replicating/, '');
+overwrite("$top/2/data/postgresql.auto.conf", $auto_conf);
+
+system('chmod', '-R', 'g+rwX', "$top/2") == 0 or die 'chmod failed';
+overwrite($pid_file, '');
+start(2);
+check_cluster('a group-writable volume with an empty postmaster.pid');
+stop(2, 'INT');
+overwrite($_, $pid_text =~ s/^\d+/$pid{1}/r) for $pid_file, "$top/2/data.run/.s.PGSQL.@{[ $base + 2 ]}.lock";
+start(2);
+check_cluster('another process has the old process ID');
+
+stop($_, 'INT') for 2, 3;
+start($_, '--dir', "$top/@{[ 5 - $_ ]}/data") for 2, 3;
+await_output(2, qr/connection to node 2: .*leads to node 3 itself/);
+unlike(scalar mtm('status', '-d', uri(2)), qr/dropped|node_forget/, 'exchanged volumes are not reported as dropped');
+stop($_, 'INT') for 2, 3;
+start($_) for 2, 3;
+check_cluster('the volumes are back in place');
+
 # The first peer is the one that could create a second cluster
+wipe(1);
+start(1, '--peers', $peers[0]);
+await_output(1, qr/waiting: an existing cluster is trying to connect/);
+sleep 5;
+ok(!-e "$top/1/data", 'a list from before the cluster grew creates nothing');
 wipe(1);
 stop($_, 'INT') for 2, 3;
 start(1);

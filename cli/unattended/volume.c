@@ -1,0 +1,82 @@
+/*-------------------------------------------------------------------------
+ *
+ * volume.c
+ *		Takes over a volume that another container has used, or is still using.
+ *
+ * PostgreSQL recognizes a running server by its process ID and shared memory, neither of
+ * which means anything in another container.  File locks do.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "../base/files.h"
+
+/*
+ * A record lock survives exec(), so the postmaster keeps it.  Unlike flock(), it is not
+ * inherited by children, which can outlive the server if archive_command starts a daemon.
+ */
+enum mtm_exit
+volume_lock(const struct node_run *r)
+{
+	const char *path = setup_path(r, "server.lock");
+	struct flock lock = {.l_type = F_WRLCK,.l_whence = SEEK_SET};
+	int			fd = open(path, O_WRONLY | O_CREAT, 0600);
+	int			error;
+
+	if (fd < 0)
+		return fail(MTM_EXIT_CONFIG, "could not open %s: %s", path, strerror(errno));
+	if (fcntl(fd, F_SETLK, &lock) == 0)
+		return MTM_EXIT_OK;
+	error = errno;
+	close(fd);
+	if (error != EAGAIN && error != EACCES)
+		return fail(MTM_EXIT_CONFIG, "could not lock %s: %s", path, strerror(error));
+	fail(MTM_EXIT_REFUSED, "a server is already running in %s, possibly in another container", r->s.dir);
+	hint("Stop that server first. Each node needs its own volume.");
+	return MTM_EXIT_REFUSED;
+}
+
+/* Kubernetes makes a volume group-writable whenever it mounts it for a pod with fsGroup */
+enum mtm_exit
+volume_restrict(const struct node_run *r)
+{
+	struct stat st;
+
+	if (stat(r->s.dir, &st) != 0 || (st.st_mode & (S_IWGRP | S_IRWXO)) == 0)
+		return MTM_EXIT_OK;
+	progress("changing the permissions of %s to 0700, as PostgreSQL requires", r->s.dir);
+	if (chmod(r->s.dir, 0700) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not change the permissions of %s: %s", r->s.dir, strerror(errno));
+	return MTM_EXIT_OK;
+}
+
+/*
+ * Another process may have the ID of the previous postmaster by now.  Telling PostgreSQL to
+ * ignore that ID, rather than removing the file, keeps its check of the shared memory.
+ */
+char	  **
+volume_ignore_stale_pid(const struct node_run *r, char **environment)
+{
+	const char *path = text_format("%s/postmaster.pid", r->s.dir);
+	const char *text = file_read(path, true);
+	struct text_list result = {0};
+	struct stat st;
+
+	/* left by a crash during startup */
+	if (stat(path, &st) == 0 && st.st_size == 0)
+		unlink(path);
+	else if (text != NULL)
+		text_list_add(&result, text_format("PG_GRANDPARENT_PID=%ld", strtol(text, NULL, 10)));
+	for (; *environment != NULL; environment++)
+		text_list_add(&result, *environment);
+	text_list_add(&result, NULL);
+	return (char **) result.item;
+}
