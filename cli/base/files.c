@@ -67,6 +67,16 @@ is_dots(const char *name)
 	return strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
 }
 
+const char *
+path_resolved(const char *path)
+{
+	char	   *real = path[0] != '/' ? realpath(path, NULL) : NULL;
+	const char *result = text_copy(real ? real : path);
+
+	free(real);
+	return result;
+}
+
 bool
 directory_is_empty(const char *path)
 {

@@ -18,6 +18,8 @@
 
 /* Absolute, without symbolic links in the part that exists.  NULL: an error was printed */
 extern const char *path_absolute(const char *path);
+/* The name of an existing file, in a form that survives chdir(); any other text is returned as it is */
+extern const char *path_resolved(const char *path);
 /* false also when it cannot be read */
 extern bool directory_is_empty(const char *path);
 /*

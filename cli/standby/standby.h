@@ -55,6 +55,7 @@ struct standby
 	const char *archive_command;	/* --archive-command, or NULL; not kept */
 	int			max_rate_kb;	/* --max-rate in kB/s, or 0; not kept */
 	bool		own_archive;	/* its archive settings are not inherited from its source */
+	const char *ca;				/* --ca, or NULL; not kept */
 	const char *cert;
 	const char *key;
 	const char *system_id;

@@ -111,6 +111,9 @@ standby_check_options(const struct invocation *inv, struct standby *s, int *time
 		return MTM_EXIT_USAGE;
 	if (option_given(inv, OPT_CERT) != option_given(inv, OPT_KEY))
 		return fail(MTM_EXIT_USAGE, "--cert and --key must be specified together");
+	/* the server's user works in another directory */
+	if (option_given(inv, OPT_CA))
+		s->ca = path_resolved(inv->option[OPT_CA]);
 	return option_given(inv, OPT_ADDRESS) ? check_address(inv->option[OPT_ADDRESS]) : MTM_EXIT_OK;
 }
 

@@ -271,10 +271,10 @@ default_ca(const struct standby *s)
 
 /* Adds what --tls asks for; NULL: an error was printed */
 static const char *
-with_tls(const struct invocation *inv, const struct standby *s, const char *conninfo)
+with_tls(const struct standby *s, const char *conninfo)
 {
 	const char *host = conninfo_option(conninfo, "host");
-	const char *ca = option_text(inv, OPT_CA, conninfo_option(conninfo, "sslrootcert"));
+	const char *ca = s->ca ? s->ca : conninfo_option(conninfo, "sslrootcert");
 
 	if (host == NULL && getenv("PGHOST") != NULL)
 		host = getenv("PGHOST");
@@ -331,7 +331,7 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 	from = text_to_int(from, 1, MAX_NODE_ID, &node) ? find_node(standby_login(), node) : standby_login();
 	if (from == NULL)
 		return MTM_EXIT_CONNECT;
-	if (s->tls && (from = with_tls(inv, s, from)) == NULL)
+	if (s->tls && (from = with_tls(s, from)) == NULL)
 		return MTM_EXIT_USAGE;
 	p->conn = open_asking(from, STANDBY_ANSWER_MS, &error);
 	if (p->conn == NULL)
