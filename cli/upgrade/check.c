@@ -16,6 +16,7 @@
 
 #include "../base/files.h"
 #include "../server/cluster_view.h"
+#include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
@@ -144,6 +145,21 @@ check_database(const struct upgrade *u, const struct server *node)
 	return found;
 }
 
+/* Every upgraded node is on timeline 1, so its WAL files can have the same names as those of any other */
+static int
+check_archive(const struct upgrade *u, const struct server *node)
+{
+	const struct standby s = {.archive_command = option_text(u->inv, OPT_ARCHIVE_COMMAND, NULL)};
+	const struct primary old = {.conn = node->conn,.node_id = u->node,.archive_command = server_value(node, "SHOW archive_command")};
+
+	if (old.archive_command == NULL)
+		return 1;
+	if (s.archive_command != NULL && archive_stores(s.archive_command, "") && strcmp(s.archive_command, old.archive_command) == 0)
+		return complain("--archive-command is the node's current command, but the upgraded node cannot continue its WAL archive",
+						"Specify another archive. If the same command will write to a new one, append a shell comment to it.");
+	return archive_check_command(&s, &old) != MTM_EXIT_OK;
+}
+
 static int
 check_debian(const struct upgrade *u)
 {
@@ -187,15 +203,19 @@ check_files(const struct upgrade *u)
 static void
 note_login(struct upgrade *u, PGconn *conn)
 {
-	static const char *const keywords[] = {"host", "port", "user", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslcrl", "channel_binding", "gssencmode"};
+	static const char *const keywords[] = {"host", "port", "user", "sslmode", "channel_binding", "gssencmode", NULL};
+	static const char *const files[] = {"sslrootcert", "sslcert", "sslkey", "sslcrl", NULL};
 	PQconninfoOption *options = PQconninfo(conn);
 
 	/* a node that has stopped at a value of the new version can be upgraded too */
 	u->conninfo = "application_name=mtm options='-c multimaster.allow_stale_reads=on'";
 	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-		for (size_t i = 0; i < sizeof(keywords) / sizeof(keywords[0]); i++)
-			if (o->val != NULL && strcmp(o->keyword, keywords[i]) == 0)
-				u->conninfo = text_format("%s %s=%s", u->conninfo, o->keyword, conninfo_value(o->val));
+	{
+		bool		is_file = conf_is_one_of(o->keyword, files);
+
+		if (o->val != NULL && (is_file || conf_is_one_of(o->keyword, keywords)))
+			u->conninfo = text_format("%s %s=%s", u->conninfo, o->keyword, conninfo_value(is_file ? path_resolved(o->val) : o->val));
+	}
 	u->password = text_copy(PQpass(conn));
 	PQconninfoFree(options);
 }
@@ -244,6 +264,7 @@ check_node(struct upgrade *u, const struct server *node, pid_t postmaster)
 		return fail(MTM_EXIT_REFUSED, "node %d of the specified cluster is not the server in %s", u->node, u->s.dir);
 
 	found = check_database(u, node);
+	found += check_archive(u, node);
 	found += upgrade_as_owner(u, check_files) != MTM_EXIT_OK;
 	rc = upgrade_check_others(u);
 	if (rc != MTM_EXIT_OK || found > 0)

@@ -177,10 +177,12 @@ private_start(const struct upgrade *u, const char *dir, const char *pgbin)
 	return false;
 }
 
+/* Unlike the server's command line, these options override the settings of roles and databases */
 const char *
 private_conninfo(const struct upgrade *u, const char *database)
 {
-	return text_format("host=%s port=" PRIVATE_PORT " user=%s dbname=%s", conninfo_value(u->work),
+	return text_format("host=%s port=" PRIVATE_PORT " user=%s dbname=%s"
+					   " options='-c default_transaction_read_only=off -c statement_timeout=0'", conninfo_value(u->work),
 					   conninfo_value(u->fact[FACT_SUPERUSER]), conninfo_value(database));
 }
 

@@ -13,6 +13,22 @@
 #include <stdlib.h>
 
 #include "../base/files.h"
+#include "../server/connection.h"
+
+/* pg_dumpall does not say why it could not connect */
+static bool
+check_login(const struct upgrade *u)
+{
+	const char *error;
+	PGconn	   *conn = connection_open(text_format("%s dbname=%s", u->conninfo, conninfo_value(u->fact[FACT_DATABASE])),
+									   STANDBY_ANSWER_MS, &error);
+
+	if (conn == NULL)
+		return !complain(text_format("the server's user could not connect to node %d: %s", u->node, error),
+						 "If the connection needs certificates, specify files that this user can read with -d.");
+	PQfinish(conn);
+	return true;
+}
 
 static bool
 dump_schema(const struct upgrade *u, const char *file)
@@ -25,7 +41,7 @@ dump_schema(const struct upgrade *u, const char *file)
 	bool		ok;
 
 	setenv("PGPASSWORD", u->password, 1);
-	ok = program_run(u, u->fact[FACT_OLD_PGBIN], argv);
+	ok = check_login(u) && program_run(u, u->fact[FACT_OLD_PGBIN], argv);
 	unsetenv("PGPASSWORD");
 	return ok;
 }
