@@ -269,20 +269,30 @@ $c->everywhere_is(q{SELECT regexp_replace(string_agg(data, '; '), ' cascade| \(n
 ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
 unlink $plain, $custom;
 
-# A dump of many tables in one transaction: the processor's time for it here, compared with
-# that in a database which is not replicated.  Were each statement to look at all tables before
-# it, it would be 4 times as much.
+# In a dump of many tables, a statement must not look at all the tables that its transaction has created
+# before.  That would make it about four times as expensive after 2000 tables as in a new transaction.
+# The two transactions take turns, so that other load on the machine affects both alike.
+my $tables = 0;
 sub ticks_for_tables
 {
-	my ($uri) = @_;
-	my ($code, $text) = run_program('psql', '-XAtq', '-d', $uri, '-c', 'BEGIN', '-c',
-		q{DO $$ BEGIN FOR i IN 1..2000 LOOP EXECUTE format('CREATE TABLE part_%s (n int PRIMARY KEY, t text)', i); END LOOP; END $$},
-		'-c', q{SELECT f[14]::int + f[15]::int FROM string_to_array(pg_read_file('/proc/self/stat'), ' ') f});
-	is($code, 0, '2000 tables in one transaction') or diag($text);
-	return $text + 0;
+	my ($session, $count) = @_;
+	my $ticks = q{SELECT f[14]::int + f[15]::int FROM string_to_array(pg_read_file('/proc/self/stat'), ' ') f};
+	my $before = $session->query($ticks);
+	$session->query("DO \$\$ BEGIN FOR i IN 1..$count LOOP "
+			. "EXECUTE format('CREATE TABLE part_%s (n int PRIMARY KEY, t text)', $tables + i); END LOOP; END \$\$");
+	$tables += $count;
+	return $session->query($ticks) - $before;
 }
-my $here = ticks_for_tables($c->uri(1));
-my $alone = ticks_for_tables($c->uri(1) =~ s/dbname=\S+/dbname=postgres/r);
-cmp_ok($here, '<', 2.2 * $alone, "many tables in one transaction: $here ticks, $alone without a cluster");
+my ($long, $short) = map { $c->session($_) } 1, 2;
+my ($late, $early) = (0, 0);
+$_->query('BEGIN') for $long, $short;
+ticks_for_tables($long, 200) for 1 .. 9;
+for (1 .. 10)
+{
+	$late += ticks_for_tables($long, 30);
+	$early += ticks_for_tables($short, 30);
+}
+$_->query('ROLLBACK') for $long, $short;
+cmp_ok($late, '<', 2 * $early, "300 tables take $late ticks at the end of a long transaction, and $early in a new one");
 
 done_testing();

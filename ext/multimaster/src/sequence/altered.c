@@ -41,9 +41,11 @@
 #include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_namespace.h"
+#include "lib/ilist.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/hsearch.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -57,6 +59,7 @@ typedef struct Touched
 	Oid			relid;
 	char	   *nspname;		/* before this transaction; NULL: was not there */
 	char	   *relname;
+	dlist_node	node;
 } Touched;
 
 typedef struct Restart
@@ -68,7 +71,8 @@ typedef struct Restart
 
 /* All below: this transaction's, in context */
 static MemoryContext context = NULL;
-static List *touched = NIL;
+static dlist_head touched = DLIST_STATIC_INIT(touched);
+static HTAB *touched_by_oid = NULL; /* includes every new relation, so it can be large */
 static List *restarts = NIL;
 static List *to_move = NIL;		/* OIDs; A3, once the statement is done */
 
@@ -86,16 +90,7 @@ enter_context(void)
 static Touched *
 find_touched(Oid relid)
 {
-	ListCell   *lc;
-
-	foreach(lc, touched)
-	{
-		Touched    *t = lfirst(lc);
-
-		if (t->relid == relid)
-			return t;
-	}
-	return NULL;
+	return touched_by_oid != NULL ? hash_search(touched_by_oid, &relid, HASH_FIND, NULL) : NULL;
 }
 
 /* Permanent sequence of a user?  Its names as the catalog shows them now. */
@@ -125,14 +120,20 @@ static void
 touch(Oid relid, bool is_new)
 {
 	MemoryContext old = enter_context();
-	Touched    *t = find_touched(relid);
+	Touched		t = {.relid = relid};
 
-	if (t == NULL)
+	if (touched_by_oid == NULL)
 	{
-		t = palloc0(sizeof(*t));
-		t->relid = relid;
-		if (is_new || sequence_names(relid, &t->nspname, &t->relname))
-			touched = lappend(touched, t);
+		HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(Touched),.hcxt = context};
+
+		touched_by_oid = hash_create("multimaster touched sequences", 16, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	}
+	if (find_touched(relid) == NULL && (is_new || sequence_names(relid, &t.nspname, &t.relname)))
+	{
+		Touched    *entry = hash_search(touched_by_oid, &relid, HASH_ENTER, NULL);
+
+		*entry = t;
+		dlist_push_tail(&touched, &entry->node);
 	}
 	MemoryContextSwitchTo(old);
 	mtm_session_recheck();
@@ -504,19 +505,19 @@ mtm_sequence_pre_commit(void)
 	MemoryContext old;
 	MtmPosition *known;
 	bool	   *was_known;
-	ListCell   *lc;
+	dlist_iter	iter;
 	int			i = 0;
 
-	if (touched == NIL || !mtm_capture_active())
+	if (dlist_is_empty(&touched) || !mtm_capture_active())
 		return;
 	old = enter_context();
-	known = palloc0(sizeof(*known) * list_length(touched));
-	was_known = palloc0(sizeof(*was_known) * list_length(touched));
+	known = palloc0(sizeof(*known) * hash_get_num_entries(touched_by_oid));
+	was_known = palloc0(sizeof(*was_known) * hash_get_num_entries(touched_by_oid));
 
 	/* names may have been exchanged: first take away, then put */
-	foreach(lc, touched)
+	dlist_foreach(iter, &touched)
 	{
-		Touched    *t = lfirst(lc);
+		Touched    *t = dlist_container(Touched, node, iter.cur);
 		Relation	own = open_if_own(t->relid);
 		bool		same = t->nspname != NULL && own == NULL && !is_renamed(t);
 
@@ -533,9 +534,9 @@ mtm_sequence_pre_commit(void)
 	CommandCounterIncrement();
 
 	i = 0;
-	foreach(lc, touched)
+	dlist_foreach(iter, &touched)
 	{
-		Touched    *t = lfirst(lc);
+		Touched    *t = dlist_container(Touched, node, iter.cur);
 		Relation	own = open_if_own(t->relid);
 		char	   *nspname;
 		char	   *relname;
@@ -559,7 +560,9 @@ mtm_sequence_end(void)
 {
 	/* it goes with the transaction's */
 	context = NULL;
-	touched = restarts = to_move = NIL;
+	dlist_init(&touched);
+	touched_by_oid = NULL;
+	restarts = to_move = NIL;
 }
 
 void
