@@ -246,7 +246,7 @@ for my $workload ('fk', 'unique', 'forupdate', 'bank')
 }
 $summary = $c->load('counter', isolation => 'rc', clients_per_node => 1, seconds => search_seconds());
 MtmCluster::load_is_fine($summary, 'one row incremented on all nodes');
-cmp_ok($summary->{commits_per_second}, '>=', 100, 'at least 100 commits per second');
+in_time($summary->{commits_per_second}, '>=', 100, 'at least 100 commits per second');
 $c->is_identical('after load');
 is($c->status_of($_), 'online', "node $_ is online") for $c->nodes;
 
