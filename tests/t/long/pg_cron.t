@@ -1,14 +1,58 @@
 # The examples of docs/jobs.md: a job runs once a minute, also after the writer has crashed,
-# and a change of the schedule reaches every scheduler.  Takes three to four minutes.
+# and a change of the schedule reaches every scheduler.  Copies of a server run no jobs.  Takes about six minutes.
 
 use strict;
 use warnings;
 
 use FindBin;
 use lib "$FindBin::Bin/..";
+use IO::Socket::INET;
 use MtmCluster;
 use MtmCommand;
+use MtmServer qw(free_ports pg_program run_as_server);
 use Test::More;
+
+# --- a subscriber and a restored copy, with the settings of migrate.md and backup.md ---
+
+sub settings { return map { split /\n/ } slurp("$FindBin::Bin/../../../docs/$_[0]") =~ /^```ini\n(.*?)^```/msg; }
+sub runs_on { return psql_ok($_[0]->uri('shop'), "SELECT count(*) FROM runs WHERE port = '$_[1]{port}'"); }
+
+my $http = free_ports(1);
+
+sub listening { return defined IO::Socket::INET->new("127.0.0.1:$http"); }
+
+my @conf = ("shared_preload_libraries = 'multimaster,pg_cron'", 'cron.use_background_workers = on',
+	"cron.database_name = 'shop'", 'max_worker_processes = 16', 'fsync = off');
+my $source = MtmServer->new(conf => [ @conf, 'wal_level = logical', "multimaster.http_port = $http" ]);
+my $subscriber = MtmServer->new(conf => \@conf);
+my $copy = MtmServer->new(stopped => 1);
+
+psql_ok($_->uri, 'CREATE DATABASE shop') for $source, $subscriber;
+psql_ok($_->uri('shop'), 'CREATE EXTENSION pg_cron', "CREATE TABLE runs (port text DEFAULT current_setting('port'))") for $source, $subscriber;
+$subscriber->append_conf(settings('migrate.md'));
+$subscriber->restart;
+psql_ok($source->uri('shop'), "SELECT cron.schedule('* * * * *', 'INSERT INTO runs DEFAULT VALUES')", 'CREATE PUBLICATION p FOR ALL TABLES');
+psql_ok($subscriber->uri('shop'), "CREATE SUBSCRIPTION s CONNECTION '" . $source->uri('shop') . "' PUBLICATION p");
+ok(wait_for(60, sub { psql_ok($subscriber->uri('shop'), 'SELECT count(*) FROM cron.job') }), 'the job is copied');
+$subscriber->restart;    # would make the scheduler read it
+
+run_as_server('rm', '-r', $copy->{data});
+run_as_server(pg_program('pg_basebackup'), '-d', $source->uri('shop'), '-D', $copy->{data}, '-c', 'fast', '-N');
+$copy->append_conf("port = $copy->{port}", settings('backup.md'));
+$copy->start;
+
+my $before = runs_on($source, $source);
+ok(wait_for(150, sub { sleep 2; runs_on($subscriber, $source) >= $before + 2 }), "the source's runs are replicated");
+is(runs_on($subscriber, $subscriber), 0, 'the subscriber runs no job');
+is(runs_on($copy, $copy), 0, 'nor does the copy');
+
+ok(listening(), 'the source has an HTTP endpoint');
+psql_ok($subscriber->uri('shop'), 'DROP SUBSCRIPTION s');
+$source->stop;
+ok(!wait_for(15, \&listening), 'the copy does not take over its port');
+$_->stop for $subscriber, $copy;
+
+# --- jobs.md ---
 
 my @examples = slurp("$FindBin::Bin/../../../docs/jobs.md") =~ /^```\w+\n(.*?)^```/msg;
 
