@@ -54,6 +54,22 @@ unreplicated_new(const char *replicated)
 	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns),.wal = wal_consumers_new()};
 }
 
+/* Only the server's own setting affects the health checks.  A monitoring role is often read-only. */
+static void
+check_writer(PGconn *conn, int node, struct table *problems)
+{
+	struct cell *row;
+
+	if (connection_value(conn, "SELECT 1 FROM pg_settings WHERE name = 'default_transaction_read_only' AND setting = 'on'"
+						 " AND source IN ('configuration file', 'command line')", 0, ANSWER_MS) == NULL)
+		return;
+	row = table_row(problems);
+	row[0] = cell_int(node);
+	row[1] = cell_text(text_format("Node %d is the writer, but has default_transaction_read_only on: the proxies' writer port "
+								   "has no server, and scheduled jobs cannot write.", node));
+	row[2] = cell_text("turn the setting off on that node, or move the role with mtm switchover");
+}
+
 struct unreplicated
 unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems)
 {
@@ -71,6 +87,8 @@ unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table 
 		{
 			wal_consumers_read(&u.wal, node, m->id, problems);
 			consistency_read_node(&u.consistency, node, m->id);
+			if (m->writes && !state->status.eventual)
+				check_writer(node, m->id, problems);
 		}
 		else if (m->connected)
 			u.not_asked |= 1U << m->id;

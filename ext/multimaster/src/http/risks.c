@@ -19,6 +19,35 @@
 #include "../match/match.h"
 #include "http_private.h"
 
+#define ARCHIVE_OVERDUE_US (10 * USECS_PER_MINUTE)
+
+/*
+ * PostgreSQL counts no failure if archive_command is empty, hangs, is killed or
+ * cannot be found.  Detect these cases by a segment that was completed long ago,
+ * with no success since.  This must be called for every snapshot.
+ */
+static bool
+archiving_is_overdue(const PgStat_ArchiverStats *stats)
+{
+	static TimestampTz known_progress = -1;
+	static XLogSegNo segment_at_progress;
+	static TimestampTz nothing_due_at;
+
+	/* A reset of the statistics can hide a success. */
+	TimestampTz progress = stats->archived_count > 0 ? stats->last_archived_timestamp : stats->stat_reset_timestamp;
+	XLogSegNo	segment = GetXLogWriteRecPtr() / wal_segment_size;
+	TimestampTz now = mtm_steady_time();
+
+	if (progress != known_progress)
+	{
+		known_progress = progress;
+		segment_at_progress = segment;
+	}
+	if (segment == segment_at_progress)
+		nothing_due_at = now;
+	return now - nothing_due_at > ARCHIVE_OVERDUE_US;
+}
+
 static bool
 archiving_fails(void)
 {
@@ -29,7 +58,7 @@ archiving_fails(void)
 	if (!XLogArchivingActive())
 		return wanted != NULL && strcmp(wanted, "on") == 0;
 	stats = pgstat_fetch_stat_archiver();
-	fails = stats->last_failed_timestamp > stats->last_archived_timestamp;
+	fails = archiving_is_overdue(stats) || stats->last_failed_timestamp > stats->last_archived_timestamp;
 	pgstat_clear_snapshot();
 	return fails;
 }
