@@ -61,6 +61,24 @@ sub begin_change
 	let_in('then they are let in');
 }
 
+# DDL that changes nothing has no log entry that would end its fence
+{
+	my $no_change = 'ALTER TABLE t SET LOGGED';
+	my $s = begin_change($no_change, 'COMMIT');
+	is(write_state(2, 't'), '', 'a write succeeds right after DDL without effect');
+
+	$s->query($_) for 'BEGIN', $no_change;
+	my $worker = $c->worker_pid(1, 'consensus');
+	kill 'STOP', $worker;
+	my $began = time;
+	my $state = $s->state('COMMIT');
+	my $waited = time - $began;
+	kill 'CONT', $worker;
+	cmp_ok($waited, '>', 0.4, 'because its COMMIT waits for the leader');
+	is($state, '', 'but succeeds without an answer');
+	let_in('and the fence still ends');
+}
+
 # F3: whichever way it ends
 for my $case (
 	[ 'rolled back', sub { $_[0]->query('ROLLBACK') } ],

@@ -117,6 +117,22 @@ wait_for_answer(uint64 *index)
 	}
 }
 
+/*
+ * A fence normally ends with its transaction's log entry, but DDL that has changed nothing has no entry.  The client's next
+ * write on another node must not overtake our release.  The leader does not answer an empty list, so we exchange our keys
+ * for one that nobody else uses.
+ */
+static void
+release_and_wait(void)
+{
+	const uint64 unused_key = ALONE_KEY ^ ((uint64) mtm_my_id() << 32 | (uint32) mtm_my_procno);
+	uint64		index;
+
+	n_keys = 0;
+	ask(&unused_key, 1);
+	(void) wait_for_answer(&index);
+}
+
 /* ---- one at a time on this node ---- */
 
 /* As concurrent/in_turn.c does: what looks for advisory locks does not find it */
@@ -219,6 +235,10 @@ mtm_ddl_fence_transaction(XactEvent event)
 			n_locks = n_keys = 0;
 			if (asked)
 				ask(NULL, 0);	/* F3 */
+			break;
+		case XACT_EVENT_PRE_COMMIT:
+			if (n_keys > 0 && mtm_writeset_is_empty())
+				release_and_wait();
 			break;
 		case XACT_EVENT_PRE_PREPARE:
 			preparing = true;
