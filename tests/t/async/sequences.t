@@ -35,6 +35,26 @@ for my $options ('CACHE 1', 'CACHE 20', 'CACHE 300', 'INCREMENT -7 CACHE 3', 'ST
 	$c->everywhere_is("SELECT count(DISTINCT id) FROM $t", 30_000, 'and no two the same');
 }
 
+# After each of these, a session has used up its cache in a way that is hard to count.  It refills the cache only
+# when the node has moved on to another block, which must not make the node overrun that block.
+for my $steps (
+	copy('%t', 16),
+	copy('%t', 5) . '; ' . insert('%t', 11),
+	insert('%t', 5) . '; DISCARD PLANS; ' . insert('%t', 11),
+	insert('%t', 5) . '; BEGIN; ALTER SEQUENCE %t_id_seq CACHE 2; ROLLBACK')
+{
+	for my $refill (\&insert, \&copy)
+	{
+		my $t = table_with('bigint', 'CACHE 16');
+		my ($first, $remote, $second) = @sessions;
+		$first->query($steps =~ s/%t/$t/gr);
+		$second->query(insert($t, 1100));
+		$first->query($refill->($t, 1));
+		$_->query(insert($t, 1100)) for $second, $remote;
+		$c->everywhere_is("SELECT count(*) > 3300, count(*) - count(DISTINCT id) FROM $t", 't|0', "$steps; " . $refill->('%t', 1));
+	}
+}
+
 my $t = table_with('int', 'CACHE 1024');
 is(($c->try(1, insert($t, 3000)))[1], '', 'a session takes a whole block at once');
 like(($c->try(1, copy($t, 3000)))[1], qr/^0A000: .*CACHE 512, or less/s, 'COPY needs room for twice as many');

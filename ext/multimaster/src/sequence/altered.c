@@ -136,6 +136,8 @@ touch(Oid relid, bool is_new)
 		dlist_push_tail(&touched, &entry->node);
 	}
 	MemoryContextSwitchTo(old);
+	/* PostgreSQL may have emptied its cache, which a rollback does not undo */
+	mtm_session_drop_cached(relid);
 	mtm_session_recheck();
 }
 

@@ -478,8 +478,10 @@ mtm_block_check(const MtmSessionSequence *seq, int64 value)
 }
 
 void
-mtm_block_release(MtmSessionSequence *seq)
+mtm_block_release(MtmSessionSequence *seq, int64 unused)
 {
+	if (unused > 0)
+		(void) pg_atomic_fetch_add_u64(&seq->block->left, unused);
 	LWLockRelease(lock_of(seq->relid));
 }
 
@@ -499,15 +501,52 @@ mtm_block_forget(MtmSessionSequence *seq)
 }
 
 void
-mtm_block_ahead(Oid relid, Oid file, int delta)
+mtm_block_begin_copy(MtmSessionSequence *seq)
+{
+	for (;;)
+	{
+		MtmBlock   *block;
+		bool		reserved;
+
+		/* B2: a block that has replaced the one of our reservation has no room for it */
+		LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
+		block = find(seq->relid);
+		reserved = block != NULL && block->file == seq->file && block->version >= 0 && seq->cached > 0 &&
+			(!seq->inexact || block->first == seq->reserved_in);
+		if (reserved)
+			block->ahead++;
+		LWLockRelease(lock_of(seq->relid));
+		if (reserved)
+			break;
+
+		CHECK_FOR_INTERRUPTS();
+		seq->cached = mtm_block_reserve(seq);
+		seq->inexact = true;
+		seq->reserved_in = seq->block->first;
+		mtm_block_release(seq, 0);
+	}
+	seq->cached--;
+	/* while we are counted in ahead, it does not matter when the visit comes */
+	seq->inexact = false;
+}
+
+void
+mtm_block_end_copy(MtmSessionSequence *seq, Oid file)
 {
 	MtmBlock   *block;
 
-	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
-	block = find(relid);
-	if (block != NULL && block->file == file && block->ahead + delta >= 0)
-		block->ahead += delta;
-	LWLockRelease(lock_of(relid));
+	/* a value was reserved for a row that never came */
+	seq->inexact = true;
+	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
+	block = find(seq->relid);
+	if (block != NULL && block->file == file && block->ahead > 0)
+	{
+		block->ahead--;
+		seq->reserved_in = block->first;
+	}
+	else
+		seq->cached = 0;
+	LWLockRelease(lock_of(seq->relid));
 }
 
 int64

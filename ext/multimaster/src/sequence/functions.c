@@ -86,6 +86,45 @@ is_refused(Oid relid, bool check_permissions)
 }
 
 static int64
+reserve_and_draw(MtmSessionSequence *seq, bool check_permissions)
+{
+	const bool	may_be_cached = seq->inexact && seq->def.cache > 1;
+
+	/* mtm_sequence_page() must not wait for this while the block is locked */
+	if (may_be_cached)
+		LockRelationOid(seq->relid, AccessShareLock);
+	for (;;)
+	{
+		int64		n = mtm_block_reserve(seq);
+		MtmPosition page = {0};
+		int64		value;
+		bool		ours;
+
+		if (may_be_cached)
+			mtm_sequence_page(seq->relid, &seq->def, &page);
+		value = nextval_internal(seq->relid, check_permissions);
+		ours = mtm_block_check(seq, value);
+
+		/* session.c, S2: a value that the page had passed already comes from the session's cache */
+		if (may_be_cached && mtm_position_lead(&page, &seq->def, value) > 0)
+		{
+			mtm_block_release(seq, n);
+			seq->cached = Max(seq->cached - 1, 0);
+			return value;
+		}
+		mtm_block_release(seq, 0);
+		if (ours)
+		{
+			seq->cached = n - 1;
+			seq->inexact = false;
+			return value;
+		}
+		/* the page was moved by something that we do not know */
+		mtm_block_forget(seq);
+	}
+}
+
+static int64
 next_value(Oid relid, bool check_permissions)
 {
 	MtmSessionSequence *seq;
@@ -105,26 +144,12 @@ next_value(Oid relid, bool check_permissions)
 	seq = mtm_session_sequence(relid);
 	if (!seq->gated)
 		return nextval_internal(relid, check_permissions);
-	if (seq->cached > 0)
+	if (seq->cached > 0 && !seq->inexact)
 	{
 		seq->cached--;
 		return nextval_internal(relid, check_permissions);
 	}
-	for (;;)
-	{
-		int64		n = mtm_block_reserve(seq);
-		int64		value = nextval_internal(relid, check_permissions);
-		bool		ours = mtm_block_check(seq, value);
-
-		mtm_block_release(seq);
-		if (ours)
-		{
-			seq->cached = n - 1;
-			return value;
-		}
-		/* the page was moved by something that we do not know */
-		mtm_block_forget(seq);
-	}
+	return reserve_and_draw(seq, check_permissions);
 }
 
 /* The last result of our_nextval(), and the start of its statement */
@@ -175,8 +200,9 @@ mtm_sequence_gate(Oid relid)
 	else
 	{
 		seq->cached = mtm_block_reserve(seq) - 1;
-		mtm_block_release(seq);
+		mtm_block_release(seq, 0);
 	}
+	seq->inexact = false;
 }
 
 /* ---- setval ---- */

@@ -298,30 +298,26 @@ typedef struct Ahead
 	int			n;
 	struct
 	{
-		Oid			relid;
+		MtmSessionSequence *seq;
 		Oid			file;
 	}			of[FLEXIBLE_ARRAY_MEMBER];
 } Ahead;
 
-static Ahead *
-begin_ahead(const List *sequences)
+static void
+begin_ahead(Ahead *ahead, const List *sequences)
 {
-	Ahead	   *ahead = palloc(offsetof(Ahead, of) + sizeof(ahead->of[0]) * list_length(sequences));
 	ListCell   *lc;
 
-	ahead->n = 0;
 	foreach(lc, sequences)
 	{
-		const MtmSessionSequence *seq = mtm_session_sequence(lfirst_oid(lc));
+		MtmSessionSequence *seq = mtm_session_sequence(lfirst_oid(lc));
 
 		if (!seq->gated)
 			continue;
-		ahead->of[ahead->n].relid = seq->relid;
+		mtm_block_begin_copy(seq);
+		ahead->of[ahead->n].seq = seq;
 		ahead->of[ahead->n++].file = seq->file;
 	}
-	for (int i = 0; i < ahead->n; i++)
-		mtm_block_ahead(ahead->of[i].relid, ahead->of[i].file, 1);
-	return ahead;
 }
 
 /* However the COPY ends, also with its session */
@@ -333,16 +329,17 @@ end_ahead(int code, Datum arg)
 	/* an error may have come with a block's lock held */
 	LWLockReleaseAll();
 	for (int i = 0; i < ahead->n; i++)
-		mtm_block_ahead(ahead->of[i].relid, ahead->of[i].file, -1);
+		mtm_block_end_copy(ahead->of[i].seq, ahead->of[i].file);
 }
 
 static void
 run_copy(const List *sequences, const MtmUtility *call)
 {
-	Ahead	   *ahead = begin_ahead(sequences);
+	Ahead	   *ahead = palloc0(offsetof(Ahead, of) + sizeof(ahead->of[0]) * list_length(sequences));
 
 	PG_ENSURE_ERROR_CLEANUP(end_ahead, PointerGetDatum(ahead));
 	{
+		begin_ahead(ahead, sequences);
 		mtm_utility_next(call);
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(end_ahead, PointerGetDatum(ahead));
@@ -369,14 +366,11 @@ mtm_sequence_utility(MtmUtility *call)
 	if (sequences != NIL)
 	{
 		CopyStmt   *copy;
-		ListCell   *lc;
 
 		call->pstmt = copyObject(call->pstmt);
 		call->read_only_tree = false;
 		copy = castNode(CopyStmt, call->pstmt->utilityStmt);
 		copy->whereClause = gate_condition(sequences, copy->whereClause);
-		foreach(lc, sequences)
-			mtm_sequence_gate(lfirst_oid(lc));
 		copy_depth++;
 	}
 	saved = mtm_altered_begin_statement(stmt);

@@ -103,6 +103,8 @@ typedef struct MtmSessionSequence
 	Oid			file;
 	MtmSequenceDef def;
 	int64		cached;			/* values that PostgreSQL has for this session */
+	bool		inexact;		/* session.c, S2 */
+	int64		reserved_in;	/* if so, the first value of the block to which cached refers */
 	struct MtmBlock *block;		/* where it was last */
 } MtmSessionSequence;
 
@@ -132,13 +134,14 @@ extern void mtm_blocks_init(void);
 extern int64 mtm_block_reserve(MtmSessionSequence *seq);
 /* The value that the visit gave; false: it is not ours, try again */
 extern bool mtm_block_check(const MtmSessionSequence *seq, int64 value);
-extern void mtm_block_release(MtmSessionSequence *seq);
+extern void mtm_block_release(MtmSessionSequence *seq, int64 unused);
 /* B6 */
 extern int64 mtm_block_draw_now(MtmSessionSequence *seq);
 /* Give the block up */
 extern void mtm_block_forget(MtmSessionSequence *seq);
-/* A COPY that has reserved its next value */
-extern void mtm_block_ahead(Oid relid, Oid file, int delta);
+/* Reserves the first value of a COPY.  Until it ends, new blocks leave room for its next one (B2). */
+extern void mtm_block_begin_copy(MtmSessionSequence *seq);
+extern void mtm_block_end_copy(MtmSessionSequence *seq, Oid file);
 /* Version of the last grant to this node; -1: it holds no block */
 extern int64 mtm_block_version(Oid relid, Oid file);
 

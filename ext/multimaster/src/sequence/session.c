@@ -7,8 +7,10 @@
  *	   that is until the end of the transaction; what the transaction itself
  *	   does to a sequence bumps the generation.
  * S2. PostgreSQL keeps CACHE values of a sequence for the session, out of our
- *	   sight.  cached never exceeds what it has: when in doubt, it is 0 and
- *	   more is reserved than is used.
+ *	   sight.  cached counts them.  If the count is inexact, PostgreSQL may visit
+ *	   the page at any of these draws, although at most once.  That visit was
+ *	   reserved, but only in the block of that time.  nextval() then reserves for
+ *	   every draw, until it has seen a visit.
  *
  *-------------------------------------------------------------------------
  */
@@ -47,6 +49,13 @@ mtm_session_recheck(void)
 	generation++;
 }
 
+static void
+lose_count(MtmSessionSequence *seq)
+{
+	seq->cached = 0;
+	seq->inexact = true;
+}
+
 void
 mtm_session_drop_cached(Oid relid)
 {
@@ -55,12 +64,16 @@ mtm_session_drop_cached(Oid relid)
 
 	if (sequences == NULL)
 		return;
+	if (OidIsValid(relid))
+	{
+		seq = hash_search(sequences, &relid, HASH_FIND, NULL);
+		if (seq != NULL)
+			lose_count(seq);
+		return;
+	}
 	hash_seq_init(&scan, sequences);
 	while ((seq = hash_seq_search(&scan)) != NULL)
-	{
-		if (!OidIsValid(relid) || seq->relid == relid)
-			seq->cached = 0;
-	}
+		lose_count(seq);
 }
 
 void
@@ -154,12 +167,12 @@ look_up(MtmSessionSequence *seq)
 	{
 		seq->gated = true;
 		if (seq->file != rel->rd_rel->relfilenode)
-			seq->cached = 0;
+			lose_count(seq);
 		seq->file = rel->rd_rel->relfilenode;
 		mtm_sequence_def(seq->relid, &seq->def);
 	}
 	else
-		seq->cached = 0;
+		lose_count(seq);
 	relation_close(rel, NoLock);
 }
 
