@@ -68,7 +68,11 @@ for my $case ([ 'all', 1, 2 ], [ 'the first', 1 ])
 	my $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 1) * 16');
 	# as if it had given that number
 	$c->query(1, 'SELECT mtm.journal_position()');
-	$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 6)") for @nodes;
+	# Either node would abort a statement that the other does not have yet, but not while its tables are closed.
+	my $closer = $c->session(2);
+	$closer->query('SELECT mtm.close_tables(0, 10000, true)');
+	$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 6)") for reverse @nodes;
+	$closer->close;
 	ok(poll_until(30, sub { 0 == grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") > 0 } $c->nodes }),
 		"$who had stored a statement: the nodes agree what became of it");
 	is(join(' ', map { $c->query($_, "SELECT to_regclass('stored') IS NOT NULL") } $c->nodes), @nodes > 1 ? 't t' : 'f f',
