@@ -43,15 +43,16 @@ for my $steps (
 	insert('%t', 5) . '; DISCARD PLANS; ' . insert('%t', 11),
 	insert('%t', 5) . '; BEGIN; ALTER SEQUENCE %t_id_seq CACHE 2; ROLLBACK')
 {
-	for my $refill (\&insert, \&copy)
+	for my $case ([ \&insert, 'NO CYCLE' ], [ \&copy, 'NO CYCLE' ], [ \&insert, 'CYCLE' ], [ \&copy, 'CYCLE' ])
 	{
-		my $t = table_with('bigint', 'CACHE 16');
+		my ($refill, $cycle) = @$case;
+		my $t = table_with('bigint', "CACHE 16 $cycle");
 		my ($first, $remote, $second) = @sessions;
 		$first->query($steps =~ s/%t/$t/gr);
 		$second->query(insert($t, 1100));
 		$first->query($refill->($t, 1));
 		$_->query(insert($t, 1100)) for $second, $remote;
-		$c->everywhere_is("SELECT count(*) > 3300, count(*) - count(DISTINCT id) FROM $t", 't|0', "$steps; " . $refill->('%t', 1));
+		$c->everywhere_is("SELECT count(*) > 3300, count(*) - count(DISTINCT id) FROM $t", 't|0', "$cycle: $steps; " . $refill->('%t', 1));
 	}
 }
 

@@ -78,6 +78,15 @@ $c->query(1, 'CREATE SEQUENCE ring MINVALUE 1 MAXVALUE 9 CYCLE');
 $c->sync;
 is(join(' ', map { draw($_ % 3 + 1, 'ring', 1) } 1 .. 20), join(' ', (1 .. 9) x 2, 1, 2), 'cycle over three nodes');
 
+# DISCARD PLANS makes the session lose count of its cached values, here also at the wraparound
+for my $cache (4, 9, 20)
+{
+	my $s = $c->session(1);
+	$s->query("CREATE SEQUENCE ring_$cache MAXVALUE 9 CACHE $cache CYCLE");
+	is(join(' ', map { $s->query("DISCARD PLANS; SELECT nextval('ring_$cache')") } 1 .. 27),
+		join(' ', (1 .. 9) x 3), "cycle with CACHE $cache");
+}
+
 # The end
 $c->query(1, 'CREATE SEQUENCE short MAXVALUE 5');
 $c->sync;

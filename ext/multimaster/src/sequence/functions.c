@@ -96,17 +96,20 @@ reserve_and_draw(MtmSessionSequence *seq, bool check_permissions)
 	for (;;)
 	{
 		int64		n = mtm_block_reserve(seq);
-		MtmPosition page = {0};
+		MtmPosition before = {0};
+		MtmPosition after = {0};
 		int64		value;
 		bool		ours;
 
 		if (may_be_cached)
-			mtm_sequence_page(seq->relid, &seq->def, &page);
+			mtm_sequence_page(seq->relid, &seq->def, &before);
 		value = nextval_internal(seq->relid, check_permissions);
+		if (may_be_cached)
+			mtm_sequence_page(seq->relid, &seq->def, &after);
 		ours = mtm_block_check(seq, value);
 
-		/* session.c, S2: a value that the page had passed already comes from the session's cache */
-		if (may_be_cached && mtm_position_lead(&page, &seq->def, value) > 0)
+		/* session.c, S2: unless the page has just moved over the value, it comes from the session's cache */
+		if (may_be_cached && !mtm_position_moved_over(&before, &after, &seq->def, value))
 		{
 			mtm_block_release(seq, n);
 			seq->cached = Max(seq->cached - 1, 0);

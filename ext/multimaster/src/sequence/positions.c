@@ -216,6 +216,19 @@ mtm_position_lead(const MtmPosition *page, const MtmSequenceDef *def, int64 valu
 }
 
 bool
+mtm_position_moved_over(const MtmPosition *before, const MtmPosition *after, const MtmSequenceDef *def, int64 value)
+{
+	uint64		from_value = values_from(value, def);
+	uint64		from_before = before->exhausted ? 0 : values_from(before->next, def);
+	uint64		from_after = after->exhausted ? 0 : values_from(after->next, def);
+
+	/* more values remain than before if the sequence has wrapped around */
+	if (from_after > from_before)
+		return from_value <= from_before || from_value > from_after;
+	return from_value <= from_before && from_value > from_after;
+}
+
+bool
 mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want, MtmGrant *grant)
 {
 	int64		start = def->increment > 0 ? def->min : def->max;

@@ -74,6 +74,9 @@ extern void mtm_position_put(const char *nspname, const char *relname,
 extern void mtm_position_delete(const char *nspname, const char *relname);
 /* How many values lie between "value" and a page that has passed it; otherwise 0 */
 extern int64 mtm_position_lead(const MtmPosition *page, const MtmSequenceDef *def, int64 value);
+/* Did the page hand out "value" between two readings?  A whole cycle looks like no movement. */
+extern bool mtm_position_moved_over(const MtmPosition *before, const MtmPosition *after, const MtmSequenceDef *def,
+									int64 value);
 /* Up to want values; false: exhausted */
 extern bool mtm_position_take(MtmPosition *pos, const MtmSequenceDef *def, int64 want,
 							  MtmGrant *grant);
