@@ -406,6 +406,29 @@ sub worker_pid
 	return;
 }
 
+# Stops the applier of these nodes (default: all) until it gets SIGCONT.  It must be idle at that
+# moment: a process that is stopped while it holds a lock blocks the other backends of its server.
+sub pause_appliers
+{
+	my ($self, @nodes) = @_;
+	for my $node (@nodes ? @nodes : $self->nodes)
+	{
+		my $watcher = MtmSession->new($self->uri($node));
+		my $pid = $watcher->query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'multimaster applier'")
+		  or die "node $node has no applier";
+		poll_until(60, sub {
+			CORE::kill 'STOP', $pid;
+			$watcher->send("SELECT wait_event = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $pid");
+			my $blocked = $watcher->is_busy(2);
+			return 1 if !$blocked && ($watcher->receive)[0] eq 't';
+			CORE::kill 'CONT', $pid;
+			$watcher->receive if $blocked;
+			return 0;
+		}) or timed_out("the applier of node $node does not become idle");
+	}
+	return;
+}
+
 sub data_directory
 {
 	my ($self, $node) = @_;

@@ -12,22 +12,9 @@ use Test::More;
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int)');
 $c->sync;
-my %exchange = map { $_ => $c->worker_pid($_, 'applier') } $c->nodes;
 
-# It moves the horizon.  Stopped between two rounds, it holds no lock.
-sub stop_exchange
-{
-	my ($node) = @_;
-	my $sleeps = "SELECT wait_event = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $exchange{$node}";
-	my $watcher = $c->session($node);
-	poll_until(60, sub {
-		kill 'STOP', $exchange{$node};
-		return 1 if (eval { $watcher->query($sleeps) } // '') eq 't';
-		kill 'CONT', $exchange{$node};
-		return 0;
-	}) or die "the exchange of node $node does not sleep";
-	return;
-}
+# These processes move the horizon
+my %exchange = map { $_ => $c->worker_pid($_, 'applier') } $c->nodes;
 
 sub has_passed
 {
@@ -35,11 +22,11 @@ sub has_passed
 	return $c->query($node, "SELECT count(*) FROM mtm.progress WHERE node = 0 AND upto >= $position") > 0;
 }
 
-stop_exchange(1);
+$c->pause_appliers(1);
 $c->query(1, 'INSERT INTO t SELECT generate_series(1, 3), 0');
 my $born = $c->query(1, 'SELECT mtm.journal_position()');
 $c->query(2, "SELECT mtm.wait_for_node(1, $born, '60 s')") eq 't' or die 'the rows do not arrive';
-stop_exchange(2);
+$c->pause_appliers(2);
 
 # It has begun its entry when it looks for the first row's version
 my ($holder, $writer) = map { $c->session(1) } 1, 2;

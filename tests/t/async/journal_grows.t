@@ -20,7 +20,7 @@ ok(poll_until(60, sub { $c->query(1, 'SELECT upto FROM mtm.progress WHERE node =
 
 # Node 2 changes them, and is gone before node 1 hears of it
 my $exchange = $c->worker_pid(1, 'applier');
-kill 'STOP', $exchange;
+$c->pause_appliers(1);
 $c->query(2, "UPDATE t SET v = 'older'");
 $c->stop(2);
 kill 'CONT', $exchange;

@@ -29,7 +29,7 @@ SQL
 my $exchange_of_3 = $c->worker_pid(3, 'applier');
 my $closer = $c->session(2);
 $closer->query("SELECT mtm.close_tables(0, 10000, true)");	# while it lasts, node 2 settles nothing
-kill 'STOP', $exchange_of_3;
+$c->pause_appliers(3);
 # node 1 comes last, because it would abort a statement that the others do not have yet
 $c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)") for reverse $c->nodes;
 
@@ -71,7 +71,7 @@ sub start_1
 sub write_on_1 { return ($c->try(1, "SET statement_timeout = '500ms'; INSERT INTO log VALUES ('more')"))[1]; }
 
 my @stopped = exchange_processes(2, 3);
-kill 'STOP', @stopped;
+$c->pause_appliers(2, 3);
 $c->query(1, "INSERT INTO log VALUES ('not fetched')");
 $c->kill(1);
 start_1();
@@ -82,7 +82,7 @@ $c->query(1, "COMMENT ON TABLE log IS 'something else'");
 $c->sync;
 
 # A real statement's number is in commit, so no horizon passes it.  Here the others hear nothing more
-kill 'STOP', @stopped;
+$c->pause_appliers(2, 3);
 
 # The exchange process reads the table while the statement is being stored, and not afterwards
 $version = $c->query(1, 'SELECT (mtm.journal_position() / 16 + 2) * 16');

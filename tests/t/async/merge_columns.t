@@ -22,7 +22,7 @@ sub apart
 	my (@steps) = @_;
 	$c->sync;
 	my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	$c->query(splice @steps, 0, 2) while @steps;
 	kill 'CONT', @exchange;
 	return;
@@ -214,7 +214,7 @@ $c->sync;
 
 # Node 2 has merged node 3's changes when it crashes, and gets the older ones of node 4 afterwards
 my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $four->query($_) for "UPDATE t SET a = 40, b = 'four'", upsert(12, 1000);
 $four->close;
 $fourth->stop;

@@ -56,7 +56,7 @@ sub rows_are
 sub apart
 {
 	my ($first, $second) = @_;
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	$one->query("BEGIN; $first; COMMIT");
 	$two->query("BEGIN; $second; COMMIT");
 	kill 'CONT', @exchange;
@@ -74,7 +74,7 @@ $one->query($_) for 'SET session_replication_role = replica', 'INSERT INTO child
 rows_are('|{{1,7},{2,2}}', 'rows that are loaded with session_replication_role = replica');
 
 begin_with($parent, child('ON DELETE CASCADE'));
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query($_) for 'DELETE FROM parent', 'SET session_replication_role = replica', 'INSERT INTO child VALUES (1, 0, 1)', 'RESET session_replication_role';
 kill 'CONT', @exchange;
 rows_are('|{{1,1}}', 'also when they are merged together with a deletion that was checked');
@@ -262,7 +262,7 @@ rows_are('{2}|', 'a default that is another one each time, and never there');
 
 begin_with($parent, 'CREATE TABLE middle (id int PRIMARY KEY, p int REFERENCES parent ON DELETE CASCADE) PARTITION BY RANGE (id)',
 	'CREATE TABLE part (p int, id int NOT NULL)', 'ALTER TABLE middle ATTACH PARTITION part DEFAULT', child('ON DELETE CASCADE') =~ s/parent/part/r);
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query($delete);
 $two->query('INSERT INTO middle VALUES (7, 1); INSERT INTO child VALUES (1, 0, 7)');
 kill 'CONT', $exchange[1];
@@ -274,7 +274,7 @@ settle();
 # ---- a session inserts the row that is to come back ----
 
 begin_with($parent, child(''));
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query($_) for $delete, 'BEGIN', 'INSERT INTO parent VALUES (1, 5)';
 $two->query($refer);
 kill 'CONT', $exchange[0];
@@ -296,7 +296,7 @@ is($_->query('SELECT count(*), count(p) FROM parent LEFT JOIN child ON p = paren
 # ---- the transaction that deletes takes an hour ----
 
 begin_with($parent, child(''));
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query($_) for 'BEGIN', $delete, "SET LOCAL allow_system_table_mods = on; UPDATE mtm.deleted_rows SET deleted_at = deleted_at - interval '1 hour'", 'COMMIT';
 $two->query($refer);
 kill 'TERM', @exchange;

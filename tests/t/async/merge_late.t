@@ -27,7 +27,7 @@ $c->sync;
 sub conflict
 {
 	my ($id, @between) = @_;
-	kill 'STOP', @exchange;
+	$c->pause_appliers(1, 2);
 	$one->query("DELETE FROM parent WHERE id IN ($id, -$id)");
 	$two->query("INSERT INTO holds VALUES ($id); INSERT INTO lets_go VALUES ($id, -$id)");
 	for my $sql (@between) { $_->query($sql) for $one, $two }

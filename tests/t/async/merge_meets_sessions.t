@@ -52,7 +52,7 @@ $c->query(1, join ';', map { "CREATE TABLE $_ (id int PRIMARY KEY, u int UNIQUE,
 		map { ("after$_", "meets$_") } 0 .. $#cases);
 $c->sync;
 
-kill 'STOP', values %exchange;
+$c->pause_appliers;
 for my $i (0 .. $#cases)
 {
 	my ($remote, $local) = map { s/%/after$i/gr } @{ $cases[$i] };
@@ -80,7 +80,7 @@ for my $i (0 .. $#cases)
 }
 
 # ---- a foreign key replaces a value ----
-kill 'STOP', values %exchange;
+$c->pause_appliers;
 $c->query(1, 'DELETE FROM parent WHERE id = 7');
 $c->query(2, "INSERT INTO $_ VALUES (1, 7)") for qw(set_null set_default);
 kill 'CONT', values %exchange;
@@ -117,7 +117,7 @@ CREATE TRIGGER rest BEFORE INSERT ON slow FOR EACH ROW EXECUTE FUNCTION rest();
 ALTER TABLE slow ENABLE REPLICA TRIGGER rest;
 SQL
 $c->sync;
-kill 'STOP', $exchange{2};
+$c->pause_appliers(2);
 $c->script(1, 'DO $$ BEGIN FOR i IN 1 .. 60 LOOP INSERT INTO slow VALUES (i); COMMIT; END LOOP; END $$;');
 kill 'CONT', $exchange{2};
 $c->everywhere_is('SELECT count(*) FROM slow', '60', 'rows that take their time are merged');

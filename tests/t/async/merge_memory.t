@@ -39,7 +39,7 @@ sub stays_small
 {
 	my ($name, $sql, $beside) = @_;
 	$holder->query('BEGIN; SELECT FROM gate FOR UPDATE');
-	kill 'STOP', @exchange if $beside;
+	$c->pause_appliers if $beside;
 	$c->query(1, "$sql; INSERT INTO last VALUES (1)");
 	$c->query(2, $beside) if $beside;
 	kill 'CONT', @exchange;

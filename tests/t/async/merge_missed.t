@@ -83,7 +83,7 @@ for my $round (1 .. 4)
 	$node{1}->query("INSERT INTO p (id, u, long) SELECT 10 * i + 1, 10 * i + 1, repeat(i::text, 1000) FROM generate_series($base, $base + $#cases) i");
 	$node{1}->query("INSERT INTO parted VALUES ($round, 100)");
 	merge_on($_) for $c->nodes;
-	kill 'STOP', values %exchange;
+	$c->pause_appliers;
 	for my $case (0 .. $#cases)
 	{
 		my @steps = @{ $cases[$case][1] };

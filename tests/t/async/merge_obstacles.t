@@ -43,7 +43,7 @@ is($c->query($_, 'SELECT id, code FROM child'), '1|c1', "node $_ has the row") f
 $c->query(1, 'DELETE FROM parent WHERE id = 9');
 $c->query(1, 'ALTER TABLE parent ADD COLUMN more int');
 $c->sync;
-kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->pause_appliers;
 $c->query(1, "UPDATE parent SET code = 'other' WHERE id = 2");
 $c->query(2, "INSERT INTO child VALUES ('2', 'c2')");
 kill 'CONT', map { $merging->($_) } $c->nodes;
@@ -56,7 +56,7 @@ $c->query(1, 'INSERT INTO above VALUES (7, 1)');
 $c->query(1, 'CREATE TABLE below (id int PRIMARY KEY, tenant int NOT NULL, above int,
 	FOREIGN KEY (tenant, above) REFERENCES above ON DELETE SET NULL (above))');
 $c->sync;
-kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->pause_appliers;
 $c->query(1, 'DELETE FROM above');
 $c->query(2, 'INSERT INTO below VALUES (1, 7, 1)');
 kill 'CONT', map { $merging->($_) } $c->nodes;
@@ -65,7 +65,7 @@ $c->everywhere_is('SELECT id, tenant, above FROM below', '1|7|', 'ON DELETE SET 
 # ---- both transactions notify ----
 $c->query(1, 'INSERT INTO above VALUES (7, 2)');
 $c->sync;
-kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->pause_appliers;
 $c->query(1, 'DELETE FROM above; NOTIFY changed');
 $c->query(2, "INSERT INTO below VALUES (2, 7, 2); SELECT pg_notify('changed', 'below')");
 kill 'CONT', map { $merging->($_) } $c->nodes;
@@ -81,7 +81,7 @@ $s->close;
 # ---- a long entry arrives from two nodes ----
 $c->query(1, 'CREATE TABLE long (id int PRIMARY KEY, v text)');
 $c->sync;
-kill 'STOP', $merging->(3);
+$c->pause_appliers(3);
 $c->query(1, "INSERT INTO long SELECT g, repeat('x', 1000) FROM generate_series(1, 5000) g");
 $c->sync(1, 2);
 kill 'CONT', $merging->(3);
@@ -104,7 +104,7 @@ SQL
 $c->query(1, 'CREATE INDEX ON long (refuse(id))');
 $c->sync;
 $c->query(3, 'INSERT INTO obstacle VALUES (1)');
-kill 'STOP', $merging->(2);
+$c->pause_appliers(2);
 $c->query(1, "INSERT INTO long SELECT g, repeat('x', 1000) FROM generate_series(10001, 15000) g");
 ok(poll_until(30, sub { $c->log(3) =~ /there is an obstacle/ }), 'an entry that cannot be merged');
 my @memory;
@@ -141,7 +141,7 @@ CREATE TABLE own.down (id int PRIMARY KEY, up int REFERENCES own.up ON DELETE CA
 INSERT INTO own.up VALUES (1);
 SQL
 $c->sync;
-kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->pause_appliers;
 $c->query(1, 'TRUNCATE own.t');
 $c->query(1, 'DELETE FROM own.up');
 $c->query(2, "INSERT INTO own.t VALUES (1, 'good')");
@@ -154,7 +154,7 @@ cmp_ok($c->query(1, "SELECT count(*) FROM mtm.conflict_history WHERE nspname = '
 
 $c->query(1, "CREATE OR REPLACE FUNCTION own.who(own.mood) RETURNS json LANGUAGE sql AS 'SELECT to_json(1 / 0)'");
 $c->sync;
-kill 'STOP', map { $merging->($_) } $c->nodes;
+$c->pause_appliers;
 $c->query($_, "INSERT INTO own.t VALUES (2, 'good')") for 1, 2;
 kill 'CONT', map { $merging->($_) } $c->nodes;
 merged('a conflict of rows whose cast fails');

@@ -52,7 +52,7 @@ my @pairs = (
 $c->query(1, join ';', 'CREATE DOMAIN big AS bigint', 'CREATE TYPE pair AS (a big, b bpchar)',
 	map { "CREATE TABLE t$_ (id $pairs[$_][0] PRIMARY KEY, node int)" } 0 .. $#pairs);
 $c->sync;
-kill 'STOP', @exchange;
+$c->pause_appliers;
 for my $i (0 .. $#pairs)
 {
 	($one, $two)[ $_ - 1 ]->query("INSERT INTO t$i VALUES ('$pairs[$i][$_]', $_)") for $c->nodes;

@@ -86,7 +86,7 @@ for my $first (0, 1)
 	my @schemas = map { "s${first}_$_" } 0 .. $#cases;
 	$node[0]->query(join ';', 'BEGIN', (map { "CREATE SCHEMA $schemas[$_]; SET search_path = $schemas[$_]; $parents; $cases[$_][1]" } 0 .. $#cases), 'COMMIT');
 	merge_on($_) for 1, 0;
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	for my $i (0, 1)
 	{
 		for my $case (0 .. $#cases)

@@ -95,7 +95,7 @@ sub inserted_apart
 	my $t = 't' . $tables++;
 	$one->query("CREATE TABLE $t ($columns)");
 	settle();
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	$sessions[$_]->query("INSERT INTO $t VALUES $values[$_]") for 0 .. $#values;
 	kill 'CONT', @exchange;
 	return $t;
@@ -116,7 +116,7 @@ all_have(inserted_apart($both, '(3, 2), (1, 1)', '(1, 2)'), '(1,1)', 'what has l
 # Node 3 inserts a row that has lost on the others already, and hears of that only afterwards
 $one->query("CREATE TABLE late ($both)");
 settle();
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query('INSERT INTO late VALUES (3, 2), (1, 1)');
 $two->query('INSERT INTO late VALUES (1, 2)');
 kill 'CONT', @exchange[ 0, 1 ];

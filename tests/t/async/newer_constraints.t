@@ -18,7 +18,7 @@ sub concurrently
 {
 	my ($first, $second) = @_;
 	$c->sync;
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	$one->query($first);
 	$two->query($second);
 	kill 'CONT', @exchange;

@@ -16,7 +16,7 @@ for my $end (qw(stop kill))
 	$c->sync;
 	my $exchange = $c->worker_pid(2, 'applier');
 	my $other = $c->session(2);
-	kill 'STOP', $exchange;
+	$c->pause_appliers(2);
 	for (1 .. 3)
 	{
 		$c->$end(1);

@@ -18,7 +18,7 @@ $one->query(q{CREATE TABLE "a t" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KE
 	INSERT INTO account VALUES (1, '', 0); CREATE ROLE watcher IN ROLE pg_read_all_data});
 $c->sync;
 my $values = q{SELECT "j'", a, f, i, twice FROM "a t" WHERE id = 2};
-kill 'STOP', @exchange;
+$c->pause_appliers;
 $one->query(q{INSERT INTO "a t" OVERRIDING SYSTEM VALUE VALUES (1, 'ann'); UPDATE account SET note = 'earlier', n = n + 1});
 $two->query(q{INSERT INTO "a t" OVERRIDING SYSTEM VALUE VALUES (2, 'ann', 'null', '[3:4]={NULL,"''x"}', 0.1::float8 + 0.2, '-1 day +2 hours');
 	UPDATE account SET note = 'later', n = n + 2});

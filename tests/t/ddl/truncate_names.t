@@ -40,7 +40,7 @@ sub apart
 	my ($code) = @_;
 	$c->sync;
 	my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
-	kill 'STOP', @exchange;
+	$c->pause_appliers;
 	$code->();
 	kill 'CONT', @exchange;
 	return;
