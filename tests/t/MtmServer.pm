@@ -19,7 +19,7 @@ use IO::Socket::INET;
 use MtmLogs qw(open_logs watch_logs);
 use MtmVerdict ();
 
-our @EXPORT_OK = qw(free_ports short_tempdir run_as_server as_server_user pg_program programs_for_initdb);
+our @EXPORT_OK = qw(free_ports short_tempdir run_as_server as_server_user pg_program programs_for_initdb lock_extension_directory);
 
 my %alive;
 
@@ -101,6 +101,19 @@ sub programs_for_initdb
 		chmod 0755, "$dir/bin", "$dir/bin/initdb";
 	}
 	return "$dir/bin";
+}
+
+my $extension_lock;
+
+# For a test that installs extensions: waits until no other such test runs, and returns the directory.  CREATE
+# EXTENSION reads all control files, and fails if one of them is removed at that moment.
+sub lock_extension_directory
+{
+	my $pg_config = pg_program('pg_config');
+	my $dir = qx('$pg_config' --sharedir) =~ s{\n}{/extension}r;
+	open $extension_lock, '<', $dir or die "$dir: $!";
+	flock $extension_lock, LOCK_EX or die "$dir: $!";
+	return $dir;
 }
 
 sub as_server_user

@@ -9,11 +9,13 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use List::Util qw(max);
 use MtmCluster;
+use MtmServer qw(lock_extension_directory);
 use MtmSession;
 use MtmSmall;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+my $dir = lock_extension_directory();
 my $c = MtmCluster->new(nodes => 3, set => [ 'temp_file_limit=1MB', 'maintenance_work_mem=1MB',
 	'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=3s' ]);
 
@@ -23,7 +25,6 @@ my @files;
 sub extension
 {
 	my ($name, $script) = @_;
-	my $dir = $c->query(1, q{SELECT setting FROM pg_config WHERE name = 'SHAREDIR'}) . '/extension';
 	for ([ "$dir/$name.control", "default_version = '1'\nrelocatable = false\nschema = $name\n" ], [ "$dir/$name--1.sql", $script ])
 	{
 		my ($file, $text) = @$_;

@@ -6,10 +6,11 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
+use MtmServer qw(lock_extension_directory);
 use Test::More;
 
+my $directory = lock_extension_directory();
 my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
-my $directory = $c->query(1, q{SELECT setting FROM pg_config WHERE name = 'SHAREDIR'}) . '/extension';
 my $x = "mtm_result_$$";
 my %files;
 END { local $?; unlink keys %files; }
