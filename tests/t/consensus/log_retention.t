@@ -12,6 +12,8 @@ use Test::More;
 
 my $c = MtmCluster->new(
 	set => [ 'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=64MB', 'multimaster.large_transaction_wait=10min',
+		# the session that blocks the large transaction must not be aborted before node 3 is killed
+		'multimaster.max_apply_delay=10min',
 		# the rows are to fill the log
 		'multimaster.writeset_compression=off',
 		# with two nodes of three, a stall is no lost majority
