@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.6.0"
-#define MTM_PRODUCT_VERSION	10600
+#define MTM_VERSION			"1.7.0"
+#define MTM_PRODUCT_VERSION	10700
 
 #endif							/* VERSION_H */
