@@ -56,7 +56,7 @@ typedef struct Newcomer
 {
 	int			id;				/* 0: none yet */
 	const char *conninfo;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 	bool		added;			/* by this attempt, as a learner, or it may be */
 	bool		told;			/* its id; it may be a node by now */
 	bool		has_old_login;	/* it has yet to apply the role that conninfo names */
@@ -123,10 +123,10 @@ connect_newcomer(Newcomer *a, const MtmMemberStatus *members)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1)));
-	a->conn = mtm_remote_connect(a->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	a->conn = mtm_remote_connect(a->conninfo, &error);
 	if (a->conn == NULL && learner != 0)
 	{
-		a->conn = mtm_remote_connect(members[learner].conninfo, MTM_CONNECT_TIMEOUT_S, &ignored);
+		a->conn = mtm_remote_connect(members[learner].conninfo, &ignored);
 		a->has_old_login = a->conn != NULL;
 	}
 	if (a->conn == NULL)
@@ -216,7 +216,7 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
  * that node's backups would follow it, and silently lose all that was written since.
  */
 static void
-check_archive_differs(const char *archive, PGconn *conn, const char *who)
+check_archive_differs(const char *archive, MtmRemote *conn, const char *who)
 {
 	const char *theirs = archive ? mtm_remote_ask(conn, who, ARCHIVE_QUERY, 0, NULL) : NULL;
 
@@ -231,7 +231,7 @@ check_archive_differs(const char *archive, PGconn *conn, const char *who)
 
 /* These run in recovery or at its end, and with %r they remove older files from an archive */
 static void
-check_cleanup_differs(const Newcomer *a, PGconn *conn, const char *who)
+check_cleanup_differs(const Newcomer *a, MtmRemote *conn, const char *who)
 {
 	static const char *const settings[] = {"recovery_end_command", "archive_cleanup_command"};
 
@@ -270,7 +270,7 @@ check_source_online(const Newcomer *a, const MtmMemberStatus *members)
  * other collations it rebuilds its indexes before it serves, as after an operating system upgrade.
  */
 static void
-check_profile(const Newcomer *a, PGconn *conn, const char *who)
+check_profile(const Newcomer *a, MtmRemote *conn, const char *who)
 {
 	MtmProfile	newcomer = mtm_profile_read(a->conn, NEWCOMER);
 	MtmProfile	member = mtm_profile_read(conn, who);
@@ -300,38 +300,31 @@ check_with_members(const Newcomer *a, const MtmMemberStatus *members)
 	{
 		const MtmMemberStatus *m = &members[i];
 		const char *who = psprintf(m->referee ? "the referee" : "node %d", i);
-		PGconn	   *conn;
+		MtmRemote  *conn;
+		char	   *theirs;
 		char	   *error;
 
 		if (!mtm_member_is_online(m))
 			continue;
-		conn = mtm_remote_connect(m->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		conn = mtm_remote_connect(m->conninfo, &error);
 		if (conn == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 					 errmsg("could not connect to %s", who),
 					 errdetail("%s", error)));
-		PG_TRY();
-		{
-			char	   *theirs = mtm_remote_ask(conn, who, MTM_IDENTITY_QUERY, 0, NULL);
-
-			if (strcmp(theirs, identity) == 0)
-				ereport(ERROR,
-						(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-						 errmsg("the connection string leads to %s", who)));
-			if (i == mtm_my_id())
-				check_profile(a, conn, who);
-			check_archive_differs(archive, conn, who);
-			check_cleanup_differs(a, conn, who);
-			mtm_member_check_reach(conn, who, m->referee ? "referee" : "mtm", a->conninfo,
-								   NEWCOMER, identity);
-			mtm_member_check_reach(a->conn, NEWCOMER, "mtm", m->conninfo, who, theirs);
-		}
-		PG_FINALLY();
-		{
-			PQfinish(conn);
-		}
-		PG_END_TRY();
+		theirs = mtm_remote_ask(conn, who, MTM_IDENTITY_QUERY, 0, NULL);
+		if (strcmp(theirs, identity) == 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("the connection string leads to %s", who)));
+		if (i == mtm_my_id())
+			check_profile(a, conn, who);
+		check_archive_differs(archive, conn, who);
+		check_cleanup_differs(a, conn, who);
+		mtm_member_check_reach(conn, who, m->referee ? "referee" : "mtm", a->conninfo,
+							   NEWCOMER, identity);
+		mtm_member_check_reach(a->conn, NEWCOMER, "mtm", m->conninfo, who, theirs);
+		mtm_remote_close(conn);
 	}
 }
 
@@ -447,22 +440,13 @@ static bool
 has_replayed_more(Newcomer *a)
 {
 	const char *before = a->replayed;
+	char	   *error;
 
-	if (!PQconsumeInput(a->conn))
-		a->replayed = NULL;
-	while (PQstatus(a->conn) == CONNECTION_OK && !PQisBusy(a->conn))
-	{
-		PGresult   *res = PQgetResult(a->conn);
-
-		if (res == NULL)
-		{
-			(void) PQsendQuery(a->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() WHERE pg_catalog.pg_is_in_recovery()");
-			break;
-		}
-		if (PQresultStatus(res) == PGRES_TUPLES_OK)
-			a->replayed = PQntuples(res) == 1 ? pstrdup(PQgetvalue(res, 0, 0)) : NULL;
-		PQclear(res);
-	}
+	if (mtm_remote_is_busy(a->conn))
+		return false;
+	a->replayed = PQtransactionStatus(mtm_remote_conn(a->conn)) == PQTRANS_ACTIVE ? mtm_remote_answer(a->conn, &error) : NULL;
+	mtm_remote_send(a->conn, "SELECT pg_catalog.pg_last_wal_replay_lsn() WHERE pg_catalog.pg_is_in_recovery()",
+					0, NULL, NULL, NULL, &error);
 	return a->replayed != NULL && (before == NULL || strcmp(before, a->replayed) != 0);
 }
 
@@ -536,7 +520,7 @@ end_attempt(int code, Datum arg)
 {
 	Newcomer   *a = (Newcomer *) DatumGetPointer(arg);
 
-	PQfinish(a->conn);
+	mtm_remote_close(a->conn);
 	a->conn = NULL;
 	if (a->told)
 		ereport(WARNING,
@@ -597,7 +581,7 @@ mtm_add_node(PG_FUNCTION_ARGS)
 		mtm_member_wait_for_kind(a->id, RAFT_VOTER);
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(end_attempt, PointerGetDatum(a));
-	PQfinish(a->conn);
+	mtm_remote_close(a->conn);
 	PG_RETURN_INT32(a->id);
 }
 

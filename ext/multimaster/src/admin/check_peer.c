@@ -8,7 +8,6 @@
 #include "postgres.h"
 
 #include "fmgr.h"
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
@@ -26,17 +25,17 @@ mtm_check_peer(PG_FUNCTION_ARGS)
 {
 	char	   *error;
 	char	   *identity = NULL;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	if (!superuser())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to check a peer")));
-	conn = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), MTM_CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), &error);
 	if (conn != NULL)
 	{
 		identity = mtm_remote_query(conn, MTM_IDENTITY_QUERY, 0, NULL, &error);
-		PQfinish(conn);
+		mtm_remote_close(conn);
 	}
 	if (identity == NULL)
 		identity = psprintf("connection failed: %s", error ? error : "no answer");
@@ -45,7 +44,7 @@ mtm_check_peer(PG_FUNCTION_ARGS)
 
 /* It will be late when the nodes notice */
 static void
-warn_of_end(PGconn *conn, const char *who)
+warn_of_end(MtmRemote *conn, const char *who)
 {
 	char	   *error;
 	char	   *role = mtm_remote_query(conn,
@@ -65,7 +64,7 @@ mtm_check_leads_to(int node, bool referee, const char *conninfo)
 	const char *who = psprintf(referee ? "the referee" : "node %d", node);
 	char	   *error;
 	char	   *found;
-	PGconn	   *conn = mtm_remote_connect(conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	MtmRemote  *conn = mtm_remote_connect(conninfo, &error);
 
 	if (conn == NULL)
 		ereport(ERROR,
@@ -73,18 +72,11 @@ mtm_check_leads_to(int node, bool referee, const char *conninfo)
 				 errmsg("could not connect to %s", who),
 				 errdetail("%s", error),
 				 errhint("Check the connection string, that the server is running, and its pg_hba.conf.")));
-	PG_TRY();
-	{
-		found = mtm_remote_ask(conn, who, referee ?
-							   "SELECT node_id || ' ' || cluster_id FROM referee.status()" :
-							   "SELECT my_node_id || ' ' || cluster_id FROM mtm.status()", 0, NULL);
-		warn_of_end(conn, who);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	found = mtm_remote_ask(conn, who, referee ?
+						   "SELECT node_id || ' ' || cluster_id FROM referee.status()" :
+						   "SELECT my_node_id || ' ' || cluster_id FROM mtm.status()", 0, NULL);
+	warn_of_end(conn, who);
+	mtm_remote_close(conn);
 	if (found == NULL || strcmp(found, psprintf("%d %s", node, mtm_shared->cluster_uuid)) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

@@ -52,7 +52,7 @@ drop_default_privileges(void)
 }
 
 static void
-create_definitions(PGconn *source, const char *script)
+create_definitions(MtmRemote *source, const char *script)
 {
 	const char *setting = strstr(script, "\nSET standard_conforming_strings = ");
 	ListCell   *lc;
@@ -99,7 +99,7 @@ check_partition_keys(void)
 }
 
 static bool
-load(PGconn *source, const char *snapshot, const char *script)
+load(MtmRemote *source, const char *snapshot, const char *script)
 {
 	static const char settings[] =
 	"SELECT set_config(name, value, true) FROM (VALUES ('search_path', 'pg_catalog'), ('DateStyle', 'ISO'),"
@@ -129,30 +129,23 @@ Datum
 mtm_load_copy(PG_FUNCTION_ARGS)
 {
 	char	   *error;
-	PGconn	   *source = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), MTM_CONNECT_TIMEOUT_S, &error);
-	volatile bool loaded = false;
+	MtmRemote  *source = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), &error);
+	bool		loaded;
 
 	if (source == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to the cluster: %s", error)));
-	PG_TRY();
-	{
-		if (SPI_connect() != SPI_OK_CONNECT)
-			elog(ERROR, "SPI_connect failed");
-		loaded = load(source, text_to_cstring(PG_GETARG_TEXT_PP(1)), text_to_cstring(PG_GETARG_TEXT_PP(2)));
-		SPI_finish();
-	}
-	PG_FINALLY();
-	{
-		PQfinish(source);
-	}
-	PG_END_TRY();
+	if (SPI_connect() != SPI_OK_CONNECT)
+		elog(ERROR, "SPI_connect failed");
+	loaded = load(source, text_to_cstring(PG_GETARG_TEXT_PP(1)), text_to_cstring(PG_GETARG_TEXT_PP(2)));
+	SPI_finish();
+	mtm_remote_close(source);
 	PG_RETURN_BOOL(loaded);
 }
 
 bool
-mtm_copy_database(PGconn *target, const char *source, const char *snapshot, const char *script)
+mtm_copy_database(MtmRemote *target, const char *source, const char *snapshot, const char *script)
 {
 	/* a temporary function works with every version of the extension, and nobody else can call it */
 	static const char declaration[] =
@@ -163,7 +156,7 @@ mtm_copy_database(PGconn *target, const char *source, const char *snapshot, cons
 	char	   *loaded;
 	char	   *error;
 
-	Assert(PQtransactionStatus(target) == PQTRANS_INTRANS);
+	Assert(PQtransactionStatus(mtm_remote_conn(target)) == PQTRANS_INTRANS);
 	/* the session must stop if the join is canceled */
 	(void) mtm_remote_ask(target, who, "SET LOCAL client_connection_check_interval = 100", 0, NULL);
 	(void) mtm_remote_ask(target, who, mtm_remote_ask(target, who, declaration, 0, NULL), 0, NULL);

@@ -49,7 +49,7 @@ static const char plan[] =
 " ) s (step, place, command) WHERE (" ORDER ") <> $2::text[] ORDER BY step, place";
 
 void
-mtm_copy_column_order(PGconn *source, const char *table)
+mtm_copy_column_order(MtmRemote *source, const char *table)
 {
 	Oid			types[] = {TEXTOID, TEXTOID};
 	Datum		values[] = {

@@ -40,9 +40,9 @@ check_program(const char *path)
 
 /* The parameters of an open connection include those from a service, which a service cannot refer to */
 static void
-add_service(StringInfo text, PGconn *conn)
+add_service(StringInfo text, MtmRemote *conn)
 {
-	PQconninfoOption *options = PQconninfo(conn);
+	PQconninfoOption *options = PQconninfo(mtm_remote_conn(conn));
 	const char *bad = NULL;
 
 	appendStringInfoString(text, "[source]\n");
@@ -196,7 +196,7 @@ comment_out_restrict(char *script)
 }
 
 char *
-mtm_dump_definitions(PGconn *source, const char *snapshot, char **error)
+mtm_dump_definitions(MtmRemote *source, const char *snapshot, char **error)
 {
 	File		services = OpenTemporaryFile(false);
 	File		dump = OpenTemporaryFile(false);

@@ -137,7 +137,7 @@ set_extension_owner(const PGresult *row, void *arg)
 }
 
 void
-mtm_copy_properties(PGconn *source)
+mtm_copy_properties(MtmRemote *source)
 {
 	const char *database = get_database_name(MyDatabaseId);
 	const char *params[] = {database, ""};

@@ -19,7 +19,6 @@
 #include "commands/matview.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "storage/latch.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
@@ -52,51 +51,29 @@ typedef struct Loader
 	bool		changed;
 } Loader;
 
-static PGresult *
-next_result(PGconn *source)
-{
-	CHECK_FOR_INTERRUPTS();
-	while (PQisBusy(source))
-	{
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_EXIT_ON_PM_DEATH,
-								 PQsocket(source), -1L, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		if (!PQconsumeInput(source))
-			break;
-	}
-	return PQgetResult(source);
-}
-
-static void
-report_source_error(PGconn *source)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_CONNECTION_EXCEPTION),
-			 errmsg("%s: %s", MTM_COPY_SOURCE, pchomp(PQerrorMessage(source)))));
-}
-
-/* An error leaks one row, in a session that is about to end */
 void
-mtm_copy_each_row(PGconn *source, const char *query, void (*callback) (const PGresult *row, void *arg), void *arg)
+mtm_copy_each_row(MtmRemote *source, const char *query, void (*callback) (const PGresult *row, void *arg), void *arg)
 {
 	MemoryContext outer = CurrentMemoryContext;
 	MemoryContext context = AllocSetContextCreate(outer, "multimaster copied row", ALLOCSET_DEFAULT_SIZES);
-	PGresult   *row;
+	char	   *error;
 
-	if (!PQsendQuery(source, query) || !PQsetSingleRowMode(source))
-		report_source_error(source);
-	while ((row = next_result(source)) != NULL)
+	mtm_remote_send(source, query, 0, NULL, NULL, NULL, &error);
+	if (error == NULL && !PQsetSingleRowMode(mtm_remote_conn(source)))
+		elog(ERROR, "could not select single-row mode");
+	while (mtm_remote_next(source, &error))
 	{
+		CHECK_FOR_INTERRUPTS();
 		MemoryContextSwitchTo(context);
-		if (PQresultStatus(row) == PGRES_SINGLE_TUPLE)
-			callback(row, arg);
-		else if (PQresultStatus(row) != PGRES_TUPLES_OK)
-			report_source_error(source);
-		PQclear(row);
+		if (PQresultStatus(mtm_remote_result(source)) == PGRES_SINGLE_TUPLE)
+			callback(mtm_remote_result(source), arg);
 		MemoryContextSwitchTo(outer);
 		MemoryContextReset(context);
 	}
+	if (error != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_EXCEPTION),
+				 errmsg("%s: %s", MTM_COPY_SOURCE, error)));
 	MemoryContextDelete(context);
 }
 
@@ -107,7 +84,7 @@ execute_row(const PGresult *row, void *arg)
 }
 
 void
-mtm_copy_by_statements(PGconn *source, const char *query)
+mtm_copy_by_statements(MtmRemote *source, const char *query)
 {
 	mtm_copy_each_row(source, query, execute_row, NULL);
 }
@@ -122,7 +99,7 @@ append_name(const PGresult *row, void *arg)
 }
 
 bool
-mtm_copy_lock_relations(PGconn *source, List **names)
+mtm_copy_lock_relations(MtmRemote *source, List **names)
 {
 	/* the functions see the current catalogs, and the scans those of the snapshot */
 	static const char changed[] =
@@ -228,7 +205,7 @@ store_row(const PGresult *row, void *arg)
 
 /* Returns the indexes that need a rebuild */
 static List *
-copy_table(PGconn *source, Oid relid, const char *name)
+copy_table(MtmRemote *source, Oid relid, const char *name)
 {
 	Relation	table = table_open(relid, AccessExclusiveLock);
 	TupleDesc	desc = RelationGetDescr(table);
@@ -286,7 +263,7 @@ copy_table(PGconn *source, Oid relid, const char *name)
 }
 
 void
-mtm_copy_relations(PGconn *source, List *names)
+mtm_copy_relations(MtmRemote *source, List *names)
 {
 	List	   *indexes = NIL;
 	ListCell   *lc;
@@ -331,7 +308,7 @@ create_large_object(const PGresult *row, void *arg)
 
 /* Page by page, which preserves holes and needs little memory */
 void
-mtm_copy_large_objects(PGconn *source)
+mtm_copy_large_objects(MtmRemote *source)
 {
 	mtm_copy_each_row(source, "SELECT oid, pg_get_userbyid(lomowner) FROM pg_largeobject_metadata", create_large_object, NULL);
 	mtm_copy_by_statements(source, "SELECT format('INSERT INTO pg_largeobject VALUES (%s, %s, %L)', loid, pageno, data) FROM pg_largeobject");

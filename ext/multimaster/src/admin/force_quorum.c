@@ -27,7 +27,6 @@
 #include <errno.h>
 
 #include "fmgr.h"
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/builtins.h"
@@ -38,7 +37,7 @@
 #include "../turn/turn.h"
 #include "member_change.h"
 
-#define ANSWER_LIMIT		"SET statement_timeout = '10s'"
+#define ANSWER_TIMEOUT_S	10
 #define ONLINE_TIMEOUT_S	60
 #define CHANGE_TIMEOUT_S	30
 #define DECIDED_TIMEOUT_S	10
@@ -137,13 +136,13 @@ refused_everywhere(const char *error)
 }
 
 static void
-ask_member(const MtmMemberStatus *m, PGconn *conn, Found *f)
+ask_member(const MtmMemberStatus *m, MtmRemote *conn, Found *f)
 {
 	char	   *error;
 	char	   *state;
 
 	f->what = FOUND_UNCLEAR;
-	(void) mtm_remote_query(conn, ANSWER_LIMIT, 0, NULL, &error);
+	mtm_remote_set_timeout(conn, ANSWER_TIMEOUT_S);
 	state = mtm_remote_query(conn, psprintf("SELECT status || ' in cluster ' || cluster_id FROM %s.status()",
 											m->referee ? "referee" : "mtm"), 0, NULL, &error);
 	f->detail = error ? psprintf("It answers: %s", error) : state ? psprintf("It is %s.", state) :
@@ -168,7 +167,7 @@ static void
 look_at_member(const MtmMemberStatus *m, Found *f)
 {
 	char	   *error;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	if (m->id == mtm_my_id())
 	{
@@ -176,22 +175,15 @@ look_at_member(const MtmMemberStatus *m, Found *f)
 		get_log_end(&f->term, &f->last);
 		return;
 	}
-	conn = mtm_remote_connect(m->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_connect(m->conninfo, &error);
 	if (conn == NULL)
 	{
 		f->what = refused_everywhere(error) ? FOUND_GONE : FOUND_UNCLEAR;
 		f->detail = error;
 		return;
 	}
-	PG_TRY();
-	{
-		ask_member(m, conn, f);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	ask_member(m, conn, f);
+	mtm_remote_close(conn);
 }
 
 static void
@@ -351,26 +343,18 @@ take_along(const MtmMemberStatus *m, const char *uuid, const char *former)
 	/* by this string mtm.add_node() will know it */
 	const char *conninfo = mtm_conninfo_completed(m->conninfo, m->conninfo);
 	MtmMemberBase base;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 	char	   *error;
 
 	mtm_member_change(m->id, "newcomer", conninfo, CHANGE_TIMEOUT_S, &base);
-	conn = mtm_remote_connect(m->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_connect(m->conninfo, &error);
 	if (conn == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
 				 errmsg("could not connect to %s: %s", who, error)));
-	PG_TRY();
-	{
-		const char *params[5] = {former, uuid, base.config, base.index, base.term};
-
-		(void) mtm_remote_ask(conn, who, "SELECT mtm.node_follow($1, $2, $3::bytea, $4::bigint, $5::bigint)", 5, params);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	(void) mtm_remote_ask(conn, who, "SELECT mtm.node_follow($1, $2, $3::bytea, $4::bigint, $5::bigint)", 5,
+						  (const char *[]) {former, uuid, base.config, base.index, base.term});
+	mtm_remote_close(conn);
 	/* it is a learner with a database, as after an interrupted mtm.add_node() */
 	(void) DirectFunctionCall1(mtm_add_node, CStringGetTextDatum(conninfo));
 }

@@ -64,7 +64,7 @@ typedef struct Peer
 {
 	int			id;
 	const char *conninfo;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 	char	   *identity;		/* system identifier and start time: tells servers apart */
 	bool		created_extension;
 	bool		created_node;
@@ -191,11 +191,11 @@ undo_attempt(int code, Datum arg)
 
 		if (p->conn == NULL)
 			continue;
-		if (PQtransactionStatus(p->conn) == PQTRANS_ACTIVE)
+		if (PQtransactionStatus(mtm_remote_conn(p->conn)) == PQTRANS_ACTIVE)
 		{
 			/* we were interrupted in the middle of a question */
-			PQfinish(p->conn);
-			p->conn = mtm_remote_connect(p->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+			mtm_remote_close(p->conn);
+			p->conn = mtm_remote_connect(p->conninfo, &error);
 			if (p->conn == NULL)
 			{
 				if (p->created_node || p->created_extension)
@@ -220,7 +220,7 @@ undo_attempt(int code, Datum arg)
 				ereport(WARNING,
 						(errmsg("node %d could not be cleaned up: %s", p->id, error)));
 		}
-		PQfinish(p->conn);
+		mtm_remote_close(p->conn);
 		p->conn = NULL;
 	}
 	/* unless it still is one: node_forget() has failed */
@@ -325,7 +325,7 @@ examine_peers(Attempt *a)
 		char	   *error;
 		char	   *report;
 
-		p->conn = mtm_remote_connect(p->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		p->conn = mtm_remote_connect(p->conninfo, &error);
 		if (p->conn == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
@@ -444,7 +444,7 @@ close_database(Attempt *a)
 	/* in a transaction of its own: the next one may write nothing */
 	(void) ask(self, "SELECT pg_catalog.pg_replication_origin_create('" MTM_ORIGIN_NAME "')"
 			   " WHERE pg_catalog.pg_replication_origin_oid('" MTM_ORIGIN_NAME "') IS NULL", 0, NULL);
-	PQfinish(self->conn);
+	mtm_remote_close(self->conn);
 	self->conn = NULL;
 
 	a->closed = true;
@@ -456,7 +456,7 @@ close_database(Attempt *a)
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("could not terminate %d sessions of this database", backends),
 				 errhint("See pg_stat_activity.  Nothing was changed.")));
-	self->conn = mtm_remote_connect(self->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	self->conn = mtm_remote_connect(self->conninfo, &error);
 	if (self->conn == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),

@@ -59,9 +59,9 @@ typedef struct Joining
 	const char *name;
 	const char *conninfo;		/* of this server */
 	const char *group;			/* the cluster's name, as the caller knows it; or NULL */
-	PGconn	   *self;
-	PGconn	   *member;			/* mtm.add_member() and its like */
-	PGconn	   *snapshot;		/* keeps it */
+	MtmRemote  *self;
+	MtmRemote  *member;			/* mtm.add_member() and its like */
+	MtmRemote  *snapshot;		/* keeps it */
 	char	   *id;				/* number that the others know; NULL: none yet */
 	bool		created;		/* this server is a node, or may be */
 	char	   *error;			/* why it failed */
@@ -72,11 +72,11 @@ static const char put_local_node[] =
 " ON CONFLICT (is_only) DO UPDATE"
 " SET node_name = $1, conninfo = $2, group_name = coalesce($3, n.group_name), join_error = NULL";
 
-static PGconn *
+static MtmRemote *
 connect_to(const char *conninfo, const char *who)
 {
 	char	   *error;
-	PGconn	   *conn = mtm_remote_connect(conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	MtmRemote  *conn = mtm_remote_connect(conninfo, &error);
 
 	if (conn == NULL)
 		ereport(ERROR,
@@ -187,7 +187,7 @@ check_reach(const Joining *j)
 		const char *mine[1] = {j->conninfo};
 		const char *string[1] = {theirs};
 		char	   *answer;
-		PGconn	   *conn;
+		MtmRemote  *conn;
 
 		if (theirs == NULL)
 			continue;
@@ -200,15 +200,8 @@ check_reach(const Joining *j)
 					 errdetail("%s", answer ? answer : "no answer"),
 					 errhint("All nodes must reach each other.")));
 		conn = connect_to(theirs, who);
-		PG_TRY();
-		{
-			answer = mtm_remote_ask(conn, who, "SELECT mtm.check_peer($1)", 1, mine);
-		}
-		PG_FINALLY();
-		{
-			PQfinish(conn);
-		}
-		PG_END_TRY();
+		answer = mtm_remote_ask(conn, who, "SELECT mtm.check_peer($1)", 1, mine);
+		mtm_remote_close(conn);
 		if (answer == NULL || strcmp(answer, identity) != 0)
 			ereport(ERROR,
 					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
@@ -305,7 +298,7 @@ try_copy(Joining *j)
 	(void) ask_member(j, "COMMIT");
 
 	copied = copy_snapshot(j, snapshot, position);
-	PQfinish(j->snapshot);
+	mtm_remote_close(j->snapshot);
 	j->snapshot = NULL;
 	return copied ? position : NULL;
 }
@@ -356,7 +349,7 @@ create_node(Joining *j, const char *uuid, const char *position)
 /* ---- 5 ---- */
 
 /* Any of the others that is there */
-static PGconn *
+static MtmRemote *
 connect_any(void)
 {
 	MtmMember	members[MTM_MAX_NODES];
@@ -366,11 +359,11 @@ connect_any(void)
 
 	for (int i = 0; i < n; i++)
 	{
-		PGconn	   *conn;
+		MtmRemote  *conn;
 
 		if (members[i].id == mtm_shared->my_id || members[i].kind != RAFT_VOTER)
 			continue;
-		conn = mtm_remote_connect(members[i].conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		conn = mtm_remote_connect(members[i].conninfo, &error);
 		if (conn != NULL)
 			return conn;
 	}
@@ -400,7 +393,10 @@ wait_until_online(void)
 static void
 finish(void)
 {
-	PGconn	   *conn;
+	const char *who = "the cluster";
+	MtmRemote  *conn;
+	char	   *position;
+	int			node;
 
 	while (mtm_shared->my_id == 0)
 		mtm_remote_pause_ms(POLL_MS);
@@ -408,22 +404,14 @@ finish(void)
 		return;
 	mtm_journal_load();
 	conn = connect_any();
-	PG_TRY();
-	{
-		const char *who = "the cluster";
-		int			node = atoi(mtm_remote_ask(conn, who, "SELECT COALESCE(mtm.my_node_id(), 0)", 0, NULL));
-		/* an error, if it is no node that works */
-		char	   *position = mtm_remote_ask(conn, who, "SELECT mtm.journal_position()", 0, NULL);
+	node = atoi(mtm_remote_ask(conn, who, "SELECT COALESCE(mtm.my_node_id(), 0)", 0, NULL));
+	/* an error, if it is no node that works */
+	position = mtm_remote_ask(conn, who, "SELECT mtm.journal_position()", 0, NULL);
 
-		/* however long that takes; then it is only a moment's work that all wait for */
-		(void) mtm_wait_merged(node, strtoll(position, NULL, 10), -1);
-		(void) mtm_remote_ask(conn, who, psprintf("SELECT mtm.activate_member(%d)", mtm_shared->my_id), 0, NULL);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	/* however long that takes; then it is only a moment's work that all wait for */
+	(void) mtm_wait_merged(node, strtoll(position, NULL, 10), -1);
+	(void) mtm_remote_ask(conn, who, psprintf("SELECT mtm.activate_member(%d)", mtm_shared->my_id), 0, NULL);
+	mtm_remote_close(conn);
 	wait_until_online();
 }
 
@@ -435,11 +423,11 @@ keep_error(const Joining *j)
 {
 	const char *params[1] = {j->error};
 	char	   *error;
-	PGconn	   *conn = mtm_remote_connect(j->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	MtmRemote  *conn = mtm_remote_connect(j->conninfo, &error);
 
 	if (conn != NULL)
 		(void) mtm_remote_query(conn, "UPDATE mtm.local_node SET join_error = $1", 1, params, &error);
-	PQfinish(conn);
+	mtm_remote_close(conn);
 }
 
 static void
@@ -465,9 +453,9 @@ end_join(int code, Datum arg)
 	char	   *error;
 
 	/* their transactions with them */
-	PQfinish(j->snapshot);
-	PQfinish(j->member);
-	PQfinish(j->self);
+	mtm_remote_close(j->snapshot);
+	mtm_remote_close(j->member);
+	mtm_remote_close(j->self);
 	j->snapshot = j->member = j->self = NULL;
 	if (j->error != NULL)
 		keep_error(j);
@@ -481,14 +469,14 @@ end_join(int code, Datum arg)
 				 errhint("SELECT mtm.finish_join() goes on, or SELECT mtm.drop_node(%s) on another node gives it up.", j->id)));
 		return;
 	}
-	j->member = mtm_remote_connect(j->target, MTM_CONNECT_TIMEOUT_S, &error);
+	j->member = mtm_remote_connect(j->target, &error);
 	if (j->member != NULL)
 		(void) mtm_remote_query(j->member, psprintf("SELECT mtm.remove_member(%s)", j->id), 0, NULL, &error);
 	if (error != NULL)
 		ereport(WARNING,
 				(errmsg("the cluster still expects this server as node %s: %s", j->id, error),
 				 errhint("Try to join again, or SELECT mtm.drop_node(%s) on one of its nodes.", j->id)));
-	PQfinish(j->member);
+	mtm_remote_close(j->member);
 	j->member = NULL;
 }
 
@@ -574,7 +562,8 @@ mtm_start_join(PG_FUNCTION_ARGS)
 {
 	static const char query[] = "SELECT mtm.join_cluster($1, $2, $3, $4)";
 	const char *params[4];
-	PGconn	   *conn;
+	MtmRemote  *conn;
+	char	   *error;
 
 	check_local("mtm.start_join()");
 	check_no_node();
@@ -582,24 +571,16 @@ mtm_start_join(PG_FUNCTION_ARGS)
 	for (int i = 0; i < 4; i++)
 		params[i] = PG_ARGISNULL(i) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(i));
 	conn = connect_to(params[2], "this server by its own connection string");
-	PG_TRY();
-	{
-		(void) mtm_remote_ask(conn, THIS_SERVER, "SET client_connection_check_interval = 0", 0, NULL);
-		if (!PQsendQueryParams(conn, query, 4, NULL, params, NULL, NULL, 0))
-			ereport(ERROR,
-					(errcode(ERRCODE_CONNECTION_FAILURE),
-					 errmsg("could not start to join: %s", PQerrorMessage(conn))));
-		while (PQflush(conn) > 0)
-			mtm_remote_pause_ms(1);
-		/* until it has begun, or has failed */
-		while (*(volatile int *) &mtm_journal->joining == 0 && PQconsumeInput(conn) && PQisBusy(conn))
-			mtm_remote_pause_ms(1);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	(void) mtm_remote_ask(conn, THIS_SERVER, "SET client_connection_check_interval = 0", 0, NULL);
+	mtm_remote_send(conn, query, 4, params, NULL, NULL, &error);
+	if (error != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("could not start to join: %s", error)));
+	/* until it has begun, or has failed */
+	while (*(volatile int *) &mtm_journal->joining == 0 && mtm_remote_is_busy(conn))
+		mtm_remote_pause_ms(1);
+	mtm_remote_close(conn);
 	PG_RETURN_VOID();
 }
 
@@ -684,7 +665,7 @@ mtm_peer_position(PG_FUNCTION_ARGS)
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	char	   *position = NULL;
 	char	   *error;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	check_local("mtm.peer_position()");
 	mtm_members_copy(members);
@@ -694,15 +675,8 @@ mtm_peer_position(PG_FUNCTION_ARGS)
 				 errmsg("there is not a node %d", node),
 				 errhint("See mtm.members.")));
 	conn = connect_to(members[node].conninfo, psprintf("node %d", node));
-	PG_TRY();
-	{
-		position = mtm_remote_query(conn, "SELECT mtm.journal_position()", 0, NULL, &error);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	position = mtm_remote_query(conn, "SELECT mtm.journal_position()", 0, NULL, &error);
+	mtm_remote_close(conn);
 	if (position == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_EXCEPTION),

@@ -121,7 +121,7 @@ mtm_member_free_id(bool referee, const char *conninfo)
 }
 
 void
-mtm_member_check_reach(PGconn *from, const char *who, const char *schema, const char *conninfo,
+mtm_member_check_reach(MtmRemote *from, const char *who, const char *schema, const char *conninfo,
 					   const char *to_whom, const char *identity)
 {
 	const char *params[1] = {conninfo};
@@ -144,7 +144,7 @@ mtm_member_check_reach(PGconn *from, const char *who, const char *schema, const 
 typedef struct Leader
 {
 	int			id;				/* 0: none */
-	PGconn	   *conn;
+	MtmRemote  *conn;
 } Leader;
 
 /*
@@ -176,11 +176,11 @@ ask_leader(Leader *leader, int id, const char *kind, const char *conninfo, bool 
 
 		return strcmp(answer, "busy") == 0 ? NULL : answer;
 	}
-	if (leader->conn == NULL || leader->id != now.id || PQstatus(leader->conn) != CONNECTION_OK)
+	if (mtm_remote_conn(leader->conn) == NULL || leader->id != now.id)
 	{
-		PQfinish(leader->conn);
+		mtm_remote_close(leader->conn);
 		leader->id = now.id;
-		leader->conn = mtm_remote_connect(now.conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		leader->conn = mtm_remote_connect(now.conninfo, &error);
 	}
 	if (leader->conn != NULL)
 		return quiet ? mtm_remote_query(leader->conn, query, 3, params, &error) :
@@ -252,19 +252,11 @@ void
 mtm_member_change(int id, const char *kind, const char *conninfo, int timeout_s, MtmMemberBase *base)
 {
 	Leader		leader = {0};
+	char	   *answer = ask_until_done(&leader, id, kind, conninfo, timeout_s);
 
-	PG_TRY();
-	{
-		char	   *answer = ask_until_done(&leader, id, kind, conninfo, timeout_s);
-
-		if (base != NULL)
-			read_base(answer, base);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(leader.conn);
-	}
-	PG_END_TRY();
+	if (base != NULL)
+		read_base(answer, base);
+	mtm_remote_close(leader.conn);
 }
 
 bool
@@ -277,7 +269,7 @@ mtm_member_try_change(int id, const char *kind, const char *conninfo, int timeou
 	while (!(done = ask_leader(&leader, id, kind, conninfo, true) != NULL) &&
 		   mtm_steady_time() < deadline)
 		pg_usleep(POLL_MS * 1000L);
-	PQfinish(leader.conn);
+	mtm_remote_close(leader.conn);
 	return done;
 }
 

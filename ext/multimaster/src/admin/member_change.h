@@ -19,7 +19,7 @@ extern void mtm_needs_log(const char *function, const char *hint);
 extern int	mtm_member_free_id(bool referee, const char *conninfo);
 /* ERROR unless conninfo leads to the server with that identity, seen from another one
  * whose extension has that schema */
-extern void mtm_member_check_reach(struct pg_conn *from, const char *who, const char *schema,
+extern void mtm_member_check_reach(MtmRemote *from, const char *who, const char *schema,
 								   const char *conninfo, const char *to_whom, const char *identity);
 
 /* Where a new member's log begins, as texts for node_create() and node_join() */

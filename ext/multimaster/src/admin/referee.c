@@ -53,7 +53,7 @@ typedef struct Act
 	char		uuid[40];
 	int			id;				/* of the referee */
 	const char *conninfo;
-	PGconn	   *conn;			/* to it; NULL: none */
+	MtmRemote  *conn;			/* to it; NULL: none */
 	bool		created_extension;
 	bool		created_node;
 	bool		added;			/* as a learner or more */
@@ -62,7 +62,7 @@ typedef struct Act
 	{
 		int			id;
 		char		who[16];
-		PGconn	   *conn;
+		MtmRemote  *conn;
 	}			node[DATA_NODES];
 } Act;
 
@@ -78,18 +78,18 @@ mtm_referee_check_count(int n_nodes)
 				 errhint("Clear multimaster.referee_connstring in postgresql.conf and reload: three or more nodes do not need a referee.  If one of three nodes is lost, remove it with mtm.drop_node().")));
 }
 
-static PGconn *
+static MtmRemote *
 connect_referee(const char *conninfo)
 {
 	char	   *error;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	if (strlen(conninfo) >= MTM_CONNINFO_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("connection string of the referee is longer than %d bytes",
 						MTM_CONNINFO_MAX - 1)));
-	conn = mtm_remote_connect(conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_connect(conninfo, &error);
 	if (conn == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
@@ -100,7 +100,7 @@ connect_referee(const char *conninfo)
 }
 
 static bool
-is_true(PGconn *conn, const char *condition)
+is_true(MtmRemote *conn, const char *condition)
 {
 	char	   *query = psprintf("SELECT (%s)::int", condition);
 
@@ -108,7 +108,7 @@ is_true(PGconn *conn, const char *condition)
 }
 
 static void
-check_referee(PGconn *conn)
+check_referee(MtmRemote *conn)
 {
 	char	   *cluster;
 
@@ -153,17 +153,10 @@ check_referee(PGconn *conn)
 void
 mtm_referee_examine(const char *conninfo)
 {
-	PGconn	   *conn = connect_referee(conninfo);
+	MtmRemote  *conn = connect_referee(conninfo);
 
-	PG_TRY();
-	{
-		check_referee(conn);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	check_referee(conn);
+	mtm_remote_close(conn);
 }
 
 /* Connect to both nodes, which must be online; find the referee, 0: none */
@@ -207,7 +200,7 @@ begin_act(Act *a)
 		}
 		a->node[n].id = i;
 		snprintf(a->node[n].who, sizeof(a->node[n].who), "node %d", i);
-		a->node[n].conn = mtm_remote_connect(members[i].conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		a->node[n].conn = mtm_remote_connect(members[i].conninfo, &error);
 		if (a->node[n].conn == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
@@ -234,10 +227,10 @@ end_act(int code, Datum arg)
 				 errhint("SELECT mtm.drop_referee().")));
 	if (!a->succeeded && a->conn != NULL && (a->created_node || a->created_extension))
 	{
-		if (PQtransactionStatus(a->conn) != PQTRANS_IDLE)
+		if (PQtransactionStatus(mtm_remote_conn(a->conn)) != PQTRANS_IDLE)
 		{
-			PQfinish(a->conn);
-			a->conn = mtm_remote_connect(a->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+			mtm_remote_close(a->conn);
+			a->conn = mtm_remote_connect(a->conninfo, &error);
 		}
 		if (a->conn != NULL && a->created_node)
 			(void) mtm_remote_query(a->conn, "SELECT referee.node_forget($1)", 1, params, &error);
@@ -249,8 +242,8 @@ end_act(int code, Datum arg)
 					 errhint("On that server: SELECT referee.node_forget('%s');", a->uuid)));
 	}
 	for (i = 0; i < DATA_NODES; i++)
-		PQfinish(a->node[i].conn);
-	PQfinish(a->conn);
+		mtm_remote_close(a->node[i].conn);
+	mtm_remote_close(a->conn);
 }
 
 static void
@@ -363,7 +356,7 @@ mtm_drop_referee(PG_FUNCTION_ARGS)
 		mtm_member_wait_for_kind(a->id, 0);
 
 		/* it need not be there any more */
-		a->conn = mtm_remote_connect(a->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+		a->conn = mtm_remote_connect(a->conninfo, &error);
 		if (a->conn != NULL)
 			(void) mtm_remote_query(a->conn, "SELECT referee.node_forget($1)", 1, params, &error);
 		if (error)

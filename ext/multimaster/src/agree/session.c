@@ -40,7 +40,7 @@
 #include "../peer/peer.h"
 #include "agree_private.h"
 
-#define CONNECT_TIMEOUT_S	5
+#define REMOVAL_TIMEOUT_S	5
 #define RECHECK_MS			10
 /* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
 #define MIN_DELIVERY_MS		5000
@@ -50,7 +50,7 @@
 static int	ddl_timeout;		/* ms */
 
 /* The sessions to all members, this one included; by id */
-static PGconn *conn[MTM_MAX_NODES + 1];
+static MtmRemote *conn[MTM_MAX_NODES + 1];
 static bool closed = false;
 static SubTransactionId closed_in;	/* A1; valid while closed */
 static bool may_happen = false; /* A2 */
@@ -65,13 +65,18 @@ static Oid	last_written = InvalidOid;
 /* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
 static uint32 lost_nodes = 0;
 
+static MtmRemote *
+open_session(const MtmMember *member, char **error)
+{
+	return mtm_remote_open((MtmRemoteOptions) {.conninfo = member->conninfo,.context = TopMemoryContext}, error);
+}
+
 static void
 end_sessions(void)
 {
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		if (conn[i] != NULL)
-			PQfinish(conn[i]);
+		mtm_remote_close(conn[i]);
 		conn[i] = NULL;
 	}
 	closed = may_happen = confined = drained = false;
@@ -105,7 +110,7 @@ fail(int id, const char *what, const char *why)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("cannot execute DDL: node %d %s", id, what),
 			 errdetail("%s", why),
-			 PQstatus(conn[id]) == CONNECTION_OK ? errhint("Fix the cause on that node, and retry the statement.") :
+			 mtm_remote_conn(conn[id]) != NULL ? errhint("Fix the cause on that node, and retry the statement.") :
 			 errhint("DDL needs all nodes of an asynchronous cluster.  Retry the statement when the node is back, or remove the node with mtm.part_node().")));
 }
 
@@ -176,7 +181,7 @@ wait_for_removals_known_to(int id)
 	char	   *error;
 	const char *count = mtm_remote_query(conn[id], "SELECT pg_catalog.count(*) FROM mtm.members WHERE state = 'parted'",
 										 0, NULL, &error);
-	TimestampTz deadline = mtm_remote_deadline_in(CONNECT_TIMEOUT_S);
+	TimestampTz deadline = mtm_remote_deadline_in(REMOVAL_TIMEOUT_S);
 
 	while (count != NULL && pg_popcount32(parted_nodes()) < atoi(count) && mtm_steady_time() < deadline)
 		mtm_remote_pause_ms(10);
@@ -193,7 +198,7 @@ connect_members(const MtmMember *members, int n)
 	{
 		int			id = members[i].id;
 
-		conn[id] = mtm_remote_connect(members[i].conninfo, CONNECT_TIMEOUT_S, &errors[i]);
+		conn[id] = open_session(&members[i], &errors[i]);
 		if (conn[id] != NULL && id != mtm_shared->my_id)
 			wait_for_removals_known_to(id);
 	}
@@ -316,7 +321,7 @@ excuse_set_back(void)
 			ask(i, "SELECT 1 FROM mtm.status() WHERE status = 'disabled' AND pg_catalog.strpos(status_text, $1) > 0",
 				1, params) == NULL)
 			continue;
-		PQfinish(conn[i]);
+		mtm_remote_close(conn[i]);
 		conn[i] = NULL;
 		excused |= MTM_RETIRED_NODE(i);
 	}
@@ -504,7 +509,7 @@ exchange_changes_of(int lost)
 	char	   *error;
 
 	for (int i = 0; i < n; i++)
-		conn[members[i].id] = mtm_remote_connect(members[i].conninfo, CONNECT_TIMEOUT_S, &error);
+		conn[members[i].id] = open_session(&members[i], &error);
 	(void) excuse_set_back();
 	params[1] = psprintf(INT64_FORMAT, newest_of_lost(lost));
 	for (int i = 0; i < n; i++)

@@ -16,15 +16,13 @@
 #include "postgres.h"
 
 #include "fmgr.h"
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
-#include "pgstat.h"
-#include "storage/latch.h"
 #include "storage/lock.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
@@ -38,13 +36,11 @@ PG_FUNCTION_INFO_V1(mtm_hold_maintenance);
 PG_FUNCTION_INFO_V1(mtm_queue_statement);
 PG_FUNCTION_INFO_V1(mtm_cancel_build);
 
-#define CONNECT_TIMEOUT_S	5
 #define ASK_MIN_MS			5
 #define ASK_MAX_MS			500
 #define TRY_MS				1000
-#define GONE_MS				5000
 /* for a node that is there and busy */
-#define CANCEL_MS			30000
+#define CANCEL_TIMEOUT_S	30
 /* before that it is not worth a message */
 #define TELL_MS				10000
 
@@ -55,7 +51,7 @@ struct MtmInTurn
 	TimestampTz began;
 	bool		told;			/* that it waits */
 	bool		held;			/* our own node's lock */
-	PGconn	   *conn[MTM_MAX_NODES + 1];
+	MtmRemote  *conn[MTM_MAX_NODES + 1];
 	int64		running_id;		/* 0, or what may run on the next */
 	int			running_node;
 	bool		done[MTM_MAX_NODES + 1];
@@ -72,8 +68,6 @@ nap(long ms)
 	CHECK_FOR_INTERRUPTS();
 }
 
-static char no_answer[] = "it does not answer";
-
 /* ---- the other nodes ---- */
 
 /* Other nodes with a database; a copy that no lock protects */
@@ -89,89 +83,6 @@ others(void)
 			members[node].id = 0;
 	}
 	return members;
-}
-
-static bool
-is_online(int node)
-{
-	MtmMemberStatus *members = others();
-	bool		online = members[node].id != 0 && mtm_member_is_online(&members[node]);
-
-	pfree(members);
-	return online;
-}
-
-/*
- * First column of the answer, or NULL; *error: why there is none.  A node that
- * has not been online for a while is not waited for, nor any longer than
- * limit_ms (0: no limit).
- */
-static char *
-ask(PGconn *conn, int node, const char *query, int n, const char *const *parameters,
-	long limit_ms, char **error)
-{
-	TimestampTz since = mtm_steady_time();
-	TimestampTz online_at = since;
-	PGresult   *result = NULL;
-	char	   *answer = NULL;
-	int			sent = 0;
-
-	*error = NULL;
-	for (;;)
-	{
-		if (!PQconsumeInput(conn))
-			break;
-		if (!PQisBusy(conn))
-		{
-			PGresult   *next = PQgetResult(conn);
-
-			if (next != NULL)
-			{
-				PQclear(result);
-				result = next;
-				continue;
-			}
-			/* what was left of an interrupted question is over, or ours is */
-			if (sent++ > 0)
-				break;
-			PQclear(result);
-			result = NULL;
-			if (!PQsendQueryParams(conn, query, n, NULL, parameters, NULL, NULL, 0))
-				break;
-			continue;
-		}
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT |
-								 WL_EXIT_ON_PM_DEATH, PQsocket(conn), ASK_MAX_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		if (INTERRUPTS_CAN_BE_PROCESSED() && InterruptPending)
-		{
-			PQclear(result);
-			result = NULL;
-		}
-		CHECK_FOR_INTERRUPTS();
-		if (is_online(node))
-			online_at = mtm_steady_time();
-		if (TimestampDifferenceExceeds(online_at, mtm_steady_time(), GONE_MS) ||
-			(limit_ms > 0 && TimestampDifferenceExceeds(since, mtm_steady_time(), limit_ms)))
-		{
-			PQclear(result);
-			*error = no_answer;
-			return NULL;
-		}
-	}
-	if (PQresultStatus(result) == PGRES_TUPLES_OK)
-	{
-		if (PQntuples(result) > 0 && !PQgetisnull(result, 0, 0))
-			answer = pstrdup(PQgetvalue(result, 0, 0));
-	}
-	else
-	{
-		const char *primary = result ? PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) : NULL;
-
-		*error = pstrdup(primary ? primary : PQerrorMessage(conn));
-	}
-	PQclear(result);
-	return answer;
 }
 
 /* ---- one at a time ---- */
@@ -311,18 +222,18 @@ keep_waiting(MtmInTurn *turn)
 
 /* Its turn would come, but it is not there any more: we do without it */
 static void
-hold_node(MtmInTurn *turn, int node, const char *conninfo)
+hold_node(MtmInTurn *turn, int node)
 {
 	char	   *error;
 	char	   *answer;
 
-	turn->conn[node] = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+	turn->conn[node] = mtm_remote_open((MtmRemoteOptions) {.member = node,.context = GetMemoryChunkContext(turn)}, &error);
 	while (turn->exclusive && turn->conn[node] != NULL)
 	{
-		answer = ask(turn->conn[node], node, "SELECT mtm.hold_maintenance()", 0, NULL, 0, &error);
+		answer = mtm_remote_query(turn->conn[node], "SELECT mtm.hold_maintenance()", 0, NULL, &error);
 		if (error != NULL)
 		{
-			PQfinish(turn->conn[node]);
+			mtm_remote_close(turn->conn[node]);
 			turn->conn[node] = NULL;
 		}
 		else if (answer != NULL && strcmp(answer, "t") == 0)
@@ -352,7 +263,7 @@ mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive)
 				turn->held = true;
 			}
 			else if (everywhere && members[node].id != 0 && mtm_member_is_online(&members[node]))
-				hold_node(turn, node, members[node].conninfo);
+				hold_node(turn, node);
 		}
 	}
 	PG_CATCH();
@@ -371,15 +282,15 @@ mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive)
 static void
 cancel_running(MtmInTurn *turn)
 {
-	PGconn	   *conn = turn->conn[turn->running_node];
+	MtmRemote  *conn = turn->conn[turn->running_node];
 	char		id[24];
 	const char *parameter[] = {id};
 	char	   *error;
 
 	snprintf(id, sizeof(id), INT64_FORMAT, turn->running_id);
 	HOLD_INTERRUPTS();
-	(void) ask(conn, turn->running_node, "SELECT mtm.cancel_build($1)", 1, parameter, CANCEL_MS,
-			   &error);
+	mtm_remote_set_timeout(conn, CANCEL_TIMEOUT_S);
+	(void) mtm_remote_query(conn, "SELECT mtm.cancel_build($1)", 1, parameter, &error);
 	RESUME_INTERRUPTS();
 }
 
@@ -393,7 +304,7 @@ mtm_in_turn_end(MtmInTurn *turn)
 	turn->running_id = 0;
 	for (int node = 1; node <= MTM_MAX_NODES; node++)
 	{
-		PQfinish(turn->conn[node]);
+		mtm_remote_close(turn->conn[node]);
 		turn->conn[node] = NULL;
 	}
 	if (turn->held)
@@ -471,11 +382,10 @@ ask_to_begin(MtmInTurn *turn, int node, int64 id, const char *text)
 		return false;
 	snprintf(id_text, sizeof(id_text), INT64_FORMAT, id);
 	snprintf(after, sizeof(after), UINT64_FORMAT, pg_atomic_read_u64(&mtm_turn->applied));
-	(void) ask(turn->conn[node], node, "SELECT mtm.queue_statement($1, $2, $3, $4, $5)", 5,
-			   parameters, 0, &error);
+	(void) mtm_remote_query(turn->conn[node], "SELECT mtm.queue_statement($1, $2, $3, $4, $5)", 5, parameters, &error);
 	if (error == NULL)
 		return true;
-	if (error != no_answer && PQstatus(turn->conn[node]) == CONNECTION_OK)
+	if (mtm_remote_conn(turn->conn[node]) != NULL)
 	{
 		note_failure(turn, node, error);
 		return true;
@@ -494,8 +404,7 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 	for (;;)
 	{
 		char	   *error;
-		char	   *answer = ask(turn->conn[node], node, "SELECT mtm.build_state($1)", 1, parameter, 0,
-								 &error);
+		char	   *answer = mtm_remote_query(turn->conn[node], "SELECT mtm.build_state($1)", 1, parameter, &error);
 
 		if (error != NULL)
 		{
@@ -505,7 +414,7 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 		if (answer != NULL && take_answer(turn, node, answer))
 			return;
 		if (mtm_others_have_lock_timeout())
-			mtm_others_check_lock_wait(node, ask(turn->conn[node], node, MTM_LOCK_WAIT_QUERY, 0, NULL, 0, &error));
+			mtm_others_check_lock_wait(node, mtm_remote_query(turn->conn[node], MTM_LOCK_WAIT_QUERY, 0, NULL, &error));
 		nap(ms);
 		ms = Min(ms * 2, ASK_MAX_MS);
 	}

@@ -8,7 +8,6 @@
  */
 #include "postgres.h"
 
-#include "libpq-fe.h"
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
@@ -18,7 +17,6 @@
 #include "../turn/turn.h"
 #include "concurrent_private.h"
 
-#define CONNECT_TIMEOUT_S	5
 #define ASK_MIN_MS			5
 #define ASK_MAX_MS			500
 /* After this time the user is told who is waited for */
@@ -26,7 +24,7 @@
 
 typedef struct Other
 {
-	PGconn	   *conn;
+	MtmRemote  *conn;
 	bool		ready;			/* it is in the state that is waited for */
 	bool		told;			/* the user knows that it is waited for */
 	uint64		applied;		/* its applied index then */
@@ -45,7 +43,7 @@ typedef struct Wait
 static void
 disconnect(Other *other)
 {
-	PQfinish(other->conn);
+	mtm_remote_close(other->conn);
 	other->conn = NULL;
 }
 
@@ -95,7 +93,7 @@ mtm_others_check_lock_wait(int node, const char *answer)
 }
 
 static void
-ask(const Wait *wait, int node, const char *conninfo, Other *other)
+ask(const Wait *wait, int node, Other *other)
 {
 	char	   *error;
 	char	   *answer;
@@ -103,7 +101,7 @@ ask(const Wait *wait, int node, const char *conninfo, Other *other)
 	const char *parameter[] = {id};
 
 	if (other->conn == NULL)
-		other->conn = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+		other->conn = mtm_remote_connect_member(node, &error);
 	if (other->conn == NULL)
 		return;
 	snprintf(id, sizeof(id), INT64_FORMAT, wait->id);
@@ -157,7 +155,7 @@ ask_all(Wait *wait)
 		if (!wait->everybody && !mtm_member_is_online(member))
 			continue;
 		if (mtm_member_is_online(member))
-			ask(wait, node, member->conninfo, other);
+			ask(wait, node, other);
 		if (!other->ready)
 		{
 			awaited |= UINT32_C(1) << node;

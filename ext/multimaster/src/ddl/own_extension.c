@@ -28,7 +28,6 @@
 #include "commands/defrem.h"
 #include "commands/extension.h"
 #include "executor/spi.h"
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/value.h"
@@ -45,7 +44,7 @@
 #include "ddl_private.h"
 
 #define NAME	"multimaster"
-#define CONNECT_TIMEOUT_S	5
+#define RELEASE_TIMEOUT_S	5
 #define POLL_MS				20
 
 bool
@@ -198,32 +197,25 @@ ask_releases(MtmMemberStatus *members)
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
 		MtmMemberStatus *m = &members[id];
-		PGconn	   *conn;
+		MtmRemote  *conn;
+		char	   *release;
 		char	   *error;
 
 		/* we either get a current answer or fail */
 		m->connected = true;
 		if (m->id == 0 || id == mtm_shared->my_id)
 			continue;
-		conn = mtm_remote_connect(m->conninfo, CONNECT_TIMEOUT_S, &error);
+		conn = mtm_remote_connect(m->conninfo, &error);
 		if (conn == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("cannot update extension \"%s\": node %d cannot be reached", NAME, id),
 					 errdetail_internal("%s", error),
 					 errhint("Retry the statement when it is back, or remove it with mtm.part_node().")));
-		PG_TRY();
-		{
-			char	   *release = mtm_remote_ask(conn, psprintf("node %d", id),
-												 "SELECT release FROM mtm.releases() WHERE id = mtm.my_node_id()", 0, NULL);
-
-			m->product_version = release != NULL ? mtm_release_of(release) : 0;
-		}
-		PG_FINALLY();
-		{
-			PQfinish(conn);
-		}
-		PG_END_TRY();
+		release = mtm_remote_ask(conn, psprintf("node %d", id),
+								 "SELECT release FROM mtm.releases() WHERE id = mtm.my_node_id()", 0, NULL);
+		m->product_version = release != NULL ? mtm_release_of(release) : 0;
+		mtm_remote_close(conn);
 	}
 }
 
@@ -234,7 +226,7 @@ ask_releases(MtmMemberStatus *members)
 static void
 await_releases(MtmMemberStatus *members, uint32 release)
 {
-	const TimestampTz deadline = mtm_remote_deadline_in(CONNECT_TIMEOUT_S);
+	const TimestampTz deadline = mtm_remote_deadline_in(RELEASE_TIMEOUT_S);
 
 	for (;;)
 	{
@@ -279,7 +271,7 @@ require_release_everywhere(const char *version)
 						NAME, version, id, m->product_version / 10000, m->product_version / 100 % 100),
 				 m->connected ? 0 :
 				 errdetail("That is the release it last reported.  This node has waited %d s for a connection to it.",
-						   CONNECT_TIMEOUT_S),
+						   RELEASE_TIMEOUT_S),
 				 errhint("Install release %s on that server and restart it, then retry the statement.",
 						 version)));
 	}

@@ -13,7 +13,6 @@
 #include "postgres.h"
 
 #include "commands/defrem.h"
-#include "libpq-fe.h"
 #include "nodes/value.h"
 #include "utils/builtins.h"
 
@@ -21,8 +20,6 @@
 #include "../peer/peer.h"
 #include "../turn/turn.h"
 #include "ddl_private.h"
-
-#define CONNECT_TIMEOUT_S	5
 
 typedef struct Need
 {
@@ -36,41 +33,31 @@ typedef struct Need
 } Need;
 
 static void
-check_node(int id, const char *conninfo, const Need *need)
+check_node(const MtmMemberStatus *member, const Need *need)
 {
-	char	   *error;
-	bool		found = false;
-	PGconn	   *volatile conn = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+	const char *applied[1] = {psprintf(UINT64_FORMAT, mtm_turn_applied())};
+	char	   *error = "the node is not online";
+	char	   *value = NULL;
+	MtmRemote  *conn = NULL;
 
+	if (!need->wait || mtm_shared->eventual || mtm_member_is_online(member))
+		conn = mtm_remote_connect_member(member->id, &error);
+	if (conn != NULL && need->wait)
+		(void) mtm_remote_query(conn, "SELECT mtm.wait_for($1::int8, '5 s')", 1, applied, &error);
 	if (conn != NULL)
-	{
-		PG_TRY();
-		{
-			const char *applied[1] = {psprintf(UINT64_FORMAT, mtm_turn_applied())};
-			char	   *value;
+		value = mtm_remote_query(conn, need->query, need->n_parameters, need->parameter, &error);
 
-			if (need->wait)
-				(void) mtm_remote_query(conn, "SELECT mtm.wait_for($1::int8, '5 s')", 1, applied, &error);
-			value = mtm_remote_query(conn, need->query, need->n_parameters, need->parameter, &error);
-
-			found = error == NULL && (value != NULL || need->is_command);
-		}
-		PG_FINALLY();
-		{
-			PQfinish(conn);
-		}
-		PG_END_TRY();
-		if (!found)
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("%s on node %d", need->problem, id),
-					 error ? errdetail_internal("%s", error) : 0,
-					 errhint("%s", need->hint)));
-	}
-	else
+	if (mtm_remote_conn(conn) == NULL)
 		ereport(WARNING,
-				(errmsg("could not ask node %d: %s", id, error),
+				(errmsg("could not ask node %d: %s", member->id, error),
 				 errhint("If %s there, that node will stop at this statement.", need->problem)));
+	else if (error != NULL || (value == NULL && !need->is_command))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("%s on node %d", need->problem, member->id),
+				 error ? errdetail_internal("%s", error) : 0,
+				 errhint("%s", need->hint)));
+	mtm_remote_close(conn);
 }
 
 static void
@@ -84,7 +71,7 @@ check_peers(const Need *need)
 		member = mtm_shared->member[id];
 		LWLockRelease(mtm_shared->status_lock);
 		if (member.id != 0 && id != mtm_shared->my_id && member.kind != RAFT_REFEREE)
-			check_node(id, member.conninfo, need);
+			check_node(&member, need);
 	}
 }
 

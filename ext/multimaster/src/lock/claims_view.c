@@ -10,7 +10,6 @@
 #include "postgres.h"
 
 #include "catalog/pg_authid.h"
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "storage/procarray.h"
 #include "utils/acl.h"
@@ -19,8 +18,6 @@
 
 #include "../peer/peer.h"
 #include "claims_private.h"
-
-#define CONNECT_TIMEOUT_S	2
 
 PG_FUNCTION_INFO_V1(mtm_node_locks);
 PG_FUNCTION_INFO_V1(mtm_peer_locks);
@@ -195,20 +192,13 @@ char *
 mtm_claims_ask_peer(const MtmMemberStatus *member, const char *query)
 {
 	char	   *error;
-	PGconn	   *conn = mtm_member_is_online(member) ? mtm_remote_connect(member->conninfo, CONNECT_TIMEOUT_S, &error) : NULL;
-	char	   *volatile answer = NULL;
+	MtmRemote  *conn = mtm_member_is_online(member) ? mtm_remote_connect_member(member->id, &error) : NULL;
+	char	   *answer;
 
 	if (conn == NULL)
 		return NULL;
-	PG_TRY();
-	{
-		answer = mtm_remote_query(conn, query, 0, NULL, &error);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	answer = mtm_remote_query(conn, query, 0, NULL, &error);
+	mtm_remote_close(conn);
 	return answer;
 }
 

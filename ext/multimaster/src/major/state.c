@@ -184,7 +184,7 @@ static int
 ask_version(const MtmMemberStatus *member)
 {
 	char	   *error;
-	PGconn	   *conn = mtm_remote_connect(member->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	MtmRemote  *conn = mtm_remote_connect(member->conninfo, &error);
 	int			version;
 
 	if (conn == NULL)
@@ -193,8 +193,8 @@ ask_version(const MtmMemberStatus *member)
 				 errmsg("could not determine the PostgreSQL version of node %d", member->id),
 				 errdetail_internal("%s", error),
 				 errhint("Start that node, or remove it from the cluster.")));
-	version = PQserverVersion(conn) / 10000;
-	PQfinish(conn);
+	version = PQserverVersion(mtm_remote_conn(conn)) / 10000;
+	mtm_remote_close(conn);
 	return version;
 }
 

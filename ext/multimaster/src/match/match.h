@@ -17,9 +17,9 @@
 #include "postgres.h"
 
 #include "access/xact.h"
-#include "libpq-fe.h"
 
 #include "../node/node.h"
+#include "../peer/peer.h"
 
 /* ---- profile.c ---- */
 
@@ -40,7 +40,7 @@ typedef struct MtmProfile
 	const char *facts;
 } MtmProfile;
 
-extern MtmProfile mtm_profile_read(PGconn *conn, const char *who);
+extern MtmProfile mtm_profile_read(MtmRemote *conn, const char *who);
 
 /* Raises an error if the servers differ in one of those aspects */
 extern void mtm_profile_require(MtmProfile newcomer, MtmProfile member, int aspects);

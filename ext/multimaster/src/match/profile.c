@@ -61,7 +61,7 @@ mtm_aspect_remedy(MtmAspect aspect)
 }
 
 MtmProfile
-mtm_profile_read(PGconn *conn, const char *who)
+mtm_profile_read(MtmRemote *conn, const char *who)
 {
 	const char *query;
 

@@ -9,16 +9,14 @@
 
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
-#include "pgstat.h"
-#include "storage/latch.h"
 #include "utils/snapmgr.h"
 
 #include "../major/major.h"
 #include "../peer/peer.h"
 #include "match_private.h"
 
-#define ANSWER_MS	10000
-#define MAX_LAG_US	USECS_PER_SEC
+#define ANSWER_TIMEOUT_S	10
+#define MAX_LAG_US			USECS_PER_SEC
 
 /* The collations that deviate on a node, and how; "" if none does */
 #define DEVIATION_QUERY \
@@ -56,48 +54,22 @@ add_mismatch(MtmSurvey *survey, int node, bool certain, const char *problem, con
 	survey->mismatches = lappend(survey->mismatches, mismatch);
 }
 
-/* Returns NULL on any failure.  A node that hangs must not hold up the check of the others. */
-static char *
-ask(PGconn *conn, const char *query)
-{
-	uint64		deadline_ms = mtm_lease_clock_ms() + ANSWER_MS;
-	char	   *error;
-
-	mtm_remote_send(conn, query, 0, NULL, NULL, NULL, &error);
-	while (error == NULL && PQconsumeInput(conn) && mtm_lease_clock_ms() < deadline_ms)
-	{
-		if (!PQisBusy(conn))
-			return mtm_remote_answer(conn, &error);
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-								 PQsocket(conn), 1000, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-	return NULL;
-}
-
+/* A node that hangs must not hold up the check of the others */
 static void
 ask_node(const MtmMemberStatus *member, Answer *answer)
 {
 	char	   *error;
-	PGconn	   *conn = mtm_remote_connect(member->conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	MtmRemote  *conn = mtm_remote_open((MtmRemoteOptions) {.member = member->id,.timeout_s = ANSWER_TIMEOUT_S}, &error);
+	const char *query;
 
 	if (conn == NULL)
 		return;
-	answer->major_version = PQserverVersion(conn) / 10000;
-	PG_TRY();
-	{
-		const char *query;
-
-		if (ask(conn, mtm_profile_settings) != NULL &&
-			(query = ask(conn, MTM_PROFILE_GENERATOR)) != NULL && (answer->profile.facts = ask(conn, query)) != NULL)
-			answer->deviation = ask(conn, DEVIATION_QUERY);
-	}
-	PG_FINALLY();
-	{
-		PQfinish(conn);
-	}
-	PG_END_TRY();
+	answer->major_version = PQserverVersion(mtm_remote_conn(conn)) / 10000;
+	if (mtm_remote_query(conn, mtm_profile_settings, 0, NULL, &error) != NULL &&
+		(query = mtm_remote_query(conn, MTM_PROFILE_GENERATOR, 0, NULL, &error)) != NULL &&
+		(answer->profile.facts = mtm_remote_query(conn, query, 0, NULL, &error)) != NULL)
+		answer->deviation = mtm_remote_query(conn, DEVIATION_QUERY, 0, NULL, &error);
+	mtm_remote_close(conn);
 }
 
 static void
@@ -216,13 +188,13 @@ mtm_survey_adopt(void)
 {
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	char	   *error;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	mtm_members_copy(members);
-	conn = mtm_remote_connect(members[mtm_my_id()].conninfo, MTM_CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_connect(members[mtm_my_id()].conninfo, &error);
 	if (conn != NULL)
 		(void) mtm_remote_query(conn, "SELECT mtm.adopt_collations()", 0, NULL, &error);
-	PQfinish(conn);
+	mtm_remote_close(conn);
 	ereport(LOG,
 			(error == NULL ? errmsg("the cluster has adopted the collations of this node") :
 			 errmsg("could not adopt the collations of this node: %s", error)));

@@ -16,7 +16,6 @@
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "fmgr.h"
-#include "libpq-fe.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
 #include "utils/resowner.h"
@@ -29,7 +28,6 @@ PG_FUNCTION_INFO_V1(mtm_try_statement);
 
 /* The entry has so long to arrive by itself */
 #define PATIENCE_MS		1000
-#define CONNECT_TIMEOUT_S	2
 
 /* ---- what was stored ---- */
 
@@ -186,15 +184,17 @@ ask(int id, const char *conninfo, const Statement *s, bool give_up, char *answer
 	const char *params[4] = {version, me, known, give_up ? "t" : "f"};
 	char	   *error;
 	char	   *text = NULL;
-	PGconn	   *conn = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+	/* nothing is merged meanwhile, so do not wait long for a node that is down */
+	MtmRemote  *conn = mtm_remote_open((MtmRemoteOptions) {.conninfo = conninfo,.timeout_s = 2}, &error);
 
 	if (conn == NULL)
 		return false;
+	mtm_remote_set_timeout(conn, 0);
 	snprintf(version, sizeof(version), INT64_FORMAT, s->entry.version);
 	snprintf(me, sizeof(me), "%d", mtm_shared->my_id);
 	snprintf(known, sizeof(known), "%d", s->known);
 	text = mtm_remote_query(conn, "SELECT mtm.ask_statement($1, $2, $3, $4)", 4, params, &error);
-	PQfinish(conn);
+	mtm_remote_close(conn);
 	if (error != NULL || text == NULL)
 		return false;
 	strlcpy(answer, text, size);

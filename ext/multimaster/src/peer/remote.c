@@ -1,16 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * remote.c
- *		Short libpq conversations with other servers, from a backend.
+ *		Sessions on other servers.  The rules are in remote.h.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "libpq-fe.h"
+#include <poll.h>
+
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/latch.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "peer_connect.h"
@@ -18,6 +20,33 @@
 
 /* Replay that lags cancels any statement in its way, however short */
 #define STANDBY_ATTEMPTS	10
+
+#define CONNECT_TIMEOUT_S	10
+#define POLL_MS				500
+#define CONNECT_POLL_MS		20
+/* R2: when to start probing a silent server, and how long a member may be other than online */
+#define SILENCE_MS			5000
+#define OFFLINE_MS			5000
+
+struct MtmRemote
+{
+	MemoryContext context;
+	MemoryContextCallback cleanup;
+	MtmRemoteOptions options;
+	char		conninfo[MTM_CONNINFO_MAX];
+	PGconn	   *conn;
+	PGresult   *result;
+	char	   *lost;			/* R3: why conn is NULL */
+
+	MtmConnect	attempt;		/* for conn, and later for probes */
+	bool		attempting;
+
+	/* Of the current call, by mtm_lease_clock_ms() */
+	uint64		began_ms;
+	uint64		online_ms;		/* when the member was last seen online */
+	uint64		probe_at_ms;
+	uint64		probing_since_ms;	/* 0 if the server has answered since */
+};
 
 /* libpq begins the line after a newline with a tab, where it is one message */
 static char *
@@ -37,97 +66,161 @@ one_line(const char *message)
 	return copy;
 }
 
-/* Until something happens on the socket (true), or c wants to be asked, or the deadline */
-static bool
-wait_for_connect(const MtmConnect *c, uint64 deadline_ms)
+static void
+start_attempt(MtmRemote *remote)
 {
-	uint64		now_ms = mtm_lease_clock_ms();
-	uint64		until_ms = Min(deadline_ms, c->due_ms) + 1;
-	int			rc = WaitLatchOrSocket(MyLatch,
-									   WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
-									   (c->conn != NULL ? c->events : 0),
-									   c->conn != NULL ? PQsocket(c->conn) : PGINVALID_SOCKET,
-									   until_ms > now_ms ? (long) (until_ms - now_ms) : 0, PG_WAIT_EXTENSION);
+	Assert(!remote->attempting);
+	mtm_connect_start(&remote->attempt, remote->conninfo, "multimaster", true, mtm_lease_clock_ms());
+	remote->attempting = true;
+}
+
+static MtmConnectState
+continue_attempt(MtmRemote *remote)
+{
+	MtmConnect *c = &remote->attempt;
+	struct pollfd socket = {.fd = PQsocket(c->conn),.events = c->events == WL_SOCKET_READABLE ? POLLIN : POLLOUT};
+
+	return mtm_connect_poll(c, poll(&socket, 1, 0) > 0, mtm_lease_clock_ms());
+}
+
+static void
+end_attempt(MtmRemote *remote)
+{
+	mtm_connect_end(&remote->attempt);
+	remote->attempting = false;
+}
+
+static void
+disconnect(void *arg)
+{
+	MtmRemote  *remote = arg;
+
+	end_attempt(remote);
+	PQclear(remote->result);
+	PQfinish(remote->conn);
+	remote->result = NULL;
+	remote->conn = NULL;
+}
+
+/* R3 */
+static void
+give_up(MtmRemote *remote, const char *why)
+{
+	remote->lost = MemoryContextStrdup(remote->context, one_line(why));
+	disconnect(remote);
+}
+
+/* ---- waiting ---- */
+
+static void
+note_alive(MtmRemote *remote)
+{
+	end_attempt(remote);
+	remote->probe_at_ms = mtm_lease_clock_ms() + SILENCE_MS;
+	remote->probing_since_ms = 0;
+}
+
+static void
+begin_call(MtmRemote *remote)
+{
+	remote->began_ms = remote->online_ms = mtm_lease_clock_ms();
+	note_alive(remote);
+}
+
+/* TCP does not notice a server that is frozen.  A refusal, for lack of connection slots say, is a response too. */
+static bool
+server_responds(MtmRemote *remote, uint64 now_ms)
+{
+	MtmConnectState state;
+
+	if (now_ms < remote->probe_at_ms)
+		return true;
+	if (remote->probing_since_ms == 0)
+		remote->probing_since_ms = now_ms;
+	if (!remote->attempting)
+		start_attempt(remote);
+	state = continue_attempt(remote);
+	if (state == MTM_CONNECT_DONE || remote->attempt.answered)
+	{
+		note_alive(remote);
+		return true;
+	}
+	if (state == MTM_CONNECT_FAILED)
+		end_attempt(remote);
+	return now_ms < remote->probing_since_ms + CONNECT_TIMEOUT_S * UINT64CONST(1000);
+}
+
+/* R1, R2: returns the reason to stop waiting, or NULL */
+static const char *
+reason_to_give_up(MtmRemote *remote)
+{
+	const uint64 now_ms = mtm_lease_clock_ms();
+	const bool	connecting = remote->conn == NULL;
+	const int	timeout_s = connecting && remote->options.timeout_s == 0 ? CONNECT_TIMEOUT_S : remote->options.timeout_s;
+
+	if (timeout_s > 0 && now_ms >= remote->began_ms + timeout_s * UINT64CONST(1000))
+		return psprintf("no answer within %d s", timeout_s);
+	if (remote->options.member != 0)
+	{
+		const MtmMemberStatus *member = &mtm_shared->member[remote->options.member];
+		bool		connected;
+
+		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+		connected = member->connected;
+		if (mtm_member_is_online(member))
+			remote->online_ms = now_ms;
+		LWLockRelease(mtm_shared->status_lock);
+		if (now_ms >= remote->online_ms + OFFLINE_MS)
+			return "the node is not online";
+		/* Heartbeats make probes unnecessary, but an asynchronous cluster has none */
+		if (!mtm_shared->eventual)
+			return connecting && !connected ? "the node is not connected" : NULL;
+	}
+	return connecting || server_responds(remote, now_ms) ? NULL : "the server does not respond";
+}
+
+static bool
+wait_for_socket(const MtmRemote *remote, const PGconn *conn, int events)
+{
+	int			rc = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | (conn != NULL ? events : 0),
+									   PQsocket(conn), remote->attempting ? CONNECT_POLL_MS : POLL_MS, PG_WAIT_EXTENSION);
 
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
 	return (rc & WL_SOCKET_MASK) != 0;
 }
 
-/* Not each one is an error, so the result may still be needed */
-static void
-serve_interrupts(PGresult *res)
+/* Waits until the query is sent, or also until a result is ready.  False if the connection is lost. */
+static bool
+wait_for_server(MtmRemote *remote, bool for_result)
 {
-	PG_TRY();
+	while (remote->conn != NULL)
 	{
-		CHECK_FOR_INTERRUPTS();
-	}
-	PG_CATCH();
-	{
-		PQclear(res);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-}
+		int			unsent = PQflush(remote->conn);
+		const char *why;
 
-/* *rolled_back: the error is a conflict, after which the statement can be repeated */
-static char *
-read_answer(PGconn *conn, char **error, bool *rolled_back)
-{
-	PGresult   *res = NULL;
-	char	   *value = NULL;
-
-	*error = NULL;
-	*rolled_back = false;
-	for (;;)
-	{
-		PGresult   *next;
-
-		while (PQisBusy(conn))
+		if (unsent < 0 || PQstatus(remote->conn) != CONNECTION_OK)
+			why = PQerrorMessage(remote->conn);
+		else if (unsent == 0 && !(for_result && PQisBusy(remote->conn)))
+			return true;
+		else if (wait_for_socket(remote, remote->conn, WL_SOCKET_READABLE | (unsent > 0 ? WL_SOCKET_WRITEABLE : 0)))
 		{
-			int			rc = WaitLatchOrSocket(MyLatch,
-											   WL_LATCH_SET | WL_SOCKET_READABLE | WL_EXIT_ON_PM_DEATH,
-											   PQsocket(conn), -1L, PG_WAIT_EXTENSION);
-
-			ResetLatch(MyLatch);
-			serve_interrupts(res);
-			if ((rc & WL_SOCKET_READABLE) && !PQconsumeInput(conn))
-			{
-				*error = one_line(PQerrorMessage(conn));
-				PQclear(res);
-				return NULL;
-			}
+			note_alive(remote);
+			why = PQconsumeInput(remote->conn) ? NULL : PQerrorMessage(remote->conn);
 		}
-		next = PQgetResult(conn);
-		if (next == NULL)
-			break;
-		PQclear(res);
-		res = next;
-	}
-	if (PQresultStatus(res) == PGRES_TUPLES_OK)
-	{
-		if (PQntuples(res) > 0 && PQnfields(res) > 0 && !PQgetisnull(res, 0, 0))
-			value = pstrdup(PQgetvalue(res, 0, 0));
-	}
-	else if (PQresultStatus(res) != PGRES_COMMAND_OK)
-	{
-		const char *primary = PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY);
-		const char *state = PQresultErrorField(res, PG_DIAG_SQLSTATE);
+		else
+			why = reason_to_give_up(remote);
 
-		*error = one_line(primary ? primary : PQerrorMessage(conn));
-		*rolled_back = state != NULL && (strcmp(state, "40001") == 0 || strcmp(state, "40P01") == 0);
+		if (why != NULL)
+			give_up(remote, why);
+		else if (remote->options.on_wait != NULL && !remote->attempting)
+			remote->options.on_wait(remote->options.arg);
 	}
-	PQclear(res);
-	return value;
+	Assert(remote->lost != NULL);
+	return false;
 }
 
-char *
-mtm_remote_answer(PGconn *conn, char **error)
-{
-	bool		rolled_back;
-
-	return read_answer(conn, error, &rolled_back);
-}
+/* ---- opening and closing ---- */
 
 /*
  * Connection strings, which may hold passwords, are sent as parameters.  Nobody
@@ -135,8 +228,9 @@ mtm_remote_answer(PGconn *conn, char **error)
  * statements.  Who is no superuser may not change that.
  */
 static void
-keep_parameters_out_of_log(PGconn *conn, char **error)
+keep_parameters_out_of_log(MtmRemote *remote, char **error)
 {
+	const PGconn *conn = remote->conn;
 	const char *superuser = PQparameterStatus(conn, "is_superuser");
 	StringInfoData query;
 
@@ -148,137 +242,213 @@ keep_parameters_out_of_log(PGconn *conn, char **error)
 		if (PQserverVersion(conn) >= 160000)
 			appendStringInfoString(&query, "; SET auto_explain.log_parameter_max_length = 0");
 	}
-	if (PQsendQuery(conn, query.data))
-		(void) mtm_remote_answer(conn, error);
-	else
-		*error = one_line(PQerrorMessage(conn));
+	(void) mtm_remote_query(remote, query.data, 0, NULL, error);
 	pfree(query.data);
 }
 
-PGconn *
-mtm_remote_connect(const char *conninfo, int timeout_s, char **error)
+static void
+establish(MtmRemote *remote, char **error)
 {
-	uint64		deadline_ms = mtm_lease_clock_ms() + timeout_s * 1000;
-	MtmConnect *c = palloc(sizeof(MtmConnect));
-	MtmConnectState state = MTM_CONNECT_GOES_ON;
-	PGconn	   *conn;
+	MtmConnect *c = &remote->attempt;
+	MtmConnectState state;
+	const char *why = NULL;
 
-	*error = NULL;
-	if (strlen(conninfo) >= MTM_CONNINFO_MAX)
+	begin_call(remote);
+	start_attempt(remote);
+	while ((state = continue_attempt(remote)) == MTM_CONNECT_GOES_ON && (why = reason_to_give_up(remote)) == NULL)
+		(void) wait_for_socket(remote, c->conn, (int) c->events);
+	if (state != MTM_CONNECT_DONE)
+	{
+		*error = why == NULL ? pstrdup(c->error) : psprintf("%s%s%s", c->error, c->error[0] ? "; " : "", why);
+		return;
+	}
+	remote->conn = c->conn;
+	c->conn = NULL;
+	/* otherwise libpq itself would wait while the server does not read */
+	(void) PQsetnonblocking(remote->conn, 1);
+	keep_parameters_out_of_log(remote, error);
+}
+
+MtmRemote *
+mtm_remote_open(MtmRemoteOptions options, char **error)
+{
+	MemoryContext context;
+	MtmRemote  *remote;
+
+	Assert(options.conninfo != NULL ? options.member == 0 : options.member >= 1 && options.member <= MTM_MAX_NODES);
+	if (options.conninfo != NULL && strlen(options.conninfo) >= MTM_CONNINFO_MAX)
 	{
 		*error = psprintf("the connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1);
 		return NULL;
 	}
-	mtm_connect_start(c, conninfo, "multimaster", true, mtm_lease_clock_ms());
-	PG_TRY();
+	context = AllocSetContextCreate(CurrentMemoryContext, "multimaster remote session", ALLOCSET_SMALL_SIZES);
+	remote = MemoryContextAllocZero(context, sizeof(*remote));
+	remote->context = context;
+	remote->options = options;
+	remote->cleanup = (MemoryContextCallback) {.func = disconnect,.arg = remote};
+	MemoryContextRegisterResetCallback(context, &remote->cleanup);
+	if (options.conninfo != NULL)
+		strlcpy(remote->conninfo, options.conninfo, sizeof(remote->conninfo));
+	else
 	{
-		bool		ready = false;
+		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+		strlcpy(remote->conninfo, mtm_shared->member[options.member].conninfo, sizeof(remote->conninfo));
+		LWLockRelease(mtm_shared->status_lock);
+	}
 
-		for (;;)
-		{
-			state = mtm_connect_poll(c, ready, mtm_lease_clock_ms());
-			if (state != MTM_CONNECT_GOES_ON || mtm_lease_clock_ms() >= deadline_ms)
-				break;
-			ready = wait_for_connect(c, deadline_ms);
-		}
-	}
-	PG_CATCH();
-	{
-		mtm_connect_end(c);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	if (state == MTM_CONNECT_GOES_ON)
-	{
-		*error = psprintf("%s%sno answer within %d s", c->error, c->error[0] ? "; " : "", timeout_s);
-		mtm_connect_end(c);
-	}
-	else if (state == MTM_CONNECT_FAILED)
-		*error = pstrdup(c->error);
-	conn = state == MTM_CONNECT_DONE ? c->conn : NULL;
-	pfree(c);
-	if (conn == NULL)
-		return NULL;
 	PG_TRY();
 	{
-		keep_parameters_out_of_log(conn, error);
+		establish(remote, error);
 	}
 	PG_CATCH();
 	{
-		PQfinish(conn);
+		mtm_remote_close(remote);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
 	if (*error != NULL)
 	{
-		PQfinish(conn);
+		mtm_remote_close(remote);
 		return NULL;
 	}
-	return conn;
+	if (options.context != NULL)
+		MemoryContextSetParent(context, options.context);
+	return remote;
 }
 
-/* libpq would wait by itself while the other side does not read, and heed no cancel */
-static bool
-flush(PGconn *conn)
+MtmRemote *
+mtm_remote_connect(const char *conninfo, char **error)
 {
-	int			left;
+	return mtm_remote_open((MtmRemoteOptions) {.conninfo = conninfo}, error);
+}
 
-	while ((left = PQflush(conn)) > 0)
-	{
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_SOCKET_WRITEABLE | WL_EXIT_ON_PM_DEATH,
-								 PQsocket(conn), -1L, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		if (!PQconsumeInput(conn))
-			return false;
-	}
-	return left == 0;
+MtmRemote *
+mtm_remote_connect_member(int member, char **error)
+{
+	return mtm_remote_open((MtmRemoteOptions) {.member = member}, error);
 }
 
 void
-mtm_remote_send(PGconn *conn, const char *query, int n_params, const char *const *params, const int *lengths,
-				const int *formats, char **error)
+mtm_remote_close(MtmRemote *remote)
 {
-	*error = NULL;
-	if (PQsetnonblocking(conn, 1) != 0 || !PQsendQueryParams(conn, query, n_params, NULL, params, lengths, formats, 0) ||
-		!flush(conn) || PQsetnonblocking(conn, 0) != 0)
-		*error = one_line(PQerrorMessage(conn));
+	if (remote != NULL)
+		MemoryContextDelete(remote->context);
 }
 
-static bool
-is_idle_standby(const PGconn *conn)
+void
+mtm_remote_set_timeout(MtmRemote *remote, int timeout_s)
 {
-	const char *standby = PQparameterStatus(conn, "in_hot_standby");
+	remote->options.timeout_s = timeout_s;
+}
 
-	return standby != NULL && strcmp(standby, "on") == 0 && PQtransactionStatus(conn) == PQTRANS_IDLE;
+PGconn *
+mtm_remote_conn(const MtmRemote *remote)
+{
+	return remote != NULL ? remote->conn : NULL;
+}
+
+/* ---- calls ---- */
+
+static bool
+receive(MtmRemote *remote)
+{
+	PGresult   *next = wait_for_server(remote, true) ? PQgetResult(remote->conn) : NULL;
+
+	if (next == NULL)
+		return false;
+	PQclear(remote->result);
+	remote->result = next;
+	return true;
+}
+
+static char *
+last_error(const MtmRemote *remote)
+{
+	const ExecStatusType status = PQresultStatus(remote->result);
+	const char *primary = PQresultErrorField(remote->result, PG_DIAG_MESSAGE_PRIMARY);
+
+	if (remote->lost != NULL)
+		return pstrdup(remote->lost);
+	if (status == PGRES_TUPLES_OK || status == PGRES_SINGLE_TUPLE || status == PGRES_COMMAND_OK)
+		return NULL;
+	return one_line(primary != NULL ? primary : PQerrorMessage(remote->conn));
+}
+
+void
+mtm_remote_send(MtmRemote *remote, const char *query, int n_params, const char *const *params, const int *lengths,
+				const int *formats, char **error)
+{
+	begin_call(remote);
+	while (receive(remote))
+		continue;
+	if (remote->conn != NULL &&
+		!(n_params > 0 ? PQsendQueryParams(remote->conn, query, n_params, NULL, params, lengths, formats, 0) :
+		  PQsendQuery(remote->conn, query)))
+		give_up(remote, PQerrorMessage(remote->conn));
+	*error = wait_for_server(remote, false) ? NULL : last_error(remote);
+}
+
+bool
+mtm_remote_is_busy(MtmRemote *remote)
+{
+	return remote->conn != NULL && PQconsumeInput(remote->conn) && PQisBusy(remote->conn);
+}
+
+bool
+mtm_remote_next(MtmRemote *remote, char **error)
+{
+	bool		received = receive(remote);
+
+	*error = last_error(remote);
+	return received && *error == NULL;
+}
+
+const PGresult *
+mtm_remote_result(const MtmRemote *remote)
+{
+	return remote->result;
 }
 
 char *
-mtm_remote_query(PGconn *conn, const char *query, int n_params,
-				 const char *const *params, char **error)
+mtm_remote_answer(MtmRemote *remote, char **error)
+{
+	while (receive(remote))
+		continue;
+	*error = last_error(remote);
+	if (*error != NULL || PQntuples(remote->result) == 0 || PQnfields(remote->result) == 0 || PQgetisnull(remote->result, 0, 0))
+		return NULL;
+	return pstrdup(PQgetvalue(remote->result, 0, 0));
+}
+
+static bool
+was_canceled_by_replay(const MtmRemote *remote)
+{
+	const char *standby = PQparameterStatus(remote->conn, "in_hot_standby");
+	const char *state = PQresultErrorField(remote->result, PG_DIAG_SQLSTATE);
+
+	return state != NULL && (strcmp(state, "40001") == 0 || strcmp(state, "40P01") == 0) &&
+		standby != NULL && strcmp(standby, "on") == 0 && PQtransactionStatus(remote->conn) == PQTRANS_IDLE;
+}
+
+char *
+mtm_remote_query(MtmRemote *remote, const char *query, int n_params, const char *const *params, char **error)
 {
 	for (int attempt = 1;; attempt++)
 	{
-		bool		rolled_back;
 		char	   *answer;
 
-		if (!PQsendQueryParams(conn, query, n_params, NULL, params, NULL, NULL, 0))
-		{
-			*error = one_line(PQerrorMessage(conn));
-			return NULL;
-		}
-		answer = read_answer(conn, error, &rolled_back);
-		if (!rolled_back || !is_idle_standby(conn) || attempt == STANDBY_ATTEMPTS)
+		mtm_remote_send(remote, query, n_params, params, NULL, NULL, error);
+		answer = mtm_remote_answer(remote, error);
+		if (!was_canceled_by_replay(remote) || attempt == STANDBY_ATTEMPTS)
 			return answer;
 	}
 }
 
 char *
-mtm_remote_ask(PGconn *conn, const char *who, const char *query, int n_params,
-			   const char *const *params)
+mtm_remote_ask(MtmRemote *remote, const char *who, const char *query, int n_params, const char *const *params)
 {
 	char	   *error;
-	char	   *answer = mtm_remote_query(conn, query, n_params, params, &error);
+	char	   *answer = mtm_remote_query(remote, query, n_params, params, &error);
 
 	if (error)
 		ereport(ERROR,

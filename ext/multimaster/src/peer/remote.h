@@ -1,7 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * remote.h
- *		Short libpq conversations with other servers, from a backend.
+ *		Sessions on other servers.
+ *
+ * R1. Every wait is interruptible, and ends when the server is gone.  A call to a server that
+ *	   is alive may take any time, unless the session has a timeout.
+ * R2. A server is gone when it answers neither the session nor new connection attempts.  If the
+ *	   session was opened by member ID, it is also gone when that member has not been online for a while.
+ * R3. Giving up on a call closes the connection, and all later calls fail with the same error.
+ *	   The abandoned call may still take effect.
+ * R4. A session is closed with its memory context at the latest.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,7 +19,7 @@
 #include "postgres.h"
 
 #include "datatype/timestamp.h"
-#define MTM_CONNECT_TIMEOUT_S	10
+#include "libpq-fe.h"
 
 /* Tells servers apart: system identifier and start time */
 #define MTM_IDENTITY_QUERY \
@@ -19,19 +27,48 @@
 	" (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint" \
 	" FROM pg_catalog.pg_control_system()"
 
-/* NULL: could not connect; *error is palloc'd.  Interruptible. */
-extern struct pg_conn *mtm_remote_connect(const char *conninfo, int timeout_s, char **error);
-/* First column of the first row, NULL for SQL NULL, no row, or an error
- * (*error set then).  A statement that a standby's replay cancels is repeated. */
-extern char *mtm_remote_query(struct pg_conn *conn, const char *query, int n_params,
-							  const char *const *params, char **error);
-/* Its two halves, for parameters of any size, as libpq takes them.  Interruptible. */
-extern void mtm_remote_send(struct pg_conn *conn, const char *query, int n_params, const char *const *params,
+typedef struct MtmRemote MtmRemote;
+
+typedef struct MtmRemoteOptions
+{
+	const char *conninfo;		/* either this, */
+	int			member;			/* or the ID of a member that the caller can do without (R2) */
+	int			timeout_s;		/* for connecting and for each call; 0 limits only connecting */
+	MemoryContext context;		/* R4; NULL means the current one */
+	void		(*on_wait) (void *arg); /* called regularly during a call */
+	void	   *arg;
+} MtmRemoteOptions;
+
+/* All functions with an "error" argument set it to a palloc'd message, or to NULL on success */
+
+/* These return NULL on failure.  The last two are shorthands for the first. */
+extern MtmRemote *mtm_remote_open(MtmRemoteOptions options, char **error);
+extern MtmRemote *mtm_remote_connect(const char *conninfo, char **error);
+extern MtmRemote *mtm_remote_connect_member(int member, char **error);
+/* Accepts NULL, and raises no error */
+extern void mtm_remote_close(MtmRemote *remote);
+extern void mtm_remote_set_timeout(MtmRemote *remote, int timeout_s);
+/* For libpq functions that do not wait.  NULL if remote is NULL or its connection is lost. */
+extern PGconn *mtm_remote_conn(const MtmRemote *remote);
+
+/*
+ * Returns the first column of the first row, or NULL if there is none.  Without parameters, the
+ * query may consist of several statements.  It is retried if a standby's replay cancels it.
+ */
+extern char *mtm_remote_query(MtmRemote *remote, const char *query, int n_params, const char *const *params, char **error);
+/* The same, but raises the error.  "who" names the server in the message. */
+extern char *mtm_remote_ask(MtmRemote *remote, const char *who, const char *query, int n_params, const char *const *params);
+
+/* The steps of a call.  Sending first discards the results of a call that was interrupted. */
+extern void mtm_remote_send(MtmRemote *remote, const char *query, int n_params, const char *const *params,
 							const int *lengths, const int *formats, char **error);
-extern char *mtm_remote_answer(struct pg_conn *conn, char **error);
-/* mtm_remote_query(), but an error there becomes one here; who: "node 2" */
-extern char *mtm_remote_ask(struct pg_conn *conn, const char *who, const char *query, int n_params,
-							const char *const *params);
+extern bool mtm_remote_is_busy(MtmRemote *remote);
+extern char *mtm_remote_answer(MtmRemote *remote, char **error);
+/* Instead of mtm_remote_answer(), for one result at a time.  False at the end or on failure. */
+extern bool mtm_remote_next(MtmRemote *remote, char **error);
+/* The result that was received last, or NULL.  It belongs to the session. */
+extern const PGresult *mtm_remote_result(const MtmRemote *remote);
+
 /* check_peer.c: ERROR unless the string leads to that member of this server's cluster */
 extern void mtm_check_leads_to(int node, bool referee, const char *conninfo);
 /* Between two questions.  Interruptible. */

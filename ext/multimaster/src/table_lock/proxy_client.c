@@ -17,12 +17,12 @@
 #include "pgstat.h"
 #include "storage/ipc.h"
 #include "storage/pmsignal.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "../peer/peer.h"
 #include "table_lock_private.h"
 
-#define CONNECT_TIMEOUT_S	2
 #define RECONNECT_MS		100
 /* After that, a node that seems to be online is not just about to be reported as failed */
 #define PATIENCE_MS			(2 * (int64) mtm_heartbeat_recv_timeout + 3000)
@@ -31,7 +31,8 @@
 
 typedef struct Proxy
 {
-	PGconn	   *conn;
+	MtmRemote  *session;
+	PGconn	   *conn;			/* of that session */
 	bool		busy;
 	PGresult   *result;			/* of the last query */
 } Proxy;
@@ -60,7 +61,7 @@ static void
 disconnect(Proxy *p)
 {
 	PQclear(p->result);
-	PQfinish(p->conn);
+	mtm_remote_close(p->session);
 	*p = (Proxy) {0};
 }
 
@@ -84,15 +85,11 @@ mtm_proxies_connect(const MtmTableRequest *request)
 
 		while (p->conn == NULL && is_needed(p))
 		{
-			char		conninfo[MTM_CONNINFO_MAX];
-
 			mtm_table_request_check(request);
 			if (error != NULL && mtm_steady_time() >= deadline)
 				raise_failure(request, node_of(p), error);
-			LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-			strlcpy(conninfo, mtm_shared->member[node_of(p)].conninfo, sizeof(conninfo));
-			LWLockRelease(mtm_shared->status_lock);
-			p->conn = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+			p->session = mtm_remote_open((MtmRemoteOptions) {.member = node_of(p),.context = TopMemoryContext}, &error);
+			p->conn = mtm_remote_conn(p->session);
 			if (p->conn == NULL)
 				(void) mtm_nap(RECONNECT_MS);
 		}
@@ -114,7 +111,7 @@ send_query(Proxy *p, const char *query, int n_params, const char *const *params)
 static void
 receive(Proxy *p)
 {
-	if (!PQconsumeInput(p->conn) || !is_needed(p))
+	if (PQflush(p->conn) < 0 || !PQconsumeInput(p->conn) || !is_needed(p))
 		disconnect(p);
 	/* the result, its end, and the end of the pipeline */
 	for (int i = 0; i < 3 && p->busy && !PQisBusy(p->conn); i++)

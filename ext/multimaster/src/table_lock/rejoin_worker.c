@@ -13,7 +13,6 @@
  */
 #include "postgres.h"
 
-#include "libpq-fe.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
@@ -24,7 +23,6 @@
 #include "../peer/peer.h"
 #include "table_lock_private.h"
 
-#define CONNECT_TIMEOUT_S	2
 #define POLL_MS				50
 
 extern PGDLLEXPORT void mtm_rejoin_main(Datum arg);
@@ -34,23 +32,23 @@ typedef struct Holder
 {
 	char	   *prefix;			/* of its lines */
 	List	   *lines;			/* the proxy's stack */
-	PGconn	   *proxy;
+	MtmRemote  *proxy;
 } Holder;
 
 static int	origin;
 static List *holders = NIL;
 
-static PGconn *
+static MtmRemote *
 connect_to(int node)
 {
 	char		conninfo[MTM_CONNINFO_MAX];
 	char	   *error;
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	strlcpy(conninfo, mtm_shared->member[node].conninfo, sizeof(conninfo));
 	LWLockRelease(mtm_shared->status_lock);
-	conn = mtm_remote_connect(conninfo, CONNECT_TIMEOUT_S, &error);
+	conn = mtm_remote_open((MtmRemoteOptions) {.conninfo = conninfo,.context = TopMemoryContext}, &error);
 	if (conn != NULL)
 		(void) mtm_remote_query(conn, "SET multimaster.read_consistency = local", 0, NULL, &error);
 	if (error != NULL)
@@ -95,7 +93,7 @@ release_unlisted(const char *list, uint64 index)
 			release(holder, keep, index);
 		if (strstr(list, holder->prefix) != NULL)
 			continue;
-		PQfinish(holder->proxy);
+		mtm_remote_close(holder->proxy);
 		pfree(holder->prefix);
 		pfree(holder);
 		holders = foreach_delete_current(holders, lc);
@@ -178,7 +176,7 @@ take(const char *line, uint64 index, bool add)
 void
 mtm_rejoin_main(Datum arg)
 {
-	PGconn	   *conn;
+	MtmRemote  *conn;
 
 	pqsignal(SIGTERM, die);
 	BackgroundWorkerUnblockSignals();
@@ -202,6 +200,6 @@ mtm_rejoin_main(Datum arg)
 		MemoryContextReset(CurrentMemoryContext);
 		mtm_remote_pause_ms(POLL_MS);
 	}
-	PQfinish(conn);
+	mtm_remote_close(conn);
 	proc_exit(0);
 }

@@ -10,14 +10,15 @@
 
 #include "port/pg_bitutils.h"
 
+#include "../peer/peer.h"
 #include "protocol.h"
 #include "verify.h"
 
 typedef struct MtmVerifySession
 {
 	char	   *conninfo;
-	PGconn	   *conn;
-	PGresult   *result;			/* of the last statement */
+	MtmRemote  *conn;
+	const MtmVerifyOptions *options;
 	char	   *problem;		/* why it failed, or NULL */
 	bool		transient;		/* the problem was caused by concurrent activity */
 	bool		damaged;		/* the problem is corrupt data or an I/O error */
@@ -28,7 +29,6 @@ typedef struct MtmVerifySession
 struct MtmVerify
 {
 	MemoryContext context;
-	MemoryContextCallback cleanup;
 	MtmVerifyOptions options;
 	MtmNodeSet	members;
 	MtmVerifySession sessions[MTM_MAX_NODES + 1];

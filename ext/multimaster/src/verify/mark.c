@@ -159,7 +159,7 @@ mtm_verify_release(MtmVerify *verify)
 	verify->marked = 0;
 	mtm_foreach_node(id, verify->members & ~verify->excluded)
 	{
-		if (verify->sessions[id].conn != NULL && PQtransactionStatus(verify->sessions[id].conn) != PQTRANS_IDLE)
+		if (verify->sessions[id].conn != NULL && PQtransactionStatus(mtm_remote_conn(verify->sessions[id].conn)) != PQTRANS_IDLE)
 			verify->marked |= MTM_NODE_BIT(id);
 	}
 	run_everywhere(verify, "ROLLBACK");

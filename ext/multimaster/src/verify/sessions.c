@@ -11,19 +11,14 @@
 #include "postgres.h"
 
 #include "miscadmin.h"
-#include "pgstat.h"
-#include "storage/latch.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "../peer/peer.h"
 #include "coordinator.h"
 
-#define CONNECT_TIMEOUT_S	5
 /* A failed node is left alone for this long, so that not every table waits for it */
 #define RECONNECT_S			60
-/* After this long without a message, check that the server is alive */
-#define SILENCE_S			10
 
 static const char session_settings[] =
 /* equal values must have equal text */
@@ -55,18 +50,9 @@ mtm_session_set_problem(MtmVerify *verify, MtmVerifySession *session, const char
 void
 mtm_session_close(MtmVerifySession *session)
 {
-	PQclear(session->result);
-	PQfinish(session->conn);
-	session->result = NULL;
+	mtm_remote_close(session->conn);
 	session->conn = NULL;
 	session->reconnect_at = mtm_remote_deadline_in(RECONNECT_S);
-}
-
-static void
-lose_connection(MtmVerify *verify, MtmVerifySession *session, const char *why)
-{
-	mtm_session_set_problem(verify, session, psprintf("lost the connection: %s", pnstrdup(why, strcspn(why, "\n"))));
-	mtm_session_close(session);
 }
 
 static void
@@ -79,91 +65,49 @@ receive_notice(void *arg, const PGresult *notice)
 		session->progress = strtod(message + strlen(MTM_PROGRESS_PREFIX), NULL);
 }
 
-/* Without parameters, the query may consist of several statements */
+static void
+report_progress(void *arg)
+{
+	const MtmVerifySession *session = arg;
+
+	if (session->progress > 0 && session->options->on_progress != NULL)
+		session->options->on_progress(session->progress, session->options->arg);
+}
+
+/* A failure is left for receive_result() to find */
 static void
 send_query(MtmVerify *verify, MtmVerifySession *session, const char *query, int n_params, const char *const *params)
 {
+	char	   *error;
+
+	if (session->conn == NULL)
+		return;
 	mtm_session_set_problem(verify, session, NULL);
 	session->progress = 0;
-	if (!(n_params > 0 ? PQsendQueryParams(session->conn, query, n_params, NULL, params, NULL, NULL, 0) :
-		  PQsendQuery(session->conn, query)))
-		lose_connection(verify, session, PQerrorMessage(session->conn));
-}
-
-/* TCP does not notice a server that is frozen */
-static bool
-server_responds(MtmVerifySession *session)
-{
-	TimestampTz deadline = mtm_remote_deadline_in(CONNECT_TIMEOUT_S - 1);
-	char	   *error;
-	PGconn	   *probe = mtm_remote_connect(session->conninfo, CONNECT_TIMEOUT_S, &error);
-
-	/* a prompt refusal, for lack of connection slots say, is a response too */
-	if (probe == NULL)
-		return mtm_steady_time() < deadline;
-	PQfinish(probe);
-	return true;
-}
-
-/* Waits until the query is sent, or also until a result is ready.  False if the connection is lost. */
-static bool
-wait_for_session(MtmVerify *verify, MtmVerifySession *session, bool for_result)
-{
-	TimestampTz probe_at = mtm_remote_deadline_in(SILENCE_S);
-
-	while (session->conn != NULL)
-	{
-		int			unsent = PQflush(session->conn);
-		int			events;
-
-		if (unsent == 0 && !(for_result && PQisBusy(session->conn)))
-			return true;
-		if (unsent < 0 || PQstatus(session->conn) != CONNECTION_OK)
-		{
-			lose_connection(verify, session, PQerrorMessage(session->conn));
-			break;
-		}
-		if (session->progress > 0 && verify->options.on_progress != NULL)
-			verify->options.on_progress(session->progress, verify->options.arg);
-
-		events = WaitLatchOrSocket(MyLatch,
-								   WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | WL_SOCKET_READABLE |
-								   (unsent > 0 ? WL_SOCKET_WRITEABLE : 0),
-								   PQsocket(session->conn), MTM_PROGRESS_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		if (!(events & WL_SOCKET_MASK) && mtm_steady_time() < probe_at)
-			continue;
-		if (!PQconsumeInput(session->conn))
-			lose_connection(verify, session, PQerrorMessage(session->conn));
-		else if (!(events & WL_SOCKET_MASK) && !server_responds(session))
-			lose_connection(verify, session, "the server does not respond");
-		probe_at = mtm_remote_deadline_in(SILENCE_S);
-	}
-	return false;
+	mtm_remote_send(session->conn, query, n_params, params, NULL, NULL, &error);
 }
 
 static bool
 receive_result(MtmVerify *verify, MtmVerifySession *session)
 {
-	PGresult   *next;
-	const char *message;
+	char	   *message;
+	char	   *answer;
 	const char *sqlstate;
 
-	while (wait_for_session(verify, session, true) && (next = PQgetResult(session->conn)) != NULL)
-	{
-		PQclear(session->result);
-		session->result = next;
-	}
 	if (session->conn == NULL)
 		return false;
-	if (PQresultStatus(session->result) == PGRES_TUPLES_OK || PQresultStatus(session->result) == PGRES_COMMAND_OK)
+	answer = mtm_remote_answer(session->conn, &message);
+	if (answer != NULL)
+		pfree(answer);
+	if (message == NULL)
 		return true;
 
-	message = PQresultErrorField(session->result, PG_DIAG_MESSAGE_PRIMARY);
-	sqlstate = PQresultErrorField(session->result, PG_DIAG_SQLSTATE);
-	if (message == NULL || sqlstate == NULL)
-		lose_connection(verify, session, PQerrorMessage(session->conn));
+	sqlstate = PQresultErrorField(mtm_remote_result(session->conn), PG_DIAG_SQLSTATE);
+	if (sqlstate == NULL)
+	{
+		mtm_session_set_problem(verify, session, psprintf("lost the connection: %s", message));
+		mtm_session_close(session);
+	}
 	else
 	{
 		mtm_session_set_problem(verify, session, message);
@@ -184,16 +128,18 @@ mtm_session_run(MtmVerify *verify, MtmVerifySession *session, const char *query)
 bool
 mtm_session_connect(MtmVerify *verify, MtmVerifySession *session)
 {
+	const MtmRemoteOptions options = {.conninfo = session->conninfo,.context = verify->context,.on_wait = report_progress,.arg = session};
 	char	   *error;
 
 	Assert(session->conn == NULL);
-	session->conn = mtm_remote_connect(session->conninfo, CONNECT_TIMEOUT_S, &error);
+	session->options = &verify->options;
+	session->progress = 0;
+	session->conn = mtm_remote_open(options, &error);
 	if (session->conn == NULL)
 		mtm_session_set_problem(verify, session, psprintf("could not connect: %s", error));
 	else
 	{
-		PQsetNoticeReceiver(session->conn, receive_notice, session);
-		(void) PQsetnonblocking(session->conn, 1);
+		PQsetNoticeReceiver(mtm_remote_conn(session->conn), receive_notice, session);
 		if (mtm_session_run(verify, session,
 							psprintf("%s SET multimaster.verify_timeout = %d", session_settings, mtm_verify_timeout)))
 			return true;
@@ -207,10 +153,7 @@ mtm_verify_run(MtmVerify *verify, MtmNodeSet nodes, const char *query, int n_par
 {
 	nodes &= verify->marked;
 	mtm_foreach_node(id, nodes)
-	{
 		send_query(verify, &verify->sessions[id], query, n_params, params);
-		(void) wait_for_session(verify, &verify->sessions[id], false);
-	}
 	mtm_foreach_node(id, nodes)
 	{
 		if (receive_result(verify, &verify->sessions[id]))
@@ -225,7 +168,7 @@ const PGresult *
 mtm_verify_result(const MtmVerify *verify, int node)
 {
 	Assert(verify->marked & MTM_NODE_BIT(node));
-	return verify->sessions[node].result;
+	return mtm_remote_result(verify->sessions[node].conn);
 }
 
 MtmNodeSet
@@ -275,17 +218,6 @@ mtm_verify_problems(const MtmVerify *verify)
 	return out.data;
 }
 
-/* A running scan ends when its server notices that the connection is closed */
-static void
-close_sessions(void *arg)
-{
-	MtmVerify  *verify = arg;
-
-	mtm_session_close(&verify->marker);
-	mtm_foreach_node(id, verify->members)
-		mtm_session_close(&verify->sessions[id]);
-}
-
 MtmVerify *
 mtm_verify_begin(const MtmVerifyOptions *options)
 {
@@ -298,9 +230,6 @@ mtm_verify_begin(const MtmVerifyOptions *options)
 	verify = MemoryContextAllocZero(context, sizeof(MtmVerify));
 	verify->context = context;
 	verify->options = *options;
-	verify->cleanup.func = close_sessions;
-	verify->cleanup.arg = verify;
-	MemoryContextRegisterResetCallback(context, &verify->cleanup);
 
 	/* a referee has no data, and a node that is still joining not all of it */
 	mtm_members_copy(members);
@@ -320,6 +249,7 @@ mtm_verify_begin(const MtmVerifyOptions *options)
 	return verify;
 }
 
+/* This closes the sessions.  A running scan ends when its server notices that. */
 void
 mtm_verify_end(MtmVerify *verify)
 {
