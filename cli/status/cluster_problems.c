@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "../base/escape.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
@@ -240,6 +241,8 @@ note_service(struct problems *p, const struct member_state *m)
 								  m->id, m->clock_s > 0 ? m->clock_s : -m->clock_s, m->clock_s > 0 ? "ahead of" : "behind",
 								  p->state->status.id),
 			text_format("on %s: timedatectl set-ntp true", host_of(m)), NULL);
+	if (m->merge_error != NULL && m->id != p->state->status.id)
+		add(p, m->id, text_format("Node %d reports: %s", m->id, text_single_blanks(m->merge_error)), NULL, NULL);
 	if (m->lag_s >= LARGE_LAG_S)
 		add(p, m->id, m->lag_bytes >= 0 ?
 			text_format("Node %d is %s behind, %s: queries on it may return stale data.",
@@ -331,13 +334,13 @@ problems_print(FILE *out, const struct table *problems)
 	{
 		const struct cell *row = &problems->cells[r * problems->ncolumns];
 
-		fprintf(out, "\n%s\n", row[1].text);
+		fprintf(out, "\n%s\n", printable(row[1].text));
 		if (row[2].text != NULL)
-			fprintf(out, "    %s\n", row[2].text);
+			fprintf(out, "    %s\n", printable(row[2].text));
 		if (row[4].text != NULL)
-			fprintf(out, "    if its data is lost: %s\n", row[4].text);
+			fprintf(out, "    if its data is lost: %s\n", printable(row[4].text));
 		if (row[3].text != NULL)
-			fprintf(out, "    if permanently lost: %s\n", row[3].text);
+			fprintf(out, "    if permanently lost: %s\n", printable(row[3].text));
 	}
 }
 

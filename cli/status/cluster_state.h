@@ -49,6 +49,7 @@ struct member_state
 	bool		overwritten;	/* it has unacknowledged rows in mtm.differences */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */
+	const char *merge_error;	/* see cluster_merge_error() */
 };
 
 struct cluster_state

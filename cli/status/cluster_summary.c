@@ -78,6 +78,12 @@ sets_pace(const struct member_state *m)
 }
 
 static bool
+cannot_merge(const struct member_state *m)
+{
+	return m->merge_error != NULL;
+}
+
+static bool
 knows_us_not(const struct member_state *m)
 {
 	return m->fault != NULL && strcmp(m->fault, "no member") == 0;
@@ -139,7 +145,7 @@ cluster_node_words(const struct node_status *s)
 const char *
 cluster_merge_error(const struct node_status *s)
 {
-	static const char merging[] = " s an error has kept this node from merging";
+	static const char merging[] = " has kept this node from merging";
 	static const char kept[] = "  What it lacks is kept here";
 	const char *error = s->eventual && s->message != NULL ? strstr(s->message, merging) : NULL;
 	const char *end;
@@ -191,7 +197,7 @@ cluster_summary(const struct cluster_state *state)
 	return text_format("%s%s%s%s%s%s%s%s%s",
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs,
 									   state->rebuilding ? REBUILD_CONCERN : state->wal_at_risk ? WAL_CONCERN : NULL),
-					   cluster_merge_error(s) ? text_format(" Node %d cannot merge changes from the other nodes.", s->id) : "",
+					   who(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
 					   who(state, is_out, "is out of service", "are out of service"),
@@ -210,10 +216,11 @@ cluster_health(const struct cluster_state *state)
 
 	if (strcmp(s->state, "isolated") == 0)
 		return MTM_EXIT_NO_QUORUM;
-	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || cluster_merge_error(s) != NULL || state->rebuilding))
+	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || state->rebuilding))
 		return MTM_EXIT_DEGRADED;
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
-		if (!is_online(&state->member[i]) || (state->member[i].apply_failures && !state->differs))
+		if (!is_online(&state->member[i]) || cannot_merge(&state->member[i]) ||
+			(state->member[i].apply_failures && !state->differs))
 			rc = MTM_EXIT_DEGRADED;
 	return rc == MTM_EXIT_OK && state->differs ? MTM_EXIT_DIFFERENT : rc;
 }

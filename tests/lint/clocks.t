@@ -12,6 +12,7 @@ my %expected = (
 	'admin/progress.c' => [ 1, 'since a time that is shown' ],
 	'agree/members.c' => [ 1, 'stored' ],
 	'replay/clear.c' => [ 3, "another process's waitStart; two timeouts for which the pulse stands in" ],
+	'replay/merge_wait.c' => [ 1, "another process's waitStart; shown" ],
 	'commit/commit.c' => [ 2, 'the time of the commit' ],
 	'apply/skip.c' => [ 1, 'the time of the commit' ],
 	'replay/differences.c' => [ 1, 'stored' ],

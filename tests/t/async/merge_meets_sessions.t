@@ -124,4 +124,34 @@ $c->everywhere_is('SELECT count(*) FROM slow', '60', 'rows that take their time 
 cmp_ok($c->query(2, 'SELECT max(n) FROM (SELECT count(*) AS n FROM slow GROUP BY xmin::text) x'), '<=', 13,
 	'in transactions of a quarter of a second');
 
+# ---- an idle session blocks the merge, with another one queued behind it ----
+sub configure { return $c->script(2, "ALTER SYSTEM SET multimaster.$_[0]; SELECT pg_reload_conf();"); }
+sub lag { return $c->query(2, 'SELECT extract(epoch FROM lag_time) FROM mtm.stat_peers WHERE id = 2'); }
+
+$c->query(1, 'CREATE TABLE account (id int PRIMARY KEY, n int); INSERT INTO account VALUES (1, 0)');
+$c->sync;
+configure("apply_error_timeout = '1s'");
+my $idle = $c->session(2, setup => [ 'BEGIN', 'SELECT FROM account FOR UPDATE' ]);
+$s->send('SELECT FROM account FOR UPDATE');
+$c->wait_until_waits($s, "wait_event_type = 'Lock'");
+$c->query(1, 'UPDATE account SET n = 1');
+my $blocker = qr/a lock has kept this node from merging .* process $idle->{backend}\./;
+ok(poll_until(30, sub { $c->log(2) =~ $blocker }), 'the log names the session that blocks the merge');
+like($c->query(2, 'SELECT status_text FROM mtm.status()'), $blocker, 'so does mtm.status()');
+cmp_ok(lag(), '>=', 1, 'the wait counts as lag');
+for my $node ($c->nodes)
+{
+	my ($code, $text);
+	poll_until(30, sub { ($code, $text) = $c->command('status', '-d', $c->uri($node)); $text =~ $blocker });
+	like($text, qr/Node 2 cannot merge.*$blocker/s, "mtm status on node $node names it");
+	isnt($code, 0, 'and fails');
+}
+is($idle->state('SELECT 1'), '', 'by default the session is left alone');
+configure("max_merge_delay = '1s'");
+$c->everywhere_is('SELECT n FROM account', '1', 'max_merge_delay ends a wait that has already begun');
+is($idle->state('COMMIT'), '40001', 'by aborting the blocker');
+$s->receive;
+unlike($c->query(2, 'SELECT status_text FROM mtm.status()'), qr/a lock/, 'the report ends with the wait');
+ok(poll_until(30, sub { lag() == 0 }), 'and so does the lag');
+
 done_testing;

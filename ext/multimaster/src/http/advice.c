@@ -14,6 +14,7 @@
 
 #include "utils/builtins.h"
 
+#include "../replay/replay.h"
 #include "http_private.h"
 
 /* Its connection string is for it alone, so it is told by its number or name */
@@ -92,6 +93,7 @@ char *
 mtm_http_cause(const HttpMember *m, char **remedy)
 {
 	bool		self = (m->id == mtm_http_snapshot.my_id);
+	char	   *lock_wait = self ? mtm_merge_wait_sentence() : NULL;
 
 	*remedy = NULL;
 	switch (m->state)
@@ -124,6 +126,8 @@ mtm_http_cause(const HttpMember *m, char **remedy)
 		case HTTP_ONLINE:
 			break;
 	}
+	if (lock_wait != NULL)
+		return lock_wait;
 	if (m->figures.divergence.unacknowledged > 0)
 	{
 		*remedy = psprintf("Review mtm.differences on node %d, then run there: SELECT mtm.acknowledge_differences()", m->id);

@@ -146,14 +146,26 @@ note_doom(void)
 	mtm_contention_session_lost();
 }
 
+/* An asynchronous cluster has no log entries */
+static const char *
+doom_detail(void)
+{
+	static char detail[160];
+
+	if (mtm_shared->eventual)
+		return _("Replicated changes or DDL needed a lock that this transaction held.");
+	snprintf(detail, sizeof(detail), _("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held."),
+			 (unsigned long long) doom_index, doom_origin);
+	return detail;
+}
+
 static void
 raise_doom(void)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("%s", _(doom_message)),
-			 errdetail("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held.",
-					   (unsigned long long) doom_index, doom_origin),
+			 errdetail_internal("%s", doom_detail()),
 			 errhint("%s", _(doom_hint))));
 }
 
@@ -234,10 +246,7 @@ rewrite_error(ErrorData *edata)
 		note_doom();
 	edata->sqlerrcode = ERRCODE_T_R_SERIALIZATION_FAILURE;
 	edata->message = MemoryContextStrdup(edata->assoc_context, _(doom_message));
-	edata->detail = MemoryContextAlloc(edata->assoc_context, 160);
-	snprintf(edata->detail, 160,
-			 _("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held."),
-			 (unsigned long long) doom_index, doom_origin);
+	edata->detail = MemoryContextStrdup(edata->assoc_context, doom_detail());
 	edata->detail_log = NULL;
 	edata->cursorpos = 0;
 	edata->hint = MemoryContextStrdup(edata->assoc_context, _(doom_hint));

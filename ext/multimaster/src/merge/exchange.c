@@ -661,6 +661,8 @@ publish_lag(uint64 bytes)
 	SpinLockRelease(&mtm_journal->mutex);
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->log_bytes = bytes;
+	/* it grows during a lock wait (replay/merge_wait.c) */
+	mtm_shared->member[mtm_shared->my_id].lag_us = 0;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		merge_version has = peers[i].known[mtm_shared->my_id];

@@ -118,6 +118,7 @@ mtm_exchange_sentence(void)
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	Exchange	e;
 	StringInfoData text;
+	const char *lock_wait = mtm_merge_wait_sentence();
 	int			n = 0;
 	int			away = 0;
 
@@ -156,6 +157,8 @@ mtm_exchange_sentence(void)
 						 "  If that is not possible, run \"mtm node resume %d\".",
 						 cause.seconds, cause.error, cause.remedy, mtm_my_id());
 	}
+	if (lock_wait != NULL)
+		appendStringInfo(&text, "  %s", lock_wait);
 	if (away > 0)
 		appendStringInfo(&text, "  What it lacks is kept here, %s: it catches up by itself, or SELECT mtm.part_node() if it is lost.",
 						 size_text(e.bytes));

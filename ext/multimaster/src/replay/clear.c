@@ -47,6 +47,7 @@
 
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "postmaster/interrupt.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
 #include "storage/procsignal.h"
@@ -78,8 +79,10 @@ uint64		mtm_clear_dooms = 0;
 #define TERMINATE_SIGNALS	100
 #define EVICT_MS			1000
 #define DEADLOCK_RECHECK_MS	100
+#define RELOAD_MS			2000
 #define REPORT_MS			10000
 
+static int	max_merge_delay;	/* ms */
 static TimeoutId look_again;
 static MemoryContext clear_context;
 static TimestampTz reported_at = 0;
@@ -133,7 +136,7 @@ has_precedence(int procno)
 
 /*
  * In an asynchronous cluster, sessions of this node are as good as those of others: they are
- * waited for, but not by a change of definitions.
+ * waited for up to multimaster.max_merge_delay, but not by a change of definitions.
  */
 static bool
 is_patient(void)
@@ -485,6 +488,25 @@ clear_blockers(void)
 						 Min(Max(waited_ms, LOOK_AGAIN_MIN_MS), LOOK_AGAIN_MAX_MS));
 }
 
+static void
+wait_patiently(void)
+{
+	MemoryContext old = MemoryContextSwitchTo(clear_context);
+	long		waited_ms = lock_wait_ms(mtm_steady_time());
+
+	mtm_merge_wait_report(waited_ms);
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(clear_context);
+	if (max_merge_delay >= 0 && waited_ms >= max_merge_delay)
+		clear_blockers();
+	/* The reload may be meant to end this wait, but is only processed between two attempts */
+	else if (ConfigReloadPending && waited_ms >= RELOAD_MS)
+		(void) kill(MyProcPid, SIGINT);
+	/* PostgreSQL checks only once, so a session that closed the cycle later would be the victim */
+	if (!get_timeout_active(DEADLOCK_TIMEOUT))
+		enable_timeout_after(DEADLOCK_TIMEOUT, DEADLOCK_RECHECK_MS);
+}
+
 bool
 mtm_clear_log_message(const ErrorData *edata)
 {
@@ -498,9 +520,8 @@ mtm_clear_log_message(const ErrorData *edata)
 		return true;
 	if (!is_patient())
 		clear_blockers();
-	/* PostgreSQL checks only once, so a session that closed the cycle later would be the victim */
-	else if (mtm_my_procno == mtm_shared->applier_procno && !get_timeout_active(DEADLOCK_TIMEOUT))
-		enable_timeout_after(DEADLOCK_TIMEOUT, DEADLOCK_RECHECK_MS);
+	else if (mtm_my_procno == mtm_shared->applier_procno)
+		wait_patiently();
 	return true;
 }
 
@@ -512,4 +533,9 @@ mtm_clear_settings(void)
 							"A query that blocks DDL from another node is canceled after this time.",
 							&mtm_max_apply_delay,
 							1000, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomIntVariable("multimaster.max_merge_delay",
+							"Sets the maximum time that a local transaction may block the merge of an asynchronous cluster.",
+							"The transaction is aborted after this time.  -1 waits forever.",
+							&max_merge_delay,
+							-1, -1, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }

@@ -94,8 +94,13 @@ extern uint64 mtm_clear_dooms;
 
 extern int	mtm_max_apply_delay;		/* ms */
 
-/* In _PG_init(): a setting */
+/* In _PG_init() */
 extern void mtm_clear_settings(void);
+
+/* merge_wait.c.  For any process: who has been blocking the merge for too long, or NULL */
+extern char *mtm_merge_wait_sentence(void);
+/* Applier, regularly during a lock wait: publishes the lag, and logs the blocker */
+extern void mtm_merge_wait_report(long waited_ms);
 
 /* ---- steps of hooks.c ---- */
 
