@@ -17,7 +17,7 @@
 enum style
 {
 	STYLE_LINE,
-	STYLE_TSV,					/* table.c escapes tabs and newlines */
+	STYLE_LINES,				/* keeps tabs and newlines, which table.c escapes for TSV */
 	STYLE_JSON_STRING,			/* the contents of a string */
 	STYLE_JSON					/* a document whose strings are escaped already */
 };
@@ -52,7 +52,13 @@ escape(const char *text, enum style style)
 {
 	bool		json = style == STYLE_JSON || style == STYLE_JSON_STRING;
 	struct text_buffer out = {0};
+	const char *plain = text;
 
+	/* most text needs no copy, which matters to commands that run for a long time */
+	while (*plain >= ' ' && *plain <= '~')
+		plain++;
+	if (*plain == '\0' && style == STYLE_LINES)
+		return text;
 	while (*text != '\0')
 	{
 		unsigned	code;
@@ -63,7 +69,7 @@ escape(const char *text, enum style style)
 			snprintf(shown, sizeof(shown), "%sx%02x", json ? "\\\\" : "\\", (unsigned char) *text);
 		else if (style == STYLE_JSON_STRING && (code == '"' || code == '\\'))
 			snprintf(shown, sizeof(shown), "\\%c", *text);
-		else if (!is_control(code) || (style == STYLE_TSV && (code == '\t' || code == '\n')))
+		else if (!is_control(code) || (style == STYLE_LINES && (code == '\t' || code == '\n')))
 			snprintf(shown, sizeof(shown), "%.*s", length, text);
 		else if (code == '\t' || code == '\n')
 			snprintf(shown, sizeof(shown), "\\%c", code == '\t' ? 't' : 'n');
@@ -81,6 +87,12 @@ printable(const char *text)
 	return escape(text, STYLE_LINE);
 }
 
+const char *
+printable_lines(const char *text)
+{
+	return escape(text, STYLE_LINES);
+}
+
 struct cell
 cell_escaped(const char *text, enum table_format format)
 {
@@ -88,7 +100,7 @@ cell_escaped(const char *text, enum table_format format)
 		return cell_text(NULL);
 	if (format == TABLE_JSON)
 		return cell_raw(text_format("\"%s\"", escape(text, STYLE_JSON_STRING)));
-	return cell_text(escape(text, format == TABLE_TSV ? STYLE_TSV : STYLE_LINE));
+	return cell_text(text_copy(text));
 }
 
 struct cell

@@ -10,6 +10,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "escape.h"
+
 static bool quiet_mode = false;
 static FILE *message_output = NULL;
 
@@ -36,7 +38,7 @@ print_message(const char *prefix, const char *fmt, va_list args)
 
 	vsnprintf(line, sizeof(line), fmt, args);
 	fflush(stdout);
-	fprintf(message_output ? message_output : stderr, "%s%s\n", prefix, line);
+	fprintf(message_output ? message_output : stderr, "%s%s\n", prefix, printable_lines(line));
 }
 
 void

@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "escape.h"
 #include "text.h"
 
 enum table_format
@@ -92,7 +93,7 @@ shown(const struct cell *c)
 		return "yes";
 	if (c->kind == CELL_RAW && strcmp(c->text, "false") == 0)
 		return "no";
-	return c->text;
+	return printable(c->text);
 }
 
 static bool
@@ -153,7 +154,7 @@ print_tsv(FILE *out, const struct table *t)
 
 		if (i % t->ncolumns > 0)
 			fputc('\t', out);
-		for (const char *p = cell->kind == CELL_NULL ? "" : cell->text; *p != '\0'; p++)
+		for (const char *p = cell->kind == CELL_NULL ? "" : printable_lines(cell->text); *p != '\0'; p++)
 		{
 			if (*p == '\t')
 				fputs("\\t", out);
@@ -172,17 +173,7 @@ print_tsv(FILE *out, const struct table *t)
 void
 json_string(FILE *out, const char *s)
 {
-	fputc('"', out);
-	for (; *s != '\0'; s++)
-	{
-		if (*s == '"' || *s == '\\')
-			fprintf(out, "\\%c", *s);
-		else if ((unsigned char) *s < 0x20)
-			fprintf(out, "\\u%04x", (unsigned char) *s);
-		else
-			fputc(*s, out);
-	}
-	fputc('"', out);
+	fputs(cell_escaped(s, TABLE_JSON).text, out);
 }
 
 void

@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "../base/escape.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
@@ -79,7 +80,7 @@ void
 consistency_print(FILE *out, const struct consistency *c)
 {
 	if (c->level != NULL)
-		fprintf(out, "The consistency level is %s.\n", c->level);
+		fprintf(out, "The consistency level is %s.\n", printable(c->level));
 }
 
 void

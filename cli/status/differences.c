@@ -193,7 +193,7 @@ differences_print(FILE *out, const struct cluster_state *state)
 	if (state->findings == NULL || state->n < 2)
 		return;
 	if (state->last_equal != NULL)
-		fprintf(out, "The nodes were last found equal at %s.\n", state->last_equal);
+		fprintf(out, "The nodes were last found equal at %s.\n", printable(state->last_equal));
 	else
 		fputs("No full comparison has found the nodes equal yet.\n", out);
 }

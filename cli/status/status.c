@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "../base/escape.h"
 #include "../base/table.h"
 #include "../base/text.h"
 #include "../base/watch.h"
@@ -167,7 +168,7 @@ static void
 print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems,
 				 const struct unreplicated *local)
 {
-	fprintf(out, "%s\n\n", cluster_summary(state));
+	fprintf(out, "%s\n\n", printable(cluster_summary(state)));
 	table_print(out, short_table(state), TABLE_ALIGNED);
 	unreplicated_print(out, local);
 	consistency_print(out, &local->consistency);

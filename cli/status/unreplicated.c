@@ -12,6 +12,7 @@
 
 #include <string.h>
 
+#include "../base/escape.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
@@ -105,7 +106,7 @@ unreplicated_print(FILE *out, const struct unreplicated *u)
 	int			n = u->databases->nrows;
 	bool	   *printed = text_alloc((size_t) n + 1);
 
-	fprintf(out, "\nOnly database \"%s\" is replicated.", u->replicated);
+	fprintf(out, "\nOnly database \"%s\" is replicated.", printable(u->replicated));
 	for (int i = 0; i < n; i++)
 	{
 		const char *name = cells[2 * i + 1].text;
@@ -120,7 +121,7 @@ unreplicated_print(FILE *out, const struct unreplicated *u)
 			more = text_format("%s, %s", more, cells[2 * k].text);
 			printed[k] = true;
 		}
-		fprintf(out, "%s \"%s\" (node%s %s%s)", i == 0 ? " Not replicated:" : ",", name, more[0] ? "s" : "", cells[2 * i].text, more);
+		fprintf(out, "%s \"%s\" (node%s %s%s)", i == 0 ? " Not replicated:" : ",", printable(name), more[0] ? "s" : "", cells[2 * i].text, more);
 	}
 	fputs(n > 0 ? ".\n" : "\n", out);
 	for (int id = 1; id <= MAX_NODE_ID; id++)

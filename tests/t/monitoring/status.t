@@ -42,6 +42,18 @@ says(qr/^ +2 +online +leader, writer +active /m, 'who leads, and is the writer')
 like($text, qr/^ +1 +online +voter +active +\S.* 127\.0\.0\.1:\d+ \(asked\)$/m, 'and who does not');
 unlike($text, qr/mtm /, 'there is nothing to mend');
 
+# --- names that a terminal would interpret -------------------------------
+
+my $odd = 'U&"odd\001b[2J\000d\000a\007fname"';
+$c->query(1, "CREATE DATABASE $odd");
+for my $format (qw(table json))
+{
+	my (undef, $shown) = $c->mtm('status', '--format', $format);
+	like($shown, qr/odd\\u001b\[2J\\u000d\\n\\u007fname/, "$format: control characters are escaped");
+	unlike($shown, qr/[\x00-\x09\x0b-\x1f\x7f]/, 'everywhere');
+}
+$c->query(1, "DROP DATABASE $odd");
+
 # --- out of service ------------------------------------------------------
 
 is(($c->mtm('switchover', '--from', $_, '--quiet'))[0], 0, "switchover from node $_") for 1, 3;
