@@ -53,6 +53,7 @@ sub make_backlog
 	my $applier = $c->worker_pid(3, 'applier');
 	my $file = $c->data_directory(3) . '/' . $s->query("SELECT pg_relation_filepath('pgbench_accounts')");
 	$s->query('CHECKPOINT') if $options{cold};
+	$s->query($_) for 'ALTER SYSTEM SET multimaster.max_online_lag = -1', 'SELECT pg_reload_conf()';
 	$stopped{$applier} = kill 'STOP', $applier;
 	run_as_server(pg_program('pgbench'), '-n', '-N', '-M', 'prepared', '-c', 16, '-t', int($options{transactions} / 16), $c->uri(1));
 	run_as_server('dd', "if=$file", 'iflag=nocache', 'count=0') if $options{cold};

@@ -27,7 +27,7 @@ use constant STALL_MS => 4000;
 # Whoever commits without a pause and waits for that disk waits for a whole sync, sooner or later
 use constant WAITED_MS => STALL_MS * 0.85;
 
-my $c = FaultCluster->new(nodes => 3);
+my $c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 $c->sync;
 my $row = 0;
@@ -110,6 +110,14 @@ my $load = $c->load('bank', seconds => load_seconds(0.8));
 $c->disk($_, sync_ms => 0) for $c->nodes;
 MtmCluster::load_is_fine($load, 'disks that take 25 ms: clients commit');
 unlike(join('', map { $c->log($_) } $c->nodes), qr/malformed message|terminated by signal/, 'and the worker goes on');
+
+# --- for longer than a node may lag ----------------------------------------
+
+($slow, $other) = not_leader($c->leader);
+$c->query($slow, $_) for map({ "ALTER SYSTEM SET multimaster.max_${_}_lag = '1s'" } qw(apply online)), 'SELECT pg_reload_conf()';
+$c->disk($slow, sync_ms => STALL_MS);
+ok(poll_until(30, sub { commit_ms($other); $c->log($slow) =~ /stops serving clients/ }), 'a node with a slow disk is left behind');
+$c->disk($slow, sync_ms => 0);
 
 ok($c->wait_online(30), 'all online');
 $c->is_identical('after stalls');

@@ -21,7 +21,7 @@ use MtmCommand qw(slurp);
 
 use constant STALL_MS => 4000;
 
-my $c = FaultCluster->new(nodes => 3);
+my $c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 
 sub marks_follow

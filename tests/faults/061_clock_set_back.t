@@ -46,7 +46,7 @@ $c->destroy;
 
 # ---- synchronous: the applier takes a table's lock for the builder ----
 
-$c = FaultCluster->new(nodes => 3);
+$c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 my $session = $c->session(1);
 for my $seconds (0, -3600)

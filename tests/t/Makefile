@@ -24,9 +24,9 @@
 
 # These keep the processors busy for too long to run in continuous integration.
 LOADS = consensus/crash.t ddl/ddl_races.t apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t \
-	ddl/ddl_load.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
+	apply/sick_node_referee.t ddl/ddl_load.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
+SLOWEST = $(wildcard apply/sick_node.t commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
 	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
 STANDARD = $(filter-out long/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
 TESTS ?= $(if $(WITH_LOADS),$(LOADS)) $(STANDARD)

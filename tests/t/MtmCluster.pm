@@ -305,6 +305,12 @@ sub sync
 		die "node $node did not apply $newest in time"
 			if $self->_value($node, "SELECT mtm.wait_for($newest, '60 s')") ne 't';
 	}
+	# A node that lagged for long serves again only after it has kept up for a while
+	for my $node (@nodes)
+	{
+		poll_until(120, sub { $self->_value($node, 'SELECT status_text FROM mtm.status()') !~ /^Node was left behind/ })
+			or die "node $node does not return";
+	}
 	return;
 }
 

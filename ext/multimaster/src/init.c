@@ -194,6 +194,7 @@ _PG_init(void)
 	mtm_latency_init();
 	mtm_consensus_init();
 	mtm_writer_init();
+	mtm_node_state_init();
 	mtm_turn_init();
 	mtm_lock_init();
 	mtm_usage_init();
@@ -201,6 +202,7 @@ _PG_init(void)
 	mtm_serial_init();
 	mtm_row_wait_init();
 	mtm_rejoin_init();
+	mtm_proxies_init();
 	mtm_calls_init();
 	mtm_journal_init();
 	mtm_agree_init(mtm_clear_process);

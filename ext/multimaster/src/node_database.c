@@ -182,6 +182,12 @@ mtm_database_is_stuck(uint64 now_ms)
 		mtm_turn->flow.lag_ms >= (uint64) mtm_apply_error_timeout * 1000;
 }
 
+int
+mtm_database_max_lag(void)
+{
+	return mtm_max_apply_lag;
+}
+
 bool
 mtm_database_is_quarantined(const struct order *order)
 {
@@ -676,6 +682,7 @@ mtm_database_news(void)
 void
 mtm_database_local(const struct order *order, struct order_local *local)
 {
+	static MtmLagClock lag;
 	int64		last_commit_time;
 
 	mtm_major_tick(mtm_lease_clock_ms());
@@ -692,7 +699,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	if (local->applied < raft_commit(order_raft(order)) && last_commit_time != 0)
 		local->apply_lag_us = Max(GetCurrentTimestamp() - last_commit_time, 0);
 	mtm_flow_control(local->state == ORDER_NODE_ONLINE,
-					 mtm_progress_lag_ms(mtm_lease_clock_ms(), local->applied,
+					 mtm_progress_lag_ms(&lag, mtm_lease_clock_ms(), local->applied,
 										 mtm_progress_target(order)));
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);

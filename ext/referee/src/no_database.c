@@ -52,6 +52,12 @@ mtm_database_is_quarantined(const struct order *order)
 	return false;
 }
 
+int
+mtm_database_max_lag(void)
+{
+	return -1;
+}
+
 bool
 mtm_database_is_stuck(uint64 now_ms)
 {

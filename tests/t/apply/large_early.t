@@ -16,7 +16,8 @@ use Time::HiRes qw(sleep time);
 
 # However long the test takes to look, what is held is not given its place meanwhile
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.max_apply_delay=1min', 'multimaster.large_transaction_wait=10min', 'max_prepared_transactions=10' ]);
+	set => [ 'multimaster.max_apply_delay=1min', 'multimaster.large_transaction_wait=10min', 'max_prepared_transactions=10',
+	'multimaster.max_online_lag=-1' ]);
 
 my $ROWS = 20_000;
 $c->query(1, 'CREATE TABLE l (id int PRIMARY KEY, v int NOT NULL, s text)');

@@ -11,7 +11,8 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min',
-	'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=128MB' ]);
+	'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=128MB',
+	'multimaster.max_online_lag=-1' ]);
 
 my $ROWS = 20_000;
 my $MIDDLE = $ROWS / 2;

@@ -13,7 +13,8 @@ use MtmOverload;
 use Test::More;
 
 my $c = MtmCluster->new(http => 1, set => [ 'multimaster.max_log_size=64MB', 'multimaster.log_keep_size=16MB',
-	'multimaster.writeset_compression=off', 'multimaster.heartbeat_recv_timeout=5s', 'multimaster.apply_error_timeout=10min' ]);
+	'multimaster.writeset_compression=off', 'multimaster.heartbeat_recv_timeout=5s', 'multimaster.apply_error_timeout=10min',
+	'multimaster.max_online_lag=-1' ]);
 $c->query(1, 'CREATE TABLE bulk (id int PRIMARY KEY, body text); ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL');
 $c->query(1, 'CREATE TABLE own (id int PRIMARY KEY, v int); INSERT INTO own VALUES (1, 0), (2, 0)');
 create_slow_table($c);

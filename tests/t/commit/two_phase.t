@@ -9,7 +9,8 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s',
+	'multimaster.max_online_lag=-1' ]);
 $c->script(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int);
 INSERT INTO t SELECT g, 0 FROM generate_series(1, 100) g;

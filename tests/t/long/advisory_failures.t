@@ -8,7 +8,8 @@ use MtmCluster;
 use MtmLocks;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'multimaster.advisory_locks=cluster', 'multimaster.heartbeat_recv_timeout=3s' ]);
+my $c = MtmCluster->new(set => [ 'multimaster.advisory_locks=cluster', 'multimaster.heartbeat_recv_timeout=3s',
+	'multimaster.max_online_lag=-1' ]);
 $c->query(1, 'CREATE TABLE payout (who text PRIMARY KEY); CREATE TABLE ticket (n int)');
 
 sub pay { my ($who) = @_; return "INSERT INTO payout SELECT '$who' WHERE NOT EXISTS (TABLE payout)"; }

@@ -48,7 +48,8 @@ SQL
 sub create_cluster
 {
 	my (@settings) = @_;
-	my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=10s', @settings ]);
+	my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=10s', @settings,
+		'multimaster.max_online_lag=-1' ]);
 	$c->set_leader(1);
 	$c->query(1, <<'SQL');
 CREATE FUNCTION slowly(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.004); RETURN n; END';

@@ -16,8 +16,8 @@
  *
  * Let in are: a session that asks for multimaster.allow_stale_reads in its
  * startup packet, which also lets it read; members of pg_monitor, the other
- * nodes' links and the command mtm, for functions and catalogs.  Nothing lets
- * a session write.
+ * nodes' links and the command mtm, for functions and catalogs; so are superusers
+ * if the node was left behind for lag.  Nothing lets a session write.
  *
  * G1. A server whose data directory says that it is a node is closed from the
  *	   moment it accepts connections: is_node is set before the first backend
@@ -51,6 +51,7 @@
 
 #include "../capture/capture.h"
 #include "../compat/login_trigger.h"
+#include "../consensus/consensus.h"
 #include "../major/major.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
@@ -180,7 +181,7 @@ has_business_here(const Port *port)
 		look_at_setting(option, lfirst(lc), &allowed);
 		lc = lnext(port->guc_options, lc);
 	}
-	return allowed || mtm_is_ours(port) ||
+	return allowed || mtm_is_ours(port) || (mtm_is_left_behind() && superuser_arg(role)) ||
 		(OidIsValid(role) && is_member_of_role_nosuper(role, ROLE_PG_MONITOR));
 }
 

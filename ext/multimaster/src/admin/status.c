@@ -80,6 +80,10 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 {
 	const char *remedy = mtm_divergence_remedy();
 
+	if ((state == ORDER_NODE_CATCHUP || state == ORDER_NODE_RECOVERY) && mtm_is_left_behind())
+		return psprintf("Node was left behind because it lagged by more than multimaster.max_online_lag: %s.  "
+						"It goes online when it has kept up for a while.  Check its disk, and its applier in pg_stat_activity.",
+						progress_text(self));
 	switch (state)
 	{
 		case ORDER_NODE_ONLINE:

@@ -47,6 +47,7 @@
 #include "../capture/capture.h"
 #include "../compat/timeouts.h"
 #include "../concurrent/concurrent.h"
+#include "../consensus/consensus.h"
 #include "../ddl/ddl.h"
 #include "../journal/journal.h"
 #include "../lock/lock.h"
@@ -55,6 +56,7 @@
 #include "../overlap/overlap.h"
 #include "../sequence/sequence.h"
 #include "../serial/serial.h"
+#include "../table_lock/table_lock.h"
 #include "../turn/turn.h"
 #include "../wal/wal.h"
 #include "commit.h"
@@ -318,6 +320,10 @@ wait_for_verdict(void)
 				if (ProcDiePending && mtm_txn_leave(state))
 					raise_unknown(FATAL,
 								  "The connection was terminated while the transaction was being committed.");
+				/* the other nodes must not keep tables locked until this one has caught up */
+				if (mtm_is_left_behind() && mtm_table_locks_any() && mtm_txn_leave(state))
+					raise_unknown(ERROR,
+								  "This node fell too far behind while the transaction was being committed.");
 				break;
 			case MTM_TXN_OPEN:
 				elog(ERROR, "transaction slot is in unexpected state %d", (int) state);

@@ -26,6 +26,7 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "../consensus/consensus.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
 #include "../peer/peer.h"
@@ -39,6 +40,7 @@ PG_FUNCTION_INFO_V1(mtm_cancel_build);
 #define ASK_MIN_MS			5
 #define ASK_MAX_MS			500
 #define TRY_MS				1000
+#define STALL_MS			2000
 /* for a node that is there and busy */
 #define CANCEL_TIMEOUT_S	30
 /* before that it is not worth a message */
@@ -159,11 +161,19 @@ require_maintenance(const char *query)
 	}
 }
 
-static void
+/* False if this node is not online and applies nothing, so that the others must not wait for it */
+static bool
 wait_applied(uint64 upto)
 {
-	while (mtm_my_id() != 0 && !mtm_shared->disabled && !mtm_wait_applied(upto, TRY_MS))
-		CHECK_FOR_INTERRUPTS();
+	uint64		before = mtm_turn_applied();
+
+	while (mtm_my_id() != 0 && !mtm_shared->disabled && !mtm_wait_applied(upto, STALL_MS))
+	{
+		if (!mtm_serves() && mtm_turn_applied() == before)
+			return false;
+		before = mtm_turn_applied();
+	}
+	return true;
 }
 
 /*
@@ -177,7 +187,9 @@ mtm_queue_statement(PG_FUNCTION_ARGS)
 
 	require_peer();
 	require_maintenance(text_to_cstring(PG_GETARG_TEXT_PP(2)));
-	wait_applied((uint64) PG_GETARG_INT64(3));
+	/* the caller skips a node whose connection ends */
+	if (!wait_applied((uint64) PG_GETARG_INT64(3)))
+		mtm_refuse(FATAL, MTM_REFUSED_STATEMENT);
 	build.id = PG_GETARG_INT64(0);
 	build.role = pstrdup(NameStr(*PG_GETARG_NAME(1)));
 	build.name = text_to_cstring(PG_GETARG_TEXT_PP(2));
@@ -325,7 +337,8 @@ mtm_in_turn_catch_up(void)
 	SpinLockAcquire(&mtm_turn->mutex);
 	upto = mtm_turn->decided;
 	SpinLockRelease(&mtm_turn->mutex);
-	wait_applied(upto);
+	if (wait_applied(upto))
+		mtm_excuse_lag();
 }
 
 static void

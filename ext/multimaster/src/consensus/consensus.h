@@ -11,6 +11,7 @@
 
 #include "database.h"			/* what it needs of the database */
 #include "membership.h"			/* asking it to change the members */
+#include "node_state.h"			/* whether this node was left behind */
 #include "progress.h"			/* how fast members apply */
 #include "received.h"			/* the links of peers */
 #include "renewal.h"			/* the survivors go on as a new cluster */

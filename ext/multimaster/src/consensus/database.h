@@ -37,6 +37,8 @@ extern uint64 mtm_database_applied(const struct order *order);
 
 /* This member could not apply what is committed for too long */
 extern bool mtm_database_is_stuck(uint64 now_ms);
+/* The lag in ms that flow control tolerates; -1 means any */
+extern int	mtm_database_max_lag(void);
 /* Its data is known to differ from that of the others */
 extern bool mtm_database_is_quarantined(const struct order *order);
 /* It has caught up.  Does it also have the locks that clients must find? */

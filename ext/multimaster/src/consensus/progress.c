@@ -19,7 +19,6 @@
 
 #define RATE_SAMPLES		8
 #define RATE_PERIOD_MS		1000
-#define LAG_SAMPLES			256
 #define LAG_PERIOD_MS		50
 
 typedef struct RateSample
@@ -37,14 +36,6 @@ typedef struct Rate
 } Rate;
 
 static Rate rates[MTM_MAX_NODES + 1];
-
-/* At this time, target was seen; ascending in both */
-static struct
-{
-	uint64		at_ms;
-	uint64		target;
-}			seen[LAG_SAMPLES];
-static int	n_seen = 0;
 
 uint64
 mtm_progress_target(const struct order *order)
@@ -109,33 +100,34 @@ mtm_progress_rate(int id)
 }
 
 uint64
-mtm_progress_lag_ms(uint64 now_ms, uint64 applied, uint64 target)
+mtm_progress_lag_ms(MtmLagClock *lag, uint64 now_ms, uint64 applied, uint64 target)
 {
+	struct MtmLagSample *seen = lag->seen;
 	int			done = 0;
 
-	while (done < n_seen && seen[done].target <= applied)
+	while (done < lag->n && seen[done].target <= applied)
 		done++;
 	if (done > 0)
 	{
-		n_seen -= done;
-		memmove(seen, seen + done, sizeof(seen[0]) * n_seen);
+		lag->n -= done;
+		memmove(seen, seen + done, sizeof(seen[0]) * lag->n);
 	}
 	if (target > applied &&
-		(n_seen == 0 ||
-		 (target > seen[n_seen - 1].target && now_ms >= seen[n_seen - 1].at_ms + LAG_PERIOD_MS)))
+		(lag->n == 0 ||
+		 (target > seen[lag->n - 1].target && now_ms >= seen[lag->n - 1].at_ms + LAG_PERIOD_MS)))
 	{
-		if (n_seen == LAG_SAMPLES)
+		if (lag->n == MTM_LAG_SAMPLES)
 		{
 			int			i;
 
 			/* every second one is enough; the first stays */
-			for (i = 0; 2 * i < LAG_SAMPLES; i++)
+			for (i = 0; 2 * i < MTM_LAG_SAMPLES; i++)
 				seen[i] = seen[2 * i];
-			n_seen = i;
+			lag->n = i;
 		}
-		seen[n_seen].at_ms = now_ms;
-		seen[n_seen].target = target;
-		n_seen++;
+		seen[lag->n].at_ms = now_ms;
+		seen[lag->n].target = target;
+		lag->n++;
 	}
-	return n_seen > 0 ? now_ms - seen[0].at_ms : 0;
+	return lag->n > 0 ? now_ms - seen[0].at_ms : 0;
 }

@@ -26,7 +26,20 @@ extern uint64 mtm_progress_target(const struct order *order);
 extern void mtm_progress_note(int id, uint64 now_ms, uint64 applied, uint64 target);
 extern MtmProgressRate mtm_progress_rate(int id);
 
-/* How long ago was the next entry that this node has to apply in a log? */
-extern uint64 mtm_progress_lag_ms(uint64 now_ms, uint64 applied, uint64 target);
+#define MTM_LAG_SAMPLES		256
+
+/* When a growing target reached which index; starts zeroed */
+typedef struct MtmLagClock
+{
+	int			n;
+	struct MtmLagSample
+	{
+		uint64		at_ms;
+		uint64		target;
+	}			seen[MTM_LAG_SAMPLES];
+} MtmLagClock;
+
+/* How long ago did the target reach the next entry that this node has to apply? */
+extern uint64 mtm_progress_lag_ms(MtmLagClock *lag, uint64 now_ms, uint64 applied, uint64 target);
 
 #endif							/* MTM_PROGRESS_H */

@@ -20,12 +20,15 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "../compat/proc.h"
 #include "../peer/peer.h"
 #include "table_lock_private.h"
 
 #define RECONNECT_MS		100
 /* After that, a node that seems to be online is not just about to be reported as failed */
 #define PATIENCE_MS			(2 * (int64) mtm_heartbeat_recv_timeout + 3000)
+/* Sessions that may be connected while they have no lock yet, so that a lock queue cannot use up the connections */
+#define MAX_PREPARED		4
 
 #define FOR_EACH_PROXY(p)	for (Proxy *p = proxies + 1; (p) <= proxies + MTM_MAX_NODES; (p)++)
 
@@ -38,6 +41,8 @@ typedef struct Proxy
 } Proxy;
 
 static Proxy proxies[MTM_MAX_NODES + 1];
+static bool prepared = false;
+static pg_atomic_uint32 *n_prepared = NULL; /* in shared memory */
 
 static int
 node_of(const Proxy *p)
@@ -75,8 +80,8 @@ raise_failure(const MtmTableRequest *request, int node, const char *cause)
 			 errhint("Check the log of that node.  A cluster-wide table lock needs a free connection on every online node.")));
 }
 
-void
-mtm_proxies_connect(const MtmTableRequest *request)
+static void
+connect_all(const MtmTableRequest *request)
 {
 	FOR_EACH_PROXY(p)
 	{
@@ -93,6 +98,55 @@ mtm_proxies_connect(const MtmTableRequest *request)
 			if (p->conn == NULL)
 				(void) mtm_nap(RECONNECT_MS);
 		}
+	}
+}
+
+static void
+end_preparation(void)
+{
+	if (prepared)
+		(void) pg_atomic_fetch_sub_u32(n_prepared, 1);
+	prepared = false;
+}
+
+/* Whatever a sick node makes us wait for here, the table's users need not wait for */
+void
+mtm_proxies_prepare(MtmTableRequest request)
+{
+	char		query[128];
+
+	if (prepared)
+		return;
+	prepared = true;
+	if (pg_atomic_add_fetch_u32(n_prepared, 1) > MAX_PREPARED)
+	{
+		end_preparation();
+		return;
+	}
+	connect_all(&request);
+	if (LockTimeout > 0)
+		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+	/* a request for no table only waits for the index */
+	snprintf(query, sizeof(query), "SELECT mtm.proxy_lock(%d, %d, 0, '', '', %d, false, " UINT64_FORMAT ", %d)",
+			 mtm_my_id(), mtm_my_procno, request.mode, mtm_turn_applied(), DeadlockTimeout);
+	(void) mtm_proxies_ask(&request, query, 0, NULL);
+}
+
+void
+mtm_proxies_connect(const MtmTableRequest *request)
+{
+	end_preparation();
+	connect_all(request);
+}
+
+void
+mtm_proxies_disconnect(void)
+{
+	end_preparation();
+	FOR_EACH_PROXY(p)
+	{
+		if (p->conn != NULL)
+			disconnect(p);
 	}
 }
 
@@ -234,9 +288,19 @@ mtm_proxies_release(int keep)
 			send_query(p, query, 0, NULL);
 	}
 	finish_queries(false);
-	FOR_EACH_PROXY(p)
-	{
-		if (keep == 0)
-			disconnect(p);
-	}
+	if (keep == 0)
+		mtm_proxies_disconnect();
+}
+
+static void
+init_memory(void *memory)
+{
+	n_prepared = memory;
+	pg_atomic_init_u32(n_prepared, 0);
+}
+
+void
+mtm_proxies_init(void)
+{
+	mtm_shared_area_add("multimaster table lock connections", sizeof(*n_prepared), 0, init_memory);
 }

@@ -222,6 +222,8 @@ mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
 		!look_up(&request, &schema))
 		return;
 
+	if (stack == NIL)
+		mtm_proxies_prepare(request);
 	mtm_locker_request(relid, mode, !mtm_lock_held_by_me(&request.tag, mode));
 	/* the table's own key would stand for all its rows */
 	if ((!claim(~mtm_relation_key(schema, request.name), relid, mode == ShareLock ? CERT_SHARE : CERT_UPDATE, nowait) && nowait) ||
@@ -247,6 +249,12 @@ mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
 	}
 	lock->confirmed = true;
 	AcceptInvalidationMessages();
+}
+
+bool
+mtm_table_locks_any(void)
+{
+	return stack != NIL;
 }
 
 static char *
@@ -298,6 +306,9 @@ mtm_table_locks_released(bool top_level)
 		if (lock->confirmed && mtm_lock_held_by_me(&lock->tag, lock->mode))
 			break;
 	}
+	/* a request may have failed after it had connected */
+	if (stack == NIL)
+		mtm_proxies_disconnect();
 	if (keep == list_length(stack))
 		return;
 	stack = list_truncate(stack, keep);

@@ -14,6 +14,8 @@
 
 /* Does nothing for a weak mode, or a relation that other nodes cannot be using */
 extern void mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait);
+/* Does this transaction hold any? */
+extern bool mtm_table_locks_any(void);
 /* Before DDL or TRUNCATE: the locks that it is going to take */
 extern void mtm_table_lock_for_ddl(Node *stmt);
 /* Waits for the DDL transactions of other nodes that have this key.  false: one of them is waiting for this one. */
@@ -23,6 +25,7 @@ extern bool mtm_table_lock_definitions(uint64 key, bool exclusive);
 extern void mtm_rejoin_tick(uint64 now_ms);
 extern bool mtm_rejoin_is_ready(uint64 now_ms);
 extern void mtm_rejoin_init(void);
+extern void mtm_proxies_init(void);
 
 /* Steps of hooks.c */
 extern void mtm_table_lock_utility(MtmUtility *call);

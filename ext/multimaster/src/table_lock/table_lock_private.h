@@ -38,6 +38,10 @@ extern char *mtm_table_locks_describe(void);
 extern bool mtm_am_lock_proxy;
 
 /* proxy_client.c */
+/* Before a transaction's first lock: connects, and waits until every online node has caught up */
+extern void mtm_proxies_prepare(MtmTableRequest request);
+/* Raises no error */
+extern void mtm_proxies_disconnect(void);
 extern void mtm_proxies_connect(const MtmTableRequest *request);
 /* Returns the lowest negative answer, or else the highest */
 extern int64 mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params, const char *const *params);
