@@ -25,6 +25,7 @@
 #include "fmgr.h"
 #include "libpq/auth.h"
 #include "miscadmin.h"
+#include "optimizer/paths.h"
 #include "optimizer/planner.h"
 #include "parser/analyze.h"
 #include "storage/proc.h"
@@ -71,6 +72,7 @@ static ClientAuthentication_hook_type prev_authentication = NULL;
 static ProcessUtility_hook_type prev_utility = NULL;
 static post_parse_analyze_hook_type prev_analyzed = NULL;
 static planner_hook_type prev_planner = NULL;
+static set_rel_pathlist_hook_type prev_paths = NULL;
 static ExecutorStart_hook_type prev_executor_start = NULL;
 static ExecutorRun_hook_type prev_executor_run = NULL;
 static object_access_hook_type prev_object_access = NULL;
@@ -170,6 +172,16 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 	return (prev_planner ? prev_planner : standard_planner) (query, query_string, options, params);
 }
 
+/* Others first, because no other path may remain for a sequence */
+static void
+paths(PlannerInfo *root, RelOptInfo *rel, Index index, RangeTblEntry *rte)
+{
+	if (prev_paths)
+		prev_paths(root, rel, index, rte);
+	if (unlikely(rte->relkind == RELKIND_SEQUENCE))
+		mtm_sequence_paths(root, rel, rte);
+}
+
 /* Nothing that executor_start() calls has anything to do with such a query */
 static inline bool
 is_plain_query(const QueryDesc *query)
@@ -249,6 +261,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		}
 		if (object == F_SET_CONFIG)
 			mtm_doom_note_context_change();
+		else if (object == F_SETVAL_REGCLASS_INT8 || object == F_SETVAL_REGCLASS_INT8_BOOL)
+			mtm_sequence_expect_setval();
 		else if (object >= FirstNormalObjectId)
 			mtm_surgery_warn(object);
 	}
@@ -463,6 +477,8 @@ mtm_hooks_init(void)
 	post_parse_analyze_hook = analyzed;
 	prev_planner = planner_hook;
 	planner_hook = plan;
+	prev_paths = set_rel_pathlist_hook;
+	set_rel_pathlist_hook = paths;
 	prev_executor_start = ExecutorStart_hook;
 	ExecutorStart_hook = executor_start;
 	prev_executor_run = ExecutorRun_hook;

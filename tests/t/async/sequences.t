@@ -76,29 +76,22 @@ for my $change ("SELECT setval('%s_id_seq', 10)", 'ALTER TABLE %s ALTER id SET C
 	$c->everywhere_is("SELECT count(DISTINCT id) FROM $t", 2100, sprintf "$change leaves a node in its own blocks", $t);
 }
 
-# Another node's setval() waits for who draws, but only for 10 ms
-my $drawer = $sessions[0];
-my $until_it_waits = 'DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.001); END LOOP; END $$';
+# A forward setval() disturbs no transaction that has drawn, on any node
+$t = table_with('bigint', 'CACHE 1');
+$_->query('BEGIN; ' . insert($t, 1)) for @sessions[ 0, 1, 3 ];
+$_->send("SELECT setval('${t}_id_seq', nextval('${t}_id_seq') + 20000); COMMIT") for @sessions[ 1, 3 ];
+is(join('', map { $_->received_state } @sessions[ 1, 3 ]), '', 'two calls of setval() on one node do not deadlock');
+$c->sync;
+cmp_ok($sessions[0]->query(insert($t, 1) . ' RETURNING id'), '>', 20_000, 'an open transaction on another node continues after the value');
+is($sessions[0]->state('COMMIT'), '', 'and commits');
 
-sub draw_while_setval_waits
-{
-	my ($then) = @_;
-	$t = table_with('bigint', 'CACHE 1');
-	$drawer->query('BEGIN; ' . insert($t, 1));
-	$drawer->send("$until_it_waits; " . insert($t, 99) . "; $then");
-	$c->query(2, "SELECT setval('${t}_id_seq', 10)");
-	my $state = $drawer->received_state;
-	$drawer->query('ROLLBACK') if $state ne '';
-	return $state;
-}
-
-is(draw_while_setval_waits('SELECT pg_sleep(60)'), '40001', "who has drawn, and goes on, gives way to another node's setval()");
-my $state;
-poll_until(120, sub { ($state = draw_while_setval_waits('COMMIT')) ne '40001' });
-is($state, '', 'which waits for one who commits at once');
+$t = table_with('bigint', 'CACHE 1');
+$c->query(1, insert($t, 100));
+$c->query(2, "SELECT setval('${t}_id_seq', 10)");
 $c->sync;
 $c->query(1, insert($t, 100));
-is($c->query(1, "SELECT count(DISTINCT id) FROM $t"), 200, 'and does not set back what he has drawn since');
+is($c->query(1, "SELECT count(DISTINCT id) FROM $t"), 200, 'setval() does not set another node back');
+is($c->query(1, "SELECT setval('${t}_id_seq', 10), nextval('${t}_id_seq')"), '10|11', 'but it does so with its own');
 
 $c->query(1, 'CREATE UNLOGGED TABLE loaded (id bigserial)');
 $c->query(1, $_) for 'INSERT INTO loaded SELECT FROM generate_series(1, 3000)', 'ALTER TABLE loaded SET LOGGED';

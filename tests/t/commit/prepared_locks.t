@@ -64,6 +64,7 @@ my %statements = (
 	counter => {
 		next => q{PERFORM nextval('counter') FROM generate_series(1, 100)},
 		set => q{PERFORM setval('counter', 1000)},
+		'set back' => q{PERFORM setval('counter', 1000), setval('counter', 1)},
 		alter => 'ALTER SEQUENCE counter CACHE 1' },
 	object => {
 		first => q{PERFORM lo_put(7, 0, 'a')},

@@ -64,7 +64,7 @@ $one->query("BEGIN; TRUNCATE loose; PREPARE TRANSACTION 'p'");
 is($two->state('BEGIN; LOCK loose IN ACCESS SHARE MODE NOWAIT'), '55P03', 'a prepared transaction keeps its lock');
 $two->query($_) for 'ROLLBACK', "COMMIT PREPARED 'p'";
 
-$one->query('CREATE SEQUENCE counter');
+$one->query('CREATE SEQUENCE counter START 2000');
 for my $restart ("SELECT setval('counter', 1000, false)", 'ALTER SEQUENCE counter RESTART 1000')
 {
 	$one->query("BEGIN; INSERT INTO s.child VALUES (1); SELECT nextval('counter')");

@@ -183,10 +183,10 @@ is((draw(1, 'moved', 1))[0], '100', 'on another node');
 {
 	my $s = $c->session(1);
 	$s->query('BEGIN');
-	$s->query("SELECT setval('moved', 100000)");
-	is($s->query("SELECT nextval('moved')"), '100001', 'nextval after setval in a transaction');
+	$s->query("SELECT setval('moved', 10)");
+	is($s->query("SELECT nextval('moved')"), '11', 'nextval after setval in a transaction');
 	$s->query('ROLLBACK');
-	cmp_ok((draw(2, 'moved', 1))[0], '<', 10000, 'setval is rolled back');
+	cmp_ok((draw(2, 'moved', 1))[0], '>', 100, 'a backward setval is rolled back');
 }
 $c->sync;
 $c->query(2, 'ALTER SEQUENCE moved RESTART WITH 300');

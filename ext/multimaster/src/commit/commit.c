@@ -378,7 +378,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		e.flags |= WIRE_TXN_DDL;
 	if (mtm_writeset_has_repair())
 		e.flags |= WIRE_TXN_REPAIR;
-	if (waits_for_all())
+	if (waits_for_all() || mtm_sequence_is_awaited())
 		e.flags |= WIRE_TXN_WAIT_ALL;
 	e.flags |= mtm_two_phase_flags();
 	data = palloc(Max(left, 1));
@@ -717,6 +717,7 @@ mtm_commit_done(XLogRecPtr lsn)
 	in_turn = false;
 	mtm_truth_end();
 	last_commit_index = after_commit.index;
+	mtm_sequence_committed(after_commit.index);
 	after_commit.lsn = lsn;
 	after_commit.pending = after_commit.flush || after_commit.wait_all;
 	/* the client is to hear of the commit */

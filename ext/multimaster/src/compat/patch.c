@@ -104,6 +104,11 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 		fmgr_builtins[i].func != expected)
 		mtm_patch_refuse(psprintf("Built-in function %u has been replaced by another library.", function),
 						 "Remove that library from shared_preload_libraries.");
+#ifdef USE_ASSERT_CHECKING
+	/* a second entry for the same code would bypass the replacement */
+	for (int other = 0; other < fmgr_nbuiltins; other++)
+		Assert(other == i || strcmp(fmgr_builtins[other].funcName, fmgr_builtins[i].funcName) != 0);
+#endif
 	changed = fmgr_builtins[i];
 	changed.func = replacement;
 	mtm_patch(&fmgr_builtins[i], &changed, sizeof(changed), "the table of built-in functions");

@@ -11,12 +11,6 @@
 
 #include "nodes/parsenodes.h"
 
-#if PG_VERSION_NUM >= 160000
-#define mtm_rte_check_nothing(rte)	((rte)->perminfoindex = 0)
-#else
-#define mtm_rte_check_nothing(rte)	((rte)->requiredPerms = 0)
-#endif
-
 /* Has access to the tables of this query level checked for another role, as in a view */
 static inline void
 mtm_query_check_as(Query *query, Oid role)

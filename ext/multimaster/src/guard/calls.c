@@ -70,6 +70,17 @@ redirect_library_of(HeapTuple function)
 	return redirected;
 }
 
+static bool
+is_alias_of_replaced(HeapTuple function)
+{
+	bool		isnull;
+	char	   *symbol = TextDatumGetCString(SysCacheGetAttr(PROCOID, function, Anum_pg_proc_prosrc, &isnull));
+	bool		replaced = mtm_is_patched(fmgr_internal_function(symbol));
+
+	pfree(symbol);
+	return replaced;
+}
+
 bool
 mtm_calls_needs_function(Oid function)
 {
@@ -84,6 +95,10 @@ mtm_calls_needs_function(Oid function)
 
 	/* the JIT compiler would inline the calls that were redirected */
 	if (form->prolang == ClanguageId && redirect_library_of(tuple))
+		needed = true;
+
+	/* ... and would call the original of a built-in function by its symbol */
+	if (form->prolang == INTERNALlanguageId && is_alias_of_replaced(tuple))
 		needed = true;
 
 	/* a watched SQL function could not be inlined; those that it calls are watched instead */

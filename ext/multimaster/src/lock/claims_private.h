@@ -27,8 +27,6 @@ extern bool mtm_advisory_is_cluster_wide(void);
 extern void mtm_claims_taken_keys(struct lock_keys *keys);
 /* How PostgreSQL would name the lock */
 extern LOCALLOCKTAG mtm_claim_tag(const struct lock_claim *claim);
-/* Runs a query on another node; NULL: no answer (claims_view.c) */
-extern char *mtm_claims_ask_peer(const MtmMemberStatus *member, const char *query);
 
 /* Each process writes only its own.  All zeroes describe an ordinary session. */
 typedef struct MtmLocker

@@ -205,6 +205,8 @@ typedef enum MtmClaimResult
 
 /* Is this a session of a synchronous cluster's database? */
 extern bool mtm_claims_apply(void);
+/* Runs a query on another node; NULL: no answer (claims_view.c) */
+extern char *mtm_claims_ask_peer(const MtmMemberStatus *member, const char *query);
 /*
  * Waits as for one of PostgreSQL's locks.  The label is the table's OID, if any.  The caller must
  * release *handle whatever the result, also after an error, so it has to outlive the call.

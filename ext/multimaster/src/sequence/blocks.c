@@ -11,7 +11,7 @@
  * B2. The page is moved only with the block's lock held exclusively; who draws
  *	   holds it shared from the reservation to the draw.  A COPY draws without:
  *	   it is counted in ahead, and a new block has room for what it may draw.
- * B3. A block belongs to a sequence's file.  ALTER SEQUENCE, setval() and
+ * B3. A block belongs to a sequence's file.  ALTER SEQUENCE, a backward setval() and
  *	   TRUNCATE ... RESTART IDENTITY give it a new file, so that the old block
  *	   is used no more.
  * B4. A block that is lost (crash, restart, room for another one) leaves a gap.
@@ -20,6 +20,7 @@
  *	   its own transaction.  For a local table, whose values need only be unique
  *	   on this node, it gives up the spent block and draws beyond it.  A later
  *	   block never moves such a page back.
+ * B7. A block that is being fetched during an advance is dropped if it begins too early.
  *
  *-------------------------------------------------------------------------
  */
@@ -66,6 +67,11 @@ typedef struct MtmBlock
 	bool		at_end;
 	int			ahead;			/* COPYs with a reservation, see B2 */
 	int			fetching_pid;	/* B5; 0: nobody */
+	bool		has_floor;		/* B7, for the current fetch */
+	bool		was_set;		/* see MtmBlockState */
+	TransactionId granting_xid; /* grants this node the block that directly follows */
+	MtmPosition floor;
+	MtmPosition set_to;
 	int64		size;			/* of the last grant */
 	TimestampTz granted_at;
 	uint64		used;			/* for eviction; a hint, written without order */
@@ -146,12 +152,22 @@ find_or_make(Oid relid, Oid file)
 		block->first = block->last = 0;
 		block->version = -1;
 		block->at_end = false;
+		block->was_set = false;
+		block->granting_xid = InvalidTransactionId;
 		block->ahead = 0;
 		block->size = 0;
 		block->granted_at = 0;
 	}
 	block->used = pg_atomic_fetch_add_u64(&shared->clock_hand, 1);
 	return block;
+}
+
+/* With the lock held exclusively */
+static void
+discard(MtmBlock *block)
+{
+	pg_atomic_write_u64(&block->left, 0);
+	block->version = -1;
 }
 
 /* ---- a new block ---- */
@@ -172,15 +188,16 @@ stop_fetching(int code, Datum arg)
 	ConditionVariableBroadcast(&shared->set[set_of(relid)].fetched);
 }
 
+/* Only a block that was used up is followed by a larger one, so few more values are lost than used */
 static int64
-size_to_ask_for(const MtmBlock *block, const MtmSequenceDef *def)
+size_to_ask_for(const MtmBlock *block, const MtmSequenceDef *def, bool abandoned)
 {
-	int64		size = FIRST_BLOCK_VALUES;
+	int64		size = abandoned || mtm_monotonic_sequences ? 1 : FIRST_BLOCK_VALUES;
 	int64		limit = mtm_block_size_limit(def);
 	long		age_ms = TimestampDifferenceMilliseconds(block->granted_at, mtm_steady_time());
 
-	if (block->size > 0 && age_ms < SLOW_MS)
-		size = age_ms < QUICK_MS ? block->size * 4 : block->size;
+	if (!abandoned && age_ms < SLOW_MS)
+		size = Max(size, age_ms < QUICK_MS ? Min(block->size, limit) * 4 : block->size);
 	size = Max(Min(size, limit), 1);
 
 	/* whole visits of the page, and those of COPYs that are under way */
@@ -220,7 +237,8 @@ take_grant(MtmSessionSequence *seq, MtmGrant *grant, bool local)
 
 	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
 	block = find(seq->relid);
-	if (block != NULL && block->file == seq->file)
+	if (block != NULL && block->file == seq->file &&
+		!(block->has_floor && mtm_position_precedes(&(MtmPosition) {.next = grant->first}, &block->floor, &seq->def)))
 	{
 		if (block->version >= 0 && !block->at_end &&
 			block->last + seq->def.increment == grant->first)
@@ -309,7 +327,7 @@ grant_own(const MtmSessionSequence *seq, const MtmBlock *spent, MtmPosition from
 
 /* Get a block, or wait for somebody else who does; the caller looks again */
 static void
-fetch(MtmSessionSequence *seq, int64 spent_version)
+fetch(MtmSessionSequence *seq, int64 spent_version, bool abandoned)
 {
 	ConditionVariable *fetched = &shared->set[set_of(seq->relid)].fetched;
 	MtmBlock   *block;
@@ -330,7 +348,8 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 		else if (block != NULL && block->fetching_pid == 0)
 		{
 			block->fetching_pid = MyProcPid;
-			want = size_to_ask_for(block, &seq->def);
+			block->has_floor = false;
+			want = size_to_ask_for(block, &seq->def, abandoned);
 			spent = *block;
 			mine = true;
 			wait = false;
@@ -349,24 +368,19 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 		bool		local = mtm_sequence_of_local_table(seq->relid);
 		MtmPosition granted;
 		MtmGrant	grant;
-		char	   *nspname;
-		char	   *name;
 
-		mtm_altered_known_names(seq->relid, &nspname, &name);
 		mtm_sequence_page(seq->relid, &seq->def, &page);
 		if (local)
 		{
 			/* skip_drawn() must not wait for this lock */
 			LockRelationOid(seq->relid, AccessShareLock);
-			if (mtm_position_peek(nspname, name, &granted) && want <= PG_INT32_MAX)
+			if (mtm_position_of(seq->relid, &granted) && want <= PG_INT32_MAX)
 				want += mtm_position_lead(&page, &seq->def, granted.next);
 		}
 		if (mtm_shared->eventual ? !grant_own(seq, &spent, page, want, &grant) :
-			!mtm_request_grant(nspname, name, &seq->def, &page, want, &grant))
+			!mtm_request_grant(seq->relid, &seq->def, &page, want, &grant))
 			raise_exhausted(seq);
 		(void) take_grant(seq, &grant, local);
-		pfree(name);
-		pfree(nspname);
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(stop_fetching, ObjectIdGetDatum(seq->relid));
 	stop_fetching(0, ObjectIdGetDatum(seq->relid));
@@ -374,20 +388,15 @@ fetch(MtmSessionSequence *seq, int64 spent_version)
 
 /* ---- use ---- */
 
-/* multimaster.monotonic_sequences: nobody has got a block after ours */
-static bool
-is_newest(const MtmSessionSequence *seq, int64 version)
+/* A block of this version or a later one follows all that this node knows of */
+static int64
+newest_version(const MtmSessionSequence *seq)
 {
 	MtmPosition pos;
-	char	   *nspname;
-	char	   *name;
-	bool		result;
 
-	mtm_altered_known_names(seq->relid, &nspname, &name);
-	result = mtm_position_peek(nspname, name, &pos) && pos.version == version;
-	pfree(name);
-	pfree(nspname);
-	return result;
+	if (mtm_shared->eventual)
+		check_stripes_will_do(seq, 0);
+	return mtm_position_of(seq->relid, &pos) ? pos.version : -1;
 }
 
 static int64
@@ -412,38 +421,32 @@ reserve_in(MtmBlock *block, int64 cache)
 }
 
 int64
-mtm_block_reserve(MtmSessionSequence *seq)
+mtm_block_reserve(MtmSessionSequence *seq, bool monotonic)
 {
+	/* determined once, or nodes could keep outdating each other's new blocks */
+	const int64 needed = monotonic ? newest_version(seq) : -1;
+
 	for (;;)
 	{
 		MtmBlock   *block;
 		int64		version = -1;
 		int64		n = 0;
-		bool		newest = true;
 
-		if (mtm_monotonic_sequences)
+		LWLockAcquire(lock_of(seq->relid), LW_SHARED);
+		block = seq->block;
+		if (block == NULL || block->relid != seq->relid)
+			block = seq->block = find(seq->relid);
+		if (block != NULL && block->file == seq->file && block->version >= 0)
 		{
-			version = mtm_block_version(seq->relid, seq->file);
-			newest = version >= 0 && is_newest(seq, version);
-		}
-		if (newest)
-		{
-			LWLockAcquire(lock_of(seq->relid), LW_SHARED);
-			block = seq->block;
-			if (block == NULL || block->relid != seq->relid)
-				block = seq->block = find(seq->relid);
-			version = -1;
-			if (block != NULL && block->file == seq->file && block->version >= 0)
-			{
-				version = block->version;
+			version = block->version;
+			if (version >= needed)
 				n = reserve_in(block, seq->def.cache);
-				block->used = pg_atomic_read_u64(&shared->clock_hand);
-			}
-			if (n > 0)
-				return n;
-			LWLockRelease(lock_of(seq->relid));
+			block->used = pg_atomic_read_u64(&shared->clock_hand);
 		}
-		fetch(seq, version);
+		if (n > 0)
+			return n;
+		LWLockRelease(lock_of(seq->relid));
+		fetch(seq, version, version < needed);
 		CHECK_FOR_INTERRUPTS();
 	}
 }
@@ -457,10 +460,7 @@ mtm_block_draw_now(MtmSessionSequence *seq)
 	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
 	block = find(seq->relid);
 	if (block != NULL && block->file == seq->file && reserve_in(block, seq->def.cache) == 0)
-	{
-		pg_atomic_write_u64(&block->left, 0);
-		block->version = -1;
-	}
+		discard(block);
 	value = nextval_internal(seq->relid, false);
 	LWLockRelease(lock_of(seq->relid));
 	return value;
@@ -493,10 +493,7 @@ mtm_block_forget(MtmSessionSequence *seq)
 	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
 	block = find(seq->relid);
 	if (block != NULL)
-	{
-		pg_atomic_write_u64(&block->left, 0);
-		block->version = -1;
-	}
+		discard(block);
 	LWLockRelease(lock_of(seq->relid));
 }
 
@@ -520,7 +517,7 @@ mtm_block_begin_copy(MtmSessionSequence *seq)
 			break;
 
 		CHECK_FOR_INTERRUPTS();
-		seq->cached = mtm_block_reserve(seq);
+		seq->cached = mtm_block_reserve(seq, mtm_monotonic_sequences);
 		seq->inexact = true;
 		seq->reserved_in = seq->block->first;
 		mtm_block_release(seq, 0);
@@ -561,6 +558,122 @@ mtm_block_version(Oid relid, Oid file)
 		version = block->version;
 	LWLockRelease(lock_of(relid));
 	return version;
+}
+
+MtmBlockState
+mtm_block_state(Relation rel, const MtmPosition *granted)
+{
+	Oid			relid = RelationGetRelid(rel);
+	MtmBlockState state = {0};
+	const MtmBlock *block;
+
+	LWLockAcquire(lock_of(relid), LW_SHARED);
+	state.page = mtm_sequence_read_page(rel);
+	block = find(relid);
+	if (block != NULL && block->file == rel->rd_rel->relfilenode)
+	{
+		state.is_held = block->version >= 0;
+		state.last = block->last;
+		state.is_last = state.is_held && granted != NULL &&
+			(block->version >= granted->version || block->granting_xid == granted->xmin);
+		state.was_set = block->was_set;
+		state.set_to = block->set_to;
+	}
+	LWLockRelease(lock_of(relid));
+	return state;
+}
+
+/* Without this, a single writer's last_value would jump ahead and back whenever it gets a block */
+void
+mtm_block_note_granting(Oid relid, int64 version)
+{
+	MtmBlock   *block;
+
+	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
+	block = find(relid);
+	if (block != NULL && block->version == version)
+		block->granting_xid = GetTopTransactionIdIfAny();
+	LWLockRelease(lock_of(relid));
+}
+
+/* ---- a forward setval() ---- */
+
+/* Keeps B1 when the page moves to the target.  False if that lies beyond the block. */
+static bool
+shorten(MtmBlock *block, const MtmAdvance *advance)
+{
+	MtmSequenceDef range = advance->def;
+	MtmPosition from = advance->target;
+	MtmPosition end;
+	MtmGrant	rest = {0};
+
+	range.cycle = false;
+	end = mtm_position_after(block->last, true, &range);
+	if (block->version < 0 || mtm_position_precedes(&end, &from, &range))
+		return false;
+	if (range.increment > 0)
+		range.max = block->last;
+	else
+		range.min = block->last;
+	(void) mtm_position_take(&from, &range, (int64) pg_atomic_read_u64(&block->left), &rest);
+	pg_atomic_write_u64(&block->left, rest.count);
+	block->first = advance->target.next;
+	return true;
+}
+
+bool
+mtm_block_advance(const MtmAdvance *advance, bool locked)
+{
+	const Oid	relid = advance->relid;
+	MtmPosition page = advance->target;
+	MtmBlock	none = {.version = -1};
+	MtmBlock   *block;
+	bool		passed;
+	bool		movable;
+
+	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
+	block = find_or_make(relid, advance->file);
+	if (block == NULL)
+		block = &none;
+	if (locked)
+		mtm_sequence_page(relid, &advance->def, &page);
+	passed = !advance->discard && mtm_position_precedes(&advance->target, &page, &advance->def);
+	movable = locked && block->ahead == 0;	/* B2 */
+
+	/* there, the page is the only record of the position */
+	if (mtm_shared->eventual && !passed && !movable)
+	{
+		LWLockRelease(lock_of(relid));
+		return false;
+	}
+
+	if (!passed)
+	{
+		page = advance->target;
+		if (!movable || advance->discard || mtm_shared->eventual || !shorten(block, advance))
+		{
+			discard(block);
+			block->size = 0;
+		}
+		if (movable)
+		{
+			mtm_sequence_set_page(relid, advance->value, advance->called);
+			block->was_set = true;
+			block->set_to = page;
+		}
+	}
+	else if (movable && !mtm_am_applier)
+	{
+		/* the only way to set currval() and to empty the session's cache */
+		mtm_sequence_set_page(relid, advance->value, advance->called);
+		mtm_sequence_set_page(relid, page.next, page.exhausted);
+	}
+
+	if (!block->has_floor || mtm_position_precedes(&block->floor, &page, &advance->def))
+		block->floor = page;
+	block->has_floor = true;
+	LWLockRelease(lock_of(relid));
+	return true;
 }
 
 /* ---- start ---- */

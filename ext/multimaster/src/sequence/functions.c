@@ -9,8 +9,8 @@
  * told of their calls; so we ask.  Other libraries' direct calls are redirected here.
  *
  * nextval() reserves a value of this node's block and then lets PostgreSQL's
- * own function do the work.  setval() becomes what ALTER SEQUENCE ... RESTART
- * is: transactional, with a new file on every node.
+ * own function do the work.  Unless setval() moves forward (advance.c), it becomes
+ * what ALTER SEQUENCE ... RESTART is: transactional, with a new file on every node.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +28,7 @@
 #include "nodes/makefuncs.h"
 #include "parser/parse_node.h"
 #include "storage/lmgr.h"
+#include "storage/proc.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -37,12 +38,25 @@
 #include "../agree/agree.h"
 #include "../capture/capture.h"
 #include "../compat/patch.h"
+#include "../compat/proc.h"
 #include "../compat/redirect.h"
 #include "../shield/shield.h"
 #include "../table_lock/table_lock.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_setval);
+
+/*
+ * setval(s, nextval(s) + n) reserves a range, which must not overlap another node's block.
+ * So in this transaction, the next call of nextval() uses the last block.
+ */
+static LocalTransactionId setval_expected = InvalidLocalTransactionId;
+
+void
+mtm_sequence_expect_setval(void)
+{
+	setval_expected = mtm_proc_lxid(MyProc);
+}
 
 /*
  * In the applier a sequence is used when a statement fills a column with
@@ -89,13 +103,15 @@ static int64
 reserve_and_draw(MtmSessionSequence *seq, bool check_permissions)
 {
 	const bool	may_be_cached = seq->inexact && seq->def.cache > 1;
+	const bool	monotonic = mtm_monotonic_sequences || setval_expected == seq->lxid;
 
+	setval_expected = InvalidLocalTransactionId;
 	/* mtm_sequence_page() must not wait for this while the block is locked */
 	if (may_be_cached)
 		LockRelationOid(seq->relid, AccessShareLock);
 	for (;;)
 	{
-		int64		n = mtm_block_reserve(seq);
+		int64		n = mtm_block_reserve(seq, monotonic);
 		MtmPosition before = {0};
 		MtmPosition after = {0};
 		int64		value;
@@ -131,6 +147,7 @@ static int64
 next_value(Oid relid, bool check_permissions)
 {
 	MtmSessionSequence *seq;
+	int64		value;
 
 	/* a direct call has passed no hook */
 	mtm_involved = true;
@@ -150,9 +167,12 @@ next_value(Oid relid, bool check_permissions)
 	if (seq->cached > 0 && !seq->inexact)
 	{
 		seq->cached--;
-		return nextval_internal(relid, check_permissions);
+		value = nextval_internal(relid, check_permissions);
 	}
-	return reserve_and_draw(seq, check_permissions);
+	else
+		value = reserve_and_draw(seq, check_permissions);
+	mtm_session_note_value(seq, value, true);
+	return value;
 }
 
 /* The last result of our_nextval(), and the start of its statement */
@@ -198,11 +218,12 @@ mtm_sequence_gate(Oid relid)
 
 	if (!seq->gated)
 		return;
+	seq->last.lxid = InvalidLocalTransactionId;
 	if (seq->cached > 0)
 		seq->cached--;
 	else
 	{
-		seq->cached = mtm_block_reserve(seq) - 1;
+		seq->cached = mtm_block_reserve(seq, mtm_monotonic_sequences) - 1;
 		mtm_block_release(seq, 0);
 	}
 	seq->inexact = false;
@@ -245,13 +266,43 @@ set_value(Oid relid, int64 value, bool called)
 	mtm_sequence_set_page(relid, value, called);
 }
 
+static void
+record_setval(Oid relid, int64 value, bool called)
+{
+	char	   *name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
+
+	mtm_concurrent_ddl_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
+									   quote_literal_cstr(name), value, called ? "true" : "false"));
+}
+
+void
+mtm_sequence_reset(Oid relid, int64 value, bool called)
+{
+	MtmSequenceDef def;
+
+	if (mtm_waits_always())
+		mtm_table_lock(relid, ShareRowExclusiveLock, false);
+	/* it travels by its name, as rows do */
+	mtm_agree_before_write(relid);
+	mtm_sequence_def(relid, &def);
+	/* let PostgreSQL raise its error */
+	if (value < def.min || value > def.max)
+		mtm_sequence_set_page(relid, value, called);
+	LockRelationOid(relid, ShareRowExclusiveLock);
+	record_setval(relid, value, called);
+	if (mtm_session_sequence(relid)->gated)
+		set_value(relid, value, called);
+	else						/* its file is of this transaction already */
+		mtm_sequence_set_page(relid, value, called);
+	/* other nodes of an asynchronous cluster only move forward */
+	if (!mtm_shared->eventual)
+		mtm_altered_restarted(relid);
+}
+
 static Datum
 set_and_replicate(Oid relid, int64 value, bool called)
 {
-	MtmSessionSequence *seq;
-	MtmSequenceDef def;
-	char	   *name;
-
+	mtm_involved = true;
 	if (is_protected(relid))
 		PG_RETURN_INT64(value);
 	if (!mtm_capture_active() || relid < FirstNormalObjectId ||
@@ -261,26 +312,13 @@ set_and_replicate(Oid relid, int64 value, bool called)
 		return DirectFunctionCall3(setval3_oid, ObjectIdGetDatum(relid), Int64GetDatum(value),
 								   BoolGetDatum(called));
 
-	if (mtm_waits_always())
-		mtm_table_lock(relid, ShareRowExclusiveLock, false);
-	/* it travels by its name, as rows do */
 	mtm_agree_before_write(relid);
-	seq = mtm_session_sequence(relid);
-	mtm_sequence_def(relid, &def);
-	if (value < def.min || value > def.max)
-		return DirectFunctionCall3(setval3_oid, ObjectIdGetDatum(relid), Int64GetDatum(value),
-								   BoolGetDatum(called));
-	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)),
-									  get_rel_name(relid));
-	mtm_concurrent_ddl_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
-									   quote_literal_cstr(name), value, called ? "true" : "false"));
-	if (seq->gated)
-		set_value(relid, value, called);
-	else						/* its file is of this transaction already */
-		mtm_sequence_set_page(relid, value, called);
-	/* other nodes of an asynchronous cluster only move forward */
-	if (!mtm_shared->eventual)
-		mtm_altered_restarted(relid);
+	if (!mtm_advance_is_possible(relid, value, called) || !mtm_advance(relid, value, called))
+		mtm_sequence_reset(relid, value, called);
+	else if (mtm_shared->eventual)
+		record_setval(relid, value, called);
+	/* for the next row or iteration */
+	mtm_sequence_expect_setval();
 	PG_RETURN_INT64(value);
 }
 
@@ -318,8 +356,15 @@ mtm_apply_setval(PG_FUNCTION_ARGS)
 				 errhint("Use setval().")));
 	if (mtm_shared->eventual)
 	{
+		MtmAdvance	advance;
+
 		/* forward only.  Sessions draw on while the lock is waited for, so it is asked again then */
 		if (has_passed(PG_GETARG_OID(0), PG_GETARG_INT64(1)))
+			PG_RETURN_VOID();
+		LockRelationOid(PG_GETARG_OID(0), RowExclusiveLock);
+		LockRelationOid(PG_GETARG_OID(0), AccessShareLock);
+		advance = mtm_advance_to(PG_GETARG_OID(0), PG_GETARG_INT64(1), PG_GETARG_BOOL(2));
+		if (mtm_block_advance(&advance, true))
 			PG_RETURN_VOID();
 		LockRelationOid(PG_GETARG_OID(0), ShareRowExclusiveLock);
 		if (has_passed(PG_GETARG_OID(0), PG_GETARG_INT64(1)))

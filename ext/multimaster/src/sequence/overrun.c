@@ -10,12 +10,10 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/relation.h"
 #include "commands/sequence.h"
 #include "utils/lsyscache.h"
-#include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
 #include "sequence_private.h"
@@ -23,24 +21,11 @@
 /* SEQ_LOG_VALS: recovery advances a sequence by up to this many values */
 #define LOGGED_AHEAD	32
 
-static FormData_pg_sequence_data
-read_page(Relation rel)
-{
-	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, GetActiveSnapshot(), 0, NULL);
-	HeapTuple	tuple = systable_getnext(scan);
-	FormData_pg_sequence_data page = {0};
-
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "sequence \"%s\" has no row", RelationGetRelationName(rel));
-	memcpy(&page, GETSTRUCT(tuple), offsetof(FormData_pg_sequence_data, is_called) + sizeof(bool));
-	systable_endscan(scan);
-	return page;
-}
-
 static bool
 is_overrun(Relation rel, int64 *last_value)
 {
-	FormData_pg_sequence_data page = read_page(rel);
+	MtmBlockState state = mtm_block_state(rel, NULL);
+	MtmSequencePage page = state.page;
 	HeapTuple	row = SearchSysCacheCopy1(SEQRELID, ObjectIdGetDatum(RelationGetRelid(rel)));
 	MtmSequenceDef def;
 	MtmPosition position;
@@ -54,6 +39,10 @@ is_overrun(Relation rel, int64 *last_value)
 	if (def.cycle || !page.is_called ||
 		!mtm_position_peek(get_namespace_name(RelationGetNamespace(rel)), RelationGetRelationName(rel), &position))
 		return false;
+
+	/* an applier moves the page before it commits the position */
+	if (state.was_set && mtm_position_precedes(&position, &state.set_to, &def))
+		position = state.set_to;
 
 	/* only nextval() leaves a count; otherwise ALTER SEQUENCE or recovery may have written the page */
 	if (page.log_cnt == 0)
@@ -74,7 +63,7 @@ is_overrun(Relation rel, int64 *last_value)
 bool
 mtm_sequence_overrun(Oid relid, int64 *last_value)
 {
-	/* nextval()'s lock, which keeps setval() and ALTER SEQUENCE out */
+	/* nextval()'s lock, which keeps a backward setval() and ALTER SEQUENCE out */
 	Relation	rel = try_relation_open(relid, RowExclusiveLock);
 	bool		overrun;
 

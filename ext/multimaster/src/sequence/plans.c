@@ -9,44 +9,26 @@
  * because that is evaluated once a row, whatever becomes of the row.  ALTER
  * TABLE draws from a sequence that it has made itself.
  *
- * pg_dump reads a sequence's page.  This node's may be behind what other nodes
- * have used, so pg_dump is shown what the cluster has granted.
- *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
-#include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "fmgr.h"
-#include "funcapi.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
-#include "parser/analyze.h"
 #include "storage/ipc.h"
-#include "storage/lmgr.h"
 #include "storage/lwlock.h"
-#include "tcop/tcopprot.h"
-#include "utils/acl.h"
 #include "utils/fmgroids.h"
-#include "utils/fmgrprotos.h"
-#include "utils/guc.h"
-#include "utils/lsyscache.h"
 
-#include "../compat/patch.h"
-#include "../compat/range_table.h"
-#include "../compat/row.h"
 #include "../compat/sequence.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_copy_gate);
-PG_FUNCTION_INFO_V1(mtm_dump_sequence);
-
 
 /* Rows of a COPY that runs draw from sequences */
 static int	copy_depth = 0;
@@ -99,119 +81,12 @@ replace_identity(Node *node, void *arg)
 	return expression_tree_mutator(node, replace_identity, arg);
 }
 
-/* ---- pg_dump ---- */
-
-static bool
-in_dump(void)
-{
-	return application_name != NULL && strcmp(application_name, "pg_dump") == 0 &&
-		mtm_capture_active();
-}
-
-/* Where a restored sequence has to go on */
-static void
-dump_position(Oid relid, MtmPosition *pos)
-{
-	MtmSequenceDef def;
-	MtmPosition page;
-
-	LockRelationOid(relid, AccessShareLock);
-	mtm_sequence_def(relid, &def);
-	mtm_sequence_page(relid, &def, &page);
-	/* blocks.c, B6 */
-	if (!mtm_position_peek(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), pos) ||
-		(mtm_position_lead(&page, &def, pos->next) > 0 && mtm_sequence_of_local_table(relid)))
-		*pos = page;
-}
-
-/* last_value, log_cnt and is_called as a dump needs them */
-Datum
-mtm_dump_sequence(PG_FUNCTION_ARGS)
-{
-	Oid			relid = PG_GETARG_OID(0);
-	TupleDesc	desc;
-	Datum		values[3];
-	bool		isnull[3] = {false, false, false};
-	MtmPosition pos;
-	char	   *name = get_rel_name(relid);
-
-	if (get_call_result_type(fcinfo, NULL, &desc) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
-	if (name == NULL || get_rel_relkind(relid) != RELKIND_SEQUENCE)
-		ereport(ERROR,
-				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
-				 errmsg("relation with OID %u is not a sequence", relid)));
-	if (pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
-		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_SEQUENCE, name);
-
-	dump_position(relid, &pos);
-	values[0] = Int64GetDatum(pos.next);
-	values[1] = Int64GetDatum(0);
-	values[2] = BoolGetDatum(pos.exhausted);
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(desc, values, isnull)));
-}
-
-#ifdef MTM_HAS_SEQUENCE_DATA
-/* last_value and is_called; null where they are not to be had */
-static Datum
-our_sequence_data(PG_FUNCTION_ARGS)
-{
-	Oid			relid = PG_GETARG_OID(0);
-	Datum		theirs = pg_get_sequence_data(fcinfo);
-	HeapTupleHeader tuple = mtm_datum_row(theirs);
-	TupleDesc	desc;
-	Datum		values[2];
-	bool		isnull[2] = {false, false};
-	MtmPosition pos;
-
-	(void) GetAttributeByNum(tuple, 1, &isnull[0]);
-	if (isnull[0] || !in_dump() || get_rel_persistence(relid) != RELPERSISTENCE_PERMANENT)
-		PG_RETURN_DATUM(theirs);
-
-	dump_position(relid, &pos);
-	values[0] = Int64GetDatum(pos.next);
-	values[1] = BoolGetDatum(pos.exhausted);
-	desc = lookup_rowtype_tupdesc_copy(HeapTupleHeaderGetTypeId(tuple),
-									   HeapTupleHeaderGetTypMod(tuple));
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(desc, values, isnull)));
-}
-#endif
-
-static void
-show_positions(Query *parse)
-{
-	ListCell   *lc;
-
-	foreach(lc, parse->rtable)
-	{
-		RangeTblEntry *rte = lfirst_node(RangeTblEntry, lc);
-		char	   *text;
-		List	   *raw;
-
-		if (rte->rtekind != RTE_RELATION || rte->relkind != RELKIND_SEQUENCE ||
-			get_rel_persistence(rte->relid) != RELPERSISTENCE_PERMANENT)
-			continue;
-		text = psprintf("SELECT last_value, log_cnt, is_called FROM mtm.dump_sequence(%u)",
-						rte->relid);
-		raw = pg_parse_query(text);
-		rte->subquery = parse_analyze_fixedparams(linitial_node(RawStmt, raw), text, NULL, 0, NULL);
-		rte->rtekind = RTE_SUBQUERY;
-		rte->relid = InvalidOid;
-		rte->relkind = 0;
-		rte->rellockmode = 0;
-		mtm_rte_check_nothing(rte);
-		rte->inh = false;
-	}
-}
-
 Query *
 mtm_sequence_plan(Query *parse)
 {
 	if ((parse->commandType != CMD_SELECT || parse->hasModifyingCTE) &&
 		(mtm_capture_active() || mtm_am_applier) && has_identity((Node *) parse, NULL))
 		parse = (Query *) replace_identity((Node *) parse, NULL);
-	if (parse->commandType == CMD_SELECT && in_dump())
-		show_positions(parse);
 	return parse;
 }
 
@@ -389,12 +264,4 @@ mtm_sequence_utility(MtmUtility *call)
 	}
 	PG_END_TRY();
 	mtm_altered_settle_statement(stmt);
-}
-
-void
-mtm_plans_init(void)
-{
-#ifdef MTM_HAS_SEQUENCE_DATA
-	mtm_patch_builtin(F_PG_GET_SEQUENCE_DATA, pg_get_sequence_data, our_sequence_data);
-#endif
 }

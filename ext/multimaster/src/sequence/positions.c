@@ -61,7 +61,6 @@ mtm_position_peek(const char *nspname, const char *relname, MtmPosition *pos)
 {
 	Relation	table;
 	Oid			index;
-	Snapshot	snapshot;
 	SysScanDesc scan;
 	ScanKeyData key[2];
 	NameData	nsp;
@@ -73,12 +72,12 @@ mtm_position_peek(const char *nspname, const char *relname, MtmPosition *pos)
 		return false;
 	table = table_open(positions_table(), AccessShareLock);
 	index = mtm_primary_key_index(table);
-	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	namestrcpy(&nsp, nspname);
 	namestrcpy(&name, relname);
 	ScanKeyInit(&key[0], POS_SCHEMA, BTEqualStrategyNumber, F_NAMEEQ, NameGetDatum(&nsp));
 	ScanKeyInit(&key[1], POS_NAME, BTEqualStrategyNumber, F_NAMEEQ, NameGetDatum(&name));
-	scan = systable_beginscan(table, index, true, snapshot, 2, key);
+	/* this takes a new snapshot, which GetLatestSnapshot() refuses to do in a parallel query */
+	scan = systable_beginscan(table, index, true, NULL, 2, key);
 	tuple = systable_getnext(scan);
 	found = HeapTupleIsValid(tuple);
 	if (found)
@@ -89,10 +88,24 @@ mtm_position_peek(const char *nspname, const char *relname, MtmPosition *pos)
 		pos->next = DatumGetInt64(heap_getattr(tuple, POS_NEXT, desc, &isnull));
 		pos->exhausted = DatumGetBool(heap_getattr(tuple, POS_EXHAUSTED, desc, &isnull));
 		pos->version = DatumGetInt64(heap_getattr(tuple, POS_VERSION, desc, &isnull));
+		pos->xmin = HeapTupleHeaderGetXmin(tuple->t_data);
 	}
 	systable_endscan(scan);
-	UnregisterSnapshot(snapshot);
 	table_close(table, AccessShareLock);
+	return found;
+}
+
+bool
+mtm_position_of(Oid relid, MtmPosition *pos)
+{
+	char	   *nspname;
+	char	   *relname;
+	bool		found;
+
+	mtm_altered_known_names(relid, &nspname, &relname);
+	found = mtm_position_peek(nspname, relname, pos);
+	pfree(relname);
+	pfree(nspname);
 	return found;
 }
 
@@ -203,6 +216,26 @@ static uint64
 values_from(int64 value, const MtmSequenceDef *def)
 {
 	return Min(values_after(value, def), PG_UINT64_MAX - 1) + 1;
+}
+
+MtmPosition
+mtm_position_after(int64 value, bool called, const MtmSequenceDef *def)
+{
+	MtmPosition pos = {.next = value};
+	MtmGrant	grant;
+
+	if (called && !mtm_position_take(&pos, def, 1, &grant))
+		pos.exhausted = true;
+	pos.version = 0;
+	return pos;
+}
+
+bool
+mtm_position_precedes(const MtmPosition *a, const MtmPosition *b, const MtmSequenceDef *def)
+{
+	if (a->exhausted != b->exhausted)
+		return b->exhausted;
+	return def->increment > 0 ? a->next < b->next : a->next > b->next;
 }
 
 int64

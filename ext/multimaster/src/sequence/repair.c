@@ -13,7 +13,6 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
-#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
 #include "sequence_private.h"
@@ -89,13 +88,6 @@ last_in_column(const Owned *owned, bool ascending, int64 *value)
 	return !isnull;
 }
 
-static void
-set_value(Oid relid, int64 value, bool called)
-{
-	(void) OidFunctionCall3(F_SETVAL_REGCLASS_INT8_BOOL, ObjectIdGetDatum(relid), Int64GetDatum(value),
-							BoolGetDatum(called));
-}
-
 /* What comes next; nobody moves it any more without a conflict */
 static MtmPosition
 hold_position(Oid relid, const MtmSequenceDef *def)
@@ -128,10 +120,10 @@ repair(const Owned *owned)
 	if (pos.exhausted || (def.increment > 0 ? value < pos.next : value > pos.next))
 	{
 		/* it stays, but some node's block may still hold the column's values */
-		set_value(owned->sequence, pos.next, pos.exhausted);
+		mtm_sequence_reset(owned->sequence, pos.next, pos.exhausted);
 		return;
 	}
-	set_value(owned->sequence, value, true);
+	mtm_sequence_reset(owned->sequence, value, true);
 	ereport(NOTICE,
 			(errmsg("sequence %s continues after %lld", owned->name, (long long) value)));
 }
@@ -151,6 +143,7 @@ mtm_alter_sequences(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this database is not in a multimaster cluster")));
+	PreventCommandIfReadOnly("mtm.alter_sequences()");
 	sequences = owned_sequences();
 	foreach(lc, sequences)
 		repair(lfirst(lc));

@@ -68,10 +68,13 @@ typedef struct Request
 	NameData	relname;
 	MtmSequenceDef def;
 	MtmPosition local;			/* where it starts if the cluster does not know it */
-	int64		want;
+	Oid			relid;
+	int64		want;			/* 0: an advance, instead of a block */
+	MtmAdvance	advance;
 
 	Answer		answer;
 	MtmGrant	grant;
+	uint64		index;			/* of the commit */
 	int			sqlerrcode;
 	char		message[MESSAGE_BYTES];
 	char		detail[MESSAGE_BYTES];
@@ -91,6 +94,10 @@ PGDLLEXPORT void mtm_sequence_main(Datum arg);
 static RequestShared *shared = NULL;
 static uint64 last_number = 0;
 
+/* In the granting process */
+static bool advancing = false;	/* this transaction has an advance */
+static uint64 commit_index = 0;
+
 /* ---- the backend ---- */
 
 static void
@@ -101,14 +108,16 @@ give_up(Request *request)
 	SpinLockRelease(&request->mutex);
 }
 
-bool
-mtm_request_grant(const char *nspname, const char *relname, const MtmSequenceDef *def,
-				  const MtmPosition *local, int64 want, MtmGrant *grant)
+static Request
+ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, const MtmAdvance *advance)
 {
 	Request    *request = &shared->request[mtm_my_procno];
 	Request		answer;
+	char	   *nspname;
+	char	   *relname;
 
 	mtm_require_writable();
+	mtm_altered_known_names(relid, &nspname, &relname);
 	SpinLockAcquire(&request->mutex);
 	/* unique among those who have had this slot */
 	last_number = request->number = Max(request->number, last_number) + 1;
@@ -116,7 +125,10 @@ mtm_request_grant(const char *nspname, const char *relname, const MtmSequenceDef
 	namestrcpy(&request->relname, relname);
 	request->def = *def;
 	request->local = *local;
+	request->relid = relid;
 	request->want = want;
+	if (advance != NULL)
+		request->advance = *advance;
 	request->state = REQUEST_ASKED;
 	SpinLockRelease(&request->mutex);
 	pg_atomic_write_u32(&shared->asked, 1);
@@ -145,9 +157,33 @@ mtm_request_grant(const char *nspname, const char *relname, const MtmSequenceDef
 	if (answer.answer == ANSWER_ERROR)
 		ereport(ERROR,
 				(errcode(answer.sqlerrcode),
+				 advance != NULL ?
+				 errmsg("cannot advance sequence \"%s\": %s", relname, answer.message) :
 				 errmsg("cannot get values for sequence \"%s\": %s", relname, answer.message),
 				 answer.detail[0] ? errdetail("%s", answer.detail) : 0,
 				 answer.hint[0] ? errhint("%s", answer.hint) : 0));
+	pfree(relname);
+	pfree(nspname);
+	return answer;
+}
+
+uint64
+mtm_request_advance(MtmAdvance *advance)
+{
+	MtmPosition page;
+	Request		answer;
+
+	mtm_sequence_page(advance->relid, &advance->def, &page);
+	answer = ask(advance->relid, &advance->def, &page, 0, advance);
+	advance->discard = answer.advance.discard;
+	return answer.index;
+}
+
+bool
+mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, MtmGrant *grant)
+{
+	Request		answer = ask(relid, def, local, want, NULL);
+
 	*grant = answer.grant;
 	return answer.answer == ANSWER_GRANTED;
 }
@@ -196,6 +232,7 @@ reply(const Task *tasks, int n)
 		if (request->state == REQUEST_TAKEN && request->number == answer->number)
 		{
 			*request = *answer;
+			request->index = commit_index;
 			request->state = REQUEST_ANSWERED;
 		}
 		SpinLockRelease(&request->mutex);
@@ -222,22 +259,48 @@ is_wanted(const Task *tasks, int n)
 	return false;
 }
 
+bool
+mtm_sequence_is_awaited(void)
+{
+	return advancing;
+}
+
+void
+mtm_sequence_committed(uint64 index)
+{
+	commit_index = index;
+}
+
+/* If the position stays, so does its version: the last block is still the last */
+static void
+raise_position(MtmPosition *pos, MtmAdvance *advance)
+{
+	if (!mtm_position_precedes(pos, &advance->target, &advance->def))
+		return;
+	pos->next = advance->target.next;
+	pos->exhausted = advance->target.exhausted;
+	pos->version++;
+	advance->discard = advance->def.cycle;
+}
+
 static void
 grant_one(Request *request)
 {
 	const char *nspname = NameStr(request->nspname);
 	const char *relname = NameStr(request->relname);
+	MtmPosition old;
 
 	for (;;)
 	{
 		MtmPosition pos;
-		MtmPosition old;
 		bool		known = mtm_position_peek(nspname, relname, &pos);
 
 		if (!known)
 			pos = request->local;
 		old = pos;
-		if (!mtm_position_take(&pos, &request->def, request->want, &request->grant))
+		if (request->want == 0)
+			raise_position(&pos, &request->advance);
+		else if (!mtm_position_take(&pos, &request->def, request->want, &request->grant))
 		{
 			request->answer = ANSWER_EXHAUSTED;
 			return;
@@ -245,9 +308,16 @@ grant_one(Request *request)
 		request->answer = ANSWER_GRANTED;
 		if (known ? mtm_position_update(nspname, relname, &pos, old.version) :
 			mtm_position_insert(nspname, relname, &pos))
-			return;
+			break;
 		CHECK_FOR_INTERRUPTS();
 	}
+	if (request->want == 0)
+	{
+		mtm_advance_record(&request->advance, nspname, relname);
+		advancing = true;
+	}
+	else
+		mtm_block_note_granting(request->relid, old.version);
 }
 
 /* By row, so that two nodes with several requests do not meet crosswise */
@@ -282,12 +352,17 @@ try_to_grant(Task *tasks, int n)
 {
 	volatile bool done = true;
 
+	advancing = false;
 	PG_TRY();
 	{
 		StartTransactionCommand();
 		PushActiveSnapshot(GetTransactionSnapshot());
 		for (int i = 0; i < n; i++)
-			grant_one(&tasks[i].request);
+		{
+			/* a session that was aborted for a RESTART must not advance the restarted sequence */
+			if (is_wanted(&tasks[i], 1))
+				grant_one(&tasks[i].request);
+		}
 		PopActiveSnapshot();
 		CommitTransactionCommand();
 	}

@@ -24,5 +24,5 @@ mtm_sequence_init(void)
 	mtm_requests_init();
 	mtm_blocks_init();
 	mtm_functions_init();
-	mtm_plans_init();
+	mtm_readers_init();
 }

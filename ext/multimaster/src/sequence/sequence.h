@@ -10,6 +10,7 @@
 
 #include "access/xact.h"
 #include "catalog/objectaccess.h"
+#include "nodes/pathnodes.h"
 
 #include "../node/node.h"
 
@@ -18,6 +19,10 @@ extern void mtm_sequence_init(void);
 /* PRE_COMMIT, before the write set is looked at: adds to it where the
  * sequences stand that this transaction created, altered or dropped */
 extern void mtm_sequence_pre_commit(void);
+/* Will another process wait until all nodes have applied this transaction? */
+extern bool mtm_sequence_is_awaited(void);
+/* This transaction has committed at that index */
+extern void mtm_sequence_committed(uint64 index);
 /* End of the top transaction */
 extern void mtm_sequence_end(void);
 /* Has this node used values that were never granted?  The sequence stays locked. */
@@ -32,6 +37,10 @@ extern bool mtm_sequence_just_drew(int64 value);
 extern void mtm_sequence_utility(MtmUtility *call);
 /* The query that is to be planned in its place */
 extern Query *mtm_sequence_plan(Query *parse);
+/* Replaces the paths for scanning a sequence */
+extern void mtm_sequence_paths(PlannerInfo *root, RelOptInfo *rel, const RangeTblEntry *rte);
+/* An expression that calls setval() is about to run */
+extern void mtm_sequence_expect_setval(void);
 extern void mtm_sequence_object_access(ObjectAccessType access, Oid class, Oid object, int sub);
 extern void mtm_sequence_subtransaction(SubXactEvent event, SubTransactionId subid,
 										SubTransactionId parent);

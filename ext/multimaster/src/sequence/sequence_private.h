@@ -10,7 +10,9 @@
  *	 altered.c		sequences that this transaction created or altered
  *	 continue.c		where one of these goes on
  *	 functions.c	nextval() and setval(), in place of PostgreSQL's own
- *	 plans.c		identity columns, in plans and in COPY; pg_dump
+ *	 plans.c		identity columns, in plans and in COPY
+ *	 advance.c		a setval() that moves forward
+ *	 readers.c		the position that readers see; scan.c: in SELECT
  *	 repair.c		mtm.alter_sequences()
  *
  *-------------------------------------------------------------------------
@@ -18,6 +20,7 @@
 #ifndef MTM_SEQUENCE_PRIVATE_H
 #define MTM_SEQUENCE_PRIVATE_H
 
+#include "commands/sequence.h"
 #include "nodes/parsenodes.h"
 #include "utils/rel.h"
 
@@ -41,7 +44,25 @@ typedef struct MtmPosition
 	int64		next;
 	bool		exhausted;		/* there is no next one */
 	int64		version;		/* counts grants */
+	TransactionId xmin;			/* of the row, if it was read from the table */
 } MtmPosition;
+
+typedef FormData_pg_sequence_data MtmSequencePage;
+
+/* The tuple has no padding at its end */
+#define MTM_SEQUENCE_PAGE_BYTES	(offsetof(MtmSequencePage, is_called) + sizeof(bool))
+
+/* A setval() that moves forward */
+typedef struct MtmAdvance
+{
+	Oid			relid;
+	Oid			file;
+	MtmSequenceDef def;
+	int64		value;			/* its arguments */
+	bool		called;
+	MtmPosition target;			/* what follows them */
+	bool		discard;		/* give up all blocks, which may be from the previous cycle */
+} MtmAdvance;
 
 /* Values first, first + increment, ... that are one node's */
 typedef struct MtmGrant
@@ -55,6 +76,10 @@ typedef struct MtmGrant
 
 /* ---- positions.c ---- */
 extern bool mtm_position_peek(const char *nspname, const char *relname, MtmPosition *pos);
+extern bool mtm_position_of(Oid relid, MtmPosition *pos);
+/* What follows on a page with this content */
+extern MtmPosition mtm_position_after(int64 value, bool called, const MtmSequenceDef *def);
+extern bool mtm_position_precedes(const MtmPosition *a, const MtmPosition *b, const MtmSequenceDef *def);
 /* Replaces what has that version.  False: somebody else did. */
 extern bool mtm_position_update(const char *nspname, const char *relname,
 								const MtmPosition *pos, int64 old_version);
@@ -90,9 +115,9 @@ extern int64 mtm_block_size_limit(const MtmSequenceDef *def);
 /* ---- requests.c ---- */
 extern void mtm_requests_init(void);
 /* False: the sequence has no more values.  Errors out if none can be had. */
-extern bool mtm_request_grant(const char *nspname, const char *relname,
-							  const MtmSequenceDef *def, const MtmPosition *local,
-							  int64 want, MtmGrant *grant);
+extern bool mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, MtmGrant *grant);
+/* Raises the position and sets advance->discard.  Returns the index of that commit. */
+extern uint64 mtm_request_advance(MtmAdvance *advance);
 
 /* ---- session.c ---- */
 struct MtmBlock;
@@ -109,15 +134,26 @@ typedef struct MtmSessionSequence
 	bool		inexact;		/* session.c, S2 */
 	int64		reserved_in;	/* if so, the first value of the block to which cached refers */
 	struct MtmBlock *block;		/* where it was last */
+	struct						/* the session's last nextval() or setval() in this file */
+	{
+		LocalTransactionId lxid;	/* invalid if there was none */
+		TransactionId xmax;		/* of the snapshot at that time */
+		int64		value;
+		bool		called;
+	}			last;
 } MtmSessionSequence;
 
 /* Locks the sequence until the end of the transaction */
 extern MtmSessionSequence *mtm_session_sequence(Oid relid);
-extern void mtm_session_init(void);
+/* Takes no lock, so the result may be outdated.  NULL if the session has not used the sequence. */
+extern const MtmSessionSequence *mtm_session_find(Oid relid);
+extern void mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called);
 extern void mtm_session_recheck(void);	/* look everything up anew */
 extern void mtm_session_drop_cached(Oid relid); /* InvalidOid: all */
 extern void mtm_sequence_def(Oid relid, MtmSequenceDef *def);
 extern void mtm_sequence_def_of(HeapTuple tuple, MtmSequenceDef *def); /* of pg_sequence */
+extern HeapTuple mtm_sequence_read_tuple(Relation rel);
+extern MtmSequencePage mtm_sequence_read_page(Relation rel);
 /* Where the sequence's page stands */
 extern void mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos);
 /* PostgreSQL's setval(), as superuser */
@@ -128,13 +164,25 @@ extern bool mtm_sequence_of_local_table(Oid relid);
 extern bool mtm_sequence_is_own(Relation rel);
 
 /* ---- blocks.c ---- */
+
+/* A sequence's page and this node's block, at one moment */
+typedef struct MtmBlockState
+{
+	MtmSequencePage page;
+	bool		is_held;		/* the node has a block */
+	int64		last;			/* ... which ends here */
+	bool		is_last;		/* ... and no other node has a later one */
+	bool		was_set;		/* an advance has moved the page */
+	MtmPosition set_to;			/* ... most recently to here */
+} MtmBlockState;
+
 extern void mtm_blocks_init(void);
 /*
  * Reserves values for one visit of the sequence's page; returns how many, 0:
  * the sequence has no more.  On success the block is locked against being
- * replaced until mtm_block_release().
+ * replaced until mtm_block_release().  monotonic: no node is known to have a later block.
  */
-extern int64 mtm_block_reserve(MtmSessionSequence *seq);
+extern int64 mtm_block_reserve(MtmSessionSequence *seq, bool monotonic);
 /* The value that the visit gave; false: it is not ours, try again */
 extern bool mtm_block_check(const MtmSessionSequence *seq, int64 value);
 extern void mtm_block_release(MtmSessionSequence *seq, int64 unused);
@@ -145,6 +193,15 @@ extern void mtm_block_forget(MtmSessionSequence *seq);
 /* Reserves the first value of a COPY.  Until it ends, new blocks leave room for its next one (B2). */
 extern void mtm_block_begin_copy(MtmSessionSequence *seq);
 extern void mtm_block_end_copy(MtmSessionSequence *seq, Oid file);
+/* "granted" is needed only for is_last, and may be NULL */
+extern MtmBlockState mtm_block_state(Relation rel, const MtmPosition *granted);
+/* This transaction grants this node the block that follows that version of the position */
+extern void mtm_block_note_granting(Oid relid, int64 version);
+/*
+ * Makes this node skip the values before the target.  locked: the caller holds AccessShareLock and
+ * RowExclusiveLock, so the page may be used.  Fails only in an asynchronous cluster, during a COPY.
+ */
+extern bool mtm_block_advance(const MtmAdvance *advance, bool locked);
 /* Version of the last grant to this node; -1: it holds no block */
 extern int64 mtm_block_version(Oid relid, Oid file);
 
@@ -173,9 +230,22 @@ extern void mtm_sequence_continue(Oid relid, const char *nspname, const char *re
 extern void mtm_functions_init(void);
 /* PostgreSQL's own nextval() of a sequence may be called once more */
 extern void mtm_sequence_gate(Oid relid);
+/* The transactional setval(), which can move backward and makes all nodes give up their blocks */
+extern void mtm_sequence_reset(Oid relid, int64 value, bool called);
 
-/* ---- plans.c ---- */
-extern void mtm_plans_init(void);
+/* ---- advance.c ---- */
+extern MtmAdvance mtm_advance_to(Oid relid, int64 value, bool called);
+/* Can this setval() be done by mtm_advance()?  If so, the sequence stays locked. */
+extern bool mtm_advance_is_possible(Oid relid, int64 value, bool called);
+/* Fails as mtm_block_advance() does.  In an asynchronous cluster, it affects only this node. */
+extern bool mtm_advance(Oid relid, int64 value, bool called);
+/* In the granting process: adds it to the write set */
+extern void mtm_advance_record(const MtmAdvance *advance, const char *nspname, const char *relname);
+
+/* ---- readers.c ---- */
+extern void mtm_readers_init(void);
+/* A page that covers the values of all nodes */
+extern MtmSequencePage mtm_sequence_shown(Oid relid);
 
 extern bool mtm_monotonic_sequences;
 

@@ -167,7 +167,10 @@ look_up(MtmSessionSequence *seq)
 	{
 		seq->gated = true;
 		if (seq->file != rel->rd_rel->relfilenode)
+		{
 			lose_count(seq);
+			seq->last.lxid = InvalidLocalTransactionId;
+		}
 		seq->file = rel->rd_rel->relfilenode;
 		mtm_sequence_def(seq->relid, &seq->def);
 	}
@@ -206,34 +209,53 @@ mtm_session_sequence(Oid relid)
 	return seq;
 }
 
+const MtmSessionSequence *
+mtm_session_find(Oid relid)
+{
+	return sequences != NULL ? hash_search(sequences, &relid, HASH_FIND, NULL) : NULL;
+}
+
+void
+mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called)
+{
+	seq->last.lxid = seq->lxid;
+	seq->last.xmax = ActiveSnapshotSet() ? GetActiveSnapshot()->xmax : InvalidTransactionId;
+	seq->last.value = value;
+	seq->last.called = called;
+}
+
+HeapTuple
+mtm_sequence_read_tuple(Relation rel)
+{
+	/* there is only one version of the row */
+	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, SnapshotAny, 0, NULL);
+	HeapTuple	tuple = heap_copytuple(systable_getnext(scan));
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "sequence \"%s\" has no row", RelationGetRelationName(rel));
+	systable_endscan(scan);
+	return tuple;
+}
+
+MtmSequencePage
+mtm_sequence_read_page(Relation rel)
+{
+	HeapTuple	tuple = mtm_sequence_read_tuple(rel);
+	MtmSequencePage page = {0};
+
+	memcpy(&page, GETSTRUCT(tuple), MTM_SEQUENCE_PAGE_BYTES);
+	heap_freetuple(tuple);
+	return page;
+}
+
 void
 mtm_sequence_page(Oid relid, const MtmSequenceDef *def, MtmPosition *pos)
 {
 	Relation	rel = relation_open(relid, AccessShareLock);
-	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
-	SysScanDesc scan = systable_beginscan(rel, InvalidOid, false, snapshot, 0, NULL);
-	HeapTuple	tuple = systable_getnext(scan);
-	FormData_pg_sequence_data data;
+	MtmSequencePage page = mtm_sequence_read_page(rel);
 
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "sequence \"%s\" has no row", RelationGetRelationName(rel));
-	data = *(Form_pg_sequence_data) GETSTRUCT(tuple);
-	systable_endscan(scan);
-	UnregisterSnapshot(snapshot);
 	relation_close(rel, AccessShareLock);
-
-	pos->version = 0;
-	pos->exhausted = false;
-	pos->next = data.last_value;
-	if (data.is_called)
-	{
-		MtmGrant	grant;
-
-		/* the value after it */
-		if (!mtm_position_take(pos, def, 1, &grant))
-			pos->exhausted = true;
-		pos->version = 0;
-	}
+	*pos = mtm_position_after(page.last_value, page.is_called, def);
 }
 
 void

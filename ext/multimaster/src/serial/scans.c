@@ -46,7 +46,9 @@ static TableScanDesc
 scan_begin(Relation relation, Snapshot snapshot, int n_keys, struct ScanKeyData *keys, ParallelTableScanDesc parallel,
 		   uint32 flags)
 {
-	if (unlikely(IsolationIsSerializable()) && !(flags & (SO_TYPE_BITMAPSCAN | SO_TYPE_ANALYZE)))
+	/* sequences are not tracked, and ../sequence reads them under a lightweight lock */
+	if (unlikely(IsolationIsSerializable()) && !(flags & (SO_TYPE_BITMAPSCAN | SO_TYPE_ANALYZE)) &&
+		relation->rd_rel->relkind != RELKIND_SEQUENCE)
 		read_whole_table(RelationGetRelid(relation));
 	return inner.scan_begin(relation, snapshot, n_keys, keys, parallel, flags);
 }
