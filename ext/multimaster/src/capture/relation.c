@@ -3,7 +3,7 @@
  * relation.c
  *		What capture does with a relation, and what it needs to know for that.
  *
- * A backend-local cache.  An entry is marked invalid when the relation, or any
+ * A backend-local cache.  An entry is removed when the relation, or any
  * schema, changes; it is then built anew at its next use.  The old one stays
  * allocated until the end of the transaction, because an index expression may
  * bring us here while a caller further up still uses it.
@@ -19,6 +19,7 @@
 #include "access/table.h"
 #include "access/toast_compression.h"
 #include "access/transam.h"
+#include "access/xact.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_class.h"
@@ -636,6 +637,9 @@ mtm_merge_obstacle(Relation heap)
 void
 mtm_relation_end_transaction(void)
 {
+	/* a merge also resets the write set in the middle of a transaction */
+	if (IsTransactionState())
+		return;
 	while (garbage != NULL)
 	{
 		MtmRelation *rel = garbage;
@@ -645,6 +649,15 @@ mtm_relation_end_transaction(void)
 			last = NULL;
 		MemoryContextDelete(rel->context);
 	}
+}
+
+/* The relation may have been dropped, and then no later use would replace its entry */
+static void
+forget(RelationSlot *slot)
+{
+	slot->rel->valid = false;
+	dispose(slot->rel);
+	(void) hash_search(cache, &slot->relid, HASH_REMOVE, NULL);
 }
 
 static void
@@ -658,7 +671,7 @@ forget_all(void)
 		last->valid = false;
 	hash_seq_init(&seq, cache);
 	while ((slot = hash_seq_search(&seq)) != NULL)
-		slot->rel->valid = false;
+		forget(slot);
 }
 
 static void
@@ -676,7 +689,7 @@ relcache_callback(Datum arg, Oid relid)
 		last->valid = false;
 	slot = hash_search(cache, &relid, HASH_FIND, NULL);
 	if (slot != NULL)
-		slot->rel->valid = false;
+		forget(slot);
 }
 
 /* A schema's name is part of what is cached about its tables */

@@ -40,12 +40,21 @@ typedef struct Targets
 	bool		removes_names;	/* of relations, indexes or sequences */
 } Targets;
 
+/* Looking a table up in pg_index would leave a negative cache entry that outlives the table */
+Oid
+mtm_table_of_index(Oid relid)
+{
+	char		kind = get_rel_relkind(relid);
+
+	return kind == RELKIND_INDEX || kind == RELKIND_PARTITIONED_INDEX ? IndexGetRelation(relid, true) : InvalidOid;
+}
+
 /* An index stands for its table.  If there is no such relation, the statement will say so. */
 static Oid
 find_table(const RangeVar *name)
 {
 	Oid			relid = name != NULL ? RangeVarGetRelid(name, NoLock, true) : InvalidOid;
-	Oid			table = IndexGetRelation(relid, true);
+	Oid			table = mtm_table_of_index(relid);
 
 	return OidIsValid(table) ? table : relid;
 }

@@ -206,6 +206,8 @@ extern void mtm_role_login_run(MtmUtility *call, MtmDdlScope *scope);
 
 /* confine.c: closes the tables that the statement needs on all nodes */
 extern void mtm_confine_statement(Node *stmt);
+/* InvalidOid if the relation is not an index */
+extern Oid	mtm_table_of_index(Oid relid);
 
 /* lock_tables.c: locks what the statement renames under its writers' feet */
 extern void mtm_lock_before_rename(Node *stmt);

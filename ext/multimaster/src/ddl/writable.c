@@ -136,8 +136,8 @@ already_unwritable(Node *stmt)
 	List	   *result = NIL;
 	ListCell   *lc;
 
-	if (OidIsValid(IndexGetRelation(relid, true)))
-		relid = IndexGetRelation(relid, true);
+	if (OidIsValid(mtm_table_of_index(relid)))
+		relid = mtm_table_of_index(relid);
 	if (!OidIsValid(relid) || !ConditionalLockRelationOid(relid, AccessShareLock))
 		return NIL;
 	/* It may have been dropped since the lookup */

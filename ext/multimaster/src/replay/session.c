@@ -17,13 +17,19 @@
 #include "commands/prepare.h"
 #include "commands/sequence.h"
 #include "storage/lock.h"
+#include "utils/catcache.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/portal.h"
+#include "utils/syscache.h"
 
 #include "../result/result.h"
 #include "replay.h"
 
+#define CHANGES_PER_RESET	10000
+
+static uint64 relation_changes = 0;
 static bool used = false;
 static bool listens = false;
 
@@ -87,10 +93,37 @@ mtm_replay_reset_session(void)
 	listens = false;
 }
 
+static void
+count_change(Datum arg, int cache, uint32 hash)
+{
+	relation_changes++;
+}
+
+/*
+ * PostgreSQL keeps negative catalog cache entries and the state of sequences after a DROP.
+ * A client eventually disconnects, but an applier runs as long as the server.
+ */
+static void
+limit_server_caches(void)
+{
+	static bool registered = false;
+
+	if (!registered)
+		CacheRegisterSyscacheCallback(RELOID, count_change, (Datum) 0);
+	registered = true;
+	if (relation_changes < CHANGES_PER_RESET)
+		return;
+	relation_changes = 0;
+	ResetCatalogCaches();
+	ResetSequenceCaches();
+}
+
 /* Plans are reused within a batch without telling us, so "used" lasts as long as that does */
 void
 mtm_replay_session_transaction(XactEvent event)
 {
+	if (mtm_am_applier && event == XACT_EVENT_COMMIT)
+		limit_server_caches();
 	if (used && event == XACT_EVENT_ABORT)
 		discard_nontransactional();
 	if (event == XACT_EVENT_ABORT || event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE)

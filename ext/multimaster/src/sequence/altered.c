@@ -565,6 +565,7 @@ mtm_sequence_end(void)
 	dlist_init(&touched);
 	touched_by_oid = NULL;
 	restarts = to_move = NIL;
+	mtm_session_end_transaction();
 }
 
 void

@@ -148,6 +148,7 @@ extern MtmSessionSequence *mtm_session_sequence(Oid relid);
 /* Takes no lock, so the result may be outdated.  NULL if the session has not used the sequence. */
 extern const MtmSessionSequence *mtm_session_find(Oid relid);
 extern void mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called);
+extern void mtm_session_end_transaction(void);
 extern void mtm_session_recheck(void);	/* look everything up anew */
 extern void mtm_session_drop_cached(Oid relid); /* InvalidOid: all */
 extern void mtm_sequence_def(Oid relid, MtmSequenceDef *def);

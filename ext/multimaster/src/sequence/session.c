@@ -11,6 +11,7 @@
  *	   the page at any of these draws, although at most once.  That visit was
  *	   reserved, but only in the block of that time.  nextval() then reserves for
  *	   every draw, until it has seen a visit.
+ * S3. An entry may be removed between transactions, because a new one has an inexact count.
  *
  *-------------------------------------------------------------------------
  */
@@ -40,8 +41,12 @@
 #include "../compat/sequence.h"
 #include "sequence_private.h"
 
+/* With more entries than this, those that the transaction has not used are removed */
+#define KEPT_SEQUENCES	64
+
 static HTAB *sequences = NULL;
 static uint64 generation = 1;
+static LocalTransactionId grown_in = InvalidLocalTransactionId;
 
 void
 mtm_session_recheck(void)
@@ -74,6 +79,25 @@ mtm_session_drop_cached(Oid relid)
 	hash_seq_init(&scan, sequences);
 	while ((seq = hash_seq_search(&scan)) != NULL)
 		lose_count(seq);
+}
+
+/* S3 */
+void
+mtm_session_end_transaction(void)
+{
+	HASH_SEQ_STATUS scan;
+	MtmSessionSequence *seq;
+
+	if (LocalTransactionIdIsValid(grown_in) && hash_get_num_entries(sequences) > KEPT_SEQUENCES)
+	{
+		hash_seq_init(&scan, sequences);
+		while ((seq = hash_seq_search(&scan)) != NULL)
+		{
+			if (seq->lxid != grown_in)
+				(void) hash_search(sequences, &seq->relid, HASH_REMOVE, NULL);
+		}
+	}
+	grown_in = InvalidLocalTransactionId;
 }
 
 void
@@ -198,6 +222,7 @@ mtm_session_sequence(Oid relid)
 	{
 		memset(seq, 0, sizeof(*seq));
 		seq->relid = relid;
+		grown_in = mtm_proc_lxid(MyProc);
 	}
 	if (seq->lxid != mtm_proc_lxid(MyProc) || seq->generation != generation)
 	{

@@ -69,6 +69,8 @@ mtm_holds_large_objects(Oid relid)
 extern uint64 mtm_serial_table_key(Oid relid);
 /* The reverse, for messages; may return InvalidOid */
 extern Oid	mtm_serial_table_of(uint64 key);
+/* End of a transaction: frees outdated entries */
+extern void mtm_serial_tables_end(void);
 extern int	mtm_serial_marked_columns(Relation relation, const MtmMarkedColumn **columns);
 extern struct box mtm_large_object_box(Oid object);
 

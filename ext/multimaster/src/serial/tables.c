@@ -3,7 +3,7 @@
  * tables.c
  *		Caches the names under which tables and their indexed columns appear in boxes.
  *
- * Entries are never removed, so pointers stay valid across invalidations.
+ * Entries are removed only between transactions, so pointers stay valid across invalidations.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,9 @@
 /* Stands for both catalogs of large objects, and for their OID column */
 #define LARGE_OBJECTS	UINT64CONST(0x6d746d206c6f6273)
 
+/* A cache of up to this size is kept even if it may have entries of dropped tables */
+#define KEPT_TABLES		16
+
 typedef struct Table
 {
 	Oid			relid;
@@ -33,6 +36,7 @@ typedef struct Table
 
 static HTAB *tables = NULL;
 static uint64 generation = 1;
+static uint64 created_in = 0;	/* generation of the oldest entries */
 
 static void
 relation_changed(Datum arg, Oid relid)
@@ -78,8 +82,12 @@ get_table(Oid relid)
 	{
 		tables = hash_create("multimaster serializable tables", 32,
 							 &(HASHCTL) {.keysize = sizeof(Oid),.entrysize = sizeof(Table)}, HASH_ELEM | HASH_BLOBS);
-		CacheRegisterRelcacheCallback(relation_changed, 0);
-		CacheRegisterSyscacheCallback(NAMESPACEOID, schema_changed, 0);
+		if (created_in == 0)
+		{
+			CacheRegisterRelcacheCallback(relation_changed, 0);
+			CacheRegisterSyscacheCallback(NAMESPACEOID, schema_changed, 0);
+		}
+		created_in = generation;
 	}
 	table = hash_search(tables, &relid, HASH_FIND, NULL);
 	if (table != NULL && table->generation == generation)
@@ -90,6 +98,15 @@ get_table(Oid relid)
 	table = hash_search(tables, &relid, HASH_ENTER, NULL);
 	*table = (Table) {.relid = relid,.generation = before,.key = key,.n_columns = -1};
 	return table;
+}
+
+void
+mtm_serial_tables_end(void)
+{
+	if (tables == NULL || created_in == generation || hash_get_num_entries(tables) <= KEPT_TABLES)
+		return;
+	hash_destroy(tables);
+	tables = NULL;
 }
 
 uint64

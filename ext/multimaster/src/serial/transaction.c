@@ -464,6 +464,7 @@ mtm_serial_end(bool committed)
 	if (committed && current.proposed)
 		losses = 0;
 	memset(&current, 0, sizeof(current));
+	mtm_serial_tables_end();
 }
 
 static void

@@ -40,6 +40,7 @@
 #define MIN_SUSPENDED_S		60
 #define GRACE_PULSES		5	/* G4 */
 #define MAX_EXITS			3	/* G5 */
+#define KEPT_USAGES			16
 
 /* What this process remembers about an object */
 typedef struct Usage
@@ -308,6 +309,23 @@ mtm_shield_subtransaction(SubXactEvent event)
 		cancel_if_overdue();
 }
 
+/* After a commit only the retries matter, and the objects may be dropped later */
+static void
+prune_usages(void)
+{
+	HASH_SEQ_STATUS scan;
+	Usage	   *usage;
+
+	if (hash_get_num_entries(usages) <= KEPT_USAGES)
+		return;
+	hash_seq_init(&scan, usages);
+	while ((usage = hash_seq_search(&scan)) != NULL)
+	{
+		if (usage->retries == 0)
+			(void) hash_search(usages, &usage->key, HASH_REMOVE, NULL);
+	}
+}
+
 void
 mtm_shield_transaction(XactEvent event)
 {
@@ -318,7 +336,10 @@ mtm_shield_transaction(XactEvent event)
 	if (!called)
 		return;
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_PREPARE)
+	{
 		n_commits++;
+		prune_usages();
+	}
 	else
 		LockReleaseSession(USER_LOCKMETHOD);
 	called = event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE;
