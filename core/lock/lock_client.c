@@ -303,17 +303,26 @@ queue_return(struct lock_client *c, uint64_t space, uint64_t serial)
 	c->urgent = true;
 }
 
+/*
+ * One pass serves all covers that are returned in a flush.  If a newer cover has arrived meanwhile, the leader
+ * ignores the RETURN, and the claims are reported when that cover ends.
+ */
 static void
-return_cover(struct lock_client *c, struct cover *cover)
+enqueue_uncovered(struct lock_client *c)
 {
 	FOR_EACH_CLAIM(c, h)
 	{
 		const struct slot *s = &c->slot[h];
 
-		if (s->claim.space == cover->space && !s->told &&
+		if (!s->told && find_cover(c, s->claim.space, false) == NULL &&
 			!(s->claim.state == LOCK_GRANTED && lock_mistake("recall-omits-waiters")))
 			enqueue(c, h);
 	}
+}
+
+static void
+return_cover(struct lock_client *c, struct cover *cover)
+{
 	queue_return(c, cover->space, cover->serial);
 	cover->serial = 0;
 }
@@ -716,6 +725,8 @@ put_all(struct lock_client *c, const struct lock_client_ops *ops, const struct l
 	struct stream *stream = &c->stream;
 	const bool	lease = needs_lease(c);
 
+	if (stream->n_returns > 0)
+		enqueue_uncovered(c);
 	put_queue(c, ops);			/* C1 */
 	for (unsigned i = 0; i < stream->n_returns; i++)
 		put(c, ops, (struct wire_lock) {.what = WIRE_LOCK_RETURN,.ticket = c->returns[i].serial,.space = c->returns[i].space});

@@ -75,6 +75,19 @@ lock_cover_returned(struct lock_server *s, uint8_t node, const struct wire_lock 
 	s->changed = true;
 }
 
+static bool
+add_exceptions(const struct lock_set *set, uint64_t *keys, int *n)
+{
+	FOR_EACH_LOCK(other, &set->locks, in_set[OF_SPACE])
+	{
+		/* the last would recall the cover at once */
+		if (*n == LOCK_MAX_EXCEPTIONS || (other->flags & LOCK_WHOLE) || (!other->granted && !other->uncovered))
+			return false;
+		keys[(*n)++] = other->resource->item.key;
+	}
+	return true;
+}
+
 /* Returns their number, or -1 if the node of this lock is not to get a cover */
 static int
 find_exceptions(struct lock_server *s, const struct lock *l, uint8_t mode, uint64_t *keys)
@@ -89,15 +102,12 @@ find_exceptions(struct lock_server *s, const struct lock *l, uint8_t mode, uint6
 			continue;
 		if (has_cover_against(share, mode) || (!(l->flags & LOCK_BULK) && is_busy_against(s, share, mode)))
 			return -1;
-		FOR_EACH_LOCK(other, &share->locks, in_group)
-		{
-			if (!cert_modes_conflict(other->mode, mode))
-				continue;
-			/* the last would recall the cover at once */
-			if (n == LOCK_MAX_EXCEPTIONS || (other->flags & LOCK_WHOLE) || (!other->granted && !other->uncovered))
-				return -1;
-			keys[n++] = other->resource->item.key;
-		}
+	}
+	FOR_EACH_GROUP(group, l->space->groups)
+	{
+		if (lock_group_conflicts(group, l->node, mode) &&
+			!(add_exceptions(&group->held, keys, &n) && add_exceptions(&group->waiting, keys, &n)))
+			return -1;
 	}
 	return n;
 }
@@ -138,13 +148,13 @@ lock_sweep_spaces(struct lock_server *s)
 	for (struct lock_space **link = &s->spaces; *link != NULL;)
 	{
 		struct lock_space *space = *link;
-		bool		used = false;
+		bool		used = space->groups != NULL;
 
 		FOR_EACH_NODE(id)
 		{
 			const struct lock_share *share = &space->share[id];
 
-			used = used || share->cover != 0 || !TAILQ_EMPTY(&share->locks) || is_busy_against(s, share, CERT_UPDATE);
+			used = used || share->cover != 0 || is_busy_against(s, share, CERT_UPDATE);
 		}
 		if (used)
 			link = &space->next;

@@ -40,11 +40,13 @@ is_kept_out(const struct lock_resource *row, uint8_t node, uint8_t mode)
 	if (row == NULL)
 		return false;
 	first = TAILQ_FIRST(&row->locks);
-	FOR_EACH_LOCK(l, &row->locks, in_resource)
+	FOR_EACH_GROUP(group, row->groups)
 	{
-		if (l->granted && l->node != node && cert_modes_conflict(l->mode, mode))
+		if (TAILQ_EMPTY(&group->held.locks))
+			continue;
+		if (lock_group_conflicts(group, node, mode))
 			return true;
-		held |= l->granted;
+		held = true;
 	}
 	return !held && first != NULL && first->node != node && cert_modes_conflict(first->mode, mode);
 }
@@ -89,14 +91,18 @@ lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const str
 static void
 end_claims(struct lock_server *s, const struct wire_entry *e, const struct cert_key *key)
 {
-	struct lock_resource *row = lock_find(s, CLASS_ROW, key->hash);
+	const struct lock_resource *row = lock_find(s, CLASS_ROW, key->hash);
+	const struct lock_owner *owner;
 
 	if (row == NULL)
 		return;
-	FOR_EACH_LOCK(l, &row->locks, in_resource)
+	owner = lock_owner(s, KIND_CLAIM, e->txid.origin, wire_holder_of(e->txid.number), false);
+	if (lock_mistake("entry-ends-others") && TAILQ_LAST(&row->locks, lock_list)->node == e->txid.origin)
+		owner = TAILQ_LAST(&row->locks, lock_list)->owner;
+	for (struct lock *l = lock_next_owned(s, owner, row, NULL), *next; l != NULL; l = next)
 	{
-		if (l->kind == KIND_CLAIM && l->granted && l->mode <= key->mode && l->node == e->txid.origin &&
-			(l->owner->item.key == wire_holder_of(e->txid.number) || lock_mistake("entry-ends-others")))
+		next = lock_next_owned(s, owner, row, l);
+		if (l->granted && l->mode <= key->mode)
 			lock_remove(s, l);
 	}
 }

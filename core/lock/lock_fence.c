@@ -20,6 +20,8 @@
 
 #define MAX_TABLE_FENCES	256
 #define MAX_ROW_FENCES		512
+/* F4: a cycle that is not found among so many locks ends with the timeout */
+#define MAX_SEARCHED		(2 * MAX_ROW_FENCES)
 
 static void
 start_timeout(struct lock_server *s, struct lock *l)
@@ -35,7 +37,7 @@ lock_expire_fences(struct lock_server *s)
 	if (*s->now_ms < s->fences_due_ms)
 		return;
 	s->fences_due_ms = UINT64_MAX;
-	FOR_EACH_LOCK(l, &s->fences, in_group)
+	FOR_EACH_LOCK(l, &s->fences, in_fences)
 	{
 		if (*s->now_ms >= l->due_ms)
 			lock_remove(s, l);
@@ -80,7 +82,7 @@ lock_fence_tables(struct lock_server *s, uint8_t node, const struct wire_fence *
 	unsigned	n = m->n_keys;
 
 	lock_expire_fences(s);
-	FOR_EACH_LOCK(l, &s->fences, in_group)
+	FOR_EACH_LOCK(l, &s->fences, in_fences)
 	{
 		if (l->kind != KIND_TABLE_FENCE || (l->node == node && l->owner->item.key == m->holder))
 			continue;
@@ -99,6 +101,56 @@ lock_fence_tables(struct lock_server *s, uint8_t node, const struct wire_fence *
 	return true;
 }
 
+struct search
+{
+	const struct lock_owner *start;
+	const struct lock *waiter;
+	struct lock_owner *to_visit;
+	uint64_t	serial;
+	unsigned	n_searched;
+};
+
+/* Returns whether one of them closes the cycle.  No member of a set is looked at twice. */
+static bool
+reach_blockers(struct lock_server *s, struct lock_set *set, void *arg)
+{
+	struct search *search = arg;
+	const struct lock *l = set->visited == search->serial ? set->unvisited : TAILQ_FIRST(&set->locks);
+
+	for (; l != NULL && (l->granted || l->arrival < search->waiter->arrival) && search->n_searched++ < MAX_SEARCHED;
+		 l = TAILQ_NEXT(l, in_set[set->scope]))
+	{
+		if (l->owner == search->start)
+			return true;
+		if (l->owner->visited == search->serial)
+			continue;
+		l->owner->visited = search->serial;
+		l->owner->next_to_visit = search->to_visit;
+		search->to_visit = l->owner;
+	}
+	set->visited = search->serial;
+	set->unvisited = l;
+	return false;
+}
+
+/* F4 */
+static bool
+closes_cycle(struct lock_server *s, const struct lock *l)
+{
+	struct search search = {.start = l->owner,.to_visit = l->owner,.serial = ++s->serial};
+
+	l->owner->next_to_visit = NULL;
+	while (search.to_visit != NULL)
+	{
+		search.waiter = search.to_visit->waits;
+		search.to_visit = search.to_visit->next_to_visit;
+		if (search.waiter != NULL && !(search.waiter->flags & LOCK_TRY) &&
+			lock_visit_blockers(s, search.waiter, reach_blockers, &search))
+			return true;
+	}
+	return false;
+}
+
 bool
 lock_fence_row(struct lock_server *s, uint8_t node, const struct wire_fence *m, uint64_t *why)
 {
@@ -115,7 +167,7 @@ lock_fence_row(struct lock_server *s, uint8_t node, const struct wire_fence *m, 
 	if (l == NULL)
 		return false;
 	/* F4; nobody waits for a holder that has nothing else */
-	if (TAILQ_FIRST(&l->owner->locks) != l && lock_is_in_cycle(s, l, false, UINT64_MAX))
+	if (TAILQ_FIRST(&l->owner->locks) != l && closes_cycle(s, l))
 	{
 		lock_remove(s, l);
 		*why = WIRE_FENCE_DEADLOCK;
@@ -132,7 +184,9 @@ lock_grant_row_fence(struct lock_server *s, struct lock *l)
 	start_timeout(s, l);
 	s->ops.fence_granted(s->arg, l->node, l->ticket, s->ops.last_conflict(s->arg, l->node, l->resource->item.key, l->mode));
 
-	/* F3; the caller comes to them later in the same pass */
+	/* F3; the caller comes to them later in the same pass.  If this one has moved up, so have they. */
+	if (l->jumps)
+		return;
 	for (struct lock *other = TAILQ_NEXT(l, in_resource); other != NULL; other = TAILQ_NEXT(other, in_resource))
 		other->jumps |= other->kind == KIND_ROW_FENCE && other->node == l->node;
 }

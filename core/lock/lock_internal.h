@@ -10,6 +10,7 @@
 
 #include <sys/queue.h>
 
+#include "lock_graph.h"
 #include "lock_server.h"
 
 #define FOR_EACH_NODE(id)	for (uint8_t id = 1; (id) <= RAFT_MAX_MEMBERS; (id)++)
@@ -17,6 +18,8 @@
 /* The body may remove "l", but no other lock */
 #define FOR_EACH_LOCK(l, list, field) \
 	for (struct lock *l = TAILQ_FIRST(list), *l##_next; (l) != NULL && (l##_next = TAILQ_NEXT(l, field), true); (l) = l##_next)
+
+#define FOR_EACH_GROUP(g, first)	for (struct lock_group *g = (first); (g) != NULL; (g) = (g)->next)
 
 TAILQ_HEAD(lock_list, lock);
 
@@ -35,6 +38,8 @@ enum lock_class
 	CLASS_WHOLE,
 	CLASS_TABLE_FENCE,
 	CLASS_SPACE,
+	CLASS_LOCK,					/* by owner and resource; not unique */
+	CLASS_EDGE,
 	CLASS_OWNER					/* plus a number for the kind and the node */
 };
 
@@ -46,9 +51,40 @@ struct lock_item
 	unsigned	class;
 };
 
+enum lock_scope
+{
+	OF_RESOURCE,
+	OF_SPACE,
+	LOCK_SCOPES
+};
+
+/* The granted or the waiting locks of a group.  The latter are in the order of arrival. */
+struct lock_set
+{
+	struct lock_list locks;
+	uint64_t	visited;		/* the next two fields belong to that search */
+	const struct lock *unvisited;
+	lock_vertex vertex;
+	uint8_t		scope;			/* enum lock_scope */
+};
+
+/*
+ * The locks of one node in one mode, on a resource or in a space.  They all conflict with the same requests, so
+ * a conflict test takes the same time however many there are.  A group is never empty.
+ */
+struct lock_group
+{
+	struct lock_group *next;
+	struct lock_set held;
+	struct lock_set waiting;
+	uint8_t		node;
+	uint8_t		mode;
+};
+
 struct lock_resource
 {
 	struct lock_item item;
+	struct lock_group *groups;
 	struct lock_list locks;		/* in the order of arrival */
 };
 
@@ -58,14 +94,14 @@ struct lock_owner
 	struct lock_list locks;
 	struct lock *waits;
 	unsigned	n_edges;		/* local waits that refer to it */
-	uint64_t	visited;		/* by that search */
+	uint64_t	visited;		/* the next two fields belong to that search */
+	lock_vertex vertex;
 	struct lock_owner *next_to_visit;
 };
 
 /* What one node has in one space */
 struct lock_share
 {
-	struct lock_list locks;
 	uint64_t	busy_until_ms[CERT_UPDATE + 1]; /* it has used that mode recently */
 	uint64_t	cover;			/* serial number; 0: none */
 	uint64_t	recall_from_ms;
@@ -78,15 +114,19 @@ struct lock_space
 {
 	struct lock_item item;
 	struct lock_space *next;
+	struct lock_group *groups;
 	struct lock_share share[RAFT_MAX_MEMBERS + 1];
 };
 
 struct lock
 {
+	struct lock_item item;
 	TAILQ_ENTRY(lock) in_resource;
 	TAILQ_ENTRY(lock) in_owner;
-	TAILQ_ENTRY(lock) in_group; /* of its share, or of all fences */
+	TAILQ_ENTRY(lock) in_set[LOCK_SCOPES];
+	TAILQ_ENTRY(lock) in_fences;
 	TAILQ_ENTRY(lock) in_waiting;
+	struct lock_group *group[LOCK_SCOPES];
 	struct lock_resource *resource;
 	struct lock_owner *owner;
 	struct lock_space *space;	/* NULL for a fence */
@@ -104,8 +144,11 @@ struct lock
 	bool		jumps;			/* waits for holders only */
 };
 
+/* A local wait */
 struct lock_edge
 {
+	struct lock_item item;
+	struct lock_edge *next;
 	struct lock_owner *waiter;
 	struct lock_owner *blocker;
 	uint64_t	id;
@@ -161,16 +204,38 @@ struct lock_server
 
 	/* M9: serial numbers of the two surveys, 0 before they begin */
 	uint64_t	survey[2];
-	bool		survey_wanted;	/* for local waits */
-	struct lock_edge *edge;
-	size_t		n_edges;
-	size_t		max_edges;
+	bool		survey_wanted;
+	uint64_t	survey_from_ms; /* the next check does not begin before */
+	struct lock_edge *edges;
 };
 
 static inline bool
 lock_is_leased(const struct lock *l)
 {
 	return lock_space_is_leased(l->resource->item.class);
+}
+
+static inline struct lock_set *
+lock_set_of(const struct lock *l, enum lock_scope scope)
+{
+	return l->granted ? &l->group[scope]->held : &l->group[scope]->waiting;
+}
+
+/* Q1 */
+static inline bool
+lock_group_conflicts(const struct lock_group *group, uint8_t node, uint8_t mode)
+{
+	return group->node != node && cert_modes_conflict(group->mode, mode);
+}
+
+/* Adds the identity of an item to a hash value */
+static inline uint64_t
+lock_hash(uint64_t h, const struct lock_item *item)
+{
+	const uint64_t odd = UINT64_C(0x9E3779B97F4A7C15);
+
+	h = (h * odd + item->class) * odd;
+	return (h ^ h >> 32) + item->key;
 }
 
 static inline void
@@ -182,6 +247,7 @@ lock_wake_at(struct lock_server *s, uint64_t ms)
 
 /* lock_table.c.  What allocates returns NULL when out of memory. */
 extern void *lock_find(const struct lock_server *s, unsigned class, uint64_t key);
+extern void *lock_make_item(struct lock_server *s, unsigned class, uint64_t key, size_t size);
 extern void lock_forget(struct lock_server *s, struct lock_item *item);
 extern struct lock_owner *lock_owner(struct lock_server *s, enum lock_kind kind, uint8_t node, uint64_t id, bool create);
 extern void lock_forget_owner_if_unused(struct lock_server *s, struct lock_owner *owner);
@@ -190,10 +256,16 @@ extern struct lock_space *lock_make_space(struct lock_server *s, uint64_t key);
 extern struct lock *lock_add(struct lock_server *s, const struct lock *like, uint64_t owner, unsigned class, uint64_t key);
 extern void lock_set_granted(struct lock_server *s, struct lock *l);
 extern void lock_remove(struct lock_server *s, struct lock *l);
+/* Iterates over an owner's locks on a resource, from after = NULL on.  Owner and resource may be NULL. */
+extern struct lock *lock_next_owned(const struct lock_server *s, const struct lock_owner *owner,
+									const struct lock_resource *resource, const struct lock *after);
 
-/* Calls visit for what a lock waits for, until that returns true.  Returns whether it did. */
-typedef bool (*lock_visitor) (struct lock_server *s, const struct lock *blocker, void *arg);
-extern bool lock_visit_blockers(struct lock_server *s, const struct lock *l, bool holders_only, lock_visitor visit, void *arg);
+/*
+ * Calls visit for each set that a lock waits for, until that returns true.  Returns whether it did.  Of a set of
+ * waiting locks, only those block it that arrived earlier, which the first one always did.
+ */
+typedef bool (*lock_visitor) (struct lock_server *s, struct lock_set *blockers, void *arg);
+extern bool lock_visit_blockers(struct lock_server *s, const struct lock *l, lock_visitor visit, void *arg);
 
 /* lock_server.c */
 extern void lock_put(struct lock_server *s, uint8_t to, struct wire_lock record);
@@ -210,7 +282,6 @@ extern void lock_cover_returned(struct lock_server *s, uint8_t node, const struc
 extern void lock_sweep_spaces(struct lock_server *s);
 
 /* lock_deadlock.c */
-extern bool lock_is_in_cycle(struct lock_server *s, const struct lock *l, bool holders_only, uint64_t waiting_before);
 extern void lock_note_local_wait(struct lock_server *s, uint8_t node, const struct wire_lock *r);
 extern void lock_check_deadlocks(struct lock_server *s);
 extern void lock_end_survey(struct lock_server *s);

@@ -43,6 +43,17 @@ lock_server_create(const struct lock_server_options *opt, const struct lock_serv
 
 /* ---- nodes ---- */
 
+static struct lock *
+any_claim_of(const struct lock_space *space, uint8_t node)
+{
+	FOR_EACH_GROUP(group, space->groups)
+	{
+		if (group->node == node)
+			return TAILQ_FIRST(TAILQ_EMPTY(&group->held.locks) ? &group->waiting.locks : &group->held.locks);
+	}
+	return NULL;
+}
+
 static void
 drop_claims(struct lock_server *s, uint8_t node, bool leased)
 {
@@ -50,7 +61,7 @@ drop_claims(struct lock_server *s, uint8_t node, bool leased)
 	{
 		if (lock_space_is_leased(space->item.key) != leased)
 			continue;
-		FOR_EACH_LOCK(l, &space->share[node].locks, in_group)
+		for (struct lock *l; (l = any_claim_of(space, node)) != NULL;)
 			lock_remove(s, l);
 		space->share[node].cover = 0;
 	}
@@ -99,7 +110,7 @@ lock_server_node_down(struct lock_server *s, uint8_t node)
 {
 	close_stream(s, node);
 	drop_claims(s, node, false);
-	FOR_EACH_LOCK(l, &s->fences, in_group)
+	FOR_EACH_LOCK(l, &s->fences, in_fences)
 	{
 		if (l->node == node)
 			lock_remove(s, l);
@@ -142,7 +153,6 @@ lock_server_free(struct lock_server *s)
 		s->spaces = space->next;
 		free(space);
 	}
-	free(s->edge);
 	free(s->bucket);
 	free(s);
 }
@@ -266,16 +276,14 @@ key_of(const struct wire_lock *r)
 static struct lock *
 find_claim(struct lock_server *s, uint8_t node, const struct wire_lock *r)
 {
-	struct lock_resource *resource = lock_find(s, class_of(r), key_of(r));
+	const struct lock_resource *resource = lock_find(s, class_of(r), key_of(r));
+	const struct lock_owner *owner = lock_owner(s, KIND_CLAIM, node, r->owner, false);
+	struct lock *l = NULL;
 
-	if (resource == NULL)
-		return NULL;
-	FOR_EACH_LOCK(l, &resource->locks, in_resource)
-	{
-		if (l->kind == KIND_CLAIM && l->node == node && l->ticket == r->ticket)
-			return l;
-	}
-	return NULL;
+	do
+		l = lock_next_owned(s, owner, resource, l);
+	while (l != NULL && l->ticket != r->ticket);
+	return l;
 }
 
 static void
@@ -311,11 +319,11 @@ take_record(struct lock_server *s, uint8_t from, const struct wire_lock *r)
 				lock_remove(s, l);
 			break;
 		case WIRE_LOCK_SUSPECT:
-			s->survey_wanted |= (r->flags & LOCK_WAIT_LOCAL) != 0;
 			l = find_claim(s, from, r);
 			if (l != NULL && l->suspected == 0)
 				l->suspected = ++s->serial;
-			s->changed = true;
+			s->changed |= !s->survey_wanted;
+			s->survey_wanted = true;
 			break;
 		case WIRE_LOCK_RETURN:
 			lock_cover_returned(s, from, r);
@@ -378,7 +386,7 @@ lacks_reports(struct lock_server *s, bool leased)
 }
 
 static bool
-any_blocker(struct lock_server *s, const struct lock *blocker, void *arg)
+any_blocker(struct lock_server *s, struct lock_set *blockers, void *arg)
 {
 	return true;
 }
@@ -402,20 +410,21 @@ name_taken_keys(struct lock_server *s, const struct lock *l, const struct lock *
 {
 	const struct lock *other = blocker;
 
-	for (int i = 0; i < LOCK_MAX_EXCEPTIONS / 2 && TAILQ_PREV(other, lock_list, in_group) != NULL; i++)
-		other = TAILQ_PREV(other, lock_list, in_group);
-	for (int i = 0; i < LOCK_MAX_EXCEPTIONS && other != NULL; i++, other = TAILQ_NEXT(other, in_group))
+	for (int i = 0; i < LOCK_MAX_EXCEPTIONS / 2 && TAILQ_PREV(other, lock_list, in_set[OF_SPACE]) != NULL; i++)
+		other = TAILQ_PREV(other, lock_list, in_set[OF_SPACE]);
+	for (int i = 0; i < LOCK_MAX_EXCEPTIONS && other != NULL; i++, other = TAILQ_NEXT(other, in_set[OF_SPACE]))
 	{
-		if (other != blocker && other->granted && cert_modes_conflict(other->mode, l->mode))
+		if (other != blocker && other->granted)
 			lock_put(s, l->node, (struct wire_lock) {.what = WIRE_LOCK_EXCEPT,.value = other->resource->item.key});
 	}
 }
 
-/* Is this blocker a reason to refuse a try? */
+/* Are these blockers a reason to refuse a try? */
 static bool
-justifies_refusal(struct lock_server *s, const struct lock *blocker, void *arg)
+justifies_refusal(struct lock_server *s, struct lock_set *blockers, void *arg)
 {
 	const struct lock *l = arg;
+	const struct lock *blocker = TAILQ_FIRST(&blockers->locks);
 
 	if ((l->flags & LOCK_CONFIRM) && !is_confirmed(s, blocker, l))
 		return false;
@@ -446,13 +455,13 @@ serve_claim(struct lock_server *s, struct lock *l)
 	if (lacks_reports(s, lock_is_leased(l)) || (!l->uncovered && lock_recall(s, l->space, l->node, l->mode)))
 		return;
 	l->uncovered = true;
-	if (!lock_visit_blockers(s, l, false, any_blocker, NULL))
+	if (!lock_visit_blockers(s, l, any_blocker, NULL))
 	{
 		lock_set_granted(s, l);
 		lock_offer_cover(s, l);
 		lock_put(s, l->node, (struct wire_lock) {.what = WIRE_LOCK_GRANT,.ticket = l->ticket,.value = index_of_grant(s, l)});
 	}
-	else if ((l->flags & LOCK_TRY) && lock_visit_blockers(s, l, false, justifies_refusal, l))
+	else if ((l->flags & LOCK_TRY) && lock_visit_blockers(s, l, justifies_refusal, l))
 		lock_deny(s, l, WIRE_LOCK_REFUSE);
 }
 
@@ -475,7 +484,7 @@ lock_server_flush(struct lock_server *s)
 		{
 			if (l->kind == KIND_CLAIM)
 				serve_claim(s, l);
-			else if (!lock_visit_blockers(s, l, false, any_blocker, NULL))
+			else if (!lock_visit_blockers(s, l, any_blocker, NULL))
 				lock_grant_row_fence(s, l);
 			else
 				l->jumps = false;	/* a fence moves up for one pass only */
@@ -495,7 +504,7 @@ lock_server_next_due(const struct lock_server *s)
 	if (s->changed || s->has_output || (s->has_pings && !s->confirming))
 		return *s->now_ms;
 	/* only a waiter cares when exactly a timer ends */
-	if (TAILQ_EMPTY(&s->waiting))
+	if (TAILQ_EMPTY(&s->waiting) && !s->survey_wanted)
 		return UINT64_MAX;
 	return s->due_ms < s->fences_due_ms ? s->due_ms : s->fences_due_ms;
 }

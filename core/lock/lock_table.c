@@ -73,20 +73,28 @@ grow(struct lock_server *s)
 	s->n_buckets = n;
 }
 
-static void *
-make_item(struct lock_server *s, unsigned class, uint64_t key, size_t size)
+/* The table must have buckets */
+static void
+enter_item(struct lock_server *s, struct lock_item *item, unsigned class, uint64_t key)
 {
-	struct lock_item *item;
-
 	if (s->n_items >= s->n_buckets)
 		grow(s);
-	item = s->n_buckets > 0 ? calloc(1, size) : NULL;
-	if (item == NULL)
-		return NULL;
 	item->class = class;
 	item->key = key;
 	insert(s->bucket, s->n_buckets, item);
 	s->n_items++;
+}
+
+void *
+lock_make_item(struct lock_server *s, unsigned class, uint64_t key, size_t size)
+{
+	struct lock_item *item;
+
+	if (s->n_buckets == 0)
+		grow(s);
+	item = s->n_buckets > 0 ? calloc(1, size) : NULL;
+	if (item != NULL)
+		enter_item(s, item, class, key);
 	return item;
 }
 
@@ -112,7 +120,7 @@ lock_owner(struct lock_server *s, enum lock_kind kind, uint8_t node, uint64_t id
 
 	if (owner != NULL || !create)
 		return owner;
-	owner = make_item(s, class, id, sizeof(*owner));
+	owner = lock_make_item(s, class, id, sizeof(*owner));
 	if (owner != NULL)
 		TAILQ_INIT(&owner->locks);
 	return owner;
@@ -132,11 +140,9 @@ lock_make_space(struct lock_server *s, uint64_t key)
 
 	if (space != NULL)
 		return space;
-	space = make_item(s, CLASS_SPACE, key, sizeof(*space));
+	space = lock_make_item(s, CLASS_SPACE, key, sizeof(*space));
 	if (space == NULL)
 		return NULL;
-	FOR_EACH_NODE(id)
-		TAILQ_INIT(&space->share[id].locks);
 	space->next = s->spaces;
 	s->spaces = space;
 	return space;
@@ -149,16 +155,80 @@ make_resource(struct lock_server *s, unsigned class, uint64_t key)
 
 	if (resource != NULL)
 		return resource;
-	resource = make_item(s, class, key, sizeof(*resource));
+	resource = lock_make_item(s, class, key, sizeof(*resource));
 	if (resource != NULL)
 		TAILQ_INIT(&resource->locks);
 	return resource;
 }
 
-static struct lock_list *
-group_of(struct lock_server *s, const struct lock *l)
+/* The link that points to the lock's group, or to NULL at the end of the list */
+static struct lock_group **
+find_group(const struct lock *l, enum lock_scope scope)
 {
-	return l->space != NULL ? &l->space->share[l->node].locks : &s->fences;
+	struct lock_group **link = scope == OF_SPACE ? &l->space->groups : &l->resource->groups;
+
+	while (*link != NULL && ((*link)->node != l->node || (*link)->mode != l->mode))
+		link = &(*link)->next;
+	return link;
+}
+
+static bool
+join_group(struct lock *l, enum lock_scope scope)
+{
+	struct lock_group **link = find_group(l, scope);
+
+	if (*link == NULL)
+	{
+		struct lock_group *group = malloc(sizeof(*group));
+
+		if (group == NULL)
+			return false;
+		*group = (struct lock_group) {.node = l->node,.mode = l->mode,.held.scope = scope,.waiting.scope = scope};
+		TAILQ_INIT(&group->held.locks);
+		TAILQ_INIT(&group->waiting.locks);
+		*link = group;
+	}
+	l->group[scope] = *link;
+	TAILQ_INSERT_TAIL(&lock_set_of(l, scope)->locks, l, in_set[scope]);
+	return true;
+}
+
+static void
+leave_group(struct lock *l, enum lock_scope scope)
+{
+	struct lock_group *group = l->group[scope];
+
+	if (group == NULL)
+		return;
+	TAILQ_REMOVE(&lock_set_of(l, scope)->locks, l, in_set[scope]);
+	if (TAILQ_EMPTY(&group->held.locks) && TAILQ_EMPTY(&group->waiting.locks))
+	{
+		*find_group(l, scope) = group->next;
+		free(group);
+	}
+}
+
+static uint64_t
+owned_key(const struct lock_owner *owner, const struct lock_resource *resource)
+{
+	return lock_hash(lock_hash(0, &owner->item), &resource->item);
+}
+
+struct lock *
+lock_next_owned(const struct lock_server *s, const struct lock_owner *owner, const struct lock_resource *resource,
+				const struct lock *after)
+{
+	if (owner == NULL || resource == NULL)
+		return NULL;
+	for (struct lock_item *item = after != NULL ? after->item.next : lock_find(s, CLASS_LOCK, owned_key(owner, resource));
+		 item != NULL; item = item->next)
+	{
+		struct lock *l = (struct lock *) item;
+
+		if (item->class == CLASS_LOCK && l->owner == owner && l->resource == resource)
+			return l;
+	}
+	return NULL;
 }
 
 struct lock *
@@ -178,9 +248,11 @@ lock_add(struct lock_server *s, const struct lock *like, uint64_t owner, unsigne
 		return NULL;
 	}
 	l->arrival = ++s->serial;
+	enter_item(s, &l->item, CLASS_LOCK, owned_key(l->owner, l->resource));
 	TAILQ_INSERT_TAIL(&l->resource->locks, l, in_resource);
 	TAILQ_INSERT_TAIL(&l->owner->locks, l, in_owner);
-	TAILQ_INSERT_TAIL(group_of(s, l), l, in_group);
+	if (l->space == NULL)
+		TAILQ_INSERT_TAIL(&s->fences, l, in_fences);
 	s->n_locks[l->kind]++;
 	if (!l->granted)
 	{
@@ -188,7 +260,10 @@ lock_add(struct lock_server *s, const struct lock *like, uint64_t owner, unsigne
 		l->owner->waits = l;
 		s->changed = true;
 	}
-	return l;
+	if (join_group(l, OF_RESOURCE) && (l->space == NULL || join_group(l, OF_SPACE)))
+		return l;
+	lock_remove(s, l);
+	return NULL;
 }
 
 static void
@@ -204,6 +279,11 @@ lock_set_granted(struct lock_server *s, struct lock *l)
 {
 	stop_waiting(s, l);
 	l->granted = true;
+	for (int scope = 0; scope < LOCK_SCOPES && l->group[scope] != NULL; scope++)
+	{
+		TAILQ_REMOVE(&l->group[scope]->waiting.locks, l, in_set[scope]);
+		TAILQ_INSERT_TAIL(&l->group[scope]->held.locks, l, in_set[scope]);
+	}
 }
 
 void
@@ -213,77 +293,67 @@ lock_remove(struct lock_server *s, struct lock *l)
 		stop_waiting(s, l);
 	TAILQ_REMOVE(&l->resource->locks, l, in_resource);
 	TAILQ_REMOVE(&l->owner->locks, l, in_owner);
-	TAILQ_REMOVE(group_of(s, l), l, in_group);
+	if (l->space == NULL)
+		TAILQ_REMOVE(&s->fences, l, in_fences);
+	else
+		leave_group(l, OF_SPACE);
+	leave_group(l, OF_RESOURCE);
 	if (TAILQ_EMPTY(&l->resource->locks))
 		lock_forget(s, &l->resource->item);
 	lock_forget_owner_if_unused(s, l->owner);
 	s->n_locks[l->kind]--;
 	s->changed |= !TAILQ_EMPTY(&s->waiting);
-	free(l);
+	lock_forget(s, &l->item);
 }
 
 /* ---- conflicts ---- */
 
 /* Q2, Q3 */
 static bool
-has_to_queue(const struct lock *l)
+has_to_queue(const struct lock_server *s, const struct lock *l)
 {
 	bool		queues = l->kind != KIND_CLAIM || l->resource->item.class != CLASS_ROW;
 
-	FOR_EACH_LOCK(other, &l->resource->locks, in_resource)
+	for (const struct lock *own = NULL; (own = lock_next_owned(s, l->owner, l->resource, own)) != NULL;)
 	{
-		if (other->granted && other->owner == l->owner)
+		if (own->granted)
 			return false;
-		queues |= other->granted && cert_modes_conflict(other->mode, l->mode);
 	}
+	FOR_EACH_GROUP(group, l->resource->groups)
+		queues |= !TAILQ_EMPTY(&group->held.locks) && cert_modes_conflict(group->mode, l->mode);
 	return queues;
 }
 
-/* Q1 */
 static bool
-blocks(const struct lock *other, const struct lock *l, bool queues)
+visit_groups(struct lock_server *s, struct lock_group *groups, const struct lock *l, bool held, lock_visitor visit, void *arg)
 {
-	return other->node != l->node && cert_modes_conflict(other->mode, l->mode) &&
-		(other->granted || (queues && other->arrival < l->arrival));
-}
-
-static bool
-visit_resource(struct lock_server *s, const struct lock_resource *resource, const struct lock *l, bool queues,
-			   lock_visitor visit, void *arg)
-{
-	if (resource == NULL)
-		return false;
-	FOR_EACH_LOCK(other, &resource->locks, in_resource)
+	FOR_EACH_GROUP(group, groups)
 	{
-		if (blocks(other, l, queues) && visit(s, other, arg))
+		struct lock_set *set = held ? &group->held : &group->waiting;
+		const struct lock *first = TAILQ_FIRST(&set->locks);
+
+		if (first != NULL && (held || first->arrival < l->arrival) && lock_group_conflicts(group, l->node, l->mode) &&
+			visit(s, set, arg))
 			return true;
 	}
 	return false;
 }
 
 bool
-lock_visit_blockers(struct lock_server *s, const struct lock *l, bool holders_only, lock_visitor visit, void *arg)
+lock_visit_blockers(struct lock_server *s, const struct lock *l, lock_visitor visit, void *arg)
 {
-	const bool	may_queue = !holders_only && !l->jumps;
+	const struct lock_resource *whole;
 
-	/* the holders first: in a long queue, they end the search at once */
-	if (visit_resource(s, l->resource, l, false, visit, arg) ||
-		(may_queue && has_to_queue(l) && visit_resource(s, l->resource, l, true, visit, arg)))
+	if (visit_groups(s, l->resource->groups, l, true, visit, arg) ||
+		(!l->jumps && has_to_queue(s, l) && visit_groups(s, l->resource->groups, l, false, visit, arg)))
 		return true;
 	if (l->space == NULL || lock_mistake("whole-is-a-key"))
 		return false;
-	if (!(l->flags & LOCK_WHOLE))
-		return visit_resource(s, lock_find(s, CLASS_WHOLE, l->space->item.key), l,
-							  may_queue && TAILQ_FIRST(&l->owner->locks) == l, visit, arg);	/* Q4 */
-	FOR_EACH_NODE(id)
-	{
-		if (id == l->node)
-			continue;
-		FOR_EACH_LOCK(other, &l->space->share[id].locks, in_group)
-		{
-			if (blocks(other, l, false) && visit(s, other, arg))
-				return true;
-		}
-	}
-	return false;
+	if (l->flags & LOCK_WHOLE)
+		return visit_groups(s, l->space->groups, l, true, visit, arg);
+	whole = lock_find(s, CLASS_WHOLE, l->space->item.key);
+	if (whole == NULL)
+		return false;
+	return visit_groups(s, whole->groups, l, true, visit, arg) ||
+		(!l->jumps && TAILQ_FIRST(&l->owner->locks) == l && visit_groups(s, whole->groups, l, false, visit, arg));	/* Q4 */
 }

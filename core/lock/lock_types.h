@@ -44,6 +44,8 @@ lock_space_is_leased(uint64_t space)
 /* In a local wait, this names an owner of another node */
 #define LOCK_OWNER_BITS	16
 #define LOCK_OWNER_ON(node, owner)	((uint32_t) (node) << LOCK_OWNER_BITS | (owner))
+/* Marks a junction (lock_queue.c) whose number needs more bits than an owner has.  Leaders of release 1.6 ignore it. */
+#define LOCK_OWNER_WIDE	UINT32_C(0x80000000)
 
 #define LOCK_MAX_EXCEPTIONS		64	/* of one cover or refusal */
 

@@ -178,9 +178,11 @@ struct order_read_wait
 	uint8_t		from;			/* 0: the lock server of the term in ctx */
 };
 
+/* A queue of the items from head to n - 1.  Batches and times ascend; those without a batch come last. */
 struct order_read_list
 {
 	struct order_read_wait *item;
+	size_t		head;
 	size_t		n;
 	size_t		size;
 };

@@ -12,9 +12,12 @@
  * earlier life may come in this one, and would be too old for it: so the
  * numbers of each life are its own.
  *
+ * An answer also serves all earlier questions, so reads end in their order of arrival.
+ *
  *-------------------------------------------------------------------------
  */
 #include <stdlib.h>
+#include <string.h>
 
 #include "order_internal.h"
 
@@ -45,12 +48,35 @@ list_add(struct order_read_list *list, const struct order_read_wait *w)
 }
 
 static struct order_read_wait
-list_take(struct order_read_list *list, size_t i)
+list_take(struct order_read_list *list)
 {
-	struct order_read_wait w = list->item[i];
+	struct order_read_wait w = list->item[list->head++];
 
-	list->item[i] = list->item[--list->n];
+	if (2 * list->head >= list->n)
+	{
+		list->n -= list->head;
+		memmove(list->item, list->item + list->head, list->n * sizeof(w));
+		list->head = 0;
+	}
 	return w;
+}
+
+/* Does the first item belong to this batch, or to an earlier one? */
+static bool
+list_begins_by(const struct order_read_list *list, uint64_t batch)
+{
+	return list->n > 0 && list->item[list->head].batch != 0 && list->item[list->head].batch <= batch;
+}
+
+/* Gives this batch to the items that have none.  Returns whether there were any. */
+static bool
+list_assign(struct order_read_list *list, uint64_t batch)
+{
+	size_t		i = list->n;
+
+	while (i > list->head && list->item[i - 1].batch == 0)
+		list->item[--i].batch = batch;
+	return i < list->n;
 }
 
 void
@@ -70,19 +96,12 @@ read_free(struct order *o)
 	free(o->reads.served.item);
 }
 
-/* End those of our reads that belong to the batch; batch 0: all asked ones */
+/* End our reads up to this batch */
 static void
 finish_own(struct order *o, uint64_t batch, bool ok, uint64_t index)
 {
-	struct order_read_list *own = &o->reads.own;
-
-	for (size_t i = 0; i < own->n;)
-	{
-		if (own->item[i].batch != 0 && (batch == 0 || own->item[i].batch == batch))
-			o->ops.read_done(o->arg, list_take(own, i).ctx, ok, index);
-		else
-			i++;
-	}
+	while (list_begins_by(&o->reads.own, batch))
+		o->ops.read_done(o->arg, list_take(&o->reads.own).ctx, ok, index);
 }
 
 static void
@@ -99,22 +118,16 @@ send_reply(struct order *o, const struct order_read_wait *w, bool ok, uint64_t i
 		o->ops.send(o->arg, &m);
 }
 
-/* Answer the members' batches of one quorum round; round 0: all */
+/* Answer the members' batches up to this quorum round; round 0: all */
 static void
 finish_served(struct order *o, uint64_t round, bool ok, uint64_t index)
 {
 	struct order_read_list *served = &o->reads.served;
 
-	for (size_t i = 0; i < served->n;)
+	while (round == 0 ? served->n > 0 : list_begins_by(served, round))
 	{
-		struct order_read_wait w;
+		struct order_read_wait w = list_take(served);
 
-		if (round != 0 && served->item[i].batch != round)
-		{
-			i++;
-			continue;
-		}
-		w = list_take(served, i);
 		if (w.from == 0)
 			locks_confirmed(o, w.ctx, ok);
 		else if (w.from == o->opt.raft.id)
@@ -136,33 +149,23 @@ read_follow(struct order *o)
 	{
 		o->reads.leader = leader;
 		o->reads.term = o->raft.term;
-		finish_own(o, 0, false, 0);
+		finish_own(o, UINT64_MAX, false, 0);
 	}
 }
 
 void
 read_tick(struct order *o)
 {
-	struct order_read_list *own = &o->reads.own;
-
-	for (size_t i = 0; i < own->n;)
-	{
-		if (own->item[i].due_ms <= o->now_ms)
-			o->ops.read_done(o->arg, list_take(own, i).ctx, false, 0);
-		else
-			i++;
-	}
+	while (o->reads.own.n > 0 && read_next_due(o) <= o->now_ms)
+		o->ops.read_done(o->arg, list_take(&o->reads.own).ctx, false, 0);
 }
 
 uint64_t
 read_next_due(const struct order *o)
 {
-	uint64_t	due = UINT64_MAX;
+	const struct order_read_list *own = &o->reads.own;
 
-	for (size_t i = 0; i < o->reads.own.n; i++)
-		if (o->reads.own.item[i].due_ms < due)
-			due = o->reads.own.item[i].due_ms;
-	return due;
+	return own->n > 0 ? own->item[own->head].due_ms : UINT64_MAX;
 }
 
 /* Start a quorum round for the batches that wait for one. */
@@ -171,33 +174,19 @@ start_round(struct order *o)
 {
 	struct order_read_list *served = &o->reads.served;
 	uint64_t	round = o->reads.next_round + 1;
-	size_t		n = 0;
 
-	for (size_t i = 0; i < served->n; i++)
-		n += served->item[i].batch == 0;
-	if (n == 0)
+	/* as many rounds as raft can hold: wait for the next flush */
+	if (o->raft.n_reads == RAFT_MAX_READS)
 		return;
 
 	/* Numbered before the call: a cluster of one is answered within it. */
+	if (!list_assign(served, round))
+		return;
 	o->reads.next_round = round;
-	for (size_t i = 0; i < served->n; i++)
-		if (served->item[i].batch == 0)
-			served->item[i].batch = round;
-	switch (raft_read(&o->raft, round, o->now_ms, &o->out))
-	{
-		case RAFT_OK:
-			order_carry_out(o);
-			break;
-		case RAFT_FULL:
-			/* as many rounds as raft can hold: wait for the next flush */
-			for (size_t i = 0; i < served->n; i++)
-				if (served->item[i].batch == round)
-					served->item[i].batch = 0;
-			break;
-		default:
-			finish_served(o, round, false, 0);
-			break;
-	}
+	if (raft_read(&o->raft, round, o->now_ms, &o->out) == RAFT_OK)
+		order_carry_out(o);
+	else
+		finish_served(o, round, false, 0);
 }
 
 void
@@ -207,21 +196,15 @@ read_flush(struct order *o)
 	uint8_t		leader = order_leader_id(o);
 	bool		self = leader == o->opt.raft.id;
 	uint64_t	batch = o->reads.next_batch + 1;
-	size_t		n = 0;
 
 	if (o->stopped)
 		return;
-	for (size_t i = 0; i < own->n; i++)
-		n += own->item[i].batch == 0;
-	if (n > 0 && leader != 0 && (self || o->peer[leader].up))
+	if (leader != 0 && (self || o->peer[leader].up) && list_assign(own, batch))
 	{
 		struct order_read_wait w = {.ctx = batch,.from = o->opt.raft.id};
 		struct wire_msg m;
 
 		o->reads.next_batch = batch;
-		for (size_t i = 0; i < own->n; i++)
-			if (own->item[i].batch == 0)
-				own->item[i].batch = batch;
 		if (!self)
 		{
 			order_msg_init(o, &m, WIRE_READ, leader);
@@ -269,7 +252,7 @@ read_receive(struct order *o, uint8_t from, const struct wire_read *r)
 void
 read_receive_reply(struct order *o, uint8_t from, const struct wire_read *r)
 {
-	if (from != o->reads.leader || r->term != o->reads.term || r->ctx == 0)
+	if (from != o->reads.leader || r->term != o->reads.term || r->ctx > o->reads.next_batch)
 		return;
 	finish_own(o, r->ctx, r->ok, r->index);
 }

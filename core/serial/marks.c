@@ -16,7 +16,10 @@
 #include "../base/bytes.h"
 #include "box.h"
 
-/* Comparisons for one proposal.  The leader must not miss its heartbeats over a check. */
+/*
+ * Comparisons for one proposal.  The leader must not miss its heartbeats over checks.  So once the proposals of one
+ * step of its loop have used this many together, further ones are sent back, and their sessions propose them again.
+ */
 #define CHECK_BUDGET	2000000
 
 struct record
@@ -45,6 +48,8 @@ struct marks
 	uint64_t	forgotten;		/* all marks above this index are known */
 	uint8_t		solo_origin;	/* S4: whose run the log ends with, or 0 */
 	uint64_t	solo_from;
+	uint64_t	step_ms;		/* the time stands still during a step */
+	long		spent_in_step;
 	struct reservation reservation;
 };
 
@@ -151,20 +156,21 @@ marks_add(struct marks *m, uint64_t index, const struct wire_entry *e, const str
 
 /* S3 and S4.  Reports the newest conflict, which a retry has to see. */
 static uint8_t
-check_reads(const struct marks *m, const struct wire_entry *e, const struct box_index *reads, struct wire_reject *reject)
+check_reads(struct marks *m, const struct wire_entry *e, const struct box_index *reads, long *budget,
+			struct wire_reject *reject)
 {
 	bool		continues_run = (e->flags & WIRE_TXN_SOLO) && m->solo_origin == e->txid.origin;
-	long		budget = CHECK_BUDGET;
 
 	for (const struct record *r = TAILQ_LAST(&m->records, records); r != NULL && r->index > e->snapshot;
 		 r = TAILQ_PREV(r, records, link))
 	{
+		m->spent_in_step++;
 		if (continues_run && r->solo && r->index >= m->solo_from)
 			continue;
-		if (box_index_overlaps(reads, r->boxes, r->len, &budget, &reject->hash))
+		if (box_index_overlaps(reads, r->boxes, r->len, budget, &reject->hash))
 		{
 			reject->index = r->index;
-			if (budget < 0)
+			if (*budget < 0)
 				reject->hash = MARKS_TOO_MANY;
 			return WIRE_REJECT_READS;
 		}
@@ -202,6 +208,11 @@ marks_check(struct marks *m, const struct wire_entry *e, uint64_t now_ms, struct
 		return 0;
 	if (box_count(e->marks, e->marks_len) < 0 || e->reserve_ms > MARKS_MAX_RESERVE_MS)
 		return WIRE_REJECT_MALFORMED;
+	if (now_ms != m->step_ms)
+		m->spent_in_step = 0;
+	m->step_ms = now_ms;
+	if (m->spent_in_step >= CHECK_BUDGET && e->n_fragments == 0)
+		return WIRE_REJECT_RETRY;
 	if (now_ms >= reservation->until_ms || same_session(&reservation->loser, &e->txid))
 	{
 		free(reservation->reads);
@@ -210,10 +221,12 @@ marks_check(struct marks *m, const struct wire_entry *e, uint64_t now_ms, struct
 	if (e->reads_len > 0)
 	{
 		struct box_index *reads = box_index_create(e->reads, e->reads_len);
+		long		budget = CHECK_BUDGET;
 
 		if (reads == NULL)
 			return box_count(e->reads, e->reads_len) < 0 ? WIRE_REJECT_MALFORMED : WIRE_REJECT_RETRY;
-		reason = check_reads(m, e, reads, reject);
+		reason = check_reads(m, e, reads, &budget, reject);
+		m->spent_in_step += CHECK_BUDGET - budget;
 		/* a much longer transaction takes over, or a stream of short ones would starve it */
 		if (reason == WIRE_REJECT_READS && e->reserve_ms > 2 * reservation->length_ms)
 		{

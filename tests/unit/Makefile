@@ -31,6 +31,14 @@ $(OBJ)/libtested.a: $(LIB_OBJS)
 test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
 	$(CC) $(CFLAGS) $(TEST_CFLAGS) -o $@ $(filter-out %.a,$^) $(OBJ)/libtested.a $(TEST_LDFLAGS) $(PGPORT_LIBS) -lcmocka
 
+# These count the basic blocks that the core executes (steps.h)
+$(OBJ)/counted/%.o: $(TOP)/%.c
+	@mkdir -p $(@D)
+	$(CC) -O0 -g -std=c11 -D_GNU_SOURCE -MMD -fsanitize-coverage=trace-pc $(INCLUDES) -c -o $@ $<
+
+$(filter test_scaling%,$(TESTS)): \
+	$(patsubst $(TOP)/%.c,$(OBJ)/counted/%.o,$(wildcard $(patsubst %,$(TOP)/core/%/*.c,certify lock order raft serial)))
+
 # What single tests need on top
 test_certify: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc
 test_wire test_formats: $(OBJ)/tests/fuzz/wire_samples.o

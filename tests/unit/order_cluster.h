@@ -24,9 +24,11 @@
 #include "order/order.h"
 
 #define N_MEMBERS		3
+#ifndef MAX_LOG
 #define MAX_LOG			4096
-#define MAX_FRAMES		8192
-#define MAX_NOTES		4096
+#endif
+#define MAX_FRAMES		(2 * MAX_LOG)
+#define MAX_NOTES		MAX_LOG
 #define CLUSTER			UINT64_C(0x1122334455667788)
 #define ELECTION_MS		300
 #define HEARTBEAT_MS	50

@@ -49,9 +49,25 @@ mtm_next_proclock(LOCK *lock, PROCLOCK *after)
 	return node == &lock->procLocks.head ? NULL : dlist_container(PROCLOCK, lockLink, node);
 }
 
+/* Its waiters, in the order of the queue */
+static inline PGPROC *
+mtm_next_waiter(LOCK *lock, PGPROC *after)
+{
+	dlist_node *node = after != NULL ? after->links.next : lock->waitProcs.dlist.head.next;
+
+	return node == &lock->waitProcs.dlist.head ? NULL : dlist_container(PGPROC, links, node);
+}
+
 #else
 
 #include "storage/shmem.h"
+
+static inline PGPROC *
+mtm_next_waiter(LOCK *lock, PGPROC *after)
+{
+	return (PGPROC *) SHMQueueNext(&lock->waitProcs.links, after != NULL ? &after->links : &lock->waitProcs.links,
+								   offsetof(PGPROC, links));
+}
 
 static inline PROCLOCK *
 mtm_next_proclock(LOCK *lock, PROCLOCK *after)

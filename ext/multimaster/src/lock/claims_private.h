@@ -54,8 +54,12 @@ extern MtmLocker mtm_locker_of(const PGPROC *proc);
 /* Is there a proxy, a holder of or request for a table lock, or a wait for builders? */
 extern bool mtm_lockers_are_active(void);
 extern bool mtm_locker_is_applier(const PGPROC *proc);
-/* Of the modes in which "holder" has a lock, those that "waiter" can never pass */
+/* Of the modes in which a process has a lock, those that other sessions can never pass */
+extern LOCKMASK mtm_locker_modes_in_use(const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes);
+/* The same for one waiter, which may be an applier, or work for the same session */
 extern LOCKMASK mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes);
+/* Returns the lock that a process waits for, and locks the partition of *hash.  NULL: there is none. */
+extern LOCK *mtm_locker_awaited_lock(const PGPROC *proc, LWLockMode mode, uint32 *hash);
 /* Ends the lock wait that began then: with a deadlock error, or with the lock if nothing binding conflicts */
 extern void mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock);
 

@@ -13,9 +13,11 @@
 #include <signal.h>
 
 #include "miscadmin.h"
-#include "utils/memutils.h"
+#include "nodes/bitmapset.h"
 #include "utils/timestamp.h"
 
+#include "../../../../core/lock/lock_queue.h"
+#include "../compat/locks.h"
 #include "../compat/proc.h"
 #include "claims_private.h"
 
@@ -28,12 +30,18 @@
 
 static uint64 tick_due_ms = 0;
 
-static void
-add_wait(StringInfo waits, uint32 waiter, uint32 blocker, uint64 id, uint8 flags)
-{
-	struct lock_local_wait wait = {waiter, blocker, id, flags};
+StaticAssertDecl(MAX_LOCKMODES <= LOCK_QUEUE_MODES, "a queue must have room for all lock modes");
 
+static void
+append_wait(void *waits, struct lock_local_wait wait)
+{
 	appendBinaryStringInfo(waits, (const char *) &wait, sizeof(wait));
+}
+
+static void
+add_wait(StringInfo waits, uint32 waiter, uint32 blocker, uint64 id)
+{
+	append_wait(waits, (struct lock_local_wait) {waiter, blocker, id, 0});
 }
 
 /* The session that has to go on before this process releases its locks */
@@ -58,93 +66,87 @@ is_due(PGPROC *proc, const MtmLocker *locker)
 	return began != 0 && llabs(GetCurrentTimestamp() - began) / 1000 >= timeout;
 }
 
-static bool
-is_ahead(const BlockedProcsData *data, const BlockedProcData *blocked, int pid)
+/* The caller has locked the partition */
+static void
+read_queue(struct lock_queue *queue, LOCK *lock)
 {
-	for (int i = 0; i < blocked->num_waiters; i++)
+	mtm_foreach_proclock(lock, held)
 	{
-		if (data->waiter_pids[blocked->first_waiter + i] == pid)
-			return true;
+		const PGPROC *proc = held->tag.myProc;
+
+		/* a prepared transaction waits for nobody */
+		if (held->holdMask != 0 && mtm_procno(proc) < MaxBackends)
+			queue->holder[queue->n_holders++] = (struct lock_queue_holder)
+			{
+				session_of(proc), held->holdMask, mtm_locker_modes_in_use(proc, &lock->tag, held->holdMask)
+			};
 	}
-	return false;
+	for (PGPROC *proc = NULL; (proc = mtm_next_waiter(lock, proc)) != NULL;)
+	{
+		const MtmLocker locker = mtm_locker_of(proc);
+
+		/* an applier does not wait for long: it aborts its blockers */
+		queue->waiter[queue->n_waiters++] = (struct lock_queue_waiter)
+		{
+			.id = pg_atomic_read_u64(&proc->waitStart), .session = session_of(proc), .owner = mtm_procno(proc),
+			.conflicts = mtm_locker_is_applier(proc) ? 0 : GetLocksMethodTable(lock)->conflictTab[proc->waitLockMode],
+			.mode = proc->waitLockMode, .due = is_due(proc, &locker)
+		};
+	}
+	Assert(queue->n_holders <= queue->n_owners && queue->n_waiters <= queue->n_owners);
 }
 
+/* A queue is reported once, by its head.  One that is moving may be missed, but the checks are repeated. */
 static void
-add_blockers(StringInfo waits, PGPROC *proc, uint64 id, const BlockedProcsData *data, const BlockedProcData *blocked)
+add_queue_headed_by(struct lock_queue *queue, const PGPROC *proc)
 {
-	const MtmLocker locker = mtm_locker_of(proc);
-	const LockInstanceData *locks = &data->locks[blocked->first_lock];
-	const bool	due = is_due(proc, &locker);
-	LOCKMASK	conflicts = 0;
+	uint32		hash;
+	LOCK	   *lock = mtm_locker_awaited_lock(proc, LW_SHARED, &hash);
 
-	for (const LockInstanceData *lock = locks; lock < locks + blocked->num_locks; lock++)
-	{
-		if (lock->pid == blocked->pid)
-			conflicts = GetLockTagsMethodTable(&lock->locktag)->conflictTab[lock->waitLockMode];
-	}
-	for (const LockInstanceData *lock = locks; lock < locks + blocked->num_locks; lock++)
-	{
-		const PGPROC *blocker;
-
-		if ((lock->holdMask & conflicts) == 0 &&
-			((LOCKBIT_ON(lock->waitLockMode) & conflicts) == 0 || !is_ahead(data, blocked, lock->pid)))
-			continue;
-		blocker = BackendPidGetProc(lock->pid);
-		if (blocker == NULL || session_of(blocker) == session_of(proc))
-			continue;
-		add_wait(waits, mtm_procno(proc), session_of(blocker), id,
-				 mtm_locker_binding_modes(proc, blocker, &lock->locktag, lock->holdMask & conflicts) == 0 ? LOCK_WAIT_SOFT :
-				 due ? LOCK_WAIT_DUE : 0);
-	}
+	if (lock == NULL)
+		return;
+	queue->n_holders = queue->n_waiters = 0;
+	if (mtm_next_waiter(lock, NULL) == proc)
+		read_queue(queue, lock);
+	LWLockRelease(LockHashPartitionLock(hash));
+	lock_queue_report(queue);
 }
 
+/* The waits that PostgreSQL does not know */
 static void
-add_waits_of(StringInfo waits, PGPROC *proc)
+add_other_waits(StringInfo waits, PGPROC *proc)
 {
 	const MtmLocker locker = mtm_locker_of(proc);
 	const uint32 procno = mtm_procno(proc);
-	const int	before = waits->len;
-	uint64		id = locker.wait_number;
+	const bool	queued = proc->waitLock != NULL;
 
-	for (int node = 1; node <= MTM_MAX_NODES; node++)
+	for (int node = 1; locker.builders != 0 && node <= MTM_MAX_NODES; node++)
 	{
 		if (locker.builders >> node & 1)
-			add_wait(waits, procno, LOCK_OWNER_ON(node, BUILDER), id, 0);
+			add_wait(waits, procno, LOCK_OWNER_ON(node, BUILDER), locker.wait_number);
 	}
 	if (locker.overtaker != NULL)
-		add_wait(waits, procno, session_of(locker.overtaker), id, 0);
-	/* an applier does not wait for long: it aborts its blockers */
-	else if (proc->waitLock != NULL && !mtm_locker_is_applier(proc))
-	{
-		BlockedProcsData *data;
-
-		id = pg_atomic_read_u64(&proc->waitStart);
-		data = GetBlockerStatusData(proc->pid);
-		for (int i = 0; i < data->nprocs; i++)
-		{
-			if (data->procs[i].pid == proc->pid)
-				add_blockers(waits, proc, id, data, &data->procs[i]);
-		}
-	}
-	if (waits->len > before && session_of(proc) != procno)
-		add_wait(waits, session_of(proc), procno, id, 0);
+		add_wait(waits, procno, session_of(locker.overtaker), locker.wait_number);
+	if ((queued || locker.builders != 0 || locker.overtaker != NULL) && session_of(proc) != procno)
+		add_wait(waits, session_of(proc), procno, queued ? pg_atomic_read_u64(&proc->waitStart) : locker.wait_number);
 	if (locker.role == MTM_LOCKER_BUILDER)
-		add_wait(waits, BUILDER, procno, 0, 0);
+		add_wait(waits, BUILDER, procno, 0);
 }
 
 void
 mtm_local_waits_collect(StringInfo waits)
 {
-	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster waits", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext old = MemoryContextSwitchTo(context);
+	struct lock_queue queue = {.n_owners = mtm_process_count(),.report = append_wait,.arg = waits};
 
-	for (int procno = 0; procno < MaxBackends; procno++)
+	queue.holder = palloc(queue.n_owners * sizeof(*queue.holder));
+	queue.waiter = palloc(queue.n_owners * sizeof(*queue.waiter));
+	for (PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
 	{
-		add_waits_of(waits, &ProcGlobal->allProcs[procno]);
-		MemoryContextReset(context);
+		add_queue_headed_by(&queue, proc);
+		add_other_waits(waits, proc);
 	}
-	MemoryContextSwitchTo(old);
-	MemoryContextDelete(context);
+	pfree(queue.holder);
+	pfree(queue.waiter);
 }
 
 /* Its connection would stay open if that node is frozen or cut off */
@@ -162,21 +164,35 @@ end_orphaned_proxy(int pid, int node)
 	(void) kill(pid, SIGTERM);
 }
 
+/* The sessions of other nodes for which several processes work here */
+static Bitmapset *
+find_shared_sessions(void)
+{
+	Bitmapset  *seen = NULL;
+	Bitmapset  *shared = NULL;
+
+	for (const PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
+	{
+		const MtmLocker locker = mtm_locker_of(proc);
+		const int	session = LOCK_OWNER_ON(locker.node, (uint16) locker.owner);
+
+		if (locker.node == 0 || (locker.role != MTM_LOCKER_PROXY && mtm_proc_lxid(proc) == InvalidLocalTransactionId))
+			continue;
+		if (bms_is_member(session, seen))
+			shared = bms_add_member(shared, session);
+		seen = bms_add_member(seen, session);
+	}
+	bms_free(seen);
+	return shared;
+}
+
 /* lockers.c, L1 and L4, for the waiters that cannot pass by themselves */
 static bool
-needs_help(const PGPROC *proc, const MtmLocker *locker)
+needs_help(const PGPROC *proc, const MtmLocker *locker, const Bitmapset *shared_sessions)
 {
 	if (locker->role != MTM_LOCKER_PROXY)
 		return proc->lockGroupLeader != NULL && mtm_locker_is_applier(proc);
-	for (int procno = 0; procno < MaxBackends; procno++)
-	{
-		const MtmLocker other = mtm_locker_of(&ProcGlobal->allProcs[procno]);
-
-		if (procno != mtm_procno(proc) && other.node == locker->node && other.owner == locker->owner &&
-			(other.role == MTM_LOCKER_PROXY || mtm_proc_lxid(&ProcGlobal->allProcs[procno]) != InvalidLocalTransactionId))
-			return true;
-	}
-	return false;
+	return bms_is_member(LOCK_OWNER_ON(locker->node, (uint16) locker->owner), shared_sessions);
 }
 
 bool
@@ -184,10 +200,12 @@ mtm_local_waits_tick(uint64 now_ms)
 {
 	static uint64 check_due_ms = 0;
 	bool		suspect = false;
+	Bitmapset  *shared_sessions;
 
 	if (now_ms < mtm_local_waits_next_due())
 		return false;
 	tick_due_ms = now_ms + TICK_MS;
+	shared_sessions = find_shared_sessions();
 	for (PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
 	{
 		const int	pid = proc->pid;
@@ -198,10 +216,11 @@ mtm_local_waits_tick(uint64 now_ms)
 		suspect |= locker.builders != 0 || locker.overtaker != NULL;
 		if (proc->waitLock == NULL)
 			continue;
-		if (needs_help(proc, &locker))
+		if (needs_help(proc, &locker, shared_sessions))
 			mtm_locker_end_wait(proc, pg_atomic_read_u64(&proc->waitStart), false);
 		suspect |= is_due(proc, &locker);
 	}
+	bms_free(shared_sessions);
 	if (!suspect || now_ms < check_due_ms)
 		return false;
 	check_due_ms = now_ms + RECHECK_MS;

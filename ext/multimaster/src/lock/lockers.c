@@ -217,6 +217,15 @@ mtm_lockers_nodes(void)
 	return nodes;
 }
 
+/* L2 */
+LOCKMASK
+mtm_locker_modes_in_use(const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
+{
+	const MtmLocker h = mtm_locker_of(holder);
+
+	return h.provisional && is_user_relation(tag) && h.relid == tag->locktag_field2 ? modes & ~LOCKBIT_ON(h.mode) : modes;
+}
+
 LOCKMASK
 mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
 {
@@ -232,9 +241,7 @@ mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKT
 		return 0;				/* L1 */
 	if (w.role == MTM_LOCKER_PROXY && w.node == h.node && w.owner == h.owner)
 		return 0;				/* L4 */
-	if (h.provisional && h.relid == tag->locktag_field2)
-		return modes & ~LOCKBIT_ON(h.mode); /* L2 */
-	return modes;
+	return mtm_locker_modes_in_use(holder, tag, modes);
 }
 
 /* ---- PostgreSQL's lock table ---- */
@@ -316,18 +323,31 @@ mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode)
 	return found;
 }
 
+LOCK *
+mtm_locker_awaited_lock(const PGPROC *proc, LWLockMode mode, uint32 *hash)
+{
+	LOCK	   *lock = *(LOCK *const volatile *) &proc->waitLock;
+
+	if (lock == NULL)
+		return NULL;
+	/* the entry may be reused until its partition is locked, so the hash is computed twice */
+	*hash = LockTagHashCode(&lock->tag);
+	LWLockAcquire(LockHashPartitionLock(*hash), mode);
+	if (proc->waitLock == lock && LockTagHashCode(&lock->tag) == *hash)
+		return lock;
+	LWLockRelease(LockHashPartitionLock(*hash));
+	return NULL;
+}
+
 void
 mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 {
-	LOCK	   *lock = *(LOCK *volatile *) &proc->waitLock;
 	uint32		hash;
+	LOCK	   *lock = mtm_locker_awaited_lock(proc, LW_EXCLUSIVE, &hash);
 
 	if (lock == NULL)
 		return;
-	/* the entry may be reused until its partition is locked, so the hash is computed twice */
-	hash = LockTagHashCode(&lock->tag);
-	LWLockAcquire(LockHashPartitionLock(hash), LW_EXCLUSIVE);
-	if (proc->waitLock == lock && LockTagHashCode(&lock->tag) == hash && pg_atomic_read_u64(&proc->waitStart) == wait_start)
+	if (pg_atomic_read_u64(&proc->waitStart) == wait_start)
 	{
 		if (deadlock)
 		{
