@@ -280,8 +280,8 @@ check_losses(struct rebuild *r, const struct primary *p)
 	const char *ended;
 	enum mtm_exit rc;
 
-	/* a standby has taken no writes of its own, unlike a copy that was promoted */
-	if (v.database_oid == NULL && path_exists(text_format("%s/standby.signal", r->s.dir)))
+	/* these have taken no writes of their own, unlike a copy that was released */
+	if (v.database_oid == NULL && (path_exists(text_format("%s/standby.signal", r->s.dir)) || standby_is_read_only_copy(&r->s)))
 		v.database_oid = text_line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
 	progress("looking for data that exists only in %s", r->s.dir);
 	rc = inventory_take(&v);

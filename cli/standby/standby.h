@@ -266,4 +266,7 @@ extern bool probe_remove(const struct standby *s, const struct primary *p);
 /* Says what is wrong with the certificate that a server shows, if anything is */
 extern void tls_explain(const char *host, const char *port, const char *ca_file);
 
+/* Is it a copy of a node that accepts no writes, even after recovery? */
+extern bool standby_is_read_only_copy(const struct standby *s);
+
 #endif							/* STANDBY_H */

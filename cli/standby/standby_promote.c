@@ -116,6 +116,29 @@ tell_addresses(PGconn *conn)
 	hint("ALTER SYSTEM SET listen_addresses = '*', and restart it.");
 }
 
+static const char *
+copied_path(const struct standby *s)
+{
+	return text_format("%s/pg_multimaster/copied_from", s->dir);
+}
+
+bool
+standby_is_read_only_copy(const struct standby *s)
+{
+	const char *value = text_line_value(file_read(copied_path(s), true), "read_only");
+
+	return value != NULL && strcmp(value, "on") == 0;
+}
+
+/* Through the file, because we may be connected to a database without the extension.  The first line with a key counts. */
+static bool
+release_copy(const struct standby *s)
+{
+	const char *text = file_read(copied_path(s), false);
+
+	return text != NULL && file_write(copied_path(s), text_format("read_only = off\n%s", text), 0600);
+}
+
 /* It takes writes */
 static enum mtm_exit
 settle(struct promotion *m, PGconn *conn)
@@ -124,6 +147,8 @@ settle(struct promotion *m, PGconn *conn)
 	const char *index;
 	enum mtm_exit rc;
 
+	if (standby_is_read_only_copy(&m->s) && !release_copy(&m->s))
+		return MTM_EXIT_CONFIG;
 	m->s.promoted = true;
 	rc = standby_conf_write(&m->s);
 	if (rc != MTM_EXIT_OK)
@@ -157,8 +182,7 @@ promote(struct promotion *m, PGconn *conn)
 		return MTM_EXIT_TIMEOUT;
 	}
 	/* the standby of a node never takes that node's place */
-	if (archive_before_promotion(&m->s, conn, m->primary_answers ||
-								 path_exists(text_format("%s/pg_multimaster/copied_from", m->s.dir))) != MTM_EXIT_OK)
+	if (archive_before_promotion(&m->s, conn, m->primary_answers || path_exists(copied_path(&m->s))) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
 	if (why == NULL)

@@ -138,6 +138,14 @@ note_absent(struct problems *p, const struct member_state *m)
 	/* the others do not talk to it because it is none of them */
 	if (cluster_dropped(p->state))
 		return;
+	/* MTM_COPIED_PHRASE of the extension */
+	if (m->error != NULL && strstr(m->error, "is a restored or promoted copy") != NULL && strcmp(m->kind, "node") == 0)
+	{
+		add(p, m->id, text_format("The server at the address of node %d is a restored or promoted copy. It is read-only, and cannot rejoin.", m->id),
+			p->state->status.eventual ? drop_command(p, m) :
+			text_format("on %s: mtm node rebuild %d --dir DATADIR --from %s", host_of(m), m->id, rebuild_source(p, m)), NULL);
+		return;
+	}
 	if (refused)
 		text = text_format("%s is reachable, but rejects connections from node %d", who, p->state->status.id);
 	else if (m->heard_s >= 0)

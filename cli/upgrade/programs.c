@@ -4,7 +4,7 @@
  *		Runs PostgreSQL's programs for an upgrade.
  *
  * A "private" server runs in binary upgrade mode with the node's configuration, and listens only
- * on a socket in DIR.upgrade.
+ * on a socket in DIR.upgrade.  Nothing is replicated there, so it must run no background workers.
  *
  * The children of pg_upgrade survive when the command is killed.  All programs and their
  * descendants therefore inherit a shared lock, by which the next command knows that they are gone.
@@ -102,7 +102,7 @@ private_options(const struct upgrade *u, const char *dir)
 	bool		may_archive = u->step == STEP_CONVERT && strcmp(dir, u->s.dir) == 0;
 
 	return text_format("%s -p " PRIVATE_PORT " -h '' -k %s --config_file=%s --data_directory=%s --hba_file=%s --external_pid_file=%s"
-					   " --ssl=off --logging_collector=off --log_destination=stderr --synchronous_standby_names="
+					   " --ssl=off --logging_collector=off --log_destination=stderr --synchronous_standby_names= --max_worker_processes=0"
 					   " --default_tablespace= --temp_tablespaces= --statement_timeout=0 --default_transaction_read_only=off%s%s",
 					   u->fact[FACT_OPTIONS], text_shell_word(u->work), text_shell_word(upgrade_config_file(u)), text_shell_word(dir),
 					   text_shell_word(in_work(u, "hba")), text_shell_word(in_work(u, "pid")), may_archive ? "" : " --archive_mode=off",

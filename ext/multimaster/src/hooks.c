@@ -93,6 +93,7 @@ authentication(Port *port, int status)
 	mtm_node_session_begin(port);
 	mtm_doom_backend_init();
 	mtm_gate_authentication(port);
+	mtm_restored_authentication(port);
 	/* what has gathered is applied while the session starts */
 	mtm_turn_note_use();
 }
@@ -112,6 +113,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_reads_snapshot_utility, /* COPY TO, CALL and the like of a strong read wait */
 	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
+	mtm_restored_utility,		/* ... nor on a restored copy of one */
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_major_utility,			/* no DDL during a major upgrade */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
@@ -349,6 +351,7 @@ transaction(XactEvent event, void *arg)
 	mtm_triggers_transaction(event);
 	mtm_ddl_fence_transaction(event);
 	mtm_gate_transaction(event);
+	mtm_restored_transaction(event);
 	mtm_collations_transaction(event);
 	mtm_doom_transaction(event);
 	mtm_build_transaction(event);

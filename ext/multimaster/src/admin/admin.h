@@ -34,4 +34,14 @@ extern void mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_
 extern void mtm_gate_utility(MtmUtility *call);
 extern void mtm_preload_utility(MtmUtility *call);
 
+/* May this session connect to a server that does not serve clients? */
+extern bool mtm_gate_has_business(const struct Port *port);
+
+/* restored.c */
+extern void mtm_restored_authentication(const struct Port *port);
+extern void mtm_restored_transaction(XactEvent event);
+extern void mtm_restored_utility(MtmUtility *call);
+/* mtm.node_forget() on a server that is not a node */
+extern void mtm_restored_forget(const char *uuid);
+
 #endif							/* MTM_ADMIN_H */

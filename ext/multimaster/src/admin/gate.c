@@ -42,6 +42,7 @@
 #include "executor/executor.h"
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
+#include "postmaster/bgworker.h"
 #include "replication/walsender.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
@@ -162,8 +163,8 @@ look_at_options(const char *options, bool *allowed)
 	}
 }
 
-static bool
-has_business_here(const Port *port)
+bool
+mtm_gate_has_business(const Port *port)
 {
 	bool		allowed = mtm_allow_stale_reads;
 	Oid			role = get_role_oid(port->user_name, true);
@@ -200,12 +201,12 @@ mtm_gate_authentication(const Port *port)
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
 	/* superusers will want to inspect the first upgraded node */
-	if (mtm_major_is_held_back() && strcmp(port->database_name, s->database) == 0 && !has_business_here(port) &&
+	if (mtm_major_is_held_back() && strcmp(port->database_name, s->database) == 0 && !mtm_gate_has_business(port) &&
 		!superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_major_refuse_session();
 	if (is_closed_to(port->database_name))
 		wait_for_startup();
-	if (!is_closed_to(port->database_name) || has_business_here(port))
+	if (!is_closed_to(port->database_name) || mtm_gate_has_business(port))
 		return;
 	while (is_opening() && is_closed_to(port->database_name))
 	{
@@ -216,11 +217,18 @@ mtm_gate_authentication(const Port *port)
 		mtm_refuse(FATAL, MTM_REFUSED_SESSION);
 }
 
+/* Another extension's background worker can start before ours, and passes no authentication */
+static bool
+is_foreign_worker(void)
+{
+	return MyBgworkerEntry != NULL && OidIsValid(MyDatabaseId) && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") != 0;
+}
+
 /* G1: no hook can tell yet what is replicated */
 void
 mtm_gate_transaction(XactEvent event)
 {
-	if (event != XACT_EVENT_PRE_COMMIT || MyBackendType != B_BACKEND || mtm_shared == NULL ||
+	if (event != XACT_EVENT_PRE_COMMIT || (MyBackendType != B_BACKEND && !is_foreign_worker()) || mtm_shared == NULL ||
 		!mtm_place_unknown() || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		return;
 	if (!place_is_elsewhere())
@@ -300,6 +308,9 @@ mtm_gate_utility(MtmUtility *call)
 		mtm_utility_next(call);
 		return;
 	}
+	if (unlikely(mtm_session_is_closed()) && mtm_place_unknown() && is_foreign_worker() &&
+		GetCommandLogLevel(stmt) != LOGSTMT_ALL && !place_is_elsewhere())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	if (unlikely(mtm_session_is_closed()) && is_lonely_utility(stmt))
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	if (unlikely(call->is_behind || mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))

@@ -704,13 +704,18 @@ mtm_node_create_eventual(PG_FUNCTION_ARGS)
 
 /*
  * node_forget(cluster uuid text): this server is no node any more.  Only for a
- * cluster that never came to life, and for a node that was taken out.
+ * cluster that never came to life, for a node that was taken out, and for a copy.
  */
 Datum
 mtm_node_forget(PG_FUNCTION_ARGS)
 {
-	if (!mtm_node_leave(text_to_cstring(PG_GETARG_TEXT_PP(0))))
+	const char *uuid = text_to_cstring(PG_GETARG_TEXT_PP(0));
+
+	if (!mtm_node_leave(uuid))
+	{
+		mtm_restored_forget(uuid);
 		PG_RETURN_VOID();
+	}
 	mtm_sequence_leave();
 	mtm_position_drop_notes();
 	if (replorigin_by_name(MTM_ORIGIN_NAME, true) != InvalidRepOriginId)

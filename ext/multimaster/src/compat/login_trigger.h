@@ -10,7 +10,7 @@
 
 #include "utils/guc.h"
 
-/* To be called while the session logs in */
+/* To be called while the session logs in, or in the postmaster for all sessions */
 static inline void
 mtm_skip_login_triggers(void)
 {

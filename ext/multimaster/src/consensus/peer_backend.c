@@ -65,6 +65,7 @@ check_caller(int from, uint64 cluster)
 				 errmsg("permission denied to act as a node of the cluster"),
 				 errhint("Use a role with the REPLICATION attribute in the nodes' connection strings.")));
 	mtm_require_started();
+	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 	if (mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -44,6 +44,11 @@ absent(const HttpMember *m, char **remedy)
 		*remedy = "Run on its host: mtm node rebuild";
 		return "It was down for too long: the other nodes no longer have the Raft log that it needs.";
 	}
+	if (strstr(m->cause.error, MTM_COPIED_PHRASE) != NULL)
+	{
+		*remedy = mtm_shared->eventual ? "Remove it with mtm.part_node(), and join a new node." : "Run on its host: mtm node rebuild";
+		return "The server at its address " MTM_COPIED_PHRASE ", which cannot rejoin.";
+	}
 	switch (m->cause.fault)
 	{
 		case MTM_LINK_NO_MEMBER:

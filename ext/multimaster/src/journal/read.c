@@ -85,6 +85,7 @@ check_asker(const char *cluster, int node)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser or replication role to read the journal")));
+	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 	if (!mtm_shared->eventual || strcmp(cluster, mtm_shared->cluster_uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

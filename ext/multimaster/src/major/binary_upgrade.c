@@ -18,6 +18,7 @@
 #include "postmaster/bgwriter.h"
 #include "tcop/utility.h"
 
+#include "../compat/login_trigger.h"
 #include "major.h"
 
 #define POSITION_KEY	"upgrade_position"
@@ -77,6 +78,8 @@ void
 mtm_binary_upgrade_init(void)
 {
 	Assert(IsBinaryUpgrade);
+	/* what they wrote would exist on this node only */
+	mtm_skip_login_triggers();
 	register_label_provider("multimaster", accept_label);
 	prev_utility = ProcessUtility_hook;
 	ProcessUtility_hook = restore_statement;

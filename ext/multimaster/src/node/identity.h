@@ -37,6 +37,8 @@
 	"Before you write to a former node, advance its sequences with setval() as described in docs/uninstall.md, or they will return duplicates."
 
 #define MTM_COPIED_FILE		MTM_DIRECTORY "/copied_from"
+/* In the error of a read-only copy.  The other nodes and the command mtm look for it. */
+#define MTM_COPIED_PHRASE	"is a restored or promoted copy"
 
 typedef struct MtmNodeConfig
 {
@@ -118,6 +120,12 @@ extern void mtm_copied_check(void);
 extern bool mtm_copied_load(MtmNodeConfig *config);
 /* The worker, after recovery and before anything else */
 extern void mtm_copied_settle(void);
+/* C5: is this a copy that has ended its recovery, and has not been released? */
+extern bool mtm_copied_is_read_only(MtmNodeConfig *config);
+/* C5: does nothing on other servers */
+extern void mtm_copied_release(void);
+/* C5: raises an error on such a copy */
+extern void mtm_copied_refuse(int elevel, int sqlerrcode);
 /* Last index that was replayed here */
 extern uint64 mtm_copied_applied(const MtmNodeConfig *config);
 extern const char *mtm_copied_sentence(const MtmNodeConfig *config);

@@ -100,6 +100,7 @@ void
 mtm_require_node(void)
 {
 	mtm_require_started();
+	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 	if (mtm_shared == NULL || mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
