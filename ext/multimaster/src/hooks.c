@@ -80,6 +80,9 @@ static needs_fmgr_hook_type prev_needs_fmgr = NULL;
 static fmgr_hook_type prev_fmgr = NULL;
 static emit_log_hook_type prev_emit_log = NULL;
 
+/* Another node or the command mtm has opened this session */
+static bool is_own_session = false;
+
 /* ---- a session begins; others first ---- */
 
 static void
@@ -89,6 +92,7 @@ authentication(Port *port, int status)
 		prev_authentication(port, status);
 	if (status != STATUS_OK)
 		return;
+	is_own_session = mtm_is_ours(port);
 	/* settings first: what follows may depend on them */
 	mtm_node_session_begin(port);
 	mtm_doom_backend_init();
@@ -130,6 +134,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_reads_utility,			/* BEGIN and SET TRANSACTION SNAPSHOT of a strong read */
 	mtm_row_fence_utility,		/* BEGIN of a retry waits for the rows that it will need */
 	mtm_advisory_utility,		/* DISCARD ALL releases cluster-wide locks */
+	mtm_row_values_utility,		/* COPY TO shows no values that the user may not read */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
 	run_utility
 };
@@ -159,8 +164,8 @@ analyzed(ParseState *state, Query *query, JumbleState *jumble)
 {
 	if (unlikely(mtm_doom_pending))
 		mtm_doom_analyzed(query);
-	if (unlikely(mtm_am_merging))
-		mtm_own_sql_analyzed(state, query);
+	if (unlikely(state == mtm_owner_query_analyzing))
+		mtm_owner_query_analyzed(query);
 	if (prev_analyzed)
 		prev_analyzed(state, query, jumble);
 }
@@ -168,10 +173,18 @@ analyzed(ParseState *state, Query *query, JumbleState *jumble)
 static PlannedStmt *
 plan(Query *query, const char *query_string, int options, ParamListInfo params)
 {
+	MtmOwnRights rights;
+	PlannedStmt *result;
+	bool		as_owner;
+
 	mtm_doom_check();
 	query = mtm_sequence_plan(query);
 	mtm_extension_plan(query);
-	return (prev_planner ? prev_planner : standard_planner) (query, query_string, options, params);
+	as_owner = is_own_session && mtm_as_owner_begin_planning(query, &rights);
+	result = mtm_row_values_plan(prev_planner ? prev_planner : standard_planner, query, query_string, options, params);
+	if (as_owner)
+		mtm_own_rights_end(&rights);
+	return result;
 }
 
 /* Others first, because no other path may remain for a sequence */
@@ -299,7 +312,7 @@ static bool
 needs_fmgr(Oid function)
 {
 	return mtm_is_patched(function) || mtm_calls_needs_function(function) || mtm_extension_needs_function(function) || mtm_user_code_needs_function(function) ||
-		(prev_needs_fmgr != NULL && prev_needs_fmgr(function));
+		mtm_row_values_needs_function(function) || (prev_needs_fmgr != NULL && prev_needs_fmgr(function));
 }
 
 static void

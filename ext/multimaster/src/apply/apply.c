@@ -593,8 +593,10 @@ handle_failure(const ErrorData *error, uint64 from, uint64 upto, bool alone)
 	}
 	if (trouble.reported)
 		mtm_stuck_note(error);
+	/* other messages can contain the values of a row */
 	pgstat_report_activity(STATE_RUNNING,
-						   psprintf("trying again: %s", error->message ? error->message : ""));
+						   psprintf("trying again: %s", error->message && mtm_error_is_transient(error->sqlerrcode) ?
+									error->message : unpack_sql_state(error->sqlerrcode)));
 	sleep_ms(wait_ms);
 }
 

@@ -248,7 +248,8 @@ disable(const MtmFailedEntry *failed, const char *who)
 	ereport(LOG,
 			(errmsg("this node stops applying: %s", reason),
 			 errhint("%s", remedy ? remedy : "Remove the cause and restart the server, or rebuild the node.")));
-	pgstat_report_activity(STATE_RUNNING, reason);
+	/* the reason can contain the values of a row */
+	pgstat_report_activity(STATE_RUNNING, "stopped at a transaction that it cannot apply, see mtm.status()");
 }
 
 /* V6: chooses the next stronger means.  Returns false if none is allowed, or left. */

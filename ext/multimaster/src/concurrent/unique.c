@@ -21,6 +21,7 @@
 #include "utils/snapmgr.h"
 #include "utils/tuplesort.h"
 
+#include "../shield/shield.h"
 #include "concurrent_private.h"
 
 typedef struct Sorting
@@ -45,14 +46,10 @@ mtm_unique_verify(Oid index_oid)
 	Relation	index = index_open(index_oid, AccessShareLock);
 	Sorting		sorting = {.index = index};
 	IndexInfo  *info;
-	Oid			user;
-	int			sec_context;
-	int			guc_level;
+	MtmOwnRights rights;
 
 	/* expressions are the owner's */
-	GetUserIdAndSecContext(&user, &sec_context);
-	SetUserIdAndSecContext(heap->rd_rel->relowner, sec_context | SECURITY_RESTRICTED_OPERATION);
-	guc_level = NewGUCNestLevel();
+	mtm_as_owner_begin(heap->rd_rel->relowner, &rights);
 
 	PushActiveSnapshot(GetTransactionSnapshot());
 	info = BuildIndexInfo(index);
@@ -64,8 +61,7 @@ mtm_unique_verify(Oid index_oid)
 	tuplesort_end(sorting.sort);
 	PopActiveSnapshot();
 
-	AtEOXact_GUC(false, guc_level);
-	SetUserIdAndSecContext(user, sec_context);
+	mtm_own_rights_end(&rights);
 	index_close(index, NoLock);
 	table_close(heap, NoLock);
 }

@@ -11,6 +11,7 @@
 #include "access/xact.h"
 #include "executor/execdesc.h"
 #include "fmgr.h"
+#include "optimizer/planner.h"
 
 #include "../node/node.h"
 
@@ -27,6 +28,9 @@ extern void mtm_calls_end(bool succeeded);
 extern void mtm_own_tables_query(const QueryDesc *query, int eflags);
 extern void mtm_own_tables_utility(MtmUtility *call);
 extern void mtm_own_tables_transaction(XactEvent event);
+extern PlannedStmt *mtm_row_values_plan(planner_hook_type next, Query *query, const char *text, int options, ParamListInfo params);
+extern bool mtm_row_values_needs_function(Oid function);
+extern void mtm_row_values_utility(MtmUtility *call);
 
 /* Is the running statement allowed on our tables?  Since PostgreSQL 17, it calls the object access hook. */
 extern bool mtm_own_tables_allow_statement(void);

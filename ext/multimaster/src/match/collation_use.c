@@ -18,6 +18,7 @@
 #include "utils/snapmgr.h"
 
 #include "../capture/capture.h"
+#include "../shield/shield.h"
 #include "match_private.h"
 
 /*
@@ -135,20 +136,15 @@ mtm_has_misplaced_row(Oid relid)
 {
 	Relation	rel = try_relation_open(relid, AccessShareLock);
 	bool		found;
-	Oid			user;
-	int			context;
-	int			level;
+	MtmOwnRights rights;
 
 	if (rel == NULL)
 		return false;
 
 	/* the key may call the owner's functions */
-	GetUserIdAndSecContext(&user, &context);
-	SetUserIdAndSecContext(rel->rd_rel->relowner, context | SECURITY_RESTRICTED_OPERATION);
-	level = NewGUCNestLevel();
+	mtm_as_owner_begin(rel->rd_rel->relowner, &rights);
 	found = rel->rd_rel->relispartition && scan_partition(rel);
-	AtEOXact_GUC(false, level);
-	SetUserIdAndSecContext(user, context);
+	mtm_own_rights_end(&rights);
 
 	relation_close(rel, AccessShareLock);
 	return found;

@@ -203,20 +203,16 @@ may_have_casts(TupleDesc desc)
 static Datum
 as_json(Relation rel, Datum row)
 {
-	Oid			user;
-	int			sec_context;
-	int			guc_level = NewGUCNestLevel();
+	MtmOwnRights rights;
 	Datum		json;
 
-	GetUserIdAndSecContext(&user, &sec_context);
-	SetUserIdAndSecContext(rel->rd_rel->relowner, sec_context | SECURITY_RESTRICTED_OPERATION);
+	mtm_as_owner_begin(rel->rd_rel->relowner, &rights);
 	if (may_have_casts(RelationGetDescr(rel)))
 		mtm_search_path_restrict(mtm_tables_writer());
 	json = may_have_casts(RelationGetDescr(rel)) ? json_by_casts(row) : DirectFunctionCall1(row_to_json, row);
 	if (json == 0)
 		json = json_of_texts(RelationGetDescr(rel), row);
-	AtEOXact_GUC(false, guc_level);
-	SetUserIdAndSecContext(user, sec_context);
+	mtm_own_rights_end(&rights);
 	return json;
 }
 

@@ -50,9 +50,4 @@ extern int64 mtm_clock_skew_us(void);
 /* How it is with the other nodes, and what to do about it; see mtm.status() */
 extern const char *mtm_exchange_sentence(void);
 
-/* After the parse analysis of any statement in a process that merges (own_sql.c) */
-struct ParseState;
-struct Query;
-extern void mtm_own_sql_analyzed(const struct ParseState *state, struct Query *query);
-
 #endif							/* MTM_MERGE_H */

@@ -6,141 +6,17 @@
  * They run as the table's owner, whose index expressions, domains and the like they may
  * call.  What they change enters the write set, as a session's changes do.
  *
- * The owner need not have privileges on the table or its schema.  So names are resolved, and
- * access is checked, as a superuser; no user-defined code runs during parse analysis.
- *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/relation.h"
 #include "access/xact.h"
-#include "catalog/pg_authid.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
-#include "parser/parse_param.h"
 #include "utils/lsyscache.h"
-#include "utils/memutils.h"
 #include "utils/resowner.h"
 
-#include "../compat/range_table.h"
 #include "reference.h"
-
-#define MOST_PLANS	64
-
-typedef struct KeptPlan
-{
-	char	   *query;			/* NULL: not in use */
-	SPIPlanPtr	plan;
-	MtmParameters params;		/* only their types matter */
-} KeptPlan;
-
-/* The statement that is being analyzed as a superuser, and the role to return to */
-static const ParseState *analyzing = NULL;
-static Oid	statement_owner;
-
-static void
-become(Oid role)
-{
-	Oid			user;
-	int			sec_context;
-
-	GetUserIdAndSecContext(&user, &sec_context);
-	SetUserIdAndSecContext(role, sec_context);
-}
-
-/* Also called when a cached plan has been invalidated */
-static void
-begin_analysis(ParseState *state, void *arg)
-{
-	const MtmParameters *params = arg;
-
-	setup_parse_fixed_parameters(state, params->types, params->n);
-	analyzing = state;
-	statement_owner = GetUserId();
-	become(BOOTSTRAP_SUPERUSERID);
-}
-
-static bool
-allow_access(Node *node, void *arg)
-{
-	if (node == NULL)
-		return false;
-	if (!IsA(node, Query))
-		return expression_tree_walker(node, allow_access, arg);
-	mtm_query_check_as((Query *) node, BOOTSTRAP_SUPERUSERID);
-	return query_tree_walker((Query *) node, allow_access, arg, 0);
-}
-
-void
-mtm_own_sql_analyzed(const ParseState *state, Query *query)
-{
-	if (state != analyzing)
-		return;
-	analyzing = NULL;
-	become(statement_owner);
-	(void) allow_access((Node *) query, NULL);
-}
-
-/* The text alone does not tell: "x.id = $1" is the same for an int and a bigint */
-static bool
-is_plan_of(const KeptPlan *kept, const char *query, const MtmParameters *params)
-{
-	if (kept->query == NULL || strcmp(kept->query, query) != 0 || kept->params.n != params->n)
-		return false;
-	for (int i = 0; i < params->n; i++)
-	{
-		if (kept->params.types[i] != params->types[i])
-			return false;
-	}
-	return SPI_plan_is_valid(kept->plan);
-}
-
-static SPIPlanPtr
-plan_of(const char *query, const MtmParameters *params)
-{
-	static KeptPlan kept[MOST_PLANS];
-	static int	next = 0;
-
-	for (int i = 0; i < MOST_PLANS; i++)
-	{
-		if (is_plan_of(&kept[i], query, params))
-			return kept[i].plan;
-	}
-	next = (next + 1) % MOST_PLANS;
-	if (kept[next].query != NULL)
-	{
-		pfree(kept[next].query);
-		kept[next].query = NULL;
-		SPI_freeplan(kept[next].plan);
-	}
-	kept[next].params = *params;
-	kept[next].plan = SPI_prepare_params(query, begin_analysis, &kept[next].params, 0);
-	if (kept[next].plan == NULL || SPI_keepplan(kept[next].plan) != 0)
-		elog(ERROR, "could not plan \"%s\"", query);
-	kept[next].query = MemoryContextStrdup(TopMemoryContext, query);
-	return kept[next].plan;
-}
-
-static void
-execute(const char *query, const MtmParameters *params)
-{
-	ParamListInfo values = makeParamList(params->n);
-
-	for (int i = 0; i < params->n; i++)
-		values->params[i] = (ParamExternData) {.value = params->values[i],.pflags = PARAM_FLAG_CONST,.ptype = params->types[i]};
-	PG_TRY();
-	{
-		if (SPI_execute_plan_with_paramlist(plan_of(query, params), values, false, 0) < 0)
-			elog(ERROR, "could not run \"%s\"", query);
-	}
-	PG_FINALLY();
-	{
-		analyzing = NULL;
-	}
-	PG_END_TRY();
-}
 
 static List *
 copy_rows(MemoryContext context)
@@ -169,22 +45,14 @@ mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List
 {
 	MemoryContext context = CurrentMemoryContext;
 	uint64		processed;
-	Relation	rel = relation_open(table, AccessShareLock);
-	Oid			user;
-	int			sec_context;
 
-	GetUserIdAndSecContext(&user, &sec_context);
-	SetUserIdAndSecContext(rel->rd_rel->relowner,
-						   sec_context | SECURITY_RESTRICTED_OPERATION | SECURITY_NOFORCE_RLS);
-	relation_close(rel, NoLock);
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
-	execute(query, params);
+	mtm_owner_query((MtmOwnerQuery) {.table = table,.text = query,.params = params,.for_merge = true});
 	processed = SPI_processed;
 	if (rows != NULL)
 		*rows = processed > 0 ? copy_rows(context) : NIL;
 	SPI_finish();
-	SetUserIdAndSecContext(user, sec_context);
 	return processed;
 }
 

@@ -11,17 +11,10 @@
 #ifndef MTM_MERGE_REFERENCE_H
 #define MTM_MERGE_REFERENCE_H
 
+#include "../shield/shield.h"
 #include "merge_private.h"
 
 /* ---- own_sql.c ---- */
-
-/* None is null.  Room for a key's values, and one more */
-typedef struct MtmParameters
-{
-	int			n;
-	Oid			types[INDEX_MAX_KEYS + 1];
-	Datum		values[INDEX_MAX_KEYS + 1];
-} MtmParameters;
 
 /* The columns of a statement whose rows are asked for */
 typedef struct MtmFoundRow

@@ -21,6 +21,14 @@
 
 bool		mtm_allow_stale_reads;
 
+bool
+mtm_client_is_superuser(void)
+{
+	/* during authentication there is no current user yet */
+	return MyProcPort != NULL && IsTransactionState() &&
+		superuser_arg(IsNormalProcessingMode() ? GetUserId() : get_role_oid(MyProcPort->user_name, true));
+}
+
 /* The error at which the applier has stopped can contain the values of a row */
 const char *
 mtm_visible_reason(const char *reason)
@@ -30,9 +38,7 @@ mtm_visible_reason(const char *reason)
 	mtm_divergence_read(&divergence);
 	if (divergence.stopped_at == 0)
 		return reason[0] != '\0' ? reason : "stopped";
-	/* during authentication there is no current user yet */
-	if (MyProcPort != NULL && IsTransactionState() &&
-		superuser_arg(IsNormalProcessingMode() ? GetUserId() : get_role_oid(MyProcPort->user_name, true)))
+	if (mtm_client_is_superuser())
 		return reason;
 	return "it cannot apply a replicated transaction (a superuser can see the error in mtm.status())";
 }

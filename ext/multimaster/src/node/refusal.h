@@ -53,6 +53,8 @@ mtm_session_is_closed(void)
 /* This session reads what the node has, however old */
 extern bool mtm_allow_stale_reads;
 
+/* May this session see errors that can contain the values of any row? */
+extern bool mtm_client_is_superuser(void);
 /* The reason why this node is disabled, as far as the current user may see it */
 extern const char *mtm_visible_reason(const char *reason);
 /* 57P03, and why */

@@ -24,12 +24,14 @@
 #include "utils/guc.h"
 
 #include "../util/util.h"
+#include "refusal.h"
 #include "shared.h"
 #include "stuck.h"
 
 int			mtm_apply_error_timeout;
 
 #define AREA_NAME	"multimaster applier's error"
+#define GENERAL_REMEDY	"Fix the cause; see the server log for details."
 
 /* K4: a disk may be silent for longer than an error may last */
 #define PULSE_TIMEOUTS		4
@@ -107,7 +109,7 @@ remedy_of(const ErrorData *error)
 		case ERRCODE_CONFIGURATION_LIMIT_EXCEEDED:
 			return "Raise that limit, and reload the server's settings.";
 		default:
-			return "Fix the cause; see the server log for details.";
+			return GENERAL_REMEDY;
 	}
 }
 
@@ -236,5 +238,11 @@ mtm_stuck_cause(void)
 	cause.error = pstrdup(error);
 	cause.public_error = pstrdup(public_error);
 	cause.remedy = pstrdup(remedy);
+	if (MyProcPort != NULL && strncmp(error, public_error, strlen(public_error)) != 0 && !mtm_client_is_superuser())
+	{
+		/* a user's function can put values into the hint, too */
+		cause.error = psprintf("%s as a superuser", public_error);
+		cause.remedy = pstrdup(GENERAL_REMEDY);
+	}
 	return cause;
 }

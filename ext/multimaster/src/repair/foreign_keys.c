@@ -3,9 +3,9 @@
  * foreign_keys.c
  *		mtm.check_foreign_keys(), for tables that were changed without enforcing them.
  *
- * It runs the query of ALTER TABLE ... VALIDATE CONSTRAINT.  That reads both tables
- * with one snapshot, so writers need not be locked out.  It reports only one key, so a
- * second query lists the orphans of a violated constraint.
+ * The two tables can have different owners, so each is read by a query of its own: the first
+ * stores the referencing keys, and the second finds those without a parent.  Both use
+ * one snapshot, so writers need not be locked out.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,17 +16,23 @@
 #include "catalog/partition.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_type.h"
-#include "commands/trigger.h"
 #include "executor/spi.h"
+#include "executor/tstoreReceiver.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
+#include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
 #include "../compat/foreign_key.h"
+#include "../shield/shield.h"
 #include "../util/util.h"
 #include "../verify/verify.h"
+
+#define KEYS	"referencing_keys"
 
 PG_FUNCTION_INFO_V1(mtm_check_foreign_keys);
 
@@ -52,25 +58,53 @@ find_foreign_keys(List *relids)
 	return keys;
 }
 
-static void
-validate(void *arg)
-{
-	Form_pg_constraint key = arg;
-	Trigger		trigger = {.tgname = NameStr(key->conname),.tgconstrrelid = key->confrelid,.tgconstraint = key->oid};
-	Relation	child = table_open(key->conrelid, AccessShareLock);
-	Relation	parent = table_open(key->confrelid, AccessShareLock);
-
-	if (!RI_Initial_Check(&trigger, child, parent))
-		elog(ERROR, "not permitted to check foreign key \"%s\"", NameStr(key->conname));
-	table_close(parent, NoLock);
-	table_close(child, NoLock);
-}
-
 static const char *
 from_item(Oid relid)
 {
 	return psprintf("%s%s", get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? "" : "ONLY ",
 					quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid)));
+}
+
+/* Makes the keys that need a parent available to the next query, as KEYS */
+static Tuplestorestate *
+store_keys(HeapTuple constraint)
+{
+	Form_pg_constraint key = (Form_pg_constraint) GETSTRUCT(constraint);
+	Relation	child = table_open(key->conrelid, NoLock);
+	Tuplestorestate *store = tuplestore_begin_heap(false, false, work_mem);
+	EphemeralNamedRelation keys = palloc(sizeof(*keys));
+	MtmOwnerQuery query = {.table = key->conrelid,.dest = CreateDestReceiver(DestTuplestore)};
+	StringInfo	columns = makeStringInfo();
+	AttrNumber	attnums[INDEX_MAX_KEYS];
+	AttrNumber	unused[INDEX_MAX_KEYS];
+	Bitmapset  *seen = NULL;
+	TupleDesc	desc;
+	int			n;
+
+	DeconstructFkConstraintRow(constraint, &n, attnums, unused, NULL, NULL, NULL, NULL, NULL);
+	/* a foreign key may name a column twice */
+	for (int i = 0; i < n; i++)
+		seen = bms_add_member(seen, attnums[i]);
+	desc = CreateTemplateTupleDesc(bms_num_members(seen));
+	for (int i = 1, attnum = -1; (attnum = bms_next_member(seen, attnum)) >= 0; i++)
+	{
+		TupleDescCopyEntry(desc, (AttrNumber) i, RelationGetDescr(child), (AttrNumber) attnum);
+		appendStringInfo(columns, "%s%s", i > 1 ? ", " : "", quote_identifier(NameStr(TupleDescAttr(desc, i - 1)->attname)));
+	}
+	table_close(child, NoLock);
+
+	/* under MATCH FULL, a partly null key is a violation */
+	query.text = psprintf("SELECT %s FROM %s WHERE pg_catalog.num_nulls(%s) OPERATOR(pg_catalog.<) %d", columns->data,
+						  from_item(key->conrelid), columns->data, key->confmatchtype == FKCONSTR_MATCH_FULL ? desc->natts : 1);
+	SetTuplestoreDestReceiverParams(query.dest, store, CurrentMemoryContext, false, NULL, NULL);
+	mtm_owner_query(query);
+	*keys = (EphemeralNamedRelationData)
+	{
+		.md = {.name = KEYS,.tupdesc = desc,.enrtype = ENR_NAMED_TUPLESTORE,.enrtuples = (double) SPI_processed}, .reldata = store
+	};
+	if (SPI_register_relation(keys) != SPI_OK_REL_REGISTER)
+		elog(ERROR, "could not store the keys of foreign key \"%s\"", NameStr(key->conname));
+	return store;
 }
 
 /* A query for each missing key, and the number of such keys.  The caller has locked both tables. */
@@ -108,9 +142,9 @@ orphans_query(HeapTuple constraint, StringInfo names)
 		appendStringInfo(join, " HAVING c.%s OPERATOR(pg_catalog.<@) pg_catalog.range_agg(p.%s)",
 						 quote_identifier(get_attname(key->conrelid, child[n - 1], false)),
 						 quote_identifier(get_attname(key->confrelid, parent[n - 1], false)));
-	return psprintf("SELECT ROW(%s)::pg_catalog.text COLLATE pg_catalog.\"C\", pg_catalog.count(*) OVER () FROM %s c"
-					" WHERE ROW(%s) IS NOT NULL AND NOT EXISTS (SELECT FROM %s p WHERE %s) GROUP BY 1 ORDER BY 1",
-					columns->data, from_item(key->conrelid), columns->data, from_item(key->confrelid), join->data);
+	return psprintf("SELECT ROW(%s)::pg_catalog.text COLLATE pg_catalog.\"C\", pg_catalog.count(*) OVER () FROM " KEYS " c"
+					" WHERE NOT EXISTS (SELECT FROM %s p WHERE %s) GROUP BY 1 ORDER BY 1",
+					columns->data, from_item(key->confrelid), join->data);
 }
 
 static void
@@ -123,28 +157,25 @@ add_violation(MtmRow *row, Form_pg_constraint key, const char *detail)
 }
 
 static void
-list_orphans(MtmRow *row, HeapTuple constraint, int max_rows, const ErrorData *error)
+list_orphans(MtmRow *row, HeapTuple constraint, int max_rows)
 {
 	Form_pg_constraint key = (Form_pg_constraint) GETSTRUCT(constraint);
-	Relation	child = table_open(key->conrelid, AccessShareLock);
-	Relation	parent = table_open(key->confrelid, AccessShareLock);
+	Tuplestorestate *keys;
 	MemoryContext context = CurrentMemoryContext;
 	StringInfo	names = makeStringInfo();
 	bool		isnull;
 
+	PushActiveSnapshot(GetLatestSnapshot());
 	SPI_connect();
-	if (SPI_execute(orphans_query(constraint, names), true, max_rows) != SPI_OK_SELECT)
-		elog(ERROR, "could not list the violations of foreign key \"%s\"", NameStr(key->conname));
+	keys = store_keys(constraint);
+	mtm_owner_query((MtmOwnerQuery) {.table = key->confrelid,.text = orphans_query(constraint, names),.limit = max_rows});
+	tuplestore_end(keys);
 	MemoryContextSwitchTo(context);
 	for (uint64 i = 0; i < SPI_processed; i++)
 		add_violation(row, key, psprintf("Key (%s)=%s is not present in table \"%s\".", names->data,
 										 SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1),
-										 RelationGetRelationName(parent)));
-
-	/* there are other violations, such as a partly null key under MATCH FULL */
-	if (SPI_processed == 0 && error != NULL)
-		add_violation(row, key, error->detail != NULL ? error->detail : error->message);
-	else if (SPI_processed > 0)
+										 get_rel_name(key->confrelid)));
+	if (SPI_processed > 0)
 	{
 		int64		total = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 2, &isnull));
 
@@ -152,8 +183,7 @@ list_orphans(MtmRow *row, HeapTuple constraint, int max_rows, const ErrorData *e
 			add_violation(row, key, psprintf("In total, %lld keys are not present.", (long long) total));
 	}
 	SPI_finish();
-	table_close(parent, NoLock);
-	table_close(child, NoLock);
+	PopActiveSnapshot();
 }
 
 /* check_foreign_keys(tables regclass[], max_rows int): the keys that violate a constraint on this node */
@@ -178,17 +208,12 @@ mtm_check_foreign_keys(PG_FUNCTION_ARGS)
 	foreach(lc, find_foreign_keys(relids))
 	{
 		Form_pg_constraint key = (Form_pg_constraint) GETSTRUCT((HeapTuple) lfirst(lc));
-		ErrorData  *error = mtm_attempt(validate, key);
 
-		/* validate() accepts a period that is only partly covered */
-		if (error == NULL && !mtm_has_period(key))
-			continue;
+		LockRelationOid(key->conrelid, AccessShareLock);
+		LockRelationOid(key->confrelid, AccessShareLock);
 		/* it may have been dropped meanwhile */
-		if (!SearchSysCacheExists1(CONSTROID, ObjectIdGetDatum(key->oid)))
-			continue;
-		if (error != NULL && error->sqlerrcode != ERRCODE_FOREIGN_KEY_VIOLATION)
-			ReThrowError(error);
-		list_orphans(&row, lfirst(lc), Max(PG_GETARG_INT32(1), 1), error);
+		if (SearchSysCacheExists1(CONSTROID, ObjectIdGetDatum(key->oid)))
+			list_orphans(&row, lfirst(lc), Max(PG_GETARG_INT32(1), 1));
 	}
 	return (Datum) 0;
 }

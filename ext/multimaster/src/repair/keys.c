@@ -27,6 +27,7 @@
 #include "../capture/capture.h"
 #include "../compat/index.h"
 #include "../compat/relation.h"
+#include "../shield/shield.h"
 #include "repair.h"
 
 /* Of either argument; this bounds the memory, and the pause of an asynchronous cluster */
@@ -151,10 +152,7 @@ mtm_repair_batch_begin(MtmRepairBatch *batch, Oid relid, LOCKMODE lockmode, Json
 	*batch = (MtmRepairBatch) {.rel = rel,.columns = palloc(sizeof(Form_pg_attribute) * Max(desc->natts, INDEX_MAX_KEYS))};
 
 	/* index expressions run as the current user, here and on the other nodes */
-	GetUserIdAndSecContext(&batch->user, &batch->security);
-	if (relid != LargeObjectRelationId)
-		SetUserIdAndSecContext(rel->rd_rel->relowner, batch->security | SECURITY_RESTRICTED_OPERATION);
-	batch->guc_level = NewGUCNestLevel();
+	mtm_as_owner_begin(relid != LargeObjectRelationId ? rel->rd_rel->relowner : GetUserId(), &batch->caller);
 
 	if (OidIsValid(index))
 	{
@@ -179,8 +177,7 @@ mtm_repair_batch_begin(MtmRepairBatch *batch, Oid relid, LOCKMODE lockmode, Json
 void
 mtm_repair_batch_end(MtmRepairBatch *batch)
 {
-	AtEOXact_GUC(false, batch->guc_level);
-	SetUserIdAndSecContext(batch->user, batch->security);
+	mtm_own_rights_end(&batch->caller);
 	if (batch->index != NULL)
 		index_close(batch->index, NoLock);
 	table_close(batch->rel, NoLock);

@@ -43,9 +43,7 @@ typedef struct MtmRepairBatch
 	List	   *keys;
 
 	/* restored by mtm_repair_batch_end() */
-	Oid			user;
-	int			security;
-	int			guc_level;
+	MtmOwnRights caller;
 } MtmRepairBatch;
 
 /* keys.c.  Until the batch ends, the table's owner is the current user.  absent may be NULL. */

@@ -78,7 +78,7 @@ mtm_repair_record_scan(const MtmRepairBatch *batch)
 
 	/* a statement is applied as the current user, and the owner may not call the function */
 	GetUserIdAndSecContext(&owner, &security);
-	SetUserIdAndSecContext(batch->user, security);
+	SetUserIdAndSecContext(batch->caller.user, security);
 	mtm_statement_record_in("pg_catalog", psprintf("SELECT mtm.apply_unindexed_repair(%s, %s)",
 												   quote_literal_cstr(name), quote_literal_cstr(keys.data)));
 	SetUserIdAndSecContext(owner, security);

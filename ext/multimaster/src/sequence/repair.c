@@ -15,6 +15,7 @@
 #include "storage/lmgr.h"
 #include "utils/lsyscache.h"
 
+#include "../shield/shield.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_alter_sequences);
@@ -22,6 +23,7 @@ PG_FUNCTION_INFO_V1(mtm_alter_sequences);
 typedef struct Owned
 {
 	Oid			sequence;
+	Oid			relid;
 	char	   *name;			/* qualified */
 	char	   *table;			/* qualified */
 	char	   *column;
@@ -32,12 +34,14 @@ owned_sequences(void)
 {
 	MemoryContext context = CurrentMemoryContext;
 	List	   *result = NIL;
+	MtmOwnRights rights;
 
+	mtm_own_rights_begin(&rights);
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	if (SPI_execute("SELECT s.oid, pg_catalog.quote_ident(sn.nspname) || '.' || pg_catalog.quote_ident(s.relname),"
 					" pg_catalog.quote_ident(tn.nspname) || '.' || pg_catalog.quote_ident(t.relname),"
-					" pg_catalog.quote_ident(a.attname)"
+					" pg_catalog.quote_ident(a.attname), t.oid"
 					" FROM pg_catalog.pg_class s"
 					" JOIN pg_catalog.pg_namespace sn ON sn.oid = s.relnamespace"
 					" JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass"
@@ -61,10 +65,12 @@ owned_sequences(void)
 		owned->name = SPI_getvalue(tuple, desc, 2);
 		owned->table = SPI_getvalue(tuple, desc, 3);
 		owned->column = SPI_getvalue(tuple, desc, 4);
+		owned->relid = DatumGetObjectId(SPI_getbinval(tuple, desc, 5, &isnull));
 		result = lappend(result, owned);
 		MemoryContextSwitchTo(old);
 	}
 	SPI_finish();
+	mtm_own_rights_end(&rights);
 	return result;
 }
 
@@ -79,8 +85,7 @@ last_in_column(const Owned *owned, bool ascending, int64 *value)
 
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
-	if (SPI_execute(query, true, 1) != SPI_OK_SELECT)
-		elog(ERROR, "could not read %s", owned->table);
+	mtm_owner_query((MtmOwnerQuery) {.table = owned->relid,.text = query});
 	if (SPI_processed == 1)
 		*value = DatumGetInt64(SPI_getbinval(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1,
 											 &isnull));

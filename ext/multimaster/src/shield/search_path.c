@@ -119,9 +119,16 @@ has_substitute(const Catalog *catalog, Oid schema, Oid role)
 	return found;
 }
 
+static void
+invalidate(Datum arg, int cacheid, uint32 hashvalue)
+{
+	verdicts_valid = false;
+}
+
 static bool
 schema_is_safe(Oid schema, Oid role)
 {
+	static const int caches[] = {PROCOID, OPEROID, TYPEOID, AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
 	Verdict		verdict = {(uint64) schema << 32 | role, true};
 	const Verdict *cached;
 
@@ -132,6 +139,8 @@ schema_is_safe(Oid schema, Oid role)
 		HASHCTL		ctl = {.keysize = sizeof(uint64),.entrysize = sizeof(Verdict)};
 		HTAB	   *empty = hash_create("multimaster safe schemas", 16, &ctl, HASH_ELEM | HASH_BLOBS);
 
+		for (size_t i = 0; verdicts == NULL && i < lengthof(caches); i++)
+			CacheRegisterSyscacheCallback(caches[i], invalidate, (Datum) 0);
 		hash_destroy(verdicts);
 		verdicts = empty;
 		verdicts_valid = true;
@@ -249,19 +258,10 @@ mtm_search_path_check_call(Oid function)
 				 errmsg("cannot call %s() while applying another node's transaction", get_func_name(function))));
 }
 
-static void
-invalidate(Datum arg, int cacheid, uint32 hashvalue)
-{
-	verdicts_valid = false;
-}
-
 void
 mtm_search_path_begin_process(void)
 {
-	static const int caches[] = {PROCOID, OPEROID, TYPEOID, AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
 	static PLpgSQL_plugin plugin = {.func_setup = plpgsql_function_starts};
 
-	for (size_t i = 0; i < lengthof(caches); i++)
-		CacheRegisterSyscacheCallback(caches[i], invalidate, (Datum) 0);
 	*find_rendezvous_variable("PLpgSQL_plugin") = &plugin;
 }

@@ -9,6 +9,8 @@
 #define MTM_SHIELD_H
 
 #include "access/xact.h"
+#include "parser/parse_node.h"
+#include "tcop/dest.h"
 #include "utils/relcache.h"
 
 #include "../node/node.h"
@@ -74,6 +76,36 @@ extern void mtm_search_path_restrict(Oid author);
 
 /* Refuses functions that would defeat this protection */
 extern void mtm_search_path_check_call(Oid function);
+
+/* ---- as_owner.c ---- */
+
+/* None is null.  Room for a key's values, and one more */
+typedef struct MtmParameters
+{
+	int			n;
+	Oid			types[INDEX_MAX_KEYS + 1];
+	Datum		values[INDEX_MAX_KEYS + 1];
+} MtmParameters;
+
+typedef struct MtmOwnerQuery
+{
+	Oid			table;
+	const char *text;
+	const MtmParameters *params;	/* or NULL */
+	DestReceiver *dest;			/* NULL: SPI_tuptable */
+	uint64		limit;			/* 0: none */
+	bool		for_merge;		/* may write, keeps its plan and the search_path; else reads with the active snapshot */
+} MtmOwnerQuery;
+
+/* Use this for every query of our own on a user's table.  The caller has connected to SPI. */
+extern void mtm_owner_query(MtmOwnerQuery query);
+/* For scans without a query.  Ends with mtm_own_rights_end(), or with an error. */
+extern void mtm_as_owner_begin(Oid owner, MtmOwnRights *saved);
+/* The same for a query that another node or mtm has sent as a superuser.  false: it names no user's table. */
+extern bool mtm_as_owner_begin_planning(const Query *query, MtmOwnRights *saved);
+/* Call the function when the analysis with this state has ended */
+extern const ParseState *mtm_owner_query_analyzing;
+extern void mtm_owner_query_analyzed(Query *query);
 
 /* ---- failing_index.c ---- */
 

@@ -60,9 +60,7 @@ typedef struct MtmScanTable
 
 	/* to be restored at close */
 	MemoryContext outer_context;
-	Oid			outer_user;
-	int			outer_security;
-	int			guc_level;
+	MtmOwnRights outer_rights;
 } MtmScanTable;
 
 /* NULL if the table did not exist at the mark, and missing_ok */

@@ -29,6 +29,7 @@
 #include "utils/timestamp.h"
 
 #include "../compat/relation.h"
+#include "../shield/shield.h"
 #include "scan.h"
 
 #define LOCK_POLL_MS	5
@@ -186,9 +187,7 @@ mtm_scan_table_open(const char *nspname, const char *relname, bool missing_ok)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("only tables with the heap access method can be compared")));
 
-	GetUserIdAndSecContext(&table->outer_user, &table->outer_security);
-	SetUserIdAndSecContext(table->rel->rd_rel->relowner, table->outer_security | SECURITY_RESTRICTED_OPERATION);
-	table->guc_level = NewGUCNestLevel();
+	mtm_as_owner_begin(table->rel->rd_rel->relowner, &table->outer_rights);
 
 	index = mtm_identity_index(table->rel);
 	if (OidIsValid(index))
@@ -205,8 +204,7 @@ mtm_scan_table_close(MtmScanTable *table)
 	if (table->econtext != NULL)
 		FreeExprContext(table->econtext, true);
 	ExecDropSingleTupleTableSlot(table->row);
-	AtEOXact_GUC(false, table->guc_level);
-	SetUserIdAndSecContext(table->outer_user, table->outer_security);
+	mtm_own_rights_end(&table->outer_rights);
 	if (table->index != NULL)
 		index_close(table->index, NoLock);
 	table_close(table->rel, NoLock);
