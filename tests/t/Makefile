@@ -20,6 +20,7 @@
 #	make parallel				readers check the commit order while apply workers are killed
 #	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
+#	make queue					1,000 sessions of three nodes queue for one row for a minute
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
 # These keep the processors busy for too long to run in continuous integration.
@@ -94,6 +95,9 @@ major: tools
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
 
+queue: tools
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/lock_queue.t
+
 comparisons: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t \
 		verify/objects.t long/planted_differences.t
@@ -101,4 +105,4 @@ comparisons: tools
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload comparisons pictures clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload queue comparisons pictures clean

@@ -25,7 +25,9 @@ CREATE TABLE full_disk (a int);
 SELECT mtm.make_table_local('full_disk');
 CREATE FUNCTION write_to_disk(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
-	IF EXISTS (SELECT FROM public.full_disk) THEN
+	IF EXISTS (SELECT FROM public.full_disk WHERE a = 2) THEN
+		RAISE 'secret %', id USING ERRCODE = 'serialization_failure', HINT = 'secret';
+	ELSIF EXISTS (SELECT FROM public.full_disk) THEN
 		RAISE 'could not extend file "attic"' USING ERRCODE = 'disk_full', HINT = 'Check free disk space.';
 	END IF;
 	RETURN id;
@@ -91,6 +93,14 @@ like($text, qr/for \d+ s an error has kept it from applying .*could not extend f
 	'and why, and what to do');
 is($commits->received_state, '08007', 'who waits in COMMIT there hears that it will not see its end');
 is($c->query(1, "SELECT mtm.transaction_status('$id')"), 'committed', 'which is known elsewhere');
+
+my $monitor = 'SET ROLE pg_monitor; SELECT status_text FROM mtm.status()';
+like(ask($STUCK, $monitor), qr/attic/, 'everybody may know of a full disk');
+ask($STUCK, 'UPDATE full_disk SET a = 2');
+ok(poll_until(30, sub { ask($STUCK, 'SELECT status_text FROM mtm.status()') =~ /secret/ }), 'a superuser sees an error with values');
+like(ask($STUCK, $monitor), qr/^(?!.*secret).*error 40001/, 'others see only its SQLSTATE');
+ask($STUCK, 'UPDATE full_disk SET a = 1');
+ok(poll_until(30, sub { ask($STUCK, $monitor) =~ /attic/ }), 'the disk is full again');
 
 my (undef, $error) = $c->try($STUCK, 'SELECT count(*) FROM t');
 like($error, qr/this node accepts no sessions: an error keeps it .*could not extend file "attic".*state is "stuck".*Check free disk space/s,

@@ -111,7 +111,7 @@ my $three = MtmSession->new($uri);
 $three->query($_) for 'CREATE ROLE watcher IN ROLE pg_monitor', 'CREATE ROLE keeper', 'CREATE ROLE tenant', 'CREATE EXTENSION bdr CASCADE';
 runs_as_owners('the copy for a joining node',
 	sub { $three->query(sprintf('SELECT mtm.join_cluster($$%s$$, $$three$$, $$%s$$)', $c->uri(1), $uri)) });
+unlike($third->log, qr/runs as postgres/, 'that node has not run the code as a superuser either');
 is($three->query('SELECT count(*) FROM tenant.t'), 2, 'it has all rows');
-unlike($third->log, qr/runs as postgres/, 'and has not run the code as a superuser either');
 
 done_testing();

@@ -36,10 +36,16 @@ for my $case (
 	my $load = $c->start_load('set', seconds => 60, reconnect => undef, isolation => 'rc', settle => 90);
 
 	sleep 1;
+	my %logged = map { $_ => length $c->log($_) } @others;
 	$harm->($leader);
 	# more than what was under way
 	my %before = map { $_ => commits($_) } @others;
 	ok(poll_until(40, sub { all { commits($_) > $before{$_} + 20 } @others }), "$what: the others go on");
+	my ($term, $next) = split /\|/, $c->query($others[0], 'SELECT gen_num, leader_id FROM mtm.status()');
+	my $logs = join '', map { substr $c->log($_), $logged{$_} } @others;
+	like($logs, qr/no leader: the connection to node $leader was lost/, "$what: the reason is logged");
+	like($c->log($next), qr/starting an election for term $term: \w/, "$what: so is the election");
+	like($logs, qr/node $next is the leader in term $term$/m, "$what: and its result");
 	$c->start($leader) if $what =~ /killed/;
 	sleep 1;
 	$load->('end');
