@@ -31,7 +31,8 @@ for my $level ('strict', 'relaxed')
 {
 	my $c = MtmCluster->new(consistency => $level, set => [ 'max_connections=' . ($clients{1} + 30) ]);
 	my $terms = sub { join ' ', map { $c->query($_, 'SELECT gen_num, leader_id FROM mtm.status()') } $c->nodes };
-	my $waiting = sub { $c->query($_[0], "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench' AND wait_event_type = 'Lock'") };
+	# Not by the wait event, which a session clears whenever it wakes up
+	my $waiting = sub { $c->query($_[0], "SELECT count(*) FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE application_name = 'pgbench' AND NOT granted") };
 
 	$c->query(1, 'CREATE TABLE stock (id int PRIMARY KEY, n int); INSERT INTO stock VALUES (1, 0)');
 	open my $script, '>', "$c->{dir}/update.sql" or die $!;

@@ -45,8 +45,9 @@
 #include "../node/node.h"
 #include "lock.h"
 
-/* F5: between two looks */
+/* F5: between two looks.  The interval grows, or a long queue would keep the processors busy. */
 #define LOOK_MS			5
+#define MAX_LOOK_MS		100
 /* F7 */
 #define NEEDED_ROWS		64
 
@@ -159,21 +160,29 @@ has_locked_all_exclusively(void)
 static bool
 holds_up_other_fences(void)
 {
-	for (int procno = 0; procno < mtm_turn->n_slots; procno++)
+	bool	   *waiters = NULL;
+	bool		found = false;
+
+	for (int procno = 0; procno < mtm_turn->n_slots && !found; procno++)
 	{
 		const volatile PGPROC *proc = &ProcGlobal->allProcs[procno];
 		MtmRowModes its;
 		int			i = 0;
 
-		if (proc->waitLock == NULL)
+		if (proc->waitLock == NULL || (waiters != NULL && !waiters[procno]))
 			continue;
 		mtm_fence_rows_of(procno, &its);
 		while (i < its.n && mtm_row_modes_cover(&fences, fences.n - 1, its.key[i], its.mode[i]))
 			i++;
-		if (i < its.n && mtm_waits_for_me(proc->pid))
-			return true;
+		if (i == its.n)
+			continue;
+		if (waiters == NULL)
+			waiters = mtm_waiters_of(MyProc);
+		found = waiters[procno];
 	}
-	return false;
+	if (waiters != NULL)
+		pfree(waiters);
+	return found;
 }
 
 /* ---- in line ---- */
@@ -202,6 +211,7 @@ static MtmFenceState
 wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
 {
 	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), LOOK_MS);
+	int			look_ms = LOOK_MS;
 
 	for (;;)
 	{
@@ -222,7 +232,8 @@ wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uin
 					raise_conflict(relid, CIRCLE_OF_NODES);
 				return MTM_FENCE_REFUSED;
 			}
-			look_at = TimestampTzPlusMilliseconds(now, LOOK_MS);
+			look_ms = Min(look_ms + look_ms / 2, MAX_LOOK_MS);
+			look_at = TimestampTzPlusMilliseconds(now, look_ms);
 		}
 		mtm_fence_nap(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)));
 	}

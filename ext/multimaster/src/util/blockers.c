@@ -8,42 +8,84 @@
  */
 #include "postgres.h"
 
-#include "fmgr.h"
 #include "miscadmin.h"
-#include "utils/array.h"
-#include "utils/fmgrprotos.h"
 
+#include "../compat/locks.h"
+#include "../compat/proc.h"
 #include "blockers.h"
+#include "shared_area.h"
 
-/* Enough to find a circle; who is in a longer one finds it when others have given up */
-#define MAX_BLOCKERS	64
+/* As in pg_blocking_pids(), a parallel group counts as its leader */
+static int
+group_of(const PGPROC *proc)
+{
+	return mtm_procno(proc->lockGroupLeader != NULL ? proc->lockGroupLeader : proc);
+}
+
+/* Adds those who wait for a member of the set, as a holder or ahead in the queue.  Returns whether there were any. */
+static bool
+add_waiters(LOCK *lock, bool *set)
+{
+	const LOCKMASK *conflicts = GetLocksMethodTable(lock)->conflictTab;
+	LOCKMASK	modes = 0;
+	bool		added = false;
+
+	mtm_foreach_proclock(lock, held)
+	{
+		if (held->holdMask != 0 && set[group_of(held->tag.myProc)])
+			modes |= held->holdMask;
+	}
+	for (PGPROC *proc = NULL; (proc = mtm_next_waiter(lock, proc)) != NULL;)
+	{
+		if (!set[group_of(proc)] && (conflicts[proc->waitLockMode] & modes) != 0)
+			set[group_of(proc)] = added = true;
+		if (set[group_of(proc)])
+			modes |= LOCKBIT_ON(proc->waitLockMode);
+	}
+	return added;
+}
+
+/* Each pass reads every queue once.  pg_blocking_pids() would take the square of a queue's length for each waiter. */
+bool *
+mtm_waiters_of(const PGPROC *holder)
+{
+	bool	   *set = palloc0(mtm_process_count() * sizeof(bool));
+	bool		added = true;
+
+	for (int i = 0; i < NUM_LOCK_PARTITIONS; i++)
+		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
+	set[group_of(holder)] = true;
+	while (added)
+	{
+		added = false;
+		for (const PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
+		{
+			if (proc->waitLock != NULL && mtm_next_waiter(proc->waitLock, NULL) == proc)
+				added |= add_waiters(proc->waitLock, set);
+		}
+	}
+	set[group_of(holder)] = false;
+	for (int procno = 0; procno < MaxBackends; procno++)
+		set[procno] = set[group_of(&ProcGlobal->allProcs[procno])];
+	for (int i = NUM_LOCK_PARTITIONS; --i >= 0;)
+		LWLockRelease(LockHashPartitionLockByIndex(i));
+	return set;
+}
 
 bool
 mtm_waits_for(int pid, int holder)
 {
-	int			seen[MAX_BLOCKERS] = {pid};
-	int			n = 1;
+	const PGPROC *waiting = BackendPidGetProc(pid);
+	const PGPROC *holding = BackendPidGetProc(holder);
+	bool	   *waiters;
+	bool		result;
 
-	for (int i = 0; i < n; i++)
-	{
-		ArrayType  *blockers = DatumGetArrayTypeP(DirectFunctionCall1(pg_blocking_pids, Int32GetDatum(seen[i])));
-		int		   *pids = (int *) ARR_DATA_PTR(blockers);
-		int			n_pids = ArrayGetNItems(ARR_NDIM(blockers), ARR_DIMS(blockers));
-
-		for (int j = 0; j < n_pids; j++)
-		{
-			bool		known = false;
-
-			if (pids[j] == holder)
-				return true;
-			for (int k = 0; k < n; k++)
-				known |= (seen[k] == pids[j]);
-			if (!known && n < MAX_BLOCKERS)
-				seen[n++] = pids[j];
-		}
-		pfree(blockers);
-	}
-	return false;
+	if (waiting == NULL || holding == NULL)
+		return false;
+	waiters = mtm_waiters_of(holding);
+	result = waiters[mtm_procno(waiting)];
+	pfree(waiters);
+	return result;
 }
 
 bool

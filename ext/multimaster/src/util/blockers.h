@@ -14,5 +14,8 @@
 extern bool mtm_waits_for_me(int pid);
 /* ... or for a lock of that other process? */
 extern bool mtm_waits_for(int pid, int holder);
+/* The same for all processes at once: a palloc'd array by pgprocno */
+struct PGPROC;
+extern bool *mtm_waiters_of(const struct PGPROC *holder);
 
 #endif							/* MTM_BLOCKERS_H */
