@@ -14,7 +14,7 @@ SHARED = admin/check_peer admin/leave \
 	node/copied node/epoch node/link_cause node/members node/node_file node/position node/ring node/settings node/shared node/unstarted \
 	peer/host_list peer/node_session peer/own_addresses peer/peer_address peer/peer_connect peer/remote \
 	log/log_format log/log_io log/log_raft_ops log/log_read log/log_recover log/log_segment log/log_store log/log_syncer log/log_tail log/log_vote \
-	consensus/anchor consensus/clock consensus/deferred consensus/deputy consensus/disk consensus/elections consensus/handover consensus/links consensus/membership consensus/node_state \
+	consensus/anchor consensus/clock consensus/deferred consensus/deputy consensus/disk consensus/handover consensus/links consensus/membership consensus/node_state \
 	consensus/peer_backend consensus/progress consensus/publish consensus/received consensus/renewal consensus/retention \
 	consensus/stranger consensus/stream consensus/worker
 OWN = $(basename $(notdir $(wildcard src/*.c)))

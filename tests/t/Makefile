@@ -29,7 +29,7 @@ LOADS = consensus/crash.t ddl/ddl_races.t apply/large_early.t apply/streamed_ins
 # These start first, so that the run does not end with one of them running alone.
 SLOWEST = $(wildcard apply/sick_node.t commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
 	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
-STANDARD = $(filter-out long/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
+STANDARD = $(filter-out long/% major/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
 TESTS ?= $(if $(WITH_LOADS),$(LOADS)) $(STANDARD)
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
@@ -90,7 +90,7 @@ parallel: tools
 
 major: tools
 	pgbin=$$(../versions/provide.sh $(NEW_VERSION)) && \
-		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/major_*.t
+		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer major/*.t
 
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t

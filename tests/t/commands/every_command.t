@@ -324,7 +324,7 @@ sub goes_on
 }
 
 # "node run" does not end by itself; long/node_run.t interrupts and kills it.  The other two need
-# a second version of PostgreSQL: long/major_killed.t kills "node upgrade", and "finish" is one transaction, like "cancel".
+# a second version of PostgreSQL: major/killed.t kills "node upgrade", and "finish" is one transaction, like "cancel".
 my %not_here = map { $_ => 1 } 'node run', 'node upgrade', 'cluster upgrade finish';
 for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 {

@@ -63,7 +63,6 @@
 #include "consensus.h"
 #include "deferred.h"
 #include "disk.h"
-#include "elections.h"
 #include "handover.h"
 #include "links.h"
 #include "node_state.h"
@@ -889,7 +888,7 @@ take_turn(void)
 		mtm_handover_if_asked(order, now_ms);
 		mtm_handover_if_unknown(order, now_ms);
 		order_tick(order, now_ms);
-		mtm_elections_log(order_raft(order), now_ms);
+		mtm_publish_elections(order_raft(order), now_ms);
 		mtm_database_tick(order, now_ms);
 		/* a leader sends before its own sync; the others' answers wait for theirs */
 		if (order_raft(order)->role != RAFT_LEADER && !mtm_disk_start(now_ms))
