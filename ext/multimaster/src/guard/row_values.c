@@ -31,6 +31,7 @@
 
 #include "../capture/capture.h"
 #include "../compat/ownership.h"
+#include "../compat/row.h"
 #include "guard.h"
 
 PG_FUNCTION_INFO_V1(mtm_hide_values);
@@ -125,7 +126,7 @@ mtm_hide_values(PG_FUNCTION_ARGS)
 
 	if (table == NULL || superuser())
 		return PG_GETARG_DATUM(0);
-	tuple.t_data = PG_GETARG_HEAPTUPLEHEADER(0);
+	tuple.t_data = mtm_datum_row(PG_GETARG_DATUM(0));
 	tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
 	if (may_read_all(table->user_table(tuple.t_data)))
 		return PG_GETARG_DATUM(0);
