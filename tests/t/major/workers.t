@@ -21,4 +21,6 @@ upgrade_ok($c, 3);
 like($c->log(3), qr/worker "purge"/, 'the worker runs on the upgraded node, which accepts no writes yet');
 $c->everywhere_is('SELECT count(*) FROM tokens', 10, 'it has deleted nothing during the upgrade');
 
+$c->skip_comparison('the catalogs of two major versions cannot be compared');
+
 done_testing();
