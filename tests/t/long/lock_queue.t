@@ -1,7 +1,7 @@
 # 1,000 sessions of three nodes queue for one row for a minute, at default timeouts.  There is
 # no election, the bystander has no error, and every update counts once.
 #
-# MTM_TEST_WAITERS and MTM_TEST_QUEUE_SECONDS change the size.
+# MTM_TEST_WAITERS and MTM_TEST_QUEUE_SECONDS change the size.  Arguments select consistency levels.
 
 use strict;
 use warnings;
@@ -27,7 +27,7 @@ sub cpu_seconds
 	return sum((split ' ', <$f>)[ 13, 14 ]) / POSIX::sysconf(POSIX::_SC_CLK_TCK);
 }
 
-for my $level ('strict', 'relaxed')
+for my $level (@ARGV ? @ARGV : ('strict', 'relaxed'))
 {
 	my $c = MtmCluster->new(consistency => $level, set => [ 'max_connections=' . ($clients{1} + 30) ]);
 	my $terms = sub { join ' ', map { $c->query($_, 'SELECT gen_num, leader_id FROM mtm.status()') } $c->nodes };

@@ -29,6 +29,9 @@
  * F7. A fence has the mode of its lock, so those who do not conflict neither wait for each other
  *	   nor keep the row contended.  Where that mode has proved too weak, the session's next
  *	   transaction with that row asks for the stronger one at its first lock.
+ * F8. A retry that locks the row while the applier is behind will probably fail again, and many of
+ *	   them keep the applier from ever getting the row.  So a retry that would go on without the
+ *	   row's newest version first waits for the applier, for longer than F2 allows.
  *
  *-------------------------------------------------------------------------
  */
@@ -48,6 +51,8 @@
 /* F5: between two looks.  The interval grows, or a long queue would keep the processors busy. */
 #define LOOK_MS			5
 #define MAX_LOOK_MS		100
+/* F8, in units of multimaster.row_fence_timeout */
+#define RETRY_TIMEOUTS	5
 /* F7 */
 #define NEEDED_ROWS		64
 
@@ -59,6 +64,7 @@ static MtmRowModes fences;
 static bool in_line = false;
 
 /* F3 */
+static bool retrying = false;	/* F8: the last transaction that wanted a fence did not commit */
 static bool waited_in_vain = false;
 /* In COMMIT, F2 is for all waits together; 0: there was none */
 static TimestampTz commit_deadline = 0;
@@ -287,6 +293,15 @@ leader_knows_modes(void)
 	return wire_version_of(mtm_shared->member[mtm_shared->leader].product_version) >= WIRE_FENCE_MODES_SINCE;
 }
 
+/* F8.  The statement began to wait at that time. */
+static void
+let_applier_catch_up(TimestampTz began)
+{
+	const int	ms = Min(RETRY_TIMEOUTS * row_fence_timeout, LockTimeout > 0 ? LockTimeout : INT_MAX);
+
+	mtm_fence_wait_applied(mtm_shared->commit_index, mtm_shared->term, TimestampTzPlusMilliseconds(began, ms));
+}
+
 void
 mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 {
@@ -312,7 +327,14 @@ mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 	if (!mtm_row_locks_want(key, mode))
 		raise_conflict(relid, CIRCLE_ON_THIS_NODE);
 	if (!mtm_row_modes_cover(&fences, fences.n, key, asked))
-		(void) get_fence(relid, key, asked, BEFORE_LOCK, deadline_from_now());
+	{
+		const TimestampTz began = mtm_steady_time();
+		const TimestampTz deadline = deadline_from_now();
+		const MtmFenceState answer = get_fence(relid, key, asked, BEFORE_LOCK, deadline);
+
+		if (retrying && (answer == MTM_FENCE_REFUSED || mtm_steady_time() >= deadline))
+			let_applier_catch_up(began);
+	}
 }
 
 void
@@ -401,6 +423,7 @@ mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid)
 void
 mtm_row_fence_end(bool in_log)
 {
+	retrying = !in_log && (retrying || fences.n > 0 || waited_in_vain);
 	/* F6 */
 	if (in_log)
 	{
