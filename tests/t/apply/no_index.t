@@ -115,6 +115,19 @@ reads_at_most('low', shuffled('low', 'UPDATE low SET v = v || kind', 2), 5000, 1
 reads_at_most('unhashable', shuffled('unhashable', 'DELETE FROM unhashable', 2), 500, 1000, 'long values and types without a hash function');
 reads_at_most('account', shuffled('account', 'DELETE FROM account', 100), 50, 50, 'a unique index beside a wider one');
 
+my %unique = (expression => '(lower(mail))', partial => '(mail) WHERE n > 0', pattern => '(mail text_pattern_ops)',
+	collated => '(mail COLLATE "POSIX" DESC)', tenant => '(n, lower(mail))');
+for my $table (sort keys %unique)
+{
+	$c->query(1, "CREATE TABLE $table (mail text, n int); CREATE UNIQUE INDEX ON $table $unique{$table};
+		INSERT INTO $table SELECT 'User' || g, 1 FROM generate_series(1, 2000) g");
+	reads_at_most($table, shuffled($table, "UPDATE $table SET mail = mail || 'x'", 100) . shuffled($table, "DELETE FROM $table", 100),
+		40, 40, "a unique index on $unique{$table}");
+}
+$c->query(1, $_) for 'UPDATE partial SET n = 0', "DELETE FROM partial WHERE mail > 'User2'", 'UPDATE expression SET mail = NULL, n = length(mail)',
+	'DELETE FROM expression WHERE n = 8';
+same($_, $c->query(1, "SELECT count(*) FROM $_"), "$_: rows that the index cannot find") for qw(partial expression);
+
 $c->query(1, q{DELETE FROM plain WHERE a = 10; ALTER TABLE plain ALTER a TYPE bigint, ADD c int DEFAULT 1; DELETE FROM plain WHERE a = 9;
 	TRUNCATE plain; INSERT INTO plain VALUES (7), (8); DELETE FROM plain WHERE a = 8});
 same('plain', 1, 'a table that is rewritten between the searches');

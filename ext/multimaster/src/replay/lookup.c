@@ -19,6 +19,9 @@
  * holds.  The most selective index is used until it has led to too many wrong rows.  After
  * that, or without an index, all searches share one scan of the table (row_hash.c).
  *
+ * Unique indexes with expressions, a predicate, or an equality of their own are tried first.  They may
+ * miss the row, for instance under other settings than its writer had, so only an identical row counts.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -31,6 +34,7 @@
 #include "access/transam.h"
 #include "access/twophase.h"
 #include "access/xact.h"
+#include "catalog/index.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_index.h"
 #include "catalog/pg_statistic.h"
@@ -127,6 +131,12 @@ selectivity(Relation index, Relation rel, int n)
 	return unique ? Min(matching, nulls) : matching;
 }
 
+static bool
+is_unique_btree(Relation index)
+{
+	return index->rd_index->indisunique && index->rd_index->indisvalid && index->rd_rel->relam == BTREE_AM_OID;
+}
+
 static void
 open_any_index(MtmTable *table)
 {
@@ -140,6 +150,7 @@ open_any_index(MtmTable *table)
 		int			n = usable_key_columns(index, table->rel);
 		double		matching = selectivity(index, table->rel, n);
 
+		table->has_special_unique |= is_unique_btree(index) && n < IndexRelationGetNumberOfKeyAttributes(index);
 		if (n > 0 && (table->index == NULL || matching < best))
 		{
 			best = matching;
@@ -152,6 +163,18 @@ open_any_index(MtmTable *table)
 			index_close(index, NoLock);
 	}
 	list_free(indexes);
+}
+
+static void
+init_scan_key(ScanKey key, Relation index, int column)
+{
+	Oid			type = index->rd_opcintype[column];
+	Oid			operator = get_opfamily_member(index->rd_opfamily[column], type, type, BTEqualStrategyNumber);
+
+	if (!OidIsValid(operator))
+		elog(ERROR, "missing equality operator of type %u in opfamily %u", type, index->rd_opfamily[column]);
+	ScanKeyEntryInitialize(key, 0, column + 1, BTEqualStrategyNumber, InvalidOid, index->rd_indcollation[column],
+						   get_opcode(operator), (Datum) 0);
 }
 
 static void
@@ -178,17 +201,8 @@ prepare_lookup(MtmTable *table, bool whole_row)
 
 	for (i = 0; i < table->n_keys; i++)
 	{
-		AttrNumber	attno = table->index->rd_index->indkey.values[i];
-		Oid			opcintype = table->index->rd_opcintype[i];
-		Oid			operator = get_opfamily_member(table->index->rd_opfamily[i], opcintype,
-												   opcintype, BTEqualStrategyNumber);
-
-		if (!OidIsValid(operator))
-			elog(ERROR, "missing equality operator of type %u in opfamily %u", opcintype,
-				 table->index->rd_opfamily[i]);
-		table->key_attno[i] = attno;
-		ScanKeyEntryInitialize(&table->key_scan[i], 0, i + 1, BTEqualStrategyNumber, InvalidOid,
-							   table->index->rd_indcollation[i], get_opcode(operator), (Datum) 0);
+		table->key_attno[i] = table->index->rd_index->indkey.values[i];
+		init_scan_key(&table->key_scan[i], table->index, i);
 	}
 	if (table->index)
 		table->scan = mtm_index_beginscan(table->rel, table->index, GetActiveSnapshot(),
@@ -482,6 +496,69 @@ search_index(MtmTable *table, MtmTableLink *link, const MtmChange *change, Whole
 	return true;
 }
 
+/* The row to be found is the scan tuple of the table's expression context */
+static void
+search_unique_index(MtmTable *table, Relation index, IndexInfo *info, WholeRow *row)
+{
+	ExprContext *context = GetPerTupleExprContext(table->estate);
+	const int	n_keys = IndexRelationGetNumberOfKeyAttributes(index);
+	Datum		values[INDEX_MAX_KEYS];
+	bool		isnull[INDEX_MAX_KEYS];
+	ScanKeyData keys[INDEX_MAX_KEYS];
+	IndexScanDesc scan;
+
+	if (!ExecQual(info->ii_PredicateState, context))
+		return;
+	FormIndexDatum(info, context->ecxt_scantuple, table->estate, values, isnull);
+	for (int i = 0; i < n_keys; i++)
+	{
+		init_scan_key(&keys[i], index, i);
+		keys[i].sk_argument = values[i];
+		keys[i].sk_flags = isnull[i] ? (SK_ISNULL | SK_SEARCHNULL) : 0;
+	}
+	scan = mtm_index_beginscan(table->rel, index, GetActiveSnapshot(), n_keys);
+	index_rescan(scan, keys, n_keys, NULL, 0);
+	/* any number of rows can have a null key */
+	for (int n = 0; n < SELECTIVE_ENTRIES && index_getnext_slot(scan, ForwardScanDirection, table->old_slot); n++)
+	{
+		if (visit_row(row, table->old_slot))
+			break;
+	}
+	index_endscan(scan);
+}
+
+/* Returns whether one of the table's unique indexes has led to an identical row */
+static bool
+search_unique_indexes(MtmTable *table, WholeRow *row)
+{
+	const ResultRelInfo *relinfo = table->relinfo;
+	TupleTableSlot *wanted;
+	MemoryContext old;
+
+	/* the origin may not have evaluated the expressions, so they may be what has failed */
+	if (!table->has_special_unique || mtm_tables_have_failed())
+		return false;
+	mtm_table_open_indexes(table);
+	old = MemoryContextSwitchTo(mtm_change_context);
+	wanted = MakeSingleTupleTableSlot(RelationGetDescr(table->rel), &TTSOpsVirtual);
+	for (int i = 0; i < row->natts; i++)
+	{
+		wanted->tts_values[i] = row->values[i];
+		wanted->tts_isnull[i] = row->isnull[i] || !row->compare[i];
+	}
+	GetPerTupleExprContext(table->estate)->ecxt_scantuple = ExecStoreVirtualTuple(wanted);
+	for (int i = 0; i < relinfo->ri_NumIndices && row->best != BEST_ROW; i++)
+	{
+		if (is_unique_btree(relinfo->ri_IndexRelationDescs[i]) && relinfo->ri_IndexRelationInfo[i]->ii_ReadyForInserts)
+			search_unique_index(table, relinfo->ri_IndexRelationDescs[i], relinfo->ri_IndexRelationInfo[i], row);
+	}
+	ExecDropSingleTupleTableSlot(wanted);
+	MemoryContextSwitchTo(old);
+	if (row->best != BEST_ROW)
+		row->best = 0;
+	return row->best == BEST_ROW;
+}
+
 static void
 search_hash(MtmTable *table, WholeRow *row)
 {
@@ -533,7 +610,7 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, Lis
 	/* A repair avoids indexes, which may be what is damaged.  It is applied alone, so its hash is complete. */
 	if (all != NULL)
 		search_hash(table, &row);
-	else if (table->scan == NULL || !search_index(table, link, change, &row))
+	else if (!search_unique_indexes(table, &row) && (table->scan == NULL || !search_index(table, link, change, &row)))
 	{
 		/* each of many short runs would scan the table */
 		mtm_replay_require_order("the table has no selective index");

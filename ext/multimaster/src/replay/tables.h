@@ -60,6 +60,7 @@ typedef struct MtmTable
 	/* Lookup by the identity index; opened with the first lookup */
 	bool		lookup_ready;
 	Relation	index;			/* NULL: there is none */
+	bool		has_special_unique; /* an index that plain column values cannot search */
 	bool		index_exact;	/* at most one row per key */
 	IndexScanDesc scan;
 	bool		prunes;			/* the last one pruned a page that was in shared_buffers */
