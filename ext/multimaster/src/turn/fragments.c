@@ -27,6 +27,7 @@ typedef struct FragmentRun
 	uint32		attempt;
 	uint64		first;			/* index of fragment 0 */
 	uint64		final;			/* index of the transaction's entry, 0: not yet */
+	bool		trial;
 } FragmentRun;
 
 static FragmentRun *runs = NULL;
@@ -63,6 +64,7 @@ begin_run(const struct wire_entry *e, uint64 index)
 	runs[n_runs].attempt = e->attempt;
 	runs[n_runs].first = index;
 	runs[n_runs].final = 0;
+	runs[n_runs].trial = (e->flags & WIRE_TXN_DDL) != 0;
 	n_runs++;
 }
 
@@ -180,6 +182,16 @@ mtm_fragments_needed_from(uint64 durable_applied)
 			needed = Min(needed, runs[i].first);
 	}
 	return needed;
+}
+
+int
+mtm_fragments_streamed_before(uint64 index)
+{
+	int			n = 0;
+
+	for (int i = 0; i < n_runs; i++)
+		n += runs[i].final == 0 && !runs[i].trial && runs[i].first < index;
+	return n;
 }
 
 int

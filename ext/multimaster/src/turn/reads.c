@@ -19,7 +19,8 @@
  * a hook.  At the two higher levels they wait at BEGIN instead.
  *
  * A node that does not serve refuses statements that read replicated tables
- * (admin/gate.c).  What comes through, as mtm.status(), waits for nothing.
+ * (admin/gate.c).  What comes through, as mtm.status(), waits for nothing.  On a node that serves,
+ * monitoring queries wait only briefly, and then run without being up to date.
  *
  * The first look-up of a name is seen by the hook that is called when the search
  * path is computed, hence the path is forgotten after each message.
@@ -58,7 +59,7 @@ static const struct config_enum_entry read_consistency_options[] = {
 };
 
 /* So often a wait looks whether it is in vain */
-#define LOOK_MS			500
+#define LOOK_MS			100
 
 #define READ_FREE		0
 #define READ_ASKED		1
@@ -90,6 +91,14 @@ static TimestampTz resumed_message = 0;
 
 /* The message with a COPY FROM whose foreign keys have yet to be checked */
 static TimestampTz copy_message = 0;
+
+/* The last message whose text was examined because its wait took long, and the result */
+static TimestampTz examined_message = 0;
+static bool is_monitoring;
+
+/* Of the current wait: when it began, and the plan that it is for, if any */
+static TimestampTz wait_began;
+static const PlannedStmt *waiting_plan;
 
 static void renew_active_snapshot(void);
 
@@ -273,6 +282,24 @@ is_left_to_gate(void)
 	return (mtm_session_is_closed() || mtm_shared->cut_off) && (!mtm_allow_stale_reads || prefers_stale_reads());
 }
 
+static bool
+can_do_without(void)
+{
+	if (is_left_to_gate())
+		return true;
+	/* later statements of the transaction would have to use this one's snapshot */
+	if (MyBackendType != B_BACKEND || debug_query_string == NULL || (IsolationUsesXactSnapshot() && IsTransactionBlock()))
+		return false;
+	if (examined_message != GetCurrentStatementStartTimestamp())
+	{
+		if (!TimestampDifferenceExceeds(wait_began, mtm_steady_time(), LOOK_MS))
+			return false;
+		is_monitoring = mtm_is_monitoring_text(debug_query_string);
+		examined_message = GetCurrentStatementStartTimestamp();
+	}
+	return is_monitoring && (waiting_plan == NULL || !mtm_plan_reads_user_data(waiting_plan));
+}
+
 static inline bool
 strong_reads(void)
 {
@@ -300,24 +327,26 @@ set_snapshot_state(SnapshotState state)
 }
 
 /*
- * Waits, once for each of the client's messages.  Returns false if the node does not serve.
- * copy: a copy of the transaction's snapshot that has to be renewed with it, or NULL.
+ * Waits, once for each of the client's messages.  Returns false if the node does not serve, or lags and
+ * this is a monitoring query.  query: the one that is about to start, or NULL.
  */
 static bool
-catch_up(Snapshot copy)
+catch_up(const QueryDesc *query)
 {
 	if (waited_message == GetCurrentStatementStartTimestamp())
 		return true;
 	/* before the wait: it may look up names itself */
 	waited_message = GetCurrentStatementStartTimestamp();
+	wait_began = mtm_steady_time();
+	waiting_plan = query != NULL ? query->plannedstmt : NULL;
 	PG_TRY();
 	{
-		if (!wait_strong(is_left_to_gate))
+		if (!wait_strong(can_do_without))
 			waited_message = 0;
 		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 		{
 			Assert(get_snapshot_state() == SNAPSHOT_UNUSED);
-			mtm_renew_transaction_snapshot(copy);
+			mtm_renew_transaction_snapshot(query != NULL ? query->snapshot : NULL);
 			set_snapshot_state(SNAPSHOT_FINAL);
 		}
 	}
@@ -384,11 +413,11 @@ has_transaction_snapshot(void)
 
 /* The transaction's snapshot is about to be used, and cannot change afterwards */
 static SnapshotState
-use_transaction_snapshot(Snapshot copy)
+use_transaction_snapshot(const QueryDesc *query)
 {
 	if (get_snapshot_state() == SNAPSHOT_UNUSED)
 		set_snapshot_state(MyBackendType != B_BACKEND ? SNAPSHOT_WEAK :
-						   catch_up(copy) ? SNAPSHOT_FINAL : SNAPSHOT_BEHIND);
+						   catch_up(query) ? SNAPSHOT_FINAL : SNAPSHOT_BEHIND);
 	return get_snapshot_state();
 }
 
@@ -406,9 +435,9 @@ refuse_weak_snapshot(void)
 
 /* false: the node does not serve.  Should it do so in a moment, the next query waits */
 static bool
-wait_for_message(void)
+wait_for_message(const QueryDesc *query)
 {
-	if (!catch_up(NULL))
+	if (!catch_up(query))
 		return false;
 	strong_message = waited_message;
 	return true;
@@ -425,7 +454,7 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 		return true;
 	if (has_transaction_snapshot())
 	{
-		if (use_transaction_snapshot(query->snapshot) == SNAPSHOT_WEAK)
+		if (use_transaction_snapshot(query) == SNAPSHOT_WEAK)
 			refuse_weak_snapshot();
 		return get_snapshot_state() == SNAPSHOT_FINAL;
 	}
@@ -434,7 +463,7 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 		copy_message = strong_message = waited_message = 0;
 	if (!needs_snapshot() || query->snapshot->snapshot_type != SNAPSHOT_MVCC)
 		return true;
-	if (!wait_for_message())
+	if (!wait_for_message(query))
 		return false;
 	snapshot = GetTransactionSnapshot();
 	snapshot->curcid = query->snapshot->curcid;
@@ -527,7 +556,7 @@ mtm_reads_snapshot_utility(MtmUtility *call)
 	}
 	else if (needs_snapshot() && reads_rows(stmt) && ActiveSnapshotSet())
 	{
-		if (wait_for_message())
+		if (wait_for_message(NULL))
 			renew_active_snapshot();
 		else
 			call->is_behind = true;

@@ -13,6 +13,7 @@
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 sleepers.c		sleeping until an entry is visible
  *	 reads.c		waiting until this node has applied enough
+ *	 monitoring.c	the queries that need not wait for that
  *	 snapshot.c		replacing a transaction's snapshot after such a wait
  *	 snapshot_index.c	how much of the log a snapshot sees
  *	 fragments.c	how far back the log is needed for large transactions
@@ -61,6 +62,7 @@ typedef struct MtmTxnSlot
 	bool		lost;			/* fragments of this attempt were lost */
 	uint32		n_fragments;	/* of this attempt, decided so far */
 	uint64		fragment_bytes; /* what they take in the log */
+	int			large_ahead;	/* mtm_fragments_streamed_before() the first of them */
 	uint64		fragment_index; /* of the last of them */
 	bool		gave_up;		/* fragments get no entry; the log is yet to tell that */
 	bool		streaming;		/* sends fragments, and is not in COMMIT yet */
@@ -364,6 +366,9 @@ extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
 /* Until this node has applied all that was committed anywhere before the call; errors out
  * when that takes longer than multimaster.read_timeout */
 extern void mtm_wait_strong(void);
+/* monitoring.c: do these statements, which are valid SQL, only ask about the state of the server? */
+extern bool mtm_is_monitoring_text(const char *text);
+extern bool mtm_plan_reads_user_data(const PlannedStmt *plan);
 
 /*
  * At REPEATABLE READ or SERIALIZABLE: makes the transaction's snapshot current, with the active one
@@ -427,6 +432,8 @@ extern uint64 mtm_fragments_needed_from(uint64 durable_applied);
 /* Node whose transaction has fragments, the oldest from *first on, and may still
  * get an entry; 0: there is none */
 extern int	mtm_fragments_unfinished(uint64 *first);
+/* How many unfinished transactions began before this index, and may need a streaming apply worker */
+extern int	mtm_fragments_streamed_before(uint64 index);
 
 /* ---- steps of hooks.c ---- */
 

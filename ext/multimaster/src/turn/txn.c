@@ -367,6 +367,7 @@ mtm_txn_ordered(uint64 number, uint64 index)
 void
 mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint32 bytes, uint64 index)
 {
+	const int	ahead = fragment_no == 0 ? mtm_fragments_streamed_before(index) : 0;
 	MtmTxnSlot *slot = slot_of_number(number);
 	bool		wake = false;
 
@@ -378,6 +379,8 @@ mtm_txn_fragment_decided(uint64 number, uint32 attempt, uint32 fragment_no, uint
 		slot->n_fragments = fragment_no + 1;
 		slot->fragment_bytes += bytes;
 		slot->fragment_index = index;
+		if (fragment_no == 0)
+			slot->large_ahead = ahead;
 		wake = true;
 	}
 	SpinLockRelease(&slot->mutex);
