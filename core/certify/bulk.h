@@ -7,19 +7,22 @@
  * every other use of the table.  To narrow that down, all transactions also carry access keys,
  * which say how they have used each table:
  *
- *								with row keys		bulk
- *	adds rows or key values		ADDED, KEY SHARE	ADDED, UPDATE
- *	changes or locks old rows	EXISTING, KEY SHARE	EXISTING, UPDATE and NO KEY UPDATE (B2)
- *	locks rows FOR KEY SHARE	EXISTING, SHARE		not narrowed
+ *								with row keys			bulk
+ *	adds rows or key values		ADDED, KEY SHARE		ADDED, UPDATE
+ *	changes or locks old rows	CHANGED, KEY SHARE		CHANGED, UPDATE
+ *	... in mode UPDATE			REMOVED, KEY SHARE (B2)	the same, and EXISTING, UPDATE and NO KEY UPDATE (B2)
+ *	locks rows FOR KEY SHARE	EXISTING, SHARE			the same, and REMOVED, UPDATE
  *
  * B1. Adding a value never conflicts with changing an existing row.  If that row has the same
  *	   value, the insert conflicts with the row's insert, or the change with the row's deletion.
- * B2. A lock FOR KEY SHARE is not taken on other nodes, so a bulk transaction must look for
- *	   those from the time of its first change.  All other conflicts up to its proposal have
- *	   met its locks.
+ * B2. A lock FOR KEY SHARE is not taken on other nodes, so a transaction must look for those
+ *	   from the time when it first locked a row in mode UPDATE.  All other conflicts up to its
+ *	   proposal have met its locks.
  * B3. The table's key stays in the entry, followed by a marker that makes it count as KEY SHARE.
  *	   Whoever ignores the marker errs on the safe side, as an earlier release does.  Code that
  *	   derives the order of application from keys must ignore it.
+ * B4. Release 1.6 has neither CHANGED nor REMOVED, and uses EXISTING for all changes.  While a node may
+ *	   run it, transactions carry its keys as well, and bulk locks FOR KEY SHARE are not narrowed.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,6 +35,8 @@
 #define BULK_MARKER		UINT64_C(0x6d746d2062756c6b)
 #define BULK_ADDED		UINT64_C(0x6d746d2061646473)
 #define BULK_EXISTING	UINT64_C(0x6d746d2065786973)
+#define BULK_CHANGED	UINT64_C(0x6d746d2063686e67)
+#define BULK_REMOVED	UINT64_C(0x6d746d2072656d76)
 
 enum bulk_access
 {
@@ -39,17 +44,27 @@ enum bulk_access
 	BULK_CHANGES = 2,
 	BULK_REFERS = 4,
 	BULK_UNLOCKED = 8,			/* some of that is not protected by locks */
-	BULK_WHOLE = 16				/* the table's key must not be narrowed */
+	BULK_WHOLE = 16,			/* the table's key must not be narrowed */
+	BULK_REMOVES = 32,			/* some of the changes are in mode UPDATE, as a DELETE is */
+	BULK_MIXED = 64				/* B4 */
 };
 
-#define BULK_MAX_KEYS	4
+/* How a transaction has used a table */
+struct bulk_use
+{
+	unsigned	access;			/* set of bulk_access */
+	uint64_t	oldest;			/* the lowest seen in the table */
+	uint64_t	removed;		/* B2: no change in mode UPDATE has a lower seen */
+	uint64_t	whole;			/* seen of the table's key, apart from the row keys that it replaces */
+};
+
+#define BULK_MAX_KEYS	8
 
 /*
- * Makes the keys that must directly follow the strongest key of a table, and returns their number.
- * access is a set of bulk_access, oldest the lowest seen in the table, and now that of the proposal.
+ * Makes the keys that must directly follow the strongest key of a table, and returns their number.  They may
+ * take over that key's seen, which then advances.  now is the seen of the proposal.
  */
-extern unsigned bulk_access_keys(const struct cert_key *table, unsigned access, uint64_t oldest, uint64_t now,
-								 struct cert_key *out);
+extern unsigned bulk_access_keys(struct cert_key *table, struct bulk_use use, uint64_t now, struct cert_key *out);
 
 /* B3: the mode in which key k of an entry is certified */
 static inline uint8_t

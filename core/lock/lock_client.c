@@ -404,6 +404,12 @@ renew_lease(struct lock_client *c, const struct lock_client_ops *ops, uint64_t u
 
 /* ---- sessions ---- */
 
+bool
+lock_client_is_half_full(const struct lock_client *c)
+{
+	return c->n_used >= c->n_slots / 2;
+}
+
 lock_handle
 lock_acquire(struct lock_client *c, const struct lock_claim *request)
 {
@@ -664,7 +670,10 @@ put_claim(struct lock_client *c, const struct lock_client_ops *ops, lock_handle 
 {
 	const struct lock_claim *claim = &c->slot[h].claim;
 
-	put(c, ops, (struct wire_lock) {what, claim->mode, claim->flags, claim->owner, ticket_of(c, h), claim->space, claim->key});
+	/* there, the bit of LOCK_NEW has another meaning */
+	const uint8_t flags = what == WIRE_LOCK_SUSPECT ? claim->flags & ~LOCK_WAIT_LOCAL : claim->flags;
+
+	put(c, ops, (struct wire_lock) {what, claim->mode, flags, claim->owner, ticket_of(c, h), claim->space, claim->key});
 }
 
 static void

@@ -79,6 +79,7 @@ extern struct lock_client *lock_client_init(void *memory, unsigned n_owners, siz
  * An owner waits for one claim at a time.
  */
 extern lock_handle lock_acquire(struct lock_client *c, const struct lock_claim *request);
+extern bool lock_client_is_half_full(const struct lock_client *c);
 /* Advances a claim to LOCK_HELD if possible, and returns it */
 extern const struct lock_claim *lock_poll(struct lock_client *c, lock_handle h, uint64_t applied, uint64_t now_ms);
 /* Asks for one check whether this wait is part of a deadlock */

@@ -79,6 +79,7 @@ struct lock_group
 	struct lock_set waiting;
 	uint8_t		node;
 	uint8_t		mode;
+	uint8_t		part;			/* of the space: LOCK_NEW or 0 (Q5) */
 };
 
 struct lock_resource

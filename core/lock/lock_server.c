@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "../certify/bulk.h"
 #include "lock_internal.h"
 
 /* How often silent nodes and unused spaces are looked for */
@@ -437,16 +438,22 @@ justifies_refusal(struct lock_server *s, struct lock_set *blockers, void *arg)
 static uint64_t
 index_of_grant(struct lock_server *s, const struct lock *l)
 {
-	uint64_t	of_row;
-	uint64_t	of_table;
+	/* a bulk transaction has one of these in place of the row's key */
+	static const uint64_t table_keys[] = {0, BULK_ADDED, BULK_CHANGED, BULK_EXISTING};
+	uint64_t	index;
 
 	if (lock_mistake("grant-without-index"))
 		return 0;
 	if (l->resource->item.class != CLASS_ROW || (l->flags & LOCK_FRESH))
 		return s->ops.last_index(s->arg);
-	of_row = s->ops.last_conflict(s->arg, l->node, l->resource->item.key, l->mode);
-	of_table = s->ops.last_conflict(s->arg, l->node, l->space->item.key, CERT_KEY_SHARE);
-	return of_row > of_table ? of_row : of_table;
+	index = s->ops.last_conflict(s->arg, l->node, l->resource->item.key, l->mode);
+	for (size_t i = 0; i < sizeof(table_keys) / sizeof(table_keys[0]); i++)
+	{
+		uint64_t	of_table = s->ops.last_conflict(s->arg, l->node, l->space->item.key ^ table_keys[i], CERT_KEY_SHARE);
+
+		index = of_table > index ? of_table : index;
+	}
+	return index;
 }
 
 static void

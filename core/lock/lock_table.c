@@ -10,6 +10,7 @@
  * Q3. As in PostgreSQL, a row lock that is compatible with all holders, on any node, does not queue.
  * Q4. A request for a whole space makes only those queue that hold nothing yet.  It is likely to
  *	   be waiting for the others.
+ * Q5. A lock on a whole space conflicts only with locks that agree with it in LOCK_NEW.
  *
  *-------------------------------------------------------------------------
  */
@@ -161,13 +162,20 @@ make_resource(struct lock_server *s, unsigned class, uint64_t key)
 	return resource;
 }
 
+/* Q5 does not apply among the locks on a single key */
+static uint8_t
+part_of(const struct lock *l, enum lock_scope scope)
+{
+	return scope == OF_SPACE || (l->flags & LOCK_WHOLE) ? l->flags & LOCK_NEW : 0;
+}
+
 /* The link that points to the lock's group, or to NULL at the end of the list */
 static struct lock_group **
 find_group(const struct lock *l, enum lock_scope scope)
 {
 	struct lock_group **link = scope == OF_SPACE ? &l->space->groups : &l->resource->groups;
 
-	while (*link != NULL && ((*link)->node != l->node || (*link)->mode != l->mode))
+	while (*link != NULL && ((*link)->node != l->node || (*link)->mode != l->mode || (*link)->part != part_of(l, scope)))
 		link = &(*link)->next;
 	return link;
 }
@@ -183,7 +191,7 @@ join_group(struct lock *l, enum lock_scope scope)
 
 		if (group == NULL)
 			return false;
-		*group = (struct lock_group) {.node = l->node,.mode = l->mode,.held.scope = scope,.waiting.scope = scope};
+		*group = (struct lock_group) {.node = l->node,.mode = l->mode,.part = part_of(l, scope),.held.scope = scope,.waiting.scope = scope};
 		TAILQ_INIT(&group->held.locks);
 		TAILQ_INIT(&group->waiting.locks);
 		*link = group;
@@ -327,13 +335,15 @@ has_to_queue(const struct lock_server *s, const struct lock *l)
 static bool
 visit_groups(struct lock_server *s, struct lock_group *groups, const struct lock *l, bool held, lock_visitor visit, void *arg)
 {
+	const uint8_t part = part_of(l, groups == l->resource->groups ? OF_RESOURCE : OF_SPACE);
+
 	FOR_EACH_GROUP(group, groups)
 	{
 		struct lock_set *set = held ? &group->held : &group->waiting;
 		const struct lock *first = TAILQ_FIRST(&set->locks);
 
 		if (first != NULL && (held || first->arrival < l->arrival) && lock_group_conflicts(group, l->node, l->mode) &&
-			visit(s, set, arg))
+			group->part == part && visit(s, set, arg))
 			return true;
 	}
 	return false;

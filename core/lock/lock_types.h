@@ -32,6 +32,7 @@ lock_space_is_leased(uint64_t space)
 #define LOCK_BULK		0x10	/* many more will follow */
 #define LOCK_OPTIONAL	0x20	/* refuse it rather than let it cause a deadlock */
 #define LOCK_SKIP		0x40	/* a refusal is preceded by EXCEPT records for other keys that are taken */
+#define LOCK_NEW		0x80	/* a value that is being added; LOCK_WHOLE is for either those or the others */
 
 /*
  * M9: flags of WAITS.  With LOCK_WAIT_LOCAL, SUSPECT asks for a check of the local waits, and GRANT and

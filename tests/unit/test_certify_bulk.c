@@ -18,25 +18,66 @@
 #define TABLE		UINT64_C(1000)
 #define MAX_KEYS	16
 
-/* What a transaction can do, as bits: each of three actions on each of two rows */
+/* What a transaction can do, as bits: each of four actions on each of two rows */
 #define ROWS		2
 #define INSERTS(t)	((t) % 4)
 #define DELETES(t)	((t) / 4 % 4)
-#define REFERS(t)	((t) / 16)
-#define ACTIONS		64
+#define REFERS(t)	((t) / 16 % 4)
+#define UPDATES(t)	((t) / 64)
+#define ACTIONS		256
+
+enum shape
+{
+	ROW_KEYS,
+	BULK,
+	BULK_WITH_ANALYZE,			/* which needs the table's own key */
+	SHAPES
+};
+
+/* Only neighbors in this list can meet */
+enum release
+{
+	RELEASE_1_6,
+	UPGRADING,
+	UPGRADED,
+	RELEASES
+};
+
+/* The access keys of release 1.6 */
+static unsigned
+released_keys(const struct cert_key *table, unsigned access, uint64_t now, struct cert_key *out)
+{
+	const bool	bulk = table->mode == CERT_UPDATE;
+	unsigned	n = 0;
+
+	if (bulk && (access & (BULK_REFERS | BULK_WHOLE)))
+		return 0;
+	if (bulk)
+		out[n++] = (struct cert_key) {TABLE ^ BULK_MARKER, now, CERT_KEY_SHARE};
+	if (access & BULK_ADDS)
+		out[n++] = (struct cert_key) {TABLE ^ BULK_ADDED, now, table->mode};
+	if (access & (BULK_CHANGES | BULK_REFERS))
+		out[n++] = (struct cert_key) {TABLE ^ BULK_EXISTING, now, (access & BULK_REFERS) ? CERT_SHARE : table->mode};
+	if (bulk && (access & BULK_CHANGES) && table->seen < now)
+		out[n++] = (struct cert_key) {TABLE ^ BULK_EXISTING, table->seen, CERT_NO_KEY_UPDATE};
+	return n;
+}
 
 /* The rows were deleted at index 0, and the transaction is proposed at "now" */
 static unsigned
-make_keys(unsigned t, bool bulk, uint64_t now, struct cert_key *keys)
+make_keys(unsigned t, enum shape shape, enum release release, uint64_t now, struct cert_key *keys)
 {
-	const unsigned access = (INSERTS(t) ? BULK_ADDS : 0) | (DELETES(t) ? BULK_CHANGES : 0) | (REFERS(t) ? BULK_REFERS : 0);
-	const uint64_t oldest = DELETES(t) ? 0 : now;
+	const struct bulk_use use = {
+		.access = (INSERTS(t) ? BULK_ADDS : 0) | (DELETES(t) ? BULK_CHANGES | BULK_REMOVES : 0) | (REFERS(t) ? BULK_REFERS : 0) |
+		(UPDATES(t) ? BULK_CHANGES : 0) | (shape == BULK_WITH_ANALYZE ? BULK_WHOLE : 0) | (release == UPGRADING ? BULK_MIXED : 0),
+		.oldest = DELETES(t) ? 0 : now,.whole = now
+	};
 	unsigned	n;
 
-	keys[0] = (struct cert_key) {TABLE, oldest, bulk ? CERT_UPDATE : CERT_KEY_SHARE};
-	n = 1 + bulk_access_keys(keys, access, oldest, now, keys + 1);
+	keys[0] = (struct cert_key) {TABLE, use.oldest, shape == ROW_KEYS ? CERT_KEY_SHARE : CERT_UPDATE};
+	n = 1 + (release == RELEASE_1_6 ? released_keys(keys, use.access, now, keys + 1) : bulk_access_keys(keys, use, now, keys + 1));
 	assert_true(n <= 1 + BULK_MAX_KEYS);
-	for (unsigned row = 0; !bulk && row < ROWS; row++)
+	for (unsigned row = 0; shape == ROW_KEYS && row < ROWS; row++)
 	{
 		if (INSERTS(t) >> row & 1)
 			keys[n++] = (struct cert_key) {ROWS + row, now, CERT_UPDATE};
@@ -44,6 +85,8 @@ make_keys(unsigned t, bool bulk, uint64_t now, struct cert_key *keys)
 			keys[n++] = (struct cert_key) {row, 0, CERT_UPDATE};
 		if (REFERS(t) >> row & 1)
 			keys[n++] = (struct cert_key) {row, now, CERT_KEY_SHARE};
+		if (UPDATES(t) >> row & 1)
+			keys[n++] = (struct cert_key) {row, now, CERT_NO_KEY_UPDATE};
 	}
 	return n;
 }
@@ -54,7 +97,15 @@ must_conflict(unsigned first, unsigned second, bool applied)
 {
 	if (REFERS(first) & DELETES(second))
 		return true;
-	return !applied && ((INSERTS(first) & INSERTS(second)) || (DELETES(first) & (DELETES(second) | REFERS(second))));
+	return !applied && ((INSERTS(first) & INSERTS(second)) || (DELETES(first) & REFERS(second)) ||
+						((DELETES(first) | UPDATES(first)) & (DELETES(second) | UPDATES(second))));
+}
+
+/* The same actions on both rows */
+static unsigned
+on_all_rows(unsigned t)
+{
+	return t | (t & 0x55) << 1 | (t & 0xAA) >> 1;
 }
 
 /* An earlier release takes the marker for an ordinary key */
@@ -65,19 +116,39 @@ hide_marker(struct cert_key *keys, unsigned n)
 		keys[1].hash++;
 }
 
+/* Removes the lowest digit of a number in a mixed base */
+static unsigned
+next_digit(unsigned *number, unsigned base)
+{
+	unsigned	digit = *number % base;
+
+	*number /= base;
+	return digit;
+}
+
+#define VARIANTS	(2 * 2 * SHAPES * SHAPES * RELEASES * RELEASES)
+
 static void
 check_pair(unsigned first, unsigned second, unsigned variant)
 {
-	const bool	applied = variant & 4;
-	const bool	old_leader = variant & 8;
+	const bool	applied = next_digit(&variant, 2);
+	const bool	old_leader = next_digit(&variant, 2);
+	const enum shape shape_a = next_digit(&variant, SHAPES);
+	const enum shape shape_b = next_digit(&variant, SHAPES);
+	const enum release release_a = next_digit(&variant, RELEASES);
+	const enum release release_b = next_digit(&variant, RELEASES);
+	const bool	narrowed = !old_leader && shape_a != BULK_WITH_ANALYZE && (shape_b != BULK_WITH_ANALYZE || (applied && release_b == UPGRADED));
 	const struct cert_key ddl = {TABLE, 0, CERT_UPDATE};
-	struct cert *c = cert_create(0, 1);
 	struct cert_key a[MAX_KEYS];
 	struct cert_key b[MAX_KEYS];
-	const unsigned n_a = make_keys(first, variant & 1, 0, a);
-	const unsigned n_b = make_keys(second, variant & 2, applied, b);
+	const unsigned n_a = make_keys(first, shape_a, release_a, 0, a);
+	const unsigned n_b = make_keys(second, shape_b, release_b, applied, b);
+	struct cert *c;
 	enum cert_result result;
 
+	if (release_a != release_b && release_a != UPGRADING && release_b != UPGRADING)
+		return;
+	c = cert_create(0, 1);
 	if (old_leader)
 	{
 		hide_marker(a, n_a);
@@ -87,8 +158,12 @@ check_pair(unsigned first, unsigned second, unsigned variant)
 	result = cert_check(c, 2, b, n_b).result;
 	if (must_conflict(first, second, applied))
 		assert_int_equal(result, CERT_CONFLICT);
-	if (!old_leader && ((first == INSERTS(first) && second == DELETES(second) << 2) ||
-						(second == INSERTS(second) && first == DELETES(first) << 2)))
+	if (narrowed && ((first == INSERTS(first) && second == DELETES(second) << 2) ||
+					 (second == INSERTS(second) && first == DELETES(first) << 2)))
+		assert_int_equal(result, CERT_PASS);
+	/* a batch conflicts with a small transaction only if it would with all rows of the table */
+	if (narrowed && release_a == UPGRADED && release_b == UPGRADED && (shape_a == ROW_KEYS) != (shape_b == ROW_KEYS) &&
+		!must_conflict(on_all_rows(first), second, applied))
 		assert_int_equal(result, CERT_PASS);
 
 	assert_int_equal(cert_check(c, 3, &ddl, 1).result, CERT_CONFLICT);
@@ -101,9 +176,12 @@ static void
 test_all_pairs(void **state)
 {
 	for (unsigned first = 1; first < ACTIONS; first++)
-		for (unsigned second = 1; second < ACTIONS; second++)
-			for (unsigned variant = 0; variant < 16; variant++)
+	{
+		/* any conflict is over one row, so no action needs both rows, and the second transaction only the first */
+		for (unsigned second = 1; (first & first >> 1 & 0x55) == 0 && second < ACTIONS; second++)
+			for (unsigned variant = 0; (second & 0xAA) == 0 && variant < VARIANTS; variant++)
 				check_pair(first, second, variant);
+	}
 }
 
 static unsigned

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
+#include "certify/bulk.h"
 #include "lock/lock_client.h"
 #include "lock/lock_server.h"
 
@@ -21,6 +22,9 @@
 #define TERM		1
 #define LEASE_MS	3000
 #define TABLE		1000
+/* The log has a large UPDATE of this table */
+#define BATCH_TABLE	999
+#define BATCH_INDEX	7
 
 static uint64_t now_ms;
 static struct lock_server *server;
@@ -78,7 +82,7 @@ last_index(void *arg)
 static uint64_t
 last_conflict(void *arg, uint8_t node, uint64_t key, uint8_t mode)
 {
-	return 0;
+	return key == (BATCH_TABLE ^ BULK_CHANGED) ? BATCH_INDEX : 0;
 }
 
 static void
@@ -211,6 +215,30 @@ test_foreign_key_checks_are_covered_everywhere(void **state)
 }
 
 static void
+test_new_values_and_existing_rows(void **state)
+{
+	assert_int_equal(state_of(2, ask(2, 0, TABLE, 0, CERT_UPDATE, LOCK_WHOLE)), LOCK_HELD);
+	assert_int_equal(try_lock(1, TABLE, 1, 0), LOCK_REFUSED);
+	assert_int_equal(try_lock(1, TABLE, 1, LOCK_NEW), LOCK_HELD);
+	assert_int_equal(try_lock(1, TABLE, 0, LOCK_NEW | LOCK_WHOLE), LOCK_HELD);
+
+	/* the same key conflicts in any case */
+	assert_int_equal(state_of(2, ask(2, 0, TABLE + 1, 5, CERT_UPDATE, LOCK_NEW)), LOCK_HELD);
+	assert_int_equal(try_lock(1, TABLE + 1, 5, 0), LOCK_REFUSED);
+	assert_int_equal(try_lock(1, TABLE + 1, 0, LOCK_NEW | LOCK_WHOLE), LOCK_REFUSED);
+	assert_int_equal(try_lock(1, TABLE + 1, 0, LOCK_WHOLE), LOCK_HELD);
+}
+
+static void
+test_grant_waits_for_a_batch(void **state)
+{
+	lock_handle h = ask(2, 0, BATCH_TABLE, 1, CERT_NO_KEY_UPDATE, 0);
+
+	assert_int_equal(lock_poll(client[2], h, BATCH_INDEX - 1, now_ms)->state, LOCK_GRANTED);
+	assert_int_equal(lock_poll(client[2], h, BATCH_INDEX, now_ms)->state, LOCK_HELD);
+}
+
+static void
 test_holding_node_does_not_starve_another(void **state)
 {
 	lock_handle first = ask(1, 0, TABLE, 1, CERT_NO_KEY_UPDATE, 0);
@@ -317,6 +345,8 @@ main(void)
 		cmocka_unit_test_setup_teardown(test_more_covers_than_fit, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_idle_cover_is_returned_with_its_locks, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_foreign_key_checks_are_covered_everywhere, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_new_values_and_existing_rows, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_grant_waits_for_a_batch, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_holding_node_does_not_starve_another, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_deposed_leader_renews_no_lease, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_no_lock_on_the_rest_of_a_lease, set_up, tear_down),

@@ -232,7 +232,7 @@ sub sum_is
 	set_value($_, 'max_apply_delay', '1min') for 1, 2;
 }
 
-# What has to wait for its turn does
+# Statements do not make it wait for its turn
 {
 	my $why = 'it has statements other than row changes';
 	my $before = said(2, $why);
@@ -247,7 +247,7 @@ sub sum_is
 	$s = send_large(1, 'COMMIT', 'UPDATE made SET v = v + 1', 'TRUNCATE plain');
 	is($s->received_state(120), '', 'with TRUNCATE');
 	$c->everywhere_is('SELECT (SELECT count(*) FROM made), (SELECT count(*) FROM plain)', "$ROWS|0", 'it is everywhere, too');
-	is(said(2, $why), $before + 1, 'which says that it had to wait');
+	is(said(2, $why), $before, 'and did not have to wait');
 }
 
 # A node that applies none early

@@ -16,8 +16,8 @@ $session->query('CREATE TABLE other (n int)');
 $session->query("CREATE TABLE $_ (id int PRIMARY KEY, v int); INSERT INTO $_ SELECT g, 0 FROM generate_series(0, 33000) g") for 'a', 'b';
 
 # The keys of a DELETE have their largest size once something else has committed.  Two tables
-# have one key each for themselves, and a short one for the kind of access.
-my $FITTING_ROWS = int((1024 * 1024 - 68 - 128 * 1024 - 2 * 9) / 17) - 2;
+# have one key each for themselves, and a short and a long one for the kinds of access.
+my $FITTING_ROWS = int((1024 * 1024 - 68 - 128 * 1024 - 2 * 9) / 17) - 4;
 
 # Locks take the same keys as a DELETE, and NOTIFY is a write without keys.  Returns the SQLSTATE of COMMIT.
 sub commit_beside

@@ -113,14 +113,14 @@ is($two->received_state, '23505', 'and then sees them');
 
 # Too many keys for certification.  The other node writes between the first row and the lock on all.
 $one->query('CREATE TABLE big (id serial PRIMARY KEY); INSERT INTO big SELECT FROM generate_series(1, 33000)');
-for my $case ([ 'DELETE FROM big WHERE id = (SELECT min(id) FROM big)', 'INSERT INTO big VALUES (-1)', 'DELETE FROM big' ],
-	[ 'INSERT INTO keyless VALUES (1)', 'INSERT INTO keyless VALUES (2)', 'INSERT INTO keyless SELECT generate_series(1, 33000)' ])
+for my $case ([ 'DELETE FROM big WHERE id = (SELECT min(id) FROM big)', 'INSERT INTO big VALUES (-1)', 'DELETE FROM big', 'waits' ],
+	[ 'INSERT INTO keyless VALUES (1)', 'INSERT INTO keyless VALUES (2)', 'INSERT INTO keyless SELECT generate_series(1, 33000)', 'passes' ])
 {
-	my ($first, $other, $rest) = @$case;
+	my ($first, $other, $rest, $expected) = @$case;
 	$one->query("BEGIN; $first");
 	$two->query($other);
 	$one->query($rest);
-	ok(start_waiting($observer, $two, $other), "$rest: another node waits");
+	is(start_waiting($observer, $two, $other) ? 'waits' : 'passes', $expected, "$rest: another node $expected");
 	is($one->state('COMMIT') . $two->received_state, '', 'and both commit');
 }
 is($one->query('BEGIN; INSERT INTO big SELECT FROM generate_series(1, 5); SELECT mode FROM mtm.locks WHERE node = 1; ROLLBACK'),

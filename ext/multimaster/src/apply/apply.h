@@ -67,6 +67,4 @@ extern void mtm_trial_keep_processes(void);
 extern void mtm_trial_end_of_lost(bool (*is_lost) (const struct wire_txid *txid, void *arg),
 								  void *arg);
 
-extern int	mtm_large_transaction_workers;
-
 #endif							/* MTM_APPLY_H */

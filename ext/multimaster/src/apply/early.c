@@ -36,7 +36,7 @@
  *	   origin is not connected, gives up and releases its locks, also while it waits
  *	   for one itself.
  * E6. It does nothing but change and lock the rows that the transaction names
- *	   (early_worker.c, W3): what depends on more is left to the turn.
+ *	   (early_worker.c, W3).  The origin sends other transactions to the trial appliers (commit/ship.c).
  *
  * A slot's states:
  *	 FREE -> STARTING		applier: handed to the pool
@@ -61,14 +61,13 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "../commit/commit.h"
 #include "../node/node.h"
 #include "../turn/turn.h"
 #include "apply_private.h"
 #include "apply.h"
 #include "early_private.h"
 #include "parallel_private.h"
-
-int			mtm_large_transaction_workers;
 
 #define FINISH_WAIT_MS	1000	/* a look whether the worker is still there */
 

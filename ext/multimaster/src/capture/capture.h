@@ -171,6 +171,7 @@ typedef struct MtmRelation
 	bool		has_varlena;
 	bool		has_delta;
 	bool		names_objects;	/* some column does */
+	bool		fires_on_apply; /* it has triggers that the other nodes fire */
 	bool		runs_code;		/* writing a row evaluates expressions or users' types */
 	Bitmapset  *expression_attrs;	/* columns in index expressions of variable length */
 	bool		runs_user_code; /* ... or even functions that users have defined */
@@ -314,6 +315,8 @@ extern bool mtm_key_set_written(uint64 hash, uint8 mode);
 /* The same, or as locked */
 extern bool mtm_key_set_has(uint64 hash, uint8 mode);
 extern bool mtm_key_set_is_coarse(uint64 relation_key);
+/* Makes other nodes wait with whatever would conflict with a coarse key from now on */
+extern void mtm_key_set_lock_for_proposal(void);
 /* The key that every two DDL transactions share */
 extern void mtm_key_set_add_ddl(uint64 seen);
 extern bool mtm_key_set_has_ddl(void);

@@ -26,9 +26,11 @@
  * K5. The keys that are proposed fit into one log entry beside its changes.  The
  *	   relations with the most keys become coarse until they do; if the relations'
  *	   own keys are too many, the transaction fails before anything is proposed.
- * K6. A transaction with cluster-wide row locks takes one on all rows of a relation before that
- *	   becomes coarse.  Row keys whose seen is older than this lock are not replaced, or
- *	   the transaction would lose against every write of the table before it.
+ * K6. A transaction with cluster-wide row locks makes other nodes wait for whatever its coarse key
+ *	   would conflict with.  It locks all existing rows, in the strongest mode that it has used, before
+ *	   the relation becomes coarse.  Row keys whose seen is older than this lock are not replaced, or
+ *	   the transaction would lose against every write of the table before it.  New values conflict
+ *	   only from the proposal on, so they are locked just before that.
  * K7. A table's strongest key is followed by its access keys, which let a coarse key pass
  *	   transactions that cannot conflict with it (core/certify/bulk.h).  Earlier releases do not
  *	   send them, so we rely on them only if all nodes were upgraded before our first row.
@@ -63,10 +65,13 @@ typedef struct KeyRelation
 	uint64		key;
 	Oid			relid;
 	bool		coarse;
+	bool		checked_late;	/* BULK_UNLOCKED may be set at any time */
 	uint8		access;			/* K7: set of bulk_access */
 	uint32		n_keys;			/* of rows, in the journal */
 	uint64		lowest_seen;	/* of the keys of its rows that would be replaced */
 	uint64		locked_at;		/* K6: applied index when all rows were locked, or 0 */
+	uint64		removed_at;		/* K7: see struct bulk_use */
+	uint64		whole_seen;
 	uint32		previous;		/* in the same bucket, or NO_ENTRY */
 } KeyRelation;
 
@@ -220,7 +225,7 @@ find_relation(uint64 key, Oid relid)
 	bucket = bucket_in(relation_buckets, max_relations, key);
 	relations[n_relations] = (KeyRelation)
 	{
-		.key = key,.relid = relid,.lowest_seen = MTM_SEEN_AT_PROPOSAL,.previous = *bucket
+		.key = key,.relid = relid,.lowest_seen = MTM_SEEN_AT_PROPOSAL,.whole_seen = MTM_SEEN_AT_PROPOSAL,.previous = *bucket
 	};
 	*bucket = last_relation = n_relations;
 	return n_relations++;
@@ -279,20 +284,51 @@ enter(uint32 relation, uint64 hash, uint8 mode, uint64 seen, bool written)
 	return true;
 }
 
+static bool
+takes_row_locks(const KeyRelation *rel)
+{
+	return mtm_row_claims_count() > 0 && rel->relid >= FirstNormalObjectId;
+}
+
+/* K6.  Returns false if a lock was refused because it would cause a deadlock. */
+static bool
+lock_all_rows(const KeyRelation *rel, bool proposes)
+{
+	const bool	everything = rel->checked_late || (rel->access & (BULK_UNLOCKED | BULK_MIXED)) != 0 ||
+		(proposes && (rel->access & BULK_WHOLE));
+	struct lock_claim claim = {.space = rel->key,.label = rel->relid};
+	bool		locked = true;
+
+	claim.mode = everything || (rel->access & BULK_REMOVES) ? CERT_UPDATE :
+		(rel->access & BULK_CHANGES) ? CERT_NO_KEY_UPDATE : CERT_KEY_SHARE;
+	if (everything || (rel->access & (BULK_CHANGES | BULK_REFERS)))
+		locked = mtm_row_claim_all(claim, proposes);
+	claim.mode = CERT_UPDATE;
+	claim.flags = LOCK_NEW;
+	if (everything || (proposes && (rel->access & BULK_ADDS)))
+		locked &= mtm_row_claim_all(claim, proposes);
+	return locked;
+}
+
+void
+mtm_key_set_lock_for_proposal(void)
+{
+	for (uint32 i = 0; i < n_relations; i++)
+	{
+		if (relations[i].coarse && takes_row_locks(&relations[i]))
+			(void) lock_all_rows(&relations[i], true);
+	}
+}
+
 static void
 make_coarse(uint32 i)
 {
 	KeyRelation *rel = &relations[i];
 
-	if (mtm_row_claims_count() > 0 && rel->relid >= FirstNormalObjectId)
+	if (takes_row_locks(rel) && lock_all_rows(rel, false))
 	{
-		/* it is refused if it would cause a deadlock */
-		if (mtm_row_claim((struct lock_claim) {.space = rel->key,.label = rel->relid,.flags = LOCK_WHOLE}, LockWaitBlock))
-		{
-			rel->locked_at = mtm_turn_applied();
-			rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
-		}
-		mtm_claim_done();
+		rel->locked_at = mtm_turn_applied();
+		rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
 	}
 	(void) enter(i, rel->key, CERT_UPDATE, rel->lowest_seen, false);
 	rel->coarse = true;
@@ -316,7 +352,10 @@ mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 
 	{
 		/* this is more than a substitute for row keys */
 		if (mode > CERT_KEY_SHARE)
+		{
 			rel->access |= BULK_WHOLE;
+			rel->whole_seen = Min(rel->whole_seen, seen);
+		}
 		return enter(i, hash, mode, seen, written);
 	}
 
@@ -353,14 +392,23 @@ mtm_key_set_add(uint64 relation_key, Oid relid, uint64 hash, uint8 mode, uint64 
 void
 mtm_key_set_access(const MtmRelation *rel, unsigned access)
 {
+	KeyRelation *entry;
 	uint32		i;
+	bool		first_removal;
 
 	if (context == NULL)
 		create();
 	i = find_relation(rel->key, rel->relid);
-	if (relations[i].access == 0 && !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
-		access |= BULK_WHOLE;
-	relations[i].access |= access;
+	entry = &relations[i];
+	if ((entry->access & ~BULK_WHOLE) == 0 && !mtm_objects_stay_since(MTM_NARROW_LOCKS_SINCE))
+		access |= BULK_MIXED | (mtm_objects_stay_since(MTM_EXTENDED_SINCE) ? 0 : BULK_WHOLE);
+	first_removal = (access & ~entry->access & BULK_REMOVES) != 0;
+	entry->access |= access;
+	entry->checked_late |= rel->has_checked_late;
+	if (entry->coarse && takes_row_locks(entry))
+		(void) lock_all_rows(entry, false);
+	if (first_removal)
+		entry->removed_at = mtm_turn_applied();
 }
 
 bool
@@ -496,7 +544,7 @@ mtm_writeset_touches(Oid relid)
 Oid
 mtm_writeset_key_relation(uint64 hash)
 {
-	static const uint64 kinds[] = {0, BULK_ADDED, BULK_EXISTING};
+	static const uint64 kinds[] = {0, BULK_ADDED, BULK_EXISTING, BULK_CHANGED, BULK_REMOVED};
 	uint32		i = NO_ENTRY;
 
 	for (int k = 0; context != NULL && i == NO_ENTRY && k < lengthof(kinds); k++)
@@ -540,6 +588,15 @@ keys_bytes(const struct cert_key *keys, unsigned n)
 	return bytes;
 }
 
+/* K7: adds them after the relation's key in keys[0], and returns the total */
+static unsigned
+add_access_keys(struct cert_key *keys, const KeyRelation *rel, unsigned access, uint64 oldest)
+{
+	const struct bulk_use use = {.access = access,.oldest = oldest,.removed = rel->removed_at,.whole = rel->whole_seen};
+
+	return 1 + bulk_access_keys(keys, use, MTM_SEEN_AT_PROPOSAL, keys + 1);
+}
+
 /* Makes the keys that are proposed for a journal entry, and returns their number */
 static unsigned
 keys_of_entry(uint32 i, struct cert_key *keys)
@@ -561,7 +618,7 @@ keys_of_entry(uint32 i, struct cert_key *keys)
 			return 1;
 		oldest = Min(oldest, journal[j].seen);
 	}
-	return 1 + bulk_access_keys(keys, rel->access, oldest, MTM_SEEN_AT_PROPOSAL, keys + 1);
+	return add_access_keys(keys, rel, rel->access, oldest);
 }
 
 /* Returns the number of keys that are not redundant; *bytes is their encoded size */
@@ -594,7 +651,7 @@ largest_first(const void *a, const void *b)
 	return (x < y) - (x > y);
 }
 
-/* K5: replace all keys of a relation by one, until the total is small enough.  BULK_WHOLE also drops its access keys. */
+/* K5: replace all keys of a relation by one, until the total is small enough.  BULK_UNLOCKED also drops its access keys. */
 static void
 coarsen_to_fit(size_t bytes, unsigned access)
 {
@@ -620,8 +677,7 @@ coarsen_to_fit(size_t bytes, unsigned access)
 		size_t		coarse_bytes;
 
 		keys[0] = (struct cert_key) {.hash = rel->key,.seen = u->lowest_seen,.mode = CERT_UPDATE};
-		coarse_bytes = keys_bytes(keys, 1 + bulk_access_keys(keys, rel->access | access, u->lowest_seen,
-															 MTM_SEEN_AT_PROPOSAL, keys + 1));
+		coarse_bytes = keys_bytes(keys, add_access_keys(keys, rel, rel->access | access, u->lowest_seen));
 		if (u->bytes <= coarse_bytes)
 			continue;
 		rel->access |= access;
@@ -642,7 +698,7 @@ mtm_writeset_keys(struct cert_key **keys)
 	for (int pass = 0; pass < 2 && bytes > MAX_KEY_BYTES; pass++)
 	{
 		pfree(*keys);
-		coarsen_to_fit(bytes, pass == 0 ? 0 : BULK_WHOLE);
+		coarsen_to_fit(bytes, pass == 0 ? 0 : BULK_UNLOCKED);
 		n = collect_keys(keys, &bytes);
 	}
 	if (bytes > MAX_KEY_BYTES)

@@ -289,6 +289,7 @@ mtm_lock_list_flush(void)
 
 		if (item->rel != NULL || item->at != NONE)
 			continue;
+		mtm_writeset_note_more_than_rows();
 		mtm_writeset_append_only(&statement);
 		item->at = at;
 		n_waiting--;
@@ -371,6 +372,7 @@ append_table_lock(const MtmRelation *rel)
 	initStringInfo(&change);
 	mtm_ddl_encode(&change, psprintf("LOCK TABLE ONLY %s IN EXCLUSIVE MODE",
 									 quote_qualified_identifier(rel->nspname, rel->relname)));
+	mtm_writeset_note_more_than_rows();
 	mtm_writeset_append(&change);
 	pfree(change.data);
 }

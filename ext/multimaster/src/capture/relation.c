@@ -575,7 +575,7 @@ build(Relation heap, Form_pg_class form)
 			char		enabled = heap->trigdesc->triggers[i].tgenabled;
 
 			if (enabled == TRIGGER_FIRES_ALWAYS || enabled == TRIGGER_FIRES_ON_REPLICA)
-				rel->runs_code = rel->runs_user_code = true;
+				rel->fires_on_apply = rel->runs_code = rel->runs_user_code = true;
 		}
 	}
 	/* an invalidation while we looked things up must not get lost */

@@ -142,6 +142,7 @@ record(const char *search_path, const char *query, const Node *stmt)
 	initStringInfo(&change);
 	encode(&change, search_path, query, settings);
 	MemoryContextSwitchTo(old);
+	mtm_writeset_note_more_than_rows();
 	mtm_writeset_append(&change);
 	MemoryContextDelete(context);
 }

@@ -96,6 +96,8 @@ before_write(Relation relation)
 				refuse_to_merge(rel);
 			mtm_writeset_begin();
 			mtm_on_first_row(relation);
+			if (rel->fires_on_apply)
+				mtm_writeset_note_more_than_rows();
 			/* a reg* value is sent as a name, which DDL can give to another object */
 			if (rel->runs_user_code || rel->names_objects)
 				mtm_keys_use_definitions(rel);

@@ -71,6 +71,7 @@ static bool wrote_local = false;
 static bool extended = false;
 static bool extend_tried = false;
 static bool has_repair = false;
+static bool more_than_rows = false;
 static uint64 first_ddl = NONE; /* place in the stream */
 static uint64 first_trial = NONE;	/* the same; mtm_writeset_note_trial() */
 static uint64 path_at = NONE;	/* place in the stream of the last search_path */
@@ -184,6 +185,18 @@ bool
 mtm_writeset_needs_trial(void)
 {
 	return first_trial != NONE;
+}
+
+void
+mtm_writeset_note_more_than_rows(void)
+{
+	more_than_rows = true;
+}
+
+bool
+mtm_writeset_has_more_than_rows(void)
+{
+	return more_than_rows;
 }
 
 void
@@ -519,6 +532,7 @@ mtm_writeset_reset(void)
 	extended = false;
 	extend_tried = false;
 	has_repair = false;
+	more_than_rows = false;
 	first_ddl = NONE;
 	first_trial = NONE;
 	path_at = NONE;

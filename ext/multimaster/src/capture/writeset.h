@@ -33,6 +33,9 @@ extern bool mtm_writeset_is_empty(void);
 extern bool mtm_writeset_has_ddl(void);
 /* Has it a statement that another node might be unable to carry out? */
 extern bool mtm_writeset_needs_trial(void);
+/* Applying it runs a statement or a trigger, or writes a large object.  A rollback does not take that back. */
+extern void mtm_writeset_note_more_than_rows(void);
+extern bool mtm_writeset_has_more_than_rows(void);
 /* Wrote permanent data that is not replicated: its WAL must be flushed */
 extern bool mtm_writeset_wrote_local(void);
 /* May it contain extended records (wire_bytes.h)? */

@@ -367,6 +367,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	mtm_past_ddl_check(template, n_keys);
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
+	mtm_key_set_lock_for_proposal();
 	mtm_past_ddl_advance(template, n_keys);
 	mtm_recheck_keys(template, n_keys, current.too_old);
 

@@ -41,6 +41,7 @@ typedef enum MtmCommitWait
 } MtmCommitWait;
 
 extern int	mtm_commit_wait;			/* MtmCommitWait */
+extern int	mtm_large_transaction_workers;
 extern int	mtm_large_transaction_wait;	/* ms */
 
 /* ---- steps of hooks.c ---- */
@@ -63,7 +64,7 @@ extern bool mtm_trials_are_on(void);
 /* ---- the backend, in COMMIT ---- */
 
 /* Before the first fragment: answers to this attempt are wanted */
-extern void mtm_trial_begin(const struct wire_txid *txid, uint32 attempt);
+extern void mtm_trial_begin(const struct wire_txid *txid, uint32 attempt, bool optional);
 /*
  * All of it is on its way, in so many fragments.  Returns when every online node has
  * carried it out; false: it is to be sent again.  Errors out if one cannot.

@@ -8,6 +8,10 @@
  * commit/streaming.c has the limits.  Not so in a transaction block: a rollback to a savepoint,
  * DDL or a pause would often follow, and leave the other nodes with dead rows.
  *
+ * A large transaction must be applied before it gets its position in the commit order, or all later
+ * ones would wait for it.  Streaming apply workers handle only rows, and their number is limited.  What
+ * they cannot take is sent to the trial appliers, as DDL is.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -27,7 +31,9 @@
 #include "commit_private.h"
 
 int			mtm_large_transaction_wait;
+int			mtm_large_transaction_workers;
 static bool stream_inserts;
+static uint64 without_worker = 0;	/* number of the last transaction that found none */
 static size_t buffer_size = 0;	/* of transaction_buffer(); 0: there is none */
 
 /* Fragments of one transaction that are on their way to the log at the same time */
@@ -85,7 +91,7 @@ sleep_for_progress(Shipping *shipping, uint64 progress, int patience_ms)
  * FRAGMENT_WINDOW fragments.  false: some of them were lost.
  */
 static bool
-wait_for_window(uint32 next_fragment)
+wait_for_window(uint32 next_fragment, uint32 window)
 {
 	MtmTxnSlot *slot = mtm_my_slot();
 	Shipping	shipping = {0};
@@ -101,7 +107,7 @@ wait_for_window(uint32 next_fragment)
 		SpinLockRelease(&slot->mutex);
 		if (lost)
 			return false;
-		if (next_fragment - decided < FRAGMENT_WINDOW)
+		if (next_fragment - decided < window)
 			return true;
 		mtm_require_writable();
 		if (!sleep_for_progress(&shipping, decided, SHIPPING_STALL_MS))
@@ -197,26 +203,56 @@ bytes_left(void)
 	return mtm_writeset_size() - mtm_writeset_read_so_far();
 }
 
+/* A repair depends on the state of the node at its position in the commit order */
 static bool
-is_tried(void)
+is_applied_early(void)
 {
-	return mtm_writeset_needs_trial() && mtm_trials_are_on();
+	return mtm_writeset_size() > (uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES && mtm_large_transaction_workers > 0 &&
+		!mtm_writeset_has_repair();
+}
+
+static bool
+is_tried(const struct wire_txid *txid)
+{
+	return (mtm_writeset_needs_trial() ||
+			(is_applied_early() && (mtm_writeset_has_more_than_rows() || txid->number == without_worker))) && mtm_trials_are_on();
+}
+
+/* Do earlier transactions occupy all streaming apply workers?  Known once the first fragment is in the log. */
+static bool
+finds_no_worker(void)
+{
+	MtmTxnSlot *slot = mtm_my_slot();
+	int			ahead;
+
+	SpinLockAcquire(&slot->mutex);
+	ahead = slot->n_fragments > 0 ? slot->large_ahead : 0;
+	SpinLockRelease(&slot->mutex);
+	return ahead >= mtm_large_transaction_workers && is_applied_early() && mtm_trials_are_on();
 }
 
 bool
 mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun, uint32 *n_fragments, uint64 *left)
 {
-	bool		trial = is_tried();
+	bool		trial = is_tried(txid);
 
 	if (trial)
-		mtm_trial_begin(txid, attempt);
+		mtm_trial_begin(txid, attempt, !mtm_writeset_needs_trial());
 
 	/* all but the last MTM_FRAGMENT_BYTES go ahead; all, if it is to be tried */
 	while ((*left = bytes_left()) > (trial ? 0 : MTM_FRAGMENT_BYTES))
 	{
+		/* the other nodes start a worker when they get this fragment */
+		const bool	needs_worker = !trial && *n_fragments == MTM_EARLY_FRAGMENTS - 1;
+
 		mtm_throttle_fragment();
-		if (!wait_for_window(*n_fragments))
+		if (!wait_for_window(*n_fragments, needs_worker ? *n_fragments : FRAGMENT_WINDOW))
 			return false;
+		if (needs_worker && finds_no_worker())
+		{
+			without_worker = txid->number;
+			return false;
+		}
 		*begun = true;
 		send_fragment(txid, attempt, (*n_fragments)++, trial, Min(*left, MTM_FRAGMENT_BYTES), false);
 		CHECK_FOR_INTERRUPTS();
@@ -237,8 +273,8 @@ mtm_ship_may_stream(void)
 	/* in a subtransaction an error might be caught, with half a fragment read */
 	return stream_inserts && ActivePortal != NULL &&
 		(ActivePortal->commandTag == CMDTAG_COPY || ActivePortal->commandTag == CMDTAG_INSERT) &&
-		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_turn->flow.closed &&
-		!mtm_throttle_is_active();
+		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_writeset_has_more_than_rows() &&
+		!mtm_turn->flow.closed && !mtm_throttle_is_active();
 }
 
 /* Is what was sent still the beginning of the write set? */
@@ -269,7 +305,7 @@ mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments)
 bool
 mtm_ship_end_stream(uint32 n_fragments)
 {
-	return mtm_streaming_end() && is_sent_so_far(n_fragments) && !is_tried();
+	return mtm_streaming_end() && is_sent_so_far(n_fragments) && !mtm_writeset_needs_trial() && !mtm_writeset_has_more_than_rows();
 }
 
 void
@@ -279,7 +315,7 @@ mtm_ship_init(void)
 							"Sets how long the commit of a large transaction waits for nodes that make no progress in applying it.",
 							"After that it commits anyway, and delays later transactions on those nodes.",
 							&mtm_large_transaction_wait,
-							1500, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
+							10000, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomBoolVariable("multimaster.stream_inserts",
 							 "Sends the rows of a large COPY or INSERT to the other nodes while it runs.",
 							 "This applies only outside transaction blocks.  Other changes are sent at commit.",

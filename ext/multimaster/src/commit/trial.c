@@ -16,6 +16,8 @@
  *	   attempt gets another one.
  * T4. Up to the proposal nothing has happened anywhere, so every error is an ordinary
  *	   one, and the wait can be cancelled.
+ * T5. A transaction that comes this way only for its size (ship.c) needs no consent.  A node that fails, or
+ *	   makes no progress for multimaster.large_transaction_wait, applies it in the commit order instead.
  *
  *-------------------------------------------------------------------------
  */
@@ -55,6 +57,7 @@ typedef struct TrialWait
 	slock_t		mutex;
 	struct wire_txid txid;		/* number 0: no answer is wanted */
 	uint32		attempt;
+	bool		optional;		/* T5 */
 	uint64		done[MTM_MAX_NODES + 1];	/* fragments up to this index */
 	uint32		unknown;		/* bits of nodes that were not there for it */
 	uint32		heard;			/* ... that have answered since the last question */
@@ -139,7 +142,9 @@ mtm_trial_answered(int from, const struct wire_trial *answer)
 				wait->unknown |= node_bit(from);
 				break;
 			case WIRE_TRIAL_ERROR:
-				if (wait->refused_by == 0)
+				if (wait->optional)
+					wait->unknown |= node_bit(from);
+				else if (wait->refused_by == 0)
 				{
 					wait->refused_by = from;
 					wait->sqlstate = answer->sqlstate != 0 ? (int) answer->sqlstate : ERRCODE_INTERNAL_ERROR;
@@ -167,7 +172,7 @@ mtm_trials_are_on(void)
 }
 
 void
-mtm_trial_begin(const struct wire_txid *txid, uint32 attempt)
+mtm_trial_begin(const struct wire_txid *txid, uint32 attempt, bool optional)
 {
 	TrialWait  *wait = &shared->wait[mtm_my_procno];
 
@@ -177,6 +182,7 @@ mtm_trial_begin(const struct wire_txid *txid, uint32 attempt)
 	SpinLockAcquire(&wait->mutex);
 	wait->txid = *txid;
 	wait->attempt = attempt;
+	wait->optional = optional;
 	memset(wait->done, 0, sizeof(wait->done));
 	wait->unknown = 0;
 	wait->heard = 0;
@@ -261,6 +267,16 @@ lacking(const TrialWait *wait, uint32 nodes, uint64 index)
 	return nodes;
 }
 
+static uint64
+total_done(const TrialWait *wait)
+{
+	uint64		total = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		total += wait->done[i];
+	return total;
+}
+
 static void
 ask(uint32 nodes, uint64 index)
 {
@@ -316,6 +332,8 @@ mtm_trial_wait(uint32 n_fragments)
 	TimestampTz asked_at = mtm_steady_time();
 	TimestampTz heard_at = asked_at;
 	TimestampTz began = asked_at;
+	TimestampTz progress_at = asked_at;
+	uint64		progress = 0;
 	bool		told = false;
 
 	for (;;)
@@ -341,9 +359,16 @@ mtm_trial_wait(uint32 n_fragments)
 		if (wait.refused_by != 0)
 			raise_refusal(&wait);
 		now = mtm_steady_time();
+		if (progress != decided + total_done(&wait))
+		{
+			progress = decided + total_done(&wait);
+			progress_at = now;
+		}
 		if (decided == n_fragments)
 		{
 			nodes = lacking(&wait, nodes_to_answer(), index);
+			if (wait.optional)
+				nodes = TimestampDifferenceExceeds(progress_at, now, mtm_large_transaction_wait) ? 0 : nodes & ~wait.unknown;
 			/* T1 */
 			if (nodes == 0 && mtm_shared->node_state == ORDER_NODE_ONLINE)
 			{
@@ -357,14 +382,14 @@ mtm_trial_wait(uint32 n_fragments)
 			}
 			if ((nodes & ~wait.heard) == 0)
 				heard_at = now;
-			else if (TimestampDifferenceExceeds(heard_at, now, SILENCE_MS))
+			else if (!wait.optional && TimestampDifferenceExceeds(heard_at, now, SILENCE_MS))
 				ereport(ERROR,
 						(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 						 errmsg("node %d has not reported whether it can execute this transaction",
 								first_node(nodes & ~wait.heard)),
 						 errdetail("Nothing was changed on any node."),
 						 errhint("The transaction might succeed if retried.")));
-			if (!told && TimestampDifferenceExceeds(began, now, PATIENCE_MS))
+			if (!told && !wait.optional && TimestampDifferenceExceeds(began, now, PATIENCE_MS))
 			{
 				told = true;
 				ereport(NOTICE,

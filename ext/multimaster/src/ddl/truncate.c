@@ -129,6 +129,7 @@ mtm_truncate_finish(MtmDdlScope *scope)
 	if (n > 0)
 	{
 		mtm_encode_truncate(&change, rels, n, stmt->restart_seqs);
+		mtm_writeset_note_more_than_rows();
 		mtm_writeset_append(&change);
 	}
 	pfree(change.data);

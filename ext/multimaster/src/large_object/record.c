@@ -85,6 +85,7 @@ record(MtmLargeObjectOp op, Oid object, bool created, uint64 offset, const char 
 		mtm_encode_large_object(&change, op, object,
 								op == MTM_LARGE_OBJECT_CREATE ? GetUserNameFromId(GetUserId(), false) : "",
 								offset, data, n);
+		mtm_writeset_note_more_than_rows();
 		mtm_writeset_append(&change);
 		offset += n;
 		data += n;

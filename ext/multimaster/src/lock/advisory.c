@@ -107,7 +107,7 @@ claim(ClusterLock *lock, bool wait)
 	MtmClaimResult result;
 
 	Assert(lock->handle == 0);
-	result = mtm_claim(request, &lock->handle);
+	result = mtm_claim(request, 0, &lock->handle);
 	if (result == MTM_CLAIM_NO_ROOM)
 		mtm_claims_raise_no_room();
 	lock->granted = result != MTM_CLAIM_REFUSED;

@@ -172,7 +172,7 @@ explain_ddl_wait(void)
 
 /* Returns false if it was refused */
 static bool
-wait_for_claim(lock_handle handle, struct lock_claim claim)
+wait_for_claim(lock_handle handle, struct lock_claim claim, int patience_ms)
 {
 	TimestampTz now = mtm_steady_time();
 	TimestampTz show_at = TimestampTzPlusMilliseconds(now, MTM_SHOW_WAIT_MS);
@@ -182,11 +182,15 @@ wait_for_claim(lock_handle handle, struct lock_claim claim)
 	TimestampTz deadline = LockTimeout > 0 && !(claim.flags & LOCK_TRY) ?
 		TimestampTzPlusMilliseconds(now, LockTimeout) : DT_NOEND;
 
+	if (patience_ms > 0)
+		deadline = TimestampTzPlusMilliseconds(now, patience_ms);
 	while (claim.state == LOCK_WAITING || claim.state == LOCK_GRANTED)
 	{
 		long		ms = Min(TimestampDifferenceMilliseconds(now, Min(suspect_at, deadline)), CHECK_MS);
 
 		require_online();
+		if (now >= deadline && patience_ms > 0)
+			break;
 		if (now >= deadline)
 			ereport(ERROR,
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
@@ -223,11 +227,11 @@ wait_for_claim(lock_handle handle, struct lock_claim claim)
 }
 
 MtmClaimResult
-mtm_claim(struct lock_claim claim, lock_handle *handle)
+mtm_claim(struct lock_claim claim, int patience_ms, lock_handle *handle)
 {
 	bool		asks;
 
-	Assert(mtm_claims_apply());
+	Assert(mtm_claims_apply() || mtm_am_builder);
 	prepare_session();
 	require_online();
 	mtm_involved = true;
@@ -244,7 +248,7 @@ mtm_claim(struct lock_claim claim, lock_handle *handle)
 	n_claims++;
 
 	asks = claim.state == LOCK_WAITING;
-	if (claim.state != LOCK_HELD && !wait_for_claim(*handle, claim))
+	if (claim.state != LOCK_HELD && !wait_for_claim(*handle, claim, patience_ms))
 		return MTM_CLAIM_REFUSED;
 	return asks ? MTM_CLAIM_GRANTED : MTM_CLAIM_COVERED;
 }
@@ -282,6 +286,13 @@ mtm_claims_raise_no_room(void)
 			(errcode(ERRCODE_OUT_OF_MEMORY),
 			 errmsg("out of shared memory for cluster-wide locks"),
 			 errhint("You might need to increase multimaster.lock_memory.")));
+}
+
+bool
+mtm_claims_are_many(void)
+{
+	/* only a hint, so it needs no lock */
+	return lock_client_is_half_full(mtm_claims.client);
 }
 
 bool

@@ -210,8 +210,11 @@ extern char *mtm_claims_ask_peer(const MtmMemberStatus *member, const char *quer
 /*
  * Waits as for one of PostgreSQL's locks.  The label is the table's OID, if any.  The caller must
  * release *handle whatever the result, also after an error, so it has to outlive the call.
+ * Unless patience_ms is 0, the claim is refused after that time, and lock_timeout does not apply.
  */
-extern MtmClaimResult mtm_claim(struct lock_claim claim, lock_handle *handle);
+extern MtmClaimResult mtm_claim(struct lock_claim claim, int patience_ms, lock_handle *handle);
+/* Is half of multimaster.lock_memory in use? */
+extern bool mtm_claims_are_many(void);
 /* The session no longer waits for the local lock that goes with its last claim */
 extern void mtm_claim_done(void);
 /* Ignores 0, and raises no error */
@@ -257,6 +260,10 @@ mtm_waits_always(void)
 
 /* Until the end of the (sub)transaction.  false: refused, because of the policy or LOCK_OPTIONAL. */
 extern bool mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy);
+/* From this release on, a lock on all rows has a mode, and is for either existing rows or LOCK_NEW values */
+#define MTM_NARROW_LOCKS_SINCE	10700
+/* Takes such a lock.  false: it would cause a deadlock or, just before a first proposal, a long wait. */
+extern bool mtm_row_claim_all(struct lock_claim claim, bool proposes);
 extern int	mtm_row_claims_count(void);
 /* Releases those that were taken since there were so many */
 extern void mtm_row_claims_truncate(int count);
@@ -287,6 +294,8 @@ extern void mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional);
 extern bool mtm_locker_is_overtaken(void);
 /* If not, nobody can pass it any more */
 extern bool mtm_locker_confirm(void);
+/* When that process began to wait for a lock, on any node; 0 if it does not */
+extern TimestampTz mtm_locker_waits_since(PGPROC *proc);
 /* Is that lock kept from this process only by appliers, which will soon release it? */
 extern bool mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode);
 /* The session waits for the builders of these nodes, a bit for each */

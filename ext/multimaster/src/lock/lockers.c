@@ -155,6 +155,16 @@ mtm_locker_of(const PGPROC *proc)
 	return locker;
 }
 
+TimestampTz
+mtm_locker_waits_since(PGPROC *proc)
+{
+	const MtmLocker locker = mtm_locker_of(proc);
+
+	if (proc->waitLock != NULL)
+		return (TimestampTz) pg_atomic_read_u64(&proc->waitStart);
+	return locker.shown.mode != NoLock ? locker.shown_since : 0;
+}
+
 bool
 mtm_lockers_are_active(void)
 {

@@ -16,6 +16,8 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "../../../../core/certify/bulk.h"
+#include "../compat/proc.h"
 #include "claims_private.h"
 
 /* A statement that has asked the leader this often for one table is a bulk statement */
@@ -28,6 +30,9 @@
 #define MAX_PROPOSALS	100
 #define PROPOSE_MS		5000
 
+/* How long a first proposal waits for the lock on all rows.  An idle holder is no reason for a conflict. */
+#define PROPOSAL_LOCK_MS	500
+
 #define NO_MODE			(-1)
 
 static const struct config_enum_entry lock_waits_options[] = {
@@ -38,7 +43,6 @@ static const struct config_enum_entry lock_waits_options[] = {
 
 int			mtm_lock_waits;
 
-/* A table's own key stands for all its rows */
 typedef struct HeldKey
 {
 	uint64		key;
@@ -123,25 +127,45 @@ pop(void)
 		(void) hash_search(held_keys, &top->held->key, HASH_REMOVE, NULL);
 }
 
+/* Under which the lock on all keys of the claim's kind is remembered */
+static uint64
+key_of_all(const struct lock_claim *claim)
+{
+	return (claim->flags & LOCK_NEW) ? claim->space ^ BULK_ADDED : claim->space;
+}
+
+/* Nodes of release 1.6 know only one lock on all rows, which conflicts with everything */
+static bool
+has_narrow_locks(void)
+{
+	static LocalTransactionId checked = InvalidLocalTransactionId;
+	static bool has = false;
+
+	if (!has && checked != mtm_proc_lxid(MyProc))
+	{
+		has = mtm_objects_stay_since(MTM_NARROW_LOCKS_SINCE);
+		checked = mtm_proc_lxid(MyProc);
+	}
+	return has;
+}
+
 static MtmClaimResult
-take(struct lock_claim claim)
+take(struct lock_claim claim, int patience_ms)
 {
 	MtmClaimResult result;
 
 	if (claim.flags & LOCK_WHOLE)
 	{
-		/* as the key that certification uses for too many rows */
-		claim.key = claim.space;
-		claim.mode = CERT_UPDATE;
+		claim.key = key_of_all(&claim);
 		/* a single server would not take this lock, so it must not cause a deadlock */
 		claim.flags |= LOCK_OPTIONAL;
 		if (claim.space == unlockable_space)
 			return MTM_CLAIM_REFUSED;
 	}
-	result = mtm_claim(claim, &push(claim.key, claim.mode)->handle);
+	result = mtm_claim(claim, patience_ms, &push(claim.key, claim.mode)->handle);
 	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
 		pop();
-	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_WHOLE | LOCK_TRY)) == LOCK_WHOLE)
+	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_WHOLE | LOCK_TRY)) == LOCK_WHOLE && patience_ms == 0)
 		unlockable_space = claim.space;
 	return result;
 }
@@ -166,11 +190,28 @@ escalate(struct lock_claim claim)
 	MtmClaimResult result;
 
 	claim.flags |= LOCK_WHOLE;
-	result = take(claim);
+	result = take(claim, 0);
 	/* NOWAIT and SKIP LOCKED must not report a row as locked because another one is */
 	if (result == MTM_CLAIM_NO_ROOM || (result == MTM_CLAIM_REFUSED && (claim.flags & LOCK_TRY)))
 		mtm_claims_raise_no_room();
 	return true;
+}
+
+bool
+mtm_row_claim_all(struct lock_claim claim, bool proposes)
+{
+	MtmClaimResult result;
+
+	if (!has_narrow_locks())
+		claim.flags &= ~LOCK_NEW;
+	if (holds(key_of_all(&claim), claim.mode))
+		return true;
+	claim.flags |= LOCK_WHOLE;
+	result = take(claim, proposes && propose_until == 0 ? PROPOSAL_LOCK_MS : 0);
+	mtm_claim_done();
+	if (result == MTM_CLAIM_NO_ROOM)
+		mtm_claims_raise_no_room();
+	return result != MTM_CLAIM_REFUSED;
 }
 
 bool
@@ -179,7 +220,10 @@ mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
 	uint8	   *requests = &statement.requests[claim.space % COUNTED_TABLES];
 	MtmClaimResult result;
 
-	if ((!(claim.flags & LOCK_WHOLE) && holds(claim.key, claim.mode)) || holds(claim.space, CERT_UPDATE))
+	Assert(!(claim.flags & LOCK_WHOLE));
+	if ((claim.flags & LOCK_NEW) && !has_narrow_locks())
+		claim.flags &= ~LOCK_NEW;
+	if (holds(claim.key, claim.mode) || holds(key_of_all(&claim), claim.mode))
 		return true;
 	if (statement.start != GetCurrentStatementStartTimestamp())
 	{
@@ -195,7 +239,7 @@ mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
 	if (*requests == BULK_REQUESTS)
 		claim.flags |= LOCK_BULK;
 
-	result = take(claim);
+	result = take(claim, 0);
 	if (result == MTM_CLAIM_NO_ROOM)
 		return escalate(claim);
 	if (result == MTM_CLAIM_GRANTED && *requests < BULK_REQUESTS)

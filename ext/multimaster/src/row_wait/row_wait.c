@@ -83,14 +83,23 @@ fetch_row(Operation *op, ItemPointer tid)
 /* ---- keys ---- */
 
 static bool
-lock_key(const Operation *op, uint64 key, LockTupleMode mode, LockWaitPolicy policy)
+claim_key(const Operation *op, uint64 key, LockTupleMode mode, uint8 flags, LockWaitPolicy policy)
 {
 	const MtmRelation *rel = op->rel;
-	struct lock_claim claim = {.space = rel->key,.key = key,.label = rel->relid,.mode = mode};
+	struct lock_claim claim = {.space = rel->key,.key = key,.label = rel->relid,.mode = mode,.flags = flags};
 
+	/* a batch leaves the rest of the memory to other sessions */
+	if (policy == LockWaitBlock && mtm_claims_are_many() && mtm_key_set_is_coarse(rel->key))
+		(void) mtm_row_claim_all(claim, false);
 	if (rel->identity < 0)
 		claim.flags |= LOCK_FRESH;
 	return mtm_row_claim(claim, policy);
+}
+
+static bool
+lock_key(const Operation *op, uint64 key, LockTupleMode mode, LockWaitPolicy policy)
+{
+	return claim_key(op, key, mode, 0, policy);
 }
 
 /* As far as possible, a key that all versions of the row have in common */
@@ -115,7 +124,7 @@ key_of_row(const MtmRelation *rel, TupleTableSlot *row)
 
 /* The unique values of a row, except for those that "other" has too */
 static void
-lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other)
+lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other, uint8 flags)
 {
 	for (int i = 0; i < op->rel->n_unique; i++)
 	{
@@ -126,24 +135,28 @@ lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other)
 			(other != NULL && !mtm_columns_differ(op->rel, unique->attrs, row, other)))
 			continue;
 		if (mtm_unique_hash(op->rel, unique, row, &key))
-			(void) lock_key(op, key, LockTupleNoKeyExclusive, LockWaitBlock);
+			(void) claim_key(op, key, LockTupleNoKeyExclusive, flags, LockWaitBlock);
 	}
 }
 
 /*
  * The updater of a row does not lock the values that it leaves unchanged, but it may yet change them or delete the row.
- * It would then need their claims, so this wait comes before ours.  The identity's claim is the row's own.
+ * It would then need their claims, so this wait comes before ours.  The identity's claim is the row's own, but as a
+ * new value it would pass a batch that has locked all existing rows.
  */
 static void
 wait_for_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old)
 {
+	/* a bulk load cannot afford to search the index twice */
+	const bool	skips_identity = op->fresh_identity || mtm_key_set_is_coarse(op->rel->key);
+
 	for (int i = 0; i < op->rel->n_unique; i++)
 	{
 		const MtmUniqueKey *unique = &op->rel->unique[i];
 		const int	n_claims = mtm_row_claims_count();
 		TupleTableSlot *found;
 
-		if (unique->exclusion || unique->checked_late || i == op->rel->identity ||
+		if (unique->exclusion || unique->checked_late || (skips_identity && i == op->rel->identity) ||
 			(old != NULL && !mtm_columns_differ(op->rel, unique->attrs, row, old)))
 			continue;
 		found = MakeSingleTupleTableSlot(op->rel->desc, &TTSOpsBufferHeapTuple);
@@ -171,11 +184,11 @@ mode_of_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *new)
 
 /* ---- inserts ---- */
 
-/* Conflicts only with a lock on all rows, whose transaction would conflict with ours in certification */
+/* Conflicts only with a lock on all new values, whose transaction would conflict with ours in certification */
 static void
 lock_any_row(const Operation *op)
 {
-	(void) lock_key(op, op->rel->key + 1, LockTupleKeyShare, LockWaitBlock);
+	(void) claim_key(op, op->rel->key + 1, LockTupleKeyShare, LOCK_NEW, LockWaitBlock);
 }
 
 /* Is it a generated number that this session has just drawn? */
@@ -208,7 +221,7 @@ lock_new_rows(Relation relation, TupleTableSlot **slots, int n)
 	for (int i = 0; i < n; i++)
 	{
 		wait_for_duplicates(&op, slots[i], NULL);
-		lock_values(&op, slots[i], NULL);
+		lock_values(&op, slots[i], NULL, LOCK_NEW);
 	}
 	mtm_claim_done();
 	end(&op);
@@ -310,11 +323,11 @@ lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
 	{
 		(void) lock_fetched_row(op, new != NULL ? mode_of_update(op->rel, op->row, new) : LockTupleExclusive, LockWaitBlock);
 		with_row = mtm_row_claims_count();
-		lock_values(op, op->row, new);
+		lock_values(op, op->row, new, 0);
 		if (new != NULL)
 		{
 			wait_for_duplicates(op, new, op->row);
-			lock_values(op, new, op->row);
+			lock_values(op, new, op->row, LOCK_NEW);
 		}
 	}
 	end(op);
