@@ -74,17 +74,17 @@ $s->send('VACUUM FULL t');
 ok(is_at_work(2), 'node 2 is at work');
 is($c->query(1, $small), 't', 'node 1 is done');
 is($c->query(3, $big), 't', 'node 3 waits for its turn');
-$c->query($_, "INSERT INTO t VALUES (10000 + $_, 'from node $_')") for 1, 3;
-$c->sync(1, 3);
-is($c->query($_, 'SELECT count(*) FROM t WHERE id > 10000'), '2', "the order goes on on node $_") for 1, 3;
-my $two = $c->session(2);
-$two->send('INSERT INTO other VALUES (2)');
-ok($two->is_busy(1.5), 'what was ordered before is applied first, on node 2');
+my @waiting = map { $c->session($_) } 1, 3;
+$_->send("INSERT INTO t VALUES (10000 + $_->{node}, 'waited')") for @waiting;
+$c->wait_until_waits($_, "wait_event_type = 'Lock'") for @waiting;
+is($c->query($_, 'SELECT count(*) FROM t'), '100', "node $_ reads the table while its writers wait") for 1, 3;
+is(($c->try(2, 'INSERT INTO other VALUES (2)'))[1], '', 'node 2 goes on committing');
 is($c->query(2, q{SELECT state FROM mtm.builds WHERE what = 'statement'}), 'running', 'mtm.builds of node 2 shows it');
 $gate->query('SELECT pg_advisory_unlock(65)');
-is(($two->receive)[1], '', 'it commits when node 2 is done');
+is(($_->receive)[1], '', 'a writer commits when node 2 is done') for @waiting;
 ok(is_at_work(3), 'node 3 is at work');
-is($c->query(2, 'SELECT count(*) FROM t WHERE id > 10000'), '2', 'node 2 has caught up before');
+$c->sync;
+is($c->query(2, 'SELECT count(*) FROM t WHERE id > 10000'), '2', 'node 2 has their rows');
 $gate3->query('SELECT pg_advisory_unlock(65)');
 is(($s->receive)[1], '', 'VACUUM FULL');
 $c->everywhere_is($small, 't', 'all nodes have done it');
@@ -112,15 +112,33 @@ diag("$busy of 6 writers were still writing after VACUUM FULL");
 my $holder = $c->session(2);
 $holder->query('BEGIN');
 $holder->query("INSERT INTO t VALUES (30002, 'open')");
-$s->send('VACUUM FULL t');
+my $on_two = $c->session(2);
+$on_two->send('VACUUM FULL t');
 ok(poll_until(30, sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock' AND NOT granted}) > 0 }),
 	'node 2 waits for a transaction that has written to the table');
 $c->query(1, "INSERT INTO t VALUES (30001, 'meanwhile')");
 $c->query(2, "SELECT mtm.wait_for(" . $c->query(1, 'SELECT mtm.applied_index()') . ", '20 s')");
 is($holder->state('SELECT count(*) FROM t WHERE id = 30001'), '', 'the applier passes by');
 is($holder->state('COMMIT'), '', 'the transaction commits');
-is(($s->receive)[1], '', 'then VACUUM FULL goes on');
+is(($on_two->receive)[1], '', 'then VACUUM FULL goes on');
 $c->everywhere_is('SELECT count(*) FROM t WHERE id IN (30001, 30002)', '2', 'both are there');
+
+# --- SKIP_LOCKED and lock_timeout see the writers of other nodes
+
+$holder->query("BEGIN; INSERT INTO t VALUES (30003, 'open')");
+like(told(1, 'VACUUM (FULL, SKIP_LOCKED) t'), qr/WARNING:  skipping vacuum of "t" --- lock not available/, 'a busy table is skipped');
+is($c->session(1)->state("SET lock_timeout = '200ms'; REINDEX TABLE t"), '55P03', 'or the wait for it times out');
+is($holder->state('COMMIT'), '', 'the writer is not disturbed');
+
+# --- a node that takes no clients keeps nobody waiting
+
+$gate->query('SELECT pg_advisory_lock(65)');
+$on_two->send("SELECT mtm.set_service('out'); SET multimaster.maintenance = local; VACUUM FULL t; SELECT mtm.set_service('active')");
+ok(is_at_work(2), 'node 2 is at work, out of service');
+is($s->state("INSERT INTO t VALUES (30004, 'meanwhile')"), '', 'the table is written on node 1');
+$gate->query('SELECT pg_advisory_unlock(65)');
+is($on_two->received_state, '', 'node 2 is done');
+ok($c->wait_online(60), 'and catches up');
 
 # --- which index CLUSTER uses is the same everywhere
 

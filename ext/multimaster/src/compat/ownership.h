@@ -9,6 +9,7 @@
 #ifndef MTM_COMPAT_OWNERSHIP_H
 #define MTM_COMPAT_OWNERSHIP_H
 
+#include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_database.h"
 #include "catalog/pg_namespace.h"
@@ -46,6 +47,15 @@
 #define MTM_ACL_LOCK	(ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE | ACL_MAINTAIN)
 #else
 #define MTM_ACL_LOCK	(ACL_UPDATE | ACL_DELETE | ACL_TRUNCATE)
+#endif
+
+/* PostgreSQL 17 added pg_maintain, and event triggers on REINDEX together with a fixed search_path */
+#if PG_VERSION_NUM >= 170000
+#define mtm_may_maintain_all(role)	has_privs_of_role((role), ROLE_PG_MAINTAIN)
+#define mtm_restrict_maintenance_path()	RestrictSearchPath()
+#else
+#define mtm_may_maintain_all(role)	false
+#define mtm_restrict_maintenance_path()	((void) 0)
 #endif
 
 /* VACUUM, CLUSTER, REINDEX of a table, or of an index */

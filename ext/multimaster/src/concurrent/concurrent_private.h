@@ -105,6 +105,8 @@ typedef struct MtmPart
 	LOCKMODE	mode;
 	Oid			index;			/* CLUSTER: by this one */
 	bool		optional;		/* what has gone meanwhile is left out */
+	bool		skip_locked;
+	Oid			authorized;		/* REINDEX of many: the table, if the user could not name it */
 	Node	   *stmt;
 	const char *verbose_name;	/* REINDEX of many, VERBOSE */
 } MtmPart;

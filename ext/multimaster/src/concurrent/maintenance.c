@@ -5,13 +5,12 @@
  *		have no place in the order, but they keep a table from everybody for long.
  *
  * The session that gives the statement carries it out on its own node, as on one
- * server; then the builder of one node after the other does (in_turn.c).  The
- * applier of a node that is at work waits when it comes to the table that is
- * worked on, and nothing after that becomes visible there; the others go on.
+ * server; then the builder of one node after the other does (in_turn.c).
  *
  * M1. Of all nodes at most one is at work.
- * M2. A table is locked through the fence (lock/applier_lock.c), so that whoever has it works
- *	   to the end, and whoever waits for it holds up nobody but local newcomers.
+ * M2. While a node works on a table, no other node changes it or locks its rows.  The applier
+ *	   would have to wait for such a change, and with it all later commits.  That is accepted only
+ *	   for system catalogs, and on a node that takes no clients (lock/applier_lock.c).
  * M3. The index that CLUSTER uses next time is part of the table's definition: it
  *	   is marked in a transaction that is ordered, once the session has succeeded with
  *	   the table.  The other nodes go by the mark.
@@ -24,6 +23,7 @@
 #include "access/xact.h"
 #include "catalog/index.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "commands/cluster.h"
 #include "miscadmin.h"
@@ -35,10 +35,14 @@
 #include "utils/syscache.h"
 
 #include "../capture/capture.h"
+#include "../compat/ownership.h"
 #include "../lock/lock.h"
 #include "../node/node.h"
+#include "../table_lock/table_lock.h"
 #include "../turn/turn.h"
 #include "concurrent_private.h"
+
+#define TABLE_LOCKS_SINCE	10600
 
 int			mtm_maintenance_on;
 
@@ -171,19 +175,69 @@ is_gone(const MtmPart *part)
 		 (get_rel_name(part->index) == NULL || !get_index_isclustered(part->index)));
 }
 
+/* M2 */
+static bool
+locks_all_nodes(const MtmPart *part)
+{
+	return part->table >= FirstNormalObjectId && !mtm_shared->eventual && mtm_serves() && !mtm_shared->cut_off &&
+		mtm_service() == MTM_SERVICE_ACTIVE && get_rel_relkind(part->table) == RELKIND_RELATION &&
+		mtm_table_is_shared(part->table) && mtm_objects_stay_since(TABLE_LOCKS_SINCE);
+}
+
+/* The applier also needs the table to lock a row.  On one server, the lock on the index keeps those queries out. */
+static LOCKMODE
+mode_on_all_nodes(const MtmPart *part)
+{
+	return Max(part->mode, ExclusiveLock);
+}
+
+/* As VACUUM does, only for a table that was named */
+static void
+report_skipped(const MtmPart *part)
+{
+	const RangeVar *name = linitial_node(VacuumRelation, castNode(VacuumStmt, part->stmt)->rels)->relation;
+
+	if (name != NULL)
+		ereport(WARNING,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("skipping vacuum of \"%s\" --- lock not available", name->relname)));
+}
+
+/* The owner of a schema or database may reindex all its tables, but not by name */
+static void
+reindex_authorized(Maintenance *m, const MtmPart *part)
+{
+	ReindexStmt *stmt = castNode(ReindexStmt, part->stmt);
+	MtmOwnRights saved = {.guc_level = NewGUCNestLevel()};
+
+	GetUserIdAndSecContext(&saved.user, &saved.sec_context);
+	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, saved.sec_context | SECURITY_RESTRICTED_OPERATION);
+	mtm_restrict_maintenance_path();
+	/* PostgreSQL runs the index expressions as the table's owner */
+	if (RangeVarGetRelid(stmt->relation, ShareLock, true) == part->authorized)
+		m->run(part->stmt, m->arg);
+	mtm_own_rights_end(&saved);
+}
+
 static void
 do_part(Maintenance *m, const MtmPart *part)
 {
 	bool		marks = !mtm_am_builder && IsA(m->stmt, ClusterStmt) && ((ClusterStmt *) m->stmt)->indexname != NULL;
+	const bool	everywhere = locks_all_nodes(part);
+	const bool	here = !everywhere && OidIsValid(part->table) && !part->skip_locked;
 
-	if (OidIsValid(part->table))
+	if (here)
 		mtm_applier_lock(part->table, part->mode);
-	if (!is_gone(part))
+	if (everywhere && !mtm_table_lock_for_maintenance(part->table, mode_on_all_nodes(part), part->skip_locked) && part->skip_locked)
+		report_skipped(part);
+	else if (!is_gone(part))
 	{
 		if (!IsA(part->stmt, VacuumStmt))
 			PushActiveSnapshot(GetTransactionSnapshot());
 		if (marks)
 			cluster_without_mark(m, part);
+		else if (OidIsValid(part->authorized))
+			reindex_authorized(m, part);
 		else
 			m->run(part->stmt, m->arg);
 		if (part->verbose_name != NULL)
@@ -191,7 +245,9 @@ do_part(Maintenance *m, const MtmPart *part)
 					(errmsg("table \"%s\" was reindexed", part->verbose_name)));
 	}
 	next_transaction(m);
-	if (OidIsValid(part->table))
+	if (everywhere)
+		mtm_table_unlock_for_maintenance();
+	if (here)
 		mtm_applier_unlock(part->table, part->mode);
 	if (marks)
 	{
@@ -278,7 +334,11 @@ static void
 only_here(Maintenance *m, bool tell)
 {
 	char	   *text = tell ? mtm_parts_text(m->stmt) : NULL;
+	List	   *parts = IsA(m->stmt, VacuumStmt) ? NIL : mtm_parts(m->stmt);
 
+	/* PostgreSQL refuses a statement on several tables here */
+	if (list_length(parts) == 1 && locks_all_nodes(linitial(parts)))
+		mtm_table_lock(((MtmPart *) linitial(parts))->table, mode_on_all_nodes(linitial(parts)), false);
 	m->run(m->stmt, m->arg);
 	if (text != NULL)
 		ereport(NOTICE,

@@ -130,7 +130,8 @@ vacuum_part(const VacuumStmt *stmt, RangeVar *name, Oid relid, List *columns)
 	one->is_vacuumcmd = true;
 	one->rels = list_make1(makeVacuumRelation(name, relid, columns));
 	part = new_part(relid, AccessExclusiveLock, (Node *) one);
-	if (!may_vacuum(relid) || has_option(stmt->options, "skip_locked"))
+	part->skip_locked = has_option(stmt->options, "skip_locked");
+	if (!may_vacuum(relid))
 		part->table = InvalidOid;
 	return part;
 }
@@ -368,7 +369,10 @@ reindex_many(const ReindexStmt *stmt)
 	List	   *parts = NIL;
 	ListCell   *lc;
 	Oid			nsp = InvalidOid;
+	bool		moves = false;
 
+	foreach(lc, stmt->params)
+		moves |= strcmp(lfirst_node(DefElem, lc)->defname, "tablespace") == 0;
 	if (stmt->kind == REINDEX_OBJECT_SCHEMA)
 	{
 		nsp = get_namespace_oid(stmt->name, true);
@@ -377,8 +381,8 @@ reindex_many(const ReindexStmt *stmt)
 	}
 	else if (stmt->name != NULL && get_database_oid(stmt->name, true) != MyDatabaseId)
 		return NIL;
-	/* PostgreSQL's rules of what is skipped, in all their length, are not ours to tell */
-	if (!superuser() || has_option(stmt->params, "tablespace"))
+	if (!(OidIsValid(nsp) ? mtm_owns_schema(nsp, GetUserId()) : mtm_owns_database(MyDatabaseId, GetUserId())) &&
+		!mtm_may_maintain_all(GetUserId()))
 		return NIL;
 	foreach(lc, all_relations(false))
 	{
@@ -388,7 +392,14 @@ reindex_many(const ReindexStmt *stmt)
 		if ((OidIsValid(nsp) && get_rel_namespace(relid) != nsp) || !has_indexes(relid) ||
 			(stmt->kind == REINDEX_OBJECT_SYSTEM && !IsCatalogRelationOid(relid)))
 			continue;
+		/* which tables may be moved is left to PostgreSQL */
+		if (moves && (relid < FirstNormalObjectId || !mtm_may_maintain(relid, GetUserId())))
+			return NIL;
+		if (IsSharedRelation(relid) && !mtm_may_maintain(relid, GetUserId()))
+			continue;
 		part = reindex_part(stmt, REINDEX_OBJECT_TABLE, relid);
+		if (!superuser() && !moves)
+			part->authorized = relid;
 		part->optional = true;
 		if (has_option(stmt->params, "verbose"))
 			part->verbose_name = psprintf("%s.%s", get_namespace_name(get_rel_namespace(relid)),

@@ -428,7 +428,7 @@ mtm_builder_lock_wait(PG_FUNCTION_ARGS)
 {
 	int			procno = shared != NULL ? shared->procno : MTM_NO_PROC;
 	PGPROC	   *proc = procno != MTM_NO_PROC ? &ProcGlobal->allProcs[procno] : NULL;
-	TimestampTz since = proc != NULL && proc->waitLock != NULL ? (TimestampTz) pg_atomic_read_u64(&proc->waitStart) : 0;
+	TimestampTz since = proc != NULL ? mtm_locker_waits_since(proc) : 0;
 
 	PG_RETURN_INT64(since != 0 ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0);
 }

@@ -33,6 +33,7 @@ typedef struct TableLock
 	LOCKTAG		tag;
 	LOCKMODE	mode;
 	bool		confirmed;
+	bool		maintenance;
 } TableLock;
 
 static List *stack = NIL;
@@ -60,12 +61,16 @@ mtm_table_lock_here(const MtmTableRequest *request, bool for_session)
 
 /* ---- all nodes ---- */
 
-static void
-raise_busy(const MtmTableRequest *request)
+/* Maintenance skips a busy table */
+static bool
+refuse_busy(const MtmTableRequest *request)
 {
-	ereport(ERROR,
-			(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-			 errmsg("could not obtain lock on relation \"%s\"", request->name)));
+	if (!request->maintenance)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("could not obtain lock on relation \"%s\"", request->name)));
+	mtm_table_unlock_for_maintenance();
+	return false;
 }
 
 static void
@@ -162,10 +167,10 @@ is_held(Oid relid, LOCKMODE mode)
 static TableLock *
 push(const MtmTableRequest *request)
 {
-	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
 	TableLock  *lock = palloc(sizeof(*lock));
 
-	*lock = (TableLock) {request->tag, request->mode, false};
+	*lock = (TableLock) {request->tag, request->mode, false, request->maintenance};
 	stack = lappend(stack, lock);
 	MemoryContextSwitchTo(old);
 	mtm_locker_set_holder(true);
@@ -179,23 +184,21 @@ await_applied(const MtmTableRequest *request, uint64 index)
 		mtm_table_request_check(request);
 }
 
-/* Returns false if it has to be repeated, which makes the proxies' locks provisional again */
-static bool
+/* Returns 0, MTM_PROXY_BUSY or MTM_PROXY_AGAIN.  A repetition makes the proxies' locks provisional again. */
+static int64
 lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 {
 	const char *const names[] = {schema, request->name};
 	char	   *query = psprintf("SELECT mtm.proxy_lock(%d, %d, %d, $1, $2, %d, %s, " UINT64_FORMAT ", %d)",
-								 mtm_my_id(), mtm_my_procno, list_length(stack) - 1, request->mode,
+								 mtm_my_id(), mtm_my_procno, list_length(stack) - 1, request->maintenance ? ExclusiveLock : request->mode,
 								 request->nowait ? "true" : "false", mtm_turn_applied(), DeadlockTimeout);
 	int64		answer = mtm_proxies_ask(request, query, lengthof(names), names);
 
 	pfree(query);
-	if (answer == MTM_PROXY_BUSY)
-		raise_busy(request);
 	if (answer == MTM_PROXY_DEADLOCK)
 		raise_deadlock(request);
 	if (answer < 0)
-		return false;
+		return answer;
 	await_applied(request, answer);
 	while (mtm_locker_is_overtaken())
 	{
@@ -205,50 +208,80 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 
 	answer = mtm_proxies_ask(request, "SELECT mtm.proxy_confirm()", 0, NULL);
 	if (answer < 0)
-		return false;
+		return answer;
 	await_applied(request, answer);
-	return mtm_locker_confirm();
+	return mtm_locker_confirm() ? 0 : MTM_PROXY_AGAIN;
 }
 
-void
-mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
+static bool
+lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 {
-	MtmTableRequest request = {.mode = mode,.nowait = nowait,.deadline = DT_NOEND};
+	MtmTableRequest request = {.mode = mode,.nowait = nowait,.maintenance = maintenance,.deadline = DT_NOEND};
 	TableLock  *lock;
 	char	   *schema;
+	int64		answer;
 
 	SET_LOCKTAG_RELATION(request.tag, MyDatabaseId, relid);
 	if (mode < ShareUpdateExclusiveLock || relid < FirstNormalObjectId || is_held(relid, mode) || is_new(&request.tag) ||
 		!look_up(&request, &schema))
-		return;
+		return false;
 
 	if (stack == NIL)
 		mtm_proxies_prepare(request);
 	mtm_locker_request(relid, mode, !mtm_lock_held_by_me(&request.tag, mode));
 	/* the table's own key would stand for all its rows */
 	if ((!claim(~mtm_relation_key(schema, request.name), relid, mode == ShareLock ? CERT_SHARE : CERT_UPDATE, nowait) && nowait) ||
-		!mtm_table_lock_here(&request, false))
-		raise_busy(&request);
+		!mtm_table_lock_here(&request, maintenance))
+		return refuse_busy(&request);
 	AcceptInvalidationMessages();
 	if (!look_up(&request, &schema))
 	{
-		(void) LockRelease(&request.tag, mode, false);
+		(void) LockRelease(&request.tag, mode, maintenance);
 		mtm_locker_reset();
-		return;
+		return false;
 	}
 
 	lock = push(&request);
 	mtm_proxies_connect(&request);
 	if (LockTimeout > 0)
 		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
-	while (!lock_on_other_nodes(&request, schema))
+	while ((answer = lock_on_other_nodes(&request, schema)) != 0)
 	{
+		if (answer == MTM_PROXY_BUSY)
+			return refuse_busy(&request);
 		mtm_table_request_check(&request);
 		(void) mtm_nap(MTM_PROXY_POLL_MS);
 		mtm_proxies_connect(&request);
 	}
 	lock->confirmed = true;
 	AcceptInvalidationMessages();
+	return true;
+}
+
+void
+mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
+{
+	(void) lock_everywhere(relid, mode, nowait, false);
+}
+
+bool
+mtm_table_lock_for_maintenance(Oid relid, LOCKMODE mode, bool nowait)
+{
+	Assert(stack == NIL && mode >= ExclusiveLock);
+	return lock_everywhere(relid, mode, nowait, true);
+}
+
+void
+mtm_table_unlock_for_maintenance(void)
+{
+	if (stack != NIL)
+	{
+		const TableLock *lock = linitial(stack);
+
+		Assert(lock->maintenance);
+		(void) LockRelease(&lock->tag, lock->mode, true);
+	}
+	mtm_table_locks_released(false);
 }
 
 bool
@@ -294,7 +327,7 @@ mtm_table_locks_describe(void)
 void
 mtm_table_locks_released(bool top_level)
 {
-	int			keep = top_level ? 0 : list_length(stack);
+	int			keep = list_length(stack);
 
 	/* a proxy's request outlasts its transactions */
 	if (!mtm_am_lock_proxy)
@@ -303,7 +336,7 @@ mtm_table_locks_released(bool top_level)
 	{
 		const TableLock *lock = list_nth(stack, keep - 1);
 
-		if (lock->confirmed && mtm_lock_held_by_me(&lock->tag, lock->mode))
+		if (lock->confirmed && (lock->maintenance || !top_level) && mtm_lock_held_by_me(&lock->tag, lock->mode))
 			break;
 	}
 	/* a request may have failed after it had connected */
@@ -311,7 +344,11 @@ mtm_table_locks_released(bool top_level)
 		mtm_proxies_disconnect();
 	if (keep == list_length(stack))
 		return;
-	stack = list_truncate(stack, keep);
+	while (list_length(stack) > keep)
+	{
+		pfree(llast(stack));
+		stack = list_delete_last(stack);
+	}
 	mtm_locker_set_holder(keep > 0);
 	mtm_proxies_release(keep);
 }

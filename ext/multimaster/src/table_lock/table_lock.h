@@ -10,7 +10,7 @@
 
 #include "../lock/lock.h"
 
-/* The first three require mtm_waits_always().  Their locks last until the end of the (sub)transaction. */
+/* The first three require mtm_claims_apply().  Their locks last until the end of the (sub)transaction. */
 
 /* Does nothing for a weak mode, or a relation that other nodes cannot be using */
 extern void mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait);
@@ -20,6 +20,16 @@ extern bool mtm_table_locks_any(void);
 extern void mtm_table_lock_for_ddl(Node *stmt);
 /* Waits for the DDL transactions of other nodes that have this key.  false: one of them is waiting for this one. */
 extern bool mtm_table_lock_definitions(uint64 key, bool exclusive);
+
+/*
+ * Locks the table on this node, and only against changes and row locks on the others.  This lasts across commits, until it is
+ * unlocked or a transaction aborts.  Returns false if the table is gone, or busy despite nowait.
+ */
+extern bool mtm_table_lock_for_maintenance(Oid relid, LOCKMODE mode, bool nowait);
+extern void mtm_table_unlock_for_maintenance(void);
+
+/* False for a table whose rows are not replicated */
+extern bool mtm_table_is_shared(Oid relid);
 
 /* Consensus worker.  The second is called when nothing else keeps the node from going online. */
 extern void mtm_rejoin_tick(uint64 now_ms);

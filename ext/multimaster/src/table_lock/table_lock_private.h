@@ -22,6 +22,7 @@ typedef struct MtmTableRequest
 	LOCKTAG		tag;
 	LOCKMODE	mode;
 	bool		nowait;
+	bool		maintenance;	/* see mtm_table_lock_for_maintenance() */
 	const char *name;
 	TimestampTz deadline;		/* by lock_timeout */
 } MtmTableRequest;
@@ -48,8 +49,7 @@ extern int64 mtm_proxies_ask(const MtmTableRequest *request, const char *query, 
 /* Releases all but the first locks.  Raises no error. */
 extern void mtm_proxies_release(int keep);
 
-/* lock_statement.c: false for a table whose rows are not replicated */
-extern bool mtm_table_is_shared(Oid relid);
+/* lock_statement.c */
 /* The direct ones; NIL if the table has been dropped */
 extern List *mtm_table_children(Oid relid);
 
