@@ -17,7 +17,7 @@ TABLES = """
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
         JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 JOIN pg_type t ON t.oid = atttypid
     WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p'
-        AND nspname !~ '^(pg_.*|information_schema|mtm|bdr)$'
+        AND nspname !~ '^(pg_.*|information_schema|mtm|bdr|bystander)$'
     GROUP BY c.oid"""
 
 NOT_IN_DUMP = """
@@ -40,7 +40,7 @@ INEXACT_CONSTANT = re.compile(r"'::(seg|tsquery)\b")
 
 
 def read_definitions(server):
-    dump = run_program(pg_program("pg_dump"), "--schema-only", "-N", "mtm", "-N", "bdr", server.conninfo,
+    dump = run_program(pg_program("pg_dump"), "--schema-only", "-N", "mtm", "-N", "bdr", "-N", "bystander", server.conninfo,
                        env=os.environ | {"PGOPTIONS": server.admin.options}).stdout
     noise = re.compile(r"$|--|\\|.* EXTENSION (IF NOT EXISTS )?(multimaster|bdr) ")
     return [line for line in dump.splitlines() if not noise.match(line)] + [

@@ -21,6 +21,7 @@ PLANTED = [
     ("a result differs", [Step("local", 2, INSERT), Step("sql", 3, ("TABLE receipt",))]),
     ("undocumented refusal", [Step("local", 2, INSERT), Step("sql", 3, INSERT)]),
     ("an acknowledged commit is lost", [Step("sql", 2, INSERT, {"client": "1"}), Step("local", 3, ("TRUNCATE receipt",))]),
+    ("the bystander is disturbed", [Step("local", 1, ("DROP TABLE bystander.t2",))]),
     ("rows differ between nodes", [Step("local", 1, ("SELECT mtm.make_table_local('receipt')",)), Step("sql", 3, INSERT)]),
     ("definitions differ between nodes",
      [Step("local", 3, ("SET allow_system_table_mods = on",

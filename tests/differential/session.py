@@ -95,11 +95,13 @@ class Session:
     def value(self, query):
         return self.rows(query)[0][0]
 
-    def run(self, statements):
+    def run(self, statements, before_commit=None):
         """Runs statements up to the first error, then resets the transaction, role, settings and temporary tables."""
         outcome = Outcome()
         try:
             for statement in statements:
+                if before_commit and statement.startswith("COMMIT"):
+                    before_commit()
                 tag, rows = self.execute(statement)
                 outcome.results.append((tag, sorted(rows, key=repr)))
         except SqlError as error:

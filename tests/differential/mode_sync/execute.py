@@ -25,6 +25,7 @@ from history import Failure
 from servers import wait_until
 from session import CONNECTION_LOST
 
+from .bystander import Bystander
 from .refusals import documented_refusal
 
 RETRYABLE = ("40001", "57P03")
@@ -44,7 +45,7 @@ RECEIPT = re.compile(r"INSERT INTO app.receipt VALUES \((\d+)\)")
 
 
 def create(cluster):
-    cluster.create("--set=multimaster.heartbeat_recv_timeout=3s")
+    cluster.create("--set=multimaster.heartbeat_recv_timeout=10s")
 
 
 def reset(cluster):
@@ -115,13 +116,16 @@ class Execution:
         self.sessions = {}      # by client and node
         self.receipts = {}      # whether the client was told that the transaction committed
         self.effective = []     # the steps that were started and not rolled back
+        self.bystander = Bystander(cluster)
         self.lock = threading.Lock()
 
     def close(self):
-        for session in (self.stock_session, *self.sessions.values()):
+        for session in (self.stock_session, *self.sessions.values(), *self.bystander.sessions.values()):
             session.close()
 
     def run(self, steps):
+        self.bystander.create_tables()
+        settle(self.cluster)
         for concurrent, group in itertools.groupby(steps, lambda step: "client" in step.options):
             if concurrent:
                 self.run_concurrently(list(group))
@@ -133,6 +137,8 @@ class Execution:
         start_all(self.cluster)
         compare(self.cluster.running(), self.stock)
         self.check_receipts()
+        self.bystander.commit()
+        self.counts["commits of the bystander"] += sum(self.bystander.commits.values())
         self.cluster.verify()
 
     def perform(self, step):
@@ -144,9 +150,11 @@ class Execution:
             # Such a build waits for nodes that are down.
             if any(re.match(r"(CREATE UNIQUE|REINDEX) .*CONCURRENTLY", line) for line in step.sql):
                 start_all(self.cluster)
-            (self.run_predicted if self.stock else self.run_unpredicted)(step)
+            with self.bystander.running():
+                (self.run_predicted if self.stock else self.run_unpredicted)(step)
         elif step.action == "local":
-            self.trace(f"-- {self.session(step).run(step.sql).error or 'ok'}")
+            with self.bystander.running():
+                self.trace(f"-- {self.session(step).run(step.sql).error or 'ok'}")
         elif step.action in ("stop", "kill"):
             self.take_down(step)
         elif step.action == "start":
@@ -167,6 +175,7 @@ class Execution:
             return
         if session := self.sessions.get((None, step.node)):
             session.close()
+        self.bystander.sessions[step.node].close()
         self.cluster.stop(step.node, kill=step.action == "kill")
         self.counts["times a node was down"] += 1
         # The others are still online before they notice.  A commit proves that they have a leader.
@@ -176,7 +185,7 @@ class Execution:
     def run_predicted(self, step):
         """The cluster goes first, because the stock server must skip a step that the cluster refuses."""
         atomic = not any(re.search("CONCURRENTLY|PREPARED", line) for line in step.sql)
-        actual = self.session(step).run(step.sql)
+        actual = self.session(step).run(step.sql, before_commit=self.bystander.commit)
         for retry in range(MAX_RETRIES):
             if not (atomic and actual.error and actual.error.sqlstate in RETRYABLE):
                 break
