@@ -239,6 +239,7 @@ record_row(StringInfo change, const MtmRelation *rel, TupleTableSlot *row, const
 static void
 record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int n)
 {
+	const bool	merges = mtm_shared->eventual;
 	MemoryContext old;
 	int			settings;
 	MemoryContext context = begin_record(&old, rel, &settings);
@@ -251,7 +252,7 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 		TupleTableSlot *stored = fetch_stored(relation, rel, slots[i]);
 
 		resetStringInfo(&change);
-		if (mtm_shared->eventual)
+		if (merges)
 		{
 			mtm_on_row_change(relation, NULL, slots[i], false);
 			mtm_columns_record_insert(&change, relation, slots[i]);
@@ -262,7 +263,7 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 		mtm_writeset_append(&change);
 	}
 	restore_settings(&settings);
-	for (int i = 0; i < n && !mtm_shared->eventual; i++)
+	for (int i = 0; i < n && !merges; i++)
 		mtm_keys_insert(rel, slots[i]);
 	end_record(context, old, settings);
 }

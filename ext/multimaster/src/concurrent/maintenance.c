@@ -179,7 +179,7 @@ is_gone(const MtmPart *part)
 static bool
 locks_all_nodes(const MtmPart *part)
 {
-	return part->table >= FirstNormalObjectId && !mtm_shared->eventual && mtm_serves() && !mtm_shared->cut_off &&
+	return part->table >= FirstNormalObjectId && mtm_serves() && !mtm_shared->cut_off &&
 		mtm_service() == MTM_SERVICE_ACTIVE && get_rel_relkind(part->table) == RELKIND_RELATION &&
 		mtm_table_is_shared(part->table) && mtm_objects_stay_since(TABLE_LOCKS_SINCE);
 }

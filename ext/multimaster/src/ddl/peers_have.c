@@ -40,7 +40,7 @@ check_node(const MtmMemberStatus *member, const Need *need)
 	char	   *value = NULL;
 	MtmRemote  *conn = NULL;
 
-	if (!need->wait || mtm_shared->eventual || mtm_member_is_online(member))
+	if (!need->wait || mtm_member_is_online(member))
 		conn = mtm_remote_connect_member(member->id, &error);
 	if (conn != NULL && need->wait)
 		(void) mtm_remote_query(conn, "SELECT mtm.wait_for($1::int8, '5 s')", 1, applied, &error);

@@ -479,6 +479,7 @@ process(MtmUtility *call)
 	const ClassRules *rule;
 	bool		own = own_statement;
 	bool		collects;
+	bool		may_overlap = false;
 	uint64		mark = mtm_writeset_size();
 
 	own_statement = false;
@@ -520,6 +521,8 @@ process(MtmUtility *call)
 	scope.spares_code = mtm_statement_spares_code(stmt);
 	if (mtm_shared->eventual)
 		scope.class = class_in_eventual(scope.class, stmt);
+	else
+		may_overlap = rules[scope.class].defines;
 	/* the lock would block the merge, which the rest of a DDL transaction waits for */
 	if (IsA(stmt, LockStmt) && mtm_agree_is_confined())
 		mtm_confine_statement(stmt);
@@ -533,7 +536,7 @@ process(MtmUtility *call)
 	if (rule->defines)
 		mtm_writeset_note_trial();
 	/* in an asynchronous cluster there is never another one */
-	if (rule->defines && !mtm_shared->eventual)
+	if (may_overlap)
 		mtm_overlap_begin(&scope.overlap, call);
 
 	scope.fills_view = mtm_materialized_fills(stmt);

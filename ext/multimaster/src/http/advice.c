@@ -46,7 +46,7 @@ absent(const HttpMember *m, char **remedy)
 	}
 	if (strstr(m->cause.error, MTM_COPIED_PHRASE) != NULL)
 	{
-		*remedy = mtm_shared->eventual ? "Remove it with mtm.part_node(), and join a new node." : "Run on its host: mtm node rebuild";
+		*remedy = if_lost(m);
 		return "The server at its address " MTM_COPIED_PHRASE ", which cannot rejoin.";
 	}
 	switch (m->cause.fault)

@@ -152,7 +152,7 @@ doom_detail(void)
 {
 	static char detail[160];
 
-	if (mtm_shared->eventual)
+	if (doom_index == 0)
 		return _("Replicated changes or DDL needed a lock that this transaction held.");
 	snprintf(detail, sizeof(detail), _("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held."),
 			 (unsigned long long) doom_index, doom_origin);

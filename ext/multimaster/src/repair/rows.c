@@ -101,6 +101,7 @@ mtm_repair_rows(PG_FUNCTION_ARGS)
 {
 	MtmRepairBatch batch;
 	bool		scan = PG_GETARG_BOOL(3);
+	bool		has_writers = true;
 	uint64		seen = 0;
 
 	mtm_verify_check_caller();
@@ -114,6 +115,7 @@ mtm_repair_rows(PG_FUNCTION_ARGS)
 	{
 		mtm_agree_begin();
 		mtm_journal_enter();
+		has_writers = false;
 	}
 	if (!mtm_writeset_extend())
 		ereport(ERROR,
@@ -122,8 +124,7 @@ mtm_repair_rows(PG_FUNCTION_ARGS)
 	(void) GetTopTransactionId();
 
 	mtm_repair_batch_begin(&batch, PG_GETARG_OID(0), AccessShareLock, PG_GETARG_JSONB_P(1), PG_GETARG_JSONB_P(2));
-	/* an asynchronous cluster has no concurrent writers at this point */
-	if (!mtm_shared->eventual)
+	if (has_writers)
 	{
 		if (RelationGetRelid(batch.rel) == LargeObjectRelationId)
 			mtm_repair_pages_begin(&batch);

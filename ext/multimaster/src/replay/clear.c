@@ -286,7 +286,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	{
 		info->pid = proc->pid;
 		info->lxid = lxid;
-		info->index = mtm_apply_position.index;
+		info->index = mtm_am_merging ? 0 : mtm_apply_position.index;
 		info->origin = mtm_apply_position.txid.origin;
 		info->relid = mtm_apply_position.relid;
 		info->terminated_at = 0;

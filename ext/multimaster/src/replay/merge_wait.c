@@ -82,7 +82,7 @@ mtm_merge_wait_report(long waited_ms)
 	static long logged_ms = 0;
 	char	   *sentence;
 
-	Assert(mtm_shared->eventual && mtm_my_procno == mtm_shared->applier_procno);
+	Assert(mtm_my_procno == mtm_shared->applier_procno);
 	/* merge/exchange.c resets it */
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->member[mtm_my_id()].lag_us = waited_ms * INT64CONST(1000);

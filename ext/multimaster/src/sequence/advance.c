@@ -37,6 +37,8 @@
 #include "../turn/turn.h"
 #include "sequence_private.h"
 
+#define ADVANCE_SINCE	10700
+
 PG_FUNCTION_INFO_V1(mtm_apply_advance);
 PG_FUNCTION_INFO_V1(mtm_sequence_is_before);
 
@@ -154,11 +156,8 @@ is_forward(Relation rel, const MtmAdvance *advance)
 	/* V2, whatever other sessions have drawn since */
 	if (follows_draw && seq->last.lxid == mtm_proc_lxid(MyProc))
 		return true;
-	if (!mtm_shared->eventual)
-	{
-		mtm_require_writable();
+	if (!advance->page_only)
 		mtm_wait_strong();
-	}
 	if (reaches_shown(advance))
 		return true;
 	if (!mtm_position_of(advance->relid, &granted))
@@ -175,20 +174,24 @@ is_forward(Relation rel, const MtmAdvance *advance)
 	return reaches_last_holder(advance, &granted);
 }
 
-bool
-mtm_advance_is_possible(Oid relid, int64 value, bool called)
+/* If it returns true, the sequence stays locked */
+static bool
+begin_advance(MtmAdvance *advance, Oid relid, int64 value, bool called, bool page_only)
 {
 	Relation	rel;
-	MtmAdvance	advance;
 	bool		possible;
 
 	/* the other nodes run an extension's script themselves */
-	if (creating_extension || (!mtm_shared->eventual && !mtm_objects_stay_since(10700)))
+	if (creating_extension)
 		return false;
+	mtm_require_writable();
 	rel = relation_open(relid, RowExclusiveLock);
-	advance = mtm_advance_to(relid, value, called);
+	*advance = mtm_advance_to(relid, value, called);
+	advance->page_only = page_only;
 	possible = RelationIsPermanent(rel) && !mtm_sequence_is_own(rel) &&
-		value >= advance.def.min && value <= advance.def.max && is_forward(rel, &advance);
+		value >= advance->def.min && value <= advance->def.max && is_forward(rel, advance);
+	if (possible)
+		LockRelationOid(relid, AccessShareLock);
 
 	/* otherwise a stronger lock follows, and upgrading to it could deadlock */
 	relation_close(rel, possible ? NoLock : RowExclusiveLock);
@@ -213,25 +216,38 @@ wait_for_nodes(Oid relid, uint64 index)
 				 errdetail("A node that lags can return earlier values until it has caught up.")));
 }
 
+static bool
+move_page(const MtmAdvance *advance)
+{
+	MtmSessionSequence *seq = mtm_session_sequence(advance->relid);
+
+	Assert(seq->gated);
+	if (!mtm_block_advance(advance, true))
+		return false;
+	mtm_session_note_value(seq, advance->value, advance->called);
+	return true;
+}
+
 bool
 mtm_advance(Oid relid, int64 value, bool called)
 {
-	MtmSessionSequence *seq = mtm_session_sequence(relid);
-	MtmAdvance	advance = mtm_advance_to(relid, value, called);
-	uint64		index = 0;
+	MtmAdvance	advance;
+	uint64		index;
 
-	Assert(seq->gated);
-	LockRelationOid(relid, AccessShareLock);
-	if (mtm_shared->eventual)
-		mtm_require_writable();
-	else
-		index = mtm_request_advance(&advance);
-	if (!mtm_block_advance(&advance, true))
+	if (!mtm_objects_stay_since(ADVANCE_SINCE) || !begin_advance(&advance, relid, value, called, false))
 		return false;
-	mtm_session_note_value(seq, value, called);
-	if (index != 0)
-		wait_for_nodes(relid, index);
+	index = mtm_request_advance(&advance);
+	(void) move_page(&advance);
+	wait_for_nodes(relid, index);
 	return true;
+}
+
+bool
+mtm_advance_locally(Oid relid, int64 value, bool called)
+{
+	MtmAdvance	advance;
+
+	return begin_advance(&advance, relid, value, called, true) && move_page(&advance);
 }
 
 void

@@ -394,9 +394,10 @@ newest_version(const MtmSessionSequence *seq)
 {
 	MtmPosition pos;
 
-	if (mtm_shared->eventual)
-		check_stripes_will_do(seq, 0);
-	return mtm_position_of(seq->relid, &pos) ? pos.version : -1;
+	if (mtm_position_of(seq->relid, &pos))
+		return pos.version;
+	/* without a position no block is known to be the last, and an asynchronous cluster refuses a new one */
+	return mtm_monotonic_sequences ? mtm_block_version(seq->relid, seq->file) + 1 : -1;
 }
 
 static int64
@@ -640,8 +641,7 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 	passed = !advance->discard && mtm_position_precedes(&advance->target, &page, &advance->def);
 	movable = locked && block->ahead == 0;	/* B2 */
 
-	/* there, the page is the only record of the position */
-	if (mtm_shared->eventual && !passed && !movable)
+	if (advance->page_only && !passed && !movable)
 	{
 		LWLockRelease(lock_of(relid));
 		return false;
@@ -650,7 +650,7 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 	if (!passed)
 	{
 		page = advance->target;
-		if (!movable || advance->discard || mtm_shared->eventual || !shorten(block, advance))
+		if (!movable || advance->discard || advance->page_only || !shorten(block, advance))
 		{
 			discard(block);
 			block->size = 0;

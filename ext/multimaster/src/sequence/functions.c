@@ -299,6 +299,15 @@ mtm_sequence_reset(Oid relid, int64 value, bool called)
 		mtm_altered_restarted(relid);
 }
 
+static bool
+advance_and_record(Oid relid, int64 value, bool called)
+{
+	if (!mtm_advance_locally(relid, value, called))
+		return false;
+	record_setval(relid, value, called);
+	return true;
+}
+
 static Datum
 set_and_replicate(Oid relid, int64 value, bool called)
 {
@@ -313,10 +322,8 @@ set_and_replicate(Oid relid, int64 value, bool called)
 								   BoolGetDatum(called));
 
 	mtm_agree_before_write(relid);
-	if (!mtm_advance_is_possible(relid, value, called) || !mtm_advance(relid, value, called))
+	if (!(mtm_shared->eventual ? advance_and_record : mtm_advance) (relid, value, called))
 		mtm_sequence_reset(relid, value, called);
-	else if (mtm_shared->eventual)
-		record_setval(relid, value, called);
 	/* for the next row or iteration */
 	mtm_sequence_expect_setval();
 	PG_RETURN_INT64(value);
@@ -364,6 +371,7 @@ mtm_apply_setval(PG_FUNCTION_ARGS)
 		LockRelationOid(PG_GETARG_OID(0), RowExclusiveLock);
 		LockRelationOid(PG_GETARG_OID(0), AccessShareLock);
 		advance = mtm_advance_to(PG_GETARG_OID(0), PG_GETARG_INT64(1), PG_GETARG_BOOL(2));
+		advance.page_only = true;
 		if (mtm_block_advance(&advance, true))
 			PG_RETURN_VOID();
 		LockRelationOid(PG_GETARG_OID(0), ShareRowExclusiveLock);

@@ -62,6 +62,7 @@ typedef struct MtmAdvance
 	bool		called;
 	MtmPosition target;			/* what follows them */
 	bool		discard;		/* give up all blocks, which may be from the previous cycle */
+	bool		page_only;		/* the page is the only record of the position */
 } MtmAdvance;
 
 /* Values first, first + increment, ... that are one node's */
@@ -236,10 +237,10 @@ extern void mtm_sequence_reset(Oid relid, int64 value, bool called);
 
 /* ---- advance.c ---- */
 extern MtmAdvance mtm_advance_to(Oid relid, int64 value, bool called);
-/* Can this setval() be done by mtm_advance()?  If so, the sequence stays locked. */
-extern bool mtm_advance_is_possible(Oid relid, int64 value, bool called);
-/* Fails as mtm_block_advance() does.  In an asynchronous cluster, it affects only this node. */
+/* Does this setval() on all nodes of a synchronous cluster.  false: it needs mtm_sequence_reset(). */
 extern bool mtm_advance(Oid relid, int64 value, bool called);
+/* The same on one node of an asynchronous cluster */
+extern bool mtm_advance_locally(Oid relid, int64 value, bool called);
 /* In the granting process: adds it to the write set */
 extern void mtm_advance_record(const MtmAdvance *advance, const char *nspname, const char *relname);
 
