@@ -125,6 +125,19 @@ for my $ahead (9, 40)
 	is(scalar(uniq @values), scalar @values, "reserved ranges of $ahead more values overlap nothing");
 }
 
+for my $idiom ("setval('s', nextval('s'), false)", "setval('s', greatest(3, nextval('s')) - 1)")
+{
+	fresh();
+	on(2, 'BEGIN');
+	my @values = map { draw($_, 5) } 1, 2;
+	$c->sync;
+	on(1, "SELECT $idiom") for 1, 2;
+	$c->sync;
+	is($s{2}->state('COMMIT'), '', "$idiom does not disturb other users");
+	push @values, map { draw($_, 200) } 3, 2, 1;
+	is(scalar(uniq @values), scalar @values, 'and repeats none of their values');
+}
+
 my @clients = map { $c->session($_) } ($c->nodes) x 2;
 for my $cache (1, 5)
 {

@@ -11,6 +11,8 @@
  * V2. A value that may have been computed from a result of nextval() counts as forward, even
  *	   if other nodes have later blocks.  On a single server, that result was the latest.
  * V3. An applier of a synchronous cluster waits for no lock on the sequence.
+ * V4. setval(s, nextval(s), false) is the usual way to never go back, so it counts as forward too.  As the one
+ *	   exception to V1, the value that it gives back is used again if this node has drawn no later one.
  *
  *-------------------------------------------------------------------------
  */
@@ -144,6 +146,16 @@ reaches_last_holder(const MtmAdvance *advance, const MtmPosition *granted)
 	return reached;
 }
 
+/* V4 */
+static bool
+gives_back(const MtmAdvance *advance)
+{
+	const MtmSessionSequence *seq = mtm_session_find(advance->relid);
+
+	return seq != NULL && seq->file == advance->file && seq->last.lxid == mtm_proc_lxid(MyProc) && seq->last.drawn &&
+		advance->def.cache == 1 && !advance->def.cycle && !advance->target.exhausted && advance->target.next == seq->last.value;
+}
+
 static bool
 is_forward(Relation rel, const MtmAdvance *advance)
 {
@@ -188,8 +200,9 @@ begin_advance(MtmAdvance *advance, Oid relid, int64 value, bool called, bool pag
 	rel = relation_open(relid, RowExclusiveLock);
 	*advance = mtm_advance_to(relid, value, called);
 	advance->page_only = page_only;
+	advance->gives_back = gives_back(advance);
 	possible = RelationIsPermanent(rel) && !mtm_sequence_is_own(rel) &&
-		value >= advance->def.min && value <= advance->def.max && is_forward(rel, advance);
+		value >= advance->def.min && value <= advance->def.max && (advance->gives_back || is_forward(rel, advance));
 	if (possible)
 		LockRelationOid(relid, AccessShareLock);
 
@@ -224,7 +237,7 @@ move_page(const MtmAdvance *advance)
 	Assert(seq->gated);
 	if (!mtm_block_advance(advance, true))
 		return false;
-	mtm_session_note_value(seq, advance->value, advance->called);
+	mtm_session_note_value(seq, advance->value, advance->called, false);
 	return true;
 }
 

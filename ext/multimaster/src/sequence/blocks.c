@@ -626,6 +626,7 @@ bool
 mtm_block_advance(const MtmAdvance *advance, bool locked)
 {
 	const Oid	relid = advance->relid;
+	const MtmPosition after_target = mtm_position_after(advance->target.next, true, &advance->def);
 	MtmPosition page = advance->target;
 	MtmBlock	none = {.version = -1};
 	MtmBlock   *block;
@@ -661,6 +662,13 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 			block->was_set = true;
 			block->set_to = page;
 		}
+	}
+	else if (movable && advance->gives_back && block->version >= 0 && !mtm_position_precedes(&after_target, &page, &advance->def))
+	{
+		mtm_sequence_set_page(relid, advance->value, advance->called);
+		pg_atomic_fetch_add_u64(&block->left, 1);
+		block->was_set = true;
+		block->set_to = advance->target;
 	}
 	else if (movable && !mtm_am_applier)
 	{

@@ -63,6 +63,7 @@ typedef struct MtmAdvance
 	MtmPosition target;			/* what follows them */
 	bool		discard;		/* give up all blocks, which may be from the previous cycle */
 	bool		page_only;		/* the page is the only record of the position */
+	bool		gives_back;		/* advance.c, V4 */
 } MtmAdvance;
 
 /* Values first, first + increment, ... that are one node's */
@@ -141,6 +142,7 @@ typedef struct MtmSessionSequence
 		TransactionId xmax;		/* of the snapshot at that time */
 		int64		value;
 		bool		called;
+		bool		drawn;		/* by nextval() */
 	}			last;
 } MtmSessionSequence;
 
@@ -148,7 +150,7 @@ typedef struct MtmSessionSequence
 extern MtmSessionSequence *mtm_session_sequence(Oid relid);
 /* Takes no lock, so the result may be outdated.  NULL if the session has not used the sequence. */
 extern const MtmSessionSequence *mtm_session_find(Oid relid);
-extern void mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called);
+extern void mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called, bool drawn);
 extern void mtm_session_end_transaction(void);
 extern void mtm_session_recheck(void);	/* look everything up anew */
 extern void mtm_session_drop_cached(Oid relid); /* InvalidOid: all */

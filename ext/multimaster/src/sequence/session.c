@@ -241,12 +241,13 @@ mtm_session_find(Oid relid)
 }
 
 void
-mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called)
+mtm_session_note_value(MtmSessionSequence *seq, int64 value, bool called, bool drawn)
 {
 	seq->last.lxid = seq->lxid;
 	seq->last.xmax = ActiveSnapshotSet() ? GetActiveSnapshot()->xmax : InvalidTransactionId;
 	seq->last.value = value;
 	seq->last.called = called;
+	seq->last.drawn = drawn;
 }
 
 HeapTuple
