@@ -161,6 +161,7 @@ $c->query(1, "$GATE; INSERT INTO news VALUES (1)");
 my $lagging = $c->session(2, setup => ["SET multimaster.read_timeout = '500ms'"]);
 is($lagging->state($_), '', "on a node that lags: $_") for
 	'SELECT 1',
+	'BEGIN READ ONLY \; SELECT max(age(datfrozenxid)) FROM pg_database \; COMMIT',
 	'SELECT pg_is_in_recovery(), version()',
 	'SELECT state, count(*), max(extract(epoch FROM now() - xact_start))::int FROM pg_stat_activity GROUP BY 1',
 	'WITH w AS (SELECT * FROM pg_locks WHERE NOT granted) SELECT relname, pg_blocking_pids(pid) FROM w JOIN pg_class c ON c.oid = relation',

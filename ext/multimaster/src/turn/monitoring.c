@@ -34,7 +34,7 @@
 /* The beginnings of the names of views and functions that describe the server */
 static const char *const server_names[] = {
 	"inet_server_", "pg_backend_", "pg_blocking_pids",
-	"pg_cancel_backend", "pg_control_", "pg_current_wal_", "pg_database_size", "pg_indexes_size", "pg_is_", "pg_last_", "pg_locks",
+	"pg_cancel_backend", "pg_control_", "pg_current_wal_", "pg_database", "pg_indexes_size", "pg_is_", "pg_last_", "pg_locks",
 	"pg_ls_", "pg_postmaster_start_time", "pg_relation_size", "pg_reload_conf", "pg_replication_slots", "pg_settings", "pg_stat_",
 	"pg_statio_", "pg_table_size", "pg_tablespace_size", "pg_terminate_backend", "pg_total_relation_size", NULL
 };
@@ -152,6 +152,8 @@ is_monitoring_statement(Node *stmt)
 
 	if (IsA(stmt, VariableSetStmt) || IsA(stmt, VariableShowStmt))
 		return true;
+	if (IsA(stmt, TransactionStmt))
+		return ((TransactionStmt *) stmt)->gid == NULL;
 	/* a query of the catalogs alone may be a migration tool's, which must see the latest DDL */
 	return IsA(stmt, SelectStmt) && !needs_fresh_data(stmt, &walk) && (walk.server || !walk.catalogs);
 }
