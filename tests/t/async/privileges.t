@@ -59,6 +59,13 @@ for my $sql (
 unlike(as_watcher("SELECT * FROM pg_stats WHERE schemaname = 'mtm'"), qr/secret|^error/, 'nor in the statistics');
 is(as_watcher('SELECT conflict_type, relname, local_row IS NULL FROM mtm.conflict_history'), 'insert_exists|part|t', 'it sees the conflict');
 
+# pg_read_all_data may select from all our tables, but is subject to row security
+$s->query('CREATE ROLE reader IN ROLE pg_read_all_data; ALTER TABLE pay.wages ENABLE ROW LEVEL SECURITY; ALTER TABLE pay.part ENABLE ROW LEVEL SECURITY');
+$s->query("BEGIN; UPDATE pay.wages SET amount = 'secret-3'; COMMIT; SET bytea_output = escape");
+my $all = $s->query("SELECT string_agg('TABLE mtm.' || tablename, ';') FROM pg_tables WHERE schemaname = 'mtm'");
+unlike($s->query("SET ROLE reader; TABLE pay.wages; $all; RESET ROLE"), qr/secret/, 'none of our tables bypasses row security');
+$s->query('ALTER TABLE pay.wages DISABLE ROW LEVEL SECURITY; DROP ROLE reader');
+
 my $readable = '';
 for my $change (
 	'GRANT SELECT ON pay.wages TO watcher', 'GRANT USAGE ON SCHEMA pay TO watcher',

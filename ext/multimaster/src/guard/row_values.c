@@ -42,7 +42,7 @@ typedef struct MaskedTable
 	int			n_columns;
 	int			columns[2];		/* those with values */
 	const char *placeholder;	/* for a column of type text; otherwise it becomes null */
-	Oid			(*user_table) (HeapTupleHeader row);
+	Oid			(*user_table) (HeapTupleHeader row);	/* NULL: for superusers only */
 } MaskedTable;
 
 typedef struct Masking
@@ -75,6 +75,15 @@ table_of_build(HeapTupleHeader row)
 static const MaskedTable masked_tables[] = {
 	{"conflict_history", 2, {8, 9}, NULL, table_of_conflict},
 	{"builds", 1, {8}, "<insufficient privilege>", table_of_build},
+	/* pg_read_all_data can select from these too, although it is subject to row security */
+	{"discarded_rows", 1, {5}, NULL, table_of_conflict},
+	{"deleted_rows", 1, {3}},
+	{"delta_shares", 1, {4}},
+	{"journal1", 1, {7}},
+	{"journal2", 1, {7}},
+	{"journal3", 1, {7}},
+	{"row_images", 1, {13}},
+	{"statement_parts", 1, {3}},
 };
 
 static const MaskedTable *
@@ -128,7 +137,7 @@ mtm_hide_values(PG_FUNCTION_ARGS)
 		return PG_GETARG_DATUM(0);
 	tuple.t_data = mtm_datum_row(PG_GETARG_DATUM(0));
 	tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
-	if (may_read_all(table->user_table(tuple.t_data)))
+	if (table->user_table != NULL && may_read_all(table->user_table(tuple.t_data)))
 		return PG_GETARG_DATUM(0);
 
 	desc = lookup_rowtype_tupdesc(type, -1);

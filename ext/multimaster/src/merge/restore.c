@@ -226,6 +226,12 @@ mtm_restore_row(PG_FUNCTION_ARGS)
 						DatumGetCString(DirectFunctionCall1(uuid_out, PG_GETARG_DATUM(0)))),
 				 errhint("Each node has its own history.  Use the node on which you found the id.")));
 	saved = SPI_getbinval(entry->vals[0], entry->tupdesc, 4, &isnull);
+	/* guard/row_values.c has hidden it */
+	if (isnull)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied to read the discarded row of table \"%s\"", SPI_getvalue(entry->vals[0], entry->tupdesc, 2)),
+				 errhint("Use a role that may read all rows and columns of that table.")));
 
 	row = begin_row(SPI_getvalue(entry->vals[0], entry->tupdesc, 1), SPI_getvalue(entry->vals[0], entry->tupdesc, 2));
 	read_changes(row, PG_GETARG_DATUM(1));
