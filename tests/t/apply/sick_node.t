@@ -124,17 +124,20 @@ sub no_connections
 	return is($admin->received_state, '', "$level, no free connection: DDL");
 }
 
-# The applier of each node in turn waits for the rebuild
+# Writers do not wait for a rebuild on a drained node, so its applier has to
 sub own_maintenance
 {
+	$c->query(3, "SELECT mtm.set_service('out')");
 	hold(3);
 	$admin->send('REINDEX TABLE slow');
 	poll_until(60, sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or timed_out('no rebuild');
 	slow_row();
-	is_left_behind('maintenance');
+	ok(poll_until(30, sub { $c->status_of(3) eq 'catchup' }), 'a drained node is left behind during maintenance');
 	release(3);
 	is($admin->received_state, '', 'REINDEX ends');
-	return is($c->status_of(3), 'online', 'and the node is back in time for the next statement');
+	is($c->status_of(3), 'online', 'and the node is back in time for the next statement');
+	$c->query(3, "SELECT mtm.set_service('active')");
+	return returns('maintenance');
 }
 
 sub own_table_lock
