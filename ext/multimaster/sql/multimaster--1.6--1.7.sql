@@ -11,20 +11,15 @@ AS 'MODULE_PATHNAME', 'mtm_apply_advance' LANGUAGE C VOLATILE STRICT;
 CREATE FUNCTION mtm.sequence_is_before(seq_schema name, seq_name name, value int8, is_called bool, version int8) RETURNS bool
 AS 'MODULE_PATHNAME', 'mtm_sequence_is_before' LANGUAGE C VOLATILE STRICT;
 
--- The same rule as for pg_sequences.last_value
-ALTER TABLE mtm.sequence_positions ENABLE ROW LEVEL SECURITY;
-CREATE POLICY readable_sequences ON mtm.sequence_positions FOR SELECT USING (pg_catalog.has_sequence_privilege(
-	(SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-	 WHERE n.nspname = seq_schema AND c.relname = seq_name AND c.relkind = 'S'), 'SELECT, USAGE'));
-
 -- ---- row values are shown only to roles that may read the table ----
 
 CREATE FUNCTION mtm.hide_values(anyelement)
 RETURNS anyelement
 AS 'MODULE_PATHNAME', 'mtm_hide_values' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION mtm.hide_values IS 'a row of mtm.conflict_history or mtm.builds, as the current user may see it';
+COMMENT ON FUNCTION mtm.hide_values IS 'a row of a table of this extension, as the current user may see it';
 GRANT EXECUTE ON FUNCTION mtm.hide_values TO PUBLIC;
 
 -- Keeps the values out of pg_stats, and invalidates the plans that would still show them
 ALTER TABLE mtm.conflict_history ALTER remote_row SET STATISTICS 0, ALTER local_row SET STATISTICS 0;
 ALTER TABLE mtm.builds ALTER error SET STATISTICS 0;
+ALTER TABLE mtm.sequence_positions ALTER next_value SET STATISTICS 0;

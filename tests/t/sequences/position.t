@@ -77,10 +77,10 @@ $standby->destroy;
 
 like(($c->try(3, 'SET ROLE guest; TABLE s'))[1], qr/^42501/, 'reading a sequence needs a privilege');
 like(($c->try(3, "SET ROLE guest; SELECT mtm.sequence_is_before('public', 's', 1, true, 0)"))[1], qr/^42501/, 'so does probing it');
-my $positions = 'SET ROLE guest; SELECT seq_name FROM mtm.sequence_positions';
-is($c->query(3, $positions), '', 'its position is hidden');
+my $positions = "SET ROLE guest; SELECT next_value IS NULL FROM mtm.sequence_positions WHERE seq_name = 's'";
+is($c->query(3, $positions), 't', 'its position is hidden');
 on(1, 'GRANT USAGE ON s TO guest');
-is($c->query(3, $positions), 's', 'until the role may use it');
+is($c->query(3, $positions), 'f', 'until the role may use it');
 
 # --- setval() while all nodes have blocks ---
 

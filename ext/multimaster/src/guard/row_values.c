@@ -54,13 +54,25 @@ typedef struct Masking
 static bool inlining_is_off = false;
 
 static Oid
-table_of_conflict(HeapTupleHeader row)
+relation_named_in(HeapTupleHeader row, const char *schema_column, const char *name_column)
 {
 	bool		isnull[2];
-	Name		schema = DatumGetName(GetAttributeByName(row, "nspname", &isnull[0]));
-	Name		table = DatumGetName(GetAttributeByName(row, "relname", &isnull[1]));
+	Name		schema = DatumGetName(GetAttributeByName(row, schema_column, &isnull[0]));
+	Name		table = DatumGetName(GetAttributeByName(row, name_column, &isnull[1]));
 
 	return isnull[0] || isnull[1] ? InvalidOid : get_relname_relid(NameStr(*table), get_namespace_oid(NameStr(*schema), true));
+}
+
+static Oid
+table_of_conflict(HeapTupleHeader row)
+{
+	return relation_named_in(row, "nspname", "relname");
+}
+
+static Oid
+sequence_of_position(HeapTupleHeader row)
+{
+	return relation_named_in(row, "seq_schema", "seq_name");
 }
 
 static Oid
@@ -75,6 +87,7 @@ table_of_build(HeapTupleHeader row)
 static const MaskedTable masked_tables[] = {
 	{"conflict_history", 2, {8, 9}, NULL, table_of_conflict},
 	{"builds", 1, {8}, "<insufficient privilege>", table_of_build},
+	{"sequence_positions", 1, {3}, NULL, sequence_of_position},
 	/* pg_read_all_data can select from these too, although it is subject to row security */
 	{"discarded_rows", 1, {5}, NULL, table_of_conflict},
 	{"deleted_rows", 1, {3}},
@@ -116,6 +129,9 @@ may_read_all(Oid relid)
 
 	if (!OidIsValid(schema))
 		return false;
+	/* the same rule as for pg_sequences.last_value */
+	if (get_rel_relkind(relid) == RELKIND_SEQUENCE)
+		return pg_class_aclcheck(relid, GetUserId(), ACL_SELECT | ACL_USAGE) == ACLCHECK_OK;
 	if (mtm_may_use_schema(schema, GetUserId()) && check_enable_rls(relid, InvalidOid, true) != RLS_ENABLED &&
 		(pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK ||
 		 pg_attribute_aclcheck_all(relid, GetUserId(), ACL_SELECT, ACLMASK_ALL) == ACLCHECK_OK))
