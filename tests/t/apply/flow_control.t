@@ -19,7 +19,7 @@ my $SLOW = 3;
 my $c = MtmCluster->new(nodes => 3, set => [
 	'multimaster.max_apply_lag=300ms', 'multimaster.log_keep_size=16MB',
 	"multimaster.max_log_size=${MAX_LOG_MB}MB", 'multimaster.writeset_compression=off',
-	'multimaster.max_online_lag=-1' ]);
+	'multimaster.max_online_lag=-1', 'multimaster.large_transaction_wait=1500ms' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v text); ALTER TABLE t ALTER v SET STORAGE EXTERNAL');
 $c->query(1, 'CREATE TABLE own (id int PRIMARY KEY, v int)');
