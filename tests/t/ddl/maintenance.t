@@ -237,6 +237,16 @@ ok(poll_until(30, sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relat
 like($c->query(2, q{SELECT error FROM mtm.builds WHERE state = 'failed' ORDER BY queued_at DESC LIMIT 1}), qr/cancel/, 'mtm.builds of node 2 says so');
 $gate->query('SELECT pg_advisory_unlock(65)');
 
+# --- terminated
+
+$gate = close_gate(2);
+my $victim = $c->session(1);
+$victim->send('VACUUM FULL t');
+ok(is_at_work(2), 'node 2 is at work');
+$c->query(1, "SELECT pg_terminate_backend($victim->{backend})");
+is(($c->try(3, "SET statement_timeout = '30s'; DELETE FROM t WHERE id = -1"))[1], '', 'terminating the session frees the table');
+$gate->query('SELECT pg_advisory_unlock(65)');
+
 # --- one at a time
 
 $gate = close_gate(1);

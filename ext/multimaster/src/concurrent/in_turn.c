@@ -18,6 +18,7 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
+#include "storage/ipc.h"
 #include "storage/lock.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -290,15 +291,18 @@ mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive)
 
 /* ---- the end, whatever it is ---- */
 
-/* Nobody waits for it any more */
+/* Runs when the session is canceled or terminated.  The other node would keep the table locked for everybody. */
 static void
-cancel_running(MtmInTurn *turn)
+cancel_running(int code, Datum arg)
 {
+	MtmInTurn  *turn = (MtmInTurn *) DatumGetPointer(arg);
 	MtmRemote  *conn = turn->conn[turn->running_node];
 	char		id[24];
 	const char *parameter[] = {id};
 	char	   *error;
 
+	if (turn->running_id == 0 || conn == NULL)
+		return;
 	snprintf(id, sizeof(id), INT64_FORMAT, turn->running_id);
 	HOLD_INTERRUPTS();
 	mtm_remote_set_timeout(conn, CANCEL_TIMEOUT_S);
@@ -311,9 +315,6 @@ mtm_in_turn_end(MtmInTurn *turn)
 {
 	LOCKTAG		tag;
 
-	if (turn->running_id != 0 && turn->conn[turn->running_node] != NULL)
-		cancel_running(turn);
-	turn->running_id = 0;
 	for (int node = 1; node <= MTM_MAX_NODES; node++)
 	{
 		mtm_remote_close(turn->conn[node]);
@@ -452,8 +453,8 @@ report_failure(const MtmInTurn *turn)
 			 errhint("Retry it, or run it on that node alone with multimaster.maintenance set to \"local\".")));
 }
 
-void
-mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text)
+static void
+run_on_others(MtmInTurn *turn, int64 id, const char *text)
 {
 	MtmMemberStatus *members = others();
 
@@ -481,6 +482,14 @@ mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text)
 		turn->running_id = 0;
 	}
 	pfree(members);
+}
+
+void
+mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text)
+{
+	PG_ENSURE_ERROR_CLEANUP(cancel_running, PointerGetDatum(turn));
+	run_on_others(turn, id, text);
+	PG_END_ENSURE_ERROR_CLEANUP(cancel_running, PointerGetDatum(turn));
 	if (turn->error != NULL)
 		report_failure(turn);
 }
