@@ -63,7 +63,7 @@ static const struct
 	{"CatalogTupleUpdate", false},
 	{"SPI_execute", false},
 	{"SPI_execute_with_args", false},
-	{"SPI_execute_plan_with_paramlist", false},
+	{"SPI_execute_plan_extended", false},
 	{"GetLatestSnapshot", false},
 	{"CommandCounterIncrement", false},
 	{"StartTransactionCommand", false},
