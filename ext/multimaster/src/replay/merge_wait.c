@@ -16,6 +16,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "../compat/proc.h"
 #include "../node/node.h"
 #include "replay.h"
 
