@@ -167,7 +167,8 @@ mtm_copied_settle(void)
 {
 	MtmNodeConfig config;
 
-	if (mtm_copied_load(&config))
+	/* an asynchronous node has no origin */
+	if (mtm_copied_load(&config) && config.origin != InvalidRepOriginId)
 		mtm_position_settle(config.origin, mtm_copied_applied(&config));
 }
 
