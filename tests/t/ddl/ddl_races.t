@@ -157,12 +157,16 @@ for my $case (@cases)
 			}
 
 			(my $text = $ddl) =~ s/%s/$schema/g;
+			# REINDEX locks the table on all nodes, so the later statement waits for the open transaction
+			my $waits = $write eq 'reindexes' && $order != 4;
+			$_->query('SET lock_timeout = ' . ($waits ? 2000 : 0)) for @session{ 1, 2 };
 			my @states = run_case($text, $writes{$write}, $order);
 			# Whom it hits at the very beginning of its COMMIT, as a cancel might,
 			# is still in its failed block
-			$_->query('ROLLBACK') for @session{ 1, 2 };
+			$_->query('ROLLBACK; RESET lock_timeout') for @session{ 1, 2 };
 			$outcomes{"@states"}++;
-			push @problems, "$name: @states" if grep { !/^$|^40001$|^42\w{3}$|^23\w{3}$|^22P02$/ } @states;
+			push @problems, "$name: @states" if $waits && "@states" ne ($order == 1 ? '55P03 ' : ' 55P03');
+			push @problems, "$name: @states" if !$waits && grep { !/^$|^40001$|^42\w{3}$|^23\w{3}$|^22P02$/ } @states;
 			push @problems, "$name: both failed: @states" if $states[0] eq '40001' && $states[1] eq '40001';
 
 			sync($c->nodes);
