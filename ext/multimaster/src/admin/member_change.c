@@ -25,6 +25,7 @@
 #include "../peer/peer.h"
 #include "member_change.h"
 
+#define RELEASE_WAIT_MS		3000
 #define POLL_MS				50
 #define COMMIT_TIMEOUT_S	30
 
@@ -313,6 +314,12 @@ check_release_of_learner(int id)
 	mtm_members_copy(members);
 	if (m->id == 0 || m->kind != RAFT_LEARNER || !mtm_objects_are_since(needed))
 		return true;
+	/* Our link can be up before the member's own has brought its release.  Do not refuse it for its predecessor's. */
+	for (int ms = 0; ms < RELEASE_WAIT_MS && m->connected && m->product_version < needed; ms += POLL_MS)
+	{
+		mtm_remote_pause_ms(POLL_MS);
+		mtm_members_copy(members);
+	}
 	/* until then it is that of who had the number before */
 	if (!m->connected)
 		return false;
