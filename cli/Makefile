@@ -14,7 +14,7 @@ CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lcrypto
 SRCS := $(sort $(wildcard *.c */*.c))
 # Sources that are shared with the extension
-SHARED = $(addprefix ../ext/multimaster/src/,admin/page_digests peer/host_list)
+SHARED = $(addprefix ../ext/multimaster/src/,admin/functions/page_digests base/peer/host_list)
 vpath %.c $(dir $(SHARED))
 OBJS := $(SRCS:.c=.o) $(notdir $(SHARED:=.o))
 
@@ -23,8 +23,10 @@ all: mtm
 mtm: $(OBJS)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(OBJS) $(LIBS)
 
-%.o: %.c $(wildcard *.h */*.h) $(SHARED:=.h) $(wildcard ../ext/multimaster/src/*/*_queries.h) Makefile
-	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
+%.o: %.c Makefile
+	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
+
+-include $(OBJS:.o=.d)
 
 install: all
 	install -d $(DESTDIR)$(bindir) $(DESTDIR)$(mandir)/man1 $(DESTDIR)$(bashcompletiondir) $(DESTDIR)$(zshcompletiondir)
@@ -41,6 +43,6 @@ uninstall:
 	rm -f $(DESTDIR)$(bashcompletiondir)/mtm $(DESTDIR)$(zshcompletiondir)/_mtm
 
 clean:
-	rm -f mtm *.o */*.o
+	rm -f mtm *.[od] */*.[od]
 
 .PHONY: all install uninstall clean

@@ -17,10 +17,12 @@ libmtmcore.a: $(OBJS)
 
 base/crc32c.o: CORE_CFLAGS += $(PGPORT_CFLAGS)
 
-%.o: %.c $(wildcard */*.h)
-	$(CC) $(CFLAGS) $(CORE_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
+%.o: %.c Makefile
+	$(CC) $(CFLAGS) $(CORE_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
+
+-include $(OBJS:.o=.d)
 
 clean:
-	rm -f $(OBJS) libmtmcore.a
+	rm -f $(OBJS) $(OBJS:.o=.d) libmtmcore.a
 
 .PHONY: all clean

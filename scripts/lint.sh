@@ -86,7 +86,7 @@ tidy()
 
 failed=0
 if [ ${#c_files[@]} -gt 0 ]; then
-	flags=(-std=gnu11 -D_GNU_SOURCE -Icore -Iext/multimaster/src
+	flags=(-std=gnu11 -D_GNU_SOURCE -I. -Icore -Iext/multimaster/src
 		-I"$("$pg_config" --includedir-server)" -I"$("$pg_config" --includedir)")
 	passed=$(scripts/cache-dir.sh lint) && tidy_version=$(clang-tidy --version) || exit 1
 	export passed tidy_version wanted

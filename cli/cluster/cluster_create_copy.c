@@ -15,7 +15,7 @@
  */
 #include "cluster_create.h"
 
-#include "../../ext/multimaster/src/admin/database_queries.h"
+#include "../../ext/multimaster/src/admin/functions/database_queries.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 

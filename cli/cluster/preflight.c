@@ -14,8 +14,8 @@
 #include <string.h>
 #include <strings.h>
 
-#include "../../ext/multimaster/src/admin/database_queries.h"
-#include "../../ext/multimaster/src/match/profile_queries.h"
+#include "../../ext/multimaster/src/admin/functions/database_queries.h"
+#include "../../ext/multimaster/src/admin/setup_check/profile_queries.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 

@@ -17,7 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "../../ext/multimaster/src/peer/host_list.h"
+#include "../../ext/multimaster/src/base/peer/host_list.h"
 #include "../base/clock.h"
 #include "../base/process.h"
 #include "../base/text.h"

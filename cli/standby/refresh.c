@@ -36,7 +36,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../../ext/multimaster/src/admin/page_digests.h"
+#include "../../ext/multimaster/src/admin/functions/page_digests.h"
 #include "../base/clock.h"
 #include "../base/files.h"
 #include "../base/process.h"

@@ -4,18 +4,18 @@ EXTENSION = multimaster
 DATA = $(sort $(wildcard sql/multimaster--*.sql))
 PGFILEDESC = "multimaster - synchronous multi-master replication"
 
-SRCS = $(sort $(wildcard src/*.c src/*/*.c))
+SRCS = $(sort $(wildcard src/*.c src/*/*/*.c))
 OBJS = $(SRCS:.c=.o)
 
 CORE = ../../core
-PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/compat/minor.h
+# Includes are written from the source root: "base/node/node.h", "core/wire/wire.h"
+PG_CPPFLAGS = -MMD -MP -Isrc -I../.. -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/base/compat/minor.h
 # Each commit passes dozens of our functions.  They call each other directly, not through the
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
 PG_CFLAGS = -fno-semantic-interposition -fno-plt
 SHLIB_LINK_INTERNAL = $(libpq)
 SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
-# a change of a header rebuilds everything: simple, and never wrong
-ALL_HEADERS = $(wildcard src/*.h src/*/*.h $(CORE)/*/*.h)
+EXTRA_CLEAN = $(OBJS:.o=.d)
 
 PG_CONFIG ?= pg_config
 # the library is called through hooks, never inlined by the JIT
@@ -23,7 +23,8 @@ override with_llvm = no
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 include $(PGXS)
 
-$(OBJS): $(ALL_HEADERS)
+-include $(OBJS:.o=.d)
+
 multimaster.so: $(CORE)/libmtmcore.a
 
 $(CORE)/libmtmcore.a: $(wildcard $(CORE)/*/*.c $(CORE)/*/*.h)

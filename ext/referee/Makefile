@@ -9,23 +9,22 @@ PGFILEDESC = "referee - voter without data for multimaster"
 MULTIMASTER = ../multimaster/src
 CORE = ../../core
 
-SHARED = admin/check_peer admin/leave \
-	util/libraries util/release util/row util/server_stop util/shared_area \
-	node/copied node/epoch node/link_cause node/members node/node_file node/position node/ring node/settings node/shared node/unstarted \
-	peer/host_list peer/node_session peer/own_addresses peer/peer_address peer/peer_connect peer/remote \
-	log/log_format log/log_io log/log_raft_ops log/log_read log/log_recover log/log_segment log/log_store log/log_syncer log/log_tail log/log_vote \
-	consensus/anchor consensus/clock consensus/deferred consensus/deputy consensus/disk consensus/handover consensus/links consensus/membership consensus/node_state \
-	consensus/peer_backend consensus/progress consensus/publish consensus/received consensus/renewal consensus/retention \
-	consensus/stranger consensus/stream consensus/worker
+SHARED = $(addprefix admin/functions/,check_peer leave) \
+	$(addprefix base/util/,libraries release row server_stop shared_area) \
+	$(addprefix base/node/,copied epoch link_cause members node_file position ring settings shared unstarted) \
+	$(addprefix base/peer/,host_list node_session own_addresses peer_address peer_connect remote) \
+	$(addprefix consensus/raft_log/,log_format log_io log_raft_ops log_read log_recover log_segment log_store log_syncer \
+		log_tail log_vote) \
+	$(addprefix consensus/worker/,anchor clock deferred deputy disk handover links membership node_state peer_backend \
+		progress publish received renewal retention stranger stream worker)
 OWN = $(basename $(notdir $(wildcard src/*.c)))
 OBJS = $(OWN:%=src/%.o) $(SHARED:%=build/%.o)
-EXTRA_CLEAN = build
+EXTRA_CLEAN = build $(OWN:%=src/%.d)
 
-PG_CPPFLAGS = -I$(libpq_srcdir) -Wno-declaration-after-statement -include $(MULTIMASTER)/compat/minor.h
+PG_CPPFLAGS = -MMD -MP -I$(MULTIMASTER) -I../.. -I$(libpq_srcdir) -Wno-declaration-after-statement -include $(MULTIMASTER)/base/compat/minor.h
 SHLIB_LINK_INTERNAL = $(libpq)
 # a server may have both libraries in one process: each uses its own functions
 SHLIB_LINK = $(CORE)/libmtmcore.a -Wl,-Bsymbolic
-ALL_HEADERS = $(wildcard src/*.h $(MULTIMASTER)/*.h $(MULTIMASTER)/*/*.h $(CORE)/*/*.h)
 
 PG_CONFIG ?= pg_config
 override with_llvm = no
@@ -39,11 +38,12 @@ link-check: referee.so
 	@missing=$$(nm -D --undefined-only referee.so | sed -n 's/.* U \(mtm_.*\)/\1/p'); \
 	if [ -n "$$missing" ]; then \
 		echo "referee.so lacks: $$missing"; \
-		echo "What the consensus worker needs of a database goes through consensus/database.h."; \
+		echo "What the consensus worker needs of a database goes through consensus/worker/database.h."; \
 		exit 1; \
 	fi
 
-$(OBJS): $(ALL_HEADERS)
+-include $(OBJS:.o=.d)
+
 referee.so: $(CORE)/libmtmcore.a
 
 build/%.o: $(MULTIMASTER)/%.c

@@ -169,7 +169,7 @@ my %given = map { $_ => 1 } map { slurp($_) =~ /errcode\((ERRCODE_\w+)/g } grep 
 cmp_ok(scalar(keys %given), '>', 20, keys(%given) . ' SQLSTATEs');
 complete('sqlstates.md has them', map { "$sqlstate{$_} $_" } grep { $page{sqlstates} !~ /\b$sqlstate{$_}\b/ } sort keys %given);
 
-my %metrics = map { $_ => 1 } grep { !/_(?:bucket|sum|count)$/ } slurp("$top/ext/multimaster/src/http/metrics.c") =~ /"((?:mtm|pg)_\w+)"/g;
+my %metrics = map { $_ => 1 } grep { !/_(?:bucket|sum|count)$/ } slurp("$top/ext/multimaster/src/admin/http/metrics.c") =~ /"((?:mtm|pg)_\w+)"/g;
 cmp_ok(scalar(keys %metrics), '>', 40, keys(%metrics) . ' metrics');
 complete('http.md has them', grep { $page{http} !~ /`$_[`{]/ } sort keys %metrics);
 

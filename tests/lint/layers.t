@@ -81,7 +81,7 @@ for my $file (glob "$top/cli/{,*/}*.[ch]")
 is("@misplaced", '', 'cli: each function is declared in the folder that defines it');
 
 # consensus/ is over the limit, and must be split before it grows further.
-my %most_files = ('ext/multimaster/src/consensus' => 38);
+my %most_files = ('ext/multimaster/src/consensus/worker' => 38);
 my %files;
 $files{ substr dirname($_), length "$top/" }++
   for glob "$top/{cli,core,ext/multimaster/src,tests/t}/{,*/}*.{c,h,t,pm}";

@@ -18,7 +18,7 @@ sub mode_tests
 
 chdir "$FindBin::Bin/../../ext/multimaster/src" or die $!;
 my ($total, @found) = (0);
-for my $file (glob '*.[ch] */*.[ch]')
+for my $file (glob '*.[ch] */*/*.[ch]')
 {
 	open my $f, '<', $file or die "$file: $!";
 	my $n = mode_tests(do { local $/; <$f> }) or next;

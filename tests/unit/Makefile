@@ -7,9 +7,9 @@ TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD \
 TOP = ../..
 OBJ = $(TOP)/build/unit
 include $(TOP)/core/pgport.mk
-INCLUDES = -I$(TOP)/core -I$(TOP)/ext/multimaster/src $(PGPORT_CFLAGS)
+INCLUDES = -I$(TOP) -I$(TOP)/core -I$(TOP)/ext/multimaster/src $(PGPORT_CFLAGS)
 LIB_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c \
-	$(addprefix $(TOP)/ext/multimaster/src/log/,log_*.c)))
+	$(addprefix $(TOP)/ext/multimaster/src/consensus/raft_log/,log_*.c)))
 LIB_OBJS := $(patsubst $(TOP)/%.c,$(OBJ)/%.o,$(LIB_SRCS))
 TESTS := $(patsubst %.c,%,$(sort $(wildcard test_*.c)))
 
@@ -43,8 +43,8 @@ $(filter test_scaling%,$(TESTS)): \
 test_certify: TEST_LDFLAGS = -Wl,--wrap=malloc,--wrap=calloc
 test_wire test_formats: $(OBJ)/tests/fuzz/wire_samples.o
 test_log_crash: $(OBJ)/log_disk_model.o
-test_group_plan: $(OBJ)/ext/multimaster/src/turn/group_plan.o
-test_page_digests: $(OBJ)/ext/multimaster/src/admin/page_digests.o
+test_group_plan: $(OBJ)/ext/multimaster/src/consensus/commit_order/group_plan.o
+test_page_digests: $(OBJ)/ext/multimaster/src/admin/functions/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
 
 check: all
@@ -54,7 +54,7 @@ clean:
 	rm -rf $(OBJ)
 	rm -f $(TESTS)
 
--include $(wildcard $(addprefix $(OBJ)/,*.d */*.d */*/*.d */*/*/*.d */*/*/*/*.d))
+-include $(wildcard $(addprefix $(OBJ)/,*.d */*.d */*/*.d */*/*/*.d */*/*/*/*.d */*/*/*/*/*.d))
 
 .PHONY: all check clean
 .SECONDARY:

@@ -23,8 +23,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "log/log_reader.h"
-#include "log/log_store.h"
+#include "consensus/raft_log/log_reader.h"
+#include "consensus/raft_log/log_store.h"
 
 #define CLUSTER	UINT64_C(0x1122334455667788)
 

@@ -6,7 +6,7 @@
  * Nodes of different releases work in one cluster, and a node reads what an
  * earlier release has stored.  So a released layout never changes: when a test
  * here fails, the change wants a new version (core/wire/wire.h, V1 to V3;
- * log/log_format.h, F5) and a line of its own here.
+ * consensus/raft_log/log_format.h, F5) and a line of its own here.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,7 +22,7 @@
 
 #include "base/bytes.h"
 #include "base/version.h"
-#include "log/log_format.h"
+#include "consensus/raft_log/log_format.h"
 #include "log_test.h"
 #include "../fuzz/wire_samples.h"
 #include "wire/wire.h"

@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "turn/group_plan.h"
+#include "consensus/commit_order/group_plan.h"
 
 #define MAX_WAIT_MS 5
 

@@ -10,7 +10,7 @@
 #include <poll.h>
 #include <pthread.h>
 
-#include "log/log_format.h"
+#include "consensus/raft_log/log_format.h"
 
 /* A disk that answers when it is told to */
 static pthread_mutex_t disk_lock = PTHREAD_MUTEX_INITIALIZER;

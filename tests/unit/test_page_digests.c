@@ -15,7 +15,7 @@
 
 #include <cmocka.h>
 
-#include "admin/page_digests.h"
+#include "admin/functions/page_digests.h"
 
 /* Several pieces, and an end that no disk can read by itself */
 #define PAGES		1100

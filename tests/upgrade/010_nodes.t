@@ -106,7 +106,7 @@ for my $old ($ENV{MTM_TEST_RELEASES} ? @released : @released[ 0, -1 ])
 		is_identical($c, "$from, $name: as many rows, the same, on all");
 	}
 
-	# releases before 1.3 do not know them, and may come back until now (ext/multimaster/src/node/position.c)
+	# releases before 1.3 do not know them, and may come back until now (ext/multimaster/src/base/node/position.c)
 	my $notes = "SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'multimaster note%'";
 	is($c->query(1, $notes), '0', "$from: what is applied is told as it was") if $old->{version} =~ /^1\.[012]$/;
 	page_run($c, $new, 1, @update);

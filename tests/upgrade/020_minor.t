@@ -44,7 +44,7 @@ SKIP:
 		my %called = names('undefined', $library);
 		cmp_ok(scalar(keys %called), '>', 100, 'nm lists what ' . ($library =~ /(\w+\.so)/)[0] . ' calls');
 		is(join(' ', sort grep { !$there{$_} && !$elsewhere{$_} } keys %called), '', 'and the oldest minor release has all of it')
-			or diag('a server without them would not start: see ext/multimaster/src/compat/minor.h');
+			or diag('a server without them would not start: see ext/multimaster/src/base/compat/minor.h');
 	}
 }
 

@@ -9,7 +9,7 @@
  * A plain transaction is a session's that has only read, with queries that call built-in
  * functions, and is not SERIALIZABLE.  No module has kept anything of it, so none is told that it commits: that
  * would cost a small SELECT 2 % of its time.  Every other way into this library takes
- * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of lock/doom.c.
+ * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of locks/manager/doom.c.
  * For a plain transaction the hooks call nothing in another file: each page of code or data that
  * they touch is a miss in the TLB, and those are most of what they cost.
  *
@@ -35,38 +35,38 @@
 #include "utils/rel.h"
 #include "utils/resowner.h"
 
-#include "admin/admin.h"
-#include "agree/agree.h"
-#include "apply/apply.h"
-#include "capture/capture.h"
-#include "capture/key_seed.h"
-#include "commit/commit.h"
-#include "compat/executor.h"
-#include "compat/patch.h"
-#include "compat/redirect.h"
-#include "concurrent/concurrent.h"
-#include "ddl/ddl.h"
-#include "guard/guard.h"
+#include "admin/functions/admin.h"
+#include "async/ddl_agreement/agree.h"
+#include "replication/applier/apply.h"
+#include "capture/writeset/capture.h"
+#include "capture/writeset/key_seed.h"
+#include "replication/commit/commit.h"
+#include "base/compat/executor.h"
+#include "base/compat/patch.h"
+#include "base/compat/redirect.h"
+#include "commands/maintenance/concurrent.h"
+#include "commands/ddl/ddl.h"
+#include "capture/bypass/guard.h"
 #include "hooks.h"
-#include "journal/journal.h"
-#include "large_object/large_object.h"
-#include "lock/lock.h"
-#include "lock/usage.h"
-#include "major/major.h"
-#include "match/match.h"
-#include "merge/merge.h"
-#include "node/node.h"
-#include "notify/notify.h"
-#include "overlap/overlap.h"
-#include "peer/peer.h"
-#include "replay/write_guard.h"
-#include "result/result.h"
-#include "sequence/sequence.h"
-#include "serial/serial.h"
-#include "shield/shield.h"
-#include "table_lock/table_lock.h"
-#include "turn/turn.h"
-#include "verify/verify.h"
+#include "async/journal/journal.h"
+#include "commands/large_object/large_object.h"
+#include "locks/manager/lock.h"
+#include "locks/manager/usage.h"
+#include "admin/major_upgrade/major.h"
+#include "admin/setup_check/match.h"
+#include "replication/async_merge/merge.h"
+#include "base/node/node.h"
+#include "commands/notify/notify.h"
+#include "commands/ddl_conflicts/overlap.h"
+#include "base/peer/peer.h"
+#include "replication/changes/write_guard.h"
+#include "commands/ddl_digest/result.h"
+#include "commands/sequence/sequence.h"
+#include "locks/serializable/serial.h"
+#include "base/user_code/shield.h"
+#include "locks/tables/table_lock.h"
+#include "consensus/commit_order/turn.h"
+#include "admin/verify/verify.h"
 
 static ClientAuthentication_hook_type prev_authentication = NULL;
 static ProcessUtility_hook_type prev_utility = NULL;
@@ -298,7 +298,7 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_definitions_object_access(access, class, object);
 	mtm_result_object_access(access, class, object, sub, arg);
-	/* DROP INDEX CONCURRENTLY must not write yet; concurrent/asynchronous.c changes the seed */
+	/* DROP INDEX CONCURRENTLY must not write yet; commands/maintenance/asynchronous.c changes the seed */
 	if (access != OAT_DROP || (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_CONCURRENTLY) == 0)
 		mtm_key_seed_object_access(access, class, object, sub);
 	mtm_sequence_object_access(access, class, object, sub);
@@ -412,7 +412,7 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 	mtm_involved = ActivePortal != NULL;
 }
 
-/* ---- rows that are written (capture/table_am.c) ---- */
+/* ---- rows that are written (capture/writeset/table_am.c) ---- */
 
 void
 mtm_on_shielded_write(Relation relation)

@@ -14,17 +14,17 @@
 #include "storage/latch.h"
 #include "utils/timestamp.h"
 
-#include "apply/apply.h"
-#include "commit/commit.h"
-#include "consensus/consensus.h"
-#include "ddl/ddl.h"
-#include "journal/journal.h"
-#include "lock/lock.h"
-#include "major/major.h"
-#include "node/node.h"
-#include "serial/serial.h"
-#include "table_lock/table_lock.h"
-#include "turn/turn.h"
+#include "replication/applier/apply.h"
+#include "replication/commit/commit.h"
+#include "consensus/worker/consensus.h"
+#include "commands/ddl/ddl.h"
+#include "async/journal/journal.h"
+#include "locks/manager/lock.h"
+#include "admin/major_upgrade/major.h"
+#include "base/node/node.h"
+#include "locks/serializable/serial.h"
+#include "locks/tables/table_lock.h"
+#include "consensus/commit_order/turn.h"
 
 /* how often it is seen whether all transactions before an orphan have ended */
 #define SETTLE_PERIOD_MS	20

@@ -15,9 +15,9 @@
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 
-#include "../../multimaster/src/consensus/consensus.h"
-#include "../../multimaster/src/node/node.h"
-#include "../../multimaster/src/peer/peer.h"
+#include "consensus/worker/consensus.h"
+#include "base/node/node.h"
+#include "base/peer/peer.h"
 
 PG_MODULE_MAGIC;
 

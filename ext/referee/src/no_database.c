@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * no_database.c
- *		What a referee has in the place of a database (consensus/database.h):
+ *		What a referee has in the place of a database (consensus/worker/database.h):
  *		nothing is proposed here and nothing applied.
  *
  * What is committed and on this disk counts as applied: the log is needed
@@ -11,7 +11,7 @@
  */
 #include "postgres.h"
 
-#include "../../multimaster/src/consensus/consensus.h"
+#include "consensus/worker/consensus.h"
 
 const bool	mtm_has_database = false;
 

@@ -15,8 +15,8 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "../../multimaster/src/node/node.h"
-#include "../../multimaster/src/peer/peer.h"
+#include "base/node/node.h"
+#include "base/peer/peer.h"
 
 PG_FUNCTION_INFO_V1(referee_status);
 PG_FUNCTION_INFO_V1(referee_nodes);

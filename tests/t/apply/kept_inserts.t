@@ -1,4 +1,4 @@
-# Inserts that follow each other are put into a table together (replay/rows.c, R4): each with
+# Inserts that follow each other are put into a table together (replication/changes/rows.c, R4): each with
 # the rights and settings under which it was written, and in memory that does not grow with
 # the number of rows.  So are those of several transactions, where nobody can tell (R5).
 use strict;

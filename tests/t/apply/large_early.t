@@ -1,6 +1,6 @@
 # Large transactions of other nodes are applied before their turn: others commit
 # meanwhile; nobody sees anything of it before its turn; whatever was ordered before
-# it wins; and whatever ends it, no node keeps any of it.  apply/early.c has the
+# it wins; and whatever ends it, no node keeps any of it.  replication/applier/early.c has the
 # invariants that are named here.
 use strict;
 use warnings;

@@ -1,5 +1,5 @@
 # The applier finds rows that follow each other without the index, and the right ones, however
-# they lie in its table.  replay/neighbour.c has the invariants that are named here.
+# they lie in its table.  replication/changes/neighbour.c has the invariants that are named here.
 use strict;
 use warnings;
 

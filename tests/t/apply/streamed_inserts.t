@@ -1,5 +1,5 @@
 # A large COPY or INSERT is applied on the other nodes while it runs.  Whatever comes between, it
-# is everywhere or nowhere, and holds nothing for long in vain.  commit/streaming.c and apply/early.c
+# is everywhere or nowhere, and holds nothing for long in vain.  commit/streaming.c and replication/applier/early.c
 # have the invariants that are named here.
 use strict;
 use warnings;

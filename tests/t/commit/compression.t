@@ -1,5 +1,5 @@
 # Changes go into the log compressed, where that is allowed and pays, and arrive as they were.
-# capture/compression.c has the invariants that are named here; tests/upgrade has C1.
+# capture/writeset/compression.c has the invariants that are named here; tests/upgrade has C1.
 use strict;
 use warnings;
 

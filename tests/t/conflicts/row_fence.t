@@ -1,5 +1,5 @@
 # Nodes take turns with a row that they all keep writing, so that none loses for ever; and no
-# wait for a turn is endless.  lock/row_fence.c and contention.c have the invariants that are
+# wait for a turn is endless.  locks/manager/row_fence.c and contention.c have the invariants that are
 # named here.
 
 use strict;

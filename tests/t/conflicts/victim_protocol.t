@@ -66,7 +66,7 @@ sub lose_while_stopped
 # --- the abort comes between the reading of a statement and its run ---
 
 # Empty statements make that moment long.  But not too long: a victim that does not react
-# for two seconds is ended (replay/clear.c, TERMINATE_SIGNALS).
+# for two seconds is ended (replication/changes/clear.c, TERMINATE_SIGNALS).
 my $empty_statements = do {
 	my ($seconds, $sample) = (0.4, 1_000_000);
 	my $w = MtmWire->new($c->uri(1));

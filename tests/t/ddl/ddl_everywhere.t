@@ -1,6 +1,6 @@
 # What one node accepts, all carry out, or nobody does: a transaction with statements is
 # carried out on every online node before it gets its place in the log.
-# apply/early_trial.c and commit/trial.c have the invariants that are named here.
+# replication/applier/early_trial.c and commit/trial.c have the invariants that are named here.
 
 use strict;
 use warnings;

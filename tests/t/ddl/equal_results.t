@@ -1,4 +1,4 @@
-# DDL has the same result on every node, or fails and says what differed (src/result).
+# DDL has the same result on every node, or fails and says what differed (src/commands/ddl_digest).
 
 use strict;
 use warnings;

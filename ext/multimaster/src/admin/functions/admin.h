@@ -1,0 +1,47 @@
+/*-------------------------------------------------------------------------
+ *
+ * admin.h
+ *		SQL functions for those who run the cluster; who is let in, and what may be
+ *		done, on a node that is not online.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_ADMIN_H
+#define MTM_ADMIN_H
+
+#include "base/node/node.h"
+#include "base/peer/peer.h"
+
+/* In _PG_init(): settings */
+extern void mtm_gate_init(void);
+extern void mtm_referee_init(void);
+/* ... FATAL unless this library is loaded first */
+extern void mtm_preload_check_order(void);
+
+/* This session's database will be one of a cluster in a moment: others wait for that */
+extern void mtm_gate_opening(void);
+
+/* Members of an asynchronous cluster (members.c); force: one that is lost */
+extern void mtm_member_part(int id, bool force);
+extern void mtm_member_alter(int id, const char *conninfo);
+
+/* ---- steps of hooks.c ---- */
+
+extern void mtm_gate_authentication(const Port *port);
+extern void mtm_gate_transaction(XactEvent event);
+/* up_to_date: as far as the session wants it */
+extern void mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date);
+extern void mtm_gate_utility(MtmUtility *call);
+extern void mtm_preload_utility(MtmUtility *call);
+
+/* May this session connect to a server that does not serve clients? */
+extern bool mtm_gate_has_business(const struct Port *port);
+
+/* restored.c */
+extern void mtm_restored_authentication(const struct Port *port);
+extern void mtm_restored_transaction(XactEvent event);
+extern void mtm_restored_utility(MtmUtility *call);
+/* mtm.node_forget() on a server that is not a node */
+extern void mtm_restored_forget(const char *uuid);
+
+#endif							/* MTM_ADMIN_H */

@@ -1,0 +1,130 @@
+/*-------------------------------------------------------------------------
+ *
+ * consistency.c
+ *		mtm.set_consistency() and mtm.consistency().
+ *
+ * A level has no state of its own.  It is a name for the values of four settings, which are stored
+ * and replicated like any other defaults of the database.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type.h"
+#include "commands/dbcommands.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+
+#include "locks/manager/lock.h"
+
+PG_FUNCTION_INFO_V1(mtm_consistency);
+PG_FUNCTION_INFO_V1(mtm_set_consistency);
+
+static const struct
+{
+	const char *name;
+	const char *relaxed;
+	const char *strict;
+}			settings[] = {
+	{"multimaster.advisory_locks", "node", "cluster"},
+	{"multimaster.lock_waits", "contended", "always"},
+	{"multimaster.serializable", "node", "cluster"},
+	{"multimaster.read_consistency", "local", "strong"},
+};
+
+#define N_SETTINGS	((int) lengthof(settings))
+
+/* What ALTER DATABASE and ALTER ROLE have stored for the setting $1 */
+#define STORED_VALUES \
+	"(SELECT setdatabase, setrole, split_part(item, '=', 2) AS value FROM pg_db_role_setting, unnest(setconfig) item" \
+	" WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))" \
+	" AND split_part(item, '=', 1) = $1) stored"
+
+/* The first value that the query returns, or NULL */
+static const char *
+query_setting(const char *query, const char *name, const char *value)
+{
+	Oid			types[] = {TEXTOID, TEXTOID};
+	Datum		arguments[] = {CStringGetTextDatum(name), CStringGetTextDatum(value)};
+
+	if (SPI_execute_with_args(query, 2, types, arguments, NULL, false, 1) != SPI_OK_SELECT)
+		elog(ERROR, "could not look up the defaults of \"%s\"", name);
+	return SPI_processed > 0 ? SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1) : NULL;
+}
+
+Datum
+mtm_consistency(PG_FUNCTION_ARGS)
+{
+	/* The files are read only if this session has overridden the server's value */
+	static const char query[] =
+		"SELECT coalesce((SELECT value FROM " STORED_VALUES " WHERE setrole = 0 ORDER BY setdatabase DESC LIMIT 1),"
+		" (SELECT setting FROM pg_settings WHERE name = $1 AND source IN ('default', 'configuration file', 'command line')),"
+		" (SELECT setting FROM pg_file_settings WHERE name = $1 ORDER BY seqno DESC LIMIT 1), $2)";
+	int			n_strict = 0;
+	MtmOwnRights saved;
+
+	if (!mtm_claims_apply())
+		PG_RETURN_NULL();
+	/* for pg_file_settings; the result reveals only values that everybody can SHOW */
+	mtm_own_rights_begin(&saved);
+	SPI_connect();
+	for (int i = 0; i < N_SETTINGS; i++)
+		n_strict += pg_strcasecmp(query_setting(query, settings[i].name, settings[i].relaxed), settings[i].strict) == 0;
+	SPI_finish();
+	mtm_own_rights_end(&saved);
+	PG_RETURN_TEXT_P(cstring_to_text(n_strict == N_SETTINGS ? "strict" : n_strict == 0 ? "relaxed" : "custom"));
+}
+
+static void
+warn_about_roles(const char *name, const char *value)
+{
+	const char *roles = query_setting("SELECT string_agg(setrole::regrole::text, ', ')"
+									  " FROM (SELECT DISTINCT ON (setrole) * FROM " STORED_VALUES " ORDER BY setrole, setdatabase DESC) effective"
+									  " WHERE setrole <> 0 AND lower(value COLLATE \"C\") <> $2", name, value);
+
+	if (roles != NULL)
+		ereport(WARNING,
+				(errmsg("these roles keep their own value of \"%s\": %s", name, roles),
+				 errhint("Use ALTER ROLE ... RESET to give them the database's value.")));
+}
+
+Datum
+mtm_set_consistency(PG_FUNCTION_ARGS)
+{
+	const char *level = PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0));
+	bool		strict = pg_strcasecmp(level, "strict") == 0;
+	const char *database = quote_identifier(get_database_name(MyDatabaseId));
+
+	if (!strict && pg_strcasecmp(level, "relaxed") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("invalid consistency level \"%s\"", level),
+				 errhint("Available levels: strict, relaxed.")));
+	if (strict && !mtm_claims_apply())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("database %s is not part of a synchronous cluster", database),
+				 errdetail("Strict consistency relies on a common order of commits, which only a synchronous cluster has."),
+				 errhint("Call this function in the replicated database, after the cluster has been created.")));
+	SPI_connect();
+	for (int i = 0; i < N_SETTINGS; i++)
+	{
+		const char *value = strict ? settings[i].strict : settings[i].relaxed;
+
+		/* RESET would not do for relaxed, because a configuration file can have other values */
+		if (SPI_execute(psprintf("ALTER DATABASE %s SET %s = '%s'", database, settings[i].name, value), false, 0) != SPI_OK_UTILITY)
+			elog(ERROR, "could not set the default of \"%s\"", settings[i].name);
+		warn_about_roles(settings[i].name, value);
+	}
+	SPI_finish();
+	/* the next session may connect to any node */
+	if (mtm_claims_apply())
+		(void) set_config_option("multimaster.commit_wait", "all", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	ereport(NOTICE,
+			(errmsg("the consistency level applies to new sessions"),
+			 errhint("Reconnect existing sessions, including those of connection pools.")));
+	PG_RETURN_VOID();
+}

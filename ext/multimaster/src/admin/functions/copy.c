@@ -1,0 +1,172 @@
+/*-------------------------------------------------------------------------
+ *
+ * copy.c
+ *		Fills the empty database of a joining server with a copy of a member's.
+ *
+ * Everything happens in one transaction of a session on the joining server, so a failure
+ * leaves nothing behind.  All definitions are created first, while the tables are empty.
+ * The rows are then stored as they are (copy_rows.c).
+ *
+ * A snapshot does not protect against DDL: a table that is rewritten before we have locked
+ * it seems empty.  The copy is abandoned in that case, and the caller takes a new snapshot.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/dependency.h"
+#include "catalog/pg_default_acl.h"
+#include "executor/spi.h"
+#include "tcop/tcopprot.h"
+#include "utils/builtins.h"
+
+#include "admin/setup_check/match.h"
+#include "base/peer/peer.h"
+#include "join.h"
+
+PG_FUNCTION_INFO_V1(mtm_load_copy);
+
+void
+mtm_copy_execute(const char *statement)
+{
+	if (SPI_execute(statement, false, 0) < 0)
+		elog(ERROR, "could not execute \"%s\"", statement);
+	SPI_freetuptable(SPI_tuptable);
+}
+
+/* They would apply to all objects that we create, and the dump contains those of the source */
+static void
+drop_default_privileges(void)
+{
+	SPITupleTable *rows;
+
+	if (SPI_execute("SELECT oid FROM pg_catalog.pg_default_acl", false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read pg_default_acl");
+	rows = SPI_tuptable;
+	for (uint64 i = 0; i < rows->numvals; i++)
+	{
+		ObjectAddress object = {DefaultAclRelationId, atooid(SPI_getvalue(rows->vals[i], rows->tupdesc, 1)), 0};
+
+		performDeletion(&object, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	}
+}
+
+static void
+create_definitions(MtmRemote *source, const char *script)
+{
+	const char *setting = strstr(script, "\nSET standard_conforming_strings = ");
+	ListCell   *lc;
+
+	drop_default_privileges();
+	/* it is needed to parse the rest */
+	if (setting != NULL)
+		mtm_copy_execute(pnstrdup(setting, strcspn(setting, ";")));
+	script = mtm_copy_exact_expressions(script);
+	foreach(lc, pg_parse_query(script))
+	{
+		RawStmt    *raw = lfirst_node(RawStmt, lc);
+		char	   *statement = pnstrdup(script + raw->stmt_location, raw->stmt_len);
+
+		/* pg_dump leaves the version to the files on this machine */
+		if (IsA(raw->stmt, CreateExtensionStmt))
+		{
+			const char *name = ((CreateExtensionStmt *) raw->stmt)->extname;
+
+			statement = psprintf("%s VERSION %s", statement,
+								 mtm_remote_ask(source, MTM_COPY_SOURCE, "SELECT quote_literal(extversion) FROM pg_extension"
+												" WHERE extname = $1", 1, &name));
+		}
+		mtm_copy_execute(statement);
+		pfree(statement);
+		if (IsA(raw->stmt, CreateStmt) && ((CreateStmt *) raw->stmt)->inhRelations != NIL)
+		{
+			const RangeVar *child = ((CreateStmt *) raw->stmt)->relation;
+
+			mtm_copy_column_order(source, quote_qualified_identifier(child->schemaname, child->relname));
+		}
+	}
+}
+
+static void
+check_partition_keys(void)
+{
+	List	   *unsafe = mtm_unsafe_partition_keys();
+
+	if (unsafe != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("%s  Move its rows to a new table first.  %s", (char *) linitial(unsafe), MTM_PARTITION_KEY_HINT)));
+}
+
+static bool
+load(MtmRemote *source, const char *snapshot, const char *script)
+{
+	static const char settings[] =
+	"SELECT set_config(name, value, true) FROM (VALUES ('search_path', 'pg_catalog'), ('DateStyle', 'ISO'),"
+	" ('IntervalStyle', 'postgres'), ('extra_float_digits', '3'), ('lc_monetary', 'C'), ('xmloption', 'content'),"
+	" ('array_nulls', 'on'), ('standard_conforming_strings', 'on'), ('quote_all_identifiers', 'off'), ('jit', 'off')) s (name, value)";
+	List	   *relations;
+
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, "BEGIN ISOLATION LEVEL REPEATABLE READ", 0, NULL);
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, psprintf("SET TRANSACTION SNAPSHOT %s", quote_literal_cstr(snapshot)), 0, NULL);
+	(void) mtm_remote_ask(source, MTM_COPY_SOURCE, settings, 0, NULL);
+	if (!mtm_copy_lock_relations(source, &relations))
+		return false;
+
+	/* keeps the copied event triggers quiet */
+	mtm_copy_execute("SET LOCAL session_replication_role = replica");
+	create_definitions(source, script);
+	check_partition_keys();
+	mtm_copy_execute(settings);
+	mtm_copy_large_objects(source);
+	mtm_copy_properties(source);
+	mtm_copy_relations(source, relations);
+	return true;
+}
+
+/* load_copy(source text, snapshot text, script text) returns bool; see mtm_copy_database() */
+Datum
+mtm_load_copy(PG_FUNCTION_ARGS)
+{
+	char	   *error;
+	MtmRemote  *source = mtm_remote_connect(text_to_cstring(PG_GETARG_TEXT_PP(0)), &error);
+	bool		loaded;
+
+	if (source == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+				 errmsg("could not connect to the cluster: %s", error)));
+	if (SPI_connect() != SPI_OK_CONNECT)
+		elog(ERROR, "SPI_connect failed");
+	loaded = load(source, text_to_cstring(PG_GETARG_TEXT_PP(1)), text_to_cstring(PG_GETARG_TEXT_PP(2)));
+	SPI_finish();
+	mtm_remote_close(source);
+	PG_RETURN_BOOL(loaded);
+}
+
+bool
+mtm_copy_database(MtmRemote *target, const char *source, const char *snapshot, const char *script)
+{
+	/* a temporary function works with every version of the extension, and nobody else can call it */
+	static const char declaration[] =
+	"SELECT format('CREATE FUNCTION pg_temp.load_copy(text, text, text) RETURNS bool STRICT LANGUAGE C"
+	" AS %L, ''mtm_load_copy''', probin) FROM pg_proc WHERE oid = 'mtm.node_begin'::regproc";
+	const char *params[] = {source, snapshot, script};
+	const char *who = "this server";
+	char	   *loaded;
+	char	   *error;
+
+	Assert(PQtransactionStatus(mtm_remote_conn(target)) == PQTRANS_INTRANS);
+	/* the session must stop if the join is canceled */
+	(void) mtm_remote_ask(target, who, "SET LOCAL client_connection_check_interval = 100", 0, NULL);
+	(void) mtm_remote_ask(target, who, mtm_remote_ask(target, who, declaration, 0, NULL), 0, NULL);
+	loaded = mtm_remote_query(target, "SELECT pg_temp.load_copy($1, $2, $3)", lengthof(params), params, &error);
+	if (error != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
+				 errmsg("could not copy the database"),
+				 errdetail_internal("%s", error),
+				 errhint("The partial copy was discarded.  Fix the cause and retry.")));
+	(void) mtm_remote_ask(target, who, "DROP FUNCTION pg_temp.load_copy", 0, NULL);
+	return loaded[0] == 't';
+}

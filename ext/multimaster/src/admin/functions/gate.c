@@ -1,0 +1,340 @@
+/*-------------------------------------------------------------------------
+ *
+ * gate.c
+ *		Who is let in, and what may be done, on a node that is not online.
+ *
+ * Such a node may lack commits that its own clients have seen (they are in
+ * the log, not yet in the database, after a crash) or that others made (it is
+ * cut off).  Showing that state breaks promises, so:
+ *
+ *	 new session	refused with 57P03 by the end of authentication, which is
+ *					when libpq still goes on to the next of several hosts
+ *	 statement		refused with 57P03 when it reads or writes a replicated
+ *					table; what needs no such table is answered: mtm.*
+ *					functions, the catalogs, temporary and local tables
+ *	 write			refused by mtm_require_writable() as well, at capture
+ *
+ * Let in are: a session that asks for multimaster.allow_stale_reads in its
+ * startup packet, which also lets it read; members of pg_monitor, the other
+ * nodes' links and the command mtm, for functions and catalogs; so are superusers
+ * if the node was left behind for lag.  Nothing lets a session write.
+ *
+ * G1. A server whose data directory says that it is a node is closed from the
+ *	   moment it accepts connections: is_node is set before the first backend
+ *	   starts, the rest is known only when the consensus worker has read the
+ *	   files.  Until then each database may be the cluster's.
+ * G2. In single-user mode it stays closed: nobody captures what is done there.
+ * G3. While a database becomes one of a cluster, which takes a moment, new sessions wait, and
+ *	   so do statements in other databases of the server.  What was planned in that
+ *	   database before is refused: it would go past capture.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/parallel.h"
+#include "access/relation.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_class.h"
+#include "executor/executor.h"
+#include "libpq/libpq-be.h"
+#include "miscadmin.h"
+#include "postmaster/bgworker.h"
+#include "replication/walsender.h"
+#include "tcop/utility.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/rel.h"
+
+#include "capture/writeset/capture.h"
+#include "base/compat/login_trigger.h"
+#include "consensus/worker/consensus.h"
+#include "admin/major_upgrade/major.h"
+#include "base/node/node.h"
+#include "base/peer/peer.h"
+#include "admin.h"
+
+/* until the cluster is made, or given up: somebody who waits longer looks elsewhere */
+#define OPENING_LIMIT_MS	10000
+#define POLL_MS				10
+
+/* ---- a database that becomes one of a cluster (G3) ---- */
+
+void
+mtm_gate_opening(void)
+{
+	mtm_shared->opening_database = MyDatabaseId;
+	pg_atomic_write_u64(&mtm_shared->opening_until_ms, mtm_lease_clock_ms() + OPENING_LIMIT_MS);
+}
+
+static inline bool
+is_opening(void)
+{
+	return mtm_lease_clock_ms() < pg_atomic_read_u64(&mtm_shared->opening_until_ms);
+}
+
+static bool
+is_about_to_open(void)
+{
+	const MtmMemberStatus *me = &mtm_shared->member[mtm_shared->my_id];
+
+	if (mtm_shared->node_state == ORDER_NODE_RECOVERY)
+		return mtm_shared->collation_check != MTM_COLLATIONS_REBUILDING;
+	/* A node that once joined takes itself for a learner until it has read mtm.members */
+	return mtm_shared->node_state == ORDER_NODE_CATCHUP && (!me->status_known || me->kind == RAFT_VOTER);
+}
+
+/* Nothing else keeps a node of an asynchronous cluster closed after its start, so clients expect to get in */
+static void
+wait_for_startup(void)
+{
+	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled && is_about_to_open(); ms += POLL_MS)
+	{
+		mtm_nap(POLL_MS);
+		CHECK_FOR_INTERRUPTS();
+	}
+}
+
+/* Does a session of that database have to be refused, or to wait? */
+static bool
+is_closed_to(const char *database)
+{
+	const MtmShared *s = mtm_shared;
+
+	return s->is_node && (mtm_place_unknown() || (strcmp(database, s->database) == 0 && !mtm_serves()));
+}
+
+/* Is this a session of another database?  Waits until that is known. */
+static bool
+place_is_elsewhere(void)
+{
+	if (MyDatabaseId == mtm_shared->opening_database)
+		return false;
+	while (mtm_place_unknown() && is_opening())
+	{
+		mtm_nap(POLL_MS);
+		CHECK_FOR_INTERRUPTS();
+	}
+	return !mtm_session_is_closed();
+}
+
+/* ---- sessions ---- */
+
+/* Does a setting of the startup packet switch stale reads on?  The last one counts. */
+static void
+look_at_setting(const char *name, const char *value, bool *allowed)
+{
+	bool		on;
+
+	if (value != NULL && pg_strcasecmp(name, "multimaster.allow_stale_reads") == 0 &&
+		parse_bool(value, &on))
+		*allowed = on;
+}
+
+/* options='-c name=value --name=value', which the backend has not parsed yet */
+static void
+look_at_options(const char *options, bool *allowed)
+{
+	char	  **args = palloc((strlen(options) / 2 + 2) * sizeof(char *));
+	int			n = 0;
+	int			i;
+
+	pg_split_opts(args, &n, options);
+	for (i = 0; i < n; i++)
+	{
+		const char *setting = NULL;
+		char	   *name;
+		char	   *value;
+
+		if (strncmp(args[i], "--", 2) == 0)
+			setting = args[i] + 2;
+		else if (strcmp(args[i], "-c") == 0 && i + 1 < n)
+			setting = args[++i];
+		else if (strncmp(args[i], "-c", 2) == 0)
+			setting = args[i] + 2;
+		if (setting == NULL)
+			continue;
+		ParseLongOption(setting, &name, &value);
+		look_at_setting(name, value, allowed);
+	}
+}
+
+bool
+mtm_gate_has_business(const Port *port)
+{
+	bool		allowed = mtm_allow_stale_reads;
+	Oid			role = get_role_oid(port->user_name, true);
+	ListCell   *lc;
+
+	if (port->cmdline_options != NULL)
+		look_at_options(port->cmdline_options, &allowed);
+	for (lc = list_head(port->guc_options); lc != NULL;)
+	{
+		char	   *option = lfirst(lc);
+
+		lc = lnext(port->guc_options, lc);
+		if (lc == NULL)
+			break;
+		look_at_setting(option, lfirst(lc), &allowed);
+		lc = lnext(port->guc_options, lc);
+	}
+	return allowed || mtm_is_ours(port) || (mtm_is_left_behind() && superuser_arg(role)) ||
+		(OidIsValid(role) && is_member_of_role_nosuper(role, ROLE_PG_MONITOR));
+}
+
+void
+mtm_gate_authentication(const Port *port)
+{
+	const MtmShared *s = mtm_shared;
+
+	if (s == NULL || !s->is_node || am_walsender)
+		return;
+
+	/*
+	 * One that writes, or reads what is replicated, needs the links between the
+	 * nodes, and must not keep them from being made.
+	 */
+	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
+		mtm_skip_login_triggers();
+	/* superusers will want to inspect the first upgraded node */
+	if (mtm_major_is_held_back() && strcmp(port->database_name, s->database) == 0 && !mtm_gate_has_business(port) &&
+		!superuser_arg(get_role_oid(port->user_name, true)))
+		mtm_major_refuse_session();
+	if (is_closed_to(port->database_name))
+		wait_for_startup();
+	if (!is_closed_to(port->database_name) || mtm_gate_has_business(port))
+		return;
+	while (is_opening() && is_closed_to(port->database_name))
+	{
+		mtm_nap(POLL_MS);
+		CHECK_FOR_INTERRUPTS();
+	}
+	if (is_closed_to(port->database_name))
+		mtm_refuse(FATAL, MTM_REFUSED_SESSION);
+}
+
+/* Another extension's background worker can start before ours, and passes no authentication */
+static bool
+is_foreign_worker(void)
+{
+	return MyBgworkerEntry != NULL && OidIsValid(MyDatabaseId) && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") != 0;
+}
+
+/* G1: no hook can tell yet what is replicated */
+void
+mtm_gate_transaction(XactEvent event)
+{
+	if (event != XACT_EVENT_PRE_COMMIT || (MyBackendType != B_BACKEND && !is_foreign_worker()) || mtm_shared == NULL ||
+		!mtm_place_unknown() || !TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return;
+	if (!place_is_elsewhere())
+		mtm_refuse(ERROR, MTM_REFUSED_COMMIT);
+}
+
+/* ---- statements ---- */
+
+static bool
+is_shared_state(Oid relid)
+{
+	Relation	rel;
+	bool		result = false;
+
+	if (relid < FirstNormalObjectId)
+		return false;
+	/* the statement holds its lock already */
+	rel = try_relation_open(relid, NoLock);
+	if (rel == NULL)
+		return false;
+	if (rel->rd_rel->relkind == RELKIND_PARTITIONED_TABLE ||
+		rel->rd_rel->relkind == RELKIND_MATVIEW)
+		result = rel->rd_rel->relpersistence == RELPERSISTENCE_PERMANENT;
+	else if (rel->rd_rel->relkind == RELKIND_RELATION &&
+			 rel->rd_rel->relpersistence == RELPERSISTENCE_PERMANENT)
+		result = mtm_place_unknown() || mtm_relation(rel)->kind == MTM_RELATION_CAPTURED;
+	relation_close(rel, NoLock);
+	return result;
+}
+
+/*
+ * G2.  VACUUM, which some come for, and the server's own settings change nothing
+ * that is replicated.
+ */
+static bool
+is_lonely_utility(Node *stmt)
+{
+	return !IsUnderPostmaster && !IsA(stmt, AlterSystemStmt) &&
+		GetCommandLogLevel(stmt) != LOGSTMT_ALL;
+}
+
+static bool
+is_lonely_write(const QueryDesc *queryDesc)
+{
+	return !IsUnderPostmaster &&
+		(queryDesc->operation != CMD_SELECT || queryDesc->plannedstmt->hasModifyingCTE);
+}
+
+void
+mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date)
+{
+	ListCell   *lc;
+
+	if (likely(up_to_date && !mtm_session_is_closed()) || IsParallelWorker() || (eflags & EXEC_FLAG_EXPLAIN_ONLY) ||
+		(mtm_allow_stale_reads && !is_lonely_write(query)))
+		return;
+	if (up_to_date && mtm_place_unknown() && place_is_elsewhere())
+		return;
+	foreach(lc, query->plannedstmt->rtable)
+	{
+		RangeTblEntry *rte = lfirst_node(RangeTblEntry, lc);
+
+		if (rte->rtekind == RTE_RELATION && is_shared_state(rte->relid))
+			mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	}
+}
+
+/* COPY of a table reads it without the executor */
+void
+mtm_gate_utility(MtmUtility *call)
+{
+	Node	   *stmt = call->pstmt->utilityStmt;
+
+	if (IsA(stmt, CopyStmt) && IsUnderPostmaster && unlikely(mtm_session_is_closed()) &&
+		mtm_place_unknown() && place_is_elsewhere())
+	{
+		mtm_utility_next(call);
+		return;
+	}
+	if (unlikely(mtm_session_is_closed()) && mtm_place_unknown() && is_foreign_worker() &&
+		GetCommandLogLevel(stmt) != LOGSTMT_ALL && !place_is_elsewhere())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	if (unlikely(mtm_session_is_closed()) && is_lonely_utility(stmt))
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	if (unlikely(call->is_behind || mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))
+	{
+		CopyStmt   *copy = (CopyStmt *) stmt;
+		Oid			relid;
+
+		if (copy->relation != NULL)
+		{
+			relid = RangeVarGetRelid(copy->relation,
+									 copy->is_from ? RowExclusiveLock : AccessShareLock, true);
+			if (OidIsValid(relid) && is_shared_state(relid))
+				mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+		}
+	}
+	mtm_utility_next(call);
+}
+
+void
+mtm_gate_init(void)
+{
+	DefineCustomBoolVariable("multimaster.allow_stale_reads",
+							 "Allows a session to read replicated tables on a node that is not online.",
+							 "Such a node refuses new sessions unless they set this at connection time.  Writes are always refused.",
+							 &mtm_allow_stale_reads,
+							 false, PGC_USERSET, 0, NULL, NULL, NULL);
+}

@@ -1,0 +1,712 @@
+/*-------------------------------------------------------------------------
+ *
+ * join.c
+ *		This server becomes a node of an asynchronous cluster: its first one, or one more.
+ *
+ * mtm.join_cluster() goes through one of the members:
+ *	 1. look, change nothing: this database empty, the servers set up alike; all
+ *		members reach this server, and it reaches them;
+ *	 2. mtm.add_member() there.  While nobody writes, a snapshot is taken;
+ *	 3. its definitions and rows are copied.  The cluster goes on writing.  If it changes
+ *		definitions before the copy has its locks, back to 2.  The copy is committed only if
+ *		the databases are then alike in every aspect;
+ *	 4. this server is a node, fetches what came since, and is closed to clients;
+ *	 5. mtm.activate_member(): when it has merged that, it serves.
+ * What fails before 4 is undone.  From then on the node is there, and the same call again goes
+ * on at 5.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/pg_type.h"
+#include "commands/dbcommands.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/spin.h"
+#include "utils/builtins.h"
+#include "utils/fmgrprotos.h"
+#include "utils/timestamp.h"
+
+#include "async/ddl_agreement/agree.h"
+#include "commands/ddl/ddl.h"
+#include "admin/setup_check/match.h"
+#include "base/peer/peer.h"
+#include "database_queries.h"
+#include "join.h"
+
+#define THIS_SERVER			"this server"
+#define ONLINE_TIMEOUT_S	60
+#define POLL_MS				50
+#define COPY_ATTEMPTS		10
+
+PG_FUNCTION_INFO_V1(mtm_create_cluster);
+PG_FUNCTION_INFO_V1(mtm_join_cluster);
+PG_FUNCTION_INFO_V1(mtm_start_join);
+PG_FUNCTION_INFO_V1(mtm_is_joining);
+PG_FUNCTION_INFO_V1(mtm_finish_join);
+PG_FUNCTION_INFO_V1(mtm_name_node);
+PG_FUNCTION_INFO_V1(mtm_peer_position);
+PG_FUNCTION_INFO_V1(mtm_set_conflict_log);
+
+typedef struct Joining
+{
+	const char *target;
+	const char *name;
+	const char *conninfo;		/* of this server */
+	const char *group;			/* the cluster's name, as the caller knows it; or NULL */
+	MtmRemote  *self;
+	MtmRemote  *member;			/* mtm.add_member() and its like */
+	MtmRemote  *snapshot;		/* keeps it */
+	char	   *id;				/* number that the others know; NULL: none yet */
+	bool		created;		/* this server is a node, or may be */
+	char	   *error;			/* why it failed */
+} Joining;
+
+static const char put_local_node[] =
+"INSERT INTO mtm.local_node AS n (node_name, conninfo, group_name) VALUES ($1, $2, $3)"
+" ON CONFLICT (is_only) DO UPDATE"
+" SET node_name = $1, conninfo = $2, group_name = coalesce($3, n.group_name), join_error = NULL";
+
+static MtmRemote *
+connect_to(const char *conninfo, const char *who)
+{
+	char	   *error;
+	MtmRemote  *conn = mtm_remote_connect(conninfo, &error);
+
+	if (conn == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+				 errmsg("could not connect to %s", who),
+				 errdetail("%s", error),
+				 errhint("Check the connection string, that the server is running, and its pg_hba.conf.")));
+	return conn;
+}
+
+static char *
+ask_self(const Joining *j, const char *query)
+{
+	return mtm_remote_ask(j->self, THIS_SERVER, query, 0, NULL);
+}
+
+static char *
+ask_member(const Joining *j, const char *query)
+{
+	return mtm_remote_ask(j->member, "the cluster", query, 0, NULL);
+}
+
+/* ---- 1 ---- */
+
+static void
+check_local(const char *function)
+{
+	mtm_require_loaded();
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to create or join a cluster")));
+	if (IsTransactionBlock())
+		ereport(ERROR,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("%s cannot run inside a transaction block", function)));
+}
+
+static void
+check_no_node(void)
+{
+	if (mtm_shared->is_node)
+		mtm_refuse_second_cluster();
+}
+
+/* The string by which others reach this server: does it? */
+static void
+connect_self(Joining *j)
+{
+	char	   *identity = psprintf(UINT64_FORMAT "/" INT64_FORMAT, GetSystemIdentifier(),
+									(int64) PgStartTime +
+									(POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE) * SECS_PER_DAY * USECS_PER_SEC);
+
+	j->self = connect_to(j->conninfo, "this server by its own connection string");
+	if (strcmp(ask_self(j, MTM_IDENTITY_QUERY), identity) != 0 ||
+		strcmp(ask_self(j, "SELECT pg_catalog.current_database()"), get_database_name(MyDatabaseId)) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the connection string of this node leads to another server or database"),
+				 errhint("Specify the connection string that the other nodes use to reach this database.")));
+	if (strcmp(ask_self(j, "SELECT rolsuper::int FROM pg_catalog.pg_roles WHERE rolname = current_user"), "1") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("the user of this node's connection string is not a superuser")));
+}
+
+/* The version selects the rules of the merge, and all nodes must change it by the same statement */
+static void
+check_version(const Joining *j, const char *extension)
+{
+	const char *query = psprintf("SELECT extversion FROM pg_catalog.pg_extension WHERE extname = '%s'", extension);
+	char	   *here = ask_self(j, query);
+	char	   *there = ask_member(j, query);
+
+	if (here != NULL && there != NULL && strcmp(here, there) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("extension \"%s\" has version %s here, and %s in the cluster", extension, here, there),
+				 errhint("Update the older one, or recreate it here with CREATE EXTENSION %s VERSION '%s'.", extension, there)));
+}
+
+static void
+check_like_member(const Joining *j)
+{
+	check_version(j, "multimaster");
+	check_version(j, "bdr");
+	if (strcmp(ask_self(j, "SELECT " MTM_OBJECTS), "0") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this database is not empty"),
+				 errdetail("A joining node receives a copy of the cluster's data."),
+				 errhint("Join from an empty database.  To keep this data, create the cluster here and let the other server join it.")));
+	/* the other aspects are copied */
+	mtm_profile_require(mtm_profile_read(j->self, THIS_SERVER), mtm_profile_read(j->member, "the cluster"),
+						MTM_ASPECT_ALL & ~(MTM_ASPECT_DATABASE | MTM_ASPECT_EXTENSIONS));
+}
+
+static void
+check_reach(const Joining *j)
+{
+	char	   *identity = ask_self(j, MTM_IDENTITY_QUERY);
+	char	   *count = ask_member(j, "SELECT pg_catalog.max(id) FROM mtm.members");
+
+	for (int i = 1; i <= atoi(count); i++)
+	{
+		char	   *theirs = ask_member(j, psprintf("SELECT conninfo FROM mtm.members WHERE id = %d AND state = 'active'", i));
+		const char *who = psprintf("node %d", i);
+		const char *mine[1] = {j->conninfo};
+		const char *string[1] = {theirs};
+		char	   *answer;
+		MtmRemote  *conn;
+
+		if (theirs == NULL)
+			continue;
+		/* from here: its answer is an identity, too, or says what is wrong */
+		answer = mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.check_peer($1)", 1, string);
+		if (answer == NULL || strchr(answer, ' ') != NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+					 errmsg("this server cannot reach %s", who),
+					 errdetail("%s", answer ? answer : "no answer"),
+					 errhint("All nodes must reach each other.")));
+		conn = connect_to(theirs, who);
+		answer = mtm_remote_ask(conn, who, "SELECT mtm.check_peer($1)", 1, mine);
+		mtm_remote_close(conn);
+		if (answer == NULL || strcmp(answer, identity) != 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+					 errmsg("%s cannot reach this server", who),
+					 errdetail("%s", answer == NULL ? "no answer" : strchr(answer, ' ') ? answer :
+							   "The connection string leads to another server there."),
+					 errhint("The connection string of this node must work from every other one.")));
+	}
+}
+
+static void
+connect_member(Joining *j)
+{
+	char	   *uuid;
+
+	j->member = connect_to(j->target, "the cluster");
+	uuid = mtm_remote_ask(j->member, "the server to join",
+						  "SELECT pg_catalog.to_regproc('mtm.add_member')::text", 0, NULL);
+	if (uuid == NULL ||
+		strcmp(ask_member(j, "SELECT pg_catalog.count(*) FROM mtm.members m WHERE state = 'active' AND id = mtm.my_node_id()"), "1") != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the server to join is not a node of an asynchronous cluster"),
+				 errdetail("Its database is \"%s\".", ask_member(j, "SELECT pg_catalog.current_database()")),
+				 errhint("Name a server and database where bdr.create_node_group() was called, or mtm.init_cluster() with mode \"eventual\".")));
+	if (strcmp(ask_member(j, MTM_IDENTITY_QUERY), ask_self(j, MTM_IDENTITY_QUERY)) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the connection string of the server to join leads to this server")));
+}
+
+/* Names are for people: a cluster may have none */
+static void
+check_group(Joining *j)
+{
+	char	   *group = ask_member(j, "SELECT group_name FROM mtm.local_node");
+
+	if (group != NULL && j->group != NULL && strcmp(group, j->group) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the server to join belongs to group \"%s\", not \"%s\"", group, j->group)));
+	if (group != NULL)
+		j->group = group;
+}
+
+/* ---- 2 and 3 ---- */
+
+/* Leaves a transaction open in j->self; or returns false, because definitions have changed */
+static bool
+copy_snapshot(Joining *j, const char *snapshot, const char *position)
+{
+	MtmProfile	profile = mtm_profile_read(j->snapshot, "the cluster");
+	char	   *error;
+	char	   *script = mtm_dump_definitions(j->member, snapshot, &error);
+
+	/* one statement has added this member.  None is forgotten: the horizon waits for this server */
+	if (ask_member(j, psprintf("SELECT count(*) <= 1 FROM mtm.statements WHERE state = 'done' AND version > %lld",
+							   strtoll(position, NULL, 10)))[0] != 't')
+		return false;
+	if (script == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_EXTERNAL_ROUTINE_EXCEPTION),
+				 errmsg("could not copy the database"),
+				 errdetail_internal("%s", error),
+				 errhint("Nothing was copied.  Fix the cause and retry.")));
+
+	(void) ask_self(j, "BEGIN");
+	if (!mtm_copy_database(j->self, j->target, snapshot, script))
+	{
+		(void) ask_self(j, "ROLLBACK");
+		return false;
+	}
+	mtm_profile_require(mtm_profile_read(j->self, THIS_SERVER), profile, MTM_ASPECT_ALL);
+	return true;
+}
+
+/* Returns up to where the copy has everything; NULL: definitions have changed, and nothing was copied */
+static char *
+try_copy(Joining *j)
+{
+	const char *params[2] = {j->name, j->conninfo};
+	char	   *snapshot;
+	char	   *position;
+	bool		copied;
+
+	j->snapshot = connect_to(j->target, "the cluster");
+	(void) mtm_remote_ask(j->snapshot, "the cluster", "SET idle_in_transaction_session_timeout = 0", 0, NULL);
+	(void) ask_member(j, "BEGIN ISOLATION LEVEL READ COMMITTED");
+	/* if the answer to COMMIT is lost it may have happened */
+	j->id = mtm_remote_ask(j->member, "the cluster", "SELECT mtm.add_member($1, $2)", 2, params);
+	(void) mtm_remote_ask(j->snapshot, "the cluster", "BEGIN ISOLATION LEVEL REPEATABLE READ", 0, NULL);
+	snapshot = mtm_remote_ask(j->snapshot, "the cluster", "SELECT pg_catalog.pg_export_snapshot()", 0, NULL);
+	position = mtm_remote_ask(j->snapshot, "the cluster", "SELECT mtm.journal_position()", 0, NULL);
+	(void) ask_member(j, "COMMIT");
+
+	copied = copy_snapshot(j, snapshot, position);
+	mtm_remote_close(j->snapshot);
+	j->snapshot = NULL;
+	return copied ? position : NULL;
+}
+
+static char *
+copy_database(Joining *j)
+{
+	char	   *position = NULL;
+
+	for (int attempt = 0; attempt < COPY_ATTEMPTS && position == NULL; attempt++)
+		position = try_copy(j);
+	if (position == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("could not copy the database"),
+				 errdetail("Concurrent DDL invalidated each of %d attempts to copy the schema.", COPY_ATTEMPTS),
+				 errhint("Retry when no DDL is running.")));
+	return position;
+}
+
+/* ---- 4 ---- */
+
+static char *
+members_column(const Joining *j, const char *column)
+{
+	return ask_member(j, psprintf("SELECT pg_catalog.array_agg(%s ORDER BY id) FROM mtm.members", column));
+}
+
+static void
+create_node(Joining *j, const char *uuid, const char *position)
+{
+	const char *members[5] = {
+		members_column(j, "id"), members_column(j, "conninfo"), members_column(j, "name"),
+		members_column(j, "state"), position
+	};
+	const char *identity[2] = {uuid, j->id};
+	const char *names[3] = {j->name, j->conninfo, j->group};
+
+	(void) mtm_remote_ask(j->self, THIS_SERVER, put_local_node, 3, names);
+
+	(void) mtm_remote_ask(j->self, THIS_SERVER,
+						  "SELECT mtm.node_begin($1::int[], $2::text[], $3::text[], $4::text[], $5::bigint)", 5, members);
+	(void) ask_self(j, "COMMIT");
+	j->created = true;
+	(void) mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.node_create_eventual($1, $2::int)", 2, identity);
+}
+
+/* ---- 5 ---- */
+
+/* Any of the others that is there */
+static MtmRemote *
+connect_any(void)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	uint32		parted;
+	int			n = mtm_members_read(members, &parted);
+	char	   *error = NULL;
+
+	for (int i = 0; i < n; i++)
+	{
+		MtmRemote  *conn;
+
+		if (members[i].id == mtm_shared->my_id || members[i].kind != RAFT_VOTER)
+			continue;
+		conn = mtm_remote_connect(members[i].conninfo, &error);
+		if (conn != NULL)
+			return conn;
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION),
+			 errmsg("could not connect to any other node"),
+			 error ? errdetail("%s", error) : 0));
+}
+
+static void
+wait_until_online(void)
+{
+	TimestampTz deadline = mtm_remote_deadline_in(ONLINE_TIMEOUT_S);
+
+	while (!mtm_serves())
+	{
+		if (mtm_steady_time() >= deadline)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("this node did not come online within %d s", ONLINE_TIMEOUT_S),
+					 errhint("See mtm.status() and the server log for the reason.")));
+		mtm_remote_pause_ms(POLL_MS);
+	}
+}
+
+/* This server is a node; it serves when this returns */
+static void
+finish(void)
+{
+	const char *who = "the cluster";
+	MtmRemote  *conn;
+	char	   *position;
+	int			node;
+
+	while (mtm_shared->my_id == 0)
+		mtm_remote_pause_ms(POLL_MS);
+	if (mtm_serves())
+		return;
+	mtm_journal_load();
+	conn = connect_any();
+	node = atoi(mtm_remote_ask(conn, who, "SELECT COALESCE(mtm.my_node_id(), 0)", 0, NULL));
+	/* an error, if it is no node that works */
+	position = mtm_remote_ask(conn, who, "SELECT mtm.journal_position()", 0, NULL);
+
+	/* however long that takes; then it is only a moment's work that all wait for */
+	(void) mtm_wait_merged(node, strtoll(position, NULL, 10), -1);
+	(void) mtm_remote_ask(conn, who, psprintf("SELECT mtm.activate_member(%d)", mtm_shared->my_id), 0, NULL);
+	mtm_remote_close(conn);
+	wait_until_online();
+}
+
+/* ---- failures ---- */
+
+/* For who did not wait */
+static void
+keep_error(const Joining *j)
+{
+	const char *params[1] = {j->error};
+	char	   *error;
+	MtmRemote  *conn = mtm_remote_connect(j->conninfo, &error);
+
+	if (conn != NULL)
+		(void) mtm_remote_query(conn, "UPDATE mtm.local_node SET join_error = $1", 1, params, &error);
+	mtm_remote_close(conn);
+}
+
+static void
+set_joining(int from, int to)
+{
+	bool		mine;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	mine = mtm_journal->joining == from;
+	if (mine)
+		mtm_journal->joining = to;
+	SpinLockRelease(&mtm_journal->mutex);
+	if (!mine && to != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("this server is joining a cluster already")));
+}
+
+static void
+end_join(int code, Datum arg)
+{
+	Joining    *j = (Joining *) DatumGetPointer(arg);
+	char	   *error;
+
+	/* their transactions with them */
+	mtm_remote_close(j->snapshot);
+	mtm_remote_close(j->member);
+	mtm_remote_close(j->self);
+	j->snapshot = j->member = j->self = NULL;
+	if (j->error != NULL)
+		keep_error(j);
+	set_joining(MyProcPid, 0);
+	if (j->id == NULL)
+		return;
+	if (j->created)
+	{
+		ereport(WARNING,
+				(errmsg("this server is node %s, but is not online yet", j->id),
+				 errhint("SELECT mtm.finish_join() goes on, or SELECT mtm.drop_node(%s) on another node gives it up.", j->id)));
+		return;
+	}
+	j->member = mtm_remote_connect(j->target, &error);
+	if (j->member != NULL)
+		(void) mtm_remote_query(j->member, psprintf("SELECT mtm.remove_member(%s)", j->id), 0, NULL, &error);
+	if (error != NULL)
+		ereport(WARNING,
+				(errmsg("the cluster still expects this server as node %s: %s", j->id, error),
+				 errhint("Try to join again, or SELECT mtm.drop_node(%s) on one of its nodes.", j->id)));
+	mtm_remote_close(j->member);
+	j->member = NULL;
+}
+
+static void
+check_arguments(FunctionCallInfo fcinfo)
+{
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(1) || PG_ARGISNULL(2))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("target, name and conninfo must not be null")));
+}
+
+static void
+join(Joining *j)
+{
+	const char *names[3] = {j->name, j->conninfo, j->group};
+	char	   *uuid;
+	char	   *position;
+
+	connect_self(j);
+	(void) mtm_remote_ask(j->self, THIS_SERVER, put_local_node, 3, names);
+	connect_member(j);
+	check_group(j);
+	check_like_member(j);
+	check_reach(j);
+	uuid = ask_member(j, "SELECT cluster_id FROM mtm.status()");
+	position = copy_database(j);
+	create_node(j, uuid, position);
+	finish();
+}
+
+static void
+join_or_say_why(Joining *j)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		join(j);
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		j->error = error->detail != NULL ? psprintf("%s: %s", error->message, error->detail) : error->message;
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+}
+
+/* join_cluster(target text, name text, conninfo text, group_name text) */
+Datum
+mtm_join_cluster(PG_FUNCTION_ARGS)
+{
+	Joining    *j = palloc0(sizeof(Joining));
+
+	check_local("mtm.join_cluster()");
+	check_no_node();
+	check_arguments(fcinfo);
+	j->target = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	j->name = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	j->conninfo = text_to_cstring(PG_GETARG_TEXT_PP(2));
+	j->group = PG_ARGISNULL(3) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(3));
+	set_joining(0, MyProcPid);
+	PG_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	{
+		join_or_say_why(j);
+	}
+	PG_END_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	j->id = NULL;
+	end_join(0, PointerGetDatum(j));
+	PG_RETURN_VOID();
+}
+
+/*
+ * start_join(target text, name text, conninfo text, group_name text): a session does it that
+ * nobody listens to.  Returns when it has begun.
+ */
+Datum
+mtm_start_join(PG_FUNCTION_ARGS)
+{
+	static const char query[] = "SELECT mtm.join_cluster($1, $2, $3, $4)";
+	const char *params[4];
+	MtmRemote  *conn;
+	char	   *error;
+
+	check_local("mtm.start_join()");
+	check_no_node();
+	check_arguments(fcinfo);
+	for (int i = 0; i < 4; i++)
+		params[i] = PG_ARGISNULL(i) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(i));
+	conn = connect_to(params[2], "this server by its own connection string");
+	(void) mtm_remote_ask(conn, THIS_SERVER, "SET client_connection_check_interval = 0", 0, NULL);
+	mtm_remote_send(conn, query, 4, params, NULL, NULL, &error);
+	if (error != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("could not start to join: %s", error)));
+	/* until it has begun, or has failed */
+	while (*(volatile int *) &mtm_journal->joining == 0 && mtm_remote_is_busy(conn))
+		mtm_remote_pause_ms(1);
+	mtm_remote_close(conn);
+	PG_RETURN_VOID();
+}
+
+Datum
+mtm_is_joining(PG_FUNCTION_ARGS)
+{
+	mtm_require_loaded();
+	PG_RETURN_BOOL(*(volatile int *) &mtm_journal->joining != 0);
+}
+
+/* finish_join(): of a node that does not serve yet */
+Datum
+mtm_finish_join(PG_FUNCTION_ARGS)
+{
+	check_local("mtm.finish_join()");
+	mtm_require_asynchronous_node(NULL);
+	finish();
+	PG_RETURN_VOID();
+}
+
+/* create_cluster(name text, conninfo text, group_name text): this server alone; its rows stay */
+Datum
+mtm_create_cluster(PG_FUNCTION_ARGS)
+{
+	Joining    *j = palloc0(sizeof(Joining));
+
+	check_local("mtm.create_cluster()");
+	check_no_node();
+	mtm_require_all_mergeable();
+	mtm_warn_of_partition_keys();
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("name and conninfo must not be null")));
+	j->name = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	j->conninfo = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	j->group = PG_ARGISNULL(2) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(2));
+	PG_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	{
+		const char *params[3] = {j->name, j->conninfo, j->group};
+
+		connect_self(j);
+		(void) mtm_remote_ask(j->self, THIS_SERVER, put_local_node, 3, params);
+		(void) mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.node_begin('{1}', ARRAY[$2], ARRAY[$1], NULL, 0)", 2, params);
+		(void) ask_self(j, "SELECT mtm.node_create_eventual(pg_catalog.gen_random_uuid()::text, 1)");
+		wait_until_online();
+	}
+	PG_END_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	end_join(0, PointerGetDatum(j));
+	PG_RETURN_VOID();
+}
+
+/* name_node(name text, conninfo text): what this server will be called, and how it is reached */
+Datum
+mtm_name_node(PG_FUNCTION_ARGS)
+{
+	Joining    *j = palloc0(sizeof(Joining));
+	Oid			types[] = {TEXTOID, TEXTOID};
+	Datum		values[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1)};
+
+	check_local("mtm.name_node()");
+	j->conninfo = text_to_cstring(PG_GETARG_TEXT_PP(1));
+	PG_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	{
+		connect_self(j);
+	}
+	PG_END_ENSURE_ERROR_CLEANUP(end_join, PointerGetDatum(j));
+	end_join(0, PointerGetDatum(j));
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute_with_args("INSERT INTO mtm.local_node (node_name, conninfo) VALUES ($1, $2)", 2, types, values,
+							  NULL, false, 0) != SPI_OK_INSERT)
+		elog(ERROR, "could not write to mtm.local_node");
+	SPI_finish();
+	PG_RETURN_VOID();
+}
+
+/* peer_position(node int) returns int8: mtm.journal_position() there */
+Datum
+mtm_peer_position(PG_FUNCTION_ARGS)
+{
+	int			node = PG_GETARG_INT32(0);
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	char	   *position = NULL;
+	char	   *error;
+	MtmRemote  *conn;
+
+	check_local("mtm.peer_position()");
+	mtm_members_copy(members);
+	if (node < 1 || node > MTM_MAX_NODES || members[node].id == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("there is not a node %d", node),
+				 errhint("See mtm.members.")));
+	conn = connect_to(members[node].conninfo, psprintf("node %d", node));
+	position = mtm_remote_query(conn, "SELECT mtm.journal_position()", 0, NULL, &error);
+	mtm_remote_close(conn);
+	if (position == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_EXCEPTION),
+				 errmsg("node %d: %s", node, error ? error : "no answer")));
+	PG_RETURN_INT64(strtoll(position, NULL, 10));
+}
+
+/* set_conflict_log("on" bool, types text[], resolutions text[]): what the server log of this node gets */
+Datum
+mtm_set_conflict_log(PG_FUNCTION_ARGS)
+{
+	static const char query[] =
+	"INSERT INTO mtm.local_node (log_conflicts, log_types, log_resolutions) VALUES (coalesce($1, true), $2, $3)"
+	" ON CONFLICT (is_only) DO UPDATE"
+	" SET log_conflicts = coalesce($1, true), log_types = $2, log_resolutions = $3";
+	Oid			types[] = {BOOLOID, TEXTARRAYOID, TEXTARRAYOID};
+	Datum		values[lengthof(types)];
+	char		nulls[lengthof(types) + 1] = "   ";
+
+	mtm_require_loaded();
+	for (size_t i = 0; i < lengthof(types); i++)
+	{
+		values[i] = PG_GETARG_DATUM(i);
+		nulls[i] = PG_ARGISNULL(i) ? 'n' : ' ';
+	}
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute_with_args(query, lengthof(types), types, values, nulls, false, 0) != SPI_OK_INSERT)
+		elog(ERROR, "could not write to mtm.local_node");
+	SPI_finish();
+	/* the exchange process reads it with the members */
+	mtm_members_note_change();
+	PG_RETURN_VOID();
+}

@@ -1,0 +1,107 @@
+/*-------------------------------------------------------------------------
+ *
+ * restored.c
+ *		Keeps the replicated database of a restored or promoted copy read-only (node/copied.c, C5).
+ *
+ * Applications are refused when they connect, so that they try the next host.  Administrators get read-only
+ * sessions, which target_session_attrs=read-write skips.  The guarantee rests on neither, but on the check at
+ * commit, which also covers background workers and sessions that began during recovery.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "catalog/pg_authid.h"
+#include "libpq/libpq-be.h"
+#include "miscadmin.h"
+#include "replication/walsender.h"
+#include "storage/ipc.h"
+#include "utils/acl.h"
+#include "utils/guc.h"
+
+#include "base/node/node.h"
+#include "base/peer/peer.h"
+#include "commands/sequence/sequence.h"
+#include "admin.h"
+
+/* The command mtm and mtm.init_cluster() have to write in order to create a cluster here */
+static bool exempt = false;
+static bool made_read_only = false;
+
+/* With this source, the settings of the client, its role and its database take precedence */
+static void
+set_read_only(bool on)
+{
+	(void) set_config_option_ext("default_transaction_read_only", on ? "on" : "off", PGC_USERSET, PGC_S_ARGV,
+								 BOOTSTRAP_SUPERUSERID, GUC_ACTION_SET, true, 0, false);
+	made_read_only = on;
+}
+
+static bool
+is_closed(void)
+{
+	MtmNodeConfig config;
+
+	return !exempt && mtm_copied_is_read_only(&config) && config.database_oid == MyDatabaseId;
+}
+
+void
+mtm_restored_authentication(const Port *port)
+{
+	MtmNodeConfig config;
+	bool		is_superuser;
+
+	if (am_walsender || !mtm_copied_is_read_only(&config) || strcmp(port->database_name, config.database) != 0)
+		return;
+	is_superuser = superuser_arg(get_role_oid(port->user_name, true));
+	if (!is_superuser && !mtm_gate_has_business(port))
+		mtm_copied_refuse(FATAL, ERRCODE_CANNOT_CONNECT_NOW);
+	exempt = is_superuser && mtm_is_ours(port);
+	if (!exempt && !DefaultXactReadOnly)
+		set_read_only(true);
+}
+
+void
+mtm_restored_transaction(XactEvent event)
+{
+	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
+		return;
+	if (made_read_only && !is_closed())
+		set_read_only(false);
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) && MyBackendType != B_AUTOVAC_WORKER && !proc_exit_inprogress && is_closed())
+		mtm_copied_refuse(ERROR, ERRCODE_READ_ONLY_SQL_TRANSACTION);
+}
+
+/* The cluster has the same prepared transaction, and would never learn of its end */
+void
+mtm_restored_utility(MtmUtility *call)
+{
+	const TransactionStmt *stmt = (const TransactionStmt *) call->pstmt->utilityStmt;
+
+	if (IsA(stmt, TransactionStmt) && (stmt->kind == TRANS_STMT_COMMIT_PREPARED || stmt->kind == TRANS_STMT_ROLLBACK_PREPARED) &&
+		is_closed())
+		mtm_copied_refuse(ERROR, ERRCODE_READ_ONLY_SQL_TRANSACTION);
+	mtm_utility_next(call);
+}
+
+void
+mtm_restored_forget(const char *uuid)
+{
+	MtmNodeConfig config;
+
+	if (!mtm_copied_is_read_only(&config))
+		return;
+	if (strcmp(config.cluster_uuid, uuid) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("this server was copied from another cluster"),
+				 errdetail("It is a copy of node %d of cluster %s.", config.node_id, config.cluster_uuid)));
+	if (made_read_only)
+		XactReadOnly = false;
+	/* first, because clients can write from the moment of the release */
+	mtm_sequence_leave();
+	XLogFlush(XactLastRecEnd);
+	mtm_copied_release();
+}

@@ -1,0 +1,94 @@
+/*-------------------------------------------------------------------------
+ *
+ * match.h
+ *		Checks that the nodes are set up alike, and handles collations that change.
+ *
+ * M1. A node serves clients and applies changes only after its indexes have been
+ *	   built with the collations that it has now.
+ * M2. Where a collation decides which rows conflict or in which partition they
+ *	   belong, only nodes on which it behaves as the cluster expects may write.
+ * M3. Any other difference between members is reported, and stops nothing.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_MATCH_H
+#define MTM_MATCH_H
+
+#include "postgres.h"
+
+#include "access/xact.h"
+
+#include "base/node/node.h"
+#include "base/peer/peer.h"
+
+/* ---- profile.c ---- */
+
+typedef enum MtmAspect
+{
+	MTM_ASPECT_PLATFORM = 1 << 0,
+	MTM_ASPECT_LOCALE = 1 << 1,
+	MTM_ASPECT_COLLATIONS = 1 << 2,
+	MTM_ASPECT_ROLES = 1 << 3,
+	MTM_ASPECT_EXTENSIONS = 1 << 4,
+	MTM_ASPECT_DATABASE = 1 << 5,
+	MTM_ASPECT_ALL = (1 << 6) - 1
+} MtmAspect;
+
+typedef struct MtmProfile
+{
+	const char *who;			/* the server's name in messages */
+	const char *facts;
+} MtmProfile;
+
+extern MtmProfile mtm_profile_read(MtmRemote *conn, const char *who);
+
+/* Raises an error if the servers differ in one of those aspects */
+extern void mtm_profile_require(MtmProfile newcomer, MtmProfile member, int aspects);
+
+/* Describes the differences in one aspect; NULL if there are none */
+extern char *mtm_profile_differences(MtmProfile a, MtmProfile b, MtmAspect aspect);
+
+/* ---- partition_key.c ---- */
+
+/* A sentence for each table whose rows might belong in other partitions on another node */
+extern List *mtm_unsafe_partition_keys(void);
+extern void mtm_warn_of_partition_keys(void);
+
+#define MTM_PARTITION_KEY_HINT \
+	"Partition by list or range on a plain column, or use a key such as an integer or text with a deterministic collation."
+
+/* ---- monitor.c ---- */
+
+/* At the end of a top-level transaction */
+extern void mtm_match_locks_released(void);
+
+/* Polled by one permanent process, which then starts a worker; does no I/O */
+extern bool mtm_match_poll(void);
+
+/* In that worker, outside of a transaction */
+extern void mtm_match_check_if_due(void);
+
+/* Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Needs a transaction. */
+extern uint32 mtm_rebuilds_read(const char *address);
+
+/* The same as of the last background check, for processes without a database */
+extern uint32 mtm_rebuilds_last_seen(void);
+
+/* Number of rows in mtm.mismatches() */
+extern int	mtm_mismatch_count(void);
+
+/* ---- collation_rebuild.c ---- */
+
+/* In the applier, before it applies anything (M1) */
+extern void mtm_collations_start(void);
+
+/* The node's status text while that has not returned */
+extern const char *mtm_collations_sentence(void);
+
+/* ---- for _PG_init() and hooks.c ---- */
+
+extern void mtm_match_init(void);
+extern void mtm_partition_key_utility(MtmUtility *call);
+extern void mtm_collations_transaction(XactEvent event);
+
+#endif							/* MTM_MATCH_H */

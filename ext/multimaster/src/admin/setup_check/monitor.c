@@ -1,0 +1,333 @@
+/*-------------------------------------------------------------------------
+ *
+ * monitor.c
+ *		Schedules the check of the nodes, and keeps its results for the status.
+ *
+ * The check runs shortly after a node comes online, and is repeated while it finds
+ * something.  Every node checks for itself.  The results are not stored on disk, because
+ * a restart triggers a new check.
+ *
+ * DDL reaches the nodes at slightly different times.  A background check therefore reports
+ * only what it has also found in the previous round.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/lwlock.h"
+
+#include "consensus/commit_order/turn.h"
+#include "base/util/util.h"
+#include "match_private.h"
+
+#define AREA_NAME		"multimaster mismatches"
+#define MAX_MISMATCHES	64
+#define SOON_MS			1000
+#define REPEAT_MS		10000
+/* for changes that no connection announces, such as roles altered in another database */
+#define IDLE_MS			(3600 * 1000)
+
+PG_FUNCTION_INFO_V1(mtm_mismatches);
+PG_FUNCTION_INFO_V1(mtm_check_nodes);
+
+typedef struct Monitor
+{
+	LWLock	   *lock;			/* protects all fields */
+	uint64		due_ms;			/* by the lease clock */
+	uint64		adopt_after_ms;
+	uint32		rebuilds;
+	int			n;
+	MtmMismatch mismatches[MAX_MISMATCHES];
+} Monitor;
+
+static Monitor *monitor;
+static bool check_requested = false;
+
+static void
+init_area(void *memory)
+{
+	monitor = memory;
+	monitor->lock = &GetNamedLWLockTranche(AREA_NAME)[0].lock;
+	monitor->due_ms = PG_UINT64_MAX;
+}
+
+void
+mtm_match_init(void)
+{
+	mtm_shared_area_add(AREA_NAME, sizeof(Monitor), 0, init_area);
+	mtm_shared_locks_add(AREA_NAME, 1);
+	mtm_collations_init();
+}
+
+/* ---- results ---- */
+
+static List *
+copy_mismatches(void)
+{
+	MtmMismatch *copy = palloc(sizeof(monitor->mismatches));
+	List	   *list = NIL;
+	int			n;
+
+	LWLockAcquire(monitor->lock, LW_SHARED);
+	n = mtm_my_id() != 0 ? monitor->n : 0;
+	memcpy(copy, monitor->mismatches, n * sizeof(MtmMismatch));
+	LWLockRelease(monitor->lock);
+	for (int i = 0; i < n; i++)
+		list = lappend(list, &copy[i]);
+	return list;
+}
+
+int
+mtm_mismatch_count(void)
+{
+	int			count = 0;
+
+	LWLockAcquire(monitor->lock, LW_SHARED);
+	for (int i = 0; i < monitor->n; i++)
+		count += monitor->mismatches[i].confirmed;
+	LWLockRelease(monitor->lock);
+	return count;
+}
+
+static const MtmMismatch *
+find_same(List *mismatches, const MtmMismatch *wanted)
+{
+	ListCell   *lc;
+
+	foreach(lc, mismatches)
+	{
+		if (strcmp(((MtmMismatch *) lfirst(lc))->problem, wanted->problem) == 0)
+			return lfirst(lc);
+	}
+	return NULL;
+}
+
+static void
+schedule(int delay_ms)
+{
+	uint64		due_ms = mtm_lease_clock_ms() + delay_ms;
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	monitor->due_ms = Min(monitor->due_ms, due_ms);
+	LWLockRelease(monitor->lock);
+}
+
+static void
+publish(const MtmSurvey *survey, bool confirm)
+{
+	List	   *earlier = copy_mismatches();
+	List	   *found = list_truncate(survey->mismatches, MAX_MISMATCHES);
+	ListCell   *lc;
+
+	foreach(lc, found)
+	{
+		MtmMismatch *mismatch = lfirst(lc);
+		const MtmMismatch *same = find_same(earlier, mismatch);
+
+		mismatch->confirmed |= confirm || same != NULL;
+		if (!mismatch->confirmed)
+			schedule(SOON_MS);
+		else if (same == NULL || !same->confirmed)
+			ereport(LOG,
+					(errmsg("the nodes are not set up alike"),
+					 errdetail_internal("%s", mismatch->problem),
+					 errhint("%s", mismatch->remedy)));
+	}
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	monitor->n = 0;
+	foreach(lc, found)
+		monitor->mismatches[monitor->n++] = *(MtmMismatch *) lfirst(lc);
+	mtm_shared->collations_restrict = survey->should_drain;
+	LWLockRelease(monitor->lock);
+	schedule(found != NIL || survey->incomplete ? REPEAT_MS : IDLE_MS);
+}
+
+/* ---- in the background ---- */
+
+/* Takes effect when the transaction ends: an earlier check would not see its changes. */
+void
+mtm_match_request_check(void)
+{
+	check_requested = true;
+}
+
+void
+mtm_match_locks_released(void)
+{
+	if (check_requested)
+		schedule(SOON_MS);
+	check_requested = false;
+}
+
+bool
+mtm_match_poll(void)
+{
+	/* 0 while the member is not online; a restart that falls between two polls changes its epoch */
+	static uint64 seen[MTM_MAX_NODES + 1];
+	static uint64 seen_config = 0;
+	bool		serves = mtm_my_id() != 0 && mtm_serves() && !mtm_shared->stopping;
+	bool		changed = false;
+	bool		due;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		const MtmMemberStatus *member = &mtm_shared->member[id];
+		uint64		now = serves && mtm_member_is_online(member) ? (uint64) member->epoch + 1 : 0;
+
+		changed |= now != seen[id] && (now != 0 || mtm_shared->collations_restrict);
+		seen[id] = now;
+	}
+	/* a rebuild is recorded before its node is dropped */
+	if (serves && mtm_shared->config_index != seen_config && mtm_turn_applied() >= mtm_shared->config_index)
+	{
+		seen_config = mtm_shared->config_index;
+		changed = true;
+	}
+	LWLockRelease(mtm_shared->status_lock);
+	if (changed)
+		schedule(SOON_MS);
+
+	LWLockAcquire(monitor->lock, LW_SHARED);
+	due = monitor->due_ms <= mtm_lease_clock_ms();
+	LWLockRelease(monitor->lock);
+	return serves && due;
+}
+
+uint32
+mtm_rebuilds_last_seen(void)
+{
+	uint32		rebuilds;
+
+	LWLockAcquire(monitor->lock, LW_SHARED);
+	rebuilds = monitor->rebuilds;
+	LWLockRelease(monitor->lock);
+	return rebuilds;
+}
+
+static void
+check_rebuilds(void)
+{
+	uint32		rebuilds = mtm_rebuilds_read(NULL);
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	monitor->rebuilds = rebuilds;
+	LWLockRelease(monitor->lock);
+	if (rebuilds != 0)
+		schedule(REPEAT_MS);
+}
+
+static void
+check_in_background(void)
+{
+	MtmSurvey	survey;
+
+	check_rebuilds();
+	if (!OidIsValid(mtm_collations_table()))
+		return;
+	survey = mtm_survey_nodes();
+	publish(&survey, false);
+
+	/* only this worker uses adopt_after_ms.  An attempt may scan large tables, so it takes a tenth of the time at most. */
+	if (survey.should_adopt && mtm_lease_clock_ms() >= monitor->adopt_after_ms)
+	{
+		uint64		started_ms = mtm_lease_clock_ms();
+
+		/* the scan must not make us hold locks or a snapshot */
+		CommitTransactionCommand();
+		StartTransactionCommand();
+		mtm_survey_adopt();
+		monitor->adopt_after_ms = started_ms + 10 * (mtm_lease_clock_ms() - started_ms);
+	}
+}
+
+void
+mtm_match_check_if_due(void)
+{
+	MemoryContext context = CurrentMemoryContext;
+	bool		due;
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	due = monitor->due_ms <= mtm_lease_clock_ms();
+	if (due)
+		monitor->due_ms = mtm_lease_clock_ms() + IDLE_MS;
+	LWLockRelease(monitor->lock);
+	if (!due)
+		return;
+
+	PG_TRY();
+	{
+		SetCurrentStatementStartTimestamp();
+		StartTransactionCommand();
+		pgstat_report_activity(STATE_RUNNING, "checking that the nodes are set up alike");
+		check_in_background();
+		CommitTransactionCommand();
+	}
+	PG_CATCH();
+	{
+		schedule(REPEAT_MS);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+}
+
+/* ---- SQL functions ---- */
+
+void
+mtm_match_check_caller(void)
+{
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to check the nodes or adopt their collations")));
+	mtm_require_node();
+	if (MyDatabaseId != mtm_shared->database_oid)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the current database is not replicated"),
+				 errhint("Connect to database \"%s\".", mtm_shared->database)));
+}
+
+Datum
+mtm_mismatches(PG_FUNCTION_ARGS)
+{
+	MtmRow		row;
+	ListCell   *lc;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	foreach(lc, copy_mismatches())
+	{
+		const MtmMismatch *mismatch = lfirst(lc);
+
+		/* users of another database may not see the names, and might use another encoding */
+		bool		visible = MyDatabaseId == mtm_shared->database_oid;
+
+		if (!mismatch->confirmed)
+			continue;
+		if (mismatch->node != 0)
+			mtm_row_int(&row, "node_id", mismatch->node);
+		mtm_row_text(&row, "problem", visible ? mismatch->problem : "The nodes are not set up alike.");
+		mtm_row_text(&row, "remedy", visible ? mismatch->remedy : "Connect to the replicated database for details.");
+		mtm_rows_add(&row);
+	}
+	return (Datum) 0;
+}
+
+Datum
+mtm_check_nodes(PG_FUNCTION_ARGS)
+{
+	MtmSurvey	survey;
+
+	mtm_match_check_caller();
+	survey = mtm_survey_nodes();
+	if (survey.incomplete)
+		ereport(WARNING,
+				(errmsg("some online nodes were not checked because they are lagging or did not answer")));
+	publish(&survey, true);
+	return mtm_mismatches(fcinfo);
+}

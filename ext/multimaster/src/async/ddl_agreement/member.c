@@ -1,0 +1,454 @@
+/*-------------------------------------------------------------------------
+ *
+ * member.c
+ *		What a node does when another one's session changes definitions; and what it
+ *		remembers of statements that it has stored.
+ *
+ * All of these functions are for other nodes.  The session that has closed the tables opens
+ * them when it ends.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/ipc.h"
+#include "storage/lmgr.h"
+#include "storage/procarray.h"
+#include "storage/spin.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
+
+#include "base/compat/proc.h"
+#include "base/compat/relation.h"
+#include "agree_private.h"
+
+PG_FUNCTION_INFO_V1(mtm_close_tables);
+PG_FUNCTION_INFO_V1(mtm_close_relations);
+PG_FUNCTION_INFO_V1(mtm_merge_from);
+PG_FUNCTION_INFO_V1(mtm_merge_all);
+PG_FUNCTION_INFO_V1(mtm_put_statement);
+PG_FUNCTION_INFO_V1(mtm_refuse_statement);
+PG_FUNCTION_INFO_V1(mtm_ask_statement);
+
+/* How often a wait checks whether it is in vain */
+#define LOOK_MS		100
+
+static void (*abort_writer) (int pid) = NULL;
+
+static void
+require_node(void)
+{
+	mtm_require_loaded();
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to act as a node")));
+	mtm_require_asynchronous_node(NULL);
+	/* It may have forgotten statements, and merges nothing any more */
+	if (mtm_is_set_back())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	mtm_journal_load();
+}
+
+/* ---- closed to writers ---- */
+
+static void
+open_tables(int code, Datum arg)
+{
+	mtm_writers_release();
+	mtm_wake_applier();
+}
+
+static void
+wait_at_gate(TimestampTz until, const char *obstacle)
+{
+	long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
+
+	if (left <= 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("%s", obstacle),
+				 errhint("Retry the statement, or raise multimaster.ddl_timeout.")));
+	(void) ConditionVariableTimedSleep(&mtm_journal->gate_changed, Min(left, LOOK_MS), PG_WAIT_EXTENSION);
+}
+
+static void
+acquire_gate(int allowed, bool anyway, TimestampTz until)
+{
+	static bool registered = false;
+
+	require_node();
+	if (!registered)
+		before_shmem_exit(open_tables, (Datum) 0);
+	registered = true;
+	/* the journal's housekeeping is brief, and no reason to fail if the timeout is 0 */
+	while (!mtm_writers_acquire(allowed, anyway))
+		wait_at_gate(mtm_journal->rotating ? until + USECS_PER_SEC : until, "another DDL statement is in progress");
+	ConditionVariableCancelSleep();
+}
+
+static merge_version
+close_gate(List *relids, bool all, int allowed, TimestampTz until)
+{
+	List	   *awaited;
+
+	mtm_writers_close(relids, all);
+	while ((awaited = mtm_writers_awaited()) != NIL)
+	{
+		ListCell   *lc;
+
+		/* The DDL transaction waits for us over a connection, so PostgreSQL misses this deadlock */
+		foreach(lc, awaited)
+		{
+			if (allowed != 0 && mtm_waits_for(lfirst_int(lc), allowed))
+				abort_writer(lfirst_int(lc));
+		}
+		list_free(awaited);
+		wait_at_gate(until, "a transaction that has changed rows is still open");
+	}
+	ConditionVariableCancelSleep();
+	mtm_writers_note_quiet();
+	mtm_journal_hurry();
+	return mtm_writers_newest();
+}
+
+void
+mtm_agree_set_abort(void (*abort_transaction) (int pid))
+{
+	abort_writer = abort_transaction;
+}
+
+/*
+ * close_tables(allowed int, timeout_ms int, anyway bool): keep writers out, but for that process,
+ * until this session ends; anyway: though it is not known what became of a statement.  Returns
+ * the newest number of this node's own changes.
+ */
+Datum
+mtm_close_tables(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+
+	acquire_gate(PG_GETARG_INT32(0), PG_GETARG_BOOL(2), until);
+	PG_RETURN_INT64(close_gate(NIL, true, PG_GETARG_INT32(0), until));
+}
+
+/*
+ * close_relations(allowed int, timeout_ms int, names text[]): the same for some relations, given as
+ * pairs of schema and name.  It can be called again to close more.  Relations that the DDL
+ * transaction has created do not exist here, and are ignored.
+ */
+Datum
+mtm_close_relations(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	List	   *relids = NIL;
+	Datum	   *names;
+	int			n;
+
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(2), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &n);
+	acquire_gate(PG_GETARG_INT32(0), false, until);
+	mtm_agree_see_definitions();
+	for (int i = 0; i + 1 < n; i += 2)
+	{
+		Oid			relid = get_relname_relid(TextDatumGetCString(names[i + 1]),
+											  get_namespace_oid(TextDatumGetCString(names[i]), true));
+
+		if (OidIsValid(relid))
+			relids = lappend_oid(relids, relid);
+	}
+	PG_RETURN_INT64(n > 0 && relids == NIL ? MTM_NOTHING_TO_CLOSE : close_gate(relids, false, PG_GETARG_INT32(0), until));
+}
+
+/*
+ * The previous DDL transaction gives up the gate just before it sends its cache invalidations.
+ * Its lock is released after them.
+ */
+void
+mtm_agree_see_definitions(void)
+{
+	Oid			statements = mtm_own_table_oid("statements", false);
+
+	LockDatabaseObject(RelationRelationId, statements, 0, ShareLock);
+	UnlockDatabaseObject(RelationRelationId, statements, 0, ShareLock);
+	InvalidateCatalogSnapshot();
+}
+
+/*
+ * merge_from(node int, upto int8, timeout_ms int) returns bool: waits until that node's changes up
+ * to there are here, but not for a merge that has stopped.
+ */
+Datum
+mtm_merge_from(PG_FUNCTION_ARGS)
+{
+	int			node = PG_GETARG_INT32(0);
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(2));
+
+	require_node();
+	if (node < 1 || node > MTM_MAX_NODES)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("there is not a node %d", node)));
+	while (!mtm_wait_merged(node, PG_GETARG_INT64(1), LOOK_MS))
+	{
+		if (mtm_journal->merge_fails || mtm_own_statement_is_unsettled() || mtm_steady_time() >= until)
+			PG_RETURN_BOOL(false);
+	}
+	PG_RETURN_BOOL(true);
+}
+
+/*
+ * merge_all(newest int8[], timeout_ms int): wait until all of the others up to there is here.
+ * Returns the newest number of this node's own changes to the closed relations.
+ */
+Datum
+mtm_merge_all(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	Datum	   *newest;
+	int			n;
+
+	require_node();
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &newest,
+					  NULL, &n);
+	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
+	{
+		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), until);
+		merge_version upto = DatumGetInt64(newest[i]);
+
+		if (i + 1 == mtm_shared->my_id || upto == 0)
+			continue;
+		if (!mtm_wait_merged(i + 1, upto == MTM_ALL_OF_REMOVED ? PG_INT64_MAX : upto, left))
+			ereport(ERROR,
+					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+					 errmsg("it has not merged all changes from node %d", i + 1),
+					 errhint("Retry the statement when it has caught up, or raise multimaster.ddl_timeout.")));
+	}
+	PG_RETURN_INT64(mtm_writers_newest());
+}
+
+/* ---- stored statements ---- */
+
+static uint64
+run(const char *query, int n, Oid *types, Datum *values)
+{
+	uint64		processed;
+
+	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute_with_args(query, n, types, values, NULL, false, 1) < 0)
+		elog(ERROR, "could not run \"%s\"", query);
+	processed = SPI_processed;
+	SPI_finish();
+	return processed;
+}
+
+/* Read the table again when this transaction is committed */
+static bool changed = false;
+/* ... which stores this statement; 0: none */
+static merge_version stored = 0;
+/* ... or carries this one out, and leaves that one unsettled */
+static merge_version done = 0;
+static merge_version left_unsettled = 0;
+
+static void
+at_end(XactEvent event, void *arg)
+{
+	if (!changed || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
+		return;
+	changed = false;
+	/* the exchange process looks */
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->statements_changed = true;
+	/* it may have looked since put_statement(), and seen nothing yet */
+	if (stored != 0 && event == XACT_EVENT_COMMIT)
+		mtm_journal->unsettled = stored;
+	/* the others would not get it until then (J1) */
+	if (done != 0 && event == XACT_EVENT_COMMIT && mtm_journal->unsettled == done)
+		mtm_journal->unsettled = left_unsettled;
+	SpinLockRelease(&mtm_journal->mutex);
+	if (done != 0)
+		mtm_journal_hurry();
+	stored = done = 0;
+	mtm_wake_applier();
+}
+
+static void
+note_change(void)
+{
+	static bool registered = false;
+
+	if (!registered)
+		RegisterXactCallback(at_end, NULL);
+	registered = true;
+	changed = true;
+	/* other nodes act on the answer: no crash may take it back, whatever synchronous_commit is */
+	ForceSyncCommit();
+}
+
+/*
+ * put_statement(version int8, last int8, horizon int8, part int, changes bytea, among int): among:
+ * the nodes that are to store it
+ */
+Datum
+mtm_put_statement(PG_FUNCTION_ARGS)
+{
+	Oid			head_types[] = {INT8OID, INT8OID, INT8OID, INT4OID};
+	Oid			part_types[] = {INT8OID, INT4OID, BYTEAOID};
+	Datum		head[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2), PG_GETARG_DATUM(5)};
+	Datum		part[] = {PG_GETARG_DATUM(0), PG_GETARG_DATUM(3), PG_GETARG_DATUM(4)};
+
+	require_node();
+	if (PG_GETARG_INT32(3) == 0 &&
+		run("INSERT INTO mtm.statements (version, last, horizon, state, among) VALUES ($1, $2, $3, 'stored', $4)"
+			" ON CONFLICT DO NOTHING", lengthof(head), head_types, head) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the statement was aborted by the other nodes")));
+	(void) run("INSERT INTO mtm.statement_parts VALUES ($1, $2, $3)", 3, part_types, part);
+	/* from the commit of this on, the node is closed until it knows */
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->unsettled = PG_GETARG_INT64(0);
+	if (mtm_journal->closed_by != MyProcPid)
+		mtm_journal->confined = false;
+	SpinLockRelease(&mtm_journal->mutex);
+	note_change();
+	stored = PG_GETARG_INT64(0);
+	PG_RETURN_VOID();
+}
+
+/* refuse_statement(version int8): it has not happened */
+Datum
+mtm_refuse_statement(PG_FUNCTION_ARGS)
+{
+	Oid			types[] = {INT8OID};
+	Datum		values[] = {PG_GETARG_DATUM(0)};
+
+	require_node();
+	(void) run("UPDATE mtm.statements SET state = 'refused' WHERE version = $1 AND state = 'stored'", 1, types, values);
+	note_change();
+	PG_RETURN_VOID();
+}
+
+bool
+mtm_agree_is_in_commit(merge_version version)
+{
+	for (int i = 0; i < mtm_journal->n_processes; i++)
+	{
+		if ((merge_version) pg_atomic_read_u64(&mtm_journal->in_commit[i]) == version)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * ask_statement(version int8, asker int, known int, give_up bool): what became of it?  The rules
+ * are those of tests/sim/sim_agree.c.  Returns "done", "refused", or the nodes that are known
+ * to have stored it, as a number.
+ */
+Datum
+mtm_ask_statement(PG_FUNCTION_ARGS)
+{
+	static const char query[] =
+	"INSERT INTO mtm.statements AS s (version, last, horizon, state) VALUES ($1, $1, 0, 'refused')"
+	" ON CONFLICT (version) DO UPDATE SET"
+	"  state = CASE WHEN s.state = 'stored' AND $4 AND s.told & ~$5 = 0 THEN 'refused' ELSE s.state END,"
+	"  told = s.told | CASE WHEN $6 THEN 0 ELSE $2 END, known = s.known | $2 | CASE WHEN $6 THEN 0 ELSE $3 END"
+	" RETURNING CASE s.state WHEN 'stored' THEN CASE WHEN $6 THEN 0 ELSE s.known | $7 END::text ELSE s.state END";
+	int			me = mtm_shared->my_id;
+	int			origin = mtm_version_node(PG_GETARG_INT64(0));
+	Oid			types[] = {INT8OID, INT4OID, INT4OID, BOOLOID, INT4OID, BOOLOID, INT4OID};
+	Datum		values[] = {
+		PG_GETARG_DATUM(0), Int32GetDatum(1 << PG_GETARG_INT32(1)), PG_GETARG_DATUM(2), PG_GETARG_DATUM(3),
+		Int32GetDatum(1 << origin), BoolGetDatum(me == origin), Int32GetDatum(1 << me)
+	};
+	char	   *answer;
+	MemoryContext context = CurrentMemoryContext;
+
+	require_node();
+	/* After a removal, the asker concludes from "stored" that no session can still commit it */
+	if (mtm_journal->dropped != 0 && mtm_agree_is_in_commit(PG_GETARG_INT64(0)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("the statement is still being committed")));
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute_with_args(query, lengthof(types), types, values, NULL, false, 1) != SPI_OK_INSERT_RETURNING)
+		elog(ERROR, "could not look up a statement");
+	answer = MemoryContextStrdup(context, SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1));
+	SPI_finish();
+	note_change();
+	PG_RETURN_TEXT_P(cstring_to_text(answer));
+}
+
+void
+mtm_agree_merged(merge_version version)
+{
+	Relation	rel;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	old;
+
+	if (mtm_journal->unsettled != version)
+		return;
+	/* there is none at a commit, and rows with values out of line cannot be changed without one */
+	PushActiveSnapshot(GetLatestSnapshot());
+	/* whatever this transaction's snapshot shows */
+	rel = mtm_own_table_open("statements", RowExclusiveLock);
+	/* for mtm_agree_see_definitions() */
+	LockDatabaseObject(RelationRelationId, RelationGetRelid(rel), 0, RowExclusiveLock);
+	ScanKeyInit(&key, MTM_STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
+	scan = systable_beginscan(rel, mtm_primary_key_index(rel), true, SnapshotSelf, 1, &key);
+	old = systable_getnext(scan);
+	if (HeapTupleIsValid(old))
+	{
+		Datum		values[MTM_STATEMENT_COLUMNS] = {0};
+		bool		nulls[MTM_STATEMENT_COLUMNS] = {false};
+		bool		replace[MTM_STATEMENT_COLUMNS] = {false};
+		ItemPointerData tid = old->t_self;
+
+		values[MTM_STATEMENT_STATE - 1] = CStringGetTextDatum("done");
+		replace[MTM_STATEMENT_STATE - 1] = true;
+		CatalogTupleUpdate(rel, &tid, heap_modify_tuple(old, RelationGetDescr(rel), values, nulls, replace));
+	}
+	systable_endscan(scan);
+	table_close(rel, NoLock);
+	mtm_deleted_forget_all();
+	left_unsettled = mtm_statements_unsettled(SnapshotSelf);
+	PopActiveSnapshot();
+	note_change();
+	done = version;
+}
+
+void
+mtm_agree_refresh(void)
+{
+	merge_version version;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->statements_changed = false;
+	SpinLockRelease(&mtm_journal->mutex);
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	version = mtm_statements_unsettled(GetActiveSnapshot());
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	SpinLockAcquire(&mtm_journal->mutex);
+	if (!mtm_journal->statements_changed)
+		mtm_journal->unsettled = version;
+	SpinLockRelease(&mtm_journal->mutex);
+	ConditionVariableBroadcast(&mtm_journal->gate_changed);
+	/* J1: more can be promised now */
+	mtm_journal_hurry();
+}

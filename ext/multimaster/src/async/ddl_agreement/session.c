@@ -1,0 +1,723 @@
+/*-------------------------------------------------------------------------
+ *
+ * session.c
+ *		The session in which a statement that changes definitions was given.
+ *
+ * A1. The nodes stay closed as a lock is held: to the end of the transaction, or until the
+ *	   subtransaction that has closed them is taken back.  So nothing is left of an attempt
+ *	   that has failed, and the next one asks all nodes again.
+ * A2. Once the last node is asked to store the statement it may happen, whatever becomes of
+ *	   this transaction.  An error must say so (commit/commit.c).
+ * A3. A confined transaction closes relations as it needs them.  These include all that it writes
+ *	   to, so its entry meets no conflict.  They stay closed as long as the first ones.
+ * A4. A stored statement can be executed before it arrives in a journal.  So every node must have
+ *	   merged all earlier entries of this node before it stores the statement.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "access/genam.h"
+#include "access/relation.h"
+#include "access/tableam.h"
+#include "access/xact.h"
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "port/pg_bitutils.h"
+#include "storage/proc.h"
+#include "storage/spin.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/inval.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
+
+#include "base/compat/index.h"
+#include "base/peer/peer.h"
+#include "agree_private.h"
+
+#define REMOVAL_TIMEOUT_S	5
+#define RECHECK_MS			10
+/* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
+#define MIN_DELIVERY_MS		5000
+/* Each costs a round trip, while no node takes a write */
+#define STORED_PART_BYTES	(4 * 1024 * 1024)
+
+static int	ddl_timeout;		/* ms */
+
+/* The sessions to all members, this one included; by id */
+static MtmRemote *conn[MTM_MAX_NODES + 1];
+static bool closed = false;
+static SubTransactionId closed_in;	/* A1; valid while closed */
+static bool may_happen = false; /* A2 */
+
+/* A3; the lists are in TopTransactionContext */
+static bool confined = false;
+static bool drained = false;
+static List *closed_relations = NIL;
+static List *resting_relations = NIL;	/* those that were closed with all related ones */
+static Oid	last_written = InvalidOid;
+
+/* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
+static uint32 lost_nodes = 0;
+
+static MtmRemote *
+open_session(const MtmMember *member, char **error)
+{
+	return mtm_remote_open((MtmRemoteOptions) {.conninfo = member->conninfo,.context = TopMemoryContext}, error);
+}
+
+static void
+end_sessions(void)
+{
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		mtm_remote_close(conn[i]);
+		conn[i] = NULL;
+	}
+	closed = may_happen = confined = drained = false;
+	closed_relations = resting_relations = NIL;
+	last_written = InvalidOid;
+}
+
+/* Raises no error and asks for no memory */
+void
+mtm_agree_transaction(XactEvent event)
+{
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
+		return;
+	lost_nodes = 0;
+	if (closed)
+		end_sessions();
+}
+
+/* A1.  Those that began within a subtransaction have greater ids */
+void
+mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
+{
+	if (closed && event == SUBXACT_EVENT_ABORT_SUB && closed_in >= subid)
+		end_sessions();
+}
+
+static void
+fail(int id, const char *what, const char *why)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("cannot execute DDL: node %d %s", id, what),
+			 errdetail("%s", why),
+			 mtm_remote_conn(conn[id]) != NULL ? errhint("Fix the cause on that node, and retry the statement.") :
+			 errhint("DDL needs all nodes of an asynchronous cluster.  Retry the statement when the node is back, or remove the node with mtm.part_node().")));
+}
+
+static char *
+ask(int id, const char *query, int n, const char *const *params)
+{
+	char	   *error;
+	char	   *answer = mtm_remote_query(conn[id], query, n, params, &error);
+
+	if (error != NULL)
+		fail(id, "reported an error", error);
+	return answer;
+}
+
+/* All nodes but that one work on it at the same time */
+static void
+ask_all(int except, const char *query, int n, const char *const *params, const int *lengths, const int *formats)
+{
+	for (int pass = 0; pass < 2; pass++)
+	{
+		for (int i = 1; i <= MTM_MAX_NODES; i++)
+		{
+			char	   *error;
+
+			if (conn[i] == NULL || i == except)
+				continue;
+			if (pass == 0)
+				mtm_remote_send(conn[i], query, n, params, lengths, formats, &error);
+			else
+				(void) mtm_remote_answer(conn[i], &error);
+			if (error != NULL)
+				fail(i, "reported an error", error);
+		}
+	}
+}
+
+/* Those that are to take part */
+static int
+find_members(MtmMember *members, uint32 lost)
+{
+	MtmMember	all[MTM_MAX_NODES];
+	uint32		parted;
+	int			n_all = mtm_members_read(all, &parted);
+	int			n = 0;
+
+	for (int i = 0; i < n_all; i++)
+	{
+		if (all[i].kind == RAFT_VOTER && (lost & MTM_RETIRED_NODE(all[i].id)) == 0)
+			members[n++] = all[i];
+	}
+	return n;
+}
+
+static uint32
+parted_nodes(void)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	uint32		parted;
+
+	(void) mtm_members_read(members, &parted);
+	return parted;
+}
+
+/* A forced removal commits on one node, and reaches the others a moment later */
+static void
+wait_for_removals_known_to(int id)
+{
+	char	   *error;
+	const char *count = mtm_remote_query(conn[id], "SELECT pg_catalog.count(*) FROM mtm.members WHERE state = 'parted'",
+										 0, NULL, &error);
+	TimestampTz deadline = mtm_remote_deadline_in(REMOVAL_TIMEOUT_S);
+
+	while (count != NULL && pg_popcount32(parted_nodes()) < atoi(count) && mtm_steady_time() < deadline)
+		mtm_remote_pause_ms(10);
+}
+
+/* Returns false if one of them has been removed meanwhile */
+static bool
+connect_members(const MtmMember *members, int n)
+{
+	char	   *errors[MTM_MAX_NODES];
+	uint32		parted;
+
+	for (int i = 0; i < n; i++)
+	{
+		int			id = members[i].id;
+
+		conn[id] = open_session(&members[i], &errors[i]);
+		if (conn[id] != NULL && id != mtm_shared->my_id)
+			wait_for_removals_known_to(id);
+	}
+	parted = parted_nodes();
+	for (int i = 0; i < n; i++)
+	{
+		if ((parted & MTM_RETIRED_NODE(members[i].id)) != 0)
+			return false;
+	}
+	for (int i = 0; i < n; i++)
+	{
+		if (conn[members[i].id] == NULL)
+			fail(members[i].id, "cannot be reached", errors[i]);
+	}
+	return true;
+}
+
+static char *
+numbers_array(const merge_version *numbers)
+{
+	StringInfoData text;
+
+	initStringInfo(&text);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		appendStringInfo(&text, "%c" INT64_FORMAT, i == 1 ? '{' : ',', numbers[i]);
+	appendStringInfoChar(&text, '}');
+	return text.data;
+}
+
+/*
+ * Until each node has merged all that the others wrote.  Merging may make a node write
+ * something itself: so once more, until that does not happen.
+ */
+static void
+drain(merge_version *newest, const char *timeout)
+{
+	bool		more = true;
+
+	while (more)
+	{
+		more = false;
+		for (int i = 1; i <= MTM_MAX_NODES; i++)
+		{
+			const char *params[2] = {numbers_array(newest), timeout};
+			merge_version now;
+
+			if (conn[i] == NULL)
+				continue;
+			now = strtoll(ask(i, "SELECT mtm.merge_all($1, $2)", 2, params), NULL, 10);
+			more |= now != newest[i];
+			newest[i] = now;
+		}
+	}
+}
+
+/*
+ * The lost node may have died while it stored a statement, or have given it.  If nobody else
+ * has carried it out, it has not happened; who has passes it on.  They are all closed, so
+ * none of them settles it meanwhile.
+ */
+static void
+settle_without(void)
+{
+	char	   *version = NULL;
+	const char *params[1];
+	bool		done = false;
+
+	for (int i = 1; i <= MTM_MAX_NODES && version == NULL; i++)
+	{
+		if (conn[i] != NULL)
+			version = ask(i, "SELECT version FROM mtm.statements WHERE state = 'stored' ORDER BY 1 LIMIT 1", 0, NULL);
+	}
+	if (version == NULL)
+		return;
+	params[0] = version;
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (conn[i] != NULL)
+			done |= ask(i, "SELECT 1 FROM mtm.statements WHERE version = $1 AND state = 'done'", 1, params) != NULL;
+	}
+	for (int i = 1; i <= MTM_MAX_NODES && !done; i++)
+	{
+		if (conn[i] != NULL)
+			(void) ask(i, "SELECT mtm.refuse_statement($1)", 1, params);
+	}
+}
+
+/* What the others have got from the lost node is different */
+static merge_version
+newest_of_lost(int lost)
+{
+	char		id[16];
+	const char *params[1] = {id};
+	merge_version newest = 0;
+
+	snprintf(id, sizeof(id), "%d", lost);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		char	   *upto = conn[i] == NULL ? NULL : ask(i, "SELECT upto FROM mtm.progress WHERE node = $1", 1, params);
+
+		if (upto != NULL)
+			newest = Max(newest, strtoll(upto, NULL, 10));
+	}
+	return newest;
+}
+
+/*
+ * One restore can disable several nodes for good, and they must not block each other's removal.
+ * Returns their MTM_RETIRED_NODE() bits.
+ */
+static uint32
+excuse_set_back(void)
+{
+	const char *params[1] = {MTM_SET_BACK_PHRASE};
+	uint32		excused = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (conn[i] == NULL || i == mtm_shared->my_id ||
+			ask(i, "SELECT 1 FROM mtm.status() WHERE status = 'disabled' AND pg_catalog.strpos(status_text, $1) > 0",
+				1, params) == NULL)
+			continue;
+		mtm_remote_close(conn[i]);
+		conn[i] = NULL;
+		excused |= MTM_RETIRED_NODE(i);
+	}
+	return excused;
+}
+
+/* Calls a function that closes tables on every node, and stores the results in newest */
+static void
+close_on_each(const char *query, const char *argument, merge_version *newest)
+{
+	/* in the order of their ids: two such sessions cannot wait for each other */
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		const char *params[3];
+
+		if (conn[i] == NULL)
+			continue;
+		params[0] = psprintf("%d", i == mtm_shared->my_id ? MyProcPid : 0);
+		params[1] = psprintf("%d", ddl_timeout);
+		params[2] = argument;
+		newest[i] = strtoll(ask(i, query, 3, params), NULL, 10);
+	}
+}
+
+/* Entries of removed nodes may still be passing between the members */
+static void
+drain_with_removed(merge_version *newest, uint32 absent)
+{
+	/* Once is enough, and a later round may run in parallel mode, which allows no new snapshot */
+	uint32		removed = drained ? 0 : parted_nodes();
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if ((absent & MTM_RETIRED_NODE(i)) != 0)
+			newest[i] = newest_of_lost(i);
+		else if ((removed & MTM_RETIRED_NODE(i)) != 0 && conn[i] == NULL && mtm_agree_is_current())
+			newest[i] = MTM_ALL_OF_REMOVED;
+	}
+	drain(newest, psprintf("%d", ddl_timeout));
+	drained = true;
+}
+
+static void
+close_all(uint32 lost)
+{
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	uint32		absent = lost != 0 ? lost | excuse_set_back() : 0;
+
+	close_on_each("SELECT mtm.close_tables($1, $2, $3)", lost != 0 ? "t" : "f", newest);
+	if (lost != 0)
+		settle_without();
+	drain_with_removed(newest, absent);
+	confined = false;
+}
+
+static bool
+same_members(const MtmMember *a, int n_a, const MtmMember *b, int n_b)
+{
+	for (int i = 0; i < n_a && n_a == n_b; i++)
+	{
+		if (a[i].id != b[i].id)
+			return false;
+	}
+	return n_a == n_b;
+}
+
+/* Takes the gate on all members but the lost ones, and closes everything unless confine is set */
+static void
+begin(uint32 lost, bool confine)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	MtmMember	now[MTM_MAX_NODES];
+	merge_version ignored[MTM_MAX_NODES + 1];
+	int			n;
+	int			n_now;
+
+	Assert(!closed);
+	/* The others do not know of this transaction's removals.  Some may have been rolled back. */
+	lost |= lost_nodes & parted_nodes();
+	n_now = find_members(now, lost);
+	closed_in = GetCurrentSubTransactionId();
+	/* while they were being closed, one may have joined or gone */
+	do
+	{
+		end_sessions();
+		closed = true;
+		confined = confine && lost == 0;
+		n = n_now;
+		memcpy(members, now, sizeof(members));
+		if (connect_members(members, n))
+		{
+			if (confined)
+				close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
+			else
+				close_all(lost);
+		}
+		n_now = find_members(now, lost);
+	} while (!same_members(members, n, now, n_now));
+	mtm_agree_see_definitions();
+}
+
+bool
+mtm_agree_is_current(void)
+{
+	return mtm_objects_stay_since(10600);
+}
+
+void
+mtm_agree_begin(void)
+{
+	/* in a synchronous cluster, the Raft log orders DDL and writes */
+	if (!mtm_shared->eventual)
+		return;
+	if (!closed)
+		begin(0, false);
+	else if (confined)
+		close_all(0);
+}
+
+bool
+mtm_agree_begin_confined(void)
+{
+	if (!closed)
+		begin(0, mtm_agree_is_current());
+	return confined;
+}
+
+void
+mtm_agree_close(List *with_related, List *alone)
+{
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	List	   *written = NIL;
+	List	   *resting;
+	List	   *wanted;
+	bool		known;
+	MemoryContext old;
+
+	if (!mtm_agree_begin_confined())
+		return;
+	known = drained || mtm_journal_entered(&written);
+	resting = mtm_related_relations(list_concat(written, with_related), resting_relations);
+	wanted = list_difference_oid(list_union_oid(resting, alone), closed_relations);
+	if (!known || list_length(closed_relations) + list_length(wanted) > MTM_MAX_CLOSED_RELATIONS)
+	{
+		close_all(0);
+		return;
+	}
+	if (wanted != NIL || !drained)
+	{
+		close_on_each("SELECT mtm.close_relations($1, $2, $3)", mtm_relation_names(wanted), newest);
+		if (newest[mtm_shared->my_id] != MTM_NOTHING_TO_CLOSE)
+			drain_with_removed(newest, 0);
+	}
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	closed_relations = list_concat(closed_relations, wanted);
+	resting_relations = list_concat(resting_relations, resting);
+	MemoryContextSwitchTo(old);
+}
+
+void
+mtm_agree_before_write(Oid relid)
+{
+	if (!mtm_shared->eventual)
+		return;
+	/* A3 */
+	if (confined && relid != last_written)
+	{
+		if (!list_member_oid(resting_relations, relid))
+			mtm_agree_close(list_make1_oid(relid), NIL);
+		last_written = relid;
+	}
+	mtm_journal_enter_relation(relid);
+}
+
+/*
+ * Lets the reachable members exchange what they have from the lost node.  This is only for the
+ * caller's convenience: members that miss it catch up later (replication/async_merge/removed.c).
+ */
+static void
+exchange_changes_of(int lost)
+{
+	MtmMember	members[MTM_MAX_NODES];
+	int			n = find_members(members, MTM_RETIRED_NODE(lost));
+	const char *params[3] = {psprintf("%d", lost), NULL, psprintf("%d", ddl_timeout)};
+	char	   *error;
+
+	for (int i = 0; i < n; i++)
+		conn[members[i].id] = open_session(&members[i], &error);
+	(void) excuse_set_back();
+	params[1] = psprintf(INT64_FORMAT, newest_of_lost(lost));
+	for (int i = 0; i < n; i++)
+	{
+		int			id = members[i].id;
+
+		if (conn[id] == NULL ||
+			mtm_remote_query(conn[id], "SELECT 1 WHERE mtm.merge_from($1, $2, $3)", 3, params, &error) == NULL)
+			ereport(NOTICE,
+					(errmsg("node %d may still lack changes from node %d", id, lost),
+					 conn[id] == NULL ? errdetail("It is unreachable or disabled.") : errdetail("Its merge has stopped or is behind."),
+					 errhint("DDL is possible again when it has caught up, or has been removed too.")));
+	}
+}
+
+void
+mtm_agree_begin_without(int lost)
+{
+	if (closed)
+		mtm_agree_begin();
+	else if (!mtm_agree_is_current())
+		begin(MTM_RETIRED_NODE(lost), false);
+	else
+	{
+		PG_TRY();
+		{
+			exchange_changes_of(lost);
+		}
+		PG_FINALLY();
+		{
+			end_sessions();
+		}
+		PG_END_TRY();
+		lost_nodes |= MTM_RETIRED_NODE(lost);
+		/* other nodes act on it as soon as it is visible */
+		ForceSyncCommit();
+	}
+}
+
+bool
+mtm_agree_is_confined(void)
+{
+	return confined;
+}
+
+bool
+mtm_agree_is_missing(void)
+{
+	return mtm_shared->eventual && !mtm_agree_has_begun();
+}
+
+bool
+mtm_agree_has_begun(void)
+{
+	return closed;
+}
+
+/* ---- COMMIT ---- */
+
+bool
+mtm_agree_may_happen(void)
+{
+	return may_happen;
+}
+
+static void
+send_part(const MtmJournalEntry *entry, int part, StringInfo changes)
+{
+	static const int formats[6] = {[4] = 1};
+	int			lengths[6] = {[4] = changes->len};
+	char		number[5][32];
+	const char *params[6] = {number[0], number[1], number[2], number[3], changes->data, number[4]};
+	uint32		among = 0;
+
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		among |= conn[i] != NULL ? 1U << i : 0;
+	snprintf(number[0], 32, INT64_FORMAT, entry->version);
+	snprintf(number[1], 32, INT64_FORMAT, entry->last);
+	snprintf(number[2], 32, INT64_FORMAT, entry->horizon);
+	snprintf(number[3], 32, "%d", part);
+	snprintf(number[4], 32, "%u", among);
+	ask_all(0, "SELECT mtm.put_statement($1, $2, $3, $4, $5, $6)", 6, params, lengths, formats);
+	resetStringInfo(changes);
+}
+
+/* The entry, as it stands in this node's journal */
+static void
+send_parts(const MtmJournalEntry *entry)
+{
+	Relation	rel = mtm_generation_open(entry->generation, MTM_TABLE_JOURNAL, AccessShareLock);
+	Relation	index = mtm_journal_index_open(rel);
+	IndexScanDesc scan = mtm_index_beginscan(rel, index, SnapshotSelf, 1);
+	TupleTableSlot *slot = table_slot_create(rel, NULL);
+	ScanKeyData key;
+	StringInfoData changes;
+	int			part = 0;
+
+	initStringInfo(&changes);
+	ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(entry->place));
+	index_rescan(scan, &key, 1, NULL, 0);
+	while (index_getnext_slot(scan, ForwardScanDirection, slot))
+	{
+		bytea	   *bytes;
+
+		slot_getallattrs(slot);
+		bytes = DatumGetByteaPP(slot->tts_values[6]);
+		if (changes.len + VARSIZE_ANY_EXHDR(bytes) >= STORED_PART_BYTES)
+			send_part(entry, part++, &changes);
+		appendBinaryStringInfo(&changes, VARDATA_ANY(bytes), VARSIZE_ANY_EXHDR(bytes));
+		if ((Pointer) bytes != DatumGetPointer(slot->tts_values[6]))
+			pfree(bytes);
+	}
+	send_part(entry, part, &changes);
+	pfree(changes.data);
+	ExecDropSingleTupleTableSlot(slot);
+	index_endscan(scan);
+	index_close(index, NoLock);
+	relation_close(rel, NoLock);
+}
+
+/* It was not asked of all: so it has not happened, and this node knows it */
+static void
+refuse_here(const char *version)
+{
+	const char *params[1] = {version};
+	char	   *error;
+
+	(void) mtm_remote_query(conn[mtm_shared->my_id], "SELECT mtm.refuse_statement($1)", 1, params, &error);
+}
+
+static void
+store(int id, bool last, const char *version)
+{
+	char	   *error;
+
+	may_happen = last;
+	(void) mtm_remote_query(conn[id], "COMMIT", 0, NULL, &error);
+	if (error == NULL)
+		return;
+	if (last)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("lost the connection to node %d while it was storing the statement: %s", id, error)));
+	if (id != mtm_shared->my_id)
+		refuse_here(version);
+	fail(id, "could not store the statement", error);
+}
+
+/* A4 */
+static void
+deliver_earlier_entries(merge_version version)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), ddl_timeout);
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	const char *params[2];
+
+	/* A merge that waits for our locks holds the journal back (J1).  Its retry gets a later number. */
+	while (mtm_numbers_settled() < version && mtm_steady_time() < until)
+	{
+		int			applier = mtm_shared->applier_procno;
+		int			pid = applier >= 0 ? ProcGlobal->allProcs[applier].pid : 0;
+
+		if (pid != 0 && mtm_waits_for_me(pid))
+			(void) kill(pid, SIGINT);
+		mtm_remote_pause_ms(RECHECK_MS);
+	}
+	mtm_journal_hurry();
+	newest[mtm_shared->my_id] = version - 1;
+	params[0] = numbers_array(newest);
+	params[1] = psprintf("%d", Max(ddl_timeout, MIN_DELIVERY_MS));
+	ask_all(mtm_shared->my_id, "SELECT mtm.merge_all($1, $2)", 2, params, NULL, NULL);
+}
+
+void
+mtm_agree_store(const MtmJournalEntry *entry)
+{
+	int			me = mtm_shared->my_id;
+	int			others = 0;
+	char		version[32];
+	const char *params[1] = {version};
+
+	Assert(closed);
+	snprintf(version, sizeof(version), INT64_FORMAT, entry->version);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		others += conn[i] != NULL && i != me;
+	if (confined)
+		deliver_earlier_entries(entry->version);
+	ask_all(0, "BEGIN", 0, NULL, NULL, NULL);
+	send_parts(entry);
+	/* here it has just been done */
+	ask_all(me, "SELECT mtm.try_statement($1)", 1, params, NULL, NULL);
+	store(me, others == 0, version);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (conn[i] != NULL && i != me)
+			store(i, --others == 0, version);
+	}
+	/* with this transaction, here it is settled */
+	mtm_agree_merged(entry->version);
+}
+
+void
+mtm_agree_init(void (*abort_transaction) (int pid))
+{
+	mtm_agree_set_abort(abort_transaction);
+	DefineCustomIntVariable("multimaster.ddl_timeout",
+							"Sets the maximum time that DDL waits for the nodes of an asynchronous cluster.",
+							"0 means not to wait for open write transactions or lagging nodes.",
+							&ddl_timeout,
+							30000, 0, INT_MAX, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
+}

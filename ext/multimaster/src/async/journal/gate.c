@@ -1,0 +1,358 @@
+/*-------------------------------------------------------------------------
+ *
+ * gate.c
+ *		Tables closed to writers, while definitions change.
+ *
+ * One session at a time holds the gate.  It closes some relations or all of them, in one or more
+ * rounds.  Writers register each relation before they change it.  TRUNCATE and setval() count, as
+ * must everything that names an object in the journal.
+ *
+ * G1. A round waits for the transactions that have registered a closed relation.  They may go on
+ *	   to change the relations of that round.  All other writers of closed relations wait.
+ * G2. Nobody is admitted to a relation of an earlier round, whose definition may have changed.
+ * G3. The list of relations is not durable.  After a restart, a stored statement closes all.
+ *
+ * A waiting transaction may already hold locks.  If the gate cannot open before it ends, it is
+ * aborted, because PostgreSQL's deadlock detector knows nothing of this wait.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/spin.h"
+
+#include "base/compat/locks.h"
+#include "base/compat/proc.h"
+#include "journal.h"
+
+#define AREA_NAME		"multimaster gate"
+
+/* Interval between the deadlock checks of a waiting writer */
+#define LOOK_MIN_MS		100
+#define LOOK_MAX_MS		1000
+
+/* A transaction that changes more relations counts as a writer of all */
+#define WRITER_RELATIONS	128
+
+/* Changed by its process with the lock held in shared mode, and by others in exclusive mode */
+typedef struct Writer
+{
+	int			pid;			/* 0 until the transaction has entered */
+	bool		awaited;		/* G1 */
+	bool		overflowed;
+	int			n_relations;
+	Oid			relations[WRITER_RELATIONS];
+} Writer;
+
+typedef struct Gate
+{
+	LWLock	   *lock;			/* taken before the journal's mutex */
+	merge_version newest;		/* see mtm_writers_newest(); protected by that mutex */
+	int			n_closed;
+	int			n_earlier;		/* G2: the first so many of them */
+	Oid			closed[MTM_MAX_CLOSED_RELATIONS];
+	Writer		writers[FLEXIBLE_ARRAY_MEMBER]; /* by process number */
+} Gate;
+
+typedef enum Admission
+{
+	ADMITTED,
+	MUST_WAIT,
+	DEADLOCKED
+} Admission;
+
+static Gate *gate = NULL;
+
+/* Set while this transaction has entered, so that other commits need not touch shared memory */
+static Writer *me = NULL;
+static Oid	last_entered = InvalidOid;
+
+static bool
+contains(const Oid *relids, int n, Oid relid)
+{
+	for (int i = 0; i < n; i++)
+	{
+		if (relids[i] == relid)
+			return true;
+	}
+	return false;
+}
+
+/* ---- writers ---- */
+
+/* Does this transaction block a process that has to finish before the gate opens? */
+static bool
+is_deadlock(void)
+{
+	MtmJournal *j = mtm_journal;
+	int			applier = mtm_shared->applier_procno;
+	List	   *pids = mtm_writers_awaited();
+	int			closed_by;
+	int			allowed;
+	bool		result = false;
+	ListCell   *lc;
+
+	SpinLockAcquire(&j->mutex);
+	closed_by = j->closed_by;
+	allowed = j->allowed;
+	SpinLockRelease(&j->mutex);
+	pids = lappend_int(lappend_int(pids, closed_by), allowed);
+	if (applier >= 0)
+		pids = lappend_int(pids, ProcGlobal->allProcs[applier].pid);
+	foreach(lc, pids)
+		result = result || (lfirst_int(lc) != 0 && lfirst_int(lc) != MyProcPid && mtm_waits_for_me(lfirst_int(lc)));
+	list_free(pids);
+	return result;
+}
+
+static Admission
+try_enter(Oid relid)
+{
+	MtmJournal *j = mtm_journal;
+	Writer	   *writer = &gate->writers[mtm_my_procno];
+	Admission	result;
+	bool		open;
+	bool		confined;
+
+	LWLockAcquire(gate->lock, LW_SHARED);
+	SpinLockAcquire(&j->mutex);
+	open = (j->closed_by == 0 && j->unsettled == 0) || j->allowed == MyProcPid;
+	confined = j->confined;
+	SpinLockRelease(&j->mutex);
+
+	if (open || (confined && !contains(gate->closed, gate->n_closed, relid)))
+		result = ADMITTED;
+	else if (!writer->awaited)
+		result = MUST_WAIT;
+	else
+		result = contains(gate->closed, gate->n_earlier, relid) ? DEADLOCKED : ADMITTED;
+
+	if (result == ADMITTED)
+	{
+		me = writer;
+		me->pid = MyProcPid;
+		if (OidIsValid(relid) && me->n_relations < WRITER_RELATIONS)
+			me->relations[me->n_relations++] = relid;
+		else if (OidIsValid(relid))
+			me->overflowed = true;
+	}
+	LWLockRelease(gate->lock);
+	return result;
+}
+
+static void
+enter(Oid relid)
+{
+	long		look_ms = LOOK_MIN_MS;
+	Admission	admission;
+
+	/* it may have been closed before the server started */
+	mtm_journal_load();
+	while ((admission = try_enter(relid)) == MUST_WAIT)
+	{
+		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, PG_WAIT_EXTENSION))
+			continue;
+		if (is_deadlock())
+			break;
+		look_ms = Min(look_ms * 2, LOOK_MAX_MS);
+	}
+	ConditionVariableCancelSleep();
+	if (admission != ADMITTED)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
+				 errmsg("deadlock detected"),
+				 errdetail("This transaction is waiting for DDL to finish on all nodes, and that DDL is waiting for a lock held by this transaction."),
+				 errhint("Retry the transaction.")));
+}
+
+void
+mtm_journal_enter_relation(Oid relid)
+{
+	Assert(OidIsValid(relid));
+	if (mtm_am_merging || relid == last_entered)
+		return;
+	if (me == NULL || !contains(me->relations, me->n_relations, relid))
+		enter(relid);
+	last_entered = relid;
+}
+
+void
+mtm_journal_enter(void)
+{
+	if (!mtm_am_merging && me == NULL)
+		enter(InvalidOid);
+}
+
+void
+mtm_journal_leave(void)
+{
+	bool		awaited;
+
+	if (me == NULL)
+		return;
+	LWLockAcquire(gate->lock, LW_SHARED);
+	awaited = me->awaited;
+	memset(me, 0, offsetof(Writer, relations));
+	LWLockRelease(gate->lock);
+	me = NULL;
+	last_entered = InvalidOid;
+	if (awaited)
+		ConditionVariableBroadcast(&mtm_journal->gate_changed);
+}
+
+bool
+mtm_journal_entered(List **relids)
+{
+	*relids = NIL;
+	for (int i = 0; me != NULL && i < me->n_relations; i++)
+		*relids = lappend_oid(*relids, me->relations[i]);
+	return me == NULL || !me->overflowed;
+}
+
+/* ---- closing ---- */
+
+bool
+mtm_writers_acquire(int allowed, bool anyway)
+{
+	MtmJournal *j = mtm_journal;
+	bool		mine;
+
+	LWLockAcquire(gate->lock, LW_EXCLUSIVE);
+	SpinLockAcquire(&j->mutex);
+	if (j->closed_by == 0 && !(j->rotating && allowed != 0) && (anyway ? !j->settling : j->unsettled == 0))
+	{
+		j->closed_by = MyProcPid;
+		j->allowed = allowed;
+		/* the relations of an unsettled statement stay closed */
+		if (j->unsettled == 0)
+		{
+			j->confined = true;
+			gate->n_closed = gate->n_earlier = 0;
+		}
+	}
+	mine = j->closed_by == MyProcPid;
+	SpinLockRelease(&j->mutex);
+	LWLockRelease(gate->lock);
+	return mine;
+}
+
+void
+mtm_writers_release(void)
+{
+	MtmJournal *j = mtm_journal;
+
+	SpinLockAcquire(&j->mutex);
+	if (j->closed_by == MyProcPid)
+		j->closed_by = j->allowed = 0;
+	SpinLockRelease(&j->mutex);
+	ConditionVariableBroadcast(&j->gate_changed);
+}
+
+static bool
+has_entered_closed(const Writer *writer)
+{
+	for (int i = 0; i < writer->n_relations; i++)
+	{
+		if (contains(gate->closed, gate->n_closed, writer->relations[i]))
+			return true;
+	}
+	return writer->overflowed && gate->n_closed > 0;
+}
+
+void
+mtm_writers_close(List *relids, bool all)
+{
+	MtmJournal *j = mtm_journal;
+	ListCell   *lc;
+
+	Assert(j->closed_by == MyProcPid);
+	LWLockAcquire(gate->lock, LW_EXCLUSIVE);
+	gate->n_earlier = gate->n_closed;
+	foreach(lc, relids)
+	{
+		if (gate->n_closed == MTM_MAX_CLOSED_RELATIONS)
+			all = true;
+		else if (!contains(gate->closed, gate->n_earlier, lfirst_oid(lc)))
+			gate->closed[gate->n_closed++] = lfirst_oid(lc);
+	}
+	SpinLockAcquire(&j->mutex);
+	all |= !j->confined;
+	j->confined = !all;
+	SpinLockRelease(&j->mutex);
+	for (Writer *writer = gate->writers; writer < gate->writers + j->n_processes; writer++)
+		writer->awaited = writer->pid != 0 && writer->pid != j->allowed && (all || has_entered_closed(writer));
+	LWLockRelease(gate->lock);
+	/* G2: a waiting writer may be awaited now */
+	ConditionVariableBroadcast(&j->gate_changed);
+}
+
+List *
+mtm_writers_awaited(void)
+{
+	List	   *pids = NIL;
+
+	LWLockAcquire(gate->lock, LW_EXCLUSIVE);
+	for (int i = 0; i < mtm_journal->n_processes; i++)
+	{
+		if (gate->writers[i].awaited)
+			pids = lappend_int(pids, gate->writers[i].pid);
+	}
+	LWLockRelease(gate->lock);
+	return pids;
+}
+
+void
+mtm_writers_note_quiet(void)
+{
+	SpinLockAcquire(&mtm_journal->mutex);
+	gate->newest = mtm_journal->own_newest;
+	SpinLockRelease(&mtm_journal->mutex);
+}
+
+merge_version
+mtm_writers_newest(void)
+{
+	merge_version newest;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	newest = mtm_journal->confined ? gate->newest : mtm_journal->own_newest;
+	SpinLockRelease(&mtm_journal->mutex);
+	return newest;
+}
+
+/* Repairs of open relations must not count, or DDL would never find the nodes caught up */
+void
+mtm_writers_note_repair(void)
+{
+	bool		of_closed = false;
+
+	LWLockAcquire(gate->lock, LW_SHARED);
+	for (int i = 0; mtm_journal->closed_by != 0 && i < gate->n_closed && !of_closed; i++)
+	{
+		LOCKTAG		tag;
+
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, gate->closed[i]);
+		of_closed = mtm_lock_held_by_me(&tag, RowExclusiveLock);
+	}
+	LWLockRelease(gate->lock);
+	if (of_closed)
+		mtm_writers_note_quiet();
+}
+
+/* ---- start ---- */
+
+static void
+init_memory(void *memory)
+{
+	gate = memory;
+	gate->lock = &GetNamedLWLockTranche(AREA_NAME)->lock;
+}
+
+void
+mtm_writers_init(void)
+{
+	mtm_shared_area_add(AREA_NAME, offsetof(Gate, writers), sizeof(Writer), init_memory);
+	mtm_shared_locks_add(AREA_NAME, 1);
+}

@@ -1,0 +1,468 @@
+/*-------------------------------------------------------------------------
+ *
+ * read.c
+ *		mtm.read_journal(): what another node fetches from here.
+ *
+ * It asks for all that became visible here after a place, but for what it has: upto says
+ * how much of each node that is.  The last row of an answer is not an entry: its place is
+ * where to go on, and if the end was reached, its upto says how much of each node is here.
+ * Of this node itself the asker then has as much.  For an asker of release 1.6 or later, the
+ * last row carries the timelines (timelines.h) in its column "changes".  Its columns "version" and
+ * "last" are sets of removed nodes: those that this node no longer reads, and those of them of
+ * which it has no further entry to pass on (replication/async_merge/removed.c).
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/relation.h"
+#include "access/tableam.h"
+#include "access/xlog.h"
+#include "catalog/pg_type.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "libpq/pqformat.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/ipc.h"
+#include "storage/spin.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
+
+#include "base/compat/index.h"
+#include "base/compat/proc.h"
+#include "journal_private.h"
+
+PG_FUNCTION_INFO_V1(mtm_read_journal);
+PG_FUNCTION_INFO_V1(mtm_wait_for_news);
+
+/* For each entry of the last answer; see let_gather() */
+#define GATHER_MS	5
+
+static int	max_send_delay;		/* ms */
+
+/* When this session last read what there was, and the counts of that moment */
+static TimestampTz read_at = 0;
+static uint64 news_read = 0;
+static uint64 hurried_read = 0;
+static uint64 written_read = 0;
+static uint64 gathered = 0;		/* entries since the time before */
+
+typedef struct Question
+{
+	int			node;			/* who asks */
+	merge_version after;
+	int			part;			/* ... and after this part of that entry */
+	merge_version upto[MTM_MAX_NODES + 1];
+	int64		max_bytes;
+	bool		wants_timelines;
+} Question;
+
+typedef struct Answer
+{
+	MtmRow		row;
+	int64		bytes;
+	merge_version place;
+	bool		full;
+	merge_version upto[MTM_MAX_NODES + 1];	/* of each node, here; and in this answer, or before */
+	int			later;			/* parts that were seen, and are for a later answer */
+	uint32		passed_on;		/* dropped nodes that have no such part */
+} Answer;
+
+/* There are more when a large transaction is being committed */
+#define MOST_LATER	1000
+
+static void
+check_asker(const char *cluster, int node)
+{
+	mtm_require_loaded();
+	if (!superuser() && !has_rolreplication(GetUserId()))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser or replication role to read the journal")));
+	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
+	if (!mtm_shared->eventual || strcmp(cluster, mtm_shared->cluster_uuid) != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this server is not a node of that cluster")));
+	if (node >= 1 && node <= MTM_MAX_NODES && (mtm_shared->retired & MTM_RETIRED_NODE(node)) != 0)
+		ereport(ERROR,
+				(errcode(MAKE_SQLSTATE('0', '8', '0', '0', '4')),	/* MTM_PARTED_SQLSTATE */
+				 errmsg("node %d was removed from this cluster", node)));
+	if (node < 1 || node > MTM_MAX_NODES || mtm_shared->member[node].id == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("node %d is not a member of this cluster", node),
+				 errhint("This node has not heard of it yet.")));
+}
+
+static void
+add_part(Answer *answer, TupleTableSlot *slot)
+{
+	MtmRow	   *row = &answer->row;
+
+	mtm_row_set(row, "place", slot->tts_values[JOURNAL_PLACE - 1]);
+	mtm_row_set(row, "part", slot->tts_values[JOURNAL_PART - 1]);
+	mtm_row_set(row, "version", slot->tts_values[JOURNAL_VERSION - 1]);
+	mtm_row_set(row, "last", slot->tts_values[JOURNAL_LAST - 1]);
+	mtm_row_set(row, "horizon", slot->tts_values[JOURNAL_HORIZON - 1]);
+	mtm_row_set(row, "final", slot->tts_values[JOURNAL_FINAL - 1]);
+	mtm_row_set(row, "changes", slot->tts_values[JOURNAL_CHANGES - 1]);
+	mtm_rows_add(row);
+	answer->bytes += VARSIZE_ANY(DatumGetPointer(slot->tts_values[JOURNAL_CHANGES - 1]));
+}
+
+/*
+ * It came from another node, and has its place behind a transaction that is in commit.  Its
+ * origin's upto must not count it.
+ */
+static bool
+leave_for_later(Answer *answer, merge_version version)
+{
+	merge_version *upto = &answer->upto[mtm_version_node(version)];
+
+	*upto = Min(*upto, version - 1);
+	answer->passed_on &= ~MTM_RETIRED_NODE(mtm_version_node(version));
+	if (++answer->later < MOST_LATER)
+		return true;
+	answer->passed_on = 0;
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (i != mtm_shared->my_id)
+			answer->upto[i] = 0;
+	}
+	return false;
+}
+
+/* Parts in their order, below settled */
+static void
+read_generation(int generation, const Question *q, merge_version settled, Snapshot snapshot, Answer *answer)
+{
+	Relation	rel = mtm_generation_open(generation, MTM_TABLE_JOURNAL, AccessShareLock);
+	Relation	index = mtm_journal_index_open(rel);
+	IndexScanDesc scan = mtm_index_beginscan(rel, index, snapshot, 1);
+	TupleTableSlot *slot = table_slot_create(rel, NULL);
+	ScanKeyData key;
+
+	ScanKeyInit(&key, JOURNAL_PLACE, BTGreaterEqualStrategyNumber, F_INT8GE, Int64GetDatum(q->after));
+	index_rescan(scan, &key, 1, NULL, 0);
+	while (!answer->full && index_getnext_slot(scan, ForwardScanDirection, slot))
+	{
+		merge_version place;
+		merge_version version;
+		int			part;
+
+		CHECK_FOR_INTERRUPTS();
+		slot_getallattrs(slot);
+		place = DatumGetInt64(slot->tts_values[JOURNAL_PLACE - 1]);
+		part = DatumGetInt32(slot->tts_values[JOURNAL_PART - 1]);
+		version = DatumGetInt64(slot->tts_values[JOURNAL_VERSION - 1]);
+		if (place >= settled)
+		{
+			if (leave_for_later(answer, version))
+				continue;
+			break;
+		}
+		if (place == q->after && part <= q->part)
+			continue;
+		if (version > q->upto[mtm_version_node(version)])
+			add_part(answer, slot);
+		answer->place = place;
+		/* within an entry, the asker knows by itself where to go on */
+		answer->full = answer->bytes >= q->max_bytes;
+	}
+	ExecDropSingleTupleTableSlot(slot);
+	index_endscan(scan);
+	index_close(index, AccessShareLock);
+	relation_close(rel, AccessShareLock);
+}
+
+static Datum
+upto_array(const merge_version *upto)
+{
+	Datum		values[MTM_MAX_NODES];
+
+	for (int i = 0; i < MTM_MAX_NODES; i++)
+		values[i] = Int64GetDatum(upto[i + 1]);
+	return PointerGetDatum(construct_array(values, MTM_MAX_NODES, INT8OID, sizeof(int64), FLOAT8PASSBYVAL,
+										   TYPALIGN_DOUBLE));
+}
+
+static Datum
+timelines(Snapshot snapshot, XLogRecPtr flushed, merge_version promised)
+{
+	StringInfoData out;
+
+	pq_begintypsend(&out);
+	mtm_timelines_read(&out, snapshot);
+	/* If a join fails, another server may get this id, and must not inherit our timeline */
+	if (mtm_shared->member[mtm_shared->my_id].id != 0 && mtm_shared->member[mtm_shared->my_id].kind == RAFT_VOTER)
+		mtm_timeline_encode(&out, mtm_shared->my_id, mtm_own_timeline(flushed, promised));
+	return PointerGetDatum(pq_endtypsend(&out));
+}
+
+static void
+look(const Question *q, Answer *answer)
+{
+	int			used[MTM_GENERATIONS];
+	merge_version settled;
+	Snapshot	snapshot;
+	XLogRecPtr	flushed;
+	uint64		withdrawals;
+	uint32		dropped;
+	int			n;
+
+	news_read = pg_atomic_read_u64(&mtm_journal->news);
+	read_at = mtm_steady_time();
+	/* J1: what is known, then the lowest in commit, then the snapshot */
+	SpinLockAcquire(&mtm_journal->mutex);
+	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
+	withdrawals = mtm_journal->withdrawals;
+	dropped = answer->passed_on = mtm_journal->dropped;
+	hurried_read = mtm_journal->hurried;
+	gathered = mtm_journal->written - written_read;
+	written_read = mtm_journal->written;
+	SpinLockRelease(&mtm_journal->mutex);
+	settled = mtm_numbers_settled();
+	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	SpinLockAcquire(&mtm_journal->mutex);
+	if (withdrawals != mtm_journal->withdrawals)
+		memset(answer->upto, 0, sizeof(answer->upto));
+	SpinLockRelease(&mtm_journal->mutex);
+	answer->upto[mtm_shared->my_id] = settled - 1;
+
+	answer->place = q->after;
+	n = mtm_generations_used(used);
+	for (int i = n - 1; i >= 0 && !answer->full; i--)
+		read_generation(used[i], q, settled, snapshot, answer);
+	/* J2: in general it is, but for asynchronous commits */
+	flushed = pg_atomic_read_u64(&mtm_journal->commit_lsn);
+	XLogFlush(flushed);
+	if (q->wants_timelines)
+		mtm_row_set(&answer->row, "changes", timelines(snapshot, flushed, settled - 1));
+	UnregisterSnapshot(snapshot);
+
+	mtm_row_set(&answer->row, "place", Int64GetDatum(answer->place));
+	mtm_row_set(&answer->row, "version", Int64GetDatum(dropped));
+	mtm_row_set(&answer->row, "last", Int64GetDatum(answer->full ? 0 : answer->passed_on));
+	if (!answer->full)
+		mtm_row_set(&answer->row, "upto", upto_array(answer->upto));
+	mtm_row_set(&answer->row, "clock", Int64GetDatum(GetCurrentTimestamp()));
+}
+
+/*
+ * Does the asker have something of this node that it never promised?  Then its data directory was
+ * set back, and what is lost here will not come again.  This works only in the first run after
+ * that, and is for askers that know no timeline of this node, as during an upgrade.
+ */
+static void
+check_memory(const Question *q)
+{
+	const MtmJournal *j = mtm_journal;
+	merge_version has = q->upto[mtm_shared->my_id];
+
+	bool		lost;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	lost = has > j->start_clock && (has < j->start_time || has > j->promised);
+	SpinLockRelease(&mtm_journal->mutex);
+	if (lost)
+		mtm_disable_set_back(q->node);
+}
+
+/* T4 of core/merge/timeline.h */
+static void
+check_timeline(const Question *q, const Datum *known)
+{
+	int64		runs = DatumGetInt64(known[MTM_KNOWN_RUNS]);
+	struct timeline_run last = {
+		.started = DatumGetInt64(known[MTM_KNOWN_STARTED]),
+		.lsn = DatumGetInt64(known[MTM_KNOWN_LSN]),
+		.promised = DatumGetInt64(known[MTM_KNOWN_PROMISED])
+	};
+
+	if (runs < 1 || runs > PG_INT32_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("node %d sent an invalid number of server starts: %lld", q->node, (long long) runs)));
+	(void) mtm_own_timeline_check(&(struct timeline) {(int) runs - 1, 1, &last}, q->node);
+}
+
+void
+mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures)
+{
+	struct wire_divergence *divergence = &mtm_shared->member[node].figures.divergence;
+
+	if (divergence->unacknowledged == count && divergence->apply_failures == apply_failures)
+		return;
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	divergence->unacknowledged = count;
+	divergence->apply_failures = apply_failures;
+	LWLockRelease(mtm_shared->status_lock);
+}
+
+/*
+ * read_journal(cluster text, node int, after int8, part int, upto int8[], max_bytes int)
+ */
+Datum
+mtm_read_journal(PG_FUNCTION_ARGS)
+{
+	Question	q = {.node = PG_GETARG_INT32(1),.after = PG_GETARG_INT64(2),.part = PG_GETARG_INT32(3),
+	.max_bytes = PG_GETARG_INT32(5)};
+	Answer		answer = {0};
+	Datum	   *upto;
+	int			n;
+
+	check_asker(text_to_cstring(PG_GETARG_TEXT_PP(0)), q.node);
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(4), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &upto,
+					  NULL, &n);
+	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
+		q.upto[i + 1] = DatumGetInt64(upto[i]);
+	/* the two elements after those of the timeline */
+	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1)
+		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]),
+										(uint8) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1]));
+	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
+	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
+		check_timeline(&q, upto + MTM_MAX_NODES);
+	else
+		check_memory(&q);
+	/* Also for a node that knows nothing of the loss: it must not follow us */
+	if (mtm_is_set_back())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	mtm_journal_load();
+	mtm_rows_begin(&answer.row, fcinfo);
+	look(&q, &answer);
+	mtm_rows_add(&answer.row);
+	PG_RETURN_NULL();
+}
+
+/* ---- waiting for news ---- */
+
+static void
+stop_waiting(int code, Datum arg)
+{
+	int			node = DatumGetInt32(arg);
+
+	if (mtm_journal->reader[node] == mtm_my_procno)
+	{
+		mtm_journal->reader[node] = MTM_NO_PROC;
+		(void) pg_atomic_fetch_sub_u32(&mtm_journal->waiting, 1);
+	}
+}
+
+static void
+start_waiting(int node)
+{
+	/* an earlier session of that node, which is ending, may stand there */
+	if (mtm_journal->reader[node] == MTM_NO_PROC)
+		(void) pg_atomic_fetch_add_u32(&mtm_journal->waiting, 1);
+	mtm_journal->reader[node] = mtm_my_procno;
+	pg_memory_barrier();
+}
+
+/* Raises no error and asks for no memory */
+void
+mtm_journal_tell_news(void)
+{
+	MtmJournal *j = mtm_journal;
+
+	(void) pg_atomic_fetch_add_u64(&j->news, 1);
+	if (pg_atomic_read_u32(&j->waiting) == 0)
+		return;
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+		mtm_wake_procno(j->reader[i]);
+}
+
+void
+mtm_journal_hurry(void)
+{
+	SpinLockAcquire(&mtm_journal->mutex);
+	mtm_journal->hurried++;
+	SpinLockRelease(&mtm_journal->mutex);
+	mtm_journal_tell_news();
+	ConditionVariableBroadcast(&mtm_journal->hurry);
+}
+
+static bool
+is_hurried(void)
+{
+	bool		hurried;
+
+	SpinLockAcquire(&mtm_journal->mutex);
+	hurried = mtm_journal->hurried != hurried_read || mtm_journal->closed_by != 0;
+	SpinLockRelease(&mtm_journal->mutex);
+	return hurried;
+}
+
+/*
+ * An answer costs both nodes as much as dozens of entries in it.  So after one there is a time
+ * in which commits gather, and wake nobody: the longer, the more there were.  It reaches its
+ * limit from 200 commits a second on.  Fewer are sent as they come.
+ */
+static void
+let_gather(void)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(read_at, Min((int64) gathered * GATHER_MS, max_send_delay));
+	long		left;
+
+	ConditionVariablePrepareToSleep(&mtm_journal->hurry);
+	while (!is_hurried() && (left = TimestampDifferenceMilliseconds(mtm_steady_time(), until)) > 0)
+		(void) ConditionVariableTimedSleep(&mtm_journal->hurry, left, PG_WAIT_EXTENSION);
+	ConditionVariableCancelSleep();
+}
+
+/* Procedure wait_for_news(node int, wait_ms int): something was committed since this session read */
+Datum
+mtm_wait_for_news(PG_FUNCTION_ARGS)
+{
+	int			node = PG_GETARG_INT32(0);
+	int64		until_ms = (int64) mtm_lease_clock_ms() + PG_GETARG_INT32(1);
+
+	mtm_require_loaded();
+	if (node < 1 || node > MTM_MAX_NODES)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("there is not a node %d", node)));
+
+	/* a snapshot would keep all sessions of this server from clearing away old rows */
+	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
+		elog(ERROR, "SPI_connect failed");
+	SPI_commit();
+	SPI_finish();
+
+	let_gather();
+	PG_ENSURE_ERROR_CLEANUP(stop_waiting, Int32GetDatum(node));
+	{
+		long		left;
+
+		start_waiting(node);
+		while (pg_atomic_read_u64(&mtm_journal->news) == news_read &&
+			   (left = (long) (until_ms - (int64) mtm_lease_clock_ms())) > 0)
+		{
+			if (mtm_server_is_stopping())
+				ereport(ERROR,
+						(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+						 errmsg("the server is shutting down")));
+			mtm_nap(left);
+			CHECK_FOR_INTERRUPTS();
+		}
+	}
+	PG_END_ENSURE_ERROR_CLEANUP(stop_waiting, Int32GetDatum(node));
+	stop_waiting(0, Int32GetDatum(node));
+	PG_RETURN_VOID();
+}
+
+void
+mtm_journal_read_init(void)
+{
+	DefineCustomIntVariable("multimaster.max_send_delay",
+							"Sets how long a busy node may batch commits before sending them to the other nodes.",
+							"Applies to asynchronous clusters.  0 sends each commit immediately.",
+							&max_send_delay, 100, 0, 1000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+}

@@ -1,0 +1,248 @@
+/*-------------------------------------------------------------------------
+ *
+ * stuck.c
+ *		Whether this node can apply the log at all, and what keeps it from it.
+ *
+ * A full disk or a limit makes the applier fail, and try again until it succeeds.
+ * Meanwhile the node shows old rows.  After multimaster.apply_error_timeout it
+ * says so (ORDER_NODE_STUCK) and serves nobody, until the applier gets further.
+ *
+ * K1. An applier that waits for a lock, or needs long for a large transaction, is slow
+ *	   (commit/flow.c), not stuck.
+ * K2. What counts is the time since the first failure at the same place, not how
+ *	   often it was tried: a single attempt may take minutes.
+ * K3. An applier that cannot start, or ends, has failed as well.
+ * K4. So has one whose process does not run, since a disk does not answer or somebody
+ *	   has stopped it.  Its pulse (pulse.c) counts the seconds; the consensus worker
+ *	   looks whether it does.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "storage/lwlock.h"
+#include "utils/guc.h"
+
+#include "base/util/util.h"
+#include "refusal.h"
+#include "shared.h"
+#include "stuck.h"
+
+int			mtm_apply_error_timeout;
+
+#define AREA_NAME	"multimaster applier's error"
+#define GENERAL_REMEDY	"Fix the cause; see the server log for details."
+
+/* K4: a disk may be silent for longer than an error may last */
+#define PULSE_TIMEOUTS		4
+
+typedef struct Stuck
+{
+	LWLock	   *lock;
+	/* Lease clock; 0: nothing is wrong.  Written by the applier with the lock, read without */
+	pg_atomic_uint64 since_ms;
+	/* K4.  Written by the applier's pulse, read by the worker */
+	pg_atomic_uint32 pulse;
+	/* With the lock */
+	bool		no_pulse;		/* that is what is wrong */
+	char		error[MTM_REASON_MAX];
+	char		public_error[MTM_REASON_MAX];
+	char		remedy[256];
+} Stuck;
+
+static Stuck *stuck = NULL;
+
+static void
+area_init(void *memory)
+{
+	stuck = memory;
+	pg_atomic_init_u64(&stuck->since_ms, 0);
+	pg_atomic_init_u32(&stuck->pulse, 0);
+	stuck->lock = &GetNamedLWLockTranche(AREA_NAME)[0].lock;
+}
+
+void
+mtm_stuck_init(void)
+{
+	DefineCustomIntVariable("multimaster.apply_error_timeout",
+							"Sets how long an error may block replication on this node before it refuses clients.",
+							"Until then, clients read stale data.  An unresponsive disk is tolerated four times as long.  -1 disables the limit.",
+							&mtm_apply_error_timeout,
+							5, -1, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
+	mtm_shared_area_add(AREA_NAME, sizeof(Stuck), 0, area_init);
+	mtm_shared_locks_add(AREA_NAME, 1);
+}
+
+/* ---- applier ---- */
+
+/* With the lock */
+static void
+write_cause(const char *error, const char *public_error, const char *remedy)
+{
+	strlcpy(stuck->error, error, sizeof(stuck->error));
+	strlcpy(stuck->public_error, public_error, sizeof(stuck->public_error));
+	strlcpy(stuck->remedy, remedy, sizeof(stuck->remedy));
+}
+
+static void
+note(const char *error, const char *public_error, const char *remedy)
+{
+	LWLockAcquire(stuck->lock, LW_EXCLUSIVE);
+	write_cause(error, public_error, remedy);
+	stuck->no_pulse = false;
+	if (pg_atomic_read_u64(&stuck->since_ms) == 0)
+		pg_atomic_write_u64(&stuck->since_ms, mtm_lease_clock_ms());
+	LWLockRelease(stuck->lock);
+}
+
+static const char *
+remedy_of(const ErrorData *error)
+{
+	if (error->hint)
+		return error->hint;
+	switch (error->sqlerrcode)
+	{
+		case ERRCODE_DISK_FULL:
+			return "Free up space on that disk.";
+		case ERRCODE_OUT_OF_MEMORY:
+			return "Give the server more memory.";
+		case ERRCODE_CONFIGURATION_LIMIT_EXCEEDED:
+			return "Raise that limit, and reload the server's settings.";
+		default:
+			return GENERAL_REMEDY;
+	}
+}
+
+/* A disk and a limit have no secrets; other errors may name tables and show rows */
+static bool
+is_about_server(const ErrorData *error)
+{
+	int			category = ERRCODE_TO_CATEGORY(error->sqlerrcode);
+
+	return category == ERRCODE_INSUFFICIENT_RESOURCES || category == ERRCODE_SYSTEM_ERROR;
+}
+
+void
+mtm_stuck_note(const ErrorData *error)
+{
+	const char *message = error->message ? error->message : "unknown error";
+	char		text[MTM_REASON_MAX];
+	char		code[64];
+	const char *place = NULL;
+
+	/* the outermost line says which entry it was, and which table */
+	if (error->context)
+	{
+		place = strrchr(error->context, '\n');
+		place = place ? place + 1 : error->context;
+	}
+	if (place)
+		snprintf(text, sizeof(text), "%s (%s)", message, place);
+	else
+		strlcpy(text, message, sizeof(text));
+	snprintf(code, sizeof(code), "error %s, see mtm.status()", unpack_sql_state(error->sqlerrcode));
+	note(text, is_about_server(error) ? message : code, remedy_of(error));
+}
+
+/* K3: its own last words say more */
+void
+mtm_stuck_no_process(void)
+{
+	if (pg_atomic_read_u64(&stuck->since_ms) == 0)
+		note("the applier does not run", "the applier does not run", "See the server log for the reason.");
+}
+
+void
+mtm_stuck_over(void)
+{
+	if (pg_atomic_read_u64(&stuck->since_ms) != 0)
+		pg_atomic_write_u64(&stuck->since_ms, 0);
+}
+
+void
+mtm_stuck_show_pulse(void)
+{
+	mtm_pulse_count_in(&stuck->pulse);
+}
+
+/* ---- the consensus worker ---- */
+
+/* K4.  Must not wait for the lock: the applier may have been stopped while it holds it */
+void
+mtm_stuck_watch_pulse(bool runs, uint64 now_ms)
+{
+	static uint32 seen = 0;
+	static uint64 seen_ms = 0;
+	static bool told = false;
+	uint32		pulse = pg_atomic_read_u32(&stuck->pulse);
+	uint64		silent_ms;
+
+	if (!runs || seen_ms == 0 || pulse != seen)
+	{
+		seen = pulse;
+		seen_ms = now_ms;
+	}
+	silent_ms = now_ms - seen_ms;
+	if (told == (mtm_apply_error_timeout >= 0 &&
+				 silent_ms >= (uint64) Max(mtm_apply_error_timeout, 1) * 1000 * PULSE_TIMEOUTS) ||
+		!LWLockConditionalAcquire(stuck->lock, LW_EXCLUSIVE))
+		return;
+	told = !told;
+	if (!told && stuck->no_pulse)
+	{
+		stuck->no_pulse = false;
+		pg_atomic_write_u64(&stuck->since_ms, 0);
+	}
+	else if (told && pg_atomic_read_u64(&stuck->since_ms) == 0)
+	{
+		write_cause("the applier's process does not run", "the applier's process does not run",
+					"Check whether a disk is unresponsive or the process has been suspended.");
+		stuck->no_pulse = true;
+		pg_atomic_write_u64(&stuck->since_ms, mtm_lease_clock_ms() - silent_ms);
+	}
+	LWLockRelease(stuck->lock);
+}
+
+/* ---- whoever asks ---- */
+
+static uint64
+stuck_ms(void)
+{
+	uint64		since = pg_atomic_read_u64(&stuck->since_ms);
+	uint64		now = mtm_lease_clock_ms();
+
+	return since == 0 || now < since ? 0 : now - since;
+}
+
+bool
+mtm_stuck_too_long(void)
+{
+	return mtm_apply_error_timeout >= 0 && pg_atomic_read_u64(&stuck->since_ms) != 0 &&
+		stuck_ms() >= (uint64) mtm_apply_error_timeout * 1000;
+}
+
+MtmStuckCause
+mtm_stuck_cause(void)
+{
+	MtmStuckCause cause;
+	char		error[MTM_REASON_MAX];
+	char		public_error[MTM_REASON_MAX];
+	char		remedy[sizeof(stuck->remedy)];
+
+	LWLockAcquire(stuck->lock, LW_SHARED);
+	cause.seconds = (long) (stuck_ms() / 1000);
+	strlcpy(error, stuck->error, sizeof(error));
+	strlcpy(public_error, stuck->public_error, sizeof(public_error));
+	strlcpy(remedy, stuck->remedy, sizeof(remedy));
+	LWLockRelease(stuck->lock);
+	cause.error = pstrdup(error);
+	cause.public_error = pstrdup(public_error);
+	cause.remedy = pstrdup(remedy);
+	if (MyProcPort != NULL && strncmp(error, public_error, strlen(public_error)) != 0 && !mtm_client_is_superuser())
+	{
+		/* a user's function can put values into the hint, too */
+		cause.error = psprintf("%s as a superuser", public_error);
+		cause.remedy = pstrdup(GENERAL_REMEDY);
+	}
+	return cause;
+}

@@ -1,0 +1,137 @@
+/*-------------------------------------------------------------------------
+ *
+ * node_session.c
+ *		Sessions of the other nodes and of the command mtm, on this server.
+ *
+ * ALTER DATABASE ... SET and ALTER ROLE ... SET are for clients.  A role without
+ * the right to act as a node, or a library that does not load, would keep the
+ * nodes from each other at the next restart, and without a majority nobody could
+ * take it back.  So their sessions begin with values of their own.  Those have the
+ * rank of the startup packet: above what databases and roles set, and a connection
+ * string with other "options" still gets them.
+ *
+ * Done by the server that is connected to, so it holds for nodes of every release.
+ * Only for roles that may act as a node: they may set all of it themselves, and
+ * can read all that a library would guard.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/pg_am.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/guc.h"
+#include "utils/syscache.h"
+
+#include "base/compat/guc.h"
+#include "node_session.h"
+
+static const struct
+{
+	const char *name;
+	const char *value;
+	bool		all;			/* of the command mtm, too: nobody gets in otherwise */
+}			settings[] = {
+	{"role", "none", true},
+	{"session_preload_libraries", "", true},
+	{"local_preload_libraries", "", true},
+	{"search_path", "pg_catalog", false},
+	/* bytes as they are: all nodes have the same encoding */
+	{"client_encoding", "SQL_ASCII", false},
+	{"row_security", "on", false},
+	{"default_transaction_isolation", "read committed", false},
+	{"default_transaction_read_only", "off", false},
+	{"default_transaction_deferrable", "off", false},
+	{"statement_timeout", "0", true},
+	{"lock_timeout", "0", false},
+	{"idle_in_transaction_session_timeout", "0", false},
+	{"idle_session_timeout", "0", true},
+	{"transaction_timeout", "0", true},
+	/* a node that lags or has no leader must still answer */
+	{"multimaster.read_consistency", "local", true},
+};
+
+static bool
+is_node(const Port *port)
+{
+	return port->application_name != NULL &&
+		strncmp(port->application_name, "multimaster", strlen("multimaster")) == 0;
+}
+
+bool
+mtm_is_ours(const Port *port)
+{
+	return is_node(port) ||
+		(port->application_name != NULL && strcmp(port->application_name, "mtm") == 0);
+}
+
+void
+mtm_node_session_begin(const Port *port)
+{
+	Oid			role;
+
+	if (!mtm_is_ours(port))
+		return;
+	role = get_role_oid(port->user_name, true);
+	if (!OidIsValid(role) || (!superuser_arg(role) && !has_rolreplication(role)))
+		return;
+	/* Clients must not crowd out the other nodes.  One slot remains for an administrator. */
+	if (is_node(port) && !superuser_arg(role))
+		mtm_limit_reserved_connections(1);
+	/* SetConfigOption() would ask for the current user, which is not set during authentication. */
+	for (int i = 0; i < lengthof(settings); i++)
+	{
+		if ((settings[i].all || is_node(port)) &&
+			GetConfigOption(settings[i].name, true, false) != NULL) /* else not in this version */
+			(void) set_config_option_ext(settings[i].name, settings[i].value, PGC_SU_BACKEND, PGC_S_CLIENT,
+										 role, GUC_ACTION_SET, true, 0, false);
+	}
+}
+
+static GucStringCheckHook check_table_method = NULL;
+
+/*
+ * A default_table_access_method that has become one for indexes: PostgreSQL lets nobody
+ * into the database then, workers included, where other wrong values get a warning.
+ */
+static bool
+check_default_table_method(char **newval, void **extra, GucSource source)
+{
+	if (source <= PGC_S_DATABASE_USER && **newval != '\0' && IsTransactionState() &&
+		OidIsValid(MyDatabaseId))
+	{
+		HeapTuple	tuple = SearchSysCache1(AMNAME, CStringGetDatum(*newval));
+		char		type = AMTYPE_TABLE;
+
+		if (HeapTupleIsValid(tuple))
+		{
+			type = ((Form_pg_am) GETSTRUCT(tuple))->amtype;
+			ReleaseSysCache(tuple);
+		}
+		if (type != AMTYPE_TABLE)
+		{
+			GUC_check_errdetail("Access method \"%s\" is not of type TABLE.", *newval);
+			return false;
+		}
+	}
+	return check_table_method == NULL || check_table_method(newval, extra, source);
+}
+
+void
+mtm_node_session_init(void)
+{
+	int			n;
+	struct config_generic **all = mtm_guc_variables(&n);
+
+	for (int i = 0; i < n; i++)
+	{
+		struct config_string *setting = (struct config_string *) all[i];
+
+		if (strcmp(all[i]->name, "default_table_access_method") != 0)
+			continue;
+		check_table_method = setting->check_hook;
+		setting->check_hook = check_default_table_method;
+	}
+}

@@ -1,0 +1,374 @@
+/*-------------------------------------------------------------------------
+ *
+ * delta.c
+ *		Delta columns and column-level merge: how users choose them, and the sums.
+ *
+ * A table that is merged column by column has the security label 'column_merge'.
+ *
+ * A delta column has the security label 'delta' of provider multimaster: so it follows the
+ * table's name, goes with the column, and is in a dump.  An UPDATE tells the others the value
+ * before, too; what it has added counts on each node, also when another UPDATE gives the row
+ * its other values.
+ *
+ * Numbers are added modulo their size: the sum does not depend on the order, and no
+ * node stops at a value that is too large for the moment.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/relation.h"
+#include "access/table.h"
+#include "catalog/indexing.h"
+#include "catalog/partition.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_seclabel.h"
+#include "catalog/pg_type.h"
+#include "commands/seclabel.h"
+#include "executor/spi.h"
+#include "fmgr.h"
+#include "optimizer/optimizer.h"
+#include "storage/lmgr.h"
+#include "utils/builtins.h"
+#include "utils/datum.h"
+#include "utils/fmgroids.h"
+#include "utils/fmgrprotos.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/numeric.h"
+#include "utils/partcache.h"
+#include "utils/rel.h"
+
+#include "base/compat/relation.h"
+#include "capture.h"
+
+#define PROVIDER	"multimaster"
+#define LABEL		"delta"
+#define TABLE_LABEL	"column_merge"
+
+PG_FUNCTION_INFO_V1(mtm_set_delta_column);
+PG_FUNCTION_INFO_V1(mtm_set_column_merge);
+
+/* ---- which columns ---- */
+
+static void
+add_labelled(Oid relid, List **names)
+{
+	Relation	labels = table_open(SecLabelRelationId, AccessShareLock);
+	ScanKeyData key[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&key[0], Anum_pg_seclabel_objoid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	ScanKeyInit(&key[1], Anum_pg_seclabel_classoid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(RelationRelationId));
+	scan = systable_beginscan(labels, SecLabelObjectIndexId, true, NULL, 2, key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		FormData_pg_seclabel *form = (FormData_pg_seclabel *) GETSTRUCT(tuple);
+		bool		isnull;
+		Datum		provider = heap_getattr(tuple, Anum_pg_seclabel_provider, RelationGetDescr(labels), &isnull);
+
+		if (form->objsubid > 0 && strcmp(TextDatumGetCString(provider), PROVIDER) == 0)
+			*names = lappend(*names, get_attname(relid, form->objsubid, false));
+	}
+	systable_endscan(scan);
+	table_close(labels, AccessShareLock);
+}
+
+List *
+mtm_delta_columns(Relation rel)
+{
+	List	   *names = NIL;
+	ListCell   *lc;
+
+	add_labelled(RelationGetRelid(rel), &names);
+	if (rel->rd_rel->relispartition)
+	{
+		foreach(lc, get_partition_ancestors(RelationGetRelid(rel)))
+			add_labelled(lfirst_oid(lc), &names);
+	}
+	return names;
+}
+
+static bool
+is_indexed(Relation rel, AttrNumber attnum)
+{
+	List	   *indexes = RelationGetIndexList(rel);
+	ListCell   *lc;
+	bool		result = false;
+
+	foreach(lc, indexes)
+	{
+		Relation	index = index_open(lfirst_oid(lc), AccessShareLock);
+		Bitmapset  *attrs = NULL;
+
+		for (int i = 0; i < index->rd_index->indnatts; i++)
+			result |= index->rd_index->indkey.values[i] == attnum;
+		pull_varattnos(mtm_index_stored_tree(index, Anum_pg_index_indexprs), 1, &attrs);
+		pull_varattnos(mtm_index_stored_tree(index, Anum_pg_index_indpred), 1, &attrs);
+		result |= bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, attrs);
+		index_close(index, AccessShareLock);
+	}
+	return result;
+}
+
+static bool
+is_checked(Relation rel, AttrNumber attnum)
+{
+	TupleConstr *constr = RelationGetDescr(rel)->constr;
+	Bitmapset  *attrs = NULL;
+
+	for (int i = 0; constr != NULL && i < constr->num_check; i++)
+	{
+		if (mtm_check_is_enforced(&constr->check[i]))
+			pull_varattnos(stringToNode(constr->check[i].ccbin), 1, &attrs);
+	}
+	return bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, attrs);
+}
+
+static bool
+decides_partition(Relation rel, AttrNumber attnum)
+{
+	int			member = attnum - FirstLowInvalidHeapAttributeNumber;
+	Bitmapset  *attrs = NULL;
+
+	pull_varattnos((Node *) RelationGetPartitionQual(rel), 1, &attrs);
+	return bms_is_member(member, attrs) || has_partition_attrs(rel, bms_make_singleton(member), NULL);
+}
+
+const char *
+mtm_delta_obstacle(Relation rel, AttrNumber attnum)
+{
+	Form_pg_attribute att = TupleDescAttr(RelationGetDescr(rel), attnum - 1);
+
+	if (att->atttypid != INT2OID && att->atttypid != INT4OID && att->atttypid != INT8OID && att->atttypid != NUMERICOID)
+		return "a delta column that is not of type smallint, integer, bigint or numeric";
+	if (!mtm_has_no_nulls(rel, att))
+		return "a delta column that may be null";
+	if (att->attgenerated != '\0')
+		return "a generated delta column";
+	if (is_indexed(rel, attnum))
+		return "a delta column in an index";
+	if (is_checked(rel, attnum))
+		return "a delta column in a CHECK constraint";
+	if (decides_partition(rel, attnum))
+		return "a delta column in a partition key";
+	return NULL;
+}
+
+/* ---- which tables ---- */
+
+/* The table itself or the nearest ancestor that has the label, or InvalidOid */
+static Oid
+labelled_table(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, lcons_oid(relid, get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL))
+	{
+		ObjectAddress table = {RelationRelationId, lfirst_oid(lc), 0};
+
+		if (GetSecurityLabel(&table, PROVIDER) != NULL)
+			return table.objectId;
+	}
+	return InvalidOid;
+}
+
+bool
+mtm_has_column_merge(Relation rel)
+{
+	return OidIsValid(labelled_table(RelationGetRelid(rel)));
+}
+
+/* ---- SECURITY LABEL FOR multimaster ---- */
+
+static void
+check_column_label(Relation rel, AttrNumber attnum)
+{
+	const char *obstacle = mtm_delta_obstacle(rel, attnum);
+
+	if (obstacle != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("column \"%s\" of table \"%s\" cannot be a delta column",
+						NameStr(TupleDescAttr(RelationGetDescr(rel), attnum - 1)->attname),
+						RelationGetRelationName(rel)),
+				 errdetail("It would be %s.", obstacle)));
+}
+
+static void
+check_table_label(Relation rel)
+{
+	if (rel->rd_rel->relkind != RELKIND_RELATION && rel->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("\"%s\" is not a table", RelationGetRelationName(rel))));
+	if (mtm_capture_active() && !mtm_objects_are_since(MTM_COLUMNS_SINCE))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("column-level merge requires version 1.6 of the extension"),
+				 errhint("Upgrade all nodes, and run ALTER EXTENSION multimaster UPDATE.")));
+}
+
+static void
+check_label(const ObjectAddress *object, const char *label)
+{
+	bool		of_table = object->objectSubId == 0;
+	Relation	rel;
+	ListCell   *lc;
+
+	if (label != NULL &&
+		(object->classId != RelationRelationId || object->objectSubId < 0 || strcmp(label, of_table ? TABLE_LABEL : LABEL) != 0))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the only security labels of provider \"%s\" are '%s' for a column and '%s' for a table",
+						PROVIDER, LABEL, TABLE_LABEL)));
+	if (object->classId != RelationRelationId)
+		return;
+	rel = relation_open(object->objectId, NoLock);
+	if (label != NULL && of_table)
+		check_table_label(rel);
+	else if (label != NULL)
+		check_column_label(rel, object->objectSubId);
+	relation_close(rel, NoLock);
+
+	/* The statement's own lock would let a writer continue with the old choice */
+	LockRelationOid(object->objectId, ShareLock);
+	foreach(lc, find_all_inheritors(object->objectId, ShareLock, NULL))
+		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
+}
+
+/* Runs SECURITY LABEL, which checks privileges and is replicated.  column may be NULL. */
+static void
+set_label(Oid relid, const char *column, const char *label)
+{
+	char	   *name = get_rel_name(relid);
+
+	mtm_require_loaded();
+	if (!mtm_shared->eventual)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 column != NULL ?
+				 errmsg("delta columns are only supported in asynchronous clusters") :
+				 errmsg("column-level merge is only supported in asynchronous clusters"),
+				 errdetail("A synchronous cluster does not lose concurrent updates.")));
+	if (name == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_TABLE),
+				 errmsg("relation with OID %u does not exist", relid)));
+	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), name);
+	name = column != NULL ? psprintf("COLUMN %s.%s", name, quote_identifier(column)) : psprintf("TABLE %s", name);
+	if (SPI_connect() != SPI_OK_CONNECT ||
+		SPI_execute(psprintf("SECURITY LABEL FOR " PROVIDER " ON %s IS %s", name, label != NULL ? quote_literal_cstr(label) : "NULL"),
+					false, 0) != SPI_OK_UTILITY)
+		elog(ERROR, "could not set a security label");
+	SPI_finish();
+}
+
+/* set_delta_column(relation regclass, column_name name, "on" bool) */
+Datum
+mtm_set_delta_column(PG_FUNCTION_ARGS)
+{
+	const char *column = NameStr(*PG_GETARG_NAME(1));
+
+	set_label(PG_GETARG_OID(0), column, PG_GETARG_BOOL(2) ? LABEL : NULL);
+	PG_RETURN_VOID();
+}
+
+/* set_column_merge(relation regclass, "on" bool) */
+Datum
+mtm_set_column_merge(PG_FUNCTION_ARGS)
+{
+	Oid			relid = PG_GETARG_OID(0);
+	bool		on = PG_GETARG_BOOL(1);
+
+	set_label(relid, NULL, on ? TABLE_LABEL : NULL);
+	if (!on && OidIsValid(labelled_table(relid)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot turn off column-level merge for partition \"%s\" alone", get_rel_name(relid)),
+				 errhint("Turn it off for table \"%s\".", get_rel_name(labelled_table(relid)))));
+	PG_RETURN_VOID();
+}
+
+void
+mtm_delta_init(void)
+{
+	register_label_provider(PROVIDER, check_label);
+}
+
+/* ---- sums ---- */
+
+static bool
+is_finite(Datum value)
+{
+	Numeric		n = DatumGetNumeric(value);
+
+	return !numeric_is_nan(n) && !numeric_is_inf(n);
+}
+
+void
+mtm_delta_check(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row)
+{
+	for (int i = 0; i < rel->n_columns; i++)
+	{
+		const MtmColumn *column = &rel->columns[i];
+		bool		isnull;
+		Datum		before;
+
+		if (!column->delta || TupleDescAttr(rel->desc, column->attnum - 1)->atttypid != NUMERICOID)
+			continue;
+		before = slot_getattr(old, column->attnum, &isnull);
+		if (!is_finite(before) &&
+			!DatumGetBool(DirectFunctionCall2(numeric_eq, before, slot_getattr(row, column->attnum, &isnull))))
+			ereport(ERROR,
+					(errcode(ERRCODE_NUMERIC_VALUE_OUT_OF_RANGE),
+					 errmsg("cannot change delta column \"%s\" of table \"%s\" where it is NaN or infinite", column->name, rel->relname),
+					 errdetail("The change cannot be expressed as an increment."),
+					 errhint("Delete the row, and insert it with the new value.")));
+	}
+}
+
+Datum
+mtm_delta_from_text(Oid type, const char *text)
+{
+	uint64		n = 0;
+
+	if (type == NUMERICOID)
+		return DirectFunctionCall3(numeric_in, CStringGetDatum(text), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	for (const char *p = text + (text[0] == '-'); *p >= '0' && *p <= '9'; p++)
+		n = n * 10 + (*p - '0');
+	if (text[0] == '-')
+		n = -n;
+	return type == INT2OID ? Int16GetDatum((int16) n) : type == INT4OID ? Int32GetDatum((int32) n) : Int64GetDatum((int64) n);
+}
+
+Datum
+mtm_delta_sum(Oid type, Datum value, Datum after, Datum before)
+{
+	switch (type)
+	{
+		case INT2OID:
+			return Int16GetDatum((int16) ((uint16) DatumGetInt16(value) + (uint16) DatumGetInt16(after) -
+										  (uint16) DatumGetInt16(before)));
+		case INT4OID:
+			return Int32GetDatum((int32) ((uint32) DatumGetInt32(value) + (uint32) DatumGetInt32(after) -
+										  (uint32) DatumGetInt32(before)));
+		case INT8OID:
+			return Int64GetDatum((int64) ((uint64) DatumGetInt64(value) + (uint64) DatumGetInt64(after) -
+										  (uint64) DatumGetInt64(before)));
+		default:
+			/* it has not changed (mtm_delta_check), but its difference to itself is NaN */
+			if (!is_finite(before))
+				return value;
+			/* a sum has the most decimals of all three; without a conflict, the origin's are to stay */
+			if (datum_image_eq(value, before, false, -1))
+				return after;
+			if (datum_image_eq(after, before, false, -1))
+				return value;
+			return DirectFunctionCall2(numeric_add, value, DirectFunctionCall2(numeric_sub, after, before));
+	}
+}

@@ -1,0 +1,190 @@
+/*-------------------------------------------------------------------------
+ *
+ * reindex.c
+ *		Drops invalid indexes that exist on this node only, before a statement would rebuild them.
+ *
+ * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so do REINDEX and a rewrite
+ * with an index that DROP INDEX CONCURRENTLY has left to this node's builder.  The statement would
+ * then have another result here than on the other nodes.
+ *
+ * In an asynchronous cluster, REINDEX CONCURRENTLY is local to one node.
+ * If it is interrupted, an invalid copy of the index (NAME_ccnew or NAME_ccold) remains on that
+ * node.  The copy of a unique index must never become valid: it would outlive a constraint that
+ * is dropped later, and the merge would delete rows to enforce it.  PostgreSQL makes it valid
+ * in a plain REINDEX and when ALTER TABLE rewrites the table, so we drop it before those.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/catalog.h"
+#include "catalog/dependency.h"
+#include "catalog/index.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_index.h"
+#include "catalog/pg_inherits.h"
+#include "commands/tablecmds.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#include "base/compat/index.h"
+#include "commands/maintenance/concurrent.h"
+#include "ddl.h"
+
+/* See S3 in capture/writeset/key_seed.c */
+#define KEY_SEEDS_SINCE	10600
+
+/* Kinds of invalid indexes.  Copies include those that REINDEX CONCURRENTLY is still building. */
+#define UNIQUE_COPIES	0x01
+#define OTHER_COPIES	0x02
+#define BEING_DROPPED	0x04
+
+static int
+kind_of(Form_pg_index index)
+{
+	const char *name = get_rel_name(index->indexrelid);
+
+	if (mtm_build_is_leftover(index->indexrelid))
+		return index->indisunique ? UNIQUE_COPIES : OTHER_COPIES;
+	return name != NULL && strncmp(name, MTM_DROPPED_PREFIX, strlen(MTM_DROPPED_PREFIX)) == 0 ? BEING_DROPPED : 0;
+}
+
+static List *
+find_leftovers(int kinds)
+{
+	Relation	catalog = table_open(IndexRelationId, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	List	   *found = NIL;
+
+	ScanKeyInit(&key, Anum_pg_index_indisvalid, BTEqualStrategyNumber, F_BOOLEQ, BoolGetDatum(false));
+	scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		Form_pg_index index = (Form_pg_index) GETSTRUCT(tuple);
+
+		/* PostgreSQL never makes the invalid index of a TOAST table valid */
+		if ((kind_of(index) & kinds) != 0 && !IsToastNamespace(get_rel_namespace(index->indrelid)))
+			found = lappend_oid(found, index->indexrelid);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return found;
+}
+
+static bool
+is_owner(Oid relid)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(relid));
+
+	return tuple != NULL && has_privs_of_role(GetUserId(), ((Form_pg_class) GETSTRUCT(tuple))->relowner);
+}
+
+static bool
+is_or_inherits(Oid table, const RangeVar *name)
+{
+	Oid			named = RangeVarGetRelid(name, NoLock, true);
+
+	return OidIsValid(named) && list_member_oid(find_all_inheritors(named, NoLock, NULL), table);
+}
+
+static bool
+may_rebuild_indexes(const Node *stmt, Oid table)
+{
+	const ReindexStmt *reindex = (const ReindexStmt *) stmt;
+
+	if (IsA(stmt, AlterTableStmt))
+		return is_or_inherits(table, ((const AlterTableStmt *) stmt)->relation);
+	if (reindex->kind == REINDEX_OBJECT_TABLE)
+		return is_or_inherits(table, reindex->relation);
+	if (reindex->kind == REINDEX_OBJECT_SCHEMA)
+		return get_rel_namespace(table) == get_namespace_oid(reindex->name, true);
+	return reindex->kind == REINDEX_OBJECT_DATABASE;
+}
+
+static void
+drop_leftovers(const Node *stmt, int kinds)
+{
+	ListCell   *lc;
+
+	foreach(lc, find_leftovers(kinds))
+	{
+		ObjectAddress index = {RelationRelationId, lfirst_oid(lc), 0};
+		Oid			table = IndexGetRelation(index.objectId, true);
+
+		if (!is_owner(table) || !may_rebuild_indexes(stmt, table))
+			continue;
+		/* This waits for a REINDEX CONCURRENTLY that is still running */
+		LockRelationOid(table, AccessExclusiveLock);
+		if (!list_member_oid(find_leftovers(kinds), index.objectId))
+			continue;
+		if (mtm_build_is_leftover(index.objectId))
+			ereport(NOTICE,
+					(errmsg("dropping invalid index \"%s\" left by an interrupted REINDEX CONCURRENTLY",
+							get_rel_name(index.objectId))));
+		performDeletion(&index, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+		CommandCounterIncrement();
+	}
+}
+
+static void
+before_reindex(const ReindexStmt *stmt)
+{
+	if (stmt->kind == REINDEX_OBJECT_INDEX &&
+		list_member_oid(find_leftovers(UNIQUE_COPIES), RangeVarGetRelid(stmt->relation, NoLock, true)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot reindex invalid index \"%s\"", stmt->relation->relname),
+				 errdetail("It was left by REINDEX CONCURRENTLY, and would enforce uniqueness on this node alone."),
+				 errhint("Drop it with DROP INDEX.")));
+	if (!mtm_reindex_is_concurrent(stmt))
+		drop_leftovers((const Node *) stmt, UNIQUE_COPIES);
+	else if (!mtm_objects_are_since(KEY_SEEDS_SINCE))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("REINDEX CONCURRENTLY requires version 1.6 of extension \"multimaster\" in an asynchronous cluster"),
+				 errdetail("With earlier versions, this node would forget the versions of recently changed rows."),
+				 errhint("Run ALTER EXTENSION multimaster UPDATE, or leave out CONCURRENTLY.")));
+}
+
+static void
+before_alter_table(const AlterTableStmt *stmt, int kinds)
+{
+	ListCell   *lc;
+
+	foreach(lc, stmt->cmds)
+	{
+		if (mtm_recreates_dependents(lfirst_node(AlterTableCmd, lc)))
+			kinds |= UNIQUE_COPIES | OTHER_COPIES;
+	}
+	drop_leftovers((const Node *) stmt, kinds | BEING_DROPPED);
+}
+
+void
+mtm_reindex_utility(MtmUtility *call)
+{
+	Node	   *stmt = call->pstmt->utilityStmt;
+
+	if (mtm_shared != NULL && mtm_my_id() != 0 && MyDatabaseId == mtm_shared->database_oid &&
+		call->context != PROCESS_UTILITY_SUBCOMMAND)
+	{
+		bool		merges = mtm_shared->eventual;
+
+		if (IsA(stmt, ReindexStmt) && !mtm_reindex_is_concurrent((ReindexStmt *) stmt))
+			drop_leftovers(stmt, BEING_DROPPED);
+		if (IsA(stmt, ReindexStmt) && merges)
+			before_reindex((ReindexStmt *) stmt);
+		else if (IsA(stmt, AlterTableStmt) && AlterTableGetLockLevel(((AlterTableStmt *) stmt)->cmds) == AccessExclusiveLock)
+			before_alter_table((AlterTableStmt *) stmt, merges ? UNIQUE_COPIES : 0);
+	}
+	mtm_utility_next(call);
+}

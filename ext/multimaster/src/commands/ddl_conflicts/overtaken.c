@@ -1,0 +1,197 @@
+/*-------------------------------------------------------------------------
+ *
+ * overtaken.c
+ *		Publishes in a log entry which names its DDL changes, and compares them with what an open transaction has used.
+ *
+ * A name is sent as a key in mode KEY SHARE, with the name's word in the upper half and the schema's in the lower.
+ * Readers take every such key for a name.  One that is none can only cause a needless conflict.
+ *
+ * README.md explains why a transaction that passes these tests may commit.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/genam.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/pg_depend.h"
+#include "utils/fmgroids.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+
+#include "capture/writeset/capture.h"
+#include "base/node/node.h"
+#include "overlap_private.h"
+
+/* The keys of a transaction have to fit into one log entry.  With more names, it counts as exclusive. */
+#define MAX_NAMES	4096
+
+typedef struct Dropped
+{
+	Oid			class;
+	Oid			object;
+	TransactionId xid;			/* of the subtransaction */
+} Dropped;
+
+static int	n_names = 0;
+static List *dropped = NIL;
+
+void
+mtm_overtaken_reset(void)
+{
+	n_names = 0;
+	dropped = NIL;
+}
+
+uint32
+mtm_ddl_witnesses(void)
+{
+	uint32		nodes = 0;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		const MtmMemberStatus *member = &mtm_shared->member[i];
+
+		/* expressions are not compared between different minor releases */
+		if (i != mtm_my_id() && !member->referee && mtm_member_is_online(member) &&
+			member->server_version == mtm_shared->member[mtm_my_id()].server_version)
+			nodes |= (uint32) 1 << i;
+	}
+	LWLockRelease(mtm_shared->status_lock);
+	return nodes;
+}
+
+/* ---- names ---- */
+
+static void
+publish(const MtmChangedName *name)
+{
+	const uint64 key = (uint64) (name->name ^ name->change) << 32 | name->schema;
+
+	if (mtm_key_set_has(key, CERT_KEY_SHARE))
+		return;
+	/* this transaction itself can still be overtaken, so the key has no seen of its own */
+	mtm_key_set_add_note(name->name != MTM_WORD_ALL && n_names < MAX_NAMES ? key : MTM_KEY_EXCLUSIVE_DDL, MTM_SEEN_AT_PROPOSAL);
+	n_names = Min(n_names + 1, MAX_NAMES);
+}
+
+void
+mtm_overtaken_publish(const MtmOverlap *overlap)
+{
+	const MtmFootprint *footprint = overlap->footprint;
+	ListCell   *lc;
+
+	if (footprint->exclusive)
+	{
+		mtm_key_set_add_note(MTM_KEY_EXCLUSIVE_DDL, overlap->seen);
+		return;
+	}
+	if (footprint->any_code)
+		mtm_key_set_add_note(MTM_KEY_ANY_CODE, MTM_SEEN_AT_PROPOSAL);
+	foreach(lc, overlap->names)
+		publish(lfirst(lc));
+	foreach(lc, footprint->targets)
+	{
+		const RangeVar *target = lfirst(lc);
+
+		publish(&(MtmChangedName) {mtm_first_word(target->relname), mtm_first_word(target->schemaname),
+				footprint->redefines ? MTM_NAME_DEFINED : MTM_NAME_ALTERED});
+	}
+}
+
+static uint32
+name_in(uint64 key, MtmNameChange change)
+{
+	return (uint32) (key >> 32) ^ change;
+}
+
+static bool
+was_used(uint64 key, uint64 index)
+{
+	const uint32 schema = (uint32) key;
+
+	/* ALL TABLES IN SCHEMA does not name the objects */
+	if (mtm_overlap_used_word(schema ^ MTM_WHOLE_SCHEMA, index))
+		return true;
+	if (schema != MTM_WORD_ALL && !mtm_overlap_used_word(schema, index) && !mtm_overlap_used_word(schema ^ MTM_IN_DIGEST, index))
+		return false;
+	return mtm_overlap_used_word(name_in(key, MTM_NAME_DEFINED), index) ||
+		mtm_overlap_used_word(name_in(key, MTM_NAME_REMOVED), index) ||
+		mtm_overlap_used_word(name_in(key, MTM_NAME_REMOVED) ^ MTM_IN_DIGEST, index) ||
+		mtm_overlap_used_word(name_in(key, MTM_NAME_ALTERED) ^ MTM_INSPECTED, index);
+}
+
+bool
+mtm_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys)
+{
+	for (const struct cert_key *key = keys; key < keys + n_keys; key++)
+	{
+		if (key->hash == MTM_KEY_EXCLUSIVE_DDL || (key->mode == CERT_KEY_SHARE && was_used(key->hash, index)))
+			return true;
+	}
+	return false;
+}
+
+static bool
+reaches(const MtmCodeReach *reach, uint64 key, MtmNameChange change)
+{
+	uint32		word = name_in(key, change);
+
+	return hash_search(reach->words, &word, HASH_FIND, NULL) != NULL;
+}
+
+bool
+mtm_entry_affects_code(const MtmCodeReach *reach, const struct cert_key *keys, unsigned n_keys)
+{
+	bool		affects = reach->unbounded;
+
+	for (const struct cert_key *key = keys; !affects && key < keys + n_keys; key++)
+	{
+		/* the parts of a table have no names of their own, but changing them locks it */
+		if (key->mode != CERT_KEY_SHARE)
+			affects = hash_search(reach->relation_keys, &key->hash, HASH_FIND, NULL) != NULL;
+		else
+			affects = key->hash == MTM_KEY_EXCLUSIVE_DDL || key->hash == MTM_KEY_ANY_CODE || reaches(reach, key->hash, MTM_NAME_ALTERED) ||
+				reaches(reach, key->hash, MTM_NAME_DEFINED) || reaches(reach, key->hash, MTM_NAME_REMOVED);
+	}
+	return affects;
+}
+
+/* ---- dropped objects ---- */
+
+void
+mtm_overtaken_note_drop(Oid class, Oid object)
+{
+	const Dropped drop = {class, object, GetCurrentTransactionId()};
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+	dropped = lappend(dropped, memcpy(palloc(sizeof(drop)), &drop, sizeof(drop)));
+	MemoryContextSwitchTo(old);
+}
+
+/* CASCADE would drop more on the other nodes, and the digest does not cover all kinds of objects */
+bool
+mtm_drops_are_incomplete(void)
+{
+	Relation	catalog = table_open(DependRelationId, AccessShareLock);
+	bool		found = false;
+
+	for (int i = 0; !found && i < list_length(dropped); i++)
+	{
+		const Dropped *drop = list_nth(dropped, i);
+		ScanKeyData keys[2];
+		SysScanDesc scan;
+
+		if (!TransactionIdIsCurrentTransactionId(drop->xid))
+			continue;
+		ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(drop->class));
+		ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(drop->object));
+		scan = systable_beginscan(catalog, DependReferenceIndexId, true, SnapshotSelf, 2, keys);
+		found = HeapTupleIsValid(systable_getnext(scan));
+		systable_endscan(scan);
+	}
+	table_close(catalog, AccessShareLock);
+	return found;
+}

@@ -1,0 +1,103 @@
+/*-------------------------------------------------------------------------
+ *
+ * asynchronous.c
+ *		CREATE and DROP INDEX CONCURRENTLY in an asynchronous cluster.
+ *
+ * There is no common log, so all nodes agree on each step as on any other DDL.
+ *
+ * Y1. The merge resolves conflicts in a unique index only while it is valid.  So that changes only
+ *	   while the table is closed and merged everywhere.  No other step closes a table.
+ * Y2. Until then the merge can bring duplicates together.  The search for them runs while the table
+ *	   is open, and is repeated after closing only if the merge has met a possible one meanwhile.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/index.h"
+#include "storage/lmgr.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "async/ddl_agreement/agree.h"
+#include "base/compat/relation.h"
+#include "concurrent_private.h"
+
+static Form_pg_index
+index_form(Oid index)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for index %u", index);
+	return (Form_pg_index) GETSTRUCT(tuple);
+}
+
+/* Lets the current writers of the table finish, without blocking new ones */
+static void
+wait_for_writers(Oid table)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, table);
+	WaitForLockers(tag, ShareLock, false);
+}
+
+void
+mtm_async_validity_changed(Oid index)
+{
+	Form_pg_index form = index_form(index);
+	Relation	table;
+	bool		may_be_key;
+
+	if (!mtm_shared->eventual || !form->indisunique)
+		return;
+	table = table_open(form->indrelid, AccessShareLock);
+	may_be_key = !OidIsValid(mtm_primary_key_index(table)) || table->rd_rel->relreplident == REPLICA_IDENTITY_INDEX;
+	for (int i = 0; i < form->indnkeyatts; i++)
+		may_be_key &= form->indkey.values[i] > 0 && TupleDescAttr(table->rd_att, form->indkey.values[i] - 1)->attnotnull;
+	table_close(table, NoLock);
+	if (!may_be_key)
+		return;
+	/* Writers that wait at the gate have already looked up the table's key */
+	LockRelationOid(form->indrelid, ShareLock);
+	PushActiveSnapshot(GetLatestSnapshot());
+	mtm_key_seed_change(form->indrelid);
+	PopActiveSnapshot();
+}
+
+/* Y1 */
+void
+mtm_async_agree_on_validity(Oid index)
+{
+	Form_pg_index form = index_form(index);
+
+	mtm_agree_close(form->indisunique ? list_make1_oid(form->indrelid) : NIL, NIL);
+	mtm_async_validity_changed(index);
+}
+
+/* Y2 */
+void
+mtm_async_verify_unique(Oid index)
+{
+	uint32		suspects = pg_atomic_read_u32(&mtm_journal->possible_duplicates);
+	int			isolation = XactIsoLevel;
+
+	/* Each search takes the transaction snapshot, which must be new.  No query of the user follows. */
+	XactIsoLevel = XACT_READ_COMMITTED;
+	/* a merge that has counted one already must be visible to the search */
+	wait_for_writers(index_form(index)->indrelid);
+	mtm_unique_verify(index);
+	mtm_async_agree_on_validity(index);
+	if (pg_atomic_read_u32(&mtm_journal->possible_duplicates) != suspects)
+		mtm_unique_verify(index);
+	XactIsoLevel = isolation;
+}
+
+void
+mtm_build_note_possible_duplicate(void)
+{
+	(void) pg_atomic_fetch_add_u32(&mtm_journal->possible_duplicates, 1);
+}

@@ -1,0 +1,171 @@
+/*-------------------------------------------------------------------------
+ *
+ * concurrent_private.h
+ *		What the files of commands/maintenance/ share.
+ *
+ *	 session.c	the session that gives the statement
+ *	 steps.c	its steps on the other nodes, run by the applier
+ *	 entry.c	an index in the catalog, without contents
+ *	 queue.c	mtm.builds: what this node has to do
+ *	 worker.c	the process that does it
+ *	 phases.c	building an index while its table is written to
+ *	 unique.c	is there no duplicate?
+ *	 others.c	waiting for the other nodes
+ *	 maintenance.c	VACUUM FULL, CLUSTER, REINDEX: a node's share
+ *	 parts.c	what such a statement is made of, table by table
+ *	 in_turn.c	one node after the other
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_CONCURRENT_PRIVATE_H
+#define MTM_CONCURRENT_PRIVATE_H
+
+#include "storage/lockdefs.h"
+#include "utils/relcache.h"
+
+#include "concurrent.h"
+
+/* ---- mtm.builds (queue.c) ---- */
+
+#define MTM_BUILD_CREATE	"create index"
+#define MTM_BUILD_DROP		"drop index"
+#define MTM_BUILD_REINDEX	"reindex index"
+#define MTM_BUILD_STATEMENT "statement"	/* VACUUM FULL, CLUSTER, REINDEX */
+
+#define MTM_STATE_SESSION	"session"	/* the session that gave it does it */
+#define MTM_STATE_ANNOUNCED "announced" /* more will come */
+#define MTM_STATE_QUEUED	"queued"
+#define MTM_STATE_RUNNING	"running"
+#define MTM_STATE_BUILT		"built"		/* to become valid when all have built it */
+#define MTM_STATE_DONE		"done"
+#define MTM_STATE_FAILED	"failed"
+
+typedef struct MtmBuild
+{
+	int64		id;				/* the same on every node */
+	const char *what;
+	Oid			relation;		/* index; invalid for a statement */
+	char	   *name;			/* of the index, or the statement; for people */
+	char	   *role;			/* statement */
+	char	   *settings;		/* under which expressions are evaluated: array of
+								 * names and values, as text */
+	const char *state;
+	int			attempts;
+	char	   *error;
+} MtmBuild;
+
+extern int64 mtm_build_new_id(void);
+/* What this session or DDL has set, for the builder's MtmBuild.settings */
+extern char *mtm_build_settings(void);
+extern void mtm_queue_add(const MtmBuild *build, bool wake);
+/* Results are allocated in the caller's context */
+extern bool mtm_queue_get(int64 id, MtmBuild *build);
+/* The same, as it is when everybody who is changing it has committed */
+extern bool mtm_queue_lock(int64 id, MtmBuild *build);
+extern bool mtm_queue_next(MtmBuild *build);
+extern void mtm_queue_set_state(int64 id, const char *state, const char *error);
+extern void mtm_queue_count_attempt(int64 id);
+/* Does the builder have VACUUM FULL or the like to do? */
+extern bool mtm_queue_has_statement(void);
+/* What was running when the process ended is tried again, a few times */
+extern void mtm_queue_note_restart(void);
+extern void mtm_queue_note_copy(void);
+/* Sessions that have ended without saying so */
+extern void mtm_queue_note_lost_sessions(void);
+
+/* ---- worker.c ---- */
+
+/* There will be something to do when this transaction has committed */
+extern void mtm_worker_wake_at_commit(void);
+
+/* ---- entry.c ---- */
+
+/* In the applier: a relation by the qualified name that it has at the origin */
+extern Oid	mtm_named_relation(const RangeVar *name, LOCKMODE mode, bool missing_ok);
+/* As CREATE INDEX CONCURRENTLY leaves it behind its first transaction */
+extern Oid	mtm_entry_create(const char *definition);
+
+/* ---- phases.c ---- */
+
+/* Build it, all but "valid".  Commits; false: it is gone. */
+extern bool mtm_phases_build(Oid index);
+/* At its place in the order, keeping writers out */
+extern void mtm_phases_build_in_order(Oid index);
+
+/* ---- unique.c ---- */
+
+extern void mtm_unique_verify(Oid index);
+
+/* ---- parts.c ---- */
+
+/* A piece of work for which at most one table is locked */
+typedef struct MtmPart
+{
+	Oid			table;			/* to be locked first; InvalidOid: none */
+	LOCKMODE	mode;
+	Oid			index;			/* CLUSTER: by this one */
+	bool		optional;		/* what has gone meanwhile is left out */
+	bool		skip_locked;
+	Oid			authorized;		/* REINDEX of many: the table, if the user could not name it */
+	Node	   *stmt;
+	const char *verbose_name;	/* REINDEX of many, VERBOSE */
+} MtmPart;
+
+/* NIL: PostgreSQL is to do it as a whole, or to complain */
+extern List *mtm_parts(Node *stmt);
+/* The index that CLUSTER uses by default, or InvalidOid */
+extern Oid	mtm_marked_index(Oid relid);
+/* Text for the other nodes; NULL if it is about nothing that they have */
+extern char *mtm_parts_text(Node *stmt);
+/* "VACUUM FULL", "CLUSTER", "REINDEX" */
+extern const char *mtm_parts_name(Node *stmt);
+
+/* ---- in_turn.c ---- */
+
+typedef struct MtmInTurn MtmInTurn;
+
+/* Connects to the others if everywhere; exclusive: until no other such statement
+ * runs there, or here */
+extern MtmInTurn *mtm_in_turn_begin(const char *name, bool everywhere, bool exclusive);
+/* Until this node has caught up with what it left to do */
+extern void mtm_in_turn_catch_up(void);
+/* The other nodes' turn */
+extern void mtm_in_turn_others(MtmInTurn *turn, int64 id, const char *text);
+extern void mtm_in_turn_end(MtmInTurn *turn);
+
+/* ---- worker.c ---- */
+
+extern void mtm_worker_cancel(void);
+
+/* ---- others.c ---- */
+
+/* Until it is in that state on all nodes.  everybody: a node that is not online
+ * is waited for. */
+extern void mtm_others_wait(int64 id, const char *state, const char *name, bool everybody);
+
+/* With cluster-wide locks, the session's lock_timeout also limits the waits of the builders that work for it */
+extern bool mtm_others_have_lock_timeout(void);
+
+/* answer: that node's result of MTM_LOCK_WAIT_QUERY, or NULL */
+#define MTM_LOCK_WAIT_QUERY "SELECT mtm.builder_lock_wait()"
+extern void mtm_others_check_lock_wait(int node, const char *answer);
+
+typedef enum MtmMaintenanceOn
+{
+	MTM_MAINTENANCE_ALL,
+	MTM_MAINTENANCE_LOCAL
+} MtmMaintenanceOn;
+
+extern int	mtm_maintenance_on;			/* MtmMaintenanceOn */
+extern void mtm_maintenance_init(void);
+
+/* ---- asynchronous.c ---- */
+
+/* In the session whose transaction makes the index valid or invalid */
+extern void mtm_async_agree_on_validity(Oid index);
+/* The same for a unique index that becomes valid.  Raises an error if there are duplicates. */
+extern void mtm_async_verify_unique(Oid index);
+/* On the other nodes */
+extern void mtm_async_validity_changed(Oid index);
+
+#endif							/* MTM_CONCURRENT_PRIVATE_H */

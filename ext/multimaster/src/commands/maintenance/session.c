@@ -1,0 +1,415 @@
+/*-------------------------------------------------------------------------
+ *
+ * session.c
+ *		The session that gives CREATE INDEX CONCURRENTLY and the like.
+ *
+ * PostgreSQL's own code does the work here.  It commits in the middle, and the
+ * steps that the other nodes must know go along with these commits, each at its
+ * place in the order:
+ *
+ *	 CREATE INDEX CONCURRENTLY
+ *		first commit		the index is there, empty and not valid
+ *		last commit			it is valid; before that, all nodes have built it
+ *	 DROP INDEX CONCURRENTLY
+ *		first commit		it is not valid any more
+ *		last commit			its name is free
+ *	 REINDEX INDEX CONCURRENTLY of an index that is not valid
+ *		first commit		build it
+ *		the commit by which it becomes valid here	as with CREATE INDEX
+ *
+ * S1. Whether an index is valid is the same on all nodes at the same place in
+ *	   the order.
+ * S2. A unique index becomes valid when all nodes refuse duplicates, and after
+ *	   that, no duplicate has been found: nobody needs to be stopped for it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <ctype.h>
+
+#include "access/htup_details.h"
+#include "access/relation.h"
+#include "access/transam.h"
+#include "catalog/index.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_index.h"
+#include "commands/defrem.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/ruleutils.h"
+#include "utils/syscache.h"
+
+#include "async/ddl_agreement/agree.h"
+#include "capture/writeset/capture.h"
+#include "base/user_code/shield.h"
+#include "consensus/commit_order/turn.h"
+#include "concurrent_private.h"
+
+/* The statement that runs in this session */
+static struct
+{
+	bool		active;
+	bool		announced;		/* the first step has been taken */
+	bool		finished;		/* so has the last */
+	bool		in_step;		/* what pre_commit() does commits nothing */
+	const char *what;			/* MTM_BUILD_... */
+	int64		id;
+	Oid			index;
+	char	   *schema;			/* its name when the statement began */
+	char	   *name;
+	uint64		seen;
+	MemoryContext context;
+	List *const *created;		/* relations, by the statement so far */
+}			current;
+
+static bool
+index_flags(Oid index, bool *ready, bool *valid)
+{
+	HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(index));
+
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	*ready = ((Form_pg_index) GETSTRUCT(tuple))->indisready;
+	*valid = ((Form_pg_index) GETSTRUCT(tuple))->indisvalid;
+	ReleaseSysCache(tuple);
+	return true;
+}
+
+/* Named NAME_ccnew or NAME_ccold, perhaps with a number, and not valid */
+bool
+mtm_build_is_leftover(Oid relid)
+{
+	const char *name = get_rel_name(relid);
+	size_t		length = name ? strlen(name) : 0;
+	bool		ready;
+	bool		valid;
+
+	while (length > 0 && isdigit((unsigned char) name[length - 1]))
+		length--;
+	return length > 6 &&
+		(strncmp(name + length - 6, "_ccnew", 6) == 0 || strncmp(name + length - 6, "_ccold", 6) == 0) &&
+		index_flags(relid, &ready, &valid) && !valid;
+}
+
+/* An index that exists on every node, and is valid on none */
+static bool
+is_invalid(Oid index)
+{
+	bool		ready;
+	bool		valid;
+
+	return get_rel_relkind(index) == RELKIND_INDEX && index_flags(index, &ready, &valid) && !valid &&
+		!isAnyTempNamespace(get_rel_namespace(index)) && !mtm_build_is_leftover(index);
+}
+
+static bool
+is_concurrent(const ReindexStmt *stmt)
+{
+	ListCell   *lc;
+	bool		concurrent = false;
+
+	foreach(lc, stmt->params)
+	{
+		DefElem    *option = lfirst_node(DefElem, lc);
+
+		if (strcmp(option->defname, "concurrently") == 0)
+			concurrent = defGetBoolean(option);
+	}
+	return concurrent;
+}
+
+static Oid
+reindexed_index(const ReindexStmt *stmt)
+{
+	Oid			index;
+
+	if (stmt->kind != REINDEX_OBJECT_INDEX || !is_concurrent(stmt))
+		return InvalidOid;
+	index = RangeVarGetRelid(stmt->relation, NoLock, true);
+	return OidIsValid(index) && is_invalid(index) ? index : InvalidOid;
+}
+
+bool
+mtm_build_makes_valid(const ReindexStmt *stmt)
+{
+	Oid			relid = stmt->relation ? RangeVarGetRelid(stmt->relation, NoLock, true) : InvalidOid;
+	Relation	table;
+	ListCell   *lc;
+	bool		result = false;
+
+	if (!OidIsValid(relid) || is_concurrent(stmt))
+		return false;
+	if (stmt->kind == REINDEX_OBJECT_INDEX)
+		return is_invalid(relid);
+	table = try_relation_open(relid, AccessShareLock);
+	if (table == NULL)
+		return false;
+	if (table->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
+	{
+		foreach(lc, RelationGetIndexList(table))
+			result |= is_invalid(lfirst_oid(lc));
+	}
+	relation_close(table, NoLock);
+	return result;
+}
+
+/*
+ * REINDEX SCHEMA and the like meet an index that is being built, or could not
+ * be.  Made valid on this node alone it would refuse what others let in.
+ */
+void
+mtm_build_check_fill(Relation index, const IndexInfo *info)
+{
+	if (!info->ii_Unique || info->ii_Concurrent || index->rd_index->indisvalid ||
+		RelationGetRelid(index) < FirstNormalObjectId ||
+		index->rd_rel->relpersistence != RELPERSISTENCE_PERMANENT ||
+		!(mtm_capture_active() || mtm_am_builder))
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("unique index \"%s\" is not valid, and cannot be made valid on this node alone",
+					RelationGetRelationName(index)),
+			 errhint("Wait until it is built, or run REINDEX INDEX or DROP INDEX on it first.")));
+}
+
+static Oid
+dropped_index(const DropStmt *stmt)
+{
+	Oid			index;
+
+	if (stmt->removeType != OBJECT_INDEX || !stmt->concurrent || list_length(stmt->objects) != 1)
+		return InvalidOid;
+	index = RangeVarGetRelid(makeRangeVarFromNameList(linitial_node(List, stmt->objects)),
+							 NoLock, true);
+	return OidIsValid(index) && get_rel_relkind(index) == RELKIND_INDEX ? index : InvalidOid;
+}
+
+bool
+mtm_build_is_index_statement(Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_IndexStmt:
+			return ((IndexStmt *) stmt)->concurrent;
+		case T_DropStmt:
+			return ((DropStmt *) stmt)->concurrent;
+		case T_ReindexStmt:
+			return OidIsValid(reindexed_index((ReindexStmt *) stmt));
+		default:
+			return false;
+	}
+}
+
+void
+mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
+{
+	MemoryContext old = MemoryContextSwitchTo(context);
+
+	memset(&current, 0, sizeof(current));
+	current.context = context;
+	current.created = created;
+	current.seen = mtm_txn_seen_now();
+	if (IsA(stmt, IndexStmt))
+		current.what = MTM_BUILD_CREATE;
+	else if (IsA(stmt, DropStmt))
+	{
+		current.what = MTM_BUILD_DROP;
+		current.index = dropped_index((DropStmt *) stmt);
+	}
+	else
+	{
+		current.what = MTM_BUILD_REINDEX;
+		current.index = reindexed_index((ReindexStmt *) stmt);
+	}
+	if (OidIsValid(current.index))
+	{
+		current.name = get_rel_name(current.index);
+		current.schema = get_namespace_name(get_rel_namespace(current.index));
+	}
+	current.id = mtm_build_new_id();
+	current.active = true;
+	MemoryContextSwitchTo(old);
+}
+
+void
+mtm_build_forget(void)
+{
+	current.active = false;
+}
+
+/* The index that this transaction has created, and not filled */
+static Oid
+created_index(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, *current.created)
+	{
+		Oid			index = lfirst_oid(lc);
+		bool		ready;
+		bool		valid;
+
+		if (index_flags(index, &ready, &valid) && !ready)
+			return index;
+	}
+	return InvalidOid;
+}
+
+static void
+record(const char *text)
+{
+	mtm_writeset_begin();
+	if (mtm_shared->eventual)
+	{
+		if (!current.announced && strcmp(current.what, MTM_BUILD_DROP) == 0)
+			mtm_async_agree_on_validity(current.index);
+		else
+			mtm_agree_close(NIL, NIL);
+	}
+	mtm_writeset_note_ddl();
+	mtm_statement_record(text);
+}
+
+static char *
+qualified_name(void)
+{
+	return quote_literal_cstr(quote_qualified_identifier(current.schema, current.name));
+}
+
+/* The first commit: the other nodes learn of it */
+static void
+announce(void)
+{
+	MtmBuild	build = {.what = current.what,.state = MTM_STATE_SESSION};
+	MemoryContext old = MemoryContextSwitchTo(current.context);
+	char	   *text;
+
+	if (strcmp(current.what, MTM_BUILD_CREATE) == 0)
+	{
+		current.index = created_index();
+		if (!OidIsValid(current.index))
+		{
+			MemoryContextSwitchTo(old);
+			return;
+		}
+		current.name = get_rel_name(current.index);
+		current.schema = get_namespace_name(get_rel_namespace(current.index));
+		text = psprintf("SELECT mtm.apply_create_index(" INT64_FORMAT ", %s)", current.id,
+						quote_literal_cstr(pg_get_indexdef_string(current.index)));
+	}
+	else if (strcmp(current.what, MTM_BUILD_DROP) == 0)
+		text = psprintf("SELECT mtm.apply_invalid_index(" INT64_FORMAT ", %s)", current.id,
+						qualified_name());
+	else
+		text = psprintf("SELECT mtm.apply_rebuild_index(" INT64_FORMAT ", %s)", current.id,
+						qualified_name());
+	MemoryContextSwitchTo(old);
+
+	mtm_key_set_add_concurrent_ddl(current.seen);
+	record(text);
+	build.id = current.id;
+	build.relation = current.index;
+	build.name = current.name;
+	build.settings = mtm_build_settings();	/* for a copy of this node that joins meanwhile */
+	mtm_queue_add(&build, false);
+	current.announced = true;
+}
+
+static void
+require_complete(Oid index)
+{
+	const char *failure = mtm_index_failure(index);
+
+	if (failure != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("index \"%s\" could not take a row from another node: %s", current.name, failure),
+				 errhint("The index remains invalid.  Drop it, or correct the row and run REINDEX INDEX.")));
+}
+
+/* Before the commit that makes the index valid */
+static void
+make_valid(Oid index)
+{
+	HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(index));
+	bool		eventual = mtm_shared->eventual;
+	bool		unique;
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for index %u", index);
+	unique = ((Form_pg_index) GETSTRUCT(tuple))->indisunique;
+	ReleaseSysCache(tuple);
+
+	/*
+	 * A node that is not online has no writers, but what it wrote before may
+	 * not have been refused: only it can tell.
+	 */
+	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique || eventual);
+	if (unique && eventual)
+		mtm_async_verify_unique(index);
+	else if (eventual)
+		mtm_async_agree_on_validity(index);
+	else if (unique)
+		mtm_unique_verify(index);
+	require_complete(index);
+	record(psprintf("SELECT mtm.apply_valid_index(" INT64_FORMAT ")", current.id));
+	mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
+	current.finished = true;
+}
+
+void
+mtm_build_finish(void)
+{
+	if (!current.announced || current.finished)
+		return;
+	if (strcmp(current.what, MTM_BUILD_CREATE) == 0)
+		make_valid(current.index);
+	else if (strcmp(current.what, MTM_BUILD_DROP) == 0)
+	{
+		/* what was done elsewhere to an index of this name before, was met */
+		mtm_key_set_add_concurrent_ddl(MTM_SEEN_AT_PROPOSAL);
+		record(psprintf("SELECT mtm.apply_drop_index(" INT64_FORMAT ")", current.id));
+		mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
+		current.finished = true;
+	}
+}
+
+/* REINDEX: the new index has taken the old one's name in this transaction */
+static Oid
+reindexed(void)
+{
+	Oid			nsp = get_namespace_oid(current.schema, true);
+	Oid			index = OidIsValid(nsp) ? get_relname_relid(current.name, nsp) : InvalidOid;
+	bool		ready;
+	bool		valid;
+
+	return OidIsValid(index) && index_flags(index, &ready, &valid) && valid ? index : InvalidOid;
+}
+
+void
+mtm_build_pre_commit(void)
+{
+	if (!current.active || current.finished || current.in_step)
+		return;
+	current.in_step = true;
+	PG_TRY();
+	{
+		if (!current.announced)
+			announce();
+		else if (strcmp(current.what, MTM_BUILD_REINDEX) == 0)
+		{
+			Oid			index = reindexed();
+
+			if (OidIsValid(index))
+				make_valid(index);
+		}
+	}
+	PG_FINALLY();
+	{
+		current.in_step = false;
+	}
+	PG_END_TRY();
+}

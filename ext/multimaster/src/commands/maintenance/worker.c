@@ -1,0 +1,451 @@
+/*-------------------------------------------------------------------------
+ *
+ * worker.c
+ *		The process that does what mtm.builds asks for, one thing after the
+ *		other, while the applier goes on.
+ *
+ * B1. It holds nothing up: whatever lock it has that the applier needs, it
+ *	   loses within multimaster.max_apply_delay (replication/changes/clear.c), and begins anew.
+ *	   But see maintenance.c.
+ * B2. What was running when the server stopped is done again.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_type.h"
+#include "commands/dbcommands.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/ipc.h"
+#include "storage/lock.h"
+#include "storage/proc.h"
+#include "tcop/tcopprot.h"
+#include "tcop/utility.h"
+#include "utils/acl.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/portal.h"
+#include "utils/snapmgr.h"
+
+#include "capture/writeset/capture.h"
+#include "base/compat/portal.h"
+#include "base/compat/proc.h"
+#include "locks/manager/lock.h"
+#include "base/node/node.h"
+#include "consensus/commit_order/turn.h"
+#include "concurrent_private.h"
+
+#define IDLE_MS			10000
+#define RETRY_MIN_MS	100
+#define RETRY_MAX_MS	10000
+/* Attempts that were cut short by others */
+#define MAX_ATTEMPTS	100
+
+typedef struct WorkerShared
+{
+	volatile int procno;		/* of the process; written by it alone */
+	pg_atomic_uint32 work;		/* something was queued */
+} WorkerShared;
+
+PGDLLEXPORT void mtm_build_main(Datum arg);
+PG_FUNCTION_INFO_V1(mtm_builder_lock_wait);
+
+static WorkerShared *shared = NULL;
+static bool wake_at_commit = false;
+static MemoryContext build_context;
+
+/* ---- waking it ---- */
+
+void
+mtm_worker_wake_at_commit(void)
+{
+	wake_at_commit = true;
+}
+
+void
+mtm_build_transaction(XactEvent event)
+{
+	if (!wake_at_commit || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
+		return;
+	wake_at_commit = false;
+	if (event == XACT_EVENT_COMMIT)
+	{
+		pg_atomic_write_u32(&shared->work, 1);
+		pg_memory_barrier();
+		mtm_wake_procno(shared->procno);
+	}
+}
+
+/* ---- doing it ---- */
+
+static void
+set_state(int64 id, const char *state, const char *error)
+{
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	mtm_queue_set_state(id, state, error);
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+}
+
+/* False: it was cancelled meanwhile */
+static bool
+begin_build(int64 id)
+{
+	MtmBuild	build;
+	bool		queued;
+
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	queued = mtm_queue_lock(id, &build) && strcmp(build.state, MTM_STATE_QUEUED) == 0;
+	if (queued)
+		mtm_queue_set_state(id, MTM_STATE_RUNNING, NULL);
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	return queued;
+}
+
+/* Of the database's own name here, whatever it is on the node of the session */
+static void
+name_database(Node *stmt)
+{
+	if (IsA(stmt, ReindexStmt) && (((ReindexStmt *) stmt)->kind == REINDEX_OBJECT_DATABASE ||
+								   ((ReindexStmt *) stmt)->kind == REINDEX_OBJECT_SYSTEM))
+		((ReindexStmt *) stmt)->name = get_database_name(MyDatabaseId);
+}
+
+/* Like a client's statement, so that it may commit in the middle */
+static void
+run_top_level(const char *query)
+{
+	MemoryContext old;
+	List	   *raws;
+	List	   *plans;
+	RawStmt    *raw;
+	Portal		portal;
+	DestReceiver *receiver;
+
+	StartTransactionCommand();
+	old = MemoryContextSwitchTo(build_context);
+	raws = pg_parse_query(query);
+	raw = linitial_node(RawStmt, raws);
+	mtm_adapt_index_statement(raw->stmt);
+	name_database(raw->stmt);
+	PushActiveSnapshot(GetTransactionSnapshot());
+	plans = pg_plan_queries(pg_analyze_and_rewrite_fixedparams(raw, query, NULL, 0, NULL),
+							query, 0, NULL);
+	PopActiveSnapshot();
+	receiver = CreateDestReceiver(DestNone);
+	portal = CreatePortal("", true, true);
+	portal->visible = false;
+	PortalDefineQuery(portal, NULL, query, CreateCommandTag(raw->stmt), plans, NULL);
+	PortalStart(portal, NULL, 0, InvalidSnapshot);
+	mtm_portal_run_all(portal, true, receiver, NULL);
+	receiver->rDestroy(receiver);
+	PortalDrop(portal, false);
+	MemoryContextSwitchTo(old);
+	CommitTransactionCommand();
+}
+
+static void
+drop_index(const MtmBuild *build)
+{
+	char	   *name = NULL;
+
+	StartTransactionCommand();
+	if (get_rel_name(build->relation) != NULL)
+		name = MemoryContextStrdup(build_context,
+								   quote_qualified_identifier(get_namespace_name(get_rel_namespace(build->relation)),
+															  get_rel_name(build->relation)));
+	CommitTransactionCommand();
+	if (name != NULL)
+		run_top_level(psprintf("DROP INDEX CONCURRENTLY IF EXISTS %s", name));
+}
+
+static void
+run_as(const char *role, const char *query)
+{
+	Oid			oid;
+
+	StartTransactionCommand();
+	oid = get_role_oid(role, false);
+	CommitTransactionCommand();
+	SetUserIdAndSecContext(oid, 0);
+	run_top_level(query);
+	SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
+}
+
+/* For this session, which forgets them when the build is over; none that needs rights */
+static void
+use_settings(char *settings)
+{
+	Datum	   *items;
+	int			n;
+
+	StartTransactionCommand();
+	deconstruct_array(DatumGetArrayTypeP(OidInputFunctionCall(F_ARRAY_IN, settings, TEXTOID, -1)),
+					  TEXTOID, -1, false, TYPALIGN_INT, &items, NULL, &n);
+	for (int i = 0; i + 1 < n; i += 2)
+	{
+		const char *name = TextDatumGetCString(items[i]);
+
+		(void) set_config_option(name, mtm_setting_within_limits(name, TextDatumGetCString(items[i + 1])),
+								 PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SET, true, DEBUG1, false);
+	}
+	CommitTransactionCommand();
+}
+
+static void
+do_build(const MtmBuild *build)
+{
+	const char *state = MTM_STATE_DONE;
+
+	if (build->settings != NULL)
+		use_settings(build->settings);
+	if (strcmp(build->what, MTM_BUILD_CREATE) == 0 || strcmp(build->what, MTM_BUILD_REINDEX) == 0)
+	{
+		if (mtm_phases_build(build->relation))
+			state = MTM_STATE_BUILT;
+	}
+	else if (strcmp(build->what, MTM_BUILD_DROP) == 0)
+		drop_index(build);
+	else if (strcmp(build->what, MTM_BUILD_STATEMENT) == 0)
+		run_as(build->role, build->name);
+	set_state(build->id, state, NULL);
+}
+
+/* Somebody was in the way, or we were in somebody's: it is worth another try */
+static bool
+is_passing(int sqlerrcode)
+{
+	switch (sqlerrcode)
+	{
+		case ERRCODE_T_R_SERIALIZATION_FAILURE:
+		case ERRCODE_T_R_DEADLOCK_DETECTED:
+		case ERRCODE_QUERY_CANCELED:
+		case ERRCODE_LOCK_NOT_AVAILABLE:
+			return true;
+		default:
+			return false;
+	}
+}
+
+/* A REINDEX CONCURRENTLY that failed leaves an index that is not valid, each time */
+static bool
+leaves_traces(const MtmBuild *build)
+{
+	return strcmp(build->what, MTM_BUILD_STATEMENT) == 0 &&
+		pg_strncasecmp(build->name, "REINDEX", 7) == 0 && strstr(build->name, "concurrently") != NULL;
+}
+
+static void
+note_failure(const MtmBuild *build, const ErrorData *error)
+{
+	bool		again = is_passing(error->sqlerrcode) && build->attempts < MAX_ATTEMPTS &&
+	!leaves_traces(build);
+	MtmBuild	now;
+
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	/* who cancels it may have sent his signal, and not committed yet */
+	if (mtm_queue_lock(build->id, &now) && strcmp(now.state, MTM_STATE_FAILED) == 0)
+	{
+		PopActiveSnapshot();
+		CommitTransactionCommand();
+		return;					/* it was cancelled, and says so */
+	}
+	mtm_queue_set_state(build->id, again ? MTM_STATE_QUEUED : MTM_STATE_FAILED,
+						error->detail ? psprintf("%s: %s", error->message, error->detail) :
+						error->message);
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	if (!again)
+		ereport(WARNING,
+				(errcode(error->sqlerrcode),
+				 errmsg("%s \"%s\" failed on this node: %s", build->what, build->name,
+						error->message),
+				 error->detail ? errdetail_internal("%s", error->detail) : 0));
+}
+
+/* Returns false if it has to be tried again */
+static bool
+try_build(const MtmBuild *build)
+{
+	ErrorData  *volatile error = NULL;
+
+	PG_TRY();
+	{
+		if (begin_build(build->id))
+			do_build(build);
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(build_context);
+		error = CopyErrorData();
+		FlushErrorState();
+		AbortOutOfAnyTransaction();
+		SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
+		/* session locks of REINDEX and the like */
+		LockReleaseAll(DEFAULT_LOCKMETHOD, true);
+	}
+	PG_END_TRY();
+	ResetAllOptions();
+	if (error == NULL)
+		return true;
+	note_failure(build, error);
+	return !is_passing(error->sqlerrcode);
+}
+
+static bool
+next_build(MtmBuild *build)
+{
+	bool		found;
+
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	MemoryContextSwitchTo(build_context);
+	found = mtm_queue_next(build);
+	if (found)
+		mtm_queue_count_attempt(build->id);
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	return found;
+}
+
+static void
+work_off(void)
+{
+	MtmBuild	build;
+
+	MemoryContextSwitchTo(build_context);
+	while (next_build(&build))
+	{
+		bool		done;
+
+		pgstat_report_activity(STATE_RUNNING, psprintf("%s %s", build.what, build.name));
+		MemoryContextSwitchTo(build_context);
+		done = try_build(&build);
+		pgstat_report_stat(true);
+		pgstat_report_activity(STATE_IDLE, NULL);
+		MemoryContextSwitchTo(TopMemoryContext);
+		if (!done)
+		{
+			(void) mtm_background_sleep(Min(RETRY_MIN_MS * build.attempts, RETRY_MAX_MS));
+		}
+		MemoryContextReset(build_context);
+		MemoryContextSwitchTo(build_context);
+		CHECK_FOR_INTERRUPTS();
+	}
+	MemoryContextSwitchTo(TopMemoryContext);
+}
+
+/* ---- the process ---- */
+
+static void
+choose_settings(void)
+{
+	static const MtmBackgroundSetting settings[] = {
+		/* event triggers fire where the statement was given, and what they write travels */
+		{"session_replication_role", "replica"},
+		/* rather we than a session, which would have to repeat its statement */
+		{"deadlock_timeout", "100ms"},
+		/* what was reported as built must still be there after a crash */
+		{"synchronous_commit", "local"}
+	};
+
+	mtm_background_set(settings, lengthof(settings));
+	mtm_background_set(mtm_row_defaults, MTM_ROW_DEFAULTS);
+}
+
+static void
+housekeeping(bool at_start)
+{
+	StartTransactionCommand();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	if (at_start)
+		mtm_queue_note_restart();
+	if (at_start && mtm_shared->joined)
+		mtm_queue_note_copy();
+	mtm_queue_note_lost_sessions();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	if (at_start)
+		mtm_shared->joined = false; /* sessions are this node's own from now on */
+}
+
+static void
+forget_process(int code, Datum arg)
+{
+	shared->procno = MTM_NO_PROC;
+}
+
+void
+mtm_build_main(Datum arg)
+{
+	mtm_background_start();
+	mtm_am_builder = true;
+	mtm_locker_set_role(MTM_LOCKER_BUILDER, 0, 0);
+	mtm_doom_backend_init();
+	choose_settings();
+	build_context = AllocSetContextCreate(TopMemoryContext, "multimaster build",
+										  ALLOCSET_DEFAULT_SIZES);
+
+	before_shmem_exit(forget_process, 0);
+	shared->procno = mtm_my_procno;
+	housekeeping(true);
+	pg_atomic_write_u32(&shared->work, 1);
+	while (mtm_my_id() != 0)
+	{
+		if (pg_atomic_exchange_u32(&shared->work, 0) != 0)
+			work_off();
+		if (!mtm_background_sleep(IDLE_MS))
+			housekeeping(false);
+	}
+	proc_exit(1);				/* and begins anew, for the next cluster */
+}
+
+/* What runs ends with an error */
+void
+mtm_worker_cancel(void)
+{
+	int			procno = shared->procno;
+
+	if (procno != MTM_NO_PROC)
+		(void) kill(ProcGlobal->allProcs[procno].pid, SIGINT);
+}
+
+Datum
+mtm_builder_lock_wait(PG_FUNCTION_ARGS)
+{
+	int			procno = shared != NULL ? shared->procno : MTM_NO_PROC;
+	PGPROC	   *proc = procno != MTM_NO_PROC ? &ProcGlobal->allProcs[procno] : NULL;
+	TimestampTz since = proc != NULL ? mtm_locker_waits_since(proc) : 0;
+
+	PG_RETURN_INT64(since != 0 ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0);
+}
+
+/* ---- start ---- */
+
+static void
+init_memory(void *memory)
+{
+	shared = memory;
+	shared->procno = MTM_NO_PROC;
+	pg_atomic_init_u32(&shared->work, 0);
+}
+
+void
+mtm_build_init(void)
+{
+	mtm_maintenance_init();
+	mtm_shared_area_add("multimaster builds", sizeof(WorkerShared), 0, init_memory);
+}

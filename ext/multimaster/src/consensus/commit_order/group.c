@@ -1,0 +1,256 @@
+/*-------------------------------------------------------------------------
+ *
+ * group.c
+ *		Group commit: while processors are short, proposals go into the log together.
+ *
+ * A round of messages and flushes takes as much of the processors as a small transaction
+ * does, whatever it carries.  With a quick disk, one round follows the other and carries one
+ * or two proposals, although sessions queue for a processor meanwhile.  So after it has taken
+ * proposals the worker may begin a group: it takes the next ones when enough have come, or
+ * their time is over.  Nobody wakes it before.  group_plan.c has size and time; sessions tell
+ * it how long the kernel lets them wait.  The leader may count the other nodes'
+ * proposals in (consensus/worker/deferred.c).
+ *
+ *	 no group --the worker has taken proposals--> group, room = size
+ *	   --room is 0, or the time is over--> no group
+ *
+ * G1. Only the worker begins a group, and it ends each by its own timer.  No proposal depends
+ *	   on another session, and a new worker finds no group.
+ * G2. A session puts its proposal into the queue, then takes room; the worker ends the
+ *	   group, then reads the queue.  Whoever finds no room, or takes the last, wakes it.
+ * G3. A proposal that waits is SUBMITTED: it can be withdrawn and refused as ever.
+ * G4. What is large or has DDL ends the group, and so does an applier that waits for a
+ *	   transaction in commit.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "port/pg_bitutils.h"
+#include "storage/fd.h"
+#include "utils/guc.h"
+
+#include "group_plan.h"
+#include "turn.h"
+
+#define PERIOD_MS			100
+/* What sessions have told of their waits counts for so long */
+#define TOLD_MS				1000
+/* A session tells it after so many commits */
+#define TELL_AFTER			16
+/* G4 */
+#define LARGE_BYTES			(16 * 1024)
+
+static int	max_commit_delay;	/* ms */
+
+/* The worker's */
+static struct group_plan plan = {.size = 1,.most = 1};
+static uint64 group_until_ms = 0;	/* 0: no group */
+static bool taken = false;		/* proposals, since the last group */
+static struct group_load load;	/* of this period, so far */
+static uint64 sessions = 0;		/* a bit for each; some may share one */
+
+static bool
+may_wait(const struct wire_entry *entry)
+{
+	return entry->kind == WIRE_ENTRY_TXN && (entry->flags & (WIRE_TXN_DDL | WIRE_TXN_LARGE)) == 0 &&
+		wire_entry_plain_len(entry) < LARGE_BYTES;
+}
+
+/* false: there was none, or this was the last */
+static bool
+take_room(void)
+{
+	pg_atomic_uint32 *room = &mtm_turn->group.room;
+	uint32		left;
+
+	pg_memory_barrier();		/* G2 */
+	left = pg_atomic_read_u32(room);
+	while (left > 0 && !pg_atomic_compare_exchange_u32(room, &left, left - 1))
+		;
+	return left > 1;
+}
+
+/* ---- sessions ---- */
+
+/* Time that this process has waited for a processor; false: the kernel does not tell */
+static bool
+read_queued_time(uint64 *queued_ns)
+{
+	/* it stays open: to open it takes ten times as long as to read it */
+	static int	fd = -1;
+	char		text[80];
+	ssize_t		len;
+	const char *second;
+
+	if (fd < 0 && AcquireExternalFD())
+	{
+		fd = open("/proc/self/schedstat", O_RDONLY | O_CLOEXEC);
+		if (fd < 0)
+			ReleaseExternalFD();
+	}
+	if (fd < 0)
+		return false;
+	len = pread(fd, text, sizeof(text) - 1, 0);
+	text[Max(len, 0)] = '\0';
+	second = strchr(text, ' ');
+	if (second == NULL)
+		return false;
+	*queued_ns = strtou64(second, NULL, 10);
+	return true;
+}
+
+void
+mtm_group_note_commit(void)
+{
+	static uint32 commits = 0;
+	static uint64 told_queued_ns = 0;
+	uint64		queued_ns;
+
+	if (max_commit_delay == 0 || ++commits % TELL_AFTER != 0 || !read_queued_time(&queued_ns))
+		return;
+	SpinLockAcquire(&mtm_turn->group.mutex);
+	mtm_turn->group.queued_ns += queued_ns - told_queued_ns;
+	mtm_turn->group.commits += TELL_AFTER;
+	SpinLockRelease(&mtm_turn->group.mutex);
+	told_queued_ns = queued_ns;
+}
+
+void
+mtm_group_end(void)
+{
+	if (pg_atomic_exchange_u32(&mtm_turn->group.room, 0) > 0)
+		mtm_wake_worker();
+}
+
+void
+mtm_group_propose(const MtmProposal *head, const struct wire_entry *entry, const void *encoded, uint32 len)
+{
+	if (!may_wait(entry) || !mtm_ring_try_put(mtm_turn->proposals, head, sizeof(*head), encoded, len))
+	{
+		mtm_ring_put(mtm_turn->proposals, head, sizeof(*head), encoded, len);
+		mtm_group_end();
+	}
+	else if (!take_room())
+		mtm_wake_worker();
+}
+
+/* ---- the worker ---- */
+
+static void
+note_proposal(int origin, uint64 number)
+{
+	/* sessions' numbers follow each other; those of each node begin at another bit */
+	sessions |= UINT64CONST(1) << ((mtm_txn_number_procno(number) + origin * 21) % 64);
+}
+
+void
+mtm_group_note_own(uint64 number)
+{
+	note_proposal(mtm_my_id(), number);
+	load.own++;
+	taken = true;
+}
+
+void
+mtm_group_note_contention(void)
+{
+	load.conflicts++;
+}
+
+bool
+mtm_group_admit(const void *encoded, uint32 len)
+{
+	struct wire_entry entry;
+
+	if (!wire_entry_decode(&entry, encoded, len) || !may_wait(&entry))
+		return false;
+	note_proposal(entry.txid.origin, entry.txid.number);
+	load.of_peers++;
+	taken = true;
+	(void) take_room();
+	return group_until_ms != 0;
+}
+
+bool
+mtm_group_waits(uint64 now_ms)
+{
+	if (now_ms < group_until_ms && pg_atomic_read_u32(&mtm_turn->group.room) > 0)
+		return true;
+	group_until_ms = 0;
+	/* G2 */
+	(void) pg_atomic_exchange_u32(&mtm_turn->group.room, 0);
+	return false;
+}
+
+static void
+plan_period(uint64 now_ms)
+{
+	static uint64 began_ms = 0;
+	static uint64 told_at_ms = 0;
+	static uint64 conflicts_before = 0;
+	MtmGroup   *group = &mtm_turn->group;
+	struct group_plan before = plan;
+	struct wire_figures figures;
+	uint64		queued_ns;
+	uint64		commits;
+
+	if (now_ms < began_ms + PERIOD_MS)
+		return;
+	SpinLockAcquire(&group->mutex);
+	queued_ns = group->queued_ns;
+	commits = group->commits;
+	group->queued_ns = group->commits = 0;
+	SpinLockRelease(&group->mutex);
+	if (commits > 0)
+	{
+		load.queued_us = queued_ns / commits / 1000;
+		told_at_ms = now_ms;
+	}
+	else if (now_ms >= told_at_ms + TOLD_MS)
+		load.queued_us = 0;
+	mtm_figures_read(&figures);
+	load.conflicts += figures.conflicts - conflicts_before;
+	load.sessions = pg_popcount64(sessions);
+	load.period_ms = now_ms - began_ms;
+
+	plan = group_plan_for(&load, max_commit_delay);
+	if (plan.size != before.size)
+		elog(DEBUG1, "commits go in groups of %u", plan.size);
+
+	load = (struct group_load) {.queued_us = load.queued_us};
+	sessions = 0;
+	conflicts_before = figures.conflicts;
+	began_ms = now_ms;
+}
+
+void
+mtm_group_begin(uint64 now_ms)
+{
+	plan_period(now_ms);
+	if (taken && plan.size > 1)
+	{
+		group_until_ms = now_ms + plan.wait_ms;
+		pg_atomic_write_u32(&mtm_turn->group.room, group_size(&plan, mtm_turn_waiting()));
+	}
+	taken = false;
+}
+
+uint64
+mtm_group_next_due(void)
+{
+	return group_until_ms != 0 ? group_until_ms : PG_UINT64_MAX;
+}
+
+void
+mtm_group_init(void)
+{
+	DefineCustomIntVariable("multimaster.max_commit_delay",
+							"Sets the maximum time that a commit waits to be grouped with others.",
+							"Commits wait only while the CPUs are saturated.  0 disables the wait.",
+							&max_commit_delay,
+							5, 0, 100, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+}

@@ -1,0 +1,101 @@
+/*-------------------------------------------------------------------------
+ *
+ * sleepers.c
+ *		Processes that sleep until a certain log entry is visible.
+ *
+ * They are kept in a list in index order, so that a commit wakes only those that can continue.
+ * A sleeper joins the list and then reads the applied index, and a committer does the opposite,
+ * so no wakeup is lost.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "lib/ilist.h"
+
+#include "base/compat/proc.h"
+#include "turn.h"
+
+typedef struct Sleeper
+{
+	dlist_node	node;
+	uint64		index;			/* 0 if it is not in the list */
+} Sleeper;
+
+typedef struct Sleepers
+{
+	slock_t		mutex;			/* protects all fields; a leaf */
+	dlist_head	list;
+	Sleeper		of[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno */
+} Sleepers;
+
+static Sleepers *sleepers = NULL;
+
+static void
+init_memory(void *memory)
+{
+	sleepers = memory;
+	SpinLockInit(&sleepers->mutex);
+	dlist_init(&sleepers->list);
+}
+
+void
+mtm_sleepers_init(void)
+{
+	mtm_shared_area_add("multimaster sleepers", sizeof(Sleepers), sizeof(Sleeper), init_memory);
+}
+
+/* The caller holds the mutex */
+static void
+unlink_sleeper(Sleeper *sleeper)
+{
+	if (sleeper->index != 0)
+		dlist_delete(&sleeper->node);
+	sleeper->index = 0;
+}
+
+void
+mtm_turn_sleep(uint64 index, long ms)
+{
+	Sleeper    *me = &sleepers->of[mtm_my_procno];
+	dlist_node *before;
+
+	Assert(index != 0);
+	SpinLockAcquire(&sleepers->mutex);
+	/* an error may have ended the previous sleep */
+	unlink_sleeper(me);
+	/* most wait for the newest entry, so search from the end */
+	before = sleepers->list.head.prev;
+	while (before != &sleepers->list.head && dlist_container(Sleeper, node, before)->index > index)
+		before = before->prev;
+	dlist_insert_after(before, &me->node);
+	me->index = index;
+	SpinLockRelease(&sleepers->mutex);
+
+	if (mtm_turn_applied() < index)
+		mtm_nap(ms);
+
+	SpinLockAcquire(&sleepers->mutex);
+	unlink_sleeper(me);
+	SpinLockRelease(&sleepers->mutex);
+}
+
+void
+mtm_sleepers_wake(uint64 applied)
+{
+	for (;;)
+	{
+		Sleeper    *first = NULL;
+
+		SpinLockAcquire(&sleepers->mutex);
+		if (!dlist_is_empty(&sleepers->list) && dlist_head_element(Sleeper, node, &sleepers->list)->index <= applied)
+		{
+			first = dlist_head_element(Sleeper, node, &sleepers->list);
+			unlink_sleeper(first);
+		}
+		SpinLockRelease(&sleepers->mutex);
+		if (first == NULL)
+			return;
+		mtm_wake_procno((int) (first - sleepers->of));
+	}
+}

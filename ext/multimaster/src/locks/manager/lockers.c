@@ -1,0 +1,408 @@
+/*-------------------------------------------------------------------------
+ *
+ * lockers.c
+ *		For whom a process holds its locks, and who may pass them.
+ *
+ * A cluster-wide table lock is a real lock on every node (../table_lock).  To pass it, a waiter is granted
+ * its lock although the two conflict, as PostgreSQL does within a parallel group.  That is safe only while
+ * one of them does not access the table:
+ *
+ * L1. A proxy never accesses it, so appliers may always pass a proxy.
+ * L2. A provisional lock is not in use yet, so anybody may pass it.  Appliers do so at once, and
+ *	   sessions in order to resolve a deadlock.
+ * L3. A lock stops being provisional only while nobody else has a conflicting lock in use.  The
+ *	   lock's partition is locked for this test, and for passing.
+ * L4. Proxies and early appliers that work for the same session do not exclude each other.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/spin.h"
+#include "utils/snapmgr.h"
+#include "utils/timestamp.h"
+
+#include "base/compat/locks.h"
+#include "base/compat/proc.h"
+#include "claims_private.h"
+
+typedef struct Lockers
+{
+	slock_t		mutex;
+	int			n_active;
+	MtmLocker	locker[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno */
+} Lockers;
+
+static Lockers *shared = NULL;
+static MtmLocker me;
+
+/* ---- what a process says about itself ---- */
+
+static bool
+is_passable(const MtmLocker *locker)
+{
+	return locker->role == MTM_LOCKER_PROXY || OidIsValid(locker->relid);
+}
+
+static bool
+is_active(const MtmLocker *locker)
+{
+	return is_passable(locker) || locker->builders != 0 || locker->has_tables;
+}
+
+static void
+publish(void)
+{
+	MtmLocker  *entry = &shared->locker[mtm_my_procno];
+	bool		first;
+
+	SpinLockAcquire(&shared->mutex);
+	first = shared->n_active == 0 && is_active(&me);
+	shared->n_active += (int) is_active(&me) - (int) is_active(entry);
+	*entry = me;
+	SpinLockRelease(&shared->mutex);
+	if (first)
+		mtm_wake_worker();
+}
+
+static void
+forget_at_exit(int code, Datum arg)
+{
+	me = (MtmLocker) {0};
+	publish();
+}
+
+static void
+prepare_entry(void)
+{
+	static bool registered = false;
+
+	if (!registered)
+		on_shmem_exit(forget_at_exit, 0);
+	registered = true;
+	mtm_involved = true;
+}
+
+void
+mtm_locker_set_role(MtmLockerRole role, int node, int owner)
+{
+	prepare_entry();
+	me = (MtmLocker) {.role = role,.node = node,.owner = owner};
+	publish();
+}
+
+void
+mtm_locker_set_holder(bool has_tables)
+{
+	me.has_tables = has_tables;
+	publish();
+}
+
+void
+mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional)
+{
+	prepare_entry();
+	me.relid = relid;
+	me.mode = mode;
+	me.provisional = provisional;
+	me.deadlock_timeout = DeadlockTimeout;
+	publish();
+}
+
+void
+mtm_locker_await_builders(uint32 nodes)
+{
+	/* This node's builder waits for old snapshots, and may work for a session that the other builders wait for. */
+	InvalidateCatalogSnapshot();
+	prepare_entry();
+	me.wait_number += me.builders == 0;
+	me.builders = nodes;
+	publish();
+}
+
+void
+mtm_locker_show_wait(const LOCKTAG *tag, LOCKMODE mode)
+{
+	if ((tag == NULL) == (me.shown.mode == NoLock))
+		return;
+	prepare_entry();
+	me.shown = tag != NULL ? (LOCALLOCKTAG) {*tag, mode} : (LOCALLOCKTAG) {0};
+	me.shown_since = GetCurrentTimestamp();
+	publish();
+}
+
+void
+mtm_locker_reset(void)
+{
+	if (!OidIsValid(me.relid) && me.builders == 0 && me.shown.mode == NoLock)
+		return;
+	me = (MtmLocker) {.role = me.role,.node = me.node,.owner = me.owner,.has_tables = me.has_tables,.wait_number = me.wait_number};
+	publish();
+}
+
+/* ---- others ---- */
+
+MtmLocker
+mtm_locker_of(const PGPROC *proc)
+{
+	MtmLocker	locker;
+
+	SpinLockAcquire(&shared->mutex);
+	locker = shared->locker[mtm_procno(proc)];
+	SpinLockRelease(&shared->mutex);
+	return locker;
+}
+
+TimestampTz
+mtm_locker_waits_since(PGPROC *proc)
+{
+	const MtmLocker locker = mtm_locker_of(proc);
+
+	if (proc->waitLock != NULL)
+		return (TimestampTz) pg_atomic_read_u64(&proc->waitStart);
+	return locker.shown.mode != NoLock ? locker.shown_since : 0;
+}
+
+bool
+mtm_lockers_are_active(void)
+{
+	return *(volatile int *) &shared->n_active > 0;
+}
+
+bool
+mtm_locker_is_passable(int pid)
+{
+	const PGPROC *proc = BackendPidGetProc(pid);
+	MtmLocker	locker = proc != NULL ? mtm_locker_of(proc) : (MtmLocker) {0};
+
+	return is_passable(&locker);
+}
+
+static const PGPROC *
+leader_of(const PGPROC *proc)
+{
+	const PGPROC *leader = *(PGPROC *const volatile *) &proc->lockGroupLeader;
+
+	return leader != NULL ? leader : proc;
+}
+
+bool
+mtm_locker_is_applier(const PGPROC *proc)
+{
+	proc = leader_of(proc);
+	return mtm_procno(proc) == mtm_shared->applier_procno || mtm_locker_of(proc).role == MTM_LOCKER_EARLY_APPLIER;
+}
+
+static bool
+is_user_relation(const LOCKTAG *tag)
+{
+	return tag->locktag_type == LOCKTAG_RELATION && tag->locktag_field1 == mtm_shared->database_oid &&
+		tag->locktag_field2 >= FirstNormalObjectId;
+}
+
+LOCKMASK
+mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock)
+{
+	const MtmLocker locker = mtm_locker_of(proc);
+
+	if (!locker.has_tables || !is_user_relation(&lock->locktag))
+		return 0;
+	return lock->holdMask & ~(locker.provisional && locker.relid == lock->locktag.locktag_field2 ? LOCKBIT_ON(locker.mode) : 0);
+}
+
+uint32
+mtm_lockers_nodes(void)
+{
+	uint32		nodes = 0;
+
+	for (int procno = 0; mtm_lockers_are_active() && procno < MaxBackends; procno++)
+	{
+		const MtmLocker locker = mtm_locker_of(&ProcGlobal->allProcs[procno]);
+
+		if (locker.has_tables || locker.role == MTM_LOCKER_PROXY)
+			nodes |= (uint32) 1 << (locker.has_tables ? mtm_my_id() : locker.node);
+	}
+	return nodes;
+}
+
+/* L2 */
+LOCKMASK
+mtm_locker_modes_in_use(const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
+{
+	const MtmLocker h = mtm_locker_of(holder);
+
+	return h.provisional && is_user_relation(tag) && h.relid == tag->locktag_field2 ? modes & ~LOCKBIT_ON(h.mode) : modes;
+}
+
+LOCKMASK
+mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
+{
+	const MtmLocker w = mtm_locker_of(waiter);
+	const MtmLocker h = mtm_locker_of(holder);
+
+	if (leader_of(waiter) == leader_of(holder) && tag->locktag_type != LOCKTAG_RELATION_EXTEND &&
+		tag->locktag_type != LOCKTAG_PAGE)
+		return 0;
+	if (!is_user_relation(tag))
+		return modes;
+	if (h.role == MTM_LOCKER_PROXY && mtm_locker_is_applier(waiter))
+		return 0;				/* L1 */
+	if (w.role == MTM_LOCKER_PROXY && w.node == h.node && w.owner == h.owner)
+		return 0;				/* L4 */
+	return mtm_locker_modes_in_use(holder, tag, modes);
+}
+
+/* ---- PostgreSQL's lock table ---- */
+
+/* The caller has locked the partition */
+static PGPROC *
+binding_holder(const PGPROC *waiter, LOCK *lock, LOCKMODE mode)
+{
+	const LOCKMASK conflicts = GetLocksMethodTable(lock)->conflictTab[mode];
+
+	mtm_foreach_proclock(lock, other)
+	{
+		if ((other->holdMask & conflicts) != 0 &&
+			mtm_locker_binding_modes(waiter, other->tag.myProc, &lock->tag, other->holdMask & conflicts) != 0)
+			return other->tag.myProc;
+	}
+	return NULL;
+}
+
+/* L3 */
+static bool
+check_request(bool confirm)
+{
+	PGPROC	   *overtaker = NULL;
+	LOCKTAG		tag;
+	uint32		hash;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, me.relid);
+	Assert(me.mode >= ShareUpdateExclusiveLock && mtm_lock_held_by_me(&tag, me.mode));
+	hash = LockTagHashCode(&tag);
+	LWLockAcquire(LockHashPartitionLock(hash), LW_EXCLUSIVE);
+	mtm_foreach_my_lock(LockHashPartition(hash), mine)
+	{
+		if (memcmp(&mine->tag.myLock->tag, &tag, sizeof(tag)) == 0)
+			overtaker = binding_holder(MyProc, mine->tag.myLock, me.mode);
+	}
+	me.wait_number += overtaker != me.overtaker;
+	me.overtaker = overtaker;
+	if (confirm && overtaker == NULL)
+		mtm_locker_reset();
+	else
+		publish();
+	LWLockRelease(LockHashPartitionLock(hash));
+	return overtaker == NULL;
+}
+
+bool
+mtm_locker_is_overtaken(void)
+{
+	return !check_request(false);
+}
+
+bool
+mtm_locker_confirm(void)
+{
+	return !OidIsValid(me.relid) || check_request(true);
+}
+
+bool
+mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode)
+{
+	LockData   *data = GetLockStatusData();
+	bool		found = false;
+
+	for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+	{
+		PGPROC	   *holder;
+
+		if (!is_user_relation(&lock->locktag) || lock->locktag.locktag_field2 != relid || lock->pid == MyProcPid ||
+			(lock->holdMask & GetLockTagsMethodTable(&lock->locktag)->conflictTab[mode]) == 0)
+			continue;
+		holder = BackendPidGetProc(lock->pid);
+		found = holder != NULL && mtm_locker_is_applier(holder);
+		if (!found)
+			break;
+	}
+	pfree(data->locks);
+	pfree(data);
+	return found;
+}
+
+LOCK *
+mtm_locker_awaited_lock(const PGPROC *proc, LWLockMode mode, uint32 *hash)
+{
+	LOCK	   *lock = *(LOCK *const volatile *) &proc->waitLock;
+
+	if (lock == NULL)
+		return NULL;
+	/* the entry may be reused until its partition is locked, so the hash is computed twice */
+	*hash = LockTagHashCode(&lock->tag);
+	LWLockAcquire(LockHashPartitionLock(*hash), mode);
+	if (proc->waitLock == lock && LockTagHashCode(&lock->tag) == *hash)
+		return lock;
+	LWLockRelease(LockHashPartitionLock(*hash));
+	return NULL;
+}
+
+void
+mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
+{
+	uint32		hash;
+	LOCK	   *lock = mtm_locker_awaited_lock(proc, LW_EXCLUSIVE, &hash);
+
+	if (lock == NULL)
+		return;
+	if (pg_atomic_read_u64(&proc->waitStart) == wait_start)
+	{
+		if (deadlock)
+		{
+			RemoveFromWaitQueue(proc, hash);
+			SetLatch(&proc->procLatch);
+		}
+		else if (binding_holder(proc, lock, proc->waitLockMode) == NULL)
+		{
+			GrantLock(lock, proc->waitProcLock, proc->waitLockMode);
+			(void) ProcWakeup(proc, PROC_WAIT_STATUS_OK);
+		}
+	}
+	LWLockRelease(LockHashPartitionLock(hash));
+}
+
+void
+mtm_lockers_let_applier_pass(BlockedProcsData *data)
+{
+	bool		passes = false;
+
+	for (int i = 0; !passes && mtm_lockers_are_active() && i < data->nlocks; i++)
+		passes = is_user_relation(&data->locks[i].locktag) && mtm_locker_is_passable(data->locks[i].pid);
+	if (!passes)
+		return;
+	mtm_locker_end_wait(MyProc, pg_atomic_read_u64(&MyProc->waitStart), false);
+	for (LockInstanceData *lock = data->locks; lock < data->locks + data->nlocks; lock++)
+	{
+		const PGPROC *proc = BackendPidGetProc(lock->pid);
+
+		if (proc == NULL || proc == MyProc)
+			continue;
+		lock->waitLockMode = NoLock;
+		lock->holdMask = mtm_locker_binding_modes(MyProc, proc, &lock->locktag, lock->holdMask);
+	}
+}
+
+static void
+init_memory(void *memory)
+{
+	shared = memory;
+	SpinLockInit(&shared->mutex);
+}
+
+void
+mtm_lockers_init(void)
+{
+	mtm_shared_area_add("multimaster lockers", offsetof(Lockers, locker), sizeof(MtmLocker), init_memory);
+}

@@ -1,0 +1,306 @@
+/*-------------------------------------------------------------------------
+ *
+ * proxy_client.c
+ *		A session's connections to its proxies on the other nodes.
+ *
+ * They are in pipeline mode, so that a message can be sent while a proxy is waiting for a lock.  That ends
+ * the wait.  A cancel request would need another connection, and would block if the node does not respond.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <poll.h>
+
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/ipc.h"
+#include "storage/pmsignal.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+#include "base/compat/proc.h"
+#include "base/peer/peer.h"
+#include "table_lock_private.h"
+
+#define RECONNECT_MS		100
+/* After that, a node that seems to be online is not just about to be reported as failed */
+#define PATIENCE_MS			(2 * (int64) mtm_heartbeat_recv_timeout + 3000)
+/* Sessions that may be connected while they have no lock yet, so that a lock queue cannot use up the connections */
+#define MAX_PREPARED		4
+
+#define FOR_EACH_PROXY(p)	for (Proxy *p = proxies + 1; (p) <= proxies + MTM_MAX_NODES; (p)++)
+
+typedef struct Proxy
+{
+	MtmRemote  *session;
+	PGconn	   *conn;			/* of that session */
+	bool		busy;
+	PGresult   *result;			/* of the last query */
+} Proxy;
+
+static Proxy proxies[MTM_MAX_NODES + 1];
+static bool prepared = false;
+static pg_atomic_uint32 *n_prepared = NULL; /* in shared memory */
+
+static int
+node_of(const Proxy *p)
+{
+	return (int) (p - proxies);
+}
+
+static bool
+is_needed(const Proxy *p)
+{
+	const MtmMemberStatus *member = &mtm_shared->member[node_of(p)];
+	bool		needed;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	needed = node_of(p) != mtm_my_id() && !member->referee && mtm_member_is_online(member);
+	LWLockRelease(mtm_shared->status_lock);
+	return needed;
+}
+
+static void
+disconnect(Proxy *p)
+{
+	PQclear(p->result);
+	mtm_remote_close(p->session);
+	*p = (Proxy) {0};
+}
+
+static void
+raise_failure(const MtmTableRequest *request, int node, const char *cause)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+			 errmsg("could not obtain lock on relation \"%s\" on node %d", request->name, node),
+			 errdetail_internal("%s", cause),
+			 errhint("Check the log of that node.  A cluster-wide table lock needs a free connection on every online node.")));
+}
+
+static void
+connect_all(const MtmTableRequest *request)
+{
+	FOR_EACH_PROXY(p)
+	{
+		TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), PATIENCE_MS);
+		char	   *error = NULL;
+
+		while (p->conn == NULL && is_needed(p))
+		{
+			mtm_table_request_check(request);
+			if (error != NULL && mtm_steady_time() >= deadline)
+				raise_failure(request, node_of(p), error);
+			p->session = mtm_remote_open((MtmRemoteOptions) {.member = node_of(p),.context = TopMemoryContext}, &error);
+			p->conn = mtm_remote_conn(p->session);
+			if (p->conn == NULL)
+				(void) mtm_nap(RECONNECT_MS);
+		}
+	}
+}
+
+static void
+end_preparation(void)
+{
+	if (prepared)
+		(void) pg_atomic_fetch_sub_u32(n_prepared, 1);
+	prepared = false;
+}
+
+/* Whatever a sick node makes us wait for here, the table's users need not wait for */
+void
+mtm_proxies_prepare(MtmTableRequest request)
+{
+	char		query[128];
+
+	if (prepared)
+		return;
+	prepared = true;
+	if (pg_atomic_add_fetch_u32(n_prepared, 1) > MAX_PREPARED)
+	{
+		end_preparation();
+		return;
+	}
+	connect_all(&request);
+	if (LockTimeout > 0)
+		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+	/* a request for no table only waits for the index */
+	snprintf(query, sizeof(query), "SELECT mtm.proxy_lock(%d, %d, 0, '', '', %d, false, " UINT64_FORMAT ", %d)",
+			 mtm_my_id(), mtm_my_procno, request.mode, mtm_turn_applied(), DeadlockTimeout);
+	(void) mtm_proxies_ask(&request, query, 0, NULL);
+}
+
+void
+mtm_proxies_connect(const MtmTableRequest *request)
+{
+	end_preparation();
+	connect_all(request);
+}
+
+void
+mtm_proxies_disconnect(void)
+{
+	end_preparation();
+	FOR_EACH_PROXY(p)
+	{
+		if (p->conn != NULL)
+			disconnect(p);
+	}
+}
+
+static void
+send_query(Proxy *p, const char *query, int n_params, const char *const *params)
+{
+	Assert(!p->busy);
+	PQclear(p->result);
+	p->result = NULL;
+	p->busy = true;
+	if (!PQenterPipelineMode(p->conn) || !PQsendQueryParams(p->conn, query, n_params, NULL, params, NULL, NULL, 0) ||
+		!PQpipelineSync(p->conn))
+		disconnect(p);
+}
+
+static void
+receive(Proxy *p)
+{
+	if (PQflush(p->conn) < 0 || !PQconsumeInput(p->conn) || !is_needed(p))
+		disconnect(p);
+	/* the result, its end, and the end of the pipeline */
+	for (int i = 0; i < 3 && p->busy && !PQisBusy(p->conn); i++)
+	{
+		PGresult   *result = PQgetResult(p->conn);
+
+		p->busy = PQresultStatus(result) != PGRES_PIPELINE_SYNC;
+		if (p->result == NULL)
+			p->result = result;
+		else
+			PQclear(result);
+	}
+}
+
+/* Waits briefly for answers; false if none is outstanding.  Unlike a latch wait, this cannot raise an error. */
+static bool
+await_answers(uint32 wait_event)
+{
+	struct pollfd sockets[MTM_MAX_NODES];
+	int			n = 0;
+
+	FOR_EACH_PROXY(p)
+	{
+		if (p->busy)
+			sockets[n++] = (struct pollfd) {.fd = PQsocket(p->conn),.events = POLLIN};
+	}
+	if (n == 0)
+		return false;
+	pgstat_report_wait_start(wait_event);
+	(void) poll(sockets, n, MTM_PROXY_POLL_MS);
+	pgstat_report_wait_end();
+	FOR_EACH_PROXY(p)
+	{
+		if (p->busy)
+			receive(p);
+	}
+	return true;
+}
+
+/* 0 if there is none yet, or none is needed */
+static int64
+answer_of(const MtmTableRequest *request, Proxy *p)
+{
+	if (p->conn == NULL)
+		return is_needed(p) ? MTM_PROXY_AGAIN : 0;
+	if (p->busy)
+		return 0;
+	if (PQresultStatus(p->result) != PGRES_TUPLES_OK || PQntuples(p->result) != 1)
+	{
+		char	   *cause = pchomp(PQresultErrorMessage(p->result));
+
+		/* the error has released all its locks */
+		disconnect(p);
+		raise_failure(request, node_of(p), cause);
+	}
+	return strtoi64(PQgetvalue(p->result, 0, 0), NULL, 10);
+}
+
+int64
+mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params, const char *const *params)
+{
+	TimestampTz show_at = TimestampTzPlusMilliseconds(mtm_steady_time(), MTM_SHOW_WAIT_MS);
+	int64		lowest = 0;
+	int64		highest = 0;
+
+	FOR_EACH_PROXY(p)
+	{
+		if (p->conn != NULL)
+			send_query(p, query, n_params, params);
+	}
+	for (bool waits = true; waits && lowest >= MTM_PROXY_AGAIN;)
+	{
+		mtm_table_request_check(request);
+		if (!PostmasterIsAlive())
+			proc_exit(1);
+		if (!request->nowait && mtm_steady_time() >= show_at)
+			mtm_locker_show_wait(&request->tag, request->mode);
+		waits = await_answers(PG_WAIT_LOCK | LOCKTAG_RELATION);
+		FOR_EACH_PROXY(p)
+		{
+			int64		answer = answer_of(request, p);
+
+			lowest = Min(lowest, answer);
+			highest = Max(highest, answer);
+		}
+	}
+	mtm_locker_show_wait(NULL, NoLock);
+	return lowest < 0 ? lowest : highest;
+}
+
+/* Disconnects from those that take too long, which also releases their locks */
+static void
+finish_queries(bool interrupt)
+{
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), PATIENCE_MS);
+
+	do
+	{
+		bool		gives_up = ProcDiePending || proc_exit_inprogress || mtm_steady_time() >= deadline;
+
+		FOR_EACH_PROXY(p)
+		{
+			if (p->busy && (gives_up || (interrupt && (!PQsendFlushRequest(p->conn) || PQflush(p->conn) != 0))))
+				disconnect(p);
+		}
+	} while (await_answers(PG_WAIT_EXTENSION));
+}
+
+/* Waits for the answers, because the client's next statement may be a NOWAIT on another node */
+void
+mtm_proxies_release(int keep)
+{
+	char		query[80];
+
+	snprintf(query, sizeof(query), "SELECT mtm.proxy_unlock(%d, " UINT64_FORMAT ")", keep, mtm_turn_applied());
+	finish_queries(true);
+	FOR_EACH_PROXY(p)
+	{
+		if (p->conn != NULL)
+			send_query(p, query, 0, NULL);
+	}
+	finish_queries(false);
+	if (keep == 0)
+		mtm_proxies_disconnect();
+}
+
+static void
+init_memory(void *memory)
+{
+	n_prepared = memory;
+	pg_atomic_init_u32(n_prepared, 0);
+}
+
+void
+mtm_proxies_init(void)
+{
+	mtm_shared_area_add("multimaster table lock connections", sizeof(*n_prepared), 0, init_memory);
+}

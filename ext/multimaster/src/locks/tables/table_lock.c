@@ -1,0 +1,354 @@
+/*-------------------------------------------------------------------------
+ *
+ * table_lock.c
+ *		A session locks a table on all nodes.
+ *
+ * README.md describes the steps.  The locks of a transaction form a stack, and the proxies know them by
+ * their positions in it.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/syscache.h"
+#include "utils/timestamp.h"
+
+#include "capture/writeset/capture.h"
+#include "base/compat/locks.h"
+#include "base/compat/proc.h"
+#include "table_lock_private.h"
+
+/* How long appliers may take to release their locks, for NOWAIT */
+#define APPLIER_MS			1000
+
+typedef struct TableLock
+{
+	LOCKTAG		tag;
+	LOCKMODE	mode;
+	bool		confirmed;
+	bool		maintenance;
+} TableLock;
+
+static List *stack = NIL;
+
+/* ---- this node; proxies use these, too ---- */
+
+void
+mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode)
+{
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), APPLIER_MS);
+
+	while (mtm_locker_only_appliers_hold(relid, mode) && mtm_steady_time() < deadline)
+		mtm_fence_nap(1);
+}
+
+bool
+mtm_table_lock_here(const MtmTableRequest *request, bool for_session)
+{
+	if (LockAcquire(&request->tag, request->mode, for_session, request->nowait) != LOCKACQUIRE_NOT_AVAIL)
+		return true;
+	/* their transactions have ended, as far as clients can tell */
+	mtm_table_lock_await_appliers(request->tag.locktag_field2, request->mode);
+	return LockAcquire(&request->tag, request->mode, for_session, true) != LOCKACQUIRE_NOT_AVAIL;
+}
+
+/* ---- all nodes ---- */
+
+/* Maintenance skips a busy table */
+static bool
+refuse_busy(const MtmTableRequest *request)
+{
+	if (!request->maintenance)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("could not obtain lock on relation \"%s\"", request->name)));
+	mtm_table_unlock_for_maintenance();
+	return false;
+}
+
+static void
+raise_deadlock(const MtmTableRequest *request)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
+			 errmsg("deadlock detected"),
+			 errdetail("Process %d waits for %s on relation \"%s\", whose holder on another node is waiting for it.",
+					   MyProcPid, GetLockmodeName(DEFAULT_LOCKMETHOD, request->mode), request->name),
+			 errhint("The transaction might succeed if retried.")));
+}
+
+void
+mtm_table_request_check(const MtmTableRequest *request)
+{
+	if (mtm_txn_doomed())
+		mtm_doom_raise();
+	CHECK_FOR_INTERRUPTS();
+	if (!mtm_serves() || mtm_shared->cut_off)
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	if (mtm_steady_time() >= request->deadline)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout")));
+}
+
+static bool
+claim(uint64 key, Oid relid, uint8 mode, bool nowait)
+{
+	const struct lock_claim request = {
+		.space = LOCK_SPACE_TABLES,.key = key,.label = relid,.mode = mode,.flags = LOCK_FRESH | LOCK_OPTIONAL
+	};
+	bool		granted = mtm_row_claim(request, nowait ? LockWaitError : LockWaitBlock);
+
+	mtm_claim_done();
+	return granted;
+}
+
+bool
+mtm_table_lock_definitions(uint64 key, bool exclusive)
+{
+	return claim(key, InvalidOid, exclusive ? CERT_UPDATE : CERT_KEY_SHARE, false);
+}
+
+/* Returns false if the relation needs no lock on other nodes.  A sequence is locked only against nextval(). */
+static bool
+look_up(MtmTableRequest *request, char **schema)
+{
+	HeapTuple	tuple = SearchSysCache1(RELOID, ObjectIdGetDatum(request->tag.locktag_field2));
+	Form_pg_class form;
+	bool		needed;
+
+	if (!HeapTupleIsValid(tuple))
+		return false;
+	form = (Form_pg_class) GETSTRUCT(tuple);
+	request->name = pstrdup(NameStr(form->relname));
+	*schema = get_namespace_name(form->relnamespace);
+	needed = *schema != NULL && form->relpersistence != RELPERSISTENCE_TEMP && strcmp(*schema, MTM_EXTENSION_SCHEMA) != 0 &&
+		(form->relkind == RELKIND_RELATION || form->relkind == RELKIND_PARTITIONED_TABLE || form->relkind == RELKIND_VIEW ||
+		 form->relkind == RELKIND_MATVIEW || form->relkind == RELKIND_FOREIGN_TABLE ||
+		 (form->relkind == RELKIND_SEQUENCE && request->mode == ShareRowExclusiveLock));
+	ReleaseSysCache(tuple);
+	return needed;
+}
+
+static bool
+is_new(const LOCKTAG *tag)
+{
+	Relation	rel = mtm_lock_held_by_me(tag, AccessExclusiveLock) ? RelationIdGetRelation(tag->locktag_field2) : NULL;
+	bool		created = rel != NULL && rel->rd_createSubid != InvalidSubTransactionId;
+
+	if (rel != NULL)
+		RelationClose(rel);
+	return created;
+}
+
+static bool
+is_held(Oid relid, LOCKMODE mode)
+{
+	ListCell   *lc;
+
+	foreach(lc, stack)
+	{
+		const TableLock *held = lfirst(lc);
+
+		/* SHARE does not include SHARE UPDATE EXCLUSIVE */
+		if (held->tag.locktag_field2 == relid && (held->mode == mode || (held->mode > mode && held->mode != ShareLock)))
+			return true;
+	}
+	return false;
+}
+
+static TableLock *
+push(const MtmTableRequest *request)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+	TableLock  *lock = palloc(sizeof(*lock));
+
+	*lock = (TableLock) {request->tag, request->mode, false, request->maintenance};
+	stack = lappend(stack, lock);
+	MemoryContextSwitchTo(old);
+	mtm_locker_set_holder(true);
+	return lock;
+}
+
+static void
+await_applied(const MtmTableRequest *request, uint64 index)
+{
+	while (!mtm_wait_applied(index, MTM_PROXY_POLL_MS))
+		mtm_table_request_check(request);
+}
+
+/* Returns 0, MTM_PROXY_BUSY or MTM_PROXY_AGAIN.  A repetition makes the proxies' locks provisional again. */
+static int64
+lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
+{
+	const char *const names[] = {schema, request->name};
+	char	   *query = psprintf("SELECT mtm.proxy_lock(%d, %d, %d, $1, $2, %d, %s, " UINT64_FORMAT ", %d)",
+								 mtm_my_id(), mtm_my_procno, list_length(stack) - 1, request->maintenance ? ExclusiveLock : request->mode,
+								 request->nowait ? "true" : "false", mtm_turn_applied(), DeadlockTimeout);
+	int64		answer = mtm_proxies_ask(request, query, lengthof(names), names);
+
+	pfree(query);
+	if (answer == MTM_PROXY_DEADLOCK)
+		raise_deadlock(request);
+	if (answer < 0)
+		return answer;
+	await_applied(request, answer);
+	while (mtm_locker_is_overtaken())
+	{
+		mtm_table_request_check(request);
+		(void) mtm_nap(MTM_PROXY_POLL_MS);
+	}
+
+	answer = mtm_proxies_ask(request, "SELECT mtm.proxy_confirm()", 0, NULL);
+	if (answer < 0)
+		return answer;
+	await_applied(request, answer);
+	return mtm_locker_confirm() ? 0 : MTM_PROXY_AGAIN;
+}
+
+static bool
+lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
+{
+	MtmTableRequest request = {.mode = mode,.nowait = nowait,.maintenance = maintenance,.deadline = DT_NOEND};
+	TableLock  *lock;
+	char	   *schema;
+	int64		answer;
+
+	SET_LOCKTAG_RELATION(request.tag, MyDatabaseId, relid);
+	if (mode < ShareUpdateExclusiveLock || relid < FirstNormalObjectId || is_held(relid, mode) || is_new(&request.tag) ||
+		!look_up(&request, &schema))
+		return false;
+
+	if (stack == NIL)
+		mtm_proxies_prepare(request);
+	mtm_locker_request(relid, mode, !mtm_lock_held_by_me(&request.tag, mode));
+	/* the table's own key would stand for all its rows */
+	if ((!claim(~mtm_relation_key(schema, request.name), relid, mode == ShareLock ? CERT_SHARE : CERT_UPDATE, nowait) && nowait) ||
+		!mtm_table_lock_here(&request, maintenance))
+		return refuse_busy(&request);
+	AcceptInvalidationMessages();
+	if (!look_up(&request, &schema))
+	{
+		(void) LockRelease(&request.tag, mode, maintenance);
+		mtm_locker_reset();
+		return false;
+	}
+
+	lock = push(&request);
+	mtm_proxies_connect(&request);
+	if (LockTimeout > 0)
+		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+	while ((answer = lock_on_other_nodes(&request, schema)) != 0)
+	{
+		if (answer == MTM_PROXY_BUSY)
+			return refuse_busy(&request);
+		mtm_table_request_check(&request);
+		(void) mtm_nap(MTM_PROXY_POLL_MS);
+		mtm_proxies_connect(&request);
+	}
+	lock->confirmed = true;
+	AcceptInvalidationMessages();
+	return true;
+}
+
+void
+mtm_table_lock(Oid relid, LOCKMODE mode, bool nowait)
+{
+	(void) lock_everywhere(relid, mode, nowait, false);
+}
+
+bool
+mtm_table_lock_for_maintenance(Oid relid, LOCKMODE mode, bool nowait)
+{
+	Assert(stack == NIL && mode >= ExclusiveLock);
+	return lock_everywhere(relid, mode, nowait, true);
+}
+
+void
+mtm_table_unlock_for_maintenance(void)
+{
+	if (stack != NIL)
+	{
+		const TableLock *lock = linitial(stack);
+
+		Assert(lock->maintenance);
+		(void) LockRelease(&lock->tag, lock->mode, true);
+	}
+	mtm_table_locks_released(false);
+}
+
+bool
+mtm_table_locks_any(void)
+{
+	return stack != NIL;
+}
+
+static char *
+to_hex(const char *name)
+{
+	char	   *hex = palloc0(2 * strlen(name) + 1);
+
+	(void) hex_encode(name, strlen(name), hex);
+	return hex;
+}
+
+char *
+mtm_table_locks_describe(void)
+{
+	const LockData *data = GetLockStatusData();
+	StringInfoData text;
+
+	initStringInfo(&text);
+	for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+	{
+		const PGPROC *proc = lock->fastpath ? NULL : BackendPidGetProc(lock->pid);
+		const LOCKMASK modes = proc != NULL ? mtm_locker_held_modes(proc, lock) : 0;
+
+		for (LOCKMODE mode = ShareUpdateExclusiveLock; proc != NULL && mode <= AccessExclusiveLock; mode++)
+		{
+			MtmTableRequest request = {.tag = lock->locktag,.mode = mode};
+			char	   *schema;
+
+			if ((modes & LOCKBIT_ON(mode)) != 0 && mtm_table_is_shared(lock->locktag.locktag_field2) && look_up(&request, &schema))
+				appendStringInfo(&text, "%d %u %d %s %s\n", mtm_procno(proc), mtm_proc_lxid(proc), mode, to_hex(schema), to_hex(request.name));
+		}
+	}
+	/* read last, so that it includes the commits of those that are no longer listed */
+	return psprintf(UINT64_FORMAT "\n%s", mtm_turn_applied(), text.data);
+}
+
+void
+mtm_table_locks_released(bool top_level)
+{
+	int			keep = list_length(stack);
+
+	/* a proxy's request outlasts its transactions */
+	if (!mtm_am_lock_proxy)
+		mtm_locker_reset();
+	for (; keep > 0; keep--)
+	{
+		const TableLock *lock = list_nth(stack, keep - 1);
+
+		if (lock->confirmed && (lock->maintenance || !top_level) && mtm_lock_held_by_me(&lock->tag, lock->mode))
+			break;
+	}
+	/* a request may have failed after it had connected */
+	if (stack == NIL)
+		mtm_proxies_disconnect();
+	if (keep == list_length(stack))
+		return;
+	while (list_length(stack) > keep)
+	{
+		pfree(llast(stack));
+		stack = list_delete_last(stack);
+	}
+	mtm_locker_set_holder(keep > 0);
+	mtm_proxies_release(keep);
+}

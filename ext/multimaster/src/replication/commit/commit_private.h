@@ -1,0 +1,73 @@
+/*-------------------------------------------------------------------------
+ *
+ * commit_private.h
+ *		What the files of commit/ share.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_COMMIT_PRIVATE_H
+#define MTM_COMMIT_PRIVATE_H
+
+#include "core/wire/wire.h"
+#include "commit.h"
+
+/* ---- what an error says once a transaction is on its way to the log (truth.c) ---- */
+
+/* Calls errmsg() and its kin; failure: why the session failed.  false: the error may
+ * stay as it is. */
+typedef bool (*MtmTell) (const char *failure);
+
+/* Get the memory for it, while there may be an error for lack of that */
+extern void mtm_truth_prepare(void);
+/* From here on every error is told by tell, and is a 08007 */
+extern void mtm_truth_begin(MtmTell tell);
+extern void mtm_truth_end(void);
+
+/* ---- large transactions, and those that are tried, go ahead in fragments (ship.c) ---- */
+
+/* In _PG_init(): a setting */
+extern void mtm_ship_init(void);
+/*
+ * Send what does not belong into the transaction's own entry, and wait until the other
+ * nodes are ready for that.  *begun: something may be in the log; *n_fragments: those that
+ * were sent, before and after; *left: bytes that remain to be read.  false: some of it was lost.
+ */
+extern bool mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun,
+					 uint32 *n_fragments, uint64 *left);
+/* Is what runs now to send its rows before COMMIT? */
+extern bool mtm_ship_may_stream(void);
+/* Of the first attempt, as much as the window has room for; *n_fragments as above */
+extern void mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments);
+/* In COMMIT: can the attempt go on after so many?  Else another one has to begin. */
+extern bool mtm_ship_end_stream(uint32 n_fragments);
+/* Exactly so many bytes of the write set */
+extern void mtm_ship_read(char *data, size_t size);
+
+/* ---- long transactions (recheck.c) ---- */
+
+extern void mtm_recheck_init(void);
+/* Advances the seen of the keys if they seem too old for the leader, or always.  Raises an error on a conflict. */
+extern void mtm_recheck_keys(struct cert_key *keys, unsigned n_keys, bool always);
+
+typedef bool (*MtmEntryVisitor) (uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg);
+
+/* Visits the applied transactions in (seen, upto].  Returns the index up to which all were read and accepted. */
+extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor, void *arg);
+
+/* ---- DDL that has committed while this transaction was open (past_ddl.c) ---- */
+
+/* Before and after the transaction is shipped.  The first raises an error on a conflict. */
+extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys);
+extern void mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
+/* Another node has refused the transaction.  Raises a serialization failure if such DDL may be the cause. */
+extern void mtm_past_ddl_refused(int node, const char *message);
+/* Returns the new seen of the rows that run user-defined code */
+extern uint64 mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
+extern void mtm_past_ddl_raise_rows(Oid relid, uint64 index);
+/* The leader has rejected the keys.  Returns true, with the slot open again, if they may pass now. */
+extern bool mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt);
+
+/* The nodes that have executed the whole of the last attempt, a bit for each (trial.c) */
+extern uint32 mtm_trial_passed_on(void);
+
+#endif							/* MTM_COMMIT_PRIVATE_H */
