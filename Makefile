@@ -9,6 +9,7 @@
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
 #	make check-packages	build the packages, and use them on a new Debian, as root
+#	make coverage	which code the tests reach; takes LAYERS
 #	make sim SEEDS=1000
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server
 #	make soak MINUTES=30	random faults, as root
@@ -72,6 +73,11 @@ check-assert:
 	scripts/install-packages.sh assert
 	tests/assert/run.sh
 
+coverage:
+	scripts/install-packages.sh test
+	scripts/install-packages.sh coverage
+	tests/coverage/run.sh $(LAYERS)
+
 sim: core
 	$(MAKE) -C tests/sim sim SEEDS=$(SEEDS)
 
@@ -120,4 +126,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-parallel check-packages sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-parallel check-packages coverage sim differential bench pgregress soak failover hooks docs clean

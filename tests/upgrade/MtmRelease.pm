@@ -74,7 +74,9 @@ sub _compiled
 {
 	my ($version, $commit) = @_;
 	my $releases = _run("$top/scripts/cache-dir.sh", 'releases');
-	my $tree = "$releases/$version-" . substr($commit, 0, 12) . '-' . substr(md5_hex(_run($pg_config)), 0, 12);
+	# Copies of one PostgreSQL can share a build, unless their path is linked into it.
+	my $server = _run($pg_config, '--version', '--configure') . ($ENV{LD_RUN_PATH} // '');
+	my $tree = "$releases/$version-" . substr($commit, 0, 12) . '-' . substr(md5_hex($server), 0, 12);
 
 	open my $lock, '>>', "$tree.lock" or die "$tree.lock: $!";
 	flock $lock, LOCK_EX or die "$tree.lock: $!";
@@ -82,7 +84,8 @@ sub _compiled
 
 	remove_tree($tree);
 	make_path($tree);
-	_run('sh', '-c', 'git -c safe.directory="*" -C "$1" archive "$2" | tar -x -C "$3"', 'sh', $top, $commit, $tree);
+	_run('sh', '-c', 'git -c safe.directory="*" -C "$1" archive "$2" | tar -x -C "$3"', 'sh',
+		_run('git', '-c', 'safe.directory=*', '-C', $top, 'rev-parse', '--absolute-git-dir'), $commit, $tree);
 	_run('sh', '-c', 'cd "$1" && env -u MAKEFLAGS -u MAKELEVEL make -j"$(nproc)" PG_CONFIG="$2" COPT="-O0 -g0" EXTRA_CFLAGS="-O0 -g0" >build.log 2>&1 || { tail -n 30 build.log; exit 1; }',
 		'sh', $tree, $pg_config);
 	open my $f, '>', "$tree/complete" or die "$tree/complete: $!";
