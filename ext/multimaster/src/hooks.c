@@ -4,7 +4,7 @@
  *		Where PostgreSQL calls us, and who does what then, in which order.
  *
  * Each hook and callback is taken once, here.  What other libraries have put there
- * runs last, unless said otherwise.
+ * runs last, unless said otherwise.  The callbacks of the heap are in heap_hooks.c.
  *
  * A plain transaction is a session's that has only read, with queries that call built-in
  * functions, and is not SERIALIZABLE.  No module has kept anything of it, so none is told that it commits: that
@@ -62,6 +62,7 @@
 #include "replication/changes/write_guard.h"
 #include "commands/ddl_digest/result.h"
 #include "commands/sequence/sequence.h"
+#include "locks/rows/row_wait.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
 #include "locks/tables/table_lock.h"
@@ -412,7 +413,7 @@ resource_release(ResourceReleasePhase phase, bool commit, bool top_level, void *
 	mtm_involved = ActivePortal != NULL;
 }
 
-/* ---- rows that are written (capture/writeset/table_am.c) ---- */
+/* ---- rows that are written (capture/writeset/) ---- */
 
 void
 mtm_on_shielded_write(Relation relation)
@@ -446,19 +447,10 @@ mtm_on_row_change(Relation relation, TupleTableSlot *old, TupleTableSlot *row, b
 	mtm_images_capture(relation, old, row, moved);
 }
 
-void
-mtm_on_new_file(Relation relation)
+bool
+mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes)
 {
-	/* TRUNCATE enters the write set here, between its BEFORE and its AFTER triggers */
-	mtm_ddl_before_new_file(relation);
-}
-
-void
-mtm_on_index_fill(Relation index, const IndexInfo *info)
-{
-	if (!mtm_ddl_is_replicated())
-		mtm_build_check_fill(index, info);
-	mtm_keep_invalid_index_fill(index);
+	return mtm_row_wait_all(key, relid, access, checked_late, proposes);
 }
 
 /* ---- messages ---- */

@@ -36,7 +36,6 @@
 #include "base/node/node.h"
 #include "commands/notify/notify.h"
 #include "base/peer/peer.h"
-#include "locks/rows/row_wait.h"
 #include "commands/sequence/sequence.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
@@ -198,9 +197,9 @@ _PG_init(void)
 	mtm_turn_init();
 	mtm_lock_init();
 	mtm_usage_init();
+	mtm_heap_hooks_init();
 	mtm_capture_init();
 	mtm_serial_init();
-	mtm_row_wait_init();
 	mtm_rejoin_init();
 	mtm_proxies_init();
 	mtm_calls_init();

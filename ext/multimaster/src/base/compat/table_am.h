@@ -9,6 +9,7 @@
 #define MTM_COMPAT_TABLE_AM_H
 
 #include "access/tableam.h"
+#include "utils/snapmgr.h"
 
 /*
  * Capture wraps every callback that writes rows.  One that it does not know would
@@ -46,5 +47,12 @@ typedef RelFileLocator MtmRelFile;
 typedef RelFileNode MtmRelFile;
 #define mtm_am_set_new_file		relation_set_new_filenode
 #endif
+
+/* Fetches the row version at tid, whether it is visible or not */
+static inline bool
+mtm_heap_fetch(Relation relation, ItemPointer tid, TupleTableSlot *slot)
+{
+	return GetHeapamTableAmRoutine()->tuple_fetch_row_version(relation, tid, SnapshotAny, slot);
+}
 
 #endif							/* MTM_COMPAT_TABLE_AM_H */

@@ -19,4 +19,7 @@ extern bool mtm_objects_are_since(uint32 release);
 /* The same, even if this transaction rolls back */
 extern bool mtm_objects_stay_since(uint32 release);
 
+/* From this release on, a lock on all rows has a mode, and is for either existing rows or LOCK_NEW values */
+#define MTM_NARROW_LOCKS_SINCE	10700
+
 #endif							/* MTM_RELEASE_H */

@@ -3,7 +3,7 @@
  * capture.h
  *		What the files of capture/writeset/ share with each other and with ddl/.
  *
- *	 table_am.c		heap's callbacks, wrapped
+ *	 row_changes.c	records changed and locked rows
  *	 relation.c		what is to be done with a relation, cached
  *	 encode.c		rows to bytes (changes.h)
  *	 decode.c		bytes to rows
@@ -488,7 +488,24 @@ extern List *mtm_add_setting(List *settings, const char *name, const char *value
 /* The statement's VariableSetStmts that say FROM CURRENT */
 extern List *mtm_from_current_clauses(const Node *stmt);
 
-/* ---- what others have to do with rows that are written (../hooks.c) ---- */
+/* ---- steps of heap_hooks.c (row_changes.c) ---- */
+
+/* Before a change.  These return NULL if it is not replicated, and raise an error if it is not allowed. */
+extern MtmRelation *mtm_capture_before_write(Relation relation);
+extern MtmRelation *mtm_capture_before_insert(Relation relation);
+/* Returns NULL if locks on its rows concern no other node */
+extern MtmRelation *mtm_capture_certifies_locks(Relation relation);
+/* The certification key of the row at tid; false if it has none */
+extern bool mtm_capture_key_at(Relation relation, const MtmRelation *rel, ItemPointer tid, uint64 *key);
+
+/* After the operation has succeeded.  moved: the row goes to another partition. */
+extern void mtm_capture_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int n);
+extern void mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
+							   bool key_update, bool indexes_updated);
+extern void mtm_capture_delete(Relation relation, MtmRelation *rel, ItemPointer tid, bool moved);
+extern void mtm_capture_lock(Relation relation, TupleTableSlot *row, LockTupleMode mode);
+
+/* ---- what others have to do with rows that are written (hooks.c) ---- */
 
 /* Of a system catalog */
 extern void mtm_on_catalog_write(Relation relation);
@@ -498,9 +515,11 @@ extern void mtm_on_first_row(Relation relation);
 extern void mtm_on_insert(void);
 /* Asynchronous cluster: before a change of a row is recorded.  One of the slots may be NULL. */
 extern void mtm_on_row_change(Relation relation, TupleTableSlot *old, TupleTableSlot *row, bool moved);
-/* The relation is about to lose its rows */
-extern void mtm_on_new_file(Relation relation);
-extern void mtm_on_index_fill(Relation index, const IndexInfo *info);
+/*
+ * A table's row keys are replaced by one coarse key, or that key is about to be proposed (key_set.c, K6).
+ * access has the BULK_* flags.  Returns true if the transaction has locked the table's rows on all nodes.
+ */
+extern bool mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
 
 /* key_seed.c: forgets the versions of the table's rows.  All nodes must do so in the same DDL. */
 extern void mtm_key_seed_change(Oid relid);

@@ -43,7 +43,6 @@
 #include "utils/memutils.h"
 
 #include "core/certify/bulk.h"
-#include "locks/manager/lock.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
@@ -284,30 +283,11 @@ enter(uint32 relation, uint64 hash, uint8 mode, uint64 seen, bool written)
 	return true;
 }
 
-static bool
-takes_row_locks(const KeyRelation *rel)
-{
-	return mtm_row_claims_count() > 0 && rel->relid >= FirstNormalObjectId;
-}
-
-/* K6.  Returns false if a lock was refused because it would cause a deadlock. */
+/* K6.  Returns false if it takes no row locks, or a lock was refused because it would cause a deadlock. */
 static bool
 lock_all_rows(const KeyRelation *rel, bool proposes)
 {
-	const bool	everything = rel->checked_late || (rel->access & (BULK_UNLOCKED | BULK_MIXED)) != 0 ||
-		(proposes && (rel->access & BULK_WHOLE));
-	struct lock_claim claim = {.space = rel->key,.label = rel->relid};
-	bool		locked = true;
-
-	claim.mode = everything || (rel->access & BULK_REMOVES) ? CERT_UPDATE :
-		(rel->access & BULK_CHANGES) ? CERT_NO_KEY_UPDATE : CERT_KEY_SHARE;
-	if (everything || (rel->access & (BULK_CHANGES | BULK_REFERS)))
-		locked = mtm_row_claim_all(claim, proposes);
-	claim.mode = CERT_UPDATE;
-	claim.flags = LOCK_NEW;
-	if (everything || (proposes && (rel->access & BULK_ADDS)))
-		locked &= mtm_row_claim_all(claim, proposes);
-	return locked;
+	return mtm_on_coarse_key(rel->key, rel->relid, rel->access, rel->checked_late, proposes);
 }
 
 void
@@ -315,7 +295,7 @@ mtm_key_set_lock_for_proposal(void)
 {
 	for (uint32 i = 0; i < n_relations; i++)
 	{
-		if (relations[i].coarse && takes_row_locks(&relations[i]))
+		if (relations[i].coarse)
 			(void) lock_all_rows(&relations[i], true);
 	}
 }
@@ -325,7 +305,7 @@ make_coarse(uint32 i)
 {
 	KeyRelation *rel = &relations[i];
 
-	if (takes_row_locks(rel) && lock_all_rows(rel, false))
+	if (lock_all_rows(rel, false))
 	{
 		rel->locked_at = mtm_turn_applied();
 		rel->lowest_seen = MTM_SEEN_AT_PROPOSAL;
@@ -405,7 +385,7 @@ mtm_key_set_access(const MtmRelation *rel, unsigned access)
 	first_removal = (access & ~entry->access & BULK_REMOVES) != 0;
 	entry->access |= access;
 	entry->checked_late |= rel->has_checked_late;
-	if (entry->coarse && takes_row_locks(entry))
+	if (entry->coarse)
 		(void) lock_all_rows(entry, false);
 	if (first_removal)
 		entry->removed_at = mtm_turn_applied();

@@ -3,7 +3,7 @@
  * writeset.h
  *		What the transaction of this backend changed, and the keys it touched.
  *
- * Filled by the table access method callbacks (table_am.c) and by the utility
+ * Filled by the table access method callbacks (heap_hooks.c) and by the utility
  * hook (ddl/); emptied by commit/.  Subtransaction rollback cuts it back.
  * Above multimaster.writeset_mem the changes go to a temporary file.
  *

@@ -260,9 +260,7 @@ mtm_waits_always(void)
 
 /* Until the end of the (sub)transaction.  false: refused, because of the policy or LOCK_OPTIONAL. */
 extern bool mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy);
-/* From this release on, a lock on all rows has a mode, and is for either existing rows or LOCK_NEW values */
-#define MTM_NARROW_LOCKS_SINCE	10700
-/* Takes such a lock.  false: it would cause a deadlock or, just before a first proposal, a long wait. */
+/* Locks all rows of a table.  false: it would cause a deadlock or, just before a first proposal, a long wait. */
 extern bool mtm_row_claim_all(struct lock_claim claim, bool proposes);
 extern int	mtm_row_claims_count(void);
 /* Releases those that were taken since there were so many */

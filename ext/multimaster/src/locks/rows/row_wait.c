@@ -3,7 +3,7 @@
  * row_wait.c
  *		Takes cluster-wide locks before rows are written or locked.
  *
- * These wrappers of heap's callbacks surround those of capture/writeset/table_am.c.  README.md lists the locks.
+ * These functions are the first and the last step of the callbacks in heap_hooks.c.  README.md lists the locks.
  *
  * When a claim is granted, the previous holder's changes have been applied here.  The callback then
  * finds what it would find after a wait on a single server, and the executor does the rest.
@@ -21,16 +21,10 @@
 #include "utils/snapmgr.h"
 
 #include "capture/writeset/capture.h"
-#include "base/compat/patch.h"
 #include "base/compat/table_am.h"
+#include "core/certify/bulk.h"
 #include "locks/manager/lock.h"
-#include "commands/sequence/sequence.h"
 #include "row_wait.h"
-
-static TableAmRoutine inner;
-
-/* The number of claims before the current speculative insertion */
-static int	before_speculative = -1;
 
 /* One call of a wrapper */
 typedef struct Operation
@@ -61,8 +55,6 @@ begin(Operation *op, Relation relation)
 	return true;
 }
 
-#define needs_locks(op, relation)	(unlikely(mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS) && begin(op, relation))
-
 static void
 end(Operation *op)
 {
@@ -77,7 +69,7 @@ fetch_row(Operation *op, ItemPointer tid)
 {
 	if (op->row == NULL)
 		op->row = MakeSingleTupleTableSlot(op->rel->desc, &TTSOpsBufferHeapTuple);
-	return inner.tuple_fetch_row_version(op->relation, tid, SnapshotAny, op->row);
+	return mtm_heap_fetch(op->relation, tid, op->row);
 }
 
 /* ---- keys ---- */
@@ -193,7 +185,7 @@ lock_any_row(const Operation *op)
 
 /* Is it a generated number that this session has just drawn? */
 static bool
-has_fresh_identity(Relation relation, const MtmRelation *rel, TupleTableSlot *row)
+has_fresh_identity(Relation relation, const MtmRelation *rel, TupleTableSlot *row, bool (*just_drew) (int64 value))
 {
 	Form_pg_attribute column;
 	Datum		value;
@@ -205,17 +197,17 @@ has_fresh_identity(Relation relation, const MtmRelation *rel, TupleTableSlot *ro
 	if ((!column->atthasdef && !column->attidentity) || (column->atttypid != INT4OID && column->atttypid != INT8OID))
 		return false;
 	value = slot_getattr(row, column->attnum, &isnull);
-	return !isnull && mtm_sequence_just_drew(column->atttypid == INT4OID ? DatumGetInt32(value) : DatumGetInt64(value));
+	return !isnull && just_drew(column->atttypid == INT4OID ? DatumGetInt32(value) : DatumGetInt64(value));
 }
 
-static inline void
-lock_new_rows(Relation relation, TupleTableSlot **slots, int n)
+void
+mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value))
 {
 	Operation	op;
 
-	if (!needs_locks(&op, relation))
+	if (!begin(&op, relation))
 		return;
-	op.fresh_identity = n == 1 && has_fresh_identity(relation, op.rel, slots[0]);
+	op.fresh_identity = n == 1 && has_fresh_identity(relation, op.rel, slots[0], just_drew);
 	if (op.rel->identity < 0 || op.fresh_identity)
 		lock_any_row(&op);
 	for (int i = 0; i < n; i++)
@@ -227,47 +219,20 @@ lock_new_rows(Relation relation, TupleTableSlot **slots, int n)
 	end(&op);
 }
 
-static void
-tuple_insert(Relation relation, TupleTableSlot *slot, CommandId cid, int options, struct BulkInsertStateData *bistate)
-{
-	lock_new_rows(relation, &slot, 1);
-	inner.tuple_insert(relation, slot, cid, options, bistate);
-}
-
-static void
-multi_insert(Relation relation, TupleTableSlot **slots, int n, CommandId cid, int options,
-			 struct BulkInsertStateData *bistate)
-{
-	lock_new_rows(relation, slots, n);
-	inner.multi_insert(relation, slots, n, cid, options, bistate);
-}
-
-static void
-tuple_insert_speculative(Relation relation, TupleTableSlot *slot, CommandId cid, int options,
-						 struct BulkInsertStateData *bistate, uint32 token)
-{
-	before_speculative = mtm_row_claims_count();
-	lock_new_rows(relation, &slot, 1);
-	inner.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
-}
-
-static void
-tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token, bool succeeded)
-{
-	Assert(before_speculative >= 0);
-	inner.tuple_complete_speculative(relation, slot, token, succeeded);
-	if (!succeeded)
-		mtm_row_claims_truncate(before_speculative);
-}
-
-/* Waits for a transaction that may be updating or deleting this row.  Returns whether it should be fetched again. */
-static bool
-wait_for_writer(Relation relation, TupleTableSlot *row)
+/*
+ * ON CONFLICT looks for an existing row with a dirty snapshot, and DO NOTHING calls nothing else.  The
+ * uniqueness check of a B-tree also comes here, but it holds a buffer lock and hence holds off interrupts.
+ */
+bool
+mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row)
 {
 	Operation	op;
 	bool		waits = true;
 
-	if (!begin(&op, relation))
+	if (!INTERRUPTS_CAN_BE_PROCESSED() || MyBackendType != B_BACKEND)
+		return false;
+	/* the caller waits for a local transaction itself, and then starts again */
+	if (TransactionIdIsValid(dirty->xmin) || TransactionIdIsValid(dirty->xmax) || !begin(&op, relation))
 		return false;
 	/* the check of an exclusion constraint must not miss a version that appears during the wait */
 	for (int i = 0; i < op.rel->n_unique; i++)
@@ -277,30 +242,6 @@ wait_for_writer(Relation relation, TupleTableSlot *row)
 	mtm_row_claims_truncate(op.n_claims);
 	end(&op);
 	return waits;
-}
-
-/*
- * ON CONFLICT looks for an existing row with a dirty snapshot, and DO NOTHING calls nothing else.  The
- * uniqueness check of a B-tree also comes here, but it holds a buffer lock and hence holds off interrupts.
- */
-static pg_attribute_hot bool
-index_fetch_tuple(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot,
-				  bool *call_again, bool *all_dead)
-{
-	if (unlikely(snapshot->snapshot_type == SNAPSHOT_DIRTY) && mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS &&
-		!*call_again && INTERRUPTS_CAN_BE_PROCESSED() && MyBackendType == B_BACKEND)
-	{
-		ItemPointerData root = *tid;
-
-		if (!inner.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead))
-			return false;
-		/* the caller waits for a local transaction itself, and then starts again */
-		if (TransactionIdIsValid(snapshot->xmin) || TransactionIdIsValid(snapshot->xmax) || !wait_for_writer(scan->rel, slot))
-			return true;
-		*tid = root;
-		*call_again = false;
-	}
-	return inner.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead);
 }
 
 /* ---- existing rows ---- */
@@ -313,61 +254,38 @@ lock_fetched_row(const Operation *op, LockTupleMode mode, LockWaitPolicy policy)
 	return lock_key(op, key_of_row(op->rel, op->row), mode, policy);
 }
 
-/* new is NULL for a delete.  Returns the number of claims with that of the row, but without its values. */
-static int
-lock_for_change(Operation *op, ItemPointer tid, TupleTableSlot *new)
+bool
+mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, MtmRowClaims *claims)
 {
-	int			with_row = op->n_claims;
+	Operation	op;
 
-	if (fetch_row(op, tid))
+	if (!begin(&op, relation))
+		return false;
+	claims->before = claims->if_updated = op.n_claims;
+	if (fetch_row(&op, tid))
 	{
-		(void) lock_fetched_row(op, new != NULL ? mode_of_update(op->rel, op->row, new) : LockTupleExclusive, LockWaitBlock);
-		with_row = mtm_row_claims_count();
-		lock_values(op, op->row, new, 0);
+		(void) lock_fetched_row(&op, new != NULL ? mode_of_update(op.rel, op.row, new) : LockTupleExclusive, LockWaitBlock);
+		if (!op.named_by_values)
+			claims->if_updated = mtm_row_claims_count();
+		lock_values(&op, op.row, new, 0);
 		if (new != NULL)
 		{
-			wait_for_duplicates(op, new, op->row);
-			lock_values(op, new, op->row, LOCK_NEW);
+			wait_for_duplicates(&op, new, op.row);
+			lock_values(&op, new, op.row, LOCK_NEW);
 		}
 	}
-	end(op);
-	return with_row;
+	end(&op);
+	return true;
 }
 
 /* After TM_Updated the executor locks the newest version, so the row's claim is kept if that has the same key */
-static TM_Result
-keep_what_is_needed(const Operation *op, int with_row, TM_Result result)
+void
+mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result)
 {
+	Assert(claims->before <= claims->if_updated);
 	mtm_claim_done();
 	if (result != TM_Ok)
-		mtm_row_claims_truncate(result == TM_Updated && !op->named_by_values ? with_row : op->n_claims);
-	return result;
-}
-
-static TM_Result
-tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapshot, Snapshot crosscheck, bool wait,
-			 TM_FailureData *tmfd, bool changingPart)
-{
-	Operation	op;
-	bool		locks = wait && needs_locks(&op, relation);
-	int			with_row = locks ? lock_for_change(&op, tid, NULL) : 0;
-	TM_Result	result = inner.tuple_delete(relation, tid, cid, snapshot, crosscheck, wait, tmfd, changingPart);
-
-	return locks ? keep_what_is_needed(&op, with_row, result) : result;
-}
-
-static TM_Result
-tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandId cid, Snapshot snapshot,
-			 Snapshot crosscheck, bool wait, TM_FailureData *tmfd, LockTupleMode *lockmode,
-			 MtmUpdateIndexes *update_indexes)
-{
-	Operation	op;
-	bool		locks = wait && needs_locks(&op, relation);
-	int			with_row = locks ? lock_for_change(&op, otid, slot) : 0;
-	TM_Result	result = inner.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd, lockmode,
-											update_indexes);
-
-	return locks ? keep_what_is_needed(&op, with_row, result) : result;
+		mtm_row_claims_truncate(result == TM_Updated ? claims->if_updated : claims->before);
 }
 
 /* Returns false if there is no newer committed version */
@@ -377,7 +295,7 @@ follow_updates(Relation relation, ItemPointer tid)
 	ItemPointerData before = *tid;
 	TableScanDesc scan = table_beginscan_tid(relation, SnapshotSelf);
 
-	inner.tuple_get_latest_tid(scan, tid);
+	GetHeapamTableAmRoutine()->tuple_get_latest_tid(scan, tid);
 	table_endscan(scan);
 	return !ItemPointerEquals(&before, tid);
 }
@@ -405,9 +323,9 @@ lock_row(Operation *op, ItemPointer tid, LockTupleMode mode, LockWaitPolicy poli
 	return locked;
 }
 
-static TM_Result
-tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot, CommandId cid,
-		   LockTupleMode mode, LockWaitPolicy policy, uint8 flags, TM_FailureData *tmfd)
+TM_Result
+mtm_row_wait_lock(MtmLockTuple lock_here, Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot,
+				  CommandId cid, LockTupleMode mode, LockWaitPolicy policy, uint8 flags, TM_FailureData *tmfd)
 {
 	Operation	op;
 	Operation	again;
@@ -416,39 +334,45 @@ tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot
 	TM_Result	result = TM_WouldBlock;
 	bool		claimed;
 
-	if (!needs_locks(&op, relation))
-		return inner.tuple_lock(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
+	if (!begin(&op, relation))
+		return lock_here(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
 	claimed = lock_row(&op, &version, mode, policy, follows);
 	/* lock exactly the version that is claimed, since a holder on this node would leave one with another key */
 	while (claimed && follows && op.named_by_values && policy == LockWaitBlock &&
-		   inner.tuple_lock(relation, &version, snapshot, slot, cid, mode, policy, flags & ~TUPLE_LOCK_FLAG_FIND_LAST_VERSION,
-							tmfd) == TM_Updated && follow_updates(relation, &version))
+		   lock_here(relation, &version, snapshot, slot, cid, mode, policy, flags & ~TUPLE_LOCK_FLAG_FIND_LAST_VERSION,
+					 tmfd) == TM_Updated && follow_updates(relation, &version))
 	{
 		mtm_row_claims_truncate(op.n_claims);
 		claimed = !begin(&again, relation) || lock_row(&again, &version, mode, policy, true);
 	}
 	if (claimed)
-		result = inner.tuple_lock(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
+		result = lock_here(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
 	/* a holder on this node may have changed the key during that call */
 	if (result == TM_Ok && tmfd->traversed && begin(&again, relation) && !lock_row(&again, &slot->tts_tid, mode, policy, false))
 		result = TM_WouldBlock;
-	return keep_what_is_needed(&op, mtm_row_claims_count(), result);
+	mtm_row_wait_finish(&(MtmRowClaims) {op.n_claims, op.named_by_values ? op.n_claims : mtm_row_claims_count()}, result);
+	return result;
 }
 
-void
-mtm_row_wait_init(void)
-{
-	const TableAmRoutine *routine = GetHeapamTableAmRoutine();
-	TableAmRoutine outer = *routine;
+/* ---- all rows of a table (capture/writeset/key_set.c, K6) ---- */
 
-	inner = *routine;
-	outer.tuple_insert = tuple_insert;
-	outer.multi_insert = multi_insert;
-	outer.tuple_insert_speculative = tuple_insert_speculative;
-	outer.tuple_complete_speculative = tuple_complete_speculative;
-	outer.index_fetch_tuple = index_fetch_tuple;
-	outer.tuple_delete = tuple_delete;
-	outer.tuple_update = tuple_update;
-	outer.tuple_lock = tuple_lock;
-	mtm_patch(routine, &outer, sizeof(outer), "the heap access method's routine table");
+bool
+mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes)
+{
+	const bool	everything = checked_late || (access & (BULK_UNLOCKED | BULK_MIXED)) != 0 ||
+		(proposes && (access & BULK_WHOLE));
+	struct lock_claim claim = {.space = key,.label = relid};
+	bool		locked = true;
+
+	if (mtm_row_claims_count() == 0 || relid < FirstNormalObjectId)
+		return false;
+	claim.mode = everything || (access & BULK_REMOVES) ? CERT_UPDATE :
+		(access & BULK_CHANGES) ? CERT_NO_KEY_UPDATE : CERT_KEY_SHARE;
+	if (everything || (access & (BULK_CHANGES | BULK_REFERS)))
+		locked = mtm_row_claim_all(claim, proposes);
+	claim.mode = CERT_UPDATE;
+	claim.flags = LOCK_NEW;
+	if (everything || (proposes && (access & BULK_ADDS)))
+		locked &= mtm_row_claim_all(claim, proposes);
+	return locked;
 }

@@ -8,14 +8,41 @@
 #ifndef MTM_ROW_WAIT_H
 #define MTM_ROW_WAIT_H
 
+#include "access/tableam.h"
 #include "executor/tuptable.h"
 #include "nodes/lockoptions.h"
 #include "utils/relcache.h"
 
 #include "capture/writeset/capture.h"
 
-/* In _PG_init(), after mtm_capture_init() */
-extern void mtm_row_wait_init(void);
+/* ---- steps of heap_hooks.c and hooks.c ---- */
+
+/* How many claims the transaction keeps if an operation fails */
+typedef struct MtmRowClaims
+{
+	int			before;			/* those that it had before */
+	int			if_updated;		/* after TM_Updated */
+} MtmRowClaims;
+
+typedef TM_Result (*MtmLockTuple) (Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot,
+								   CommandId cid, LockTupleMode mode, LockWaitPolicy policy, uint8 flags,
+								   TM_FailureData *tmfd);
+
+/* Locks the unique values of new rows.  just_drew tells whether a value comes straight from nextval(). */
+extern void mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value));
+/* Before an update, or a delete if new is NULL.  If it returns true, call mtm_row_wait_finish() afterwards. */
+extern bool mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, MtmRowClaims *claims);
+extern void mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result);
+/* Locks a row on all nodes.  It may call lock_here several times, since each version can have another key. */
+extern TM_Result mtm_row_wait_lock(MtmLockTuple lock_here, Relation relation, ItemPointer tid, Snapshot snapshot,
+								   TupleTableSlot *slot, CommandId cid, LockTupleMode mode, LockWaitPolicy policy,
+								   uint8 flags, TM_FailureData *tmfd);
+/* Waits for a transaction that may be changing the row that a dirty snapshot found.  true: fetch it again. */
+extern bool mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row);
+/* For mtm_on_coarse_key() */
+extern bool mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
+
+/* ---- within this folder ---- */
 
 /* row has just been fetched from its buffer (local_holders.c) */
 extern void mtm_wait_for_weaker_holders(Relation relation, TupleTableSlot *row, LockTupleMode mode);

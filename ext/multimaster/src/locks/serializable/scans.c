@@ -3,7 +3,7 @@
  * scans.c
  *		Notices the reads of a SERIALIZABLE transaction (S1).
  *
- * The callbacks of heap and B-tree are wrapped, which also covers COPY, ON CONFLICT and C code.
+ * The callbacks of heap (in heap_hooks.c) and B-tree are wrapped, which also covers COPY, ON CONFLICT and C code.
  * The plan is consulted for reads that pass neither in this process.  README.md has the list.
  *
  *-------------------------------------------------------------------------
@@ -23,8 +23,6 @@
 #include "base/compat/patch.h"
 #include "serial_private.h"
 
-static TableAmRoutine inner;
-
 /* The table of a B-tree scan that has begun, but has not got its keys yet */
 static Oid	awaits_keys = InvalidOid;
 
@@ -42,45 +40,34 @@ read_whole_table(Oid relid)
 
 /* ---- heap ---- */
 
-static TableScanDesc
-scan_begin(Relation relation, Snapshot snapshot, int n_keys, struct ScanKeyData *keys, ParallelTableScanDesc parallel,
-		   uint32 flags)
+void
+mtm_serial_table_scan(Relation relation, uint32 flags)
 {
-	/* sequences are not tracked, and ../sequence reads them under a lightweight lock */
-	if (unlikely(IsolationIsSerializable()) && !(flags & (SO_TYPE_BITMAPSCAN | SO_TYPE_ANALYZE)) &&
-		relation->rd_rel->relkind != RELKIND_SEQUENCE)
+	/* sequences are not tracked, and commands/sequence reads them under a lightweight lock */
+	if (!(flags & (SO_TYPE_BITMAPSCAN | SO_TYPE_ANALYZE)) && relation->rd_rel->relkind != RELKIND_SEQUENCE)
 		read_whole_table(RelationGetRelid(relation));
-	return inner.scan_begin(relation, snapshot, n_keys, keys, parallel, flags);
 }
 
 /* Called for every index scan.  A uniqueness check also calls it, under a buffer lock; see btree_insert(). */
-static pg_attribute_hot struct IndexFetchTableData *
-index_fetch_begin(Relation relation)
+void
+mtm_serial_index_scan(Relation relation)
 {
-	if (unlikely(IsolationIsSerializable()))
-	{
-		bool		is_btree = awaits_keys == RelationGetRelid(relation);
+	bool		is_btree = awaits_keys == RelationGetRelid(relation);
 
-		awaits_keys = InvalidOid;
-		if (!is_btree && InterruptHoldoffCount == 0)
-			read_whole_table(RelationGetRelid(relation));
-	}
-	return inner.index_fetch_begin(relation);
+	awaits_keys = InvalidOid;
+	if (!is_btree && InterruptHoldoffCount == 0)
+		read_whole_table(RelationGetRelid(relation));
 }
 
-static pg_attribute_hot bool
-index_fetch_tuple(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot,
-				  bool *call_again, bool *all_dead)
+void
+mtm_serial_dirty_read(TupleTableSlot *row)
 {
 	TransactionId xmin;
 
-	if (likely(snapshot->snapshot_type != SNAPSHOT_DIRTY) || !IsolationIsSerializable() || !FirstSnapshotSet)
-		return inner.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead);
-	if (!inner.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead))
-		return false;
-	xmin = HeapTupleHeaderGetXmin(ExecFetchSlotHeapTuple(slot, false, NULL)->t_data);
+	if (!FirstSnapshotSet)
+		return;
+	xmin = HeapTupleHeaderGetXmin(ExecFetchSlotHeapTuple(row, false, NULL)->t_data);
 	found_concurrent_row = !TransactionIdIsCurrentTransactionId(xmin) && XidInMVCCSnapshot(xmin, GetTransactionSnapshot());
-	return true;
 }
 
 /* ---- B-tree ---- */
@@ -102,7 +89,7 @@ btree_rescan(IndexScanDesc scan, ScanKey keys, int n_keys, ScanKey order, int n_
 	if (unlikely(IsolationIsSerializable()) && (keys != NULL || scan->numberOfKeys == 0) &&
 		scan->xs_snapshot->snapshot_type != SNAPSHOT_NON_VACUUMABLE)
 	{
-		/* ../row_wait looks for a duplicate only in order to wait for it */
+		/* locks/rows looks for a duplicate only in order to wait for it */
 		uint64		table = scan->xs_snapshot == SnapshotSelf ? 0 : mtm_serial_before_read(scan->indexRelation->rd_index->indrelid);
 
 		awaits_keys = InvalidOid;
@@ -216,13 +203,5 @@ mtm_serial_executor_started(QueryDesc *query, int eflags)
 void
 mtm_serial_scans_init(void)
 {
-	const TableAmRoutine *routine = GetHeapamTableAmRoutine();
-	TableAmRoutine outer = *routine;
-
-	inner = *routine;
-	outer.scan_begin = scan_begin;
-	outer.index_fetch_begin = index_fetch_begin;
-	outer.index_fetch_tuple = index_fetch_tuple;
-	mtm_patch(routine, &outer, sizeof(outer), "the heap access method's routine table");
 	mtm_patch_builtin(F_BTHANDLER, bthandler, btree_handler);
 }

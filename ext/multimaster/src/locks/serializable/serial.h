@@ -21,7 +21,7 @@ typedef enum MtmSerializable
 
 extern int	mtm_serializable;
 
-/* In _PG_init(), after mtm_capture_init() */
+/* In _PG_init() */
 extern void mtm_serial_init(void);
 
 /* ---- steps of hooks.c; those of the executor only at SERIALIZABLE ---- */
@@ -33,6 +33,15 @@ extern void mtm_serial_executor_ran(void);
 extern void mtm_serial_truncate(Oid relid);
 
 extern void mtm_serial_write_large_object(Oid object);
+
+/* ---- steps of heap_hooks.c, only at SERIALIZABLE ---- */
+
+extern void mtm_serial_table_scan(Relation relation, uint32 flags);
+extern void mtm_serial_index_scan(Relation relation);
+/* A uniqueness check has found this row */
+extern void mtm_serial_dirty_read(TupleTableSlot *row);
+/* A row has been changed.  Either version may be NULL. */
+extern void mtm_serial_mark(Relation relation, ItemPointer old, TupleTableSlot *new);
 
 /* ---- commit ---- */
 

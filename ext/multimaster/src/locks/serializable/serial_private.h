@@ -98,6 +98,5 @@ extern bool mtm_runs_want_solo(void);
 extern void mtm_serial_note_btree_scan(uint64 table, Relation index, ScanKey keys, int n_keys);
 extern struct box mtm_index_entry_box(uint64 table, Relation index, const Datum *values, const bool *isnull);
 extern void mtm_serial_scans_init(void);
-extern void mtm_serial_writes_init(void);
 
 #endif							/* MTM_SERIAL_PRIVATE_H */

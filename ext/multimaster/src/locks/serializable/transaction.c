@@ -485,5 +485,4 @@ mtm_serial_init(void)
 							 MTM_SERIALIZABLE_NODE, serializable_options, PGC_USERSET, 0, NULL, assign_serializable, NULL);
 	mtm_runs_init();
 	mtm_serial_scans_init();
-	mtm_serial_writes_init();
 }

@@ -3,8 +3,7 @@
  * writes.c
  *		Notes the marks of a SERIALIZABLE transaction (S2).
  *
- * Each old and new row version gives a box with the values of its indexed columns.  These
- * wrappers surround those of capture/writeset/table_am.c.
+ * Each old and new row version gives a box with the values of its indexed columns.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,11 +12,8 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "base/compat/patch.h"
 #include "base/compat/table_am.h"
 #include "serial_private.h"
-
-static TableAmRoutine inner;
 
 static void
 mark_row(uint64 table, Relation relation, TupleTableSlot *row)
@@ -37,9 +33,8 @@ mark_row(uint64 table, Relation relation, TupleTableSlot *row)
 	mtm_serial_note_write(&box);
 }
 
-/* Either version may be NULL */
-static void
-mark_change(Relation relation, ItemPointer old, TupleTableSlot *new)
+void
+mtm_serial_mark(Relation relation, ItemPointer old, TupleTableSlot *new)
 {
 	uint64		table = mtm_serial_before_write(RelationGetRelid(relation));
 	MemoryContext context;
@@ -53,7 +48,7 @@ mark_change(Relation relation, ItemPointer old, TupleTableSlot *new)
 	{
 		TupleTableSlot *row = table_slot_create(relation, NULL);
 
-		if (!inner.tuple_fetch_row_version(relation, old, SnapshotAny, row))
+		if (!mtm_heap_fetch(relation, old, row))
 			elog(ERROR, "could not read a version of a changed row of table \"%s\"", RelationGetRelationName(relation));
 		mark_row(table, relation, row);
 		ExecDropSingleTupleTableSlot(row);
@@ -62,57 +57,6 @@ mark_change(Relation relation, ItemPointer old, TupleTableSlot *new)
 		mark_row(table, relation, new);
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(context);
-}
-
-static void
-tuple_insert(Relation relation, TupleTableSlot *slot, CommandId cid, int options, struct BulkInsertStateData *bistate)
-{
-	inner.tuple_insert(relation, slot, cid, options, bistate);
-	if (IsolationIsSerializable())
-		mark_change(relation, NULL, slot);
-}
-
-static void
-multi_insert(Relation relation, TupleTableSlot **slots, int n, CommandId cid, int options,
-			 struct BulkInsertStateData *bistate)
-{
-	inner.multi_insert(relation, slots, n, cid, options, bistate);
-	for (int i = 0; IsolationIsSerializable() && i < n; i++)
-		mark_change(relation, NULL, slots[i]);
-}
-
-static void
-tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token, bool succeeded)
-{
-	inner.tuple_complete_speculative(relation, slot, token, succeeded);
-	if (IsolationIsSerializable() && succeeded)
-		mark_change(relation, NULL, slot);
-}
-
-static TM_Result
-tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapshot, Snapshot crosscheck, bool wait,
-			 TM_FailureData *tmfd, bool changingPart)
-{
-	TM_Result	result = inner.tuple_delete(relation, tid, cid, snapshot, crosscheck, wait, tmfd, changingPart);
-
-	if (IsolationIsSerializable() && result == TM_Ok)
-		mark_change(relation, tid, NULL);
-	return result;
-}
-
-static TM_Result
-tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandId cid, Snapshot snapshot,
-			 Snapshot crosscheck, bool wait, TM_FailureData *tmfd, LockTupleMode *lockmode,
-			 MtmUpdateIndexes *update_indexes)
-{
-	/* it may point into the slot */
-	ItemPointerData old = *otid;
-	TM_Result	result = inner.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd, lockmode,
-											update_indexes);
-
-	if (IsolationIsSerializable() && result == TM_Ok)
-		mark_change(relation, &old, slot);
-	return result;
 }
 
 void
@@ -133,19 +77,4 @@ mtm_serial_write_large_object(Oid object)
 
 		mtm_serial_note_write(&box);
 	}
-}
-
-void
-mtm_serial_writes_init(void)
-{
-	const TableAmRoutine *routine = GetHeapamTableAmRoutine();
-	TableAmRoutine outer = *routine;
-
-	inner = *routine;
-	outer.tuple_insert = tuple_insert;
-	outer.multi_insert = multi_insert;
-	outer.tuple_complete_speculative = tuple_complete_speculative;
-	outer.tuple_delete = tuple_delete;
-	outer.tuple_update = tuple_update;
-	mtm_patch(routine, &outer, sizeof(outer), "the heap access method's routine table");
 }

@@ -1,26 +1,14 @@
 /*-------------------------------------------------------------------------
  *
- * table_am.c
- *		Capture of rows and of row locks: heap's table access method callbacks,
- *		wrapped in place.
+ * row_changes.c
+ *		Records changed rows and row locks in the write set.
  *
- * PostgreSQL has no hook at this place.  The routine table of the heap access
- * method is made writable for a moment when the library is loaded, and each
- * callback of interest is replaced by one that calls the original and records
- * what it did.  What writes rows past them is found by unseen.c.
- *
- * T1. The original runs first; only what succeeded is recorded, in the order
- *	   in which it happened.
- * T2. If recording fails, the error aborts the (sub)transaction that did the
- *	   change: nothing is changed without being recorded.
- * T3. The server refuses to start when the table is not what we know: another
- *	   version, callbacks that are not the server's own, no write access.
+ * These functions are steps of the heap callbacks; heap_hooks.c calls them and has the rules T1 and T2.
+ * What writes rows past them is found by unseen.c.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
-
-#include <dlfcn.h>
 
 #include "access/heaptoast.h"
 #include "access/tableam.h"
@@ -33,14 +21,10 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "base/compat/patch.h"
 #include "base/compat/table_am.h"
-#include "locks/manager/lock.h"
 #include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
-
-static TableAmRoutine heap;		/* the original */
 
 static void
 refuse_to_merge(const MtmRelation *rel)
@@ -56,8 +40,8 @@ refuse_to_merge(const MtmRelation *rel)
  * What to do with a change of this relation; NULL: nothing.  To be called
  * before the change.
  */
-static MtmRelation *
-before_write(Relation relation)
+MtmRelation *
+mtm_capture_before_write(Relation relation)
 {
 	MtmRelation *rel;
 
@@ -108,10 +92,10 @@ before_write(Relation relation)
 	return NULL;
 }
 
-static MtmRelation *
-before_insert(Relation relation)
+MtmRelation *
+mtm_capture_before_insert(Relation relation)
 {
-	MtmRelation *rel = before_write(relation);
+	MtmRelation *rel = mtm_capture_before_write(relation);
 
 	if (rel != NULL)
 		mtm_on_insert();
@@ -152,7 +136,7 @@ fetch_version(Relation relation, const MtmRelation *rel, ItemPointer tid)
 {
 	TupleTableSlot *slot = MakeSingleTupleTableSlot(rel->desc, &TTSOpsBufferHeapTuple);
 
-	if (!heap.tuple_fetch_row_version(relation, tid, SnapshotAny, slot))
+	if (!mtm_heap_fetch(relation, tid, slot))
 		elog(ERROR, "could not read a version of a changed row of table \"%s\"",
 			 rel->relname);
 	return slot;
@@ -183,34 +167,18 @@ drop_version(TupleTableSlot *slot)
 		ExecDropSingleTupleTableSlot(slot);
 }
 
-/* Before the row at tid is locked: if other nodes keep writing it, wait for our turn */
-static void
-before_lock(Relation relation, const MtmRelation *rel, ItemPointer tid, LockTupleMode mode)
+bool
+mtm_capture_key_at(Relation relation, const MtmRelation *rel, ItemPointer tid, uint64 *key)
 {
 	MemoryContext old;
-	MemoryContext context;
-	TupleTableSlot *row;
 	int			settings;
-	uint64		key;
-	bool		found;
+	MemoryContext context = begin_record(&old, rel, &settings);
+	TupleTableSlot *row = MakeSingleTupleTableSlot(rel->desc, &TTSOpsBufferHeapTuple);
+	bool		found = mtm_heap_fetch(relation, tid, row) && mtm_identity_hash(rel, row, key);
 
-	if (!mtm_row_fence_is_likely(rel->relid) || rel->identity < 0 || mtm_shared->eventual)
-		return;
-	context = begin_record(&old, rel, &settings);
-	row = MakeSingleTupleTableSlot(rel->desc, &TTSOpsBufferHeapTuple);
-	found = heap.tuple_fetch_row_version(relation, tid, SnapshotAny, row) && mtm_identity_hash(rel, row, &key);
 	ExecDropSingleTupleTableSlot(row);
 	end_record(context, old, settings);
-	if (found && !mtm_key_set_has(key, mode))
-		mtm_row_fence(rel->relid, key, mode, mtm_key_set_has(key, CERT_SHARE));
-}
-
-static void
-after_lock(TM_Result result)
-{
-	mtm_row_locks_tried(result == TM_Ok);
-	if (result == TM_Updated && IsolationUsesXactSnapshot())
-		mtm_row_fence_outdated();
+	return found;
 }
 
 /*
@@ -236,8 +204,8 @@ record_row(StringInfo change, const MtmRelation *rel, TupleTableSlot *row, const
 	mtm_encode_version(change, &key);
 }
 
-static void
-record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int n)
+void
+mtm_capture_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int n)
 {
 	const bool	merges = mtm_shared->eventual;
 	MemoryContext old;
@@ -268,59 +236,6 @@ record_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots, int 
 	end_record(context, old, settings);
 }
 
-static void
-wrapped_tuple_insert(Relation relation, TupleTableSlot *slot, CommandId cid, int options,
-					 struct BulkInsertStateData *bistate)
-{
-	MtmRelation *rel = before_insert(relation);
-	uint64		counted = mtm_unseen_before(relation);
-
-	heap.tuple_insert(relation, slot, cid, options, bistate);
-	mtm_unseen_after(relation, counted);
-	if (rel != NULL)
-		record_inserts(relation, rel, &slot, 1);
-}
-
-static void
-wrapped_multi_insert(Relation relation, TupleTableSlot **slots, int n, CommandId cid, int options,
-					 struct BulkInsertStateData *bistate)
-{
-	MtmRelation *rel = before_insert(relation);
-	uint64		counted = mtm_unseen_before(relation);
-
-	heap.multi_insert(relation, slots, n, cid, options, bistate);
-	mtm_unseen_after(relation, counted);
-	if (rel != NULL)
-		record_inserts(relation, rel, slots, n);
-}
-
-/* A speculative insertion is none until it is completed */
-static void
-wrapped_tuple_insert_speculative(Relation relation, TupleTableSlot *slot, CommandId cid,
-								 int options, struct BulkInsertStateData *bistate,
-								 uint32 token)
-{
-	uint64		counted;
-
-	(void) before_insert(relation);
-	counted = mtm_unseen_before(relation);
-	heap.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
-	mtm_unseen_after(relation, counted);
-}
-
-static void
-wrapped_tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token,
-								   bool succeeded)
-{
-	MtmRelation *rel = before_write(relation);
-	uint64		counted = mtm_unseen_before(relation);
-
-	heap.tuple_complete_speculative(relation, slot, token, succeeded);
-	mtm_unseen_after(relation, counted);
-	if (rel != NULL && succeeded)
-		record_inserts(relation, rel, &slot, 1);
-}
-
 /*
  * A row without a key is looked up by all its values anyway.  In an asynchronous cluster the
  * old rows may differ.  Without a snapshot, out-of-line values cannot be read.
@@ -347,48 +262,32 @@ record_delete(StringInfo change, const MtmRelation *rel, TupleTableSlot *old, bo
 		mtm_encode_delete(change, rel, old);
 }
 
-static TM_Result
-wrapped_tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapshot,
-					 Snapshot crosscheck, bool wait, TM_FailureData *tmfd, bool changingPart)
+void
+mtm_capture_delete(Relation relation, MtmRelation *rel, ItemPointer tid, bool moved)
 {
-	MtmRelation *rel = before_write(relation);
-	uint64		counted;
-	TM_Result	result;
+	MemoryContext old_context;
+	int			settings;
+	MemoryContext context = begin_record(&old_context, rel, &settings);
+	TupleTableSlot *old = fetch_version(relation, rel, tid);
+	StringInfoData change;
 
-	if (rel != NULL && wait)
-		before_lock(relation, rel, tid, LockTupleExclusive);
-	counted = mtm_unseen_before(relation);
-	result = heap.tuple_delete(relation, tid, cid, snapshot, crosscheck, wait, tmfd,
-							   changingPart);
-	mtm_unseen_after(relation, counted);
-	after_lock(result);
-	if (rel != NULL && result == TM_Ok)
+	initStringInfo(&change);
+	mtm_writeset_declare(rel);
+	if (mtm_shared->eventual)
 	{
-		MemoryContext old_context;
-		int			settings;
-		MemoryContext context = begin_record(&old_context, rel, &settings);
-		TupleTableSlot *old = fetch_version(relation, rel, tid);
-		StringInfoData change;
-
-		initStringInfo(&change);
-		mtm_writeset_declare(rel);
-		if (mtm_shared->eventual)
-		{
-			record_row(&change, rel, old, "delete from");
-			mtm_on_row_change(relation, old, NULL, changingPart);
-			record_delete(&change, rel, old, changingPart);
-		}
-		else
-		{
-			record_delete(&change, rel, old, changingPart);
-			restore_settings(&settings);
-			mtm_keys_delete(rel, old);
-		}
-		mtm_writeset_append(&change);
-		ExecDropSingleTupleTableSlot(old);
-		end_record(context, old_context, settings);
+		record_row(&change, rel, old, "delete from");
+		mtm_on_row_change(relation, old, NULL, moved);
+		record_delete(&change, rel, old, moved);
 	}
-	return result;
+	else
+	{
+		record_delete(&change, rel, old, moved);
+		restore_settings(&settings);
+		mtm_keys_delete(rel, old);
+	}
+	mtm_writeset_append(&change);
+	ExecDropSingleTupleTableSlot(old);
+	end_record(context, old_context, settings);
 }
 
 /* Does the new row hold a pointer to an out-of-line value? */
@@ -446,9 +345,9 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 	drop_version(old);
 }
 
-static void
-record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
-			  bool key_update, bool indexes_updated)
+void
+mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableSlot *slot,
+				   bool key_update, bool indexes_updated)
 {
 	MemoryContext old_context;
 	int			settings;
@@ -492,63 +391,27 @@ record_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleTableS
 	end_record(context, old_context, settings);
 }
 
-static TM_Result
-wrapped_tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandId cid,
-					 Snapshot snapshot, Snapshot crosscheck, bool wait, TM_FailureData *tmfd,
-					 LockTupleMode *lockmode, MtmUpdateIndexes *update_indexes)
-{
-	MtmRelation *rel = before_write(relation);
-	uint64		counted;
-	TM_Result	result;
-
-	/* whether a key changes is not known yet: row_fence.c, F7 */
-	if (rel != NULL && wait)
-		before_lock(relation, rel, otid, LockTupleNoKeyExclusive);
-	counted = mtm_unseen_before(relation);
-	result = heap.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd,
-							   lockmode, update_indexes);
-	mtm_unseen_after(relation, counted);
-	after_lock(result);
-	if (rel != NULL && result == TM_Ok)
-		record_update(relation, rel, otid, slot, *lockmode == LockTupleExclusive,
-					  mtm_unique_indexes_updated(*update_indexes));
-	return result;
-}
-
 void
 mtm_capture_repair(Relation relation, ItemPointer old_tid, ItemPointer new_tid, bool moved)
 {
 	MtmRelation *rel = mtm_relation(relation);
-	TupleTableSlot *row = fetch_version(relation, rel, new_tid != NULL ? new_tid : old_tid);
+	TupleTableSlot *row = new_tid != NULL ? fetch_version(relation, rel, new_tid) : NULL;
 
 	Assert(mtm_am_merging && rel->identity >= 0);
 	if (rel->runs_code)
 		mtm_writeset_note_path(namespace_search_path);
 	if (old_tid == NULL)
-		record_inserts(relation, rel, &row, 1);
+		mtm_capture_inserts(relation, rel, &row, 1);
 	else if (new_tid != NULL)
-		record_update(relation, rel, old_tid, row, false, true);
+		mtm_capture_update(relation, rel, old_tid, row, false, true);
 	else
-	{
-		MemoryContext old_context;
-		int			settings;
-		MemoryContext context = begin_record(&old_context, rel, &settings);
-		StringInfoData change;
-
-		initStringInfo(&change);
-		mtm_writeset_declare(rel);
-		record_row(&change, rel, row, "delete from");
-		mtm_on_row_change(relation, row, NULL, moved);
-		record_delete(&change, rel, row, moved);
-		mtm_writeset_append(&change);
-		end_record(context, old_context, settings);
-	}
+		mtm_capture_delete(relation, rel, old_tid, moved);
 	drop_version(row);
 }
 
 /* NULL: locks of its rows concern no other node */
-static MtmRelation *
-with_certified_locks(Relation relation)
+MtmRelation *
+mtm_capture_certifies_locks(Relation relation)
 {
 	MtmRelation *rel;
 
@@ -559,136 +422,29 @@ with_certified_locks(Relation relation)
 	return rel->kind == MTM_RELATION_CAPTURED ? rel : NULL;
 }
 
-static TM_Result
-wrapped_tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot,
-				   CommandId cid, LockTupleMode mode, LockWaitPolicy wait_policy, uint8 flags,
-				   TM_FailureData *tmfd)
+void
+mtm_capture_lock(Relation relation, TupleTableSlot *row, LockTupleMode mode)
 {
-	MtmRelation *rel = with_certified_locks(relation);
-	TM_Result	result;
+	/* looked up again, since the table may have changed during the wait for the lock */
+	MtmRelation *rel = mtm_capture_certifies_locks(relation);
 
-	if (rel != NULL && wait_policy == LockWaitBlock)
-		before_lock(relation, rel, tid, mode);
-	result = heap.tuple_lock(relation, tid, snapshot, slot, cid, mode, wait_policy, flags, tmfd);
-	after_lock(result);
-	/* as it is after the wait */
-	rel = result == TM_Ok ? with_certified_locks(relation) : NULL;
 	if (rel != NULL)
 	{
 		MemoryContext old;
 		int			settings;
 		MemoryContext context = begin_record(&old, rel, &settings);
 
-		mtm_keys_lock(rel, slot, mode);
+		mtm_keys_lock(rel, row, mode);
 		end_record(context, old, settings);
 	}
-	return result;
-}
-
-static void
-wrapped_set_new_file(Relation relation, const MtmRelFile *newfile, char persistence,
-					 TransactionId *freezeXid, MultiXactId *minmulti)
-{
-	mtm_on_new_file(relation);
-	mtm_unseen_truncated(relation);
-	heap.mtm_am_set_new_file(relation, newfile, persistence, freezeXid, minmulti);
-}
-
-static double
-wrapped_index_build_range_scan(Relation relation, Relation index, struct IndexInfo *info,
-							   bool allow_sync, bool anyvisible, bool progress,
-							   BlockNumber start, BlockNumber n_blocks,
-							   IndexBuildCallback callback, void *state, TableScanDesc scan)
-{
-	mtm_on_index_fill(index, info);
-	return heap.index_build_range_scan(relation, index, info, allow_sync, anyvisible, progress,
-									   start, n_blocks, callback, state, scan);
-}
-
-static void
-wrapped_nontransactional_truncate(Relation relation)
-{
-	if (mtm_shielded != NULL)
-		mtm_on_shielded_write(relation);
-	mtm_on_new_file(relation);
-	mtm_unseen_truncated(relation);
-	heap.relation_nontransactional_truncate(relation);
-}
-
-/* ---- start ---- */
-
-/* The object file that an address belongs to */
-static void *
-object_of(const void *address)
-{
-	Dl_info		info;
-
-	return dladdr(address, &info) != 0 ? info.dli_fbase : NULL;
-}
-
-static void
-check_server(const TableAmRoutine *routine)
-{
-	const char *version = GetConfigOption("server_version_num", false, false);
-	void	   *server = object_of((const void *) GetHeapamTableAmRoutine);
-	const void *callbacks[] = {
-		routine->tuple_insert, routine->tuple_insert_speculative,
-		routine->tuple_complete_speculative, routine->multi_insert, routine->tuple_delete,
-		routine->tuple_update, routine->tuple_lock, routine->tuple_fetch_row_version,
-		routine->mtm_am_set_new_file, routine->relation_nontransactional_truncate,
-		routine->index_build_range_scan
-	};
-
-	if (atoi(version) / 10000 != PG_VERSION_NUM / 10000)
-		mtm_patch_refuse(psprintf("The server is PostgreSQL %d, the library was built for %d.",
-						atoi(version) / 10000, PG_VERSION_NUM / 10000),
-			   "Install the package of multimaster for this version of PostgreSQL.");
-	if (!IsA(routine, TableAmRoutine))
-		mtm_patch_refuse("The heap access method's routine table has an unknown form.",
-			   "Install a version of multimaster that knows this version of PostgreSQL.");
-	for (size_t i = 0; i < lengthof(callbacks); i++)
-	{
-		if (callbacks[i] == NULL || server == NULL || object_of(callbacks[i]) != server)
-			mtm_patch_refuse("Another library has replaced callbacks of the heap access method.",
-				   "Remove that library from shared_preload_libraries.");
-	}
-}
-
-static void
-install(TableAmRoutine *routine)
-{
-	routine->tuple_insert = wrapped_tuple_insert;
-	routine->tuple_insert_speculative = wrapped_tuple_insert_speculative;
-	routine->tuple_complete_speculative = wrapped_tuple_complete_speculative;
-	routine->multi_insert = wrapped_multi_insert;
-	routine->tuple_delete = wrapped_tuple_delete;
-	routine->tuple_update = wrapped_tuple_update;
-	routine->tuple_lock = wrapped_tuple_lock;
-	routine->mtm_am_set_new_file = wrapped_set_new_file;
-	routine->index_build_range_scan = wrapped_index_build_range_scan;
-	routine->relation_nontransactional_truncate = wrapped_nontransactional_truncate;
-}
-
-static void
-wrap(const TableAmRoutine *routine)
-{
-	TableAmRoutine changed = *routine;
-
-	heap = *routine;
-	install(&changed);
-	mtm_patch(routine, &changed, sizeof(changed), "the heap access method's routine table");
 }
 
 void
 mtm_capture_init(void)
 {
-	const TableAmRoutine *routine = GetHeapamTableAmRoutine();
-
-	check_server(routine);
 	mtm_relation_init();
 	mtm_delta_init();
 	mtm_writeset_init();
 	mtm_compression_init();
 	mtm_checksum_init();
-	wrap(routine);
 }
