@@ -17,21 +17,15 @@
 #include "capture/writeset/capture.h"
 #include "apply.h"
 
-/* ---- where the applier is; for messages (apply.c) ---- */
+/* ---- batches (batch.c) ---- */
 
-/* Before its turn a transaction is tried after the same rules; what comes after an
- * attempt that failed */
-typedef enum MtmTrialOutcome
-{
-	MTM_TRIAL_AGAIN,			/* in *wait_ms */
-	MTM_TRIAL_LOST,				/* others were always faster */
-	MTM_TRIAL_IMPOSSIBLE		/* this node cannot do it */
-} MtmTrialOutcome;
+/* A batch is one local transaction for several entries */
+#define BATCH_MAX_ENTRIES	256
+/* ... and no more than these where it grows dear: mtm_batch_is_full() */
+#define BATCH_FEW_ENTRIES	64
 
-extern void mtm_apply_trial_begins(void);
-/* disturbed: the error is only how somebody else ended it */
-extern MtmTrialOutcome mtm_apply_trial_failed(const ErrorData *error, bool disturbed,
-											  long *wait_ms);
+/* Reset when the batch ends */
+extern MemoryContext mtm_batch_context;
 
 /* One local transaction for several entries */
 typedef struct MtmBatch
@@ -113,6 +107,29 @@ extern void mtm_skip_end_entry(void);
 extern void mtm_skip_entry(uint64 index, const char *error);
 /* Message and detail */
 extern char *mtm_error_text(const ErrorData *error);
+
+/* ---- failed attempts (retry.c) ---- */
+
+/* Must this entry be applied on its own, because a batch that contained it has failed? */
+extern bool mtm_retry_alone(uint64 index);
+/* A batch of the entries from..upto has failed at current, and had read up to noted_upto.  Sleeps, or stops the node. */
+extern void mtm_retry_failed(const ErrorData *error, MtmFailedEntry *current, uint64 from, uint64 upto, uint64 noted_upto);
+extern void mtm_retry_succeeded(uint64 last);
+extern bool mtm_retry_changes_rights(void);
+
+/* Before its turn a transaction is tried after the same rules; what comes after an
+ * attempt that failed */
+typedef enum MtmTrialOutcome
+{
+	MTM_TRIAL_AGAIN,			/* in *wait_ms */
+	MTM_TRIAL_LOST,				/* others were always faster */
+	MTM_TRIAL_IMPOSSIBLE		/* this node cannot do it */
+} MtmTrialOutcome;
+
+extern void mtm_apply_trial_begins(void);
+/* disturbed: the error is only how somebody else ended it */
+extern MtmTrialOutcome mtm_apply_trial_failed(const ErrorData *error, bool disturbed,
+											  long *wait_ms);
 
 /* ---- reading the log (entries.c) ---- */
 

@@ -8,7 +8,7 @@
  * worker of the pool, applies them in an open transaction.  When the turn of the
  * entry comes the applier lets that process commit, in the entry's place, and
  * goes on after it.  The origin proposes the entry only when the online nodes
- * have got so far (commit/commit.c), so this takes no longer than any other
+ * have got so far (commit/ship.c), so this takes no longer than any other
  * commit, and what comes after it in the log does not wait.
  *
  * Why that is right: whatever the changes of a fragment have read or changed was there

@@ -8,8 +8,34 @@
 #ifndef MTM_COMMIT_PRIVATE_H
 #define MTM_COMMIT_PRIVATE_H
 
+#include "consensus/commit_order/turn.h"
 #include "core/wire/wire.h"
 #include "commit.h"
+
+/* This session fails, whatever the state.  True: then the transaction does not happen (commit.c). */
+extern bool mtm_commit_give_up(void);
+
+/* ---- the proposal (proposal.c, rejection.c) ---- */
+
+/* Proposes the write set, repeatedly if necessary, until it may commit.  Returns its commit time. */
+extern TimestampTz mtm_propose(void);
+extern bool mtm_proposal_has_id(void);
+/* The ID for messages; unlike mtm_current_id() it assigns none */
+extern char *mtm_proposal_id(void);
+extern void mtm_proposal_forget(bool in_log);
+extern uint8 mtm_strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash);
+extern void mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigned n_keys);
+
+/* ---- waits after the commit (after_commit.c) ---- */
+
+extern void mtm_after_commit_init(void);
+extern bool mtm_commit_waits_for_all(void);
+/* Just before the local commit, while the write set still exists: decides what to wait for */
+extern void mtm_after_commit_plan(void);
+/* The entry is visible.  The waits follow when the transaction's locks are released. */
+extern void mtm_after_commit_begin(uint64 index, XLogRecPtr lsn);
+/* It was a PREPARE TRANSACTION, so they follow later still */
+extern void mtm_after_commit_prepared(void);
 
 /* ---- what an error says once a transaction is on its way to the log (truth.c) ---- */
 
