@@ -212,7 +212,7 @@ sub wait_until_waits
 sub wait_until_in_commit
 {
 	my ($self, $session) = @_;
-	$self->wait_until_waits($session, "wait_event = 'Extension'");
+	$self->wait_until_waits($session, "wait_event_type = 'Extension'");
 	my $worker = $self->worker_pid($session->{node}, 'consensus');
 	poll_until(60, sub {
 		open my $f, '<', "/proc/$worker/stat" or die "consensus worker: $!";
@@ -424,7 +424,7 @@ sub pause_appliers
 		  or die "node $node has no applier";
 		poll_until(60, sub {
 			CORE::kill 'STOP', $pid;
-			$watcher->send("SELECT wait_event = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $pid");
+			$watcher->send("SELECT wait_event_type = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $pid");
 			my $blocked = $watcher->is_busy(2);
 			return 1 if !$blocked && ($watcher->receive)[0] eq 't';
 			CORE::kill 'CONT', $pid;

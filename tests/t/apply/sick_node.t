@@ -148,7 +148,7 @@ sub own_table_lock
 	slow_row();
 	$s->send('COMMIT');
 	local $ENV{PGOPTIONS} = '-c multimaster.read_consistency=local';
-	poll_until(60, sub { $c->query(3, "SELECT wait_event FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'Extension' })
+	poll_until(60, sub { $c->query(3, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'Extension' })
 		or timed_out('COMMIT does not wait');
 	limit_lag(3, '1s');
 	is($admin->query('SELECT count(*) FROM t WHERE id = 0'), 1, 'a commit on the sick node does not keep its table locked');

@@ -92,7 +92,7 @@ for my $case (
 	my ($sql, $table) = @$case;
 	$ddl->query("BEGIN; $sql");
 	$writer{2}->send(insert($table));
-	await(2, "pid = $writer{2}{backend} AND wait_event = 'Extension'");
+	await(2, "pid = $writer{2}{backend} AND wait_event_type = 'Extension'");
 	$ddl->query('ROLLBACK');
 	is($writer{2}->received_state, '', "a writer of $table waits for $sql");
 }
@@ -102,7 +102,7 @@ for my $node ($c->nodes)
 	$ddl->query('BEGIN; ALTER TABLE t ADD w int');
 	$writer{$node}->query('BEGIN; INSERT INTO other VALUES (-1)');
 	$writer{$node}->send('INSERT INTO t VALUES (-1)');
-	await($node, "pid = $writer{$node}{backend} AND wait_event IN ('relation', 'Extension')");
+	await($node, "pid = $writer{$node}{backend} AND (wait_event = 'relation' OR wait_event_type = 'Extension')");
 	is($ddl->state('ALTER TABLE other ADD w int'), '', "a second statement wins a deadlock with a writer on node $node");
 	like($writer{$node}->received_state, qr/^40/, 'which is told to retry');
 	$_->query('ROLLBACK') for $ddl, $writer{$node};
@@ -134,7 +134,7 @@ await($_, "wait_event = 'PgSleep'") for $c->nodes;
 my $closer = $c->session(1);
 $closer->query("SELECT mtm.close_relations(0, 60000, '{}')");
 release_build($_) for $c->nodes;
-await(1, "wait_event = 'Extension' AND query LIKE 'SELECT mtm.close_relations(%'");
+await(1, "wait_event_type = 'Extension' AND query LIKE 'SELECT mtm.close_relations(%'");
 $writer{$_}->query("BEGIN; INSERT INTO t VALUES (-$_, 7)") for $c->nodes;
 $writer{$_}->query('COMMIT') for $c->nodes;
 $rows{t} += 2;

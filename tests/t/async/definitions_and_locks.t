@@ -64,7 +64,7 @@ for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
 # A stream of them would keep the nodes from ever having all of each other
 $here->query($_) for 'BEGIN', 'ALTER SCHEMA first RENAME TO closes_all';
 $there->send('NOTIFY anybody');
-$c->wait_until_waits($there, "wait_event = 'Extension'");
+$c->wait_until_waits($there, "wait_event_type = 'Extension'");
 $here->query('ROLLBACK');
 is($there->received_state, '', 'NOTIFY waits in its COMMIT');
 

@@ -93,7 +93,7 @@ my $storer = $c->session(1);
 $storer->query($_) for 'BEGIN', $put;
 $c->query(1, 'SELECT mtm.refuse_statement(0)');
 poll_until(30, sub { write_on_1() eq '' }) or die 'the table is not read';
-poll_until(30, sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'multimaster applier'") eq 'Extension' });
+poll_until(30, sub { $c->query(1, "SELECT wait_event_type FROM pg_stat_activity WHERE backend_type = 'multimaster applier'") eq 'Extension' });
 kill 'STOP', exchange_processes(1);
 $storer->query('COMMIT');
 like(write_on_1(), qr/^57014/, 'a node that has stored a statement is closed at once');

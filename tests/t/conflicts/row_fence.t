@@ -60,7 +60,7 @@ sub waits
 {
 	my ($s, $sql) = @_;
 	$s->send($sql);
-	$c->wait_until_waits($s, "wait_event = 'Extension'");
+	$c->wait_until_waits($s, "wait_event_type = 'Extension'");
 	return $s->is_busy(0.2);
 }
 

@@ -46,7 +46,7 @@ sub start_slow_scan
 	$s->send(verdicts('rate => 8'));
 	for my $node ($c->nodes)
 	{
-		poll_until(60, sub { $c->query($node, "SELECT count(*) $SCANS AND wait_event = 'Extension'") == 1 })
+		poll_until(60, sub { $c->query($node, "SELECT count(*) $SCANS AND wait_event_type = 'Extension'") == 1 })
 			or die "no scan on node $node";
 	}
 	return;

@@ -106,7 +106,7 @@ read_output(FILE *pipe, StringInfo output)
 		char		buf[1024];
 		ssize_t		n;
 		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_EXIT_ON_PM_DEATH,
-											   fd, -1L, PG_WAIT_EXTENSION);
+											   fd, -1L, mtm_wait_event(MTM_WAIT_ADMIN));
 
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
@@ -168,7 +168,7 @@ read_file(File file)
 	do
 	{
 		enlargeStringInfo(&text, BLCKSZ);
-		n = FileRead(file, text.data + text.len, BLCKSZ, text.len, PG_WAIT_EXTENSION);
+		n = FileRead(file, text.data + text.len, BLCKSZ, text.len, mtm_wait_event(MTM_WAIT_ADMIN));
 		if (n < 0)
 			ereport(ERROR,
 					(errcode_for_file_access(),
@@ -205,7 +205,7 @@ mtm_dump_definitions(MtmRemote *source, const char *snapshot, char **error)
 
 	initStringInfo(&text);
 	add_service(&text, source);
-	if (FileWrite(services, text.data, text.len, 0, PG_WAIT_EXTENSION) != text.len)
+	if (FileWrite(services, text.data, text.len, 0, mtm_wait_event(MTM_WAIT_ADMIN)) != text.len)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not write to file \"%s\": %m", FilePathName(services))));

@@ -94,7 +94,7 @@ wait_for_startup(void)
 {
 	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled && is_about_to_open(); ms += POLL_MS)
 	{
-		mtm_nap(POLL_MS);
+		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
 		CHECK_FOR_INTERRUPTS();
 	}
 }
@@ -116,7 +116,7 @@ place_is_elsewhere(void)
 		return false;
 	while (mtm_place_unknown() && is_opening())
 	{
-		mtm_nap(POLL_MS);
+		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
 		CHECK_FOR_INTERRUPTS();
 	}
 	return !mtm_session_is_closed();
@@ -210,7 +210,7 @@ mtm_gate_authentication(const Port *port)
 		return;
 	while (is_opening() && is_closed_to(port->database_name))
 	{
-		mtm_nap(POLL_MS);
+		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
 		CHECK_FOR_INTERRUPTS();
 	}
 	if (is_closed_to(port->database_name))

@@ -82,7 +82,7 @@ wait_and_run(WaitEventSet *set, uint64 until_ms)
 
 	if (library >= 0 && library < timeout)
 		timeout = library;
-	(void) WaitEventSetWait(set, timeout, events, lengthof(events), PG_WAIT_EXTENSION);
+	(void) WaitEventSetWait(set, timeout, events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
 	ResetLatch(MyLatch);
 	if (!ShutdownRequestPending)
 		mtm_http_listen_run();
@@ -150,7 +150,7 @@ mtm_http_main(Datum arg)
 			continue;
 		}
 		mtm_verifier_launch();
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, MTM_VERIFIER_POLL_MS, PG_WAIT_EXTENSION);
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, MTM_VERIFIER_POLL_MS, mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		if (ConfigReloadPending)
 		{

@@ -230,7 +230,7 @@ run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 		{
 			if (mtm_my_id() == 0)
 				proc_exit(1);
-			(void) mtm_background_sleep(1000);
+			(void) mtm_background_sleep(1000, MTM_WAIT_RETRY);
 		}
 	}
 }

@@ -213,7 +213,7 @@ run_step(Position *position, bool (*step) (Position *position))
 		if (accepted)
 			return;
 		ResetLatch(MyLatch);
-		(void) mtm_background_sleep(RETRY_DELAY_MS);
+		(void) mtm_background_sleep(RETRY_DELAY_MS, MTM_WAIT_RETRY);
 	}
 }
 

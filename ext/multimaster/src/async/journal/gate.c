@@ -152,7 +152,7 @@ enter(Oid relid)
 	mtm_journal_load();
 	while ((admission = try_enter(relid)) == MUST_WAIT)
 	{
-		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, PG_WAIT_EXTENSION))
+		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, mtm_wait_event(MTM_WAIT_DDL)))
 			continue;
 		if (is_deadlock())
 			break;

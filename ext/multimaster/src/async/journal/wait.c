@@ -99,7 +99,7 @@ wait_until(bool there, int node, merge_version position, int64 timeout_ms)
 
 		if (left <= 0)
 			break;
-		(void) ConditionVariableTimedSleep(&mtm_journal->progressed, Min(left, 1000), PG_WAIT_EXTENSION);
+		(void) ConditionVariableTimedSleep(&mtm_journal->progressed, Min(left, 1000), mtm_wait_event(MTM_WAIT_APPLY));
 	}
 	ConditionVariableCancelSleep();
 	return reached;

@@ -82,7 +82,7 @@ mtm_background_start(void)
 
 	while (mtm_shared->my_id == 0 || !mtm_shared->turn_ready)
 	{
-		mtm_nap(mtm_shared->my_id == 0 ? 1000 : 100L);
+		mtm_nap(mtm_shared->my_id == 0 ? 1000 : 100L, MTM_WAIT_IDLE);
 		CHECK_FOR_INTERRUPTS();
 	}
 	BackgroundWorkerInitializeConnection(mtm_shared->database, NULL, 0);
@@ -104,9 +104,9 @@ mtm_background_housekeeping(void)
 }
 
 bool
-mtm_background_sleep(long ms)
+mtm_background_sleep(long ms, MtmWait wait)
 {
-	bool		woken = mtm_nap(ms);
+	bool		woken = mtm_nap(ms, wait);
 
 	CHECK_FOR_INTERRUPTS();
 	mtm_background_housekeeping();

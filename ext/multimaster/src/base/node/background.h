@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "base/util/waits.h"
+
 typedef struct MtmBackgroundSetting
 {
 	const char *name;
@@ -27,6 +29,6 @@ extern void mtm_background_set(const MtmBackgroundSetting *settings, int n);
 /* Between two transactions: a new postgresql.conf, invalidations */
 extern void mtm_background_housekeeping(void);
 /* Sleep until woken, and do that; false: nobody did, for this time */
-extern bool mtm_background_sleep(long ms);
+extern bool mtm_background_sleep(long ms, MtmWait wait);
 
 #endif							/* MTM_BACKGROUND_H */

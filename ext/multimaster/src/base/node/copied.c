@@ -40,6 +40,7 @@
 #include "storage/latch.h"
 #include "utils/timestamp.h"
 
+#include "base/util/util.h"
 #include "identity.h"
 #include "position.h"
 
@@ -212,7 +213,7 @@ mtm_copied_wait(const MtmNodeConfig *config, uint64 index, int64 timeout_ms)
 					 errdetail("%s", mtm_copied_sentence(config))));
 		if (timeout_ms >= 0 && mtm_steady_time() >= deadline)
 			return false;
-		mtm_nap(POLL_MS);
+		mtm_nap(POLL_MS, MTM_WAIT_APPLY);
 		CHECK_FOR_INTERRUPTS();
 	}
 	return true;

@@ -13,6 +13,7 @@
 
 #include "pgstat.h"
 
+#include "base/util/util.h"
 #include "ring.h"
 #include "shared.h"
 
@@ -120,7 +121,7 @@ mtm_ring_put(MtmRing *ring, const void *header, uint32 header_len,
 		{
 			mtm_wake_worker();
 			/* timed: the worker may be away */
-			ConditionVariableTimedSleep(&ring->room, 100, PG_WAIT_EXTENSION);
+			ConditionVariableTimedSleep(&ring->room, 100, mtm_wait_event(MTM_WAIT_SEND));
 		}
 		ConditionVariableCancelSleep();
 	}

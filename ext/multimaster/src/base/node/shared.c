@@ -57,6 +57,7 @@ mtm_shared_startup(void)
 	}
 	LWLockRelease(AddinShmemInitLock);
 	mtm_shared_areas_startup();
+	mtm_waits_startup();
 }
 
 int64
@@ -68,15 +69,6 @@ mtm_timeout_ms(const Interval *timeout)
 	int64		ms = timeout->time / 1000 + (timeout->day + (int64) timeout->month * DAYS_PER_MONTH) * day_ms;
 
 	return Max(Min(ms, century_ms), -century_ms);
-}
-
-bool
-mtm_nap(long ms)
-{
-	int			events = WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_EXTENSION);
-
-	ResetLatch(MyLatch);
-	return (events & WL_LATCH_SET) != 0;
 }
 
 void

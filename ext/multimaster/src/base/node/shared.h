@@ -176,8 +176,6 @@ extern MtmShared *mtm_shared;
 
 extern void mtm_shared_request(void);	/* shmem_request_hook */
 extern void mtm_shared_startup(void);	/* shmem_startup_hook */
-/* Sleep until somebody sets our latch (true), or for ms; the caller checks for interrupts */
-extern bool mtm_nap(long ms);
 /* A user's timeout in ms, cut down so that a deadline can be made of it */
 extern int64 mtm_timeout_ms(const Interval *timeout);
 extern void mtm_wake_worker(void);

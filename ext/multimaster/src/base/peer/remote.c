@@ -183,7 +183,7 @@ static bool
 wait_for_socket(const MtmRemote *remote, const PGconn *conn, int events)
 {
 	int			rc = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | (conn != NULL ? events : 0),
-									   PQsocket(conn), remote->attempting ? CONNECT_POLL_MS : POLL_MS, PG_WAIT_EXTENSION);
+									   PQsocket(conn), remote->attempting ? CONNECT_POLL_MS : POLL_MS, mtm_wait_event(MTM_WAIT_PEER));
 
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
@@ -460,7 +460,7 @@ mtm_remote_ask(MtmRemote *remote, const char *who, const char *query, int n_para
 void
 mtm_remote_pause_ms(long ms)
 {
-	mtm_nap(ms);
+	mtm_nap(ms, MTM_WAIT_PEER);
 	CHECK_FOR_INTERRUPTS();
 }
 

@@ -19,5 +19,6 @@
 #include "row.h"				/* what SQL functions return */
 #include "server_stop.h"		/* is it being shut down? */
 #include "shared_area.h"		/* shared memory of other modules */
+#include "waits.h"				/* wait events */
 
 #endif							/* MTM_UTIL_H */

@@ -113,7 +113,7 @@ wait_for_answer(uint64 *index)
 
 		if (state == MTM_FENCE_GRANTED || state == MTM_FENCE_REFUSED || left <= 0)
 			return state == MTM_FENCE_GRANTED;
-		mtm_fence_nap(left);
+		mtm_fence_nap(left, MTM_WAIT_DDL);
 	}
 }
 
@@ -196,7 +196,7 @@ await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 				return false;
 			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
 		}
-		mtm_fence_nap(RETRY_MS);
+		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
 	}
 	Assert(n_locks < lengthof(locks));
 	locks[n_locks++] = (LOCALLOCKTAG) {tag, mode};
@@ -295,7 +295,7 @@ get_fence(List *wanted, bool may_wait, TimestampTz deadline)
 			n_keys -= added;
 			return false;
 		}
-		mtm_fence_nap(RETRY_MS);
+		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
 	}
 	mtm_fence_wait_applied(index, term, deadline);
 	return true;

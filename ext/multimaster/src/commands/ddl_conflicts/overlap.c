@@ -396,7 +396,7 @@ mtm_overlap_propose(void)
 			mtm_doom_raise();
 		CHECK_FOR_INTERRUPTS();
 		mtm_require_writable();
-		mtm_nap(LOOK_MS);
+		mtm_nap(LOOK_MS, MTM_WAIT_DDL);
 	}
 	mine.has_ring = true;
 	if (is_overtaken())

@@ -67,7 +67,7 @@ nap(long ms)
 {
 	/* We may be waiting for a REINDEX CONCURRENTLY, which waits for all older snapshots */
 	InvalidateCatalogSnapshot();
-	mtm_nap(ms);
+	mtm_nap(ms, MTM_WAIT_MAINTENANCE);
 	CHECK_FOR_INTERRUPTS();
 }
 

@@ -339,7 +339,7 @@ work_off(void)
 		MemoryContextSwitchTo(TopMemoryContext);
 		if (!done)
 		{
-			(void) mtm_background_sleep(Min(RETRY_MIN_MS * build.attempts, RETRY_MAX_MS));
+			(void) mtm_background_sleep(Min(RETRY_MIN_MS * build.attempts, RETRY_MAX_MS), MTM_WAIT_RETRY);
 		}
 		MemoryContextReset(build_context);
 		MemoryContextSwitchTo(build_context);
@@ -407,7 +407,7 @@ mtm_build_main(Datum arg)
 	{
 		if (pg_atomic_exchange_u32(&shared->work, 0) != 0)
 			work_off();
-		if (!mtm_background_sleep(IDLE_MS))
+		if (!mtm_background_sleep(IDLE_MS, MTM_WAIT_IDLE))
 			housekeeping(false);
 	}
 	proc_exit(1);				/* and begins anew, for the next cluster */

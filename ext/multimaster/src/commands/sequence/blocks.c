@@ -357,7 +357,7 @@ fetch(MtmSessionSequence *seq, int64 spent_version, bool abandoned)
 		LWLockRelease(lock_of(seq->relid));
 		if (!wait)
 			break;
-		(void) ConditionVariableTimedSleep(fetched, 1000, PG_WAIT_EXTENSION);
+		(void) ConditionVariableTimedSleep(fetched, 1000, mtm_wait_event(MTM_WAIT_SEQUENCE));
 	}
 	ConditionVariableCancelSleep();
 	if (!mine)

@@ -144,7 +144,7 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 			SpinLockRelease(&request->mutex);
 			if (answer.state == REQUEST_ANSWERED)
 				break;
-			mtm_nap(1000);
+			mtm_nap(1000, MTM_WAIT_SEQUENCE);
 			CHECK_FOR_INTERRUPTS();
 		}
 	}
@@ -405,7 +405,7 @@ serve(void)
 	while (!try_to_grant(tasks, n) && is_wanted(tasks, n))
 	{
 		(void) WaitLatch(MyLatch, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 RETRY_MS + (MyProcPid + random()) % (4 * RETRY_MS), PG_WAIT_EXTENSION);
+						 RETRY_MS + (MyProcPid + random()) % (4 * RETRY_MS), mtm_wait_event(MTM_WAIT_RETRY));
 		CHECK_FOR_INTERRUPTS();
 	}
 	reply(tasks, n);
@@ -451,7 +451,7 @@ mtm_sequence_main(Datum arg)
 	{
 		while (pg_atomic_exchange_u32(&shared->asked, 0) != 0)
 			serve();
-		(void) mtm_background_sleep(10000L);
+		(void) mtm_background_sleep(10000L, MTM_WAIT_IDLE);
 	}
 	proc_exit(1);				/* and begins anew, for the next cluster */
 }

@@ -160,7 +160,7 @@ static void
 nap(long ms)
 {
 	CHECK_FOR_INTERRUPTS();
-	mtm_nap(ms);
+	mtm_nap(ms, MTM_WAIT_LEADER);
 }
 
 /*

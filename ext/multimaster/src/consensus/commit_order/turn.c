@@ -238,7 +238,7 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms, bool (*has_other_work
 		now_ms = mtm_lease_clock_ms();
 		if (waited || now_ms >= until_ms)
 			return false;
-		waited = !mtm_nap((long) (until_ms - now_ms)) || has_other_work();
+		waited = !mtm_nap((long) (until_ms - now_ms), MTM_WAIT_IDLE) || has_other_work();
 	}
 }
 

@@ -198,7 +198,7 @@ watch_connection(void)
 	{
 		WaitEvent	event;
 
-		(void) WaitEventSetWait(set, -1L, &event, 1, PG_WAIT_EXTENSION);
+		(void) WaitEventSetWait(set, -1L, &event, 1, mtm_wait_event(MTM_WAIT_IDLE));
 		if (event.events & WL_SOCKET_CLOSED)
 			proc_exit(0);		/* the peer went away: it will be back */
 		serve_server();

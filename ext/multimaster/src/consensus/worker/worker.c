@@ -663,7 +663,7 @@ wait_for_node(void)
 	while (!mtm_node_file_load(&node))
 	{
 		mtm_start_error_set(NULL);
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH, -1L, PG_WAIT_EXTENSION);
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH, -1L, mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 	}
@@ -799,7 +799,7 @@ idle_until_shutdown(void)
 		drain_inbox(mtm_clock_ms());
 		mtm_database_lock(NULL, mtm_clock_ms(), true);
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
-		mtm_nap(1000);
+		mtm_nap(1000, MTM_WAIT_IDLE);
 		serve_server();
 	}
 }
@@ -819,7 +819,7 @@ serve_alone(void)
 			mtm_shared->collation_check != MTM_COLLATIONS_CHECKED ? ORDER_NODE_RECOVERY :
 			me->id != 0 && me->kind == RAFT_LEARNER ? ORDER_NODE_CATCHUP : ORDER_NODE_ONLINE;
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
-		mtm_nap(STATUS_PERIOD_MS * 10);
+		mtm_nap(STATUS_PERIOD_MS * 10, MTM_WAIT_IDLE);
 		serve_server();
 		if (ConfigReloadPending)
 		{
@@ -849,7 +849,7 @@ take_turn(void)
 	now_ms = mtm_clock_ms();
 	/* then no socket is looked at: received.c, R5 */
 	blind = MyLatch->is_set;
-	n = WaitEventSetWait(set, time_to_wait(now_ms), events, lengthof(events), PG_WAIT_EXTENSION);
+	n = WaitEventSetWait(set, time_to_wait(now_ms), events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
 	ResetLatch(MyLatch);
 	serve_server();
 	if (ConfigReloadPending)

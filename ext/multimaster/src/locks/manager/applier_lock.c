@@ -120,7 +120,7 @@ forget_at_exit(int code, Datum arg)
 static void
 nap(void)
 {
-	mtm_nap(LOOK_MS);
+	mtm_nap(LOOK_MS, MTM_WAIT_MAINTENANCE);
 	CHECK_FOR_INTERRUPTS();
 }
 

@@ -208,7 +208,7 @@ wait_for_claim(lock_handle handle, struct lock_claim claim, int patience_ms)
 		else if (claim.state == LOCK_WAITING && !(claim.flags & LOCK_TRY) && now >= show_at)
 			sleep_as_blocked(&claim, ms);
 		else
-			(void) mtm_nap(ms);
+			(void) mtm_nap(ms, MTM_WAIT_LOCK);
 
 		now = mtm_steady_time();
 		enter();

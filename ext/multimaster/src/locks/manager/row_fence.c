@@ -241,7 +241,7 @@ wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uin
 			look_ms = Min(look_ms + look_ms / 2, MAX_LOOK_MS);
 			look_at = TimestampTzPlusMilliseconds(now, look_ms);
 		}
-		mtm_fence_nap(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)));
+		mtm_fence_nap(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)), MTM_WAIT_HOT_ROW);
 	}
 }
 

@@ -132,7 +132,7 @@ acquire(const ProxyLock *wanted, const char *schema, uint64 index)
 	if (!is_held(lock) && !mtm_table_lock_here(&lock->request, true))
 		return MTM_PROXY_BUSY;
 	while (mtm_locker_is_overtaken())
-		mtm_fence_nap(MTM_PROXY_POLL_MS);
+		mtm_fence_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
 	return (int64) mtm_turn_applied();
 }
 

@@ -96,7 +96,7 @@ connect_all(const MtmTableRequest *request)
 			p->session = mtm_remote_open((MtmRemoteOptions) {.member = node_of(p),.context = TopMemoryContext}, &error);
 			p->conn = mtm_remote_conn(p->session);
 			if (p->conn == NULL)
-				(void) mtm_nap(RECONNECT_MS);
+				(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);
 		}
 	}
 }
@@ -271,7 +271,7 @@ finish_queries(bool interrupt)
 			if (p->busy && (gives_up || (interrupt && (!PQsendFlushRequest(p->conn) || PQflush(p->conn) != 0))))
 				disconnect(p);
 		}
-	} while (await_answers(PG_WAIT_EXTENSION));
+	} while (await_answers(mtm_wait_event(MTM_WAIT_LOCK)));
 }
 
 /* Waits for the answers, because the client's next statement may be a NOWAIT on another node */

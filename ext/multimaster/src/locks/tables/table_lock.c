@@ -46,7 +46,7 @@ mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode)
 	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), APPLIER_MS);
 
 	while (mtm_locker_only_appliers_hold(relid, mode) && mtm_steady_time() < deadline)
-		mtm_fence_nap(1);
+		mtm_fence_nap(1, MTM_WAIT_LOCK);
 }
 
 bool
@@ -203,7 +203,7 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 	while (mtm_locker_is_overtaken())
 	{
 		mtm_table_request_check(request);
-		(void) mtm_nap(MTM_PROXY_POLL_MS);
+		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
 	}
 
 	answer = mtm_proxies_ask(request, "SELECT mtm.proxy_confirm()", 0, NULL);
@@ -250,7 +250,7 @@ lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 		if (answer == MTM_PROXY_BUSY)
 			return refuse_busy(&request);
 		mtm_table_request_check(&request);
-		(void) mtm_nap(MTM_PROXY_POLL_MS);
+		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
 		mtm_proxies_connect(&request);
 	}
 	lock->confirmed = true;

@@ -250,7 +250,7 @@ supervise_runs(void)
 	mtm_throttle_apply_begins();
 	while (n_assigned > 0)
 	{
-		mtm_nap(SLEEP_MS);
+		mtm_nap(SLEEP_MS, MTM_WAIT_APPLY);
 		/* pg_cancel_backend() has no statement to cancel here */
 		QueryCancelPending = false;
 		CHECK_FOR_INTERRUPTS();
@@ -306,6 +306,6 @@ mtm_dispatch_applier_starts(void)
 
 		mtm_pool_release(worker, false);
 		while (mtm_pool_status(worker).task == MTM_TASK_RUN)
-			(void) mtm_background_sleep(SLEEP_MS);
+			(void) mtm_background_sleep(SLEEP_MS, MTM_WAIT_APPLY);
 	}
 }

@@ -434,7 +434,7 @@ mtm_early_finish(uint64 index, const struct wire_entry *entry)
 			return state == MTM_EARLY_DONE || mtm_turn_applied() >= index;
 		}
 		mtm_wake_procno(procno);
-		mtm_nap(FINISH_WAIT_MS);
+		mtm_nap(FINISH_WAIT_MS, MTM_WAIT_APPLY);
 		CHECK_FOR_INTERRUPTS();
 	}
 }

@@ -291,7 +291,7 @@ mtm_trial_next(void)
 			 TimestampDifferenceExceeds(since, mtm_steady_time(), NOT_NEEDED_MS)))
 			break;
 		/* the log is open until then: to find one's place in it anew takes its time */
-		if (!mtm_background_sleep(IDLE_MS))
+		if (!mtm_background_sleep(IDLE_MS, MTM_WAIT_IDLE))
 			mtm_entries_close();
 	}
 	set_idle(false);

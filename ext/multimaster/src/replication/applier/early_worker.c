@@ -166,7 +166,7 @@ wait_for_news(void)
 	const char *reason;
 
 	mtm_worker_note_wait(MTM_WAIT_ORIGIN, 0);
-	mtm_nap(LOOK_MS);
+	mtm_nap(LOOK_MS, MTM_WAIT_IDLE);
 	mtm_worker_note_wait(MTM_WAIT_NOTHING, 0);
 	CHECK_FOR_INTERRUPTS();
 	if (catchupInterruptPending)
@@ -316,7 +316,7 @@ wait_before_next(long ms)
 {
 	HOLD_CANCEL_INTERRUPTS();
 	if (!my_slot->ended)
-		(void) mtm_background_sleep(ms);
+		(void) mtm_background_sleep(ms, MTM_WAIT_RETRY);
 	QueryCancelPending = false;
 	RESUME_CANCEL_INTERRUPTS();
 }

@@ -107,7 +107,7 @@ await_task(void)
 			mtm_entries_close();
 		}
 		pgstat_report_activity(STATE_IDLE, NULL);
-		mtm_nap(HOUSEKEEPING_MS);
+		mtm_nap(HOUSEKEEPING_MS, MTM_WAIT_IDLE);
 	}
 }
 

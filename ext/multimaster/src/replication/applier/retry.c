@@ -139,7 +139,7 @@ sleep_ms(long ms)
 		CHECK_FOR_INTERRUPTS();
 		if (left <= 0)
 			break;
-		mtm_nap(left);
+		mtm_nap(left, MTM_WAIT_RETRY);
 	}
 }
 

@@ -332,7 +332,7 @@ mtm_stop_at(const MtmFailedEntry *failed)
 			ereport(LOG, (errmsg("retrying log entry %llu on request", (unsigned long long) failed->index)));
 			return;
 		}
-		(void) mtm_background_sleep(LOOK_MS);
+		(void) mtm_background_sleep(LOOK_MS, MTM_WAIT_RETRY);
 		mtm_stop_housekeeping();
 	}
 }

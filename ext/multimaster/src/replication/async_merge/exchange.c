@@ -256,7 +256,7 @@ mtm_peer_next_parts(MtmPeer *peer, merge_version place, int part)
 		const uint64 silent_ms = now_ms() - heard_ms;
 		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
 											   PQsocket(peer->conn), (long) (SILENCE_MS - Min(silent_ms, SILENCE_MS)),
-											   PG_WAIT_EXTENSION);
+											   mtm_wait_event(MTM_WAIT_PEER));
 
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
@@ -913,7 +913,7 @@ mtm_exchange(void)
 		if (sockets_changed)
 			set = make_wait_set(set);
 		pgstat_report_activity(STATE_IDLE, NULL);
-		n = WaitEventSetWait(set, time_to_wait(), events, lengthof(events), PG_WAIT_EXTENSION);
+		n = WaitEventSetWait(set, time_to_wait(), events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
 		for (int i = 0; i < n; i++)

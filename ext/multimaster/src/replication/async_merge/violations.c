@@ -548,5 +548,5 @@ mtm_violations_back_off(void)
 	backoff_due = false;
 	if (window > 0)
 		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 (long) pg_prng_uint64_range(&pg_global_prng_state, 1, window * BACKOFF_UNIT_MS), PG_WAIT_EXTENSION);
+						 (long) pg_prng_uint64_range(&pg_global_prng_state, 1, window * BACKOFF_UNIT_MS), mtm_wait_event(MTM_WAIT_RETRY));
 }

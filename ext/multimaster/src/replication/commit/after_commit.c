@@ -91,7 +91,7 @@ sleep_until_applied(uint64 index)
 					 errdetail("The transaction has already committed in the cluster, but might not be visible on every node.")));
 			break;
 		}
-		(void) ConditionVariableTimedSleep(&mtm_turn->applied_all_cv, 100, PG_WAIT_EXTENSION);
+		(void) ConditionVariableTimedSleep(&mtm_turn->applied_all_cv, 100, mtm_wait_event(MTM_WAIT_ALL_NODES));
 	}
 	ConditionVariableCancelSleep();
 }

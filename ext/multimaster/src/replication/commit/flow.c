@@ -57,7 +57,7 @@ mtm_flow_wait(void)
 				mtm_doom_raise();
 			CHECK_FOR_INTERRUPTS();
 			/* not the condition variable's own sleep: a doom sets the latch */
-			mtm_nap(WAIT_MS);
+			mtm_nap(WAIT_MS, MTM_WAIT_THROTTLE);
 		}
 		ConditionVariableCancelSleep();
 	}

@@ -82,7 +82,7 @@ mtm_make_way_wait(void)
 		if (mtm_txn_doomed())
 			mtm_doom_raise();
 		CHECK_FOR_INTERRUPTS();
-		mtm_nap(TimestampDifferenceMilliseconds(now, end));
+		mtm_nap(TimestampDifferenceMilliseconds(now, end), MTM_WAIT_THROTTLE);
 	}
 }
 

@@ -198,7 +198,7 @@ wait_for_verdict(void)
 				elog(ERROR, "transaction slot is in unexpected state %d", (int) state);
 		}
 
-		mtm_nap(1000);
+		mtm_nap(1000, MTM_WAIT_COMMIT);
 		/* a schema change ahead in the log may need a table that was only read */
 		mtm_doom_in_commit(mtm_writeset_touches);
 	}
@@ -384,7 +384,7 @@ mtm_propose(void)
 		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_RESERVED)
 		{
 			mtm_txn_open(current.number, attempt);
-			mtm_fence_nap(Min(2 * attempt, MAX_RESERVED_NAP_MS));
+			mtm_fence_nap(Min(2 * attempt, MAX_RESERVED_NAP_MS), MTM_WAIT_COMMIT);
 		}
 		else
 			continue;

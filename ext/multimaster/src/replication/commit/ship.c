@@ -81,7 +81,7 @@ sleep_for_progress(Shipping *shipping, uint64 progress, int patience_ms)
 	}
 	else if (TimestampDifferenceExceeds(shipping->progress_at, now, patience_ms))
 		return false;
-	mtm_nap(SHIPPING_LOOK_MS);
+	mtm_nap(SHIPPING_LOOK_MS, MTM_WAIT_SEND);
 	return true;
 }
 

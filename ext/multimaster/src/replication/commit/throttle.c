@@ -192,7 +192,7 @@ wait_in_queue(uint32 weight)
 			sleep_ms = Min(sleep_ms, 1 + Max(-throttle->credit, 0) / throttle->rate);
 		SpinLockRelease(&throttle->mutex);
 		if (queued)
-			mtm_nap((long) sleep_ms);
+			mtm_nap((long) sleep_ms, MTM_WAIT_THROTTLE);
 	}
 	if (timed)
 		disable_timeout(STATEMENT_TIMEOUT, true);

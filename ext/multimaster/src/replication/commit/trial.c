@@ -299,7 +299,7 @@ nap(long ms)
 	CHECK_FOR_INTERRUPTS();
 	/* as for any write: it says why not */
 	mtm_require_writable();
-	mtm_nap(ms);
+	mtm_nap(ms, MTM_WAIT_DDL);
 }
 
 static int
