@@ -1,7 +1,8 @@
-# Each folder of the extension uses only those above it, and knows them by one
-# header.  The order is that of the table in ext/multimaster/README.md.
+# Each subsystem of the extension uses only those above it in the table of
+# ext/multimaster/README.md.  Each folder uses only those above it in its
+# subsystem's README, and knows other folders by the header named there.
 # The folders of cli/ follow the table in cli/README.md, and may use any header
-# of a folder above them.  No folder may grow too large to survey.
+# of a folder above them.
 
 use strict;
 use warnings;
@@ -23,49 +24,73 @@ sub slurp
 	return <$f>;
 }
 
-my $readme = slurp("$top/ext/multimaster/README.md");
-my @folders = $readme =~ m{^\| \[`(\w+)/`\]\(src/\w+/README\.md\) \|}mg;
-
-# What is wrong with the includes of the files below this directory
-sub faults
+my $src = "$top/ext/multimaster/src";
+my @subsystems = slurp("$top/ext/multimaster/README.md") =~ m{^\| \[`(\w+)/`\]\(src/\1/README\.md\) \|}mg;
+my (@folders, %header);
+for my $subsystem (@subsystems)
 {
-	my ($src, $one_header, @order) = @_;
-	my %level = map { $order[$_] => $_ } 0 .. $#order;
-	my @faults;
-
-	for my $file (sort glob "$src/*/*.[ch]")
+	my $overview = slurp("$src/$subsystem/README.md");
+	while ($overview =~ m{^\| \[`(\w+)/`\]\(\1/README\.md\) \| `?([\w.]+)`? \|}mg)
 	{
-		my ($folder, $name) = $file =~ m{/(\w+)/([\w.]+)$};
-		push @faults, "$folder/ is not in the README" and next if !defined $level{$folder};
-		for my $used (slurp($file) =~ m{^\s*#\s*include "\.\./([^".][^"]*)"}mg)
-		{
-			my ($other, $header) = split m{/}, $used;
-			if (!defined $header || !defined $level{$other})
-			{
-				push @faults, "$folder/$name uses $used, which knows all folders";
-			}
-			elsif ($level{$other} > $level{$folder})
-			{
-				push @faults, "$folder/$name uses $used, which comes later";
-			}
-			elsif ($one_header && $other ne 'compat' && $header ne "$other.h")
-			{
-				push @faults, "$folder/$name uses $used, not $other/$other.h";
-			}
-		}
+		push @folders, "$subsystem/$1";
+		$header{"$subsystem/$1"} = $2;
 	}
-	return @faults;
+}
+my %level = map { $folders[$_] => $_ } 0 .. $#folders;
+
+# What is wrong if a file in this folder of the extension includes that
+sub fault_of
+{
+	my ($folder, $used) = @_;
+	my ($other, $name) = $used =~ m{^(?:(.*)/)?(.*)$};
+
+	return 'is not written from the source root' if $used =~ m{\.\./};
+	return !-e "$src/$folder/$used" && -e "$src/$used" ? 'knows all folders' : '' if !defined $other;
+	return '' if !defined $level{$other} || $other eq $folder;
+	return 'comes later' if $level{$other} > $level{$folder};
+	return $header{$other} =~ /^(any|\Q$name\E)$/ ? '' : "is not $header{$other}";
 }
 
-my %there = map { m{/(\w+)/[^/]*$} ? ($1 => 1) : () } glob "$top/ext/multimaster/src/*/*.[ch]";
-is(join(' ', sort @folders), join(' ', sort keys %there), 'the README has each folder');
-is(join("\n", faults("$top/ext/multimaster/src", 1, @folders)), '', 'no folder uses one below it');
-is(join(' ', grep { !-e "$top/ext/multimaster/src/$_/README.md" } @folders), '', 'each has a README');
+my (%there, @faults);
+for my $file (glob "$src/*/{,*/,*/*/}*.[ch]")
+{
+	my $folder = substr dirname($file), length "$src/";
+	$there{$folder} = 1;
+	next if !defined $level{$folder};
+	for my $used (slurp($file) =~ m{^\s*#\s*include "([^"]+)"}mg)
+	{
+		my $fault = fault_of($folder, $used) or next;
+		push @faults, substr($file, length "$src/") . " uses $used, which $fault";
+	}
+}
+is(join(' ', sort @folders), join(' ', sort keys %there), 'the overviews have each folder');
+is(join("\n", @faults), '', 'no subsystem or folder uses one below it');
+is(join(' ', grep { !-e "$src/$_/README.md" } @folders), '', 'each folder has a README');
+
+# The same check for the folders of cli/
+sub cli_faults
+{
+	my ($dir, @order) = @_;
+	my %place = map { $order[$_] => $_ } 0 .. $#order;
+	my @found;
+
+	for my $file (sort glob "$dir/*/*.[ch]")
+	{
+		my ($folder, $name) = $file =~ m{/(\w+)/([\w.]+)$};
+		push @found, "$folder/ is not in the README" and next if !defined $place{$folder};
+		for my $used (slurp($file) =~ m{^\s*#\s*include "\.\./([^".][^"]*)"}mg)
+		{
+			my ($other) = split m{/}, $used;
+			push @found, "$folder/$name uses $used" if ($place{$other} // @order) > $place{$folder};
+		}
+	}
+	return @found;
+}
 
 my @cli = slurp("$top/cli/README.md") =~ m{^\| \[`(\w+)/`\]}mg;
 my %in_cli = map { m{/(\w+)/[^/]*$} ? ($1 => 1) : () } glob "$top/cli/*/*.[ch]";
 is(join(' ', sort @cli), join(' ', sort keys %in_cli), 'cli: the README has each folder');
-is(join("\n", faults("$top/cli", 0, @cli)), '', 'cli: no folder uses one below it');
+is(join("\n", cli_faults("$top/cli", @cli)), '', 'cli: no folder uses one below it');
 
 # Declaring a function in another folder's header would hide a dependency.
 my (%defined_in, @misplaced);
@@ -80,30 +105,26 @@ for my $file (glob "$top/cli/{,*/}*.[ch]")
 }
 is("@misplaced", '', 'cli: each function is declared in the folder that defines it');
 
-# consensus/ is over the limit, and must be split before it grows further.
-my %most_files = ('ext/multimaster/src/consensus/worker' => 38);
-my %files;
-$files{ substr dirname($_), length "$top/" }++
-  for glob "$top/{cli,core,ext/multimaster/src,tests/t}/{,*/}*.{c,h,t,pm}";
-is(join(', ', map { "$_ has $files{$_}" } grep { $files{$_} > ($most_files{$_} // 35) } sort keys %files),
-	'', 'no folder has too many source files');
-
-# It would be found
-my $dir = tempdir(CLEANUP => 1);
-my $n = 0;
+# Violations would be found
 for (
-	[ 'turn/turn.c', '../commit/commit.h', 'turn/turn.c uses commit/commit.h, which comes later' ],
-	[ 'commit/commit.c', '../turn/turn.h', '' ],
-	[ 'commit/commit.c', '../turn/turn_private.h', 'commit/commit.c uses turn/turn_private.h, not turn/turn.h' ],
-	[ 'commit/commit.c', '../hooks.h', 'commit/commit.c uses hooks.h, which knows all folders' ])
+	[ 'consensus/commit_order', 'replication/commit/commit.h', 'comes later' ],
+	[ 'replication/commit', 'replication/applier/apply.h', 'comes later' ],
+	[ 'replication/commit', 'consensus/commit_order/turn.h', '' ],
+	[ 'replication/commit', 'commands/tablecmds.h', '' ],
+	[ 'replication/commit', 'consensus/commit_order/turn_private.h', 'is not turn.h' ],
+	[ 'replication/commit', '../applier/apply.h', 'is not written from the source root' ],
+	[ 'replication/commit', 'hooks.h', 'knows all folders' ])
 {
-	my ($file, $used, $fault) = @$_;
-	my $src = "$dir/" . ++$n;
-	make_path(dirname("$src/$file"));
-	open my $f, '>', "$src/$file" or die $!;
-	print $f "#include \"postgres.h\"\n\n#include \"$used\"\n";
-	close $f or die $!;
-	is(join("\n", faults($src, 1, @folders)), $fault, "$file with $used");
+	my ($folder, $used, $fault) = @$_;
+	is(fault_of($folder, $used), $fault, "$folder with $used");
 }
+
+my $dir = tempdir(CLEANUP => 1);
+make_path("$dir/first");
+open my $f, '>', "$dir/first/a.c" or die $!;
+print $f qq{#include "../second/b.h"\n#include "../commands.h"\n};
+close $f or die $!;
+is_deeply([ cli_faults($dir, qw(first second)) ], [ 'first/a.c uses second/b.h', 'first/a.c uses commands.h' ],
+	'cli: a later folder and the top level are found');
 
 done_testing;

@@ -10,7 +10,7 @@
 
 #include "postgres.h"
 
-#include "base/util/waits.h"
+#include "base/util/util.h"
 
 typedef struct MtmBackgroundSetting
 {
