@@ -37,8 +37,14 @@ is($c->query(1, $pids), $links, 'which is nothing to them');
 $c->query(1, 'CREATE ROLE clerk LOGIN; ALTER DATABASE mydb CONNECTION LIMIT 1; GRANT SELECT ON t TO clerk');
 $c->sync;
 (my $clerk = $c->uri(1)) =~ s/user=\S+/user=clerk/;
-my ($code, $text) = MtmCluster::run_program(MtmServer::pg_program('psql'), '-XAtc', 'SELECT count(*) FROM t', $clerk);
+my ($code, $text);
+# As on a stock server, the backend of the previous client counts until it has exited.  The links never go away.
+poll_until(30, sub {
+	($code, $text) = MtmCluster::run_program(MtmServer::pg_program('psql'), '-XAtc', 'SELECT count(*) FROM t', $clerk);
+	return $text !~ /too many connections/;
+});
 is($text, "0\n", 'a database that takes one client takes one');
+is($c->query(1, $pids), $links, 'while the links stay connected');
 $c->query(1, 'ALTER DATABASE mydb CONNECTION LIMIT -1');
 
 # --- the first of two addresses does not answer ---
