@@ -70,7 +70,8 @@ build()
 	built_for="$bin $(pg_config --version) $COPT"
 	[ "$(cat "$tree.server" 2>/dev/null)" = "$built_for" ] || rm -rf "$tree"
 	echo "$built_for" >"$tree.server"
-	rsync -rlpc --delete --exclude=/.git --filter=':- .gitignore' "$top/" "$tree"
+	# rsync does not understand the "!" patterns of .gitignore
+	rsync -rlpc --delete --exclude=/.git --include='/tests/*/*.[ch]' --filter=':- .gitignore' "$top/" "$tree"
 
 	echo "building multimaster for $(pg_config --version) in $tree"
 	make -s -k -j"$(nproc)" -C "$tree" all
