@@ -57,4 +57,17 @@ is(page('exit-codes.md'), mtm_ok('exit codes as Markdown', 'help', 'exit-codes',
 is(page('mtm.md'), mtm_ok('all commands as Markdown', 'help', '--markdown'),
 	'docs/reference/mtm.md is what the command prints');
 
+# Common options are described once, and every other one with its command
+my ($common, @sections) = grep { /\A## / } split /^(?=## )/m, page('mtm.md');
+like($common, qr/\A## Common options\n.*^\| `-d, --dbname /ms, 'the reference begins with the common options');
+foreach my $section (@sections)
+{
+	my ($command, $synopsis) = $section =~ /\A## (.*?)\n.*?^```\n(.*?)\n/ms;
+	my @rows = $section =~ /^\| `-.*/mg;
+
+	is_deeply([ grep { "$section$common" !~ /^\| `(?:-\w, )?\Q$_\E[ `]/m } $synopsis =~ /\[(--[\w-]+)/g ], [],
+		"$command: all options are described");
+	is_deeply([ grep { index($common, $_) >= 0 } @rows ], [], "$command: no common option is repeated");
+}
+
 done_testing();
