@@ -11,7 +11,7 @@
 #	backlog		The clients write for --seconds while the appliers of both followers are stopped.  The followers
 #				then apply the same transactions one after the other, one with the applier alone and one with
 #				up to --workers workers.  "Cores" is the CPU time of the clients' backends divided by that of a
-#				process: the number of busy cores that would saturate it.  See docs/sizing.md.
+#				process: the number of busy cores that would saturate it.  See docs/reference/performance.md.
 #
 # No further round begins if it would end after --budget seconds.  Prints tables in Markdown, with the median of the
 # rounds and their range.  A missed aim does not change the exit code, because the figures depend on the machine.

@@ -102,8 +102,8 @@ refused(0, "SELECT bdr.part_node('nobody')", qr/42704/, 'an unknown node');
 # --- parts 4 and 5: HAProxy and PgBouncer ---------------------------------------------
 
 my ($front, $pool) = (free_ports(1), free_ports(1));
-my $page = do { local (@ARGV, $/) = "$FindBin::Bin/../../docs/asynchronous.md"; <> };
-my ($backend) = $page =~ /^```\n(backend bk_db\n.*?)\n```$/ms or die 'docs/asynchronous.md has no such configuration';
+my $page = do { local (@ARGV, $/) = "$FindBin::Bin/../../docs/reference/asynchronous.md"; <> };
+my ($backend) = $page =~ /^```\n(backend bk_db\n.*?)\n```$/ms or die 'docs/reference/asynchronous.md has no such configuration';
 is(($backend =~ s/my_host1:5432/127.0.0.1:$server[0]{port}/) + ($backend =~ s/my_host2:5432/127.0.0.1:$server[1]{port}/), 2,
 	'its two servers are these');
 write_file("$dir/haproxy.cfg", 'global', "    stats socket $dir/sock level admin", 'defaults', '    mode tcp', '    timeout connect 3s',

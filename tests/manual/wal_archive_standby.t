@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# A hot standby with a WAL archive: docs/standby.md, "With a WAL archive".
+# A hot standby with a WAL archive: docs/reference/standby.md, "With a WAL archive".
 #
 # What its reader wants: a second server that can take over, fed by streaming,
 # with an archive for what streaming misses; checked by changing a row.

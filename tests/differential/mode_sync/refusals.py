@@ -31,22 +31,22 @@ def partitioned(method, key_type):
 
 REFUSALS = [
     Refusal("direct change of a catalog", r"pg_import_system_collations|UPDATE pg_", "0A000", r"system catalog",
-            "differences.md", "on system catalogs are refused"),
+            "reference/differences.md", "on system catalogs are refused"),
     Refusal("PREPARE after locking rows without a key", r"PREPARE TRANSACTION", "0A000", r"has locked rows of table",
-            "differences.md", "rows of a table that has neither a primary key nor a replica identity"),
+            "reference/differences.md", "rows of a table that has neither a primary key nor a replica identity"),
     Refusal("PREPARE when SERIALIZABLE across nodes", r"PREPARE TRANSACTION", "0A000", r"SERIALIZABLE across nodes",
-            "serializable.md", "`PREPARE TRANSACTION` after changing replicated data"),
+            "reference/serializable.md", "`PREPARE TRANSACTION` after changing replicated data"),
     Refusal("write to a table of the extension", r"DELETE FROM mtm\.", "55000", r"cannot change table mtm\.",
             "extensions.md", "Its tables are protected"),
     Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
-            r"the statement has a different result", "differences.md", "If they differ, the transaction fails."),
+            r"the statement has a different result", "reference/ddl.md", "If they differ, the transaction fails."),
     Refusal("hash partitioning on a user-defined type", partitioned("HASH", r"lib\.(mood|temper|pair)"), "0A000",
-            r"might place rows differently", "differences.md", "Hash partitioning on an enum or composite type"),
+            r"might place rows differently", "reference/differences.md", "Hash partitioning on an enum or composite type"),
     Refusal("hash partitioning that is not portable", partitioned("HASH", r"lib\.caseless_text|ext\.ean13"), "0A000",
-            r"might place rows differently", "differences.md",
+            r"might place rows differently", "reference/differences.md",
             "Hash partitioning with a nondeterministic collation, or on an extension's type other than"),
     Refusal("partitioning on an OID", partitioned(r"\w+", "regclass"), "0A000",
-            r"might place rows differently", "differences.md", "Any key of an object identifier type"),
+            r"might place rows differently", "reference/differences.md", "Any key of an object identifier type"),
 ]
 
 
