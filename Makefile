@@ -122,6 +122,11 @@ docs: cli
 	cli/mtm help --markdown > docs/reference/mtm.md
 	cli/mtm help exit-codes --markdown > docs/reference/exit-codes.md
 
+# The manual as HTML, in build/site
+.PHONY: site
+site:
+	PYTHONDONTWRITEBYTECODE=1 mkdocs build --strict
+
 clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
