@@ -177,4 +177,8 @@ my %metrics = map { $_ => 1 } grep { !/_(?:bucket|sum|count)$/ } slurp("$top/ext
 cmp_ok(scalar(keys %metrics), '>', 40, keys(%metrics) . ' metrics');
 complete('http.md has them', grep { $page{http} !~ /`$_[`{]/ } sort keys %metrics);
 
+my @wait_events = slurp("$top/ext/multimaster/src/base/util/waits.c") =~ /"(Multimaster\w+)"/g;
+cmp_ok(scalar(@wait_events), '>', 10, @wait_events . ' wait events');
+is_deeply([ slurp("$top/docs/reference/wait-events.md") =~ /^\| `(\w+)`/mg ], \@wait_events, 'wait-events.md has them');
+
 done_testing();
