@@ -19,6 +19,7 @@
 # 10), MTM_TEST_PORT (first port to try, default 7700), MTM_TEST_LEADER (node
 # that leads when a test begins; who that is is left to chance without it),
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
+# MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm),
 # MTM_TEST_LIMIT (seconds after which a test is given up, default 600; 0: never).
 package MtmCluster;
 
@@ -37,6 +38,7 @@ use Time::HiRes qw(sleep time);
 
 use MtmCompare ();
 use MtmLogs qw(expect_kills log_problems open_logs);
+use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
 use MtmVerdict qw(forbid_retry in_time timed_out);
@@ -223,12 +225,15 @@ sub wait_until_in_commit
 
 # --- statements ----------------------------------------------------------
 
-# All in one simple query, as psql -c does it: an implicit transaction block
+# All in one simple query, as psql -c does it: an implicit transaction block.  Each call has a
+# new session.
 sub try
 {
 	my ($self, $node, $sql) = @_;
-	my ($code, $text) = run_program(pg_program('psql'), '-XAtq', '-v', 'VERBOSITY=verbose', '-v', 'ON_ERROR_STOP=1', '-d',
-		$self->uri($node), '-c', 'SET client_min_messages = error', '-c', $sql);
+	my @statements = ('SET client_min_messages = error', $sql);
+	my ($code, $text) = MtmPsql::run($self->uri($node), 'verbose', @statements);
+	($code, $text) = run_program(pg_program('psql'), '-XAtq', '-v', 'VERBOSITY=verbose', '-v', 'ON_ERROR_STOP=1', '-d',
+		$self->uri($node), map { ('-c', $_) } @statements) if !defined $code;
 	$text =~ s/\n\z//;
 	return ($text, '') if $code == 0;
 	return ('', $text =~ /(?:ERROR|FATAL|PANIC):  (\w{5}: .*)/s ? $1 : "lost: $text");
@@ -265,11 +270,16 @@ sub script
 	return $text;
 }
 
-# For the frequent read-only queries of this module: starting psql costs more than they do.
+# A read-only query of sync(), which keeps one connection to each node until it returns.
+# After any trouble the query is repeated in the ordinary way.
 sub _value
 {
 	my ($self, $node, $sql) = @_;
-	return MtmWire::quick_value($self->uri($node), $sql) // $self->query($node, $sql);
+	my $psql = $self->{syncing}{$node} //= do { local $ENV{PGOPTIONS} = ''; MtmPsql->new($self->uri($node)) };
+	my ($code, $text) = $psql ? $psql->execute('default', $sql) : (1, '');
+	return $1 if $code == 0 && $text =~ /\A(.*)\n\z/;
+	delete $self->{syncing}{$node};
+	return $self->query($node, $sql);
 }
 
 # The same where each node merges what the others wrote.  That may make it write something
@@ -297,7 +307,15 @@ sub sync
 {
 	my ($self, @nodes) = @_;
 	@nodes = $self->nodes unless @nodes;
-	return $self->_sync_eventual(@nodes) if $self->{mode} eq 'eventual';
+	local $self->{syncing} = {};
+	$self->{mode} eq 'eventual' ? $self->_sync_eventual(@nodes) : $self->_sync_ordered(@nodes);
+	$_->finish for values %{ $self->{syncing} };
+	return;
+}
+
+sub _sync_ordered
+{
+	my ($self, @nodes) = @_;
 	my %applied = map { $_ => $self->_value($_, 'SELECT mtm.applied_index()') } @nodes;
 	my $newest = max(values %applied);
 	for my $node (grep { $applied{$_} < $newest } @nodes)
@@ -341,10 +359,7 @@ sub status_of
 {
 	my ($self, $node) = @_;
 	my $schema = $node eq 'referee' ? 'referee' : 'mtm';
-	my $sql = "SELECT status FROM $schema.status()";
-	my $status = MtmWire::quick_value($self->uri($node), $sql, 'multimaster.allow_stale_reads' => 'on');
-	return $status if defined $status;
-	my ($rows, $error) = $self->try_anyway($node, $sql);
+	my ($rows, $error) = $self->try_anyway($node, "SELECT status FROM $schema.status()");
 	return $error eq '' ? $rows : 'unreachable';
 }
 
@@ -526,6 +541,20 @@ sub start_load
 		close $out;
 		return _summary($workload, $? >> 8, $text);
 	};
+}
+
+# Returns when each of these nodes (default: all) has committed $count more transactions of its own
+sub wait_for_commits
+{
+	my ($self, $count, @nodes) = @_;
+	my $commits = sub { ($self->try_anyway($_[0], 'SELECT commits FROM mtm.stat_node'))[0] || 0 };
+	my %goal = map { $_ => $commits->($_) + $count } @nodes ? @nodes : $self->nodes;
+
+	for my $node (sort keys %goal)
+	{
+		poll_until(60, sub { $commits->($node) >= $goal{$node} }) or timed_out("node $node did not commit $count transactions");
+	}
+	return;
 }
 
 sub load_is_fine

@@ -19,6 +19,7 @@ use Time::HiRes qw(sleep time);
 
 use MtmCompare ();
 use MtmLogs qw(open_logs);
+use MtmPsql;
 use MtmServer qw(as_server_user pg_program);
 
 our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok wait_for watch_processes world_readable slurp);
@@ -95,8 +96,10 @@ sub mtm_until_step
 sub psql
 {
 	my ($conninfo, @sql) = @_;
+	my ($code, $text) = MtmPsql::run($conninfo, 'default', @sql);
 	# the program itself: Debian's wrapper has warnings of its own
-	my ($code, $text) = _run(as_server_user(pg_program('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $conninfo, map { ('-c', $_) } @sql));
+	($code, $text) = _run(as_server_user(pg_program('psql'), '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $conninfo, map { ('-c', $_) } @sql))
+		if !defined $code;
 	chomp $text;
 	return ($code, $text);
 }

@@ -29,34 +29,6 @@ sub new
 	return $self;
 }
 
-# The value that a query returns, over a connection of its own.  undef if that takes more
-# than a plain local connection, or on any error: the caller then asks psql.
-sub quick_value
-{
-	my ($uri, $sql, %settings) = @_;
-	my %part = map { /^(\w+)=([\w.]+)$/ or return; ($1, $2) } split ' ', $uri;
-	return if join(' ', sort keys %part) ne 'dbname host port user' || $part{host} ne '127.0.0.1' || $ENV{PGCONNECT_TIMEOUT};
-
-	local ($@, $SIG{PIPE}) = ('', 'IGNORE');
-	my $socket = IO::Socket::INET->new(PeerAddr => $part{host}, PeerPort => $part{port}) // return;
-	my $self = bless { socket => $socket, in => '' };
-	my $startup = pack 'N (Z*)*', 196608, user => $part{user}, database => $part{dbname}, application_name => 'psql', %settings, '';
-	my ($sent, $value);
-
-	$socket->syswrite(pack('N', 4 + length $startup) . $startup);
-	for (;;)
-	{
-		my ($type, $body) = $self->get(600);
-		return if $type eq '' || $type eq 'E' || ($type eq 'R' && unpack 'N', $body);
-		$value = substr $body, 6 if $type eq 'D';
-		next if $type ne 'Z';
-		last if $sent++;
-		$self->put('Q', "$sql\0");
-	}
-	$self->put('X', '');
-	return $value;
-}
-
 sub put
 {
 	my ($self, $type, $body) = @_;
