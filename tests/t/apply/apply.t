@@ -166,20 +166,23 @@ $c->is_identical('large transactions');
 
 # --- the applier dies in the middle ---
 
-$c->query(1, 'CREATE TABLE counter (id int PRIMARY KEY, n int)');
+# An update carries the whole row, so only the rows of a table without a key show a
+# transaction that was skipped or repeated.
+$c->query(1, 'CREATE TABLE counter (id int PRIMARY KEY, n int); CREATE TABLE tally (n int)');
 $c->query(1, 'INSERT INTO counter VALUES (1, 0)');
 $c->sync;
 {
 	my $s = $c->session(1);
-	$s->send('DO $$ BEGIN FOR i IN 1..2000 LOOP UPDATE counter SET n = n + 1; COMMIT; END LOOP; END $$');
-	for (1 .. 4)
+	for my $done (0, 500, 1000, 1500)
 	{
-		sleep 0.3;
-		$c->query(2, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'multimaster applier'");
+		$s->send('DO $$ BEGIN FOR i IN 1..500 LOOP UPDATE counter SET n = n + 1; INSERT INTO tally SELECT n FROM counter; COMMIT; END LOOP; END $$');
+		poll_until(60, sub { ($c->try_anyway(2, "SELECT n > $done FROM counter"))[0] eq 't' }) or die 'node 2 does not apply';
+		is(($c->try_anyway(2, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'multimaster applier'"))[0],
+			't', "the applier is terminated after more than $done commits");
+		is($s->received_state(120), '', 'the writer does not notice');
 	}
-	is($s->received_state(120), '', 'two thousand commits while the applier is terminated');
 }
-$c->everywhere_is('SELECT n FROM counter', '2000', 'each applied once');
+$c->everywhere_is('SELECT (SELECT n FROM counter), count(*), count(DISTINCT n) FROM tally', '2000|2000|2000', 'each applied once');
 
 # --- what passes ---
 

@@ -93,16 +93,26 @@ like(($c->try(1, "CREATE ROLE low; SET ROLE low; SET multimaster.max_transaction
 {
 	$c->query(1, "ALTER TABLE t DISABLE TRIGGER tell; CREATE TABLE small (id serial PRIMARY KEY, node int)");
 	$c->sync;
-	my $s = $c->session(1);
-	$s->send("INSERT INTO t SELECT g, repeat('x', 100) FROM generate_series(1000, 300999) g");
-	my $during = 0;
-	while ($s->is_busy(0.02))
+	my ($s, $gate) = map { $c->session(1) } 1, 2;
+
+	# The statement stops at the gate after two thirds of its rows, so a commit that waits for it cannot end.
+	$gate->query('SELECT pg_advisory_lock(1)');
+	$s->send("INSERT INTO t SELECT g, repeat('x', 100) FROM generate_series(1000, 300999) g"
+			. ' WHERE CASE WHEN g = 201000 THEN pg_advisory_xact_lock(1) IS NOT NULL ELSE true END');
+	$c->wait_until_waits($s, "wait_event = 'advisory'");
+	for my $node ($c->nodes)
 	{
-		$c->query($during % 3 + 1, 'INSERT INTO small (node) VALUES (1)');
-		$during++;
+		my $other = $c->session($node);
+		$other->send("INSERT INTO small (node) VALUES ($node)");
+		ok(!$other->is_busy(30) && $other->received_state eq '', "node $node commits meanwhile");
 	}
+	ok($s->is_busy, 'while the large transaction is still open');
+	$gate->query('SELECT pg_advisory_unlock(1)');
+
+	my $during = 0;
+	$c->query($during++ % 3 + 1, 'INSERT INTO small (node) VALUES (0)') while $s->is_busy(0.02);
 	is($s->received_state, '', 'a large transaction');
-	cmp_ok($during, '>', 0, "$during other commits meanwhile");
+	$c->everywhere_is('SELECT count(*) FROM small WHERE node = 0', $during, 'no commit is lost while it is shipped');
 	$c->everywhere_is('SELECT count(*), min(id), max(id) FROM t WHERE id >= 1000', '300000|1000|300999', 'it is everywhere');
 	$c->is_identical('after a large transaction');
 }

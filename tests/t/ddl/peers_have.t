@@ -8,8 +8,10 @@ use warnings;
 
 use FindBin;
 use lib "$FindBin::Bin/..";
+use File::Basename qw(dirname);
+use File::Path qw(make_path);
 use MtmCluster qw(:DEFAULT run_program);
-use MtmServer qw(run_as_server pg_program);
+use MtmServer qw(run_as_server pg_program short_tempdir);
 use MtmSession;
 use Test::More;
 
@@ -39,8 +41,34 @@ $c->sync;
 $c->query(2, q{INSERT INTO h VALUES (1, 'a=>1')});
 $c->everywhere_is("SELECT v->'a' FROM h", '1', 'an extension that all have');
 $c->sync;
-(undef, $error) = $c->try(1, "CREATE EXTENSION hstore_plperl VERSION '99'");
-isnt($error, '', 'a version that none has');
+
+# Restarts a node from a copy of PostgreSQL that lacks these files of extensions.  A server finds its
+# other directories relative to its program.
+sub restart_without
+{
+	my ($node, @files) = @_;
+	my $root = short_tempdir();
+	my $pg_config = pg_program('pg_config');
+	my ($bin, $lib, $share) = split /\n/, qx('$pg_config' --bindir --pkglibdir --sharedir);
+
+	make_path("$root$bin", "$root$share", dirname("$root$lib"));
+	system('cp', '-a', "$bin/postgres", "$bin/pg_ctl", "$root$bin") == 0 && system('cp', '-a', "$share/.", "$root$share") == 0
+		&& symlink($lib, "$root$lib") && system('chmod', '-R', 'a+rX', $root) == 0 or die 'could not copy PostgreSQL';
+	unlink "$root$share/extension/$_" or die "$_: $!" for @files;
+	$c->stop($node);
+	$c->set_programs("$root$bin");
+	$c->start($node);
+	$c->set_programs($bin);
+	$c->wait_online(120) or timed_out("node $node does not come back");
+	return;
+}
+
+restart_without(2, 'cube.control', 'seg--1.1--1.2.sql');
+like(($c->try(1, 'CREATE EXTENSION cube'))[1], qr/^55000: extension "cube" is not installed on node 2/, 'an extension that node 2 lacks');
+like(($c->try(1, "CREATE EXTENSION seg VERSION '1.2'"))[1], qr/^55000: version "1.2" of extension "seg" is not installed on node 2/,
+	'a version that node 2 lacks');
+like(($c->try(1, "CREATE EXTENSION seg VERSION '99'"))[1], qr/^22023: extension "seg" has no installation script/,
+	'a version that none has is the ordinary error');
 
 # A session of a node in a database that is not the cluster's
 sub elsewhere
@@ -90,8 +118,12 @@ ok(poll_until(60, sub { $c->query(1, q{SELECT string_agg(DISTINCT usename, ',') 
 	'they use it');
 
 $c->stop(3);
-my ($rows) = $c->try(1, 'CREATE EXTENSION citext; SELECT 1');
-is($rows, '1', 'a node that is down cannot be asked, and holds nothing up');
+{
+	my $s = $c->session(1, setup => ['SET client_min_messages = warning']);
+	is($s->state('CREATE EXTENSION citext'), '', 'a node that is down cannot be asked, and holds nothing up');
+	like($s->{answer}, qr/WARNING:  01000: could not ask node 3: .*HINT:  If extension "citext" is not installed there, that node will stop/s,
+		'the user is warned');
+}
 $c->start(3);
 $c->wait_online(120);
 $c->everywhere_is("SELECT count(*) FROM pg_extension WHERE extname IN ('hstore', 'citext')", '2', 'it has it when it is back');
