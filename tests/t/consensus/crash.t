@@ -15,14 +15,17 @@ use Time::HiRes qw(sleep time);
 my $c = MtmCluster->new;
 my $dir = short_tempdir();
 
-# Clients work until all nodes are online again, and a little longer
+# What each node with clients commits before a fault, and again after it
+my $COMMITS = 100;
+
+# Clients work until all nodes are online again, and these nodes have served them for a while
 sub end_load
 {
-	my ($began, @loads) = @_;
-	sleep 1;
+	my ($began, $nodes, @loads) = @_;
 	$c->wait_online(60);
+	$c->wait_for_commits($COMMITS, @$nodes);
 	my $left = $began + (load_seconds() >= 60 ? 42 : 0) - time;
-	sleep($left > 1 ? $left : 1);
+	sleep $left if $left > 0;
 	$_->('end') for @loads;
 	return map { $_->() } @loads;
 }
@@ -37,9 +40,9 @@ sub under_load
 	my $append = $c->start_load('append', history => $file, @options);
 	my $began = time;
 
-	sleep 1;
+	$c->wait_for_commits($COMMITS);
 	$harm->();
-	my ($set_summary, $append_summary) = end_load($began, $set, $append);
+	my ($set_summary, $append_summary) = end_load($began, [ $c->nodes ], $set, $append);
 	MtmCluster::load_is_fine($set_summary, "$name: no insertion is lost");
 	MtmCluster::load_is_fine($append_summary, "$name: append load");
 	MtmCluster::history_is_fine($file, "$name: history", '--level', 'rr');
@@ -99,8 +102,14 @@ sub kill_process
 		$pid = eval { $c->query($node, "SELECT pid FROM pg_stat_activity WHERE $condition LIMIT 1") };
 		return $pid;
 	}) or return fail("no $what found to kill");
+	my $restarts = sub { scalar(() = $c->log($node) =~ /all server processes terminated/g) };
+	my $before = $restarts->();
 	expect_kills();
-	return ok(kill('KILL', $pid), "kill -9 of a $what (process $pid)");
+	ok(kill('KILL', $pid), "kill -9 of a $what (process $pid)");
+
+	# Until the postmaster has noticed, the node still looks online.
+	poll_until(60, sub { $restarts->() > $before }) or timed_out("node $node does not restart");
+	return;
 }
 
 under_load('kill -9 of a backend in COMMIT', sub {
@@ -126,7 +135,7 @@ for my $round (1 .. 4)
 	my $began = time;
 	$c->kill(2);
 	$c->start(2);
-	MtmCluster::load_is_fine(end_load($began, $load), "clients wait at the door of a crashed node, round $round");
+	MtmCluster::load_is_fine(end_load($began, [2], $load), "clients wait at the door of a crashed node, round $round");
 	ok($c->wait_online(60), 'all online by themselves');
 	$c->is_identical("after clients waited at the door, round $round");
 }
@@ -170,7 +179,7 @@ for my $round (1 .. 4)
 # An orderly stop under load, and a restart of all
 under_load('stop and start of node 3', sub {
 	$c->stop(3);
-	sleep 1;
+	$c->wait_for_commits($COMMITS, 1, 2);
 	$c->start(3);
 });
 $c->stop;

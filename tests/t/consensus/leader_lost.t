@@ -35,7 +35,7 @@ for my $case (
 	my @others = grep { $_ != $leader } $c->nodes;
 	my $load = $c->start_load('set', seconds => 60, reconnect => undef, isolation => 'rc', settle => 90);
 
-	sleep 1;
+	$c->wait_for_commits(50);
 	my %logged = map { $_ => length $c->log($_) } @others;
 	$harm->($leader);
 	# more than what was under way

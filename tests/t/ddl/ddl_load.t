@@ -2,8 +2,8 @@
 # repeated for longer than 10 s, no client sees an error but 40001 and 40P01, and
 # the nodes are identical afterwards.
 #
-# MTM_TEST_SEED repeats a run; DDL_STATEMENTS: how many (default 60, 200 with
-# MTM_TEST_SECONDS >= 60).
+# MTM_TEST_SEED chooses the statements, and DDL_STATEMENTS how many.  The default is 60 with a
+# fixed seed, or 200 with a new seed if MTM_TEST_SECONDS is at least 60.
 
 use strict;
 use warnings;
@@ -15,7 +15,7 @@ use MtmServer qw(pg_program);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $seed = $ENV{MTM_TEST_SEED} // time % 1000000;
+my $seed = $ENV{MTM_TEST_SEED} // (load_seconds() >= 60 ? time % 1000000 : 1);
 my $statements = $ENV{DDL_STATEMENTS} // (load_seconds() >= 60 ? 200 : 60);
 my $starving_s = 10;
 note("seed $seed");
@@ -148,8 +148,7 @@ for my $node ($c->nodes)
 	$retries += $again // 0;
 }
 my $allowed = $starving_s * slowness();
-ok($longest <= $allowed, "no statement starved")
-	or diag(sprintf "longest %.1f s, allowed %.1f s", $longest, $allowed);
+in_time($longest, '<=', $allowed, 'no statement starved');
 note(sprintf "%d statements, %d retries, longest %.1f s", 3 * int($statements / 3), $retries, $longest);
 
 for my $node ($c->nodes)

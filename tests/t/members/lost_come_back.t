@@ -17,7 +17,7 @@ sub state_of { my ($node) = @_; return ($c->try_anyway($node, 'SELECT status FRO
 
 $c->query(1, 'CREATE TABLE t (id int)');
 my $load = $c->start_load('set', nodes => [1], seconds => 8, reconnect => undef, isolation => 'rc', settle => 60);
-sleep 1;
+$c->wait_for_commits(50, 1);
 $c->kill($_) for 2, 3;
 ok(poll_until(40, sub { state_of(1) eq 'isolated' }), 'one of three has no majority');
 my ($code, $text) = $c->command('cluster', 'force-quorum', '-d', $c->uri(1), '--yes');
