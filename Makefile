@@ -4,7 +4,9 @@
 #	make deb		Debian packages of them, in build/deb
 #	make install	puts them where PostgreSQL and the shell find them
 #	make demo		a cluster in action; installs what is missing, as root
-#	make check		every test; installs what is missing, as root
+#	make check		some tests of every subsystem, in five minutes; installs what is missing, as root
+#	make check-full	all that continuous integration runs; check-rest is what check leaves out of that
+#	make check-release	every suite at full length, with assertions and on all versions; can be resumed
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
@@ -61,11 +63,24 @@ demo:
 	$(MAKE) --no-print-directory installed
 	scripts/demo.sh $(DEMO_DIR) $(DEMO_PORT)
 
-check:
+ready-to-test:
 	scripts/install-packages.sh test
 	$(MAKE) -j$(JOBS) all
 	$(MAKE) --no-print-directory installed
+
+check: ready-to-test
+	tests/run-all.sh --quick
+
+check-rest: ready-to-test
+	tests/run-all.sh --rest
+
+check-full: ready-to-test
 	tests/run-all.sh
+
+check-release: ready-to-test
+	tests/release.sh
+
+.PHONY: ready-to-test check-rest check-full check-release
 
 # Builds that PostgreSQL once, from its source package.  Takes LAYERS, TESTS and JOBS.
 check-assert:

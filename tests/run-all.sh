@@ -3,10 +3,14 @@
 #
 #	N passed, M failed
 #
-#	run-all.sh [LAYER...]		only these layers
+#	run-all.sh [LAYER...]			only these layers
+#	run-all.sh --quick [LAYER...]	the part that "make check" runs
+#	run-all.sh --rest [LAYER...]	all that --quick leaves out
+#	run-all.sh --list				the names of the layers
 #
 # SEEDS: seeds of the simulators (200).  What a layer says is kept in
-# build/check/LAYER.log.  A layer that is missing, that fails without a failed test, or
+# build/check/LAYER.log, or below build/check/quick or build/check/rest.
+# A layer that is missing, that fails without a failed test, or
 # that runs no test at all counts as a failure.  A test that can't be run here says why
 # ("skipped: ..."); it counts as skipped, not as passed, and the last line then ends with
 # ", K skipped".
@@ -14,6 +18,8 @@
 # Layers run side by side, and so do tests of whole clusters.  One of these that failed only
 # by a timeout (t/MtmVerdict.pm decides) is retried alone at the end.  If it passes then,
 # it is printed as "flaky NAME" and counts as passed.  Any other failure is final.
+#
+# MTM_TEST_SLOTS: how many tests with servers run at a time, at least 2 (3, for two processors).
 #
 # MTM_TEST_DIR: where the servers of the tests keep their data.  Without it that
 # is /dev/shm where there is room, else /tmp: what a test waits for should be the
@@ -24,8 +30,56 @@ set -uo pipefail
 tests=$(cd "$(dirname "$0")" && pwd)
 logs=$tests/../build/check
 seeds=${SEEDS:-200}
+slots=${MTM_TEST_SLOTS:-3}
 limit_s=${LAYER_LIMIT:-3000}
 memory_needed_kb=$((8 * 1024 * 1024))
+
+# Layers of different lanes run side by side, because clusters wait more than they work:
+#
+#	clusters	one test in each slot that "single" does not use (or JOBS at a time)
+#	single		one at a time
+#	processor	no clusters, only work: takes what the others leave
+#	last		after all clusters
+#
+# A layer belongs to the quick part, to the rest, or to both: then its Makefile divides the
+# tests (part.mk).
+#
+# Part, lane, name, target and variables of make in the directory of that name
+all_layers=(
+	"both processor lint check"
+	"both processor unit check"
+	"rest processor fuzz check"
+	"both processor sim sim SEEDS=$seeds"
+	"rest processor sim mutations"
+	"rest single tools check"
+	"both single cli check"
+	"quick single packages check"
+	"quick single regress check"
+	"quick single isolation check"
+	"rest single differential check"
+	"both clusters t check"
+	"rest single manual check"
+	"rest single upgrade check JOBS=1"
+	"rest single faults robust"
+	"rest last faults measured"
+)
+
+part=
+case ${1:-} in
+	--quick | --rest)
+		part=${1#--}
+		logs=$logs/$part
+		shift
+		;;
+	--list)
+		printf '%s\n' "${all_layers[@]}" | awk '!seen[$3]++ { print $3 }'
+		exit 0
+		;;
+esac
+layers=()
+for layer in "${all_layers[@]}"; do
+	[[ -n $part && $layer != both\ * && $layer != $part\ * ]] || layers+=("${layer#* }")
+done
 
 # Is there a file system in memory that the servers of a test fit into?
 memory_has_room()
@@ -52,33 +106,6 @@ MTM_TEST_INITDB=$(mktemp -d "$MTM_TEST_DIR/mtm-initdb.XXXXXX") || exit 1
 export MTM_TEST_INITDB
 trap 'rm -rf "$MTM_TEST_INITDB"' EXIT
 [ "$(id -u)" != 0 ] || chown postgres "$MTM_TEST_INITDB"
-
-# Layers of different lanes run side by side, because clusters wait more than they work:
-#
-#	clusters	two tests of clusters at a time, three once "single" has ended (or JOBS)
-#	single		one at a time
-#	processor	no clusters, only work: takes what the others leave
-#	last		after all clusters
-#
-# Lane, name, target and variables of make in the directory of that name
-layers=(
-	"processor lint check"
-	"processor unit check"
-	"processor fuzz check"
-	"processor sim sim SEEDS=$seeds"
-	"processor sim mutations"
-	"single tools check"
-	"single cli check"
-	"single packages check"
-	"single regress check"
-	"single isolation check"
-	"single differential check"
-	"clusters t check"
-	"single manual check"
-	"single upgrade check JOBS=1"
-	"single faults robust"
-	"last faults measured"
-)
 
 # Those whose tests are retried after a timeout
 with_clusters=(t upgrade faults manual)
@@ -166,7 +193,8 @@ run_layer()
 		return
 	fi
 	# shellcheck disable=SC2016
-	MTM_TEST_TIMEOUTS=$logs/$label.timeouts sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$label.pid" timeout -k 30 "$limit_s" \
+	PART=$part MTM_TEST_TIMEOUTS=$logs/$label.timeouts MTM_TEST_WAITS=$logs/$label.waits \
+		sh -c 'echo $$ >"$0"; exec "$@"' "$logs/$label.pid" timeout -k 30 "$limit_s" \
 		make -k -j"$(nproc)" --no-print-directory -C "$tests/$name" "$@" </dev/null 2>&1 | tee "$log"
 	rc=${PIPESTATUS[0]}
 	rm "$logs/$label.pid"
@@ -227,6 +255,7 @@ judge_layer()
 		report+=("$(printf '%-14s missing' "$label")")
 		return
 	fi
+	judged_logs+=("$log")
 	# Retries can clear a layer only if it ran to its end: make exits with 2 then.
 	if [ "$rc" = 2 ] && [[ " ${with_clusters[*]} " == *" $name "* ]] && ! grep -q 'Further testing stopped' "$log"; then
 		rm -f "$log.again"
@@ -258,6 +287,7 @@ judge_layer()
 wanted=("$@")
 is_wanted()
 {
+	[[ " ${layers[*]}" =~ (clusters|single|processor|last)\ $1\  ]] || return
 	[ ${#wanted[@]} = 0 ] || [[ " ${wanted[*]} " == *" $1 "* ]]
 }
 
@@ -267,7 +297,7 @@ label_of()
 }
 
 mkdir -p "$logs"
-rm -f "$logs"/*.end "$logs"/*.pid "$logs"/*.timeouts
+rm -f "$logs"/*.end "$logs"/*.pid "$logs"/*.timeouts "$logs"/*.waits
 flaky=()
 total_passed=0
 total_failed=0
@@ -275,6 +305,7 @@ total_skipped=0
 report=()
 failures=()
 reasons=()
+judged_logs=()
 
 # Several layers use the tools: made before any of them would do it beside another
 make -j"$(nproc)" --no-print-directory -C "$tests/tools" all >"$logs/tools-all.log" 2>&1 || true
@@ -288,15 +319,18 @@ trap interrupted INT TERM
 	run_lane processor
 } &
 processor=$!
-mkdir -p "$logs/slots"
-touch "$logs/slots/"{1,2,3}
-# The third slot belongs to "single" until that ends.
-exec 8<"$logs/slots/3"
+rm -rf "$logs/slots"
+mkdir "$logs/slots"
+for ((slot = 1; slot <= slots; slot++)); do
+	touch "$logs/slots/$slot"
+done
+# One slot belongs to "single" until that ends.
+exec 8<"$logs/slots/1"
 flock -n 8
 if [ -n "${JOBS:-}" ]; then
 	run_lane clusters &
 else
-	JOBS=3 SLOTS=$logs/slots run_lane clusters &
+	JOBS=$slots SLOTS=$logs/slots run_lane clusters &
 fi
 clusters=$!
 {
@@ -318,7 +352,8 @@ if [ ${#report[@]} = 0 ]; then
 	exit 1
 fi
 
-printf '\n== all layers, data in %s\n' "$MTM_TEST_DIR"
+"$tests/tools/slowest" "${judged_logs[@]}"
+printf '\n== all layers in %d s, data in %s\n' $SECONDS "$MTM_TEST_DIR"
 [ ${#failures[@]} = 0 ] || printf '%s\n' "what failed:" "${failures[@]}" ""
 printf '%s\n' "${report[@]}"
 [ ${#reasons[@]} = 0 ] || printf '%s\n' "" "${reasons[@]}"

@@ -63,4 +63,8 @@ grow:
 verify:
 	./verify.pl $(VERIFY)
 
-.PHONY: bench workloads pgbench size catchup large backlog away grow verify
+# For ../release.sh: none, because a benchmark cannot pass or fail
+release-steps:
+	@true
+
+.PHONY: release-steps bench workloads pgbench size catchup large backlog away grow verify

@@ -4,7 +4,7 @@ option = $(if $(2),--$(1) '$(2)')
 
 # Fixed seeds and no races, so that a failure points at a change in the product
 check:
-	prove --exec './with-release present' ./selftest.py
+	prove --timer --exec './with-release present' ./selftest.py
 	./with-release present ./main.py --first 2 --seeds 4 --quick --without concurrency --shrink 0
 	./with-release present ./main.py --mode async --first 15 --seeds 1 --quick --shrink 0
 
@@ -17,4 +17,8 @@ differential:
 clean:
 	rm -rf log
 
-.PHONY: check differential clean
+# For ../release.sh
+release-steps:
+	@printf '%s\n' 'differential SEEDS=100' 'differential SEEDS=100 MODE=async'
+
+.PHONY: release-steps check differential clean

@@ -12,7 +12,14 @@ extensions:
 	prove $(PROVE_FLAGS) --timer -v extensions.t :: $(NAMES)
 
 popular:
-	$(MAKE) -C ../tools all
-	prove $(PROVE_FLAGS) --timer -v popular.t
+	$(MAKE) one TEST=popular.t
 
-.PHONY: extensions popular
+one:
+	$(MAKE) -C ../tools all
+	prove $(PROVE_FLAGS) --timer -v $(TEST)
+
+# For ../release.sh
+release-steps:
+	@printf '%s\n' extensions $(patsubst %,'one TEST=%',$(filter-out extensions.t,$(sort $(wildcard *.t))))
+
+.PHONY: release-steps extensions popular one

@@ -73,4 +73,8 @@ distance: all
 clean:
 	rm -rf $(PROGRAMS) log
 
-.PHONY: all check robust measured calls steps soak consistency failover distance clean
+# For ../release.sh
+release-steps:
+	@printf '%s\n' calls steps consistency soak
+
+.PHONY: release-steps all check robust measured calls steps soak consistency failover distance clean

@@ -18,14 +18,18 @@ FUZZ_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -I$(TOP
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 SANITIZED = $(TOP)/build/unit/libtested.a
 CORE_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c))
-HEADERS := $(wildcard *.h $(TOP)/core/*/*.h)
+CLANG_OBJS = $(patsubst $(TOP)/%.c,$(OBJ)/clang/%.o,$(CORE_SRCS) $(TOP)/tests/fuzz/wire_samples.c)
 TARGETS := $(patsubst %.c,%,$(wildcard fuzz_*.c))
 CORPUS = $(wildcard corpus/wire/*)
 
 all: $(TARGETS)
 
-fuzz_%: fuzz_%.c standalone.c wire_samples.c $(SANITIZED) $(HEADERS)
-	$(CC) $(CFLAGS) $(FUZZ_CFLAGS) -o $@ $(filter %.c %.a,$^) $(PGPORT_LIBS)
+$(TARGETS): %: $(OBJ)/%.o $(OBJ)/standalone.o $(OBJ)/wire_samples.o $(SANITIZED)
+	$(CC) $(CFLAGS) $(FUZZ_CFLAGS) -o $@ $^ $(PGPORT_LIBS)
+
+$(OBJ)/%.o: %.c
+	@mkdir -p $(@D)
+	$(CC) $(CFLAGS) $(FUZZ_CFLAGS) -MMD -MP -c -o $@ $<
 
 # The unit tests compile the core with the same sanitizers
 $(SANITIZED): FORCE
@@ -33,9 +37,13 @@ $(SANITIZED): FORCE
 
 FORCE:
 
-$(OBJ)/fuzz_%: fuzz_%.c wire_samples.c $(CORE_SRCS) $(HEADERS)
+# libFuzzer needs its own instrumentation in all of the code
+$(addprefix $(OBJ)/,$(TARGETS)): $(OBJ)/%: $(OBJ)/clang/tests/fuzz/%.o $(CLANG_OBJS)
+	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) -fsanitize=fuzzer -o $@ $^ $(PGPORT_LIBS)
+
+$(OBJ)/clang/%.o: $(TOP)/%.c
 	@mkdir -p $(@D)
-	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) $(PGPORT_CFLAGS) -fsanitize=fuzzer -o $@ $(filter %.c,$^) $(PGPORT_LIBS)
+	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) $(PGPORT_CFLAGS) -fsanitize=fuzzer-no-link -MMD -MP -c -o $@ $<
 
 # A script for a member takes as long as twenty inputs to the decoders
 check: all
@@ -50,5 +58,7 @@ fuzz: $(OBJ)/$(TARGET)
 clean:
 	rm -f $(TARGETS) crash-input
 	rm -rf $(OBJ)
+
+-include $(wildcard $(OBJ)/*.d $(OBJ)/clang/*/*/*.d)
 
 .PHONY: all check fuzz clean FORCE

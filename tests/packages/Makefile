@@ -6,7 +6,7 @@
 VERSIONS ?=
 
 check:
-	prove $(PROVE_FLAGS) files.t
+	prove $(PROVE_FLAGS) --timer *.t
 
 use:
 	./run.sh $(VERSIONS)
@@ -14,4 +14,8 @@ use:
 remove:
 	rm -rf "$${MTM_VERSIONS_DIR:-/var/tmp/multimaster-versions}"
 
-.PHONY: check use remove
+# For ../release.sh
+release-steps:
+	@echo '-C ../.. check-packages'
+
+.PHONY: release-steps check use remove

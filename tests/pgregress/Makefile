@@ -26,9 +26,15 @@ isolation-waits:
 isolation-serializable:
 	./spread.sh serializable
 
-pgregress: check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable
+SUITES = check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable
+
+pgregress: $(SUITES)
 
 clean:
 	rm -rf ../../build/pgregress
 
-.PHONY: check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable pgregress clean
+# For ../release.sh
+release-steps:
+	@printf '%s\n' $(SUITES)
+
+.PHONY: release-steps $(SUITES) pgregress clean

@@ -7,7 +7,7 @@
 #								each mutant must be caught within n seeds; and
 #								the same for what the others can break themselves
 #	make models					the seeds and mutations of the MODELS, which contain no
-#								product code; not a part of "make check"
+#								product code; not a part of "make check-full"
 CC ?= cc
 CFLAGS ?= -O2 -g
 SIM_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter
@@ -16,14 +16,15 @@ SEEDS_MUT ?= 2000
 SEEDS_MODEL_MUT ?= 200
 CORE = ../../core
 include $(CORE)/pgport.mk
+include ../part.mk
 OBJ = ../../build/sim
-COMPILE = $(CC) $(CFLAGS) $(SIM_CFLAGS) $(SIM_DEFINES) -I$(CORE) $(PGPORT_CFLAGS)
+COMPILE = $(CC) $(CFLAGS) $(SIM_CFLAGS) $(SIM_DEFINES) -I$(CORE) $(PGPORT_CFLAGS) -MMD -MP
 CORE_OBJS := $(patsubst $(CORE)/%.c,$(OBJ)/core/%.o,$(sort $(wildcard $(CORE)/*/*.c)))
 LIB_OBJS := $(patsubst %.c,$(OBJ)/%.o,$(sort $(wildcard sim_lib_*.c)))
-HEADERS := $(wildcard $(CORE)/*/*.h *.h)
 PARTS := $(wildcard sim_*_*.c)
 SIMS := $(patsubst %.c,%,$(sort $(filter-out $(PARTS),$(wildcard sim_*.c))))
 MODELS = sim_agree sim_journal
+QUICK = sim_raft sim_lock
 MODEL_MUTATIONS = ack-early no-identity-key no-unique-key no-share-key no-update-key late-update-seen \
 	lock-not-applied no-lock-key out-of-order old-term no-barrier settled-too-soon same-epoch
 MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-outlives-delete last-to-arrive-wins \
@@ -45,11 +46,11 @@ MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CO
 
 all: $(SIMS)
 
-$(OBJ)/core/%.o: $(CORE)/%.c $(HEADERS)
+$(OBJ)/core/%.o: $(CORE)/%.c
 	@mkdir -p $(@D)
 	$(COMPILE) -c -o $@ $<
 
-$(OBJ)/%.o: %.c $(HEADERS)
+$(OBJ)/%.o: %.c
 	@mkdir -p $(@D)
 	$(COMPILE) -c -o $@ $<
 
@@ -64,17 +65,17 @@ $(SIMS): %: $(OBJ)/%.o $$(addprefix $(OBJ)/,$$(addsuffix .o,$$(basename $$(wildc
 # This one can break rules of the merge: it has a merge.o of its own
 sim_merge: $(OBJ)/mistakes/merge.o
 $(OBJ)/sim_merge.o: SIM_DEFINES = -DMERGE_MISTAKES
-$(OBJ)/mistakes/merge.o: $(CORE)/merge/merge.c $(HEADERS)
+$(OBJ)/mistakes/merge.o: $(CORE)/merge/merge.c
 	@mkdir -p $(@D)
 	$(COMPILE) -DMERGE_MISTAKES -c -o $@ $<
 
 # The same for the rules of the lock manager
 sim_lock: $(patsubst $(CORE)/lock/%.c,$(OBJ)/mistakes/%.o,$(wildcard $(CORE)/lock/*.c))
-$(OBJ)/mistakes/lock_%.o: $(CORE)/lock/lock_%.c $(HEADERS)
+$(OBJ)/mistakes/lock_%.o: $(CORE)/lock/lock_%.c
 	@mkdir -p $(@D)
 	$(COMPILE) -DLOCK_MISTAKES -c -o $@ $<
 
-sim: $(addprefix run-,$(filter-out $(MODELS),$(SIMS)))
+sim: $(addprefix run-,$(call part,$(filter-out $(MODELS),$(SIMS)),$(QUICK)))
 
 models: $(addprefix run-,$(MODELS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
 	$(addprefix caught-agree-,$(AGREE_MUTATIONS))
@@ -104,13 +105,28 @@ caught-$(1)-%: sim_$(1)
 endef
 $(foreach sim,model merge resolve journal agree restore columns lock serial,$(eval $(call caught,$(sim))))
 
-# The rules are all in core/raft
-sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(wildcard $(CORE)/raft/*.c) $(HEADERS)
-	$(COMPILE) -D$* -o $@ $(filter %.c %.o,$^)
+# The rules are all in core/raft.  Only the file with the broken one is compiled again, and
+# takes the place of its original in libcore.a.
+define mutant
+sim_raft-$(1): $(patsubst $(CORE)/raft/%.c,$(OBJ)/$(1)/%.o,$(shell grep -lw $(1) $(CORE)/raft/*.c))
+$(OBJ)/$(1)/%.o: $(CORE)/raft/%.c
+	@mkdir -p $$(@D)
+	$$(COMPILE) -D$(1) -c -o $$@ $$<
+endef
+$(foreach name,$(MUTANTS),$(eval $(call mutant,$(name))))
+
+sim_raft-%: $(patsubst %.c,$(OBJ)/%.o,$(wildcard sim_raft*.c)) $(LIB_OBJS) $(OBJ)/libcore.a
+	$(CC) $(CFLAGS) -o $@ $(filter %.o,$^) $(OBJ)/libcore.a $(PGPORT_LIBS) -lm
 
 clean:
 	rm -f $(SIMS) $(wildcard sim_raft-*)
 	rm -rf $(OBJ)
 
-.PHONY: all sim mutations models clean
+-include $(wildcard $(OBJ)/*.d $(OBJ)/*/*.d $(OBJ)/core/*/*.d)
+
+# For ../release.sh
+release-steps:
+	@printf '%s\n' sim models
+
+.PHONY: release-steps all sim mutations models clean
 .SECONDARY:

@@ -23,14 +23,20 @@
 #	make queue					1,000 sessions of three nodes queue for one row for a minute
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
+include ../part.mk
+
+# The part that "make check" at the top runs.  tests/README.md says which subsystem each is for.
+QUICK = conflicts/append.t consensus/leader_lost.t capture/exact_values.t locks/advisory.t locks/rows.t async/merge.t \
+	ddl/materialized_views.t sequences/sequences_continue.t apply/apply.t verify/checksums.t monitoring/status.t node/gate.t
 # These keep the processors busy for too long to run in continuous integration.
-LOADS = consensus/crash.t ddl/ddl_races.t apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t \
-	apply/sick_node_referee.t ddl/ddl_load.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
+LOADS = ddl/ddl_races.t apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t \
+	apply/sick_node_referee.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard apply/sick_node.t commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
+SLOWEST = $(wildcard consensus/crash.t apply/sick_node.t commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
 	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
 STANDARD = $(filter-out long/% major/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
-TESTS ?= $(if $(WITH_LOADS),$(LOADS)) $(STANDARD)
+TESTS ?= $(call part,$(if $(WITH_LOADS),$(LOADS)) $(STANDARD),$(QUICK))
+MAJOR_TESTS ?= major/*.t
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
@@ -90,7 +96,7 @@ parallel: tools
 
 major: tools
 	pgbin=$$(../versions/provide.sh $(NEW_VERSION)) && \
-		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer major/*.t
+		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer $(MAJOR_TESTS)
 
 overload: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/overload.t
@@ -102,7 +108,20 @@ comparisons: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t \
 		verify/objects.t long/planted_differences.t
 
+# The TESTS with loads of a minute each, and without a time limit
+at-length:
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60
+
+# For ../release.sh.  A file in long/ is a step of its own, unless it needs the settings of a target.
+FOLDERS = $(filter-out long/ major/,$(sort $(dir $(wildcard */*.t))))
+WITH_TARGET = long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/planted_differences.t
+release-steps:
+	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
+	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
+	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
+	@printf '%s\n' overload unattended jobs comparisons interrupted statements merges '-C ../.. check-parallel'
+
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload queue comparisons pictures clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload queue comparisons pictures at-length release-steps clean

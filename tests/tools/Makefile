@@ -10,6 +10,7 @@ TOOL_CFLAGS = -std=c11 -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-pr
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 PQ_CFLAGS = -I$(shell $(PG_CONFIG) --includedir)
 PQ_LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq
+TESTS = $(sort $(wildcard *.t))
 PROGRAMS = histcheck mtmload mtmiso at_step.so bare_commit
 
 HISTCHECK = histcheck.o history.o check_items.o check_graph.o util.o
@@ -33,13 +34,15 @@ bare_commit: bare_commit.o util.o
 at_step.so: at_step.c
 	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(LDFLAGS) -shared -fPIC -o $@ $< -ldl
 
-%.o: %.c $(wildcard *.h)
-	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(EXTRA_CFLAGS) -c -o $@ $<
+%.o: %.c
+	$(CC) $(CFLAGS) $(TOOL_CFLAGS) $(PQ_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
+
+-include $(wildcard *.d)
 
 check: all
-	prove $(PROVE_FLAGS) histcheck.t mtmload.t runner.t spread.t
+	prove $(PROVE_FLAGS) --timer $(TESTS)
 
 clean:
-	rm -f $(PROGRAMS) *.o
+	rm -f $(PROGRAMS) *.o *.d
 
 .PHONY: all check clean

@@ -53,7 +53,7 @@ sub run_all
 	my $top = tempdir(CLEANUP => 1);
 
 	make_path("$top/tests/t/some", "$top/tests/tools");
-	symlink "$FindBin::Bin/../$_", "$top/tests/$_" or die "$_: $!" for qw(run-all.sh t/Makefile tools/in-slot);
+	symlink "$FindBin::Bin/../$_", "$top/tests/$_" or die "$_: $!" for qw(run-all.sh part.mk t/Makefile tools/in-slot tools/slowest);
 	write_file("$top/tests/tools/Makefile", "all:\n");
 	while (my ($name, $code) = each %tests)
 	{

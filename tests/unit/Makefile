@@ -2,16 +2,20 @@
 # test_*.c is a cmocka program that prints TAP; "make check" runs them all through prove.
 CC ?= cc
 CFLAGS ?= -O1 -g
-TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD \
+TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD -MP \
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 TOP = ../..
 OBJ = $(TOP)/build/unit
 include $(TOP)/core/pgport.mk
+include ../part.mk
 INCLUDES = -I$(TOP) -I$(TOP)/core -I$(TOP)/ext/multimaster/src $(PGPORT_CFLAGS)
 LIB_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c \
 	$(addprefix $(TOP)/ext/multimaster/src/consensus/raft_log/,log_*.c)))
 LIB_OBJS := $(patsubst $(TOP)/%.c,$(OBJ)/%.o,$(LIB_SRCS))
 TESTS := $(patsubst %.c,%,$(sort $(wildcard test_*.c)))
+# "make check" at the top leaves these out: they fork thousands of times, or need a second build of the core.
+SLOW = test_log_crash $(filter test_scaling%,$(TESTS))
+CHECKED = $(call part,$(TESTS),$(filter-out $(SLOW),$(TESTS)))
 
 all: $(TESTS)
 
@@ -34,7 +38,7 @@ test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
 # These count the basic blocks that the core executes (steps.h)
 $(OBJ)/counted/%.o: $(TOP)/%.c
 	@mkdir -p $(@D)
-	$(CC) -O0 -g -std=c11 -D_GNU_SOURCE -MMD -fsanitize-coverage=trace-pc $(INCLUDES) -c -o $@ $<
+	$(CC) -O0 -g -std=c11 -D_GNU_SOURCE -MMD -MP -fsanitize-coverage=trace-pc $(INCLUDES) -c -o $@ $<
 
 $(filter test_scaling%,$(TESTS)): \
 	$(patsubst $(TOP)/%.c,$(OBJ)/counted/%.o,$(wildcard $(patsubst %,$(TOP)/core/%/*.c,certify lock order raft serial)))
@@ -47,8 +51,8 @@ test_group_plan: $(OBJ)/ext/multimaster/src/consensus/commit_order/group_plan.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/functions/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
 
-check: all
-	CMOCKA_MESSAGE_OUTPUT=TAP prove -e '' $(addprefix ./,$(TESTS))
+check: $(CHECKED)
+	CMOCKA_MESSAGE_OUTPUT=TAP prove $(PROVE_FLAGS) --timer -e '' $(addprefix ./,$(CHECKED))
 
 clean:
 	rm -rf $(OBJ)

@@ -23,4 +23,8 @@ long:
 releases:
 	perl -I. -I../t -MMtmRelease -e 'MtmRelease->build'
 
-.PHONY: tools check long releases
+# For ../release.sh
+release-steps:
+	@echo long
+
+.PHONY: release-steps tools check long releases

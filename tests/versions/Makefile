@@ -11,4 +11,8 @@ check:
 remove:
 	rm -rf "$$(../../scripts/cache-dir.sh versions)" ../../build/versions
 
-.PHONY: check remove
+# For ../release.sh
+release-steps:
+	@majors=$$(./run.sh --list) && printf -- '-C ../.. check-versions VERSIONS=%s\n' $$majors
+
+.PHONY: release-steps check remove

@@ -3,6 +3,7 @@
 # README.md for LAYERS, TESTS and JOBS.
 #
 #	run.sh [MAJOR...]		by default, all supported ones except the one that "make check" tests
+#	run.sh --list			only print those
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -16,11 +17,21 @@ else
 	export WITH_LOADS=${WITH_LOADS-1}
 fi
 
+list=
+if [ "${1:-}" = --list ]; then
+	list=yes
+	shift
+fi
 if [ $# = 0 ]; then
 	own=$("${PG_CONFIG:-pg_config}" --version | sed -E 's/^PostgreSQL ([0-9]+).*/\1/')
 	for major in "${supported[@]}"; do
 		[ "$major" = "$own" ] || set -- "$@" "$major"
 	done
+fi
+
+if [ -n "$list" ]; then
+	echo "$@"
+	exit 0
 fi
 
 # Report a missing server now, rather than after the tests of the others.
