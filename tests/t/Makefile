@@ -3,7 +3,7 @@
 #
 #	make check					two tests at a time (JOBS=2)
 #	make check TESTS='ddl/*.t conflicts/moved_rows.t'
-#	make loads					the LOADS below, which "make check" includes only with WITH_LOADS=1
+#	make loads					the LOADS below; "make check" includes the HEAVY ones only with WITH_LOADS=1
 #	make long					loads of a minute each, COPY of a million rows, a slow recovery,
 #								clients that use the protocol at random
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
@@ -29,13 +29,14 @@ include ../part.mk
 QUICK = conflicts/append.t consensus/leader_lost.t capture/exact_values.t locks/advisory.t locks/rows.t async/merge.t \
 	ddl/materialized_views.t sequences/sequences_continue.t apply/apply.t verify/checksums.t monitoring/status.t node/gate.t
 # These keep the processors busy for too long to run in continuous integration.
-LOADS = ddl/ddl_races.t apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t \
-	apply/sick_node_referee.t ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
+HEAVY = apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t apply/sick_node_referee.t \
+	ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
+LOADS = consensus/crash.t ddl/ddl_races.t ddl/ddl_load.t $(HEAVY)
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard consensus/crash.t apply/sick_node.t commit/replication.t consensus/restart_orders.t async/merge_obstacles.t proxy/proxy_files.t \
-	conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
-STANDARD = $(filter-out long/% major/% $(LOADS),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
-TESTS ?= $(call part,$(if $(WITH_LOADS),$(LOADS)) $(STANDARD),$(QUICK))
+SLOWEST = $(wildcard consensus/crash.t ddl/ddl_races.t apply/sick_node.t commit/replication.t consensus/restart_orders.t \
+	async/merge_obstacles.t proxy/proxy_files.t conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
+STANDARD = $(filter-out long/% major/% $(HEAVY),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
+TESTS ?= $(call part,$(if $(WITH_LOADS),$(HEAVY)) $(STANDARD),$(QUICK))
 MAJOR_TESTS ?= major/*.t
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
