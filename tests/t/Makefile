@@ -26,7 +26,7 @@
 include ../part.mk
 
 # The part that "make check" at the top runs.  tests/README.md says which subsystem each is for.
-QUICK = conflicts/append.t consensus/leader_lost.t capture/exact_values.t locks/advisory.t locks/rows.t async/merge.t \
+QUICK = conflicts/append.t consensus/crash.t capture/exact_values.t locks/advisory.t locks/rows.t async/merge.t \
 	ddl/materialized_views.t sequences/sequences_continue.t apply/apply.t verify/checksums.t monitoring/status.t node/gate.t
 # These keep the processors busy for too long to run in continuous integration.
 HEAVY = apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t apply/sick_node_referee.t \
