@@ -107,8 +107,9 @@ clear_node(struct verify *verify, int node)
 static PGresult *
 query_sums(PGconn *conn, const char *from)
 {
-	return query_rows(conn, "SELECT count(*), sum(hashtextextended(t::text, 0)::numeric), "
-					  "sum(hashtextextended(t::text, 1)::numeric) FROM %s t", from);
+	/* Most of the time goes into the text of the rows.  OFFSET keeps it from being made twice. */
+	return query_rows(conn, "SELECT count(*), sum(hashtextextended(line, 0)::numeric), sum(hashtextextended(line, 1)::numeric) "
+					  "FROM (SELECT t::text AS line FROM %s t OFFSET 0) lines", from);
 }
 
 static void
