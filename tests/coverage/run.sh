@@ -42,6 +42,6 @@ done
 llvm-profdata merge -sparse -o "$results/merged.profdata" "$COVERAGE_COUNTERS"/*.profraw
 options=(-instr-profile "$results/merged.profdata" -ignore-filename-regex '/include/')
 llvm-cov show "${options[@]}" -format html -output-dir "$results/html" "${objects[@]}"
-llvm-cov export "${options[@]}" -skip-expansions "${objects[@]}" | "$here/report.pl" "$COVERAGE_TREE" | tee "$results/report.txt"
+llvm-cov export "${options[@]}" -format lcov "${objects[@]}" | "$here/report.pl" "$COVERAGE_TREE" | tee "$results/report.txt"
 echo "Every line is shown in $results/html/index.html"
 exit "$rc"
