@@ -9,6 +9,7 @@
 
 #include "cluster/run.h"
 #include "proxy/run.h"
+#include "rebuild/run.h"
 #include "standby/run.h"
 #include "unattended/run.h"
 #include "upgrade/run.h"

@@ -16,6 +16,5 @@ extern enum mtm_exit run_standby_verify(const struct invocation *inv);
 extern enum mtm_exit run_standby_promote(const struct invocation *inv);
 extern enum mtm_exit run_standby_rejoin(const struct invocation *inv);
 extern enum mtm_exit run_standby_remove(const struct invocation *inv);
-extern enum mtm_exit run_node_rebuild(const struct invocation *inv);
 
 #endif							/* STANDBY_RUN_H */

@@ -8,7 +8,7 @@
 #ifndef REFRESH_H
 #define REFRESH_H
 
-#include "standby.h"
+#include "../standby/standby.h"
 
 /*
  * Can it be done?  The directory must be of the same initdb as the server: a copy of it, or

@@ -22,9 +22,9 @@
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../server/conf_text.h"
+#include "../standby/archive.h"
+#include "../standby/data_directory.h"
 #include "../status/unreplicated.h"
-#include "archive.h"
-#include "data_directory.h"
 
 #define AUTO_CONF "postgresql.auto.conf"
 

@@ -22,7 +22,7 @@
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/server_processes.h"
-#include "data_directory.h"
+#include "../standby/data_directory.h"
 
 #define FIRST_USER_OID	16384
 #define TEMPLATE0_OID	4

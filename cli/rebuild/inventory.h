@@ -8,7 +8,7 @@
 #ifndef INVENTORY_H
 #define INVENTORY_H
 
-#include "standby.h"
+#include "../standby/standby.h"
 
 struct inventory
 {

@@ -42,7 +42,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
-#include "data_directory.h"
+#include "../standby/data_directory.h"
 
 #define PAGE			MTM_DIGEST_PAGE
 #define FETCH_BYTES		(2 * 1024 * 1024)	/* fetched at once, in so many runs of pages */

@@ -15,7 +15,7 @@
 #ifndef NODE_REBUILD_H
 #define NODE_REBUILD_H
 
-#include "standby.h"
+#include "../standby/standby.h"
 
 struct rebuild
 {

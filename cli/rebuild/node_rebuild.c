@@ -38,14 +38,15 @@
 #include "../server/node_status.h"
 #include "../server/sandbox.h"
 #include "../server/server_processes.h"
+#include "../standby/data_directory.h"
+#include "../standby/run.h"
+#include "../standby/standby.h"
+#include "../standby/standby_options.h"
 #include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
-#include "data_directory.h"
 #include "inventory.h"
 #include "refresh.h"
 #include "run.h"
-#include "standby.h"
-#include "standby_options.h"
 
 #define STOP_TIMEOUT_S		60
 #define START_TIMEOUT_S		60
