@@ -36,7 +36,7 @@ struct node_row
 
 static void
 look_at(const struct sandbox *sb, int node, struct node_row *row, struct unreplicated *local,
-		struct table *problems)
+		struct problems *problems)
 {
 	struct server_state server;
 	struct node_status status;
@@ -68,9 +68,20 @@ look_at(const struct sandbox *sb, int node, struct node_row *row, struct unrepli
 		row->detail = strcmp(row->state, "online") == 0 ? NULL : status.message;
 		row->connected = status.connected;
 		row->eventual = status.eventual;
-		row->differs = status.differs;
 		if (!sandbox_is_referee(sb, node) && unreplicated_add(local, conn, node))
+		{
+			if (problems_available(conn, ANSWER_MS))
+			{
+				row->differs = connection_value(conn, "SELECT 1 FROM mtm.problems() WHERE severity = 'difference'", 0, ANSWER_MS) != NULL;
+				problems_read(problems, conn, ANSWER_MS, "local AND severity = 'risk'");
+			}
+			else
+			{
+				row->differs = legacy_reports_differences(&status);
+				legacy_local_problems(problems, conn, node, false);
+			}
 			wal_consumers_read(&local->wal, conn, node, problems);
+		}
 	}
 	PQfinish(conn);
 }
@@ -143,7 +154,7 @@ run_sandbox_status(const struct invocation *inv)
 	bool		differs = false;
 	const char *sentence;
 	const char *concern = NULL;
-	struct table *problems = problems_new();
+	struct problems problems = {0};
 	struct unreplicated local;
 	enum mtm_exit rc;
 
@@ -154,7 +165,7 @@ run_sandbox_status(const struct invocation *inv)
 	local = unreplicated_new(sb.database);
 	for (int n = 1; n <= sb.servers; n++)
 	{
-		look_at(&sb, n, &rows[n], &local, problems);
+		look_at(&sb, n, &rows[n], &local, &problems);
 		if (access(text_format("%s.rebuild/rebuild.conf", sandbox_data_dir(&sb, n)), F_OK) == 0)
 		{
 			rows[n].detail = "unless it is still running, repeat \"mtm node rebuild\"";
@@ -168,7 +179,7 @@ run_sandbox_status(const struct invocation *inv)
 	rc = health_exit(online, sb.servers, eventual);
 	if (rc == MTM_EXIT_OK && differs)
 		rc = MTM_EXIT_DIFFERENT;
-	if (concern == NULL && local.wal.at_risk)
+	if (concern == NULL && problem_by_severity(&problems, SEVERITY_RISK, 0))
 		concern = WAL_CONCERN;
 	if (rc == MTM_EXIT_OK && concern != NULL)
 		rc = MTM_EXIT_DEGRADED;
@@ -188,8 +199,7 @@ run_sandbox_status(const struct invocation *inv)
 			fputs(",\n \"proxies\": ", stdout);
 			json_rows(stdout, make_proxy_table(&sb), 1);
 		}
-		fputs(",\n \"problems\": ", stdout);
-		json_rows(stdout, problems, 1);
+		problems_print_json(stdout, &problems);
 		unreplicated_print_json(stdout, &local);
 		fputs("}\n", stdout);
 		return rc;
@@ -206,7 +216,7 @@ run_sandbox_status(const struct invocation *inv)
 	if (format == TABLE_ALIGNED)
 	{
 		unreplicated_print(stdout, &local);
-		problems_print(stdout, problems);
+		problems_print(stdout, &problems);
 	}
 	return rc;
 }

@@ -447,7 +447,7 @@ read_status(PGconn *conn, int timeout_ms, struct node_status *status)
 			hint("Connect to the replicated database. To set one up, use CREATE EXTENSION multimaster and mtm.init_cluster().");
 		return rc;
 	}
-	if (status->unstarted || (status->id == 0 && status->message != NULL && strstr(status->message, "is read-only") != NULL))
+	if (status->unstarted || status->is_copy)
 		return fail(MTM_EXIT_CONFIG, "%s", status->message);
 	if (status->id == 0)
 	{

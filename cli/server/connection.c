@@ -64,11 +64,18 @@ one_line(const char *message)
 }
 
 static bool wanted_password = false;
+static bool reached_server = false;
 
 bool
 connection_wanted_password(void)
 {
 	return wanted_password;
+}
+
+bool
+connection_reached_server(void)
+{
+	return reached_server;
 }
 
 /* Until it stands or has failed; false: it did not answer by then */
@@ -83,6 +90,7 @@ finish_connecting(PGconn *conn, int64_t deadline)
 		if (!wait_socket(conn, state == PGRES_POLLING_READING ? POLLIN : POLLOUT, deadline))
 			return false;
 		state = PQconnectPoll(conn);
+		reached_server |= PQstatus(conn) == CONNECTION_AWAITING_RESPONSE;
 	}
 	return true;
 }
@@ -143,6 +151,7 @@ connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
 	PGconn	   *conn = PQconnectStartParams(keywords, values, 1);
 	PGconn	   *found;
 
+	reached_server = false;
 	if (conn == NULL)
 	{
 		*error = "out of memory";
@@ -158,6 +167,7 @@ connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
 	{
 		*error = process_interrupted ? "interrupted" :
 			text_format("no answer within %.1f s", timeout_ms / 1000.0);
+		reached_server = false;
 		PQfinish(conn);
 		return NULL;
 	}

@@ -23,6 +23,8 @@ extern PGconn *connection_open_bare(const char *conninfo, int timeout_ms, const 
 
 /* Did the last connection_open() fail because a password is missing or wrong? */
 extern bool connection_wanted_password(void);
+/* Did a server answer it, even if only to refuse the session? */
+extern bool connection_reached_server(void);
 
 /*
  * Runs one statement with text parameters.  The result is never NULL; check

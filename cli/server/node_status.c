@@ -78,10 +78,7 @@ status_read(PGconn *conn, const char *query, const char *extension, int timeout_
 		status->id = (text = column(result, "my_node_id")) ? atoi(text) : 0;
 		status->state = (text = column(result, "status")) ? text : "unknown";
 		status->message = column(result, "status_text");
-		text = status->message ? strstr(status->message, "  Unresolved differences") : NULL;
-		status->differs = text != NULL;
-		if (status->differs)
-			status->message = text_format("%.*s", (int) (text - status->message), status->message);
+		status->is_copy = status->id == 0 && column(result, "cluster_id") != NULL;
 		status->connected = (text = column(result, "connected")) ? parse_ids(text) : 0;
 		status->online = (text = column(result, "gen_members_online")) ? parse_ids(text) : 0;
 		status->configured = (text = column(result, "gen_configured")) ? parse_ids(text) : 0;

@@ -22,7 +22,7 @@ struct node_status
 	int			id;				/* 0: the node is in no cluster */
 	const char *state;			/* online, catchup, recovery, stuck, isolated, disabled */
 	const char *message;		/* the node's own sentence; may be NULL */
-	bool		differs;		/* it reports unresolved differences; that is not in message */
+	bool		is_copy;		/* not a node, but has the data of one; message explains that */
 	uint32_t	connected;		/* peers it has a connection with */
 	uint32_t	online;			/* of those that count for a majority */
 	uint32_t	configured;

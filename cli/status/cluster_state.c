@@ -18,10 +18,6 @@
 #include "../server/connection.h"
 #include "../server/result_table.h"
 
-/* A node that lags by this much is asked why, and has that long to answer */
-#define SUSPECT_LAG_S	1
-#define ANSWER_MS		2000
-
 static const char *
 value(const PGresult *result, int row, const char *column)
 {
@@ -117,32 +113,8 @@ ask_if_disabled(PGconn *conn, int timeout_ms, struct member_state *m)
 	const char *error;
 
 	if (node != NULL && node_status_read(node, timeout_ms, &status, &error) == MTM_EXIT_OK && strcmp(status.state, "disabled") == 0)
-	{
 		m->state = status.state;
-		m->error = status.message;
-	}
 	PQfinish(node);
-}
-
-/* Only a node itself knows why it does not merge */
-static void
-read_merge_errors(PGconn *conn, struct cluster_state *state)
-{
-	for (struct member_state *m = state->member; m < state->member + state->n; m++)
-	{
-		if (m->id == state->status.id)
-			m->merge_error = cluster_merge_error(&state->status);
-		else if (m->connected && m->lag_s >= SUSPECT_LAG_S)
-		{
-			PGconn	   *node = cluster_connect_member(conn, m->id, ANSWER_MS);
-			struct node_status status;
-			const char *error;
-
-			if (node != NULL && node_status_read(node, ANSWER_MS, &status, &error) == MTM_EXIT_OK)
-				m->merge_error = cluster_merge_error(&status);
-			PQfinish(node);
-		}
-	}
 }
 
 /* Why there is no connection to a member; since release 1.2 */
@@ -238,11 +210,12 @@ read_lost(PGconn *conn, int timeout_ms)
 }
 
 enum mtm_exit
-cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
+cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
 	enum mtm_exit rc;
 	bool		has_links = false;
 	bool		has_1_6 = false;
+	const char *error;
 
 	memset(state, 0, sizeof(*state));
 	rc = read_status(conn, timeout_ms, &state->status);
@@ -261,8 +234,16 @@ cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 	if (state->status.eventual)
 	{
 		read_exchange(conn, timeout_ms, state);
-		read_merge_errors(conn, state);
 		state->lost = read_lost(conn, timeout_ms);
 	}
-	return has_1_6 ? differences_read(conn, timeout_ms, state) : MTM_EXIT_OK;
+	if (has_1_6 && (rc = differences_read(conn, timeout_ms, state)) != MTM_EXIT_OK)
+		return rc;
+
+	state->problems.target = target_words(inv);
+	error = problems_available(conn, timeout_ms) ? problems_read(&state->problems, conn, timeout_ms, "true") :
+		legacy_cluster_problems(&state->problems, conn, timeout_ms, state);
+	if (error != NULL)
+		return fail(MTM_EXIT_INTERNAL, "could not read the cluster's problems: %s", error);
+	major_upgrade_describe(state);
+	return MTM_EXIT_OK;
 }

@@ -4,7 +4,7 @@
  *		All that "mtm status" tells of a cluster, as one of its nodes sees it.
  *
  *	 cluster_state.c	reads it from that node
- *	 cluster_problems.c	what is wrong, and the command that mends it
+ *	 legacy.c			what is wrong, if the node cannot tell that itself
  *	 cluster_summary.c	the sentence
  *	 differences.c		whether the nodes hold the same data
  *	 major_upgrade.c	how far an upgrade of PostgreSQL has come
@@ -21,6 +21,7 @@
 #include "../base/command.h"
 #include "../base/table.h"
 #include "../server/node_status.h"
+#include "problems.h"
 
 struct member_state
 {
@@ -43,13 +44,16 @@ struct member_state
 	int			major;			/* of PostgreSQL, for a data node during an upgrade; 0: not known */
 	bool		sets_pace;		/* it is that node for some member */
 	bool		rebuild;		/* needs log that is gone */
-	bool		stopped;		/* at a transaction that it cannot apply */
-	bool		quarantined;	/* because its data might differ */
-	bool		apply_failures; /* triggers or invalid indexes have failed there */
-	bool		overwritten;	/* it has unacknowledged rows in mtm.differences */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */
-	const char *merge_error;	/* see cluster_merge_error() */
+	bool		cannot_merge;
+};
+
+enum finding_column
+{
+	SUBJECT,
+	FOUND_AT,
+	ODD_NODES
 };
 
 struct cluster_state
@@ -61,54 +65,42 @@ struct cluster_state
 	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */
 	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
-	struct table *mismatches;	/* where the nodes are not set up alike; NULL before release 1.6 */
 	int			old_major;		/* both are 0 unless a major upgrade is in progress */
 	int			new_major;
-	bool		rebuilding;		/* a node is missing because it is being rebuilt */
-	bool		wal_at_risk;	/* see struct wal_consumers */
-	bool		differs;		/* there is a finding, or rows were overwritten */
+	struct problems problems;
 };
 
-/* Errors are printed */
-extern enum mtm_exit cluster_state_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
+/* Errors are printed.  The problems lack those that only the other nodes know; see unreplicated_read(). */
+extern enum mtm_exit cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, struct cluster_state *state);
 
 /* One sentence or two: can it serve, and who does not take part? */
 extern const char *cluster_summary(const struct cluster_state *state);
 /* How it is as an exit code; MTM_EXIT_OK: every node is online */
 extern enum mtm_exit cluster_health(const struct cluster_state *state);
-/* What keeps a node of an asynchronous cluster from merging, in its own words; NULL: nothing */
-extern const char *cluster_merge_error(const struct node_status *status);
-/* What a node says of itself ("Node is ...", "Node has ..."), with its number and state */
-extern const char *cluster_node_words(const struct node_status *status);
 /* Does no other node know this one any more?  Only of one that is isolated. */
 extern bool cluster_dropped(const struct cluster_state *state);
-
-/*
- * Rows of node, problem and remedy; node is null for what concerns all.  conn leads
- * to the node that was asked, whose login is used to ask others.
- */
-extern struct table *cluster_problems(const struct invocation *inv, PGconn *conn, const struct cluster_state *state);
-extern struct table *problems_new(void);
-extern void problems_print(FILE *out, const struct table *problems);
 
 /* "2 and 3", "1, 2 and 3"; of the members for which that holds, *n of them */
 extern const char *cluster_list(const struct cluster_state *state, bool (*is) (const struct member_state *m), int *n);
 
-/* ---- differences.c; "target" is the options that select the cluster, for remedies ---- */
+/* ---- legacy.c: for nodes without mtm.problems() ---- */
+
+/* Returns an error message or NULL.  The login of conn is used to ask other nodes. */
+extern const char *legacy_cluster_problems(struct problems *list, PGconn *conn, int timeout_ms, const struct cluster_state *state);
+extern void legacy_local_problems(struct problems *list, PGconn *conn, int node, bool is_writer);
+extern bool legacy_reports_differences(const struct node_status *status);
+
+/* ---- differences.c ---- */
 
 extern enum mtm_exit differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
-extern void differences_add_problems(const struct cluster_state *state, const char *target, struct table *problems);
-/* NULL unless the node is stopped or quarantined */
-extern const char *differences_resume_command(const struct member_state *m, const char *target);
 extern void differences_print(FILE *out, const struct cluster_state *state);
 extern void differences_print_json(FILE *out, const struct cluster_state *state);
 
 /* ---- major_upgrade.c ---- */
 
 extern void major_upgrade_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
-extern void major_upgrade_add_problem(const struct cluster_state *state, const char *target, struct table *problems);
-/* Do clients use only the other version at present? */
-extern bool major_upgrade_drains(const struct cluster_state *state, const struct member_state *m);
+/* Lists the upgraded nodes, which in an asynchronous cluster only a client can find out */
+extern void major_upgrade_describe(struct cluster_state *state);
 extern void major_upgrade_print_json(FILE *out, const struct cluster_state *state);
 
 #endif							/* CLUSTER_STATE_H */

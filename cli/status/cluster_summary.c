@@ -80,7 +80,7 @@ sets_pace(const struct member_state *m)
 static bool
 cannot_merge(const struct member_state *m)
 {
-	return m->merge_error != NULL;
+	return m->cannot_merge;
 }
 
 static bool
@@ -130,39 +130,11 @@ cluster_dropped(const struct cluster_state *state)
 	return n > 0 && strcmp(state->status.state, "isolated") == 0;
 }
 
-const char *
-cluster_node_words(const struct node_status *s)
-{
-	const char *said = text_single_blanks(s->message);
-
-	if (strncmp(said, "Node is ", 8) == 0)
-		return text_format("Node %d %s", s->id, said + 5);
-	if (strncmp(said, "Node ", 5) == 0)
-		return text_format("Node %d is %s: it %s", s->id, s->state, said + 5);
-	return text_format("Node %d is %s. %s", s->id, s->state, said);
-}
-
-const char *
-cluster_merge_error(const struct node_status *s)
-{
-	static const char merging[] = " has kept this node from merging";
-	static const char kept[] = "  What it lacks is kept here";
-	const char *error = s->eventual && s->message != NULL ? strstr(s->message, merging) : NULL;
-	const char *end;
-
-	if (error == NULL)
-		return NULL;
-	/* "For 60 s an error ..." */
-	while (error > s->message && strncmp(error, "For ", 4) != 0)
-		error--;
-	end = strstr(error, kept);
-	return text_format("%.*s", end ? (int) (end - error) : (int) strlen(error), error);
-}
-
 static const char *
 node_sentence(const struct cluster_state *state)
 {
 	const struct node_status *s = &state->status;
+	const struct problem *own = problem_by_severity(&state->problems, SEVERITY_OUTAGE, s->id);
 	int			n;
 
 	if (cluster_dropped(state))
@@ -172,15 +144,8 @@ node_sentence(const struct cluster_state *state)
 		return text_format("Node %d was dropped from the cluster: node%s %s no longer list%s it as a member. It "
 						   "rejects clients and cannot rejoin.", s->id, n == 1 ? "" : "s", list, n == 1 ? "s" : "");
 	}
-	if (s->message != NULL)
-		return cluster_node_words(s);
-	if (strcmp(s->state, "isolated") == 0)
-		return text_format("Node %d is isolated: it cannot reach a majority of the %d nodes and accepts no writes.",
-						   s->id, count_nodes(s->configured));
-	if (strcmp(s->state, "disabled") == 0)
-		return text_format("Node %d is disabled and does not participate in the cluster. See its server log for the reason.",
-						   s->id);
-	return text_format("Node %d is in state %s: it accepts no clients until it has caught up.", s->id, s->state);
+	/* its state may have changed between two queries */
+	return own != NULL ? own->text : text_format("Node %d is in state %s.", s->id, s->state);
 }
 
 const char *
@@ -195,8 +160,10 @@ cluster_summary(const struct cluster_state *state)
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
 	return text_format("%s%s%s%s%s%s%s%s%s",
-					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual, state->differs,
-									   state->rebuilding ? REBUILD_CONCERN : state->wal_at_risk ? WAL_CONCERN : NULL),
+					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual,
+									   problem_by_severity(&state->problems, SEVERITY_DIFFERENCE, 0) != NULL,
+									   problem_by_code(&state->problems, "rebuild_unfinished", 0) ? REBUILD_CONCERN :
+									   problem_by_severity(&state->problems, SEVERITY_RISK, 0) ? WAL_CONCERN : NULL),
 					   who(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
@@ -216,11 +183,12 @@ cluster_health(const struct cluster_state *state)
 
 	if (strcmp(s->state, "isolated") == 0)
 		return MTM_EXIT_NO_QUORUM;
-	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || state->rebuilding))
+	if (rc == MTM_EXIT_OK && (strcmp(s->state, "online") != 0 || problem_by_severity(&state->problems, SEVERITY_OUTAGE, 0)))
 		return MTM_EXIT_DEGRADED;
 	for (int i = 0; i < state->n && rc == MTM_EXIT_OK; i++)
-		if (!is_online(&state->member[i]) || cannot_merge(&state->member[i]) ||
-			(state->member[i].apply_failures && !state->differs))
+		if (!is_online(&state->member[i]))
 			rc = MTM_EXIT_DEGRADED;
-	return rc == MTM_EXIT_OK && state->differs ? MTM_EXIT_DIFFERENT : rc;
+	if (rc == MTM_EXIT_OK && problem_by_severity(&state->problems, SEVERITY_DIFFERENCE, 0))
+		return MTM_EXIT_DIFFERENT;
+	return rc == MTM_EXIT_OK && problem_by_severity(&state->problems, SEVERITY_ERROR, 0) ? MTM_EXIT_DEGRADED : rc;
 }

@@ -54,25 +54,23 @@ consistency_read_node(struct consistency *c, PGconn *conn, int node)
 }
 
 void
-consistency_problems(const struct consistency *c, struct table *problems)
+consistency_problems(const struct consistency *c, struct problems *problems)
 {
 	for (int i = 0; i < CONSISTENCY_FEATURES; i++)
 	{
 		const char *nodes = "";
 		int			n = 0;
-		struct cell *row;
 
 		for (int id = 1; id <= MAX_NODE_ID; id++)
 			if (c->users[i] & (1U << id))
 				nodes = text_format("%s%s%d", nodes, n++ > 0 ? ", " : "", id);
 		if (n < 2 || !c->node_scope[i])
 			continue;
-		row = table_row(problems);
-		row[1] = cell_text(text_format("Nodes %s have used %s in the last 24 hours, and not always with strict consistency: %s.",
-									   nodes, features[i].title, features[i].risk));
-		row[2] = cell_text(strcmp(c->level, "strict") != 0 ?
-						   "run SELECT mtm.set_consistency('strict'), then reconnect the application" :
-						   text_format("reconnect older sessions, and check for roles or sessions that set multimaster.%s", features[i].name));
+		problem_add(problems, "consistency_too_weak", SEVERITY_NOTICE, 0,
+					text_format("Nodes %s have used %s in the last 24 hours, and not always with strict consistency: %s.",
+								nodes, features[i].title, features[i].risk),
+					strcmp(c->level, "strict") != 0 ? "run SELECT mtm.set_consistency('strict'), then reconnect the application" :
+					text_format("reconnect older sessions, and check for roles or sessions that set multimaster.%s", features[i].name));
 	}
 }
 

@@ -24,7 +24,7 @@ struct consistency
 extern void consistency_read_node(struct consistency *c, PGconn *conn, int node);
 
 /* Adds to the table of cluster_problems() */
-extern void consistency_problems(const struct consistency *c, struct table *problems);
+extern void consistency_problems(const struct consistency *c, struct problems *problems);
 extern void consistency_print(FILE *out, const struct consistency *c);
 
 /* A further member of a JSON object, preceded by a comma */

@@ -69,39 +69,21 @@ list_nodes(const struct cluster_state *state, bool upgraded)
 }
 
 void
-major_upgrade_add_problem(const struct cluster_state *state, const char *target, struct table *problems)
+major_upgrade_describe(struct cluster_state *state)
 {
 	const char *upgraded = list_nodes(state, true);
 	const char *remaining = list_nodes(state, false);
-	struct cell *row;
+	const char *target = state->problems.target;
+	struct problem *problem = problem_by_code(&state->problems, "major_upgrade", 0);
 
 	if (state->new_major == 0)
 		return;
-	row = table_row(problems);
-	row[1] = cell_text(text_format("An upgrade from PostgreSQL %d to %d is in progress, so DDL is refused. Upgraded nodes: %s. Remaining: %s.",
-								   state->old_major, state->new_major, upgraded[0] ? upgraded : "none", remaining[0] ? remaining : "none"));
-	row[2] = cell_text(remaining[0] ? text_format("on one node at a time: mtm node upgrade --dir DATADIR --pgbin DIRECTORY%s", target) :
-					   text_format("mtm cluster upgrade finish%s", target));
-}
-
-bool
-major_upgrade_drains(const struct cluster_state *state, const struct member_state *m)
-{
-	bool		served = false;
-
-	if (m->major == 0 || state->status.eventual)
-		return false;
-	for (int i = 0; i < state->n; i++)
-	{
-		const struct member_state *other = &state->member[i];
-
-		if (other->major == 0 || other->service == NULL || strcmp(other->service, "active") != 0)
-			continue;
-		if (other->major == m->major)
-			return false;
-		served = true;
-	}
-	return served;
+	if (problem == NULL)
+		problem = problem_add(&state->problems, "major_upgrade", SEVERITY_NOTICE, 0, NULL, NULL);
+	problem->text = text_format("An upgrade from PostgreSQL %d to %d is in progress, so DDL is refused. Upgraded nodes: %s. Remaining: %s.",
+								state->old_major, state->new_major, upgraded[0] ? upgraded : "none", remaining[0] ? remaining : "none");
+	problem->remedy = remaining[0] ? text_format("on one node at a time: mtm node upgrade --dir DATADIR --pgbin DIRECTORY%s", target) :
+		text_format("mtm cluster upgrade finish%s", target);
 }
 
 void

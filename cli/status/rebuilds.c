@@ -13,8 +13,6 @@
  */
 #include "rebuilds.h"
 
-#include <stdlib.h>
-
 #include "../base/clock.h"
 #include "../base/process.h"
 #include "../base/text.h"
@@ -23,14 +21,6 @@
 #define ANSWER_MS	60000
 #define PATIENCE_MS 10000
 #define RETRY_MS	200
-
-#define SETTING_PREFIX "mtm.rebuilding_node_"
-#define RECORDS \
-	"(SELECT m[1] AS id, m[2] AS address, m[1]::int IN (SELECT id FROM mtm.nodes() WHERE kind = 'node') AS obsolete," \
-	"  format('ALTER DATABASE %I RESET " SETTING_PREFIX "%s', datname, m[1]) AS removal" \
-	" FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) c," \
-	"  regexp_match(c, '^" SETTING_PREFIX "([0-9]{1,2})=(.*)') m" \
-	" WHERE datname = current_database() AND setrole = 0 AND m IS NOT NULL) records"
 
 /* Retries, because the node that has just stopped may have been the leader */
 static void
@@ -74,7 +64,7 @@ rebuilds_begin(PGconn *conn, int node, const char *host, int port)
 {
 	const char *params[] = {text_format("%d", node), text_format("%s:%d", host, port)};
 
-	execute_generated(conn, "SELECT format('ALTER DATABASE %I SET " SETTING_PREFIX "%s = %L', current_database(), $1::int, $2::text)",
+	execute_generated(conn, "SELECT format('ALTER DATABASE %I SET " REBUILD_SETTING_PREFIX "%s = %L', current_database(), $1::int, $2::text)",
 					  2, params);
 }
 
@@ -84,26 +74,5 @@ rebuilds_end(PGconn *conn, const char *host, int port)
 {
 	const char *address = text_format("%s:%d", host, port);
 
-	execute_generated(conn, "SELECT removal FROM " RECORDS " WHERE obsolete OR address = $1", 1, &address);
-}
-
-bool
-rebuilds_add_problems(PGconn *conn, struct table *problems)
-{
-	PGresult   *result = connection_query(conn, "SELECT id, address, removal FROM " RECORDS " WHERE NOT obsolete ORDER BY id::int",
-										  0, NULL, PATIENCE_MS);
-	int			n = PQntuples(result);
-
-	for (int i = 0; i < n; i++)
-	{
-		struct cell *row = table_row(problems);
-		int			node = atoi(PQgetvalue(result, i, 0));
-
-		row[0] = cell_int(node);
-		row[1] = cell_text(text_format("The rebuild of node %d (%s) has not finished.", node, PQgetvalue(result, i, 1)));
-		row[2] = cell_text("unless it is still running, repeat \"mtm node rebuild\" or \"mtm node run\" on that machine");
-		row[3] = cell_text(text_copy(PQgetvalue(result, i, 2)));
-	}
-	PQclear(result);
-	return n > 0;
+	execute_generated(conn, "SELECT removal FROM " REBUILD_RECORDS " WHERE obsolete OR address = $1", 1, &address);
 }

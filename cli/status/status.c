@@ -19,7 +19,6 @@
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
 #include "cluster_state.h"
-#include "rebuilds.h"
 #include "run.h"
 #include "unreplicated.h"
 
@@ -136,11 +135,10 @@ short_table(const struct cluster_state *state)
 }
 
 static void
-print_json(FILE *out, const struct cluster_state *state, const struct table *problems,
-		   const struct unreplicated *local, enum mtm_exit rc)
+print_json(FILE *out, const struct cluster_state *state, const struct unreplicated *local, enum mtm_exit rc)
 {
 	fputs("{\"health\": ", out);
-	json_string(out, health_word(rc == MTM_EXIT_OK && state->wal_at_risk ? MTM_EXIT_DEGRADED : rc));
+	json_string(out, health_word(rc));
 	fputs(",\n \"summary\": ", out);
 	json_string(out, cluster_summary(state));
 	fprintf(out, ",\n \"my_node_id\": %d,\n \"state\": ", state->status.id);
@@ -150,8 +148,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 		fprintf(out, ",\n \"kept_bytes\": %.0f", state->kept_bytes);
 	fputs(",\n \"nodes\": ", out);
 	json_rows(out, plain_table(state), 1);
-	fputs(",\n \"problems\": ", out);
-	json_rows(out, problems, 1);
+	problems_print_json(out, &state->problems);
 	if (state->lost != NULL)
 	{
 		fputs(",\n \"conflicts\": ", out);
@@ -165,8 +162,7 @@ print_json(FILE *out, const struct cluster_state *state, const struct table *pro
 }
 
 static void
-print_for_people(FILE *out, const struct cluster_state *state, const struct table *problems,
-				 const struct unreplicated *local)
+print_for_people(FILE *out, const struct cluster_state *state, const struct unreplicated *local)
 {
 	fprintf(out, "%s\n\n", printable(cluster_summary(state)));
 	table_print(out, short_table(state), TABLE_ALIGNED);
@@ -174,12 +170,38 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct tabl
 	consistency_print(out, &local->consistency);
 	differences_print(out, state);
 	wal_consumers_print(out, &local->wal);
-	problems_print(out, problems);
+	problems_print(out, &state->problems);
 	if (state->lost != NULL && state->lost->nrows > 0)
 	{
 		fprintf(out, "\nChanges discarded by conflict resolution since the server started (see mtm.conflict_history):\n\n");
 		table_print(out, state->lost, TABLE_ALIGNED);
 	}
+}
+
+/* The nodes do not know that they are in a sandbox, where systemd does not run them */
+static void
+use_sandbox_commands(struct cluster_state *state, const char *sandbox)
+{
+	for (const struct member_state *m = state->member; m < state->member + state->n; m++)
+	{
+		struct problem *down = problem_by_code(&state->problems, "unreachable", m->id);
+
+		if (down != NULL || (down = problem_by_code(&state->problems, "disabled", m->id)) != NULL)
+			down->remedy = text_format("mtm sandbox start %s %s", text_command_word(sandbox),
+									   strcmp(m->kind, "referee") == 0 ? "referee" : text_format("%d", m->id));
+	}
+}
+
+static void
+print_failed_connection(FILE *out)
+{
+	struct problems problems = {0};
+
+	problem_add_connection(&problems, 0, connection_reached_server(), "Could not open a session on the specified node.");
+	fputs("{\"health\": ", out);
+	json_string(out, health_word(MTM_EXIT_CONNECT));
+	problems_print_json(out, &problems);
+	fputs("}\n", out);
 }
 
 /* Asks once and prints */
@@ -191,30 +213,34 @@ look(const struct invocation *inv, FILE *out)
 	enum mtm_exit rc;
 	int			timeout_ms;
 	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
-	struct table *problems;
-	struct unreplicated local;
 
 	if (conn == NULL)
+	{
+		if (rc == MTM_EXIT_CONNECT && format == TABLE_JSON)
+			print_failed_connection(out);
 		return rc;
-	rc = cluster_state_read(conn, timeout_ms, &state);
+	}
+	rc = cluster_state_read(inv, conn, timeout_ms, &state);
 	if (rc == MTM_EXIT_OK)
 	{
-		problems = cluster_problems(inv, conn, &state);
-		state.rebuilding = rebuilds_add_problems(conn, problems);
-		rc = cluster_health(&state);
-		local = unreplicated_read(conn, &state, problems);
-		state.wal_at_risk = local.wal.at_risk;
+		struct unreplicated local = unreplicated_read(conn, &state);
+		enum mtm_exit health = cluster_health(&state);
+
+		if (option_given(inv, OPT_SANDBOX))
+			use_sandbox_commands(&state, option_text(inv, OPT_SANDBOX, ""));
 
 		/* A rolling restart uses --wait to ask only whether it can go on. */
-		if (rc == MTM_EXIT_OK && state.wal_at_risk && !option_given(inv, OPT_WAIT_ALL))
-			rc = MTM_EXIT_DEGRADED;
-		consistency_problems(&local.consistency, problems);
+		rc = health;
+		if (health == MTM_EXIT_OK && problem_by_severity(&state.problems, SEVERITY_RISK, 0))
+			health = MTM_EXIT_DEGRADED;
+		if (!option_given(inv, OPT_WAIT_ALL))
+			rc = health;
 		if (format == TABLE_JSON)
-			print_json(out, &state, problems, &local, rc);
+			print_json(out, &state, &local, health);
 		else if (format == TABLE_TSV)
 			table_print(out, plain_table(&state), format);
 		else
-			print_for_people(out, &state, problems, &local);
+			print_for_people(out, &state, &local);
 	}
 	PQfinish(conn);
 	return rc;

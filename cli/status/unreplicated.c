@@ -55,47 +55,50 @@ unreplicated_new(const char *replicated)
 	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns),.wal = wal_consumers_new()};
 }
 
-/* Only the server's own setting affects the health checks.  A monitoring role is often read-only. */
-static void
-check_writer(PGconn *conn, int node, struct table *problems)
+/* Returns an error message or NULL */
+static const char *
+read_local_problems(PGconn *conn, struct cluster_state *state, const struct member_state *m)
 {
-	struct cell *row;
+	const char *error = NULL;
+	struct problem *isolated;
 
-	if (connection_value(conn, "SELECT 1 FROM pg_settings WHERE name = 'default_transaction_read_only' AND setting = 'on'"
-						 " AND source IN ('configuration file', 'command line')", 0, ANSWER_MS) == NULL)
-		return;
-	row = table_row(problems);
-	row[0] = cell_int(node);
-	row[1] = cell_text(text_format("Node %d is the writer, but has default_transaction_read_only on: the proxies' writer port "
-								   "has no server, and scheduled jobs cannot write.", node));
-	row[2] = cell_text("turn the setting off on that node, or move the role with mtm switchover");
+	if (!problems_available(conn, ANSWER_MS))
+		legacy_local_problems(&state->problems, conn, m->id, m->writes && !state->status.eventual);
+	else if (m->id != state->status.id)
+		error = problems_read(&state->problems, conn, ANSWER_MS, "local");
+
+	/* Only the node that was asked may suggest force-quorum: it may well have a majority. */
+	if (m->id != state->status.id && (isolated = problem_by_code(&state->problems, "isolated", m->id)) != NULL)
+		isolated->if_lost = NULL;
+	return error;
 }
 
 struct unreplicated
-unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems)
+unreplicated_read(PGconn *conn, struct cluster_state *state)
 {
 	struct unreplicated u = unreplicated_new(replicated_database(conn));
 
-	for (int i = 0; i < state->n; i++)
+	for (struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
-		const struct member_state *m = &state->member[i];
 		PGconn	   *node;
 
-		if (strcmp(m->kind, "referee") == 0)
+		/* A disabled node of an asynchronous cluster refuses its peers, but not us. */
+		if (strcmp(m->kind, "referee") == 0 || (m->id != state->status.id && !m->connected && strcmp(m->state, "disabled") != 0))
 			continue;
-		node = m->id == state->status.id ? conn : m->connected ? cluster_connect_member(conn, m->id, ANSWER_MS) : NULL;
-		if (node != NULL && unreplicated_add(&u, node, m->id))
+		node = m->id == state->status.id ? conn : cluster_connect_member(conn, m->id, ANSWER_MS);
+		if (node != NULL && unreplicated_add(&u, node, m->id) && read_local_problems(node, state, m) == NULL)
 		{
-			wal_consumers_read(&u.wal, node, m->id, problems);
+			wal_consumers_read(&u.wal, node, m->id, &state->problems);
 			consistency_read_node(&u.consistency, node, m->id);
-			if (m->writes && !state->status.eventual)
-				check_writer(node, m->id, problems);
 		}
-		else if (m->connected)
-			u.not_asked |= 1U << m->id;
+		else
+			problem_add_connection(&state->problems, m->id, node == NULL && connection_reached_server(),
+								   text_format("Could not query node %d for its databases and local problems.", m->id));
+		m->cannot_merge = problem_by_code(&state->problems, "merge_blocked", m->id) != NULL;
 		if (node != conn)
 			PQfinish(node);
 	}
+	consistency_problems(&u.consistency, &state->problems);
 	return u;
 }
 
@@ -124,9 +127,6 @@ unreplicated_print(FILE *out, const struct unreplicated *u)
 		fprintf(out, "%s \"%s\" (node%s %s%s)", i == 0 ? " Not replicated:" : ",", printable(name), more[0] ? "s" : "", cells[2 * i].text, more);
 	}
 	fputs(n > 0 ? ".\n" : "\n", out);
-	for (int id = 1; id <= MAX_NODE_ID; id++)
-		if (u->not_asked & (1U << id))
-			fprintf(out, "Could not query node %d for its databases and WAL archive status.\n", id);
 }
 
 void

@@ -18,7 +18,6 @@ struct unreplicated
 {
 	const char *replicated;		/* the cluster's database */
 	struct table *databases;	/* all others: node, database */
-	uint32_t	not_asked;		/* bit N: node N did not answer */
 	struct wal_consumers wal;
 	struct consistency consistency; /* read over the same connections */
 };
@@ -28,8 +27,8 @@ extern struct unreplicated unreplicated_new(const char *replicated);
 /* Adds the databases of one node; false: it did not answer */
 extern bool unreplicated_add(struct unreplicated *u, PGconn *conn, int node);
 
-/* Asks every connected node.  Archive and slot problems are added to the table of cluster_problems(). */
-extern struct unreplicated unreplicated_read(PGconn *conn, const struct cluster_state *state, struct table *problems);
+/* Asks every connected node, and completes the problems of the state */
+extern struct unreplicated unreplicated_read(PGconn *conn, struct cluster_state *state);
 extern void unreplicated_print(FILE *out, const struct unreplicated *u);
 
 /* Further members of a JSON object, each preceded by a comma */

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "../base/table.h"
+#include "problems.h"
 
 /* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
 #define ARCHIVE_WANTED "mtm.archive_wanted"
@@ -21,13 +22,12 @@
 struct wal_consumers
 {
 	struct table *table;		/* node, kind, name, state */
-	bool		at_risk;		/* an archiver or a slot has a problem */
 };
 
 extern struct wal_consumers wal_consumers_new(void);
 
-/* Reads one node, and adds to the table of cluster_problems() */
-extern void wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct table *problems);
+/* Reads one node, and reports slots whose names are in use on an earlier one */
+extern void wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct problems *problems);
 extern void wal_consumers_print(FILE *out, const struct wal_consumers *w);
 
 #endif							/* WAL_CONSUMERS_H */

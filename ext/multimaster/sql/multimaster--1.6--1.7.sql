@@ -23,3 +23,11 @@ GRANT EXECUTE ON FUNCTION mtm.hide_values TO PUBLIC;
 ALTER TABLE mtm.conflict_history ALTER remote_row SET STATISTICS 0, ALTER local_row SET STATISTICS 0;
 ALTER TABLE mtm.builds ALTER error SET STATISTICS 0;
 ALTER TABLE mtm.sequence_positions ALTER next_value SET STATISTICS 0;
+
+-- ---- diagnosis ----
+
+CREATE FUNCTION mtm.problems(OUT node int, OUT code text, OUT severity text, OUT text text, OUT remedy text,
+	OUT if_lost text, OUT to_replace text, OUT local bool)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_problems' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.problems IS 'what is wrong with the cluster as this node sees it, and what to do';

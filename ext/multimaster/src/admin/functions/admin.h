@@ -25,6 +25,14 @@ extern void mtm_gate_opening(void);
 extern void mtm_member_part(int id, bool force);
 extern void mtm_member_alter(int id, const char *conninfo);
 
+/* Parts of the status text (status.c).  The first is about this node, and begins with "Node ". */
+extern const char *mtm_catchup_sentence(int state, const MtmMemberStatus *self);
+extern const char *mtm_earlier_releases(const MtmMemberStatus *members);
+extern bool mtm_was_dropped(void);
+
+/* multimaster.referee_connstring */
+extern char *mtm_referee_connstring;
+
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_gate_authentication(const Port *port);

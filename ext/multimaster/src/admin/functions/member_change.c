@@ -96,7 +96,7 @@ int
 mtm_member_free_id(bool referee, const char *conninfo)
 {
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
-	uint32		preferences[] = {mtm_rebuilds_read(host_and_port(conninfo)), ~mtm_rebuilds_read(NULL), PG_UINT32_MAX};
+	uint32		preferences[] = {mtm_rebuilds_read(host_and_port(conninfo), NULL), ~mtm_rebuilds_read(NULL, NULL), PG_UINT32_MAX};
 	uint32		available = 0;
 	uint32		retired;
 

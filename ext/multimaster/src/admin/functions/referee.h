@@ -15,6 +15,4 @@ extern void mtm_referee_examine(const char *conninfo);
 /* Make it the referee of this node's cluster; what was done is undone on ERROR */
 extern void mtm_referee_add(const char *conninfo);
 
-extern char *mtm_referee_connstring;
-
 #endif							/* MTM_REFEREE_H */

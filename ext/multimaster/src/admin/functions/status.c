@@ -4,6 +4,9 @@
  *		mtm.status(), mtm.nodes() and friends.  They read shared memory only,
  *		hence answer in every state of the node.
  *
+ * Released versions of the mtm command parse status_text, so its sentences must stay
+ * as they are.  New diagnoses belong in admin/diagnosis/.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -23,6 +26,7 @@
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "admin/verify/verify.h"
+#include "admin.h"
 #include "member_change.h"
 #include "referee.h"
 
@@ -59,8 +63,8 @@ stuck_sentence(void)
 }
 
 /* Does another member say that it knows no such node as this one? */
-static bool
-was_dropped(void)
+bool
+mtm_was_dropped(void)
 {
 	MtmLinkCause causes[MTM_MAX_NODES + 1];
 
@@ -73,6 +77,26 @@ was_dropped(void)
 	return false;
 }
 
+const char *
+mtm_catchup_sentence(int state, const MtmMemberStatus *self)
+{
+	if (state == ORDER_NODE_RECOVERY && mtm_shared->collation_check != MTM_COLLATIONS_CHECKED)
+		return mtm_collations_sentence();
+	if (state == ORDER_NODE_CATCHUP && mtm_shared->eventual)
+		return "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";
+	if (mtm_is_left_behind())
+		return psprintf("Node was left behind because it lagged by more than multimaster.max_online_lag: %s.  "
+						"It goes online when it has kept up for a while.  Check its disk, and its applier in pg_stat_activity.",
+						progress_text(self));
+	if (state == ORDER_NODE_CATCHUP)
+		return psprintf("Node is catching up and will be online in a moment: %s.", progress_text(self));
+	if (mtm_start_error() != NULL)
+		return mtm_unstarted_sentence("Node");
+	if (self->target <= self->applied)
+		return "Node has started and is contacting the other nodes.";
+	return psprintf("Node is far behind and is catching up: %s.  See mtm.catchup.", progress_text(self));
+}
+
 /* What the state means and what to do about it */
 static const char *
 state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n_members,
@@ -80,10 +104,6 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 {
 	const char *remedy = mtm_divergence_remedy();
 
-	if ((state == ORDER_NODE_CATCHUP || state == ORDER_NODE_RECOVERY) && mtm_is_left_behind())
-		return psprintf("Node was left behind because it lagged by more than multimaster.max_online_lag: %s.  "
-						"It goes online when it has kept up for a while.  Check its disk, and its applier in pg_stat_activity.",
-						progress_text(self));
 	switch (state)
 	{
 		case ORDER_NODE_ONLINE:
@@ -92,19 +112,12 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 			return psprintf("Node is online; %d of %d nodes are connected.  See mtm.nodes().",
 							n_connected, n_members);
 		case ORDER_NODE_CATCHUP:
-			return psprintf("Node is catching up and will be online in a moment: %s.",
-							progress_text(self));
 		case ORDER_NODE_RECOVERY:
-			if (mtm_start_error() != NULL)
-				return mtm_unstarted_sentence("Node");
-			if (self->target <= self->applied)
-				return "Node has started and is contacting the other nodes.";
-			return psprintf("Node is far behind and is catching up: %s.  See mtm.catchup.",
-							progress_text(self));
+			return mtm_catchup_sentence(state, self);
 		case ORDER_NODE_STUCK:
 			return stuck_sentence();
 		case ORDER_NODE_ISOLATED:
-			if (was_dropped())
+			if (mtm_was_dropped())
 				return "Node was dropped from the cluster.  It accepts no clients and cannot rejoin.  To make it a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING;
 			return psprintf("Node has no connection to a majority (%d of %d nodes are connected).  It accepts no writes.  Check the network and the other servers.",
 							n_connected, n_members);
@@ -130,13 +143,13 @@ release_text(uint32 product_version)
  * that was not heard since this server's start counts as of the first release.  Of all
  * messages only TRIAL needs every member to know it.
  */
-static const char *
-earlier_releases(const MtmMemberStatus *members, int version)
+const char *
+mtm_earlier_releases(const MtmMemberStatus *members)
 {
 	StringInfoData buf;
 	int			i;
 
-	if (wire_knows(version, WIRE_TRIAL) || mtm_trials_are_on())
+	if (wire_knows(mtm_shared->version, WIRE_TRIAL) || mtm_trials_are_on())
 		return NULL;
 	initStringInfo(&buf);
 	for (i = 1; i <= MTM_MAX_NODES; i++)
@@ -149,7 +162,9 @@ earlier_releases(const MtmMemberStatus *members, int version)
 						 m->product_version == 0 ? "has not connected yet" :
 						 psprintf("has release %s", release_text(m->product_version)));
 	}
-	return buf.len > 0 ? buf.data : NULL;
+	return buf.len == 0 ? NULL :
+		psprintf("Features that need release %s on all nodes are disabled, such as executing DDL on every node before commit: %s.",
+				 MTM_VERSION, buf.data);
 }
 
 /* To be appended to the status text; empty unless some node throttles its writers */
@@ -188,7 +203,6 @@ mtm_status(PG_FUNCTION_ARGS)
 	const char *sentence;
 	const char *earlier;
 	char		reason[MTM_REASON_MAX];
-	int			version;
 	int			state;
 	int			writer;
 	int			i;
@@ -239,7 +253,6 @@ mtm_status(PG_FUNCTION_ARGS)
 	LWLockAcquire(s->status_lock, LW_SHARED);
 	state = s->disabled ? ORDER_NODE_DISABLED : s->node_state;
 	strlcpy(reason, s->reason, sizeof(reason));
-	version = s->version;
 	mtm_row_bigint(&row, "gen_num", raft_term_number(s->term));
 	if (s->leader != 0)
 		mtm_row_int(&row, "leader_id", s->leader);
@@ -251,19 +264,14 @@ mtm_status(PG_FUNCTION_ARGS)
 	LWLockRelease(s->status_lock);
 
 	sentence = state_sentence(state, mtm_visible_reason(reason), &members[s->my_id], n_configured, n_connected);
-	if (state == ORDER_NODE_RECOVERY && s->collation_check != MTM_COLLATIONS_CHECKED)
-		sentence = mtm_collations_sentence();
-	else if (s->eventual && state == ORDER_NODE_ONLINE)
+	if (s->eventual && state == ORDER_NODE_ONLINE)
 		sentence = mtm_exchange_sentence();
-	else if (s->eventual && state == ORDER_NODE_CATCHUP)
-		sentence = "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";
 	if (state == ORDER_NODE_ONLINE && !has_referee && mtm_referee_connstring[0] != '\0')
 		sentence = psprintf("%s  multimaster.referee_connstring is set, but the cluster has no referee: SELECT mtm.add_referee().",
 							sentence);
-	earlier = earlier_releases(members, version);
+	earlier = mtm_earlier_releases(members);
 	if (state == ORDER_NODE_ONLINE && earlier != NULL)
-		sentence = psprintf("%s  Features that need release %s on all nodes are disabled, such as executing DDL on every node before commit: %s.",
-							sentence, MTM_VERSION, earlier);
+		sentence = psprintf("%s  %s", sentence, earlier);
 	if (state == ORDER_NODE_ONLINE)
 		sentence = psprintf("%s%s", sentence, throttle_sentences(members));
 	if (MyDatabaseId != s->database_oid)

@@ -22,8 +22,6 @@
 #include "base/node/node.h"
 #include "http_private.h"
 
-/* The worker's loop turns at least once a second */
-#define WORKER_SLACK_MS		2000
 #define LIVENESS_MS			30000
 
 /* A limit as in ?lag=16MB or ?lag=10s */
@@ -32,21 +30,6 @@ typedef struct LagLimit
 	double		bytes;			/* -1: none */
 	double		ms;				/* -1: none */
 } LagLimit;
-
-static uint64
-worker_silence_ms(void)
-{
-	uint64		published = pg_atomic_read_u64(&mtm_shared->published_ms);
-	uint64		now = mtm_lease_clock_ms();
-
-	return published == 0 ? PG_UINT64_MAX : now > published ? now - published : 0;
-}
-
-bool
-mtm_http_worker_alive(void)
-{
-	return worker_silence_ms() <= (uint64) mtm_heartbeat_recv_timeout + WORKER_SLACK_MS;
-}
 
 static bool
 parse_lag(const char *text, LagLimit *limit)
@@ -89,7 +72,7 @@ node_traffic(const char **why)
 		*why = mtm_unstarted(NULL) ? mtm_unstarted_why() : "the server is not in a cluster";
 		return HTTP_REFUSE;
 	}
-	if (!mtm_http_worker_alive())
+	if (!mtm_worker_is_alive())
 	{
 		*why = "the consensus worker does not answer";
 		return HTTP_REFUSE;
@@ -260,7 +243,7 @@ mtm_http_health(const char *path, const char *lag, const char *mode,
 	else if (strcmp(path, "/liveness") == 0)
 	{
 		bool		alive = RecoveryInProgress() || mtm_shared->my_id == 0 ||
-			worker_silence_ms() <= LIVENESS_MS;
+			mtm_worker_silence_ms() <= LIVENESS_MS;
 
 		*traffic = alive ? HTTP_TAKE : HTTP_REFUSE;
 		why = alive ? "the server's workers are running" : "the consensus worker does not answer";

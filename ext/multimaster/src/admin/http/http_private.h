@@ -15,6 +15,7 @@
 #include "lib/stringinfo.h"
 
 #include "base/node/node.h"
+#include "admin/diagnosis/diagnosis.h"
 #include "admin/verify/verify.h"
 #include "http.h"
 
@@ -54,21 +55,10 @@ typedef struct HttpMember
 	uint32		epoch;
 	struct wire_figures figures;
 	char		name[NAMEDATALEN];	/* "": it has none */
-	bool		lost;			/* needs log that is gone */
-	double		left_s;			/* until it has caught up; -1: not known */
 	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
 	bool		sets_pace;		/* it is that node for some member */
 	double		work_ms;		/* apply work that it has left; negative: not known */
-	MtmLinkCause cause;			/* why there is no connection to it */
 } HttpMember;
-
-typedef struct HttpRisks
-{
-	bool		archiving_fails;
-	int			stalled_slots;
-	uint64		retained_bytes; /* by the oldest slot */
-	uint32		rebuilds;		/* bit N: that of node N is unfinished */
-} HttpRisks;
 
 typedef struct HttpSnapshot
 {
@@ -99,7 +89,7 @@ typedef struct HttpSnapshot
 	int			n_voters_online;
 	HttpMember	member[MTM_MAX_NODES + 1];
 	MtmComparisonSummary comparison;
-	HttpRisks	risks;
+	MtmDiagnosis diagnosis;		/* valid until the next tick */
 	/* standby */
 	uint64		receive_lsn;
 	uint64		replay_lsn;
@@ -114,23 +104,9 @@ extern const char *mtm_http_state_name(HttpMemberState state);
 extern char *mtm_http_sentence(void);
 /* How grave that is: 0 well, 1 degraded, 2 does not serve */
 extern int	mtm_http_gravity(void);
-/* Do the others know no such node as this one any more? */
-extern bool mtm_http_dropped(void);
 
 /* multimaster.node_names */
 extern char *mtm_node_names;
-
-/* ---- risks.c ---- */
-
-extern HttpRisks mtm_http_risks(const HttpSnapshot *s);
-extern bool mtm_http_at_risk(const HttpRisks *risks);
-/* Each begins with a space */
-extern char *mtm_http_risk_sentences(const HttpRisks *risks);
-
-/* ---- advice.c: what is wrong with a member, and what to do ---- */
-
-/* NULL: it is well.  remedy may be NULL, too. */
-extern char *mtm_http_cause(const HttpMember *m, char **remedy);
 
 /* ---- health.c: answers of the moment ---- */
 
@@ -148,8 +124,6 @@ typedef enum HttpTraffic
  */
 extern bool mtm_http_health(const char *path, const char *lag, const char *mode,
 						HttpTraffic *traffic, StringInfo body);
-/* Does the consensus worker still run its loop? */
-extern bool mtm_http_worker_alive(void);
 
 /* ---- samples.c: the last hour, second by second, and events ---- */
 

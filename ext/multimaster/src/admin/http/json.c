@@ -28,6 +28,31 @@ comparison_json(StringInfo to)
 	mtm_http_json_u64(to, "unacknowledged_differences", summary->unacknowledged);
 }
 
+static void
+problems_json(StringInfo to)
+{
+	ListCell   *lc;
+
+	mtm_http_json_key(to, "problems");
+	appendStringInfoChar(to, '[');
+	foreach(lc, mtm_http_snapshot.diagnosis.problems)
+	{
+		const MtmProblem *problem = lfirst(lc);
+
+		mtm_http_json_key(to, NULL);
+		appendStringInfo(to, "{\"node\": %s", problem->node != 0 ? psprintf("%d", problem->node) : "null");
+		mtm_http_json_text(to, "code", problem->code);
+		mtm_http_json_text(to, "severity", mtm_severity_name(problem->severity));
+		mtm_http_json_text(to, "text", problem->text);
+		mtm_http_json_text(to, "remedy", problem->remedy);
+		mtm_http_json_text(to, "if_lost", problem->if_lost);
+		mtm_http_json_text(to, "to_replace", problem->to_replace);
+		mtm_http_json_bool(to, "local", problem->local);
+		appendStringInfoChar(to, '}');
+	}
+	appendStringInfoChar(to, ']');
+}
+
 /* This server */
 void
 mtm_http_status_json(StringInfo to)
@@ -72,6 +97,7 @@ mtm_http_status_json(StringInfo to)
 		mtm_http_json_u64(to, "log_bytes", s->log_bytes);
 		comparison_json(to);
 	}
+	problems_json(to);
 	appendStringInfoString(to, "}\n");
 }
 
@@ -126,7 +152,9 @@ mtm_http_cluster_json(StringInfo to)
 		mtm_http_json_key(to, NULL);
 		member_json(to, &s->member[i]);
 	}
-	appendStringInfoString(to, "]}\n");
+	appendStringInfoChar(to, ']');
+	problems_json(to);
+	appendStringInfoString(to, "}\n");
 }
 
 /* What happened since this server started, newest last */

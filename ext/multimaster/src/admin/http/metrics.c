@@ -87,8 +87,8 @@ cluster(bool node)
 	const HttpMember *me = &s->member[s->my_id];
 
 	gauge("mtm_quorum", "1 if the node is connected to a majority (has quorum).", !node ? NAN :
-		  s->node_state >= ORDER_NODE_RECOVERY && mtm_http_worker_alive());
-	gauge("mtm_worker_up", "1 if the consensus worker is responsive.", !node ? NAN : mtm_http_worker_alive());
+		  s->node_state >= ORDER_NODE_RECOVERY && mtm_worker_is_alive());
+	gauge("mtm_worker_up", "1 if the consensus worker is responsive.", !node ? NAN : mtm_worker_is_alive());
 	gauge("mtm_generation", "Raft log index of the current membership configuration.", !node ? NAN : s->config_index);
 	gauge("mtm_term", "Current Raft term.", !node ? NAN : s->term);
 	gauge("mtm_leader", "1 if this node is the Raft leader.", !node ? NAN : s->leader == s->my_id);
@@ -301,12 +301,13 @@ comparison(bool node)
 static void
 risks(bool node)
 {
-	const HttpRisks *r = &mtm_http_snapshot.risks;
+	const MtmDiagnosis *r = &mtm_http_snapshot.diagnosis;
 
-	gauge("mtm_archiving_failed", "1 if WAL archiving fails, or was turned off by a rebuild.", !node ? NAN : r->archiving_fails);
+	gauge("mtm_archiving_failed", "1 if WAL archiving fails, or was turned off by a rebuild.",
+		  !node ? NAN : mtm_problem_count(r, "archiving_fails") + mtm_problem_count(r, "archiving_off"));
 	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? NAN : r->stalled_slots);
 	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? NAN : (double) r->retained_bytes);
-	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : pg_popcount32(r->rebuilds));
+	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 
 static void

@@ -84,24 +84,36 @@ bytes(StringInfo to, uint64 n)
 	appendStringInfo(to, i == 0 || v >= 100 ? "%.0f %s" : "%.1f %s", v, units[i]);
 }
 
-/* Below a row: why the member is not as it should be, and what to do */
 static void
-advice(StringInfo to, const HttpMember *m)
+remedy(StringInfo to, const char *condition, const char *text)
 {
-	char	   *remedy;
-	char	   *cause = mtm_http_cause(m, &remedy);
-
-	if (cause == NULL)
+	if (text == NULL)
 		return;
-	appendStringInfo(to, "<tr class=\"why%s\"><td colspan=\"10\">", m->state < HTTP_OUT ? " bad" : "");
-	mtm_http_html(to, cause);
-	if (remedy != NULL)
+	appendStringInfo(to, "<br>%s<b>", condition);
+	mtm_http_html(to, text);
+	appendStringInfoString(to, "</b>");
+}
+
+/* Rows for the problems of a member; with ID 0, for all those that have no member */
+static void
+advice(StringInfo to, int id)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_http_snapshot.diagnosis.problems)
 	{
-		appendStringInfoString(to, "<br><b>");
-		mtm_http_html(to, remedy);
-		appendStringInfoString(to, "</b>");
+		const MtmProblem *problem = lfirst(lc);
+
+		if (mtm_http_snapshot.member[problem->node].id != id)
+			continue;
+		appendStringInfo(to, "<tr title=\"%s\" class=\"why%s\"><td colspan=\"10\">",
+						 problem->code, problem->severity == MTM_OUTAGE ? " bad" : "");
+		mtm_http_html(to, problem->text);
+		remedy(to, "", problem->remedy);
+		remedy(to, "If its data is lost: ", problem->to_replace);
+		remedy(to, "If permanently lost: ", problem->if_lost);
+		appendStringInfoString(to, "</td></tr>\n");
 	}
-	appendStringInfoString(to, "</td></tr>\n");
 }
 
 static void
@@ -179,22 +191,17 @@ members(StringInfo to)
 		if (mtm_http_snapshot.member[id].id == 0)
 			continue;
 		member_row(to, &mtm_http_snapshot.member[id]);
-		advice(to, &mtm_http_snapshot.member[id]);
+		advice(to, id);
 	}
+	advice(to, 0);
 	appendStringInfoString(to, "</tbody></table>\n");
 }
 
-/* Tables are not named, because the page needs no login */
 static void
 comparison(StringInfo to)
 {
 	const MtmComparisonSummary *summary = &mtm_http_snapshot.comparison;
 
-	if (summary->unresolved > 0)
-		appendStringInfoString(to, "<p>A comparison found that the nodes differ. Run <b>mtm cluster verify</b> to see the "
-							   "differences, and <b>mtm cluster repair</b> to repair rows.</p>\n");
-	if (summary->mismatches > 0)
-		appendStringInfoString(to, "<p>The nodes are not set up alike. Run <b>mtm status</b> to see what to do.</p>\n");
 	if (summary->last_equal != 0)
 	{
 		appendStringInfoString(to, "<p>The nodes were last found equal at ");

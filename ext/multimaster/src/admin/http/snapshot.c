@@ -30,7 +30,6 @@ char	   *mtm_node_names;
 
 /* The members as shared memory has them */
 static MtmMemberStatus members[MTM_MAX_NODES + 1];
-static MtmLinkCause causes[MTM_MAX_NODES + 1];
 static char names[MTM_MAX_NODES + 1][NAMEDATALEN];
 /* What mtm_http_snapshot.member[].host and port were made of */
 static char conninfo[MTM_MAX_NODES + 1][MTM_CONNINFO_MAX];
@@ -157,7 +156,7 @@ take_member(HttpSnapshot *s, int id)
 	m->connected = self || from->connected;
 	m->known = from->status_known;
 	m->state = state_of(from, self, self ? mtm_service() : from->service);
-	if (self && !mtm_http_worker_alive())
+	if (self && !mtm_worker_is_alive())
 		m->state = HTTP_DISABLED;
 	m->writer = self ? mtm_writer_is_me() : m->connected && from->writer;
 	m->applied = self ? mtm_turn_applied() : from->applied;
@@ -167,14 +166,11 @@ take_member(HttpSnapshot *s, int id)
 	m->heard_at = from->heard_at;
 	m->epoch = from->epoch;
 	m->figures = from->figures;
-	m->lost = from->lost;
-	m->left_s = from->left_s;
 	m->throttled_by = mtm_throttled_by(from);
 	m->sets_pace = false;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 		m->sets_pace |= mtm_throttled_by(&members[i]) == id;
 	m->work_ms = mtm_throttle_work_ms(id);
-	m->cause = causes[id];
 	strlcpy(m->name, names[id][0] != '\0' ? names[id] : configured_name(id), sizeof(m->name));
 
 	s->n_members++;
@@ -232,7 +228,6 @@ mtm_http_snapshot_take(void)
 	s->syncs = shared->syncs;
 	strlcpy(s->database, shared->database, sizeof(s->database));
 	memcpy(members, shared->member, sizeof(members));
-	memcpy(causes, shared->link_cause, sizeof(causes));
 	memcpy(names, shared->member_name, sizeof(names));
 	LWLockRelease(shared->status_lock);
 
@@ -252,7 +247,7 @@ mtm_http_snapshot_take(void)
 		mtm_figures_read(&s->member[s->my_id].figures);
 		mtm_divergence_read(&s->member[s->my_id].figures.divergence);
 	}
-	s->risks = mtm_http_risks(s);
+	s->diagnosis = mtm_diagnose(false);
 }
 
 /* ---- in words ---- */
@@ -335,22 +330,27 @@ mtm_http_gravity(void)
 		return 1;
 	if (s->member[s->my_id].state < HTTP_OUT)
 		return s->member[s->my_id].state >= HTTP_RECOVERY ? 1 : 2;
-	return s->n_online == s->n_members && !has_differences() && !mtm_http_at_risk(&s->risks) ? 0 : 1;
+	return s->n_online == s->n_members && !has_differences() && s->diagnosis.worst == MTM_NOTICE ? 0 : 1;
 }
 
-bool
-mtm_http_dropped(void)
+/* The serious problems that no other part of the summary covers, each after a space */
+static char *
+further_problems(void)
 {
 	const HttpSnapshot *s = &mtm_http_snapshot;
+	StringInfoData text;
+	ListCell   *lc;
 
-	if (s->my_id == 0 || s->member[s->my_id].state != HTTP_ISOLATED)
-		return false;
-	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	initStringInfo(&text);
+	foreach(lc, s->diagnosis.problems)
 	{
-		if (s->member[i].id != 0 && s->member[i].cause.fault == MTM_LINK_NO_MEMBER)
-			return true;
+		const MtmProblem *problem = lfirst(lc);
+		const HttpMember *m = &s->member[problem->node];
+
+		if (problem->severity != MTM_NOTICE && problem->severity != MTM_DIFFERENCE && (m->id == 0 || m->state >= HTTP_OUT))
+			appendStringInfo(&text, " %s", problem->text);
 	}
-	return false;
+	return text.data;
 }
 
 /* How many it can lose, as the voters decide that */
@@ -385,9 +385,9 @@ mtm_http_sentence(void)
 	if (s->my_id == 0)
 		return mtm_unstarted(NULL) ? psprintf("This node is not participating in its cluster: %s.", mtm_unstarted_why()) :
 			"This server is not in a cluster.";
-	if (!mtm_http_worker_alive())
+	if (!mtm_worker_is_alive())
 		return "This node's consensus worker is not responding, so the node accepts no writes.";
-	if (mtm_http_dropped())
+	if (mtm_problem_count(&s->diagnosis, "dropped") > 0)
 		return "This node was dropped from the cluster: it accepts no clients and cannot rejoin.";
 	switch (s->member[s->my_id].state)
 	{
@@ -412,5 +412,5 @@ mtm_http_sentence(void)
 	return psprintf("%s%s%s%s%s%s%s%s", has_differences() ? "There are unresolved differences between the nodes. " : "",
 					serving_sentence(), those("Not online", is_missing), those("Out of service", is_out),
 					those("Draining", is_draining), those("Joining", is_joining),
-					those("Writes are throttled to the pace of", sets_pace), mtm_http_risk_sentences(&s->risks));
+					those("Writes are throttled to the pace of", sets_pace), further_problems());
 }

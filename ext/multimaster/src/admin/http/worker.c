@@ -46,13 +46,14 @@ tick(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(tick_context);
 
+	/* the previous snapshot had its problems there */
+	MemoryContextReset(tick_context);
 	mtm_http_snapshot_take();
 	mtm_http_samples_note();
 	mtm_http_connections_sweep();
 	mtm_http_serve_forget();
 	mtm_verifier_launch();
 	MemoryContextSwitchTo(old);
-	MemoryContextReset(tick_context);
 }
 
 static WaitEventSet *

@@ -59,6 +59,14 @@ extern void mtm_warn_of_partition_keys(void);
 
 /* ---- monitor.c ---- */
 
+typedef struct MtmMismatch
+{
+	int			node;			/* 0 if it concerns all */
+	bool		confirmed;
+	char		problem[1024];
+	char		remedy[320];
+} MtmMismatch;
+
 /* At the end of a top-level transaction */
 extern void mtm_match_locks_released(void);
 
@@ -68,13 +76,19 @@ extern bool mtm_match_poll(void);
 /* In that worker, outside of a transaction */
 extern void mtm_match_check_if_due(void);
 
-/* Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Needs a transaction. */
-extern uint32 mtm_rebuilds_read(const char *address);
+/*
+ * Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Unless
+ * "recorded" is NULL, its element N is set to that address.  Needs a transaction.
+ */
+extern uint32 mtm_rebuilds_read(const char *address, const char **recorded);
+
+#define MTM_REBUILD_SETTING "mtm.rebuilding_node_%d"
 
 /* The same as of the last background check, for processes without a database */
 extern uint32 mtm_rebuilds_last_seen(void);
 
-/* Number of rows in mtm.mismatches() */
+/* The rows of mtm.mismatches(), and their number */
+extern List *mtm_visible_mismatches(void);
 extern int	mtm_mismatch_count(void);
 
 /* ---- collation_rebuild.c ---- */

@@ -68,14 +68,6 @@ extern List *mtm_collations_deviating(void);
 
 /* ---- survey.c ---- */
 
-typedef struct MtmMismatch
-{
-	int			node;			/* 0 if it concerns all */
-	bool		confirmed;
-	char		problem[1024];
-	char		remedy[320];
-} MtmMismatch;
-
 typedef struct MtmSurvey
 {
 	List	   *mismatches;

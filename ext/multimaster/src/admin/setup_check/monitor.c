@@ -79,6 +79,28 @@ copy_mismatches(void)
 	return list;
 }
 
+List *
+mtm_visible_mismatches(void)
+{
+	List	   *list = copy_mismatches();
+	ListCell   *lc;
+
+	foreach(lc, list)
+	{
+		MtmMismatch *mismatch = lfirst(lc);
+
+		if (!mismatch->confirmed)
+			list = foreach_delete_current(list, lc);
+		else if (MyDatabaseId != mtm_shared->database_oid)
+		{
+			/* users of another database may not see the names, and might use another encoding */
+			strlcpy(mismatch->problem, "The nodes are not set up alike.", sizeof(mismatch->problem));
+			strlcpy(mismatch->remedy, "Connect to the replicated database for details.", sizeof(mismatch->remedy));
+		}
+	}
+	return list;
+}
+
 int
 mtm_mismatch_count(void)
 {
@@ -211,7 +233,7 @@ mtm_rebuilds_last_seen(void)
 static void
 check_rebuilds(void)
 {
-	uint32		rebuilds = mtm_rebuilds_read(NULL);
+	uint32		rebuilds = mtm_rebuilds_read(NULL, NULL);
 
 	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
 	monitor->rebuilds = rebuilds;
@@ -300,19 +322,14 @@ mtm_mismatches(PG_FUNCTION_ARGS)
 
 	mtm_require_loaded();
 	mtm_rows_begin(&row, fcinfo);
-	foreach(lc, copy_mismatches())
+	foreach(lc, mtm_visible_mismatches())
 	{
 		const MtmMismatch *mismatch = lfirst(lc);
 
-		/* users of another database may not see the names, and might use another encoding */
-		bool		visible = MyDatabaseId == mtm_shared->database_oid;
-
-		if (!mismatch->confirmed)
-			continue;
 		if (mismatch->node != 0)
 			mtm_row_int(&row, "node_id", mismatch->node);
-		mtm_row_text(&row, "problem", visible ? mismatch->problem : "The nodes are not set up alike.");
-		mtm_row_text(&row, "remedy", visible ? mismatch->remedy : "Connect to the replicated database for details.");
+		mtm_row_text(&row, "problem", mismatch->problem);
+		mtm_row_text(&row, "remedy", mismatch->remedy);
 		mtm_rows_add(&row);
 	}
 	return (Datum) 0;

@@ -16,14 +16,13 @@
 
 #include "match_private.h"
 
-#define RECORD_FORMAT "mtm.rebuilding_node_%d="
-
 uint32
-mtm_rebuilds_read(const char *address)
+mtm_rebuilds_read(const char *address, const char **recorded)
 {
 	static const char query[] =
 		"SELECT pg_catalog.unnest(setconfig) FROM pg_catalog.pg_db_role_setting"
 		" WHERE setdatabase OPERATOR(pg_catalog.=) '%u' AND setrole OPERATOR(pg_catalog.=) '0'";
+	MemoryContext caller = CurrentMemoryContext;
 	uint32		nodes = 0;
 
 	SPI_connect();
@@ -36,11 +35,14 @@ mtm_rebuilds_read(const char *address)
 
 		for (int id = 1; setting != NULL && id <= MTM_MAX_NODES; id++)
 		{
-			const char *prefix = psprintf(RECORD_FORMAT, id);
+			const char *prefix = psprintf(MTM_REBUILD_SETTING "=", id);
 			size_t		len = strlen(prefix);
 
-			if (strncmp(setting, prefix, len) == 0 && (address == NULL || strcmp(setting + len, address) == 0))
-				nodes |= 1U << id;
+			if (strncmp(setting, prefix, len) != 0 || (address != NULL && strcmp(setting + len, address) != 0))
+				continue;
+			nodes |= 1U << id;
+			if (recorded != NULL)
+				recorded[id] = MemoryContextStrdup(caller, setting + len);
 		}
 	}
 	PopActiveSnapshot();

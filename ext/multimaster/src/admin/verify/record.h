@@ -11,6 +11,12 @@
 #include "postgres.h"
 
 #include "datatype/timestamp.h"
+#include "nodes/pg_list.h"
+
+/* Any other subject is the qualified name of a table */
+#define MTM_SUBJECT_DEFINITIONS "definitions"
+#define MTM_SUBJECT_INDEXES		"indexes"
+#define MTM_SUBJECT_OVERFLOW	"further tables"
 
 /* Contains neither names nor values, so anybody may see it.  A time of 0 means never. */
 typedef struct MtmComparisonSummary
@@ -22,8 +28,17 @@ typedef struct MtmComparisonSummary
 	int			mismatches;		/* rows of mtm.mismatches() */
 } MtmComparisonSummary;
 
+typedef struct MtmUnresolved
+{
+	const char *subject;		/* NULL outside the replicated database */
+	TimestampTz found_at;
+	uint32		odd_nodes;		/* an MtmNodeSet */
+	int64		differences;
+} MtmUnresolved;
+
 /* These read only shared memory (record_status.c) */
 extern MtmComparisonSummary mtm_comparison_summary(void);
+extern List *mtm_visible_findings(void);	/* of MtmUnresolved */
 
 /* Sentences to append to the status text; empty if no difference is known */
 extern char *mtm_comparison_sentences(void);

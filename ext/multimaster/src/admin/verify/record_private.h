@@ -14,11 +14,6 @@
 #define MTM_MAX_FINDINGS		103 /* 100 tables, and the three other subjects */
 #define MTM_SUBJECT_SIZE		(4 * NAMEDATALEN + 2)	/* two names, every character doubled */
 
-/* Any other subject is the qualified name of a table */
-#define MTM_SUBJECT_DEFINITIONS "definitions"
-#define MTM_SUBJECT_INDEXES		"indexes"
-#define MTM_SUBJECT_OVERFLOW	"further tables"
-
 typedef struct MtmMoment
 {
 	TimestampTz order;			/* by mtm_record_clock(); decides which is later */

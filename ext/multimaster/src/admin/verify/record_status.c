@@ -49,7 +49,7 @@ mtm_comparison_summary(void)
 	return summary;
 }
 
-/* The mtm command recognizes "  Unresolved differences", and prints its own list instead */
+/* For nodes without mtm.problems(), the mtm command recognizes "  Unresolved differences", and prints its own list instead */
 char *
 mtm_comparison_sentences(void)
 {
@@ -89,29 +89,48 @@ mtm_comparison_status(PG_FUNCTION_ARGS)
 	return mtm_row_result(&row);
 }
 
-Datum
-mtm_unresolved_differences(PG_FUNCTION_ARGS)
+List *
+mtm_visible_findings(void)
 {
 	MtmRecord	record;
-	MtmRow		row;
+	List	   *list = NIL;
 
-	mtm_require_loaded();
-	mtm_rows_begin(&row, fcinfo);
 	mtm_record_read(&record);
-	for (int i = 0; i < record.n_findings; i++)
+	for (const MtmFinding *finding = record.findings; finding < record.findings + record.n_findings; finding++)
 	{
-		const MtmFinding *finding = &record.findings[i];
-		int			ids[MTM_MAX_NODES];
-		int			n = 0;
+		MtmUnresolved *copy;
 
 		if (finding->resolved)
 			continue;
-		mtm_foreach_node(id, finding->odd_nodes)
-			ids[n++] = id;
+		copy = palloc(sizeof(MtmUnresolved));
+		*copy = (MtmUnresolved) {NULL, finding->found.time, finding->odd_nodes, finding->differences};
 		/* users of another database may not see the names, and might use another encoding */
 		if (MyDatabaseId == mtm_shared->database_oid)
+			copy->subject = pstrdup(finding->subject);
+		list = lappend(list, copy);
+	}
+	return list;
+}
+
+Datum
+mtm_unresolved_differences(PG_FUNCTION_ARGS)
+{
+	MtmRow		row;
+	ListCell   *lc;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	foreach(lc, mtm_visible_findings())
+	{
+		const MtmUnresolved *finding = lfirst(lc);
+		int			ids[MTM_MAX_NODES];
+		int			n = 0;
+
+		mtm_foreach_node(id, finding->odd_nodes)
+			ids[n++] = id;
+		if (finding->subject != NULL)
 			mtm_row_text(&row, "subject", finding->subject);
-		mtm_row_set(&row, "found_at", TimestampTzGetDatum(finding->found.time));
+		mtm_row_set(&row, "found_at", TimestampTzGetDatum(finding->found_at));
 		mtm_row_ints(&row, "odd_nodes", ids, n);
 		if (finding->differences > 0)
 			mtm_row_bigint(&row, "differences", finding->differences);

@@ -119,3 +119,10 @@ mtm_row_ints(MtmRow *row, const char *column, const int *values, int n)
 	mtm_row_set(row, column, PointerGetDatum(construct_array(elements, n, INT4OID, sizeof(int32), true,
 															 TYPALIGN_INT)));
 }
+
+const char *
+mtm_size_text(uint64 bytes)
+{
+	return bytes < 10 * 1024 * 1024 ? psprintf("%llu kB", (unsigned long long) bytes / 1024) :
+		psprintf("%llu MB", (unsigned long long) bytes / (1024 * 1024));
+}

@@ -40,4 +40,7 @@ extern void mtm_row_double(MtmRow *row, const char *column, double value);
 extern void mtm_row_interval(MtmRow *row, const char *column, int64 us);
 extern void mtm_row_ints(MtmRow *row, const char *column, const int *values, int n);
 
+/* "5678 kB" or "12 MB", for texts */
+extern const char *mtm_size_text(uint64 bytes);
+
 #endif							/* MTM_ROW_H */

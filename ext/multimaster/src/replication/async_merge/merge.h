@@ -45,6 +45,13 @@ typedef struct MtmResumeResult
 /* Retries a stopped merge and waits for the result.  force: what fails again may be left out. */
 extern void mtm_merge_resume(bool force, MtmResumeResult *result);
 
+typedef struct MtmExchangePeer
+{
+	TimestampTz answered_at;	/* 0: not since this server started */
+	int64		excess_skew_us; /* how far its clock is ahead; 0 within multimaster.clock_skew_warning */
+} MtmExchangePeer;
+
+extern MtmExchangePeer mtm_exchange_peer(int id);
 /* The largest, to those that were heard */
 extern int64 mtm_clock_skew_us(void);
 /* How it is with the other nodes, and what to do about it; see mtm.status() */

@@ -89,6 +89,18 @@ mtm_stat_exchange(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+MtmExchangePeer
+mtm_exchange_peer(int id)
+{
+	Exchange	e;
+	bool		excessive;
+
+	look(&e);
+	excessive = e.answered_at[id] != 0 && mtm_clock_skew_warning > 0 &&
+		llabs(e.clock_ahead_us[id]) > mtm_clock_skew_warning * INT64CONST(1000);
+	return (MtmExchangePeer) {e.answered_at[id], excessive ? e.clock_ahead_us[id] : 0};
+}
+
 int64
 mtm_clock_skew_us(void)
 {
@@ -103,13 +115,6 @@ mtm_clock_skew_us(void)
 	}
 	SpinLockRelease(&mtm_journal->mutex);
 	return largest;
-}
-
-static const char *
-size_text(uint64 bytes)
-{
-	return bytes < 10 * 1024 * 1024 ? psprintf("%llu kB", (unsigned long long) bytes / 1024) :
-		psprintf("%llu MB", (unsigned long long) bytes / (1024 * 1024));
 }
 
 const char *
@@ -144,8 +149,7 @@ mtm_exchange_sentence(void)
 				 TimestampDifferenceExceeds(mtm_version_time(e.confirmed[i]), GetCurrentTimestamp(), BEHIND_MS))
 			appendStringInfo(&text, "  Node %d has received this node's changes up to %s.", i,
 							 timestamptz_to_str(mtm_version_time(e.confirmed[i])));
-		if (members[i].connected && mtm_clock_skew_warning > 0 &&
-			llabs(e.clock_ahead_us[i]) > mtm_clock_skew_warning * INT64CONST(1000) && e.answered_at[i] != 0)
+		if (members[i].connected && mtm_exchange_peer(i).excess_skew_us != 0)
 			appendStringInfo(&text, "  Its clock is %.1f s %s this one's: use NTP.", llabs(e.clock_ahead_us[i]) / 1e6,
 							 e.clock_ahead_us[i] > 0 ? "ahead of" : "behind");
 	}
@@ -161,7 +165,7 @@ mtm_exchange_sentence(void)
 		appendStringInfo(&text, "  %s", lock_wait);
 	if (away > 0)
 		appendStringInfo(&text, "  What it lacks is kept here, %s: it catches up by itself, or SELECT mtm.part_node() if it is lost.",
-						 size_text(e.bytes));
+						 mtm_size_text(e.bytes));
 	return psprintf("Node is online and replicates asynchronously; %d of %d other nodes are connected.%s",
 					n - 1 - away, n - 1, text.data);
 }

@@ -1,0 +1,288 @@
+/*-------------------------------------------------------------------------
+ *
+ * diagnosis.c
+ *		Runs all rules, and provides mtm.problems().  The rules that concern the
+ *		whole cluster or the server's settings are here too.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+#include "admin/functions/admin.h"
+#include "admin/major_upgrade/major.h"
+#include "admin/setup_check/match.h"
+#include "admin/verify/verify.h"
+#include "base/compat/guc.h"
+#include "diagnosis_private.h"
+
+PG_FUNCTION_INFO_V1(mtm_problems);
+
+MtmProblem *
+mtm_problem(Findings *f, const char *code, MtmSeverity severity, int node, const char *format,...)
+{
+	StringInfoData text;
+	MtmProblem *problem;
+	ListCell   *lc;
+
+	Assert(!f->local || node == f->my_id);
+	initStringInfo(&text);
+	for (;;)
+	{
+		va_list		args;
+		int			needed;
+
+		va_start(args, format);
+		needed = appendStringInfoVA(&text, format, args);
+		va_end(args);
+		if (needed == 0)
+			break;
+		enlargeStringInfo(&text, needed);
+	}
+
+	/* Problems look alike when their names are hidden. */
+	foreach(lc, f->result.problems)
+	{
+		problem = lfirst(lc);
+		if (problem->node == node && strcmp(problem->text, text.data) == 0)
+			return problem;
+	}
+	problem = palloc(sizeof(MtmProblem));
+	*problem = (MtmProblem) {.node = node,.code = code,.severity = severity,.local = f->local,.text = text.data};
+	f->result.problems = lappend(f->result.problems, problem);
+	f->result.worst = Max(f->result.worst, severity);
+	return problem;
+}
+
+int
+mtm_problem_count(const MtmDiagnosis *diagnosis, const char *code)
+{
+	int			count = 0;
+	ListCell   *lc;
+
+	foreach(lc, diagnosis->problems)
+		count += strcmp(((MtmProblem *) lfirst(lc))->code, code) == 0;
+	return count;
+}
+
+const char *
+mtm_severity_name(MtmSeverity severity)
+{
+	static const char *const names[] = {"notice", "risk", "error", "difference", "outage"};
+
+	return names[severity];
+}
+
+static void
+diagnose_non_member(Findings *f)
+{
+	MtmNodeConfig copied;
+
+	if (mtm_unstarted(NULL))
+		mtm_problem(f, "not_started", MTM_OUTAGE, 0, "This node is not participating in its cluster: %s.",
+					mtm_unstarted_why())->remedy = mtm_unstarted_remedy();
+	else if (f->logged_in && mtm_copied_load(&copied))
+		mtm_problem(f, "not_in_cluster", MTM_OUTAGE, 0, "%s", mtm_copied_sentence(&copied));
+	else
+		mtm_problem(f, "not_in_cluster", MTM_OUTAGE, 0, "This server is not in a cluster.")->remedy =
+			"Create one with \"mtm cluster create\" or mtm.init_cluster().";
+}
+
+static void
+report_difference(Findings *f, const MtmUnresolved *found)
+{
+	const char *remedy = "Review the rows with \"mtm cluster verify\", then run: mtm cluster repair";
+	StringInfoData nodes;
+	MtmProblem *problem;
+
+	initStringInfo(&nodes);
+	mtm_foreach_node(id, found->odd_nodes)
+		appendStringInfo(&nodes, "%s %d", nodes.len > 0 ? "," : found->odd_nodes == MTM_NODE_BIT(id) ? " on node" : " on nodes", id);
+	problem = mtm_problem(f, "nodes_differ", MTM_DIFFERENCE, 0, "A comparison%s found differences in %s%s.",
+						  found->subject ? psprintf(" at %s", timestamptz_to_str(found->found_at)) : "",
+						  found->subject ? found->subject : "the replicated database", nodes.data);
+	if (found->subject != NULL && strcmp(found->subject, MTM_SUBJECT_INDEXES) == 0)
+		remedy = "REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes";
+	else if (found->subject != NULL && strcmp(found->subject, MTM_SUBJECT_DEFINITIONS) == 0)
+		remedy = "Fix what this command reports, or rebuild the node, then run it again: mtm cluster verify";
+	problem->remedy = psprintf("%s%s", remedy, f->target);
+}
+
+static void
+diagnose_differences(Findings *f)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_visible_mismatches())
+	{
+		const MtmMismatch *mismatch = lfirst(lc);
+
+		mtm_problem(f, "setup_differs", MTM_DIFFERENCE, mismatch->node, "%s", mismatch->problem)->remedy = mismatch->remedy;
+	}
+	foreach(lc, mtm_visible_findings())
+		report_difference(f, lfirst(lc));
+}
+
+/* A node is not a member while it is rebuilt.  Its record is obsolete once its ID belongs to a voter again. */
+static void
+diagnose_rebuilds(Findings *f)
+{
+	const char *addresses[MTM_MAX_NODES + 1] = {0};
+	uint32		rebuilds = f->logged_in ? mtm_rebuilds_read(NULL, addresses) : mtm_rebuilds_last_seen();
+
+	mtm_foreach_node(id, rebuilds)
+	{
+		MtmProblem *problem;
+
+		if (f->members[id].id != 0 && f->members[id].kind != RAFT_LEARNER)
+			continue;
+		problem = mtm_problem(f, "rebuild_unfinished", MTM_OUTAGE, id, "The rebuild of node %d%s has not finished.",
+							  id, addresses[id] ? psprintf(" (%s)", addresses[id]) : "");
+		problem->remedy = "Unless it is still running, repeat \"mtm node rebuild\" or \"mtm node run\" on that machine.";
+		if (MyDatabaseId == mtm_shared->database_oid)
+			problem->if_lost = psprintf("ALTER DATABASE %s RESET " MTM_REBUILD_SETTING, quote_identifier(mtm_shared->database), id);
+	}
+}
+
+static void
+diagnose_versions(Findings *f)
+{
+	MtmMajorUpgrade upgrade = mtm_major_upgrade();
+	const char *earlier;
+
+	if (f->members[f->my_id].state != ORDER_NODE_ONLINE)
+		return;
+	if (upgrade.new_version != 0)
+		mtm_problem(f, "major_upgrade", MTM_NOTICE, 0, "An upgrade from PostgreSQL %d to %d is in progress, so DDL is refused.",
+					upgrade.old_version, upgrade.new_version)->remedy =
+			psprintf("Run \"mtm node upgrade\" on one node at a time, then: mtm cluster upgrade finish%s", f->target);
+	/* D3: this reads the catalog */
+	if (f->logged_in && (earlier = mtm_earlier_releases(f->members)) != NULL)
+		mtm_problem(f, "older_release", MTM_NOTICE, 0, "%s", earlier)->remedy = "Upgrade multimaster on those nodes.";
+}
+
+/* Only the server's own setting affects the health checks.  A monitoring role is often read-only. */
+static bool
+server_is_read_only(void)
+{
+	int			n;
+	struct config_generic **all;
+
+	if (!DefaultXactReadOnly)
+		return false;
+	all = mtm_guc_variables(&n);
+	for (int i = 0; i < n; i++)
+		if (strcmp(all[i]->name, "default_transaction_read_only") == 0)
+			return all[i]->source == PGC_S_FILE || all[i]->source == PGC_S_ARGV;
+	return false;
+}
+
+static void
+diagnose_settings(Findings *f)
+{
+	bool		has_referee = false;
+
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+		has_referee |= f->members[id].id != 0 && f->members[id].referee;
+	if (!has_referee && mtm_referee_connstring[0] != '\0')
+		mtm_problem(f, "referee_not_added", MTM_NOTICE, f->my_id,
+					"multimaster.referee_connstring is set on node %d, but the cluster has no referee.",
+					f->my_id)->remedy = "SELECT mtm.add_referee()";
+	if (!mtm_shared->eventual && mtm_preferred_writer() == f->my_id && server_is_read_only())
+		mtm_problem(f, "writer_read_only", MTM_NOTICE, f->my_id,
+					"Node %d is the writer, but has default_transaction_read_only on: the proxies' writer port "
+					"has no server, and scheduled jobs cannot write.", f->my_id)->remedy =
+			"Turn the setting off on that node, or move the role with \"mtm switchover\".";
+}
+
+MtmDiagnosis
+mtm_diagnose(bool logged_in)
+{
+	Findings   *f = palloc0(sizeof(Findings));
+	MtmMemberStatus *self;
+
+	/* D3: names are hidden from whoever is not in the replicated database */
+	Assert(logged_in ? IsTransactionState() : !OidIsValid(MyDatabaseId));
+	f->logged_in = logged_in;
+	f->target = logged_in ? " -d CONNINFO" : "";
+	f->my_id = mtm_my_id();
+	if (RecoveryInProgress())
+		return f->result;
+	if (f->my_id == 0)
+	{
+		diagnose_non_member(f);
+		return f->result;
+	}
+
+	mtm_members_copy(f->members);
+	self = &f->members[f->my_id];
+	self->id = f->my_id;
+	self->connected = self->status_known = true;
+	self->state = mtm_shared->disabled ? ORDER_NODE_DISABLED : mtm_shared->node_state;
+	self->service = mtm_service();
+	self->server_version = PG_VERSION_NUM;
+	mtm_divergence_read(&self->figures.divergence);
+
+	diagnose_versions(f);
+	diagnose_differences(f);
+	mtm_diagnose_members(f);
+	diagnose_rebuilds(f);
+	if (logged_in && MyDatabaseId != mtm_shared->database_oid)
+		mtm_problem(f, "other_database", MTM_NOTICE, 0,
+					"The current database is not replicated: the cluster replicates only database \"%s\".", mtm_shared->database);
+
+	f->local = true;
+	diagnose_settings(f);
+	mtm_diagnose_wal(f);
+	return f->result;
+}
+
+/* Error messages come from libpq and other databases, in any encoding, and may have been truncated */
+static void
+put_text(MtmRow *row, const char *column, const char *text)
+{
+	char	   *copy;
+	int			len;
+
+	if (text == NULL)
+		return;
+	copy = pstrdup(text);
+	len = (int) strlen(copy);
+	for (int valid = 0; (valid += pg_encoding_verifymbstr(GetDatabaseEncoding(), copy + valid, len - valid)) < len;)
+		copy[valid] = '?';
+	mtm_row_text(row, column, copy);
+}
+
+Datum
+mtm_problems(PG_FUNCTION_ARGS)
+{
+	MtmDiagnosis diagnosis;
+	MtmRow		row;
+	ListCell   *lc;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	diagnosis = mtm_diagnose(true);
+	foreach(lc, diagnosis.problems)
+	{
+		const MtmProblem *problem = lfirst(lc);
+
+		if (problem->node != 0)
+			mtm_row_int(&row, "node", problem->node);
+		mtm_row_text(&row, "code", problem->code);
+		mtm_row_text(&row, "severity", mtm_severity_name(problem->severity));
+		put_text(&row, "text", problem->text);
+		put_text(&row, "remedy", problem->remedy);
+		put_text(&row, "if_lost", problem->if_lost);
+		put_text(&row, "to_replace", problem->to_replace);
+		mtm_row_bool(&row, "local", problem->local);
+		mtm_rows_add(&row);
+	}
+	return (Datum) 0;
+}

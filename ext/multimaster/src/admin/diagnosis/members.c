@@ -1,0 +1,432 @@
+/*-------------------------------------------------------------------------
+ *
+ * members.c
+ *		Rules about each member: why it does not serve, or serves badly.
+ *
+ * Heartbeats carry a member's state, but not the reason for it.  A node therefore
+ * reports the same code for itself with more detail, and marks that problem as local.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <math.h>
+
+#include "libpq-fe.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/timestamp.h"
+
+#include "admin/functions/admin.h"
+#include "admin/major_upgrade/major.h"
+#include "base/peer/peer.h"
+#include "replication/async_merge/merge.h"
+#include "replication/changes/replay.h"
+#include "replication/commit/commit.h"
+#include "diagnosis_private.h"
+
+/* The worker's loop turns at least once a second */
+#define WORKER_SLACK_MS		2000
+#define LARGE_LAG_US		(10 * USECS_PER_SEC)
+#define KEPT_WARNING		50	/* percent of multimaster.max_log_size */
+
+uint64
+mtm_worker_silence_ms(void)
+{
+	uint64		published = pg_atomic_read_u64(&mtm_shared->published_ms);
+	uint64		now = mtm_lease_clock_ms();
+
+	return published == 0 ? PG_UINT64_MAX : now > published ? now - published : 0;
+}
+
+bool
+mtm_worker_is_alive(void)
+{
+	return mtm_worker_silence_ms() <= (uint64) mtm_heartbeat_recv_timeout + WORKER_SLACK_MS;
+}
+
+/* ---- parts of texts and remedies ---- */
+
+static char *
+time_span(double s)
+{
+	if (s < 120)
+		return psprintf("%.0f s", s);
+	if (s < 7200)
+		return psprintf("%.0f min", s / 60);
+	return s < 172800 ? psprintf("%.0f h", s / 3600) : psprintf("%.0f days", s / 86400);
+}
+
+/* Empty if the member's connection string does not have it */
+static const char *
+option_of(const MtmMemberStatus *m, const char *keyword)
+{
+	PQconninfoOption *options = PQconninfoParse(m->conninfo, NULL);
+	const char *value = options ? pstrdup(mtm_conninfo_value(options, keyword)) : "";
+
+	PQconninfoFree(options);
+	return value[0] == '\0' && strcmp(keyword, "host") == 0 ? option_of(m, "hostaddr") : value;
+}
+
+static const char *
+host_of(const MtmMemberStatus *m)
+{
+	const char *host = option_of(m, "host");
+
+	return host[0] == '\0' || host[0] == '/' ? "its machine" : host;
+}
+
+/* Appends a libpq option to a shell word that is in single quotes */
+static void
+append_option(StringInfo word, const char *keyword, const char *value)
+{
+	if (value[0] == '\0')
+		return;
+	appendStringInfo(word, "%s%s=", word->len > 0 ? " " : "", keyword);
+	for (; *value != '\0'; value++)
+	{
+		if (*value == '\'')
+			appendStringInfoString(word, "\\'\\''");
+		else
+			appendStringInfo(word, "%s%c", *value == '\\' || isspace((unsigned char) *value) ? "\\" : "", *value);
+	}
+}
+
+/* To be run on the member's machine.  The source is another node, preferably one that is online. */
+static char *
+rebuild_command(const Findings *f, const MtmMemberStatus *m)
+{
+	const MtmMemberStatus *source = NULL;
+	StringInfoData from;
+
+	if (!f->logged_in)
+		return psprintf("mtm node rebuild %d", m->id);
+	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
+		if (other->id != 0 && other != m && other->kind == RAFT_VOTER && !other->lost &&
+			(source == NULL || (!mtm_member_is_online(source) && mtm_member_is_online(other))))
+			source = other;
+	initStringInfo(&from);
+	if (source != NULL)
+	{
+		append_option(&from, "host", option_of(source, "host"));
+		append_option(&from, "port", option_of(source, "port"));
+		append_option(&from, "dbname", mtm_shared->database);
+	}
+	return psprintf("mtm node rebuild %d --dir DATADIR --from '%s'", m->id, source ? from.data : "...");
+}
+
+static char *
+drop_command(const Findings *f, const MtmMemberStatus *m)
+{
+	char		name[NAMEDATALEN];
+
+	if (m->referee)
+		return "SELECT mtm.drop_referee()";
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	strlcpy(name, mtm_shared->member_name[m->id], sizeof(name));
+	LWLockRelease(mtm_shared->status_lock);
+	if (mtm_shared->eventual && name[0] != '\0')
+		return psprintf("SELECT mtm.part_node(%s, force := true)", quote_literal_cstr(name));
+	return psprintf("mtm node drop %d%s", m->id, f->target);
+}
+
+static char *
+ask_there(int id)
+{
+	return psprintf("To see the cause, run on node %d: SELECT * FROM mtm.problems()", id);
+}
+
+/* ---- members that do not serve ---- */
+
+static const char *
+retention(const Findings *f, const MtmMemberStatus *m)
+{
+	double		percent = m->kept_bytes * 100.0 / ((double) mtm_max_log_size * 1024 * 1024);
+	uint64		journal_bytes = mtm_shared->log_bytes;
+
+	/* the status page has that size in its header */
+	if (mtm_shared->eventual)
+		return f->logged_in && journal_bytes > 0 ? psprintf(" Changes retained for it: %s.", mtm_size_text(journal_bytes)) : "";
+	if (m->referee || percent < KEPT_WARNING)
+		return "";
+	if (percent >= 100)
+		return " It is more than multimaster.max_log_size behind, so the other nodes may discard the Raft log it needs.";
+	return psprintf(" The other nodes retain the Raft log for it up to multimaster.max_log_size, of which %.0f %% is in use.", percent);
+}
+
+/* ": error." or "."; the remedy answers libpq's question */
+static const char *
+link_error(const Findings *f, const MtmLinkCause *cause)
+{
+	const char *question = strstr(cause->error, " Is the server running");
+	int			len = question ? (int) (question - cause->error) : (int) strlen(cause->error);
+
+	/* D3: a server's answer can name roles */
+	if (len == 0 || cause->fault == MTM_LINK_FINE || (!f->logged_in && cause->fault != MTM_LINK_UNREACHABLE))
+		return ".";
+	return psprintf(": %.*s%s", len, cause->error, cause->error[len - 1] == '.' ? "" : ".");
+}
+
+static void
+report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
+{
+	const char *who = m->referee ? "The referee" : psprintf("Node %d", m->id);
+	const char *details = psprintf("%s%s", link_error(f, cause), retention(f, m));
+	MtmProblem *problem;
+
+	if (!m->referee && strstr(cause->error, MTM_COPIED_PHRASE) != NULL)
+	{
+		mtm_problem(f, "restored_copy", MTM_OUTAGE, m->id,
+					"The server at the address of node %d " MTM_COPIED_PHRASE ". It is read-only, and cannot rejoin.", m->id)->remedy =
+			mtm_shared->eventual ? drop_command(f, m) : psprintf("On %s: %s", host_of(m), rebuild_command(f, m));
+		return;
+	}
+	if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
+	{
+		problem = mtm_problem(f, "link_rejected", MTM_OUTAGE, m->id, "%s %s, but rejects connections from node %d%s", who,
+							  f->logged_in ? "is reachable" : "is not connected. Its server is running", f->my_id, details);
+		problem->remedy = cause->fault == MTM_LINK_NO_MEMBER ? "It does not recognize this node as a member. Check the status there." :
+			psprintf("Check its server log; after a change of password or address: SELECT mtm.alter_node(%d, '...')", m->id);
+	}
+	else
+	{
+		TimestampTz heard_at = mtm_shared->eventual ? mtm_exchange_peer(m->id).answered_at : m->status_known ? m->heard_at : 0;
+
+		problem = mtm_problem(f, "unreachable", MTM_OUTAGE, m->id, "%s %s%s", who,
+							  heard_at == 0 ? "has not been seen since this server started. It is not responding" :
+							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - heard_at, 0) / 1e6)), details);
+		problem->remedy = psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.", host_of(m));
+	}
+
+	/* Without a majority nobody can be dropped, and a node that is not online does not know who is lost. */
+	if (f->members[f->my_id].state != ORDER_NODE_ONLINE)
+		return;
+	problem->if_lost = drop_command(f, m);
+	if (!mtm_shared->eventual && m->kind == RAFT_VOTER)
+		problem->to_replace = rebuild_command(f, m);
+}
+
+static void
+report_rebuild_needed(Findings *f, const MtmMemberStatus *m, const char *why)
+{
+	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy =
+		psprintf("On %s: %s", host_of(m), rebuild_command(f, m));
+}
+
+static void
+report_disabled(Findings *f, const MtmMemberStatus *m)
+{
+	const struct wire_divergence *divergence = &m->figures.divergence;
+	char		reason[MTM_REASON_MAX] = "";
+	const char *why = "";
+
+	/* D3: these two reasons can contain the values of a row */
+	if (f->local && (f->logged_in || (divergence->stopped_at == 0 && !divergence->quarantined)))
+	{
+		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+		strlcpy(reason, mtm_shared->reason, sizeof(reason));
+		LWLockRelease(mtm_shared->status_lock);
+		why = psprintf(": %s", mtm_visible_reason(reason));
+	}
+	if (divergence->stopped_at != 0)
+		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It has stopped at a transaction that it cannot apply.",
+					m->id, why)->remedy =
+			psprintf("%s, then run: mtm node resume %d%s", why[0] ? "Fix the cause if you can" : ask_there(m->id), m->id, f->target);
+	else if (divergence->quarantined)
+		mtm_problem(f, "quarantined", MTM_OUTAGE, m->id,
+					"Node %d is disabled%s. It is quarantined because its data might differ from that of the other nodes.",
+					m->id, why)->remedy =
+			psprintf("Repair its rows with \"mtm cluster repair\", then run: mtm node resume %d%s", m->id, f->target);
+	else if (strstr(reason, "rebuild needed") != NULL)
+		report_rebuild_needed(f, m, psprintf("is disabled%s", why));
+	else
+		mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "Node %d is disabled%s.", m->id, why)->remedy =
+			f->local ? psprintf("Fix the cause and restart its server (on %s: systemctl restart postgresql).", host_of(m)) : ask_there(m->id);
+}
+
+/* "for 60 s an error has kept it from ...: error" and the remedy, as far as the reader may see them */
+static const char *
+apply_error(const Findings *f, const char *doing, const char **remedy)
+{
+	MtmStuckCause cause = mtm_stuck_cause();
+
+	*remedy = f->logged_in ? cause.remedy : ask_there(f->my_id);
+	return psprintf("for %ld s an error has kept it from %s: %s", cause.seconds, doing, f->logged_in ? cause.error : cause.public_error);
+}
+
+static void
+report_stuck(Findings *f, const MtmMemberStatus *m)
+{
+	const char *remedy = ask_there(m->id);
+	const char *why = f->local ? apply_error(f, "applying replicated transactions", &remedy) :
+		"an error keeps it from applying replicated transactions";
+
+	mtm_problem(f, "stuck", MTM_OUTAGE, m->id, "Node %d is stuck: %s. It resumes automatically once the cause is fixed.",
+				m->id, why)->remedy = remedy;
+}
+
+static void
+report_catching_up(Findings *f, const MtmMemberStatus *m)
+{
+	const char *text = f->local && f->logged_in ? mtm_catchup_sentence(m->state, m) :
+		psprintf("Node is catching up: %s left%s.", mtm_size_text(m->lag_bytes),
+				 m->left_s >= 0 ? psprintf(", about %s", time_span(ceil(m->left_s))) : "");
+
+	Assert(strncmp(text, "Node ", 5) == 0);
+	mtm_problem(f, "catching_up", MTM_OUTAGE, m->id, "Node %d%s", m->id, text + strlen("Node"))->remedy =
+		psprintf("mtm status --wait%s", f->target);
+}
+
+static void
+report_isolated(Findings *f, const MtmMemberStatus *m)
+{
+	MtmProblem *problem = mtm_problem(f, "isolated", MTM_OUTAGE, m->id,
+									  "Node %d is isolated: it cannot reach a majority of the nodes, and accepts no writes.", m->id);
+
+	problem->remedy = "Check the other servers and the network between them.";
+	/* If the member is not this node, this node may well have a majority. */
+	if (f->local)
+		problem->if_lost = psprintf("mtm cluster force-quorum%s", f->target);
+}
+
+/* ---- members that serve ---- */
+
+/* Do clients use only the other version of PostgreSQL at present? */
+static bool
+drains_for_upgrade(const Findings *f, const MtmMemberStatus *m)
+{
+	bool		served = false;
+
+	if (!mtm_major_is_upgrading() || mtm_shared->eventual)
+		return false;
+	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
+	{
+		if (other->id == 0 || other->referee || !other->status_known || other->service != MTM_SERVICE_ACTIVE)
+			continue;
+		if (other->server_version / 10000 == m->server_version / 10000)
+			return false;
+		served = true;
+	}
+	return served;
+}
+
+static void
+diagnose_service(Findings *f, const MtmMemberStatus *m)
+{
+	const char *undrain = psprintf("mtm node undrain %d%s", m->id, f->target);
+	int64		skew_us = mtm_shared->eventual && m->id != f->my_id ? mtm_exchange_peer(m->id).excess_skew_us : 0;
+
+	if (m->service == MTM_SERVICE_OUT)
+		mtm_problem(f, "out_of_service", MTM_NOTICE, m->id, "Node %d is out of service: proxies send it no clients.", m->id)->remedy = undrain;
+	else if (drains_for_upgrade(f, m))
+		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining: clients use the other version of PostgreSQL.", m->id);
+	else if (m->service == MTM_SERVICE_DRAINING)
+		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining. It accepts no new clients.", m->id)->remedy = undrain;
+	if (m->kind == RAFT_LEARNER)
+		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
+	if (skew_us != 0)
+		mtm_problem(f, "clock_skew", MTM_NOTICE, m->id,
+					"The clock of node %d is %.1f s %s that of node %d: last-write-wins conflict resolution may keep the wrong change.",
+					m->id, fabs(skew_us / 1e6), skew_us > 0 ? "ahead of" : "behind", f->my_id)->remedy =
+			psprintf("On %s: timedatectl set-ntp true", host_of(m));
+	if (m->lag_us >= LARGE_LAG_US)
+		mtm_problem(f, "lagging", MTM_NOTICE, m->id, "Node %d is %s behind%s: queries on it may return stale data.", m->id,
+					time_span(m->lag_us / 1e6), mtm_shared->eventual ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)));
+	if (mtm_throttled_by(m) != 0)
+		mtm_problem(f, "throttled", MTM_NOTICE, m->id, "Writes on node %d are throttled because node %d cannot apply them fast enough.%s",
+					m->id, mtm_throttled_by(m), m->id == f->my_id && mtm_throttle_stats().stopped ?
+					" Its commits are stopped until the backlog shrinks, which is close to multimaster.max_log_size." : "")->remedy =
+			"Reduce the write load, or check the slow node's applier in pg_stat_activity.";
+}
+
+static void
+diagnose_merging(Findings *f)
+{
+	const char *lock_wait = mtm_merge_wait_sentence();
+
+	if (mtm_stuck_too_long())
+	{
+		const char *remedy;
+		const char *why = apply_error(f, "merging what others wrote", &remedy);
+
+		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d is blocked: %s.", f->my_id, why)->remedy =
+			psprintf("%s%s If the cause cannot be fixed, run: mtm node resume %d%s", remedy, f->logged_in ? "" : ".", f->my_id, f->target);
+	}
+	if (lock_wait != NULL)
+		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d reports: %s", f->my_id, lock_wait);
+}
+
+static void
+diagnose_applied_rows(Findings *f, const MtmMemberStatus *m)
+{
+	if (m->figures.divergence.apply_failures > 0)
+		mtm_problem(f, "apply_failures", MTM_ERROR, m->id,
+					"A trigger or an invalid index has failed on node %d. The replicated rows were stored.", m->id)->remedy =
+			"Review mtm.apply_failures() on that node. Drop or rebuild an index, or fix a trigger and run there: SELECT mtm.clear_apply_failures()";
+	if (m->figures.divergence.unacknowledged > 0)
+		mtm_problem(f, "unacknowledged_differences", MTM_DIFFERENCE, m->id, mtm_shared->eventual ?
+					"Node %d has omitted changes that it could not merge, or found a conflict that it could not resolve." :
+					"Replication has overwritten rows on node %d that differed from those of another node.", m->id)->remedy =
+			psprintf("Review its mtm.differences%s. Then call mtm.acknowledge_differences() there, or run: mtm cluster verify --acknowledge%s",
+					 mtm_shared->eventual ? ", and use \"mtm cluster repair\" or mtm.restore_row()" : ", and check foreign keys", f->target);
+}
+
+static void
+diagnose_state(Findings *f, const MtmMemberStatus *m)
+{
+	f->local = m->id == f->my_id;
+	if (m->state == ORDER_NODE_DISABLED)
+		report_disabled(f, m);
+	else if (f->local && !mtm_worker_is_alive() && mtm_start_error() == NULL)
+		mtm_problem(f, "worker_unresponsive", MTM_OUTAGE, m->id, "Node %d accepts no writes because its consensus worker is not responding.",
+					m->id)->remedy = "Check its disk and its server log, and restart the server if the problem persists.";
+	else if (m->referee)
+		return;					/* it applies nothing and serves no clients */
+	else if (m->state == ORDER_NODE_ISOLATED)
+		report_isolated(f, m);
+	else if (m->state == ORDER_NODE_STUCK)
+		report_stuck(f, m);
+	else if (m->state != ORDER_NODE_ONLINE)
+		report_catching_up(f, m);
+	else if (f->local && mtm_shared->eventual)
+		diagnose_merging(f);
+	f->local = false;
+	if (m->state == ORDER_NODE_ONLINE)
+		diagnose_service(f, m);
+}
+
+void
+mtm_diagnose_members(Findings *f)
+{
+	MtmLinkCause causes[MTM_MAX_NODES + 1];
+	int			my_state = f->members[f->my_id].state;
+
+	if (my_state == ORDER_NODE_ISOLATED && mtm_was_dropped())
+	{
+		mtm_problem(f, "dropped", MTM_OUTAGE, f->my_id, "Node %d is no longer a member. It has been removed from the cluster.", f->my_id)->remedy =
+			"To make it a standalone server that keeps its data, run SELECT mtm.node_forget(cluster_id) FROM mtm.status(). " MTM_FORGET_WARNING;
+		return;
+	}
+	mtm_link_causes_copy(causes);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		const MtmMemberStatus *m = &f->members[id];
+		bool		heard = m->connected && m->status_known;
+
+		if (m->id == 0)
+			continue;
+		if (heard && !m->referee)
+			diagnose_applied_rows(f, m);
+		if (id != f->my_id && my_state == ORDER_NODE_DISABLED)
+			continue;
+		if (id != f->my_id && m->lost)
+			report_rebuild_needed(f, m, "was down for too long: the other nodes no longer have the Raft log it needs to catch up");
+		else if (!heard)
+			report_absent(f, m, &causes[id]);
+		else
+			diagnose_state(f, m);
+	}
+	if (my_state == ORDER_NODE_DISABLED)
+		mtm_problem(f, "view_incomplete", MTM_NOTICE, 0, "This node's view of the others may be incomplete.")->remedy =
+			"Check the status on another node as well.";
+}

@@ -1,0 +1,40 @@
+# Every problem code in the sources is documented with its severity, and no other is.
+
+use strict;
+use warnings;
+
+use FindBin;
+use Test::More;
+
+my $top = "$FindBin::Bin/../..";
+
+sub slurp
+{
+	my ($file) = @_;
+	open my $f, '<', $file or die "$file: $!";
+	local $/;
+	return scalar <$f>;
+}
+
+my %documented = slurp("$top/docs/reference/problems.md") =~ /^\| `(\w+)` \| (\w+) \| \S.* \| \S.* \|$/mg;
+my (%reported, @wrong);
+for my $file (glob "$top/ext/multimaster/src/admin/diagnosis/*.c $top/cli/*/*.c")
+{
+	my $text = slurp($file);
+	while ($text =~ /\b(?:mtm_problem|problem_add)\([\w&>-]+,\s*([^,]+),\s*(?:(?:MTM|SEVERITY)_(\w+))?/g)
+	{
+		my ($argument, $severity) = ($1, $2);
+		my ($code) = $argument =~ /^"(\w+)"$/;
+
+		# Only mtm may compute a code: it passes on those of the nodes, or derives them for old nodes.
+		push @wrong, "$file: $argument is not a literal" if !defined $code && $file !~ m{/cli/status/(?:problems|legacy)\.c$};
+		next if !defined $code;
+		$reported{$code} = 1;
+		push @wrong, "$code has severity \L$severity" if defined $severity && lc $severity ne ($documented{$code} // lc $severity);
+	}
+}
+cmp_ok(scalar(keys %reported), '>', 30, keys(%reported) . ' codes');
+is_deeply([ sort keys %documented ], [ sort keys %reported ], 'docs/reference/problems.md has exactly those');
+is(join("\n", @wrong), '', 'with their severities');
+
+done_testing;
