@@ -166,26 +166,15 @@ mtm_verifier_succeeded(void)
 static BackgroundWorkerHandle *
 start_worker(void)
 {
-	BackgroundWorker worker = {
-		.bgw_name = "multimaster verifier",
-		.bgw_type = "multimaster verifier",
-		.bgw_library_name = "multimaster",
-		.bgw_function_name = "mtm_verifier_main",
-		.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION,
-		.bgw_start_time = BgWorkerStart_RecoveryFinished,
-		.bgw_restart_time = BGW_NEVER_RESTART
-	};
 	BackgroundWorkerHandle *handle = NULL;
-	MemoryContext outer = MemoryContextSwitchTo(TopMemoryContext);
 
 	shared->succeeded = false;
-	if (!RegisterDynamicBackgroundWorker(&worker, &handle) && !shared->no_slot)
+	if (!mtm_start_worker("multimaster verifier", "mtm_verifier_main", 0, true, &handle) && !shared->no_slot)
 		ereport(LOG,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("no background worker is free for comparing the nodes"),
 				 errhint("Consider raising max_worker_processes.")));
 	shared->no_slot = handle == NULL;
-	MemoryContextSwitchTo(outer);
 	return handle;
 }
 

@@ -20,5 +20,6 @@
 #include "server_stop.h"		/* is it being shut down? */
 #include "shared_area.h"		/* shared memory of other modules */
 #include "waits.h"				/* wait events */
+#include "worker_start.h"		/* dynamic background workers */
 
 #endif							/* MTM_UTIL_H */

@@ -70,15 +70,7 @@ nodes_with_locks(void)
 static void
 start_worker(int node, uint64 now_ms)
 {
-	BackgroundWorker worker = {
-		.bgw_name = "multimaster table locks",.bgw_type = "multimaster table locks",
-		.bgw_library_name = "multimaster",.bgw_function_name = "mtm_rejoin_main",.bgw_main_arg = Int32GetDatum(node),
-		.bgw_flags = BGWORKER_SHMEM_ACCESS,.bgw_start_time = BgWorkerStart_RecoveryFinished,.bgw_restart_time = BGW_NEVER_RESTART
-	};
-	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
-
-	(void) RegisterDynamicBackgroundWorker(&worker, &peers[node].worker);
-	MemoryContextSwitchTo(old);
+	(void) mtm_start_worker("multimaster table locks", "mtm_rejoin_main", node, false, &peers[node].worker);
 	peers[node].start_ms = now_ms + START_AGAIN_MS;
 }
 

@@ -94,7 +94,6 @@ count_processes(void)
 static void
 start_process(int n)
 {
-	BackgroundWorker worker = {0};
 	TimestampTz now = mtm_steady_time();
 
 	if (n >= MAX_PROCESSES ||
@@ -102,14 +101,7 @@ start_process(int n)
 		return;
 	asked_at = now;
 	asked_with = n;
-	snprintf(worker.bgw_name, BGW_MAXLEN, "multimaster trial applier");
-	snprintf(worker.bgw_type, BGW_MAXLEN, "multimaster trial applier");
-	snprintf(worker.bgw_library_name, BGW_MAXLEN, "multimaster");
-	snprintf(worker.bgw_function_name, BGW_MAXLEN, "mtm_trial_main");
-	worker.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	worker.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	worker.bgw_restart_time = BGW_NEVER_RESTART;
-	if (RegisterDynamicBackgroundWorker(&worker, NULL))
+	if (mtm_start_worker("multimaster trial applier", "mtm_trial_main", 0, true, NULL))
 		told_no_process = false;
 	else if (n == 0 && !told_no_process)
 	{

@@ -127,7 +127,6 @@ is_vacant(const MtmWorkerStatus *status, uint64 now_ms)
 static bool
 start_process(const MtmWorkerStatus *initial)
 {
-	BackgroundWorker process = {0};
 	MtmPoolWorker *worker = NULL;
 
 	for (int i = 0; worker == NULL && i < mtm_pool_size(); i++)
@@ -143,15 +142,7 @@ start_process(const MtmWorkerStatus *initial)
 	if (worker == NULL)
 		return false;
 
-	strlcpy(process.bgw_name, "multimaster early applier", BGW_MAXLEN);
-	strlcpy(process.bgw_type, "multimaster early applier", BGW_MAXLEN);
-	strlcpy(process.bgw_library_name, "multimaster", BGW_MAXLEN);
-	strlcpy(process.bgw_function_name, "mtm_early_main", BGW_MAXLEN);
-	process.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION;
-	process.bgw_start_time = BgWorkerStart_RecoveryFinished;
-	process.bgw_restart_time = BGW_NEVER_RESTART;
-	process.bgw_main_arg = Int32GetDatum((int32) (worker - workers));
-	if (RegisterDynamicBackgroundWorker(&process, NULL))
+	if (mtm_start_worker("multimaster early applier", "mtm_early_main", (int) (worker - workers), true, NULL))
 		return true;
 
 	SpinLockAcquire(&worker->mutex);
