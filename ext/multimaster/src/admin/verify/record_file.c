@@ -143,16 +143,7 @@ void
 mtm_record_save(const MtmRecord *record)
 {
 	char	   *text = mtm_record_encode(record);
-	FILE	   *file = AllocateFile(RECORD_FILE ".new", "w");
-	bool		written = file != NULL && fputs(text, file) != EOF;
 
-	if (file != NULL && FreeFile(file) != 0)
-		written = false;
-	if (written)
-		(void) durable_rename(RECORD_FILE ".new", RECORD_FILE, WARNING);
-	else
-		ereport(WARNING,
-				(errcode_for_file_access(),
-				 errmsg("could not write file \"%s\": %m", RECORD_FILE ".new")));
+	(void) mtm_write_file(RECORD_FILE, text, strlen(text), WARNING);
 	pfree(text);
 }

@@ -96,6 +96,8 @@ extern void mtm_node_files_remove(void);
 extern char *mtm_read_text_file(const char *path);
 /* Durable when it returns; the file is the old or the new one at any time */
 extern void mtm_write_text_file(const char *path, const char *text);
+/* The same for any bytes.  If elevel is below ERROR, it returns false after reporting a failure. */
+extern bool mtm_write_file(const char *path, const void *data, size_t len, int elevel);
 /* NULL: no such key */
 extern const char *mtm_find_text_value(const char *text, const char *key);
 /* This server is no member any more: ends the worker's role, removes the files.

@@ -51,37 +51,40 @@ mtm_read_text_file(const char *path)
 	return buf.data;
 }
 
-void
-mtm_write_text_file(const char *path, const char *text)
+bool
+mtm_write_file(const char *path, const void *data, size_t len, int elevel)
 {
 	char		temp[MAXPGPATH];
 	int			fd;
-	size_t		len = strlen(text);
+	int			error = 0;
 
 	snprintf(temp, sizeof(temp), "%s.new", path);
 	fd = OpenTransientFilePerm(temp, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY, 0600);
 	if (fd < 0)
-		ereport(ERROR,
+	{
+		ereport(elevel,
 				(errcode_for_file_access(),
 				 errmsg("could not create file \"%s\": %m", temp)));
-	errno = 0;
-	if (write(fd, text, len) != (ssize_t) len)
-	{
-		if (errno == 0)
-			errno = ENOSPC;
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not write file \"%s\": %m", temp)));
+		return false;
 	}
-	if (pg_fsync(fd) != 0)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not fsync file \"%s\": %m", temp)));
-	if (CloseTransientFile(fd) != 0)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not close file \"%s\": %m", temp)));
-	durable_rename(temp, path, ERROR);
+	errno = 0;
+	if (write(fd, data, len) != (ssize_t) len || pg_fsync(fd) != 0)
+		error = errno != 0 ? errno : ENOSPC;
+	if (CloseTransientFile(fd) != 0 && error == 0)
+		error = errno;
+	if (error == 0)
+		return durable_rename(temp, path, elevel) == 0;
+	errno = error;
+	ereport(elevel,
+			(errcode_for_file_access(),
+			 errmsg("could not write file \"%s\": %m", temp)));
+	return false;
+}
+
+void
+mtm_write_text_file(const char *path, const char *text)
+{
+	(void) mtm_write_file(path, text, strlen(text), ERROR);
 }
 
 const char *

@@ -109,20 +109,10 @@ checksum(const FailureList *list)
 static void
 save(int elevel)
 {
-	FILE	   *file = AllocateFile(STATE_FILE ".new", PG_BINARY_W);
-	bool		ok;
-
 	shared->unsaved = true;
 	shared->list.version = FILE_VERSION;
 	shared->list.crc = checksum(&shared->list);
-	ok = file != NULL && fwrite(&shared->list, used_size(&shared->list), 1, file) == 1;
-	if (file != NULL && FreeFile(file) != 0)
-		ok = false;
-	if (!ok)
-		ereport(elevel,
-				(errcode_for_file_access(),
-				 errmsg("could not write file \"%s\": %m", STATE_FILE ".new")));
-	else if (durable_rename(STATE_FILE ".new", STATE_FILE, elevel) == 0)
+	if (mtm_write_file(STATE_FILE, &shared->list, used_size(&shared->list), elevel))
 		shared->unsaved = false;
 }
 
