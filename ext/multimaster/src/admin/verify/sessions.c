@@ -20,11 +20,14 @@
 /* A failed node is left alone for this long, so that not every table waits for it */
 #define RECONNECT_S			60
 
+const MtmTextSetting mtm_text_settings[] = {
+	{"search_path", "pg_catalog"}, {"DateStyle", "ISO, YMD"}, {"IntervalStyle", "postgres"}, {"TimeZone", "UTC"},
+	{"extra_float_digits", "3"}, {"bytea_output", "hex"}, {"lc_monetary", "C"}, {"quote_all_identifiers", "off"},
+	{"array_nulls", "on"}, {"xmloption", "content"}, {NULL, NULL}
+};
+
 static const char session_settings[] =
-/* equal values must have equal text */
-"SET search_path = pg_catalog; SET DateStyle = 'ISO, YMD'; SET IntervalStyle = postgres;"
-"SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET bytea_output = hex; SET lc_monetary = 'C';"
-"SET quote_all_identifiers = off; SET standard_conforming_strings = on; SET array_nulls = on;"
+"SET standard_conforming_strings = on;"
 /* V2: a damaged page is an error */
 "SET zero_damaged_pages = off; SET ignore_checksum_failure = off; SET exit_on_error = off;"
 /* V1: do not wait with locks held, nor keep a snapshot after the coordinator is gone */
@@ -139,9 +142,12 @@ mtm_session_connect(MtmVerify *verify, MtmVerifySession *session)
 		mtm_session_set_problem(verify, session, psprintf("could not connect: %s", error));
 	else
 	{
+		char	   *settings = psprintf("%s SET multimaster.verify_timeout = %d;", session_settings, mtm_verify_timeout);
+
+		for (const MtmTextSetting *setting = mtm_text_settings; setting->name != NULL; setting++)
+			settings = psprintf("SET %s = '%s'; %s", setting->name, setting->value, settings);
 		PQsetNoticeReceiver(mtm_remote_conn(session->conn), receive_notice, session);
-		if (mtm_session_run(verify, session,
-							psprintf("%s SET multimaster.verify_timeout = %d", session_settings, mtm_verify_timeout)))
+		if (mtm_session_run(verify, session, settings))
 			return true;
 	}
 	mtm_session_close(session);

@@ -165,6 +165,15 @@ extern char *mtm_difference_key(const MtmRowDifference *difference);
 /* "account is 'a' on node 3, 'b' on nodes 1 and 2" */
 extern char *mtm_difference_text(const MtmRowDifference *difference);
 
+/* Under these, equal values have equal text, which can be read back.  The last name is NULL. */
+typedef struct MtmTextSetting
+{
+	const char *name;
+	const char *value;
+} MtmTextSetting;
+
+extern const MtmTextSetting mtm_text_settings[];
+
 /* ---- in a node's session (snapshot.c) ---- */
 
 /* The snapshot of the current mark; use it with PushCopiedSnapshot() */
