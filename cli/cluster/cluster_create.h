@@ -138,7 +138,6 @@ extern enum mtm_exit run_statements(const struct server *s, const char *statemen
 extern enum mtm_exit mend(struct creation *c, const char **password);
 
 /* ---- cluster_create_restart.c ---- */
-extern bool is_here(const struct member *m);
 /* What restarts it, as a person types it */
 extern const char *restart_command(const struct member *m);
 /* Can this process do that? */

@@ -27,33 +27,9 @@
 
 #define PG_CTLCLUSTER	"/usr/bin/pg_ctlcluster"
 #define DEBIAN_CONFIG	"/etc/postgresql/"
-#define BOOT_ID			"/proc/sys/kernel/random/boot_id"
 #define POLL_MS			500
 #define MANY_LINES		100
 #define MAX_WORDS		80		/* of a command line */
-
-/*
- * The same boot of the same machine, and a file that names the process and the second of
- * its start: two machines may have a server with the same directory and port.
- */
-bool
-is_here(const struct member *m)
-{
-	const char *pid_file = text_format("%s/postmaster.pid", m->data_directory);
-	const char *path[] = {BOOT_ID, pid_file};
-
-	if (access(pid_file, R_OK) != 0)
-		return false;
-	for (int i = 0; i < 2; i++)
-	{
-		const char *ours = file_tail(path[i], MANY_LINES);
-		const char *theirs = server_value(&m->s, text_format("SELECT rtrim(pg_read_file(%s), E'\\n')", server_literal(&m->s, path[i])));
-
-		if (ours[0] == '\0' || theirs == NULL || strcmp(ours, theirs) != 0)
-			return false;
-	}
-	return true;
-}
 
 /* Version and name as Debian's tools have them; false: not made by them */
 static bool
@@ -81,12 +57,6 @@ restart_command(const struct member *m)
 
 	return debian_cluster(m, &version, &name) ? text_format("pg_ctlcluster %s %s restart", version, name) :
 		text_format("pg_ctl restart -D %s", text_shell_word(m->data_directory));
-}
-
-static pid_t
-postmaster_of(const struct member *m)
-{
-	return atoi(file_tail(text_format("%s/postmaster.pid", m->data_directory), MANY_LINES));
 }
 
 /* Does it belong to a service other than the one that runs us, such as sshd? */
@@ -124,7 +94,7 @@ can_restart(const struct member *m)
 	 * A supervisor would take the restart for a crash.  pg_ctl gives a server its own
 	 * session, which a supervisor's child normally lacks.
 	 */
-	pid = postmaster_of(m);
+	pid = read_pid_file(m->data_directory);
 	if (pid <= 1 || getsid(pid) != pid || path_exists(text_format("%s/patroni.dynamic.json", m->data_directory)))
 		return false;
 	/* only root can restart a systemd unit */
@@ -245,7 +215,7 @@ restart_here(struct member *m)
 {
 	char		output[] = "/tmp/mtm-restart.XXXXXX";
 	int			fd = mkstemp(output);
-	pid_t		postmaster = postmaster_of(m);
+	pid_t		postmaster = read_pid_file(m->data_directory);
 	struct restart r = {m, "restart", NULL, link_of(postmaster, "fd/2"), output};
 	const char *program = link_of(postmaster, "exe");
 	const char *version;

@@ -18,6 +18,7 @@
 #include "../../ext/multimaster/src/admin/setup_check/profile_queries.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/server_processes.h"
 
 #define OLDEST_VERSION_NUM	150000
 #define ANSWER_MS			30000
@@ -463,7 +464,7 @@ look(struct creation *c, struct member *m)
 	if (is_true(result, "standby"))
 		note(c, m, "state", "standby", "accepts writes", BY_HAND, "promote it, or specify another server");
 	PQclear(result);
-	m->here = is_here(m);
+	m->here = server_is_local(m->s.conn, m->data_directory);
 	if (!available)
 	{
 		note(c, m, "package", "not installed", package, BY_HAND, "install multimaster on that machine");

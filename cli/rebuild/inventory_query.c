@@ -18,6 +18,7 @@
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../server/connection.h"
+#include "../server/server_processes.h"
 
 #define CONNECT_MS	3000
 #define ANSWER_MS	60000
@@ -35,10 +36,7 @@
 static bool
 is_this_server(const struct inventory *v, PGconn *conn)
 {
-	const char *ours = file_read(text_format("%s/postmaster.pid", v->s->dir), true);
-	const char *theirs = conn ? connection_value(conn, "SELECT pg_read_file('postmaster.pid')", 0, CONNECT_MS) : NULL;
-
-	if (ours != NULL && theirs != NULL && strcmp(ours, theirs) == 0)
+	if (conn != NULL && server_is_local(conn, v->s->dir))
 		return true;
 	PQfinish(conn);
 	return false;

@@ -22,17 +22,15 @@
 
 #include "../base/clock.h"
 #include "../base/text.h"
+#include "connection.h"
 #include "server_processes.h"
 
 #define QUIT_MS		3000
 #define EXIT_MS		3000
+#define ANSWER_MS	60000
+#define MANY_LINES	100
 
-/* Lines of postmaster.pid, as in PostgreSQL's utils/pidfile.h */
-#define PORT_LINE	4
-#define SOCKET_DIR_LINE 5
-#define SHARED_MEMORY_LINE 7	/* "key id" of the System V segment */
-#define STATUS_LINE 8
-
+#define BOOT_ID		"/proc/sys/kernel/random/boot_id"
 #define SHARED_FILE	"/dev/shm/PostgreSQL.%u"
 
 struct process
@@ -135,8 +133,7 @@ list_add(struct process_list *list)
 	return &list->p[list->n++];
 }
 
-/* Line of postmaster.pid, from 1; empty: there is none */
-static const char *
+const char *
 pid_file_line(const char *data_dir, int number)
 {
 	FILE	   *file = fopen(text_format("%s/postmaster.pid", data_dir), "r");
@@ -151,11 +148,32 @@ pid_file_line(const char *data_dir, int number)
 	return n == number ? text_format("%s", line) : "";
 }
 
-/* 0: there is no such file */
-static pid_t
+pid_t
 read_pid_file(const char *data_dir)
 {
 	return atoi(pid_file_line(data_dir, 1));
+}
+
+/*
+ * The same boot of the same machine, and a file that names the process and the second of
+ * its start: two machines may have a server with the same directory and port.
+ */
+bool
+server_is_local(PGconn *conn, const char *data_dir)
+{
+	const char *path[] = {BOOT_ID, text_format("%s/postmaster.pid", data_dir)};
+	const char *const name[] = {BOOT_ID, "postmaster.pid"};
+
+	for (int i = 0; i < 2; i++)
+	{
+		const char *ours = file_tail(path[i], MANY_LINES);
+		const char *theirs = ours[0] == '\0' ? NULL :
+			connection_value(conn, text_format("SELECT rtrim(pg_read_file('%s'), E'\\n')", name[i]), 0, ANSWER_MS);
+
+		if (theirs == NULL || strcmp(ours, theirs) != 0)
+			return false;
+	}
+	return true;
 }
 
 /* A postmaster under another name is known by its file */

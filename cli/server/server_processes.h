@@ -8,8 +8,23 @@
 #ifndef SERVER_PROCESSES_H
 #define SERVER_PROCESSES_H
 
+#include <libpq-fe.h>
 #include <stdbool.h>
 #include <sys/types.h>
+
+/* Lines of postmaster.pid, as in PostgreSQL's utils/pidfile.h */
+#define PORT_LINE	4
+#define SOCKET_DIR_LINE 5		/* the first of the socket directories */
+#define SHARED_MEMORY_LINE 7	/* "key id" of the System V segment */
+#define STATUS_LINE 8
+
+/* Line of postmaster.pid, from 1; empty: there is none */
+extern const char *pid_file_line(const char *data_dir, int number);
+/* 0: there is no such file.  The file of a crashed server may name another process. */
+extern pid_t read_pid_file(const char *data_dir);
+
+/* Does that superuser's connection lead to the server that runs in this directory of this machine? */
+extern bool server_is_local(PGconn *conn, const char *data_dir);
 
 struct server_state
 {

@@ -22,6 +22,7 @@
 #include "../server/conninfo.h"
 #include "../server/debian.h"
 #include "../server/node_status.h"
+#include "../server/server_processes.h"
 
 #define CONF_VERSION "1"
 #define LONGEST_SOCKET_PATH 107
@@ -255,21 +256,11 @@ standby_replication_conninfo(const struct standby *s, const struct primary *p)
 void
 standby_find_socket(const struct standby *s, const char **directory, int *port)
 {
-	const char *text = file_read(text_format("%s/postmaster.pid", s->dir), true);
-	const char *line[5] = {NULL};
-	size_t		len[5] = {0};
-
+	*directory = pid_file_line(s->dir, SOCKET_DIR_LINE);
+	if ((*directory)[0] != '\0' && text_to_int(pid_file_line(s->dir, PORT_LINE), 1, 65535, port))
+		return;
 	*directory = s->side;
 	*port = s->port;
-	for (int i = 0; text != NULL && i < 5; i++)
-	{
-		line[i] = text;
-		text += text_line(text, &len[i]);
-	}
-	/* process, data directory, start, port, first of the socket directories */
-	if (line[4] == NULL || len[4] == 0 || !text_to_int(text_format("%.*s", (int) len[3], line[3]), 1, 65535, port))
-		return;
-	*directory = text_format("%.*s", (int) len[4], line[4]);
 }
 
 PGconn *

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "../base/files.h"
+#include "../server/server_processes.h"
 
 /*
  * A record lock survives exec(), so the postmaster keeps it.  Unlike flock(), it is not
@@ -66,15 +67,15 @@ char	  **
 volume_ignore_stale_pid(const struct node_run *r, char **environment)
 {
 	const char *path = text_format("%s/postmaster.pid", r->s.dir);
-	const char *text = file_read(path, true);
+	pid_t		pid = read_pid_file(r->s.dir);
 	struct text_list result = {0};
 	struct stat st;
 
 	/* left by a crash during startup */
 	if (stat(path, &st) == 0 && st.st_size == 0)
 		unlink(path);
-	else if (text != NULL)
-		text_list_add(&result, text_format("PG_GRANDPARENT_PID=%ld", strtol(text, NULL, 10)));
+	else if (pid != 0)
+		text_list_add(&result, text_format("PG_GRANDPARENT_PID=%d", (int) pid));
 	for (; *environment != NULL; environment++)
 		text_list_add(&result, *environment);
 	text_list_add(&result, NULL);

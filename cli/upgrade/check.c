@@ -248,7 +248,6 @@ rehearse(struct upgrade *u, const struct server *node)
 static enum mtm_exit
 check_node(struct upgrade *u, const struct server *node, pid_t postmaster)
 {
-	const char *pid_file;
 	int			found;
 	enum mtm_exit rc = server_execute(node, "SET multimaster.allow_stale_reads = on");
 
@@ -258,9 +257,7 @@ check_node(struct upgrade *u, const struct server *node, pid_t postmaster)
 		return rc;
 	if (!collect_facts(u, node, postmaster))
 		return MTM_EXIT_CONFIG;
-	pid_file = file_read(in_data(u, "postmaster.pid"), false);
-	if (pid_file == NULL ||
-		server_value(node, text_format("SELECT 1 WHERE pg_read_file('postmaster.pid') = %s", server_literal(node, pid_file))) == NULL)
+	if (!server_is_local(node->conn, u->s.dir))
 		return fail(MTM_EXIT_REFUSED, "node %d of the specified cluster is not the server in %s", u->node, u->s.dir);
 
 	found = check_database(u, node);
