@@ -9,6 +9,7 @@ use FindBin;
 use Test::More;
 
 my %expected = (
+	'admin/diagnosis/members.c' => [ 1, 'since a time that is shown' ],
 	'admin/functions/progress.c' => [ 1, 'since a time that is shown' ],
 	'async/ddl_agreement/members.c' => [ 1, 'stored' ],
 	'replication/changes/clear.c' => [ 3, "another process's waitStart; two timeouts for which the pulse stands in" ],

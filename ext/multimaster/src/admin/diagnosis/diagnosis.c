@@ -194,7 +194,7 @@ diagnose_settings(Findings *f)
 		mtm_problem(f, "referee_not_added", MTM_NOTICE, f->my_id,
 					"multimaster.referee_connstring is set on node %d, but the cluster has no referee.",
 					f->my_id)->remedy = "SELECT mtm.add_referee()";
-	if (!mtm_shared->eventual && mtm_preferred_writer() == f->my_id && server_is_read_only())
+	if (mtm_preferred_writer() == f->my_id && server_is_read_only())
 		mtm_problem(f, "writer_read_only", MTM_NOTICE, f->my_id,
 					"Node %d is the writer, but has default_transaction_read_only on: the proxies' writer port "
 					"has no server, and scheduled jobs cannot write.", f->my_id)->remedy =

@@ -19,6 +19,10 @@ typedef struct Findings
 	bool		local;			/* for the problems that are reported next */
 	int			my_id;
 	MtmMemberStatus members[MTM_MAX_NODES + 1]; /* this node's own entry is up to date */
+
+	/* only in an asynchronous cluster */
+	char	   *part_command[MTM_MAX_NODES + 1];
+	uint64		journal_bytes;
 } Findings;
 
 /* Adds a problem unless the same one is there already.  The caller sets the remedies. */

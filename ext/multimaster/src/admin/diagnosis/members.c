@@ -92,13 +92,18 @@ append_option(StringInfo word, const char *keyword, const char *value)
 	}
 }
 
-/* To be run on the member's machine.  The source is another node, preferably one that is online. */
+/*
+ * To be run on the member's machine.  The source is another node, preferably one that is
+ * online.  NULL in an asynchronous cluster, whose nodes leave and join again instead.
+ */
 static char *
 rebuild_command(const Findings *f, const MtmMemberStatus *m)
 {
 	const MtmMemberStatus *source = NULL;
 	StringInfoData from;
 
+	if (f->part_command[m->id] != NULL)
+		return NULL;
 	if (!f->logged_in)
 		return psprintf("mtm node rebuild %d", m->id);
 	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
@@ -118,16 +123,17 @@ rebuild_command(const Findings *f, const MtmMemberStatus *m)
 static char *
 drop_command(const Findings *f, const MtmMemberStatus *m)
 {
-	char		name[NAMEDATALEN];
-
 	if (m->referee)
 		return "SELECT mtm.drop_referee()";
-	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-	strlcpy(name, mtm_shared->member_name[m->id], sizeof(name));
-	LWLockRelease(mtm_shared->status_lock);
-	if (mtm_shared->eventual && name[0] != '\0')
-		return psprintf("SELECT mtm.part_node(%s, force := true)", quote_literal_cstr(name));
-	return psprintf("mtm node drop %d%s", m->id, f->target);
+	return f->part_command[m->id] ? f->part_command[m->id] : psprintf("mtm node drop %d%s", m->id, f->target);
+}
+
+static char *
+replace_remedy(const Findings *f, const MtmMemberStatus *m)
+{
+	const char *rebuild = rebuild_command(f, m);
+
+	return rebuild ? psprintf("On %s: %s", host_of(m), rebuild) : drop_command(f, m);
 }
 
 static char *
@@ -142,11 +148,10 @@ static const char *
 retention(const Findings *f, const MtmMemberStatus *m)
 {
 	double		percent = m->kept_bytes * 100.0 / ((double) mtm_max_log_size * 1024 * 1024);
-	uint64		journal_bytes = mtm_shared->log_bytes;
 
 	/* the status page has that size in its header */
-	if (mtm_shared->eventual)
-		return f->logged_in && journal_bytes > 0 ? psprintf(" Changes retained for it: %s.", mtm_size_text(journal_bytes)) : "";
+	if (f->logged_in && f->journal_bytes > 0)
+		return psprintf(" Changes retained for it: %s.", mtm_size_text(f->journal_bytes));
 	if (m->referee || percent < KEPT_WARNING)
 		return "";
 	if (percent >= 100)
@@ -178,7 +183,7 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 	{
 		mtm_problem(f, "restored_copy", MTM_OUTAGE, m->id,
 					"The server at the address of node %d " MTM_COPIED_PHRASE ". It is read-only, and cannot rejoin.", m->id)->remedy =
-			mtm_shared->eventual ? drop_command(f, m) : psprintf("On %s: %s", host_of(m), rebuild_command(f, m));
+			replace_remedy(f, m);
 		return;
 	}
 	if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
@@ -190,11 +195,9 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 	}
 	else
 	{
-		TimestampTz heard_at = mtm_shared->eventual ? mtm_exchange_peer(m->id).answered_at : m->status_known ? m->heard_at : 0;
-
 		problem = mtm_problem(f, "unreachable", MTM_OUTAGE, m->id, "%s %s%s", who,
-							  heard_at == 0 ? "has not been seen since this server started. It is not responding" :
-							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - heard_at, 0) / 1e6)), details);
+							  m->heard_at == 0 ? "has not been seen since this server started. It is not responding" :
+							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - m->heard_at, 0) / 1e6)), details);
 		problem->remedy = psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.", host_of(m));
 	}
 
@@ -202,15 +205,14 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 	if (f->members[f->my_id].state != ORDER_NODE_ONLINE)
 		return;
 	problem->if_lost = drop_command(f, m);
-	if (!mtm_shared->eventual && m->kind == RAFT_VOTER)
+	if (m->kind == RAFT_VOTER)
 		problem->to_replace = rebuild_command(f, m);
 }
 
 static void
 report_rebuild_needed(Findings *f, const MtmMemberStatus *m, const char *why)
 {
-	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy =
-		psprintf("On %s: %s", host_of(m), rebuild_command(f, m));
+	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy = replace_remedy(f, m);
 }
 
 static void
@@ -297,11 +299,12 @@ drains_for_upgrade(const Findings *f, const MtmMemberStatus *m)
 {
 	bool		served = false;
 
-	if (!mtm_major_is_upgrading() || mtm_shared->eventual)
+	/* asynchronous nodes do not tell each other their versions */
+	if (!mtm_major_is_upgrading() || m->server_version == 0)
 		return false;
 	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
 	{
-		if (other->id == 0 || other->referee || !other->status_known || other->service != MTM_SERVICE_ACTIVE)
+		if (other->id == 0 || other->referee || other->server_version == 0 || other->service != MTM_SERVICE_ACTIVE)
 			continue;
 		if (other->server_version / 10000 == m->server_version / 10000)
 			return false;
@@ -314,7 +317,6 @@ static void
 diagnose_service(Findings *f, const MtmMemberStatus *m)
 {
 	const char *undrain = psprintf("mtm node undrain %d%s", m->id, f->target);
-	int64		skew_us = mtm_shared->eventual && m->id != f->my_id ? mtm_exchange_peer(m->id).excess_skew_us : 0;
 
 	if (m->service == MTM_SERVICE_OUT)
 		mtm_problem(f, "out_of_service", MTM_NOTICE, m->id, "Node %d is out of service: proxies send it no clients.", m->id)->remedy = undrain;
@@ -324,36 +326,14 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining. It accepts no new clients.", m->id)->remedy = undrain;
 	if (m->kind == RAFT_LEARNER)
 		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
-	if (skew_us != 0)
-		mtm_problem(f, "clock_skew", MTM_NOTICE, m->id,
-					"The clock of node %d is %.1f s %s that of node %d: last-write-wins conflict resolution may keep the wrong change.",
-					m->id, fabs(skew_us / 1e6), skew_us > 0 ? "ahead of" : "behind", f->my_id)->remedy =
-			psprintf("On %s: timedatectl set-ntp true", host_of(m));
 	if (m->lag_us >= LARGE_LAG_US)
 		mtm_problem(f, "lagging", MTM_NOTICE, m->id, "Node %d is %s behind%s: queries on it may return stale data.", m->id,
-					time_span(m->lag_us / 1e6), mtm_shared->eventual ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)));
+					time_span(m->lag_us / 1e6), m->lag_bytes == 0 ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)));
 	if (mtm_throttled_by(m) != 0)
 		mtm_problem(f, "throttled", MTM_NOTICE, m->id, "Writes on node %d are throttled because node %d cannot apply them fast enough.%s",
 					m->id, mtm_throttled_by(m), m->id == f->my_id && mtm_throttle_stats().stopped ?
 					" Its commits are stopped until the backlog shrinks, which is close to multimaster.max_log_size." : "")->remedy =
 			"Reduce the write load, or check the slow node's applier in pg_stat_activity.";
-}
-
-static void
-diagnose_merging(Findings *f)
-{
-	const char *lock_wait = mtm_merge_wait_sentence();
-
-	if (mtm_stuck_too_long())
-	{
-		const char *remedy;
-		const char *why = apply_error(f, "merging what others wrote", &remedy);
-
-		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d is blocked: %s.", f->my_id, why)->remedy =
-			psprintf("%s%s If the cause cannot be fixed, run: mtm node resume %d%s", remedy, f->logged_in ? "" : ".", f->my_id, f->target);
-	}
-	if (lock_wait != NULL)
-		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d reports: %s", f->my_id, lock_wait);
 }
 
 static void
@@ -364,11 +344,11 @@ diagnose_applied_rows(Findings *f, const MtmMemberStatus *m)
 					"A trigger or an invalid index has failed on node %d. The replicated rows were stored.", m->id)->remedy =
 			"Review mtm.apply_failures() on that node. Drop or rebuild an index, or fix a trigger and run there: SELECT mtm.clear_apply_failures()";
 	if (m->figures.divergence.unacknowledged > 0)
-		mtm_problem(f, "unacknowledged_differences", MTM_DIFFERENCE, m->id, mtm_shared->eventual ?
-					"Node %d has omitted changes that it could not merge, or found a conflict that it could not resolve." :
-					"Replication has overwritten rows on node %d that differed from those of another node.", m->id)->remedy =
-			psprintf("Review its mtm.differences%s. Then call mtm.acknowledge_differences() there, or run: mtm cluster verify --acknowledge%s",
-					 mtm_shared->eventual ? ", and use \"mtm cluster repair\" or mtm.restore_row()" : ", and check foreign keys", f->target);
+		mtm_problem(f, "unacknowledged_differences", MTM_DIFFERENCE, m->id,
+					"Replication has overwritten differing rows on node %d, omitted changes, or found a conflict that it could not resolve.",
+					m->id)->remedy =
+			psprintf("Review its mtm.differences, and repair what is wrong. Then call mtm.acknowledge_differences() there, "
+					 "or run: mtm cluster verify --acknowledge%s", f->target);
 }
 
 static void
@@ -388,11 +368,61 @@ diagnose_state(Findings *f, const MtmMemberStatus *m)
 		report_stuck(f, m);
 	else if (m->state != ORDER_NODE_ONLINE)
 		report_catching_up(f, m);
-	else if (f->local && mtm_shared->eventual)
-		diagnose_merging(f);
 	f->local = false;
 	if (m->state == ORDER_NODE_ONLINE)
 		diagnose_service(f, m);
+}
+
+/* ---- asynchronous clusters ---- */
+
+static void
+diagnose_merging(Findings *f)
+{
+	const char *lock_wait = mtm_merge_wait_sentence();
+
+	if (mtm_stuck_too_long())
+	{
+		const char *remedy;
+		const char *why = apply_error(f, "merging what others wrote", &remedy);
+
+		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d is blocked: %s.", f->my_id, why)->remedy =
+			psprintf("%s%s If the cause cannot be fixed, run: mtm node resume %d%s", remedy, f->logged_in ? "" : ".", f->my_id, f->target);
+	}
+	if (lock_wait != NULL)
+		mtm_problem(f, "merge_blocked", MTM_OUTAGE, f->my_id, "Node %d reports: %s", f->my_id, lock_wait);
+}
+
+/* Also completes what the common rules need to know about the members */
+static void
+diagnose_asynchronous(Findings *f)
+{
+	char		names[MTM_MAX_NODES + 1][NAMEDATALEN];
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	memcpy(names, mtm_shared->member_name, sizeof(names));
+	f->journal_bytes = mtm_shared->log_bytes;
+	LWLockRelease(mtm_shared->status_lock);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		MtmMemberStatus *m = &f->members[id];
+		MtmExchangePeer peer;
+
+		if (m->id == 0)
+			continue;
+		peer = mtm_exchange_peer(id);
+		m->heard_at = peer.answered_at;
+		f->part_command[id] = names[id][0] == '\0' ? psprintf("mtm node drop %d%s", id, f->target) :
+			psprintf("SELECT mtm.part_node(%s, force := true)", quote_literal_cstr(names[id]));
+		if (m->connected && peer.excess_skew_us != 0)
+			mtm_problem(f, "clock_skew", MTM_NOTICE, id,
+						"The clock of node %d is %.1f s %s that of node %d: last-write-wins conflict resolution may keep the wrong change.",
+						id, fabs(peer.excess_skew_us / 1e6), peer.excess_skew_us > 0 ? "ahead of" : "behind", f->my_id)->remedy =
+				psprintf("On %s: timedatectl set-ntp true", host_of(m));
+	}
+	f->local = true;
+	if (f->members[f->my_id].state == ORDER_NODE_ONLINE)
+		diagnose_merging(f);
+	f->local = false;
 }
 
 void
@@ -407,6 +437,8 @@ mtm_diagnose_members(Findings *f)
 			"To make it a standalone server that keeps its data, run SELECT mtm.node_forget(cluster_id) FROM mtm.status(). " MTM_FORGET_WARNING;
 		return;
 	}
+	if (mtm_shared->eventual)
+		diagnose_asynchronous(f);
 	mtm_link_causes_copy(causes);
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{

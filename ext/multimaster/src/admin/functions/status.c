@@ -80,9 +80,11 @@ mtm_was_dropped(void)
 const char *
 mtm_catchup_sentence(int state, const MtmMemberStatus *self)
 {
-	if (state == ORDER_NODE_RECOVERY && mtm_shared->collation_check != MTM_COLLATIONS_CHECKED)
+	const MtmShared *s = mtm_shared;
+
+	if (state == ORDER_NODE_RECOVERY && s->collation_check != MTM_COLLATIONS_CHECKED)
 		return mtm_collations_sentence();
-	if (state == ORDER_NODE_CATCHUP && mtm_shared->eventual)
+	if (s->eventual && state == ORDER_NODE_CATCHUP)
 		return "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";
 	if (mtm_is_left_behind())
 		return psprintf("Node was left behind because it lagged by more than multimaster.max_online_lag: %s.  "
