@@ -82,7 +82,7 @@ for my $page (@pages)
 cmp_ok($links, '>', 50, "$links links in " . @pages . ' pages');
 my %is_page = map { $_ => 1 } @pages;
 my @readmes = glob("$top/ext/multimaster/src/*/README.md $top/ext/multimaster/src/*/*/README.md");
-cmp_ok(scalar(@readmes), '>', 30, @readmes . ' READMEs of subsystems and their folders');
+cmp_ok(scalar(@readmes), '>', 40, @readmes . ' READMEs of subsystems and their folders');
 complete('they are among the pages', grep { !$is_page{$_} } @readmes);
 complete('all links lead somewhere', @dead);
 complete('source files that they name are there', @gone);
