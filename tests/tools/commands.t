@@ -58,32 +58,32 @@ sub run
 # --- make check, and the rest ---
 
 new_tree(qw(.ci/run tests/run-all.sh tests/part.mk tests/t/Makefile tests/tools/in-slot tests/tools/slowest));
-write_file('Makefile', "check:\n\ttests/run-all.sh --quick t unit fuzz\ncheck-rest:\n\ttests/run-all.sh --rest t unit fuzz\n");
+write_file('Makefile', "check:\n\ttests/run-all.sh --quick t regress fuzz\ncheck-rest:\n\ttests/run-all.sh --rest t regress fuzz\n");
 write_file('scripts/cache-dir.sh', "#!/bin/sh\necho $top/build\n");
 write_file('tests/tools/Makefile', "all:\n");
-write_file("tests/$_/Makefile", "check:\n\tprove --timer *.t\n") for qw(unit fuzz);
-write_test("tests/$_/a.t", $_) for qw(unit fuzz);
+write_file("tests/$_/Makefile", "check:\n\tprove --timer *.t\n") for qw(regress fuzz);
+write_test("tests/$_/a.t", $_) for qw(regress fuzz);
 write_test('tests/t/locks/rows.t', 'quick');
 write_test('tests/t/new/file.t', 'new');
 write_file('tests/t/new/skips.t', qq{print "1..0 # SKIP not here\\n";\n});
 write_file('tests/t/new/slow.t', qq{sleep 1; print "1..1\\nok\\n";\n});
 
 my ($code, $output, $ran) = run('make check');
-is($ran, 'quick unit', 'make check runs its part');
-($code, $output, $ran) = run('tests/run-all.sh t unit fuzz');
-is($ran, 'fuzz new quick unit', 'without an option, all tests run');
+is($ran, 'quick regress', 'make check runs its part');
+($code, $output, $ran) = run('tests/run-all.sh t regress fuzz');
+is($ran, 'fuzz new quick regress', 'without an option, all tests run');
 my ($slowest) = $output =~ /^== the slowest tests\n(.*?)\n\n/ms;
 my @seconds = $slowest =~ /^ *([\d.]+) s  \w+ \S+\.t$/mg;
 is_deeply(\@seconds, [ (sort { $b <=> $a } @seconds)[ 0 .. 4 ] ], 'they are listed by their times');
 like($slowest, qr/[1-9]\d*\.\d s  t new\/slow\.t/, 'in seconds');
 
 ($code, $output, $ran) = run('.ci/run');
-is("$code $ran", '0 fuzz new quick unit', '.ci/run runs each test once');
+is("$code $ran", '0 fuzz new quick regress', '.ci/run runs each test once');
 like($output, qr/\n5 passed, 0 failed, 1 skipped\n\z/, 'and ends with the sum');
 
 write_file('build/quick.fails', '');
 ($code, $output, $ran) = run('.ci/run');
-is("$code $ran", '1 fuzz new quick unit', 'a failure in the first part fails the run, but does not end it');
+is("$code $ran", '1 fuzz new quick regress', 'a failure in the first part fails the run, but does not end it');
 like($output, qr/^== make check had failed:.*rows\.t.*\n4 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
 
 write_file('Makefile', "check:\n\t\@echo 7 passed, 0 failed\ncheck-rest:\n\tfalse\n");
