@@ -64,7 +64,7 @@ static MtmRelation *
 before_insert(Relation relation, TupleTableSlot **slots, int n)
 {
 	if (locks_on_all_nodes())
-		mtm_row_wait_insert(relation, slots, n, mtm_sequence_just_drew);
+		(void) mtm_row_wait_insert(relation, slots, n, false, mtm_sequence_just_drew);
 	return mtm_capture_before_insert(relation);
 }
 
@@ -107,12 +107,16 @@ tuple_insert_speculative(Relation relation, TupleTableSlot *slot, CommandId cid,
 						 struct BulkInsertStateData *bistate, uint32 token)
 {
 	uint64		counted;
+	bool		overtaken;
 
 	before_speculative = mtm_row_claims_count();
-	(void) before_insert(relation, &slot, 1);
+	overtaken = locks_on_all_nodes() && mtm_row_wait_insert(relation, &slot, 1, true, mtm_sequence_just_drew);
+	(void) mtm_capture_before_insert(relation);
 	counted = mtm_unseen_before(relation);
 	heap.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
 	mtm_unseen_after(relation, counted);
+	if (overtaken)
+		mtm_upsert_abandon(relation, &slot->tts_tid);
 }
 
 static void
@@ -122,6 +126,7 @@ tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token
 	uint64		counted = mtm_unseen_before(relation);
 
 	Assert(before_speculative >= 0);
+	mtm_upsert_complete(relation, &slot->tts_tid, succeeded);
 	heap.tuple_complete_speculative(relation, slot, token, succeeded);
 	mtm_unseen_after(relation, counted);
 	if (succeeded)

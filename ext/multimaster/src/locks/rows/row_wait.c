@@ -135,10 +135,14 @@ lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other, uin
  * The updater of a row does not lock the values that it leaves unchanged, but it may yet change them or delete the row.
  * It would then need their claims, so this wait comes before ours.  The identity's claim is the row's own, but as a
  * new value it would pass a batch that has locked all existing rows.
+ *
+ * Returns whether there was a duplicate.  Without "waits", that is all it does.
  */
-static void
-wait_for_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old)
+static bool
+find_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old, bool waits)
 {
+	bool		any = false;
+
 	/* a bulk load cannot afford to search the index twice */
 	const bool	skips_identity = op->fresh_identity || mtm_key_set_is_coarse(op->rel->key);
 
@@ -153,10 +157,15 @@ wait_for_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *ol
 			continue;
 		found = MakeSingleTupleTableSlot(op->rel->desc, &TTSOpsBufferHeapTuple);
 		if (mtm_find_duplicate(op->relation, unique, row, found))
-			(void) lock_key(op, key_of_row(op->rel, found), LockTupleShare, LockWaitBlock);
+		{
+			any = true;
+			if (waits)
+				(void) lock_key(op, key_of_row(op->rel, found), LockTupleShare, LockWaitBlock);
+		}
 		mtm_row_claims_truncate(n_claims);
 		ExecDropSingleTupleTableSlot(found);
 	}
+	return any;
 }
 
 /* The mode that heap_update() is going to take */
@@ -200,23 +209,29 @@ has_fresh_identity(Relation relation, const MtmRelation *rel, TupleTableSlot *ro
 	return !isnull && just_drew(column->atttypid == INT4OID ? DatumGetInt32(value) : DatumGetInt64(value));
 }
 
-void
-mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value))
+bool
+mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool speculative, bool (*just_drew) (int64 value))
 {
 	Operation	op;
+	bool		had_duplicate = false;
+	bool		overtaken;
 
+	Assert(n == 1 || !speculative);
 	if (!begin(&op, relation))
-		return;
+		return false;
 	op.fresh_identity = n == 1 && has_fresh_identity(relation, op.rel, slots[0], just_drew);
 	if (op.rel->identity < 0 || op.fresh_identity)
 		lock_any_row(&op);
 	for (int i = 0; i < n; i++)
 	{
-		wait_for_duplicates(&op, slots[i], NULL);
+		had_duplicate |= find_duplicates(&op, slots[i], NULL, true);
 		lock_values(&op, slots[i], NULL, LOCK_NEW);
 	}
 	mtm_claim_done();
+	/* Only a new duplicate counts, or one that is not in the arbiter index would restart the upsert for ever. */
+	overtaken = speculative && op.rel->n_unique > 1 && !had_duplicate && find_duplicates(&op, slots[0], NULL, false);
 	end(&op);
+	return overtaken;
 }
 
 /*
@@ -270,7 +285,7 @@ mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, Mtm
 		lock_values(&op, op.row, new, 0);
 		if (new != NULL)
 		{
-			wait_for_duplicates(&op, new, op.row);
+			(void) find_duplicates(&op, new, op.row, true);
 			lock_values(&op, new, op.row, LOCK_NEW);
 		}
 	}

@@ -28,8 +28,12 @@ typedef TM_Result (*MtmLockTuple) (Relation relation, ItemPointer tid, Snapshot 
 								   CommandId cid, LockTupleMode mode, LockWaitPolicy policy, uint8 flags,
 								   TM_FailureData *tmfd);
 
-/* Locks the unique values of new rows.  just_drew tells whether a value comes straight from nextval(). */
-extern void mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value));
+/*
+ * Locks the unique values of new rows.  just_drew tells whether a value comes straight from nextval().
+ * Returns true if the insertion is speculative and must be abandoned, since a duplicate has arrived during the wait.
+ */
+extern bool mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool speculative,
+								bool (*just_drew) (int64 value));
 /* Before an update, or a delete if new is NULL.  If it returns true, call mtm_row_wait_finish() afterwards. */
 extern bool mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, MtmRowClaims *claims);
 extern void mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result);
@@ -41,6 +45,14 @@ extern TM_Result mtm_row_wait_lock(MtmLockTuple lock_here, Relation relation, It
 extern bool mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row);
 /* For mtm_on_coarse_key() */
 extern bool mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
+
+/* ---- abandoning a speculative insertion (upsert.c) ---- */
+
+extern void mtm_upsert_abandon(Relation relation, ItemPointer tid);
+/* If so, a B-tree must report a conflict instead of inserting the entry */
+extern bool mtm_upsert_is_abandoned(Relation relation, ItemPointer tid);
+/* Before any speculative insertion is completed */
+extern void mtm_upsert_complete(Relation relation, ItemPointer tid, bool succeeded);
 
 /* ---- within this folder ---- */
 

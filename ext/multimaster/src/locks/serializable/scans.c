@@ -21,6 +21,7 @@
 #include "utils/snapmgr.h"
 
 #include "base/compat/patch.h"
+#include "locks/rows/row_wait.h"
 #include "serial_private.h"
 
 /* The table of a B-tree scan that has begun, but has not got its keys yet */
@@ -126,6 +127,8 @@ btree_insert(Relation index, Datum *values, bool *isnull, ItemPointer tid, Relat
 	uint64		table = 0;
 	bool		result;
 
+	if (unlikely(mtm_upsert_is_abandoned(heap, tid)))
+		return false;
 	if (unlikely(IsolationIsSerializable()) && check != UNIQUE_CHECK_NO)
 		table = mtm_serial_before_read(RelationGetRelid(heap));
 	if (table == 0)
