@@ -378,7 +378,8 @@ static const struct command top_commands[] = {
 		"summary, one line per node, and any problems with the commands that fix\n"
 		"them. The exit code is 0 if all nodes are online, 4 if some are not, and 5\n"
 		"if the node cannot reach a majority. Without --wait, it is also 4 if WAL\n"
-		"archiving or a replication slot needs attention.\n"
+		"archiving or a replication slot needs attention. It is 4 after a failed\n"
+		"trigger or index, and 8 if the nodes differ.\n"
 		"\n"
 		"With --wait, the command waits until all nodes are online. Use this between\n"
 		"the steps of a rolling restart or rolling upgrade.",

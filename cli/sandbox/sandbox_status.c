@@ -73,7 +73,7 @@ look_at(const struct sandbox *sb, int node, struct node_row *row, struct unrepli
 			if (problems_available(conn, ANSWER_MS))
 			{
 				row->differs = connection_value(conn, "SELECT 1 FROM mtm.problems() WHERE severity = 'difference'", 0, ANSWER_MS) != NULL;
-				problems_read(problems, conn, ANSWER_MS, "local AND severity = 'risk'");
+				problems_read(problems, conn, ANSWER_MS, text_format("node = %d AND (severity IN ('risk', 'error') OR code = 'merge_blocked')", node));
 			}
 			else
 			{
@@ -179,6 +179,8 @@ run_sandbox_status(const struct invocation *inv)
 	rc = health_exit(online, sb.servers, eventual);
 	if (rc == MTM_EXIT_OK && differs)
 		rc = MTM_EXIT_DIFFERENT;
+	if (concern == NULL && (problem_by_severity(&problems, SEVERITY_OUTAGE, 0) || problem_by_severity(&problems, SEVERITY_ERROR, 0)))
+		concern = "a node has failed to apply changes";
 	if (concern == NULL && problem_by_severity(&problems, SEVERITY_RISK, 0))
 		concern = WAL_CONCERN;
 	if (rc == MTM_EXIT_OK && concern != NULL)

@@ -7,6 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
+use MtmHttp;
 use MtmPurgeWorker;
 use MtmServer qw(pg_program run_as_server);
 use Test::More;
@@ -15,7 +16,7 @@ my $refusal = qr/is a restored or promoted copy of node 3/;
 
 for my $mode ('synchronous', 'eventual')
 {
-	my $c = MtmCluster->new(mode => $mode, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
+	my $c = MtmCluster->new(mode => $mode, http => 1, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
 	my ($dir, $backup, $there) = ($c->data_directory(3), "$c->{dir}/backup", $c->uri(3));
 	my $pg_ctl = sub { run_as_server(pg_program('pg_ctl'), '-ws', '-D', $dir, '-l', "$c->{dir}/node3.log", @_) };
 	my $both = "host=127.0.0.1,127.0.0.1 port=@{[ $c->{port} + 2 ]},$c->{port} dbname=mydb";
@@ -47,6 +48,8 @@ for my $mode ('synchronous', 'eventual')
 		$pg_ctl->('start');
 	}
 	ok(poll_until(60, sub { $c->log(3) =~ /worker "purge".*exit code 1/ }), "$mode: a background worker fails");
+	ok(poll_until(60, sub { (eval { http_get($c->http_port(3), '/status')->{body} } // '') =~ /If its cluster still runs, replace/ }),
+		'HTTP does not advise creating a second cluster');
 
 	# No file of PostgreSQL shows any longer that it was restored
 	$pg_ctl->('restart');

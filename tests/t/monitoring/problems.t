@@ -90,6 +90,13 @@ sub cannot_apply
 	like(join(' ', map { $_->{problem} } grep { $_->{code} eq $code } mtm_problems($c->uri(1))), qr/^Node 2 (?!.*Node 2).*value secret/,
 		'mtm has the cause from that node, once');
 	is($exit_code, 4, 'exit code');
+	if ($code eq 'merge_blocked')
+	{
+		# Node 2 closes its connection after each failed attempt.
+		ok(poll_until(90, sub { $c->query(2, q{SELECT NOT connected AND NOT EXISTS (SELECT FROM mtm.problems() WHERE node = 1)
+			FROM mtm.nodes() WHERE id = 1}) eq 't' }), 'the origin of the row is not blamed');
+		is(($c->command('sandbox', 'status', $c->{dir}))[0], 4, 'mtm sandbox status reports it too');
+	}
 	like(sql_json(2), qr/value secret/, 'a superuser sees the value');
 	like(sql_json(2, 'SET ROLE clerk; '), qr/^(?!.*secret).*"$code"/s, 'another role sees the problem without it');
 	unlike(anonymous(2), qr/secret/, 'nor does HTTP show it');

@@ -8,6 +8,8 @@
  */
 #include "postgres.h"
 
+#include <unistd.h>
+
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "mb/pg_wchar.h"
@@ -89,6 +91,10 @@ diagnose_non_member(Findings *f)
 					mtm_unstarted_why())->remedy = mtm_unstarted_remedy();
 	else if (f->logged_in && mtm_copied_load(&copied))
 		mtm_problem(f, "not_in_cluster", MTM_OUTAGE, 0, "%s", mtm_copied_sentence(&copied));
+	/* A new cluster beside the running one would be a split brain.  Reading the file could raise an error. */
+	else if (access(MTM_COPIED_FILE, F_OK) == 0)
+		mtm_problem(f, "not_in_cluster", MTM_OUTAGE, 0, "This server is a copy of a node, and is not in a cluster.")->remedy =
+			"If its cluster still runs, replace this server. For the steps, run on it: SELECT * FROM mtm.problems()";
 	else
 		mtm_problem(f, "not_in_cluster", MTM_OUTAGE, 0, "This server is not in a cluster.")->remedy =
 			"Create one with \"mtm cluster create\" or mtm.init_cluster().";

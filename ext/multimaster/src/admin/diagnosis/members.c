@@ -12,6 +12,7 @@
 
 #include <math.h>
 
+#include "catalog/pg_authid_d.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -116,6 +117,8 @@ rebuild_command(const Findings *f, const MtmMemberStatus *m)
 		append_option(&from, "host", option_of(source, "host"));
 		append_option(&from, "port", option_of(source, "port"));
 		append_option(&from, "dbname", mtm_shared->database);
+		if (GetSessionUserId() != BOOTSTRAP_SUPERUSERID && superuser_arg(GetSessionUserId()))
+			append_option(&from, "user", GetUserNameFromId(GetSessionUserId(), false));
 	}
 	return psprintf("mtm node rebuild %d --dir DATADIR --from '%s'", m->id, source ? from.data : "...");
 }
@@ -179,6 +182,9 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 	const char *details = psprintf("%s%s", link_error(f, cause), retention(f, m));
 	MtmProblem *problem;
 
+	/* Nothing is wrong with that member.  If the error persists, this node reports merge_blocked. */
+	if (strcmp(cause->error, MTM_LINK_OWN_ERROR) == 0)
+		return;
 	if (!m->referee && strstr(cause->error, MTM_COPIED_PHRASE) != NULL)
 	{
 		mtm_problem(f, "restored_copy", MTM_OUTAGE, m->id,
@@ -328,7 +334,8 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
 	if (m->lag_us >= LARGE_LAG_US)
 		mtm_problem(f, "lagging", MTM_NOTICE, m->id, "Node %d is %s behind%s: queries on it may return stale data.", m->id,
-					time_span(m->lag_us / 1e6), m->lag_bytes == 0 ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)));
+					time_span(m->lag_us / 1e6), m->lag_bytes == 0 ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)))->remedy =
+			"Check its disk, and its applier in pg_stat_activity.";
 	if (mtm_throttled_by(m) != 0)
 		mtm_problem(f, "throttled", MTM_NOTICE, m->id, "Writes on node %d are throttled because node %d cannot apply them fast enough.%s",
 					m->id, mtm_throttled_by(m), m->id == f->my_id && mtm_throttle_stats().stopped ?

@@ -17,6 +17,9 @@
 
 #define MTM_LINK_ERROR_MAX	256
 
+/* The error of a link that this node has closed because it could not merge what it received */
+#define MTM_LINK_OWN_ERROR	"reconnecting after an error"
+
 typedef enum MtmLinkFault
 {
 	MTM_LINK_FINE = 0,			/* connected, or not tried yet */

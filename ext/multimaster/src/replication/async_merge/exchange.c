@@ -385,7 +385,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
-	rest(peer, "reconnecting after an error");
+	rest(peer, MTM_LINK_OWN_ERROR);
 	peer->backlog = true;
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12),
 								  mtm_resume_is_active() ? RESUME_RETRY_MS : ERROR_RETRY_MAX_MS);
