@@ -39,6 +39,24 @@ $c->query(1, 'CREATE TABLE plain (id int PRIMARY KEY, v int); INSERT INTO plain 
 $c->query(1, 'UPDATE plain SET v = 1; DELETE FROM plain WHERE id = 2');
 $c->everywhere_is('TABLE plain', '1|1', 'and no checksums');
 
+# Composite values travel as text for it.  A name that the receiver does not know must not spoil the other fields.
+$c->query(1, 'CREATE TYPE link AS (gone int, target regclass, note text, missing int); ALTER TYPE link DROP ATTRIBUTE gone;
+	CREATE TABLE linked (id int PRIMARY KEY, one link, many link[])');
+sub links_to
+{
+	my ($target) = @_;
+	my $link = qq{ROW($target, 'a "b", (c) \\ {d}', NULL)::link};
+	return "$link, array_fill($link, '{1,2}', '{0,1}') || ARRAY[NULL, ROW(NULL, '', 7)::link]";
+}
+my $linker = $c->session(1);
+$linker->query('CREATE TEMP TABLE only_here ()');
+my $number = $linker->query("SELECT 'only_here'::regclass::oid");
+$linker->query(sprintf 'INSERT INTO linked VALUES (1, %s), (2, %s)', links_to("'plain'"), links_to("'only_here'"));
+$c->everywhere_is("SELECT (one, many) = (@{[ links_to(q{'plain'}) ]}) FROM linked WHERE id = 1", 't', 'a name in a composite value is looked up');
+$c->everywhere_is("SELECT (one, many) = (@{[ links_to($number) ]}) FROM linked WHERE id = 2", 't', 'and an unknown one arrives as its number');
+$linker->query('DELETE FROM linked');
+$linker->close;
+
 # Release 1.5 does not send access keys, so a new leader must not rely on them yet.
 $c->set_leader(1);
 $c->query(1, 'CREATE TABLE parent (id int PRIMARY KEY, u int UNIQUE); CREATE TABLE child (id int REFERENCES parent);
