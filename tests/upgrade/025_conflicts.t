@@ -38,6 +38,11 @@ CREATE TABLE link (a int NOT NULL UNIQUE);
 INSERT INTO link VALUES (1), (2);
 CREATE TABLE cash AS SELECT 1::money AS id;
 ALTER TABLE cash ADD PRIMARY KEY (id);
+CREATE TABLE owner (id int PRIMARY KEY, mail text UNIQUE, name text);
+INSERT INTO owner VALUES (0, NULL, 'nobody'), (1, 'a', 'first'), (2, 'b', 'second');
+CREATE TABLE pet (id int PRIMARY KEY, owner int REFERENCES owner ON DELETE SET NULL, CHECK (owner IS NOT NULL OR id = 1));
+CREATE TABLE car (id int PRIMARY KEY, owner int DEFAULT 0 REFERENCES owner ON DELETE SET DEFAULT);
+CREATE TABLE debt (id int PRIMARY KEY, owner int REFERENCES owner);
 SQL
 
 # Returns the process IDs of the exchange processes, which are left stopped
@@ -83,6 +88,17 @@ for my $node ($c->nodes)
 	$c->everywhere_is("SELECT n, twice FROM counter WHERE r = $node ORDER BY id", "115|210\n5|10",
 		"round $node: updates add up; upserts and generated columns still follow the old rules");
 }
+
+# Only the new release runs now, so it has to repair foreign keys by the old rules itself
+$c->sync;
+$c->pause_appliers;
+$c->query(1, "DELETE FROM owner WHERE id > 0; INSERT INTO owner VALUES (3, 'b', 'third')");
+$c->query(2, 'INSERT INTO pet VALUES (1, 1), (2, 1); INSERT INTO car VALUES (1, 1); INSERT INTO debt VALUES (1, 2)');
+kill 'CONT', map { $c->worker_pid($_, 'applier') } $c->nodes;
+$c->everywhere_is('TABLE pet', '1|', 'old rules: SET NULL keeps a child, unless a CHECK forbids the null');
+$c->everywhere_is('TABLE car', '1|0', 'old rules: SET DEFAULT');
+$c->everywhere_is('SELECT owner.*, debt.id FROM owner LEFT JOIN debt ON debt.owner = owner.id ORDER BY 1', "0||nobody|\n2||second|1\n3|b|third|",
+	'old rules: a parent comes back without the unique value that another row has taken');
 $c->is_identical('before the extension is updated');
 
 my $by_column = "SELECT bdr.alter_table_conflict_detection('edited', 'column_modify_timestamp')";
