@@ -35,6 +35,14 @@ CREATE TRIGGER fail AFTER INSERT ON triggered FOR EACH ROW EXECUTE FUNCTION fail
 ALTER TABLE triggered ENABLE REPLICA TRIGGER fail;
 CREATE ROLE preparer SUPERUSER;
 SELECT lo_create(4711);
+CREATE TABLE narrow (id int PRIMARY KEY);
+CREATE TABLE keyless (kind int, n numeric);
+CREATE TABLE by_kind (LIKE keyless);
+CREATE INDEX ON by_kind (kind);
+INSERT INTO keyless SELECT 0, generate_series(1, 100);
+INSERT INTO by_kind TABLE keyless;
+CREATE TABLE disc (id int PRIMARY KEY, c circle, EXCLUDE USING gist (c WITH &&));
+CREATE TABLE letter (body text);
 SQL
 behind_its_back($c, 2, <<'SQL');
 DELETE FROM t;
@@ -43,8 +51,23 @@ CREATE INDEX ON indexed ((1 / id));
 CREATE TABLE taken ();
 DROP ROLE preparer;
 SELECT lo_unlink(4711);
+ALTER TABLE narrow ADD tag text NOT NULL DEFAULT upper('here'), ADD empty int;
+UPDATE keyless SET n = round(n, 2);
+UPDATE by_kind SET n = round(n, 2);
+INSERT INTO disc VALUES (1, '<(0,0),10>'), (2, '<(30,18),5>');
 SQL
 is(anyway($c, 2, $RESUME), 'not stopped', 'a node that works is left alone');
+
+# --- differences that stop nothing ---
+
+$c->query(1, 'INSERT INTO narrow VALUES (1), (2)');
+becomes($c, 2, 'TABLE narrow ORDER BY id', "1|HERE|\n2|HERE|", 'columns that the origin lacks get their defaults');
+for my $table (qw(keyless by_kind))
+{
+	$c->query(1, "DELETE FROM $table WHERE n = 90; UPDATE $table SET kind = 1 WHERE n = 95");
+	becomes($c, 2, "SELECT count(*), sum(n)::int, sum(n * kind)::int FROM $table", '99|4960|95',
+		"$table: without a key, a row is found whose values are equal but not identical");
+}
 
 # --- the cause is removed ---
 
@@ -57,6 +80,36 @@ becomes($c, 2, 'SHOW work_mem', '5MB', 'without the cause');
 is(anyway($c, 2, $RESUME), 'applied', 'the entry is applied');
 ok($c->wait_online(60), 'and the node serves');
 $c->everywhere_is('SELECT id, (SELECT count(*) FROM mtm.differences) FROM triggered', '1|0', 'with nothing lost');
+
+# Swaps a text in the log files of node 2 for one of the same length
+sub overwrite_in_log
+{
+	my ($from, $to) = @_;
+	for my $segment (glob $c->data_directory(2) . '/pg_multimaster/log/*.seg')
+	{
+		open my $f, '+<:raw', $segment or die "$segment: $!";
+		my $at = index do { local $/; <$f> }, $from;
+		next if $at < 0;
+		seek $f, $at, 0;
+		print $f $to;
+		close $f or die "$segment: $!";
+		return;
+	}
+	die "the log does not have $from";
+}
+
+my $applier = $c->worker_pid(2, 'applier');
+$c->pause_appliers(2);
+$c->query(1, q{INSERT INTO letter VALUES ('pay 100')});
+poll_until(60, sub { $c->count_in_entries(2, 'pay 100') }) or timed_out('node 2 did not get the entry');
+overwrite_in_log('pay 100', 'pay 900');
+kill 'CONT', $applier;
+becomes($c, 2, $STATUS, qr/^disabled\|.*could not read log entry \d+/s, 'a damaged log entry stops the node');
+is(anyway($c, 2, 'TABLE letter'), '', 'and is not applied');
+overwrite_in_log('pay 900', 'pay 100');
+is(anyway($c, 2, $RESUME), 'applied', 'until the file reads correctly again');
+ok($c->wait_online(60), 'then the node serves');
+$c->everywhere_is('TABLE letter', 'pay 100', 'with the row that was committed');
 
 # --- it is not ---
 
@@ -104,6 +157,10 @@ start_anyway($c, 2);
 $c->query(1, 'UPDATE t SET v = 20 WHERE id = 2');
 becomes($c, 2, 'SELECT v FROM t WHERE id = 2', 20, 'after a crash it still forces rows');
 like(anyway($c, 2, $STATUS), qr/^disabled\|.*quarantined/, 'and is still quarantined');
+
+# The index has only bounding boxes.  That of the new circle overlaps both, the circle itself only the second.
+$c->query(1, q{INSERT INTO disc VALUES (3, '<(18,18),10>')});
+becomes($c, 2, 'SELECT array_agg(id ORDER BY id) FROM disc', '{1,3}', 'a forced row displaces only rows that it really excludes');
 
 is(anyway($c, 2, 'SELECT mtm.return_to_service(NULL)'), 't', 'it can be returned to service');
 ok($c->wait_online(60), 'and serves');
