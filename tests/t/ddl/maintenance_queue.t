@@ -9,18 +9,25 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 2);
-$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)');
-$c->sync;
 
-my ($migration, $vacuum) = map { $c->session(1) } 1, 2;
-$migration->query('BEGIN; TABLE t');
-$vacuum->send('VACUUM FULL t');
-$c->wait_until_waits($vacuum, "wait_event = 'relation'");
+# An active node locks the table on all nodes.  On one that takes no clients, its applier holds a lock for VACUUM FULL.
+for my $service (qw(active draining))
+{
+	my $table = "while_$service";
+	$c->query(1, "CREATE TABLE $table (id int PRIMARY KEY); INSERT INTO $table VALUES (1)");
+	$c->sync;
+	$c->query(1, "SELECT mtm.set_service('$service')");
 
-# It goes first because it already holds a lock, and then waits for the lock that the applier took for VACUUM FULL
-$migration->send('ALTER TABLE t ADD n int DEFAULT 7; COMMIT');
-is($migration->received_state(60), '', 'the DDL commits');
-is($vacuum->received_state(60), '', 'and VACUUM FULL follows');
-$c->everywhere_is('TABLE t', '1|7', 'all nodes have the row');
+	my ($migration, $vacuum) = map { $c->session(1) } 1, 2;
+	$migration->query("BEGIN; TABLE $table");
+	$vacuum->send("VACUUM FULL $table");
+	$c->wait_until_waits($vacuum, "wait_event = 'relation'");
+
+	# It goes first because it already holds a lock
+	$migration->send("ALTER TABLE $table ADD n int DEFAULT 7; COMMIT");
+	is($migration->received_state(60), '', "$service: the DDL commits");
+	is($vacuum->received_state(60), '', "$service: and VACUUM FULL follows");
+	$c->everywhere_is("TABLE $table", '1|7', "$service: all nodes have the row");
+}
 
 done_testing();
