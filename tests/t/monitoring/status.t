@@ -6,8 +6,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 
+use IPC::Open2;
 use JSON::PP;
 use MtmCluster;
+use POSIX qw(ceil);
 use Test::More;
 use Time::HiRes qw(sleep);
 
@@ -105,10 +107,11 @@ says(qr/^2 of 2 nodes are online: the cluster works, but will stop accepting wri
 
 # --- again and again -----------------------------------------------------
 
+my $mtm = $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm";
 my $pid = open(my $out, '-|') // die "fork: $!";
 if ($pid == 0)
 {
-	exec $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", 'status', '--watch', 1, '--json', '-d', $c->uri(1) or exit 127;
+	exec $mtm, 'status', '--watch', 1, '--json', '-d', $c->uri(1) or exit 127;
 }
 my @seen;
 my $reader = JSON::PP->new;
@@ -121,5 +124,21 @@ kill 'INT', $pid;
 waitpid $pid, 0;
 is($? >> 8, 0, '--watch ends with the last exit code');
 is(join(' ', map { $_->{health} } @seen), 'ok ok', 'and has asked twice');
+
+# A terminal with room for the heading, which wraps once, an empty line, the summary and the cursor
+{
+	my ($summary) = status() =~ /^(.*)/;
+	my $columns = 40;
+	my $rows = 2 + 1 + ceil(length($summary) / $columns) + 1;
+	local @ENV{qw(SHELL TZ NO_COLOR)} = ('/bin/sh', 'UTC', 1);
+	my $terminal = open2(my $screen, my $keyboard, 'script', '-qec',
+		"stty rows $rows cols $columns && exec '$mtm' status --watch 1 -d '@{[ $c->uri(1) ]}'", '/dev/null');
+	my @pictures = do { local $/ = "\e[J"; map { scalar <$screen> } 1, 2 };
+	like($_, qr/\A\e\[H[-\d]+ [:\d]+ UTC, every 1 s; .*\e\[K\r\n\e\[K\r\n\Q$summary\E\e\[K\r\n\e\[J\z/,
+		'on a terminal it draws in place, and only what fits') for @pictures;
+	print $keyboard "\cC";
+	waitpid $terminal, 0;
+	is($?, 0, 'until Ctrl-C');
+}
 
 done_testing();
