@@ -6,6 +6,7 @@ use warnings;
 
 use FindBin;
 use lib "$FindBin::Bin/..";
+use JSON::PP;
 use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep time);
@@ -115,5 +116,22 @@ $uri =~ s{\@127\.0\.0\.1:(\d+),127\.0\.0\.1:(\d+),127\.0\.0\.1:(\d+)}{\@127.0.0.
 like(answers(), qr/FATAL:  this node accepts no sessions/, 'and refuses, for which libpq goes on');
 $c->start($_) for 2, 3;
 ok($c->wait_online(60), 'all are online again');
+
+# --- a proxy ends: the status of the sandbox tells which ------------------------------
+
+sub proxies
+{
+	my $status = decode_json(($c->command('sandbox', 'status', $c->{dir}, '--json'))[1]);
+	return join ', ', map { "@$_{qw(proxy server port directory)}" } @{ $status->{proxies} };
+}
+
+my ($front_port) = do { local (@ARGV, $/) = "$c->{dir}/haproxy/haproxy.cfg"; <> } =~ /^\s*bind \S+:(\d+)/m;
+my ($pool_port) = $console =~ /port=(\d+)/;
+my $haproxy = "haproxy running $front_port $c->{dir}/haproxy";
+is(proxies(), "$haproxy, pgbouncer running $pool_port $c->{dir}/pgbouncer", 'both proxies run');
+MtmCluster::run_program('psql', '-X', '-d', $console, '-c', 'SHUTDOWN');
+poll_until(60, sub { proxies() =~ /stopped/ });
+is(proxies(), "$haproxy, pgbouncer stopped $pool_port $c->{dir}/pgbouncer", 'PgBouncer is shut down');
+like(($c->command('sandbox', 'status', $c->{dir}))[1], qr/^pgbouncer +stopped +$pool_port /m, 'the table has it too');
 
 done_testing;
