@@ -179,6 +179,14 @@ ok(is_closed_after('d' . pack('N', 0x7fffffff)), 'a length too long');
 ok(is_closed_after('X' . pack('N', 4)), 'the end');
 my @malformed = substr($c->log(1), $log) =~ /malformed message from node 2/g;
 is(scalar @malformed, 2, 'the log tells');
+
+# An empty frame from node 2 with this version of the format, and a wrong checksum
+sub frame { my ($version) = @_; return 'd' . pack('N a2 C x C C x18', 4 + 24, 'MM', $version, 2, 1); }
+
+my $drops = sub { join '; ', substr($c->log(1), $log) =~ /dropped (a .* from node 2)/g };
+ok(is_closed_after(join('', map { frame($_) } 200, 200, 1) . 'X' . pack('N', 4)), 'frames that cannot be decoded');
+poll_until(60, sub { $drops->() =~ /malformed/ });
+is($drops->(), 'a message of version 200 from node 2; a malformed message from node 2', 'are dropped, and a newer version is reported once');
 $c->kill(2, 'CONT');
 all_links_are('Extension false 2', 'the true ones come back');
 commits_everywhere('commits after strange messages');
