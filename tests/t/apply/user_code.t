@@ -154,11 +154,17 @@ ok(poll_until(30, sub { status() =~ /^0 / }), 'which ends the report');
 
 # --- only a rebuild on all nodes makes an index valid ---
 
+sub wait_for_builds
+{
+	poll_until(60, sub { !grep { $c->query($_, q{SELECT count(*) FROM pg_stat_progress_create_index}) } $c->nodes })
+		or die 'the index is still being built';
+	return;
+}
+
 $c->query(1, 'CREATE SCHEMA rebuilt; CREATE TABLE rebuilt.t (id int PRIMARY KEY); INSERT INTO rebuilt.t VALUES (0)');
 is($sessions[0]->state('CREATE INDEX CONCURRENTLY broken ON rebuilt.t ((1 / id))'), '22012', 'an index build fails');
 my $valid = q{SELECT indisvalid FROM pg_index WHERE indexrelid = 'rebuilt.broken'::regclass};
-poll_until(60, sub { !grep { $c->query($_, q{SELECT count(*) FROM pg_stat_progress_create_index}) } $c->nodes })
-	or die 'the index is still being built';
+wait_for_builds();
 # A rebuild also evaluates deleted rows that a snapshot may need, so TRUNCATE comes first
 for my $sql ('TRUNCATE rebuilt.t', 'BEGIN; CLUSTER rebuilt.t USING t_pkey; COMMIT', 'VACUUM FULL rebuilt.t', 'REINDEX SCHEMA rebuilt')
 {
@@ -238,6 +244,24 @@ is($c->query(2, q{SELECT v, ctid >= '(1,0)', (SELECT sum(v) FROM merged), (SELEC
 is(join(',', map { failure_of($c, "${_}_id") } qw(narrowed wandering merged)), ',,23505|f', 'which costs only the index that is wrong');
 $sessions[1]->query('COMMIT');
 $c->query(1, 'DROP INDEX merged_id');
+
+# --- without its list of failures, a node trusts no index that is not valid yet ---
+
+my $list = $c->data_directory(2) . '/pg_multimaster/failures';
+$c->query(1, 'CREATE TABLE doubted (id int); INSERT INTO doubted VALUES (0)');
+is($sessions[0]->state('CREATE INDEX CONCURRENTLY leftover ON doubted ((1 / id))'), '22012', 'a failed build leaves an invalid index');
+$c->sync;
+$c->stop(2);
+truncate $list, 1 or die "$list: $!";
+$c->start(2);
+$c->wait_online(60) or timed_out('node 2 did not come back');
+my $builder = $c->session(2);
+$builder->send('CREATE INDEX CONCURRENTLY doubted_id ON doubted (id)');
+like(($builder->receive)[1], qr/^55000: .*incomplete until all invalid indexes are dropped/, 'a damaged list prevents concurrent builds');
+wait_for_builds();
+$c->query(2, "DROP INDEX $_") for 'leftover', 'doubted_id';
+ok(poll_until(60, sub { -s $list > 1 }), 'without invalid indexes the list is written anew');
+is($builder->state('CREATE INDEX CONCURRENTLY doubted_id ON doubted (id)'), '', 'and they succeed again');
 
 # --- a writer's objects never run as another role ---
 
