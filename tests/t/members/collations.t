@@ -86,6 +86,9 @@ my $refused = qr/cannot change or lock rows of table .* whose collations differ/
 my $file = "SELECT pg_relation_filenode('plain_id_key')";
 my $file_before = sql(3, $file);
 
+is(answer(1, 'ALTER DATABASE mydb REFRESH COLLATION VERSION'), 'NOTICE:  version has not changed',
+	'a refresh without effect does not ask to be repeated on other nodes');
+
 # --- a minority has the new library ---
 
 upgrade(3, 'UPDATE plain SET n = 1');
