@@ -8,6 +8,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmServer qw(pg_program run_as_server);
+use POSIX ();
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 4, set => [ 'multimaster.heartbeat_recv_timeout=1000', 'multimaster.heartbeat_send_timeout=100' ]);
@@ -116,5 +117,33 @@ ok(!-e "$dir/renewal" && !-e "$dir/log.next", 'once');
 $c->query(1, 'INSERT INTO t (node) VALUES (1)');
 $c->sync(1, 2, 3);
 is($c->query(3, 'SELECT count(*) FROM t'), 4004, 'and writes');
+
+# --- a survivor dies before it has joined the new cluster ---
+
+($code, $text) = $c->command('node', 'rebuild', '--dir', "$c->{dir}/node4", '--from', $c->uri(1), '--yes');
+is($code, 0, 'the other one is rebuilt') or diag($text);
+$c->sync;
+$c->compare_nodes;
+$c->set_leader(1);	# so that no survivor has a longer log
+
+# Node 2 cannot join until it has applied this row
+$c->pause_appliers(2);
+$c->query(1, 'INSERT INTO t (node) VALUES (1)');
+$c->kill($_) for 3, 4;
+state_is($_, 'isolated', "node $_ has lost the majority again") for 1, 2;
+my $killer = open(my $killed, '-|') // die "fork: $!";
+if ($killer == 0)
+{
+	my $joins = q{SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.node_follow%'};
+	$c->kill(2) if poll_until(60, sub { ($c->try_anyway(2, $joins))[0] });
+	POSIX::_exit(0);
+}
+($code, $text) = force(1, '--yes');
+close $killed;
+is($code, 0, 'the quorum is forced all the same') or diag($text);
+like($text, qr/node 2 could not join the new cluster.*mtm\.drop_node\(2\)/s, 'with a warning and a remedy');
+$c->query(1, 'SELECT mtm.drop_node(id) FROM mtm.nodes() WHERE id = 2');
+$c->query(1, 'INSERT INTO t (node) VALUES (1)');
+is($c->query(1, 'SELECT count(*) FROM t'), 4006, 'node 1 has all rows, and writes');
 
 done_testing();
