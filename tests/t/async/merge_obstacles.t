@@ -173,14 +173,26 @@ $c->wait_online(60);
 
 # ---- a node falls silent in the midst of a transaction that takes several answers ----
 $c->query(1, 'CREATE TABLE long_one (id int PRIMARY KEY, v text)');
-$c->query(1, 'CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3); RETURN NEW; END $$');
+$c->query(1, q{CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql AS $$
+	BEGIN
+		WHILE (pg_stat_file('linger', true)).size IS NOT NULL LOOP
+			PERFORM pg_sleep(0.05);
+		END LOOP;
+		RETURN NEW;
+	END $$});
 $c->query(1, 'CREATE TRIGGER linger BEFORE INSERT ON long_one FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION linger()');
 $c->query(1, 'ALTER TABLE long_one ENABLE REPLICA TRIGGER linger');
 $c->sync;
+my @gates = map { $c->data_directory($_) . '/linger' } 2, 3;
+for my $gate (@gates)
+{
+	open my $f, '>', $gate or die "$gate: $!";
+}
 $c->query(1, 'INSERT INTO long_one SELECT g, md5(g::text) FROM generate_series(1, 50000) g');
 poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or die "node 2 does not merge\n";
 my $log_from = length $c->log(2);
 $c->kill(1, 'STOP');
+unlink @gates;
 # as a server wakes its processes for many a reason
 ok(poll_until(40, sub { kill 'USR1', $merging->(2); substr($c->log(2), $log_from) =~ /lost the connection to node 1/ }),
 	'who is woken often gives up a silent node all the same');
