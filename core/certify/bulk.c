@@ -36,7 +36,10 @@ narrowed_keys(const struct cert_key *table, unsigned access, uint64_t now, struc
 	if (access & BULK_ADDS)
 		out[n++] = derived(table, BULK_ADDED, CERT_UPDATE, now);
 	if (access & BULK_CHANGES)
+	{
 		out[n++] = derived(table, BULK_CHANGED, CERT_UPDATE, now);
+		out[n++] = derived(table, BULK_LOCKED, CERT_UPDATE, now);
+	}
 	if ((access & BULK_CHANGES) && (access & (BULK_REMOVES | BULK_MIXED)))
 		out[n++] = derived(table, BULK_EXISTING, CERT_UPDATE, now);
 	if (access & BULK_REFERS)
@@ -54,8 +57,8 @@ keys_beside_rows(const struct cert_key *table, unsigned access, uint64_t seen, s
 
 	if (access & BULK_ADDS)
 		out[n++] = derived(table, BULK_ADDED, CERT_KEY_SHARE, seen);
-	if (access & BULK_CHANGES)
-		out[n++] = derived(table, BULK_CHANGED, CERT_KEY_SHARE, seen);
+	if (access & (BULK_CHANGES | BULK_WRITES))
+		out[n++] = derived(table, (access & BULK_WRITES) ? BULK_CHANGED : BULK_LOCKED, CERT_KEY_SHARE, seen);
 	if (access & BULK_REFERS)
 		out[n++] = derived(table, BULK_EXISTING, CERT_SHARE, seen);
 	else if ((access & BULK_CHANGES) && (access & BULK_MIXED))

@@ -9,7 +9,8 @@
  *
  *								with row keys			bulk
  *	adds rows or key values		ADDED, KEY SHARE		ADDED, UPDATE
- *	changes or locks old rows	CHANGED, KEY SHARE		CHANGED, UPDATE
+ *	changes old rows			CHANGED, KEY SHARE		CHANGED and LOCKED, UPDATE
+ *	only locks them				LOCKED, KEY SHARE		the same
  *	... in mode UPDATE			REMOVED, KEY SHARE (B2)	the same, and EXISTING, UPDATE and NO KEY UPDATE (B2)
  *	locks rows FOR KEY SHARE	EXISTING, SHARE			the same, and REMOVED, UPDATE
  *
@@ -21,8 +22,10 @@
  * B3. The table's key stays in the entry, followed by a marker that makes it count as KEY SHARE.
  *	   Whoever ignores the marker errs on the safe side, as an earlier release does.  Code that
  *	   derives the order of application from keys must ignore it.
- * B4. Release 1.6 has neither CHANGED nor REMOVED, and uses EXISTING for all changes.  While a node may
+ * B4. Release 1.6 has none of CHANGED, LOCKED and REMOVED, and uses EXISTING for all changes.  While a node may
  *	   run it, transactions carry its keys as well, and bulk locks FOR KEY SHARE are not narrowed.
+ * B5. A table lock that blocks writes but not row locks has the table's key in mode NO KEY UPDATE, and
+ *	   ADDED and CHANGED in mode UPDATE.  So whoever holds ROW EXCLUSIVE must have one of these two.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,17 +39,19 @@
 #define BULK_ADDED		UINT64_C(0x6d746d2061646473)
 #define BULK_EXISTING	UINT64_C(0x6d746d2065786973)
 #define BULK_CHANGED	UINT64_C(0x6d746d2063686e67)
+#define BULK_LOCKED		UINT64_C(0x6d746d206c6f636b)
 #define BULK_REMOVED	UINT64_C(0x6d746d2072656d76)
 
 enum bulk_access
 {
 	BULK_ADDS = 1,
-	BULK_CHANGES = 2,
+	BULK_CHANGES = 2,			/* or locks them, in a stronger mode than KEY SHARE */
 	BULK_REFERS = 4,
 	BULK_UNLOCKED = 8,			/* some of that is not protected by locks */
 	BULK_WHOLE = 16,			/* the table's key must not be narrowed */
 	BULK_REMOVES = 32,			/* some of the changes are in mode UPDATE, as a DELETE is */
-	BULK_MIXED = 64				/* B4 */
+	BULK_MIXED = 64,			/* B4 */
+	BULK_WRITES = 128			/* some of the changes are more than locks */
 };
 
 /* How a transaction has used a table */
@@ -58,7 +63,7 @@ struct bulk_use
 	uint64_t	whole;			/* seen of the table's key, apart from the row keys that it replaces */
 };
 
-#define BULK_MAX_KEYS	8
+#define BULK_MAX_KEYS	9
 
 /*
  * Makes the keys that must directly follow the strongest key of a table, and returns their number.  They may

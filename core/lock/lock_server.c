@@ -439,7 +439,7 @@ static uint64_t
 index_of_grant(struct lock_server *s, const struct lock *l)
 {
 	/* a bulk transaction has one of these in place of the row's key */
-	static const uint64_t table_keys[] = {0, BULK_ADDED, BULK_CHANGED, BULK_EXISTING};
+	static const uint64_t table_keys[] = {0, BULK_ADDED, BULK_CHANGED, BULK_LOCKED, BULK_EXISTING};
 	uint64_t	index;
 
 	if (lock_mistake("grant-without-index"))

@@ -31,3 +31,12 @@ CREATE FUNCTION mtm.problems(OUT node int, OUT code text, OUT severity text, OUT
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_problems' LANGUAGE C VOLATILE;
 COMMENT ON FUNCTION mtm.problems IS 'what is wrong with the cluster as this node sees it, and what to do';
+
+-- ---- DDL in an asynchronous cluster; only other nodes call these ----
+
+CREATE FUNCTION mtm.hold_commits(allowed int, timeout_ms int, names text[]) RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_hold_commits' LANGUAGE C VOLATILE STRICT;
+CREATE FUNCTION mtm.open_tables() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_open_tables' LANGUAGE C VOLATILE;
+CREATE FUNCTION mtm.resume_session() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_resume_session' LANGUAGE C VOLATILE;

@@ -44,6 +44,7 @@
 #include "locks/manager/lock.h"
 #include "locks/rows/row_wait.h"
 #include "locks/serializable/serial.h"
+#include "locks/tables/table_lock.h"
 #include "replication/changes/replay.h"
 
 static TableAmRoutine heap;		/* the original */
@@ -247,6 +248,8 @@ scan_begin(Relation relation, Snapshot snapshot, int n_keys, struct ScanKeyData 
 {
 	if (unlikely(IsolationIsSerializable()))
 		mtm_serial_table_scan(relation, flags);
+	if (unlikely(mtm_observes_locks))
+		snapshot = mtm_observe_scan(relation, snapshot, &flags);
 	return heap.scan_begin(relation, snapshot, n_keys, keys, parallel, flags);
 }
 
@@ -293,6 +296,9 @@ index_fetch_tuple(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot sn
 static void
 before_losing_rows(Relation relation)
 {
+	/* a new table is not in the catalog yet */
+	if (relation->rd_createSubid == InvalidSubTransactionId)
+		(void) mtm_table_locks_catch_up();
 	mtm_ddl_before_new_file(relation);
 	mtm_unseen_truncated(relation);
 }

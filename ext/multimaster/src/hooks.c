@@ -126,6 +126,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
+	mtm_observe_utility,		/* the locks that it takes are taken on all nodes */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
@@ -167,6 +168,9 @@ analyzed(ParseState *state, Query *query, JumbleState *jumble)
 		mtm_doom_analyzed(query);
 	if (unlikely(state == mtm_owner_query_analyzing))
 		mtm_owner_query_analyzed(query);
+	/* a foreign key is validated by a query, whose snapshot is taken after this */
+	if (unlikely(mtm_observes_locks))
+		(void) mtm_table_locks_catch_up();
 	if (prev_analyzed)
 		prev_analyzed(state, query, jumble);
 }
@@ -294,6 +298,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 	if (!changes)
 		return;
 	/* what others refuse has not happened */
+	if (mtm_observes_locks)
+		mtm_observe_object_access(access, class, object, sub);
 	if (access == OAT_TRUNCATE)
 		mtm_serial_truncate(object);
 	mtm_touched_object_access(access, class, object, sub);
@@ -363,7 +369,7 @@ transaction(XactEvent event, void *arg)
 	mtm_replay_session_transaction(event);
 	mtm_shield_transaction(event);
 	mtm_triggers_transaction(event);
-	mtm_ddl_fence_transaction(event);
+	mtm_ddl_waits_transaction(event);
 	mtm_gate_transaction(event);
 	mtm_restored_transaction(event);
 	mtm_collations_transaction(event);
@@ -428,9 +434,9 @@ mtm_on_catalog_write(Relation relation)
 }
 
 void
-mtm_on_first_row(Relation relation)
+mtm_on_first_row(Relation relation, bool uses_definitions)
 {
-	mtm_agree_before_write(RelationGetRelid(relation));
+	mtm_agree_before_write(RelationGetRelid(relation), uses_definitions);
 	/* the table of CREATE TABLE AS must be in the write set before its rows */
 	mtm_ddl_before_row(relation);
 }
@@ -453,6 +459,20 @@ mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, boo
 	return mtm_row_wait_all(key, relid, access, checked_late, proposes);
 }
 
+/* ---- table locks (locks/tables/) ---- */
+
+void
+mtm_on_table_locked(Oid relid, LOCKMODE mode)
+{
+	mtm_confine_table(relid, mode);
+}
+
+bool
+mtm_on_proxy_release(void)
+{
+	return mtm_agree_is_pending();
+}
+
 /* ---- messages ---- */
 
 static void
@@ -469,6 +489,7 @@ emit_log(ErrorData *edata)
 			mtm_stuck_note(edata);
 	}
 	mtm_doom_log_message(edata);
+	mtm_node_session_log_message(edata);
 	if (prev_emit_log)
 		prev_emit_log(edata);
 }

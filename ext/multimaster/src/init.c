@@ -201,7 +201,7 @@ _PG_init(void)
 	mtm_capture_init();
 	mtm_serial_init();
 	mtm_rejoin_init();
-	mtm_proxies_init();
+	mtm_table_locks_init();
 	mtm_calls_init();
 	mtm_journal_init();
 	mtm_agree_init(mtm_clear_process);

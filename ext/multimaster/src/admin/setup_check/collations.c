@@ -25,6 +25,7 @@
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "commands/ddl/ddl.h"
+#include "consensus/commit_order/turn.h"
 #include "base/util/util.h"
 #include "match_private.h"
 
@@ -129,8 +130,8 @@ mtm_collations_announce(List *collations)
 	/* the other nodes run a statement as the role that recorded it */
 	mtm_own_rights_begin(&rights);
 	foreach(lc, collations)
-		mtm_ddl_record(mtm_match_value("SELECT format('SELECT mtm.apply_collation(%L, %L)', collid::regcollation, indexed)"
-									   " FROM mtm.collations WHERE collid = $1::oid", psprintf("%u", lfirst_oid(lc))));
+		mtm_concurrent_ddl_record(mtm_match_value("SELECT format('SELECT mtm.apply_collation(%L, %L)', collid::regcollation, indexed)"
+												  " FROM mtm.collations WHERE collid = $1::oid", psprintf("%u", lfirst_oid(lc))));
 	mtm_own_rights_end(&rights);
 }
 
@@ -240,6 +241,8 @@ mtm_adopt_collations(PG_FUNCTION_ARGS)
 		set_expected(lfirst_oid(lc), behavior, behavior);
 	}
 	mtm_collations_announce(collations);
+	/* it would miss a table that concurrent DDL creates */
+	mtm_key_set_add_ddl(mtm_txn_seen_now());
 	mtm_match_request_check();
 	PG_RETURN_VOID();
 }

@@ -7,10 +7,12 @@
  * Rows of an old definition must not arrive where there is a new one.  So the statement
  * needs all nodes.  The session in which it was given
  *
- *	 1. closes the affected tables, or all, to writers, by a session to each node;
+ *	 1. locks the affected tables and closes them to writers, by sessions to each node;
  *	 2. waits until each has merged all that the others wrote;
- *	 3. runs it, and at COMMIT has each node try and store it: its own one first;
- *	 4. commits.  The others find the entry in its journal, as any other, and open.
+ *	 3. runs it;
+ *	 4. at COMMIT holds the commits to the tables that are connected to those, or to all, and repeats step 2;
+ *	 5. has each node try and store it: its own one first;
+ *	 6. commits.  The others find the entry in its journal, as any other, and open.
  *
  * It has happened when all have stored it.  What becomes of it when somebody dies on the way
  * is said, and tried, in tests/sim/sim_agree.c: replication/async_merge/settle.c does it.
@@ -43,12 +45,18 @@ extern bool mtm_agree_begin_confined(void);
 /* Closes these relations on all nodes, and waits until their changes are merged everywhere.  The
  * merge may still change those that are closed alone (related.c). */
 extern void mtm_agree_close(List *with_related, List *alone);
+/* The same for a relation that is locked on all nodes.  Commits to related ones are held only while this transaction commits. */
+extern void mtm_agree_close_locked(Oid relid, bool with_related);
+/* Commits to all relations are to be held then */
+extern void mtm_agree_hold_all(void);
+/* That time has come */
+extern void mtm_agree_hold_commits(void);
 /* Has this transaction begun, but left some tables open? */
 extern bool mtm_agree_is_confined(void);
 /* Before a lost node is removed.  From version 1.6 on, this needs no other node and closes nothing. */
 extern void mtm_agree_begin_without(int lost);
 /* Before a transaction changes a row of this table, or sets this sequence, in either mode */
-extern void mtm_agree_before_write(Oid relid);
+extern void mtm_agree_before_write(Oid relid, bool uses_definitions);
 /* Does this transaction hold the gate of all nodes? */
 extern bool mtm_agree_has_begun(void);
 /* Would DDL need the gate, which this transaction does not hold? */
@@ -74,6 +82,8 @@ extern void mtm_member_put(int id, const char *name, const char *conninfo, const
 
 /* An entry was merged, in this transaction: if it was stored here, it is done */
 extern void mtm_agree_merged(merge_version version);
+/* Has this node stored a statement that it is going to execute or discard soon? */
+extern bool mtm_agree_is_pending(void);
 /* Is a session of this node still committing it? */
 extern bool mtm_agree_is_in_commit(merge_version version);
 /* At start, and after any of this was committed: keep the tables closed while there is one */

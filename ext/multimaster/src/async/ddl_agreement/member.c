@@ -35,10 +35,15 @@
 
 #include "base/compat/proc.h"
 #include "base/compat/relation.h"
+#include "base/peer/peer.h"
+#include "locks/manager/lock.h"
 #include "agree_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_close_tables);
 PG_FUNCTION_INFO_V1(mtm_close_relations);
+PG_FUNCTION_INFO_V1(mtm_hold_commits);
+PG_FUNCTION_INFO_V1(mtm_open_tables);
+PG_FUNCTION_INFO_V1(mtm_resume_session);
 PG_FUNCTION_INFO_V1(mtm_merge_from);
 PG_FUNCTION_INFO_V1(mtm_merge_all);
 PG_FUNCTION_INFO_V1(mtm_put_statement);
@@ -96,6 +101,7 @@ acquire_gate(int allowed, bool anyway, TimestampTz until)
 	if (!registered)
 		before_shmem_exit(open_tables, (Datum) 0);
 	registered = true;
+	mtm_node_session_resume();
 	/* the journal's housekeeping is brief, and no reason to fail if the timeout is 0 */
 	while (!mtm_writers_acquire(allowed, anyway))
 		wait_at_gate(mtm_journal->rotating ? until + USECS_PER_SEC : until, "another DDL statement is in progress");
@@ -103,21 +109,22 @@ acquire_gate(int allowed, bool anyway, TimestampTz until)
 }
 
 static merge_version
-close_gate(List *relids, bool all, int allowed, TimestampTz until)
+await_writers(int allowed, TimestampTz until)
 {
 	List	   *awaited;
 
-	mtm_writers_close(relids, all);
 	while ((awaited = mtm_writers_awaited()) != NIL)
 	{
+		List	   *lockers = allowed != 0 ? list_make1_int(allowed) : mtm_lockers_proxies();
 		ListCell   *lc;
 
 		/* The DDL transaction waits for us over a connection, so PostgreSQL misses this deadlock */
 		foreach(lc, awaited)
 		{
-			if (allowed != 0 && mtm_waits_for(lfirst_int(lc), allowed))
+			if (lockers != NIL && mtm_waits_for(lfirst_int(lc), llast_int(lockers)))
 				abort_writer(lfirst_int(lc));
 		}
+		list_free(lockers);
 		list_free(awaited);
 		wait_at_gate(until, "a transaction that has changed rows is still open");
 	}
@@ -144,24 +151,38 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
 
 	acquire_gate(PG_GETARG_INT32(0), PG_GETARG_BOOL(2), until);
-	PG_RETURN_INT64(close_gate(NIL, true, PG_GETARG_INT32(0), until));
+	mtm_writers_close(NIL, true);
+	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }
 
-/*
- * close_relations(allowed int, timeout_ms int, names text[]): the same for some relations, given as
- * pairs of schema and name.  It can be called again to close more.  Relations that the DDL
- * transaction has created do not exist here, and are ignored.
- */
+/* open_tables(): undoes all of that, and keeps the session for the next transaction */
 Datum
-mtm_close_relations(PG_FUNCTION_ARGS)
+mtm_open_tables(PG_FUNCTION_ARGS)
 {
-	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	require_node();
+	open_tables(0, (Datum) 0);
+	mtm_node_session_linger();
+	PG_RETURN_VOID();
+}
+
+/* resume_session(): that transaction has begun, and may have to wait for other nodes before it needs this one */
+Datum
+mtm_resume_session(PG_FUNCTION_ARGS)
+{
+	require_node();
+	mtm_node_session_resume();
+	PG_RETURN_VOID();
+}
+
+/* Relations that the DDL transaction has created do not exist here, and are ignored */
+static List *
+find_relations(ArrayType *pairs)
+{
 	List	   *relids = NIL;
 	Datum	   *names;
 	int			n;
 
-	deconstruct_array(PG_GETARG_ARRAYTYPE_P(2), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &n);
-	acquire_gate(PG_GETARG_INT32(0), false, until);
+	deconstruct_array(pairs, TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &n);
 	mtm_agree_see_definitions();
 	for (int i = 0; i + 1 < n; i += 2)
 	{
@@ -171,7 +192,38 @@ mtm_close_relations(PG_FUNCTION_ARGS)
 		if (OidIsValid(relid))
 			relids = lappend_oid(relids, relid);
 	}
-	PG_RETURN_INT64(n > 0 && relids == NIL ? MTM_NOTHING_TO_CLOSE : close_gate(relids, false, PG_GETARG_INT32(0), until));
+	return relids;
+}
+
+/*
+ * close_relations(allowed int, timeout_ms int, names text[]): the same for some relations, given as
+ * pairs of schema and name.  It can be called again to close more.
+ */
+Datum
+mtm_close_relations(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	ArrayType  *names = PG_GETARG_ARRAYTYPE_P(2);
+	List	   *relids;
+
+	acquire_gate(PG_GETARG_INT32(0), false, until);
+	relids = find_relations(names);
+	if (relids == NIL && ARR_NDIM(names) > 0)
+		PG_RETURN_INT64(MTM_NOTHING_TO_CLOSE);
+	mtm_writers_close(relids, false);
+	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
+}
+
+/* hold_commits(allowed int, timeout_ms int, names text[]): the same, but only commits wait.  No names stand for all. */
+Datum
+mtm_hold_commits(PG_FUNCTION_ARGS)
+{
+	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
+	ArrayType  *names = PG_GETARG_ARRAYTYPE_P(2);
+
+	acquire_gate(PG_GETARG_INT32(0), false, until);
+	mtm_writers_hold(find_relations(names), ARR_NDIM(names) == 0);
+	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }
 
 /*
@@ -340,6 +392,12 @@ mtm_refuse_statement(PG_FUNCTION_ARGS)
 	(void) run("UPDATE mtm.statements SET state = 'refused' WHERE version = $1 AND state = 'stored'", 1, types, values);
 	note_change();
 	PG_RETURN_VOID();
+}
+
+bool
+mtm_agree_is_pending(void)
+{
+	return *(volatile merge_version *) &mtm_journal->unsettled != 0 && !mtm_journal->merge_fails;
 }
 
 bool

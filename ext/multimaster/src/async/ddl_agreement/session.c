@@ -12,6 +12,9 @@
  *	   to, so its entry meets no conflict.  They stay closed as long as the first ones.
  * A4. A stored statement can be executed before it arrives in a journal.  So every node must have
  *	   merged all earlier entries of this node before it stores the statement.
+ * A5. If it locks its tables on all nodes, other tables are not closed but held, and only at commit (gate.c, G4).
+ *	   Under ACCESS EXCLUSIVE, that is enough even for a table that it writes to: no new conflict can involve it.
+ * A6. The sessions are kept for the next transaction, and end by themselves if none comes.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,12 +35,15 @@
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "base/compat/index.h"
+#include "base/compat/locks.h"
 #include "base/peer/peer.h"
+#include "locks/tables/table_lock.h"
 #include "agree_private.h"
 
 #define REMOVAL_TIMEOUT_S	5
@@ -62,6 +68,15 @@ static List *closed_relations = NIL;
 static List *resting_relations = NIL;	/* those that were closed with all related ones */
 static Oid	last_written = InvalidOid;
 
+/* A5 */
+static List *held_relations = NIL;
+static bool holds_all = false;
+
+/* A6 */
+static bool may_linger = false;
+static MtmRemote *idle_conn[MTM_MAX_NODES + 1];
+static TimestampTz idle_since;
+
 /* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
 static uint32 lost_nodes = 0;
 
@@ -79,9 +94,44 @@ end_sessions(void)
 		mtm_remote_close(conn[i]);
 		conn[i] = NULL;
 	}
-	closed = may_happen = confined = drained = false;
-	closed_relations = resting_relations = NIL;
+	closed = may_happen = confined = drained = holds_all = may_linger = false;
+	closed_relations = resting_relations = held_relations = NIL;
 	last_written = InvalidOid;
+}
+
+/* A6.  Does not wait for the answers, and raises no error. */
+static void
+keep_sessions(void)
+{
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		PGconn	   *session = mtm_remote_conn(conn[i]);
+
+		if (session == NULL || PQtransactionStatus(session) != PQTRANS_IDLE || !PQsendQuery(session, "SELECT mtm.open_tables()") ||
+			PQflush(session) != 0)
+			continue;
+		mtm_remote_close(idle_conn[i]);
+		idle_conn[i] = conn[i];
+		conn[i] = NULL;
+	}
+	idle_since = mtm_steady_time();
+}
+
+/* Returns NULL if there is none, or it has ended */
+static MtmRemote *
+take_idle_session(int id)
+{
+	MtmRemote  *session = idle_conn[id];
+	char	   *error = NULL;
+	bool		usable = session != NULL && !TimestampDifferenceExceeds(idle_since, mtm_steady_time(), MTM_LINGER_MS);
+
+	if (usable)
+		(void) mtm_remote_query(session, "SELECT mtm.resume_session()", 0, NULL, &error);
+	idle_conn[id] = NULL;
+	if (usable && error == NULL)
+		return session;
+	mtm_remote_close(session);
+	return NULL;
 }
 
 /* Raises no error and asks for no memory */
@@ -91,6 +141,8 @@ mtm_agree_transaction(XactEvent event)
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
 		return;
 	lost_nodes = 0;
+	if (closed && may_linger && event == XACT_EVENT_COMMIT)
+		keep_sessions();
 	if (closed)
 		end_sessions();
 }
@@ -103,9 +155,23 @@ mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
 		end_sessions();
 }
 
+/* For other DDL, open writers, and the merge */
+static int
+timeout_ms(void)
+{
+	return LockTimeout > 0 ? Min(LockTimeout, ddl_timeout) : ddl_timeout;
+}
+
 static void
 fail(int id, const char *what, const char *why)
 {
+	const char *state = conn[id] != NULL ? PQresultErrorField(mtm_remote_result(conn[id]), PG_DIAG_SQLSTATE) : NULL;
+
+	if (LockTimeout > 0 && timeout_ms() == LockTimeout && state != NULL && strcmp(state, "55P03") == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout"),
+				 errdetail("On node %d, %s.", id, why)));
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("cannot execute DDL: node %d %s", id, what),
@@ -191,16 +257,32 @@ wait_for_removals_known_to(int id)
 static bool
 connect_members(const MtmMember *members, int n)
 {
-	char	   *errors[MTM_MAX_NODES];
+	MtmRemoteOptions options[MTM_MAX_NODES];
+	MtmRemote  *sessions[MTM_MAX_NODES];
+	char	   *new_errors[MTM_MAX_NODES];
+	char	   *errors[MTM_MAX_NODES] = {0};
+	int			n_new = 0;
 	uint32		parted;
 
 	for (int i = 0; i < n; i++)
 	{
-		int			id = members[i].id;
-
-		conn[id] = open_session(&members[i], &errors[i]);
-		if (conn[id] != NULL && id != mtm_shared->my_id)
-			wait_for_removals_known_to(id);
+		conn[members[i].id] = take_idle_session(members[i].id);
+		if (conn[members[i].id] == NULL)
+			options[n_new++] = (MtmRemoteOptions) {.conninfo = members[i].conninfo,.context = TopMemoryContext};
+	}
+	if (n_new > 0)
+		mtm_remote_open_all(options, n_new, sessions, new_errors);
+	for (int i = 0, k = 0; i < n; i++)
+	{
+		if (conn[members[i].id] != NULL)
+			continue;
+		errors[i] = new_errors[k];
+		conn[members[i].id] = sessions[k++];
+	}
+	for (int i = 0; i < n; i++)
+	{
+		if (conn[members[i].id] != NULL && members[i].id != mtm_shared->my_id)
+			wait_for_removals_known_to(members[i].id);
 	}
 	parted = parted_nodes();
 	for (int i = 0; i < n; i++)
@@ -340,7 +422,7 @@ close_on_each(const char *query, const char *argument, merge_version *newest)
 		if (conn[i] == NULL)
 			continue;
 		params[0] = psprintf("%d", i == mtm_shared->my_id ? MyProcPid : 0);
-		params[1] = psprintf("%d", ddl_timeout);
+		params[1] = psprintf("%d", timeout_ms());
 		params[2] = argument;
 		newest[i] = strtoll(ask(i, query, 3, params), NULL, 10);
 	}
@@ -360,7 +442,7 @@ drain_with_removed(merge_version *newest, uint32 absent)
 		else if ((removed & MTM_RETIRED_NODE(i)) != 0 && conn[i] == NULL && mtm_agree_is_current())
 			newest[i] = MTM_ALL_OF_REMOVED;
 	}
-	drain(newest, psprintf("%d", ddl_timeout));
+	drain(newest, psprintf("%d", timeout_ms()));
 	drained = true;
 }
 
@@ -374,7 +456,7 @@ close_all(uint32 lost)
 	if (lost != 0)
 		settle_without();
 	drain_with_removed(newest, absent);
-	confined = false;
+	confined = may_linger = false;
 }
 
 static bool
@@ -421,6 +503,8 @@ begin(uint32 lost, bool confine)
 		n_now = find_members(now, lost);
 	} while (!same_members(members, n, now, n_now));
 	mtm_agree_see_definitions();
+	/* whatever changes the members closes everything */
+	may_linger = confined && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 }
 
 bool
@@ -482,18 +566,65 @@ mtm_agree_close(List *with_related, List *alone)
 }
 
 void
-mtm_agree_before_write(Oid relid)
+mtm_agree_close_locked(Oid relid, bool with_related)
+{
+	List	   *related;
+	MemoryContext old;
+
+	if (!confined)
+		return;
+	/* now, before the statement drops a foreign key */
+	related = with_related && !holds_all ? mtm_related_relations(list_make1_oid(relid), held_relations) : NIL;
+	old = MemoryContextSwitchTo(TopTransactionContext);
+	held_relations = list_concat(held_relations, related);
+	MemoryContextSwitchTo(old);
+	holds_all |= list_length(held_relations) > MTM_MAX_CLOSED_RELATIONS;
+	mtm_agree_close(NIL, list_make1_oid(relid));
+}
+
+void
+mtm_agree_hold_all(void)
+{
+	holds_all = true;
+}
+
+void
+mtm_agree_hold_commits(void)
+{
+	merge_version newest[MTM_MAX_NODES + 1] = {0};
+	List	   *open = NIL;
+	ListCell   *lc;
+
+	foreach(lc, holds_all ? NIL : held_relations)
+	{
+		if (!list_member_oid(closed_relations, lfirst_oid(lc)) && !mtm_table_is_new(lfirst_oid(lc)) &&
+			get_rel_name(lfirst_oid(lc)) != NULL)
+			open = lappend_oid(open, lfirst_oid(lc));
+	}
+	if (!confined || (open == NIL && !holds_all))
+		return;
+	close_on_each("SELECT mtm.hold_commits($1, $2, $3)", mtm_relation_names(open), newest);
+	drain_with_removed(newest, 0);
+}
+
+void
+mtm_agree_before_write(Oid relid, bool uses_definitions)
 {
 	if (!mtm_shared->eventual)
 		return;
 	/* A3 */
 	if (confined && relid != last_written)
 	{
-		if (!list_member_oid(resting_relations, relid))
+		LOCKTAG		tag;
+
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+		if (mtm_table_locks_apply() && mtm_lock_held_by_me(&tag, AccessExclusiveLock))
+			mtm_agree_close_locked(relid, true);	/* A5 */
+		else if (!list_member_oid(resting_relations, relid))
 			mtm_agree_close(list_make1_oid(relid), NIL);
 		last_written = relid;
 	}
-	mtm_journal_enter_relation(relid);
+	mtm_journal_enter_relation(relid, uses_definitions);
 }
 
 /*

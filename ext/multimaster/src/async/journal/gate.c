@@ -11,6 +11,10 @@
  *	   to change the relations of that round.  All other writers of closed relations wait.
  * G2. Nobody is admitted to a relation of an earlier round, whose definition may have changed.
  * G3. The list of relations is not durable.  After a restart, a stored statement closes all.
+ * G4. A relation that the DDL does not lock is *held* instead, in a last round.  Its rows must not be in transit
+ *	   while the DDL commits, but an open transaction may commit them afterwards.  So only commits wait, and are
+ *	   waited for.  Waiting for more would deadlock with a writer that goes on to a locked table.
+ * G5. When all relations are held, those whose rows use arbitrary definitions count as closed.
  *
  * A waiting transaction may already hold locks.  If the gate cannot open before it ends, it is
  * aborted, because PostgreSQL's deadlock detector knows nothing of this wait.
@@ -25,6 +29,7 @@
 
 #include "base/compat/locks.h"
 #include "base/compat/proc.h"
+#include "locks/manager/lock.h"
 #include "journal.h"
 
 #define AREA_NAME		"multimaster gate"
@@ -42,6 +47,8 @@ typedef struct Writer
 	int			pid;			/* 0 until the transaction has entered */
 	bool		awaited;		/* G1 */
 	bool		overflowed;
+	bool		commits;		/* G4 */
+	bool		uses_definitions;	/* G5 */
 	int			n_relations;
 	Oid			relations[WRITER_RELATIONS];
 } Writer;
@@ -53,6 +60,9 @@ typedef struct Gate
 	int			n_closed;
 	int			n_earlier;		/* G2: the first so many of them */
 	Oid			closed[MTM_MAX_CLOSED_RELATIONS];
+	bool		holds_all;
+	int			n_held;
+	Oid			held[MTM_MAX_CLOSED_RELATIONS];
 	Writer		writers[FLEXIBLE_ARRAY_MEMBER]; /* by process number */
 } Gate;
 
@@ -62,6 +72,13 @@ typedef enum Admission
 	MUST_WAIT,
 	DEADLOCKED
 } Admission;
+
+typedef enum Purpose
+{
+	TO_WRITE,
+	TO_USE_DEFINITIONS,
+	TO_COMMIT
+} Purpose;
 
 static Gate *gate = NULL;
 
@@ -78,6 +95,23 @@ contains(const Oid *relids, int n, Oid relid)
 			return true;
 	}
 	return false;
+}
+
+static bool
+has_entered(const Writer *writer, const Oid *relids, int n)
+{
+	for (int i = 0; i < writer->n_relations; i++)
+	{
+		if (contains(relids, n, writer->relations[i]))
+			return true;
+	}
+	return writer->overflowed && n > 0;
+}
+
+static bool
+is_held(const Writer *writer)
+{
+	return gate->holds_all || has_entered(writer, gate->held, gate->n_held);
 }
 
 /* ---- writers ---- */
@@ -98,7 +132,7 @@ is_deadlock(void)
 	closed_by = j->closed_by;
 	allowed = j->allowed;
 	SpinLockRelease(&j->mutex);
-	pids = lappend_int(lappend_int(pids, closed_by), allowed);
+	pids = list_concat(lappend_int(lappend_int(pids, closed_by), allowed), mtm_lockers_proxies());
 	if (applier >= 0)
 		pids = lappend_int(pids, ProcGlobal->allProcs[applier].pid);
 	foreach(lc, pids)
@@ -108,7 +142,7 @@ is_deadlock(void)
 }
 
 static Admission
-try_enter(Oid relid)
+try_enter(Oid relid, Purpose purpose)
 {
 	MtmJournal *j = mtm_journal;
 	Writer	   *writer = &gate->writers[mtm_my_procno];
@@ -122,7 +156,8 @@ try_enter(Oid relid)
 	confined = j->confined;
 	SpinLockRelease(&j->mutex);
 
-	if (open || (confined && !contains(gate->closed, gate->n_closed, relid)))
+	if (open || (confined && !contains(gate->closed, gate->n_closed, relid) &&
+				 !(purpose == TO_COMMIT ? is_held(writer) : purpose == TO_USE_DEFINITIONS && gate->holds_all)))
 		result = ADMITTED;
 	else if (!writer->awaited)
 		result = MUST_WAIT;
@@ -133,6 +168,8 @@ try_enter(Oid relid)
 	{
 		me = writer;
 		me->pid = MyProcPid;
+		me->commits |= purpose == TO_COMMIT;
+		me->uses_definitions |= purpose == TO_USE_DEFINITIONS;
 		if (OidIsValid(relid) && me->n_relations < WRITER_RELATIONS)
 			me->relations[me->n_relations++] = relid;
 		else if (OidIsValid(relid))
@@ -143,14 +180,14 @@ try_enter(Oid relid)
 }
 
 static void
-enter(Oid relid)
+enter(Oid relid, Purpose purpose)
 {
 	long		look_ms = LOOK_MIN_MS;
 	Admission	admission;
 
 	/* it may have been closed before the server started */
 	mtm_journal_load();
-	while ((admission = try_enter(relid)) == MUST_WAIT)
+	while ((admission = try_enter(relid, purpose)) == MUST_WAIT)
 	{
 		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, mtm_wait_event(MTM_WAIT_DDL)))
 			continue;
@@ -168,13 +205,13 @@ enter(Oid relid)
 }
 
 void
-mtm_journal_enter_relation(Oid relid)
+mtm_journal_enter_relation(Oid relid, bool uses_definitions)
 {
 	Assert(OidIsValid(relid));
 	if (mtm_am_merging || relid == last_entered)
 		return;
 	if (me == NULL || !contains(me->relations, me->n_relations, relid))
-		enter(relid);
+		enter(relid, uses_definitions ? TO_USE_DEFINITIONS : TO_WRITE);
 	last_entered = relid;
 }
 
@@ -182,7 +219,14 @@ void
 mtm_journal_enter(void)
 {
 	if (!mtm_am_merging && me == NULL)
-		enter(InvalidOid);
+		enter(InvalidOid, TO_USE_DEFINITIONS);
+}
+
+void
+mtm_journal_enter_commit(void)
+{
+	if (!mtm_am_merging)
+		enter(InvalidOid, TO_COMMIT);
 }
 
 void
@@ -229,7 +273,8 @@ mtm_writers_acquire(int allowed, bool anyway)
 		if (j->unsettled == 0)
 		{
 			j->confined = true;
-			gate->n_closed = gate->n_earlier = 0;
+			gate->n_closed = gate->n_earlier = gate->n_held = 0;
+			gate->holds_all = false;
 		}
 	}
 	mine = j->closed_by == MyProcPid;
@@ -248,17 +293,6 @@ mtm_writers_release(void)
 		j->closed_by = j->allowed = 0;
 	SpinLockRelease(&j->mutex);
 	ConditionVariableBroadcast(&j->gate_changed);
-}
-
-static bool
-has_entered_closed(const Writer *writer)
-{
-	for (int i = 0; i < writer->n_relations; i++)
-	{
-		if (contains(gate->closed, gate->n_closed, writer->relations[i]))
-			return true;
-	}
-	return writer->overflowed && gate->n_closed > 0;
 }
 
 void
@@ -282,10 +316,28 @@ mtm_writers_close(List *relids, bool all)
 	j->confined = !all;
 	SpinLockRelease(&j->mutex);
 	for (Writer *writer = gate->writers; writer < gate->writers + j->n_processes; writer++)
-		writer->awaited = writer->pid != 0 && writer->pid != j->allowed && (all || has_entered_closed(writer));
+		writer->awaited = writer->pid != 0 && writer->pid != j->allowed && (all || has_entered(writer, gate->closed, gate->n_closed));
 	LWLockRelease(gate->lock);
 	/* G2: a waiting writer may be awaited now */
 	ConditionVariableBroadcast(&j->gate_changed);
+}
+
+void
+mtm_writers_hold(List *relids, bool all)
+{
+	MtmJournal *j = mtm_journal;
+	ListCell   *lc;
+
+	Assert(j->closed_by == MyProcPid);
+	LWLockAcquire(gate->lock, LW_EXCLUSIVE);
+	gate->n_earlier = gate->n_closed;
+	gate->holds_all |= all || gate->n_held + list_length(relids) > MTM_MAX_CLOSED_RELATIONS;
+	foreach(lc, gate->holds_all ? NIL : relids)
+		gate->held[gate->n_held++] = lfirst_oid(lc);
+	for (Writer *writer = gate->writers; writer < gate->writers + j->n_processes; writer++)
+		writer->awaited = writer->pid != 0 && writer->pid != j->allowed &&
+			((writer->commits && is_held(writer)) || (writer->uses_definitions && gate->holds_all));
+	LWLockRelease(gate->lock);
 }
 
 List *
@@ -322,20 +374,29 @@ mtm_writers_newest(void)
 	return newest;
 }
 
+static bool
+writes_any(const Oid *relids, int n)
+{
+	LOCKTAG		tag;
+
+	for (int i = 0; i < n; i++)
+	{
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, relids[i]);
+		if (mtm_lock_held_by_me(&tag, RowExclusiveLock))
+			return true;
+	}
+	return false;
+}
+
 /* Repairs of open relations must not count, or DDL would never find the nodes caught up */
 void
 mtm_writers_note_repair(void)
 {
-	bool		of_closed = false;
+	bool		of_closed;
 
 	LWLockAcquire(gate->lock, LW_SHARED);
-	for (int i = 0; mtm_journal->closed_by != 0 && i < gate->n_closed && !of_closed; i++)
-	{
-		LOCKTAG		tag;
-
-		SET_LOCKTAG_RELATION(tag, MyDatabaseId, gate->closed[i]);
-		of_closed = mtm_lock_held_by_me(&tag, RowExclusiveLock);
-	}
+	of_closed = mtm_journal->closed_by != 0 &&
+		(gate->holds_all || writes_any(gate->closed, gate->n_closed) || writes_any(gate->held, gate->n_held));
 	LWLockRelease(gate->lock);
 	if (of_closed)
 		mtm_writers_note_quiet();

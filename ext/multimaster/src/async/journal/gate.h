@@ -19,10 +19,15 @@ extern void mtm_writers_init(void);
 
 /* ---- writers ---- */
 
-/* Before a transaction changes the relation: waits while it is closed */
-extern void mtm_journal_enter_relation(Oid relid);
+/*
+ * Before a transaction changes the relation: waits while it is closed.  uses_definitions: its rows run user-defined
+ * code or name objects, so that DDL can affect them without locking the relation.
+ */
+extern void mtm_journal_enter_relation(Oid relid, bool uses_definitions);
 /* Before it journals something that names no relation: waits while all are closed */
 extern void mtm_journal_enter(void);
+/* Before it commits: also waits while commits to one of its relations are held */
+extern void mtm_journal_enter_commit(void);
 /* At the end of a transaction, whether it has entered or not */
 extern void mtm_journal_leave(void);
 /* The relations that this transaction has entered; false if there were too many to remember */
@@ -38,6 +43,8 @@ extern bool mtm_writers_acquire(int allowed, bool anyway);
 extern void mtm_writers_release(void);
 /* Closes these relations as well, or all */
 extern void mtm_writers_close(List *relids, bool all);
+/* Holds the commits to these relations as well, or to all */
+extern void mtm_writers_hold(List *relids, bool all);
 /* The PIDs of the transactions that must end before that takes effect */
 extern List *mtm_writers_awaited(void);
 /* Call when there are none */

@@ -300,7 +300,7 @@ mtm_journal_pre_commit(void)
 {
 	/* what names no object, as NOTIFY, need not wait before; and members are changed whatever is closed */
 	if (!mtm_members_are_changing())
-		mtm_journal_enter();
+		mtm_journal_enter_commit();
 	mtm_require_writable();
 	return write_entry(MTM_JOURNAL_PLAIN);
 }

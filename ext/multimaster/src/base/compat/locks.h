@@ -40,6 +40,13 @@ mtm_next_my_lock(int partition, PROCLOCK *lock)
 	return mtm_my_lock_at(partition, lock->procLink.next);
 }
 
+/* From the newest to the oldest; "after" is NULL for the first */
+static inline PROCLOCK *
+mtm_older_my_lock(int partition, PROCLOCK *after)
+{
+	return mtm_my_lock_at(partition, after != NULL ? after->procLink.prev : MyProc->myProcLocks[partition].head.prev);
+}
+
 /* The holders and waiters of a lock; "after" is NULL for the first */
 static inline PROCLOCK *
 mtm_next_proclock(LOCK *lock, PROCLOCK *after)
@@ -93,6 +100,14 @@ static inline PROCLOCK *
 mtm_next_my_lock(int partition, PROCLOCK *lock)
 {
 	return mtm_next_my_lock_elem(partition, &lock->procLink);
+}
+
+static inline PROCLOCK *
+mtm_older_my_lock(int partition, PROCLOCK *after)
+{
+	SHM_QUEUE  *head = &MyProc->myProcLocks[partition];
+
+	return (PROCLOCK *) SHMQueuePrev(head, after != NULL ? &after->procLink : head, offsetof(PROCLOCK, procLink));
 }
 
 #endif

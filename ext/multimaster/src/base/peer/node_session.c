@@ -21,12 +21,21 @@
 #include "access/xact.h"
 #include "catalog/pg_am.h"
 #include "miscadmin.h"
+#include "pgstat.h"
+#include "storage/ipc.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
 
 #include "base/compat/guc.h"
+#include "base/node/node.h"
 #include "node_session.h"
+
+/* Further sessions end at once, so that they do not use up the connections of clients */
+#define MAX_LINGERING	8
+
+static pg_atomic_uint32 *n_lingering = NULL;	/* in shared memory */
+static bool lingering = false;
 
 static const struct
 {
@@ -90,6 +99,74 @@ mtm_node_session_begin(const Port *port)
 	}
 }
 
+/* ---- sessions that are kept for the next transaction ---- */
+
+static void
+set(const char *name, int value)
+{
+	SetConfigOption(name, psprintf("%d", value), PGC_USERSET, PGC_S_SESSION);
+}
+
+static void
+stop_lingering(void)
+{
+	if (lingering)
+		(void) pg_atomic_fetch_sub_u32(n_lingering, 1);
+	lingering = false;
+}
+
+static void
+end_session(int code, Datum arg)
+{
+	/* the timeout is the normal end, and must not count in pg_stat_database.sessions_fatal */
+	if (lingering)
+		pgStatSessionEndCause = DISCONNECT_NORMAL;
+	stop_lingering();
+}
+
+void
+mtm_node_session_resume(void)
+{
+	static bool registered = false;
+
+	if (!registered)
+	{
+		before_shmem_exit(end_session, 0);
+		registered = true;
+		/* an asynchronous cluster has no heartbeats that would reveal a broken link */
+		set("tcp_keepalives_idle", 10);
+		set("tcp_keepalives_interval", 5);
+		set("tcp_keepalives_count", 3);
+	}
+	if (lingering)
+		set("idle_session_timeout", 0);
+	stop_lingering();
+}
+
+void
+mtm_node_session_linger(void)
+{
+	mtm_node_session_resume();
+	lingering = true;
+	set("idle_session_timeout", pg_atomic_add_fetch_u32(n_lingering, 1) <= MAX_LINGERING ? MTM_LINGER_MS : 1);
+}
+
+void
+mtm_node_session_log_message(ErrorData *edata)
+{
+	if (lingering && edata->sqlerrcode == ERRCODE_IDLE_SESSION_TIMEOUT)
+		edata->output_to_server = false;
+}
+
+static void
+init_memory(void *memory)
+{
+	n_lingering = memory;
+	pg_atomic_init_u32(n_lingering, 0);
+}
+
+/* ---- a setting that would lock everybody out ---- */
+
 static GucStringCheckHook check_table_method = NULL;
 
 /*
@@ -125,6 +202,7 @@ mtm_node_session_init(void)
 	int			n;
 	struct config_generic **all = mtm_guc_variables(&n);
 
+	mtm_shared_area_add("multimaster idle sessions", sizeof(*n_lingering), 0, init_memory);
 	for (int i = 0; i < n; i++)
 	{
 		struct config_string *setting = (struct config_string *) all[i];

@@ -20,4 +20,14 @@ extern void mtm_node_session_init(void);
 /* At the end of authentication, of any session: its settings, if it is one of ours */
 extern void mtm_node_session_begin(const Port *port);
 
+/* How long a session that has served one transaction of another node waits for the next one */
+#define MTM_LINGER_MS	2000
+
+/* This session begins to hold locks for another node */
+extern void mtm_node_session_resume(void);
+/* It holds none any more, and ends unless it is used again soon */
+extern void mtm_node_session_linger(void);
+/* Step of hooks.c */
+extern void mtm_node_session_log_message(ErrorData *edata);
+
 #endif							/* MTM_NODE_SESSION_H */

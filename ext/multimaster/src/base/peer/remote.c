@@ -242,77 +242,126 @@ keep_parameters_out_of_log(MtmRemote *remote, char **error)
 		if (PQserverVersion(conn) >= 160000)
 			appendStringInfoString(&query, "; SET auto_explain.log_parameter_max_length = 0");
 	}
-	(void) mtm_remote_query(remote, query.data, 0, NULL, error);
+	mtm_remote_send(remote, query.data, 0, NULL, NULL, NULL, error);
 	pfree(query.data);
 }
 
-static void
-establish(MtmRemote *remote, char **error)
+/* Returns false while the attempt goes on */
+static bool
+continue_connecting(MtmRemote *remote, char **error)
 {
 	MtmConnect *c = &remote->attempt;
-	MtmConnectState state;
+	const MtmConnectState state = continue_attempt(remote);
 	const char *why = NULL;
 
-	begin_call(remote);
-	start_attempt(remote);
-	while ((state = continue_attempt(remote)) == MTM_CONNECT_GOES_ON && (why = reason_to_give_up(remote)) == NULL)
-		(void) wait_for_socket(remote, c->conn, (int) c->events);
+	if (state == MTM_CONNECT_GOES_ON && (why = reason_to_give_up(remote)) == NULL)
+		return false;
 	if (state != MTM_CONNECT_DONE)
 	{
 		*error = why == NULL ? pstrdup(c->error) : psprintf("%s%s%s", c->error, c->error[0] ? "; " : "", why);
-		return;
+		return true;
 	}
 	remote->conn = c->conn;
 	c->conn = NULL;
 	/* otherwise libpq itself would wait while the server does not read */
 	(void) PQsetnonblocking(remote->conn, 1);
 	keep_parameters_out_of_log(remote, error);
+	return true;
+}
+
+/* Waits on one socket at a time.  The others are polled whenever that wait ends, which takes CONNECT_POLL_MS at most. */
+static void
+establish(MtmRemote **remotes, int n, char **errors)
+{
+	for (;;)
+	{
+		MtmRemote  *unfinished = NULL;
+
+		for (int i = 0; i < n; i++)
+		{
+			if (errors[i] == NULL && remotes[i]->conn == NULL && !continue_connecting(remotes[i], &errors[i]))
+				unfinished = remotes[i];
+		}
+		if (unfinished == NULL)
+			break;
+		(void) wait_for_socket(unfinished, unfinished->attempt.conn, (int) unfinished->attempt.events);
+	}
+	for (int i = 0; i < n; i++)
+	{
+		if (errors[i] == NULL)
+			(void) mtm_remote_answer(remotes[i], &errors[i]);
+	}
+}
+
+static void
+start_session(const MtmRemoteOptions *options, MtmRemote **result, char **error)
+{
+	MemoryContext context;
+	MtmRemote  *remote;
+
+	Assert(options->conninfo != NULL ? options->member == 0 : options->member >= 1 && options->member <= MTM_MAX_NODES);
+	if (options->conninfo != NULL && strlen(options->conninfo) >= MTM_CONNINFO_MAX)
+	{
+		*error = psprintf("the connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1);
+		return;
+	}
+	context = AllocSetContextCreate(CurrentMemoryContext, "multimaster remote session", ALLOCSET_SMALL_SIZES);
+	*result = remote = MemoryContextAllocZero(context, sizeof(*remote));
+	remote->context = context;
+	remote->options = *options;
+	remote->cleanup = (MemoryContextCallback) {.func = disconnect,.arg = remote};
+	MemoryContextRegisterResetCallback(context, &remote->cleanup);
+	if (options->conninfo != NULL)
+		strlcpy(remote->conninfo, options->conninfo, sizeof(remote->conninfo));
+	else
+	{
+		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+		strlcpy(remote->conninfo, mtm_shared->member[options->member].conninfo, sizeof(remote->conninfo));
+		LWLockRelease(mtm_shared->status_lock);
+	}
+	begin_call(remote);
+	start_attempt(remote);
+}
+
+void
+mtm_remote_open_all(const MtmRemoteOptions *options, int n, MtmRemote **remotes, char **errors)
+{
+	for (int i = 0; i < n; i++)
+	{
+		remotes[i] = NULL;
+		errors[i] = NULL;
+	}
+	PG_TRY();
+	{
+		for (int i = 0; i < n; i++)
+			start_session(&options[i], &remotes[i], &errors[i]);
+		establish(remotes, n, errors);
+	}
+	PG_CATCH();
+	{
+		for (int i = 0; i < n; i++)
+			mtm_remote_close(remotes[i]);
+		PG_RE_THROW();
+	}
+	PG_END_TRY();
+	for (int i = 0; i < n; i++)
+	{
+		if (errors[i] != NULL)
+		{
+			mtm_remote_close(remotes[i]);
+			remotes[i] = NULL;
+		}
+		else if (options[i].context != NULL)
+			MemoryContextSetParent(remotes[i]->context, options[i].context);
+	}
 }
 
 MtmRemote *
 mtm_remote_open(MtmRemoteOptions options, char **error)
 {
-	MemoryContext context;
 	MtmRemote  *remote;
 
-	Assert(options.conninfo != NULL ? options.member == 0 : options.member >= 1 && options.member <= MTM_MAX_NODES);
-	if (options.conninfo != NULL && strlen(options.conninfo) >= MTM_CONNINFO_MAX)
-	{
-		*error = psprintf("the connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1);
-		return NULL;
-	}
-	context = AllocSetContextCreate(CurrentMemoryContext, "multimaster remote session", ALLOCSET_SMALL_SIZES);
-	remote = MemoryContextAllocZero(context, sizeof(*remote));
-	remote->context = context;
-	remote->options = options;
-	remote->cleanup = (MemoryContextCallback) {.func = disconnect,.arg = remote};
-	MemoryContextRegisterResetCallback(context, &remote->cleanup);
-	if (options.conninfo != NULL)
-		strlcpy(remote->conninfo, options.conninfo, sizeof(remote->conninfo));
-	else
-	{
-		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-		strlcpy(remote->conninfo, mtm_shared->member[options.member].conninfo, sizeof(remote->conninfo));
-		LWLockRelease(mtm_shared->status_lock);
-	}
-
-	PG_TRY();
-	{
-		establish(remote, error);
-	}
-	PG_CATCH();
-	{
-		mtm_remote_close(remote);
-		PG_RE_THROW();
-	}
-	PG_END_TRY();
-	if (*error != NULL)
-	{
-		mtm_remote_close(remote);
-		return NULL;
-	}
-	if (options.context != NULL)
-		MemoryContextSetParent(context, options.context);
+	mtm_remote_open_all(&options, 1, &remote, error);
 	return remote;
 }
 

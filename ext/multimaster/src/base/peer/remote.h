@@ -45,6 +45,8 @@ typedef struct MtmRemoteOptions
 extern MtmRemote *mtm_remote_open(MtmRemoteOptions options, char **error);
 extern MtmRemote *mtm_remote_connect(const char *conninfo, char **error);
 extern MtmRemote *mtm_remote_connect_member(int member, char **error);
+/* Opens n sessions in parallel.  Each gets either a session or an error. */
+extern void mtm_remote_open_all(const MtmRemoteOptions *options, int n, MtmRemote **remotes, char **errors);
 /* Accepts NULL, and raises no error */
 extern void mtm_remote_close(MtmRemote *remote);
 extern void mtm_remote_set_timeout(MtmRemote *remote, int timeout_s);

@@ -21,5 +21,7 @@ extern bool mtm_objects_stay_since(uint32 release);
 
 /* From this release on, a lock on all rows has a mode, and is for either existing rows or LOCK_NEW values */
 #define MTM_NARROW_LOCKS_SINCE	10700
+/* ... and DDL takes PostgreSQL's own locks on all nodes, at every consistency level and in both modes */
+#define MTM_DDL_LOCKS_SINCE		10700
 
 #endif							/* MTM_RELEASE_H */

@@ -510,7 +510,7 @@ extern void mtm_capture_lock(Relation relation, TupleTableSlot *row, LockTupleMo
 /* Of a system catalog */
 extern void mtm_on_catalog_write(Relation relation);
 /* Before a replicated row */
-extern void mtm_on_first_row(Relation relation);
+extern void mtm_on_first_row(Relation relation, bool uses_definitions);
 /* The same, for those that are inserted; no page and no speculative insertion is locked */
 extern void mtm_on_insert(void);
 /* Asynchronous cluster: before a change of a row is recorded.  One of the slots may be NULL. */
@@ -520,6 +520,9 @@ extern void mtm_on_row_change(Relation relation, TupleTableSlot *old, TupleTable
  * access has the BULK_* flags.  Returns true if the transaction has locked the table's rows on all nodes.
  */
 extern bool mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
+
+/* The keys of a table lock that blocks writes, but not row locks.  Nodes before MTM_DDL_LOCKS_SINCE do not honor them. */
+extern void mtm_key_set_block_writes(uint64 key, Oid relid, uint64 seen);
 
 /* key_seed.c: forgets the versions of the table's rows.  All nodes must do so in the same DDL. */
 extern void mtm_key_seed_change(Oid relid);

@@ -40,9 +40,11 @@
  */
 #include "postgres.h"
 
+#include "miscadmin.h"
 #include "utils/memutils.h"
 
 #include "core/certify/bulk.h"
+#include "base/compat/locks.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
@@ -411,6 +413,14 @@ mtm_key_set_is_coarse(uint64 relation_key)
 }
 
 void
+mtm_key_set_block_writes(uint64 key, Oid relid, uint64 seen)
+{
+	(void) mtm_key_set_add(key, relid, key, CERT_NO_KEY_UPDATE, seen, MTM_KEY_LOCK);
+	(void) mtm_key_set_add(key, relid, key ^ BULK_ADDED, CERT_UPDATE, seen, MTM_KEY_LOCK);
+	(void) mtm_key_set_add(key, relid, key ^ BULK_CHANGED, CERT_UPDATE, seen, MTM_KEY_LOCK);
+}
+
+void
 mtm_key_set_add_note(uint64 key, uint64 seen)
 {
 	(void) mtm_key_set_add(key, InvalidOid, key, CERT_KEY_SHARE, seen, MTM_KEY_LOCK);
@@ -524,7 +534,7 @@ mtm_writeset_touches(Oid relid)
 Oid
 mtm_writeset_key_relation(uint64 hash)
 {
-	static const uint64 kinds[] = {0, BULK_ADDED, BULK_EXISTING, BULK_CHANGED, BULK_REMOVED};
+	static const uint64 kinds[] = {0, BULK_ADDED, BULK_EXISTING, BULK_CHANGED, BULK_LOCKED, BULK_REMOVED};
 	uint32		i = NO_ENTRY;
 
 	for (int k = 0; context != NULL && i == NO_ENTRY && k < lengthof(kinds); k++)
@@ -572,8 +582,13 @@ keys_bytes(const struct cert_key *keys, unsigned n)
 static unsigned
 add_access_keys(struct cert_key *keys, const KeyRelation *rel, unsigned access, uint64 oldest)
 {
-	const struct bulk_use use = {.access = access,.oldest = oldest,.removed = rel->removed_at,.whole = rel->whole_seen};
+	struct bulk_use use = {.access = access,.oldest = oldest,.removed = rel->removed_at,.whole = rel->whole_seen};
+	LOCKTAG		tag;
 
+	/* bulk.h, B5: it may have written a local table, or found no row to update */
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, rel->relid);
+	if ((access & (BULK_ADDS | BULK_WRITES)) == 0 && OidIsValid(rel->relid) && mtm_lock_held_by_me(&tag, RowExclusiveLock))
+		use.access |= BULK_WRITES;
 	return 1 + bulk_access_keys(keys, use, MTM_SEEN_AT_PROPOSAL, keys + 1);
 }
 

@@ -126,7 +126,7 @@ mtm_keys_insert(const MtmRelation *rel, TupleTableSlot *row)
 void
 mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row, bool key_update)
 {
-	uint64		seen = begin_access(rel, BULK_CHANGES | (key_update ? BULK_REMOVES : 0), key_update || rel->identity < 0);
+	uint64		seen = begin_access(rel, BULK_CHANGES | BULK_WRITES | (key_update ? BULK_REMOVES : 0), key_update || rel->identity < 0);
 	uint64		hash;
 
 	add(rel, rel->key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
@@ -157,7 +157,7 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 void
 mtm_keys_delete(const MtmRelation *rel, TupleTableSlot *old)
 {
-	uint64		seen = begin_access(rel, BULK_CHANGES | BULK_REMOVES, true);
+	uint64		seen = begin_access(rel, BULK_CHANGES | BULK_WRITES | BULK_REMOVES, true);
 
 	add(rel, rel->key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL);
 	for (int i = 0; i < rel->n_unique; i++)

@@ -65,7 +65,7 @@ add_keys(const MtmRelation *rel, TupleTableSlot *row, uint32 copies, uint64 seen
 {
 	uint64		hash;
 
-	mtm_key_set_access(rel, BULK_ADDS | BULK_CHANGES | BULK_REMOVES | BULK_REFERS | BULK_UNLOCKED);
+	mtm_key_set_access(rel, BULK_ADDS | BULK_CHANGES | BULK_WRITES | BULK_REMOVES | BULK_REFERS | BULK_UNLOCKED);
 	(void) mtm_key_set_add(rel->key, rel->relid, rel->key, CERT_KEY_SHARE, seen, MTM_KEY_WRITE);
 	if (rel->identity < 0)
 		(void) mtm_key_set_add(rel->key, rel->relid, mtm_row_hash(rel, row), CERT_UPDATE, seen, MTM_KEY_WRITE);

@@ -79,7 +79,7 @@ mtm_capture_before_write(Relation relation)
 			if (rel->cannot_merge != NULL)
 				refuse_to_merge(rel);
 			mtm_writeset_begin();
-			mtm_on_first_row(relation);
+			mtm_on_first_row(relation, rel->runs_user_code || rel->names_objects);
 			if (rel->fires_on_apply)
 				mtm_writeset_note_more_than_rows();
 			/* a reg* value is sent as a name, which DDL can give to another object */

@@ -8,6 +8,7 @@
 #ifndef MTM_DDL_H
 #define MTM_DDL_H
 
+#include "access/xact.h"
 #include "catalog/objectaccess.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
@@ -31,10 +32,19 @@ extern void mtm_ddl_fence_tables(List *relids);
 /* While it waits in COMMIT: what keeps others out of its tables is not to end */
 extern void mtm_ddl_fence_renew(void);
 
+/*
+ * Waits until no other transaction with DDL is committing.  With a patience_ms other than 0, it goes on without the turn
+ * after that time, or after lock_timeout.  The turn ends with the transaction, or with the second function.
+ */
+extern void mtm_ddl_take_turn(int patience_ms);
+extern void mtm_ddl_release_turn(void);
+
 /* Before the transaction is proposed: keys for the locks that it holds */
 extern void mtm_ddl_pre_commit(void);
 /* Its counterpart in an asynchronous cluster (confine.c) */
 extern void mtm_confine_pre_commit(void);
+/* For mtm_on_table_locked() */
+extern void mtm_confine_table(Oid relid, LOCKMODE mode);
 
 /* Does a statement run that all nodes run at the same place? */
 extern bool mtm_ddl_is_replicated(void);
@@ -80,7 +90,7 @@ extern void mtm_index_names_utility(MtmUtility *call);
 extern void mtm_keep_invalid_utility(MtmUtility *call);
 extern void mtm_keep_invalid_index_fill(Relation index);
 extern void mtm_keep_invalid_transaction(XactEvent event);
-extern void mtm_ddl_fence_transaction(XactEvent event);
+extern void mtm_ddl_waits_transaction(XactEvent event);
 extern void mtm_extension_plan(Query *query);
 extern void mtm_extension_executes(const PlannedStmt *plan);
 extern bool mtm_extension_needs_function(Oid function);

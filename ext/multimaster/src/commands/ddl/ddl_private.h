@@ -20,8 +20,8 @@
  *	 row_check.c	... and the check that they spread no difference
  *	 materialized.c	materialized views: their rows
  *	 lock_tables.c	LOCK TABLE; renamings that no table lock protects; owners
- *	 fence.c		keeping other nodes' writers of its tables out
- *	 fence_targets.c	... of which tables
+ *	 waits.c		what DDL waits for before it runs, and before it commits
+ *	 fence.c		keeping other nodes' writers of its tables out, without a lock
  *	 confine.c		the tables that a statement closes in an asynchronous cluster
  *	 overlap.c		transactions with DDL of one node, at the same time
  *	 local_table.c	mtm.make_table_local(), mtm.make_table_replicated()
@@ -42,6 +42,7 @@
 
 #include "base/compat/noreturn.h"
 #include "commands/ddl_conflicts/overlap.h"
+#include "locks/tables/table_lock.h"
 #include "ddl.h"
 
 typedef enum MtmDdlClass
@@ -206,8 +207,6 @@ extern void mtm_role_login_run(MtmUtility *call, MtmDdlScope *scope);
 
 /* confine.c: closes the tables that the statement needs on all nodes */
 extern void mtm_confine_statement(Node *stmt);
-/* InvalidOid if the relation is not an index */
-extern Oid	mtm_table_of_index(Oid relid);
 
 /* lock_tables.c: locks what the statement renames under its writers' feet */
 extern void mtm_lock_before_rename(Node *stmt);
@@ -216,16 +215,20 @@ extern void mtm_cluster_statement(const ClusterStmt *stmt);
 /* After LOCK TABLE */
 extern void mtm_lock_statement(const LockStmt *stmt);
 
-/* fence.c: returns when writes of other nodes are in nobody's way, or can't be kept out;
- * and, before definitions are changed, when nobody else in the cluster does that */
-extern void mtm_ddl_fence(Node *stmt, bool changes_definitions);
-/* Waits for the turn that a transaction with concurrent DDL has not taken yet */
-extern void mtm_ddl_fence_commit(void);
+/* waits.c: returns when no other transaction is in the statement's way, as far as that can be arranged */
+extern void mtm_ddl_wait(Node *stmt, bool changes_definitions);
+
+/* fence.c */
+/* Of the transaction that is alone with its DDL.  No transaction is ever certified with it. */
+#define MTM_DDL_ALONE_KEY	UINT64CONST(0x6d746d2d6f6e6521)
+/* The tables whose writers the statement is likely to keep out */
+extern List *mtm_ddl_tables(Node *stmt);
+/* Fences those, unless stmt is NULL, and that key if alone is set.  Returns false if it has got none of them. */
+extern bool mtm_fence_get(Node *stmt, bool alone, TimestampTz deadline);
+extern void mtm_fence_pre_commit(void);
+/* Raises no error */
+extern void mtm_fence_release(void);
 extern void mtm_ddl_fence_init(void);
-/* fence_targets.c: palloc'd keys, uint64 each */
-extern List *mtm_fence_targets(Node *stmt);
-/* IF NOT EXISTS, and it does */
-extern bool mtm_fence_is_needless(Node *stmt);
 
 /* row_source.c */
 typedef struct MtmRowSource

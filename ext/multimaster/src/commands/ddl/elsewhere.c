@@ -78,17 +78,18 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 	Node	   *stmt = copyObject(call->pstmt->utilityStmt);
 	bool		password = (IsA(stmt, CreateRoleStmt) || IsA(stmt, AlterRoleStmt)) &&
 		mtm_role_has_password(stmt);
-	uint64		seen;
+	MtmOverlap	overlap = {0};
 
 	mtm_writeset_begin();
-	mtm_ddl_fence(stmt, true);
-	seen = mtm_txn_seen_now();
+	mtm_ddl_wait(stmt, true);
+	mtm_overlap_begin(&overlap, call);
 	mtm_utility_next(call);
 	mtm_keep_nodes_role(stmt);
 	mtm_check_peers_have(stmt, mtm_writeset_is_empty());
 	mtm_writeset_note_ddl();
 	mtm_writeset_note_trial();
-	mtm_key_set_add_ddl(seen);
+	mtm_key_set_add_concurrent_ddl(overlap.seen);
+	mtm_overlap_end(&overlap);
 	mtm_statement_record_parsed(stmt, password ? mtm_role_statement(stmt) :
 								mtm_statement_text(call->pstmt, call->query_string));
 	/* whatever else the transaction writes in this database is of this node only */

@@ -130,7 +130,8 @@ lock_tables(List *relids)
 
 		if (lfirst_oid(lc) < FirstNormalObjectId)
 			continue;
-		if (mtm_waits_always())
+		/* a row lock is replicated with these names and values, too */
+		if (mtm_observes_locks)
 			mtm_table_lock(lfirst_oid(lc), ExclusiveLock, false);
 		rel = try_relation_open(lfirst_oid(lc), ShareRowExclusiveLock);
 		if (rel == NULL)
@@ -181,7 +182,7 @@ mtm_lock_statement(const LockStmt *stmt)
 										 modes[stmt->mode]));
 	}
 	/* what was visible when the lock was there has been met; on all nodes, the lock has met the rest, too */
-	mtm_touched_add_locked(mtm_waits_always() ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now());
+	mtm_touched_add_locked(mtm_table_locks_apply() ? MTM_SEEN_AT_PROPOSAL : mtm_txn_seen_now());
 }
 
 void
@@ -281,10 +282,11 @@ mtm_lock_owners(Node *stmt)
 void
 mtm_ddl_fence_tables(List *relids)
 {
-	/* the fence takes its tables from a statement, and this one is little more than a list */
-	TruncateStmt *stmt = makeNode(TruncateStmt);
+	/* this statement is little more than a list of tables */
+	LockStmt   *stmt = makeNode(LockStmt);
 	ListCell   *lc;
 
+	stmt->mode = ExclusiveLock;
 	foreach(lc, relids)
 	{
 		char	   *name = get_rel_name(lfirst_oid(lc));
@@ -293,5 +295,5 @@ mtm_ddl_fence_tables(List *relids)
 			stmt->relations = lappend(stmt->relations, makeRangeVar(get_namespace_name(get_rel_namespace(lfirst_oid(lc))), name, -1));
 	}
 	mtm_writeset_begin();
-	mtm_ddl_fence((Node *) stmt, true);
+	mtm_ddl_wait((Node *) stmt, true);
 }

@@ -5,7 +5,7 @@
  *
  * Which relations a transaction keeps writers out of, PostgreSQL's own lock
  * manager knows best: every relation on which it holds a lock that conflicts
- * with ROW EXCLUSIVE gives its key in mode UPDATE.  That covers the other side
+ * with ROW EXCLUSIVE gives a key that conflicts with writes.  That covers the other side
  * of a foreign key, inheritance children, partitions, CASCADE.  Locks stay to the
  * end, so they are looked at once, at commit: a dump makes thousands of tables in one
  * transaction.  Names that a relation had before a statement, and relations that
@@ -232,26 +232,35 @@ mtm_touched_locked_tables(void)
 	return tables;
 }
 
+/* The key by which this transaction's lock on a table conflicts with what other nodes do to it meanwhile */
 static void
-add_locked(LOCKMASK mask, uint8 mode, uint64 seen)
+add_key_of_lock(uint64 key, Oid relid, uint64 seen, MtmKeySource source)
 {
-	List	   *relids = locked_relations(mask);
-	ListCell   *lc;
+	LOCKMODE	mode = AccessExclusiveLock;
+	LOCKTAG		tag;
 
-	foreach(lc, relids)
-	{
-		uint64		key;
-
-		if (mtm_touched_relation_key(lfirst_oid(lc), &key))
-			(void) mtm_key_set_add(key, lfirst_oid(lc), key, mode, seen, MTM_KEY_LOCK);
-	}
-	list_free(relids);
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	while (mode > RowExclusiveLock && !mtm_lock_held_by_me(&tag, mode))
+		mode--;
+	if (mode >= ExclusiveLock || mode == RowExclusiveLock || !mtm_table_locks_apply() || !mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
+		(void) mtm_key_set_add(key, relid, key, CERT_UPDATE, seen, source);
+	else if (mode >= ShareLock)
+		mtm_key_set_block_writes(key, relid, seen);
+	else
+		(void) mtm_key_set_add(key, relid, key, CERT_NO_KEY_UPDATE, seen, source);
 }
 
 void
 mtm_touched_add_locked(uint64 seen)
 {
-	add_locked(KEEPS_WRITERS_OUT, CERT_UPDATE, seen);
+	ListCell   *lc;
+	uint64		key;
+
+	foreach(lc, locked_relations(KEEPS_WRITERS_OUT))
+	{
+		if (mtm_touched_relation_key(lfirst_oid(lc), &key))
+			add_key_of_lock(key, lfirst_oid(lc), seen, MTM_KEY_LOCK);
+	}
 }
 
 /*
@@ -264,10 +273,18 @@ mtm_touched_add_locked(uint64 seen)
 void
 mtm_ddl_pre_commit(void)
 {
-	mtm_ddl_fence_commit();
-	add_locked(KEEPS_WRITERS_OUT, CERT_UPDATE, MTM_SEEN_AT_PROPOSAL);
-	add_locked(KEEPS_DDL_OUT, mtm_key_set_has_ddl() ? CERT_NO_KEY_UPDATE : CERT_SHARE,
-			   MTM_SEEN_AT_PROPOSAL);
+	ListCell   *lc;
+	uint64		key;
+
+	/* a statement may commit on its way */
+	(void) mtm_table_locks_catch_up();
+	mtm_touched_add_locked(MTM_SEEN_AT_PROPOSAL);
+	foreach(lc, locked_relations(KEEPS_DDL_OUT))
+	{
+		if (mtm_touched_relation_key(lfirst_oid(lc), &key))
+			(void) mtm_key_set_add(key, lfirst_oid(lc), key, mtm_key_set_has_ddl() ? CERT_NO_KEY_UPDATE : CERT_SHARE,
+								   MTM_SEEN_AT_PROPOSAL, MTM_KEY_LOCK);
+	}
 }
 
 void
@@ -287,7 +304,6 @@ mtm_touched_add_keys(const MtmDdlScope *scope)
 	{
 		MtmTouchedKey *touched = lfirst(lc);
 
-		(void) mtm_key_set_add(touched->key, touched->relid, touched->key, CERT_UPDATE,
-							   MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
+		add_key_of_lock(touched->key, touched->relid, MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
 	}
 }

@@ -70,7 +70,7 @@ record_end_of_rows(StringInfo change, const MtmRelation *rel)
 				 errmsg("cannot truncate table \"%s\" because it has no key by which the other nodes would find its rows",
 						rel->relname),
 				 errhint("Name it in the statement, or add a primary key.")));
-	mtm_agree_before_write(rel->relid);
+	mtm_agree_before_write(rel->relid, rel->runs_user_code);
 	mtm_writeset_count_row();
 	mtm_truncate_key(rel, &all);
 	mtm_encode_version(change, &all);

@@ -531,7 +531,7 @@ process(MtmUtility *call)
 	{
 		mtm_writeset_begin();
 		/* before scope.seen: what comes meanwhile is no conflict */
-		mtm_ddl_fence(stmt, rule->defines);
+		mtm_ddl_wait(stmt, rule->defines);
 	}
 	if (rule->defines)
 		mtm_writeset_note_trial();

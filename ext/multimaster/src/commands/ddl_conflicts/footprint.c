@@ -13,6 +13,7 @@
 
 #include "catalog/namespace.h"
 #include "catalog/pg_namespace.h"
+#include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "utils/lsyscache.h"
 
@@ -205,6 +206,30 @@ add_default_privileges(MtmFootprint *footprint, const AlterDefaultPrivilegesStmt
 	footprint->exclusive = footprint->targets == NIL;
 }
 
+/* Privileges can decide what any name means, so another node has to show that overlapping DDL is not affected */
+static void
+add_roles(MtmFootprint *footprint, const List *roles)
+{
+	ListCell   *lc;
+
+	footprint->any_code = true;
+	foreach(lc, roles)
+	{
+		const RoleSpec *role = lfirst_node(RoleSpec, lc);
+
+		add_global(footprint, role->rolename != NULL ? role->rolename : GetUserNameFromId(GetUserId(), false));
+	}
+}
+
+static void
+add_role_change(MtmFootprint *footprint, const AlterRoleStmt *stmt)
+{
+	const char *option = list_length(stmt->options) == 1 ? linitial_node(DefElem, stmt->options)->defname : "";
+
+	add_roles(footprint, list_make1(stmt->role));
+	footprint->any_code = strcmp(option, "password") != 0;
+}
+
 /* Returns false if it is another kind of statement */
 static bool
 add_creation(MtmFootprint *footprint, const Node *stmt)
@@ -299,6 +324,9 @@ mtm_footprint_of(const Node *stmt)
 		case T_AlterPolicyStmt:
 			add_relation(footprint, ((const AlterPolicyStmt *) stmt)->table);
 			break;
+		case T_AlterRoleStmt:
+			add_role_change(footprint, (const AlterRoleStmt *) stmt);
+			break;
 		case T_AlterSeqStmt:
 			add_relation(footprint, ((const AlterSeqStmt *) stmt)->sequence);
 			break;
@@ -311,6 +339,13 @@ mtm_footprint_of(const Node *stmt)
 		case T_DropStmt:
 			add_objects(footprint, ((const DropStmt *) stmt)->removeType, ((const DropStmt *) stmt)->objects);
 			break;
+		case T_DropRoleStmt:
+			add_roles(footprint, ((const DropRoleStmt *) stmt)->roles);
+			footprint->redefines = true;
+			break;
+		case T_GrantRoleStmt:
+			add_roles(footprint, ((const GrantRoleStmt *) stmt)->grantee_roles);
+			break;
 		case T_GrantStmt:
 			add_grant(footprint, (const GrantStmt *) stmt);
 			break;
@@ -319,6 +354,11 @@ mtm_footprint_of(const Node *stmt)
 			break;
 		case T_RenameStmt:
 			add_rename(footprint, (const RenameStmt *) stmt);
+			break;
+		case T_AlterDatabaseSetStmt:
+		case T_AlterRoleSetStmt:
+			/* a statement is replicated with its settings, but these two could update the same catalog row */
+			add_global(footprint, "pg_db_role_setting");
 			break;
 		case T_ClusterStmt:
 			break;

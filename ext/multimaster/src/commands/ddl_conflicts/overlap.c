@@ -9,7 +9,7 @@
  * that fits better, other default privileges, one more table for ALL TABLES IN SCHEMA.
  *
  * Of two nodes' transactions the DDL key lets only one pass.  Those of one node are not
- * certified against each other.  As a rule they take turns (../ddl/fence.c), but not for ever, and to
+ * certified against each other.  As a rule they take turns (../ddl/waits.c), but not for ever, and to
  * fail them all would end a parallel pg_restore.  So they are compared here.
  *
  * O1. A transaction publishes the names that it has made, changed or dropped; or ALL, if it has
@@ -45,9 +45,10 @@
 #include "utils/hsearch.h"
 #include "utils/inval.h"
 #include "utils/memutils.h"
+#include "utils/timestamp.h"
 
 #include "capture/writeset/capture.h"
-#include "locks/manager/lock.h"
+#include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
 #include "overlap_private.h"
 
@@ -79,6 +80,8 @@ typedef struct Word
 static struct
 {
 	HTAB	   *words;			/* NULL: there is none */
+	bool		has_statements; /* rather than only steps */
+	long		duration_ms;
 	uint64		since;			/* O2 is to be looked at from here on */
 	uint64		reads_all_since;
 	uint64		exclusive_since;
@@ -228,6 +231,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
 	overlap->since = mtm_overlap_position();
 	overlap->seen = mtm_txn_seen_now();
+	overlap->began = mtm_steady_time();
 	AcceptInvalidationMessages();
 	overlap->footprint = mtm_footprint_of(stmt);
 }
@@ -261,6 +265,8 @@ mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid 
 		return;
 	if (access == OAT_DROP)
 		mtm_overtaken_note_drop(class, object);
+	if (access == OAT_POST_CREATE)
+		mtm_unrelated_note_creation(class, object);
 	if (is_part_of_table(class))
 		return;
 	if (!mtm_class_has_words(class))
@@ -301,6 +307,8 @@ mtm_overlap_end(MtmOverlap *overlap)
 		return;
 	if (mine.words == NULL)
 		begin_transaction();
+	mine.has_statements = true;
+	mine.duration_ms += TimestampDifferenceMilliseconds(overlap->began, mtm_steady_time());
 	mine.since = Min(mine.since, overlap->since);
 	if (overlap->reads_all)
 		mine.reads_all_since = Min(mine.reads_all_since, overlap->since);
@@ -335,12 +343,54 @@ mtm_overlap_end(MtmOverlap *overlap)
 	MemoryContextSwitchTo(old);
 }
 
+/* ---- a step ---- */
+
+void
+mtm_overlap_begin_step(void)
+{
+	if (mtm_claims_apply() && mtm_table_locks_apply() && mtm_serves())
+		(void) mtm_table_lock_definitions(MTM_DDL_OPEN_KEY, false, 0);
+}
+
+void
+mtm_overlap_add_step(const char *text, uint64 seen)
+{
+	const MtmOverlap step = {.since = NEVER,.seen = seen};
+
+	mtm_key_set_add_concurrent_ddl(seen);
+	if (!mtm_claims_apply())
+		return;
+	if (mine.words == NULL)
+		begin_transaction();
+	add_words(text, MTM_IN_TEXT, &step);
+	add_words(namespace_search_path, MTM_IN_TEXT, &step);
+	add_words(GetUserNameFromId(GetUserId(), false), MTM_IN_TEXT, &step);
+}
+
 /* ---- COMMIT ---- */
 
 bool
 mtm_overlap_has_statements(void)
 {
-	return mine.words != NULL && mtm_writeset_needs_trial() && mtm_key_set_has_ddl();
+	return mine.has_statements && mtm_writeset_needs_trial() && mtm_key_set_has_ddl();
+}
+
+bool
+mtm_overlap_has_words(void)
+{
+	return mine.words != NULL && mtm_key_set_has_ddl();
+}
+
+long
+mtm_overlap_duration_ms(void)
+{
+	return mine.duration_ms;
+}
+
+bool
+mtm_overlap_reads_all(void)
+{
+	return mine.reads_all_since != NEVER;
 }
 
 uint64
@@ -388,7 +438,7 @@ mtm_overlap_propose(void)
 {
 	ListCell   *lc;
 
-	if (mine.words == NULL || !mtm_writeset_has_ddl())
+	if (!mine.has_statements || !mtm_writeset_has_ddl())
 		return;
 	while (!pg_atomic_test_set_flag(&ring->taken))
 	{
@@ -433,6 +483,7 @@ mtm_overlap_transaction(XactEvent event)
 		return;
 	mtm_overlap_let_pass();
 	mtm_overtaken_reset();
+	mtm_unrelated_reset();
 	memset(&mine, 0, sizeof(mine));
 }
 

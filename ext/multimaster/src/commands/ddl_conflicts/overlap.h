@@ -13,6 +13,10 @@
 
 #include "base/node/node.h"
 
+/* For mtm_table_lock_definitions(): of all open transactions with DDL, and of the one that may commit */
+#define MTM_DDL_OPEN_KEY	UINT64CONST(0x6d746d206f70656e)
+#define MTM_DDL_TURN_KEY	UINT64CONST(0x6d746d207475726e)
+
 /* ---- footprint.c ---- */
 
 typedef struct MtmFootprint
@@ -37,6 +41,7 @@ typedef struct MtmOverlap
 	MtmFootprint *footprint;
 	uint64		since;
 	uint64		seen;
+	TimestampTz began;			/* by mtm_steady_time() */
 	bool		reads_all;
 	bool		changes_all;
 	bool		renames;
@@ -51,6 +56,14 @@ extern void mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid
 extern void mtm_overlap_end(MtmOverlap *overlap);
 extern void mtm_overlap_init(void);
 
+/*
+ * A step is DDL that other nodes execute only when it has committed, such as a part of CREATE INDEX CONCURRENTLY.  It
+ * must not fail unless a name in its text has changed.  The first function waits for exclusive DDL, before anything is
+ * looked up.  The second adds the step's key.
+ */
+extern void mtm_overlap_begin_step(void);
+extern void mtm_overlap_add_step(const char *text, uint64 seen);
+
 /* ---- commit ---- */
 
 /*
@@ -63,6 +76,10 @@ extern void mtm_overlap_transaction(XactEvent event);
 
 /* Has it run DDL that the other nodes are going to execute before it commits? */
 extern bool mtm_overlap_has_statements(void);
+/* ... or that, or steps? */
+extern bool mtm_overlap_has_words(void);
+/* How long its statements have run */
+extern long mtm_overlap_duration_ms(void);
 /* Stands for the DDL transactions of this node that have ended.  Once accepted, they no longer fail this one. */
 extern uint64 mtm_overlap_position(void);
 extern void mtm_overlap_accept(uint64 position);
@@ -74,6 +91,16 @@ extern uint32 mtm_ddl_witnesses(void);
 extern bool mtm_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys);
 /* Has anything come to depend on an object that this transaction has dropped? */
 extern bool mtm_drops_are_incomplete(void);
+
+/*
+ * For statements that no node has executed after that entry, although it does not affect them by the test above.  Are they
+ * known to have the same result nevertheless?  The second function tests what does not depend on the entry.
+ */
+struct MtmCodeReach;
+extern bool mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_keys, struct MtmCodeReach **reach);
+extern bool mtm_statements_are_self_contained(void);
+/* Is the relation's row type, or an array of it, part of a column or of another type? */
+extern bool mtm_row_type_is_embedded(Oid relid);
 
 /* What the code that appliers run for the rows of these tables can use, according to the current catalogs */
 extern struct MtmCodeReach *mtm_code_reach(const List *relids);

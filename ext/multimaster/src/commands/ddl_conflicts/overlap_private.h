@@ -53,12 +53,21 @@ extern bool mtm_class_has_words(Oid class);
 
 /* Has a statement used this word before that log entry was visible? */
 extern bool mtm_overlap_used_word(uint32 hash, uint64 index);
+/* Has one looked at objects that it does not name? */
+extern bool mtm_overlap_reads_all(void);
 
 /* ---- overtaken.c ---- */
 
 extern void mtm_overtaken_note_drop(Oid class, Oid object);
 extern void mtm_overtaken_publish(const MtmOverlap *overlap);
 extern void mtm_overtaken_reset(void);
+/* Does a statement's text or digest have the name in that key, if it stands for such a change? */
+extern bool mtm_overtaken_names(uint64 key, MtmNameChange change, uint64 index);
+
+/* ---- unrelated.c ---- */
+
+extern void mtm_unrelated_note_creation(Oid class, Oid object);
+extern void mtm_unrelated_reset(void);
 
 /* ---- code_reach.c ---- */
 

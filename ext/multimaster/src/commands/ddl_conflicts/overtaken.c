@@ -108,14 +108,30 @@ name_in(uint64 key, MtmNameChange change)
 }
 
 static bool
+is_in_text_or_digest(uint32 word, uint64 index)
+{
+	return mtm_overlap_used_word(word, index) || mtm_overlap_used_word(word ^ MTM_IN_DIGEST, index);
+}
+
+static bool
+uses_schema(uint64 key, uint64 index)
+{
+	return (uint32) key == MTM_WORD_ALL || is_in_text_or_digest((uint32) key, index);
+}
+
+bool
+mtm_overtaken_names(uint64 key, MtmNameChange change, uint64 index)
+{
+	return uses_schema(key, index) && is_in_text_or_digest(name_in(key, change), index);
+}
+
+static bool
 was_used(uint64 key, uint64 index)
 {
-	const uint32 schema = (uint32) key;
-
 	/* ALL TABLES IN SCHEMA does not name the objects */
-	if (mtm_overlap_used_word(schema ^ MTM_WHOLE_SCHEMA, index))
+	if (mtm_overlap_used_word((uint32) key ^ MTM_WHOLE_SCHEMA, index))
 		return true;
-	if (schema != MTM_WORD_ALL && !mtm_overlap_used_word(schema, index) && !mtm_overlap_used_word(schema ^ MTM_IN_DIGEST, index))
+	if (!uses_schema(key, index))
 		return false;
 	return mtm_overlap_used_word(name_in(key, MTM_NAME_DEFINED), index) ||
 		mtm_overlap_used_word(name_in(key, MTM_NAME_REMOVED), index) ||

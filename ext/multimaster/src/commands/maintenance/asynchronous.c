@@ -23,6 +23,7 @@
 
 #include "async/ddl_agreement/agree.h"
 #include "base/compat/relation.h"
+#include "locks/tables/table_lock.h"
 #include "concurrent_private.h"
 
 static Form_pg_index
@@ -45,21 +46,29 @@ wait_for_writers(Oid table)
 	WaitForLockers(tag, ShareLock, false);
 }
 
+/* Could the table's rows be named by this index? */
+static bool
+may_be_key(Form_pg_index form)
+{
+	Relation	table;
+	bool		result;
+
+	if (!mtm_shared->eventual || !form->indisunique)
+		return false;
+	table = table_open(form->indrelid, AccessShareLock);
+	result = !OidIsValid(mtm_primary_key_index(table)) || table->rd_rel->relreplident == REPLICA_IDENTITY_INDEX;
+	for (int i = 0; i < form->indnkeyatts; i++)
+		result &= form->indkey.values[i] > 0 && TupleDescAttr(table->rd_att, form->indkey.values[i] - 1)->attnotnull;
+	table_close(table, NoLock);
+	return result;
+}
+
 void
 mtm_async_validity_changed(Oid index)
 {
 	Form_pg_index form = index_form(index);
-	Relation	table;
-	bool		may_be_key;
 
-	if (!mtm_shared->eventual || !form->indisunique)
-		return;
-	table = table_open(form->indrelid, AccessShareLock);
-	may_be_key = !OidIsValid(mtm_primary_key_index(table)) || table->rd_rel->relreplident == REPLICA_IDENTITY_INDEX;
-	for (int i = 0; i < form->indnkeyatts; i++)
-		may_be_key &= form->indkey.values[i] > 0 && TupleDescAttr(table->rd_att, form->indkey.values[i] - 1)->attnotnull;
-	table_close(table, NoLock);
-	if (!may_be_key)
+	if (!may_be_key(form))
 		return;
 	/* Writers that wait at the gate have already looked up the table's key */
 	LockRelationOid(form->indrelid, ShareLock);
@@ -74,7 +83,14 @@ mtm_async_agree_on_validity(Oid index)
 {
 	Form_pg_index form = index_form(index);
 
-	mtm_agree_close(form->indisunique ? list_make1_oid(form->indrelid) : NIL, NIL);
+	/* writers must then wait for that lock, rather than at the gate */
+	if (may_be_key(form) && mtm_agree_begin_confined() && mtm_table_locks_apply())
+	{
+		mtm_table_lock(form->indrelid, ShareLock, false);
+		mtm_agree_close_locked(form->indrelid, true);
+	}
+	else
+		mtm_agree_close(form->indisunique ? list_make1_oid(form->indrelid) : NIL, NIL);
 	mtm_async_validity_changed(index);
 }
 

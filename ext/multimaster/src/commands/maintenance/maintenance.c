@@ -40,6 +40,7 @@
 #include "base/node/node.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
+#include "commands/ddl_conflicts/overlap.h"
 #include "concurrent_private.h"
 
 #define TABLE_LOCKS_SINCE	10600
@@ -142,7 +143,10 @@ mark_index(Maintenance *m, const MtmPart *part)
 	replicated = get_rel_persistence(table) != RELPERSISTENCE_TEMP;
 	/* DDL that has waited for the table would conflict with ours */
 	if (replicated)
+	{
 		mtm_in_turn_catch_up();
+		mtm_overlap_begin_step();
+	}
 	seen = mtm_txn_seen_now();
 	rel = try_table_open(table, ShareUpdateExclusiveLock);
 	if (rel == NULL)
@@ -155,7 +159,8 @@ mark_index(Maintenance *m, const MtmPart *part)
 		{
 			mtm_writeset_begin();
 			mtm_writeset_note_ddl();
-			mtm_key_set_add_concurrent_ddl(seen);
+			mtm_overlap_add_step(psprintf("%s %s %s", get_namespace_name(RelationGetNamespace(rel)),
+										  RelationGetRelationName(rel), get_rel_name(part->index)), seen);
 			mtm_cluster_record(table, get_rel_name(part->index));
 		}
 	}

@@ -15,6 +15,7 @@
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "consensus/commit_order/turn.h"
+#include "locks/tables/table_lock.h"
 #include "concurrent_private.h"
 
 #define ASK_MIN_MS			5
@@ -79,7 +80,7 @@ take_answer(const Wait *wait, int node, Other *other, const char *answer)
 bool
 mtm_others_have_lock_timeout(void)
 {
-	return LockTimeout > 0 && mtm_waits_always();
+	return LockTimeout > 0 && mtm_claims_apply() && mtm_table_locks_apply();
 }
 
 void

@@ -46,6 +46,8 @@
 #include "capture/writeset/capture.h"
 #include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
+#include "commands/ddl_conflicts/overlap.h"
+#include "locks/tables/table_lock.h"
 #include "concurrent_private.h"
 
 /* The statement that runs in this session */
@@ -211,6 +213,10 @@ mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
 	memset(&current, 0, sizeof(current));
 	current.context = context;
 	current.created = created;
+	mtm_overlap_begin_step();
+	/* for the first step, which would abort a VACUUM on another node */
+	if (mtm_claims_apply() && mtm_table_locks_apply() && mtm_serves() && !XactReadOnly)
+		mtm_table_lock_for_ddl(stmt);
 	current.seen = mtm_txn_seen_now();
 	if (IsA(stmt, IndexStmt))
 		current.what = MTM_BUILD_CREATE;
@@ -308,7 +314,7 @@ announce(void)
 						qualified_name());
 	MemoryContextSwitchTo(old);
 
-	mtm_key_set_add_concurrent_ddl(current.seen);
+	mtm_overlap_add_step(text, current.seen);
 	record(text);
 	build.id = current.id;
 	build.relation = current.index;
@@ -370,7 +376,7 @@ mtm_build_finish(void)
 	else if (strcmp(current.what, MTM_BUILD_DROP) == 0)
 	{
 		/* what was done elsewhere to an index of this name before, was met */
-		mtm_key_set_add_concurrent_ddl(MTM_SEEN_AT_PROPOSAL);
+		mtm_overlap_add_step("", MTM_SEEN_AT_PROPOSAL);
 		record(psprintf("SELECT mtm.apply_drop_index(" INT64_FORMAT ")", current.id));
 		mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
 		current.finished = true;

@@ -426,7 +426,7 @@ follow_persistence(Oid relid)
 		return;
 	mtm_sequence_def(relid, &def);
 	mtm_sequence_page(relid, &def, &page);
-	mtm_concurrent_ddl_record(setval_statement(nspname, relname, page.next));
+	mtm_sequence_record(setval_statement(nspname, relname, page.next));
 }
 
 static bool
@@ -496,7 +496,7 @@ settle(Oid relid, const char *nspname, const char *relname, const MtmPosition *k
 		return;
 	}
 	if (is_restarted_only_here(relid))
-		mtm_concurrent_ddl_record(setval_statement(nspname, relname, pos.next));
+		mtm_sequence_record(setval_statement(nspname, relname, pos.next));
 	pos.version = known ? known->version + 1 : 0;
 	mtm_position_put(nspname, relname, &pos);
 }

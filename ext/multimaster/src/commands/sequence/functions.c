@@ -41,6 +41,7 @@
 #include "base/compat/proc.h"
 #include "base/compat/redirect.h"
 #include "base/user_code/shield.h"
+#include "commands/ddl_conflicts/overlap.h"
 #include "locks/tables/table_lock.h"
 #include "sequence_private.h"
 
@@ -266,13 +267,20 @@ set_value(Oid relid, int64 value, bool called)
 	mtm_sequence_set_page(relid, value, called);
 }
 
+void
+mtm_sequence_record(const char *text)
+{
+	mtm_concurrent_ddl_record(text);
+	mtm_overlap_add_step(text, mtm_txn_seen_now());
+}
+
 static void
 record_setval(Oid relid, int64 value, bool called)
 {
 	char	   *name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
 
-	mtm_concurrent_ddl_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
-									   quote_literal_cstr(name), value, called ? "true" : "false"));
+	mtm_sequence_record(psprintf("SELECT mtm.apply_setval(%s, " INT64_FORMAT ", %s)",
+								 quote_literal_cstr(name), value, called ? "true" : "false"));
 }
 
 void
@@ -280,10 +288,11 @@ mtm_sequence_reset(Oid relid, int64 value, bool called)
 {
 	MtmSequenceDef def;
 
-	if (mtm_waits_always())
+	mtm_overlap_begin_step();
+	if (mtm_claims_apply() && mtm_table_locks_apply())
 		mtm_table_lock(relid, ShareRowExclusiveLock, false);
 	/* it travels by its name, as rows do */
-	mtm_agree_before_write(relid);
+	mtm_agree_before_write(relid, true);
 	mtm_sequence_def(relid, &def);
 	/* let PostgreSQL raise its error */
 	if (value < def.min || value > def.max)
@@ -321,7 +330,7 @@ set_and_replicate(Oid relid, int64 value, bool called)
 		return DirectFunctionCall3(setval3_oid, ObjectIdGetDatum(relid), Int64GetDatum(value),
 								   BoolGetDatum(called));
 
-	mtm_agree_before_write(relid);
+	mtm_agree_before_write(relid, true);
 	if (!(mtm_shared->eventual ? advance_and_record : mtm_advance) (relid, value, called))
 		mtm_sequence_reset(relid, value, called);
 	/* for the next row or iteration */

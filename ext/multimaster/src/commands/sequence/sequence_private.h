@@ -231,6 +231,8 @@ extern void mtm_sequence_continue(Oid relid, const char *nspname, const char *re
 /* In FuncExpr.location: an identity column's, without a check of privileges */
 #define MTM_IDENTITY_LOCATION	(-1580)
 
+/* Replicates a call of mtm.apply_setval() */
+extern void mtm_sequence_record(const char *text);
 extern void mtm_functions_init(void);
 /* PostgreSQL's own nextval() of a sequence may be called once more */
 extern void mtm_sequence_gate(Oid relid);

@@ -36,6 +36,8 @@ typedef struct MtmLocker
 	int			owner;
 	int			deadlock_timeout;	/* 0: not known */
 	bool		has_tables;		/* a session with cluster-wide table locks */
+	bool		defers;			/* lockers.c, L5 */
+	bool		admits_reads;	/* L6 */
 
 	/* The table lock that it is requesting, if relid is valid */
 	Oid			relid;

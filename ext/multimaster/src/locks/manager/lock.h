@@ -260,6 +260,8 @@ mtm_waits_always(void)
 
 /* Until the end of the (sub)transaction.  false: refused, because of the policy or LOCK_OPTIONAL. */
 extern bool mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy);
+/* The same, but the claim is also refused after that time, and lock_timeout does not apply */
+extern bool mtm_row_claim_within(struct lock_claim claim, int patience_ms);
 /* Locks all rows of a table.  false: it would cause a deadlock or, just before a first proposal, a long wait. */
 extern bool mtm_row_claim_all(struct lock_claim claim, bool proposes);
 extern int	mtm_row_claims_count(void);
@@ -282,6 +284,16 @@ typedef enum MtmLockerRole
 extern void mtm_locker_set_role(MtmLockerRole role, int node, int owner);
 /* Whether this session has cluster-wide table locks.  Raises no error. */
 extern void mtm_locker_set_holder(bool has_tables);
+/* Whether appliers may pass those of its table locks that are not in use yet.  Raises no error. */
+extern void mtm_locker_set_deferring(bool defers);
+/* The session relies on this lock without confirming it.  Nobody may have passed it. */
+extern void mtm_locker_note_in_use(Oid relid, LOCKMODE mode);
+/* After locks were released.  Raises no error. */
+extern void mtm_locker_forget_released(bool top_level);
+/* Whether the merge of an asynchronous cluster may read the tables that this process has locked.  Raises no error. */
+extern void mtm_locker_admit_reads(bool admits);
+/* The PIDs of this node's proxies */
+extern List *mtm_lockers_proxies(void);
 /* If the lock belongs to such a session, its modes without the one that is still being requested; else 0 */
 extern LOCKMASK mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock);
 /* A bit for each node that has such a session or its proxy here */
@@ -304,7 +316,7 @@ extern void mtm_locker_show_wait(const LOCKTAG *tag, LOCKMODE mode);
 extern void mtm_locker_reset(void);
 /* An applier waits for a lock.  Grants it if possible, and removes from "data" what it may pass. */
 extern void mtm_lockers_let_applier_pass(BlockedProcsData *data);
-/* Is this a proxy, or a session that is requesting a table lock? */
+/* Is this a proxy, or a session some of whose table locks an applier may pass? */
 extern bool mtm_locker_is_passable(int pid);
 
 /* A wait for another node is shown as a lock wait after this time */

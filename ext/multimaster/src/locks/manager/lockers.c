@@ -3,7 +3,7 @@
  * lockers.c
  *		For whom a process holds its locks, and who may pass them.
  *
- * A cluster-wide table lock is a real lock on every node (../table_lock).  To pass it, a waiter is granted
+ * A cluster-wide table lock is a real lock on every node (../tables).  To pass it, a waiter is granted
  * its lock although the two conflict, as PostgreSQL does within a parallel group.  That is safe only while
  * one of them does not access the table:
  *
@@ -13,6 +13,11 @@
  * L3. A lock stops being provisional only while nobody else has a conflicting lock in use.  The
  *	   lock's partition is locked for this test, and for passing.
  * L4. Proxies and early appliers that work for the same session do not exclude each other.
+ * L5. A statement takes some locks by itself, and they are confirmed only before it touches the table's
+ *	   rows (../tables/observe.c).  Until then appliers may pass them in order to change rows.  The session
+ *	   lists the locks that are in use; once that list is full, all count as being in use.
+ * L6. The merge of an asynchronous cluster checks foreign keys, and DDL waits for the merge.  So it may read
+ *	   the committed rows of any table until the DDL begins to commit.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +33,18 @@
 #include "base/compat/proc.h"
 #include "claims_private.h"
 
+#define MAX_IN_USE		512
+#define READ_LOCKS		(LOCKBIT_ON(AccessShareLock) | LOCKBIT_ON(RowShareLock))
+
+/* L5 */
+typedef struct InUse
+{
+	slock_t		mutex;
+	int			n;
+	Oid			relid[MAX_IN_USE];
+	uint8		mode[MAX_IN_USE];
+} InUse;
+
 typedef struct Lockers
 {
 	slock_t		mutex;
@@ -36,14 +53,16 @@ typedef struct Lockers
 } Lockers;
 
 static Lockers *shared = NULL;
+static InUse *in_use = NULL;	/* by pgprocno */
 static MtmLocker me;
+static bool has_entry = false;
 
 /* ---- what a process says about itself ---- */
 
 static bool
 is_passable(const MtmLocker *locker)
 {
-	return locker->role == MTM_LOCKER_PROXY || OidIsValid(locker->relid);
+	return locker->role == MTM_LOCKER_PROXY || OidIsValid(locker->relid) || locker->defers || locker->admits_reads;
 }
 
 static bool
@@ -72,16 +91,15 @@ forget_at_exit(int code, Datum arg)
 {
 	me = (MtmLocker) {0};
 	publish();
+	in_use[mtm_my_procno].n = 0;
 }
 
 static void
 prepare_entry(void)
 {
-	static bool registered = false;
-
-	if (!registered)
+	if (!has_entry)
 		on_shmem_exit(forget_at_exit, 0);
-	registered = true;
+	has_entry = true;
 	mtm_involved = true;
 }
 
@@ -98,6 +116,67 @@ mtm_locker_set_holder(bool has_tables)
 {
 	me.has_tables = has_tables;
 	publish();
+}
+
+void
+mtm_locker_set_deferring(bool defers)
+{
+	if (defers == me.defers)
+		return;
+	prepare_entry();
+	me.defers = defers;
+	publish();
+}
+
+void
+mtm_locker_admit_reads(bool admits)
+{
+	if (admits == me.admits_reads)
+		return;
+	prepare_entry();
+	me.admits_reads = admits;
+	publish();
+}
+
+void
+mtm_locker_note_in_use(Oid relid, LOCKMODE mode)
+{
+	InUse	   *mine = &in_use[mtm_my_procno];
+
+	/* weaker locks do not block changes of rows */
+	if (mode < ShareLock || mine->n == MAX_IN_USE || me.role != MTM_LOCKER_SESSION)
+		return;
+	prepare_entry();
+	mine->relid[mine->n] = relid;
+	mine->mode[mine->n] = mode;
+	SpinLockAcquire(&mine->mutex);
+	mine->n++;
+	SpinLockRelease(&mine->mutex);
+}
+
+void
+mtm_locker_forget_released(bool top_level)
+{
+	InUse	   *mine;
+	LOCKTAG		tag;
+	int			n;
+
+	/* auxiliary processes come here, too */
+	if (!has_entry)
+		return;
+	mine = &in_use[mtm_my_procno];
+	for (n = mine->n; n > 0; n--)
+	{
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, mine->relid[n - 1]);
+		if (mtm_lock_held_by_me(&tag, mine->mode[n - 1]))
+			break;
+	}
+	/* a full list may have omitted locks that are still held */
+	if (n == mine->n || (mine->n == MAX_IN_USE && !top_level))
+		return;
+	SpinLockAcquire(&mine->mutex);
+	mine->n = n;
+	SpinLockRelease(&mine->mutex);
 }
 
 void
@@ -138,7 +217,11 @@ mtm_locker_reset(void)
 {
 	if (!OidIsValid(me.relid) && me.builders == 0 && me.shown.mode == NoLock)
 		return;
-	me = (MtmLocker) {.role = me.role,.node = me.node,.owner = me.owner,.has_tables = me.has_tables,.wait_number = me.wait_number};
+	me = (MtmLocker)
+	{
+		.role = me.role,.node = me.node,.owner = me.owner,.has_tables = me.has_tables,.defers = me.defers,
+			.admits_reads = me.admits_reads,.wait_number = me.wait_number
+	};
 	publish();
 }
 
@@ -227,6 +310,37 @@ mtm_lockers_nodes(void)
 	return nodes;
 }
 
+List *
+mtm_lockers_proxies(void)
+{
+	List	   *pids = NIL;
+
+	for (const PGPROC *proc = ProcGlobal->allProcs; mtm_lockers_are_active() && proc < ProcGlobal->allProcs + MaxBackends; proc++)
+	{
+		if (mtm_locker_of(proc).role == MTM_LOCKER_PROXY)
+			pids = lappend_int(pids, proc->pid);
+	}
+	return pids;
+}
+
+/* L5 */
+static LOCKMASK
+listed_modes(const PGPROC *holder, Oid relid)
+{
+	InUse	   *list = &in_use[mtm_procno(holder)];
+	LOCKMASK	modes;
+
+	SpinLockAcquire(&list->mutex);
+	modes = list->n == MAX_IN_USE ? ~0 : 0;
+	for (int i = 0; i < list->n; i++)
+	{
+		if (list->relid[i] == relid)
+			modes |= LOCKBIT_ON(list->mode[i]);
+	}
+	SpinLockRelease(&list->mutex);
+	return modes;
+}
+
 /* L2 */
 LOCKMASK
 mtm_locker_modes_in_use(const PGPROC *holder, const LOCKTAG *tag, LOCKMASK modes)
@@ -251,6 +365,15 @@ mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKT
 		return 0;				/* L1 */
 	if (w.role == MTM_LOCKER_PROXY && w.node == h.node && w.owner == h.owner)
 		return 0;				/* L4 */
+	if (mtm_locker_is_applier(waiter))
+	{
+		if (h.defers && waiter->waitLockMode <= RowExclusiveLock)
+			modes &= listed_modes(holder, tag->locktag_field2);
+		if (h.admits_reads && waiter->waitLockMode <= RowShareLock)
+			return 0;			/* L6 */
+	}
+	else if (w.admits_reads && mtm_locker_is_applier(holder))
+		modes &= ~READ_LOCKS;
 	return mtm_locker_modes_in_use(holder, tag, modes);
 }
 
@@ -291,7 +414,10 @@ check_request(bool confirm)
 	me.wait_number += overtaker != me.overtaker;
 	me.overtaker = overtaker;
 	if (confirm && overtaker == NULL)
+	{
+		mtm_locker_note_in_use(me.relid, me.mode);
 		mtm_locker_reset();
+	}
 	else
 		publish();
 	LWLockRelease(LockHashPartitionLock(hash));
@@ -401,8 +527,17 @@ init_memory(void *memory)
 	SpinLockInit(&shared->mutex);
 }
 
+static void
+init_in_use(void *memory)
+{
+	in_use = memory;
+	for (int i = 0; i < mtm_process_count(); i++)
+		SpinLockInit(&in_use[i].mutex);
+}
+
 void
 mtm_lockers_init(void)
 {
 	mtm_shared_area_add("multimaster lockers", offsetof(Lockers, locker), sizeof(MtmLocker), init_memory);
+	mtm_shared_area_add("multimaster table locks in use", 0, sizeof(InUse), init_in_use);
 }

@@ -253,6 +253,13 @@ mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
 	return result != MTM_CLAIM_REFUSED;
 }
 
+bool
+mtm_row_claim_within(struct lock_claim claim, int patience_ms)
+{
+	Assert(patience_ms > 0 && !(claim.flags & (LOCK_WHOLE | LOCK_NEW)));
+	return holds(claim.key, claim.mode) || take(claim, patience_ms) <= MTM_CLAIM_GRANTED;
+}
+
 int
 mtm_row_claims_count(void)
 {
@@ -277,7 +284,8 @@ mtm_await_winner(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	const MtmTxnSlot *slot = mtm_my_slot();
 	const uint64 index = slot->reject_index;
 
-	if (!mtm_waits_always() || IsolationIsSerializable() || slot->reject_reason != WIRE_REJECT_CONFLICT ||
+	/* DDL has claims at any consistency level */
+	if (!(mtm_waits_always() || depth > 0) || IsolationIsSerializable() || slot->reject_reason != WIRE_REJECT_CONFLICT ||
 		attempt >= MAX_PROPOSALS)
 		return false;
 	for (unsigned i = 0; i < n_keys; i++)

@@ -96,14 +96,9 @@ lock_tree(const LockStmt *stmt, Oid relid, bool children)
 	check_stack_depth();
 	if (mtm_table_is_shared(relid))
 		mtm_table_lock(relid, stmt->mode, stmt->nowait);
-	foreach(lc, children ? mtm_table_children(relid) : NIL)
+	/* it may have been dropped during the wait */
+	foreach(lc, children && SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)) ? find_inheritance_children(relid, NoLock) : NIL)
 		lock_tree(stmt, lfirst_oid(lc), true);
-}
-
-List *
-mtm_table_children(Oid relid)
-{
-	return SearchSysCacheExists1(RELOID, ObjectIdGetDatum(relid)) ? find_inheritance_children(relid, NoLock) : NIL;
 }
 
 /* Returns false if the statement is going to fail */
@@ -145,7 +140,7 @@ lock_relations(const LockStmt *stmt)
 void
 mtm_table_lock_utility(MtmUtility *call)
 {
-	if (IsA(call->pstmt->utilityStmt, LockStmt) && mtm_waits_always())
+	if (IsA(call->pstmt->utilityStmt, LockStmt) && mtm_claims_apply() && mtm_table_locks_apply())
 	{
 		RequireTransactionBlock(call->context == PROCESS_UTILITY_TOPLEVEL, "LOCK TABLE");
 		lock_relations((LockStmt *) call->pstmt->utilityStmt);

@@ -28,6 +28,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/locks.h"
+#include "base/peer/peer.h"
 #include "table_lock_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_proxy_lock);
@@ -65,10 +66,10 @@ require_peer(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to act as a node of the cluster"),
 				 errhint("Use LOCK TABLE.")));
-	if (!mtm_claims_apply() || MyProcPort == NULL)
+	if (!mtm_capture_active() || MyProcPort == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("this is not a connection to a node of a synchronous cluster")));
+				 errmsg("this is not a connection to a node of a cluster")));
 }
 
 /* When a process exits outside of a transaction, PostgreSQL releases only its advisory locks */
@@ -81,12 +82,30 @@ release_at_exit(int code, Datum arg)
 static void
 become_proxy(int node, int owner)
 {
-	input_timer = RegisterTimeout(USER_TIMEOUT, check_for_input);
+	static bool registered = false;
+
+	if (!registered)
+	{
+		input_timer = RegisterTimeout(USER_TIMEOUT, check_for_input);
+		on_shmem_exit(release_at_exit, 0);
+		registered = true;
+	}
+	mtm_node_session_resume();
 	mtm_am_lock_proxy = true;
 	mtm_locker_set_role(MTM_LOCKER_PROXY, node, owner);
-	on_shmem_exit(release_at_exit, 0);
+	mtm_locker_admit_reads(!mtm_claims_apply());
 	SetConfigOption("application_name", psprintf("multimaster table locks of node %d", node), PGC_USERSET, PGC_S_SESSION);
 	SetConfigOption("multimaster.read_consistency", "local", PGC_USERSET, PGC_S_SESSION);
+}
+
+static void
+linger(void)
+{
+	Assert(stack == NIL);
+	mtm_am_lock_proxy = false;
+	mtm_locker_set_role(MTM_LOCKER_SESSION, 0, 0);
+	SetConfigOption("application_name", "multimaster", PGC_USERSET, PGC_S_SESSION);
+	mtm_node_session_linger();
 }
 
 /* A repeated request finds its lock, even if the table has been renamed.  NULL: there is no such table. */
@@ -133,7 +152,7 @@ acquire(const ProxyLock *wanted, const char *schema, uint64 index)
 		return MTM_PROXY_BUSY;
 	while (mtm_locker_is_overtaken())
 		mtm_fence_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
-	return (int64) mtm_turn_applied();
+	return (int64) mtm_proxy_index();
 }
 
 static void
@@ -210,7 +229,7 @@ mtm_proxy_confirm(PG_FUNCTION_ARGS)
 	require_peer();
 	if ((stack != NIL && !is_held(llast(stack))) || !mtm_locker_confirm())
 		PG_RETURN_INT64(MTM_PROXY_AGAIN);
-	PG_RETURN_INT64((int64) mtm_turn_applied());
+	PG_RETURN_INT64((int64) mtm_proxy_index());
 }
 
 Datum
@@ -220,11 +239,14 @@ mtm_held_table_locks(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(mtm_table_locks_describe()));
 }
 
-/* proxy_unlock(number of locks to keep, index to apply first) */
+/* proxy_unlock(number of locks to keep or MTM_PROXY_LINGER, index to apply first) */
 Datum
 mtm_proxy_unlock(PG_FUNCTION_ARGS)
 {
 	require_peer();
+	/* the writers that are queued here would block that DDL */
+	while (stack != NIL && PG_GETARG_INT32(0) <= 0 && mtm_serves() && mtm_on_proxy_release())
+		mtm_fence_nap(1, MTM_WAIT_LOCK);
 	while (stack != NIL && ((ProxyLock *) llast(stack))->position >= PG_GETARG_INT32(0))
 	{
 		ProxyLock  *lock = llast(stack);
@@ -238,5 +260,7 @@ mtm_proxy_unlock(PG_FUNCTION_ARGS)
 		pfree(lock);
 	}
 	mtm_locker_reset();
+	if (PG_GETARG_INT32(0) == MTM_PROXY_LINGER)
+		linger();
 	PG_RETURN_VOID();
 }

@@ -6,6 +6,9 @@
  * They are in pipeline mode, so that a message can be sent while a proxy is waiting for a lock.  That ends
  * the wait.  A cancel request would need another connection, and would block if the node does not respond.
  *
+ * A migration consists of many transactions, so the connections stay open afterwards.  An idle session cannot close
+ * them, so the proxies end by themselves after MTM_LINGER_MS.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -37,11 +40,14 @@ typedef struct Proxy
 	MtmRemote  *session;
 	PGconn	   *conn;			/* of that session */
 	bool		busy;
+	bool		lingers;		/* it has not answered since the last transaction, and may be gone */
 	PGresult   *result;			/* of the last query */
 } Proxy;
 
 static Proxy proxies[MTM_MAX_NODES + 1];
 static bool prepared = false;
+static bool may_linger = false;
+static bool in_use = false;
 static pg_atomic_uint32 *n_prepared = NULL; /* in shared memory */
 
 static int
@@ -80,24 +86,59 @@ raise_failure(const MtmTableRequest *request, int node, const char *cause)
 			 errhint("Check the log of that node.  A cluster-wide table lock needs a free connection on every online node.")));
 }
 
+/* Tries once.  Returns a node that has failed, or 0. */
+static int
+connect_missing(char **error)
+{
+	MtmRemoteOptions options[MTM_MAX_NODES];
+	MtmRemote  *sessions[MTM_MAX_NODES];
+	char	   *errors[MTM_MAX_NODES];
+	int			failed = 0;
+	int			n = 0;
+
+	FOR_EACH_PROXY(p)
+	{
+		if (p->conn == NULL && is_needed(p))
+			options[n++] = (MtmRemoteOptions) {.member = node_of(p),.context = TopMemoryContext};
+	}
+	if (n > 0)
+		mtm_remote_open_all(options, n, sessions, errors);
+	for (int i = 0; i < n; i++)
+	{
+		proxies[options[i].member] = (Proxy) {.session = sessions[i],.conn = mtm_remote_conn(sessions[i])};
+		if (sessions[i] == NULL && is_needed(&proxies[options[i].member]))
+		{
+			failed = options[i].member;
+			*error = errors[i];
+		}
+	}
+	return failed;
+}
+
 static void
 connect_all(const MtmTableRequest *request)
 {
+	const TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), PATIENCE_MS);
+	char	   *error = NULL;
+	int			failed;
+
+	in_use = true;
+	may_linger = mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 	FOR_EACH_PROXY(p)
 	{
-		TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), PATIENCE_MS);
-		char	   *error = NULL;
+		struct pollfd input = {.fd = PQsocket(p->conn),.events = POLLIN};
 
-		while (p->conn == NULL && is_needed(p))
-		{
-			mtm_table_request_check(request);
-			if (error != NULL && mtm_steady_time() >= deadline)
-				raise_failure(request, node_of(p), error);
-			p->session = mtm_remote_open((MtmRemoteOptions) {.member = node_of(p),.context = TopMemoryContext}, &error);
-			p->conn = mtm_remote_conn(p->session);
-			if (p->conn == NULL)
-				(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);
-		}
+		/* an idle proxy sends something only when it ends */
+		if (p->lingers && !p->busy && (poll(&input, 1, 0) != 0 || !is_needed(p)))
+			disconnect(p);
+	}
+	mtm_table_request_check(request);
+	while ((failed = connect_missing(&error)) != 0)
+	{
+		if (mtm_steady_time() >= deadline)
+			raise_failure(request, failed, error);
+		(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);
+		mtm_table_request_check(request);
 	}
 }
 
@@ -123,9 +164,11 @@ mtm_proxies_prepare(MtmTableRequest request)
 		end_preparation();
 		return;
 	}
-	connect_all(&request);
 	if (LockTimeout > 0)
 		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+	connect_all(&request);
+	if (!mtm_claims_apply())
+		return;
 	/* a request for no table only waits for the index */
 	snprintf(query, sizeof(query), "SELECT mtm.proxy_lock(%d, %d, 0, '', '', %d, false, " UINT64_FORMAT ", %d)",
 			 mtm_my_id(), mtm_my_procno, request.mode, mtm_turn_applied(), DeadlockTimeout);
@@ -143,6 +186,9 @@ void
 mtm_proxies_disconnect(void)
 {
 	end_preparation();
+	if (!in_use)
+		return;
+	in_use = false;
 	FOR_EACH_PROXY(p)
 	{
 		if (p->conn != NULL)
@@ -216,11 +262,15 @@ answer_of(const MtmTableRequest *request, Proxy *p)
 	if (PQresultStatus(p->result) != PGRES_TUPLES_OK || PQntuples(p->result) != 1)
 	{
 		char	   *cause = pchomp(PQresultErrorMessage(p->result));
+		const bool	had_ended = p->lingers;
 
 		/* the error has released all its locks */
 		disconnect(p);
+		if (had_ended)
+			return MTM_PROXY_AGAIN;
 		raise_failure(request, node_of(p), cause);
 	}
+	p->lingers = false;
 	return strtoi64(PQgetvalue(p->result, 0, 0), NULL, 10);
 }
 
@@ -280,7 +330,8 @@ mtm_proxies_release(int keep)
 {
 	char		query[80];
 
-	snprintf(query, sizeof(query), "SELECT mtm.proxy_unlock(%d, " UINT64_FORMAT ")", keep, mtm_turn_applied());
+	snprintf(query, sizeof(query), "SELECT mtm.proxy_unlock(%d, " UINT64_FORMAT ")",
+			 keep == 0 && may_linger ? MTM_PROXY_LINGER : keep, mtm_proxy_index());
 	finish_queries(true);
 	FOR_EACH_PROXY(p)
 	{
@@ -288,8 +339,15 @@ mtm_proxies_release(int keep)
 			send_query(p, query, 0, NULL);
 	}
 	finish_queries(false);
-	if (keep == 0)
-		mtm_proxies_disconnect();
+	if (keep > 0)
+		return;
+	FOR_EACH_PROXY(p)
+	{
+		p->lingers = may_linger && PQresultStatus(p->result) == PGRES_TUPLES_OK;
+		if (p->conn != NULL && !p->lingers)
+			disconnect(p);
+	}
+	in_use = false;
 }
 
 static void

@@ -12,8 +12,10 @@
 
 #include "access/htup_details.h"
 #include "access/xact.h"
+#include "catalog/pg_namespace.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -36,7 +38,16 @@ typedef struct TableLock
 	bool		maintenance;
 } TableLock;
 
+static bool ddl_precedence;
+
 static List *stack = NIL;
+static bool in_progress = false;
+
+bool
+mtm_table_locks_apply(void)
+{
+	return !ddl_precedence && mtm_capture_active() && (mtm_waits_always() || mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE));
+}
 
 /* ---- this node; proxies use these, too ---- */
 
@@ -99,24 +110,29 @@ mtm_table_request_check(const MtmTableRequest *request)
 }
 
 static bool
-claim(uint64 key, Oid relid, uint8 mode, bool nowait)
+claim(uint64 key, Oid relid, uint8 mode, bool nowait, int patience_ms)
 {
 	const struct lock_claim request = {
 		.space = LOCK_SPACE_TABLES,.key = key,.label = relid,.mode = mode,.flags = LOCK_FRESH | LOCK_OPTIONAL
 	};
-	bool		granted = mtm_row_claim(request, nowait ? LockWaitError : LockWaitBlock);
+	bool		granted;
 
+	/* in an asynchronous cluster, the gate admits one transaction at a time */
+	if (!mtm_claims_apply())
+		return true;
+	granted = patience_ms > 0 ? mtm_row_claim_within(request, patience_ms) :
+		mtm_row_claim(request, nowait ? LockWaitError : LockWaitBlock);
 	mtm_claim_done();
 	return granted;
 }
 
 bool
-mtm_table_lock_definitions(uint64 key, bool exclusive)
+mtm_table_lock_definitions(uint64 key, bool exclusive, int patience_ms)
 {
-	return claim(key, InvalidOid, exclusive ? CERT_UPDATE : CERT_KEY_SHARE, false);
+	return claim(key, InvalidOid, exclusive ? CERT_UPDATE : CERT_KEY_SHARE, false, patience_ms);
 }
 
-/* Returns false if the relation needs no lock on other nodes.  A sequence is locked only against nextval(). */
+/* Returns false if the relation needs no lock on other nodes.  TOAST tables have other names there. */
 static bool
 look_up(MtmTableRequest *request, char **schema)
 {
@@ -130,32 +146,17 @@ look_up(MtmTableRequest *request, char **schema)
 	request->name = pstrdup(NameStr(form->relname));
 	*schema = get_namespace_name(form->relnamespace);
 	needed = *schema != NULL && form->relpersistence != RELPERSISTENCE_TEMP && strcmp(*schema, MTM_EXTENSION_SCHEMA) != 0 &&
-		(form->relkind == RELKIND_RELATION || form->relkind == RELKIND_PARTITIONED_TABLE || form->relkind == RELKIND_VIEW ||
-		 form->relkind == RELKIND_MATVIEW || form->relkind == RELKIND_FOREIGN_TABLE ||
-		 (form->relkind == RELKIND_SEQUENCE && request->mode == ShareRowExclusiveLock));
+		form->relnamespace != PG_TOAST_NAMESPACE;
 	ReleaseSysCache(tuple);
 	return needed;
 }
 
-static bool
-is_new(const LOCKTAG *tag)
+bool
+mtm_table_lock_is_held(Oid relid, LOCKMODE mode)
 {
-	Relation	rel = mtm_lock_held_by_me(tag, AccessExclusiveLock) ? RelationIdGetRelation(tag->locktag_field2) : NULL;
-	bool		created = rel != NULL && rel->rd_createSubid != InvalidSubTransactionId;
-
-	if (rel != NULL)
-		RelationClose(rel);
-	return created;
-}
-
-static bool
-is_held(Oid relid, LOCKMODE mode)
-{
-	ListCell   *lc;
-
-	foreach(lc, stack)
+	for (int i = list_length(stack) - 1; i >= 0; i--)
 	{
-		const TableLock *held = lfirst(lc);
+		const TableLock *held = list_nth(stack, i);
 
 		/* SHARE does not include SHARE UPDATE EXCLUSIVE */
 		if (held->tag.locktag_field2 == relid && (held->mode == mode || (held->mode > mode && held->mode != ShareLock)))
@@ -174,6 +175,7 @@ push(const MtmTableRequest *request)
 	stack = lappend(stack, lock);
 	MemoryContextSwitchTo(old);
 	mtm_locker_set_holder(true);
+	mtm_locker_admit_reads(!mtm_claims_apply());
 	return lock;
 }
 
@@ -184,6 +186,16 @@ await_applied(const MtmTableRequest *request, uint64 index)
 		mtm_table_request_check(request);
 }
 
+static void
+await_overtakers(const MtmTableRequest *request)
+{
+	while (mtm_locker_is_overtaken())
+	{
+		mtm_table_request_check(request);
+		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
+	}
+}
+
 /* Returns 0, MTM_PROXY_BUSY or MTM_PROXY_AGAIN.  A repetition makes the proxies' locks provisional again. */
 static int64
 lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
@@ -191,7 +203,7 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 	const char *const names[] = {schema, request->name};
 	char	   *query = psprintf("SELECT mtm.proxy_lock(%d, %d, %d, $1, $2, %d, %s, " UINT64_FORMAT ", %d)",
 								 mtm_my_id(), mtm_my_procno, list_length(stack) - 1, request->maintenance ? ExclusiveLock : request->mode,
-								 request->nowait ? "true" : "false", mtm_turn_applied(), DeadlockTimeout);
+								 request->nowait ? "true" : "false", mtm_proxy_index(), DeadlockTimeout);
 	int64		answer = mtm_proxies_ask(request, query, lengthof(names), names);
 
 	pfree(query);
@@ -200,11 +212,8 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 	if (answer < 0)
 		return answer;
 	await_applied(request, answer);
-	while (mtm_locker_is_overtaken())
-	{
-		mtm_table_request_check(request);
-		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
-	}
+	mtm_on_table_locked(request->tag.locktag_field2, request->mode);
+	await_overtakers(request);
 
 	answer = mtm_proxies_ask(request, "SELECT mtm.proxy_confirm()", 0, NULL);
 	if (answer < 0)
@@ -214,7 +223,7 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 }
 
 static bool
-lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
+acquire(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 {
 	MtmTableRequest request = {.mode = mode,.nowait = nowait,.maintenance = maintenance,.deadline = DT_NOEND};
 	TableLock  *lock;
@@ -222,15 +231,14 @@ lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 	int64		answer;
 
 	SET_LOCKTAG_RELATION(request.tag, MyDatabaseId, relid);
-	if (mode < ShareUpdateExclusiveLock || relid < FirstNormalObjectId || is_held(relid, mode) || is_new(&request.tag) ||
-		!look_up(&request, &schema))
+	if (!look_up(&request, &schema))
 		return false;
 
 	if (stack == NIL)
 		mtm_proxies_prepare(request);
 	mtm_locker_request(relid, mode, !mtm_lock_held_by_me(&request.tag, mode));
 	/* the table's own key would stand for all its rows */
-	if ((!claim(~mtm_relation_key(schema, request.name), relid, mode == ShareLock ? CERT_SHARE : CERT_UPDATE, nowait) && nowait) ||
+	if ((!claim(~mtm_relation_key(schema, request.name), relid, mode == ShareLock ? CERT_SHARE : CERT_UPDATE, nowait, 0) && nowait) ||
 		!mtm_table_lock_here(&request, maintenance))
 		return refuse_busy(&request);
 	AcceptInvalidationMessages();
@@ -256,6 +264,59 @@ lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 	lock->confirmed = true;
 	AcceptInvalidationMessages();
 	return true;
+}
+
+static bool
+lock_everywhere(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
+{
+	bool		locked;
+
+	if (mode < ShareUpdateExclusiveLock || relid < FirstNormalObjectId || mtm_table_is_new(relid) ||
+		mtm_table_lock_is_held(relid, mode))
+		return false;
+	Assert(!in_progress);
+	/* after an error, mtm_table_locks_released() resets it */
+	in_progress = true;
+	locked = acquire(relid, mode, nowait, maintenance);
+	in_progress = false;
+	return locked;
+}
+
+bool
+mtm_table_lock_in_progress(void)
+{
+	return in_progress;
+}
+
+bool
+mtm_table_lock_as_ddl(Oid relid, LOCKMODE mode)
+{
+	/* release 1.6 certifies and applies row locks like writes, so DDL that blocks writes has to block both */
+	if ((mode == ShareLock || mode == ShareRowExclusiveLock) && get_rel_relkind(relid) != RELKIND_SEQUENCE &&
+		!mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
+		mode = ExclusiveLock;
+	return lock_everywhere(relid, mode, false, false);
+}
+
+void
+mtm_table_lock_keep_local(Oid relid, LOCKMODE mode)
+{
+	const MtmTableRequest request = {.deadline = DT_NOEND};
+
+	mtm_locker_request(relid, mode, false);
+	do
+		await_overtakers(&request);
+	while (!mtm_locker_confirm());
+}
+
+void
+mtm_table_locks_exclude_merge(void)
+{
+	ListCell   *lc;
+
+	mtm_locker_admit_reads(false);
+	foreach(lc, stack)
+		mtm_table_lock_keep_local(((TableLock *) lfirst(lc))->tag.locktag_field2, ((TableLock *) lfirst(lc))->mode);
 }
 
 void
@@ -288,6 +349,17 @@ bool
 mtm_table_locks_any(void)
 {
 	return stack != NIL;
+}
+
+List *
+mtm_table_locks_relations(void)
+{
+	List	   *relids = NIL;
+	ListCell   *lc;
+
+	foreach(lc, stack)
+		relids = lappend_oid(relids, ((TableLock *) lfirst(lc))->tag.locktag_field2);
+	return relids;
 }
 
 static char *
@@ -332,6 +404,9 @@ mtm_table_locks_released(bool top_level)
 	/* a proxy's request outlasts its transactions */
 	if (!mtm_am_lock_proxy)
 		mtm_locker_reset();
+	in_progress = false;
+	mtm_observe_locks_released(top_level);
+	mtm_locker_forget_released(top_level);
 	for (; keep > 0; keep--)
 	{
 		const TableLock *lock = list_nth(stack, keep - 1);
@@ -350,5 +425,18 @@ mtm_table_locks_released(bool top_level)
 		stack = list_delete_last(stack);
 	}
 	mtm_locker_set_holder(keep > 0);
+	if (keep == 0)
+		mtm_locker_admit_reads(false);
 	mtm_proxies_release(keep);
+}
+
+void
+mtm_table_locks_init(void)
+{
+	DefineCustomBoolVariable("multimaster.ddl_precedence",
+							 "Lets DDL abort conflicting transactions on other nodes instead of waiting for them.",
+							 "TRUNCATE and LOCK TABLE then also take their locks on other nodes only at commit.",
+							 &ddl_precedence,
+							 false, PGC_USERSET, 0, NULL, NULL, NULL);
+	mtm_proxies_init();
 }

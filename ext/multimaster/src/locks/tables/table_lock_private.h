@@ -17,6 +17,16 @@
 
 #define MTM_PROXY_POLL_MS	10
 
+/* For mtm.proxy_unlock(): keep no lock, and wait for another transaction */
+#define MTM_PROXY_LINGER	(-1)
+
+/* What a proxy must have applied before it takes or releases a lock.  An asynchronous cluster has no log. */
+static inline uint64
+mtm_proxy_index(void)
+{
+	return mtm_claims_apply() ? mtm_turn_applied() : 0;
+}
+
 typedef struct MtmTableRequest
 {
 	LOCKTAG		tag;
@@ -28,6 +38,12 @@ typedef struct MtmTableRequest
 } MtmTableRequest;
 
 /* table_lock.c */
+/* Like mtm_table_lock().  Returns whether it has taken a lock. */
+extern bool mtm_table_lock_as_ddl(Oid relid, LOCKMODE mode);
+extern bool mtm_table_lock_is_held(Oid relid, LOCKMODE mode);
+extern bool mtm_table_lock_in_progress(void);
+/* For a lock that the session holds on this node only: waits for the appliers that have passed it */
+extern void mtm_table_lock_keep_local(Oid relid, LOCKMODE mode);
 extern bool mtm_table_lock_here(const MtmTableRequest *request, bool for_session);
 extern void mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode);
 /* Raises the error, if any, that ends the wait for this request */
@@ -35,23 +51,23 @@ extern void mtm_table_request_check(const MtmTableRequest *request);
 /* A line with the applied index, and one for each lock of this node's sessions: owner, transaction, mode, names in hex */
 extern char *mtm_table_locks_describe(void);
 
+/* observe.c */
+extern void mtm_observe_locks_released(bool top_level);
+
 /* proxy.c */
 extern bool mtm_am_lock_proxy;
 
 /* proxy_client.c */
 /* Before a transaction's first lock: connects, and waits until every online node has caught up */
 extern void mtm_proxies_prepare(MtmTableRequest request);
-/* Raises no error */
+/* Closes the connections of a request that has failed.  Raises no error. */
 extern void mtm_proxies_disconnect(void);
 extern void mtm_proxies_connect(const MtmTableRequest *request);
 /* Returns the lowest negative answer, or else the highest */
 extern int64 mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params, const char *const *params);
 /* Releases all but the first locks.  Raises no error. */
 extern void mtm_proxies_release(int keep);
-
-/* lock_statement.c */
-/* The direct ones; NIL if the table has been dropped */
-extern List *mtm_table_children(Oid relid);
+extern void mtm_proxies_init(void);
 
 /* rejoin.c, for rejoin_worker.c: may that node still have locks without a proxy here? */
 extern bool mtm_rejoin_is_recent(int node);

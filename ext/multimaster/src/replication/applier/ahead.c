@@ -57,7 +57,7 @@ read_for_change(const MtmChange *change, int *pages)
 		case MTM_CHANGE_LOCK:
 			if (mtm_tables_are_too_many())
 				return false;
-			table = mtm_table_open(change->rel, &link);
+			table = mtm_table_open(change, &link);
 			*pages += mtm_lookup_ahead(table, link, change);
 			return true;
 		case MTM_CHANGE_INSERT:

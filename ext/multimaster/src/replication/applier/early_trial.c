@@ -45,7 +45,8 @@
 #include "apply_private.h"
 #include "early_private.h"
 
-#define MAX_PROCESSES		4
+#define N_TRIAL_SLOTS		(MTM_EARLY_SLOTS - MTM_EARLY_LARGE_SLOTS)
+#define MAX_PROCESSES		N_TRIAL_SLOTS
 #define IDLE_MS				1000
 /* Those at work may be done with theirs by then */
 #define BUSY_MS				100
@@ -75,8 +76,6 @@ trial_slot(int i)
 {
 	return mtm_early_slot(MTM_EARLY_LARGE_SLOTS + i);
 }
-
-#define N_TRIAL_SLOTS	(MTM_EARLY_SLOTS - MTM_EARLY_LARGE_SLOTS)
 
 /* ---- the consensus worker: a process for each ---- */
 
@@ -364,6 +363,9 @@ mtm_trial_look_up(const struct wire_trial *question, struct wire_trial *answer)
 		if (found && (!fill_answer(slot, answer) || slot->ended))
 			answer->what = slot->ended || slot->state == MTM_EARLY_FAILED ? WIRE_TRIAL_UNKNOWN :
 				WIRE_TRIAL_BUSY;
+		/* for the origin's lock_timeout */
+		if (found && slot->state == MTM_EARLY_STARTING)
+			answer->sqlstate = ERRCODE_LOCK_NOT_AVAILABLE;
 		SpinLockRelease(&slot->mutex);
 		if (found)
 			return;

@@ -22,6 +22,7 @@
 #include "utils/snapmgr.h"
 
 #include "base/peer/peer.h"
+#include "locks/manager/lock.h"
 #include "removed.h"
 
 PG_FUNCTION_INFO_V1(mtm_try_statement);
@@ -140,18 +141,23 @@ mtm_try_statement(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("there is no such statement")));
+	mtm_am_applier = true;
 	if (!started)
 	{
-		mtm_am_applier = true;
 		mtm_apply_begin_process();
 		mtm_entries_start();
 		started = true;
 	}
+	/* it passes the locks of the proxy that works for the same session */
+	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, 0, 0);
 	BeginInternalSubTransaction(NULL);
 	mtm_merge_try(read_stored, &stored, &statement.entry);
 	RollbackAndReleaseCurrentSubTransaction();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
+	/* the session may be used for another statement */
+	mtm_locker_set_role(MTM_LOCKER_SESSION, 0, 0);
+	mtm_am_applier = false;
 	PG_RETURN_VOID();
 }
 

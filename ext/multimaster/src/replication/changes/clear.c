@@ -507,6 +507,18 @@ wait_patiently(void)
 		enable_timeout_after(DEADLOCK_TIMEOUT, DEADLOCK_RECHECK_MS);
 }
 
+/* A lock can become passable at any time, so look again soon */
+static void
+pass_table_locks(void)
+{
+	MemoryContext old = MemoryContextSwitchTo(clear_context);
+
+	mtm_lockers_let_applier_pass(GetBlockerStatusData(MyProcPid));
+	MemoryContextSwitchTo(old);
+	MemoryContextReset(clear_context);
+	enable_timeout_after(look_again, LOOK_AGAIN_MAX_MS);
+}
+
 bool
 mtm_clear_log_message(const ErrorData *edata)
 {
@@ -519,8 +531,12 @@ mtm_clear_log_message(const ErrorData *edata)
 	if (strstr(edata->message_id, "still waiting for") == NULL)
 		return true;
 	if (!is_patient())
+	{
 		clear_blockers();
-	else if (mtm_my_procno == mtm_shared->applier_procno)
+		return true;
+	}
+	pass_table_locks();
+	if (mtm_my_procno == mtm_shared->applier_procno)
 		wait_patiently();
 	return true;
 }

@@ -679,7 +679,7 @@ mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg)
 	bool		triggers;
 
 	mtm_tables_make_room(change->rel);
-	table = mtm_table_open(change->rel, &link);
+	table = mtm_table_open(change, &link);
 	mtm_apply_position.relid = RelationGetRelid(table->rel);
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	if (change->kind != MTM_CHANGE_LOCK)

@@ -244,7 +244,7 @@ prepare_executor(MtmTable *table)
 	rte->rtekind = RTE_RELATION;
 	rte->relid = RelationGetRelid(rel);
 	rte->relkind = rel->rd_rel->relkind;
-	rte->rellockmode = RowExclusiveLock;
+	rte->rellockmode = table->lockmode;
 
 	/* The row travels whole, so any column may be new */
 	for (i = 0; i < desc->natts; i++)
@@ -294,7 +294,7 @@ invalidate_extension_caches(Relation rel)
 }
 
 static MtmTable *
-open_table(const MtmChangeRelation *rel)
+open_table(const MtmChangeRelation *rel, LOCKMODE lockmode)
 {
 	MtmTableKey key;
 	MtmTable   *table;
@@ -321,7 +321,7 @@ open_table(const MtmChangeRelation *rel)
 		return table;
 
 	name = makeRangeVar((char *) rel->nspname, (char *) rel->relname, -1);
-	local = table_openrv_extended(name, RowExclusiveLock, true);
+	local = table_openrv_extended(name, lockmode, true);
 	if (local == NULL)
 		undefined_table(rel);
 	if (local->rd_rel->relkind != RELKIND_RELATION && local->rd_rel->relkind != RELKIND_MATVIEW)
@@ -340,6 +340,7 @@ open_table(const MtmChangeRelation *rel)
 		MtmTable	fresh = {0};
 
 		fresh.rel = local;
+		fresh.lockmode = lockmode;
 		fresh.owner = local->rd_rel->relowner;
 		fresh.owner_is_superuser = superuser_arg(fresh.owner);
 		fresh.estate = CreateExecutorState();
@@ -409,23 +410,37 @@ make_link(MtmChangeRelation *rel, MtmTable *table)
 	return link;
 }
 
-MtmTable *
-mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link)
+static MtmTableLink *
+find_link(MtmChangeRelation *rel, LOCKMODE lockmode)
 {
 	MtmTableLink *l = rel->apply_state;
 
 	if (l == NULL || l->generation != generation)
 	{
-		rel->apply_state = make_link(rel, open_table(rel));
+		rel->apply_state = make_link(rel, open_table(rel, lockmode));
 		if (l != NULL)
 		{
 			pfree(l->source);
 			pfree(l);
 		}
-		l = rel->apply_state;
 	}
-	*link = l;
-	return l->table;
+	return rel->apply_state;
+}
+
+MtmTable *
+mtm_table_open(const MtmChange *change, MtmTableLink **link)
+{
+	/* CREATE INDEX and the like block writes, but not row locks */
+	const LOCKMODE lockmode = change->kind == MTM_CHANGE_LOCK ? RowShareLock : RowExclusiveLock;
+
+	*link = find_link(change->rel, lockmode);
+	if ((*link)->table->lockmode < lockmode)
+	{
+		/* under the weaker lock, it may have got new indexes and triggers */
+		mtm_tables_close_all();
+		*link = find_link(change->rel, lockmode);
+	}
+	return (*link)->table;
 }
 
 void

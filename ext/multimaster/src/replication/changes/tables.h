@@ -37,6 +37,7 @@ typedef struct MtmTable
 {
 	MtmTableKey key;			/* hash key */
 	Relation	rel;
+	LOCKMODE	lockmode;		/* ROW SHARE if its rows have only been locked */
 	EState	   *estate;
 	ResultRelInfo *relinfo;		/* ri_TrigDesc is NULL unless row triggers fire here */
 	bool		indices_open;
@@ -83,7 +84,7 @@ typedef struct MtmTableLink
 } MtmTableLink;
 
 /* Open the table of this change, or what is open already */
-extern MtmTable *mtm_table_open(MtmChangeRelation *rel, MtmTableLink **link);
+extern MtmTable *mtm_table_open(const MtmChange *change, MtmTableLink **link);
 
 /* The rows that follow in this entry were written by this role */
 extern void mtm_tables_set_writer(Oid role);

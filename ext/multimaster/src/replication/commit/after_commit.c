@@ -19,6 +19,7 @@
 
 #include "base/node/node.h"
 #include "capture/writeset/capture.h"
+#include "commands/ddl_conflicts/overlap.h"
 #include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "commit_private.h"
@@ -43,11 +44,15 @@ static struct
 	XLogRecPtr	lsn;			/* end of the record that made it visible */
 }			after_commit;
 
-/* A login reads roles, privileges and settings before a strong read could wait for them */
+/*
+ * The client's next statement may need the new definitions on another node.  Even a strong read would wait too late
+ * for a login, or for a new schema in its search_path.
+ */
 bool
 mtm_commit_waits_for_all(void)
 {
-	return mtm_commit_wait == MTM_COMMIT_WAIT_ALL || (mtm_read_consistency == MTM_READ_STRONG && mtm_key_set_has_ddl());
+	return mtm_commit_wait == MTM_COMMIT_WAIT_ALL || (mtm_read_consistency == MTM_READ_STRONG && mtm_key_set_has_ddl()) ||
+		(mtm_past_ddl_is_active() && mtm_overlap_has_statements());
 }
 
 /* C7: it would be served after the next line for the server log, as that of a slow statement */

@@ -3,13 +3,17 @@
  * past_ddl.c
  *		Lets a transaction commit after DDL that it has not seen, if that DDL does not concern it.
  *
- * The leader rejects DDL, and rows that run user-defined code, if any DDL was ordered after their key's seen.  With
- * multimaster.lock_waits = always, the session examines these log entries and advances its seen past the harmless
- * ones.  The leader still certifies the rest, so correctness depends on no lock.
+ * The leader rejects DDL, and rows that run user-defined code, if any DDL was ordered after their key's seen.  The
+ * session examines these log entries and advances its seen past the harmless ones.  The leader still certifies the rest, so
+ * correctness depends on no lock.
  *
  * P1. A seen advances only over applied entries that were all read and compared (commands/ddl_conflicts/overtaken.c).
- * P2. That of the DDL key advances only if another node has executed the transaction after these entries, with the same result.
+ * P2. That of the DDL key advances only if another node has executed the transaction after these entries, with the same result,
+ *	   or if they are unrelated to it (commands/ddl_conflicts/unrelated.c).  Steps need neither.
  * P3. It never advances beyond the start of an exclusive statement.
+ * P4. A quick transaction takes its turn before the other nodes execute it, so that nothing comes between.  A slow one
+ *	   would hold up all other DDL, and takes it afterwards.  If it is then overtaken by related DDL, it is executed again.
+ * P5. It does not wait long at that point.  It occupies a worker on each node, which the holder of the turn may need.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,7 +25,8 @@
 #include "utils/timestamp.h"
 
 #include "capture/writeset/capture.h"
-#include "locks/manager/lock.h"
+#include "commands/ddl/ddl.h"
+#include "locks/tables/table_lock.h"
 #include "commands/ddl_conflicts/overlap.h"
 #include "commit_private.h"
 
@@ -30,9 +35,18 @@
 #define MAX_DDL_PROPOSALS	10
 #define APPLY_MS			10000
 
+/* P4 */
+#define QUICK_MS			250
+#define QUICK_BYTES			((uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES)
+#define MAX_SLOW_PROPOSALS	3
+/* P5 */
+#define TURN_PATIENCE_MS	2000
+
 /* What the statements were compared with before the current attempt */
 typedef struct Compared
 {
+	bool		active;
+	bool		slow;			/* P4 */
 	uint64		upto;			/* 0: nothing */
 	uint64		position;		/* see mtm_overlap_position() */
 	uint64		last_ddl;		/* log index, or 0 */
@@ -93,6 +107,9 @@ compare_statements(uint64 index, const struct wire_entry *entry, const struct ce
 {
 	if (!has_key(keys, entry->n_keys, MTM_KEY_DDL, CERT_UPDATE))
 		return true;
+	/* local locks have ordered it with a step */
+	if (!mtm_overlap_has_statements() && entry->txid.origin == mtm_my_id())
+		return true;
 	if (mtm_entry_affects_statements(index, keys, entry->n_keys))
 		raise_conflict(psprintf("Node %d committed DDL in log entry %llu that could change the meaning of this transaction's statements.",
 								entry->txid.origin, (unsigned long long) index));
@@ -100,21 +117,47 @@ compare_statements(uint64 index, const struct wire_entry *entry, const struct ce
 	return true;
 }
 
-void
-mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys)
+static bool
+compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *reach)
+{
+	(void) compare_statements(index, entry, keys, NULL);
+	return compared.last_ddl != index || mtm_entry_is_unrelated(index, keys, entry->n_keys, reach);
+}
+
+/* P1: compares the entries after that one, and notes how far it has come */
+static void
+compare(uint64 seen, MtmEntryVisitor visitor, void *arg)
 {
 	uint64		applied;
 
-	compared = (Compared) {0};
-	if (!mtm_overlap_has_statements() || !mtm_waits_always() || !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
-		return;
 	compared.position = mtm_overlap_position();
 	applied = mtm_turn_applied();
-	/* P1 */
-	if (mtm_recheck_scan(seen_of(keys, n_keys, MTM_KEY_DDL), applied, compare_statements, NULL) == applied)
-		compared.upto = applied;
+	AcceptInvalidationMessages();
+	compared.upto = seen >= applied || mtm_recheck_scan(seen, applied, visitor, arg) == applied ? applied : 0;
 	if (compared.last_ddl != 0 && mtm_drops_are_incomplete())
 		raise_conflict("Another transaction created an object that depends on one which this transaction has dropped.");
+}
+
+void
+mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
+{
+	compared = (Compared) {0};
+	if (!mtm_overlap_has_words() || !mtm_table_locks_apply() || !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
+		return;
+	compared.active = true;
+	compared.slow = mtm_overlap_has_statements() && attempt < MAX_SLOW_PROPOSALS &&
+		(mtm_overlap_duration_ms() > QUICK_MS || mtm_writeset_size() > QUICK_BYTES);
+	if (compared.slow)
+		mtm_ddl_release_turn();
+	else
+		mtm_ddl_take_turn(mtm_overlap_has_statements() ? 0 : APPLY_MS);
+	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_statements, NULL);
+}
+
+bool
+mtm_past_ddl_is_active(void)
+{
+	return compared.active;
 }
 
 void
@@ -125,17 +168,38 @@ mtm_past_ddl_refused(int node, const char *message)
 								(unsigned long long) compared.last_ddl, node, message));
 }
 
-void
-mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
+static void
+accept_compared(struct cert_key *keys, unsigned n_keys)
 {
-	/* P2: its fragments are after these entries in the log */
-	if (compared.upto != 0 && (mtm_trial_passed_on() & mtm_ddl_witnesses()) == 0)
-		compared.upto = 0;
-	if (compared.upto == 0)
-		return;
 	/* P3 */
 	advance(keys, n_keys, MTM_KEY_DDL, Min(compared.upto, seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL)));
 	mtm_overlap_accept(compared.position);
+}
+
+bool
+mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
+{
+	const bool	witnessed = !mtm_overlap_has_statements() || (mtm_trial_passed_on() & mtm_ddl_witnesses()) != 0;
+	struct MtmCodeReach *reach = NULL;
+
+	if (compared.upto == 0)
+		return true;
+	/* P2: its fragments are after these entries in the log */
+	if (witnessed)
+		accept_compared(keys, n_keys);
+	if (witnessed && !compared.slow)
+		return true;
+
+	if (compared.slow)
+		mtm_ddl_take_turn(TURN_PATIENCE_MS);
+	compared.last_ddl = 0;
+	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_unwitnessed, &reach);
+	if (compared.last_ddl != 0 && !mtm_statements_are_self_contained())
+		compared.upto = 0;
+	if (compared.upto != 0)
+		accept_compared(keys, n_keys);
+	/* without a witness, another attempt would be no better */
+	return compared.upto != 0 || !witnessed;
 }
 
 /* ---- rows ---- */
@@ -182,7 +246,7 @@ mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys)
 	uint64		seen = seen_of(keys, n_keys, CERT_DEFINITIONS);
 
 	/* after DDL of its own, the catalogs no longer tell what the transaction's earlier rows have run */
-	if (seen == MTM_SEEN_AT_PROPOSAL || !mtm_waits_always() || has_key(keys, n_keys, CERT_DEFINITIONS, CERT_UPDATE) ||
+	if (seen == MTM_SEEN_AT_PROPOSAL || has_key(keys, n_keys, CERT_DEFINITIONS, CERT_UPDATE) ||
 		list_member_oid(mtm_keys_definition_users(), InvalidOid))
 		return seen;
 	seen = mtm_recheck_scan(seen, mtm_turn_applied(), compare_code, &reach);
@@ -197,7 +261,7 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 {
 	const MtmTxnSlot *slot = mtm_my_slot();
 	const uint64 index = slot->reject_index;
-	const bool	rows = slot->reject_hash == CERT_DEFINITIONS && mtm_waits_always();
+	const bool	rows = slot->reject_hash == CERT_DEFINITIONS;
 	const bool	statements = slot->reject_hash == MTM_KEY_DDL && compared.upto != 0 &&
 		seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL) >= index;
 

@@ -206,7 +206,7 @@ wait_for_verdict(void)
 
 /*
  * Put one attempt of the transaction into the proposals queue; streamed: fragments of it that
- * were sent before.  false: it was lost on the way.
+ * were sent before.  false: it was lost on the way, or has to be executed again.
  */
 static bool
 send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsigned n_keys,
@@ -233,11 +233,12 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		mtm_txn_open(current.number, attempt);
 		mtm_writeset_rewind();
 	}
-	mtm_past_ddl_check(template, n_keys);
+	mtm_past_ddl_check(template, n_keys, attempt);
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
 	mtm_key_set_lock_for_proposal();
-	mtm_past_ddl_advance(template, n_keys);
+	if (!mtm_past_ddl_advance(template, n_keys))
+		return false;
 	mtm_recheck_keys(template, n_keys, current.too_old);
 
 	e.kind = WIRE_ENTRY_TXN;

@@ -61,6 +61,7 @@ typedef struct TrialWait
 	uint64		done[MTM_MAX_NODES + 1];	/* fragments up to this index */
 	uint32		unknown;		/* bits of nodes that were not there for it */
 	uint32		heard;			/* ... that have answered since the last question */
+	uint32		queued;			/* ... and said that they have no worker for it yet */
 	int			refused_by;		/* node; 0: none */
 	int			sqlstate;
 	char		message[WIRE_TRIAL_TEXT];
@@ -132,6 +133,8 @@ mtm_trial_answered(int from, const struct wire_trial *answer)
 		answer->attempt == wait->attempt)
 	{
 		wait->heard |= node_bit(from);
+		if (answer->what == WIRE_TRIAL_BUSY && answer->sqlstate == ERRCODE_LOCK_NOT_AVAILABLE)
+			wait->queued |= node_bit(from);
 		wake = true;
 		switch (answer->what)
 		{
@@ -185,7 +188,7 @@ mtm_trial_begin(const struct wire_txid *txid, uint32 attempt, bool optional)
 	wait->optional = optional;
 	memset(wait->done, 0, sizeof(wait->done));
 	wait->unknown = 0;
-	wait->heard = 0;
+	wait->heard = wait->queued = 0;
 	wait->refused_by = 0;
 	wait->ask = 0;
 	SpinLockRelease(&wait->mutex);
@@ -284,7 +287,7 @@ ask(uint32 nodes, uint64 index)
 
 	SpinLockAcquire(&wait->mutex);
 	wait->ask = nodes;
-	wait->heard = 0;
+	wait->heard = wait->queued = 0;
 	wait->index = index;
 	SpinLockRelease(&wait->mutex);
 	(void) pg_atomic_exchange_u32(&shared->asked, 1);
@@ -380,6 +383,12 @@ mtm_trial_wait(uint32 n_fragments)
 				prepare_again(wait.unknown & nodes);
 				return false;
 			}
+			if ((wait.queued & nodes) != 0 && !wait.optional && LockTimeout > 0 && TimestampDifferenceExceeds(began, asked_at, LockTimeout))
+				ereport(ERROR,
+						(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+						 errmsg("canceling statement due to lock timeout"),
+						 errdetail("All workers that execute DDL on node %d are busy.", first_node(wait.queued & nodes)),
+						 errhint("Retry the transaction, or raise max_worker_processes on that node.")));
 			if ((nodes & ~wait.heard) == 0)
 				heard_at = now;
 			else if (!wait.optional && TimestampDifferenceExceeds(heard_at, now, SILENCE_MS))

@@ -1,0 +1,376 @@
+/*-------------------------------------------------------------------------
+ *
+ * waits.c
+ *		What DDL waits for before it runs, and before it commits.
+ *
+ * A statement takes its table locks on all nodes (locks/tables).  It also locks the names that it is about,
+ * because PostgreSQL's own locks on other objects stay on one node.
+ *
+ * W1. The locks of this file only turn likely failures into waits.  ../ddl_conflicts decides who may commit.
+ * W2. Each is a claim at the leader against other nodes, and a lock of PostgreSQL against this one.  A session
+ *	   goes on without it if the holder is waiting for that session.  On this node it also does so after
+ *	   multimaster.ddl_fence_timeout, because one program may have several connections.
+ * W3. An exclusive statement (../ddl_conflicts/footprint.c) waits for all open transactions with DDL.
+ * W4. Transactions with DDL take turns to commit (replication/commit/past_ddl.c).  An exclusive one takes its
+ *	   turn at once.
+ * W5. With multimaster.ddl_precedence, a statement gets a fence around its tables instead of their locks
+ *	   (fence.c).  It is also alone in the cluster, by a fence around a key that no table has.  Whoever
+ *	   takes a turn takes that fence too.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/resowner.h"
+#include "utils/timestamp.h"
+
+#include "async/ddl_agreement/agree.h"
+#include "capture/writeset/capture.h"
+#include "base/compat/locks.h"
+#include "base/compat/proc.h"
+#include "locks/tables/table_lock.h"
+#include "ddl_private.h"
+
+#define RETRY_MS		10
+/* Between two checks whether the holder of a lock waits for us */
+#define DEADLOCK_MS		100
+/* A restore must not fill PostgreSQL's lock table with them */
+#define MAX_NAME_LOCKS	32
+
+#define NO_TURN			(-1)
+
+/* This transaction's locks on its own node: those on names, two for MTM_DDL_OPEN_KEY and one for MTM_DDL_ALONE_KEY */
+static LOCALLOCKTAG locks[MAX_NAME_LOCKS + 3];
+static int	n_locks = 0;
+static bool preparing = false;
+/* It has waited in vain, and does not wait for other DDL again (W2) */
+static bool not_alone = false;
+static bool is_exclusive = false;
+
+/* How many claims and locks it had before it asked for its turn at commit */
+static int	claims_before_turn = NO_TURN;
+static int	locks_before_turn;
+
+/* ---- locks on this node ---- */
+
+/* As commands/maintenance/in_turn.c does: what looks for advisory locks does not find it */
+static void
+set_tag(LOCKTAG *tag, uint64 key)
+{
+	SET_LOCKTAG_ADVISORY(*tag, mtm_shared->database_oid, (uint32) (key >> 32), (uint32) key, 0);
+	tag->locktag_type = LOCKTAG_USERLOCK;
+}
+
+/* For the whole transaction, whatever becomes of its subtransactions */
+static bool
+take_lock(const LOCKTAG *tag, LOCKMODE mode)
+{
+	ResourceOwner owner = CurrentResourceOwner;
+	LockAcquireResult result;
+
+	CurrentResourceOwner = TopTransactionResourceOwner;
+	result = LockAcquire(tag, mode, false, true);
+	CurrentResourceOwner = owner;
+	return result != LOCKACQUIRE_NOT_AVAIL;
+}
+
+static bool
+holder_waits_for_me(const LOCKTAG *tag, LOCKMODE mode)
+{
+	int			n;
+	VirtualTransactionId *holders = GetLockConflicts(tag, mode, &n);
+	bool		waits = false;
+
+	for (int i = 0; !waits && i < n; i++)
+	{
+		const PGPROC *proc = mtm_vxid_proc(holders[i]);
+		int			pid = proc != NULL ? proc->pid : 0;
+
+		waits = pid != 0 && mtm_waits_for_me(pid);
+	}
+	pfree(holders);
+	return waits;
+}
+
+/* W2 */
+static bool
+await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
+{
+	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), DEADLOCK_MS);
+	LOCKTAG		tag;
+
+	set_tag(&tag, key);
+	if (mtm_lock_held_by_me(&tag, mode))
+		return true;
+	while (!take_lock(&tag, mode))
+	{
+		TimestampTz now = mtm_steady_time();
+
+		if (now >= deadline)
+			return false;
+		if (now >= look_at)
+		{
+			if (holder_waits_for_me(&tag, mode))
+				return false;
+			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
+		}
+		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
+	}
+	Assert(n_locks < lengthof(locks));
+	locks[n_locks++] = (LOCALLOCKTAG) {tag, mode};
+	return true;
+}
+
+static void
+release_locks(int keep)
+{
+	ResourceOwner owner = CurrentResourceOwner;
+
+	CurrentResourceOwner = TopTransactionResourceOwner;
+	for (; n_locks > keep; n_locks--)
+		(void) LockRelease(&locks[n_locks - 1].lock, locks[n_locks - 1].mode, false);
+	CurrentResourceOwner = owner;
+}
+
+void
+mtm_ddl_waits_transaction(XactEvent event)
+{
+	switch (event)
+	{
+		case XACT_EVENT_COMMIT:
+		case XACT_EVENT_ABORT:
+		case XACT_EVENT_PREPARE:
+			preparing = not_alone = is_exclusive = false;
+			n_locks = 0;
+			claims_before_turn = NO_TURN;
+			mtm_fence_release();
+			break;
+		case XACT_EVENT_PRE_COMMIT:
+			mtm_fence_pre_commit();
+			break;
+		case XACT_EVENT_PRE_PREPARE:
+			/* a prepared transaction would keep them */
+			preparing = true;
+			release_locks(0);
+			break;
+		default:
+			break;
+	}
+}
+
+/* ---- timeouts ---- */
+
+static TimestampTz
+in_ms(int ms)
+{
+	return TimestampTzPlusMilliseconds(mtm_steady_time(), ms);
+}
+
+static TimestampTz
+lock_deadline(void)
+{
+	return LockTimeout > 0 ? in_ms(LockTimeout) : DT_NOEND;
+}
+
+static void
+check_lock_deadline(TimestampTz deadline)
+{
+	if (mtm_steady_time() >= deadline)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling statement due to lock timeout")));
+}
+
+/* ---- the turn ---- */
+
+/* W5 */
+static bool
+be_alone(Node *stmt, TimestampTz deadline)
+{
+	return (preparing || await_lock(MTM_DDL_ALONE_KEY, ExclusiveLock, deadline)) &&
+		(mtm_ddl_fence_timeout == 0 || mtm_fence_get(stmt, true, deadline));
+}
+
+static void
+take_turn(void)
+{
+	TimestampTz timeout;
+
+	if (not_alone || !mtm_table_lock_definitions(MTM_DDL_TURN_KEY, true, 0))
+		return;
+	timeout = lock_deadline();
+	if (!be_alone(NULL, Min(timeout, in_ms(mtm_ddl_fence_timeout))))
+		check_lock_deadline(timeout);
+}
+
+void
+mtm_ddl_take_turn(int patience_ms)
+{
+	if (is_exclusive)
+		return;
+	mtm_ddl_release_turn();
+	claims_before_turn = mtm_row_claims_count();
+	locks_before_turn = n_locks;
+	if (patience_ms == 0)
+	{
+		take_turn();
+		return;
+	}
+	if (LockTimeout > 0)
+		patience_ms = Min(patience_ms, LockTimeout);
+	/* DDL of this node does not conflict with steps */
+	if (mtm_table_lock_definitions(MTM_DDL_TURN_KEY, true, patience_ms) && mtm_overlap_has_statements())
+		(void) be_alone(NULL, in_ms(patience_ms));
+}
+
+void
+mtm_ddl_release_turn(void)
+{
+	if (claims_before_turn == NO_TURN)
+		return;
+	mtm_row_claims_truncate(claims_before_turn);
+	release_locks(locks_before_turn);
+	mtm_fence_release();
+	claims_before_turn = NO_TURN;
+}
+
+/* ---- before a statement ---- */
+
+/* Where it would be made: one of that name further on in the search_path does not count */
+static bool
+is_there(const RangeVar *name)
+{
+	return OidIsValid(get_relname_relid(name->relname, RangeVarGetCreationNamespace(name)));
+}
+
+/*
+ * Applications make their tables IF NOT EXISTS whenever they start: no reason to wait
+ * for anybody.
+ */
+static bool
+is_needless(Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_CreateStmt:
+			return ((CreateStmt *) stmt)->if_not_exists && is_there(((CreateStmt *) stmt)->relation);
+		case T_CreateSeqStmt:
+			return ((CreateSeqStmt *) stmt)->if_not_exists && is_there(((CreateSeqStmt *) stmt)->sequence);
+		case T_IndexStmt:
+			return ((IndexStmt *) stmt)->if_not_exists && ((IndexStmt *) stmt)->idxname != NULL &&
+				OidIsValid(get_relname_relid(((IndexStmt *) stmt)->idxname,
+											 get_rel_namespace(RangeVarGetRelid(((IndexStmt *) stmt)->relation,
+																				NoLock, true))));
+		case T_CreateSchemaStmt:
+			return ((CreateSchemaStmt *) stmt)->if_not_exists &&
+				((CreateSchemaStmt *) stmt)->schemaname != NULL &&
+				OidIsValid(get_namespace_oid(((CreateSchemaStmt *) stmt)->schemaname, true));
+		case T_CreateExtensionStmt:
+			return ((CreateExtensionStmt *) stmt)->if_not_exists &&
+				OidIsValid(get_extension_oid(((CreateExtensionStmt *) stmt)->extname, true));
+		default:
+			return false;
+	}
+}
+
+/* W2.  Returns false if it has waited in vain. */
+static bool
+lock_definitions(uint64 key, bool exclusive)
+{
+	TimestampTz timeout;
+
+	if (!mtm_table_lock_definitions(key, exclusive, 0))
+		return false;
+	timeout = lock_deadline();
+	if (await_lock(key, exclusive ? ExclusiveLock : ShareLock, Min(timeout, in_ms(mtm_ddl_fence_timeout))))
+		return true;
+	check_lock_deadline(timeout);
+	return false;
+}
+
+static void
+lock_name(const char *schema, const char *name, bool exclusive)
+{
+	const uint64 key = mtm_relation_key(schema != NULL ? schema : "", name) ^ MTM_DDL_OPEN_KEY;
+
+	if (n_locks < MAX_NAME_LOCKS)
+		(void) lock_definitions(key, exclusive);
+	else
+		(void) mtm_table_lock_definitions(key, exclusive, 0);
+}
+
+static void
+lock_everywhere(Node *stmt, bool changes_definitions)
+{
+	const bool	needless = is_needless(stmt);
+	const MtmFootprint *footprint = changes_definitions && !needless && !not_alone ? mtm_footprint_of(stmt) : NULL;
+	const bool	exclusive = footprint != NULL && (footprint->exclusive || mtm_ddl_witnesses() == 0);
+	ListCell   *lc;
+
+	if (XactReadOnly)
+		return;
+	mtm_table_locks_observe(stmt);
+	/* CREATE INDEX IF NOT EXISTS locks its table in any case */
+	if (needless && !IsA(stmt, IndexStmt))
+		return;
+	if (footprint != NULL)
+		not_alone = !lock_definitions(MTM_DDL_OPEN_KEY, exclusive);
+	AcceptInvalidationMessages();
+	mtm_table_lock_for_ddl(stmt);
+	if (exclusive)
+	{
+		take_turn();
+		is_exclusive = true;
+	}
+	foreach(lc, footprint != NULL && !exclusive ? footprint->targets : NIL)
+	{
+		const RangeVar *target = lfirst(lc);
+
+		if (target->schemaname != NULL)
+			lock_name(NULL, target->schemaname, false);
+		lock_name(target->schemaname, target->relname, true);
+	}
+	AcceptInvalidationMessages();
+	/* the transaction that had a name may have created a table */
+	mtm_table_lock_for_ddl(stmt);
+}
+
+/* W5 */
+static void
+take_precedence(Node *stmt, bool changes_definitions)
+{
+	const TimestampTz timeout = lock_deadline();
+	const TimestampTz deadline = Min(timeout, in_ms(mtm_ddl_fence_timeout));
+
+	if (!changes_definitions)
+		(void) mtm_fence_get(stmt, false, deadline);
+	else if (not_alone || !be_alone(stmt, deadline))
+	{
+		check_lock_deadline(timeout);
+		not_alone = true;
+		(void) mtm_fence_get(stmt, false, mtm_steady_time());
+	}
+	/* what the statement looks up is to be as it is after the wait */
+	AcceptInvalidationMessages();
+}
+
+void
+mtm_ddl_wait(Node *stmt, bool changes_definitions)
+{
+	if (mtm_shared->eventual)
+	{
+		if ((changes_definitions && !is_needless(stmt)) ||
+			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
+			mtm_confine_statement(stmt);
+	}
+	else if (mtm_table_locks_apply() && mtm_serves())
+		lock_everywhere(stmt, changes_definitions);
+	else if (mtm_ddl_fence_timeout > 0 && mtm_shared->node_state == ORDER_NODE_ONLINE && !is_needless(stmt))
+		take_precedence(stmt, changes_definitions);
+}
