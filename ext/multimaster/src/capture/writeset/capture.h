@@ -94,7 +94,7 @@ extern bool mtm_row_settings_tell_role(void);
 typedef enum MtmRelationKind
 {
 	MTM_RELATION_IGNORED,		/* catalog, temporary, unlogged */
-	MTM_RELATION_MATVIEW,		/* what writes it sends all of its rows */
+	MTM_RELATION_MATVIEW,		/* its rows are sent by commands/ddl/materialized.c */
 	MTM_RELATION_LOCAL,			/* permanent, but not replicated */
 	MTM_RELATION_LOCAL_LIST,	/* mtm.local_tables itself */
 	MTM_RELATION_CAPTURED
@@ -209,6 +209,9 @@ extern bool mtm_relation_is_listed_local(const char *nspname, const char *relnam
 extern void mtm_relation_end_transaction(void);
 /* Key of a relation by name: DDL knows names of what is no more */
 extern uint64 mtm_relation_key(const char *nspname, const char *relname);
+
+/* Record what REFRESH MATERIALIZED VIEW CONCURRENTLY deletes and inserts (row_changes.c) */
+extern bool mtm_capture_view_changes;
 
 /* ---- delta columns of an asynchronous cluster (delta.c) ---- */
 

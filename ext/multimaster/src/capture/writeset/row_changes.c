@@ -15,6 +15,7 @@
 #include "access/transam.h"
 #include "access/xact.h"
 #include "commands/extension.h"
+#include "commands/matview.h"
 #include "catalog/namespace.h"
 #include "executor/tuptable.h"
 #include "utils/guc.h"
@@ -25,6 +26,8 @@
 #include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
+
+bool		mtm_capture_view_changes = false;
 
 static void
 refuse_to_merge(const MtmRelation *rel)
@@ -64,7 +67,11 @@ mtm_capture_before_write(Relation relation)
 				mtm_keys_unsent(rel);
 			break;
 		case MTM_RELATION_MATVIEW:
-			break;
+			if (!mtm_capture_view_changes || !MatViewIncrementalMaintenanceIsEnabled())
+				break;
+			if (rel->runs_code)
+				mtm_writeset_note_path(namespace_search_path);
+			return rel;
 		case MTM_RELATION_LOCAL_LIST:
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -231,7 +238,8 @@ mtm_capture_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots,
 		mtm_writeset_append(&change);
 	}
 	restore_settings(&settings);
-	for (int i = 0; i < n && !merges; i++)
+	/* a materialized view is locked as a whole, so its rows need no keys */
+	for (int i = 0; i < n && !merges && rel->kind != MTM_RELATION_MATVIEW; i++)
 		mtm_keys_insert(rel, slots[i]);
 	end_record(context, old, settings);
 }
@@ -283,7 +291,8 @@ mtm_capture_delete(Relation relation, MtmRelation *rel, ItemPointer tid, bool mo
 	{
 		record_delete(&change, rel, old, moved);
 		restore_settings(&settings);
-		mtm_keys_delete(rel, old);
+		if (rel->kind != MTM_RELATION_MATVIEW)
+			mtm_keys_delete(rel, old);
 	}
 	mtm_writeset_append(&change);
 	ExecDropSingleTupleTableSlot(old);

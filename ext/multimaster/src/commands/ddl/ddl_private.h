@@ -255,9 +255,10 @@ extern void mtm_ddl_require_applier(void);
 
 /* materialized.c.  Not the statement travels, but what it does */
 extern bool mtm_materialized_keeps_readers(Node *stmt);
-/* After the statement: send the view's rows */
+extern void mtm_materialized_refresh_concurrently(MtmUtility *call);
 /* Before it runs: does it fill a materialized view? */
 extern bool mtm_materialized_fills(Node *stmt);
+/* After the statement: send the view's rows */
 extern void mtm_materialized_after(Node *stmt, const MtmDdlScope *scope);
 /* Delete all rows elsewhere: others follow */
 extern void mtm_record_empty(Oid relid);

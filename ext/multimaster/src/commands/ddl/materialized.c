@@ -10,7 +10,8 @@
  * stand still everywhere for as long as the query takes.
  *
  *	 CREATE, REFRESH				the statement, WITH NO DATA; rows; "populated"
- *	 REFRESH ... CONCURRENTLY		"empty"; rows.  Whoever reads it goes on.
+ *	 REFRESH ... CONCURRENTLY		the rows that it deletes and inserts; "populated".
+ *									Whoever reads it goes on.
  *
  * The words in quotes are calls of the functions below.  An extension's script
  * runs on each node as a whole, and so does the query in it.
@@ -83,7 +84,7 @@ mtm_materialized_fills(Node *stmt)
 {
 	stmt = explained(stmt);
 	if (stmt != NULL && IsA(stmt, RefreshMatViewStmt))
-		return !((RefreshMatViewStmt *) stmt)->skipData;
+		return !((RefreshMatViewStmt *) stmt)->skipData && !mtm_materialized_keeps_readers(stmt);
 	return stmt != NULL && IsA(stmt, CreateTableAsStmt) && !((CreateTableAsStmt *) stmt)->into->skipData;
 }
 
@@ -103,11 +104,42 @@ mtm_materialized_after(Node *stmt, const MtmDdlScope *scope)
 		return;
 
 	CommandCounterIncrement();
-	if (mtm_materialized_keeps_readers(stmt))
-		mtm_record_empty(relid);
 	mtm_send_rows(relid);
-	if (!mtm_materialized_keeps_readers(stmt))
+	record_call("apply_populated_view", relid);
+}
+
+/*
+ * The view's rows travel like those of a table without a key, because its unique indexes allow
+ * any number of nulls.  The other nodes still search by index (replication/changes/lookup.c).
+ */
+void
+mtm_materialized_refresh_concurrently(MtmUtility *call)
+{
+	const bool	outer = mtm_capture_view_changes;
+	const bool	only_changes = mtm_objects_stay_since(10700);
+	Oid			relid;
+
+	mtm_capture_view_changes = only_changes;
+	PG_TRY();
+	{
+		mtm_utility_next(call);
+	}
+	PG_FINALLY();
+	{
+		mtm_capture_view_changes = outer;
+	}
+	PG_END_TRY();
+
+	CommandCounterIncrement();
+	relid = RangeVarGetRelid(castNode(RefreshMatViewStmt, call->pstmt->utilityStmt)->relation, NoLock, false);
+	/* even if no row has changed, the other nodes must lock the view and have a result to compare */
+	if (only_changes)
 		record_call("apply_populated_view", relid);
+	else
+	{
+		mtm_record_empty(relid);
+		mtm_send_rows(relid);
+	}
 }
 
 void

@@ -131,7 +131,10 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	end = mtm_writeset_size();
 	changes = count_changes();
 
-	mtm_utility_next(call);
+	if (mtm_materialized_keeps_readers(stmt))
+		mtm_materialized_refresh_concurrently(call);
+	else
+		mtm_utility_next(call);
 
 	if (mtm_temporary_made_function(scope, before) || made_only_temporary(stmt, scope))
 	{
