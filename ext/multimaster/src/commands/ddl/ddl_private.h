@@ -256,6 +256,8 @@ extern void mtm_ddl_require_applier(void);
 /* materialized.c.  Not the statement travels, but what it does */
 extern bool mtm_materialized_keeps_readers(Node *stmt);
 extern void mtm_materialized_refresh_concurrently(MtmUtility *call);
+/* Asynchronous cluster: is this the one kind of refresh that is replicated? */
+extern bool mtm_materialized_populates(const RefreshMatViewStmt *stmt);
 /* Before it runs: does it fill a materialized view? */
 extern bool mtm_materialized_fills(Node *stmt);
 /* After the statement: send the view's rows */

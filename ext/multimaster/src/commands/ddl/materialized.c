@@ -20,6 +20,7 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
 #include "access/tableam.h"
 #include "access/xact.h"
@@ -31,6 +32,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 #include "capture/writeset/capture.h"
 #include "ddl_private.h"
@@ -71,6 +73,21 @@ bool
 mtm_materialized_keeps_readers(Node *stmt)
 {
 	return IsA(stmt, RefreshMatViewStmt) && ((RefreshMatViewStmt *) stmt)->concurrent;
+}
+
+/*
+ * A dump creates its views WITH NO DATA, and populates them at its end.  No lock is needed to
+ * decide: if the view's state changes meanwhile, the refresh is right in either form.
+ */
+bool
+mtm_materialized_populates(const RefreshMatViewStmt *stmt)
+{
+	HeapTuple	view;
+
+	if (stmt->skipData || stmt->concurrent || !mtm_objects_stay_since(10700))
+		return false;
+	view = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(RangeVarGetRelid(stmt->relation, NoLock, true)));
+	return view != NULL && !((Form_pg_class) GETSTRUCT(view))->relispopulated;
 }
 
 static Node *

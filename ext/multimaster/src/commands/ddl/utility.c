@@ -459,7 +459,7 @@ class_in_eventual(MtmDdlClass class, const Node *stmt)
 		default:
 			break;
 	}
-	return IsA(stmt, RefreshMatViewStmt) ? MTM_DDL_LOCAL : class;
+	return IsA(stmt, RefreshMatViewStmt) && !mtm_materialized_populates((const RefreshMatViewStmt *) stmt) ? MTM_DDL_LOCAL : class;
 }
 
 /* IF NOT EXISTS has asked nobody, and what existed was dropped just then */
