@@ -40,3 +40,11 @@ CREATE FUNCTION mtm.open_tables() RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_open_tables' LANGUAGE C VOLATILE;
 CREATE FUNCTION mtm.resume_session() RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_resume_session' LANGUAGE C VOLATILE;
+
+-- ---- DETACH PARTITION CONCURRENTLY ----
+
+CREATE FUNCTION mtm.apply_detach_pending(parent regclass, partition regclass) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_detach_pending' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.apply_detach_lock(parent regclass, awaited int) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_detach_lock' LANGUAGE C VOLATILE STRICT;

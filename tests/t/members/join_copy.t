@@ -61,6 +61,8 @@ CREATE TABLE form (s varchar(9) CHECK (s IN ('a', '::character varying])::')), n
 CREATE INDEX ON form (n) WHERE n NOT BETWEEN 2 AND 3 OR s NOT IN ('a', 'b')
 CREATE VIEW framed AS SELECT bool_or(n > 1) OVER (ROWS BETWEEN 1 PRECEDING AND CURRENT ROW) AND true AS b FROM form
 ALTER TABLE form RENAME s TO x; ALTER TABLE form RENAME n TO s; ALTER TABLE form RENAME x TO n
+CREATE TABLE sale (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE sale1 PARTITION OF sale FOR VALUES IN (1); INSERT INTO sale VALUES (1)
+UPDATE pg_inherits SET inhdetachpending = true WHERE inhrelid = 'sale1'::regclass
 CREATE TABLE booking (during int4range, EXCLUDE USING gist (during WITH &&))
 CREATE TABLE seat (n int UNIQUE DEFERRABLE)
 CREATE TABLE bare (n int UNIQUE DEFERRABLE) PARTITION BY LIST (n)
@@ -107,5 +109,7 @@ is(psql_ok($two, "SELECT s = '1.2345678' FROM measure"), 't', 'a value is exact 
 is(psql_ok($two, 'SET enable_seqscan = off', 'SELECT parent FROM child WHERE id = 1'), 99, 'indexes have the rows');
 is(psql_ok($two, "SELECT has_table_privilege('web', 'bdr.node_summary', 'SELECT'), nextval('parent_id_seq') > 1, count(*) FROM mtm.local_tables"),
 	't|t|2', 'privileges on the views of bdr, sequences and the list of local tables are copied');
+is(psql_ok($two, 'SELECT (SELECT count(*) FROM sale), count(*) FROM sale1'), '0|1', 'a pending detach is still pending');
+is((psql($one, 'ALTER TABLE sale DETACH PARTITION sale1 FINALIZE'))[0], 0, 'and can be completed');
 
 done_testing();

@@ -107,6 +107,10 @@ static const char *const source_statements[] = {
 	"  format('(%L::name[])[attnum]', ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum)) wanted,"
 	"  (VALUES (1, 'gen_random_uuid()'), (2, NULL)) s (step, temporary)"
 	" WHERE c.oid >= 16384 AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace ORDER BY step",
+
+	/* A dump has a partition as attached while its detach is pending */
+	"SELECT format('UPDATE pg_inherits SET inhdetachpending = true WHERE inhrelid = %L::regclass', inhrelid::regclass)"
+	" FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE inhdetachpending AND relpersistence <> 't'",
 };
 
 /* Runs the statements that a local query returns */

@@ -26,7 +26,8 @@
  *	 overlap.c		transactions with DDL of one node, at the same time
  *	 local_table.c	mtm.make_table_local(), mtm.make_table_replicated()
  *	 adapt.c		a statement of another node, where this node differs
- *	 concurrent.c	DETACH PARTITION CONCURRENTLY, as one transaction
+ *	 concurrent.c	DETACH PARTITION CONCURRENTLY, as two transactions
+ *	 detach_wait.c	... and the wait between them
  *	 guards.c		what cannot be replicated: access methods; the first superuser
  *
  *-------------------------------------------------------------------------
@@ -175,10 +176,16 @@ extern void mtm_truncate_finish(MtmDdlScope *scope);
 /* concurrent.c */
 extern bool mtm_is_concurrent(Node *stmt);
 extern void mtm_make_not_concurrent(Node *stmt);
-/* Check its rules, and make it an ordinary one.  Returns a statement to run
- * afterwards, or NULL. */
-extern char *mtm_concurrent_prepare(Node *stmt, bool top_level);
+/* Around every statement, which "run" carries out within its transaction */
+extern void mtm_detach_utility(MtmUtility *call, MtmUtilityStep run);
+/* Marks the partition as pending.  False: run the statement as a plain DETACH. */
+extern bool mtm_detach_begin(const MtmUtility *call);
+/* Makes it that.  Returns a statement to run afterwards, or NULL. */
+extern char *mtm_concurrent_prepare(Node *stmt);
 extern void mtm_run_also(const char *text);
+
+/* detach_wait.c.  here: for this node's transactions too.  Returns a bit for each node that is done. */
+extern uint32 mtm_detach_wait(Oid parent, Oid partition, bool here);
 
 /* peers_have.c: errors out if it could not be done on another node.  alone: it is the
  * first thing that the transaction changes */

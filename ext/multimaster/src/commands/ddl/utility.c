@@ -113,10 +113,15 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	}
 	if (mtm_is_concurrent(stmt))
 	{
+		if (mtm_detach_begin(call))
+		{
+			mtm_touched_add_keys(scope);
+			return;
+		}
 		call->pstmt = copyObject(call->pstmt);
 		call->read_only_tree = false;
 		stmt = call->pstmt->utilityStmt;
-		afterwards = mtm_concurrent_prepare(stmt, call->context == PROCESS_UTILITY_TOPLEVEL);
+		afterwards = mtm_concurrent_prepare(stmt);
 	}
 	mtm_row_source_lock(stmt);
 	mtm_lock_before_rename(stmt);
@@ -591,8 +596,8 @@ runs_queries(Node *stmt)
 	}
 }
 
-void
-mtm_ddl_utility(MtmUtility *call)
+static void
+process_in_one_transaction(MtmUtility *call)
 {
 	List	   *local_tables = mtm_local_list_before(call->pstmt->utilityStmt);
 	bool		whole = call->context != PROCESS_UTILITY_SUBCOMMAND && !runs_queries(call->pstmt->utilityStmt);
@@ -614,6 +619,12 @@ mtm_ddl_utility(MtmUtility *call)
 		PG_END_TRY();
 	}
 	mtm_local_list_after(local_tables);
+}
+
+void
+mtm_ddl_utility(MtmUtility *call)
+{
+	mtm_detach_utility(call, process_in_one_transaction);
 }
 
 void
