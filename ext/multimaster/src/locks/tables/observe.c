@@ -298,7 +298,8 @@ mtm_observe_utility(MtmUtility *call)
 			(void) mtm_table_locks_catch_up();
 			only_shared = IsA(stmt, TruncateStmt) || IsA(stmt, LockStmt);
 			set_deferring(was_deferring && may_defer(stmt));
-			if (creating_extension)
+			/* other statements do this for themselves */
+			if (creating_extension || call->context == PROCESS_UTILITY_SUBCOMMAND)
 				mtm_table_lock_for_ddl(stmt);
 		}
 		mtm_utility_next(call);

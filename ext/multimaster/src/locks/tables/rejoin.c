@@ -118,6 +118,9 @@ mtm_rejoin_is_ready(uint64 now_ms)
 	{
 		ready_since_ms = now_ms;
 		pg_atomic_write_u32(&shared->taken, 0);
+		/* the members' status is published only after this call, and may not show their locks yet */
+		mtm_wake_worker();
+		return false;
 	}
 	if ((nodes_with_locks() & ~pg_atomic_read_u32(&shared->taken)) != 0)
 	{

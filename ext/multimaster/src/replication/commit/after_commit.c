@@ -52,7 +52,7 @@ bool
 mtm_commit_waits_for_all(void)
 {
 	return mtm_commit_wait == MTM_COMMIT_WAIT_ALL || (mtm_read_consistency == MTM_READ_STRONG && mtm_key_set_has_ddl()) ||
-		(mtm_past_ddl_is_active() && mtm_overlap_has_statements());
+		mtm_overlap_has_statements();
 }
 
 /* C7: it would be served after the next line for the server log, as that of a slow statement */

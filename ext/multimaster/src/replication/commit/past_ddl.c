@@ -45,7 +45,6 @@
 /* What the statements were compared with before the current attempt */
 typedef struct Compared
 {
-	bool		active;
 	bool		slow;			/* P4 */
 	uint64		upto;			/* 0: nothing */
 	uint64		position;		/* see mtm_overlap_position() */
@@ -144,7 +143,6 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	compared = (Compared) {0};
 	if (!mtm_overlap_has_words() || !mtm_table_locks_apply() || !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		return;
-	compared.active = true;
 	compared.slow = mtm_overlap_has_statements() && attempt < MAX_SLOW_PROPOSALS &&
 		(mtm_overlap_duration_ms() > QUICK_MS || mtm_writeset_size() > QUICK_BYTES);
 	if (compared.slow)
@@ -152,12 +150,6 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	else
 		mtm_ddl_take_turn(mtm_overlap_has_statements() ? 0 : APPLY_MS);
 	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_statements, NULL);
-}
-
-bool
-mtm_past_ddl_is_active(void)
-{
-	return compared.active;
 }
 
 void

@@ -1,0 +1,93 @@
+# While the other nodes execute slow DDL, quick DDL commits.  The slow one is executed again only if
+# the quick one may have changed its result, and a node that was down gets the same result.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use Test::More;
+
+my $c = MtmCluster->new;
+my ($slow, $quick, $gate) = map { $c->session($_) } 1, 2, 2;
+
+# Takes long on its origin, and on node 2 waits for an advisory lock there
+$c->query(1, q{
+	CREATE FUNCTION helper() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
+	CREATE FUNCTION costly(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+		'BEGIN RAISE LOG ''costly is called''; PERFORM pg_sleep(0.3), pg_advisory_xact_lock_shared(1); RETURN n + helper(); END';
+	CREATE TABLE archive (id int, n int); INSERT INTO archive VALUES (1, 1);
+	CREATE TABLE visitor (id int PRIMARY KEY); CREATE SEQUENCE counter START 100; CREATE ROLE clerk});
+$c->sync;
+
+sub executions { return scalar(() = $c->log(2) =~ /LOG:.*costly is called/g); }
+
+# Returns how the slow statement ends, and how often node 2 has executed it
+sub overtake
+{
+	my ($statement, @others) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my $before = executions();
+
+	$gate->query('SELECT pg_advisory_lock(1)');
+	$slow->send($statement);
+	poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
+		or die "node 2 does not execute $statement";
+	is($quick->state($_), '', "$_ commits meanwhile") for @others;
+	$gate->query('SELECT pg_advisory_unlock(1)');
+	return ($slow->received_state || 'commits') . ', executions: ' . (executions() - $before);
+}
+
+$c->stop(3);
+
+is(overtake('CREATE INDEX one ON archive (costly(n))', 'ALTER TABLE visitor ADD note text', 'CREATE TABLE other (id serial)',
+		q{SELECT setval('counter', 5)}, 'DROP TABLE other', q{ALTER ROLE clerk PASSWORD 'secret'}),
+	'commits, executions: 1', 'unrelated DDL does not affect an index build');
+is(overtake('CREATE INDEX two ON archive (costly(id))', q{CREATE OR REPLACE FUNCTION helper() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2 - 1'}),
+	'commits, executions: 2', 'it is executed again after DDL on code that it uses');
+
+# PostgreSQL names both constraints archive_n_check, and the second one in the log would get a suffix
+$c->query(1, 'CREATE TABLE archive_n (a int, b int)');
+is(overtake('ALTER TABLE archive ADD CHECK (costly(n) > 0)', 'ALTER TABLE archive_n ADD CHECK (a > b)'),
+	'40001, executions: 2', 'a generated name that has been taken meanwhile is a serialization failure');
+
+$c->start(3);
+$c->wait_online;
+$c->sync;
+$c->everywhere_is(q{SELECT string_agg(indexrelid::regclass::text, ' ' ORDER BY 1), (SELECT count(*) FROM pg_constraint WHERE conname LIKE 'archive%')
+	FROM pg_index WHERE indrelid = 'archive'::regclass AND indexrelid = 'two'::regclass}, 'two|1', 'the node that was down has executed it all');
+
+# A role statement from another database
+$slow->query('BEGIN; ALTER TABLE visitor ADD seen date');
+my $elsewhere = MtmSession->new($c->uri(2) =~ s{/\w+(\?|$)}{/postgres$1}r);
+is($elsewhere->query('SELECT current_database()'), 'postgres', 'a session in another database');
+is($elsewhere->state('CREATE ROLE auditor'), '', '... creates a role');
+is($slow->state('COMMIT'), '', '... which does not abort an open migration');
+
+# DDL with precedence keeps all other DDL from committing
+$slow->query('BEGIN; SET LOCAL multimaster.ddl_precedence = on; CREATE TABLE first ()');
+$quick->query(q{BEGIN; SET LOCAL lock_timeout = '200ms'; ALTER TABLE visitor ADD late int});
+is($quick->state('COMMIT'), '55P03', 'lock_timeout ends the wait for the turn to commit');
+is($slow->state('COMMIT'), '', 'the other transaction commits');
+
+# A strong read cannot wait in time for a schema in its search_path, so the DDL has to
+$c->query(1, 'CREATE TABLE notes (body text)');
+my $tenant = $c->session(2);
+$tenant->query('SET multimaster.read_consistency = strong; SET search_path = tenant, public');
+$slow->query('SET multimaster.commit_wait = origin; BEGIN; CREATE SCHEMA tenant; CREATE TABLE tenant.notes (body text)');
+my ($second, $third) = map { $c->worker_pid($_, 'applier') } 2, 3;
+$c->pause_appliers(3);
+$slow->send('COMMIT');
+poll_until(60, sub { $quick->query(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'multimaster trial applier' AND backend_xid IS NOT NULL}) })
+	or die 'node 2 does not execute the new schema';
+$c->pause_appliers(2);
+kill 'CONT', $third;
+poll_until(60, sub { $c->query(1, q{SELECT count(*) FROM pg_namespace WHERE nspname = 'tenant'}) }) or die 'the schema is not committed';
+ok($slow->is_busy(0.3), 'the COMMIT of DDL waits for a node that has not applied it');
+kill 'CONT', $second;
+is($slow->received_state, '', '... and then returns');
+$tenant->query(q{INSERT INTO notes VALUES ('x')});
+is($tenant->query('SELECT count(*) FROM tenant.notes'), 1, 'the row goes into the new schema');
+
+done_testing();

@@ -1,0 +1,126 @@
+# DDL and clients on different nodes wait for each other exactly when they do on a stock server,
+# and then both commit.  Relaxed and asynchronous clusters; locks/tables.t has strict ones.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use MtmServer;
+use MtmSession;
+use Test::More;
+
+my $server = MtmServer->new(conf => ['fsync = off']);
+my $stock = MtmSession->new($server->uri);
+my $c;
+
+my $SCHEMA = q{DROP SCHEMA IF EXISTS s CASCADE; CREATE SCHEMA s; SET search_path = s;
+	CREATE DOMAIN amount AS int;
+	CREATE TABLE shop (id int PRIMARY KEY, name text);
+	CREATE TABLE voucher (id int PRIMARY KEY, shop int CONSTRAINT owner REFERENCES shop, worth amount);
+	CREATE TABLE sale (id int, day int, shop int REFERENCES shop, price int, PRIMARY KEY (day, id)) PARTITION BY LIST (day);
+	CREATE TABLE sale_1 PARTITION OF sale FOR VALUES IN (1);
+	CREATE TABLE review (id int PRIMARY KEY, shop int);
+	INSERT INTO shop VALUES (1), (2); INSERT INTO voucher VALUES (1, 1, 1); INSERT INTO review VALUES (1, 1);
+	ALTER TABLE review ADD CONSTRAINT about FOREIGN KEY (shop) REFERENCES shop NOT VALID};
+
+# Reads sale_1 through its index if it has one
+my $ROWS = q{SET enable_seqscan = off; SELECT (SELECT string_agg(x::text, ' ' ORDER BY id) FROM s.shop x),
+	(SELECT string_agg(x::text, ' ' ORDER BY id) FROM s.voucher x), (SELECT count(*) FROM s.sale_1 WHERE price = 7)};
+
+# Sends the statement, and returns whether it waits for a lock rather than ends
+sub waits
+{
+	my ($session, $observe, $sql) = @_;
+	my $pid = $session->query('SELECT pg_backend_pid()');
+	my $waits;
+
+	$session->send($sql);
+	poll_until(60, sub { !$session->is_busy(0.01) || ($waits = $observe->($pid)) }) or die "neither ends nor waits: $sql";
+	return $waits ? 'waits' : 'passes';
+}
+
+sub blocked { return "SELECT count(*) FROM pg_locks WHERE pid = $_[0] AND NOT granted AND waitstart < clock_timestamp() - '0.3 s'::interval" }
+
+# The first statement stays open while the second runs.  Then the first session runs the third, and commits.
+sub play
+{
+	my ($holder, $other, $observe, $first, $second, $third) = @_;
+
+	$_->query('SET search_path = s') for $holder, $other;
+	$holder->query("BEGIN; $first");
+	my @outcome = waits($other, $observe, $second);
+	push @outcome, $holder->state($third // 'SELECT') || 'ok', $holder->state('COMMIT') || 'ok';
+	return join ', ', @outcome, ($other->receive)[1] =~ s/\n.*//sr || 'ok';
+}
+
+my @cases = (
+	[ 'SELECT count(*) FROM voucher', 'ALTER TABLE voucher ADD note text' ],
+	[ 'ALTER TABLE voucher ADD note text', 'INSERT INTO voucher VALUES (2, 1, 2)' ],
+	# tables that the statement does not name
+	[ "UPDATE shop SET name = 'x' WHERE id = 1", 'ALTER TABLE voucher DROP CONSTRAINT owner' ],
+	[ "UPDATE shop SET name = 'x' WHERE id = 1", 'CREATE TABLE sale_2 PARTITION OF sale FOR VALUES IN (2)' ],
+	# a row that arrives during that wait is indexed, rewritten and checked
+	[ 'INSERT INTO sale_1 VALUES (1, 1, NULL, 7)', 'CREATE INDEX ON sale (price)' ],
+	[ 'INSERT INTO sale_1 VALUES (1, 1, NULL, 7)', 'ALTER TABLE sale ALTER price TYPE bigint' ],
+	[ 'INSERT INTO voucher VALUES (2, NULL, -1)', 'ALTER DOMAIN amount ADD CHECK (VALUE > 0)' ],
+	# row locks and foreign key checks pass a lock that blocks only writes
+	[ 'SELECT FROM shop WHERE id = 1 FOR UPDATE', 'CREATE INDEX ON shop (name)', 'INSERT INTO voucher VALUES (2, 1, 2)' ],
+	[ 'CREATE INDEX ON shop (name)', 'BEGIN; SELECT FROM shop FOR UPDATE; INSERT INTO voucher VALUES (2, 1, 2); COMMIT' ],
+	[ 'ALTER TABLE review VALIDATE CONSTRAINT about', 'INSERT INTO shop VALUES (3); INSERT INTO review VALUES (3, 3)' ],
+	[ 'ALTER TABLE shop SET (fillfactor = 70)', "UPDATE shop SET name = 'y'" ],
+	# writers of connected tables
+	[ 'INSERT INTO shop VALUES (3)', 'ALTER TABLE voucher ADD note text', 'INSERT INTO voucher VALUES (3, 3, 3)' ],
+	[ 'ALTER TABLE shop ADD note text', 'UPDATE voucher SET worth = 5', 'ALTER TABLE voucher ADD note text' ],
+	[ "CREATE OR REPLACE FUNCTION f() RETURNS int RETURN 1", "UPDATE shop SET name = 'z'", 'ALTER TABLE shop ADD note text' ],
+	[ 'LOCK shop IN SHARE MODE; ALTER TABLE shop ADD note text; UPDATE shop SET note = id', 'SELECT count(*) FROM shop' ],
+);
+
+my @expected = map {
+	$stock->query($SCHEMA);
+	my $outcome = play(map({ MtmSession->new($server->uri) } 1, 2), sub { $stock->query(blocked(@_)) }, @$_);
+	[ $outcome, $stock->query($ROWS) ];
+} @cases;
+is(scalar(grep { $_->[0] =~ /^waits/ } @expected), 8, 'on the stock server, eight of the cases wait');
+
+for my $mode ('relaxed', 'asynchronous')
+{
+	$c = MtmCluster->new($mode eq 'relaxed' ? () : (mode => 'eventual'));
+	my ($holder, $other, $observer) = map { $c->session($_) } 2, 1, 1;
+
+	for my $i (0 .. $#cases)
+	{
+		my $name = "$mode: " . join ' / ', @{ $cases[$i] };
+
+		$c->query(3, $SCHEMA);
+		$c->sync;
+		is(play($holder, $other, sub { $observer->query(blocked(@_)) }, @{ $cases[$i] }), $expected[$i][0], $name);
+		$c->sync;
+		$c->everywhere_is($ROWS, $expected[$i][1], '... with the same rows');
+	}
+
+	$holder->query('BEGIN; SELECT count(*) FROM shop');
+	is($other->state(q{SET lock_timeout = '200ms'; ALTER TABLE shop ADD late int}), '55P03', "$mode: lock_timeout ends the wait");
+	is($other->state('SET multimaster.ddl_precedence = on; ALTER TABLE shop ADD late int; RESET multimaster.ddl_precedence'), '',
+		"$mode: with precedence, DDL does not wait for a reader");
+	$c->sync;
+	is($holder->state('SELECT 1'), '40001', '... which is aborted');
+	$holder->query('ROLLBACK');
+
+	my $proxy = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'multimaster table locks of node 1'};
+	my @pids = map {
+		$other->query("BEGIN; ALTER TABLE shop ADD $_ int");
+		my $pid = $holder->query($proxy);
+		$other->query('COMMIT');
+		$pid;
+	} 'a', 'b';
+	is($pids[1], $pids[0] || 'a proxy', "$mode: the next transaction uses the same connection");
+	ok(poll_until(30, sub { !$holder->query("SELECT count(*) FROM pg_stat_activity WHERE pid = $pids[1]") }), '... which then ends');
+	unlike($c->log(2), qr/idle-session timeout/, '... quietly');
+	is($other->state('ALTER TABLE shop ADD c int'), '', '... and is replaced');
+	$_->close for $holder, $other, $observer;
+	$c->destroy;
+}
+
+done_testing();
