@@ -7,6 +7,15 @@ check:
 	prove --timer --exec './with-release present' ./selftest.py
 	./with-release present ./main.py --first 2 --seeds 4 --quick --without concurrency --shrink 0
 	./with-release present ./main.py --mode async --first 15 --seeds 1 --quick --shrink 0
+	prove --timer --verbose --exec './with-release present ./locks.py --no-errors' ./locks.sql
+
+# The table locks of the statements in locks.sql, and of generated DDL.  MODE is strict, relaxed or async.
+locks-short:
+	./with-release present ./locks.py $(call option,mode,$(MODE)) --no-errors locks.sql
+
+locks:
+	./with-release present ./locks.py $(strip $(call option,mode,$(MODE)) --seeds '$(or $(SEEDS),20)' \
+		$(call option,first,$(FIRST)))
 
 differential:
 	./with-release '$(or $(RELEASE),present)' ./main.py $(strip $(call option,mode,$(MODE)) \
@@ -20,5 +29,6 @@ clean:
 # For ../release.sh
 release-steps:
 	@printf '%s\n' 'differential SEEDS=100' 'differential SEEDS=100 MODE=async'
+	@printf 'locks SEEDS=100 MODE=%s\n' strict relaxed async
 
-.PHONY: release-steps check differential clean
+.PHONY: release-steps check locks-short locks differential clean

@@ -26,6 +26,10 @@ isolation-waits:
 isolation-serializable:
 	./spread.sh serializable
 
+# the table locks of the regression suite's DDL on other nodes; MODE is strict, relaxed or async
+locks:
+	./locks.sh
+
 SUITES = check asynchronous contrib isolation isolation-spread isolation-waits isolation-serializable
 
 pgregress: $(SUITES)
@@ -36,5 +40,6 @@ clean:
 # For ../release.sh
 release-steps:
 	@printf '%s\n' $(SUITES)
+	@printf 'locks MODE=%s\n' strict relaxed async
 
-.PHONY: release-steps $(SUITES) pgregress clean
+.PHONY: release-steps $(SUITES) locks pgregress clean
