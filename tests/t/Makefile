@@ -17,6 +17,8 @@
 #	make administration			service files, included rules, risks in the status; the guides to migration and recovery
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
+#	make migrations				over 100 migration steps and pg_partman, which it installs, under writers and pg_dump;
+#								MTM_TEST_MODES='stock strict relaxed async' selects the servers
 #	make parallel				readers check the commit order while apply workers are killed
 #	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
@@ -92,6 +94,10 @@ jobs: tools
 	../../scripts/install-packages.sh jobs
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/preferred_writer.t long/pg_cron.t
 
+migrations: tools
+	../../scripts/install-packages.sh migrations
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/migrations.t
+
 parallel: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/parallel_kills.t
 
@@ -115,14 +121,14 @@ at-length:
 
 # For ../release.sh.  A file in long/ is a step of its own, unless it needs the settings of a target.
 FOLDERS = $(filter-out long/ major/,$(sort $(dir $(wildcard */*.t))))
-WITH_TARGET = long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/planted_differences.t
+WITH_TARGET = long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/migrations.t long/planted_differences.t
 release-steps:
 	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
 	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
 	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
-	@printf '%s\n' overload unattended jobs comparisons interrupted statements merges '-C ../.. check-parallel'
+	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges '-C ../.. check-parallel'
 
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs parallel major overload queue comparisons pictures at-length release-steps clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs migrations parallel major overload queue comparisons pictures at-length release-steps clean
