@@ -11,7 +11,7 @@ check { SELECT * FROM line ORDER BY id; }
 teardown { DROP TABLE line, spot; DROP TYPE pair; }
 
 session s1 @node 1
-setup { SET multimaster.ddl_fence_timeout = 0; }
+setup { SET multimaster.ddl_precedence = on; SET multimaster.ddl_fence_timeout = 0; }
 step s1a { ALTER TYPE pair ADD ATTRIBUTE c int; }
 step s1d { ALTER TYPE pair DROP ATTRIBUTE a; }
 step s1t { ALTER TABLE spot ADD COLUMN z int; }

@@ -9,7 +9,7 @@ check { SELECT * FROM acct ORDER BY id; }
 teardown { DROP TABLE acct; }
 
 session s1 @node 1
-setup { SET multimaster.ddl_fence_timeout = 0; }
+setup { SET multimaster.ddl_precedence = on; SET multimaster.ddl_fence_timeout = 0; }
 step s1b { BEGIN; }
 step s1t { TRUNCATE acct; }
 step s1i { INSERT INTO acct VALUES (9, 9); }

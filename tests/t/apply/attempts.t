@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min' ]);
+	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL, s text)');
 $c->query(1, "INSERT INTO t SELECT g, 0, repeat('x', 200) FROM generate_series(1, 20000) g");

@@ -98,7 +98,7 @@ in_one_batch(map { counted_event($_) } 1 .. 5);
 is($c->query(2, 'SELECT count(*), count(DISTINCT cmin::text) FROM event'), '5|1', 'rows of five transactions go in together');
 
 in_one_batch(counted_event(6), 'UPDATE event SET v = 1 WHERE id = 6', counted_event(7), 'DELETE FROM event WHERE id = 7',
-	'INSERT INTO event VALUES (7, 2)', 'TRUNCATE late', counted_event(8));
+	'INSERT INTO event VALUES (7, 2)', 'SET multimaster.ddl_precedence = on; TRUNCATE late', counted_event(8));
 $c->everywhere_is('SELECT * FROM event WHERE id > 5 ORDER BY 1', "6|1\n7|2\n8|0", 'a later transaction finds them');
 
 in_one_batch('INSERT INTO event VALUES (10)', 'INSERT INTO latest VALUES (1, 10)',

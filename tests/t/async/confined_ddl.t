@@ -1,4 +1,4 @@
-# DDL in an asynchronous cluster blocks only the writers of its own tables, and waits only for them.
+# DDL with precedence in an asynchronous cluster blocks only the writers of its own tables, and waits only for them.
 use strict;
 use warnings;
 
@@ -8,7 +8,8 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual',
+	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s' ]);
 
 $c->query(1, <<'SQL');
 CREATE TYPE mood AS ENUM ('fine');

@@ -1,4 +1,4 @@
-# A session that has read or locked rows and then waits to write, until definitions have changed, may
+# With multimaster.ddl_precedence, a session that has read or locked rows and then waits for DDL to write may
 # be waited for itself.  PostgreSQL's deadlock detector does not see that; the session finds out.
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.ddl_precedence=on']);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int)');
 $c->query(1, 'INSERT INTO t SELECT g, 0 FROM generate_series(1, 10) g');

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.max_apply_delay=60s']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=60s' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)');
 $c->sync;

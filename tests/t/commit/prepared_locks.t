@@ -136,8 +136,9 @@ sub try_pair
 
 try_pair(@$_) for (
 	[ 'parent', 'refer', 'update', 'commits' ],
-	[ 'parent', 'refer', 'share table', 'waits' ],
-	[ 'parent', 'share table', 'lock', 'waits' ],
+	[ 'parent', 'refer', 'share table', 'commits' ],
+	[ 'parent', 'share table', 'lock', 'commits' ],
+	[ 'parent', 'share table', 'update', 'waits' ],
 	[ 'parent', 'share table', 'refer', 'commits' ],
 	[ 'parent', 'update, lock', 'refer', 'waits' ],
 	[ 'parent', 'lock, undo delete', 'refer', 'waits' ],
@@ -195,6 +196,7 @@ commit_prepared();
 
 # --- the same locks meet open transactions when they come with a plain commit ---
 
+$s{1}->query('SET multimaster.ddl_precedence = on');
 for ([ 'unhashed', 'lock both', q{UPDATE unhashed SET id = id WHERE id = B'1'} ], [ 'many', 'lock', $statements{many}{'update of them'} ],
 	[ 'parent', 'lock, rename', $statements{parent}{update} ], [ 'parent', 'lock, rewrite', $statements{parent}{update} ])
 {

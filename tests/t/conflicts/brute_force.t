@@ -18,7 +18,7 @@ my $AT_ONCE = 5;
 
 # Without fences around rows: who has lost before is to lose again
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.max_apply_delay=1500ms', 'autovacuum=off', 'multimaster.row_fence_timeout=0' ]);
+	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=1500ms', 'autovacuum=off', 'multimaster.row_fence_timeout=0' ]);
 
 $c->query(2, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0, u int UNIQUE)');
 $c->query(2, 'INSERT INTO t SELECT g, 0, g FROM generate_series(1, 100) g');

@@ -12,7 +12,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 # Who had to wait for a deadlock check would wait long
-my $c = MtmCluster->new(set => ['deadlock_timeout=2min']);
+my $c = MtmCluster->new(set => [ 'deadlock_timeout=2min', 'multimaster.ddl_precedence=on' ]);
 
 $c->script(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v text, u int UNIQUE);

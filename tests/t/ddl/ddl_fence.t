@@ -13,7 +13,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 # however long the test takes to look, a fence stays
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_fence_timeout=10min', 'max_prepared_transactions=5',
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=10min', 'max_prepared_transactions=5',
 	'multimaster.heartbeat_recv_timeout=5s' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');

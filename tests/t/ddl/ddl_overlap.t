@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster qw(run_program);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.ddl_fence_timeout=0']);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=0' ]);
 my ($first, $second) = map { $c->session(1, setup => ['SET search_path = new, a, b']) } 1, 2;
 my $watcher = $c->session(1);
 

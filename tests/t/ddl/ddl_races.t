@@ -1,4 +1,4 @@
-# DDL on one node while another one writes: whatever comes first, one of the two
+# DDL with precedence on one node while another one writes: whatever comes first, one of the two
 # is told so (40001, or PostgreSQL's own error), definitions and rows are the
 # same on all nodes, and what the DDL promises holds.
 #
@@ -16,7 +16,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
+my $c = MtmCluster->new(set => [ 'multimaster.ddl_precedence=on', 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
 my %session = map { $_ => $c->session($_) } $c->nodes;
 my $watch = $c->session(2);
 

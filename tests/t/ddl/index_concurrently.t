@@ -168,7 +168,7 @@ $gate = close_gate(3);
 $s->send('CREATE INDEX CONCURRENTLY i_late ON t (gate(id), v)');
 ok(is_building(3), 'node 3 builds an index');
 $c->sync;
-$c->query(2, 'DROP TABLE t');
+$c->query(2, 'SET multimaster.ddl_precedence = on; DROP TABLE t');
 like(($s->receive)[1], qr/40001|40P01|does not exist/, 'the table is dropped on another node: an error');
 ok($c->wait_online(60), 'all nodes are online');
 $c->everywhere_is(q{SELECT to_regclass('t') IS NULL}, 't', 'the table is gone everywhere');

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.max_apply_delay=100ms' ]);
+my $c = MtmCluster->new(set => [ 'multimaster.ddl_precedence=on', 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.max_apply_delay=100ms' ]);
 
 $c->query(1, 'CREATE TABLE t (a int, b int) WITH (autovacuum_enabled = off, fillfactor = 10);
 	INSERT INTO t SELECT i, i FROM generate_series(1, 1000) i');

@@ -49,14 +49,22 @@ is(overtake('CREATE INDEX two ON archive (costly(id))', q{CREATE OR REPLACE FUNC
 
 # PostgreSQL names both constraints archive_n_check, and the second one in the log would get a suffix
 $c->query(1, 'CREATE TABLE archive_n (a int, b int)');
-is(overtake('ALTER TABLE archive ADD CHECK (costly(n) > 0)', 'ALTER TABLE archive_n ADD CHECK (a > b)'),
+is(overtake(q{DO 'BEGIN CREATE INDEX three ON archive (costly(n)); ALTER TABLE archive ADD CHECK (n > 0); END'},
+	 'ALTER TABLE archive_n ADD CHECK (a > b)'),
 	'40001, executions: 2', 'a generated name that has been taken meanwhile is a serialization failure');
 
 $c->start(3);
 $c->wait_online;
 $c->sync;
-$c->everywhere_is(q{SELECT string_agg(indexrelid::regclass::text, ' ' ORDER BY 1), (SELECT count(*) FROM pg_constraint WHERE conname LIKE 'archive%')
-	FROM pg_index WHERE indrelid = 'archive'::regclass AND indexrelid = 'two'::regclass}, 'two|1', 'the node that was down has executed it all');
+$c->everywhere_is(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+	WHERE indrelid = 'archive'::regclass}, 'one two', 'the node that was down has executed what was committed');
+
+# Concurrent index builds beside a stream of other DDL
+my $stream = $c->session(3);
+$stream->send(join ' ', map { "CREATE TABLE stream_$_ (id int PRIMARY KEY);" } 1 .. 20);
+is(join('', map { $slow->state("CREATE INDEX CONCURRENTLY i_$_ ON visitor (note)") . $slow->state("DROP INDEX CONCURRENTLY i_$_") } 1 .. 3),
+	'', 'concurrent index builds do not lose against other DDL');
+is($stream->received_state, '', '... nor the reverse');
 
 # A role statement from another database
 $slow->query('BEGIN; ALTER TABLE visitor ADD seen date');

@@ -1,4 +1,5 @@
 # Which DDL aborts an open transaction whose rows have an index on a user-defined function.
+# Because of its EXECUTE, that function might use any object.
 use strict;
 use warnings;
 
@@ -15,7 +16,7 @@ CREATE SCHEMA front;
 CREATE DOMAIN amount AS int;
 CREATE SEQUENCE counter;
 CREATE FUNCTION doubled(int) RETURNS int IMMUTABLE LANGUAGE plpgsql SET search_path = front, public
-	AS 'BEGIN RETURN 2 * $1::amount; END';
+	AS 'BEGIN EXECUTE ''SELECT''; RETURN 2 * $1::amount; END';
 CREATE TABLE coded (id int);
 CREATE INDEX ON coded (doubled(id));
 CREATE TABLE events (day int, n int) PARTITION BY LIST (day);

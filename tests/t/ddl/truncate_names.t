@@ -28,7 +28,7 @@ sub loses_its_name
 	return;
 }
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.ddl_fence_timeout=0']);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=0' ]);
 loses_its_name($c, 'synchronous');
 $c->destroy;
 

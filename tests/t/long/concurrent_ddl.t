@@ -90,7 +90,7 @@ $far->query('CREATE TABLE before ()');
 is($open->state("PREPARE TRANSACTION 'p'") . $near->state('CREATE TABLE after ()') . $far->state("COMMIT PREPARED 'p'"), '', 'prepared DDL');
 
 $open->query('BEGIN; ALTER DOMAIN amount DROP NOT NULL');
-$relaxed->query('SET multimaster.ddl_fence_timeout = 0; CREATE TABLE late (n amount)');
+$relaxed->query('SET multimaster.ddl_precedence = on; SET multimaster.ddl_fence_timeout = 0; CREATE TABLE late (n amount)');
 is($open->state('COMMIT'), 40001, 'an exclusive statement is never overtaken');
 dumps_are_equal();
 

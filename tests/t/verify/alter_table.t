@@ -40,7 +40,7 @@ for my $mode (qw(synchronous eventual))
 	{
 		# Node 2 learns of the insert only after node 1 has refused the transaction.
 		my $applier = $c->worker_pid(2, 'applier');
-		$s->query($_) for 'SET multimaster.ddl_fence_timeout = 0', 'BEGIN', 'ALTER TABLE good ADD r float8 DEFAULT random()';
+		$s->query($_) for 'SET multimaster.ddl_precedence = on', 'SET multimaster.ddl_fence_timeout = 0', 'BEGIN', 'ALTER TABLE good ADD r float8 DEFAULT random()';
 		kill 'STOP', $applier;
 		$c->query(1, q{INSERT INTO good (k, "a,'B") VALUES (3, 0)});
 		$s->send('COMMIT');
