@@ -33,6 +33,7 @@
 #include "access/xact.h"
 #include "utils/guc.h"
 
+#include "async/ddl_agreement/agree.h"
 #include "base/compat/patch.h"
 #include "base/compat/table_am.h"
 #include "base/user_code/shield.h"
@@ -138,6 +139,17 @@ tuple_complete_speculative(Relation relation, TupleTableSlot *slot, uint32 token
 
 /* ---- existing rows ---- */
 
+/* Step 2 */
+static MtmRelation *
+before_change(Relation relation)
+{
+	MtmRelation *rel = mtm_capture_before_write(relation);
+
+	if (rel != NULL)
+		mtm_agree_before_change(rel->relid);
+	return rel;
+}
+
 /* Step 3 */
 static void
 queue_if_hot(Relation relation, const MtmRelation *rel, ItemPointer tid, LockTupleMode mode)
@@ -165,7 +177,7 @@ tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapsho
 {
 	MtmRowClaims claims;
 	const bool	claimed = wait && locks_on_all_nodes() && mtm_row_wait_change(relation, tid, NULL, &claims);
-	MtmRelation *rel = mtm_capture_before_write(relation);
+	MtmRelation *rel = before_change(relation);
 	uint64		counted;
 	TM_Result	result;
 
@@ -193,7 +205,7 @@ tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandI
 	ItemPointerData old = *otid;
 	MtmRowClaims claims;
 	const bool	claimed = wait && locks_on_all_nodes() && mtm_row_wait_change(relation, &old, slot, &claims);
-	MtmRelation *rel = mtm_capture_before_write(relation);
+	MtmRelation *rel = before_change(relation);
 	uint64		counted;
 	TM_Result	result;
 

@@ -72,13 +72,34 @@ is($ddl->state('COMMIT'), '', 'DDL does not block the merge that it waits for');
 $c->sync;
 $c->everywhere_is('SELECT n, note IS NULL FROM child JOIN parent ON parent.id = child.parent', '1|t', 'both have arrived');
 
+# The merge waits for a row lock, its holder for the DDL, and that for the merge
+$writer{other}->query('BEGIN; SELECT FROM other WHERE id = 2 FOR UPDATE');
+$ddl->query('BEGIN; ALTER TABLE coded ADD note text');
+$c->query(1, 'DELETE FROM other WHERE id = 2');
+is($writer{other}->state('TABLE coded'), '40001', 'a session that blocks the merge while it waits for DDL is aborted');
+is($ddl->state('COMMIT'), '', '... and the DDL commits');
+$writer{other}->query('ROLLBACK');
+
+$ddl->query('BEGIN; ALTER TABLE other ADD note text; UPDATE child SET n = n + 1');
+$writer{parent}->send('UPDATE child SET n = n * 10');
+$c->wait_until_waits($writer{parent}, "wait_event = 'relation'");
+is($ddl->state('COMMIT') . $writer{parent}->received_state, '', 'a writer waits for a migration that updates its table');
+$c->sync;
+$c->everywhere_is('SELECT n FROM child', 20, '... and both updates count');
+
+$gate->query('BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE child');
+$ddl->query('TRUNCATE child');
+$c->sync;
+$c->everywhere_is('SELECT count(*) FROM child', 0, 'a reader does not hold up the merge of a TRUNCATE');
+is($gate->query('SELECT count(*) FROM child; COMMIT'), 1, '... and keeps its snapshot');
+
 $ddl->query('BEGIN; DROP TABLE other');
 $writer{other}->send('INSERT INTO other VALUES (-1)');
 $c->wait_until_waits($writer{other}, "wait_event = 'relation'");
 $c->kill(1);
 is($writer{other}->received_state, '', 'the locks end with the node that has taken them');
 $c->start(1);
-$c->wait_online;
+$c->wait_online(60) or die "node 1 does not come back\n";
 $c->sync;
 
 done_testing();

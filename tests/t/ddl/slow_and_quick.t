@@ -51,10 +51,10 @@ is(overtake('CREATE INDEX two ON archive (costly(id))', q{CREATE OR REPLACE FUNC
 $c->query(1, 'CREATE TABLE archive_n (a int, b int)');
 is(overtake(q{DO 'BEGIN CREATE INDEX three ON archive (costly(n)); ALTER TABLE archive ADD CHECK (n > 0); END'},
 	 'ALTER TABLE archive_n ADD CHECK (a > b)'),
-	'40001, executions: 2', 'a generated name that has been taken meanwhile is a serialization failure');
+	'40001, executions: 1', 'a generated name that has been taken meanwhile is a serialization failure');
 
 $c->start(3);
-$c->wait_online;
+$c->wait_online(60) or die "node 3 does not come back\n";
 $c->sync;
 $c->everywhere_is(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
 	WHERE indrelid = 'archive'::regclass}, 'one two', 'the node that was down has executed what was committed');
@@ -68,7 +68,7 @@ is($stream->received_state, '', '... nor the reverse');
 
 # A role statement from another database
 $slow->query('BEGIN; ALTER TABLE visitor ADD seen date');
-my $elsewhere = MtmSession->new($c->uri(2) =~ s{/\w+(\?|$)}{/postgres$1}r);
+my $elsewhere = MtmSession->new($c->uri(2) =~ s/mydb/postgres/r);
 is($elsewhere->query('SELECT current_database()'), 'postgres', 'a session in another database');
 is($elsewhere->state('CREATE ROLE auditor'), '', '... creates a role');
 is($slow->state('COMMIT'), '', '... which does not abort an open migration');

@@ -45,7 +45,9 @@ extern bool mtm_agree_begin_confined(void);
 /* Closes these relations on all nodes, and waits until their changes are merged everywhere.  The
  * merge may still change those that are closed alone (related.c). */
 extern void mtm_agree_close(List *with_related, List *alone);
-/* The same for a relation that is locked on all nodes.  Commits to related ones are held only while this transaction commits. */
+/* Does this transaction lock its tables on all nodes, rather than close them beforehand? */
+extern bool mtm_agree_takes_locks(void);
+/* Closes a relation that is locked on all nodes.  Commits to related ones are held only while this transaction commits. */
 extern void mtm_agree_close_locked(Oid relid, bool with_related);
 /* Commits to all relations are to be held then */
 extern void mtm_agree_hold_all(void);
@@ -57,6 +59,8 @@ extern bool mtm_agree_is_confined(void);
 extern void mtm_agree_begin_without(int lost);
 /* Before a transaction changes a row of this table, or sets this sequence, in either mode */
 extern void mtm_agree_before_write(Oid relid, bool uses_definitions);
+/* ... and also this, if the row exists already */
+extern void mtm_agree_before_change(Oid relid);
 /* Does this transaction hold the gate of all nodes? */
 extern bool mtm_agree_has_begun(void);
 /* Would DDL need the gate, which this transaction does not hold? */

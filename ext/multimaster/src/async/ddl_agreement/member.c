@@ -115,7 +115,7 @@ await_writers(int allowed, TimestampTz until)
 
 	while ((awaited = mtm_writers_awaited()) != NIL)
 	{
-		List	   *lockers = allowed != 0 ? list_make1_int(allowed) : mtm_lockers_proxies();
+		List	   *lockers = allowed != 0 ? list_make1_int(allowed) : mtm_lockers_holders();
 		ListCell   *lc;
 
 		/* The DDL transaction waits for us over a connection, so PostgreSQL misses this deadlock */

@@ -13,7 +13,8 @@
  * A4. A stored statement can be executed before it arrives in a journal.  So every node must have
  *	   merged all earlier entries of this node before it stores the statement.
  * A5. If it locks its tables on all nodes, other tables are not closed but held, and only at commit (gate.c, G4).
- *	   Under ACCESS EXCLUSIVE, that is enough even for a table that it writes to: no new conflict can involve it.
+ *	   That is enough for A3, because a conflicting row that is merged before would wait for our locks, and fail the
+ *	   commit.  To avoid that, a table whose existing rows it changes is locked against other writers.
  * A6. The sessions are kept for the next transaction, and end by themselves if none comes.
  *
  *-------------------------------------------------------------------------
@@ -41,7 +42,6 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/index.h"
-#include "base/compat/locks.h"
 #include "base/peer/peer.h"
 #include "locks/tables/table_lock.h"
 #include "agree_private.h"
@@ -71,6 +71,7 @@ static Oid	last_written = InvalidOid;
 /* A5 */
 static List *held_relations = NIL;
 static bool holds_all = false;
+static Oid	last_changed = InvalidOid;
 
 /* A6 */
 static bool may_linger = false;
@@ -96,7 +97,7 @@ end_sessions(void)
 	}
 	closed = may_happen = confined = drained = holds_all = may_linger = false;
 	closed_relations = resting_relations = held_relations = NIL;
-	last_written = InvalidOid;
+	last_written = last_changed = InvalidOid;
 }
 
 /* A6.  Does not wait for the answers, and raises no error. */
@@ -151,6 +152,8 @@ mtm_agree_transaction(XactEvent event)
 void
 mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
 {
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+		last_changed = InvalidOid;
 	if (closed && event == SUBXACT_EVENT_ABORT_SUB && closed_in >= subid)
 		end_sessions();
 }
@@ -533,6 +536,24 @@ mtm_agree_begin_confined(void)
 	return confined;
 }
 
+bool
+mtm_agree_takes_locks(void)
+{
+	return confined && mtm_table_locks_apply() && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
+}
+
+/* A5.  The relations are looked up now, before a statement drops a foreign key. */
+static void
+hold_related(List *relids)
+{
+	List	   *related = holds_all ? NIL : mtm_related_relations(relids, held_relations);
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+	held_relations = list_concat(held_relations, related);
+	MemoryContextSwitchTo(old);
+	holds_all |= list_length(held_relations) > MTM_MAX_CLOSED_RELATIONS;
+}
+
 void
 mtm_agree_close(List *with_related, List *alone)
 {
@@ -546,6 +567,13 @@ mtm_agree_close(List *with_related, List *alone)
 	if (!mtm_agree_begin_confined())
 		return;
 	known = drained || mtm_journal_entered(&written);
+	if (mtm_agree_takes_locks())
+	{
+		holds_all |= !known;
+		hold_related(written);
+		written = NIL;
+		known = true;
+	}
 	resting = mtm_related_relations(list_concat(written, with_related), resting_relations);
 	wanted = list_difference_oid(list_union_oid(resting, alone), closed_relations);
 	if (!known || list_length(closed_relations) + list_length(wanted) > MTM_MAX_CLOSED_RELATIONS)
@@ -568,17 +596,10 @@ mtm_agree_close(List *with_related, List *alone)
 void
 mtm_agree_close_locked(Oid relid, bool with_related)
 {
-	List	   *related;
-	MemoryContext old;
-
 	if (!confined)
 		return;
-	/* now, before the statement drops a foreign key */
-	related = with_related && !holds_all ? mtm_related_relations(list_make1_oid(relid), held_relations) : NIL;
-	old = MemoryContextSwitchTo(TopTransactionContext);
-	held_relations = list_concat(held_relations, related);
-	MemoryContextSwitchTo(old);
-	holds_all |= list_length(held_relations) > MTM_MAX_CLOSED_RELATIONS;
+	if (with_related)
+		hold_related(list_make1_oid(relid));
 	mtm_agree_close(NIL, list_make1_oid(relid));
 }
 
@@ -615,16 +636,24 @@ mtm_agree_before_write(Oid relid, bool uses_definitions)
 	/* A3 */
 	if (confined && relid != last_written)
 	{
-		LOCKTAG		tag;
-
-		SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
-		if (mtm_table_locks_apply() && mtm_lock_held_by_me(&tag, AccessExclusiveLock))
-			mtm_agree_close_locked(relid, true);	/* A5 */
+		if (mtm_agree_takes_locks())
+			hold_related(list_make1_oid(relid));
 		else if (!list_member_oid(resting_relations, relid))
 			mtm_agree_close(list_make1_oid(relid), NIL);
 		last_written = relid;
 	}
 	mtm_journal_enter_relation(relid, uses_definitions);
+}
+
+/* A5 */
+void
+mtm_agree_before_change(Oid relid)
+{
+	if (!confined || relid == last_changed)
+		return;
+	if (mtm_agree_takes_locks())
+		mtm_table_lock(relid, ShareLock, false);
+	last_changed = relid;
 }
 
 /*

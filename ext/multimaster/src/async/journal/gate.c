@@ -132,7 +132,7 @@ is_deadlock(void)
 	closed_by = j->closed_by;
 	allowed = j->allowed;
 	SpinLockRelease(&j->mutex);
-	pids = list_concat(lappend_int(lappend_int(pids, closed_by), allowed), mtm_lockers_proxies());
+	pids = list_concat(lappend_int(lappend_int(pids, closed_by), allowed), mtm_lockers_holders());
 	if (applier >= 0)
 		pids = lappend_int(pids, ProcGlobal->allProcs[applier].pid);
 	foreach(lc, pids)

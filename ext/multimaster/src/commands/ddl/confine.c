@@ -178,6 +178,20 @@ unlocked_targets(Node *stmt)
 	return relids;
 }
 
+/* Without locks, the tables must be known in advance.  These and the tables connected to them include all that get locked. */
+static List *
+named_tables(Node *stmt)
+{
+	List	   *relids = mtm_ddl_tables(stmt);
+	ListCell   *lc;
+
+	if (IsA(stmt, AlterTableStmt))
+		relids = add_tree(relids, ((AlterTableStmt *) stmt)->relation);
+	foreach(lc, IsA(stmt, CreateStmt) ? ((CreateStmt *) stmt)->inhRelations : NIL)
+		relids = add_tree(relids, lfirst(lc));
+	return relids;
+}
+
 /* Values of regclass and similar types are sent as names, which must still exist on arrival */
 static List *
 tables_with_names(void)
@@ -208,7 +222,7 @@ void
 mtm_confine_statement(Node *stmt)
 {
 	Effects		effects = {0};
-	const bool	takes_locks = mtm_agree_begin_confined() && mtm_table_locks_apply() && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
+	const bool	takes_locks = mtm_agree_begin_confined() && mtm_agree_takes_locks();
 	List	   *tables;
 
 	if (!mtm_agree_is_confined())
@@ -227,7 +241,7 @@ mtm_confine_statement(Node *stmt)
 		mtm_agree_close(NIL, NIL);
 		return;
 	}
-	tables = takes_locks ? unlocked_targets(stmt) : list_concat(unlocked_targets(stmt), mtm_ddl_tables(stmt));
+	tables = takes_locks ? unlocked_targets(stmt) : list_concat(unlocked_targets(stmt), named_tables(stmt));
 	if (only_locks)
 		mtm_agree_close(NIL, tables);
 	else

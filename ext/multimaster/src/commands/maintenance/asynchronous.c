@@ -84,7 +84,7 @@ mtm_async_agree_on_validity(Oid index)
 	Form_pg_index form = index_form(index);
 
 	/* writers must then wait for that lock, rather than at the gate */
-	if (may_be_key(form) && mtm_agree_begin_confined() && mtm_table_locks_apply())
+	if (may_be_key(form) && mtm_agree_begin_confined() && mtm_agree_takes_locks())
 	{
 		mtm_table_lock(form->indrelid, ShareLock, false);
 		mtm_agree_close_locked(form->indrelid, true);

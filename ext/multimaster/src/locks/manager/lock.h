@@ -292,8 +292,8 @@ extern void mtm_locker_note_in_use(Oid relid, LOCKMODE mode);
 extern void mtm_locker_forget_released(bool top_level);
 /* Whether the merge of an asynchronous cluster may read the tables that this process has locked.  Raises no error. */
 extern void mtm_locker_admit_reads(bool admits);
-/* The PIDs of this node's proxies */
-extern List *mtm_lockers_proxies(void);
+/* The PIDs of the processes that hold cluster-wide table locks on this node */
+extern List *mtm_lockers_holders(void);
 /* If the lock belongs to such a session, its modes without the one that is still being requested; else 0 */
 extern LOCKMASK mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock);
 /* A bit for each node that has such a session or its proxy here */

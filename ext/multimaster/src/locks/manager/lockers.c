@@ -311,13 +311,15 @@ mtm_lockers_nodes(void)
 }
 
 List *
-mtm_lockers_proxies(void)
+mtm_lockers_holders(void)
 {
 	List	   *pids = NIL;
 
 	for (const PGPROC *proc = ProcGlobal->allProcs; mtm_lockers_are_active() && proc < ProcGlobal->allProcs + MaxBackends; proc++)
 	{
-		if (mtm_locker_of(proc).role == MTM_LOCKER_PROXY)
+		const MtmLocker locker = mtm_locker_of(proc);
+
+		if (locker.role == MTM_LOCKER_PROXY || locker.has_tables)
 			pids = lappend_int(pids, proc->pid);
 	}
 	return pids;

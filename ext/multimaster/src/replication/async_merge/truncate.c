@@ -5,7 +5,8 @@
  *
  * As a rule that is all there are, and the table is emptied as a whole.  Else they are
  * deleted one by one: rows that were inserted since stay, and what its node did not know goes
- * into the history.
+ * into the history.  They are also deleted if a query keeps reading the table.  The TRUNCATE has not waited
+ * for that query, and the changes of all other tables would wait behind it.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,11 +19,16 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "storage/lmgr.h"
 #include "utils/array.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
+#include "locks/manager/lock.h"
 #include "combine.h"
+
+#define RETRY_MS	5
 
 /*
  * Has this node anything about the table that the other one may not have known?  With its lock,
@@ -107,12 +113,28 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 	ExecDropSingleTupleTableSlot(slot);
 }
 
+/* Returns false if it is still being read at the deadline.  A queued request would block new readers. */
+static bool
+exclude_readers(Oid relid, TimestampTz deadline)
+{
+	while (!ConditionalLockRelationOid(relid, AccessExclusiveLock))
+	{
+		if (mtm_steady_time() >= deadline)
+			return false;
+		mtm_fence_nap(RETRY_MS, MTM_WAIT_LOCK);
+	}
+	return true;
+}
+
 void
 mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 {
 	List	   *rels = NIL;
 	ListCell   *lc;
 	bool		news = false;
+	/* with DDL, it has locked its tables on all nodes */
+	const bool	agreed = mtm_journal->unsettled == entry->version;
+	const TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_max_apply_delay);
 
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
@@ -122,10 +144,10 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 	{
 		const MtmChangeRelation *name = change->truncate[i];
 		Relation	rel = table_openrv(makeRangeVar((char *) name->nspname, (char *) name->relname, -1),
-									   AccessExclusiveLock);
+									   agreed ? AccessExclusiveLock : ExclusiveLock);
 
 		rels = lappend(rels, rel);
-		news = news || has_news(RelationGetRelid(rel), &entry->seen);
+		news = news || has_news(RelationGetRelid(rel), &entry->seen) || !exclude_readers(RelationGetRelid(rel), deadline);
 	}
 	foreach(lc, rels)
 	{

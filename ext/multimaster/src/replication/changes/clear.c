@@ -507,16 +507,39 @@ wait_patiently(void)
 		enable_timeout_after(DEADLOCK_TIMEOUT, DEADLOCK_RECHECK_MS);
 }
 
-/* A lock can become passable at any time, so look again soon */
-static void
-pass_table_locks(void)
+/* Does one of them wait for DDL?  That waits for the merge in turn, which PostgreSQL cannot see. */
+static bool
+blocker_waits_for_ddl(const BlockedProcsData *data)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_lockers_holders())
+	{
+		for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nlocks; lock++)
+		{
+			if (lock->locktag.locktag_type != LOCKTAG_RELATION && lock->holdMask != 0 && lock->pid != MyProcPid &&
+				lock->pid != lfirst_int(lc) && mtm_waits_for(lock->pid, lfirst_int(lc)))
+				return true;
+		}
+	}
+	return false;
+}
+
+/* In an asynchronous cluster.  Returns false if it is no use to wait. */
+static bool
+pass_ddl(void)
 {
 	MemoryContext old = MemoryContextSwitchTo(clear_context);
+	BlockedProcsData *data = GetBlockerStatusData(MyProcPid);
+	bool		deadlock;
 
-	mtm_lockers_let_applier_pass(GetBlockerStatusData(MyProcPid));
+	mtm_lockers_let_applier_pass(data);
+	deadlock = blocker_waits_for_ddl(data);
 	MemoryContextSwitchTo(old);
 	MemoryContextReset(clear_context);
+	/* a lock can become passable at any time */
 	enable_timeout_after(look_again, LOOK_AGAIN_MAX_MS);
+	return !deadlock;
 }
 
 bool
@@ -530,13 +553,9 @@ mtm_clear_log_message(const ErrorData *edata)
 		return false;
 	if (strstr(edata->message_id, "still waiting for") == NULL)
 		return true;
-	if (!is_patient())
-	{
+	if (!is_patient() || !pass_ddl())
 		clear_blockers();
-		return true;
-	}
-	pass_table_locks();
-	if (mtm_my_procno == mtm_shared->applier_procno)
+	else if (mtm_my_procno == mtm_shared->applier_procno)
 		wait_patiently();
 	return true;
 }

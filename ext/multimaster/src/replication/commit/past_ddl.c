@@ -155,6 +155,12 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 void
 mtm_past_ddl_refused(int node, const char *message)
 {
+	/* P4: that node may have applied DDL while it was at work */
+	if (compared.slow && compared.upto != 0)
+	{
+		mtm_wait_strong();
+		compare(compared.upto, compare_statements, NULL);
+	}
 	if (compared.last_ddl != 0)
 		raise_conflict(psprintf("After the DDL in log entry %llu, node %d cannot execute this transaction: %s.",
 								(unsigned long long) compared.last_ddl, node, message));
