@@ -69,7 +69,8 @@ make_keys(unsigned t, enum shape shape, enum release release, uint64_t now, stru
 {
 	const struct bulk_use use = {
 		.access = (INSERTS(t) ? BULK_ADDS : 0) | (DELETES(t) ? BULK_CHANGES | BULK_REMOVES : 0) | (REFERS(t) ? BULK_REFERS : 0) |
-		(UPDATES(t) ? BULK_CHANGES : 0) | (shape == BULK_WITH_ANALYZE ? BULK_WHOLE : 0) | (release == UPGRADING ? BULK_MIXED : 0),
+		(UPDATES(t) ? BULK_CHANGES : 0) | (DELETES(t) || UPDATES(t) ? BULK_WRITES : 0) |
+		(shape == BULK_WITH_ANALYZE ? BULK_WHOLE : 0) | (release == UPGRADING ? BULK_MIXED : 0),
 		.oldest = DELETES(t) ? 0 : now,.whole = now
 	};
 	unsigned	n;
@@ -184,6 +185,55 @@ test_all_pairs(void **state)
 	}
 }
 
+/* Does the second transaction conflict with the first, which it has not seen? */
+static bool
+conflicts(const struct cert_key *first, unsigned n_first, const struct cert_key *second, unsigned n_second)
+{
+	struct cert *c = cert_create(0, 1);
+	bool		result;
+
+	assert_true(cert_add(c, 1, 1, first, n_first));
+	result = cert_check(c, 2, second, n_second).result == CERT_CONFLICT;
+	cert_free(c);
+	return result;
+}
+
+/* B5: as in PostgreSQL, SHARE on a table conflicts with ROW EXCLUSIVE and not with ROW SHARE */
+static void
+test_lock_against_writes(void **state)
+{
+	static const unsigned accesses[] = {
+		BULK_ADDS, BULK_CHANGES | BULK_WRITES, BULK_CHANGES | BULK_REMOVES | BULK_WRITES, BULK_REFERS | BULK_WRITES,
+		BULK_REFERS, BULK_CHANGES, BULK_CHANGES | BULK_REMOVES
+	};
+	const struct cert_key share[] = {
+		{TABLE, 0, CERT_NO_KEY_UPDATE}, {TABLE ^ BULK_ADDED, 0, CERT_UPDATE}, {TABLE ^ BULK_CHANGED, 0, CERT_UPDATE}
+	};
+
+	for (unsigned i = 0; i < sizeof(accesses) / sizeof(accesses[0]); i++)
+	{
+		const bool	writes = (accesses[i] & (BULK_ADDS | BULK_WRITES)) != 0;
+		struct cert_key keys[MAX_KEYS] = {{TABLE, 0, CERT_KEY_SHARE}};
+		const unsigned n = 1 + bulk_access_keys(keys, (struct bulk_use) {.access = accesses[i]}, 0, keys + 1);
+
+		assert_int_equal(conflicts(share, 3, keys, n), writes);
+		assert_int_equal(conflicts(keys, n, share, 3), writes);
+	}
+}
+
+/* A batch may have changed the row that another transaction has only locked */
+static void
+test_row_lock_against_batch(void **state)
+{
+	struct cert_key locker[MAX_KEYS] = {{TABLE, 0, CERT_KEY_SHARE}};
+	struct cert_key batch[MAX_KEYS];
+	const unsigned n_locker = 1 + bulk_access_keys(locker, (struct bulk_use) {.access = BULK_CHANGES}, 0, locker + 1);
+	const unsigned n_batch = make_keys(64, BULK, UPGRADED, 0, batch);
+
+	assert_true(conflicts(batch, n_batch, locker, n_locker));
+	assert_true(conflicts(locker, n_locker, batch, n_batch));
+}
+
 static unsigned
 below(unsigned n)
 {
@@ -258,6 +308,8 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_all_pairs),
+		cmocka_unit_test(test_lock_against_writes),
+		cmocka_unit_test(test_row_lock_against_batch),
 		cmocka_unit_test(test_split_certification),
 	};
 
