@@ -20,6 +20,12 @@ $c->query(1, q{
 	CREATE TABLE coded (id int PRIMARY KEY); CREATE INDEX ON coded (code(id));
 	INSERT INTO parent VALUES (0); INSERT INTO child VALUES (0, 0, 0)});
 $c->sync;
+
+# The connections that were kept for the next statement end with the session
+my $kept = q{SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT mtm.open_tables()'};
+ok(poll_until(60, sub { !$c->query(1, $kept) && !$c->query(2, $kept) }), 'no connection is left after a migration');
+unlike($c->log(1) . $c->log(2), qr/could not (receive data from|send data to) client|idle-session/, '... and no complaint about it');
+
 my ($ddl, $gate) = map { $c->session($_) } 1, 2;
 my %writer = map { $_ => $c->session(2) } qw(parent other coded);
 my $id = 0;

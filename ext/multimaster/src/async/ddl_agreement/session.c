@@ -21,6 +21,7 @@
  */
 #include "postgres.h"
 
+#include <poll.h>
 #include <signal.h>
 
 #include "access/genam.h"
@@ -30,6 +31,7 @@
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
+#include "storage/ipc.h"
 #include "storage/proc.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
@@ -48,6 +50,7 @@
 
 #define REMOVAL_TIMEOUT_S	5
 #define RECHECK_MS			10
+#define LAST_ANSWER_MS		200
 /* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
 #define MIN_DELIVERY_MS		5000
 /* Each costs a round trip, while no node takes a write */
@@ -116,6 +119,22 @@ keep_sessions(void)
 		conn[i] = NULL;
 	}
 	idle_since = mtm_steady_time();
+}
+
+/* Closing a socket with unread data resets the connection, which the other node would log */
+static void
+close_idle_sessions(int code, Datum arg)
+{
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		PGconn	   *session = mtm_remote_conn(idle_conn[i]);
+		struct pollfd answer = {.fd = PQsocket(session),.events = POLLIN};
+
+		if (session != NULL && poll(&answer, 1, code == 0 ? LAST_ANSWER_MS : 0) > 0)
+			(void) PQconsumeInput(session);
+		mtm_remote_close(idle_conn[i]);
+		idle_conn[i] = NULL;
+	}
 }
 
 /* Returns NULL if there is none, or it has ended */
@@ -482,8 +501,12 @@ begin(uint32 lost, bool confine)
 	merge_version ignored[MTM_MAX_NODES + 1];
 	int			n;
 	int			n_now;
+	static bool registered = false;
 
 	Assert(!closed);
+	if (!registered)
+		on_proc_exit(close_idle_sessions, 0);
+	registered = true;
 	/* The others do not know of this transaction's removals.  Some may have been rolled back. */
 	lost |= lost_nodes & parted_nodes();
 	n_now = find_members(now, lost);
