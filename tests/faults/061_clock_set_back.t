@@ -49,6 +49,7 @@ $c->destroy;
 $c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 my $session = $c->session(1);
+$session->query('SET multimaster.ddl_precedence = on');
 for my $seconds (0, -3600)
 {
 	$c->clock($_, $seconds) for $c->nodes;

@@ -28,7 +28,8 @@ export LC_ALL=C
 export PGISOLATIONTIMEOUT=30
 
 variant=${1:-spread}
-settings=()
+# the tester would not notice that DDL waits for another node; "waits" covers that
+settings=(--set multimaster.ddl_precedence=on)
 if [ "$variant" != spread ]; then
 	settings=(--set multimaster.lock_waits=always --set multimaster.advisory_locks=cluster)
 	export SPREAD_WAITS=1

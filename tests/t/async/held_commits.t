@@ -99,6 +99,22 @@ $c->sync;
 $c->everywhere_is('SELECT count(*) FROM child', 0, 'a reader does not hold up the merge of a TRUNCATE');
 is($gate->query('SELECT count(*) FROM child; COMMIT'), 1, '... and keeps its snapshot');
 
+# Without deadlock detection these would fail after multimaster.ddl_timeout, with 55000
+$writer{other}->query('BEGIN; TABLE parent');
+$ddl->send('ALTER TABLE parent ADD late int');
+poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE relation = 'parent'::regclass AND NOT granted}) }) or die;
+is($writer{other}->state('CREATE TABLE second (id int PRIMARY KEY)'), '40P01', 'DDL in a transaction that other DDL waits for');
+$writer{other}->query('ROLLBACK');
+is($ddl->received_state, '', '... lets that one commit');
+
+$ddl->query('CREATE TABLE staging (id int PRIMARY KEY, n int)');
+$ddl->query('BEGIN; TRUNCATE staging');
+$c->query(2, 'INSERT INTO staging VALUES (1)');
+is($ddl->state('CREATE INDEX ON staging (n)'), '40P01', 'DDL in a transaction that blocks the merge');
+$ddl->query('ROLLBACK');
+$c->sync;
+$c->everywhere_is('SELECT id FROM staging', 1, '... lets the row arrive');
+
 $ddl->query('BEGIN; DROP TABLE other');
 $writer{other}->send('INSERT INTO other VALUES (-1)');
 $c->wait_until_waits($writer{other}, "wait_event = 'relation'");

@@ -158,6 +158,33 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	on_both('DROP EVENT TRIGGER veto');
 	as_stock('nothing is pending');
 
+	# --- DDL whose snapshot is older than the mark does what PostgreSQL does with a newer one ---
+
+	my $COLUMNS = q{SELECT string_agg(attrelid::regclass || '.' || attname, ' ' ORDER BY attrelid::regclass::text, attnum)
+		FROM pg_attribute WHERE attrelid::regclass::text IN ('m', 'm1', 'm2') AND attnum > 0 AND NOT attisdropped};
+	on_both('CREATE TABLE m (id int PRIMARY KEY, a int, b int) PARTITION BY LIST (id); CREATE TABLE whole (id int NOT NULL, a int) PARTITION BY LIST (id)',
+		map { "CREATE TABLE m$_ PARTITION OF m FOR VALUES IN ($_)" } 1, 2);
+	my @old = map { $c->session(2) } 1, 2;
+	$_->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1') for @old;
+	for my $pair ([ map { MtmSession->new($server->uri) } 1, 2 ], [ map { $c->session(1) } 1, 2 ])
+	{
+		my $pid = $pair->[0]->query('SELECT pg_backend_pid()');
+
+		$pair->[1]->query('BEGIN; TABLE m');
+		$pair->[0]->send(detach('m', 'm1'));
+		poll_until(30, sub { $pair->[1]->query('SELECT count(*) FROM pg_inherits WHERE inhdetachpending') }) or die;
+		$pair->[0]->is_busy(0.5);
+		$pair->[1]->query("SELECT pg_cancel_backend($pid); COMMIT");
+		$pair->[0]->received_state(30);
+	}
+	$stock->query('ALTER TABLE m DROP b');
+	is($old[0]->state('ALTER TABLE m DROP b; COMMIT'), '', 'an old transaction drops a column during a detach');
+	$c->sync;
+	$c->everywhere_is($COLUMNS, $stock->query($COLUMNS), '... from the same partitions everywhere');
+	is($old[1]->state('ALTER TABLE whole ATTACH PARTITION m DEFAULT'), '40001', 'it must retry if the statement locks the table later');
+	$_->close for @old;
+	on_both(finalize('m', 'm1'));
+
 	# --- a node that is away ---
 
 	if (!$variant->{mode})

@@ -108,6 +108,24 @@ for my $mode ('relaxed', 'asynchronous')
 	is($holder->state('SELECT 1'), '40001', '... which is aborted');
 	$holder->query('ROLLBACK');
 
+	$other->query('CREATE TYPE pair AS (a int); CREATE TABLE pairs (id int PRIMARY KEY, p pair)');
+	$c->sync;
+	$holder->query('BEGIN; INSERT INTO pairs VALUES (1, ROW(1))');
+	$other->send('ALTER TYPE pair ADD ATTRIBUTE b int');
+	poll_until(60, sub { !$other->is_busy(0.01) || $holder->query(q{SELECT count(*) FROM pg_locks WHERE NOT granted}) }) or die;
+	is($holder->state('COMMIT') . $other->received_state, '', "$mode: a writer and a change of its column's type both commit");
+	$c->sync;
+	$c->everywhere_is('SELECT p FROM s.pairs', '(1,)', '... and the value has the new attribute');
+
+	my $builder = q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'multimaster builder' AND wait_event = 'virtualxid'};
+	$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE review');
+	$other->send('CREATE INDEX CONCURRENTLY abandoned ON pairs (p)');
+	poll_until(60, sub { $c->query(2, $builder) }) or die 'the builder does not wait';
+	$c->query(1, "SELECT pg_cancel_backend($other->{backend})");
+	is($other->received_state, '57014', "$mode: an index build that waits for a snapshot on another node is canceled");
+	is($other->state(q{BEGIN; SET LOCAL lock_timeout = '20s'; DROP INDEX abandoned; COMMIT}), '', '... and leaves no lock there');
+	$holder->query('COMMIT');
+
 	my $proxy = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'multimaster table locks of node 1'};
 	my @pids = map {
 		$other->query("BEGIN; ALTER TABLE shop ADD $_ int");

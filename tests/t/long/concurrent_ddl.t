@@ -12,7 +12,7 @@ my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.r
 	'multimaster.heartbeat_recv_timeout=8s', 'multimaster.ddl_fence_timeout=10min', 'deadlock_timeout=200ms' ]);
 my @setup = (setup => [ 'SET search_path = new, a, b', "SET statement_timeout = '30s'" ]);
 my ($open, $near, $far, $relaxed, $observer) = map { $c->session($_, @setup) } 1, 1, 2, 2, 3;
-$relaxed->query('SET multimaster.lock_waits = contended; CREATE ROLE r');
+$relaxed->query('SET multimaster.lock_waits = contended; SET multimaster.ddl_precedence = on; CREATE ROLE r');
 
 sub furnish
 {
@@ -90,7 +90,7 @@ $far->query('CREATE TABLE before ()');
 is($open->state("PREPARE TRANSACTION 'p'") . $near->state('CREATE TABLE after ()') . $far->state("COMMIT PREPARED 'p'"), '', 'prepared DDL');
 
 $open->query('BEGIN; ALTER DOMAIN amount DROP NOT NULL');
-$relaxed->query('SET multimaster.ddl_precedence = on; SET multimaster.ddl_fence_timeout = 0; CREATE TABLE late (n amount)');
+$relaxed->query('SET multimaster.ddl_fence_timeout = 0; CREATE TABLE late (n amount)');
 is($open->state('COMMIT'), 40001, 'an exclusive statement is never overtaken');
 dumps_are_equal();
 

@@ -16,6 +16,7 @@
  *	   That is enough for A3, because a conflicting row that is merged before would wait for our locks, and fail the
  *	   commit.  To avoid that, a table whose existing rows it changes is locked against other writers.
  * A6. The sessions are kept for the next transaction, and end by themselves if none comes.
+ * A7. PostgreSQL sees no deadlock that includes a wait for these sessions, so the waiting session looks for it.
  *
  *-------------------------------------------------------------------------
  */
@@ -81,6 +82,18 @@ static bool may_linger = false;
 static MtmRemote *idle_conn[MTM_MAX_NODES + 1];
 static TimestampTz idle_since;
 
+/* A7 */
+typedef enum Awaited
+{
+	AWAITS_OTHER,
+	AWAITS_GATE,
+	AWAITS_OWN_MERGE
+} Awaited;
+
+static Awaited awaited = AWAITS_OTHER;
+static TimestampTz looked_at;
+static uint64 merge_wait_seen;
+
 /* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
 static uint32 lost_nodes = 0;
 
@@ -90,9 +103,47 @@ open_session(const MtmMember *member, char **error)
 	return mtm_remote_open((MtmRemoteOptions) {.conninfo = member->conninfo,.context = TopMemoryContext}, error);
 }
 
+/* A7 */
+static void
+set_awaited(Awaited what)
+{
+	awaited = what;
+	looked_at = mtm_steady_time();
+	merge_wait_seen = 0;
+}
+
+/* The merge passes most locks of DDL, so only a wait that has lasted since the previous call counts */
+static bool
+merge_is_stuck_on_me(void)
+{
+	const int	procno = mtm_shared->applier_procno;
+	PGPROC	   *merge = procno >= 0 ? &ProcGlobal->allProcs[procno] : NULL;
+	const uint64 before = merge_wait_seen;
+
+	merge_wait_seen = merge != NULL && mtm_waits_for_me(merge->pid) ? pg_atomic_read_u64(&merge->waitStart) : 0;
+	return before != 0 && before == merge_wait_seen;
+}
+
+static void
+check_deadlock(void *arg)
+{
+	if (awaited == AWAITS_OTHER || !TimestampDifferenceExceeds(looked_at, mtm_steady_time(), DeadlockTimeout))
+		return;
+	looked_at = mtm_steady_time();
+	if (merge_is_stuck_on_me() || (awaited == AWAITS_GATE && mtm_gate_holder_waits_for_me()))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_DEADLOCK_DETECTED),
+				 errmsg("deadlock detected"),
+				 awaited == AWAITS_GATE ?
+				 errdetail("Process %d waits for another transaction with DDL, which is waiting for it.", MyProcPid) :
+				 errdetail("Process %d waits for changes from other nodes to be merged, and holds a lock that they need.", MyProcPid),
+				 errhint("The transaction might succeed if retried.")));
+}
+
 static void
 end_sessions(void)
 {
+	awaited = AWAITS_OTHER;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		mtm_remote_close(conn[i]);
@@ -172,7 +223,10 @@ void
 mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
 {
 	if (event == SUBXACT_EVENT_ABORT_SUB)
+	{
 		last_changed = InvalidOid;
+		awaited = AWAITS_OTHER;
+	}
 	if (closed && event == SUBXACT_EVENT_ABORT_SUB && closed_in >= subid)
 		end_sessions();
 }
@@ -280,8 +334,8 @@ static bool
 connect_members(const MtmMember *members, int n)
 {
 	MtmRemoteOptions options[MTM_MAX_NODES];
-	MtmRemote  *sessions[MTM_MAX_NODES];
-	char	   *new_errors[MTM_MAX_NODES];
+	MtmRemote  *sessions[MTM_MAX_NODES] = {0};
+	char	   *new_errors[MTM_MAX_NODES] = {0};
 	char	   *errors[MTM_MAX_NODES] = {0};
 	int			n_new = 0;
 	uint32		parted;
@@ -290,7 +344,7 @@ connect_members(const MtmMember *members, int n)
 	{
 		conn[members[i].id] = take_idle_session(members[i].id);
 		if (conn[members[i].id] == NULL)
-			options[n_new++] = (MtmRemoteOptions) {.conninfo = members[i].conninfo,.context = TopMemoryContext};
+			options[n_new++] = (MtmRemoteOptions) {.conninfo = members[i].conninfo,.context = TopMemoryContext,.on_wait = check_deadlock};
 	}
 	if (n_new > 0)
 		mtm_remote_open_all(options, n_new, sessions, new_errors);
@@ -351,7 +405,9 @@ drain(merge_version *newest, const char *timeout)
 
 			if (conn[i] == NULL)
 				continue;
+			set_awaited(i == mtm_shared->my_id ? AWAITS_OWN_MERGE : AWAITS_OTHER);
 			now = strtoll(ask(i, "SELECT mtm.merge_all($1, $2)", 2, params), NULL, 10);
+			awaited = AWAITS_OTHER;
 			more |= now != newest[i];
 			newest[i] = now;
 		}
@@ -521,10 +577,12 @@ begin(uint32 lost, bool confine)
 		memcpy(members, now, sizeof(members));
 		if (connect_members(members, n))
 		{
+			set_awaited(AWAITS_GATE);
 			if (confined)
 				close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
 			else
 				close_all(lost);
+			awaited = AWAITS_OTHER;
 		}
 		n_now = find_members(now, lost);
 	} while (!same_members(members, n, now, n_now));

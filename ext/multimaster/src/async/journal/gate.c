@@ -118,10 +118,10 @@ is_held(const Writer *writer)
 
 /* Does this transaction block a process that has to finish before the gate opens? */
 static bool
-is_deadlock(void)
+blocks_ddl(bool through_merge)
 {
 	MtmJournal *j = mtm_journal;
-	int			applier = mtm_shared->applier_procno;
+	int			applier = through_merge ? mtm_shared->applier_procno : -1;
 	List	   *pids = mtm_writers_awaited();
 	int			closed_by;
 	int			allowed;
@@ -138,6 +138,16 @@ is_deadlock(void)
 	foreach(lc, pids)
 		result = result || (lfirst_int(lc) != 0 && lfirst_int(lc) != MyProcPid && mtm_waits_for_me(lfirst_int(lc)));
 	list_free(pids);
+	return result;
+}
+
+bool
+mtm_gate_holder_waits_for_me(void)
+{
+	List	   *awaited = mtm_writers_awaited();
+	const bool	result = list_member_int(awaited, MyProcPid) || blocks_ddl(false);
+
+	list_free(awaited);
 	return result;
 }
 
@@ -191,7 +201,7 @@ enter(Oid relid, Purpose purpose)
 	{
 		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, mtm_wait_event(MTM_WAIT_DDL)))
 			continue;
-		if (is_deadlock())
+		if (blocks_ddl(true))
 			break;
 		look_ms = Min(look_ms * 2, LOOK_MAX_MS);
 	}

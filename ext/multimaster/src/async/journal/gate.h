@@ -41,6 +41,8 @@ extern bool mtm_journal_entered(List **relids);
  */
 extern bool mtm_writers_acquire(int allowed, bool anyway);
 extern void mtm_writers_release(void);
+/* Does another DDL transaction wait for this one on this node? */
+extern bool mtm_gate_holder_waits_for_me(void);
 /* Closes these relations as well, or all */
 extern void mtm_writers_close(List *relids, bool all);
 /* Holds the commits to these relations as well, or to all */

@@ -158,6 +158,7 @@ set_pending(Relation parent, Relation partition)
 				(errcode(ERRCODE_UNDEFINED_TABLE),
 				 errmsg("relation \"%s\" is not a partition of relation \"%s\"",
 						RelationGetRelationName(partition), RelationGetRelationName(parent))));
+	mtm_detach_note_mark();
 	((Form_pg_inherits) GETSTRUCT(own))->inhdetachpending = true;
 	CatalogTupleUpdate(catalog, &own->t_self, own);
 	table_close(catalog, RowExclusiveLock);

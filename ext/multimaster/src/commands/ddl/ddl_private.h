@@ -28,6 +28,7 @@
  *	 adapt.c		a statement of another node, where this node differs
  *	 concurrent.c	DETACH PARTITION CONCURRENTLY, as two transactions
  *	 detach_wait.c	... and the wait between them
+ *	 detach_marks.c	other DDL on a table with a pending detach
  *	 guards.c		what cannot be replicated: access methods; the first superuser
  *
  *-------------------------------------------------------------------------
@@ -187,6 +188,13 @@ extern void mtm_run_also(const char *text);
 /* detach_wait.c.  here: for this node's transactions too.  Returns a bit for each node that is done. */
 extern uint32 mtm_detach_wait(Oid parent, Oid partition, bool here);
 
+/* detach_marks.c */
+extern void mtm_detach_marks_init(void);
+/* Before this transaction marks a partition as pending */
+extern void mtm_detach_note_mark(void);
+/* Runs a statement that is replicated as text, once the tables that it names are locked */
+extern void mtm_run_seeing_marks(MtmUtility *call);
+
 /* peers_have.c: errors out if it could not be done on another node.  alone: it is the
  * first thing that the transaction changes */
 extern void mtm_check_peers_have(Node *stmt, bool alone);
@@ -217,6 +225,8 @@ extern void mtm_confine_statement(Node *stmt);
 
 /* lock_tables.c: locks what the statement renames under its writers' feet */
 extern void mtm_lock_before_rename(Node *stmt);
+/* Waits for their writers before the row type is locked, because the applier needs it to read their rows */
+extern void mtm_lock_users_of_rows(const Node *stmt);
 /* After CLUSTER ... USING */
 extern void mtm_cluster_statement(const ClusterStmt *stmt);
 /* After LOCK TABLE */

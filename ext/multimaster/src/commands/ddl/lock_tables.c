@@ -206,18 +206,19 @@ changes_columns(const AlterTableStmt *stmt)
 	return false;
 }
 
-/* Other tables that have values of the type or of the table's rows */
-static void
-lock_users_of_rows(const AlterTableStmt *stmt)
+/* If the statement changes the columns of a type or table: the other tables that have such values */
+static List *
+users_of_rows(const Node *node)
 {
-	Oid			relid = RangeVarGetRelid(stmt->relation, NoLock, true);
+	const AlterTableStmt *stmt = IsA(node, AlterTableStmt) ? (const AlterTableStmt *) node : NULL;
+	Oid			relid = stmt != NULL && changes_columns(stmt) ? RangeVarGetRelid(stmt->relation, NoLock, true) : InvalidOid;
 	List	   *types = NIL;
 	List	   *relids = NIL;
 	ListCell   *lc;
 
 	if (!OidIsValid(relid) || relid < FirstNormalObjectId ||
 		!mtm_owns_relation(relid, GetUserId()))
-		return;
+		return NIL;
 	foreach(lc, find_all_inheritors(relid, NoLock, NULL))
 	{
 		Oid			rowtype = get_rel_type_id(lfirst_oid(lc));
@@ -225,8 +226,17 @@ lock_users_of_rows(const AlterTableStmt *stmt)
 		if (OidIsValid(rowtype))
 			tables_with_type(rowtype, &types, &relids);
 	}
-	if (relids != NIL)
-		lock_tables(relids);
+	list_sort(relids, list_oid_cmp);
+	return relids;
+}
+
+void
+mtm_lock_users_of_rows(const Node *stmt)
+{
+	ListCell   *lc;
+
+	foreach(lc, users_of_rows(stmt))
+		mtm_table_lock(lfirst_oid(lc), ExclusiveLock, false);
 }
 
 void
@@ -254,8 +264,13 @@ mtm_lock_before_rename(Node *stmt)
 		tables_with_type(type, &types, &relids);
 		lock_tables(relids);
 	}
-	else if (IsA(stmt, AlterTableStmt) && changes_columns((AlterTableStmt *) stmt))
-		lock_users_of_rows((AlterTableStmt *) stmt);
+	else
+	{
+		List	   *relids = users_of_rows(stmt);
+
+		if (relids != NIL)
+			lock_tables(relids);
+	}
 }
 
 void

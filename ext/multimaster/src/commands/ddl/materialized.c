@@ -219,7 +219,8 @@ mtm_apply_populated_view(PG_FUNCTION_ARGS)
 	Relation	view;
 
 	mtm_ddl_require_applier();
-	view = table_open(PG_GETARG_OID(0), RowExclusiveLock);
+	/* required for an update of its row in pg_class */
+	view = table_open(PG_GETARG_OID(0), ShareUpdateExclusiveLock);
 	SetMatViewPopulatedState(view, true);
 	table_close(view, NoLock);
 	PG_RETURN_VOID();

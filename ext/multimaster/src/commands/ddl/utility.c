@@ -28,6 +28,7 @@
 #include "commands/extension.h"
 #include "commands/user.h"
 #include "miscadmin.h"
+#include "storage/ipc.h"
 #include "tcop/cmdtag.h"
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
@@ -138,8 +139,10 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 
 	if (mtm_materialized_keeps_readers(stmt))
 		mtm_materialized_refresh_concurrently(call);
-	else
+	else if (IsA(stmt, RefreshMatViewStmt))
 		mtm_utility_next(call);
+	else
+		mtm_run_seeing_marks(call);
 
 	if (mtm_temporary_made_function(scope, before) || made_only_temporary(stmt, scope))
 	{
@@ -274,16 +277,13 @@ static void
 run_index(MtmUtility *call, MtmDdlScope *scope)
 {
 	mtm_build_begin(call->pstmt->utilityStmt, scope->context, &scope->created);
-	PG_TRY();
+	PG_ENSURE_ERROR_CLEANUP(mtm_build_abandon, 0);
 	{
 		mtm_utility_next(call);
 		mtm_build_finish();
 	}
-	PG_FINALLY();
-	{
-		mtm_build_forget();
-	}
-	PG_END_TRY();
+	PG_END_ENSURE_ERROR_CLEANUP(mtm_build_abandon, 0);
+	mtm_build_forget();
 }
 
 static void
@@ -633,4 +633,5 @@ mtm_ddl_init(void)
 	mtm_statement_init();
 	mtm_ddl_fence_init();
 	mtm_overlap_init();
+	mtm_detach_marks_init();
 }

@@ -322,6 +322,7 @@ lock_everywhere(Node *stmt, bool changes_definitions)
 	if (footprint != NULL)
 		not_alone = !lock_definitions(MTM_DDL_OPEN_KEY, exclusive);
 	AcceptInvalidationMessages();
+	mtm_lock_users_of_rows(stmt);
 	mtm_table_lock_for_ddl(stmt);
 	if (exclusive)
 	{

@@ -49,8 +49,10 @@ extern void mtm_build_check_fill(Relation index, const IndexInfo *info);
 extern void mtm_build_begin(Node *stmt, MemoryContext context, List *const *created);
 /* It is done, but for its last commit: waits for the other nodes */
 extern void mtm_build_finish(void);
-/* It is over, or has failed */
+/* It is over */
 extern void mtm_build_forget(void);
+/* It has failed.  For PG_ENSURE_ERROR_CLEANUP(). */
+extern void mtm_build_abandon(int code, Datum arg);
 /* At every PRE_COMMIT, before the write set is read */
 extern void mtm_build_pre_commit(void);
 /* Record that the table was clustered by this index, which makes it the one to be used next */

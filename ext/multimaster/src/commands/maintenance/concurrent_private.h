@@ -142,6 +142,8 @@ extern void mtm_worker_cancel(void);
 /* Until it is in that state on all nodes.  everybody: a node that is not online
  * is waited for. */
 extern void mtm_others_wait(int64 id, const char *state, const char *name, bool everybody);
+/* Tries to stop their builders, which keep the table locked against DDL.  Works during error cleanup. */
+extern void mtm_others_cancel(int64 id);
 
 /* With cluster-wide locks, the session's lock_timeout also limits the waits of the builders that work for it */
 extern bool mtm_others_have_lock_timeout(void);

@@ -207,7 +207,7 @@ mtm_cancel_build(PG_FUNCTION_ARGS)
 	MtmBuild	build;
 
 	require_peer();
-	if (mtm_queue_lock(id, &build) && strcmp(build.what, MTM_BUILD_STATEMENT) == 0 &&
+	if (mtm_queue_lock(id, &build) && strcmp(build.what, MTM_BUILD_DROP) != 0 &&
 		(strcmp(build.state, MTM_STATE_QUEUED) == 0 || strcmp(build.state, MTM_STATE_RUNNING) == 0))
 	{
 		mtm_queue_set_state(id, MTM_STATE_FAILED, "the statement was cancelled");

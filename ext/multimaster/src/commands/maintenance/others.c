@@ -9,6 +9,7 @@
 #include "postgres.h"
 
 #include "storage/proc.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "locks/manager/lock.h"
@@ -22,6 +23,7 @@
 #define ASK_MAX_MS			500
 /* After this time the user is told who is waited for */
 #define NOTICE_MS			10000
+#define CANCEL_TIMEOUT_S	2
 
 typedef struct Other
 {
@@ -208,4 +210,29 @@ mtm_others_wait(int64 id, const char *state, const char *name, bool everybody)
 	if (!mtm_shared->eventual)
 		wait_applied(wait);
 	pfree(wait);
+}
+
+void
+mtm_others_cancel(int64 id)
+{
+	MemoryContext old = MemoryContextSwitchTo(TopTransactionContext != NULL ? TopTransactionContext : TopMemoryContext);
+	MtmMemberStatus *members = palloc(sizeof(MtmMemberStatus) * (MTM_MAX_NODES + 1));
+	const char *parameter[] = {psprintf(INT64_FORMAT, id)};
+
+	HOLD_INTERRUPTS();
+	mtm_members_copy(members);
+	for (int node = 1; node <= MTM_MAX_NODES; node++)
+	{
+		MtmRemote  *conn;
+		char	   *error;
+
+		if (node == mtm_my_id() || !mtm_member_is_online(&members[node]) || members[node].referee)
+			continue;
+		conn = mtm_remote_open((MtmRemoteOptions) {.member = node,.timeout_s = CANCEL_TIMEOUT_S}, &error);
+		if (conn != NULL)
+			(void) mtm_remote_query(conn, "SELECT mtm.cancel_build($1)", 1, parameter, &error);
+		mtm_remote_close(conn);
+	}
+	RESUME_INTERRUPTS();
+	MemoryContextSwitchTo(old);
 }

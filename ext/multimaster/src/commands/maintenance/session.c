@@ -246,6 +246,14 @@ mtm_build_forget(void)
 	current.active = false;
 }
 
+void
+mtm_build_abandon(int code, Datum arg)
+{
+	mtm_build_forget();
+	if (current.announced && !current.finished && strcmp(current.what, MTM_BUILD_DROP) != 0)
+		mtm_others_cancel(current.id);
+}
+
 /* The index that this transaction has created, and not filled */
 static Oid
 created_index(void)
