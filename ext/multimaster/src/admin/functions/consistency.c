@@ -6,6 +6,9 @@
  * A level has no state of its own.  It is a name for the values of four settings, which are stored
  * and replicated like any other defaults of the database.
  *
+ * Strict also turns on two switches.  They do not count for the reported level, because a database that
+ * an earlier release has made strict lacks them.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -36,6 +39,11 @@ static const struct
 };
 
 #define N_SETTINGS	((int) lengthof(settings))
+
+#define SHARE_UNLOGGED	"multimaster.share_unlogged_tables"
+#define SWITCHES_SINCE	10700
+
+static const char *const switches[] = {"multimaster.monotonic_sequences", SHARE_UNLOGGED};
 
 /* What ALTER DATABASE and ALTER ROLE have stored for the setting $1 */
 #define STORED_VALUES \
@@ -91,6 +99,38 @@ warn_about_roles(const char *name, const char *value)
 				 errhint("Use ALTER ROLE ... RESET to give them the database's value.")));
 }
 
+static void
+alter_database(const char *database, const char *action)
+{
+	if (SPI_execute(psprintf("ALTER DATABASE %s %s", database, action), false, 0) != SPI_OK_UTILITY)
+		elog(ERROR, "could not change the defaults of database %s", database);
+}
+
+static void
+set_switches(const char *database, bool strict)
+{
+	/* monotonic_sequences is older than the levels, and stays if it was turned on by itself */
+	if (!strict && query_setting("SELECT value FROM " STORED_VALUES " WHERE setrole = 0", SHARE_UNLOGGED, "") == NULL)
+		return;
+	for (size_t i = 0; i < lengthof(switches); i++)
+		alter_database(database, strict ? psprintf("SET %s = on", switches[i]) : psprintf("RESET %s", switches[i]));
+}
+
+/* Those of extensions are meant to stay local (commands/ddl/unlogged.c), and an owned sequence follows its table */
+static void
+warn_about_unlogged(void)
+{
+	const char *names = query_setting("SELECT string_agg(c.oid::regclass::text, ', ' ORDER BY c.oid::regclass::text) FROM pg_class c"
+									  " WHERE relpersistence = 'u' AND relkind IN ('r', 'S') AND NOT EXISTS (SELECT FROM pg_depend"
+									  " WHERE classid = 'pg_class'::regclass AND objid = c.oid"
+									  " AND (deptype = 'e' OR (relkind = 'S' AND deptype IN ('a', 'i'))))", "", "");
+
+	if (names != NULL)
+		ereport(WARNING,
+				(errmsg("each node keeps its own contents of these unlogged relations: %s", names),
+				 errhint("To share one, run ALTER TABLE ... SET LOGGED on the node whose contents you want to keep.")));
+}
+
 Datum
 mtm_set_consistency(PG_FUNCTION_ARGS)
 {
@@ -115,10 +155,14 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 		const char *value = strict ? settings[i].strict : settings[i].relaxed;
 
 		/* RESET would not do for relaxed, because a configuration file can have other values */
-		if (SPI_execute(psprintf("ALTER DATABASE %s SET %s = '%s'", database, settings[i].name, value), false, 0) != SPI_OK_UTILITY)
-			elog(ERROR, "could not set the default of \"%s\"", settings[i].name);
+		alter_database(database, psprintf("SET %s = '%s'", settings[i].name, value));
 		warn_about_roles(settings[i].name, value);
 	}
+	/* an older node would refuse a setting that it does not know */
+	if (mtm_objects_are_since(SWITCHES_SINCE))
+		set_switches(database, strict);
+	if (strict)
+		warn_about_unlogged();
 	SPI_finish();
 	/* the next session may connect to any node */
 	if (mtm_claims_apply())

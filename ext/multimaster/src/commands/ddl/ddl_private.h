@@ -29,6 +29,7 @@
  *	 concurrent.c	DETACH PARTITION CONCURRENTLY, as two transactions
  *	 detach_wait.c	... and the wait between them
  *	 detach_marks.c	other DDL on a table with a pending detach
+ *	 unlogged.c		logged tables instead of unlogged ones
  *	 guards.c		what cannot be replicated: access methods; the first superuser
  *
  *-------------------------------------------------------------------------
@@ -292,6 +293,10 @@ extern bool mtm_query_is_local(Node *node, void *context);
 /* local_table.c: around a statement that may rename or drop tables of the list */
 extern List *mtm_local_list_before(Node *stmt);
 extern void mtm_local_list_after(List *tables);
+
+/* unlogged.c: replaces the call's statement if it would make an unlogged relation that is to be shared */
+extern void mtm_unlogged_share(MtmUtility *call);
+extern void mtm_unlogged_init(void);
 
 /* guards.c */
 extern void mtm_guard_copy(const CopyStmt *stmt);

@@ -542,7 +542,10 @@ process(MtmUtility *call)
 		mtm_ddl_wait(stmt, rule->defines);
 	}
 	if (rule->defines)
+	{
+		mtm_unlogged_share(call);
 		mtm_writeset_note_trial();
+	}
 	/* in an asynchronous cluster there is never another one */
 	if (may_overlap)
 		mtm_overlap_begin(&scope.overlap, call);
@@ -634,4 +637,5 @@ mtm_ddl_init(void)
 	mtm_ddl_fence_init();
 	mtm_overlap_init();
 	mtm_detach_marks_init();
+	mtm_unlogged_init();
 }
