@@ -12,7 +12,7 @@ use Test::More;
 
 # PostgreSQL looks for a cancel after each line that it logs, so also after that of a slow COMMIT
 my $c = MtmCluster->new(nodes => 3, set => [ 'log_min_duration_statement=0', 'max_prepared_transactions=10',
-	'multimaster.max_online_lag=-1' ]);
+	'multimaster.max_online_lag=-1', 'multimaster.heartbeat_recv_timeout=10s' ]);
 my ($here, $there) = map { $c->session($_) } 1, 2;
 $there->query('CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE earlier (a int)');
 $c->sync;
@@ -50,5 +50,19 @@ is(cancel_late($WAIT_ALL, 'BEGIN', 'INSERT INTO t VALUES (6)', "PREPARE TRANSACT
 is(cancel_late('DO $$ BEGIN INSERT INTO t VALUES (5); COMMIT; PERFORM pg_sleep(60); END $$'), '57014 I',
 	'a procedure that goes on after its COMMIT is cancelled');
 $c->everywhere_is('SELECT array_agg(id ORDER BY id) FROM t', '{1,2,3,4,5,6}', 'all of them have happened');
+
+# With table locks, a cancel is also too late while the verdict is on its way
+$here->query('CREATE TABLE emptied AS SELECT 1 AS n');
+my $migration = $c->session(1);
+$migration->query('BEGIN; TRUNCATE emptied');
+my @workers = map { $c->worker_pid($_, 'consensus') } grep { $_ != 1 } $c->nodes;
+kill 'STOP', @workers;
+$migration->send('COMMIT');
+$c->wait_until_in_commit($migration);
+$here->query("SELECT pg_cancel_backend($migration->{backend})");
+ok($migration->is_busy(0.2), 'a canceled COMMIT keeps its table locks');
+kill 'CONT', @workers;
+is($migration->received_state, '', '... and succeeds');
+$c->everywhere_is('SELECT count(*) FROM emptied', 0, '... on all nodes');
 
 done_testing();

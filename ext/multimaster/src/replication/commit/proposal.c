@@ -140,12 +140,26 @@ tell_unfinished(const char *failure)
 }
 
 /*
+ * A session that stops waiting releases its table locks, so its DDL would abort the clients that were queued
+ * behind them.  It therefore first gives the leader the time in which a healthy one answers.
+ */
+static bool
+may_cancel(TimestampTz *first_seen)
+{
+	if (*first_seen == 0)
+		*first_seen = mtm_steady_time();
+	return !mtm_table_locks_any() || TimestampDifferenceExceeds(*first_seen, mtm_steady_time(), mtm_heartbeat_recv_timeout);
+}
+
+/*
  * Sleep until there is a verdict.  Returns TURN, REJECTED, RETRY, REFUSED;
  * does not return for anything that ends the transaction on the way.
  */
 static MtmTxnState
 wait_for_verdict(void)
 {
+	TimestampTz canceled_at = 0;
+
 	for (;;)
 	{
 		MtmTxnState state = mtm_txn_state();
@@ -177,7 +191,7 @@ wait_for_verdict(void)
 				if (ProcDiePending && mtm_txn_leave(state))
 					raise_unknown(FATAL,
 								  "The connection was terminated while the transaction was being committed.");
-				if (QueryCancelPending && mtm_txn_leave(state))
+				if (QueryCancelPending && may_cancel(&canceled_at) && mtm_txn_leave(state))
 				{
 					QueryCancelPending = false;
 					raise_unknown(ERROR,
