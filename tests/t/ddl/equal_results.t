@@ -51,7 +51,8 @@ sub check_refusals
 	my $port = $c->query(1, 'SHOW port');
 	$c->query(1, q{CREATE TABLE t (n int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'a');
 		CREATE TYPE mood AS ENUM ('ok'); CREATE VIEW spare AS SELECT 1; CREATE ROLE app;
-		CREATE TABLE d (n int DEFAULT 1); COMMENT ON TABLE d IS 'x'; GRANT SELECT ON d TO app; GRANT pg_signal_backend TO app;
+		CREATE TABLE d (n int DEFAULT 1); CREATE TABLE heir () INHERITS (d); ALTER TABLE heir ALTER n DROP DEFAULT;
+		COMMENT ON TABLE d IS 'x'; GRANT SELECT ON d TO app; GRANT pg_signal_backend TO app;
 		CREATE FUNCTION port() RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN current_setting('port'); END$$});
 
 	refused('ALTER TABLE t ALTER v TYPE text USING v || port()', qr/table public.t.*rows on node \d differ/, "$mode: a rewrite");
@@ -67,6 +68,7 @@ sub check_refusals
 		[ 'DROP VIEW spare', 'NULL', qr/view public.spare.*absent on the origin node, but present/ ],
 		[ 'NULL', 'DROP VIEW spare', qr/view public.spare/ ],
 		[ 'ALTER TABLE t DROP v', 'NULL', qr/table public.t, column v/ ],
+		[ 'ALTER TABLE d DROP n', 'ALTER TABLE ONLY d DROP n', qr/table public.heir, column n.*absent on the origin node, but present/ ],
 		[ 'GRANT SELECT ON t TO app', 'NULL', qr/table public.t.*privilege app=r/ ],
 		[ 'REVOKE ALL ON FUNCTION port() FROM PUBLIC', 'NULL', qr/function public.port\(\).*privilege PUBLIC=X/ ],
 		[ 'GRANT pg_monitor TO app', 'NULL', qr/role app, membership in pg_monitor/ ],

@@ -147,6 +147,9 @@ mtm_result_object_access(ObjectAccessType access, Oid class_id, Oid id, int sub,
 		return;
 	if (access == OAT_DROP && sub == 0 && (((ObjectAccessDrop *) arg)->dropflags & PERFORM_DELETION_INTERNAL) == 0)
 		note_drop(class_id, id);
+	/* No other call names a child table that loses a column.  The digests of release 1.6 do not have it. */
+	if (access == OAT_DROP && sub != 0 && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
+		(void) mtm_touched_object(class_id, id);
 	if (access != OAT_POST_CREATE && access != OAT_POST_ALTER)
 		return;
 	if (class_id == DbRoleSettingRelationId)
