@@ -112,6 +112,7 @@ static merge_version
 await_writers(int allowed, TimestampTz until)
 {
 	List	   *awaited;
+	merge_version newest;
 
 	while ((awaited = mtm_writers_awaited()) != NIL)
 	{
@@ -130,8 +131,11 @@ await_writers(int allowed, TimestampTz until)
 	}
 	ConditionVariableCancelSleep();
 	mtm_writers_note_quiet();
-	mtm_journal_hurry();
-	return mtm_writers_newest();
+	newest = mtm_writers_newest();
+	/* this makes every other node read the journal, which would be much of the cost of a restore */
+	if (!mtm_others_have_merged(newest))
+		mtm_journal_hurry();
+	return newest;
 }
 
 void
@@ -493,6 +497,7 @@ void
 mtm_agree_refresh(void)
 {
 	merge_version version;
+	bool		settled;
 
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->statements_changed = false;
@@ -503,10 +508,12 @@ mtm_agree_refresh(void)
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 	SpinLockAcquire(&mtm_journal->mutex);
+	settled = mtm_journal->unsettled != version;
 	if (!mtm_journal->statements_changed)
 		mtm_journal->unsettled = version;
 	SpinLockRelease(&mtm_journal->mutex);
 	ConditionVariableBroadcast(&mtm_journal->gate_changed);
 	/* J1: more can be promised now */
-	mtm_journal_hurry();
+	if (settled)
+		mtm_journal_hurry();
 }

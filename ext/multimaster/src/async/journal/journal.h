@@ -279,6 +279,8 @@ extern void mtm_deleted_forget_all(void);
 
 /* Until this node has merged all of that one up to there; false: not in time (-1: for ever) */
 extern bool mtm_wait_merged(int node, merge_version position, int64 timeout_ms);
+/* Have all other members confirmed that they have this node's changes up to there? */
+extern bool mtm_others_have_merged(merge_version position);
 /* Raises an error on any other server.  The library must be loaded; hint may be NULL. */
 extern void mtm_require_asynchronous_node(const char *hint);
 

@@ -73,6 +73,12 @@ confirmed_by(int only)
 	return lowest;
 }
 
+bool
+mtm_others_have_merged(merge_version position)
+{
+	return confirmed_by(0) >= position;
+}
+
 static merge_version
 merged_from(int node)
 {
