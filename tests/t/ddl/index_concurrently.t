@@ -80,7 +80,7 @@ $c->query(3, "INSERT INTO t VALUES (2000, 'v100')");
 $c->everywhere_is("SELECT count(*) FROM t WHERE v = 'v100'", 2, 'node 3 does not yet: the duplicate is on all nodes');
 $gate->query('SELECT pg_advisory_unlock(63)');
 my (undef, $error) = $s->receive;
-like($error, qr/could not be built on node 3|could not create unique index/, 'the duplicate is found');
+like($error, qr/^23505: .*(could not be built on node 3|could not create unique index)/, 'the duplicate is found');
 $c->everywhere_is($valid, 'i_gate true, i_unique false', 'the unique index is valid on no node');
 like($c->query(3, q{SELECT state || ': ' || error FROM mtm.builds WHERE name = 'i_unique'}),
 	qr/failed: .*v100/, 'mtm.builds says why');

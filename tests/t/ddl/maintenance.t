@@ -280,7 +280,7 @@ is($repeatable->received_state(30), '', 'until it has ended, also under REPEATAB
 $c->query(1, 'CREATE FUNCTION fails() RETURNS int LANGUAGE sql IMMUTABLE AS $$SELECT 1$$; CREATE INDEX t_fails ON t ((id / fails()))');
 $c->sync;
 $c->query(3, q{SET allow_system_table_mods = on; UPDATE pg_proc SET prosrc = 'SELECT 0' WHERE proname = 'fails'});
-like(($c->try(1, 'VACUUM FULL t'))[1], qr/VACUUM FULL failed on node 3: division by zero.*completed on: 1, 2\..*HINT/s, 'a node that fails is named');
+like(($c->try(1, 'VACUUM FULL t'))[1], qr/^22012: VACUUM FULL failed on node 3: division by zero.*completed on: 1, 2\..*HINT/s, 'a node that fails is named');
 $c->query(1, 'DROP INDEX t_fails');
 $c->query(1, 'DROP FUNCTION fails');
 

@@ -75,6 +75,8 @@ my @cases = (
 	[ 'ALTER TABLE shop ADD note text', 'UPDATE voucher SET worth = 5', 'ALTER TABLE voucher ADD note text' ],
 	[ "CREATE OR REPLACE FUNCTION f() RETURNS int RETURN 1", "UPDATE shop SET name = 'z'", 'ALTER TABLE shop ADD note text' ],
 	[ 'LOCK shop IN SHARE MODE; ALTER TABLE shop ADD note text; UPDATE shop SET note = id', 'SELECT count(*) FROM shop' ],
+	# the name belongs to another table after the wait
+	map { [ 'DROP TABLE review; CREATE TABLE review (id int PRIMARY KEY)', $_ ] } 'CLUSTER review USING review_pkey', 'REINDEX TABLE review',
 );
 
 my @expected = map {
@@ -82,7 +84,7 @@ my @expected = map {
 	my $outcome = play(map({ MtmSession->new($server->uri) } 1, 2), sub { $stock->query(blocked(@_)) }, @$_);
 	[ $outcome, $stock->query($ROWS) ];
 } @cases;
-is(scalar(grep { $_->[0] =~ /^waits/ } @expected), 8, 'on the stock server, eight of the cases wait');
+is(scalar(grep { $_->[0] =~ /^waits/ } @expected), 10, 'on the stock server, ten of the cases wait');
 
 for my $mode ('relaxed', 'asynchronous')
 {
@@ -125,6 +127,24 @@ for my $mode ('relaxed', 'asynchronous')
 	is($other->received_state, '57014', "$mode: an index build that waits for a snapshot on another node is canceled");
 	is($other->state(q{BEGIN; SET LOCAL lock_timeout = '20s'; DROP INDEX abandoned; COMMIT}), '', '... and leaves no lock there');
 	$holder->query('COMMIT');
+
+	if ($mode eq 'relaxed')
+	{
+		my $third = $c->session(3);
+
+		$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE review');
+		$other->send('RESET lock_timeout; CREATE INDEX CONCURRENTLY awaited ON pairs (p)');
+		poll_until(60, sub { $c->query(2, $builder) && $c->query(3, q{SELECT state FROM mtm.builds WHERE name = 'awaited'}) eq 'built' })
+			or die 'the builder does not wait';
+		is($observer->state('BEGIN; SET LOCAL multimaster.ddl_precedence = on; LOCK s.pairs IN SHARE MODE NOWAIT'), '55P03',
+			'an index build keeps its lock while it waits for other nodes');
+		$observer->query('ROLLBACK');
+		is(waits($third, sub { $c->query(3, blocked(@_)) }, 'VACUUM FULL s.pairs'), 'waits', 'VACUUM FULL waits for it');
+		$holder->query('COMMIT');
+		is($other->received_state . $third->received_state, '', '... and both succeed');
+		$c->everywhere_is(q{SELECT indisvalid FROM pg_index WHERE indexrelid = 's.awaited'::regclass}, 't', '... with a valid index');
+		$third->close;
+	}
 
 	my $proxy = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'multimaster table locks of node 1'};
 	my @pids = map {

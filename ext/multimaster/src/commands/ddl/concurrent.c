@@ -240,7 +240,7 @@ mtm_detach_begin(const MtmUtility *call)
 
 	PreventCommandIfReadOnly("ALTER TABLE");
 	PreventInTransactionBlock(call->context == PROCESS_UTILITY_TOPLEVEL, "ALTER TABLE ... DETACH CONCURRENTLY");
-	if (!mtm_objects_stay_since(10700))
+	if (!mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
 		return false;
 	/* the plain form has the right message for these */
 	relid = AlterTableLookupRelation(stmt, ShareUpdateExclusiveLock);
@@ -381,7 +381,7 @@ mtm_detach_utility(MtmUtility *call, MtmUtilityStep run)
 	}
 	else if (finalize != NULL && (finalize->concurrent || mtm_am_applier))
 		finalize_without_waiting(call, run);
-	else if (finalize != NULL && mtm_capture_active() && !creating_extension && mtm_objects_stay_since(10700))
+	else if (finalize != NULL && mtm_capture_active() && !creating_extension && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
 		finalize_for_user(call, run, finalize);
 	else
 		run(call);

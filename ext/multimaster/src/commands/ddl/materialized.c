@@ -84,7 +84,7 @@ mtm_materialized_populates(const RefreshMatViewStmt *stmt)
 {
 	HeapTuple	view;
 
-	if (stmt->skipData || stmt->concurrent || !mtm_objects_stay_since(10700))
+	if (stmt->skipData || stmt->concurrent || !mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE))
 		return false;
 	view = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(RangeVarGetRelid(stmt->relation, NoLock, true)));
 	return view != NULL && !((Form_pg_class) GETSTRUCT(view))->relispopulated;
@@ -133,7 +133,7 @@ void
 mtm_materialized_refresh_concurrently(MtmUtility *call)
 {
 	const bool	outer = mtm_capture_view_changes;
-	const bool	only_changes = mtm_objects_stay_since(10700);
+	const bool	only_changes = mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 	Oid			relid;
 
 	mtm_capture_view_changes = only_changes;

@@ -65,6 +65,9 @@ extern bool mtm_queue_lock(int64 id, MtmBuild *build);
 extern bool mtm_queue_next(MtmBuild *build);
 extern void mtm_queue_set_state(int64 id, const char *state, const char *error);
 extern void mtm_queue_count_attempt(int64 id);
+/* The text for the column "error", and the SQLSTATE with which the session on another node reports such a text */
+extern char *mtm_build_error_text(const ErrorData *error);
+extern int	mtm_build_error_code(const char *text);
 /* Does the builder have VACUUM FULL or the like to do? */
 extern bool mtm_queue_has_statement(void);
 /* What was running when the process ended is tried again, a few times */

@@ -447,7 +447,7 @@ report_failure(const MtmInTurn *turn)
 			appendStringInfo(&nodes, ", %d", node);
 	}
 	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			(errcode(mtm_build_error_code(turn->error)),
 			 errmsg("%s failed on node %d: %s", turn->name, turn->error_node, turn->error),
 			 errdetail("It has completed on: %s.", nodes.data),
 			 errhint("Retry it, or run it on that node alone with multimaster.maintenance set to \"local\".")));

@@ -54,7 +54,7 @@ static void
 failed(const Wait *wait, int node, const char *error)
 {
 	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			(errcode(mtm_build_error_code(error)),
 			 errmsg("index \"%s\" could not be built on node %d", wait->name, node),
 			 errdetail_internal("%s", error),
 			 errhint("The index exists on every node but is invalid.  Drop it and retry.")));

@@ -33,6 +33,7 @@
 
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
+#include "base/util/lock_scope.h"
 #include "concurrent_private.h"
 
 static bool
@@ -85,6 +86,13 @@ static RangeVar *
 range_var(Oid relid)
 {
 	return makeRangeVar(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), -1);
+}
+
+/* Waits for DDL that may give the name to another table.  mtm_parts() releases the lock. */
+static Oid
+look_up(const RangeVar *name)
+{
+	return RangeVarGetRelid(name, AccessShareLock, true);
 }
 
 /* The applier has nothing to do with it */
@@ -286,7 +294,7 @@ cluster_parts(const ClusterStmt *stmt)
 
 	if (stmt->relation == NULL)
 		return cluster_all_parts(stmt);
-	relid = RangeVarGetRelid(stmt->relation, NoLock, true);
+	relid = look_up(stmt->relation);
 	if (!OidIsValid(relid) || !mtm_may_maintain(relid, GetUserId()) ||
 		isOtherTempNamespace(get_rel_namespace(relid)) ||
 		(get_rel_relkind(relid) != RELKIND_RELATION &&
@@ -322,7 +330,7 @@ reindex_part(const ReindexStmt *stmt, ReindexObjectType kind, Oid relid)
 static List *
 reindex_one(const ReindexStmt *stmt)
 {
-	Oid			relid = RangeVarGetRelid(stmt->relation, NoLock, true);
+	Oid			relid = look_up(stmt->relation);
 	bool		index = stmt->kind == REINDEX_OBJECT_INDEX;
 	List	   *parts = NIL;
 	ListCell   *lc;
@@ -421,15 +429,15 @@ reindex_parts(const ReindexStmt *stmt)
 List *
 mtm_parts(Node *stmt)
 {
-	switch (nodeTag(stmt))
-	{
-		case T_VacuumStmt:
-			return vacuum_parts((VacuumStmt *) stmt);
-		case T_ClusterStmt:
-			return cluster_parts((ClusterStmt *) stmt);
-		default:
-			return reindex_parts((ReindexStmt *) stmt);
-	}
+	List	   *parts;
+
+	/* VACUUM skips a table that has gone by the time it has the lock */
+	if (IsA(stmt, VacuumStmt))
+		return vacuum_parts((VacuumStmt *) stmt);
+	mtm_lock_scope_begin();
+	parts = IsA(stmt, ClusterStmt) ? cluster_parts((ClusterStmt *) stmt) : reindex_parts((ReindexStmt *) stmt);
+	mtm_lock_scope_end();
+	return parts;
 }
 
 /* ---- the text for the other nodes ---- */

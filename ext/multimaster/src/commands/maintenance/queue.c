@@ -238,6 +238,24 @@ mtm_queue_set_state(int64 id, const char *state, const char *error)
 				" WHERE id = $1", &p, SPI_OK_UPDATE);
 }
 
+char *
+mtm_build_error_text(const ErrorData *error)
+{
+	return psprintf("%s%s%s (SQLSTATE %s)", error->message, error->detail ? ": " : "", error->detail ? error->detail : "",
+					unpack_sql_state(error->sqlerrcode));
+}
+
+int
+mtm_build_error_code(const char *text)
+{
+	const char *last = strrchr(text, '(');
+	char		code[6] = "";
+
+	if (last == NULL || sscanf(last, "(SQLSTATE %5[0-9A-Z])", code) != 1 || strlen(code) != 5)
+		return ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE;
+	return MAKE_SQLSTATE(code[0], code[1], code[2], code[3], code[4]);
+}
+
 void
 mtm_queue_count_attempt(int64 id)
 {

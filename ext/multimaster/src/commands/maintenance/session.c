@@ -21,6 +21,9 @@
  *	   the order.
  * S2. A unique index becomes valid when all nodes refuse duplicates, and after
  *	   that, no duplicate has been found: nobody needs to be stopped for it.
+ * S3. The session keeps its lock on the table while it waits for the other nodes, although PostgreSQL's
+ *	   CREATE INDEX has released it by then.  But not in an asynchronous cluster, where DDL that waits for
+ *	   this lock holds the gate that the last step needs.
  *
  *-------------------------------------------------------------------------
  */
@@ -36,6 +39,8 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
 #include "commands/defrem.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -60,6 +65,7 @@ static struct
 	const char *what;			/* MTM_BUILD_... */
 	int64		id;
 	Oid			index;
+	LockRelId	table;			/* S3; relId is 0 if it is not locked */
 	char	   *schema;			/* its name when the statement began */
 	char	   *name;
 	uint64		seen;
@@ -311,6 +317,12 @@ announce(void)
 		}
 		current.name = get_rel_name(current.index);
 		current.schema = get_namespace_name(get_rel_namespace(current.index));
+		if (mtm_claims_apply())
+		{
+			/* an error releases it */
+			current.table = (LockRelId) {.relId = IndexGetRelation(current.index, false),.dbId = MyDatabaseId};
+			LockRelationIdForSession(&current.table, ShareUpdateExclusiveLock);
+		}
 		text = psprintf("SELECT mtm.apply_create_index(" INT64_FORMAT ", %s)", current.id,
 						quote_literal_cstr(pg_get_indexdef_string(current.index)));
 	}
@@ -379,6 +391,11 @@ mtm_build_finish(void)
 {
 	if (!current.announced || current.finished)
 		return;
+	if (OidIsValid(current.table.relId))
+	{
+		LockRelationOid(current.table.relId, ShareUpdateExclusiveLock);
+		UnlockRelationIdForSession(&current.table, ShareUpdateExclusiveLock);
+	}
 	if (strcmp(current.what, MTM_BUILD_CREATE) == 0)
 		make_valid(current.index);
 	else if (strcmp(current.what, MTM_BUILD_DROP) == 0)

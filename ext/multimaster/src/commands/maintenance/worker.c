@@ -263,9 +263,7 @@ note_failure(const MtmBuild *build, const ErrorData *error)
 		CommitTransactionCommand();
 		return;					/* it was cancelled, and says so */
 	}
-	mtm_queue_set_state(build->id, again ? MTM_STATE_QUEUED : MTM_STATE_FAILED,
-						error->detail ? psprintf("%s: %s", error->message, error->detail) :
-						error->message);
+	mtm_queue_set_state(build->id, again ? MTM_STATE_QUEUED : MTM_STATE_FAILED, mtm_build_error_text(error));
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 	if (!again)
