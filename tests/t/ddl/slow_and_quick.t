@@ -73,6 +73,16 @@ is($elsewhere->query('SELECT current_database()'), 'postgres', 'a session in ano
 is($elsewhere->state('CREATE ROLE auditor'), '', '... creates a role');
 is($slow->state('COMMIT'), '', '... which does not abort an open migration');
 
+# Exclusive DDL is not starved by later DDL of its own node, which it would abort in the end
+my ($exclusive, $later) = map { $c->session(1) } 1, 2;
+$slow->query('BEGIN; CREATE TABLE earlier ()');
+$exclusive->send('CREATE AGGREGATE tally (*) (sfunc = int8inc, stype = int8, initcond = 0)');
+poll_until(60, sub { $c->query(1, "SELECT count(*) FROM mtm.locks WHERE pid = $exclusive->{backend}") }) or die 'it does not begin';
+$later->query('BEGIN');
+$later->send('CREATE TABLE later ()');
+ok($later->is_busy(0.4), 'DDL queues behind an exclusive statement');
+is($slow->state('COMMIT') . $exclusive->received_state . $later->received_state . $later->state('COMMIT'), '', '... and all commit');
+
 # DDL with precedence keeps all other DDL from committing
 $slow->query('BEGIN; SET LOCAL multimaster.ddl_precedence = on; CREATE TABLE first ()');
 $quick->query(q{BEGIN; SET LOCAL lock_timeout = '200ms'; ALTER TABLE visitor ADD late int});

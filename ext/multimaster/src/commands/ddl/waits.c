@@ -120,6 +120,9 @@ await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 				return false;
 			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
 		}
+		/* W3: we are in no queue, so a stream of other DDL would starve us */
+		if (key == MTM_DDL_OPEN_KEY && mode == ExclusiveLock)
+			mtm_head_start_extend(MTM_QUICK_DDL_MS);
 		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
 	}
 	Assert(n_locks < lengthof(locks));
@@ -320,7 +323,10 @@ lock_everywhere(Node *stmt, bool changes_definitions)
 	if (needless && !IsA(stmt, IndexStmt))
 		return;
 	if (footprint != NULL)
+	{
+		mtm_head_start_await(mtm_ddl_fence_timeout);
 		not_alone = !lock_definitions(MTM_DDL_OPEN_KEY, exclusive);
+	}
 	AcceptInvalidationMessages();
 	mtm_lock_users_of_rows(stmt);
 	mtm_table_lock_for_ddl(stmt);

@@ -482,6 +482,7 @@ mtm_overlap_transaction(XactEvent event)
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT && event != XACT_EVENT_PREPARE)
 		return;
 	mtm_overlap_let_pass();
+	mtm_head_start_end();
 	mtm_overtaken_reset();
 	mtm_unrelated_reset();
 	memset(&mine, 0, sizeof(mine));
@@ -501,4 +502,5 @@ void
 mtm_overlap_init(void)
 {
 	mtm_shared_area_add("multimaster names of DDL", sizeof(Ring), 0, init_memory);
+	mtm_head_start_init();
 }

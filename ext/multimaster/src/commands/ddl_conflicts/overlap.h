@@ -106,4 +106,14 @@ extern bool mtm_row_type_is_embedded(Oid relid);
 extern struct MtmCodeReach *mtm_code_reach(const List *relids);
 extern bool mtm_entry_affects_code(const struct MtmCodeReach *reach, const struct cert_key *keys, unsigned n_keys);
 
+/* ---- head_start.c ---- */
+
+/* DDL that takes longer does not hold up other DDL */
+#define MTM_QUICK_DDL_MS	250
+
+/* Before a transaction's first statement takes any lock; later calls do nothing */
+extern void mtm_head_start_await(int patience_ms);
+/* Keeps other transactions from beginning DDL for that long, unless this one ends first */
+extern void mtm_head_start_extend(int ms);
+
 #endif							/* MTM_OVERLAP_H */

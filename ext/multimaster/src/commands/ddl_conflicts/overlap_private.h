@@ -69,6 +69,12 @@ extern bool mtm_overtaken_names(uint64 key, MtmNameChange change, uint64 index);
 extern void mtm_unrelated_note_creation(Oid class, Oid object);
 extern void mtm_unrelated_reset(void);
 
+/* ---- head_start.c ---- */
+
+/* Raises no error */
+extern void mtm_head_start_end(void);
+extern void mtm_head_start_init(void);
+
 /* ---- code_reach.c ---- */
 
 typedef struct MtmCodeReach

@@ -36,7 +36,6 @@
 #define APPLY_MS			10000
 
 /* P4 */
-#define QUICK_MS			250
 #define QUICK_BYTES			((uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES)
 #define MAX_SLOW_PROPOSALS	3
 /* P5 */
@@ -144,11 +143,15 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	if (!mtm_overlap_has_words() || !mtm_table_locks_apply() || !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		return;
 	compared.slow = mtm_overlap_has_statements() && attempt < MAX_SLOW_PROPOSALS &&
-		(mtm_overlap_duration_ms() > QUICK_MS || mtm_writeset_size() > QUICK_BYTES);
+		(mtm_overlap_duration_ms() > MTM_QUICK_DDL_MS || mtm_writeset_size() > QUICK_BYTES);
 	if (compared.slow)
 		mtm_ddl_release_turn();
 	else
+	{
+		/* DDL that began now would only wait for the turn, with its tables locked */
+		mtm_head_start_extend(TURN_PATIENCE_MS);
 		mtm_ddl_take_turn(mtm_overlap_has_statements() ? 0 : APPLY_MS);
+	}
 	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_statements, NULL);
 }
 
