@@ -16,6 +16,7 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "type_oids.h"
 
 #define ANSWER_MS 2000
 #define OTHER_DATABASES " FROM pg_database WHERE datname NOT IN ($1, 'template0', 'template1')"
@@ -77,6 +78,7 @@ struct unreplicated
 unreplicated_read(PGconn *conn, struct cluster_state *state)
 {
 	struct unreplicated u = unreplicated_new(replicated_database(conn));
+	const char *types = strcmp(PQdb(conn), u.replicated) == 0 ? type_oids_read(conn) : NULL;
 
 	for (struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
@@ -90,6 +92,8 @@ unreplicated_read(PGconn *conn, struct cluster_state *state)
 		{
 			wal_consumers_read(&u.wal, node, m->id, &state->problems);
 			consistency_read_node(&u.consistency, node, m->id);
+			if (types != NULL && node != conn)
+				type_oids_compare(types, node, m->id, state);
 		}
 		else
 			problem_add_connection(&state->problems, m->id, node == NULL && connection_reached_server(),

@@ -210,7 +210,8 @@ else
 fi
 
 # --- with it
-options=()
+# The expected files list dependent objects in the order of their OIDs
+options=(--set multimaster.equal_type_oids=off)
 for setting in "${settings[@]}"; do
 	options+=(--set "$setting")
 done

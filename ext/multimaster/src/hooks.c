@@ -67,6 +67,7 @@
 #include "base/user_code/shield.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
+#include "base/type_oids/type_oids.h"
 #include "admin/verify/verify.h"
 
 static ClientAuthentication_hook_type prev_authentication = NULL;
@@ -127,6 +128,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
 	mtm_writable_utility,		/* ... and can the changes of its tables still be merged? */
 	mtm_observe_utility,		/* the locks that it takes are taken on all nodes */
+	mtm_type_source_utility,	/* holds the seed for the OIDs of its types */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
@@ -138,6 +140,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_advisory_utility,		/* DISCARD ALL releases cluster-wide locks */
 	mtm_row_values_utility,		/* COPY TO shows no values that the user may not read */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
+	mtm_type_oids_utility,		/* last, because it enters binary upgrade mode */
 	run_utility
 };
 
@@ -151,6 +154,8 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	};
 
 	mtm_involved = true;
+	if (unlikely(mtm_type_window_is_open))
+		mtm_type_window_abandon();
 	mtm_redirect_loaded();
 	if (mtm_am_applier)
 		mtm_replay_note_utility(pstmt->utilityStmt);
@@ -267,6 +272,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 {
 	bool		changes = access != OAT_FUNCTION_EXECUTE && access != OAT_NAMESPACE_SEARCH;
 
+	if (mtm_involved && unlikely(mtm_type_window_is_open))
+		mtm_type_window_object_access(access, class, object);
 	if (changes ||
 		(access == OAT_FUNCTION_EXECUTE && (object >= FirstGenbkiObjectId || mtm_is_patched(object))))
 		mtm_involved = true;
@@ -319,13 +326,15 @@ static bool
 needs_fmgr(Oid function)
 {
 	return mtm_is_patched(function) || mtm_calls_needs_function(function) || mtm_extension_needs_function(function) || mtm_user_code_needs_function(function) ||
-		mtm_row_values_needs_function(function) || (prev_needs_fmgr != NULL && prev_needs_fmgr(function));
+		mtm_row_values_needs_function(function) || mtm_type_window_is_open || (prev_needs_fmgr != NULL && prev_needs_fmgr(function));
 }
 
 static void
 around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 {
 	mtm_involved = true;
+	if (event == FHET_START)
+		mtm_type_window_suspend(function);
 	mtm_extension_function(event, function);
 	if (prev_fmgr)
 		prev_fmgr(event, function, private);
@@ -336,6 +345,8 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 		mtm_calls_begin(function->fn_oid);
 	else
 		mtm_calls_end(event == FHET_END);
+	if (event == FHET_END)
+		mtm_type_window_resume(function);
 }
 
 /* ---- transactions ---- */
@@ -357,6 +368,8 @@ transaction(XactEvent event, void *arg)
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
 		return;
 	mtm_involved = true;
+	/* a FATAL error skips the statement's own cleanup */
+	mtm_type_window_close();
 	mtm_keep_invalid_transaction(event);
 	mtm_own_tables_transaction(event);
 	mtm_major_state_transaction(event);
@@ -391,6 +404,7 @@ static void
 subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId parent, void *arg)
 {
 	mtm_involved = true;
+	mtm_type_window_close();
 	mtm_agree_subtransaction(event, subid);
 	mtm_notify_subtransaction(event);
 	mtm_sequence_subtransaction(event, subid, parent);

@@ -41,6 +41,7 @@
 #include "base/user_code/shield.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
+#include "base/type_oids/type_oids.h"
 #include "admin/verify/verify.h"
 #include "commands/wal/wal.h"
 
@@ -189,6 +190,7 @@ _PG_init(void)
 	mtm_stuck_init();
 	mtm_divergence_init();
 	mtm_shield_init();
+	mtm_type_oids_init();
 	mtm_position_init();
 	mtm_latency_init();
 	mtm_consensus_init();

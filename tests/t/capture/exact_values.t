@@ -32,7 +32,7 @@ my $long = q{(SELECT string_agg(md5(i::text), '') || repeat('/a', 150000) FROM g
 
 for my $mode ('synchronous', 'eventual')
 {
-	my $c = MtmCluster->new(nodes => 2, mode => $mode, set => ['multimaster.heartbeat_recv_timeout=10s']);
+	my $c = MtmCluster->new(nodes => 2, mode => $mode, set => [ 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.equal_type_oids=off' ]);
 
 	# The nodes get different OIDs.
 	$c->query(2, 'CREATE TEMP TABLE shift (v text)');

@@ -38,6 +38,7 @@ ALTER ROLE web IN DATABASE mydb SET search_path = 'A, b', public
 REVOKE CONNECT ON DATABASE mydb FROM PUBLIC
 COMMENT ON DATABASE mydb IS 'it''s; \ ours'
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO web
+CREATE TYPE mood AS ENUM ('glad'); CREATE TYPE moods AS RANGE (subtype = mood); CREATE EXTENSION ltree
 CREATE EXTENSION bdr CASCADE
 SET ROLE app; CREATE EXTENSION citext VERSION '1.4'; SELECT lo_from_bytea(4711, 'large'); GRANT SELECT ON LARGE OBJECT 4711 TO web; RESET ROLE
 COMMENT ON LARGE OBJECT 4711 IS 'a file'
@@ -63,6 +64,7 @@ CREATE VIEW framed AS SELECT bool_or(n > 1) OVER (ROWS BETWEEN 1 PRECEDING AND C
 ALTER TABLE form RENAME s TO x; ALTER TABLE form RENAME n TO s; ALTER TABLE form RENAME x TO n
 CREATE TABLE sale (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE sale1 PARTITION OF sale FOR VALUES IN (1); INSERT INTO sale VALUES (1)
 UPDATE pg_inherits SET inhdetachpending = true WHERE inhrelid = 'sale1'::regclass
+CREATE TYPE "a pair" AS (m mood, c city); CREATE DOMAIN pairs AS "a pair"[]
 CREATE TABLE booking (during int4range, EXCLUDE USING gist (during WITH &&))
 CREATE TABLE seat (n int UNIQUE DEFERRABLE)
 CREATE TABLE bare (n int UNIQUE DEFERRABLE) PARTITION BY LIST (n)
@@ -73,7 +75,7 @@ SQL
 my $create = "SELECT mtm.create_cluster('one', '$one')";
 like((psql($one, $create))[1], qr/ERROR(?=.*booking)(?=.*seat)(?=.*bare)/s, 'tables that could take no writes are named');
 is(psql_ok($one, 'SELECT count(*) FROM mtm.members'), 0, 'before anything is changed');
-psql_ok($one, (map { "SELECT mtm.make_table_local('$_')" } qw(booking seat)), 'DROP TABLE bare', $create);
+psql_ok($one, (map { "SELECT mtm.make_table_local('$_')" } qw(booking seat)), 'DROP TABLE bare', $create, 'CREATE DOMAIN later AS int');
 
 psql_ok($two, 'CREATE EXTENSION bdr CASCADE', "ALTER DATABASE mydb SET work_mem = '7MB'", 'ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app');
 my $join = "SELECT mtm.join_cluster('service=first', 'two', '$two')";
@@ -99,6 +101,9 @@ is(psql_ok($one, 'SELECT count(*) FROM mtm.members'), 1, 'nor in the cluster');
 
 psql_ok($two, $join);
 is_deeply(contents($two), contents($one), 'the joined node has the same dump');
+my $types = q{SELECT typname, t.oid, typarray FROM pg_type t LEFT JOIN pg_class c ON c.oid = typrelid
+	WHERE typnamespace = 'public'::regnamespace AND typarray <> 0 AND coalesce(relkind, 'c') = 'c' ORDER BY 1};
+is(psql_ok($two, $types), psql_ok($one, $types), 'and the same type OIDs');
 is(psql_ok($two, 'SELECT * FROM stock, earlier'), '1|1998|2|42', 'nothing was checked or computed again');
 is(psql_ok($two, 'SELECT * FROM "a capital", former'), '1|x|7|1|x|2|7', 'inheritance children keep their column order');
 my $required = 'SELECT count(*) FROM pg_attribute WHERE attinhcount > 0 AND attnotnull';

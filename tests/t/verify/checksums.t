@@ -17,6 +17,7 @@ my $COUNTS = q{SELECT string_agg(unacknowledged::text, ' ' ORDER BY id) FROM mtm
 # Each node gets other OIDs
 $c->query($_, 'CREATE TEMP TABLE x (a text); DROP TABLE x;' x $_) for $c->nodes;
 $c->script(1, <<'SQL');
+SET multimaster.equal_type_oids = off;
 CREATE EXTENSION hstore;
 CREATE EXTENSION citext;
 CREATE EXTENSION seg;

@@ -23,6 +23,7 @@ sub check_mode
 	# from here on the nodes assign different OIDs
 	$c->query(2, 'CREATE TEMP TABLE shift (a text)');
 	$c->query(1, <<~SQL);
+		SET multimaster.equal_type_oids = off;
 		CREATE TYPE mood AS ENUM ('sad', 'glad');
 		CREATE TYPE pair AS (r regclass, n int, t timestamptz, b bytea);
 		CREATE TABLE gone ();

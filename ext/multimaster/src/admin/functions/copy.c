@@ -14,6 +14,7 @@
  */
 #include "postgres.h"
 
+#include "access/transam.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_default_acl.h"
 #include "executor/spi.h"
@@ -22,6 +23,7 @@
 
 #include "admin/setup_check/match.h"
 #include "base/peer/peer.h"
+#include "base/type_oids/type_oids.h"
 #include "join.h"
 
 PG_FUNCTION_INFO_V1(mtm_load_copy);
@@ -88,6 +90,46 @@ create_definitions(MtmRemote *source, const char *script)
 }
 
 static void
+look_up_type(const char *schema, const char *name, Oid oids[MTM_TYPE_OIDS], void *source)
+{
+	static const char query[] =
+	"SELECT concat_ws(' ', t.oid, t.typarray, m.oid, m.typarray) FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace"
+	" LEFT JOIN pg_range ON rngtypid = t.oid LEFT JOIN pg_type m ON m.oid = rngmultitypid WHERE nspname = $1 AND t.typname = $2";
+	const char *params[] = {schema, name};
+	char	   *answer = mtm_remote_ask(source, MTM_COPY_SOURCE, query, lengthof(params), params);
+
+	/* an extension's script may create a type that it drops or renames later */
+	for (int slot = 0; answer != NULL && slot < MTM_TYPE_OIDS; slot++)
+	{
+		Oid			oid = (Oid) strtoul(answer, &answer, 10);
+
+		if (oid >= FirstNormalObjectId)
+			oids[slot] = oid;
+	}
+}
+
+/* Types get the OIDs that they have on the source */
+static void
+create_with_type_oids(MtmRemote *source, const char *script)
+{
+	MtmTypeSource types = {.seed = mtm_type_seed_random(),.lookup = look_up_type,.arg = source};
+	const char *highest = psprintf("SELECT max(oid) FROM pg_type WHERE oid < %d", MTM_FIRST_DERIVED_OID);
+
+	/* the row type of a table must not take an OID that a later type needs */
+	mtm_oid_counter_advance(atooid(mtm_remote_ask(source, MTM_COPY_SOURCE, highest, 0, NULL)) + 1);
+	mtm_type_source_set(&types);
+	PG_TRY();
+	{
+		create_definitions(source, script);
+	}
+	PG_FINALLY();
+	{
+		mtm_type_source_set(NULL);
+	}
+	PG_END_TRY();
+}
+
+static void
 check_partition_keys(void)
 {
 	List	   *unsafe = mtm_unsafe_partition_keys();
@@ -115,7 +157,7 @@ load(MtmRemote *source, const char *snapshot, const char *script)
 
 	/* keeps the copied event triggers quiet */
 	mtm_copy_execute("SET LOCAL session_replication_role = replica");
-	create_definitions(source, script);
+	create_with_type_oids(source, script);
 	check_partition_keys();
 	mtm_copy_execute(settings);
 	mtm_copy_large_objects(source);

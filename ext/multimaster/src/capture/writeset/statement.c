@@ -17,6 +17,7 @@
 
 #include "base/compat/guc.h"
 #include "base/node/node.h"
+#include "base/type_oids/type_oids.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
 
@@ -135,8 +136,11 @@ record(const char *search_path, const char *query, const Node *stmt)
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "multimaster statement", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	List	   *settings = mtm_statement_settings(stmt);
+	uint64		type_seed = stmt != NULL ? mtm_type_seed_draw(stmt) : 0;
 	StringInfoData change;
 
+	if (type_seed != 0)
+		settings = mtm_add_setting(settings, MTM_TYPE_SEED, psprintf(UINT64_FORMAT, type_seed));
 	if (mtm_statement_checked)
 		settings = mtm_add_setting(settings, MTM_STATEMENT_CHECKED, "");
 	initStringInfo(&change);

@@ -31,6 +31,7 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/portal.h"
 #include "base/compat/truncate.h"
+#include "base/type_oids/type_oids.h"
 #include "commands/ddl/ddl.h"
 #include "commands/notify/notify.h"
 #include "commands/ddl_digest/result.h"
@@ -429,6 +430,7 @@ mtm_statement_ddl(const MtmChange *change)
 {
 	const char *session_user = NULL;
 	const char *new_sessions_path = NULL;
+	MtmTypeSource types = {0};
 	bool		checked = false;
 	volatile bool done = false;
 	Oid			user;
@@ -469,6 +471,8 @@ mtm_statement_ddl(const MtmChange *change)
 			new_sessions_path = change->setting_value[i];
 		else if (strcmp(change->setting_name[i], MTM_STATEMENT_CHECKED) == 0)
 			checked = true;
+		else if (strcmp(change->setting_name[i], MTM_TYPE_SEED) == 0)
+			types.seed = strtou64(change->setting_value[i], NULL, 10);
 		else if (strncmp(change->setting_name[i], MTM_CURRENT_VALUE_OF, strlen(MTM_CURRENT_VALUE_OF)) != 0)
 			set_if_different(change->setting_name[i], change->setting_value[i], GUC_ACTION_SAVE);
 	}
@@ -487,6 +491,7 @@ mtm_statement_ddl(const MtmChange *change)
 		(void) mtm_result_begin();
 	if (new_sessions_path != NULL)
 		set_new_sessions_path(new_sessions_path);
+	mtm_type_source_set(&types);
 	PG_TRY();
 	{
 		run_change(change, session_user, sec_context);
@@ -494,6 +499,7 @@ mtm_statement_ddl(const MtmChange *change)
 	}
 	PG_FINALLY();
 	{
+		mtm_type_source_set(NULL);
 		statement_failed = !done;
 		/* a statement that is then skipped on request has no result to check */
 		if (!done)
