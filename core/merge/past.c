@@ -280,6 +280,26 @@ merge_past_heir(const struct merge_db *db, struct merge_item *item)
 	return NULL;
 }
 
+struct merge_item *
+merge_past_survivor(const struct merge_db *db, struct merge_item *first)
+{
+	struct merge_item *item = first;
+
+	for (int hops = 0; hops < MAX_HOPS; hops++)
+	{
+		if (merge_past_heir(db, item) != NULL)
+			return item;
+		if (merge_new_survivor(item) != NULL)
+			item = merge_new_survivor(item);
+		else if (item->survivor != NULL && item->survivor_since >= merge_past_born(item))
+			item = item->survivor;
+		else
+			return item;
+	}
+	/* Concurrent repairs have each discarded the other's survivor */
+	return first;
+}
+
 /* The life that a move into the item has ended, or -1 */
 static merge_version
 life_before(const struct merge_item *item, const struct merge_record *move)

@@ -40,6 +40,8 @@ extern struct merge_holder merge_past_holder(const struct merge_db *db, struct m
 											 const struct merge_image *image, bool reachable);
 /* The item that has this one's row now, or NULL if the row was deleted */
 extern struct merge_item *merge_past_heir(const struct merge_db *db, struct merge_item *item);
+/* S8: the last in the chain of survivors, which may be deleted.  The item itself if there is none. */
+extern struct merge_item *merge_past_survivor(const struct merge_db *db, struct merge_item *item);
 
 /* ---- these need a loaded item ---- */
 
@@ -70,6 +72,13 @@ static inline bool
 merge_record_is_move(const struct merge_record *record)
 {
 	return record->kind == MERGE_RECORD_MOVED_IN || record->kind == MERGE_RECORD_MOVED_OUT;
+}
+
+/* S8: the survivor of a row that this run has discarded, or NULL */
+static inline struct merge_item *
+merge_new_survivor(const struct merge_item *item)
+{
+	return item->image == NULL && (item->rekeyed || (item->merges_duplicates && item->outcome == MERGE_DISCARDED)) ? item->winner : NULL;
 }
 
 static inline merge_version

@@ -159,6 +159,31 @@ follow(struct merge_run *run, struct merge_item *child, int c, struct merge_item
 	return !child->fixed && redirect(run, child, c, run->db->follow(child, c, parent->image), MERGE_FOLLOWED);
 }
 
+/*
+ * S8: makes a child follow a survivor.  If that changes its key, it is deleted and inserted anew.  As
+ * a move (S4), it would return to its discarded parent whenever it met a sibling under the new key.
+ */
+static bool
+adopt(struct merge_run *run, struct merge_item *child, int c, struct merge_item *parent)
+{
+	const struct merge_image *image = child->fixed ? NULL : run->db->follow(child, c, parent->image);
+	struct merge_item *target = image != NULL ? run->db->locate(child, image) : child;
+	bool		is_free = target->image == NULL;
+
+	merge_past_load(run->db, child);
+	if (target == child || child->states[0].image != NULL || child->came_from != NULL || merge_past_moved_since(child, 0))
+		return redirect(run, child, c, image, MERGE_FOLLOWED);
+	if (target->fixed || violates(run, child, c, image) || !take_shortcut(child) ||
+		(is_free && !change(run, target, image, MERGE_FOLLOWED)))
+		return false;
+	if (is_free && target->shortcuts < child->shortcuts)
+		target->shortcuts = child->shortcuts;
+	target->is_copy |= is_free;
+	child->winner = target;
+	child->rekeyed = true;
+	return change(run, child, NULL, is_free ? MERGE_FOLLOWED : MERGE_DISCARDED);
+}
+
 /* ---- stepping back (S2) ---- */
 
 /* Is the row that "holder" has now known to be another one than that of this life of the item? */
@@ -365,6 +390,72 @@ remove_copy(struct merge_run *run, struct merge_item *a, struct merge_item *b, i
 	return true;
 }
 
+/* S8: has the row left a discarded duplicate between these images? */
+static bool
+leaves_duplicate(struct merge_run *run, struct merge_item *item, const struct merge_image *before, const struct merge_image *after)
+{
+	for (int c = 0; c < item->n_constraints; c++)
+	{
+		struct merge_item *parent;
+
+		if (item->constraints[c] == MERGE_UNIQUE || run->db->same(item, c, before, after))
+			continue;
+		parent = merge_past_holder(run->db, item, c, before, false).item;
+		if (parent != NULL && merge_past_survivor(run->db, parent) != parent)
+			return true;
+	}
+	return false;
+}
+
+/* S8: was the row inserted for a duplicate, and has its unique value changed only because that was discarded? */
+static bool
+is_adopted(struct merge_run *run, struct merge_item *item, int c)
+{
+	bool		adopted = false;
+
+	if (item->states[0].image != NULL || item->came_from != NULL || item->given_up != 0 || merge_past_moved_since(item, 0))
+		return false;
+	for (int state = 1; state < item->n_states; state++)
+	{
+		const struct merge_image *image = item->states[state].image;
+
+		if (image == NULL)
+			return false;
+		if (run->db->same(item, c, image, item->image))
+			continue;
+		if (!leaves_duplicate(run, item, image, item->image))
+			return false;
+		adopted = true;
+	}
+	return adopted;
+}
+
+/*
+ * S8: children that collide under the survivor count as two insertions.  Their claims depend on
+ * when each node made them follow, so going by those, two nodes could each discard another one.
+ */
+static bool
+discard_sibling(struct merge_run *run, struct merge_item *const row[2], const struct merge_claim claim[2], int c)
+{
+	bool		adopted = false;
+	int			loser;
+
+	for (int i = 0; i < 2; i++)
+	{
+		if (is_adopted(run, row[i], c))
+			adopted = true;
+		else if (!is_plain_insertion(row[i], claim[i]) || claim[i].previous != 0)
+			return false;
+	}
+	if (!adopted)
+		return false;
+	loser = run->db->compare(row[0], row[1]) < 0;
+	rewind_to(run, row[loser], 0);
+	row[loser]->winner = row[!loser];
+	merge_suspect(run, row[!loser], c);
+	return true;
+}
+
 static void
 resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 {
@@ -382,7 +473,7 @@ resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 		claim[i] = merge_past_claim(db, row[i], c);
 		old[i] = row[i]->image;
 	}
-	if (remove_copy(run, row[0], row[1], c))
+	if (remove_copy(run, row[0], row[1], c) || discard_sibling(run, row, claim, c))
 		return;
 	if (claim[0].version == claim[1].version || (is_plain_insertion(row[0], claim[0]) && is_plain_insertion(row[1], claim[1]) &&
 												 claim[0].previous == 0 && claim[1].previous == 0))
@@ -480,6 +571,23 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 
 static const struct merge_image *restorable_image(struct merge_run *run, struct merge_item *item, int depth, bool needed);
 
+/* S8: the row of which a deleted one would be a duplicate if it came back, or NULL */
+static struct merge_item *
+find_duplicate(struct merge_run *run, struct merge_item *item)
+{
+	const struct merge_image *image = item->merges_duplicates ? merge_past_last_image(item) : NULL;
+	struct merge_item *rival = NULL;
+
+	if (image == NULL || !run->db->admits(item, image))
+		return NULL;
+	for (int c = 0; c < item->n_constraints && rival == NULL; c++)
+	{
+		if (item->constraints[c] == MERGE_UNIQUE)
+			rival = run->db->rival(item, c, image);
+	}
+	return rival;
+}
+
 /* Will this foreign key of a restored row get a parent? */
 static bool
 finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct merge_image *image, int depth, bool needed)
@@ -488,6 +596,7 @@ finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct
 
 	if (parent == NULL)
 		return false;
+	parent = merge_past_survivor(run->db, parent);
 	if (parent->visited == run->visit || merge_past_heir(run->db, parent) != NULL)
 		return true;
 	/* One server would have refused the whole cascade */
@@ -495,7 +604,7 @@ finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct
 		!(needed && item->constraints[c] == MERGE_CASCADE && merge_past_deletion(item) != 0 &&
 		  merge_past_deletion(item) == merge_past_deletion(parent)))
 		return false;
-	return depth == MAX_ANCESTORS || restorable_image(run, parent, depth + 1, needed) != NULL;
+	return depth == MAX_ANCESTORS || find_duplicate(run, parent) != NULL || restorable_image(run, parent, depth + 1, needed) != NULL;
 }
 
 /* The deleted row as it can come back, or NULL.  needed: a child is waiting for it. */
@@ -559,20 +668,25 @@ static bool
 provide_parent(struct merge_run *run, struct merge_item *child, int c)
 {
 	const struct merge_db *db = run->db;
+	struct merge_item *holder;
 	struct merge_item *parent;
 	struct merge_item *heir;
 	const struct merge_image *image;
 
 	if (child->image == NULL || !db->is_orphan(child, c, child->image))
 		return true;
-	parent = merge_past_holder(db, child, c, child->image, false).item;
-	if (parent == NULL)
+	holder = merge_past_holder(db, child, c, child->image, false).item;
+	if (holder == NULL)
 		return false;
+	parent = child->fixed ? holder : merge_past_survivor(db, holder);
 	heir = merge_past_heir(db, parent);
 	if (heir != NULL)
-		return !heir->reclaimed && heir->lost == NULL && follow(run, child, c, heir);
+		return !heir->reclaimed && heir->lost == NULL && (parent != holder ? adopt(run, child, c, heir) : follow(run, child, c, heir));
 	if (child->constraints[c] != MERGE_RESTRICT && !child->fixed && !child->restored)
 		return false;
+	heir = find_duplicate(run, parent);
+	if (heir != NULL && adopt(run, child, c, heir))
+		return true;
 	image = restorable_image(run, parent, 0, true);
 	if (image == NULL || (!db->refers(child, c, child->image, image) && db->follow(child, c, image) == NULL) ||
 		!restore(run, parent, image))
@@ -818,6 +932,9 @@ merge_repairs(struct merge_run *run)
 							  item, original(item), item, NULL, NULL});
 		if (item->image != NULL || original(item) == NULL)
 			continue;
+		/* S8: its copy may have lost a unique value */
+		if (item->rekeyed && item->winner->outcome == MERGE_DISCARDED)
+			set_outcome(run, item, MERGE_DISCARDED);
 		heir = merge_past_heir(run->db, item);
 		if (heir != NULL && (heir->outcome == MERGE_UNTOUCHED || original(heir) != NULL || heir->visited == run->visit ||
 							 is_stranger(run, heir, item, merge_past_born(item))))
@@ -839,6 +956,17 @@ merge_repairs(struct merge_run *run)
 			tail = add_repair(run, tail, (struct merge_repair) {.outcome = MERGE_ROW_LOST,.item = item,.before = item->lost});
 	}
 	return first;
+}
+
+struct merge_item *
+merge_repair_survivor(const struct merge_repair *repair)
+{
+	struct merge_item *survivor = repair->from != NULL && repair->to == NULL ? merge_new_survivor(repair->from) : NULL;
+
+	/* Other nodes never learn of a row that has existed only during this run */
+	for (int hops = 0; survivor != NULL && merge_new_survivor(survivor) != NULL && hops < MERGE_MAX_SEARCHED; hops++)
+		survivor = merge_new_survivor(survivor);
+	return survivor;
 }
 
 bool

@@ -29,6 +29,10 @@
  *	   the same key, an old row may have no key to return to, or be mistaken for another.  Any row
  *	   that is taken from such a key is therefore reported as possibly lost, unless it is known to have
  *	   another key now.
+ * S8. In a table that merges duplicates, rows with the same unique value stand for the same thing.  If
+ *	   one is discarded, the other is its "survivor", and takes its place as a parent.  The repair names
+ *	   the survivor, so that every node finds it for children that arrive later.  If following changes a
+ *	   child's key, the row under the new key is in turn its survivor, in any table.
  *
  *-------------------------------------------------------------------------
  */
@@ -110,10 +114,14 @@ struct merge_item
 	const enum merge_constraint *constraints;	/* in the same order on all nodes */
 	int			n_constraints;
 	bool		fixed;			/* can be neither updated nor deleted */
+	bool		merges_duplicates;	/* S8 */
 
 	/* Set by load(): in the order of recording, and ending with the present state */
 	struct merge_record *records;
 	int			n_records;
+	/* S8, also set by load() if there is no row: the survivor in the latest repair that named one, and its version */
+	struct merge_item *survivor;
+	merge_version survivor_since;
 
 	/* Results */
 	enum merge_outcome outcome;
@@ -121,6 +129,7 @@ struct merge_item
 	struct merge_item *winner;	/* who got the unique value, or NULL */
 	struct merge_item *went_to; /* the row now has that item's key, or NULL */
 	const struct merge_image *lost; /* for MERGE_ROW_LOST */
+	bool		is_copy;		/* S8: a child was inserted anew under this key */
 	struct merge_item *next_changed;
 
 	/* Private */
@@ -133,6 +142,7 @@ struct merge_item
 	struct merge_item *came_from;	/* this run has moved the row here */
 	const struct merge_image *based_on; /* the last recorded image written since the cursor was set */
 	bool		restored;
+	bool		rekeyed;		/* S8: the winner has the key that it gets by following a survivor */
 	bool		reclaimed;		/* an old row has taken its key back from a new one */
 	uint64_t	visited;
 };
@@ -248,6 +258,8 @@ struct merge_repair
 
 /* After merge_resolve(): its net effect, without the intermediate steps */
 extern struct merge_repair *merge_repairs(struct merge_run *run);
+/* S8: the survivor of the row that it discards, or NULL.  It must be replicated with the repair. */
+extern struct merge_item *merge_repair_survivor(const struct merge_repair *repair);
 /* Does it bring back the row that was last deleted under its key? */
 extern bool merge_repair_undoes_deletion(const struct merge_repair *repair);
 

@@ -33,7 +33,7 @@ MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-out
 	foreign-keys-one-way horizon-forgotten clock-goes-back copied-before-known parted-without-exchange \
 	journal-cut-early forgotten-first
 RESOLVE_MUTATIONS = no-records no-moves no-displaced nothing-seen all-seen repair-each-change repair-stays-home \
-	repair-not-logged
+	repair-not-logged not-declared survivor-not-sent
 JOURNAL_MUTATIONS = snapshot-first no-flush entered-late promise-to-clock cleared-early clock-below-promise
 AGREE_MUTATIONS = stored-last-at-home no-refusal told-forgotten origin-passes-on open-after-start majority \
 	always-given-up removal-not-awaited removed-count-as-stored rows-not-delivered placed-late

@@ -15,6 +15,11 @@
  *	   deleted it.  Only if a key was used for two different rows may a loss be reported instead.
  * G3. What a client wrote is still there, was replaced by a client, or is in the conflict history.
  *
+ * In histories from MERGING on, some tables merge duplicates.  Those from SHOP on are of an application
+ * that finds or creates a customer and her only cart, and adds orders to either.  There also:
+ *
+ * G4. Every order that no client deleted is still there, and belongs to the person who placed it.
+ *
  * sim_merge.c covers the exchange of journals, horizons, TRUNCATE and delta columns.
  *
  *-------------------------------------------------------------------------
@@ -27,6 +32,8 @@
 #include "sim_resolve.h"
 
 #define HISTORIES	10			/* per seed */
+#define MERGING		UINT64_C(1000000000)
+#define SHOP		(2 * MERGING)
 #define ROUNDS		4
 #define VALUES		9			/* of a unique column */
 #define SPARE_VALUE (VALUES + 1)
@@ -37,9 +44,14 @@ enum kind
 	ONE_WRITER, DISJOINT, CONFLICTS, FRESH_KEYS, REUSED_KEYS, KINDS
 };
 
+enum shop_table
+{
+	CUSTOMERS, CARTS, ORDERS
+};
+
 static const char *const mutation_name[MUTATIONS] = {
 	"nothing", "no-records", "no-moves", "no-displaced", "nothing-seen", "all-seen", "repair-each-change", "repair-stays-home",
-	"repair-not-logged"
+	"repair-not-logged", "not-declared", "survivor-not-sent"
 };
 
 /* Each needs a rule that a short run does not reach */
@@ -56,8 +68,16 @@ static struct node nodes[MAX_NODES];
 static int	n_nodes;
 static enum kind kind;
 static uint64_t seed;
+static bool merges_duplicates;
+static struct
+{
+	bool		is_open;
+	bool		changes_addresses;
+	bool		deletes;
+}			shop;
 static char *arena;
 static size_t arena_used;
+static uint64_t passed;
 static jmp_buf on_failure;
 static const char *failure;
 static long outcomes[MERGE_ORPHAN_KEPT + 1];
@@ -73,6 +93,8 @@ static struct
 	bool		restored;
 	bool		alarm;			/* in this round */
 	bool		key_used[KEYS];
+	int			person[KEYS];	/* in a shop, whose row it is */
+	bool		ordered[KEYS];
 	const struct merge_image *one_server[KEYS];
 }			facts;
 
@@ -120,7 +142,7 @@ log_conflict(const struct merge_image *discarded, enum merge_outcome outcome)
 	/* A deleted row that comes back with other values counts as a second row with its key */
 	if (outcome >= MERGE_ROW_LOST && kind != REUSED_KEYS && !(kind == FRESH_KEYS && facts.restored))
 		fail("G2 a row is reported as lost");
-	facts.restored |= discarded == NULL;
+	facts.restored |= discarded == NULL && !shop.is_open;
 	if (discarded == NULL)
 		return;
 	facts.explained[discarded->value[PLAIN]] = true;
@@ -234,6 +256,63 @@ statement(const struct node *x, bool only_insert)
 		put(txn.row[key], NULL, true);
 }
 
+/* Returns the key plus one, or 0 if the table has no unused key */
+static int
+shop_insert(enum shop_table table, int column, int value, int person)
+{
+	int			first = rnd(TABLE_KEYS);
+
+	for (int i = 0; i < TABLE_KEYS && value != 0; i++)
+	{
+		int			key = (int) table * TABLE_KEYS + (first + i) % TABLE_KEYS;
+		struct merge_image image = {.value[KEY] = key + 1,.identity = facts.writes + 1};
+
+		if (txn.row[key] != NULL || (tables[table].keyed_by_parent ? key + 1 != value + TABLE_KEYS : facts.key_used[key]))
+			continue;
+		image.value[column] = value;
+		put(NULL, copy_image(&image), true);
+		facts.person[key] = person;
+		if (table == CUSTOMERS && tables[CARTS].keyed_by_parent)
+			facts.person[key + TABLE_KEYS] = person;
+		return key + 1;
+	}
+	return 0;
+}
+
+static int
+find_or_create(enum shop_table table, int column, int value, int person)
+{
+	for (int key = 0; key < KEYS; key++)
+		if (TABLE_OF(key) == (int) table && txn.row[key] != NULL && txn.row[key]->value[column] == value)
+			return key + 1;
+	return shop_insert(table, column, value, person);
+}
+
+static void
+shop_statement(void)
+{
+	int			person = 1 + rnd(2);
+	int			key = rnd(KEYS);
+	int			what = rnd(100);
+
+	if (what < 35)
+	{
+		int			customer = find_or_create(CUSTOMERS, UNIQUE_1, person, person);
+		int			cart = what < 20 ? find_or_create(CARTS, FOREIGN_1, customer, person) : 0;
+
+		if (rnd(2) == 0)
+			(void) shop_insert(ORDERS, cart != 0 ? FOREIGN_1 : FOREIGN_2, cart != 0 ? cart : customer, person);
+	}
+	else if (txn.row[key] == NULL)
+		return;
+	else if (what < 60 && shop.changes_addresses && TABLE_OF(key) == CUSTOMERS)
+		update(key, UNIQUE_1, SPARE_VALUE + facts.writes, true);
+	else if (what >= 70 && shop.deletes)
+		put(txn.row[key], NULL, true);
+	else
+		update(key, PLAIN, 0, true);
+}
+
 static bool
 may_commit(const struct node *x)
 {
@@ -244,7 +323,7 @@ may_commit(const struct node *x)
 	{
 		if (txn.image[i] == NULL || (txn.old[i] != NULL && key_of(txn.old[i]) == key_of(txn.image[i])))
 			continue;
-		txn.failed |= used[key_of(txn.image[i])];
+		txn.failed |= used[key_of(txn.image[i])] && !tables[TABLE_OF(key_of(txn.image[i]))].keyed_by_parent;
 		used[key_of(txn.image[i])] = true;
 	}
 	for (int k = 0; k < KEYS && !txn.keeps_orphans; k++)
@@ -265,13 +344,20 @@ transaction(struct node *x, bool only_insert)
 	txn.failed = false;
 	txn.keeps_orphans = kind == ONE_WRITER && rnd(5) == 0;
 	for (int i = only_insert ? 0 : rnd(3); i >= 0 && !txn.failed; i--)
-		statement(x, only_insert);
+	{
+		if (shop.is_open)
+			shop_statement();
+		else
+			statement(x, only_insert);
+	}
 	if (!may_commit(x))
 		return;
 	e = begin_entry(x);
 	for (int i = 0; i < txn.n; i++)
 	{
 		write_row(x, e, txn.old[i], txn.image[i]);
+		if (txn.old[i] == NULL || txn.image[i] == NULL)
+			facts.ordered[key_of(txn.old[i] != NULL ? txn.old[i] : txn.image[i])] = txn.old[i] == NULL;
 		if (txn.old[i] != NULL)
 		{
 			facts.explained[txn.old[i]->value[PLAIN]] = true;
@@ -348,6 +434,25 @@ check(const struct merge_image *const *before)
 			fail("G3 a write is gone without a trace");
 }
 
+static void
+check_shop(void)
+{
+	for (int k = 0; k < KEYS; k++)
+	{
+		const struct merge_image *row = nodes[0].row[k];
+
+		if (TABLE_OF(k) == ORDERS && facts.ordered[k] && row == NULL)
+			fail("G4 an order is gone");
+		if (TABLE_OF(k) == CUSTOMERS || row == NULL)
+			continue;
+		if (row->value[FOREIGN_1] == 0 && row->value[FOREIGN_2] == 0)
+			fail("G4 a row belongs to nobody");
+		for (int c = FOREIGN_1; c <= FOREIGN_2; c++)
+			if (row->value[c] != 0 && facts.person[row->value[c] - 1] != facts.person[k])
+				fail("G4 a row belongs to another person");
+	}
+}
+
 /* All nodes have everything.  Each forgets as much as it likes. */
 static void
 move_horizon(void)
@@ -363,7 +468,10 @@ move_horizon(void)
 		for (int i = 0; i < MERGE_STEP; i++)
 			x->seen.upto[i] = horizon;
 		if (rnd(3) == 0)
+		{
 			memset(x->n_records, 0, sizeof(x->n_records));
+			memset(x->discarded_by, 0, sizeof(x->discarded_by));
+		}
 		if (rnd(2) == 0)
 			memset(x->version, 0, sizeof(x->version));
 		for (int k = 0; k < KEYS; k++)
@@ -376,6 +484,7 @@ make_schema(void)
 {
 	for (int t = 0; t < TABLES; t++)
 	{
+		tables[t] = (struct table) {.merges_duplicates = merges_duplicates && rnd(4) > 0};
 		for (int c = 0; c < CONSTRAINTS; c++)
 		{
 			tables[t].kind[c] = c < FOREIGN_1 ? MERGE_UNIQUE : (enum merge_constraint) (MERGE_RESTRICT + rnd(3));
@@ -386,6 +495,28 @@ make_schema(void)
 				printf("table %d: action %d, parent %d, column %d\n", t, tables[t].kind[c], tables[t].parent[c], tables[t].target[c]);
 		}
 	}
+}
+
+static void
+make_shop(void)
+{
+	enum merge_constraint action;
+
+	shop.changes_addresses = rnd(2) == 0;
+	shop.deletes = rnd(2) == 0;
+	/* With other actions, a deletion rightly takes concurrent orders with it */
+	action = shop.deletes ? MERGE_RESTRICT : (enum merge_constraint) (MERGE_RESTRICT + rnd(3));
+	for (int t = 0; t < TABLES; t++)
+		tables[t] = (struct table) {.kind = {MERGE_UNIQUE, MERGE_UNIQUE, action, action},.target = {0, 0, KEY, KEY},
+		.merges_duplicates = t != ORDERS};
+	tables[CUSTOMERS].not_null[UNIQUE_1] = rnd(2) == 0;
+	tables[CARTS].not_null[FOREIGN_1] = true;
+	tables[CARTS].keyed_by_parent = rnd(2) == 0;
+	tables[CARTS].one_per_parent = !tables[CARTS].keyed_by_parent;
+	tables[CARTS].merges_duplicates = tables[CARTS].one_per_parent || rnd(2) == 0;
+	tables[ORDERS].parent[FOREIGN_1] = CARTS;
+	if (verbose)
+		printf("shop: action %d, changes addresses %d, deletes %d\n", action, shop.changes_addresses, shop.deletes);
 }
 
 static void
@@ -401,8 +532,11 @@ history(void)
 		nodes[i].id = i;
 		nodes[i].skew = rnd(3) == 0 ? rnd(60) - 30 : 0;
 	}
-	make_schema();
-	for (int i = 0; i < 25; i++)
+	if (shop.is_open)
+		make_shop();
+	else
+		make_schema();
+	for (int i = 0; i < 25 && !shop.is_open; i++)
 		transaction(&nodes[0], true);
 	exchange();
 	for (int round = 0; round < ROUNDS; round++)
@@ -432,6 +566,8 @@ history(void)
 		}
 		exchange();
 		check(before);
+		if (shop.is_open)
+			check_shop();
 	}
 }
 
@@ -439,14 +575,17 @@ static bool
 passes(uint64_t number)
 {
 	seed = number * 0x9E3779B97F4A7C15ULL;
-	kind = (enum kind) (number % KINDS);
+	merges_duplicates = number >= MERGING;
+	shop.is_open = number >= SHOP;
+	kind = shop.is_open ? FRESH_KEYS : (enum kind) (number % KINDS);
 	if (setjmp(on_failure) != 0)
 	{
 		printf("sim_resolve: seed %llu failed: %s (history %llu, kind %d, %d nodes, %d entries)\n",
-			   (unsigned long long) (number / HISTORIES), failure, (unsigned long long) number, kind, n_nodes, nodes[0].n_log);
+			   (unsigned long long) (number % MERGING / HISTORIES), failure, (unsigned long long) number, kind, n_nodes, nodes[0].n_log);
 		return false;
 	}
 	history();
+	passed++;
 	return true;
 }
 
@@ -493,14 +632,16 @@ main(int argc, char **argv)
 	{
 		if (!passes(i))
 			return 1;
+		if (!verbose && i % 3 != 0 && !passes(i + i % 3 * MERGING))
+			return 1;
 	}
-	for (size_t i = 0; i < sizeof(rare_histories) / sizeof(rare_histories[0]) && !verbose; i++, count++)
+	for (size_t i = 0; i < sizeof(rare_histories) / sizeof(rare_histories[0]) && !verbose; i++)
 	{
 		if (!passes(rare_histories[i]))
 			return 1;
 	}
 	printf("sim_resolve: %llu histories passed: %ld detached, %ld followed, %ld undone, %ld discarded, %ld reported as lost\n",
-		   (unsigned long long) count, outcomes[MERGE_DETACHED], outcomes[MERGE_FOLLOWED], outcomes[MERGE_UNDONE],
+		   (unsigned long long) passed, outcomes[MERGE_DETACHED], outcomes[MERGE_FOLLOWED], outcomes[MERGE_UNDONE],
 		   outcomes[MERGE_DISCARDED], outcomes[MERGE_ROW_LOST]);
 	return 0;
 }

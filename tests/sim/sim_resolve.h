@@ -50,6 +50,9 @@ struct table
 	bool		not_null[CONSTRAINTS];
 	int			parent[CONSTRAINTS];
 	enum column target[CONSTRAINTS];
+	bool		merges_duplicates;
+	bool		one_per_parent; /* the constraint UNIQUE_2 is on the column FOREIGN_1 */
+	bool		keyed_by_parent;	/* its key is FOREIGN_1, which refers to the table before it */
 };
 
 struct change
@@ -58,6 +61,7 @@ struct change
 	int			key;
 	const struct merge_image *image;
 	bool		moved;			/* a deletion; the next change inserts the row again */
+	struct merge_item *survivor;	/* of a discarded duplicate */
 };
 
 struct entry
@@ -81,6 +85,7 @@ struct node
 	const struct merge_image *row[KEYS];
 	struct merge_row version[KEYS];
 	int			n_records[KEYS];
+	const struct change *discarded_by[KEYS];	/* the latest change that has named a survivor */
 	int			n_log;
 	int			fetched[MAX_NODES];
 	struct entry *log[MAX_ENTRIES];
@@ -91,7 +96,7 @@ struct node
 enum mutation
 {
 	NO_MUTATION, NO_RECORDS, NO_MOVES, NO_DISPLACED, NOTHING_SEEN, ALL_SEEN, REPAIR_EACH_CHANGE, REPAIR_STAYS_HOME,
-	REPAIR_NOT_LOGGED, MUTATIONS
+	REPAIR_NOT_LOGGED, NOT_DECLARED, SURVIVOR_NOT_SENT, MUTATIONS
 };
 
 /* ---- sim_resolve.c ---- */

@@ -67,11 +67,18 @@ has_required_values(const struct merge_image *image)
 }
 
 static int
+constrained_value(const struct merge_image *image, int c)
+{
+	return image->value[c == UNIQUE_2 && table_of(image)->one_per_parent ? FOREIGN_1 : c];
+}
+
+static int
 find_rival(const struct merge_image *const *among, int c, const struct merge_image *image)
 {
-	for (int k = 0; k < KEYS && image->value[c] != 0; k++)
+	for (int k = 0; k < KEYS && constrained_value(image, c) != 0; k++)
 	{
-		if (k != key_of(image) && among[k] != NULL && table_of(among[k]) == table_of(image) && among[k]->value[c] == image->value[c])
+		if (k != key_of(image) && among[k] != NULL && table_of(among[k]) == table_of(image) &&
+			constrained_value(among[k], c) == constrained_value(image, c))
 			return k;
 	}
 	return -1;
@@ -131,6 +138,15 @@ keep_change(struct node *x, const struct entry *e, const struct change *change, 
 			 .image = change->image});
 }
 
+static void
+keep_survivor(struct node *x, const struct change *change)
+{
+	const struct change **latest = &x->discarded_by[change->key];
+
+	if (change->survivor != NULL && (*latest == NULL || (*latest)->c.version < change->c.version))
+		*latest = change;
+}
+
 /* ---- local transactions ---- */
 
 static merge_version
@@ -164,7 +180,7 @@ add_change(struct node *x, struct entry *e, enum merge_op op, int key, const str
 		fail("too many changes");
 	x->clock = e->version + MERGE_STEP * e->n++;
 	*change = (struct change) {{op, e->version, op == MERGE_OP_INSERT ? x->clock : merge_life(&was, x->horizon), was.version, x->horizon},
-	key, image, moved};
+	key, image, moved, NULL};
 	merge_local(&x->version[key], op, e->version, x->clock);
 	keep_change(x, e, change, was, true);
 	x->row[key] = image;
@@ -222,6 +238,11 @@ db_load(struct merge_item *item)
 	item->records[n] = (struct merge_record) {.kind = MERGE_RECORD_STATE,.version = here->version[key].version,
 	.born = here->version[key].born,.image = item->image};
 	item->n_records = n + 1;
+	if (item->image == NULL && here->discarded_by[key] != NULL)
+	{
+		item->survivor = here->discarded_by[key]->survivor;
+		item->survivor_since = here->discarded_by[key]->c.version;
+	}
 }
 
 static int
@@ -234,7 +255,7 @@ static bool
 db_same(struct merge_item *item, int c, const struct merge_image *a, const struct merge_image *b)
 {
 	(void) item;
-	return a->value[c] == b->value[c];
+	return constrained_value(a, c) == constrained_value(b, c);
 }
 
 static bool
@@ -337,6 +358,8 @@ db_follow(struct merge_item *item, int c, const struct merge_image *parent)
 	struct merge_image *image = copy_image(item->image);
 
 	image->value[c] = parent->value[table_of(image)->target[c]];
+	if (table_of(image)->keyed_by_parent)
+		image->value[KEY] = image->value[FOREIGN_1] + TABLE_KEYS;
 	return image->value[c] != 0 ? image : NULL;
 }
 
@@ -390,7 +413,8 @@ repair(struct node *x)
 	here = x;
 	memcpy(rows, x->row, sizeof(rows));
 	for (int k = 0; k < KEYS; k++)
-		items[k] = (struct merge_item) {.image = rows[k],.constraints = tables[TABLE_OF(k)].kind,.n_constraints = CONSTRAINTS};
+		items[k] = (struct merge_item) {.image = rows[k],.constraints = tables[TABLE_OF(k)].kind,.n_constraints = CONSTRAINTS,
+		.merges_duplicates = tables[TABLE_OF(k)].merges_duplicates && mutation != NOT_DECLARED};
 	for (struct suspect *s = suspects; s < suspects + n_suspects; s++)
 	{
 		if (s->c == DISPLACED)
@@ -416,6 +440,11 @@ repair(struct node *x)
 		if (mutation != REPAIR_NOT_LOGGED)
 			log_conflict(r->before, r->outcome);
 		write_row(x, e, r->from != NULL ? r->before : NULL, r->to != NULL ? r->to->image : NULL);
+		if (merge_repair_survivor(r) != NULL)
+		{
+			e->change[e->n - 1].survivor = merge_repair_survivor(r);
+			keep_survivor(x, &e->change[e->n - 1]);
+		}
 	}
 	e->is_repair = true;
 	if (e->n > 0)
@@ -446,6 +475,8 @@ merge_change(struct node *x, const struct entry *e, const struct change *change)
 	bool		taken = result.verdict == MERGE_TAKE;
 
 	keep_change(x, e, change, was, taken);
+	if (mutation != SURVIVOR_NOT_SENT)
+		keep_survivor(x, change);
 	if (result.conflict != MERGE_NONE && (taken ? old : change->image) != NULL)
 	{
 		log_conflict(taken ? old : change->image, MERGE_UNTOUCHED);
