@@ -48,3 +48,11 @@ AS 'MODULE_PATHNAME', 'mtm_apply_detach_pending' LANGUAGE C VOLATILE STRICT;
 
 CREATE FUNCTION mtm.apply_detach_lock(parent regclass, awaited int) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_apply_detach_lock' LANGUAGE C VOLATILE STRICT;
+
+-- ---- "find or create" in an asynchronous cluster ----
+
+CREATE FUNCTION mtm.set_duplicate_merge(relation regclass, "on" bool DEFAULT true)
+RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_duplicate_merge' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.set_duplicate_merge(regclass, bool) IS
+'asynchronous cluster: rows that reference a discarded duplicate in this table follow the surviving row';

@@ -53,7 +53,7 @@ typedef enum Role
 /* I5 */
 typedef enum Section
 {
-	RECORDS, LINKS, UPDATES
+	RECORDS, LINKS, UPDATES, SURVIVORS
 } Section;
 
 #define SECTION_STEP	UINT64CONST(0x9E3779B97F4A7C15)
@@ -120,6 +120,8 @@ section_of(char kind)
 {
 	if (kind == MTM_MEMO_MOVED || kind == MTM_MEMO_RESTORED || kind == MTM_MEMO_STRANGER)
 		return LINKS;
+	if (kind == MTM_MEMO_SURVIVOR)
+		return SURVIVORS;
 	return kind == MTM_MEMO_UPDATE ? UPDATES : RECORDS;
 }
 
@@ -361,9 +363,9 @@ mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, con
 	insert_image(&note, kind, next, born, NULL);
 }
 
-/* The flags follow the tuple */
-void
-mtm_images_keep_missed(const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
+/* The flags, if any, follow the tuple */
+static void
+keep_memo(MtmMemo kind, const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
 {
 	TupleDesc	desc = row->tts_tupleDescriptor;
 	Note		note = {.key = *key,.shape = shape_of(desc)};
@@ -372,8 +374,21 @@ mtm_images_keep_missed(const MtmRowKey *key, merge_version version, merge_versio
 
 	pq_begintypsend(&image);
 	appendBinaryStringInfo(&image, (const char *) tuple->t_data, tuple->t_len);
-	appendBinaryStringInfo(&image, (const char *) changed, sizeof(bool) * desc->natts);
-	insert_image(&note, MTM_MEMO_UPDATE, version, born, pq_endtypsend(&image));
+	if (changed != NULL)
+		appendBinaryStringInfo(&image, (const char *) changed, sizeof(bool) * desc->natts);
+	insert_image(&note, kind, version, born, pq_endtypsend(&image));
+}
+
+void
+mtm_images_keep_missed(const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
+{
+	keep_memo(MTM_MEMO_UPDATE, key, version, born, row, changed);
+}
+
+void
+mtm_images_keep_survivor(const MtmRowKey *key, merge_version version, TupleTableSlot *survivor)
+{
+	keep_memo(MTM_MEMO_SURVIVOR, key, version, version, survivor, NULL);
 }
 
 /* ---- reading ---- */
@@ -493,6 +508,12 @@ void
 mtm_images_scan_links(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg)
 {
 	scan_section(rel, key, LINKS, visit, arg);
+}
+
+void
+mtm_images_scan_survivors(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg)
+{
+	scan_section(rel, key, SURVIVORS, visit, arg);
 }
 
 void

@@ -30,13 +30,14 @@ typedef struct MtmImagePlace
 	bool		is_repair;
 } MtmImagePlace;
 
-/* What replication/async_merge/missed.c keeps beside the records.  These values are stored on disk. */
+/* What replication/async_merge/ keeps beside the records.  These values are stored on disk. */
 typedef enum MtmMemo
 {
 	MTM_MEMO_NONE = 0,
 	MTM_MEMO_MOVED = 'M',		/* this node has continued the life "born" as the life "version" of "other" */
 	MTM_MEMO_RESTORED = 'R',	/* likewise */
 	MTM_MEMO_STRANGER = 'S',	/* the life "born" lies between those two, but is that of another row */
+	MTM_MEMO_SURVIVOR = 'D',	/* the row was discarded as a duplicate of the one with the tuple's key */
 	MTM_MEMO_UPDATE = 'U'
 } MtmMemo;
 
@@ -72,9 +73,12 @@ extern merge_version mtm_truncated_at(const MtmRelation *rel);
 /* Once a minute, with an active snapshot */
 extern void mtm_images_forget(merge_version horizon);
 
-/* Memos other than updates.  Those of moves are made automatically. */
+/* Memos that link lives.  Those of moves are made automatically. */
 extern void mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next);
 extern void mtm_images_scan_links(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg);
+/* Memos of survivors (core/merge/resolve.h, S8).  version is that of the repair. */
+extern void mtm_images_keep_survivor(const MtmRowKey *key, merge_version version, TupleTableSlot *survivor);
+extern void mtm_images_scan_survivors(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg);
 /* Memos of updates.  Each is deleted when it has been visited. */
 extern void mtm_images_keep_missed(const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row,
 								   const bool *changed);

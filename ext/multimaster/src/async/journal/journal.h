@@ -233,7 +233,8 @@ typedef enum MtmJournalFormat
 	MTM_JOURNAL_PLAIN = 1,
 	MTM_JOURNAL_DELETES_WITHOUT_KEY = 2,
 	MTM_JOURNAL_EXTENDED = 3,	/* may contain extended records, see capture/writeset/wire_bytes.h */
-	MTM_JOURNAL_NEWEST = MTM_JOURNAL_EXTENDED
+	MTM_JOURNAL_SURVIVORS = 4,	/* may also name the survivors of duplicates */
+	MTM_JOURNAL_NEWEST = MTM_JOURNAL_SURVIVORS
 } MtmJournalFormat;
 
 typedef struct MtmJournalEntry

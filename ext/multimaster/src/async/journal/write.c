@@ -282,10 +282,10 @@ write_entry(char format)
 	SpinLockRelease(&mtm_journal->mutex);
 
 	if (mtm_writeset_try_extend())
-		format = MTM_JOURNAL_EXTENDED;
+		format = Max(format, MTM_JOURNAL_EXTENDED);
 	w = mtm_journal_writer(&entry);
 	mtm_journal_put(w, &format, 1);
-	if (format == MTM_JOURNAL_EXTENDED)
+	if (format >= MTM_JOURNAL_EXTENDED)
 		mtm_seen_put(w, entry.horizon);
 	copy_changes(w, &numbers);
 	mtm_journal_end(w);

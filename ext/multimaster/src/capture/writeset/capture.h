@@ -228,6 +228,7 @@ extern Datum mtm_delta_sum(Oid type, Datum value, Datum after, Datum before);
 extern Datum mtm_delta_from_text(Oid type, const char *text);
 /* Was column-level merge chosen for the table, or for one whose partition it is? */
 extern bool mtm_has_column_merge(Relation rel);
+extern bool mtm_has_duplicate_merge(Relation rel);
 
 /* ---- the COLUMNS record (column_record.c) ---- */
 
@@ -348,6 +349,7 @@ extern void mtm_encode_delete(StringInfo out, const MtmRelation *rel, TupleTable
 extern void mtm_encode_checked_update(StringInfo out, const MtmRelation *rel, TupleTableSlot *old,
 									  TupleTableSlot *row, TupleTableSlot *stored, bool send_old);
 extern void mtm_encode_checked_delete(StringInfo out, const MtmRelation *rel, TupleTableSlot *old, bool moved);
+extern void mtm_encode_survivor(StringInfo out, const MtmRelation *rel, TupleTableSlot *discarded, TupleTableSlot *survivor);
 extern void mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, uint32 copies);
 extern void mtm_encode_moved(StringInfo out, const MtmRelation *rel, TupleTableSlot *old);
 extern void mtm_encode_message(StringInfo out, const char *prefix, const char *content, size_t len);

@@ -42,6 +42,8 @@ typedef enum MtmChangeKind
 	MTM_CHANGE_PREPARE = 'P',	/* the last one of its transaction */
 	MTM_CHANGE_FINISH = 'F',	/* the only one of its transaction */
 	MTM_CHANGE_SEEN = 'K',		/* in a journal only, see journal/seen.c */
+	MTM_CHANGE_SURVIVOR = 'S',	/* in a journal only: old_values has the key of a discarded
+								 * duplicate, and new_values that of the row that stays */
 	MTM_CHANGE_IMAGE = 'B',		/* in a write set only, see journal/images.c */
 	MTM_CHANGE_VERSION = 'V'	/* never returned: what the next one says about the row
 								 * that it changed; in a journal only */

@@ -542,6 +542,14 @@ mtm_change_read(MtmChangeReader *reader, MtmChange *change)
 				get_values(&body, reader->new_values, change->rel->natts);
 				change->new_values = reader->new_values;
 				break;
+			case MTM_CHANGE_SURVIVOR:
+				change->rel = get_relation(reader, &body);
+				change->has_old = true;
+				get_values(&body, reader->old_values, change->rel->natts);
+				change->old_values = reader->old_values;
+				get_values(&body, reader->new_values, change->rel->natts);
+				change->new_values = reader->new_values;
+				break;
 			case MTM_CHANGE_LOCK:
 				change->rel = get_relation(reader, &body);
 				change->lock_mode = get_byte(&body);

@@ -1,9 +1,9 @@
 /*-------------------------------------------------------------------------
  *
  * delta.c
- *		Delta columns and column-level merge: how users choose them, and the sums.
+ *		Delta columns and the merge options of tables: how users choose them, and the sums.
  *
- * A table that is merged column by column has the security label 'column_merge'.
+ * A table has only one security label of our provider, which therefore lists its options.
  *
  * A delta column has the security label 'delta' of provider multimaster: so it follows the
  * table's name, goes with the column, and is in a dump.  An UPDATE tells the others the value
@@ -47,10 +47,28 @@
 
 #define PROVIDER	"multimaster"
 #define LABEL		"delta"
-#define TABLE_LABEL	"column_merge"
+
+#define DUPLICATES_SINCE	10700
+
+typedef struct TableOption
+{
+	int			bit;
+	const char *title;
+	uint32		since;
+} TableOption;
+
+static const TableOption column_merge = {1, "column-level merge", MTM_COLUMNS_SINCE};
+static const TableOption duplicate_merge = {2, "duplicate merge", DUPLICATES_SINCE};
+
+/* Indexed by the bits of the options */
+static const char *const table_labels[] = {NULL, "column_merge", "duplicate_merge", "column_merge, duplicate_merge"};
+
+/* What the last SECURITY LABEL on a table found once it had its locks */
+static int	replaced_options = 0;
 
 PG_FUNCTION_INFO_V1(mtm_set_delta_column);
 PG_FUNCTION_INFO_V1(mtm_set_column_merge);
+PG_FUNCTION_INFO_V1(mtm_set_duplicate_merge);
 
 /* ---- which columns ---- */
 
@@ -161,18 +179,36 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 
 /* ---- which tables ---- */
 
-/* The table itself or the nearest ancestor that has the label, or InvalidOid */
+/* 0 for NULL or an invalid label */
+static int
+options_in(const char *label)
+{
+	for (int options = 1; label != NULL && options < (int) lengthof(table_labels); options++)
+	{
+		if (strcmp(label, table_labels[options]) == 0)
+			return options;
+	}
+	return 0;
+}
+
+static int
+own_options(Oid relid)
+{
+	ObjectAddress table = {RelationRelationId, relid, 0};
+
+	return options_in(GetSecurityLabel(&table, PROVIDER));
+}
+
+/* The table itself or the nearest ancestor that has the option, or InvalidOid */
 static Oid
-labelled_table(Oid relid)
+labelled_table(Oid relid, const TableOption *option)
 {
 	ListCell   *lc;
 
 	foreach(lc, lcons_oid(relid, get_rel_relispartition(relid) ? get_partition_ancestors(relid) : NIL))
 	{
-		ObjectAddress table = {RelationRelationId, lfirst_oid(lc), 0};
-
-		if (GetSecurityLabel(&table, PROVIDER) != NULL)
-			return table.objectId;
+		if ((own_options(lfirst_oid(lc)) & option->bit) != 0)
+			return lfirst_oid(lc);
 	}
 	return InvalidOid;
 }
@@ -180,7 +216,14 @@ labelled_table(Oid relid)
 bool
 mtm_has_column_merge(Relation rel)
 {
-	return OidIsValid(labelled_table(RelationGetRelid(rel)));
+	return OidIsValid(labelled_table(RelationGetRelid(rel), &column_merge));
+}
+
+/* The label may be older than the cluster */
+bool
+mtm_has_duplicate_merge(Relation rel)
+{
+	return OidIsValid(labelled_table(RelationGetRelid(rel), &duplicate_merge)) && mtm_objects_are_since(DUPLICATES_SINCE);
 }
 
 /* ---- SECURITY LABEL FOR multimaster ---- */
@@ -200,16 +243,18 @@ check_column_label(Relation rel, AttrNumber attnum)
 }
 
 static void
-check_table_label(Relation rel)
+check_table_label(Relation rel, int options)
 {
+	const TableOption *newest = (options & duplicate_merge.bit) != 0 ? &duplicate_merge : &column_merge;
+
 	if (rel->rd_rel->relkind != RELKIND_RELATION && rel->rd_rel->relkind != RELKIND_PARTITIONED_TABLE)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("\"%s\" is not a table", RelationGetRelationName(rel))));
-	if (mtm_capture_active() && !mtm_objects_are_since(MTM_COLUMNS_SINCE))
+	if (mtm_capture_active() && !mtm_objects_are_since(newest->since))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("column-level merge requires version 1.6 of the extension"),
+				 errmsg("%s requires version %u.%u of the extension", newest->title, newest->since / 10000, newest->since / 100 % 100),
 				 errhint("Upgrade all nodes, and run ALTER EXTENSION multimaster UPDATE.")));
 }
 
@@ -221,16 +266,16 @@ check_label(const ObjectAddress *object, const char *label)
 	ListCell   *lc;
 
 	if (label != NULL &&
-		(object->classId != RelationRelationId || object->objectSubId < 0 || strcmp(label, of_table ? TABLE_LABEL : LABEL) != 0))
+		(object->classId != RelationRelationId || object->objectSubId < 0 || (of_table ? options_in(label) == 0 : strcmp(label, LABEL) != 0)))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("the only security labels of provider \"%s\" are '%s' for a column and '%s' for a table",
-						PROVIDER, LABEL, TABLE_LABEL)));
+				 errmsg("the only security labels of provider \"%s\" are '%s' for a column, and '%s', '%s' and '%s' for a table",
+						PROVIDER, LABEL, table_labels[1], table_labels[2], table_labels[3])));
 	if (object->classId != RelationRelationId)
 		return;
 	rel = relation_open(object->objectId, NoLock);
 	if (label != NULL && of_table)
-		check_table_label(rel);
+		check_table_label(rel, options_in(label));
 	else if (label != NULL)
 		check_column_label(rel, object->objectSubId);
 	relation_close(rel, NoLock);
@@ -239,11 +284,13 @@ check_label(const ObjectAddress *object, const char *label)
 	LockRelationOid(object->objectId, ShareLock);
 	foreach(lc, find_all_inheritors(object->objectId, ShareLock, NULL))
 		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
+	if (of_table)
+		replaced_options = own_options(object->objectId);
 }
 
-/* Runs SECURITY LABEL, which checks privileges and is replicated.  column may be NULL. */
+/* Runs SECURITY LABEL, which checks privileges and is replicated.  Either column or option is NULL. */
 static void
-set_label(Oid relid, const char *column, const char *label)
+set_label(Oid relid, const char *column, const TableOption *option, const char *label)
 {
 	char	   *name = get_rel_name(relid);
 
@@ -251,9 +298,9 @@ set_label(Oid relid, const char *column, const char *label)
 	if (!mtm_shared->eventual)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 column != NULL ?
+				 option == NULL ?
 				 errmsg("delta columns are only supported in asynchronous clusters") :
-				 errmsg("column-level merge is only supported in asynchronous clusters"),
+				 errmsg("%s is only supported in asynchronous clusters", option->title),
 				 errdetail("A synchronous cluster does not lose concurrent updates.")));
 	if (name == NULL)
 		ereport(ERROR,
@@ -274,23 +321,40 @@ mtm_set_delta_column(PG_FUNCTION_ARGS)
 {
 	const char *column = NameStr(*PG_GETARG_NAME(1));
 
-	set_label(PG_GETARG_OID(0), column, PG_GETARG_BOOL(2) ? LABEL : NULL);
+	set_label(PG_GETARG_OID(0), column, NULL, PG_GETARG_BOOL(2) ? LABEL : NULL);
 	PG_RETURN_VOID();
+}
+
+static void
+set_table_option(Oid relid, const TableOption *option, bool on)
+{
+	int			wanted = on ? option->bit : 0;
+	int			others = own_options(relid) & ~option->bit;
+
+	set_label(relid, NULL, option, table_labels[others | wanted]);
+	/* The statement may have waited for a change of another option */
+	if ((replaced_options & ~option->bit) != others)
+		set_label(relid, NULL, option, table_labels[(replaced_options & ~option->bit) | wanted]);
+	if (!on && OidIsValid(labelled_table(relid, option)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot turn off %s for partition \"%s\" alone", option->title, get_rel_name(relid)),
+				 errhint("Turn it off for table \"%s\".", get_rel_name(labelled_table(relid, option)))));
 }
 
 /* set_column_merge(relation regclass, "on" bool) */
 Datum
 mtm_set_column_merge(PG_FUNCTION_ARGS)
 {
-	Oid			relid = PG_GETARG_OID(0);
-	bool		on = PG_GETARG_BOOL(1);
+	set_table_option(PG_GETARG_OID(0), &column_merge, PG_GETARG_BOOL(1));
+	PG_RETURN_VOID();
+}
 
-	set_label(relid, NULL, on ? TABLE_LABEL : NULL);
-	if (!on && OidIsValid(labelled_table(relid)))
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot turn off column-level merge for partition \"%s\" alone", get_rel_name(relid)),
-				 errhint("Turn it off for table \"%s\".", get_rel_name(labelled_table(relid)))));
+/* set_duplicate_merge(relation regclass, "on" bool) */
+Datum
+mtm_set_duplicate_merge(PG_FUNCTION_ARGS)
+{
+	set_table_option(PG_GETARG_OID(0), &duplicate_merge, PG_GETARG_BOOL(1));
 	PG_RETURN_VOID();
 }
 

@@ -517,6 +517,17 @@ mtm_encode_repair(StringInfo out, const MtmRelation *rel, TupleTableSlot *row, u
 }
 
 void
+mtm_encode_survivor(StringInfo out, const MtmRelation *rel, TupleTableSlot *discarded, TupleTableSlot *survivor)
+{
+	int			start = begin_record(out, MTM_CHANGE_SURVIVOR);
+
+	put_number(out, rel->number);
+	put_old_row(out, rel, discarded);
+	put_old_row(out, rel, survivor);
+	end_record(out, start);
+}
+
+void
 mtm_encode_message(StringInfo out, const char *prefix, const char *content, size_t len)
 {
 	int			start = begin_record(out, MTM_CHANGE_MESSAGE);

@@ -418,6 +418,25 @@ mtm_capture_repair(Relation relation, ItemPointer old_tid, ItemPointer new_tid, 
 	drop_version(row);
 }
 
+void
+mtm_capture_survivor(Relation relation, ItemPointer discarded, TupleTableSlot *survivor)
+{
+	MtmRelation *rel = mtm_relation(relation);
+	MemoryContext old_context;
+	int			settings;
+	MemoryContext context = begin_record(&old_context, rel, &settings);
+	TupleTableSlot *old = fetch_version(relation, rel, discarded);
+	StringInfoData change;
+
+	Assert(mtm_am_merging && rel->identity >= 0);
+	initStringInfo(&change);
+	mtm_writeset_declare(rel);
+	mtm_encode_survivor(&change, rel, old, survivor);
+	mtm_writeset_append(&change);
+	ExecDropSingleTupleTableSlot(old);
+	end_record(context, old_context, settings);
+}
+
 /* NULL: locks of its rows concern no other node */
 MtmRelation *
 mtm_capture_certifies_locks(Relation relation)

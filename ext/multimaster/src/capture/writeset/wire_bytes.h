@@ -20,6 +20,7 @@
  *	 'V'		in a journal: 4 bytes of 0, life i64, replaced i64, before the row's change
  *	 'O'		MtmLargeObjectOp u8, OID, owner, offset (high, low 32 bits), data
  *	 'K'		first in a journal entry of version 3: is a repair u8, per node: ID u8, progress i64
+ *	 'S'		in a journal entry of version 4: relation, identity of a discarded duplicate, identity of its survivor
  *	 'M'		prefix, content
  *	 value		MtmValueKind u8; if it has data: length, bytes.  PACKED makes a record extended.
  *

@@ -27,6 +27,8 @@ extern void mtm_capture_init(void);
 
 /* Records what a merge has changed by itself, given the row's versions.  One of them may be NULL. */
 extern void mtm_capture_repair(Relation relation, ItemPointer old_tid, ItemPointer new_tid, bool moved);
+/* Names the survivor of a duplicate that it has just deleted (core/merge/resolve.h, S8) */
+extern void mtm_capture_survivor(Relation relation, ItemPointer discarded, TupleTableSlot *survivor);
 
 /* No change recorded.  Keys alone (row locks) do not count. */
 extern bool mtm_writeset_is_empty(void);

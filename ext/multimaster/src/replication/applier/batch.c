@@ -138,6 +138,7 @@ mtm_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *tw
 		case MTM_CHANGE_RELATION:
 		case MTM_CHANGE_VERSION:
 		case MTM_CHANGE_SEEN:
+		case MTM_CHANGE_SURVIVOR:
 		case MTM_CHANGE_IMAGE:
 			break;				/* the reader keeps these to itself */
 	}

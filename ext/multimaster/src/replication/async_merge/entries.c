@@ -246,6 +246,7 @@ mtm_merge_change(const MtmChange *change, const MtmMergeEntry *entry)
 		case MTM_CHANGE_UPDATE:
 		case MTM_CHANGE_DELETE:
 		case MTM_CHANGE_REPAIR:
+		case MTM_CHANGE_SURVIVOR:
 			mtm_apply_position.nspname = change->rel->nspname;
 			mtm_apply_position.relname = change->rel->relname;
 			mtm_merge_row(change, entry);

@@ -243,6 +243,7 @@ mtm_item_table(Oid relid)
 	ExecOpenIndices(table->relinfo, true);
 	mtm_own_rights_end(&rights);
 	read_constraints(table);
+	table->merges_duplicates = table->identity >= 0 && mtm_has_duplicate_merge(table->rel);
 	tables = lappend(tables, table);
 	MemoryContextSwitchTo(old);
 	return table;
@@ -352,6 +353,7 @@ make_item(MtmRowKey key, MtmImage sample)
 	item->core.constraints = item->table->kinds;
 	item->core.n_constraints = item->table->n_constraints;
 	item->core.fixed = item->table->replicated && item->table->identity < 0;
+	item->core.merges_duplicates = item->table->merges_duplicates;
 	register_item(item, key);
 	return item;
 }
@@ -473,6 +475,27 @@ compare_stored(const ListCell *a, const ListCell *b)
 	return (x->sequence > y->sequence) - (x->sequence < y->sequence);
 }
 
+static void
+load_survivor(MtmItem *item)
+{
+	Past		past = {.table = item->table,.context = CurrentMemoryContext};
+	const struct merge_record *latest = NULL;
+	ListCell   *lc;
+
+	mtm_images_scan_survivors(item->table->rel, &item->key, collect_all, &past);
+	foreach(lc, past.images)
+	{
+		const MtmStoredImage *stored = lfirst(lc);
+
+		if (latest == NULL || stored->record.version > latest->version)
+			latest = &stored->record;
+	}
+	if (latest == NULL)
+		return;
+	item->core.survivor = &item_for(latest->image)->core;
+	item->core.survivor_since = latest->version;
+}
+
 void
 mtm_item_load(struct merge_item *core)
 {
@@ -508,6 +531,8 @@ mtm_item_load(struct merge_item *core)
 	}
 	core->records[core->n_records++] = (struct merge_record) {.kind = MERGE_RECORD_STATE,.version = item->version,.born = row.born,
 	.image = core->image};
+	if (item->table->identity >= 0 && core->image == NULL)
+		load_survivor(item);
 }
 
 /* ---- callbacks ---- */

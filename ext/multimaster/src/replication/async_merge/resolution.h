@@ -45,6 +45,7 @@ typedef struct MtmItemTable
 	ResultRelInfo *relinfo;
 	TupleTableSlot *slot;		/* virtual */
 	bool		replicated;
+	bool		merges_duplicates;
 	int			identity;		/* position in relinfo; -1 if its rows have no versions */
 	const MtmWriter *writer;	/* NULL: use the owner */
 	MtmChangeRelation *name;

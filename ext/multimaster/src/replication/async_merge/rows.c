@@ -353,8 +353,26 @@ repair_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *a
 	}
 }
 
+/* core/merge/resolve.h, S8 */
+static void
+keep_survivor(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
+{
+	const MtmMergeEntry *entry = arg;
+	MemoryContext old;
+	MtmRowKey	key;
+
+	if (mtm_relation(table->rel)->identity < 0)
+		return;
+	old = MemoryContextSwitchTo(mtm_change_context);
+	mtm_row_key(mtm_relation(table->rel), key_of(table, link, change->old_values), &key);
+	mtm_images_keep_survivor(&key, entry->version, key_of(table, link, change->new_values));
+	MemoryContextSwitchTo(old);
+}
+
 void
 mtm_merge_row(const MtmChange *change, const MtmMergeEntry *entry)
 {
-	mtm_rows_apply_by(change, change->kind == MTM_CHANGE_REPAIR ? repair_row : merge_row, (void *) entry);
+	MtmRowAction action = change->kind == MTM_CHANGE_REPAIR ? repair_row : change->kind == MTM_CHANGE_SURVIVOR ? keep_survivor : merge_row;
+
+	mtm_rows_apply_by(change, action, (void *) entry);
 }

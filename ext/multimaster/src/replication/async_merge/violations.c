@@ -348,7 +348,7 @@ resolution_name(const struct merge_repair *repair)
 		case MERGE_UNDONE:
 			return repair->before != NULL || repair->item->by_unique ? "undo_update" : "undo_delete";
 		case MERGE_FOLLOWED:
-			return repair->before != NULL ? "follow_parent" : "undo_delete";
+			return repair->before != NULL || repair->item->is_copy ? "follow_parent" : "undo_delete";
 		default:
 			return repair->before != NULL ? NULL : "undo_delete";
 	}
@@ -398,6 +398,23 @@ replicate(const struct merge_repair *repair)
 		capture(to->table, NULL, to, false);
 }
 
+/* Returns whether the repair has one.  The record cannot name a row of another partition. */
+static bool
+replicate_survivor(const struct merge_repair *repair)
+{
+	MtmItem    *item = mtm_item(repair->item);
+	MtmItem    *survivor = mtm_item(merge_repair_survivor(repair));
+	MtmOwnRights rights;
+
+	if (survivor == NULL || survivor->table != item->table)
+		return false;
+	mtm_item_table_enter(item->table, &rights);
+	mtm_capture_survivor(item->table->rel, &item->first_tid, mtm_image_slot(survivor->sample));
+	mtm_own_rights_end(&rights);
+	mtm_images_keep_survivor(&item->key, mtm_images_clock(), mtm_image_slot(survivor->sample));
+	return true;
+}
+
 /* force.c, O3 */
 static void
 note_unresolved_orphans(void)
@@ -437,9 +454,11 @@ note_restored(const MtmItem *item)
 	*(Outdated *) add_to(&outdated, sizeof(Outdated)) = (Outdated) {item->key, true, row.born};
 }
 
-static void
+/* Returns the format that the entry with the repairs needs */
+static MtmJournalFormat
 resolve(bool only_here)
 {
+	MtmJournalFormat format = MTM_JOURNAL_EXTENDED;
 	struct merge_db db;
 	struct merge_run run = {.db = &db};
 
@@ -463,13 +482,18 @@ resolve(bool only_here)
 			mtm_difference_keep(MTM_DIFFERENCE_DUPLICATE_KEY, item->table->rel, mtm_image_slot(item->sample), NULL,
 								"the row was changed or deleted on this node only, because a skipped change may have caused the conflict");
 		else if (item->table->replicated)
+		{
 			replicate(repair);
+			if (replicate_survivor(repair))
+				format = MTM_JOURNAL_SURVIVORS;
+		}
 		if (merge_repair_undoes_deletion(repair) && mtm_missed_concerns(item->table))
 			note_restored(item);
 		mtm_items_reset_memory();
 	}
 	if (only_here)
 		note_unresolved_orphans();
+	return format;
 }
 
 /* U4 */
@@ -512,6 +536,7 @@ void
 mtm_violations_resolve(void)
 {
 	MtmOwnRights rights;
+	MtmJournalFormat format;
 	bool		only_here;
 
 	if (suspects == NIL && outdated == NIL)
@@ -522,12 +547,12 @@ mtm_violations_resolve(void)
 	only_here = mtm_differences_have_skipped();
 	mtm_items_begin(writers, !only_here);
 	mtm_rows_begin_entry(mtm_resolution_context);
-	resolve(only_here);
+	format = resolve(only_here);
 	mtm_rows_end_entry();
 	mtm_items_end();
 	if (!mtm_writeset_is_empty())
 	{
-		mtm_journal_write_own(MTM_JOURNAL_EXTENDED);
+		mtm_journal_write_own(format);
 		streak = client_involved || mtm_lease_clock_ms() > repaired_ms + STREAK_ENDS_MS ? 0 : streak + 1;
 		repaired_ms = mtm_lease_clock_ms();
 		backoff_due = true;
