@@ -769,23 +769,29 @@ rotate_generations(void)
 static void
 keep_house(void)
 {
+	const bool	is_due = now_ms() >= next_housekeeping_ms;
 	ErrorData  *volatile error = NULL;
 
-	if (now_ms() < next_housekeeping_ms && !*(volatile bool *) &mtm_journal->statements_changed)
+	/* Each DDL transaction comes here twice, and needs only the first steps */
+	if (!is_due && !*(volatile bool *) &mtm_journal->statements_changed)
 		return;
-	next_housekeeping_ms = now_ms() + HOUSEKEEPING_MS;
+	if (is_due)
+		next_housekeeping_ms = now_ms() + HOUSEKEEPING_MS;
 	PG_TRY();
 	{
 		mtm_removed_adopt();
 		mtm_settle();
 		statement_fails = false;
-		mtm_filter_fill();
-		mtm_numbers_housekeeping();
-		mtm_horizon_move(find_horizon());
-		rotate_generations();
-		publish_size();
-		publish_differences();
-		forget_old();
+		if (is_due)
+		{
+			mtm_filter_fill();
+			mtm_numbers_housekeeping();
+			mtm_horizon_move(find_horizon());
+			rotate_generations();
+			publish_size();
+			publish_differences();
+			forget_old();
+		}
 	}
 	PG_CATCH();
 	{
