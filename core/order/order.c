@@ -364,6 +364,10 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 			if (o->ops.trial != NULL && order_is_member(o, msg->from))
 				o->ops.trial(o->arg, msg->from, &msg->u.trial);
 			break;
+		case WIRE_LOAN:
+			if (o->ops.loan != NULL && order_is_member(o, msg->from))
+				o->ops.loan(o->arg, msg->from, &msg->u.loan);
+			break;
 		default:
 			break;				/* of a later version */
 	}
@@ -448,6 +452,19 @@ order_trial(struct order *o, uint8_t to, const struct wire_trial *trial)
 	order_msg_init(o, &m, WIRE_TRIAL, to);
 	m.u.trial = *trial;
 	o->ops.send(o->arg, &m);
+}
+
+bool
+order_loan(struct order *o, uint8_t to, const struct wire_loan *loan)
+{
+	struct wire_msg m;
+
+	if (o->stopped || to < 1 || to > RAFT_MAX_MEMBERS || !o->peer[to].up || !wire_knows(o->peer[to].speaks, WIRE_LOAN))
+		return false;
+	order_msg_init(o, &m, WIRE_LOAN, to);
+	m.u.loan = *loan;
+	o->ops.send(o->arg, &m);
+	return true;
 }
 
 void

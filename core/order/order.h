@@ -104,6 +104,8 @@ struct order_ops
 	void		(*trial) (void *arg, uint8_t from, const struct wire_trial *trial);
 	/* A message for this member's lock_client; may be NULL */
 	void		(*locks) (void *arg, const struct wire_locks *m);
+	/* A member asks for values of a sequence, or answers; may be NULL */
+	void		(*loan) (void *arg, uint8_t from, const struct wire_loan *loan);
 };
 
 /* The lease of advisory locks, in election timeouts.  It has to outlast an election. */
@@ -221,6 +223,8 @@ extern uint64_t order_lock_term(const struct order *o);
 extern void order_send_locks(struct order *o, const struct wire_locks *m);
 /* Say something about a transaction that is tried; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
+/* Returns false if that member is down or too old for this message.  It may get lost even so. */
+extern bool order_loan(struct order *o, uint8_t to, const struct wire_loan *loan);
 extern void order_set_local(struct order *o, const struct order_local *local);
 /* Nobody would notice if this member got the log a little later (order_send.c, S7) */
 extern void order_set_unused(struct order *o, bool unused);

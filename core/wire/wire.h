@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		6	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		7	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	3	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -162,7 +162,8 @@ enum wire_msg_type
 	WIRE_TRIAL,					/* about a transaction that is carried out before it is certified */
 	WIRE_ROW_FENCE,				/* any -> leader: get in line for a row; FENCE_REPLY answers */
 	WIRE_LOCKS,					/* any -> leader: records for the lock manager */
-	WIRE_LOCKS_REPLY			/* leader -> any: the same */
+	WIRE_LOCKS_REPLY,			/* leader -> any: the same */
+	WIRE_LOAN					/* any -> any: values of a sequence */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */
@@ -334,6 +335,36 @@ struct wire_trial
 	char		detail[WIRE_TRIAL_TEXT];
 };
 
+enum wire_loan_what
+{
+	WIRE_LOAN_ASK = 1,			/* for count values of the block with this version */
+	WIRE_LOAN_ASK_REST,			/* the same, but preferably for all that remain */
+
+	/* Answers.  If several nodes were asked, the highest counts. */
+	WIRE_LOAN_NONE,				/* the sender does not hold that block */
+	WIRE_LOAN_REFUSED,			/* it may hold it, but cannot lend */
+	WIRE_LOAN_BUSY,				/* ask again */
+	WIRE_LOAN_SPENT,			/* the block is used up; count: a good size for the next */
+	WIRE_LOAN_LENT,				/* count values from first to last */
+	WIRE_LOAN_GIVEN				/* the same, and they are the rest of the block */
+};
+
+#define WIRE_NAME_SIZE		64		/* with the 0 at the end */
+
+struct wire_loan
+{
+	uint8_t		what;			/* enum wire_loan_what */
+	bool		at_end;			/* last is the end of the sequence's range */
+	uint64_t	ctx;			/* the asker's */
+	uint64_t	index;			/* the receiver must have applied this entry */
+	int64_t		version;
+	int64_t		count;			/* not negative */
+	int64_t		first;
+	int64_t		last;
+	char		schema[WIRE_NAME_SIZE]; /* both are empty in an answer */
+	char		name[WIRE_NAME_SIZE];
+};
+
 /* STATUS has the figures for flow control from this version on; before, they read as 0 */
 #define WIRE_FLOW_SINCE		6
 
@@ -423,6 +454,7 @@ struct wire_msg
 		struct wire_fence_reply fence_reply;
 		struct wire_trial trial;
 		struct wire_locks locks;
+		struct wire_loan loan;
 	}			u;
 };
 

@@ -38,6 +38,8 @@
  *							mode u8, flags u8, owner u32, ticket u64, space u64, value u64
  *	TRIAL					what u8, origin u8, epoch u32, number u64, attempt u32,
  *							index u64, sqlstate u32, then two texts: length u32, bytes
+ *	LOAN					what u8, at_end u8, ctx u64, index u64, version u64, count u64,
+ *							first u64, last u64, then two texts
  *
  * In the messages of raft every u64 is at most MAX_NUMBER.  Nothing may follow
  * the last field.  Another layout needs another WIRE_VERSION, and a line in
@@ -75,7 +77,8 @@ static const struct
 	{10505, 2},
 	{10507, 3},
 	{10508, 4},
-	{10599, 5}
+	{10599, 5},
+	{10699, 6}
 };
 
 uint8_t
@@ -108,6 +111,8 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 3 ? 0 : 3;
 	if (type == WIRE_LOCKS || type == WIRE_LOCKS_REPLY)
 		return version < 6 ? 0 : 6;
+	if (type == WIRE_LOAN)
+		return version < 7 ? 0 : 7;
 	if (type == WIRE_ROW_FENCE)
 		return version < 4 ? 0 : version < 5 ? 4 : 5;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
@@ -154,6 +159,9 @@ wire_msg_size(const struct wire_msg *m)
 			break;
 		case WIRE_TRIAL:
 			size += 2 * WIRE_TRIAL_TEXT;
+			break;
+		case WIRE_LOAN:
+			size += 2 * WIRE_NAME_SIZE;
 			break;
 		default:
 			break;
@@ -380,9 +388,9 @@ encode_locks(struct bytes_out *out, const struct wire_locks *l)
 }
 
 static void
-out_text(struct bytes_out *out, const char *text)
+out_text(struct bytes_out *out, const char *text, size_t size)
 {
-	const char *end = memchr(text, 0, WIRE_TRIAL_TEXT);
+	const char *end = memchr(text, 0, size);
 
 	if (end == NULL)
 	{
@@ -405,8 +413,31 @@ encode_trial(struct bytes_out *out, const struct wire_trial *t)
 	bytes_out32(out, t->attempt);
 	bytes_out64(out, t->index);
 	bytes_out32(out, t->sqlstate);
-	out_text(out, t->message);
-	out_text(out, t->detail);
+	out_text(out, t->message, sizeof(t->message));
+	out_text(out, t->detail, sizeof(t->detail));
+}
+
+static bool
+loan_is_valid(const struct wire_loan *l)
+{
+	return l->what >= WIRE_LOAN_ASK && l->what <= WIRE_LOAN_GIVEN && l->count >= 0;
+}
+
+static void
+encode_loan(struct bytes_out *out, const struct wire_loan *l)
+{
+	if (!loan_is_valid(l))
+		out->ok = false;
+	bytes_out8(out, l->what);
+	bytes_out8(out, l->at_end);
+	bytes_out64(out, l->ctx);
+	bytes_out64(out, l->index);
+	bytes_out64(out, (uint64_t) l->version);
+	bytes_out64(out, (uint64_t) l->count);
+	bytes_out64(out, (uint64_t) l->first);
+	bytes_out64(out, (uint64_t) l->last);
+	out_text(out, l->schema, sizeof(l->schema));
+	out_text(out, l->name, sizeof(l->name));
 }
 
 size_t
@@ -465,6 +496,9 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			break;
 		case WIRE_TRIAL:
 			encode_trial(&out, &m->u.trial);
+			break;
+		case WIRE_LOAN:
+			encode_loan(&out, &m->u.loan);
 			break;
 		default:
 			encode_raft(&out, &m->u.raft, m->type, version);
@@ -720,10 +754,10 @@ decode_locks(struct bytes_in *in, struct wire_locks *l)
 }
 
 static void
-in_text(struct bytes_in *in, char *text)
+in_text(struct bytes_in *in, char *text, size_t size)
 {
 	size_t		len = bytes_in32(in);
-	const void *bytes = len < WIRE_TRIAL_TEXT ? bytes_in_raw(in, len) : NULL;
+	const void *bytes = len < size ? bytes_in_raw(in, len) : NULL;
 
 	text[0] = '\0';
 	if (bytes == NULL || memchr(bytes, 0, len) != NULL)
@@ -745,9 +779,26 @@ decode_trial(struct bytes_in *in, struct wire_trial *t)
 	t->attempt = bytes_in32(in);
 	t->index = bytes_in64(in);
 	t->sqlstate = bytes_in32(in);
-	in_text(in, t->message);
-	in_text(in, t->detail);
+	in_text(in, t->message, sizeof(t->message));
+	in_text(in, t->detail, sizeof(t->detail));
 	if (t->what < WIRE_TRIAL_ASK || t->what > WIRE_TRIAL_ERROR)
+		in->ok = false;
+}
+
+static void
+decode_loan(struct bytes_in *in, struct wire_loan *l)
+{
+	l->what = bytes_in8(in);
+	l->at_end = bytes_in_bool(in);
+	l->ctx = bytes_in64(in);
+	l->index = bytes_in64(in);
+	l->version = (int64_t) bytes_in64(in);
+	l->count = (int64_t) bytes_in64(in);
+	l->first = (int64_t) bytes_in64(in);
+	l->last = (int64_t) bytes_in64(in);
+	in_text(in, l->schema, sizeof(l->schema));
+	in_text(in, l->name, sizeof(l->name));
+	if (!loan_is_valid(l))
 		in->ok = false;
 }
 
@@ -842,6 +893,9 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			break;
 		case WIRE_TRIAL:
 			decode_trial(&in, &m->u.trial);
+			break;
+		case WIRE_LOAN:
+			decode_loan(&in, &m->u.loan);
 			break;
 		default:
 			decode_raft(&in, m, entries, max_entries);

@@ -16,7 +16,7 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_PREVOTE, RAFT_MSG_PREVOTE_REPLY, RAFT_MSG_VOTE, RAFT_MSG_VOTE_REPLY,
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
-	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY
+	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY, WIRE_LOAN
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -317,6 +317,19 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			m->u.fence.n_keys = (uint32_t) sample_below(rng, WIRE_MAX_FENCE_KEYS + 1);
 			for (uint32_t i = 0; i < m->u.fence.n_keys; i++)
 				m->u.fence.key[i] = some64(rng);
+			break;
+		case WIRE_LOAN:
+			m->version = 7;
+			m->u.loan = (struct wire_loan) {.what = (uint8_t) (WIRE_LOAN_ASK + sample_below(rng, WIRE_LOAN_GIVEN))};
+			m->u.loan.at_end = sample_below(rng, 2);
+			m->u.loan.ctx = some64(rng);
+			m->u.loan.index = some64(rng);
+			m->u.loan.version = (int64_t) some64(rng);
+			m->u.loan.count = (int64_t) (some64(rng) >> 1);
+			m->u.loan.first = (int64_t) some64(rng);
+			m->u.loan.last = (int64_t) some64(rng);
+			memset(m->u.loan.schema, 's', sample_below(rng, WIRE_NAME_SIZE));
+			memset(m->u.loan.name, 'n', sample_below(rng, WIRE_NAME_SIZE));
 			break;
 		case WIRE_TRIAL:
 			m->version = 2;		/* the first that has them */

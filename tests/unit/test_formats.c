@@ -129,6 +129,8 @@ test_versions(void **state)
 	assert_int_equal(wire_version_of(10509), 5);
 	assert_int_equal(wire_version_of(10515), 5);
 	assert_int_equal(wire_version_of(10600), 6);
+	assert_false(wire_knows(6, WIRE_LOAN));
+	assert_int_equal(wire_version_of(10700), 7);
 	/* a new version of messages comes with a new release, and a line in releases[] */
 	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
 	assert_int_equal(wire_version_of(990000), WIRE_VERSION);

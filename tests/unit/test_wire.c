@@ -495,6 +495,14 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(a->u.fence_reply.ok == b->u.fence_reply.ok);
 			assert_true(a->u.fence_reply.index == b->u.fence_reply.index);
 			break;
+		case WIRE_LOAN:
+			assert_true(a->u.loan.what == b->u.loan.what && a->u.loan.at_end == b->u.loan.at_end);
+			assert_true(a->u.loan.ctx == b->u.loan.ctx && a->u.loan.index == b->u.loan.index);
+			assert_true(a->u.loan.version == b->u.loan.version && a->u.loan.count == b->u.loan.count);
+			assert_true(a->u.loan.first == b->u.loan.first && a->u.loan.last == b->u.loan.last);
+			assert_string_equal(a->u.loan.schema, b->u.loan.schema);
+			assert_string_equal(a->u.loan.name, b->u.loan.name);
+			break;
 		case WIRE_TRIAL:
 			assert_int_equal(a->u.trial.what, b->u.trial.what);
 			assert_int_equal(a->u.trial.txid.origin, b->u.trial.txid.origin);
@@ -631,7 +639,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_LOCKS_REPLY + 1);
+	REFUSED_WITH(3, WIRE_LOAN + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -792,7 +800,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_LOCKS_REPLY + 1;
+	m.type = WIRE_LOAN + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

@@ -18,6 +18,7 @@
 #include "replication/commit/commit.h"
 #include "consensus/worker/consensus.h"
 #include "commands/ddl/ddl.h"
+#include "commands/sequence/sequence.h"
 #include "async/journal/journal.h"
 #include "locks/manager/lock.h"
 #include "admin/major_upgrade/major.h"
@@ -288,6 +289,12 @@ void
 mtm_database_lock_reply(const struct wire_locks *m)
 {
 	mtm_claims_receive(m);
+}
+
+void
+mtm_database_loan(int from, const struct wire_loan *loan)
+{
+	mtm_loan_receive(from, loan);
 }
 
 /* ---- transactions that are tried ---- */
@@ -569,6 +576,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_make_way_decide(order, now_ms);
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);
+	mtm_loans_send(order, now_ms);
 	read_history(order, now_ms);
 }
 

@@ -91,6 +91,11 @@ mtm_database_lock_reply(const struct wire_locks *m)
 }
 
 void
+mtm_database_loan(int from, const struct wire_loan *loan)
+{
+}
+
+void
 mtm_database_trial(struct order *order, int from, const struct wire_trial *trial)
 {
 }

@@ -21,6 +21,8 @@
  *	   on this node, it gives up the spent block and draws beyond it.  A later
  *	   block never moves such a page back.
  * B7. A block that is being fetched during an advance is dropped if it begins too early.
+ * B8. The application may have written on another node for a while.  After an election or a
+ *	   pause, a block is therefore used only if no later one is known.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,7 +30,6 @@
 
 #include "commands/sequence.h"
 #include "common/hashfn.h"
-#include "common/int.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/atomics.h"
@@ -41,41 +42,15 @@
 #include "utils/timestamp.h"
 
 #include "base/node/node.h"
-#include "sequence_private.h"
+#include "consensus/commit_order/turn.h"
+#include "blocks.h"
 
 #define N_LOCKS				64
 #define BLOCKS_IN_SET		64
 /* On average, with multimaster.max_sequences in use; a set then rarely overflows */
 #define SEQUENCES_IN_SET	40
-#define FIRST_BLOCK_VALUES	32
-#define QUICK_MS			2000	/* used up faster than this: take more */
-#define SLOW_MS				60000
+#define PAUSE_MS			10000	/* B8 */
 #define AREA_NAME			"multimaster sequences"
-
-/*
- * The set's lock protects all fields; left is an atomic because those who
- * reserve hold it shared.
- */
-typedef struct MtmBlock
-{
-	Oid			relid;			/* InvalidOid: free */
-	Oid			file;
-	pg_atomic_uint64 left;		/* int64: values that nobody has reserved */
-	int64		last;			/* end of the block */
-	int64		first;
-	int64		version;		/* -1: nothing granted yet */
-	bool		at_end;
-	int			ahead;			/* COPYs with a reservation, see B2 */
-	int			fetching_pid;	/* B5; 0: nobody */
-	bool		has_floor;		/* B7, for the current fetch */
-	bool		was_set;		/* see MtmBlockState */
-	TransactionId granting_xid; /* grants this node the block that directly follows */
-	MtmPosition floor;
-	MtmPosition set_to;
-	int64		size;			/* of the last grant */
-	TimestampTz granted_at;
-	uint64		used;			/* for eviction; a hint, written without order */
-} MtmBlock;
 
 typedef struct BlockSet
 {
@@ -101,15 +76,27 @@ set_of(Oid relid)
 	return murmurhash32(relid) % n_sets;
 }
 
-static inline LWLock *
-lock_of(Oid relid)
+LWLock *
+mtm_block_lock(Oid relid)
 {
 	return &locks[set_of(relid) % N_LOCKS].lock;
 }
 
+ConditionVariable *
+mtm_block_fetched(Oid relid)
+{
+	return &shared->set[set_of(relid)].fetched;
+}
+
+uint64
+mtm_block_tick(void)
+{
+	return pg_atomic_fetch_add_u64(&shared->clock_hand, 1);
+}
+
 /* With the set's lock held */
-static MtmBlock *
-find(Oid relid)
+MtmBlock *
+mtm_block_find(Oid relid)
 {
 	BlockSet   *set = &shared->set[set_of(relid)];
 
@@ -122,11 +109,11 @@ find(Oid relid)
 }
 
 /* With the lock held exclusively; NULL: all are being fetched at the moment */
-static MtmBlock *
-find_or_make(Oid relid, Oid file)
+MtmBlock *
+mtm_block_enter(Oid relid, Oid file)
 {
 	BlockSet   *set = &shared->set[set_of(relid)];
-	MtmBlock   *block = find(relid);
+	MtmBlock   *block = mtm_block_find(relid);
 
 	if (block == NULL)
 	{
@@ -157,266 +144,98 @@ find_or_make(Oid relid, Oid file)
 		block->ahead = 0;
 		block->size = 0;
 		block->granted_at = 0;
+		block->row_xmin = InvalidTransactionId;
+		block->waiting = 0;
+		block->borrowed_at = 0;
+		block->lender = block->borrower = 0;
+		block->given_at = 0;
+		block->advanced_version = -1;
 	}
-	block->used = pg_atomic_fetch_add_u64(&shared->clock_hand, 1);
+	block->used = mtm_block_tick();
 	return block;
 }
 
 /* With the lock held exclusively */
-static void
-discard(MtmBlock *block)
+void
+mtm_block_discard(MtmBlock *block)
 {
 	pg_atomic_write_u64(&block->left, 0);
 	block->version = -1;
 }
 
-/* ---- a new block ---- */
-
-static void
-stop_fetching(int code, Datum arg)
+uint64
+mtm_decided_index(void)
 {
-	Oid			relid = DatumGetObjectId(arg);
-	MtmBlock   *block;
+	uint64		index;
 
-	/* an error may have come with this lock held */
-	LWLockReleaseAll();
-	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
-	block = find(relid);
-	if (block != NULL && block->fetching_pid == MyProcPid)
-		block->fetching_pid = 0;
-	LWLockRelease(lock_of(relid));
-	ConditionVariableBroadcast(&shared->set[set_of(relid)].fetched);
+	SpinLockAcquire(&mtm_turn->mutex);
+	index = mtm_turn->decided;
+	SpinLockRelease(&mtm_turn->mutex);
+	return index;
 }
 
-/* Only a block that was used up is followed by a larger one, so few more values are lost than used */
-static int64
-size_to_ask_for(const MtmBlock *block, const MtmSequenceDef *def, bool abandoned)
+/* The result stays the same as long as the row does, so that other nodes rarely have to wait for it */
+uint64
+mtm_block_row_index(MtmBlock *block, const MtmPosition *row)
 {
-	int64		size = abandoned || mtm_monotonic_sequences ? 1 : FIRST_BLOCK_VALUES;
-	int64		limit = mtm_block_size_limit(def);
-	long		age_ms = TimestampDifferenceMilliseconds(block->granted_at, mtm_steady_time());
-
-	if (!abandoned && age_ms < SLOW_MS)
-		size = Max(size, age_ms < QUICK_MS ? Min(block->size, limit) * 4 : block->size);
-	size = Max(Min(size, limit), 1);
-
-	/* whole visits of the page, and those of COPYs that are under way */
-	if (def->cache > 1 || block->ahead > 0)
+	if (block->row_xmin != row->xmin)
 	{
-		int64		visits = (size - 1) / def->cache + 1;
-
-		if (def->cache > PG_INT32_MAX)
-			return def->cache;
-		size = Max(visits, block->ahead + 1) * def->cache;
+		block->row_xmin = row->xmin;
+		block->row_index = mtm_decided_index();
 	}
-	return size;
-}
-
-/* B6.  With the lock held exclusively; returns false if no value is left. */
-static bool
-skip_drawn(const MtmSessionSequence *seq, MtmGrant *grant)
-{
-	MtmPosition page;
-	int64		drawn;
-
-	mtm_sequence_page(seq->relid, &seq->def, &page);
-	drawn = mtm_position_lead(&page, &seq->def, grant->first);
-	if (drawn >= grant->count)
-		return false;
-	grant->first += drawn * seq->def.increment;
-	grant->count -= drawn;
-	return true;
-}
-
-/* Where the new values continue the old ones the page need not be moved */
-static bool
-take_grant(MtmSessionSequence *seq, MtmGrant *grant, bool local)
-{
-	bool		taken = false;
-	MtmBlock   *block;
-
-	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-	block = find(seq->relid);
-	if (block != NULL && block->file == seq->file &&
-		!(block->has_floor && mtm_position_precedes(&(MtmPosition) {.next = grant->first}, &block->floor, &seq->def)))
-	{
-		if (block->version >= 0 && !block->at_end &&
-			block->last + seq->def.increment == grant->first)
-		{
-			(void) pg_atomic_fetch_add_u64(&block->left, grant->count);
-			taken = true;
-		}
-		else if (local && !skip_drawn(seq, grant))
-		{
-			/* ask for more, to get ahead of the applier */
-			block->size = Min(grant->count, mtm_block_size_limit(&seq->def));
-			block->granted_at = mtm_steady_time();
-		}
-		else if (grant->count > block->ahead * seq->def.cache || grant->at_end)
-		{
-			mtm_sequence_set_page(seq->relid, grant->first, false);
-			pg_atomic_write_u64(&block->left,
-								Max(grant->count - block->ahead * seq->def.cache, 0));
-			block->first = grant->first;
-			taken = true;
-		}
-		if (taken)
-		{
-			block->last = grant->last;
-			block->at_end = grant->at_end;
-			block->version = grant->version;
-			block->size = grant->count;
-			block->granted_at = mtm_steady_time();
-		}
-	}
-	LWLockRelease(lock_of(seq->relid));
-	return taken;
-}
-
-static void
-raise_exhausted(const MtmSessionSequence *seq)
-{
-	const char *name = get_rel_name(seq->relid);
-
-	if (seq->def.increment > 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_SEQUENCE_GENERATOR_LIMIT_EXCEEDED),
-				 errmsg("nextval: reached maximum value of sequence \"%s\" (%lld)",
-						name, (long long) seq->def.max)));
-	ereport(ERROR,
-			(errcode(ERRCODE_SEQUENCE_GENERATOR_LIMIT_EXCEEDED),
-			 errmsg("nextval: reached minimum value of sequence \"%s\" (%lld)",
-					name, (long long) seq->def.min)));
-}
-
-/* Asynchronous cluster: what no block of a node's own can give */
-static void
-check_stripes_will_do(const MtmSessionSequence *seq, int ahead)
-{
-	int64		most = mtm_stripe_values(&seq->def) / (ahead + 1);
-
-	if (mtm_monotonic_sequences)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("sequences cannot be monotonic in an asynchronous cluster"),
-				 errhint("Set multimaster.monotonic_sequences to off.")));
-	if (most == 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("range of sequence \"%s\" is too small for COPY in an asynchronous cluster", get_rel_name(seq->relid)),
-				 errhint("Use INSERT, or copy the column's values, too.")));
-	if (seq->def.cache > most)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("CACHE of sequence \"%s\" is too large for an asynchronous cluster", get_rel_name(seq->relid)),
-				 errdetail("A session would take values that belong to other nodes."),
-				 errhint("Use ALTER SEQUENCE ... CACHE %lld, or less.", (long long) most)));
-}
-
-/* Asynchronous cluster: the next block of this node's stripes.  spent: the one before */
-static bool
-grant_own(const MtmSessionSequence *seq, const MtmBlock *spent, MtmPosition from, int64 want, MtmGrant *grant)
-{
-	mtm_require_writable();
-	check_stripes_will_do(seq, spent->ahead);
-	/* B2: what is left of it a COPY may draw at any time */
-	if (spent->version >= 0 && from.next >= Min(spent->first, spent->last) && from.next <= Max(spent->first, spent->last))
-		from.exhausted |= pg_add_s64_overflow(spent->last, seq->def.increment, &from.next);
-	return mtm_position_take_own(&from, &seq->def, (spent->ahead + 1) * seq->def.cache, want, grant);
-}
-
-/* Get a block, or wait for somebody else who does; the caller looks again */
-static void
-fetch(MtmSessionSequence *seq, int64 spent_version, bool abandoned)
-{
-	ConditionVariable *fetched = &shared->set[set_of(seq->relid)].fetched;
-	MtmBlock   *block;
-	MtmBlock	spent = {0};
-	MtmPosition page;
-	int64		want = 0;
-	bool		mine = false;
-
-	ConditionVariablePrepareToSleep(fetched);
-	for (;;)
-	{
-		bool		wait = true;
-
-		LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-		block = find_or_make(seq->relid, seq->file);
-		if (block != NULL && block->version != spent_version)
-			wait = false;		/* somebody else did it */
-		else if (block != NULL && block->fetching_pid == 0)
-		{
-			block->fetching_pid = MyProcPid;
-			block->has_floor = false;
-			want = size_to_ask_for(block, &seq->def, abandoned);
-			spent = *block;
-			mine = true;
-			wait = false;
-		}
-		LWLockRelease(lock_of(seq->relid));
-		if (!wait)
-			break;
-		(void) ConditionVariableTimedSleep(fetched, 1000, mtm_wait_event(MTM_WAIT_SEQUENCE));
-	}
-	ConditionVariableCancelSleep();
-	if (!mine)
-		return;
-
-	PG_ENSURE_ERROR_CLEANUP(stop_fetching, ObjectIdGetDatum(seq->relid));
-	{
-		bool		local = mtm_sequence_of_local_table(seq->relid);
-		MtmPosition granted;
-		MtmGrant	grant;
-
-		mtm_sequence_page(seq->relid, &seq->def, &page);
-		if (local)
-		{
-			/* skip_drawn() must not wait for this lock */
-			LockRelationOid(seq->relid, AccessShareLock);
-			if (mtm_position_of(seq->relid, &granted) && want <= PG_INT32_MAX)
-				want += mtm_position_lead(&page, &seq->def, granted.next);
-		}
-		if (mtm_shared->eventual ? !grant_own(seq, &spent, page, want, &grant) :
-			!mtm_request_grant(seq->relid, &seq->def, &page, want, &grant))
-			raise_exhausted(seq);
-		(void) take_grant(seq, &grant, local);
-	}
-	PG_END_ENSURE_ERROR_CLEANUP(stop_fetching, ObjectIdGetDatum(seq->relid));
-	stop_fetching(0, ObjectIdGetDatum(seq->relid));
+	return block->row_index;
 }
 
 /* ---- use ---- */
 
 /* A block of this version or a later one follows all that this node knows of */
 static int64
-newest_version(const MtmSessionSequence *seq)
+newest_version(MtmSessionSequence *seq)
 {
+	const uint64 applied = mtm_turn_applied();
 	MtmPosition pos;
 
-	if (mtm_position_of(seq->relid, &pos))
-		return pos.version;
+	if (seq->newest.statement == GetCurrentStatementStartTimestamp() && seq->newest.applied == applied)
+		return seq->newest.version;
 	/* without a position no block is known to be the last, and an asynchronous cluster refuses a new one */
-	return mtm_monotonic_sequences ? mtm_block_version(seq->relid, seq->file) + 1 : -1;
+	if (!mtm_position_of(seq->relid, &pos))
+		return mtm_monotonic_sequences ? mtm_block_version(seq->relid, seq->file) + 1 : -1;
+	seq->newest.statement = GetCurrentStatementStartTimestamp();
+	seq->newest.applied = applied;
+	seq->newest.version = pos.version;
+	return pos.version;
 }
 
+/* B8.  A node that cannot get another block goes on with its own. */
+static bool
+may_be_overtaken(const MtmBlock *block, TimestampTz now)
+{
+	return (block->term != mtm_shared->term || now > TimestampTzPlusMilliseconds(block->drawn_at, PAUSE_MS)) &&
+		mtm_serves() && !mtm_shared->cut_off;
+}
+
+/* The end of the range cuts a visit short, nothing else does */
 static int64
-reserve_in(MtmBlock *block, int64 cache)
+visit_size(const MtmBlock *block, int64 left, int64 cache)
+{
+	return left >= cache ? cache : block->at_end ? Max(left, 0) : 0;
+}
+
+bool
+mtm_block_has_values(MtmBlock *block, int64 cache)
+{
+	return visit_size(block, (int64) pg_atomic_read_u64(&block->left), cache) > 0;
+}
+
+int64
+mtm_block_reserve_in(MtmBlock *block, int64 cache)
 {
 	for (;;)
 	{
 		uint64		old = pg_atomic_read_u64(&block->left);
-		int64		left = (int64) old;
-		int64		n = cache;
+		int64		n = visit_size(block, (int64) old, cache);
 
-		if (left < cache)
-		{
-			/* the end of the range cuts a visit short, nothing else does */
-			if (left <= 0 || !block->at_end)
-				return 0;
-			n = left;
-		}
-		if (pg_atomic_compare_exchange_u64(&block->left, &old, (uint64) (left - n)))
+		if (n == 0 || pg_atomic_compare_exchange_u64(&block->left, &old, old - n))
 			return n;
 	}
 }
@@ -425,29 +244,44 @@ int64
 mtm_block_reserve(MtmSessionSequence *seq, bool monotonic)
 {
 	/* determined once, or nodes could keep outdating each other's new blocks */
-	const int64 needed = monotonic ? newest_version(seq) : -1;
+	MtmNeed		need = {.version = monotonic ? newest_version(seq) : -1,.since = PG_UINT64_MAX};
+	bool		checked = monotonic;
 
 	for (;;)
 	{
 		MtmBlock   *block;
-		int64		version = -1;
+		bool		doubtful = false;
 		int64		n = 0;
 
-		LWLockAcquire(lock_of(seq->relid), LW_SHARED);
+		LWLockAcquire(mtm_block_lock(seq->relid), LW_SHARED);
 		block = seq->block;
 		if (block == NULL || block->relid != seq->relid)
-			block = seq->block = find(seq->relid);
-		if (block != NULL && block->file == seq->file && block->version >= 0)
+			block = seq->block = mtm_block_find(seq->relid);
+		if (block != NULL && block->file == seq->file && mtm_block_satisfies(block, &need))
 		{
-			version = block->version;
-			if (version >= needed)
-				n = reserve_in(block, seq->def.cache);
-			block->used = pg_atomic_read_u64(&shared->clock_hand);
+			doubtful = !checked && may_be_overtaken(block, seq->looked_up_at);
+			if (!doubtful)
+				n = mtm_block_reserve_in(block, seq->def.cache);
 		}
 		if (n > 0)
+		{
+			block->used = pg_atomic_read_u64(&shared->clock_hand);
+			block->drawn_at = Max(block->drawn_at, seq->looked_up_at);
 			return n;
-		LWLockRelease(lock_of(seq->relid));
-		fetch(seq, version, version < needed);
+		}
+		LWLockRelease(mtm_block_lock(seq->relid));
+		checked = true;
+		if (doubtful)
+			need.version = newest_version(seq);
+		/* the rows of a local table have no order across nodes */
+		else if (need.version >= 0 && mtm_sequence_of_local_table(seq->relid))
+			need.version = -1;
+		else
+		{
+			need.since = Min(need.since, mtm_block_tick());
+			need.borrows = mtm_monotonic_sequences && need.version >= 0;
+			mtm_block_fetch(seq, &need);
+		}
 		CHECK_FOR_INTERRUPTS();
 	}
 }
@@ -458,12 +292,12 @@ mtm_block_draw_now(MtmSessionSequence *seq)
 	MtmBlock   *block;
 	int64		value;
 
-	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-	block = find(seq->relid);
-	if (block != NULL && block->file == seq->file && reserve_in(block, seq->def.cache) == 0)
-		discard(block);
+	LWLockAcquire(mtm_block_lock(seq->relid), LW_EXCLUSIVE);
+	block = mtm_block_find(seq->relid);
+	if (block != NULL && block->file == seq->file && mtm_block_reserve_in(block, seq->def.cache) == 0)
+		mtm_block_discard(block);
 	value = nextval_internal(seq->relid, false);
-	LWLockRelease(lock_of(seq->relid));
+	LWLockRelease(mtm_block_lock(seq->relid));
 	return value;
 }
 
@@ -483,7 +317,7 @@ mtm_block_release(MtmSessionSequence *seq, int64 unused)
 {
 	if (unused > 0)
 		(void) pg_atomic_fetch_add_u64(&seq->block->left, unused);
-	LWLockRelease(lock_of(seq->relid));
+	LWLockRelease(mtm_block_lock(seq->relid));
 }
 
 void
@@ -491,11 +325,11 @@ mtm_block_forget(MtmSessionSequence *seq)
 {
 	MtmBlock   *block;
 
-	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-	block = find(seq->relid);
+	LWLockAcquire(mtm_block_lock(seq->relid), LW_EXCLUSIVE);
+	block = mtm_block_find(seq->relid);
 	if (block != NULL)
-		discard(block);
-	LWLockRelease(lock_of(seq->relid));
+		mtm_block_discard(block);
+	LWLockRelease(mtm_block_lock(seq->relid));
 }
 
 void
@@ -507,13 +341,13 @@ mtm_block_begin_copy(MtmSessionSequence *seq)
 		bool		reserved;
 
 		/* B2: a block that has replaced the one of our reservation has no room for it */
-		LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-		block = find(seq->relid);
+		LWLockAcquire(mtm_block_lock(seq->relid), LW_EXCLUSIVE);
+		block = mtm_block_find(seq->relid);
 		reserved = block != NULL && block->file == seq->file && block->version >= 0 && seq->cached > 0 &&
 			(!seq->inexact || block->first == seq->reserved_in);
 		if (reserved)
 			block->ahead++;
-		LWLockRelease(lock_of(seq->relid));
+		LWLockRelease(mtm_block_lock(seq->relid));
 		if (reserved)
 			break;
 
@@ -535,8 +369,8 @@ mtm_block_end_copy(MtmSessionSequence *seq, Oid file)
 
 	/* a value was reserved for a row that never came */
 	seq->inexact = true;
-	LWLockAcquire(lock_of(seq->relid), LW_EXCLUSIVE);
-	block = find(seq->relid);
+	LWLockAcquire(mtm_block_lock(seq->relid), LW_EXCLUSIVE);
+	block = mtm_block_find(seq->relid);
 	if (block != NULL && block->file == file && block->ahead > 0)
 	{
 		block->ahead--;
@@ -544,7 +378,7 @@ mtm_block_end_copy(MtmSessionSequence *seq, Oid file)
 	}
 	else
 		seq->cached = 0;
-	LWLockRelease(lock_of(seq->relid));
+	LWLockRelease(mtm_block_lock(seq->relid));
 }
 
 int64
@@ -553,11 +387,11 @@ mtm_block_version(Oid relid, Oid file)
 	MtmBlock   *block;
 	int64		version = -1;
 
-	LWLockAcquire(lock_of(relid), LW_SHARED);
-	block = find(relid);
-	if (block != NULL && block->file == file)
+	LWLockAcquire(mtm_block_lock(relid), LW_SHARED);
+	block = mtm_block_find(relid);
+	if (block != NULL && block->file == file && mtm_block_is_held(block, 0))
 		version = block->version;
-	LWLockRelease(lock_of(relid));
+	LWLockRelease(mtm_block_lock(relid));
 	return version;
 }
 
@@ -568,19 +402,19 @@ mtm_block_state(Relation rel, const MtmPosition *granted)
 	MtmBlockState state = {0};
 	const MtmBlock *block;
 
-	LWLockAcquire(lock_of(relid), LW_SHARED);
+	LWLockAcquire(mtm_block_lock(relid), LW_SHARED);
 	state.page = mtm_sequence_read_page(rel);
-	block = find(relid);
+	block = mtm_block_find(relid);
 	if (block != NULL && block->file == rel->rd_rel->relfilenode)
 	{
 		state.is_held = block->version >= 0;
 		state.last = block->last;
-		state.is_last = state.is_held && granted != NULL &&
+		state.is_last = mtm_block_is_held(block, 0) && granted != NULL &&
 			(block->version >= granted->version || block->granting_xid == granted->xmin);
 		state.was_set = block->was_set;
 		state.set_to = block->set_to;
 	}
-	LWLockRelease(lock_of(relid));
+	LWLockRelease(mtm_block_lock(relid));
 	return state;
 }
 
@@ -590,11 +424,11 @@ mtm_block_note_granting(Oid relid, int64 version)
 {
 	MtmBlock   *block;
 
-	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
-	block = find(relid);
+	LWLockAcquire(mtm_block_lock(relid), LW_EXCLUSIVE);
+	block = mtm_block_find(relid);
 	if (block != NULL && block->version == version)
 		block->granting_xid = GetTopTransactionIdIfAny();
-	LWLockRelease(lock_of(relid));
+	LWLockRelease(mtm_block_lock(relid));
 }
 
 /* ---- a forward setval() ---- */
@@ -633,8 +467,8 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 	bool		passed;
 	bool		movable;
 
-	LWLockAcquire(lock_of(relid), LW_EXCLUSIVE);
-	block = find_or_make(relid, advance->file);
+	LWLockAcquire(mtm_block_lock(relid), LW_EXCLUSIVE);
+	block = mtm_block_enter(relid, advance->file);
 	if (block == NULL)
 		block = &none;
 	if (locked)
@@ -644,7 +478,7 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 
 	if (advance->page_only && !passed && !movable)
 	{
-		LWLockRelease(lock_of(relid));
+		LWLockRelease(mtm_block_lock(relid));
 		return false;
 	}
 
@@ -653,7 +487,7 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 		page = advance->target;
 		if (!movable || advance->discard || advance->page_only || !shorten(block, advance))
 		{
-			discard(block);
+			mtm_block_discard(block);
 			block->size = 0;
 		}
 		if (movable)
@@ -680,7 +514,7 @@ mtm_block_advance(const MtmAdvance *advance, bool locked)
 	if (!block->has_floor || mtm_position_precedes(&block->floor, &page, &advance->def))
 		block->floor = page;
 	block->has_floor = true;
-	LWLockRelease(lock_of(relid));
+	LWLockRelease(mtm_block_lock(relid));
 	return true;
 }
 

@@ -56,6 +56,7 @@ typedef enum Answer
 {
 	ANSWER_GRANTED,
 	ANSWER_EXHAUSTED,
+	ANSWER_OUTDATED,
 	ANSWER_ERROR
 } Answer;
 
@@ -70,6 +71,7 @@ typedef struct Request
 	MtmPosition local;			/* where it starts if the cluster does not know it */
 	Oid			relid;
 	int64		want;			/* 0: an advance, instead of a block */
+	int64		after;			/* see mtm_request_grant() */
 	MtmAdvance	advance;
 
 	Answer		answer;
@@ -100,6 +102,13 @@ static uint64 commit_index = 0;
 
 /* ---- the backend ---- */
 
+void
+mtm_requests_wake(void)
+{
+	pg_memory_barrier();
+	mtm_wake_procno(shared->procno);
+}
+
 static void
 give_up(Request *request)
 {
@@ -109,7 +118,7 @@ give_up(Request *request)
 }
 
 static Request
-ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, const MtmAdvance *advance)
+ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, int64 after, const MtmAdvance *advance)
 {
 	Request    *request = &shared->request[mtm_my_procno];
 	Request		answer;
@@ -127,13 +136,13 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 	request->local = *local;
 	request->relid = relid;
 	request->want = want;
+	request->after = after;
 	if (advance != NULL)
 		request->advance = *advance;
 	request->state = REQUEST_ASKED;
 	SpinLockRelease(&request->mutex);
 	pg_atomic_write_u32(&shared->asked, 1);
-	pg_memory_barrier();
-	mtm_wake_procno(shared->procno);
+	mtm_requests_wake();
 
 	PG_TRY();
 	{
@@ -174,16 +183,18 @@ mtm_request_advance(MtmAdvance *advance)
 	Request		answer;
 
 	mtm_sequence_page(advance->relid, &advance->def, &page);
-	answer = ask(advance->relid, &advance->def, &page, 0, advance);
+	answer = ask(advance->relid, &advance->def, &page, 0, -1, advance);
 	advance->discard = answer.advance.discard;
 	return answer.index;
 }
 
 bool
-mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, MtmGrant *grant)
+mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, int64 after, MtmGrant *grant)
 {
-	Request		answer = ask(relid, def, local, want, NULL);
+	Request		answer = ask(relid, def, local, want, after, NULL);
 
+	if (answer.answer == ANSWER_EXHAUSTED)
+		mtm_sequence_raise_exhausted(relid, def);
 	*grant = answer.grant;
 	return answer.answer == ANSWER_GRANTED;
 }
@@ -298,6 +309,11 @@ grant_one(Request *request)
 		if (!known)
 			pos = request->local;
 		old = pos;
+		if (known && request->after >= 0 && pos.version != request->after)
+		{
+			request->answer = ANSWER_OUTDATED;
+			return;
+		}
 		if (request->want == 0)
 			raise_position(&pos, &request->advance);
 		else if (!mtm_position_take(&pos, &request->def, request->want, &request->grant))
@@ -314,6 +330,7 @@ grant_one(Request *request)
 	if (request->want == 0)
 	{
 		mtm_advance_record(&request->advance, nspname, relname);
+		mtm_lend_note_advance(&request->advance, old.version);
 		advancing = true;
 	}
 	else
@@ -449,9 +466,15 @@ mtm_sequence_main(Datum arg)
 	shared->procno = mtm_my_procno;
 	while (mtm_my_id() != 0)
 	{
-		while (pg_atomic_exchange_u32(&shared->asked, 0) != 0)
+		bool		busy = pg_atomic_exchange_u32(&shared->asked, 0) != 0;
+
+		if (busy)
 			serve();
-		(void) mtm_background_sleep(10000L, MTM_WAIT_IDLE);
+		for (int i = 0; i < BATCH_REQUESTS && mtm_lend_next(); i++)
+			busy = true;
+		/* either may have reset the latch while it waited */
+		if (!busy)
+			(void) mtm_background_sleep(10000L, MTM_WAIT_IDLE);
 	}
 	proc_exit(1);				/* and begins anew, for the next cluster */
 }

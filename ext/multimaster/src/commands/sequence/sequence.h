@@ -32,6 +32,11 @@ extern void mtm_sequence_leave(void);
 /* Is this the last result of nextval(), and from the current statement?  True once at most. */
 extern bool mtm_sequence_just_drew(int64 value);
 
+/* ---- in the consensus worker ---- */
+
+extern void mtm_loan_receive(int from, const struct wire_loan *loan);
+extern void mtm_loans_send(struct order *order, uint64 now_ms);
+
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_sequence_utility(MtmUtility *call);

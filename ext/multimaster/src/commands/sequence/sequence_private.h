@@ -6,6 +6,8 @@
  *	 positions.c	mtm.sequence_positions: what the cluster has granted
  *	 requests.c		a backend asks for a block, the granting process answers
  *	 blocks.c		the blocks that this node holds
+ *	 fetch.c		where its next values come from
+ *	 lend.c			lending values to other nodes; loan_queues.c: the messages
  *	 session.c		what this backend knows about the sequences it uses
  *	 altered.c		sequences that this transaction created or altered
  *	 continue.c		where one of these goes on
@@ -74,6 +76,7 @@ typedef struct MtmGrant
 	int64		count;
 	int64		version;		/* the position's, after the grant */
 	bool		at_end;			/* last value before MAXVALUE or MINVALUE */
+	bool		borrowed;		/* from a block that another node still holds */
 } MtmGrant;
 
 /* ---- positions.c ---- */
@@ -114,10 +117,32 @@ extern bool mtm_position_take_own(const MtmPosition *page, const MtmSequenceDef 
 extern int64 mtm_stripe_values(const MtmSequenceDef *def);
 extern int64 mtm_block_size_limit(const MtmSequenceDef *def);
 
+/* ---- loan_queues.c ---- */
+extern void mtm_loan_queues_init(void);
+/* Asks *node, or all nodes if that is 0, and sets it to the one that answered.  Silence counts as a refusal. */
+extern struct wire_loan mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline);
+/* In the granting process.  Returns the sender, or 0 if there is no request. */
+extern int	mtm_loan_next_request(struct wire_loan *request);
+extern void mtm_loan_answer(int to, const struct wire_loan *answer);
+
+/* ---- lend.c, in the granting process ---- */
+extern bool mtm_lend_next(void);
+/* L3 */
+extern void mtm_lend_note_advance(const MtmAdvance *advance, int64 version);
+
+/* ---- fetch.c ---- */
+extern void mtm_sequence_raise_exhausted(Oid relid, const MtmSequenceDef *def);
+
 /* ---- requests.c ---- */
 extern void mtm_requests_init(void);
-/* False: the sequence has no more values.  Errors out if none can be had. */
-extern bool mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, MtmGrant *grant);
+extern void mtm_requests_wake(void);
+
+/*
+ * Raises an error if the sequence has no more values.  Returns false if the position no longer has
+ * the version "after", unless that is -1.
+ */
+extern bool mtm_request_grant(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, int64 after,
+							  MtmGrant *grant);
 /* Raises the position and sets advance->discard.  Returns the index of that commit. */
 extern uint64 mtm_request_advance(MtmAdvance *advance);
 
@@ -136,6 +161,13 @@ typedef struct MtmSessionSequence
 	bool		inexact;		/* session.c, S2 */
 	int64		reserved_in;	/* if so, the first value of the block to which cached refers */
 	struct MtmBlock *block;		/* where it was last */
+	TimestampTz looked_up_at;	/* by the steady clock */
+	struct						/* caches the version of the position */
+	{
+		TimestampTz statement;	/* valid within this statement ... */
+		uint64		applied;	/* ... until the next commit on this node */
+		int64		version;
+	}			newest;
 	struct						/* the session's last nextval() or setval() in this file */
 	{
 		LocalTransactionId lxid;	/* invalid if there was none */
@@ -206,7 +238,7 @@ extern void mtm_block_note_granting(Oid relid, int64 version);
  * RowExclusiveLock, so the page may be used.  Fails only in an asynchronous cluster, during a COPY.
  */
 extern bool mtm_block_advance(const MtmAdvance *advance, bool locked);
-/* Version of the last grant to this node; -1: it holds no block */
+/* Version of the last grant to this node; -1: it holds no block, or only a loan */
 extern int64 mtm_block_version(Oid relid, Oid file);
 
 /* ---- altered.c ---- */

@@ -175,6 +175,8 @@ look_up(MtmSessionSequence *seq)
 	Relation	rel;
 
 	seq->gated = false;
+	seq->looked_up_at = mtm_steady_time();
+	seq->newest.statement = 0;
 	if (seq->relid < FirstNormalObjectId || get_rel_relkind(seq->relid) != RELKIND_SEQUENCE)
 		return;					/* PostgreSQL says what is wrong with it */
 

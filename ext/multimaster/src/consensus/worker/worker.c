@@ -336,6 +336,12 @@ op_locks(void *arg, const struct wire_locks *m)
 }
 
 static void
+op_loan(void *arg, uint8_t from, const struct wire_loan *loan)
+{
+	mtm_database_loan(from, loan);
+}
+
+static void
 op_trial(void *arg, uint8_t from, const struct wire_trial *trial)
 {
 	mtm_database_trial(order, from, trial);
@@ -360,6 +366,7 @@ static const struct order_ops ops = {
 	.fence_done = op_fence_done,
 	.changed = op_changed,
 	.trial = op_trial,
+	.loan = op_loan,
 	.locks = op_locks
 };
 
