@@ -23,6 +23,7 @@ CREATE INDEX ON t USING gin (tags); CREATE INDEX ON t USING gist (p);
 CREATE TABLE child (id int REFERENCES t);
 CREATE TABLE parts (k int) PARTITION BY LIST (k);
 CREATE TABLE part1 PARTITION OF parts FOR VALUES IN (1); CREATE TABLE part2 PARTITION OF parts FOR VALUES IN (2);
+CREATE TABLE ratio (k int); CREATE INDEX ON ratio ((100 / k), (-k)) WHERE k <> 0; INSERT INTO ratio VALUES (0), (2);
 CREATE TABLE sink (x int);
 CREATE TABLE duty (id int PRIMARY KEY, v int); INSERT INTO duty VALUES (1, 0), (2, 0);
 CREATE SCHEMA old; CREATE TABLE old.r (x int);
@@ -80,7 +81,10 @@ for my $case (
 	[ "s ~>~ 'abcdefgh1' AND s ~<~ 'b'", add(s => "'abcdefgh2'"), add(s => "'abc'") ],
 	[ "u > '${\(7 x 32)}'", add(u => "'${\(8 x 32)}'"), add(u => "'${\(6 x 32)}'") ],
 	[ "SET LOCAL timezone = 9; SELECT FROM t WHERE ts >= date '2020-01-02'", add(ts => "'2020-01-01 15:00Z'"), add(ts => "'2020-01-01 14:59Z'") ],
-	[ "lower(s) = 'x'", add(s => "'X'") ],
+	[ "lower(s) = 'x'", add(s => "'X'"), add(s => "'Y'") ],
+	[ 'SELECT FROM ratio WHERE k <> 0 AND 100 / k = 50', 'UPDATE ratio SET k = 4 WHERE k = 2', 'INSERT INTO ratio VALUES (5)' ],
+	[ 'SELECT FROM ratio WHERE k <> 0 AND 100 / k > 50', 'UPDATE ratio SET k = 1 WHERE k = 0', 'DELETE FROM ratio WHERE k = 5' ],
+	[ 'SELECT FROM ratio WHERE k <> 0 AND 100 / k = 1 AND -k = -70', 'INSERT INTO ratio VALUES (70)', 'INSERT INTO ratio VALUES (71)' ],
 	[ "ch = 'x '", add(ch => "'x'"), add(ch => "'y'") ],
 	[ "m = 'ok'", add(m => "'ok'"), add(m => "'sad'") ],
 	[ "v > 0 AND d = timestamp '2020-01-01'", add('d, v', "'2020-01-01', 1") ],

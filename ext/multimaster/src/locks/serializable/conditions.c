@@ -28,9 +28,11 @@ column_of(Relation index, int i, MtmScale scale)
 	AttrNumber	attnum = index->rd_index->indkey.values[i];
 	Oid			collation = index->rd_indcollation[i];
 
-	if (attnum <= 0 || scale == MTM_SCALE_NONE || index->rd_opfamily[i] >= FirstNormalObjectId ||
+	if (attnum < 0 || scale == MTM_SCALE_NONE || index->rd_opfamily[i] >= FirstNormalObjectId ||
 		(OidIsValid(collation) && !get_collation_isdeterministic(collation)))
 		return 0;
+	if (attnum == 0)
+		return mtm_serial_expression_id(index, i, scale);
 	return mtm_column_id(get_attname(index->rd_index->indrelid, attnum, false), scale);
 }
 

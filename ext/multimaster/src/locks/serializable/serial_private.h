@@ -55,7 +55,9 @@ typedef struct MtmMarkedColumn
 {
 	uint64		id;
 	MtmScale	scale;
-	AttrNumber	attnum;
+	AttrNumber	attnum;			/* 0: an expression ... */
+	Oid			index;			/* ... of this index */
+	int			position;
 	Oid			type;
 } MtmMarkedColumn;
 
@@ -72,7 +74,16 @@ extern Oid	mtm_serial_table_of(uint64 key);
 /* End of a transaction: frees outdated entries */
 extern void mtm_serial_tables_end(void);
 extern int	mtm_serial_marked_columns(Relation relation, const MtmMarkedColumn **columns);
+/* The name in boxes of an index column that is an expression; 0 if it has none */
+extern uint64 mtm_serial_expression_id(Relation index, int position, MtmScale scale);
 extern struct box mtm_large_object_box(Oid object);
+
+/* ---- index expressions (expressions.c) ---- */
+
+/* index is a row of pg_index.  Returns NULL if the expression is not to be used. */
+extern char *mtm_expression_name(Relation relation, HeapTuple index, int position, Oid *type);
+/* Returns false if the index does not contain the row */
+extern bool mtm_expression_value(const MtmMarkedColumn *column, TupleTableSlot *row, Datum *value, bool *isnull);
 
 /* ---- the transaction (transaction.c) ---- */
 

@@ -9,6 +9,7 @@
  */
 #include "postgres.h"
 
+#include "access/relation.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_largeobject.h"
 #include "catalog/pg_type.h"
@@ -146,26 +147,25 @@ mtm_large_object_box(Oid object)
 }
 
 static void
-add_column(Table *table, Form_pg_attribute column, bool prefix)
+add_column(Table *table, MtmMarkedColumn new, const char *name, bool prefix)
 {
-	MtmMarkedColumn new = {.attnum = column->attnum,.type = getBaseType(column->atttypid)};
-
+	new.type = getBaseType(new.type);
 	if (type_is_enum(new.type))
 		new.type = ANYENUMOID;
 	new.scale = mtm_scale_of(new.type);
 	if (prefix && (new.scale == MTM_SCALE_BYTES || new.scale == MTM_SCALE_UUID))
 		new.scale = MTM_SCALE_PREFIX;
-	new.id = mtm_column_id(NameStr(column->attname), new.scale);
+	new.id = mtm_column_id(name, new.scale);
 	for (int i = 0; i < table->n_columns; i++)
 	{
-		if (table->columns[i].id == new.id)
+		if (table->columns[i].id == new.id && table->columns[i].index == new.index)
 			return;
 	}
 	if (new.scale != MTM_SCALE_NONE && table->n_columns < BOX_MAX_COLUMNS)
 		table->columns[table->n_columns++] = new;
 }
 
-/* Adds the plain key columns of a B-tree.  The catalogs are read directly, so as not to lock the index. */
+/* Adds the key columns of a B-tree.  The catalogs are read directly, so as not to lock the index. */
 static void
 add_index(Table *table, Relation relation, Oid index)
 {
@@ -183,16 +183,29 @@ add_index(Table *table, Relation relation, Oid index)
 	collations = (oidvector *) DatumGetPointer(SysCacheGetAttr(INDEXRELID, tuple, Anum_pg_index_indcollation, &isnull));
 	for (int i = 0; i < form->indnkeyatts; i++)
 	{
-		Form_pg_attribute column;
+		MtmMarkedColumn column = {.attnum = form->indkey.values[i]};
+		const char *name;
 		Oid			family;
 		Oid			type;
 
-		if (form->indkey.values[i] <= 0 || !get_opclass_opfamily_and_input_type(opclasses->values[i], &family, &type))
+		if (column.attnum < 0 || !get_opclass_opfamily_and_input_type(opclasses->values[i], &family, &type))
 			continue;
-		column = TupleDescAttr(RelationGetDescr(relation), form->indkey.values[i] - 1);
-		add_column(table, column, false);
+		if (column.attnum > 0)
+		{
+			name = get_attname(form->indrelid, column.attnum, false);
+			column.type = TupleDescAttr(RelationGetDescr(relation), column.attnum - 1)->atttypid;
+		}
+		else
+		{
+			name = mtm_expression_name(relation, tuple, i, &column.type);
+			column.index = index;
+			column.position = i;
+		}
+		if (name == NULL)
+			continue;
+		add_column(table, column, name, false);
 		if (mtm_sorts_by_bytes(type, family, collations->values[i]))
-			add_column(table, column, true);
+			add_column(table, column, name, true);
 	}
 }
 
@@ -213,4 +226,20 @@ mtm_serial_marked_columns(Relation relation, const MtmMarkedColumn **columns)
 	}
 	*columns = table->columns;
 	return table->n_columns;
+}
+
+uint64
+mtm_serial_expression_id(Relation index, int position, MtmScale scale)
+{
+	Relation	relation = relation_open(index->rd_index->indrelid, AccessShareLock);
+	const MtmMarkedColumn *columns;
+	int			n = mtm_serial_marked_columns(relation, &columns);
+
+	relation_close(relation, AccessShareLock);
+	for (const MtmMarkedColumn *c = columns; c < columns + n; c++)
+	{
+		if (c->index == RelationGetRelid(index) && c->position == position && c->scale == scale)
+			return c->id;
+	}
+	return 0;
 }

@@ -3,7 +3,7 @@
  * writes.c
  *		Notes the marks of a SERIALIZABLE transaction (S2).
  *
- * Each old and new row version gives a box with the values of its indexed columns.
+ * Each old and new row version gives a box with the values of its indexed columns and expressions.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,17 +18,24 @@
 static void
 mark_row(uint64 table, Relation relation, TupleTableSlot *row)
 {
-	const MtmMarkedColumn *columns;
-	int			n = mtm_serial_marked_columns(relation, &columns);
+	const MtmMarkedColumn *cached;
+	MtmMarkedColumn columns[BOX_MAX_COLUMNS];
+	int			n = mtm_serial_marked_columns(relation, &cached);
 	struct box	box = {.table = table};
 
+	/* a function in an expression could cause the cache to be rebuilt */
+	memcpy(columns, cached, n * sizeof(*columns));
 	for (const MtmMarkedColumn *c = columns; c < columns + n; c++)
 	{
 		bool		isnull;
-		Datum		value = slot_getattr(row, c->attnum, &isnull);
+		Datum		value;
 
-		box.interval[box.n++] = isnull ? (struct box_interval) {c->id, MTM_ORDINAL_NULL, MTM_ORDINAL_NULL} :
-			mtm_interval_of(c->id, c->scale, BTEqualStrategyNumber, c->type, value);
+		if (c->attnum != 0)
+			value = slot_getattr(row, c->attnum, &isnull);
+		else if (!mtm_expression_value(c, row, &value, &isnull))
+			continue;
+		(void) box_restrict(&box, isnull ? (struct box_interval) {c->id, MTM_ORDINAL_NULL, MTM_ORDINAL_NULL} :
+							mtm_interval_of(c->id, c->scale, BTEqualStrategyNumber, c->type, value));
 	}
 	mtm_serial_note_write(&box);
 }
