@@ -66,7 +66,7 @@ static MtmRelation *
 before_insert(Relation relation, TupleTableSlot **slots, int n)
 {
 	if (locks_on_all_nodes())
-		(void) mtm_row_wait_insert(relation, slots, n, false, mtm_sequence_just_drew);
+		(void) mtm_row_wait_insert(relation, slots, n, mtm_sequence_just_drew);
 	return mtm_capture_before_insert(relation);
 }
 
@@ -109,16 +109,16 @@ tuple_insert_speculative(Relation relation, TupleTableSlot *slot, CommandId cid,
 						 struct BulkInsertStateData *bistate, uint32 token)
 {
 	uint64		counted;
-	bool		overtaken;
+	bool		postpones;
 
 	before_speculative = mtm_row_claims_count();
-	overtaken = locks_on_all_nodes() && mtm_row_wait_insert(relation, &slot, 1, true, mtm_sequence_just_drew);
+	postpones = locks_on_all_nodes() && mtm_row_wait_insert(relation, &slot, 1, mtm_sequence_just_drew);
 	(void) mtm_capture_before_insert(relation);
 	counted = mtm_unseen_before(relation);
 	heap.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
 	mtm_unseen_after(relation, counted);
-	if (overtaken)
-		mtm_upsert_abandon(relation, &slot->tts_tid);
+	if (postpones)
+		mtm_upsert_begin(relation, &slot->tts_tid);
 }
 
 static void
@@ -282,6 +282,12 @@ fetch_duplicate(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snap
 	const bool	first_call = !*call_again;
 	bool		found = heap.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead);
 
+	/* an exclusion constraint must not object to a row that is about to be deleted */
+	if (found && mtm_upsert_is_lost(scan->rel))
+	{
+		*call_again = false;
+		return false;
+	}
 	if (found && first_call && locks_on_all_nodes() && mtm_row_wait_for_writer(scan->rel, snapshot, slot))
 	{
 		*tid = root;

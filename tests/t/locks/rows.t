@@ -17,12 +17,17 @@ my @local = map { $c->session(1, setup => ['SET search_path = stock']) } 1, 2;
 my $tables = <<'SQL';
 CREATE TABLE t (id int PRIMARY KEY, name text UNIQUE, v int DEFAULT 0);
 CREATE TABLE child (id int REFERENCES t);
+CREATE TABLE stay (id int PRIMARY KEY, days int4range, EXCLUDE USING gist (days WITH &&));
+CREATE TABLE late (k int UNIQUE DEFERRABLE, days int4range, EXCLUDE USING gist (days WITH &&) INITIALLY DEFERRED);
+CREATE UNIQUE INDEX ON t (v) WHERE v < 0;
 CREATE TABLE keyless (v int)
 SQL
 $one->query("CREATE SCHEMA stock; $tables");
 $local[0]->query($tables =~ s/TABLE/UNLOGGED TABLE/gr);
 
-my $RESET = "BEGIN; DELETE FROM child; DELETE FROM t; DELETE FROM keyless; INSERT INTO t VALUES (1, 'a'), (2, 'b'); INSERT INTO keyless VALUES (0); COMMIT";
+my $RESET = "BEGIN; DELETE FROM child; DELETE FROM t; DELETE FROM keyless; INSERT INTO t VALUES (1, 'a'), (2, 'b'); INSERT INTO keyless VALUES (0);
+	DELETE FROM stay; DELETE FROM late; INSERT INTO stay VALUES (1, '[1,5)'); INSERT INTO late VALUES (1); COMMIT";
+my $BOOK = "INSERT INTO stay VALUES (2, '[10,15)')";
 my $ADD = 'UPDATE t SET v = v + 1 WHERE id = 1';
 
 sub waits_locally
@@ -41,7 +46,7 @@ sub outcome
 	my $waits = $second == $two ? start_waiting($observer, $second, $wants) : waits_locally($second, $wants);
 	$first->query($end // 'COMMIT');
 	return join ' / ', $waits ? 'waits' : 'passes', $second->receive,
-		$second->query('ROLLBACK; TABLE t ORDER BY id; TABLE child; TABLE keyless');
+		$second->query('ROLLBACK; TABLE t ORDER BY id; TABLE child; TABLE keyless; TABLE stay ORDER BY id; TABLE late ORDER BY k');
 }
 
 for my $case (
@@ -74,10 +79,33 @@ for my $case (
 	[ 'DELETE FROM t WHERE id = 1', 'INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING' ],
 	[ 'DELETE FROM t WHERE id = 1', 'INSERT INTO child VALUES (1)' ],
 	[ 'INSERT INTO child VALUES (1)', 'DELETE FROM t WHERE id = 1' ],
+	[ "INSERT INTO t VALUES (3, 'c')", "INSERT INTO t VALUES (3, 'c') ON CONFLICT (v) WHERE v < 0 DO NOTHING" ],
+	[ $BOOK, "INSERT INTO stay VALUES (3, '[12,20)')" ],
+	[ $BOOK, "INSERT INTO stay VALUES (3, '[12,20)')", 'ROLLBACK' ],
+	[ $BOOK, "INSERT INTO stay VALUES (3, '[12,20)') ON CONFLICT DO NOTHING" ],
+	[ $BOOK, "$BOOK ON CONFLICT (id) DO UPDATE SET days = '[10,16)'" ],
+	[ $BOOK, "UPDATE stay SET days = '[1,11)'" ],
+	[ 'DELETE FROM stay', "INSERT INTO stay VALUES (3, '[2,3)')" ],
+	[ 'INSERT INTO late VALUES (2)', 'INSERT INTO late VALUES (2)' ],
+	[ 'INSERT INTO late VALUES (2)', 'INSERT INTO late VALUES (3)' ],
+	[ 'UPDATE late SET k = 2', 'INSERT INTO late VALUES (1)' ],
+	[ "INSERT INTO late VALUES (2, '[1,5)')", "INSERT INTO late VALUES (3, '[4,8)')" ],
 	[ 'UPDATE keyless SET v = v + 1', 'UPDATE keyless SET v = v + 1' ])
 {
 	is(outcome($one, $two, @$case), outcome(@local, @$case), join ' | ', @$case);
 }
+
+$one->query("BEGIN; $BOOK");
+start_waiting($observer, $two, "BEGIN; SET LOCAL deadlock_timeout = '10ms'; $ADD; INSERT INTO stay VALUES (3, '[20,25)'); COMMIT");
+is($one->state("$ADD; COMMIT") . $two->received_state, '', 'bookings that do not overlap cause no deadlock');
+
+my @upserters = map { $c->session($_) } $c->nodes;
+$_->send(q{DO $$ BEGIN FOR i IN 1001..1100 LOOP
+	INSERT INTO t VALUES (i, i, 1) ON CONFLICT (id) DO UPDATE SET v = t.v + 1; COMMIT; END LOOP; END $$}) for @upserters;
+is(join('', map { $_->received_state } @upserters), '', 'three nodes upsert the same new rows');
+is($one->query("BEGIN; SET LOCAL enable_seqscan = off; SELECT count(*), sum(v) FROM t WHERE name BETWEEN '1001' AND '1100'; COMMIT"),
+	'100|300', 'and the second unique index has them all');
+$one->query($RESET);
 
 my $neighbor = $c->session(1);
 $one->query('BEGIN; INSERT INTO child VALUES (1)');

@@ -81,7 +81,7 @@ static struct
 	struct lock_keys taken;
 }			skipped;
 
-/* A table in which this transaction could not lock all rows without a deadlock */
+/* A table in which this transaction could not take an optional lock without a deadlock */
 static uint64 unlockable_space = 0;
 /* Set when it is first rejected */
 static TimestampTz propose_until = 0;
@@ -159,13 +159,13 @@ take(struct lock_claim claim, int patience_ms)
 		claim.key = key_of_all(&claim);
 		/* a single server would not take this lock, so it must not cause a deadlock */
 		claim.flags |= LOCK_OPTIONAL;
-		if (claim.space == unlockable_space)
-			return MTM_CLAIM_REFUSED;
 	}
+	if ((claim.flags & LOCK_OPTIONAL) && claim.space == unlockable_space)
+		return MTM_CLAIM_REFUSED;
 	result = mtm_claim(claim, patience_ms, &push(claim.key, claim.mode)->handle);
 	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
 		pop();
-	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_WHOLE | LOCK_TRY)) == LOCK_WHOLE && patience_ms == 0)
+	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_OPTIONAL | LOCK_TRY)) == LOCK_OPTIONAL && patience_ms == 0)
 		unlockable_space = claim.space;
 	return result;
 }

@@ -123,11 +123,14 @@ lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other, uin
 		const MtmUniqueKey *unique = &op->rel->unique[i];
 		uint64		key;
 
-		if (unique->exclusion || unique->checked_late || (op->fresh_identity && i == op->rel->identity) ||
+		/* a single server would wait only for a real overlap, or not yet, so these must not cause a deadlock */
+		const uint8 optional = unique->exclusion || unique->checked_late ? LOCK_OPTIONAL : 0;
+
+		if ((op->fresh_identity && i == op->rel->identity) ||
 			(other != NULL && !mtm_columns_differ(op->rel, unique->attrs, row, other)))
 			continue;
 		if (mtm_unique_hash(op->rel, unique, row, &key))
-			(void) claim_key(op, key, LockTupleNoKeyExclusive, flags, LockWaitBlock);
+			(void) claim_key(op, key, LockTupleNoKeyExclusive, flags | optional, LockWaitBlock);
 	}
 }
 
@@ -135,14 +138,10 @@ lock_values(const Operation *op, TupleTableSlot *row, TupleTableSlot *other, uin
  * The updater of a row does not lock the values that it leaves unchanged, but it may yet change them or delete the row.
  * It would then need their claims, so this wait comes before ours.  The identity's claim is the row's own, but as a
  * new value it would pass a batch that has locked all existing rows.
- *
- * Returns whether there was a duplicate.  Without "waits", that is all it does.
  */
-static bool
-find_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old, bool waits)
+static void
+wait_for_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old)
 {
-	bool		any = false;
-
 	/* a bulk load cannot afford to search the index twice */
 	const bool	skips_identity = op->fresh_identity || mtm_key_set_is_coarse(op->rel->key);
 
@@ -157,15 +156,10 @@ find_duplicates(const Operation *op, TupleTableSlot *row, TupleTableSlot *old, b
 			continue;
 		found = MakeSingleTupleTableSlot(op->rel->desc, &TTSOpsBufferHeapTuple);
 		if (mtm_find_duplicate(op->relation, unique, row, found))
-		{
-			any = true;
-			if (waits)
-				(void) lock_key(op, key_of_row(op->rel, found), LockTupleShare, LockWaitBlock);
-		}
+			(void) lock_key(op, key_of_row(op->rel, found), LockTupleShare, LockWaitBlock);
 		mtm_row_claims_truncate(n_claims);
 		ExecDropSingleTupleTableSlot(found);
 	}
-	return any;
 }
 
 /* The mode that heap_update() is going to take */
@@ -210,13 +204,10 @@ has_fresh_identity(Relation relation, const MtmRelation *rel, TupleTableSlot *ro
 }
 
 bool
-mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool speculative, bool (*just_drew) (int64 value))
+mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value))
 {
 	Operation	op;
-	bool		had_duplicate = false;
-	bool		overtaken;
 
-	Assert(n == 1 || !speculative);
 	if (!begin(&op, relation))
 		return false;
 	op.fresh_identity = n == 1 && has_fresh_identity(relation, op.rel, slots[0], just_drew);
@@ -224,14 +215,12 @@ mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool specu
 		lock_any_row(&op);
 	for (int i = 0; i < n; i++)
 	{
-		had_duplicate |= find_duplicates(&op, slots[i], NULL, true);
+		wait_for_duplicates(&op, slots[i], NULL);
 		lock_values(&op, slots[i], NULL, LOCK_NEW);
 	}
 	mtm_claim_done();
-	/* Only a new duplicate counts, or one that is not in the arbiter index would restart the upsert for ever. */
-	overtaken = speculative && op.rel->n_unique > 1 && !had_duplicate && find_duplicates(&op, slots[0], NULL, false);
 	end(&op);
-	return overtaken;
+	return op.rel->n_unique > 1;
 }
 
 /*
@@ -285,7 +274,7 @@ mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, Mtm
 		lock_values(&op, op.row, new, 0);
 		if (new != NULL)
 		{
-			(void) find_duplicates(&op, new, op.row, true);
+			wait_for_duplicates(&op, new, op.row);
 			lock_values(&op, new, op.row, LOCK_NEW);
 		}
 	}

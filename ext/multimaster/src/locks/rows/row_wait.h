@@ -30,10 +30,9 @@ typedef TM_Result (*MtmLockTuple) (Relation relation, ItemPointer tid, Snapshot 
 
 /*
  * Locks the unique values of new rows.  just_drew tells whether a value comes straight from nextval().
- * Returns true if the insertion is speculative and must be abandoned, since a duplicate has arrived during the wait.
+ * Returns whether a speculative insertion needs mtm_upsert_begin().
  */
-extern bool mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool speculative,
-								bool (*just_drew) (int64 value));
+extern bool mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*just_drew) (int64 value));
 /* Before an update, or a delete if new is NULL.  If it returns true, call mtm_row_wait_finish() afterwards. */
 extern bool mtm_row_wait_change(Relation relation, ItemPointer tid, TupleTableSlot *new, MtmRowClaims *claims);
 extern void mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result);
@@ -46,11 +45,16 @@ extern bool mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTabl
 /* For mtm_on_coarse_key() */
 extern bool mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
 
-/* ---- abandoning a speculative insertion (upsert.c) ---- */
+/* ---- speculative insertions (upsert.c) ---- */
 
-extern void mtm_upsert_abandon(Relation relation, ItemPointer tid);
-/* If so, a B-tree must report a conflict instead of inserting the entry */
-extern bool mtm_upsert_is_abandoned(Relation relation, ItemPointer tid);
+extern void mtm_upsert_begin(Relation relation, ItemPointer tid);
+/* For a B-tree entry with UNIQUE_CHECK_YES.  If it returns true, do not insert it now. */
+extern bool mtm_upsert_postpone(Relation relation, ItemPointer tid, Relation index, const Datum *values, const bool *isnull,
+								struct IndexInfo *info);
+/* An arbiter index has a duplicate of this row */
+extern void mtm_upsert_note_conflict(Relation relation, ItemPointer tid);
+/* If so, the new row is going to be deleted, and cannot violate any other constraint */
+extern bool mtm_upsert_is_lost(Relation relation);
 /* Before any speculative insertion is completed */
 extern void mtm_upsert_complete(Relation relation, ItemPointer tid, bool succeeded);
 

@@ -49,7 +49,7 @@ mtm_serial_table_scan(Relation relation, uint32 flags)
 		read_whole_table(RelationGetRelid(relation));
 }
 
-/* Called for every index scan.  A uniqueness check also calls it, under a buffer lock; see btree_insert(). */
+/* Called for every index scan.  A uniqueness check also calls it, under a buffer lock; see insert_and_note(). */
 void
 mtm_serial_index_scan(Relation relation)
 {
@@ -119,16 +119,14 @@ on_insert_error(void *key)
 }
 
 static bool
-btree_insert(Relation index, Datum *values, bool *isnull, ItemPointer tid, Relation heap, IndexUniqueCheck check,
-			 bool unchanged, struct IndexInfo *info)
+insert_and_note(Relation index, Datum *values, bool *isnull, ItemPointer tid, Relation heap, IndexUniqueCheck check,
+				bool unchanged, struct IndexInfo *info)
 {
 	ErrorContextCallback callback;
 	struct box	key;
 	uint64		table = 0;
 	bool		result;
 
-	if (unlikely(mtm_upsert_is_abandoned(heap, tid)))
-		return false;
 	if (unlikely(IsolationIsSerializable()) && check != UNIQUE_CHECK_NO)
 		table = mtm_serial_before_read(RelationGetRelid(heap));
 	if (table == 0)
@@ -143,6 +141,20 @@ btree_insert(Relation index, Datum *values, bool *isnull, ItemPointer tid, Relat
 	if (IsSubTransaction() && key.n > 0)
 		mtm_serial_note_read(&key);
 	return result;
+}
+
+static bool
+btree_insert(Relation index, Datum *values, bool *isnull, ItemPointer tid, Relation heap, IndexUniqueCheck check,
+			 bool unchanged, struct IndexInfo *info)
+{
+	bool		unique;
+
+	if (check == UNIQUE_CHECK_YES && mtm_upsert_postpone(heap, tid, index, values, isnull, info))
+		return true;
+	unique = insert_and_note(index, values, isnull, tid, heap, check, unchanged, info);
+	if (check == UNIQUE_CHECK_PARTIAL && !unique && index->rd_index->indimmediate)
+		mtm_upsert_note_conflict(heap, tid);
+	return unique;
 }
 
 static Datum
