@@ -254,7 +254,7 @@ lock_client_start(struct lock_client *c, uint8_t id, uint32_t epoch, uint32_t pi
 {
 	close_stream(c);
 	c->id = id;
-	c->stream_id = (uint64_t) epoch << 32;
+	c->stream_id = (uint64_t) epoch << LOCK_STREAM_BITS;
 	c->ping_ms = ping_ms;
 }
 
@@ -400,6 +400,22 @@ renew_lease(struct lock_client *c, const struct lock_client_ops *ops, uint64_t u
 		return;
 	c->lease_until_ms = until_ms;
 	c->lease_young_ms = until_ms - length_ms / 3 * 2;
+}
+
+/* Kept claims do not count, since the revocation settles their transactions */
+bool
+lock_client_end_lease(struct lock_client *c)
+{
+	close_stream(c);
+	FOR_EACH_CLAIM(c, h)
+	{
+		const struct slot *s = &c->slot[h];
+
+		if (s->use == SLOT_OWNED && s->claim.state == LOCK_HELD && lock_space_is_leased(s->claim.space))
+			return false;
+	}
+	c->lease_until_ms = c->lease_young_ms = 0;
+	return true;
 }
 
 /* ---- sessions ---- */

@@ -108,6 +108,8 @@ extern bool lock_entry_revokes(const struct raft_entry *entry, uint8_t id);
 /* Before the entry can be applied.  Needed only for revocations, and the first entry of each term. */
 extern void lock_client_decided(struct lock_client *c, const struct lock_client_ops *ops, uint64_t index,
 								const struct raft_entry *entry);
+/* M10: the last call before lock_client_start().  Repeat it while it returns false, because a session needs the lease. */
+extern bool lock_client_end_lease(struct lock_client *c);
 extern void lock_client_settle(struct lock_client *c, uint64_t serial);
 /* Asks for one check whether a local wait is part of a deadlock */
 extern void lock_client_suspect_local(struct lock_client *c);

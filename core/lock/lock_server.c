@@ -118,6 +118,23 @@ lock_server_node_down(struct lock_server *s, uint8_t node)
 	}
 }
 
+/* M7: the node's lease has ended */
+static void
+revoke_lease(struct lock_server *s, uint8_t node)
+{
+	if (s->node[node].present[true] && s->leases_used && s->ops.revoke(s->arg, node))
+		drop_claims(s, node, true);
+}
+
+void
+lock_server_node_stopped(struct lock_server *s, uint8_t node, uint32_t epoch)
+{
+	if (s->node[node].stream >> LOCK_STREAM_BITS > epoch)
+		return;
+	close_stream(s, node);
+	revoke_lease(s, node);
+}
+
 /* M6, M7 */
 static void
 check_silence(struct lock_server *s, uint8_t node)
@@ -131,8 +148,8 @@ check_silence(struct lock_server *s, uint8_t node)
 	close_stream(s, node);
 	if (n->present[false])
 		drop_claims(s, node, false);
-	if (n->present[true] && s->leases_used && silent_ms > lease_ms + lease_ms / 10 && s->ops.revoke(s->arg, node))
-		drop_claims(s, node, true);
+	if (silent_ms > lease_ms + lease_ms / 10)
+		revoke_lease(s, node);
 }
 
 void

@@ -42,6 +42,8 @@ extern struct lock_server *lock_server_create(const struct lock_server_options *
 extern void lock_server_free(struct lock_server *s);
 extern void lock_server_receive(struct lock_server *s, uint8_t from, const struct wire_locks *m);
 extern void lock_server_node_down(struct lock_server *s, uint8_t node);
+/* M10: no session of that epoch, or of an earlier one, holds a leased lock any more.  Call it before each flush. */
+extern void lock_server_node_stopped(struct lock_server *s, uint8_t node, uint32_t epoch);
 /* Grants what can be granted, and sends */
 extern void lock_server_flush(struct lock_server *s);
 extern uint64_t lock_server_next_due(const struct lock_server *s);

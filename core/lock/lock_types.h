@@ -48,6 +48,9 @@ lock_space_is_leased(uint64_t space)
 /* Marks a junction (lock_queue.c) whose number needs more bits than an owner has.  Leaders of release 1.6 ignore it. */
 #define LOCK_OWNER_WIDE	UINT32_C(0x80000000)
 
+/* A stream's number has its node's epoch above these bits */
+#define LOCK_STREAM_BITS	32
+
 #define LOCK_MAX_EXCEPTIONS		64	/* of one cover or refusal */
 
 /* M8: a transaction that has locked all its rows has this key in mode KEY SHARE */

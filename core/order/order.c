@@ -318,6 +318,7 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 	if (msg->type == WIRE_HELLO)
 	{
 		/* what it said in an earlier life does not hold for this one */
+		o->goodbye[msg->from] = 0;
 		if (peer->status.epoch != msg->u.hello.epoch)
 			peer->status.state = ORDER_NODE_RECOVERY;
 		peer->status.epoch = msg->u.hello.epoch;
@@ -363,6 +364,9 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 		case WIRE_TRIAL:
 			if (o->ops.trial != NULL && order_is_member(o, msg->from))
 				o->ops.trial(o->arg, msg->from, &msg->u.trial);
+			break;
+		case WIRE_GOODBYE:
+			locks_goodbye(o, msg->from, msg->u.hello.epoch);
 			break;
 		case WIRE_LOAN:
 			if (o->ops.loan != NULL && order_is_member(o, msg->from))
@@ -559,6 +563,7 @@ decide(struct order *o)
 		bytes += entry.len;
 		o->decided++;
 		term = entry.term;
+		locks_decided(o, &entry);
 		what = origin_classify(o, &entry, &ticket);
 		o->ops.decided(o->arg, o->decided, &entry, what, ticket);
 		if (term > o->decided_term)

@@ -221,6 +221,8 @@ extern void order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, cons
 extern uint64_t order_lock_term(const struct order *o);
 /* Sends such a message.  Never calls ops.locks. */
 extern void order_send_locks(struct order *o, const struct wire_locks *m);
+/* Tells all members that this one stops.  Only after lock_client_end_lease() has succeeded. */
+extern void order_goodbye(struct order *o);
 /* Say something about a transaction that is tried; it may get lost */
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 /* Returns false if that member is down or too old for this message.  It may get lost even so. */

@@ -238,6 +238,8 @@ struct order
 	struct order_reads reads;
 	struct lock_server *locks;	/* use locks_server() */
 	uint64_t	locks_term;
+	uint32_t	goodbye[RAFT_MAX_MEMBERS + 1];	/* M10: the epoch that has ended; 0: none */
+	uint32_t	decided_epoch[RAFT_MAX_MEMBERS + 1];	/* of each member's last EPOCH entry */
 };
 
 /* order.c */
@@ -309,6 +311,8 @@ extern uint64_t read_next_due(const struct order *o);
 /* NULL unless this member leads, or when out of memory */
 extern struct lock_server *locks_server(struct order *o);
 extern void locks_receive(struct order *o, const struct wire_msg *m);
+extern void locks_goodbye(struct order *o, uint8_t from, uint32_t epoch);
+extern void locks_decided(struct order *o, const struct raft_entry *entry);
 extern void locks_peer_down(struct order *o, uint8_t id);
 extern void locks_confirmed(struct order *o, uint64_t term, bool ok);
 extern void locks_flush(struct order *o);

@@ -112,6 +112,47 @@ static const struct lock_server_ops server_ops = {
 	.revoke = op_revoke
 };
 
+/* ---- members that have stopped (M10) ---- */
+
+void
+order_goodbye(struct order *o)
+{
+	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS; id++)
+	{
+		struct wire_msg m;
+
+		if (id == o->opt.raft.id || !can_reach(o, id, WIRE_GOODBYE))
+			continue;
+		order_msg_init(o, &m, WIRE_GOODBYE, id);
+		m.u.hello = (struct wire_hello) {o->opt.epoch, o->opt.server_version, o->opt.product_version};
+		o->ops.send(o->arg, &m);
+	}
+}
+
+void
+locks_goodbye(struct order *o, uint8_t from, uint32_t epoch)
+{
+	if (epoch == o->peer[from].status.epoch && epoch >= o->decided_epoch[from])
+		o->goodbye[from] = epoch;
+}
+
+void
+locks_decided(struct order *o, const struct raft_entry *entry)
+{
+	struct wire_txid txid;
+	uint8_t		kind;
+
+	/* another server may get the same number, and counts its epochs anew */
+	if (entry->type == RAFT_ENTRY_CONFIG)
+		memset(o->goodbye, 0, sizeof(o->goodbye));
+	if (entry->type != RAFT_ENTRY_DATA || !wire_entry_peek(entry->data, entry->len, &kind, &txid) ||
+		kind != WIRE_ENTRY_EPOCH || txid.origin > RAFT_MAX_MEMBERS)
+		return;
+	o->decided_epoch[txid.origin] = txid.epoch;
+	if (txid.epoch != o->goodbye[txid.origin] && !lock_mistake("goodbye-outlives-restart"))
+		o->goodbye[txid.origin] = 0;
+}
+
 /* ---- the server's life ---- */
 
 static bool
@@ -172,6 +213,12 @@ locks_flush(struct order *o)
 
 	if (s == NULL)
 		return;
+	/* M10: only now do we know of all restarts under earlier leaders */
+	for (uint8_t id = 1; o->decided_term == o->raft.term && id <= RAFT_MAX_MEMBERS; id++)
+	{
+		if (o->goodbye[id] != 0)
+			lock_server_node_stopped(s, id, o->goodbye[id]);
+	}
 	if (lock_server_begin_confirm(s) && !read_confirm_for_locks(o))
 		lock_server_confirmed(s, false);
 	lock_server_flush(s);
@@ -233,6 +280,19 @@ order_lock_term(const struct order *o)
 void
 order_send_locks(struct order *o, const struct wire_locks *m)
 {
+	struct wire_locks copy;
+
+	/* M10: ask for no lease before every later leader is bound to know of this start */
+	if (o->decided_epoch[o->opt.raft.id] != o->opt.epoch)
+	{
+		copy = *m;
+		for (uint32_t i = 0; i < copy.n; i++)
+		{
+			if (copy.record[i].what == WIRE_LOCK_PING)
+				copy.record[i].value = 0;
+		}
+		m = &copy;
+	}
 	send_locks(o, WIRE_LOCKS, order_leader_id(o), m);
 }
 

@@ -163,7 +163,8 @@ enum wire_msg_type
 	WIRE_ROW_FENCE,				/* any -> leader: get in line for a row; FENCE_REPLY answers */
 	WIRE_LOCKS,					/* any -> leader: records for the lock manager */
 	WIRE_LOCKS_REPLY,			/* leader -> any: the same */
-	WIRE_LOAN					/* any -> any: values of a sequence */
+	WIRE_LOAN,					/* any -> any: values of a sequence */
+	WIRE_GOODBYE				/* any -> all: it stops, and gives back its lease; a wire_hello */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */

@@ -23,7 +23,7 @@
  *							each: seq u64, reason u8, index u64, hash u64
  *	READ					term u64, ctx u64
  *	READ_REPLY				term u64, ctx u64, ok u8, index u64
- *	STATUS, HELLO			the struct's members in order
+ *	STATUS, HELLO, GOODBYE	the struct's members in order
  *	STATUS, version 2		then length u8 and bytes of problem
  *	STATUS, version 6		then apply_index u64, apply_us u64, max_log_mb u32,
  *							throttled_by u8, stopped_at u64, vote u32,
@@ -111,7 +111,7 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 3 ? 0 : 3;
 	if (type == WIRE_LOCKS || type == WIRE_LOCKS_REPLY)
 		return version < 6 ? 0 : 6;
-	if (type == WIRE_LOAN)
+	if (type == WIRE_LOAN || type == WIRE_GOODBYE)
 		return version < 7 ? 0 : 7;
 	if (type == WIRE_ROW_FENCE)
 		return version < 4 ? 0 : version < 5 ? 4 : 5;
@@ -476,6 +476,7 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			encode_status(&out, &m->u.status, version);
 			break;
 		case WIRE_HELLO:
+		case WIRE_GOODBYE:
 			bytes_out32(&out, m->u.hello.epoch);
 			bytes_out32(&out, m->u.hello.server_version);
 			bytes_out32(&out, m->u.hello.product_version);
@@ -873,6 +874,7 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			decode_status(&in, &m->u.status, m->version);
 			break;
 		case WIRE_HELLO:
+		case WIRE_GOODBYE:
 			m->u.hello.epoch = bytes_in32(&in);
 			m->u.hello.server_version = bytes_in32(&in);
 			m->u.hello.product_version = bytes_in32(&in);

@@ -41,7 +41,7 @@ RESTORE_MUTATIONS = report-unflushed end-too-late no-gossip no-self-check promis
 COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost base-counted truncate-keeps-shares \
 	truncated-joins
 SERIAL_MUTATIONS = no-reads found-rows-only no-old-mark late-snapshot snapshot-in-run own-run-after-restart no-local-check
-LOCK_MUTATIONS := $(sort $(shell sed -n 's/.*lock_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/lock/*.c sim_lock*.c))
+LOCK_MUTATIONS := $(sort $(shell sed -n 's/.*lock_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/lock/*.c $(CORE)/order/order_lock.c sim_lock*.c))
 MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CORE)/raft/*.c))
 
 all: $(SIMS)
@@ -74,6 +74,12 @@ sim_lock: $(patsubst $(CORE)/lock/%.c,$(OBJ)/mistakes/%.o,$(wildcard $(CORE)/loc
 $(OBJ)/mistakes/lock_%.o: $(CORE)/lock/lock_%.c
 	@mkdir -p $(@D)
 	$(COMPILE) -DLOCK_MISTAKES -c -o $@ $<
+sim_lock: $(OBJ)/mistakes/order_lock.o
+$(OBJ)/mistakes/order_lock.o: $(CORE)/order/order_lock.c
+	@mkdir -p $(@D)
+	$(COMPILE) -DLOCK_MISTAKES -c -o $@ $<
+# Some of them show in only one of a few hundred seeds.  The search ends at the first.
+caught-lock-%: SEEDS_MODEL_MUT = 1000
 
 sim: $(addprefix run-,$(call part,$(filter-out $(MODELS),$(SIMS)),$(QUICK)))
 
@@ -99,8 +105,8 @@ caught-MUTATE_%: sim_raft-MUTATE_%
 # The same program breaks a rule when told to; it prints the seed that showed it
 define caught
 caught-$(1)-%: sim_$(1)
-	@! out=$$$$(./$$< --seeds $(SEEDS_MODEL_MUT) --mutate $$* 2>/dev/null) && [ -n "$$$$out" ] || \
-		{ echo "MUTATE_$$*: NOT CAUGHT within $(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
+	@! out=$$$$(./$$< --seeds $$(SEEDS_MODEL_MUT) --mutate $$* 2>/dev/null) && [ -n "$$$$out" ] || \
+		{ echo "MUTATE_$$*: NOT CAUGHT within $$(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
 $(foreach sim,model merge resolve journal agree restore columns lock serial,$(eval $(call caught,$(sim))))

@@ -69,19 +69,38 @@ reconnect(struct node *n)
 	}
 }
 
+/* M10.  The message is delivered at once, since the restart resets the links.  Some nodes will not hear of that. */
+static void
+say_goodbye(struct node *n)
+{
+	EACH_NODE(other)
+	{
+		order_receive(other->order, &(struct wire_msg) {.type = WIRE_GOODBYE,.from = n->id,.to = other->id,.u.hello.epoch = n->epoch},
+					  world.now_ms);
+		world.net.cut[n->id][other->id] = chance(500);
+	}
+}
+
 /* Returns when the next fault may begin */
 static uint64_t
 inject_fault(struct node *n)
 {
 	const uint64_t until_ms = world.now_ms + sim_below(&world.rng, (uint64_t) 3 * ORDER_LEASE_ELECTIONS * ELECTION_MS);
 
-	switch (sim_below(&world.rng, 7))
+	switch (sim_below(&world.rng, 8))
 	{
 		case 0:
 			node_stop(n);
 			node_start(n);
 			reconnect(n);
 			return world.now_ms;
+		case 7:
+			if (lock_client_end_lease(n->client))
+				say_goodbye(n);
+			node_stop(n);
+			node_start(n);
+			reconnect(n);
+			break;
 		case 1:
 			reconnect(n);
 			return world.now_ms;

@@ -462,6 +462,7 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 				assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));
 			break;
 		case WIRE_HELLO:
+		case WIRE_GOODBYE:
 			assert_true(a->u.hello.epoch == b->u.hello.epoch);
 			assert_true(a->u.hello.server_version == b->u.hello.server_version);
 			assert_true(a->u.hello.product_version == b->u.hello.product_version);
@@ -639,7 +640,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_LOAN + 1);
+	REFUSED_WITH(3, WIRE_GOODBYE + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -800,7 +801,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_LOAN + 1;
+	m.type = WIRE_GOODBYE + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

@@ -369,6 +369,12 @@ mtm_database_end(void)
 	mtm_in_doubt_end();
 }
 
+bool
+mtm_database_end_lease(void)
+{
+	return mtm_claims_end_lease();
+}
+
 void
 mtm_database_lost_majority(void)
 {

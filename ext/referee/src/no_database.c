@@ -193,6 +193,12 @@ mtm_database_end(void)
 {
 }
 
+bool
+mtm_database_end_lease(void)
+{
+	return false;
+}
+
 void
 mtm_database_lost_majority(void)
 {

@@ -117,4 +117,22 @@ is($one->state('SELECT count(pg_advisory_xact_lock(i)) FROM generate_series(1, 2
 is($one->query('SELECT count(*) FROM mtm.locks'), 0, 'no lock is left');
 is($one->state('SET ROLE nobody; TABLE mtm.locks'), '42501', 'mtm.locks needs a privilege');
 
+# --- a clean shutdown; the lease would last a minute ---
+
+$c->set_leader(1);
+for my $case ([ 3, 'follower' ], [ 1, 'leader' ])
+{
+	my ($node, $role) = @$case;
+	my $holder = $c->session($node);
+	$holder->query('SELECT pg_advisory_lock(77)');
+	$c->stop($node);
+	ok(poll_until(30, sub { $two->state("SET lock_timeout = '1s'; SELECT pg_advisory_xact_lock(77)") eq '' }), "a $role that stops gives back its lease");
+	$c->start($node);
+	$c->wait_online($node);
+	$holder = $c->session($node);
+	$holder->query('SELECT pg_advisory_lock(77)');
+	is($two->query('SELECT pg_try_advisory_xact_lock(77)'), 'f', 'and gets a new one after its restart');
+	$holder->query('SELECT pg_advisory_unlock(77)');
+}
+
 done_testing();

@@ -89,6 +89,8 @@ extern void mtm_database_local(const struct order *order, struct order_local *lo
 
 /* This process has no role any more */
 extern void mtm_database_end(void);
+/* Afterwards: can the lease of the advisory locks be given back? */
+extern bool mtm_database_end_lease(void);
 /* Those that wait for a verdict must be told that there will be none */
 extern void mtm_database_lost_majority(void);
 /* The same, and those that wait for their turn as well */

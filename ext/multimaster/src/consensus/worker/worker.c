@@ -734,6 +734,9 @@ start_node(void)
 	mtm_start_error_set(NULL);
 }
 
+/* If the process exits now, it was told to, and its state is intact */
+static bool between_turns = false;
+
 static void
 forget_worker(int code, Datum arg)
 {
@@ -743,6 +746,11 @@ forget_worker(int code, Datum arg)
 	if (mtm_shared->node_state == ORDER_NODE_ONLINE)
 		mtm_shared->node_state = ORDER_NODE_RECOVERY;
 	mtm_database_end();
+	if (between_turns && order != NULL && mtm_database_end_lease())
+	{
+		order_goodbye(order);
+		mtm_links_flush(mtm_clock_ms());
+	}
 	mtm_received_end();
 	mtm_links_close_all();
 	mtm_anchor_save();
@@ -784,7 +792,9 @@ serve_server(void)
 {
 	MemoryContext context = CurrentMemoryContext;
 
+	between_turns = true;
 	CHECK_FOR_INTERRUPTS();
+	between_turns = false;
 	if (catchupInterruptPending)
 		ProcessCatchupInterrupt();
 	/* a transaction leaves another one */

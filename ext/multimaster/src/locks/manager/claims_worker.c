@@ -12,6 +12,9 @@
 #include "base/compat/proc.h"
 #include "claims_private.h"
 
+/* How long a stopping worker waits for the holders of advisory locks.  This delays the election. */
+#define HOLDERS_EXIT_MS		250
+
 /* At the last flush */
 static uint64 flushed_term = 0;
 static uint64 flushed_settled = 0;
@@ -63,6 +66,25 @@ mtm_claims_start(void)
 	LWLockAcquire(mtm_claims.lock, LW_EXCLUSIVE);
 	lock_client_start(mtm_claims.client, mtm_shared->my_id, mtm_shared->epoch, mtm_heartbeat_send_timeout);
 	LWLockRelease(mtm_claims.lock);
+}
+
+/* At a shutdown, sessions are told to exit at the same time as the worker.  Returns false if a holder remains. */
+bool
+mtm_claims_end_lease(void)
+{
+	const uint64 deadline_ms = mtm_lease_clock_ms() + HOLDERS_EXIT_MS;
+
+	for (;;)
+	{
+		bool		ended;
+
+		LWLockAcquire(mtm_claims.lock, LW_EXCLUSIVE);
+		ended = lock_client_end_lease(mtm_claims.client);
+		LWLockRelease(mtm_claims.lock);
+		if (ended || mtm_lease_clock_ms() >= deadline_ms)
+			return ended;
+		pg_usleep(2000);
+	}
 }
 
 void

@@ -237,6 +237,7 @@ extern void mtm_advisory_lock_for_prepare(const char *name, LOCKMASK modes);
 
 /* Worker.  order is NULL if consensus could not start. */
 extern void mtm_claims_start(void);
+extern bool mtm_claims_end_lease(void);
 extern void mtm_claims_receive(const struct wire_locks *m);
 extern void mtm_claims_decided(uint64 index, const struct raft_entry *entry);
 extern void mtm_claims_serve(struct order *order, uint64 now_ms);
