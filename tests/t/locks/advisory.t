@@ -128,7 +128,7 @@ for my $case ([ 3, 'follower' ], [ 1, 'leader' ])
 	$c->stop($node);
 	ok(poll_until(30, sub { $two->state("SET lock_timeout = '1s'; SELECT pg_advisory_xact_lock(77)") eq '' }), "a $role that stops gives back its lease");
 	$c->start($node);
-	$c->wait_online($node);
+	$c->wait_online(60);
 	$holder = $c->session($node);
 	$holder->query('SELECT pg_advisory_lock(77)');
 	is($two->query('SELECT pg_try_advisory_xact_lock(77)'), 'f', 'and gets a new one after its restart');

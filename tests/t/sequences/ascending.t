@@ -115,7 +115,7 @@ fresh();
 $c->kill(3);
 push @values, draw(1, 2, 1);
 $c->start(3);
-$c->wait_online(3);
+$c->wait_online(60);
 $s{3} = $c->session(3, @setup);
 ascend('it crashes', @values, draw(3, 2, 1));
 
