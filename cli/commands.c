@@ -86,7 +86,11 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_ADMIN_SOCKET] = {"admin-socket", 0, "PATH",
 		.help = "HAProxy admin socket (default: /run/haproxy/admin.sock)"},
 	[OPT_PEER] = {"peer", 0, "NAME=ADDRESS:PORT", .repeatable = true,
-		.help = "HAProxy instance that shares the choice of writer, where NAME is its host name; can be repeated"},
+		.help = "HAProxy instance that shares the choice of nodes, where NAME is its host name; can be repeated"},
+	[OPT_BALANCE] = {"balance", 0, "UNIT", .choices = "client connection",
+		.help = "what HAProxy assigns to a node: each client address, or each connection (default for a new file: client)"},
+	[OPT_CANCEL_SCRIPT] = {"cancel-script", 0, "FILE",
+		.help = "send cancel requests to all nodes, using a Lua script that is written to this file"},
 	[OPT_NO_ENDPOINT] = {"no-endpoint", 0,
 		.help = "check PostgreSQL directly, for nodes without an HTTP health endpoint"},
 	[OPT_CHECK_USER] = {"check-user", 0, "ROLE",
@@ -197,7 +201,7 @@ static const struct command sandbox_commands[] = {
 		"mtm sandbox create /tmp/watched --http-port 8200\n"
 		"mtm sandbox create /tmp/demo --proxy",
 		.arguments = {{"DIR", ARG_DIR, .help = "the directory to create"}},
-		.options = {OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+		.options = {OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_sandbox_create,
 	},
 	{
@@ -293,7 +297,13 @@ static const struct command proxy_config_commands[] = {
 		"200 means that the node accepts traffic, 404 that it is draining, and 503\n"
 		"that it is unavailable. With --no-endpoint, HAProxy checks only whether\n"
 		"PostgreSQL accepts connections, and remembers the writer in a stick table.\n"
-		"Use --peer to share that table between several HAProxy instances.\n"
+		"\n"
+		"All connections from one client address go to the same node, which\n"
+		"pg_cancel_backend() and pg_dump --jobs require. A PgBouncer counts as one\n"
+		"client. With --balance connection, they are spread over all nodes instead,\n"
+		"and cancel requests work only with --cancel-script. Without --balance,\n"
+		"--write and --diff keep the choice of the existing file. Use --peer to share\n"
+		"the stick tables between several HAProxy instances.\n"
 		"\n"
 		"Replacing a file that mtm did not generate requires --force, unless it is\n"
 		"the unmodified file from the Debian package. The old file is kept next to\n"
@@ -304,7 +314,8 @@ static const struct command proxy_config_commands[] = {
 		"mtm proxy config haproxy -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --diff /etc/haproxy/haproxy.cfg",
 		.options = {NODE_TO_ASK, OPT_WRITE, OPT_DIFF, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_FRONT_PORT,
-		OPT_ADMIN_SOCKET, OPT_NO_ENDPOINT, OPT_CHECK_USER, OPT_PEER, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		OPT_ADMIN_SOCKET, OPT_NO_ENDPOINT, OPT_CHECK_USER, OPT_PEER, OPT_BALANCE, OPT_CANCEL_SCRIPT,
+		OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_haproxy,
 	},
 	{

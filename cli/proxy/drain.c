@@ -296,17 +296,18 @@ server_command(const struct haproxy_server *server, const char *command)
 
 /*
  * For a server whose check is not the endpoint.  The pin of a stick table
- * counts for more than the state: it has to go, too.
+ * counts for more than the state: it has to go, too.  Clients that are pinned
+ * to other servers stay there.
  */
 static enum mtm_exit
 drain_by_socket(const struct haproxy_server *server)
 {
 	enum mtm_exit rc = server_command(server, text_format("set server %s/%s state drain", server->backend, server->name));
+	const char *clear = text_format("clear table %s data.server_id eq %d", server->backend, server->id);
 	const char *error;
 
 	/* a backend without a table says so, and that is all right */
-	if (rc == MTM_EXIT_OK &&
-		haproxy_command(server->socket_path, text_format("clear table %s", server->backend), ANSWER_MS, &error) == NULL)
+	if (rc == MTM_EXIT_OK && haproxy_command(server->socket_path, clear, ANSWER_MS, &error) == NULL)
 		rc = fail(MTM_EXIT_CONNECT, "%s", error);
 	return rc;
 }

@@ -255,6 +255,7 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 		server->name = stat_value(fields, n, stat_column(names, nnames, "svname"));
 		server->status = stat_value(fields, n, stat_column(names, nnames, "status"));
 		server->address = stat_value(fields, n, stat_column(names, nnames, "addr"));
+		server->id = atoi(stat_value(fields, n, stat_column(names, nnames, "sid")));
 		server->sessions = atoi(stat_value(fields, n, stat_column(names, nnames, "scur")));
 		server->check = text_format("%s%s%s", stat_value(fields, n, stat_column(names, nnames, "check_status")),
 									code[0] ? "/" : "", code);

@@ -36,11 +36,12 @@ struct haproxy_server
 	const char *status;			/* as "show stat" says: UP, NOLB, DRAIN, MAINT, DOWN, "DOWN 1/2", "no check" */
 	const char *check;			/* outcome of the last check, in words */
 	const char *address;		/* "10.0.0.1:5432"; "" when it is not told */
+	int			id;				/* as stick tables store it */
 	int			sessions;
 	bool		http_check;		/* the last check was answered with an HTTP status */
 };
 
-#define MAX_HAPROXY_SERVERS 128
+#define MAX_HAPROXY_SERVERS 256
 
 struct haproxy_servers
 {

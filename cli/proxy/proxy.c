@@ -164,15 +164,14 @@ keep_file(const char *path)
 	return kept;
 }
 
+/* "program" reads the file; "haproxy" means that it has the syntax of haproxy.cfg */
 static enum mtm_exit
-write_config(const struct invocation *inv, const char *text, mode_t mode, bool haproxy)
+write_config(const struct invocation *inv, const char *path, const char *text, mode_t mode, const char *program, bool haproxy)
 {
-	const char *path = option_text(inv, OPT_WRITE, NULL);
 	char	   *real = realpath(path, NULL);
 	const char *old;
 	const char *temp;
 	const char *kept = NULL;
-	const char *program = haproxy ? "haproxy" : "pgbouncer";
 	bool		strange = false;
 	struct stat st;
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -229,9 +228,8 @@ write_config(const struct invocation *inv, const char *text, mode_t mode, bool h
 
 /* diff -u of the file and the text, on stdout */
 static enum mtm_exit
-diff_config(const struct invocation *inv, const char *text, bool haproxy)
+diff_config(const char *path, const char *text, bool haproxy)
 {
-	const char *path = option_text(inv, OPT_DIFF, NULL);
 	const char *old = file_text(path);
 	FILE	   *diff;
 	int			status;
@@ -263,9 +261,9 @@ print_config(const struct invocation *inv, const char *text, mode_t mode, bool h
 	if (option_given(inv, OPT_WRITE) && option_given(inv, OPT_DIFF))
 		return fail(MTM_EXIT_USAGE, "--write and --diff cannot be used together");
 	if (option_given(inv, OPT_WRITE))
-		return write_config(inv, text, mode, haproxy);
+		return write_config(inv, option_text(inv, OPT_WRITE, NULL), text, mode, haproxy ? "haproxy" : "pgbouncer", haproxy);
 	if (option_given(inv, OPT_DIFF))
-		return diff_config(inv, text, haproxy);
+		return diff_config(option_text(inv, OPT_DIFF, NULL), text, haproxy);
 	fputs(text, stdout);
 	return MTM_EXIT_OK;
 }
@@ -304,6 +302,58 @@ require_endpoints(struct cluster_view *view)
 	return MTM_EXIT_OK;
 }
 
+/* Regenerating a file, as after an upgrade, must not move the whole load of a PgBouncer to one node. */
+static bool
+balances_per_connection(const struct invocation *inv)
+{
+	const char *path = option_text(inv, OPT_WRITE, option_text(inv, OPT_DIFF, NULL));
+	const char *old;
+	struct stat st;
+
+	if (option_given(inv, OPT_BALANCE))
+		return strcmp(option_text(inv, OPT_BALANCE, NULL), "connection") == 0;
+	/* a pipe can be read only once */
+	old = path != NULL && stat(path, &st) == 0 && S_ISREG(st.st_mode) ? file_text(path) : NULL;
+	if (old == NULL || strstr(old, MADE_BY) == NULL || strstr(old, "\n" BALANCE_PER_CONNECTION) == NULL)
+		return false;
+	warning("%s spreads each client's connections over the nodes, so a cancellation can reach the wrong node", path);
+	hint("Use \"--balance client\" to keep each client on one node, or \"--balance connection\" to silence this warning.");
+	return true;
+}
+
+/* The script is written first, because HAProxy reads it when it checks the configuration. */
+static enum mtm_exit
+print_haproxy_config(const struct invocation *inv, const char *text, const char *script)
+{
+	const bool	diff = option_given(inv, OPT_DIFF);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (script != NULL && !diff)
+		rc = write_config(inv, script, haproxy_cancel_script, 0644, "haproxy", false);
+	if (rc == MTM_EXIT_OK)
+		rc = print_config(inv, text, 0644, true);
+	if (rc == MTM_EXIT_OK && script != NULL && diff)
+		rc = diff_config(script, haproxy_cancel_script, true);
+	return rc;
+}
+
+/* Absolute; NULL: an error was printed */
+static const char *
+cancel_script_path(const struct invocation *inv)
+{
+	const char *path = path_absolute(option_text(inv, OPT_CANCEL_SCRIPT, NULL));
+	const char *suffix = path == NULL ? NULL : strrchr(path, '.');
+
+	/* The configuration files are mtm's own as well, so write_config() would replace one that was named by mistake. */
+	if (path != NULL && (suffix == NULL || strcmp(suffix, ".lua") != 0))
+	{
+		fail(MTM_EXIT_USAGE, "--cancel-script \"%s\" does not end in \".lua\"", path);
+		hint("The script needs a file of its own, such as /etc/haproxy/mtm-cancel.lua.");
+		return NULL;
+	}
+	return path;
+}
+
 enum mtm_exit
 run_proxy_config_haproxy(const struct invocation *inv)
 {
@@ -326,6 +376,9 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	if (strspn(opt.check_user, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") !=
 		strlen(opt.check_user) || opt.check_user[0] == '\0')
 		return fail(MTM_EXIT_USAGE, "--check-user \"%s\" is not a plain role name", opt.check_user);
+	if (option_given(inv, OPT_CANCEL_SCRIPT) && (opt.cancel_script = cancel_script_path(inv)) == NULL)
+		return MTM_EXIT_USAGE;
+	opt.per_connection = balances_per_connection(inv);
 	rc = cluster_open(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
@@ -337,7 +390,7 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	cluster_close(&view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	return text == NULL ? MTM_EXIT_CONFIG : print_config(inv, text, 0644, true);
+	return text == NULL ? MTM_EXIT_CONFIG : print_haproxy_config(inv, text, opt.cancel_script);
 }
 
 enum mtm_exit

@@ -36,7 +36,14 @@ struct haproxy_options
 	const char *check_user;		/* without endpoint: the role that the check names */
 	const char *const *peers;	/* NAME=ADDRESS:PORT of each HAProxy that shares the pin */
 	int			npeers;
+	bool		per_connection; /* spread connections, rather than client addresses */
+	const char *cancel_script;	/* absolute path of haproxy_cancel_script, or NULL */
 };
+
+/* The line that identifies a file made with per_connection, or before release 1.7 */
+#define BALANCE_PER_CONNECTION "    balance leastconn"
+
+extern const char haproxy_cancel_script[];
 
 /* NULL: an error was printed */
 extern const char *haproxy_config_text(const struct cluster_view *view, const struct haproxy_options *opt);

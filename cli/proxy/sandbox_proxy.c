@@ -112,7 +112,7 @@ make_view(const struct sandbox *sb, struct cluster_view *view)
 }
 
 enum mtm_exit
-sandbox_write_proxies(const struct sandbox *sb)
+sandbox_write_proxies(const struct sandbox *sb, bool per_connection)
 {
 	const char *haproxy_dir = sandbox_proxy_dir(sb, "haproxy");
 	const char *pgbouncer_dir = sandbox_proxy_dir(sb, "pgbouncer");
@@ -122,6 +122,8 @@ sandbox_write_proxies(const struct sandbox *sb)
 		.port = sandbox_front_port(sb),
 		.admin_socket = sandbox_haproxy_socket(sb),
 		.endpoint = true,
+		.per_connection = per_connection,
+		.cancel_script = text_format("%s/cancel.lua", haproxy_dir),
 	};
 	struct pgbouncer_options pgbouncer = {
 		.listen = "127.0.0.1",
@@ -149,6 +151,7 @@ sandbox_write_proxies(const struct sandbox *sb)
 			return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s",
 						sandbox_proxy_dir(sb, proxy_names[i]), strerror(errno));
 	if (!file_append(text_format("%s/haproxy.cfg", haproxy_dir), text) ||
+		!file_append(haproxy.cancel_script, haproxy_cancel_script) ||
 		!file_append(text_format("%s/pgbouncer.ini", pgbouncer_dir), ini) ||
 		!file_append(text_format("%s/userlist.txt", pgbouncer_dir), "\"" SANDBOX_SUPERUSER "\" \"\"\n"))
 		return MTM_EXIT_CONFIG;

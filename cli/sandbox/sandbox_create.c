@@ -42,6 +42,7 @@ struct creation
 	int			timeout_s;
 	bool		keep;
 	bool		strict;
+	bool		per_connection;
 	const char *mode;
 };
 
@@ -369,7 +370,7 @@ create_steps(const struct creation *c)
 	if (rc == MTM_EXIT_OK && c->strict)
 		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql("strict"), 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
-		rc = sandbox_write_proxies(sb);
+		rc = sandbox_write_proxies(sb, c->per_connection);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_start_proxies(sb, c->timeout_s);
 	return rc;
@@ -409,6 +410,7 @@ run_sandbox_create(const struct invocation *inv)
 		.sb.database = option_text(inv, OPT_DATABASE, "mydb"),
 		.mode = option_text(inv, OPT_CLUSTER_MODE, "synchronous"),
 		.strict = strcmp(option_text(inv, OPT_CONSISTENCY, "relaxed"), "strict") == 0,
+		.per_connection = strcmp(option_text(inv, OPT_BALANCE, "client"), "connection") == 0,
 	};
 	enum mtm_exit rc;
 	const bool	referee = option_given(inv, OPT_REFEREE);
@@ -429,6 +431,8 @@ run_sandbox_create(const struct invocation *inv)
 		!option_int(inv, OPT_HTTP_PORT, 0, 1024, 65535, &c.sb.http_port))
 		return MTM_EXIT_USAGE;
 	c.sb.proxy = option_given(inv, OPT_PROXY);
+	if (option_given(inv, OPT_BALANCE) && !c.sb.proxy)
+		return fail(MTM_EXIT_USAGE, "--balance requires --proxy");
 	/* all that the sandbox needs in one row, unless told otherwise */
 	if (c.sb.proxy && c.sb.http_port == 0)
 		c.sb.http_port = c.sb.port + c.sb.servers;

@@ -13,7 +13,7 @@ use Time::HiRes qw(time);
 
 # --- several masters, monitoring, a load balancer ---------------------------------
 
-my $c = MtmCluster->new(proxy => 1);
+my $c = MtmCluster->new(proxy => 1, balance => 'connection');
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, node int)');
 $c->sync;
 $c->query($_, "INSERT INTO t VALUES ($_, $_)") for $c->nodes;

@@ -149,6 +149,7 @@ sub new
 		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes, '--port', $self->{port},
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', 'mydb', ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
+			($options{balance} ? ('--balance', $options{balance}) : ()),
 			($options{consistency} ? ('--consistency', $options{consistency}) : ()),
 			($ENV{MTM_TEST_PARALLEL} ? ('--set', "multimaster.debug_parallel_apply=$ENV{MTM_TEST_PARALLEL}") : ()),
 			map { ('--set', $_) } @{ $options{set} // [] });

@@ -13,7 +13,7 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(proxy => 1, set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(proxy => 1, balance => 'connection', set => ['multimaster.heartbeat_recv_timeout=5s']);
 
 sub console
 {
