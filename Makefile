@@ -10,6 +10,7 @@
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
+#	make check-apps	Django, Active Record and other libraries on a stock server and on a cluster
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make coverage	which code the tests reach; takes LAYERS
 #	make sim SEEDS=1000
@@ -119,6 +120,11 @@ check-parallel: installed
 	MTM_TEST_PARALLEL=single WITH_LOADS=1 tests/run-all.sh regress isolation differential t
 	MTM_TEST_PARALLEL=random TESTS='verify/*.t $$(filter-out verify/%,$$(LOADS))' tests/run-all.sh t
 
+# Takes APPS, TARGETS, KINDS and RELEASE; see tests/apps/README.md.
+check-apps: $(if $(RELEASE),,all)
+	scripts/install-packages.sh test
+	$(MAKE) -C tests/apps check
+
 check-packages:
 	scripts/install-packages.sh packages
 	$(MAKE) -C tests/packages use
@@ -146,4 +152,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-assert check-versions check-parallel check-packages coverage sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-packages coverage sim differential bench pgregress soak failover hooks docs clean

@@ -22,7 +22,7 @@ cd "$(dirname "$0")/.." || exit 1
 state=build/release
 
 # A release is not tested with a selection that was meant for another command.
-unset MAKEFLAGS MAKELEVEL MFLAGS TESTS LAYERS PART VERSIONS
+unset MAKEFLAGS MAKELEVEL MFLAGS TESTS LAYERS PART VERSIONS APPS TARGETS KINDS RELEASE
 
 fail()
 {

@@ -26,31 +26,7 @@ if [ -n "$ready" ]; then
 	exit
 fi
 
-apt=$dir/apt
-mkdir -p "$apt/lists/partial" "$apt/archives/partial" "$apt/sources.d"
-for file in /etc/apt/sources.list /etc/apt/sources.list.d/*.list; do
-	[ -e "$file" ] && sed -n 's/^deb /deb-src /p' "$file"
-done >"$apt/sources.d/source.list"
-for file in /etc/apt/sources.list.d/*.sources; do
-	[ -e "$file" ] && sed -E 's/^Types:.*/Types: deb-src/' "$file" && echo
-done >"$apt/sources.d/source.sources"
-
-apt_get()
-{
-	apt-get -q -o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$apt/sources.d" \
-		-o Dir::State::lists="$apt/lists" -o Dir::Cache="$apt" -o APT::Sandbox::User= "$@"
-}
-
-{
-	cd "$dir"
-	apt_get update
-	versions=$(apt-cache -o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$apt/sources.d" \
-		-o Dir::State::lists="$apt/lists" -o Dir::Cache="$apt" showsrc --only-source "postgresql-$major" |
-		sed -n 's/^Version: //p' | sort -Vru)
-	for version in $versions; do
-		apt_get source --download-only "postgresql-$major=$version" && break
-	done
-} >"$dir/fetch.log" 2>&1 || true
+"$(dirname "$0")/../../scripts/fetch-source.sh" "$dir" "postgresql-$major" >"$dir/fetch.log" 2>&1 || true
 
 tarball=$(find "$dir" -maxdepth 1 -name "postgresql-${major}_*.orig.tar.*" | sort -V | tail -1)
 if [ -z "$tarball" ]; then
@@ -59,5 +35,4 @@ if [ -z "$tarball" ]; then
 	exit 1
 fi
 tar -xf "$tarball" -C "$dir"
-rm -rf "$apt"
 find "$dir" -maxdepth 1 -type d -name "postgresql-$major.*" | sort -V | tail -1

@@ -1,0 +1,25 @@
+#!/bin/bash
+# Fetches the npm packages, and the test suites that only Debian's source packages contain.
+# Prints the directory that has them, which all checkouts share.
+set -euo pipefail
+
+here=$(cd "$(dirname "$0")" && pwd)
+sources=(python-django rails)
+
+key=$({ dpkg-query -W python3-django ruby-activerecord && cat "$here/package-lock.json"; } | sha256sum | cut -c 1-12)
+dir=$("$here/../../scripts/cache-dir.sh" apps)/$key
+exec 9>"$dir.lock"
+flock 9
+if [ ! -e "$dir/complete" ]; then
+	rm -rf "$dir"
+	"$here/../../scripts/fetch-source.sh" "$dir/downloads" "${sources[@]}"
+	cd "$dir"
+	for source in "${sources[@]}"; do
+		dpkg-source -q --no-copy -x downloads/"$source"_*.dsc "$source"
+	done
+	rm -r downloads
+	cp "$here"/package{,-lock}.json .
+	npm ci --ignore-scripts --no-audit --no-fund
+	touch complete
+fi >&2
+echo "$dir"

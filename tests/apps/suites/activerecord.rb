@@ -1,0 +1,36 @@
+# Runs parts of Active Record's own test suite.
+require "minitest"
+require "pg"
+require "yaml"
+
+FILES = %w[transactions transaction_isolation transaction_callbacks locking insert_all primary_keys view
+           migration/change_schema migration/columns migration/foreign_key migration/index] +
+        %w[transaction transaction_nested schema serial enum hstore domain composite partitions rename_table
+           create_unlogged_tables].map { |name| "adapters/postgresql/#{name}" }
+
+# A schema takes the place of the suite's second database.
+PG.connect { |connection| connection.exec("CREATE SCHEMA second") }
+options = { "arunit" => {}, "arunit2" => { "schema_search_path" => "second" },
+            "arunit_without_prepared_statements" => { "prepared_statements" => false } }
+options.each_value { |values| values.update("database" => ENV["PGDATABASE"], "min_messages" => "warning") }
+File.write("config.yml", { "connections" => { "postgresql" => options } }.to_yaml)
+ENV.update("ARCONFIG" => File.expand_path("config.yml"), "ARCONN" => "postgresql", "MT_NO_PLUGINS" => "1", "SEED" => "1")
+
+module Reporting
+  def record(result)
+    outcome = result.skipped? ? "skipped" : result.passed? ? "passed" : "failed"
+    puts "\nRESULT\t#{result.klass}##{result.name}\t#{outcome}"
+    super
+  end
+
+  # The caller judges the failures.
+  def passed? = true
+end
+Minitest::CompositeReporter.prepend(Reporting)
+
+$stdout.sync = true
+$LOAD_PATH.unshift("#{ENV['SOURCES']}/rails/activerecord/test")
+FILES.each { |name| require "cases/#{name}_test" }
+
+# The fixtures violate this key while they are loaded, and only a superuser can disable its triggers.
+ActiveRecord::Base.connection.remove_foreign_key(:authors, :author_addresses)
