@@ -83,10 +83,19 @@ def autoload():
     return table.columns.keys(), table.primary_key.columns.keys(), [key.target_fullname for key in table.foreign_keys]
 
 
+def describe(inspector):
+    return inspector.get_pk_constraint("account"), inspector.get_foreign_keys("account"), len(inspector.get_columns("account"))
+
+
+@check
+def reflection_on_one_connection():
+    with engine.connect() as connection:
+        return describe(sa.inspect(connection))
+
+
 @check
 def reflection_over_the_pool():
-    inspector = sa.inspect(engine)
-    return inspector.get_pk_constraint("account"), inspector.get_foreign_keys("account"), len(inspector.get_columns("account"))
+    return describe(sa.inspect(engine))
 
 
 Base.metadata.create_all(engine)

@@ -7,7 +7,7 @@ import psycopg2
 import pytest
 
 # The suite assumes that a database lacks these.
-FEATURES = """autocommit check_constraint_reflection comment_reflection computed_columns computed_columns_default_persisted
+FEATURES = """check_constraint_reflection comment_reflection computed_columns computed_columns_default_persisted
     computed_columns_reflect_persisted computed_columns_stored ctes ctes_on_dml ctes_with_update_delete delete_from
     identity_columns identity_columns_standard index_reflects_included_columns json_type reflects_pk_names savepoints
     supports_distinct_on table_ddl_if_exists index_ddl_if_exists update_from views""".split()
