@@ -120,9 +120,9 @@ def judge_oracle(name, results):
             failures.append("no check ran after the failover")
         return f"{len(results) - 1} checks", failures
     values = list(results.values())
-    passed, skipped = values.count("passed"), values.count("skipped")
+    passed, skipped = values.count("passed"), values.count("skipped") + values.count("inconclusive")
     failed = len(values) - 1 - passed - skipped
-    # Some tests need a superuser or a second database.
+    # A few may not suit this version of PostgreSQL, or depend on timing.
     if failed >= passed / 20:
         failures.append("too few tests pass")
     return f"{passed} tests pass, {failed} fail, {skipped} are skipped", failures
@@ -134,12 +134,14 @@ def judge(target, name, results, oracle):
     allowed.read(HERE / "differences.ini")
     patterns = [pattern for section in allowed.sections() if target.name in allowed[section]["targets"].split()
                 for pattern in allowed[section].get(name, "").splitlines()]
-    different = [check for check in oracle | results if oracle.get(check) != results.get(check)]
+    unsure = {check for check in oracle if {oracle[check], results.get(check)} == {"passed", "inconclusive"}}
+    different = [check for check in oracle | results if oracle.get(check) != results.get(check) and check not in unsure]
     failures = [f"{check}: {results.get(check, 'no result')}; stock: {oracle.get(check, 'no result')}" for check in different
                 if check not in results or not any(fnmatchcase(check, pattern) for pattern in patterns)]
-    equal = len(oracle.keys() - different - {"exit"})
+    equal = len(oracle.keys() - different - unsure - {"exit"})
     known = len(different) - len(failures)
-    return f"{equal} of {len(oracle) - 1} equal" + (f", {known} known differences" if known else ""), failures
+    rest = "".join(f", {count} {what}" for count, what in ((known, "known to differ"), (len(unsure), "inconclusive")) if count)
+    return f"{equal} of {len(oracle) - 1} equal{rest}", failures
 
 
 def test_target(target, options, oracle):

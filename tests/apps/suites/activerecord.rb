@@ -33,4 +33,9 @@ $LOAD_PATH.unshift("#{ENV['SOURCES']}/rails/activerecord/test")
 FILES.each { |name| require "cases/#{name}_test" }
 
 # The fixtures violate this key while they are loaded, and only a superuser can disable its triggers.
-ActiveRecord::Base.connection.remove_foreign_key(:authors, :author_addresses)
+def drop_fixture_key = ActiveRecord::Base.connection.remove_foreign_key(:authors, :author_addresses)
+drop_fixture_key
+
+# One test loads the schema again.
+alias load_whole_schema load_schema
+def load_schema = load_whole_schema.then { drop_fixture_key }

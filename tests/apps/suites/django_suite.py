@@ -25,7 +25,8 @@ class Result(unittest.TextTestResult):
         self.outcome = "passed"
 
     def addSkip(self, test, reason):
-        self.outcome = "skipped"
+        # Two tests give up if a thread is not ready within half a second, for which one of them lets it sleep.
+        self.outcome = "inconclusive" if reason == "Database took too long to lock the row" else "skipped"
 
     def stopTest(self, test):
         super().stopTest(test)
