@@ -48,7 +48,8 @@ class Program:
         directory = LOGS / target.name / name
         directory.mkdir()
         self.log = directory / "output"
-        environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(target.port), PGUSER=name, PGDATABASE="mydb")
+        environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(target.port), PGUSER=name, PGDATABASE="mydb",
+                           SPREADS=str(int(target.spreads)))
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=directory,
                                             env=environment, start_new_session=True)

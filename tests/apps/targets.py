@@ -57,6 +57,8 @@ def retry(action):
 
 
 class Target:
+    spreads = False
+
     def __init__(self, name):
         self.name = name
         self.port = FIRST_PORT + ROUTES.get(name, 0)
@@ -122,6 +124,7 @@ class Cluster(Target):
         # The OID counters of nodes that have been in use differ.
         for node in NODES:
             query(FIRST_PORT + node - 1, "CREATE TEMP TABLE skew (t text); DROP TABLE skew;" * (3 * node))
+        self.spreads = self.name != "writer" and "leastconn" in (self.data / "haproxy/haproxy.cfg").read_text()
         if self.name == "spread":
             # leastconn would give all of an application's connections to the node that the others use least.
             self._edit("haproxy/haproxy.cfg", "balance leastconn", "balance roundrobin")

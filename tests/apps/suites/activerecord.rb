@@ -39,3 +39,6 @@ drop_fixture_key
 # One test loads the schema again.
 alias load_whole_schema load_schema
 def load_schema = load_whole_schema.then { drop_fixture_key }
+
+# It would wait forever for its own second connection; see ../differences.ini.
+PostgresqlHstoreTest.define_method(:test_disable_enable_hstore) { skip } if ENV["SPREADS"] == "1"
