@@ -165,7 +165,8 @@ take(struct lock_claim claim, int patience_ms)
 	result = mtm_claim(claim, patience_ms, &push(claim.key, claim.mode)->handle);
 	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
 		pop();
-	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_OPTIONAL | LOCK_TRY)) == LOCK_OPTIONAL && patience_ms == 0)
+	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_OPTIONAL | LOCK_TRY)) == LOCK_OPTIONAL && patience_ms == 0 &&
+		claim.space != LOCK_SPACE_TABLES)
 		unlockable_space = claim.space;
 	return result;
 }
