@@ -47,6 +47,9 @@ is(overtake('CREATE INDEX one ON archive (costly(n))', 'ALTER TABLE visitor ADD 
 is(overtake('CREATE INDEX two ON archive (costly(id))', q{CREATE OR REPLACE FUNCTION helper() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2 - 1'}),
 	'commits, executions: 2', 'it is executed again after DDL on code that it uses');
 
+like(overtake(q{DO 'BEGIN CREATE INDEX four ON archive (costly(n)); DROP INDEX four; END'}, 'GRANT USAGE ON SCHEMA public TO clerk'),
+	qr/^commits/, 'a grant on its schema does not abort it');
+
 # PostgreSQL names both constraints archive_n_check, and the second one in the log would get a suffix
 $c->query(1, 'CREATE TABLE archive_n (a int, b int)');
 is(overtake(q{DO 'BEGIN CREATE INDEX three ON archive (costly(n)); ALTER TABLE archive ADD CHECK (n > 0); END'},

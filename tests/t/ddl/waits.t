@@ -143,6 +143,22 @@ for my $mode ('relaxed', 'asynchronous')
 		$holder->query('COMMIT');
 		is($other->received_state . $third->received_state, '', '... and both succeed');
 		$c->everywhere_is(q{SELECT indisvalid FROM pg_index WHERE indexrelid = 's.awaited'::regclass}, 't', '... with a valid index');
+
+		$holder->query('BEGIN; SELECT count(*) FROM pairs');
+		$other->query('DROP INDEX CONCURRENTLY awaited');
+		poll_until(60, sub { $c->query(2, $builder) }) or die 'the builder does not wait';
+		is($third->state('CREATE INDEX CONCURRENTLY ON s.shop (name); VACUUM FULL s.shop'), '',
+			'an index that waits for a reader does not hold up the work on other tables');
+		$holder->query('COMMIT');
+		ok(poll_until(60, sub { $c->query(2, q{SELECT count(*) FROM pg_index WHERE indrelid = 's.pairs'::regclass}) == 1 }),
+			'... and is dropped afterwards');
+
+		$observer->query('BEGIN; SELECT count(*) FROM s.shop');
+		is(waits($other, sub { $c->query(1, blocked(@_)) }, 'DROP TABLE voucher')
+			  . waits($third, sub { $c->query(3, blocked(@_)) }, 'ALTER TABLE s.sale DROP CONSTRAINT sale_shop_fkey'),
+			'waitswaits', 'two nodes drop foreign keys to a table that is being read');
+		$observer->query('COMMIT');
+		is($other->received_state . $third->received_state, '', '... without a deadlock');
 		$third->close;
 	}
 

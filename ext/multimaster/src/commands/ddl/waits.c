@@ -25,6 +25,7 @@
 #include "catalog/namespace.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/resowner.h"
@@ -339,6 +340,10 @@ lock_everywhere(Node *stmt, bool changes_definitions)
 	{
 		const RangeVar *target = lfirst(lc);
 
+		/* these do not affect the objects in a schema, so they count as one more of them */
+		if (target->schemaname == NULL &&
+			(IsA(stmt, CommentStmt) || (IsA(stmt, GrantStmt) && ((GrantStmt *) stmt)->is_grant && !footprint->whole_schemas)))
+			target = makeRangeVar(target->relname, "", -1);
 		if (target->schemaname != NULL)
 			lock_name(NULL, target->schemaname, false);
 		lock_name(target->schemaname, target->relname, true);

@@ -139,6 +139,8 @@ extern void mtm_in_turn_end(MtmInTurn *turn);
 /* ---- worker.c ---- */
 
 extern void mtm_worker_cancel(void);
+/* Makes it turn to other work, if it is only waiting */
+extern void mtm_worker_yield(void);
 
 /* ---- others.c ---- */
 

@@ -318,6 +318,8 @@ mtm_build_state(PG_FUNCTION_ARGS)
 
 	if (!mtm_queue_get(PG_GETARG_INT64(0), &build))
 		PG_RETURN_NULL();
+	if (strcmp(build.state, MTM_STATE_QUEUED) == 0 && build.attempts == 0)
+		mtm_worker_yield();
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf("%s " UINT64_FORMAT " %s", build.state,
 											  mtm_turn_applied(), build.error ? build.error : "")));
 }

@@ -8,6 +8,8 @@
  *	   loses within multimaster.max_apply_delay (replication/changes/clear.c), and begins anew.
  *	   But see maintenance.c.
  * B2. What was running when the server stopped is done again.
+ * B3. Work on an index can be resumed.  While it waits for other transactions, it is therefore
+ *	   canceled in favor of work that has not been tried yet.
  *
  *-------------------------------------------------------------------------
  */
@@ -47,6 +49,7 @@
 #define IDLE_MS			10000
 #define RETRY_MIN_MS	100
 #define RETRY_MAX_MS	10000
+#define YIELD_AFTER_MS	200
 /* Attempts that were cut short by others */
 #define MAX_ATTEMPTS	100
 
@@ -54,6 +57,8 @@ typedef struct WorkerShared
 {
 	volatile int procno;		/* of the process; written by it alone */
 	pg_atomic_uint32 work;		/* something was queued */
+	volatile bool resumable;	/* B3 */
+	volatile bool yields;		/* ... and it has been canceled */
 } WorkerShared;
 
 PGDLLEXPORT void mtm_build_main(Datum arg);
@@ -250,7 +255,7 @@ leaves_traces(const MtmBuild *build)
 static void
 note_failure(const MtmBuild *build, const ErrorData *error)
 {
-	bool		again = is_passing(error->sqlerrcode) && build->attempts < MAX_ATTEMPTS &&
+	bool		again = is_passing(error->sqlerrcode) && (build->attempts < MAX_ATTEMPTS || shared->yields) &&
 	!leaves_traces(build);
 	MtmBuild	now;
 
@@ -331,7 +336,9 @@ work_off(void)
 
 		pgstat_report_activity(STATE_RUNNING, psprintf("%s %s", build.what, build.name));
 		MemoryContextSwitchTo(build_context);
-		done = try_build(&build);
+		shared->resumable = strcmp(build.what, MTM_BUILD_STATEMENT) != 0;
+		done = try_build(&build) || shared->yields;
+		shared->resumable = shared->yields = false;
 		pgstat_report_stat(true);
 		pgstat_report_activity(STATE_IDLE, NULL);
 		MemoryContextSwitchTo(TopMemoryContext);
@@ -421,14 +428,30 @@ mtm_worker_cancel(void)
 		(void) kill(ProcGlobal->allProcs[procno].pid, SIGINT);
 }
 
-Datum
-mtm_builder_lock_wait(PG_FUNCTION_ARGS)
+static long
+lock_wait_ms(void)
 {
 	int			procno = shared != NULL ? shared->procno : MTM_NO_PROC;
 	PGPROC	   *proc = procno != MTM_NO_PROC ? &ProcGlobal->allProcs[procno] : NULL;
 	TimestampTz since = proc != NULL ? mtm_locker_waits_since(proc) : 0;
 
-	PG_RETURN_INT64(since != 0 ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0);
+	return since != 0 && !shared->yields ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0;
+}
+
+Datum
+mtm_builder_lock_wait(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INT64(lock_wait_ms());
+}
+
+/* B3 */
+void
+mtm_worker_yield(void)
+{
+	if (lock_wait_ms() < YIELD_AFTER_MS || !shared->resumable)
+		return;
+	shared->yields = true;
+	mtm_worker_cancel();
 }
 
 /* ---- start ---- */

@@ -3,19 +3,24 @@
  * ddl_locks.c
  *		The table locks that a statement is certain to take.
  *
- * These are the relations that it names, in PostgreSQL's modes and order.  Two sessions that took such a
- * lock on their own nodes first would deadlock.  Whatever else the statement locks is left to observe.c.
+ * These are the relations that it names, and those referenced by the foreign keys that it drops, in PostgreSQL's modes
+ * and order.  Two sessions that took such a lock on their own nodes first would deadlock.  Whatever else the statement
+ * locks is left to observe.c.
  * A user gets only the locks that the statement would give that user.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/genam.h"
+#include "access/table.h"
 #include "catalog/index.h"
 #include "catalog/namespace.h"
 #include "catalog/partition.h"
+#include "catalog/pg_constraint.h"
 #include "commands/tablecmds.h"
 #include "miscadmin.h"
+#include "utils/fmgroids.h"
 
 #include "base/compat/ownership.h"
 #include "table_lock_private.h"
@@ -92,6 +97,35 @@ add_dropped(List *locks, Oid relid, LOCKMODE mode)
 	return add(locks, relid, mode, true);
 }
 
+/* For the foreign key of that name, or all if it is NULL.  An inherited one has no triggers on the referenced table. */
+static List *
+add_formerly_referenced(List *locks, Oid relid, const char *name)
+{
+	Relation	catalog;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	/* until then, its foreign keys can still change */
+	if (!mtm_table_lock_is_held(relid, AccessExclusiveLock))
+		return locks;
+	catalog = table_open(ConstraintRelationId, AccessShareLock);
+	ScanKeyInit(&key, Anum_pg_constraint_conrelid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+	scan = systable_beginscan(catalog, ConstraintRelidTypidNameIndexId, true, NULL, 1, &key);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		const FormData_pg_constraint *form = (Form_pg_constraint) GETSTRUCT(tuple);
+
+		/* one that is NOT ENFORCED has no triggers either, and is never valid */
+		if (form->contype == CONSTRAINT_FOREIGN && !OidIsValid(form->conparentid) &&
+			(name != NULL ? strcmp(NameStr(form->conname), name) == 0 : form->convalidated))
+			locks = add(locks, form->confrelid, AccessExclusiveLock, true);
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return locks;
+}
+
 static List *
 locks_of_drop(const DropStmt *stmt)
 {
@@ -116,6 +150,8 @@ locks_of_drop(const DropStmt *stmt)
 				break;
 		}
 	}
+	foreach(lc, stmt->removeType == OBJECT_TABLE ? stmt->objects : NIL)
+		locks = add_formerly_referenced(locks, look_up(makeRangeVarFromNameList(lfirst(lc)), ACL_NO_RIGHTS), NULL);
 	return locks;
 }
 
@@ -132,6 +168,8 @@ locks_of_alter(const AlterTableStmt *stmt)
 		/* ADD COLUMN IF NOT EXISTS may do nothing */
 		if (!cmd->missing_ok)
 			locks = add_referenced(locks, cmd->def);
+		if (cmd->subtype == AT_DropConstraint)
+			locks = add_formerly_referenced(locks, ((MtmDdlLock *) linitial(locks))->relid, cmd->name);
 	}
 	return locks;
 }
