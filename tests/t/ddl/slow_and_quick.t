@@ -80,11 +80,16 @@ is($slow->state('COMMIT'), '', '... which does not abort an open migration');
 my ($exclusive, $later) = map { $c->session(1) } 1, 2;
 $slow->query('BEGIN; CREATE TABLE earlier ()');
 $exclusive->send('CREATE AGGREGATE tally (*) (sfunc = int8inc, stype = int8, initcond = 0)');
-poll_until(60, sub { $c->query(1, "SELECT count(*) FROM mtm.locks WHERE pid = $exclusive->{backend}") }) or die 'it does not begin';
+$c->wait_until_waits($exclusive, "wait_event_type = 'Extension'");
 $later->query('BEGIN');
 $later->send('CREATE TABLE later ()');
 ok($later->is_busy(0.4), 'DDL queues behind an exclusive statement');
 is($slow->state('COMMIT') . $exclusive->received_state . $later->received_state . $later->state('COMMIT'), '', '... and all commit');
+
+# Each session creates a table and then grants on all, as the hooks of dbt do
+$_->query("BEGIN; SET LOCAL multimaster.ddl_fence_timeout = '1h'; CREATE TABLE model_$_->{backend} ()") for $exclusive, $later;
+$_->send('GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk; COMMIT') for $exclusive, $later;
+is($exclusive->received_state(60) . $later->received_state(60), '', 'two sessions that need a whole schema do not wait for each other');
 
 # DDL with precedence keeps all other DDL from committing
 $slow->query('BEGIN; SET LOCAL multimaster.ddl_precedence = on; CREATE TABLE first ()');

@@ -161,6 +161,23 @@ for my $mode ('relaxed', 'asynchronous')
 		is($other->received_state . $third->received_state, '', '... without a deadlock');
 		$third->close;
 	}
+	else
+	{
+		# LOCK TABLE is local until the transaction has DDL
+		$other->query('RESET lock_timeout; CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE new (id int PRIMARY KEY)');
+		$c->sync;
+		$other->query('BEGIN; LOCK old; INSERT INTO new TABLE old');
+		$holder->query('INSERT INTO old VALUES (1)');
+		is($other->state('DROP TABLE old'), '40001', 'a table that has changed since it was copied is not dropped');
+		$other->query('ROLLBACK; BEGIN; LOCK old');
+		$holder->query('INSERT INTO old VALUES (2)');
+		is($other->state(q{COMMENT ON TABLE old IS 'x'; INSERT INTO new TABLE old; DROP TABLE old; COMMIT}), '', '... and the hint helps');
+		$other->query('BEGIN; LOCK new');
+		$holder->query('INSERT INTO new VALUES (3)');
+		is($other->state('ALTER TABLE new ADD note text; COMMIT'), '', 'a change does not matter if the table was not read');
+		$c->sync;
+		$c->everywhere_is('SELECT count(*) FROM s.new', 3, 'no row is lost');
+	}
 
 	my $proxy = q{SELECT pid FROM pg_stat_activity WHERE application_name = 'multimaster table locks of node 1'};
 	my @pids = map {

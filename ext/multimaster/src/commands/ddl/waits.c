@@ -288,14 +288,26 @@ static bool
 lock_definitions(uint64 key, bool exclusive)
 {
 	TimestampTz timeout;
+	LOCKTAG		tag;
+	bool		upgrades;
+	bool		locked;
 
 	if (!mtm_table_lock_definitions(key, exclusive, 0))
 		return false;
+
+	/* Two holders of the shared lock would wait for each other unnoticed, so another lock admits only one */
+	set_tag(&tag, key);
+	upgrades = exclusive && mtm_lock_held_by_me(&tag, ShareLock);
+	set_tag(&tag, ~key);
+	if (upgrades && LockAcquire(&tag, ExclusiveLock, false, true) == LOCKACQUIRE_NOT_AVAIL)
+		return false;
 	timeout = lock_deadline();
-	if (await_lock(key, exclusive ? ExclusiveLock : ShareLock, Min(timeout, in_ms(mtm_ddl_fence_timeout))))
-		return true;
-	check_lock_deadline(timeout);
-	return false;
+	locked = await_lock(key, exclusive ? ExclusiveLock : ShareLock, Min(timeout, in_ms(mtm_ddl_fence_timeout)));
+	if (upgrades)
+		(void) LockRelease(&tag, ExclusiveLock, false);
+	if (!locked)
+		check_lock_deadline(timeout);
+	return locked;
 }
 
 static void

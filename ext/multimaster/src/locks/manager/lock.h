@@ -289,6 +289,8 @@ extern void mtm_locker_set_holder(bool has_tables);
 extern void mtm_locker_set_deferring(bool defers);
 /* The session relies on this lock without confirming it.  Nobody may have passed it. */
 extern void mtm_locker_note_in_use(Oid relid, LOCKMODE mode);
+/* A table that this session has locked and read, and whose lock a writer has passed since the last call */
+extern Oid	mtm_locker_take_outdated(void);
 /* After locks were released.  Raises no error. */
 extern void mtm_locker_forget_released(bool top_level);
 /* Whether the merge of an asynchronous cluster may read the tables that this process has locked.  Raises no error. */

@@ -41,6 +41,7 @@ typedef struct InUse
 {
 	slock_t		mutex;
 	int			n;
+	volatile Oid outdated;		/* see mtm_locker_take_outdated() */
 	Oid			relid[MAX_IN_USE];
 	uint8		mode[MAX_IN_USE];
 } InUse;
@@ -477,6 +478,27 @@ mtm_locker_awaited_lock(const PGPROC *proc, LWLockMode mode, uint32 *hash)
 	return NULL;
 }
 
+/* The caller has locked the partition */
+static void
+note_passed_readers(LOCK *lock)
+{
+	mtm_foreach_proclock(lock, held)
+	{
+		if ((held->holdMask & LOCKBIT_ON(AccessShareLock)) != 0 && held->holdMask >= LOCKBIT_ON(ShareLock) &&
+			mtm_procno(held->tag.myProc) < MaxBackends)
+			in_use[mtm_procno(held->tag.myProc)].outdated = lock->tag.locktag_field2;
+	}
+}
+
+Oid
+mtm_locker_take_outdated(void)
+{
+	const Oid	relid = in_use[mtm_my_procno].outdated;
+
+	in_use[mtm_my_procno].outdated = InvalidOid;
+	return relid;
+}
+
 void
 mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 {
@@ -494,6 +516,8 @@ mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 		}
 		else if (binding_holder(proc, lock, proc->waitLockMode) == NULL)
 		{
+			if (proc->waitLockMode == RowExclusiveLock && is_user_relation(&lock->tag))
+				note_passed_readers(lock);
 			GrantLock(lock, proc->waitProcLock, proc->waitLockMode);
 			(void) ProcWakeup(proc, PROC_WAIT_STATUS_OK);
 		}

@@ -270,14 +270,26 @@ set_deferring(bool on)
 void
 mtm_table_locks_observe(Node *stmt)
 {
+	Oid			outdated;
+
 	/* without a utility statement, nothing would end it */
 	if (mtm_observes_locks || stmt != current_stmt)
 		return;
 	note_earlier_locks();
 	mtm_observes_locks = true;
 	only_shared = IsA(stmt, TruncateStmt);
+	(void) mtm_locker_take_outdated();
 	set_deferring(may_defer(stmt));
 	(void) mtm_table_locks_catch_up();
+
+	/* A migration that has copied a table under such a local lock would drop the rows that came just now. */
+	outdated = mtm_locker_take_outdated();
+	if (OidIsValid(outdated))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not serialize access due to concurrent update on another node"),
+				 errdetail("Table \"%s\" has changed since this transaction locked and read it.", get_rel_name(outdated)),
+				 errhint("In an asynchronous cluster, LOCK TABLE excludes other nodes only from the first DDL statement on.  Run one, such as COMMENT ON TABLE, before reading the table.")));
 }
 
 void
