@@ -30,6 +30,7 @@ typedef struct HeadStart
 {
 	ConditionVariable ended;
 	pg_atomic_uint64 until;		/* by the steady clock */
+	pg_atomic_uint64 paused_until;	/* the same, but no transaction's end resets it */
 	pg_atomic_uint64 arrival[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno; 0 if it is not waiting */
 } HeadStart;
 
@@ -45,7 +46,7 @@ try_start(TimestampTz arrival, TimestampTz now)
 	const uint64 end = TimestampTzPlusMilliseconds(now, MTM_QUICK_DDL_MS);
 	uint64		until = pg_atomic_read_u64(&shared->until);
 
-	if (until > (uint64) now)
+	if (until > (uint64) now || pg_atomic_read_u64(&shared->paused_until) > (uint64) now)
 		return false;
 	for (int procno = 0; procno < MaxBackends; procno++)
 	{
@@ -109,6 +110,12 @@ mtm_head_start_extend(int ms)
 }
 
 void
+mtm_head_start_pause(void)
+{
+	pg_atomic_write_u64(&shared->paused_until, TimestampTzPlusMilliseconds(mtm_steady_time(), MTM_QUICK_DDL_MS));
+}
+
+void
 mtm_head_start_end(void)
 {
 	if (my_end != 0 && pg_atomic_compare_exchange_u64(&shared->until, &my_end, 0))
@@ -123,6 +130,7 @@ init_memory(void *memory)
 	shared = memory;
 	ConditionVariableInit(&shared->ended);
 	pg_atomic_init_u64(&shared->until, 0);
+	pg_atomic_init_u64(&shared->paused_until, 0);
 	for (int procno = 0; procno < mtm_process_count(); procno++)
 		pg_atomic_init_u64(&shared->arrival[procno], 0);
 }

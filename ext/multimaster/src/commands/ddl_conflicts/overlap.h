@@ -115,5 +115,7 @@ extern bool mtm_entry_affects_code(const struct MtmCodeReach *reach, const struc
 extern void mtm_head_start_await(int patience_ms);
 /* Keeps other transactions from beginning DDL for that long, unless this one ends first */
 extern void mtm_head_start_extend(int ms);
+/* The same for a moment, whoever ends.  Repeat it while waiting for the transactions that have begun. */
+extern void mtm_head_start_pause(void);
 
 #endif							/* MTM_OVERLAP_H */
