@@ -57,6 +57,8 @@ is(grants(), $grants, 'none of this needed a commit');
 
 on(3, "SELECT setval('s', 20)");
 is(join(' ', draw(1, 3, 2)), '21 22 23', 'setval() within the block of another node');
+on(3, "SELECT setval('s', 22)");
+is(join(' ', draw(2)), '23', 'setval() back to the last value of its own node');
 on(3, 'ALTER SEQUENCE s INCREMENT 2');
 ascend('ALTER SEQUENCE on a node that has only borrowed', 23, draw(3, 1, 2));
 

@@ -178,6 +178,9 @@ is_forward(Relation rel, const MtmAdvance *advance)
 	state = mtm_block_state(rel, &granted);
 	if (state.is_held && !reaches(advance, state.page.last_value, state.page.is_called))
 		return false;
+	/* all nodes count in one block, so a value that another one has passed is meant to go back */
+	if (mtm_monotonic_sequences)
+		return reaches_last_holder(advance, &granted);
 	/* V2, for an earlier transaction: the value is in this node's block, or nothing was granted since the draw */
 	if (state.is_held && (advance->def.increment > 0 ? advance->value <= state.last : advance->value >= state.last))
 		return true;
