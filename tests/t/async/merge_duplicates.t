@@ -128,4 +128,7 @@ $c->everywhere_is("SELECT label FROM pg_seclabels WHERE objname IN ('login', 'se
 like(($c->try(1, "SET ROLE stranger; SELECT mtm.set_duplicate_merge('login')"))[1], qr/^42501: must be owner/, 'only the owner chooses');
 like(($c->try(1, "SELECT mtm.set_duplicate_merge('tag1', false)"))[1], qr/^55000: .*partition "tag1" alone/, 'not for one partition');
 
+$c->query(1, q{CREATE TABLE wish (customer int REFERENCES customer); SELECT mtm.set_duplicate_merge('customer')});
+is(join(' ', $c->log(1) =~ /WARNING: +rows of table "(\w+)" cannot follow/g), 'wish', 'the declaration names children without a key');
+
 done_testing;

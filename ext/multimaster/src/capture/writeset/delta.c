@@ -21,6 +21,7 @@
 #include "access/htup_details.h"
 #include "access/relation.h"
 #include "access/table.h"
+#include "catalog/heap.h"
 #include "catalog/indexing.h"
 #include "catalog/partition.h"
 #include "catalog/pg_class.h"
@@ -350,11 +351,34 @@ mtm_set_column_merge(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* The join tables of some frameworks have no key */
+static void
+warn_about_children(Oid relid)
+{
+	ListCell   *lc;
+
+	foreach(lc, heap_truncate_find_FKs(list_make1_oid(relid)))
+	{
+		Relation	child = try_relation_open(lfirst_oid(lc), AccessShareLock);
+
+		if (child == NULL)
+			continue;
+		if (child->rd_rel->relkind == RELKIND_RELATION && mtm_relation_is_replicated(lfirst_oid(lc)) && mtm_relation(child)->identity < 0)
+			ereport(WARNING,
+					(errmsg("rows of table \"%s\" cannot follow a surviving row, because the table has no key", RelationGetRelationName(child)),
+					 errdetail("They would keep referencing the discarded row."),
+					 errhint("Add a primary key.")));
+		relation_close(child, NoLock);
+	}
+}
+
 /* set_duplicate_merge(relation regclass, "on" bool) */
 Datum
 mtm_set_duplicate_merge(PG_FUNCTION_ARGS)
 {
 	set_table_option(PG_GETARG_OID(0), &duplicate_merge, PG_GETARG_BOOL(1));
+	if (PG_GETARG_BOOL(1))
+		warn_about_children(PG_GETARG_OID(0));
 	PG_RETURN_VOID();
 }
 
