@@ -55,7 +55,8 @@ for my $case (
 	my ($sql, @expected) = @$case;
 	my @tables = qw(coded other parent);
 
-	$gate->query('SELECT pg_advisory_lock(1)');
+	# The DDL would abort any statement of the session that blocks it
+	my $blocker = $c->session(2, setup => ['SELECT pg_advisory_lock(1)']);
 	$ddl->query("BEGIN; $sql");
 	is(join(', ', map { progress($_) } @tables), 'commits, commits, commits', "before the COMMIT of $sql");
 	$ddl->send('COMMIT');
@@ -63,7 +64,7 @@ for my $case (
 		or die 'node 2 does not try the statement';
 	my %progress = map { $_ => progress($_) } @tables;
 	is("@progress{@tables}", "@expected", '... and during it');
-	$gate->query('SELECT pg_advisory_unlock(1)');
+	$blocker->close;
 	is($ddl->received_state, '', 'the DDL commits');
 	is(join('', map { $writer{$_}->received_state . $writer{$_}->state('COMMIT') } grep { $progress{$_} ne 'commits' } @tables), '',
 		'and so do those that have waited');

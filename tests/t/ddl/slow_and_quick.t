@@ -30,12 +30,13 @@ sub overtake
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $before = executions();
 
-	$gate->query('SELECT pg_advisory_lock(1)');
+	# The DDL could abort any statement of the session that blocks it
+	my $blocker = $c->session(2, setup => ['SELECT pg_advisory_lock(1)']);
 	$slow->send($statement);
 	poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
 		or die "node 2 does not execute $statement";
 	is($quick->state($_), '', "$_ commits meanwhile") for @others;
-	$gate->query('SELECT pg_advisory_unlock(1)');
+	$blocker->close;
 	return ($slow->received_state || 'commits') . ', executions: ' . (executions() - $before);
 }
 
