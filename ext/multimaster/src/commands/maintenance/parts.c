@@ -33,7 +33,7 @@
 
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
-#include "base/util/lock_scope.h"
+#include "base/util/util.h"
 #include "concurrent_private.h"
 
 static bool
