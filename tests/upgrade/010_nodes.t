@@ -65,7 +65,7 @@ for my $old ($ENV{MTM_TEST_RELEASES} ? @released : @released[ 0, -1 ])
 {
 	my $from = "release $old->{version}";
 	# a machine that stalls for a second must not look like a lost majority
-	my $c = $old->cluster(proxy => 1, set => [ 'multimaster.heartbeat_recv_timeout=5s', 'wal_level=logical' ]);
+	my $c = $old->cluster(proxy => 1, balance => 'connection', set => [ 'multimaster.heartbeat_recv_timeout=5s', 'wal_level=logical' ]);
 	my $start = time;
 
 	@pids = ();

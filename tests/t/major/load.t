@@ -68,7 +68,7 @@ sub replace_referee
 for my $kind ([ mode => 'eventual' ], [ nodes => 3 ], [ referee => 1 ])
 {
 	note("@$kind");
-	my $c = MtmCluster->new(@$kind, proxy => 1, set => ['multimaster.heartbeat_recv_timeout=5s']);
+	my $c = MtmCluster->new(@$kind, proxy => 1, balance => 'connection', set => ['multimaster.heartbeat_recv_timeout=5s']);
 	my %balances = (accounts => 'abalance', tellers => 'tbalance', branches => 'bbalance');
 	my ($code, $text) = MtmCluster::run_program(pg_program('pgbench'), '-iq', '-s2', $c->uri(1));
 	die $text if $code != 0;
