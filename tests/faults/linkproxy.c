@@ -413,6 +413,13 @@ run(void)
 		}
 		if (poll(fds, (nfds_t) n, wait_ms) < 0 && errno != EINTR)
 			die("poll");
+		/* A command also applies to the traffic that the test has caused after sending it */
+		if (fds[0].revents != 0)
+		{
+			if (!read_commands())
+				return;
+			continue;
+		}
 		for (int i = 0; i < MAX_LINKS; i++)
 		{
 			struct link *l = &links[i];
@@ -428,8 +435,6 @@ run(void)
 		for (int i = 0; i < route_count; i++)
 			if (fds[1 + i].revents != 0)
 				accept_link(&routes[i]);
-		if (fds[0].revents != 0 && !read_commands())
-			return;
 	}
 }
 
