@@ -58,8 +58,8 @@
 #define ENTRY_HEADER_SIZE	13
 #define REJECT_SIZE			25
 #define LOCK_SIZE			31
-#define STATUS_FLOW_SIZE	21
-#define DIVERGENCE_MAX_SIZE	(18 + 17 * WIRE_MAX_VERDICTS)
+#define STATUS_FLOW_SIZE	25
+#define DIVERGENCE_MAX_SIZE	(19 + 17 * WIRE_MAX_VERDICTS)
 
 /*
  * Consensus counts terms, indexes and rounds up from 0, so none ever gets near

@@ -299,7 +299,7 @@ op_changed(void *arg)
 
 static const struct order_ops ops = {
 	op_save_vote, op_log_truncate, op_log_append, op_log_entry, op_send,
-	op_verdict, op_decided, op_read_done, op_fence_done, op_changed, NULL, NULL
+	op_verdict, op_decided, op_read_done, op_fence_done, op_changed, NULL, NULL, NULL
 };
 
 /* ---- events ---- */
