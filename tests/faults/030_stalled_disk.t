@@ -100,7 +100,8 @@ $c->disk($_, sync_ms => STALL_MS) for $c->nodes;
 $c->disk($_, sync_ms => 0) for $c->nodes;
 is($errors, '', 'all disks stall: no error');
 cmp_ok($longest, '>=', STALL_MS, 'a commit waits for a majority of them');
-is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"');
+is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"')
+  or diag(map { $c->log($_) } $c->nodes);
 
 # --- a little late, again and again ----------------------------------------
 
