@@ -120,6 +120,10 @@ check-parallel: installed
 	MTM_TEST_PARALLEL=single WITH_LOADS=1 tests/run-all.sh regress isolation differential t
 	MTM_TEST_PARALLEL=random TESTS='verify/*.t $$(filter-out verify/%,$$(LOADS))' tests/run-all.sh t
 
+check-delegation: installed
+	scripts/install-packages.sh test
+	MTM_TEST_DELEGATION=1 tests/run-all.sh regress isolation differential t faults
+
 # Takes APPS, TARGETS, KINDS and RELEASE; see tests/apps/README.md.
 check-apps: $(if $(RELEASE),,all)
 	scripts/install-packages.sh test

@@ -33,7 +33,7 @@
 #include "../raft/raft.h"
 
 #define WIRE_VERSION		7	/* of messages: the newest that this build speaks */
-#define WIRE_ENTRY_VERSION	3	/* of log entries: the same */
+#define WIRE_ENTRY_VERSION	4	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
 #define WIRE_MAX_PAYLOAD	(256 * 1024)	/* changes in one log entry */
@@ -88,6 +88,7 @@ struct wire_entry
 	uint8_t		kind;			/* enum wire_entry_kind */
 	uint8_t		flags;			/* WIRE_TXN_* */
 	bool		extended;		/* the changes may contain records of entry version 3 */
+	uint32_t	database;		/* TXN, FRAGMENT: the ID of its database; 0 is the home */
 	struct wire_txid txid;
 	/* attempt: a transaction whose proposal was lost is sent again; fragments
 	 * of an older attempt do not count */

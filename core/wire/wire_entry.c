@@ -17,7 +17,9 @@
  * Version 2 is for those whose data is compressed: plain length u32, which is greater,
  * follows the data length.  Version 3 is for those whose changes may contain records that
  * release 1.6 introduced.  It has the layout of version 2, with a plain length of 0 if the
- * data is not compressed.  All others are written in version 1.
+ * data is not compressed.  Version 4 is for those of another database than the home.  It is
+ * version 3 with that database's ID, which is not 0: a TXN has it in place of the unused word,
+ * and a FRAGMENT as a u64 before fragment_no.  All others are written in version 1.
  *
  * With WIRE_TXN_SERIAL, the data is followed by marks length u32 | marks.  A proposal may go on
  * with snapshot u64 | reserve_ms u32 | reads up to its end, which the leader cuts off.
@@ -45,6 +47,7 @@
 #define PLAIN_VERSION		1
 #define COMPRESSED_VERSION	2
 #define EXTENDED_VERSION	3
+#define DATABASE_VERSION	4
 
 #define KEY_HAS_SEEN		0x80
 
@@ -60,7 +63,7 @@ prefix_is_valid(const struct wire_entry *e)
 {
 	return e->kind >= WIRE_ENTRY_TXN && e->kind <= WIRE_ENTRY_EPOCH &&
 		((e->flags & WIRE_TXN_SERIAL) ? e->extended && e->kind == WIRE_ENTRY_TXN : !(e->flags & WIRE_TXN_SOLO)) &&
-		!(e->extended && e->kind == WIRE_ENTRY_EPOCH) &&
+		!((e->extended || e->database != 0) && e->kind == WIRE_ENTRY_EPOCH) &&
 		(e->extended || (e->flags & WIRE_TXN_REPAIR) == 0) &&
 		e->txid.origin >= 1 && e->txid.origin <= RAFT_MAX_MEMBERS;
 }
@@ -77,6 +80,8 @@ lengths_are_valid(const struct wire_entry *e)
 static unsigned
 version_for(const struct wire_entry *e)
 {
+	if (e->database != 0)
+		return DATABASE_VERSION;
 	if (e->extended)
 		return EXTENDED_VERSION;
 	return e->plain_len != 0 ? COMPRESSED_VERSION : PLAIN_VERSION;
@@ -182,7 +187,7 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 	switch (e->kind)
 	{
 		case WIRE_ENTRY_TXN:
-			bytes_out64(&out, 0);
+			bytes_out64(&out, e->database);
 			bytes_out64(&out, e->first_fragment);
 			bytes_out64(&out, e->seen);
 			bytes_out64(&out, (uint64_t) e->commit_time_us);
@@ -196,6 +201,8 @@ wire_entry_encode(const struct wire_entry *e, const struct cert_key *keys, void 
 				encode_serial(&out, e);
 			break;
 		case WIRE_ENTRY_FRAGMENT:
+			if (e->database != 0)
+				bytes_out64(&out, e->database);
 			bytes_out32(&out, e->fragment_no);
 			encode_lengths(&out, e);
 			bytes_out_raw(&out, e->data, e->len);
@@ -218,19 +225,28 @@ wire_entry_decode(struct wire_entry *e, const void *buf, size_t len)
 	e->flags = bytes_in8(&in);
 	e->txid.origin = bytes_in8(&in);
 	version = bytes_in8(&in) + 1u;
-	if (version > (e->kind == WIRE_ENTRY_EPOCH ? PLAIN_VERSION : EXTENDED_VERSION))
+	if (version > (e->kind == WIRE_ENTRY_EPOCH ? PLAIN_VERSION : DATABASE_VERSION))
 		return false;
-	e->extended = (version == EXTENDED_VERSION);
+	e->extended = (version >= EXTENDED_VERSION);
 	e->txid.epoch = bytes_in32(&in);
 	e->txid.number = bytes_in64(&in);
 	e->attempt = bytes_in32(&in);
+	if (version == DATABASE_VERSION)
+	{
+		const uint64_t database = bytes_in64(&in);
+
+		if (database > UINT32_MAX)
+			return false;
+		e->database = (uint32_t) database;
+	}
+	else if (e->kind == WIRE_ENTRY_TXN)
+		(void) bytes_in64(&in);
 	if (!in.ok || !prefix_is_valid(e))
 		return false;
 
 	switch (e->kind)
 	{
 		case WIRE_ENTRY_TXN:
-			(void) bytes_in64(&in);
 			e->first_fragment = bytes_in64(&in);
 			e->seen = bytes_in64(&in);
 			e->commit_time_us = (int64_t) bytes_in64(&in);

@@ -15,6 +15,8 @@ COMMON_SETTINGS = ["fsync=off", "jit=off", "shared_buffers=32MB", "max_wal_size=
                    "max_connections=40", "max_locks_per_transaction=32"]
 if os.environ.get("MTM_TEST_PARALLEL"):
     COMMON_SETTINGS.append(f"multimaster.debug_parallel_apply={os.environ['MTM_TEST_PARALLEL']}")
+if os.environ.get("MTM_TEST_DELEGATION"):
+    COMMON_SETTINGS.append("multimaster.debug_delegation=on")
 
 # A setting that changes the meaning of statements also needs an entry in session.BASELINE.
 NODE_SETTINGS = {

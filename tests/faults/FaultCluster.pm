@@ -88,6 +88,7 @@ sub _make_node
 		'max_connections = 100', 'max_worker_processes = 32', 'max_wal_senders = 16', 'max_replication_slots = 32',
 		'shared_buffers = 64MB', 'max_wal_size = 1GB', "log_line_prefix = '%m [%p] %q%u@%d %a '",
 		($ENV{MTM_TEST_PARALLEL} ? "multimaster.debug_parallel_apply = $ENV{MTM_TEST_PARALLEL}" : ()),
+		($ENV{MTM_TEST_DELEGATION} ? 'multimaster.debug_delegation = on' : ()),
 		'restart_after_crash = on', map { s/=/ = '/r . q{'} } @settings;
 	close $f;
 	open $f, '>', "$data/pg_hba.conf" or die $!;

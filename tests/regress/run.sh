@@ -29,6 +29,7 @@ port=$(free_port "${MTM_TEST_PORT:-7800}" 3)
 "$mtm" sandbox create "$dir/c" --quiet --port "$port" --database regression \
 	--set lc_messages=C --set multimaster.writeset_mem=1MB \
 	--set multimaster.debug_parallel_apply="${MTM_TEST_PARALLEL:-off}" \
+	--set multimaster.debug_delegation="${MTM_TEST_DELEGATION:-off}" \
 	--set max_locks_per_transaction=128 ${PGBIN:+--pgbin "$PGBIN"}
 mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
 export NODE1=${uris[0]} NODE2=${uris[1]} NODE3=${uris[2]}

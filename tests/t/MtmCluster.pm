@@ -19,6 +19,7 @@
 # 10), MTM_TEST_PORT (first port to try, default 7700), MTM_TEST_LEADER (node
 # that leads when a test begins; who that is is left to chance without it),
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
+# MTM_TEST_DELEGATION (turns multimaster.debug_delegation on),
 # MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm),
 # MTM_TEST_LIMIT (seconds after which a test is given up, default 600; 0: never).
 package MtmCluster;
@@ -152,6 +153,8 @@ sub new
 			($options{balance} ? ('--balance', $options{balance}) : ()),
 			($options{consistency} ? ('--consistency', $options{consistency}) : ()),
 			($ENV{MTM_TEST_PARALLEL} ? ('--set', "multimaster.debug_parallel_apply=$ENV{MTM_TEST_PARALLEL}") : ()),
+			($ENV{MTM_TEST_DELEGATION} ? ('--set', 'multimaster.debug_delegation=on') : ()),
+			($options{all_databases} ? '--all-databases' : ()),
 			map { ('--set', $_) } @{ $options{set} // [] });
 		$self->set_programs($pgbin);
 	}

@@ -55,6 +55,7 @@
 #include "admin/major_upgrade/major.h"
 #include "admin/setup_check/match.h"
 #include "replication/async_merge/merge.h"
+#include "base/compat/proc.h"
 #include "base/node/node.h"
 #include "commands/notify/notify.h"
 #include "commands/ddl_conflicts/overlap.h"
@@ -498,7 +499,7 @@ emit_log(ErrorData *edata)
 		if (mtm_clear_log_message(edata))
 			edata->output_to_server = false;
 		/* what it does not catch ends its process */
-		if (edata->elevel >= ERROR && MyProc != NULL && !mtm_am_early_applier &&
+		if (edata->elevel >= ERROR && MyProc != NULL && mtm_is_applier(mtm_my_procno) &&
 			edata->sqlerrcode != ERRCODE_ADMIN_SHUTDOWN)
 			mtm_stuck_note(edata);
 	}

@@ -33,6 +33,7 @@
 #include "admin/major_upgrade/major.h"
 #include "admin/setup_check/match.h"
 #include "replication/async_merge/merge.h"
+#include "base/launcher/launcher.h"
 #include "base/node/node.h"
 #include "commands/notify/notify.h"
 #include "base/peer/peer.h"
@@ -54,6 +55,7 @@ static int	n_workers = 0;
 
 void		_PG_init(void);
 PGDLLEXPORT void mtm_applier_main(Datum arg);
+PGDLLEXPORT void mtm_delegate_main(Datum arg);
 
 /* PostgreSQL leaves out those for which there is no room, with a line in the log */
 static void
@@ -167,6 +169,20 @@ mtm_applier_main(Datum arg)
 	proc_exit(1);
 }
 
+/* The applier of a further database.  It also prepares that database for sessions and other workers. */
+void
+mtm_delegate_main(Datum arg)
+{
+	mtm_delegate_start();
+	if (mtm_db_current().state == MTM_DB_UNPREPARED)
+	{
+		mtm_collations_start();
+		mtm_db_set_ready(MyDatabaseId);
+	}
+	mtm_delegate_serve();
+	proc_exit(0);
+}
+
 void
 _PG_init(void)
 {
@@ -186,6 +202,8 @@ _PG_init(void)
 	prev_shmem_startup = shmem_startup_hook;
 	shmem_startup_hook = startup_memory;
 
+	mtm_db_init();
+	mtm_launcher_init();
 	mtm_node_session_init();
 	mtm_stuck_init();
 	mtm_divergence_init();
@@ -219,6 +237,7 @@ _PG_init(void)
 	mtm_clear_settings();
 	mtm_differences_init();
 	mtm_early_init();
+	mtm_delegate_init();
 	mtm_major_init();
 	mtm_match_init();
 	mtm_verify_init();

@@ -22,6 +22,7 @@
 #include "async/journal/journal.h"
 #include "locks/manager/lock.h"
 #include "admin/major_upgrade/major.h"
+#include "base/launcher/launcher.h"
 #include "base/node/node.h"
 #include "locks/serializable/serial.h"
 #include "locks/tables/table_lock.h"
@@ -582,6 +583,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_make_way_decide(order, now_ms);
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);
+	mtm_launcher_tick(now_ms);
 	mtm_loans_send(order, now_ms);
 	read_history(order, now_ms);
 }
@@ -593,6 +595,7 @@ mtm_database_next_due(void)
 
 	due = Min(due, mtm_throttle_next_due());
 	due = Min(due, mtm_claims_next_due());
+	due = Min(due, mtm_launcher_next_due());
 	due = Min(due, mtm_in_doubt_next_due());
 	return history.state == HISTORY_READING ? Min(due, history.due_ms) : due;
 }

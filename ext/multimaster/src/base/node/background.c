@@ -58,7 +58,7 @@ use_whole_stack(void)
  * others must be able to do.
  */
 void
-mtm_background_start(void)
+mtm_background_connect(Oid database)
 {
 	static const MtmBackgroundSetting settings[] = {
 		/* what a database sets is for its clients */
@@ -76,19 +76,30 @@ mtm_background_start(void)
 		{"multimaster.read_consistency", "local"},
 	};
 
+	BackgroundWorkerInitializeConnectionByOid(database, InvalidOid, BGWORKER_BYPASS_ALLOWCONN);
+	mtm_background_set(settings, lengthof(settings));
+	use_whole_stack();
+	mtm_keep_freed_memory();
+}
+
+void
+mtm_background_handle_signals(void)
+{
 	pqsignal(SIGTERM, die);
 	pqsignal(SIGHUP, SignalHandlerForConfigReload);
 	BackgroundWorkerUnblockSignals();
+}
 
+void
+mtm_background_start(void)
+{
+	mtm_background_handle_signals();
 	while (mtm_shared->my_id == 0 || !mtm_shared->turn_ready)
 	{
 		mtm_nap(mtm_shared->my_id == 0 ? 1000 : 100L, MTM_WAIT_IDLE);
 		CHECK_FOR_INTERRUPTS();
 	}
-	BackgroundWorkerInitializeConnection(mtm_shared->database, NULL, 0);
-	mtm_background_set(settings, lengthof(settings));
-	use_whole_stack();
-	mtm_keep_freed_memory();
+	mtm_background_connect(mtm_shared->database_oid);
 }
 
 void

@@ -24,6 +24,10 @@ typedef struct MtmBackgroundSetting
  * from here on.
  */
 extern void mtm_background_start(void);
+
+/* Its first and last step, for a worker in any database */
+extern void mtm_background_handle_signals(void);
+extern void mtm_background_connect(Oid database);
 /* Settings of the session, whatever postgresql.conf says about them */
 extern void mtm_background_set(const MtmBackgroundSetting *settings, int n);
 /* Between two transactions: a new postgresql.conf, invalidations */

@@ -11,6 +11,7 @@
 #include "storage/proc.h"
 
 #include "background.h"
+#include "databases.h"
 #include "identity.h"
 #include "process.h"
 #include "stuck.h"
@@ -54,7 +55,7 @@ bool
 mtm_capture_active(void)
 {
 	return mtm_shared != NULL && mtm_shared->my_id != 0 && !mtm_am_applier && !mtm_am_builder &&
-		MyProc != NULL && MyDatabaseId == mtm_shared->database_oid;
+		MyProc != NULL && mtm_db_is_replicated();
 }
 
 void

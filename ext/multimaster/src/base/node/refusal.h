@@ -11,6 +11,7 @@
 #include "miscadmin.h"
 #include "storage/proc.h"
 
+#include "databases.h"
 #include "process.h"
 #include "shared.h"
 
@@ -37,7 +38,7 @@ mtm_serves(void)
 	return mtm_shared->node_state == ORDER_NODE_ONLINE && !mtm_shared->disabled;
 }
 
-/* Is this session one of the cluster's database, on a node that does not serve? */
+/* Is this session in a replicated database, on a node that does not serve? */
 static inline bool
 mtm_session_is_closed(void)
 {
@@ -47,7 +48,7 @@ mtm_session_is_closed(void)
 		return false;
 	if (s->my_id == 0)
 		return true;
-	return MyDatabaseId == s->database_oid && !mtm_serves();
+	return !mtm_serves() && mtm_db_is_replicated();
 }
 
 /* This session reads what the node has, however old */

@@ -54,6 +54,7 @@ mtm_shared_startup(void)
 		s->node_state = ORDER_NODE_RECOVERY;
 		s->worker_procno = MTM_NO_PROC;
 		s->applier_procno = MTM_NO_PROC;
+	s->delegate_procno = MTM_NO_PROC;
 	}
 	LWLockRelease(AddinShmemInitLock);
 	mtm_shared_areas_startup();

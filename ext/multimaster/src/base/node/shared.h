@@ -86,6 +86,9 @@ typedef struct MtmShared
 	Oid			database_oid;
 	RepOriginId origin;
 	volatile int my_id;			/* 0: not in a cluster, or not known yet */
+	/* Replicated databases besides that one (databases.c); read without lock */
+	volatile int n_databases;
+
 	/* The cluster is an asynchronous one (journal/).  Written before my_id */
 	volatile bool eventual;
 
@@ -110,6 +113,7 @@ typedef struct MtmShared
 	/* Latches: written once by each process at start, read without lock */
 	volatile int worker_procno;
 	volatile int applier_procno;
+	volatile int delegate_procno;	/* the database applier that has the applier's turn now */
 	volatile uint32 epoch;		/* of the running worker */
 
 	/* Wants clients? (service.c)  Changed with service_lock held,
@@ -181,6 +185,13 @@ extern int64 mtm_timeout_ms(const Interval *timeout);
 extern void mtm_wake_worker(void);
 extern void mtm_wake_applier(void);
 extern void mtm_wake_procno(int procno);
+
+/* Is that the applier, or the process to which it has delegated its turn? */
+static inline bool
+mtm_is_applier(int procno)
+{
+	return procno == mtm_shared->applier_procno || procno == mtm_shared->delegate_procno;
+}
 
 /* The clock of leases; it goes on while the machine sleeps */
 static inline uint64

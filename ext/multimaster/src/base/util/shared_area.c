@@ -16,7 +16,7 @@
 
 #include "shared_area.h"
 
-#define MAX_AREAS	64
+#define MAX_AREAS	96
 
 static struct
 {

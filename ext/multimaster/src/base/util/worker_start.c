@@ -11,9 +11,8 @@
 
 #include "worker_start.h"
 
-bool
-mtm_start_worker(const char *name, const char *function, int argument, bool uses_database,
-				 BackgroundWorkerHandle **handle)
+BackgroundWorker
+mtm_describe_worker(const char *name, const char *function, int argument, bool uses_database)
 {
 	BackgroundWorker worker = {
 		.bgw_library_name = "multimaster",
@@ -22,13 +21,21 @@ mtm_start_worker(const char *name, const char *function, int argument, bool uses
 		.bgw_restart_time = BGW_NEVER_RESTART,
 		.bgw_main_arg = Int32GetDatum(argument)
 	};
-	MemoryContext outer = MemoryContextSwitchTo(TopMemoryContext);
-	bool		registered;
 
 	strlcpy(worker.bgw_name, name, BGW_MAXLEN);
 	strlcpy(worker.bgw_type, name, BGW_MAXLEN);
 	strlcpy(worker.bgw_function_name, function, BGW_MAXLEN);
-	registered = RegisterDynamicBackgroundWorker(&worker, handle);
+	return worker;
+}
+
+bool
+mtm_start_worker(const char *name, const char *function, int argument, bool uses_database,
+				 BackgroundWorkerHandle **handle)
+{
+	BackgroundWorker worker = mtm_describe_worker(name, function, argument, uses_database);
+	MemoryContext outer = MemoryContextSwitchTo(TopMemoryContext);
+	const bool	registered = RegisterDynamicBackgroundWorker(&worker, handle);
+
 	MemoryContextSwitchTo(outer);
 	return registered;
 }

@@ -17,4 +17,7 @@
 extern bool mtm_start_worker(const char *name, const char *function, int argument, bool uses_database,
 							 BackgroundWorkerHandle **handle);
 
+/* What that registers */
+extern BackgroundWorker mtm_describe_worker(const char *name, const char *function, int argument, bool uses_database);
+
 #endif							/* MTM_WORKER_START_H */

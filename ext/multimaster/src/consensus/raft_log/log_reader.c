@@ -58,6 +58,8 @@ struct log_reader
 	uint32_t	next_off;
 	uint32_t	next_crc;		/* of the record before it */
 
+	struct log_bookmark bookmark;
+
 	/* read ahead: only within the segment, only in this epoch */
 	char	   *window;
 	uint32_t	window_size;
@@ -414,6 +416,8 @@ read_forward(struct log_reader *lr, uint64_t index, const struct log_record **re
 			status = get_record(lr, true, rec, error);
 		if (status != LOG_OK)
 			return status;
+		if (lr->next == index)
+			lr->bookmark = (struct log_bookmark) {index, lr->epoch, lr->gen, lr->next_off, lr->next_crc};
 		lr->next++;
 		lr->next_off += log_record_bytes((*rec)->len);
 		lr->next_crc = (*rec)->crc;
@@ -443,7 +447,14 @@ log_reader_read(struct log_reader *lr, uint64_t index, struct raft_entry *entry,
 			if (status != LOG_OK)
 				return status;
 		}
-		if (index < lr->next)
+		if (i == 0 && lr->bookmark.index == index && lr->bookmark.epoch == lr->epoch && lr->bookmark.gen == lr->gen)
+		{
+			lr->next = index;
+			lr->next_off = lr->bookmark.off;
+			lr->next_crc = lr->bookmark.prev_crc;
+			lr->chunk = SMALL_CHUNK;
+		}
+		else if (index < lr->next)
 			rewind_segment(lr);
 		status = read_forward(lr, index, &rec, error);
 		if (status == LOG_OK)
@@ -469,6 +480,18 @@ log_reader_read(struct log_reader *lr, uint64_t index, struct raft_entry *entry,
 			return fail_not_there(lr, index, error);
 	}
 	return status;
+}
+
+struct log_bookmark
+log_reader_bookmark(const struct log_reader *lr)
+{
+	return lr->bookmark;
+}
+
+void
+log_reader_seek(struct log_reader *lr, const struct log_bookmark *bookmark)
+{
+	lr->bookmark = *bookmark;
 }
 
 uint64_t

@@ -22,6 +22,21 @@ extern void log_reader_close(struct log_reader *lr);
 /* LOG_NOT_THERE: trimmed, or not yet written.  data is valid until the next call. */
 extern enum log_status log_reader_read(struct log_reader *lr, uint64_t index,
 									   struct raft_entry *entry, struct log_error *error);
+
+/* Where an entry is stored.  It saves another reader the walk over the segment. */
+struct log_bookmark
+{
+	uint64_t	index;
+	uint64_t	epoch;
+	uint64_t	gen;			/* of the segment */
+	uint32_t	off;
+	uint32_t	prev_crc;
+};
+
+/* Of the entry that was read last */
+extern struct log_bookmark log_reader_bookmark(const struct log_reader *lr);
+/* A hint for reading that entry; one that is out of date is ignored */
+extern void log_reader_seek(struct log_reader *lr, const struct log_bookmark *bookmark);
 /* Oldest index on disk */
 extern uint64_t log_reader_first(struct log_reader *lr);
 

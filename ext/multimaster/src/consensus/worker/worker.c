@@ -720,6 +720,8 @@ start_node(void)
 			mtm_database_prepare(&node);
 		else
 			mtm_received_start(receive_frame);
+		if (mtm_has_database && !node.eventual && mtm_shared->my_id == 0)
+			mtm_db_load(node.database_oid);
 		publish_node();
 		mtm_database_restart(&node);
 	}

@@ -61,6 +61,7 @@ typedef struct FenceShared
 	FenceState	state;
 	int			pid;			/* requester */
 	int			procno;
+	Oid			database;
 	Oid			relid;
 	LOCKMODE	mode;
 } FenceShared;
@@ -97,6 +98,7 @@ try_ask(Oid relid, LOCKMODE mode)
 		shared->state = FENCE_ASKED;
 		shared->pid = MyProcPid;
 		shared->procno = mtm_my_procno;
+		shared->database = MyDatabaseId;
 		shared->relid = relid;
 		shared->mode = mode;
 	}
@@ -186,6 +188,14 @@ mtm_applier_lock_is_asked(void)
 	return *(volatile FenceState *) &shared->state != FENCE_FREE || OidIsValid(passing);
 }
 
+Oid
+mtm_applier_lock_database(void)
+{
+	const volatile FenceShared *now = shared;
+
+	return now->state == FENCE_ASKED ? now->database : InvalidOid;
+}
+
 static void
 let_go(void)
 {
@@ -200,7 +210,7 @@ static void
 lost(void)
 {
 	SpinLockAcquire(&shared->mutex);
-	if (shared->state == FENCE_PASSING)
+	if (shared->state == FENCE_PASSING && shared->database == MyDatabaseId)
 		shared->state = FENCE_LEFT;
 	SpinLockRelease(&shared->mutex);
 }
@@ -271,7 +281,7 @@ must_let_go(int pid, LOCKMODE mode)
 
 /* Between two batches.  Returns how long the applier may sleep. */
 long
-mtm_applier_lock_serve(long idle_ms)
+mtm_applier_lock_serve(long idle_ms, bool may_lock)
 {
 	static TimestampTz looked_at = 0;
 	FenceShared now;
@@ -289,7 +299,7 @@ mtm_applier_lock_serve(long idle_ms)
 
 	if (OidIsValid(passing))
 	{
-		if (now.state != FENCE_PASSING || now.relid != passing)
+		if (now.state != FENCE_PASSING || now.database != MyDatabaseId || now.relid != passing)
 			let_go();			/* it was given up */
 		else if (must_let_go(now.pid, now.mode))
 		{
@@ -297,7 +307,7 @@ mtm_applier_lock_serve(long idle_ms)
 			lost();
 		}
 	}
-	else if (now.state == FENCE_ASKED)
+	else if (now.state == FENCE_ASKED && now.database == MyDatabaseId && may_lock)
 	{
 		/* somebody else keeps writers out: then later */
 		SET_LOCKTAG_RELATION(tag, MyDatabaseId, now.relid);

@@ -360,7 +360,9 @@ extern void mtm_applier_lock(Oid relid, LOCKMODE mode);
 extern void mtm_applier_unlock(Oid relid, LOCKMODE mode);
 
 /* Applier, between two batches: returns how long it may sleep */
-extern long mtm_applier_lock_serve(long idle_ms);
+extern long mtm_applier_lock_serve(long idle_ms, bool may_lock);
+/* The database of a request that no applier has answered yet, or InvalidOid */
+extern Oid	mtm_applier_lock_database(void);
 /* Does somebody wait for that? */
 extern bool mtm_applier_lock_is_asked(void);
 /* Applier: its session's locks are gone, or must go now */

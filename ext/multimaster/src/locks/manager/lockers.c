@@ -276,7 +276,7 @@ bool
 mtm_locker_is_applier(const PGPROC *proc)
 {
 	proc = leader_of(proc);
-	return mtm_procno(proc) == mtm_shared->applier_procno || mtm_locker_of(proc).role == MTM_LOCKER_EARLY_APPLIER;
+	return mtm_is_applier(mtm_procno(proc)) || mtm_locker_of(proc).role == MTM_LOCKER_EARLY_APPLIER;
 }
 
 static bool

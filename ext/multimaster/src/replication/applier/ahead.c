@@ -94,7 +94,7 @@ mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 		done_upto = index;
 		if (!mtm_entries_read_ahead(index, &entry))
 			continue;
-		if ((entry.flags & ~WIRE_TXN_WAIT_ALL) != 0)
+		if ((entry.flags & ~WIRE_TXN_WAIT_ALL) != 0 || entry.database != mtm_db_id())
 			break;
 		bytes += wire_entry_plain_len(&entry);
 		mtm_apply_note_entry(index, &entry.txid);

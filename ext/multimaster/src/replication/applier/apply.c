@@ -60,7 +60,8 @@ mtm_apply_reach_entry(uint64 index, uint64 term, const struct wire_entry *entry)
 	if (index > noted_upto)
 	{
 		noted_upto = index;
-		mtm_early_passed(index, term, entry);
+		if (!mtm_am_delegate)
+			mtm_early_passed(index, term, entry);
 	}
 }
 
@@ -72,6 +73,30 @@ static bool
 changes_origin(const MtmBatch *batch, const struct wire_entry *entry)
 {
 	return XLogLogicalInfoActive() && batch->own != (entry->txid.origin == mtm_my_id());
+}
+
+/* Leaves the transaction at from, and those of its database that follow, to that database's applier */
+static void
+delegate_batch(uint64 from, uint64 upto, MtmDatabaseId database, MtmBatch *batch)
+{
+	MtmDelegation work = {.database = mtm_db_oid(database),.first = mtm_entries_bookmark(),.last = from};
+	struct wire_entry entry;
+	uint64		term;
+
+	if (!OidIsValid(work.database))
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("the database of log entry %llu does not exist on this node", (unsigned long long) from),
+				 errdetail("Its ID in pg_shseclabel is %u.", database)));
+	/* only this process knows which large transactions are applied early */
+	while (work.last < upto && mtm_entries_read(work.last + 1, &entry, &term) && entry.database == database &&
+		   !mtm_entry_commits_alone(&entry))
+		mtm_apply_reach_entry(++work.last, term, &entry);
+	mtm_delegate(&work);
+	batch->last = Min(work.last, mtm_turn_applied());
+	batch->transactions = batch->last + 1 - from;
+	/* the delegate has counted its own time */
+	mtm_throttle_apply_begins();
 }
 
 /*
@@ -95,6 +120,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 		uint64		term;
 		bool		alone;
 		bool		changes;
+		bool		delegated;
 
 		CHECK_FOR_INTERRUPTS();
 		/* when looking for the entry that fails, do not let it take another one along */
@@ -109,6 +135,9 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 		}
 		changes = mtm_entries_read(index, &entry, &term) && mtm_entry_has_changes(&entry);
 		alone = mtm_entry_commits_alone(&entry) || wire_entry_plain_len(&entry) > ALONE_BYTES;
+		delegated = changes && mtm_delegate_is_needed(entry.database);
+		if (delegated && index > from)
+			break;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
 			 changes_origin(batch, &entry) || mtm_lease_clock_ms() >= batch->until_ms))
@@ -125,6 +154,13 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 				batch->last = index;
 				break;
 			}
+			if (delegated)
+			{
+				current.origin = entry.txid.origin;
+				delegate_batch(index, alone ? index : Min(upto, index + max_entries - 1), entry.database, batch);
+				break;
+			}
+			Assert(entry.database == mtm_db_id());
 			if (batch->reader == NULL)
 			{
 				mtm_batch_open(batch);
@@ -146,8 +182,8 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 	mtm_dispatch_note_work(mtm_steady_time() - began, batch->transactions);
 }
 
-static void
-try_batch(uint64 from, uint64 upto)
+void
+mtm_apply_try_batch(uint64 from, uint64 upto)
 {
 	bool		alone = mtm_retry_alone(from);
 	MtmBatch	batch = {0};
@@ -215,6 +251,7 @@ mtm_apply_log(void)
 {
 	mtm_apply_begin_process();
 	mtm_dispatch_applier_starts();
+	mtm_delegate_applier_starts();
 	mtm_stuck_show_pulse();
 	mtm_early_applier_starts();
 	MemoryContextSwitchTo(TopMemoryContext);
@@ -228,7 +265,7 @@ mtm_apply_log(void)
 		mtm_background_housekeeping();
 		mtm_position_prepare();
 		mtm_stop_housekeeping();
-		idle_ms = mtm_applier_lock_serve(IDLE_MS);
+		idle_ms = mtm_delegate_serve_lock(IDLE_MS);
 		if (!mtm_turn_wait(&from, &upto, idle_ms, mtm_applier_lock_is_asked))
 		{
 			mtm_stuck_over();
@@ -239,7 +276,7 @@ mtm_apply_log(void)
 		}
 		pgstat_report_activity(STATE_RUNNING, "applying");
 		if (mtm_retry_alone(from) || !mtm_dispatch_backlog(from))
-			try_batch(from, upto);
+			mtm_apply_try_batch(from, upto);
 		if (!mtm_applier_lock_is_asked())
 			mtm_turn_let_gather();
 	}

@@ -39,6 +39,11 @@ extern void mtm_applier_start(void);
 /* Until the node leaves the cluster */
 extern void mtm_apply_log(void);
 
+/* The applier of a further database (delegate.c): in _PG_init(), connecting, and its main loop */
+extern void mtm_delegate_init(void);
+extern void mtm_delegate_start(void);
+extern void mtm_delegate_serve(void);
+
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_apply_transaction(XactEvent event);

@@ -15,6 +15,7 @@
 
 #include "core/wire/wire.h"
 #include "capture/writeset/capture.h"
+#include "consensus/raft_log/log.h"
 #include "apply.h"
 
 /* ---- batches (batch.c) ---- */
@@ -79,6 +80,30 @@ extern void mtm_apply_commit(uint64 index, TimestampTz commit_time,
 /* After an error, before the local transaction is aborted */
 extern void mtm_apply_forget(void);
 
+/* Applies a batch that begins at from, or deals with its failure.  It is the caller's turn. */
+extern void mtm_apply_try_batch(uint64 from, uint64 upto);
+
+/* ---- other databases (delegate.c) ---- */
+
+/* Consecutive transactions of one database */
+typedef struct MtmDelegation
+{
+	Oid			database;
+	struct log_bookmark first;
+	uint64		last;
+} MtmDelegation;
+
+extern bool mtm_am_delegate;
+
+/* Must this process leave the transactions of that database to another? */
+extern bool mtm_delegate_is_needed(MtmDatabaseId database);
+/* Returns when they are visible, or the node has left the cluster */
+extern void mtm_delegate(const MtmDelegation *work);
+/* Waits until the delegate of a previous applier has finished */
+extern void mtm_delegate_applier_starts(void);
+/* mtm_applier_lock_serve() for a table in any database */
+extern long mtm_delegate_serve_lock(long idle_ms);
+
 /* ---- entries that cannot be applied (stop.c, skip.c) ---- */
 
 typedef struct MtmFailedEntry
@@ -99,6 +124,8 @@ extern bool mtm_stop_choose_mode(uint64 index, const struct wire_entry *entry);
 extern const char *mtm_stop_skips_entry(uint64 index);
 /* Between batches: keeps the status and the state file current */
 extern void mtm_stop_housekeeping(void);
+/* The same without delay */
+extern void mtm_stop_refresh(void);
 
 /* As mtm_apply_change() and mtm_rows_end_entry(), but a failure is only recorded */
 extern int	mtm_skip_apply_change(const MtmChange *change, MemoryContext context, MtmTwoPhase *two_phase);
@@ -155,7 +182,10 @@ typedef struct MtmEntryStream
 /* The entry at index: is it a transaction?  Its pointers are valid until the next
  * call; kind 0: not from a node.  Errors out when it cannot be read. */
 extern bool mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term);
-/* The same with a position of its own, for run_plan.c */
+/* Where the entry is that this has just returned; and how another process finds it there */
+extern struct log_bookmark mtm_entries_bookmark(void);
+extern void mtm_entries_seek(const struct log_bookmark *bookmark);
+/* mtm_entries_read() with a position of its own, for run_plan.c */
 extern bool mtm_entries_read_to_plan(uint64 index, struct wire_entry *entry, uint64 *term);
 /* The same for one that follows, without touching what that has returned */
 extern bool mtm_entries_read_ahead(uint64 index, struct wire_entry *entry);

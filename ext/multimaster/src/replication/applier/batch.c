@@ -10,6 +10,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "tcop/tcopprot.h"
@@ -38,6 +39,9 @@ static uint64 commit_upto = 0;
 
 MemoryContext mtm_batch_context;
 static MemoryContext entry_context;
+
+/* For messages.  A database cannot be renamed while we are connected to it. */
+static char in_database[NAMEDATALEN + 32] = "";
 
 /* ---- messages ---- */
 
@@ -71,14 +75,14 @@ error_context(void *arg)
 	if (at->index == 0)
 		return;
 	if (at->relname)
-		errcontext("applying log entry %llu (transaction %d-%u-%llu), %s table \"%s.%s\"",
+		errcontext("applying log entry %llu (transaction %d-%u-%llu), %s table \"%s.%s\"%s",
 				   (unsigned long long) at->index, at->txid.origin, at->txid.epoch,
 				   (unsigned long long) at->txid.number, change_name(at->change),
-				   at->nspname, at->relname);
+				   at->nspname, at->relname, in_database);
 	else
-		errcontext("applying log entry %llu (transaction %d-%u-%llu)",
+		errcontext("applying log entry %llu (transaction %d-%u-%llu)%s",
 				   (unsigned long long) at->index, at->txid.origin, at->txid.epoch,
-				   (unsigned long long) at->txid.number);
+				   (unsigned long long) at->txid.number, in_database);
 }
 
 /* ---- one entry ---- */
@@ -328,6 +332,19 @@ choose_settings(void)
 		SetConfigOption("log_min_messages", "error", PGC_SUSET, PGC_S_OVERRIDE);
 }
 
+static void
+note_database_name(void)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	if (mtm_db_is_home())
+		return;
+	StartTransactionCommand();
+	snprintf(in_database, sizeof(in_database), " in database \"%s\"", get_database_name(MyDatabaseId));
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+}
+
 void
 mtm_apply_begin_process(void)
 {
@@ -345,6 +362,7 @@ mtm_apply_begin_process(void)
 	};
 
 	mtm_replay_callbacks = &replay_callbacks;
+	note_database_name();
 	mtm_pulse_begin();
 	choose_settings();
 	mtm_clear_init();

@@ -175,10 +175,10 @@ reserve_worker(void)
 {
 	for (int i = 0; i < mtm_pool_size(); i++)
 	{
-		if (assignments[i].first == 0 && mtm_pool_reserve(mtm_pool_worker(i)))
+		if (assignments[i].first == 0 && mtm_pool_reserve(mtm_pool_worker(i), mtm_plan_database()))
 			return i;
 	}
-	mtm_pool_grow();
+	mtm_pool_grow(mtm_plan_database());
 	return -1;
 }
 

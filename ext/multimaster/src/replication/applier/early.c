@@ -219,6 +219,7 @@ take_slot(MtmEarlySlot *slot, const struct wire_entry *entry, uint64 index, uint
 	SpinLockAcquire(&slot->mutex);
 	slot->state = MTM_EARLY_STARTING;
 	slot->generation = (slot->generation + 1) & MTM_EARLY_GENERATION_MASK;
+	slot->database = entry->database;
 	slot->txid = entry->txid;
 	slot->attempt = entry->attempt;
 	slot->first = first;
@@ -275,7 +276,7 @@ start_worker(const struct wire_entry *entry, uint64 index)
 		return;
 	take_slot(slot, entry, index, first);
 
-	if (mtm_pool_start_large(mtm_early_argument((int) (slot - slots), slot->generation), first))
+	if (mtm_pool_start_large(entry->database, mtm_early_argument((int) (slot - slots), slot->generation), first))
 	{
 		told_no_worker = false;
 		return;

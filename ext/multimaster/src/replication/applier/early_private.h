@@ -9,6 +9,7 @@
 #define MTM_APPLY_EARLY_PRIVATE_H
 
 #include "base/compat/noreturn.h"
+#include "base/launcher/launcher.h"
 #include "apply_private.h"
 #include "apply.h"
 
@@ -35,6 +36,7 @@ typedef struct MtmEarlySlot
 
 	/* Written by the applier while it takes the slot */
 	uint32		generation;		/* a worker that starts late finds another one */
+	MtmDatabaseId database;
 	struct wire_txid txid;
 	uint32		attempt;
 	uint64		first;			/* index of fragment 0 */
@@ -80,8 +82,6 @@ extern bool mtm_early_is_worker(int procno, bool *in_turn);
 extern void mtm_trial_init(void);
 /* Applier: there is one to be taken */
 extern void mtm_trial_wake(void);
-/* A process that tries them begins; false: there are enough */
-extern bool mtm_trial_process_begins(void);
 /* The next one, which is the caller's from now on.  Waits for it; NULL: this process
  * is not needed any more */
 extern MtmEarlySlot *mtm_trial_next(void);
@@ -91,7 +91,7 @@ extern void mtm_trial_note_news(void);
 /* ---- the worker (early_worker.c) ---- */
 
 /* Connects to the database, and prepares for applying */
-extern void mtm_early_begin_process(void);
+extern void mtm_early_begin_process(MtmWorkerKind kind);
 /* Applies the large transaction with this mtm_early_argument(), or gives it up */
 extern void mtm_early_apply_large(int32 argument);
 /* At process exit, whether or not that was called */

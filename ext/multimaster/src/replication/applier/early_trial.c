@@ -22,7 +22,7 @@
  *	   a process that waits for it elsewhere.
  * Q4. One process is always there: to start one takes longer than most statements.
  *	   It reads the configuration before each transaction.  Others come when that one is
- *	   at work, and go when they have had nothing to do.
+ *	   at work or in another database, and go when they have had nothing to do (base/launcher/).
  * Q5. When the origin is gone, or has begun a new life, what is under way ends at
  *	   once, in the midst of a statement, too, and lets its locks go.  If the
  *	   transaction has its place all the same, it is applied in its turn.
@@ -46,30 +46,29 @@
 #include "early_private.h"
 
 #define N_TRIAL_SLOTS		(MTM_EARLY_SLOTS - MTM_EARLY_LARGE_SLOTS)
-#define MAX_PROCESSES		N_TRIAL_SLOTS
+
 #define IDLE_MS				1000
 /* Those at work may be done with theirs by then */
 #define BUSY_MS				100
-/* Without work for so long, all but one end */
-#define NOT_NEEDED_MS		60000
-/* Between attempts to start one; so long a transaction waits for the first */
-#define START_AGAIN_MS		1000
+/* Without any process for so long, that is logged; and a transaction that has waited so long fails */
+#define REPORT_MS			1000
 #define NO_PROCESS_MS		5000
 
 typedef struct TrialArea
 {
 	pg_atomic_uint32 news;		/* somebody has something to tell */
-	slock_t		mutex;			/* the rest; a leaf */
-	int			n_processes;
-	int			idle[MAX_PROCESSES];	/* procno of those that wait; MTM_NO_PROC */
 } TrialArea;
 
-static TrialArea *area = NULL;
+/* A transaction that waits for a process */
+typedef struct Waiting
+{
+	MtmEarlySlot *slot;			/* NULL if there is none */
+	uint64		first;
+	Oid			database;
+	TimestampTz since;
+} Waiting;
 
-/* The consensus worker's own */
-static TimestampTz asked_at = 0;	/* for a process, in vain or not there yet; 0: not */
-static int	asked_with = 0;		/* so many were there */
-static bool told_no_process = false;
+static TrialArea *area = NULL;
 
 static inline MtmEarlySlot *
 trial_slot(int i)
@@ -77,87 +76,97 @@ trial_slot(int i)
 	return mtm_early_slot(MTM_EARLY_LARGE_SLOTS + i);
 }
 
-/* ---- the consensus worker: a process for each ---- */
-
-static int
-count_processes(void)
+static Waiting
+waiting_in(MtmEarlySlot *slot)
 {
-	int			n;
+	Waiting		waiting = {0};
+	MtmDatabaseId database;
 
-	SpinLockAcquire(&area->mutex);
-	n = area->n_processes;
-	SpinLockRelease(&area->mutex);
-	return n;
+	SpinLockAcquire(&slot->mutex);
+	if (slot->state == MTM_EARLY_STARTING && !slot->ended)
+		waiting = (Waiting) {.slot = slot,.first = slot->first,.since = slot->taken_at};
+	database = slot->database;
+	SpinLockRelease(&slot->mutex);
+	if (waiting.slot != NULL)
+		waiting.database = mtm_db_oid(database);
+	return waiting;
 }
 
-static void
-start_process(int n)
+/* Q3 */
+static Waiting
+first_waiting(void)
 {
-	TimestampTz now = mtm_steady_time();
+	Waiting		first = {0};
 
-	if (n >= MAX_PROCESSES ||
-		(asked_at != 0 && asked_with == n && !TimestampDifferenceExceeds(asked_at, now, START_AGAIN_MS)))
-		return;
-	asked_at = now;
-	asked_with = n;
-	if (mtm_start_worker("multimaster trial applier", "mtm_trial_main", 0, true, NULL))
-		told_no_process = false;
-	else if (n == 0 && !told_no_process)
+	for (int i = 0; i < N_TRIAL_SLOTS; i++)
 	{
-		told_no_process = true;
+		const Waiting waiting = waiting_in(trial_slot(i));
+
+		if (OidIsValid(waiting.database) && (first.slot == NULL || waiting.first < first.first))
+			first = waiting;
+	}
+	return first;
+}
+
+/* ---- the consensus worker: a process for each ---- */
+
+static void
+refuse(const Waiting *waiting, int sqlstate, const char *message, const char *detail)
+{
+	MtmEarlySlot *slot = waiting->slot;
+
+	SpinLockAcquire(&slot->mutex);
+	if (slot->state == MTM_EARLY_STARTING && slot->first == waiting->first)
+	{
+		slot->state = MTM_EARLY_FAILED;
+		slot->sqlstate = sqlstate;
+		strlcpy(slot->message, message, WIRE_TRIAL_TEXT);
+		strlcpy(slot->detail, detail, WIRE_TRIAL_TEXT);
+	}
+	SpinLockRelease(&slot->mutex);
+	mtm_trial_note_news();
+}
+
+static bool
+lacks_processes(TimestampTz now)
+{
+	static TimestampTz had_one_at = 0;
+	static bool lacks = false;
+	const bool	lacked = lacks;
+
+	if (had_one_at == 0 || mtm_launcher_count(MTM_WORKER_TRIAL) > 0)
+		had_one_at = now;
+	lacks = TimestampDifferenceExceeds(had_one_at, now, REPORT_MS);
+	if (lacks && !lacked)
 		ereport(LOG,
 				(errmsg("no background worker is free to execute DDL from other nodes"),
 				 errdetail("DDL fails on all nodes until a worker slot is free."),
 				 errhint("Consider raising max_worker_processes.")));
-	}
-}
-
-/*
- * Since when the oldest of them has waited for a process; 0: none does.  Without one
- * its origin is to know.
- */
-static TimestampTz
-waiting_since(bool in_vain)
-{
-	TimestampTz now = mtm_steady_time();
-	TimestampTz since = 0;
-
-	for (int i = 0; i < N_TRIAL_SLOTS; i++)
-	{
-		MtmEarlySlot *slot = trial_slot(i);
-
-		SpinLockAcquire(&slot->mutex);
-		if (slot->state == MTM_EARLY_STARTING)
-		{
-			if (in_vain && TimestampDifferenceExceeds(slot->taken_at, now, NO_PROCESS_MS))
-			{
-				slot->state = MTM_EARLY_FAILED;
-				slot->sqlstate = ERRCODE_CONFIGURATION_LIMIT_EXCEEDED;
-				strlcpy(slot->message, "no background worker is free there", WIRE_TRIAL_TEXT);
-				strlcpy(slot->detail, "Its max_worker_processes is too low.", WIRE_TRIAL_TEXT);
-				(void) pg_atomic_exchange_u32(&area->news, 1);
-			}
-			else if (since == 0 || slot->taken_at < since)
-				since = slot->taken_at;
-		}
-		SpinLockRelease(&slot->mutex);
-	}
-	return since;
+	return lacks;
 }
 
 void
 mtm_trial_keep_processes(void)
 {
-	int			n = count_processes();
-	TimestampTz since;
+	const TimestampTz now = mtm_steady_time();
+	const bool	in_vain = lacks_processes(now);
+	const uint64 applied = mtm_turn_applied();
+	Waiting		waiting;
 
-	since = waiting_since(n == 0 && told_no_process);
-	/* the origin decides what is tried: it may know of members that this node has not heard */
-	if (since == 0 && !wire_knows(mtm_shared->version, WIRE_TRIAL))
-		return;
-	if (n == 0 ||
-		(since != 0 && TimestampDifferenceExceeds(since, mtm_steady_time(), BUSY_MS)))
-		start_process(n);
+	for (int i = 0; i < N_TRIAL_SLOTS; i++)
+	{
+		waiting = waiting_in(trial_slot(i));
+		if (waiting.slot == NULL)
+			continue;
+		if (!OidIsValid(waiting.database) && applied >= waiting.first)
+			refuse(&waiting, ERRCODE_UNDEFINED_DATABASE, "the database does not exist there", "");
+		else if (in_vain && TimestampDifferenceExceeds(waiting.since, now, NO_PROCESS_MS))
+			refuse(&waiting, ERRCODE_CONFIGURATION_LIMIT_EXCEEDED, "no background worker is free there",
+				   "Its max_worker_processes is too low.");
+	}
+	waiting = first_waiting();
+	if (waiting.slot != NULL && TimestampDifferenceExceeds(waiting.since, now, BUSY_MS))
+		mtm_launcher_add(MTM_WORKER_TRIAL, waiting.database);
 }
 
 /* ---- the applier ---- */
@@ -165,127 +174,60 @@ mtm_trial_keep_processes(void)
 void
 mtm_trial_wake(void)
 {
-	int			procno = MTM_NO_PROC;
+	const Waiting first = first_waiting();
 
-	SpinLockAcquire(&area->mutex);
-	for (int i = 0; i < MAX_PROCESSES && procno == MTM_NO_PROC; i++)
-	{
-		procno = area->idle[i];
-		area->idle[i] = MTM_NO_PROC;
-	}
-	SpinLockRelease(&area->mutex);
-	mtm_wake_procno(procno);
+	if (first.slot != NULL)
+		mtm_launcher_wake(MTM_WORKER_TRIAL, first.database);
 }
 
 /* ---- a process that tries them ---- */
 
-static void
-process_ends(int code, Datum arg)
-{
-	SpinLockAcquire(&area->mutex);
-	area->n_processes--;
-	for (int i = 0; i < MAX_PROCESSES; i++)
-	{
-		if (area->idle[i] == mtm_my_procno)
-			area->idle[i] = MTM_NO_PROC;
-	}
-	SpinLockRelease(&area->mutex);
-}
-
-bool
-mtm_trial_process_begins(void)
-{
-	bool		needed;
-
-	SpinLockAcquire(&area->mutex);
-	needed = area->n_processes < MAX_PROCESSES;
-	if (needed)
-		area->n_processes++;
-	SpinLockRelease(&area->mutex);
-	if (needed)
-		before_shmem_exit(process_ends, 0);
-	return needed;
-}
-
-/* Q3 */
+/* Q3: none if the first belongs to another database */
 static MtmEarlySlot *
 take_first(void)
 {
 	for (;;)
 	{
-		MtmEarlySlot *first = NULL;
-		uint64		first_index = 0;
-		bool		taken = false;
+		const Waiting first = first_waiting();
+		MtmEarlySlot *slot = first.slot;
+		bool		taken;
 
-		for (int i = 0; i < N_TRIAL_SLOTS; i++)
-		{
-			MtmEarlySlot *slot = trial_slot(i);
-
-			SpinLockAcquire(&slot->mutex);
-			if (slot->state == MTM_EARLY_STARTING && (first == NULL || slot->first < first_index))
-			{
-				first = slot;
-				first_index = slot->first;
-			}
-			SpinLockRelease(&slot->mutex);
-		}
-		if (first == NULL)
+		if (slot == NULL || first.database != MyDatabaseId)
 			return NULL;
-		SpinLockAcquire(&first->mutex);
-		if (first->state == MTM_EARLY_STARTING && first->first == first_index)
-		{
-			first->state = MTM_EARLY_APPLYING;
-			first->procno = mtm_my_procno;
-			first->pid = MyProcPid;
-			taken = true;
-		}
-		SpinLockRelease(&first->mutex);
+		SpinLockAcquire(&slot->mutex);
+		taken = slot->state == MTM_EARLY_STARTING && slot->first == first.first;
 		if (taken)
-			return first;
+		{
+			slot->state = MTM_EARLY_APPLYING;
+			slot->procno = mtm_my_procno;
+			slot->pid = MyProcPid;
+		}
+		SpinLockRelease(&slot->mutex);
+		if (taken)
+		{
+			mtm_launcher_note_use();
+			mtm_trial_wake();
+			return slot;
+		}
 	}
-}
-
-/* Be woken for the next one */
-static void
-set_idle(bool idle)
-{
-	int			place = -1;
-
-	SpinLockAcquire(&area->mutex);
-	for (int i = 0; i < MAX_PROCESSES; i++)
-	{
-		if (area->idle[i] == mtm_my_procno)
-			area->idle[i] = MTM_NO_PROC;
-		if (area->idle[i] == MTM_NO_PROC)
-			place = i;
-	}
-	if (idle && place >= 0)
-		area->idle[place] = mtm_my_procno;
-	SpinLockRelease(&area->mutex);
 }
 
 MtmEarlySlot *
 mtm_trial_next(void)
 {
-	TimestampTz since = mtm_steady_time();
-	MtmEarlySlot *slot = NULL;
+	const TimestampTz since = mtm_steady_time();
+	MtmEarlySlot *slot;
 
 	/* one that comes late is about what is over */
 	HOLD_CANCEL_INTERRUPTS();
-	while (mtm_my_id() != 0)
+	do
 	{
-		set_idle(true);
+		/* the log is open until then: to find one's place in it anew takes its time */
+		if (TimestampDifferenceExceeds(since, mtm_steady_time(), IDLE_MS))
+			mtm_entries_close();
 		mtm_background_housekeeping();	/* Q4 */
 		slot = take_first();
-		if (slot != NULL ||
-			(count_processes() > 1 &&
-			 TimestampDifferenceExceeds(since, mtm_steady_time(), NOT_NEEDED_MS)))
-			break;
-		/* the log is open until then: to find one's place in it anew takes its time */
-		if (!mtm_background_sleep(IDLE_MS, MTM_WAIT_IDLE))
-			mtm_entries_close();
-	}
-	set_idle(false);
+	} while (slot == NULL && mtm_launcher_idle(IDLE_MS));
 	QueryCancelPending = false;
 	RESUME_CANCEL_INTERRUPTS();
 	return slot;
@@ -402,9 +344,6 @@ init_memory(void *memory)
 {
 	area = memory;
 	pg_atomic_init_u32(&area->news, 0);
-	SpinLockInit(&area->mutex);
-	for (int i = 0; i < MAX_PROCESSES; i++)
-		area->idle[i] = MTM_NO_PROC;
 }
 
 void

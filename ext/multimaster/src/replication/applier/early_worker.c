@@ -462,9 +462,9 @@ leave_at_exit(int code, Datum arg)
 }
 
 void
-mtm_early_begin_process(void)
+mtm_early_begin_process(MtmWorkerKind kind)
 {
-	mtm_background_start();
+	mtm_launcher_connect(kind);
 	mtm_apply_begin_process();
 	mtm_doom_backend_init();
 	entry_context = AllocSetContextCreate(TopMemoryContext, "multimaster entry",
@@ -526,11 +526,9 @@ mtm_trial_main(Datum arg)
 	mtm_am_applier = true;
 	mtm_am_early_applier = true;
 	pqsignal(SIGINT, StatementCancelHandler);
-	if (!mtm_trial_process_begins())
-		proc_exit(0);
 	before_shmem_exit(leave_at_exit, 0);
 
-	mtm_early_begin_process();
+	mtm_early_begin_process(MTM_WORKER_TRIAL);
 	for (;;)
 	{
 		pgstat_report_activity(STATE_IDLE, NULL);

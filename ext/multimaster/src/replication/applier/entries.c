@@ -34,6 +34,7 @@ static struct log_reader *ahead_reader = NULL;
 
 /* of all four */
 static uint64 read_cluster = 0;
+static struct log_bookmark hint;
 
 static void
 report_log_error(enum log_status status, const struct log_error *error, uint64 index,
@@ -81,6 +82,8 @@ read_raw(struct log_reader **reader, uint64 index, struct raft_entry *raw)
 			report_log_error(error.status, &error, index, 0);
 		log_reader_watch(*reader, mtm_log_epoch);
 	}
+	if (index == hint.index)
+		log_reader_seek(*reader, &hint);
 	status = log_reader_read(*reader, index, raw, &error);
 	if (status != LOG_OK)
 		report_log_error(status, &error, index, log_reader_first(*reader));
@@ -125,6 +128,18 @@ bool
 mtm_entries_read(uint64 index, struct wire_entry *entry, uint64 *term)
 {
 	return read_at(&applying, index, entry, term);
+}
+
+struct log_bookmark
+mtm_entries_bookmark(void)
+{
+	return log_reader_bookmark(applying.reader);
+}
+
+void
+mtm_entries_seek(const struct log_bookmark *bookmark)
+{
+	hint = *bookmark;
 }
 
 bool

@@ -9,6 +9,7 @@
 #define MTM_APPLY_PARALLEL_PRIVATE_H
 
 #include "base/compat/noreturn.h"
+#include "base/launcher/launcher.h"
 #include "apply_private.h"
 
 #define MTM_MAX_APPLY_WORKERS	64
@@ -56,7 +57,9 @@ typedef struct MtmApplyRun
 extern void mtm_plan_begin(uint64 from);
 /* The first entry that is not planned yet */
 extern uint64 mtm_plan_next(void);
-/* Is that entry a barrier? */
+/* The database for which the next run is planned */
+extern MtmDatabaseId mtm_plan_database(void);
+/* Is the next entry a barrier? */
 extern bool mtm_plan_at_barrier(void);
 /* Plans the next run from the entries up to decided.  Returns false if there is none. */
 extern bool mtm_plan_run(MtmApplyRun *run, uint64 decided, int max_entries);
@@ -96,6 +99,7 @@ typedef struct MtmRunReport
 typedef struct MtmWorkerStatus
 {
 	MtmWorkerTask task;
+	MtmDatabaseId database;
 	int			pid;			/* 0 until the process runs */
 	int			procno;
 	uint64		registered_ms;
@@ -129,15 +133,15 @@ extern uint64 mtm_pool_run_of(int procno);
 /* For the applier: how many workers may apply runs; 0 if parallel apply is off */
 extern int	mtm_pool_limit(void);
 /* Starts more workers, within that limit */
-extern void mtm_pool_grow(void);
-/* Reserves an idle worker, whose run the caller may then write.  Returns false if it is not idle. */
-extern bool mtm_pool_reserve(MtmPoolWorker *worker);
+extern void mtm_pool_grow(MtmDatabaseId database);
+/* Reserves an idle worker, whose run the caller may then write.  Returns false if it is not idle in that database. */
+extern bool mtm_pool_reserve(MtmPoolWorker *worker, MtmDatabaseId database);
 /* Ends the reservation, with or without a run */
 extern void mtm_pool_release(MtmPoolWorker *worker, bool has_run);
 /* Makes the runs that begin after this index roll back, without waiting for that */
 extern void mtm_pool_cancel_runs(uint64 after);
 /* Hands a large transaction to an idle or new worker.  Returns false if there is none. */
-extern bool mtm_pool_start_large(int32 argument, uint64 first);
+extern bool mtm_pool_start_large(MtmDatabaseId database, int32 argument, uint64 first);
 
 /* ---- a worker (pool_worker.c, run_worker.c) ---- */
 

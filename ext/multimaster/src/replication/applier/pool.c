@@ -24,8 +24,6 @@
 
 #include "parallel_private.h"
 
-/* The part of max_worker_processes that the extension's other processes need */
-#define RESERVED_PROCESSES	8
 #define MAX_STARTING		4
 /* A process that is not there after this time could not be forked */
 #define START_TIMEOUT_MS	30000
@@ -107,12 +105,10 @@ mtm_pool_run_of(int procno)
 	return 0;
 }
 
-/* Parallel queries keep their workers, but no more than half of what is left */
 int
 mtm_pool_limit(void)
 {
-	const int	spare = max_worker_processes - RESERVED_PROCESSES;
-	const int	limit = Min(apply_workers, Max(spare - max_parallel_workers, spare / 2));
+	const int	limit = Min(apply_workers, mtm_launcher_room());
 
 	return limit >= 2 ? limit : 0;
 }
@@ -127,9 +123,10 @@ is_vacant(const MtmWorkerStatus *status, uint64 now_ms)
 static bool
 start_process(const MtmWorkerStatus *initial)
 {
+	const Oid	database = mtm_db_oid(initial->database);
 	MtmPoolWorker *worker = NULL;
 
-	for (int i = 0; worker == NULL && i < mtm_pool_size(); i++)
+	for (int i = 0; OidIsValid(database) && worker == NULL && i < mtm_pool_size(); i++)
 	{
 		SpinLockAcquire(&workers[i].mutex);
 		if (is_vacant(&workers[i].status, initial->registered_ms))
@@ -142,7 +139,7 @@ start_process(const MtmWorkerStatus *initial)
 	if (worker == NULL)
 		return false;
 
-	if (mtm_start_worker("multimaster early applier", "mtm_early_main", (int) (worker - workers), true, NULL))
+	if (mtm_launcher_try(MTM_WORKER_POOL, database, (int) (worker - workers)))
 		return true;
 
 	SpinLockAcquire(&worker->mutex);
@@ -153,10 +150,11 @@ start_process(const MtmWorkerStatus *initial)
 }
 
 void
-mtm_pool_grow(void)
+mtm_pool_grow(MtmDatabaseId database)
 {
+	static uint64 grown_ms = 0;
 	const uint64 now_ms = mtm_lease_clock_ms();
-	const MtmWorkerStatus initial = {.task = MTM_TASK_STARTING,.registered_ms = now_ms};
+	const MtmWorkerStatus initial = {.task = MTM_TASK_STARTING,.database = database,.registered_ms = now_ms};
 	int			present = 0;
 	int			starting = 0;
 
@@ -166,23 +164,28 @@ mtm_pool_grow(void)
 
 		if (!is_vacant(&status, now_ms))
 		{
-			present += status.task != MTM_TASK_LARGE;
+			present += status.task != MTM_TASK_LARGE && status.database == database;
 			starting += status.task == MTM_TASK_STARTING;
 		}
 		else if (now_ms - status.registered_ms < RESTART_MS && status.first == 0)
 			return;
 	}
-	if (present < mtm_pool_limit() && starting < MAX_STARTING)
-		(void) start_process(&initial);
+	if (present >= mtm_pool_limit() || starting >= MAX_STARTING)
+		return;
+	/* a further process evicts one of another database, which may be needed again at once */
+	if (now_ms - grown_ms < RESTART_MS && mtm_launcher_count(MTM_WORKER_KINDS) > mtm_launcher_room())
+		return;
+	grown_ms = now_ms;
+	(void) start_process(&initial);
 }
 
 bool
-mtm_pool_reserve(MtmPoolWorker *worker)
+mtm_pool_reserve(MtmPoolWorker *worker, MtmDatabaseId database)
 {
 	bool		idle;
 
 	SpinLockAcquire(&worker->mutex);
-	idle = worker->status.task == MTM_TASK_IDLE;
+	idle = worker->status.task == MTM_TASK_IDLE && worker->status.database == database;
 	if (idle)
 		worker->status.task = MTM_TASK_RESERVED;
 	SpinLockRelease(&worker->mutex);
@@ -233,10 +236,10 @@ mtm_pool_cancel_runs(uint64 after)
 }
 
 bool
-mtm_pool_start_large(int32 argument, uint64 first)
+mtm_pool_start_large(MtmDatabaseId database, int32 argument, uint64 first)
 {
 	const MtmWorkerStatus initial = {
-		.task = MTM_TASK_LARGE,.large = argument,.first = first,.registered_ms = mtm_lease_clock_ms()
+		.task = MTM_TASK_LARGE,.database = database,.large = argument,.first = first,.registered_ms = mtm_lease_clock_ms()
 	};
 
 	for (int i = mtm_pool_size() - 1; i >= 0; i--)
@@ -245,7 +248,7 @@ mtm_pool_start_large(int32 argument, uint64 first)
 		int			procno = MTM_NO_PROC;
 
 		SpinLockAcquire(&workers[i].mutex);
-		if (status->task == MTM_TASK_IDLE)
+		if (status->task == MTM_TASK_IDLE && status->database == database)
 		{
 			status->task = MTM_TASK_LARGE;
 			status->large = argument;

@@ -20,8 +20,9 @@
 #include "early_private.h"
 #include "parallel_private.h"
 
-#define IDLE_EXIT_MS	60000
 #define HOUSEKEEPING_MS 1000
+/* A worker that is to exit waits this long for the applier to end its reservation */
+#define RESERVED_MS		10
 
 extern PGDLLEXPORT void mtm_early_main(Datum arg);
 
@@ -86,7 +87,9 @@ static MtmWorkerTask
 await_task(void)
 {
 	const uint64 since_ms = mtm_lease_clock_ms();
+	bool		stays = true;
 
+	mtm_launcher_note_use();
 	for (;;)
 	{
 		MtmWorkerTask task;
@@ -98,8 +101,7 @@ await_task(void)
 		if (task == MTM_TASK_RUN || task == MTM_TASK_LARGE)
 			return task;
 		idle_ms = mtm_lease_clock_ms() - since_ms;
-		if ((idle_ms >= IDLE_EXIT_MS || mtm_my_id() == 0 || mtm_pool_limit() == 0) &&
-			change_task(MTM_TASK_IDLE, MTM_TASK_NO_PROCESS))
+		if ((!stays || mtm_pool_limit() == 0) && change_task(MTM_TASK_IDLE, MTM_TASK_NO_PROCESS))
 			return MTM_TASK_NO_PROCESS;
 		if (idle_ms >= HOUSEKEEPING_MS)
 		{
@@ -107,7 +109,10 @@ await_task(void)
 			mtm_entries_close();
 		}
 		pgstat_report_activity(STATE_IDLE, NULL);
-		mtm_nap(HOUSEKEEPING_MS, MTM_WAIT_IDLE);
+		if (stays)
+			stays = mtm_launcher_idle(HOUSEKEEPING_MS);
+		else
+			mtm_nap(RESERVED_MS, MTM_WAIT_IDLE);
 	}
 }
 
@@ -144,7 +149,7 @@ mtm_early_main(Datum arg)
 		proc_exit(0);
 	before_shmem_exit(leave_pool, 0);
 
-	mtm_early_begin_process();
+	mtm_early_begin_process(MTM_WORKER_POOL);
 	mtm_pulse_count_in(&me->pulse);
 	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, 0, MTM_NO_PROC);
 	if (change_task(MTM_TASK_STARTING, MTM_TASK_IDLE))

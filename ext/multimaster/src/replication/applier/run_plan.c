@@ -40,6 +40,8 @@ static struct depend *dependencies = NULL;
 static MemoryContext entry_context = NULL;
 static uint64 next = 0;
 static bool at_barrier = false;
+/* That of the last transaction seen.  If the next one has another, its run stays empty and is planned again. */
+static MtmDatabaseId database = MTM_DB_HOME;
 
 /* Oldest first */
 static SerialTable serial_tables[SERIAL_TABLES];
@@ -146,6 +148,8 @@ mtm_plan_begin(uint64 from)
 		dependencies = depend_init(dependencies, DEPEND_BUCKETS);
 	while (n_serial_tables > 0 && mtm_lease_clock_ms() >= serial_tables[0].until_ms)
 		forget_oldest_serial_table();
+	if (!OidIsValid(mtm_db_oid(database)))
+		database = MTM_DB_HOME;
 	next = from;
 	at_barrier = false;
 }
@@ -154,6 +158,12 @@ uint64
 mtm_plan_next(void)
 {
 	return next;
+}
+
+MtmDatabaseId
+mtm_plan_database(void)
+{
+	return database;
 }
 
 bool
@@ -209,6 +219,11 @@ plan_entry(MtmApplyRun *run)
 		(void) depend_add(dependencies, next, next, visible, keys, entry.n_keys);
 		run->first = ++next;
 		return true;
+	}
+	if (is_transaction && mtm_entry_has_changes(&entry) && entry.database != database)
+	{
+		database = entry.database;
+		return false;
 	}
 	if (is_transaction && run->n_entries > 0 && (alone || run->bytes + entry.len > MTM_RUN_BYTES))
 		return false;

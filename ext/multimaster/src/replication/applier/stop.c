@@ -98,8 +98,8 @@ mtm_stop_skips_entry(uint64 index)
 }
 
 /* A failure here must not keep entries from being applied */
-static void
-refresh(void)
+void
+mtm_stop_refresh(void)
 {
 	static bool reported = false;
 	MemoryContext context = CurrentMemoryContext;
@@ -133,6 +133,9 @@ mtm_stop_housekeeping(void)
 	static uint64 due_ms = 0;
 	uint64		now_ms = mtm_lease_clock_ms();
 
+	/* the applier of another database may have stopped at a later entry since */
+	if (known.stopped_at != 0)
+		mtm_divergence_read(&known);
 	if (known.stopped_at != 0 && mtm_turn_applied() >= known.stopped_at)
 	{
 		known.stopped_at = 0;
@@ -141,7 +144,7 @@ mtm_stop_housekeeping(void)
 	if (now_ms >= due_ms)
 	{
 		due_ms = now_ms + HOUSEKEEPING_MS;
-		refresh();
+		mtm_stop_refresh();
 	}
 }
 
@@ -294,7 +297,7 @@ mtm_stop_at(const MtmFailedEntry *failed)
 	bool		disabled = false;
 	char		shown[128] = "";
 
-	refresh();
+	mtm_stop_refresh();
 	if (upgraded && escalate(failed))
 		return;
 	known.stopped_at = failed->index;

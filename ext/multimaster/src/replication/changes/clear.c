@@ -130,7 +130,7 @@ has_precedence(int procno)
 
 	if (run != 0)
 		return mtm_replay_run == 0 || run < mtm_replay_run;
-	return procno == mtm_shared->applier_procno ||
+	return mtm_is_applier(procno) ||
 		(mtm_replay_callbacks->is_worker(procno, &in_turn) && (is_gentle() || in_turn));
 }
 

@@ -256,6 +256,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	mtm_recheck_keys(template, n_keys, current.too_old);
 
 	e.kind = WIRE_ENTRY_TXN;
+	e.database = mtm_db_id();
 	e.extended = mtm_writeset_is_extended();
 	if (e.n_fragments > 0)
 		e.flags |= WIRE_TXN_LARGE;

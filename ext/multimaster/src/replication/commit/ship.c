@@ -181,7 +181,7 @@ send_fragment(const struct wire_txid *txid, uint32 attempt, uint32 fragment_no, 
 	MtmProposal head = {.number = txid->number,.attempt = attempt};
 	struct wire_entry e = {
 		.kind = WIRE_ENTRY_FRAGMENT,.flags = trial ? WIRE_TXN_DDL : 0,.txid = *txid,.attempt = attempt,
-		.fragment_no = fragment_no,.len = len,.extended = mtm_writeset_is_extended()
+		.fragment_no = fragment_no,.len = len,.extended = mtm_writeset_is_extended(),.database = mtm_db_id()
 	};
 	size_t		size = wire_entry_size(&e);
 	char	   *data = transaction_buffer(2 * len + size);
