@@ -44,6 +44,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 		.help = "replication mode: synchronous, or eventual for asynchronous replication (default: synchronous)"},
 	[OPT_CONSISTENCY] = {"consistency", 0, "LEVEL", .choices = "strict relaxed",
 		.help = "strict makes locks, SERIALIZABLE and reads work across nodes as on one server (default: relaxed)"},
+	[OPT_ALL_DATABASES] = {"all-databases", 0,
+		.help = "replicate every database of the servers, including those created later"},
 	[OPT_PORT] = {"port", 'p', "PORT", .help = "port of node 1; node N uses PORT + N - 1 (default: 7541)"},
 	[OPT_HTTP_PORT] = {"http-port", 0, "PORT",
 		.help = "enable the HTTP endpoint; node N uses PORT + N - 1 (default: disabled)"},
@@ -201,7 +203,7 @@ static const struct command sandbox_commands[] = {
 		"mtm sandbox create /tmp/watched --http-port 8200\n"
 		"mtm sandbox create /tmp/demo --proxy",
 		.arguments = {{"DIR", ARG_DIR, .help = "the directory to create"}},
-		.options = {OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+		.options = {OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_sandbox_create,
 	},
 	{

@@ -42,6 +42,7 @@ struct creation
 	int			timeout_s;
 	bool		keep;
 	bool		strict;
+	bool		all_databases;
 	bool		per_connection;
 	const char *mode;
 };
@@ -369,6 +370,8 @@ create_steps(const struct creation *c)
 		rc = sandbox_wait_online(sb, sandbox_all(sb), c->timeout_s);
 	if (rc == MTM_EXIT_OK && c->strict)
 		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql("strict"), 0, NULL);
+	if (rc == MTM_EXIT_OK && c->all_databases)
+		rc = run_sql(sb, 1, sb->database, "mtm.replicate_all_databases()", "SELECT FROM mtm.replicate_all_databases()", 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_write_proxies(sb, c->per_connection);
 	if (rc == MTM_EXIT_OK && sb->proxy)
@@ -410,6 +413,7 @@ run_sandbox_create(const struct invocation *inv)
 		.sb.database = option_text(inv, OPT_DATABASE, "mydb"),
 		.mode = option_text(inv, OPT_CLUSTER_MODE, "synchronous"),
 		.strict = strcmp(option_text(inv, OPT_CONSISTENCY, "relaxed"), "strict") == 0,
+		.all_databases = option_given(inv, OPT_ALL_DATABASES),
 		.per_connection = strcmp(option_text(inv, OPT_BALANCE, "client"), "connection") == 0,
 	};
 	enum mtm_exit rc;
@@ -426,6 +430,8 @@ run_sandbox_create(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--referee cannot be used with --mode eventual, which needs no majority");
 	if (c.strict && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--consistency strict cannot be used with --mode eventual, whose nodes do not wait for each other");
+	if (c.all_databases && strcmp(c.mode, "eventual") == 0)
+		return fail(MTM_EXIT_USAGE, "--all-databases cannot be used with --mode eventual: an asynchronous cluster replicates one database");
 	c.sb.servers = c.sb.nodes + referee;
 	if (option_given(inv, OPT_HTTP_PORT) &&
 		!option_int(inv, OPT_HTTP_PORT, 0, 1024, 65535, &c.sb.http_port))
