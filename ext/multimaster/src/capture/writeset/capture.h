@@ -535,14 +535,14 @@ extern void mtm_key_seed_change(Oid relid);
 /* ---- the keys by which a log entry says what kind of DDL it contains ---- */
 
 /* All DDL has this key in mode UPDATE */
-#define MTM_KEY_DDL				UINT64CONST(0x6d746d2d64646c21)
+#define MTM_KEY_DDL				mtm_db_key(UINT64CONST(0x6d746d2d64646c21))
 
 /* These are only taken in mode KEY SHARE, so they never conflict at the leader.  commands/ddl_conflicts/overtaken.c reads them. */
 
 /* No other DDL may overlap with this one.  mtm_key_set_add_ddl() and mtm_ddl_record() add it. */
-#define MTM_KEY_EXCLUSIVE_DDL	UINT64CONST(0x6d746d2d6578636c)
+#define MTM_KEY_EXCLUSIVE_DDL	mtm_db_key(UINT64CONST(0x6d746d2d6578636c))
 /* It can affect functions that use none of the objects which it names */
-#define MTM_KEY_ANY_CODE		UINT64CONST(0x6d746d2d636f6465)
+#define MTM_KEY_ANY_CODE		mtm_db_key(UINT64CONST(0x6d746d2d636f6465))
 
 extern void mtm_key_set_add_note(uint64 key, uint64 seen);
 

@@ -238,7 +238,7 @@ extern void mtm_ddl_wait(Node *stmt, bool changes_definitions);
 
 /* fence.c */
 /* Of the transaction that is alone with its DDL.  No transaction is ever certified with it. */
-#define MTM_DDL_ALONE_KEY	UINT64CONST(0x6d746d2d6f6e6521)
+#define MTM_DDL_ALONE_KEY	mtm_db_key(UINT64CONST(0x6d746d2d6f6e6521))
 /* The tables whose writers the statement is likely to keep out */
 extern List *mtm_ddl_tables(Node *stmt);
 /* Fences those, unless stmt is NULL, and that key if alone is set.  Returns false if it has got none of them. */
