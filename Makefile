@@ -10,6 +10,7 @@
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
+#	make check-delegation	those and the fault tests, with the home applied like any other database
 #	make check-apps	Django, Active Record and other libraries on a stock server and on a cluster
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make coverage	which code the tests reach; takes LAYERS
@@ -156,4 +157,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-packages coverage sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-delegation check-packages coverage sim differential bench pgregress soak failover hooks docs clean

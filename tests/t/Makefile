@@ -126,7 +126,8 @@ release-steps:
 	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
 	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
 	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
-	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges '-C ../.. check-parallel'
+	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges '-C ../.. check-parallel' \
+		'-C ../.. check-delegation'
 
 clean:
 	rm -rf log

@@ -166,6 +166,14 @@ sub new
 
 sub nodes { my ($self) = @_; return 1 .. $self->{nodes}; }
 
+# The same cluster, with all sessions and queries in another database
+sub in_database
+{
+	my ($self, $name) = @_;
+	my $quoted = $name =~ s/['\\]/\\$&/gr;
+	return bless { %$self, uris => [ map { "$_ dbname='$quoted'" } @{ $self->{uris} } ] }, ref $self;
+}
+
 sub http_port { my ($self, $node) = @_; return $self->{http} + $node - 1; }
 
 # Where a node is expected, 'referee' names the referee of referee => 1

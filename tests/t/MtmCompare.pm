@@ -168,6 +168,18 @@ sub _recorded_differences
 	return map { "mtm.differences of node $server->{node_id}: $_" } $error || map { $_->{what} } @$rows;
 }
 
+# Connection options for the replicated databases that the test has created
+sub _further_databases
+{
+	my ($server) = @_;
+	my ($rows, $error) = _select($server->{uri}, <<'SQL');
+SELECT datname FROM pg_database d JOIN pg_shseclabel ON objoid = d.oid
+WHERE provider = 'multimaster' AND datallowconn AND datname NOT IN ('postgres', 'template1')
+SQL
+	diag("$0: could not list the databases: $error") if $error;
+	return map { "dbname='" . $_->{datname} =~ s/['\\]/\\$&/gr . "' " } @$rows;
+}
+
 sub _findings_of
 {
 	my (@online) = @_;
@@ -178,8 +190,16 @@ sub _findings_of
 		my ($ok, $text) = _run($mtmload, 'verify', map { ('-d', $_->{uri}) } @online);
 		return ([ $ok ? () : "mtmload verify: $text" ], []);
 	}
-	my ($differs, $incomplete) = findings($online[0]{uri}, [ map { $_->{node_id} } @online ]);
-	return ([ @$differs, map { _recorded_differences($_) } @online ], $incomplete);
+	my (@differs, @incomplete);
+	for my $database ('', _further_databases($online[0]))
+	{
+		my @there = map { +{ %$_, uri => "$_->{uri} $database" } } @online;
+		my ($differs, $incomplete) = findings($there[0]{uri}, [ map { $_->{node_id} } @online ]);
+
+		push @differs, map { "$database$_" } @$differs, map { _recorded_differences($_) } @there;
+		push @incomplete, map { "$database$_" } @$incomplete;
+	}
+	return (\@differs, \@incomplete);
 }
 
 sub _any_below
