@@ -55,7 +55,8 @@ start_libpq(const MtmConnect *c, const MtmAddress *address)
 	const char *timeout = mtm_conninfo_value(options, "tcp_user_timeout");
 
 	/* by this name a node lets us in that is not online */
-	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", timeout[0] ? timeout : "5000", NULL};
+	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", timeout[0] ? timeout : "5000",
+	NameStr(c->dbname)[0] != '\0' ? "dbname" : NULL, NameStr(c->dbname), NULL};
 	PGconn	   *conn = mtm_address_connect(options, address, overrides);
 
 	PQconninfoFree(options);

@@ -30,6 +30,7 @@ typedef struct MtmConnect
 {
 	char		conninfo[MTM_CONNINFO_MAX];
 	char		name[32];		/* application_name */
+	NameData	dbname;			/* if set before the first poll, it replaces the one in conninfo */
 	bool		patient;		/* the last address has as long as the caller waits */
 	MtmLookup  *lookup;
 	MtmAddresses addresses;

@@ -9,9 +9,13 @@
 
 #include <poll.h>
 
+#include "access/xact.h"
+#include "commands/dbcommands.h"
+#include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/latch.h"
+#include "utils/builtins.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -34,6 +38,7 @@ struct MtmRemote
 	MemoryContextCallback cleanup;
 	MtmRemoteOptions options;
 	char		conninfo[MTM_CONNINFO_MAX];
+	NameData	dbname;			/* R5; empty for the one in conninfo */
 	PGconn	   *conn;
 	PGresult   *result;
 	char	   *lost;			/* R3: why conn is NULL */
@@ -71,6 +76,7 @@ start_attempt(MtmRemote *remote)
 {
 	Assert(!remote->attempting);
 	mtm_connect_start(&remote->attempt, remote->conninfo, "multimaster", true, mtm_lease_clock_ms());
+	remote->attempt.dbname = remote->dbname;
 	remote->attempting = true;
 }
 
@@ -293,6 +299,35 @@ establish(MtmRemote **remotes, int n, char **errors)
 	}
 }
 
+/* R5.  Only the home can have different names on different nodes.  Returns false if the database is gone. */
+static bool
+choose_database(MtmRemote *remote)
+{
+	const bool	own_transaction = !IsTransactionOrTransactionBlock();
+	MemoryContext context = CurrentMemoryContext;
+	Oid			database = remote->options.database;
+	const char *name;
+
+	if (!OidIsValid(database) && remote->options.member != 0 && mtm_db_is_replicated())
+		database = MyDatabaseId;
+	if (!OidIsValid(database) || database == mtm_shared->database_oid)
+		return true;
+	/* This also works in a failed transaction.  A database cannot be renamed while it has sessions. */
+	if (database == MyDatabaseId && MyProcPort != NULL)
+	{
+		namestrcpy(&remote->dbname, MyProcPort->database_name);
+		return true;
+	}
+	if (own_transaction)
+		StartTransactionCommand();
+	name = get_database_name(database);
+	namestrcpy(&remote->dbname, name != NULL ? name : "");
+	if (own_transaction)
+		CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+	return NameStr(remote->dbname)[0] != '\0';
+}
+
 static void
 start_session(const MtmRemoteOptions *options, MtmRemote **result, char **error)
 {
@@ -318,6 +353,11 @@ start_session(const MtmRemoteOptions *options, MtmRemote **result, char **error)
 		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 		strlcpy(remote->conninfo, mtm_shared->member[options->member].conninfo, sizeof(remote->conninfo));
 		LWLockRelease(mtm_shared->status_lock);
+	}
+	if (!choose_database(remote))
+	{
+		*error = pstrdup("the database has been dropped");
+		return;
 	}
 	begin_call(remote);
 	start_attempt(remote);

@@ -10,6 +10,8 @@
  * R3. Giving up on a call closes the connection, and all later calls fail with the same error.
  *	   The abandoned call may still take effect.
  * R4. A session is closed with its memory context at the latest.
+ * R5. Unless a database is given, a session to a member connects to the current one, or to the home if that is
+ *	   not replicated.  A session by connection string connects to the database in it, which for a member is the home.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,6 +35,7 @@ typedef struct MtmRemoteOptions
 {
 	const char *conninfo;		/* either this, */
 	int			member;			/* or the ID of a member that the caller can do without (R2) */
+	Oid			database;		/* R5: a replicated database, by its OID on this server */
 	int			timeout_s;		/* for connecting and for each call; 0 limits only connecting */
 	MemoryContext context;		/* R4; NULL means the current one */
 	void		(*on_wait) (void *arg); /* called regularly during a call */
