@@ -38,7 +38,7 @@ mtm_relation_key(const char *nspname, const char *relname)
 	initStringInfo(&name);
 	appendBinaryStringInfo(&name, nspname, strlen(nspname) + 1);
 	appendBinaryStringInfo(&name, relname, strlen(relname) + 1);
-	hash = hash_bytes_extended((unsigned char *) name.data, name.len, HASH_SEED);
+	hash = hash_bytes_extended((unsigned char *) name.data, name.len, mtm_db_key(HASH_SEED));
 	pfree(name.data);
 	return hash;
 }

@@ -174,7 +174,7 @@ mtm_reindex_utility(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 
-	if (mtm_shared != NULL && mtm_my_id() != 0 && MyDatabaseId == mtm_shared->database_oid &&
+	if (mtm_shared != NULL && mtm_my_id() != 0 && mtm_db_is_replicated() &&
 		call->context != PROCESS_UTILITY_SUBCOMMAND)
 	{
 		bool		merges = mtm_shared->eventual;

@@ -64,7 +64,7 @@ static int	locks_before_turn;
 static void
 set_tag(LOCKTAG *tag, uint64 key)
 {
-	SET_LOCKTAG_ADVISORY(*tag, mtm_shared->database_oid, (uint32) (key >> 32), (uint32) key, 0);
+	SET_LOCKTAG_ADVISORY(*tag, mtm_db_is_replicated() ? MyDatabaseId : mtm_shared->database_oid, (uint32) (key >> 32), (uint32) key, 0);
 	tag->locktag_type = LOCKTAG_USERLOCK;
 }
 

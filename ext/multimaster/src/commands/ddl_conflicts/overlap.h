@@ -14,8 +14,8 @@
 #include "base/node/node.h"
 
 /* For mtm_table_lock_definitions(): of all open transactions with DDL, and of the one that may commit */
-#define MTM_DDL_OPEN_KEY	UINT64CONST(0x6d746d206f70656e)
-#define MTM_DDL_TURN_KEY	UINT64CONST(0x6d746d207475726e)
+#define MTM_DDL_OPEN_KEY	mtm_db_key(UINT64CONST(0x6d746d206f70656e))
+#define MTM_DDL_TURN_KEY	mtm_db_key(UINT64CONST(0x6d746d207475726e))
 
 /* ---- footprint.c ---- */
 

@@ -70,9 +70,10 @@ extern char *mtm_build_error_text(const ErrorData *error);
 extern int	mtm_build_error_code(const char *text);
 /* Does the builder have VACUUM FULL or the like to do? */
 extern bool mtm_queue_has_statement(void);
+extern bool mtm_queue_has_session(void);
 /* What was running when the process ended is tried again, a few times */
 extern void mtm_queue_note_restart(void);
-extern void mtm_queue_note_copy(void);
+extern void mtm_queue_note_copy(TransactionId first_own);
 /* Sessions that have ended without saying so */
 extern void mtm_queue_note_lost_sessions(void);
 
@@ -140,7 +141,7 @@ extern void mtm_in_turn_end(MtmInTurn *turn);
 
 extern void mtm_worker_cancel(void);
 /* Makes it turn to other work, if it is only waiting */
-extern void mtm_worker_yield(void);
+extern void mtm_worker_yield(bool untried);
 
 /* ---- others.c ---- */
 

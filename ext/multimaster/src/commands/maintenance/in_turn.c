@@ -93,12 +93,12 @@ others(void)
 /*
  * A tag that PostgreSQL itself has no use for, of the lock method whose locks
  * outlive a transaction that fails: pg_locks shows "userlock", and what looks
- * for advisory locks does not find it
+ * for advisory locks does not find it.  All databases use the same, because they share the applier.
  */
 static void
 set_tag(LOCKTAG *tag)
 {
-	SET_LOCKTAG_ADVISORY(*tag, MyDatabaseId, 0, 0, 0);
+	SET_LOCKTAG_ADVISORY(*tag, mtm_shared != NULL ? mtm_shared->database_oid : MyDatabaseId, 0, 0, 0);
 	tag->locktag_type = LOCKTAG_USERLOCK;
 }
 

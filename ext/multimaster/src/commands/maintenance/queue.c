@@ -157,7 +157,8 @@ mtm_queue_add(const MtmBuild *build, bool wake)
 				&(Parameters) {0}, SPI_OK_DELETE);
 	write_queue("INSERT INTO mtm.builds (id, what, relation, name, role, settings, state, pid)"
 				" VALUES ($1, $2, $3, $4, $5, $6::pg_catalog.text[], $7, nullif($8, 0))", &p, SPI_OK_INSERT);
-	if (wake)
+	/* outside the home, no builder would be there to notice a session that fails */
+	if (wake || (!mtm_db_is_home() && strcmp(build->state, MTM_STATE_SESSION) == 0))
 		mtm_worker_wake_at_commit();
 }
 
@@ -275,6 +276,14 @@ mtm_queue_has_statement(void)
 			   " AND state IN ('queued', 'running') LIMIT 1", &(Parameters) {0}, &build, true);
 }
 
+bool
+mtm_queue_has_session(void)
+{
+	MtmBuild	build;
+
+	return get("SELECT " COLUMNS " FROM mtm.builds WHERE state = 'session' LIMIT 1", &(Parameters) {0}, &build, true);
+}
+
 void
 mtm_queue_note_restart(void)
 {
@@ -287,11 +296,14 @@ mtm_queue_note_restart(void)
 
 /* The sessions are on the node that was copied; they wait for this one, too */
 void
-mtm_queue_note_copy(void)
+mtm_queue_note_copy(TransactionId first_own)
 {
+	Parameters	p = {0};
+
+	add_text(&p, psprintf("%u", first_own));
 	write_queue("UPDATE mtm.builds SET state = 'queued', pid = NULL WHERE state = 'session'"
-				" AND what IN ('" MTM_BUILD_CREATE "', '" MTM_BUILD_REINDEX "')",
-				&(Parameters) {0}, SPI_OK_UPDATE);
+				" AND what IN ('" MTM_BUILD_CREATE "', '" MTM_BUILD_REINDEX "')"
+				" AND pg_catalog.age(xmin) > pg_catalog.age($1::pg_catalog.xid)", &p, SPI_OK_UPDATE);
 }
 
 void
@@ -318,8 +330,8 @@ mtm_build_state(PG_FUNCTION_ARGS)
 
 	if (!mtm_queue_get(PG_GETARG_INT64(0), &build))
 		PG_RETURN_NULL();
-	if (strcmp(build.state, MTM_STATE_QUEUED) == 0 && build.attempts == 0)
-		mtm_worker_yield();
+	if (strcmp(build.state, MTM_STATE_QUEUED) == 0)
+		mtm_worker_yield(build.attempts == 0);
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf("%s " UINT64_FORMAT " %s", build.state,
 											  mtm_turn_applied(), build.error ? build.error : "")));
 }

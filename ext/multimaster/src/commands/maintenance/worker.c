@@ -9,7 +9,9 @@
  *	   But see maintenance.c.
  * B2. What was running when the server stopped is done again.
  * B3. Work on an index can be resumed.  While it waits for other transactions, it is therefore
- *	   canceled in favor of work that has not been tried yet.
+ *	   canceled in favor of work that has not been tried yet, or of a database that has no builder.
+ * B4. Each database has its own.  Outside the home it runs only while there is work, or a session to
+ *	   watch.  For B2, the home's has all others started once.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,6 +43,7 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/portal.h"
 #include "base/compat/proc.h"
+#include "base/launcher/launcher.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
@@ -53,18 +56,24 @@
 /* Attempts that were cut short by others */
 #define MAX_ATTEMPTS	100
 
+/* B3 */
+typedef struct Builder
+{
+	volatile bool resumable;
+	volatile bool yields;		/* it has been canceled */
+} Builder;
+
 typedef struct WorkerShared
 {
-	volatile int procno;		/* of the process; written by it alone */
-	pg_atomic_uint32 work;		/* something was queued */
-	volatile bool resumable;	/* B3 */
-	volatile bool yields;		/* ... and it has been canceled */
+	pg_atomic_uint64 first_own_xid; /* of a node that began as a copy; else 0 */
+	Builder		builder[FLEXIBLE_ARRAY_MEMBER]; /* by pgprocno */
 } WorkerShared;
 
 PGDLLEXPORT void mtm_build_main(Datum arg);
 PG_FUNCTION_INFO_V1(mtm_builder_lock_wait);
 
 static WorkerShared *shared = NULL;
+static Builder *me = NULL;
 static bool wake_at_commit = false;
 static MemoryContext build_context;
 
@@ -83,11 +92,7 @@ mtm_build_transaction(XactEvent event)
 		return;
 	wake_at_commit = false;
 	if (event == XACT_EVENT_COMMIT)
-	{
-		pg_atomic_write_u32(&shared->work, 1);
-		pg_memory_barrier();
-		mtm_wake_procno(shared->procno);
-	}
+		mtm_launcher_wake(MTM_WORKER_BUILDER, MyDatabaseId);
 }
 
 /* ---- doing it ---- */
@@ -255,7 +260,7 @@ leaves_traces(const MtmBuild *build)
 static void
 note_failure(const MtmBuild *build, const ErrorData *error)
 {
-	bool		again = is_passing(error->sqlerrcode) && (build->attempts < MAX_ATTEMPTS || shared->yields) &&
+	bool		again = is_passing(error->sqlerrcode) && (build->attempts < MAX_ATTEMPTS || me->yields) &&
 	!leaves_traces(build);
 	MtmBuild	now;
 
@@ -324,7 +329,8 @@ next_build(MtmBuild *build)
 	return found;
 }
 
-static void
+/* Returns false if the process is to exit, so that other databases get its slot before it tries again */
+static bool
 work_off(void)
 {
 	MtmBuild	build;
@@ -333,24 +339,30 @@ work_off(void)
 	while (next_build(&build))
 	{
 		bool		done;
+		bool		yielded;
 
 		pgstat_report_activity(STATE_RUNNING, psprintf("%s %s", build.what, build.name));
 		MemoryContextSwitchTo(build_context);
-		shared->resumable = strcmp(build.what, MTM_BUILD_STATEMENT) != 0;
-		done = try_build(&build) || shared->yields;
-		shared->resumable = shared->yields = false;
+		me->resumable = strcmp(build.what, MTM_BUILD_STATEMENT) != 0;
+		done = try_build(&build);
+		yielded = me->yields;
+		me->resumable = me->yields = false;
 		pgstat_report_stat(true);
 		pgstat_report_activity(STATE_IDLE, NULL);
 		MemoryContextSwitchTo(TopMemoryContext);
-		if (!done)
-		{
+		if (!done && !yielded)
 			(void) mtm_background_sleep(Min(RETRY_MIN_MS * build.attempts, RETRY_MAX_MS), MTM_WAIT_RETRY);
+		if (!done && !mtm_db_is_home())
+		{
+			mtm_launcher_wake(MTM_WORKER_BUILDER, MyDatabaseId);
+			return false;
 		}
 		MemoryContextReset(build_context);
 		MemoryContextSwitchTo(build_context);
 		CHECK_FOR_INTERRUPTS();
 	}
 	MemoryContextSwitchTo(TopMemoryContext);
+	return true;
 }
 
 /* ---- the process ---- */
@@ -371,87 +383,132 @@ choose_settings(void)
 	mtm_background_set(mtm_row_defaults, MTM_ROW_DEFAULTS);
 }
 
+/* A builder outside the home may start when this node has sessions of its own already */
 static void
+take_over_from_original(void)
+{
+	const uint64 next = U64FromFullTransactionId(ReadNextFullTransactionId());
+	uint64		first_own;
+
+	if (mtm_shared->joined)
+		pg_atomic_write_u64(&shared->first_own_xid, next);
+	pg_read_barrier();
+	first_own = pg_atomic_read_u64(&shared->first_own_xid);
+	if (first_own != 0 && next < first_own + MaxTransactionId / 4)
+		mtm_queue_note_copy((TransactionId) first_own);
+}
+
+/* Returns whether a session is still at work */
+static bool
 housekeeping(bool at_start)
 {
+	bool		has_session;
+
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (at_start)
+	{
 		mtm_queue_note_restart();
-	if (at_start && mtm_shared->joined)
-		mtm_queue_note_copy();
+		take_over_from_original();
+	}
 	mtm_queue_note_lost_sessions();
+	has_session = mtm_queue_has_session();
 	PopActiveSnapshot();
 	CommitTransactionCommand();
-	if (at_start)
-		mtm_shared->joined = false; /* sessions are this node's own from now on */
+	return has_session;
 }
 
 static void
 forget_process(int code, Datum arg)
 {
-	shared->procno = MTM_NO_PROC;
+	me->resumable = me->yields = false;
 }
 
 void
 mtm_build_main(Datum arg)
 {
-	mtm_background_start();
+	ListCell   *lc;
+
+	mtm_launcher_connect(MTM_WORKER_BUILDER);
 	mtm_am_builder = true;
 	mtm_locker_set_role(MTM_LOCKER_BUILDER, 0, 0);
 	mtm_doom_backend_init();
 	choose_settings();
 	build_context = AllocSetContextCreate(TopMemoryContext, "multimaster build",
 										  ALLOCSET_DEFAULT_SIZES);
-
+	me = &shared->builder[mtm_my_procno];
+	me->yields = false;
 	before_shmem_exit(forget_process, 0);
-	shared->procno = mtm_my_procno;
-	housekeeping(true);
-	pg_atomic_write_u32(&shared->work, 1);
-	while (mtm_my_id() != 0)
+
+	(void) housekeeping(true);
+	if (mtm_db_is_home())
 	{
-		if (pg_atomic_exchange_u32(&shared->work, 0) != 0)
-			work_off();
-		if (!mtm_background_sleep(IDLE_MS, MTM_WAIT_IDLE))
-			housekeeping(false);
+		mtm_shared->joined = false; /* sessions are this node's own from now on */
+		foreach(lc, mtm_db_list())
+			mtm_launcher_wake(MTM_WORKER_BUILDER, lfirst_oid(lc));
 	}
-	proc_exit(1);				/* and begins anew, for the next cluster */
+	/* B4 */
+	while (work_off() && (housekeeping(false) || mtm_db_is_home()) && mtm_launcher_idle(IDLE_MS))
+		mtm_launcher_note_use();
+	proc_exit(mtm_launcher_exit_code());
+}
+
+/* ---- in other processes ---- */
+
+static int
+my_builder(void)
+{
+	return shared != NULL ? mtm_launcher_procno(MTM_WORKER_BUILDER, MyDatabaseId) : MTM_NO_PROC;
+}
+
+static void
+cancel(int procno)
+{
+	const int	pid = procno != MTM_NO_PROC ? ProcGlobal->allProcs[procno].pid : 0;
+
+	if (pid != 0)
+		(void) kill(pid, SIGINT);
 }
 
 /* What runs ends with an error */
 void
 mtm_worker_cancel(void)
 {
-	int			procno = shared->procno;
-
-	if (procno != MTM_NO_PROC)
-		(void) kill(ProcGlobal->allProcs[procno].pid, SIGINT);
+	cancel(my_builder());
 }
 
 static long
-lock_wait_ms(void)
+lock_wait_ms(int procno)
 {
-	int			procno = shared != NULL ? shared->procno : MTM_NO_PROC;
-	PGPROC	   *proc = procno != MTM_NO_PROC ? &ProcGlobal->allProcs[procno] : NULL;
-	TimestampTz since = proc != NULL ? mtm_locker_waits_since(proc) : 0;
+	TimestampTz since = procno != MTM_NO_PROC ? mtm_locker_waits_since(&ProcGlobal->allProcs[procno]) : 0;
 
-	return since != 0 && !shared->yields ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0;
+	return since != 0 && !shared->builder[procno].yields ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0;
 }
 
 Datum
 mtm_builder_lock_wait(PG_FUNCTION_ARGS)
 {
-	PG_RETURN_INT64(lock_wait_ms());
+	PG_RETURN_INT64(lock_wait_ms(my_builder()));
 }
 
 /* B3 */
 void
-mtm_worker_yield(void)
+mtm_worker_yield(bool untried)
 {
-	if (lock_wait_ms() < YIELD_AFTER_MS || !shared->resumable)
-		return;
-	shared->yields = true;
-	mtm_worker_cancel();
+	const int	mine = my_builder();
+
+	for (int procno = 0; shared != NULL && procno < MaxBackends; procno++)
+	{
+		const bool	in_the_way = mine != MTM_NO_PROC ? procno == mine && untried :
+			ProcGlobal->allProcs[procno].databaseId != mtm_shared->database_oid;
+
+		if (in_the_way && shared->builder[procno].resumable && lock_wait_ms(procno) >= YIELD_AFTER_MS)
+		{
+			shared->builder[procno].yields = true;
+			cancel(procno);
+			return;
+		}
+	}
 }
 
 /* ---- start ---- */
@@ -460,13 +517,12 @@ static void
 init_memory(void *memory)
 {
 	shared = memory;
-	shared->procno = MTM_NO_PROC;
-	pg_atomic_init_u32(&shared->work, 0);
+	pg_atomic_init_u64(&shared->first_own_xid, 0);
 }
 
 void
 mtm_build_init(void)
 {
 	mtm_maintenance_init();
-	mtm_shared_area_add("multimaster builds", sizeof(WorkerShared), 0, init_memory);
+	mtm_shared_area_add("multimaster builds", offsetof(WorkerShared, builder), sizeof(Builder), init_memory);
 }

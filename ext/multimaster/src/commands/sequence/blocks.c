@@ -23,6 +23,8 @@
  * B7. A block that is being fetched during an advance is dropped if it begins too early.
  * B8. The application may have written on another node for a while.  After an election or a
  *	   pause, a block is therefore used only if no later one is known.
+ * B9. Copies of a template have the same OIDs and files, and a new database can get the OID of a
+ *	   dropped one.  So a block also has its database's ID.  Those of a dropped database age out.
  *
  *-------------------------------------------------------------------------
  */
@@ -69,11 +71,24 @@ static int	n_sets;
 static BlocksShared *shared = NULL;
 static LWLockPadded *locks = NULL;
 
+/* B9 */
+static inline uint64
+my_database(void)
+{
+	return (uint64) mtm_db_id() << 32 | MyDatabaseId;
+}
+
+static inline bool
+belongs_to(const MtmBlock *block, Oid relid)
+{
+	return block->relid == relid && block->database == my_database();
+}
+
 static inline int
 set_of(Oid relid)
 {
 	/* the OIDs of similar schemas have a regular stride */
-	return murmurhash32(relid) % n_sets;
+	return murmurhash32(relid ^ murmurhash32(MyDatabaseId)) % n_sets;
 }
 
 LWLock *
@@ -102,7 +117,7 @@ mtm_block_find(Oid relid)
 
 	for (int i = 0; i < BLOCKS_IN_SET; i++)
 	{
-		if (set->block[i].relid == relid)
+		if (belongs_to(&set->block[i], relid))
 			return &set->block[i];
 	}
 	return NULL;
@@ -133,6 +148,7 @@ mtm_block_enter(Oid relid, Oid file)
 	}
 	if (block->relid != relid || block->file != file)
 	{
+		block->database = my_database();
 		block->relid = relid;
 		block->file = file;
 		pg_atomic_write_u64(&block->left, 0);
@@ -255,7 +271,7 @@ mtm_block_reserve(MtmSessionSequence *seq, bool monotonic)
 
 		LWLockAcquire(mtm_block_lock(seq->relid), LW_SHARED);
 		block = seq->block;
-		if (block == NULL || block->relid != seq->relid)
+		if (block == NULL || !belongs_to(block, seq->relid))
 			block = seq->block = mtm_block_find(seq->relid);
 		if (block != NULL && block->file == seq->file && mtm_block_satisfies(block, &need))
 		{

@@ -23,6 +23,7 @@
  */
 typedef struct MtmBlock
 {
+	uint64		database;		/* B9 */
 	Oid			relid;			/* InvalidOid: free */
 	Oid			file;
 	pg_atomic_uint64 left;		/* int64: values that nobody has reserved */

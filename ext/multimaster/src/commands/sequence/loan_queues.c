@@ -14,6 +14,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/proc.h"
+#include "base/launcher/launcher.h"
 #include "consensus/commit_order/turn.h"
 #include "sequence_private.h"
 
@@ -184,7 +185,7 @@ mtm_loan_receive(int from, const struct wire_loan *loan)
 	else
 	{
 		enqueue(&shared->requests, from, loan);
-		mtm_requests_wake();
+		mtm_launcher_wake(MTM_WORKER_SEQUENCES, mtm_shared->database_oid);
 	}
 }
 

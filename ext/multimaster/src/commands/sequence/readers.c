@@ -41,7 +41,7 @@ find_position(Relation rel, MtmPosition *pos)
 		return false;
 	if (mtm_my_id() != 0)
 	{
-		if (MyDatabaseId != mtm_shared->database_oid)
+		if (!mtm_db_is_replicated())
 			return false;
 	}
 	else if (!OidIsValid(get_extension_oid("multimaster", true)) ||

@@ -4,6 +4,8 @@
  *		Blocks are granted by a process of their own, in transactions of its
  *		own: the one that needs the values may roll back, or take long.
  *
+ * Each database has its own such process.  Outside the home it runs only on demand.
+ *
  * A backend writes its request into its slot, wakes the process and sleeps.
  * The process looks up the sequence's position, moves it on, commits as every
  * transaction does (certified, in log order) and answers.  It takes no lock on
@@ -35,6 +37,7 @@
 #include "utils/snapmgr.h"
 
 #include "base/compat/proc.h"
+#include "base/launcher/launcher.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
@@ -65,6 +68,7 @@ typedef struct Request
 	slock_t		mutex;			/* protects all fields */
 	RequestState state;
 	uint64		number;
+	Oid			database;
 	NameData	nspname;
 	NameData	relname;
 	MtmSequenceDef def;
@@ -85,8 +89,7 @@ typedef struct Request
 
 typedef struct RequestShared
 {
-	volatile int procno;		/* of the granting process; written by it alone */
-	pg_atomic_uint32 asked;		/* something to do */
+	pg_atomic_uint64 asked;		/* counts the requests of all databases */
 	int			n;
 	Request		request[FLEXIBLE_ARRAY_MEMBER]; /* by pgprocno */
 } RequestShared;
@@ -102,16 +105,11 @@ static uint64 commit_index = 0;
 
 /* ---- the backend ---- */
 
-void
-mtm_requests_wake(void)
-{
-	pg_memory_barrier();
-	mtm_wake_procno(shared->procno);
-}
-
 static void
-give_up(Request *request)
+give_up(int code, Datum arg)
 {
+	Request    *request = &shared->request[mtm_my_procno];
+
 	SpinLockAcquire(&request->mutex);
 	request->state = REQUEST_IDLE;
 	SpinLockRelease(&request->mutex);
@@ -130,6 +128,7 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 	SpinLockAcquire(&request->mutex);
 	/* unique among those who have had this slot */
 	last_number = request->number = Max(request->number, last_number) + 1;
+	request->database = MyDatabaseId;
 	namestrcpy(&request->nspname, nspname);
 	namestrcpy(&request->relname, relname);
 	request->def = *def;
@@ -141,10 +140,11 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 		request->advance = *advance;
 	request->state = REQUEST_ASKED;
 	SpinLockRelease(&request->mutex);
-	pg_atomic_write_u32(&shared->asked, 1);
-	mtm_requests_wake();
+	(void) pg_atomic_fetch_add_u64(&shared->asked, 1);
+	mtm_launcher_wake(MTM_WORKER_SEQUENCES, MyDatabaseId);
 
-	PG_TRY();
+	/* also at exit, or a later database with this OID would find the request */
+	PG_ENSURE_ERROR_CLEANUP(give_up, 0);
 	{
 		for (;;)
 		{
@@ -157,11 +157,8 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 			CHECK_FOR_INTERRUPTS();
 		}
 	}
-	PG_FINALLY();
-	{
-		give_up(request);
-	}
-	PG_END_TRY();
+	PG_END_ENSURE_ERROR_CLEANUP(give_up, 0);
+	give_up(0, 0);
 
 	if (answer.answer == ANSWER_ERROR)
 		ereport(ERROR,
@@ -219,7 +216,7 @@ take_requests(Task *tasks)
 		if (request->state != REQUEST_ASKED)
 			continue;			/* looked at without lock: it will be seen later */
 		SpinLockAcquire(&request->mutex);
-		if (request->state == REQUEST_ASKED)
+		if (request->state == REQUEST_ASKED && request->database == MyDatabaseId)
 		{
 			request->state = REQUEST_TAKEN;
 			tasks[n].procno = i;
@@ -427,15 +424,9 @@ serve(void)
 	}
 	reply(tasks, n);
 	if (n == BATCH_REQUESTS)
-		pg_atomic_write_u32(&shared->asked, 1);
+		(void) pg_atomic_fetch_add_u64(&shared->asked, 1);
 	pgstat_report_stat(true);
 	pgstat_report_activity(STATE_IDLE, NULL);
-}
-
-static void
-forget_process(int code, Datum arg)
-{
-	shared->procno = MTM_NO_PROC;
 }
 
 /* Requests that an earlier process had taken */
@@ -447,36 +438,35 @@ take_over(void)
 		Request    *request = &shared->request[i];
 
 		SpinLockAcquire(&request->mutex);
-		if (request->state == REQUEST_TAKEN)
+		if (request->state == REQUEST_TAKEN && request->database == MyDatabaseId)
 			request->state = REQUEST_ASKED;
 		SpinLockRelease(&request->mutex);
 	}
-	pg_atomic_write_u32(&shared->asked, 1);
 }
 
 void
 mtm_sequence_main(Datum arg)
 {
-	mtm_background_start();
+	uint64		served = 0;
+	bool		busy;
+
+	mtm_launcher_connect(MTM_WORKER_SEQUENCES);
 	mtm_doom_backend_init();
 	SetConfigOption("multimaster.commit_wait", "origin", PGC_SUSET, PGC_S_OVERRIDE);
 
 	take_over();
-	before_shmem_exit(forget_process, 0);
-	shared->procno = mtm_my_procno;
-	while (mtm_my_id() != 0)
+	do
 	{
-		bool		busy = pg_atomic_exchange_u32(&shared->asked, 0) != 0;
+		const uint64 asked = pg_atomic_fetch_add_u64(&shared->asked, 0);
 
+		busy = asked != served;
+		served = asked;
 		if (busy)
 			serve();
 		for (int i = 0; i < BATCH_REQUESTS && mtm_lend_next(); i++)
 			busy = true;
-		/* either may have reset the latch while it waited */
-		if (!busy)
-			(void) mtm_background_sleep(10000L, MTM_WAIT_IDLE);
-	}
-	proc_exit(1);				/* and begins anew, for the next cluster */
+	} while (busy ? mtm_my_id() != 0 : mtm_launcher_idle(10000L));
+	proc_exit(mtm_launcher_exit_code());
 }
 
 /* ---- start ---- */
@@ -485,8 +475,7 @@ static void
 init_memory(void *memory)
 {
 	shared = memory;
-	shared->procno = MTM_NO_PROC;
-	pg_atomic_init_u32(&shared->asked, 0);
+	pg_atomic_init_u64(&shared->asked, 0);
 	shared->n = mtm_process_count();
 	for (int i = 0; i < shared->n; i++)
 		SpinLockInit(&shared->request[i].mutex);

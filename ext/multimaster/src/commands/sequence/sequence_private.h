@@ -135,7 +135,6 @@ extern void mtm_sequence_raise_exhausted(Oid relid, const MtmSequenceDef *def);
 
 /* ---- requests.c ---- */
 extern void mtm_requests_init(void);
-extern void mtm_requests_wake(void);
 
 /*
  * Raises an error if the sequence has no more values.  Returns false if the position no longer has
