@@ -157,7 +157,7 @@ void
 mtm_collations_transaction(XactEvent event)
 {
 	if ((event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE) || mtm_writeset_is_empty() ||
-		MyDatabaseId != mtm_shared->database_oid)
+		!mtm_db_is_replicated())
 		return;
 	if (mtm_writeset_has_ddl() && mtm_writeset_needs_trial() && !mtm_agree_is_missing())
 		announce_new_collations();

@@ -31,11 +31,14 @@
 
 #include "base/compat/index.h"
 #include "base/util/util.h"
+#include "base/launcher/launcher.h"
 #include "match_private.h"
 
 #define RETRY_MS	30000
+/* A check that takes longer must not be mistaken for a stuck applier */
+#define QUICK_MS	2000
 
-/* Written by the applier alone */
+/* For the status only.  If the appliers of several databases write it, the last one counts. */
 typedef struct Progress
 {
 	volatile int remaining;		/* indexes */
@@ -72,7 +75,7 @@ mtm_collations_sentence(void)
 		return psprintf("Node cannot rebuild its indexes for changed collations (SQLSTATE %s, see the server log), and keeps retrying.  "
 						"If keys have become duplicates, start it with the previous C library and ICU, and change those rows first.",
 						unpack_sql_state(sqlerrcode));
-	if (mtm_shared->collation_check == MTM_COLLATIONS_REBUILDING)
+	if (mtm_shared->collation_check == MTM_COLLATIONS_REBUILDING && progress->remaining > 0)
 		return psprintf("Node is rebuilding indexes because its collations have changed (%d left).  It will then come online automatically.",
 						progress->remaining);
 	return "Node is checking its collations.";
@@ -106,7 +109,7 @@ plan_rebuild(Rebuild *rebuild)
 		return;
 
 	/* the server has just become a node, or only the applier has restarted */
-	if (mtm_shared->collation_check == MTM_COLLATIONS_CHECKED)
+	if (mtm_db_is_home() && mtm_shared->collation_check == MTM_COLLATIONS_CHECKED)
 	{
 		if (mtm_match_value("SELECT collid FROM mtm.collations LIMIT 1", NULL) == NULL)
 			(void) mtm_collations_add_missing();
@@ -198,6 +201,8 @@ finish_rebuild(Rebuild *rebuild)
 static void
 run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 {
+	volatile int sqlerrcode = 0;
+
 	for (;;)
 	{
 		PG_TRY();
@@ -209,12 +214,13 @@ run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 			step(rebuild);
 			PopActiveSnapshot();
 			CommitTransactionCommand();
-			progress->sqlerrcode = 0;
+			if (sqlerrcode != 0)
+				progress->sqlerrcode = sqlerrcode = 0;
 		}
 		PG_CATCH();
 		{
 			HOLD_INTERRUPTS();
-			progress->sqlerrcode = geterrcode();
+			progress->sqlerrcode = sqlerrcode = geterrcode();
 			EmitErrorReport();
 			AbortOutOfAnyTransaction();
 			FlushErrorState();
@@ -222,7 +228,7 @@ run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 		}
 		PG_END_TRY();
 		MemoryContextSwitchTo(TopMemoryContext);
-		if (progress->sqlerrcode == 0)
+		if (sqlerrcode == 0)
 			return;
 
 		/* every new log entry sets the latch */
@@ -235,6 +241,35 @@ run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 	}
 }
 
+static void
+check_if_deviating(Rebuild *rebuild)
+{
+	if (mtm_collations_deviating() != NIL)
+		mtm_match_request_check();
+}
+
+/* Otherwise the node would come online, and then stop applying until one of them has rebuilt its indexes */
+static void
+prepare_other_databases(void)
+{
+	const uint64 quick_until_ms = mtm_lease_clock_ms() + QUICK_MS;
+	List	   *databases = mtm_db_list();
+	ListCell   *lc;
+
+	/* start all, so that they work in parallel */
+	foreach(lc, databases)
+		(void) mtm_launcher_prepare(lfirst_oid(lc), 0);
+	foreach(lc, databases)
+	{
+		do
+		{
+			if (mtm_lease_clock_ms() >= quick_until_ms)
+				mtm_shared->collation_check = MTM_COLLATIONS_REBUILDING;
+		} while (mtm_my_id() != 0 && !mtm_launcher_prepare(lfirst_oid(lc), QUICK_MS));
+	}
+	list_free(databases);
+}
+
 void
 mtm_collations_start(void)
 {
@@ -243,15 +278,25 @@ mtm_collations_start(void)
 	run_step(plan_rebuild, &rebuild);
 	for (; rebuild.indexes != NIL; rebuild.indexes = list_delete_last(rebuild.indexes))
 	{
-		Assert(!mtm_serves());
+		Assert(!mtm_serves() || mtm_db_current().state != MTM_DB_READY);
 		progress->remaining = list_length(rebuild.indexes);
-		mtm_shared->collation_check = MTM_COLLATIONS_REBUILDING;
+		if (mtm_db_is_home())
+			mtm_shared->collation_check = MTM_COLLATIONS_REBUILDING;
 		run_step(rebuild_index, &rebuild);
 	}
 	if (rebuild.collations != NIL && !rebuild.incomplete)
 		run_step(finish_rebuild, &rebuild);
 	list_free(rebuild.collations);
 
+	if (!mtm_db_is_home())
+	{
+		run_step(check_if_deviating, NULL);
+		return;
+	}
+	progress->remaining = 0;
+	if (mtm_shared->collation_check != MTM_COLLATIONS_CHECKED)
+		prepare_other_databases();
+	progress->sqlerrcode = 0;
 	mtm_shared->collation_check = MTM_COLLATIONS_CHECKED;
 	mtm_wake_worker();
 }

@@ -139,7 +139,7 @@ mtm_collations_announce(List *collations)
 Datum
 mtm_record_collations(PG_FUNCTION_ARGS)
 {
-	if (mtm_shared != NULL && mtm_my_id() != 0 && MyDatabaseId == mtm_shared->database_oid)
+	if (mtm_shared != NULL && mtm_my_id() != 0 && mtm_db_is_home())
 	{
 		(void) mtm_collations_add_missing();
 		mtm_match_request_check();

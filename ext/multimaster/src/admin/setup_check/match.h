@@ -62,6 +62,8 @@ extern void mtm_warn_of_partition_keys(void);
 typedef struct MtmMismatch
 {
 	int			node;			/* 0 if it concerns all */
+	Oid			database;
+	bool		drains;			/* its check has found that this node should be drained */
 	bool		confirmed;
 	char		problem[1024];
 	char		remedy[320];
@@ -93,7 +95,7 @@ extern int	mtm_mismatch_count(void);
 
 /* ---- collation_rebuild.c ---- */
 
-/* In the applier, before it applies anything (M1) */
+/* In each database's applier, before it applies anything (M1).  That of the home waits for all others. */
 extern void mtm_collations_start(void);
 
 /* The node's status text while that has not returned */

@@ -7,6 +7,9 @@
  * something.  Every node checks for itself.  The results are not stored on disk, because
  * a restart triggers a new check.
  *
+ * The cluster has created the other databases alike, so it checks one of them only if its
+ * collations have changed.  That takes a worker in that database.
+ *
  * DDL reaches the nodes at slightly different times.  A background check therefore reports
  * only what it has also found in the previous round.
  *
@@ -14,12 +17,14 @@
  */
 #include "postgres.h"
 
+#include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/lwlock.h"
 
 #include "consensus/commit_order/turn.h"
 #include "base/util/util.h"
+#include "base/launcher/launcher.h"
 #include "match_private.h"
 
 #define AREA_NAME		"multimaster mismatches"
@@ -28,6 +33,8 @@
 #define REPEAT_MS		10000
 /* for changes that no connection announces, such as roles altered in another database */
 #define IDLE_MS			(3600 * 1000)
+
+extern PGDLLEXPORT void mtm_match_main(Datum arg);
 
 PG_FUNCTION_INFO_V1(mtm_mismatches);
 PG_FUNCTION_INFO_V1(mtm_check_nodes);
@@ -91,11 +98,14 @@ mtm_visible_mismatches(void)
 
 		if (!mismatch->confirmed)
 			list = foreach_delete_current(list, lc);
-		else if (MyDatabaseId != mtm_shared->database_oid)
+		else if (MyDatabaseId != mismatch->database)
 		{
+			const char *name = OidIsValid(MyDatabaseId) && mtm_db_count() > 0 ? get_database_name(mismatch->database) : NULL;
+
 			/* users of another database may not see the names, and might use another encoding */
 			strlcpy(mismatch->problem, "The nodes are not set up alike.", sizeof(mismatch->problem));
-			strlcpy(mismatch->remedy, "Connect to the replicated database for details.", sizeof(mismatch->remedy));
+			snprintf(mismatch->remedy, sizeof(mismatch->remedy), "Connect to %s for details.",
+					 name != NULL ? psprintf("database \"%s\"", name) : "the replicated database");
 		}
 	}
 	return list;
@@ -120,8 +130,10 @@ find_same(List *mismatches, const MtmMismatch *wanted)
 
 	foreach(lc, mismatches)
 	{
-		if (strcmp(((MtmMismatch *) lfirst(lc))->problem, wanted->problem) == 0)
-			return lfirst(lc);
+		const MtmMismatch *mismatch = lfirst(lc);
+
+		if (mismatch->database == wanted->database && strcmp(mismatch->problem, wanted->problem) == 0)
+			return mismatch;
 	}
 	return NULL;
 }
@@ -136,6 +148,40 @@ schedule(int delay_ms)
 	LWLockRelease(monitor->lock);
 }
 
+/* In the current database */
+static void
+schedule_here(int delay_ms)
+{
+	if (mtm_db_id() == MTM_DB_HOME)
+		schedule(delay_ms);
+	else
+		mtm_launcher_schedule(MTM_WORKER_SETUP_CHECK, MyDatabaseId, delay_ms);
+}
+
+/* Replaces the results for the current database, and forgets those of dropped ones.  Returns the number of all. */
+static int
+store(List *found)
+{
+	const int	limit = mtm_db_is_home() ? MAX_MISMATCHES : MAX_MISMATCHES / 2;
+	bool		drains = false;
+	int			n = 0;
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	for (const MtmMismatch *old = monitor->mismatches; old < monitor->mismatches + monitor->n; old++)
+	{
+		if (old->database != MyDatabaseId && mtm_db_by_oid(old->database).id != MTM_DB_LOCAL)
+			monitor->mismatches[n++] = *old;
+	}
+	for (int i = 0; i < list_length(found) && n < limit; i++)
+		monitor->mismatches[n++] = *(MtmMismatch *) list_nth(found, i);
+	for (int i = 0; i < n; i++)
+		drains |= monitor->mismatches[i].drains;
+	monitor->n = n;
+	mtm_shared->collations_restrict = drains;
+	LWLockRelease(monitor->lock);
+	return n;
+}
+
 static void
 publish(const MtmSurvey *survey, bool confirm)
 {
@@ -148,9 +194,10 @@ publish(const MtmSurvey *survey, bool confirm)
 		MtmMismatch *mismatch = lfirst(lc);
 		const MtmMismatch *same = find_same(earlier, mismatch);
 
+		mismatch->drains = survey->should_drain;
 		mismatch->confirmed |= confirm || same != NULL;
 		if (!mismatch->confirmed)
-			schedule(SOON_MS);
+			schedule_here(SOON_MS);
 		else if (same == NULL || !same->confirmed)
 			ereport(LOG,
 					(errmsg("the nodes are not set up alike"),
@@ -158,13 +205,9 @@ publish(const MtmSurvey *survey, bool confirm)
 					 errhint("%s", mismatch->remedy)));
 	}
 
-	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
-	monitor->n = 0;
-	foreach(lc, found)
-		monitor->mismatches[monitor->n++] = *(MtmMismatch *) lfirst(lc);
-	mtm_shared->collations_restrict = survey->should_drain;
-	LWLockRelease(monitor->lock);
-	schedule(found != NIL || survey->incomplete ? REPEAT_MS : IDLE_MS);
+	schedule(store(found) > 0 ? REPEAT_MS : IDLE_MS);
+	if (found != NIL || survey->incomplete)
+		schedule_here(REPEAT_MS);
 }
 
 /* ---- in the background ---- */
@@ -180,7 +223,7 @@ void
 mtm_match_locks_released(void)
 {
 	if (check_requested)
-		schedule(SOON_MS);
+		schedule_here(SOON_MS);
 	check_requested = false;
 }
 
@@ -253,7 +296,7 @@ check_in_background(void)
 	survey = mtm_survey_nodes();
 	publish(&survey, false);
 
-	/* only this worker uses adopt_after_ms.  An attempt may scan large tables, so it takes a tenth of the time at most. */
+	/* an attempt may scan large tables, so it takes a tenth of the time at most. */
 	if (survey.should_adopt && mtm_lease_clock_ms() >= monitor->adopt_after_ms)
 	{
 		uint64		started_ms = mtm_lease_clock_ms();
@@ -266,19 +309,10 @@ check_in_background(void)
 	}
 }
 
-void
-mtm_match_check_if_due(void)
+static void
+run_check(void)
 {
 	MemoryContext context = CurrentMemoryContext;
-	bool		due;
-
-	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
-	due = monitor->due_ms <= mtm_lease_clock_ms();
-	if (due)
-		monitor->due_ms = mtm_lease_clock_ms() + IDLE_MS;
-	LWLockRelease(monitor->lock);
-	if (!due)
-		return;
 
 	PG_TRY();
 	{
@@ -290,11 +324,35 @@ mtm_match_check_if_due(void)
 	}
 	PG_CATCH();
 	{
-		schedule(REPEAT_MS);
+		schedule_here(REPEAT_MS);
 		PG_RE_THROW();
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(context);
+}
+
+void
+mtm_match_check_if_due(void)
+{
+	bool		due;
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	due = mtm_db_is_home() && monitor->due_ms <= mtm_lease_clock_ms();
+	if (due)
+		monitor->due_ms = mtm_lease_clock_ms() + IDLE_MS;
+	LWLockRelease(monitor->lock);
+	if (due)
+		run_check();
+}
+
+void
+mtm_match_main(Datum arg)
+{
+	mtm_launcher_connect(MTM_WORKER_SETUP_CHECK);
+	if (mtm_serves())
+		run_check();
+	else
+		schedule_here(REPEAT_MS);
 }
 
 /* ---- SQL functions ---- */
@@ -307,7 +365,7 @@ mtm_match_check_caller(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to check the nodes or adopt their collations")));
 	mtm_require_node();
-	if (MyDatabaseId != mtm_shared->database_oid)
+	if (!mtm_db_is_replicated())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the current database is not replicated"),

@@ -48,6 +48,7 @@ add_mismatch(MtmSurvey *survey, int node, bool certain, const char *problem, con
 	MtmMismatch *mismatch = palloc0(sizeof(MtmMismatch));
 
 	mismatch->node = node;
+	mismatch->database = MyDatabaseId;
 	mismatch->confirmed = certain;
 	copy_clipped(mismatch->problem, problem, sizeof(mismatch->problem));
 	copy_clipped(mismatch->remedy, remedy, sizeof(mismatch->remedy));

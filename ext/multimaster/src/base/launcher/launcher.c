@@ -61,6 +61,7 @@ static const struct
 	[MTM_WORKER_BUILDER] = {"multimaster builder", "mtm_build_main",.single = true,.permanent = true},
 	[MTM_WORKER_POOL] = {"multimaster early applier", "mtm_early_main"},
 	[MTM_WORKER_VERIFIER] = {"multimaster verifier", "mtm_verifier_main"},
+	[MTM_WORKER_SETUP_CHECK] = {"multimaster setup check", "mtm_match_main"},
 };
 
 typedef struct Request
@@ -411,6 +412,15 @@ void
 mtm_launcher_add(MtmWorkerKind kind, Oid database)
 {
 	request_worker(kind, database, kinds[kind].single);
+}
+
+void
+mtm_launcher_schedule(MtmWorkerKind kind, Oid database, int delay_ms)
+{
+	Assert(!kinds[kind].single);
+	LWLockAcquire(launcher->lock, LW_EXCLUSIVE);
+	enqueue(kind, database, mtm_lease_clock_ms() + delay_ms);
+	LWLockRelease(launcher->lock);
 }
 
 bool

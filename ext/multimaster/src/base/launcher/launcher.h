@@ -30,6 +30,7 @@ typedef enum MtmWorkerKind
 	MTM_WORKER_BUILDER,			/* likewise */
 	MTM_WORKER_POOL,
 	MTM_WORKER_VERIFIER,
+	MTM_WORKER_SETUP_CHECK,
 	MTM_WORKER_KINDS
 } MtmWorkerKind;
 
@@ -57,6 +58,9 @@ extern void mtm_launcher_wake(MtmWorkerKind kind, Oid database);
 
 /* The same, but starts a further worker if all are busy */
 extern void mtm_launcher_add(MtmWorkerKind kind, Oid database);
+
+/* Starts a further worker after that time, unless one is about to be started */
+extern void mtm_launcher_schedule(MtmWorkerKind kind, Oid database, int delay_ms);
 
 /* Starts a further worker now, with this argument, or returns false.  It is not started again. */
 extern bool mtm_launcher_try(MtmWorkerKind kind, Oid database, int argument);

@@ -78,6 +78,7 @@ static struct
 void
 mtm_differences_init(void)
 {
+	mtm_difference_counts_init();
 	DefineCustomIntVariable("multimaster.max_differences_size",
 							"Sets the size of mtm.differences at which no more rows are saved there.",
 							NULL,
@@ -421,7 +422,7 @@ mtm_differences_publish(void)
 		return;
 	PushActiveSnapshot(GetTransactionSnapshot());
 	table = open_table(RowExclusiveLock);
-	mtm_divergence_set_unacknowledged(RelationGetNumberOfBlocks(table) > 0 ? count_unacknowledged(table, NULL) : 0);
+	mtm_difference_counts_set(RelationGetNumberOfBlocks(table) > 0 ? count_unacknowledged(table, NULL) : 0);
 	table_close(table, NoLock);
 	PopActiveSnapshot();
 }

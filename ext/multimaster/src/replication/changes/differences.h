@@ -40,6 +40,10 @@ extern bool mtm_differences_have_skipped(void);
 extern void mtm_differences_report(void);
 /* After an abort */
 extern void mtm_differences_forget(void);
+/* difference_counts.c: the current database has so many unacknowledged rows */
+extern void mtm_difference_counts_init(void);
+extern void mtm_difference_counts_set(uint32 count);
+
 /* Counts the unacknowledged rows for the status.  In a transaction; does not wait for locks. */
 extern void mtm_differences_publish(void);
 
