@@ -59,6 +59,7 @@ static const struct
 	[MTM_WORKER_TRIAL] = {"multimaster trial applier", "mtm_trial_main",.essential = true},
 	[MTM_WORKER_SEQUENCES] = {"multimaster sequences", "mtm_sequence_main",.single = true,.permanent = true},
 	[MTM_WORKER_BUILDER] = {"multimaster builder", "mtm_build_main",.single = true,.permanent = true},
+	[MTM_WORKER_CLEANER] = {"multimaster database cleaner", "mtm_cleaner_main",.single = true},
 	[MTM_WORKER_POOL] = {"multimaster early applier", "mtm_early_main"},
 	[MTM_WORKER_VERIFIER] = {"multimaster verifier", "mtm_verifier_main"},
 	[MTM_WORKER_SETUP_CHECK] = {"multimaster setup check", "mtm_match_main"},

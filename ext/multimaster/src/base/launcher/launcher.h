@@ -28,6 +28,7 @@ typedef enum MtmWorkerKind
 	MTM_WORKER_TRIAL,
 	MTM_WORKER_SEQUENCES,		/* one per database; the postmaster starts the home's */
 	MTM_WORKER_BUILDER,			/* likewise */
+	MTM_WORKER_CLEANER,			/* one, in the home */
 	MTM_WORKER_POOL,
 	MTM_WORKER_VERIFIER,
 	MTM_WORKER_SETUP_CHECK,
