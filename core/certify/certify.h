@@ -63,6 +63,24 @@ enum cert_mode
  */
 #define CERT_DEFINITIONS	UINT64_C(0x6d746d2064656673)
 
+/*
+ * Further databases have variants of that key.  Some share one, because each variant is a hash value
+ * at which the conflicts of a row would be missed.
+ */
+#define CERT_DEFINITIONS_VARIANTS	1024
+
+static inline uint64_t
+cert_definitions_of(uint32_t database)
+{
+	return CERT_DEFINITIONS + database % CERT_DEFINITIONS_VARIANTS;
+}
+
+static inline bool
+cert_is_definitions(uint64_t hash)
+{
+	return hash >= CERT_DEFINITIONS && hash < CERT_DEFINITIONS + CERT_DEFINITIONS_VARIANTS;
+}
+
 extern bool cert_modes_conflict(uint8_t a, uint8_t b);
 
 struct cert_key

@@ -38,6 +38,7 @@ struct lock_claim
 	uint8_t		mode;			/* enum cert_mode */
 	uint8_t		flags;
 	uint8_t		state;			/* enum lock_state */
+	uint32_t	database;		/* like label */
 };
 
 /* They must not call the client */

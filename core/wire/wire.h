@@ -365,6 +365,7 @@ struct wire_loan
 	int64_t		last;
 	char		schema[WIRE_NAME_SIZE]; /* both are empty in an answer */
 	char		name[WIRE_NAME_SIZE];
+	uint32_t	database;		/* as in an entry */
 };
 
 /* STATUS has the figures for flow control from this version on; before, they read as 0 */

@@ -39,7 +39,7 @@
  *	TRIAL					what u8, origin u8, epoch u32, number u64, attempt u32,
  *							index u64, sqlstate u32, then two texts: length u32, bytes
  *	LOAN					what u8, at_end u8, ctx u64, index u64, version u64, count u64,
- *							first u64, last u64, then two texts
+ *							first u64, last u64, two texts, database u32
  *
  * In the messages of raft every u64 is at most MAX_NUMBER.  Nothing may follow
  * the last field.  Another layout needs another WIRE_VERSION, and a line in
@@ -438,6 +438,7 @@ encode_loan(struct bytes_out *out, const struct wire_loan *l)
 	bytes_out64(out, (uint64_t) l->last);
 	out_text(out, l->schema, sizeof(l->schema));
 	out_text(out, l->name, sizeof(l->name));
+	bytes_out32(out, l->database);
 }
 
 size_t
@@ -799,6 +800,7 @@ decode_loan(struct bytes_in *in, struct wire_loan *l)
 	l->last = (int64_t) bytes_in64(in);
 	in_text(in, l->schema, sizeof(l->schema));
 	in_text(in, l->name, sizeof(l->name));
+	l->database = bytes_in32(in);
 	if (!loan_is_valid(l))
 		in->ok = false;
 }

@@ -325,6 +325,7 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			m->version = 7;
 			m->u.loan = (struct wire_loan) {.what = (uint8_t) (WIRE_LOAN_ASK + sample_below(rng, WIRE_LOAN_GIVEN))};
 			m->u.loan.at_end = sample_below(rng, 2);
+			m->u.loan.database = (uint32_t) some64(rng);
 			m->u.loan.ctx = some64(rng);
 			m->u.loan.index = some64(rng);
 			m->u.loan.version = (int64_t) some64(rng);

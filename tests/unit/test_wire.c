@@ -501,6 +501,7 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(a->u.loan.ctx == b->u.loan.ctx && a->u.loan.index == b->u.loan.index);
 			assert_true(a->u.loan.version == b->u.loan.version && a->u.loan.count == b->u.loan.count);
 			assert_true(a->u.loan.first == b->u.loan.first && a->u.loan.last == b->u.loan.last);
+			assert_true(a->u.loan.database == b->u.loan.database);
 			assert_string_equal(a->u.loan.schema, b->u.loan.schema);
 			assert_string_equal(a->u.loan.name, b->u.loan.name);
 			break;

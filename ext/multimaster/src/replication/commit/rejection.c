@@ -56,7 +56,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 				 errmsg("the leader could not read this transaction's log entry"),
 				 errdetail("The transaction was not committed on any node.")));
 
-	if (slot->reject_reason == WIRE_REJECT_CONFLICT && slot->reject_hash == CERT_DEFINITIONS)
+	if (slot->reject_reason == WIRE_REJECT_CONFLICT && cert_is_definitions(slot->reject_hash))
 		mtm_past_ddl_raise_rows(relid, slot->reject_index);
 	mtm_count_abort(MTM_ABORT_CERTIFICATION);
 	mtm_count_conflict(relid, MTM_ABORT_CERTIFICATION);
