@@ -517,7 +517,8 @@ mtm_launcher_vacate(Oid database, bool terminate)
 			if (worker->ticket == 0 || worker->database != database || worker == me)
 				continue;
 			evict(worker);
-			if (terminate && worker->pid != 0 && !worker->idle)
+			/* One step of a comparison can take minutes, and is simply repeated */
+			if ((terminate || worker->kind == MTM_WORKER_VERIFIER) && worker->pid != 0 && !worker->idle)
 				(void) kill(worker->pid, SIGTERM);
 			occupied |= worker->procno != MTM_NO_PROC;
 		}
