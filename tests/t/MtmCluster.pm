@@ -427,6 +427,9 @@ sub pids
 	return ($postmaster, split ' ', scalar qx(ps -o pid= --ppid $postmaster));
 }
 
+# The worker that executes the home's entries in their turn
+sub applying_worker { my ($self) = @_; return $ENV{MTM_TEST_DELEGATION} && $self->{mode} ne 'eventual' ? 'database applier' : 'applier'; }
+
 # Process id of a background worker of the extension: "consensus", "applier", "http"
 sub worker_pid
 {

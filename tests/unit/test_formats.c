@@ -200,6 +200,45 @@ test_entries(void **state)
 	assert_false(wire_entry_decode(&back, buf, len));
 }
 
+/* Version 4 */
+static void
+test_entries_of_other_databases(void **state)
+{
+	struct wire_entry e = {
+		.kind = WIRE_ENTRY_TXN,.database = 0xdb,.txid = {.origin = 3,.epoch = 4,.number = 5},.attempt = 6,.seen = 7,
+		.commit_time_us = -2,.len = 3,.data = "xyz"
+	};
+	struct wire_entry back;
+	uint8_t		buf[256];
+	size_t		len;
+
+	len = wire_entry_encode(&e, NULL, buf, sizeof(buf));
+	assert_bytes("a transaction of another database", buf, len,
+				 "0100030304000000050000000000000006000000db00000000000000000000000000000007000000"
+				 "00000000feffffffffffffff0000000000000000030000000000000078797a");
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_int_equal(back.database, 0xdb);
+	/* in earlier versions, that word has no meaning */
+	buf[3] = 2;
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_int_equal(back.database, 0);
+
+	e.kind = WIRE_ENTRY_FRAGMENT;
+	e.fragment_no = 7;
+	len = wire_entry_encode(&e, NULL, buf, sizeof(buf));
+	assert_bytes("a fragment of another database", buf, len,
+				 "0200030304000000050000000000000006000000db0000000000000007000000030000000000000078797a");
+	assert_true(wire_entry_decode(&back, buf, len));
+	assert_int_equal(back.database, 0xdb);
+	bytes_put64(buf + 20, 0);
+	assert_false(wire_entry_decode(&back, buf, len));
+	bytes_put64(buf + 20, UINT64_C(0x1000000db));
+	assert_false(wire_entry_decode(&back, buf, len));
+
+	e.kind = WIRE_ENTRY_EPOCH;
+	assert_int_equal(wire_entry_encode(&e, NULL, buf, sizeof(buf)), 0);
+}
+
 /* Version 2 */
 static void
 test_compressed_entries(void **state)
@@ -373,6 +412,7 @@ main(void)
 		cmocka_unit_test(test_versions),
 		cmocka_unit_test(test_entries),
 		cmocka_unit_test(test_compressed_entries),
+		cmocka_unit_test(test_entries_of_other_databases),
 		cmocka_unit_test(test_extended_entries),
 		cmocka_unit_test(test_members),
 		cmocka_unit_test(test_log_files),

@@ -86,6 +86,7 @@ test_reader(void **state)
 		struct log_reader *lr = NULL;
 		struct log_error error;
 		struct raft_entry entry;
+		struct log_bookmark bookmark = {0};
 		uint64_t	next = 1;
 		pid_t		pid;
 		int			exit_status;
@@ -119,6 +120,14 @@ test_reader(void **state)
 							 error.status, error.message);
 				check_entry(&entry, next, shared->term_of[next], len_of(next));
 			}
+			/* an earlier bookmark, which a truncation may have outdated since */
+			if (bookmark.index != 0 && bookmark.index + 50 >= next)
+			{
+				log_reader_seek(lr, &bookmark);
+				assert_int_equal(log_reader_read(lr, bookmark.index, &entry, &error), LOG_OK);
+				check_entry(&entry, bookmark.index, shared->term_of[bookmark.index], len_of(bookmark.index));
+			}
+			bookmark = log_reader_bookmark(lr);
 			/* back a little, sometimes */
 			if (next % 7 == 0 && next > 60)
 			{

@@ -58,7 +58,7 @@ $c->everywhere_is('SELECT sum(v) FROM wide UNION ALL SELECT v FROM by_name UNION
 unlike($c->log(3), qr/the applier failed and will retry/, 'at the first attempt');
 SKIP:
 {
-	open my $io, '<', '/proc/' . $c->worker_pid(3, 'applier') . '/io' or skip 'this system does not count what a process reads', 1;
+	open my $io, '<', '/proc/' . $c->worker_pid(3, $c->applying_worker) . '/io' or skip 'this system does not count what a process reads', 1;
 	skip '/tmp is on no disk', 1 unless grep { /^read_bytes: (\d+)/ && $1 > 300 * 8192 } <$io>;
 	like($c->log(3), qr/the applier reads [1-9]\d+ pages ahead/, 'and has read ahead');
 }

@@ -142,7 +142,7 @@ for my $mode ('synchronous', 'eventual')
 		$text = ($c->try_anyway(3, "SET ROLE clerk; $status"))[0] . qx(psql -X -d '@{[ $c->uri(3) ]}?user=clerk' -c '' 2>&1);
 		like($text, qr/cannot apply a replicated.*accepts no sessions: it cannot apply/s, 'other users get a general reason');
 		unlike($text . page(3), qr/secret/, 'without the key');
-		unlike(($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster applier'"))[0], qr/secret|^$/,
+		unlike(($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0], qr/secret|^$/,
 			'which pg_stat_activity does not show either');
 		$c->expect_disabled(3, 'it lacks a row');
 	}
