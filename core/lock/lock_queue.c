@@ -26,7 +26,7 @@ junction_of(const struct lock_queue *q, const struct lock_queue_waiter *w, enum 
 {
 	const uint32_t number = q->n_owners + w->owner * JUNCTIONS + kind;
 
-	return number < UINT16_MAX ? number : number | LOCK_OWNER_WIDE;
+	return number <= UINT16_MAX - LOCK_QUEUE_RESERVED ? number : number | LOCK_OWNER_WIDE;
 }
 
 static void

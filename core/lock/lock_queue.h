@@ -30,9 +30,12 @@ struct lock_queue_waiter
 	bool		due;			/* LOCK_WAIT_DUE */
 };
 
+/* So many numbers up to UINT16_MAX are left to the caller */
+#define LOCK_QUEUE_RESERVED	1024
+
 struct lock_queue
 {
-	unsigned	n_owners;		/* of the node.  Higher numbers are used for junctions, except for UINT16_MAX. */
+	unsigned	n_owners;		/* of the node.  Higher numbers are used for junctions, except the reserved ones. */
 	struct lock_queue_holder *holder;	/* are reordered */
 	unsigned	n_holders;
 	struct lock_queue_waiter *waiter;	/* from the head of the queue */

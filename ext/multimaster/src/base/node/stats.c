@@ -6,7 +6,7 @@
  *
  * Plain counters are atomics.  Conflicts by table stand in a shared hash of
  * fixed size under conflict_lock; tables that come when it is full are counted
- * under relation 0.
+ * under relation 0.  Each database sees only its own.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,14 +19,21 @@
 #include "utils/hsearch.h"
 
 #include "base/util/util.h"
+#include "databases.h"
 #include "identity.h"
 #include "stats.h"
 
 #define MAX_CONFLICT_TABLES 1024
 
+typedef struct ConflictKey
+{
+	MtmDatabaseId database;
+	Oid			relid;			/* InvalidOid: not known */
+} ConflictKey;
+
 typedef struct ConflictEntry
 {
-	Oid			relid;			/* key; InvalidOid: not known */
+	ConflictKey key;
 	uint64		count[MTM_ABORT_REASONS];	/* conflict_lock */
 } ConflictEntry;
 
@@ -39,6 +46,7 @@ typedef struct MtmStats
 	pg_atomic_uint64 replayed;
 	pg_atomic_uint64 lost;
 	LWLock	   *conflict_lock;
+	uint32		overflows;		/* conflict_lock */
 } MtmStats;
 
 static MtmStats *stats = NULL;
@@ -73,9 +81,10 @@ mtm_stats_startup(void)
 		pg_atomic_init_u64(&stats->applied_rows, 0);
 		pg_atomic_init_u64(&stats->replayed, 0);
 		pg_atomic_init_u64(&stats->lost, 0);
+		stats->overflows = 0;
 		stats->conflict_lock = &(GetNamedLWLockTranche("multimaster conflicts"))->lock;
 	}
-	ctl.keysize = sizeof(Oid);
+	ctl.keysize = sizeof(ConflictKey);
 	ctl.entrysize = sizeof(ConflictEntry);
 	conflicts = ShmemInitHash("multimaster conflicts", MAX_CONFLICT_TABLES, MAX_CONFLICT_TABLES,
 							  &ctl, HASH_ELEM | HASH_BLOBS | HASH_FIXED_SIZE);
@@ -106,18 +115,40 @@ mtm_count_replayed(void)
 	pg_atomic_fetch_add_u64(&stats->replayed, 1);
 }
 
+/* With conflict_lock.  The hash may stay full, so this is not done for every conflict. */
+static void
+purge_dropped_databases(void)
+{
+	HASH_SEQ_STATUS seq;
+	ConflictEntry *e;
+
+	if (stats->overflows++ % MAX_CONFLICT_TABLES != 0)
+		return;
+	hash_seq_init(&seq, conflicts);
+	while ((e = hash_seq_search(&seq)) != NULL)
+	{
+		if (OidIsValid(mtm_db_oid(e->key.database)))
+			continue;
+		(void) hash_search(conflicts, &e->key, HASH_REMOVE, NULL);
+		stats->overflows = 0;
+	}
+}
+
 void
 mtm_count_conflict(Oid relid, MtmAbortReason reason)
 {
+	ConflictKey key = {mtm_db_id(), relid};
 	ConflictEntry *e;
 	bool		found;
 
 	LWLockAcquire(stats->conflict_lock, LW_EXCLUSIVE);
-	e = hash_search(conflicts, &relid, HASH_ENTER_NULL, &found);
+	if (hash_get_num_entries(conflicts) >= MAX_CONFLICT_TABLES)
+		purge_dropped_databases();
+	e = hash_search(conflicts, &key, HASH_ENTER_NULL, &found);
 	if (e == NULL)
 	{
-		relid = InvalidOid;
-		e = hash_search(conflicts, &relid, HASH_FIND, &found);
+		key.relid = InvalidOid;
+		e = hash_search(conflicts, &key, HASH_FIND, &found);
 	}
 	else if (!found)
 		memset(e->count, 0, sizeof(e->count));
@@ -199,8 +230,10 @@ mtm_stat_conflicts(PG_FUNCTION_ARGS)
 	hash_seq_init(&seq, conflicts);
 	while ((e = hash_seq_search(&seq)) != NULL)
 	{
-		if (OidIsValid(e->relid))
-			mtm_row_set(&row, "relid", ObjectIdGetDatum(e->relid));
+		if (e->key.database != mtm_db_id())
+			continue;
+		if (OidIsValid(e->key.relid))
+			mtm_row_set(&row, "relid", ObjectIdGetDatum(e->key.relid));
 		mtm_row_bigint(&row, "certification", e->count[MTM_ABORT_CERTIFICATION]);
 		mtm_row_bigint(&row, "applier", e->count[MTM_ABORT_APPLIER]);
 		mtm_rows_add(&row);

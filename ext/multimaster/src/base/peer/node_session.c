@@ -20,6 +20,7 @@
 
 #include "access/xact.h"
 #include "catalog/pg_am.h"
+#include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/ipc.h"
@@ -143,12 +144,28 @@ mtm_node_session_resume(void)
 	stop_lingering();
 }
 
+/* An idle session would count against it, even a superuser's */
+static bool
+has_connection_limit(void)
+{
+	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(MyDatabaseId));
+	bool		limited;
+
+	if (!HeapTupleIsValid(tuple))
+		return true;
+	limited = ((Form_pg_database) GETSTRUCT(tuple))->datconnlimit >= 0;
+	ReleaseSysCache(tuple);
+	return limited;
+}
+
 void
 mtm_node_session_linger(void)
 {
+	const bool	welcome = mtm_db_is_home() || !has_connection_limit();
+
 	mtm_node_session_resume();
 	lingering = true;
-	set("idle_session_timeout", pg_atomic_add_fetch_u32(n_lingering, 1) <= MAX_LINGERING ? MTM_LINGER_MS : 1);
+	set("idle_session_timeout", pg_atomic_add_fetch_u32(n_lingering, 1) <= MAX_LINGERING && welcome ? MTM_LINGER_MS : 1);
 }
 
 void

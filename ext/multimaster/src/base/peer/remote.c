@@ -308,6 +308,11 @@ choose_database(MtmRemote *remote)
 	Oid			database = remote->options.database;
 	const char *name;
 
+	if (remote->options.dbname != NULL)
+	{
+		namestrcpy(&remote->dbname, remote->options.dbname);
+		return true;
+	}
 	if (!OidIsValid(database) && remote->options.member != 0 && mtm_db_is_replicated())
 		database = MyDatabaseId;
 	if (!OidIsValid(database) || database == mtm_shared->database_oid)

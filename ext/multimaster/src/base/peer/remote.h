@@ -36,6 +36,7 @@ typedef struct MtmRemoteOptions
 	const char *conninfo;		/* either this, */
 	int			member;			/* or the ID of a member that the caller can do without (R2) */
 	Oid			database;		/* R5: a replicated database, by its OID on this server */
+	const char *dbname;			/* ... or by name, in a process that cannot read the catalogs */
 	int			timeout_s;		/* for connecting and for each call; 0 limits only connecting */
 	MemoryContext context;		/* R4; NULL means the current one */
 	void		(*on_wait) (void *arg); /* called regularly during a call */
@@ -74,6 +75,8 @@ extern bool mtm_remote_next(MtmRemote *remote, char **error);
 /* The result that was received last, or NULL.  It belongs to the session. */
 extern const PGresult *mtm_remote_result(const MtmRemote *remote);
 
+/* access.c: after a failure to connect, ERROR if the current database is closed to the nodes, so that retries are useless */
+extern void mtm_remote_check_access(int member);
 /* check_peer.c: ERROR unless the string leads to that member of this server's cluster */
 extern void mtm_check_leads_to(int node, bool referee, const char *conninfo);
 /* Between two questions.  Interruptible. */

@@ -10,7 +10,8 @@
  * F2. An index that lacks a row must not become valid.  Its entry is therefore on disk before the
  *	   row commits, and stays until the index is dropped or rebuilt.
  * F3. If indexes alone overflow the list, every invalid index is assumed to lack a row until
- *	   there are none.
+ *	   its database has none.
+ * F4. There is one list, but a process sees and changes only the entries of its own database.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +22,7 @@
 #include "access/table.h"
 #include "catalog/index.h"
 #include "catalog/pg_index.h"
+#include "commands/dbcommands.h"
 #include "mb/pg_wchar.h"
 #include "port/pg_crc32c.h"
 #include "storage/fd.h"
@@ -31,11 +33,14 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "base/launcher/launcher.h"
 #include "shield_private.h"
 
 #define AREA_NAME		"multimaster apply failures"
 #define STATE_FILE		MTM_DIRECTORY "/failures"
-#define FILE_VERSION	1
+/* Items have no database in the first version, which is written as long as all belong to the home */
+#define HOME_VERSION	1
+#define FILE_VERSION	2
 #define MAX_FAILURES	200
 /* Repeated failures of an object are logged and saved only this often */
 #define REPEAT_MS		60000
@@ -56,6 +61,8 @@ typedef struct Failure
 	/* On the lease clock; reset by a restart */
 	uint64		quiet_until_ms;
 	uint64		suspended_until_ms;
+
+	MtmDatabaseId database;
 } Failure;
 
 /* The file holds this up to the last item in use */
@@ -73,7 +80,11 @@ typedef struct Shared
 	LWLock	   *lock;			/* protects all; reads without it are only hints */
 	FailureList list;
 	bool		unsaved;
+	FailureList image;			/* of the file; an exiting process could not allocate it */
+	int			n_complete;		/* F3: the databases that have had no invalid index since the overflow */
+	MtmDatabaseId complete[MTM_MAX_DATABASES + 1];
 	MtmShielded	exited_in;
+	Oid			exited_database;
 	uint64		exited_ms;
 	int			exits;
 } Shared;
@@ -89,9 +100,15 @@ static const char *const kind_names[] = {
 /* ---- the file ---- */
 
 static size_t
+item_size(const FailureList *list)
+{
+	return list->version == HOME_VERSION ? offsetof(Failure, database) : sizeof(Failure);
+}
+
+static size_t
 used_size(const FailureList *list)
 {
-	return offsetof(FailureList, item) + list->n * sizeof(Failure);
+	return offsetof(FailureList, item) + list->n * item_size(list);
 }
 
 static pg_crc32c
@@ -100,7 +117,7 @@ checksum(const FailureList *list)
 	pg_crc32c	crc;
 
 	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, list->item, list->n * sizeof(Failure));
+	COMP_CRC32C(crc, list->item, list->n * item_size(list));
 	FIN_CRC32C(crc);
 	return crc;
 }
@@ -109,16 +126,29 @@ checksum(const FailureList *list)
 static void
 save(int elevel)
 {
+	const FailureList *list = &shared->list;
+	FailureList *image = &shared->image;
+
 	shared->unsaved = true;
-	shared->list.version = FILE_VERSION;
-	shared->list.crc = checksum(&shared->list);
-	if (mtm_write_file(STATE_FILE, &shared->list, used_size(&shared->list), elevel))
+	image->version = HOME_VERSION;
+	image->n = list->n;
+	image->lost_indexes = list->lost_indexes;
+	for (int i = 0; i < list->n; i++)
+	{
+		if (list->item[i].database != MTM_DB_HOME)
+			image->version = FILE_VERSION;
+	}
+	for (int i = 0; i < list->n; i++)
+		memcpy((char *) image->item + i * item_size(image), &list->item[i], item_size(image));
+	image->crc = checksum(image);
+	if (mtm_write_file(STATE_FILE, image, used_size(image), elevel))
 		shared->unsaved = false;
 }
 
 static void
-load(FailureList *list)
+load(void)
 {
+	FailureList *list = &shared->image;
 	FILE	   *file = AllocateFile(STATE_FILE, PG_BINARY_R);
 	size_t		size = 0;
 
@@ -129,8 +159,8 @@ load(FailureList *list)
 		size = fread(list, 1, sizeof(*list), file);
 		FreeFile(file);
 	}
-	if (list->version != FILE_VERSION || list->n < 0 || list->n > MAX_FAILURES || size != used_size(list) ||
-		!EQ_CRC32C(list->crc, checksum(list)))
+	if ((list->version != HOME_VERSION && list->version != FILE_VERSION) || list->n < 0 || list->n > MAX_FAILURES ||
+		size != used_size(list) || !EQ_CRC32C(list->crc, checksum(list)))
 	{
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
@@ -139,8 +169,14 @@ load(FailureList *list)
 		list->n = 0;
 		list->lost_indexes = true;
 	}
+	shared->list.n = list->n;
+	shared->list.lost_indexes = list->lost_indexes;
 	for (int i = 0; i < list->n; i++)
-		list->item[i].quiet_until_ms = list->item[i].suspended_until_ms = 0;
+	{
+		Failure    *failure = memcpy(&shared->list.item[i], (char *) list->item + i * item_size(list), item_size(list));
+
+		failure->quiet_until_ms = failure->suspended_until_ms = 0;
+	}
 }
 
 static void
@@ -148,7 +184,8 @@ area_init(void *memory)
 {
 	shared = memset(memory, 0, sizeof(Shared));
 	shared->lock = &GetNamedLWLockTranche(AREA_NAME)[0].lock;
-	load(&shared->list);
+	shared->list.version = FILE_VERSION;
+	load();
 }
 
 void
@@ -171,7 +208,7 @@ find(const MtmShielded *object)
 {
 	for (int i = 0; i < shared->list.n; i++)
 	{
-		if (is_same(&shared->list.item[i].object, object))
+		if (is_same(&shared->list.item[i].object, object) && shared->list.item[i].database == mtm_db_id())
 			return &shared->list.item[i];
 	}
 	return NULL;
@@ -185,12 +222,24 @@ forget(Failure *failure)
 	shared->unsaved = true;
 }
 
+/* F3 */
 static bool
-forget_oldest_trigger(void)
+has_lost_indexes(MtmDatabaseId database)
+{
+	for (int i = 0; i < shared->n_complete; i++)
+	{
+		if (shared->complete[i] == database)
+			return false;
+	}
+	return shared->list.lost_indexes;
+}
+
+static bool
+forget_oldest_trigger(bool any_database)
 {
 	for (int i = 0; i < shared->list.n; i++)
 	{
-		if (shared->list.item[i].object.kind != MTM_SHIELDED_INDEX)
+		if (shared->list.item[i].object.kind != MTM_SHIELDED_INDEX && (any_database || shared->list.item[i].database == mtm_db_id()))
 		{
 			forget(&shared->list.item[i]);
 			return true;
@@ -202,13 +251,14 @@ forget_oldest_trigger(void)
 static Failure *
 add(void)
 {
-	if (shared->list.n == MAX_FAILURES && !forget_oldest_trigger())
+	if (shared->list.n == MAX_FAILURES && !forget_oldest_trigger(true))
 	{
+		shared->n_complete = 0;
 		shared->list.lost_indexes = true;
 		forget(&shared->list.item[0]);
 	}
 	Assert(shared->list.n < MAX_FAILURES);
-	shared->list.item[shared->list.n] = (Failure) {.first_at = GetCurrentTimestamp()};
+	shared->list.item[shared->list.n] = (Failure) {.first_at = GetCurrentTimestamp(),.database = mtm_db_id()};
 	return &shared->list.item[shared->list.n++];
 }
 
@@ -294,9 +344,10 @@ mtm_failure_count_exit(const MtmShielded *object)
 	int			exits;
 
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	if (!is_same(&shared->exited_in, object) || now_ms > shared->exited_ms + REPEAT_MS)
+	if (!is_same(&shared->exited_in, object) || shared->exited_database != MyDatabaseId || now_ms > shared->exited_ms + REPEAT_MS)
 		shared->exits = 0;
 	shared->exited_in = *object;
+	shared->exited_database = MyDatabaseId;
 	shared->exited_ms = now_ms;
 	exits = ++shared->exits;
 	LWLockRelease(shared->lock);
@@ -324,7 +375,7 @@ mtm_index_failure(Oid index)
 	LWLockAcquire(shared->lock, LW_SHARED);
 	failure = find(&object);
 	message = failure != NULL ? pstrdup(failure->message) :
-		shared->list.lost_indexes ? pstrdup("the list of failed indexes is incomplete until all invalid indexes are dropped") : NULL;
+		has_lost_indexes(mtm_db_id()) ? pstrdup("the list of failed indexes is incomplete until all invalid indexes are dropped") : NULL;
 	LWLockRelease(shared->lock);
 	return message;
 }
@@ -343,13 +394,13 @@ copy_list(void)
 }
 
 static bool
-is_obsolete(const Failure *failure)
+is_obsolete_index(const Failure *failure)
 {
 	HeapTuple	tuple;
 	bool		valid;
 
-	if (failure->object.kind != MTM_SHIELDED_INDEX)
-		return failure->node != mtm_my_id();
+	if (failure->database != mtm_db_id() || failure->object.kind != MTM_SHIELDED_INDEX)
+		return false;
 	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(failure->object.oid));
 	if (!HeapTupleIsValid(tuple))
 		return true;
@@ -373,13 +424,52 @@ has_invalid_indexes(void)
 	return found;
 }
 
+/* Only its own applier can examine a database's indexes, and it may not be running */
+static void
+have_examined(MtmDatabaseId database)
+{
+	if (mtm_db_is_home() && database != MTM_DB_HOME)
+		mtm_launcher_wake(MTM_WORKER_APPLIER, mtm_db_oid(database));
+}
+
+/* What needs no catalog.  With the lock held exclusively. */
+static void
+review_all_databases(void)
+{
+	bool		lost_indexes = false;
+	ListCell   *lc;
+
+	for (int i = shared->list.n - 1; i >= 0; i--)
+	{
+		Failure    *failure = &shared->list.item[i];
+		const bool	is_index = failure->object.kind == MTM_SHIELDED_INDEX;
+
+		if (!OidIsValid(mtm_db_oid(failure->database)) || (!is_index && failure->node != mtm_my_id()))
+			forget(failure);
+		else if (is_index)
+			have_examined(failure->database);
+	}
+	foreach(lc, shared->list.lost_indexes ? mtm_db_list() : NIL)
+	{
+		const MtmDatabaseId database = mtm_db_by_oid(lfirst_oid(lc)).id;
+
+		if (has_lost_indexes(database))
+		{
+			lost_indexes = true;
+			have_examined(database);
+		}
+	}
+	shared->unsaved |= shared->list.lost_indexes != lost_indexes;
+	shared->list.lost_indexes = lost_indexes;
+}
+
 void
 mtm_failures_publish(void)
 {
 	FailureList *list;
-	bool		complete_again = shared->list.lost_indexes && !has_invalid_indexes();
+	bool		complete_again = has_lost_indexes(mtm_db_id()) && !has_invalid_indexes();
 
-	if (shared->list.n == 0 && !shared->unsaved && !complete_again)
+	if (shared->list.n == 0 && !shared->unsaved && !shared->list.lost_indexes)
 		return;
 	list = copy_list();
 	AcceptInvalidationMessages();
@@ -387,7 +477,7 @@ mtm_failures_publish(void)
 	{
 		Failure    *failure;
 
-		if (!is_obsolete(&list->item[i]))
+		if (!is_obsolete_index(&list->item[i]))
 			continue;
 		LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 		failure = find(&list->item[i].object);
@@ -397,9 +487,10 @@ mtm_failures_publish(void)
 	}
 	pfree(list);
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	if (complete_again)
-		shared->list.lost_indexes = false;
-	if (shared->unsaved || complete_again)
+	if (complete_again && shared->n_complete < lengthof(shared->complete))
+		shared->complete[shared->n_complete++] = mtm_db_id();
+	review_all_databases();
+	if (shared->unsaved)
 		save(DEBUG1);
 	mtm_divergence_set_apply_failures(shared->list.n);
 	LWLockRelease(shared->lock);
@@ -409,13 +500,21 @@ Datum
 mtm_apply_failures(PG_FUNCTION_ARGS)
 {
 	FailureList *list;
+	List	   *others = NIL;
 	MtmRow		row;
+	ListCell   *lc;
 
 	mtm_require_loaded();
 	mtm_rows_begin(&row, fcinfo);
 	list = copy_list();
 	for (const Failure *f = list->item; f < list->item + list->n; f++)
 	{
+		/* its texts may be in another encoding */
+		if (f->database != mtm_db_id())
+		{
+			others = list_append_unique_oid(others, mtm_db_oid(f->database));
+			continue;
+		}
 		mtm_row_text(&row, "kind", kind_names[f->object.kind]);
 		mtm_row_text(&row, "name", NameStr(f->object.name));
 		if (f->object.kind != MTM_SHIELDED_EVENT_TRIGGER)
@@ -429,6 +528,15 @@ mtm_apply_failures(PG_FUNCTION_ARGS)
 		mtm_row_text(&row, "message", f->message);
 		mtm_rows_add(&row);
 	}
+	foreach(lc, others)
+	{
+		const char *name = get_database_name(lfirst_oid(lc));
+
+		if (name != NULL)
+			ereport(NOTICE,
+					(errmsg("triggers or indexes have failed in database \"%s\"", name),
+					 errhint("Call mtm.apply_failures() in that database.")));
+	}
 	return (Datum) 0;
 }
 
@@ -439,7 +547,7 @@ mtm_clear_apply_failures(PG_FUNCTION_ARGS)
 
 	mtm_require_loaded();
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
-	while (forget_oldest_trigger())
+	while (forget_oldest_trigger(false))
 		n++;
 	mtm_divergence_set_apply_failures(shared->list.n);
 	if (shared->unsaved)

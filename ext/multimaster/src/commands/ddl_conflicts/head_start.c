@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * head_start.c
- *		Keeps the quick DDL transactions of one node from overlapping.
+ *		Keeps the quick DDL transactions of one node and database from overlapping.
  *
  * Transactions that overlap fail whenever there is a doubt, as when one uses a word that the other defines.  Quick
  * ones gain little from overlapping, because they commit one at a time.  So each gets a head start, during which
@@ -26,36 +26,50 @@
 
 #define RECHECK_MS		25
 
-typedef struct HeadStart
+/* Databases whose OIDs differ by a multiple of this share their queue */
+#define N_QUEUES		1021
+
+typedef struct Queue
 {
 	ConditionVariable ended;
 	pg_atomic_uint64 until;		/* by the steady clock */
 	pg_atomic_uint64 paused_until;	/* the same, but no transaction's end resets it */
+} Queue;
+
+typedef struct HeadStart
+{
+	Queue		queue[N_QUEUES];
 	pg_atomic_uint64 arrival[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno; 0 if it is not waiting */
 } HeadStart;
 
 static HeadStart *shared = NULL;
 static bool has_waited = false;
-/* The value that this transaction has last stored in shared->until, or 0 */
+/* The value that this transaction has last stored in its queue's until, or 0 */
 static uint64 my_end = 0;
+
+static Queue *
+my_queue(void)
+{
+	return &shared->queue[MyDatabaseId % N_QUEUES];
+}
 
 /* H2 */
 static bool
 try_start(TimestampTz arrival, TimestampTz now)
 {
 	const uint64 end = TimestampTzPlusMilliseconds(now, MTM_QUICK_DDL_MS);
-	uint64		until = pg_atomic_read_u64(&shared->until);
+	uint64		until = pg_atomic_read_u64(&my_queue()->until);
 
-	if (until > (uint64) now || pg_atomic_read_u64(&shared->paused_until) > (uint64) now)
+	if (until > (uint64) now || pg_atomic_read_u64(&my_queue()->paused_until) > (uint64) now)
 		return false;
 	for (int procno = 0; procno < MaxBackends; procno++)
 	{
 		const uint64 other = pg_atomic_read_u64(&shared->arrival[procno]);
 
-		if (other != 0 && other < (uint64) arrival)
+		if (other != 0 && other < (uint64) arrival && ProcGlobal->allProcs[procno].databaseId == MyDatabaseId)
 			return false;
 	}
-	if (!pg_atomic_compare_exchange_u64(&shared->until, &until, end))
+	if (!pg_atomic_compare_exchange_u64(&my_queue()->until, &until, end))
 		return false;
 	my_end = end;
 	return true;
@@ -91,7 +105,7 @@ mtm_head_start_await(int patience_ms)
 			if (TimestampDifferenceExceeds(arrival, now, patience_ms) || is_near(LockTimeout, arrival, now) ||
 				is_near(StatementTimeout, arrival, now))
 				break;
-			(void) ConditionVariableTimedSleep(&shared->ended, RECHECK_MS, mtm_wait_event(MTM_WAIT_DDL));
+			(void) ConditionVariableTimedSleep(&my_queue()->ended, RECHECK_MS, mtm_wait_event(MTM_WAIT_DDL));
 		}
 		ConditionVariableCancelSleep();
 	}
@@ -103,23 +117,23 @@ void
 mtm_head_start_extend(int ms)
 {
 	const uint64 end = TimestampTzPlusMilliseconds(mtm_steady_time(), ms);
-	uint64		until = pg_atomic_read_u64(&shared->until);
+	uint64		until = pg_atomic_read_u64(&my_queue()->until);
 
-	if (until < end && pg_atomic_compare_exchange_u64(&shared->until, &until, end))
+	if (until < end && pg_atomic_compare_exchange_u64(&my_queue()->until, &until, end))
 		my_end = end;
 }
 
 void
 mtm_head_start_pause(void)
 {
-	pg_atomic_write_u64(&shared->paused_until, TimestampTzPlusMilliseconds(mtm_steady_time(), MTM_QUICK_DDL_MS));
+	pg_atomic_write_u64(&my_queue()->paused_until, TimestampTzPlusMilliseconds(mtm_steady_time(), MTM_QUICK_DDL_MS));
 }
 
 void
 mtm_head_start_end(void)
 {
-	if (my_end != 0 && pg_atomic_compare_exchange_u64(&shared->until, &my_end, 0))
-		ConditionVariableBroadcast(&shared->ended);
+	if (my_end != 0 && pg_atomic_compare_exchange_u64(&my_queue()->until, &my_end, 0))
+		ConditionVariableBroadcast(&my_queue()->ended);
 	my_end = 0;
 	has_waited = false;
 }
@@ -128,9 +142,12 @@ static void
 init_memory(void *memory)
 {
 	shared = memory;
-	ConditionVariableInit(&shared->ended);
-	pg_atomic_init_u64(&shared->until, 0);
-	pg_atomic_init_u64(&shared->paused_until, 0);
+	for (Queue *queue = shared->queue; queue < shared->queue + N_QUEUES; queue++)
+	{
+		ConditionVariableInit(&queue->ended);
+		pg_atomic_init_u64(&queue->until, 0);
+		pg_atomic_init_u64(&queue->paused_until, 0);
+	}
 	for (int procno = 0; procno < mtm_process_count(); procno++)
 		pg_atomic_init_u64(&shared->arrival[procno], 0);
 }

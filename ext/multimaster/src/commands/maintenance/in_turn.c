@@ -241,6 +241,8 @@ hold_node(MtmInTurn *turn, int node)
 	char	   *answer;
 
 	turn->conn[node] = mtm_remote_open((MtmRemoteOptions) {.member = node,.context = GetMemoryChunkContext(turn)}, &error);
+	if (turn->conn[node] == NULL)
+		mtm_remote_check_access(node);
 	while (turn->exclusive && turn->conn[node] != NULL)
 	{
 		answer = mtm_remote_query(turn->conn[node], "SELECT mtm.hold_maintenance()", 0, NULL, &error);

@@ -106,7 +106,10 @@ ask(const Wait *wait, int node, Other *other)
 	if (other->conn == NULL)
 		other->conn = mtm_remote_connect_member(node, &error);
 	if (other->conn == NULL)
+	{
+		mtm_remote_check_access(node);
 		return;
+	}
 	snprintf(id, sizeof(id), INT64_FORMAT, wait->id);
 	answer = mtm_remote_query(other->conn, "SELECT mtm.build_state($1)", 1, parameter, &error);
 	if (error != NULL)

@@ -28,7 +28,7 @@ typedef struct Queue
 	uint32		added;
 	struct
 	{
-		int			node;
+		int			node;		/* 0: taken out of order */
 		struct wire_loan loan;
 	}			item[QUEUE_LENGTH];
 } Queue;
@@ -56,26 +56,32 @@ static void
 enqueue(Queue *queue, int node, const struct wire_loan *loan)
 {
 	SpinLockAcquire(&queue->mutex);
-	if (queue->added - queue->taken < QUEUE_LENGTH)
-	{
-		queue->item[queue->added % QUEUE_LENGTH].node = node;
-		queue->item[queue->added++ % QUEUE_LENGTH].loan = *loan;
-	}
+	/* the oldest may be for a database that has been dropped */
+	if (queue->added - queue->taken == QUEUE_LENGTH)
+		queue->taken++;
+	queue->item[queue->added % QUEUE_LENGTH].node = node;
+	queue->item[queue->added++ % QUEUE_LENGTH].loan = *loan;
 	SpinLockRelease(&queue->mutex);
 }
 
-/* Returns the node, or 0 if the queue is empty */
+/* Takes the oldest message, of one database unless that is NULL.  Returns the node, or 0 if there is none. */
 static int
-dequeue(Queue *queue, struct wire_loan *loan)
+dequeue(Queue *queue, const MtmDatabaseId *database, struct wire_loan *loan)
 {
 	int			node = 0;
 
 	SpinLockAcquire(&queue->mutex);
-	if (queue->added != queue->taken)
+	for (uint32 i = queue->taken; node == 0 && i != queue->added; i++)
 	{
-		node = queue->item[queue->taken % QUEUE_LENGTH].node;
-		*loan = queue->item[queue->taken++ % QUEUE_LENGTH].loan;
+		if (database != NULL && queue->item[i % QUEUE_LENGTH].loan.database != *database)
+			continue;
+		node = queue->item[i % QUEUE_LENGTH].node;
+		if (node != 0)
+			*loan = queue->item[i % QUEUE_LENGTH].loan;
+		queue->item[i % QUEUE_LENGTH].node = 0;
 	}
+	while (queue->taken != queue->added && queue->item[queue->taken % QUEUE_LENGTH].node == 0)
+		queue->taken++;
 	SpinLockRelease(&queue->mutex);
 	return node;
 }
@@ -103,6 +109,7 @@ mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline)
 	Slot	   *slot = &shared->slot[mtm_my_procno];
 	const uint32 nodes = *node != 0 ? NODE_BIT(*node) : other_nodes();
 
+	request.database = mtm_db_id();
 	request.ctx = mtm_txn_number(pg_atomic_fetch_add_u64(&shared->counter, 1), mtm_my_procno);
 	SpinLockAcquire(&slot->mutex);
 	slot->awaited = nodes;
@@ -138,7 +145,9 @@ mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline)
 int
 mtm_loan_next_request(struct wire_loan *request)
 {
-	return dequeue(&shared->requests, request);
+	const MtmDatabaseId database = mtm_db_id();
+
+	return dequeue(&shared->requests, &database, request);
 }
 
 void
@@ -180,12 +189,16 @@ take_answer(int from, const struct wire_loan *answer)
 void
 mtm_loan_receive(int from, const struct wire_loan *loan)
 {
+	const Oid	database = mtm_db_oid(loan->database);
+
 	if (loan->what >= WIRE_LOAN_NONE)
 		take_answer(from, loan);
+	else if (!OidIsValid(database))
+		mtm_loan_answer(from, &(struct wire_loan) {.what = WIRE_LOAN_NONE,.ctx = loan->ctx});
 	else
 	{
 		enqueue(&shared->requests, from, loan);
-		mtm_launcher_wake(MTM_WORKER_SEQUENCES, mtm_shared->database_oid);
+		mtm_launcher_wake(MTM_WORKER_SEQUENCES, database);
 	}
 }
 
@@ -194,7 +207,7 @@ mtm_loans_send(struct order *order, uint64 now_ms)
 {
 	struct wire_loan loan;
 
-	for (int to; (to = dequeue(&shared->outgoing, &loan)) != 0;)
+	for (int to; (to = dequeue(&shared->outgoing, NULL, &loan)) != 0;)
 	{
 		bool		silent = now_ms >= order_peer(order, to)->heard_ms + mtm_heartbeat_recv_timeout;
 

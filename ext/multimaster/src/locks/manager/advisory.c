@@ -10,6 +10,8 @@
  * claim for each key and mode.  Whenever PostgreSQL may have released the lock, we ask whether it
  * has, and release the claim if so.
  *
+ * Each database shifts the keys by its own pseudorandom 64-bit offset, so all can use the same two spaces.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -100,7 +102,7 @@ claim(ClusterLock *lock, bool wait)
 	const LOCKTAG *tag = &lock->id.lock;
 	struct lock_claim request = {
 		.space = tag->locktag_field4 == 1 ? LOCK_SPACE_ADVISORY : LOCK_SPACE_ADVISORY_PAIR,
-		.key = (uint64) tag->locktag_field2 << 32 | tag->locktag_field3,
+		.key = mtm_db_key((uint64) tag->locktag_field2 << 32 | tag->locktag_field3),
 		.mode = lock->id.mode == ExclusiveLock ? CERT_UPDATE : CERT_SHARE,
 		.flags = wait ? 0 : LOCK_TRY | LOCK_CONFIRM
 	};

@@ -96,12 +96,21 @@ poll_claim(lock_handle handle)
 	return claim;
 }
 
+/* For an advisory lock, the key that the user has given */
+static uint64
+shown_key(const struct lock_claim *claim)
+{
+	return claim->key - (lock_space_is_leased(claim->space) ? mtm_db_key_of(claim->database, 0) : 0);
+}
+
 char *
 mtm_claim_key_text(const struct lock_claim *claim)
 {
+	const uint64 key = shown_key(claim);
+
 	if (claim->space == LOCK_SPACE_ADVISORY_PAIR)
-		return psprintf("%d,%d", (int32) (claim->key >> 32), (int32) claim->key);
-	return psprintf(INT64_FORMAT, (int64) claim->key);
+		return psprintf("%d,%d", (int32) (key >> 32), (int32) key);
+	return psprintf(INT64_FORMAT, (int64) key);
 }
 
 LOCALLOCKTAG
@@ -111,7 +120,7 @@ mtm_claim_tag(const struct lock_claim *claim)
 	LOCALLOCKTAG tag = {.mode = claim->mode == CERT_UPDATE ? ExclusiveLock : ShareLock};
 
 	if (lock_space_is_leased(claim->space))
-		SET_LOCKTAG_ADVISORY(tag.lock, MyDatabaseId, (uint32) (claim->key >> 32), (uint32) claim->key,
+		SET_LOCKTAG_ADVISORY(tag.lock, MyDatabaseId, (uint32) (shown_key(claim) >> 32), (uint32) shown_key(claim),
 							 claim->space == LOCK_SPACE_ADVISORY ? 1 : 2);
 	else if (claim->space != LOCK_SPACE_TABLES)
 	{
@@ -236,6 +245,7 @@ mtm_claim(struct lock_claim claim, int patience_ms, lock_handle *handle)
 	require_online();
 	mtm_involved = true;
 	claim.owner = mtm_my_procno;
+	claim.database = mtm_db_id();
 
 	enter();
 	*handle = lock_acquire(mtm_claims.client, &claim);

@@ -4,6 +4,7 @@
  *		The functions behind the view mtm.locks.
  *
  * The leader does not know the locks that were granted under a cover, so each node is asked for its own.
+ * Only those of the current database are shown, because the tables of others cannot be named.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,6 +33,7 @@ typedef struct ShownClaim
 static List *
 copy_claims(bool advisory_only)
 {
+	const MtmDatabaseId database = mtm_db_id();
 	List	   *claims = NIL;
 	const struct lock_claim *claim;
 	lock_handle handle = 0;
@@ -42,7 +44,7 @@ copy_claims(bool advisory_only)
 	{
 		ShownClaim *shown;
 
-		if (claim->state > LOCK_HELD || (advisory_only && !lock_space_is_leased(claim->space)))
+		if (claim->state > LOCK_HELD || claim->database != database || (advisory_only && !lock_space_is_leased(claim->space)))
 			continue;
 		shown = palloc(sizeof(*shown));
 		shown->claim = *claim;
@@ -118,7 +120,7 @@ show_table_locks(MtmRow *row, List *relids)
 	{
 		const MtmLocker locker = mtm_locker_of(proc);
 
-		if (locker.role != MTM_LOCKER_SESSION || !OidIsValid(locker.relid))
+		if (locker.role != MTM_LOCKER_SESSION || !OidIsValid(locker.relid) || proc->databaseId != MyDatabaseId)
 			continue;
 		relids = list_append_unique_oid(relids, locker.relid);
 		show_table_lock(row, proc->pid, locker.relid, locker.mode, false);

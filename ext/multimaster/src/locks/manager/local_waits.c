@@ -25,8 +25,6 @@
 #define RECHECK_MS		1000
 /* A builder retries, so a session is the better victim.  But a cycle may contain no other lock wait. */
 #define BUILDER_GRACE_MS	5000
-/* Stands for a node's builder, whose pgprocno the other nodes do not know */
-#define BUILDER			PG_UINT16_MAX
 
 static uint64 tick_due_ms = 0;
 
@@ -112,6 +110,13 @@ add_queue_headed_by(struct lock_queue *queue, const PGPROC *proc)
 	lock_queue_report(queue);
 }
 
+/* Stands for a node's builder in the database of that process, because the other nodes do not know its pgprocno */
+static uint32
+builder_for(const PGPROC *proc)
+{
+	return PG_UINT16_MAX - mtm_db_by_oid(proc->databaseId).id % LOCK_QUEUE_RESERVED;
+}
+
 /* The waits that PostgreSQL does not know */
 static void
 add_other_waits(StringInfo waits, PGPROC *proc)
@@ -123,14 +128,14 @@ add_other_waits(StringInfo waits, PGPROC *proc)
 	for (int node = 1; locker.builders != 0 && node <= MTM_MAX_NODES; node++)
 	{
 		if (locker.builders >> node & 1)
-			add_wait(waits, procno, LOCK_OWNER_ON(node, BUILDER), locker.wait_number);
+			add_wait(waits, procno, LOCK_OWNER_ON(node, builder_for(proc)), locker.wait_number);
 	}
 	if (locker.overtaker != NULL)
 		add_wait(waits, procno, session_of(locker.overtaker), locker.wait_number);
 	if ((queued || locker.builders != 0 || locker.overtaker != NULL) && session_of(proc) != procno)
 		add_wait(waits, session_of(proc), procno, queued ? pg_atomic_read_u64(&proc->waitStart) : locker.wait_number);
 	if (locker.role == MTM_LOCKER_BUILDER)
-		add_wait(waits, BUILDER, procno, 0);
+		add_wait(waits, builder_for(proc), procno, 0);
 }
 
 void

@@ -279,11 +279,11 @@ mtm_locker_is_applier(const PGPROC *proc)
 	return mtm_is_applier(mtm_procno(proc)) || mtm_locker_of(proc).role == MTM_LOCKER_EARLY_APPLIER;
 }
 
+/* Of any database.  A process locks only those of its own, so its relid needs no database beside it. */
 static bool
 is_user_relation(const LOCKTAG *tag)
 {
-	return tag->locktag_type == LOCKTAG_RELATION && tag->locktag_field1 == mtm_shared->database_oid &&
-		tag->locktag_field2 >= FirstNormalObjectId;
+	return tag->locktag_type == LOCKTAG_RELATION && tag->locktag_field2 >= FirstNormalObjectId;
 }
 
 LOCKMASK
@@ -449,7 +449,8 @@ mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode)
 	{
 		PGPROC	   *holder;
 
-		if (!is_user_relation(&lock->locktag) || lock->locktag.locktag_field2 != relid || lock->pid == MyProcPid ||
+		if (!is_user_relation(&lock->locktag) || lock->locktag.locktag_field1 != MyDatabaseId ||
+			lock->locktag.locktag_field2 != relid || lock->pid == MyProcPid ||
 			(lock->holdMask & GetLockTagsMethodTable(&lock->locktag)->conflictTab[mode]) == 0)
 			continue;
 		holder = BackendPidGetProc(lock->pid);

@@ -5,6 +5,7 @@
  *
  * Unless they are cluster-wide, both fail without any error when an application uses them on
  * several nodes.  "mtm status" collects these times from all nodes in order to warn about that.
+ * They cover all replicated databases, because the status is read in the home.
  *
  *-------------------------------------------------------------------------
  */
@@ -45,7 +46,7 @@ mtm_note_usage(MtmFeature feature, bool cluster_wide)
 void
 mtm_usage_object_changed(Oid class, Oid object)
 {
-	if (class != DbRoleSettingRelationId || (OidIsValid(object) && object != mtm_shared->database_oid))
+	if (class != DbRoleSettingRelationId || (OidIsValid(object) && mtm_db_by_oid(object).id == MTM_DB_LOCAL))
 		return;
 	for (int i = 0; i < N_TIMES; i++)
 		pg_atomic_write_u64(&last_used[i], 0);

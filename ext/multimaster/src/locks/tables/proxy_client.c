@@ -135,6 +135,7 @@ connect_all(const MtmTableRequest *request)
 	mtm_table_request_check(request);
 	while ((failed = connect_missing(&error)) != 0)
 	{
+		mtm_remote_check_access(failed);
 		if (mtm_steady_time() >= deadline)
 			raise_failure(request, failed, error);
 		(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);

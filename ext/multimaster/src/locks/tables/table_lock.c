@@ -13,6 +13,7 @@
 #include "access/htup_details.h"
 #include "access/xact.h"
 #include "catalog/pg_namespace.h"
+#include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
@@ -371,29 +372,50 @@ to_hex(const char *name)
 	return hex;
 }
 
+static const char *
+database_field(Oid database)
+{
+	const char *name = get_database_name(database);
+
+	return name != NULL ? psprintf(" %s", to_hex(name)) : "";
+}
+
 char *
 mtm_table_locks_describe(void)
 {
 	const LockData *data = GetLockStatusData();
+	const char *suffix = mtm_db_is_home() ? "" : database_field(MyDatabaseId);
+	List	   *others = NIL;
+	StringInfoData databases;
 	StringInfoData text;
+	ListCell   *lc;
 
+	initStringInfo(&databases);
 	initStringInfo(&text);
 	for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
 	{
 		const PGPROC *proc = lock->fastpath ? NULL : BackendPidGetProc(lock->pid);
 		const LOCKMASK modes = proc != NULL ? mtm_locker_held_modes(proc, lock) : 0;
 
+		if (modes != 0 && lock->locktag.locktag_field1 != MyDatabaseId)
+		{
+			others = list_append_unique_oid(others, lock->locktag.locktag_field1);
+			continue;
+		}
 		for (LOCKMODE mode = ShareUpdateExclusiveLock; proc != NULL && mode <= AccessExclusiveLock; mode++)
 		{
 			MtmTableRequest request = {.tag = lock->locktag,.mode = mode};
 			char	   *schema;
 
 			if ((modes & LOCKBIT_ON(mode)) != 0 && mtm_table_is_shared(lock->locktag.locktag_field2) && look_up(&request, &schema))
-				appendStringInfo(&text, "%d %u %d %s %s\n", mtm_procno(proc), mtm_proc_lxid(proc), mode, to_hex(schema), to_hex(request.name));
+				appendStringInfo(&text, "%d %u %d %s %s%s\n", mtm_procno(proc), mtm_proc_lxid(proc), mode,
+								 to_hex(schema), to_hex(request.name), suffix);
 		}
 	}
+	foreach(lc, others)
+		appendStringInfoString(&databases, database_field(lfirst_oid(lc)));
 	/* read last, so that it includes the commits of those that are no longer listed */
-	return psprintf(UINT64_FORMAT "\n%s", mtm_turn_applied(), text.data);
+	return psprintf(UINT64_FORMAT "%s\n%s", mtm_turn_applied(), databases.data, text.data);
 }
 
 void

@@ -48,7 +48,10 @@ extern bool mtm_table_lock_here(const MtmTableRequest *request, bool for_session
 extern void mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode);
 /* Raises the error, if any, that ends the wait for this request */
 extern void mtm_table_request_check(const MtmTableRequest *request);
-/* A line with the applied index, and one for each lock of this node's sessions: owner, transaction, mode, names in hex */
+/*
+ * A line with the applied index and the other databases that have locks.  Then one for each lock of this node's sessions in
+ * the current database: owner, transaction, mode, schema, table and, outside the home, database.  Names are in hex.
+ */
 extern char *mtm_table_locks_describe(void);
 
 /* observe.c */

@@ -120,18 +120,18 @@ find_gid(List *list, const char *gid)
 	return p != NULL ? p : find(list, gid, MyDatabaseId);
 }
 
-static uint32
-count_here(List *list)
+/* T1: those that all nodes have */
+static List *
+only_replicated(List *list)
 {
-	uint32		n = 0;
 	ListCell   *lc;
 
 	foreach(lc, list)
 	{
-		if (((MtmPrepared *) lfirst(lc))->database == MyDatabaseId)
-			n++;
+		if (mtm_db_by_oid(((MtmPrepared *) lfirst(lc))->database).id == MTM_DB_LOCAL)
+			list = foreach_delete_current(list, lc);
 	}
-	return n;
+	return list;
 }
 
 char *
@@ -151,11 +151,12 @@ mtm_two_phase_new_name(const char *gid)
 MtmPrepareVoid
 mtm_two_phase_void(const char *gid, uint32 max_prepared)
 {
-	List	   *list = mtm_prepared_list();
+	List	   *list = only_replicated(mtm_prepared_list());
 
-	if (find_gid(list, gid) != NULL)
+	/* all databases share the identifiers and the limit */
+	if (find(list, gid, InvalidOid) != NULL || find(list, name_if_taken(gid), InvalidOid) != NULL)
 		return MTM_PREPARE_GID_IN_USE;
-	if (count_here(list) >= max_prepared)
+	if ((uint32) list_length(list) >= max_prepared)
 		return MTM_PREPARE_TOO_MANY;
 	return MTM_PREPARE_VALID;
 }
