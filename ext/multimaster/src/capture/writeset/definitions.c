@@ -5,8 +5,8 @@
  *
  * The appliers evaluate a row's index expressions again, with the definitions and privileges in force
  * at the row's place in the commit order.  A function body can refer to any object without locking
- * it, so any DDL in between could make that fail.  Such rows therefore hold CERT_DEFINITIONS.
- * If that conflicts, ../commit/past_ddl.c checks whether the DDL really concerns them.
+ * it, so any DDL in between could make that fail.  Such rows therefore hold their database's variant of
+ * CERT_DEFINITIONS.  If that conflicts, ../commit/past_ddl.c checks whether the DDL really concerns them.
  *
  *-------------------------------------------------------------------------
  */
@@ -123,12 +123,14 @@ note_user(Oid relid)
 void
 mtm_keys_use_definitions(const MtmRelation *rel)
 {
+	const uint64 key = cert_definitions_of(mtm_db_id());
+
 	note_user(rel->names_objects ? InvalidOid : rel->relid);
 	/* an older leader would also make DDL lose against the rows */
-	if (mtm_shared->eventual || mtm_key_set_has(CERT_DEFINITIONS, CERT_KEY_SHARE) ||
+	if (mtm_shared->eventual || mtm_key_set_has(key, CERT_KEY_SHARE) ||
 		!mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		return;
-	(void) mtm_key_set_add(CERT_DEFINITIONS, rel->relid, CERT_DEFINITIONS, CERT_KEY_SHARE, mtm_txn_seen_now(), MTM_KEY_LOCK);
+	(void) mtm_key_set_add(key, rel->relid, key, CERT_KEY_SHARE, mtm_txn_seen_now(), MTM_KEY_LOCK);
 	/* really see what we claim to have seen */
 	AcceptInvalidationMessages();
 }
@@ -136,7 +138,9 @@ mtm_keys_use_definitions(const MtmRelation *rel)
 void
 mtm_keys_change_definitions(void)
 {
-	(void) mtm_key_set_add(CERT_DEFINITIONS, InvalidOid, CERT_DEFINITIONS, CERT_UPDATE, MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
+	const uint64 key = cert_definitions_of(mtm_db_id());
+
+	(void) mtm_key_set_add(key, InvalidOid, key, CERT_UPDATE, MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
 }
 
 /* We hold no lock, so the relation may be gone */

@@ -22,6 +22,9 @@
  * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
  *	   them would make the digest wrong, so that counts too.
  * O5. O2 does not apply to the transactions that overtaken.c has accepted.
+ * O6. Names count only in their own database.
+ * O7. Changing an existing role can take privileges from statements and functions in any database.  DDL of
+ *	   another database may still commit if other nodes have executed it after that change.
  *
  *-------------------------------------------------------------------------
  */
@@ -56,6 +59,7 @@
 #define RING_NAMES		16384
 #define MOST_NAMES		(RING_NAMES / 2)
 #define LOOK_MS			2
+#define DATABASE_SLOTS	1024
 
 #define NEVER			PG_UINT64_MAX
 
@@ -64,7 +68,10 @@ typedef struct Ring
 	pg_atomic_flag taken;		/* O3 */
 	pg_atomic_uint64 visible;	/* names below are of transactions that have ended */
 	uint64		end;			/* who has taken it */
-	MtmChangedName name[RING_NAMES]; /* the same */
+	MtmChangedName name[RING_NAMES]; /* the same, as for all that follows */
+	MtmDatabaseId database[RING_NAMES];
+	uint64		end_of[DATABASE_SLOTS]; /* by ID; lets a long transaction ignore a ring that other databases have filled */
+	uint64		end_of_roles;	/* O7 */
 } Ring;
 
 static Ring *ring = NULL;
@@ -85,6 +92,8 @@ static struct
 	uint64		since;			/* O2 is to be looked at from here on */
 	uint64		reads_all_since;
 	uint64		exclusive_since;
+	uint64		roles_since;
+	bool		changes_roles;
 	List	   *names;			/* MtmChangedName */
 	bool		changes_all;
 	bool		has_ring;
@@ -219,6 +228,29 @@ reach_of(const Node *stmt)
 	}
 }
 
+static bool
+changes_existing_role(const Node *stmt)
+{
+	return IsA(stmt, AlterRoleStmt) || IsA(stmt, DropRoleStmt) || IsA(stmt, GrantRoleStmt) ||
+		(IsA(stmt, RenameStmt) && ((const RenameStmt *) stmt)->renameType == OBJECT_ROLE);
+}
+
+/* O7 */
+static void
+note_changed_role(void)
+{
+	ListCell   *lc;
+
+	mine.changes_roles = true;
+	mtm_key_set_add_note(MTM_DDL_ROLES_NOTE, MTM_SEEN_AT_PROPOSAL);
+	foreach(lc, mtm_db_list())
+	{
+		const uint64 key = cert_definitions_of(mtm_db_by_oid(lfirst_oid(lc)).id);
+
+		(void) mtm_key_set_add(key, InvalidOid, key, CERT_UPDATE, MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
+	}
+}
+
 void
 mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 {
@@ -229,6 +261,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	overlap->reads_all = reach != REACH_NAMED;
 	overlap->changes_all = reach == REACH_ALL;
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
+	overlap->changes_roles = mtm_db_count() > 0 && changes_existing_role(stmt);
 	overlap->since = mtm_overlap_position();
 	overlap->seen = mtm_txn_seen_now();
 	overlap->began = mtm_steady_time();
@@ -294,7 +327,7 @@ begin_transaction(void)
 	HASHCTL		ctl = {.keysize = sizeof(uint32),.entrysize = sizeof(Word),.hcxt = TopTransactionContext};
 
 	mine.words = hash_create("multimaster words of statements", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	mine.since = mine.reads_all_since = mine.exclusive_since = NEVER;
+	mine.since = mine.reads_all_since = mine.exclusive_since = mine.roles_since = NEVER;
 }
 
 void
@@ -310,6 +343,9 @@ mtm_overlap_end(MtmOverlap *overlap)
 	mine.has_statements = true;
 	mine.duration_ms += TimestampDifferenceMilliseconds(overlap->began, mtm_steady_time());
 	mine.since = Min(mine.since, overlap->since);
+	mine.roles_since = Min(mine.roles_since, overlap->since);
+	if (overlap->changes_roles)
+		note_changed_role();
 	if (overlap->reads_all)
 		mine.reads_all_since = Min(mine.reads_all_since, overlap->since);
 	if (overlap->footprint->exclusive)
@@ -407,18 +443,29 @@ void
 mtm_overlap_accept(uint64 position)
 {
 	mine.since = Max(mine.since, Min(position, mine.exclusive_since));
+	mine.roles_since = Max(mine.roles_since, position);
 }
 
 /* O2 */
 static bool
 is_overtaken(void)
 {
-	if (ring->end - mine.since > RING_NAMES || ring->end > Max(mine.since, mine.reads_all_since))
+	const MtmDatabaseId database = mtm_db_id();
+
+	if (ring->end_of_roles > mine.roles_since)
+		return true;
+	if (ring->end_of[database % DATABASE_SLOTS] <= mine.since)
+		return false;
+	if (ring->end - mine.since > RING_NAMES)
 		return true;
 	for (uint64 i = mine.since; i < ring->end; i++)
 	{
 		const MtmChangedName *name = &ring->name[i % RING_NAMES];
 
+		if (ring->database[i % RING_NAMES] != database)
+			continue;
+		if (i >= mine.reads_all_since)
+			return true;
 		if (name->name == MTM_WORD_ALL || (had_word(name->name, i) && (name->schema == MTM_WORD_ALL || had_word(name->schema, i))))
 			return true;
 		if (name->renamed && had_word(name->name ^ MTM_IN_DIGEST, i))
@@ -430,7 +477,9 @@ is_overtaken(void)
 static void
 publish(MtmChangedName name)
 {
+	ring->database[ring->end % RING_NAMES] = mtm_db_id();
 	ring->name[ring->end++ % RING_NAMES] = name;
+	ring->end_of[mtm_db_id() % DATABASE_SLOTS] = ring->end;
 }
 
 void
@@ -460,8 +509,10 @@ mtm_overlap_propose(void)
 	publish((MtmChangedName) {mine.changes_all ? MTM_WORD_ALL : MTM_WORD_NOTHING, MTM_WORD_ALL});
 	foreach(lc, mine.changes_all ? NIL : mine.names)
 		publish(*(MtmChangedName *) lfirst(lc));
+	if (mine.changes_roles)
+		ring->end_of_roles = ring->end;
 	/* it may have to be proposed again */
-	mine.since = ring->end;
+	mine.since = mine.roles_since = ring->end;
 }
 
 void

@@ -17,6 +17,9 @@
 #define MTM_DDL_OPEN_KEY	mtm_db_key(UINT64CONST(0x6d746d206f70656e))
 #define MTM_DDL_TURN_KEY	mtm_db_key(UINT64CONST(0x6d746d207475726e))
 
+/* In mode KEY SHARE, marks a log entry that concerns all databases (overlap.c, O7) */
+#define MTM_DDL_ROLES_NOTE	UINT64CONST(0x6d746d20726f6c65)
+
 /* ---- footprint.c ---- */
 
 typedef struct MtmFootprint
@@ -45,6 +48,7 @@ typedef struct MtmOverlap
 	bool		reads_all;
 	bool		changes_all;
 	bool		renames;
+	bool		changes_roles;	/* overlap.c, O7 */
 	List	   *objects;		/* ObjectAddress: their names are known afterwards */
 	List	   *names;
 } MtmOverlap;

@@ -184,7 +184,7 @@ mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_key
 
 	for (const struct cert_key *key = keys; key < keys + n_keys; key++)
 	{
-		changes_code |= key->hash == CERT_DEFINITIONS && key->mode == CERT_UPDATE;
+		changes_code |= cert_is_definitions(key->hash) && key->mode == CERT_UPDATE;
 		if (key->mode == CERT_KEY_SHARE &&
 			(key->hash == MTM_KEY_ANY_CODE || mtm_overtaken_names(key->hash, MTM_NAME_ALTERED, index) ||
 			 mtm_overtaken_names(key->hash, MTM_NAME_DEFINED, index)))

@@ -14,6 +14,7 @@
  * P4. A quick transaction takes its turn before the other nodes execute it, so that nothing comes between.  A slow one
  *	   would hold up all other DDL, and takes it afterwards.  If it is then overtaken by related DDL, it is executed again.
  * P5. It does not wait long at that point.  It occupies a worker on each node, which the holder of the turn may need.
+ * P6. An entry of another database is related to everything if it changes a role, and else to nothing.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,6 +30,8 @@
 #include "locks/tables/table_lock.h"
 #include "commands/ddl_conflicts/overlap.h"
 #include "commit_private.h"
+
+#define DEFINITIONS_KEY		cert_definitions_of(mtm_db_id())
 
 /* Each proposal sends all changes again, and the other nodes execute its DDL again */
 #define MAX_ROW_PROPOSALS	100
@@ -87,6 +90,13 @@ advance(struct cert_key *keys, unsigned n_keys, uint64 hash, uint64 seen)
 	}
 }
 
+/* P6 */
+static bool
+changes_roles(const struct wire_entry *entry, const struct cert_key *keys)
+{
+	return has_key(keys, entry->n_keys, MTM_DDL_ROLES_NOTE, CERT_KEY_SHARE);
+}
+
 /* ---- statements ---- */
 
 static void
@@ -118,6 +128,8 @@ compare_statements(uint64 index, const struct wire_entry *entry, const struct ce
 static bool
 compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *reach)
 {
+	if (entry->database != mtm_db_id() && changes_roles(entry, keys))
+		return false;
 	(void) compare_statements(index, entry, keys, NULL);
 	return compared.last_ddl != index || mtm_entry_is_unrelated(index, keys, entry->n_keys, reach);
 }
@@ -227,8 +239,10 @@ compare_code(uint64 index, const struct wire_entry *entry, const struct cert_key
 {
 	struct MtmCodeReach **reach = arg;
 
-	if (!has_key(keys, entry->n_keys, CERT_DEFINITIONS, CERT_UPDATE))
+	if (!has_key(keys, entry->n_keys, DEFINITIONS_KEY, CERT_UPDATE))
 		return true;
+	if (entry->database != mtm_db_id())
+		return !changes_roles(entry, keys);
 	if (*reach == NULL)
 	{
 		AcceptInvalidationMessages();
@@ -244,14 +258,14 @@ uint64
 mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys)
 {
 	struct MtmCodeReach *reach = NULL;
-	uint64		seen = seen_of(keys, n_keys, CERT_DEFINITIONS);
+	uint64		seen = seen_of(keys, n_keys, DEFINITIONS_KEY);
 
 	/* after DDL of its own, the catalogs no longer tell what the transaction's earlier rows have run */
-	if (seen == MTM_SEEN_AT_PROPOSAL || has_key(keys, n_keys, CERT_DEFINITIONS, CERT_UPDATE) ||
+	if (seen == MTM_SEEN_AT_PROPOSAL || has_key(keys, n_keys, DEFINITIONS_KEY, CERT_UPDATE) ||
 		list_member_oid(mtm_keys_definition_users(), InvalidOid))
 		return seen;
 	seen = mtm_recheck_scan(seen, mtm_turn_applied(), compare_code, &reach);
-	advance(keys, n_keys, CERT_DEFINITIONS, seen);
+	advance(keys, n_keys, DEFINITIONS_KEY, seen);
 	return seen;
 }
 
@@ -262,7 +276,7 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 {
 	const MtmTxnSlot *slot = mtm_my_slot();
 	const uint64 index = slot->reject_index;
-	const bool	rows = slot->reject_hash == CERT_DEFINITIONS;
+	const bool	rows = slot->reject_hash == DEFINITIONS_KEY;
 	const bool	statements = slot->reject_hash == MTM_KEY_DDL && compared.upto != 0 &&
 		seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL) >= index;
 
@@ -273,6 +287,6 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	mtm_txn_open(slot->number, attempt + 1);
 	mtm_fence_wait_applied(index, mtm_shared->term, TimestampTzPlusMilliseconds(mtm_steady_time(), APPLY_MS));
 	if (rows && mtm_turn_applied() >= index && mtm_past_ddl_advance_rows(keys, n_keys) < index)
-		mtm_past_ddl_raise_rows(mtm_writeset_key_relation(CERT_DEFINITIONS), index);
+		mtm_past_ddl_raise_rows(mtm_writeset_key_relation(DEFINITIONS_KEY), index);
 	return true;
 }
