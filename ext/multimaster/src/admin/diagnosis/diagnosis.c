@@ -22,6 +22,7 @@
 #include "admin/setup_check/match.h"
 #include "admin/verify/verify.h"
 #include "base/compat/guc.h"
+#include "base/launcher/launcher.h"
 #include "diagnosis_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_problems);
@@ -112,8 +113,12 @@ report_difference(Findings *f, const MtmUnresolved *found)
 		appendStringInfo(&nodes, "%s %d", nodes.len > 0 ? "," : found->odd_nodes == MTM_NODE_BIT(id) ? " on node" : " on nodes", id);
 	problem = mtm_problem(f, "nodes_differ", MTM_DIFFERENCE, 0, "A comparison%s found differences in %s%s.",
 						  found->subject ? psprintf(" at %s", timestamptz_to_str(found->found_at)) : "",
-						  found->subject ? found->subject : "the replicated database", nodes.data);
-	if (found->subject != NULL && strcmp(found->subject, MTM_SUBJECT_INDEXES) == 0)
+						  found->subject ? found->subject : mtm_db_count() > 0 ? "a replicated database" : "the replicated database",
+						  nodes.data);
+	if (mtm_db_count() > 0)
+		remedy = found->of_indexes ? "REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes --all-databases" :
+			"This command shows the differences and how to repair them: mtm cluster verify --all-databases";
+	else if (found->of_indexes)
 		remedy = "REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes";
 	else if (found->subject != NULL && strcmp(found->subject, MTM_SUBJECT_DEFINITIONS) == 0)
 		remedy = "Fix what this command reports, or rebuild the node, then run it again: mtm cluster verify";
@@ -207,6 +212,24 @@ diagnose_settings(Findings *f)
 			"Turn the setting off on that node, or move the role with \"mtm switchover\".";
 }
 
+static void
+diagnose_workers(Findings *f)
+{
+	const int	recommended = mtm_launcher_stats().recommended;
+	MtmProblem *problem;
+
+	if (max_worker_processes < MTM_MIN_WORKER_PROCESSES)
+		problem = mtm_problem(f, "too_few_workers", MTM_ERROR, f->my_id,
+							  "Node %d has max_worker_processes = %d, but needs at least %d to replicate several databases.",
+							  f->my_id, max_worker_processes, MTM_MIN_WORKER_PROCESSES);
+	else if (recommended != 0)
+		problem = mtm_problem(f, "workers_evicted", MTM_NOTICE, f->my_id,
+							  "Node %d has more active databases than worker processes for them, which slows down commits.", f->my_id);
+	else
+		return;
+	problem->remedy = psprintf("Set max_worker_processes to %d on that node, and restart it.", Max(recommended, MTM_MIN_WORKER_PROCESSES));
+}
+
 MtmDiagnosis
 mtm_diagnose(bool logged_in)
 {
@@ -239,12 +262,15 @@ mtm_diagnose(bool logged_in)
 	diagnose_differences(f);
 	mtm_diagnose_members(f);
 	diagnose_rebuilds(f);
-	if (logged_in && MyDatabaseId != mtm_shared->database_oid)
+	if (logged_in && !mtm_db_is_replicated())
 		mtm_problem(f, "other_database", MTM_NOTICE, 0,
-					"The current database is not replicated: the cluster replicates only database \"%s\".", mtm_shared->database);
+					"The current database is not replicated: it is local to node %d. The cluster's home is database \"%s\".",
+					f->my_id, mtm_shared->database);
 
 	f->local = true;
 	diagnose_settings(f);
+	if (mtm_db_count() > 0)
+		diagnose_workers(f);
 	mtm_diagnose_wal(f);
 	return f->result;
 }

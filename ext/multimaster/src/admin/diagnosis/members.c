@@ -349,13 +349,14 @@ diagnose_applied_rows(Findings *f, const MtmMemberStatus *m)
 	if (m->figures.divergence.apply_failures > 0)
 		mtm_problem(f, "apply_failures", MTM_ERROR, m->id,
 					"A trigger or an invalid index has failed on node %d. The replicated rows were stored.", m->id)->remedy =
-			"Review mtm.apply_failures() on that node. Drop or rebuild an index, or fix a trigger and run there: SELECT mtm.clear_apply_failures()";
+			"Review mtm.apply_failures() in that node's databases. Drop or rebuild an index, or fix a trigger and run there: SELECT mtm.clear_apply_failures()";
 	if (m->figures.divergence.unacknowledged > 0)
 		mtm_problem(f, "unacknowledged_differences", MTM_DIFFERENCE, m->id,
 					"Replication has overwritten differing rows on node %d, omitted changes, or found a conflict that it could not resolve.",
 					m->id)->remedy =
-			psprintf("Review its mtm.differences, and repair what is wrong. Then call mtm.acknowledge_differences() there, "
-					 "or run: mtm cluster verify --acknowledge%s", f->target);
+			psprintf("Review its mtm.differences%s, and repair what is wrong. Then call mtm.acknowledge_differences() there, "
+					 "or run: mtm cluster verify --acknowledge%s%s", mtm_db_count() > 0 ? " in each database" : "",
+					 mtm_db_count() > 0 ? " --all-databases" : "", f->target);
 }
 
 static void

@@ -142,6 +142,7 @@ mtm_http_cluster_json(StringInfo to)
 	mtm_http_json_text(to, "health", gravity_names[mtm_http_gravity()]);
 	mtm_http_json_text(to, "summary", mtm_http_sentence());
 	mtm_http_json_u64(to, "seen_from", s->my_id);
+	mtm_http_json_u64(to, "databases", s->my_id != 0 ? mtm_db_count() + 1 : 0);
 	comparison_json(to);
 	mtm_http_json_key(to, "members");
 	appendStringInfoChar(to, '[');

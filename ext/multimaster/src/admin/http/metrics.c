@@ -16,6 +16,7 @@
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
+#include "base/launcher/launcher.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "http_private.h"
@@ -311,6 +312,17 @@ risks(bool node)
 }
 
 static void
+databases(bool node)
+{
+	const MtmLauncherStats stats = mtm_launcher_stats();
+
+	gauge("mtm_databases", "Replicated databases.", !node ? NAN : mtm_db_count() + 1);
+	gauge("mtm_workers", "Running background workers that were started on demand.", stats.processes);
+	counter("mtm_worker_starts_total", "Background workers started on demand.", (double) stats.starts);
+	counter("mtm_worker_evictions_total", "Idle workers that were stopped to make room for others.", (double) stats.evictions);
+}
+
+static void
 endpoint(void)
 {
 	int			i;
@@ -344,6 +356,7 @@ mtm_http_metrics(StringInfo to)
 	throttling(node);
 	comparison(node);
 	risks(node);
+	databases(node);
 	counters();
 	latency();
 	peers();

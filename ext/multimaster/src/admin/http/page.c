@@ -212,6 +212,20 @@ comparison(StringInfo to)
 		appendStringInfoString(to, "<p>No full comparison has found the nodes equal yet.</p>\n");
 }
 
+/* The page needs no login, so it names only the home */
+static void
+databases(StringInfo to)
+{
+	const int	others = mtm_db_count();
+
+	appendStringInfoString(to, others == 0 ? "<p>Only database <b>" : "<p>Database <b>");
+	mtm_http_html(to, mtm_http_snapshot.database);
+	if (others == 0)
+		appendStringInfoString(to, "</b> is replicated; other databases on these servers are not.</p>\n");
+	else
+		appendStringInfo(to, "</b> and %d more are replicated. <code>mtm status</code> lists them, and any local ones.</p>\n", others);
+}
+
 static void
 choose_span(StringInfo to, int minutes)
 {
@@ -301,9 +315,7 @@ mtm_http_page(StringInfo to, int minutes)
 	{
 		members(to);
 		comparison(to);
-		appendStringInfoString(to, "<p>Only database <b>");
-		mtm_http_html(to, s->database);
-		appendStringInfoString(to, "</b> is replicated; other databases on these servers are not.</p>\n");
+		databases(to);
 		choose_span(to, minutes);
 		/* the style sheet shows those that fit */
 		pictures(to, minutes, false);

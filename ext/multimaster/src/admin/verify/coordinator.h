@@ -17,6 +17,7 @@
 typedef struct MtmVerifySession
 {
 	char	   *conninfo;
+	Oid			database;		/* InvalidOid for the home */
 	MtmRemote  *conn;
 	const MtmVerifyOptions *options;
 	char	   *problem;		/* why it failed, or NULL */
@@ -32,7 +33,7 @@ struct MtmVerify
 	MtmVerifyOptions options;
 	MtmNodeSet	members;
 	MtmVerifySession sessions[MTM_MAX_NODES + 1];
-	MtmVerifySession marker;	/* commits the marks of a synchronous cluster */
+	MtmVerifySession marker;	/* commits the marks of a synchronous cluster, in the home */
 
 	MtmNodeSet	marked;			/* sessions that hold the current mark */
 	MtmNodeSet	excluded;		/* nodes that cannot read the current table */

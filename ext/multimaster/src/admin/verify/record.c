@@ -16,6 +16,8 @@
  *	   that were since dropped or renamed.  It says nothing about indexes.
  * R4. "Later" is decided by a hybrid logical clock, so that a system clock that is set
  *	   back cannot hide a new finding.
+ * R5. A subject belongs to a database, and its findings end when that is dropped.  A full
+ *	   comparison is one of all databases.
  *
  *-------------------------------------------------------------------------
  */
@@ -70,14 +72,21 @@ mtm_record_read(MtmRecord *record)
 	if (shared->record.cluster == cluster)
 		memcpy(record, &shared->record, offsetof(MtmRecord, findings) + shared->record.n_findings * sizeof(MtmFinding));
 	LWLockRelease(shared->lock);
+
+	/* R5 */
+	for (int i = record->n_findings - 1; i >= 0; i--)
+	{
+		if (!OidIsValid(mtm_db_oid(record->findings[i].database)))
+			record->findings[i] = record->findings[--record->n_findings];
+	}
 }
 
 static MtmFinding *
-find_subject(MtmRecord *record, const char *subject)
+find_subject(MtmRecord *record, MtmDatabaseId database, const char *subject)
 {
 	for (int i = 0; i < record->n_findings; i++)
 	{
-		if (strcmp(record->findings[i].subject, subject) == 0)
+		if (record->findings[i].database == database && strcmp(record->findings[i].subject, subject) == 0)
 			return &record->findings[i];
 	}
 	return NULL;
@@ -90,9 +99,9 @@ mtm_record_is_unresolved(const char *subject)
 	const MtmFinding *finding;
 
 	mtm_record_read(&record);
-	finding = find_subject(&record, subject);
+	finding = find_subject(&record, mtm_db_id(), subject);
 	if (finding == NULL)
-		finding = find_subject(&record, MTM_SUBJECT_OVERFLOW);
+		finding = find_subject(&record, MTM_DB_HOME, MTM_SUBJECT_OVERFLOW);
 	return finding != NULL && !finding->resolved;
 }
 
@@ -118,18 +127,19 @@ mtm_record_clock(void)
 }
 
 static bool
-is_table(const MtmFinding *finding)
+has_reserved_entry(const MtmFinding *finding)
 {
-	return strcmp(finding->subject, MTM_SUBJECT_DEFINITIONS) != 0 &&
-		strcmp(finding->subject, MTM_SUBJECT_INDEXES) != 0 &&
-		strcmp(finding->subject, MTM_SUBJECT_OVERFLOW) != 0;
+	return finding->database == MTM_DB_HOME &&
+		(strcmp(finding->subject, MTM_SUBJECT_DEFINITIONS) == 0 ||
+		 strcmp(finding->subject, MTM_SUBJECT_INDEXES) == 0 ||
+		 strcmp(finding->subject, MTM_SUBJECT_OVERFLOW) == 0);
 }
 
 /* R2, R3 */
 static void
 merge_finding(MtmRecord *record, const MtmFinding *finding)
 {
-	MtmFinding *known = find_subject(record, finding->subject);
+	MtmFinding *known = find_subject(record, finding->database, finding->subject);
 	int			n_tables = 0;
 
 	if (finding->found.order < record->equal.order && strcmp(finding->subject, MTM_SUBJECT_INDEXES) != 0)
@@ -144,8 +154,8 @@ merge_finding(MtmRecord *record, const MtmFinding *finding)
 	}
 
 	for (int i = 0; i < record->n_findings; i++)
-		n_tables += is_table(&record->findings[i]);
-	if (n_tables < MAX_TABLES || !is_table(finding))
+		n_tables += !has_reserved_entry(&record->findings[i]);
+	if (n_tables < MAX_TABLES || has_reserved_entry(finding))
 	{
 		Assert(record->n_findings < MTM_MAX_FINDINGS);
 		record->findings[record->n_findings++] = *finding;
@@ -201,10 +211,10 @@ mtm_record_result(TimestampTz started, const char *subject, MtmVerdict verdict,
 
 	Assert(strlen(subject) < MTM_SUBJECT_SIZE);
 	mtm_record_read(&record);
-	known = find_subject(&record, subject);
+	known = find_subject(&record, mtm_db_id(), subject);
 	if (verdict == MTM_VERDICT_DIFFERS)
 	{
-		MtmFinding	finding = {.found = moment_after(&record), .odd_nodes = odd_nodes, .differences = differences};
+		MtmFinding	finding = {.database = mtm_db_id(), .found = moment_after(&record), .odd_nodes = odd_nodes, .differences = differences};
 
 		strlcpy(finding.subject, subject, sizeof(finding.subject));
 		merge_finding(&record, &finding);
@@ -214,6 +224,24 @@ mtm_record_result(TimestampTz started, const char *subject, MtmVerdict verdict,
 	else
 		return;
 	merge(&record, true);
+}
+
+/* The overflow can stand for tables of any database */
+void
+mtm_record_database_equal(TimestampTz started)
+{
+	MtmRecord	record;
+	bool		changed = false;
+
+	mtm_record_read(&record);
+	for (MtmFinding *finding = record.findings; finding < record.findings + record.n_findings; finding++)
+	{
+		if (finding->database == mtm_db_id() && !finding->resolved && finding->found.order < started &&
+			strcmp(finding->subject, MTM_SUBJECT_INDEXES) != 0 && strcmp(finding->subject, MTM_SUBJECT_OVERFLOW) != 0)
+			changed = finding->resolved = true;
+	}
+	if (changed)
+		merge(&record, true);
 }
 
 void
@@ -277,6 +305,8 @@ mtm_record_publish(void)
 	verify = mtm_verify_begin(&options);
 	mtm_foreach_node(id, nodes & verify->members)
 	{
+		/* a lagging node might not have the current database yet */
+		verify->sessions[id].database = InvalidOid;
 		if (!mtm_session_connect(verify, &verify->sessions[id]) ||
 			!mtm_session_run(verify, &verify->sessions[id], query))
 			continue;

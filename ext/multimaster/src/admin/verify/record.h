@@ -30,13 +30,14 @@ typedef struct MtmComparisonSummary
 
 typedef struct MtmUnresolved
 {
-	const char *subject;		/* NULL outside the replicated database */
+	const char *subject;		/* outside its database, only the name of that, or NULL */
 	TimestampTz found_at;
 	uint32		odd_nodes;		/* an MtmNodeSet */
 	int64		differences;
+	bool		of_indexes;
 } MtmUnresolved;
 
-/* These read only shared memory (record_status.c) */
+/* Outside a transaction, these read only shared memory (record_status.c) */
 extern MtmComparisonSummary mtm_comparison_summary(void);
 extern List *mtm_visible_findings(void);	/* of MtmUnresolved */
 

@@ -4,7 +4,8 @@
  *		The record of comparisons as text, for its file and for the other nodes.
  *
  * After the version line come hexadecimal numbers: a line for the record, and one for
- * each finding, which ends with the length and the bytes of its subject.
+ * each finding, which ends with the length and the bytes of its subject.  In version 2,
+ * a finding begins with its database.  Version 1 is written whenever it suffices.
  *
  * Nothing here raises an error.  A damaged file must not keep the server from starting,
  * and a full disk must not cost the user the result of a comparison.
@@ -19,7 +20,7 @@
 #include "record_private.h"
 
 #define RECORD_FILE		MTM_DIRECTORY "/comparisons"
-#define VERSION_LINE	"version = 1\n"
+#define VERSION_PREFIX	"version ="
 #define MAX_TEXT_SIZE	(sizeof(MtmRecord) * 4)
 
 static void
@@ -39,9 +40,15 @@ char *
 mtm_record_encode(const MtmRecord *record)
 {
 	StringInfoData out;
+	int			version = 1;
 
+	for (int i = 0; i < record->n_findings; i++)
+	{
+		if (record->findings[i].database != MTM_DB_HOME)
+			version = 2;
+	}
 	initStringInfo(&out);
-	appendStringInfoString(&out, VERSION_LINE);
+	appendStringInfo(&out, VERSION_PREFIX " %d\n", version);
 	put_number(&out, record->cluster);
 	put_moment(&out, record->equal);
 	put_moment(&out, record->checked);
@@ -51,6 +58,8 @@ mtm_record_encode(const MtmRecord *record)
 		const MtmFinding *finding = &record->findings[i];
 
 		appendStringInfoChar(&out, '\n');
+		if (version >= 2)
+			put_number(&out, finding->database);
 		put_moment(&out, finding->found);
 		put_number(&out, finding->resolved);
 		put_number(&out, finding->odd_nodes);
@@ -88,9 +97,12 @@ get_moment(const char **text)
 bool
 mtm_record_decode(const char *text, MtmRecord *record)
 {
-	if (strncmp(text, VERSION_LINE, strlen(VERSION_LINE)) != 0)
+	uint64		version;
+
+	if (strncmp(text, VERSION_PREFIX, strlen(VERSION_PREFIX)) != 0)
 		return false;
-	text += strlen(VERSION_LINE);
+	text += strlen(VERSION_PREFIX);
+	version = get_number(&text, 2);
 	record->cluster = get_number(&text, PG_UINT64_MAX);
 	record->equal = get_moment(&text);
 	record->checked = get_moment(&text);
@@ -100,6 +112,7 @@ mtm_record_decode(const char *text, MtmRecord *record)
 		MtmFinding *finding = &record->findings[i];
 		uint64		length;
 
+		finding->database = version >= 2 ? (MtmDatabaseId) get_number(&text, PG_UINT32_MAX) : MTM_DB_HOME;
 		finding->found = get_moment(&text);
 		finding->resolved = get_number(&text, 1) != 0;
 		finding->odd_nodes = (MtmNodeSet) get_number(&text, PG_UINT32_MAX);
@@ -109,7 +122,7 @@ mtm_record_decode(const char *text, MtmRecord *record)
 			finding->subject[k] = (char) get_number(&text, PG_UINT8_MAX);
 		finding->subject[length] = '\0';
 	}
-	return strcmp(text, "\n") == 0;
+	return version != 0 && strcmp(text, "\n") == 0;
 }
 
 void

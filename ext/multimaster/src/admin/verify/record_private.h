@@ -11,7 +11,7 @@
 #include "record.h"
 #include "verify.h"
 
-#define MTM_MAX_FINDINGS		103 /* 100 tables, and the three other subjects */
+#define MTM_MAX_FINDINGS		103 /* 100 tables, and the home's three other subjects */
 #define MTM_SUBJECT_SIZE		(4 * NAMEDATALEN + 2)	/* two names, every character doubled */
 
 typedef struct MtmMoment
@@ -22,6 +22,7 @@ typedef struct MtmMoment
 
 typedef struct MtmFinding
 {
+	MtmDatabaseId database;
 	char		subject[MTM_SUBJECT_SIZE];
 	MtmMoment	found;
 	bool		resolved;
@@ -41,6 +42,8 @@ typedef struct MtmRecord
 /* ---- record.c ---- */
 
 extern void mtm_record_read(MtmRecord *record);
+
+/* Subjects are those of the current database */
 extern bool mtm_record_is_unresolved(const char *subject);
 
 /* Read this before a comparison, and pass it as "started" with the result */
@@ -48,7 +51,10 @@ extern TimestampTz mtm_record_clock(void);
 extern void mtm_record_result(TimestampTz started, const char *subject, MtmVerdict verdict,
 							  MtmNodeSet odd_nodes, int64 differences);
 
-/* A comparison of all tables and definitions has ended */
+/* All tables and definitions of the current database were found equal */
+extern void mtm_record_database_equal(TimestampTz started);
+
+/* A comparison of all databases has ended */
 extern void mtm_record_full_result(TimestampTz started, bool equal);
 extern void mtm_record_merge(const MtmRecord *other);
 
@@ -77,6 +83,12 @@ extern int	mtm_verifier_state(const char **state);
 
 /* Returns false if there is a worker already, which a restarted launcher cannot know */
 extern bool mtm_verifier_attach(void);
+
+/* Chooses the database of the next worker */
+extern void mtm_verifier_continue_in(MtmDatabaseId database);
+
+/* Is there other work, for which a worker in another database has to exit? */
+extern bool mtm_verifier_needed_in_home(void);
 
 /* The worker has done all that it could, so the next one need not be delayed */
 extern void mtm_verifier_succeeded(void);

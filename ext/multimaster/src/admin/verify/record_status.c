@@ -8,6 +8,8 @@
 #include "postgres.h"
 
 #include "catalog/pg_type.h"
+#include "commands/dbcommands.h"
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
@@ -89,6 +91,19 @@ mtm_comparison_status(PG_FUNCTION_ARGS)
 	return mtm_row_result(&row);
 }
 
+/* Users of another database may not see the names of tables, and might use another encoding */
+static const char *
+visible_subject(const MtmFinding *finding)
+{
+	const Oid	database = mtm_db_oid(finding->database);
+	const char *name;
+
+	if (database == MyDatabaseId)
+		return OidIsValid(database) ? pstrdup(finding->subject) : NULL;
+	name = mtm_db_count() > 0 && IsTransactionState() ? get_database_name(database) : NULL;
+	return name != NULL && pg_verifymbstr(name, (int) strlen(name), true) ? psprintf("database \"%s\"", name) : NULL;
+}
+
 List *
 mtm_visible_findings(void)
 {
@@ -103,10 +118,8 @@ mtm_visible_findings(void)
 		if (finding->resolved)
 			continue;
 		copy = palloc(sizeof(MtmUnresolved));
-		*copy = (MtmUnresolved) {NULL, finding->found.time, finding->odd_nodes, finding->differences};
-		/* users of another database may not see the names, and might use another encoding */
-		if (MyDatabaseId == mtm_shared->database_oid)
-			copy->subject = pstrdup(finding->subject);
+		*copy = (MtmUnresolved) {visible_subject(finding), finding->found.time, finding->odd_nodes, finding->differences};
+		copy->of_indexes = strcmp(finding->subject, MTM_SUBJECT_INDEXES) == 0;
 		list = lappend(list, copy);
 	}
 	return list;
@@ -195,19 +208,22 @@ mtm_record_comparison(PG_FUNCTION_ARGS)
 	MtmVerdict	verdict = verdict_argument(text_to_cstring(PG_GETARG_TEXT_PP(2)));
 	MtmNodeSet	odd_nodes = odd_nodes_argument(PG_GETARG_DATUM(3));
 	int64		differences = PG_GETARG_INT64(4);
-	bool		everything = strcmp(subject, "everything") == 0;
+	bool		all_databases = strcmp(subject, "all databases") == 0;
+	bool		everything = all_databases || strcmp(subject, "everything") == 0;
 
 	mtm_verify_check_caller();
 	check_argument(started > 0 && started <= mtm_record_clock(), "started",
 				   "Use the value that mtm.comparison_clock() returned on this node before the comparison.");
 	check_argument(everything || strcmp(subject, MTM_SUBJECT_DEFINITIONS) == 0 || strcmp(subject, MTM_SUBJECT_INDEXES) == 0,
-				   "subject", "Valid subjects are \"definitions\", \"indexes\" and \"everything\".");
+				   "subject", "Valid subjects are \"definitions\", \"indexes\", \"everything\" and \"all databases\".");
 	check_argument(differences >= 0, "differences", "The number must not be negative.");
 
-	if (everything)
-		mtm_record_full_result(started, verdict == MTM_VERDICT_SAME);
-	else
+	if (!everything)
 		mtm_record_result(started, subject, verdict, odd_nodes, differences);
+	else if (all_databases || mtm_db_count() == 0)
+		mtm_record_full_result(started, verdict == MTM_VERDICT_SAME);
+	else if (verdict == MTM_VERDICT_SAME)
+		mtm_record_database_equal(started);
 	mtm_record_publish();
 	PG_RETURN_VOID();
 }

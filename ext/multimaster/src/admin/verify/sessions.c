@@ -131,7 +131,9 @@ mtm_session_run(MtmVerify *verify, MtmVerifySession *session, const char *query)
 bool
 mtm_session_connect(MtmVerify *verify, MtmVerifySession *session)
 {
-	const MtmRemoteOptions options = {.conninfo = session->conninfo,.context = verify->context,.on_wait = report_progress,.arg = session};
+	const MtmRemoteOptions options = {
+		.conninfo = session->conninfo,.database = session->database,.context = verify->context,.on_wait = report_progress,.arg = session
+	};
 	char	   *error;
 
 	Assert(session->conn == NULL);
@@ -245,6 +247,7 @@ mtm_verify_begin(const MtmVerifyOptions *options)
 			continue;
 		verify->members |= MTM_NODE_BIT(id);
 		verify->sessions[id].conninfo = MemoryContextStrdup(context, members[id].conninfo);
+		verify->sessions[id].database = MyDatabaseId;
 	}
 	pfree(members);
 	if (!(verify->members & MTM_NODE_BIT(mtm_my_id())))

@@ -77,10 +77,11 @@ mtm_verify_check_caller(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to compare the nodes")));
 	mtm_require_node();
-	if (MyDatabaseId != mtm_shared->database_oid)
+	if (!mtm_db_is_replicated())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this database is not replicated"),
+				 errdetail("It is local to this node."),
 				 errhint("Connect to database \"%s\".", mtm_shared->database)));
 }
 

@@ -16,13 +16,13 @@
 
 #include <limits.h>
 
-#include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "admin/setup_check/match.h"
+#include "base/launcher/launcher.h"
 #include "record_private.h"
 
 #define MAX_LAG_S			5
@@ -36,6 +36,8 @@ typedef struct VerifierShared
 	pg_atomic_flag has_worker;
 	volatile bool no_slot;		/* written by the launcher */
 	volatile bool succeeded;	/* set by the worker, reset before it starts */
+	volatile bool needed_in_home;	/* written by the launcher */
+	volatile MtmDatabaseId database;	/* where the pass continues; a hint, written by the worker */
 } VerifierShared;
 
 int			mtm_verify_rate = 8 * 1024;
@@ -162,44 +164,58 @@ mtm_verifier_succeeded(void)
 	shared->succeeded = true;
 }
 
-/* Returns NULL if there is no free slot */
-static BackgroundWorkerHandle *
+void
+mtm_verifier_continue_in(MtmDatabaseId database)
+{
+	shared->database = database;
+}
+
+bool
+mtm_verifier_needed_in_home(void)
+{
+	return shared->needed_in_home;
+}
+
+/* Returns false if there is no free slot */
+static bool
 start_worker(void)
 {
-	BackgroundWorkerHandle *handle = NULL;
+	Oid			database = mtm_db_oid(shared->database);
+	bool		started;
 
+	if (!OidIsValid(database) || shared->needed_in_home || !mtm_verifier_should_check())
+		database = mtm_shared->database_oid;
 	shared->succeeded = false;
-	if (!mtm_start_worker("multimaster verifier", "mtm_verifier_main", 0, true, &handle) && !shared->no_slot)
+	started = mtm_launcher_try(MTM_WORKER_VERIFIER, database, 0);
+	if (!started && !shared->no_slot)
 		ereport(LOG,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("no background worker is free for comparing the nodes"),
 				 errhint("Consider raising max_worker_processes.")));
-	shared->no_slot = handle == NULL;
-	return handle;
+	shared->no_slot = !started;
+	return started;
 }
 
 void
 mtm_verifier_launch(void)
 {
-	static BackgroundWorkerHandle *handle = NULL;
+	static bool started = false;
 	static TimestampTz not_before = 0;
 	static int	delay_s = 1;
 	MtmNodeSet	recipients = mtm_record_recipients();
-	bool		match_is_due = mtm_match_poll();
-	pid_t		pid;
 
-	if (handle != NULL)
+	shared->needed_in_home = mtm_match_poll();
+	if (started)
 	{
-		if (GetBackgroundWorkerPid(handle, &pid) != BGWH_STOPPED)
+		if (mtm_launcher_count(MTM_WORKER_VERIFIER) > 0)
 			return;
-		pfree(handle);
-		handle = NULL;
+		started = false;
 		delay_s = shared->succeeded ? 1 : Min(2 * delay_s, MAX_RETRY_DELAY_S);
 		not_before = mtm_steady_time() + delay_s * USECS_PER_SEC;
 	}
-	if (mtm_steady_time() < not_before)
+	if (mtm_steady_time() < not_before || !mtm_shared->turn_ready)
 		return;
 	not_before = mtm_steady_time() + USECS_PER_SEC;
-	if (recipients != 0 || match_is_due || mtm_verifier_should_check())
-		handle = start_worker();
+	if (recipients != 0 || shared->needed_in_home || mtm_verifier_should_check())
+		started = start_worker();
 }

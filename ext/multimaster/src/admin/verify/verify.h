@@ -179,7 +179,7 @@ extern const MtmTextSetting mtm_text_settings[];
 /* The snapshot of the current mark; use it with PushCopiedSnapshot() */
 extern Snapshot mtm_verify_snapshot(void);
 
-/* Raises an error unless a superuser calls in the replicated database of a node */
+/* Raises an error unless a superuser calls in a replicated database of a node */
 extern void mtm_verify_check_caller(void);
 
 /* Promises that this transaction will not use a newer index with its present snapshots */
