@@ -49,7 +49,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_PORT] = {"port", 'p', "PORT", .help = "port of node 1; node N uses PORT + N - 1 (default: 7541)"},
 	[OPT_HTTP_PORT] = {"http-port", 0, "PORT",
 		.help = "enable the HTTP endpoint; node N uses PORT + N - 1 (default: disabled)"},
-	[OPT_DATABASE] = {"database", 0, "NAME", .help = "name of the replicated database (default: mydb)"},
+	[OPT_DATABASE] = {"database", 0, "NAME", .help = "name of the cluster's home database (default: mydb)"},
 	[OPT_PGBIN] = {"pgbin", 0, "DIRECTORY",
 		.help = "directory of the PostgreSQL programs (default: $PGBIN, or else pg_config --bindir)"},
 	[OPT_SET] = {"set", 0, "NAME=VALUE", .repeatable = true,
@@ -158,6 +158,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_JOBS] = {"jobs", 0, "N", .help = "number of tables to compare at a time, 1 to 32 (default: 1)"},
 	[OPT_VERIFY_RATE] = {"rate", 0, "MB",
 		.help = "read at most this many megabytes of rows per second on each node; also accepts units, as in 500kB"},
+	[OPT_VERIFY_ALL] = {"all-databases", 0, .help = "compare every replicated database"},
 	[OPT_INDEXES] = {"indexes", 0, .help = "also check the B-tree indexes of every node with amcheck"},
 	[OPT_EXACT] = {"exact", 0,
 		.help = "in an asynchronous cluster, pause writers briefly to compare rows that keep changing"},
@@ -327,7 +328,8 @@ static const struct command proxy_config_commands[] = {
 		"Generates a PgBouncer configuration with one database for each HAProxy\n"
 		"frontend: NAME connects to any node, NAME_writer to the single writer, and\n"
 		"NAME_readers to any node that can serve reads. The configuration contains no\n"
-		"passwords; PgBouncer reads them from the file given by --auth-file.",
+		"passwords; PgBouncer reads them from the file given by --auth-file. If the\n"
+		"cluster replicates several databases, all other names lead to the writer.",
 		.example =
 		"mtm proxy config pgbouncer -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --write /etc/pgbouncer/pgbouncer.ini",

@@ -72,6 +72,10 @@ const struct command cluster_commands[] = {
 		"To start from a database that contains data, specify only that server. It\n"
 		"becomes a one-node cluster, which you can extend with \"mtm node add\".\n"
 		"\n"
+		"With --all-databases, the other databases are replicated too, and so are\n"
+		"those created later. On a single server they can contain data; otherwise\n"
+		"they must exist and be empty on all servers. None is ever overwritten.\n"
+		"\n"
 		"Local servers are restarted with pg_ctlcluster or pg_ctl. For a remote\n"
 		"server, mtm prints the restart command and waits for you to run it, for up\n"
 		"to --timeout seconds (default: 300).\n"
@@ -85,7 +89,7 @@ const struct command cluster_commands[] = {
 		"mtm cluster create a=\"port=5433 dbname=mydb\" b=port=5434 c=port=5435 --yes\n"
 		"mtm cluster create main=\"host=10.0.0.1 dbname=shop\" --nodes-from 10.0.0.0/24",
 		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a name for the server and a superuser connection string"}},
-		.options = {OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_create,
 	},
 	{
@@ -109,7 +113,8 @@ const struct command cluster_commands[] = {
 		"Compares the nodes while the cluster is in use: rows, large objects, the\n"
 		"schema, roles, privileges, settings, extension versions and sequences. It\n"
 		"also checks that rows are in the right partition. If tables are named, only\n"
-		"their rows are compared. Connect to any node as a superuser.\n"
+		"their rows are compared. Connect to any node as a superuser. Without\n"
+		"--all-databases, only the database that you connect to is compared.\n"
 		"\n"
 		"Each difference is printed with its table, key, column and node. The exit\n"
 		"code is 0 if the nodes are the same, 8 if they differ, and 4 if no difference\n"
@@ -117,7 +122,7 @@ const struct command cluster_commands[] = {
 		"down or the command was interrupted. It is also 8 if mtm.differences has\n"
 		"unacknowledged entries; the foreign keys of their tables are then checked.\n"
 		"\n"
-		"The result is recorded for \"mtm status\". If everything is the same, nodes\n"
+		"The result is recorded for \"mtm status\". If all databases are the same, nodes\n"
 		"that were quarantined return to service. --timeout limits the wait for a\n"
 		"lagging node or a locked table, not the duration of the comparison.",
 		.example =
@@ -126,7 +131,7 @@ const struct command cluster_commands[] = {
 		"mtm cluster verify --jobs 4 --rate 200",
 		.arguments = {{"TABLE", ARG_WORD, .optional = true, .many = true,
 			.help = "a table, named as in SQL; a partitioned table includes its partitions"}},
-		.options = {NODE_TO_ASK, OPT_JOBS, OPT_VERIFY_RATE, OPT_INDEXES, OPT_EXACT, OPT_MAX_ROWS, OPT_ACKNOWLEDGE,
+		.options = {NODE_TO_ASK, OPT_VERIFY_ALL, OPT_JOBS, OPT_VERIFY_RATE, OPT_INDEXES, OPT_EXACT, OPT_MAX_ROWS, OPT_ACKNOWLEDGE,
 			OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_verify,
 	},
@@ -147,7 +152,7 @@ const struct command cluster_commands[] = {
 		"repaired tables. The exit code is 0 on success, 8 if a difference, a\n"
 		"foreign key violation or an unacknowledged entry of mtm.differences remains,\n"
 		"4 if the work is incomplete, and 6 if the repair was refused or not confirmed.\n"
-		"Definitions and roles are not repaired.",
+		"Definitions, roles and other databases are not repaired.",
 		.example =
 		"mtm cluster repair -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
 		"mtm cluster repair orders --from 2 --yes",

@@ -86,7 +86,7 @@ const struct command node_commands[] = {
 		"created. After that point, run the same command again to resume.\n"
 		"\n"
 		"The new node does not inherit the source node's WAL archive: archiving is\n"
-		"off unless you specify --archive-command. Other databases are copied once\n"
+		"off unless you specify --archive-command. Local databases are copied once\n"
 		"and are not replicated.\n"
 		"\n"
 		"To replace a lost or damaged node, use \"mtm node rebuild\".",
@@ -119,12 +119,13 @@ const struct command node_commands[] = {
 		"shutdown, and SIGHUP a reload.\n"
 		"\n"
 		"Each option can also be set in the environment, for example MTM_PEERS or\n"
-		"MTM_PASSWORD_FILE. MTM_SET takes one setting per line.",
+		"MTM_PASSWORD_FILE. MTM_SET takes one setting per line, and MTM_ALL_DATABASES\n"
+		"is on or off. Like --consistency, it applies when the cluster is created.",
 		.example =
 		"mtm node run --dir /srv/mtm/data --host db1 --peers db1,db2,db3 \\\n"
 		"    --password-file /run/secrets/password",
 		.options = {OPT_DIR, OPT_PEERS, OPT_NODE_HOST, OPT_RUN_PORT, OPT_DATABASE, OPT_NODES_ROLE, OPT_RUN_PASSWORD_FILE,
-			OPT_CONSISTENCY, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
+			OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_node_run,
 	},
 	{
@@ -165,7 +166,7 @@ const struct command node_commands[] = {
 		"\n"
 		"The command first lists everything that exists only on this server. Files\n"
 		"that do not belong to PostgreSQL are kept. Unless you use --force, it\n"
-		"refuses to discard other databases (including their settings and\n"
+		"refuses to discard local databases (including their settings and\n"
 		"privileges), local and unlogged data, replication slots and origins, roles,\n"
 		"tablespaces, or the commits of a node whose history has diverged. A rebuilt\n"
 		"node cannot continue its WAL archive, so archiving is turned off unless\n"

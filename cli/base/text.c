@@ -238,6 +238,15 @@ text_single_blanks(const char *s)
 	return copy;
 }
 
+bool
+text_list_has(const struct text_list *list, const char *s)
+{
+	for (int i = 0; i < list->n; i++)
+		if (strcmp(list->item[i], s) == 0)
+			return true;
+	return false;
+}
+
 void
 text_list_add(struct text_list *list, const char *s)
 {

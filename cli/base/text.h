@@ -42,6 +42,7 @@ struct text_list
 };
 
 extern void text_list_add(struct text_list *list, const char *s);
+extern bool text_list_has(const struct text_list *list, const char *s);
 
 /*
  * Lines of files that people edit.  Returns the bytes of the first one with its end

@@ -71,7 +71,7 @@ warn_before_drop(PGconn *conn, int id)
 	if (node != NULL)
 		unreplicated_warn(node, text_format("node %d", id), NULL, "Dump them before you delete that server.");
 	else if (connected != NULL)
-		progress("only database \"%s\" is replicated; could not ask node %d whether it has others", PQdb(conn), id);
+		progress("could not ask node %d whether it has databases that are not replicated", id);
 	PQfinish(node);
 }
 

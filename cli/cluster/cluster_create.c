@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "../base/clock.h"
+#include "../base/confirm.h"
 #include "../base/escape.h"
 #include "../base/process.h"
 #include "../base/text.h"
@@ -102,6 +103,7 @@ take_line(const struct invocation *inv, struct creation *c)
 
 	c->role = option_text(inv, OPT_NODES_ROLE, DEFAULT_ROLE);
 	c->password_file = option_text(inv, OPT_PASSWORD_FILE, NULL);
+	c->all_databases = option_given(inv, OPT_ALL_DATABASES);
 	c->nodes_from = option_text(inv, OPT_NODES_FROM, NULL);
 	if (c->nodes_from != NULL && (strchr(c->nodes_from, '/') == NULL ||
 								  c->nodes_from[strspn(c->nodes_from, "0123456789abcdefABCDEF.:/")] != '\0'))
@@ -382,6 +384,45 @@ set_consistency(const struct invocation *inv, const struct creation *c)
 	return MTM_EXIT_CONFIG;
 }
 
+static enum mtm_exit
+replicate_all(struct creation *c)
+{
+	const struct server first = {c->member[0].db, c->member[0].s.who};
+	enum mtm_exit rc = server_prepare(&first);
+
+	/* our own sessions in "postgres" would be in the way */
+	for (int i = 0; i < c->nodes; i++)
+	{
+		PQfinish(c->member[i].s.conn);
+		c->member[i].s.conn = NULL;
+	}
+	progress("adding the other databases");
+	return rc == MTM_EXIT_OK ? databases_replicate_all(&first, c->timeout_s * 1000) : rc;
+}
+
+/* An earlier run may have stopped before it had added all databases */
+static enum mtm_exit
+complete_existing(const struct invocation *inv, struct creation *c)
+{
+	struct databases d;
+	enum mtm_exit rc = set_consistency(inv, c);
+
+	if (rc != MTM_EXIT_OK || !c->all_databases ||
+		(databases_read(c->member[0].db, &d, COMPARE_MS) && d.replicates_new && d.local.n == 0 && text_list_has(&d.others, "template1")))
+		return rc;
+	if (connection_value(c->member[0].db, "SELECT to_regclass('mtm.databases')", 0, COMPARE_MS) == NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "--all-databases requires version 1.7 of the extension");
+		hint("Upgrade all nodes, then run ALTER EXTENSION multimaster UPDATE on one of them.");
+		return MTM_EXIT_CONFIG;
+	}
+	warning("the cluster does not replicate all databases yet");
+	if (option_given(inv, OPT_DRY_RUN))
+		return MTM_EXIT_DIFFERENT;
+	rc = confirm(inv, "Add them, and terminate their sessions?");
+	return rc == MTM_EXIT_OK ? replicate_all(c) : rc;
+}
+
 static void
 tell_success(const struct creation *c)
 {
@@ -392,7 +433,7 @@ tell_success(const struct creation *c)
 		progress("%s: node %d is online", c->member[i].name, i + 1);
 	if (c->n > c->nodes)
 		progress("the referee is a voting member");
-	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->s.conn)[0] == '/' ? "sudo -u postgres " : "", login);
+	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->db)[0] == '/' ? "sudo -u postgres " : "", login);
 	if (c->nodes == 1)
 		progress("next: use \"mtm node add\" to add a second node");
 }
@@ -441,11 +482,11 @@ create(const struct invocation *inv, struct creation *c)
 	preflight(c);
 	print_findings(inv, c);
 	for (int i = 0; i < c->nodes; i++)
-		if (c->member[i].s.conn != NULL && c->database != NULL)
+		if (c->member[i].s.conn != NULL && !c->all_databases)
 			unreplicated_warn(c->member[i].s.conn, c->member[i].name, c->database,
-							  "They stay on that server alone, and need backups of their own.");
+							  "They stay on that server alone, and need backups of their own. See --all-databases.");
 	if (c->exists)
-		return set_consistency(inv, c);
+		return complete_existing(inv, c);
 	if (option_given(inv, OPT_DRY_RUN) || c->by_hand > 0)
 		return verdict_of(c);
 	if (c->n == 2 && c->nodes == 2)
@@ -454,8 +495,8 @@ create(const struct invocation *inv, struct creation *c)
 		hint("Use --referee to add a witness: a small third server that only votes.");
 	}
 	if (c->member[0].has_data)
-		warning("sessions in database \"%s\" will be terminated when it becomes a node; clients can reconnect within a second",
-				c->database);
+		warning("sessions in %s will be terminated when it becomes a node; clients can reconnect within a second",
+				c->all_databases ? "all databases of the server" : text_format("database \"%s\"", c->database));
 	if (!has_consent(inv))
 		return MTM_EXIT_REFUSED;
 	process_catch_signals();
@@ -468,6 +509,8 @@ create(const struct invocation *inv, struct creation *c)
 		rc = make_cluster(c, password);
 	if (rc == MTM_EXIT_OK)
 		rc = set_consistency(inv, c);
+	if (rc == MTM_EXIT_OK && c->all_databases)
+		rc = replicate_all(c);
 	if (rc == MTM_EXIT_OK)
 		tell_success(c);
 	if (rc == MTM_EXIT_OK && c->nodes > 1 && !process_interrupted)

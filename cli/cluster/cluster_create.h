@@ -7,7 +7,7 @@
  *	 1. preflight.c: connect to all, look, print one table of all that matters;
  *	 2. cluster_create_mend.c: after consent, settings, role, pg_hba.conf, databases;
  *	 3. cluster_create_restart.c: restart those whose settings need it;
- *	 4. mtm.init_cluster(), which undoes what it did when it fails;
+ *	 4. mtm.init_cluster(), which undoes what it did when it fails, and then the other databases;
  *	 5. compare the definitions, and report what the servers did not have in common.
  *
  *-------------------------------------------------------------------------
@@ -81,6 +81,7 @@ struct creation
 	const char *password_file;	/* NULL: a new password, or that with which the role logs in here */
 	const char *nodes_from;		/* network of nodes to come; NULL: not said */
 	int			timeout_s;
+	bool		all_databases;
 
 	const struct member *model; /* new databases are copies of its database */
 	struct table *table;
@@ -95,6 +96,7 @@ struct creation
 /* Connects, or again after a restart; false: *error tells why */
 extern bool member_connect(const struct creation *c, struct member *m, const char **error);
 extern void member_disconnect(struct member *m);
+extern PGconn *member_open_database(struct member *m, const char *database, const char **error);
 /* Fills host, port and address */
 extern void member_locate(struct member *m);
 /* Nobody on another machine can reach it by what was given */

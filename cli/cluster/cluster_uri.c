@@ -55,7 +55,7 @@ run_cluster_uri(const struct invocation *inv)
 	const char *hosts = "";
 	struct cluster_view view;
 	const char *user;
-	enum mtm_exit rc = cluster_open(inv, &view);
+	enum mtm_exit rc = cluster_open_for_clients(inv, &view);
 
 	if (rc != MTM_EXIT_OK)
 		return rc;

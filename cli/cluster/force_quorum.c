@@ -100,7 +100,7 @@ force(const struct invocation *inv, PGconn *conn)
 		 "acknowledged after losing contact with the survivors.\n"
 		 "Never restart those servers with their old data. If one of them can be recovered, wait for it instead, and "
 		 "nothing will be lost.");
-	hint("Their databases other than \"%s\" were never replicated: the survivors have no copy of them.", PQdb(conn));
+	hint("Their local databases were never replicated: the survivors have no copy of them.");
 	unreplicated_warn(conn, "this node", NULL, "They do not hold what was written to databases of the same name on other nodes.");
 	rc = confirm(inv, "Remove these members permanently?");
 	if (rc != MTM_EXIT_OK)

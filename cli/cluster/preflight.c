@@ -23,6 +23,7 @@
 #define OLDEST_VERSION_NUM	150000
 #define ANSWER_MS			30000
 #define MORE_WORKERS		8	/* than a server has without multimaster */
+#define MIN_WORKERS			12	/* with several databases */
 
 enum verdict
 {
@@ -235,17 +236,24 @@ judge_settings(struct creation *c, struct member *m)
 	judge_number(c, m, m->version_num >= 180000 ? "max_active_replication_origins" : "max_replication_slots", 1, 10);
 	read_setting(m, "max_worker_processes", &workers);
 	least = atoi(workers.running) + (loaded ? 0 : MORE_WORKERS);
-	judge_setting(c, m, &workers, loaded, atoi(workers.configured) >= least,
+	if (c->all_databases && least < MIN_WORKERS)
+		least = MIN_WORKERS;
+	judge_setting(c, m, &workers, atoi(workers.running) >= least, atoi(workers.configured) >= least,
 				  text_format("%d or more", least), text_format("%d", least));
 	judge_number(c, m, "superuser_reserved_connections", c->nodes > 3 ? c->nodes : 3, c->nodes > 3 ? c->nodes : 3);
 }
 
 /* ---- role and pg_hba.conf ---- */
 
+#define USABLE_METHODS "('scram-sha-256', 'md5', 'password', 'trust')"
+
 /* Those of the members' addresses that the first line which fits does not let in with a password */
 static const char *
 locked_out(const struct creation *c, const struct member *m)
 {
+	/* if all databases must be open, a line for some of them can only be an obstacle */
+	const char *fits = c->all_databases && !m->referee ? "database <> '{replication}' AND auth_method NOT IN " USABLE_METHODS :
+		text_format("%s = ANY (database)", server_literal(&m->s, server_database(c, m)));
 	const char *list = "";
 
 	for (int i = 0; i < c->n; i++)
@@ -265,13 +273,13 @@ locked_out(const struct creation *c, const struct member *m)
 		"SELECT string_agg(DISTINCT a, ', ') FROM (VALUES %s) v (a) WHERE coalesce("
 		"(SELECT auth_method FROM pg_hba_file_rules WHERE error IS NULL"
 		" AND type IN ('host', %s)"
-		" AND (%s = ANY (database) OR 'all' = ANY (database)) AND (%s = ANY (user_name) OR 'all' = ANY (user_name))"
+		" AND (%s OR 'all' = ANY (database)) AND (%s = ANY (user_name) OR 'all' = ANY (user_name))"
 		" AND CASE WHEN address = 'all' THEN true WHEN address IN ('samehost', 'samenet') THEN a LIKE '127.%%' OR a = '::1'"
 		"  WHEN netmask IS NULL OR family(address::inet) <> family(a::inet) THEN false"
 		"  ELSE (a::inet & netmask::inet) = (address::inet & netmask::inet) END"
-		" ORDER BY line_number LIMIT 1), 'no line') NOT IN ('scram-sha-256', 'md5', 'password', 'trust')",
+		" ORDER BY line_number LIMIT 1), 'no line') NOT IN " USABLE_METHODS,
 		list, member_wants_tls(m) ? "'hostssl'" : "CASE WHEN current_setting('ssl')::bool THEN 'hostssl' ELSE 'hostnossl' END",
-		server_literal(&m->s, server_database(c, m)), server_literal(&m->s, c->role)));
+		fits, server_literal(&m->s, c->role)));
 }
 
 static void
@@ -296,19 +304,21 @@ judge_login(struct creation *c, struct member *m)
 /* ---- database ---- */
 
 static void
-judge_database(struct creation *c, struct member *m)
+judge_database(struct creation *c, struct member *m, PGconn *conn)
 {
+	const char *place = conn == m->db ? "" : text_format(" in %s", PQdb(conn));
+	bool		has_data;
 	PGresult   *result;
 	const char *objects;
 	const char *prepared;
 	const char *misfits;
 
-	if (!m->db_exists)
+	if (conn == NULL)
 	{
 		note(c, m, text_format("database %s", c->database), "none", c->nodes > 1 ? "empty" : "any", MEND, "CREATE DATABASE");
 		return;
 	}
-	result = ask(m, m->db, "SELECT " MTM_OBJECTS " AS objects, pg_size_pretty(pg_database_size(current_database())) AS size,"
+	result = ask(m, conn, "SELECT " MTM_OBJECTS " AS objects, pg_size_pretty(pg_database_size(current_database())) AS size,"
 				 " (SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()) AS prepared,"
 				 " (" MTM_MISFITS_QUERY ") AS misfits");
 	if (result == NULL)
@@ -319,16 +329,54 @@ judge_database(struct creation *c, struct member *m)
 	objects = column(result, "objects");
 	prepared = column(result, "prepared");
 	misfits = column(result, "misfits");
-	m->has_data = strcmp(objects, "0") != 0;
-	note(c, m, text_format("database %s", c->database),
-		 m->has_data ? text_format("%s objects, %s", objects, column(result, "size")) : "empty",
-		 c->nodes > 1 ? "empty" : "any", m->has_data && c->nodes > 1 ? BY_HAND : FINE,
+	has_data = strcmp(objects, "0") != 0;
+	m->has_data |= has_data;
+	note(c, m, text_format("database %s", PQdb(conn)),
+		 has_data ? text_format("%s objects, %s", objects, column(result, "size")) : "empty",
+		 c->nodes > 1 ? "empty" : "any", has_data && c->nodes > 1 ? BY_HAND : FINE,
 		 text_format("make a cluster of %s alone, then \"mtm node add\" copies it", m->name));
 	if (strcmp(prepared, "0") != 0)
-		note(c, m, "prepared transactions", prepared, "0", BY_HAND, "COMMIT PREPARED or ROLLBACK PREPARED");
+		note(c, m, text_format("prepared transactions%s", place), prepared, "0", BY_HAND, "COMMIT PREPARED or ROLLBACK PREPARED");
 	if (misfits != NULL)
-		note(c, m, "what nodes cannot have", misfits, "none", BY_HAND, "fix the listed objects");
+		note(c, m, text_format("what nodes cannot have%s", place), misfits, "none", BY_HAND, "fix the listed objects");
 	PQclear(result);
+}
+
+static void
+judge_other_database(struct creation *c, struct member *m, const char *name)
+{
+	const char *what = text_format("database %s", name);
+	const char *error;
+	PGconn	   *conn = member_open_database(m, name, &error);
+	int			before = c->by_hand;
+
+	if (conn == NULL)
+		note(c, m, what, error, "a superuser can connect", BY_HAND, "allow connections to it until the cluster exists");
+	else
+		judge_database(c, m, conn);
+	PQfinish(conn);
+	for (const struct member *other = c->member; other < c->member + c->nodes && c->by_hand == before; other++)
+		if (other->identity != NULL &&
+			server_value(&other->s, text_format("SELECT 1 FROM pg_database WHERE datname = %s", server_literal(&other->s, name))) == NULL)
+			note(c, m, what, text_format("missing on %s", other->name), "on all servers or on none", BY_HAND,
+				 "drop it, and create it again in the cluster");
+}
+
+static void
+judge_other_databases(struct creation *c, struct member *m)
+{
+	const char *old = server_value(&m->s, "SELECT default_version FROM pg_available_extensions"
+								   " WHERE name = 'multimaster' AND default_version ~ '^1[.][0-6]$'");
+	PGresult   *names = connection_query(m->s.conn, "SELECT datname FROM pg_database WHERE datname NOT IN ($1, 'template0') ORDER BY 1",
+										 1, &c->database, ANSWER_MS);
+
+	if (old != NULL)
+		note(c, m, "release", old, "1.7 or later", BY_HAND, "upgrade multimaster, or omit --all-databases");
+	if (PQresultStatus(names) != PGRES_TUPLES_OK)
+		note(c, m, "databases", result_error(names, m->s.conn), "can be listed", BY_HAND, "remove the cause");
+	for (int row = 0; row < PQntuples(names); row++)
+		judge_other_database(c, m, PQgetvalue(names, row, 0));
+	PQclear(names);
 }
 
 /* ---- what all must have alike ---- */
@@ -642,7 +690,9 @@ preflight(struct creation *c)
 		judge_login(c, m);
 		if (m->referee || c->joined)
 			continue;
-		judge_database(c, m);
+		judge_database(c, m, m->db);
+		if (c->all_databases)
+			judge_other_databases(c, m);
 		if (model->locale != NULL)
 			judge_locale(c, m, model);
 		if (c->nodes > 1)

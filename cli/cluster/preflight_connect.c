@@ -59,8 +59,8 @@ open_as_server_user(const struct member *m, const char *conninfo, const char **e
 	return conn;
 }
 
-static PGconn *
-open_database(struct member *m, const char *database, const char **error)
+PGconn *
+member_open_database(struct member *m, const char *database, const char **error)
 {
 	const char *conninfo = text_format("%s dbname=%s", m->given, conninfo_value(database));
 	PGconn	   *conn = NULL;
@@ -90,9 +90,9 @@ member_connect(const struct creation *c, struct member *m, const char **error)
 	const char *database = server_database(c, m);
 
 	/* the cluster's may not be there yet, and the other one may be closed to us */
-	m->s.conn = open_database(m, "postgres", error);
+	m->s.conn = member_open_database(m, "postgres", error);
 	if (m->s.conn == NULL && !connection_wanted_password())
-		m->s.conn = open_database(m, database, error);
+		m->s.conn = member_open_database(m, database, error);
 	if (m->s.conn == NULL)
 		return false;
 	PQsetNoticeReceiver(m->s.conn, ignore_notice, NULL);
@@ -100,7 +100,7 @@ member_connect(const struct creation *c, struct member *m, const char **error)
 												   server_literal(&m->s, database))) != NULL;
 	if (!m->db_exists)
 		return true;
-	m->db = open_database(m, database, error);
+	m->db = member_open_database(m, database, error);
 	if (m->db == NULL)
 	{
 		member_disconnect(m);
@@ -236,8 +236,11 @@ member_wants_tls(const struct member *m)
 static const char *
 login_line(const struct creation *c, const struct member *m, const char *network)
 {
-	return text_format("%s  \"%s\"  \"%s\"  %s  scram-sha-256\n", member_wants_tls(m) ? "hostssl" : "host   ",
-					   text_double_quotes(server_database(c, m), '"'), text_double_quotes(c->role, '"'), network);
+	/* further databases can be replicated at any time, and the role is a superuser anyway */
+	const char *database = m->referee ? text_format("\"%s\"", text_double_quotes(server_database(c, m), '"')) : "all";
+
+	return text_format("%s  %s  \"%s\"  %s  scram-sha-256\n", member_wants_tls(m) ? "hostssl" : "host   ",
+					   database, text_double_quotes(c->role, '"'), network);
 }
 
 const char *

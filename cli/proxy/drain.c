@@ -32,7 +32,7 @@
 #define SESSIONS_FROM \
 	" FROM pg_catalog.pg_stat_activity WHERE application_name <> 'mtm' AND application_name NOT LIKE 'multimaster%'" \
 	" AND pid <> pg_backend_pid()"
-#define IS_CLIENT "backend_type = 'client backend' AND datname = current_database()"
+#define IS_CLIENT "backend_type = 'client backend' AND (datname = current_database() OR " DATABASE_ID("datid") " IS NOT NULL)"
 
 /* ---- opening ---- */
 

@@ -379,7 +379,7 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	if (option_given(inv, OPT_CANCEL_SCRIPT) && (opt.cancel_script = cancel_script_path(inv)) == NULL)
 		return MTM_EXIT_USAGE;
 	opt.per_connection = balances_per_connection(inv);
-	rc = cluster_open(inv, &view);
+	rc = cluster_open_for_clients(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	unreplicated_warn(view.conn, text_format("node %d", view.my_id), NULL,
@@ -418,9 +418,10 @@ run_proxy_config_pgbouncer(const struct invocation *inv)
 	for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
 		if (strpbrk(values[i], "\r\n;'\"") != NULL || values[i][0] == '\0')
 			return fail(MTM_EXIT_USAGE, "\"%s\" cannot be a value in pgbouncer.ini", values[i]);
-	rc = cluster_open(inv, &view);
+	rc = cluster_open_for_clients(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	opt.all_databases = databases_are_several(&view.databases);
 	text = pgbouncer_config_text(view.database, &opt);
 	cluster_close(&view);
 	return text == NULL ? MTM_EXIT_CONFIG : print_config(inv, text, 0640, false);

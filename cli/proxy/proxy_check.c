@@ -267,6 +267,16 @@ check_setting(struct check *c, const char *name, const PGresult *config, const c
 	}
 }
 
+/* A user of the console need not be one of the cluster */
+static const char *
+client_conninfo(const struct cluster_view *view, PGconn *console, const char *database)
+{
+	const char *password = PQpass(view->conn);
+
+	return text_format("%s user=%s%s%s", conninfo_with(console, PQhost(console), PQport(console), database),
+					   conninfo_value(PQuser(view->conn)), password[0] ? " password=" : "", password[0] ? conninfo_value(password) : "");
+}
+
 static void
 check_pgbouncer(struct check *c, const struct cluster_view *view, const char *conninfo)
 {
@@ -282,6 +292,9 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 		report(c, "pgbouncer", name, error, NULL);
 		return;
 	}
+	/* a database that matches only "*" is not listed until a client has asked for it */
+	if (databases_are_several(&view->databases))
+		PQfinish(connection_open_bare(client_conninfo(view, console, view->database), ANSWER_MS, &error));
 	databases = connection_command(console, "SHOW DATABASES", ANSWER_MS);
 	config = connection_command(console, "SHOW CONFIG", ANSWER_MS);
 	if (PQresultStatus(databases) != PGRES_TUPLES_OK || PQresultStatus(config) != PGRES_TUPLES_OK)
@@ -309,12 +322,7 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 				report(c, "pgbouncer", text_format("%s, database %s", name, alias), NULL, text_format("to %s:%s", host, port));
 			check_login(c, view, "pgbouncer -> haproxy", text_format("%s:%s", host, port),
 						conninfo_with(view->conn, host, port, database));
-			/* a user of the console need not be one of the cluster */
-			check_login(c, view, "client -> pgbouncer", text_format("%s, database %s", name, alias),
-						text_format("%s user=%s%s%s",
-									conninfo_with(console, PQhost(console), PQport(console), alias), conninfo_value(PQuser(view->conn)),
-									PQpass(view->conn)[0] ? " password=" : "",
-									PQpass(view->conn)[0] ? conninfo_value(PQpass(view->conn)) : ""));
+			check_login(c, view, "client -> pgbouncer", text_format("%s, database %s", name, alias), client_conninfo(view, console, alias));
 		}
 		if (used == 0)
 			report(c, "pgbouncer", name, text_format("it has no database that points to \"%s\"", view->database), NULL);
@@ -337,7 +345,7 @@ run_proxy_check(const struct invocation *inv)
 	int			endpoints = 0;
 
 	if (rc == MTM_EXIT_OK)
-		rc = cluster_open(inv, &view);
+		rc = cluster_open_for_clients(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	cluster_read_endpoints(&view);

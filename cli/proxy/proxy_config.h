@@ -61,6 +61,7 @@ struct pgbouncer_options
 	const char *socket_dir;		/* "" for none */
 	const char *log_file;
 	const char *pid_file;
+	bool		all_databases;	/* route every other name to the writer */
 };
 
 /* NULL: an error was printed */

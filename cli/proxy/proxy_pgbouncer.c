@@ -38,6 +38,9 @@ pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 	for (enum front f = FRONT_ANY; f < FRONT_COUNT; f++)
 		databases = text_format("%s%s = host=%s port=%d dbname=%s\n", databases, front_database(database, f),
 								opt->haproxy_host, opt->haproxy_port + (int) f, database);
+	if (opt->all_databases)
+		databases = text_format("%s;; every other database, on the writer\n* = host=%s port=%d\n", databases,
+								opt->haproxy_host, opt->haproxy_port + FRONT_WRITER);
 	return text_format(";; Made by \"mtm proxy config pgbouncer\" from the cluster's own list of nodes.\n"
 					   ";; \"mtm proxy config pgbouncer --diff FILE\" tells what has changed since.\n\n"
 					   ";; any node, one writer at a time, any node that may be read\n"

@@ -112,7 +112,7 @@ make_view(const struct sandbox *sb, struct cluster_view *view)
 }
 
 enum mtm_exit
-sandbox_write_proxies(const struct sandbox *sb, bool per_connection)
+sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_databases)
 {
 	const char *haproxy_dir = sandbox_proxy_dir(sb, "haproxy");
 	const char *pgbouncer_dir = sandbox_proxy_dir(sb, "pgbouncer");
@@ -137,6 +137,7 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection)
 		.socket_dir = "",
 		.log_file = "",			/* it goes to output.log, as HAProxy's */
 		.pid_file = "",			/* we know it by its directory */
+		.all_databases = all_databases,
 	};
 	const char *text;
 	const char *ini;

@@ -3,7 +3,7 @@
  * inventory.c
  *		What exists only on a server that is about to be rebuilt.
  *
- * Only the replicated tables of the cluster's database are known to exist on the
+ * Only the replicated tables of replicated databases are known to exist on the
  * source too.  A database of the same name there proves nothing: every other
  * database counts as lost unless it is empty.
  *
@@ -30,7 +30,7 @@
 
 /* Objects of the whole server, which are compared with the source by name */
 static const char shared_objects[] =
-	"SELECT format('database \"%s\"', datname) FROM pg_database"
+	"SELECT format('database \"%s\"', datname) FROM named"
 	" UNION ALL SELECT format('tablespace \"%s\"', spcname) FROM pg_tablespace"
 	" UNION ALL SELECT format('subscription \"%s\"', subname) FROM pg_subscription"
 	" UNION ALL SELECT format('role \"%s\"', rolname) FROM pg_roles"
@@ -45,7 +45,7 @@ static const char shared_objects[] =
 #define PROPERTY_PREFIX 65
 #define SORTED(array) "CASE WHEN " array " IS NOT NULL THEN ARRAY(SELECT e::text COLLATE \"C\" FROM unnest(" array ") e ORDER BY 1)::text END"
 
-/* Those that are not replicated; "others" is pg_database without the cluster's database */
+/* Those that are not replicated; "others" is pg_database without the replicated ones */
 static const char shared_properties[] =
 	PROPERTIES("SELECT format('the %s of database \"%s\"', k, datname), v FROM others d, LATERAL (VALUES"
 			   "  ('privileges', " SORTED("nullif(datacl, acldefault('d', datdba))") "),"
@@ -71,7 +71,7 @@ static const char database_properties[] =
 			   "  UNION ALL SELECT tableoid, oid, defaclacl FROM pg_default_acl) a(class, id, acl), pg_identify_object(class, id, 0)"
 			   " WHERE acl IS NOT NULL AND NOT EXISTS (SELECT FROM pg_init_privs WHERE (classoid, objoid, initprivs) = (class, id, acl))");
 
-/* In the replicated database */
+/* In a replicated database */
 static const char local_rows[] =
 	"SELECT format('the rows of %s table %I.%I', CASE relpersistence WHEN 'u' THEN 'unlogged' ELSE 'local' END, nspname, relname)"
 	" FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r' AND nspname NOT IN ('mtm', 'mtm_standby')"
@@ -111,19 +111,11 @@ ask_source(const struct inventory *v, const char *sql, struct text_list *rows)
 	return ok;
 }
 
-static bool
-contains(const struct text_list *list, const char *s)
+/* The source's name for that database if it is the home, else NULL */
+static const char *
+home_on_source(const struct inventory *v, const char *oid)
 {
-	for (int i = 0; i < list->n; i++)
-		if (strcmp(list->item[i], s) == 0)
-			return true;
-	return false;
-}
-
-static bool
-is_replicated(const struct inventory *v, const char *oid)
-{
-	return v->database_oid != NULL && strcmp(oid, v->database_oid) == 0;
+	return v->database_oid != NULL && strcmp(oid, v->database_oid) == 0 ? PQdb(v->source->conn) : NULL;
 }
 
 /* ---- by the files ---- */
@@ -152,10 +144,36 @@ has_unlogged_rows(const char *dir, const char *file)
 		init.st_size == 0 && data.st_size > 0;
 }
 
-static bool
-judge_by_files(struct inventory *v, const struct text_list *spaces, const char *oid, const char *database)
+/* Empty for the home */
+static const char *
+place_text(const struct inventory *v, const char *database)
 {
-	bool		replicated = is_replicated(v, oid);
+	return strcmp(database, PQdb(v->source->conn)) == 0 ? "" : text_format(" in database \"%s\"", database);
+}
+
+/* All nodes have the same local tables */
+static void
+assume_local_rows(struct inventory *v, const char *database)
+{
+	const char *error;
+	PGconn	   *conn = database_connect(v->source->conn, database, STANDBY_ANSWER_MS, &error);
+	PGresult   *result = conn ? connection_query(conn, "SELECT format('%I.%I', rel_schema, rel_name) FROM mtm.local_tables"
+												 " WHERE rel_schema NOT IN ('mtm', 'mtm_standby')", 0, NULL, STANDBY_ANSWER_MS) : NULL;
+
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		text_list_add(&v->lost, text_format("any rows of local tables in database \"%s\", which could not be opened", database));
+	for (int i = 0; i < PQntuples(result); i++)
+		text_list_add(&v->lost, text_format("any rows of local table %s%s, which could not be read", PQgetvalue(result, i, 0),
+											place_text(v, database)));
+	PQclear(result);
+	PQfinish(conn);
+}
+
+/* on_source is the source's name for a replicated database, else NULL */
+static void
+judge_by_files(struct inventory *v, const struct text_list *spaces, const char *oid, const char *database, const char *on_source)
+{
+	bool		replicated = on_source != NULL;
 	bool		found = !replicated && strtoul(oid, NULL, 10) >= FIRST_USER_OID;
 
 	for (int i = 0; i < spaces->n && !found; i++)
@@ -169,11 +187,10 @@ judge_by_files(struct inventory *v, const struct text_list *spaces, const char *
 	}
 	if (found)
 		text_list_add(&v->lost, text_format(replicated ? "the rows of unlogged tables in %s, which could not be opened" :
+											v->source->databases.others.n > 0 ? "%s, which could not be opened and might be local" :
 											"%s, which is not replicated and could not be opened", database));
-	/* all nodes have the same local tables */
-	return !replicated ||
-		ask_source(v, "SELECT format('any rows of local table %I.%I, which could not be read', rel_schema, rel_name)"
-				   " FROM mtm.local_tables WHERE rel_schema NOT IN ('mtm', 'mtm_standby')", &v->lost);
+	if (replicated)
+		assume_local_rows(v, on_source);
 }
 
 static bool
@@ -190,12 +207,11 @@ take_from_files(struct inventory *v, const struct text_list *spaces)
 			return false;
 		for (; *oid != NULL; oid++)
 		{
-			if (strspn(*oid, "0123456789") != strlen(*oid) || contains(&seen, *oid) ||
+			if (strspn(*oid, "0123456789") != strlen(*oid) || text_list_has(&seen, *oid) ||
 				!path_exists(text_format("%s/%s/", spaces->item[i], *oid)))
 				continue;
 			text_list_add(&seen, *oid);
-			if (!judge_by_files(v, spaces, *oid, text_format("the database in %s/%s", spaces->item[i], *oid)))
-				return false;
+			judge_by_files(v, spaces, *oid, text_format("the database in %s/%s", spaces->item[i], *oid), home_on_source(v, *oid));
 		}
 	}
 	return true;
@@ -206,7 +222,7 @@ take_from_files(struct inventory *v, const struct text_list *spaces)
 static void
 judge_property(struct inventory *v, const char *row, const struct text_list *there)
 {
-	if (!contains(there, row))
+	if (!text_list_has(there, row))
 		text_list_add(&v->lost, text_format("%s (not the same on node %d)", row + PROPERTY_PREFIX, v->source->node_id));
 }
 
@@ -227,19 +243,28 @@ judge_database_properties(struct inventory *v, const char *name, const struct te
 	PQfinish(conn);
 }
 
-static bool
-judge_database(struct inventory *v, const struct text_list *spaces, const char *oid, const char *name)
+static void
+judge_replicated(struct inventory *v, const struct text_list *spaces, const char *oid, const char *name, const char *on_source)
+{
+	struct text_list rows = {0};
+
+	if (!inventory_query(v, name, local_rows, &rows))
+		judge_by_files(v, spaces, oid, text_format("database \"%s\"", name), on_source);
+	for (int i = 0; i < rows.n; i++)
+		text_list_add(&v->lost, text_format("%s%s", rows.item[i], place_text(v, name)));
+}
+
+static void
+judge_local(struct inventory *v, const struct text_list *spaces, const char *oid, const char *name)
 {
 	const char *text = text_format("database \"%s\"", name);
 	struct text_list rows = {0};
 	struct text_list properties = {0};
 	struct text_list objects = {0};
 
-	if (is_replicated(v, oid))
-		return inventory_query(v, name, local_rows, &v->lost) || judge_by_files(v, spaces, oid, text);
 	if (strtoul(oid, NULL, 10) == TEMPLATE0_OID ||
 		!inventory_query(v, name, text_format("%s UNION ALL %s", user_objects, database_properties), &rows))
-		return judge_by_files(v, spaces, oid, text);
+		judge_by_files(v, spaces, oid, text, NULL);
 	for (int i = 0; i < rows.n; i++)
 		text_list_add(rows.item[i][0] == '=' ? &properties : &objects, rows.item[i]);
 	if (properties.n > 0)
@@ -248,22 +273,52 @@ judge_database(struct inventory *v, const struct text_list *spaces, const char *
 		text = text_format("%s%s%s", text, i == 0 ? ", which is not replicated: " : ", ", i < EXAMPLES ? objects.item[i] : "and more");
 	if (objects.n > 0)
 		text_list_add(&v->lost, text);
+}
+
+/* The row has the OID, the ID or 0, and the name */
+static bool
+judge_database(struct inventory *v, const struct text_list *spaces, char *row, const struct text_list *there)
+{
+	const char *oid = strsep(&row, " ");
+	const char *id = strsep(&row, " ");
+	struct text_list on_source = {0};
+
+	if (home_on_source(v, oid) != NULL)
+		text_list_add(&on_source, home_on_source(v, oid));
+	else if (v->database_oid != NULL && strcmp(id, "0") != 0)
+	{
+		/* the cluster may have renamed or dropped it since */
+		if (!ask_source(v, text_format("SELECT datname FROM pg_database WHERE " DATABASE_ID("oid") " = %s", sql_literal(v->source, id)),
+						&on_source))
+			return false;
+	}
+	else if (text_list_has(there, text_format("database \"%s\"", row)))
+		judge_local(v, spaces, oid, row);
+	if (on_source.n > 0)
+		judge_replicated(v, spaces, oid, row, on_source.item[0]);
 	return true;
+}
+
+/* by_id: leave out the databases that have an ID, instead of comparing them by name */
+static const char *
+shared_query(const struct inventory *v, bool by_id)
+{
+	return text_format("WITH named AS (SELECT * FROM pg_database WHERE %s), others AS (SELECT * FROM named WHERE datname <> %s)"
+					   " %s UNION ALL %s", by_id ? DATABASE_ID("oid") " IS NULL" : "true",
+					   sql_literal(v->source, PQdb(v->source->conn)), shared_objects, shared_properties);
 }
 
 static bool
 take_databases(struct inventory *v)
 {
-	const char *shared = text_format("WITH others AS (SELECT * FROM pg_database WHERE datname <> %s) %s UNION ALL %s",
-									 sql_literal(v->source, PQdb(v->source->conn)), shared_objects, shared_properties);
-
 	/* one query for both, as each is a start of a stopped server; only these rows begin with a digit */
-	const char *sql = text_format("SELECT oid || ' ' || datname FROM pg_database UNION ALL (%s)", shared);
+	const char *sql = text_format("SELECT concat_ws(' ', oid, coalesce(" DATABASE_ID("oid") ", '0'), datname) FROM pg_database UNION ALL (%s)",
+								  shared_query(v, v->database_oid != NULL));
 	struct text_list spaces = {0};
 	struct text_list here = {0};
 	struct text_list there = {0};
 
-	if (!find_tablespaces(v, &spaces) || !ask_source(v, shared, &there))
+	if (!find_tablespaces(v, &spaces) || !ask_source(v, shared_query(v, false), &there))
 		return false;
 	if (!inventory_query(v, PQdb(v->source->conn), sql, &here) && !inventory_query(v, "template1", sql, &here))
 		return process_interrupted || take_from_files(v, &spaces);
@@ -274,10 +329,9 @@ take_databases(struct inventory *v)
 
 		if (row[0] == '=')
 			judge_property(v, row, &there);
-		else if (digits == 0 && !contains(&there, row))
+		else if (digits == 0 && !text_list_has(&there, row))
 			text_list_add(&v->lost, text_format("%s, which node %d does not have", row, v->source->node_id));
-		else if (digits > 0 && contains(&there, text_format("database \"%s\"", row + digits + 1)) &&
-				 !judge_database(v, &spaces, text_format("%.*s", digits, row), row + digits + 1))
+		else if (digits > 0 && !judge_database(v, &spaces, text_copy(row), &there))
 			return false;
 	}
 	return true;

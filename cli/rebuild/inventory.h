@@ -18,7 +18,7 @@ struct inventory
 	const char *options;		/* of the server's command line */
 	const char *host;			/* as the other nodes reach it */
 	const char *port;
-	const char *database_oid;	/* of the replicated database; NULL: it has none */
+	const char *database_oid;	/* of the home; NULL: no database is replicated */
 	const char *scratch;		/* a file that may be overwritten */
 
 	/* set by inventory_take() */

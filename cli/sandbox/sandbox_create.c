@@ -373,7 +373,7 @@ create_steps(const struct creation *c)
 	if (rc == MTM_EXIT_OK && c->all_databases)
 		rc = run_sql(sb, 1, sb->database, "mtm.replicate_all_databases()", "SELECT FROM mtm.replicate_all_databases()", 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
-		rc = sandbox_write_proxies(sb, c->per_connection);
+		rc = sandbox_write_proxies(sb, c->per_connection, c->all_databases);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_start_proxies(sb, c->timeout_s);
 	return rc;

@@ -11,9 +11,11 @@
 #include <string.h>
 
 #include "../base/clock.h"
+#include "../base/escape.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "connection.h"
+#include "conninfo.h"
 #include "sandbox.h"
 
 #define DEFAULT_TIMEOUT_S 10
@@ -115,6 +117,17 @@ target_words(const struct invocation *inv)
 	return words;
 }
 
+const char *
+target_words_in(const struct invocation *inv, PGconn *conn, const char *database)
+{
+	static const char *const omitted[] = {"dbname", "password", "sslpassword", NULL};
+	const char *conninfo = option_given(inv, OPT_SANDBOX) ?
+		text_format("host=%s port=%s user=%s", PQhost(conn), PQport(conn), PQuser(conn)) : named_server(inv);
+
+	conninfo = conninfo_omit(conninfo ? conninfo : "", omitted);
+	return text_format(" -d %s", text_command_word(add_option(conninfo[0] ? conninfo : NULL, "dbname", database)));
+}
+
 /*
  * A login that failed although a password was asked for: was that the reason?  Then another
  * database refuses it, too.  Returns the databases that there are; NULL: it was.
@@ -141,7 +154,7 @@ databases_there(const char *conninfo)
 }
 
 PGconn *
-connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
+connect_named(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
 {
 	const char *conninfo = target_conninfo(inv, rc);
 	const char *error;
@@ -172,6 +185,29 @@ connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
 		return NULL;
 	}
 	*rc = MTM_EXIT_OK;
+	return conn;
+}
+
+/* Much works in any database that has the extension, and the server refuses the rest */
+static void
+prefer_home(PGconn **conn, const struct databases *d, int timeout_ms)
+{
+	const char *error = databases_enter_home(conn, d, timeout_ms);
+
+	if (error != NULL)
+		warning("%s", error);
+	else if (databases_current_is_local(d))
+		warning("database \"%s\" is local to this node; the cluster's home is database \"%s\"", printable(d->current), printable(d->home));
+}
+
+PGconn *
+connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
+{
+	PGconn	   *conn = connect_named(inv, timeout_ms, rc);
+	struct databases d;
+
+	if (conn != NULL && databases_read(conn, &d, *timeout_ms))
+		prefer_home(&conn, &d, *timeout_ms);
 	return conn;
 }
 
@@ -300,22 +336,28 @@ cluster_refresh(struct cluster_view *view, const char **error)
 	return rc;
 }
 
-enum mtm_exit
-cluster_open(const struct invocation *inv, struct cluster_view *view)
+static enum mtm_exit
+open_view(const struct invocation *inv, struct cluster_view *view, bool for_clients)
 {
 	struct node_status status;
 	const char *error;
 	enum mtm_exit rc;
 
 	memset(view, 0, sizeof(*view));
-	view->conn = connect_option(inv, &view->timeout_ms, &rc);
+	view->conn = connect_named(inv, &view->timeout_ms, &rc);
 	if (view->conn == NULL)
 		return rc;
 	rc = read_status(view->conn, view->timeout_ms, &status);
+	if (rc == MTM_EXIT_OK && !databases_read(view->conn, &view->databases, view->timeout_ms))
+		rc = fail(MTM_EXIT_CONNECT, "could not list the databases of node %d: %s", status.id, result_error(NULL, view->conn));
+	if (rc == MTM_EXIT_OK && for_clients)
+		rc = databases_refuse_local(&view->databases);
 	if (rc == MTM_EXIT_OK)
 	{
 		view->eventual = status.eventual;
 		view->database = text_copy(PQdb(view->conn));
+		if (!for_clients)
+			prefer_home(&view->conn, &view->databases, view->timeout_ms);
 		rc = cluster_refresh(view, &error);
 		if (rc != MTM_EXIT_OK)
 			fail(rc, "%s", error);
@@ -323,6 +365,18 @@ cluster_open(const struct invocation *inv, struct cluster_view *view)
 	if (rc != MTM_EXIT_OK)
 		cluster_close(view);
 	return rc;
+}
+
+enum mtm_exit
+cluster_open(const struct invocation *inv, struct cluster_view *view)
+{
+	return open_view(inv, view, false);
+}
+
+enum mtm_exit
+cluster_open_for_clients(const struct invocation *inv, struct cluster_view *view)
+{
+	return open_view(inv, view, true);
 }
 
 void
@@ -444,7 +498,8 @@ read_status(PGconn *conn, int timeout_ms, struct node_status *status)
 	{
 		fail(rc, "could not read the node's status: %s", error);
 		if (rc == MTM_EXIT_CONFIG)
-			hint("Connect to the replicated database. To set one up, use CREATE EXTENSION multimaster and mtm.init_cluster().");
+			hint("This database is local to its server; connect to a replicated one. "
+				 "To set one up, use CREATE EXTENSION multimaster and mtm.init_cluster().");
 		return rc;
 	}
 	if (status->unstarted || status->is_copy)

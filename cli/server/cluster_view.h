@@ -12,6 +12,7 @@
 #include <stdbool.h>
 
 #include "../base/command.h"
+#include "databases.h"
 #include "node_status.h"
 
 struct cluster_node
@@ -31,22 +32,29 @@ struct cluster_view
 	int			leader;			/* 0: none known */
 	int			writer;			/* the preferred writer; 0: none known */
 	bool		eventual;		/* an asynchronous cluster, which has neither */
-	const char *database;
+	const char *database;		/* as the user named it; conn may be in the home */
+	struct databases databases;
 	int			timeout_ms;		/* for each answer of a node */
 	int			n;
 	struct cluster_node node[MAX_NODE_ID];
 };
 
 /* Connects as -d or --sandbox says.  *rc tells why not when NULL is returned. */
+extern PGconn *connect_named(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);
+/* The same, but moves on from any replicated database to the home */
 extern PGconn *connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);
 /* The same options for another command, each after a blank; no password is among them */
 extern const char *target_words(const struct invocation *inv);
+/* The same for another database on the server of conn */
+extern const char *target_words_in(const struct invocation *inv, PGconn *conn, const char *database);
 /* Until the node that -d or --sandbox names sees every node online, or time is up */
 extern enum mtm_exit wait_all_online(const struct invocation *inv, int default_timeout_s);
 /* node_status_read() of a node that must be in a cluster; errors are printed */
 extern enum mtm_exit read_status(PGconn *conn, int timeout_ms, struct node_status *status);
 /* connect_option() and read the nodes; errors are printed.  Ends with cluster_close(). */
 extern enum mtm_exit cluster_open(const struct invocation *inv, struct cluster_view *view);
+/* For commands that spread clients over the nodes: stays in the named database, and refuses a local one */
+extern enum mtm_exit cluster_open_for_clients(const struct invocation *inv, struct cluster_view *view);
 /* Read the nodes again, over the same connection; *error is not printed */
 extern enum mtm_exit cluster_refresh(struct cluster_view *view, const char **error);
 extern void cluster_close(struct cluster_view *view);

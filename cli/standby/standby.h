@@ -29,6 +29,7 @@
 #include "../base/command.h"
 #include "../base/table.h"
 #include "../base/text.h"
+#include "../server/databases.h"
 
 #define STANDBY_CONF "standby.conf" /* in DIR.mtm */
 #define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
@@ -72,6 +73,7 @@ struct standby
 /* The server that is copied */
 struct primary
 {
+	struct databases databases;
 	PGconn	   *conn;			/* of a superuser */
 	const char *conninfo;		/* complete, with the password: never print it */
 	const char *host;

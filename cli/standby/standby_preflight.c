@@ -243,20 +243,20 @@ call_us(PGconn *conn, const char *schema, const char *host, int port, const char
  * where a rule cannot be judged from here, nothing is said.
  */
 static int
-check_rules(const struct primary *p, const char *from, int node, const char *user)
+check_rules(const struct primary *p, const char *from, int node, const char *user, const char *database)
 {
 	static const char *const sql =
 		"SELECT coalesce((SELECT CASE WHEN unsure THEN 'unsure' ELSE auth_method END FROM ("
 		"SELECT line_number, auth_method,"
 		" type = 'hostnossl' OR address !~ '^([0-9.]+|[0-9a-f:.]*:[0-9a-f:.]*|all)$'"
 		" OR EXISTS (SELECT FROM unnest(database || user_name) n WHERE n ~ '^([+/]|same)') AS unsure,"
-		" (database && ARRAY['all', current_database()::text] AND user_name && ARRAY['all', %s]"
+		" (database && ARRAY['all', %s] AND user_name && ARRAY['all', %s]"
 		"  AND (address = 'all' OR CASE WHEN address ~ '^([0-9.]+|[0-9a-f:.]*:[0-9a-f:.]*)$' AND family(address::inet) = family(%s::inet)"
 		"   THEN (address::inet & netmask::inet) = (%s::inet & netmask::inet) END)) AS fits"
 		" FROM pg_hba_file_rules WHERE error IS NULL AND type IN ('host', 'hostssl', 'hostnossl', 'hostnogssenc')) r"
 		" WHERE fits OR unsure ORDER BY line_number LIMIT 1), 'none')";
 	const char *address = sql_literal(p, from);
-	const char *method = primary_value(p, text_format(sql, sql_literal(p, user), address, address));
+	const char *method = primary_value(p, text_format(sql, sql_literal(p, database), sql_literal(p, user), address, address));
 
 	if (method == NULL || (strcmp(method, "none") != 0 && strcmp(method, "reject") != 0))
 		return 0;
@@ -264,7 +264,7 @@ check_rules(const struct primary *p, const char *from, int node, const char *use
 								"node %d connects from there",
 								p->node_id, user, from, node),
 					text_format("Add to %s on node %d, and reload: host  %s  %s  %s/%d  scram-sha-256", p->hba_file, p->node_id,
-								PQdb(p->conn), user, from, strchr(from, ':') ? 128 : 32));
+								databases_are_several(&p->databases) ? "all" : database, user, from, strchr(from, ':') ? 128 : 32));
 }
 
 /* ---- the members ---- */
@@ -276,6 +276,22 @@ struct member
 	const char *schema;
 	const char *conninfo;		/* with a password that is not shown, or without any */
 };
+
+/* Stands for all databases, to find rules and password files that name only the home */
+#define PROBED_DATABASE "postgres"
+
+static int
+check_other_database(const struct member *m)
+{
+	const char *error;
+	PGconn	   *conn = connection_open(text_format("%s dbname=" PROBED_DATABASE, conninfo_without_secrets(m->conninfo)),
+									   STANDBY_ANSWER_MS, &error);
+	bool		ok = conn != NULL || (connection_wanted_password() && conninfo_option(m->conninfo, "password") != NULL);
+
+	PQfinish(conn);
+	return ok ? 0 : complain(text_format("this machine cannot connect to all replicated databases of %s: %s", m->who, error),
+							 "As the database, write \"all\" in that member's pg_hba.conf, and \"*\" in this machine's password file.");
+}
 
 /* The new node logs in there as the others do, with their connection string */
 static int
@@ -310,7 +326,9 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 					   "The other nodes must be able to reach the new node at that address. Check --host, "
 					   "--port and any firewall.");
 	else
-		bad = check_rules(p, from, m->id, user ? user : PQuser(p->conn));
+		bad = check_rules(p, from, m->id, user ? user : PQuser(p->conn), PQdb(p->conn));
+	if (bad == 0 && strcmp(m->schema, "mtm") == 0 && text_list_has(&p->databases.others, PROBED_DATABASE))
+		bad = check_other_database(m) + check_rules(p, from, m->id, user ? user : PQuser(p->conn), PROBED_DATABASE);
 	PQfinish(conn);
 	return bad;
 }

@@ -19,6 +19,7 @@
 #include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
+#include "../server/databases.h"
 #include "../server/node_status.h"
 #include "../server/server_sql.h"
 #include "archive.h"
@@ -336,8 +337,19 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 	p->conn = open_asking(from, STANDBY_ANSWER_MS, &error);
 	if (p->conn == NULL)
 		return explain_refusal(from, error);
-	PQsetNoticeReceiver(p->conn, ignore_notice, NULL);
 	s->primary = effective_conninfo(p->conn);
+	/* members are managed in the home, and any other database might be dropped */
+	if (databases_read(p->conn, &p->databases, STANDBY_ANSWER_MS) && text_list_has(&p->databases.others, p->databases.current))
+	{
+		if ((error = databases_enter_home(&p->conn, &p->databases, STANDBY_ANSWER_MS)) != NULL)
+		{
+			PQfinish(p->conn);
+			p->conn = NULL;
+			return fail(MTM_EXIT_CONNECT, "%s", error);
+		}
+		s->primary = conninfo_without_secrets(text_format("%s dbname=%s", s->primary, conninfo_value(p->databases.home)));
+	}
+	PQsetNoticeReceiver(p->conn, ignore_notice, NULL);
 	p->conninfo = s->primary;
 	if (PQconnectionUsedPassword(p->conn))
 		p->conninfo = text_format("%s password=%s", s->primary, conninfo_value(PQpass(p->conn)));
@@ -359,7 +371,7 @@ primary_require_node(const struct primary *p)
 	const char *error;
 
 	if (p->node_id != 0)
-		return MTM_EXIT_OK;
+		return databases_refuse_local(&p->databases);
 	/* its node file is damaged */
 	if (node_status_read(p->conn, STANDBY_ANSWER_MS, &status, &error) == MTM_EXIT_OK && status.unstarted)
 	{
@@ -367,7 +379,8 @@ primary_require_node(const struct primary *p)
 		hint("%s", status.message);
 		return MTM_EXIT_REFUSED;
 	}
-	fail(MTM_EXIT_CONFIG, "--from does not point to the replicated database of a cluster node");
+	fail(MTM_EXIT_CONFIG, "--from does not point to the replicated database of a cluster node: \"%s\" is local to its server",
+		 PQdb(p->conn));
 	hint("Include the database name in --from, or pass a node ID to --from and any node's connection string to -d.");
 	return MTM_EXIT_CONFIG;
 }

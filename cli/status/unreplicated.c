@@ -3,8 +3,8 @@
  * unreplicated.c
  *		What each server has for itself: other databases, replication slots and its WAL archive.
  *
- * A cluster replicates one database.  The nodes tell each other nothing about the
- * rest, so each is asked directly, in SQL that every release understands.
+ * The nodes tell each other nothing about these,
+ * so each is asked directly, in SQL that every release understands.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,41 +19,32 @@
 #include "type_oids.h"
 
 #define ANSWER_MS 2000
-#define OTHER_DATABASES " FROM pg_database WHERE datname NOT IN ($1, 'template0', 'template1')"
-
-/* The session may be in another database that has the extension too */
-static const char *
-replicated_database(PGconn *conn)
-{
-	const char *conninfo = connection_value(conn, "SELECT conninfo FROM mtm.nodes() WHERE is_self", 0, ANSWER_MS);
-	const char *name = conninfo ? conninfo_option(conninfo, "dbname") : NULL;
-
-	return name ? name : text_copy(PQdb(conn));
-}
 
 bool
 unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
 {
-	PGresult   *result = connection_query(conn, "SELECT datname" OTHER_DATABASES " ORDER BY 1", 1, &u->replicated, ANSWER_MS);
-	bool		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
+	struct databases d;
 
-	for (int i = 0; i < PQntuples(result); i++)
+	if (!databases_read(conn, &d, ANSWER_MS))
+		return false;
+	if (u->replicated.current == NULL)
+		u->replicated = d;
+	for (int i = 0; i < d.local.n; i++)
 	{
 		struct cell *row = table_row(u->databases);
 
 		row[0] = cell_int(node);
-		row[1] = cell_text(text_copy(PQgetvalue(result, i, 0)));
+		row[1] = cell_text(d.local.item[i]);
 	}
-	PQclear(result);
-	return ok;
+	return true;
 }
 
 struct unreplicated
-unreplicated_new(const char *replicated)
+unreplicated_new(const char *home)
 {
 	static const char *const columns[] = {"node", "database"};
 
-	return (struct unreplicated) {.replicated = replicated,.databases = table_new(2, columns),.wal = wal_consumers_new()};
+	return (struct unreplicated) {.replicated.home = home,.databases = table_new(2, columns),.wal = wal_consumers_new()};
 }
 
 /* Returns an error message or NULL */
@@ -77,8 +68,9 @@ read_local_problems(PGconn *conn, struct cluster_state *state, const struct memb
 struct unreplicated
 unreplicated_read(PGconn *conn, struct cluster_state *state)
 {
-	struct unreplicated u = unreplicated_new(replicated_database(conn));
-	const char *types = strcmp(PQdb(conn), u.replicated) == 0 ? type_oids_read(conn) : NULL;
+	struct unreplicated u = unreplicated_new(NULL);
+	const char *types = databases_read(conn, &u.replicated, ANSWER_MS) && !databases_current_is_local(&u.replicated) ?
+		type_oids_read(conn) : NULL;
 
 	for (struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
@@ -113,7 +105,12 @@ unreplicated_print(FILE *out, const struct unreplicated *u)
 	int			n = u->databases->nrows;
 	bool	   *printed = text_alloc((size_t) n + 1);
 
-	fprintf(out, "\nOnly database \"%s\" is replicated.", printable(u->replicated));
+	if (databases_are_several(&u->replicated))
+		fprintf(out, "\nReplicated databases: \"%s\" (home)%s%s. New databases are %s.", printable(u->replicated.home),
+				u->replicated.others.n > 0 ? ", " : "", database_names(&u->replicated.others),
+				u->replicated.replicates_new ? "replicated" : "local");
+	else
+		fprintf(out, "\nOnly database \"%s\" is replicated.", printable(u->replicated.home));
 	for (int i = 0; i < n; i++)
 	{
 		const char *name = cells[2 * i + 1].text;
@@ -137,7 +134,15 @@ void
 unreplicated_print_json(FILE *out, const struct unreplicated *u)
 {
 	fputs(",\n \"database\": ", out);
-	json_string(out, u->replicated);
+	json_string(out, u->replicated.home);
+	fputs(",\n \"replicated\": [", out);
+	json_string(out, u->replicated.home);
+	for (int i = 0; i < u->replicated.others.n; i++)
+	{
+		fputs(", ", out);
+		json_string(out, u->replicated.others.item[i]);
+	}
+	fprintf(out, "],\n \"new_databases\": \"%s\"", u->replicated.replicates_new ? "replicated" : "local");
 	fputs(",\n \"not_replicated\": ", out);
 	json_rows(out, u->databases, 1);
 	fputs(",\n \"wal_consumers\": ", out);
@@ -147,14 +152,20 @@ unreplicated_print_json(FILE *out, const struct unreplicated *u)
 void
 unreplicated_warn(PGconn *conn, const char *who, const char *replicated, const char *consequence)
 {
-	const char *name = replicated ? replicated : replicated_database(conn);
-	PGresult   *result = connection_query(conn, "SELECT string_agg('\"' || datname || '\"', ', ' ORDER BY datname)" OTHER_DATABASES
-										  " HAVING bool_or(datname <> 'postgres')", 1, &name, ANSWER_MS);
+	struct databases d;
+	struct text_list names = {0};
 
-	if (PQntuples(result) == 1)
-	{
-		warning("only database \"%s\" is replicated; not replicated on %s: %s", name, who, PQgetvalue(result, 0, 0));
-		hint("%s", consequence);
-	}
-	PQclear(result);
+	(void) databases_read(conn, &d, ANSWER_MS);
+	if (replicated == NULL)
+		replicated = d.home;
+	for (int i = 0; i < d.local.n; i++)
+		if (strcmp(d.local.item[i], replicated) != 0)
+			text_list_add(&names, d.local.item[i]);
+	if (strcmp(d.home, replicated) != 0)
+		text_list_add(&names, d.home);
+	if (names.n == (text_list_has(&names, "postgres") ? 1 : 0))
+		return;
+	warning("%s; not replicated on %s: %s", databases_are_several(&d) ? "some databases are local" :
+			text_format("only database \"%s\" is replicated", printable(replicated)), who, database_names(&names));
+	hint("%s", consequence);
 }

@@ -10,19 +10,20 @@
 
 #include <stdio.h>
 
+#include "../server/databases.h"
 #include "cluster_state.h"
 #include "consistency.h"
 #include "wal_consumers.h"
 
 struct unreplicated
 {
-	const char *replicated;		/* the cluster's database */
+	struct databases replicated;	/* as one node has them */
 	struct table *databases;	/* all others: node, database */
 	struct wal_consumers wal;
 	struct consistency consistency; /* read over the same connections */
 };
 
-extern struct unreplicated unreplicated_new(const char *replicated);
+extern struct unreplicated unreplicated_new(const char *home);
 
 /* Adds the databases of one node; false: it did not answer */
 extern bool unreplicated_add(struct unreplicated *u, PGconn *conn, int node);
@@ -35,8 +36,8 @@ extern void unreplicated_print(FILE *out, const struct unreplicated *u);
 extern void unreplicated_print_json(FILE *out, const struct unreplicated *u);
 
 /*
- * Warns if users have created other databases on this server.  "replicated" is the
- * cluster's database, or NULL to ask the server; "consequence" is printed as the hint.
+ * Warns if users have created local databases on this server.  "replicated" is the
+ * home of a future cluster, or NULL on a node; "consequence" is printed as the hint.
  */
 extern void unreplicated_warn(PGconn *conn, const char *who, const char *replicated, const char *consequence);
 

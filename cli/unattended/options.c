@@ -123,6 +123,17 @@ read_login(const struct invocation *inv, struct node_run *r)
 	return MTM_EXIT_OK;
 }
 
+static enum mtm_exit
+read_switch(struct invocation *inv, enum option_id id, const char *name, const char *value)
+{
+	static const char *const on[] = {"on", "true", "yes", "1", NULL};
+	static const char *const off[] = {"off", "false", "no", "0", "", NULL};
+
+	if (conf_is_one_of(value, on))
+		return option_store(inv, id, "");
+	return conf_is_one_of(value, off) ? MTM_EXIT_OK : fail(MTM_EXIT_USAGE, "%s must be on or off, not \"%s\"", name, value);
+}
+
 /* MTM_MAX_RATE stands for --max-rate.  A repeatable option takes one value per line. */
 static enum mtm_exit
 read_variable(struct invocation *inv, enum option_id id)
@@ -135,6 +146,8 @@ read_variable(struct invocation *inv, enum option_id id)
 		*p = *p == '-' ? '_' : (char) toupper((unsigned char) *p);
 	value = getenv(name);
 	values = text_copy(value ? value : "");
+	if (option_defs[id].value == NULL)
+		return read_switch(inv, id, name, values);
 	while ((value = strsep(&values, option_defs[id].repeatable ? "\r\n" : "")) != NULL)
 		if (value[0] != '\0' && option_store(inv, id, value) != MTM_EXIT_OK)
 			return MTM_EXIT_USAGE;
@@ -159,6 +172,7 @@ node_run_options(const struct invocation *given, struct node_run *r)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_check_options(&inv, &r->s, &r->timeout_s);
 	r->consistency = option_text(&inv, OPT_CONSISTENCY, NULL);
+	r->all_databases = option_given(&inv, OPT_ALL_DATABASES);
 	r->max_rate = option_text(&inv, OPT_MAX_RATE, NULL);
 
 	/* We lock DIR.run instead of DIR, which can be replaced while we run. */

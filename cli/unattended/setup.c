@@ -161,9 +161,9 @@ setup_initdb(const struct node_run *r)
 	return flush_volume(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* "mtm cluster create" would not set the level when it is repeated after a crash */
+/* "mtm cluster create" would neither wait for the node nor set the level when it is repeated after a crash */
 static enum mtm_exit
-set_consistency(const struct node_run *r)
+configure_cluster(const struct node_run *r)
 {
 	const char *error;
 	struct server s = {peer_connect(r, r->self, r->database, &error), r->peer[r->self].name};
@@ -174,7 +174,9 @@ set_consistency(const struct node_run *r)
 	for (int64_t until = clock_ms() + r->timeout_s * 1000LL; clock_ms() < until && !process_interrupted; sleep_ms(POLL_MS))
 		if (connection_value(s.conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, PEER_ANSWER_MS) != NULL)
 			break;
-	rc = server_execute(&s, set_consistency_sql(r->consistency));
+	rc = r->consistency != NULL ? server_execute(&s, set_consistency_sql(r->consistency)) : MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK && r->all_databases)
+		rc = databases_replicate_all(&s, SETUP_TIMEOUT_S * 1000);
 	PQfinish(s.conn);
 	return rc;
 }
@@ -199,8 +201,8 @@ setup_create_cluster(const struct node_run *r)
 	if (rc == MTM_EXIT_OK)
 		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
 	unlink(password);
-	if (rc == MTM_EXIT_OK && r->consistency != NULL)
-		rc = set_consistency(r);
+	if (rc == MTM_EXIT_OK && (r->consistency != NULL || r->all_databases))
+		rc = configure_cluster(r);
 
 	/* Stop first: without the marker, the next run would take the server for someone else's. */
 	if (rc == MTM_EXIT_OK)

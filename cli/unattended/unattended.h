@@ -42,6 +42,7 @@ struct node_run
 	const char *role;
 	const char *password;
 	const char *consistency;	/* of a new cluster, or NULL */
+	bool		all_databases;	/* likewise */
 	const char *max_rate;		/* or NULL */
 	int			timeout_s;		/* for a copy to start and catch up */
 	const char *settings;		/* --set, in the syntax of postgresql.conf */

@@ -40,15 +40,15 @@ static const char *const fact_queries[FACT_COUNT] = {
 };
 
 /* What the rehearsal cannot find, because it is not part of a schema or pg_upgrade accepts it */
-static const struct
+struct obstacle
 {
 	const char *problem;
 	const char *names;
 	const char *remedy;
-}			obstacles[] = {
+};
+
+static const struct obstacle server_obstacles[] = {
 	{"there are prepared transactions", "SELECT gid FROM pg_prepared_xacts", "Commit them or roll them back."},
-	{"invalid indexes would be lost", INVALID_INDEXES,
-	"Wait for index builds to finish. Otherwise drop the indexes, or correct the rows they reject and use REINDEX INDEX."},
 	{"replication slots would be lost", "SELECT slot_name FROM pg_replication_slots",
 	"Let their consumers catch up, drop the slots, and create them again after the upgrade."},
 	{"standbys or backups are connected, which cannot follow the upgrade", "SELECT application_name FROM pg_stat_replication",
@@ -66,12 +66,19 @@ static const struct
 		("SELECT spcname FROM pg_tablespace, pg_tablespace_location(oid) l"
 		 " WHERE l ~ '^[^/]' OR starts_with(l || '/', current_setting('data_directory') || '/')"),
 	"Move their contents to another tablespace, and drop them."},
+	{NULL, NULL, NULL}
+};
+
+static const struct obstacle database_obstacles[] = {
+	{"invalid indexes would be lost", INVALID_INDEXES,
+	"Wait for index builds to finish. Otherwise drop the indexes, or correct the rows they reject and use REINDEX INDEX."},
 	{"arrays of the types in information_schema would become unreadable",
 		("WITH a AS (SELECT oid FROM pg_type WHERE typelem <> 0 AND typnamespace = to_regnamespace('information_schema'))"
 		 " SELECT format('%s.%I', attrelid::regclass, attname) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid"
 		 " WHERE relkind IN ('r', 'm', 'c') AND atttypid IN (TABLE a)"
 		 " UNION ALL SELECT oid::regtype::text FROM pg_type WHERE typbasetype IN (TABLE a)"),
 	"Change them to arrays of a built-in type, such as text[]."},
+	{NULL, NULL, NULL}
 };
 
 /* Where the postmaster's output goes */
@@ -121,6 +128,45 @@ collect_facts(struct upgrade *u, const struct server *node, pid_t postmaster)
 
 /* These return the number of obstacles */
 static int
+check_obstacles(const struct server *node, const struct obstacle *obstacle, const char *place)
+{
+	int			found = 0;
+
+	for (; obstacle->problem != NULL; obstacle++)
+	{
+		const char *names = server_value(node, text_format("SELECT coalesce(string_agg('\"' || n || '\"', ', '), '') FROM (%s) o (n)",
+														   obstacle->names));
+
+		if (names == NULL)
+			return found + 1;
+		if (names[0] != '\0')
+			found += complain(text_format("%s%s: %s", obstacle->problem, place, names), obstacle->remedy);
+	}
+	return found;
+}
+
+static int
+check_other_databases(const struct server *node)
+{
+	struct databases d;
+	int			found = 0;
+
+	if (!databases_read(node->conn, &d, STANDBY_ANSWER_MS))
+		return complain(text_format("could not list the databases of %s", node->who), "See its log.");
+	for (int i = 0; i < d.others.n; i++)
+	{
+		const char *place = text_format(" in database \"%s\"", d.others.item[i]);
+		const char *error;
+		struct server other = {database_connect(node->conn, d.others.item[i], STANDBY_ANSWER_MS, &error), node->who};
+
+		found += other.conn != NULL ? check_obstacles(&other, database_obstacles, place) :
+			complain(text_format("could not open a session%s: %s", place, error), "Allow this user to connect to all databases.");
+		PQfinish(other.conn);
+	}
+	return found;
+}
+
+static int
 check_database(const struct upgrade *u, const struct server *node)
 {
 	int			version = leading_number(server_value(node, "SELECT new_version FROM mtm.major_upgrade"));
@@ -132,17 +178,9 @@ check_database(const struct upgrade *u, const struct server *node)
 	else if (version != 0 && version != u->version)
 		found += complain(text_format("the cluster is being upgraded to PostgreSQL %d, not %d", version, u->version),
 						  "Specify that version's programs with --pgbin.");
-	for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++)
-	{
-		const char *names = server_value(node, text_format("SELECT coalesce(string_agg('\"' || n || '\"', ', '), '') FROM (%s) o (n)",
-														   obstacles[i].names));
-
-		if (names == NULL)
-			return found + 1;
-		if (names[0] != '\0')
-			found += complain(text_format("%s: %s", obstacles[i].problem, names), obstacles[i].remedy);
-	}
-	return found;
+	found += check_obstacles(node, server_obstacles, "");
+	found += check_obstacles(node, database_obstacles, "");
+	return found + check_other_databases(node);
 }
 
 /* Every upgraded node is on timeline 1, so its WAL files can have the same names as those of any other */

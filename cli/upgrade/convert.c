@@ -7,12 +7,14 @@
  */
 #include "upgrade.h"
 
+#include <string.h>
+
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 
-#define COLLATIONS_FILE "collations.sql"
+#define COLLATIONS_FILE "collations%s.sql"	/* with the ID of the database, except for the home */
 
 /* Collations get new OIDs.  Without its record, the node would not notice a new version of ICU. */
 static const char collations_query[] =
@@ -22,11 +24,11 @@ static const char collations_query[] =
 
 /* Returns the first value of the last statement, or "" */
 static const char *
-run_sql(const struct upgrade *u, const char *sql)
+run_sql_in(const struct upgrade *u, const char *database, const char *sql)
 {
 	const char *error;
 	const char *value = NULL;
-	struct server server = {connection_open(private_conninfo(u, u->fact[FACT_DATABASE]), STANDBY_ANSWER_MS, &error), u->s.dir};
+	struct server server = {connection_open(private_conninfo(u, database), STANDBY_ANSWER_MS, &error), u->s.dir};
 
 	if (server.conn == NULL)
 		fail(MTM_EXIT_CONNECT, "could not connect to the server in %s: %s", u->s.dir, error);
@@ -42,6 +44,33 @@ run_sql(const struct upgrade *u, const char *sql)
 	}
 	PQfinish(server.conn);
 	return value;
+}
+
+static const char *
+run_sql(const struct upgrade *u, const char *sql)
+{
+	return run_sql_in(u, u->fact[FACT_DATABASE], sql);
+}
+
+/* Calls the function for each replicated database, with the file for its collations */
+static bool
+each_database(const struct upgrade *u, bool (*visit) (const struct upgrade *u, const char *database, const char *file))
+{
+	const char *name = u->fact[FACT_DATABASE];
+	const char *id = "";
+
+	while (visit(u, name, in_work(u, text_format(COLLATIONS_FILE, id))))
+	{
+		const char *next = run_sql(u, text_format("SELECT id || ' ' || datname FROM pg_database, LATERAL " DATABASE_ID("oid") " l (id)"
+												  " WHERE id ~ '^[0-9]+$' AND id > '%s' AND datname <> current_database()"
+												  " ORDER BY id LIMIT 1", id));
+
+		if (next == NULL || next[0] == '\0')
+			return next != NULL;
+		id = text_format("%.*s", (int) strcspn(next, " "), next);
+		name = next + strlen(id) + 1;
+	}
+	return false;
 }
 
 /* Stops the node, and undoes an earlier run of pg_upgrade (N3) */
@@ -62,29 +91,40 @@ reset(const struct upgrade *u)
 
 /* A row from an upgraded node can have invalidated an index since the checks */
 static bool
-check_indexes(const struct upgrade *u)
+check_indexes(const struct upgrade *u, const char *database)
 {
-	const char *index = run_sql(u, INVALID_INDEXES);
+	const char *index = run_sql_in(u, database, INVALID_INDEXES);
 
 	if (index != NULL && index[0] != '\0')
-		fail(MTM_EXIT_CONFIG, "index %s has become invalid, and would be lost", index);
+		fail(MTM_EXIT_CONFIG, "index %s has become invalid, and would be lost from database \"%s\"", index, database);
 	return index != NULL && index[0] == '\0';
 }
 
 static bool
-save_position(const struct upgrade *u)
+save_database(const struct upgrade *u, const char *database, const char *file)
 {
-	const char *collations = run_sql(u, collations_query);
+	const char *collations = check_indexes(u, database) ? run_sql_in(u, database, "SELECT to_regclass('mtm.collations')") : NULL;
 
-	return collations != NULL && file_write(in_work(u, COLLATIONS_FILE), collations, 0600) &&
-		run_sql(u, "SELECT mtm.save_position()") != NULL;
+	/* a database gets the extension only when it is first used */
+	if (collations != NULL && collations[0] != '\0')
+		collations = run_sql_in(u, database, collations_query);
+	return collations != NULL && file_write(file, collations, 0600);
+}
+
+static bool
+restore_database(const struct upgrade *u, const char *database, const char *file)
+{
+	const char *collations = file_read(file, false);
+
+	return collations != NULL && (collations[0] == '\0' || run_sql_in(u, database, collations) != NULL);
 }
 
 bool
 upgrade_convert(const struct upgrade *u)
 {
 	bool		ok = reset(u) && node_set_mark(u, true) && private_start(u, u->s.dir, u->fact[FACT_OLD_PGBIN]) &&
-		check_indexes(u) && save_position(u) && programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
+		each_database(u, save_database) && run_sql(u, "SELECT mtm.save_position()") != NULL &&
+		programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
 
 	return programs_end(u, true) && ok;
 }
@@ -112,13 +152,12 @@ analyze(const struct upgrade *u)
 bool
 upgrade_restore_position(const struct upgrade *u)
 {
-	const char *collations = file_read(in_work(u, COLLATIONS_FILE), false);
-	bool		ok = collations != NULL && programs_end(u, true);
+	bool		ok = programs_end(u, true);
 
 	/* mtm.restore_position() removes the mark */
 	if (!ok || !node_is_marked(u))
 		return ok;
-	ok = private_start(u, u->s.dir, u->s.pgbin) && run_sql(u, collations) != NULL && analyze(u);
+	ok = private_start(u, u->s.dir, u->s.pgbin) && each_database(u, restore_database) && analyze(u);
 	if (ok && leading_number(node_file_value(u, "origin")) != 0)
 		ok = run_sql(u, "SELECT coalesce(pg_replication_origin_oid('multimaster'), pg_replication_origin_create('multimaster'))") != NULL;
 	ok = ok && run_sql(u, "SELECT mtm.restore_position()") != NULL;

@@ -118,14 +118,12 @@ record(const struct verify *v, const char *began, const char *subject, const cha
 	PQclear(result);
 }
 
-enum mtm_exit
-verify_run(struct verify *v)
+/* arg is the exit code */
+static void
+compare_database(struct verify *v, void *arg)
 {
 	const char *began = connection_value(v->conn, "SELECT mtm.comparison_clock()", 0, v->timeout_ms);
-	const char *position = v->tables == NULL ? quarantine_position(v) : NULL;
-	enum mtm_exit rc;
-
-	v->nfindings = 0;
+	enum mtm_exit *rc = arg;
 
 	/* this comes first, so that the node has caught up when it lists the tables */
 	if (v->tables == NULL)
@@ -133,8 +131,8 @@ verify_run(struct verify *v)
 		compare_definitions(v);
 		record(v, began, "definitions", "definitions");
 	}
-	if ((rc = compare_tables(v)) != MTM_EXIT_OK)
-		return rc;
+	if (*rc != MTM_EXIT_OK || (*rc = compare_tables(v)) != MTM_EXIT_OK)
+		return;
 	if (v->indexes)
 	{
 		verify_indexes(v);
@@ -142,6 +140,21 @@ verify_run(struct verify *v)
 			record(v, began, "indexes", "index");
 	}
 	record(v, began, "everything", NULL);
+}
+
+enum mtm_exit
+verify_run(struct verify *v)
+{
+	const char *began = connection_value(v->conn, "SELECT mtm.comparison_clock()", 0, v->timeout_ms);
+	const char *position = v->tables == NULL ? quarantine_position(v) : NULL;
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	v->nfindings = v->unreachable.n = 0;
+	verify_each_database(v, compare_database, &rc);
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (v->all_databases && v->databases.others.n > 0)
+		record(v, began, "all databases", NULL);
 	if (position != NULL && !process_interrupted && verify_total(v, NULL, NULL).verdict == VERDICT_SAME)
 		quarantine_end(v, position);
 	return MTM_EXIT_OK;
@@ -156,7 +169,9 @@ run_cluster_verify(const struct invocation *inv)
 
 	if (option_given(inv, OPT_ACKNOWLEDGE) && inv->narguments > 0)
 		return fail(MTM_EXIT_USAGE, "--acknowledge applies to all tables and cannot be combined with table names");
-	if ((rc = verify_open(inv, &v)) != MTM_EXIT_OK)
+	if (option_given(inv, OPT_VERIFY_ALL) && inv->narguments > 0)
+		return fail(MTM_EXIT_USAGE, "--all-databases cannot be combined with table names");
+	if ((rc = verify_open(inv, option_given(inv, OPT_VERIFY_ALL), &v)) != MTM_EXIT_OK)
 		return rc;
 	process_catch_signals();
 

@@ -37,13 +37,26 @@ is(const struct finding *finding, const char *kind)
 static bool
 is_verdict(const struct finding *finding)
 {
-	return is(finding, "table") || is(finding, "definitions") || is(finding, "index");
+	return is(finding, "table") || is(finding, "definitions") || is(finding, "index") || is(finding, "database");
 }
 
 static bool
 is_review(const struct finding *finding)
 {
 	return is(finding, "unacknowledged") || is(finding, "foreign key");
+}
+
+static bool
+spans_databases(const struct verify *v)
+{
+	return v->all_databases && v->databases.others.n > 0;
+}
+
+static const char *
+full_name(const struct verify *v, const struct finding *finding)
+{
+	return printable(spans_databases(v) && finding->database != NULL ?
+					 text_format("%s in database \"%s\"", finding->name, finding->database) : finding->name);
 }
 
 void
@@ -198,6 +211,18 @@ subjects(const struct verify *v, enum verdict verdict)
 	return text;
 }
 
+/* Empty in a cluster with one database */
+static const char *
+scope(const struct verify *v)
+{
+	int			databases;
+
+	if (v->databases.others.n == 0)
+		return "";
+	(void) verify_total(v, "definitions", &databases);
+	return v->all_databases ? text_format(" in %d databases", databases) : text_format(" in database \"%s\"", printable(v->databases.current));
+}
+
 static const char *
 summary(const struct verify *v)
 {
@@ -214,7 +239,7 @@ summary(const struct verify *v)
 	if (v->nfindings == 0)
 		return "There is nothing to compare: the named tables have no replicated partitions.";
 	if (total.verdict == VERDICT_SAME)
-		return text_format("The nodes are the same. Checked on %s: %s.", nodes_text(total.nodes), subjects(v, VERDICT_SAME));
+		return text_format("The nodes are the same%s. Checked on %s: %s.", scope(v), nodes_text(total.nodes), subjects(v, VERDICT_SAME));
 	if (total.verdict == VERDICT_NEEDS_REVIEW)
 		return text_format("No difference was found between the nodes, but %s.",
 						   verify_total(v, "foreign key", NULL).nodes != 0 ? "foreign keys are violated" :
@@ -236,7 +261,7 @@ print_differences(const struct verify *v)
 	{
 		const struct finding *finding = &v->findings[i];
 		const char *detail = printable(finding->detail != NULL ? finding->detail : "");
-		const char *name = printable(finding->name);
+		const char *name = full_name(v, finding);
 
 		if (is_review(finding) && finding->verdict == VERDICT_NOT_COMPARED)
 			continue;
@@ -279,7 +304,7 @@ print_not_compared(const struct verify *v)
 				continue;
 			printed[j] = true;
 			if (n++ < NAMES_SHOWN)
-				printf("%s%s", j > i ? ", " : "", printable(v->findings[j].name));
+				printf("%s%s", j > i ? ", " : "", full_name(v, &v->findings[j]));
 		}
 		if (n > NAMES_SHOWN)
 			printf(" and %d more", n - NAMES_SHOWN);
@@ -290,28 +315,40 @@ print_not_compared(const struct verify *v)
 static void
 print_hints(const struct verify *v)
 {
+	const char *hinted = NULL;
+
 	if (verify_total(v, "definitions", NULL).verdict == VERDICT_DIFFERS)
 		hint("To correct a definition, run the ALTER, GRANT or COMMENT that sets it on a node that has the wrong value. "
 			 "If a node lacks an object or has an extra one, it has to be rebuilt.");
-	if (verify_total(v, "table", NULL).verdict == VERDICT_DIFFERS)
-		hint("To review and repair the rows, run: mtm cluster repair%s", target_words(v->inv));
+	for (int i = 0; i < v->nfindings; i++)
+	{
+		const struct finding *finding = &v->findings[i];
+
+		if (!is(finding, "table") || finding->verdict != VERDICT_DIFFERS || finding->database == hinted)
+			continue;
+		hinted = finding->database;
+		hint("To review and repair the rows, run: mtm cluster repair%s",
+			 spans_databases(v) ? target_words_in(v->inv, v->conn, hinted) : target_words(v->inv));
+	}
 	if (verify_total(v, "foreign key", NULL).nodes != 0)
 		hint("If a foreign key is still violated when both tables are repaired, insert the missing rows "
 			 "(see local_row in mtm.differences), or update or delete the rows that refer to them.");
 	if (verify_total(v, "unacknowledged", NULL).nodes != 0)
-		hint("Review mtm.differences on %s and restore what is needed. Then run: mtm cluster verify --acknowledge%s",
-			 nodes_text(verify_total(v, "unacknowledged", NULL).nodes), target_words(v->inv));
+		hint("Review mtm.differences on %s and restore what is needed. Then run: mtm cluster verify --acknowledge%s%s",
+			 nodes_text(verify_total(v, "unacknowledged", NULL).nodes), spans_databases(v) ? " --all-databases" : "", target_words(v->inv));
 	if (verify_total(v, "index", NULL).verdict == VERDICT_DIFFERS)
 		hint("Rebuild a corrupt index with REINDEX INDEX on the node that has it.");
+	if (!v->all_databases && v->tables == NULL && v->databases.others.n > 0)
+		progress("to compare the other databases too, run: mtm cluster verify --all-databases%s", target_words(v->inv));
 }
 
 static struct table *
 findings_table(const struct verify *v, enum table_format format)
 {
 	static const char *const columns[] = {
-		"kind", "name", "verdict", "nodes", "odd_nodes", "rows", "differences", "key", "property", "values", "detail"
+		"kind", "name", "verdict", "nodes", "odd_nodes", "rows", "differences", "key", "property", "values", "detail", "database"
 	};
-	struct table *table = table_new(sizeof(columns) / sizeof(columns[0]), columns);
+	struct table *table = table_new(sizeof(columns) / sizeof(columns[0]) - !v->all_databases, columns);
 
 	for (int i = 0; i < v->nfindings; i++)
 	{
@@ -328,7 +365,9 @@ findings_table(const struct verify *v, enum table_format format)
 		*cell++ = cell_escaped(finding->key, format);
 		*cell++ = cell_escaped(finding->property, format);
 		*cell++ = cell_escaped_json(finding->values);
-		*cell = cell_escaped(finding->detail, format);
+		*cell++ = cell_escaped(finding->detail, format);
+		if (v->all_databases)
+			*cell = cell_escaped(finding->database, format);
 	}
 	return table;
 }

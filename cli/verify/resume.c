@@ -66,7 +66,12 @@ quarantine_end(const struct verify *v, const char *position)
 
 	for (int node = 1; node <= MAX_NODE_ID; node++)
 	{
-		if (nodes & 1u << node)
+		if (!(nodes & 1u << node))
+			continue;
+		if (!v->all_databases && v->databases.others.n > 0)
+			hint("Node %d stays quarantined until all databases are compared: mtm cluster verify --all-databases%s",
+				 node, target_words(v->inv));
+		else
 			(void) return_to_service(v, node, position);
 	}
 }
@@ -184,7 +189,7 @@ enum mtm_exit
 run_node_resume(const struct invocation *inv)
 {
 	struct verify v;
-	enum mtm_exit rc = verify_open(inv, &v);
+	enum mtm_exit rc = verify_open(inv, true, &v);
 
 	if (rc != MTM_EXIT_OK)
 		return rc;

@@ -83,30 +83,42 @@ review_foreign_keys(struct verify *v, PGconn *conn, int node, bool all_entries, 
 	PQclear(result);
 }
 
-void
-verify_review(struct verify *v, bool all_entries, const char *more_tables)
+struct review
 {
-	/* a node that could not be compared has been reported, and is not waited for again */
-	uint32_t	nodes = v->nfindings > 0 ? verify_total(v, NULL, NULL).nodes : v->nodes;
+	uint32_t	nodes;
+	bool		all_entries;
+	const char *more_tables;
+};
+
+static void
+review_database(struct verify *v, void *arg)
+{
+	const struct review *r = arg;
 
 	for (int node = 1; node <= MAX_NODE_ID; node++)
 	{
 		PGconn	   *conn;
 
-		if (!(nodes & 1u << node))
+		if (!(r->nodes & 1u << node) || process_interrupted)
 			continue;
-		if (process_interrupted)
-		{
-			if (verify_total(v, NULL, NULL).verdict == VERDICT_SAME)
-				add_failure(v, "unacknowledged", "mtm.differences", node, "interrupted");
-			break;
-		}
 		conn = node == v->my_id ? v->conn : verify_connect(v, node);
-		if (review_entries(v, conn, node) || more_tables != NULL || (all_entries && conn != NULL))
-			review_foreign_keys(v, conn, node, all_entries, more_tables);
+		if (review_entries(v, conn, node) || r->more_tables != NULL || (r->all_entries && conn != NULL))
+			review_foreign_keys(v, conn, node, r->all_entries, r->more_tables);
 		if (conn != v->conn)
 			PQfinish(conn);
 	}
+}
+
+void
+verify_review(struct verify *v, bool all_entries, const char *more_tables)
+{
+	/* a node that could not be compared has been reported, and is not waited for again */
+	struct review r = {v->nfindings > 0 ? verify_total(v, NULL, NULL).nodes : v->nodes, all_entries, more_tables};
+
+	if (!process_interrupted)
+		verify_each_database(v, review_database, &r);
+	if (process_interrupted && verify_total(v, NULL, NULL).verdict == VERDICT_SAME)
+		add_failure(v, "unacknowledged", "mtm.differences", v->my_id, "interrupted");
 }
 
 /* The entries are all that keeps the orphans in view, here and in "mtm status" */
@@ -136,17 +148,25 @@ acknowledge_node(const struct verify *v, int node)
 	return ok;
 }
 
-bool
-verify_acknowledge(const struct verify *v)
+static void
+acknowledge_database(struct verify *v, void *arg)
 {
-	bool		ok = true;
+	bool	   *ok = arg;
 
 	/* this waits until the nodes have applied the user's corrections; a failure shows later */
 	PQclear(query_patiently(v, v->conn, "SELECT FROM mtm.verify_tables('{}')"));
 	for (int node = 1; node <= MAX_NODE_ID; node++)
 	{
 		if (v->nodes & 1u << node)
-			ok &= acknowledge_node(v, node);
+			*ok &= acknowledge_node(v, node);
 	}
-	return ok;
+}
+
+bool
+verify_acknowledge(struct verify *v)
+{
+	bool		ok = true;
+
+	verify_each_database(v, acknowledge_database, &ok);
+	return ok && v->nfindings == 0;
 }

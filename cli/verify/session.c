@@ -93,6 +93,35 @@ verify_connect(const struct verify *v, int node)
 	return NULL;
 }
 
+PGconn *
+verify_connect_database(const struct verify *v, const char *name, const char **error)
+{
+	PGconn	   *conn = database_connect(v->conn, name, v->timeout_ms, error);
+	struct verify there = *v;
+
+	if (conn == NULL || prepare_session(v, conn, v->my_id))
+		return conn;
+	there.conn = conn;
+	conn = verify_connect(&there, v->my_id);
+	PQfinish(there.conn);
+	*error = text_format("could not open a session on node %d", v->my_id);
+	return conn;
+}
+
+/* A login needs the name as it is stored, not converted to UTF-8 */
+bool
+verify_read_databases(struct verify *v)
+{
+	struct databases d;
+
+	if (process_interrupted ||
+		connection_value(v->conn, "SELECT set_config('client_encoding', getdatabaseencoding(), false)", 0, v->timeout_ms) == NULL ||
+		!databases_read(v->conn, &d, v->timeout_ms))
+		return false;
+	v->databases = d;
+	return prepare_session(v, v->conn, v->my_id);
+}
+
 /* A number of MB, or a number with a unit */
 static bool
 read_rate(const char *text, int *rate)
@@ -143,6 +172,20 @@ check_server(struct verify *v)
 }
 
 static enum mtm_exit
+choose_database(struct verify *v)
+{
+	const char *error;
+
+	if (!databases_read(v->conn, &v->databases, v->timeout_ms))
+		return verify_failed(v->conn, NULL, "could not list the databases");
+	if (!v->all_databases || databases_current_is_local(&v->databases))
+		return databases_refuse_local(&v->databases);
+	error = databases_enter_home(&v->conn, &v->databases, v->timeout_ms);
+	v->databases.current = v->databases.home;
+	return error == NULL ? MTM_EXIT_OK : fail(MTM_EXIT_CONNECT, "%s", error);
+}
+
+static enum mtm_exit
 open_coordinator(struct verify *v)
 {
 	struct node_status status;
@@ -157,6 +200,8 @@ open_coordinator(struct verify *v)
 		hint("It reads every table on every node. Name a superuser with -U.");
 		return rc;
 	}
+	if ((rc = choose_database(v)) != MTM_EXIT_OK)
+		return rc;
 	if ((rc = read_status(v->conn, v->timeout_ms, &status)) != MTM_EXIT_OK || (rc = check_server(v)) != MTM_EXIT_OK)
 		return rc;
 	v->my_id = status.id;
@@ -178,7 +223,7 @@ open_coordinator(struct verify *v)
 }
 
 enum mtm_exit
-verify_open(const struct invocation *inv, struct verify *v)
+verify_open(const struct invocation *inv, bool all_databases, struct verify *v)
 {
 	enum mtm_exit rc;
 
@@ -187,7 +232,8 @@ verify_open(const struct invocation *inv, struct verify *v)
 		!option_int(inv, OPT_MAX_ROWS, DEFAULT_MAX_ROWS, 0, INT_MAX, &v->max_rows) ||
 		!read_rate(option_text(inv, OPT_VERIFY_RATE, "0"), &v->rate))
 		return MTM_EXIT_USAGE;
-	v->conn = connect_option(inv, &v->timeout_ms, &rc);
+	v->all_databases = all_databases;
+	v->conn = connect_named(inv, &v->timeout_ms, &rc);
 	if (v->conn != NULL)
 		rc = open_coordinator(v);
 	if (rc != MTM_EXIT_OK)

@@ -28,7 +28,7 @@ enum verdict
 /* A difference, or the verdict on a table, the definitions or an index.  Texts are not escaped yet. */
 struct finding
 {
-	const char *kind;			/* row, partition, object; table, definitions, index; unacknowledged, foreign key */
+	const char *kind;			/* row, partition, object; table, definitions, index, database; unacknowledged, foreign key */
 	const char *name;
 	enum verdict verdict;
 	uint32_t	nodes;			/* those compared; bit N is node N */
@@ -39,6 +39,7 @@ struct finding
 	const char *property;
 	const char *values;			/* JSON */
 	const char *detail;
+	const char *database;
 };
 
 struct verify
@@ -54,6 +55,9 @@ struct verify
 	int			max_rows;
 	bool		exact;
 	bool		indexes;
+	bool		all_databases;	/* then conn is in the home */
+	struct databases databases;
+	struct text_list unreachable;	/* databases that have been reported as not compared */
 	const char *tables;			/* array of OIDs on that node; NULL: compare everything */
 	const char *index_tables;	/* SQL expression: check only the indexes of these; may be NULL */
 
@@ -65,7 +69,7 @@ struct verify
 /* ---- session.c ---- */
 
 /* Reads the options, connects, and checks version and privileges.  Errors are printed. */
-extern enum mtm_exit verify_open(const struct invocation *inv, struct verify *v);
+extern enum mtm_exit verify_open(const struct invocation *inv, bool all_databases, struct verify *v);
 extern void verify_close(struct verify *v);
 
 /* Sets v->tables from the command's arguments.  Errors are printed. */
@@ -74,9 +78,23 @@ extern enum mtm_exit verify_name_tables(struct verify *v);
 /* A new session on that node, without a statement timeout; NULL, silently, if there is none */
 extern PGconn *verify_connect(const struct verify *v, int node);
 
+/* The same on the coordinator, in another database */
+extern PGconn *verify_connect_database(const struct verify *v, const char *name, const char **error);
+
+/* Updates v->databases, or returns false */
+extern bool verify_read_databases(struct verify *v);
+
 /* Prints "WHAT: the server's message", clears the result, and returns the exit code for it */
 extern enum mtm_exit verify_failed(PGconn *conn, PGresult *result, const char *what);
 extern bool verify_has_sqlstate(const PGresult *result, const char *prefix);
+
+/* ---- databases.c ---- */
+
+/* "part" is a copy of the comparison with a session in one database, and without findings */
+typedef void (*verify_step) (struct verify *part, void *arg);
+
+/* Runs it in the session's database and, with v->all_databases, in the others.  Collects the findings. */
+extern void verify_each_database(struct verify *v, verify_step step, void *arg);
 
 /* ---- tasks.c ---- */
 
@@ -108,7 +126,7 @@ extern void progress_bar_end(void);
 
 /*
  * Replaces v->findings with those of a new comparison, and records the outcome for
- * "mtm status".  If everything is the same, quarantined nodes return to service.
+ * "mtm status".  If all databases are the same, quarantined nodes return to service.
  * Returns MTM_EXIT_OK if there is something to report, whatever the verdict is.
  */
 extern enum mtm_exit verify_run(struct verify *v);
@@ -129,7 +147,7 @@ extern void quarantine_end(const struct verify *v, const char *position);
 extern void verify_review(struct verify *v, bool all_entries, const char *more_tables);
 
 /* Acknowledges the entries, except on nodes where they have left orphans.  False after a failure. */
-extern bool verify_acknowledge(const struct verify *v);
+extern bool verify_acknowledge(struct verify *v);
 
 /* ---- report.c ---- */
 

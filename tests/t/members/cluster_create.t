@@ -141,7 +141,7 @@ unlike($said, qr/restarting/, 'without another restart');
 my $seen = $processes->();
 unlike($seen, qr/$password/, 'no password in the list of processes');
 
-like(slurp("$servers[1]{data}/pg_hba.conf"), qr/^# BEGIN mtm cluster.*\nhost +"mydb" +"mtmuser" +10\.1\.0\.0\/16 +scram-sha-256\n.*^# END mtm cluster\n/ms,
+like(slurp("$servers[1]{data}/pg_hba.conf"), qr/^# BEGIN mtm cluster.*\nhost +all +"mtmuser" +10\.1\.0\.0\/16 +scram-sha-256\n.*^# END mtm cluster\n/ms,
 	'nodes to come are let in');
 my @nodes = map { admin($_, 'mydb') } @servers[ 0 .. 2 ];
 psql_ok($nodes[0], 'CREATE TABLE t (a int PRIMARY KEY)', 'INSERT INTO t VALUES (1)');
