@@ -26,6 +26,7 @@ nav:
       - guarantees.md
   - Set up:
       - install.md
+      - databases.md
       - migrate.md
       - patroni.md
       - containers.md

@@ -8,6 +8,7 @@ x-node: &node
   environment:
     MTM_PEERS: node1,node2,node3
     MTM_DATABASE: mydb
+    MTM_ALL_DATABASES: "on"
     MTM_PASSWORD: ${MTM_PASSWORD:?set MTM_PASSWORD to the superuser password}
     MTM_SET: |
       multimaster.http_port=8008
