@@ -56,3 +56,32 @@ RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_set_duplicate_merge' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.set_duplicate_merge(regclass, bool) IS
 'asynchronous cluster: rows that reference a discarded duplicate in this table follow the surviving row';
+
+-- ---- further databases ----
+
+CREATE FUNCTION mtm.database_id(database oid) RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_database_id' LANGUAGE C STABLE STRICT;
+
+CREATE VIEW mtm.databases AS
+SELECT datname AS name, id IS NOT NULL AS replicated, (id = 0) IS TRUE AS is_home, id
+FROM pg_catalog.pg_database, mtm.database_id(oid) id;
+COMMENT ON VIEW mtm.databases IS 'the databases of this server, and whether they are replicated';
+GRANT SELECT ON mtm.databases TO PUBLIC;
+
+CREATE FUNCTION mtm.new_databases() RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_new_databases' LANGUAGE C STABLE;
+COMMENT ON FUNCTION mtm.new_databases IS 'whether CREATE DATABASE makes a replicated or a local database';
+
+CREATE FUNCTION mtm.set_new_databases(policy text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_new_databases' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.set_new_databases IS 'make new databases replicated or local';
+
+CREATE FUNCTION mtm.add_database(name name) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_add_database' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.add_database IS 'replicate an existing database';
+
+CREATE FUNCTION mtm.replicate_all_databases(OUT name name, OUT replicated bool, OUT reason text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_replicate_all_databases' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.replicate_all_databases IS 'replicate new databases, and all existing ones that qualify';
+
+REVOKE ALL ON FUNCTION mtm.set_new_databases, mtm.add_database, mtm.replicate_all_databases FROM PUBLIC;

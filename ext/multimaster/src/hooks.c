@@ -21,6 +21,7 @@
 #include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/objectaccess.h"
+#include "catalog/pg_database.h"
 #include "executor/executor.h"
 #include "fmgr.h"
 #include "libpq/auth.h"
@@ -37,6 +38,7 @@
 
 #include "admin/functions/admin.h"
 #include "async/ddl_agreement/agree.h"
+#include "commands/database/database.h"
 #include "replication/applier/apply.h"
 #include "capture/writeset/capture.h"
 #include "capture/writeset/key_seed.h"
@@ -86,6 +88,9 @@ static emit_log_hook_type prev_emit_log = NULL;
 /* Another node or the command mtm has opened this session */
 static bool is_own_session = false;
 
+/* This process need not wait for its database to be prepared */
+static bool is_admitted = false;
+
 /* ---- a session begins; others first ---- */
 
 static void
@@ -99,6 +104,7 @@ authentication(Port *port, int status)
 	/* settings first: what follows may depend on them */
 	mtm_node_session_begin(port);
 	mtm_doom_backend_init();
+	mtm_db_authentication(port);
 	mtm_gate_authentication(port);
 	mtm_restored_authentication(port);
 	/* what has gathered is applied while the session starts */
@@ -121,6 +127,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_restored_utility,		/* ... nor on a restored copy of one */
+	mtm_db_utility,				/* commits and retries CREATE and DROP DATABASE */
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_major_utility,			/* no DDL during a major upgrade */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
@@ -158,6 +165,8 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	if (unlikely(mtm_type_window_is_open))
 		mtm_type_window_abandon();
 	mtm_redirect_loaded();
+	if (unlikely(!is_admitted))
+		is_admitted = mtm_gate_admit();
 	if (mtm_am_applier)
 		mtm_replay_note_utility(pstmt->utilityStmt);
 	if (mtm_shielded != NULL)
@@ -189,6 +198,8 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 	bool		as_owner;
 
 	mtm_doom_check();
+	if (unlikely(!is_admitted))
+		is_admitted = mtm_gate_admit();
 	query = mtm_sequence_plan(query);
 	mtm_extension_plan(query);
 	as_owner = is_own_session && mtm_as_owner_begin_planning(query, &rights);
@@ -310,6 +321,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		mtm_observe_object_access(access, class, object, sub);
 	if (access == OAT_TRUNCATE)
 		mtm_serial_truncate(object);
+	if (class == DatabaseRelationId)
+		mtm_db_object_access(access, object);
 	mtm_touched_object_access(access, class, object, sub);
 	mtm_definitions_object_access(access, class, object);
 	mtm_result_object_access(access, class, object, sub, arg);
@@ -371,6 +384,7 @@ transaction(XactEvent event, void *arg)
 	mtm_involved = true;
 	/* a FATAL error skips the statement's own cleanup */
 	mtm_type_window_close();
+	mtm_db_transaction(event);
 	mtm_keep_invalid_transaction(event);
 	mtm_own_tables_transaction(event);
 	mtm_major_state_transaction(event);

@@ -15,6 +15,7 @@
 
 #include "admin/functions/admin.h"
 #include "async/ddl_agreement/agree.h"
+#include "commands/database/database.h"
 #include "replication/applier/apply.h"
 #include "replication/commit/commit.h"
 #include "base/compat/origin.h"
@@ -160,6 +161,7 @@ void
 mtm_applier_main(Datum arg)
 {
 	mtm_applier_start();
+	mtm_db_applier_starts();
 	mtm_major_start();
 	mtm_collations_start();
 	if (mtm_shared->eventual)
@@ -176,8 +178,11 @@ mtm_delegate_main(Datum arg)
 	mtm_delegate_start();
 	if (mtm_db_current().state == MTM_DB_UNPREPARED)
 	{
+		mtm_db_install();
 		mtm_collations_start();
 		mtm_db_set_ready(MyDatabaseId);
+		/* there may be builds from before a restart, or from its template */
+		mtm_launcher_wake(MTM_WORKER_BUILDER, MyDatabaseId);
 	}
 	mtm_delegate_serve();
 	proc_exit(0);
@@ -232,6 +237,7 @@ _PG_init(void)
 	mtm_wal_flush_init();
 	mtm_wal_message_init();
 	mtm_build_init();
+	mtm_db_commands_init();
 	mtm_ddl_init();
 	mtm_commit_init();
 	mtm_clear_settings();

@@ -36,6 +36,8 @@ extern char *mtm_referee_connstring;
 /* ---- steps of hooks.c ---- */
 
 extern void mtm_gate_authentication(const Port *port);
+/* Before a statement, until it returns true */
+extern bool mtm_gate_admit(void);
 extern void mtm_gate_transaction(XactEvent event);
 /* up_to_date: as far as the session wants it */
 extern void mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date);
@@ -44,6 +46,8 @@ extern void mtm_preload_utility(MtmUtility *call);
 
 /* May this session connect to a server that does not serve clients? */
 extern bool mtm_gate_has_business(const struct Port *port);
+/* May everybody connect to this database there, if it is not the home? */
+extern bool mtm_gate_is_always_open(const char *database);
 
 /* restored.c */
 extern void mtm_restored_authentication(const struct Port *port);

@@ -27,6 +27,8 @@
  * G3. While a database becomes one of a cluster, which takes a moment, new sessions wait, and
  *	   so do statements in other databases of the server.  What was planned in that
  *	   database before is refused: it would go past capture.
+ * G4. Tools log in to "postgres" and "template1" on any server.  Unless one is the home, only statements are refused there.
+ * G5. A further database is used only when its applier has installed the extension and checked the collations.
  *
  *-------------------------------------------------------------------------
  */
@@ -39,6 +41,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
+#include "commands/dbcommands.h"
 #include "executor/executor.h"
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
@@ -48,10 +51,13 @@
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/rel.h"
 
+#include "base/launcher/launcher.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/login_trigger.h"
+#include "commands/database/database.h"
 #include "consensus/worker/consensus.h"
 #include "admin/major_upgrade/major.h"
 #include "base/node/node.h"
@@ -61,6 +67,10 @@
 /* until the cluster is made, or given up: somebody who waits longer looks elsewhere */
 #define OPENING_LIMIT_MS	10000
 #define POLL_MS				10
+
+/* G5.  A node that does not serve might never get to it. */
+#define PREPARE_MS			30000
+#define PREPARE_OFFLINE_MS	1000
 
 /* ---- a database that becomes one of a cluster (G3) ---- */
 
@@ -99,13 +109,27 @@ wait_for_startup(void)
 	}
 }
 
+/* G4 */
+bool
+mtm_gate_is_always_open(const char *database)
+{
+	return strcmp(database, "postgres") == 0 || strcmp(database, "template1") == 0;
+}
+
+static bool
+is_for_applications(const char *database)
+{
+	return strcmp(database, mtm_shared->database) == 0 ||
+		(mtm_db_count() > 0 && !mtm_gate_is_always_open(database) && mtm_db_by_oid(mtm_db_lookup(database)).id != MTM_DB_LOCAL);
+}
+
 /* Does a session of that database have to be refused, or to wait? */
 static bool
 is_closed_to(const char *database)
 {
 	const MtmShared *s = mtm_shared;
 
-	return s->is_node && (mtm_place_unknown() || (strcmp(database, s->database) == 0 && !mtm_serves()));
+	return s->is_node && (mtm_place_unknown() || (!mtm_serves() && is_for_applications(database)));
 }
 
 /* Is this a session of another database?  Waits until that is known. */
@@ -201,9 +225,12 @@ mtm_gate_authentication(const Port *port)
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
 	/* superusers will want to inspect the first upgraded node */
-	if (mtm_major_is_held_back() && strcmp(port->database_name, s->database) == 0 && !mtm_gate_has_business(port) &&
+	if (mtm_major_is_held_back() && is_for_applications(port->database_name) && !mtm_gate_has_business(port) &&
 		!superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_major_refuse_session();
+	/* G5; if that fails, mtm_gate_admit() reports it */
+	if (mtm_db_count() > 0 && (!is_closed_to(port->database_name) || mtm_gate_has_business(port)))
+		(void) mtm_launcher_prepare(mtm_db_lookup(port->database_name), mtm_serves() ? PREPARE_MS : PREPARE_OFFLINE_MS);
 	if (is_closed_to(port->database_name))
 		wait_for_startup();
 	if (!is_closed_to(port->database_name) || mtm_gate_has_business(port))
@@ -222,6 +249,25 @@ static bool
 is_foreign_worker(void)
 {
 	return MyBgworkerEntry != NULL && OidIsValid(MyDatabaseId) && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") != 0;
+}
+
+/* G5, for workers, and for sessions whose database became replicated while they were connecting */
+bool
+mtm_gate_admit(void)
+{
+	if (mtm_shared == NULL || !IsTransactionState() || mtm_place_unknown())
+		return false;
+	if (mtm_db_current().state != MTM_DB_UNPREPARED || IsParallelWorker() || (MyBgworkerEntry != NULL && !is_foreign_worker()))
+		return true;
+	if (!mtm_serves() || (mtm_allow_stale_reads && superuser()))
+		return false;
+	if (!mtm_launcher_prepare(MyDatabaseId, PREPARE_MS))
+		ereport(ERROR,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("database \"%s\" is not ready for replication on this node", get_database_name(MyDatabaseId)),
+				 errhint("See the server log for the reason.  A superuser can connect with options='-c multimaster.allow_stale_reads=on'.")));
+	AcceptInvalidationMessages();
+	return true;
 }
 
 /* G1: no hook can tell yet what is replicated */

@@ -48,6 +48,7 @@
 #include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "commands/database/database.h"
 #include "commands/sequence/sequence.h"
 #include "admin.h"
 #include "database_queries.h"
@@ -663,6 +664,7 @@ mtm_node_create(PG_FUNCTION_ARGS)
 		strlcpy(members[i].conninfo, TextDatumGetCString(conninfos[i]), MTM_CONNINFO_MAX);
 	}
 	set_identity(&config, fcinfo, members, n);
+	mtm_db_release_all();
 
 	/* An origin of an earlier life may have left its name and its progress */
 	config.origin = replorigin_by_name(MTM_ORIGIN_NAME, true);
@@ -693,6 +695,7 @@ mtm_node_create_eventual(PG_FUNCTION_ARGS)
 	check_local();
 	n = mtm_members_read(members, &parted);
 	set_identity(&config, fcinfo, members, n);
+	mtm_db_release_all();
 	mtm_node_files_remove();
 	/* one that joins others takes longer */
 	if (n == 1)
@@ -711,12 +714,15 @@ mtm_node_forget(PG_FUNCTION_ARGS)
 {
 	const char *uuid = text_to_cstring(PG_GETARG_TEXT_PP(0));
 
+	if (mtm_my_id() != 0 && mtm_db_count() > 0)
+		mtm_require_home();
 	if (!mtm_node_leave(uuid))
 	{
 		mtm_restored_forget(uuid);
 		PG_RETURN_VOID();
 	}
 	mtm_sequence_leave();
+	mtm_db_release_all();
 	mtm_position_drop_notes();
 	if (replorigin_by_name(MTM_ORIGIN_NAME, true) != InvalidRepOriginId)
 		replorigin_drop_by_name(MTM_ORIGIN_NAME, true, false);

@@ -55,6 +55,8 @@ require_node(void)
 				 errmsg("must be superuser to change the cluster's members")));
 	mtm_require_loaded();
 	mtm_require_node();
+	if (mtm_db_count() > 0)
+		mtm_require_home();
 }
 
 void

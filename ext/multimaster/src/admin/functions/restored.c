@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * restored.c
- *		Keeps the replicated database of a restored or promoted copy read-only (node/copied.c, C5).
+ *		Keeps the replicated databases of a restored or promoted copy read-only (node/copied.c, C5).
  *
  * Applications are refused when they connect, so that they try the next host.  Administrators get read-only
  * sessions, which target_session_attrs=read-write skips.  The guarantee rests on neither, but on the check at
@@ -23,6 +23,7 @@
 
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "commands/database/database.h"
 #include "commands/sequence/sequence.h"
 #include "admin.h"
 
@@ -44,19 +45,24 @@ is_closed(void)
 {
 	MtmNodeConfig config;
 
-	return !exempt && mtm_copied_is_read_only(&config) && config.database_oid == MyDatabaseId;
+	return !exempt && mtm_copied_is_read_only(&config) &&
+		(config.database_oid == MyDatabaseId || (OidIsValid(MyDatabaseId) && mtm_db_labelled_id(MyDatabaseId) != MTM_DB_LOCAL));
 }
 
 void
 mtm_restored_authentication(const Port *port)
 {
 	MtmNodeConfig config;
+	bool		is_home;
 	bool		is_superuser;
 
-	if (am_walsender || !mtm_copied_is_read_only(&config) || strcmp(port->database_name, config.database) != 0)
+	if (am_walsender || !mtm_copied_is_read_only(&config))
+		return;
+	is_home = strcmp(port->database_name, config.database) == 0;
+	if (!is_home && mtm_db_labelled_id(mtm_db_lookup(port->database_name)) == MTM_DB_LOCAL)
 		return;
 	is_superuser = superuser_arg(get_role_oid(port->user_name, true));
-	if (!is_superuser && !mtm_gate_has_business(port))
+	if (!is_superuser && !mtm_gate_has_business(port) && (is_home || !mtm_gate_is_always_open(port->database_name)))
 		mtm_copied_refuse(FATAL, ERRCODE_CANNOT_CONNECT_NOW);
 	exempt = is_superuser && mtm_is_ours(port);
 	if (!exempt && !DefaultXactReadOnly)
@@ -92,15 +98,23 @@ mtm_restored_forget(const char *uuid)
 	MtmNodeConfig config;
 
 	if (!mtm_copied_is_read_only(&config))
+	{
+		/* an earlier call may have been interrupted */
+		if (mtm_shared != NULL && !RecoveryInProgress())
+			mtm_db_release_all();
 		return;
+	}
 	if (strcmp(config.cluster_uuid, uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("this server was copied from another cluster"),
 				 errdetail("It is a copy of node %d of cluster %s.", config.node_id, config.cluster_uuid)));
+	if (mtm_db_labelled_id(MyDatabaseId) != MTM_DB_LOCAL)
+		mtm_refuse_outside_home(config.database);
 	if (made_read_only)
 		XactReadOnly = false;
 	/* first, because clients can write from the moment of the release */
+	mtm_db_release_all();
 	mtm_sequence_leave();
 	XLogFlush(XactLastRecEnd);
 	mtm_copied_release();

@@ -276,7 +276,9 @@ mtm_status(PG_FUNCTION_ARGS)
 		sentence = psprintf("%s  %s", sentence, earlier);
 	if (state == ORDER_NODE_ONLINE)
 		sentence = psprintf("%s%s", sentence, throttle_sentences(members));
-	if (MyDatabaseId != s->database_oid)
+	if (!mtm_db_is_replicated() && mtm_db_count() > 0)
+		sentence = psprintf("%s  The current database is not replicated: see mtm.databases for those that are.", sentence);
+	else if (!mtm_db_is_replicated())
 		sentence = psprintf("%s  The current database is not replicated: the cluster replicates only database \"%s\".",
 							sentence, s->database);
 	sentence = psprintf("%s%s", sentence, mtm_comparison_sentences());

@@ -106,6 +106,18 @@ mtm_db_set_ready(Oid oid)
 	LWLockRelease(registry->lock);
 }
 
+void
+mtm_db_set_all_unprepared(void)
+{
+	(void) begin_change(InvalidOid);
+	for (int i = 0; i < mtm_db_count(); i++)
+	{
+		if (registry->database[i].state == MTM_DB_READY)
+			registry->database[i].state = MTM_DB_UNPREPARED;
+	}
+	LWLockRelease(registry->lock);
+}
+
 static char *
 text_column(Relation labels, HeapTuple tuple, int attnum)
 {
@@ -121,6 +133,9 @@ load_label(Oid oid, const char *label)
 	const uint64 id = strtou64(label, &suffix, 10);
 	const bool	dropped = strcmp(suffix, MTM_DB_LABEL_DROPPED) == 0;
 
+	/* the home of an earlier cluster, whose label the new one is about to remove */
+	if (suffix == label)
+		return;
 	if (id == MTM_DB_HOME || id >= MTM_DB_LOCAL || (!dropped && *suffix != '\0'))
 		ereport(ERROR,
 				(errcode(ERRCODE_DATA_CORRUPTED),

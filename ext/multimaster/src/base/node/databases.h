@@ -57,6 +57,9 @@ extern void mtm_db_forget(Oid oid);
 /* Changes its state from unprepared to ready */
 extern void mtm_db_set_ready(Oid oid);
 
+/* The reverse, for all */
+extern void mtm_db_set_all_unprepared(void);
+
 /* The ID is MTM_DB_LOCAL if it is not replicated.  Such a database and the home are always ready. */
 extern MtmDatabase mtm_db_by_oid(Oid oid);
 

@@ -152,3 +152,19 @@ mtm_require_loaded(void)
 				 errmsg("multimaster is not loaded"),
 				 errhint("Put multimaster first in shared_preload_libraries and restart the server.")));
 }
+
+void
+mtm_refuse_outside_home(const char *home)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("this function can only be called in the cluster's home database"),
+			 errhint("Connect to database \"%s\".", home)));
+}
+
+void
+mtm_require_home(void)
+{
+	if (mtm_my_id() != 0 && !mtm_db_is_home())
+		mtm_refuse_outside_home(mtm_shared->database);
+}

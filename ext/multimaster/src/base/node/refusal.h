@@ -60,6 +60,9 @@ extern bool mtm_client_is_superuser(void);
 extern const char *mtm_visible_reason(const char *reason);
 /* 57P03, and why */
 extern void mtm_refuse(int elevel, MtmRefused what);
+/* Raises an error in any other database of a node */
+extern void mtm_require_home(void);
+extern void mtm_refuse_outside_home(const char *home);
 /* Error out unless this node may take writes now */
 extern void mtm_require_writable(void);
 /* Error out if this node cannot be brought up to date, however long one waits */

@@ -459,6 +459,8 @@ extern bool mtm_writeset_take_back(uint64 mark, uint64 end);
 
 /* Encode a statement that runs under the present role and settings */
 extern void mtm_ddl_encode(StringInfo out, const char *query);
+/* The same with exactly these settings, a list of DefElem */
+extern void mtm_encode_with_settings(StringInfo out, const char *search_path, const char *query, List *settings);
 /* Append a statement that every node is to run, at this place of the
  * transaction; for functions that change the cluster's state as DDL does.  */
 extern void mtm_ddl_record(const char *query);

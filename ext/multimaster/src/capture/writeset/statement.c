@@ -90,13 +90,27 @@ mtm_statement_text(const PlannedStmt *pstmt, const char *query_string)
 	return pstmt->stmt_len > 0 ? pnstrdup(start, pstmt->stmt_len) : pstrdup(start);
 }
 
-static void
-encode(StringInfo out, const char *search_path, const char *query, List *settings)
+void
+mtm_encode_with_settings(StringInfo out, const char *search_path, const char *query, List *settings)
 {
 	const char **names;
 	const char **values;
 	ListCell   *lc;
 
+	names = palloc(sizeof(char *) * list_length(settings));
+	values = palloc(sizeof(char *) * list_length(settings));
+	foreach(lc, settings)
+	{
+		names[foreach_current_index(lc)] = lfirst_node(DefElem, lc)->defname;
+		values[foreach_current_index(lc)] = strVal(lfirst_node(DefElem, lc)->arg);
+	}
+	mtm_encode_statement(out, query, search_path, GetUserNameFromId(GetUserId(), false),
+						 list_length(settings), names, values);
+}
+
+static void
+encode(StringInfo out, const char *search_path, const char *query, List *settings)
+{
 	/* bodies were checked here, and the user was warned here */
 	settings = mtm_add_setting(settings, "check_function_bodies", "off");
 	settings = mtm_add_setting(settings, "escape_string_warning", "off");
@@ -112,15 +126,7 @@ encode(StringInfo out, const char *search_path, const char *query, List *setting
 	if (strcasestr(query, "extension") != NULL)
 		settings = mtm_add_setting(settings, MTM_NEW_SESSIONS_PATH, GetConfigOptionResetString("search_path"));
 
-	names = palloc(sizeof(char *) * list_length(settings));
-	values = palloc(sizeof(char *) * list_length(settings));
-	foreach(lc, settings)
-	{
-		names[foreach_current_index(lc)] = lfirst_node(DefElem, lc)->defname;
-		values[foreach_current_index(lc)] = strVal(lfirst_node(DefElem, lc)->arg);
-	}
-	mtm_encode_statement(out, query, search_path, GetUserNameFromId(GetUserId(), false),
-						 list_length(settings), names, values);
+	mtm_encode_with_settings(out, search_path, query, settings);
 }
 
 /* NOTIFY and LOCK TABLE are frequent, and we write them so that they depend on no setting */

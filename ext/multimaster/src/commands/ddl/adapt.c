@@ -132,7 +132,7 @@ adapt_database(char **name)
 {
 	if (*name == NULL || strcmp(*name, mtm_statement_database()) != 0)
 		return false;
-	*name = get_database_name(MyDatabaseId);
+	*name = get_database_name(mtm_shared->database_oid);
 	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, 0);
 	return true;
 }

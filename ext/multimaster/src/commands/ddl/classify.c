@@ -16,9 +16,11 @@
 #include "commands/tablespace.h"
 #include "miscadmin.h"
 #include "tcop/utility.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 
 #include "base/compat/ownership.h"
+#include "commands/database/database.h"
 #include "commands/maintenance/concurrent.h"
 #include "base/node/node.h"
 #include "ddl_private.h"
@@ -40,20 +42,13 @@ is_server_object(ObjectType type)
 		type == OBJECT_SUBSCRIPTION;
 }
 
-/* The cluster's own database, which may have another name on another node */
-static bool
-is_our_database(const char *name)
-{
-	return get_database_oid(name, true) == mtm_shared->database_oid;
-}
-
-/* The settings, privileges and comment of the cluster's database are shared */
+/* The settings, privileges and comment of a replicated database are shared */
 static MtmDdlClass
 classify_server_object(ObjectType type, Node *object)
 {
 	if (!is_server_object(type))
 		return MTM_DDL_PASS;
-	if (type == OBJECT_DATABASE && IsA(object, String) && is_our_database(strVal(object)))
+	if (type == OBJECT_DATABASE && IsA(object, String) && mtm_db_pin(strVal(object)))
 		return MTM_DDL_REPLICATE;
 	return MTM_DDL_LOCAL_NOTICE;
 }
@@ -62,6 +57,8 @@ static MtmDdlClass
 classify_grant(const GrantStmt *stmt)
 {
 	MtmDdlClass class = MTM_DDL_PASS;
+	bool		names_home = false;
+	const char *not_owned = NULL;
 	ListCell   *lc;
 
 	if (!is_server_object(stmt->objtype))
@@ -71,20 +68,22 @@ classify_grant(const GrantStmt *stmt)
 		MtmDdlClass one = classify_server_object(stmt->objtype, lfirst(lc));
 
 		if (class != MTM_DDL_PASS && one != class)
-			refuse("GRANT and REVOKE on the cluster's database and another one in one statement",
+			refuse("GRANT and REVOKE on a replicated database and a local one in one statement",
 				   "Use a separate statement for each database.");
 		class = one;
+		names_home |= one == MTM_DDL_REPLICATE && mtm_db_lookup(strVal(lfirst(lc))) == mtm_shared->database_oid;
+		if (one == MTM_DDL_REPLICATE && !mtm_owns_database(mtm_db_lookup(strVal(lfirst(lc))), GetUserId()))
+			not_owned = strVal(lfirst(lc));
 	}
 
 	/*
 	 * The other nodes do it as superuser (adapt.c).  PostgreSQL lets others give
 	 * the statement, too, and may do nothing of it.
 	 */
-	if (class == MTM_DDL_REPLICATE && !mtm_owns_database(mtm_shared->database_oid, GetUserId()))
+	if (names_home && not_owned != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be owner of database %s",
-						get_database_name(mtm_shared->database_oid)),
+				 errmsg("must be owner of database %s", not_owned),
 				 errdetail("On a node of a multimaster cluster only the owner may grant and revoke privileges on the database.")));
 	return class;
 }
@@ -125,13 +124,14 @@ drops_our_extension(const DropStmt *stmt)
 	return false;
 }
 
-/* A dump with --clean --if-exists, which must be fit to be restored into the cluster */
+/* A dump with --clean must be fit to be restored.  Without --if-exists, we recognize it only by the program. */
 static bool
 is_clean_of_dump(Node *stmt)
 {
 	DropStmt   *drop = (DropStmt *) stmt;
 
-	return IsA(stmt, DropStmt) && drop->removeType == OBJECT_EXTENSION && drop->missing_ok &&
+	return IsA(stmt, DropStmt) && drop->removeType == OBJECT_EXTENSION &&
+		(drop->missing_ok || (!mtm_db_is_home() && strcmp(application_name, "pg_restore") == 0)) &&
 		list_length(drop->objects) == 1 && strcmp(strVal(linitial(drop->objects)), "multimaster") == 0;
 }
 
@@ -150,7 +150,6 @@ mtm_ddl_classify_node(Node *stmt)
 			return mtm_build_is_index_statement(stmt) ? MTM_DDL_INDEX : MTM_DDL_MAINTENANCE;
 
 		case T_AlterSystemStmt:
-		case T_CreatedbStmt:
 		case T_AlterDatabaseRefreshCollStmt:
 		case T_CreateTableSpaceStmt:
 		case T_AlterTableSpaceOptionsStmt:
@@ -165,31 +164,21 @@ mtm_ddl_classify_node(Node *stmt)
 			break;
 
 			/* with IF EXISTS and nothing there, nothing happens anywhere */
-		case T_DropdbStmt:
-			if (is_our_database(((DropdbStmt *) stmt)->dbname))
-				ereport(ERROR,
-						(errcode(ERRCODE_OBJECT_IN_USE),
-						 errmsg("database \"%s\" belongs to a multimaster cluster",
-								((DropdbStmt *) stmt)->dbname),
-						 errdetail("This server is node %d.", mtm_shared->my_id),
-						 errhint("To remove the server from the cluster, connect to that database and run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING)));
-			return OidIsValid(get_database_oid(((DropdbStmt *) stmt)->dbname, true)) ?
-				MTM_DDL_LOCAL_NOTICE : MTM_DDL_LOCAL;
 		case T_DropTableSpaceStmt:
 			return OidIsValid(get_tablespace_oid(((DropTableSpaceStmt *) stmt)->tablespacename, true)) ?
 				MTM_DDL_LOCAL_NOTICE : MTM_DDL_LOCAL;
 
 		case T_AlterDatabaseStmt:
-			return is_our_database(((AlterDatabaseStmt *) stmt)->dbname) &&
+			return mtm_db_pin(((AlterDatabaseStmt *) stmt)->dbname) &&
 				!sets_tablespace((AlterDatabaseStmt *) stmt) ?
 				MTM_DDL_REPLICATE : MTM_DDL_LOCAL_NOTICE;
 		case T_AlterDatabaseSetStmt:
-			return is_our_database(((AlterDatabaseSetStmt *) stmt)->dbname) ?
+			return mtm_db_pin(((AlterDatabaseSetStmt *) stmt)->dbname) ?
 				MTM_DDL_REPLICATE : MTM_DDL_LOCAL_NOTICE;
 		case T_AlterRoleSetStmt:
 			if (((AlterRoleSetStmt *) stmt)->database == NULL)
 				return MTM_DDL_PASS;
-			return is_our_database(((AlterRoleSetStmt *) stmt)->database) ?
+			return mtm_db_pin(((AlterRoleSetStmt *) stmt)->database) ?
 				MTM_DDL_REPLICATE : MTM_DDL_LOCAL_NOTICE;
 
 		case T_RenameStmt:

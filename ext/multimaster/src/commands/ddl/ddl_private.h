@@ -109,11 +109,12 @@ extern MtmDdlClass mtm_ddl_classify_node(Node *stmt);
 /* multimaster, referee: every node has its own */
 extern bool mtm_ddl_is_our_extension(const char *name);
 
-/* elsewhere.c.  Is this a session of another database, and the statement one that
+/* elsewhere.c.  Is this a session of a local database, and the statement one that
  * every node needs? */
 extern bool mtm_ddl_concerns_cluster(Node *stmt);
 extern void mtm_ddl_run_elsewhere(MtmUtility *call);
-extern void mtm_ddl_notice_new_database(const CreatedbStmt *stmt);
+/* If the statement is about a local database, says so and returns true */
+extern bool mtm_ddl_notice_local_database(Node *stmt);
 
 /* names.c */
 typedef enum MtmTarget

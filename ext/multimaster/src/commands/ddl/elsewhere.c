@@ -1,8 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * elsewhere.c
- *		Statements given in another database of a node's server that concern
- *		what the cluster shares: roles, and the cluster's database itself.
+ *		Statements given in a local database of a node's server that concern
+ *		what the cluster shares: roles, and the replicated databases.
  *
  * Roles belong to the server, and most are made by createuser and the like,
  * which connect to "postgres".  A statement that names one would stop every
@@ -16,6 +16,7 @@
 
 #include "capture/writeset/capture.h"
 #include "base/node/node.h"
+#include "commands/database/database.h"
 #include "consensus/commit_order/turn.h"
 #include "ddl_private.h"
 
@@ -24,7 +25,7 @@ in_other_database(void)
 {
 	/* an asynchronous cluster's journal is in its database, where this session is not */
 	return mtm_shared != NULL && mtm_shared->my_id != 0 && !mtm_shared->eventual && !mtm_am_applier && !mtm_am_builder &&
-		OidIsValid(MyDatabaseId) && MyDatabaseId != mtm_shared->database_oid;
+		OidIsValid(MyDatabaseId) && !mtm_db_is_replicated();
 }
 
 bool
@@ -55,7 +56,6 @@ mtm_ddl_concerns_cluster(Node *stmt)
 			if (((AlterRoleSetStmt *) stmt)->database == NULL)
 				return true;
 			break;
-		case T_DropdbStmt:
 		case T_AlterDatabaseStmt:
 		case T_AlterDatabaseSetStmt:
 		case T_AlterOwnerStmt:
@@ -82,6 +82,7 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 
 	mtm_writeset_begin();
 	mtm_ddl_wait(stmt, true);
+	mtm_db_keys_statement(stmt);
 	mtm_overlap_begin(&overlap, call);
 	mtm_utility_next(call);
 	mtm_keep_nodes_role(stmt);
@@ -96,14 +97,43 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 	mtm_writeset_note_local();
 }
 
-/* In whichever database the statement was given: createdb connects to "postgres" */
-void
-mtm_ddl_notice_new_database(const CreatedbStmt *stmt)
+static const char *
+if_database(ObjectType type, Node *object)
 {
-	if (mtm_shared == NULL || mtm_shared->my_id == 0)
-		return;
-	ereport(NOTICE,
-			(errmsg("CREATE DATABASE affects this node only"),
-			 errdetail("Database \"%s\" is not replicated. The cluster replicates only database \"%s\".",
-					   stmt->dbname, mtm_shared->database)));
+	return type == OBJECT_DATABASE ? strVal(object) : NULL;
+}
+
+static const char *
+altered_database(const Node *stmt)
+{
+	switch (nodeTag(stmt))
+	{
+		case T_AlterDatabaseStmt:
+			return ((const AlterDatabaseStmt *) stmt)->dbname;
+		case T_AlterDatabaseSetStmt:
+			return ((const AlterDatabaseSetStmt *) stmt)->dbname;
+		case T_AlterRoleSetStmt:
+			return ((const AlterRoleSetStmt *) stmt)->database;
+		case T_AlterOwnerStmt:
+			return if_database(((const AlterOwnerStmt *) stmt)->objectType, ((const AlterOwnerStmt *) stmt)->object);
+		case T_CommentStmt:
+			return if_database(((const CommentStmt *) stmt)->objtype, ((const CommentStmt *) stmt)->object);
+		case T_SecLabelStmt:
+			return if_database(((const SecLabelStmt *) stmt)->objtype, ((const SecLabelStmt *) stmt)->object);
+		case T_GrantStmt:
+			return if_database(((const GrantStmt *) stmt)->objtype, linitial(((const GrantStmt *) stmt)->objects));
+		default:
+			return NULL;
+	}
+}
+
+bool
+mtm_ddl_notice_local_database(Node *stmt)
+{
+	const char *name = mtm_my_id() != 0 ? altered_database(stmt) : NULL;
+
+	if (name == NULL || mtm_db_by_oid(mtm_db_lookup(name)).id != MTM_DB_LOCAL)
+		return false;
+	mtm_db_notice_local(stmt, name);
+	return true;
 }

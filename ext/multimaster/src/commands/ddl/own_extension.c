@@ -41,6 +41,7 @@
 #include "capture/bypass/guard.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "commands/database/database.h"
 #include "ddl_private.h"
 
 #define NAME	"multimaster"
@@ -288,6 +289,11 @@ update(AlterExtensionStmt *stmt, MtmUtility *call)
 	{
 		AlterExtensionStmt *named = copyObject(stmt);
 
+		if (!mtm_db_is_home())
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("extension \"%s\" can only be updated in the cluster's home database", NAME),
+					 errhint("Update it in database \"%s\".  The other replicated databases follow.", mtm_shared->database)));
 		/* the default may be another one elsewhere */
 		named->options = list_make1(makeDefElem("new_version", (Node *) makeString(wanted), -1));
 		require_release_everywhere(wanted);
@@ -304,6 +310,8 @@ mtm_own_extension(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 
+	if (IsA(stmt, AlterExtensionStmt) && mtm_my_id() != 0 && mtm_db_is_home())
+		mtm_db_note_update();
 	if (IsA(stmt, AlterExtensionStmt) && mtm_capture_active() &&
 		strcmp(((AlterExtensionStmt *) stmt)->extname, NAME) == 0)
 	{

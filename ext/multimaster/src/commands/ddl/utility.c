@@ -37,6 +37,7 @@
 
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
+#include "commands/database/database.h"
 #include "commands/maintenance/concurrent.h"
 #include "commands/large_object/large_object.h"
 #include "commands/ddl_digest/result.h"
@@ -265,9 +266,7 @@ run_local_notice(MtmUtility *call, MtmDdlScope *scope)
 		if (ItemPointerEquals(&before, &after))
 			return;
 	}
-	if (IsA(call->pstmt->utilityStmt, CreatedbStmt))
-		mtm_ddl_notice_new_database((CreatedbStmt *) call->pstmt->utilityStmt);
-	else
+	if (!mtm_ddl_notice_local_database(call->pstmt->utilityStmt))
 		ereport(NOTICE,
 				(errmsg("%s affects this node only", GetCommandTagName(tag)),
 				 errhint("Run it on the other nodes too, if they need it.")));
@@ -502,6 +501,8 @@ process(MtmUtility *call)
 		mtm_ddl_scope != NULL && mtm_ddl_scope->import_schema != NULL)
 		mtm_statement_record_in(quote_identifier(mtm_ddl_scope->import_schema),
 								mtm_statement_text(call->pstmt, call->query_string));
+	if (mtm_db_statement(call))
+		return;
 	if (mtm_own_extension_concerned(stmt))
 	{
 		mtm_own_extension(call);
@@ -520,8 +521,7 @@ process(MtmUtility *call)
 		else
 			mtm_utility_next(call);
 		mtm_extension_utility_done(stmt);
-		if (IsA(stmt, CreatedbStmt))
-			mtm_ddl_notice_new_database((CreatedbStmt *) stmt);
+		(void) mtm_ddl_notice_local_database(stmt);
 		return;
 	}
 
@@ -548,7 +548,10 @@ process(MtmUtility *call)
 	}
 	/* in an asynchronous cluster there is never another one */
 	if (may_overlap)
+	{
+		mtm_db_keys_statement(stmt);
 		mtm_overlap_begin(&scope.overlap, call);
+	}
 
 	scope.fills_view = mtm_materialized_fills(stmt);
 	scope.outer = mtm_ddl_scope;

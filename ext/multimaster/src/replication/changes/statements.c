@@ -32,6 +32,7 @@
 #include "base/compat/portal.h"
 #include "base/compat/truncate.h"
 #include "base/type_oids/type_oids.h"
+#include "commands/database/database.h"
 #include "commands/ddl/ddl.h"
 #include "commands/notify/notify.h"
 #include "commands/ddl_digest/result.h"
@@ -448,6 +449,12 @@ mtm_statement_ddl(const MtmChange *change)
 	{
 		mtm_tables_close_all();
 		mtm_result_check(change);
+		return;
+	}
+	if (strcmp(change->query, MTM_DB_ACTION_QUERY) == 0)
+	{
+		mtm_tables_close_all();
+		mtm_db_replay(change, mtm_am_early_applier && !mtm_replay_callbacks->in_turn());
 		return;
 	}
 	/* a notification uses no table, and there may be one after each row */

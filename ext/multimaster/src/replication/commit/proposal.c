@@ -15,6 +15,7 @@
 
 #include "base/node/node.h"
 #include "capture/writeset/capture.h"
+#include "commands/database/database.h"
 #include "commands/ddl_conflicts/overlap.h"
 #include "commands/sequence/sequence.h"
 #include "consensus/commit_order/turn.h"
@@ -248,11 +249,13 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		mtm_writeset_rewind();
 	}
 	mtm_past_ddl_check(template, n_keys, attempt);
+	mtm_db_keys_lock();
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
 	mtm_key_set_lock_for_proposal();
 	if (!mtm_past_ddl_advance(template, n_keys))
 		return false;
+	mtm_db_keys_advance(template, n_keys, mtm_writeset_needs_trial() && mtm_trial_passed_on() != 0);
 	mtm_recheck_keys(template, n_keys, current.too_old);
 
 	e.kind = WIRE_ENTRY_TXN;
@@ -289,6 +292,9 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	 * what is above it before the leader has looked.
 	 */
 	seen = mtm_txn_seen_now();
+	/* the leader would reject it only for a DROP DATABASE after that index */
+	if (e.database != MTM_DB_HOME && mtm_db_current().state == MTM_DB_DROPPED)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_DATABASE), errmsg("the current database has been dropped")));
 	if (mtm_advisory_holds_any())
 		mtm_claims_check_lease();
 	for (i = 0; i < n_keys; i++)
@@ -357,6 +363,7 @@ mtm_propose(void)
 		add_lock_key(lock_lease_key(mtm_my_id()));
 	if (mtm_row_claims_count() > 0)
 		add_lock_key(LOCK_KEY_LOCKED);
+	mtm_db_keys_add();
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();
 

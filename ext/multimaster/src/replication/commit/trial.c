@@ -29,6 +29,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/proc.h"
+#include "commands/database/database.h"
 #include "commands/ddl/ddl.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
@@ -212,6 +213,11 @@ raise_refusal(const TrialWait *wait)
 {
 	bool		may_pass = wait->sqlstate == ERRCODE_T_R_SERIALIZATION_FAILURE;
 
+	if (wait->sqlstate == MTM_ERRCODE_DB_IN_USE)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg_internal("%s", wait->message),
+				 errdetail("On node %d: %s", wait->refused_by, wait->detail)));
 	mtm_past_ddl_refused(wait->refused_by, wait->message);
 	/* Its rows may differ only by a conflicting commit that has yet to doom us. */
 	if (wait->sqlstate == ERRCODE_DATA_CORRUPTED)

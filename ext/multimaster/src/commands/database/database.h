@@ -1,0 +1,94 @@
+/*-------------------------------------------------------------------------
+ *
+ * database.h
+ *		Creating, changing and dropping replicated databases.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_DATABASE_H
+#define MTM_DATABASE_H
+
+#include "access/xact.h"
+#include "catalog/objectaccess.h"
+#include "libpq/libpq-be.h"
+
+#include "capture/writeset/capture.h"
+
+/* In place of a statement's text.  The record's settings are the arguments of an action (actions.c). */
+#define MTM_DB_ACTION_QUERY		"-- action on a database"
+
+/* A pre-commit execution reports 55006 with this code, because it would retry the real one for minutes */
+#define MTM_ERRCODE_DB_IN_USE	MAKE_SQLSTATE('5','5','M','0','6')
+
+/* ---- labels.c; all need a transaction ---- */
+
+/* These two also work during authentication.  The second also works on a copy of a node. */
+extern Oid	mtm_db_lookup(const char *name);
+extern MtmDatabaseId mtm_db_labelled_id(Oid database);
+
+extern bool mtm_db_replicates_new(Oid home);
+
+/* Is that the home or another replicated database?  If so, it keeps its name until the transaction ends. */
+extern bool mtm_db_pin(const char *name);
+
+/* ---- statements.c ---- */
+
+/* Executes CREATE, DROP and RENAME DATABASE and our own labels.  Returns false for other statements. */
+extern bool mtm_db_statement(MtmUtility *call);
+extern void mtm_db_notice_local(Node *stmt, const char *name);
+
+/* ---- actions.c ---- */
+
+/* may_refuse: the transaction has no position in the commit order yet */
+extern void mtm_db_replay(const MtmChange *change, bool may_refuse);
+extern void mtm_db_set_policy(bool replicated);
+
+/* contents is what mtm_db_describe() must return on each node, or NULL in a cluster of one node */
+extern void mtm_db_add(Oid database, const char *contents);
+
+/* ---- inspect.c ---- */
+
+/* Runs a query in the member's database that has the same name as this one.  The member can be this node. */
+extern char *mtm_db_ask(int member, Oid database, const char *query, char **error);
+
+/* Describes a database that has no objects except for extensions.  Returns NULL if it has some. */
+extern char *mtm_db_describe(int member, Oid database, char **error);
+
+/* ---- keys.c ---- */
+
+/* Before DDL runs.  stmt is NULL for an action. */
+extern void mtm_db_keys_statement(const Node *stmt);
+
+/* This transaction, which has the DDL key, conflicts with the open DDL of all databases */
+extern void mtm_db_keys_exclude_ddl(void);
+
+/* The steps of a commit: before its keys are collected, and before and after the other nodes execute it */
+extern void mtm_db_keys_add(void);
+extern void mtm_db_keys_lock(void);
+extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
+
+/* ---- install.c ---- */
+
+/* When the home's applier starts */
+extern void mtm_db_applier_starts(void);
+
+/* In a database's applier: creates or updates the extension */
+extern void mtm_db_install(void);
+
+/* This transaction has updated the extension in the home */
+extern void mtm_db_note_update(void);
+
+/* ---- leave.c ---- */
+
+/* On a server that is no node (any more): makes all its databases local */
+extern void mtm_db_release_all(void);
+
+/* ---- for init.c and hooks.c ---- */
+
+extern void mtm_db_commands_init(void);
+extern void mtm_db_authentication(const Port *port);
+extern void mtm_db_utility(MtmUtility *call);
+extern void mtm_db_object_access(ObjectAccessType access, Oid database);
+extern void mtm_db_transaction(XactEvent event);
+
+#endif							/* MTM_DATABASE_H */
