@@ -23,8 +23,8 @@
  *	   them would make the digest wrong, so that counts too.
  * O5. O2 does not apply to the transactions that overtaken.c has accepted.
  * O6. Names count only in their own database.
- * O7. Changing an existing role can take privileges from statements and functions in any database.  DDL of
- *	   another database may still commit if other nodes have executed it after that change.
+ * O7. Changing an existing role can take privileges from functions in any database, so it conflicts with
+ *	   the rows that run them.  ../database/keys.c orders it with the DDL of other databases.
  *
  *-------------------------------------------------------------------------
  */
@@ -71,7 +71,6 @@ typedef struct Ring
 	MtmChangedName name[RING_NAMES]; /* the same, as for all that follows */
 	MtmDatabaseId database[RING_NAMES];
 	uint64		end_of[DATABASE_SLOTS]; /* by ID; lets a long transaction ignore a ring that other databases have filled */
-	uint64		end_of_roles;	/* O7 */
 } Ring;
 
 static Ring *ring = NULL;
@@ -92,8 +91,6 @@ static struct
 	uint64		since;			/* O2 is to be looked at from here on */
 	uint64		reads_all_since;
 	uint64		exclusive_since;
-	uint64		roles_since;
-	bool		changes_roles;
 	List	   *names;			/* MtmChangedName */
 	bool		changes_all;
 	bool		has_ring;
@@ -241,7 +238,6 @@ note_changed_role(void)
 {
 	ListCell   *lc;
 
-	mine.changes_roles = true;
 	mtm_key_set_add_note(MTM_DDL_ROLES_NOTE, MTM_SEEN_AT_PROPOSAL);
 	foreach(lc, mtm_db_list())
 	{
@@ -327,7 +323,7 @@ begin_transaction(void)
 	HASHCTL		ctl = {.keysize = sizeof(uint32),.entrysize = sizeof(Word),.hcxt = TopTransactionContext};
 
 	mine.words = hash_create("multimaster words of statements", 32, &ctl, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	mine.since = mine.reads_all_since = mine.exclusive_since = mine.roles_since = NEVER;
+	mine.since = mine.reads_all_since = mine.exclusive_since = NEVER;
 }
 
 void
@@ -343,7 +339,6 @@ mtm_overlap_end(MtmOverlap *overlap)
 	mine.has_statements = true;
 	mine.duration_ms += TimestampDifferenceMilliseconds(overlap->began, mtm_steady_time());
 	mine.since = Min(mine.since, overlap->since);
-	mine.roles_since = Min(mine.roles_since, overlap->since);
 	if (overlap->changes_roles)
 		note_changed_role();
 	if (overlap->reads_all)
@@ -443,7 +438,6 @@ void
 mtm_overlap_accept(uint64 position)
 {
 	mine.since = Max(mine.since, Min(position, mine.exclusive_since));
-	mine.roles_since = Max(mine.roles_since, position);
 }
 
 /* O2 */
@@ -452,8 +446,6 @@ is_overtaken(void)
 {
 	const MtmDatabaseId database = mtm_db_id();
 
-	if (ring->end_of_roles > mine.roles_since)
-		return true;
 	if (ring->end_of[database % DATABASE_SLOTS] <= mine.since)
 		return false;
 	if (ring->end - mine.since > RING_NAMES)
@@ -509,10 +501,8 @@ mtm_overlap_propose(void)
 	publish((MtmChangedName) {mine.changes_all ? MTM_WORD_ALL : MTM_WORD_NOTHING, MTM_WORD_ALL});
 	foreach(lc, mine.changes_all ? NIL : mine.names)
 		publish(*(MtmChangedName *) lfirst(lc));
-	if (mine.changes_roles)
-		ring->end_of_roles = ring->end;
 	/* it may have to be proposed again */
-	mine.since = mine.roles_since = ring->end;
+	mine.since = ring->end;
 }
 
 void

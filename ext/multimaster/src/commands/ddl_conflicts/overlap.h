@@ -18,7 +18,7 @@
 #define MTM_DDL_TURN_KEY	mtm_db_key(UINT64CONST(0x6d746d207475726e))
 
 /* In mode KEY SHARE, marks a log entry that concerns all databases (overlap.c, O7) */
-#define MTM_DDL_ROLES_NOTE	UINT64CONST(0x6d746d20726f6c65)
+#define MTM_DDL_ROLES_NOTE	UINT64CONST(0x6d746d2070726976)
 
 /* ---- footprint.c ---- */
 

@@ -14,7 +14,6 @@
  * P4. A quick transaction takes its turn before the other nodes execute it, so that nothing comes between.  A slow one
  *	   would hold up all other DDL, and takes it afterwards.  If it is then overtaken by related DDL, it is executed again.
  * P5. It does not wait long at that point.  It occupies a worker on each node, which the holder of the turn may need.
- * P6. An entry of another database is related to everything if it changes a role, and else to nothing.
  *
  *-------------------------------------------------------------------------
  */
@@ -90,13 +89,6 @@ advance(struct cert_key *keys, unsigned n_keys, uint64 hash, uint64 seen)
 	}
 }
 
-/* P6 */
-static bool
-changes_roles(const struct wire_entry *entry, const struct cert_key *keys)
-{
-	return has_key(keys, entry->n_keys, MTM_DDL_ROLES_NOTE, CERT_KEY_SHARE);
-}
-
 /* ---- statements ---- */
 
 static void
@@ -128,8 +120,6 @@ compare_statements(uint64 index, const struct wire_entry *entry, const struct ce
 static bool
 compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *reach)
 {
-	if (entry->database != mtm_db_id() && changes_roles(entry, keys))
-		return false;
 	(void) compare_statements(index, entry, keys, NULL);
 	return compared.last_ddl != index || mtm_entry_is_unrelated(index, keys, entry->n_keys, reach);
 }
@@ -241,8 +231,9 @@ compare_code(uint64 index, const struct wire_entry *entry, const struct cert_key
 
 	if (!has_key(keys, entry->n_keys, DEFINITIONS_KEY, CERT_UPDATE))
 		return true;
+	/* it changes a role, or its database happens to have the same variant of that key */
 	if (entry->database != mtm_db_id())
-		return !changes_roles(entry, keys);
+		return !has_key(keys, entry->n_keys, MTM_DDL_ROLES_NOTE, CERT_KEY_SHARE);
 	if (*reach == NULL)
 	{
 		AcceptInvalidationMessages();
