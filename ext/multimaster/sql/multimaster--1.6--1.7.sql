@@ -76,12 +76,13 @@ CREATE FUNCTION mtm.set_new_databases(policy text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_set_new_databases' LANGUAGE C VOLATILE;
 COMMENT ON FUNCTION mtm.set_new_databases IS 'make new databases replicated or local';
 
-CREATE FUNCTION mtm.add_database(name name) RETURNS void
+CREATE FUNCTION mtm.add_database(name name, force bool DEFAULT false) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_add_database' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.add_database IS 'replicate an existing database';
 
-CREATE FUNCTION mtm.replicate_all_databases(OUT name name, OUT replicated bool, OUT reason text) RETURNS SETOF record
-AS 'MODULE_PATHNAME', 'mtm_replicate_all_databases' LANGUAGE C VOLATILE;
+CREATE FUNCTION mtm.replicate_all_databases(force bool DEFAULT false, OUT name name, OUT replicated bool, OUT reason text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_replicate_all_databases' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.replicate_all_databases IS 'replicate new databases, and all existing ones that qualify';
 
 REVOKE ALL ON FUNCTION mtm.set_new_databases, mtm.add_database, mtm.replicate_all_databases FROM PUBLIC;

@@ -21,6 +21,7 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
+#include "base/compat/ownership.h"
 #include "locks/manager/lock.h"
 
 PG_FUNCTION_INFO_V1(mtm_consistency);
@@ -99,21 +100,45 @@ warn_about_roles(const char *name, const char *value)
 				 errhint("Use ALTER ROLE ... RESET to give them the database's value.")));
 }
 
-static void
-alter_database(const char *database, const char *action)
+/* The home's level is that of the cluster, as far as the caller owns the databases */
+static List *
+databases_to_alter(void)
 {
-	if (SPI_execute(psprintf("ALTER DATABASE %s %s", database, action), false, 0) != SPI_OK_UTILITY)
-		elog(ERROR, "could not change the defaults of database %s", database);
+	List	   *names = NIL;
+	ListCell   *lc;
+
+	foreach(lc, mtm_claims_apply() && mtm_db_is_home() ? mtm_db_list() : list_make1_oid(MyDatabaseId))
+	{
+		char	   *name = get_database_name(lfirst_oid(lc));
+
+		if (name != NULL && (lfirst_oid(lc) == MyDatabaseId || mtm_owns_database(lfirst_oid(lc), GetUserId())))
+			names = lappend(names, name);
+		else if (name != NULL)
+			ereport(NOTICE, (errmsg("database \"%s\" keeps its consistency level, because it has another owner", name)));
+	}
+	return names;
 }
 
 static void
-set_switches(const char *database, bool strict)
+alter_databases(const List *names, const char *action)
+{
+	ListCell   *lc;
+
+	foreach(lc, names)
+	{
+		if (SPI_execute(psprintf("ALTER DATABASE %s %s", quote_identifier(lfirst(lc)), action), false, 0) != SPI_OK_UTILITY)
+			elog(ERROR, "could not change the defaults of database \"%s\"", (char *) lfirst(lc));
+	}
+}
+
+static void
+set_switches(const List *databases, bool strict)
 {
 	/* monotonic_sequences is older than the levels, and stays if it was turned on by itself */
 	if (!strict && query_setting("SELECT value FROM " STORED_VALUES " WHERE setrole = 0", SHARE_UNLOGGED, "") == NULL)
 		return;
 	for (size_t i = 0; i < lengthof(switches); i++)
-		alter_database(database, strict ? psprintf("SET %s = on", switches[i]) : psprintf("RESET %s", switches[i]));
+		alter_databases(databases, strict ? psprintf("SET %s = on", switches[i]) : psprintf("RESET %s", switches[i]));
 }
 
 /* Those of extensions are meant to stay local (commands/ddl/unlogged.c), and an owned sequence follows its table */
@@ -137,6 +162,7 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 	const char *level = PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0));
 	bool		strict = pg_strcasecmp(level, "strict") == 0;
 	const char *database = quote_identifier(get_database_name(MyDatabaseId));
+	const List *databases = databases_to_alter();
 
 	if (!strict && pg_strcasecmp(level, "relaxed") != 0)
 		ereport(ERROR,
@@ -155,12 +181,12 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 		const char *value = strict ? settings[i].strict : settings[i].relaxed;
 
 		/* RESET would not do for relaxed, because a configuration file can have other values */
-		alter_database(database, psprintf("SET %s = '%s'", settings[i].name, value));
+		alter_databases(databases, psprintf("SET %s = '%s'", settings[i].name, value));
 		warn_about_roles(settings[i].name, value);
 	}
 	/* an older node would refuse a setting that it does not know */
 	if (mtm_objects_are_since(SWITCHES_SINCE))
-		set_switches(database, strict);
+		set_switches(databases, strict);
 	if (strict)
 		warn_about_unlogged();
 	SPI_finish();

@@ -234,13 +234,14 @@ mtm_add_database(PG_FUNCTION_ARGS)
 				 errmsg("cannot replicate database \"%s\": %s", name, obstacle),
 				 errdetail("A cluster of several nodes can add a database only if it is empty and has the same properties on all of them."),
 				 errhint("Create a new replicated database, and copy the contents into it with pg_dump.")));
-	mtm_db_add(database, contents);
+	mtm_db_add(database, contents, PG_GETARG_BOOL(1));
 	PG_RETURN_VOID();
 }
 
 Datum
 mtm_replicate_all_databases(PG_FUNCTION_ARGS)
 {
+	const bool	force = PG_GETARG_BOOL(0);
 	List	   *nodes;
 	List	   *databases = NIL;
 	List	   *descriptions = NIL;
@@ -263,7 +264,7 @@ mtm_replicate_all_databases(PG_FUNCTION_ARGS)
 
 		if (strcmp(NameStr(form->datname), "template0") == 0 || mtm_db_by_oid(form->oid).state == MTM_DB_DROPPED)
 			continue;
-		if (!is_replicated(form->oid) && (obstacle = find_obstacle(form->oid, nodes, true, &contents)) == NULL)
+		if (!is_replicated(form->oid) && (obstacle = find_obstacle(form->oid, nodes, !force, &contents)) == NULL)
 		{
 			databases = lappend_oid(databases, form->oid);
 			descriptions = lappend(descriptions, unconstify(char *, contents));
@@ -280,6 +281,6 @@ mtm_replicate_all_databases(PG_FUNCTION_ARGS)
 	/* only now, because these lock the databases */
 	mtm_db_set_policy(true);
 	for (int i = 0; i < list_length(databases); i++)
-		mtm_db_add(list_nth_oid(databases, i), list_nth(descriptions, i));
+		mtm_db_add(list_nth_oid(databases, i), list_nth(descriptions, i), force);
 	return (Datum) 0;
 }

@@ -293,7 +293,7 @@ add_database(const List *action, bool may_refuse)
 		const char *contents;
 
 		/* we cannot look into it once it is locked */
-		mtm_db_await_clients(database, MTM_CLIENTS_AWAIT, false);
+		mtm_db_await_clients(database, clients_of(action, true), false);
 		contents = mtm_db_describe(mtm_my_id(), database, &error);
 		if (contents == NULL || strcmp(contents, argument(action, "contents")) != 0)
 			ereport(ERROR,
@@ -443,12 +443,14 @@ mtm_db_set_policy(bool replicated)
 }
 
 void
-mtm_db_add(Oid database, const char *contents)
+mtm_db_add(Oid database, const char *contents, bool force)
 {
 	List	   *action;
 
 	mtm_db_lock_list();
 	action = add_consistency(mtm_db_action("add", mtm_db_next_id()));
 	action = mtm_add_setting(action, "name", NameStr(((Form_pg_database) GETSTRUCT(mtm_db_tuple(database)))->datname));
+	if (force)
+		action = mtm_add_setting(action, "force", "");
 	mtm_db_perform(contents != NULL ? mtm_add_setting(action, "contents", contents) : action);
 }

@@ -5,8 +5,8 @@
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MTM_DATABASE_H
-#define MTM_DATABASE_H
+#ifndef MTM_COMMANDS_DATABASE_H
+#define MTM_COMMANDS_DATABASE_H
 
 #include "access/xact.h"
 #include "catalog/objectaccess.h"
@@ -33,7 +33,7 @@ extern bool mtm_db_pin(const char *name);
 
 /* ---- statements.c ---- */
 
-/* Executes CREATE, DROP and RENAME DATABASE and our own labels.  Returns false for other statements. */
+/* Executes CREATE, DROP and RENAME DATABASE, and what restore.c handles.  Returns false for other statements. */
 extern bool mtm_db_statement(MtmUtility *call);
 extern void mtm_db_notice_local(Node *stmt, const char *name);
 
@@ -44,7 +44,7 @@ extern void mtm_db_replay(const MtmChange *change, bool may_refuse);
 extern void mtm_db_set_policy(bool replicated);
 
 /* contents is what mtm_db_describe() must return on each node, or NULL in a cluster of one node */
-extern void mtm_db_add(Oid database, const char *contents);
+extern void mtm_db_add(Oid database, const char *contents, bool force);
 
 /* ---- inspect.c ---- */
 
@@ -91,4 +91,4 @@ extern void mtm_db_utility(MtmUtility *call);
 extern void mtm_db_object_access(ObjectAccessType access, Oid database);
 extern void mtm_db_transaction(XactEvent event);
 
-#endif							/* MTM_DATABASE_H */
+#endif							/* MTM_COMMANDS_DATABASE_H */

@@ -61,6 +61,9 @@ extern void mtm_db_files_transaction(XactEvent event);
 extern void mtm_db_wake_cleaner(void);
 extern bool mtm_db_needs_cleaning(void);
 
+/* restore.c.  Returns false if the statement is not one of those. */
+extern bool mtm_db_restore_statement(MtmUtility *call);
+
 /* install.c */
 extern void mtm_db_install_init(void);
 extern void mtm_db_install_transaction(XactEvent event);

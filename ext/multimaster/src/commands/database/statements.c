@@ -233,16 +233,6 @@ run_local(MtmUtility *call, MtmDatabase subject)
 		mtm_db_notice_local(stmt, IsA(stmt, CreatedbStmt) ? ((CreatedbStmt *) stmt)->dbname : subject_name(stmt));
 }
 
-/* Dumps contain such statements.  The provider can be left out if there is only one. */
-static bool
-sets_our_label(const Node *node)
-{
-	const SecLabelStmt *stmt = (const SecLabelStmt *) node;
-
-	return IsA(node, SecLabelStmt) && stmt->objtype == OBJECT_DATABASE &&
-		(stmt->provider != NULL ? strcmp(stmt->provider, MTM_DB_LABEL_PROVIDER) == 0 : stmt->label == NULL);
-}
-
 /* Where the files are is each node's own choice, but our workers are in the way */
 static void
 prepare_move(const AlterDatabaseStmt *stmt, bool top_level)
@@ -259,11 +249,8 @@ mtm_db_statement(MtmUtility *call)
 {
 	const Node *stmt = call->pstmt->utilityStmt;
 
-	if (sets_our_label(stmt))
-	{
-		ereport(NOTICE, (errmsg("security labels of provider \"%s\" on databases are maintained by the cluster, skipping", MTM_DB_LABEL_PROVIDER)));
+	if (mtm_db_restore_statement(call))
 		return true;
-	}
 	if (IsA(stmt, AlterDatabaseStmt))
 		prepare_move((const AlterDatabaseStmt *) stmt, call->context == PROCESS_UTILITY_TOPLEVEL);
 	if (!concerns_us(stmt))

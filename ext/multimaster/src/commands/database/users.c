@@ -113,7 +113,8 @@ kind_of(int procno, Oid database, int *pid)
 	const char *worker_type;
 
 	*pid = proc->pid;
-	if (*pid == 0 || *pid == MyProcPid || proc->databaseId != database)
+	/* the slot of a process that has exited keeps its contents */
+	if (*pid == MyProcPid || proc->databaseId != database || BackendPidGetProc(*pid) != proc)
 		return USER_NONE;
 	if ((proc->statusFlags & PROC_IS_AUTOVACUUM) || users->node_session_pid[procno] == *pid)
 		return USER_EXPENDABLE;
