@@ -16,7 +16,7 @@
  * this also works in single-user mode and binary upgrade mode.
  */
 #define DATABASE_ID(oid) \
-	"(SELECT split_part(label, ' ', 1) FROM pg_shseclabel WHERE provider = 'multimaster'" \
+	"(SELECT substring(label, '^[0-9]+') FROM pg_shseclabel WHERE provider = 'multimaster'" \
 	" AND classoid = 'pg_database'::regclass AND objoid = " oid ")"
 
 struct databases

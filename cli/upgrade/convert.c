@@ -62,8 +62,7 @@ each_database(const struct upgrade *u, bool (*visit) (const struct upgrade *u, c
 	while (visit(u, name, in_work(u, text_format(COLLATIONS_FILE, id))))
 	{
 		const char *next = run_sql(u, text_format("SELECT id || ' ' || datname FROM pg_database, LATERAL " DATABASE_ID("oid") " l (id)"
-												  " WHERE id ~ '^[0-9]+$' AND id > '%s' AND datname <> current_database()"
-												  " ORDER BY id LIMIT 1", id));
+												  " WHERE id > '%s' ORDER BY id LIMIT 1", id));
 
 		if (next == NULL || next[0] == '\0')
 			return next != NULL;

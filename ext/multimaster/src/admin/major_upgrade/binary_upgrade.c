@@ -30,7 +30,7 @@ static ProcessUtility_hook_type prev_utility = NULL;
 
 /* ---- restoring the schema ---- */
 
-/* The old server has already checked the labels of capture/writeset/delta.c */
+/* The old server has already checked the labels of databases, and those of capture/writeset/delta.c */
 static void
 accept_label(const ObjectAddress *object, const char *label)
 {

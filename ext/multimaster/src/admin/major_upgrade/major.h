@@ -50,6 +50,7 @@ mtm_major_is_upgrading(void)
 /* ---- rules.c ---- */
 
 extern void mtm_major_rules_init(void);
+extern void mtm_major_database_utility(MtmUtility *call);
 extern void mtm_major_utility(MtmUtility *call);
 extern void mtm_major_rules_transaction(XactEvent event);
 /* In the consensus worker */

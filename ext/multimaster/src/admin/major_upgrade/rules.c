@@ -17,6 +17,7 @@
 
 #include "capture/writeset/capture.h"
 #include "base/peer/peer.h"
+#include "commands/database/database.h"
 #include "major.h"
 
 /* Time for proxies to start using the upgraded nodes before the others drain */
@@ -93,6 +94,19 @@ must_refuse_early(const Node *stmt)
 		default:
 			return false;
 	}
+}
+
+/* These would first terminate sessions or copy files.  They are replicated even if issued in a local database. */
+void
+mtm_major_database_utility(MtmUtility *call)
+{
+	Node	   *stmt = call->pstmt->utilityStmt;
+
+	if ((IsA(stmt, CreatedbStmt) || IsA(stmt, DropdbStmt)) && mtm_major_is_upgrading() && !allow_upgrade_ddl &&
+		(IsA(stmt, CreatedbStmt) ? mtm_db_replicates_new(mtm_shared->database_oid) :
+		 mtm_db_labelled_id(mtm_db_lookup(((DropdbStmt *) stmt)->dbname)) != MTM_DB_LOCAL))
+		check_ddl(CreateCommandName(stmt));
+	mtm_utility_next(call);
 }
 
 /* Only the write set shows whether a statement was about temporary objects, or had nothing to do */

@@ -26,6 +26,7 @@
 #include "capture/writeset/capture.h"
 #include "base/peer/peer.h"
 #include "base/util/util.h"
+#include "commands/database/database.h"
 #include "major.h"
 
 #define MAX_MAJOR	99
@@ -231,6 +232,8 @@ change_everywhere(int old_version, int new_version)
 	}
 	mtm_agree_begin();
 	mtm_ddl_record(psprintf("SELECT mtm.apply_major_upgrade(%d, %d)", old_version, new_version));
+	/* U2: DDL that has already passed its check must not commit after this */
+	mtm_db_keys_exclude_ddl();
 	store(old_version, new_version);
 	/* the next command may run on any node */
 	(void) set_config_option("multimaster.commit_wait", "all", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
