@@ -127,6 +127,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_restored_utility,		/* ... nor on a restored copy of one */
+	mtm_major_database_utility, /* no CREATE or DROP DATABASE during a major upgrade */
 	mtm_db_utility,				/* commits and retries CREATE and DROP DATABASE */
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_major_utility,			/* no DDL during a major upgrade */
