@@ -103,6 +103,15 @@ cmp_ok($longest, '>=', STALL_MS, 'a commit waits for a majority of them');
 is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"')
   or diag(map { $c->log($_) } $c->nodes);
 
+# A follower whose disk answers only just before the leader's is no better.  An election would wait for both.
+$c->sync;
+$leader = $c->leader;
+my $logged = length $c->log($leader);
+$c->disk($_, sync_ms => $_ == $leader ? 2200 : 1800) for $c->nodes;
+is((commit_ms($leader))[1], '', 'all disks stall, and the leader has the slowest: no error');
+$c->disk($_, sync_ms => 0) for $c->nodes;
+unlike(substr($c->log($leader), $logged), qr/handing the leadership over/, 'and it remains the leader');
+
 # --- a little late, again and again ----------------------------------------
 
 # Long enough for the worker's deputy to step in, and to be sent away at once

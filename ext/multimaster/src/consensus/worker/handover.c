@@ -55,12 +55,27 @@ hand_over(struct order *order, uint64 above, uint64 now_ms)
 	return to != 0 && order_transfer(order, to, now_ms) == RAFT_OK ? to : 0;
 }
 
+static bool
+any_follower_above(const struct raft *r, uint64 index)
+{
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (mtm_link_is_up(i) && raft_is_voter(r, i) && r->progress[i].match > index)
+			return true;
+	}
+	return false;
+}
+
 void
 mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 syncing_ms, uint64 now_ms)
 {
+	static uint64 level_ms = 0; /* when no follower was ahead of our sync */
 	int			to;
 
-	if (syncing_ms < (uint64) mtm_heartbeat_recv_timeout)
+	/* If all disks stall, one of them answers a little earlier, but an election would have to wait for them all */
+	if (syncing_ms == 0 || !any_follower_above(order_raft(order), log_durable(store)))
+		level_ms = now_ms;
+	if (Min(syncing_ms, now_ms - level_ms) < (uint64) mtm_heartbeat_recv_timeout)
 		return;
 	to = hand_over(order, log_durable(store), now_ms);
 	if (to != 0)
