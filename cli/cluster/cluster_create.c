@@ -494,6 +494,8 @@ create(const struct invocation *inv, struct creation *c)
 		warning("two nodes must both be up to form a majority: the failure of either stops all writes");
 		hint("Use --referee to add a witness: a small third server that only votes.");
 	}
+	if (c->all_databases && !c->member[0].has_data)
+		progress("sessions in all databases will be terminated once");
 	if (c->member[0].has_data)
 		warning("sessions in %s will be terminated when it becomes a node; clients can reconnect within a second",
 				c->all_databases ? "all databases of the server" : text_format("database \"%s\"", c->database));

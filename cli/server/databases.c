@@ -125,7 +125,7 @@ databases_enter_home(PGconn **conn, const struct databases *d, int timeout_ms)
 enum mtm_exit
 databases_replicate_all(const struct server *home, int timeout_ms)
 {
-	PGresult   *result = connection_query(home->conn, "SELECT name, reason FROM mtm.replicate_all_databases() WHERE NOT replicated",
+	PGresult   *result = connection_query(home->conn, "SELECT name, reason FROM mtm.replicate_all_databases(force => true) WHERE NOT replicated",
 										  0, NULL, timeout_ms);
 	enum mtm_exit rc = MTM_EXIT_OK;
 

@@ -50,7 +50,7 @@ extern PGconn *database_connect(PGconn *like, const char *name, int timeout_ms, 
 /* Replaces a session in a further replicated database by one in the home.  Returns an error message or NULL. */
 extern const char *databases_enter_home(PGconn **conn, const struct databases *d, int timeout_ms);
 
-/* Implements --all-databases.  Fails, and prints the reasons, if any database stays local. */
+/* Implements --all-databases, and terminates their sessions.  Fails, and prints the reasons, if any database stays local. */
 extern enum mtm_exit databases_replicate_all(const struct server *home, int timeout_ms);
 
 #endif							/* DATABASES_H */

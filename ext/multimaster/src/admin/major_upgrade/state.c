@@ -207,12 +207,12 @@ begin_change(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to begin or end a major upgrade")));
 	mtm_require_node();
-	if (!mtm_capture_active() || !mtm_db_is_home())
+	if (!mtm_capture_active())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 mtm_db_is_replicated() ? errmsg("a major upgrade can only begin or end in the cluster's home database") :
 				 errmsg("the current database is not replicated"),
 				 errhint("Connect to database \"%s\".", mtm_shared->database)));
+	mtm_require_home();
 	PreventCommandIfReadOnly("a major upgrade");
 	mtm_require_writable();
 	return mtm_major_read();
