@@ -11,13 +11,18 @@
  */
 #include "postgres.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/dependency.h"
 #include "catalog/pg_authid.h"
+#include "catalog/pg_shdepend.h"
 #include "commands/defrem.h"
 #include "executor/spi.h"
 #include "tcop/pquery.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
+#include "utils/fmgroids.h"
 #include "utils/portal.h"
 #include "utils/syscache.h"
 
@@ -244,15 +249,51 @@ prepare_move(const AlterDatabaseStmt *stmt, bool top_level)
 		mtm_db_vacate(database.oid, MTM_CLIENTS_AWAIT, false);
 }
 
+/* REASSIGN OWNED and DROP OWNED also change databases, and in a local database they are not replicated */
+static void
+protect_from_local(Node *stmt, List *roles, SharedDependencyType type)
+{
+	ListCell   *lc;
+
+	if (mtm_my_id() == 0 || mtm_db_count() == 0 || mtm_db_is_replicated())
+		return;
+	foreach(lc, roles)
+	{
+		Relation	catalog = table_open(SharedDependRelationId, AccessShareLock);
+		ScanKeyData key;
+		SysScanDesc scan;
+		HeapTuple	tuple;
+
+		ScanKeyInit(&key, Anum_pg_shdepend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(get_rolespec_oid(lfirst(lc), false)));
+		scan = systable_beginscan(catalog, InvalidOid, false, NULL, 1, &key);
+		while ((tuple = systable_getnext(scan)) != NULL)
+		{
+			const FormData_pg_shdepend *form = (Form_pg_shdepend) GETSTRUCT(tuple);
+
+			if (form->classid == DatabaseRelationId && form->deptype == (char) type && is_further(mtm_db_by_oid(form->objid)))
+				ereport(ERROR,
+						(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+						 errmsg("%s would change the replicated database \"%s\" on this node only", CreateCommandName(stmt), get_database_name(form->objid)),
+						 errhint("Run it in a replicated database first.")));
+		}
+		systable_endscan(scan);
+		table_close(catalog, AccessShareLock);
+	}
+}
+
 bool
 mtm_db_statement(MtmUtility *call)
 {
-	const Node *stmt = call->pstmt->utilityStmt;
+	Node	   *stmt = call->pstmt->utilityStmt;
 
 	if (mtm_db_restore_statement(call))
 		return true;
 	if (IsA(stmt, AlterDatabaseStmt))
 		prepare_move((const AlterDatabaseStmt *) stmt, call->context == PROCESS_UTILITY_TOPLEVEL);
+	else if (IsA(stmt, ReassignOwnedStmt))
+		protect_from_local(stmt, ((ReassignOwnedStmt *) stmt)->roles, SHARED_DEPENDENCY_OWNER);
+	else if (IsA(stmt, DropOwnedStmt))
+		protect_from_local(stmt, ((DropOwnedStmt *) stmt)->roles, SHARED_DEPENDENCY_ACL);
 	if (!concerns_us(stmt))
 		return false;
 
