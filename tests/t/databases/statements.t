@@ -51,7 +51,8 @@ sub like_stock
 	{
 		my @pair = ($sessions[ $turn++ % @sessions ], $stock{$role});
 		$_->query("SET SESSION AUTHORIZATION $role") for @pair;
-		is(($pair[0]->query($sql, 90))[1], ($pair[1]->query($sql))[1], "$role: $sql");
+		$_->send($sql) for @pair;
+		is(($pair[0]->receive(90))[1], ($pair[1]->receive)[1], "$role: $sql");
 		$_->query('RESET SESSION AUTHORIZATION') for @pair;
 	}
 }
