@@ -171,11 +171,9 @@ mtm_applier_main(Datum arg)
 	proc_exit(1);
 }
 
-/* The applier of a further database.  It also prepares that database for sessions and other workers. */
-void
-mtm_delegate_main(Datum arg)
+static void
+prepare_database(void)
 {
-	mtm_delegate_start();
 	if (mtm_db_current().state == MTM_DB_UNPREPARED)
 	{
 		mtm_db_install();
@@ -184,7 +182,15 @@ mtm_delegate_main(Datum arg)
 		/* there may be builds from before a restart, or from its template */
 		mtm_launcher_wake(MTM_WORKER_BUILDER, MyDatabaseId);
 	}
-	mtm_delegate_serve();
+}
+
+/* The applier of a further database.  It also prepares that database for sessions and other workers. */
+void
+mtm_delegate_main(Datum arg)
+{
+	mtm_delegate_start();
+	prepare_database();
+	mtm_delegate_serve(prepare_database);
 	proc_exit(0);
 }
 

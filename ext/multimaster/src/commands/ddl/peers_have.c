@@ -157,6 +157,7 @@ check_role(const char *name, bool alone)
 		/* PostgreSQL 16 lists memberships, which are the same here, and go with the role */
 		"  AND s.classid <> 'pg_catalog.pg_auth_members'::regclass"
 		"  AND ($2::bool OR s.dbid <> d.oid AND (s.dbid <> 0 OR s.objid <> d.oid"
+		"    AND s.objid NOT IN (SELECT objoid FROM pg_catalog.pg_shseclabel WHERE provider = '" MTM_DB_LABEL_PROVIDER "')"
 		"    AND s.classid IN ('pg_catalog.pg_database'::regclass, 'pg_catalog.pg_tablespace'::regclass))))";
 	need.wait = true;
 	need.problem = psprintf("role \"%s\" still has objects or privileges", name);

@@ -75,7 +75,8 @@ prepare_session(void)
 
 	if (prepared)
 		return;
-	if (!mtm_objects_stay_since(CLAIMS_SINCE))
+	/* a local database lacks the extension, and asks for a lock only if the cluster is new enough for further databases */
+	if (mtm_db_is_replicated() && !mtm_objects_stay_since(CLAIMS_SINCE))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cluster-wide locks are not available before the upgrade to release 1.6 is finished"),

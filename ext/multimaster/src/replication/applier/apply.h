@@ -42,7 +42,7 @@ extern void mtm_apply_log(void);
 /* The applier of a further database (delegate.c): in _PG_init(), connecting, and its main loop */
 extern void mtm_delegate_init(void);
 extern void mtm_delegate_start(void);
-extern void mtm_delegate_serve(void);
+extern void mtm_delegate_serve(void (*prepare) (void));
 
 /* ---- steps of hooks.c ---- */
 

@@ -257,7 +257,7 @@ apply_work(const MtmDelegation *work)
 }
 
 void
-mtm_delegate_serve(void)
+mtm_delegate_serve(void (*prepare) (void))
 {
 	uint64		worked_ms = 0;
 
@@ -267,8 +267,11 @@ mtm_delegate_serve(void)
 	do
 	{
 		MtmDelegation work;
+		const bool	taken = take_offer(&work);
 
-		if (take_offer(&work))
+		/* the extension may have been updated in the home */
+		prepare();
+		if (taken)
 		{
 			apply_work(&work);
 			worked_ms = mtm_lease_clock_ms();
