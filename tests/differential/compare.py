@@ -89,3 +89,18 @@ def compare(nodes, stock=None):
                       first, [line for line in definitions if "any_" not in line])
         require_equal("rows differ from the stock server's", stock, [row[0] for row in read_rows(stock)],
                       first, [row[0] for row in rows])
+
+
+def compare_all(nodes, stock=None):
+    """The same for every database."""
+    names = nodes[0].databases()
+    for server in nodes[1:] + [stock] * bool(stock):
+        require_equal("the lists of databases differ", nodes[0], names, server, server.databases())
+    compare(nodes, stock)
+    for name in names:
+        views, oracle = [node.in_database(name) for node in nodes], stock and stock.in_database(name)
+        try:
+            compare(views, oracle)
+        finally:
+            for view in filter(None, (*views, oracle)):
+                view.admin.close()

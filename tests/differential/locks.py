@@ -27,7 +27,7 @@ CLUSTERS = {"strict": ("--consistency", "strict"), "relaxed": ("--consistency", 
 CLUSTER_SETTINGS = ("autovacuum=off", "max_locks_per_transaction=256", "multimaster.heartbeat_recv_timeout=10s")
 
 # These need several clients or a node that is down, take long, or change the consistency level.
-NOT_GENERATED = {"concurrency", "outages", "strict", "many_tables", *mode_sync.SLOW_FEATURES}
+NOT_GENERATED = {"concurrency", "outages", "strict", "databases", "many_tables", *mode_sync.SLOW_FEATURES}
 END_OF_STEP = ("ROLLBACK", "RESET SESSION AUTHORIZATION", "RESET ROLE", "RESET ALL", "DISCARD TEMP")
 
 # The words that make up the kind of a statement

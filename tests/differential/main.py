@@ -98,7 +98,7 @@ def parse_arguments():
     if arguments.quick:
         arguments.without |= set(mode.SLOW_FEATURES)
     if os.environ.get("MTM_RELEASE", "present") != "present":
-        arguments.without |= {"strict"} & set(mode.FEATURES)
+        arguments.without |= {"strict", "databases"} & set(mode.FEATURES)
     if arguments.script:
         try:
             arguments.steps = parse_script(arguments.script.read_text(encoding="utf-8"))

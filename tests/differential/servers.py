@@ -1,5 +1,6 @@
 """The servers of a run: a cluster whose nodes are configured differently, and a stock server as the oracle."""
 
+import copy
 import os
 import re
 import shutil
@@ -97,8 +98,23 @@ class Server:
     def session(self, settings=None):
         return Session(self.conninfo, settings)
 
+    def in_database(self, name):
+        """The same server as a client of another database sees it"""
+        view = copy.copy(self)
+        view.name = f"{self.name} in database {name}"
+        view.conninfo = f"{self.conninfo} dbname={name}"
+        view.admin = view.session({"multimaster.allow_stale_reads": "on"})
+        return view
+
+    def databases(self):
+        """Those that a history has created"""
+        return sorted(name for name, in self.admin.rows(
+            "SELECT datname FROM pg_database WHERE datname NOT IN ('mydb', 'postgres', 'template0', 'template1')"))
+
     def wipe(self):
-        """Empties the database for the next history.  Histories do not use the schema public."""
+        """Empties the server for the next history.  Histories do not use the schema public of mydb."""
+        for name in self.databases():
+            self.admin.execute(f"DROP DATABASE {name} WITH (FORCE)")
         for _, statement in self.admin.rows(LEFTOVERS):
             self.admin.execute(statement)
 
@@ -171,12 +187,13 @@ class Cluster:
         mtm("sandbox", "start", self.sandbox, n, "--quiet", "--timeout", PATIENCE)
         self.down.discard(n)
 
-    def verify(self):
+    def verify(self, database="mydb"):
         """Runs the product's own comparison, if this release has one."""
-        node = self.running()[0]
+        node = self.running()[0].in_database(database)
         if node.admin.rows("SELECT 1 FROM pg_proc WHERE proname = 'verify_tables'"):
             # Some histories create more than 10,000 indexes, and each is checked on every node.
             timeout = 2 * PATIENCE + len(node.admin.rows("SELECT 1 FROM pg_index")) / 20
+            node.admin.close()
             done = mtm("cluster", "verify", "-d", node.conninfo, "--indexes", check=False, timeout=timeout)
             # It cannot check indexes whose expressions depend on search_path, but must be able to check the rest.
             if done.returncode == EXIT_NOT_COMPARED:

@@ -8,6 +8,8 @@ The actions of steps are:
     start       start the node that is down
     install     write the statements to the script file of an extension, and make that version the default
     compare     compare the running servers now; this is also done at the end
+    use         run the following steps in another database, if it exists
+    database    statements in a session of their own; the node "kill" is killed after_ms later, and started again
 
 Consecutive steps with the option "client" run concurrently, in order for each client.  From then on the stock server
 cannot predict the result.  The table app.receipt still shows whether exactly the acknowledged transactions committed.
@@ -18,9 +20,10 @@ import os
 import re
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
 
-from compare import compare
+from compare import compare_all
 from history import Failure
 from servers import wait_until
 from session import CONNECTION_LOST
@@ -41,11 +44,13 @@ CATALOG_RACE = re.compile(r"tuple concurrently|cache lookup failed|could not ope
 # Counting these would inflate the share of committed statements.
 NOT_COUNTED = re.compile(r"(RE)?SET |BEGIN|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|PREPARE TRANSACTION|SELECT pg_sleep|"
                          r"INSERT INTO app.receipt")
+STRAY_DIRECTORIES = "SELECT d FROM pg_ls_dir('base') d WHERE d ~ '^[0-9]' EXCEPT SELECT oid::text FROM pg_database"
 RECEIPT = re.compile(r"INSERT INTO app.receipt VALUES \((\d+)\)")
 
 
 def create(cluster):
-    cluster.create("--set=multimaster.heartbeat_recv_timeout=10s")
+    cluster.create("--set=multimaster.heartbeat_recv_timeout=10s",
+                   *(["--all-databases"] if os.environ["MTM_RELEASE"] == "present" else []))
 
 
 def reset(cluster):
@@ -112,6 +117,7 @@ class Execution:
         self.stock = stock      # None once it cannot predict the result
         self.counts = counts
         self.trace = trace
+        self.database = "mydb"
         self.stock_session = stock.session()
         self.sessions = {}      # by client and node
         self.receipts = {}      # whether the client was told that the transaction committed
@@ -119,8 +125,14 @@ class Execution:
         self.bystander = Bystander(cluster)
         self.lock = threading.Lock()
 
+    def leave_database(self):
+        for session in (self.stock_session, *self.sessions.values()):
+            session.close()
+        self.sessions.clear()
+
     def close(self):
-        for session in (self.stock_session, *self.sessions.values(), *self.bystander.sessions.values()):
+        self.leave_database()
+        for session in self.bystander.sessions.values():
             session.close()
 
     def run(self, steps):
@@ -135,11 +147,13 @@ class Execution:
                     self.perform(step)
                     settle(self.cluster)
         start_all(self.cluster)
-        compare(self.cluster.running(), self.stock)
+        compare_all(self.cluster.running(), self.stock)
         self.check_receipts()
         self.bystander.commit()
         self.counts["commits of the bystander"] += sum(self.bystander.commits.values())
-        self.cluster.verify()
+        self.cluster.verify(self.database)
+        wait_until("a directory has no database", lambda: [
+            (node.name, *row) for node in self.cluster.running() for row in node.admin.rows(STRAY_DIRECTORIES)])
 
     def perform(self, step):
         self.effective.append(step)
@@ -159,16 +173,77 @@ class Execution:
             self.take_down(step)
         elif step.action == "start":
             start_all(self.cluster)
+        elif step.action == "use":
+            self.use(step.options["database"])
+        elif step.action == "database":
+            self.run_on_server(step)
         elif step.action == "install":
             install_extension(step)
         elif step.action == "compare":
-            compare(self.cluster.running(), self.stock)
+            compare_all(self.cluster.running(), self.stock)
         else:
             raise ValueError(f'unknown action "{step.action}"')
 
+    def node_for(self, step):
+        return step.node % len(self.cluster.nodes) + 1 if step.node in self.cluster.down else step.node
+
     def session(self, step):
-        n = step.node % len(self.cluster.nodes) + 1 if step.node in self.cluster.down else step.node
-        return self.sessions.setdefault((step.options.get("client"), n), self.cluster.nodes[n].session())
+        n = self.node_for(step)
+        return self.sessions.setdefault((step.options.get("client"), n),
+                                        self.cluster.nodes[n].in_database(self.database).session())
+
+    def use(self, name):
+        if name in self.cluster.running()[0].databases():
+            self.leave_database()
+            self.database = name
+            if self.stock:
+                self.stock_session = self.stock.in_database(name).session()
+
+    def run_on_server(self, step):
+        def run_at(server):
+            with closing(server.in_database(step.options["database"]).session()) as session:
+                return session.run(step.sql)
+
+        node = self.cluster.nodes[self.node_for(step)]
+        if "client" in step.options:
+            self.judge_unpredicted(step, run_at(node))
+            return
+        self.leave_database()
+        self.counts["statements about databases"] += 1
+        if "kill" in step.options and not self.cluster.down and self.survives_kill(step, lambda: run_at(node)):
+            if self.stock and (error := run_at(self.stock).error):
+                raise Failure(f"only the stock server reports: {error}", step.sql[0])
+            return
+        with self.bystander.running():
+            actual = run_at(node)
+        if self.stock:
+            require_same_outcome(step, actual, run_at(self.stock))
+        self.record(step, actual, "failed as on the stock server")
+
+    def survives_kill(self, step, run):
+        """Runs a statement that changes the list of databases while a node crashes.  Returns whether it took effect."""
+        victim = int(step.options["kill"])
+        before = self.cluster.nodes[1].databases()
+        self.bystander.sessions[victim].close()
+        killer = threading.Timer(int(step.options["after_ms"]) / 1000, self.cluster.stop, (victim, True))
+        killer.start()
+        try:
+            error = run().error
+        finally:
+            killer.join()
+        self.counts["kills during those"] += 1
+        start_all(self.cluster)
+        # An entry of the old leader is decided at the latest with the next commit.
+        wait_until("no commit after a crash", lambda: self.cluster.nodes[victim].admin.run(["NOTIFY failover"]).error)
+        settle(self.cluster)
+        changed = [node.databases() != before for node in self.cluster.running()]
+        self.trace(f"-- {error or 'ok'}; changed: {changed}")
+        if any(changed) != all(changed):
+            raise Failure("a database was changed on only some nodes", f"{step.sql[0]}: {changed}")
+        if (not error or error.sqlstate not in OUTCOME_UNKNOWN) and all(changed) != (not error):
+            raise Failure("a failed statement took effect" if error else "an acknowledged commit is lost",
+                          f"{step.sql[0]}: {error}")
+        return all(changed)
 
     def take_down(self, step):
         if self.cluster.down:
@@ -204,7 +279,9 @@ class Execution:
             self.record(step, actual, "failed as on the stock server")
 
     def run_unpredicted(self, step):
-        outcome = self.session(step).run(step.sql)
+        self.judge_unpredicted(step, self.session(step).run(step.sql))
+
+    def judge_unpredicted(self, step, outcome):
         error = outcome.error
         if error and (refusal := documented_refusal(step, error)):
             self.record(step, outcome, f"refused: {refusal.name}")
@@ -254,9 +331,9 @@ class Execution:
             raise errors[0]
 
     def check_receipts(self):
-        admin = self.cluster.nodes[1].admin
-        exists = admin.value("SELECT to_regclass('app.receipt') IS NOT NULL")
-        stored = {number for number, in admin.rows("TABLE app.receipt")} if exists else set()
+        with closing(self.cluster.nodes[1].in_database(self.database).admin) as admin:
+            exists = admin.value("SELECT to_regclass('app.receipt') IS NOT NULL")
+            stored = {number for number, in admin.rows("TABLE app.receipt")} if exists else set()
         for number, acknowledged in self.receipts.items():
             if acknowledged != (number in stored):
                 raise Failure("an acknowledged commit is lost" if acknowledged else "a failed transaction committed",

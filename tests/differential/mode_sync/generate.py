@@ -1,6 +1,7 @@
 """Turns a seed into a history: a schema, serial operations, and sometimes concurrent ones after them."""
 
 from . import database, dml, tables
+from .databases import spread_over_databases
 from .model import Generator
 
 # The share of histories that have each feature
@@ -10,9 +11,10 @@ FEATURES = {
     "hidden_writes": 0.15, "large": 0.08, "large_objects": 0.2, "long_values": 0.6, "looping_triggers": 0.04,
     "maintenance": 0.6, "many_rows": 0.4, "many_tables": 0.15, "outages": 0.35, "partitions": 0.5, "prepared": 0.3,
     "privileges": 0.4, "replica_triggers": 0.6, "row_security": 0.4, "sequences": 0.4, "settings": 0.8,
-    "stored_settings": 0.25, "strict": 0.4, "triggers": 0.6, "user_types": 0.6,
+    "stored_settings": 0.25, "strict": 0.4, "triggers": 0.6, "user_types": 0.6, "databases": 0.6,
+    "database_kills": 0.6,
 }
-SLOW_FEATURES = ("large", "looping_triggers")
+SLOW_FEATURES = ("large", "looping_triggers", "database_kills")
 
 OPERATIONS = dml.OPERATIONS + tables.OPERATIONS + database.OPERATIONS
 
@@ -56,4 +58,4 @@ def generate(seed, without):
     operate(g, 25 if g.has("concurrency") else 60, OPERATIONS + [(1, None, tables.create_table)], g.has("outages"))
     if g.has("concurrency"):
         concurrent_phase(g)
-    return g.steps
+    return spread_over_databases(g.steps, seed, g.has("database_kills")) if g.has("databases") else g.steps

@@ -77,6 +77,9 @@ SETTINGS = {
     "multimaster.commit_wait": ["'all'"],
 }
 
+# These are drawn separately, so that a seed has the same statements with and without them.
+LATER_FEATURES = ("strict", "databases", "database_kills")
+
 # Expressions whose value depends on the node or the moment
 ARBITRARY = ["random()", "gen_random_uuid()", "now()", "clock_timestamp()", "pg_backend_pid()", "txid_current()",
              "current_setting('port')", "current_setting('maintenance_work_mem')", "'app.audit'::regclass::oid",
@@ -109,10 +112,8 @@ class Generator(random.Random):
     def __init__(self, seed, features):
         super().__init__(seed)
         # Each history has only some features, types and settings, so that those meet often.
-        self.features = {name for name, share in features.items() if name != "strict" and self.chance(share)}
-        # Drawn separately, so that a seed has the same history at both consistency levels.
-        if random.Random(f"strict {seed}").random() < features["strict"]:
-            self.features.add("strict")
+        self.features = {name for name, share in features.items() if name not in LATER_FEATURES and self.chance(share)}
+        self.features |= {name for name in LATER_FEATURES if random.Random(f"{name} {seed}").random() < features[name]}
         self.types = self.sample(BUILT_IN, 4)
         self.types += self.sample(USER_DEFINED, 2) if self.has("user_types") else []
         self.types += self.sample(CONTRIB, 2) if self.has("contrib") else []
