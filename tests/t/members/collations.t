@@ -89,6 +89,19 @@ my $file_before = sql(3, $file);
 is(answer(1, 'ALTER DATABASE mydb REFRESH COLLATION VERSION'), 'NOTICE:  version has not changed',
 	'a refresh without effect does not ask to be repeated on other nodes');
 
+sub in_second { my ($n, $statement) = @_; return (psql($servers[ $n - 1 ]->uri('second'), $statement))[1]; }
+my $has_second = $mode eq 'synchronous';
+if ($has_second)
+{
+	sql(1, "SELECT mtm.set_new_databases('replicated')", "CREATE DATABASE second TEMPLATE template0 LOCALE 'C.UTF-8'");
+	is(in_second(1, <<'SQL'), '', 'a second database depends on the locale too');
+CREATE EXTENSION amcheck;
+CREATE TABLE users (email text PRIMARY KEY);
+CREATE UNIQUE INDEX ON users (lower(email));
+INSERT INTO users SELECT concat(chr(65 + g % 26 + g % 2 * 32), g) FROM generate_series(1, 500) g;
+SQL
+}
+
 # --- a minority has the new library ---
 
 upgrade(3, 'UPDATE plain SET n = 1');
@@ -104,6 +117,12 @@ eventually(3, 'SELECT service FROM mtm.status()', 'draining', 'proxies avoid it'
 eventually(1, 'SELECT count(*) FROM mtm.mismatches() WHERE node_id = 3', 2, 'the others notice when it connects');
 mtm_is('the status says what to do', 8, qr/Node 3 has other collations.*Finish\s+upgrading/s, 'status', '-d', uri(1));
 
+if ($has_second)
+{
+	is(in_second(3, "SELECT bt_index_check('users_pkey', true)"), '', 'the index of the second database was rebuilt');
+	like(in_second(3, "INSERT INTO users VALUES ('a')"), $refused, 'and writes to its table are refused');
+}
+
 # --- a majority has it ---
 
 upgrade(2);
@@ -112,6 +131,8 @@ sql(1, "DELETE FROM word WHERE w = 'Zebra'");
 eventually(2, "INSERT INTO word VALUES ('Zebra')", '', 'without it, the upgraded nodes take over');
 eventually(1, 'TABLE word_2 ORDER BY 1 LIMIT 1', 'Zebra', 'the old node stores their rows');
 like(answer(1, "INSERT INTO word VALUES ('Zebra')"), $refused, 'and now refuses the writes');
+
+ok(wait_for(120, sub { in_second(3, "INSERT INTO users VALUES ('a')") eq '' }), 'they take over in the second database too') if $has_second;
 
 # --- all have it ---
 

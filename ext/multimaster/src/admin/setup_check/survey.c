@@ -192,7 +192,7 @@ mtm_survey_adopt(void)
 	MtmRemote  *conn;
 
 	mtm_members_copy(members);
-	conn = mtm_remote_connect(members[mtm_my_id()].conninfo, &error);
+	conn = mtm_remote_open((MtmRemoteOptions) {.conninfo = members[mtm_my_id()].conninfo,.database = MyDatabaseId}, &error);
 	if (conn != NULL)
 		(void) mtm_remote_query(conn, "SELECT mtm.adopt_collations()", 0, NULL, &error);
 	mtm_remote_close(conn);
