@@ -3,6 +3,7 @@
 #
 #	make check
 #	make check TESTS="types ddl"
+#	make check-twins		in two copies of one template at once
 #
 # A failure leaves regression.diffs; results/ has what was printed.
 TESTS ?=
@@ -10,7 +11,10 @@ TESTS ?=
 check:
 	./run.sh $(TESTS)
 
+check-twins:
+	./run.sh --twins $(TESTS)
+
 clean:
 	rm -rf results regression.diffs regression.out
 
-.PHONY: check clean
+.PHONY: check check-twins clean

@@ -2,6 +2,7 @@
 # Runs pg_regress over a sandbox of three nodes, which is removed at the end.
 #
 #	run.sh [TEST...]		only these tests
+#	run.sh --twins [TEST...]	in two copies of one template at once; see twins.sh
 #
 # MTM: the command; MTM_TEST_PORT: first port to try (7800); PGBIN: PostgreSQL's
 # programs, else what pg_config says; MTM_TEST_DIR: where the sandbox is made (/tmp).
@@ -50,6 +51,20 @@ server_has()
 	[ "$answer" = t ]
 }
 
+# INPUT OUTPUT DATABASE TEST...
+run_tests()
+{
+	(cd "$1" && "$regress" --inputdir="$1" --outputdir="$2" --bindir="${PGBIN:-$(pg_config --bindir)}" \
+		--use-existing --dbname="$3" --host=127.0.0.1 --port="$port" --user=postgres "${@:4}")
+}
+
+runner=(run_tests "$here" "$here" regression)
+if [ "${1:-}" = --twins ]; then
+	. "$here/twins.sh"
+	runner=(run_twins)
+	shift
+fi
+
 cd "$here"
 tests=("$@")
 if [ ${#tests[@]} = 0 ]; then
@@ -61,7 +76,5 @@ if [ ${#tests[@]} = 0 ]; then
 		fi
 	done <schedule
 fi
-"$regress" --inputdir="$here" --outputdir="$here" --bindir="${PGBIN:-$(pg_config --bindir)}" \
-	--use-existing --dbname=regression --host=127.0.0.1 --port="$port" --user=postgres \
-	"${tests[@]}"
+"${runner[@]}" "${tests[@]}"
 "$here/../tools/compare-nodes" "$dir"
