@@ -11,6 +11,7 @@
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
 #	make check-delegation	those and the fault tests, with the home applied like any other database
+#	make check-twins	the regress tests in two copies of one template at once
 #	make check-apps	Django, Active Record and other libraries on a stock server and on a cluster
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make coverage	which code the tests reach; takes LAYERS
@@ -125,6 +126,9 @@ check-delegation: installed
 	scripts/install-packages.sh test
 	MTM_TEST_DELEGATION=1 tests/run-all.sh regress isolation differential t faults
 
+check-twins: installed
+	$(MAKE) -C tests/regress check-twins
+
 # Takes APPS, TARGETS, KINDS and RELEASE; see tests/apps/README.md.
 check-apps: $(if $(RELEASE),,all)
 	scripts/install-packages.sh test
@@ -157,4 +161,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-delegation check-packages coverage sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-delegation check-twins check-packages coverage sim differential bench pgregress soak failover hooks docs clean
