@@ -100,7 +100,7 @@ mtm_restored_forget(const char *uuid)
 	if (!mtm_copied_is_read_only(&config))
 	{
 		/* an earlier call may have been interrupted */
-		if (mtm_shared != NULL && !RecoveryInProgress())
+		if (mtm_shared != NULL && !RecoveryInProgress() && !mtm_copied_load(&config))
 			mtm_db_release_all();
 		return;
 	}

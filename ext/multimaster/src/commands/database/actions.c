@@ -242,7 +242,7 @@ await_removal(const List *action, bool may_refuse)
 	const uint64 until_ms = mtm_lease_clock_ms() + REMOVAL_MS;
 	ListCell   *lc;
 
-	foreach(lc, may_refuse ? mtm_db_list_dropped() : NIL)
+	foreach(lc, may_refuse && mtm_serves() ? mtm_db_list_dropped() : NIL)
 	{
 		while (mtm_db_by_oid(lfirst_oid(lc)).id == id_in(action, "id") && mtm_lease_clock_ms() < until_ms)
 		{
