@@ -38,17 +38,19 @@ SUITES = {
     "activerecord": ["/usr/bin/ruby", HERE / "suites/activerecord.rb"],
     "sqlalchemy": [PYTHON, HERE / "suites/sqlalchemy_suite.py"],
 }
+# The instructions of all others begin with createdb.
+CREATE_THEIR_DATABASE = ("activerecord", "activerecord_suite", "django_suite")
 
 
 class Program:
-    """A running scenario or suite.  Its name is also that of its role."""
+    """A running scenario or suite.  Its name is also that of its role and its database."""
 
     def __init__(self, name, command, target):
         self.name = name
         directory = LOGS / target.name / name
         directory.mkdir()
         self.log = directory / "output"
-        environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(target.port), PGUSER=name, PGDATABASE="mydb",
+        environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(target.port), PGUSER=name, PGDATABASE=name,
                            SPREADS=str(int(target.spreads)))
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=directory,
@@ -82,13 +84,13 @@ class Program:
 
 
 def run_scenarios(target, names):
-    """Each application has its own schema, and its process lives through the failover."""
-    target.admin("CREATE EXTENSION hstore")
+    """Each application has its own database, and its process lives through the failover."""
     with ExitStack() as stack:
         programs = []
         for name in names:
             target.add_role(name)
-            target.admin(f"CREATE SCHEMA AUTHORIZATION {name}")
+            if name not in CREATE_THEIR_DATABASE:
+                target.create_database(name)
             programs.append(stack.enter_context(Program(name, SCENARIOS[name], target)))
             programs[-1].wait_until_ready()
         target.fail_over()
@@ -96,11 +98,10 @@ def run_scenarios(target, names):
 
 
 def run_suite(target, name):
-    """The libraries' own tests expect an empty database."""
     role = f"{name}_suite"
-    target.clear()
     target.add_role(role)
-    target.admin(f"CREATE SCHEMA public AUTHORIZATION {role}")
+    if role not in CREATE_THEIR_DATABASE:
+        target.create_database(role)
     with Program(role, SUITES[name], target) as program:
         return {role: program.finish()}
 
@@ -108,7 +109,7 @@ def run_suite(target, name):
 def run_steps(target, options):
     if "scenarios" in options.kinds:
         yield run_scenarios(target, [name for name in SCENARIOS if name in options.apps])
-    # To the nodes, "pooled" is the same as "any".
+    # To the nodes, "pooled" is the same as "writer".
     if "suites" in options.kinds and target.name != "pooled":
         yield from (run_suite(target, name) for name in SUITES if name in options.apps)
 

@@ -71,15 +71,13 @@ class Target:
         return query(FIRST_PORT, sql)
 
     def add_role(self, role):
-        self.admin(f"CREATE ROLE {role} LOGIN; GRANT CREATE ON DATABASE mydb TO {role}")
+        self.admin(f"CREATE ROLE {role} LOGIN CREATEDB")
 
-    def clear(self):
-        """Empties the database, in transactions that fit into the lock table."""
-        schemas = "FROM pg_namespace WHERE nspname !~ '^(pg_.*|information_schema|mtm)$'"
-        while tables := self.admin("SELECT oid::regclass::text FROM pg_class WHERE relkind = 'r' "
-                                   f"AND relnamespace IN (SELECT oid {schemas}) LIMIT 100"):
-            self.admin(f"DROP TABLE {', '.join(tables)} CASCADE")
-        self.admin(f"DROP SCHEMA {', '.join(self.admin(f'SELECT quote_ident(nspname) {schemas}'))} CASCADE")
+    def create_database(self, role):
+        """As that role, and by the route that the application takes"""
+        login = ("-h", "127.0.0.1", "-p", self.port, "-U", role)
+        run(Path(os.environ["PGBIN"], "createdb"), *login, role)
+        run(Path(os.environ["PGBIN"], "psql"), "-X", *login, "-c", "CREATE EXTENSION hstore", role)
 
     def problems(self, roles):
         """What is wrong with the servers after those roles have used them"""
@@ -116,11 +114,9 @@ class Stock(Target):
 
 class Cluster(Target):
     def create(self):
-        # Releases without this option always balance connections.
-        balance = self.name == "spread" and "--balance" in mtm("sandbox", "create", "--help").stdout
         mtm("sandbox", "create", self.data, "--consistency=strict", "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *(f"--set={setting}" for setting in SETTINGS + ["multimaster.heartbeat_recv_timeout=10s"]),
-            *(["--balance=connection"] if balance else []))
+            "--all-databases", *(["--balance=connection"] if self.name == "spread" else []))
         # The OID counters of nodes that have been in use differ.
         for node in NODES:
             query(FIRST_PORT + node - 1, "CREATE TEMP TABLE skew (t text); DROP TABLE skew;" * (3 * node))
@@ -161,19 +157,19 @@ class Cluster(Target):
 
     def fail_over(self):
         """Kills the leader while it serves the applications, and restarts it when another node has taken over."""
-        node, = query(self.port, "SELECT mtm.my_node_id()")
+        node, = query(self.port, "SELECT mtm.my_node_id()", "postgres")
         retry(lambda: self._set_leader(node))
         mtm("sandbox", "kill", self.data, node)
         retry(lambda: query(self.port, "COMMENT ON SCHEMA public IS 'written during the failover'"))
         mtm("sandbox", "start", self.data, node, "--timeout", PATIENCE)
         self._wait_for_proxies()
-        if self.name != "writer":
+        if self.name not in ("writer", "pooled"):
             # The writer port covers sessions on the leader, so these continue on a follower.
             retry(lambda: self._set_leader(node))
 
     def problems(self, roles):
         found = super().problems(roles)
-        verify = mtm("cluster", "verify", "--sandbox", self.data, check=False)
+        verify = mtm("cluster", "verify", "--all-databases", "--sandbox", self.data, check=False)
         if verify.returncode != 0:
             found.append(f"mtm cluster verify failed:\n{verify.stdout}")
         if self.name == "spread":

@@ -3,12 +3,16 @@ require "active_record"
 
 $stdout.sync = true
 Base = ActiveRecord::Base
-Base.establish_connection(adapter: "postgresql", database: ENV["PGDATABASE"], pool: 6, checkout_timeout: 60)
+CONFIG = { adapter: "postgresql", database: ENV["PGDATABASE"], pool: 6, checkout_timeout: 60 }.freeze
+# This is what "rails db:create" does.
+ActiveRecord::Tasks::DatabaseTasks.create(CONFIG)
+Base.establish_connection(CONFIG)
 
 class CreateForum < ActiveRecord::Migration[6.1]
   disable_ddl_transaction!
 
   def change
+    enable_extension :hstore
     create_table :topics do |t|
       t.text :title
       t.hstore :labels

@@ -11,7 +11,7 @@ const User = db.define('user', {
   roles: DataTypes.ARRAY(DataTypes.ENUM('admin', 'shop_admin')),
   options: DataTypes.HSTORE,
   credit: { type: DataTypes.INTEGER, defaultValue: 0 },
-}, { schema: PGUSER });
+});
 
 // Transactions that are open at the same time use different connections.
 async function onEachConnection(work) {

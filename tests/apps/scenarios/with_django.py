@@ -12,7 +12,7 @@ from django.db import IntegrityError, connection, models, transaction
 
 from scenario import check, in_parallel, run_checks, wait_for_failover
 
-settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "mydb"}}, SECRET_KEY="test",
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "django"}}, SECRET_KEY="test",
                    INSTALLED_APPS=[f"django.contrib.{app}" for app in ("contenttypes", "auth", "sessions", "postgres")])
 django.setup()
 

@@ -1,6 +1,5 @@
 # Runs parts of Active Record's own test suite.
 require "minitest"
-require "pg"
 require "yaml"
 
 FILES = %w[transactions transaction_isolation transaction_callbacks locking insert_all primary_keys view
@@ -8,11 +7,12 @@ FILES = %w[transactions transaction_isolation transaction_callbacks locking inse
         %w[transaction transaction_nested schema serial enum hstore domain composite partitions rename_table
            create_unlogged_tables].map { |name| "adapters/postgresql/#{name}" }
 
-# A schema takes the place of the suite's second database.
-PG.connect { |connection| connection.exec("CREATE SCHEMA second") }
-options = { "arunit" => {}, "arunit2" => { "schema_search_path" => "second" },
-            "arunit_without_prepared_statements" => { "prepared_statements" => false } }
-options.each_value { |values| values.update("database" => ENV["PGDATABASE"], "min_messages" => "warning") }
+# This is what "rake db:postgresql:build" does.
+%w[activerecord_unittest activerecord_unittest2].each do |name|
+  system("#{ENV['PGBIN']}/createdb", "-E", "UTF8", "-T", "template0", name, exception: true)
+end
+options = { "arunit" => {}, "arunit2" => {}, "arunit_without_prepared_statements" => { "prepared_statements" => false } }
+options.each_value { |values| values.update("min_messages" => "warning") }
 File.write("config.yml", { "connections" => { "postgresql" => options } }.to_yaml)
 ENV.update("ARCONFIG" => File.expand_path("config.yml"), "ARCONN" => "postgresql", "MT_NO_PLUGINS" => "1", "SEED" => "1")
 

@@ -10,8 +10,8 @@ from django.test.runner import DiscoverRunner
 LABELS = ["transactions", "transaction_hooks", "select_for_update", "get_or_create", "bulk_create", "constraints", "indexes",
           "schema", "introspection", "migrations.test_operations", "migrations.test_executor"]
 
-DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "mydb", "TEST": {"NAME": "mydb"}},
-             "other": {"ENGINE": "django.db.backends.sqlite3"}}
+# The test runner creates and drops test_default and test_other.
+DATABASES = {name: {"ENGINE": "django.db.backends.postgresql", "NAME": name} for name in ("default", "other")}
 SECRET_KEY = "test"
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 USE_TZ = False
@@ -46,5 +46,5 @@ class Runner(DiscoverRunner):
 if __name__ == "__main__":
     tests = f"{os.environ['SOURCES']}/python-django/tests"
     sys.path.insert(0, tests)
-    sys.argv[1:] = ["--settings=django_suite", "--keepdb", "--noinput", "--parallel=1", *LABELS]
+    sys.argv[1:] = ["--settings=django_suite", "--noinput", "--parallel=1", *LABELS]
     runpy.run_path(f"{tests}/runtests.py", run_name="__main__")

@@ -29,7 +29,7 @@ python_classes = *Test
 requirement_cls = features:Requirements
 profile_file = profiles.txt
 [db]
-default = postgresql+psycopg2:///mydb
+default = postgresql+psycopg2:///sqlalchemy_suite
 """)
 Path("features.py").write_text(f"""
 from sqlalchemy.testing import exclusions, requirements
