@@ -520,6 +520,7 @@ emit_log(ErrorData *edata)
 	}
 	mtm_doom_log_message(edata);
 	mtm_node_session_log_message(edata);
+	mtm_db_log_message(edata);
 	if (prev_emit_log)
 		prev_emit_log(edata);
 }

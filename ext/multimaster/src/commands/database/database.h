@@ -90,5 +90,6 @@ extern void mtm_db_authentication(const Port *port);
 extern void mtm_db_utility(MtmUtility *call);
 extern void mtm_db_object_access(ObjectAccessType access, Oid database);
 extern void mtm_db_transaction(XactEvent event);
+extern void mtm_db_log_message(ErrorData *edata);
 
 #endif							/* MTM_COMMANDS_DATABASE_H */

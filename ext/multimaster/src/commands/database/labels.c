@@ -196,6 +196,9 @@ mtm_db_transaction(XactEvent event)
 			mtm_db_set(label->database);
 			if (label->database.state == MTM_DB_DROPPED)
 				mtm_db_wake_cleaner();
+			/* if its first transaction had to wait for the installation, all later ones would too */
+			else
+				mtm_launcher_wake(MTM_WORKER_APPLIER, label->database.oid);
 		}
 	}
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)

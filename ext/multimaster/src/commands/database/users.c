@@ -106,6 +106,15 @@ mtm_db_authentication(const Port *port)
 
 /* ---- existing sessions ---- */
 
+/* Terminating another node's session outside the home is routine.  That node still gets the message. */
+void
+mtm_db_log_message(ErrorData *edata)
+{
+	if (edata->sqlerrcode == ERRCODE_ADMIN_SHUTDOWN && MyProcPort != NULL && MyProc != NULL &&
+		users->node_session_pid[mtm_my_procno] == MyProcPid && mtm_my_id() != 0 && !mtm_db_is_home())
+		edata->output_to_server = false;
+}
+
 static UserKind
 kind_of(int procno, Oid database, int *pid)
 {
