@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2154
 # Sourced by run.sh --twins: runs each test in two copies of one template at the same time.
 #
 # Each copy gets its own edition of the scripts and expected files.  Only the names of the database, the roles and the

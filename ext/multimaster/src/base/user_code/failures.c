@@ -206,9 +206,11 @@ is_same(const MtmShielded *a, const MtmShielded *b)
 static Failure *
 find(const MtmShielded *object)
 {
+	const MtmDatabaseId database = mtm_db_id();
+
 	for (int i = 0; i < shared->list.n; i++)
 	{
-		if (is_same(&shared->list.item[i].object, object) && shared->list.item[i].database == mtm_db_id())
+		if (is_same(&shared->list.item[i].object, object) && shared->list.item[i].database == database)
 			return &shared->list.item[i];
 	}
 	return NULL;
