@@ -60,7 +60,7 @@ mtm_db_install_transaction(XactEvent event)
 {
 	if (!updates)
 		return;
-	if (event == XACT_EVENT_PRE_PREPARE && !mtm_am_applier)
+	if (event == XACT_EVENT_PRE_PREPARE && !mtm_am_applier && mtm_db_have_been_enabled())
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has updated extension \"multimaster\"")));

@@ -119,6 +119,9 @@ last_id(void)
 static void
 label_home(bool replicated, MtmDatabaseId last)
 {
+	/* the first label is set in the home, where a prepared transaction may have updated the extension unnoticed */
+	if (!mtm_db_have_been_enabled())
+		mtm_db_note_update();
 	set_label(mtm_shared->database_oid, psprintf("%s%u", replicated ? REPLICATED : LOCAL, last));
 }
 
