@@ -58,6 +58,7 @@ sub start
 	delete $ENV{PGPASSWORD};
 	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), '127.0.0.1', 'shop', $password,
 		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
+	$ENV{MTM_ALL_DATABASES} = 'on';
 	$ENV{MTM_DIR} = "$top/$n/data";
 	exec(@owner ? ('setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups') : (),
 		"$top/mtm", qw(node run --port), $base + $n, '--consistency=strict', @options) or POSIX::_exit(127);
@@ -122,6 +123,7 @@ for my $try (1 .. $repeats)
 my $cluster = cluster_id(1);
 is(value($_, 'SHOW work_mem'), "${_}MB", "node $_ has its own settings") for 1 .. 3;
 is(value(3, 'SELECT mtm.consistency()'), 'strict', 'the cluster has the requested level');
+is(value(3, 'SELECT name FROM mtm.databases WHERE replicated ORDER BY 1'), "postgres\nshop\ntemplate1", 'and replicates all databases');
 unlike(output(2), qr/systemctl/, 'no systemd unit is suggested');
 unlike(slurp("/proc/$pid{1}/environ") . join('', map { output($_) } 1 .. 3), qr/secret/, 'the password does not leak');
 
