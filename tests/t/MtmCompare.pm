@@ -177,6 +177,7 @@ SELECT datname FROM pg_database d JOIN pg_shseclabel ON objoid = d.oid
 WHERE provider = 'multimaster' AND datallowconn AND datname NOT IN ('postgres', 'template1')
 SQL
 	diag("$0: could not list the databases: $error") if $error;
+	utf8::downgrade($_->{datname}, 1) for @$rows;
 	return map { "dbname='" . $_->{datname} =~ s/['\\]/\\$&/gr . "' " } @$rows;
 }
 

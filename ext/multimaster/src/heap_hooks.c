@@ -31,6 +31,7 @@
 #include <dlfcn.h>
 
 #include "access/xact.h"
+#include "catalog/pg_database.h"
 #include "utils/guc.h"
 
 #include "async/ddl_agreement/agree.h"
@@ -38,6 +39,7 @@
 #include "base/compat/table_am.h"
 #include "base/user_code/shield.h"
 #include "capture/writeset/capture.h"
+#include "commands/database/database.h"
 #include "commands/ddl/ddl.h"
 #include "commands/maintenance/concurrent.h"
 #include "commands/sequence/sequence.h"
@@ -205,7 +207,8 @@ tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandI
 	ItemPointerData old = *otid;
 	MtmRowClaims claims;
 	const bool	claimed = wait && locks_on_all_nodes() && mtm_row_wait_change(relation, &old, slot, &claims);
-	MtmRelation *rel = before_change(relation);
+	const bool	alters_database = unlikely(RelationGetRelid(relation) == DatabaseRelationId) && mtm_db_accept_update(relation, &old, slot);
+	MtmRelation *rel = alters_database ? NULL : before_change(relation);
 	uint64		counted;
 	TM_Result	result;
 
@@ -216,6 +219,8 @@ tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandI
 	result = heap.tuple_update(relation, otid, slot, cid, snapshot, crosscheck, wait, tmfd, lockmode, update_indexes);
 	mtm_unseen_after(relation, counted);
 	note_lock_attempt(result);
+	if (result == TM_Ok && alters_database)
+		mtm_db_updated(slot);
 	if (result == TM_Ok && rel != NULL)
 		mtm_capture_update(relation, rel, &old, slot, *lockmode == LockTupleExclusive,
 						   mtm_unique_indexes_updated(*update_indexes));

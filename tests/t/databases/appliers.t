@@ -52,7 +52,7 @@ is(join('', map { ($_->receive)[1] } @sessions[ 0, 1 ]), '', 'two databases buil
 $c->start(3);
 $c->wait_online(120) or timed_out('node 3 does not catch up');
 $_->everywhere_is('SELECT sum(amount) FROM sale', 710, 'which the third node applies') for $first, $second;
-like($c->query(3, 'SELECT datname FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE commits > 0'), qr/shop/,
+like($c->query(3, 'SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE commits > 0'), qr/shop/,
 	'with parallel workers');
 configure(3, 'multimaster.debug_parallel_apply', 'off');
 
@@ -60,7 +60,7 @@ configure(3, 'multimaster.max_apply_delay', '2min');
 my $obstacle = $first->session(3);
 $obstacle->query('BEGIN; INSERT INTO sale VALUES (-100)');
 $sessions[0]->send("INSERT INTO sale SELECT -i, 'bulk', 1, sha512(i::text::bytea) FROM generate_series(1, 30000) i");
-becomes($c, 3, "SELECT datname FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE task = 'large transaction'", 'shop1',
+becomes($c, 3, "SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE task = 'large transaction'", qr/shop1/,
 	'a large transaction is applied early, in its database');
 $sessions[1]->query("INSERT INTO sale VALUES (-1, 'bulk', 1)");
 $second->everywhere_is('SELECT count(*) FROM sale', 21, 'another database meanwhile commits one of its keys');
@@ -98,7 +98,7 @@ behind_its_back($second, 3, 'UPDATE sale SET amount = 9 WHERE id = -2');
 $second->query(1, 'UPDATE sale SET amount = 1 WHERE id = -2');
 my $count = 'SELECT unacknowledged FROM mtm.divergence() WHERE id = 3';
 becomes($c, 1, $count, 1, 'an overwritten difference counts for the whole node');
-$c->query(3, "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE datname = 'shop2'");
+$c->query(3, "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE application_name = 'multimaster in shop2'");
 $second->query(3, 'SELECT mtm.acknowledge_differences()');
 becomes($c, 1, $count, 0, 'until it is acknowledged, even if no applier runs in its database');
 

@@ -43,7 +43,7 @@ for my $closing ('ALTER DATABASE latin ALLOW_CONNECTIONS false', 'ALTER DATABASE
 	$c->query(1, $closing);
 	$c->sync;
 	$c->query($_, "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity
-		WHERE datname = 'latin' AND pid NOT IN ($one->{backend}, $two->{backend})") for $c->nodes;
+		WHERE datname IS NULL AND application_name ~ '^multimaster'") for $c->nodes;
 	$one->query("CREATE TABLE n$rows (id serial); INSERT INTO t (id) SELECT nextval('n${rows}_id_seq')");
 	is($two->query('SELECT count(*) FROM t'), ++$rows, "$closing: rows and new tables are replicated");
 
@@ -54,6 +54,14 @@ for my $closing ('ALTER DATABASE latin ALLOW_CONNECTIONS false', 'ALTER DATABASE
 	$c->sync;
 	is($one->state($_), '', "after $remedy: $_") for @locking;
 }
+
+$c->query(1, "ALTER DATABASE latin SET client_encoding = 'SJIS'");
+$c->sync;
+$c->query(2, "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE application_name = 'multimaster in latin'");
+$one->query('CREATE TABLE late AS SELECT 7');
+is($two->query('TABLE late'), 7, 'workers start although the database has a client_encoding without a conversion');
+$c->query(1, 'ALTER DATABASE latin RESET client_encoding');
+
 $c->query(1, 'ALTER ROLE linker SUPERUSER');	# for the final comparison
 $c->sync;
 

@@ -83,6 +83,14 @@ like_stock(
 like_stock('bob', 'CREATE DATABASE x', 'DROP DATABASE shop', 'ALTER DATABASE shop RENAME TO x', 'GRANT CREATE ON DATABASE latin TO bob');
 like_stock('postgres', "ALTER DATABASE $quoted OWNER TO bob", 'ALTER DATABASE latin IS_TEMPLATE false', 'DROP ROLE bob');
 same_databases();
+like_stock('postgres', map { "UPDATE pg_database SET $_" } "datistemplate = true, datconnlimit = 30 WHERE datname IN ('latin', 'shop')",
+	"datallowconn = true, datistemplate = false WHERE datname = 'latin'", "datistemplate = false WHERE datname = 'shop'");
+same_databases();
+is(state_in('postgres', 1, "UPDATE pg_database SET $_"), '0A000', "refused: SET $_")
+  for "datname = 'x' WHERE datname = 'shop'", "datallowconn = false WHERE datname = 'mydb'", "datallowconn = false WHERE datname = 'postgres'";
+$c->query(1, "UPDATE pg_database SET datallowconn = true WHERE datname = 'template0'");
+is(state_in('template0', 1, 'CREATE TABLE t ()'), '0A000', 'template0 cannot be changed on one node');
+$c->query(1, "UPDATE pg_database SET datallowconn = false WHERE datname = 'template0'");
 is($local->state($_), '0A000', "a local database refuses $_") for 'DROP OWNED BY bob', 'REASSIGN OWNED BY bob TO ann';
 like_stock('bob', "DROP DATABASE $quoted");
 like_stock('ann', 'DROP DATABASE latin');
@@ -119,12 +127,24 @@ $c->everywhere_is("SELECT id FROM mtm.databases WHERE name = 'shop'", 6, 'the re
 
 # ---- parallel test runners ----
 
+my $migrator = $shop->session(1);
+$migrator->query('ALTER TABLE goods ADD price int');
+is($c->query(2, "SET ROLE ann; SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE datname = 'shop' AND usename = 'postgres'"), 0,
+	"workers and other nodes' sessions do not look like users that the owner would have to terminate");
+$migrator->close;
+
 my @runners = map { $c->in_database('postgres')->session($_) } $c->nodes, 1;
 $runners[$_]->send("CREATE DATABASE test$_ TEMPLATE shop") for 0 .. $#runners;
 is(($_->receive(120))[1], '', 'concurrent copies of one template') for @runners;
 is($c->in_database("test$_")->query($_, 'SELECT count(*) FROM goods'), 4, "the copy is usable on node $_") for $c->nodes;
 $runners[$_]->send("DROP DATABASE test$_") for 0 .. $#runners;
 is(($_->receive(120))[1], '', 'concurrent drops') for @runners;
+
+open my $script, '>', $dump or die "$dump: $!";
+print $script "\\startpipeline\nCREATE DATABASE piped;\nDROP DATABASE piped;\n\\endpipeline\n";
+close $script;
+my ($code, $text) = MtmCluster::run_program(pg_program('pgbench'), qw(-n -M extended -t 1 -f), $dump, $c->uri(2));
+is($code, 0, 'two statements in one pipeline') or diag $text;
 
 # ---- roles ----
 

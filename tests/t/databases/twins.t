@@ -147,7 +147,7 @@ subtest 'index builds' => sub {
 	$x2->query('ROLLBACK');
 	is($x1->received_state, '', 'that build ends');
 	$_->everywhere_is("SELECT indisvalid FROM pg_index WHERE indexrelid = 'by_v'::regclass", 't', 'the index is valid') for $x, $y;
-	ok(poll_until(60, sub { $c->query(2, "SELECT datname FROM pg_stat_activity WHERE backend_type = 'multimaster builder'") eq 'mydb' }),
+	ok(poll_until(60, sub { $c->query(2, "SELECT coalesce(datname, application_name) FROM pg_stat_activity WHERE backend_type = 'multimaster builder'") eq 'mydb' }),
 		'builders do not stay');
 };
 
@@ -167,7 +167,7 @@ subtest 'pg_terminate_backend() on all processes of a database' => sub {
 	for my $round (1 .. 3)
 	{
 		$x1->query("ALTER TABLE coded ADD c$round serial; INSERT INTO coded SELECT generate_series(1, 100)");
-		$c->query($_, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'x' AND pid <> $x1->{backend}") for $c->nodes;
+		$c->query($_, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE (datname = 'x' OR datname IS NULL AND application_name ~ '^multimaster') AND pid <> $x1->{backend}") for $c->nodes;
 	}
 	$x->everywhere_is('SELECT count(DISTINCT c1) FROM coded', 302, 'the work goes on');
 };

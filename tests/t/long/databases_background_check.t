@@ -20,7 +20,7 @@ lose_rows($c->in_database('big'), 't', 'n = 1', 3);
 configure('verify_interval = 1');
 for ([ 2, 'CREATE DATABASE copy TEMPLATE big' ], [ 1, 'ALTER DATABASE big RENAME TO bigger' ], [ 3, 'DROP DATABASE bigger' ])
 {
-	becomes($c, 3, "SELECT count(*) FROM pg_stat_activity WHERE datname ~ '^big' AND state = 'active' AND query ~ 'verify_digest'"
+	becomes($c, 3, "SELECT count(*) FROM pg_stat_activity WHERE datname IS NULL AND state = 'active' AND query ~ 'verify_digest'"
 		. " AND query_start < now() - interval '1s'", '1', 'the check reads the database');
 	is(($c->try(@$_))[1], '', "$_->[1] on node $_->[0]");
 }

@@ -27,6 +27,10 @@ is(join('', map { ($_->receive(300))[1] } @sessions), '', 'all statements end');
 $_->everywhere_is("SELECT count(*), (SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass AND indisvalid) FROM t", '200|2',
 	'rows and indexes') for @databases;
 
+my $recommended = "SELECT remedy FROM mtm.problems() WHERE code = 'workers_evicted'";
+poll_until(120, sub { $_->query('UPDATE t SET v = v WHERE v = 1') for @sessions; $c->query(1, $recommended) });
+like($c->query(1, $recommended), qr/max_worker_processes to 48/, 'the status recommends more slots');
+
 my $blocker = $databases[0]->session(2);
 $blocker->query('BEGIN; UPDATE t SET v = v');
 $sessions[0]->send('CREATE INDEX CONCURRENTLY ON t (w)');

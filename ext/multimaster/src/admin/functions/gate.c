@@ -251,12 +251,21 @@ is_foreign_worker(void)
 	return MyBgworkerEntry != NULL && OidIsValid(MyDatabaseId) && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") != 0;
 }
 
+static bool
+is_node_session(void)
+{
+	return MyProcPort != NULL && mtm_is_ours(MyProcPort) && strcmp(MyProcPort->application_name, "multimaster") == 0 &&
+		(superuser() || has_rolreplication(GetUserId()));
+}
+
 /* G5, for workers, and for sessions whose database became replicated while they were connecting */
 bool
 mtm_gate_admit(void)
 {
 	if (mtm_shared == NULL || !IsTransactionState() || mtm_place_unknown())
 		return false;
+	if (is_node_session())
+		mtm_hide_database();
 	if (mtm_db_current().state != MTM_DB_UNPREPARED || IsParallelWorker() || (MyBgworkerEntry != NULL && !is_foreign_worker()))
 		return true;
 	if (!mtm_serves() || (mtm_allow_stale_reads && superuser()))

@@ -19,6 +19,7 @@
 
 #include <signal.h>
 
+#include "access/xact.h"
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
@@ -589,6 +590,9 @@ mtm_launcher_connect(MtmWorkerKind kind)
 	if (mtm_my_id() == 0 || mtm_db_oid(mtm_db_by_oid(me->database).id) != me->database)
 		proc_exit(0);
 	mtm_background_connect(me->database);
+	StartTransactionCommand();
+	mtm_hide_database();
+	CommitTransactionCommand();
 
 	LWLockAcquire(launcher->lock, LW_EXCLUSIVE);
 	me->procno = mtm_my_procno;

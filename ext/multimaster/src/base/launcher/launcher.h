@@ -99,6 +99,12 @@ extern void mtm_launcher_connect(MtmWorkerKind kind);
  */
 extern bool mtm_launcher_idle(long ms);
 
+/*
+ * activity.c: outside the home, shows this process in pg_stat_activity without a database.  Also for the sessions
+ * of other nodes.  Needs a transaction.
+ */
+extern void mtm_hide_database(void);
+
 /* The worker got work by other means than mtm_launcher_wake() */
 extern void mtm_launcher_note_use(void);
 

@@ -8,6 +8,7 @@
  */
 #include "postgres.h"
 
+#include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
@@ -76,7 +77,10 @@ mtm_background_connect(Oid database)
 		{"multimaster.read_consistency", "local"},
 	};
 
+	/* The owner of a database can give it a client_encoding for which there is no conversion, and connecting would fail */
+	SetConfigOption("client_encoding", "SQL_ASCII", PGC_SUSET, PGC_S_OVERRIDE);
 	BackgroundWorkerInitializeConnectionByOid(database, InvalidOid, BGWORKER_BYPASS_ALLOWCONN);
+	SetConfigOption("client_encoding", GetDatabaseEncodingName(), PGC_SUSET, PGC_S_OVERRIDE);
 	mtm_background_set(settings, lengthof(settings));
 	use_whole_stack();
 	mtm_keep_freed_memory();

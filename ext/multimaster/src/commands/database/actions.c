@@ -78,6 +78,22 @@ arguments_with_prefix(const List *action, const char *prefix)
 	return result;
 }
 
+/* Those that CREATE and ALTER DATABASE have in common */
+List *
+mtm_db_add_options(List *action, const FormData_pg_database *form)
+{
+	action = mtm_add_setting(action, "limit", psprintf("%d", form->datconnlimit));
+	action = mtm_add_setting(action, OPTION "is_template", form->datistemplate ? "true" : "false");
+	return mtm_add_setting(action, OPTION "allow_connections", form->datallowconn ? "true" : "false");
+}
+
+static List *
+options_in(const List *action)
+{
+	return lappend(arguments_with_prefix(action, OPTION),
+				   makeDefElem("connection_limit", (Node *) makeInteger(atoi(argument(action, "limit"))), -1));
+}
+
 static MtmDatabaseId
 id_in(const List *action, const char *name)
 {
@@ -258,13 +274,12 @@ create_database(const List *action, bool may_refuse)
 	const bool	is_copy = id_in(action, "template") != MTM_DB_LOCAL;
 	const Oid	template = is_copy ? database_in(action, "template") : get_database_oid("template0", false);
 	const char *tablespace = argument(action, "tablespace");
-	CreatedbStmt stmt = {.type = T_CreatedbStmt,.dbname = argument(action, "name"),.options = arguments_with_prefix(action, OPTION)};
+	CreatedbStmt stmt = {.type = T_CreatedbStmt,.dbname = argument(action, "name"),.options = options_in(action)};
 	bool		unversioned;
 	const Datum version = SysCacheGetAttr(DATABASEOID, mtm_db_tuple(template), Anum_pg_database_datcollversion, &unversioned);
 	Oid			database;
 
 	stmt.options = mtm_add_setting(stmt.options, "template", get_database_name(template));
-	stmt.options = lappend(stmt.options, makeDefElem("connection_limit", (Node *) makeInteger(atoi(argument(action, "limit"))), -1));
 	if (tablespace != NULL && OidIsValid(get_tablespace_oid(tablespace, true)))
 		stmt.options = mtm_add_setting(stmt.options, "tablespace", tablespace);
 	/* an outdated version is inherited, where PostgreSQL would refuse the template */
@@ -307,6 +322,15 @@ add_database(const List *action, bool may_refuse)
 }
 
 static void
+alter_database(const List *action, bool may_refuse)
+{
+	AlterDatabaseStmt stmt = {.type = T_AlterDatabaseStmt,.dbname = get_database_name(database_in(action, "id")),.options = options_in(action)};
+
+	(void) AlterDatabase(NULL, &stmt, false);
+	CommandCounterIncrement();
+}
+
+static void
 rename_database(const List *action, bool may_refuse)
 {
 	const Oid	database = database_in(action, "id");
@@ -343,7 +367,7 @@ execute(const List *action, bool may_refuse)
 		const char *kind;
 		void		(*function) (const List *action, bool may_refuse);
 	}			actions[] = {
-		{"add", add_database}, {"await clients", await_clients}, {"await removal", await_removal},
+		{"add", add_database}, {"alter", alter_database}, {"await clients", await_clients}, {"await removal", await_removal},
 		{"create", create_database}, {"drop", drop_database}, {"policy", set_policy}, {"rename", rename_database}
 	};
 	size_t		i = 0;
@@ -420,10 +444,8 @@ mtm_db_record_creation(const CreatedbStmt *stmt, MtmDatabaseId template)
 
 	action = mtm_add_setting(action, "name", stmt->dbname);
 	action = mtm_add_setting(action, "template", psprintf("%u", template));
-	action = mtm_add_setting(action, "limit", psprintf("%d", form->datconnlimit));
+	action = mtm_db_add_options(action, form);
 	action = mtm_add_setting(action, OPTION "owner", GetUserNameFromId(form->datdba, false));
-	action = mtm_add_setting(action, OPTION "is_template", form->datistemplate ? "true" : "false");
-	action = mtm_add_setting(action, OPTION "allow_connections", form->datallowconn ? "true" : "false");
 	if (argument(stmt->options, "strategy") != NULL)
 		action = mtm_add_setting(action, OPTION "strategy", argument(stmt->options, "strategy"));
 	if (argument(stmt->options, "tablespace") != NULL)

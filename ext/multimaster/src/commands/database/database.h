@@ -27,6 +27,8 @@ extern Oid	mtm_db_lookup(const char *name);
 extern MtmDatabaseId mtm_db_labelled_id(Oid database);
 
 extern bool mtm_db_replicates_new(Oid home);
+/* Has this cluster ever asked for further databases? */
+extern bool mtm_db_have_been_enabled(void);
 
 /* Is that the home or another replicated database?  If so, it keeps its name until the transaction ends. */
 extern bool mtm_db_pin(const char *name);
@@ -45,6 +47,12 @@ extern void mtm_db_set_policy(bool replicated);
 
 /* contents is what mtm_db_describe() must return on each node, or NULL in a cluster of one node */
 extern void mtm_db_add(Oid database, const char *contents, bool force);
+
+/* ---- direct_update.c ---- */
+
+/* Before a row of pg_database is updated.  If it returns true and the update succeeds, the second must follow. */
+extern bool mtm_db_accept_update(Relation catalog, ItemPointer tid, TupleTableSlot *new);
+extern void mtm_db_updated(TupleTableSlot *new);
 
 /* ---- inspect.c ---- */
 

@@ -14,6 +14,8 @@
 #include "utils/lsyscache.h"
 
 #include "base/launcher/launcher.h"
+#include "catalog/pg_database.h"
+
 #include "database.h"
 
 /* What to do about the clients of a database */
@@ -25,7 +27,6 @@ typedef enum MtmClients
 } MtmClients;
 
 /* labels.c */
-extern bool mtm_db_have_been_enabled(void);
 extern MtmDatabaseId mtm_db_next_id(void);
 extern void mtm_db_label(Oid database, MtmDatabaseId id, MtmDatabaseState state);
 extern void mtm_db_label_policy(bool replicated);
@@ -40,6 +41,7 @@ extern int	mtm_db_errcode_in_use(void);
 
 /* actions.c.  An action is a list of DefElem with string values. */
 extern List *mtm_db_action(const char *kind, MtmDatabaseId id);
+extern List *mtm_db_add_options(List *action, const FormData_pg_database *form);
 extern void mtm_db_record(List *action);
 extern void mtm_db_perform(List *action);
 extern void mtm_db_record_creation(const CreatedbStmt *stmt, MtmDatabaseId template);

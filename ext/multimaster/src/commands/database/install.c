@@ -83,8 +83,9 @@ install(uint32 release)
 	if (installed >= release)
 		return;
 	SPI_connect();
-	/* users' event triggers would write on this node only */
-	if (SPI_execute(psprintf("SET LOCAL session_replication_role = replica; SET LOCAL synchronous_commit = off; %s '%u.%u'",
+	/* users' event triggers would write on this node only, and the owner's defaults could make it fail */
+	if (SPI_execute(psprintf("SET LOCAL session_replication_role = replica; SET LOCAL synchronous_commit = off;"
+							 " SET LOCAL default_tablespace = ''; SET LOCAL default_table_access_method = heap; %s '%u.%u'",
 							 installed == 0 ? "CREATE EXTENSION multimaster VERSION" : "ALTER EXTENSION multimaster UPDATE TO",
 							 release / 10000, release / 100 % 100), false, 0) != SPI_OK_UTILITY)
 		elog(ERROR, "could not install extension \"multimaster\"");

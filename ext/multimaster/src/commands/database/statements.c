@@ -443,6 +443,8 @@ mtm_db_utility(MtmUtility *call)
 		mtm_nap((long) n * RETRY_MS, MTM_WAIT_RETRY);
 	if (drops)
 		await_removal(id);
+	/* as PreventInTransactionBlock() has asked for the first transaction; else a pipeline would continue this one */
+	MyXactFlags |= XACT_FLAGS_NEEDIMMEDIATECOMMIT;
 	/* it comes too late */
 	QueryCancelPending = false;
 }

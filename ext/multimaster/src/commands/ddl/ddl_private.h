@@ -113,6 +113,7 @@ extern bool mtm_ddl_is_our_extension(const char *name);
  * every node needs? */
 extern bool mtm_ddl_concerns_cluster(Node *stmt);
 extern void mtm_ddl_run_elsewhere(MtmUtility *call);
+extern void mtm_ddl_guard_template0(Node *stmt);
 /* If the statement is about a local database, says so and returns true */
 extern bool mtm_ddl_notice_local_database(Node *stmt);
 

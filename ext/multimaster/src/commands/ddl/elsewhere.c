@@ -12,7 +12,9 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_database.h"
 #include "miscadmin.h"
+#include "tcop/utility.h"
 
 #include "capture/writeset/capture.h"
 #include "base/node/node.h"
@@ -136,4 +138,17 @@ mtm_ddl_notice_local_database(Node *stmt)
 		return false;
 	mtm_db_notice_local(stmt, name);
 	return true;
+}
+
+/* Each node copies its own template0, so a change there would make the nodes differ in every new database */
+void
+mtm_ddl_guard_template0(Node *stmt)
+{
+	if (in_other_database() && !IsA(stmt, TransactionStmt) && !allowSystemTableMods && MyDatabaseId == Template0DbOid &&
+		GetCommandLogLevel(stmt) == LOGSTMT_DDL && mtm_ddl_classify_node(stmt) == MTM_DDL_PASS && mtm_db_have_been_enabled())
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot execute %s in database \"template0\"", CreateCommandName(stmt)),
+				 errdetail("It is not replicated, but new databases must be the same on all nodes."),
+				 errhint("Put the object into template1 or another replicated template.")));
 }

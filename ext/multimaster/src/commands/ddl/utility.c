@@ -513,6 +513,7 @@ process(MtmUtility *call)
 		mtm_ddl_run_elsewhere(call);
 		return;
 	}
+	mtm_ddl_guard_template0(stmt);
 	if (IsA(stmt, TransactionStmt) || context == PROCESS_UTILITY_SUBCOMMAND ||
 		creating_extension || !mtm_capture_active())
 	{

@@ -1,0 +1,31 @@
+/*-------------------------------------------------------------------------
+ *
+ * activity.c
+ *		How our processes in a further database appear in pg_stat_activity.
+ *
+ * Before tools copy or drop a database, they terminate every process that has its name there, or wait until none
+ * is left.  An owner who is no superuser could do neither with ours, which leave by themselves when they must.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "commands/dbcommands.h"
+#include "utils/backend_status.h"
+#include "utils/guc.h"
+
+#include "launcher.h"
+
+void
+mtm_hide_database(void)
+{
+	volatile PgBackendStatus *entry = MyBEEntry;
+
+	if (mtm_db_id() == MTM_DB_HOME || entry == NULL)
+		return;
+	PGSTAT_BEGIN_WRITE_ACTIVITY(entry);
+	entry->st_databaseid = InvalidOid;
+	PGSTAT_END_WRITE_ACTIVITY(entry);
+	if (MyProcPort == NULL)
+		SetConfigOption("application_name", psprintf("multimaster in %s", get_database_name(MyDatabaseId)), PGC_USERSET, PGC_S_OVERRIDE);
+}
