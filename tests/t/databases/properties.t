@@ -62,6 +62,14 @@ $one->query('CREATE TABLE late AS SELECT 7');
 is($two->query('TABLE late'), 7, 'workers start although the database has a client_encoding without a conversion');
 $c->query(1, 'ALTER DATABASE latin RESET client_encoding');
 
+$c->script($_, "SET allow_in_place_tablespaces = on; CREATE TABLESPACE ts LOCATION '';") for $c->nodes;
+$c->query(3, 'ALTER DATABASE latin SET TABLESPACE ts');
+is($one->state('CREATE TABLE parted (i int) PARTITION BY RANGE (i) TABLESPACE ts'), '', "a partitioned table in one node's default tablespace");
+$c->query(1, 'ALTER DATABASE latin SET default_tablespace = pg_global');
+$c->sync;
+$c->query(2, "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE application_name = 'multimaster in latin'");
+is($one->state('CREATE TABLE placed (i int)'), '', 'a default_tablespace that only the appliers have does not fail a statement');
+
 $c->query(1, 'ALTER ROLE linker SUPERUSER');	# for the final comparison
 $c->sync;
 

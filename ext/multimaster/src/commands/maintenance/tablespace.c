@@ -14,6 +14,7 @@
 #include "commands/tablespace.h"
 #include "miscadmin.h"
 
+#include "base/node/node.h"
 #include "base/compat/ownership.h"
 #include "concurrent.h"
 
@@ -25,6 +26,9 @@ mtm_known_tablespace(char *name)
 	if (name == NULL)
 		return NULL;
 	tablespace = get_tablespace_oid(name, true);
+	/* a partitioned relation must not name the default, which may be another one on the origin */
+	if (tablespace == MyDatabaseTableSpace && mtm_apply_position.lasting)
+		return NULL;
 	if (tablespace == MyDatabaseTableSpace ||
 		(OidIsValid(tablespace) && mtm_may_use_tablespace(tablespace, GetUserId())))
 		return name;

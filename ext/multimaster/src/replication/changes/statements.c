@@ -488,7 +488,11 @@ mtm_statement_ddl(const MtmChange *change)
 	if (mtm_apply_position.retry)
 		mtm_temporary_move_away();
 	if (mtm_apply_position.lasting)
+	{
 		mtm_temporary_end_users();
+		/* nor must the place where this node would put the files */
+		set_if_different("default_tablespace", "", GUC_ACTION_SAVE);
+	}
 	for (i = 0; obstacles_of == mtm_apply_position.index && i < list_length(obstacles); i++)
 		mtm_ddl_empty_if_unlogged(list_nth(obstacles, i));
 
