@@ -181,13 +181,19 @@ is_queued(MtmWorkerKind kind, Oid database)
 }
 
 static void
+wake_launcher(void)
+{
+	launcher->has_news = true;
+	mtm_wake_worker();
+}
+
+static void
 enqueue(MtmWorkerKind kind, Oid database, uint64 not_before_ms)
 {
 	if (is_queued(kind, database) || launcher->n_requests == MAX_REQUESTS)
 		return;
 	launcher->requests[launcher->n_requests++] = (Request) {kind, database, not_before_ms};
-	launcher->has_news = true;
-	mtm_wake_worker();
+	wake_launcher();
 }
 
 /* L1 */
@@ -197,6 +203,8 @@ free_slot(Worker *worker)
 	if (worker->requested || worker->serving)
 		enqueue(worker->kind, worker->database, worker->serving ? mtm_lease_clock_ms() + RESTART_MS : 0);
 	worker->ticket = 0;
+	if (launcher->n_requests > 0)
+		wake_launcher();
 }
 
 static void
@@ -278,6 +286,7 @@ typedef enum Outcome
 {
 	REQUEST_DONE,
 	REQUEST_LATER,
+	REQUEST_AT_LIMIT,			/* of its kind */
 	REQUEST_NO_SLOT
 } Outcome;
 
@@ -285,21 +294,27 @@ static Outcome
 serve_request(const Request *request)
 {
 	MtmDatabase database;
-	Worker	   *worker;
+	Worker	   *started;
 
 	if (mtm_lease_clock_ms() < request->not_before_ms)
 		return REQUEST_LATER;
 	database = mtm_db_by_oid(request->database);
 	if (database.id == MTM_DB_LOCAL || database.state == MTM_DB_DROPPED)
 		return REQUEST_DONE;
+	foreach_worker(worker)
+	{
+		/* its predecessor is still exiting */
+		if (kinds[request->kind].single && matches(worker, request->kind, request->database))
+			return REQUEST_LATER;
+	}
 	/* An index build can take hours, so builders must not fill all slots */
 	if (request->kind == MTM_WORKER_BUILDER && count_workers(request->kind) >= Max(mtm_launcher_room() / 2, 1) &&
 		!evict_for(request->kind, true, InvalidOid))
+		return REQUEST_AT_LIMIT;
+	started = start_worker(request->kind, request->database, 0);
+	if (started == NULL)
 		return REQUEST_NO_SLOT;
-	worker = start_worker(request->kind, request->database, 0);
-	if (worker == NULL)
-		return REQUEST_NO_SLOT;
-	worker->serving = true;
+	started->serving = true;
 	return REQUEST_DONE;
 }
 
@@ -316,12 +331,10 @@ serve_queue(void)
 			Request    *request = &launcher->requests[i];
 			const Outcome outcome = request->kind == kind ? serve_request(request) : REQUEST_LATER;
 
+			if (outcome == REQUEST_AT_LIMIT)
+				break;
 			if (outcome == REQUEST_NO_SLOT)
 			{
-				const bool	at_limit = kind == MTM_WORKER_BUILDER && count_workers(kind) >= Max(mtm_launcher_room() / 2, 1);
-
-				if (at_limit)
-					break;
 				if (mtm_lease_clock_ms() >= evicting_until_ms && evict_for(kind, false, InvalidOid))
 					evicting_until_ms = mtm_lease_clock_ms() + EVICTION_MS;
 				return mtm_lease_clock_ms() < evicting_until_ms;	/* L2 */
@@ -617,10 +630,7 @@ change_state(bool idle)
 	me->requested &= !me->serving;
 	me->idle = !stays || (idle && !me->serving);
 	if (me->idle && launcher->n_requests > 0)
-	{
-		launcher->has_news = true;
-		mtm_wake_worker();
-	}
+		wake_launcher();
 	LWLockRelease(launcher->lock);
 	return stays;
 }

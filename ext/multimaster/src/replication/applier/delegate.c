@@ -32,6 +32,7 @@
 
 #define IDLE_MS			1000
 #define POLL_MS			100
+#define PULSE_MS		1000
 /* An offer that nobody takes for this long counts as a failure of the applier */
 #define NO_PROCESS_MS	5000
 
@@ -119,13 +120,18 @@ report_no_process(void)
 static bool
 await_delegate(void)
 {
-	const uint64 until_ms = mtm_lease_clock_ms() + POLL_MS;
+	const uint64 began_ms = mtm_lease_clock_ms();
 	OfferState	state;
 
 	while ((state = offer_state(false)) != OFFER_NONE)
 	{
-		if (state == OFFER_OPEN && mtm_lease_clock_ms() >= until_ms && offer_state(true) == OFFER_NONE)
+		const uint64 waited_ms = mtm_lease_clock_ms() - began_ms;
+
+		if (state == OFFER_OPEN && waited_ms >= POLL_MS && offer_state(true) == OFFER_NONE)
 			return false;
+		/* A frozen delegate is reported like a frozen applier.  One that is replaced sooner never has a pulse. */
+		if (waited_ms >= PULSE_MS)
+			mtm_pulse_count_in(NULL);
 		mtm_nap(POLL_MS, MTM_WAIT_APPLY);
 		/* pg_cancel_backend() has no statement to cancel here */
 		HOLD_CANCEL_INTERRUPTS();
@@ -153,8 +159,6 @@ mtm_delegate(const MtmDelegation *work)
 		SpinLockRelease(&offer->mutex);
 		mtm_launcher_wake(MTM_WORKER_APPLIER, work->database);
 
-		/* a frozen delegate is reported like a frozen applier */
-		mtm_pulse_count_in(NULL);
 		taken = await_delegate();
 		mtm_stuck_show_pulse();
 		if (taken)
