@@ -59,6 +59,8 @@ struct cover
 	uint64_t	index;
 	uint8_t		mode;
 	bool		used;			/* since the last sweep */
+	bool		is_loan;
+	uint32_t	borrower;
 	struct lock_keys exceptions;
 };
 
@@ -335,7 +337,7 @@ take_cover(struct lock_client *c, const struct wire_lock *r)
 	if (cover == NULL)
 		queue_return(c, r->space, r->ticket);
 	else
-		*cover = (struct cover) {r->ticket, r->space, r->value, r->mode, true, c->stream.incoming};
+		*cover = (struct cover) {r->ticket, r->space, r->value, r->mode, true, (r->flags & LOCK_BULK) != 0, r->owner, c->stream.incoming};
 	c->stream.incoming.n = 0;
 }
 
@@ -509,6 +511,16 @@ lock_release_all(struct lock_client *c, uint16_t owner)
 {
 	while (c->owner[owner].newest != 0)
 		lock_release(c, c->owner[owner].newest);
+}
+
+void
+lock_return_loans(struct lock_client *c, uint16_t owner)
+{
+	for (struct cover *cover = c->cover; cover < c->cover + MAX_COVERS; cover++)
+	{
+		if (cover->serial != 0 && cover->is_loan && cover->borrower == owner)
+			return_cover(c, cover);
+	}
 }
 
 void

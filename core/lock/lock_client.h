@@ -90,6 +90,8 @@ extern const struct lock_keys *lock_taken_keys(const struct lock_client *c, uint
 /* In any state */
 extern void lock_release(struct lock_client *c, lock_handle h);
 extern void lock_release_all(struct lock_client *c, uint16_t owner);
+/* Gives up the covers that the owner has obtained only because of LOCK_BULK.  Its locks stay. */
+extern void lock_return_loans(struct lock_client *c, uint16_t owner);
 /* M4: the owner's present locks outlast their release, until lock_client_settle() of that number */
 extern void lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial);
 /* M7: check this after reading the "seen" of a proposal */

@@ -6,13 +6,17 @@
  * When a cover is offered is only a matter of performance.  Safety needs just that covers do not
  * conflict, and that each lists the conflicting locks of other nodes as exceptions.
  *
+ * A bulk statement gets a cover even in a space that other nodes are using.  Such a "loan" is of no
+ * use until the node has applied its index, which takes about a round trip.  Its time therefore runs
+ * from the answer to a poll.  That adapts to the network, but does not wait for a lagging applier.
+ *
  *-------------------------------------------------------------------------
  */
 #include "lock_internal.h"
 
 /* A node that has used a space prevents conflicting covers for this long */
 #define BUSY_MS		1000
-/* A bulk statement keeps its cover for at least this long */
+/* A bulk statement may keep a loan for at least this long */
 #define BULK_MS		10
 
 void
@@ -50,6 +54,11 @@ lock_recall(struct lock_server *s, struct lock_space *space, uint8_t node, uint8
 		if (id == node || !has_cover_against(share, mode))
 			continue;
 		found = true;
+		if (s->node[id].poll_answered < share->loan_poll)
+			continue;
+		if (share->loan_poll != 0)
+			share->recall_from_ms = s->node[id].poll_answered_ms + BULK_MS;
+		share->loan_poll = 0;
 		if (*s->now_ms < share->recall_from_ms)
 			lock_wake_at(s, share->recall_from_ms);
 		else if (!share->recalled)
@@ -90,7 +99,7 @@ add_exceptions(const struct lock_set *set, uint64_t *keys, int *n)
 
 /* Returns their number, or -1 if the node of this lock is not to get a cover */
 static int
-find_exceptions(struct lock_server *s, const struct lock *l, uint8_t mode, uint64_t *keys)
+find_exceptions(struct lock_server *s, const struct lock *l, uint8_t mode, uint64_t *keys, bool *busy)
 {
 	int			n = 0;
 
@@ -100,7 +109,8 @@ find_exceptions(struct lock_server *s, const struct lock *l, uint8_t mode, uint6
 
 		if (id == l->node)
 			continue;
-		if (has_cover_against(share, mode) || (!(l->flags & LOCK_BULK) && is_busy_against(s, share, mode)))
+		*busy |= is_busy_against(s, share, mode);
+		if (has_cover_against(share, mode) || (*busy && !(l->flags & LOCK_BULK)) || *s->now_ms < share->retries_until_ms)
 			return -1;
 	}
 	FOR_EACH_GROUP(group, l->space->groups)
@@ -120,15 +130,22 @@ lock_offer_cover(struct lock_server *s, const struct lock *l)
 	const bool	had = share->cover != 0 && share->cover_mode >= l->mode;
 	const uint8_t mode = had ? share->cover_mode : l->mode;
 	uint64_t	keys[LOCK_MAX_EXCEPTIONS];
+	bool		is_loan = false;
 	int			n;
 
 	if ((share->cover != 0 && share->recalled) || (had && !share->has_exceptions))
 		return;
-	n = find_exceptions(s, l, mode, keys);
+	n = find_exceptions(s, l, mode, keys, &is_loan);
 	if (n < 0)
 		return;
 	if (share->cover == 0)
-		share->recall_from_ms = (l->flags & LOCK_BULK) ? *s->now_ms + BULK_MS : 0;
+		share->recall_from_ms = share->loan_poll = 0;
+	/* a renewal does not extend the loan, or the other nodes could starve */
+	if (is_loan && !had)
+	{
+		lock_send_poll(s, l->node, false);
+		share->loan_poll = s->node[l->node].poll_sent;
+	}
 	share->cover = ++s->serial;
 	share->cover_mode = mode;
 	share->has_exceptions = n > 0;
@@ -138,6 +155,7 @@ lock_offer_cover(struct lock_server *s, const struct lock *l)
 	lock_put(s, l->node, (struct wire_lock)
 	{
 		.what = WIRE_LOCK_COVER, .mode = mode, .ticket = share->cover, .space = l->space->item.key,
+		.flags = is_loan ? LOCK_BULK : 0, .owner = (uint32_t) l->owner->item.key,
 		.value = lock_mistake("cover-without-index") ? 0 : s->ops.last_index(s->arg)
 	});
 }

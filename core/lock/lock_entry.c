@@ -68,6 +68,7 @@ lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const str
 	for (uint32_t k = 0; k < e->n_keys; k++)
 	{
 		struct lock_space *table = lock_find(s, CLASS_SPACE, keys[k].hash);
+		struct lock_share *share;
 
 		if (keys[k].mode >= least_mode && is_kept_out(lock_find(s, CLASS_ROW, keys[k].hash), e->txid.origin, keys[k].mode))
 		{
@@ -80,6 +81,9 @@ lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const str
 		lock_note_use(s, table, e->txid.origin, CERT_UPDATE);
 		if (lock_recall(s, table, e->txid.origin, CERT_UPDATE))
 			obstacle = LOCK_OBSTACLE_COVER;
+		/* a proposal has no place in a queue, so it would starve if one loan could follow another */
+		share = &table->share[e->txid.origin];
+		share->retries_until_ms = obstacle == LOCK_OBSTACLE_COVER ? share->busy_until_ms[CERT_UPDATE] : 0;
 	}
 	return obstacle;
 }

@@ -106,6 +106,8 @@ struct lock_share
 	uint64_t	busy_until_ms[CERT_UPDATE + 1]; /* it has used that mode recently */
 	uint64_t	cover;			/* serial number; 0: none */
 	uint64_t	recall_from_ms;
+	uint64_t	loan_poll;		/* if not 0, the answer to it determines recall_from_ms */
+	uint64_t	retries_until_ms;	/* a cover has held up its proposal, which is going to come again */
 	uint8_t		cover_mode;
 	bool		has_exceptions;
 	bool		recalled;
@@ -172,6 +174,7 @@ struct lock_node
 	bool		unknown[2];		/* ... that it has not reported (M5) */
 	uint64_t	poll_sent;
 	uint64_t	poll_answered;
+	uint64_t	poll_answered_ms;
 	uint64_t	ping;			/* its time when it asked for the lease */
 	uint64_t	ping_confirming;
 	struct wire_lock *out;

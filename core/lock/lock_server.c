@@ -355,6 +355,7 @@ take_record(struct lock_server *s, uint8_t from, const struct wire_lock *r)
 			break;
 		case WIRE_LOCK_POLLED:
 			n->poll_answered = r->ticket;
+			n->poll_answered_ms = *s->now_ms;
 			s->changed = true;
 			break;
 		case WIRE_LOCK_PING:

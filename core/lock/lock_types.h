@@ -29,7 +29,7 @@ lock_space_is_leased(uint64_t space)
 #define LOCK_CONFIRM	0x02	/* ... but only once it is certain that no release is on its way */
 #define LOCK_WHOLE		0x04	/* all keys of the space; the key is ignored */
 #define LOCK_FRESH		0x08	/* not a certification key: the grant names the end of the log */
-#define LOCK_BULK		0x10	/* many more will follow */
+#define LOCK_BULK		0x10	/* many more will follow; in a COVER: it is a loan to that owner */
 #define LOCK_OPTIONAL	0x20	/* refuse it rather than let it cause a deadlock */
 #define LOCK_SKIP		0x40	/* a refusal is preceded by EXCEPT records for other keys that are taken */
 #define LOCK_NEW		0x80	/* a value that is being added; LOCK_WHOLE is for either those or the others */

@@ -29,6 +29,7 @@ static const struct scenario scenarios[] = {
 	{"failures",.failures = true,.cancels = true,.handovers = true,.unlocked_writers = true},
 	{"partitions",.failures = true},
 	{"stopped clocks",.failures = true,.stopped_clocks = true},
+	{"goodbyes",.failures = true,.goodbyes = true},
 	{"everything",.failures = true,.stopped_clocks = true,.cancels = true,.handovers = true,.unlocked_writers = true}
 };
 
@@ -121,6 +122,28 @@ inject_fault(struct node *n)
 	return until_ms;
 }
 
+/* M10: a node restarts cleanly, and later a new leader cannot hear it.  Random faults rarely produce that sequence. */
+static uint64_t
+restart_or_isolate(struct node *n)
+{
+	if (n->epoch == 1)
+	{
+		if (lock_client_end_lease(n->client))
+			say_goodbye(n);
+		sim_net_heal(&world.net);
+		node_stop(n);
+		node_start(n);
+		reconnect(n);
+		return world.now_ms;
+	}
+	EACH_NODE(other)
+	{
+		world.net.cut[n->id][other->id] = world.net.cut[other->id][n->id] = true;
+		(void) order_transfer(other->order, n->id % NODES + 1, world.now_ms);
+	}
+	return world.now_ms + ELECTION_MS / 2;
+}
+
 static void
 disturb(uint64_t *fault_until_ms)
 {
@@ -136,8 +159,8 @@ disturb(uint64_t *fault_until_ms)
 		return;
 	if (world.scenario->handovers && chance(30))
 		(void) order_transfer(n->order, (uint8_t) sim_between(&world.rng, 1, NODES), world.now_ms);
-	if (world.scenario->failures && world.committed > 0 && chance(15))
-		*fault_until_ms = inject_fault(n);
+	if (world.scenario->failures && world.committed > 0 && chance(world.scenario->goodbyes ? 100 : 15))
+		*fault_until_ms = world.scenario->goodbyes ? restart_or_isolate(n) : inject_fault(n);
 }
 
 static bool
@@ -164,6 +187,8 @@ set_up(uint64_t seed)
 	};
 	world.first_space = (unsigned) sim_below(&world.rng, 2);
 	world.last_space = (unsigned) sim_between(&world.rng, world.first_space, 2);
+	if (world.scenario->goodbyes)
+		world.first_space = world.last_space = 0;
 	world.keys = 1u << sim_below(&world.rng, 4);
 	world.busy_node = (uint8_t) sim_between(&world.rng, 1, NODES);
 	for (uint8_t id = 1; id <= NODES; id++)

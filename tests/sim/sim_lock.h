@@ -34,6 +34,7 @@ struct scenario
 	bool		cancels;
 	bool		failures;		/* partitions, lost messages, pauses and crashes */
 	bool		stopped_clocks; /* leases never end by themselves */
+	bool		goodbyes;		/* the only failures are those of restart_or_isolate() */
 };
 
 struct claim

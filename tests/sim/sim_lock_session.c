@@ -93,6 +93,8 @@ request(struct session *s)
 		c->lock.flags |= LOCK_BULK;
 	if (!s->job.locking)
 		return;
+	if (chance(200))
+		lock_return_loans(s->node->client, s->owner);
 	c->handle = lock_acquire(s->node->client, &c->lock);
 	if (c->handle == 0)
 		violation("claims are leaked");

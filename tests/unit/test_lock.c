@@ -182,6 +182,40 @@ test_many_locks_under_one_cover(void **state)
 }
 
 static void
+test_loan(void **state)
+{
+	const struct wire_entry unlocked = {.txid.origin = 1,.n_keys = 1};
+	const struct cert_key table = {.hash = TABLE};
+	uint64_t	key;
+	lock_handle waiter;
+
+	assert_int_equal(try_lock(1, TABLE, 0, 0), LOCK_HELD);
+	assert_int_equal(try_lock(2, TABLE, 1, 0), LOCK_HELD);
+
+	/* its time does not run while the grant is on its way */
+	(void) lock_acquire(client[2], &(struct lock_claim) {.space = TABLE,.key = 2,.owner = 1,.mode = CERT_UPDATE,.flags = LOCK_BULK});
+	(void) lock_client_flush(client[2], &client_ops[2], TERM, NULL, 0, now_ms);
+	lock_server_flush(server);
+	now_ms += 100;
+	waiter = ask(1, 0, TABLE, 3, CERT_UPDATE, 0);
+	lock_return_loans(client[2], 0);
+	assert_int_equal(state_of(1, waiter), LOCK_WAITING);
+	lock_return_loans(client[2], 1);
+	assert_int_equal(state_of(1, waiter), LOCK_HELD);
+
+	/* a proposal that it has held up comes before the next loan */
+	for (int round = 0; round < 2; round++)
+	{
+		assert_int_equal(try_lock(2, TABLE, 4, LOCK_BULK), LOCK_HELD);
+		pass(100);
+		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, CERT_KEY_SHARE, &key), LOCK_OBSTACLE_COVER);
+		settle();
+		assert_int_equal(try_lock(2, TABLE, 5, LOCK_BULK), LOCK_HELD);
+		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, CERT_KEY_SHARE, &key), LOCK_OBSTACLE_NONE);
+	}
+}
+
+static void
 test_more_covers_than_fit(void **state)
 {
 	for (uint64_t table = TABLE; table < TABLE + 1000; table++)
@@ -342,6 +376,7 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_many_locks_under_one_cover, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(test_loan, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_more_covers_than_fit, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_idle_cover_is_returned_with_its_locks, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(test_foreign_key_checks_are_covered_everywhere, set_up, tear_down),

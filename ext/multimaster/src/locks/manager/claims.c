@@ -35,6 +35,7 @@ static int	lock_memory;		/* kB */
 
 /* Of this session */
 static int	n_claims = 0;
+static uint64 n_requests = 0;
 
 bool
 mtm_claims_apply(void)
@@ -259,6 +260,9 @@ mtm_claim(struct lock_claim claim, int patience_ms, lock_handle *handle)
 	n_claims++;
 
 	asks = claim.state == LOCK_WAITING;
+	n_requests += asks;
+	if (asks)
+		elog(DEBUG2, "requesting a lock from the leader");
 	if (claim.state != LOCK_HELD && !wait_for_claim(*handle, claim, patience_ms))
 		return MTM_CLAIM_REFUSED;
 	return asks ? MTM_CLAIM_GRANTED : MTM_CLAIM_COVERED;
@@ -268,6 +272,20 @@ void
 mtm_claim_done(void)
 {
 	mtm_claims.pending[mtm_my_procno] = 0;
+}
+
+uint64
+mtm_claims_requested(void)
+{
+	return n_requests;
+}
+
+void
+mtm_claims_return_loans(void)
+{
+	enter();
+	lock_return_loans(mtm_claims.client, mtm_my_procno);
+	leave();
 }
 
 void

@@ -217,6 +217,10 @@ extern MtmClaimResult mtm_claim(struct lock_claim claim, int patience_ms, lock_h
 extern bool mtm_claims_are_many(void);
 /* The session no longer waits for the local lock that goes with its last claim */
 extern void mtm_claim_done(void);
+/* How many of this session's claims have needed a request to the leader */
+extern uint64 mtm_claims_requested(void);
+/* At the end of a statement that has used LOCK_BULK */
+extern void mtm_claims_return_loans(void);
 /* Ignores 0, and raises no error */
 extern void mtm_claim_release(lock_handle handle);
 extern char *mtm_claim_key_text(const struct lock_claim *claim);

@@ -20,7 +20,10 @@
 #include "base/compat/proc.h"
 #include "claims_private.h"
 
-/* A statement that has asked the leader this often for one table is a bulk statement */
+/*
+ * After this many requests for one table, any command of a client borrows a cover.  That serves the foreign
+ * key checks, cascades and triggers of a bulk statement, which run one query per row.
+ */
 #define BULK_REQUESTS	32
 #define COUNTED_TABLES	16
 
@@ -239,6 +242,9 @@ mtm_row_claim(struct lock_claim claim, LockWaitPolicy policy)
 		claim.flags |= LOCK_TRY | LOCK_CONFIRM;
 	if (*requests == BULK_REQUESTS)
 		claim.flags |= LOCK_BULK;
+	/* The leader's own requests are cheaper than a loan.  Release 1.6 does not mark loans, so none would be returned. */
+	else if ((claim.flags & LOCK_BULK) && (mtm_shared->leader == mtm_my_id() || !has_narrow_locks()))
+		claim.flags &= ~LOCK_BULK;
 
 	result = take(claim, 0);
 	if (result == MTM_CLAIM_NO_ROOM)

@@ -32,11 +32,14 @@ typedef struct Operation
 	Relation	relation;
 	const MtmRelation *rel;
 	int			n_claims;		/* before it began */
+	uint64		n_requests;		/* likewise */
+	int			n_rows;
 	bool		fresh_identity; /* the new row's identity needs no lock */
 	bool		named_by_values;	/* any update may give the row another key */
 	TupleTableSlot *row;		/* the existing one, if any */
 	MemoryContext context;
 	MemoryContext caller;
+	MemoryContext statement;	/* identifies it (executions.c) */
 } Operation;
 
 /* Returns false if the table needs no locks */
@@ -51,13 +54,17 @@ begin(Operation *op, Relation relation)
 		return false;
 	op->named_by_values = op->rel->identity < 0;
 	op->context = AllocSetContextCreate(CurrentMemoryContext, "multimaster row wait", ALLOCSET_DEFAULT_SIZES);
-	op->caller = MemoryContextSwitchTo(op->context);
+	op->n_requests = mtm_claims_requested();
+	op->n_rows = 1;
+	op->statement = op->caller = MemoryContextSwitchTo(op->context);
 	return true;
 }
 
 static void
 end(Operation *op)
 {
+	if (mtm_claims_requested() != op->n_requests)
+		mtm_execution_count_row(op->statement, op->rel->key);
 	if (op->row != NULL)
 		ExecDropSingleTupleTableSlot(op->row);
 	MemoryContextSwitchTo(op->caller);
@@ -85,6 +92,8 @@ claim_key(const Operation *op, uint64 key, LockTupleMode mode, uint8 flags, Lock
 		(void) mtm_row_claim_all(claim, false);
 	if (rel->identity < 0)
 		claim.flags |= LOCK_FRESH;
+	if (mtm_execution_is_bulk(op->statement, rel->key, op->n_rows))
+		claim.flags |= LOCK_BULK;
 	return mtm_row_claim(claim, policy);
 }
 
@@ -210,6 +219,10 @@ mtm_row_wait_insert(Relation relation, TupleTableSlot **slots, int n, bool (*jus
 
 	if (!begin(&op, relation))
 		return false;
+	/* COPY calls us in a context that lasts for only one batch, which may be empty */
+	if (n > 0)
+		op.statement = slots[0]->tts_mcxt;
+	op.n_rows = n;
 	op.fresh_identity = n == 1 && has_fresh_identity(relation, op.rel, slots[0], just_drew);
 	if (op.rel->identity < 0 || op.fresh_identity)
 		lock_any_row(&op);

@@ -60,6 +60,11 @@ extern void mtm_upsert_complete(Relation relation, ItemPointer tid, bool succeed
 
 /* ---- within this folder ---- */
 
+/* The statement with this memory context is about to lock n_rows more rows (executions.c) */
+extern bool mtm_execution_is_bulk(MemoryContext context, uint64 table, int n_rows);
+/* A row has needed at least one request to the leader */
+extern void mtm_execution_count_row(MemoryContext context, uint64 table);
+
 /* row has just been fetched from its buffer (local_holders.c) */
 extern void mtm_wait_for_weaker_holders(Relation relation, TupleTableSlot *row, LockTupleMode mode);
 
