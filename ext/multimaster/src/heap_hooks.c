@@ -285,6 +285,7 @@ fetch_duplicate(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snap
 {
 	const ItemPointerData root = *tid;
 	const bool	first_call = !*call_again;
+	const int	n_claims = mtm_row_claims_count();
 	bool		found = heap.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead);
 
 	/* an exclusion constraint must not object to a row that is about to be deleted */
@@ -298,6 +299,9 @@ fetch_duplicate(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snap
 		*tid = root;
 		*call_again = false;
 		found = heap.index_fetch_tuple(scan, tid, snapshot, slot, call_again, all_dead);
+		/* the executor will look again, and may then find another row or none */
+		if (!found || TransactionIdIsValid(snapshot->xmin) || TransactionIdIsValid(snapshot->xmax))
+			mtm_row_claims_truncate(n_claims);
 	}
 	if (found && IsolationIsSerializable())
 		mtm_serial_dirty_read(slot);

@@ -253,6 +253,8 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_reads_executor_started();
 	mtm_own_tables_query(query, eflags);
 	mtm_redirect_loaded();
+	if (mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS && query->plannedstmt->resultRelations != NIL)
+		mtm_row_wait_executor_started(query->estate);
 	if (mtm_shared != NULL && mtm_shared->eventual && query->plannedstmt->resultRelations != NIL)
 		mtm_upsert_executor_started(query);
 }

@@ -14,13 +14,16 @@ my ($rival, $follower) = map { $c->session($_) } 1, 2;
 $rival->query(<<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int DEFAULT 0, a int UNIQUE, b int UNIQUE, c int UNIQUE, d int UNIQUE);
 INSERT INTO t SELECT generate_series(0, 200);
+CREATE TABLE parted (id int PRIMARY KEY, v int) PARTITION BY LIST (id);
+CREATE TABLE part PARTITION OF parted DEFAULT;
+INSERT INTO parted VALUES (0), (1);
 CREATE TABLE stop ()
 SQL
 
 sub requests
 {
 	my ($sql) = @_;
-	$rival->query('BEGIN; DELETE FROM t WHERE id = 0; ROLLBACK');
+	$rival->query('BEGIN; DELETE FROM t WHERE id = 0; DELETE FROM parted WHERE id = 0; ROLLBACK');
 	$follower->query("BEGIN; SET LOCAL client_min_messages = debug2; $sql\n; ROLLBACK");
 	return scalar(() = $follower->{answer} =~ /requesting a lock from the leader/g);
 }
@@ -50,6 +53,11 @@ requests_are("DO \$\$ BEGIN $SINGLES END \$\$", 20, 'single rows in a function')
 requests_are($SINGLES =~ s/;/\\;/gr, 20, 'single rows in one message');
 requests_are('DECLARE c CURSOR FOR SELECT FROM t FOR UPDATE;' . 'FETCH c;' x 20, 20, 'single rows from a cursor');
 requests_are("$UPDATE; $SINGLES", 24, 'the loan ends with its statement');
+for my $table ('t', 'parted')
+{
+	requests_are("INSERT INTO $table VALUES (1) ON CONFLICT (id) DO $_", 1, "$table: DO $_")
+		for 'NOTHING', 'UPDATE SET v = 1', 'UPDATE SET id = excluded.id';
+}
 
 # The statement ends only after the other node has committed all its updates
 $rival->query(q{CREATE FUNCTION goes_on() RETURNS bool LANGUAGE sql AS 'SELECT NOT EXISTS (TABLE stop) FROM pg_sleep(0.002)'});

@@ -28,6 +28,8 @@ $local[0]->query($tables =~ s/TABLE/UNLOGGED TABLE/gr);
 my $RESET = "BEGIN; DELETE FROM child; DELETE FROM t; DELETE FROM keyless; INSERT INTO t VALUES (1, 'a'), (2, 'b'); INSERT INTO keyless VALUES (0);
 	DELETE FROM stay; DELETE FROM late; INSERT INTO stay VALUES (1, '[1,5)'); INSERT INTO late VALUES (1); COMMIT";
 my $BOOK = "INSERT INTO stay VALUES (2, '[10,15)')";
+my $UPSERT = 'INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET v = t.v + 1';
+my $IGNORE = 'INSERT INTO t VALUES (2) ON CONFLICT DO NOTHING';
 my $ADD = 'UPDATE t SET v = v + 1 WHERE id = 1';
 
 sub waits_locally
@@ -51,6 +53,14 @@ sub outcome
 
 for my $case (
 	[ $ADD, $ADD ],
+	[ $UPSERT, $UPSERT ],
+	[ $UPSERT, 'INSERT INTO child VALUES (1)' ],
+	[ "$UPSERT, id = 1", 'INSERT INTO child VALUES (1)' ],
+	[ "$UPSERT WHERE false", $ADD ],
+	[ 'SELECT FROM t FOR SHARE', $UPSERT, "$ADD; COMMIT" ],
+	[ 'SELECT FROM t FOR SHARE', $IGNORE ],
+	[ $IGNORE, 'DELETE FROM t' ],
+	[ "WITH w AS ($IGNORE) $UPSERT", 'DELETE FROM t WHERE id = 2' ],
 	[ $ADD, $ADD, 'ROLLBACK' ],
 	[ $ADD, $ADD, "PREPARE TRANSACTION 'p'; COMMIT PREPARED 'p'" ],
 	[ $ADD, "$ADD AND v = 0" ],
@@ -98,6 +108,12 @@ for my $case (
 $one->query("BEGIN; $BOOK");
 start_waiting($observer, $two, "BEGIN; SET LOCAL deadlock_timeout = '10ms'; $ADD; INSERT INTO stay VALUES (3, '[20,25)'); COMMIT");
 is($one->state("$ADD; COMMIT") . $two->received_state, '', 'bookings that do not overlap cause no deadlock');
+
+$one->query("$RESET; BEGIN; UPDATE t SET name = 'z' WHERE id = 1");
+start_waiting($observer, $two, "BEGIN; INSERT INTO t VALUES (3, 'a') ON CONFLICT (name) DO UPDATE SET v = 9");
+is($one->state('COMMIT') . $two->received_state . $one->state('SELECT FROM t WHERE id = 1 FOR UPDATE NOWAIT'), '',
+	'an upsert keeps no lock on a row that has ceased to conflict');
+$two->query('ROLLBACK');
 
 my @upserters = map { $c->session($_) } $c->nodes;
 $_->send(q{DO $$ BEGIN FOR i IN 1001..1100 LOOP

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * executions.c
- *		Recognizes bulk statements, which borrow a cover instead of requesting each row's lock.
+ *		Recognizes bulk statements and upserts, so that they need fewer lock requests.
  *
  * The table access method is not told which statement calls it.  We identify an execution by its
  * memory context, so each statement of a function, trigger or pipeline counts separately.  The end of
@@ -12,6 +12,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "executor/executor.h"
 #include "lib/ilist.h"
 
 #include "locks/manager/lock.h"
@@ -26,6 +27,7 @@ typedef struct Execution
 	dlist_node	link;
 	MemoryContext context;
 	MemoryContextCallback at_end;
+	EState	   *estate;			/* NULL if not known */
 	bool		is_bulk;
 	TimestampTz counted_since;
 	uint8		asked[COUNTED_TABLES];	/* rows that have needed a request, by hash of the table */
@@ -83,4 +85,34 @@ mtm_execution_count_row(MemoryContext context, uint64 table)
 	uint8	   *asked = &execution_of(context)->asked[table % COUNTED_TABLES];
 
 	*asked = Min(*asked + 1, BULK_ROWS);
+}
+
+void
+mtm_row_wait_executor_started(EState *estate)
+{
+	execution_of(estate->es_query_cxt)->estate = estate;
+}
+
+LockTupleMode
+mtm_execution_conflict_mode(MemoryContext context, Relation relation)
+{
+	EState	   *estate = execution_of(context)->estate;
+	ResultRelInfo *target = NULL;
+	ListCell   *lc;
+
+	if (estate == NULL)
+		return LockTupleShare;
+	foreach(lc, list_concat_copy(estate->es_opened_result_relations, estate->es_tuple_routing_result_relations))
+	{
+		ResultRelInfo *info = lfirst(lc);
+
+		if (info->ri_RelationDesc != relation)
+			continue;
+		/* we cannot tell which part of a WITH query is running */
+		if (target != NULL)
+			return LockTupleShare;
+		target = info;
+	}
+	/* only DO UPDATE has that state */
+	return target != NULL && target->ri_onConflict != NULL ? ExecUpdateLockMode(estate, target) : LockTupleShare;
 }

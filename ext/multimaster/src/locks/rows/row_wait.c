@@ -245,6 +245,7 @@ mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row)
 {
 	Operation	op;
 	bool		waits = true;
+	LockTupleMode mode = LockTupleShare;
 
 	if (!INTERRUPTS_CAN_BE_PROCESSED() || MyBackendType != B_BACKEND)
 		return false;
@@ -255,8 +256,15 @@ mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row)
 	for (int i = 0; i < op.rel->n_unique; i++)
 		waits &= !op.rel->unique[i].exclusion;
 	if (waits)
-		(void) lock_key(&op, key_of_row(op.rel, row), LockTupleShare, LockWaitBlock);
-	mtm_row_claims_truncate(op.n_claims);
+	{
+		/* DO UPDATE is going to lock the row, so one request can serve both purposes */
+		if (!op.named_by_values)
+			mode = mtm_execution_conflict_mode(op.statement, relation);
+		mtm_wait_for_weaker_holders(relation, row, mode);
+		(void) lock_key(&op, key_of_row(op.rel, row), mode, LockWaitBlock);
+	}
+	if (mode == LockTupleShare)
+		mtm_row_claims_truncate(op.n_claims);
 	end(&op);
 	return waits;
 }

@@ -10,6 +10,7 @@
 
 #include "access/tableam.h"
 #include "executor/tuptable.h"
+#include "nodes/execnodes.h"
 #include "nodes/lockoptions.h"
 #include "utils/relcache.h"
 
@@ -40,7 +41,12 @@ extern void mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result);
 extern TM_Result mtm_row_wait_lock(MtmLockTuple lock_here, Relation relation, ItemPointer tid, Snapshot snapshot,
 								   TupleTableSlot *slot, CommandId cid, LockTupleMode mode, LockWaitPolicy policy,
 								   uint8 flags, TM_FailureData *tmfd);
-/* Waits for a transaction that may be changing the row that a dirty snapshot found.  true: fetch it again. */
+/* For a statement that writes */
+extern void mtm_row_wait_executor_started(EState *estate);
+/*
+ * Waits for a transaction that may be changing the row that a dirty snapshot found.  true: fetch it again.
+ * ON CONFLICT DO UPDATE keeps the row's claim, which the caller must release if the row has gone.
+ */
 extern bool mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row);
 /* For mtm_on_coarse_key() */
 extern bool mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes);
@@ -64,6 +70,8 @@ extern void mtm_upsert_complete(Relation relation, ItemPointer tid, bool succeed
 extern bool mtm_execution_is_bulk(MemoryContext context, uint64 table, int n_rows);
 /* A row has needed at least one request to the leader */
 extern void mtm_execution_count_row(MemoryContext context, uint64 table);
+/* The mode in which ON CONFLICT DO UPDATE is certain to lock a duplicate, or else LockTupleShare */
+extern LockTupleMode mtm_execution_conflict_mode(MemoryContext context, Relation relation);
 
 /* row has just been fetched from its buffer (local_holders.c) */
 extern void mtm_wait_for_weaker_holders(Relation relation, TupleTableSlot *row, LockTupleMode mode);
