@@ -105,7 +105,7 @@ def serializable_with_an_expression_index():
 @check
 def parallel_dump():
     with tempfile.TemporaryDirectory() as directory:
-        subprocess.run([f"{os.environ['PGBIN']}/pg_dump", "-Fd", "-j3", "-f", directory], check=True)
+        subprocess.run([f"{os.environ['PGBIN']}/pg_dump", "-Fd", "-j3", "-n", "public", "-f", directory], check=True)
         return len(os.listdir(directory))
 
 
