@@ -99,6 +99,15 @@ for my $protocol (sort keys %send)
 	}
 }
 
+{
+	my $w = reader($STRONG);
+	$w->put_parse('SELECT v FROM t');
+	$w->put('H', '');
+	$w->wait_for('1');
+	my $v = while_behind($w, sub { $w->put_bind; $w->put_execute; $w->put('S', '') });
+	is($w->answer, "$v I", 'the wait of Parse does not cover a Bind that is sent later');
+}
+
 # --- reads that no query begins ---
 
 {

@@ -33,6 +33,7 @@
 #include "access/xact.h"
 #include "catalog/objectaccess.h"
 #include "executor/executor.h"
+#include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "pgstat.h"
@@ -326,8 +327,24 @@ set_snapshot_state(SnapshotState state)
 	snapshot_state = state;
 }
 
+/* One wait covers all messages that had arrived before it began, such as Parse and Bind, or a pipeline */
+static bool
+wait_for_input(void)
+{
+	static uint64 covered = 0;
+	const uint64 mark = MyProcPort == NULL ? 0 :
+		mtm_socket_input_mark(MyProcPort->sock, MyProcPort->laddr.addr.ss_family == AF_UNIX);
+
+	if (mark != 0 && mark == covered)
+		return !is_left_to_gate();
+	if (!wait_strong(can_do_without))
+		return false;
+	covered = mark;
+	return true;
+}
+
 /*
- * Waits, once for each of the client's messages.  Returns false if the node does not serve, or lags and
+ * Waits, at most once for each of the client's messages.  Returns false if the node does not serve, or lags and
  * this is a monitoring query.  query: the one that is about to start, or NULL.
  */
 static bool
@@ -341,7 +358,7 @@ catch_up(const QueryDesc *query)
 	waiting_plan = query != NULL ? query->plannedstmt : NULL;
 	PG_TRY();
 	{
-		if (!wait_strong(can_do_without))
+		if (!wait_for_input())
 			waited_message = 0;
 		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 		{
