@@ -106,7 +106,7 @@ truncate_log(struct order *o)
 	if (!o->ops.log_truncate(o->arg, o->out.truncate_from))
 		return false;
 	table_truncate(o, o->out.truncate_from);
-	return true;
+	return lease_truncated(o, o->out.truncate_from);
 }
 
 static bool
@@ -368,6 +368,9 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 		case WIRE_GOODBYE:
 			locks_goodbye(o, msg->from, msg->u.hello.epoch);
 			break;
+		case WIRE_LEASE:
+			lease_receive(o, msg->from, &msg->u.lease);
+			break;
 		case WIRE_LOAN:
 			if (o->ops.loan != NULL && order_is_member(o, msg->from))
 				o->ops.loan(o->arg, msg->from, &msg->u.loan);
@@ -426,6 +429,7 @@ order_tick(struct order *o, uint64_t now_ms)
 		raft_tick(&o->raft, o->now_ms, &o->out);
 		order_carry_out(o);
 		origin_tick(o);
+		lease_tick(o);
 	}
 	read_tick(o);
 }
@@ -521,6 +525,14 @@ order_change(struct order *o, const void *config_payload, size_t len, uint64_t n
 	if (len > UINT32_MAX)
 		return RAFT_BAD_ARGUMENT;
 	entry.len = (uint32_t) len;
+	if (o->leases.logged.n > 0)
+	{
+		/* E6.  Drivers retry a refused change, so try it on a copy first. */
+		struct raft copy = o->raft;
+
+		if (raft_change(&copy, &entry, o->now_ms, &index, &o->out) == RAFT_OK)
+			lease_repeat(o, 0);
+	}
 	rc = raft_change(&o->raft, &entry, o->now_ms, &index, &o->out);
 	if (rc != RAFT_OK)
 		return rc;
@@ -564,6 +576,7 @@ decide(struct order *o)
 		o->decided++;
 		term = entry.term;
 		locks_decided(o, &entry);
+		lease_decided(o, &entry);
 		what = origin_classify(o, &entry, &ticket);
 		o->ops.decided(o->arg, o->decided, &entry, what, ticket);
 		if (term > o->decided_term)
@@ -646,6 +659,7 @@ order_flush(struct order *o, uint64_t now_ms)
 		leader_send_log(o);
 		leader_flush(o);
 		decide(o);
+		lease_flush(o);
 	}
 	send_status(o);
 
@@ -699,6 +713,9 @@ order_next_due(const struct order *o)
 	if (o->leader.send_due_ms < due)
 		due = o->leader.send_due_ms;
 	t = locks_next_due(o);
+	if (t < due)
+		due = t;
+	t = lease_next_due(o);
 	if (t < due)
 		due = t;
 	t = origin_next_due(o);

@@ -75,6 +75,26 @@ enum order_verdict
 	ORDER_RETRY					/* did not enter the log; may be submitted again */
 };
 
+/* The roster is empty: an entry is stable as soon as it is decided */
+#define ORDER_ALL_STABLE	UINT64_MAX
+
+/* What sessions need for leased reads (README.md, E1 to E7) */
+struct order_lease
+{
+	uint64_t	seat;			/* index at which this node got its seat; 0: it has none */
+	uint64_t	until_ms;		/* end of the lease, by the clock of order_want_lease(); 0: none */
+	uint64_t	known;			/* a leased read applies this first, then checks the seat again */
+	uint64_t	stable;			/* no client may learn of a later entry */
+	uint64_t	evicted;		/* index of this node's last eviction, or 0 */
+};
+
+/* E7: an eviction has this key in mode UPDATE, and a transaction with leased reads in mode KEY SHARE */
+static inline uint64_t
+order_seat_key(uint8_t node)
+{
+	return UINT64_C(0x6d746d2073656100) + node;
+}
+
 /* From within these the driver may call order_submit(), order_read(), order_trial()
  * and the inspection functions, nothing else. */
 struct order_ops
@@ -106,6 +126,8 @@ struct order_ops
 	void		(*locks) (void *arg, const struct wire_locks *m);
 	/* A member asks for values of a sequence, or answers; may be NULL */
 	void		(*loan) (void *arg, uint8_t from, const struct wire_loan *loan);
+	/* Sessions must see the new values when this returns; may be NULL */
+	void		(*lease) (void *arg, const struct order_lease *lease);
 };
 
 /* The lease of advisory locks, in election timeouts.  It has to outlast an election. */
@@ -202,6 +224,13 @@ extern void order_locks_lost(struct order *o, uint64_t settled_below);
 extern bool order_epoch_is_decided(const struct order *o);
 
 extern void order_read(struct order *o, uint64_t ctx, uint64_t now_ms);
+/*
+ * Call with each order_tick(): this node wants read leases of lease_ms, or none (0).  Ask for one only if no
+ * member can go back to a release without leases.  lease_clock_ms must never run slow; now_ms may.
+ */
+extern void order_want_lease(struct order *o, uint32_t lease_ms, uint64_t lease_clock_ms, uint64_t now_ms);
+/* E6: the log must be kept from here on, whatever its size; UINT64_MAX: no limit */
+extern uint64_t order_roster_needed_from(const struct order *o);
 /*
  * Ask the leader to take no transaction of other members that has one of these keys,
  * for timeout_ms at most; n <= WIRE_MAX_FENCE_KEYS, in place of those that the

@@ -8,6 +8,7 @@
  *	order_leader.c	proposals of all members while this one leads
  *	order_table.c	keeps the certification table in step with the log
  *	order_read.c	strong reads
+ *	order_lease.c	leased reads
  *	order_lock.c	the lock server while this member leads, and its messages
  *
  * Callbacks happen at the end of a step or in a flush, when no pointer into
@@ -176,6 +177,7 @@ struct order_read_wait
 	uint64_t	batch;			/* 0: not yet asked for */
 	uint64_t	due_ms;
 	uint8_t		from;			/* 0: the lock server of the term in ctx */
+	bool		renews;			/* our lease; ctx is when it was asked for */
 };
 
 /* A queue of the items from head to n - 1.  Batches and times ascend; those without a batch come last. */
@@ -195,6 +197,65 @@ struct order_reads
 	uint64_t	next_round;
 	uint64_t	term;			/* own batches were asked for in this term */
 	uint8_t		leader;
+};
+
+/* ---- leased reads ---- */
+
+/* E6: the roster is repeated after so many entries.  A start reads twice as many, for those that leaders add. */
+#define ORDER_ROSTER_ENTRIES	UINT64_C(4096)
+
+/* These values are in the log */
+enum order_seat_state
+{
+	ORDER_SEAT_NONE = 0,
+	ORDER_SEAT_HELD = 1,
+	ORDER_SEAT_LEAVING = 2,
+	ORDER_SEAT_EVICTED = 3
+};
+
+struct order_seat
+{
+	uint32_t	state;			/* enum order_seat_state */
+	uint32_t	lease_ms;
+};
+
+struct order_roster
+{
+	uint64_t	index;			/* of its entry */
+	unsigned	n;				/* seats */
+	struct order_seat seat[RAFT_MAX_MEMBERS + 1];
+};
+
+struct order_reader
+{
+	uint64_t	since;			/* index at which its seat got its state */
+	uint64_t	known;			/* the highest that it has reported */
+	/* for the leader */
+	uint32_t	wanted_ms;
+	uint64_t	heard_ms;
+	uint64_t	expires_ms;		/* when an evicted seat's last lease has ended; 0: not set */
+};
+
+struct order_leases
+{
+	struct order_roster roster; /* at the decided index */
+	struct order_roster logged; /* at the end of the log */
+	struct order_reader reader[RAFT_MAX_MEMBERS + 1];
+	uint64_t	term;			/* of the readers' wishes */
+	uint64_t	known;
+	uint64_t	stable;
+	uint32_t	wanted_ms;
+	uint64_t	renewed_ms;		/* when the last answered renewal was asked for */
+	uint64_t	renewed_index;	/* its answer, which may not be committed yet */
+	uint64_t	involved_until_ms;	/* a recent message has asked for a seat, or said that we have one */
+	uint64_t	sent_known;
+	uint64_t	sent_stable;
+	/* when these are due */
+	uint64_t	renew_ms;
+	uint64_t	send_ms;
+	uint64_t	repeat_ms;
+	bool		published;
+	struct order_lease view;	/* as last published */
 };
 
 /* ---- the member ---- */
@@ -236,6 +297,7 @@ struct order
 	struct order_origin origin;
 	struct order_leader leader;
 	struct order_reads reads;
+	struct order_leases leases;
 	struct lock_server *locks;	/* use locks_server() */
 	uint64_t	locks_term;
 	uint32_t	goodbye[RAFT_MAX_MEMBERS + 1];	/* M10: the epoch that has ended; 0: none */
@@ -306,6 +368,21 @@ extern void read_result(struct order *o, const struct raft_read_result *result);
 extern void read_receive(struct order *o, uint8_t from, const struct wire_read *r);
 extern void read_receive_reply(struct order *o, uint8_t from, const struct wire_read *r);
 extern uint64_t read_next_due(const struct order *o);
+/* A strong read that ends with lease_renewed(), if it succeeds */
+extern void read_renew_lease(struct order *o, uint64_t asked_ms, uint64_t now_ms);
+
+/* order_lease.c */
+extern void lease_logged(struct order *o, uint64_t index, const struct raft_entry *entry);
+/* false: the log cannot be read */
+extern bool lease_truncated(struct order *o, uint64_t from);
+extern void lease_decided(struct order *o, const struct raft_entry *entry);
+/* Leader: logs a roster with seats again, if at least so many entries follow it */
+extern void lease_repeat(struct order *o, uint64_t distance);
+extern void lease_renewed(struct order *o, uint64_t asked_ms, uint64_t index);
+extern void lease_receive(struct order *o, uint8_t from, const struct wire_lease *m);
+extern void lease_tick(struct order *o);
+extern void lease_flush(struct order *o);
+extern uint64_t lease_next_due(const struct order *o);
 
 /* order_lock.c */
 /* NULL unless this member leads, or when out of memory */

@@ -264,6 +264,7 @@ leader_take(struct order *o, uint8_t origin, uint32_t epoch, void *data, size_t 
 		reject->reason = WIRE_REJECT_MALFORMED;
 		return ORDER_REFUSED;
 	}
+	lease_repeat(o, ORDER_ROSTER_ENTRIES);
 	/* fragments are carried out everywhere before their transaction commits */
 	if (e.kind != WIRE_ENTRY_TXN || (e.flags & WIRE_TXN_WAIT_ALL))
 		leader_send_eagerly(o, 0);

@@ -90,10 +90,29 @@ order_read(struct order *o, uint64_t ctx, uint64_t now_ms)
 }
 
 void
+read_renew_lease(struct order *o, uint64_t asked_ms, uint64_t now_ms)
+{
+	const struct order_read_wait w = {.ctx = asked_ms,.due_ms = now_ms + o->opt.raft.election_timeout_ms,.renews = true};
+
+	(void) list_add(&o->reads.own, &w);
+}
+
+void
 read_free(struct order *o)
 {
 	free(o->reads.own.item);
 	free(o->reads.served.item);
+}
+
+static void
+finish_first(struct order *o, bool ok, uint64_t index)
+{
+	const struct order_read_wait w = list_take(&o->reads.own);
+
+	if (!w.renews)
+		o->ops.read_done(o->arg, w.ctx, ok, index);
+	else if (ok)
+		lease_renewed(o, w.ctx, index);
 }
 
 /* End our reads up to this batch */
@@ -101,7 +120,7 @@ static void
 finish_own(struct order *o, uint64_t batch, bool ok, uint64_t index)
 {
 	while (list_begins_by(&o->reads.own, batch))
-		o->ops.read_done(o->arg, list_take(&o->reads.own).ctx, ok, index);
+		finish_first(o, ok, index);
 }
 
 static void
@@ -157,7 +176,7 @@ void
 read_tick(struct order *o)
 {
 	while (o->reads.own.n > 0 && read_next_due(o) <= o->now_ms)
-		o->ops.read_done(o->arg, list_take(&o->reads.own).ctx, false, 0);
+		finish_first(o, false, 0);
 }
 
 uint64_t

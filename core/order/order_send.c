@@ -28,7 +28,8 @@
  *	   last one when it is used again.  Releases before 1.5.3 neither say nor heed it.
  * S8. Where that member's disk is all that a majority lacks for its client's entry, it is
  *	   told so, in the place of S5's news, if it speaks version 3.  Of three voters that is
- *	   when the leader's own sync ends: the commit takes one round trip.
+ *	   when the leader's own sync ends: the commit takes one round trip.  A node with a read
+ *	   lease is told so for every entry, because all commits wait until it knows of them.
  *
  *-------------------------------------------------------------------------
  */
@@ -355,15 +356,25 @@ forget_own(struct order *o, uint8_t id)
 	}
 }
 
-/* S8 */
+/* S8: the first entry of whose commit that member should learn at once; 0: none */
+static uint64_t
+awaited_by(const struct order *o, uint8_t id)
+{
+	const struct order_receiver *r = &o->leader.receiver[id];
+
+	if (o->leases.roster.seat[id].state == ORDER_SEAT_HELD && id != o->opt.raft.id)
+		return o->raft.progress[id].sent_commit + 1;
+	return r->own_n > 0 ? r->own[r->own_head] : 0;
+}
+
 static void
 send_commit_if(struct order *o, uint8_t id)
 {
-	const struct order_receiver *r = &o->leader.receiver[id];
+	const uint64_t awaited = awaited_by(o, id);
 	struct wire_msg m;
 
-	if (r->own_n == 0 || !wire_knows(o->peer[id].speaks, RAFT_MSG_COMMIT_IF) ||
-		!raft_commit_if(&o->raft, id, r->own[r->own_head], &m.u.raft))
+	if (awaited == 0 || !wire_knows(o->peer[id].speaks, RAFT_MSG_COMMIT_IF) ||
+		!raft_commit_if(&o->raft, id, awaited, &m.u.raft))
 		return;
 	order_msg_init(o, &m, RAFT_MSG_COMMIT_IF, id);
 	o->ops.send(o->arg, &m);
@@ -391,9 +402,9 @@ leader_others_wait(const struct order *o)
 {
 	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS && o->raft.role == RAFT_LEADER; id++)
 	{
-		const struct order_receiver *r = &o->leader.receiver[id];
+		const uint64_t awaited = awaited_by(o, id);
 
-		if (r->own_n > 0 && r->own[r->own_head] <= o->raft.durable)
+		if (awaited != 0 && awaited <= o->raft.durable)
 			return true;
 	}
 	return false;

@@ -113,6 +113,7 @@ table_append(struct order *o, uint64_t index, const struct raft_entry *entry)
 
 	if (entry->type != RAFT_ENTRY_DATA)
 		return;
+	lease_logged(o, index, entry);
 	if (!wire_entry_decode(&e, entry->data, entry->len))
 		skip_up_to(o, index);
 	else if (e.kind == WIRE_ENTRY_EPOCH)
@@ -144,8 +145,9 @@ table_load(struct order *o)
 	uint64_t	from = last > ORDER_TABLE_ENTRIES ? last - ORDER_TABLE_ENTRIES : 1;
 	struct raft_entry entry;
 
-	if (from > o->decided)
-		from = o->decided;
+	/* far enough back to find the roster (E6) */
+	if (from + 2 * ORDER_ROSTER_ENTRIES > o->decided)
+		from = o->decided > 2 * ORDER_ROSTER_ENTRIES ? o->decided - 2 * ORDER_ROSTER_ENTRIES : 1;
 	if (from < first)
 		from = first;
 

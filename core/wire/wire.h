@@ -165,7 +165,8 @@ enum wire_msg_type
 	WIRE_LOCKS,					/* any -> leader: records for the lock manager */
 	WIRE_LOCKS_REPLY,			/* leader -> any: the same */
 	WIRE_LOAN,					/* any -> any: values of a sequence */
-	WIRE_GOODBYE				/* any -> all: it stops, and gives back its lease; a wire_hello */
+	WIRE_GOODBYE,				/* any -> all: it stops, and gives back its lease; a wire_hello */
+	WIRE_LEASE					/* reader -> leader -> nodes: the indexes of leased reads */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */
@@ -225,6 +226,14 @@ struct wire_read
 	uint64_t	ctx;			/* the asker's */
 	bool		ok;				/* reply */
 	uint64_t	index;			/* reply */
+};
+
+struct wire_lease
+{
+	uint64_t	term;
+	uint64_t	known;			/* the sender's leased reads will not miss this committed entry */
+	uint64_t	stable;			/* nor will anybody's miss this one */
+	uint32_t	lease_ms;		/* the lease that the sender wants, or the leader has granted; 0: none */
 };
 
 #define WIRE_MAX_FENCE_KEYS	32		/* in one message */
@@ -458,6 +467,7 @@ struct wire_msg
 		struct wire_trial trial;
 		struct wire_locks locks;
 		struct wire_loan loan;
+		struct wire_lease lease;
 	}			u;
 };
 

@@ -40,6 +40,7 @@
  *							index u64, sqlstate u32, then two texts: length u32, bytes
  *	LOAN					what u8, at_end u8, ctx u64, index u64, version u64, count u64,
  *							first u64, last u64, two texts, database u32
+ *	LEASE					term u64, known u64, stable u64, lease_ms u32
  *
  * In the messages of raft every u64 is at most MAX_NUMBER.  Nothing may follow
  * the last field.  Another layout needs another WIRE_VERSION, and a line in
@@ -111,7 +112,7 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 3 ? 0 : 3;
 	if (type == WIRE_LOCKS || type == WIRE_LOCKS_REPLY)
 		return version < 6 ? 0 : 6;
-	if (type == WIRE_LOAN || type == WIRE_GOODBYE)
+	if (type == WIRE_LOAN || type == WIRE_GOODBYE || type == WIRE_LEASE)
 		return version < 7 ? 0 : 7;
 	if (type == WIRE_ROW_FENCE)
 		return version < 4 ? 0 : version < 5 ? 4 : 5;
@@ -501,6 +502,12 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			break;
 		case WIRE_LOAN:
 			encode_loan(&out, &m->u.loan);
+			break;
+		case WIRE_LEASE:
+			out_number(&out, m->u.lease.term);
+			out_number(&out, m->u.lease.known);
+			out_number(&out, m->u.lease.stable);
+			bytes_out32(&out, m->u.lease.lease_ms);
 			break;
 		default:
 			encode_raft(&out, &m->u.raft, m->type, version);
@@ -900,6 +907,12 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			break;
 		case WIRE_LOAN:
 			decode_loan(&in, &m->u.loan);
+			break;
+		case WIRE_LEASE:
+			m->u.lease.term = in_number(&in);
+			m->u.lease.known = in_number(&in);
+			m->u.lease.stable = in_number(&in);
+			m->u.lease.lease_ms = bytes_in32(&in);
 			break;
 		default:
 			decode_raft(&in, m, entries, max_entries);

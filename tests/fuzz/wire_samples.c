@@ -16,7 +16,8 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_PREVOTE, RAFT_MSG_PREVOTE_REPLY, RAFT_MSG_VOTE, RAFT_MSG_VOTE_REPLY,
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
-	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY, WIRE_LOAN, WIRE_GOODBYE
+	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY, WIRE_LOAN, WIRE_GOODBYE,
+	WIRE_LEASE
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -280,6 +281,13 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			break;
 		case WIRE_STATUS:
 			sample_status(rng, &m->u.status);
+			break;
+		case WIRE_LEASE:
+			m->version = 7;
+			m->u.lease.term = some32(rng);
+			m->u.lease.known = some32(rng);
+			m->u.lease.stable = some32(rng);
+			m->u.lease.lease_ms = some32(rng);
 			break;
 		case WIRE_HELLO:
 		case WIRE_GOODBYE:

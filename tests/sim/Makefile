@@ -42,6 +42,7 @@ COLUMNS_MUTATIONS = no-groups cell-outlives-row replaced-not-sent floor-lost bas
 	truncated-joins
 SERIAL_MUTATIONS = no-reads found-rows-only no-old-mark late-snapshot snapshot-in-run own-run-after-restart no-local-check
 LOCK_MUTATIONS := $(sort $(shell sed -n 's/.*lock_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/lock/*.c $(CORE)/order/order_lock.c sim_lock*.c))
+LEASE_MUTATIONS := $(sort $(shell sed -n 's/.*lease_mistake."\([a-z-]*\)".*/\1/p' $(CORE)/order/order_lease.c sim_lease.c))
 MUTANTS := $(sort $(shell sed -n 's/^\#if[n]*def \(MUTATE_[A-Z_]*\).*/\1/p' $(CORE)/raft/*.c))
 
 all: $(SIMS)
@@ -81,6 +82,13 @@ $(OBJ)/mistakes/order_lock.o: $(CORE)/order/order_lock.c
 # Some of them show in only one of a few hundred seeds.  The search ends at the first.
 caught-lock-%: SEEDS_MODEL_MUT = 1000
 
+# ... and of leased reads
+sim_lease: $(OBJ)/mistakes/order_lease.o
+$(OBJ)/mistakes/order_lease.o: $(CORE)/order/order_lease.c
+	@mkdir -p $(@D)
+	$(COMPILE) -DLEASE_MISTAKES -c -o $@ $<
+caught-lease-%: SEEDS_MODEL_MUT = 1000
+
 sim: $(addprefix run-,$(call part,$(filter-out $(MODELS),$(SIMS)),$(QUICK)))
 
 models: $(addprefix run-,$(MODELS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
@@ -93,7 +101,7 @@ mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUT
 	$(addprefix caught-resolve-,$(RESOLVE_MUTATIONS)) \
 	$(addprefix caught-merge-,$(MERGE_MUTATIONS)) $(addprefix caught-restore-,$(RESTORE_MUTATIONS)) \
 	$(addprefix caught-columns-,$(COLUMNS_MUTATIONS)) $(addprefix caught-lock-,$(LOCK_MUTATIONS)) \
-	$(addprefix caught-serial-,$(SERIAL_MUTATIONS))
+	$(addprefix caught-serial-,$(SERIAL_MUTATIONS)) $(addprefix caught-lease-,$(LEASE_MUTATIONS))
 
 # A mutant must be seen by the fixed scripts or by the seeds
 caught-MUTATE_%: sim_raft-MUTATE_%
@@ -109,7 +117,7 @@ caught-$(1)-%: sim_$(1)
 		{ echo "MUTATE_$$*: NOT CAUGHT within $$(SEEDS_MODEL_MUT) seeds"; exit 1; }; \
 	echo "MUTATE_$$*: caught: $$$$out"
 endef
-$(foreach sim,model merge resolve journal agree restore columns lock serial,$(eval $(call caught,$(sim))))
+$(foreach sim,model merge resolve journal agree restore columns lock serial lease,$(eval $(call caught,$(sim))))
 
 # The rules are all in core/raft.  Only the file with the broken one is compiled again, and
 # takes the place of its original in libcore.a.

@@ -461,6 +461,10 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			if (b->version >= WIRE_FLOW_SINCE)
 				assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));
 			break;
+		case WIRE_LEASE:
+			assert_true(a->u.lease.term == b->u.lease.term && a->u.lease.known == b->u.lease.known);
+			assert_true(a->u.lease.stable == b->u.lease.stable && a->u.lease.lease_ms == b->u.lease.lease_ms);
+			break;
 		case WIRE_HELLO:
 		case WIRE_GOODBYE:
 			assert_true(a->u.hello.epoch == b->u.hello.epoch);
@@ -641,7 +645,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_GOODBYE + 1);
+	REFUSED_WITH(3, WIRE_LEASE + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -802,7 +806,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_GOODBYE + 1;
+	m.type = WIRE_LEASE + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

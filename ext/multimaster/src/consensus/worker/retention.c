@@ -233,6 +233,7 @@ mtm_retention_run(struct log_store *store, const struct order *order, bool *over
 		keep = Min(keep, Max(order_peer(order, mtm_shared->my_id)->status.needed_seen + 1, index_for_bytes(store, max_bytes())));
 	keep = Min(keep, mtm_database_durable() + 1);
 	keep = Min(keep, fragments);
+	keep = Min(keep, order_roster_needed_from(order));
 	if (keep > log_first(store))
 		*trim_from = keep;
 	return true;
