@@ -74,6 +74,7 @@ nav:
       - reference/conflicts.md
       - reference/locks.md
       - reference/serializable.md
+      - reference/read-leases.md
       - reference/ddl.md
       - reference/sequences.md
       - reference/triggers.md

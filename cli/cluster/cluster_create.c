@@ -371,6 +371,9 @@ set_consistency(const struct invocation *inv, const struct creation *c)
 		return MTM_EXIT_OK;
 	/* releases before 1.6 have no levels */
 	level = connection_value(first.conn, "SELECT mtm.consistency()", 0, COMPARE_MS);
+	if (level != NULL && strcmp(level, "strict") == 0 && strcmp(wanted, "strict-leased") == 0)
+		level = connection_value(first.conn, "SELECT CASE WHEN pg_catalog.current_setting('multimaster.read_lease', true) <> '0'"
+								 " THEN 'strict-leased' ELSE 'strict' END", 0, COMPARE_MS);
 	if (strcmp(wanted, level ? level : "relaxed") == 0)
 		return MTM_EXIT_OK;
 	if (!c->exists && level != NULL)

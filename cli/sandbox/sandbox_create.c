@@ -41,7 +41,7 @@ struct creation
 	int			nsettings;
 	int			timeout_s;
 	bool		keep;
-	bool		strict;
+	const char *consistency;
 	bool		all_databases;
 	bool		per_connection;
 	const char *mode;
@@ -368,8 +368,8 @@ create_steps(const struct creation *c)
 	}
 	if (rc == MTM_EXIT_OK)
 		rc = sandbox_wait_online(sb, sandbox_all(sb), c->timeout_s);
-	if (rc == MTM_EXIT_OK && c->strict)
-		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql("strict"), 0, NULL);
+	if (rc == MTM_EXIT_OK && strcmp(c->consistency, "relaxed") != 0)
+		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql(c->consistency), 0, NULL);
 	if (rc == MTM_EXIT_OK && c->all_databases)
 		rc = run_sql(sb, 1, sb->database, "mtm.replicate_all_databases()", "SELECT FROM mtm.replicate_all_databases()", 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
@@ -412,7 +412,7 @@ run_sandbox_create(const struct invocation *inv)
 		.keep = option_given(inv, OPT_KEEP),
 		.sb.database = option_text(inv, OPT_DATABASE, "mydb"),
 		.mode = option_text(inv, OPT_CLUSTER_MODE, "synchronous"),
-		.strict = strcmp(option_text(inv, OPT_CONSISTENCY, "relaxed"), "strict") == 0,
+		.consistency = option_text(inv, OPT_CONSISTENCY, "relaxed"),
 		.all_databases = option_given(inv, OPT_ALL_DATABASES),
 		.per_connection = strcmp(option_text(inv, OPT_BALANCE, "client"), "connection") == 0,
 	};
@@ -428,8 +428,8 @@ run_sandbox_create(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--referee is for two nodes, not %d", c.sb.nodes);
 	if (referee && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--referee cannot be used with --mode eventual, which needs no majority");
-	if (c.strict && strcmp(c.mode, "eventual") == 0)
-		return fail(MTM_EXIT_USAGE, "--consistency strict cannot be used with --mode eventual, whose nodes do not wait for each other");
+	if (strcmp(c.consistency, "relaxed") != 0 && strcmp(c.mode, "eventual") == 0)
+		return fail(MTM_EXIT_USAGE, "--consistency %s cannot be used with --mode eventual, whose nodes do not wait for each other", c.consistency);
 	if (c.all_databases && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--all-databases cannot be used with --mode eventual: an asynchronous cluster replicates one database");
 	c.sb.servers = c.sb.nodes + referee;

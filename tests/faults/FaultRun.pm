@@ -159,7 +159,7 @@ sub consistency_round
 		push @wrong, "$name: nothing was committed" if !$summary->{commits};
 	}
 	my ($code, $text) = MtmCluster::run_program("$c->{tools}/histcheck", '--level', 'ser', '--max', 1,
-		$options{level} eq 'strict' ? '--realtime' : (), $history);
+		$options{level} ne 'relaxed' ? '--realtime' : (), $history);
 	$self->say($text);
 	push @wrong, "histcheck: $text" if $code != 0;
 	return @wrong;

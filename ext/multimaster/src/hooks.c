@@ -127,6 +127,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_serial_utility,			/* SERIALIZABLE across nodes settles its snapshot */
 	mtm_gate_utility,			/* not on a node that does not serve */
 	mtm_restored_utility,		/* ... nor on a restored copy of one */
+	mtm_output_utility,			/* COPY and LISTEN show only stable entries */
 	mtm_major_database_utility, /* no CREATE or DROP DATABASE during a major upgrade */
 	mtm_db_utility,				/* commits and retries CREATE and DROP DATABASE */
 	mtm_own_tables_utility,		/* not on the extension's tables */
@@ -250,6 +251,8 @@ executor_start(QueryDesc *query, int eflags)
 	start(query, eflags);
 	if (IsolationIsSerializable())
 		mtm_serial_executor_started(query, eflags);
+	if (mtm_read_consistency == MTM_READ_STRONG && up_to_date)
+		mtm_output_executor_start(query);
 	mtm_reads_executor_started();
 	mtm_own_tables_query(query, eflags);
 	mtm_redirect_loaded();
@@ -262,7 +265,8 @@ executor_start(QueryDesc *query, int eflags)
 static void
 executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
-	bool		resumed = mtm_read_consistency == MTM_READ_STRONG && mtm_reads_resume();
+	const bool	strong = mtm_read_consistency == MTM_READ_STRONG;
+	bool		resumed = strong && mtm_reads_resume();
 
 	if (mtm_am_applier)
 		mtm_user_code_runs_query(query);
@@ -273,7 +277,11 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 		/* WITH ... AS (INSERT ...), which the end of the query would carry out */
 		query->estate->es_auxmodifytables = NIL;
 	}
+	if (strong)
+		mtm_output_executor_run(query);
 	(prev_executor_run ? prev_executor_run : standard_ExecutorRun) (MTM_EXECUTOR_RUN_ARGUMENTS);
+	if (strong)
+		mtm_output_executor_ran(query);
 	if (resumed)
 		mtm_reads_resumed();
 	if (IsolationIsSerializable())
@@ -309,8 +317,11 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 			mtm_surgery_warn(object);
 	}
 	/* before the first name is looked up */
-	if (access == OAT_NAMESPACE_SEARCH)
+	if (access == OAT_NAMESPACE_SEARCH && mtm_read_consistency == MTM_READ_STRONG)
+	{
 		mtm_reads_namespace_search();
+		mtm_output_watch();
+	}
 	if (changes)
 		mtm_own_extension_object_access(access, class, object, arg);
 	if (access == OAT_TRUNCATE && mtm_shielded != NULL)
@@ -410,6 +421,8 @@ transaction(XactEvent event, void *arg)
 		mtm_note_usage(MTM_USES_SERIALIZABLE, mtm_serializable == MTM_SERIALIZABLE_CLUSTER);
 	mtm_large_object_transaction(event);
 	mtm_reads_transaction(event);
+	if (event == XACT_EVENT_ABORT)
+		mtm_output_abort();
 	/* last before a commit: nothing may fail any more once the log has decided */
 	mtm_commit_transaction(event);
 	/* a mark takes its snapshot when all earlier commits are visible */
@@ -428,6 +441,8 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_sequence_subtransaction(event, subid, parent);
 	mtm_capture_subtransaction(event, subid);
 	mtm_reads_subtransaction(event);
+	if (event == SUBXACT_EVENT_ABORT_SUB)
+		mtm_output_abort();
 	mtm_row_claims_subtransaction(event, subid);
 	mtm_row_fence_subtransaction(event, subid);
 	mtm_triggers_subtransaction(event, subid);

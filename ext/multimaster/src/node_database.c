@@ -223,6 +223,8 @@ mtm_database_decided(uint64 index, const struct raft_entry *entry, bool local, b
 
 	if (is_data)
 		mtm_serial_decided(index, &e, local);
+	if (is_txn)
+		mtm_read_lease_decided(index, &e);
 	mtm_claims_decided(index, entry);
 	mtm_throttle_decided(index, is_txn ? &e : NULL);
 	/* in order: while the past is being read, this one's time comes */
@@ -290,6 +292,12 @@ void
 mtm_database_lock_reply(const struct wire_locks *m)
 {
 	mtm_claims_receive(m);
+}
+
+void
+mtm_database_read_lease(const struct order_lease *lease)
+{
+	mtm_read_lease_publish(lease);
 }
 
 void
@@ -364,6 +372,7 @@ void
 mtm_database_end(void)
 {
 	mtm_writer_give_up();
+	mtm_read_lease_end();
 	mtm_flow_control(false, 0);
 	mtm_make_way_end();
 	mtm_throttle_end();
@@ -580,6 +589,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_in_doubt_tick(order, now_ms);
 	mtm_service_tick(now_ms);
 	mtm_writer_tick(order, now_ms);
+	mtm_read_lease_tick(order, now_ms);
 	mtm_make_way_decide(order, now_ms);
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);

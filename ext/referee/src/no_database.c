@@ -91,6 +91,11 @@ mtm_database_lock_reply(const struct wire_locks *m)
 }
 
 void
+mtm_database_read_lease(const struct order_lease *lease)
+{
+}
+
+void
 mtm_database_loan(int from, const struct wire_loan *loan)
 {
 }

@@ -7,7 +7,7 @@
  * and replicated like any other defaults of the database.
  *
  * Strict also turns on two switches.  They do not count for the reported level, because a database that
- * an earlier release has made strict lacks them.
+ * an earlier release has made strict lacks them.  Nor does the read lease that "strict-leased" adds.
  *
  *-------------------------------------------------------------------------
  */
@@ -22,6 +22,7 @@
 #include "utils/lsyscache.h"
 
 #include "base/compat/ownership.h"
+#include "consensus/commit_order/turn.h"
 #include "locks/manager/lock.h"
 
 PG_FUNCTION_INFO_V1(mtm_consistency);
@@ -43,6 +44,7 @@ static const struct
 
 #define SHARE_UNLOGGED	"multimaster.share_unlogged_tables"
 #define SWITCHES_SINCE	10700
+#define READ_LEASE		"multimaster.read_lease"
 
 static const char *const switches[] = {"multimaster.monotonic_sequences", SHARE_UNLOGGED};
 
@@ -160,7 +162,8 @@ Datum
 mtm_set_consistency(PG_FUNCTION_ARGS)
 {
 	const char *level = PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0));
-	bool		strict = pg_strcasecmp(level, "strict") == 0;
+	bool		leased = pg_strcasecmp(level, "strict-leased") == 0;
+	bool		strict = leased || pg_strcasecmp(level, "strict") == 0;
 	const char *database = quote_identifier(get_database_name(MyDatabaseId));
 	const List *databases = databases_to_alter();
 
@@ -168,13 +171,18 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid consistency level \"%s\"", level),
-				 errhint("Available levels: strict, relaxed.")));
+				 errhint("Available levels: strict, strict-leased, relaxed.")));
 	if (strict && !mtm_claims_apply())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("database %s is not part of a synchronous cluster", database),
 				 errdetail("Strict consistency relies on a common order of commits, which only a synchronous cluster has."),
 				 errhint("Call this function in the replicated database, after the cluster has been created.")));
+	if (leased && !mtm_objects_are_since(MTM_READ_LEASE_SINCE))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("read leases require version 1.7 of the extension"),
+				 errhint("Upgrade all nodes, then run ALTER EXTENSION multimaster UPDATE.")));
 	SPI_connect();
 	for (int i = 0; i < N_SETTINGS; i++)
 	{
@@ -187,6 +195,10 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 	/* an older node would refuse a setting that it does not know */
 	if (mtm_objects_are_since(SWITCHES_SINCE))
 		set_switches(databases, strict);
+	if (leased)
+		alter_databases(databases, "SET " READ_LEASE " = '100ms'");
+	else if (query_setting("SELECT value FROM " STORED_VALUES " WHERE setrole = 0", READ_LEASE, "") != NULL)
+		alter_databases(databases, "RESET " READ_LEASE);
 	if (strict)
 		warn_about_unlogged();
 	SPI_finish();

@@ -159,7 +159,10 @@ mtm_transaction_status(PG_FUNCTION_ARGS)
 				found.origin != id.origin)
 				continue;
 			if (kind == WIRE_ENTRY_TXN && found.epoch == id.epoch && found.number == id.number)
+			{
 				answer = is_prepare(&entry) ? "prepared" : "committed";
+				mtm_output_reveals(index);
+			}
 			else if (kind == WIRE_ENTRY_EPOCH && settles(&entry, &id))
 				settled = true;
 		}

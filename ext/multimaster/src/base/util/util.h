@@ -19,7 +19,7 @@
 #include "row.h"				/* what SQL functions return */
 #include "server_stop.h"		/* is it being shut down? */
 #include "shared_area.h"		/* shared memory of other modules */
-#include "socket_input.h"
+#include "socket_input.h"		/* has the client sent more? */
 #include "waits.h"				/* wait events */
 #include "worker_start.h"		/* dynamic background workers */
 

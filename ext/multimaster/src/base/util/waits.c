@@ -27,6 +27,7 @@ static const char *const names[MTM_N_WAITS] = {
 	[MTM_WAIT_LOCK] = "MultimasterLock",
 	[MTM_WAIT_MAINTENANCE] = "MultimasterMaintenance",
 	[MTM_WAIT_PEER] = "MultimasterPeer",
+	[MTM_WAIT_READ_LEASE] = "MultimasterReadLease",
 	[MTM_WAIT_RETRY] = "MultimasterRetry",
 	[MTM_WAIT_SEND] = "MultimasterSend",
 	[MTM_WAIT_SEQUENCE] = "MultimasterSequence",

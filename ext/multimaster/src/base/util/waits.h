@@ -24,6 +24,7 @@ typedef enum MtmWait
 	MTM_WAIT_LOCK,				/* a cluster-wide lock */
 	MTM_WAIT_MAINTENANCE,		/* an index build or table rewrite on the nodes */
 	MTM_WAIT_PEER,				/* an answer from another node */
+	MTM_WAIT_READ_LEASE,		/* the nodes with a read lease to learn of a commit */
 	MTM_WAIT_RETRY,				/* the next attempt after a failure */
 	MTM_WAIT_SEND,				/* room to send changes */
 	MTM_WAIT_SEQUENCE,			/* a block of sequence values */

@@ -123,7 +123,7 @@ add_consistency(List *action)
 	SPI_connect();
 	if (SPI_execute(psprintf("SELECT '" SETTING "' || split_part(s, '=', 1), split_part(s, '=', 2) FROM pg_db_role_setting, unnest(setconfig) s"
 							 " WHERE setdatabase = '%u' AND setrole = 0 AND s ~ '^multimaster[.]"
-							 "(advisory_locks|lock_waits|serializable|read_consistency|monotonic_sequences|share_unlogged_tables)='",
+							 "(advisory_locks|lock_waits|serializable|read_consistency|read_lease|monotonic_sequences|share_unlogged_tables)='",
 							 mtm_shared->database_oid), false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the settings of the home database");
 	MemoryContextSwitchTo(context);

@@ -327,6 +327,15 @@ set_snapshot_state(SnapshotState state)
 	snapshot_state = state;
 }
 
+/* A node that lags goes the ordinary way, which knows when to give up */
+static bool
+wait_with_lease(void)
+{
+	uint64		index;
+
+	return mtm_read_lease_begin(&index) && mtm_wait_applied(index, Min(LOOK_MS, mtm_read_timeout)) && mtm_read_lease_confirm();
+}
+
 /* One wait covers all messages that had arrived before it began, such as Parse and Bind, or a pipeline */
 static bool
 wait_for_input(void)
@@ -358,7 +367,7 @@ catch_up(const QueryDesc *query)
 	waiting_plan = query != NULL ? query->plannedstmt : NULL;
 	PG_TRY();
 	{
-		if (!wait_for_input())
+		if (!wait_with_lease() && !wait_for_input())
 			waited_message = 0;
 		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 		{

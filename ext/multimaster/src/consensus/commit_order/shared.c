@@ -84,6 +84,7 @@ mtm_turn_init(void)
 						8 * sizeof(MtmTurnEntry), init_memory);
 	mtm_group_init();
 	mtm_reads_init();
+	mtm_read_lease_init();
 	mtm_sleepers_init();
 	mtm_snapshot_index_init();
 }

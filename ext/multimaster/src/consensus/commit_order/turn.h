@@ -13,6 +13,7 @@
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 sleepers.c		sleeping until an entry is visible
  *	 reads.c		waiting until this node has applied enough
+ *	 read_lease.c	... without asking the leader (read_lease.h)
  *	 monitoring.c	the queries that need not wait for that
  *	 snapshot.c		replacing a transaction's snapshot after such a wait
  *	 snapshot_index.c	how much of the log a snapshot sees
@@ -32,6 +33,7 @@
 
 #include "base/compat/wal_writer.h"
 #include "base/node/node.h"
+#include "read_lease.h"
 
 struct order;
 

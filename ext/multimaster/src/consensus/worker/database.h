@@ -53,6 +53,7 @@ extern void mtm_database_read_done(struct order *order, uint64 ctx, bool ok, uin
 extern void mtm_database_fence_done(uint64 ctx, bool ok, uint64 index);
 extern void mtm_database_lock_reply(const struct wire_locks *m);
 extern void mtm_database_loan(int from, const struct wire_loan *loan);
+extern void mtm_database_read_lease(const struct order_lease *lease);
 extern void mtm_database_trial(struct order *order, int from, const struct wire_trial *trial);
 
 /* Group commit (consensus/commit_order/group.c).  Is this proposal of another node to wait? */

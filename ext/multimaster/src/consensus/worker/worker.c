@@ -342,6 +342,12 @@ op_loan(void *arg, uint8_t from, const struct wire_loan *loan)
 }
 
 static void
+op_lease(void *arg, const struct order_lease *lease)
+{
+	mtm_database_read_lease(lease);
+}
+
+static void
 op_trial(void *arg, uint8_t from, const struct wire_trial *trial)
 {
 	mtm_database_trial(order, from, trial);
@@ -367,6 +373,7 @@ static const struct order_ops ops = {
 	.changed = op_changed,
 	.trial = op_trial,
 	.loan = op_loan,
+	.lease = op_lease,
 	.locks = op_locks
 };
 

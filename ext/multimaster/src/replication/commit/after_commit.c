@@ -23,6 +23,7 @@
 #include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "commit_private.h"
+#include "stable_output.h"
 
 int			mtm_commit_wait;
 
@@ -167,6 +168,7 @@ void
 mtm_after_commit_begin(uint64 index, XLogRecPtr lsn)
 {
 	Assert(InterruptHoldoffCount > 0);
+	mtm_output_reveals(index);
 	after_commit.index = index;
 	after_commit.lsn = lsn;
 	after_commit.pending = after_commit.flush || after_commit.wait_all;

@@ -12,6 +12,7 @@
 
 #include "core/wire/wire.h"
 #include "consensus/commit_order/turn.h"
+#include "stable_output.h"
 #include "throttle.h"
 
 /* In _PG_init(): settings, shared memory */

@@ -25,6 +25,7 @@ extern char *mtm_proposal_id(void);
 extern void mtm_proposal_forget(bool in_log);
 extern uint8 mtm_strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash);
 extern void mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigned n_keys);
+extern void mtm_raise_read_lease_lost(void);
 
 /* ---- waits after the commit (after_commit.c) ---- */
 

@@ -297,6 +297,9 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_DATABASE), errmsg("the current database has been dropped")));
 	if (mtm_advisory_holds_any())
 		mtm_claims_check_lease();
+	/* the leader checks the entries above seen */
+	if (mtm_read_lease_is_lost())
+		mtm_raise_read_lease_lost();
 	for (i = 0; i < n_keys; i++)
 	{
 		keys[i] = template[i];
@@ -363,6 +366,8 @@ mtm_propose(void)
 		add_lock_key(lock_lease_key(mtm_my_id()));
 	if (mtm_row_claims_count() > 0)
 		add_lock_key(LOCK_KEY_LOCKED);
+	if (mtm_read_lease_is_used())
+		add_lock_key(order_seat_key(mtm_my_id()));
 	mtm_db_keys_add();
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();

@@ -29,10 +29,23 @@ mtm_strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash)
 }
 
 void
+mtm_raise_read_lease_lost(void)
+{
+	mtm_count_abort(MTM_ABORT_CERTIFICATION);
+	ereport(ERROR,
+			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+			 errmsg("could not serialize access because this node lost its read lease"),
+			 errdetail("The node did not respond to the leader for a while, so the transaction may have read outdated rows."),
+			 errhint("The transaction might succeed if retried.")));
+}
+
+void
 mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigned n_keys)
 {
 	Oid			relid = InvalidOid;
 
+	if (slot->reject_reason == WIRE_REJECT_CONFLICT && slot->reject_hash == order_seat_key(mtm_my_id()))
+		mtm_raise_read_lease_lost();
 	if (slot->reject_reason == WIRE_REJECT_READS)
 		mtm_serial_raise_conflict(slot->reject_hash, slot->reject_index);
 	if (slot->reject_reason == WIRE_REJECT_CONFLICT || slot->reject_reason == WIRE_REJECT_FENCED)

@@ -1,0 +1,233 @@
+/*-------------------------------------------------------------------------
+ *
+ * stable_output.c
+ *		Holds back a session's output until the log entries that it reveals are stable.
+ *
+ * A client that has learned of an entry may go to another node, whose leased reads must not miss it
+ * (core/order/README.md, E4).  So commits and strong reads note the last entry that they may reveal, and
+ * the session waits just before bytes can leave for the client.  This covers rows, errors and notifications
+ * alike, and a function that runs thousands of queries waits only once.  PqCommMethods is the pointer by which
+ * PostgreSQL lets a process redirect its output; we pass everything on to the previous methods.
+ *
+ * If the wait fails, the buffer may hold a result that cannot be taken back, and the transaction may
+ * have committed.  The only truthful answer is then to close the connection.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "catalog/pg_class.h"
+#include "libpq/libpq.h"
+#include "miscadmin.h"
+#include "utils/lsyscache.h"
+
+#include "capture/writeset/capture.h"
+#include "consensus/commit_order/turn.h"
+#include "stable_output.h"
+
+/* PostgreSQL sends nothing by itself before it has this much (PQ_SEND_BUFFER_SIZE in pqcomm.c) */
+#define SEND_BUFFER_BYTES		8192
+#define MESSAGE_HEADER_BYTES	5
+#define MESSAGE_ERROR			'E'
+#define MESSAGE_NOTIFICATION	'A'
+
+static const PQcommMethods *next = NULL;
+static size_t buffered = SEND_BUFFER_BYTES; /* at most */
+static uint64 revealed = 0;
+static bool has_failed = false;
+
+/* Functions read large objects without a query.  0: the session has made no strong read. */
+static uint64 large_objects_key = 0;
+
+/* The outermost running query that can see rows newer than its snapshot, and its subtransaction level */
+static const QueryDesc *writer = NULL;
+static int	writer_level;
+
+static void
+reveal(uint64 index)
+{
+	revealed = Max(revealed, index);
+}
+
+/* ---- the output ---- */
+
+static bool
+may_send(void)
+{
+	if (!has_failed && !mtm_wait_stable(revealed))
+	{
+		has_failed = true;
+		ClientConnectionLost = true;
+		InterruptPending = true;
+		ereport(COMMERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("closing the connection because its result cannot be confirmed by the nodes that have a read lease"),
+				 errdetail("This node is not online, or the session was terminated.  Its transaction may have committed.")));
+	}
+	revealed = 0;
+	return !has_failed;
+}
+
+static int
+flush(void)
+{
+	buffered = 0;
+	return may_send() ? next->flush() : EOF;
+}
+
+static void
+note_message(char type)
+{
+	const int	class = type == MESSAGE_ERROR ? ERRCODE_TO_CATEGORY(geterrcode()) : 0;
+	const bool	strong = mtm_read_consistency == MTM_READ_STRONG && large_objects_key != 0;
+
+	/* these tell nothing about data, and a node without a majority must be able to send them */
+	if (class == ERRCODE_OPERATOR_INTERVENTION || class == ERRCODE_CONNECTION_EXCEPTION || class == ERRCODE_INVALID_TRANSACTION_STATE)
+		writer = NULL;
+	else if (type == MESSAGE_NOTIFICATION || writer != NULL || (strong && class == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION))
+		reveal(mtm_last_change());
+	else if (strong && mtm_serves())
+		reveal(mtm_last_change_of(large_objects_key));	/* includes the catalogs */
+}
+
+static int
+put_message(char type, const char *body, size_t len)
+{
+	if (has_failed)
+		return EOF;
+	buffered += MESSAGE_HEADER_BYTES + len;
+	if (mtm_stable_index() == ORDER_ALL_STABLE)
+		return next->putmessage(type, body, len);
+	note_message(type);
+	if (buffered < SEND_BUFFER_BYTES)
+		return next->putmessage(type, body, len);
+	return may_send() && next->putmessage(type, body, len) == 0 ? flush() : EOF;
+}
+
+/* Only WAL senders use the methods that do not block */
+static void
+intercept(void)
+{
+	static PQcommMethods methods;
+
+	if (next != NULL || MyBackendType != B_BACKEND)
+		return;
+	next = PqCommMethods;
+	methods = *next;
+	methods.flush = flush;
+	methods.putmessage = put_message;
+	PqCommMethods = &methods;
+}
+
+void
+mtm_output_reveals(uint64 index)
+{
+	if (index <= mtm_stable_index())
+		return;
+	intercept();
+	reveal(index);
+}
+
+/* ---- what statements reveal ---- */
+
+void
+mtm_output_watch(void)
+{
+	if (large_objects_key != 0 || !mtm_capture_active())
+		return;
+	large_objects_key = mtm_relation_key("pg_catalog", "pg_largeobject");
+	intercept();
+}
+
+static void
+reveal_table(Oid relid)
+{
+	char	   *name = get_rel_name(relid);
+	char	   *schema = get_namespace_name(get_rel_namespace(relid));
+
+	if (name == NULL || schema == NULL)
+		return;
+	reveal(mtm_last_change_of(mtm_relation_key(schema, name)));
+	pfree(name);
+	pfree(schema);
+}
+
+static void
+reveal_tables(const PlannedStmt *plan)
+{
+	const uint64 stable = mtm_stable_index();
+	ListCell   *lc;
+
+	if (stable == ORDER_ALL_STABLE || large_objects_key == 0 || mtm_last_change() <= Max(stable, revealed))
+		return;
+	foreach(lc, plan->rtable)
+	{
+		const RangeTblEntry *rte = lfirst(lc);
+
+		/* the plan lists neither what functions read in parallel workers, nor the partitions that rows are routed to */
+		if (plan->parallelModeNeeded || (rte->relkind == RELKIND_PARTITIONED_TABLE && plan->resultRelations != NIL))
+			reveal(mtm_last_change());
+		else if (rte->rtekind == RTE_RELATION)
+			reveal_table(rte->relid);
+	}
+}
+
+static bool
+locks_rows(const QueryDesc *query)
+{
+	return query->plannedstmt->resultRelations != NIL || query->plannedstmt->rowMarks != NIL;
+}
+
+void
+mtm_output_executor_start(const QueryDesc *query)
+{
+	mtm_output_watch();
+	if (!locks_rows(query))
+		reveal_tables(query->plannedstmt);
+}
+
+void
+mtm_output_executor_run(const QueryDesc *query)
+{
+	if (writer != NULL || large_objects_key == 0 || !locks_rows(query))
+		return;
+	writer = query;
+	writer_level = GetCurrentTransactionNestLevel();
+}
+
+void
+mtm_output_executor_ran(const QueryDesc *query)
+{
+	if (locks_rows(query))
+		reveal_tables(query->plannedstmt);
+	if (writer == query)
+		writer = NULL;
+}
+
+/* A function may catch the writer's error, and tell the client about it in its own way */
+void
+mtm_output_abort(void)
+{
+	if (writer == NULL)
+		return;
+	reveal(mtm_last_change());
+	if (GetCurrentTransactionNestLevel() <= writer_level)
+		writer = NULL;
+}
+
+void
+mtm_output_utility(MtmUtility *call)
+{
+	const Node *stmt = call->pstmt->utilityStmt;
+
+	if (IsA(stmt, ListenStmt))
+		intercept();
+	else if (IsA(stmt, CopyStmt) && mtm_read_consistency == MTM_READ_STRONG && mtm_capture_active() && !call->is_behind)
+	{
+		mtm_output_watch();
+		if (((const CopyStmt *) stmt)->relation != NULL && !((const CopyStmt *) stmt)->is_from)
+			reveal(mtm_last_change());
+	}
+	mtm_utility_next(call);
+}

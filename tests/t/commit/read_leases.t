@@ -1,0 +1,139 @@
+# A node with a read lease answers strong reads by itself.  While it would still show an old value,
+# no client of another node may learn of the new one, in any way.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use IO::Select;
+use MtmCluster;
+use MtmWire;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=4s']);
+$c->set_leader(1);
+$c->query(1, <<'SQL');
+CREATE TABLE t (id int PRIMARY KEY, v int);
+INSERT INTO t VALUES (1, 0), (2, 0);
+CREATE TABLE quiet AS SELECT 7 AS v;
+CREATE FUNCTION v() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT max(v) FROM t); END';
+CREATE FUNCTION is_taken(int) RETURNS bool LANGUAGE plpgsql AS
+	'BEGIN INSERT INTO t VALUES ($1); RETURN false; EXCEPTION WHEN unique_violation THEN RETURN true; END';
+SELECT lo_from_bytea(7, 'old')
+SQL
+$c->sync;
+
+my @STRONG = ('SET multimaster.read_consistency = strong', 'SELECT WHERE false');
+my @LEASED = (@STRONG, "SET multimaster.read_lease = '8s'", "SET multimaster.read_timeout = '300ms'");
+my $READ = 'SELECT max(v) FROM t';
+my %watcher = map { $_ => $c->session($_) } 1, 2;
+my $worker = $c->worker_pid(3, 'consensus');
+END { kill 'CONT', $worker if $worker; }
+
+sub client
+{
+	my ($node, @statements) = @_;
+	my $w = MtmWire->new($c->uri($node));
+	$w->query($_) =~ /^[IT]$/ or die "$_ has failed\n" for @statements;
+	$w->{node} = $node;
+	return $w;
+}
+
+sub has_output { my ($w) = @_; return scalar IO::Select->new($w->{socket})->can_read(0); }
+
+my $holder = client(3, @LEASED);
+my $open = client(3, @LEASED, 'BEGIN');
+
+# Stops the consensus worker of node 3 when that node has a lease
+sub hang
+{
+	return poll_until(60, sub {
+		kill 'STOP', $worker;
+		return 1 if $holder->query($READ) =~ /^\d I$/;
+		kill 'CONT', $worker;
+		$holder->query($READ);
+		return 0;
+	});
+}
+
+# Sends the statement.  If that is answered, node 3 must no longer answer from its old state.
+sub is_held_back
+{
+	my ($w, $sql, $name) = @_;
+	$w->put('Q', "$sql\0") if defined $sql;
+	poll_until(30, sub {
+		has_output($w) || $watcher{ $w->{node} }->query("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $w->{pid}") eq 'Extension'
+	}) or die "$name: neither answers nor waits\n";
+	# lets a wait for the leader or the applier end
+	$watcher{ $w->{node} }->query('SELECT pg_sleep(0.05)');
+	return ok(!has_output($w) || $holder->query($READ) eq '57P03 I', "$name waits for the node with the lease");
+}
+
+my @reads = (
+	[ 'a query', $READ, '1 I' ],
+	[ 'a function', 'SELECT v()', '1 I' ],
+	[ 'a missing row', 'SELECT count(*) FROM t WHERE id = 2', '0 I' ],
+	[ 'a result that overflows the buffer', "SELECT max(v), repeat('x', 20000) FROM t", '1 I' ],
+	[ 'REPEATABLE READ', "BEGIN ISOLATION LEVEL REPEATABLE READ; $READ; COMMIT", '1 I' ],
+	[ 'COPY', 'COPY t (v) TO STDOUT', '1 1 I' ],
+	[ 'RETURNING', 'BEGIN; DELETE FROM t WHERE id = 1 RETURNING v; ROLLBACK', '1 I' ],
+	[ 'a constraint violation', 'INSERT INTO t VALUES (3)', '23505 I' ],
+	[ 'a caught error', 'SELECT is_taken(3)', 't I' ]);
+push @$_, client(2, @STRONG) for @reads;
+my ($writer, $bystander) = (client(1), client(2, @STRONG));
+
+ok(hang(), 'a strong read needs no message');
+is($open->query($READ), '0 T', 'nor in a transaction');
+is(client(3, @LEASED, 'SET multimaster.read_lease = 0')->query($READ), '57P03 I', 'a session without a lease still asks');
+
+is_held_back($writer, 'UPDATE t SET v = 1; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, 1)', 'COMMIT');
+poll_until(30, sub { $watcher{2}->query($READ) eq '1' }) or die "the commit does not reach node 2\n";
+is($bystander->query('TABLE quiet'), '7 I', 'another table can be read');
+in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
+is_held_back($_->[3], $_->[1], $_->[0]) for @reads;
+
+is($writer->answer, 'I', 'the commit returns although the node still hangs');
+is($holder->query($READ), '57P03 I', 'and then that node does not show the old value');
+is($_->[3]->answer, $_->[2], "$_->[0] is answered") for @reads;
+kill 'CONT', $worker;
+ok(poll_until(60, sub { $holder->query($READ) eq '1 I' }), 'the node recovers');
+is($open->query('RESET multimaster.read_timeout') . $open->query('INSERT INTO quiet VALUES (0); COMMIT'), 'T40001 I',
+	'a transaction that has read under the revoked lease cannot write');
+
+# --- changes that no scan of a table reveals ---
+
+for my $case (
+	[ 'a large object', "SELECT lo_put(7, 0, 'new')", "SELECT encode(lo_get(7), 'escape')", 'new' ],
+	[ 'DDL', "COMMENT ON TABLE quiet IS 'new'", "SELECT obj_description('quiet'::regclass)", 'new' ])
+{
+	my ($name, $change, $read, $value) = @$case;
+	hang() or die "node 3 gets no lease\n";
+	$writer->put('Q', "$change\0");
+	poll_until(30, sub { $watcher{2}->query($read) eq $value }) or die "the commit does not reach node 2\n";
+	is_held_back($bystander, $read, $name);
+	kill 'CONT', $worker;
+	is($bystander->answer, "$value I", "$name is shown afterwards");
+	$writer->answer;
+}
+
+my $listener = client(2, 'LISTEN news');
+hang() or die "node 3 gets no lease\n";
+$writer->put('Q', "UPDATE t SET v = 2; NOTIFY news\0");
+is_held_back($listener, undef, 'a notification');
+kill 'CONT', $worker;
+like($listener->wait_for('A'), qr/news/, 'and is delivered afterwards');
+$writer->answer;
+
+# --- the level ---
+
+$c->wait_online(60);
+my $SHOW = "SELECT mtm.consistency() || ' ' || current_setting('multimaster.read_lease')";
+for ([ 'strict-leased', 'strict 100ms' ], [ 'strict', 'strict 0' ])
+{
+	$c->query(1, "SELECT mtm.set_consistency('$_->[0]')");
+	$c->sync;
+	is($c->query(2, $SHOW), $_->[1], "the level $_->[0]");
+}
+
+done_testing();
