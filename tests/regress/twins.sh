@@ -31,6 +31,7 @@ make_twins()
 		mkdir -p "$dir/$twin" "$here/results/$twin"
 		cp -r "$here/sql" "$here/expected" "$here/include" "$dir/$twin"
 		sed -i -E "/replicate_all_databases/!s/\\bregression\\b/regressio$twin/g; s/\\bregress([_ %\\\\])/regres$twin\\1/g" "$dir/$twin"/*/*
+		sed -i 's/ The cluster replicates only database .*//' "$dir/$twin/expected/refused.out"
 		# An MD5 password is salted with the name of its role
 		cp "$here/sql/roles.sql" "$dir/$twin/sql"
 		cp "$here/expected/roles.out" "$dir/$twin/expected"
