@@ -167,7 +167,10 @@ mtm_applier_main(Datum arg)
 	if (mtm_shared->eventual)
 		mtm_exchange();
 	else
+	{
+		mtm_db_resume_cleaning();
 		mtm_apply_log();
+	}
 	proc_exit(1);
 }
 

@@ -35,6 +35,8 @@ refused("SET multimaster.read_consistency = strong; SELECT * FROM t", qr/strong 
 refused("SELECT mtm.add_node('host=nowhere')", qr/only supported in synchronous clusters.*mtm\.join_cluster/s);
 refused("SELECT mtm.add_referee('host=nowhere')", qr/only supported in synchronous clusters.*without a majority/s);
 refused('SELECT mtm.set_leader(2)', qr/only supported in synchronous clusters.*has no leader/s);
+refused("SELECT mtm.$_", qr/only supported in synchronous clusters.*replicates only one database/s)
+	for 'replicate_all_databases()', "set_new_databases('replicated')";
 refused('SELECT lo_create(0)', qr/large objects/i);
 refused('CREATE TABLE bad (a int, EXCLUDE USING btree (a WITH =)); INSERT INTO bad VALUES (1)', qr/an exclusion constraint.*make_table_local/s);
 refused("SELECT mtm.set_delta_column('t', 'v')", qr/cannot be a delta column.*may be null/s);

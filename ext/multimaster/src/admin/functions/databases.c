@@ -22,6 +22,7 @@
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
 #include "database_queries.h"
+#include "member_change.h"
 
 PG_FUNCTION_INFO_V1(mtm_database_id);
 PG_FUNCTION_INFO_V1(mtm_new_databases);
@@ -80,11 +81,7 @@ check_caller(const char *function)
 	mtm_require_loaded();
 	mtm_require_node();
 	mtm_require_home();
-	if (mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("an asynchronous cluster replicates only one database"),
-				 errhint("Use schemas in database \"%s\", or a synchronous cluster.", mtm_shared->database)));
+	mtm_needs_log(function, "An asynchronous cluster replicates only one database. Use schemas in that database instead.");
 	if (mtm_major_is_upgrading())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

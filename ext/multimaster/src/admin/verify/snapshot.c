@@ -30,6 +30,7 @@
 
 #include "base/compat/proc.h"
 #include "async/journal/journal.h"
+#include "locks/manager/lock.h"
 #include "scan.h"
 
 #define MARK_SETTING	"multimaster.apply_mark"
@@ -219,8 +220,7 @@ mtm_verify_commit_mark(PG_FUNCTION_ARGS)
 	StringInfoData change;
 
 	mtm_verify_check_caller();
-	check_protocol(!mtm_shared->eventual && mtm_capture_active() && !IsTransactionBlock() &&
-				   mtm_writeset_is_empty());
+	check_protocol(mtm_claims_apply() && !IsTransactionBlock() && mtm_writeset_is_empty());
 	(void) set_config_option(name, token, PGC_SUSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	(void) GetLatestSnapshot();
 
@@ -273,7 +273,7 @@ mtm_verify_positions(PG_FUNCTION_ARGS)
 	MtmRow		row;
 
 	mtm_verify_check_caller();
-	check_protocol(mtm_shared->eventual);
+	mtm_require_asynchronous_node(NULL);
 	mtm_journal_load();
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(positions, mtm_journal->upto, sizeof(positions));

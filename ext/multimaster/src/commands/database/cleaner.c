@@ -73,10 +73,13 @@ marked_databases(void)
 	return databases;
 }
 
-bool
-mtm_db_needs_cleaning(void)
+void
+mtm_db_resume_cleaning(void)
 {
-	return mtm_db_list_dropped() != NIL || marked_databases() != NIL;
+	StartTransactionCommand();
+	if (mtm_db_list_dropped() != NIL || marked_databases() != NIL)
+		mtm_db_wake_cleaner();
+	CommitTransactionCommand();
 }
 
 void

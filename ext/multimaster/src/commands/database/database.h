@@ -75,6 +75,9 @@ extern void mtm_db_keys_add(void);
 extern void mtm_db_keys_lock(void);
 extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
 
+/* When the home's applier starts: has the cleaner remove what a crash or shutdown has left (cleaner.c) */
+extern void mtm_db_resume_cleaning(void);
+
 /* ---- install.c ---- */
 
 /* When the home's applier starts */

@@ -61,7 +61,6 @@ extern void mtm_db_add_key(MtmDatabaseId id, uint8 mode, uint64 seen);
 extern void mtm_db_expect_files(void);
 extern void mtm_db_files_transaction(XactEvent event);
 extern void mtm_db_wake_cleaner(void);
-extern bool mtm_db_needs_cleaning(void);
 
 /* restore.c.  Returns false if the statement is not one of those. */
 extern bool mtm_db_restore_statement(MtmUtility *call);

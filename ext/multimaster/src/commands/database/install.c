@@ -44,8 +44,6 @@ mtm_db_applier_starts(void)
 {
 	StartTransactionCommand();
 	pg_atomic_write_u32(home_release, mtm_release_of_objects());
-	if (!mtm_shared->eventual && mtm_db_needs_cleaning())
-		mtm_db_wake_cleaner();
 	CommitTransactionCommand();
 }
 

@@ -593,7 +593,7 @@ mtm_two_phase_utility(MtmUtility *call)
 {
 	Node	   *node = call->pstmt->utilityStmt;
 
-	if (mtm_capture_active() && !mtm_shared->eventual)
+	if (mtm_claims_apply())
 	{
 		if (IsA(node, TransactionStmt))
 		{
