@@ -195,6 +195,7 @@ sub _sample
 	my ($command, $name) = @_;
 	return $command eq 'cluster uri' ? 'libpq' : 'json' if $name eq 'FORMAT';
 	return $command =~ /^proxy/ ? 'session' : 'fast' if $name eq 'MODE';
+	return 'strict' if $name eq 'LEVEL';
 	return $name eq 'SIGNAL' ? 'KILL' : 1;
 }
 
