@@ -26,7 +26,7 @@ $c->query(1, 'CREATE DATABASE shop');
 $shop->query(1, 'CREATE EXTENSION pg_surgery; CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT generate_series(1, 5), 0');
 $c->sync;
 psql_ok($c->uri(1), "CREATE DATABASE $odd_sql TEMPLATE shop", "SELECT mtm.set_new_databases('local')",
-	'CREATE DATABASE scratch', "SELECT mtm.set_new_databases('replicated')");
+	'CREATE DATABASE scratch TEMPLATE template0', "SELECT mtm.set_new_databases('replicated')");
 my $scratch = $c->uri(1) . ' dbname=scratch';
 
 # --- status and proxies ---
