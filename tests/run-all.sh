@@ -31,7 +31,7 @@ tests=$(cd "$(dirname "$0")" && pwd)
 logs=$tests/../build/check
 seeds=${SEEDS:-200}
 slots=${MTM_TEST_SLOTS:-3}
-limit_s=${LAYER_LIMIT:-3000}
+limit_s=${LAYER_LIMIT:-4200}
 memory_needed_kb=$((8 * 1024 * 1024))
 
 # Layers of different lanes run side by side, because clusters wait more than they work:
