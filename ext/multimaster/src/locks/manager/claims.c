@@ -242,7 +242,8 @@ mtm_claim(struct lock_claim claim, int patience_ms, lock_handle *handle)
 {
 	bool		asks;
 
-	Assert(mtm_claims_apply() || mtm_am_builder);
+	/* statements about roles and databases lock their server-wide keys from local databases too */
+	Assert(mtm_claims_apply() || mtm_am_builder || (claim.space == LOCK_SPACE_TABLES && !mtm_db_is_replicated()));
 	prepare_session();
 	require_online();
 	mtm_involved = true;
