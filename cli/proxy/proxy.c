@@ -379,7 +379,7 @@ run_proxy_config_haproxy(const struct invocation *inv)
 	if (option_given(inv, OPT_CANCEL_SCRIPT) && (opt.cancel_script = cancel_script_path(inv)) == NULL)
 		return MTM_EXIT_USAGE;
 	opt.per_connection = balances_per_connection(inv);
-	rc = cluster_open_for_clients(inv, &view);
+	rc = cluster_open(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	unreplicated_warn(view.conn, text_format("node %d", view.my_id), NULL,

@@ -345,7 +345,7 @@ run_proxy_check(const struct invocation *inv)
 	int			endpoints = 0;
 
 	if (rc == MTM_EXIT_OK)
-		rc = cluster_open_for_clients(inv, &view);
+		rc = cluster_open(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	cluster_read_endpoints(&view);

@@ -53,7 +53,7 @@ extern enum mtm_exit wait_all_online(const struct invocation *inv, int default_t
 extern enum mtm_exit read_status(PGconn *conn, int timeout_ms, struct node_status *status);
 /* connect_option() and read the nodes; errors are printed.  Ends with cluster_close(). */
 extern enum mtm_exit cluster_open(const struct invocation *inv, struct cluster_view *view);
-/* For commands that spread clients over the nodes: stays in the named database, and refuses a local one */
+/* For commands whose output spreads one database's clients over the nodes: stays in that database, and refuses a local one */
 extern enum mtm_exit cluster_open_for_clients(const struct invocation *inv, struct cluster_view *view);
 /* Read the nodes again, over the same connection; *error is not printed */
 extern enum mtm_exit cluster_refresh(struct cluster_view *view, const char **error);
