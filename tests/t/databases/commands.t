@@ -39,8 +39,8 @@ mtm_is('a local database without the extension', 2, qr/is local/, 'status', '-d'
 psql_ok($scratch, 'CREATE EXTENSION multimaster');
 mtm_is($_, 2, qr/"scratch" is not replicated: it is local/, split(' '), '-d', $scratch)
 	for 'cluster uri', 'cluster verify', 'cluster repair', 'proxy config pgbouncer';
-mtm_is("$_ does not depend on the database", 0, qr/warning: database "scratch" is local/, split(' '), '-d', $scratch)
-	for 'proxy config haproxy', 'proxy check';
+mtm_is('HAProxy does not depend on the database', 0, qr/warning: database "scratch" is local/, qw(proxy config haproxy -d), $scratch);
+mtm_is('the check finds that other nodes lack it', 4, qr/node 2 at .*"scratch" does not exist/, qw(proxy check -d), $scratch);
 mtm_is('the URI keeps the database', 0, qr{/shop\?}, 'cluster', 'uri', '-d', $shop->uri(1));
 mtm_is('PgBouncer gets a default route', 0, qr/^\* = host=\S+ port=5434$/m, qw(proxy config pgbouncer -d), $c->uri(1));
 mtm_is('which is checked', 0, qr/client -> pgbouncer.*database shop/, qw(proxy check -d), $shop->uri(1),
