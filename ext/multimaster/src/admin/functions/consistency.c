@@ -143,6 +143,20 @@ set_switches(const List *databases, bool strict)
 		alter_databases(databases, strict ? psprintf("SET %s = on", switches[i]) : psprintf("RESET %s", switches[i]));
 }
 
+/* Only a superuser can turn leases on, but the owner of a database that has inherited them can still change its level */
+static void
+reset_read_lease(const List *databases)
+{
+	MtmOwnRights saved;
+
+	if (query_setting("SELECT 1 FROM pg_db_role_setting, unnest(setconfig) item WHERE split_part(item, '=', 1) = $1", READ_LEASE, "") == NULL ||
+		!mtm_objects_are_since(MTM_READ_LEASE_SINCE))
+		return;
+	mtm_own_rights_begin(&saved);
+	alter_databases(databases, "RESET " READ_LEASE);
+	mtm_own_rights_end(&saved);
+}
+
 /* Those of extensions are meant to stay local (commands/ddl/unlogged.c), and an owned sequence follows its table */
 static void
 warn_about_unlogged(void)
@@ -197,8 +211,8 @@ mtm_set_consistency(PG_FUNCTION_ARGS)
 		set_switches(databases, strict);
 	if (leased)
 		alter_databases(databases, "SET " READ_LEASE " = '100ms'");
-	else if (query_setting("SELECT value FROM " STORED_VALUES " WHERE setrole = 0", READ_LEASE, "") != NULL)
-		alter_databases(databases, "RESET " READ_LEASE);
+	else
+		reset_read_lease(databases);
 	if (strict)
 		warn_about_unlogged();
 	SPI_finish();
