@@ -52,6 +52,7 @@
 #include "hooks.h"
 #include "async/journal/journal.h"
 #include "commands/large_object/large_object.h"
+#include "locks/manager/advisory.h"
 #include "locks/manager/lock.h"
 #include "locks/manager/usage.h"
 #include "admin/major_upgrade/major.h"
@@ -309,6 +310,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 			mtm_search_path_check_call(object);
 			mtm_replay_note_function(object);
 		}
+		if (mtm_read_consistency == MTM_READ_STRONG)
+			mtm_output_function(object);
 		if (object == F_SET_CONFIG)
 			mtm_doom_note_context_change();
 		else if (object == F_SETVAL_REGCLASS_INT8 || object == F_SETVAL_REGCLASS_INT8_BOOL)
@@ -507,6 +510,13 @@ mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, boo
 }
 
 /* ---- table locks (locks/tables/) ---- */
+
+void
+mtm_on_advisory_lock(void)
+{
+	/* the previous holder has evidently ended, and we do not know what it wrote */
+	mtm_output_reveals(mtm_last_change());
+}
 
 void
 mtm_on_table_locked(Oid relid, LOCKMODE mode)

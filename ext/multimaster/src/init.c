@@ -249,6 +249,7 @@ _PG_init(void)
 	mtm_db_commands_init();
 	mtm_ddl_init();
 	mtm_commit_init();
+	mtm_output_init();
 	mtm_clear_settings();
 	mtm_differences_init();
 	mtm_early_init();

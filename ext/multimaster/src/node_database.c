@@ -298,6 +298,7 @@ void
 mtm_database_read_lease(const struct order_lease *lease)
 {
 	mtm_read_lease_publish(lease);
+	mtm_output_set_leased(lease->stable != ORDER_ALL_STABLE);
 }
 
 void

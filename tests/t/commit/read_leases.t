@@ -11,7 +11,7 @@ use MtmCluster;
 use MtmWire;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=4s']);
+my $c = MtmCluster->new(nodes => 3, all_databases => 1, set => ['multimaster.heartbeat_recv_timeout=4s']);
 $c->set_leader(1);
 $c->query(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int);
@@ -31,10 +31,12 @@ my %watcher = map { $_ => $c->session($_) } 1, 2;
 my $worker = $c->worker_pid(3, 'consensus');
 END { kill 'CONT', $worker if $worker; }
 
+my $database = 'mydb';
+
 sub client
 {
 	my ($node, @statements) = @_;
-	my $w = MtmWire->new($c->uri($node));
+	my $w = MtmWire->new($c->uri($node), $database);
 	$w->query($_) =~ /^[IT]$/ or die "$_ has failed\n" for @statements;
 	$w->{node} = $node;
 	return $w;
@@ -117,6 +119,22 @@ for my $case (
 	$writer->answer;
 }
 
+# --- other signs that a transaction has ended ---
+
+$c->wait_online(60);
+my @observers = map { client(1, @STRONG, 'SET multimaster.advisory_locks = cluster', 'BEGIN') } 1 .. 4;
+my $locker = shift @observers;
+my ($xid) = $locker->query('UPDATE t SET v = 1; SELECT pg_current_xact_id(), pg_advisory_xact_lock(5)') =~ /^(\d+) T$/ or die;
+hang() or die "node 3 gets no lease\n";
+$locker->put('Q', "COMMIT\0");
+poll_until(30, sub { $watcher{1}->query("SELECT pg_xact_status('$xid')") eq 'committed' }) or die "the transaction does not commit\n";
+is_held_back($observers[0], 'SELECT true FROM pg_advisory_xact_lock(5)', 'the next holder of an advisory lock');
+is_held_back($observers[1], "SELECT pg_xact_status('$xid') = 'committed'", "the transaction's status");
+is_held_back($observers[2], "SELECT pg_visible_in_snapshot('$xid', pg_current_snapshot())", 'a snapshot');
+kill 'CONT', $worker;
+is($_->answer . $_->query('ROLLBACK'), 't TI', 'the answer comes afterwards') for @observers;
+$locker->answer;
+
 my $listener = client(2, 'LISTEN news');
 hang() or die "node 3 gets no lease\n";
 $writer->put('Q', "UPDATE t SET v = 2; NOTIFY news\0");
@@ -124,6 +142,23 @@ is_held_back($listener, undef, 'a notification');
 kill 'CONT', $worker;
 like($listener->wait_for('A'), qr/news/, 'and is delivered afterwards');
 $writer->answer;
+
+# --- another database, with a table of the same name ---
+
+$c->wait_online(60);
+$c->query(1, $_) for 'CREATE ROLE app', 'CREATE DATABASE other OWNER app';
+my $other = $c->in_database($database = 'other');
+$other->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)');
+$c->sync;
+($holder, $writer, my $reader) = (client(3, @LEASED), client(1), client(2, @STRONG));
+ok(hang(), 'the lease serves another database');
+is_held_back($writer, 'UPDATE t SET v = 5', 'a commit there');
+poll_until(30, sub { $other->query(2, $READ) eq '5' }) or die "the commit does not reach node 2\n";
+is_held_back($reader, $READ, 'a query there');
+is($bystander->query($READ), '2 I', "the home's table can be read");
+in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
+kill 'CONT', $worker;
+is($writer->answer . $reader->answer, 'I5 I', 'both are answered afterwards');
 
 # --- the level ---
 
@@ -134,6 +169,15 @@ for ([ 'strict-leased', 'strict 100ms' ], [ 'strict', 'strict 0' ])
 	$c->query(1, "SELECT mtm.set_consistency('$_->[0]')");
 	$c->sync;
 	is($c->query(2, $SHOW), $_->[1], "the level $_->[0]");
+	is($other->query(2, $SHOW), $_->[1], 'applies to the other database too');
+}
+like(($other->try(1, "SET ROLE app; SELECT mtm.set_consistency('strict-leased')"))[1], qr/^42501/, 'its owner cannot turn leases on');
+for ([ $c, 'postgres', "the home's level" ], [ $other, 'app', 'its owner' ])
+{
+	my ($where, $role, $name) = @$_;
+	$other->query(1, "SELECT mtm.set_consistency('strict-leased')");
+	is(($where->try(1, "SET ROLE $role; SELECT mtm.set_consistency('strict')"))[1], '', "$name can turn them off");
+	$other->everywhere_is($SHOW, 'strict 0', 'on all nodes');
 }
 
 done_testing();

@@ -26,6 +26,7 @@
 
 #include "base/compat/locks.h"
 #include "base/compat/patch.h"
+#include "advisory.h"
 #include "claims_private.h"
 #include "usage.h"
 
@@ -266,6 +267,8 @@ acquire(FunctionCallInfo fcinfo, PGFunction original, LOCKMODE mode, bool sessio
 		result = acquire_locally(fcinfo, original, mode, session, wait);
 	mtm_claim_done();
 	release_if_unlocked(lock);
+	if (wait || DatumGetBool(result))
+		mtm_on_advisory_lock();
 	return result;
 }
 

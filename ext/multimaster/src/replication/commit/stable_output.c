@@ -9,6 +9,10 @@
  * alike, and a function that runs thousands of queries waits only once.  PqCommMethods is the pointer by which
  * PostgreSQL lets a process redirect its output; we pass everything on to the previous methods.
  *
+ * The methods are replaced even while no node has a lease.  Another node can take one in the middle of our
+ * statement, say while that waits for a row lock, and no hook runs between then and its next row or error.
+ * Until that happens, each step here only tests one shared variable.
+ *
  * If the wait fails, the buffer may hold a result that cannot be taken back, and the transaction may
  * have committed.  The only truthful answer is then to close the connection.
  *
@@ -20,6 +24,7 @@
 #include "catalog/pg_class.h"
 #include "libpq/libpq.h"
 #include "miscadmin.h"
+#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
 #include "capture/writeset/capture.h"
@@ -31,6 +36,10 @@
 #define MESSAGE_HEADER_BYTES	5
 #define MESSAGE_ERROR			'E'
 #define MESSAGE_NOTIFICATION	'A'
+#define MESSAGE_READY			'Z'
+
+/* In shared memory: does any node have a lease?  Cheaper than asking mtm_stable_index() for every row. */
+static pg_atomic_uint32 *leased = NULL;
 
 static const PQcommMethods *next = NULL;
 static size_t buffered = SEND_BUFFER_BYTES; /* at most */
@@ -44,6 +53,36 @@ static uint64 large_objects_key = 0;
 static const QueryDesc *writer = NULL;
 static int	writer_level;
 
+/* The transaction uses a function that tells whether others have committed */
+static bool sees_commits = false;
+
+static void
+init_memory(void *memory)
+{
+	leased = memory;
+	pg_atomic_init_u32(leased, false);
+}
+
+void
+mtm_output_init(void)
+{
+	mtm_shared_area_add("multimaster stable output", sizeof(*leased), 0, init_memory);
+}
+
+void
+mtm_output_set_leased(bool any)
+{
+	if (pg_atomic_read_u32(leased) != any)
+		(void) pg_atomic_exchange_u32(leased, any);
+}
+
+static inline bool
+all_stable(void)
+{
+	pg_read_barrier();
+	return !pg_atomic_read_u32(leased);
+}
+
 static void
 reveal(uint64 index)
 {
@@ -55,7 +94,7 @@ reveal(uint64 index)
 static bool
 may_send(void)
 {
-	if (!has_failed && !mtm_wait_stable(revealed))
+	if (revealed != 0 && !has_failed && !mtm_wait_stable(revealed))
 	{
 		has_failed = true;
 		ClientConnectionLost = true;
@@ -88,7 +127,19 @@ note_message(char type)
 	else if (type == MESSAGE_NOTIFICATION || writer != NULL || (strong && class == ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION))
 		reveal(mtm_last_change());
 	else if (strong && mtm_serves())
-		reveal(mtm_last_change_of(large_objects_key));	/* includes the catalogs */
+		reveal(sees_commits ? mtm_last_change() : mtm_last_change_of(large_objects_key));	/* includes the catalogs */
+	if (type == MESSAGE_READY && !IsTransactionBlock())
+		sees_commits = false;
+}
+
+/* Not inlined, so that put_message() needs no stack frame */
+static pg_noinline int
+put_noted_message(char type, const char *body, size_t len)
+{
+	note_message(type);
+	if (buffered < SEND_BUFFER_BYTES)
+		return next->putmessage(type, body, len);
+	return may_send() && next->putmessage(type, body, len) == 0 ? flush() : EOF;
 }
 
 static int
@@ -97,12 +148,7 @@ put_message(char type, const char *body, size_t len)
 	if (has_failed)
 		return EOF;
 	buffered += MESSAGE_HEADER_BYTES + len;
-	if (mtm_stable_index() == ORDER_ALL_STABLE)
-		return next->putmessage(type, body, len);
-	note_message(type);
-	if (buffered < SEND_BUFFER_BYTES)
-		return next->putmessage(type, body, len);
-	return may_send() && next->putmessage(type, body, len) == 0 ? flush() : EOF;
+	return all_stable() ? next->putmessage(type, body, len) : put_noted_message(type, body, len);
 }
 
 /* Only WAL senders use the methods that do not block */
@@ -111,7 +157,7 @@ intercept(void)
 {
 	static PQcommMethods methods;
 
-	if (next != NULL || MyBackendType != B_BACKEND)
+	if (next != NULL || MyBackendType != B_BACKEND || leased == NULL)
 		return;
 	next = PqCommMethods;
 	methods = *next;
@@ -140,6 +186,14 @@ mtm_output_watch(void)
 	intercept();
 }
 
+void
+mtm_output_function(Oid function)
+{
+	if (function == F_PG_XACT_STATUS || function == F_TXID_STATUS ||
+		function == F_PG_CURRENT_SNAPSHOT || function == F_TXID_CURRENT_SNAPSHOT)
+		sees_commits = true;
+}
+
 static void
 reveal_table(Oid relid)
 {
@@ -159,7 +213,7 @@ reveal_tables(const PlannedStmt *plan)
 	const uint64 stable = mtm_stable_index();
 	ListCell   *lc;
 
-	if (stable == ORDER_ALL_STABLE || large_objects_key == 0 || mtm_last_change() <= Max(stable, revealed))
+	if (mtm_last_change() <= Max(stable, revealed))
 		return;
 	foreach(lc, plan->rtable)
 	{
@@ -183,7 +237,7 @@ void
 mtm_output_executor_start(const QueryDesc *query)
 {
 	mtm_output_watch();
-	if (!locks_rows(query))
+	if (large_objects_key != 0 && !all_stable() && !locks_rows(query))
 		reveal_tables(query->plannedstmt);
 }
 
@@ -199,7 +253,7 @@ mtm_output_executor_run(const QueryDesc *query)
 void
 mtm_output_executor_ran(const QueryDesc *query)
 {
-	if (locks_rows(query))
+	if (large_objects_key != 0 && !all_stable() && locks_rows(query))
 		reveal_tables(query->plannedstmt);
 	if (writer == query)
 		writer = NULL;

@@ -12,6 +12,10 @@
 
 #include "base/node/node.h"
 
+extern void mtm_output_init(void);
+/* The consensus worker says whether any node has a lease, before further entries can become visible */
+extern void mtm_output_set_leased(bool any);
+
 /* Further output may tell the client about this entry.  Safe in a commit callback. */
 extern void mtm_output_reveals(uint64 index);
 
@@ -23,6 +27,8 @@ extern void mtm_output_abort(void);
 
 /* These are only for sessions with strong reads */
 extern void mtm_output_watch(void);
+/* The transaction may call this function from now on */
+extern void mtm_output_function(Oid function);
 /* The query has its snapshot */
 extern void mtm_output_executor_start(const QueryDesc *query);
 /* Around ExecutorRun */
