@@ -129,7 +129,7 @@ check-delegation: installed
 check-twins: installed
 	$(MAKE) -C tests/regress check-twins
 
-# Takes APPS, TARGETS, KINDS and RELEASE; see tests/apps/README.md.
+# Takes APPS, TARGETS, KINDS, CONSISTENCY and RELEASE; see tests/apps/README.md.
 check-apps: $(if $(RELEASE),,all)
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/apps check

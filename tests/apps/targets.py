@@ -15,6 +15,7 @@ import psycopg2
 
 PATIENCE = 180
 FIRST_PORT = int(os.environ["MTM_TEST_PORT"])
+CONSISTENCY = os.environ.get("CONSISTENCY") or "strict"
 NODES = (1, 2, 3)
 SETTINGS = ["fsync=off", "jit=off", "max_connections=100", "log_connections=on", "timezone=UTC"]
 
@@ -114,7 +115,7 @@ class Stock(Target):
 
 class Cluster(Target):
     def create(self):
-        mtm("sandbox", "create", self.data, "--consistency=strict", "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
+        mtm("sandbox", "create", self.data, "--consistency", CONSISTENCY, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *(f"--set={setting}" for setting in SETTINGS + ["multimaster.heartbeat_recv_timeout=10s"]),
             "--all-databases", *(["--balance=connection"] if self.name == "spread" else []))
         # The OID counters of nodes that have been in use differ.

@@ -31,7 +31,8 @@ is(findings(level => 'strict', seconds => $seconds), '', 'strict: no cycle, and 
 is(findings(level => 'strict', seconds => $seconds / 3, append => { nodes => [2], clients_per_node => 4 }), '',
 	'nor when one node alone uses SERIALIZABLE')
 	or $c->keep_logs("$FindBin::Bin/log/consistency-$seed");
-is(findings(level => 'strict-leased', seconds => $seconds), '', 'nor with read leases, and no read is stale')
+is(findings(level => 'strict-leased', seconds => $seconds, append => { clients_per_node => 4, readers => 2 }), '',
+	'nor with read leases, and no read is stale')
 	or $c->keep_logs("$FindBin::Bin/log/consistency-$seed");
 
 my $relaxed = findings(level => 'relaxed', seconds => $seconds / 6);

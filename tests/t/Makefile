@@ -23,6 +23,7 @@
 #	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make queue					1,000 sessions of three nodes queue for one row for a minute
+#	make lease-mutations		the history checker finds stale reads when read leases omit one of their waits
 #	make comparisons			100 comparisons of each kind in each mode, while all nodes write and run DDL
 
 include ../part.mk
@@ -115,6 +116,17 @@ comparisons: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_COMPARISONS=100 prove $(PROVE_FLAGS) -v --timer verify/rows_under_load.t verify/rows_disturbed.t \
 		verify/objects.t long/planted_differences.t
 
+# The waits of the rules E3 and E5 in core/order/README.md.  The mutant takes the place of its original in libmtmcore.a.
+MUTANTS = $(abspath ../../build/lease-mutants)
+lease-mutations: caught-stable-without-reports caught-no-wait-after-eviction
+
+caught-%: tools
+	mkdir -p $(MUTANTS)
+	rm -f $(MUTANTS)/$*.so
+	$(CC) -fPIC -r -DLEASE_MISTAKES -DMISTAKE='"$*"' -o $(MUTANTS)/$*.o ../../core/order/order_lease.c lease_mistake.c
+	$(MAKE) -s -C ../../ext/multimaster shlib=$(MUTANTS)/$*.so LDFLAGS_SL=$(MUTANTS)/$*.o $(MUTANTS)/$*.so
+	MTM_TEST_MUTANT=$(MUTANTS)/$*.so prove $(PROVE_FLAGS) -v --timer long/read_leases.t
+
 # The TESTS with loads of a minute each, and without a time limit
 at-length:
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60
@@ -126,10 +138,10 @@ release-steps:
 	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
 	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
 	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
-	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges '-C ../.. check-parallel' \
+	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges lease-mutations '-C ../.. check-parallel' \
 		'-C ../.. check-delegation'
 
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs migrations parallel major overload queue comparisons pictures at-length release-steps clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs migrations parallel major overload queue comparisons lease-mutations pictures at-length release-steps clean

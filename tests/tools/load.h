@@ -92,6 +92,7 @@ struct client
 struct options
 {
 	int			clients_per_node;
+	int			readers;		/* append: how many of them only read */
 	double		seconds;
 	uint64_t	seed;
 	const char *isolation;		/* as in SQL */

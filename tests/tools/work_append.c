@@ -9,6 +9,9 @@
  * a single statement, some use savepoints; what was rolled back to a savepoint
  * is written down as a failed transaction of its own.
  *
+ * Clients that only read keep going on a node that cannot commit, which is
+ * where stale reads would occur.
+ *
  *-------------------------------------------------------------------------
  */
 #include "load.h"
@@ -16,11 +19,14 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define LIVE_KEYS			10
 #define APPENDS_PER_KEY		128
 #define TABLES				3
 #define MAX_OPS				4
+/* Keeps the readers from flooding the history */
+#define READER_PAUSE_US		10000
 
 struct append_state
 {
@@ -77,12 +83,18 @@ start(struct load *load)
 	load->state = state;
 }
 
+static bool
+only_reads(const struct client *client)
+{
+	return client->place < client->load->options.readers;
+}
+
 static struct append_op
 choose_op(struct client *client)
 {
 	struct append_state *state = client->load->state;
 	struct live_key *live = &state->live[client_random(client, LIVE_KEYS)];
-	struct append_op op = {.is_append = client_random(client, 2) == 0};
+	struct append_op op = {.is_append = !only_reads(client) && client_random(client, 2) == 0};
 
 	pthread_mutex_lock(&state->lock);
 	if (op.is_append && live->appended == APPENDS_PER_KEY)
@@ -191,6 +203,8 @@ step(struct client *client)
 	enum outcome outcome;
 	bool		has_append = false;
 
+	if (only_reads(client))
+		usleep(READER_PAUSE_US);
 	for (int i = 0; i < count; i++)
 		ops[i] = choose_op(client);
 	start_ns = now_ns();

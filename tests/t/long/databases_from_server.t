@@ -12,7 +12,7 @@ use MtmServer qw(free_ports pg_program run_as_server);
 my $port = free_ports(4);
 my $main = MtmServer->new(port => $port, conf => [ 'max_worker_processes = 2', 'max_prepared_transactions = 2', "multimaster.heartbeat_recv_timeout = '10s'" ]);
 my $other = MtmServer->new(port => $port + 3);
-my @create = ('cluster', 'create', 'main=' . uri(1, 'shop'), qw(--all-databases --consistency strict --yes));
+my @create = ('cluster', 'create', 'main=' . uri(1, 'shop'), qw(--all-databases --consistency strict-leased --yes));
 my @databases = ('shop', 'crm', 'pay roll', 'postgres');
 
 sub uri { my ($node, $name) = @_; return "host=127.0.0.1 user=postgres dbname='$name' port=" . ($port + $node - 1); }
@@ -30,6 +30,7 @@ mtm_is('every database is examined', 2, qr/max_worker_processes +2 +12 or more.*
 psql_ok(uri(1, 'crm'), "ROLLBACK PREPARED 'open'");
 mtm_ok('the server becomes a cluster', @create);
 mtm_is('which can be repeated', 0, qr/already exists/, @create, '--dry-run');
+mtm_ok('also without --dry-run', @create);
 
 for my $node (2, 3)
 {
@@ -40,6 +41,7 @@ for my $name (@databases)
 {
 	psql_ok(uri($_, $name), "INSERT INTO t (v) VALUES ('$name')") for 1 .. 3;
 	is(psql_ok(uri($_, $name), 'SELECT v, count(*) FROM t GROUP BY v'), "$name|13", "$name on node $_") for 1 .. 3;
+	is(psql_ok(uri(3, $name), 'SHOW multimaster.read_lease'), '100ms', "$name has the cluster's consistency level");
 }
 
 # --- a rebuild loses only local rows, whatever has happened to the databases since ---

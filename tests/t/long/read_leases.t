@@ -1,60 +1,124 @@
 # With read leases, histories stay serializable in real time while nodes hang, crash, and are dropped and
 # added again.  tests/faults/consistency.pl adds network partitions.
+#
+# "make lease-mutations" sets MTM_TEST_MUTANT to a library that omits a wait.  The same faults must then
+# lead to stale reads.
 use strict;
 use warnings;
 
 use FindBin;
-use lib "$FindBin::Bin/..";
+use lib "$FindBin::Bin/..", "$FindBin::Bin/../../upgrade";
 
+use File::Copy qw(copy);
 use MtmCluster;
 use MtmCommand;
+use MtmRelease;
 use MtmServer qw(short_tempdir);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, consistency => 'strict-leased');
-my $history = short_tempdir() . '/history.json';
-
-# Outlasts the detection of a silent node.  Its clients soon block in a write; commit/read_leases.t has one that keeps reading.
-$c->query(1, "ALTER DATABASE mydb SET multimaster.read_lease = '3s'");
-$c->sync;
-my $load = $c->start_load('append', isolation => 'ser', seconds => 900, reconnect => undef, history => $history);
-
-# A follower, then the leader
-for my $node (3, 1)
+my $mutant = $ENV{MTM_TEST_MUTANT};
+if ($mutant)
 {
-	my @others = grep { $_ != $node } $c->nodes;
-
-	$c->set_leader(1);
-	$c->wait_for_commits(30);
-	my $worker = $c->worker_pid($node, 'consensus');
-	kill 'STOP', $worker;
-	$c->wait_for_commits(30, @others);
-	kill 'CONT', $worker;
-	$c->wait_for_commits(30);
-	like($c->log($node), qr/read lease was revoked/, "node $node had a lease when it hung");
-
-	$c->set_leader(1);
-	$c->kill($node);
-	$c->wait_for_commits(30, @others);
-	$c->start($node);
-	$c->wait_online(60);
+	copy($mutant, MtmRelease->present->{lib} . '/multimaster.so') or die "$mutant: $!\n";
+	$ENV{PGBIN} = MtmRelease->present->{bin};
 }
 
-$c->wait_for_commits(30);
-my $directory = $c->data_directory(2);
-$c->kill(2);
-$c->wait_for_commits(30, 1, 3);
-mtm_ok('a node is replaced', 'node', 'rebuild', 2, '--dir', $directory, '--from', $c->uri(1), '--yes');
-$c->wait_for_commits(30);
+my $worker;
+END { kill 'CONT', $worker if $worker; }
 
-$load->('end');
-my $summary = $load->();
-is($summary->{anomaly_count}, 0, 'the clients have found no anomaly');
+# Stops the node's consensus worker at a moment when the node can go on answering reads.  If it has an entry that
+# is not stable yet, its readers just wait, and could not notice a mistake.
+sub hang
+{
+	my ($c, $node) = @_;
+	my $probe = $c->session($node, setup => ['SET default_transaction_isolation = serializable']);
 
-# During the rebuild, the clients of node 2 reach a standby
-my $logs = join '', map { slurp($_) } grep { -f } "$directory.mtm/server.log";
-my $refused = () = $logs =~ /cannot use serializable mode in a hot standby/g;
-is_deeply($summary->{unexpected} // {}, $refused ? { '0A000' => $refused } : {}, 'and no unexpected error');
-MtmCluster::history_is_fine($history, 'no stale read and no cycle', '--level', 'ser', '--realtime');
+	$worker = $c->worker_pid($node, 'consensus');
+	return poll_until(60, sub {
+		kill 'STOP', $worker;
+		$probe->send('SELECT 1 FROM mtm_append_0, mtm_append_1, mtm_append_2 LIMIT 1');
+		my $waits = $probe->is_busy(0.2);
+		kill 'CONT', $worker if $waits;
+		return 1 if ($probe->receive)[0] eq '1' && !$waits;
+		kill 'CONT', $worker;
+		return 0;
+	});
+}
+
+sub check_history
+{
+	my ($database, %options) = @_;
+	my $home = MtmCluster->new(consistency => 'strict-leased', %options);
+	my $c = $home->in_database($database);
+	my $history = short_tempdir() . '/history.json';
+
+	$home->query(1, "CREATE DATABASE $database") if $options{all_databases};
+	# Outlasts the detection of a silent node
+	$home->query(1, "ALTER DATABASE $database SET multimaster.read_lease = '5s'");
+	$home->sync;
+	my $load = $c->start_load('append', isolation => 'ser', seconds => 900, reconnect => undef, history => $history,
+		clients_per_node => 4, readers => 2);
+
+	# A follower, then the leader
+	for my $node (2, 1)
+	{
+		my @others = grep { $_ != $node } $c->nodes;
+
+		$home->set_leader(1);
+		$home->wait_for_commits(30);
+		ok(hang($c, $node), "node $node reads under a lease while it hangs");
+		$home->wait_for_commits(30, @others);
+		kill 'CONT', $worker;
+		$home->wait_for_commits(30);
+
+		$home->set_leader(1);
+		$home->kill($node);
+		$home->wait_for_commits(30, @others);
+		$home->start($node);
+		$home->wait_online(60);
+	}
+
+	$home->wait_for_commits(30);
+	my $directory = $home->data_directory(2);
+	if ($options{referee})
+	{
+		$home->kill('referee');
+		$home->wait_for_commits(30);
+		$home->start('referee');
+		$home->query(1, "SELECT mtm.$_()") for 'drop_referee', 'add_referee';
+		ok($home->wait_online(60, 1, 2, 'referee'), 'the referee is dropped and added');
+	}
+	else
+	{
+		$home->kill(2);
+		$home->wait_for_commits(30, 1, 3);
+		mtm_ok('a node is replaced', 'node', 'rebuild', 2, '--dir', $directory, '--from', $home->uri(1), '--yes');
+	}
+	$home->wait_for_commits(30);
+
+	$load->('end');
+	my $summary = $load->();
+	is($summary->{anomaly_count}, 0, "the clients have found no anomaly ($summary->{commits} commits, $summary->{reads} reads)");
+
+	# During the rebuild, the clients of node 2 reach a standby
+	my $logs = join '', map { slurp($_) } grep { -f } "$directory.mtm/server.log";
+	my $refused = () = $logs =~ /cannot use serializable mode in a hot standby/g;
+	is_deeply($summary->{unexpected} // {}, $refused ? { '0A000' => $refused } : {}, 'and no unexpected error');
+	if ($mutant)
+	{
+		my (undef, $text) = MtmCluster::run_program("$FindBin::Bin/../../tools/histcheck", qw(--level ser --realtime), $history);
+		like($text, qr/^G-single-realtime \d+$/m, 'the checker finds stale reads');
+		MtmCluster::history_is_fine($history, 'but the history is still serializable', qw(--level ser));
+	}
+	else
+	{
+		MtmCluster::history_is_fine($history, 'no stale read and no cycle', qw(--level ser --realtime));
+	}
+	$home->destroy;
+	return;
+}
+
+check_history('mydb', nodes => 3);
+check_history('other', referee => 1, all_databases => 1) if !$mutant;
 
 done_testing();
