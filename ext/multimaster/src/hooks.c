@@ -509,7 +509,7 @@ mtm_on_coarse_key(uint64 key, Oid relid, unsigned access, bool checked_late, boo
 	return mtm_row_wait_all(key, relid, access, checked_late, proposes);
 }
 
-/* ---- table locks (locks/tables/) ---- */
+/* ---- advisory and table locks (locks/) ---- */
 
 void
 mtm_on_advisory_lock(void)
