@@ -75,6 +75,7 @@ nav:
       - reference/locks.md
       - reference/serializable.md
       - reference/read-leases.md
+      - reference/subscriptions.md
       - reference/ddl.md
       - reference/sequences.md
       - reference/triggers.md

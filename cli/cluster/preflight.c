@@ -318,9 +318,10 @@ judge_database(struct creation *c, struct member *m, PGconn *conn)
 		note(c, m, text_format("database %s", c->database), "none", c->nodes > 1 ? "empty" : "any", MEND, "CREATE DATABASE");
 		return;
 	}
-	result = ask(m, conn, "SELECT " MTM_OBJECTS " AS objects, pg_size_pretty(pg_database_size(current_database())) AS size,"
-				 " (SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()) AS prepared,"
-				 " (" MTM_MISFITS_QUERY ") AS misfits");
+	result = ask(m, conn, text_format("SELECT %s AS objects, pg_size_pretty(pg_database_size(current_database())) AS size,"
+									  " (SELECT count(*) FROM pg_prepared_xacts WHERE database = current_database()) AS prepared,"
+									  " (%s) AS misfits",
+									  MTM_OBJECTS, c->nodes == 1 ? MTM_MISFITS_QUERY("true") : MTM_MISFITS_QUERY("false")));
 	if (result == NULL)
 	{
 		c->by_hand++;

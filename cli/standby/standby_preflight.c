@@ -158,12 +158,14 @@ check_user(void)
 	return complain(text_format("user %d has no name on this machine", (int) geteuid()), "Add it to /etc/passwd.");
 }
 
-/* mtm.add_node() refuses these, because the copy would compete for their slots */
+/* mtm.add_node() refuses those of local databases, because the copy would compete for their slots */
 static int
 check_subscriptions(const struct primary *p)
 {
 	const char *list = primary_value(p, "SELECT string_agg(format('\"%s\" in database \"%s\"', subname, datname), ', ')"
-									 " FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled");
+									 " FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled"
+									 " AND (to_regclass('mtm.subscriptions') IS NULL OR"
+									 "  (datname <> current_database() AND " DATABASE_ID("d.oid") " IS NULL))");
 
 	if (list == NULL)
 		return 0;

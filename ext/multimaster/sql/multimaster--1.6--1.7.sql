@@ -86,3 +86,36 @@ AS 'MODULE_PATHNAME', 'mtm_replicate_all_databases' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.replicate_all_databases IS 'replicate new databases, and all existing ones that qualify';
 
 REVOKE ALL ON FUNCTION mtm.set_new_databases, mtm.add_database, mtm.replicate_all_databases FROM PUBLIC;
+
+-- ---- subscriptions ----
+
+-- Both tables are replicated; see commands/subscription/README.md
+CREATE TABLE mtm.subscription_progress (
+	id int8 PRIMARY KEY,
+	name text COLLATE "C" NOT NULL UNIQUE,
+	node int NOT NULL DEFAULT 0,
+	term int8 NOT NULL DEFAULT 0,
+	copies int8 NOT NULL DEFAULT 0,
+	lsn pg_lsn NOT NULL
+);
+
+CREATE TABLE mtm.subscription_copies (
+	id int8,
+	number int8,
+	relation text COLLATE "C" NOT NULL,
+	lsn pg_lsn NOT NULL,
+	PRIMARY KEY (id, number)
+);
+
+CREATE FUNCTION mtm.get_subscriptions(OUT subid oid, OUT node int, OUT streaming bool, OUT lag_bytes int8,
+	OUT retained_bytes int8, OUT checked_at timestamptz)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_subscriptions' LANGUAGE C VOLATILE;
+
+CREATE VIEW mtm.subscriptions AS
+SELECT datname AS database, subname AS name, subenabled AS enabled, node, streaming, lag_bytes, retained_bytes, checked_at
+FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = subdbid
+	LEFT JOIN mtm.get_subscriptions() ON subid = s.oid AND subenabled
+WHERE mtm.database_id(subdbid) IS NOT NULL;
+COMMENT ON VIEW mtm.subscriptions IS 'the subscriptions of the cluster, and the state of their slots on the publishers';
+GRANT SELECT ON mtm.subscriptions TO PUBLIC;

@@ -66,6 +66,7 @@
 #include "replication/changes/write_guard.h"
 #include "commands/ddl_digest/result.h"
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "locks/rows/row_wait.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
@@ -134,6 +135,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_own_tables_utility,		/* not on the extension's tables */
 	mtm_major_utility,			/* no DDL during a major upgrade */
 	mtm_preload_utility,		/* does ALTER SYSTEM take this library away? */
+	mtm_subscription_utility,	/* replicates the result, and may commit */
 	mtm_table_lock_utility,		/* LOCK TABLE on all nodes */
 	mtm_notify_utility,			/* records a NOTIFY once it has run */
 	mtm_sequence_utility,		/* around DDL: what has it made of the sequences? */
@@ -401,6 +403,8 @@ transaction(XactEvent event, void *arg)
 	mtm_involved = true;
 	/* a FATAL error skips the statement's own cleanup */
 	mtm_type_window_close();
+	/* early, because it writes rows */
+	mtm_subscription_transaction(event);
 	mtm_db_transaction(event);
 	mtm_keep_invalid_transaction(event);
 	mtm_own_tables_transaction(event);

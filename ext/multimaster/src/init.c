@@ -39,6 +39,7 @@
 #include "commands/notify/notify.h"
 #include "base/peer/peer.h"
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
 #include "locks/tables/table_lock.h"
@@ -243,6 +244,7 @@ _PG_init(void)
 	mtm_large_object_init();
 	mtm_sequence_init();
 	mtm_notify_init();
+	mtm_subscription_init();
 	mtm_wal_flush_init();
 	mtm_wal_message_init();
 	mtm_build_init();

@@ -34,7 +34,7 @@ psql_ok($uri, 'CREATE TABLE numbered (id int GENERATED ALWAYS AS IDENTITY PRIMAR
 # --- what a node cannot have is told before anything is done -----------------
 
 psql_ok($uri, 'CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler', 'CREATE TABLE fine (a int) USING other',
-	"CREATE SUBSCRIPTION news CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false)",
+	"CREATE SUBSCRIPTION news CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false, two_phase)",
 	'BEGIN', 'INSERT INTO heap VALUES (2)', "PREPARE TRANSACTION 'open'");
 $text = mtm_is('a subscription and a prepared transaction', 2, qr/2 problems are left for you/, @create, '--yes');
 like($text, qr/Subscription "news": DROP SUBSCRIPTION/, 'the subscription is named');

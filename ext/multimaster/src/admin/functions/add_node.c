@@ -40,6 +40,7 @@
 #include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "commands/subscription/subscription.h"
 #include "member_change.h"
 
 #define NEWCOMER			"the new node"
@@ -191,8 +192,9 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the connection string points to a database other than \"%s\"",
 						mtm_shared->database)));
-	/* each would begin to take what the node that was copied takes */
-	if (is_true(a, "EXISTS (SELECT subname FROM pg_catalog.pg_subscription WHERE subenabled)"))
+	/* unless they are the cluster's, they would compete with the source for their slots */
+	if (is_true(a, psprintf("EXISTS (SELECT subname FROM pg_catalog.pg_subscription WHERE subenabled%s)",
+							mtm_subscriptions_are_replicated() ? " AND mtm.database_id(subdbid) IS NULL" : "")))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the copied server has subscriptions to logical replication"),

@@ -32,12 +32,19 @@
 "                        AND x.objid = c.oid AND x.deptype = 'e'))" \
 "   + (SELECT pg_catalog.count(*) FROM pg_catalog.pg_largeobject_metadata)"
 
-/* What a database may have that a node does not take; each as a sentence */
-#define MTM_MISFITS_QUERY \
+/*
+ * What a database may have that a node does not take; each as a sentence.  "adopts" is an SQL condition that says whether
+ * it may have subscriptions, as the only node of a synchronous cluster may.
+ */
+#define MTM_MISFITS_QUERY(adopts) \
 "SELECT pg_catalog.string_agg(s, '  ') FROM" \
-" (SELECT pg_catalog.format('Subscription \"%s\": DROP SUBSCRIPTION, and subscribe with a server outside of the cluster.', subname) AS s" \
-"   FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid" \
-"  WHERE d.datname = pg_catalog.current_database()" \
+" (SELECT pg_catalog.format('Subscription \"%s\": %s.', subname, remedy) AS s" \
+"   FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = s.subdbid, LATERAL (SELECT CASE" \
+"    WHEN NOT " adopts " THEN 'DROP SUBSCRIPTION; only a synchronous cluster of one node can adopt it'" \
+"    WHEN subtwophasestate <> 'd' THEN 'DROP SUBSCRIPTION; the option two_phase is not supported'" \
+"    WHEN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel WHERE srsubid = s.oid AND srsubstate <> 'r')" \
+"     THEN 'wait until its tables are synchronized' END) r (remedy)" \
+"  WHERE d.datname = pg_catalog.current_database() AND remedy IS NOT NULL" \
 "  UNION ALL SELECT pg_catalog.format('Table %s of access method \"%s\": ALTER TABLE %1$s SET ACCESS METHOD heap.'," \
 "    c.oid::pg_catalog.regclass, a.amname)" \
 "   FROM pg_catalog.pg_class c JOIN pg_catalog.pg_am a ON a.oid = c.relam" \

@@ -31,8 +31,8 @@ PG_FUNCTION_INFO_V1(mtm_add_database);
 PG_FUNCTION_INFO_V1(mtm_replicate_all_databases);
 
 /* Why a database cannot be replicated even if there is only one node, or NULL */
-#define OBSTACLE_QUERY \
-	"SELECT coalesce((" MTM_MISFITS_QUERY ")," \
+#define OBSTACLE_QUERY(alone) \
+	"SELECT coalesce((" MTM_MISFITS_QUERY(alone) ")," \
 	" (SELECT 'it has a schema named \"mtm\"' FROM pg_namespace WHERE nspname = 'mtm'" \
 	"   AND NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'multimaster'))," \
 	" (SELECT 'it has prepared transactions' FROM pg_prepared_xacts WHERE database = current_database() LIMIT 1))"
@@ -165,7 +165,8 @@ find_obstacle(Oid database, const List *nodes, bool counts_clients, const char *
 	foreach(lc, nodes)
 	{
 		char	   *error;
-		const char *problem = mtm_db_ask(lfirst_int(lc), database, OBSTACLE_QUERY, &error);
+		const char *problem = mtm_db_ask(lfirst_int(lc), database,
+										 list_length(nodes) == 1 ? OBSTACLE_QUERY("true") : OBSTACLE_QUERY("false"), &error);
 
 		if (problem == NULL && error == NULL && list_length(nodes) > 1)
 		{

@@ -50,6 +50,7 @@
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "admin.h"
 #include "database_queries.h"
 #include "referee.h"
@@ -417,9 +418,9 @@ prepare_peers(Attempt *a)
 }
 
 static void
-check_misfits(const Peer *self)
+check_misfits(const Peer *peer, bool adopts)
 {
-	char	   *misfits = ask(self, MTM_MISFITS_QUERY, 0, NULL);
+	char	   *misfits = ask(peer, adopts ? MTM_MISFITS_QUERY("true") : MTM_MISFITS_QUERY("false"), 0, NULL);
 
 	if (misfits != NULL)
 		ereport(ERROR,
@@ -602,9 +603,10 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 		examine_peers(a);
 		compare_peers(a);
 		prepare_peers(a);
+		for (int peer = 0; peer < a->n; peer++)
+			check_misfits(&a->peers[peer], a->n == 1 && !a->eventual);
 		if (a->n == 1)
 		{
-			check_misfits(&a->peers[0]);
 			mtm_warn_of_partition_keys();
 			close_database(a);
 		}
@@ -722,6 +724,7 @@ mtm_node_forget(PG_FUNCTION_ARGS)
 		PG_RETURN_VOID();
 	}
 	mtm_sequence_leave();
+	mtm_subscriptions_leave();
 	mtm_db_release_all();
 	mtm_position_drop_notes();
 	if (replorigin_by_name(MTM_ORIGIN_NAME, true) != InvalidRepOriginId)

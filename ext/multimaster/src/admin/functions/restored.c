@@ -25,6 +25,7 @@
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "admin.h"
 
 /* The command mtm and mtm.init_cluster() have to write in order to create a cluster here */
@@ -116,6 +117,7 @@ mtm_restored_forget(const char *uuid)
 	/* first, because clients can write from the moment of the release */
 	mtm_db_release_all();
 	mtm_sequence_leave();
+	mtm_subscriptions_leave();
 	XLogFlush(XactLastRecEnd);
 	mtm_copied_release();
 }

@@ -44,7 +44,9 @@
 #include "key_seed.h"
 
 #define LOCAL_LIST			"local_tables"
-#define POSITIONS			"sequence_positions"
+
+/* The extension's tables that a synchronous cluster replicates */
+static const char *const shared_tables[] = {"sequence_positions", "subscription_copies", "subscription_progress"};
 
 typedef struct RelationSlot
 {
@@ -445,9 +447,11 @@ mtm_relation_kind(Form_pg_class form, const char *nspname)
 		return MTM_RELATION_MATVIEW;
 	if (strcmp(nspname, MTM_EXTENSION_SCHEMA) == 0)
 	{
-		/* each node of an asynchronous cluster has its own */
-		if (strcmp(NameStr(form->relname), POSITIONS) == 0 && !mtm_shared->eventual)
-			return MTM_RELATION_CAPTURED;
+		for (size_t i = 0; i < lengthof(shared_tables); i++)
+		{
+			if (strcmp(NameStr(form->relname), shared_tables[i]) == 0 && !mtm_shared->eventual)
+				return MTM_RELATION_CAPTURED;
+		}
 		return strcmp(NameStr(form->relname), LOCAL_LIST) == 0 ?
 			MTM_RELATION_LOCAL_LIST : MTM_RELATION_LOCAL;
 	}

@@ -40,9 +40,11 @@
 #include "catalog/pg_shdepend.h"
 #include "catalog/pg_statistic.h"
 #include "catalog/pg_statistic_ext_data.h"
+#include "catalog/pg_subscription.h"
 #include "catalog/pg_subscription_rel.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
+#include "replication/logicalworker.h"
 #include "storage/ipc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -250,6 +252,8 @@ function_may_write(Oid relid)
 		case LargeObjectRelationId:
 		case LargeObjectMetadataRelationId:
 			return true;
+		case SubscriptionRelationId:
+			return IsLogicalWorker();
 		case RelationRelationId:
 			return sets_statistics;
 		case DependRelationId:

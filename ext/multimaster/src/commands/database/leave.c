@@ -19,6 +19,7 @@
 #include "utils/snapmgr.h"
 
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "database_private.h"
 
 /* The node's own workers may take a moment to free their slots */
@@ -37,6 +38,7 @@ mtm_release_main(Datum arg)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (mtm_release_of_objects() != 0)
 		mtm_sequence_leave();
+	mtm_subscriptions_leave();
 	mtm_db_unlabel(MyDatabaseId);
 	PopActiveSnapshot();
 	CommitTransactionCommand();

@@ -22,6 +22,7 @@
 #include "base/compat/ownership.h"
 #include "commands/database/database.h"
 #include "commands/maintenance/concurrent.h"
+#include "commands/subscription/subscription.h"
 #include "base/node/node.h"
 #include "ddl_private.h"
 
@@ -39,7 +40,7 @@ static bool
 is_server_object(ObjectType type)
 {
 	return type == OBJECT_DATABASE || type == OBJECT_TABLESPACE ||
-		type == OBJECT_SUBSCRIPTION;
+		(type == OBJECT_SUBSCRIPTION && !mtm_subscriptions_are_replicated());
 }
 
 /* The settings, privileges and comment of a replicated database are shared */
@@ -159,8 +160,10 @@ mtm_ddl_classify_node(Node *stmt)
 			return MTM_DDL_LOCAL_NOTICE;
 
 		case T_CreateSubscriptionStmt:
-			refuse("CREATE SUBSCRIPTION",
-				   "Subscribe with a server that is not in the cluster, and write from there.");
+			ereport(ERROR,
+					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+					 errmsg("CREATE SUBSCRIPTION requires a synchronous cluster with version 1.7 of extension \"multimaster\""),
+					 errhint("In a synchronous cluster, run ALTER EXTENSION multimaster UPDATE.  Otherwise, subscribe with a server outside the cluster.")));
 			break;
 
 			/* with IF EXISTS and nothing there, nothing happens anywhere */
@@ -260,9 +263,13 @@ classify_cluster(const ClusterStmt *stmt, bool in_block)
 MtmDdlClass
 mtm_ddl_classify(Node *stmt, bool top_level)
 {
-	MtmDdlClass class = mtm_ddl_classify_node(stmt);
+	MtmDdlClass class;
 	MtmDdlClass result = MTM_DDL_REPLICATE;
 
+	/* its result is replicated, not its text */
+	if (mtm_is_subscription_statement(stmt))
+		return MTM_DDL_PASS;
+	class = mtm_ddl_classify_node(stmt);
 	if (class != MTM_DDL_PASS)
 		return class;
 	if (is_clean_of_dump(stmt))

@@ -133,7 +133,10 @@ mtm_table_lock_definitions(uint64 key, bool exclusive, int patience_ms)
 	return claim(key, InvalidOid, exclusive ? CERT_UPDATE : CERT_KEY_SHARE, false, patience_ms);
 }
 
-/* Returns false if the relation needs no lock on other nodes.  TOAST tables have other names there. */
+/*
+ * Returns false if the relation needs no lock on other nodes.  TOAST tables have other names there.  Of the locks on our own
+ * tables, only that of commands/subscription (S4) is needed.
+ */
 static bool
 look_up(MtmTableRequest *request, char **schema)
 {
@@ -146,8 +149,9 @@ look_up(MtmTableRequest *request, char **schema)
 	form = (Form_pg_class) GETSTRUCT(tuple);
 	request->name = pstrdup(NameStr(form->relname));
 	*schema = get_namespace_name(form->relnamespace);
-	needed = *schema != NULL && form->relpersistence != RELPERSISTENCE_TEMP && strcmp(*schema, MTM_EXTENSION_SCHEMA) != 0 &&
-		form->relnamespace != PG_TOAST_NAMESPACE;
+	needed = *schema != NULL && form->relpersistence != RELPERSISTENCE_TEMP && form->relnamespace != PG_TOAST_NAMESPACE &&
+		(strcmp(*schema, MTM_EXTENSION_SCHEMA) != 0 ||
+		 (strcmp(request->name, "subscription_progress") == 0 && request->mode == ExclusiveLock));
 	ReleaseSysCache(tuple);
 	return needed;
 }

@@ -22,6 +22,7 @@
 #include "base/user_code/shield.h"
 #include "commands/large_object/large_object.h"
 #include "commands/notify/notify.h"
+#include "commands/subscription/subscription.h"
 #include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "locks/manager/lock.h"
@@ -212,6 +213,7 @@ mtm_apply_transaction(XactEvent event)
 void
 mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_phase, bool own)
 {
+	own = own && !mtm_subscription_is_applying();
 	if (two_phase->kind == MTM_CHANGE_PREPARE)
 	{
 		/* PostgreSQL refuses it with a lock of the session and one of its own */

@@ -36,6 +36,7 @@
 #include "commands/ddl/ddl.h"
 #include "commands/notify/notify.h"
 #include "commands/ddl_digest/result.h"
+#include "commands/subscription/subscription.h"
 #include "replay.h"
 
 /* The tables whose rows have violated a constraint that the DDL of this log entry adds */
@@ -455,6 +456,11 @@ mtm_statement_ddl(const MtmChange *change)
 	{
 		mtm_tables_close_all();
 		mtm_db_replay(change, mtm_am_early_applier && !mtm_replay_callbacks->in_turn());
+		return;
+	}
+	if (strcmp(change->query, MTM_SUBSCRIPTION_QUERY) == 0)
+	{
+		mtm_subscription_replay(change);
 		return;
 	}
 	/* a notification uses no table, and there may be one after each row */

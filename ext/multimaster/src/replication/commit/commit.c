@@ -33,6 +33,7 @@
 #include "access/xlog.h"
 #include "commands/tablecmds.h"
 #include "miscadmin.h"
+#include "replication/logicalworker.h"
 #include "replication/origin.h"
 #include "storage/predicate.h"
 #include "storage/proc.h"
@@ -164,7 +165,8 @@ mtm_commit_order(void)
 	INSTR_TIME_SET_CURRENT(turn_came);
 	turn_index = mtm_my_slot()->index;
 	mtm_after_commit_plan();
-	mtm_turn_begin_commit(turn_index, now, mtm_two_phase_flags() == 0 ?
+	/* the changes of a subscription get an origin, so that origin = none does not send them back */
+	mtm_turn_begin_commit(turn_index, now, mtm_two_phase_flags() == 0 && !IsLogicalWorker() ?
 						  GetTopTransactionIdIfAny() : InvalidTransactionId);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);

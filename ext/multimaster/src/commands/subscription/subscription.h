@@ -1,0 +1,54 @@
+/*-------------------------------------------------------------------------
+ *
+ * subscription.h
+ *		Subscriptions of a synchronous cluster to outside publishers.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_SUBSCRIPTION_H
+#define MTM_SUBSCRIPTION_H
+
+#include "access/xact.h"
+
+#include "capture/writeset/capture.h"
+
+/* The text of a statement record that carries a row of pg_subscription or pg_subscription_rel in its settings */
+#define MTM_SUBSCRIPTION_QUERY	"-- state of a subscription"
+
+extern void mtm_subscription_replay(const MtmChange *change);
+
+/* Are they in the current database?  That takes a synchronous cluster with version 1.7 of the extension. */
+extern bool mtm_subscriptions_are_replicated(void);
+/* Does mtm_subscription_utility() replicate this statement? */
+extern bool mtm_is_subscription_statement(const Node *stmt);
+
+/* Does the current transaction apply changes of a publisher?  This also works in an applier. */
+extern bool mtm_subscription_is_applying(void);
+
+/* The current database is no longer replicated: disables its subscriptions, whose slots belong to the cluster */
+extern void mtm_subscriptions_leave(void);
+
+/* What this node's worker has last found out about an enabled subscription */
+typedef struct MtmSubscriptionReport
+{
+	Oid			subscription;
+	NameData	name;
+	NameData	database;
+	int			node;			/* that ran it last, or 0 */
+	TimestampTz checked_at;
+	bool		slot_found;		/* false if the publisher is unreachable, or has lost the slot */
+	bool		streaming;		/* some node is using the slot */
+	int64		lag_bytes;
+	int64		retained_bytes; /* WAL that the publisher keeps for the slot */
+} MtmSubscriptionReport;
+
+/* Returns the reports of all databases.  Needs no transaction. */
+extern List *mtm_subscription_reports(void);
+
+extern void mtm_subscription_init(void);
+
+/* Steps of hooks.c */
+extern void mtm_subscription_utility(MtmUtility *call);
+extern void mtm_subscription_transaction(XactEvent event);
+
+#endif							/* MTM_SUBSCRIPTION_H */

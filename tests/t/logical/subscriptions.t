@@ -1,0 +1,190 @@
+# The cluster subscribes to a stock server, whose rows are the expected result.  The subscription is managed from nodes that
+# do not run it.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmServer;
+use MtmSession;
+use MtmVerdict qw(timed_out);
+use Test::More;
+
+my $cluster = MtmCluster->new(all_databases => 1, set => [ 'wal_retrieve_retry_interval=200ms', 'wal_level=logical' ]);
+$cluster->query(1, 'CREATE DATABASE shop');
+my $c = $cluster->in_database('shop');
+my $stock = MtmServer->new(conf => [ 'wal_level = logical', 'fsync = off', 'logical_decoding_work_mem = 64kB' ]);
+my $publisher = MtmSession->new($stock->uri);
+my $create = "CREATE SUBSCRIPTION s CONNECTION '@{[ $stock->uri ]}' PUBLICATION p";
+my $slots = 'SELECT slot_name FROM pg_replication_slots';
+
+sub await
+{
+	my ($what, $condition) = @_;
+	MtmCluster::poll_until(90, $condition) or timed_out($what);
+	return;
+}
+
+sub becomes
+{
+	my ($sql, $expected, $name) = @_;
+	for my $node ($c->nodes)
+	{
+		await("$name, on node $node", sub { ($c->try($node, $sql))[0] eq $expected });
+	}
+	return $c->everywhere_is($sql, $expected, $name);
+}
+
+sub arrives
+{
+	my ($table, $name) = @_;
+	my $sql = "SELECT count(*), sum(hashtext(t::text)) FROM $table t";
+	return becomes($sql, $publisher->query($sql), $name);
+}
+
+sub writer
+{
+	my $writer;
+	await('a writer', sub { ($writer) = grep { ($cluster->try($_, 'SELECT mtm.is_writer()'))[0] eq 't' } $c->nodes });
+	return $writer;
+}
+
+sub elsewhere { my ($sql) = @_; return $c->query(writer() % 3 + 1, $sql); }
+sub all_ready { return becomes("SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel", 't', 'all tables are ready'); }
+
+my $schema = <<'SQL';
+CREATE TABLE events (n int);
+CREATE TABLE "it's" (id serial PRIMARY KEY, v text);
+CREATE TABLE parts (id int REFERENCES "it's") PARTITION BY LIST (id);
+CREATE TABLE part PARTITION OF parts DEFAULT;
+CREATE TABLE late (n int);
+CREATE TABLE big (v text)
+SQL
+$publisher->query("$schema; INSERT INTO events SELECT generate_series(1, 100000); INSERT INTO \"it's\" VALUES (1); INSERT INTO parts VALUES (1)");
+$publisher->query("CREATE PUBLICATION p FOR TABLE events, \"it's\", parts WITH (publish_via_partition_root)");
+$c->query(1, "$schema; CREATE ROLE mover SUPERUSER LOGIN; CREATE TABLE gate (n int)");
+
+# --- statements ---
+
+$c->query(1, "SELECT mtm.make_table_local('events')");
+like(($c->try(1, $create))[1], qr/^0A000: cannot subscribe to table "public.events"/, 'a local table is refused');
+is($publisher->query($slots), '', 'and the new slot is dropped');
+$c->query(1, "SELECT mtm.make_table_replicated('events')");
+$c->query(1, "BEGIN; SAVEPOINT a; $create WITH (connect = false); ROLLBACK TO a; INSERT INTO gate VALUES (0); COMMIT");
+$c->everywhere_is('SELECT count(*) FROM pg_subscription', 0, 'a rollback leaves nothing');
+
+my $streaming = $c->query(1, 'SHOW server_version_num') >= 160000 ? 'parallel' : 'on';
+elsewhere("$create WITH (disable_on_error, streaming = $streaming)");
+all_ready();
+arrives('events', 'the initial copy');
+$publisher->query('INSERT INTO events SELECT generate_series(1, 5000)');
+arrives('events', 'a transaction that the publisher would stream');
+
+$publisher->send('DO $$ BEGIN LOOP INSERT INTO events VALUES (7); COMMIT; PERFORM pg_sleep(0.01); END LOOP; END $$');
+elsewhere($_) for 'ALTER SUBSCRIPTION s RENAME TO "S 2"', 'ALTER SUBSCRIPTION "S 2" OWNER TO mover',
+	'ALTER SUBSCRIPTION "S 2" SET (binary)', 'COMMENT ON SUBSCRIPTION "S 2" IS \'in\'', 'ALTER SUBSCRIPTION "S 2" REFRESH PUBLICATION';
+$c->everywhere_is('SELECT subname, subowner::regrole, subbinary, obj_description(oid) FROM pg_subscription', 'S 2|mover|t|in', 'ALTER under load');
+like(($c->try($_, 'DROP ROLE mover'))[1], qr/^2BP01/, "node $_ knows the owner") for $c->nodes;
+elsewhere($_) for 'ALTER SUBSCRIPTION "S 2" RENAME TO s', 'REASSIGN OWNED BY mover TO postgres';
+MtmSession->new($stock->uri)->query("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query ^@ 'DO'");
+$publisher->receive;
+arrives('events', 'neither loses nor repeats a row');
+
+$c->query(2, "SELECT setval('\"it''s_id_seq\"', 500)");
+$publisher->query("BEGIN; INSERT INTO \"it's\" VALUES (2); TRUNCATE \"it's\" RESTART IDENTITY CASCADE; INSERT INTO \"it's\" VALUES (3); COMMIT");
+arrives($_, "TRUNCATE of $_") for "\"it's\"", 'parts';
+is(elsewhere("SELECT nextval('\"it''s_id_seq\"')"), 1, 'restarts the sequence');
+
+# --- errors ---
+
+elsewhere("INSERT INTO \"it's\" VALUES (4)");
+$c->sync;
+$publisher->query("BEGIN; TRUNCATE events; INSERT INTO \"it's\" VALUES (4); COMMIT");
+my $before = $c->query(1, 'SELECT count(*) FROM events');
+becomes('SELECT enabled FROM mtm.subscriptions', 'f', 'disable_on_error');
+my ($lsn) = join('', map { $c->log($_) } $c->nodes) =~ m{"public.it's" in transaction \d+,? finished at (\w+/\w+)};
+elsewhere("ALTER SUBSCRIPTION s SKIP (lsn = '$lsn'); ALTER SUBSCRIPTION s ENABLE");
+becomes('SELECT subenabled, subskiplsn, (SELECT count(*) FROM events) FROM pg_subscription', "t|0/0|$before", 'SKIP');
+
+# Holds a worker up at the row whose number is in the table "gate", or fails once at the row -1
+$c->query(1, <<'SQL');
+CREATE SEQUENCE attempts;
+CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+	IF pg_backend_pid() IN (SELECT pid FROM pg_stat_subscription) THEN
+		IF NEW.n = -1 AND nextval('public.attempts') = 1 THEN RAISE serialization_failure; END IF;
+		WHILE NEW.n IN (TABLE public.gate) LOOP PERFORM pg_sleep(0.05); END LOOP;
+	END IF;
+	RETURN NEW;
+END $$;
+CREATE TRIGGER hold BEFORE INSERT ON late FOR EACH ROW EXECUTE FUNCTION hold();
+ALTER TABLE late ENABLE ALWAYS TRIGGER hold;
+UPDATE gate SET n = 2
+SQL
+
+# --- the writer crashes during a table's copy, and its successor while that table catches up ---
+
+sub held_node
+{
+	my $held = "SELECT count(*) FROM pg_stat_activity a JOIN pg_stat_subscription USING (pid) WHERE wait_event = 'PgSleep' AND relid IS NOT NULL";
+	my $node;
+	await('the gate', sub { ($node) = grep { ($c->try($_, $held))[0] eq '1' } $c->nodes });
+	return $node;
+}
+
+sub crash_held_node
+{
+	my $node = held_node();
+	$cluster->kill($node);
+	isnt(held_node(), $node, 'another node takes the table over');
+	$cluster->start($node);
+	$cluster->wait_online(90) or timed_out('the restart');
+	return;
+}
+
+$publisher->query('INSERT INTO late VALUES (1), (2), (3); ALTER PUBLICATION p ADD TABLE late');
+elsewhere('ALTER SUBSCRIPTION s REFRESH PUBLICATION');
+crash_held_node();
+held_node();
+$publisher->query($_) for (map { "INSERT INTO late VALUES ($_)" } 4 .. 6), 'TRUNCATE events';
+arrives('events', 'the other tables continue');
+elsewhere('UPDATE gate SET n = 5');
+becomes('SELECT max(n) FROM late', 4, 'the table begins to catch up');
+crash_held_node();
+elsewhere('UPDATE gate SET n = 0');
+all_ready();
+arrives('late', 'every row arrives once');
+await('the end of the copy', sub { $publisher->query($slots) eq 's' });
+$c->everywhere_is("SELECT count(*) FROM pg_replication_origin WHERE roname ^@ 'pg_'", 1, 'and the copies leave no origin');
+
+$publisher->query('INSERT INTO late VALUES (-1)');
+arrives('late', 'a serialization failure does not disable the subscription');
+becomes('SELECT database, name, retained_bytes >= lag_bytes FROM mtm.subscriptions', 'shop|s|t', 'every node reports the slot');
+
+# --- a reverse subscription must be able to tell these changes from those of clients ---
+
+my $writer = writer();
+$c->query($writer, "SELECT pg_create_logical_replication_slot('back', 'test_decoding')");
+$publisher->query('INSERT INTO events VALUES (11)');
+arrives('events', 'one more row');
+$c->query($writer, 'INSERT INTO events VALUES (12)');
+$c->query($writer, 'CHECKPOINT');
+is($c->query($writer, "SELECT data FROM pg_logical_slot_get_changes('back', NULL, NULL, 'only-local', 'on') WHERE data ~ 'events'"),
+	'table public.events: INSERT: n[integer]:12', 'has an origin');
+
+# --- a table that is too large ---
+
+$c->query(1, "ALTER DATABASE shop SET multimaster.max_transaction_size = 1; ALTER SUBSCRIPTION s SET (disable_on_error = off)");
+$publisher->query('INSERT INTO big SELECT md5(i::text) FROM generate_series(1, 50000) i; ALTER PUBLICATION p ADD TABLE big');
+elsewhere('ALTER SUBSCRIPTION s REFRESH PUBLICATION');
+becomes('SELECT enabled FROM mtm.subscriptions', 'f', 'is not copied over and over');
+
+elsewhere("ALTER SUBSCRIPTION s SET (slot_name = 'missing')");
+like(($c->try(2, 'DROP SUBSCRIPTION s'))[1], qr/could not drop replication slot "missing"/, 'DROP needs the slot');
+elsewhere($_) for "ALTER SUBSCRIPTION s SET (slot_name = 's')", 'DROP SUBSCRIPTION s';
+is($publisher->query($slots), '', 'DROP also removes the slot of the unfinished copy');
+$c->everywhere_is("SELECT count(*) FROM $_", 0, "and leaves nothing in $_")
+	for qw(pg_subscription pg_subscription_rel mtm.subscription_progress mtm.subscription_copies), "pg_replication_origin WHERE roname ^@ 'pg_'";
+
+done_testing;
