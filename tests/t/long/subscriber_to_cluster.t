@@ -50,7 +50,7 @@ for my $i (1, 2)
 $first->stop('immediate');
 follows($uris[2], 'a new node takes over');
 
-mtm_ok('the first node is removed', qw(node drop 1 --yes -d), $uris[1]);
+mtm_ok('the first node is removed', qw(node drop 1 -d), $uris[1]);
 $first->start;
 my $former = "$uris[0] options='-c multimaster.allow_stale_reads=on'";
 like(psql_ok($former, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()'), qr/subscription "s" has been disabled/, 'and leaves');
