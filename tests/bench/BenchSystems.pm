@@ -1,10 +1,11 @@
-# The replicated systems that bench.pl and workloads.pl compare, and what both need to drive them.
+# The replicated systems that the benchmarks compare, and what they need to drive them.
 package BenchSystems;
 
 use strict;
 use warnings;
 use feature 'state';
 
+use BenchRelay;
 use Exporter 'import';
 use List::Util qw(max);
 use MtmCluster;
@@ -12,16 +13,17 @@ use MtmServer qw(pg_program run_as_server);
 use MtmSession;
 use POSIX qw(strftime);
 
-our @EXPORT_OK = qw(ask median of_cluster on_tcp physical progress run_pgbench);
+our @EXPORT_OK = qw(ask cluster median on_tcp physical print_table progress run_pgbench run_together);
 
 sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
 
-# By sessions that stay: a new one costs the servers as much as dozens of transactions
+# By sessions that stay: a new one costs the servers as much as dozens of transactions.  They read locally,
+# because a strong read would make their node take a read lease.
 sub ask
 {
 	my ($uri, $sql) = @_;
 	state %session;
-	return ($session{$uri} //= MtmSession->new($uri))->query($sql);
+	return ($session{$uri} //= MtmSession->new("$uri options='-c multimaster.read_consistency=local'"))->query($sql);
 }
 
 sub settle_cluster
@@ -37,11 +39,32 @@ sub settle_cluster
 	return;
 }
 
-# Uris are those that clients go to; settle waits until all servers have everything
-sub of_cluster
+sub delay_links
 {
-	my ($cluster) = @_;
-	return { cluster => $cluster, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
+	my ($cluster, $round_trip_ms) = @_;
+	my @ports = map { $cluster->{port} + $_ - 1 } $cluster->nodes;
+	my $relay = BenchRelay->new(@ports);
+	$cluster->query(1, sprintf "SELECT mtm.alter_node(%d, '%s')", $_, BenchRelay::through("port=$ports[$_ - 1] dbname=mydb user=postgres"))
+		for $cluster->nodes;
+	$cluster->sync;
+
+	# Only a restart ends all direct links
+	$cluster->stop;
+	$cluster->start;
+	$cluster->wait_online(60) or die "the nodes do not reach each other through the relay\n";
+	$relay->set_round_trip($round_trip_ms);
+	return $relay;
+}
+
+# A cluster with the options of MtmCluster, led by node 1.  With a round trip of 0, its nodes are connected directly.
+# In the result, "settle" waits until all servers have everything.
+sub cluster
+{
+	my ($round_trip_ms, %options) = @_;
+	my $cluster = MtmCluster->new(%options);
+	my $relay = $round_trip_ms > 0 ? delay_links($cluster, $round_trip_ms) : undef;
+	$cluster->set_leader(1) if $cluster->{mode} ne 'eventual';
+	return { cluster => $cluster, relay => $relay, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
 		all => [ map { $cluster->uri($_) } $cluster->nodes ], settle => sub { settle_cluster($cluster) } };
 }
 
@@ -61,32 +84,54 @@ sub settle_standbys
 
 sub physical
 {
-	my (@settings) = @_;
+	my ($round_trip_ms, @settings) = @_;
 	my $primary = MtmServer->new(conf => \@settings);
+	my $relay = $round_trip_ms > 0 ? BenchRelay->new($primary->{port}) : undef;
+	my $upstream = $relay ? BenchRelay::through($primary->uri) : $primary->uri;
 	my @servers = ($primary);
 	for my $name ('s1', 's2')
 	{
 		my $standby = MtmServer->new(stopped => 1);
 		run_as_server('rm', '-rf', $standby->{data});
 		run_as_server(pg_program('pg_basebackup'), '-c', 'fast', '-R', '-D', $standby->{data}, '-d',
-			$primary->uri . " application_name=$name");
+			"$upstream application_name=$name");
 		$standby->append_conf("port = $standby->{port}", "unix_socket_directories = '$standby->{dir}'");
 		$standby->start;
 		push @servers, $standby;
 	}
 	$primary->append_conf("synchronous_standby_names = 'ANY 1 (s1, s2)'", 'synchronous_commit = on');
 	run_as_server(pg_program('pg_ctl'), '-D', $primary->{data}, '-s', 'reload');
-	return { servers => \@servers, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
+	$relay->set_round_trip($round_trip_ms) if $relay;
+	return { servers => \@servers, relay => $relay, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
 		all => [ map { $_->uri } @servers ], settle => sub { settle_standbys(@servers) } };
 }
 
-sub run_pgbench
+# Runs commands at the same time, and returns the output of each
+sub run_together
 {
-	my (@arguments) = @_;
-	open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), @arguments or die "fork: $!";
-	my $text = do { local $/; <$out> } // '';
-	close $out or die "pgbench @arguments: $text";
-	return $text;
+	my (@commands) = @_;
+	my (@running, @texts);
+	for my $command (@commands)
+	{
+		open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', @$command or die "fork: $!";
+		push @running, $out;
+	}
+	for my $out (@running)
+	{
+		push @texts, do { local $/; <$out> } // '';
+		close $out or die "@{ $commands[$#texts] }: $texts[-1]\n";
+	}
+	return @texts;
+}
+
+sub run_pgbench { my (@arguments) = @_; return (run_together([ pg_program('pgbench'), @arguments ]))[0]; }
+
+sub print_table
+{
+	my ($head, @rows) = @_;
+	return unless @rows;
+	print "\n", map { '| ' . join(' | ', @$_) . " |\n" } $head, [ ('---') x @$head ], @rows;
+	return;
 }
 
 sub median

@@ -1,11 +1,13 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								workloads, then pgbench; see docs/reference/performance.md
+#	make bench								workloads, trips and pgbench (12 minutes, 20 GB); see docs/reference/performance.md
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
-#	make workloads							application workloads and apply capacity (under 8 minutes, 15 GB)
+#	make workloads							application workloads and apply capacity
 #	make workloads WORKLOADS="--only tpcc"	(see workloads.pl)
-#	make pgbench							small transactions and COPY (40 minutes, some 30 GB); its plot in build/
+#	make pgbench							small transactions and COPY; its plot in build/
+#	make trips								network round trips per operation
+#	make trips TRIPS="--only order"			(see trips.pl)
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
@@ -16,9 +18,10 @@
 #	make away AWAY="--changes 50000000"		(20 GB)
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
-BENCH ?= --systems physical,cluster,spread --cells n:1,n:8,n:32,tpcb:1,tpcb:8,tpcb:32,insert:1,read:8,hot:3,copy:1 \
-	--seconds 6 --bare --plot ../../build/throughput.svg
+BENCH ?= --systems physical,cluster,spread,strict,leased --cells n:1,n:16,tpcb:8,read:8,copy:1 \
+	--seconds 1.2 --rounds 3 --plot ../../build/throughput.svg
 WORKLOADS ?=
+TRIPS ?=
 SIZE ?=
 CATCHUP ?=
 LARGE ?=
@@ -31,13 +34,20 @@ VERIFY ?=
 bench:
 ifeq ($(origin BENCH),file)
 	$(MAKE) workloads
+	$(MAKE) trips
 endif
 	$(MAKE) pgbench
 
-workloads:
+relay:
+	$(MAKE) -C ../faults linkproxy
+
+trips: relay
+	./trips.pl $(TRIPS)
+
+workloads: relay
 	./workloads.pl $(WORKLOADS)
 
-pgbench:
+pgbench: relay
 	$(MAKE) -C ../tools bare_commit
 	mkdir -p ../../build
 	./bench.pl $(BENCH)
@@ -67,4 +77,4 @@ verify:
 release-steps:
 	@true
 
-.PHONY: release-steps bench workloads pgbench size catchup large backlog away grow verify
+.PHONY: release-steps bench relay trips workloads pgbench size catchup large backlog away grow verify

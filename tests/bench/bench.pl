@@ -3,14 +3,16 @@
 #
 #	bench.pl [--systems physical,cluster,spread] [--cells n:8,tpcb:8,insert:1] [--seconds 4]
 #			 [--rounds 5] [--scale 10] [--on leader|follower|NODE] [--previous PGBIN]
-#			 [--flushes] [--bare] [--raw FILE] [--plot FILE.svg]
+#			 [--round-trip 1] [--flushes] [--bare] [--raw FILE] [--plot FILE.svg]
 #
+# The servers of a synchronous system are --round-trip milliseconds apart.  Clients are not delayed.
 # Systems, each next to the stock server:
 #	physical	streaming replication to two standbys, ANY 1, synchronous_commit = on: as in a
 #				cluster, a commit waits until one other server has flushed it
 #	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
 #	strict, strict_spread	as cluster and spread, with strict consistency
+#	leased, leased_spread	the same with read leases
 #	ungrouped	as cluster, without group commit
 #	unfenced	as spread, without fences around rows
 #	serial, serial_spread	as cluster and spread, without parallel apply
@@ -25,8 +27,8 @@
 #	hot		UPDATE of one row by all clients
 #	alter	ALTER TABLE of a small table	create	CREATE TABLE and DROP TABLE
 #	copy	COPY of 1,000,000 rows by each client; "tps" are rows
-# With --bare, ../tools/bare_commit takes its turns in the cell insert:1.  What its messages and its second
-# flush add to the stock server's time is the least that a cluster can add on this machine.
+# With --bare and --round-trip 0, ../tools/bare_commit takes its turns in the cell insert:1.  What its messages and its
+# second flush add to the stock server's time is the least that a cluster can add on this machine.
 #
 # A machine's speed changes from one second to the next.  So the systems take turns of less
 # than a second, in changing order, until each was measured for --seconds; that is a round.
@@ -44,7 +46,7 @@ use feature 'state';
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use BenchCpu qw(cpu_seconds);
-use BenchSystems qw(ask median of_cluster on_tcp physical progress run_pgbench);
+use BenchSystems qw(ask cluster median on_tcp physical progress run_pgbench run_together);
 use File::Temp ();
 use Getopt::Long;
 use List::Util qw(max min sum0 uniq);
@@ -54,16 +56,18 @@ use MtmServer qw(pg_program short_tempdir);
 use POSIX ();
 use Time::HiRes qw(sleep time);
 
-use constant { COPY_ROWS => 1_000_000, COPY_TURNS => 3 };
+use constant { COPY_ROWS => 1_000_000, COPY_S => 1.5 };	# a COPY counts as that much of --seconds
 # Of a turn.  Work that lags behind the commits, as a merge does, has begun when the measuring does
 use constant { WARM_S => 0.2, MEASURED_S => 0.4 };
 # Reads leave no such work, so their turns can be short, which makes their ratios the more exact
 use constant { READ_WARM_S => 0.02, READ_MEASURED_S => 0.05 };
 
-my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster');
-GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'bare!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s')
-	or die "usage: see the beginning of $0\n";
+my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster',
+	'round-trip' => 1);
+GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'bare!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s',
+	'round-trip=f') or die "usage: see the beginning of $0\n";
 die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
+die "--bare needs --round-trip 0\n" if $options{bare} && $options{'round-trip'} > 0;
 alarm 0;
 
 my @settings = ('shared_buffers = 256MB', 'max_wal_size = 8GB', 'checkpoint_timeout = 1d', 'max_connections = 100',
@@ -120,27 +124,28 @@ for my $name (@others)
 	progress("$name: is made");
 	if ($name eq 'physical')
 	{
-		$system{$name} = physical(@settings);
+		$system{$name} = physical($options{'round-trip'}, @settings);
 	}
-	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|serial|serial_spread|ungrouped|unfenced)$/)
+	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|leased|leased_spread|serial|serial_spread|ungrouped|unfenced)$/)
 	{
 		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0',
 			map { $_ => 'multimaster.apply_workers=0' } qw(serial serial_spread));
-		my $three = MtmCluster->new(set => [ @set, $without{$name} // () ], $name =~ /^strict/ ? (consistency => 'strict') : ());
-		$system{$name} = of_cluster($three);
+		my $level = $name =~ /^strict/ ? 'strict' : $name =~ /^leased/ ? 'strict-leased' : undef;
+		$system{$name} = cluster($options{'round-trip'}, set => [ @set, $without{$name} // () ], consistency => $level);
+		my $three = $system{$name}{cluster};
 		$system{$name}{uris} = $name !~ /(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
 	elsif ($name =~ /^previous(?:_spread)?$/)
 	{
 		local $ENV{PGBIN} = $options{previous} // die "--systems previous needs --previous\n";
-		my $cluster = MtmCluster->new(set => \@set);
-		$system{$name} = of_cluster($cluster);
+		$system{$name} = cluster($options{'round-trip'}, set => \@set);
+		my $cluster = $system{$name}{cluster};
 		$system{$name}{uris} = $name eq 'previous' ? sub { chosen_node($cluster) } : sub { map { on_tcp($cluster->uri($_)) } $cluster->nodes };
 	}
 	elsif ($name eq 'apart' || $name eq 'alone')
 	{
-		my $cluster = MtmCluster->new(set => \@set, nodes => 2, mode => 'eventual');
-		$system{$name} = of_cluster($cluster);
+		$system{$name} = cluster(0, set => \@set, nodes => 2, mode => 'eventual');
+		my $cluster = $system{$name}{cluster};
 		$system{$name}{uris} = sub { on_tcp($cluster->uri(1)) };
 	}
 	else
@@ -194,25 +199,6 @@ sub pgbench_arguments
 		'base=' . ($series * 1_000_000_000_000));
 }
 
-# Several at the same time
-sub run_clients
-{
-	my (@commands) = @_;
-	my @running;
-	for my $command (@commands)
-	{
-		open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', @$command or die "fork: $!";
-		push @running, $out;
-	}
-	my @texts;
-	for my $out (@running)
-	{
-		push @texts, do { local $/; <$out> } // '';
-		close $out or die "$texts[-1]\n";
-	}
-	return @texts;
-}
-
 # Adds to the time and the processor time
 sub take_copy_turn
 {
@@ -229,7 +215,7 @@ sub take_copy_turn
 	run_psql($uris[0], map { "CREATE TABLE $_ (id bigint PRIMARY KEY, v int, pad text)" } @tables);
 	$system->{settle}->();
 	my ($cpu, $start) = (cpu_seconds($system->{directories}), time);
-	run_clients(map { [ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $uris[ $_ % @uris ], '-c', "\\copy $tables[$_] FROM '$file'" ] }
+	run_together(map { [ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $uris[ $_ % @uris ], '-c', "\\copy $tables[$_] FROM '$file'" ] }
 			0 .. $#tables);
 	$sums->{took} += time - $start;
 	$system->{settle}->();
@@ -243,8 +229,9 @@ sub measure_copy
 {
 	my ($clients, @names) = @_;
 	my %sums = map { $_ => {} } @names;
-	my $rows = COPY_TURNS * COPY_ROWS * $clients;
-	for (1 .. COPY_TURNS)
+	my $turns = POSIX::ceil($options{seconds} / COPY_S);
+	my $rows = $turns * COPY_ROWS * $clients;
+	for (1 .. $turns)
 	{
 		take_copy_turn($system{$_}, $clients, $sums{$_}) for @names;
 		push @names, shift @names;
@@ -254,7 +241,7 @@ sub measure_copy
 	{
 		my ($took, $cpu) = @{ $sums{$name} }{qw(took cpu)};
 		$results{$name} = { tps => $rows / $took, failed => 0, cpu_us => 1e6 * $cpu / $rows, switches => 0,
-			map { $_ => 1000 * $took / COPY_TURNS } qw(p50_ms p95_ms p99_ms) };
+			map { $_ => 1000 * $took / $turns } qw(p50_ms p95_ms p99_ms) };
 	}
 	return %results;
 }
@@ -367,7 +354,7 @@ sub take_bare_turns
 	state $logs = [ map { short_tempdir() . '/log' } 1, 2 ];
 	for my $shape (qw(single worker session))
 	{
-		my ($text) = run_clients([ "$FindBin::Bin/../tools/bare_commit", $shape, 1000 * WARM_S, 1000 * MEASURED_S, @$logs ]);
+		my ($text) = run_together([ "$FindBin::Bin/../tools/bare_commit", $shape, 1000 * WARM_S, 1000 * MEASURED_S, @$logs ]);
 		my ($commits, $us) = split ' ', $text;
 		$sums->{$shape}{commits} += $commits;
 		$sums->{$shape}{us} += $us;
@@ -453,11 +440,10 @@ sub ratio_text
 sub median_of { my ($cell, $field, $name) = @_; return median(map { $_->{$field} } @{ $results{"@$cell"}{$name} }); }
 
 my $to_physical = grep { $_ eq 'physical' } @others;
-my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} && $system{spread} ? 'cluster' : (),
+my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} ? 'cluster' : (),
 	grep { /^serial/ } @others);
-printf "PostgreSQL %s; %d cores; pgbench scale %d, -M prepared; clients on: %s; %d rounds of %g s each, medians.\n\n",
-	run_psql($stock_server->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, $options{scale}, $options{on}, $options{rounds},
-	$options{seconds};
+printf "PostgreSQL %s; %d cores; round trip %g ms; pgbench scale %d, -M prepared; clients on: %s; %d rounds of %g s each, medians.\n\n",
+	run_psql($stock_server->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, @options{qw(round-trip scale on rounds seconds)};
 print '| workload | clients | system | tps |', (map { " to $_ |" } @bases),
 	' p50 / p95 / p99 ms | CPU us | to stock | switches |', $options{flushes} ? ' flushes |' : '', " failed |\n";
 print '|---' x (9 + @bases + ($options{flushes} ? 1 : 0)), "|\n";
@@ -502,7 +488,9 @@ if (@bare_us)
 sub plot
 {
 	my ($file) = @_;
-	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5', serial => '#1f8a8a', serial_spread => '#8fd0d0', ungrouped => '#5b4b9a', unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
+	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5',
+		leased => '#d9730d', leased_spread => '#f2b880', serial => '#1f8a8a', serial_spread => '#8fd0d0', ungrouped => '#5b4b9a',
+		unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;
 	my $width = max($left + @cells * $group + 10, 420);

@@ -1,20 +1,23 @@
 #!/usr/bin/perl
 # Application workloads on a three-node cluster: throughput next to physical replication, and apply capacity.
 #
-#	workloads.pl [--only sysbench,tpcc,web,search,sleepy] [--clients 16] [--workers 16]
-#				 [--seconds 5] [--rounds 3] [--budget 450]
+#	workloads.pl [--only tpcc,shop,shop:spread] [--levels relaxed,strict,strict-leased] [--round-trip 1]
+#				 [--clients 16] [--workers 16] [--seconds 2] [--rounds 3] [--budget 450]
 #
+# The servers are --round-trip milliseconds apart, and each consistency level has a cluster of its own.
 # A workload is a schema, workloads/NAME.sql, and a script, workloads/NAME.pgbench.  A round measures each twice:
 #
-#	throughput	The clients write for --seconds on the leader, and on a primary with two synchronous standbys.
-#				The time of a run includes the wait until both replicas show everything that was written.
+#	throughput	The clients run for --seconds on each leader, and on a primary with two synchronous standbys.
+#				With NAME:spread, they use all nodes of a cluster.  The time of a run includes the wait
+#				until all servers show everything that was written.
 #	backlog		The clients write for --seconds while the appliers of both followers are stopped.  The followers
 #				then apply the same transactions one after the other, one with the applier alone and one with
 #				up to --workers workers.  "Cores" is the CPU time of the clients' backends divided by that of a
-#				process: the number of busy cores that would saturate it.  See docs/reference/performance.md.
+#				process: the number of busy cores that would saturate it.  This uses the first level.
+#				See docs/reference/performance.md.
 #
 # No further round begins if it would end after --budget seconds.  Prints tables in Markdown, with the median of the
-# rounds and their range.  A missed aim does not change the exit code, because the figures depend on the machine.
+# rounds and their range.
 
 use strict;
 use warnings;
@@ -22,7 +25,7 @@ use warnings;
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use BenchCpu qw(ended_cpu_seconds process_usage);
-use BenchSystems qw(ask median of_cluster on_tcp physical progress run_pgbench);
+use BenchSystems qw(ask cluster median on_tcp physical print_table progress run_together);
 use Getopt::Long;
 use List::Util qw(max min sum0 uniq);
 use MtmCluster qw(poll_until run_program);
@@ -32,16 +35,20 @@ use Time::HiRes qw(time);
 
 use constant { WRITER => 1, SERIAL => 2, PARALLEL => 3 };
 
-my %options = (only => 'sysbench,tpcc,web,search,sleepy', clients => 16, workers => 16, seconds => 5, rounds => 3, budget => 450);
-GetOptions(\%options, 'only=s', 'clients=i', 'workers=i', 'seconds=i', 'rounds=i', 'budget=i') && !@ARGV
+# Spread clients come last, because the followers keep their read leases for some seconds
+my %options = (only => 'sysbench,tpcc,web,search,shop,shop:spread', levels => 'relaxed,strict,strict-leased', 'round-trip' => 1,
+	clients => 16, workers => 16, seconds => 2, rounds => 3, budget => 450);
+GetOptions(\%options, 'only=s', 'levels=s', 'round-trip=f', 'clients=i', 'workers=i', 'seconds=i', 'rounds=i', 'budget=i') && !@ARGV
 	or die "usage: see the beginning of $0\n";
 $options{$_} > 0 or die "--$_ must be at least 1\n" for qw(clients seconds rounds);
 my $files = "$FindBin::Bin/workloads";
 my @workloads = uniq(split /,/, $options{only}) or die "--only needs a workload\n";
--e or die "unknown workload: $_ does not exist\n" for map { ("$files/$_.sql", "$files/$_.pgbench") } @workloads;
+my @levels = uniq(split /,/, $options{levels}) or die "--levels needs a consistency level\n";
+my @schemas = uniq(map { s/:spread$//r } @workloads);
+-e or die "unknown workload: $_ does not exist\n" for map { ("$files/$_.sql", "$files/$_.pgbench") } @schemas;
 
-# CPU time says nothing about work that consists of sleeping
-my @cpu_bound = grep { $_ ne 'sleepy' } @workloads;
+# CPU time says nothing about work that consists of sleeping, and reads leave no backlog
+my @cpu_bound = grep { !/^(?:sleepy|shop)$|:spread$/ } @workloads;
 my $deadline = time + $options{budget};
 alarm 0;
 
@@ -52,10 +59,13 @@ my @settings = ('shared_buffers=256MB', 'max_wal_size=8GB', 'checkpoint_timeout=
 	'max_connections=' . max(100, $options{clients} + 20), 'max_worker_processes=' . ($options{workers} + 16));
 
 progress('creating the servers');
-my $cluster = MtmCluster->new(set => [ @settings, "multimaster.apply_workers=$options{workers}" ]);
-$cluster->set_leader(WRITER);
-my %system = (cluster => of_cluster($cluster), physical => physical(@settings));
-$system{cluster}{writer} = on_tcp($cluster->uri(WRITER));
+my %system = (physical => physical($options{'round-trip'}, @settings));
+for my $level (@levels)
+{
+	$system{$level} = cluster($options{'round-trip'}, consistency => $level, set => [ @settings, "multimaster.apply_workers=$options{workers}" ]);
+	$system{$level}{writer} = on_tcp($system{$level}{cluster}->uri(WRITER));
+}
+my $cluster = $system{ $levels[0] }{cluster};
 
 # The locale affects the cost of indexing text, so both systems need the same
 my $primary = $system{physical}{servers}[0];
@@ -67,11 +77,11 @@ for my $name (sort keys %system)
 {
 	progress("$name: loading the data");
 	my ($code, $text) = run_program(pg_program('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $system{$name}{writer},
-		'-c', 'SELECT setseed(0)', map { ('-f', "$files/$_.sql") } @workloads);
+		'-c', 'SELECT setseed(0)', map { ('-f', "$files/$_.sql") } @schemas);
 	die "$name: $text" if $code != 0;
 	$system{$name}{settle}->();
 }
-ask($_, 'VACUUM ANALYZE') for $system{physical}{writer}, @{ $system{cluster}{all} };
+ask($_, 'VACUUM ANALYZE') for $system{physical}{writer}, map { @{ $system{$_}{all} } } @levels;
 
 # --- throughput ----------------------------------------------------------
 
@@ -79,9 +89,18 @@ ask($_, 'VACUUM ANALYZE') for $system{physical}{writer}, @{ $system{cluster}{all
 sub run_clients
 {
 	my ($name, $workload) = @_;
-	my $text = run_pgbench('-n', '-M', 'prepared', '-c', $options{clients}, '-j', 2, '-T', $options{seconds},
-		'--max-tries=100', '-f', "$files/$workload.pgbench", $system{$name}{writer});
-	my ($done, $tps) = $text =~ /actually processed: ([1-9]\d*).*^tps = ([\d.]+)/ms or die "$name, $workload: $text";
+	my ($script, $spread) = split /:/, $workload;
+	my @uris = $spread && $name ne 'physical' ? map { on_tcp($_) } @{ $system{$name}{all} } : $system{$name}{writer};
+	my @clients = grep { $_ > 0 } map { int(($options{clients} + $#uris - $_) / @uris) } 0 .. $#uris;
+	my @pgbench = (pg_program('pgbench'), '-n', '-M', 'prepared', '-j', @uris > 1 ? 1 : 2, '-T', $options{seconds}, '--max-tries=100',
+		'--random-seed=rand', '-f', "$files/$script.pgbench");
+	my ($done, $tps) = (0, 0);
+	for my $text (run_together(map { [ @pgbench, '-c', $clients[$_], $uris[$_] ] } 0 .. $#clients))
+	{
+		$text =~ /actually processed: ([1-9]\d*).*^tps = ([\d.]+)/ms or die "$name, $workload: $text";
+		$done += $1;
+		$tps += $2;
+	}
 	return ($done, $done / $tps);
 }
 
@@ -99,9 +118,9 @@ sub measure_throughput
 	}
 
 	# The next workload must not inherit the rate to which this one was throttled
-	poll_until(60, sub { ask($cluster->uri(WRITER), 'SELECT count(throttled_by) FROM mtm.stat_throttle') == 0 })
+	poll_until(60, sub { !grep { ask($system{$_}{writer}, 'SELECT count(throttled_by) FROM mtm.stat_throttle') > 0 } @levels })
 		or die "the writers are still throttled\n";
-	return (%result, to_physical => $result{cluster_tps} / $result{physical_tps});
+	return (%result, map { ("${_}_to_physical" => $result{"${_}_tps"} / $result{physical_tps}) } @levels);
 }
 
 # --- backlog -------------------------------------------------------------
@@ -134,7 +153,7 @@ sub write_backlog
 	my $consensus = $cluster->worker_pid(WRITER, 'consensus');
 	my $others = server_processes($directory);
 	my ($backends, $leader) = (ended_cpu_seconds($directory), process_usage($consensus)->{cpu});
-	my ($done) = run_clients('cluster', $workload);
+	my ($done) = run_clients($levels[0], $workload);
 
 	# A backend's time counts once the postmaster has reaped it.  Until then, one that has exited has no title.
 	poll_until(60, sub {
@@ -183,7 +202,7 @@ sub record
 {
 	my ($round, $workload, %figures) = @_;
 	die "the leader has changed, so the results are not comparable\n"
-		if ask($cluster->uri(WRITER), 'SELECT leader_id FROM mtm.status()') ne WRITER;
+		if grep { ask($system{$_}{writer}, 'SELECT leader_id FROM mtm.status()') ne WRITER } @levels;
 	push @{ $results{$workload}{$_} }, $figures{$_} for keys %figures;
 	progress("round $round, $workload: ", join ', ', map { sprintf '%s %.2f', $_, $figures{$_} } sort keys %figures);
 	return;
@@ -194,7 +213,7 @@ while ($rounds < $options{rounds})
 {
 	my $began = time;
 	my $odd = ++$rounds % 2;
-	record($rounds, $_, measure_throughput($_, $odd ? qw(physical cluster) : qw(cluster physical))) for @workloads;
+	record($rounds, $_, measure_throughput($_, $odd ? ('physical', @levels) : reverse('physical', @levels))) for @workloads;
 
 	# Flow control would keep the backlog from growing
 	configure(WRITER, 'max_apply_lag', -1);
@@ -206,14 +225,6 @@ while ($rounds < $options{rounds})
 }
 
 # --- the report ----------------------------------------------------------
-
-sub print_table
-{
-	my ($head, @rows) = @_;
-	return unless @rows;
-	print "\n", map { '| ' . join(' | ', @$_) . " |\n" } $head, [ ('---') x @$head ], @rows;
-	return;
-}
 
 sub middle { my ($values, $digits) = @_; return sprintf '%.*f', $digits, median(@$values); }
 
@@ -227,8 +238,8 @@ sub throughput_row
 {
 	my ($workload) = @_;
 	my $r = $results{$workload};
-	return [ $workload, middle($r->{physical_tps}, 0), middle($r->{cluster_tps}, 0), ranged($r->{to_physical}, 2),
-		middle($r->{physical_wait}, 2), middle($r->{cluster_wait}, 2) ];
+	return [ $workload, middle($r->{physical_tps}, 0), (map { ranged($r->{"${_}_to_physical"}, 2) } @levels),
+		sprintf('%.2f', max(map { @{ $r->{"${_}_wait"} } } keys %system)) ];
 }
 
 sub backlog_row
@@ -240,29 +251,11 @@ sub backlog_row
 		(map { ranged($r->{$_}, 2) } qw(cpu_to_serial speedup)), sprintf('%.0f', max(@{ $r->{mb} })) ];
 }
 
-sub aim_rows
-{
-	my ($title, $figure, $summary, $bound, %aims) = @_;
-	my @rows;
-	for my $workload (grep { $aims{$_} } @workloads)
-	{
-		my ($value, $aim) = ($summary->(@{ $results{$workload}{$figure} }), $aims{$workload});
-		my %met = ('at least' => $value >= $aim, 'at most' => $value <= $aim, under => $value < $aim);
-		push @rows, [ $title, $workload, sprintf('%.3f', $value), "$bound $aim", $met{$bound} ? 'met' : 'missed' ];
-	}
-	return @rows;
-}
-
-printf "PostgreSQL %s; %d cores; %d clients on the leader; up to %d workers; %d of %d rounds with runs of %d s; %d s in all.\n",
-	ask($primary->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, @options{qw(clients workers)}, $rounds,
+printf "PostgreSQL %s; %d cores; round trip %g ms; %d clients; up to %d workers; %d of %d rounds with runs of %d s; %d s in all.\n",
+	ask($primary->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, @options{qw(round-trip clients workers)}, $rounds,
 	@options{qw(rounds seconds)}, time - $^T;
-print_table([ 'workload', 'physical, tps', 'cluster, tps', 'to physical', 'physical, catch-up s', 'cluster, catch-up s' ],
+print_table([ 'workload', 'physical, tps', (map { "$_, to physical" } @levels), 'longest catch-up, s' ],
 	map { throughput_row($_) } @workloads);
 print_table([ 'backlog', 'transactions', 'backends, CPU us', 'one applier, CPU us', 'cores, one applier',
 		'cores, busiest with workers', 'cores, consensus worker', 'CPU to one applier', 'speed to one applier', 'peak MB' ],
 	map { backlog_row($_) } @cpu_bound);
-print_table([ 'figure', 'workload', 'measured', 'aim (2 cores, 16 clients, 16 workers)', 'result' ],
-	aim_rows('throughput to physical', 'to_physical', \&median, 'at least', sleepy => 0.8, sysbench => 1.1, tpcc => 1, web => 1),
-	aim_rows('cores that the busiest applying process follows', 'parallel_cores', \&median, 'at least', tpcc => 20, search => 10),
-	aim_rows('CPU of all applying processes, to one applier', 'cpu_to_serial', \&median, 'at most', map { $_ => 1.3 } @cpu_bound),
-	aim_rows('peak private memory of an applying process, MB', 'mb', \&max, 'under', map { $_ => 64 } @cpu_bound));

@@ -4,13 +4,13 @@
  *		Stands between the nodes of a fault test and makes their links slow,
  *		shaky or dead: what the kernel could do with netem, if it had that.
  *
- *	linkproxy PORT LISTEN=TARGET [LISTEN=TARGET ...]
+ *	linkproxy PORT[,PORT...] LISTEN=TARGET [LISTEN=TARGET ...]
  *
  * LISTEN and TARGET are IPv4 addresses; a link's ends are numbered by the last
  * byte of an address (TARGET's, and that of who connected).  Commands come on
  * standard input, one a line; FROM and TO are numbers of ends, 0 is any:
  *
- *	delay FROM TO MS JITTER_MS	everything takes so much longer
+ *	delay FROM TO MS JITTER_MS	everything takes so much longer; MS may be a fraction
  *	loss FROM TO PERCENT		that share of packets has to be sent again
  *	stall FROM TO				nothing passes, nobody is told
  *	reset FROM TO				the links there are break with a reset
@@ -33,6 +33,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -44,12 +45,13 @@
 /* held for one direction; more stays with the sender */
 #define QUEUE_BYTES		(1024 * 1024)
 /* TCP's shortest wait before it sends again */
-#define RESEND_MS		200
+#define RESEND_US		200000
+#define MAX_WAIT_US		500000
 
 struct rule
 {
-	int			delay_ms;
-	int			jitter_ms;
+	int64_t		delay_us;
+	int64_t		jitter_us;
 	int			loss_percent;
 	bool		stalled;
 };
@@ -57,7 +59,7 @@ struct rule
 struct chunk
 {
 	struct chunk *next;
-	int64_t		due_ms;
+	int64_t		due_us;
 	size_t		len;
 	size_t		done;
 	char		data[CHUNK_BYTES];
@@ -103,12 +105,12 @@ die(const char *what)
 }
 
 static int64_t
-now_ms(void)
+now_us(void)
 {
 	struct timespec ts;
 
 	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return (int64_t) ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
+	return (int64_t) ts.tv_sec * 1000000 + ts.tv_nsec / 1000;
 }
 
 static int
@@ -160,7 +162,7 @@ close_link(struct link *l, bool reset)
 /* ---- commands ---- */
 
 static void
-for_rules(int from, int to, void (*change) (struct rule *rule, int a, int b), int a, int b)
+for_rules(int from, int to, void (*change) (struct rule *rule, double a, int b), double a, int b)
 {
 	for (int f = from; f < (from == 0 ? MAX_ENDS : from + 1); f++)
 		for (int t = to; t < (to == 0 ? MAX_ENDS : to + 1); t++)
@@ -168,21 +170,21 @@ for_rules(int from, int to, void (*change) (struct rule *rule, int a, int b), in
 }
 
 static void
-change_delay(struct rule *rule, int a, int b)
+change_delay(struct rule *rule, double a, int b)
 {
-	rule->delay_ms = a;
-	rule->jitter_ms = b;
+	rule->delay_us = (int64_t) (a * 1000);
+	rule->jitter_us = (int64_t) b * 1000;
 }
 
 static void
-change_loss(struct rule *rule, int a, int b)
+change_loss(struct rule *rule, double a, int b)
 {
 	(void) b;
-	rule->loss_percent = a;
+	rule->loss_percent = (int) a;
 }
 
 static void
-change_stall(struct rule *rule, int a, int b)
+change_stall(struct rule *rule, double a, int b)
 {
 	(void) a;
 	(void) b;
@@ -195,9 +197,9 @@ run_command(const char *line)
 	char		verb[16];
 	int			from = 0;
 	int			to = 0;
-	int			a = 0;
+	double		a = 0;
 	int			b = 0;
-	const int	n = sscanf(line, "%15s %d %d %d %d", verb, &from, &to, &a, &b);
+	const int	n = sscanf(line, "%15s %d %d %lf %d", verb, &from, &to, &a, &b);
 
 	if (n < 1)
 		return;
@@ -307,14 +309,14 @@ take(struct direction *d, const struct rule *rule)
 	c->next = NULL;
 	c->len = (size_t) n;
 	c->done = 0;
-	c->due_ms = now_ms() + rule->delay_ms;
-	if (rule->jitter_ms > 0)
-		c->due_ms += random() % (rule->jitter_ms + 1);
+	c->due_us = now_us() + rule->delay_us;
+	if (rule->jitter_us > 0)
+		c->due_us += random() % (rule->jitter_us + 1);
 	if (rule->loss_percent > 0 && random() % 100 < rule->loss_percent)
-		c->due_ms += RESEND_MS;
+		c->due_us += RESEND_US;
 	/* nothing overtakes */
-	if (d->last != NULL && c->due_ms < d->last->due_ms)
-		c->due_ms = d->last->due_ms;
+	if (d->last != NULL && c->due_us < d->last->due_us)
+		c->due_us = d->last->due_us;
 	if (d->last != NULL)
 		d->last->next = c;
 	else
@@ -327,7 +329,7 @@ take(struct direction *d, const struct rule *rule)
 static bool
 give(struct direction *d, int64_t now)
 {
-	while (d->first != NULL && d->first->due_ms <= now)
+	while (d->first != NULL && d->first->due_us <= now)
 	{
 		struct chunk *c = d->first;
 		const ssize_t n = send(d->out, c->data + c->done, c->len - c->done, MSG_NOSIGNAL);
@@ -352,7 +354,7 @@ give(struct direction *d, int64_t now)
 }
 
 static void
-add_poll(struct pollfd *fds, int *n, const struct direction *d, int64_t now, int *wait_ms)
+add_poll(struct pollfd *fds, int *n, const struct direction *d, int64_t now, int *wait_us)
 {
 	short		in = 0;
 	short		out = 0;
@@ -361,10 +363,10 @@ add_poll(struct pollfd *fds, int *n, const struct direction *d, int64_t now, int
 		in = POLLIN;
 	if (d->first != NULL)
 	{
-		if (d->first->due_ms <= now)
+		if (d->first->due_us <= now)
 			out = POLLOUT;
-		else if (d->first->due_ms - now < *wait_ms)
-			*wait_ms = (int) (d->first->due_ms - now);
+		else if (d->first->due_us - now < *wait_us)
+			*wait_us = (int) (d->first->due_us - now);
 	}
 	if (in != 0)
 		fds[(*n)++] = (struct pollfd) {.fd = d->in,.events = in};
@@ -387,7 +389,7 @@ serve(struct direction *d, const struct rule *rule, const struct pollfd *fds, in
 {
 	if (is_ready(fds, n, d->in, POLLIN) && !take(d, rule))
 		return false;
-	return give(d, now_ms());
+	return give(d, now_us());
 }
 
 static void
@@ -397,8 +399,9 @@ run(void)
 
 	for (;;)
 	{
-		const int64_t now = now_ms();
-		int			wait_ms = 1000;
+		const int64_t now = now_us();
+		int			wait_us = MAX_WAIT_US;
+		struct timespec timeout = {0};
 		int			n = 0;
 
 		fds[n++] = (struct pollfd) {.fd = STDIN_FILENO,.events = POLLIN};
@@ -408,10 +411,11 @@ run(void)
 		{
 			if (!links[i].used || rules[links[i].from][links[i].to].stalled)
 				continue;
-			add_poll(fds, &n, &links[i].there, now, &wait_ms);
-			add_poll(fds, &n, &links[i].back, now, &wait_ms);
+			add_poll(fds, &n, &links[i].there, now, &wait_us);
+			add_poll(fds, &n, &links[i].back, now, &wait_us);
 		}
-		if (poll(fds, (nfds_t) n, wait_ms) < 0 && errno != EINTR)
+		timeout.tv_nsec = wait_us * 1000L;
+		if (ppoll(fds, (nfds_t) n, &timeout, NULL) < 0 && errno != EINTR)
 			die("poll");
 		/* A command also applies to the traffic that the test has caused after sending it */
 		if (fds[0].revents != 0)
@@ -468,11 +472,14 @@ main(int argc, char **argv)
 {
 	if (argc < 3)
 	{
-		fputs("usage: linkproxy PORT LISTEN=TARGET [LISTEN=TARGET ...]\n", stderr);
+		fputs("usage: linkproxy PORT[,PORT...] LISTEN=TARGET [LISTEN=TARGET ...]\n", stderr);
 		return 2;
 	}
-	for (int i = 2; i < argc; i++)
-		add_route(argv[i], (uint16_t) atoi(argv[1]));
+	for (const char *port = strtok(argv[1], ","); port != NULL; port = strtok(NULL, ","))
+		for (int i = 2; i < argc; i++)
+			add_route(argv[i], (uint16_t) atoi(port));
+	/* by default, every timeout may end 50 microseconds late */
+	prctl(PR_SET_TIMERSLACK, 1UL);
 	run();
 	return 0;
 }
