@@ -26,13 +26,10 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
 #include "port/pg_bitutils.h"
-#include "storage/fd.h"
 #include "utils/guc.h"
 
+#include "base/util/cpu_wait.h"
 #include "group_plan.h"
 #include "turn.h"
 
@@ -76,33 +73,6 @@ take_room(void)
 
 /* ---- sessions ---- */
 
-/* Time that this process has waited for a processor; false: the kernel does not tell */
-static bool
-read_queued_time(uint64 *queued_ns)
-{
-	/* it stays open: to open it takes ten times as long as to read it */
-	static int	fd = -1;
-	char		text[80];
-	ssize_t		len;
-	const char *second;
-
-	if (fd < 0 && AcquireExternalFD())
-	{
-		fd = open("/proc/self/schedstat", O_RDONLY | O_CLOEXEC);
-		if (fd < 0)
-			ReleaseExternalFD();
-	}
-	if (fd < 0)
-		return false;
-	len = pread(fd, text, sizeof(text) - 1, 0);
-	text[Max(len, 0)] = '\0';
-	second = strchr(text, ' ');
-	if (second == NULL)
-		return false;
-	*queued_ns = strtou64(second, NULL, 10);
-	return true;
-}
-
 void
 mtm_group_note_commit(void)
 {
@@ -110,13 +80,13 @@ mtm_group_note_commit(void)
 	static uint64 told_queued_ns = 0;
 	uint64		queued_ns;
 
-	if (max_commit_delay == 0 || ++commits % TELL_AFTER != 0 || !read_queued_time(&queued_ns))
+	if (max_commit_delay == 0 || ++commits % TELL_AFTER != 0)
 		return;
+	queued_ns = mtm_cpu_wait_ns(&told_queued_ns);
 	SpinLockAcquire(&mtm_turn->group.mutex);
-	mtm_turn->group.queued_ns += queued_ns - told_queued_ns;
+	mtm_turn->group.queued_ns += queued_ns;
 	mtm_turn->group.commits += TELL_AFTER;
 	SpinLockRelease(&mtm_turn->group.mutex);
-	told_queued_ns = queued_ns;
 }
 
 void

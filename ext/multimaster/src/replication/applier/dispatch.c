@@ -26,6 +26,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 
+#include "base/util/cpu_wait.h"
 #include "replication/commit/commit.h"
 #include "locks/manager/lock.h"
 #include "consensus/commit_order/turn.h"
@@ -38,6 +39,8 @@
 /* Workers are used if applying has kept one process this busy in the last period */
 #define BUSY_FRACTION		0.6
 #define PERIOD_US			100000
+/* A node is falling behind if one process would need this long for its backlog */
+#define LONG_BACKLOG_US		200000.0
 /* Parallel apply pauses after a failure, and twice as long if the next one follows soon */
 #define MIN_PAUSE_MS		10
 #define MAX_PAUSE_MS		10000
@@ -68,6 +71,7 @@ static uint64 runs_since_failure = 0;
 
 static double entry_us = MIN_RUN_US;
 static int64 period_work_us = 0;
+static int64 period_cpu_wait_us = 0;
 
 void
 mtm_dispatch_note_work(int64 work_us, uint64 entries)
@@ -83,18 +87,27 @@ mtm_dispatch_note_work(int64 work_us, uint64 entries)
 	entry_us = Min(Max(entry_us, 1), RUN_US);
 }
 
+/*
+ * Waiting for a processor does not count as work, because workers would wait as well and need more CPU time in
+ * total.  They do get a larger share of the processors, though, which a node needs once it falls behind.
+ */
 static bool
 is_busy(void)
 {
 	static TimestampTz period_start = 0;
 	static bool was_busy = false;
+	static uint64 cpu_wait_ns = 0;
 	const TimestampTz now = mtm_steady_time();
 
 	if (now - period_start >= PERIOD_US)
 	{
-		was_busy = (double) period_work_us >= BUSY_FRACTION * (double) (now - period_start);
+		const double busy_us = BUSY_FRACTION * (double) (now - period_start);
+		const double backlog_us = ((double) mtm_turn_look_ahead(0) - (double) mtm_turn_applied()) * entry_us;
+
+		period_cpu_wait_us += (int64) (mtm_cpu_wait_ns(&cpu_wait_ns) / 1000);
+		was_busy = (double) (period_work_us - (backlog_us < LONG_BACKLOG_US ? period_cpu_wait_us : 0)) >= busy_us;
 		period_start = now;
-		period_work_us = 0;
+		period_work_us = period_cpu_wait_us = 0;
 	}
 	return was_busy;
 }
@@ -155,6 +168,7 @@ collect_runs(void)
 		if (status.task == MTM_TASK_RUN)
 			continue;
 		mtm_dispatch_note_work(status.report.work_us, status.report.entries);
+		period_cpu_wait_us += Min(status.report.cpu_wait_us, status.report.work_us);
 		if (status.report.serial_table != 0)
 			mtm_plan_serialize_table(status.report.serial_table);
 		if (mtm_turn_applied() < run->last)

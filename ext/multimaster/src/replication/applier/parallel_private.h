@@ -93,6 +93,7 @@ typedef struct MtmRunReport
 {
 	int64		work_us;		/* without the waits for other runs */
 	int			entries;		/* applied in that time */
+	int64		cpu_wait_us;	/* the worker's wait for a processor since its previous run */
 	uint64		serial_table;	/* key of a table that must be applied in order, or 0 */
 } MtmRunReport;
 

@@ -14,6 +14,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "base/util/cpu_wait.h"
 #include "consensus/commit_order/turn.h"
 #include "early_private.h"
 #include "parallel_private.h"
@@ -196,6 +197,8 @@ roll_back(const MtmApplyRun *run)
 bool
 mtm_run_apply(MtmPoolWorker *worker, MtmRunReport *report)
 {
+	static uint64 cpu_wait_ns = 0;
+
 	state = (RunState) {.worker = worker,.counted_until = mtm_steady_time()};
 	state.lock_share = (uint64) max_locks_per_xact * Max(MaxBackends / LOCK_TABLE_PART / Max(mtm_pool_limit(), 1), 1);
 	mtm_replay_run = worker->run.first;
@@ -214,5 +217,6 @@ mtm_run_apply(MtmPoolWorker *worker, MtmRunReport *report)
 	PG_END_TRY();
 	mtm_replay_run = 0;
 	*report = state.report;
+	report->cpu_wait_us = (int64) (mtm_cpu_wait_ns(&cpu_wait_ns) / 1000);
 	return mtm_turn_applied() >= worker->run.last;
 }
