@@ -32,6 +32,32 @@ mtm_guc_variables(int *n)
 #endif
 }
 
+/* Like GetConfigOption(), for a built-in setting.  Searches for it only once, and keeps the result in *cache. */
+static inline const char *
+mtm_guc_value(const char *name, struct config_generic **cache)
+{
+	if (unlikely(*cache == NULL))
+	{
+		int			n;
+		struct config_generic **all = mtm_guc_variables(&n);
+
+		for (int i = 0; i < n; i++)
+		{
+			if (strcmp(all[i]->name, name) == 0)
+				*cache = all[i];
+		}
+		if (*cache == NULL)
+			elog(ERROR, "unrecognized configuration parameter \"%s\"", name);
+	}
+	if ((*cache)->vartype == PGC_BOOL)
+		return *((struct config_bool *) *cache)->variable ? "on" : "off";
+	if ((*cache)->vartype == PGC_ENUM)
+		return config_enum_lookup_by_value((struct config_enum *) *cache, *((struct config_enum *) *cache)->variable);
+	if ((*cache)->vartype == PGC_STRING && *((struct config_string *) *cache)->variable != NULL)
+		return *((struct config_string *) *cache)->variable;
+	return GetConfigOption(name, false, false);
+}
+
 /* During authentication: lets this process take any but the last n reserved connection slots. */
 static inline void
 mtm_limit_reserved_connections(int n)

@@ -22,7 +22,9 @@
 #include "commands/trigger.h"
 #include "utils/guc.h"
 
+#include "base/compat/guc.h"
 #include "capture.h"
+#include "row_settings.h"
 
 /* In the applier */
 const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS] = {
@@ -65,10 +67,19 @@ mtm_row_settings_tell_role(void)
 	return told_replica || is_replica();
 }
 
+const char *
+mtm_row_setting(int i)
+{
+	static struct config_generic *settings[MTM_ROW_DEFAULTS];
+
+	return mtm_guc_value(mtm_row_defaults[i].name, &settings[i]);
+}
+
 int
 mtm_row_settings(const char ***names, const char ***values)
 {
 	static char text[MTM_ROW_DEFAULTS][MAX_VALUE];
+	static struct config_generic *locales[lengthof(locale_settings)];
 	const char **custom_names = NULL;
 	const char **custom_values = NULL;
 	int			n_custom = mtm_custom_settings(&custom_names, &custom_values);
@@ -78,7 +89,7 @@ mtm_row_settings(const char ***names, const char ***values)
 	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + lengthof(locale_settings) + 1 + n_custom));
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
-		const char *value = GetConfigOption(mtm_row_defaults[i].name, false, false);
+		const char *value = mtm_row_setting(i);
 
 		if (strcmp(value, mtm_row_defaults[i].value) == 0)
 			continue;
@@ -90,7 +101,7 @@ mtm_row_settings(const char ***names, const char ***values)
 	for (size_t i = 0; i < lengthof(locale_settings); i++)
 	{
 		(*names)[n] = locale_settings[i];
-		(*values)[n++] = GetConfigOption(locale_settings[i], false, false);
+		(*values)[n++] = mtm_guc_value(locale_settings[i], &locales[i]);
 	}
 	if (is_replica())
 	{

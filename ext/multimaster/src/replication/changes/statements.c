@@ -29,6 +29,7 @@
 #include "utils/snapmgr.h"
 
 #include "capture/writeset/capture.h"
+#include "capture/writeset/row_settings.h"
 #include "base/compat/portal.h"
 #include "base/compat/truncate.h"
 #include "base/type_oids/type_oids.h"
@@ -205,7 +206,7 @@ use_row_settings(const MtmChange *change)
 	}
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
-		if (!is_named(change, mtm_row_defaults[i].name))
+		if (strcmp(mtm_row_setting(i), mtm_row_defaults[i].value) != 0 && !is_named(change, mtm_row_defaults[i].name))
 			set_for_rows(mtm_row_defaults[i].name, mtm_row_defaults[i].value);
 	}
 	for (int i = 0; i < change->n_settings; i++)
