@@ -10,7 +10,7 @@
  * functions, and is not SERIALIZABLE.  No module has kept anything of it, so none is told that it commits: that
  * would cost a small SELECT 2 % of its time.  Every other way into this library takes
  * an XID, or sets mtm_involved: the hooks below, the write set, and the signal of locks/manager/doom.c.
- * For a plain transaction the hooks call nothing in another file: each page of code or data that
+ * Unless its reads are strong, the hooks call nothing in another file: each page of code or data that
  * they touch is a miss in the TLB, and those are most of what they cost.
  *
  *-------------------------------------------------------------------------
@@ -387,7 +387,7 @@ around_function(FmgrHookEventType event, FmgrInfo *function, Datum *private)
 static inline bool
 is_plain(void)
 {
-	return !mtm_involved && MyBackendType == B_BACKEND && mtm_read_consistency != MTM_READ_STRONG &&
+	return !mtm_involved && MyBackendType == B_BACKEND &&
 		!IsolationIsSerializable() && !TransactionIdIsValid(GetTopTransactionIdIfAny());
 }
 
@@ -399,7 +399,11 @@ static void
 transaction(XactEvent event, void *arg)
 {
 	if ((event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_COMMIT) && is_plain())
+	{
+		if (mtm_read_consistency == MTM_READ_STRONG)
+			mtm_reads_transaction(event);
 		return;
+	}
 	mtm_involved = true;
 	/* a FATAL error skips the statement's own cleanup */
 	mtm_type_window_close();
