@@ -18,7 +18,7 @@
 #	make away AWAY="--changes 50000000"		(20 GB)
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
-BENCH ?= --systems physical,cluster,spread,strict,leased --cells n:1,n:16,tpcb:8,read:8,copy:1 \
+BENCH ?= --systems physical,cluster,strict,leased --cells n:1,n:16,read:8,copy:1 \
 	--seconds 1.2 --rounds 3 --plot ../../build/throughput.svg
 WORKLOADS ?=
 TRIPS ?=

@@ -2,7 +2,7 @@
 # Application workloads on a three-node cluster: throughput next to physical replication, and apply capacity.
 #
 #	workloads.pl [--only tpcc,shop,shop:spread] [--levels relaxed,strict,strict-leased] [--round-trip 1]
-#				 [--clients 16] [--workers 16] [--seconds 2] [--rounds 3] [--budget 450]
+#				 [--clients 16] [--workers 16] [--seconds 2] [--backlog 5] [--rounds 3] [--budget 450]
 #
 # The servers are --round-trip milliseconds apart, and each consistency level has a cluster of its own.
 # A workload is a schema, workloads/NAME.sql, and a script, workloads/NAME.pgbench.  A round measures each twice:
@@ -10,7 +10,7 @@
 #	throughput	The clients run for --seconds on each leader, and on a primary with two synchronous standbys.
 #				With NAME:spread, they use all nodes of a cluster.  The time of a run includes the wait
 #				until all servers show everything that was written.
-#	backlog		The clients write for --seconds while the appliers of both followers are stopped.  The followers
+#	backlog		The clients write for --backlog seconds while the appliers of both followers are stopped.  They
 #				then apply the same transactions one after the other, one with the applier alone and one with
 #				up to --workers workers.  "Cores" is the CPU time of the clients' backends divided by that of a
 #				process: the number of busy cores that would saturate it.  This uses the first level.
@@ -36,11 +36,11 @@ use Time::HiRes qw(time);
 use constant { WRITER => 1, SERIAL => 2, PARALLEL => 3 };
 
 # Spread clients come last, because the followers keep their read leases for some seconds
-my %options = (only => 'sysbench,tpcc,web,search,shop,shop:spread', levels => 'relaxed,strict,strict-leased', 'round-trip' => 1,
-	clients => 16, workers => 16, seconds => 2, rounds => 3, budget => 450);
-GetOptions(\%options, 'only=s', 'levels=s', 'round-trip=f', 'clients=i', 'workers=i', 'seconds=i', 'rounds=i', 'budget=i') && !@ARGV
-	or die "usage: see the beginning of $0\n";
-$options{$_} > 0 or die "--$_ must be at least 1\n" for qw(clients seconds rounds);
+my %options = (only => 'sysbench,tpcc,web,search,shop,shop:spread,sysbench:spread', levels => 'relaxed,strict,strict-leased',
+	'round-trip' => 1, clients => 16, workers => 16, seconds => 2, backlog => 5, rounds => 3, budget => 450);
+GetOptions(\%options, 'only=s', 'levels=s', 'round-trip=f', 'clients=i', 'workers=i', 'seconds=i', 'backlog=i', 'rounds=i', 'budget=i')
+	&& !@ARGV or die "usage: see the beginning of $0\n";
+$options{$_} > 0 or die "--$_ must be at least 1\n" for qw(clients seconds backlog rounds);
 my $files = "$FindBin::Bin/workloads";
 my @workloads = uniq(split /,/, $options{only}) or die "--only needs a workload\n";
 my @levels = uniq(split /,/, $options{levels}) or die "--levels needs a consistency level\n";
@@ -88,11 +88,11 @@ ask($_, 'VACUUM ANALYZE') for $system{physical}{writer}, map { @{ $system{$_}{al
 # Returns the number of transactions, and the seconds that they took without connecting
 sub run_clients
 {
-	my ($name, $workload) = @_;
+	my ($name, $workload, $seconds) = @_;
 	my ($script, $spread) = split /:/, $workload;
 	my @uris = $spread && $name ne 'physical' ? map { on_tcp($_) } @{ $system{$name}{all} } : $system{$name}{writer};
 	my @clients = grep { $_ > 0 } map { int(($options{clients} + $#uris - $_) / @uris) } 0 .. $#uris;
-	my @pgbench = (pg_program('pgbench'), '-n', '-M', 'prepared', '-j', @uris > 1 ? 1 : 2, '-T', $options{seconds}, '--max-tries=100',
+	my @pgbench = (pg_program('pgbench'), '-n', '-M', 'prepared', '-j', @uris > 1 ? 1 : 2, '-T', $seconds, '--max-tries=100',
 		'--random-seed=rand', '-f', "$files/$script.pgbench");
 	my ($done, $tps) = (0, 0);
 	for my $text (run_together(map { [ @pgbench, '-c', $clients[$_], $uris[$_] ] } 0 .. $#clients))
@@ -110,7 +110,7 @@ sub measure_throughput
 	my %result;
 	for my $name (@names)
 	{
-		my ($done, $took) = run_clients($name, $workload);
+		my ($done, $took) = run_clients($name, $workload, $options{seconds});
 		my $ended = time;
 		$system{$name}{settle}->();
 		$result{"${name}_wait"} = time - $ended;
@@ -153,7 +153,7 @@ sub write_backlog
 	my $consensus = $cluster->worker_pid(WRITER, 'consensus');
 	my $others = server_processes($directory);
 	my ($backends, $leader) = (ended_cpu_seconds($directory), process_usage($consensus)->{cpu});
-	my ($done) = run_clients($levels[0], $workload);
+	my ($done) = run_clients($levels[0], $workload, $options{backlog});
 
 	# A backend's time counts once the postmaster has reaped it.  Until then, one that has exited has no title.
 	poll_until(60, sub {
