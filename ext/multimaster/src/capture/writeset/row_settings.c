@@ -24,7 +24,6 @@
 
 #include "base/compat/guc.h"
 #include "capture.h"
-#include "row_settings.h"
 
 /* In the applier */
 const MtmBackgroundSetting mtm_row_defaults[MTM_ROW_DEFAULTS] = {
@@ -67,18 +66,11 @@ mtm_row_settings_tell_role(void)
 	return told_replica || is_replica();
 }
 
-const char *
-mtm_row_setting(int i)
-{
-	static struct config_generic *settings[MTM_ROW_DEFAULTS];
-
-	return mtm_guc_value(mtm_row_defaults[i].name, &settings[i]);
-}
-
 int
 mtm_row_settings(const char ***names, const char ***values)
 {
 	static char text[MTM_ROW_DEFAULTS][MAX_VALUE];
+	static struct config_generic *settings[MTM_ROW_DEFAULTS];
 	static struct config_generic *locales[lengthof(locale_settings)];
 	const char **custom_names = NULL;
 	const char **custom_values = NULL;
@@ -89,7 +81,7 @@ mtm_row_settings(const char ***names, const char ***values)
 	*values = palloc(sizeof(char *) * (MTM_ROW_DEFAULTS + lengthof(locale_settings) + 1 + n_custom));
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
-		const char *value = mtm_row_setting(i);
+		const char *value = mtm_guc_value(mtm_row_defaults[i].name, &settings[i]);
 
 		if (strcmp(value, mtm_row_defaults[i].value) == 0)
 			continue;

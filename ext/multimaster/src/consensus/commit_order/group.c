@@ -29,7 +29,7 @@
 #include "port/pg_bitutils.h"
 #include "utils/guc.h"
 
-#include "base/util/cpu_wait.h"
+#include "base/compat/cpu_wait.h"
 #include "group_plan.h"
 #include "turn.h"
 

@@ -26,7 +26,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 
-#include "base/util/cpu_wait.h"
+#include "base/compat/cpu_wait.h"
 #include "replication/commit/commit.h"
 #include "locks/manager/lock.h"
 #include "consensus/commit_order/turn.h"

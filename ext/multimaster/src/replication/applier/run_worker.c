@@ -14,7 +14,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
-#include "base/util/cpu_wait.h"
+#include "base/compat/cpu_wait.h"
 #include "consensus/commit_order/turn.h"
 #include "early_private.h"
 #include "parallel_private.h"

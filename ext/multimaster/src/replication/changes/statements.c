@@ -29,7 +29,7 @@
 #include "utils/snapmgr.h"
 
 #include "capture/writeset/capture.h"
-#include "capture/writeset/row_settings.h"
+#include "base/compat/guc.h"
 #include "base/compat/portal.h"
 #include "base/compat/truncate.h"
 #include "base/type_oids/type_oids.h"
@@ -206,8 +206,11 @@ use_row_settings(const MtmChange *change)
 	}
 	for (int i = 0; i < MTM_ROW_DEFAULTS; i++)
 	{
-		if (strcmp(mtm_row_setting(i), mtm_row_defaults[i].value) != 0 && !is_named(change, mtm_row_defaults[i].name))
-			set_for_rows(mtm_row_defaults[i].name, mtm_row_defaults[i].value);
+		static struct config_generic *settings[MTM_ROW_DEFAULTS];
+		const MtmBackgroundSetting *usual = &mtm_row_defaults[i];
+
+		if (strcmp(mtm_guc_value(usual->name, &settings[i]), usual->value) != 0 && !is_named(change, usual->name))
+			set_for_rows(usual->name, usual->value);
 	}
 	for (int i = 0; i < change->n_settings; i++)
 		set_for_rows(change->setting_name[i], change->setting_value[i]);
