@@ -119,3 +119,35 @@ FROM pg_catalog.pg_subscription s JOIN pg_catalog.pg_database d ON d.oid = subdb
 WHERE mtm.database_id(subdbid) IS NOT NULL;
 COMMENT ON VIEW mtm.subscriptions IS 'the subscriptions of the cluster, and the state of their slots on the publishers';
 GRANT SELECT ON mtm.subscriptions TO PUBLIC;
+
+-- ---- failover slots ----
+
+-- Both tables are replicated, and only used in the home; see commands/slots/README.md
+CREATE TABLE mtm.slot_positions (
+	slot_name name PRIMARY KEY,
+	id int8 NOT NULL,
+	cluster int8 NOT NULL,
+	database_id int8 NOT NULL,
+	plugin name NOT NULL,
+	first_index int8 NOT NULL,
+	confirmed_index int8 NOT NULL,
+	owner int NOT NULL,
+	active bool NOT NULL
+);
+
+CREATE TABLE mtm.slot_copies (
+	id int8,
+	node int,
+	epoch int8 NOT NULL,
+	begins int8 NOT NULL,
+	PRIMARY KEY (id, node)
+);
+
+CREATE FUNCTION mtm.get_slots(OUT slot_name text, OUT database text, OUT plugin text, OUT owner_node int, OUT active bool,
+	OUT confirmed_position pg_lsn, OUT lag_bytes int8, OUT retained_bytes int8, OUT nodes int[])
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_slots' LANGUAGE C VOLATILE;
+
+CREATE VIEW mtm.slots AS SELECT * FROM mtm.get_slots();
+COMMENT ON VIEW mtm.slots IS 'the failover slots of all databases, and the nodes that can serve them';
+GRANT SELECT ON mtm.slots TO PUBLIC;

@@ -67,6 +67,7 @@
 #include "commands/ddl_digest/result.h"
 #include "commands/sequence/sequence.h"
 #include "commands/subscription/subscription.h"
+#include "commands/slots/slots.h"
 #include "locks/rows/row_wait.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
@@ -109,6 +110,7 @@ authentication(Port *port, int status)
 	mtm_db_authentication(port);
 	mtm_gate_authentication(port);
 	mtm_restored_authentication(port);
+	mtm_slots_authentication();
 	/* what has gathered is applied while the session starts */
 	mtm_turn_note_use();
 }

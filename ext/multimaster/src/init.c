@@ -40,6 +40,7 @@
 #include "base/peer/peer.h"
 #include "commands/sequence/sequence.h"
 #include "commands/subscription/subscription.h"
+#include "commands/slots/slots.h"
 #include "locks/serializable/serial.h"
 #include "base/user_code/shield.h"
 #include "locks/tables/table_lock.h"
@@ -138,6 +139,7 @@ startup_memory(void)
 		mtm_shared->is_node = mtm_node_file_exists();
 		if (mtm_shared->is_node)
 			mtm_shared->collation_check = MTM_COLLATIONS_UNCHECKED;
+		mtm_slots_startup();
 	}
 }
 
@@ -247,6 +249,7 @@ _PG_init(void)
 	mtm_subscription_init();
 	mtm_wal_flush_init();
 	mtm_wal_message_init();
+	mtm_slots_init();
 	mtm_build_init();
 	mtm_db_commands_init();
 	mtm_ddl_init();
@@ -277,4 +280,7 @@ _PG_init(void)
 					BGWORKER_BACKEND_DATABASE_CONNECTION);
 	register_worker("builder", "mtm_build_main", BgWorkerStart_RecoveryFinished,
 					BGWORKER_BACKEND_DATABASE_CONNECTION);
+	if (mtm_failover_slots)
+		register_worker("slots", "mtm_slots_main", BgWorkerStart_RecoveryFinished,
+						BGWORKER_BACKEND_DATABASE_CONNECTION);
 }

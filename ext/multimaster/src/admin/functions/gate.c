@@ -58,6 +58,7 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/login_trigger.h"
 #include "commands/database/database.h"
+#include "commands/slots/slots.h"
 #include "consensus/worker/consensus.h"
 #include "admin/major_upgrade/major.h"
 #include "base/node/node.h"
@@ -215,7 +216,8 @@ mtm_gate_authentication(const Port *port)
 {
 	const MtmShared *s = mtm_shared;
 
-	if (s == NULL || !s->is_node || am_walsender)
+	/* the consumer of a failover slot can go to another node */
+	if (s == NULL || !s->is_node || (am_walsender && !(am_db_walsender && mtm_failover_slots)))
 		return;
 
 	/*

@@ -25,6 +25,7 @@
 #include "utils/fmgroids.h"
 
 #include "base/compat/patch.h"
+#include "commands/slots/slots.h"
 #include "wal.h"
 
 bool
@@ -41,7 +42,9 @@ database_has_logical_slot(void)
 	{
 		const ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[i];
 
-		if (slot->in_use && slot->data.database == MyDatabaseId)
+		/* with failover slots, every node has slots that no consumer reads there */
+		if (slot->in_use && slot->data.database == MyDatabaseId &&
+			(!mtm_failover_slots || (slot->active_pid != 0 && strcmp(NameStr(slot->data.name), MTM_RESERVE_SLOT) != 0)))
 			return true;
 	}
 	return false;

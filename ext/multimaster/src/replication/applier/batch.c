@@ -23,6 +23,7 @@
 #include "commands/large_object/large_object.h"
 #include "commands/notify/notify.h"
 #include "commands/subscription/subscription.h"
+#include "commands/slots/slots.h"
 #include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "locks/manager/lock.h"
@@ -163,6 +164,12 @@ mtm_batch_apply_entry(MtmBatch *batch, uint64 index, const struct wire_entry *en
 	mtm_apply_note_entry(index, &entry->txid);
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_rows_begin_entry(entry_context);
+	if (mtm_failover_slots)
+	{
+		/* buffered rows of the previous entry must precede the marker */
+		mtm_rows_see_own_changes();
+		mtm_slots_mark_entry(index, entry->commit_time_us, batch->transactions == 0);
+	}
 	mtm_entries_stream(&stream, entry, index);
 	mtm_change_reader_restart(batch->reader, &stream);
 
@@ -222,6 +229,7 @@ mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_p
 	}
 	/* A2 */
 	HOLD_INTERRUPTS();
+	mtm_slots_mark_commit(index, commit_time);
 	mtm_turn_begin_commit(index, commit_time,
 						  own && two_phase->kind == 0 ? GetTopTransactionIdIfAny() : InvalidTransactionId);
 	commit_upto = index;

@@ -38,6 +38,7 @@ typedef struct MtmRunEntry
 	const char *data;			/* its changes in MtmApplyRun.data, or NULL to read them from the log */
 	uint32		len;			/* as in struct wire_entry */
 	uint32		plain_len;
+	TimestampTz commit_time;
 } MtmRunEntry;
 
 /* Consecutive log entries that a worker applies in one local transaction */

@@ -195,7 +195,7 @@ add_transaction(MtmApplyRun *run, const struct wire_entry *entry, uint64 after)
 		added->data = memcpy(run->data + run->bytes, entry->data, entry->len);
 		run->bytes += entry->len;
 	}
-	run->commit_time = entry->commit_time_us;
+	run->commit_time = added->commit_time = entry->commit_time_us;
 }
 
 /* Plans the entry at next, if it can.  Returns whether the run may take more. */

@@ -15,6 +15,7 @@
 #include "utils/memutils.h"
 
 #include "base/compat/cpu_wait.h"
+#include "commands/slots/slots.h"
 #include "consensus/commit_order/turn.h"
 #include "early_private.h"
 #include "parallel_private.h"
@@ -116,7 +117,8 @@ apply_entry(const MtmApplyRun *run, int n)
 {
 	const MtmRunEntry *planned = &run->entries[n];
 	struct wire_entry entry = {
-		.kind = WIRE_ENTRY_TXN,.txid = planned->txid,.data = planned->data,.len = planned->len,.plain_len = planned->plain_len
+		.kind = WIRE_ENTRY_TXN,.txid = planned->txid,.data = planned->data,.len = planned->len,.plain_len = planned->plain_len,
+		.commit_time_us = planned->commit_time
 	};
 	uint64		term;
 	int64		us;
@@ -150,6 +152,9 @@ apply_ready_entries(const MtmApplyRun *run)
 	{
 		const uint64 after = run->entries[i].after;
 
+		/* failover slots send the entries in the order in which they are in the WAL */
+		if (after > visible && mtm_failover_slots)
+			return after;
 		if (after > visible)
 			awaited = awaited == 0 ? after : Min(awaited, after);
 		else if (!state.done[i])

@@ -51,6 +51,7 @@
 #include "commands/notify/notify.h"
 #include "commands/sequence/sequence.h"
 #include "locks/serializable/serial.h"
+#include "commands/slots/slots.h"
 #include "consensus/commit_order/turn.h"
 #include "commit.h"
 #include "commit_private.h"
@@ -165,6 +166,7 @@ mtm_commit_order(void)
 	INSTR_TIME_SET_CURRENT(turn_came);
 	turn_index = mtm_my_slot()->index;
 	mtm_after_commit_plan();
+	mtm_slots_mark_commit(turn_index, now);
 	/* the changes of a subscription get an origin, so that origin = none does not send them back */
 	mtm_turn_begin_commit(turn_index, now, mtm_two_phase_flags() == 0 && !IsLogicalWorker() ?
 						  GetTopTransactionIdIfAny() : InvalidTransactionId);

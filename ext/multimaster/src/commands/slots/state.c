@@ -1,0 +1,254 @@
+/*-------------------------------------------------------------------------
+ *
+ * state.c
+ *		Settings, and the memory that sessions share with the slot worker.
+ *
+ * Sessions cannot use the tables themselves: they may be in another database or in a read-only
+ * transaction, and a rollback must not undo what they did to a slot.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "utils/guc.h"
+
+#include "base/compat/proc.h"
+#include "slots_private.h"
+
+#define AREA_NAME	"multimaster slots"
+
+/* Other nodes may have a higher limit */
+#define MAX_LISTED	(max_replication_slots + 100)
+
+/* Must be well below the age of the reserve (S5) */
+#define REQUEST_TIMEOUT_MS	30000
+
+typedef struct Request
+{
+	MtmSlotAction action;		/* SLOT_NONE once it is answered */
+	uint64		number;
+	uint64		until_ms;
+	MtmSlot		slot;
+	int			sqlerrcode;
+	char		message[256];
+} Request;
+
+static struct
+{
+	LWLock	   *lock;			/* also protects the three arrays */
+	int			worker_procno;
+	bool		has_requests;
+	int			n_listed;
+}		   *shared;
+
+static MtmSlot *listed;
+static MtmSlotUse *uses;		/* parallel to PostgreSQL's array of slots */
+static Request *requests;		/* by process */
+
+bool		mtm_failover_slots = false;
+bool		mtm_local_slots = false;
+
+static void
+init_memory(void *memory)
+{
+	shared = memory;
+	shared->lock = &GetNamedLWLockTranche(AREA_NAME)[0].lock;
+	shared->worker_procno = MTM_NO_PROC;
+	listed = (MtmSlot *) ((char *) memory + MAXALIGN(sizeof(*shared)));
+	uses = (MtmSlotUse *) (listed + MAX_LISTED);
+	requests = (Request *) (uses + max_replication_slots);
+}
+
+void
+mtm_slots_init(void)
+{
+	DefineCustomBoolVariable("multimaster.failover_slots", "Keeps logical replication slots on all nodes.",
+							 "Their consumers receive positions that are valid on every node.",
+							 &mtm_failover_slots, false, PGC_POSTMASTER, 0, NULL, NULL, NULL);
+	DefineCustomBoolVariable("multimaster.local_slots", "Exempts the slots of this session from multimaster.failover_slots.", NULL,
+							 &mtm_local_slots, false, PGC_USERSET, 0, NULL, NULL, NULL);
+	if (!mtm_failover_slots)
+		return;
+	if (!XLogLogicalInfoActive())
+		ereport(FATAL,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("multimaster.failover_slots needs wal_level \"logical\""),
+				 errhint("Set wal_level = logical.")));
+	mtm_shared_area_add(AREA_NAME, MAXALIGN(sizeof(*shared)) + MAX_LISTED * sizeof(MtmSlot) + max_replication_slots * sizeof(MtmSlotUse),
+						sizeof(Request), init_memory);
+	mtm_shared_locks_add(AREA_NAME, 1);
+	mtm_slot_functions_init();
+}
+
+/* ---- the list of slots ---- */
+
+void
+mtm_slots_publish(List *slots)
+{
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	shared->worker_procno = mtm_my_procno;
+	shared->n_listed = Min(list_length(slots), MAX_LISTED);
+	for (int i = 0; i < shared->n_listed; i++)
+		listed[i] = *(MtmSlot *) list_nth(slots, i);
+	LWLockRelease(shared->lock);
+}
+
+bool
+mtm_slot_find(const char *name, MtmSlot *slot)
+{
+	bool		found = false;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	for (int i = 0; i < shared->n_listed && !found; i++)
+	{
+		found = strcmp(NameStr(listed[i].name), name) == 0;
+		if (found)
+			*slot = listed[i];
+	}
+	LWLockRelease(shared->lock);
+	return found;
+}
+
+uint32
+mtm_slot_nodes(const MtmSlot *slot, uint64 index)
+{
+	uint32		nodes = 0;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int id = 1; id <= MTM_MAX_NODES && slot->cluster == mtm_shared->cluster; id++)
+	{
+		const MtmMemberStatus *member = &mtm_shared->member[id];
+
+		/* A node that has restarted since its report may have been rebuilt */
+		if (member->id != 0 && slot->epoch[id] != 0 && slot->epoch[id] >= member->epoch && slot->begins[id] <= index)
+			nodes |= 1U << id;
+	}
+	LWLockRelease(mtm_shared->status_lock);
+	return nodes;
+}
+
+List *
+mtm_slots_list(void)
+{
+	List	   *slots = NIL;
+	MtmSlot    *all;
+	int			n;
+
+	if (!mtm_failover_slots)
+		return NIL;
+	all = palloc(MAX_LISTED * sizeof(MtmSlot));
+	LWLockAcquire(shared->lock, LW_SHARED);
+	n = shared->n_listed;
+	memcpy(all, listed, n * sizeof(MtmSlot));
+	LWLockRelease(shared->lock);
+	for (MtmSlot *slot = all; slot < all + n; slot++)
+	{
+		ReplicationSlot image;
+		const bool	has_copy = !slot->is_shadowed && mtm_copy_inspect(NameStr(slot->name), &image) != NULL &&
+			!XLogRecPtrIsInvalid(image.data.confirmed_flush) && !mtm_slot_is_invalidated(&image);
+
+		slot->nodes = mtm_slot_nodes(slot, slot->confirmed);
+		slot->lag_bytes = has_copy ? (int64) (GetXLogWriteRecPtr() - image.data.confirmed_flush) : -1;
+		slot->retained_bytes = has_copy ? (int64) (GetXLogWriteRecPtr() - image.data.restart_lsn) : -1;
+		slots = lappend(slots, slot);
+	}
+	return slots;
+}
+
+/* ---- the progress of this node's consumers ---- */
+
+MtmSlotUse
+mtm_slot_get_use(ReplicationSlot *local, int64 id)
+{
+	MtmSlotUse	use;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	use = uses[ReplicationSlotIndex(local)];
+	LWLockRelease(shared->lock);
+	if (use.sender_pid != local->active_pid)
+		use.sender_pid = 0;
+	return use.id == id ? use : (MtmSlotUse) {.id = id};
+}
+
+void
+mtm_slot_set_use(const MtmSlotUse *use)
+{
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	uses[ReplicationSlotIndex(MyReplicationSlot)] = *use;
+	LWLockRelease(shared->lock);
+}
+
+/* ---- requests ---- */
+
+static Request
+read_request(int procno)
+{
+	Request		request;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	request = requests[procno];
+	LWLockRelease(shared->lock);
+	return request;
+}
+
+void
+mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
+{
+	Request		request = {action, requests[mtm_my_procno].number + 1, mtm_lease_clock_ms() + REQUEST_TIMEOUT_MS, *slot};
+
+	if (!mtm_serves())
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+	requests[mtm_my_procno] = request;
+	shared->has_requests = true;
+	LWLockRelease(shared->lock);
+	mtm_wake_procno(shared->worker_procno);
+
+	while (request.action != SLOT_NONE)
+	{
+		if (mtm_lease_clock_ms() >= request.until_ms)
+			ereport(ERROR,
+					(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
+					 errmsg("timed out waiting for the slot worker to process failover slot \"%s\"", NameStr(slot->name)),
+					 errdetail("At its first start, the worker needs a free replication slot and waits for running and prepared transactions."),
+					 errhint("See the server log, and check mtm.slots before you retry.")));
+		mtm_nap(100, MTM_WAIT_ADMIN);
+		CHECK_FOR_INTERRUPTS();
+		request = read_request(mtm_my_procno);
+	}
+	if (request.sqlerrcode != 0)
+		ereport(ERROR, (errcode(request.sqlerrcode), errmsg_internal("%s", request.message)));
+}
+
+void
+mtm_slots_serve(ErrorData *(*execute) (MtmSlotAction action, const MtmSlot *slot))
+{
+	static bool must_look = true;	/* a previous worker may have left some */
+
+	if (!must_look && !shared->has_requests)
+		return;
+	must_look = shared->has_requests = false;
+	for (int procno = 0; procno < mtm_process_count(); procno++)
+	{
+		const Request request = read_request(procno);
+		const ErrorData *error;
+
+		if (request.action == SLOT_NONE || mtm_lease_clock_ms() >= request.until_ms)
+			continue;
+		error = execute(request.action, &request.slot);
+		if (error != NULL && ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK)
+		{
+			must_look = true;
+			continue;
+		}
+		LWLockAcquire(shared->lock, LW_EXCLUSIVE);
+		if (requests[procno].number == request.number)
+		{
+			requests[procno].action = SLOT_NONE;
+			requests[procno].sqlerrcode = error ? error->sqlerrcode : 0;
+			strlcpy(requests[procno].message, error ? error->message : "", sizeof(request.message));
+		}
+		LWLockRelease(shared->lock);
+		mtm_wake_procno(procno);
+	}
+}
