@@ -12,7 +12,7 @@ use Socket qw(IPPROTO_TCP TCP_NODELAY);
 
 sub new
 {
-	my ($class, $uri, $database) = @_;
+	my ($class, $uri, $database, @parameters) = @_;
 	my ($host) = $uri =~ /host=([^\s&]+)/;
 	my ($port) = $uri =~ /port=(\d+)/;
 	if (!defined $port)
@@ -22,7 +22,7 @@ sub new
 	my $socket = IO::Socket::INET->new(PeerAddr => ($host =~ m{^/} ? '127.0.0.1' : $host), PeerPort => $port) // die "$uri: $!";
 	$socket->setsockopt(IPPROTO_TCP, TCP_NODELAY, 1);
 	my $self = bless { socket => $socket, in => '' }, $class;
-	my $body = pack('N', 196608) . pack('(Z*)*', user => 'postgres', database => $database // 'mydb', '');
+	my $body = pack('N', 196608) . pack('(Z*)*', user => 'postgres', database => $database // 'mydb', @parameters, '');
 	$self->{socket}->syswrite(pack('N', 4 + length $body) . $body);
 	$self->{pid} = unpack 'N', $self->wait_for('K');
 	$self->wait_for('Z');

@@ -14,12 +14,14 @@
 
 #include "access/xlogutils.h"
 #include "replication/decode.h"
+#include "replication/snapbuild.h"
 #include "storage/fd.h"
 
 #include "slots_private.h"
 
 #define SLOT_DIRECTORY		"pg_replslot"
 #define FILE_PATH			SLOT_DIRECTORY "/%s/multimaster"
+#define FILE_FORMAT			"version = 1\nid = " INT64_FORMAT "\nbegins = " UINT64_FORMAT "\n"
 
 #define RESERVE_AGE_MS		60000
 #define MAX_POINTS			512
@@ -46,7 +48,7 @@ mtm_copy_read_file(const char *name, MtmCopyFile *file)
 {
 	const char *text = ReplicationSlotValidateName(name, DEBUG5) ? mtm_read_text_file(psprintf(FILE_PATH, name)) : NULL;
 
-	if (text != NULL && sscanf(text, INT64_FORMAT " " UINT64_FORMAT, &file->id, &file->begins) != 2)
+	if (text != NULL && sscanf(text, FILE_FORMAT, &file->id, &file->begins) != 2)
 		*file = (MtmCopyFile) {.id = -1};	/* no row matches, so the worker replaces it */
 	return text != NULL;
 }
@@ -54,7 +56,7 @@ mtm_copy_read_file(const char *name, MtmCopyFile *file)
 void
 mtm_copy_write_file(const char *name, MtmCopyFile file)
 {
-	mtm_write_text_file(psprintf(FILE_PATH, name), psprintf(INT64_FORMAT " " UINT64_FORMAT "\n", file.id, file.begins));
+	mtm_write_text_file(psprintf(FILE_PATH, name), psprintf(FILE_FORMAT, file.id, file.begins));
 }
 
 bool
@@ -298,6 +300,9 @@ mtm_reserve_follow_wal(void)
 		LogicalDecodingProcessRecord(decoding, reader);
 		if (XLogRecGetRmid(reader) == RM_STANDBY_ID)
 			take_candidates(&point);
+		/* Older minor releases omit this when they fast-forward, and then release catalog rows too early */
+		else if ((XLogRecGetRmid(reader) == RM_HEAP_ID || XLogRecGetRmid(reader) == RM_HEAP2_ID) && TransactionIdIsValid(XLogRecGetXid(reader)))
+			(void) SnapBuildProcessChange(decoding->snapshot_builder, XLogRecGetXid(reader), reader->ReadRecPtr);
 	}
 	ReplicationSlotRelease();
 	MemoryContextSwitchTo(caller);

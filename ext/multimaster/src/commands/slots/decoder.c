@@ -200,6 +200,8 @@ on_truncate(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, int n, Relation 
 	Relation   *sent = palloc(n * sizeof(Relation));
 	volatile int n_sent = 0;
 
+	/* Only the origin knows the options.  The applier uses CASCADE, which could empty a subscriber's own tables. */
+	copy.data.truncate.cascade = copy.data.truncate.restart_seqs = false;
 	for (int i = 0; i < n; i++)
 	{
 		if (is_sent(rels[i]))

@@ -26,6 +26,7 @@
 
 /* ---- markers.c ---- */
 
+/* Stored in the WAL, and recognized by its size.  A later version needs another size. */
 typedef struct MtmMarker
 {
 	uint64		entry;			/* the entry that follows; before a commit, the transaction's first one */
