@@ -30,7 +30,7 @@ sub rows { my @transactions = @_; return join ' ', map { @{ $_->{rows} } } @tran
 sub configure
 {
 	my ($node, $value) = @_;
-	open my $file, '>>', $c->data_directory($node) . '/postgresql.auto.conf' or die $!;
+	open my $file, '>>', "$c->{dir}/node$node/postgresql.auto.conf" or die $!;
 	print $file "multimaster.failover_slots = $value\n";
 	return close $file;
 }
@@ -40,8 +40,8 @@ sub configure
 $c->query(1, $_) for 'CREATE TABLE events (n int)', $create, map { "INSERT INTO events VALUES ($_)" } 1 .. 3;
 is($c->query(1, $slots) . $c->query(2, $slots), 'audit', 'by default, a slot is local and there is no reserve');
 my $lsn = (read_slot(1, 0, 1))[-1]{position};
-$c->stop;
 configure($_, 'on') for $c->nodes;
+$c->stop;
 $c->start;
 $c->wait_online($_) for $c->nodes;
 $c->query(2, "INSERT INTO events VALUES (4)");
@@ -80,9 +80,9 @@ configure(1, 'off');
 $c->start(1);
 $c->wait_online(1);
 is($c->query(1, $slots), '', 'without one it does, and removes the reserve');
-$c->destroy;
 
-$c = MtmCluster->new(nodes => 1, mode => 'eventual', set => [ 'wal_level=logical', 'multimaster.failover_slots=on' ]);
+$c->destroy;
+$c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'wal_level=logical', 'multimaster.failover_slots=on' ]);
 like(($c->try(1, $create))[1], qr/^0A000: .* asynchronous cluster/, 'an asynchronous cluster refuses failover slots');
 $c->query(1, "SET multimaster.local_slots = on; $create");
 is($c->query(1, $slots), 'audit', '... and has local ones');

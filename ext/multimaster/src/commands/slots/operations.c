@@ -106,12 +106,6 @@ mtm_slot_created(void)
 	/* An error drops it again */
 	MyReplicationSlot->data.persistency = RS_EPHEMERAL;
 	mtm_require_writable();
-	if (mtm_shared->eventual)
-		ereport(ERROR,
-				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot create failover slot \"%s\" in an asynchronous cluster", ACQUIRED_NAME),
-				 errdetail("Its nodes have no common commit order."),
-				 errhint(LOCAL_SLOTS_HINT)));
 	if (MyReplicationSlot->data.two_phase)
 		mtm_slot_refuse_option("two_phase");
 	slot = describe_acquired();

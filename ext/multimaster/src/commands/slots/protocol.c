@@ -50,7 +50,7 @@ start_replication(const StartReplicationCmd *command)
 	if (!mtm_is_copy(command->slotname))
 	{
 		mtm_slot_check_local(command->slotname, command->startpoint);
-		if (mtm_shared->eventual || !mtm_slot_should_fail_over())
+		if (!mtm_slot_should_fail_over())
 			return false;
 	}
 	else if (mtm_local_slots)	/* S6 */

@@ -319,6 +319,18 @@ execute_request(MtmSlotAction action, const MtmSlot *slot)
 	return error;
 }
 
+/* Positions need a common commit order */
+static ErrorData *
+refuse_request(MtmSlotAction action, const MtmSlot *slot)
+{
+	static ErrorData error = {
+		.sqlerrcode = ERRCODE_FEATURE_NOT_SUPPORTED,
+		.message = "failover slots are not supported in an asynchronous cluster; turn multimaster.failover_slots off"
+	};
+
+	return &error;
+}
+
 void
 mtm_slots_main(Datum arg)
 {
@@ -331,7 +343,11 @@ mtm_slots_main(Datum arg)
 	mtm_background_set(settings, lengthof(settings));
 	mtm_doom_backend_init();
 	while (mtm_shared->eventual && mtm_my_id() != 0)
+	{
+		mtm_slots_publish(NIL);
+		mtm_slots_serve(refuse_request);
 		(void) mtm_background_sleep(PUBLISH_MS, MTM_WAIT_IDLE);
+	}
 	round_context = AllocSetContextCreate(TopMemoryContext, "multimaster slots", ALLOCSET_DEFAULT_SIZES);
 	(void) attempt(load, NULL);
 	MemoryContextSwitchTo(TopMemoryContext);
