@@ -36,6 +36,7 @@ $c->query(1, "CREATE TABLE events (n int); CREATE TABLE counters (id int PRIMARY
 $c->query(1, "SELECT pg_create_logical_replication_slot('audit', 'test_decoding')");
 $c->sync;
 write_rows(500, -1);
+my $mark = $c->query(3, 'SELECT pg_current_wal_lsn()');
 my $consumer = MtmConsumer->new($c, 2);
 $consumer->start('audit');
 $consumer->read_through(-1);
@@ -57,5 +58,22 @@ for my $node ($c->nodes)
 	$consumer->finish;
 }
 is(scalar keys %digests, 1, 'all streams are equal');
+
+# A copy is made from a reserve that has moved, while nothing else protects the old rows of the catalogs
+$c->query(1, "SELECT pg_drop_replication_slot('audit')");
+ok(MtmCluster::poll_until(240, sub {
+	$c->query(1, 'INSERT INTO events VALUES (0); SELECT pg_sleep(1)');
+	$c->query(3, "SELECT bool_and(restart_lsn > '$mark') FROM pg_replication_slots") eq 't';
+}), 'the reserve releases its WAL');
+$c->query(1, $_) for "SELECT pg_create_logical_replication_slot('later', 'test_decoding')", 'INSERT INTO events VALUES (1)',
+  'ALTER TABLE events RENAME n TO m', 'INSERT INTO events VALUES (2)';
+$c->sync;
+$c->query(3, $_) for 'VACUUM pg_attribute', 'CHECKPOINT';
+$c->kill(3);
+$c->start(3);
+$c->wait_online(3);
+$consumer = MtmConsumer->new($c, 3);
+$consumer->start('later');
+is(join(' ', map { $_->{changes}[0] =~ /(\S+)$/ } $consumer->read_through(2)), 'n[integer]:1 m[integer]:2', '... and its copy decodes with the old definition');
 
 done_testing();

@@ -123,9 +123,10 @@ member_row(StringInfo to, const HttpMember *m)
 	HttpFigures none = {0, NAN, NAN, NAN, NAN};
 	const HttpFigures *f = mtm_http_samples_count() > 0 ? &mtm_http_sample(0)->node[m->id] : &none;
 	bool		heard = m->known && m->state > HTTP_UNREACHABLE;
+	const bool	asynchronous = mtm_shared->eventual;
 
 	/* such nodes do not tell each other */
-	if (mtm_shared->eventual && m->id != s->my_id)
+	if (asynchronous && m->id != s->my_id)
 		f = &none;
 	appendStringInfo(to, "<tr%s><td><svg class=\"key\" viewBox=\"0 0 14 14\"><circle class=\"f%d\" cx=\"7\" cy=\"7\" r=\"6\"/></svg> "
 					 "%s %d%s", m->state < HTTP_OUT ? " class=\"bad\"" : "",
@@ -148,7 +149,7 @@ member_row(StringInfo to, const HttpMember *m)
 	number(to, "latency", f->commit_ms, " ms");
 	number(to, "conflicts", f->conflicts, "/s");
 	cell(to, "applied");
-	if (!m->known || m->referee || mtm_shared->eventual)
+	if (!m->known || m->referee || asynchronous)
 	{
 		/* there is no position in the Raft log */
 		appendStringInfoString(to, "-</td>");

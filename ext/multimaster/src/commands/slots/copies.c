@@ -224,7 +224,7 @@ add_point(SlotPoint point)
 static ReplicationSlotPersistentData
 require_reserve(void)
 {
-	ReplicationSlot image;
+	ReplicationSlot image = {0};
 
 	if (mtm_copy_inspect(MTM_RESERVE_SLOT, &image) != decoding->slot || mtm_slot_is_invalidated(&image))
 		ereport(FATAL,
