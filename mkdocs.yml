@@ -28,6 +28,7 @@ nav:
       - install.md
       - databases.md
       - migrate.md
+      - cdc.md
       - patroni.md
       - containers.md
       - security.md

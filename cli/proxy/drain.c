@@ -16,6 +16,7 @@
 #include "../base/table.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/failover_slots.h"
 #include "../server/sandbox.h"
 #include "../status/unreplicated.h"
 #include "sandbox_proxy.h"
@@ -163,7 +164,7 @@ drain_successor(const struct drain *d)
 }
 
 enum mtm_exit
-drain_check_majority(struct drain *d)
+drain_check_remaining(struct drain *d)
 {
 	struct node_status status;
 	enum mtm_exit rc = read_status(d->view.conn, d->view.timeout_ms, &status);
@@ -171,6 +172,8 @@ drain_check_majority(struct drain *d)
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	if (!d->force && !failover_slots_remain(d->view.conn, d->node->id))
+		return MTM_EXIT_REFUSED;
 	left = count_nodes(status.online & ~((uint32_t) 1 << d->node->id));
 	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))) || d->force)
 		return MTM_EXIT_OK;
@@ -478,6 +481,23 @@ print_node_holders(struct drain *d)
 	PQfinish(conn);
 }
 
+/* Streams never end on their own, but those of failover slots can continue on another node */
+static enum mtm_exit
+end_failover_streams(struct drain *d)
+{
+	const char *ended;
+	enum mtm_exit rc;
+
+	if (!failover_slots_are_on(d->view.conn))
+		return MTM_EXIT_OK;
+	rc = node_command(d, d->node, text_format("SELECT count(pg_terminate_backend(r.pid, 2000)) FROM mtm.slots s"
+											  " JOIN pg_replication_slots USING (slot_name) JOIN pg_stat_replication r ON r.pid = active_pid"
+											  " WHERE " SLOT_SERVED_WITHOUT, d->node->id), 0, NULL, d->view.timeout_ms, &ended);
+	if (rc == MTM_EXIT_OK && strcmp(ended, "0") != 0)
+		progress("node %d: disconnected the consumers of its failover slots", d->node->id);
+	return rc;
+}
+
 /* These never end on their own, and their slots do not move */
 static void
 report_replication(struct drain *d)
@@ -491,7 +511,7 @@ report_replication(struct drain *d)
 					 0, NULL, d->view.timeout_ms, &list) != MTM_EXIT_OK || list[0] == '\0')
 		return;
 	warning("node %d has replication connections, which block the drain if they go through HAProxy: %s", d->node->id, list);
-	hint("Connect subscribers and standbys directly to a node. Replication slots do not move to another node.");
+	hint("Connect subscribers and standbys directly to a node. Replication slots do not move to another node, unless they are failover slots.");
 }
 
 /* The timeout of a drain: the node stays draining, nothing is broken off */
@@ -666,12 +686,14 @@ enum mtm_exit
 drain_wait_sessions(struct drain *d)
 {
 	int			last = -1;
+	enum mtm_exit rc = end_failover_streams(d);
 
+	if (rc != MTM_EXIT_OK)
+		return rc;
 	for (;;)
 	{
 		struct text_block *mark = text_mark();
 		int			sessions = count_sessions(d);
-		enum mtm_exit rc;
 
 		text_release(mark);
 		if (sessions < 0)

@@ -120,7 +120,7 @@ run_switchover(const struct invocation *inv)
 	if (to == 0)
 		rc = MTM_EXIT_REFUSED;
 	else
-		rc = drain_check_majority(&d);
+		rc = drain_check_remaining(&d);
 	move = d.view.leader != to && (d.view.leader == d.node->id || option_given(inv, OPT_TO));
 	if (rc == MTM_EXIT_OK && option_given(inv, OPT_DRY_RUN))
 		print_plan(&d, to, move);
@@ -155,7 +155,7 @@ run_node_maintenance(const struct invocation *inv)
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	rc = drain_check_majority(&d);
+	rc = drain_check_remaining(&d);
 	if (rc == MTM_EXIT_OK && !d.force && strcmp(d.node->service ? d.node->service : "", "active") == 0)
 	{
 		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be disconnected", d.node->id);

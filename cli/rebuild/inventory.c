@@ -22,6 +22,7 @@
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/server_processes.h"
+#include "../server/failover_slots.h"
 #include "../standby/data_directory.h"
 
 #define FIRST_USER_OID	16384
@@ -60,7 +61,8 @@ static const char shared_properties[] =
 			   "  ('owner', pg_get_userbyid(nullif(spcowner, 10))::text)) x(k, v)"
 			   " UNION ALL SELECT format('replication origin \"%s\"', roname), concat(remote_lsn)"
 			   "  FROM pg_replication_origin LEFT JOIN pg_replication_origin_status ON local_id = roident"
-			   "  WHERE roname !~ '^multimaster( note [0-9]+)?$'");
+			   "  WHERE roname !~ '^multimaster( note [0-9]+)?$' AND NOT EXISTS (SELECT FROM pg_subscription s"
+			   "   WHERE roname ~ format('^pg_%s(_|$)', s.oid) AND subdbid NOT IN (SELECT oid FROM others))");
 
 /* In any other database: privileges that were changed on what initdb made */
 static const char database_properties[] =
@@ -337,6 +339,15 @@ take_databases(struct inventory *v)
 	return true;
 }
 
+/* A copy of a failover slot is no loss if another node can serve that slot, or if the cluster has dropped it */
+static bool
+slot_is_redundant(const struct inventory *v, const char *slot)
+{
+	return failover_slots_own(v->s->dir, slot) && failover_slots_are_on(v->source->conn) &&
+		primary_value(v->source, text_format("SELECT nullif(EXISTS (SELECT FROM mtm.slots s WHERE slot_name = %s AND NOT "
+											 SLOT_SERVED_WITHOUT "), true)", sql_literal(v->source, slot), v->node)) != NULL;
+}
+
 enum mtm_exit
 inventory_take(struct inventory *v)
 {
@@ -351,7 +362,7 @@ inventory_take(struct inventory *v)
 	if (slot == NULL || (path_exists(text_format("%s/base", v->s->dir)) && !take_databases(v)))
 		return MTM_EXIT_CONFIG;
 	for (; *slot != NULL; slot++)
-		if (data_is_directory(v->s->dir, text_format("pg_replslot/%s", *slot)))
+		if (data_is_directory(v->s->dir, text_format("pg_replslot/%s", *slot)) && !slot_is_redundant(v, *slot))
 			text_list_add(&v->lost, text_format("replication slot \"%s\"", *slot));
 	return process_interrupted ? fail(MTM_EXIT_TIMEOUT, "interrupted") : MTM_EXIT_OK;
 }

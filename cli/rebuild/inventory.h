@@ -15,6 +15,7 @@ struct inventory
 	/* set by the caller */
 	const struct standby *s;
 	const struct primary *source;
+	int			node;
 	const char *options;		/* of the server's command line */
 	const char *host;			/* as the other nodes reach it */
 	const char *port;

@@ -272,6 +272,7 @@ check_losses(struct rebuild *r, const struct primary *p)
 		.s = &r->s,
 		.source = p,
 		.options = r->options ? r->options : "",
+		.node = r->number,
 		.host = r->host,
 		.port = r->port ? r->port : p->port,
 		.database_oid = text_line_value(file_read(identity_path(r), true), "database_oid"),

@@ -28,7 +28,7 @@ static const char known_pattern[] =
 	"|pg_stat(_tmp)?/(pgstat|pg_stat_statements|pgss_query_texts)([.]stat)?([.]tmp)?"
 	"|pg_logical/(replorigin_checkpoint([.]tmp)?|multimaster_anchor|mappings(/map-[-_0-9A-Fa-f]+)?"
 	"|snapshots(/[-0-9A-F]+[.]snap([.][0-9]+[.]tmp)?)?)"
-	"|pg_replslot/[a-z0-9_]+([.]tmp)?(/(state([.]tmp)?|xid-[^/]*[.]spill))?"
+	"|pg_replslot/[a-z0-9_]+([.]tmp)?(/((state|multimaster)([.]tmp)?|xid-[^/]*[.]spill))?"
 	"|pg_multimaster/((addresses|clock|copied_from|divergence|epoch|failures|former|node|renewal|runs|service)([.]new)?"
 	"|log([.]next)?(/([0-9a-f]{16}[.](seg|spare)|(mark|vote|prepare)([.]new)?))?)"
 	"|base/pgsql_tmp/pgsql_tmp.*"

@@ -94,6 +94,7 @@ unreplicated_read(PGconn *conn, struct cluster_state *state)
 		if (node != conn)
 			PQfinish(node);
 	}
+	wal_consumers_read_logical(&u.wal, conn);
 	consistency_problems(&u.consistency, &state->problems);
 	return u;
 }
@@ -147,6 +148,8 @@ unreplicated_print_json(FILE *out, const struct unreplicated *u)
 	json_rows(out, u->databases, 1);
 	fputs(",\n \"wal_consumers\": ", out);
 	json_rows(out, u->wal.table, 1);
+	fputs(",\n \"logical_replication\": ", out);
+	json_rows(out, u->wal.logical, 1);
 }
 
 void

@@ -11,6 +11,7 @@
 
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/failover_slots.h"
 
 #define ANSWER_MS 2000
 #define LOGICAL_SLOT "logical slot"
@@ -37,8 +38,35 @@ struct wal_consumers
 wal_consumers_new(void)
 {
 	static const char *const columns[] = {"node", "kind", "name", "state"};
+	static const char *const logical[] = {"kind", "database", "name", "state", "node", "lag_bytes", "retained_bytes", "copies"};
 
-	return (struct wal_consumers) {.table = table_new(4, columns)};
+	return (struct wal_consumers) {.table = table_new(4, columns),.logical = table_new(8, logical)};
+}
+
+void
+wal_consumers_read_logical(struct wal_consumers *w, PGconn *conn)
+{
+	static const char sql[] =
+		"SELECT 'failover slot', database::text, slot_name::text, CASE WHEN active THEN 'active' ELSE 'inactive' END,"
+		"  owner_node, lag_bytes, retained_bytes, to_json(nodes)::text FROM mtm.slots"
+		" UNION ALL SELECT 'subscription', database, name, CASE WHEN NOT enabled THEN 'disabled' WHEN streaming THEN 'active'"
+		"  WHEN NOT streaming THEN 'inactive' ELSE 'unknown' END, node, lag_bytes, retained_bytes, NULL FROM mtm.subscriptions"
+		" ORDER BY 1, 2, 3";
+	const int	text_columns = 4;
+	PGresult   *result;
+
+	if (connection_value(conn, "SELECT to_regclass('mtm.slots')", 0, ANSWER_MS) == NULL)
+		return;
+	result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
+	for (int i = 0; i < PQntuples(result); i++)
+	{
+		struct cell *row = table_row(w->logical);
+
+		for (int column = 0; column < PQnfields(result); column++)
+			if (!PQgetisnull(result, i, column))
+				row[column] = (column < text_columns ? cell_text : cell_raw) (text_copy(PQgetvalue(result, i, column)));
+	}
+	PQclear(result);
 }
 
 void
@@ -48,10 +76,10 @@ wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct probl
 		"SELECT 'archiving', '', coalesce('up to ' || last_archived_wal, 'no file yet') FROM pg_stat_archiver"
 		"  WHERE current_setting('archive_mode') <> 'off'"
 		" UNION ALL SELECT slot_type || ' slot', slot_name::text, CASE WHEN active THEN 'active' ELSE 'inactive' END"
-		"  FROM pg_replication_slots"
+		"  FROM slots"
 		" UNION ALL SELECT 'standby', r.application_name, r.state FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid)"
 		"  WHERE a.datid IS NULL ORDER BY 1, 2";
-	PGresult   *result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
+	PGresult   *result = connection_query(conn, text_format("WITH slots AS (%s) %s", failover_slots_others(conn), sql), 0, NULL, ANSWER_MS);
 
 	for (int i = 0; i < PQntuples(result); i++)
 	{
@@ -70,6 +98,11 @@ wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct probl
 void
 wal_consumers_print(FILE *out, const struct wal_consumers *w)
 {
+	if (w->logical->nrows > 0)
+	{
+		fputs("\nLogical replication:\n\n", out);
+		table_print(out, w->logical, TABLE_ALIGNED);
+	}
 	if (w->table->nrows == 0)
 		return;
 	fputs("\nWAL consumers:\n\n", out);

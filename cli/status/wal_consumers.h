@@ -22,9 +22,11 @@
 struct wal_consumers
 {
 	struct table *table;		/* node, kind, name, state */
+	struct table *logical;		/* the failover slots and subscriptions of the cluster */
 };
 
 extern struct wal_consumers wal_consumers_new(void);
+extern void wal_consumers_read_logical(struct wal_consumers *w, PGconn *conn);
 
 /* Reads one node, and reports slots whose names are in use on an earlier one */
 extern void wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct problems *problems);

@@ -18,6 +18,7 @@
 #include "../server/cluster_view.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/failover_slots.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "../server/server_sql.h"
@@ -49,9 +50,8 @@ struct obstacle
 
 static const struct obstacle server_obstacles[] = {
 	{"there are prepared transactions", "SELECT gid FROM pg_prepared_xacts", "Commit them or roll them back."},
-	{"replication slots would be lost", "SELECT slot_name FROM pg_replication_slots",
-	"Let their consumers catch up, drop the slots, and create them again after the upgrade."},
-	{"standbys or backups are connected, which cannot follow the upgrade", "SELECT application_name FROM pg_stat_replication",
+	{"standbys or backups are connected, which cannot follow the upgrade",
+		"SELECT r.application_name FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL",
 	"Wait for backups to finish. Remove standbys, and create them again after the upgrade."},
 	{"commits would wait for synchronous standbys", "SELECT nullif(current_setting('synchronous_standby_names'), '')",
 	"Reset synchronous_standby_names."},
@@ -171,6 +171,11 @@ check_database(const struct upgrade *u, const struct server *node)
 {
 	int			version = leading_number(server_value(node, "SELECT new_version FROM mtm.major_upgrade"));
 	int			found = 0;
+	const struct obstacle slots[] = {
+		{"replication slots would be lost", text_format("SELECT slot_name FROM (%s) s", failover_slots_others(node->conn)),
+		"Let their consumers catch up, drop the slots, and create them again after the upgrade."},
+		{NULL, NULL, NULL}
+	};
 
 	if (version == 0 && !option_given(u->inv, OPT_CHECK))
 		found += complain("the upgrade of the cluster has not begun",
@@ -179,6 +184,7 @@ check_database(const struct upgrade *u, const struct server *node)
 		found += complain(text_format("the cluster is being upgraded to PostgreSQL %d, not %d", version, u->version),
 						  "Specify that version's programs with --pgbin.");
 	found += check_obstacles(node, server_obstacles, "");
+	found += check_obstacles(node, slots, "") + !failover_slots_remain(node->conn, u->node);
 	found += check_obstacles(node, database_obstacles, "");
 	return found + check_other_databases(node);
 }

@@ -7,11 +7,14 @@
  */
 #include "upgrade.h"
 
+#include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../server/connection.h"
+#include "../server/failover_slots.h"
 #include "../server/server_sql.h"
 
 #define COLLATIONS_FILE "collations%s.sql"	/* with the ID of the database, except for the home */
@@ -118,12 +121,29 @@ restore_database(const struct upgrade *u, const char *database, const char *file
 	return collations != NULL && (collations[0] == '\0' || run_sql_in(u, database, collations) != NULL);
 }
 
+/* pg_upgrade would reject the copies of failover slots, or make local slots of them.  The node creates new ones. */
+static bool
+discard_slot_copies(const struct upgrade *u)
+{
+	const char **slot = directory_names(in_data(u, "pg_replslot"));
+
+	for (; slot != NULL && *slot != NULL; slot++)
+	{
+		const char *path = in_data(u, text_format("pg_replslot/%s", *slot));
+
+		/* the server removes a directory with this suffix when it starts */
+		if (strchr(*slot, '.') == NULL && failover_slots_own(u->s.dir, *slot) && rename(path, text_format("%s.tmp", path)) != 0)
+			return !complain(text_format("could not rename \"%s\": %s", path, strerror(errno)), "Remove the cause, and run the command again.");
+	}
+	return slot != NULL;
+}
+
 bool
 upgrade_convert(const struct upgrade *u)
 {
 	bool		ok = reset(u) && node_set_mark(u, true) && private_start(u, u->s.dir, u->fact[FACT_OLD_PGBIN]) &&
 		each_database(u, save_database) && run_sql(u, "SELECT mtm.save_position()") != NULL &&
-		programs_end(u, true) && program_pg_upgrade(u, u->s.dir);
+		programs_end(u, true) && discard_slot_copies(u) && program_pg_upgrade(u, u->s.dir);
 
 	return programs_end(u, true) && ok;
 }

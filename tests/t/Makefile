@@ -17,6 +17,7 @@
 #	make administration			service files, included rules, risks in the status; the guides to migration and recovery
 #	make unattended				mtm node run: REPEATS=20 simultaneous starts and crashes, then lost volumes
 #	make jobs					mtm.is_writer(), the preferred writer, and the recipe for pg_cron, which it installs
+#	make logical-failures		a subscription and three consumers of failover slots through FAULTS=30 faults, 20 s apart
 #	make migrations				over 100 migration steps and pg_partman, which it installs, under writers and pg_dump;
 #								MTM_TEST_MODES='stock strict relaxed async' selects the servers
 #	make parallel				readers check the commit order while apply workers are killed
@@ -44,6 +45,7 @@ MAJOR_TESTS ?= major/*.t
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
 MOMENTS ?= 5
+FAULTS ?= 30
 REPEATS ?= 20
 STEP_SIGNAL ?= KILL
 NEW_VERSION ?= 18
@@ -86,7 +88,7 @@ backups: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/backup_guide.t long/pgbackrest.t long/rebuild_tablespaces.t
 
 administration: tools
-	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/administration.t long/migration_guide.t long/silent_failures.t
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/administration.t long/migration_guide.t long/cdc_guide.t long/subscriber_to_cluster.t long/silent_failures.t
 
 unattended: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t
@@ -94,6 +96,10 @@ unattended: tools
 jobs: tools
 	../../scripts/install-packages.sh jobs
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/preferred_writer.t long/pg_cron.t
+
+logical-failures: tools
+	../../scripts/install-packages.sh logical
+	MTM_TEST_LIMIT=0 MTM_TEST_FAULTS=$(FAULTS) prove $(PROVE_FLAGS) -v --timer long/logical_failures.t
 
 migrations: tools
 	../../scripts/install-packages.sh migrations
@@ -133,15 +139,15 @@ at-length:
 
 # For ../release.sh.  A file in long/ is a step of its own, unless it needs the settings of a target.
 FOLDERS = $(filter-out long/ major/,$(sort $(dir $(wildcard */*.t))))
-WITH_TARGET = long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/migrations.t long/planted_differences.t
+WITH_TARGET = long/logical_failures.t long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/migrations.t long/planted_differences.t
 release-steps:
 	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
 	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
 	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
-	@printf '%s\n' overload unattended jobs migrations comparisons interrupted statements merges lease-mutations '-C ../.. check-parallel' \
+	@printf '%s\n' overload unattended jobs logical-failures migrations comparisons interrupted statements merges lease-mutations '-C ../.. check-parallel' \
 		'-C ../.. check-delegation'
 
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs migrations parallel major overload queue comparisons lease-mutations pictures at-length release-steps clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel major overload queue comparisons lease-mutations pictures at-length release-steps clean

@@ -26,6 +26,8 @@ write_file('rules.yml', $manual =~ /^(groups:.*?)^```/ms);
 for my $case ([ 'NodesDiffer', 'mtm_unresolved_differences', 0, 1 ], [ 'RowsOverwritten', 'mtm_unacknowledged_differences', 0, 1 ],
 	[ 'NodeNeedsResume', 'mtm_quarantined', 0, 1 ], [ 'NodeNeedsResume', 'mtm_apply_stopped', 0, 1 ],
 	[ 'ArchivingFailed', 'mtm_archiving_failed', 0, 1 ], [ 'SlotStalled', 'mtm_stalled_slots', 0, 1 ],
+	[ 'SlotCannotFailOver', 'mtm_failover_slot_copies', 2, 1 ], [ 'SubscriptionDown', 'mtm_subscription_up', 1, 0 ],
+	(map { [ 'LogicalReplicationLags', "mtm_${_}_bytes", 1e6, 2e10 ] } qw(failover_slot_lag subscription_lag subscription_retained)),
 	[ 'RebuildUnfinished', 'mtm_unfinished_rebuilds', 0, 1 ],
 	[ 'NotFoundEqual', 'mtm_last_equal_timestamp_seconds', -8 * 86400, -16 * 86400 ])
 {

@@ -101,7 +101,8 @@ sub check_mode
 			vals => 'differs 13', stored => 'same 0', keyless => 'differs 2', wide => 'differs 100',
 			all_wrong => 'differs 10000', (map { $_ => 'differs 1' } $ODD, qw(broken hidden low no_columns lost altered)),
 			'pg_catalog.pg_largeobject' => $sync ? 'differs 1' : 'same 0',
-			($sync ? (view => 'differs 2', 'mtm.sequence_positions' => 'same 0') : ())
+			($sync ? (view => 'differs 2', map { ("mtm.$_" => 'same 0') }
+				qw(sequence_positions slot_copies slot_positions subscription_copies subscription_progress)) : ())
 		},
 		'verdict and number of differences of each table') or diag explain \%table;
 	is_deeply([ grep { $_->{verdict} eq 'differs' && "@{ $_->{odd_nodes} }" ne '3' } @result ], [], 'node 3 is the odd one');

@@ -272,6 +272,7 @@ mtm_diagnose(bool logged_in)
 	if (mtm_db_count() > 0)
 		diagnose_workers(f);
 	mtm_diagnose_wal(f);
+	mtm_diagnose_logical(f);
 	return f->result;
 }
 

@@ -31,5 +31,6 @@ extern MtmProblem *mtm_problem(Findings *f, const char *code, MtmSeverity severi
 
 extern void mtm_diagnose_members(Findings *f);
 extern void mtm_diagnose_wal(Findings *f);
+extern void mtm_diagnose_logical(Findings *f);
 
 #endif							/* MTM_DIAGNOSIS_PRIVATE_H */

@@ -17,6 +17,7 @@
 #include "storage/spin.h"
 #include "utils/guc.h"
 
+#include "commands/slots/slots.h"
 #include "diagnosis_private.h"
 
 #define ARCHIVE_OVERDUE_US (10 * USECS_PER_MINUTE)
@@ -111,9 +112,25 @@ slot_is_invalidated(const ReplicationSlot *slot)
 #endif
 }
 
+/* The consumer of a failover slot may be on another node, and the reserve needs none */
+static bool
+is_advanced_by_cluster(const char *name, const List *failover_slots)
+{
+	ListCell   *lc;
+
+	foreach(lc, failover_slots)
+	{
+		const MtmSlot *slot = lfirst(lc);
+
+		if (strcmp(NameStr(slot->name), name) == 0)
+			return slot->active && !slot->is_shadowed;
+	}
+	return mtm_failover_slots && strcmp(name, MTM_RESERVE_SLOT) == 0;
+}
+
 /* An active slot normally lags a little, so it counts only when it retains more than max_wal_size. */
 static void
-diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end)
+diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end, const List *failover_slots)
 {
 	NameData	name;
 	XLogRecPtr	restart;
@@ -129,6 +146,7 @@ diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end)
 	lost = slot_is_invalidated(slot);
 	active = slot->active_pid != 0;
 	SpinLockRelease(&slot->mutex);
+	active = active || is_advanced_by_cluster(NameStr(name), failover_slots);
 
 	retained = lost || XLogRecPtrIsInvalid(restart) || restart > end ? 0 : end - restart;
 	f->result.retained_bytes = Max(f->result.retained_bytes, retained);
@@ -143,6 +161,11 @@ diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end)
 	else
 		problem = mtm_problem(f, "slot_stalled", MTM_RISK, f->my_id, "%s on node %d is %s and retains %s of WAL.",
 							  who, f->my_id, active ? "lagging" : "inactive", mtm_size_text(retained));
+	if (strcmp(NameStr(name), MTM_RESERVE_SLOT) == 0)
+	{
+		problem->remedy = "Look for a long transaction on that node. Otherwise, increase max_wal_size to hold at least two minutes of WAL.";
+		return;
+	}
 	problem->remedy = psprintf("Check its consumer. If the slot is not needed, run on that node: SELECT pg_drop_replication_slot('%s')",
 							   f->logged_in ? NameStr(name) : "...");
 }
@@ -151,11 +174,12 @@ void
 mtm_diagnose_wal(Findings *f)
 {
 	XLogRecPtr	end = GetXLogInsertRecPtr();
+	const List *failover_slots = mtm_slots_list();
 
 	diagnose_archiver(f);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
 		if (ReplicationSlotCtl->replication_slots[i].in_use)
-			diagnose_slot(f, &ReplicationSlotCtl->replication_slots[i], end);
+			diagnose_slot(f, &ReplicationSlotCtl->replication_slots[i], end, failover_slots);
 	LWLockRelease(ReplicationSlotControlLock);
 }

@@ -12,12 +12,15 @@
 
 #include <math.h>
 
+#include "mb/pg_wchar.h"
 #include "port/pg_bitutils.h"
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
 #include "base/launcher/launcher.h"
 #include "base/node/node.h"
+#include "commands/slots/slots.h"
+#include "commands/subscription/subscription.h"
 #include "consensus/commit_order/turn.h"
 #include "http_private.h"
 
@@ -311,6 +314,79 @@ risks(bool node)
 	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 
+/* Prometheus rejects the whole page if it is not UTF-8 */
+static char *
+name_label(const char *label, const NameData *name)
+{
+	const bool	is_utf8 = pg_verify_mbstr(PG_UTF8, NameStr(*name), (int) strlen(NameStr(*name)), true);
+	StringInfoData text;
+
+	initStringInfo(&text);
+	for (const char *c = NameStr(*name); *c != '\0'; c++)
+	{
+		if (*c == '"' || *c == '\\' || *c == '\n')
+			appendStringInfo(&text, "\\%c", *c == '\n' ? 'n' : *c);
+		else if (IS_HIGHBIT_SET(*c) && !is_utf8)
+			appendStringInfo(&text, "%%%02X", (unsigned char) *c);
+		else
+			appendStringInfoChar(&text, *c);
+	}
+	return psprintf(",%s=\"%s\"", label, text.data);
+}
+
+static void
+failover_slots(void)
+{
+	static const char *const gauges[][2] = {
+		{"mtm_failover_slot_node", "ID of the node that streams the slot, 0 if none does."},
+		{"mtm_failover_slot_copies", "Nodes that can serve the slot."},
+		{"mtm_failover_slot_lag_bytes", "WAL of this node that the slot's consumer has not confirmed."},
+		{"mtm_failover_slot_retained_bytes", "WAL that this node retains for the slot."},
+	};
+	const List *slots = mtm_slots_list();
+	ListCell   *lc;
+
+	for (int i = 0; slots != NIL && i < lengthof(gauges); i++)
+	{
+		family(gauges[i][0], "gauge", gauges[i][1]);
+		foreach(lc, slots)
+		{
+			const MtmSlot *slot = lfirst(lc);
+			const int64 values[] = {slot->active ? slot->owner : 0, pg_popcount32(slot->nodes), slot->lag_bytes, slot->retained_bytes};
+
+			series(gauges[i][0], name_label("slot", &slot->name), values[i] < 0 ? NAN : (double) values[i]);
+		}
+	}
+}
+
+static void
+subscriptions(void)
+{
+	static const char *const gauges[][2] = {
+		{"mtm_subscription_up", "1 if the subscription is streaming, and this node could run it."},
+		{"mtm_subscription_node", "ID of the node that runs the subscription, or ran it last."},
+		{"mtm_subscription_lag_bytes", "WAL of the publisher that the cluster has not confirmed."},
+		{"mtm_subscription_retained_bytes", "WAL that the publisher retains for the subscription."},
+	};
+	const List *reports = mtm_subscription_reports();
+	ListCell   *lc;
+
+	for (int i = 0; reports != NIL && i < lengthof(gauges); i++)
+	{
+		family(gauges[i][0], "gauge", gauges[i][1]);
+		foreach(lc, reports)
+		{
+			const MtmSubscriptionReport *r = lfirst(lc);
+			const bool	known = r->slot_found && !r->has_stopped;
+			const double values[] = {
+				known && r->streaming && !r->keeps_failing, r->node, known ? (double) r->lag_bytes : NAN, known ? (double) r->retained_bytes : NAN
+			};
+
+			series(gauges[i][0], psprintf("%s%s", name_label("database", &r->database), name_label("subscription", &r->name)), values[i]);
+		}
+	}
+}
+
 static void
 databases(bool node)
 {
@@ -356,6 +432,8 @@ mtm_http_metrics(StringInfo to)
 	throttling(node);
 	comparison(node);
 	risks(node);
+	failover_slots();
+	subscriptions();
 	databases(node);
 	counters();
 	latency();

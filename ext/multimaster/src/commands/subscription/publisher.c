@@ -10,6 +10,7 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "commands/dbcommands.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
@@ -23,6 +24,9 @@ PG_FUNCTION_INFO_V1(mtm_get_subscriptions);
 /* Each check opens a connection.  It is repeated sooner while the slot is not in use. */
 #define CHECK_MS		30000
 #define RECHECK_MS		5000
+
+/* A failover alone can cause fewer */
+#define REPEATED_FAILURES	3
 
 typedef struct Reports
 {
@@ -77,7 +81,7 @@ mtm_publisher_ask(WalReceiverConn *conn, const char *query, int n_columns)
 
 /* Replaces the subscription's last report, or else the oldest.  Reports outlive their workers, which exit at each error. */
 static void
-publish(const MtmSubscriptionReport *report)
+publish(MtmSubscriptionReport *report)
 {
 	MtmSubscriptionReport *place = reports->items;
 
@@ -86,6 +90,11 @@ publish(const MtmSubscriptionReport *report)
 	{
 		if (reports->items[i].subscription == report->subscription || reports->items[i].checked_at < place->checked_at)
 			place = &reports->items[i];
+	}
+	if (place->subscription == report->subscription)
+	{
+		report->failed_at = place->failed_at;
+		report->failures = place->failures;
 	}
 	*place = *report;
 	SpinLockRelease(&reports->mutex);
@@ -133,6 +142,34 @@ mtm_publisher_check(const WalReceiverFunctionsType *library, bool must_use_passw
 	due = TimestampTzPlusMilliseconds(mtm_steady_time(), report.streaming ? CHECK_MS : RECHECK_MS);
 }
 
+/* Should a worker that exited then have been restarted by now? */
+static bool
+is_long_ago(TimestampTz then, TimestampTz now)
+{
+	return now > TimestampTzPlusMilliseconds(then, 2 * (int64) wal_retrieve_retry_interval + RECHECK_MS);
+}
+
+void
+mtm_publisher_note_exit(int code, Datum arg)
+{
+	const TimestampTz now = mtm_steady_time();
+
+	SpinLockAcquire(&reports->mutex);
+	for (MtmSubscriptionReport *report = reports->items; report < reports->items + max_logical_replication_workers; report++)
+	{
+		if (report->subscription != MyLogicalRepWorker->subid)
+			continue;
+		if (!am_tablesync_worker())
+			report->exited_at = now;
+		if (code != 0)
+		{
+			report->failures = is_long_ago(report->failed_at, now) ? 1 : Min(report->failures + 1, REPEATED_FAILURES);
+			report->failed_at = now;
+		}
+	}
+	SpinLockRelease(&reports->mutex);
+}
+
 void
 mtm_publisher_forget(Oid subscription)
 {
@@ -150,6 +187,7 @@ mtm_publisher_forget(Oid subscription)
 List *
 mtm_subscription_reports(void)
 {
+	const TimestampTz now = mtm_steady_time();
 	List	   *result = NIL;
 
 	for (int i = 0; reports != NULL && i < max_logical_replication_workers; i++)
@@ -159,6 +197,8 @@ mtm_subscription_reports(void)
 		SpinLockAcquire(&reports->mutex);
 		*report = reports->items[i];
 		SpinLockRelease(&reports->mutex);
+		report->has_stopped = report->exited_at != 0 && is_long_ago(report->exited_at, now);
+		report->keeps_failing = report->failures == REPEATED_FAILURES && !is_long_ago(report->failed_at, now);
 		if (OidIsValid(report->subscription))
 			result = lappend(result, report);
 	}

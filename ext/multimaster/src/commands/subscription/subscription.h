@@ -28,7 +28,7 @@ extern bool mtm_subscription_is_applying(void);
 /* The current database is no longer replicated: disables its subscriptions, whose slots belong to the cluster */
 extern void mtm_subscriptions_leave(void);
 
-/* What this node's worker has last found out about an enabled subscription */
+/* What this node's worker has last found out about a subscription */
 typedef struct MtmSubscriptionReport
 {
 	Oid			subscription;
@@ -40,6 +40,13 @@ typedef struct MtmSubscriptionReport
 	bool		streaming;		/* some node is using the slot */
 	int64		lag_bytes;
 	int64		retained_bytes; /* WAL that the publisher keeps for the slot */
+
+	/* This node's workers; the times are those of mtm_steady_time() */
+	TimestampTz exited_at;		/* of the apply worker; 0 while it runs */
+	TimestampTz failed_at;
+	int			failures;		/* in quick succession */
+	bool		has_stopped;	/* the apply worker was not restarted */
+	bool		keeps_failing;
 } MtmSubscriptionReport;
 
 /* Returns the reports of all databases.  Needs no transaction. */

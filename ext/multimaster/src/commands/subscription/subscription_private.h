@@ -68,6 +68,8 @@ extern List *mtm_publisher_ask(WalReceiverConn *conn, const char *query, int n_c
 
 /* In an apply worker, outside a transaction: refreshes its report when that is due */
 extern void mtm_publisher_check(const WalReceiverFunctionsType *library, bool must_use_password);
+/* Exit callback of all workers */
+extern void mtm_publisher_note_exit(int code, Datum arg);
 extern void mtm_publisher_forget(Oid subscription);
 
 /* ---- truncate.c ---- */

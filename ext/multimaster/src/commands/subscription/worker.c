@@ -221,6 +221,7 @@ connect_to_publisher(const char *conninfo, MTM_CONNECT_PARAMETERS, const char *a
 		release_origin();
 		mtm_background_set(settings, lengthof(settings));
 		mtm_doom_backend_init();
+		before_shmem_exit(mtm_publisher_note_exit, 0);
 		if (!am_tablesync_worker())
 			await_writer_role();
 		take_over();
