@@ -33,7 +33,15 @@ sub status_becomes
 	return ok(wait_for(90, sub { ($got, $text) = mtm(@status); $got == $code && $text =~ $pattern }), $name) || diag($text);
 }
 
-sub rebuild { my ($node, $from) = @_; return (qw(node rebuild --yes --dir), $c->data_directory($node), '--from', $c->uri($from)); }
+# Stops the node, and returns the command that rebuilds it
+sub rebuild
+{
+	my ($node, $from) = @_;
+	$c->stop($node);
+	comes($c->uri($from), "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'", 2, "node $node is down");
+	return (qw(node rebuild --yes --dir), $c->data_directory($node), '--from', $c->uri($from));
+}
+
 sub metrics { return http_get($c->query(1, 'SHOW multimaster.http_port'), '/metrics')->{body}; }
 
 psql_ok($_, 'CREATE TABLE events (n int)', 'CREATE SCHEMA other', 'CREATE TABLE other.incoming (n int PRIMARY KEY)') for $c->uri(1), $stock->uri;
@@ -60,10 +68,12 @@ like(metrics(), $_, 'so do the metrics')
 psql_ok($stock->uri, 'ALTER SUBSCRIPTION reports DISABLE');
 comes($c->uri(1), 'SELECT active FROM mtm.slots', 'f', 'the consumer leaves');
 $c->query(1, 'INSERT INTO events VALUES (1)');
-mtm_ok("node $_ is rebuilt without --force", rebuild($_, 1)) for 2, 3;
+mtm_ok("node $_ is rebuilt without --force", rebuild($_, 1)) or die for 2, 3;
 comes($c->uri($_), 'SELECT nodes FROM mtm.slots', '{1}', "node $_ knows that one copy is left") for 1, 2;
 status_becomes('which is a risk', 4, qr/Node 2 cannot serve failover slot "reports"/);
 mtm_is('its node is not rebuilt', 6, qr/replication slot "reports"/, rebuild(1, 2));
+$c->start(1);
+comes($c->uri($_), 'SELECT nodes FROM mtm.slots', '{1}', "node $_ sees it return") for $c->nodes;
 mtm_is('nor switched over', 6, qr/only node 1 can serve these failover slots: "reports"/, qw(switchover --from 1 --sandbox), $c->{dir});
 
 $c->set_leader(1);
