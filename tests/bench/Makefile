@@ -1,7 +1,7 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								workloads, trips and pgbench (12 minutes, 20 GB); see docs/reference/performance.md
+#	make bench								workloads, trips and pgbench (12 minutes); see docs/reference/performance.md
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
 #	make workloads							application workloads and apply capacity
 #	make workloads WORKLOADS="--only tpcc"	(see workloads.pl)
