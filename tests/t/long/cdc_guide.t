@@ -39,7 +39,7 @@ sub rebuild
 	my ($node, $from) = @_;
 	$c->stop($node);
 	comes($c->uri($from), "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'", 2, "node $node is down");
-	return (qw(node rebuild --yes --dir), $c->data_directory($node), '--from', $c->uri($from));
+	return (qw(node rebuild --yes --dir), "$c->{dir}/node$node", '--from', $c->uri($from));
 }
 
 sub metrics { return http_get($c->query(1, 'SHOW multimaster.http_port'), '/metrics')->{body}; }
