@@ -83,6 +83,26 @@ for my $timeout ('400000 years', MtmCluster::postgres_version() >= 17 ? 'infinit
 		"a timeout of $timeout does not pass");
 }
 
+{
+	my $reader = $c->session(2);
+	$reader->query("SET default_transaction_isolation = 'repeatable read'");
+	$reader->query('BEGIN; SELECT 1');
+	$s{1}->query('UPDATE t SET id = id');
+	my $wait = 'mtm.wait_for(' . $s{1}->query('SELECT mtm.last_commit()') . ')';
+	is($reader->state("SELECT $wait"), '40001', 'wait_for() in a snapshot that is too old');
+	$reader->query('ROLLBACK');
+	is($reader->query("BEGIN; SELECT $wait; COMMIT"), 't', 'and in the retry');
+
+	for ([ 'SELECT %s', qr/^$/ ], [ 'SELECT %s FROM t', qr/^40001/ ], [ 'DO $$ BEGIN PERFORM %s; END $$', qr/^40001/ ])
+	{
+		my ($sql, $outcome) = @$_;
+		$reader->send(sprintf $sql, 'mtm.wait_for(' . $s{1}->query('SELECT mtm.applied_index() + 10') . ')');
+		$c->wait_until_waits($reader, "wait_event_type = 'Extension'");
+		$s{1}->query('UPDATE t SET id = id') for 1 .. 10;
+		like(($reader->receive)[1], $outcome, "without a transaction block: $sql");
+	}
+}
+
 # --- settings ------------------------------------------------------------
 
 is($c->query(1, 'SHOW multimaster.commit_wait'), 'origin', 'commit_wait: default');

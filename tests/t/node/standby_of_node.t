@@ -12,6 +12,7 @@ use Test::More;
 use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
+use MtmSession;
 
 # a machine that stalls for a second must not make an election: there is to be none
 # ... and a position has to be exact also where its node's own commits carry no origin
@@ -55,6 +56,13 @@ for my $node (1 .. 3)
 	is(psql_ok($there, "SELECT mtm.wait_for($token, '30 s')"), 't', "what node $node committed arrives");
 	is(psql_ok($there, "SELECT count(*) FROM t WHERE id = 100 + $node"), '1', 'and is visible then');
 	is(psql_ok($there, "SELECT mtm.applied_index() >= $token"), 't', 'applied_index() is past the token');
+}
+{
+	my $reader = MtmSession->new($there);
+	$reader->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+	my $token = $c->script(1, "UPDATE t SET what = what WHERE id = 101;\nSELECT mtm.last_commit();");
+	is($reader->state("SELECT mtm.wait_for($token)"), '40001', 'an older snapshot is not told that it has the commit');
+	is($reader->query("ROLLBACK AND CHAIN; SELECT mtm.wait_for($token); COMMIT"), 't', 'the retry is');
 }
 is(psql_ok($there, "SELECT mtm.wait_for(1000000000, '100 ms')"), 'f', 'a token of the future does not arrive');
 

@@ -17,12 +17,15 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
+#include "tcop/pquery.h"
+#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
 #include "consensus/worker/consensus.h"
 #include "admin/setup_check/match.h"
 #include "replication/async_merge/merge.h"
+#include "base/compat/proc.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "admin/verify/verify.h"
@@ -474,6 +477,51 @@ mtm_last_commit(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64((int64) mtm_last_commit_index());
 }
 
+/* Is the function called by a statement that reads no table and is a transaction of its own? */
+static bool
+is_whole_transaction(FunctionCallInfo fcinfo)
+{
+	const QueryDesc *query = ActivePortal != NULL ? ActivePortal->queryDesc : NULL;
+
+	return !IsTransactionBlock() && query != NULL && query->estate->es_query_cxt == fcinfo->flinfo->fn_mcxt &&
+		query->plannedstmt->relationOids == NIL;
+}
+
+/* The entry is applied now.  Is it certain that the transaction's snapshot has it? */
+static bool
+snapshot_has(uint64 index, bool on_copy)
+{
+	Snapshot	latest;
+	Snapshot	snapshot = GetTransactionSnapshot();
+
+	if (!on_copy)
+		return mtm_snapshot_index(snapshot).low >= index;
+
+	/* A standby does not know the entries' transactions, but perhaps none has ended since */
+	latest = GetLatestSnapshot();
+	return latest->xmax == snapshot->xmax && latest->xcnt == snapshot->xcnt && latest->subxcnt == snapshot->subxcnt;
+}
+
+/* Success promises that later queries see the commit */
+static void
+check_snapshot(FunctionCallInfo fcinfo, uint64 index, bool on_copy)
+{
+	/* What this session's earlier transactions have waited for, so that a retry succeeds on a standby too */
+	static uint64 awaited_before = 0;
+	static uint64 awaited = 0;
+	static LocalTransactionId awaited_in = InvalidLocalTransactionId;
+
+	if (awaited_in != mtm_proc_lxid(MyProc))
+		awaited_before = awaited;
+	awaited_in = mtm_proc_lxid(MyProc);
+	awaited = Max(awaited, index);
+	if (IsolationUsesXactSnapshot() && !is_whole_transaction(fcinfo) && !(on_copy && index <= awaited_before) && !snapshot_has(index, on_copy))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("the snapshot of this transaction may be older than commit %llu", (unsigned long long) index),
+				 errhint("Retry the transaction, or call mtm.wait_for() before it begins.")));
+}
+
 /* wait_for(token bigint, timeout interval): true when applied, false at timeout */
 Datum
 mtm_wait_for(PG_FUNCTION_ARGS)
@@ -481,6 +529,7 @@ mtm_wait_for(PG_FUNCTION_ARGS)
 	int64		token;
 	int64		timeout_ms = -1;
 	MtmNodeConfig copied;
+	bool		on_copy;
 
 	mtm_require_loaded();
 	if (PG_ARGISNULL(0))
@@ -499,7 +548,9 @@ mtm_wait_for(PG_FUNCTION_ARGS)
 					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("timeout must not be negative")));
 	}
-	if (mtm_copied_load(&copied))
-		PG_RETURN_BOOL(mtm_copied_wait(&copied, (uint64) token, timeout_ms));
-	PG_RETURN_BOOL(mtm_wait_applied((uint64) token, timeout_ms));
+	on_copy = mtm_copied_load(&copied);
+	if (!(on_copy ? mtm_copied_wait(&copied, (uint64) token, timeout_ms) : mtm_wait_applied((uint64) token, timeout_ms)))
+		PG_RETURN_BOOL(false);
+	check_snapshot(fcinfo, (uint64) token, on_copy);
+	PG_RETURN_BOOL(true);
 }
