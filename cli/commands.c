@@ -77,6 +77,16 @@ const struct option_def mtm_options[OPT_COUNT] = {
 		.help = "without --haproxy, milliseconds to wait for the proxies to notice that a node is draining (default: 2000)"},
 	[OPT_FORCE_IT] = {"force", 0,
 		.help = "override safety checks; when draining a node, continue even if sessions remain at the timeout"},
+	[OPT_DISCONNECT_IDLE] = {"disconnect-idle", 0, .help = "disconnect the node's clients when they are between transactions"},
+	[OPT_IGNORE_SESSIONS] = {"ignore-sessions", 0, .help = "continue even if the node still has sessions"},
+	[OPT_ALLOW_DOWNTIME] = {"allow-downtime", 0, .help = "continue even if the other nodes cannot take over"},
+	[OPT_ALLOW_ONLINE] = {"allow-online", 0, .help = "continue even if the server is serving clients"},
+	[OPT_REPLACE_DIRECTORY] = {"replace-directory", 0, .help = "replace the directory even if it seems to belong to another server"},
+	[OPT_DISCARD_LOCAL_ROWS] = {"discard-local-rows", 0, .help = "discard the contents of local and unlogged tables and sequences"},
+	[OPT_DISCARD_LOCAL_DATA] = {"discard-local-data", 0, .help = "discard everything that exists only on this server"},
+	[OPT_ALLOW_PROMOTED] = {"allow-promoted", 0, .help = "remove the server even if it has been promoted"},
+	[OPT_IGNORE_PRIMARY] = {"ignore-primary", 0, .help = "continue whether or not the primary is reachable"},
+	[OPT_OVERWRITE] = {"overwrite", 0, .help = "replace a file that mtm did not generate"},
 	[OPT_DRY_RUN] = {"dry-run", 0, .help = "show what would be done, without changing anything"},
 	[OPT_YES] = {"yes", 'y', .help = "do not ask for confirmation"},
 	[OPT_WRITE] = {"write", 'w', "FILE", .help = "validate the configuration and write it to this file"},
@@ -308,7 +318,7 @@ static const struct command proxy_config_commands[] = {
 		"--write and --diff keep the choice of the existing file. Use --peer to share\n"
 		"the stick tables between several HAProxy instances.\n"
 		"\n"
-		"Replacing a file that mtm did not generate requires --force, unless it is\n"
+		"Replacing a file that mtm did not generate needs --overwrite, unless it is\n"
 		"the unmodified file from the Debian package. The old file is kept next to\n"
 		"the new one.",
 		.example =
@@ -316,7 +326,7 @@ static const struct command proxy_config_commands[] = {
 		"    --write /etc/haproxy/haproxy.cfg\n"
 		"mtm proxy config haproxy -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --diff /etc/haproxy/haproxy.cfg",
-		.options = {NODE_TO_ASK, OPT_WRITE, OPT_DIFF, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_FRONT_PORT,
+		.options = {NODE_TO_ASK, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_FRONT_PORT,
 		OPT_ADMIN_SOCKET, OPT_NO_ENDPOINT, OPT_CHECK_USER, OPT_PEER, OPT_BALANCE, OPT_CANCEL_SCRIPT,
 		OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_haproxy,
@@ -333,7 +343,7 @@ static const struct command proxy_config_commands[] = {
 		.example =
 		"mtm proxy config pgbouncer -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --write /etc/pgbouncer/pgbouncer.ini",
-		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_USER, OPT_SANDBOX, OPT_WRITE, OPT_DIFF, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_PORT_PGBOUNCER,
+		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_USER, OPT_SANDBOX, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_PORT_PGBOUNCER,
 		OPT_HAPROXY_HOST, OPT_FRONT_PORT, OPT_AUTH_FILE, OPT_ADMIN_USERS, OPT_POOL_MODE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_pgbouncer,
 	},
@@ -452,7 +462,8 @@ static const struct command top_commands[] = {
 		"    --haproxy /run/haproxy/admin.sock \\\n"
 		"    --pgbouncer \"host=10.0.0.9 port=6432 user=pgbouncer\"\n"
 		"mtm switchover --from 1 --sandbox /tmp/demo --dry-run",
-		.options = {OPT_FROM_NODE, OPT_TO, DRAIN_OPTIONS, OPT_FORCE_IT, OPT_DRY_RUN, OPT_QUIET, OPT_HELP},
+		.options = {OPT_FROM_NODE, OPT_TO, DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME,
+			OPT_FORCE_IT, OPT_DRY_RUN, OPT_QUIET, OPT_HELP},
 		.run = run_switchover,
 	},
 	{

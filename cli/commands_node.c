@@ -31,7 +31,8 @@ const struct command node_commands[] = {
 		"Each PgBouncer then replaces its server connections as their current\n"
 		"transactions finish (RECONNECT and WAIT_CLOSE). No transaction is aborted,\n"
 		"and the node continues to replicate. The command returns when the node has\n"
-		"no client sessions.\n"
+		"no client sessions. It refuses new ones, so that clients with several hosts\n"
+		"use another node.\n"
 		"\n"
 		"If sessions remain when the timeout expires, the command lists them, leaves\n"
 		"the node draining, and exits with code 7.",
@@ -41,7 +42,7 @@ const struct command node_commands[] = {
 		"    --pgbouncer \"host=10.0.0.9 port=6432 user=pgbouncer\"\n"
 		"mtm node drain 2 --sandbox /tmp/demo",
 		.arguments = {NODE_ARGUMENT},
-		.options = {DRAIN_OPTIONS, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
+		.options = {DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
 		.run = run_node_drain,
 	},
 	{
@@ -63,11 +64,11 @@ const struct command node_commands[] = {
 		"HAProxy closes any remaining sessions. The state persists across server\n"
 		"restarts until you run \"mtm node undrain\".\n"
 		"\n"
-		"Unless you use --force, the command refuses if the node has not been\n"
+		"By default, the command refuses if the node has not been\n"
 		"drained, or if the cluster would have no majority without it.",
 		.example = "mtm node maintenance 2 --sandbox /tmp/demo",
 		.arguments = {NODE_ARGUMENT},
-		.options = {DRAIN_OPTIONS, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
+		.options = {DRAIN_OPTIONS, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
 		.run = run_node_maintenance,
 	},
 	{
@@ -165,7 +166,7 @@ const struct command node_commands[] = {
 		"start options.\n"
 		"\n"
 		"The command first lists everything that exists only on this server. Files\n"
-		"that do not belong to PostgreSQL are kept. Unless you use --force, it\n"
+		"that do not belong to PostgreSQL are kept. Without a --discard option, it\n"
 		"refuses to discard local databases (including their settings and\n"
 		"privileges), local and unlogged data, replication slots and origins, roles,\n"
 		"tablespaces, or the commits of a node whose history has diverged. A rebuilt\n"
@@ -190,7 +191,8 @@ const struct command node_commands[] = {
 		"    --from \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {{"NODE", ARG_NODE, .optional = true, .help = "node ID (default: read from the data directory)"}},
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
-			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
+			OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_ALLOW_ONLINE, OPT_DISCARD_LOCAL_ROWS,
+			OPT_DISCARD_LOCAL_DATA, OPT_REPLACE_DIRECTORY, OPT_FORCE, OPT_YES, OPT_QUIET, OPT_HELP},
 		.run = run_node_rebuild,
 	},
 	{
@@ -210,15 +212,15 @@ const struct command node_commands[] = {
 		"you specify --archive-command.\n"
 		"\n"
 		"--timeout limits the wait for sessions to end (default: 60). --force\n"
-		"continues even if sessions remain, or if the cluster is unavailable without\n"
-		"this node.\n"
+		"combines --ignore-sessions and --allow-downtime.\n"
 		"\n"
 		"If the command is interrupted, run it again to resume. Do not remove\n"
 		"DIR.upgrade, which holds its progress and, at times, the node's data.",
 		.example =
 		"mtm node upgrade --dir /srv/node2 --pgbin /usr/lib/postgresql/18/bin \\\n"
 		"    -d \"host=10.0.0.1 dbname=mydb user=postgres\" --check",
-		.options = {OPT_DIR, OPT_NEW_PGBIN, OPT_CHECK, DRAIN_OPTIONS, OPT_ARCHIVE_COMMAND, OPT_UPGRADE_JOBS, OPT_FORCE_IT,
+		.options = {OPT_DIR, OPT_NEW_PGBIN, OPT_CHECK, DRAIN_OPTIONS, OPT_ARCHIVE_COMMAND, OPT_UPGRADE_JOBS,
+			OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME, OPT_FORCE_IT,
 			OPT_YES, OPT_QUIET, OPT_HELP},
 		.run = run_node_upgrade,
 	},

@@ -131,12 +131,12 @@ const struct command standby_commands[] = {
 		"Waits until all received WAL has been replayed, and ends recovery. The\n"
 		"command returns when the server accepts writes, and prints the addresses it\n"
 		"listens on. To prevent a split brain, it refuses to run while the primary is\n"
-		"still reachable, unless you use --force.\n"
+		"still reachable, unless you use --ignore-primary.\n"
 		"\n"
 		"A promoted standby of a cluster node is a standalone server with that node's\n"
 		"data. It does not replace the node in the cluster.",
 		.example = "mtm standby promote --dir /var/lib/postgresql/15/standby",
-		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_DIR, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_promote,
 	},
 	{
@@ -159,7 +159,7 @@ const struct command standby_commands[] = {
 		"    --dir /var/lib/postgresql/15/main --tls --ca ca.crt --slot",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE,
 			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
-			OPT_PGBIN, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+			OPT_PGBIN, OPT_ALLOW_ONLINE, OPT_REPLACE_DIRECTORY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_rejoin,
 	},
 	{
@@ -175,7 +175,7 @@ const struct command standby_commands[] = {
 		"it continues even if the primary cannot be reached, and lists what remains\n"
 		"to be removed there.",
 		.example = "mtm standby remove --dir /var/lib/postgresql/15/standby",
-		.options = {OPT_DIR, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_DIR, OPT_ALLOW_PROMOTED, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_remove,
 	},
 	{.name = NULL}

@@ -87,6 +87,12 @@ option_given(const struct invocation *inv, enum option_id id)
 	return inv->option[id] != NULL;
 }
 
+bool
+option_overrides(const struct invocation *inv, enum option_id id)
+{
+	return option_given(inv, id) || option_given(inv, OPT_FORCE) || option_given(inv, OPT_FORCE_IT);
+}
+
 const char *
 option_text(const struct invocation *inv, enum option_id id, const char *dflt)
 {

@@ -59,6 +59,16 @@ enum option_id
 	OPT_PGBOUNCER,
 	OPT_CHECK_MS,
 	OPT_FORCE_IT,
+	OPT_DISCONNECT_IDLE,
+	OPT_IGNORE_SESSIONS,
+	OPT_ALLOW_DOWNTIME,
+	OPT_ALLOW_ONLINE,
+	OPT_REPLACE_DIRECTORY,
+	OPT_DISCARD_LOCAL_ROWS,
+	OPT_DISCARD_LOCAL_DATA,
+	OPT_ALLOW_PROMOTED,
+	OPT_IGNORE_PRIMARY,
+	OPT_OVERWRITE,
 	OPT_DRY_RUN,
 	OPT_YES,
 	OPT_WRITE,
@@ -189,6 +199,8 @@ extern const struct option_def *option_defs;
 /* command.c */
 extern enum mtm_exit command_main(const struct command *root, const struct option_def *options, int argc, char **argv);
 extern bool option_given(const struct invocation *inv, enum option_id id);
+/* Was this option given, or --force, which includes it? */
+extern bool option_overrides(const struct invocation *inv, enum option_id id);
 extern const char *option_text(const struct invocation *inv, enum option_id id, const char *dflt);
 /* The values of a repeatable option, in order; returns how many */
 extern int	option_values(const struct invocation *inv, enum option_id id, const char *const **values);

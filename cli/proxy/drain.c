@@ -120,7 +120,9 @@ drain_open(const struct invocation *inv, const char *node, struct drain *d)
 {
 	enum mtm_exit rc = drain_proxies_of(inv, d);
 
-	d->force = option_given(inv, OPT_FORCE_IT);
+	d->disconnect_idle = option_given(inv, OPT_DISCONNECT_IDLE);
+	d->ignore_sessions = option_overrides(inv, OPT_IGNORE_SESSIONS);
+	d->allow_downtime = option_overrides(inv, OPT_ALLOW_DOWNTIME);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 3600, &d->timeout_s) ||
@@ -172,15 +174,15 @@ drain_check_remaining(struct drain *d)
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	if (!d->force && !failover_slots_remain(d->view.conn, d->node->id))
+	if (!d->allow_downtime && !failover_slots_remain(d->view.conn, d->node->id))
 		return MTM_EXIT_REFUSED;
 	left = count_nodes(status.online & ~((uint32_t) 1 << d->node->id));
-	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))) || d->force)
+	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))) || d->allow_downtime)
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "without node %d only %d of %d nodes would be online: the cluster would have no majority "
 		 "and accept no writes",
 		 d->node->id, left, count_nodes(status.configured));
-	hint("Bring the other nodes online first (see \"mtm status\"), or use --force if the node will keep running "
+	hint("Bring the other nodes online first (see \"mtm status\"), or use --allow-downtime if the node will keep running "
 		 "during maintenance.");
 	return MTM_EXIT_REFUSED;
 }
@@ -520,7 +522,7 @@ timed_out(struct drain *d)
 {
 	print_node_holders(d);
 	fail(MTM_EXIT_TIMEOUT, "node %d still has sessions after %d s; it stays draining", d->node->id, d->timeout_s);
-	hint("Close the sessions and retry, use --force to continue anyway, or return the node to service with \"mtm "
+	hint("Retry with --disconnect-idle, use --ignore-sessions to continue anyway, or return the node to service with \"mtm "
 		 "node undrain %d\".", d->node->id);
 	return MTM_EXIT_TIMEOUT;
 }
@@ -600,7 +602,7 @@ drain_reconnect_pools(struct drain *d)
 			progress("PgBouncer %s: reconnected in %.1f s", name, (double) (clock_ms() - start) / 1000);
 		else if (PQstatus(conns[i]) != CONNECTION_OK || PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
 			rc = fail(MTM_EXIT_CONNECT, "WAIT_CLOSE on PgBouncer %s failed: %s", name, result_error(result, conns[i]));
-		else if (d->force)
+		else if (d->ignore_sessions)
 			warning("PgBouncer %s still has old connections after %d s; continuing anyway", name, d->timeout_s);
 		else
 		{
@@ -643,7 +645,10 @@ count_former_sessions(const struct haproxy_servers *list)
 	return sessions;
 }
 
-/* Sessions on the node, as its HAProxys count them, or itself if there are none; -1: an error was printed */
+/*
+ * Sessions on the node, as its HAProxys count them, or itself if there are none; -1: an error was printed.
+ * With --disconnect-idle, it also ends the idle ones, and direct clients always count.
+ */
 static int
 count_sessions(struct drain *d)
 {
@@ -670,16 +675,29 @@ count_sessions(struct drain *d)
 				sessions = 0;
 		}
 	}
-	else
+	if (d->nhaproxies == 0 || d->disconnect_idle)
 	{
+		const char *counted = d->disconnect_idle ? "CASE state WHEN 'idle' THEN pg_terminate_backend(pid) ELSE false END" : "*";
 		const char *answer;
 
-		if (node_command(d, d->node, "SELECT count(*)" SESSIONS_FROM " AND " IS_CLIENT, 0, NULL,
+		if (node_command(d, d->node, text_format("SELECT count(%s)%s", counted, SESSIONS_FROM " AND " IS_CLIENT), 0, NULL,
 						 d->view.timeout_ms, &answer) != MTM_EXIT_OK)
 			return -1;
-		sessions = atoi(answer);
+		if (atoi(answer) > sessions)
+			sessions = atoi(answer);
 	}
 	return sessions;
+}
+
+/* Before the extension is updated to 1.7, only the proxies keep clients away */
+enum mtm_exit
+drain_refuse_clients(struct drain *d)
+{
+	const char *answer;
+	enum mtm_exit rc = node_command(d, d->node, "SELECT to_regproc('mtm.refuse_clients')", 0, NULL, d->view.timeout_ms, &answer);
+
+	return rc != MTM_EXIT_OK || answer[0] == '\0' ? rc :
+		node_command(d, d->node, "SELECT mtm.refuse_clients()", 0, NULL, d->view.timeout_ms, &answer);
 }
 
 enum mtm_exit
@@ -710,7 +728,7 @@ drain_wait_sessions(struct drain *d)
 		last = sessions;
 		if (clock_ms() > d->deadline)
 		{
-			if (!d->force)
+			if (!d->ignore_sessions)
 				return timed_out(d);
 			warning("node %d still has %d sessions after %d s; continuing anyway", d->node->id, sessions, d->timeout_s);
 			return MTM_EXIT_OK;
@@ -736,7 +754,7 @@ drain_proxies_maint(struct drain *d)
 
 		if (status_is(server, "DRAIN"))
 			rc = server_command(server, text_format("set server %s/%s state maint", server->backend, server->name));
-		if (rc == MTM_EXIT_OK && d->force)
+		if (rc == MTM_EXIT_OK && d->ignore_sessions)
 			rc = server_command(server, text_format("shutdown sessions server %s/%s", server->backend, server->name));
 	}
 	return rc;

@@ -31,7 +31,9 @@ struct drain
 	int			check_ms;		/* without an admin socket: how long HAProxy may take to notice */
 	int			timeout_s;
 	int64_t		deadline;
-	bool		force;
+	bool		disconnect_idle;
+	bool		ignore_sessions;
+	bool		allow_downtime;
 };
 
 /* Just the proxies of the options or the sandbox, unchecked */
@@ -50,6 +52,7 @@ extern enum mtm_exit drain_set_service(struct drain *d, const char *state);
 extern enum mtm_exit drain_wait_proxies(struct drain *d);
 extern enum mtm_exit drain_reconnect_pools(struct drain *d);
 /* Until no session is left; at the timeout what holds is printed */
+extern enum mtm_exit drain_refuse_clients(struct drain *d);
 extern enum mtm_exit drain_wait_sessions(struct drain *d);
 /* All of the above, from active to no sessions; "to" becomes the leader unless it is 0 */
 extern enum mtm_exit drain_steps(struct drain *d, int to);

@@ -5,7 +5,7 @@
  *
  * A file is replaced only when the program it is for accepts the new text, and
  * the old one was made by mtm, or is the Debian package's own and unchanged, or
- * --force says so.  One that mtm did not make stays beside it.
+ * --overwrite says so.  One that mtm did not make stays beside it.
  *
  *-------------------------------------------------------------------------
  */
@@ -189,10 +189,10 @@ write_config(const struct invocation *inv, const char *path, const char *text, m
 	if (stat(path, &st) == 0)
 	{
 		strange = old == NULL || (old[0] != '\0' && strstr(old, MADE_BY) == NULL);
-		if (strange && !option_given(inv, OPT_FORCE_IT) && !package_file_untouched(program, path))
+		if (strange && !option_overrides(inv, OPT_OVERWRITE) && !package_file_untouched(program, path))
 		{
 			fail(MTM_EXIT_REFUSED, "%s was not made by mtm, and is not overwritten", path);
-			hint("\"--diff %s\" shows what would change; --force replaces the file, and keeps it beside the new one.", path);
+			hint("\"--diff %s\" shows what would change; --overwrite replaces the file, and keeps it beside the new one.", path);
 			return MTM_EXIT_REFUSED;
 		}
 		mode = st.st_mode & 07777;

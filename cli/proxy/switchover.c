@@ -83,6 +83,8 @@ drain_steps(struct drain *d, int to)
 	if (rc == MTM_EXIT_OK)
 		rc = drain_reconnect_pools(d);
 	if (rc == MTM_EXIT_OK)
+		rc = drain_refuse_clients(d);
+	if (rc == MTM_EXIT_OK)
 		rc = drain_wait_sessions(d);
 	return rc;
 }
@@ -156,10 +158,10 @@ run_node_maintenance(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	rc = drain_check_remaining(&d);
-	if (rc == MTM_EXIT_OK && !d.force && strcmp(d.node->service ? d.node->service : "", "active") == 0)
+	if (rc == MTM_EXIT_OK && !d.ignore_sessions && strcmp(d.node->service ? d.node->service : "", "active") == 0)
 	{
 		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be disconnected", d.node->id);
-		hint("Run \"mtm node drain %d\" first, or \"mtm switchover --from %d\" to do both steps. Use --force to "
+		hint("Run \"mtm node drain %d\" first, or \"mtm switchover --from %d\" to do both steps. Use --ignore-sessions to "
 			 "disconnect the clients.",
 			 d.node->id, d.node->id);
 	}

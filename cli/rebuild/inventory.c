@@ -175,6 +175,7 @@ assume_local_rows(struct inventory *v, const char *database)
 static void
 judge_by_files(struct inventory *v, const struct text_list *spaces, const char *oid, const char *database, const char *on_source)
 {
+	const int	before = v->lost.n;
 	bool		replicated = on_source != NULL;
 	bool		found = !replicated && strtoul(oid, NULL, 10) >= FIRST_USER_OID;
 
@@ -191,8 +192,10 @@ judge_by_files(struct inventory *v, const struct text_list *spaces, const char *
 		text_list_add(&v->lost, text_format(replicated ? "the rows of unlogged tables in %s, which could not be opened" :
 											v->source->databases.others.n > 0 ? "%s, which could not be opened and might be local" :
 											"%s, which is not replicated and could not be opened", database));
-	if (replicated)
-		assume_local_rows(v, on_source);
+	if (!replicated)
+		return;
+	assume_local_rows(v, on_source);
+	v->lost_rows += v->lost.n - before;
 }
 
 static bool
@@ -254,6 +257,7 @@ judge_replicated(struct inventory *v, const struct text_list *spaces, const char
 		judge_by_files(v, spaces, oid, text_format("database \"%s\"", name), on_source);
 	for (int i = 0; i < rows.n; i++)
 		text_list_add(&v->lost, text_format("%s%s", rows.item[i], place_text(v, name)));
+	v->lost_rows += rows.n;
 }
 
 static void
@@ -355,6 +359,7 @@ inventory_take(struct inventory *v)
 	struct server_state state;
 
 	v->lost = (struct text_list) {0};
+	v->lost_rows = 0;
 	server_inspect(v->s->dir, &state);
 	v->running = state.postmaster != 0;
 	if (state.processes == 0)
@@ -368,7 +373,7 @@ inventory_take(struct inventory *v)
 }
 
 enum mtm_exit
-inventory_judge(const struct inventory *v, bool force)
+inventory_judge(const struct inventory *v)
 {
 	struct text_buffer list = {0};
 
@@ -379,12 +384,13 @@ inventory_judge(const struct inventory *v, bool force)
 		text_add(&list, "\n    ", 5);
 		text_add(&list, v->lost.item[i], strlen(v->lost.item[i]));
 	}
-	if (force)
+	if (v->discard_all || (v->discard_rows && v->lost_rows == v->lost.n))
 	{
 		warning("the rebuild will destroy what exists only on this server:%s", list.data);
 		return MTM_EXIT_OK;
 	}
 	fail(MTM_EXIT_REFUSED, "a rebuild would destroy what exists only on this server:%s", list.data);
-	hint("Save what you need, for example with pg_dump, then retry with --force.");
+	hint("Save what you need, for example with pg_dump, then retry with %s.",
+		 v->lost_rows == v->lost.n ? "--discard-local-rows" : "--discard-local-data");
 	return MTM_EXIT_REFUSED;
 }

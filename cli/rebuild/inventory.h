@@ -21,17 +21,20 @@ struct inventory
 	const char *port;
 	const char *database_oid;	/* of the home; NULL: no database is replicated */
 	const char *scratch;		/* a file that may be overwritten */
+	bool		discard_rows;
+	bool		discard_all;
 
 	/* set by inventory_take() */
 	bool		running;
 	struct text_list lost;		/* each thing that a rebuild would destroy, in words */
+	int			lost_rows;		/* how many of them are contents of local or unlogged relations */
 };
 
 /* Leaves the server running or stopped, as it was */
 extern enum mtm_exit inventory_take(struct inventory *v);
 
-/* Prints what would be lost; if there is anything, refuses unless forced */
-extern enum mtm_exit inventory_judge(const struct inventory *v, bool force);
+/* Prints what would be lost; if there is anything, refuses unless it is to be discarded */
+extern enum mtm_exit inventory_judge(const struct inventory *v);
 
 /* ---- inventory_query.c ---- */
 

@@ -134,7 +134,7 @@ identify(struct rebuild *r, const struct primary *p)
 	const char *id;
 	const char *cluster;
 	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
-	bool		force = option_given(r->inv, OPT_FORCE);
+	bool		replace = option_overrides(r->inv, OPT_REPLACE_DIRECTORY);
 
 	if (text == NULL)
 		text = file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true);
@@ -148,20 +148,20 @@ identify(struct rebuild *r, const struct primary *p)
 	}
 	if (!text_to_int(word ? word : id, 1, MAX_NODE_ID, &r->number))
 		return fail(MTM_EXIT_USAGE, "\"%s\" is not a valid node ID", word ? word : id);
-	if (word != NULL && id != NULL && strcmp(word, id) != 0 && !force)
+	if (word != NULL && id != NULL && strcmp(word, id) != 0 && !replace)
 		return fail(MTM_EXIT_REFUSED, "%s belongs to node %s, not %s", r->s.dir, id, word);
-	if (id == NULL && text != NULL && !force)
+	if (id == NULL && text != NULL && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "the node file in %s is damaged: could not determine the node ID", r->s.dir);
-		hint("If it is the directory of node %d, retry with --force.", r->number);
+		hint("If it is the directory of node %d, retry with --replace-directory.", r->number);
 		return MTM_EXIT_REFUSED;
 	}
-	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !force)
+	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !replace)
 		return fail(MTM_EXIT_REFUSED, "%s is neither empty nor a node's data directory", r->s.dir);
-	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && text_line_value(text, "ended") == NULL && !force)
+	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && text_line_value(text, "ended") == NULL && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, but --from points to cluster %s", r->s.dir, cluster, ours);
-		hint("If that cluster has replaced the old one, retry with --force.");
+		hint("If that cluster has replaced the old one, retry with --replace-directory.");
 		return MTM_EXIT_REFUSED;
 	}
 	/* there the number may be another server's */
@@ -264,7 +264,7 @@ end_reason(const struct rebuild *r)
 	return text_line_value(file_read(identity_path(r), true), "ended");
 }
 
-/* Lists what exists only here, and refuses to lose it without --force */
+/* Lists what exists only here, and refuses to lose it unasked */
 static enum mtm_exit
 check_losses(struct rebuild *r, const struct primary *p)
 {
@@ -276,9 +276,10 @@ check_losses(struct rebuild *r, const struct primary *p)
 		.host = r->host,
 		.port = r->port ? r->port : p->port,
 		.database_oid = text_line_value(file_read(identity_path(r), true), "database_oid"),
-		.scratch = text_format("%s/scratch", r->kept)
+		.scratch = text_format("%s/scratch", r->kept),
+		.discard_rows = option_given(r->inv, OPT_DISCARD_LOCAL_ROWS),
+		.discard_all = option_overrides(r->inv, OPT_DISCARD_LOCAL_DATA)
 	};
-	bool		force = option_given(r->inv, OPT_FORCE);
 	const char *ended;
 	enum mtm_exit rc;
 
@@ -291,8 +292,8 @@ check_losses(struct rebuild *r, const struct primary *p)
 	/* whoever forced a quorum has already agreed to lose the commits of the nodes left out */
 	if (ended != NULL && strstr(ended, "goes on without this node") == NULL)
 		text_list_add(&v.lost, text_format("any acknowledged commits that no other node has: %s", ended));
-	r->look_again = v.running && !force;
-	return rc == MTM_EXIT_OK ? inventory_judge(&v, force) : rc;
+	r->look_again = v.running && !v.discard_all;
+	return rc == MTM_EXIT_OK ? inventory_judge(&v) : rc;
 }
 
 /* After the list of losses: --force overrides both refusals */
@@ -301,10 +302,10 @@ check_not_online(const struct rebuild *r, const struct primary *p)
 {
 	const char *state = member_value(r, p, "state");
 
-	if (state == NULL || strcmp(state, "online") != 0 || option_given(r->inv, OPT_FORCE))
+	if (state == NULL || strcmp(state, "online") != 0 || option_overrides(r->inv, OPT_ALLOW_ONLINE))
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "node %d is online", r->number);
-	hint("The node does not appear to need a rebuild. Use --force to rebuild it anyway.");
+	hint("The node does not appear to need a rebuild. Use --allow-online to rebuild it anyway.");
 	return MTM_EXIT_REFUSED;
 }
 

@@ -56,14 +56,14 @@ check_primary_gone(struct promotion *m)
 	PQfinish(conn);
 	if (recovery != NULL && recovery[0] == 't')
 		return MTM_EXIT_OK;
-	if (option_given(m->inv, OPT_FORCE))
+	if (option_overrides(m->inv, OPT_IGNORE_PRIMARY))
 	{
 		m->primary_answers = true;
 		warning("the primary is still running: two servers will now accept writes");
 		return MTM_EXIT_OK;
 	}
 	fail(MTM_EXIT_REFUSED, "the primary is still running (%s): two servers would accept writes (split brain)", m->s.primary);
-	hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --force "
+	hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --ignore-primary "
 		 "to promote anyway.");
 	return MTM_EXIT_REFUSED;
 }

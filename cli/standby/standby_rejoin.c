@@ -82,29 +82,29 @@ check_directory(const struct rejoining *r, const struct primary *p)
 {
 	const struct standby *s = &r->s;
 	const char *system_id = control_value(s, "Database system identifier:");
-	bool		force = option_given(r->inv, OPT_FORCE);
+	bool		replace = option_overrides(r->inv, OPT_REPLACE_DIRECTORY);
 	struct server_state state;
 
 	if (is_half_replaced(s))
 		return MTM_EXIT_OK;
 	server_inspect(s->dir, &state);
-	if (state.postmaster != 0 && !has_file(s, "standby.signal") && !force)
+	if (state.postmaster != 0 && !has_file(s, "standby.signal") && !option_overrides(r->inv, OPT_ALLOW_ONLINE))
 	{
 		fail(MTM_EXIT_REFUSED, "the server running in %s is not a standby: clients may be writing to it", s->dir);
-		hint("Stop it first, or use --force.");
+		hint("Stop it first, or use --allow-online.");
 		return MTM_EXIT_REFUSED;
 	}
-	if (has_file(s, "pg_multimaster/node") && !force)
+	if (has_file(s, "pg_multimaster/node") && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: converting it to a standby would stop it from being one", s->dir);
-		hint("A node that was down catches up automatically when it is started. Use --force to make it a standby anyway.");
+		hint("A node that was down catches up automatically when it is started. Use --replace-directory to make it a standby anyway.");
 		return MTM_EXIT_REFUSED;
 	}
-	if ((system_id == NULL || strcmp(system_id, p->system_id) != 0) && !force)
+	if ((system_id == NULL || strcmp(system_id, p->system_id) != 0) && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s has a different system identifier (%s) from the primary (%s): all its data would be replaced",
 			 s->dir, system_id ? system_id : "unknown", p->system_id);
-		hint("Check --from and --dir; --force replaces it.");
+		hint("Check --from and --dir; --replace-directory replaces it.");
 		return MTM_EXIT_REFUSED;
 	}
 	return MTM_EXIT_OK;

@@ -37,10 +37,10 @@ check_not_promoted(const struct removal *r)
 	bool		signal_there = access(text_format("%s/standby.signal", r->s.dir), F_OK) == 0;
 	bool		data_there = access(text_format("%s/PG_VERSION", r->s.dir), F_OK) == 0;
 
-	if (!data_there || (signal_there && !r->s.promoted) || option_given(r->inv, OPT_FORCE))
+	if (!data_there || (signal_there && !r->s.promoted) || option_overrides(r->inv, OPT_ALLOW_PROMOTED))
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "%s is no longer a standby: it was promoted, and has data of its own", r->s.dir);
-	hint("Use --force to remove it anyway.");
+	hint("Use --allow-promoted to remove it anyway.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -55,9 +55,9 @@ remove_as_owner(void *arg)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	reached = primary_open(r->inv, &r->s, &p) == MTM_EXIT_OK;
-	if (!reached && !option_given(r->inv, OPT_FORCE))
+	if (!reached && !option_overrides(r->inv, OPT_IGNORE_PRIMARY))
 	{
-		hint("With --force, the standby is removed, but the role, slot and pg_hba.conf entries named \"%s\" "
+		hint("With --ignore-primary, the standby is removed, but the role, slot and pg_hba.conf entries named \"%s\" "
 			 "remain on the primary.", r->s.name);
 		return MTM_EXIT_CONNECT;
 	}

@@ -42,7 +42,7 @@ check_others(const struct drain *d)
 	bool		served = false;
 	enum mtm_exit rc = read_status(d->view.conn, d->view.timeout_ms, &status);
 
-	if (rc != MTM_EXIT_OK || d->force)
+	if (rc != MTM_EXIT_OK || d->allow_downtime)
 		return rc;
 	for (int i = 0; i < d->view.n; i++)
 	{
@@ -57,7 +57,7 @@ check_others(const struct drain *d)
 		return MTM_EXIT_OK;
 	complain(text_format("without node %d, %s", d->node->id,
 						 served ? "no majority would be online and in service" : "no node would accept clients"),
-			 "Bring the other nodes back first (see \"mtm status\"), or use --force to accept the downtime.");
+			 "Bring the other nodes back first (see \"mtm status\"), or use --allow-downtime.");
 	return MTM_EXIT_REFUSED;
 }
 

@@ -57,6 +57,12 @@ AS 'MODULE_PATHNAME', 'mtm_set_duplicate_merge' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.set_duplicate_merge(regclass, bool) IS
 'asynchronous cluster: rows that reference a discarded duplicate in this table follow the surviving row';
 
+-- ---- maintenance without a proxy ----
+
+CREATE FUNCTION mtm.refuse_clients() RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_refuse_clients' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.refuse_clients IS 'make this draining node refuse new clients';
+
 -- ---- further databases ----
 
 CREATE FUNCTION mtm.database_id(database oid) RETURNS int8

@@ -172,7 +172,7 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	if (unlikely(mtm_type_window_is_open))
 		mtm_type_window_abandon();
 	mtm_redirect_loaded();
-	if (unlikely(!is_admitted))
+	if (unlikely(!is_admitted) && !IsA(pstmt->utilityStmt, VariableShowStmt))
 		is_admitted = mtm_gate_admit();
 	if (mtm_am_applier)
 		mtm_replay_note_utility(pstmt->utilityStmt);

@@ -65,7 +65,7 @@ unlike(substr($c->log(2), $logged), qr/node state: online/, 'it was never online
 
 $c->start($_) for 1, 3;
 all_online($c, 1, 3);
-mtm_is('a rebuild needs --force', 6, qr/would destroy.*acknowledged commits.*diverged.*--force/s,
+mtm_is('a rebuild needs --force', 6, qr/would destroy.*acknowledged commits.*diverged.*--discard-local-data/s,
 	'node', 'rebuild', '--dir', "$c->{dir}/node2", '--from', $c->uri(1), '--yes');
 mtm_ok('it is rebuilt', 'node', 'rebuild', '--dir', "$c->{dir}/node2", '--from', $c->uri(1), '--yes', '--force');
 all_online($c, 1, 2, 3);

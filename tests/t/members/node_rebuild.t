@@ -61,7 +61,7 @@ $c->is_identical('all nodes');
 $c->stop(3);
 truncate "$dir3/pg_multimaster/node", 0 or die $!;
 $c->start(3);
-mtm_is('a directory that does not tell whose it is', 6, qr/node file .* is damaged.*--force/s, 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes');
+mtm_is('a directory that does not tell whose it is', 6, qr/node file .* is damaged.*--replace-directory/s, 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes');
 mtm_ok('is rebuilt for who knows it', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes', '--force');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 

@@ -21,7 +21,7 @@ sub shell { my ($script) = @_; return run_as_server('sh', '-ec', "cd $c->{dir}; 
 sub losses
 {
 	my ($name) = @_;
-	return [ sort(mtm_is($name, 6, qr/would destroy.*--force/s, @rebuild) =~ /^    (\S.*)$/mg) ];
+	return [ sort(mtm_is($name, 6, qr/would destroy.*--discard-local/s, @rebuild) =~ /^    (\S.*)$/mg) ];
 }
 
 # --- other databases are named ---

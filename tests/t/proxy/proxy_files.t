@@ -84,7 +84,7 @@ for my $case ([ 'haproxy', "$dir/haproxy.cfg", @haproxy ],
 	spew($file, "# somebody's own\n");
 	($code, $text) = config($program, @options, '--write', $file);
 	isnt($code, 0, "$program: somebody's own file is left alone");
-	like($text, qr/--force/, "$program: and the way to overwrite it told");
+	like($text, qr/--overwrite/, "$program: and the way to overwrite it told");
 	is(slurp($file), "# somebody's own\n", "$program: it is as it was");
 	is((config($program, @options, '--write', $file, '--force'))[0], 0, "$program: --force overwrites it");
 	is(slurp($file), $made, "$program: with what it should be");

@@ -38,6 +38,11 @@ extern char *mtm_referee_connstring;
 extern void mtm_gate_authentication(const Port *port);
 /* Before a statement, until it returns true */
 extern bool mtm_gate_admit(void);
+/* drained.c.  The first is for applications' sessions on a node that is not in active service. */
+extern void mtm_drained_authentication(const Port *port);
+extern void mtm_drained_first_statement(void);
+/* The settings of the client, its role and its database take precedence */
+extern void mtm_set_default_read_only(bool on);
 extern void mtm_gate_transaction(XactEvent event);
 /* up_to_date: as far as the session wants it */
 extern void mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date);

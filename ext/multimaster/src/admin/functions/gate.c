@@ -226,10 +226,8 @@ mtm_gate_authentication(const Port *port)
 	 */
 	if (mtm_is_ours(port) && superuser_arg(get_role_oid(port->user_name, true)))
 		mtm_skip_login_triggers();
-	/* superusers will want to inspect the first upgraded node */
-	if (mtm_major_is_held_back() && is_for_applications(port->database_name) && !mtm_gate_has_business(port) &&
-		!superuser_arg(get_role_oid(port->user_name, true)))
-		mtm_major_refuse_session();
+	if (mtm_service() != MTM_SERVICE_ACTIVE && is_for_applications(port->database_name) && !mtm_gate_has_business(port))
+		mtm_drained_authentication(port);
 	/* G5; if that fails, mtm_gate_admit() reports it */
 	if (mtm_db_count() > 0 && (!is_closed_to(port->database_name) || mtm_gate_has_business(port)))
 		(void) mtm_launcher_prepare(mtm_db_lookup(port->database_name), mtm_serves() ? PREPARE_MS : PREPARE_OFFLINE_MS);
@@ -266,6 +264,7 @@ mtm_gate_admit(void)
 {
 	if (mtm_shared == NULL || !IsTransactionState() || mtm_place_unknown())
 		return false;
+	mtm_drained_first_statement();
 	if (is_node_session())
 		mtm_hide_database();
 	if (mtm_db_current().state != MTM_DB_UNPREPARED || IsParallelWorker() || (MyBgworkerEntry != NULL && !is_foreign_worker()))

@@ -32,12 +32,10 @@
 static bool exempt = false;
 static bool made_read_only = false;
 
-/* With this source, the settings of the client, its role and its database take precedence */
 static void
 set_read_only(bool on)
 {
-	(void) set_config_option_ext("default_transaction_read_only", on ? "on" : "off", PGC_USERSET, PGC_S_ARGV,
-								 BOOTSTRAP_SUPERUSERID, GUC_ACTION_SET, true, 0, false);
+	mtm_set_default_read_only(on);
 	made_read_only = on;
 }
 
