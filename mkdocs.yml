@@ -77,6 +77,7 @@ nav:
       - reference/serializable.md
       - reference/read-leases.md
       - reference/subscriptions.md
+      - reference/failover-slots.md
       - reference/ddl.md
       - reference/sequences.md
       - reference/triggers.md
