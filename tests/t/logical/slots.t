@@ -157,6 +157,30 @@ insert(1, 2002, 2003);
 @sent = read_slot(1, 'audit', 0, 2003);
 is(rows(read_slot(3, 'audit', $sent[-2]{position}, 2003)), 2003, 'it serves a consumer that has caught up');
 
+# --- statements that an applier repeats in another way ---
+
+$c->query(1, 'CREATE TABLE "Par.ts" (n int) PARTITION BY LIST (n); CREATE TABLE part PARTITION OF "Par.ts" DEFAULT; '
+	. 'CREATE TABLE docs (id int PRIMARY KEY, body text); ALTER TABLE docs ALTER body SET STORAGE EXTERNAL');
+$c->query(1, create('same'));
+$c->query(1, $_) for "INSERT INTO docs VALUES (1, repeat('x', 3000))", "UPDATE docs SET body = repeat('x', 3000)",
+	'ALTER TABLE docs ADD r float DEFAULT random(); INSERT INTO part VALUES (2)', 'CREATE MATERIALIZED VIEW v AS TABLE part WITH NO DATA',
+	'REFRESH MATERIALIZED VIEW v', 'TRUNCATE "Par.ts" RESTART IDENTITY; TRUNCATE part CASCADE';
+insert(1, 2500);
+for my $node (1, 2)
+{
+	is(join('', map { s/x{3000}/.../r . "\n" } grep { !/public.events/ } map { @{ $_->{changes} } } read_slot($node, 'same', 0, 2500)), <<'END', "on node $node");
+table public.docs: INSERT: id[integer]:1 body[text]:'...'
+table public.docs: UPDATE: id[integer]:1 body[text]:'...'
+table public.part: INSERT: n[integer]:2
+table public."Par.ts", public.part: TRUNCATE: restart_seqs
+table public.part: TRUNCATE: cascade
+END
+}
+like(($c->try(1, "SELECT pg_logical_emit_message(true, 'multimaster hint', 'H')"))[1], qr/is reserved/, 'a client cannot hide its changes');
+my @others = map { $c->session($_) } 1, 3;
+$c->session(2)->query("SELECT pg_drop_replication_slot('same')");
+is($_->query(copies_of('same')), 0, 'a dropped name is free on the other nodes at once') for @others;
+
 # --- local slots ---
 
 $c->query(1, 'SET multimaster.local_slots = on; ' . create('old'));

@@ -37,6 +37,7 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
 #include "base/user_code/shield.h"
+#include "commands/slots/slots.h"
 #include "ddl_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_list_local_table);
@@ -326,8 +327,10 @@ mtm_make_table_replicated(PG_FUNCTION_ARGS)
 	CommandCounterIncrement();
 	if (mtm_capture_active())
 	{
+		mtm_slots_hide_rows(true);
 		foreach(lc, changed)
 			mtm_send_rows(lfirst_oid(lc));
+		mtm_slots_hide_rows(false);
 	}
 	PG_RETURN_BOOL(changed != NIL);
 }

@@ -35,6 +35,7 @@
 #include "utils/syscache.h"
 
 #include "capture/writeset/capture.h"
+#include "commands/slots/slots.h"
 #include "ddl_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_empty);
@@ -121,8 +122,10 @@ mtm_materialized_after(Node *stmt, const MtmDdlScope *scope)
 		return;
 
 	CommandCounterIncrement();
+	mtm_slots_hide_rows(true);
 	mtm_send_rows(relid);
 	record_call("apply_populated_view", relid);
+	mtm_slots_hide_rows(false);
 }
 
 /*

@@ -43,6 +43,7 @@
 
 #include "capture/writeset/capture.h"
 #include "commands/ddl_digest/result.h"
+#include "commands/slots/slots.h"
 #include "ddl_private.h"
 
 static bool holds_oids(Node *node);
@@ -351,7 +352,9 @@ mtm_row_source_empty(const MtmRowSource *source)
 			get_rel_relkind(lfirst_oid(lc)) == RELKIND_RELATION)
 		{
 			mtm_record_row_check(lfirst_oid(lc), NIL);
+			mtm_slots_hide_rows(true);
 			mtm_record_empty(lfirst_oid(lc));
+			mtm_slots_hide_rows(false);
 		}
 	}
 }
@@ -466,6 +469,8 @@ mtm_row_source_after(MtmRowSource *source)
 		/* the rows of a table that was unlogged are expected to differ */
 		if (!source->empty_first && !(source->send && lfirst_oid(lc) == source->relid))
 			mtm_record_row_check(lfirst_oid(lc), source->new_columns);
+		mtm_slots_hide_rows(true);
 		send_rows(lfirst_oid(lc), source->empty_first);
+		mtm_slots_hide_rows(false);
 	}
 }

@@ -24,6 +24,7 @@
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
+#include "commands/slots/slots.h"
 #include "ddl_private.h"
 
 /*
@@ -92,6 +93,7 @@ mtm_truncate_finish(MtmDdlScope *scope)
 	TruncateStmt *stmt = scope->truncate;
 	MtmRelation **rels;
 	int			n = 0;
+	List	   *partitioned = NIL;
 	ListCell   *lc;
 	StringInfoData change;
 
@@ -122,12 +124,15 @@ mtm_truncate_finish(MtmDdlScope *scope)
 			(void) mtm_key_set_add(rel->key, rel->relid, rel->key, CERT_UPDATE,
 								   MTM_SEEN_AT_PROPOSAL, MTM_KEY_WRITE);
 		}
+		else if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE && RelationIsPermanent(relation))
+			partitioned = lappend_oid(partitioned, rel->relid);
 		else if (rel->kind != MTM_RELATION_IGNORED)
 			mtm_writeset_note_local();
 		table_close(relation, NoLock);
 	}
 	if (n > 0)
 	{
+		mtm_slots_describe_truncate(partitioned, stmt->behavior == DROP_CASCADE);
 		mtm_encode_truncate(&change, rels, n, stmt->restart_seqs);
 		mtm_writeset_note_more_than_rows();
 		mtm_writeset_append(&change);

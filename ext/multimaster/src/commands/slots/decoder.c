@@ -13,6 +13,7 @@
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/varlena.h"
 
 #include "slots_private.h"
 
@@ -39,6 +40,11 @@ static struct
 	XLogRecPtr	skip_before;
 	XLogRecPtr	markers_since;
 	XLogRecPtr	converted_by;
+
+	/* S8 */
+	bool		hides_rows;
+	bool		is_restricted;
+	List	   *partitioned;
 
 	Oid			own_schema;
 	List	   *local_tables;
@@ -111,6 +117,28 @@ is_sent(Relation rel)
 	return false;
 }
 
+/* S8.  The catalogs are those of the hint's time. */
+static void
+take_hint(char *hint)
+{
+	List	   *name;
+
+	if (hint[0] == HINT_HIDE || hint[0] == HINT_SHOW)
+		decoder.hides_rows = hint[0] == HINT_HIDE;
+	else if (hint[0] == HINT_RESTRICT)
+		decoder.is_restricted = true;
+	else if (hint[0] == HINT_PARTITIONED && SplitIdentifierString(hint + 1, '.', &name) && list_length(name) == 2)
+		add_oid(&decoder.partitioned, get_relname_relid(lsecond(name), get_namespace_oid(linitial(name), true)));
+}
+
+static void
+forget_hints(void)
+{
+	decoder.hides_rows = decoder.is_restricted = false;
+	list_free(decoder.partitioned);
+	decoder.partitioned = NIL;
+}
+
 /* ---- the plugin's callbacks ---- */
 
 /* Makes a call to the plugin while the transaction looks like the current entry */
@@ -180,6 +208,7 @@ on_commit(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn)
 	if (decoder.is_open)
 		CALL_AT(txn->end_lsn, decoder.plugin.commit_cb(ctx, txn, txn->final_lsn));
 	decoder.is_open = false;
+	forget_hints();
 	decoder.done = Max(decoder.done, decoder.current.entry);
 }
 
@@ -188,7 +217,7 @@ on_change(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, Relation rel, Reor
 {
 	ReorderBufferChange copy = *change;
 
-	if (is_sent(rel) && open_entry(ctx, txn))
+	if (is_sent(rel) && !decoder.hides_rows && open_entry(ctx, txn))
 		CALL_AT(position_of_change(decoder.ordinal++), decoder.plugin.change_cb(ctx, txn, rel, relocate(&copy, ctx)));
 	OutputPluginUpdateProgress(ctx, false);
 }
@@ -197,18 +226,36 @@ static void
 on_truncate(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, int n, Relation rels[], ReorderBufferChange *change)
 {
 	ReorderBufferChange copy = *change;
-	Relation   *sent = palloc(n * sizeof(Relation));
+	Relation   *sent = palloc((n + list_length(decoder.partitioned)) * sizeof(Relation));
 	volatile int n_sent = 0;
+	volatile int n_opened;
+	ListCell   *lc;
 
-	/* Only the origin knows the options.  The applier uses CASCADE, which could empty a subscriber's own tables. */
-	copy.data.truncate.cascade = copy.data.truncate.restart_seqs = false;
+	foreach(lc, decoder.partitioned)
+	{
+		bool		is_listed = !OidIsValid(lfirst_oid(lc));
+
+		/* the applier's CASCADE may have reached it */
+		for (int i = 0; i < n; i++)
+			is_listed |= RelationGetRelid(rels[i]) == lfirst_oid(lc);
+		if (!is_listed)
+			sent[n_sent++] = RelationIdGetRelation(lfirst_oid(lc));
+	}
+	n_opened = n_sent;
 	for (int i = 0; i < n; i++)
 	{
 		if (is_sent(rels[i]))
 			sent[n_sent++] = rels[i];
 	}
-	if (n_sent > 0 && decoder.plugin.truncate_cb != NULL && open_entry(ctx, txn))
-		CALL_AT(position_of_change(decoder.ordinal++), decoder.plugin.truncate_cb(ctx, txn, n_sent, sent, relocate(&copy, ctx)));
+	copy.data.truncate.cascade &= !decoder.is_restricted;
+	if (n_sent > n_opened)
+	{
+		forget_hints();
+		if (decoder.plugin.truncate_cb != NULL && open_entry(ctx, txn))
+			CALL_AT(position_of_change(decoder.ordinal++), decoder.plugin.truncate_cb(ctx, txn, n_sent, sent, relocate(&copy, ctx)));
+	}
+	for (int i = 0; i < n_opened; i++)
+		RelationClose(sent[i]);
 	pfree(sent);
 }
 
@@ -218,6 +265,8 @@ on_message(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn, b
 {
 	if (!transactional)
 		warn_once(NULL);
+	else if (strcmp(prefix, MTM_HINT_PREFIX) == 0)
+		take_hint(pnstrdup(message, size));
 	else if ((lsn & MARKER_BIT) == 0)
 	{
 		if (decoder.plugin.message_cb != NULL && open_entry(ctx, txn))

@@ -231,4 +231,9 @@ mtm_slot_drop(const MtmSlot *slot, bool wait)
 		CHECK_FOR_INTERRUPTS();
 	}
 	mtm_slot_request(SLOT_DROP, slot);
+
+	/* The client may create it again at once, on another node.  A cancel is too late now. */
+	until_ms = mtm_lease_clock_ms() + REPORT_MS;
+	while ((mtm_slots_lingering() & online_nodes() & ~(1U << mtm_my_id())) != 0 && mtm_lease_clock_ms() < until_ms)
+		mtm_nap(POLL_MS, MTM_WAIT_ALL_NODES);
 }

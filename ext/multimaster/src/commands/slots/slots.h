@@ -56,4 +56,12 @@ extern void mtm_slots_mark_entry(uint64 index, TimestampTz commit_time, bool is_
 /* Just before the commit that makes the entries up to index visible */
 extern void mtm_slots_mark_commit(uint64 index, TimestampTz commit_time);
 
+/* Users' logical decoding messages cannot have this prefix */
+#define MTM_HINT_PREFIX		"multimaster hint"
+
+/* Around rows in the write set that the statement itself has not written to the WAL as row changes */
+extern void mtm_slots_hide_rows(bool hide);
+/* Before a TRUNCATE in the write set, which lists no partitioned tables and is applied with CASCADE */
+extern void mtm_slots_describe_truncate(const List *partitioned, bool cascade);
+
 #endif							/* MTM_SLOTS_H */

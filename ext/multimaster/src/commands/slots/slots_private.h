@@ -46,6 +46,16 @@ extern const MtmMarker *mtm_marker_of(XLogReaderState *reader);
 /* The index that corresponds to confirmed_flush of the acquired slot */
 extern uint64 mtm_marker_index_of_slot(void);
 
+/* ---- hints.c; these are stored in the log and the WAL ---- */
+
+typedef enum MtmHint
+{
+	HINT_HIDE = 'H',
+	HINT_SHOW = 'S',
+	HINT_PARTITIONED = 'P',		/* followed by a table that the next TRUNCATE includes */
+	HINT_RESTRICT = 'R'			/* the next TRUNCATE had no CASCADE */
+} MtmHint;
+
 /* ---- state.c ---- */
 
 /* What this node's consumer has done with a copy */
@@ -72,13 +82,15 @@ extern bool mtm_local_slots;
 extern bool mtm_slot_find(const char *name, MtmSlot *slot);
 /* The nodes that can send the entries after index, as in MtmSlot.nodes */
 extern uint32 mtm_slot_nodes(const MtmSlot *slot, uint64 index);
+/* The nodes that may still have a copy of a dropped slot */
+extern uint32 mtm_slots_lingering(void);
 extern MtmSlotUse mtm_slot_get_use(ReplicationSlot *local, int64 id);
 /* For the acquired slot */
 extern void mtm_slot_set_use(const MtmSlotUse *use);
 /* Has the worker commit the action, and raises its error */
 extern void mtm_slot_request(MtmSlotAction action, const MtmSlot *slot);
 /* For the worker */
-extern void mtm_slots_publish(List *slots);
+extern void mtm_slots_publish(List *slots, uint32 lingering);
 extern void mtm_slots_serve(ErrorData *(*execute) (MtmSlotAction action, const MtmSlot *slot));
 
 /* ---- copies.c ---- */

@@ -39,6 +39,7 @@ static struct
 	int			worker_procno;
 	bool		has_requests;
 	int			n_listed;
+	uint32		lingering;
 }		   *shared;
 
 static MtmSlot *listed;
@@ -83,14 +84,21 @@ mtm_slots_init(void)
 /* ---- the list of slots ---- */
 
 void
-mtm_slots_publish(List *slots)
+mtm_slots_publish(List *slots, uint32 lingering)
 {
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	shared->worker_procno = mtm_my_procno;
+	shared->lingering = lingering;
 	shared->n_listed = Min(list_length(slots), MAX_LISTED);
 	for (int i = 0; i < shared->n_listed; i++)
 		listed[i] = *(MtmSlot *) list_nth(slots, i);
 	LWLockRelease(shared->lock);
+}
+
+uint32
+mtm_slots_lingering(void)
+{
+	return shared->lingering;
 }
 
 bool

@@ -37,6 +37,7 @@ typedef void (*Step) (const MtmSlot *slot);
 
 static MemoryContext round_context;
 static List *slots = NIL;		/* in round_context */
+static uint32 lingering = 0;	/* see mtm_slots_lingering() */
 
 /* Runs a step in a transaction of its own, and returns its error */
 static ErrorData *
@@ -141,7 +142,11 @@ read_copy(const Datum *values)
 	MtmSlot    *slot = slot_by_id(DatumGetInt64(values[0]));
 	const int	node = DatumGetInt32(values[1]);
 
-	if (slot != NULL && node >= 1 && node <= MTM_MAX_NODES)
+	if (node < 1 || node > MTM_MAX_NODES)
+		return;
+	if (slot == NULL)
+		lingering |= 1U << node;
+	else
 	{
 		slot->epoch[node] = (uint32) DatumGetInt64(values[2]);
 		slot->begins[node] = DatumGetUInt64(values[3]);
@@ -152,12 +157,13 @@ static void
 load(const MtmSlot *unused)
 {
 	slots = NIL;
+	lingering = 0;
 	if (mtm_objects_are_since(SLOTS_SINCE))
 	{
 		mtm_slots_scan("slot_positions", read_position);
 		mtm_slots_scan("slot_copies", read_copy);
 	}
-	mtm_slots_publish(slots);
+	mtm_slots_publish(slots, lingering);
 }
 
 static void
@@ -214,8 +220,7 @@ take_row(const MtmSlot *slot)
 static void
 delete_row(const MtmSlot *slot)
 {
-	(void) run(psprintf("DELETE FROM mtm.slot_positions WHERE id = " INT64_FORMAT ";"
-						"DELETE FROM mtm.slot_copies WHERE id NOT IN (SELECT id FROM mtm.slot_positions)", slot->id));
+	(void) run(psprintf("DELETE FROM mtm.slot_positions WHERE id = " INT64_FORMAT, slot->id));
 }
 
 static void
@@ -262,6 +267,20 @@ drop_useless_copies(const MtmSlot *unused)
 				ReplicationSlotDrop(name, true);
 		}
 	}
+}
+
+/* The session that has dropped the slot waits for this */
+static void
+report_dropped_copies(const MtmSlot *unused)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_copy_names())
+	{
+		if (is_orphan(lfirst(lc)))
+			return;
+	}
+	(void) run(psprintf("DELETE FROM mtm.slot_copies WHERE node = %d AND id NOT IN (SELECT id FROM mtm.slot_positions)", mtm_my_id()));
 }
 
 /* previous_ms and now_ms are the times of the last round and of this one */
@@ -344,7 +363,7 @@ mtm_slots_main(Datum arg)
 	mtm_doom_backend_init();
 	while (mtm_shared->eventual && mtm_my_id() != 0)
 	{
-		mtm_slots_publish(NIL);
+		mtm_slots_publish(NIL, 0);
 		mtm_slots_serve(refuse_request);
 		(void) mtm_background_sleep(PUBLISH_MS, MTM_WAIT_IDLE);
 	}
@@ -366,6 +385,8 @@ mtm_slots_main(Datum arg)
 			foreach(lc, slots)
 				maintain(lfirst(lc), previous_ms, now_ms);
 			(void) attempt(drop_useless_copies, NULL);
+			if (mtm_serves() && (lingering & (1U << mtm_my_id())) != 0)
+				(void) attempt(report_dropped_copies, NULL);
 		}
 		previous_ms = now_ms;
 		pgstat_report_stat(false);
@@ -373,7 +394,7 @@ mtm_slots_main(Datum arg)
 	}
 
 	/* S7 */
-	mtm_slots_publish(NIL);
+	mtm_slots_publish(NIL, 0);
 	foreach(lc, mtm_copy_names())
 		ReplicationSlotDrop(lfirst(lc), false);
 	proc_exit(1);

@@ -18,6 +18,7 @@
 #include "base/compat/logical_message.h"
 #include "base/compat/patch.h"
 #include "base/user_code/shield.h"
+#include "commands/slots/slots.h"
 #include "wal.h"
 
 static void
@@ -43,6 +44,13 @@ emit_message(PG_FUNCTION_ARGS)
 	/* In an asynchronous cluster the local commit is the only one, as on a single server. */
 	if (!PG_GETARG_BOOL(0) || mtm_shared == NULL || mtm_shared->eventual)
 		return pg_logical_emit_message_bytea(fcinfo);
+
+	/* It could keep the transaction's changes from consumers. */
+	if (strcmp(text_to_cstring(PG_GETARG_TEXT_PP(1)), MTM_HINT_PREFIX) == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_RESERVED_NAME),
+				 errmsg("message prefix \"%s\" is reserved", MTM_HINT_PREFIX),
+				 errhint("Use another prefix.")));
 
 	/* The transaction already contains this message. */
 	if (mtm_shielded != NULL && mtm_shielded->ran_on_origin && mtm_objects_stay_since(MTM_EXTENDED_SINCE))

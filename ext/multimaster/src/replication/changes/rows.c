@@ -51,6 +51,7 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
+#include "commands/slots/slots.h"
 #include "base/compat/executor.h"
 #include "base/compat/relation.h"
 #include "locks/manager/lock.h"
@@ -242,6 +243,14 @@ is_same_value(Form_pg_attribute att, Datum new_value, Datum old_value)
 	return datum_image_eq(new_value, old_value, false, -1);
 }
 
+/* Logical decoding omits an out-of-line value that was not stored again, but the origin's stream has this one */
+static bool
+must_be_decoded(Relation rel, Form_pg_attribute att, Datum old_value)
+{
+	return mtm_failover_slots && att->attlen == -1 && VARATT_IS_EXTERNAL(DatumGetPointer(old_value)) &&
+		!bms_is_member(att->attnum - FirstLowInvalidHeapAttributeNumber, RelationGetIndexAttrBitmap(rel, INDEX_ATTR_BITMAP_KEY));
+}
+
 /* The values may point into the change and into old */
 TupleTableSlot *
 mtm_row_new(MtmTable *table, MtmTableLink *link, const MtmChange *change, TupleTableSlot *old)
@@ -286,7 +295,7 @@ mtm_row_new(MtmTable *table, MtmTableLink *link, const MtmChange *change, TupleT
 		else
 		{
 			slot->tts_values[i] = mtm_change_datum(value, att, &slot->tts_isnull[i]);
-			from_old = old && !slot->tts_isnull[i] && !old->tts_isnull[i] &&
+			from_old = old && !slot->tts_isnull[i] && !old->tts_isnull[i] && !must_be_decoded(table->rel, att, old->tts_values[i]) &&
 				is_same_value(att, slot->tts_values[i], old->tts_values[i]);
 		}
 		if (from_old)
