@@ -96,6 +96,8 @@ mtm_slots_authentication(void)
 
 	if (!mtm_failover_slots || !am_walsender)
 		return;
+	if (am_db_walsender)
+		mtm_slots_await_copies();
 	next = PqCommMethods;
 	methods = *next;
 	methods.putmessage = put_message;

@@ -89,7 +89,10 @@ extern MtmSlotUse mtm_slot_get_use(ReplicationSlot *local, int64 id);
 extern void mtm_slot_set_use(const MtmSlotUse *use);
 /* Has the worker commit the action, and raises its error */
 extern void mtm_slot_request(MtmSlotAction action, const MtmSlot *slot);
+/* Waits briefly until a node that has just come online has created the copies that it lacked */
+extern void mtm_slots_await_copies(void);
 /* For the worker */
+extern void mtm_slots_set_complete(bool complete);
 extern void mtm_slots_publish(List *slots, uint32 lingering);
 extern void mtm_slots_serve(ErrorData *(*execute) (MtmSlotAction action, const MtmSlot *slot));
 

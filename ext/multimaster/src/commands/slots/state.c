@@ -22,6 +22,7 @@
 
 /* Must be well below the age of the reserve (S5) */
 #define REQUEST_TIMEOUT_MS	30000
+#define COMPLETE_TIMEOUT_MS	3000
 
 typedef struct Request
 {
@@ -40,6 +41,7 @@ static struct
 	bool		has_requests;
 	int			n_listed;
 	uint32		lingering;
+	bool		is_complete;	/* the last round of the worker began while the node was online */
 }		   *shared;
 
 static MtmSlot *listed;
@@ -93,6 +95,24 @@ mtm_slots_publish(List *slots, uint32 lingering)
 	for (int i = 0; i < shared->n_listed; i++)
 		listed[i] = *(MtmSlot *) list_nth(slots, i);
 	LWLockRelease(shared->lock);
+}
+
+void
+mtm_slots_set_complete(bool complete)
+{
+	shared->is_complete = complete;
+}
+
+void
+mtm_slots_await_copies(void)
+{
+	const uint64 until_ms = mtm_lease_clock_ms() + COMPLETE_TIMEOUT_MS;
+
+	while (mtm_serves() && !shared->is_complete && mtm_lease_clock_ms() < until_ms)
+	{
+		mtm_nap(10, MTM_WAIT_STARTUP);
+		CHECK_FOR_INTERRUPTS();
+	}
 }
 
 uint32

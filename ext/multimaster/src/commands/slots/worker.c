@@ -364,6 +364,7 @@ mtm_slots_main(Datum arg)
 	while (mtm_shared->eventual && mtm_my_id() != 0)
 	{
 		mtm_slots_publish(NIL, 0);
+		mtm_slots_set_complete(true);
 		mtm_slots_serve(refuse_request);
 		(void) mtm_background_sleep(PUBLISH_MS, MTM_WAIT_IDLE);
 	}
@@ -376,6 +377,7 @@ mtm_slots_main(Datum arg)
 	while (mtm_my_id() != 0)
 	{
 		const uint64 now_ms = mtm_lease_clock_ms();
+		const bool	was_online = mtm_serves();
 
 		MemoryContextReset(round_context);
 		MemoryContextSwitchTo(round_context);
@@ -388,6 +390,7 @@ mtm_slots_main(Datum arg)
 			if (mtm_serves() && (lingering & (1U << mtm_my_id())) != 0)
 				(void) attempt(report_dropped_copies, NULL);
 		}
+		mtm_slots_set_complete(was_online);
 		previous_ms = now_ms;
 		pgstat_report_stat(false);
 		(void) mtm_background_sleep(mtm_reserve_follow_wal() ? 0 : ROUND_MS, MTM_WAIT_IDLE);
