@@ -23,7 +23,7 @@
 #define OLDEST_VERSION_NUM	150000
 #define ANSWER_MS			30000
 #define MORE_WORKERS		8	/* than a server has without multimaster */
-#define MIN_WORKERS			12	/* with several databases */
+#define MIN_WORKERS			32	/* leaves room for all apply workers */
 
 enum verdict
 {
@@ -236,7 +236,7 @@ judge_settings(struct creation *c, struct member *m)
 	judge_number(c, m, m->version_num >= 180000 ? "max_active_replication_origins" : "max_replication_slots", 1, 10);
 	read_setting(m, "max_worker_processes", &workers);
 	least = atoi(workers.running) + (loaded ? 0 : MORE_WORKERS);
-	if (c->all_databases && least < MIN_WORKERS)
+	if (!c->joined && least < MIN_WORKERS)
 		least = MIN_WORKERS;
 	judge_setting(c, m, &workers, atoi(workers.running) >= least, atoi(workers.configured) >= least,
 				  text_format("%d or more", least), text_format("%d", least));

@@ -230,6 +230,8 @@ extern bool standby_restore_user_files(const struct standby *s);
 /* ---- standby_preflight.c ---- */
 /* host: how the other nodes will reach a new one; NULL: it will be a standby */
 extern enum mtm_exit standby_preflight(const struct standby *s, const struct primary *p, const char *host);
+/* Does s->pgbin lack libraries that p preloads, or for a node, that its functions need?  Returns the number of complaints. */
+extern int	standby_check_libraries(const struct standby *s, const struct primary *p, bool node);
 /* The checks that apply while the old node still exists; own_rules: it keeps its pg_hba.conf throughout */
 extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules);
 
@@ -267,6 +269,8 @@ extern bool probe_remove(const struct standby *s, const struct primary *p);
 /* ---- standby_tls.c ---- */
 /* Says what is wrong with the certificate that a server shows, if anything is */
 extern void tls_explain(const char *host, const char *port, const char *ca_file);
+/* Would the other nodes reject the certificate of a new node at that host?  Returns the number of complaints. */
+extern int	tls_check_new_node(const struct standby *s, const struct primary *p, const char *host);
 
 /* Is it a copy of a node that accepts no writes, even after recovery? */
 extern bool standby_is_read_only_copy(const struct standby *s);

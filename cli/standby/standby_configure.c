@@ -22,6 +22,7 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "../base/files.h"
@@ -32,6 +33,7 @@
 #include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "archive.h"
+#include "standby_options.h"
 
 /* Those of the machine, for which the copy has values of its own */
 static const char *const places[] = {
@@ -243,6 +245,19 @@ inherit_command_line(const struct standby *s, const struct primary *p)
 	return ok;
 }
 
+static bool
+adapt_http_address(const struct standby *s, const struct primary *p)
+{
+	static const char name[] = "multimaster.http_listen_address";
+	const char *there = primary_value(p, text_format("SELECT translate(current_setting('%s', true), '\" ', '')", name));
+	const char *here = there ? standby_own_addresses(s, p, there) : NULL;
+
+	if (there == NULL || strcmp(here, there) == 0)
+		return true;
+	progress("%s: %s instead of the primary's %s", name, here, there);
+	return override_setting(s, name, here);
+}
+
 /* The files may have been edited since the primary was started */
 static bool
 raise_capacities(const struct standby *s, const struct primary *p)
@@ -445,9 +460,58 @@ check_certificate(const struct standby *s)
 	return file_append(text_format("%s/postgresql.auto.conf", s->dir), conf_setting("ssl", "off"));
 }
 
+/* The server does not start unless it can create every one of its sockets */
+static bool
+can_have_socket(const char *directory, int port)
+{
+	struct sockaddr_un address;
+	const char *path = text_format("%s/.s.PGSQL.%d", directory, port);
+	const char *lock = text_format("%s.lock", path);
+	const char *holder;
+
+	if (strlen(path) >= sizeof(address.sun_path) || access(directory, W_OK | X_OK) != 0)
+		return false;
+	if (!path_exists(lock))
+		return true;
+	holder = access(lock, R_OK) == 0 ? file_read(lock, true) : NULL;
+	return holder != NULL && kill(atoi(holder), 0) != 0;
+}
+
+/* DIR.mtm, and for a node also the source's directories, where local jobs will look for it */
+static const char *
+socket_directories(const struct standby *s, const struct primary *p)
+{
+	/* without those that belong to the source's data directory */
+	static const char sql[] =
+		"SELECT string_agg(DISTINCT d, ',') FROM string_to_table(current_setting('unix_socket_directories'), ',') entry,"
+		" btrim(entry, ' \"') d WHERE d ~ '^/' AND d !~ '[.](mtm|run)$' AND NOT starts_with(d || '/', current_setting('data_directory') || '/')";
+	const char *theirs = s->node_host != NULL && !s->interim_conf ? primary_value(p, sql) : NULL;
+	char	   *rest = theirs ? text_copy(theirs) : NULL;
+	const char *list = s->side;
+
+	for (const char *directory; (directory = strsep(&rest, ",")) != NULL;)
+	{
+		if (can_have_socket(directory, s->port))
+			list = text_format("%s,%s", list, directory);
+		else
+			warning("the new node cannot have a socket in %s, as its source does; it has one in %s", directory, s->side);
+	}
+	return list;
+}
+
+/* A node is a standby only while it is copied */
+static const char *
+lasting_name(const struct standby *s)
+{
+	static const char prefix[] = "standby_";
+
+	return s->node_host != NULL && strncmp(s->name, prefix, strlen(prefix)) == 0 ?
+		text_format("mtm_%s", s->name + strlen(prefix)) : s->name;
+}
+
 /* Where it is: in a configuration that came with the copy, or over what Debian has */
 static bool
-write_places(const struct standby *s)
+write_places(const struct standby *s, const struct primary *p)
 {
 	const char *path = text_format("%s/postgresql.conf", s->conf);
 	const char *port = text_format("%d", s->port);
@@ -459,8 +523,8 @@ write_places(const struct standby *s)
 		return false;
 	/* no value switches external_pid_file off again: an empty one is an error at each start */
 	if (strcmp(s->conf, s->dir) == 0)
-		lines = text_format("%s%s%s%s", lines, conf_setting("unix_socket_directories", s->side),
-							conf_setting("cluster_name", s->name),
+		lines = text_format("%s%s%s%s", lines, conf_setting("unix_socket_directories", socket_directories(s, p)),
+							conf_setting("cluster_name", lasting_name(s)),
 							conf_setting("external_pid_file", text_format("%s/server.pid", s->side)));
 	else
 	{
@@ -512,11 +576,11 @@ standby_configure(const struct standby *s, const struct primary *p)
 	enum mtm_exit rc = supply_configuration(s, p);
 
 	if (rc == MTM_EXIT_OK && s->label != NULL && (strcmp(s->conf, s->dir) == 0 || s->put_aside != NULL) &&
-		!inherit_command_line(s, p))
+		(!inherit_command_line(s, p) || !adapt_http_address(s, p)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = let_us_in(s);
-	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s) || !reset_recovery(s) || !archive_detach(s) ||
+	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s, p) || !reset_recovery(s) || !archive_detach(s) ||
 							  !raise_capacities(s, p) || !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
@@ -565,7 +629,8 @@ enum mtm_exit
 standby_offer_unit(const struct standby *s)
 {
 	const struct passwd *pw = getpwuid(geteuid());
-	const char *unit = text_format("%s.service", s->name);
+	const char *unit = text_format("%s.service", lasting_name(s));
+	const char *alias = text_format("%s/%s.service", s->side, s->name);
 	const char *path = text_format("%s/%s", s->side, unit);
 	const char *text = text_format("[Unit]\n"
 								   "Description=PostgreSQL server in %s\n"
@@ -592,7 +657,8 @@ standby_offer_unit(const struct standby *s)
 	/* DIR.run belongs to "mtm node run", which starts the server itself */
 	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0 || path_exists(text_format("%s.run", s->dir)))
 		return MTM_EXIT_OK;
-	if (!file_write(path, text, 0644))
+	/* scripts written for release 1.6 expect a node's unit under the standby's name */
+	if (!file_write(path, text, 0644) || (!path_exists(alias) && !file_write(alias, text, 0644)))
 		return MTM_EXIT_CONFIG;
 	progress("to start the server at boot, run as root: cp %s /etc/systemd/system/ && systemctl enable %s",
 			 text_shell_word(path), unit);

@@ -202,13 +202,12 @@ is_ours(const char *host)
  * address of the primary's machine becomes the one that this machine has towards it.
  */
 static const char *
-listen_as(const struct primary *p)
+listen_as(const char *list, const char *here)
 {
 	const char *all = "";
-	const char *here = p->client_address;
 	bool		added = false;
 
-	for (const char *word = p->listen + strspn(p->listen, ", "); *word != '\0';)
+	for (const char *word = list + strspn(list, ", "); *word != '\0';)
 	{
 		const char *host = text_format("%.*s", (int) strcspn(word, ", "), word);
 
@@ -267,6 +266,19 @@ listens_on(const char *listen, const char *host)
 	return false;
 }
 
+/* Behind NAT, or with Debian's entry for the machine's own name, the interface is unknown. */
+static bool
+names_interface(const char *host)
+{
+	return is_ours(host) && strstr(addresses_of(host), " 127.0.1.1 ") == NULL;
+}
+
+const char *
+standby_own_addresses(const struct standby *s, const struct primary *p, const char *list)
+{
+	return listen_as(list, s->node_host != NULL && names_interface(s->node_host) ? s->node_host : p->client_address);
+}
+
 /* A node must also listen where the others will connect */
 static enum mtm_exit
 listen_for_nodes(struct standby *s, bool chosen_by_user)
@@ -276,8 +288,7 @@ listen_for_nodes(struct standby *s, bool chosen_by_user)
 	if (host[0] == '/')
 		return MTM_EXIT_OK;
 
-	/* Behind NAT, or with Debian's entry for the machine's own name, the interface is unknown. */
-	if (!is_ours(host) || strstr(addresses_of(host), " 127.0.1.1 ") != NULL)
+	if (!names_interface(host))
 		s->listen = chosen_by_user ? s->listen : "*";
 	else if (!listens_on(s->listen, host))
 	{
@@ -299,7 +310,7 @@ standby_settle(const struct invocation *inv, struct standby *s, const struct pri
 	if (s->port == 0)
 		s->port = atoi(p->port);
 	if (s->listen == NULL)
-		s->listen = listen_as(p);
+		s->listen = listen_as(p->listen, p->client_address);
 	if (s->node_host != NULL && (rc = listen_for_nodes(s, option_given(inv, OPT_LISTEN))) != MTM_EXIT_OK)
 		return rc;
 	if (!option_given(inv, OPT_ADDRESS) && s->address == NULL && p->client_address != NULL)

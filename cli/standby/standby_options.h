@@ -18,5 +18,7 @@ extern enum mtm_exit standby_check_options(const struct invocation *inv, struct 
 extern enum mtm_exit standby_options(const struct invocation *inv, struct standby *s, int *timeout_s);
 /* What only the primary can tell: its port as default, the address, a free port */
 extern enum mtm_exit standby_settle(const struct invocation *inv, struct standby *s, const struct primary *p);
+/* A list of the primary's listen addresses, with this machine's in place of those that it does not have */
+extern const char *standby_own_addresses(const struct standby *s, const struct primary *p, const char *list);
 
 #endif							/* STANDBY_OPTIONS_H */

@@ -74,9 +74,8 @@ has_library(const char *libdir, const char *name)
 	return access(path, R_OK) == 0 || access(text_format("%s.so", path), R_OK) == 0;
 }
 
-/* Those without which it does not start; and for a node, those that functions need */
-static int
-check_libraries(const struct standby *s, const struct primary *p, bool node)
+int
+standby_check_libraries(const struct standby *s, const struct primary *p, bool node)
 {
 	static const char *const sql =
 		"SELECT string_agg(DISTINCT lib, E'\\n') FROM (SELECT trim(both E' \"' FROM x) AS lib"
@@ -376,11 +375,11 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 enum mtm_exit
 standby_preflight(const struct standby *s, const struct primary *p, const char *host)
 {
-	int			bad = check_space(s, p) + check_libraries(s, p, host != NULL) + check_locales(p) + check_user() +
+	int			bad = check_space(s, p) + standby_check_libraries(s, p, host != NULL) + check_locales(p) + check_user() +
 		includes_check(s, p);
 
 	if (host != NULL)
-		bad += check_extension(s, p) + check_subscriptions(p) + check_cluster(s, p, host);
+		bad += check_extension(s, p) + check_subscriptions(p) + check_cluster(s, p, host) + tls_check_new_node(s, p, host);
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was created");
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
@@ -389,7 +388,7 @@ standby_preflight(const struct standby *s, const struct primary *p, const char *
 enum mtm_exit
 rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules)
 {
-	int			bad = check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p);
+	int			bad = standby_check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p);
 
 	if (!own_rules)
 		bad += includes_check(s, p);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * standby_tls.c
- *		Why a server's certificate was refused.
+ *		Why a server's certificate was refused, or would be.
  *
  * libpq only says "certificate verify failed".  openssl s_client speaks
  * PostgreSQL's start of TLS and shows the certificate itself.
@@ -10,11 +10,16 @@
  */
 #include "standby.h"
 
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <string.h>
 
+#include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../cert/cert.h"
+#include "../server/connection.h"
+#include "../server/debian.h"
 
 void
 tls_explain(const char *host, const char *port, const char *ca_file)
@@ -44,4 +49,41 @@ tls_explain(const char *host, const char *port, const char *ca_file)
 		hint("The server's certificate (%s) is signed by the expected CA, %s, for these names: %s. Connect using "
 			 "one of these names.",
 			 facts.subject, cert_validity(&facts), facts.names[0] ? facts.names : "none");
+}
+
+/* Accepts at least what libpq does, which has the last word when the node joins */
+static bool
+names_host(const char *pem, const char *host)
+{
+	BIO		   *input = BIO_new_mem_buf(pem, -1);
+	X509	   *cert = input ? PEM_read_bio_X509(input, NULL, NULL, NULL) : NULL;
+	bool		matches = cert != NULL && (X509_check_ip_asc(cert, host, 0) == 1 ||
+										   X509_check_host(cert, host, 0, X509_CHECK_FLAG_ALWAYS_CHECK_SUBJECT, NULL) == 1);
+
+	X509_free(cert);
+	BIO_free(input);
+	return matches;
+}
+
+int
+tls_check_new_node(const struct standby *s, const struct primary *p, const char *host)
+{
+	/* the new node's connection string is derived from this one */
+	const char *conninfo = primary_value(p, "SELECT conninfo FROM mtm.nodes() WHERE is_self");
+	const char *mode = conninfo ? conninfo_option(conninfo, "sslmode") : NULL;
+	const char *path = s->cert ? s->cert : primary_value(p, "SHOW ssl_cert_file");
+	const char *pem;
+	struct debian_server debian;
+	struct cert_facts facts;
+
+	/* a configuration that Debian has kept may name another certificate */
+	if (mode == NULL || strcmp(mode, "verify-full") != 0 || path == NULL || (s->cert == NULL && debian_find(s->dir, &debian)))
+		return 0;
+	pem = path[0] == '/' ? file_read(path, true) : primary_file(p, sql_literal(p, path));
+	if (pem != NULL && names_host(pem, host) && cert_parse(pem, &facts) && facts.not_after > time(NULL))
+		return 0;
+	return complain(text_format("the nodes verify each other's certificates, but %s%s %s", s->cert ? "" : "the inherited ", path,
+								pem == NULL ? "cannot be read on this machine" :
+								names_host(pem, host) ? "has expired" : text_format("is not valid for %s", host)),
+					text_format("Specify a certificate for %s with --cert and --key; \"mtm cert issue\" creates one.", host));
 }

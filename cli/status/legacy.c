@@ -485,7 +485,8 @@ read_archiver(PGconn *conn, int node, struct problems *problems)
 	if (answer == NULL && (answer = overdue_wal_file(conn)) == NULL)
 		return;
 	if (strcmp(answer, "off") == 0)
-		problem_add(problems, "archiving_off", SEVERITY_RISK, node, text_format("Node %d has not archived its WAL since it was rebuilt.", node),
+		problem_add(problems, "archiving_off", SEVERITY_RISK, node, text_format("Node %d has not archived its WAL since it was rebuilt or upgraded.",
+								node),
 					"configure a new archive and take a base backup; if no archive is needed: ALTER SYSTEM RESET " ARCHIVE_WANTED);
 	else
 		problem_add(problems, "archiving_fails", SEVERITY_RISK, node,

@@ -312,6 +312,9 @@ check_node(struct upgrade *u, const struct server *node, pid_t postmaster)
 		return found > 0 ? MTM_EXIT_REFUSED : rc;
 	if (u->fact[FACT_ARCHIVED][0] != '\0' && !option_given(u->inv, OPT_ARCHIVE_COMMAND))
 		warning("the upgraded node cannot continue its WAL archive; without --archive-command, archiving will be turned off");
+	/* the rehearsal would report this only in the middle of a server log */
+	if (standby_check_libraries(&u->s, &(struct primary) {.conn = node->conn}, false) > 0)
+		return MTM_EXIT_REFUSED;
 	return rehearse(u, node);
 }
 

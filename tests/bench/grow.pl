@@ -38,7 +38,7 @@ sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; 
 
 my $port = free_ports(3);
 my $server = MtmServer->new(port => $port,
-	conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 20', 'shared_buffers = 256MB', 'max_wal_size = 4GB' ]);
+	conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 32', 'shared_buffers = 256MB', 'max_wal_size = 4GB' ]);
 my $uri = $server->uri('bank');
 my @copies = map { "$server->{dir}/copy$_" } 1, 2;
 run_as_server(pg_program('createdb'), '-h', '127.0.0.1', '-p', $port, '-U', 'postgres', 'bank');

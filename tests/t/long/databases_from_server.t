@@ -26,7 +26,7 @@ psql_ok(uri(1, $_), 'CREATE TABLE t (id serial PRIMARY KEY, v text)', "INSERT IN
 mtm_is('with a second server', 2, qr/database crm +2 objects.*make a cluster of main alone/, @create, 'b=' . $other->uri('shop'));
 $other->stop;
 psql_ok(uri(1, 'crm'), 'BEGIN', "PREPARE TRANSACTION 'open'");
-mtm_is('every database is examined', 2, qr/max_worker_processes +2 +12 or more.*prepared transactions in crm/s, @create);
+mtm_is('every database is examined', 2, qr/max_worker_processes +2 +32 or more.*prepared transactions in crm/s, @create);
 psql_ok(uri(1, 'crm'), "ROLLBACK PREPARED 'open'");
 mtm_ok('the server becomes a cluster', @create);
 mtm_is('which can be repeated', 0, qr/already exists/, @create, '--dry-run');

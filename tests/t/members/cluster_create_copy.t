@@ -12,7 +12,7 @@ use MtmCluster qw(run_program);
 use MtmCommand;
 use MtmServer qw(pg_program);
 
-my @servers = map { MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 20', 'log_statement = all' ]) } 0 .. 2;
+my @servers = map { MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 32', 'log_statement = all' ]) } 0 .. 2;
 sub at { my ($i, $database) = @_; return "host=127.0.0.1 port=$servers[$i]{port} user=postgres dbname=" . ($database // 'postgres'); }
 my @create = ('cluster', 'create', '--yes', map { ('a' .. 'c')[$_] . '=' . at($_, 'mydb') } 0 .. 2);
 sub verifier { return psql_ok(at($_[0]), "SELECT rolpassword FROM pg_authid WHERE rolname = 'postgres'"); }

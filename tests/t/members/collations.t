@@ -13,7 +13,7 @@ use MtmServer qw(pg_program run_as_server);
 
 my $mode = $ENV{MTM_TEST_MODE} // 'synchronous';
 my @servers = map {
-	MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 16', 'fsync = off',
+	MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'max_worker_processes = 32', 'fsync = off',
 		'multimaster.commit_wait = all', 'multimaster.heartbeat_recv_timeout = 5s' ])
 } 1 .. 3;
 

@@ -106,7 +106,7 @@ sub start_neighbour
 
 # With the library loaded, what is left is the pause while it becomes a node
 my $bench = start_bench();
-$shop->append_conf("shared_preload_libraries = 'multimaster'", 'max_worker_processes = 20');
+$shop->append_conf("shared_preload_libraries = 'multimaster'", 'max_worker_processes = 32');
 $shop->restart;
 my $writer = start_writer("$shop->{dir}/writer");
 my $open = MtmSession->new($uri);

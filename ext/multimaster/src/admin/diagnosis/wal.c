@@ -82,7 +82,8 @@ diagnose_archiver(Findings *f)
 	if (!XLogArchivingActive())
 	{
 		if (wanted != NULL && strcmp(wanted, "on") == 0)
-			mtm_problem(f, "archiving_off", MTM_RISK, f->my_id, "Node %d has not archived its WAL since it was rebuilt.", f->my_id)->remedy =
+			mtm_problem(f, "archiving_off", MTM_RISK, f->my_id, "Node %d has not archived its WAL since it was rebuilt or upgraded.",
+						f->my_id)->remedy =
 				"Configure a new archive and take a base backup. If no archive is needed: ALTER SYSTEM RESET mtm.archive_wanted";
 		return;
 	}
