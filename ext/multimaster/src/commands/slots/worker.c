@@ -384,9 +384,10 @@ mtm_slots_main(Datum arg)
 		mtm_slots_serve(execute_request);
 		if (attempt(load, NULL) == NULL)
 		{
+			/* first, because a new slot may need the name */
+			(void) attempt(drop_useless_copies, NULL);
 			foreach(lc, slots)
 				maintain(lfirst(lc), previous_ms, now_ms);
-			(void) attempt(drop_useless_copies, NULL);
 			if (mtm_serves() && (lingering & (1U << mtm_my_id())) != 0)
 				(void) attempt(report_dropped_copies, NULL);
 		}
