@@ -162,6 +162,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_RUN_PORT] = {"port", 'p', "PORT", .help = "port of this node, and of peers listed without one (default: 5432)"},
 	[OPT_RUN_PASSWORD_FILE] = {"password-file", 0, "FILE",
 		.help = "read that role's password from the first line of this file (default: $MTM_PASSWORD)"},
+	[OPT_INIT_DIR] = {"init-dir", 0, "DIRECTORY", .help = "run the *.sql files in this directory when the cluster is created"},
 	[OPT_RUN_SET] = {"set", 0, "NAME=VALUE", .repeatable = true,
 		.help = "set a configuration parameter on this node; can be repeated"},
 	[OPT_FORCE] = {"force", 0, .help = "override safety checks"},

@@ -112,8 +112,12 @@ const struct command node_commands[] = {
 		"online, it copies that peer and joins the cluster, replacing the member that\n"
 		"had this address. If all peers are running and empty, the first one creates\n"
 		"the cluster. Otherwise the command waits and logs the reason. It never\n"
-		"replaces existing data. --timeout limits the time for a copy to start and\n"
+		"deletes existing data. --timeout limits the time for a copy to start and\n"
 		"catch up (default: 60), after which the copy is repeated.\n"
+		"\n"
+		"A changed password or address is applied to the cluster. A node that was\n"
+		"dropped moves its data to DIR.dropped and joins again. In a new cluster, only\n"
+		"this command logs in as --role; replication uses the role mtm_link.\n"
 		"\n"
 		"The process then becomes the PostgreSQL server, which logs to stderr and\n"
 		"handles signals as usual: SIGINT requests a fast shutdown, SIGTERM a smart\n"
@@ -126,7 +130,7 @@ const struct command node_commands[] = {
 		"mtm node run --dir /srv/mtm/data --host db1 --peers db1,db2,db3 \\\n"
 		"    --password-file /run/secrets/password",
 		.options = {OPT_DIR, OPT_PEERS, OPT_NODE_HOST, OPT_RUN_PORT, OPT_DATABASE, OPT_NODES_ROLE, OPT_RUN_PASSWORD_FILE,
-			OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
+			OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_INIT_DIR, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_node_run,
 	},
 	{

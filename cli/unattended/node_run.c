@@ -3,7 +3,8 @@
  * node_run.c
  *		mtm node run: makes the data directory a node, then becomes its server.
  *
- * U1. Only an empty directory is filled, and only an unfinished copy is discarded.
+ * U1. Only an empty directory is filled, and only an unfinished copy is discarded.  The
+ *	   directory of a node that the cluster has dropped is renamed.
  * U2. Only the first peer creates a cluster, and only after all peers have reported
  *	   being empty at the same time.  A peer that does not answer might have data.
  *	   So might a node that is missing from the list, and tries to connect to a peer.
@@ -141,6 +142,9 @@ choose_source(const struct node_run *r, enum contents contents, const struct pee
 		return text_format("no online node runs PostgreSQL %d; use the same major version as the peers", r->version);
 	if (*source < 0 && has_member)
 		return "a cluster exists, but no node is online; if its majority is lost permanently, use \"mtm cluster force-quorum\"";
+	for (int i = 0; i < r->npeers && *source < 0; i++)
+		if (reports[i].wrong_password)
+			return text_format("%s refuses the password; if it is a new one, restart a node that has data with it", r->peer[i].name);
 	if (*source < 0 && contents != DIR_EMPTY)
 		return "an interrupted copy can only be completed from a node that is online";
 	if (*source < 0)
@@ -234,6 +238,8 @@ carry_out(const struct node_run *r, enum contents contents, const struct plan *p
 {
 	enum mtm_exit rc = MTM_EXIT_OK;
 
+	if (!password_record(r))
+		return MTM_EXIT_CONFIG;
 	if (plan->source < 0)
 	{
 		progress("all peers are empty: creating a new cluster");
@@ -293,6 +299,8 @@ make_node(const struct node_run *r)
 	enum mtm_exit stopped;
 	int			delay_ms = FIRST_RETRY_MS;
 
+	if (rc == MTM_EXIT_OK && examine(r) == DIR_NODE && follow_was_dropped(r))
+		rc = volume_set_aside(r);
 	while (rc == MTM_EXIT_OK && !process_interrupted && examine(r) != DIR_NODE)
 	{
 		bool		retry;
@@ -400,6 +408,7 @@ become_server(const struct node_run *r, char **environment)
 	if (check_library(r) != MTM_EXIT_OK && !process_interrupted)
 		return MTM_EXIT_CONFIG;
 	environment = volume_ignore_stale_pid(r, environment);
+	follow_start(r);
 	handle_shutdown_signals(SIG_DFL);
 	if (process_interrupted)
 		return MTM_EXIT_OK;

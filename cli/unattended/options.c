@@ -120,6 +120,8 @@ read_login(const struct invocation *inv, struct node_run *r)
 	r->role = option_text(inv, OPT_NODES_ROLE, "mtmuser");
 	if (r->role[0] == '\0' || strlen(r->role) > LONGEST_NAME || strchr(r->role, '"') != NULL)
 		return fail(MTM_EXIT_USAGE, "--role must be a name of 1 to %d bytes without double quotes", LONGEST_NAME);
+	if (strcmp(r->role, LINK_ROLE) == 0)
+		return fail(MTM_EXIT_USAGE, "--role cannot be " LINK_ROLE ", which is reserved for the connections between the nodes");
 	return MTM_EXIT_OK;
 }
 
@@ -173,6 +175,7 @@ node_run_options(const struct invocation *given, struct node_run *r)
 		rc = standby_check_options(&inv, &r->s, &r->timeout_s);
 	r->consistency = option_text(&inv, OPT_CONSISTENCY, NULL);
 	r->all_databases = option_given(&inv, OPT_ALL_DATABASES);
+	r->init_dir = option_text(&inv, OPT_INIT_DIR, NULL);
 	r->max_rate = option_text(&inv, OPT_MAX_RATE, NULL);
 
 	/* We lock DIR.run instead of DIR, which can be replaced while we run. */
@@ -181,6 +184,9 @@ node_run_options(const struct invocation *given, struct node_run *r)
 		rc = standby_locate(&inv, &r->s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	if (r->init_dir != NULL && access(r->init_dir, R_OK | X_OK) != 0)
+		return fail(MTM_EXIT_CONFIG, "--init-dir %s is not a readable directory", r->init_dir);
+	r->init_dir = r->init_dir ? path_resolved(r->init_dir) : NULL;
 	r->work = text_format("%s.run", r->s.dir);
 	return sandbox_find_pgbin(option_text(&inv, OPT_PGBIN, NULL), &r->s.pgbin);
 }

@@ -16,6 +16,9 @@
 
 #define JOIN_LOCK "7166183, 1"	/* advisory lock key */
 
+/* A setting of the home database, followed by a node ID.  Unlike the member, it survives mtm.drop_node(). */
+#define ADDRESS_SETTING "mtm.address_of_node_"
+
 const char *
 peer_conninfo(const struct node_run *r, int peer, const char *role, const char *database)
 {
@@ -24,10 +27,32 @@ peer_conninfo(const struct node_run *r, int peer, const char *role, const char *
 }
 
 PGconn *
+peer_login(const struct node_run *r, int peer, const char *role, const char *password, const char *database, const char **error)
+{
+	return connection_open(text_format("%s password=%s", peer_conninfo(r, peer, role, database), conninfo_value(password)),
+						   PEER_ANSWER_MS, error);
+}
+
+PGconn *
 peer_connect(const struct node_run *r, int peer, const char *database, const char **error)
 {
-	return connection_open(text_format("%s password=%s", peer_conninfo(r, peer, r->role, database), conninfo_value(r->password)),
-						   PEER_ANSWER_MS, error);
+	PGconn	   *conn = peer_login(r, peer, r->role, r->password, database, error);
+
+	if (conn == NULL && connection_wanted_password() && r->previous_password != NULL)
+		conn = peer_login(r, peer, r->role, r->previous_password, database, error);
+	return conn;
+}
+
+const char *
+peer_value(PGconn *conn, const char *sql)
+{
+	return connection_value(conn, sql, 0, PEER_ANSWER_MS);
+}
+
+bool
+peer_alter(const struct server *s, int id, const char *conninfo)
+{
+	return server_execute(s, text_format("SELECT mtm.alter_node(%d, %s)", id, server_literal(s, conninfo))) == MTM_EXIT_OK;
 }
 
 static struct peer_report
@@ -64,6 +89,7 @@ peer_probe(const struct node_run *r, int peer)
 	const char *error;
 	PGconn	   *conn = peer_connect(r, peer, r->database, &error);
 
+	report.wrong_password = conn == NULL && connection_wanted_password();
 	if (conn != NULL)
 		report = probe_server(conn);
 	else if (!placeholder_answered(error))
@@ -102,13 +128,37 @@ peer_lock(const struct node_run *r, int peer, const char **error)
 	return NULL;
 }
 
-static bool
-is_our_address(const struct node_run *r, const char *conninfo)
+bool
+peer_has_address(const struct node_run *r, int peer, const char *conninfo)
 {
 	const char *host = conninfo_option(conninfo, "host");
 	const char *port = conninfo_option(conninfo, "port");
 
-	return host != NULL && strcasecmp(host, r->peer[r->self].host) == 0 && atoi(port ? port : "5432") == r->s.port;
+	return host != NULL && strcasecmp(host, r->peer[peer].host) == 0 && atoi(port ? port : "5432") == r->peer[peer].port;
+}
+
+bool
+peer_record_address(const struct node_run *r, const struct server *s, int id)
+{
+	const char *recorded = peer_value(s->conn, text_format("SELECT current_setting('" ADDRESS_SETTING "%d', true)", id));
+
+	return (recorded != NULL && strcmp(recorded, r->peer[r->self].name) == 0) ||
+		server_execute(s, text_format("ALTER DATABASE %s SET " ADDRESS_SETTING "%d = '%s'", server_name(s, r->database),
+									  id, r->peer[r->self].name)) == MTM_EXIT_OK;
+}
+
+/* Other IDs stay retired, because their volumes might still be started.  The rebuild record reserves this one for us. */
+static enum mtm_exit
+reclaim_id(const struct node_run *r, const struct server *s)
+{
+	const char *id = peer_value(s->conn, text_format("SELECT i FROM generate_series(1, %d) i WHERE i NOT IN (SELECT id FROM mtm.nodes())"
+													 " AND current_setting('" ADDRESS_SETTING "' || i, true) = '%s'",
+													 MAX_NODE_ID, r->peer[r->self].name));
+
+	if (id == NULL)
+		return MTM_EXIT_OK;
+	rebuilds_begin(s->conn, atoi(id), r->peer[r->self].host, r->s.port);
+	return server_execute(s, text_format("SELECT mtm.free_number(%s)", id));
 }
 
 static enum mtm_exit
@@ -137,8 +187,10 @@ peer_drop_predecessor(const struct node_run *r, int peer)
 	members = connection_query(s.conn, "SELECT id, conninfo, state FROM mtm.nodes()", 0, NULL, PEER_ANSWER_MS);
 	if (PQresultStatus(members) != PGRES_TUPLES_OK)
 		rc = fail(MTM_EXIT_CONNECT, "could not read the member list from %s: %s", s.who, result_error(members, s.conn));
+	else
+		rc = reclaim_id(r, &s);
 	for (int i = 0; i < PQntuples(members) && rc == MTM_EXIT_OK; i++)
-		if (is_our_address(r, PQgetvalue(members, i, 1)))
+		if (peer_has_address(r, r->self, PQgetvalue(members, i, 1)))
 			rc = drop_member(r, &s, atoi(PQgetvalue(members, i, 0)), PQgetvalue(members, i, 2));
 	PQclear(members);
 	PQfinish(s.conn);

@@ -24,7 +24,6 @@
 #include "../server/server_sql.h"
 #include "../standby/archive.h"
 
-#define SUPERUSER		"postgres"
 #define SETTINGS_FILE	"mtm-run.conf"
 #define INCLUDE_LINE	"\ninclude_if_exists = '" SETTINGS_FILE "'\n"
 #define POLL_MS			20
@@ -175,10 +174,52 @@ configure_cluster(const struct node_run *r)
 		if (connection_value(s.conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, PEER_ANSWER_MS) != NULL)
 			break;
 	rc = r->consistency != NULL ? server_execute(&s, set_consistency_sql(r->consistency)) : MTM_EXIT_OK;
+	if (rc == MTM_EXIT_OK && !password_separate_links(r, &s))
+		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->all_databases)
 		rc = databases_replicate_all(&s, SETUP_TIMEOUT_S * 1000);
 	PQfinish(s.conn);
 	return rc;
+}
+
+static int
+program_main(void *arg)
+{
+	const struct subcommand *c = arg;
+
+	setenv("PGPASSWORD", c->password, 1);
+	execv(c->argv[0], (char *const *) c->argv);
+	return fail(MTM_EXIT_CONFIG, "could not run %s: %s", c->argv[0], strerror(errno));
+}
+
+/* Runs the SQL files of --init-dir that an earlier attempt has not completed */
+static enum mtm_exit
+run_scripts(const struct node_run *r)
+{
+	const char *completed = file_read(setup_path(r, "creating"), false);
+	const char **name = directory_names(r->init_dir);
+
+	if (completed == NULL || name == NULL)
+		return MTM_EXIT_CONFIG;
+	for (; *name != NULL; name++)
+	{
+		const char *path = text_format("%s/%s", r->init_dir, *name);
+		const char *line = text_format("/%s\n", *name);
+		const char *argv[] = {
+			text_format("%s/psql", r->s.pgbin), "-Xqw", "-v", "ON_ERROR_STOP=1", "-f", path,
+			"-d", peer_conninfo(r, r->self, SUPERUSER, r->database), NULL
+		};
+		struct subcommand c = {r->password, argv};
+
+		if (strstr(line, ".sql\n") == NULL || strstr(completed, line) != NULL)
+			continue;
+		progress("running %s", path);
+		if (wait_for_child(process_start_worker(program_main, &c)) != 0)
+			return fail(MTM_EXIT_CONFIG, "%s failed; the next start runs it again from the beginning", path);
+		if (!file_append(setup_path(r, "creating"), line) || !flush_volume(r))
+			return MTM_EXIT_CONFIG;
+	}
+	return MTM_EXIT_OK;
 }
 
 enum mtm_exit
@@ -201,8 +242,10 @@ setup_create_cluster(const struct node_run *r)
 	if (rc == MTM_EXIT_OK)
 		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
 	unlink(password);
-	if (rc == MTM_EXIT_OK && (r->consistency != NULL || r->all_databases))
+	if (rc == MTM_EXIT_OK)
 		rc = configure_cluster(r);
+	if (rc == MTM_EXIT_OK && r->init_dir != NULL)
+		rc = run_scripts(r);
 
 	/* Stop first: without the marker, the next run would take the server for someone else's. */
 	if (rc == MTM_EXIT_OK)

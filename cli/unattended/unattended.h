@@ -6,7 +6,8 @@
  * DIR.run, next to the data directory, contains:
  *	 initdb/		a new data directory, until it is complete
  *	 password		the superusers' password, while the cluster is being created
- *	 creating		marks DIR as the first node of a cluster that is not finished
+ *	 last-password	the configured password that the cluster last accepted
+ *	 creating		marks DIR as the first node of an unfinished cluster; lists the scripts that have run
  *	 setup.log		the server log of that phase
  *	 source			the peer that is being copied
  *	 server.lock	locked by the command, and then by the postmaster
@@ -22,6 +23,9 @@
 
 #define PEER_ANSWER_MS		5000
 #define SETUP_TIMEOUT_S		3600	/* to start or stop a server, including recovery */
+
+#define SUPERUSER			"postgres"
+#define LINK_ROLE			"mtm_link"	/* see password.c */
 
 /* Set on the first node until it is ready to be copied */
 #define CREATING_SETTING	"mtm.creating"
@@ -41,6 +45,8 @@ struct node_run
 	const char *database;
 	const char *role;
 	const char *password;
+	const char *previous_password;	/* tried if that one is refused, or NULL */
+	const char *init_dir;		/* scripts for a new cluster, or NULL */
 	const char *consistency;	/* of a new cluster, or NULL */
 	bool		all_databases;	/* likewise */
 	const char *max_rate;		/* or NULL */
@@ -50,6 +56,22 @@ struct node_run
 	int			npeers;
 	int			self;			/* index into peer[] */
 };
+
+/* ---- follow.c; the directory must contain a node ---- */
+
+extern bool follow_was_dropped(const struct node_run *r);
+
+/* Starts a child that applies a new address or password once this process has become the server */
+extern void follow_start(const struct node_run *r);
+
+/* ---- password.c; after false, the call can be repeated ---- */
+
+extern const char *password_recorded(const struct node_run *r);
+extern bool password_record(const struct node_run *r);
+
+/* These require this node to be online */
+extern bool password_separate_links(const struct node_run *r, const struct server *s);
+extern bool password_follow(const struct node_run *r);
 
 /* ---- options.c ---- */
 
@@ -91,17 +113,26 @@ struct peer_report
 	const char *identity;		/* placeholder token or cluster ID */
 	const char *description;
 	bool		wanted;			/* empty, but a cluster has a member at its address */
+	bool		wrong_password;
 	int			version;		/* of PostgreSQL, if it is a node */
 };
 
 extern const char *peer_conninfo(const struct node_run *r, int peer, const char *role, const char *database);
+extern PGconn *peer_login(const struct node_run *r, int peer, const char *role, const char *password, const char *database,
+						  const char **error);
 extern PGconn *peer_connect(const struct node_run *r, int peer, const char *database, const char **error);
 extern struct peer_report peer_probe(const struct node_run *r, int peer);
+extern const char *peer_value(PGconn *conn, const char *sql);
+extern bool peer_has_address(const struct node_run *r, int peer, const char *conninfo);
+extern bool peer_alter(const struct server *s, int id, const char *conninfo);
+
+/* Lets a later node at our address reuse the ID after we have been dropped */
+extern bool peer_record_address(const struct node_run *r, const struct server *s, int id);
 
 /* Lets one node join at a time, until the connection is closed.  NULL: *error says why. */
 extern PGconn *peer_lock(const struct node_run *r, int peer, const char **error);
 
-/* Removes the member that has our address, if any.  The caller has checked U3. */
+/* Removes the member that has our address, if any, and frees its ID.  The caller has checked U3. */
 extern enum mtm_exit peer_drop_predecessor(const struct node_run *r, int peer);
 
 /* ---- setup.c ---- */
@@ -122,6 +153,9 @@ extern bool setup_finish_join(const struct node_run *r);
 /* Excludes other runs of the command until this process, or the server it becomes, exits */
 extern enum mtm_exit volume_lock(const struct node_run *r);
 extern enum mtm_exit volume_restrict(const struct node_run *r);
+
+/* Renames the data directory of a dropped node, which may contain local data */
+extern enum mtm_exit volume_set_aside(const struct node_run *r);
 
 /* Returns the server's environment.  No process of an earlier server may be left. */
 extern char **volume_ignore_stale_pid(const struct node_run *r, char **environment);

@@ -59,6 +59,19 @@ volume_restrict(const struct node_run *r)
 	return MTM_EXIT_OK;
 }
 
+enum mtm_exit
+volume_set_aside(const struct node_run *r)
+{
+	const char *target = text_format("%s.dropped", r->s.dir);
+	struct server_state state;
+
+	server_inspect(r->s.dir, &state);
+	if (state.processes > 0)
+		return fail(MTM_EXIT_REFUSED, "a server is already running in %s", r->s.dir);
+	warning("this node was dropped from the cluster and joins again; its old data is kept in %s and must never be started", target);
+	return path_move(r->s.dir, target) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
 /*
  * Another process may have the ID of the previous postmaster by now.  Telling PostgreSQL to
  * ignore that ID, rather than removing the file, keeps its check of the shared memory.

@@ -5,11 +5,16 @@ x-node: &node
   build:
     context: ../..
     dockerfile: packaging/container/Containerfile
+    args:
+      PG_MAJOR: ${PG_MAJOR:-15}
+      PG_OTHER: ${PG_OTHER:-}
+  secrets: [password]
   environment:
     MTM_PEERS: node1,node2,node3
     MTM_DATABASE: mydb
     MTM_ALL_DATABASES: "on"
-    MTM_PASSWORD: ${MTM_PASSWORD:?set MTM_PASSWORD to the superuser password}
+    MTM_PASSWORD_FILE: /run/secrets/password
+    MTM_INIT_DIR: /etc/multimaster/init
     MTM_SET: |
       multimaster.http_port=8008
       multimaster.http_listen_address=*
@@ -26,18 +31,27 @@ services:
   node1:
     <<: *node
     hostname: node1
-    ports: ["127.0.0.1:7541:5432"]
-    volumes: ["node1:/var/lib/multimaster"]
+    ports: ["127.0.0.1:7541:5432", "127.0.0.1:8541:8008"]
+    volumes: ["node1:/var/lib/multimaster", "./init:/etc/multimaster/init:ro"]
   node2:
     <<: *node
     hostname: node2
-    ports: ["127.0.0.1:7542:5432"]
-    volumes: ["node2:/var/lib/multimaster"]
+    ports: ["127.0.0.1:7542:5432", "127.0.0.1:8542:8008"]
+    volumes: ["node2:/var/lib/multimaster", "./init:/etc/multimaster/init:ro"]
   node3:
     <<: *node
     hostname: node3
-    ports: ["127.0.0.1:7543:5432"]
-    volumes: ["node3:/var/lib/multimaster"]
+    ports: ["127.0.0.1:7543:5432", "127.0.0.1:8543:8008"]
+    volumes: ["node3:/var/lib/multimaster", "./init:/etc/multimaster/init:ro"]
+  writer:
+    image: docker.io/library/haproxy:2.8
+    ports: ["127.0.0.1:7540:5432"]
+    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+    restart: unless-stopped
+
+secrets:
+  password:
+    file: secrets/password
 
 volumes:
   node1:

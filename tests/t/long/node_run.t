@@ -1,6 +1,7 @@
 # "mtm node run" forms one cluster, refills empty volumes, and never overrides a node that has data.
 #
 #	MTM_TEST_REPEATS	how often a cluster is formed, with and without a crash (default: 1)
+#	MTM_TEST_PART		"changes" or "volumes" runs only that half
 
 use strict;
 use warnings;
@@ -21,12 +22,13 @@ my @peers = map { '127.0.0.1:' . ($base + $_) } 1 .. 3;
 my @owner = $> == 0 ? (getpwnam 'postgres')[ 2, 3 ] : ();
 my $password = q(it's a \ secret);
 my (%pid, $rows);
+my %host = map { $_ => '127.0.0.1' } 1 .. 3;
 
 # The server's user may be unable to read the build directory
 system('install', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", "$top/mtm") == 0 or die 'could not copy mtm';
 $ENV{PGPASSWORD} = $password;
 
-sub uri { my ($n) = @_; return "host=127.0.0.1 port=@{[ $base + $n ]} user=postgres dbname=shop"; }
+sub uri { my ($n) = @_; return "host=$host{$n} port=@{[ $base + $n ]} user=postgres dbname=shop"; }
 sub value { my ($n, $sql) = @_; return (psql(uri($n) . ' application_name=mtm', $sql))[1]; }
 sub output { my ($n) = @_; return slurp("$top/output$n"); }
 sub cluster_id { my ($n) = @_; return psql_ok(uri($n) . ' application_name=mtm', 'SELECT cluster_id FROM mtm.status()'); }
@@ -56,7 +58,7 @@ sub start
 	POSIX::setsid();
 	chdir '/';
 	delete $ENV{PGPASSWORD};
-	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), '127.0.0.1', 'shop', $password,
+	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), $host{$n}, 'shop', $password,
 		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
 	$ENV{MTM_ALL_DATABASES} = 'on';
 	$ENV{MTM_DIR} = "$top/$n/data";
@@ -96,6 +98,112 @@ sub check_cluster
 	psql_ok(uri($_), 'INSERT INTO t VALUES (' . ++$rows . ')') for 1 .. 3;
 	await("$name: all have $rows rows", sub { !grep { value($_, 'SELECT count(*) FROM t') ne $rows } 1 .. 3 });
 	return;
+}
+
+sub overwrite
+{
+	my ($file, $text) = @_;
+	return system(as_server_user('sh', '-c', 'printf %s "$1" > "$0"', $file, $text)) == 0 || die "could not write $file";
+}
+
+sub settled { await_output($_, qr/^the cluster has this node's address and password/m) for @_; return; }
+sub restart { my @nodes = @_; stop($_, 'INT') for @nodes; start($_) for @nodes; return; }
+sub use_password { ($password) = @_; $ENV{PGPASSWORD} = $password; return; }
+
+# How many logins a password allows, of three roles on three nodes
+sub logins
+{
+	local $ENV{PGPASSWORD} = shift;
+	return scalar grep { (psql($_, 'SELECT 1'))[1] eq '1' } map { my $uri = uri($_); map {"$uri user=$_"} qw(postgres mtmuser mtm_link) } 1 .. 3;
+}
+
+# The servers listen only on their own address, so that the old one stops working
+sub move
+{
+	my ($address, @nodes) = @_;
+	stop($_, 'INT') for @nodes;
+	$host{$_} = $address for @nodes;
+	@peers = map { "$host{$_}:" . ($base + $_) } 1 .. 3;
+	start($_, "--set=listen_addresses=$address", '--set=max_connections=133', '--set=multimaster.heartbeat_recv_timeout=3s') for @nodes;
+	settled(@nodes);
+	return check_cluster("node @nodes at $address");
+}
+
+sub scale_down
+{
+	settled(3);
+	stop(3, 'INT');
+	return await('node 3 is dropped', sub { value(1, 'SELECT mtm.drop_node(3)'); !grep { value($_, 'SELECT count(*) FROM mtm.nodes()') ne '2' } 1, 2 });
+}
+
+my $part = $ENV{MTM_TEST_PART} // '';
+if ($part ne 'volumes')
+{
+	local $ENV{MTM_INIT_DIR} = "$top/init";
+	mkdir "$top/init";
+	chown @owner, "$top/init" if @owner;
+	overwrite("$top/init/1.sql", 'CREATE TABLE seed (id int PRIMARY KEY)');
+	overwrite("$top/init/$_", 'nonsense') for '2.sql', 'README';
+	$rows = 0;
+	start($_) for 1 .. 3;
+	wait_for(150, sub { output(1) =~ /2\.sql failed/ }) or die output(1);
+	is(stop(1, 0) >> 8, 2, 'a failing script stops the creation');
+	overwrite("$top/init/2.sql", 'INSERT INTO seed VALUES (7)');
+	start(1);
+	settled(1 .. 3);
+	check_cluster('corrected script');
+	is(value(3, 'TABLE seed'), 7, 'each script has run once');
+
+	my $first = $password;
+	stop(3, 'INT');
+	use_password("second $first");
+	restart(2);
+	await_output(2, qr/the password was changed/);
+	use_password($first);
+	start(3);
+	restart(1);
+	await_output(1, qr/the configured password is not/);
+	use_password("second $first");
+	check_cluster('rotation while a node is down');
+	is(logins($first), 0, 'the old password opens nothing, although two nodes were started with it');
+	is(logins($password), 6, 'the new one opens both administrative roles');
+
+	move('127.0.0.2', 3);
+	move('127.0.0.3', 1 .. 3);
+
+	# As in release 1.6, the nodes connect with the configured password
+	my $quoted = $password =~ s/(['\\])/\\$1/gr;
+	psql_ok(uri(1), "SELECT mtm.alter_node($_, \$\$@{[ uri($_) ]} user=mtmuser password='$quoted'\$\$)") for 1 .. 3;
+	psql_ok(uri(1), 'DROP ROLE mtm_link');
+	use_password("third $first");
+	move('127.0.0.1', 1 .. 3);
+	is(logins("second $first"), 0, 'an older cluster changes its password and addresses at once');
+	unlike(join('', map { output($_) } 1 .. 3), qr/secret|SCRAM-SHA-256\$|password='?\w{64}/, 'no password is logged');
+
+	for my $volume ('retained', 'empty', 'started first')
+	{
+		scale_down();
+		wipe(3) if $volume eq 'empty';
+		if ($volume eq 'started first')
+		{
+			stop($_, 'INT') for 1, 2;
+			start(3);
+			await_output(3, qr/^starting PostgreSQL/m);
+			start($_) for 1, 2;
+			wait_for(150, sub { output(3) =~ /shutting down, to join again/ }) or die output(3);
+			is(stop(3, 0), 0, 'a node that learns late that it was dropped shuts down');
+		}
+		start(3);
+		check_cluster("scaled up, $volume");
+		is(value(3, 'SELECT mtm.my_node_id()'), 3, 'no ID is used up');
+		ok(-e "$top/3/data.dropped/PG_VERSION", 'the old data is kept') if $volume ne 'empty';
+	}
+	mtm_ok('the nodes are the same after all changes', qw(cluster verify -d), uri(1));
+}
+if ($part eq 'changes')
+{
+	done_testing();
+	exit;
 }
 
 for my $try (1 .. $repeats)
@@ -146,12 +254,6 @@ sub refused
 	return like($text, $pattern, 'with the reason');
 }
 
-sub overwrite
-{
-	my ($file, $text) = @_;
-	return system(as_server_user('sh', '-c', 'printf %s "$1" > "$0"', $file, $text)) == 0 || die "could not write $file";
-}
-
 my $pid_file = "$top/2/data/postmaster.pid";
 my $pid_text = slurp($pid_file);
 SKIP:
@@ -180,6 +282,7 @@ check_cluster('another process has the old process ID');
 stop($_, 'INT') for 2, 3;
 start($_, '--dir', "$top/@{[ 5 - $_ ]}/data") for 2, 3;
 await_output(2, qr/connection to node 2: .*leads to node 3 itself/);
+await_output(2, qr/node 3 keeps its address/);
 unlike(scalar mtm('status', '-d', uri(2)), qr/dropped|node_forget/, 'exchanged volumes are not reported as dropped');
 stop($_, 'INT') for 2, 3;
 start($_) for 2, 3;

@@ -199,6 +199,40 @@ reaches_leader(void)
 	}
 }
 
+/*
+ * A string from mtm.nodes() can be edited without knowing its password.  The mask stands for
+ * the password that this member, or else another one, has for the same role.
+ */
+static char *
+unmask_password(char *conninfo, const MtmMemberStatus *members, int node)
+{
+	PQconninfoOption *given = PQconninfoParse(conninfo, NULL);
+	bool		masked = strcmp(mtm_conninfo_value(given, "password"), "********") == 0;
+
+	for (int i = 0; i <= MTM_MAX_NODES && masked; i++)
+	{
+		const MtmMemberStatus *m = &members[i == 0 ? node : i];
+		PQconninfoOption *stored = m->id != 0 ? PQconninfoParse(m->conninfo, NULL) : NULL;
+		const char *password = mtm_conninfo_value(stored, "password");
+
+		if (password[0] != '\0' && strcmp(mtm_conninfo_value(stored, "user"), mtm_conninfo_value(given, "user")) == 0)
+		{
+			StringInfoData buf;
+
+			/* The last value of a keyword counts, and any character can be escaped. */
+			initStringInfo(&buf);
+			appendStringInfo(&buf, "%s password=", mtm_conninfo_completed(conninfo, ""));
+			for (; *password != '\0'; password++)
+				appendStringInfo(&buf, "\\%c", *password);
+			conninfo = mtm_conninfo_completed(buf.data, "");
+			masked = false;
+		}
+		PQconninfoFree(stored);
+	}
+	PQconninfoFree(given);
+	return conninfo;
+}
+
 /* alter_node(node int, conninfo text) */
 Datum
 mtm_alter_node(PG_FUNCTION_ARGS)
@@ -210,6 +244,7 @@ mtm_alter_node(PG_FUNCTION_ARGS)
 	mtm_members_may_change("mtm.alter_node()");
 	mtm_members_copy(members);
 	check_is_member(members, node);
+	conninfo = unmask_password(conninfo, members, node);
 	if (strlen(conninfo) >= MTM_CONNINFO_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),

@@ -1,0 +1,191 @@
+/*-------------------------------------------------------------------------
+ *
+ * follow.c
+ *		Brings the cluster in line with the configuration of a node that has data.
+ *
+ * Most of this needs a running server and a majority, which may depend on this node.  It
+ * is therefore done by a child process beside the final server, which retries until nothing
+ * is left to do.  A node only ever changes its own address, so an outdated peer list is harmless.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "unattended.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "../base/clock.h"
+#include "../base/files.h"
+#include "../base/process.h"
+#include "../server/connection.h"
+#include "../server/conninfo.h"
+
+#define PAUSE_STEP_MS		250
+#define LONGEST_PAUSE_MS	30000
+#define INHERITED_FILES		256
+
+struct follower
+{
+	struct node_run r;			/* with the previous password */
+	int			id;
+	const char *cluster;
+	bool		was_online;
+};
+
+static struct follower
+read_follower(const struct node_run *r)
+{
+	const char *text = file_read(text_format("%s/pg_multimaster/node", r->s.dir), true);
+	const char *id = text_line_value(text, "node_id");
+	struct follower f = {.r = *r,.id = id ? atoi(id) : 0,.cluster = text_line_value(text, "cluster")};
+
+	f.r.previous_password = password_recorded(r);
+	return f;
+}
+
+/* Is this a node of our cluster, whose mtm.status() meets the condition?  conn may be NULL. */
+static bool
+node_matches(const struct follower *f, PGconn *conn, const char *condition)
+{
+	const char *cluster = conn ? peer_value(conn, text_format("SELECT cluster_id FROM mtm.status() WHERE %s", condition)) : NULL;
+
+	return cluster != NULL && f->cluster != NULL && strcmp(cluster, f->cluster) == 0;
+}
+
+/* An online peer must say so, and no online peer may disagree */
+static bool
+was_dropped(const struct follower *f)
+{
+	const char *listed = text_format("EXISTS (SELECT FROM mtm.nodes() WHERE id = %d)", f->id);
+	bool		dropped = false;
+	bool		member = false;
+
+	for (int i = 0; i < f->r.npeers && !member && !process_interrupted; i++)
+	{
+		const char *error;
+		PGconn	   *conn = i != f->r.self ? peer_connect(&f->r, i, f->r.database, &error) : NULL;
+
+		member = node_matches(f, conn, text_format("status = 'online' AND %s", listed));
+		dropped |= node_matches(f, conn, text_format("status = 'online' AND NOT %s", listed));
+		PQfinish(conn);
+	}
+	return dropped && !member && f->id != 0 && !process_interrupted;
+}
+
+bool
+follow_was_dropped(const struct node_run *r)
+{
+	struct follower f = read_follower(r);
+
+	return was_dropped(&f);
+}
+
+/* A volume that was mounted on the wrong node, or cloned, must not take the member's place */
+static bool
+may_leave_address(const struct follower *f, const char *conninfo)
+{
+	struct node_run old = f->r;
+	const char *port = conninfo_option(conninfo, "port");
+	const char *host = conninfo_option(conninfo, "host");
+	const char *error;
+	PGconn	   *conn;
+	bool		taken;
+
+	old.peer[0] = (struct peer) {.host = conninfo_value(host ? host : ""),.port = atoi(port ? port : "5432")};
+	conn = peer_connect(&old, 0, old.database, &error);
+	taken = node_matches(f, conn, text_format("my_node_id = %d AND current_setting('cluster_name') <> '%s'",
+											  f->id, f->r.peer[f->r.self].name));
+	PQfinish(conn);
+	for (int i = 0; i < f->r.npeers; i++)
+		taken |= peer_has_address(&f->r, i, conninfo);
+	if (taken)
+		warning("node %d keeps its address %s:%d, which is still in use or in --peers; check that this is the right volume",
+				f->id, old.peer[0].host, old.peer[0].port);
+	return !taken;
+}
+
+/* Each peer is told, because they cannot tell each other if most have moved.  true: it knows our address. */
+static bool
+announce_address(const struct follower *f, int peer)
+{
+	static const char *const address[] = {"host", "hostaddr", "port", NULL};
+	const struct peer *self = &f->r.peer[f->r.self];
+	const char *error;
+	struct server s = {peer_connect(&f->r, peer, f->r.database, &error), f->r.peer[peer].name};
+	const char *conninfo = node_matches(f, s.conn, "true") ?
+		peer_value(s.conn, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d", f->id)) : NULL;
+	bool		known = conninfo != NULL && peer_has_address(&f->r, f->r.self, conninfo);
+
+	if (conninfo != NULL && !known && may_leave_address(f, conninfo))
+	{
+		progress("telling %s that node %d has moved to %s", s.who, f->id, self->name);
+		(void) peer_alter(&s, f->id, text_format("host=%s port=%d %s", self->host, self->port, conninfo_omit(conninfo, address)));
+	}
+	PQfinish(s.conn);
+	return known;
+}
+
+/* Returns true when nothing is left to do */
+static bool
+follow_once(struct follower *f, const struct server *own)
+{
+	bool		online = node_matches(f, own->conn, "status = 'online'");
+	bool		all_know = true;
+	bool		settled;
+
+	f->was_online |= online;
+	if (!f->was_online && was_dropped(f))
+	{
+		progress("node %d was dropped from the cluster: shutting down, to join again at the next start", f->id);
+		return kill(getppid(), SIGINT) == 0;
+	}
+	for (int i = 0; i < f->r.npeers; i++)
+		if (i != f->r.self)
+			all_know &= announce_address(f, i);
+	settled = announce_address(f, f->r.self) && online && peer_record_address(&f->r, own, f->id);
+	return online && password_follow(&f->r) && settled && (all_know || node_matches(f, own->conn, "mtm.ping()"));
+}
+
+/* The postmaster would take any exit code above 1 for the crash of a backend */
+static int
+follow_main(void *arg)
+{
+	struct follower f = read_follower(arg);
+	bool		done = false;
+	int			refusals = 0;	/* one can be due to a rotation between our two logins */
+
+	/* Release the lock on DIR.run, as the parent's exec() does. */
+	for (int fd = STDERR_FILENO + 1; fd < INHERITED_FILES; fd++)
+		close(fd);
+	for (int pause_ms = PAUSE_STEP_MS; !done && !process_interrupted; pause_ms += pause_ms < LONGEST_PAUSE_MS ? PAUSE_STEP_MS : 0)
+	{
+		struct text_block *mark = text_mark();
+		struct server own = {.who = "this node"};
+		const char *error;
+
+		sleep_ms(pause_ms);
+		own.conn = peer_connect(&f.r, f.r.self, f.r.database, &error);
+		refusals = own.conn == NULL && connection_wanted_password() ? refusals + 1 : 0;
+		if (own.conn != NULL)
+			done = follow_once(&f, &own);
+		else if (refusals > 1)
+			warning("the configured password is not that of role \"%s\"; restart this node with the cluster's current password", f.r.role);
+		else if (pause_ms >= PEER_ANSWER_MS)
+			warning("could not connect to this node to check its address and password: %s", error);
+		PQfinish(own.conn);
+		text_release(mark);
+	}
+	if (done && f.was_online)
+		progress("the cluster has this node's address and password");
+	return 0;
+}
+
+void
+follow_start(const struct node_run *r)
+{
+	if (process_start_worker(follow_main, (void *) r) < 0)
+		warning("could not start the process that applies a new address or password: %s", strerror(errno));
+}

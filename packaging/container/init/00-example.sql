@@ -1,0 +1,2 @@
+-- The *.sql files in this directory run once, in name order, when compose.yaml creates the cluster.
+-- For example: CREATE ROLE app LOGIN;
