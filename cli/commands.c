@@ -404,8 +404,9 @@ static const struct command top_commands[] = {
 		"summary, one line per node, and any problems with the commands that fix\n"
 		"them. The exit code is 0 if all nodes are online, 4 if some are not, and 5\n"
 		"if the node cannot reach a majority. Without --wait, it is also 4 if WAL\n"
-		"archiving or a replication slot needs attention. It is 4 after a failed\n"
-		"trigger or index, and 8 if the nodes differ.\n"
+		"archiving or a replication slot needs attention, a health endpoint is down,\n"
+		"or a node could not be checked. It is 4 after a failed trigger or index,\n"
+		"and 8 if the nodes differ.\n"
 		"\n"
 		"With --wait, the command waits until all nodes are online. Use this between\n"
 		"the steps of a rolling restart or rolling upgrade.",
@@ -500,6 +501,13 @@ static const struct command top_commands[] = {
 		"log. If you run them as root, the servers run as the user postgres.",
 		.options = {OPT_HELP},
 		.sub = standby_commands,
+	},
+	{
+		.name = "config",
+		.summary = "manage the server settings of all nodes",
+		.description = "These commands need a superuser's login to one node.",
+		.options = {OPT_HELP},
+		.sub = config_commands,
 	},
 	{
 		.name = "cert",

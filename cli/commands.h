@@ -18,6 +18,7 @@
 extern const struct option_def mtm_options[OPT_COUNT];
 extern const struct command cert_commands[];
 extern const struct command cluster_commands[];
+extern const struct command config_commands[];
 extern const struct command node_commands[];
 extern const struct command standby_commands[];
 extern const struct command mtm_command;

@@ -195,7 +195,7 @@ node_command(struct drain *d, const struct cluster_node *node, const char *sql, 
 			 const char *const *params, int timeout_ms, const char **answer)
 {
 	const char *error;
-	PGconn	   *conn = cluster_connect(&d->view, node, &error);
+	PGconn	   *conn = cluster_reach(&d->view, node, &error);
 	PGresult   *result;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
@@ -457,7 +457,7 @@ print_node_holders(struct drain *d)
 	struct table *t = table_new(6, shown);
 	const char *proxied = d->nhaproxies > 0 ? "true" : "false";
 	const char *error;
-	PGconn	   *conn = cluster_connect(&d->view, d->node, &error);
+	PGconn	   *conn = cluster_reach(&d->view, d->node, &error);
 	PGresult   *result;
 
 	if (conn == NULL)

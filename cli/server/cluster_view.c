@@ -441,7 +441,39 @@ cluster_connect(const struct cluster_view *view, const struct cluster_node *node
 }
 
 PGconn *
+cluster_connect_relayed(PGconn *conn, int id, int timeout_ms)
+{
+	struct cluster_view view = {.conn = conn,.timeout_ms = timeout_ms};
+	struct cluster_node same = {.host = PQhost(conn),.port = atoi(PQport(conn))};
+	const char *error;
+	PGconn	   *other = NULL;
+
+	if (connection_value(conn, text_format("SELECT 1 FROM mtm.nodes() WHERE id = %d AND kind <> 'referee' AND (connected OR is_self)", id), 0, timeout_ms))
+		other = cluster_connect(&view, &same, &error);
+	if (other != NULL && connection_relay_to(other, id, timeout_ms))
+		return other;
+	PQfinish(other);
+	return NULL;
+}
+
+PGconn *
+cluster_reach(const struct cluster_view *view, const struct cluster_node *node, const char **error)
+{
+	PGconn	   *conn = cluster_connect(view, node, error);
+
+	return conn ? conn : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
+}
+
+PGconn *
 cluster_connect_member(PGconn *conn, int id, int timeout_ms)
+{
+	PGconn	   *other = cluster_connect_directly(conn, id, timeout_ms);
+
+	return other ? other : cluster_connect_relayed(conn, id, timeout_ms);
+}
+
+PGconn *
+cluster_connect_directly(PGconn *conn, int id, int timeout_ms)
 {
 	const char *conninfo = connection_value(conn, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d AND kind <> 'referee'", id),
 											0, timeout_ms);
@@ -449,7 +481,6 @@ cluster_connect_member(PGconn *conn, int id, int timeout_ms)
 	struct cluster_node node = {0};
 	const char *port;
 	const char *error;
-	const char *answer;
 	PGconn	   *other;
 
 	if (conninfo == NULL)
@@ -461,8 +492,7 @@ cluster_connect_member(PGconn *conn, int id, int timeout_ms)
 		node.host = conninfo_option(conninfo, "hostaddr");
 	other = node.host ? cluster_connect(&view, &node, &error) : NULL;
 	/* from this machine the address may lead to another server */
-	answer = other ? connection_value(other, "SELECT mtm.my_node_id()", 0, timeout_ms) : NULL;
-	if (answer != NULL && atoi(answer) == id)
+	if (other != NULL && connection_leads_to(other, id, timeout_ms))
 		return other;
 	PQfinish(other);
 	return NULL;
@@ -474,7 +504,7 @@ cluster_read_endpoints(struct cluster_view *view)
 	for (int i = 0; i < view->n; i++)
 	{
 		const char *error;
-		PGconn	   *conn = cluster_connect(view, &view->node[i], &error);
+		PGconn	   *conn = cluster_reach(view, &view->node[i], &error);
 		PGresult   *result;
 
 		if (conn == NULL)

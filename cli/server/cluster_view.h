@@ -78,6 +78,11 @@ extern PGconn *connect_like(PGconn *like, const char *conninfo, int timeout_ms, 
 extern void cluster_read_endpoints(struct cluster_view *view);
 
 /* To a node by its number, with the login of conn; NULL, silently, if that node does not answer */
+extern PGconn *cluster_connect_directly(PGconn *conn, int id, int timeout_ms);
+/* The same through the server of conn, with the limits of connection_relay_to() */
+extern PGconn *cluster_connect_relayed(PGconn *conn, int id, int timeout_ms);
+/* These try both ways, so they have the same limits.  *error is that of the direct attempt. */
 extern PGconn *cluster_connect_member(PGconn *conn, int id, int timeout_ms);
+extern PGconn *cluster_reach(const struct cluster_view *view, const struct cluster_node *node, const char **error);
 
 #endif							/* CLUSTER_VIEW_H */

@@ -13,6 +13,7 @@
 #include <libpq-events.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -298,10 +299,79 @@ query(PGconn *conn, const char *sql, int nparams, const char *const *params, int
 	return last_result(conn, timeout_ms);
 }
 
+/* Marks a connection whose queries are meant for another node.  Its data is that node's ID as a string. */
+static int
+relayed(PGEventId event, void *info, void *arg)
+{
+	(void) arg;
+	if (event == PGEVT_CONNDESTROY)
+		free(PQinstanceData(((PGEventConnDestroy *) info)->conn, relayed));
+	return 1;
+}
+
+bool
+connection_leads_to(PGconn *conn, int node, int timeout_ms)
+{
+	const char *answer = connection_value(conn, "SELECT mtm.my_node_id()", 0, timeout_ms);
+
+	return answer != NULL && atoi(answer) == node;
+}
+
+bool
+connection_relay_to(PGconn *conn, int node, int timeout_ms)
+{
+	if (PQinstanceData(conn, pooled) == NULL && connection_leads_to(conn, node, timeout_ms))
+		return true;
+	return connection_value(conn, "SELECT to_regproc('mtm.relay_query') WHERE current_setting('is_superuser')::bool", 0, timeout_ms) != NULL &&
+		PQregisterEventProc(conn, relayed, "relayed", NULL) && PQsetInstanceData(conn, relayed, strdup(text_format("%d", node))) &&
+		connection_leads_to(conn, node, timeout_ms);
+}
+
+/* Rebuilds the other node's result from the list of its fields */
+static PGresult *
+query_relayed(PGconn *conn, const char *sql, int nparams, const char *const *params, int timeout_ms)
+{
+	struct text_list all = {0};
+	const char *array = "";
+	PGresAttDesc *columns;
+	PGresult   *fields;
+	PGresult   *result;
+	int			n = 0;
+	bool		ok;
+
+	text_list_add(&all, PQinstanceData(conn, relayed));
+	text_list_add(&all, text_format("%d", timeout_ms / 1000 + 1));
+	text_list_add(&all, sql);
+	for (int i = 0; i < nparams; i++)
+	{
+		text_list_add(&all, params[i]);
+		array = text_format("%s%s$%d", array, i > 0 ? ", " : "", all.n);
+	}
+	fields = query(conn, text_format("SELECT row_number < 0, value FROM mtm.relay_query($1, $2, $3, ARRAY[%s]::text[])", array),
+				   all.n, all.item, 0, timeout_ms);
+	if (PQresultStatus(fields) != PGRES_TUPLES_OK)
+		return fields;
+
+	columns = text_alloc(((size_t) PQntuples(fields) + 1) * sizeof(PGresAttDesc));
+	for (; n < PQntuples(fields) && PQgetvalue(fields, n, 0)[0] == 't'; n++)
+		columns[n].name = PQgetvalue(fields, n, 1);
+	result = PQmakeEmptyPGresult(conn, n > 0 ? PGRES_TUPLES_OK : PGRES_COMMAND_OK);
+	ok = PQsetResultAttrs(result, n, columns);
+	for (int i = n; ok && n > 0 && i < PQntuples(fields); i++)
+		ok = PQsetvalue(result, i / n - 1, i % n, PQgetisnull(fields, i, 1) ? NULL : PQgetvalue(fields, i, 1), PQgetlength(fields, i, 1));
+	PQclear(fields);
+	if (ok)
+		return result;
+	PQclear(result);
+	return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
+}
+
 PGresult *
 connection_query(PGconn *conn, const char *sql, int nparams, const char *const *params,
 				 int timeout_ms)
 {
+	if (PQinstanceData(conn, relayed) != NULL)
+		return query_relayed(conn, sql, nparams, params, timeout_ms);
 	return query(conn, sql, nparams, params, 0, timeout_ms);
 }
 

@@ -46,6 +46,14 @@ extern PGresult *connection_command(PGconn *conn, const char *sql, int timeout_m
 /* A value of the first row; NULL: there is none, it is null, or an error, which is not printed */
 extern const char *connection_value(PGconn *conn, const char *sql, int column, int timeout_ms);
 
+/* Is it that node which answers? */
+extern bool connection_leads_to(PGconn *conn, int node, int timeout_ms);
+/*
+ * From now on, the server passes each connection_query() and connection_value() on to that node,
+ * in a new session.  Nothing else is passed on.  If it returns false, close the connection.
+ */
+extern bool connection_relay_to(PGconn *conn, int node, int timeout_ms);
+
 /* Errno of listening on a port of 127.0.0.1; 0: it is free */
 extern int	port_error(int port);
 /* A non-blocking socket that listens on all addresses; -1: see errno */

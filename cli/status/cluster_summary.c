@@ -148,6 +148,18 @@ node_sentence(const struct cluster_state *state)
 	return own != NULL ? own->text : text_format("Node %d is in state %s.", s->id, s->state);
 }
 
+static const char *
+risk_concern(const struct problem *risk)
+{
+	if (risk == NULL)
+		return NULL;
+	if (strcmp(risk->code, "cannot_connect") == 0 || strcmp(risk->code, "cannot_log_in") == 0)
+		return "not all of them could be checked";
+	if (strcmp(risk->code, "endpoint_down") == 0 || strcmp(risk->code, "setting_rejected") == 0)
+		return "a node's configuration needs attention";
+	return WAL_CONCERN;
+}
+
 const char *
 cluster_summary(const struct cluster_state *state)
 {
@@ -163,7 +175,7 @@ cluster_summary(const struct cluster_state *state)
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual,
 									   problem_by_severity(&state->problems, SEVERITY_DIFFERENCE, 0) != NULL,
 									   problem_by_code(&state->problems, "rebuild_unfinished", 0) ? REBUILD_CONCERN :
-									   problem_by_severity(&state->problems, SEVERITY_RISK, 0) ? WAL_CONCERN : NULL),
+									   risk_concern(problem_by_severity(&state->problems, SEVERITY_RISK, 0))),
 					   who(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
 					   who(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",

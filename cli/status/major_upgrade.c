@@ -51,7 +51,7 @@ major_upgrade_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 		{
 			PGconn	   *node = cluster_connect_member(conn, m->id, ANSWER_MS);
 
-			m->major = PQserverVersion(node) / 10000;
+			m->major = node ? read_version(node, ANSWER_MS, "SELECT current_setting('server_version_num')::int / 10000") : 0;
 			PQfinish(node);
 		}
 	}

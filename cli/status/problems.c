@@ -35,8 +35,8 @@ problem_add(struct problems *list, const char *code, enum severity severity, int
 void
 problem_add_connection(struct problems *list, int node, bool refused, const char *text)
 {
-	/* Only the node that was asked is essential; the others merely add details. */
-	enum severity severity = node == 0 ? SEVERITY_OUTAGE : SEVERITY_NOTICE;
+	/* A node that was not checked may have any local problem, such as a failing archiver. */
+	enum severity severity = node == 0 ? SEVERITY_OUTAGE : SEVERITY_RISK;
 
 	if (refused)
 		problem_add(list, "cannot_log_in", severity, node, text, "Check the role, its password, the database and pg_hba.conf.");
@@ -84,11 +84,11 @@ remove_outages(struct problems *list, int node)
 	}
 }
 
-const char *
-problems_read(struct problems *list, PGconn *conn, int timeout_ms, const char *condition)
+static const char *
+read_from(struct problems *list, PGconn *conn, int timeout_ms, const char *source, const char *condition)
 {
 	const char *query = text_format("SELECT code, severity, node, text, remedy, if_lost, to_replace,"
-									" local AND severity = 'outage' FROM mtm.problems() WHERE %s", condition);
+									" local AND severity = 'outage' FROM %s WHERE %s", source, condition);
 	PGresult   *result = connection_query(conn, query, 0, NULL, timeout_ms);
 	const char *error = PQresultStatus(result) == PGRES_TUPLES_OK ? NULL : result_error(result, conn);
 
@@ -106,6 +106,23 @@ problems_read(struct problems *list, PGconn *conn, int timeout_ms, const char *c
 	}
 	PQclear(result);
 	return error;
+}
+
+const char *
+problems_read(struct problems *list, PGconn *conn, int timeout_ms, const char *condition)
+{
+	return read_from(list, conn, timeout_ms, "mtm.problems()", condition);
+}
+
+bool
+problems_read_relayed(struct problems *list, PGconn *conn, int timeout_ms, int node)
+{
+	const char *source = text_format("json_to_recordset(mtm.relay_problems(%d)) AS (node int, code text, severity text, text text,"
+									 " remedy text, if_lost text, to_replace text, local bool)", node);
+
+	return connection_value(conn, "SELECT to_regproc('mtm.relay_problems') WHERE pg_has_role('pg_monitor', 'USAGE')"
+							" AND NOT current_setting('is_superuser')::bool", 0, timeout_ms) != NULL &&
+		read_from(list, conn, timeout_ms, source, "local AND code <> 'isolated'") == NULL;
 }
 
 struct problem *

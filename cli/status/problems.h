@@ -57,6 +57,8 @@ extern bool problems_available(PGconn *conn, int timeout_ms);
  * A node's own account of its outage replaces what the list says about that.
  */
 extern const char *problems_read(struct problems *list, PGconn *conn, int timeout_ms, const char *condition);
+/* Adds the local problems of another node, for a monitoring role that cannot log in there */
+extern bool problems_read_relayed(struct problems *list, PGconn *conn, int timeout_ms, int node);
 
 /* The first with that code or severity; node 0 stands for any.  NULL if there is none. */
 extern struct problem *problem_by_code(const struct problems *list, const char *code, int node);

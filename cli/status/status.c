@@ -158,6 +158,8 @@ print_json(FILE *out, const struct cluster_state *state, const struct unreplicat
 	differences_print_json(out, state);
 	unreplicated_print_json(out, local);
 	consistency_print_json(out, &local->consistency);
+	fputs(",\n \"settings\": ", out);
+	json_rows(out, settings_table(&local->settings, NULL), 1);
 	fputs("}\n", out);
 }
 
@@ -168,6 +170,7 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct unre
 	table_print(out, short_table(state), TABLE_ALIGNED);
 	unreplicated_print(out, local);
 	consistency_print(out, &local->consistency);
+	settings_print_differences(out, &local->settings);
 	differences_print(out, state);
 	wal_consumers_print(out, &local->wal);
 	problems_print(out, &state->problems);

@@ -4,7 +4,7 @@
  *		What each server has for itself: other databases, replication slots and its WAL archive.
  *
  * The nodes tell each other nothing about these,
- * so each is asked directly, in SQL that every release understands.
+ * so each is asked separately, in SQL that every release understands.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +19,7 @@
 #include "type_oids.h"
 
 #define ANSWER_MS 2000
+#define RELAY_MS 15000			/* longer than the server waits, so that our connection stays usable */
 
 bool
 unreplicated_add(struct unreplicated *u, PGconn *conn, int node)
@@ -75,20 +76,25 @@ unreplicated_read(PGconn *conn, struct cluster_state *state)
 	for (struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
 		PGconn	   *node;
+		bool		refused;
 
 		/* A disabled node of an asynchronous cluster refuses its peers, but not us. */
 		if (strcmp(m->kind, "referee") == 0 || (m->id != state->status.id && !m->connected && strcmp(m->state, "disabled") != 0))
 			continue;
-		node = m->id == state->status.id ? conn : cluster_connect_member(conn, m->id, ANSWER_MS);
+		node = m->id == state->status.id ? conn : cluster_connect_directly(conn, m->id, ANSWER_MS);
+		refused = node == NULL && connection_reached_server();
+		if (node == NULL)
+			node = cluster_connect_relayed(conn, m->id, ANSWER_MS);
 		if (node != NULL && unreplicated_add(&u, node, m->id) && read_local_problems(node, state, m) == NULL)
 		{
 			wal_consumers_read(&u.wal, node, m->id, &state->problems);
 			consistency_read_node(&u.consistency, node, m->id);
+			(void) settings_read_node(&u.settings, node, m->id, ANSWER_MS);
 			if (types != NULL && node != conn)
 				type_oids_compare(types, node, m->id, state);
 		}
-		else
-			problem_add_connection(&state->problems, m->id, node == NULL && connection_reached_server(),
+		else if (node != NULL || !problems_read_relayed(&state->problems, conn, RELAY_MS, m->id))
+			problem_add_connection(&state->problems, m->id, refused,
 								   text_format("Could not query node %d for its databases and local problems.", m->id));
 		m->cannot_merge = problem_by_code(&state->problems, "merge_blocked", m->id) != NULL;
 		if (node != conn)

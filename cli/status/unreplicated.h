@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "../server/databases.h"
+#include "../config/settings.h"
 #include "cluster_state.h"
 #include "consistency.h"
 #include "wal_consumers.h"
@@ -21,6 +22,7 @@ struct unreplicated
 	struct table *databases;	/* all others: node, database */
 	struct wal_consumers wal;
 	struct consistency consistency; /* read over the same connections */
+	struct settings settings;	/* likewise */
 };
 
 extern struct unreplicated unreplicated_new(const char *home);

@@ -86,7 +86,7 @@ verify_connect(const struct verify *v, int node)
 			return conn;
 		PQfinish(conn);
 	}
-	conn = cluster_connect_member(v->conn, node, v->timeout_ms);
+	conn = cluster_connect_directly(v->conn, node, v->timeout_ms);
 	if (prepare_session(v, conn, node))
 		return conn;
 	PQfinish(conn);

@@ -22,6 +22,7 @@ my %expected = (
 	'consensus/worker/publish.c' => [ 1, 'shown' ],
 	'consensus/worker/worker.c' => [ 1, 'a seed' ],
 	'commands/ddl/role_login.c' => [ 1, 'a version' ],
+	'admin/setup_check/config.c' => [ 1, 'a version' ],
 	'admin/http/snapshot.c' => [ 1, 'shown' ],
 	'async/journal/clock.c' => [ 2, 'versions' ],
 	'async/journal/read.c' => [ 1, 'for the other node to compare' ],

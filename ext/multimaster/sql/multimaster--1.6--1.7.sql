@@ -32,6 +32,50 @@ RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_problems' LANGUAGE C VOLATILE;
 COMMENT ON FUNCTION mtm.problems IS 'what is wrong with the cluster as this node sees it, and what to do';
 
+-- ---- reaching other nodes through this one; both check their caller ----
+
+CREATE FUNCTION mtm.relay_query(node int, timeout_s int, query text, params text[], OUT row_number int, OUT value text)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_relay_query' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.relay_problems(node int) RETURNS json
+AS 'MODULE_PATHNAME', 'mtm_relay_problems' LANGUAGE C VOLATILE STRICT;
+
+-- ---- settings of the whole cluster ----
+
+CREATE FUNCTION mtm.set_config(name text, value text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_config' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.set_config IS 'change a server setting on all nodes; NULL resets it';
+
+CREATE FUNCTION mtm.check_config(name text, value text) RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_check_config' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.merge_config(changes text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_merge_config' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.get_config(OUT name text, OUT cluster_value text, OUT applied bool) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_config' LANGUAGE C VOLATILE;
+REVOKE ALL ON FUNCTION mtm.get_config FROM PUBLIC;
+
+-- Where the session has a value of its own, only the files can tell the server's.
+CREATE VIEW mtm.node_config AS
+SELECT lower(s.name) AS name,
+	CASE WHEN source IN ('global', 'database', 'user', 'database user', 'client', 'session') THEN coalesce(f.setting, boot_val)
+		ELSE current_setting(s.name) END AS value,
+	CASE WHEN source = 'command line' THEN s.setting ELSE f.setting END AS configured,
+	cluster_value, applied,
+	pending_restart AND source NOT IN ('command line', 'override') AS pending_restart,
+	s.name ~ ('^(port|listen_addresses|cluster_name|ssl|ssl_passphrase_command|synchronous_standby_names|hot_standby'
+		'|(unix_socket|bonjour|primary|recovery_target).*|archive_(mode|library)|(archive|restore|recovery).*_command'
+		'|recovery_min_apply_delay|.*(_file|keyfile|_dir|_directory)|(dynamic_library|extension_control)_path|allow_alter_system'
+		'|multimaster[.](http_.*|referee_connstring))$') AS local
+FROM pg_catalog.pg_settings s
+	LEFT JOIN (SELECT DISTINCT ON (1) lower(name) AS name, setting FROM pg_catalog.pg_show_all_file_settings() ORDER BY 1, seqno DESC) f
+		ON f.name = lower(s.name)
+	LEFT JOIN mtm.get_config() c ON c.name = lower(s.name)
+WHERE context <> 'internal';
+COMMENT ON VIEW mtm.node_config IS 'the server settings of this node, and the values that the cluster has set';
+
 -- ---- DDL in an asynchronous cluster; only other nodes call these ----
 
 CREATE FUNCTION mtm.hold_commits(allowed int, timeout_ms int, names text[]) RETURNS int8

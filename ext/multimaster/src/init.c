@@ -13,6 +13,7 @@
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
+#include "admin/diagnosis/diagnosis.h"
 #include "admin/functions/admin.h"
 #include "async/ddl_agreement/agree.h"
 #include "commands/database/database.h"
@@ -266,6 +267,7 @@ _PG_init(void)
 	mtm_verifier_init();
 	mtm_gate_init();
 	mtm_referee_init();
+	mtm_diagnosis_init();
 	mtm_http_init();
 	mtm_hooks_init();
 	MarkGUCPrefixReserved("multimaster");

@@ -43,7 +43,7 @@ mkdir $work or die $!;
 # --- each one, asked to work with a server that is not there, or does not let it in ------
 
 my %reads = map { $_ => 1 } 'help', 'status', 'nodes', 'cluster uri', 'proxy check', 'sandbox status', 'sandbox uri',
-	'standby verify', 'cert list', 'completion';
+	'standby verify', 'config show', 'cert list', 'completion';
 my @commands = split /\n/, mtm_ok('the list of commands', 'help', '--list');
 my %usage = map { $_ => mtm_ok("help of $_", 'help', split / /) } @commands;
 @commands = grep { $usage{$_} !~ /^Commands:/m } @commands;
@@ -53,7 +53,7 @@ sub line_for
 {
 	my ($command, $server) = @_;
 	my ($usage) = $usage{$command} =~ /^Usage: mtm \Q$command\E(.*?)\n\n/ms;
-	my %argument = ('NODE' => 2, 'NAME=CONNINFO...' => "a=$server", 'DIR' => $new, 'NAME' => 'x');
+	my %argument = ('NODE' => 2, 'NAME=CONNINFO...' => "a=$server", 'DIR' => $new, 'NAME' => 'x', 'NAME=VALUE' => 'x=1');
 	my $copies = $usage =~ /--dir DIR/;
 	my @line = split / /, $command;
 
@@ -225,6 +225,9 @@ my %changes = (
 		holds => \&is_upgrading, after => \&cancel_upgrade },
 	'cluster upgrade cancel' => { quick => 1, line => [@sandbox], holds => sub { !is_upgrading() },
 		before => sub { $c->query(1, 'SELECT mtm.begin_major_upgrade(' . (postgres_version() + 1) . ')') } },
+	'config set' => { line => [ 'work_mem=9MB', @sandbox ], before => sub { $c->mtm(qw(config reset work_mem)) },
+		holds => sub { $c->query(3, 'SHOW work_mem') eq '9MB' }, after => sub { $c->mtm(qw(config reset work_mem)) } },
+	'config reset' => { line => [ 'work_mem', @sandbox ], before => sub { $c->mtm(qw(config set work_mem=9MB)) }, holds => \&nothing_left },
 	'cluster repair' => { line => [ @sandbox, '--yes' ], before => \&lose_row, holds => \&has_row },
 	'node resume' => { line => [ 2, @sandbox ], before => \&stop_applier, holds => \&has_row,
 		after => sub { $c->query(2, 'SELECT mtm.acknowledge_differences()') } },

@@ -169,7 +169,7 @@ print $f "host all clerk 127.0.0.1/32 reject\n", @rules;
 close $f or die $!;
 $c->query(2, 'SELECT pg_reload_conf()');
 ok(poll_until(90, sub { codes(mtm_problems($c->uri(1) . ' user=clerk')) eq 'cannot_log_in:2' }), 'another node refuses the role');
-is($exit_code, 0, 'which is no fault of the cluster');
+is($exit_code, 4, 'a node that was not checked does not pass for healthy');
 
 # --- nodes that are down -------------------------------------------------
 

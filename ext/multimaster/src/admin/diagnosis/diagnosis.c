@@ -27,6 +27,26 @@
 
 PG_FUNCTION_INFO_V1(mtm_problems);
 
+static volatile bool *endpoint_down;	/* in shared memory */
+
+static void
+init_area(void *memory)
+{
+	endpoint_down = memory;
+}
+
+void
+mtm_diagnosis_init(void)
+{
+	mtm_shared_area_add("multimaster diagnosis", sizeof(bool), 0, init_area);
+}
+
+void
+mtm_report_endpoint_down(bool down)
+{
+	*endpoint_down = down;
+}
+
 MtmProblem *
 mtm_problem(Findings *f, const char *code, MtmSeverity severity, int node, const char *format,...)
 {
@@ -195,10 +215,33 @@ server_is_read_only(void)
 }
 
 static void
+diagnose_changed_settings(Findings *f)
+{
+	int			n;
+	struct config_generic **all = mtm_guc_variables(&n);
+	ListCell   *lc;
+
+	/* PostgreSQL also sets the flag if the command line overrides a file, although a restart would change nothing. */
+	for (int i = 0; i < n; i++)
+		if ((all[i]->status & GUC_PENDING_RESTART) != 0 && all[i]->source < PGC_S_ARGV)
+			mtm_problem(f, "restart_pending", MTM_NOTICE, f->my_id, "Node %d has changed settings that need a restart.", f->my_id)->remedy =
+				psprintf("Restart one node at a time. To list the settings: mtm config show%s", f->target);
+	foreach(lc, mtm_config_rejected())
+		mtm_problem(f, "setting_rejected", MTM_RISK, f->my_id, "Node %d could not apply the cluster's setting of %s.",
+					f->my_id, (char *) lfirst(lc))->remedy = "Fix the cause, which is in that node's server log, or change the setting with \"mtm config\".";
+}
+
+static void
 diagnose_settings(Findings *f)
 {
 	bool		has_referee = false;
 
+	if (f->logged_in)
+		diagnose_changed_settings(f);
+	if (*endpoint_down)
+		mtm_problem(f, "endpoint_down", MTM_RISK, f->my_id,
+					"The HTTP endpoint of node %d cannot listen on an address, so proxies may consider the node down.", f->my_id)->remedy =
+			"See that node's server log, and check its multimaster.http_listen_address and multimaster.http_port.";
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 		has_referee |= f->members[id].id != 0 && f->members[id].referee;
 	if (!has_referee && mtm_referee_connstring[0] != '\0')

@@ -22,7 +22,7 @@
 typedef enum MtmSeverity
 {
 	MTM_NOTICE,
-	MTM_RISK,					/* to backups or other consumers of WAL */
+	MTM_RISK,					/* for example to backups or health checks */
 	MTM_ERROR,					/* replication continues in spite of it */
 	MTM_DIFFERENCE,
 	MTM_OUTAGE					/* a member is missing or does not replicate */
@@ -47,6 +47,10 @@ typedef struct MtmDiagnosis
 	int			stalled_slots;
 	uint64		retained_bytes; /* by the oldest replication slot */
 } MtmDiagnosis;
+
+extern void mtm_diagnosis_init(void);
+/* Called by the HTTP worker */
+extern void mtm_report_endpoint_down(bool down);
 
 /* With logged_in, the result is for the current user and needs a transaction */
 extern MtmDiagnosis mtm_diagnose(bool logged_in);

@@ -119,12 +119,14 @@ serve(void)
 		if (!complete && now_ms >= listen_due_ms)
 		{
 			complete = mtm_http_listen();
+			mtm_report_endpoint_down(!complete);
 			listen_due_ms = now_ms + RETRY_MS;
 			set = make_wait_set(set);
 		}
 		wait_and_run(set, tick_due_ms);
 	}
 	mtm_http_listen_stop();
+	mtm_report_endpoint_down(false);
 	mtm_http_serve_forget();
 	if (set)
 		FreeWaitEventSet(set);

@@ -107,4 +107,7 @@ extern void mtm_match_init(void);
 extern void mtm_partition_key_utility(MtmUtility *call);
 extern void mtm_collations_transaction(XactEvent event);
 
+/* config.c: the names of the cluster's settings that this node could not apply */
+extern List *mtm_config_rejected(void);
+
 #endif							/* MTM_MATCH_H */

@@ -25,6 +25,7 @@
 #include "consensus/commit_order/turn.h"
 #include "base/util/util.h"
 #include "base/launcher/launcher.h"
+#include "config.h"
 #include "match_private.h"
 
 #define AREA_NAME		"multimaster mismatches"
@@ -291,6 +292,8 @@ check_in_background(void)
 	MtmSurvey	survey;
 
 	check_rebuilds();
+	if (mtm_db_is_home() && !mtm_config_spread())
+		schedule(REPEAT_MS);
 	if (!OidIsValid(mtm_collations_table()))
 		return;
 	survey = mtm_survey_nodes();

@@ -1,0 +1,49 @@
+/*-------------------------------------------------------------------------
+ *
+ * commands_config.c
+ *		The table of mtm config.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "commands.h"
+
+#include "config/run.h"
+
+const struct command config_commands[] = {
+	{
+		.name = "show",
+		.summary = "compare the settings of the nodes",
+		.description =
+		"Lists the settings that were set for the cluster, differ between nodes, or\n"
+		"need a restart. The exit code is 4 if a node could not be queried.",
+		.example = "mtm config show work_mem -d mydb",
+		.arguments = {{"NAME", ARG_WORD, true, false, "show only this setting"}},
+		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_show,
+	},
+	{
+		.name = "set",
+		.summary = "change a setting on all nodes",
+		.description =
+		"Validates the value on all online nodes, then stores it as ALTER SYSTEM\n"
+		"does and reloads their configuration. Other nodes get it when they come\n"
+		"online. No node is restarted. Settings that belong to one machine, such as\n"
+		"addresses and paths, are refused.",
+		.example = "mtm config set work_mem=64MB -d mydb",
+		.arguments = {{"NAME=VALUE", ARG_WORD, false, false, "the setting and its new value"}},
+		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_set,
+	},
+	{
+		.name = "reset",
+		.summary = "remove a setting from all nodes",
+		.description =
+		"Removes the setting as ALTER SYSTEM RESET does. Each node returns to the\n"
+		"value in its own postgresql.conf, or to the default.",
+		.example = "mtm config reset work_mem -d mydb",
+		.arguments = {{"NAME", ARG_WORD, false, false, "the setting"}},
+		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_reset,
+	},
+	{0}
+};

@@ -1,0 +1,133 @@
+/*-------------------------------------------------------------------------
+ *
+ * config.c
+ *		mtm config show, set and reset.
+ *
+ * The connected node validates and distributes a change, so it completes without this command.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "run.h"
+
+#include <string.h>
+
+#include "../base/text.h"
+#include "../server/cluster_view.h"
+#include "../server/connection.h"
+#include "settings.h"
+
+/* Also finds out whether this role and this release can manage settings */
+static enum mtm_exit
+open_cluster(const struct invocation *inv, struct cluster_view *view)
+{
+	struct settings own = {0};
+	enum mtm_exit rc = cluster_open(inv, view);
+	const char *error = rc == MTM_EXIT_OK ? settings_read_node(&own, view->conn, view->my_id, view->timeout_ms) : NULL;
+
+	return error ? fail(MTM_EXIT_CONFIG, "could not read the settings of node %d: %s", view->my_id, error) : rc;
+}
+
+/* Returns false if a node is missing from the result */
+static bool
+read_all(const struct cluster_view *view, struct settings *all, const char *if_down)
+{
+	bool		complete = true;
+
+	for (const struct cluster_node *node = view->node; node < view->node + view->n; node++)
+	{
+		bool		down = strcmp(node->state, "unknown") == 0;
+		PGconn	   *conn = down ? NULL : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
+		const char *error;
+
+		if (conn == NULL && !down)
+			conn = cluster_connect_directly(view->conn, node->id, view->timeout_ms);
+		error = conn ? settings_read_node(all, conn, node->id, view->timeout_ms) : if_down;
+		if (error != NULL)
+			warning("could not read the settings of node %d: %s", node->id, error);
+		complete &= error == NULL;
+		PQfinish(conn);
+	}
+	return complete;
+}
+
+enum mtm_exit
+run_config_show(const struct invocation *inv)
+{
+	struct cluster_view view;
+	struct settings all = {0};
+	enum mtm_exit rc = open_cluster(inv, &view);
+
+	if (rc == MTM_EXIT_OK)
+	{
+		const struct table *t;
+
+		rc = read_all(&view, &all, "it is not reachable") ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
+		t = settings_table(&all, inv->argument[0]);
+		if (t->nrows == 0 && inv->argument[0] != NULL)
+			rc = fail(MTM_EXIT_CONFIG, "there is no configurable parameter \"%s\"", inv->argument[0]);
+		else
+			table_print(stdout, t, table_format_of(inv));
+	}
+	cluster_close(&view);
+	return rc;
+}
+
+static enum mtm_exit
+report_change(const struct invocation *inv, const struct cluster_view *view, const char *name)
+{
+	struct settings all = {0};
+	const struct table *t;
+	PGresult   *referee = connection_query(view->conn, "SELECT FROM mtm.nodes() WHERE kind = 'referee'"
+										   " AND $1 ~* '^multimaster[.](heartbeat_|certification_memory|log_keep_size|max_log_size)'",
+										   1, &name, view->timeout_ms);
+
+	if (PQntuples(referee) > 0)
+		warning("the referee has its own configuration; change %s there as well", name);
+	PQclear(referee);
+	(void) read_all(view, &all, "it is not reachable, and gets the change when it is online again");
+	t = settings_table(&all, name);
+	table_print(stdout, t, table_format_of(inv));
+	for (int r = 1; r <= t->nrows; r++)
+		if (strcmp(t->cells[r * t->ncolumns - 1].text, "not applied") == 0)
+			return fail(MTM_EXIT_DEGRADED, "a node could not apply the change and will retry it; see its server log");
+	return MTM_EXIT_OK;
+}
+
+/* A NULL value resets the setting */
+static enum mtm_exit
+change(const struct invocation *inv, const char *name, const char *value)
+{
+	const char *params[] = {name, value};
+	struct cluster_view view;
+	enum mtm_exit rc = open_cluster(inv, &view);
+
+	if (rc == MTM_EXIT_OK)
+	{
+		PGresult   *result = connection_query(view.conn, "SELECT mtm.set_config($1, $2)", 2, params, view.n * view.timeout_ms);
+
+		if (PQresultStatus(result) == PGRES_TUPLES_OK)
+			rc = report_change(inv, &view, name);
+		else
+			rc = fail(PQresultErrorField(result, PG_DIAG_SQLSTATE) ? MTM_EXIT_CONFIG : MTM_EXIT_TIMEOUT, "%s", result_error(result, view.conn));
+		if (rc == MTM_EXIT_TIMEOUT)
+			hint("The change might still take effect. It is safe to repeat the command.");
+		PQclear(result);
+	}
+	cluster_close(&view);
+	return rc;
+}
+
+enum mtm_exit
+run_config_set(const struct invocation *inv)
+{
+	char	   *value = text_copy(inv->argument[0]);
+	const char *name = strsep(&value, "=");
+
+	return value ? change(inv, name, value) : fail(MTM_EXIT_USAGE, "\"%s\" does not have the form NAME=VALUE", name);
+}
+
+enum mtm_exit
+run_config_reset(const struct invocation *inv)
+{
+	return change(inv, inv->argument[0], NULL);
+}

@@ -1,0 +1,126 @@
+/*-------------------------------------------------------------------------
+ *
+ * settings.c
+ *		The server settings of all nodes, side by side.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "settings.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "../base/escape.h"
+#include "../base/text.h"
+#include "../server/connection.h"
+
+/* One setting on one node */
+struct setting
+{
+	struct setting *next;
+	int			node;
+	const char *name;
+	const char *value;
+	const char *configured;
+	const char *cluster_value;	/* NULL if the cluster has not set it */
+	const char *state;			/* NULL if there is nothing to report */
+	bool		local;
+};
+
+static const char *
+field(const PGresult *result, int row, int column)
+{
+	return PQgetisnull(result, row, column) ? NULL : text_copy(PQgetvalue(result, row, column));
+}
+
+const char *
+settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms)
+{
+	/* Connection strings and commands can contain passwords. */
+	static const char sql[] =
+		"SELECT name, CASE WHEN name ~ '(conninfo|connstring|_command)$' AND value <> '' THEN '********' ELSE coalesce(value, '') END,"
+		" quote_nullable(configured), cluster_value, CASE WHEN NOT applied THEN 'not applied' WHEN pending_restart THEN 'restart pending'"
+		"  WHEN cluster_value IS NOT NULL AND cluster_value IS DISTINCT FROM configured THEN 'overridden' END, local"
+		" FROM mtm.node_config ORDER BY name COLLATE \"C\"";
+	struct setting **link = &all->first;
+	const char *error;
+	PGresult   *result;
+
+	if (connection_value(conn, "SELECT to_regclass('mtm.node_config') WHERE current_setting('is_superuser')::bool", 0, timeout_ms) == NULL)
+		return "this needs a superuser, and version 1.7 of the extension";
+	result = connection_query(conn, sql, 0, NULL, timeout_ms);
+	error = PQresultStatus(result) == PGRES_TUPLES_OK ? NULL : result_error(result, conn);
+	for (int r = 0; r < PQntuples(result); r++)
+	{
+		struct setting *s = text_alloc(sizeof(struct setting));
+
+		while (*link != NULL && strcmp((*link)->name, PQgetvalue(result, r, 0)) <= 0)
+			link = &(*link)->next;
+		*s = (struct setting) {*link, node, field(result, r, 0), field(result, r, 1), field(result, r, 2), field(result, r, 3),
+		field(result, r, 4), PQgetvalue(result, r, 5)[0] == 't'};
+		*link = s;
+	}
+	PQclear(result);
+	return error;
+}
+
+static const struct setting *
+next_name(const struct setting *first)
+{
+	const struct setting *s = first;
+
+	while (s != NULL && strcmp(s->name, first->name) == 0)
+		s = s->next;
+	return s;
+}
+
+/* Neither another spelling of a value nor another default counts */
+static bool
+differs(const struct setting *first)
+{
+	for (const struct setting *s = first; s != NULL && s != next_name(first); s = s->next)
+		if (!s->local && strcmp(s->value, first->value) != 0 && strcmp(s->configured, first->configured) != 0)
+			return true;
+	return false;
+}
+
+struct table *
+settings_table(const struct settings *all, const char *name)
+{
+	static const char *const columns[] = {"name", "node", "value", "cluster_value", "state"};
+	struct table *t = table_new(sizeof(columns) / sizeof(columns[0]), columns);
+
+	for (const struct setting *first = all->first; first != NULL; first = next_name(first))
+	{
+		const struct setting *end = next_name(first);
+		bool		notable = differs(first);
+
+		for (const struct setting *s = first; s != NULL && s != end; s = s->next)
+			notable |= s->cluster_value != NULL || s->state != NULL;
+		if (name != NULL ? strcasecmp(name, first->name) != 0 : !notable)
+			continue;
+		for (const struct setting *s = first; s != NULL && s != end; s = s->next)
+		{
+			struct cell *row = table_row(t);
+
+			row[0] = cell_text(s->name);
+			row[1] = cell_int(s->node);
+			row[2] = cell_text(s->value);
+			row[3] = cell_text(s->cluster_value);
+			row[4] = cell_text(s->state ? s->state : s->local ? "local" : s->cluster_value == NULL && differs(first) ? "differs" : "ok");
+		}
+	}
+	return t;
+}
+
+void
+settings_print_differences(FILE *out, const struct settings *all)
+{
+	int			n = 0;
+
+	for (const struct setting *s = all->first; s != NULL; s = next_name(s))
+		if (differs(s))
+			fprintf(out, "%s %s", n++ == 0 ? "Settings that vary between nodes:" : ",", printable(s->name));
+	if (n > 0)
+		fputs(". See \"mtm config show\".\n", out);
+}

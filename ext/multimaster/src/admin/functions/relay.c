@@ -1,0 +1,121 @@
+/*-------------------------------------------------------------------------
+ *
+ * relay.c
+ *		Queries another node for a client that can log in only to this one.
+ *
+ * The session there belongs to the nodes' role.  SET ROLE can be undone by any query, so only
+ * a superuser may choose the SQL.  Monitoring roles get one fixed query, run under their name.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/pg_authid.h"
+#include "catalog/pg_type.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+
+#include "base/node/node.h"
+#include "base/peer/peer.h"
+#include "base/util/util.h"
+
+#define PROBLEMS_TIMEOUT_S 10
+
+PG_FUNCTION_INFO_V1(mtm_relay_query);
+PG_FUNCTION_INFO_V1(mtm_relay_problems);
+
+static MtmRemote *
+open_node(int node, int timeout_s)
+{
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	MtmRemote  *remote = NULL;
+	char	   *error = "It is not connected to this node.";
+
+	mtm_require_node();
+	mtm_members_copy(members);
+	if (node < 1 || node > MTM_MAX_NODES || members[node].id == 0 || members[node].referee)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the cluster has no data node %d", node)));
+	if (members[node].connected || node == mtm_my_id())
+		remote = mtm_remote_open((MtmRemoteOptions) {.member = node,.timeout_s = timeout_s}, &error);
+	if (remote == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONNECTION_FAILURE),
+				 errmsg("could not connect to node %d", node),
+				 superuser() ? errdetail_internal("%s", error) : 0));
+	return remote;
+}
+
+/* A local database can have another encoding than the home, which answers for it */
+static const char *
+verified(const char *text)
+{
+	(void) pg_verifymbstr(text, (int) strlen(text), false);
+	return text;
+}
+
+/* Returns one row for each field of the result, preceded by the column names as row -1 */
+Datum
+mtm_relay_query(PG_FUNCTION_ARGS)
+{
+	const int	node = PG_GETARG_INT32(0);
+	const char **params;
+	const PGresult *result;
+	MtmRemote  *remote;
+	MtmRow		row;
+	Datum	   *values;
+	bool	   *nulls;
+	int			n;
+
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to run a query on another node")));
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(3), TEXTOID, -1, false, TYPALIGN_INT, &values, &nulls, &n);
+	params = palloc(n * sizeof(char *));
+	for (int i = 0; i < n; i++)
+		params[i] = nulls[i] ? NULL : TextDatumGetCString(values[i]);
+
+	mtm_rows_begin(&row, fcinfo);
+	remote = open_node(node, Max(PG_GETARG_INT32(1), 1));
+	(void) mtm_remote_ask(remote, psprintf("node %d", node), text_to_cstring(PG_GETARG_TEXT_PP(2)), n, params);
+	result = mtm_remote_result(remote);
+	for (int r = -1; r < PQntuples(result); r++)
+	{
+		for (int c = 0; c < PQnfields(result); c++)
+		{
+			mtm_row_int(&row, "row_number", r);
+			if (r < 0 || !PQgetisnull(result, r, c))
+				mtm_row_text(&row, "value", verified(r < 0 ? PQfname(result, c) : PQgetvalue(result, r, c)));
+			mtm_rows_add(&row);
+		}
+	}
+	mtm_remote_close(remote);
+	return (Datum) 0;
+}
+
+Datum
+mtm_relay_problems(PG_FUNCTION_ARGS)
+{
+	const char *who = psprintf("node %d", PG_GETARG_INT32(0));
+	const char *role = GetUserNameFromId(GetUserId(), false);
+	const char *problems;
+	MtmRemote  *remote;
+
+	/* From a local database, the role would see the names in the home, to which it may have no access. */
+	mtm_require_node();
+	if (!has_privs_of_role(GetUserId(), ROLE_PG_MONITOR) || !mtm_db_is_replicated())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied to read the problems of another node"),
+				 errhint("Connect to a replicated database as a member of pg_monitor.")));
+	remote = open_node(PG_GETARG_INT32(0), PROBLEMS_TIMEOUT_S);
+	(void) mtm_remote_ask(remote, who, "SELECT pg_catalog.set_config('session_authorization', $1, false)", 1, &role);
+	problems = mtm_remote_ask(remote, who, "SELECT coalesce(pg_catalog.json_agg(p), '[]') FROM mtm.problems() p", 0, NULL);
+	mtm_remote_close(remote);
+	PG_RETURN_TEXT_P(cstring_to_text(verified(problems)));
+}

@@ -1,0 +1,22 @@
+/*-------------------------------------------------------------------------
+ *
+ * config.h
+ *		Server settings that are kept equal on all nodes.
+ *
+ * C1. Every online node has accepted a value before any node stores it.
+ * C2. Of two changes to one setting, the one with the higher stamp wins on all nodes.
+ * C3. A node applies each change once, so a later ALTER SYSTEM on that node stays in effect.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_CONFIG_H
+#define MTM_CONFIG_H
+
+#include "postgres.h"
+
+/* Applies outstanding changes and sends all to the online nodes.  Returns false if it must be repeated. */
+extern bool mtm_config_spread(void);
+/* Raises an error unless this server can run with the value.  NULL stands for a reset. */
+extern void mtm_config_validate(const char *name, const char *value);
+
+#endif							/* MTM_CONFIG_H */

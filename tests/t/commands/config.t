@@ -1,0 +1,148 @@
+# "mtm config" and "mtm status" for roles that can log in to only one node.
+# The oracle is SHOW in a new session on each server.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use IO::Socket::INET;
+use MtmCluster;
+use Test::More;
+
+my $c;
+
+sub run_as
+{
+	my ($role, $words, $expected, $pattern) = @_;
+	my ($code, $text) = $c->command(@$words, '-d', $c->uri(1) . " user=$role");
+	ok($code == $expected && $text =~ $pattern, "$role: @$words") or diag("exit code $code: $text");
+	return;
+}
+
+sub shows
+{
+	my ($name, $value, @nodes) = @_;
+	for my $node (@nodes)
+	{
+		ok(poll_until(60, sub { $c->query($node, "SHOW $name") eq $value }), "node $node has $name = $value");
+	}
+	return;
+}
+
+sub alter_system
+{
+	my ($node, $clause) = @_;
+	$c->query($node, $_) for "ALTER SYSTEM $clause", 'SELECT pg_reload_conf()';
+	return;
+}
+
+sub has_problem { my ($node, $code) = @_; return $c->query($node, "SELECT count(*) FROM mtm.problems() WHERE code = '$code'"); }
+
+sub prepare
+{
+	$c = MtmCluster->new(@_);
+	$c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER; CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE clerk LOGIN');
+	for my $node (grep { $_ > 1 } $c->nodes)
+	{
+		my $hba = $c->data_directory($node) . '/pg_hba.conf';
+		my @rules = do { open my $f, '<', $hba or die $!; <$f> };
+		open my $f, '>', $hba or die $!;
+		print $f "host all boss,watcher,clerk all reject\n", @rules;
+		close $f or die $!;
+		$c->query($node, 'SELECT pg_reload_conf()');
+	}
+	$c->sync;
+	return;
+}
+
+# --- one login ---
+
+prepare(nodes => 3);
+run_as($_, ['status'], 0, qr/\A(?!.*(Could not|vary))/s) for qw(boss watcher);
+run_as('clerk', ['status'], 4, qr/not all of them could be checked/);
+run_as('boss', [qw(node drain 2)], 0, qr//);
+is($c->query(2, 'SELECT service FROM mtm.status()'), 'draining', 'the command reached the right node');
+run_as('watcher', [qw(node undrain 2)], 3, qr/could not connect/);
+run_as('boss', [qw(node undrain 2)], 0, qr//);
+
+like(($c->try(1, "SET ROLE watcher; SELECT * FROM mtm.$_"))[1], qr/^42501/, "a monitoring role may not use $_")
+  for "relay_query(2, 5, 'SELECT 1', '{}')", "set_config('work_mem', '1MB')", "check_config('work_mem', '1MB')",
+  "merge_config('')", 'get_config()', 'node_config';
+like(($c->try(1, 'SET ROLE clerk; SELECT mtm.relay_problems(2)'))[1], qr/^42501/, 'other roles cannot ask at all');
+$c->query(1, 'REVOKE EXECUTE ON FUNCTION mtm.problems FROM PUBLIC');
+$c->sync;
+like(($c->try(1, 'SET ROLE watcher; SELECT mtm.relay_problems(2)'))[1], qr/permission denied for function problems/,
+	'the other node checks the privileges of the caller');
+$c->query(1, 'GRANT EXECUTE ON FUNCTION mtm.problems TO PUBLIC');
+
+my $taken = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 1) or die $!;
+alter_system(2, 'SET multimaster.http_port = ' . $taken->sockport);
+poll_until(60, sub { has_problem(2, 'endpoint_down') });
+run_as($_, ['status'], 4, qr/HTTP endpoint of node 2/) for qw(boss watcher);
+alter_system(2, 'RESET multimaster.http_port');
+
+# --- validation ---
+
+alter_system(3, 'SET superuser_reserved_connections = 20');
+my %refused = (
+	'work_mem=much' => qr/invalid value/,
+	'wrok_mem=1MB' => qr/no such parameter/,
+	'port=1' => qr/one machine/,
+	'archive_command=true' => qr/one machine/,
+	"log_line_prefix=a\nb" => qr/newline/,
+	'shared_preload_libraries=' => qr/stop replicating/,
+	'shared_preload_libraries=multimaster,missing' => qr/would not start.*missing/,
+	'session_preload_libraries=missing' => qr/could not access/,
+	'max_worker_processes=2' => qr/would not start.*background workers/,
+	'shared_buffers=7TB' => qr/more than its machine has/,
+	'max_connections=20' => qr/node 3 would not start/);
+run_as('boss', [ qw(config set), $_ ], 2, $refused{$_}) for sort keys %refused;
+run_as('watcher', [qw(config set work_mem=1MB)], 2, qr/superuser/);
+is($c->query($_, q{SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto\.conf'}), 0, "node $_ has stored none") for 1, 2;
+
+# --- changes ---
+
+for my $pair ([ search_path => '"$user", public, "a,b"' ], [ syslog_ident => q{it's a=\b #} ], [ TimeZone => 'Asia/Tokyo' ])
+{
+	run_as('boss', [ qw(config set), join '=', @$pair ], 0, qr/(?:\Q$pair->[1]\E .*\Q$pair->[1]\E .*ok\s*.*){3}/);
+	shows(@$pair, 1 .. 3);
+}
+alter_system(2, "SET timezone = 'Europe/Oslo'");
+run_as('boss', ['status'], 0, qr/vary between nodes: timezone\./);
+run_as('boss', [qw(config show)], 0, qr/Oslo.*Tokyo.*overridden/);
+
+$c->stop(3);
+poll_until(60, sub { $c->query(1, "SELECT status = 'online' AND NOT n.connected FROM mtm.status(), mtm.nodes() n WHERE id = 3") eq 't' });
+run_as('boss', [qw(config set work_mem=11MB)], 0, qr/node 3.*when it is online again/);
+run_as('boss', [qw(config reset syslog_ident)], 0, qr/postgres/);
+run_as('boss', [qw(config set max_connections=20)], 0, qr/restart pending/);
+run_as('boss', [qw(config show)], 4, qr/node 3/);
+$c->start(3);
+$c->wait_online(60);
+shows(work_mem => '11MB', 1 .. 3);
+shows(syslog_ident => 'postgres', 1 .. 3);
+shows(timezone => 'Europe/Oslo', 2);
+poll_until(60, sub { has_problem(3, 'setting_rejected') });
+run_as('watcher', ['status'], 4, qr/Node 2 .*need a restart.*Node 3 could not apply .*max_connections/s);
+run_as('boss', [qw(config reset max_connections)], 0, qr//);
+run_as('boss', ['status'], 0, qr/\A(?!.*restart)/s);
+$c->destroy;
+
+# --- asynchronous nodes that were never up together agree on the later change ---
+
+prepare(nodes => 2, mode => 'eventual');
+for my $node (2, 1)
+{
+	$c->stop(3 - $node);
+	$c->start(1) if $node == 1;
+	ok(poll_until(60, sub { ($c->try($node, "SELECT mtm.set_config('work_mem', '1${node}MB')"))[1] eq '' }), "node $node alone");
+	$c->query(2, "SELECT mtm.set_config('max_files_per_process', '900')") if $node == 2;
+}
+$c->start(2);
+shows(work_mem => '11MB', 1, 2);
+shows(max_files_per_process => 900, 2);
+ok(poll_until(60, sub { has_problem(1, 'restart_pending') }), 'node 1 gets what it has missed');
+run_as('boss', [qw(config show max_files_per_process)], 0, qr/1000.*restart pending\s.*900.*ok/);
+
+done_testing();
