@@ -56,8 +56,8 @@ settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms)
 
 		while (*link != NULL && strcmp((*link)->name, PQgetvalue(result, r, 0)) <= 0)
 			link = &(*link)->next;
-		*s = (struct setting) {*link, node, field(result, r, 0), field(result, r, 1), field(result, r, 2), field(result, r, 3),
-		field(result, r, 4), PQgetvalue(result, r, 5)[0] == 't'};
+		*s = (struct setting) {*link, node, text_copy(PQgetvalue(result, r, 0)), field(result, r, 1), field(result, r, 2),
+		field(result, r, 3), field(result, r, 4), PQgetvalue(result, r, 5)[0] == 't'};
 		*link = s;
 	}
 	PQclear(result);
