@@ -15,6 +15,7 @@ use Text::ParseWords qw(shellwords);
 
 my $server = MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'wal_level = logical', 'fsync = off' ]);
 psql_ok($server->uri, 'CREATE EXTENSION bdr CASCADE', 'CREATE EXTENSION referee', 'CREATE DATABASE app', 'CREATE ROLE mtmuser', 'CREATE ROLE wiki',
+	'CREATE ROLE reporting',
 	'CREATE TABLE hits (page text NOT NULL UNIQUE)', 'CREATE TABLE log ()', 'CREATE SEQUENCE s',
 	map { "CREATE TABLE $_ (id int, balance int, seat int)" } qw(account booking customer mytable orders queue schema_migrations));
 my $session = MtmSession->new($server->uri);
