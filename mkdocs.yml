@@ -47,6 +47,7 @@ nav:
       - members.md
       - backup.md
       - pgbackrest.md
+      - pgbackrest-stanzas.md
       - standby.md
       - tuning.md
       - verify.md

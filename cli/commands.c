@@ -140,7 +140,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_CERT] = {"cert", 0, "FILE", .help = "TLS certificate for the server on this machine"},
 	[OPT_KEY] = {"key", 0, "FILE", .help = "private key for --cert"},
 	[OPT_ARCHIVE_COMMAND] = {"archive-command", 0, "COMMAND",
-		.help = "archive_command for this server, which needs a WAL archive of its own (default: no archiving)"},
+		.help = "archive_command for this server, which needs a WAL archive of its own (default: none, except for automatic backups)"},
+	[OPT_BACKUP_EVERY] = {"every", 0, "HOURS", .help = "time between backups (default: 24)"},
 	[OPT_WAL_ARCHIVE] = {"wal-archive", 0, "DIR",
 		.help = "shared directory to which the primary archives WAL and from which the standby restores it"},
 	[OPT_SLOT] = {"slot", 0,
@@ -508,6 +509,15 @@ static const struct command top_commands[] = {
 		.description = "These commands need a superuser's login to one node.",
 		.options = {OPT_HELP},
 		.sub = config_commands,
+	},
+	{
+		.name = "backup",
+		.summary = "back up the nodes with pgBackRest",
+		.description =
+		"These commands run pgBackRest, which takes the repository and retention from\n"
+		"its own configuration file or from PGBACKREST_* environment variables.",
+		.options = {OPT_HELP},
+		.sub = backup_commands,
 	},
 	{
 		.name = "cert",

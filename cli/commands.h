@@ -16,6 +16,7 @@
 	NODE_TO_ASK, OPT_HAPROXY, OPT_PGBOUNCER, OPT_CHECK_MS, OPT_TIMEOUT
 
 extern const struct option_def mtm_options[OPT_COUNT];
+extern const struct command backup_commands[];
 extern const struct command cert_commands[];
 extern const struct command cluster_commands[];
 extern const struct command config_commands[];

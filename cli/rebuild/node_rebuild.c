@@ -561,7 +561,8 @@ begin(struct rebuild *r, const struct primary *p)
 			warning("node %d may hold commits that no other node has: %s", r->number, ended);
 			hint("To keep them, dump its database first, with PGOPTIONS='-c multimaster.allow_stale_reads=on'.");
 		}
-		if (!r->archived && r->s.archive_command == NULL && strcmp(p->archive_mode, "off") != 0)
+		if (!r->archived && r->s.archive_command == NULL && strcmp(p->archive_mode, "off") != 0 &&
+			strstr(p->archive_command, BACKUP_COMMAND) == NULL)
 			progress("node %d will not archive its WAL: the archive settings of node %d are not copied", r->number, p->node_id);
 		unreplicated_warn(p->conn, text_format("node %d", p->node_id), NULL,
 						  "The rebuilt node gets a one-time copy of them, which is not kept up to date.");

@@ -255,10 +255,11 @@ keep_and_clear(const struct rebuild *r, const struct primary *p)
 {
 	/* in a later step the data is that of an interrupted copy */
 	bool		original = strcmp(r->step, "clear") == 0;
+	bool		archived = r->archived || path_exists(in(r->s.dir, BACKUP_RECORD));
 
 	if (!data_move_strays(r->s.dir, in(r->kept, "saved")))
 		return false;
-	if ((original && r->archived && !archive_save_pending(r->s.dir, in(r->kept, "saved"))) || !data_clear_tablespaces(r->s.dir, p))
+	if ((original && archived && !archive_save_pending(r->s.dir, in(r->kept, "saved"))) || !data_clear_tablespaces(r->s.dir, p))
 		return false;
 	if (r->options == NULL)
 		return (!original || save_user_files(r)) && (!path_exists(r->s.dir) || standby_clear(&r->s)) &&
@@ -321,6 +322,6 @@ keep_finish(const struct rebuild *r)
 	if (!path_move(in(r->kept, "saved"), target))
 		return false;
 	warning("%s holds %s", target, r->archived ? "the former " AUTO_CONF ", any WAL that was waiting to be archived, and any files that were in the way" :
-			"the files that were in the way of the copy");
+			"the files that were in the way of the copy, or WAL that was waiting to be archived");
 	return true;
 }

@@ -27,12 +27,29 @@ auto_conf(const struct standby *s)
 	return text_format("%s/postgresql.auto.conf", s->dir);
 }
 
+/* Anything that is chained to it might write to a fixed place.  mtm.add_node() has the same rule. */
+static bool
+is_automatic(const char *command, const char *library)
+{
+	return library[0] == '\0' && strstr(command, BACKUP_COMMAND) != NULL && strpbrk(command, ";&|`(#\n") == NULL;
+}
+
+const char *
+archive_automatic_command(const struct standby *s)
+{
+	const char *mode = standby_setting(s, "archive_mode");
+	const char *command = mode && strcmp(mode, "off") != 0 ? standby_setting(s, "archive_command") : NULL;
+	const char *library = command ? standby_setting(s, "archive_library") : NULL;
+
+	return library != NULL && is_automatic(command, library) ? command : NULL;
+}
+
 bool
 archive_stores(const char *command, const char *library)
 {
 	static const char *const placeholders[] = {"", ":", "true", "/bin/true", "/usr/bin/true", NULL};
 
-	return library[0] != '\0' || !conf_is_one_of(command, placeholders);
+	return library[0] != '\0' || (!conf_is_one_of(command, placeholders) && !is_automatic(command, library));
 }
 
 /* A server that does not answer is assumed to archive */
@@ -104,10 +121,11 @@ archive_detach(const struct standby *s)
 	command = standby_setting(s, "archive_command");
 	library = standby_setting(s, "archive_library");
 	text = file_read(auto_conf(s), false);
-	if (command == NULL || library == NULL || text == NULL)
+	if (command == NULL || library == NULL || text == NULL || !path_remove(text_format("%s/" BACKUP_RECORD, s->dir)))
 		return false;
 	/* also if archive_mode is off now: somebody may turn it on */
-	if (s->archive_command != NULL || archive_stores(command, library))
+	if (s->archive_command != NULL || archive_stores(command, library) ||
+		(is_automatic(command, library) && (s->node_host == NULL || s->interim_conf)))
 		text = archive_override(text, s->archive_command);
 	return file_write(auto_conf(s), conf_without(text, marker), 0600);
 }
@@ -133,6 +151,8 @@ archive_report(const struct standby *s, const struct primary *p, const char *who
 		warning("WAL archiving is off on %s: a copy must not write to another server's archive", who);
 		archive_hint();
 	}
+	else if (mode != NULL && strcmp(mode, "off") == 0 && is_automatic(p->archive_command, ""))
+		warning("%s will not be backed up: its configuration files do not turn archive_mode on", who);
 }
 
 /* Changing archive_mode would need a restart; with an empty command the WAL waits in pg_wal */

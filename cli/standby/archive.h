@@ -13,6 +13,9 @@
  * overridden in postgresql.auto.conf, which is read last.  archive_mode is turned
  * off: an empty command would fill pg_wal, and "true" would feign success.
  *
+ * The exception is "mtm backup pgbackrest-push", which chooses a new archive by itself.  Nodes
+ * keep it.  A mere standby does not, because it works only on a node.
+ *
  *-------------------------------------------------------------------------
  */
 #ifndef ARCHIVE_H
@@ -20,8 +23,11 @@
 
 #include "standby.h"
 
-/* Would a server with these values of archive_command and archive_library store WAL anywhere? */
+/* Would a server with these values of archive_command and archive_library store WAL in a fixed place? */
 extern bool archive_stores(const char *command, const char *library);
+
+/* The server's archive_command if it archives with "mtm backup pgbackrest-push", else NULL */
+extern const char *archive_automatic_command(const struct standby *s);
 
 /* The text of a postgresql.auto.conf, changed to archive by that command, or not at all if it is NULL */
 extern const char *archive_override(const char *text, const char *command);

@@ -69,6 +69,31 @@ wal_consumers_read_logical(struct wal_consumers *w, PGconn *conn)
 	PQclear(result);
 }
 
+static void
+read_backup(struct table *t, PGconn *conn, int node)
+{
+	static const char sql[] =
+		"SELECT substring(f, 'stanza = ([-a-z0-9]+)'), coalesce(date_trunc('second',"
+		" now() - to_timestamp(substring(f, 'finished = ([1-9][0-9]*)')::int8)) || ' old', 'none yet')"
+		" FROM pg_read_file('" BACKUP_RECORD "', 0, 1000, true) f";
+	PGresult   *result;
+
+	if (connection_value(conn, "SELECT 1 WHERE current_setting('archive_command') ~ '" BACKUP_COMMAND "'"
+						 " AND has_function_privilege('pg_read_file(text, int8, int8, bool)', 'EXECUTE')", 0, ANSWER_MS) == NULL)
+		return;
+	result = connection_query(conn, sql, 0, NULL, ANSWER_MS);
+	if (PQntuples(result) == 1)
+	{
+		struct cell *row = table_row(t);
+
+		row[0] = cell_int(node);
+		row[1] = cell_text("backup");
+		row[2] = cell_text(text_copy(PQgetvalue(result, 0, 0)));
+		row[3] = cell_text(text_copy(PQgetvalue(result, 0, 1)));
+	}
+	PQclear(result);
+}
+
 void
 wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct problems *problems)
 {
@@ -93,6 +118,7 @@ wal_consumers_read(struct wal_consumers *w, PGconn *conn, int node, struct probl
 			row[column + 1] = cell_text(text_copy(PQgetvalue(result, i, column)));
 	}
 	PQclear(result);
+	read_backup(w->table, conn, node);
 }
 
 void

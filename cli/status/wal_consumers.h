@@ -17,6 +17,10 @@
 /* Set by a rebuild that had to turn archiving off, so that "mtm status" can report it */
 #define ARCHIVE_WANTED "mtm.archive_wanted"
 
+/* The archive_command that all nodes can share, and its record of the last backup (backup/backup.c) */
+#define BACKUP_COMMAND "mtm backup pgbackrest-push "
+#define BACKUP_RECORD "pg_multimaster/backup"
+
 #define WAL_CONCERN "WAL archiving or a replication slot needs attention"
 
 struct wal_consumers

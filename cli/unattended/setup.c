@@ -286,5 +286,6 @@ setup_finish_join(const struct node_run *r)
 	if (!path_exists(marker))
 		return true;
 	text = file_read(path, false);
-	return text != NULL && file_write(path, archive_override(text, NULL), 0600) && flush_volume(r) && path_remove(marker);
+	return text != NULL && file_write(path, archive_override(text, archive_automatic_command(&r->s)), 0600) &&
+		flush_volume(r) && path_remove(marker);
 }

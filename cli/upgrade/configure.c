@@ -111,7 +111,7 @@ upgrade_configure(const struct upgrade *u)
 {
 	const char *sandbox = find_sandbox(u);
 
-	return detach_archive(u) && (!is_debians(u) || move_debian_conf(u)) &&
+	return detach_archive(u) && path_remove(in_data(u, BACKUP_RECORD)) && (!is_debians(u) || move_debian_conf(u)) &&
 		(sandbox == NULL || file_write(text_format(SANDBOX_PGBIN_FILE, sandbox, u->version), u->s.pgbin, 0644));
 }
 

@@ -13,6 +13,7 @@
 #include "../base/files.h"
 #include "../standby/archive.h"
 #include "../standby/data_directory.h"
+#include "../status/wal_consumers.h"
 
 /* Ties the database to the Raft log that was applied to it */
 #define ANCHOR "pg_logical/multimaster_anchor"
@@ -48,7 +49,7 @@ upgrade_clear(const struct upgrade *u)
 	bool		ok = oid != NULL && name != NULL && data_move_strays(u->s.dir, saved);
 
 	assert(node_is_marked(u) && u->fact[FACT_TABLESPACE_DIR][0] != '\0');	/* N2 */
-	if (ok && u->fact[FACT_ARCHIVED][0] != '\0')
+	if (ok && (u->fact[FACT_ARCHIVED][0] != '\0' || path_exists(in_data(u, BACKUP_RECORD))))
 		ok = archive_save_pending(u->s.dir, saved);
 	if (ok && path_exists(in_data(u, ANCHOR)))
 		ok = path_move(in_data(u, ANCHOR), in_work(u, "new/" ANCHOR));

@@ -329,6 +329,9 @@ sub goes_on
 # "node run" does not end by itself; long/node_run.t interrupts and kills it.  The other two need
 # a second version of PostgreSQL: major/killed.t kills "node upgrade", and "finish" is one transaction, like "cancel".
 my %not_here = map { $_ => 1 } 'node run', 'node upgrade', 'cluster upgrade finish';
+
+# These need pgBackRest; see long/automatic_backups.t
+$not_here{"backup $_"} = 1 for qw(pgbackrest-push run find);
 for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 {
 	my $how = $changes{$command};

@@ -1,4 +1,4 @@
-# The examples of docs/pgbackrest.md, and what mtm status reports about archives and slots.
+# The examples of docs/pgbackrest-stanzas.md, and what mtm status reports about archives and slots.
 
 use strict;
 use warnings;
@@ -10,7 +10,7 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
-my @examples = slurp("$FindBin::Bin/../../../docs/pgbackrest.md") =~ /^```\w+\n(.*?)^```/msg;
+my @examples = slurp("$FindBin::Bin/../../../docs/pgbackrest-stanzas.md") =~ /^```\w+\n(.*?)^```/msg;
 my %unused = map { $_ => 1 } @examples;
 my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
 my $top = $c->{dir};

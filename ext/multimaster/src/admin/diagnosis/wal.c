@@ -21,6 +21,7 @@
 #include "diagnosis_private.h"
 
 #define ARCHIVE_OVERDUE_US (10 * USECS_PER_MINUTE)
+#define BACKUP_RECORD MTM_DIRECTORY "/backup"	/* written by "mtm backup run" */
 
 /*
  * PostgreSQL counts no failure if archive_command is empty, hangs, is killed or
@@ -102,6 +103,24 @@ diagnose_archiver(Findings *f)
 			"Check its archive_command, and see the archiver's error in its server log.";
 }
 
+/* Reads a file, so it is only for sessions (D3) */
+static void
+diagnose_backup(Findings *f)
+{
+	const char *record = strstr(XLogArchiveCommand, "mtm backup pgbackrest-push ") ? mtm_read_text_file(BACKUP_RECORD) : NULL;
+	const char *state = mtm_find_text_value(record, "state");
+	const char *started = mtm_find_text_value(record, "started");
+	bool		failed;
+
+	if (state == NULL || started == NULL || strcmp(state, "done") == 0)
+		return;
+	failed = strcmp(state, "running") != 0;
+	if (failed || time(NULL) - strtoll(started, NULL, 10) > SECS_PER_DAY)
+		mtm_problem(f, "backup_fails", MTM_RISK, f->my_id, "The last backup of node %d %s.", f->my_id,
+					failed ? "failed" : "has not finished within a day")->remedy =
+			"See " BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
+}
+
 /* The caller holds the slot's mutex */
 static bool
 slot_is_invalidated(const ReplicationSlot *slot)
@@ -178,6 +197,8 @@ mtm_diagnose_wal(Findings *f)
 	const List *failover_slots = mtm_slots_list();
 
 	diagnose_archiver(f);
+	if (f->logged_in && XLogArchivingActive())
+		diagnose_backup(f);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
 		if (ReplicationSlotCtl->replication_slots[i].in_use)

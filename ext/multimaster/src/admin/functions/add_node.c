@@ -204,12 +204,14 @@ check_newcomer(Newcomer *a, const MtmMemberStatus *members)
 
 /*
  * Where a server archives its WAL, or NULL.  A library's destination is in settings of its
- * own, which a session that has not loaded it finds only in the files.
+ * own, which a session that has not loaded it finds only in the files.  "mtm backup pgbackrest-push"
+ * chooses a different archive on every node.
  */
 #define ARCHIVE_QUERY \
 	"SELECT CASE WHEN pg_catalog.current_setting('archive_mode') = 'off' THEN NULL" \
 	" WHEN l <> '' THEN pg_catalog.concat(l, ARRAY(SELECT setting FROM pg_catalog.pg_file_settings WHERE applied" \
 	"  AND pg_catalog.strpos(name, '.') > 0 AND pg_catalog.strpos(l, pg_catalog.split_part(name, '.', 1)) > 0 ORDER BY name))" \
+	" WHEN c ~ 'mtm backup pgbackrest-push ' AND c !~ '[;&|`(#\n]' THEN NULL" \
 	" WHEN c NOT IN ('', ':', 'true', '/bin/true', '/usr/bin/true') THEN c END" \
 	" FROM pg_catalog.current_setting('archive_library') l, pg_catalog.current_setting('archive_command') c"
 

@@ -1,0 +1,51 @@
+/*-------------------------------------------------------------------------
+ *
+ * commands_backup.c
+ *		The table of commands, continued: mtm backup.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "commands.h"
+
+#include "backup/run.h"
+
+const struct command backup_commands[] = {
+	{
+		/* pgBackRest takes no backup unless archive_command contains its name */
+		.name = "pgbackrest-push",
+		.summary = "archive a WAL file, and back up when due",
+		.description =
+		"Set archive_command to \"mtm backup pgbackrest-push %p\" on every node. It\n"
+		"chooses and creates the node's stanza, and starts \"mtm backup run\" in the\n"
+		"background when a backup is due. A node that is added, rebuilt or upgraded\n"
+		"keeps the setting, and gets a new stanza.",
+		.example = "mtm backup pgbackrest-push --every 12 %p",
+		.arguments = {{"FILE", ARG_WORD, .help = "the WAL file, relative to the data directory"}},
+		.options = {OPT_BACKUP_EVERY, OPT_HELP},
+		.run = run_backup_push,
+	},
+	{
+		.name = "run",
+		.summary = "back up the node on this machine now",
+		.description =
+		"Takes a differential backup, or a full one if the node's stanza has none\n"
+		"from the last seven days. The node's archive_command must be\n"
+		"\"mtm backup pgbackrest-push\".",
+		.example = "mtm backup run --dir /srv/node1",
+		.options = {OPT_DIR, OPT_QUIET, OPT_HELP},
+		.run = run_backup_run,
+	},
+	{
+		.name = "find",
+		.summary = "name the backup to restore for a given time",
+		.description =
+		"Reads the archived WAL to find the node that had applied the most at that\n"
+		"time, and prints the pgBackRest command that restores it. No server needs to\n"
+		"be running. The exit code is 4 if the archive ends before that time.",
+		.example = "mtm backup find \"2026-12-30 12:00:00+01\"",
+		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC"}},
+		.options = {OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},
+		.run = run_backup_find,
+	},
+	{.name = NULL}
+};
