@@ -181,7 +181,7 @@ run_backup_push(const struct invocation *inv)
 {
 	const char *push = text_format("archive-push %s", text_shell_word(inv->argument[0]));
 	const char *error;
-	struct backup b;
+	struct backup b = {0};
 	int			hours;
 	enum mtm_exit rc = option_int(inv, OPT_BACKUP_EVERY, 24, 1, 24 * 366, &hours) ? identify(&b) : MTM_EXIT_USAGE;
 
@@ -251,7 +251,7 @@ run_backup_run(const struct invocation *inv)
 	const char *dir = option_text(inv, OPT_DIR, NULL);
 	const char *error;
 	const char *state;
-	struct backup b;
+	struct backup b = {0};
 	struct stat st;
 	bool		full;
 	enum mtm_exit rc;
