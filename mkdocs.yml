@@ -43,6 +43,7 @@ nav:
       - jobs.md
   - Operate:
       - monitoring.md
+      - configuration.md
       - operations.md
       - members.md
       - backup.md
