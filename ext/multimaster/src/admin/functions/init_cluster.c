@@ -446,6 +446,9 @@ close_database(Attempt *a)
 	/* in a transaction of its own: the next one may write nothing */
 	(void) ask(self, "SELECT pg_catalog.pg_replication_origin_create('" MTM_ORIGIN_NAME "')"
 			   " WHERE pg_catalog.pg_replication_origin_oid('" MTM_ORIGIN_NAME "') IS NULL", 0, NULL);
+	/* likewise, the labels of a former cluster that mtm_db_release_all() does not leave to a worker */
+	(void) ask(self, "DELETE FROM pg_catalog.pg_shseclabel WHERE provider OPERATOR(pg_catalog.=) '" MTM_DB_LABEL_PROVIDER "'"
+			   " AND label OPERATOR(pg_catalog.!~) '^[0-9]+$'", 0, NULL);
 	mtm_remote_close(self->conn);
 	self->conn = NULL;
 

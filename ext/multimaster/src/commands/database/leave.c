@@ -34,6 +34,8 @@ mtm_release_main(Datum arg)
 	mtm_background_handle_signals();
 	mtm_background_connect(DatumGetObjectId(arg));
 	mtm_background_set(&(MtmBackgroundSetting) {"synchronous_commit", "local"}, 1);
+	/* while a new cluster is being created, queries wait for the node to start, and that waits for us */
+	mtm_background_set(&(MtmBackgroundSetting) {"multimaster.allow_stale_reads", "on"}, 1);
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (mtm_release_of_objects() != 0)
