@@ -159,7 +159,7 @@ is_due(const struct backup *b, int hours)
 		return false;
 	if (b->finished >= b->started)
 		return llabs(now - b->started) >= hours * HOUR_S;
-	return llabs(now - b->started) >= RETRY_S || b->started < strtoll(pid_file_line(".", START_TIME_LINE), NULL, 10);
+	return llabs(now - b->started) >= RETRY_S || b->started <= strtoll(pid_file_line(".", START_TIME_LINE), NULL, 10);
 }
 
 static void

@@ -23,6 +23,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/sandbox.h"
 #include "../server/server_processes.h"
 
 #define PG_CTLCLUSTER	"/usr/bin/pg_ctlcluster"
@@ -125,7 +126,7 @@ run_program(const char *const *program, const char *output)
 
 	for (char **variable = environ; *variable != NULL && n < MAX_WORDS / 2; variable++)
 	{
-		if (strncmp(*variable, "PG", 2) != 0)
+		if (!is_postgres_variable(*variable))
 			continue;
 		argv[n++] = "-u";
 		argv[n++] = text_format("%.*s", (int) strcspn(*variable, "="), *variable);

@@ -22,6 +22,13 @@
 
 #define MARKER_VERSION 1
 
+/* PGBIN is ours.  A server that lost pgBackRest's variables would archive to the default repository. */
+bool
+is_postgres_variable(const char *entry)
+{
+	return strncmp(entry, "PG", 2) == 0 && strncmp(entry, "PGBIN=", 6) != 0 && strncmp(entry, "PGBACKREST_", 11) != 0;
+}
+
 void
 sandbox_clear_environment(void)
 {
@@ -32,8 +39,7 @@ sandbox_clear_environment(void)
 		found = false;
 		for (char **e = environ; *e != NULL && !found; e++)
 		{
-			/* PGBIN is ours */
-			if (strncmp(*e, "PG", 2) == 0 && strncmp(*e, "PGBIN=", 6) != 0)
+			if (is_postgres_variable(*e))
 			{
 				unsetenv(text_format("%.*s", (int) strcspn(*e, "="), *e));
 				found = true;

@@ -49,6 +49,7 @@ struct sandbox
 /* sandbox.c */
 /* libpq and PostgreSQL's programs must see nothing of the caller's PG* variables */
 extern void sandbox_clear_environment(void);
+extern bool is_postgres_variable(const char *entry);
 extern enum mtm_exit sandbox_open(const char *dir, struct sandbox *sb);
 extern enum mtm_exit sandbox_write_marker(const struct sandbox *sb);
 /* The NODE argument: *node is 0 when it was not given */

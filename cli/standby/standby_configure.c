@@ -258,6 +258,16 @@ adapt_http_address(const struct standby *s, const struct primary *p)
 	return override_setting(s, name, here);
 }
 
+/* Under "mtm node run", the source's values may not work on this machine: its certificate, for example. */
+static bool
+use_own_settings(const struct standby *s)
+{
+	const char *own = file_read(text_format("%s.run/" NODE_RUN_SETTINGS, s->dir), true);
+	const char *copied = text_format("%s/" NODE_RUN_SETTINGS, s->dir);
+
+	return own == NULL || !path_exists(copied) || file_append(copied, own);
+}
+
 /* The files may have been edited since the primary was started */
 static bool
 raise_capacities(const struct standby *s, const struct primary *p)
@@ -576,7 +586,7 @@ standby_configure(const struct standby *s, const struct primary *p)
 	enum mtm_exit rc = supply_configuration(s, p);
 
 	if (rc == MTM_EXIT_OK && s->label != NULL && (strcmp(s->conf, s->dir) == 0 || s->put_aside != NULL) &&
-		(!inherit_command_line(s, p) || !adapt_http_address(s, p)))
+		(!inherit_command_line(s, p) || !adapt_http_address(s, p) || !use_own_settings(s)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = let_us_in(s);

@@ -72,11 +72,14 @@ tls_check_new_node(const struct standby *s, const struct primary *p, const char 
 	const char *conninfo = primary_value(p, "SELECT conninfo FROM mtm.nodes() WHERE is_self");
 	const char *mode = conninfo ? conninfo_option(conninfo, "sslmode") : NULL;
 	const char *path = s->cert ? s->cert : primary_value(p, "SHOW ssl_cert_file");
+	const char *own = file_read(text_format("%s.run/" NODE_RUN_SETTINGS, s->dir), true);
 	const char *pem;
 	struct debian_server debian;
 	struct cert_facts facts;
 
-	/* a configuration that Debian has kept may name another certificate */
+	/* "mtm node run", or a configuration that Debian has kept, may name another certificate */
+	if (own != NULL && strstr(own, "ssl_cert_file") != NULL)
+		return 0;
 	if (mode == NULL || strcmp(mode, "verify-full") != 0 || path == NULL || (s->cert == NULL && debian_find(s->dir, &debian)))
 		return 0;
 	pem = path[0] == '/' ? file_read(path, true) : primary_file(p, sql_literal(p, path));

@@ -22,6 +22,7 @@
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
+#include "../status/wal_consumers.h"
 
 #define PAUSE_STEP_MS		250
 #define LONGEST_PAUSE_MS	30000
@@ -128,6 +129,17 @@ announce_address(const struct follower *f, int peer)
 	return known;
 }
 
+/*
+ * The restart after a join interrupts the first backup, and only an archived WAL file starts
+ * another.  The restore point makes sure that there is one, even if the node is idle.
+ */
+static void
+resume_backups(const struct server *own)
+{
+	(void) peer_value(own->conn, "SELECT pg_create_restore_point('mtm node run'), pg_switch_wal()"
+					  " WHERE strpos(current_setting('archive_command'), '" BACKUP_COMMAND "') > 0");
+}
+
 /* Returns true when nothing is left to do */
 static bool
 follow_once(struct follower *f, const struct server *own)
@@ -136,6 +148,8 @@ follow_once(struct follower *f, const struct server *own)
 	bool		all_know = true;
 	bool		settled;
 
+	if (online && !f->was_online)
+		resume_backups(own);
 	f->was_online |= online;
 	if (!f->was_online && was_dropped(f))
 	{

@@ -94,6 +94,10 @@ read_settings(const struct invocation *inv, struct node_run *r)
 			strcmp(text_format("%.*s", (int) strcspn(value, ", "), value), "multimaster") != 0)
 			return fail(MTM_EXIT_USAGE, "--set %s must list multimaster first", name);
 		r->settings = text_format("%s%s", r->settings, conf_setting(name, value));
+		if (strcasecmp(name, "ssl_cert_file") == 0)
+			r->cert_file = value;
+		if (strcasecmp(name, "ssl_key_file") == 0)
+			r->key_file = value;
 
 		/* A copy has archiving turned off regardless, which "mtm status" should report. */
 		if (strcasecmp(name, "archive_mode") == 0)

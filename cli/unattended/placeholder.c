@@ -16,6 +16,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <openssl/sha.h>
+#include <openssl/ssl.h>
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
@@ -40,6 +41,7 @@
 struct service
 {
 	int			listener;
+	SSL_CTX    *tls;			/* NULL: TLS is declined */
 	struct text_buffer response;
 	struct text_buffer wanted_response;
 };
@@ -102,26 +104,59 @@ error_response(const char *message)
 	return response;
 }
 
-/* Declines each kind of encryption, then consumes the startup packet */
+/* A client that requires TLS does not try its next host if TLS is declined. */
+static SSL_CTX *
+load_certificate(const struct node_run *r)
+{
+	SSL_CTX    *tls = r->cert_file != NULL && r->key_file != NULL ? SSL_CTX_new(TLS_server_method()) : NULL;
+	static char no_passphrase[] = "";
+
+	if (tls == NULL)
+		return NULL;
+	SSL_CTX_set_default_passwd_cb_userdata(tls, no_passphrase);
+	if (SSL_CTX_use_certificate_chain_file(tls, r->cert_file) == 1 && SSL_CTX_use_PrivateKey_file(tls, r->key_file, SSL_FILETYPE_PEM) == 1)
+		return tls;
+	warning("could not load %s and %s, so this node declines TLS while it waits for its peers", r->cert_file, r->key_file);
+	SSL_CTX_free(tls);
+	return NULL;
+}
+
 static bool
-read_startup(int fd, int64_t *wanted_until)
+read_exactly(BIO *client, void *data, size_t length)
+{
+	for (size_t done = 0, got; done < length; done += got)
+		if (BIO_read_ex(client, (char *) data + done, length - done, &got) != 1)
+			return false;
+	return true;
+}
+
+/* Negotiates encryption, which can replace *client, then consumes the startup packet */
+static bool
+read_startup(BIO **client, SSL_CTX *tls, int64_t *wanted_until)
 {
 	for (int packet = 0; packet < 3; packet++)
 	{
 		uint32_t	body[MAX_STARTUP_PACKET / sizeof(uint32_t)];
 		uint32_t	length;
+		bool		encrypt;
 
-		if (recv(fd, &length, sizeof(length), MSG_WAITALL) != sizeof(length))
+		if (!read_exactly(*client, &length, sizeof(length)))
 			return false;
 		length = ntohl(length) - (uint32_t) sizeof(length);
-		if (length < sizeof(body[0]) || length > sizeof(body) || recv(fd, body, length, MSG_WAITALL) != (ssize_t) length)
+		if (length < sizeof(body[0]) || length > sizeof(body) || !read_exactly(*client, body, length))
 			return false;
 		if (memmem(body, length, link_parameter, sizeof(link_parameter) - 1) != NULL)
 			*wanted_until = clock_ms() + WANTED_MS;
 		if (ntohl(body[0]) != SSL_REQUEST && ntohl(body[0]) != GSSENC_REQUEST)
 			return true;
-		if (send(fd, "N", 1, MSG_NOSIGNAL) != 1)
+		encrypt = tls != NULL && ntohl(body[0]) == SSL_REQUEST;
+		if (BIO_write(*client, encrypt ? "S" : "N", 1) != 1)
 			return false;
+		if (encrypt)
+		{
+			*client = BIO_push(BIO_new_ssl(tls, 0), *client);
+			tls = NULL;
+		}
 	}
 	return false;
 }
@@ -134,18 +169,23 @@ serve(void *arg)
 	struct pollfd waiting = {.fd = service->listener,.events = POLLIN};
 	int64_t		wanted_until = 0;
 
+	signal(SIGPIPE, SIG_IGN);
 	while (poll(&waiting, 1, -1) >= 0 || errno == EINTR)
 	{
 		int			fd = accept(service->listener, NULL, NULL);
+		BIO		   *client;
 
 		if (fd < 0)
 			continue;
-		if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 && read_startup(fd, &wanted_until))
+		client = BIO_new_socket(fd, BIO_NOCLOSE);
+		if (client != NULL && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 &&
+			read_startup(&client, service->tls, &wanted_until))
 		{
 			const struct text_buffer *response = clock_ms() < wanted_until ? &service->wanted_response : &service->response;
 
-			(void) send(fd, response->data, response->len, MSG_NOSIGNAL);
+			(void) BIO_write(client, response->data, (int) response->len);
 		}
+		BIO_free_all(client);
 		close(fd);
 	}
 	return fail(MTM_EXIT_INTERNAL, "could not wait for connections: %s", strerror(errno));
@@ -165,7 +205,9 @@ placeholder_start(const struct node_run *r, struct placeholder *p)
 	service.listener = port_listen(r->s.port);
 	if (service.listener < 0)
 		return fail(MTM_EXIT_CONFIG, "could not listen on port %d: %s", r->s.port, strerror(errno));
+	service.tls = load_certificate(r);
 	pid = process_start_worker(serve, &service);
+	SSL_CTX_free(service.tls);
 	close(service.listener);
 	if (pid < 0)
 		return fail(MTM_EXIT_INTERNAL, "could not start a process: %s", strerror(errno));

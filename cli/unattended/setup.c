@@ -24,8 +24,7 @@
 #include "../server/server_sql.h"
 #include "../standby/archive.h"
 
-#define SETTINGS_FILE	"mtm-run.conf"
-#define INCLUDE_LINE	"\ninclude_if_exists = '" SETTINGS_FILE "'\n"
+#define INCLUDE_LINE	"\ninclude_if_exists = '" NODE_RUN_SETTINGS "'\n"
 #define POLL_MS			20
 
 /* Initial settings, which the administrator can change */
@@ -96,7 +95,7 @@ setup_write_settings(const struct node_run *r)
 	const char *path = text_format("%s/postgresql.conf", r->s.dir);
 	const char *text = file_read(path, false);
 	const char *include = text ? strstr(text, INCLUDE_LINE) : NULL;
-	const char *own_path = text_format("%s/" SETTINGS_FILE, r->s.dir);
+	const char *own_path = text_format("%s/" NODE_RUN_SETTINGS, r->s.dir);
 	const char *previous = file_read(own_path, true);
 	const char *settings = text_format("# Rewritten by \"mtm node run\" at every start.\nport = %d\n%s%s%s", r->s.port,
 									   conf_setting("unix_socket_directories", text_format("\"%s\"", r->work)),
@@ -267,7 +266,8 @@ setup_join(const struct node_run *r, int source)
 	/* DIR.mtm may describe a data directory that has been removed since */
 	if (!path_exists(text_format("%s/" STANDBY_UNFINISHED, r->s.side)) && !standby_clear_side(&r->s, STANDBY_CONF))
 		return MTM_EXIT_CONFIG;
-	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600))
+	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600) ||
+		!file_write(setup_path(r, NODE_RUN_SETTINGS), r->settings, 0600))
 		return MTM_EXIT_CONFIG;
 	return run_subcommand(r, argv);
 }
@@ -287,5 +287,5 @@ setup_finish_join(const struct node_run *r)
 		return true;
 	text = file_read(path, false);
 	return text != NULL && file_write(path, archive_override(text, archive_automatic_command(&r->s)), 0600) &&
-		flush_volume(r) && path_remove(marker);
+		flush_volume(r) && path_remove(setup_path(r, NODE_RUN_SETTINGS)) && path_remove(marker);
 }

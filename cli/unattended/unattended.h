@@ -52,6 +52,8 @@ struct node_run
 	const char *max_rate;		/* or NULL */
 	int			timeout_s;		/* for a copy to start and catch up */
 	const char *settings;		/* --set, in the syntax of postgresql.conf */
+	const char *cert_file;		/* from those settings, or NULL */
+	const char *key_file;
 	struct peer peer[MAX_NODE_ID];
 	int			npeers;
 	int			self;			/* index into peer[] */
