@@ -5,8 +5,8 @@
 #	make check					from the oldest release and the last two
 #	make long					from every release
 
-# These have to build further releases
-LONG_TESTS = 013_rebuild.t 016_row_fence.t
+# These have to build further releases, or run a long load
+LONG_TESTS = 013_rebuild.t 016_row_fence.t 021_acknowledged.t
 TESTS ?= $(filter-out $(if $(MTM_TEST_RELEASES),,$(LONG_TESTS)),$(sort $(wildcard *.t)))
 JOBS ?= 2
 
