@@ -447,8 +447,7 @@ close_database(Attempt *a)
 	(void) ask(self, "SELECT pg_catalog.pg_replication_origin_create('" MTM_ORIGIN_NAME "')"
 			   " WHERE pg_catalog.pg_replication_origin_oid('" MTM_ORIGIN_NAME "') IS NULL", 0, NULL);
 	/* likewise, the labels of a former cluster that mtm_db_release_all() does not leave to a worker */
-	(void) ask(self, "DELETE FROM pg_catalog.pg_shseclabel WHERE provider OPERATOR(pg_catalog.=) '" MTM_DB_LABEL_PROVIDER "'"
-			   " AND label OPERATOR(pg_catalog.!~) '^[0-9]+$'", 0, NULL);
+	(void) ask(self, mtm_db_unlabel_query, 0, NULL);
 	mtm_remote_close(self->conn);
 	self->conn = NULL;
 

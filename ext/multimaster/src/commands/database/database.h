@@ -93,6 +93,8 @@ extern void mtm_db_note_update(void);
 
 /* On a server that is no node (any more): makes all its databases local */
 extern void mtm_db_release_all(void);
+/* labels.c: SQL for the part of that which writes in the caller's transaction */
+extern const char mtm_db_unlabel_query[];
 
 /* ---- for init.c and hooks.c ---- */
 

@@ -152,6 +152,9 @@ mtm_db_labelled_id(Oid database)
 	return *label == '\0' ? id : MTM_DB_LOCAL;
 }
 
+const char	mtm_db_unlabel_query[] = "DELETE FROM pg_catalog.pg_shseclabel"
+" WHERE provider OPERATOR(pg_catalog.=) '" MTM_DB_LABEL_PROVIDER "' AND label OPERATOR(pg_catalog.!~) '^[0-9]+$'";
+
 /* The caller holds a lock that keeps new sessions out of the database */
 void
 mtm_db_label(Oid database, MtmDatabaseId id, MtmDatabaseState state)
