@@ -178,6 +178,8 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 		mtm_replay_note_utility(pstmt->utilityStmt);
 	if (mtm_shielded != NULL)
 		mtm_write_guard_utility(pstmt->utilityStmt);
+	if (IsA(pstmt->utilityStmt, CopyStmt))
+		mtm_old_snapshot_read();
 	utility_steps[0] (&call);
 }
 
@@ -241,6 +243,8 @@ executor_start(QueryDesc *query, int eflags)
 	ExecutorStart_hook_type start = prev_executor_start ? prev_executor_start : standard_ExecutorStart;
 	bool		up_to_date;
 
+	if (IsolationUsesXactSnapshot() && query->plannedstmt->relationOids != NIL)
+		mtm_old_snapshot_read();
 	if (is_plain_query(query))
 	{
 		start(query, eflags);

@@ -30,6 +30,29 @@ $c->sync;
 is(join(' ', map { $c->query($_, 'SELECT * FROM own') } $c->nodes), '1 2', 'a local table');
 is($c->query(1, 'SELECT count(*) FROM t'), '1', 'and a replicated one');
 
+{
+	$c->query(1, 'CREATE EXTENSION IF NOT EXISTS bdr');
+	my $reader = $c->session(1);
+	$reader->query("SET default_transaction_isolation = 'repeatable read'");
+	$reader->query('BEGIN; SELECT 1');
+	$c->query(2, 'UPDATE t SET v = v');
+	my $wait = 'SELECT mtm.wait_for_node(2, ' . $c->query(2, 'SELECT mtm.journal_position()') . ')';
+	is($reader->state($wait), '40001', 'wait_for_node() in a snapshot that is too old');
+	$reader->query('ROLLBACK; BEGIN; SELECT 1');
+	$c->query(1, 'UPDATE own SET id = id');
+	is($reader->query("$wait; COMMIT"), 't', 'and in the retry, on a busy node');
+	for my $call ('mtm.wait_for_node(2, mtm.peer_position(2))', 'bdr.wait_for_apply_queue(NULL, NULL)')
+	{
+		my $blocker = $c->session(1);
+		$blocker->query('SELECT pg_advisory_lock(1)');
+		$reader->send("SELECT pg_advisory_xact_lock(1), $call");
+		$c->wait_until_waits($reader, "wait_event = 'advisory'");
+		$c->query(2, 'UPDATE t SET v = v');
+		$blocker->query('SELECT pg_advisory_unlock(1)');
+		is(($reader->receive)[1], '', "$call in a statement that reads no table");
+	}
+}
+
 refused("SELECT mtm.make_table_replicated('own')", qr/cannot become a replicated one.*Create another table/s);
 refused("SET multimaster.read_consistency = strong; SELECT * FROM t", qr/strong reads are not supported.*mtm\.wait_for_node/s);
 refused("SELECT mtm.add_node('host=nowhere')", qr/only supported in synchronous clusters.*mtm\.join_cluster/s);

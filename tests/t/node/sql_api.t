@@ -6,6 +6,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
+use MtmWire;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
@@ -100,6 +101,16 @@ for my $timeout ('400000 years', MtmCluster::postgres_version() >= 17 ? 'infinit
 		$c->wait_until_waits($reader, "wait_event_type = 'Extension'");
 		$s{1}->query('UPDATE t SET id = id') for 1 .. 10;
 		like(($reader->receive)[1], $outcome, "without a transaction block: $sql");
+	}
+
+	my $w = MtmWire->new($c->uri(2));
+	$w->query("SET default_transaction_isolation = 'repeatable read'");
+	for my $read ('SELECT count(*) FROM t', 'COPY t TO STDOUT')
+	{
+		$w->execute($_) for 'SELECT mtm.wait_for(' . $s{1}->query('SELECT mtm.applied_index() + 10') . ')', $read;
+		poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'wait_for' AND wait_event_type = 'Extension'") });
+		$s{1}->query('UPDATE t SET id = id') for 1 .. 10;
+		is($w->sync, 't 40001 I', "in a pipeline: $read");
 	}
 }
 

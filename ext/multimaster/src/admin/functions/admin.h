@@ -61,4 +61,7 @@ extern void mtm_restored_utility(MtmUtility *call);
 /* mtm.node_forget() on a server that is not a node */
 extern void mtm_restored_forget(const char *uuid);
 
+/* wait_for.c, for hooks.c: a statement uses a table.  Fails if the snapshot lacks a commit that was waited for. */
+extern void mtm_old_snapshot_read(void);
+
 #endif							/* MTM_ADMIN_H */

@@ -17,15 +17,12 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
-#include "tcop/pquery.h"
-#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
 #include "consensus/worker/consensus.h"
 #include "admin/setup_check/match.h"
 #include "replication/async_merge/merge.h"
-#include "base/compat/proc.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "admin/verify/verify.h"
@@ -42,7 +39,6 @@ PG_FUNCTION_INFO_V1(mtm_my_node_id);
 PG_FUNCTION_INFO_V1(mtm_is_writer);
 PG_FUNCTION_INFO_V1(mtm_applied_index);
 PG_FUNCTION_INFO_V1(mtm_last_commit);
-PG_FUNCTION_INFO_V1(mtm_wait_for);
 
 /* "1234 entries (5678 kB) left, 900 entries/s, about 2 s" */
 static const char *
@@ -475,82 +471,4 @@ mtm_last_commit(PG_FUNCTION_ARGS)
 	if (mtm_last_commit_index() == 0)
 		PG_RETURN_NULL();
 	PG_RETURN_INT64((int64) mtm_last_commit_index());
-}
-
-/* Is the function called by a statement that reads no table and is a transaction of its own? */
-static bool
-is_whole_transaction(FunctionCallInfo fcinfo)
-{
-	const QueryDesc *query = ActivePortal != NULL ? ActivePortal->queryDesc : NULL;
-
-	return !IsTransactionBlock() && query != NULL && query->estate->es_query_cxt == fcinfo->flinfo->fn_mcxt &&
-		query->plannedstmt->relationOids == NIL;
-}
-
-/* The entry is applied now.  Is it certain that the transaction's snapshot has it? */
-static bool
-snapshot_has(uint64 index, bool on_copy)
-{
-	Snapshot	latest;
-	Snapshot	snapshot = GetTransactionSnapshot();
-
-	if (!on_copy)
-		return mtm_snapshot_index(snapshot).low >= index;
-
-	/* A standby does not know the entries' transactions, but perhaps none has ended since */
-	latest = GetLatestSnapshot();
-	return latest->xmax == snapshot->xmax && latest->xcnt == snapshot->xcnt && latest->subxcnt == snapshot->subxcnt;
-}
-
-/* Success promises that later queries see the commit */
-static void
-check_snapshot(FunctionCallInfo fcinfo, uint64 index, bool on_copy)
-{
-	/* What this session's earlier transactions have waited for, so that a retry succeeds on a standby too */
-	static uint64 awaited_before = 0;
-	static uint64 awaited = 0;
-	static LocalTransactionId awaited_in = InvalidLocalTransactionId;
-
-	if (awaited_in != mtm_proc_lxid(MyProc))
-		awaited_before = awaited;
-	awaited_in = mtm_proc_lxid(MyProc);
-	awaited = Max(awaited, index);
-	if (IsolationUsesXactSnapshot() && !is_whole_transaction(fcinfo) && !(on_copy && index <= awaited_before) && !snapshot_has(index, on_copy))
-		ereport(ERROR,
-				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-				 errmsg("the snapshot of this transaction may be older than commit %llu", (unsigned long long) index),
-				 errhint("Retry the transaction, or call mtm.wait_for() before it begins.")));
-}
-
-/* wait_for(token bigint, timeout interval): true when applied, false at timeout */
-Datum
-mtm_wait_for(PG_FUNCTION_ARGS)
-{
-	int64		token;
-	int64		timeout_ms = -1;
-	MtmNodeConfig copied;
-	bool		on_copy;
-
-	mtm_require_loaded();
-	if (PG_ARGISNULL(0))
-		PG_RETURN_NULL();
-	token = PG_GETARG_INT64(0);
-	if (token < 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("invalid token: %lld", (long long) token),
-				 errhint("Use a value that mtm.last_commit() returned.")));
-	if (!PG_ARGISNULL(1))
-	{
-		timeout_ms = mtm_timeout_ms(PG_GETARG_INTERVAL_P(1));
-		if (timeout_ms < 0)
-			ereport(ERROR,
-					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-					 errmsg("timeout must not be negative")));
-	}
-	on_copy = mtm_copied_load(&copied);
-	if (!(on_copy ? mtm_copied_wait(&copied, (uint64) token, timeout_ms) : mtm_wait_applied((uint64) token, timeout_ms)))
-		PG_RETURN_BOOL(false);
-	check_snapshot(fcinfo, (uint64) token, on_copy);
-	PG_RETURN_BOOL(true);
 }

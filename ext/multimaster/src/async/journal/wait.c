@@ -19,7 +19,6 @@
 #include "journal.h"
 
 PG_FUNCTION_INFO_V1(mtm_journal_position);
-PG_FUNCTION_INFO_V1(mtm_wait_for_node);
 PG_FUNCTION_INFO_V1(mtm_wait_for_others);
 
 void
@@ -117,14 +116,6 @@ mtm_wait_merged(int node, merge_version position, int64 timeout_ms)
 	return wait_until(false, node, position, timeout_ms);
 }
 
-static int64
-timeout_of(FunctionCallInfo fcinfo, int arg)
-{
-	if (PG_ARGISNULL(arg))
-		return -1;
-	return Max(0, mtm_timeout_ms(PG_GETARG_INTERVAL_P(arg)));
-}
-
 static void
 check_node(int node)
 {
@@ -133,20 +124,6 @@ check_node(int node)
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("there is not a node %d", node),
 				 errhint("See mtm.members.")));
-}
-
-/* wait_for_node(node int, position int8, timeout interval) */
-Datum
-mtm_wait_for_node(PG_FUNCTION_ARGS)
-{
-	int			node;
-
-	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
-		PG_RETURN_NULL();
-	require_eventual();
-	node = PG_GETARG_INT32(0);
-	check_node(node);
-	PG_RETURN_BOOL(wait_until(false, node, PG_GETARG_INT64(1), timeout_of(fcinfo, 2)));
 }
 
 /* wait_for_others(position int8, timeout interval, node int) */
@@ -159,5 +136,5 @@ mtm_wait_for_others(PG_FUNCTION_ARGS)
 	if (!PG_ARGISNULL(2))
 		check_node(PG_GETARG_INT32(2));
 	PG_RETURN_BOOL(wait_until(true, PG_ARGISNULL(2) ? 0 : PG_GETARG_INT32(2), PG_GETARG_INT64(0),
-							  timeout_of(fcinfo, 1)));
+							  PG_ARGISNULL(1) ? -1 : Max(0, mtm_timeout_ms(PG_GETARG_INTERVAL_P(1)))));
 }
