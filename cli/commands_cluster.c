@@ -187,13 +187,13 @@ const struct command cluster_commands[] = {
 		"\n"
 		"The command refuses to run if a majority is available, or if a lost member\n"
 		"might still be running. Only \"Connection refused\" shows that a server is\n"
-		"down; no response could also mean a network partition. Use --force after you\n"
-		"have made sure that the other members are shut down.",
+		"down; no response could also mean a network partition. Use --assume-down\n"
+		"after you have made sure that the other members are shut down.",
 		.example =
 		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=postgres\"\n"
 		"mtm cluster force-quorum -d \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
-		"    --force --yes",
-		.options = {NODE_TO_ASK, OPT_FORCE_IT, OPT_YES, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		"    --assume-down --yes",
+		.options = {NODE_TO_ASK, OPT_ASSUME_DOWN, OPT_FORCE, OPT_YES, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_force_quorum,
 	},
 	{.name = NULL}

@@ -156,7 +156,7 @@ const struct command node_commands[] = {
 		"violated a foreign key.",
 		.example = "mtm node resume 3 -d \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {NODE_ARGUMENT},
-		.options = {NODE_TO_ASK, OPT_RETRY_ONLY, OPT_RESUME_FORCE, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
+		.options = {NODE_TO_ASK, OPT_RETRY_ONLY, OPT_SKIP_COMPARISON, OPT_FORCE, OPT_JOBS, OPT_VERIFY_RATE, OPT_MAX_ROWS, OPT_TIMEOUT,
 			OPT_QUIET, OPT_HELP},
 		.run = run_node_resume,
 	},

@@ -80,7 +80,7 @@ print_members(PGconn *conn, const char **lost, const char **unclear)
 static enum mtm_exit
 force(const struct invocation *inv, PGconn *conn)
 {
-	const char *forced = option_given(inv, OPT_FORCE_IT) ? "true" : "false";
+	const char *forced = option_overrides(inv, OPT_ASSUME_DOWN) ? "true" : "false";
 	const char *lost;
 	const char *unclear;
 	PGresult   *result;
@@ -88,11 +88,11 @@ force(const struct invocation *inv, PGconn *conn)
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	if (unclear[0] != '\0' && !option_given(inv, OPT_FORCE_IT))
+	if (unclear[0] != '\0' && !option_overrides(inv, OPT_ASSUME_DOWN))
 	{
 		fail(MTM_EXIT_REFUSED, "nothing was done: member %s might still be running", unclear);
 		hint("It could form a majority with other unreachable members (split brain). Make sure that its server is "
-			 "shut down and never starts again, then use --force.");
+			 "shut down and never starts again, then use --assume-down.");
 		return MTM_EXIT_REFUSED;
 	}
 	warning("these members will be removed permanently: %s", lost);

@@ -140,7 +140,7 @@ resume(struct verify *v)
 
 	if (strcmp(outcome, "quarantined") == 0)
 	{
-		if (!option_given(v->inv, OPT_RESUME_FORCE))
+		if (!option_overrides(v->inv, OPT_SKIP_COMPARISON))
 			return leave_quarantine(v);
 		rc = return_to_service(v, v->my_id, NULL);
 	}

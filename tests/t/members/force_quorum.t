@@ -47,7 +47,7 @@ $c->query(1, 'CREATE DATABASE crm');
 $c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int)');
 $c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") for $c->nodes;
 $c->sync;
-refused(1, qr/this node is online, not isolated/, 'a cluster with its majority', '--yes', '--force');
+refused(1, qr/this node is online, not isolated/, 'a cluster with its majority', '--yes', $_) for qw(--force --assume-down);
 my $before = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
 
 # --- node 2 lacks what 1, 3 and 4 have acknowledged ---
@@ -59,7 +59,7 @@ $c->kill(4);
 state_is(1, 'isolated', "node 1 has no majority");
 pg_ctl(2, 'start');
 state_is(2, 'isolated', "nor has node 2");
-refused(1, qr/member 3 might still be running/, 'a server that hangs', '--yes');
+refused(1, qr/member 3 might still be running.*--assume-down/s, 'a server that hangs', '--yes');
 
 # That server holds a call up
 {
