@@ -63,10 +63,17 @@ static void
 check_node(struct check *c, const struct cluster_view *view, const struct cluster_node *node)
 {
 	const char *to = text_format("node %d at %s:%d", node->id, node->host, node->port);
+	const char *note = "";
 	const char *error;
 	PGconn	   *conn = cluster_connect(view, node, &error);
 	PGresult   *result;
 
+	/* any other failure would also keep clients out */
+	if (conn == NULL && connection_wanted_password() && PQpass(view->conn)[0] == '\0')
+	{
+		conn = cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
+		note = "; the address asks for a password, so it is not confirmed to be this node's";
+	}
 	if (conn == NULL)
 	{
 		report(c, "node", to, error, NULL);
@@ -80,7 +87,7 @@ check_node(struct check *c, const struct cluster_view *view, const struct cluste
 	else if (strcmp(PQgetvalue(result, 0, 1), "online") != 0)
 		report(c, "node", to, text_format("it is %s", PQgetvalue(result, 0, 1)), NULL);
 	else
-		report(c, "node", to, NULL, text_format("online, service %s", PQgetvalue(result, 0, 2)));
+		report(c, "node", to, NULL, text_format("online, service %s%s", PQgetvalue(result, 0, 2), note));
 	PQclear(result);
 	PQfinish(conn);
 }
@@ -102,7 +109,7 @@ check_secrets(struct check *c, const struct cluster_view *view)
 		const struct cluster_node *node = &view->node[i];
 		const char *error;
 		const char *roles = "";
-		PGconn	   *conn = node->id == view->my_id ? NULL : cluster_connect(view, node, &error);
+		PGconn	   *conn = node->id == view->my_id ? NULL : cluster_reach(view, node, &error);
 		PGresult   *other = conn == NULL ? NULL : connection_query(conn, query, 0, NULL, view->timeout_ms);
 
 		for (int r = 0; PQresultStatus(other) == PGRES_TUPLES_OK && r < PQntuples(other); r++)

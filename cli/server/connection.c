@@ -327,29 +327,37 @@ connection_relay_to(PGconn *conn, int node, int timeout_ms)
 		connection_leads_to(conn, node, timeout_ms);
 }
 
-/* Rebuilds the other node's result from the list of its fields */
-static PGresult *
-query_relayed(PGconn *conn, const char *sql, int nparams, const char *const *params, int timeout_ms)
+/* Gives the other node's session the settings that were made in ours.  Our server converts the encoding. */
+#define RELAY_SETUP \
+	"(SELECT concat(string_agg(format('SELECT set_config(%L, %L, false) WHERE current_setting(%1$L, true) IS NOT NULL;'," \
+	" name, setting), ''), 'SELECT') FROM pg_settings WHERE source = 'session' AND name !~ '^(client_encoding|transaction_)')"
+
+/* Returns the query that passes sql on, with its parameters in *all */
+static const char *
+relay_query(PGconn *conn, const char *sql, int nparams, const char *const *params, int timeout_s, struct text_list *all)
 {
-	struct text_list all = {0};
 	const char *array = "";
+
+	text_list_add(all, sql);
+	for (int i = 0; i < nparams; i++)
+	{
+		text_list_add(all, params[i]);
+		array = text_format("%s%s$%d", array, i > 0 ? ", " : "", all->n);
+	}
+	return text_format("SELECT row_number < 0, value FROM mtm.relay_query(%s, %d, $1, ARRAY[%s]::text[], %s)",
+					   (const char *) PQinstanceData(conn, relayed), timeout_s, array, RELAY_SETUP);
+}
+
+/* If the connection is relayed, rebuilds the other node's result from the list of its fields */
+static PGresult *
+unpack(PGconn *conn, PGresult *fields)
+{
 	PGresAttDesc *columns;
-	PGresult   *fields;
 	PGresult   *result;
 	int			n = 0;
 	bool		ok;
 
-	text_list_add(&all, PQinstanceData(conn, relayed));
-	text_list_add(&all, text_format("%d", timeout_ms / 1000 + 1));
-	text_list_add(&all, sql);
-	for (int i = 0; i < nparams; i++)
-	{
-		text_list_add(&all, params[i]);
-		array = text_format("%s%s$%d", array, i > 0 ? ", " : "", all.n);
-	}
-	fields = query(conn, text_format("SELECT row_number < 0, value FROM mtm.relay_query($1, $2, $3, ARRAY[%s]::text[])", array),
-				   all.n, all.item, 0, timeout_ms);
-	if (PQresultStatus(fields) != PGRES_TUPLES_OK)
+	if (PQinstanceData(conn, relayed) == NULL || PQresultStatus(fields) != PGRES_TUPLES_OK)
 		return fields;
 
 	columns = text_alloc(((size_t) PQntuples(fields) + 1) * sizeof(PGresAttDesc));
@@ -370,9 +378,20 @@ PGresult *
 connection_query(PGconn *conn, const char *sql, int nparams, const char *const *params,
 				 int timeout_ms)
 {
-	if (PQinstanceData(conn, relayed) != NULL)
-		return query_relayed(conn, sql, nparams, params, timeout_ms);
-	return query(conn, sql, nparams, params, 0, timeout_ms);
+	struct text_list all = {0};
+
+	if (PQinstanceData(conn, relayed) == NULL)
+		return query(conn, sql, nparams, params, 0, timeout_ms);
+	sql = relay_query(conn, sql, nparams, params, timeout_ms / 1000 + 1, &all);
+	return unpack(conn, query(conn, sql, all.n, all.item, 0, timeout_ms));
+}
+
+bool
+connection_send(PGconn *conn, const char *sql)
+{
+	if (PQinstanceData(conn, relayed) == NULL)
+		return PQsendQuery(conn, sql);
+	return PQsendQueryParams(conn, relay_query(conn, sql, 0, NULL, 0, &(struct text_list) {0}), 1, NULL, &sql, NULL, NULL, 0);
 }
 
 PGresult *
@@ -384,7 +403,7 @@ connection_query_binary(PGconn *conn, const char *sql, int nparams, const char *
 PGresult *
 connection_result(PGconn *conn, int timeout_ms)
 {
-	return last_result(conn, timeout_ms);
+	return unpack(conn, last_result(conn, timeout_ms));
 }
 
 PGresult *

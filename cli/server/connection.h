@@ -37,7 +37,8 @@ extern PGresult *connection_query(PGconn *conn, const char *sql, int nparams,
 /* The same with values in binary format */
 extern PGresult *connection_query_binary(PGconn *conn, const char *sql, int nparams,
 										 const char *const *params, int timeout_ms);
-/* Of a query that the caller has sent */
+/* The two halves of a query without a deadline.  Not for poolers. */
+extern bool connection_send(PGconn *conn, const char *sql);
 extern PGresult *connection_result(PGconn *conn, int timeout_ms);
 
 /* The same in the simple protocol: for what speaks no other, such as PgBouncer's console */
@@ -49,8 +50,8 @@ extern const char *connection_value(PGconn *conn, const char *sql, int column, i
 /* Is it that node which answers? */
 extern bool connection_leads_to(PGconn *conn, int node, int timeout_ms);
 /*
- * From now on, the server passes each connection_query() and connection_value() on to that node,
- * in a new session.  Nothing else is passed on.  If it returns false, close the connection.
+ * From now on, the server passes each connection_query(), connection_value() and connection_send() on to that node, in a
+ * new session with the settings of this one, which connection_command() can change.  If it returns false, close the connection.
  */
 extern bool connection_relay_to(PGconn *conn, int node, int timeout_ms);
 

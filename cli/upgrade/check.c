@@ -338,7 +338,9 @@ upgrade_check(struct upgrade *u)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	member = cluster_node(&view, u->node);
-	node.conn = member ? cluster_connect(&view, member, &error) : NULL;
+	/* pg_dumpall needs a real login, which may be the one that the user gave */
+	if (member != NULL)
+		node.conn = u->node == view.my_id ? cluster_reach(&view, member, &error) : cluster_connect(&view, member, &error);
 	cluster_close(&view);
 	if (member == NULL)
 	{
@@ -347,7 +349,11 @@ upgrade_check(struct upgrade *u)
 		return MTM_EXIT_REFUSED;
 	}
 	if (node.conn == NULL)
-		return fail(MTM_EXIT_CONNECT, "could not connect to node %d: %s", u->node, error);
+	{
+		complain(text_format("could not connect to node %d: %s", u->node, error),
+				 "Dumping its schema needs a login to that node itself. Name it with -d, for example by its socket.");
+		return MTM_EXIT_CONNECT;
+	}
 	rc = check_node(u, &node, state.postmaster);
 	PQfinish(node.conn);
 	return rc;

@@ -61,7 +61,7 @@ plan_node(struct verify *v, int node, const char *tables, struct task *tasks)
 	PGresult   *result = conn != NULL ? connection_query(conn, list_indexes, 1, &tables, v->timeout_ms) : NULL;
 
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		not_checked(v, node, conn != NULL ? result_error(result, conn) : "could not connect from this machine");
+		not_checked(v, node, conn != NULL ? result_error(result, conn) : "could not connect");
 	for (int row = 0; row < PQntuples(result); row++)
 	{
 		struct task *task = text_alloc(sizeof(struct task));

@@ -43,6 +43,7 @@ struct sender
 {
 	struct repair *r;
 	bool		asynchronous;
+	const char *search_path;	/* the user's default, which a relayed session lacks */
 	PGresult   *plan;			/* the rows last fetched */
 	int			next;
 	int64_t		sent;
@@ -182,9 +183,10 @@ try_keys(struct sender *s, int source, const struct batch *batch, int start, int
 	{
 		*at = source;
 		result = query_patiently(&s->r->v, s->r->conns[source],
-								 text_format("SELECT mtm.repair_rows(%s, %s, %s, %s) FROM set_config('search_path', NULL, true)",
+								 text_format("SELECT mtm.repair_rows(%s, %s, %s, %s) FROM set_config('search_path', %s, true)",
 											 escaped_literal(batch->relation), json_array(&batch->keys, first_present, end),
-											 json_array(&batch->keys, start, first_present), scan ? "true" : "false"));
+											 json_array(&batch->keys, start, first_present), scan ? "true" : "false",
+											 s->search_path ? escaped_literal(s->search_path) : "NULL"));
 	}
 	text_release(mark);
 	return result;
@@ -261,7 +263,7 @@ send_batch(struct sender *s, const struct batch *batch)
 	}
 	fail(refused, "no node with the correct rows of %s is reachable and online (tried %s)",
 		 printable(batch->relation), node_list(batch->sources));
-	hint("If a quarantined node has the correct rows, first run: mtm node resume NODE --force%s", target_words(s->r->v.inv));
+	hint("If a quarantined node has the correct rows, first run: mtm node resume NODE --skip-comparison%s", target_words(s->r->v.inv));
 	return refused;
 }
 
@@ -288,6 +290,7 @@ repair_send(struct repair *r)
 	struct sender s = {
 		.r = r,
 		.suspects = "",
+		.search_path = connection_value(r->v.conn, "SELECT reset_val FROM pg_settings WHERE name = 'search_path'", 0, r->v.timeout_ms),
 		.asynchronous = holds_on_node(r, r->v.my_id, "SELECT 1 WHERE current_setting('multimaster.mode') = 'eventual'")
 	};
 	int64_t		reported_at = clock_ms();

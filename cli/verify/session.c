@@ -26,16 +26,17 @@ static const char session_settings[] =
 " ('temp_file_limit', '-1'), ('quote_all_identifiers', 'off'), ('standard_conforming_strings', 'on'), ('array_nulls', 'on'),"
 " ('zero_damaged_pages', 'off'), ('ignore_checksum_failure', 'off'), ('multimaster.commit_wait', 'origin'),"
 " ('multimaster.ddl_timeout', CASE current_setting('multimaster.ddl_timeout') WHEN '0' THEN '30s' END),"
-" ('multimaster.allow_stale_reads', 'on'), ('multimaster.verify_timeout', $1),"
+" ('multimaster.allow_stale_reads', 'on'), ('multimaster.verify_timeout', %s),"
 " ('client_encoding', CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)"
 ") s(name, value) WHERE value IS NOT NULL AND current_setting(name, true) IS NOT NULL";
 
+/* A lost connection has none, even if it was the relay that lost it */
 bool
 verify_has_sqlstate(const PGresult *result, const char *prefix)
 {
 	const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 
-	return sqlstate != NULL && strncmp(sqlstate, prefix, strlen(prefix)) == 0;
+	return sqlstate != NULL && strncmp(sqlstate, "08", 2) != 0 && strncmp(sqlstate, prefix, strlen(prefix)) == 0;
 }
 
 enum mtm_exit
@@ -51,22 +52,26 @@ verify_failed(PGconn *conn, PGresult *result, const char *what)
 	return rc;
 }
 
+/* Runs in our own session, even if that relays to another node */
+static bool
+returns_rows(const struct verify *v, PGconn *conn, const char *sql)
+{
+	PGresult   *result = connection_command(conn, sql, v->timeout_ms);
+	bool		found = PQntuples(result) > 0;
+
+	PQclear(result);
+	return found;
+}
+
 /* A load balancer may lead to another node, and a pooler would pass our settings on to other clients */
 static bool
 prepare_session(const struct verify *v, PGconn *conn, int node)
 {
-	const char *timeout = option_given(v->inv, OPT_TIMEOUT) ? text_format("%d", v->timeout_ms) : NULL;
-	PGresult   *result;
-	bool		ok;
+	const char *timeout = option_given(v->inv, OPT_TIMEOUT) ? text_format("'%d'", v->timeout_ms) : "NULL";
 
-	if (conn == NULL ||
-		connection_value(conn, text_format("SELECT 1 WHERE mtm.my_node_id() = %d AND pg_backend_pid() = %d",
-										   node, PQbackendPID(conn)), 0, v->timeout_ms) == NULL)
-		return false;
-	result = connection_query(conn, session_settings, 1, &timeout, v->timeout_ms);
-	ok = PQresultStatus(result) == PGRES_TUPLES_OK;
-	PQclear(result);
-	return ok;
+	return conn != NULL && connection_leads_to(conn, node, v->timeout_ms) &&
+		returns_rows(v, conn, text_format("SELECT WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %d", PQbackendPID(conn))) &&
+		returns_rows(v, conn, text_format(session_settings, timeout));
 }
 
 PGconn *
@@ -86,7 +91,7 @@ verify_connect(const struct verify *v, int node)
 			return conn;
 		PQfinish(conn);
 	}
-	conn = cluster_connect_directly(v->conn, node, v->timeout_ms);
+	conn = cluster_connect_member(v->conn, node, v->timeout_ms);
 	if (prepare_session(v, conn, node))
 		return conn;
 	PQfinish(conn);
@@ -114,9 +119,7 @@ verify_read_databases(struct verify *v)
 {
 	struct databases d;
 
-	if (process_interrupted ||
-		connection_value(v->conn, "SELECT set_config('client_encoding', getdatabaseencoding(), false)", 0, v->timeout_ms) == NULL ||
-		!databases_read(v->conn, &d, v->timeout_ms))
+	if (process_interrupted || !returns_rows(v, v->conn, USE_SERVER_ENCODING) || !databases_read(v->conn, &d, v->timeout_ms))
 		return false;
 	v->databases = d;
 	return prepare_session(v, v->conn, v->my_id);

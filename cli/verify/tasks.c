@@ -54,7 +54,7 @@ query_patiently(const struct verify *v, PGconn *conn, const char *sql)
 	struct pollfd fd = {.fd = PQsocket(conn),.events = POLLIN};
 	int64_t		heard_at = clock_ms();
 
-	if (!PQsendQuery(conn, sql))
+	if (!connection_send(conn, sql))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	while (PQconsumeInput(conn) && PQisBusy(conn))
 	{
@@ -91,7 +91,7 @@ send_task(struct worker *worker)
 {
 	worker->attempts++;
 	worker->heard_at = clock_ms();
-	(void) PQsendQuery(worker->conn, worker->task->sql);
+	(void) connection_send(worker->conn, worker->task->sql);
 }
 
 static void
@@ -128,8 +128,7 @@ prepare_retry(const struct verify *v, struct worker *worker, const PGresult *res
 	/* a value that cannot be converted to UTF-8 is shown as bytes */
 	if (verify_has_sqlstate(result, "22P05") || verify_has_sqlstate(result, "22021"))
 	{
-		PQclear(connection_query(worker->conn, "SELECT set_config('client_encoding', getdatabaseencoding(), false)",
-								 0, NULL, v->timeout_ms));
+		PQclear(connection_command(worker->conn, USE_SERVER_ENCODING, v->timeout_ms));
 		return true;
 	}
 

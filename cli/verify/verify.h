@@ -16,6 +16,8 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 
+#define USE_SERVER_ENCODING "SELECT set_config('client_encoding', getdatabaseencoding(), false)"
+
 /* The verdict on several things is the greatest of theirs */
 enum verdict
 {

@@ -465,6 +465,22 @@ sub pause_appliers
 	return;
 }
 
+# These roles, separated by commas, need a password to reach these nodes over TCP
+sub demand_password
+{
+	my ($self, $roles, @nodes) = @_;
+	for my $node (@nodes)
+	{
+		my $hba = $self->data_directory($node) . '/pg_hba.conf';
+		my @rules = do { open my $f, '<', $hba or die $!; <$f> };
+		open my $f, '>', $hba or die $!;
+		print $f "host all $roles all scram-sha-256\n", @rules;
+		close $f or die $!;
+		$self->query($node, 'SELECT pg_reload_conf()');
+	}
+	return;
+}
+
 sub data_directory
 {
 	my ($self, $node) = @_;

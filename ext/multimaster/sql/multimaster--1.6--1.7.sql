@@ -34,7 +34,7 @@ COMMENT ON FUNCTION mtm.problems IS 'what is wrong with the cluster as this node
 
 -- ---- reaching other nodes through this one; both check their caller ----
 
-CREATE FUNCTION mtm.relay_query(node int, timeout_s int, query text, params text[], OUT row_number int, OUT value text)
+CREATE FUNCTION mtm.relay_query(node int, timeout_s int, query text, params text[], setup text, OUT row_number int, OUT value text)
 RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'mtm_relay_query' LANGUAGE C VOLATILE STRICT;
 

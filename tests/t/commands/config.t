@@ -43,15 +43,7 @@ sub prepare
 {
 	$c = MtmCluster->new(@_);
 	$c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER; CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE clerk LOGIN');
-	for my $node (grep { $_ > 1 } $c->nodes)
-	{
-		my $hba = $c->data_directory($node) . '/pg_hba.conf';
-		my @rules = do { open my $f, '<', $hba or die $!; <$f> };
-		open my $f, '>', $hba or die $!;
-		print $f "host all boss,watcher,clerk all reject\n", @rules;
-		close $f or die $!;
-		$c->query($node, 'SELECT pg_reload_conf()');
-	}
+	$c->demand_password('boss,watcher,clerk', grep { $_ > 1 } $c->nodes);
 	$c->sync;
 	return;
 }
@@ -65,9 +57,11 @@ run_as('boss', [qw(node drain 2)], 0, qr//);
 is($c->query(2, 'SELECT service FROM mtm.status()'), 'draining', 'the command reached the right node');
 run_as('watcher', [qw(node undrain 2)], 3, qr/could not connect/);
 run_as('boss', [qw(node undrain 2)], 0, qr//);
+run_as('boss', [qw(proxy check)], 0, qr/node 3 at .*online.*asks for a password/);
+run_as('watcher', [qw(proxy check)], 4, qr/no password supplied/);
 
 like(($c->try(1, "SET ROLE watcher; SELECT * FROM mtm.$_"))[1], qr/^42501/, "a monitoring role may not use $_")
-  for "relay_query(2, 5, 'SELECT 1', '{}')", "set_config('work_mem', '1MB')", "check_config('work_mem', '1MB')",
+  for "relay_query(2, 5, 'SELECT 1', '{}', 'SELECT')", "set_config('work_mem', '1MB')", "check_config('work_mem', '1MB')",
   "merge_config('')", 'get_config()', 'node_config';
 like(($c->try(1, 'SET ROLE clerk; SELECT mtm.relay_problems(2)'))[1], qr/^42501/, 'other roles cannot ask at all');
 $c->query(1, 'REVOKE EXECUTE ON FUNCTION mtm.problems FROM PUBLIC');

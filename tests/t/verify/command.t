@@ -16,7 +16,11 @@ use Time::HiRes qw(time);
 
 my $mtm = $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm";
 my $c = MtmCluster->new;
-my @verify = (qw(cluster verify -d), $c->uri(1));
+# This role can log in only to node 1
+$c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER');
+$c->demand_password('boss', 2, 3);
+my $login = $c->uri(1) . ' user=boss';
+my @verify = (qw(cluster verify -d), $login);
 my $odd = qq{O'dd ""%s\n\e[2J\t\\};
 
 $c->script(2, <<~SQL);
@@ -74,7 +78,7 @@ subtest interruption => sub {
 };
 
 subtest 'node resume' => sub {
-	my @resume = (qw(node resume 3 --timeout 60 -d), $c->uri(1));
+	my @resume = (qw(node resume 3 --timeout 60 -d), $login);
 	my $stop = sub {
 		lose_rows($c, 'high', $_[0], 3);
 		$c->query(1, "UPDATE high SET id = id WHERE id = 20");
@@ -90,6 +94,8 @@ subtest 'node resume' => sub {
 	mtm_is('other tables are the same', 0, qr/are the same/, @verify, 'low');
 	is($c->status_of(3), 'disabled', 'which does not end the quarantine');
 	mtm_is('--force', 0, qr/Node 3 is online/, @resume, '--force');
+	$stop->('id = 20');
+	mtm_is('--skip-comparison', 0, qr/Node 3 is online/, @resume, '--skip-comparison');
 
 	$stop->('id = 20');
 	$c->query(1, 'UPDATE high SET id = id WHERE id = 21');
@@ -126,6 +132,12 @@ subtest 'files are replaced by older copies' => sub {
 		'public.indexed_pkey 3', 'among all indexes');
 	like(($c->mtm('status'))[1], qr/indexes/, 'mtm status reports it');
 	$c->everywhere_is(q{SELECT count(*) FROM pg_proc WHERE probin ~ 'amcheck'}, 0, 'amcheck was not installed');
+
+	my @repair = (qw(cluster repair restored --from 2 --yes -d), $login);
+	mtm_is('an index that is newer than its table', 8, qr/sent 2 of 3 rows.*On node 3, run REINDEX/s, @repair);
+	$c->query(3, 'REINDEX TABLE restored');
+	mtm_is('the second repair', 0, qr/sent 1 of 1 row/, @repair);
+	$c->everywhere_is(q{SELECT string_agg(r::text, '' ORDER BY id) FROM restored r}, '(1,2)(3,1)', 'the repaired rows');
 };
 
 subtest 'odd names and values' => sub {

@@ -40,8 +40,10 @@ open_node(int node, int timeout_s)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the cluster has no data node %d", node)));
+	/* not by member ID, because a node that is not online must answer too */
 	if (members[node].connected || node == mtm_my_id())
-		remote = mtm_remote_open((MtmRemoteOptions) {.member = node,.timeout_s = timeout_s}, &error);
+		remote = mtm_remote_open((MtmRemoteOptions) {.conninfo = members[node].conninfo,.timeout_s = timeout_s,
+								 .database = mtm_db_is_replicated() ? MyDatabaseId : InvalidOid}, &error);
 	if (remote == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
@@ -54,15 +56,36 @@ open_node(int node, int timeout_s)
 static const char *
 verified(const char *text)
 {
-	(void) pg_verifymbstr(text, (int) strlen(text), false);
+	if (!mtm_db_is_replicated())
+		(void) pg_verifymbstr(text, (int) strlen(text), false);
 	return text;
 }
 
-/* Returns one row for each field of the result, preceded by the column names as row -1 */
+/* Repeats the other node's notice or error, whose SQLSTATE the client acts on */
+static void
+pass_on(void *who, const PGresult *result)
+{
+	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+	const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
+	const char *hint = PQresultErrorField(result, PG_DIAG_MESSAGE_HINT);
+	const int	level = PQresultStatus(result) == PGRES_FATAL_ERROR ? ERROR : NOTICE;
+
+	if (state != NULL)
+		ereport(level,
+				(errcode(MAKE_SQLSTATE(state[0], state[1], state[2], state[3], state[4])),
+				 errmsg_internal("%s", PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY)),
+				 detail ? errdetail_internal("%s", detail) : 0,
+				 hint ? errhint("%s", hint) : 0,
+				 errcontext("query relayed to %s", (char *) who)));
+}
+
+/* Runs "setup", then the query.  Returns one row for each field of its result, preceded by the column names as row -1. */
 Datum
 mtm_relay_query(PG_FUNCTION_ARGS)
 {
 	const int	node = PG_GETARG_INT32(0);
+	char	   *who = psprintf("node %d", node);
+	char	   *error;
 	const char **params;
 	const PGresult *result;
 	MtmRemote  *remote;
@@ -81,9 +104,14 @@ mtm_relay_query(PG_FUNCTION_ARGS)
 		params[i] = nulls[i] ? NULL : TextDatumGetCString(values[i]);
 
 	mtm_rows_begin(&row, fcinfo);
-	remote = open_node(node, Max(PG_GETARG_INT32(1), 1));
-	(void) mtm_remote_ask(remote, psprintf("node %d", node), text_to_cstring(PG_GETARG_TEXT_PP(2)), n, params);
+	remote = open_node(node, Max(PG_GETARG_INT32(1), 0));
+	PQsetNoticeReceiver(mtm_remote_conn(remote), pass_on, who);
+	(void) mtm_remote_ask(remote, who, text_to_cstring(PG_GETARG_TEXT_PP(4)), 0, NULL);
+	(void) mtm_remote_query(remote, text_to_cstring(PG_GETARG_TEXT_PP(2)), n, params, &error);
 	result = mtm_remote_result(remote);
+	pass_on(who, result);
+	if (error != NULL)
+		ereport(ERROR, (errcode(ERRCODE_CONNECTION_FAILURE), errmsg("%s: %s", who, error)));
 	for (int r = -1; r < PQntuples(result); r++)
 	{
 		for (int c = 0; c < PQnfields(result); c++)
@@ -117,5 +145,5 @@ mtm_relay_problems(PG_FUNCTION_ARGS)
 	(void) mtm_remote_ask(remote, who, "SELECT pg_catalog.set_config('session_authorization', $1, false)", 1, &role);
 	problems = mtm_remote_ask(remote, who, "SELECT coalesce(pg_catalog.json_agg(p), '[]') FROM mtm.problems() p", 0, NULL);
 	mtm_remote_close(remote);
-	PG_RETURN_TEXT_P(cstring_to_text(verified(problems)));
+	PG_RETURN_TEXT_P(cstring_to_text(problems));
 }
