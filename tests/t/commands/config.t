@@ -50,7 +50,7 @@ sub prepare
 
 # --- one login ---
 
-prepare(nodes => 3);
+prepare(nodes => 3, set => [ 'wal_level=logical', 'max_prepared_transactions=4' ]);
 run_as($_, ['status'], 0, qr/\A(?!.*(Could not|vary))/s) for qw(boss watcher);
 run_as('clerk', ['status'], 4, qr/not all of them could be checked/);
 run_as('boss', [qw(node drain 2)], 0, qr//);
@@ -79,7 +79,17 @@ alter_system(2, 'RESET multimaster.http_port');
 # --- validation ---
 
 alter_system(3, 'SET superuser_reserved_connections = 20');
+# The paths of the certificate and the key are relative to the data directory.
+$c->command(qw(cert init-ca), "$c->{dir}.pki");
+$c->command(qw(cert issue), "$c->{dir}.pki", qw(three --host 127.0.0.1 --install), $c->data_directory(3));
+alter_system(3, 'SET ssl = on');
+$c->query(3, "SELECT pg_create_logical_replication_slot('s' || i, 'pgoutput') FROM generate_series(1, 2) i");
+$c->query(3, "BEGIN; PREPARE TRANSACTION 'p'");
 my %refused = (
+	'local_preload_libraries=auto_explain' => qr/could not access.*plugins/,
+	'ssl_ciphers=none_such' => qr/node 3 would not start.*cipher/,
+	'wal_level=replica' => qr/node 3 would not start.*slot "s1"/,
+	'max_prepared_transactions=0' => qr/would not start.*prepared transactions is 1/,
 	'work_mem=much' => qr/invalid value/,
 	'wrok_mem=1MB' => qr/no such parameter/,
 	'port=1' => qr/one machine/,
@@ -94,6 +104,10 @@ my %refused = (
 run_as('boss', [ qw(config set), $_ ], 2, $refused{$_}) for sort keys %refused;
 run_as('watcher', [qw(config set work_mem=1MB)], 2, qr/superuser/);
 is($c->query($_, q{SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto\.conf'}), 0, "node $_ has stored none") for 1, 2;
+
+like(($c->try(3, "SELECT mtm.check_config('max_replication_slots', '1')"))[1], qr/replication slots is 2/, 'too few slots');
+is(($c->try(3, "SELECT mtm.check_config($_)"))[1], '', "a node with TLS accepts $_") for "'shared_buffers', '64MB'", "'ssl_ciphers', 'HIGH'";
+$c->query(3, $_) for "ROLLBACK PREPARED 'p'", 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots';
 
 # --- changes ---
 
