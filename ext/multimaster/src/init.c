@@ -248,6 +248,7 @@ _PG_init(void)
 	mtm_sequence_init();
 	mtm_notify_init();
 	mtm_subscription_init();
+	mtm_subscription_ddl_wait_hook = mtm_ddl_fence_tables;
 	mtm_wal_flush_init();
 	mtm_wal_message_init();
 	mtm_slots_init();

@@ -75,6 +75,23 @@ $c->query(1, "SELECT mtm.make_table_replicated('events')");
 $c->query(1, "BEGIN; SAVEPOINT a; $create WITH (connect = false); ROLLBACK TO a; INSERT INTO gate VALUES (0); COMMIT");
 $c->everywhere_is('SELECT count(*) FROM pg_subscription', 0, 'a rollback leaves nothing');
 
+# On a stock server, none of these aborts another session's transaction.
+for my $node (1, 2)
+{
+	my ($other, $session) = map { $c->session($_) } $node, 1;
+	my $ddl = 'CREATE VIEW v AS SELECT 1; DROP VIEW v';
+	for ([ $ddl, "$create WITH (connect = false, slot_name = NONE)" ], [ $ddl, 'ALTER SUBSCRIPTION s SET (binary)' ],
+		[ $ddl, 'DROP SUBSCRIPTION s' ], [ 'INSERT INTO late VALUES (1); DELETE FROM late', "SELECT mtm.make_table_local('late')" ],
+		[ $ddl, "SELECT mtm.make_table_replicated('late')" ])
+	{
+		my ($open, $statement) = @$_;
+		$other->query("BEGIN; $open");
+		$session->send($statement);
+		$session->is_busy(0.3);
+		is($other->state('COMMIT') . $session->received_state, '', "node $node is not aborted by " . substr($statement, 0, 32));
+	}
+}
+
 my $streaming = $c->query(1, 'SHOW server_version_num') >= 160000 ? 'parallel' : 'on';
 elsewhere("$create WITH (disable_on_error, streaming = $streaming)");
 all_ready();

@@ -22,7 +22,6 @@
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 
-#include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "commands/ddl/ddl.h"
 #include "consensus/commit_order/turn.h"
@@ -229,10 +228,7 @@ mtm_adopt_collations(PG_FUNCTION_ARGS)
 	if (!PG_GETARG_BOOL(0))
 		check_partitions(mtm_collation_tables(collations));
 
-	if (mtm_shared->eventual)
-		mtm_agree_begin();
-	else
-		mtm_ddl_fence_tables(mtm_collation_tables(collations));
+	mtm_ddl_fence_tables(mtm_collation_tables(collations));
 	lock_out_writers(mtm_collation_tables(collations));
 	foreach(lc, collations)
 	{

@@ -33,7 +33,6 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
-#include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
 #include "base/user_code/shield.h"
@@ -224,7 +223,7 @@ begin_change(Oid relid, const char *function)
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 
 	if (mtm_capture_active())
-		mtm_agree_begin();
+		mtm_ddl_fence_tables(list_make1_oid(relid));
 	/* keeps writers out, so each write is on one side of the change */
 	top = relation_open(relid, ShareRowExclusiveLock);
 	if ((top->rd_rel->relkind != RELKIND_RELATION &&

@@ -42,6 +42,7 @@
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
+#include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
 #include "commands/maintenance/concurrent.h"
@@ -301,6 +302,11 @@ mtm_ddl_fence_tables(List *relids)
 	LockStmt   *stmt = makeNode(LockStmt);
 	ListCell   *lc;
 
+	if (mtm_shared->eventual)
+	{
+		mtm_agree_begin();
+		return;
+	}
 	stmt->mode = ExclusiveLock;
 	foreach(lc, relids)
 	{

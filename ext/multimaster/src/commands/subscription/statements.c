@@ -23,6 +23,8 @@
 #include "locks/tables/table_lock.h"
 #include "subscription_private.h"
 
+void		(*mtm_subscription_ddl_wait_hook) (List *relids) = NULL;
+
 /* The running statement's dealings with the publisher */
 static struct
 {
@@ -154,10 +156,14 @@ check_new_tables(Oid subscription)
 	}
 }
 
-/* S4 */
+/* S4.  The statement commits as exclusive DDL, so it first waits for other DDL, which it would otherwise abort. */
 static void
-exclude_workers(void)
+exclude_others(Oid subscription)
 {
+	mtm_subscription_ddl_wait_hook(NIL);
+	/* in the order in which this node's workers take them */
+	if (OidIsValid(subscription))
+		LockSharedObject(SubscriptionRelationId, subscription, 0, AccessExclusiveLock);
 	mtm_table_lock(mtm_progress_table(), ExclusiveLock, false);
 }
 
@@ -176,9 +182,7 @@ run_and_record(const MtmUtility *call, const char *name)
 	{
 		if (!mtm_owns_subscription(subscription))
 			aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_SUBSCRIPTION, name);
-		/* in the order in which this node's workers take them */
-		LockSharedObject(SubscriptionRelationId, subscription, 0, AccessExclusiveLock);
-		exclude_workers();
+		exclude_others(subscription);
 		subscription = get_subscription_oid(name, true);
 		former = GetSubscription(subscription, true);
 		tables = mtm_subscription_tables(subscription, false);
@@ -188,7 +192,7 @@ run_and_record(const MtmUtility *call, const char *name)
 	else if (!IsA(call->pstmt->utilityStmt, CreateSubscriptionStmt))
 	{
 		/* it must not appear before PostgreSQL has looked it up too */
-		exclude_workers();
+		exclude_others(InvalidOid);
 		if (OidIsValid(get_subscription_oid(name, true)))
 			return run_and_record(call, name);
 	}
@@ -200,7 +204,7 @@ run_and_record(const MtmUtility *call, const char *name)
 		return 0;
 
 	/* CREATE does this late, because a new slot waits for the publisher's transactions */
-	exclude_workers();
+	exclude_others(InvalidOid);
 	check_new_tables(subscription);
 	mtm_writeset_note_trial();
 	mtm_key_set_add_ddl(MTM_SEEN_AT_PROPOSAL);

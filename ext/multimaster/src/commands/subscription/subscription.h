@@ -54,6 +54,9 @@ extern List *mtm_subscription_reports(void);
 
 extern void mtm_subscription_init(void);
 
+/* mtm_ddl_fence_tables(), whose folder comes later */
+extern void (*mtm_subscription_ddl_wait_hook) (List *relids);
+
 /* Steps of hooks.c */
 extern void mtm_subscription_utility(MtmUtility *call);
 extern void mtm_subscription_transaction(XactEvent event);
