@@ -51,7 +51,7 @@ services:
 
 secrets:
   password:
-    file: secrets/password
+    environment: MTM_PASSWORD
 
 volumes:
   node1:
