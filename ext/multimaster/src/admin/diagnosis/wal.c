@@ -17,11 +17,11 @@
 #include "storage/spin.h"
 #include "utils/guc.h"
 
+#include "admin/setup_check/match.h"
 #include "commands/slots/slots.h"
 #include "diagnosis_private.h"
 
 #define ARCHIVE_OVERDUE_US (10 * USECS_PER_MINUTE)
-#define BACKUP_RECORD MTM_DIRECTORY "/backup"	/* written by "mtm backup run" */
 
 /*
  * PostgreSQL counts no failure if archive_command is empty, hangs, is killed or
@@ -107,7 +107,7 @@ diagnose_archiver(Findings *f)
 static void
 diagnose_backup(Findings *f)
 {
-	const char *record = strstr(XLogArchiveCommand, "mtm backup pgbackrest-push ") ? mtm_read_text_file(BACKUP_RECORD) : NULL;
+	const char *record = mtm_backups_are_automatic() ? mtm_read_text_file(MTM_BACKUP_RECORD) : NULL;
 	const char *state = mtm_find_text_value(record, "state");
 	const char *started = mtm_find_text_value(record, "started");
 	bool		failed;
@@ -118,7 +118,7 @@ diagnose_backup(Findings *f)
 	if (failed || time(NULL) - strtoll(started, NULL, 10) > SECS_PER_DAY)
 		mtm_problem(f, "backup_fails", MTM_RISK, f->my_id, "The last backup of node %d %s.", f->my_id,
 					failed ? "failed" : "has not finished within a day")->remedy =
-			"See " BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
+			"See " MTM_BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
 }
 
 /* The caller holds the slot's mutex */

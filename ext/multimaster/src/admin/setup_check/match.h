@@ -78,6 +78,9 @@ extern bool mtm_match_poll(void);
 /* In that worker, outside of a transaction */
 extern void mtm_match_check_if_due(void);
 
+#define MTM_BACKUP_RECORD MTM_DIRECTORY "/backup"	/* written by "mtm backup run" */
+extern bool mtm_backups_are_automatic(void);
+
 /*
  * Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Unless
  * "recorded" is NULL, its element N is set to that address.  Needs a transaction.

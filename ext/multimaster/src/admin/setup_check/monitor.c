@@ -17,6 +17,9 @@
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xlogarchive.h"
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -32,6 +35,8 @@
 #define MAX_MISMATCHES	64
 #define SOON_MS			1000
 #define REPEAT_MS		10000
+#define BACKUP_RETRY_MS	60000
+#define BACKUP_CHECK_MS	300000
 /* for changes that no connection announces, such as roles altered in another database */
 #define IDLE_MS			(3600 * 1000)
 
@@ -45,6 +50,7 @@ typedef struct Monitor
 	LWLock	   *lock;			/* protects all fields */
 	uint64		due_ms;			/* by the lease clock */
 	uint64		adopt_after_ms;
+	uint64		switch_after_ms;
 	uint32		rebuilds;
 	int			n;
 	MtmMismatch mismatches[MAX_MISMATCHES];
@@ -286,12 +292,39 @@ check_rebuilds(void)
 		schedule(REPEAT_MS);
 }
 
+bool
+mtm_backups_are_automatic(void)
+{
+	return XLogArchivingActive() && strstr(XLogArchiveCommand, "mtm backup pgbackrest-push ") != NULL;
+}
+
+/* Only an archived WAL file starts a backup, so an idle node must complete one until a backup has succeeded. */
+static void
+check_backup(void)
+{
+	const char *state = mtm_find_text_value(mtm_read_text_file(MTM_BACKUP_RECORD), "state");
+	bool		done = state != NULL && strcmp(state, "done") == 0;
+	char		previous[MAXFNAMELEN];
+
+	/* If the archiver is stuck, further files would only fill pg_wal. */
+	XLogFileName(previous, GetWALInsertionTimeLine(), GetXLogWriteRecPtr() / wal_segment_size - 1, wal_segment_size);
+	if (!done && !XLogArchiveIsReady(previous) && mtm_lease_clock_ms() >= monitor->switch_after_ms)
+	{
+		monitor->switch_after_ms = mtm_lease_clock_ms() + BACKUP_RETRY_MS;
+		XLogRestorePoint("mtm backup"); /* an empty file is not switched */
+		RequestXLogSwitch(false);
+	}
+	schedule(done ? BACKUP_CHECK_MS : BACKUP_RETRY_MS);
+}
+
 static void
 check_in_background(void)
 {
 	MtmSurvey	survey;
 
 	check_rebuilds();
+	if (mtm_db_is_home() && mtm_backups_are_automatic())
+		check_backup();
 	if (mtm_db_is_home() && !mtm_config_spread())
 		schedule(REPEAT_MS);
 	if (!OidIsValid(mtm_collations_table()))
