@@ -34,6 +34,7 @@
 #define STANDBY_CONF "standby.conf" /* in DIR.mtm */
 #define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
 #define NODE_RUN_SETTINGS "mtm-run.conf"	/* in DIR, and during a join also in DIR.run */
+#define NODE_RUN_CERT "# certificate"	/* a line of the latter, with the unquoted ssl_cert_file */
 #define STANDBY_ROLE_COMMENT "standby made by mtm"
 #define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
 

@@ -42,13 +42,19 @@ check_space(const struct standby *s, const struct primary *p)
 	struct statvfs fs;
 	long long	needed = size ? atoll(size) : 0;
 	long long	available;
+	const char *wal = path_exists(text_format("%s.dropped", s->dir)) ?
+		primary_value(p, "SELECT setting FROM pg_settings WHERE name = 'max_wal_size'") : NULL;
 
+	/* What "mtm node run" has set aside must leave the node room to work */
+	if (wal != NULL)
+		needed += needed / 2 + atoll(wal);
 	if (statvfs(s->dir, &fs) != 0)
 		return 0;
 	available = (long long) fs.f_bavail * (long long) fs.f_frsize / MB;
 	if (available >= needed)
 		return 0;
 	return complain(text_format("the disk with %s has %lld MB free, but the copy needs %lld MB", s->dir, available, needed),
+					wal ? text_format("Delete the old data in %s.dropped*, or move it to another disk.", s->dir) :
 					"Free some space, or choose another directory with --dir.");
 }
 

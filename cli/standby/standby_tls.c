@@ -71,22 +71,24 @@ tls_check_new_node(const struct standby *s, const struct primary *p, const char 
 	/* the new node's connection string is derived from this one */
 	const char *conninfo = primary_value(p, "SELECT conninfo FROM mtm.nodes() WHERE is_self");
 	const char *mode = conninfo ? conninfo_option(conninfo, "sslmode") : NULL;
-	const char *path = s->cert ? s->cert : primary_value(p, "SHOW ssl_cert_file");
-	const char *own = file_read(text_format("%s.run/" NODE_RUN_SETTINGS, s->dir), true);
+	const char *run = file_read(text_format("%s.run/" NODE_RUN_SETTINGS, s->dir), true);
+	bool		overridden = run != NULL && primary_value(p, "SELECT 1 FROM pg_settings WHERE name = 'ssl_cert_file' AND sourcefile ~ 'auto[.]conf$'");
+	const char *own = s->cert != NULL || overridden ? s->cert : text_line_value(run, NODE_RUN_CERT);
+	const char *path = own ? own : primary_value(p, "SHOW ssl_cert_file");
 	const char *pem;
 	struct debian_server debian;
 	struct cert_facts facts;
 
-	/* "mtm node run", or a configuration that Debian has kept, may name another certificate */
-	if (own != NULL && strstr(own, "ssl_cert_file") != NULL)
-		return 0;
+	/* A configuration that Debian has kept may name another certificate */
 	if (mode == NULL || strcmp(mode, "verify-full") != 0 || path == NULL || (s->cert == NULL && debian_find(s->dir, &debian)))
 		return 0;
 	pem = path[0] == '/' ? file_read(path, true) : primary_file(p, sql_literal(p, path));
 	if (pem != NULL && names_host(pem, host) && cert_parse(pem, &facts) && facts.not_after > time(NULL))
 		return 0;
-	return complain(text_format("the nodes verify each other's certificates, but %s%s %s", s->cert ? "" : "the inherited ", path,
+	return complain(text_format("the nodes verify each other's certificates, but %s%s %s", own ? "" : "the inherited ", path,
 								pem == NULL ? "cannot be read on this machine" :
 								names_host(pem, host) ? "has expired" : text_format("is not valid for %s", host)),
-					text_format("Specify a certificate for %s with --cert and --key; \"mtm cert issue\" creates one.", host));
+					overridden ? "On the peers, set ssl_cert_file and ssl_key_file with --set instead of ALTER SYSTEM, which a copy inherits." :
+					text_format("Specify a certificate for %s with %s; \"mtm cert issue\" creates one.", host,
+								run ? "--set ssl_cert_file and ssl_key_file" : "--cert and --key"));
 }

@@ -4,14 +4,14 @@
  *		Brings the cluster in line with the configuration of a node that has data.
  *
  * Most of this needs a running server and a majority, which may depend on this node.  It
- * is therefore done by a child process beside the final server, which retries until nothing
+ * is therefore done by a process beside the final server, which retries until nothing
  * is left to do.  A node only ever changes its own address, so an outdated peer list is harmless.
  *
  *-------------------------------------------------------------------------
  */
 #include "unattended.h"
 
-#include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,7 +22,6 @@
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
-#include "../status/wal_consumers.h"
 
 #define PAUSE_STEP_MS		250
 #define LONGEST_PAUSE_MS	30000
@@ -34,6 +33,8 @@ struct follower
 	int			id;
 	const char *cluster;
 	bool		was_online;
+	pid_t		server;
+	int			lifeline[2];	/* a pipe whose writing end only the server keeps */
 };
 
 static struct follower
@@ -41,7 +42,7 @@ read_follower(const struct node_run *r)
 {
 	const char *text = file_read(text_format("%s/pg_multimaster/node", r->s.dir), true);
 	const char *id = text_line_value(text, "node_id");
-	struct follower f = {.r = *r,.id = id ? atoi(id) : 0,.cluster = text_line_value(text, "cluster")};
+	struct follower f = {.r = *r,.id = id ? atoi(id) : 0,.cluster = text_line_value(text, "cluster"),.server = getpid()};
 
 	f.r.previous_password = password_recorded(r);
 	return f;
@@ -129,17 +130,6 @@ announce_address(const struct follower *f, int peer)
 	return known;
 }
 
-/*
- * The restart after a join interrupts the first backup, and only an archived WAL file starts
- * another.  The restore point makes sure that there is one, even if the node is idle.
- */
-static void
-resume_backups(const struct server *own)
-{
-	(void) peer_value(own->conn, "SELECT pg_create_restore_point('mtm node run'), pg_switch_wal()"
-					  " WHERE strpos(current_setting('archive_command'), '" BACKUP_COMMAND "') > 0");
-}
-
 /* Returns true when nothing is left to do */
 static bool
 follow_once(struct follower *f, const struct server *own)
@@ -148,13 +138,11 @@ follow_once(struct follower *f, const struct server *own)
 	bool		all_know = true;
 	bool		settled;
 
-	if (online && !f->was_online)
-		resume_backups(own);
 	f->was_online |= online;
 	if (!f->was_online && was_dropped(f))
 	{
 		progress("node %d was dropped from the cluster: shutting down, to join again at the next start", f->id);
-		return kill(getppid(), SIGINT) == 0;
+		return kill(f->server, SIGINT) == 0;
 	}
 	for (int i = 0; i < f->r.npeers; i++)
 		if (i != f->r.self)
@@ -163,17 +151,26 @@ follow_once(struct follower *f, const struct server *own)
 	return online && password_follow(&f->r) && settled && (all_know || node_matches(f, own->conn, "mtm.ping()"));
 }
 
-/* The postmaster would take any exit code above 1 for the crash of a backend */
 static int
 follow_main(void *arg)
 {
-	struct follower f = read_follower(arg);
+	struct follower f = *(struct follower *) arg;
+	pid_t		pid = fork();
 	bool		done = false;
 	int			refusals = 0;	/* one can be due to a rotation between our two logins */
 
+	/*
+	 * Continue as an orphan: the postmaster would take the death of a child for the crash of a
+	 * backend.  The kernel kills the orphan when the server has gone, which closes the pipe.
+	 */
+	if (pid != 0)
+		return pid < 0 || fcntl(f.lifeline[0], F_SETOWN, pid) != 0 || fcntl(f.lifeline[0], F_SETSIG, SIGKILL) != 0 ||
+			fcntl(f.lifeline[0], F_SETFL, O_ASYNC) != 0;
+
 	/* Release the lock on DIR.run, as the parent's exec() does. */
 	for (int fd = STDERR_FILENO + 1; fd < INHERITED_FILES; fd++)
-		close(fd);
+		if (fd != f.lifeline[0])
+			close(fd);
 	for (int pause_ms = PAUSE_STEP_MS; !done && !process_interrupted; pause_ms += pause_ms < LONGEST_PAUSE_MS ? PAUSE_STEP_MS : 0)
 	{
 		struct text_block *mark = text_mark();
@@ -200,6 +197,9 @@ follow_main(void *arg)
 void
 follow_start(const struct node_run *r)
 {
-	if (process_start_worker(follow_main, (void *) r) < 0)
-		warning("could not start the process that applies a new address or password: %s", strerror(errno));
+	struct follower f = read_follower(r);
+	pid_t		pid = pipe(f.lifeline) == 0 ? process_start_worker(follow_main, &f) : -1;
+
+	if (pid < 0 || process_wait(pid) != 0 || close(f.lifeline[0]) != 0)
+		warning("could not start the process that applies a new address or password");
 }

@@ -20,6 +20,7 @@
 #include "unattended.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <pwd.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -341,7 +342,7 @@ claim_directory(const struct node_run *r)
 	return MTM_EXIT_CONFIG;
 }
 
-/* Keeps libpq's variables from redirecting our connections.  Returns the original environment. */
+/* Keeps libpq's variables from redirecting our connections, but not from protecting them.  Returns the original environment. */
 static char **
 isolate_environment(void)
 {
@@ -353,6 +354,9 @@ isolate_environment(void)
 		text_list_add(&saved, text_copy(*variable));
 	text_list_add(&saved, NULL);
 	sandbox_clear_environment();
+	for (int i = 0; saved.item[i] != NULL; i++)
+		if (fnmatch("PG@(SSL|GSS|REQUIRE|CHANNELBINDING)*", saved.item[i], FNM_EXTMATCH) == 0)
+			putenv(text_copy(saved.item[i]));
 	setenv("LC_ALL", locale, 1);	/* for initdb */
 	return (char **) saved.item;
 }

@@ -87,8 +87,14 @@ peer_probe(const struct node_run *r, int peer)
 {
 	struct peer_report report = {.state = PEER_UNKNOWN};
 	const char *error;
-	PGconn	   *conn = peer_connect(r, peer, r->database, &error);
+	PGconn	   *conn;
 
+	/* Our own placeholder may have no certificate yet.  Its token identifies it, and it needs no password. */
+	if (peer == r->self && (r->cert_file == NULL || r->cert_file[0] != '/'))
+		conn = connection_open(text_format("%s sslmode=disable gssencmode=disable password=none", peer_conninfo(r, peer, r->role, r->database)),
+							   PEER_ANSWER_MS, &error);
+	else
+		conn = peer_connect(r, peer, r->database, &error);
 	report.wrong_password = conn == NULL && connection_wanted_password();
 	if (conn != NULL)
 		report = probe_server(conn);

@@ -84,10 +84,20 @@ run_subcommand(const struct node_run *r, const char **argv)
 	return code <= MTM_EXIT_INTERNAL ? (enum mtm_exit) code : MTM_EXIT_INTERNAL;
 }
 
+/* A start with unchanged settings must succeed on a full disk */
+static bool
+write_if_changed(const char *path, const char *text)
+{
+	const char *previous = file_read(path, true);
+
+	return (previous != NULL && strcmp(previous, text) == 0) || file_write(path, text, 0600);
+}
+
 /*
  * The settings go into a file rather than on the command line, because a copy of this
  * node needs some of them to start.  It is included last, since "mtm node add" appends
- * settings of its own to postgresql.conf.
+ * settings of its own to postgresql.conf.  The socket moves to DIR.run only where that
+ * exists, so that a restored backup can start elsewhere.
  */
 bool
 setup_write_settings(const struct node_run *r)
@@ -95,13 +105,13 @@ setup_write_settings(const struct node_run *r)
 	const char *path = text_format("%s/postgresql.conf", r->s.dir);
 	const char *text = file_read(path, false);
 	const char *include = text ? strstr(text, INCLUDE_LINE) : NULL;
-	const char *own_path = text_format("%s/" NODE_RUN_SETTINGS, r->s.dir);
-	const char *previous = file_read(own_path, true);
-	const char *settings = text_format("# Rewritten by \"mtm node run\" at every start.\nport = %d\n%s%s%s", r->s.port,
-									   conf_setting("unix_socket_directories", text_format("\"%s\"", r->work)),
+	const char *socket = setup_path(r, "socket.conf");
+	const char *settings = text_format("# Rewritten by \"mtm node run\" at every start.\nport = %d\nunix_socket_directories = '/tmp'\n%s%s%s",
+									   r->s.port, conf_setting("include_if_exists", socket),
 									   conf_setting("cluster_name", r->peer[r->self].name), r->settings);
 
-	if (text == NULL || ((previous == NULL || strcmp(previous, settings) != 0) && !file_write(own_path, settings, 0600)))
+	if (text == NULL || !write_if_changed(socket, conf_setting("unix_socket_directories", text_format("\"%s\"", r->work))) ||
+		!write_if_changed(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), settings))
 		return false;
 	if (include != NULL && strcmp(include, INCLUDE_LINE) == 0)
 		return true;
@@ -267,7 +277,8 @@ setup_join(const struct node_run *r, int source)
 	if (!path_exists(text_format("%s/" STANDBY_UNFINISHED, r->s.side)) && !standby_clear_side(&r->s, STANDBY_CONF))
 		return MTM_EXIT_CONFIG;
 	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600) ||
-		!file_write(setup_path(r, NODE_RUN_SETTINGS), r->settings, 0600))
+		!file_write(setup_path(r, NODE_RUN_SETTINGS),
+					r->cert_file ? text_format(NODE_RUN_CERT " = %s\n%s", r->cert_file, r->settings) : r->settings, 0600))
 		return MTM_EXIT_CONFIG;
 	return run_subcommand(r, argv);
 }

@@ -11,6 +11,7 @@
  *	 setup.log		the server log of that phase
  *	 source			the peer that is being copied
  *	 server.lock	locked by the command, and then by the postmaster
+ *	 socket.conf	puts the socket here
  *	 .s.PGSQL.PORT	the server's Unix socket
  *
  *-------------------------------------------------------------------------
@@ -63,7 +64,7 @@ struct node_run
 
 extern bool follow_was_dropped(const struct node_run *r);
 
-/* Starts a child that applies a new address or password once this process has become the server */
+/* Starts a process that applies a new address or password once this process has become the server */
 extern void follow_start(const struct node_run *r);
 
 /* ---- password.c; after false, the call can be repeated ---- */

@@ -59,7 +59,8 @@ sub await
 
 sub start
 {
-	my ($machine) = @_;
+	my ($machine, $certificate) = @_;
+	$certificate //= $machine;
 	shell("mkdir -p $machine");
 	open my $log, '>', "$top/output$machine" or die $!;
 	return if $pid{$machine} = fork // die "fork: $!";
@@ -67,7 +68,7 @@ sub start
 	open STDERR, '>&', $log;
 	chdir '/';
 	$ENV{MTM_PASSWORD} = delete $ENV{PGPASSWORD};
-	$ENV{MTM_SET} = join "\n", 'ssl=on', "ssl_cert_file=$top/pki/db$machine.crt", "ssl_key_file=$top/pki/db$machine.key",
+	$ENV{MTM_SET} = join "\n", 'ssl=on', "ssl_cert_file=$top/pki/db$certificate.crt", "ssl_key_file=$top/pki/db$certificate.key",
 	  'archive_mode=on', "archive_command=$top/mtm backup pgbackrest-push %p", 'archive_timeout=15s',
 	  'multimaster.http_port=8008', 'multimaster.heartbeat_recv_timeout=3s';
 	exec($net->in($machine), 'setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups', 'env', "HOME=$top",
@@ -193,14 +194,26 @@ for my $machine (@machines)
 	like((psql(uri($machine) . " password='first secret'", 'SELECT 1'))[1], qr/password authentication failed/, 'it refuses the old password');
 }
 
+# After the writer has ended, because clients refuse this certificate too
+stop(1, 'INT');
+remove_tree("$top/1");
+for ([ 'verify-full', qr/does not match host name/ ], [ 'prefer', qr/db2.crt is not valid for/ ])
+{
+	(local $ENV{PGSSLMODE}, my $reason) = @$_;
+	start(1, 2);
+	await("another machine's certificate is refused with PGSSLMODE=$ENV{PGSSLMODE}", sub { output(1) =~ $reason });
+	stop(1, 'INT');
+	unlike(output(1), qr/^copying/m, 'before the copy');
+}
+
 # All machines are lost, and one of them is set up again from the repository.
-stop($_, 'INT') for @machines;
+stop($_, 'INT') for keys %pid;
 remove_tree("$top/$_") for @machines;
 my $found = decode_json(mtm_ok('a backup for the time between two replacements', qw(backup find --json --pgbin),
 		pg_program('postgres') =~ s{/postgres$}{}r, POSIX::strftime('%F %T+00', gmtime $target)))->[0];
 shell("$found->{command} --pg1-path=$top/restored");
 system($net->in(2), as_server_user('env', "PGBACKREST_CONFIG=$top/backrest.conf", pg_program('pg_ctl'), '-s', '-D', "$top/restored", '-l', "$top/restored.log",
-		'-o', "-k $top -c ssl_cert_file=$top/pki/db2.crt -c ssl_key_file=$top/pki/db2.key", 'start'));
+		'-o', "-c ssl_cert_file=$top/pki/db2.crt -c ssl_key_file=$top/pki/db2.key", 'start'));
 wait_for(180, sub { (psql(uri(2), 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
 check_rows('restored', 2, $target);
 mtm_ok('a new cluster', 'cluster', 'create', 'main=' . uri(2), '--all-databases', '--yes');

@@ -110,6 +110,13 @@ sub settled { await_output($_, qr/^the cluster has this node's address and passw
 sub restart { my @nodes = @_; stop($_, 'INT') for @nodes; start($_) for @nodes; return; }
 sub use_password { ($password) = @_; $ENV{PGPASSWORD} = $password; return; }
 
+# The living mtm processes in the process group of a node
+sub followers
+{
+	my ($group) = @_;
+	return map { (eval { slurp($_) } // '') =~ /^(\d+) \(mtm\) [^Z] \d+ $group / } glob '/proc/[0-9]*/stat';
+}
+
 # How many logins a password allows, of three roles on three nodes
 sub logins
 {
@@ -163,8 +170,14 @@ if ($part ne 'volumes')
 	start(3);
 	restart(1);
 	await_output(1, qr/the configured password is not/);
+	is(kill('KILL', followers($pid{1})), 1, 'the process that keeps trying is killed');
+	my $group = $pid{3};
+	await_output(3, qr/the configured password is not/);
+	restart(3);
+	await('another ends with its server', sub { !followers($group) });
 	use_password("second $first");
 	check_cluster('rotation while a node is down');
+	unlike(output(1), qr/terminated by signal/, 'the server takes no notice');
 	is(logins($first), 0, 'the old password opens nothing, although two nodes were started with it');
 	is(logins($password), 6, 'the new one opens both administrative roles');
 
@@ -193,7 +206,21 @@ if ($part ne 'volumes')
 			wait_for(150, sub { output(3) =~ /shutting down, to join again/ }) or die output(3);
 			is(stop(3, 0), 0, 'a node that learns late that it was dropped shuts down');
 		}
-		start(3);
+		if ($volume eq 'retained')
+		{
+			psql_ok(uri($_), "ALTER SYSTEM SET max_wal_size = '1000TB'", 'SELECT pg_reload_conf()') for 1, 2;
+			start(3);
+			await_output(3, qr/Delete the old data in \S+dropped/);
+			psql_ok(uri($_), "ALTER SYSTEM SET max_wal_size = '128MB'", 'SELECT pg_reload_conf()') for 1, 2;
+		}
+		if ($volume eq 'empty')
+		{
+			local $ENV{PGSSLMODE} = 'require';
+			start(3);
+			await_output(3, qr/does not support SSL.*\n.*does not support SSL.*\n.*: empty/);
+			stop(3, 'INT');
+		}
+		start(3) if !$pid{3};
 		check_cluster("scaled up, $volume");
 		is(value(3, 'SELECT mtm.my_node_id()'), 3, 'no ID is used up');
 		ok(-e "$top/3/data.dropped/PG_VERSION", 'the old data is kept') if $volume ne 'empty';
