@@ -5,6 +5,8 @@
 #
 # The packages come from this machine's configured sources, read as deb-src; the system's own
 # package lists are not changed.  The newest version that can be downloaded is taken.
+#
+# SUITE: take them from that release of Debian instead.
 set -euo pipefail
 shopt -s nullglob
 
@@ -22,6 +24,11 @@ for file in /etc/apt/sources.list.d/*.sources; do
 	sed -E 's/^Types:.*/Types: deb-src/' "$file"
 	echo
 done >"$apt/sources.d/source.sources"
+if [ -n "${SUITE:-}" ]; then
+	rm "$apt"/sources.d/*
+	echo "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $SUITE main" \
+		>"$apt/sources.d/source.list"
+fi
 options=(-o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$apt/sources.d"
 	-o Dir::State::lists="$apt/lists" -o Dir::Cache="$apt" -o APT::Sandbox::User=)
 
