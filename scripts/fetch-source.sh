@@ -25,9 +25,8 @@ for file in /etc/apt/sources.list.d/*.sources; do
 	echo
 done >"$apt/sources.d/source.sources"
 if [ -n "${SUITE:-}" ]; then
-	rm "$apt"/sources.d/*
-	echo "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $SUITE main" \
-		>"$apt/sources.d/source.list"
+	installed=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+	sed -i "s/ $installed\\b/ $SUITE/g" "$apt"/sources.d/*
 fi
 options=(-o Dir::Etc::sourcelist=/dev/null -o Dir::Etc::sourceparts="$apt/sources.d"
 	-o Dir::State::lists="$apt/lists" -o Dir::Cache="$apt" -o APT::Sandbox::User=)
