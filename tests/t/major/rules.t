@@ -104,8 +104,21 @@ cluster_ok($c, 'verify');
 
 # --- the last old node receives a value that only the new version understands ---
 
+sub socket_of
+{
+	my ($node) = @_;
+	return $c->query($node,
+		q{SELECT format('host=%s port=%s dbname=mydb user=boss', btrim(current_setting('unix_socket_directories'), '"'),
+			current_setting('port'))});
+}
+
+$c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER');
 cluster_ok($c, 'upgrade', 'begin', '--to', $new_version);
-upgrade_ok($c, 1);
+my @one_login = (qw(node upgrade --yes --dir), "$c->{dir}/node1", '--pgbin', $new_pgbin, '-d');
+$c->demand_password('boss', $c->nodes);
+mtm_is('a login to another node', 3, qr/needs a login to that node itself/, @one_login, socket_of(2));
+mtm_ok("a login by the node's socket", @one_login, socket_of(1));
+is(version_of($c, 1), $new_version, 'is enough');
 unlike(upgrade_ok($c, 2), qr/gets no clients/, 'the second node completes a majority');
 $c->query(1, "INSERT INTO t VALUES ('2_000')");
 $c->sync;
