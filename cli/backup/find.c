@@ -35,6 +35,7 @@ struct search
 	const char *stamp;			/* the same, exactly and in UTC */
 	const char *pgbin;			/* or NULL */
 	const char *scratch;
+	uint64_t	highest;		/* position at the target in this cluster, even beyond a gap */
 	bool		failed;			/* an error was printed */
 };
 
@@ -43,6 +44,7 @@ struct candidate
 	const char *stanza;
 	const char *label;			/* of its last backup before the target, or NULL */
 	const char *first_segment;
+	const char *last_segment;	/* that the backup needs to become consistent */
 	unsigned long origin;
 	uint64_t	base;			/* position when that backup began */
 	uint64_t	position;		/* at the target */
@@ -124,6 +126,7 @@ choose_backup(struct search *s, struct candidate *c)
 		c->origin = strtoul(backup, NULL, 10);
 		c->base = strtoull(after(backup, "\"mtm-position\":\""), NULL, 10);
 		c->first_segment = after(backup, "\"archive\":{\"start\":\"");
+		c->last_segment = after(c->first_segment, "\"stop\":\"");
 	}
 }
 
@@ -140,7 +143,7 @@ waldump_program(struct search *s, int version)
 	return "";
 }
 
-/* path is "VERSION-N/DIRECTORY/SEGMENT-CHECKSUM", followed by the suffix of its compression */
+/* A segment's size, then its records.  path is "VERSION-N/DIRECTORY/SEGMENT-CHECKSUM[.COMPRESSION]". */
 static struct text_list
 dump_segment(struct search *s, const struct candidate *c, const char *path)
 {
@@ -150,7 +153,7 @@ dump_segment(struct search *s, const struct candidate *c, const char *path)
 	const char *file = text_shell_word(text_format("%s/%.*s", s->scratch, SEGMENT_LEN, strrchr(path, '/') + 1));
 
 	/* pg_waldump fails at a record that continues in the next segment */
-	return lines_of(s, text_format("f=%s; pgbackrest repo-get %s > \"$f.in\" && %s < \"$f.in\" > \"$f\" &&"
+	return lines_of(s, text_format("f=%s; pgbackrest repo-get %s > \"$f.in\" && %s < \"$f.in\" > \"$f\" && wc -c < \"$f\" &&"
 								   " { LC_ALL=C TZ=UTC %s -r Transaction -r ReplicationOrigin \"$f\" 2> /dev/null; rm \"$f\" \"$f.in\"; }",
 								   file, text_shell_word(text_format("archive/%s/%s", c->stanza, path)), expand,
 								   text_shell_word(waldump_program(s, atoi(path)))));
@@ -181,7 +184,7 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 	enum content content = NO_COMMIT;
 	uint64_t	position = 0;
 
-	for (int i = 0; i < records.n && content != LATER_COMMIT; i++)
+	for (int i = 1; i < records.n && content != LATER_COMMIT; i++)
 	{
 		const char *record = after(records.item[i], "desc: ");
 		const char *zone = strstr(record, " UTC");
@@ -202,20 +205,13 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 	return content;
 }
 
+/* Advances the candidate as recovery from these segments would */
 static void
-examine_archive(struct search *s, struct candidate *c)
+replay(struct search *s, struct candidate *c, struct text_list segments)
 {
-	struct text_list files = lines_of(s, text_format("pgbackrest --recurse --sort=asc repo-ls archive/%s", text_shell_word(c->stanza)));
-	struct text_list segments = {0};
 	bool		placed = false;
 	int			low = 0;
-	int			last;
-
-	for (int i = 0; i < files.n; i++)
-		if (fnmatch("*/*/[0-9A-F]*-*", files.item[i], FNM_PATHNAME) == 0 && strstr(files.item[i], ".tmp") == NULL &&
-			strncmp(strrchr(files.item[i], '/') + 1, c->first_segment, SEGMENT_LEN) >= 0)
-			text_list_add(&segments, files.item[i]);
-	last = segments.n - 1;
+	int			last = segments.n - 1;
 
 	/* Binary search for the segment in which recovery stops.  Those without a commit give no direction. */
 	for (int high = segments.n; low < high && !s->failed;)
@@ -240,6 +236,55 @@ examine_archive(struct search *s, struct candidate *c)
 		(void) read_segment(s, c, segments.item[last], &placed);
 	if (c->position == 0)
 		c->position = c->base;
+	s->highest = c->position > s->highest ? c->position : s->highest;
+}
+
+/* Cuts the list at its first gap, and returns the name of the next segment.  A stanza has only one timeline. */
+static const char *
+cut_at_gap(struct search *s, const struct candidate *c, struct text_list *segments)
+{
+	struct text_list dump = segments->n > 0 ? dump_segment(s, c, segments->item[0]) : (struct text_list) {0};
+	uint64_t	size = dump.n > 0 ? strtoull(dump.item[0], NULL, 10) : 0;
+	const char *next = text_format("%.*s", SEGMENT_LEN, c->first_segment);
+
+	for (int i = 0; i < segments->n; i++)
+	{
+		int			order = strncmp(strrchr(segments->item[i], '/') + 1, next, SEGMENT_LEN);
+		unsigned long long number = strtoull(next + 8, NULL, 16) + 1;
+
+		if (order > 0)
+			segments->n = i;
+		else if (order == 0)	/* the last eight digits start again after 4 GB */
+			next = text_format("%.8s%016llX", next, (number & UINT32_MAX) * size > UINT32_MAX ? (number | UINT32_MAX) + 1 : number);
+	}
+	return next;
+}
+
+/* Returns false if the backup cannot be restored at all */
+static bool
+examine_archive(struct search *s, struct candidate *c)
+{
+	struct text_list files = lines_of(s, text_format("pgbackrest --recurse --sort=asc repo-ls archive/%s", text_shell_word(c->stanza)));
+	struct text_list segments = {0};
+	struct text_list usable;
+	struct candidate ignoring_gaps = *c;
+	const char *missing;
+	bool		consistent;
+
+	for (int i = 0; i < files.n; i++)
+		if (fnmatch("*/*/[0-9A-F]*-*", files.item[i], FNM_PATHNAME) == 0 && strstr(files.item[i], ".tmp") == NULL &&
+			strncmp(strrchr(files.item[i], '/') + 1, c->first_segment, SEGMENT_LEN) >= 0)
+			text_list_add(&segments, files.item[i]);
+	usable = segments;
+	missing = cut_at_gap(s, c, &usable);
+	consistent = strncmp(missing, c->last_segment, SEGMENT_LEN) > 0;
+	replay(s, c, usable);
+	if (!s->failed && (!consistent || (!c->reaches && usable.n < segments.n)))
+	{
+		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it", c->stanza, missing);
+		replay(s, &ignoring_gaps, segments);
+	}
+	return consistent;
 }
 
 static bool
@@ -261,7 +306,9 @@ add_result(struct table *t, const struct search *s, const struct candidate *c)
 		row[2] = cell_text(text_format("%s+00", c->last_commit));
 	row[3] = cell_text(text_format("pgbackrest --stanza=%s --set=%s%s restore", text_command_word(c->stanza), text_command_word(c->label),
 								   c->reaches ? text_format(" --type=time --target='%s+00' --target-action=promote", s->stamp) : ""));
-	if (!c->reaches)
+	if (c->position < s->highest)
+		warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza);
+	else if (!c->reaches)
 		warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza);
 }
 
@@ -285,16 +332,16 @@ run_backup_find(const struct invocation *inv)
 	{
 		struct candidate c = {.stanza = stanzas.item[i]};
 
+		if (i > 0 && strncmp(c.stanza, stanzas.item[i - 1], CLUSTER_LEN) != 0)
+			s.highest = 0;
 		choose_backup(&s, &c);
-		if (c.label != NULL)
-			examine_archive(&s, &c);
-		if (c.label != NULL && is_better(&c, &best))
+		if (c.label != NULL && examine_archive(&s, &c) && is_better(&c, &best))
 			best = c;
 		/* the positions of different clusters cannot be compared */
 		if (!s.failed && best.label != NULL && (i + 1 == stanzas.n || strncmp(c.stanza, stanzas.item[i + 1], CLUSTER_LEN) != 0))
 		{
 			add_result(t, &s, &best);
-			reached |= best.reaches;
+			reached |= best.reaches && best.position == s.highest;
 			best = (struct candidate) {0};
 		}
 	}

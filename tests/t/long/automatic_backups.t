@@ -47,7 +47,7 @@ sub archive
 	my $last = psql_ok($uri, 'SELECT pg_walfile_name(pg_switch_wal())');
 	poll_until(60, sub { psql_ok($uri, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' })
 	  or die "$last is not archived: ", `tail $top/*.log`;
-	return;
+	return $last;
 }
 
 # Waits for the node's first backup
@@ -72,7 +72,7 @@ sub write_rows
 sub restores
 {
 	my ($point, $name) = @_;
-	my $found = decode_json(mtm_ok("a backup for $name", @find, $point->{time}))->[0];
+	my $found = decode_json(mtm_ok("a backup for $name", @find, $point->{time}) =~ s/^mtm: warning: .* lacks WAL file .*//gmr)->[0];
 	stop('restored');
 	shell("rm -rf restored; $found->{command} --pg1-path=$top/restored");
 	shell(pg_program('pg_ctl') . " -s -D $top/restored -l restored.log -o '-p @{[ $port + 1 ]}' start");
@@ -96,12 +96,14 @@ my @stanzas = map { stanza_of($_) } 1, 2;
 unlike(mtm_ok('node add', 'node', 'add', '--from', $c->uri(1), '--dir', "$top/added", '--host', '127.0.0.1', '--port', $port),
 	qr/archiving is off/, 'keeps archiving on');
 push @stanzas, stanza_of(3);
+my %before_outage = ($stanzas[1] => archive($c->uri(2)), $stanzas[2] => archive($added));
 
 $c->stop(1);
 my $outage = write_rows($added);
 $c->start(1);
 mtm_ok('node 1 returns', 'status', '--wait', '-d', $added);
 write_rows($c->uri(1));
+archive($c->uri(2));
 
 # Both copies are on timeline 2 of the same system
 for my $how ('into an empty directory', 'in place')
@@ -134,6 +136,20 @@ mtm_is('a time without an offset', 1, qr/offset from UTC/, @find, '2026-12-30 12
 mtm_is('a time before all backups', 2, qr/no backup/, @find, '2001-01-01 00:00:00+00');
 mtm_is('a time after the archive', 4, qr/$stanzas[-1] has no transaction after/, @find, '2999-01-01T00:00:00Z');
 restores($outage, 'the time when node 1 was down');
+
+# Gaps, as archive-push-queue-max leaves them.  Only the first node 2 and node 3 have the rows of the outage.
+sub lose_segment
+{
+	my ($stanza) = @_;
+	unlink(glob "$top/repo/archive/$stanza/*/*/$before_outage{$stanza}-*") == 1 or die "could not remove a segment of $stanza";
+	return;
+}
+my $chosen = decode_json(mtm_ok('the preferred stanza', @find, $outage->{time}))->[0]{stanza};
+lose_segment($chosen);
+restores($outage, 'that time, despite a gap');
+lose_segment(grep { $_ ne $chosen } keys %before_outage);
+mtm_is('gaps in both', 4, qr/lacks WAL file $before_outage{$chosen}.*restores an older state/s, @find, $outage->{time});
+
 restores($rebuilt, 'the time after the rebuilds');
 
 mtm_ok('a new cluster', 'cluster', 'create', "main=$restored", '--yes');
