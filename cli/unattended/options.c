@@ -98,10 +98,15 @@ read_settings(const struct invocation *inv, struct node_run *r)
 			r->cert_file = value;
 		if (strcasecmp(name, "ssl_key_file") == 0)
 			r->key_file = value;
+		if (strcasecmp(name, "archive_command") == 0)
+			r->archive_command = value;
 
-		/* A copy has archiving turned off regardless, which "mtm status" should report. */
+		/* A copy may have archiving turned off regardless, which "mtm status" should report. */
 		if (strcasecmp(name, "archive_mode") == 0)
+		{
+			r->archive_mode = value;
 			r->settings = text_format("%s%s", r->settings, conf_setting(ARCHIVE_WANTED, value));
+		}
 	}
 	return MTM_EXIT_OK;
 }

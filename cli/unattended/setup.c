@@ -23,6 +23,7 @@
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 #include "../standby/archive.h"
+#include "../status/wal_consumers.h"
 
 #define INCLUDE_LINE	"\ninclude_if_exists = '" NODE_RUN_SETTINGS "'\n"
 #define POLL_MS			20
@@ -93,6 +94,35 @@ write_if_changed(const char *path, const char *text)
 	return (previous != NULL && strcmp(previous, text) == 0) || file_write(path, text, 0600);
 }
 
+static bool
+is_automatic(const char *command)
+{
+	return command != NULL && strstr(command, BACKUP_COMMAND) != NULL && !archive_stores(command, "");
+}
+
+/*
+ * Makes the override of setup_finish_join() follow --set, between no archiving and automatic
+ * backups, which are safe on any copy.  ALTER SYSTEM moves the line that it sets to the end
+ * of the file, so an override that the administrator has changed no longer matches.
+ */
+static bool
+follow_archiving(const struct node_run *r)
+{
+	static const char *const enabled[] = {"on", "always", "true", "yes", "1", NULL};
+	const char *path = text_format("%s/postgresql.auto.conf", r->s.dir);
+	const char *text = file_read(path, true);
+	const char *previous = file_read(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), true);
+	const char *quoted = text_line_value(text, "archive_command");
+	bool		on = text != NULL && previous != NULL && is_automatic(quoted) && strstr(previous, quoted) != NULL &&
+		strstr(text, text_format("archive_mode = 'on'\narchive_command = %s\narchive_library = ''\n", quoted)) != NULL;
+	bool		wanted = is_automatic(r->archive_command) && (r->archive_mode ? conf_is_one_of(r->archive_mode, enabled) : on);
+	const char *command = wanted ? r->archive_command : NULL;
+
+	if (text == NULL || (!on && strstr(text, archive_override("", NULL)) == NULL))
+		return true;
+	return strstr(text, archive_override("", command)) != NULL || file_write(path, archive_override(text, command), 0600);
+}
+
 /*
  * The settings go into a file rather than on the command line, because a copy of this
  * node needs some of them to start.  It is included last, since "mtm node add" appends
@@ -111,7 +141,7 @@ setup_write_settings(const struct node_run *r)
 									   conf_setting("cluster_name", r->peer[r->self].name), r->settings);
 
 	if (text == NULL || !write_if_changed(socket, conf_setting("unix_socket_directories", text_format("\"%s\"", r->work))) ||
-		!write_if_changed(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), settings))
+		!follow_archiving(r) || !write_if_changed(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), settings))
 		return false;
 	if (include != NULL && strcmp(include, INCLUDE_LINE) == 0)
 		return true;
@@ -278,7 +308,8 @@ setup_join(const struct node_run *r, int source)
 		return MTM_EXIT_CONFIG;
 	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600) ||
 		!file_write(setup_path(r, NODE_RUN_SETTINGS),
-					r->cert_file ? text_format(NODE_RUN_CERT " = %s\n%s", r->cert_file, r->settings) : r->settings, 0600))
+					r->cert_file ? text_format(NODE_RUN_CERT " = %s\n" NODE_RUN_CERT "_key = %s\n%s", r->cert_file,
+											   r->key_file ? r->key_file : "", r->settings) : r->settings, 0600))
 		return MTM_EXIT_CONFIG;
 	return run_subcommand(r, argv);
 }
@@ -290,6 +321,7 @@ setup_join(const struct node_run *r, int source)
 bool
 setup_finish_join(const struct node_run *r)
 {
+	static const char *const overrides[][2] = {{"ssl", "off"}, {"synchronous_standby_names", ""}};
 	const char *marker = setup_path(r, "source");
 	const char *path = text_format("%s/postgresql.auto.conf", r->s.dir);
 	const char *text;
@@ -297,6 +329,16 @@ setup_finish_join(const struct node_run *r)
 	if (!path_exists(marker))
 		return true;
 	text = file_read(path, false);
+
+	/* What else "mtm node add" has turned off moves to where --set can override it */
+	for (size_t i = 0; text != NULL && i < sizeof(overrides) / sizeof(overrides[0]); i++)
+	{
+		const char *names[] = {overrides[i][0], NULL};
+		const char *line = text_format("\n%s", conf_setting(names[0], overrides[i][1]));
+
+		if (strstr(text, line) != NULL)
+			text = file_append(text_format("%s/postgresql.conf", r->s.dir), line) ? conf_without(text, names) : NULL;
+	}
 	return text != NULL && file_write(path, archive_override(text, archive_automatic_command(&r->s)), 0600) &&
 		flush_volume(r) && path_remove(setup_path(r, NODE_RUN_SETTINGS)) && path_remove(marker);
 }

@@ -55,6 +55,8 @@ struct node_run
 	const char *settings;		/* --set, in the syntax of postgresql.conf */
 	const char *cert_file;		/* from those settings, or NULL */
 	const char *key_file;
+	const char *archive_mode;
+	const char *archive_command;
 	struct peer peer[MAX_NODE_ID];
 	int			npeers;
 	int			self;			/* index into peer[] */

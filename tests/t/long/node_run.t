@@ -343,6 +343,20 @@ check_cluster('interrupted copy');
 mtm_is('the copy needs a new archive', 4, qr/Node 3 has not archived/, 'status', '-d', uri(1));
 is(value($_, 'SELECT count(*) FROM pg_replication_slots'), 0, "no slot is left on node $_") for 1 .. 3;
 
+# A copy follows --set, unless that names a fixed archive or ALTER SYSTEM overrides it
+my $push = 'true mtm backup pgbackrest-push %p';
+for ([ $push, $push ], [ "$push --every '25'", "$push --every '25'" ], [ "cp %p $top/3", '(disabled)' ],
+	[ $push, '(disabled)', 'ALTER SYSTEM SET archive_mode = off' ])
+{
+	my ($given, $expected, $sql) = @$_;
+	psql_ok(uri(3) . ' application_name=mtm', $sql) if $sql;
+	stop(3, 'INT');
+	start(3, '--set=archive_mode=on', "--set=archive_command=$given", '--set=multimaster.heartbeat_recv_timeout=3s');
+	check_cluster("archive_command=$given");
+	is(value(3, 'SHOW archive_command'), $expected, "results in $expected");
+}
+unlike(slurp("$top/3/data/postgresql.auto.conf"), qr/^synchronous_standby_names/m, '--set can name a synchronous standby');
+
 stop(3, 'INT');
 wipe(1, 2);
 start($_) for 1, 2;
