@@ -258,6 +258,20 @@ adapt_http_address(const struct standby *s, const struct primary *p)
 	return override_setting(s, name, here);
 }
 
+/* The server starts without its endpoint, as when its source is on the same machine */
+static void
+check_http_port(const struct standby *s)
+{
+	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", "multimaster.http_port", NULL};
+	const char *output;
+	int			port;
+
+	if (process_capture(argv, &output) != 0 || !text_to_int(conf_answer(output), 1, 65535, &port) || port_error(port) != EADDRINUSE)
+		return;
+	warning("port %d, which the new node needs for its HTTP endpoint, is in use on this machine", port);
+	hint("Set multimaster.http_port to a free port on the new node with ALTER SYSTEM, and reload it.");
+}
+
 /* Under "mtm node run", the source's values may not work on this machine: its certificate, for example. */
 static bool
 use_own_settings(const struct standby *s)
@@ -595,6 +609,8 @@ standby_configure(const struct standby *s, const struct primary *p)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = check_files(s);
+	if (rc == MTM_EXIT_OK && s->node_host != NULL && !s->interim_conf)
+		check_http_port(s);
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
 }
 

@@ -25,7 +25,7 @@ END
 	system(as_server_user(pg_program('pg_ctl'), '-s', '-D', "$top/new", '-m', 'immediate', 'stop')) if $top && -e "$top/new/postmaster.pid";
 }
 
-run_as_server('mkdir', "$top/pki");
+run_as_server('mkdir', "$top/pki", "$top/pki/other");
 mtm_ok('a CA', 'cert', 'init-ca', "$top/pki");
 mtm_ok('a certificate for node 1', 'cert', 'issue', "$top/pki", 'one', '--host', '127.0.0.1', '--install', "$top/node1");
 mtm_ok('and for the new node', 'cert', 'issue', "$top/pki", 'new', '--host', '127.0.0.2');
@@ -38,7 +38,14 @@ $c->wait_online(60);
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', "$top/new", '--host', '127.0.0.2', '--port', $port);
 mtm_is("the source's certificate", 2, qr/inherited server.crt is not valid for 127.0.0.2.*--cert/s, @add);
 mtm_is('a wrong certificate', 2, qr/one.crt is not valid for/, @add, '--cert', "$top/pki/one.crt", '--key', "$top/pki/one.key");
-mtm_is('the right one', 0, qr/enable mtm_new.service/, @add, '--cert', "$top/pki/new.crt", '--key', "$top/pki/new.key");
+mtm_is('a wrong key', 2, qr/one.key is not the key of/, @add, '--cert', "$top/pki/new.crt", '--key', "$top/pki/one.key");
+mtm_ok('another CA', 'cert', 'init-ca', "$top/pki/other");
+mtm_ok('issues a certificate', 'cert', 'issue', "$top/pki/other", 'new', '--host', '127.0.0.2');
+mtm_is('which is refused', 2, qr/cannot be verified with the CA/, @add, '--cert', "$top/pki/other/new.crt", '--key', "$top/pki/other/new.key");
+
+my $occupant = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$http", Listen => 1, ReuseAddr => 1) or die $!;
+mtm_is('the right one', 0, qr/(?=.*port $http, .* is in use).*enable mtm_new.service/s,
+	@add, '--cert', "$top/pki/new.crt", '--key', "$top/pki/new.key");
 
 is(psql_ok("host=$_ port=$port user=postgres dbname=mydb", 'SHOW cluster_name'), 'mtm_new', "a socket in $_") for $top, "$top/new.mtm";
 ok(poll_until(60, sub { IO::Socket::INET->new("127.0.0.2:$http") }), 'the endpoint listens on the address of the node');
