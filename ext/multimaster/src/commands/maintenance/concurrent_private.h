@@ -73,7 +73,7 @@ extern bool mtm_queue_has_statement(void);
 extern bool mtm_queue_has_session(void);
 /* What was running when the process ended is tried again, a few times */
 extern void mtm_queue_note_restart(void);
-extern void mtm_queue_note_copy(TransactionId first_own);
+extern void mtm_queue_note_copy(bool all);
 /* Sessions that have ended without saying so */
 extern void mtm_queue_note_lost_sessions(void);
 

@@ -108,7 +108,8 @@ mtm_build_new_id(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not generate random values")));
-	return (int64) (id >> 1);
+	/* the last byte is for mtm_queue_note_copy() */
+	return (int64) (id >> 9) * 256 + mtm_my_id();
 }
 
 char *
@@ -294,16 +295,18 @@ mtm_queue_note_restart(void)
 				" WHERE state = 'running'", &(Parameters) {0}, SPI_OK_UPDATE);
 }
 
-/* The sessions are on the node that was copied; they wait for this one, too */
+/*
+ * Takes over the builds of sessions on the node that was copied, which wait for this one too.  An ID from before release 1.7
+ * does not name its node, so the caller says if all sessions are such.
+ */
 void
-mtm_queue_note_copy(TransactionId first_own)
+mtm_queue_note_copy(bool all)
 {
 	Parameters	p = {0};
 
-	add_text(&p, psprintf("%u", first_own));
+	add_int8(&p, all ? -1 : mtm_my_id());
 	write_queue("UPDATE mtm.builds SET state = 'queued', pid = NULL WHERE state = 'session'"
-				" AND what IN ('" MTM_BUILD_CREATE "', '" MTM_BUILD_REINDEX "')"
-				" AND pg_catalog.age(xmin) > pg_catalog.age($1::pg_catalog.xid)", &p, SPI_OK_UPDATE);
+				" AND what IN ('" MTM_BUILD_CREATE "', '" MTM_BUILD_REINDEX "') AND id % 256 <> $1", &p, SPI_OK_UPDATE);
 }
 
 void

@@ -63,16 +63,10 @@ typedef struct Builder
 	volatile bool yields;		/* it has been canceled */
 } Builder;
 
-typedef struct WorkerShared
-{
-	pg_atomic_uint64 first_own_xid; /* of a node that began as a copy; else 0 */
-	Builder		builder[FLEXIBLE_ARRAY_MEMBER]; /* by pgprocno */
-} WorkerShared;
-
 PGDLLEXPORT void mtm_build_main(Datum arg);
 PG_FUNCTION_INFO_V1(mtm_builder_lock_wait);
 
-static WorkerShared *shared = NULL;
+static Builder *shared = NULL;	/* by pgprocno */
 static Builder *me = NULL;
 static bool wake_at_commit = false;
 static MemoryContext build_context;
@@ -383,21 +377,6 @@ choose_settings(void)
 	mtm_background_set(mtm_row_defaults, MTM_ROW_DEFAULTS);
 }
 
-/* A builder outside the home may start when this node has sessions of its own already */
-static void
-take_over_from_original(void)
-{
-	const uint64 next = U64FromFullTransactionId(ReadNextFullTransactionId());
-	uint64		first_own;
-
-	if (mtm_shared->joined)
-		pg_atomic_write_u64(&shared->first_own_xid, next);
-	pg_read_barrier();
-	first_own = pg_atomic_read_u64(&shared->first_own_xid);
-	if (first_own != 0 && next < first_own + MaxTransactionId / 4)
-		mtm_queue_note_copy((TransactionId) first_own);
-}
-
 /* Returns whether a session is still at work */
 static bool
 housekeeping(bool at_start)
@@ -409,7 +388,7 @@ housekeeping(bool at_start)
 	if (at_start)
 	{
 		mtm_queue_note_restart();
-		take_over_from_original();
+		mtm_queue_note_copy(mtm_shared->joined && mtm_db_is_home());
 	}
 	mtm_queue_note_lost_sessions();
 	has_session = mtm_queue_has_session();
@@ -436,7 +415,7 @@ mtm_build_main(Datum arg)
 	choose_settings();
 	build_context = AllocSetContextCreate(TopMemoryContext, "multimaster build",
 										  ALLOCSET_DEFAULT_SIZES);
-	me = &shared->builder[mtm_my_procno];
+	me = &shared[mtm_my_procno];
 	me->yields = false;
 	before_shmem_exit(forget_process, 0);
 
@@ -482,7 +461,7 @@ lock_wait_ms(int procno)
 {
 	TimestampTz since = procno != MTM_NO_PROC ? mtm_locker_waits_since(&ProcGlobal->allProcs[procno]) : 0;
 
-	return since != 0 && !shared->builder[procno].yields ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0;
+	return since != 0 && !shared[procno].yields ? TimestampDifferenceMilliseconds(since, GetCurrentStatementStartTimestamp()) : 0;
 }
 
 Datum
@@ -502,9 +481,9 @@ mtm_worker_yield(bool untried)
 		const bool	in_the_way = mine != MTM_NO_PROC ? procno == mine && untried :
 			ProcGlobal->allProcs[procno].databaseId != mtm_shared->database_oid;
 
-		if (in_the_way && shared->builder[procno].resumable && lock_wait_ms(procno) >= YIELD_AFTER_MS)
+		if (in_the_way && shared[procno].resumable && lock_wait_ms(procno) >= YIELD_AFTER_MS)
 		{
-			shared->builder[procno].yields = true;
+			shared[procno].yields = true;
 			cancel(procno);
 			return;
 		}
@@ -517,12 +496,11 @@ static void
 init_memory(void *memory)
 {
 	shared = memory;
-	pg_atomic_init_u64(&shared->first_own_xid, 0);
 }
 
 void
 mtm_build_init(void)
 {
 	mtm_maintenance_init();
-	mtm_shared_area_add("multimaster builds", offsetof(WorkerShared, builder), sizeof(Builder), init_memory);
+	mtm_shared_area_add("multimaster builds", 0, sizeof(Builder), init_memory);
 }
