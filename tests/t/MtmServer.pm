@@ -56,7 +56,8 @@ sub free_ports
 {
 	my ($count) = @_;
 	my $first = $ENV{MTM_TEST_PORT} // 7700;
-	for (my $port = $first; $port + $count <= $first + 90; $port++)
+	# The ports in between are left to ../free_port.sh, which takes no locks.
+	for my $port ($first .. $first + 90 - $count, $first + 400 .. $first + 700)
 	{
 		my @got = grep { _reserve($_) } $port .. $port + $count - 1;
 		return $port if @got == $count;
