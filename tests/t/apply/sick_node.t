@@ -63,6 +63,10 @@ sub suspended_applier
 		is($s->query('SELECT count(*) > 0 FROM pg_stat_activity, pg_stat_user_tables'), 't', $s->query('SELECT user') . ' can monitor the node');
 		like($s->query('SELECT status_text FROM mtm.status()'), qr/left behind/, 'and is told the cause');
 		is($s->state('TABLE t'), '57P03', 'but gets no stale rows');
+		$s->query('SET multimaster.read_consistency = strong');
+		is($s->state($_), '57P03', "nor stale definitions in a strong read: $_")
+			for 'SELECT first FROM t', "SELECT count(*) FROM pg_attribute WHERE attname = 'first'";
+		is($s->state('SELECT code FROM mtm.problems()'), '', 'which can still list the problems');
 	}
 	ok(!eval { MtmSession->new($c->uri(3) . ' user=application') }, 'applications are sent elsewhere');
 	kill 'CONT', $c->worker_pid(3, 'applier');

@@ -25,6 +25,7 @@
 #include "utils/syscache.h"
 
 #include "base/node/node.h"
+#include "consensus/worker/consensus.h"
 #include "turn.h"
 
 #define OWN_SCHEMA			"mtm"
@@ -46,7 +47,7 @@ static const char *const neutral_names[] = {"clock_timestamp", "current_database
 /* As server_names, in the extension's schema */
 static const char *const own_names[] = {
 	"applied_index", "apply_failures", "apply_workers", "builds", "catchup", "flow_control", "get_", "is_writer", "locks", "my_node_id",
-	"nodes", "releases", "slots", "stat", "subscriptions", NULL
+	"nodes", "problems", "releases", "slots", "stat", "subscriptions", NULL
 };
 
 typedef struct Walk
@@ -90,7 +91,8 @@ static bool
 accept_name(const char *schema, const char *name, bool is_function, Walk *walk)
 {
 	const bool	own = schema != NULL && strcmp(schema, OWN_SCHEMA) == 0;
-	const bool	listed = is_listed(own ? own_names : server_names, name);
+	/* a node that was left behind can still be administered */
+	const bool	listed = is_listed(own ? own_names : server_names, name) || (own && mtm_is_left_behind());
 	const bool	neutral = is_listed(neutral_names, name);
 
 	walk->server |= listed;

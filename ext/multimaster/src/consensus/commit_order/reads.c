@@ -48,6 +48,7 @@
 #include "base/compat/guc.h"
 #include "base/compat/proc.h"
 #include "base/node/node.h"
+#include "consensus/worker/consensus.h"
 #include "turn.h"
 
 int			mtm_read_consistency;
@@ -352,6 +353,15 @@ wait_for_input(void)
 	return true;
 }
 
+/* DDL does not wait for a node that was left behind, so even a statement without a table could get an outdated answer */
+static void
+refuse_if_left_behind(void)
+{
+	if (mtm_is_left_behind() && !mtm_allow_stale_reads && MyBackendType == B_BACKEND && debug_query_string != NULL &&
+		!mtm_is_monitoring_text(debug_query_string))
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+}
+
 /*
  * Waits, at most once for each of the client's messages.  Returns false if the node does not serve, or lags and
  * this is a monitoring query.  query: the one that is about to start, or NULL.
@@ -368,7 +378,10 @@ catch_up(const QueryDesc *query)
 	PG_TRY();
 	{
 		if (!wait_with_lease() && !wait_for_input())
+		{
+			refuse_if_left_behind();
 			waited_message = 0;
+		}
 		else if (IsolationUsesXactSnapshot() && FirstSnapshotSet)
 		{
 			Assert(get_snapshot_state() == SNAPSHOT_UNUSED);
