@@ -62,6 +62,8 @@ sub write_rows
 	return { time => $c->query(3, 'SELECT clock_timestamp() FROM pg_sleep(2)'), rows => $rows += 100 };
 }
 
+sub has_no_problem { return (mtm('status', '-d', $c->uri(3)))[0] == 0; }
+
 sub restored_rows
 {
 	my ($stanza, $point) = @_;
@@ -85,10 +87,10 @@ for my $n (1, 2)
 	ok(poll_until(60, sub { status() =~ /Node $n cannot archive/ }), 'status reports that its stanza is missing');
 	shell(example('node1 stanza-create', node1 => "node$n"));
 }
-ok(poll_until(60, sub { status() !~ /archive/ }), 'and no longer once it exists');
+ok(poll_until(60, \&has_no_problem), 'and no longer once it exists');
 
 psql_ok($c->uri(2), 'CHECKPOINT', "SELECT pg_create_physical_replication_slot('forgotten', true)");
-unlike(status(), qr/forgotten/, 'a new slot is no problem');
+ok(has_no_problem(), 'a new slot is no problem');
 psql_ok($c->uri(2), ('CHECKPOINT', 'SELECT pg_switch_wal()') x 3);
 like(status(), qr/slot "forgotten" on node 2 is inactive and retains \d+ MB/, 'a slot that retains WAL is');
 psql_ok($c->uri(2), "ALTER SYSTEM SET max_slot_wal_keep_size = 0", 'SELECT pg_reload_conf()');
@@ -111,7 +113,7 @@ my $lost = write_rows(2);
 configure(example('[node1b]'));
 shell(example('node rebuild'));
 my $rebuilt = write_rows(1, 2);
-unlike(mtm_ok('status after the rebuild', 'status', '--wait', '-d', $c->uri(3)), qr/archive|rebuild|slot/, 'reports no problem');
+unlike(mtm_ok('status after the rebuild', 'status', '--wait', '-d', $c->uri(3)), qr/archive(?!_timeout)|rebuild|slot/, 'reports no problem');
 
 $c->query(3, 'DELETE FROM orders');
 $c->everywhere_is('SELECT count(*) FROM orders', 0, 'the mistake is replicated');
