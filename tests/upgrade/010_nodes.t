@@ -58,10 +58,9 @@ sub is_identical
 	return;
 }
 
-my @released = MtmRelease->released;
+my @released = MtmRelease->released_for_slow_test;
 my $newest = $released[-1]{version};
-# Each round is a long load, so the releases in between are left to "make long".
-for my $old ($ENV{MTM_TEST_RELEASES} ? @released : @released[ 0, -1 ])
+for my $old (@released)
 {
 	my $from = "release $old->{version}";
 	# a machine that stalls for a second must not look like a lost majority

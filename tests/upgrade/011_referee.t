@@ -21,7 +21,7 @@ my $new = MtmRelease->present;
 my @referee_steps = page_steps('Upgrade the referee');
 my @update = page_steps('Update the extension');
 
-for my $old (MtmRelease->released)
+for my $old (MtmRelease->released_for_slow_test)
 {
 	my $v = $old->{version};
 	my $c = $old->cluster(referee => 1);

@@ -24,7 +24,7 @@ sub online
 	return $c->wait_online(60, @nodes) && poll_until(30, sub { 1 == grep { http_status($c->http_port($_), '/writer') == 200 } $c->nodes });
 }
 
-for my $old (MtmRelease->released)
+for my $old (MtmRelease->released_for_slow_test)
 {
 	my $from = "release $old->{version}";
 	my $c = $old->cluster(referee => 1, http => 1);

@@ -143,6 +143,14 @@ sub released
 	return map { $class->of($_->[0]) } _commits();
 }
 
+# For slow tests, which leave the releases in between to "make long"
+sub released_for_slow_test
+{
+	my ($class) = @_;
+	my @all = $class->released;
+	return $ENV{MTM_TEST_RELEASES} ? @all : @all[ 0, -1 ];
+}
+
 # Compiles them for tests to come
 sub build
 {
