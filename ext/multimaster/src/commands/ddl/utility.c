@@ -21,7 +21,6 @@
 #include "access/htup_details.h"
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
@@ -41,6 +40,7 @@
 #include "commands/maintenance/concurrent.h"
 #include "commands/large_object/large_object.h"
 #include "commands/ddl_digest/result.h"
+#include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "ddl_private.h"
 
@@ -178,21 +178,6 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	}
 }
 
-/*
- * Commits are asynchronous here, the log being the durability.  VACUUM marks
- * pages as all-visible only if the commits are on disk.
- */
-static void
-flush_commits(void)
-{
-	XLogRecPtr	end = GetXLogInsertRecPtr();
-
-	/* a page's header is not WAL that could be flushed */
-	if (end % XLOG_BLCKSZ <= SizeOfXLogLongPHD)
-		end -= end % XLOG_BLCKSZ;
-	XLogFlush(end);
-}
-
 /* Where the present version of the database's row in the catalog is */
 static ItemPointerData
 database_version(void)
@@ -218,7 +203,7 @@ run_part(Node *part, void *arg)
 	call.pstmt->utilityStmt = copyObject(part);
 	call.read_only_tree = false;
 	if (IsA(part, VacuumStmt))
-		flush_commits();
+		mtm_wal_flush_commits();
 	mtm_utility_next(&call);
 }
 
@@ -242,7 +227,7 @@ static void
 run_local(MtmUtility *call, MtmDdlScope *scope)
 {
 	if (IsA(call->pstmt->utilityStmt, VacuumStmt))
-		flush_commits();
+		mtm_wal_flush_commits();
 	mtm_writeset_note_local();
 	mtm_utility_next(call);
 }

@@ -9,7 +9,8 @@
  * F1. A session flushes its commit record if it waits for a synchronous standby, or if the
  *	   database has a logical slot.  It does so after its turn, so commits share flushes.
  * F2. A function that reports the WAL position or reads a slot first flushes all that is
- *	   committed here, whichever node wrote it.
+ *	   committed here, whichever node wrote it.  So does VACUUM, which marks a page
+ *	   all-visible only if the commits are on disk.
  *
  *-------------------------------------------------------------------------
  */
@@ -59,16 +60,16 @@ mtm_wal_commit_needs_flush(void)
 }
 
 /* After a record that fills its page, the insert position is past a header that is not written yet. */
-static XLogRecPtr
-end_of_wal(void)
+void
+mtm_wal_flush_commits(void)
 {
 	XLogRecPtr	lsn = GetXLogInsertRecPtr();
 
 	if (XLogSegmentOffset(lsn, wal_segment_size) == SizeOfXLogLongPHD)
-		return lsn - SizeOfXLogLongPHD;
-	if (lsn % XLOG_BLCKSZ == SizeOfXLogShortPHD)
-		return lsn - SizeOfXLogShortPHD;
-	return lsn;
+		lsn -= SizeOfXLogLongPHD;
+	else if (lsn % XLOG_BLCKSZ == SizeOfXLogShortPHD)
+		lsn -= SizeOfXLogShortPHD;
+	XLogFlush(lsn);
 }
 
 /*
@@ -76,7 +77,7 @@ end_of_wal(void)
  * flushes again only after a commit of its own.
  */
 static void
-flush_commits(void)
+flush_once(void)
 {
 	static TimestampTz statement = 0;
 	static XLogRecPtr own_commit = InvalidXLogRecPtr;
@@ -84,7 +85,7 @@ flush_commits(void)
 	if (mtm_my_id() == 0 || RecoveryInProgress() ||
 		(statement == GetCurrentStatementStartTimestamp() && own_commit == XactLastCommitEnd))
 		return;
-	XLogFlush(end_of_wal());
+	mtm_wal_flush_commits();
 	statement = GetCurrentStatementStartTimestamp();
 	own_commit = XactLastCommitEnd;
 }
@@ -93,7 +94,7 @@ flush_commits(void)
 	static Datum \
 	flushing_##function(PG_FUNCTION_ARGS) \
 	{ \
-		flush_commits(); \
+		flush_once(); \
 		return function(fcinfo); \
 	}
 

@@ -18,6 +18,8 @@ extern void mtm_wal_message_init(void);
 extern bool mtm_wal_waits_for_standbys(void);
 /* Must it flush its commit record before it returns? */
 extern bool mtm_wal_commit_needs_flush(void);
+/* Flushes everything that has been committed here */
+extern void mtm_wal_flush_commits(void);
 
 /* Applier: write a replicated message to the local WAL */
 extern void mtm_wal_message_apply(const MtmChange *change);
