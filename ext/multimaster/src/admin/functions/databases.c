@@ -21,6 +21,7 @@
 #include "base/launcher/launcher.h"
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
+#include "commands/ddl/ddl.h"
 #include "database_queries.h"
 #include "member_change.h"
 
@@ -82,6 +83,9 @@ check_caller(const char *function)
 	mtm_require_node();
 	mtm_require_home();
 	mtm_needs_log(function, "An asynchronous cluster replicates only one database. Use schemas in that database instead.");
+	/* the first such call commits as exclusive DDL */
+	if (!mtm_db_have_been_enabled())
+		mtm_ddl_fence_tables(NIL);
 	if (mtm_major_is_upgrading())
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -27,6 +27,7 @@
 #include "base/peer/peer.h"
 #include "base/util/util.h"
 #include "commands/database/database.h"
+#include "commands/ddl/ddl.h"
 #include "major.h"
 
 #define MAX_MAJOR	99
@@ -246,6 +247,12 @@ mtm_begin_major_upgrade(PG_FUNCTION_ARGS)
 	int			version = PG_GETARG_INT32(0);
 	MtmMajorUpgrade upgrade = begin_change();
 
+	/* wait for open DDL, which could not commit afterwards */
+	if (upgrade.new_version == 0)
+	{
+		mtm_ddl_fence_tables(NIL);
+		upgrade = mtm_major_read();
+	}
 	if (upgrade.new_version != 0 && upgrade.new_version != version)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
