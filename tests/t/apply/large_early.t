@@ -193,12 +193,22 @@ sub sum_is
 	sum_is($ROWS, 'it is everywhere');
 }
 
-# A change of the table is carried out everywhere first, so it and a large transaction
-# may block each other, too: that of the node with the lower number goes on
+# As on a single server, it waits for an open change of the table
+{
+	my ($ddl, $s) = map { $c->session($_) } 1, 2;
+	$ddl->query('BEGIN; ALTER TABLE l ADD COLUMN first int');
+	$s->send('UPDATE l SET v = v + 1');
+	ok($s->is_busy(0.5), 'a large transaction waits for DDL');
+	is($ddl->state('COMMIT') . $s->received_state(120), '', 'both commit');
+	sum_is($ROWS, 'it is everywhere');
+}
+
+# With ddl_precedence, a change of the table is carried out everywhere first, so it and a large
+# transaction may block each other, too: that of the node with the lower number goes on
 {
 	set_value(2, 'max_apply_delay', '500ms');
 	my $ddl = $c->session(1);
-	$ddl->query('BEGIN');
+	$ddl->query('SET multimaster.ddl_precedence = on; BEGIN');
 	$ddl->query('ALTER TABLE l ADD COLUMN added int DEFAULT 7');
 	my $s = send_large(2, 'COMMIT', @ALL);
 	wait_held(1);
