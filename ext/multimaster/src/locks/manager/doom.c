@@ -22,7 +22,7 @@
  *	 in commit							not doomed, see txn.c; but a table of which
  *			it has changed no row, and that a DDL ordered before it needs, is let go
  *	 reading COPY data, or in an implicit transaction of a client that pauses
- *			before Sync					can only be terminated: the applier does so
+ *			before Sync, or an idle WAL sender		can only be terminated: the applier does so
  *			after a while
  *
  * D1. The mark names a transaction (lxid), so a signal that comes late hits
@@ -37,6 +37,9 @@
  *	   failed block until the client has had an error: drivers would roll back without one.
  * D5. Only a block that the client has begun gets a stand-in.  The client of an implicit
  *	   one sends no COMMIT, and takes a Sync without an error for one.
+ * D6. Invalidations are processed recursively: rebuilding an open relation locks catalogs, which
+ *	   reads further messages.  An abort there would free what the rebuild is using.  So only the
+ *	   first message after a signal that found the backend waiting for its client may abort.
  *
  *-------------------------------------------------------------------------
  */
@@ -50,6 +53,7 @@
 #include "storage/latch.h"
 #include "storage/lock.h"
 #include "storage/proc.h"
+#include "storage/sinval.h"
 #include "tcop/pquery.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
@@ -86,6 +90,9 @@ static bool changed_context = false;
 /* Of the present transaction: towards SIGNALS_PUT_OFF, and for EXECUTE_WAIT_MS (0: not begun) */
 static volatile sig_atomic_t signals_put_off = 0;
 static TimestampTz execute_awaited_since = 0;
+
+/* D6: the value of SharedInvalidMessageCounter during that message, or 0 */
+static volatile uint64 first_message = 0;
 
 /* What doomed it; kept for as long as the client may ask */
 static uint64 doom_index = 0;
@@ -325,6 +332,8 @@ doom_signal_handler(SIGNAL_ARGS)
 	if (mtm_txn_doomed())
 	{
 		lower_log_level();
+		if (MyProc->wait_event_info == WAIT_EVENT_CLIENT_READ)
+			first_message = SharedInvalidMessageCounter + 1;
 		if (put_cancel_off())
 			mtm_doom_pending = true;
 		else
@@ -508,6 +517,32 @@ awaits_execute(void)
 	return !TimestampDifferenceExceeds(execute_awaited_since, mtm_steady_time(), EXECUTE_WAIT_MS);
 }
 
+void
+mtm_doom_send_invalidation(void)
+{
+	SharedInvalidationMessage msg = {0};
+
+	msg.rc.id = SHAREDINVALRELCACHE_ID;
+	msg.rc.dbId = InvalidOid;	/* in every database */
+	msg.rc.relId = MTM_DOOM_RELID;
+	SendSharedInvalidMessages(&msg, 1);
+}
+
+/* D6 */
+static bool
+is_first_message(void)
+{
+	const uint64 first = first_message;
+
+	first_message = 0;
+	if (SharedInvalidMessageCounter == first)
+		return true;
+	/* this one will be ahead of what a busy server queues until the applier's next signal */
+	if (first != 0)
+		mtm_doom_send_invalidation();
+	return false;
+}
+
 /*
  * Every backend comes here for MTM_DOOM_RELID; only one that waits for its
  * client's next command may go on.
@@ -521,7 +556,7 @@ relcache_callback(Datum arg, Oid relid)
 		return;
 	if (!is_explicit_block())
 		note_seen();
-	else if (!awaits_execute())
+	else if (is_first_message() && !awaits_execute())
 		abort_in_place();
 }
 

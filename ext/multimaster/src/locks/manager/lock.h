@@ -87,6 +87,7 @@ extern MtmDoomInfo *mtm_doom_info(int procno);
  * doomed.  No table can ever have this OID: it is that of a database.
  */
 #define MTM_DOOM_RELID		1
+extern void mtm_doom_send_invalidation(void);
 
 /* ---- requests to the leader to keep other nodes' writes out (fence.c) ---- */
 

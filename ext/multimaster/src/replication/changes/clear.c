@@ -51,7 +51,6 @@
 #include "storage/proc.h"
 #include "storage/procarray.h"
 #include "storage/procsignal.h"
-#include "storage/sinval.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timeout.h"
@@ -162,7 +161,6 @@ report_blocker(int pid, const char *what, long waited_ms, TimestampTz now)
 static void
 signal_victim(PGPROC *proc, MtmDoomInfo *info, TimestampTz now)
 {
-	SharedInvalidationMessage msg = {0};
 	int			pid = proc->pid;
 	uint32		wait = proc->wait_event_info;
 	bool		handled = (info->handler_pid == pid);
@@ -170,11 +168,7 @@ signal_victim(PGPROC *proc, MtmDoomInfo *info, TimestampTz now)
 	if (pid == 0)
 		return;
 	(void) kill(pid, handled ? MTM_DOOM_SIGNAL : SIGINT);
-
-	msg.rc.id = SHAREDINVALRELCACHE_ID;
-	msg.rc.dbId = InvalidOid;	/* in every database */
-	msg.rc.relId = MTM_DOOM_RELID;
-	SendSharedInvalidMessages(&msg, 1);
+	mtm_doom_send_invalidation();
 	(void) SendProcSignal(pid, PROCSIG_CATCHUP_INTERRUPT, mtm_proc_signal_id(proc));
 
 	info->signals++;
