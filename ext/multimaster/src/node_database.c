@@ -532,6 +532,12 @@ mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 }
 
 void
+mtm_database_lock_alone(void)
+{
+	mtm_lockers_let_workers_pass();
+}
+
+void
 mtm_database_read(struct order *order, uint64 now_ms, bool stopped)
 {
 	int			i;

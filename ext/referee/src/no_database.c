@@ -156,6 +156,11 @@ mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 }
 
 void
+mtm_database_lock_alone(void)
+{
+}
+
+void
 mtm_database_track(const struct order *order)
 {
 	committed = Max(committed, raft_commit(order_raft(order)));

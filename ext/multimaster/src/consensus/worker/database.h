@@ -72,6 +72,8 @@ extern uint64 mtm_database_next_due(void);
 extern void mtm_database_read(struct order *order, uint64 now_ms, bool stopped);
 /* Send requests for locks and fences, and watch the lease.  If stopped, order may be NULL. */
 extern void mtm_database_lock(struct order *order, uint64 now_ms, bool stopped);
+/* Takes its place in an asynchronous cluster */
+extern void mtm_database_lock_alone(void);
 
 /* Follow what is applied and what of it is on disk; call in every turn of the loop */
 extern void mtm_database_track(const struct order *order);

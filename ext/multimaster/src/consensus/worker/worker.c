@@ -845,6 +845,7 @@ serve_alone(void)
 			mtm_shared->collation_check != MTM_COLLATIONS_CHECKED ? ORDER_NODE_RECOVERY :
 			me->id != 0 && me->kind == RAFT_LEARNER ? ORDER_NODE_CATCHUP : ORDER_NODE_ONLINE;
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
+		mtm_database_lock_alone();
 		mtm_nap(STATUS_PERIOD_MS * 10, MTM_WAIT_IDLE);
 		serve_server();
 		if (ConfigReloadPending)

@@ -191,13 +191,11 @@ find_shared_sessions(void)
 	return shared;
 }
 
-/* lockers.c, L1 and L4, for the waiters that cannot pass by themselves */
+/* lockers.c, L4: a proxy cannot pass by itself */
 static bool
-needs_help(const PGPROC *proc, const MtmLocker *locker, const Bitmapset *shared_sessions)
+needs_help(const MtmLocker *locker, const Bitmapset *shared_sessions)
 {
-	if (locker->role != MTM_LOCKER_PROXY)
-		return proc->lockGroupLeader != NULL && mtm_locker_is_applier(proc);
-	return bms_is_member(LOCK_OWNER_ON(locker->node, (uint16) locker->owner), shared_sessions);
+	return locker->role == MTM_LOCKER_PROXY && bms_is_member(LOCK_OWNER_ON(locker->node, (uint16) locker->owner), shared_sessions);
 }
 
 bool
@@ -210,6 +208,7 @@ mtm_local_waits_tick(uint64 now_ms)
 	if (now_ms < mtm_local_waits_next_due())
 		return false;
 	tick_due_ms = now_ms + TICK_MS;
+	mtm_lockers_let_workers_pass();
 	shared_sessions = find_shared_sessions();
 	for (PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
 	{
@@ -221,7 +220,7 @@ mtm_local_waits_tick(uint64 now_ms)
 		suspect |= locker.builders != 0 || locker.overtaker != NULL;
 		if (proc->waitLock == NULL)
 			continue;
-		if (needs_help(proc, &locker, shared_sessions))
+		if (needs_help(&locker, shared_sessions))
 			mtm_locker_end_wait(proc, pg_atomic_read_u64(&proc->waitStart), false);
 		suspect |= is_due(proc, &locker);
 	}

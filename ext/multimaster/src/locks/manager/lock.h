@@ -324,6 +324,8 @@ extern void mtm_locker_show_wait(const LOCKTAG *tag, LOCKMODE mode);
 extern void mtm_locker_reset(void);
 /* An applier waits for a lock.  Grants it if possible, and removes from "data" what it may pass. */
 extern void mtm_lockers_let_applier_pass(BlockedProcsData *data);
+/* The consensus worker does that for the parallel workers of appliers, which cannot do it themselves */
+extern void mtm_lockers_let_workers_pass(void);
 /* Is this a proxy, or a session some of whose table locks an applier may pass? */
 extern bool mtm_locker_is_passable(int pid);
 

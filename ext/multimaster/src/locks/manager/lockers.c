@@ -547,6 +547,16 @@ mtm_lockers_let_applier_pass(BlockedProcsData *data)
 	}
 }
 
+void
+mtm_lockers_let_workers_pass(void)
+{
+	for (PGPROC *proc = ProcGlobal->allProcs; mtm_lockers_are_active() && proc < ProcGlobal->allProcs + MaxBackends; proc++)
+	{
+		if (proc->waitLock != NULL && proc->lockGroupLeader != NULL && mtm_locker_is_applier(proc))
+			mtm_locker_end_wait(proc, pg_atomic_read_u64(&proc->waitStart), false);
+	}
+}
+
 static void
 init_memory(void *memory)
 {
