@@ -46,7 +46,7 @@ sub run_spec
 		exec @command or exit 127;
 	}
 	waitpid $pid, 0;
-	my $code = $? >> 8;
+	my $code = MtmVerdict::exit_code();
 	if ($accept && $variant eq 'default')
 	{
 		require File::Copy;

@@ -42,7 +42,7 @@ use MtmLogs qw(expect_kills log_problems open_logs);
 use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
-use MtmVerdict qw(forbid_retry in_time timed_out);
+use MtmVerdict qw(exit_code forbid_retry in_time timed_out);
 use MtmWire;
 
 our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version postgres_has expect_kills in_time timed_out);
@@ -118,7 +118,7 @@ sub run_program
 	my $text = do { local $/; <$out> } // '';
 	close $out;
 	open_logs() if $command[0] eq $mtm;
-	return ($? >> 8, $text);
+	return (exit_code(), $text);
 }
 
 sub _mtm
@@ -570,7 +570,7 @@ sub start_load
 		return CORE::kill('TERM', $pid) if $end;
 		my $text = $start . do { local $/; <$out> // '' };
 		close $out;
-		return _summary($workload, $? >> 8, $text);
+		return _summary($workload, exit_code(), $text);
 	};
 }
 

@@ -21,6 +21,7 @@ use MtmCompare ();
 use MtmLogs qw(open_logs);
 use MtmPsql;
 use MtmServer qw(as_server_user pg_program);
+use MtmVerdict qw(exit_code);
 
 our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok wait_for watch_processes world_readable slurp);
 
@@ -40,7 +41,7 @@ sub _run
 	}
 	my $text = do { local $/; <$out> } // '';
 	close $out;
-	return ($? >> 8, $text);
+	return (exit_code(), $text);
 }
 
 # Standbys that a test makes end with it, however it ends

@@ -20,7 +20,7 @@ use Test::More;
 
 use MtmLogs qw(dead_postmasters log_lines log_problems);
 
-our @EXPORT_OK = qw(timed_out in_time forbid_retry);
+our @EXPORT_OK = qw(timed_out in_time forbid_retry exit_code);
 
 # What a node logs when its data does not fit a change from another node
 my $REPLICATION_STOPPED = qr/applier (?:cannot go on|failed and will retry)|node stops applying|cannot merge|diverge/;
@@ -29,6 +29,9 @@ my $late_assertions = 0;
 my $died_of_timeout;
 my $retry_forbidden;
 my $owner = $$;
+
+# Of the last program, as a shell reports it.  "$? >> 8" would be 0 for one that has crashed.
+sub exit_code { return $? & 127 ? 128 + ($? & 127) : $? >> 8; }
 
 sub timed_out
 {

@@ -31,7 +31,7 @@ sub check_file
 {
 	my ($file, @args) = @_;
 	my $out = qx{$histcheck @args '$file' 2>&1};
-	my $code = $? >> 8;
+	my $code = $? & 127 ? -1 : $? >> 8;
 	my @found = sort($out =~ /^([\w-]+) \d+$/mg);
 	return (\@found, $code, $out);
 }

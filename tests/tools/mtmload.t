@@ -37,7 +37,7 @@ sub run
 	}
 	my $text = do { local $/; <$out> } // '';
 	close $out;
-	return ($? >> 8, $text);
+	return ($? & 127 ? -1 : $? >> 8, $text);
 }
 
 sub load

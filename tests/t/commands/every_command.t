@@ -298,7 +298,7 @@ sub run_for
 	}
 	my $said = do { local $/; <$out> } // '';
 	close $out;
-	return ($? >> 8, $said, time - $start);
+	return (MtmVerdict::exit_code(), $said, time - $start);
 }
 
 # Calls that are no steps: what only reads, and all but a few of the files of a data directory

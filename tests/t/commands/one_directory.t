@@ -43,7 +43,7 @@ sub outcome
 	my ($out) = @_;
 	my $said = do { local $/; <$out> } // '';
 	close $out;
-	return ($? >> 8, $said);
+	return (MtmVerdict::exit_code(), $said);
 }
 
 sub killed_before

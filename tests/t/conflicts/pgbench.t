@@ -32,7 +32,7 @@ sub run_all
 		my $out = $_;
 		my $text = do { local $/; <$out> } // '';
 		close $out;
-		{ code => $? >> 8, text => $text };
+		{ code => MtmVerdict::exit_code(), text => $text };
 	} @running;
 }
 

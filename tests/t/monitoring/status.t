@@ -122,7 +122,7 @@ while (@seen < 2 && defined(my $line = <$out>))
 }
 kill 'INT', $pid;
 waitpid $pid, 0;
-is($? >> 8, 0, '--watch ends with the last exit code');
+is(MtmVerdict::exit_code(), 0, '--watch ends with the last exit code');
 is(join(' ', map { $_->{health} } @seen), 'ok ok', 'and has asked twice');
 
 # A terminal with room for the heading, which wraps once, an empty line, the summary and the cursor

@@ -34,7 +34,7 @@ sub run_sql
 	my $text = do { local $/; <$out> } // '';
 	close $out;
 	chomp $text;
-	return ($? >> 8, $text);
+	return (MtmVerdict::exit_code(), $text);
 }
 
 sub must_run
