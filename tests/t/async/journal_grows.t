@@ -15,7 +15,7 @@ $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v text)');
 $c->query(1, 'CREATE TABLE large (id int PRIMARY KEY, v text); ALTER TABLE large ALTER v SET STORAGE EXTERNAL');
 $c->query(1, "INSERT INTO t SELECT g, 'first' FROM generate_series(1, 100) g");
 my $inserted = $c->query(1, 'SELECT mtm.journal_position()');
-ok(poll_until(60, sub { $c->query(1, 'SELECT upto FROM mtm.progress WHERE node = 0') > $inserted }),
+ok(poll_until(60, sub { $c->query(1, 'SELECT coalesce(max(upto), 0) FROM mtm.progress WHERE node = 0') > $inserted }),
 	'all nodes know the rows');
 
 # Node 2 changes them, and is gone before node 1 hears of it

@@ -37,7 +37,7 @@ $one->query('DELETE FROM child WHERE p <> 2');
 $c->sync;
 $one->query('BEGIN; ALTER TABLE child ALTER CONSTRAINT fk ENFORCED');
 $two->send('INSERT INTO parent VALUES (3)');
-$c->wait_until_waits($two, "wait_event_type = 'Extension'");
+$c->wait_until_waits($two, "wait_event_type = 'Lock'");
 $one->query('ROLLBACK');
 is($two->received_state, '', 'a writer of the parent on another node waits while the key becomes enforced');
 
