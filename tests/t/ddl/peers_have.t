@@ -42,6 +42,18 @@ $c->query(2, q{INSERT INTO h VALUES (1, 'a=>1')});
 $c->everywhere_is("SELECT v->'a' FROM h", '1', 'an extension that all have');
 $c->sync;
 
+# conda writes absolute paths into a program when it installs it, and these do not follow a copy.
+sub replace_path
+{
+	my ($program, $old, $new) = @_;
+	length $new <= length $old or die "$new is longer than $old";
+	open my $f, '+<:raw', $program or die "$program: $!";
+	my $bytes = do { local $/; <$f> };
+	$bytes =~ s/\Q$old\E(?=\0)/pack 'a' . length($old), $new/ge or die "$program does not contain $old";
+	seek($f, 0, 0) && print({$f} $bytes) && close($f) or die "$program: $!";
+	return;
+}
+
 # Restarts a node from a copy of PostgreSQL that lacks these files of extensions.  A server finds its
 # other directories relative to its program.
 sub restart_without
@@ -55,6 +67,11 @@ sub restart_without
 	system('cp', '-a', "$bin/postgres", "$bin/pg_ctl", "$root$bin") == 0 && system('cp', '-a', "$share/.", "$root$share") == 0
 		&& symlink($lib, "$root$lib") && system('chmod', '-R', 'a+rX', $root) == 0 or die 'could not copy PostgreSQL';
 	unlink "$root$share/extension/$_" or die "$_: $!" for @files;
+	if (-d "$bin/../conda-meta")
+	{
+		symlink("$root$share", "$root/s") or die "$root/s: $!";
+		replace_path("$root$bin/postgres", $share, "$root/s");
+	}
 	$c->stop($node);
 	$c->set_programs("$root$bin");
 	$c->start($node);
