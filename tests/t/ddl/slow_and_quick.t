@@ -16,7 +16,7 @@ my ($slow, $quick, $gate) = map { $c->session($_) } 1, 2, 2;
 $c->query(1, q{
 	CREATE FUNCTION helper() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
 	CREATE FUNCTION costly(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
-		'BEGIN RAISE LOG ''costly is called''; PERFORM pg_sleep(0.3), pg_advisory_xact_lock_shared(1); RETURN n + helper(); END';
+		'BEGIN RAISE LOG ''costly is called''; PERFORM pg_sleep(0.3), pg_advisory_xact_lock_shared(1); RETURN n + public.helper(); END';
 	CREATE TABLE archive (id int, n int); INSERT INTO archive VALUES (1, 1);
 	CREATE TABLE visitor (id int PRIMARY KEY); CREATE SEQUENCE counter START 100; CREATE ROLE clerk});
 $c->sync;
