@@ -18,7 +18,7 @@ sub lint
 	print $f $text;
 	close $f or die "$dir/$name: $!";
 	my $said = qx($FindBin::Bin/../../scripts/lint.sh --all '$dir/$name' 2>&1);
-	return ($? >> 8, $said);
+	return ($? & 127 ? -1 : $? >> 8, $said);
 }
 
 my $good = <<'C';

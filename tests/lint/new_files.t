@@ -8,7 +8,7 @@ use FindBin;
 use Test::More;
 
 my $said = qx($FindBin::Bin/../../scripts/lint.sh 2>&1);
-my $code = $? >> 8;
+my $code = $? & 127 ? -1 : $? >> 8;
 plan skip_all => $said =~ s/^skipped: |\n//gr if $code == 2;
 is($code, 0, 'no findings in new files') or diag($said);
 

@@ -52,7 +52,7 @@ sub run
 	my ($command) = @_;
 	write_file('build/ran', '');
 	my $output = qx(cd $top && { $command; } 2>&1);
-	return ($? >> 8, $output, join ' ', sort split ' ', qx(cat $top/build/ran));
+	return ($? & 127 ? -1 : $? >> 8, $output, join ' ', sort split ' ', qx(cat $top/build/ran));
 }
 
 # --- make check, and the rest ---

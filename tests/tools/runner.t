@@ -61,7 +61,7 @@ sub run_all
 	}
 	local $ENV{PERL5LIB} = "$FindBin::Bin/../t";
 	my $output = qx(env -u MAKEFLAGS -u TESTS -u JOBS -u MTM_TEST_WARNINGS $top/tests/run-all.sh t 2>&1);
-	return ($? >> 8, $output);
+	return ($? & 127 ? -1 : $? >> 8, $output);
 }
 
 my $LEAK = q{logs('WARNING:  relcache reference leak: relation "t" not closed')};
