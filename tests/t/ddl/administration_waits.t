@@ -17,6 +17,7 @@ for ([ 1, 'begin_major_upgrade(99)' ], [ 2, 'begin_major_upgrade(99)' ], [ 2, "s
 	my ($node, $call) = @$_;
 	my $migration = $c->session($node);
 	$migration->query('BEGIN; CREATE TABLE t' . ++$tables . ' (id int PRIMARY KEY)');
+	is($administrator->state('SELECT mtm.begin_major_upgrade(1)'), '22023', 'an invalid version is refused without waiting');
 	$administrator->send("SELECT mtm.$call");
 	ok($administrator->is_busy(0.3), "$call waits for DDL on node $node");
 	is($migration->state('COMMIT') . $administrator->received_state, '', 'both commit');

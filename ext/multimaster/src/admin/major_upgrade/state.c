@@ -247,9 +247,14 @@ mtm_begin_major_upgrade(PG_FUNCTION_ARGS)
 	int			version = PG_GETARG_INT32(0);
 	MtmMajorUpgrade upgrade = begin_change();
 
-	/* wait for open DDL, which could not commit afterwards */
 	if (upgrade.new_version == 0)
 	{
+		if (version <= PG_MAJORVERSION_NUM || version > MAX_MAJOR)
+			ereport(ERROR,
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+					 errmsg("cannot upgrade from PostgreSQL %d to %d", PG_MAJORVERSION_NUM, version),
+					 errhint("Specify a later major version.")));
+		/* wait for open DDL, which could not commit afterwards */
 		mtm_ddl_fence_tables(NIL);
 		upgrade = mtm_major_read();
 	}
@@ -260,11 +265,6 @@ mtm_begin_major_upgrade(PG_FUNCTION_ARGS)
 				 errhint("Finish or cancel it first.")));
 	if (upgrade.new_version != 0)
 		PG_RETURN_BOOL(false);
-	if (version <= PG_MAJORVERSION_NUM || version > MAX_MAJOR)
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("cannot upgrade from PostgreSQL %d to %d", PG_MAJORVERSION_NUM, version),
-				 errhint("Specify a later major version.")));
 	change_everywhere(PG_MAJORVERSION_NUM, version);
 	PG_RETURN_BOOL(true);
 }

@@ -72,7 +72,7 @@ extern uint64 mtm_database_next_due(void);
 extern void mtm_database_read(struct order *order, uint64 now_ms, bool stopped);
 /* Send requests for locks and fences, and watch the lease.  If stopped, order may be NULL. */
 extern void mtm_database_lock(struct order *order, uint64 now_ms, bool stopped);
-/* Takes its place in an asynchronous cluster */
+/* Called instead in an asynchronous cluster, where it only lets the applier's parallel workers pass the lockers */
 extern void mtm_database_lock_alone(void);
 
 /* Follow what is applied and what of it is on disk; call in every turn of the loop */
