@@ -152,7 +152,9 @@ class Oracle:
 
     def __init__(self, cluster, stock, settings):
         self.other_nodes = [node for n, node in cluster.nodes.items() if n != 1]
-        self.ours, self.theirs = cluster.nodes[1].session(settings), stock.session(settings)
+        # Otherwise a strict cluster would ignore UNLOGGED, and so run another statement than the stock server.
+        self.ours = cluster.nodes[1].session(settings | {"multimaster.share_unlogged_tables": "off"})
+        self.theirs = stock.session(settings)
         self.stock_observer = Observer(stock, "$1")
         self.observers = [Observer(node, PROXIES) for node in self.other_nodes]
         self.counts = Counter()

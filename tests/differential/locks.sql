@@ -80,6 +80,8 @@ ALTER TABLE fish NO INHERIT animal;
 DROP TABLE insect;
 
 -- Sequences
+CREATE TABLE scratch (id serial PRIMARY KEY);
+ALTER TABLE scratch SET UNLOGGED;
 ALTER SEQUENCE ticket INCREMENT 2;
 ALTER SEQUENCE ticket OWNED BY fish.legs;
 ALTER TABLE fish SET SCHEMA attic;
