@@ -257,6 +257,11 @@ SQL
 	$c->sync;
 	is($s->state('COMMIT'), '40001', 'a row conflicts with a REVOKE of what its index calls');
 	$c->everywhere_is('SELECT count(*) FROM revoked', '0', 'and no node has it');
+
+	$c->query(2, 'CREATE UNIQUE INDEX ON revoked (twice(a)); INSERT INTO revoked VALUES (1); GRANT DELETE ON revoked TO clerk');
+	is($s->state('DELETE FROM revoked'), '42501', 'the key of a deleted row is not computed with a function that the role may not call');
+	$c->query(2, 'GRANT EXECUTE ON FUNCTION twice TO clerk');
+	is($s->query('WITH gone AS (DELETE FROM revoked RETURNING 1) SELECT count(*) FROM gone'), '1', 'with the privilege, the row is deleted');
 }
 
 # --- what does not ---
