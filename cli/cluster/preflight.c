@@ -16,12 +16,14 @@
 
 #include "../../ext/multimaster/src/admin/functions/database_queries.h"
 #include "../../ext/multimaster/src/admin/setup_check/profile_queries.h"
+#include "../base/clock.h"
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/server_processes.h"
 
 #define OLDEST_VERSION_NUM	150000
 #define ANSWER_MS			30000
+#define POLL_MS				100
 #define MORE_WORKERS		8	/* than a server has without multimaster */
 #define MIN_WORKERS			32	/* leaves room for all apply workers */
 
@@ -635,6 +637,34 @@ group_by_server(struct creation *c)
 	c->table = sorted;
 }
 
+/*
+ * A server completes the statement of a command that was killed.  What we read before its end could be
+ * out of date by the time we act on it.  Connects again after waiting, because the statement may have
+ * created the database or terminated its sessions.
+ */
+static bool
+connect_after_earlier_run(struct creation *c, struct member *m, const char **error)
+{
+	const char *const query = "SELECT pid FROM pg_stat_activity WHERE application_name = 'mtm' AND state = 'active'"
+		" AND pid <> pg_backend_pid() AND query ~ '^(CREATE|ALTER) |"
+		"mtm[.](init_cluster|add_referee|set_consistency|replicate_all_databases)[(]' LIMIT 1";
+	const int64_t deadline = clock_ms() + (int64_t) c->timeout_s * 1000;
+	const char *pid;
+
+	if (!member_connect(c, m, error))
+		return false;
+	if (connection_value(m->s.conn, query, 0, ANSWER_MS) == NULL)
+		return true;
+	progress("%s: waiting for a statement of an earlier command", m->name);
+	while ((pid = connection_value(m->s.conn, query, 0, ANSWER_MS)) != NULL && clock_ms() < deadline)
+		sleep_ms(POLL_MS);
+	if (pid != NULL)
+		note(c, m, "earlier command", text_format("running in process %s", pid), "finished", BY_HAND,
+			 "wait for it, or cancel it with pg_cancel_backend()");
+	member_disconnect(m);
+	return member_connect(c, m, error);
+}
+
 void
 preflight(struct creation *c)
 {
@@ -648,7 +678,7 @@ preflight(struct creation *c)
 		struct member *m = &c->member[i];
 		const char *error;
 
-		if (!member_connect(c, m, &error))
+		if (!connect_after_earlier_run(c, m, &error))
 		{
 			note(c, m, "connection", error, "a superuser can connect", BY_HAND, connection_wanted_password() ?
 				 "provide the password in PGPASSWORD or a password file" :

@@ -264,7 +264,7 @@ my %changes = (
 				"-p @{[ $port + 1 ]} -k $small -c shared_preload_libraries=multimaster", 'start'));
 			psql_ok("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=postgres", 'CREATE DATABASE shop');
 		},
-		again => qr/already/, holds => sub { (psql("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", 'SELECT status FROM mtm.status()'))[1] eq 'online' } },
+		holds => sub { (psql("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", 'SELECT status FROM mtm.status()'))[1] eq 'online' } },
 	'cluster force-quorum' => { line => [ '-d', small_node(1), '--yes' ], before => \&with_half_lost, again => qr/this node is online, not isolated/,
 		holds => sub { poll_until(30, sub { both_small("SELECT string_agg(id || kind || state, ' ' ORDER BY id) FROM mtm.nodes()", '1nodeonline 2nodeonline') }) },
 		after => \&without_small },

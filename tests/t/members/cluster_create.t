@@ -13,7 +13,7 @@ use Time::HiRes qw(time);
 
 use MtmCluster;
 use MtmCommand;
-use MtmServer qw(free_ports);
+use MtmServer qw(free_ports pg_program);
 
 my $password = 'Sesame-open';
 my $port = free_ports(4);
@@ -86,6 +86,27 @@ like(mtm_is('a database that is not there', 3, qr/database "nix" does not exist/
 untouched('after the refusals');
 
 # --- interrupted, and again -------------------------------------------------
+
+# A statement that a killed command has left running.  It commits when it is canceled.
+{
+	my $sleeper = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+	my @look = (@create, named('d', $last), '--dry-run');
+	open my $earlier, '-|', pg_program('psql'), '-Xq', '-d', admin($last) . ' application_name=mtm', '-c',
+		q{CREATE ROLE mtmuser SUPERUSER LOGIN; DO 'BEGIN PERFORM pg_sleep(100); EXCEPTION WHEN query_canceled THEN NULL; END'} or die $!;
+	poll_until(60, sub { psql_ok(admin($last), "SELECT count(*) $sleeper") }) or die "the statement has not started\n";
+	mtm_is('an earlier command outlasts the timeout', 2, qr/^d +earlier command +running in process \d+ .* by hand/m, @look, '--timeout', 1);
+
+	my $output = '';
+	open my $later, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", @look or die $!;
+	while (my $line = <$later>)
+	{
+		psql_ok(admin($last), "SELECT pg_cancel_backend(pid) $sleeper") if $output eq '';
+		$output .= $line;
+	}
+	close $_ for $later, $earlier;
+	like($output, qr/^d +role mtmuser +superuser, login /m, 'otherwise the command waits for it, and sees its result');
+	psql_ok(admin($last), 'DROP ROLE mtmuser');
+}
 
 psql_ok(admin($servers[2]), "CREATE ROLE app LOGIN PASSWORD 'of the application'");
 psql_ok(admin($_), "CREATE ROLE web LOGIN PASSWORD 'of the shop'") for @servers[ 0 .. 2 ];
