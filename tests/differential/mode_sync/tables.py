@@ -226,10 +226,14 @@ def trigger_body(g, table, timing, for_row):
     actions = [f"INSERT INTO app.audit VALUES ({label}, {row_id})",
                f"IF {row_id} % 41 = 0 THEN RAISE 'rejected'; END IF",
                "PERFORM pg_notify('changes', TG_OP)",
-               "PERFORM nextval('lib.counter')",
-               "UPDATE app.tally SET total = total + 1"]
+               "PERFORM nextval('lib.counter')"]
+    counts = ["UPDATE app.tally SET total = total + 1"]
     if g.has("looping_triggers"):
-        actions.append("LOOP UPDATE app.tally SET total = total + 1; EXIT WHEN FOUND; END LOOP")
+        counts.append(f"LOOP {counts[0]}; EXIT WHEN FOUND; END LOOP")
+    # Another client may be writing a large batch, and repeated updates of one row take quadratic time in PostgreSQL.
+    if for_row and g.client is not None and g.has("large"):
+        counts = [f"IF {row_id} % 16 = 0 THEN {count}; END IF" for count in counts]
+    actions += counts
     if for_row and timing == "BEFORE":
         actions += ["NEW.n := NEW.n + 10", "NEW.n := NEW.n % 7 + 1", f"IF {row_id} % 4 = 0 THEN RETURN NULL; END IF",
                     *(f"NEW.{name} := {g.choice(ARBITRARY)}" for name in table.arbitrary)]
