@@ -49,10 +49,8 @@ RECEIPT = re.compile(r"INSERT INTO app.receipt VALUES \((\d+)\)")
 
 
 def create(cluster):
-    # A looping trigger stalls an applier for multimaster.trigger_timeout, which exceeds the default max_online_lag.
-    present = ["--all-databases", "--set=multimaster.max_online_lag=30s"]
     cluster.create("--set=multimaster.heartbeat_recv_timeout=10s",
-                   *(present if os.environ["MTM_RELEASE"] == "present" else []))
+                   *(["--all-databases"] if os.environ["MTM_RELEASE"] == "present" else []))
 
 
 def reset(cluster):
