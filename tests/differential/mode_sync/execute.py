@@ -269,7 +269,7 @@ class Execution:
             settle(self.cluster)
             actual = self.session(step).run(step.sql)
 
-        if actual.error and (refusal := documented_refusal(step, actual.error)):
+        if actual.error and (refusal := documented_refusal(step, actual.error, self.effective)):
             self.record(step, actual, f"refused: {refusal.name}")
         elif actual.error and actual.error.sqlstate == "08007":
             self.record(step, actual, "with an unknown outcome, which ended the comparison with the stock server")
@@ -283,7 +283,7 @@ class Execution:
 
     def judge_unpredicted(self, step, outcome):
         error = outcome.error
-        if error and (refusal := documented_refusal(step, error)):
+        if error and (refusal := documented_refusal(step, error, self.effective)):
             self.record(step, outcome, f"refused: {refusal.name}")
             return
         if error and error.sqlstate.startswith("XX") and not CATALOG_RACE.search(error.message):

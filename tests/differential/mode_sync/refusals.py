@@ -19,6 +19,7 @@ class Refusal:
     message: str        # a pattern
     page: str
     quotation: str
+    definition: str = ""    # a pattern for DDL that must have come before
 
     def __post_init__(self):
         if self.quotation not in " ".join((DOCS / self.page).read_text(encoding="utf-8").split()):
@@ -40,7 +41,7 @@ REFUSALS = [
             "extensions.md", "Its tables are protected"),
     Refusal("old key of a row without the EXECUTE privilege", r"\b(DELETE|UPDATE \w+ SET id)\b", "42501",
             r"permission denied for function restricted", "reference/triggers.md",
-            "also evaluates a unique index for the old row"),
+            "also evaluates a unique index for the old row", r"(UNIQUE INDEX|ADD EXCLUDE) .*lib\.restricted"),
     Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
             r"the statement has a different result", "reference/ddl.md", "If they differ, the transaction fails."),
     Refusal("hash partitioning on a user-defined type", partitioned("HASH", r"lib\.(mood|temper|pair)"), "0A000",
@@ -53,9 +54,10 @@ REFUSALS = [
 ]
 
 
-def documented_refusal(step, error):
+def documented_refusal(step, error, earlier):
     for refusal in REFUSALS:
         if (error.sqlstate == refusal.sqlstate and re.search(refusal.message, error.message) and
-                any(re.search(refusal.statement, line) for line in step.sql)):
+                any(re.search(refusal.statement, line) for line in step.sql) and
+                any(re.search(refusal.definition, line) for other in (step, *earlier) for line in other.sql)):
             return refusal
     return None
