@@ -62,7 +62,7 @@ loads:
 
 long: WITH_LOADS = 1
 long: tools
-	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/advisory_failures.t long/serializable_load.t long/slow_recovery.t long/slow_triggers.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t long/restored_disks.t long/background_check.t long/late_verdict.t long/repair_interrupted.t long/concurrent_ddl.t long/table_locks.t long/tpcb.t long/slot_backlog.t long/slot_setting.t long/sole_writer.t long/find_or_create.t"
+	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/advisory_failures.t long/serializable_load.t long/slow_recovery.t long/slow_triggers.t long/hanging_trigger.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t long/restored_disks.t long/background_check.t long/late_verdict.t long/repair_interrupted.t long/concurrent_ddl.t long/table_locks.t long/tpcb.t long/slot_backlog.t long/slot_setting.t long/sole_writer.t long/find_or_create.t"
 
 pictures: tools
 	prove -v monitoring/status_page_browser.t

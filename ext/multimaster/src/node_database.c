@@ -24,6 +24,7 @@
 #include "admin/major_upgrade/major.h"
 #include "base/launcher/launcher.h"
 #include "base/node/node.h"
+#include "base/user_code/shield.h"
 #include "locks/serializable/serial.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
@@ -188,6 +189,12 @@ int
 mtm_database_max_lag(void)
 {
 	return mtm_max_apply_lag;
+}
+
+int
+mtm_database_lag_allowance(bool keeps_up)
+{
+	return mtm_shield_delay_ms(keeps_up);
 }
 
 bool

@@ -58,6 +58,12 @@ mtm_database_max_lag(void)
 	return -1;
 }
 
+int
+mtm_database_lag_allowance(bool keeps_up)
+{
+	return 0;
+}
+
 bool
 mtm_database_is_stuck(uint64 now_ms)
 {

@@ -55,6 +55,7 @@ typedef struct Usage
 const MtmShielded *mtm_shielded = NULL;
 
 static int	trigger_timeout;
+static pg_atomic_uint32 *delay_seconds; /* in shared memory */
 static HTAB *usages = NULL;
 static uint64 n_entries = 0;
 static uint64 n_commits = 0;	/* of transactions that made a call */
@@ -80,8 +81,23 @@ static void
 count_pulse(void)
 {
 	if (timed)
+	{
 		pulses++;
+		/* The first pulse of a budget can fall into a call of any length. */
+		if (max_pulses - pulses < trigger_timeout - 1)
+			pg_atomic_fetch_add_u32(delay_seconds, 1);
+	}
 	cancel_if_overdue();
+}
+
+int
+mtm_shield_delay_ms(bool reset)
+{
+	uint32		seconds = pg_atomic_read_u32(delay_seconds);
+
+	if (reset && seconds > 0)
+		pg_atomic_write_u32(delay_seconds, 0);
+	return reset ? 0 : (int) Min(seconds, (uint32) trigger_timeout) * 1000;
 }
 
 static void
@@ -362,6 +378,13 @@ mtm_shield_begin_process(void)
 	before_shmem_exit(note_exit, 0);
 }
 
+static void
+init_memory(void *memory)
+{
+	delay_seconds = memory;
+	pg_atomic_init_u32(delay_seconds, 0);
+}
+
 void
 mtm_shield_init(void)
 {
@@ -370,6 +393,7 @@ mtm_shield_init(void)
 							"The trigger is then canceled and suspended, and the rows are stored.  0 disables the limit.",
 							&trigger_timeout,
 							10, 0, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
+	mtm_shared_area_add("multimaster trigger delay", sizeof(*delay_seconds), 0, init_memory);
 	mtm_failures_init();
 	mtm_failing_index_init();
 }

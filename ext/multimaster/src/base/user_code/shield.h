@@ -54,6 +54,8 @@ extern void mtm_shield_describe(MtmShielded *object, MtmShieldedKind kind, Oid o
 extern void mtm_shield_run(const MtmShielded *object, Oid role, Oid fallback, void (*function) (void *arg), void *arg);
 extern void mtm_shield_transaction(XactEvent event);
 extern void mtm_shield_subtransaction(SubXactEvent event);
+/* How long slow objects have delayed this node since the last reset, up to trigger_timeout */
+extern int	mtm_shield_delay_ms(bool reset);
 
 /* In hooks.c: code behind the shield is about to write a row */
 extern void mtm_on_shielded_write(Relation relation);

@@ -39,6 +39,8 @@ extern uint64 mtm_database_applied(const struct order *order);
 extern bool mtm_database_is_stuck(uint64 now_ms);
 /* The lag in ms that flow control tolerates; -1 means any */
 extern int	mtm_database_max_lag(void);
+/* The lag in ms that is tolerated in addition, because of slow triggers since the node last kept up */
+extern int	mtm_database_lag_allowance(bool keeps_up);
 /* Its data is known to differ from that of the others */
 extern bool mtm_database_is_quarantined(const struct order *order);
 /* It has caught up.  Does it also have the locks that clients must find? */

@@ -10,7 +10,9 @@
  * S2. It is left behind when it lacks an entry that a majority of online nodes applied more
  *	   than max_online_lag ago.  A node therefore only leaves for a majority that is ahead of
  *	   it, and nodes that lag together stay online: flow control sees to those.  It returns
- *	   by S1 once it has kept up for a time, which doubles with each relapse.
+ *	   by S1 once it has kept up for a time, which doubles with each relapse.  A slow
+ *	   trigger extends the limit until it would be canceled, so that a problem of one table does
+ *	   not take the node out of service.
  * S3. It stays online through an election, but without a majority no longer than
  *	   heartbeat_recv_timeout.
  * S4. A node that did not run for longer than that (clock.h) asks for a new
@@ -48,6 +50,8 @@
 #define MAX_PROBATION			16
 #define RELAPSE_WITHIN			60
 #define STALL_WITH_REFEREE		2
+/* S2: with less lag than this, the delay caused by a trigger is over */
+#define KEEPS_UP_MS				500
 /* Longer than S10 can take */
 #define EXCUSE_WAIT_MS			10000
 #define EXCUSE_POLL_MS			10
@@ -199,6 +203,7 @@ lags(uint64 applied, uint64 now_ms)
 	const uint64 by_nodes = applied_by_majority(false);
 	const uint64 target = by_nodes != 0 ? by_nodes : applied_by_majority(true);
 	uint64		lag_ms;
+	uint64		allowance_ms;
 
 	if (applied != applied_before || applied >= target)
 		progress_ms = now_ms;
@@ -206,6 +211,7 @@ lags(uint64 applied, uint64 now_ms)
 	if (applied >= target)
 		clock.n = 0;
 	lag_ms = mtm_progress_lag_ms(&clock, now_ms, applied, target);
+	allowance_ms = mtm_database_lag_allowance(lag_ms < KEEPS_UP_MS);
 	if (max_online_lag < 0 || mtm_database_max_lag() < 0 || target == 0)
 		return false;
 
@@ -221,7 +227,8 @@ lags(uint64 applied, uint64 now_ms)
 	}
 
 	/* A referee applies nothing, so only a standstill tells a sick node from an overloaded one */
-	if (by_nodes != 0 ? lag_ms <= limit_ms : now_ms <= progress_ms + STALL_WITH_REFEREE * limit_ms)
+	if (by_nodes != 0 ? lag_ms <= limit_ms + allowance_ms :
+		now_ms <= progress_ms + STALL_WITH_REFEREE * limit_ms + allowance_ms)
 		return false;
 	Assert(applied < target);
 	probation = probation != 0 && now_ms < behind_ms + RELAPSE_WITHIN * limit_ms ? Min(2 * probation, MAX_PROBATION) : 1;
