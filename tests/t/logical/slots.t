@@ -69,6 +69,7 @@ like(($home->try(3, create('audit')))[1], qr/^42710/, 'its name is taken on all 
 # --- one stream, however a node has applied it: 1 has written, 2 applies in parallel, 3 in batches ---
 
 configure(2, 'multimaster.debug_parallel_apply = random');
+configure(3, 'multimaster.debug_parallel_apply = off');
 $home->pause_appliers(2, 3);
 $c->script(1, join('', map { "INSERT INTO events VALUES ($_)" . ($_ % 3 ? '' : '\; UPDATE hot SET v = v + 1') . ";\n" } 1 .. 150));
 kill 'CONT', map { $home->worker_pid($_, 'applier') } 2, 3;
