@@ -113,7 +113,7 @@ for my $mode ('relaxed', 'asynchronous')
 	$other->query('CREATE TYPE pair AS (a int); CREATE TABLE pairs (id int PRIMARY KEY, p pair)');
 	$c->sync;
 	$holder->query('BEGIN; INSERT INTO pairs VALUES (1, ROW(1))');
-	$other->send('ALTER TYPE pair ADD ATTRIBUTE b int');
+	$other->send('RESET lock_timeout; ALTER TYPE pair ADD ATTRIBUTE b int');
 	poll_until(60, sub { !$other->is_busy(0.01) || $holder->query(q{SELECT count(*) FROM pg_locks WHERE NOT granted}) }) or die;
 	is($holder->state('COMMIT') . $other->received_state, '', "$mode: a writer and a change of its column's type both commit");
 	$c->sync;
