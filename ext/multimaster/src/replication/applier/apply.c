@@ -16,6 +16,8 @@
  *	   Only what fails alone, and again, is taken for a difference between this
  *	   node and the log.
  * A4. Every failed attempt is followed by a sleep.
+ * A5. An entry that another process commits is the first of its batch.  That process may be
+ *	   waiting for earlier entries, which become visible only when their batch ends.
  *
  *-------------------------------------------------------------------------
  */
@@ -121,6 +123,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 		bool		alone;
 		bool		changes;
 		bool		delegated;
+		bool		early;
 
 		CHECK_FOR_INTERRUPTS();
 		/* when looking for the entry that fails, do not let it take another one along */
@@ -136,7 +139,9 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 		changes = mtm_entries_read(index, &entry, &term) && mtm_entry_has_changes(&entry);
 		alone = mtm_entry_commits_alone(&entry) || wire_entry_plain_len(&entry) > ALONE_BYTES;
 		delegated = changes && mtm_delegate_is_needed(entry.database);
-		if (delegated && index > from)
+		early = changes && (entry.flags & WIRE_TXN_LARGE) && mtm_early_has_slot(&entry);
+		/* A5 */
+		if ((delegated || early) && index > from)
 			break;
 		if (changes && batch->transactions > 0 &&
 			(alone || batch->transactions >= max_entries || mtm_batch_is_full(batch->transactions, batch->bytes) ||
@@ -148,7 +153,7 @@ apply_batch(uint64 from, uint64 upto, int max_entries, MtmBatch *batch)
 		mtm_apply_reach_entry(index, term, &entry);
 		if (changes)
 		{
-			if ((entry.flags & WIRE_TXN_LARGE) && mtm_early_finish(index, &entry))
+			if (early && mtm_early_finish(index, &entry))
 			{
 				/* visible, and nothing is left to be committed */
 				batch->last = index;

@@ -372,6 +372,9 @@ mtm_early_sweep(void)
 		}
 		mtm_early_end(slot);
 		SpinLockAcquire(&slot->mutex);
+		/* no worker may take it before it is freed */
+		if (slot->state == MTM_EARLY_STARTING)
+			slot->state = MTM_EARLY_FAILED;
 		over = (slot->state != MTM_EARLY_APPLYING);
 		SpinLockRelease(&slot->mutex);
 		if (over)
@@ -412,6 +415,7 @@ mtm_early_finish(uint64 index, const struct wire_entry *entry)
 {
 	MtmEarlySlot *slot = find_slot(entry);
 
+	Assert(mtm_turn_applied() + 1 >= index);	/* apply.c, A5 */
 	if (slot == NULL)
 		return false;
 	for (;;)
