@@ -52,8 +52,15 @@ is(join('', map { ($_->receive)[1] } @sessions[ 0, 1 ]), '', 'two databases buil
 $c->start(3);
 $c->wait_online(120) or timed_out('node 3 does not catch up');
 $_->everywhere_is('SELECT sum(amount) FROM sale', 710, 'which the third node applies') for $first, $second;
-like($c->query(3, 'SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE commits > 0'), qr/shop/,
-	'with parallel workers');
+
+# The applier does not wait for workers to start, so it may have finished the backlog without them.
+my $sum = 710;
+ok(poll_until(60, sub {
+	$_->query('UPDATE sale SET amount = amount + 1') for @sessions[ 0, 1 ];
+	$sum += 20;
+	$c->query(3, 'SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE commits > 0') =~ /shop/
+}), 'parallel workers commit in these databases');
+$_->everywhere_is('SELECT sum(amount) FROM sale', $sum, 'with the right result') for $first, $second;
 configure(3, 'multimaster.debug_parallel_apply', 'off');
 
 configure(3, 'multimaster.max_apply_delay', '2min');
