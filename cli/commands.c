@@ -42,6 +42,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 		.help = "network to allow in pg_hba.conf for nodes added later, for example 10.0.0.0/24"},
 	[OPT_CLUSTER_MODE] = {"mode", 0, "MODE", .choices = "synchronous eventual",
 		.help = "replication mode: synchronous, or eventual for asynchronous replication (default: synchronous)"},
+	[OPT_STANDARD] = {"standard", 0,
+		.help = "create a standard cluster (recommended): strict-leased consistency, all databases, the HTTP endpoint, and failover slots if wal_level is logical"},
 	[OPT_CONSISTENCY] = {"consistency", 0, "LEVEL", .choices = "strict strict-leased relaxed",
 		.help = "strict makes locks, SERIALIZABLE and reads work across nodes as on one server; strict-leased adds read leases (default: relaxed)"},
 	[OPT_ALL_DATABASES] = {"all-databases", 0,
@@ -205,19 +207,19 @@ static const struct command sandbox_commands[] = {
 		"With --proxy, the sandbox also runs HAProxy and PgBouncer, configured as by\n"
 		"\"mtm proxy config\". The ports that follow the nodes' ports are then used for\n"
 		"the health endpoints, the three HAProxy frontends and PgBouncer, in that\n"
-		"order.\n"
+		"order. With --standard, the health endpoints use those ports in any case.\n"
 		"\n"
 		"DIR must be empty or not exist. If you run the command as root, the servers\n"
 		"run as the user postgres, which needs access to the parent directory of DIR.",
 		.example =
-		"mtm sandbox create /tmp/demo\n"
-		"mtm sandbox create /tmp/two --referee\n"
+		"mtm sandbox create /tmp/demo --standard\n"
+		"mtm sandbox create /tmp/two --standard --referee\n"
 		"mtm sandbox create /tmp/apart --nodes 2 --mode eventual\n"
 		"mtm sandbox create /tmp/five --nodes 5 --port 7600 --set work_mem=16MB\n"
 		"mtm sandbox create /tmp/watched --http-port 8200\n"
-		"mtm sandbox create /tmp/demo --proxy",
+		"mtm sandbox create /tmp/demo --standard --proxy",
 		.arguments = {{"DIR", ARG_DIR, .help = "the directory to create"}},
-		.options = {OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+		.options = {OPT_STANDARD, OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
 		.run = run_sandbox_create,
 	},
 	{

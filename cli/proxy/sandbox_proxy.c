@@ -112,7 +112,7 @@ make_view(const struct sandbox *sb, struct cluster_view *view)
 }
 
 enum mtm_exit
-sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_databases)
+sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_databases, bool standard)
 {
 	const char *haproxy_dir = sandbox_proxy_dir(sb, "haproxy");
 	const char *pgbouncer_dir = sandbox_proxy_dir(sb, "pgbouncer");
@@ -133,7 +133,7 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_da
 		.auth_type = "trust",
 		.auth_file = text_format("%s/userlist.txt", pgbouncer_dir),
 		.admin_users = SANDBOX_SUPERUSER,
-		.pool_mode = "transaction",
+		.pool_mode = standard ? "session" : "transaction",
 		.socket_dir = "",
 		.log_file = "",			/* it goes to output.log, as HAProxy's */
 		.pid_file = "",			/* we know it by its directory */

@@ -28,6 +28,7 @@
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 #include "../server/server_processes.h"
+#include "../server/standard.h"
 #include "run.h"
 #include "sandbox_servers.h"
 
@@ -41,8 +42,7 @@ struct creation
 	int			nsettings;
 	int			timeout_s;
 	bool		keep;
-	const char *consistency;
-	bool		all_databases;
+	struct cluster_choices choices;
 	bool		per_connection;
 	const char *mode;
 };
@@ -247,6 +247,10 @@ write_settings(const struct creation *c, int node)
 	if (!file_append(text_format("%s/postgresql.conf", data_dir), text))
 		return MTM_EXIT_CONFIG;
 
+	/* in the file of ALTER SYSTEM, so that "mtm config reset" can remove it */
+	if (!referee && c->choices.standard && !file_append(text_format("%s/postgresql.auto.conf", data_dir), STANDARD_SETTING " = 'on'\n"))
+		return MTM_EXIT_CONFIG;
+
 	/* initdb's file also lets ::1 and replication in; this one says no more than the help */
 	if (unlink(text_format("%s/pg_hba.conf", data_dir)) != 0 && errno != ENOENT)
 		return fail(MTM_EXIT_CONFIG, "could not replace pg_hba.conf of %s: %s",
@@ -368,12 +372,12 @@ create_steps(const struct creation *c)
 	}
 	if (rc == MTM_EXIT_OK)
 		rc = sandbox_wait_online(sb, sandbox_all(sb), c->timeout_s);
-	if (rc == MTM_EXIT_OK && strcmp(c->consistency, "relaxed") != 0)
-		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql(c->consistency), 0, NULL);
-	if (rc == MTM_EXIT_OK && c->all_databases)
+	if (rc == MTM_EXIT_OK && strcmp(c->choices.consistency, "relaxed") != 0)
+		rc = run_sql(sb, 1, sb->database, "mtm.set_consistency()", set_consistency_sql(c->choices.consistency), 0, NULL);
+	if (rc == MTM_EXIT_OK && c->choices.all_databases)
 		rc = run_sql(sb, 1, sb->database, "mtm.replicate_all_databases()", "SELECT FROM mtm.replicate_all_databases()", 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
-		rc = sandbox_write_proxies(sb, c->per_connection, c->all_databases);
+		rc = sandbox_write_proxies(sb, c->per_connection, c->choices.all_databases, c->choices.standard);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_start_proxies(sb, c->timeout_s);
 	return rc;
@@ -412,8 +416,6 @@ run_sandbox_create(const struct invocation *inv)
 		.keep = option_given(inv, OPT_KEEP),
 		.sb.database = option_text(inv, OPT_DATABASE, "mydb"),
 		.mode = option_text(inv, OPT_CLUSTER_MODE, "synchronous"),
-		.consistency = option_text(inv, OPT_CONSISTENCY, "relaxed"),
-		.all_databases = option_given(inv, OPT_ALL_DATABASES),
 		.per_connection = strcmp(option_text(inv, OPT_BALANCE, "client"), "connection") == 0,
 	};
 	enum mtm_exit rc;
@@ -422,15 +424,20 @@ run_sandbox_create(const struct invocation *inv)
 
 	if (!option_int(inv, OPT_NODES, referee ? 2 : 3, 2, SANDBOX_MAX_NODES, &c.sb.nodes) ||
 		!option_int(inv, OPT_PORT, 7541, 1024, 65535, &c.sb.port) ||
-		!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 3600, &c.timeout_s))
+		!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 3600, &c.timeout_s) ||
+		choices_from_options(inv, &c.choices) != MTM_EXIT_OK)
 		return MTM_EXIT_USAGE;
+	if (c.choices.consistency == NULL)
+		c.choices.consistency = "relaxed";
+	if (c.choices.standard && strcmp(c.mode, "eventual") == 0)
+		return fail(MTM_EXIT_USAGE, "--standard cannot be used with --mode eventual: a standard cluster is synchronous");
 	if (referee && c.sb.nodes != 2)
 		return fail(MTM_EXIT_USAGE, "--referee is for two nodes, not %d", c.sb.nodes);
 	if (referee && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--referee cannot be used with --mode eventual, which needs no majority");
-	if (strcmp(c.consistency, "relaxed") != 0 && strcmp(c.mode, "eventual") == 0)
-		return fail(MTM_EXIT_USAGE, "--consistency %s cannot be used with --mode eventual, whose nodes do not wait for each other", c.consistency);
-	if (c.all_databases && strcmp(c.mode, "eventual") == 0)
+	if (strcmp(c.choices.consistency, "relaxed") != 0 && strcmp(c.mode, "eventual") == 0)
+		return fail(MTM_EXIT_USAGE, "--consistency %s cannot be used with --mode eventual, whose nodes do not wait for each other", c.choices.consistency);
+	if (c.choices.all_databases && strcmp(c.mode, "eventual") == 0)
 		return fail(MTM_EXIT_USAGE, "--all-databases cannot be used with --mode eventual: an asynchronous cluster replicates one database");
 	c.sb.servers = c.sb.nodes + referee;
 	if (option_given(inv, OPT_HTTP_PORT) &&
@@ -440,7 +447,7 @@ run_sandbox_create(const struct invocation *inv)
 	if (option_given(inv, OPT_BALANCE) && !c.sb.proxy)
 		return fail(MTM_EXIT_USAGE, "--balance requires --proxy");
 	/* all that the sandbox needs in one row, unless told otherwise */
-	if (c.sb.proxy && c.sb.http_port == 0)
+	if ((c.sb.proxy || c.choices.standard) && c.sb.http_port == 0)
 		c.sb.http_port = c.sb.port + c.sb.servers;
 	if (c.sb.http_port != 0 && abs(c.sb.http_port - c.sb.port) < c.sb.servers)
 		return fail(MTM_EXIT_USAGE, "--http-port %d: the %d HTTP ports would overlap the servers' ports",

@@ -220,6 +220,7 @@ _PG_init(void)
 	prev_shmem_startup = shmem_startup_hook;
 	shmem_startup_hook = startup_memory;
 
+	mtm_define_standard_setting();
 	mtm_db_init();
 	mtm_launcher_init();
 	mtm_node_session_init();

@@ -1,7 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * settings.c
- *		Settings of the consensus worker: the same on nodes and the referee.
+ *		Settings of the consensus worker, which are the same on nodes and the referee,
+ *		and the setting that marks a standard cluster.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +20,15 @@ int			mtm_heartbeat_recv_timeout;
 int			mtm_certification_memory;
 int			mtm_log_keep_size;
 int			mtm_max_log_size;
+bool		mtm_standard = false;
+
+void
+mtm_define_standard_setting(void)
+{
+	DefineCustomBoolVariable("multimaster.standard", "Marks this server as a node of a standard cluster.",
+							 "Some defaults differ there.  Use \"mtm cluster standardize\" to turn it on.",
+							 &mtm_standard, false, PGC_SIGHUP, 0, NULL, NULL, NULL);
+}
 
 void
 mtm_define_consensus_settings(void)

@@ -67,7 +67,7 @@ mtm_slots_init(void)
 {
 	DefineCustomBoolVariable("multimaster.failover_slots", "Keeps logical replication slots on all nodes.",
 							 "Their consumers receive positions that are valid on every node.",
-							 &mtm_failover_slots, false, PGC_POSTMASTER, 0, NULL, NULL, NULL);
+							 &mtm_failover_slots, mtm_standard && XLogLogicalInfoActive(), PGC_POSTMASTER, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("multimaster.local_slots", "Exempts the slots of this session from multimaster.failover_slots.", NULL,
 							 &mtm_local_slots, false, PGC_USERSET, 0, NULL, NULL, NULL);
 	if (!mtm_failover_slots)

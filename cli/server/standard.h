@@ -1,0 +1,43 @@
+/*-------------------------------------------------------------------------
+ *
+ * standard.h
+ *		The choices made for a new cluster, and what "standard" means.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef STANDARD_H
+#define STANDARD_H
+
+#include <libpq-fe.h>
+#include <stdbool.h>
+
+#include "../base/command.h"
+
+/* The setting that marks the nodes of a standard cluster */
+#define STANDARD_SETTING	"multimaster.standard"
+#define STANDARD_LEVEL		"strict-leased"
+
+/* An SQL expression for the level of the current database.  Unlike mtm.consistency(), it tells the strict levels apart. */
+#define LEVEL_WITH_LEASES \
+	"(SELECT CASE WHEN level = 'strict' AND pg_catalog.current_setting('multimaster.read_lease', true) <> '0'" \
+	" THEN '" STANDARD_LEVEL "' ELSE level END FROM mtm.consistency() level)"
+
+struct cluster_choices
+{
+	bool		standard;		/* implies the other two */
+	const char *consistency;	/* NULL: not chosen, which means relaxed */
+	bool		all_databases;
+};
+
+extern const struct cluster_choices standard_choices;
+
+/* Reads --standard, --consistency and --all-databases.  Prints an error if they contradict each other. */
+extern enum mtm_exit choices_from_options(const struct invocation *inv, struct cluster_choices *choices);
+
+/* Is this server marked as a node of a standard cluster, or a copy of one?  False if it does not answer. */
+extern bool cluster_is_standard(PGconn *conn);
+
+/* The port of the HTTP endpoint beside a server's port: 8008 for 5432, and different for each server of a machine */
+extern int	standard_http_port(int server_port);
+
+#endif							/* STANDARD_H */
