@@ -61,7 +61,7 @@ sub delay_links
 sub cluster
 {
 	my ($round_trip_ms, %options) = @_;
-	my $cluster = MtmCluster->new(%options);
+	my $cluster = MtmCluster->new(cluster => 'relaxed', %options);
 	my $relay = $round_trip_ms > 0 ? delay_links($cluster, $round_trip_ms) : undef;
 	$cluster->set_leader(1) if $cluster->{mode} ne 'eventual';
 	return { cluster => $cluster, relay => $relay, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],

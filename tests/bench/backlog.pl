@@ -25,7 +25,7 @@ alarm 0;
 
 sub cluster
 {
-	my $c = MtmCluster->new(set => [ 'shared_buffers=' . ($options{cold} ? '48MB' : '256MB'), 'autovacuum=off' ]);
+	my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'shared_buffers=' . ($options{cold} ? '48MB' : '256MB'), 'autovacuum=off' ]);
 	run_as_server(pg_program('pgbench'), '-i', '-q', '-s', 10, $c->uri(1));
 	$c->query(1, 'CREATE EXTENSION pg_prewarm');
 	$c->set_leader(1);

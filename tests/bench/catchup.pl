@@ -45,7 +45,7 @@ my $ticks_per_second = sysconf(_SC_CLK_TCK);
 sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
 
 my $scripts = File::Temp->newdir;
-my $cluster = MtmCluster->new(set => [ 'shared_buffers=256MB', 'max_wal_size=4GB', @{ $options{set} } ]);
+my $cluster = MtmCluster->new(cluster => 'relaxed', set => [ 'shared_buffers=256MB', 'max_wal_size=4GB', @{ $options{set} } ]);
 my %data = map { $_ => $cluster->data_directory($_) } $cluster->nodes;
 my $n_clients = $options{clients} * @WORKING;
 

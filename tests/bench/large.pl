@@ -35,7 +35,7 @@ my %options = (rows => 1_000_000, width => 60, update => 0, rewrite => 0, random
 GetOptions(\%options, 'rows=i', 'width=i', 'update', 'rewrite=i', 'random', 'set=s@')
 	or die "usage: large.pl [--rows N] [--width BYTES] [--update] [--rewrite N] [--random] [--set NAME=VALUE]...\n";
 
-my $cluster = MtmCluster->new(set => [ 'shared_buffers=256MB', 'max_wal_size=1GB', @{ $options{set} } ]);
+my $cluster = MtmCluster->new(cluster => 'relaxed', set => [ 'shared_buffers=256MB', 'max_wal_size=1GB', @{ $options{set} } ]);
 my @nodes = $cluster->nodes;
 my %data = map { $_ => $cluster->data_directory($_) } @nodes;
 

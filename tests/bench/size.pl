@@ -53,7 +53,7 @@ sub new_system
 sub new_cluster
 {
 	my ($nodes) = @_;
-	my $c = MtmCluster->new(set => \@settings, nodes => max($nodes, 2));
+	my $c = MtmCluster->new(cluster => 'relaxed', set => \@settings, nodes => max($nodes, 2));
 	$c->set_leader(1);
 	# no cluster is made with one node, but one may be left of it
 	if ($nodes == 1)

@@ -24,7 +24,7 @@ GetOptions(\%options, 'mb=i', 'rounds=i', 'tables=i', 'mode=s', 'differing!') or
 alarm 0;
 $| = 1;
 
-my $c = MtmCluster->new(mode => $options{mode}, set => [qw(shared_buffers=256MB)]);
+my $c = MtmCluster->new(cluster => 'relaxed', mode => $options{mode}, set => [qw(shared_buffers=256MB)]);
 $c->skip_comparison('the benchmark checks the verdicts itself');
 
 sub slurp

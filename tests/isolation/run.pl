@@ -26,7 +26,7 @@ sub is_known
 	return $spec !~ m{/pg(\d+)-[^/]*$} || $1 <= postgres_version();
 }
 
-my $c = MtmCluster->new;
+my $c = MtmCluster->new(cluster => 'relaxed');
 mkdir "$here/results";
 
 sub run_spec

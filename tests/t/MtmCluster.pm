@@ -11,6 +11,17 @@
 #	$c->load('bank', seconds => 10);		# mtmload, summary as a hash
 #	$c->is_identical('after that');			# mtmload verify, which shares no code with the product
 #
+# By default this is a standard cluster.  Its home is the database "home", and the test works in
+# "mydb", like an application.  MTM_TEST_CLUSTER=relaxed makes it a relaxed cluster of "mydb" alone.
+# A test whose subject is one kind of cluster says so, and then ignores the variable:
+#
+#	my $c = MtmCluster->new(cluster => 'relaxed');	# or 'standard'
+#	my $c = MtmCluster->new(consistency => 'strict', all_databases => 1);	# any other combination
+#
+#	$c->home->query(1, 'SELECT mtm.drop_node(3)');	# some functions work only in the home
+#	my $c = MtmCluster->new(in_home => 1);	# "mydb" is the home in either kind of cluster
+#	$c->is_standard							# for what the kinds do differently
+#
 #	my $c = MtmCluster->new(mode => 'eventual');	# nodes that write without asking each other
 #	my $c = MtmCluster->new(proxy => 1);	# with HAProxy and PgBouncer
 #	my ($code, $text) = $c->mtm('switchover', '--from', 1);
@@ -130,6 +141,17 @@ sub _mtm
 	return $text;
 }
 
+# Is the cluster that new() makes of these options a standard one?
+sub _wants_standard
+{
+	my (%options) = @_;
+	my $has_chosen = $options{consistency} || ($options{mode} // '') eq 'eventual';
+	my $kind = $options{cluster} // ($has_chosen ? 'relaxed' : $ENV{MTM_TEST_CLUSTER} || 'standard');
+
+	die qq(unknown kind of cluster "$kind": use standard or relaxed\n) if $kind !~ /^(?:standard|relaxed)$/;
+	return $kind eq 'standard';
+}
+
 sub new
 {
 	my ($class, %options) = @_;
@@ -137,8 +159,12 @@ sub new
 	my $nodes = $options{nodes} // ($referee ? 2 : 3);
 	my $dir = short_tempdir();
 	my $servers = $nodes + ($referee ? 1 : 0);
-	my $ports = $options{proxy} ? 2 * $servers + 5 : $servers;
-	my $self = bless { dir => "$dir/c", nodes => $nodes, port => free_ports($ports),
+	my $standard = _wants_standard(%options);
+	my $ports = $options{proxy} ? 2 * $servers + 5 : $standard ? 2 * $servers : $servers;
+
+	# A test that asks for all databases creates its own beside the home
+	my $home = $standard && !$options{in_home} && !$options{all_databases} ? 'home' : 'mydb';
+	my $self = bless { dir => "$dir/c", nodes => $nodes, port => free_ports($ports), standard => $standard, home => $home,
 		referee => $referee, owner => $$, status => 0 }, $class;
 
 	$alive{$self} = $self;
@@ -148,7 +174,7 @@ sub new
 		my $pgbin = dirname(pg_program('postgres'));
 		local $ENV{PGBIN} = programs_for_initdb($dir);
 		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes, '--port', $self->{port},
-			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', 'mydb', ($referee ? '--referee' : ()),
+			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', $home, ($standard ? '--standard' : ()), ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
 			($options{balance} ? ('--balance', $options{balance}) : ()),
 			($options{consistency} ? ('--consistency', $options{consistency}) : ()),
@@ -159,6 +185,11 @@ sub new
 		$self->set_programs($pgbin);
 	}
 	$self->{uris} = [ split /\n/, _mtm('sandbox', 'uri', $self->{dir}) ];
+	if ($home ne 'mydb')
+	{
+		$self->query(1, 'CREATE DATABASE mydb');
+		s/\bdbname=home\b/dbname=mydb/ or die "no database in $_" for @{ $self->{uris} };
+	}
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
 	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
 	return $self;
@@ -173,6 +204,10 @@ sub in_database
 	my $quoted = $name =~ s/['\\]/\\$&/gr;
 	return bless { %$self, uris => [ map { "$_ dbname='$quoted'" } @{ $self->{uris} } ] }, ref $self;
 }
+
+sub home { my ($self) = @_; return $self->{home} eq 'mydb' ? $self : $self->in_database($self->{home}); }
+sub home_name { my ($self) = @_; return $self->{home}; }
+sub is_standard { my ($self) = @_; return $self->{standard}; }
 
 sub http_port { my ($self, $node) = @_; return $self->{http} + $node - 1; }
 
@@ -411,7 +446,7 @@ sub set_leader
 	poll_until(30, sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^(\d+)(?: \1)*$/ })
 		or timed_out('the nodes do not agree on a leader');
 	return if $from == $node;
-	$self->query($from, "SELECT mtm.set_leader($node, '30 s')");
+	$self->home->query($from, "SELECT mtm.set_leader($node, '30 s')");
 	poll_until(30, sub { !grep { $leader->($_) ne $node } $self->nodes })
 		or timed_out("not all nodes follow node $node");
 	return;
@@ -427,8 +462,12 @@ sub pids
 	return ($postmaster, split ' ', scalar qx(ps -o pid= --ppid $postmaster));
 }
 
-# The worker that executes the home's entries in their turn
-sub applying_worker { my ($self) = @_; return $ENV{MTM_TEST_DELEGATION} && $self->{mode} ne 'eventual' ? 'database applier' : 'applier'; }
+# The worker that applies the transactions of "mydb"
+sub applying_worker
+{
+	my ($self) = @_;
+	return $self->{home} ne 'mydb' || ($ENV{MTM_TEST_DELEGATION} && $self->{mode} ne 'eventual') ? 'database applier' : 'applier';
+}
 
 # Process id of a background worker of the extension: "consensus", "applier", "http"
 sub worker_pid

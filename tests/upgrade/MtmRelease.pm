@@ -201,7 +201,7 @@ sub cluster
 {
 	my ($self, %options) = @_;
 	local $ENV{PGBIN} = $self->{bin};
-	return MtmCluster->new(%options);
+	return MtmCluster->new(cluster => 'relaxed', %options);
 }
 
 sub start
