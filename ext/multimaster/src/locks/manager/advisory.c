@@ -42,6 +42,9 @@ static const struct config_enum_entry scope_options[] = {
 	{NULL, 0, false}
 };
 
+/* pgBackRest allows one backup of a server at a time by taking this lock.  Each node is a server of its own to it. */
+#define PGBACKREST_KEY	INT64CONST(12340078987004321)
+
 static int	advisory_locks;		/* AdvisoryScope */
 
 typedef struct ClusterLock
@@ -253,6 +256,8 @@ acquire(FunctionCallInfo fcinfo, PGFunction original, LOCKMODE mode, bool sessio
 	Datum		result = BoolGetDatum(false);
 	ClusterLock *lock;
 
+	if (PG_NARGS() == 1 && PG_GETARG_INT64(0) == PGBACKREST_KEY)
+		return original(fcinfo);
 	mtm_note_usage(MTM_USES_ADVISORY_LOCKS, advisory_locks == ADVISORY_CLUSTER);
 	/* right after a start, it is not known yet whether this is the cluster's database */
 	if (advisory_locks == ADVISORY_CLUSTER && mtm_place_unknown() && !RecoveryInProgress())
