@@ -72,9 +72,14 @@ const struct command cluster_commands[] = {
 		"To start from a database that contains data, specify only that server. It\n"
 		"becomes a one-node cluster, which you can extend with \"mtm node add\".\n"
 		"\n"
-		"With --all-databases, the other databases are replicated too, and so are\n"
-		"those created later. On a single server they can contain data; otherwise\n"
-		"they must exist and be empty on all servers. None is ever overwritten.\n"
+		"With --standard or --all-databases, the other databases are replicated too,\n"
+		"and so are those created later. On a single server they can contain data;\n"
+		"otherwise they must exist and be empty on all servers. None is ever\n"
+		"overwritten. If you make no choice and give neither --yes nor --dry-run, the\n"
+		"command proposes a standard cluster.\n"
+		"\n"
+		"A restored backup or a promoted standby needs none of these options. It keeps\n"
+		"the choices of the cluster that it was copied from.\n"
 		"\n"
 		"Local servers are restarted with pg_ctlcluster or pg_ctl. For a remote\n"
 		"server, mtm prints the restart command and waits for you to run it, for up\n"
@@ -84,13 +89,39 @@ const struct command cluster_commands[] = {
 		"can be created, 2 if you must change something first, and 3 if a server\n"
 		"cannot be reached.",
 		.example =
-		"mtm cluster create a=\"host=10.0.0.1 dbname=mydb\" b=host=10.0.0.2 \\\n"
-		"    c=host=10.0.0.3\n"
-		"mtm cluster create a=\"port=5433 dbname=mydb\" b=port=5434 c=port=5435 --yes\n"
-		"mtm cluster create main=\"host=10.0.0.1 dbname=shop\" --nodes-from 10.0.0.0/24",
+		"mtm cluster create --standard a=\"host=10.0.0.1 dbname=mydb\" \\\n"
+		"    b=host=10.0.0.2 c=host=10.0.0.3\n"
+		"mtm cluster create --standard --yes a=\"port=5433 dbname=mydb\" b=port=5434 \\\n"
+		"    c=port=5435\n"
+		"mtm cluster create --standard main=\"host=10.0.0.1 dbname=shop\" \\\n"
+		"    --nodes-from 10.0.0.0/24",
 		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a name for the server and a superuser connection string"}},
-		.options = {OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_STANDARD, OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_create,
+	},
+	{
+		.name = "standardize",
+		.summary = "make an existing cluster a standard one",
+		.description =
+		"Gives a synchronous cluster what --standard gives a new one: all databases are\n"
+		"replicated with strict-leased consistency, and each node runs the HTTP\n"
+		"endpoint. The command prints the changes and asks for confirmation. It is\n"
+		"safe to repeat. All nodes must be online. Connect to any of them as a\n"
+		"superuser.\n"
+		"\n"
+		"Sessions in databases that become replicated are terminated. Other sessions\n"
+		"keep their consistency level until they reconnect. If wal_level is logical,\n"
+		"each node enables failover slots at its next restart.\n"
+		"\n"
+		"In a cluster of several nodes, a local database can become replicated only if\n"
+		"it is empty on all of them. Otherwise the command changes nothing, unless you\n"
+		"specify --keep-local.\n"
+		"\n"
+		"With --dry-run, the exit code is 0 if the cluster is already standard, 8 if\n"
+		"it can be made standard, and 2 if you must change something first.",
+		.example = "mtm cluster standardize -d \"host=10.0.0.1 dbname=mydb user=postgres\"",
+		.options = {NODE_TO_ASK, OPT_KEEP_LOCAL, OPT_DRY_RUN, OPT_YES, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_cluster_standardize,
 	},
 	{
 		.name = "uri",
@@ -113,8 +144,9 @@ const struct command cluster_commands[] = {
 		"Compares the nodes while the cluster is in use: rows, large objects, the\n"
 		"schema, roles, privileges, settings, extension versions and sequences. It\n"
 		"also checks that rows are in the right partition. If tables are named, only\n"
-		"their rows are compared. Connect to any node as a superuser. Without\n"
-		"--all-databases, only the database that you connect to is compared.\n"
+		"their rows are compared. Connect to any node as a superuser. In a standard\n"
+		"cluster, or with --all-databases, all replicated databases are compared;\n"
+		"otherwise only the one that you connect to.\n"
 		"\n"
 		"Each difference is printed with its table, key, column and node. The exit\n"
 		"code is 0 if the nodes are the same, 8 if they differ, and 4 if no difference\n"

@@ -124,13 +124,14 @@ const struct command node_commands[] = {
 		"shutdown, and SIGHUP a reload.\n"
 		"\n"
 		"Each option can also be set in the environment, for example MTM_PEERS or\n"
-		"MTM_PASSWORD_FILE. MTM_SET takes one setting per line, and MTM_ALL_DATABASES\n"
-		"is on or off. Like --consistency, it applies when the cluster is created.",
+		"MTM_PASSWORD_FILE. MTM_SET takes one setting per line. MTM_STANDARD and\n"
+		"MTM_ALL_DATABASES are on or off. Like --consistency, they apply when the\n"
+		"cluster is created, except that --standard always enables the HTTP endpoint.",
 		.example =
 		"mtm node run --dir /srv/mtm/data --host db1 --peers db1,db2,db3 \\\n"
-		"    --password-file /run/secrets/password",
+		"    --standard --password-file /run/secrets/password",
 		.options = {OPT_DIR, OPT_PEERS, OPT_NODE_HOST, OPT_RUN_PORT, OPT_DATABASE, OPT_NODES_ROLE, OPT_RUN_PASSWORD_FILE,
-			OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_INIT_DIR, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
+			OPT_STANDARD, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_INIT_DIR, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_node_run,
 	},
 	{

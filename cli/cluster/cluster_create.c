@@ -22,6 +22,7 @@
 #include "../server/conninfo.h"
 #include "../status/unreplicated.h"
 #include "run.h"
+#include "standardize.h"
 
 #define DEFAULT_TIMEOUT_S	300
 #define BEGIN_MS			5000	/* for a server to begin a statement */
@@ -103,7 +104,9 @@ take_line(const struct invocation *inv, struct creation *c)
 
 	c->role = option_text(inv, OPT_NODES_ROLE, DEFAULT_ROLE);
 	c->password_file = option_text(inv, OPT_PASSWORD_FILE, NULL);
-	c->all_databases = option_given(inv, OPT_ALL_DATABASES);
+	if (choices_from_options(inv, &c->choices) != MTM_EXIT_OK)
+		return MTM_EXIT_USAGE;
+	c->may_ask = isatty(STDIN_FILENO) && !option_given(inv, OPT_YES) && !option_given(inv, OPT_DRY_RUN);
 	c->nodes_from = option_text(inv, OPT_NODES_FROM, NULL);
 	if (c->nodes_from != NULL && (strchr(c->nodes_from, '/') == NULL ||
 								  c->nodes_from[strspn(c->nodes_from, "0123456789abcdefABCDEF.:/")] != '\0'))
@@ -361,10 +364,10 @@ record_names(const struct creation *c)
 
 /* The level of a cluster that existed before this run is only checked */
 static enum mtm_exit
-set_consistency(const struct invocation *inv, const struct creation *c)
+set_consistency(const struct creation *c)
 {
 	struct server first = {c->member[0].db, c->member[0].s.who};
-	const char *wanted = option_text(inv, OPT_CONSISTENCY, NULL);
+	const char *wanted = c->choices.consistency;
 	const char *level;
 
 	if (wanted == NULL)
@@ -387,20 +390,31 @@ set_consistency(const struct invocation *inv, const struct creation *c)
 	return MTM_EXIT_CONFIG;
 }
 
-static enum mtm_exit
-replicate_all(struct creation *c)
+/* Our own sessions in "postgres" would be in the way of adding that database */
+static void
+leave_other_databases(struct creation *c)
 {
-	const struct server first = {c->member[0].db, c->member[0].s.who};
-	enum mtm_exit rc = server_prepare(&first);
-
-	/* our own sessions in "postgres" would be in the way */
 	for (int i = 0; i < c->nodes; i++)
 	{
 		PQfinish(c->member[i].s.conn);
 		c->member[i].s.conn = NULL;
 	}
+}
+
+static enum mtm_exit
+replicate_all(const struct creation *c)
+{
+	const struct server first = {c->member[0].db, c->member[0].s.who};
+	enum mtm_exit rc = server_prepare(&first);
+
 	progress("adding the other databases");
 	return rc == MTM_EXIT_OK ? databases_replicate_all(&first, c->timeout_s * 1000) : rc;
+}
+
+static enum mtm_exit
+make_standard(const struct invocation *inv, const struct creation *c)
+{
+	return standardize(inv, &(struct server) {c->member[0].db, c->member[0].s.who}, c->timeout_s * 1000);
 }
 
 /* An earlier run may have stopped before it had added all databases */
@@ -408,9 +422,18 @@ static enum mtm_exit
 complete_existing(const struct invocation *inv, struct creation *c)
 {
 	struct databases d;
-	enum mtm_exit rc = set_consistency(inv, c);
+	enum mtm_exit rc = MTM_EXIT_OK;
 
-	if (rc != MTM_EXIT_OK || !c->all_databases ||
+	leave_other_databases(c);
+	if (c->inherited != NULL)
+		rc = option_given(inv, OPT_DRY_RUN) ? MTM_EXIT_DIFFERENT : confirm(inv, "Add them, and terminate their sessions?");
+	if (rc == MTM_EXIT_OK)
+		rc = inherit_databases(c);
+	if (rc == MTM_EXIT_OK && c->choices.standard)
+		return make_standard(inv, c);
+	if (rc == MTM_EXIT_OK)
+		rc = set_consistency(c);
+	if (rc != MTM_EXIT_OK || !c->choices.all_databases ||
 		(databases_read(c->member[0].db, &d, COMPARE_MS) && d.replicates_new && d.local.n == 0 && text_list_has(&d.others, "template1")))
 		return rc;
 	if (connection_value(c->member[0].db, "SELECT to_regclass('mtm.databases')", 0, COMPARE_MS) == NULL)
@@ -424,6 +447,22 @@ complete_existing(const struct invocation *inv, struct creation *c)
 		return MTM_EXIT_DIFFERENT;
 	rc = confirm(inv, "Add them, and terminate their sessions?");
 	return rc == MTM_EXIT_OK ? replicate_all(c) : rc;
+}
+
+static enum mtm_exit
+apply_choices(const struct invocation *inv, struct creation *c)
+{
+	enum mtm_exit rc;
+
+	leave_other_databases(c);
+	rc = inherit_databases(c);
+
+	/* We have only added a referee, and left the nodes' settings alone. */
+	if (rc == MTM_EXIT_OK && c->joined && c->choices.standard)
+		return make_standard(inv, c);
+	if (rc == MTM_EXIT_OK)
+		rc = set_consistency(c);
+	return rc == MTM_EXIT_OK && c->choices.all_databases ? replicate_all(c) : rc;
 }
 
 static void
@@ -480,14 +519,17 @@ static enum mtm_exit
 create(const struct invocation *inv, struct creation *c)
 {
 	const char *password;
+	bool		several;
 	enum mtm_exit rc;
 
 	preflight(c);
 	print_findings(inv, c);
+	tell_inheritance(c);
+	several = c->choices.all_databases || c->inherited != NULL;
 	for (int i = 0; i < c->nodes; i++)
-		if (c->member[i].s.conn != NULL && !c->all_databases)
+		if (c->member[i].s.conn != NULL && !several)
 			unreplicated_warn(c->member[i].s.conn, c->member[i].name, c->database,
-							  "They stay on that server alone, and need backups of their own. See --all-databases.");
+							  "They stay on that server alone, and need backups of their own. See --standard and --all-databases.");
 	if (c->exists)
 		return complete_existing(inv, c);
 	if (option_given(inv, OPT_DRY_RUN) || c->by_hand > 0)
@@ -497,11 +539,11 @@ create(const struct invocation *inv, struct creation *c)
 		warning("two nodes must both be up to form a majority: the failure of either stops all writes");
 		hint("Use --referee to add a witness: a small third server that only votes.");
 	}
-	if (c->all_databases && !c->member[0].has_data)
+	if (c->choices.all_databases && !c->member[0].has_data)
 		progress("sessions in all databases will be terminated once");
 	if (c->member[0].has_data)
 		warning("sessions in %s will be terminated when it becomes a node; clients can reconnect within a second",
-				c->all_databases ? "all databases of the server" : text_format("database \"%s\"", c->database));
+				several ? "all databases of the server" : text_format("database \"%s\"", c->database));
 	if (!has_consent(inv))
 		return MTM_EXIT_REFUSED;
 	process_catch_signals();
@@ -511,11 +553,11 @@ create(const struct invocation *inv, struct creation *c)
 	if (rc == MTM_EXIT_OK && !c->joined)
 		rc = record_names(c);
 	if (rc == MTM_EXIT_OK)
+		rc = save_inheritance(c);
+	if (rc == MTM_EXIT_OK)
 		rc = make_cluster(c, password);
 	if (rc == MTM_EXIT_OK)
-		rc = set_consistency(inv, c);
-	if (rc == MTM_EXIT_OK && c->all_databases)
-		rc = replicate_all(c);
+		rc = apply_choices(inv, c);
 	if (rc == MTM_EXIT_OK)
 		tell_success(c);
 	if (rc == MTM_EXIT_OK && c->nodes > 1 && !process_interrupted)

@@ -20,16 +20,11 @@
 #include "../base/command.h"
 #include "../base/table.h"
 #include "../server/server_sql.h"
+#include "../server/standard.h"
 
 #define MAX_MEMBERS		17		/* 16 nodes and a referee */
-#define MAX_CHANGES		8		/* settings of one server */
+#define MAX_CHANGES		11		/* settings of one server */
 #define MAX_ADDRESSES	8
-
-struct setting_change
-{
-	const char *name;
-	const char *value;			/* as ALTER SYSTEM has it */
-};
 
 struct member
 {
@@ -81,7 +76,9 @@ struct creation
 	const char *password_file;	/* NULL: a new password, or that with which the role logs in here */
 	const char *nodes_from;		/* network of nodes to come; NULL: not said */
 	int			timeout_s;
-	bool		all_databases;
+	struct cluster_choices choices;
+	bool		may_ask;		/* an administrator is there to make them */
+	const char *inherited;		/* the databases of the cluster that the server was copied from, or NULL */
 
 	const struct member *model; /* new databases are copies of its database */
 	struct table *table;
@@ -117,6 +114,14 @@ extern bool is_nodes_role(const struct creation *c, const struct member *m);
 
 /* ---- preflight.c ---- */
 extern void preflight(struct creation *c);
+
+/* ---- cluster_create_choices.c ---- */
+/* Once the servers are connected: reads what a copy inherits, or else proposes a standard cluster */
+extern void complete_choices(struct creation *c);
+/* For a copy, these announce its databases, save them before the cluster is created, and add them afterwards */
+extern void tell_inheritance(const struct creation *c);
+extern enum mtm_exit save_inheritance(const struct creation *c);
+extern enum mtm_exit inherit_databases(const struct creation *c);
 
 /* ---- cluster_create_passwords.c ---- */
 /*

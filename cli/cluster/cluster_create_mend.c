@@ -61,7 +61,14 @@ change_settings(struct member *m)
 	if (m->old_settings == NULL)
 		return MTM_EXIT_CONFIG;
 	for (int i = 0; i < m->nchanges && rc == MTM_EXIT_OK; i++)
-		rc = server_execute(&m->s, text_format("ALTER SYSTEM SET %s = %s", m->changes[i].name, m->changes[i].value));
+	{
+		const char *name = m->changes[i].name;
+
+		/* Until the library is loaded, ALTER SYSTEM accepts its settings only if the session has placeholders for them. */
+		rc = server_execute(&m->s, text_format("SELECT set_config('%1$s', '', true) WHERE current_setting('%1$s', true) IS NULL", name));
+		if (rc == MTM_EXIT_OK)
+			rc = server_execute(&m->s, text_format("ALTER SYSTEM SET %s = %s", name, m->changes[i].value));
+	}
 	return rc;
 }
 

@@ -218,6 +218,33 @@ judge_safety(struct creation *c, struct member *m, const char *name)
 		m->changes[m->nchanges++] = (struct setting_change) {name, "on"};
 }
 
+/* The mark must be set before the restart, because the default of multimaster.failover_slots depends on it */
+static void
+judge_standard(struct creation *c, struct member *m, bool loaded)
+{
+	const char *old = server_value(&m->s, "SELECT default_version FROM pg_available_extensions"
+								   " WHERE name = 'multimaster' AND default_version ~ '^1[.][0-7]$'");
+	int			first = m->nchanges;
+
+	if (old != NULL || (loaded && server_value(&m->s, "SELECT current_setting('" STANDARD_SETTING "', true)") == NULL))
+	{
+		note(c, m, "release", old ? old : "an older one is running", "1.8 or later", BY_HAND,
+			 "upgrade multimaster and restart the server, or omit --standard");
+		return;
+	}
+	m->nchanges += standard_endpoint(&m->s, &m->changes[m->nchanges]);
+	if (!cluster_is_standard(m->s.conn))
+		m->changes[m->nchanges++] = (struct setting_change) {STANDARD_SETTING, "on"};
+	for (const struct setting_change *s = &m->changes[first]; s < &m->changes[m->nchanges]; s++)
+		note(c, m, s->name, server_value(&m->s, text_format("SELECT current_setting('%s', true)", s->name)), s->value, MEND,
+			 text_format("ALTER SYSTEM SET %s = %s, reload", s->name, s->value));
+	if (standard_slots_need_restart(&m->s))
+	{
+		m->restart = true;
+		note(c, m, "multimaster.failover_slots", "off", "on", MEND, "restart");
+	}
+}
+
 static void
 judge_settings(struct creation *c, struct member *m)
 {
@@ -243,6 +270,8 @@ judge_settings(struct creation *c, struct member *m)
 	judge_setting(c, m, &workers, atoi(workers.running) >= least, atoi(workers.configured) >= least,
 				  text_format("%d or more", least), text_format("%d", least));
 	judge_number(c, m, "superuser_reserved_connections", c->nodes > 3 ? c->nodes : 3, c->nodes > 3 ? c->nodes : 3);
+	if (c->choices.standard)
+		judge_standard(c, m, loaded);
 }
 
 /* ---- role and pg_hba.conf ---- */
@@ -254,7 +283,7 @@ static const char *
 locked_out(const struct creation *c, const struct member *m)
 {
 	/* if all databases must be open, a line for some of them can only be an obstacle */
-	const char *fits = c->all_databases && !m->referee ? "database <> '{replication}' AND auth_method NOT IN " USABLE_METHODS :
+	const char *fits = (c->choices.all_databases || c->inherited != NULL) && !m->referee ? "database <> '{replication}' AND auth_method NOT IN " USABLE_METHODS :
 		text_format("%s = ANY (database)", server_literal(&m->s, server_database(c, m)));
 	const char *list = "";
 
@@ -647,7 +676,7 @@ connect_after_earlier_run(struct creation *c, struct member *m, const char **err
 {
 	const char *const query = "SELECT pid FROM pg_stat_activity WHERE application_name = 'mtm' AND state = 'active'"
 		" AND pid <> pg_backend_pid() AND query ~ '^(CREATE|ALTER) |"
-		"mtm[.](init_cluster|add_referee|set_consistency|replicate_all_databases)[(]' LIMIT 1";
+		"mtm[.](init_cluster|add_referee|set_consistency|add_database|replicate_all_databases)[(]' LIMIT 1";
 	const int64_t deadline = clock_ms() + (int64_t) c->timeout_s * 1000;
 	const char *pid;
 
@@ -691,6 +720,7 @@ preflight(struct creation *c)
 		read_cluster(m);
 	}
 	judge_clusters(c);
+	complete_choices(c);
 	if (c->exists)
 		return;
 	for (int i = 0; i < c->n; i++)
@@ -722,7 +752,7 @@ preflight(struct creation *c)
 		if (m->referee || c->joined)
 			continue;
 		judge_database(c, m, m->db);
-		if (c->all_databases)
+		if (c->choices.all_databases)
 			judge_other_databases(c, m);
 		if (model->locale != NULL)
 			judge_locale(c, m, model);

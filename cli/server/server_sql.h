@@ -18,6 +18,12 @@ struct server
 	const char *who;			/* "node a", "the primary" */
 };
 
+struct setting_change
+{
+	const char *name;
+	const char *value;			/* as ALTER SYSTEM has it */
+};
+
 extern enum mtm_exit server_execute(const struct server *s, const char *sql);
 /* First column of the first row; NULL: an error was printed, or SQL null */
 extern const char *server_value(const struct server *s, const char *sql);

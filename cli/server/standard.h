@@ -12,15 +12,11 @@
 #include <stdbool.h>
 
 #include "../base/command.h"
+#include "server_sql.h"
 
 /* The setting that marks the nodes of a standard cluster */
 #define STANDARD_SETTING	"multimaster.standard"
 #define STANDARD_LEVEL		"strict-leased"
-
-/* An SQL expression for the level of the current database.  Unlike mtm.consistency(), it tells the strict levels apart. */
-#define LEVEL_WITH_LEASES \
-	"(SELECT CASE WHEN level = 'strict' AND pg_catalog.current_setting('multimaster.read_lease', true) <> '0'" \
-	" THEN '" STANDARD_LEVEL "' ELSE level END FROM mtm.consistency() level)"
 
 struct cluster_choices
 {
@@ -39,5 +35,16 @@ extern bool cluster_is_standard(PGconn *conn);
 
 /* The port of the HTTP endpoint beside a server's port: 8008 for 5432, and different for each server of a machine */
 extern int	standard_http_port(int server_port);
+
+#define ENDPOINT_SETTINGS	2
+
+/*
+ * Fills "changes" with what enables the endpoint wherever the server listens, and returns their number.
+ * There are none if the endpoint is enabled already.  The library need not be loaded yet.
+ */
+extern int	standard_endpoint(const struct server *s, struct setting_change *changes);
+
+/* Will this server have failover slots in a standard cluster, but only after a restart? */
+extern bool standard_slots_need_restart(const struct server *s);
 
 #endif							/* STANDARD_H */

@@ -30,6 +30,7 @@
 #include "../base/text.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/standard.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "archive.h"
@@ -258,18 +259,24 @@ adapt_http_address(const struct standby *s, const struct primary *p)
 	return override_setting(s, name, here);
 }
 
-/* The server starts without its endpoint, as when its source is on the same machine */
-static void
-check_http_port(const struct standby *s)
+/* The port may be in use, as when the source is on the same machine.  A standard cluster then chooses another. */
+static bool
+check_http_port(const struct standby *s, const struct primary *p)
 {
 	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", "multimaster.http_port", NULL};
 	const char *output;
 	int			port;
 
 	if (process_capture(argv, &output) != 0 || !text_to_int(conf_answer(output), 1, 65535, &port) || port_error(port) != EADDRINUSE)
-		return;
+		return true;
+	if (cluster_is_standard(p->conn) && port_error(standard_http_port(s->port)) == 0)
+	{
+		progress("multimaster.http_port: %d, because port %d is in use on this machine", standard_http_port(s->port), port);
+		return override_setting(s, "multimaster.http_port", text_format("%d", standard_http_port(s->port)));
+	}
 	warning("port %d, which the new node needs for its HTTP endpoint, is in use on this machine", port);
 	hint("Set multimaster.http_port to a free port on the new node with ALTER SYSTEM, and reload it.");
+	return true;
 }
 
 /* Under "mtm node run", the source's values may not work on this machine: its certificate, for example. */
@@ -609,8 +616,8 @@ standby_configure(const struct standby *s, const struct primary *p)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = check_files(s);
-	if (rc == MTM_EXIT_OK && s->node_host != NULL && !s->interim_conf)
-		check_http_port(s);
+	if (rc == MTM_EXIT_OK && s->node_host != NULL && !s->interim_conf && !check_http_port(s, p))
+		rc = MTM_EXIT_CONFIG;
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
 }
 

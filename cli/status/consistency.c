@@ -13,6 +13,7 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "../server/standard.h"
 
 #define ANSWER_MS 2000
 
@@ -33,6 +34,7 @@ consistency_read_node(struct consistency *c, PGconn *conn, int node)
 
 	if (connection_value(conn, "SELECT to_regproc('mtm.consistency')", 0, ANSWER_MS) == NULL)
 		return;
+	c->standard |= cluster_is_standard(conn);
 	result = connection_query(conn, "SELECT level, feature, scope FROM mtm.consistency() level"
 							  " LEFT JOIN mtm.consistency_usage() ON last_used > now() - interval '24 hours'"
 							  " WHERE level IS NOT NULL", 0, NULL, ANSWER_MS);
@@ -78,7 +80,7 @@ void
 consistency_print(FILE *out, const struct consistency *c)
 {
 	if (c->level != NULL)
-		fprintf(out, "The consistency level is %s.\n", printable(c->level));
+		fprintf(out, "%sThe consistency level is %s.\n", c->standard ? "This is a standard cluster. " : "", printable(c->level));
 }
 
 void
@@ -89,4 +91,5 @@ consistency_print_json(FILE *out, const struct consistency *c)
 		json_string(out, c->level);
 	else
 		fputs("null", out);
+	fprintf(out, ",\n \"standard\": %s", c->standard ? "true" : "false");
 }

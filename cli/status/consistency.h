@@ -17,6 +17,7 @@
 struct consistency
 {
 	const char *level;			/* NULL: asynchronous, or a release before 1.6 */
+	bool		standard;		/* a node is marked as standard */
 	uint32_t	users[CONSISTENCY_FEATURES];	/* bit N: node N has used the feature */
 	bool		node_scope[CONSISTENCY_FEATURES];	/* some use was not cluster-wide */
 };
@@ -27,7 +28,7 @@ extern void consistency_read_node(struct consistency *c, PGconn *conn, int node)
 extern void consistency_problems(const struct consistency *c, struct problems *problems);
 extern void consistency_print(FILE *out, const struct consistency *c);
 
-/* A further member of a JSON object, preceded by a comma */
+/* Further members of a JSON object, each preceded by a comma */
 extern void consistency_print_json(FILE *out, const struct consistency *c);
 
 #endif							/* CONSISTENCY_H */

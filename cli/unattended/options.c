@@ -76,7 +76,9 @@ read_settings(const struct invocation *inv, struct node_run *r)
 	const char *const *settings;
 	int			n = option_values(inv, OPT_RUN_SET, &settings);
 
-	r->settings = "";
+	/* first, so that --set overrides them */
+	r->settings = !r->choices.standard ? "" :
+		text_format("multimaster.http_port = %d\nmultimaster.http_listen_address = '*'\n", standard_http_port(r->s.port));
 	for (int i = 0; i < n; i++)
 	{
 		size_t		len = strspn(settings[i], NAME_CHARACTERS);
@@ -175,6 +177,8 @@ node_run_options(const struct invocation *given, struct node_run *r)
 		if (!option_given(&inv, *id))
 			rc = read_variable(&inv, *id);
 	if (rc == MTM_EXIT_OK)
+		rc = choices_from_options(&inv, &r->choices);
+	if (rc == MTM_EXIT_OK)
 		rc = read_peers(&inv, r);
 	if (rc == MTM_EXIT_OK)
 		rc = read_settings(&inv, r);
@@ -182,8 +186,6 @@ node_run_options(const struct invocation *given, struct node_run *r)
 		rc = read_login(&inv, r);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_check_options(&inv, &r->s, &r->timeout_s);
-	r->consistency = option_text(&inv, OPT_CONSISTENCY, NULL);
-	r->all_databases = option_given(&inv, OPT_ALL_DATABASES);
 	r->init_dir = option_text(&inv, OPT_INIT_DIR, NULL);
 	r->max_rate = option_text(&inv, OPT_MAX_RATE, NULL);
 

@@ -188,6 +188,7 @@ setup_initdb(const struct node_run *r)
 		!file_append(text_format("%s/postgresql.conf", staging),
 					 text_format("superuser_reserved_connections = %d\n", r->npeers + 2)) ||
 		!file_append(text_format("%s/pg_hba.conf", staging), "host all all all scram-sha-256\n") ||
+		(r->choices.standard && !file_append(text_format("%s/postgresql.auto.conf", staging), conf_setting(STANDARD_SETTING, "on"))) ||
 		!file_write(setup_path(r, "creating"), "", 0600) || !flush_volume(r))
 		return MTM_EXIT_CONFIG;
 	if (rename(staging, r->s.dir) != 0)
@@ -212,10 +213,10 @@ configure_cluster(const struct node_run *r)
 	for (int64_t until = clock_ms() + r->timeout_s * 1000LL; clock_ms() < until && !process_interrupted; sleep_ms(POLL_MS))
 		if (connection_value(s.conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, PEER_ANSWER_MS) != NULL)
 			break;
-	rc = r->consistency != NULL ? server_execute(&s, set_consistency_sql(r->consistency)) : MTM_EXIT_OK;
+	rc = r->choices.consistency != NULL ? server_execute(&s, set_consistency_sql(r->choices.consistency)) : MTM_EXIT_OK;
 	if (rc == MTM_EXIT_OK && !password_separate_links(r, &s))
 		rc = MTM_EXIT_CONFIG;
-	if (rc == MTM_EXIT_OK && r->all_databases)
+	if (rc == MTM_EXIT_OK && r->choices.all_databases)
 		rc = databases_replicate_all(&s, SETUP_TIMEOUT_S * 1000);
 	PQfinish(s.conn);
 	return rc;
@@ -276,8 +277,8 @@ setup_create_cluster(const struct node_run *r)
 	if (!setup_write_settings(r))
 		return MTM_EXIT_CONFIG;
 
-	/* Health checks use the socket, and must not mistake this server for the final one. */
-	rc = standby_start(&s, "-c " CREATING_SETTING "=on -c unix_socket_directories=", SETUP_TIMEOUT_S);
+	/* Health checks use the socket or the endpoint, and must not mistake this server for the final one. */
+	rc = standby_start(&s, "-c " CREATING_SETTING "=on -c unix_socket_directories= -c multimaster.http_port=0", SETUP_TIMEOUT_S);
 	if (rc == MTM_EXIT_OK)
 		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
 	unlink(password);

@@ -20,6 +20,7 @@
 #define UNATTENDED_H
 
 #include "../server/node_status.h"
+#include "../server/standard.h"
 #include "../standby/standby.h"
 
 #define PEER_ANSWER_MS		5000
@@ -48,8 +49,7 @@ struct node_run
 	const char *password;
 	const char *previous_password;	/* tried if that one is refused, or NULL */
 	const char *init_dir;		/* scripts for a new cluster, or NULL */
-	const char *consistency;	/* of a new cluster, or NULL */
-	bool		all_databases;	/* likewise */
+	struct cluster_choices choices; /* for a new cluster */
 	const char *max_rate;		/* or NULL */
 	int			timeout_s;		/* for a copy to start and catch up */
 	const char *settings;		/* --set, in the syntax of postgresql.conf */

@@ -164,6 +164,7 @@ enum mtm_exit
 run_cluster_verify(const struct invocation *inv)
 {
 	struct verify v;
+	const enum verify_scope scope = option_given(inv, OPT_VERIFY_ALL) ? SCOPE_ALL : inv->narguments > 0 ? SCOPE_CURRENT : SCOPE_DEFAULT;
 	bool		acknowledged = true;
 	enum mtm_exit rc;
 
@@ -171,7 +172,7 @@ run_cluster_verify(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--acknowledge applies to all tables and cannot be combined with table names");
 	if (option_given(inv, OPT_VERIFY_ALL) && inv->narguments > 0)
 		return fail(MTM_EXIT_USAGE, "--all-databases cannot be combined with table names");
-	if ((rc = verify_open(inv, option_given(inv, OPT_VERIFY_ALL), &v)) != MTM_EXIT_OK)
+	if ((rc = verify_open(inv, scope, &v)) != MTM_EXIT_OK)
 		return rc;
 	process_catch_signals();
 

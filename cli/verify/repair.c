@@ -228,7 +228,7 @@ run_cluster_repair(const struct invocation *inv)
 
 	if (!option_int(inv, OPT_REPAIR_FROM, 0, 1, MAX_NODE_ID, &r.from))
 		return MTM_EXIT_USAGE;
-	if ((rc = verify_open(inv, false, &r.v)) != MTM_EXIT_OK)
+	if ((rc = verify_open(inv, SCOPE_CURRENT, &r.v)) != MTM_EXIT_OK)
 		return rc;
 	r.v.exact = true;
 	process_catch_signals();

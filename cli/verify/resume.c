@@ -189,7 +189,7 @@ enum mtm_exit
 run_node_resume(const struct invocation *inv)
 {
 	struct verify v;
-	enum mtm_exit rc = verify_open(inv, true, &v);
+	enum mtm_exit rc = verify_open(inv, SCOPE_ALL, &v);
 
 	if (rc != MTM_EXIT_OK)
 		return rc;

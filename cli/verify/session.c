@@ -11,6 +11,7 @@
 
 #include "../base/process.h"
 #include "../server/connection.h"
+#include "../server/standard.h"
 #include "verify.h"
 
 #define MAX_JOBS			32
@@ -226,7 +227,7 @@ open_coordinator(struct verify *v)
 }
 
 enum mtm_exit
-verify_open(const struct invocation *inv, bool all_databases, struct verify *v)
+verify_open(const struct invocation *inv, enum verify_scope scope, struct verify *v)
 {
 	enum mtm_exit rc;
 
@@ -235,10 +236,11 @@ verify_open(const struct invocation *inv, bool all_databases, struct verify *v)
 		!option_int(inv, OPT_MAX_ROWS, DEFAULT_MAX_ROWS, 0, INT_MAX, &v->max_rows) ||
 		!read_rate(option_text(inv, OPT_VERIFY_RATE, "0"), &v->rate))
 		return MTM_EXIT_USAGE;
-	v->all_databases = all_databases;
 	v->conn = connect_named(inv, &v->timeout_ms, &rc);
-	if (v->conn != NULL)
-		rc = open_coordinator(v);
+	if (v->conn == NULL)
+		return rc;
+	v->all_databases = scope == SCOPE_ALL || (scope == SCOPE_DEFAULT && cluster_is_standard(v->conn));
+	rc = open_coordinator(v);
 	if (rc != MTM_EXIT_OK)
 		verify_close(v);
 	return rc;

@@ -44,6 +44,14 @@ struct finding
 	const char *database;
 };
 
+/* Which databases a command works on */
+enum verify_scope
+{
+	SCOPE_CURRENT,
+	SCOPE_ALL,
+	SCOPE_DEFAULT				/* all in a standard cluster, otherwise the current one */
+};
+
 struct verify
 {
 	const struct invocation *inv;
@@ -71,7 +79,7 @@ struct verify
 /* ---- session.c ---- */
 
 /* Reads the options, connects, and checks version and privileges.  Errors are printed. */
-extern enum mtm_exit verify_open(const struct invocation *inv, bool all_databases, struct verify *v);
+extern enum mtm_exit verify_open(const struct invocation *inv, enum verify_scope scope, struct verify *v);
 extern void verify_close(struct verify *v);
 
 /* Sets v->tables from the command's arguments.  Errors are printed. */

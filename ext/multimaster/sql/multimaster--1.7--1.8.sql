@@ -2,3 +2,14 @@
 
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION multimaster UPDATE TO '1.8'" to load this file. \quit
+
+-- ---- standard clusters ----
+
+CREATE FUNCTION mtm.check_databases(OUT name name, OUT reason text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_check_databases' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.check_databases IS 'the local databases, and why each cannot be replicated';
+REVOKE ALL ON FUNCTION mtm.check_databases FROM PUBLIC;
+
+CREATE FUNCTION mtm.has_standard_level(database name) RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_has_standard_level' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.has_standard_level IS 'whether a database has all the settings of the level strict-leased';

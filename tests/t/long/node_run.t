@@ -60,10 +60,10 @@ sub start
 	delete $ENV{PGPASSWORD};
 	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), $host{$n}, 'shop', $password,
 		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
-	$ENV{MTM_ALL_DATABASES} = 'on';
+	$ENV{MTM_STANDARD} = 'on';
 	$ENV{MTM_DIR} = "$top/$n/data";
 	exec(@owner ? ('setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups') : (),
-		"$top/mtm", qw(node run --port), $base + $n, '--consistency=strict', @options) or POSIX::_exit(127);
+		"$top/mtm", qw(node run --port), $base + $n, @options) or POSIX::_exit(127);
 }
 
 # Returns the wait status

@@ -23,6 +23,8 @@
 #include "admin/verify/verify.h"
 #include "base/compat/guc.h"
 #include "base/launcher/launcher.h"
+#include "commands/database/database.h"
+#include "commands/slots/slots.h"
 #include "diagnosis_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_problems);
@@ -255,6 +257,26 @@ diagnose_settings(Findings *f)
 			"Turn the setting off on that node, or move the role with \"mtm switchover\".";
 }
 
+/* A level for one further database, or an explicit multimaster.failover_slots, is the administrator's choice. */
+static void
+diagnose_standard(Findings *f)
+{
+	const char *remedy = psprintf("To restore the standard, run: mtm cluster standardize%s", f->target);
+
+	if (f->logged_in && !mtm_db_replicates_new(mtm_shared->database_oid))
+		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but new databases are not replicated.")->remedy = remedy;
+	if (f->logged_in && !mtm_level_is_standard(mtm_shared->database_oid))
+		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but its consistency level is not strict-leased.")->remedy = remedy;
+	if (mtm_failover_slots_pending())
+	{
+		MtmProblem *problem = mtm_problem(f, "not_standard", MTM_NOTICE, f->my_id,
+										  "Node %d has no failover slots until it is restarted.", f->my_id);
+
+		problem->local = true;
+		problem->remedy = "Restart one node at a time.";
+	}
+}
+
 static void
 diagnose_workers(Findings *f)
 {
@@ -305,6 +327,8 @@ mtm_diagnose(bool logged_in)
 	diagnose_differences(f);
 	mtm_diagnose_members(f);
 	diagnose_rebuilds(f);
+	if (mtm_standard)
+		diagnose_standard(f);
 	if (logged_in && !mtm_db_is_replicated())
 		mtm_problem(f, "other_database", MTM_NOTICE, 0,
 					"The current database is not replicated: it is local to node %d. The cluster's home is database \"%s\".",

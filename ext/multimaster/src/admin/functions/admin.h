@@ -30,6 +30,9 @@ extern const char *mtm_catchup_sentence(int state, const MtmMemberStatus *self);
 extern const char *mtm_earlier_releases(const MtmMemberStatus *members);
 extern bool mtm_was_dropped(void);
 
+/* consistency.c: does the database itself have all the settings of "strict-leased", with a lease of any length? */
+extern bool mtm_level_is_standard(Oid database);
+
 /* multimaster.referee_connstring */
 extern char *mtm_referee_connstring;
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * consistency.c
- *		mtm.set_consistency() and mtm.consistency().
+ *		mtm.set_consistency(), mtm.consistency() and mtm.has_standard_level().
  *
  * A level has no state of its own.  It is a name for the values of four settings, which are stored
  * and replicated like any other defaults of the database.
@@ -21,12 +21,15 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
+#include "admin.h"
 #include "base/compat/ownership.h"
+#include "commands/database/database.h"
 #include "consensus/commit_order/turn.h"
 #include "locks/manager/lock.h"
 
 PG_FUNCTION_INFO_V1(mtm_consistency);
 PG_FUNCTION_INFO_V1(mtm_set_consistency);
+PG_FUNCTION_INFO_V1(mtm_has_standard_level);
 
 static const struct
 {
@@ -87,6 +90,36 @@ mtm_consistency(PG_FUNCTION_ARGS)
 	SPI_finish();
 	mtm_own_rights_end(&saved);
 	PG_RETURN_TEXT_P(cstring_to_text(n_strict == N_SETTINGS ? "strict" : n_strict == 0 ? "relaxed" : "custom"));
+}
+
+bool
+mtm_level_is_standard(Oid database)
+{
+	const char *lease = mtm_db_setting(database, READ_LEASE);
+	int			lease_ms;
+
+	for (int i = 0; i < N_SETTINGS; i++)
+	{
+		const char *value = mtm_db_setting(database, settings[i].name);
+
+		if (value == NULL || pg_strcasecmp(value, settings[i].strict) != 0)
+			return false;
+	}
+	for (size_t i = 0; i < lengthof(switches); i++)
+	{
+		const char *value = mtm_db_setting(database, switches[i]);
+		bool		on;
+
+		if (value == NULL || !parse_bool(value, &on) || !on)
+			return false;
+	}
+	return lease != NULL && parse_int(lease, &lease_ms, GUC_UNIT_MS, NULL) && lease_ms > 0;
+}
+
+Datum
+mtm_has_standard_level(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_BOOL(mtm_level_is_standard(get_database_oid(NameStr(*PG_GETARG_NAME(0)), false)));
 }
 
 static void

@@ -30,6 +30,7 @@ PG_FUNCTION_INFO_V1(mtm_new_databases);
 PG_FUNCTION_INFO_V1(mtm_set_new_databases);
 PG_FUNCTION_INFO_V1(mtm_add_database);
 PG_FUNCTION_INFO_V1(mtm_replicate_all_databases);
+PG_FUNCTION_INFO_V1(mtm_check_databases);
 
 /* Why a database cannot be replicated even if there is only one node, or NULL */
 #define OBSTACLE_QUERY(alone) \
@@ -74,7 +75,7 @@ mtm_new_databases(PG_FUNCTION_ARGS)
 /* ---- checks ---- */
 
 static void
-check_caller(const char *function)
+check_caller(const char *function, bool changes)
 {
 	if (!superuser())
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("must be superuser to call %s", function)));
@@ -84,7 +85,7 @@ check_caller(const char *function)
 	mtm_require_home();
 	mtm_needs_log(function, "An asynchronous cluster replicates only one database. Use schemas in that database instead.");
 	/* the first such call commits as exclusive DDL */
-	if (!mtm_db_have_been_enabled())
+	if (changes && !mtm_db_have_been_enabled())
 		mtm_ddl_fence_tables(NIL);
 	if (mtm_major_is_upgrading())
 		ereport(ERROR,
@@ -209,7 +210,7 @@ mtm_set_new_databases(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid policy \"%s\" for new databases", policy),
 				 errhint("Available policies: replicated, local.")));
-	check_caller("mtm.set_new_databases()");
+	check_caller("mtm.set_new_databases()", true);
 	if (replicated)
 		(void) check_nodes();
 	mtm_db_set_policy(replicated);
@@ -224,7 +225,7 @@ mtm_add_database(PG_FUNCTION_ARGS)
 	const char *contents = NULL;
 	const char *obstacle;
 
-	check_caller("mtm.add_database()");
+	check_caller("mtm.add_database()", true);
 	if (is_replicated(database))
 	{
 		ereport(NOTICE, (errmsg("database \"%s\" is already replicated, skipping", name)));
@@ -241,6 +242,61 @@ mtm_add_database(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* The OIDs of the databases that are, or might become, replicated */
+static List *
+list_databases(void)
+{
+	Relation	catalog = table_open(DatabaseRelationId, AccessShareLock);
+	TableScanDesc scan = table_beginscan_catalog(catalog, 0, NULL);
+	HeapTuple	tuple;
+	List	   *databases = NIL;
+
+	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	{
+		Form_pg_database form = (Form_pg_database) GETSTRUCT(tuple);
+
+		if (strcmp(NameStr(form->datname), "template0") != 0 && mtm_db_by_oid(form->oid).state != MTM_DB_DROPPED)
+			databases = lappend_oid(databases, form->oid);
+	}
+	table_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return databases;
+}
+
+/* Sets the columns "name" and "reason".  Returns false if the database has just been dropped. */
+static bool
+describe(MtmRow *row, Oid database, const char *obstacle)
+{
+	const char *name = get_database_name(database);
+
+	if (name == NULL)
+		return false;
+	mtm_row_set(row, "name", DirectFunctionCall1(namein, CStringGetDatum(name)));
+	if (obstacle != NULL)
+		mtm_row_text(row, "reason", obstacle);
+	return true;
+}
+
+Datum
+mtm_check_databases(PG_FUNCTION_ARGS)
+{
+	List	   *nodes;
+	ListCell   *lc;
+	MtmRow		row;
+
+	check_caller("mtm.check_databases()", false);
+	nodes = check_nodes();
+	mtm_rows_begin(&row, fcinfo);
+	foreach(lc, list_databases())
+	{
+		const char *contents;
+
+		if (!is_replicated(lfirst_oid(lc)) && describe(&row, lfirst_oid(lc), find_obstacle(lfirst_oid(lc), nodes, false, &contents)))
+			mtm_rows_add(&row);
+	}
+	return (Datum) 0;
+}
+
 Datum
 mtm_replicate_all_databases(PG_FUNCTION_ARGS)
 {
@@ -248,38 +304,30 @@ mtm_replicate_all_databases(PG_FUNCTION_ARGS)
 	List	   *nodes;
 	List	   *databases = NIL;
 	List	   *descriptions = NIL;
-	Relation	catalog;
-	TableScanDesc scan;
-	HeapTuple	tuple;
+	ListCell   *lc;
 	MtmRow		row;
 
-	check_caller("mtm.replicate_all_databases()");
+	check_caller("mtm.replicate_all_databases()", true);
 	nodes = check_nodes();
 
 	mtm_rows_begin(&row, fcinfo);
-	catalog = table_open(DatabaseRelationId, AccessShareLock);
-	scan = table_beginscan_catalog(catalog, 0, NULL);
-	while ((tuple = heap_getnext(scan, ForwardScanDirection)) != NULL)
+	foreach(lc, list_databases())
 	{
-		Form_pg_database form = (Form_pg_database) GETSTRUCT(tuple);
+		const Oid	database = lfirst_oid(lc);
 		const char *obstacle = NULL;
 		const char *contents;
 
-		if (strcmp(NameStr(form->datname), "template0") == 0 || mtm_db_by_oid(form->oid).state == MTM_DB_DROPPED)
-			continue;
-		if (!is_replicated(form->oid) && (obstacle = find_obstacle(form->oid, nodes, !force, &contents)) == NULL)
+		if (!is_replicated(database) && (obstacle = find_obstacle(database, nodes, !force, &contents)) == NULL)
 		{
-			databases = lappend_oid(databases, form->oid);
+			databases = lappend_oid(databases, database);
 			descriptions = lappend(descriptions, unconstify(char *, contents));
 		}
-		mtm_row_set(&row, "name", NameGetDatum(&form->datname));
-		mtm_row_bool(&row, "replicated", obstacle == NULL);
-		if (obstacle != NULL)
-			mtm_row_text(&row, "reason", obstacle);
-		mtm_rows_add(&row);
+		if (describe(&row, database, obstacle))
+		{
+			mtm_row_bool(&row, "replicated", obstacle == NULL);
+			mtm_rows_add(&row);
+		}
 	}
-	table_endscan(scan);
-	table_close(catalog, AccessShareLock);
 
 	/* only now, because these lock the databases */
 	mtm_db_set_policy(true);

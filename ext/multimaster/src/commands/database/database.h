@@ -62,6 +62,9 @@ extern char *mtm_db_ask(int member, Oid database, const char *query, char **erro
 /* Describes a database that has no objects except for extensions.  Returns NULL if it has some. */
 extern char *mtm_db_describe(int member, Oid database, char **error);
 
+/* The value that ALTER DATABASE has stored for a setting, or NULL */
+extern char *mtm_db_setting(Oid database, const char *name);
+
 /* ---- keys.c ---- */
 
 /* Before DDL runs.  stmt is NULL for an action. */

@@ -7,10 +7,16 @@
  */
 #include "postgres.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "catalog/pg_db_role_setting.h"
+#include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "mb/pg_wchar.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/syscache.h"
 
 #include "base/peer/peer.h"
@@ -89,6 +95,39 @@ mtm_db_tuple(Oid database)
 	if (tuple == NULL)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_DATABASE), errmsg("database with OID %u does not exist", database)));
 	return tuple;
+}
+
+char *
+mtm_db_setting(Oid database, const char *name)
+{
+	Relation	catalog = table_open(DbRoleSettingRelationId, AccessShareLock);
+	const size_t len = strlen(name);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	bool		is_null = true;
+	Datum		array = (Datum) 0;
+	Datum	   *items;
+	int			n = 0;
+	char	   *value = NULL;
+
+	ScanKeyInit(&keys[0], Anum_pg_db_role_setting_setdatabase, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(database));
+	ScanKeyInit(&keys[1], Anum_pg_db_role_setting_setrole, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(InvalidOid));
+	scan = systable_beginscan(catalog, DbRoleSettingDatidRolidIndexId, true, NULL, lengthof(keys), keys);
+	if ((tuple = systable_getnext(scan)) != NULL)
+		array = heap_getattr(tuple, Anum_pg_db_role_setting_setconfig, RelationGetDescr(catalog), &is_null);
+	if (!is_null)
+		deconstruct_array(DatumGetArrayTypeP(array), TEXTOID, -1, false, TYPALIGN_INT, &items, NULL, &n);
+	for (int i = 0; i < n; i++)
+	{
+		char	   *item = TextDatumGetCString(items[i]);
+
+		if (pg_strncasecmp(item, name, len) == 0 && item[len] == '=')
+			value = item + len + 1;
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return value;
 }
 
 /* The options of CREATE DATABASE that give its encoding (the first one) and locale */

@@ -1,9 +1,9 @@
 /*-------------------------------------------------------------------------
  *
  * restore.c
- *		The statements that pg_dump writes for our label and our extension.
+ *		The statements that pg_dump writes for our label, our extension and the read lease.
  *
- * The owner of a further database has asked for neither, so they must not make a restore fail.
+ * The owner of a further database has asked for none of these, so they must not make a restore fail.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,8 +11,12 @@
 
 #include "catalog/namespace.h"
 #include "utils/acl.h"
+#include "utils/guc.h"
 
+#include "base/compat/ownership.h"
 #include "database_private.h"
+
+#define READ_LEASE	"multimaster.read_lease"
 
 /* The provider can be left out if there is only one. */
 static bool
@@ -30,6 +34,22 @@ comments_on_extension(const Node *node)
 	const CommentStmt *stmt = (const CommentStmt *) node;
 
 	return IsA(node, CommentStmt) && stmt->objtype == OBJECT_EXTENSION && strcmp(strVal(stmt->object), "multimaster") == 0;
+}
+
+/* Only a superuser can set it, but a new database has inherited it from the home */
+static bool
+repeats_read_lease(const Node *node)
+{
+	const AlterDatabaseSetStmt *stmt = (const AlterDatabaseSetStmt *) node;
+	const char *stored;
+	Oid			database;
+
+	if (!IsA(node, AlterDatabaseSetStmt) || stmt->setstmt->kind != VAR_SET_VALUE || pg_strcasecmp(stmt->setstmt->name, READ_LEASE) != 0)
+		return false;
+	database = get_database_oid(stmt->dbname, false);
+	stored = mtm_db_setting(database, READ_LEASE);
+	return !superuser() && mtm_owns_database(database, GetUserId()) &&
+		stored != NULL && strcmp(stored, ExtractSetVariableArgs(stmt->setstmt)) == 0;
 }
 
 static bool
@@ -66,6 +86,8 @@ mtm_db_restore_statement(MtmUtility *call)
 
 	if (sets_our_label(stmt))
 		ereport(NOTICE, (errmsg("security labels of provider \"%s\" on databases are maintained by the cluster, skipping", MTM_DB_LABEL_PROVIDER)));
+	else if (repeats_read_lease(stmt))
+		return true;
 	else if (!mtm_capture_active() || mtm_db_is_home())
 		return false;
 	else if (comments_on_extension(stmt) && !superuser())

@@ -41,6 +41,9 @@ typedef struct MtmSlot
 
 extern bool mtm_failover_slots;
 
+/* Is that setting off only because the cluster became standard after this server started? */
+extern bool mtm_failover_slots_pending(void);
+
 /* In _PG_init(), after mtm_wal_flush_init() */
 extern void mtm_slots_init(void);
 /* In the postmaster, before PostgreSQL loads its slots */

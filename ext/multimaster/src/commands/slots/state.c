@@ -12,6 +12,7 @@
 
 #include "utils/guc.h"
 
+#include "base/compat/guc.h"
 #include "base/compat/proc.h"
 #include "slots_private.h"
 
@@ -81,6 +82,15 @@ mtm_slots_init(void)
 						sizeof(Request), init_memory);
 	mtm_shared_locks_add(AREA_NAME, 1);
 	mtm_slot_functions_init();
+}
+
+bool
+mtm_failover_slots_pending(void)
+{
+	static struct config_generic *setting = NULL;
+
+	return mtm_standard && XLogLogicalInfoActive() &&
+		strcmp(mtm_guc_value("multimaster.failover_slots", &setting), "off") == 0 && setting->source == PGC_S_DEFAULT;
 }
 
 /* ---- the list of slots ---- */
