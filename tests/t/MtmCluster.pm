@@ -20,6 +20,8 @@
 #
 #	$c->home->query(1, 'SELECT mtm.drop_node(3)');	# some functions work only in the home
 #	my $c = MtmCluster->new(in_home => 1);	# "mydb" is the home in either kind of cluster
+#	my $c = MtmCluster->new(local_reads => 1);	# sessions can work on a node whose applier is held up
+#	my $s = $c->relaxed_session(1);			# takes no cluster-wide locks, and meets conflicts at COMMIT
 #	$c->is_standard							# for what the kinds do differently
 #
 #	my $c = MtmCluster->new(mode => 'eventual');	# nodes that write without asking each other
@@ -190,6 +192,7 @@ sub new
 		$self->query(1, 'CREATE DATABASE mydb');
 		s/\bdbname=home\b/dbname=mydb/ or die "no database in $_" for @{ $self->{uris} };
 	}
+	$self->query(1, 'ALTER DATABASE mydb SET multimaster.read_consistency = local') if $standard && $options{local_reads};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
 	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
 	return $self;
@@ -245,6 +248,14 @@ sub session
 	return $session;
 }
 
+sub relaxed_session
+{
+	my ($self, @arguments) = @_;
+	my $session = $self->session(@arguments);
+	$session->query(join '; ', map { "SET multimaster.$_" } qw(advisory_locks=node lock_waits=contended serializable=node read_consistency=local));
+	return $session;
+}
+
 # Returns when the statement that the session has sent waits for that: a
 # condition on a row of pg_stat_activity.  Also on a node that is not online.
 sub wait_until_waits
@@ -294,11 +305,11 @@ sub query
 	return $rows;
 }
 
-# A node that is not online lets nobody in who does not ask for it
+# Also on a node that is not online or lags, where the answer can be out of date
 sub try_anyway
 {
 	my ($self, $node, $sql) = @_;
-	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on';
+	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on -c multimaster.read_consistency=local';
 	return $self->try($node, $sql);
 }
 
