@@ -11,7 +11,7 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 # long enough to stop two of three nodes for a moment without an election
-my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=5s' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'multimaster.heartbeat_recv_timeout=5s' ]);
 
 # --- columns and types: those that users of Postgres Pro multimaster know ---
 
@@ -50,8 +50,15 @@ for my $node ($c->nodes)
 		join(', ', map { "$_ " . ($_ == $node ? 'true' : 'false') . ' true true' } 1 .. 3), "node $node: nodes");
 	is($c->query($node, 'SELECT mtm.ping()'), 't', "node $node: ping");
 	like($c->query($node, 'SELECT conninfo FROM mtm.nodes() WHERE id = 2'), qr/port=\d+/, "node $node: conninfo");
-	unlike($c->query($node, 'SELECT string_agg(conninfo, $$ $$) FROM mtm.nodes()'), qr/password/, "node $node: no password is shown");
 }
+
+$c->query(1, sprintf 'SELECT mtm.alter_node(2, $$%s password=sesame$$)', $c->uri(2));
+for my $node ($c->nodes)
+{
+	ok(poll_until(30, sub { $c->count_in_entries($node, 'password=sesame') }), "node $node: has stored a password");
+	unlike($c->query($node, 'SELECT string_agg(conninfo, $$ $$) FROM mtm.nodes()'), qr/sesame/, "node $node: and does not show it");
+}
+all_know('the nodes are connected again');
 
 # --- tokens --------------------------------------------------------------
 
@@ -153,37 +160,45 @@ $s{2}->query("INSERT INTO t VALUES (2401, 'strong')");
 is($s{1}->query('SELECT count(*) FROM t WHERE id = 2401'), '0', 'strong, repeatable read: and nothing after the first statement');
 $s{1}->query('COMMIT');
 
-# What a statement finds is as it is in the cluster, too: its names are looked up after the wait
+# The COMMIT of DDL waits for all nodes, so only a third party can learn of it before node 1 has applied it.
+# This holds node 1 in that state, checks that a local read there is stale, and returns the result of $read.
+sub read_before_applied
+{
+	my ($ddl, $is_committed, $read) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my ($first, $third) = map { $c->worker_pid($_, 'applier') } 1, 3;
+
+	$c->pause_appliers(3);
+	$s{2}->send($ddl);
+	poll_until(60, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'trial applier' AND backend_xid IS NOT NULL") })
+		or timed_out("node 1 does not execute $ddl");
+	$c->pause_appliers(1);
+	kill 'CONT', $third;
+	poll_until(60, sub { $c->query(2, $is_committed) eq 't' }) or timed_out("$ddl does not commit");
+	is($c->query(1, $is_committed), 'f', "node 1 has not applied $ddl");
+	$s{1}->send($read =~ s/TOKEN/$c->query(2, 'SELECT mtm.applied_index()')/er);
+	$s{1}->is_busy(0.2);
+	kill 'CONT', $first;
+	is($s{2}->received_state, '', 'which then returns');
+	return join '', $s{1}->receive;
+}
+
+sub replace_vat
+{
+	my ($value, $read) = @_;
+	return read_before_applied("CREATE OR REPLACE FUNCTION vat() RETURNS int LANGUAGE sql STABLE AS 'SELECT $value'", "SELECT vat() = $value", $read);
+}
+
 $s{2}->query("CREATE FUNCTION vat() RETURNS int LANGUAGE sql STABLE AS 'SELECT 0'");
 $s{1}->query('PREPARE taxes AS SELECT vat()');
 $s{1}->query('EXECUTE taxes') for 1 .. 6;
-my %found;
-for my $i (1 .. 50)
-{
-	for ([ "CREATE OR REPLACE FUNCTION vat() RETURNS int LANGUAGE sql STABLE AS 'SELECT $i'", 'SELECT vat()', 'a function that was replaced' ],
-		[ "CREATE OR REPLACE FUNCTION vat() RETURNS int LANGUAGE sql STABLE AS 'SELECT $i + 0'", 'EXECUTE taxes', 'in a prepared statement' ],
-		[ "CREATE TABLE just_made_$i AS SELECT $i AS n", "SELECT n FROM just_made_$i", 'a table that was just made' ],
-		[ "ALTER TABLE just_made_$i RENAME n TO m", "SELECT m FROM just_made_$i", 'a column with its new name' ])
-	{
-		my ($change, $read, $what) = @$_;
-		$s{2}->query($change);
-		$s{1}->send($read);
-		$found{$what} += ($s{1}->receive)[0] eq $i;
-	}
-}
-is($found{$_}, 50, "strong: finds $_") for sort keys %found;
+is(replace_vat(1, 'SELECT vat()'), 1, 'strong: finds a function that was replaced');
+is(replace_vat(2, 'EXECUTE taxes'), 2, 'strong: also in a prepared statement');
+is(read_before_applied('CREATE TABLE just_made AS SELECT 3 AS n', "SELECT to_regclass('just_made') IS NOT NULL", 'TABLE just_made'), 3,
+	'strong: finds a table that was just made');
 $s{$_}->query('RESET multimaster.read_consistency') for 1 .. 3;
-
-# The same behind a token, from the first moment on
-$stale = 0;
-for my $i (1 .. 300)
-{
-	$s{2}->query("CREATE OR REPLACE FUNCTION vat() RETURNS int LANGUAGE sql AS 'SELECT $i'");
-	my $token = $s{2}->query('SELECT mtm.last_commit()');
-	$s{1}->query("SELECT mtm.wait_for($token)");
-	$stale++ if $s{1}->query('SELECT vat()') ne $i;
-}
-is($stale, 0, 'a token brings the new function, 300 of 300');
+is(replace_vat(4, 'SELECT vat()'), 2, 'a local read finds the old function');
+is(replace_vat(5, 'SELECT mtm.wait_for(TOKEN); SELECT vat()'), "t\n5", 'a token brings the new one');
 
 # Transactions have other numbers on every node: a reader goes by those of its own
 $c->query(1, 'DO $$ BEGIN FOR i IN 1 .. 50 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$');

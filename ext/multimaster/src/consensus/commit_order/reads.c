@@ -599,6 +599,9 @@ mtm_reads_snapshot_utility(MtmUtility *call)
 			renew_active_snapshot();
 		else
 			call->is_behind = true;
+
+		/* EXECUTE would not notice that its plan is outdated, unless the plan locks a table */
+		AcceptInvalidationMessages();
 	}
 	mtm_utility_next(call);
 }
