@@ -22,6 +22,7 @@
 
 #include "base/compat/origin.h"
 #include "base/util/util.h"
+#include "commands/slots/slots.h"
 #include "config.h"
 #include "match_private.h"
 
@@ -94,8 +95,10 @@ check_stored_objects(const char *name, const char *const *params)
 	}
 	if (strcmp(name, "wal_level") != 0)
 		return;
-	slot = mtm_match_value("SELECT slot_name FROM pg_replication_slots"
-						   " WHERE lower($1) = 'minimal' OR slot_type = 'logical' AND lower($1) <> 'logical'", value);
+
+	/* A server that starts without failover slots removes the reserve itself. */
+	slot = mtm_match_value("SELECT slot_name FROM pg_replication_slots WHERE slot_name <> '" MTM_RESERVE_SLOT "'"
+						   " AND (lower($1) = 'minimal' OR slot_type = 'logical' AND lower($1) <> 'logical')", value);
 	if (slot != NULL)
 		refuse(name, psprintf("node %d would not start, because it has replication slot \"%s\"", mtm_my_id(), slot), "Drop the slot first.");
 }
