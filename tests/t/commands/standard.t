@@ -72,6 +72,11 @@ $shop->everywhere_is("SELECT id, mtm.consistency(), current_setting('multimaster
 $shop->query(1, "SELECT pg_create_logical_replication_slot('feed', 'pgoutput')");
 ok(poll_until(30, sub { $shop->query(3, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'feed'") }), 'a slot reaches the other nodes');
 $shop->query(1, "SELECT pg_drop_replication_slot('feed')");
+mtm_is('the reserve slot does not prevent a lower wal_level', 0, qr/restart pending/, qw(config set wal_level=replica -d), $c->uri(1));
+$c->stop(3);
+$c->start(3);
+$c->wait_online(60) or timed_out('node 3 does not return');
+is($c->query(3, "SELECT current_setting('multimaster.failover_slots'), count(*) FROM pg_replication_slots"), 'off|0', 'which turns failover slots off');
 mtm_is('cluster verify covers all databases', 0, qr/in 4 databases/, 'cluster', 'verify', '-d', $c->uri(1));
 mtm_is('unless tables are named', 0, qr/in database "shop"/, 'cluster', 'verify', '-d', $shop->uri(1), 'orders');
 
@@ -99,6 +104,10 @@ mtm_is('unless tables are named', 0, qr/in database "shop"/, 'cluster', 'verify'
 
 # --- deviations ---
 
+$shop->query(1, "SELECT mtm.set_consistency('relaxed')");
+is(deviations(), '', 'one database may have another level');
+$shop->query(1, 'ALTER DATABASE shop RESET ALL');
+like(deviations(), qr/"shop" has lost the settings/, 'but the status reports one that has none');
 $c->query(1, "SELECT mtm.set_consistency('strict'), mtm.set_new_databases('local')");
 like(deviations(), qr/level is not strict-leased.*\n.*new databases are not replicated/, 'the status reports deviations');
 mtm_is('the command undoes them', 0, qr/now standard/, @standardize, '--keep-local', '--yes');

@@ -12,6 +12,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "commands/dbcommands.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -257,16 +258,34 @@ diagnose_settings(Findings *f)
 			"Turn the setting off on that node, or move the role with \"mtm switchover\".";
 }
 
-/* A level for one further database, or an explicit multimaster.failover_slots, is the administrator's choice. */
+/* Another level that was chosen for a further database is no deviation, but one that was lost is. */
+static void
+diagnose_standard_databases(Findings *f)
+{
+	const char *remedy = psprintf("To restore the standard, run: mtm cluster standardize%s", f->target);
+	ListCell   *lc;
+
+	if (!mtm_db_replicates_new(mtm_shared->database_oid))
+		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but new databases are not replicated.")->remedy = remedy;
+	if (!mtm_level_is_standard(mtm_shared->database_oid))
+	{
+		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but its consistency level is not strict-leased.")->remedy = remedy;
+		return;
+	}
+	foreach(lc, mtm_db_list())
+	{
+		const char *name = mtm_db_setting(lfirst_oid(lc), "multimaster.lock_waits") == NULL ? get_database_name(lfirst_oid(lc)) : NULL;
+
+		if (name != NULL)
+			mtm_problem(f, "not_standard", MTM_NOTICE, 0, "Database \"%s\" has lost the settings of its consistency level.", name)->remedy = remedy;
+	}
+}
+
 static void
 diagnose_standard(Findings *f)
 {
-	const char *remedy = psprintf("To restore the standard, run: mtm cluster standardize%s", f->target);
-
-	if (f->logged_in && !mtm_db_replicates_new(mtm_shared->database_oid))
-		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but new databases are not replicated.")->remedy = remedy;
-	if (f->logged_in && !mtm_level_is_standard(mtm_shared->database_oid))
-		mtm_problem(f, "not_standard", MTM_NOTICE, 0, "The cluster is marked as standard, but its consistency level is not strict-leased.")->remedy = remedy;
+	if (f->logged_in)
+		diagnose_standard_databases(f);
 	if (mtm_failover_slots_pending())
 	{
 		MtmProblem *problem = mtm_problem(f, "not_standard", MTM_NOTICE, f->my_id,
