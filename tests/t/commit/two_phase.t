@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s',
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => [ 'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s',
 	'multimaster.max_online_lag=-1' ]);
 $c->script(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int);
@@ -342,20 +342,21 @@ $c->everywhere_is('SELECT v FROM t WHERE id = 60', '60', 'it can be committed');
 
 # --- a load --------------------------------------------------------------
 
-$c->query(1, 'UPDATE t SET v = 0');
+$c->query(1, 'UPDATE t SET v = 0; CREATE TABLE transfer (node int, n int, source int, target int)');
 $c->sync;
 my $file = "$c->{dir}.pgbench";
 open my $f, '>', $file or die "$file: $!";
 print $f <<'SQL';
 \set a random(1, 40)
 \set b random(1, 40)
-\set way random(0, 2)
+\set n :n + 1
 BEGIN;
 UPDATE t SET v = v - 1 WHERE id = :a;
 UPDATE t SET v = v + 1 WHERE id = :b;
 INSERT INTO child VALUES (1000 + :node * 1000000 + :client_id * 100000 + nextval('made_id_seq'), :a);
+INSERT INTO transfer VALUES (:node, :n, :a, :b);
 PREPARE TRANSACTION 'load :node :client_id';
-\if :way
+\if :n % 3
 COMMIT PREPARED 'load :node :client_id';
 \else
 ROLLBACK PREPARED 'load :node :client_id';
@@ -364,22 +365,28 @@ SQL
 close $f;
 my @loads = map {
 	my $node = $_;
-	open my $out, '-|', "pgbench -n -f $file -D node=$node -c 1 -T 4 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
+	open my $out, '-|', "pgbench -n -f $file -D node=$node -D n=0 -c 1 -T 4 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
 		or die "pgbench: $!";
 	$out
 } $c->nodes;
+my %committed;
 for my $node ($c->nodes)
 {
 	my $out = $loads[ $node - 1 ];
 	my $text = do { local $/; <$out> };
 	close $out;
-	my ($figures) = $text =~ /(number of transactions actually processed: \d+)/;
-	is($?, 0, "two-phase load on node $node: " . ($figures // 'none')) or diag(qx(head -20 $file.$node));
+	my $done = $text =~ /number of transactions actually processed: (\d+)/ ? $1 : 0;
+	is($?, 0, "two-phase load on node $node: $done transactions") or diag(qx(head -20 $file.$node));
+	in_time($done, '>=', 3, 'some of which were rolled back');
+	$committed{$node} = join ',', grep { $_ % 3 } 1 .. $done;
 	unlink "$file.$node";
 }
 unlink $file;
 prepared_is('none', 'nothing is left over');
-$c->everywhere_is('SELECT sum(v) FROM t', '0', 'money is conserved');
+$c->everywhere_is("SELECT string_agg(n::text, ',' ORDER BY n) FROM transfer WHERE node = $_", $committed{$_},
+	"exactly the transactions that node $_ has acknowledged") for $c->nodes;
+$c->everywhere_is('SELECT count(*) FROM t WHERE v <> (SELECT coalesce(sum((target = id)::int - (source = id)::int), 0) FROM transfer)', '0',
+	'each balance is the sum of its transfers');
 $c->is_identical('at the end');
 
 done_testing();

@@ -6,12 +6,16 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmLocks;
+use MtmServer;
+use MtmSession;
 use Test::More;
 
 my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong', 'multimaster.advisory_locks=cluster',
 	'multimaster.heartbeat_recv_timeout=5s', 'max_prepared_transactions=2', 'deadlock_timeout=200ms' ]);
 my ($one, $two, $observer) = map { $c->session($_) } 1, 2, 3;
-$one->query(<<'SQL');
+my $server = MtmServer->new;
+my $stock = MtmSession->new($server->uri);
+my $schema = <<'SQL';
 CREATE SCHEMA s;
 CREATE TYPE mood AS ENUM ('ok');
 CREATE TABLE parent (id int PRIMARY KEY, v int DEFAULT 0);
@@ -26,10 +30,11 @@ CREATE TABLE loose (id int);
 CREATE TABLE big (id int PRIMARY KEY, pad text);
 INSERT INTO parent VALUES (1), (2)
 SQL
+$_->query($schema) for $one, $stock;
 $c->sync;
 
-# PostgreSQL's own locks tell which relations a statement has to lock on the other nodes
-my $stock = $c->session(1, setup => ['SET multimaster.lock_waits = contended']);
+# A stock server's locks tell which relations a statement has to lock on the other nodes
+my $stock_observer = MtmSession->new($server->uri);
 my $locked = <<'SQL';
 SELECT relname, bool_or(mode = 'AccessExclusiveLock') FROM pg_locks JOIN pg_class c ON c.oid = relation
 WHERE relkind IN ('r', 'p', 'v', 'm') AND mode ~ '^(Share|ShareRowExclusive|Exclusive|AccessExclusive)Lock$' GROUP BY 1 ORDER BY 1
@@ -38,17 +43,22 @@ for my $ddl ('TRUNCATE parent CASCADE', 'TRUNCATE part', 'DROP TABLE s.child', '
 	'DROP TYPE mood CASCADE', 'DROP INDEX s.by_id', 'DROP VIEW names', 'DROP TABLE part1', 'ALTER TABLE s.child DROP CONSTRAINT fk',
 	'ALTER TABLE s.child DROP id', 'ALTER TABLE s.child ALTER id TYPE int8', 'ALTER TABLE loose ADD FOREIGN KEY (id) REFERENCES parent',
 	'ALTER TABLE part ATTACH PARTITION loose FOR VALUES IN (2)', 'ALTER TABLE part DETACH PARTITION part1',
-	'ALTER TABLE part RENAME id TO n', 'ALTER TABLE part RENAME TO whole', "ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'",
+	'ALTER TABLE part RENAME id TO n', 'ALTER TABLE part RENAME TO whole',
 	'CREATE TABLE part2 PARTITION OF part FOR VALUES IN (2)', 'CREATE TABLE other (id int REFERENCES parent)', 'CREATE INDEX ON part (id)',
 	'CREATE OR REPLACE VIEW names AS SELECT id, v FROM parent', 'REFRESH MATERIALIZED VIEW summary', 'LOCK names, part')
 {
 	$stock->query("BEGIN; $ddl");
-	my $expected = $one->query($locked);
+	my $expected = $stock_observer->query($locked);
 	$stock->query('ROLLBACK');
 	$one->query("BEGIN; $ddl");
 	is($two->query($locked), $expected || 'some lock', $ddl);
 	$one->query('ROLLBACK');
 }
+
+# A stock server locks no table for this, but changes are replicated with the labels
+$one->query("BEGIN; ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'");
+is($two->query($locked), 'child|f', 'renaming an enum label keeps writers out of the tables that use it');
+$one->query('ROLLBACK');
 
 $one->query('BEGIN; TABLE loose');
 start_waiting($observer, $two, 'BEGIN; LOCK loose; SELECT count(*) FROM loose; COMMIT');
