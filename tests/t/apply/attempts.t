@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min' ]);
+	set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL, s text)');
 $c->query(1, "INSERT INTO t SELECT g, 0, repeat('x', 200) FROM generate_series(1, 20000) g");
@@ -25,7 +25,10 @@ sub send_held
 {
 	my ($sql) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	my ($s, $holder) = ($c->session(1), $c->session(3));
+	my ($s, $holder) = ($c->session(1), $c->relaxed_session(3));
+
+	# otherwise DDL would wait for the holder before it begins
+	$s->query('SET multimaster.ddl_precedence = on') if $sql =~ /^ALTER/;
 	$holder->query($_) for 'BEGIN', 'SELECT FROM t WHERE id = 10000 FOR UPDATE';
 	$s->send($sql);
 	ok(poll_until(60, sub { $c->query(3, "SELECT count(*) $WAITS") == 1 && locks(2) > 0 }), "$sql: is under way elsewhere");

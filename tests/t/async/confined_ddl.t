@@ -9,7 +9,7 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual',
-	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s' ]);
+	set => [ 'multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s' ]);
 
 $c->query(1, <<'SQL');
 CREATE TYPE mood AS ENUM ('fine');
@@ -30,6 +30,7 @@ END $$;
 SQL
 $c->sync;
 my ($ddl, $idle) = map { $c->session($_) } 1, 2;
+$ddl->query('SET multimaster.ddl_precedence = on');
 my %writer = map { $_ => $c->session($_) } $c->nodes;
 my %control = map { $_ => $c->session($_) } $c->nodes;
 my ($id, %rows) = (0, t => 1);

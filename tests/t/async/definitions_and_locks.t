@@ -9,12 +9,13 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.ddl_precedence=on']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int)');
 $c->query(1, 'INSERT INTO t SELECT g, 0 FROM generate_series(1, 10) g');
 $c->sync;
 my ($here, $there) = map { $c->session($_) } 1, 2;
+$here->query('SET multimaster.ddl_precedence = on');
 
 # --- the statement waits for the session -------------------------------------------------
 

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=60s' ]);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.max_apply_delay=60s']);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)');
 $c->sync;
@@ -50,7 +50,7 @@ $c->query(1, "CREATE TABLE own (id int); SELECT mtm.make_table_local('own'); CRE
 $c->sync;
 $_->query('BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE own; INSERT INTO own VALUES (1)') for $here, $beside;
 $there->query('BEGIN; TABLE before');
-$here->query('ALTER TABLE before RENAME TO after');
+$here->query('SET LOCAL multimaster.ddl_precedence = on; ALTER TABLE before RENAME TO after');
 $here->send('COMMIT');
 ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'before'::regclass") }), 'the other node tries a statement');
 is($beside->state('COMMIT'), '40001', 'of two serializable transactions the other one fails then');

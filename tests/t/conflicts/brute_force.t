@@ -17,12 +17,15 @@ $ENV{MTM_TEST_PORT} //= 7850;
 my $AT_ONCE = 5;
 
 # Without fences around rows: who has lost before is to lose again
-my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.ddl_precedence=on', 'multimaster.max_apply_delay=1500ms', 'autovacuum=off', 'multimaster.row_fence_timeout=0' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3,
+	set => [ 'multimaster.max_apply_delay=1500ms', 'autovacuum=off', 'multimaster.row_fence_timeout=0' ]);
 
 $c->query(2, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0, u int UNIQUE)');
 $c->query(2, 'INSERT INTO t SELECT g, 0, g FROM generate_series(1, 100) g');
 $c->sync;
+
+# Otherwise DDL and LOCK TABLE lock all nodes first, and never meet the applier
+my $PRECEDENCE = 'SET multimaster.ddl_precedence = on';
 
 my $next = 0;
 my $id;
@@ -221,7 +224,7 @@ SQL
 
 {
 	my $name = 'LOCK TABLE';
-	my $s = victim('BEGIN', 'LOCK TABLE t IN SHARE MODE');
+	my $s = victim($PRECEDENCE, 'BEGIN', 'LOCK TABLE t IN SHARE MODE');
 	ok(remote_update(++$next), "$name: the applier goes on");
 	is($s->state('COMMIT'), '40001', "$name: COMMIT");
 }
@@ -259,7 +262,7 @@ for my $column ('id', 'u')
 {
 	my $name = 'waiting ahead of the applier';
 	my $reader = victim('BEGIN', 'SELECT count(*) FROM t');
-	my $s = victim('BEGIN');
+	my $s = victim($PRECEDENCE, 'BEGIN');
 	$s->send('LOCK TABLE t IN ACCESS EXCLUSIVE MODE');
 	$c->wait_until_waits($s, "wait_event_type = 'Lock'");
 	ok(remote_update(++$next), "$name: the applier goes on");
@@ -271,7 +274,7 @@ for my $column ('id', 'u')
 	my $name = 'reader before a schema change';
 	my $s = victim('BEGIN', 'SELECT count(*) FROM t');
 	my $began = time;
-	$c->query(2, 'ALTER TABLE t ADD COLUMN w int');
+	$c->query(2, "$PRECEDENCE; ALTER TABLE t ADD COLUMN w int");
 	ok(poll_until(15, sub { $c->query(1, q{SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'w'}) eq '1' }),
 		"$name: the applier goes on");
 	cmp_ok(time - $began, '>=', 1.4, "$name: after max_apply_delay");
@@ -327,10 +330,11 @@ for my $column ('id', 'u')
 
 # --- in commit, with a place after a schema change of a table that was only read ---
 
+$c->query(1, 'CREATE TABLE looked_at (id int PRIMARY KEY)');
+$c->sync;
+for my $precedence ('off', 'on')
 {
-	my $name = 'has read what a schema change needs';
-	$c->query(1, 'CREATE TABLE looked_at (id int PRIMARY KEY)');
-	$c->sync;
+	my $name = "has read what a schema change needs, precedence $precedence";
 	my @sessions = map { $c->session(1) } 1 .. 4;
 	for my $i (0 .. 3)
 	{
@@ -344,7 +348,7 @@ for my $column ('id', 'u')
 	while (grep { $_->is_busy } @sessions)
 	{
 		my $began = time;
-		$c->query(2, 'TRUNCATE looked_at');
+		$c->query(2, "SET multimaster.ddl_precedence = $precedence; TRUNCATE looked_at");
 		$c->query(1, "SELECT mtm.wait_for(" . $c->query(2, 'SELECT mtm.applied_index()') . ", '30 s')");
 		$took = time - $began if time - $began > $took;
 		sleep 0.1;
@@ -365,7 +369,7 @@ for my $column ('id', 'u')
 	}
 	while (grep { $_->is_busy } @sessions)
 	{
-		$c->query(2, 'TRUNCATE looked_at');
+		$c->query(2, "$PRECEDENCE; TRUNCATE looked_at");
 		sleep 0.1;
 	}
 	$_->receive for @sessions;
@@ -382,7 +386,7 @@ for ([ 'a local table', "CREATE TABLE own (a int); SELECT mtm.make_table_local('
 	$s->query('BEGIN');
 	$s->query('INSERT INTO own VALUES (1)');
 	$s->query('UPDATE t SET v = v + 1 WHERE id = 95');
-	$c->query(2, 'SET multimaster.ddl_fence_timeout = 0; ALTER TABLE own ALTER a TYPE bigint');
+	$c->query(2, "$PRECEDENCE; SET multimaster.ddl_fence_timeout = 0; ALTER TABLE own ALTER a TYPE bigint");
 	$s->send('COMMIT');
 	ok(!$s->is_busy(20), "has written to $name that another node has changed: is told at once");
 	is($s->received_state(30), '40001', 'and has committed nothing');

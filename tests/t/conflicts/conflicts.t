@@ -12,7 +12,8 @@ use Test::More;
 use Time::HiRes qw(time);
 
 # Who had to wait for a deadlock check would wait long
-my $c = MtmCluster->new(set => [ 'deadlock_timeout=2min', 'multimaster.ddl_precedence=on' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', set => ['deadlock_timeout=2min']);
+my $PRECEDENCE = 'SET LOCAL multimaster.ddl_precedence = on';
 
 $c->script(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v text, u int UNIQUE);
@@ -131,10 +132,14 @@ is($s->state('COMMIT'), '40001', 'row lock only, first holder: 40001');
 is($other->state('COMMIT'), '40001', 'row lock only, second holder: 40001');
 is_victim('row lock only', $s, $seconds);
 
-$s->query('BEGIN');
-$s->query('LOCK TABLE t IN SHARE MODE');
+$s->query('BEGIN; LOCK TABLE t IN SHARE MODE');
+$sessions{1}->send("UPDATE t SET v = 'patient' WHERE id = 11");
+$c->wait_until_waits($sessions{1}, "wait_event_type = 'Lock'");
+is($s->state('COMMIT') . $sessions{1}->received_state, '', 'LOCK TABLE: a writer on another node waits, and both commit');
+
+$s->query("BEGIN; $PRECEDENCE; LOCK TABLE t IN SHARE MODE");
 $seconds = overrun(11);
-isnt($s->state('COMMIT'), '', 'LOCK TABLE: the holder is aborted');
+isnt($s->state('COMMIT'), '', 'LOCK TABLE with precedence: the holder is aborted');
 is_victim('LOCK TABLE', $s, $seconds);
 
 $s->query('BEGIN ISOLATION LEVEL REPEATABLE READ');
@@ -200,11 +205,22 @@ is(race("SELECT * FROM t WHERE id = 32 FOR SHARE; UPDATE t SET v = 'a' WHERE id 
 	'FOR SHARE twice: no conflict');
 is(race("SELECT * FROM t WHERE id = 35 FOR KEY SHARE; UPDATE t SET v = 'a' WHERE id = 36",
 		"UPDATE t SET v = 'b' WHERE id = 35"), ' ', 'FOR KEY SHARE and an update of no key: no conflict');
-is(race('TRUNCATE child', 'INSERT INTO child VALUES (7, 7)'), ' 40001', 'TRUNCATE and insert');
-is(race('INSERT INTO child VALUES (9, 9)', 'SET LOCAL multimaster.ddl_fence_timeout = 0; TRUNCATE child'), ' 40001',
+is(race("$PRECEDENCE; TRUNCATE child", 'INSERT INTO child VALUES (7, 7)'), ' 40001', 'TRUNCATE with precedence, and insert');
+is(race('INSERT INTO child VALUES (9, 9)', "$PRECEDENCE; SET LOCAL multimaster.ddl_fence_timeout = 0; TRUNCATE child"), ' 40001',
 	'insert and TRUNCATE without a fence');
 # its fence may outlast it by a moment: on a table that nobody needs afterwards
-is(race('INSERT INTO fenced VALUES (1)', 'TRUNCATE fenced'), '40001 ', 'insert and TRUNCATE, which keeps it out');
+is(race('INSERT INTO fenced VALUES (1)', "$PRECEDENCE; TRUNCATE fenced"), '40001 ', 'insert and TRUNCATE, which keeps it out');
+
+# Without precedence there is no race: the second statement waits for the first transaction
+for ([ 'TRUNCATE child', 'INSERT INTO child VALUES (8, 8)', 1 ], [ 'INSERT INTO child VALUES (10, 10)', 'TRUNCATE child', 0 ])
+{
+	my ($first, $second, $rows) = @$_;
+	$sessions{1}->query("BEGIN; $first");
+	$sessions{2}->send($second);
+	ok($sessions{2}->is_busy(0.3), "$second waits for $first");
+	is($sessions{1}->state('COMMIT') . $sessions{2}->received_state, '', 'both commit');
+	$c->everywhere_is('SELECT count(*) FROM child', $rows, 'in that order');
+}
 
 # One after the other: what one server would say
 $c->query(1, "INSERT INTO t VALUES (300, 'a', 600)");

@@ -13,8 +13,8 @@ use Test::More;
 use Time::HiRes ();
 
 # Without fences around rows: who has lost before is to lose again
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.row_fence_timeout=0', 'log_min_error_statement=panic',
-	'multimaster.max_online_lag=-1', 'multimaster.ddl_precedence=on' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, set => [ 'multimaster.row_fence_timeout=0', 'log_min_error_statement=panic',
+	'multimaster.max_online_lag=-1' ]);
 my ($here, $there) = map { $c->session($_) } 1, 2;
 local $SIG{PIPE} = 'IGNORE';
 

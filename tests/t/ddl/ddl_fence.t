@@ -1,4 +1,4 @@
-# A DDL statement on a table keeps other nodes' writes of it out, so that it does not
+# DDL with precedence on a table keeps other nodes' writes of it out, so that it does not
 # lose against them again and again; and whatever ends it, they are let in again.
 # ddl/fence.c has the invariants that are named here.
 
@@ -13,7 +13,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 # however long the test takes to look, a fence stays
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=10min', 'max_prepared_transactions=5',
+my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'multimaster.ddl_fence_timeout=10min', 'max_prepared_transactions=5',
 	'multimaster.heartbeat_recv_timeout=5s' ]);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');
@@ -25,6 +25,8 @@ $c->query(1, 'INSERT INTO other SELECT g FROM generate_series(1, 10) g');
 $c->query(1, 'INSERT INTO p SELECT g FROM generate_series(1, 10) g');
 $c->query(1, 'CREATE ROLE stranger LOGIN; GRANT SELECT ON t TO stranger');
 $c->sync;
+
+sub ddl_session { my ($node) = @_; return $c->session($node, setup => ['SET multimaster.ddl_precedence = on']); }
 
 sub write_state
 {
@@ -43,7 +45,7 @@ sub let_in
 sub begin_change
 {
 	my (@sql) = @_;
-	my $s = $c->session(1);
+	my $s = ddl_session(1);
 	$s->query($_) for 'BEGIN', @sql;
 	return $s;
 }
@@ -123,7 +125,7 @@ for my $case (
 # Another one waits, and does not fail for that
 {
 	my $s = begin_change('ALTER TABLE t ADD COLUMN e int');
-	my $waiting = $c->session(2);
+	my $waiting = ddl_session(2);
 	my $pid = $waiting->query('SELECT pg_backend_pid()');
 	$waiting->send('ALTER TABLE t ADD COLUMN f int');
 	ok(poll_until(60, sub {
@@ -133,7 +135,7 @@ for my $case (
 	is($waiting->received_state(60), '', 'then so does the second one');
 
 	# F2
-	my @both = map { $c->session($_) } 1, 2;
+	my @both = map { ddl_session($_) } 1, 2;
 	$_->query('BEGIN') for @both;
 	$both[0]->query('ALTER TABLE t ADD COLUMN g int');
 	$both[1]->query('TRUNCATE other');
@@ -157,7 +159,7 @@ for my $case (
 
 # F4
 {
-	my $s = $c->session(1);
+	my $s = ddl_session(1);
 	$s->query($_) for 'BEGIN', 'SET LOCAL ROLE stranger',
 		"DO \$\$ BEGIN ALTER TABLE t ADD COLUMN z int; EXCEPTION WHEN insufficient_privilege THEN NULL; END \$\$";
 	is(write_state(2, 't'), '', 'who may not lock the table keeps nobody out');
@@ -181,7 +183,7 @@ for my $case (
 	{
 		my $sql = $n % 2 ? 'ALTER TABLE t ADD COLUMN l int' : 'ALTER TABLE t DROP COLUMN l';
 		my $state;
-		$repeated++ while (($state = $c->session($n % 3 + 1)->state($sql)) eq '40001' || $state eq '40P01') && $repeated < 500;
+		$repeated++ while (($state = ddl_session($n % 3 + 1)->state($sql)) eq '40001' || $state eq '40P01') && $repeated < 500;
 		is($state, '', "$sql ($n)") if $state ne '';
 	}
 	$small->stop;

@@ -1,5 +1,5 @@
-# Two transactions with DDL on one node that have not waited for each other: the second to commit
-# means the same on all nodes, or gets 40001.  Those that have nothing to do with each other both pass.
+# Two transactions with DDL on one node: the second to commit means the same on all nodes, or gets 40001.
+# Those that have nothing to do with each other both pass.  With precedence, they do not wait for each other.
 
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster qw(run_program);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=0' ]);
+my $c = MtmCluster->new(nodes => 3, override => ['share_unlogged_tables=off']);
 my ($first, $second) = map { $c->session(1, setup => ['SET search_path = new, a, b']) } 1, 2;
 my $watcher = $c->session(1);
 
@@ -79,14 +79,26 @@ my @cases = (
 for my $case (@cases)
 {
 	my ($committed, $overtaken, $expected) = @$case;
-	furnish();
-	$_->query('BEGIN') for $first, $second;
-	$first->query($committed);
-	$second->send($overtaken);
-	1 while $second->is_busy(0.02) && $watcher->query("SELECT pg_blocking_pids($second->{backend}) = '{}'") eq 't';
-	$first->query('COMMIT');
-	is($second->received_state . $second->state('COMMIT'), $expected, "$overtaken, after $committed");
-	nodes_are_alike('the nodes are alike');
+
+	for my $precedence (0, 1)
+	{
+		furnish();
+		$_->query('BEGIN' . '; SET LOCAL multimaster.ddl_precedence = on; SET LOCAL multimaster.ddl_fence_timeout = 0' x $precedence)
+			for $first, $second;
+		$first->query($committed);
+		$second->send($overtaken);
+		if ($precedence)
+		{
+			1 while $second->is_busy(0.02) && $watcher->query("SELECT pg_blocking_pids($second->{backend}) = '{}'") eq 't';
+		}
+		my $has_waited = !$precedence && $second->is_busy(0.1);
+		$first->query('COMMIT');
+
+		# a statement that has waited for the first transaction has not been overtaken
+		like($second->received_state . $second->state('COMMIT'), $has_waited ? qr/^(?:$expected)?$/ : qr/^$expected$/,
+			"$overtaken, after $committed" . ', with precedence' x $precedence);
+		nodes_are_alike('the nodes are alike');
+	}
 }
 
 # What was visible before a statement began is no reason

@@ -1,6 +1,8 @@
-# DDL with precedence on one node while another one writes: whatever comes first, one of the two
-# is told so (40001, or PostgreSQL's own error), definitions and rows are the
-# same on all nodes, and what the DDL promises holds.
+# DDL on one node while another one writes.  The second waits for the first, as on one server.  With
+# precedence nobody waits, and one of the two gets an error (40001, or PostgreSQL's own).  Either way,
+# definitions and rows are the same on all nodes, and what the DDL promises holds.
+#
+# Precedence is tried with the first write of each case, and in the long run with all.
 #
 # Each case in four orders:
 #	1	the writer's transaction is open when the DDL commits
@@ -16,7 +18,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'multimaster.ddl_precedence=on', 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
+my $c = MtmCluster->new(set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
 my %session = map { $_ => $c->session($_) } $c->nodes;
 my $watch = $c->session(2);
 
@@ -92,8 +94,41 @@ sub sync
 	return;
 }
 
+# Runs a statement, while the transaction of $open has been open.  That one commits as soon as the statement
+# waits, and else after it.  Returns the SQLSTATEs of the statement and of that COMMIT.
+sub beside
+{
+	my ($session, $sql, $open) = @_;
+	$session->send($sql);
+	$session->is_busy(0.1);
+	my $commit = $open->state('COMMIT');
+	return ($session->received_state, $commit);
+}
+
 # SQLSTATEs of the DDL on node 1 and of the writer on node 2
-sub run_case
+sub run_with_locks
+{
+	my ($ddl, $write, $order) = @_;
+	my ($one, $two) = @session{ 1, 2 };
+
+	if ($order == 1)
+	{
+		$two->query("BEGIN; $write");
+		return beside($one, $ddl, $two);
+	}
+	if ($order == 4)
+	{
+		$two->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM third');
+		return ($one->state($ddl), $two->state($write) || $two->state('COMMIT'));
+	}
+	$one->query("BEGIN; $ddl");
+	$two->query('BEGIN') if $order == 3;
+	my ($second, $first) = beside($two, $write, $one);
+	return ($first, $second || ($order == 3 ? $two->state('COMMIT') : ''));
+}
+
+# The same
+sub run_with_precedence
 {
 	my ($ddl, $write, $order) = @_;
 	my ($one, $two) = @session{ 1, 2 };
@@ -136,12 +171,14 @@ for my $case (@cases)
 	my @problems;
 	my %outcomes;
 
-	for my $write (@writes)
+	for my $run ((map { [ $_, 'off' ] } @writes), map { [ $_, 'on' ] } load_seconds() >= 60 ? @writes : $writes[0])
 	{
+		my ($write, $precedence) = @$run;
+
 		for my $order (1 .. 4)
 		{
 			my $schema = 's' . ++$n;
-			my $name = "$write, order $order";
+			my $name = "$write, order $order, precedence $precedence";
 			$session{1}->query("BEGIN; CREATE SCHEMA $schema; SET LOCAL search_path = $schema; $setup; COMMIT");
 			sync(1, 2);
 			for my $s (@session{ 1, 2 })
@@ -158,15 +195,16 @@ for my $case (@cases)
 
 			(my $text = $ddl) =~ s/%s/$schema/g;
 			# REINDEX locks the table on all nodes, so the later statement waits for the open transaction
-			my $waits = $write eq 'reindexes' && $order != 4;
-			$_->query('SET lock_timeout = ' . ($waits ? 2000 : 0)) for @session{ 1, 2 };
-			my @states = run_case($text, $writes{$write}, $order);
+			my $waits = $precedence eq 'on' && $write eq 'reindexes' && $order != 4;
+			$_->query("SET multimaster.ddl_precedence = $precedence; SET lock_timeout = " . ($waits ? 2000 : 0)) for @session{ 1, 2 };
+			my @states = ($precedence eq 'on' ? \&run_with_precedence : \&run_with_locks)->($text, $writes{$write}, $order);
 			# Whom it hits at the very beginning of its COMMIT, as a cancel might,
 			# is still in its failed block
-			$_->query('ROLLBACK; RESET lock_timeout') for @session{ 1, 2 };
+			$_->query('ROLLBACK; RESET lock_timeout; RESET multimaster.ddl_precedence') for @session{ 1, 2 };
 			$outcomes{"@states"}++;
 			push @problems, "$name: @states" if $waits && "@states" ne ($order == 1 ? '55P03 ' : ' 55P03');
 			push @problems, "$name: @states" if !$waits && grep { !/^$|^40001$|^42\w{3}$|^23\w{3}$|^22P02$/ } @states;
+			push @problems, "$name: a serialization failure: @states" if $precedence eq 'off' && $order != 4 && grep { $_ eq '40001' } @states;
 			push @problems, "$name: both failed: @states" if $states[0] eq '40001' && $states[1] eq '40001';
 
 			sync($c->nodes);

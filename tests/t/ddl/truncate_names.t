@@ -11,15 +11,15 @@ use Test::More;
 
 sub loses_its_name
 {
-	my ($c, $mode) = @_;
-	my ($swapper, $truncater) = map { $c->session(1) } 1, 2;
+	my ($c, $mode, @setup) = @_;
+	my ($swapper, $truncater) = map { $c->session(1, setup => \@setup) } 1, 2;
 
 	for my $fate ('ALTER TABLE swapped RENAME TO former', 'DROP TABLE swapped')
 	{
 		$c->query(1, 'DROP TABLE IF EXISTS swapped, former; CREATE TABLE swapped (id int PRIMARY KEY); INSERT INTO swapped VALUES (1)');
 		$swapper->query($_) for 'BEGIN', 'LOCK TABLE swapped IN SHARE MODE';
 		$truncater->send('TRUNCATE swapped');
-		$c->wait_until_waits($truncater, "wait_event_type = 'Lock'");
+		$c->wait_until_waits($truncater, "wait_event_type IN ('Lock', 'Extension')");
 		$swapper->query($_) for $fate, 'CREATE TABLE swapped (id int PRIMARY KEY)', 'INSERT INTO swapped VALUES (2)', 'COMMIT';
 		is($truncater->received_state, '', "$mode: TRUNCATE has waited for $fate");
 		$c->everywhere_is('SELECT count(*) FROM swapped', 0, 'the table that has the name now is emptied');
@@ -28,8 +28,9 @@ sub loses_its_name
 	return;
 }
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.ddl_precedence=on', 'multimaster.ddl_fence_timeout=0' ]);
+my $c = MtmCluster->new(nodes => 3);
 loses_its_name($c, 'synchronous');
+loses_its_name($c, 'with precedence', 'SET multimaster.ddl_precedence = on', 'SET multimaster.ddl_fence_timeout = 0');
 $c->destroy;
 
 $c = MtmCluster->new(nodes => 2, mode => 'eventual');
