@@ -20,7 +20,7 @@
 #
 #	$c->home->query(1, 'SELECT mtm.drop_node(3)');	# some functions work only in the home
 #	my $c = MtmCluster->new(in_home => 1);	# "mydb" is the home in either kind of cluster
-#	my $c = MtmCluster->new(local_reads => 1);	# sessions can work on a node whose applier is held up
+#	my $c = MtmCluster->new(override => ['read_consistency=local']);	# "mydb" lacks this part of the level
 #	my $s = $c->relaxed_session(1);			# takes no cluster-wide locks, and meets conflicts at COMMIT
 #	$c->is_standard							# for what the kinds do differently
 #
@@ -192,7 +192,7 @@ sub new
 		$self->query(1, 'CREATE DATABASE mydb');
 		s/\bdbname=home\b/dbname=mydb/ or die "no database in $_" for @{ $self->{uris} };
 	}
-	$self->query(1, 'ALTER DATABASE mydb SET multimaster.read_consistency = local') if $standard && $options{local_reads};
+	$self->query(1, join '; ', map { "ALTER DATABASE mydb SET multimaster.$_" } @{ $options{override} }) if $standard && $options{override};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
 	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
 	return $self;

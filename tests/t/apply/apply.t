@@ -31,6 +31,7 @@ sub applier_pid
 $c->query(1, 'CREATE ROLE owner LOGIN; CREATE SCHEMA s AUTHORIZATION owner');
 $c->script(1, <<'SQL');
 SET ROLE owner;
+SET multimaster.share_unlogged_tables = off;
 CREATE TABLE s.t (id int PRIMARY KEY, v int, note text);
 CREATE UNLOGGED TABLE s.fired (what text, who text, superuser bool);
 CREATE FUNCTION s.origin() RETURNS trigger LANGUAGE plpgsql AS
@@ -87,7 +88,7 @@ COMMIT;
 SQL
 $c->everywhere_is('SELECT * FROM d NATURAL JOIN e ORDER BY id', "1|2|[5,9)\n2|1|[1,5)", 'swapped keys');
 {
-	my $s = $c->session(1);
+	my $s = $c->relaxed_session(1);
 	$s->query('BEGIN');
 	$s->query('INSERT INTO d VALUES (10, 10)');
 	$c->query(2, 'INSERT INTO d VALUES (11, 10)');
@@ -224,7 +225,7 @@ for my $code ('53100', '40001')
 		($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0] =~ /^trying again: made up fault/ }),
 		"$code: pg_stat_activity says why");
 	sleep 2;
-	is($c->query(3, 'SELECT count(*) FROM f WHERE id = ' . $code), '0', "$code: not applied");
+	is(($c->try_anyway(3, "SELECT count(*) FROM f WHERE id = $code"))[0], '0', "$code: not applied");
 	is($c->status_of(3), 'online', "$code: the node is not given up");
 	my $ticks = sub {
 		open my $f, '<', '/proc/' . applier_pid(3) . '/stat' or die;

@@ -16,7 +16,7 @@ my $MAX_LOG_MB = 64;
 my $SEGMENT_MB = 16;
 my $SLOW = 3;
 
-my $c = MtmCluster->new(nodes => 3, set => [
+my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, set => [
 	'multimaster.max_apply_lag=300ms', 'multimaster.log_keep_size=16MB',
 	"multimaster.max_log_size=${MAX_LOG_MB}MB", 'multimaster.writeset_compression=off',
 	'multimaster.max_online_lag=-1', 'multimaster.large_transaction_wait=1500ms' ]);

@@ -50,7 +50,7 @@ sub process_memory
 $c->query(1, 'CREATE TABLE c (id int PRIMARY KEY)');
 $c->query(1, 'CREATE TABLE d (id int PRIMARY KEY)');
 $c->sync;
-my ($large, $holder) = ($c->session(1), $c->session(2));
+my ($large, $holder) = ($c->session(1), $c->relaxed_session(2));
 $holder->query($_) for 'BEGIN', "INSERT INTO d VALUES ($HELD)";
 $large->send("DO 'BEGIN FOR i IN 1 .. $ROWS LOOP INSERT INTO c VALUES (i); INSERT INTO d VALUES (i); END LOOP; END'");
 my $pid = '';

@@ -37,7 +37,7 @@ $c->everywhere_is('SELECT count(*), sum(length(s)) FROM b', '500000|200000000', 
 # One that is given up holds nothing
 my $committed = $c->query(1, 'SELECT mtm.applied_index()');
 {
-	my $holder = $c->session(3);
+	my $holder = $c->relaxed_session(3);
 	$holder->query($_) for 'BEGIN', 'INSERT INTO b VALUES (700000)';
 	my $s = $c->session(1);
 	$s->query('SET statement_timeout = 0');

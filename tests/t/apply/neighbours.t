@@ -75,7 +75,7 @@ $c->everywhere_is('SELECT count(*) FROM reshaped WHERE v = n', '20', 'dead rows 
 # A session that holds a row in a run gives way as ever
 new_table('held', 'int', 'g');
 {
-	my $s = $c->session(2);
+	my $s = $c->relaxed_session(2);
 	$s->query($_) for 'BEGIN', 'UPDATE held SET v = -1 WHERE id = 50 AND part = 1';
 	$c->query(1, 'UPDATE held SET v = 1');
 	$c->everywhere_is('SELECT sum(v) FROM held', ROWS, 'a run goes over a row that a session has changed');

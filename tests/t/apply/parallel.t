@@ -11,7 +11,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, set => [ map { "multimaster.$_" }
+my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 2, set => [ map { "multimaster.$_" }
 	qw(debug_parallel_apply=single max_apply_lag=10min heartbeat_recv_timeout=10s) ]);
 $c->script(1, <<'SQL');
 BEGIN;

@@ -14,7 +14,7 @@ use Test::More;
 use Time::HiRes qw(sleep);
 
 my $STUCK = 2;
-my $c = MtmCluster->new(nodes => 3, http => 1, set => [ 'multimaster.apply_error_timeout=2s',
+my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, http => 1, set => [ 'multimaster.apply_error_timeout=2s',
 	'multimaster.max_online_lag=-1' ]);
 
 # A disk that is full where the node's own table says so

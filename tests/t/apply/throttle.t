@@ -12,7 +12,7 @@ use MtmHttp;
 use MtmOverload;
 use Test::More;
 
-my $c = MtmCluster->new(http => 1, set => [ 'multimaster.max_log_size=64MB', 'multimaster.log_keep_size=16MB',
+my $c = MtmCluster->new(override => ['read_consistency=local'], http => 1, set => [ 'multimaster.max_log_size=64MB', 'multimaster.log_keep_size=16MB',
 	'multimaster.writeset_compression=off', 'multimaster.heartbeat_recv_timeout=5s', 'multimaster.apply_error_timeout=10min',
 	'multimaster.max_online_lag=-1' ]);
 $c->query(1, 'CREATE TABLE bulk (id int PRIMARY KEY, body text); ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL');

@@ -10,7 +10,7 @@ use MtmHttp;
 use MtmTriggers;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, http => 1, set => [ 'max_prepared_transactions=4' ]);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, http => 1, set => [ 'max_prepared_transactions=4' ]);
 
 check_triggers($c,
 	[ changes => '', 'NEW.v := 0' ],

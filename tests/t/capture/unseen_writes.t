@@ -11,7 +11,7 @@ use MtmFunctions;
 use Test::More;
 
 my $library = build_library();
-my $c = MtmCluster->new(nodes => 2);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 2);
 $c->script(1, <<"SQL");
 CREATE FUNCTION remove_first(regclass) RETURNS bool LANGUAGE c AS '$library', 'remove_first';
 CREATE TABLE job (id int PRIMARY KEY, note text);

@@ -41,7 +41,7 @@ sub has_problem { my ($node, $code) = @_; return $c->query($node, "SELECT count(
 
 sub prepare
 {
-	$c = MtmCluster->new(@_);
+	$c = MtmCluster->new(in_home => 1, @_);
 	$c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER; CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE clerk LOGIN');
 	$c->demand_password('boss,watcher,clerk', grep { $_ > 1 } $c->nodes);
 	$c->sync;
@@ -83,7 +83,7 @@ alter_system(3, 'SET superuser_reserved_connections = 20');
 $c->command(qw(cert init-ca), "$c->{dir}.pki");
 $c->command(qw(cert issue), "$c->{dir}.pki", qw(three --host 127.0.0.1 --install), $c->data_directory(3));
 alter_system(3, 'SET ssl = on');
-$c->query(3, "SELECT pg_create_logical_replication_slot('s' || i, 'pgoutput') FROM generate_series(1, 2) i");
+$c->query(3, "SET multimaster.local_slots = on; SELECT pg_create_logical_replication_slot('s' || i, 'pgoutput') FROM generate_series(1, 2) i");
 $c->query(3, "BEGIN; PREPARE TRANSACTION 'p'");
 my %refused = (
 	'local_preload_libraries=auto_explain' => qr/could not access.*plugins/,
@@ -103,11 +103,11 @@ my %refused = (
 	'max_connections=20' => qr/node 3 would not start/);
 run_as('boss', [ qw(config set), $_ ], 2, $refused{$_}) for sort keys %refused;
 run_as('watcher', [qw(config set work_mem=1MB)], 2, qr/superuser/);
-is($c->query($_, q{SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto\.conf'}), 0, "node $_ has stored none") for 1, 2;
+is($c->query($_, q{SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto\.conf' AND name <> 'multimaster.standard'}), 0, "node $_ has stored none") for 1, 2;
 
-like(($c->try(3, "SELECT mtm.check_config('max_replication_slots', '1')"))[1], qr/replication slots is 2/, 'too few slots');
+like(($c->try(3, "SELECT mtm.check_config('max_replication_slots', '1')"))[1], $c->is_standard ? qr/replication slots is 3/ : qr/replication slots is 2/, 'too few slots');
 is(($c->try(3, "SELECT mtm.check_config($_)"))[1], '', "a node with TLS accepts $_") for "'shared_buffers', '64MB'", "'ssl_ciphers', 'HIGH'";
-$c->query(3, $_) for "ROLLBACK PREPARED 'p'", 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots';
+$c->query(3, $_) for "ROLLBACK PREPARED 'p'", 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $$^s$$';
 
 # --- changes ---
 

@@ -12,7 +12,7 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2,
+my $c = MtmCluster->new(in_home => 1, nodes => 2,
 	set => [ 'archive_mode=always', 'wal_log_hints=on', 'wal_keep_size=256MB', 'multimaster.heartbeat_recv_timeout=5s' ]);
 my $top = $c->{dir};
 my $port = free_ports(2);

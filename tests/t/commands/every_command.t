@@ -36,7 +36,7 @@ my $small = "$c->{dir}.small";
 my $left = q{SELECT (SELECT count(*) FROM pg_roles WHERE rolname LIKE 'standby%')
 	+ (SELECT count(*) FROM pg_namespace WHERE nspname = 'mtm_standby')
 	+ (SELECT count(*) FROM pg_replication_slots) + (SELECT count(*) FROM pg_hba_file_rules WHERE user_name::text LIKE '%standby%')
-	+ (SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto.conf')};
+	+ (SELECT count(*) FROM pg_file_settings WHERE sourcefile ~ 'auto.conf' AND name <> 'multimaster.standard')};
 
 mkdir $work or die $!;
 
@@ -115,7 +115,7 @@ sub without_copy
 	my $members = $c->query(1, 'SELECT string_agg(id::text, \' \') FROM mtm.nodes() WHERE id > 3') || '';
 	for my $id (split / /, $members)
 	{
-		poll_until(60, sub { ($c->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
+		poll_until(60, sub { ($c->home->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
 	}
 	# also when it was dropped before: the next one is node 4 again
 	$c->try(1, "SELECT mtm.free_number($_)") for 4, split / /, $members;
@@ -224,7 +224,7 @@ my %changes = (
 	'cluster upgrade begin' => { quick => 1, line => [ @sandbox, '--to', postgres_version() + 1 ], before => \&cancel_upgrade,
 		holds => \&is_upgrading, after => \&cancel_upgrade },
 	'cluster upgrade cancel' => { quick => 1, line => [@sandbox], holds => sub { !is_upgrading() },
-		before => sub { $c->query(1, 'SELECT mtm.begin_major_upgrade(' . (postgres_version() + 1) . ')') } },
+		before => sub { $c->home->query(1, 'SELECT mtm.begin_major_upgrade(' . (postgres_version() + 1) . ')') } },
 	'config set' => { line => [ 'work_mem=9MB', @sandbox ], before => sub { $c->mtm(qw(config reset work_mem)) },
 		holds => sub { $c->query(3, 'SHOW work_mem') eq '9MB' }, after => sub { $c->mtm(qw(config reset work_mem)) } },
 	'config reset' => { line => [ 'work_mem', @sandbox ], before => sub { $c->mtm(qw(config set work_mem=9MB)) }, holds => \&nothing_left },

@@ -23,7 +23,7 @@ my ($here, $there) = map { mkdir "$home/$_" or die $!; "$home/$_/main" } 'here',
 my @from = ('--from', $c->uri(1));
 my $left = q{SELECT concat_ws(' ', (SELECT string_agg(rolname, ' ') FROM pg_roles WHERE rolname LIKE 'standby%'),
 	(SELECT string_agg(slot_name, ' ') FROM pg_replication_slots), to_regnamespace('mtm_standby'),
-	(SELECT string_agg(name, ' ') FROM pg_file_settings WHERE sourcefile ~ 'auto.conf' AND setting <> ''))};
+	(SELECT string_agg(name, ' ') FROM pg_file_settings WHERE sourcefile ~ 'auto.conf' AND setting <> '' AND name <> 'multimaster.standard'))};
 
 # Starts a program; the handle has all that it says
 sub beside

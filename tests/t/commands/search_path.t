@@ -11,7 +11,7 @@ use MtmCommand;
 use MtmSession;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, proxy => 1);
+my $c = MtmCluster->new(in_home => 1, nodes => 3, proxy => 1);
 my $database = $c->query(1, 'SELECT current_database()');
 my @direct = map { $c->session($_) } $c->nodes;
 

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.writeset_compression=off' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.writeset_compression=off' ]);
 $c->set_leader(1);
 my $session = $c->session(2);
 $session->query('CREATE TABLE other (n int)');

@@ -212,7 +212,7 @@ $c->is_identical('after prepared transactions');
 # --- a certified transaction whose backend has left -----------------------------
 
 {
-	my ($first, $second) = ($local, $look);
+	my ($first, $second) = map { $c->relaxed_session(1) } 1, 2;
 	make_objects();
 	my $pid = $first->query('SELECT pg_backend_pid()');
 	$c->kill($_, 'STOP') for 2, 3;

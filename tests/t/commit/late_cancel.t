@@ -11,7 +11,7 @@ use MtmWire;
 use Test::More;
 
 # PostgreSQL looks for a cancel after each line that it logs, so also after that of a slow COMMIT
-my $c = MtmCluster->new(nodes => 3, set => [ 'log_min_duration_statement=0', 'max_prepared_transactions=10',
+my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, set => [ 'log_min_duration_statement=0', 'max_prepared_transactions=10',
 	'multimaster.max_online_lag=-1', 'multimaster.heartbeat_recv_timeout=10s' ]);
 my ($here, $there) = map { $c->session($_) } 1, 2;
 $there->query('CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE earlier (a int)');

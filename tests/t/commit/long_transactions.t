@@ -8,7 +8,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.certification_memory=1MB' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s', 'multimaster.certification_memory=1MB' ]);
 
 # Node 3 will not notice by itself that the leader has forgotten anything.
 $c->query(3, "ALTER SYSTEM SET multimaster.certification_memory = '64MB'");

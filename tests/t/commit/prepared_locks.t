@@ -166,7 +166,7 @@ for my $table (load_seconds() >= 60 ? sort keys %statements : ())
 # --- the lock of a foreign key check meets an update that is under way ---
 
 reset_table('parent');
-my $updater = $c->session(2);
+my $updater = $c->relaxed_session(2);
 $updater->query("BEGIN; $statements{parent}{update}");
 prepare($statements{parent}{refer});
 is($updater->state('COMMIT'), '', 'the update of a parent commits while its child is prepared');

@@ -10,7 +10,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], set => ['multimaster.heartbeat_recv_timeout=5s']);
 my $sql;
 
 # --- places where a commit can happen ------------------------------------

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3);
 my %operators = (lt => '<', le => '<=', eq => '=', ge => '>=', gt => '>');
 
 $c->query(1, join ';', 'SET client_min_messages = warning', 'CREATE TYPE code',

@@ -20,7 +20,7 @@ my $RUNS = 5;
 my $LIMIT_MS = 100;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');
 $c->query(1, "INSERT INTO t SELECT g FROM generate_series(1, 2 * $RUNS) g");
 $c->sync;

@@ -36,7 +36,7 @@ sub outcome
 
 for my $mode (undef, 'eventual')
 {
-	my $c = MtmCluster->new(nodes => 2, mode => $mode);
+	my $c = MtmCluster->new(cluster => 'relaxed', nodes => 2, mode => $mode);
 	my @sessions = map { MtmSession->new($c->uri(1) . ' dbname=postgres') } 1, 2;
 	my @stock = (sub { $sessions[1]->query(@_) }, @sessions);
 	my @cluster = (sub { $c->query(1, @_); $c->sync }, $c->session(2), $c->session(2));

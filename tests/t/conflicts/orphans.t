@@ -11,7 +11,7 @@ use MtmCluster;
 use Test::More;
 
 # long enough to stop the others without an election
-my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=20s' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'multimaster.heartbeat_recv_timeout=20s' ]);
 
 $c->query(1, 'CREATE TABLE account (id int PRIMARY KEY, balance int)');
 $c->query(1, 'INSERT INTO account VALUES (1, 100)');

@@ -13,7 +13,7 @@ use Test::More;
 use Time::HiRes qw(sleep);
 
 # However long the test takes to look, a fence stays, and PostgreSQL finds no deadlock
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.row_fence_timeout=10min', 'deadlock_timeout=10min',
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, set => [ 'multimaster.row_fence_timeout=10min', 'deadlock_timeout=10min',
 	'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=5s' ]);
 my $rows = 0;
 

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, set => [ 'multimaster.row_fence_timeout=0', 'log_min_messages=warning' ]);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 2, set => [ 'multimaster.row_fence_timeout=0', 'log_min_messages=warning' ]);
 my ($victim, $neighbor, $winner) = map { $c->session($_) } 1, 1, 2;
 my $wins = 0;
 

@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-my $c = MtmCluster->new(nodes => 4, set => ['multimaster.heartbeat_recv_timeout=10s']);
+my $c = MtmCluster->new(in_home => 1, nodes => 4, set => ['multimaster.heartbeat_recv_timeout=10s']);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
 $c->set_leader(1);

@@ -13,7 +13,7 @@ use Socket;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $c = MtmCluster->new(nodes => 3, http => 1);
+my $c = MtmCluster->new(in_home => 1, nodes => 3, http => 1);
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
 $c->sync;
 

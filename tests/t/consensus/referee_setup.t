@@ -11,7 +11,7 @@ use MtmServer qw(free_ports);
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(nodes => 2, set => [ 'multimaster.heartbeat_recv_timeout=5s', 'log_statement=all' ]);
+my $c = MtmCluster->new(in_home => 1, nodes => 2, set => [ 'multimaster.heartbeat_recv_timeout=5s', 'log_statement=all' ]);
 my $port = free_ports(2);
 my $referee = MtmServer->new(port => $port, conf => [ "shared_preload_libraries = 'referee'", 'log_statement = all' ]);
 my $stock = MtmServer->new(port => $port + 1);
@@ -113,7 +113,7 @@ $_->destroy for $c;
 
 # --- three nodes need none -----------------------------------------------
 
-my $three = MtmCluster->new(nodes => 3);
+my $three = MtmCluster->new(in_home => 1, nodes => 3);
 like(($three->try(1, "SELECT mtm.add_referee('" . $referee->uri . "')"))[1],
 	qr/a referee is for a cluster of two nodes, this one has 3/, 'three nodes');
 

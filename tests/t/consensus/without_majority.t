@@ -10,7 +10,7 @@ use MtmCluster;
 use MtmServer qw(free_ports pg_program run_as_server);
 use Test::More;
 
-my $c = MtmCluster->new(referee => 1);
+my $c = MtmCluster->new(in_home => 1, referee => 1);
 my @members = ($c->nodes, 'referee');
 $c->query(1, 'CREATE ROLE guest; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)');
 $c->sync;

@@ -8,7 +8,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new;
+my $c = MtmCluster->new(cluster => 'relaxed');
 my $administrator = $c->session(1);
 my $tables = 0;
 

@@ -10,7 +10,7 @@ use MtmServer qw(lock_extension_directory);
 use Test::More;
 
 my $directory = lock_extension_directory();
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
 my $x = "mtm_result_$$";
 my %files;
 END { local $?; unlink keys %files; }

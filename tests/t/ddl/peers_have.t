@@ -16,7 +16,7 @@ use MtmSession;
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(in_home => 1, set => ['multimaster.heartbeat_recv_timeout=5s']);
 my $function = 'CREATE FUNCTION check_primary_key() RETURNS trigger LANGUAGE c AS \'refint\'';
 
 sub library_path

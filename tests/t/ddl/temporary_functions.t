@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], set => ['multimaster.heartbeat_recv_timeout=5s']);
 my $count = q{SELECT count(*) FROM pg_proc WHERE proname = 'f'};
 
 my $s = $c->session(1);

@@ -13,7 +13,7 @@ use Test::More;
 
 my $server = MtmServer->new(conf => ['fsync = off']);
 my $stock = MtmSession->new($server->uri);
-my $c = MtmCluster->new;
+my $c = MtmCluster->new(cluster => 'relaxed');
 my $SWITCHES = q{SELECT mtm.consistency(), current_setting('multimaster.monotonic_sequences'),
 	current_setting('multimaster.share_unlogged_tables')};
 

@@ -8,7 +8,7 @@ use MtmCluster;
 use MtmLocks;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong',
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong',
 	'multimaster.heartbeat_recv_timeout=20s', 'multimaster.lock_memory=64kB', 'max_prepared_transactions=2', 'deadlock_timeout=1h' ]);
 my ($one, $two, $observer) = map { $c->session($_) } 1, 2, 1;
 my @local = map { $c->session(1, setup => ['SET search_path = stock']) } 1, 2;

@@ -257,7 +257,8 @@ for my $try (1 .. $repeats)
 }
 my $cluster = cluster_id(1);
 is(value($_, 'SHOW work_mem'), "${_}MB", "node $_ has its own settings") for 1 .. 3;
-is(value(3, 'SELECT mtm.consistency()'), 'strict', 'the cluster has the requested level');
+is(value(3, "SELECT mtm.has_standard_level('shop'), current_setting('multimaster.standard')"), 't|on', 'the cluster is standard');
+is(value($_, 'SHOW multimaster.http_port'), $base + $_ + 8008 - 5432, "node $_ has an endpoint of its own") for 1 .. 3;
 is(value(3, 'SELECT name FROM mtm.databases WHERE replicated ORDER BY 1'), "postgres\nshop\ntemplate1", 'and replicates all databases');
 unlike(output(2), qr/systemctl/, 'no systemd unit is suggested');
 unlike(slurp("/proc/$pid{1}/environ") . join('', map { output($_) } 1 .. 3), qr/secret/, 'the password does not leak');

@@ -14,7 +14,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.log_keep_size=16MB', 'max_prepared_transactions=10' ]);
+my $c = MtmCluster->new(in_home => 1, nodes => 3, set => [ 'multimaster.log_keep_size=16MB', 'max_prepared_transactions=10' ]);
 my $first_port = free_ports(3);
 my @made;
 

@@ -12,7 +12,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(nodes => 2);
+my $c = MtmCluster->new(in_home => 1, nodes => 2);
 my $first_port = free_ports(3);
 my @made;
 

@@ -13,11 +13,12 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(referee => 1);
+my $c = MtmCluster->new(in_home => 1, referee => 1);
 my $port = free_ports(1);
 my $dir = "$c->{dir}.new";
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', $dir, '--port', $port);
-my $set = q{SELECT string_agg(name || ' ' || setting, ', ' ORDER BY name) FROM pg_file_settings WHERE sourcefile ~ 'auto.conf'};
+my $set = q{SELECT string_agg(name || ' ' || setting, ', ' ORDER BY name) FROM pg_file_settings WHERE sourcefile ~ 'auto.conf'
+	AND name <> 'multimaster.standard'};
 
 sub nothing_was_made
 {

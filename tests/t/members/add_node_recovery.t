@@ -11,7 +11,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(nodes => 2);
+my $c = MtmCluster->new(in_home => 1, nodes => 2);
 my $port = free_ports(3);
 my $dir = "$c->{dir}.new";
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', $dir, '--port', $port, '--host', '127.0.0.1');

@@ -15,7 +15,7 @@ my $port = free_ports(2);
 my $http = $port + 1;
 
 # No machine has this address, which is reserved for documentation
-my $c = MtmCluster->new(nodes => 2,
+my $c = MtmCluster->new(in_home => 1, nodes => 2,
 	set => [ 'multimaster.http_listen_address=192.0.2.1', "multimaster.http_port=$http", 'multimaster.heartbeat_recv_timeout=10s' ]);
 my $top = $c->{dir};
 

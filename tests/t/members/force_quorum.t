@@ -11,7 +11,7 @@ use MtmServer qw(pg_program run_as_server);
 use POSIX ();
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 4, set => [ 'multimaster.heartbeat_recv_timeout=1000', 'multimaster.heartbeat_send_timeout=100' ]);
+my $c = MtmCluster->new(in_home => 1, nodes => 4, set => [ 'multimaster.heartbeat_recv_timeout=1000', 'multimaster.heartbeat_send_timeout=100' ]);
 
 sub force
 {

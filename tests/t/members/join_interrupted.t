@@ -13,7 +13,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program);
 
-my $c = MtmCluster->new(nodes => 2);
+my $c = MtmCluster->new(in_home => 1, nodes => 2);
 my $port = free_ports(1);
 my $dir = "$c->{dir}.new";
 my $new = "host=127.0.0.1 port=$port dbname=mydb user=postgres";

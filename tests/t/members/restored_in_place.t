@@ -16,7 +16,7 @@ my $refusal = qr/is a restored or promoted copy of node 3/;
 
 for my $mode ('synchronous', 'eventual')
 {
-	my $c = MtmCluster->new(mode => $mode, http => 1, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
+	my $c = MtmCluster->new(in_home => 1, mode => $mode, http => 1, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
 	my ($dir, $backup, $there) = ($c->data_directory(3), "$c->{dir}/backup", $c->uri(3));
 	my $pg_ctl = sub { run_as_server(pg_program('pg_ctl'), '-ws', '-D', $dir, '-l', "$c->{dir}/node3.log", @_) };
 	my $both = "host=127.0.0.1,127.0.0.1 port=@{[ $c->{port} + 2 ]},$c->{port} dbname=mydb";

@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $c = MtmCluster->new;
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off']);
 $c->script(1, <<'SQL');
 CREATE TABLE shared (a int PRIMARY KEY);
 INSERT INTO shared SELECT generate_series(1, 10);

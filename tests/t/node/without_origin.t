@@ -13,7 +13,7 @@ use MtmCommand;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'wal_level=logical', 'track_commit_timestamp=on' ]);
+my $c = MtmCluster->new(in_home => 1, nodes => 3, set => [ 'wal_level=logical', 'track_commit_timestamp=on' ]);
 
 # --- what a subscriber gets ------------------------------------------------
 

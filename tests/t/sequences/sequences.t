@@ -10,7 +10,7 @@ use MtmCluster;
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
 
 # Values that a node draws in one statement
 sub draw

@@ -9,7 +9,7 @@ use List::Util qw(max);
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
 my %session = map { $_ => $c->session($_, setup => [ 'SET multimaster.commit_wait = "all"', 'SET client_min_messages = warning' ]) } $c->nodes;
 
 sub on { my ($node, $sql) = @_; return $session{$node}->query($sql); }

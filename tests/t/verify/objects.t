@@ -73,7 +73,7 @@ sub check_concurrent_ddl
 }
 
 subtest synchronous => sub {
-	my $c = MtmCluster->new;
+	my $c = MtmCluster->new(override => ['share_unlogged_tables=off']);
 	my @scenarios = map { +{ %$_, node => 3 } } scenarios('synchronous');
 
 	is($c->query(1, 'SELECT catalog FROM mtm.verify_catalogs() WHERE compared OR note IS NOT NULL ORDER BY catalog COLLATE "C"'),

@@ -17,7 +17,7 @@ sub check_mode
 {
 	my ($mode) = @_;
 	my $sync = $mode eq 'synchronous';
-	my $c = MtmCluster->new(mode => $mode);
+	my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], mode => $mode);
 	$c->skip_comparison('differences are planted');
 
 	# from here on the nodes assign different OIDs

@@ -11,7 +11,7 @@ use Test::More;
 use Time::HiRes ();
 use VerifyRows;
 
-my $c = MtmCluster->new;
+my $c = MtmCluster->new(override => ['share_unlogged_tables=off']);
 $c->skip_comparison('a page is damaged');
 $c->query(1, <<~'SQL');
 	CREATE TABLE big (id int PRIMARY KEY, v text);
