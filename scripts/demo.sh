@@ -1,6 +1,6 @@
 #!/bin/bash
-# A cluster in action, in a few minutes: "make demo" builds and installs, then
-# runs this.
+# A standard cluster in action, in a few minutes: "make demo" builds and installs,
+# then runs this.
 #
 #	demo.sh [DIRECTORY [PORT]]
 #
@@ -13,6 +13,7 @@ dir=${1:-/tmp/multimaster-demo}
 port=${2:-7541}
 mtm=$here/../cli/mtm
 bin=${PGBIN:-$(${PG_CONFIG:-pg_config} --bindir)}
+database=bank
 work=$(mktemp -d)
 export PGBIN=$bin
 
@@ -25,9 +26,10 @@ step()
 	printf '\n%s\n' "== $*"
 }
 
+# The demo's own database on a node
 uri()
 {
-	"$mtm" sandbox uri "$dir" "$1"
+	"$mtm" sandbox uri "$dir" "$1" | sed "s/dbname=mydb/dbname=$database/"
 }
 
 # Nothing here may hang: what takes longer than this has failed.
@@ -41,23 +43,24 @@ sql()
 	limit "$bin/psql" -X -q -A -t -v ON_ERROR_STOP=1 -d "$(uri "$1")" -c "$2"
 }
 
-# load NODE SECONDS SEED: TPC-B-like transactions, retried when another node was first
+# load NODE SECONDS SEED: TPC-B-like transactions, which are never retried
 load()
 {
-	limit "$bin/pgbench" -n -b tpcb-like -c 4 -T "$2" --random-seed="$3" --max-tries=1000 \
+	limit "$bin/pgbench" -n -b tpcb-like -c 4 -T "$2" --random-seed="$3" --max-tries=1 \
 		"$(uri "$1")" >"$work/load$1" 2>&1
 }
 
-# What a load did, in one line
+# summary NODE [may-fail]: prints what a load did, and fails if a transaction did not commit
 summary()
 {
-	awk -F': ' -v node="$1" '
+	awk -F': ' -v node="$1" -v may_fail="${2:-}" '
 		/transactions actually processed/ { n = $2 }
 		/failed transactions/ { failed = $2 }
-		/retried/ { retried = $2 }
 		/^tps/ { split($0, t, " "); tps = t[3] }
-		END { printf "  node %s: %s transactions, %.0f a second, failed %s, retried %s\n", node, n, tps, failed, retried }' \
-		"$work/load$1"
+		END {
+			printf "  node %s: %s transactions, %.0f per second, %d failed, none retried\n", node, n, tps, failed
+			exit !(n > 0 && (may_fail || failed ~ /^0 /))
+		}' "$work/load$1"
 }
 
 # A fingerprint of every row of every table, and what must be one sum
@@ -72,26 +75,13 @@ fingerprint()
 			UNION ALL SELECT 'history', md5(string_agg(h::text, '' ORDER BY h::text)) FROM pgbench_history h) x"
 }
 
-# Every node applies what the others have committed
-catch_up()
-{
-	local node other
-
-	for node in 1 2 3; do
-		for other in 1 2 3; do
-			[ "$(sql "$node" "SELECT mtm.wait_for($(sql "$other" 'SELECT mtm.applied_index()'), '30 s')")" = t ]
-		done
-	done
-}
-
-# All nodes are compared when each has what the others have committed.  Each
+# No wait is needed here, because a query on any node sees every commit.  Each
 # transaction adds the same amount to an account, a teller and a branch, and
 # notes it in the history: on each node the four sums must be equal, too.
 agree()
 {
 	local node first='' print
 
-	catch_up
 	for node in 1 2 3; do
 		print=$(fingerprint "$node")
 		echo "  node $node: $print"
@@ -114,18 +104,21 @@ if [ -e "$dir/sandbox.conf" ]; then
 	"$mtm" sandbox destroy "$dir"
 fi
 
-step "A cluster of three PostgreSQL servers on this machine"
-"$mtm" sandbox create "$dir" --port "$port"
+step "A standard cluster of three PostgreSQL servers on this machine"
+"$mtm" sandbox create "$dir" --standard --port "$port"
+
+step "createdb $database, through node 2"
+limit "$bin/createdb" --maintenance-db="$("$mtm" sandbox uri "$dir" 2)" "$database"
 
 step "Tables, made and filled through node 1"
 limit "$bin/pgbench" -i -q -s 5 "$(uri 1)" >"$work/init" 2>&1 || { cat "$work/init" >&2; false; }
-catch_up
 for node in 1 2 3; do
 	accounts=$(sql $node "SELECT count(*) FROM pgbench_accounts")
 	echo "  node $node: $accounts accounts"
+	[ "$accounts" = 500000 ]
 done
 
-step "Writing on all three nodes at once, 10 seconds"
+step "Writing on all three nodes at once for 10 seconds, without retries"
 pids=()
 for node in 1 2 3; do
 	load $node 10 $node &
@@ -152,8 +145,9 @@ sleep 2
 for pid in "${pids[@]}"; do
 	wait "$pid" || { cat "$work"/load* >&2; false; }
 done
+# If node 3 was the leader, a transaction can lose its locks and get a serialization failure
 for node in 1 2; do
-	summary $node
+	summary $node may-fail
 done
 "$mtm" sandbox status "$dir" || [ $? = 4 ]
 
@@ -166,7 +160,9 @@ step "Done in $((SECONDS - started)) s; the cluster is running"
 echo
 echo "Connect with psql and one of these, write anywhere:"
 echo
-"$mtm" sandbox uri "$dir" | sed 's/.*/  psql "&"/'
+for node in 1 2 3; do
+	echo "  psql \"$(uri $node)\""
+done
 echo
 command=mtm
 [ "$(command -v mtm || true)" ] || command=$(cd "$here/.." && pwd)/cli/mtm
