@@ -1,4 +1,4 @@
-# Three nodes on one machine; see docs/containers.md.
+# A standard cluster of three nodes on one machine; see docs/containers.md.
 name: multimaster
 
 x-node: &node
@@ -12,12 +12,9 @@ x-node: &node
   environment:
     MTM_PEERS: node1,node2,node3
     MTM_DATABASE: mydb
-    MTM_ALL_DATABASES: "on"
+    MTM_STANDARD: "on"
     MTM_PASSWORD_FILE: /run/secrets/password
     MTM_INIT_DIR: /etc/multimaster/init
-    MTM_SET: |
-      multimaster.http_port=8008
-      multimaster.http_listen_address=*
   healthcheck:
     # A node that is not online rejects this connection.
     test: [CMD, psql, -X, -d, mydb, -c, SELECT 1]
