@@ -48,7 +48,6 @@ nav:
       - members.md
       - backup.md
       - pgbackrest.md
-      - pgbackrest-stanzas.md
       - standby.md
       - tuning.md
       - verify.md
@@ -57,7 +56,8 @@ nav:
       - major-upgrade.md
       - troubleshooting.md
       - uninstall.md
-  - Distant sites:
+  - Other kinds of cluster:
+      - relaxed.md
       - asynchronous.md
   - "Reference: interfaces":
       - reference/settings.md
@@ -74,6 +74,7 @@ nav:
       - Exit codes of mtm: reference/exit-codes.md
       - reference/monitoring.md
   - "Reference: SQL behavior":
+      - reference/applications.md
       - reference/conflicts.md
       - reference/locks.md
       - reference/serializable.md
@@ -88,11 +89,15 @@ nav:
       - reference/extensions.md
   - "Reference: administration":
       - reference/install.md
+      - reference/databases.md
+      - reference/configuration.md
       - reference/containers.md
       - reference/security.md
       - reference/proxies.md
       - reference/members.md
       - reference/standby.md
+      - reference/backup.md
+      - reference/pgbackrest-stanzas.md
       - reference/operations.md
       - reference/replication.md
       - reference/verify.md

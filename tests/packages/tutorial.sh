@@ -34,7 +34,7 @@ sees()
 sees 'three: node 3 is online'
 sees 'Ann *| *90'
 sees 'Ann *| *60'
-sees 'The consistency level is strict'
+sees 'This is a standard cluster'
 sees '^2 of 3 nodes are online'
 sees '^3 of 3 nodes are online'
 sees 'this node accepts no sessions'

@@ -1,4 +1,5 @@
-# The examples of docs/pgbackrest-stanzas.md, and what mtm status reports about archives and slots.
+# The examples of docs/reference/pgbackrest-stanzas.md with the restore procedure of docs/backup.md,
+# and what mtm status reports about archives and slots.
 
 use strict;
 use warnings;
@@ -10,9 +11,12 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
-my @examples = slurp("$FindBin::Bin/../../../docs/pgbackrest-stanzas.md") =~ /^```\w+\n(.*?)^```/msg;
+sub examples_of { return slurp("$FindBin::Bin/../../../docs/$_[0]") =~ /^```\w*\n(.*?)^```/msg; }
+
+my @examples = examples_of('reference/pgbackrest-stanzas.md');
 my %unused = map { $_ => 1 } @examples;
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
+push @examples, examples_of('backup.md');
+my $c = MtmCluster->new(cluster => 'standard', nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
 my $top = $c->{dir};
 my $spare_port = free_ports(1);
 my $rows = 0;
@@ -30,7 +34,7 @@ sub example
 	s{/srv|/var/run/postgresql}{$top}g;
 	s/(node(\d)\npg1-port=)5432/$1 . ($c->{port} + $2 - 1)/e;
 	s/host=10\.0\.0\.(\d)/'host=127.0.0.1 port=' . ($c->{port} + $1 - 1)/ge;
-	s/--host 10\.0\.0\.1/--host 127.0.0.1 --port $spare_port/;
+	s/--host 10\.0\.0\.2/--host 127.0.0.1 --port $spare_port/;
 	s/10\.0\.0\.0/127.0.0.0/;
 	s{pgbackrest }{pgbackrest --config=$top/backrest.conf }g;
 	s{^mtm }{$top/mtm }mg;
@@ -49,7 +53,7 @@ sub stop
 	return;
 }
 
-END { local $?; stop($_) for $top ? qw(new1 new2) : (); }
+END { local $?; stop($_) for $top ? qw(new new2) : (); }
 
 # Writes through node 3, which has no backups.  Returns a time at which these nodes had all rows, and their number.
 sub write_rows
@@ -68,9 +72,9 @@ sub restored_rows
 {
 	my ($stanza, $point) = @_;
 	my $uri = $c->uri($stanza =~ /(\d)/);
-	stop('new1');
-	shell('rm -rf new1; ' . example('--type=time', node2 => $stanza, '2026-12-30 12:00:00+00' => $point->{time}));
-	poll_until(120, sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/new1.log");
+	stop('new');
+	shell('rm -rf new; ' . example('--type=time', node2 => $stanza, '2026-12-30 12:00:00+00' => $point->{time}) . example('pg_ctl'));
+	poll_until(120, sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/new.log");
 	return psql_ok($uri, 'SELECT count(*) FROM orders');
 }
 
@@ -128,15 +132,16 @@ is(restored_rows('node1b', $rebuilt), $rebuilt->{rows}, 'the new stanza of the r
 is(restored_rows('node2', $lost), $lost->{rows}, 'the other stanza covers the time without node 1');
 
 psql_ok($c->uri(2), split /\n/, example('RESET restore_command'));
-shell(example($_)) for 'cluster create', 'node add';
+shell(example($_, 'host=10.0.0.1 dbname=mydb' => 'host=10.0.0.2 dbname=home')) for 'cluster create', 'node add';
 my @new = ($c->uri(2), "host=127.0.0.1 port=$spare_port user=postgres dbname=mydb");
 psql_ok($_, 'INSERT INTO orders SELECT FROM generate_series(1, 500)') for @new;
 for my $uri (@new)
 {
 	ok(poll_until(60, sub { psql_ok($uri, 'SELECT count(*) FROM orders') == $lost->{rows} + 1000 }), 'the new cluster has old and new rows');
 }
+like(mtm_ok('status of the new cluster', 'status', '--wait', '-d', $new[0]), qr/This is a standard cluster/, 'it is standard again');
 mtm_ok('and its nodes are the same', 'cluster', 'verify', '-d', $new[0]);
 is(join('', keys %unused), '', 'every example was run');
-stop($_) for qw(new1 new2);
+stop($_) for qw(new new2);
 
 done_testing();

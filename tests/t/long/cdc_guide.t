@@ -14,7 +14,7 @@ use Test::More;
 
 my $guide = slurp("$FindBin::Bin/../../../docs/cdc.md");
 my @settings = map { s/ = /=/r =~ tr/'//dr } split /\n/, ($guide =~ /^```ini\n(.*?)^```/ms)[0];
-my $c = MtmCluster->new(proxy => 1, set => [ @settings, 'wal_retrieve_retry_interval=500ms' ]);
+my $c = MtmCluster->new(cluster => 'standard', proxy => 1, set => [ @settings, 'wal_retrieve_retry_interval=500ms' ]);
 my $stock = MtmServer->new(conf => [ 'wal_level = logical', 'wal_retrieve_retry_interval = 500ms', 'wal_receiver_status_interval = 1s' ]);
 my $port = $c->{port} + 7;
 my @status = ('status', '-d', $c->uri(1));

@@ -1,5 +1,5 @@
 # The commands of docs/migrate.md, and the point-in-time recovery of docs/backup.md, with only
-# addresses, paths and the time replaced.
+# addresses, paths and the time replaced.  The application's database is not the cluster's home.
 
 use strict;
 use warnings;
@@ -20,17 +20,17 @@ system('cp', $ENV{MTM} // "$top/cli/mtm", "$srv/mtm") == 0 or die 'could not cop
 
 sub stop { return run_as_server(pg_program('pg_ctl'), '-D', "$srv/$_[0]", '-s', 'stop'); }
 
-END { local $?; stop($_) for grep { -e "$srv/$_/postmaster.pid" } 'node2', 'new'; }
+END { local $?; stop($_) for grep { -e "$srv/$_/postmaster.pid" } 'node2', 'new', 'new2'; }
 
 sub localized
 {
 	local ($_) = @_;
-	s/port=7541/port=$new->{port}/g;
 	s/host=10\.0\.0\.9/host=127.0.0.1 port=$old->{port}/g;
 	s/host=10\.0\.0\.1/host=127.0.0.1 port=$new->{port}/g;
 	s/--host 10\.0\.0\.2/--host 127.0.0.1 --port $port/g;
 	s/10\.0\.0\./127.0.0./g;
 	s{/srv/}{$srv/}g;
+	s/(cluster create main="[^"]*dbname=)\w+/$1home/g;
 	s/dbname=mydb/dbname=shop/g;
 	s/(recovery_target_time = )'.*'/$1'$target'/;
 	return /^\$ / ? join("\n", /^\$ (.*)/mg) : $_;
@@ -77,7 +77,7 @@ sub example { my ($text) = @_; return localized((grep { index($_, $text) >= 0 } 
 
 my $first = $new->uri('shop');
 my $expected = psql_ok($first, $rows);
-shell('mkdir -p archive/node1 archive/restored backup');
+shell('mkdir -p archive/node1 backup');
 psql_ok($first, split /\n/, example('archive_mode = on'));
 $new->restart;
 mtm_ok('archiving is on', 'status', '--wait', '-d', $first);
@@ -88,15 +88,18 @@ shell(example('pg_restore'));
 is(psql_ok($second, $rows), $expected, 'the dump is restored');
 
 $target = psql_ok($first, 'SELECT now()');
-my $segment = psql_ok($first, 'DELETE FROM orders', 'SELECT pg_walfile_name(pg_switch_wal())');
-ok(wait_for(60, sub { psql_ok($first, "SELECT last_archived_wal >= '$segment' FROM pg_stat_archiver") eq 't' }), 'the WAL is archived');
+psql_ok($first, 'DELETE FROM orders');
 mtm_ok('the nodes are the same', 'cluster', 'verify', '-d', $first);
 stop('node2');
 $new->stop;
-shell(example('recovery.signal'));
+shell(example($_)) for 'recovery.signal', 'pg_ctl';
 ok(wait_for(60, sub { (psql($first, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }), 'recovery ends');
 psql_ok($first, split /\n/, example('RESET restore_command'));
 like(shell(example('mtm cluster create')), qr/node 1 is online/, 'the restored server becomes a cluster');
 is(psql_ok($first, $rows), $expected, 'with the rows of the target time');
+shell(example('mtm node add'));
+like(mtm_ok('status of the new cluster', 'status', '--wait', '-d', $first), qr/This is a standard cluster/, 'it is standard again');
+psql_ok($second, 'INSERT INTO orders DEFAULT VALUES');
+is(psql_ok($first, $rows), psql_ok($second, $rows), "and replicates the application's database");
 
 done_testing();

@@ -1,4 +1,4 @@
-# The steps of docs/uninstall.md, on a cluster with two databases.  The result must work without
+# The steps of docs/uninstall.md, on a standard cluster with three databases.  The result must work without
 # the library, and its dump must not mention multimaster.
 use strict;
 use warnings;
@@ -15,9 +15,9 @@ my $guide = slurp("$FindBin::Bin/../../../docs/uninstall.md");
 my ($leave, $advance) = map { s/^mydb-# //mgr } $guide =~ /^mydb=# (.*?;)$/msg;
 my $insert = 'INSERT INTO orders SELECT FROM generate_series(1, 2000)';
 
-my $c = MtmCluster->new(all_databases => 1, consistency => 'strict');
+my $c = MtmCluster->new(cluster => 'standard');
 $c->query(2, 'CREATE DATABASE shop');
-my @databases = qw(mydb shop);
+my @databases = qw(home mydb shop);
 for my $database (map { $c->in_database($_) } @databases)
 {
 	$database->query(3, "CREATE TYPE kind AS ENUM ('a'); CREATE TABLE orders (id serial PRIMARY KEY, k kind DEFAULT 'a')");
@@ -26,7 +26,7 @@ for my $database (map { $c->in_database($_) } @databases)
 $c->query(1, 'SET multimaster.read_consistency = strong; SELECT 1 FROM orders LIMIT 1');
 $c->compare_nodes;
 $c->stop($_) for 2, 3;
-is(($c->try_anyway(1, $leave))[1], '', 'the node leaves the cluster');
+is(($c->in_database('home')->try_anyway(1, $leave))[1], '', 'the node leaves the cluster');
 
 for my $name (split /\n/, $c->query(1, 'SELECT datname FROM pg_database WHERE datallowconn'))
 {
