@@ -66,6 +66,10 @@ get_index(const struct node *node, PGconn **conn, char *why, size_t why_size)
 	{
 		PQfinish(*conn);
 		*conn = PQconnectdbParams(names, values, 1);
+
+		/* A strong read would take a read lease, and that log entry would move the index again */
+		if (!node->is_plain)
+			PQclear(PQexec(*conn, "SET multimaster.read_consistency = local"));
 	}
 	result = PQexec(*conn, node->is_plain ? "SELECT 'online'" : STATUS);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
