@@ -364,7 +364,7 @@ judge_database(struct creation *c, struct member *m, PGconn *conn)
 	has_data = strcmp(objects, "0") != 0;
 	m->has_data |= has_data;
 	note(c, m, text_format("database %s", PQdb(conn)),
-		 has_data ? text_format("%s objects, %s", objects, column(result, "size")) : "empty",
+		 has_data ? text_format("%s object%s, %s", objects, strcmp(objects, "1") == 0 ? "" : "s", column(result, "size")) : "empty",
 		 c->nodes > 1 ? "empty" : "any", has_data && c->nodes > 1 ? BY_HAND : FINE,
 		 text_format("make a cluster of %s alone, then \"mtm node add\" copies it", m->name));
 	if (strcmp(prepared, "0") != 0)

@@ -11,7 +11,7 @@ use MtmCluster;
 use MtmWire;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, all_databases => 1, set => ['multimaster.heartbeat_recv_timeout=4s']);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, all_databases => 1, set => ['multimaster.heartbeat_recv_timeout=4s']);
 $c->set_leader(1);
 $c->query(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int);

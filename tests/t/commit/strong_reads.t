@@ -11,7 +11,7 @@ use MtmCluster;
 use MtmWire;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.max_online_lag=-1']);
+my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, set => ['multimaster.max_online_lag=-1']);
 my ($here, $there) = map { $c->session($_) } 1, 2;
 
 $there->query(<<'SQL');

@@ -179,7 +179,7 @@ for my $level ('warning', 'panic')
 	$w->put_parse("INSERT INTO other VALUES ($id) RETURNING id", 'kept');
 	$w->put('D', "Skept\0");
 	is($w->sync, 'T', "$name: a statement is prepared and described");
-	$there->query('TRUNCATE other');
+	$there->query('BEGIN; SET LOCAL multimaster.ddl_precedence = on; TRUNCATE other; COMMIT');
 	$c->sync;
 	$w->put_bind('kept');
 	$w->put_execute;

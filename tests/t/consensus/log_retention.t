@@ -53,7 +53,7 @@ $c->is_identical('after catching up');
 # Away for too long, and it went in the middle of a large transaction.  Node 1 is
 # to be the leader: a change of the leader would end that.
 $c->set_leader(1);
-my $holder = $c->session(1);
+my $holder = $c->relaxed_session(1);
 $holder->query('BEGIN');
 $holder->query("INSERT INTO big VALUES (-1000, 'held')");
 my $large = $c->session(3);

@@ -71,7 +71,7 @@ psql_ok(admin($last), 'CREATE DATABASE mydb');
 psql_ok(admin($last, 'mydb'), 'CREATE TABLE t (a int)');
 $findings = mtm_is('several problems', 3, qr/problems are left for you to fix first/, @create, @three, named('d', $last), '--yes');
 like($findings, qr/^b +connection .*refused.* by hand/m, 'a server that does not run');
-like($findings, qr/^d +database mydb +1 objects.* by hand +make a cluster of d alone/m, 'and one that has data');
+like($findings, qr/^d +database mydb +1 object,.* by hand +make a cluster of d alone/m, 'and one that has data');
 psql_ok(admin($last), 'DROP DATABASE mydb');
 $servers[1]->start;
 {
