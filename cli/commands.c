@@ -105,7 +105,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_BALANCE] = {"balance", 0, "UNIT", .choices = "client connection",
 		.help = "what HAProxy assigns to a node: each client address, or each connection (default for a new file: client)"},
 	[OPT_CANCEL_SCRIPT] = {"cancel-script", 0, "FILE",
-		.help = "send cancel requests to all nodes, using a Lua script that is written to this file"},
+		.help = "send cancel requests to all nodes, using a Lua script that is written to this file (default in a standard cluster: mtm-cancel.lua next to the configuration file)"},
 	[OPT_NO_ENDPOINT] = {"no-endpoint", 0,
 		.help = "check PostgreSQL directly, for nodes without an HTTP health endpoint"},
 	[OPT_CHECK_USER] = {"check-user", 0, "ROLE",
@@ -118,7 +118,19 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_ADMIN_USERS] = {"admin-users", 0, "USERS",
 		.help = "users allowed on the PgBouncer admin console (default: pgbouncer)"},
 	[OPT_POOL_MODE] = {"pool-mode", 0, "MODE", .choices = "transaction session",
-		.help = "pooling mode: transaction or session (default: transaction)"},
+		.help = "pooling mode: transaction or session (default for a new file: session in a standard cluster, else transaction)"},
+	[OPT_POOL_SIZE] = {"pool-size", 0, "N",
+		.help = "server connections per user and database (default for a new file: 20, or what max_connections allows with session pooling in a standard cluster)"},
+	[OPT_MAX_CLIENTS] = {"max-clients", 0, "N",
+		.help = "client connections that PgBouncer accepts (default for a new file: 1000, or twice the default pool size if that is more)"},
+	[OPT_CLIENT_TLS] = {"client-tls", 0, "MODE", .choices = "disable prefer require",
+		.help = "TLS between clients and PgBouncer: disable, prefer or require (default: require if there is a certificate)"},
+	[OPT_CLIENT_TLS_CERT] = {"client-tls-cert", 0, "FILE", .help = "certificate that PgBouncer presents to its clients"},
+	[OPT_CLIENT_TLS_KEY] = {"client-tls-key", 0, "FILE", .help = "private key for --client-tls-cert"},
+	[OPT_SERVER_TLS] = {"server-tls", 0, "MODE", .choices = "disable prefer require verify-ca verify-full",
+		.help = "sslmode between PgBouncer and the nodes (default: what this command's connection or the nodes require, else prefer)"},
+	[OPT_SERVER_TLS_CA] = {"server-tls-ca", 0, "FILE",
+		.help = "root certificate with which PgBouncer verifies the nodes (default: that of this command's connection)"},
 	[OPT_URI_FORMAT] = {"format", 'f', "FORMAT", .choices = "libpq jdbc go",
 		.help = "connection string syntax: libpq, jdbc or go (default: libpq)"},
 	[OPT_USER] = {"user", 'U', "ROLE",
@@ -320,13 +332,15 @@ static const struct command proxy_config_commands[] = {
 		"All connections from one client address go to the same node, which\n"
 		"pg_cancel_backend() and pg_dump --jobs require. A PgBouncer counts as one\n"
 		"client. With --balance connection, they are spread over all nodes instead,\n"
-		"and cancel requests work only with --cancel-script. Without --balance,\n"
+		"and cancel requests work only with the cancel script. Without --balance,\n"
 		"--write and --diff keep the choice of the existing file. Use --peer to share\n"
 		"the stick tables between several HAProxy instances.\n"
 		"\n"
-		"Replacing a file that mtm did not generate needs --overwrite, unless it is\n"
-		"the unmodified file from the Debian package. The old file is kept next to\n"
-		"the new one.",
+		"In a standard cluster, --write also writes the cancel script, next to FILE.\n"
+		"\n"
+		"Replacing a file that was edited, or that mtm did not generate, needs\n"
+		"--overwrite, unless it is the unmodified file from the Debian package. The\n"
+		"old file is kept next to the new one.",
 		.example =
 		"mtm proxy config haproxy -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --write /etc/haproxy/haproxy.cfg\n"
@@ -345,12 +359,22 @@ static const struct command proxy_config_commands[] = {
 		"frontend: NAME connects to any node, NAME_writer to the single writer, and\n"
 		"NAME_readers to any node that can serve reads. The configuration contains no\n"
 		"passwords; PgBouncer reads them from the file given by --auth-file. If the\n"
-		"cluster replicates several databases, all other names lead to the writer.",
+		"cluster replicates several databases, all other names lead to the writer.\n"
+		"\n"
+		"A standard cluster gets session pooling, with pools as large as the nodes'\n"
+		"max_connections allows, and NAME_writer and NAME_readers for each database.\n"
+		"PgBouncer requires TLS from the nodes if this command's connection or the\n"
+		"nodes themselves do.\n"
+		"\n"
+		"--write and --diff keep the pooling mode, sizes and TLS settings of the\n"
+		"existing file, unless an option changes them. Replacing a file that was\n"
+		"edited needs --overwrite, and keeps the old file next to the new one.",
 		.example =
 		"mtm proxy config pgbouncer -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --write /etc/pgbouncer/pgbouncer.ini",
 		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_USER, OPT_SANDBOX, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_PORT_PGBOUNCER,
-		OPT_HAPROXY_HOST, OPT_FRONT_PORT, OPT_AUTH_FILE, OPT_ADMIN_USERS, OPT_POOL_MODE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		OPT_HAPROXY_HOST, OPT_FRONT_PORT, OPT_AUTH_FILE, OPT_ADMIN_USERS, OPT_POOL_MODE, OPT_POOL_SIZE, OPT_MAX_CLIENTS,
+		OPT_CLIENT_TLS, OPT_CLIENT_TLS_CERT, OPT_CLIENT_TLS_KEY, OPT_SERVER_TLS, OPT_SERVER_TLS_CA, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_pgbouncer,
 	},
 	{.name = NULL}

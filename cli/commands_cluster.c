@@ -130,7 +130,8 @@ const struct command cluster_commands[] = {
 		"Prints a multi-host connection string for client-side failover without a\n"
 		"proxy. A node that is not online rejects the connection with SQLSTATE 57P03\n"
 		"(cannot_connect_now), and the client tries the next one. Passwords are not\n"
-		"printed.",
+		"printed. If this command's connection or the nodes themselves require TLS,\n"
+		"so does the printed string, with the same root certificate as this command.",
 		.example =
 		"mtm cluster uri -d \"host=10.0.0.1 dbname=mydb user=app\"\n"
 		"mtm cluster uri -d \"host=10.0.0.1 dbname=mydb user=app\" --format jdbc",

@@ -18,7 +18,7 @@
 #include "exit_codes.h"
 
 #define COMMAND_MAX_ARGUMENTS	1024	/* words after the command's name */
-#define COMMAND_MAX_OPTIONS		24
+#define COMMAND_MAX_OPTIONS		28
 #define COMMAND_MAX_REPEATS		64	/* uses of repeatable options in one line */
 
 enum option_id
@@ -88,6 +88,13 @@ enum option_id
 	OPT_AUTH_FILE,
 	OPT_ADMIN_USERS,
 	OPT_POOL_MODE,
+	OPT_POOL_SIZE,
+	OPT_MAX_CLIENTS,
+	OPT_CLIENT_TLS,
+	OPT_CLIENT_TLS_CERT,
+	OPT_CLIENT_TLS_KEY,
+	OPT_SERVER_TLS,
+	OPT_SERVER_TLS_CA,
 	OPT_URI_FORMAT,
 	OPT_USER,
 	OPT_MAN,

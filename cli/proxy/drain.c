@@ -564,6 +564,48 @@ wait_for_logins(const struct drain *d, PGconn *console, const char *name)
 	return check_interrupt(d);
 }
 
+static bool
+pools_sessions(PGconn *console)
+{
+	PGresult   *config = connection_command(console, "SHOW CONFIG", ANSWER_MS);
+	bool		found = false;
+
+	for (int r = 0; r < PQntuples(config) && !found; r++)
+		found = strcmp(PQgetvalue(config, r, 0), "pool_mode") == 0 && strcmp(PQgetvalue(config, r, 1), "session") == 0;
+	PQclear(config);
+	return found;
+}
+
+/*
+ * The RECONNECT commands for one PgBouncer.  With session pooling, they disconnect clients, so we spare
+ * the databases that have no connection to the node.  PgBouncer sees only HAProxy's address; process
+ * IDs tell where a connection ends, and one that matches by chance costs only a needless reconnect.
+ */
+static enum mtm_exit
+reconnect_commands(struct drain *d, PGconn *console, struct text_list *commands)
+{
+	PGresult   *servers = pools_sessions(console) ? connection_command(console, "SHOW SERVERS", ANSWER_MS) : NULL;
+	int			database = PQfnumber(servers, "database");
+	int			pid = PQfnumber(servers, "remote_pid");
+	const char *pids = "";
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (database < 0 || pid < 0)
+		text_list_add(commands, "RECONNECT");
+	else
+		rc = node_command(d, d->node, "SELECT ' ' || string_agg(pid::text, ' ') || ' ' FROM pg_stat_activity", 0, NULL,
+						  d->view.timeout_ms, &pids);
+	for (int r = 0; pids[0] != '\0' && r < PQntuples(servers); r++)
+	{
+		const char *command = text_format("RECONNECT \"%s\"", text_double_quotes(PQgetvalue(servers, r, database), '"'));
+
+		if (strstr(pids, text_format(" %s ", PQgetvalue(servers, r, pid))) != NULL && !text_list_has(commands, command))
+			text_list_add(commands, command);
+	}
+	PQclear(servers);
+	return rc;
+}
+
 enum mtm_exit
 drain_reconnect_pools(struct drain *d)
 {
@@ -575,7 +617,7 @@ drain_reconnect_pools(struct drain *d)
 	{
 		const char *name = pgbouncer_name(d->pgbouncers[i]);
 		const char *error;
-		PGresult   *result;
+		struct text_list commands = {0};
 
 		conns[i] = pgbouncer_open(d->pgbouncers[i], ANSWER_MS, &error);
 		if (conns[i] == NULL)
@@ -584,12 +626,16 @@ drain_reconnect_pools(struct drain *d)
 			break;
 		}
 		rc = wait_for_logins(d, conns[i], name);
-		if (rc != MTM_EXIT_OK)
-			break;
-		result = connection_command(conns[i], "RECONNECT", ANSWER_MS);
-		if (PQresultStatus(result) != PGRES_COMMAND_OK)
-			rc = fail(MTM_EXIT_INTERNAL, "RECONNECT on PgBouncer %s failed: %s", name, result_error(result, conns[i]));
-		PQclear(result);
+		if (rc == MTM_EXIT_OK)
+			rc = reconnect_commands(d, conns[i], &commands);
+		for (int k = 0; k < commands.n && rc == MTM_EXIT_OK; k++)
+		{
+			PGresult   *result = connection_command(conns[i], commands.item[k], ANSWER_MS);
+
+			if (PQresultStatus(result) != PGRES_COMMAND_OK)
+				rc = fail(MTM_EXIT_INTERNAL, "RECONNECT on PgBouncer %s failed: %s", name, result_error(result, conns[i]));
+			PQclear(result);
+		}
 	}
 	for (int i = 0; i < d->npgbouncers && rc == MTM_EXIT_OK; i++)
 	{

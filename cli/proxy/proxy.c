@@ -1,272 +1,69 @@
 /*-------------------------------------------------------------------------
  *
  * proxy.c
- *		mtm proxy config haproxy|pgbouncer: print, write or compare.
+ *		mtm proxy config haproxy|pgbouncer: what goes into the files.
  *
- * A file is replaced only when the program it is for accepts the new text, and
- * the old one was made by mtm, or is the Debian package's own and unchanged, or
- * --overwrite says so.  One that mtm did not make stays beside it.
+ * An option decides first, then the file that is being replaced, and then the
+ * default, which is different for a standard cluster.
  *
  *-------------------------------------------------------------------------
  */
 #include "../base/command.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
+#include "../base/escape.h"
 #include "../base/files.h"
-#include "../base/process.h"
 #include "../base/text.h"
-#include "../server/package_file.h"
+#include "../server/connection.h"
+#include "../server/standard.h"
+#include "../server/tls_requirement.h"
 #include "../status/unreplicated.h"
+#include "config_file.h"
 #include "proxy_config.h"
 #include "run.h"
 
 #define HAPROXY_PORT 5433
 #define PGBOUNCER_PORT 6432
-#define MADE_BY "Made by \"mtm proxy config"
-
-/* Absolute; NULL: it is in none of the places where programs are */
-static const char *
-find_program(const char *name)
-{
-	static const char *const places[] = {"/usr/sbin", "/usr/bin", "/usr/local/sbin", "/usr/local/bin", "/bin"};
-
-	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
-	{
-		const char *path = text_format("%s/%s", places[i], name);
-
-		if (access(path, X_OK) == 0)
-			return path;
-	}
-	return NULL;
-}
-
-/* A new file of our own next to path, with that text; NULL: an error was printed */
-static const char *
-write_beside(const char *path, const char *text, mode_t mode)
-{
-	const char *temp = text_format("%s" TEMP_SUFFIX, path);
-	int			fd = open(temp, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-	bool		ok = fd >= 0 && fchmod(fd, mode) == 0;
-	size_t		left = strlen(text);
-
-	for (const char *p = text; ok && left > 0;)
-	{
-		ssize_t		n = write(fd, p, left);
-
-		ok = n > 0 || (n < 0 && errno == EINTR);
-		if (n > 0)
-		{
-			p += n;
-			left -= (size_t) n;
-		}
-	}
-	ok = ok && fsync(fd) == 0;
-	if (!ok)
-		fail(MTM_EXIT_CONFIG, "could not write %s: %s", temp, strerror(errno));
-	if (fd >= 0)
-		close(fd);
-	if (!ok && fd >= 0)
-		unlink(temp);
-	return ok ? temp : NULL;
-}
-
-/* NULL: there is none, or it cannot be read */
-static const char *
-file_text(const char *path)
-{
-	FILE	   *file = fopen(path, "r");
-	struct text_buffer text = {0};
-	char		chunk[4096];
-	size_t		n;
-
-	if (file == NULL)
-		return NULL;
-	text_add(&text, "", 0);
-	while ((n = fread(chunk, 1, sizeof(chunk), file)) > 0)
-		text_add(&text, chunk, n);
-	if (ferror(file))
-		text.data = NULL;
-	fclose(file);
-	return text.data;
-}
+#define CANCEL_SCRIPT_NAME "mtm-cancel.lua"
 
 /*
- * Does the file say what it should?  Both programs read lines that end in CR LF.  Only
- * PgBouncer takes a last line without an end.
+ * Asks every node that answers.  Warns about local databases, with "advice" as the hint, unless that
+ * is NULL.  Returns the smallest session_pool_size(), or 0 if no node answered.
  */
-static bool
-says(const char *file, const char *text, bool haproxy)
+static int
+survey_nodes(const struct cluster_view *view, const char *advice)
 {
-	bool		ended = true;
+	struct text_list named = {0};
+	int			pool_size = 0;
 
-	while (*file != '\0' && *text != '\0')
+	for (int i = 0; i < view->n; i++)
 	{
-		size_t		file_len;
-		size_t		text_len;
-		size_t		file_next = text_line(file, &file_len);
-		size_t		text_next = text_line(text, &text_len);
+		const struct cluster_node *node = &view->node[i];
+		const char *error;
+		PGconn	   *conn = node->id == view->my_id ? view->conn :
+			strcmp(node->state, "unknown") == 0 ? NULL : cluster_reach(view, node, &error);
+		int			size = conn == NULL ? 0 : session_pool_size(conn, view->n, view->timeout_ms);
+		int			before = named.n;
+		struct databases d;
 
-		if (file_len != text_len || memcmp(file, text, text_len) != 0)
-			return false;
-		ended = file[file_next - 1] == '\n';
-		file += file_next;
-		text += text_next;
+		if (size > 0 && (pool_size == 0 || size < pool_size))
+			pool_size = size;
+		if (advice != NULL && conn != NULL && databases_read(conn, &d, view->timeout_ms))
+			for (int k = 0; k < d.local.n; k++)
+				if (!text_list_has(&named, d.local.item[k]))
+					text_list_add(&named, d.local.item[k]);
+		if (named.n > before)
+			unreplicated_warn(conn, text_format("node %d", node->id), NULL, advice);
+		if (conn != view->conn)
+			PQfinish(conn);
 	}
-	return *file == *text && (ended || !haproxy);
+	return pool_size;
 }
 
-/* haproxy -c of a file */
-static enum mtm_exit
-haproxy_accepts(const char *path)
-{
-	const char *program = find_program("haproxy");
-	const char *log = text_format("%s.check", path);
-	const char *argv[] = {program, "-c", "-q", "-f", path, NULL};
-	pid_t		pid;
-	int			code;
-
-	if (program == NULL)
-	{
-		warning("haproxy is not installed here, so the file was not checked");
-		return MTM_EXIT_OK;
-	}
-	pid = process_start(argv, log);
-	code = pid > 0 ? process_wait(pid) : 127;
-	if (code != 0)
-		fail(MTM_EXIT_CONFIG, "HAProxy does not accept the file, which was not written: %s", file_tail(log, 4));
-	unlink(log);
-	return code == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
-}
-
-/* A second name for a file that is about to be replaced; NULL: an error was printed */
-static const char *
-keep_file(const char *path)
-{
-	const char *kept = text_format("%s.before-mtm", path);
-
-	for (int n = 2; link(path, kept) != 0; n++)
-	{
-		if (errno != EEXIST || n > 99)
-		{
-			fail(MTM_EXIT_CONFIG, "could not keep %s as %s, so it is not replaced: %s", path, kept, strerror(errno));
-			return NULL;
-		}
-		kept = text_format("%s.before-mtm.%d", path, n);
-	}
-	return kept;
-}
-
-/* "program" reads the file; "haproxy" means that it has the syntax of haproxy.cfg */
-static enum mtm_exit
-write_config(const struct invocation *inv, const char *path, const char *text, mode_t mode, const char *program, bool haproxy)
-{
-	char	   *real = realpath(path, NULL);
-	const char *old;
-	const char *temp;
-	const char *kept = NULL;
-	bool		strange = false;
-	struct stat st;
-	enum mtm_exit rc = MTM_EXIT_OK;
-
-	/* a symbolic link stays one */
-	if (real != NULL)
-		path = text_copy(real);
-	free(real);
-	old = file_text(path);
-	if (old != NULL && says(old, text, haproxy))
-	{
-		progress("%s is up to date", path);
-		return MTM_EXIT_OK;
-	}
-	if (stat(path, &st) == 0)
-	{
-		strange = old == NULL || (old[0] != '\0' && strstr(old, MADE_BY) == NULL);
-		if (strange && !option_overrides(inv, OPT_OVERWRITE) && !package_file_untouched(program, path))
-		{
-			fail(MTM_EXIT_REFUSED, "%s was not made by mtm, and is not overwritten", path);
-			hint("\"--diff %s\" shows what would change; --overwrite replaces the file, and keeps it beside the new one.", path);
-			return MTM_EXIT_REFUSED;
-		}
-		mode = st.st_mode & 07777;
-	}
-	else if (errno != ENOENT)
-		return fail(MTM_EXIT_CONFIG, "%s cannot be used: %s", path, strerror(errno));
-	temp = write_beside(path, text, mode);
-	if (temp == NULL)
-		return MTM_EXIT_CONFIG;
-	/* the file keeps its owner, such as the user that PgBouncer runs as */
-	if (old != NULL && chown(temp, st.st_uid, st.st_gid) != 0 && geteuid() == 0)
-		rc = fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", temp, strerror(errno));
-	if (rc == MTM_EXIT_OK && haproxy)
-		rc = haproxy_accepts(temp);
-	if (rc == MTM_EXIT_OK && strange && (kept = keep_file(path)) == NULL)
-		rc = MTM_EXIT_CONFIG;
-	if (rc == MTM_EXIT_OK && rename(temp, path) != 0)
-	{
-		rc = fail(MTM_EXIT_CONFIG, "could not replace %s: %s", path, strerror(errno));
-		if (kept != NULL)
-			unlink(kept);
-	}
-	if (rc != MTM_EXIT_OK)
-	{
-		unlink(temp);
-		return rc;
-	}
-	if (kept != NULL)
-		progress("%s: the previous file is kept as %s", path, kept);
-	progress("%s written; run \"systemctl reload %s\" to apply it", path, program);
-	return MTM_EXIT_OK;
-}
-
-/* diff -u of the file and the text, on stdout */
-static enum mtm_exit
-diff_config(const char *path, const char *text, bool haproxy)
-{
-	const char *old = file_text(path);
-	FILE	   *diff;
-	int			status;
-
-	if (old == NULL)
-		return fail(MTM_EXIT_CONFIG, "could not read %s: %s", path, strerror(errno));
-	if (says(old, text, haproxy))
-		return MTM_EXIT_OK;
-	if (strncmp(old, "\xEF\xBB\xBF", 3) == 0)
-		warning("%s begins with a byte-order mark, which %s refuses", path, haproxy ? "HAProxy" : "PgBouncer");
-	if (haproxy && old[0] != '\0' && old[strlen(old) - 1] != '\n')
-		warning("the last line of %s has no trailing newline, which HAProxy requires", path);
-	fflush(stdout);
-	/* the name goes through the environment, so that no character of it means anything to the shell */
-	setenv("MTM_DIFF_FILE", path, 1);
-	diff = popen("exec diff -u --strip-trailing-cr --label \"$MTM_DIFF_FILE\" --label \"the cluster, now\" -- \"$MTM_DIFF_FILE\" -", "w");
-	if (diff == NULL)
-		return fail(MTM_EXIT_INTERNAL, "could not run diff: %s", strerror(errno));
-	fputs(text, diff);
-	status = pclose(diff);
-	if (!WIFEXITED(status) || WEXITSTATUS(status) > 1)
-		return fail(MTM_EXIT_INTERNAL, "diff failed");
-	return MTM_EXIT_DIFFERENT;
-}
-
-static enum mtm_exit
-print_config(const struct invocation *inv, const char *text, mode_t mode, bool haproxy)
-{
-	if (option_given(inv, OPT_WRITE) && option_given(inv, OPT_DIFF))
-		return fail(MTM_EXIT_USAGE, "--write and --diff cannot be used together");
-	if (option_given(inv, OPT_WRITE))
-		return write_config(inv, option_text(inv, OPT_WRITE, NULL), text, mode, haproxy ? "haproxy" : "pgbouncer", haproxy);
-	if (option_given(inv, OPT_DIFF))
-		return diff_config(option_text(inv, OPT_DIFF, NULL), text, haproxy);
-	fputs(text, stdout);
-	return MTM_EXIT_OK;
-}
+/* ---- HAProxy ---- */
 
 /* Every node's endpoint, or the reason why the file cannot be made */
 static enum mtm_exit
@@ -304,37 +101,41 @@ require_endpoints(struct cluster_view *view)
 
 /* Regenerating a file, as after an upgrade, must not move the whole load of a PgBouncer to one node. */
 static bool
-balances_per_connection(const struct invocation *inv)
+balances_per_connection(const struct invocation *inv, const char *old)
 {
-	const char *path = option_text(inv, OPT_WRITE, option_text(inv, OPT_DIFF, NULL));
-	const char *old;
-	struct stat st;
-
 	if (option_given(inv, OPT_BALANCE))
 		return strcmp(option_text(inv, OPT_BALANCE, NULL), "connection") == 0;
-	/* a pipe can be read only once */
-	old = path != NULL && stat(path, &st) == 0 && S_ISREG(st.st_mode) ? file_text(path) : NULL;
-	if (old == NULL || strstr(old, MADE_BY) == NULL || strstr(old, "\n" BALANCE_PER_CONNECTION) == NULL)
+	if (old == NULL || strstr(old, "\n" BALANCE_PER_CONNECTION) == NULL)
 		return false;
-	warning("%s spreads each client's connections over the nodes, so a cancellation can reach the wrong node", path);
+	warning("%s spreads each client's connections over the nodes, so a cancellation can reach the wrong node", config_path(inv));
 	hint("Use \"--balance client\" to keep each client on one node, or \"--balance connection\" to silence this warning.");
 	return true;
 }
 
+/* Where the existing file has the script, or else next to that file.  NULL: the configuration does not go to a file. */
+static const char *
+default_cancel_script(const char *path, const char *old)
+{
+	const char *script = old == NULL ? NULL : haproxy_script_in(old);
+	struct stat st;
+
+	if (script != NULL)
+		return script;
+	if (path == NULL || (stat(path, &st) == 0 && !S_ISREG(st.st_mode)) || (path = path_absolute(path)) == NULL)
+		return NULL;
+	return text_format("%.*s/" CANCEL_SCRIPT_NAME, (int) (strrchr(path, '/') - path), path);
+}
+
 /* The script is written first, because HAProxy reads it when it checks the configuration. */
 static enum mtm_exit
-print_haproxy_config(const struct invocation *inv, const char *text, const char *script)
+output_haproxy_config(const struct invocation *inv, const char *text, const char *script)
 {
-	const bool	diff = option_given(inv, OPT_DIFF);
-	enum mtm_exit rc = MTM_EXIT_OK;
+	const struct config_file files[] = {
+		{.path = script,.text = config_with_checksum(haproxy_cancel_script),.mode = 0644,.program = "haproxy",.is_script = true},
+		{.path = config_path(inv),.text = text,.mode = 0644,.program = "haproxy"},
+	};
 
-	if (script != NULL && !diff)
-		rc = write_config(inv, script, haproxy_cancel_script, 0644, "haproxy", false);
-	if (rc == MTM_EXIT_OK)
-		rc = print_config(inv, text, 0644, true);
-	if (rc == MTM_EXIT_OK && script != NULL && diff)
-		rc = diff_config(script, haproxy_cancel_script, true);
-	return rc;
+	return script != NULL ? config_output(inv, files, 2) : config_output(inv, &files[1], 1);
 }
 
 /* Absolute; NULL: an error was printed */
@@ -344,7 +145,7 @@ cancel_script_path(const struct invocation *inv)
 	const char *path = path_absolute(option_text(inv, OPT_CANCEL_SCRIPT, NULL));
 	const char *suffix = path == NULL ? NULL : strrchr(path, '.');
 
-	/* The configuration files are mtm's own as well, so write_config() would replace one that was named by mistake. */
+	/* The configuration files are mtm's own as well, so config_output() would replace one that was named by mistake. */
 	if (path != NULL && (suffix == NULL || strcmp(suffix, ".lua") != 0))
 	{
 		fail(MTM_EXIT_USAGE, "--cancel-script \"%s\" does not end in \".lua\"", path);
@@ -365,6 +166,7 @@ run_proxy_config_haproxy(const struct invocation *inv)
 		.check_user = option_text(inv, OPT_CHECK_USER, "mtm_check"),
 	};
 	struct cluster_view view;
+	const char *old = config_previous(inv);
 	const char *text;
 	enum mtm_exit rc;
 
@@ -378,19 +180,136 @@ run_proxy_config_haproxy(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--check-user \"%s\" is not a plain role name", opt.check_user);
 	if (option_given(inv, OPT_CANCEL_SCRIPT) && (opt.cancel_script = cancel_script_path(inv)) == NULL)
 		return MTM_EXIT_USAGE;
-	opt.per_connection = balances_per_connection(inv);
+	opt.per_connection = balances_per_connection(inv, old);
 	rc = cluster_open(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	unreplicated_warn(view.conn, text_format("node %d", view.my_id), NULL,
-					  "Do not access them through HAProxy: each node would return different data.");
+	(void) survey_nodes(&view, "Do not access them through HAProxy: each node would return different data.");
+	if (opt.cancel_script == NULL && cluster_is_standard(view.conn))
+		opt.cancel_script = default_cancel_script(config_path(inv), old);
 	if (opt.endpoint)
 		rc = require_endpoints(&view);
 	text = rc == MTM_EXIT_OK ? haproxy_config_text(&view, &opt) : NULL;
 	cluster_close(&view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	return text == NULL ? MTM_EXIT_CONFIG : print_haproxy_config(inv, text, opt.cancel_script);
+	return text == NULL ? MTM_EXIT_CONFIG : output_haproxy_config(inv, text, opt.cancel_script);
+}
+
+/* ---- PgBouncer ---- */
+
+static enum mtm_exit
+choose_pooling(const struct invocation *inv, const char *old, const struct cluster_view *view, struct pgbouncer_options *opt)
+{
+	const bool	standard = cluster_is_standard(view->conn);
+	const char *old_mode = text_line_value(old, "pool_mode");
+	int			room = survey_nodes(view, !opt->all_databases ? NULL :
+									"PgBouncer's entry \"*\" sends their clients to the writer, where they find other data after a "
+									"switchover. Connect such clients directly to a node, or replicate the databases.");
+
+	if (opt->all_databases && !view->databases.replicates_new)
+		warning("new databases are local to a node, but PgBouncer's entry \"*\" will send their clients to whichever node is the writer");
+	opt->pool_mode = option_text(inv, OPT_POOL_MODE, old_mode != NULL ? old_mode : standard ? "session" : "transaction");
+	pgbouncer_default_sizes(opt, standard ? room : 0);
+
+	/* Sizes that suited another mode are not kept. */
+	if (old_mode != NULL && strcmp(old_mode, opt->pool_mode) == 0)
+	{
+		const char *pool_size = text_line_value(old, "default_pool_size");
+		const char *max_clients = text_line_value(old, "max_client_conn");
+
+		opt->pool_size = pool_size != NULL ? atoi(pool_size) : opt->pool_size;
+		opt->max_clients = max_clients != NULL ? atoi(max_clients) : opt->max_clients;
+	}
+	if (!option_int(inv, OPT_POOL_SIZE, opt->pool_size, 1, 1000000, &opt->pool_size) ||
+		!option_int(inv, OPT_MAX_CLIENTS, opt->max_clients, 1, 1000000, &opt->max_clients))
+		return MTM_EXIT_USAGE;
+	if (room > 0 && opt->pool_size > room)
+	{
+		warning("a pool of %d connections can use up max_connections on a node, which has room for %d clients", opt->pool_size, room);
+		hint("Lower --pool-size, or raise max_connections.");
+	}
+	if (strcmp(opt->pool_mode, "session") != 0 && !option_given(inv, OPT_POOL_MODE) &&
+		connection_value(view->conn, "SELECT 1 FROM mtm.consistency() level WHERE level LIKE 'strict%'", 0, view->timeout_ms) != NULL)
+	{
+		warning("with %s pooling, clients share sessions: two of them can hold the same advisory lock, and prepared "
+				"statements, temporary tables and SET get lost", opt->pool_mode);
+		hint("Use \"--pool-mode session%s\" for applications that expect a single server, or \"--pool-mode transaction\" to "
+			 "silence this warning.", standard || room == 0 ? "" : text_format(" --pool-size %d", room));
+	}
+	return MTM_EXIT_OK;
+}
+
+/* A file name from an option, else the existing file's setting.  PgBouncer runs in another directory. */
+static const char *
+path_choice(const struct invocation *inv, enum option_id id, const char *old, const char *setting)
+{
+	const char *path = option_text(inv, id, NULL);
+
+	return path == NULL ? text_line_value(old, setting) : path[0] == '/' || path[0] == '\0' ? path : path_absolute(path);
+}
+
+static enum mtm_exit
+choose_client_tls(const struct invocation *inv, const char *old, struct pgbouncer_options *opt)
+{
+	const char *old_mode = text_line_value(old, "client_tls_sslmode");
+
+	opt->client_cert = path_choice(inv, OPT_CLIENT_TLS_CERT, old, "client_tls_cert_file");
+	opt->client_key = path_choice(inv, OPT_CLIENT_TLS_KEY, old, "client_tls_key_file");
+	opt->client_ca = text_line_value(old, "client_tls_ca_file");
+	if (option_given(inv, OPT_CLIENT_TLS_CERT) && (old_mode == NULL || strcmp(old_mode, "disable") == 0))
+		old_mode = "require";
+	opt->client_tls = option_text(inv, OPT_CLIENT_TLS, old_mode);
+	if ((option_given(inv, OPT_CLIENT_TLS_KEY) || (opt->client_tls != NULL && strcmp(opt->client_tls, "disable") != 0)) &&
+		(opt->client_cert == NULL || opt->client_key == NULL))
+		return fail(MTM_EXIT_USAGE, "TLS for PgBouncer's clients needs both --client-tls-cert and --client-tls-key");
+	return MTM_EXIT_OK;
+}
+
+static void
+choose_server_tls(const struct invocation *inv, const char *old, const struct cluster_view *view, struct pgbouncer_options *opt)
+{
+	opt->server_tls = option_text(inv, OPT_SERVER_TLS, text_line_value(old, "server_tls_sslmode"));
+	opt->server_ca = path_choice(inv, OPT_SERVER_TLS_CA, old, "server_tls_ca_file");
+	if (option_given(inv, OPT_SERVER_TLS_CA) && !option_given(inv, OPT_SERVER_TLS) &&
+		(opt->server_tls == NULL || strncmp(opt->server_tls, "verify", 6) != 0))
+		opt->server_tls = "verify-ca";
+
+	/* "prefer" in the existing file is the default, not a choice. */
+	if (!option_given(inv, OPT_SERVER_TLS) && (opt->server_tls == NULL || strcmp(opt->server_tls, "prefer") == 0))
+	{
+		const char *required = tls_required_mode(view);
+
+		opt->server_tls = required != NULL ? required : "prefer";
+
+		/* Anyone can get a certificate from the system's authorities, so with those the name has to be checked. */
+		if (strcmp(opt->server_tls, "verify-full") == 0 && tls_root_certificate(view->conn) != NULL)
+		{
+			opt->server_tls = "verify-ca";
+			warning("PgBouncer will verify the authority of the nodes' certificates, but not their host names, because it connects to HAProxy");
+			hint("Use \"--server-tls verify-full\" if every node's certificate includes the name \"%s\".", opt->haproxy_host);
+		}
+	}
+	if (opt->server_ca == NULL && strncmp(opt->server_tls, "verify", 6) == 0)
+		opt->server_ca = tls_root_certificate(view->conn);
+}
+
+/* false: an error was printed */
+static bool
+values_fit_ini(const struct pgbouncer_options *opt)
+{
+	const char *const values[] = {opt->listen, opt->haproxy_host, opt->auth_file, opt->admin_users, opt->client_cert,
+	opt->client_key, opt->server_ca};
+
+	for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
+	{
+		if (values[i] != NULL && (strpbrk(values[i], "\r\n;'\"") != NULL || values[i][0] == '\0'))
+		{
+			fail(MTM_EXIT_USAGE, "\"%s\" cannot be a value in pgbouncer.ini", printable(values[i]));
+			return false;
+		}
+	}
+	return true;
 }
 
 enum mtm_exit
@@ -402,27 +321,30 @@ run_proxy_config_pgbouncer(const struct invocation *inv)
 		.auth_type = "scram-sha-256",
 		.auth_file = option_text(inv, OPT_AUTH_FILE, "/etc/pgbouncer/userlist.txt"),
 		.admin_users = option_text(inv, OPT_ADMIN_USERS, "pgbouncer"),
-		.pool_mode = option_text(inv, OPT_POOL_MODE, "transaction"),
 		.socket_dir = "/var/run/postgresql",
 		.log_file = "/var/log/postgresql/pgbouncer.log",
 		.pid_file = "/var/run/postgresql/pgbouncer.pid",
 	};
-	const char *const values[] = {opt.listen, opt.haproxy_host, opt.auth_file, opt.admin_users};
+	struct config_file file = {.path = config_path(inv),.mode = 0640,.program = "pgbouncer"};
+	const char *old = config_previous(inv);
 	struct cluster_view view;
-	const char *text;
 	enum mtm_exit rc;
 
 	if (!option_int(inv, OPT_PORT_PGBOUNCER, PGBOUNCER_PORT, 1, 65535, &opt.port) ||
-		!option_int(inv, OPT_FRONT_PORT, HAPROXY_PORT, 1, 65535 - FRONT_COUNT, &opt.haproxy_port))
+		!option_int(inv, OPT_FRONT_PORT, HAPROXY_PORT, 1, 65535 - FRONT_COUNT, &opt.haproxy_port) ||
+		choose_client_tls(inv, old, &opt) != MTM_EXIT_OK || !values_fit_ini(&opt))
 		return MTM_EXIT_USAGE;
-	for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
-		if (strpbrk(values[i], "\r\n;'\"") != NULL || values[i][0] == '\0')
-			return fail(MTM_EXIT_USAGE, "\"%s\" cannot be a value in pgbouncer.ini", values[i]);
 	rc = cluster_open_for_clients(inv, &view);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	opt.all_databases = databases_are_several(&view.databases);
-	text = pgbouncer_config_text(view.database, &opt);
+	opt.databases = cluster_is_standard(view.conn) ? &view.databases : NULL;
+	rc = choose_pooling(inv, old, &view, &opt);
+	if (rc == MTM_EXIT_OK)
+		choose_server_tls(inv, old, &view, &opt);
 	cluster_close(&view);
-	return text == NULL ? MTM_EXIT_CONFIG : print_config(inv, text, 0640, false);
+	if (rc != MTM_EXIT_OK || !values_fit_ini(&opt))
+		return MTM_EXIT_USAGE;
+	file.text = pgbouncer_config_text(view.database, &opt);
+	return file.text == NULL ? MTM_EXIT_CONFIG : config_output(inv, &file, 1);
 }

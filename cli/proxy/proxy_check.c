@@ -18,6 +18,7 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/sandbox.h"
+#include "../server/tls_requirement.h"
 #include "drain.h"
 #include "proxy_config.h"
 #include "run.h"
@@ -274,6 +275,25 @@ check_setting(struct check *c, const char *name, const PGresult *config, const c
 	}
 }
 
+/*
+ * Logs in at HAProxy like PgBouncer.  The nodes' certificates need not include HAProxy's
+ * address, so the name is verified only if PgBouncer does that too.
+ */
+static const char *
+haproxy_conninfo(const struct cluster_view *view, const PGresult *config, const char *host, const char *port, const char *database)
+{
+	const char *conninfo = conninfo_with(view->conn, host, port, database);
+	const char *mode = connection_option(view->conn, "sslmode");
+
+	for (int r = 0; r < PQntuples(config); r++)
+		if (strcmp(PQgetvalue(config, r, 0), "server_tls_sslmode") == 0 && strcmp(PQgetvalue(config, r, 1), "verify-full") == 0)
+			return conninfo;
+	if (mode == NULL || strcmp(mode, "verify-full") != 0)
+		return conninfo;
+	/* libpq refuses verify-ca with the system's certificates */
+	return text_format(tls_root_certificate(view->conn) != NULL ? "%s sslmode=verify-ca" : "%s sslmode=require sslrootcert=''", conninfo);
+}
+
 /* A user of the console need not be one of the cluster */
 static const char *
 client_conninfo(const struct cluster_view *view, PGconn *console, const char *database)
@@ -328,7 +348,7 @@ check_pgbouncer(struct check *c, const struct cluster_view *view, const char *co
 			else
 				report(c, "pgbouncer", text_format("%s, database %s", name, alias), NULL, text_format("to %s:%s", host, port));
 			check_login(c, view, "pgbouncer -> haproxy", text_format("%s:%s", host, port),
-						conninfo_with(view->conn, host, port, database));
+						haproxy_conninfo(view, config, host, port, database));
 			check_login(c, view, "client -> pgbouncer", text_format("%s, database %s", name, alias), client_conninfo(view, console, alias));
 		}
 		if (used == 0)

@@ -45,6 +45,9 @@ struct haproxy_options
 
 extern const char haproxy_cancel_script[];
 
+/* The path from which a generated configuration loads that script, or NULL */
+extern const char *haproxy_script_in(const char *config);
+
 /* NULL: an error was printed */
 extern const char *haproxy_config_text(const struct cluster_view *view, const struct haproxy_options *opt);
 
@@ -58,12 +61,27 @@ struct pgbouncer_options
 	const char *auth_file;
 	const char *admin_users;
 	const char *pool_mode;
+	int			pool_size;		/* server connections of one user in one database */
+	int			max_clients;
+	bool		limit_database; /* pool_size also limits all users of a database together */
 	const char *socket_dir;		/* "" for none */
 	const char *log_file;
 	const char *pid_file;
 	bool		all_databases;	/* route every other name to the writer */
+	const struct databases *databases;	/* these get NAME_writer and NAME_readers too; may be NULL */
+	const char *server_tls;		/* the sslmode towards the nodes */
+	/* NULL: the setting is left out */
+	const char *server_ca;
+	const char *client_tls;
+	const char *client_cert;
+	const char *client_key;
+	const char *client_ca;
 };
 
+/* How many sessions of clients this node has room for, beside the cluster's own connections; 0: it did not answer */
+extern int	session_pool_size(PGconn *conn, int nodes, int timeout_ms);
+/* Sets the sizes for opt->pool_mode.  "room" is session_pool_size() in a standard cluster, and 0 in any other. */
+extern void pgbouncer_default_sizes(struct pgbouncer_options *opt, int room);
 /* NULL: an error was printed */
 extern const char *pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt);
 

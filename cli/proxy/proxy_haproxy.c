@@ -35,7 +35,10 @@
 #include <string.h>
 
 #include "../base/text.h"
+#include "config_file.h"
 #include "proxies.h"
+
+#define LOAD_SCRIPT ".if feature(LUA)\n    lua-load "
 
 static const char *const front_names[FRONT_COUNT] = {"any", "writer", "readers"};
 
@@ -61,12 +64,32 @@ quoted(const char *s)
 	*p++ = '"';
 	for (; *s != '\0'; s++)
 	{
-		if (strchr("\"\\$", *s) != NULL)
+		if (strchr("\"\\$\n\r", *s) != NULL)
 			*p++ = '\\';
-		*p++ = *s;
+		*p++ = *s == '\n' ? 'n' : *s == '\r' ? 'r' : *s;
 	}
 	*p = '"';
 	return out;
+}
+
+const char *
+haproxy_script_in(const char *config)
+{
+	const char *p = strstr(config, LOAD_SCRIPT "\"");
+	char	   *path;
+	char	   *out;
+
+	if (p == NULL)
+		return NULL;
+	out = path = text_alloc(strlen(p));
+	for (p += strlen(LOAD_SCRIPT) + 1; *p != '"' && *p != '\0'; p++)
+	{
+		bool		escaped = *p == '\\' && p[1] != '\0';
+
+		p += escaped;
+		*out++ = escaped && *p == 'n' ? '\n' : escaped && *p == 'r' ? '\r' : *p;
+	}
+	return path;
 }
 
 /* NULL: an error was printed */
@@ -225,7 +248,7 @@ global_section(const struct haproxy_options *opt)
 	if (has_stick_tables(opt) && opt->npeers == 0)
 		s = text_format("%s    localpeer local\n", s);
 	if (opt->cancel_script != NULL)
-		s = text_format("%s.if feature(LUA)\n    lua-load %s\n.else\n"
+		s = text_format("%s" LOAD_SCRIPT "%s\n.else\n"
 						"    .warning \"HAProxy was built without Lua, so a cancel request reaches only one node\"\n.endif\n",
 						s, quoted(opt->cancel_script));
 	return s;
@@ -238,6 +261,7 @@ haproxy_config_text(const struct cluster_view *view, const struct haproxy_option
 	const char *writer_lines = servers(view, opt, !opt->endpoint);
 	const char *peers = has_stick_tables(opt) ? peers_section(opt) : "";
 	const char *active = "";
+	const char *text;
 	const char *writer_body = opt->endpoint ? "    balance first\n" :
 		"    stick-table type integer size 1 peers mtm_peers\n    stick on int(1)\n";
 
@@ -246,7 +270,7 @@ haproxy_config_text(const struct cluster_view *view, const struct haproxy_option
 	if (opt->endpoint && !opt->per_connection)
 		active = text_format("\n# A client stays on its node while that is up here, which a draining node is not\n"
 							 "backend active_nodes\n    option httpchk GET /read-only\n%s", lines);
-	return text_format("# Made by \"mtm proxy config haproxy\" from the cluster's own list of nodes.\n"
+	text = text_format("# Made by \"mtm proxy config haproxy\" from the cluster's own list of nodes.\n"
 					   "# \"mtm proxy config haproxy --diff FILE\" tells what has changed since.\n\n"
 					   "%s\n"
 					   "defaults\n"
@@ -276,4 +300,5 @@ haproxy_config_text(const struct cluster_view *view, const struct haproxy_option
 					   front_and_back(FRONT_READERS, opt, view->n, "Any node that may be read",
 									  balance_rules(FRONT_READERS, view, opt), lines),
 					   active);
+	return config_with_checksum(text);
 }

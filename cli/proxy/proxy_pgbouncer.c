@@ -19,29 +19,107 @@
  */
 #include "proxy_config.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "../base/text.h"
+#include "../server/connection.h"
+#include "config_file.h"
+
+/* For each other node: its link and its lock-holding backends.  Once: the background check, mtm and monitoring. */
+#define CONNECTIONS_PER_PEER 3
+#define CONNECTIONS_SPARE 8
+
+int
+session_pool_size(PGconn *conn, int nodes, int timeout_ms)
+{
+	const char *value = connection_value(conn, "SELECT current_setting('max_connections')::int"
+										 " - current_setting('superuser_reserved_connections')::int"
+										 " - coalesce(current_setting('reserved_connections', true)::int, 0)", 0, timeout_ms);
+	int			size;
+
+	if (value == NULL)
+		return 0;
+	size = atoi(value) - CONNECTIONS_PER_PEER * (nodes - 1) - CONNECTIONS_SPARE;
+	return size > 1 ? size : 1;
+}
+
+void
+pgbouncer_default_sizes(struct pgbouncer_options *opt, int room)
+{
+	/* Each session needs a server connection, and all of them can be on one node. */
+	opt->limit_database = room > 0 && strcmp(opt->pool_mode, "session") == 0;
+	opt->pool_size = opt->limit_database ? room : 20;
+	opt->max_clients = opt->pool_size > 500 ? 2 * opt->pool_size : 1000;
+}
+
+/* Names in its file cannot be quoted. */
+static bool
+is_plain_name(const char *name)
+{
+	return strspn(name, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_.-") == strlen(name);
+}
+
+/* Is this name too long for PgBouncer, or would it hide a database? */
+static bool
+is_unusable_entry(const char *name, const struct databases *d)
+{
+	return strlen(name) > 63 || strcmp(name, d->home) == 0 || text_list_has(&d->others, name) || text_list_has(&d->local, name);
+}
+
+/* The entries of one database, for the front ends from "first" on */
+static const char *
+entries(const char *database, enum front first, const struct pgbouncer_options *opt)
+{
+	const char *s = "";
+
+	for (enum front f = first; f < FRONT_COUNT; f++)
+		if (f == FRONT_ANY || opt->databases == NULL || !is_unusable_entry(front_database(database, f), opt->databases))
+			s = text_format("%s%s = host=%s port=%d dbname=%s\n", s, front_database(database, f),
+							opt->haproxy_host, opt->haproxy_port + (int) f, database);
+	return s;
+}
+
+static const char *
+databases_section(const char *database, const struct pgbouncer_options *opt)
+{
+	const char *s = entries(database, FRONT_ANY, opt);
+
+	for (int i = -1; opt->databases != NULL && i < opt->databases->others.n; i++)
+	{
+		const char *name = i < 0 ? opt->databases->home : opt->databases->others.item[i];
+
+		if (strcmp(name, database) != 0 && is_plain_name(name))
+			s = text_format("%s%s", s, entries(name, FRONT_WRITER, opt));
+	}
+	if (!opt->all_databases)
+		return s;
+	return text_format("%s;; every other database, on the writer\n* = host=%s port=%d\n", s,
+					   opt->haproxy_host, opt->haproxy_port + FRONT_WRITER);
+}
+
+static const char *
+setting(const char *name, const char *value)
+{
+	return value == NULL ? "" : text_format("%s = %s\n", name, value);
+}
 
 const char *
 pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 {
-	const char *databases = "";
+	const char *tls = text_format("%s%s%s%s%s%s", setting("server_tls_sslmode", opt->server_tls),
+								  setting("server_tls_ca_file", opt->server_ca), setting("client_tls_sslmode", opt->client_tls),
+								  setting("client_tls_cert_file", opt->client_cert), setting("client_tls_key_file", opt->client_key),
+								  setting("client_tls_ca_file", opt->client_ca));
+	const char *text;
 
-	/* names in its file cannot be quoted */
-	if (strspn(database, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_.-") != strlen(database))
+	if (!is_plain_name(database))
 	{
 		fail(MTM_EXIT_CONFIG, "the database name \"%s\" cannot be written in pgbouncer.ini", database);
 		hint("PgBouncer accepts only letters, digits, \"_\", \".\" and \"-\".");
 		return NULL;
 	}
-	for (enum front f = FRONT_ANY; f < FRONT_COUNT; f++)
-		databases = text_format("%s%s = host=%s port=%d dbname=%s\n", databases, front_database(database, f),
-								opt->haproxy_host, opt->haproxy_port + (int) f, database);
-	if (opt->all_databases)
-		databases = text_format("%s;; every other database, on the writer\n* = host=%s port=%d\n", databases,
-								opt->haproxy_host, opt->haproxy_port + FRONT_WRITER);
-	return text_format(";; Made by \"mtm proxy config pgbouncer\" from the cluster's own list of nodes.\n"
+	text = text_format(";; Made by \"mtm proxy config pgbouncer\" from the cluster's own list of nodes.\n"
 					   ";; \"mtm proxy config pgbouncer --diff FILE\" tells what has changed since.\n\n"
 					   ";; any node, one writer at a time, any node that may be read\n"
 					   "[databases]\n"
@@ -56,8 +134,9 @@ pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 					   "auth_file = %s\n"
 					   "admin_users = %s\n"
 					   "pool_mode = %s\n"
-					   "max_client_conn = 1000\n"
-					   "default_pool_size = 20\n"
+					   "max_client_conn = %d\n"
+					   "default_pool_size = %d\n"
+					   "%s"
 					   "server_round_robin = 1\n"
 					   "server_lifetime = 300\n"
 					   "server_idle_timeout = 300\n"
@@ -66,7 +145,7 @@ pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 					   "server_check_delay = 5\n"
 					   "server_check_query = select 1\n"
 					   "server_fast_close = 1\n"
-					   "server_tls_sslmode = prefer\n"
+					   "%s"
 					   "query_wait_timeout = 30\n"
 					   "tcp_keepalive = 1\n"
 					   "tcp_keepidle = 30\n"
@@ -76,6 +155,8 @@ pgbouncer_config_text(const char *database, const struct pgbouncer_options *opt)
 					   "ignore_startup_parameters = extra_float_digits\n"
 					   "log_connections = 0\n"
 					   "log_disconnections = 0\n",
-					   databases, opt->listen, opt->port, opt->socket_dir, opt->log_file, opt->pid_file,
-					   opt->auth_type, opt->auth_file, opt->admin_users, opt->pool_mode);
+					   databases_section(database, opt), opt->listen, opt->port, opt->socket_dir, opt->log_file, opt->pid_file,
+					   opt->auth_type, opt->auth_file, opt->admin_users, opt->pool_mode, opt->max_clients, opt->pool_size,
+					   opt->limit_database ? text_format("max_db_connections = %d\n", opt->pool_size) : "", tls);
+	return config_with_checksum(text);
 }

@@ -22,11 +22,13 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/server_processes.h"
+#include "config_file.h"
 #include "proxies.h"
 #include "proxy_config.h"
 #include "sandbox_proxy.h"
 
 #define ANSWER_MS 1000
+#define QUERY_MS 10000
 #define POLL_MS 50
 #define STOP_MS 5000
 
@@ -138,10 +140,23 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_da
 		.log_file = "",			/* it goes to output.log, as HAProxy's */
 		.pid_file = "",			/* we know it by its directory */
 		.all_databases = all_databases,
+		.server_tls = "prefer",
 	};
 	const char *text;
 	const char *ini;
+	int			room = 0;
 
+	if (standard)
+	{
+		const char *error;
+		PGconn	   *conn = connection_open(sandbox_conninfo(sb, 1, sb->database), QUERY_MS, &error);
+
+		if (conn == NULL)
+			return fail(MTM_EXIT_CONNECT, "could not connect to node 1: %s", error);
+		room = session_pool_size(conn, sb->nodes, QUERY_MS);
+		PQfinish(conn);
+	}
+	pgbouncer_default_sizes(&pgbouncer, room);
 	make_view(sb, view);
 	text = haproxy_config_text(view, &haproxy);
 	ini = pgbouncer_config_text(sb->database, &pgbouncer);
@@ -152,7 +167,7 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_da
 			return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s",
 						sandbox_proxy_dir(sb, proxy_names[i]), strerror(errno));
 	if (!file_append(text_format("%s/haproxy.cfg", haproxy_dir), text) ||
-		!file_append(haproxy.cancel_script, haproxy_cancel_script) ||
+		!file_append(haproxy.cancel_script, config_with_checksum(haproxy_cancel_script)) ||
 		!file_append(text_format("%s/pgbouncer.ini", pgbouncer_dir), ini) ||
 		!file_append(text_format("%s/userlist.txt", pgbouncer_dir), "\"" SANDBOX_SUPERUSER "\" \"\"\n"))
 		return MTM_EXIT_CONFIG;

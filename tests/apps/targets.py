@@ -15,7 +15,7 @@ import psycopg2
 
 PATIENCE = 180
 FIRST_PORT = int(os.environ["MTM_TEST_PORT"])
-CONSISTENCY = os.environ.get("CONSISTENCY") or "strict"
+CONSISTENCY = os.environ.get("CONSISTENCY") or "standard"
 NODES = (1, 2, 3)
 SETTINGS = ["fsync=off", "jit=off", "max_connections=100", "log_connections=on", "timezone=UTC"]
 
@@ -115,9 +115,10 @@ class Stock(Target):
 
 class Cluster(Target):
     def create(self):
-        mtm("sandbox", "create", self.data, "--consistency", CONSISTENCY, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
+        kind = ["--standard"] if CONSISTENCY == "standard" else ["--consistency", CONSISTENCY, "--all-databases"]
+        mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *(f"--set={setting}" for setting in SETTINGS + ["multimaster.heartbeat_recv_timeout=10s"]),
-            "--all-databases", *(["--balance=connection"] if self.name == "spread" else []))
+            *(["--balance=connection"] if self.name == "spread" else []))
         # The OID counters of nodes that have been in use differ.
         for node in NODES:
             query(FIRST_PORT + node - 1, "CREATE TEMP TABLE skew (t text); DROP TABLE skew;" * (3 * node))
@@ -126,8 +127,9 @@ class Cluster(Target):
             # leastconn would give all of an application's connections to the node that the others use least.
             self._edit("haproxy/haproxy.cfg", "balance leastconn", "balance roundrobin")
             self._reload_haproxy()
-        # The applications use prepared statements and session locks.
-        self._edit("pgbouncer/pgbouncer.ini", "pool_mode = transaction", "pool_mode = session")
+        if CONSISTENCY != "standard":
+            # The applications use prepared statements and session locks.
+            self._edit("pgbouncer/pgbouncer.ini", "pool_mode = transaction", "pool_mode = session")
         self._wait_for_proxies()
 
     def _edit(self, name, old, new):

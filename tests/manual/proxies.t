@@ -1,6 +1,6 @@
 # docs/proxies.md, walked through with real servers and proxies: several masters
-# behind a load balancer; then a configuration of the user's own, without the
-# health endpoint, as the page has it, and a switchover with that.
+# behind a load balancer; TLS on every hop; then a configuration of the user's own,
+# without the health endpoint, as the page has it, and a switchover with that.
 
 use strict;
 use warnings;
@@ -8,12 +8,13 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/../t";
 use MtmCluster;
+use MtmServer qw(short_tempdir);
 use Test::More;
 use Time::HiRes qw(time);
 
 # --- several masters, monitoring, a load balancer ---------------------------------
 
-my $c = MtmCluster->new(proxy => 1, balance => 'connection');
+my $c = MtmCluster->new(cluster => 'standard', proxy => 1, balance => 'connection');
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, node int)');
 $c->sync;
 $c->query($_, "INSERT INTO t VALUES ($_, $_)") for $c->nodes;
@@ -26,6 +27,67 @@ $_->query('BEGIN') for @sessions;
 my %nodes = map { $_->query('SELECT mtm.my_node_id()') => 1 } @sessions;
 is(join(' ', sort keys %nodes), '1 2 3', 'and spreads sessions over all nodes');
 undef @sessions;
+
+my @clients = map { MtmSession->new($c->proxy_uri('writer')) } 1 .. 30;
+is(join('', map { $_->query('SELECT pg_try_advisory_lock(7)') } @clients), 't' . 'f' x 29, '30 clients of PgBouncer have a session each');
+undef @clients;
+
+# --- TLS ---------------------------------------------------------------------------
+
+my $dir = short_tempdir();
+my $ini = "$c->{dir}/pgbouncer/pgbouncer.ini";
+my ($pooler) = $c->proxy_uri('any') =~ /port=(\d+)/;
+my $console = $c->proxy_uri('any') . ' dbname=pgbouncer';
+
+sub mtm_says { return join ' ', $c->command(@_); }
+sub answer { my ($uri, $sql) = @_; return (MtmCluster::run_program('psql', '-XAtq', '-d', $uri, '-c', $sql))[1]; }
+
+# The nodes' certificates do not have the name by which PgBouncer reaches HAProxy.
+$c->command('cert', 'init-ca', "$dir/pki");
+system('install', '-m', 644, "$dir/pki/ca.crt", "$dir/c a.crt") == 0 or die 'no root certificate';
+for my $node ($c->nodes)
+{
+	$c->command('cert', 'issue', "$dir/pki", "node$node", '--host', '127.0.0.1', '--install', $c->data_directory($node));
+	$c->query($node, $_) for 'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()';
+	poll_until(30, sub { answer($c->uri($node) . ' sslmode=require', 'SELECT 1') eq "1\n" }) or timed_out("no TLS on node $node");
+}
+my $verified = $c->uri(1) . " sslmode=verify-full sslrootcert='$dir/c a.crt'";
+like(mtm_says('cluster', 'uri', '-d', $verified, '--format', $_), qr/^0 \S+&sslmode=verify-full&sslrootcert=\S+c%20a\.crt$/,
+	"the connection string for $_ keeps the TLS requirement") for qw(libpq jdbc go);
+my $uri = ($c->command('cluster', 'uri', '-d', $verified))[1] =~ s/\n//r;
+is(answer($uri, 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'), "t\n", 'and works');
+unlike(mtm_says('cluster', 'uri', '-d', $c->uri(1)), qr/ssl/, 'without a requirement it has none');
+
+my $data = $c->data_directory(1);
+my @generate = ('proxy', 'config', 'pgbouncer', '--write', "$dir/pgbouncer.ini", '--listen', '127.0.0.1', '--port', $pooler,
+	'--haproxy-host', 'localhost', '--haproxy-port', $pooler - 3);
+like(mtm_says(@generate, '-d', $verified, '--client-tls-cert', "$data/server.crt", '--client-tls-key', "$data/server.key"),
+	qr/^0 .*not their host names/, 'PgBouncer gets TLS on both sides');
+like(mtm_says(@generate, '-d', $c->uri(1)), qr/^0 .*is up to date/, 'which the file keeps without the options');
+
+# The sandbox's PgBouncer takes that file, with its own logins and paths.
+my $generated = do { local (@ARGV, $/) = "$dir/pgbouncer.ini"; <> };
+my $plain = do { local (@ARGV, $/) = $ini; <> };
+$generated =~ s/^$_ =.*/($plain =~ m{^($_ =.*)}m)[0]/me for qw(auth_type auth_file admin_users logfile pidfile unix_socket_dir);
+sub write_ini { open my $file, '>', $ini or die "$ini: $!"; print $file $_[0]; close $file or die "$ini: $!"; return; }
+write_ini($generated);
+answer($console, 'RELOAD');
+my $pooled = $c->proxy_uri('writer');
+like(answer("$pooled sslmode=disable", 'SELECT 1'), qr/SSL required/, 'a client without TLS is refused');
+is(answer("$pooled sslmode=verify-full sslrootcert='$dir/c a.crt'", 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'), "t\n",
+	'one with TLS reaches the node with TLS');
+my @check = ('proxy', 'check', '-d', $verified, '--pgbouncer', $console);
+like(mtm_says(@check), qr/^0 All \d+ hops are working.*pgbouncer -> haproxy +localhost/s, 'mtm proxy check with verify-full');
+write_ini($generated =~ s/verify-ca/verify-full/r);
+answer($console, 'RELOAD');
+like(mtm_says(@check), qr/^4 .*pgbouncer -> haproxy.*does not match host name/, 'it fails if PgBouncer verifies a name that the nodes lack');
+
+# The switchover below keeps a client connected, which takes transaction pooling.
+write_ini($plain =~ s/^pool_mode = session/pool_mode = transaction/mr);
+
+$c->home->query(1, "SELECT mtm.alter_node(3, conninfo || ' sslmode=verify-ca sslrootcert=root.crt') FROM mtm.nodes() WHERE id = 3");
+like(mtm_says('cluster', 'uri', '-d', $c->uri(1)), qr/^0 .*no root certificate was given.*&sslmode=require$/s, "the nodes' own requirement counts too");
+like(mtm_says('proxy', 'config', 'pgbouncer', '-d', $c->uri(1)), qr/^server_tls_sslmode = require$/m, 'also for PgBouncer');
 
 # --- HAProxy without the endpoint ------------------------------------------------
 

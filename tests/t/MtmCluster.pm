@@ -191,6 +191,7 @@ sub new
 	{
 		$self->query(1, 'CREATE DATABASE mydb');
 		s/\bdbname=home\b/dbname=mydb/ or die "no database in $_" for @{ $self->{uris} };
+		$self->_add_to_pgbouncer if $options{proxy};
 	}
 	$self->query(1, join '; ', map { "ALTER DATABASE mydb SET multimaster.$_" } @{ $options{override} }) if $standard && $options{override};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
@@ -221,13 +222,29 @@ sub uri
 	return $node eq 'referee' ? $self->{referee_uri} : $self->{uris}[ $node - 1 ];
 }
 
+# The sandbox's PgBouncer has entries for the home.  This adds the same for "mydb".
+sub _add_to_pgbouncer
+{
+	my ($self) = @_;
+	my $ini = "$self->{dir}/pgbouncer/pgbouncer.ini";
+	my $text = do { local (@ARGV, $/) = $ini; <> };
+
+	$text =~ s/^home(\w* = .*dbname=)home\n/$&mydb$1mydb\n/mg or die "$ini has no entries for the home";
+	open my $file, '>', $ini or die "$ini: $!";
+	print $file $text;
+	close $file or die "$ini: $!";
+	my ($code, $said) = run_program(pg_program('psql'), '-Xq', '-d', $self->proxy_uri('any') . ' dbname=pgbouncer', '-c', 'RELOAD');
+	die "could not reload PgBouncer: $said" if $code != 0;
+	return;
+}
+
 # Through PgBouncer and HAProxy: any, writer or readers; the cluster was made with proxy => 1
 sub proxy_uri
 {
 	my ($self, $front) = @_;
 	my %uri;
 	@uri{qw(any writer readers)} = split /\n/, _mtm('sandbox', 'uri', $self->{dir}, '--proxy');
-	return $uri{$front};
+	return $uri{$front} =~ s/\bdbname=('?)home/dbname=$1mydb/r;
 }
 
 # The command on this cluster; returns exit code and output

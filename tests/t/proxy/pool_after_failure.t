@@ -39,6 +39,9 @@ sub servers
 	return;
 }
 
+# Only with transaction pooling do clients share connections, and survive RECONNECT.
+console(q{SET pool_mode = transaction});
+
 my ($text, $code);
 ok(poll_until(60, sub { ($code, $text) = $c->mtm('proxy', 'check'); $code == 0 }), 'the proxies work') or diag($text);
 my @session = map { MtmSession->new($c->proxy_uri('writer')) } 1, 2;

@@ -93,12 +93,13 @@ ok($c->wait_online(60), 'all are online again');
 
 # --- without a proxy: libpq goes on to the next host ----------------------------------
 
-($code, my $uri) = $c->mtm('cluster', 'uri');
+my @cluster_uri = ('cluster', 'uri', '-d', $c->uri(1));
+($code, my $uri) = $c->command(@cluster_uri);
 chomp $uri;
 is($code, 0, 'mtm cluster uri');
 like($uri, qr{^postgresql://postgres\@127\.0\.0\.1:\d+,127\.0\.0\.1:\d+,127\.0\.0\.1:\d+/mydb\?target_session_attrs=read-write}, 'for libpq');
-like(($c->mtm('cluster', 'uri', '--format', 'jdbc'))[1], qr{^jdbc:postgresql://127\.0\.0\.1:\d+,.*/mydb\?user=postgres&targetServerType=primary}, 'for JDBC');
-like(($c->mtm('cluster', 'uri', '--format', 'go', '-U', 'a b'))[1], qr{^postgresql://a%20b\@127}, 'for Go, a role with a blank');
+like(($c->command(@cluster_uri, '--format', 'jdbc'))[1], qr{^jdbc:postgresql://127\.0\.0\.1:\d+,.*/mydb\?user=postgres&targetServerType=primary}, 'for JDBC');
+like(($c->command(@cluster_uri, '--format', 'go', '-U', 'a b'))[1], qr{^postgresql://a%20b\@127}, 'for Go, a role with a blank');
 
 sub answers { return scalar qx(timeout 20 psql -XAtq -d '$uri' -c 'SELECT mtm.my_node_id()' 2>&1); }
 

@@ -13,7 +13,7 @@ use IO::Socket::UNIX;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $c = MtmCluster->new(http => 1);
+my $c = MtmCluster->new(cluster => 'standard', http => 1);
 my $dir = short_tempdir();
 chmod 0777, $dir;
 my $port = free_ports(6);
@@ -77,9 +77,29 @@ for my $case ([ 'haproxy', "$dir/haproxy.cfg", @haproxy ],
 	($code, $text) = config($program, @options, '--diff', $file);
 	is($code, 8, "$program: a lost line is a difference");
 	like($text, qr/^\+.*(retries|pool_mode)/m, "$program: which is shown");
-	($code, $text) = config($program, @options, '--write', $file);
-	is($code, 0, "$program: written again");
-	is(slurp($file), $made, "$program: as it was");
+	my $edited = slurp($file);
+	like(join(' ', config($program, @options, '--write', $file)), qr/^6 .*has been edited.*--overwrite/s, "$program: an edited file is refused");
+	is(slurp($file), $edited, "$program: and stays as it was");
+	is((config($program, @options, '--write', $file, '--overwrite'))[0], 0, "$program: --overwrite replaces it");
+	is(slurp($file) . slurp("$file.before-mtm"), $made . $edited, "$program: and keeps a copy");
+	unlink "$file.before-mtm";
+
+	is((config($program, (map { $_ eq $port ? 999 : $_ } @options), '--write', $file))[0], 0, "$program: an unedited file is replaced");
+	ok(slurp($file) =~ /[:=]999\b/ && !-e "$file.before-mtm", "$program: without a copy");
+
+	# as release 1.7 wrote it
+	my $unsigned = slurp($file) =~ s/^.*Checksum.*\n//mr =~ s/^max_db_connections.*\n//mr;
+	spew($file, $unsigned . ($program eq 'haproxy' ? "    maxconn 50\n" : "stats_users = watcher\n"));
+	like(join(' ', config($program, @options, '--write', $file)), qr/^6 .*edited line that begins with "(maxconn|stats_users)"/s,
+		"$program: without a checksum, an added line is noticed");
+	spew($file, $unsigned =~ s/(timeout client|query_wait_timeout =) \w+/$1 7/r);
+	is((config($program, @options, '--write', $file))[0], 6, "$program: and so is a changed one");
+	spew($file, $unsigned);
+	like(join(' ', config($program, @options, '--write', $file)), qr/^0 .*had no checksum/s, "$program: otherwise it is replaced");
+	is(slurp($file) . slurp("$file.before-mtm"), $made . $unsigned, "$program: with a copy");
+	unlink "$file.before-mtm";
+	spew($file, $made =~ s/^.*Checksum.*\n//mr);
+	is((config($program, @options, '--diff', $file))[0], 0, "$program: the missing checksum alone is no difference");
 
 	spew($file, "# somebody's own\n");
 	($code, $text) = config($program, @options, '--write', $file);
@@ -109,6 +129,76 @@ for my $case ([ 'haproxy', "$dir/haproxy.cfg", @haproxy ],
 	}
 	isnt((config($program, @options, '--write', "$dir/no/such"))[0], 0, "$program: a folder that is not there is an error");
 }
+
+# --- the cancel script ---------------------------------------------------
+
+like(slurp("$dir/haproxy.cfg"), qr{^    lua-load "\Q$dir\E/mtm-cancel\.lua"$}m, 'a standard cluster gets the cancel script');
+like(slurp("$dir/mtm-cancel.lua"), qr/register_service/, 'next to the configuration');
+spew("$dir/printed.cfg", (config('haproxy', @haproxy))[1]);
+unlike(slurp("$dir/printed.cfg"), qr/lua/, 'a printed configuration needs no second file');
+is(system('haproxy', '-c', '-q', '-f', "$dir/printed.cfg"), 0, 'and is valid');
+is((config('haproxy', @haproxy, '--write', "$dir/printed.cfg", '--cancel-script', qq{$dir/a "\$b\n.lua}))[0], 0, 'a script elsewhere');
+is((config('haproxy', @haproxy, '--diff', "$dir/printed.cfg"))[0], 0, 'stays there');
+mkdir "$dir/own";
+spew("$dir/own/haproxy.cfg", "# somebody's own\n");
+config('haproxy', @haproxy, '--write', "$dir/own/haproxy.cfg");
+ok(!-e "$dir/own/mtm-cancel.lua", 'a refused configuration leaves no script');
+
+# --- PgBouncer's choices -------------------------------------------------
+
+my $said;
+
+# Generates one file again and again; returns its pooling mode and sizes
+sub pooling
+{
+	$said = join ' ', config('pgbouncer', '--write', "$dir/pools.ini", @_);
+	return join ' ', slurp("$dir/pools.ini") =~ /^(?:pool_mode|max_client_conn|default_pool_size|max_db_connections) = (.*)/mg;
+}
+
+# 100 connections, less 3 for superusers, 3 for each other node and 8 spare ones
+is(pooling(), 'session 1000 83 83', 'a standard cluster pools sessions, as many as a node can take');
+unlike($said, qr/warning/, 'without a warning');
+like(slurp("$dir/pools.ini"), qr/^home_readers = \S+ port=5435 dbname=home$/m, 'other databases have names for the readers too');
+is(pooling('--pool-size', 90, '--max-clients', 200), 'session 200 90 90', 'options set the sizes');
+like($said, qr/room for 83 clients/, 'with a warning if they are too large');
+is(pooling('--port', 7000), 'session 200 90 90', 'the file keeps them');
+is(pooling('--pool-mode', 'transaction'), 'transaction 1000 20', 'but not for another mode');
+unlike($said, qr/warning/, 'which was asked for');
+is(pooling(), 'transaction 1000 20', 'the file keeps its mode');
+like($said, qr/^0 .*same advisory lock.*--pool-mode session/s, 'with a warning about transaction pooling');
+
+sub mark_standard
+{
+	my ($value) = @_;
+	$c->query(1, "ALTER SYSTEM SET multimaster.standard = $value");
+	$c->query(1, 'SELECT pg_reload_conf()');
+	poll_until(30, sub { $c->query(1, 'SHOW multimaster.standard') eq $value }) or timed_out('the setting was not reloaded');
+	return;
+}
+
+mark_standard('off');
+like((config('pgbouncer'))[1], qr/same advisory lock.*--pool-size 83.*^pool_mode = transaction$/ms, 'another strict cluster gets that mode and warning');
+config('haproxy', @haproxy, '--write', "$dir/strict.cfg");
+like(slurp("$dir/strict.cfg"), qr/^(?!.*lua).*frontend writer/s, 'and no cancel script');
+mark_standard('on');
+
+pooling('--client-tls-cert', '/a/pool.crt');
+like($said, qr/^1 .*needs both/, 'a certificate without its key is refused');
+pooling('--server-tls-ca', "/a\nauth_type = trust");
+like($said, qr/^1 .*cannot be a value/s, 'and so is a line break in a file name');
+
+$c->query(1, 'CREATE DATABASE home_writer');
+$c->query(1, 'CREATE DATABASE "a = b"');
+$c->home->query(1, "SELECT mtm.set_new_databases('local')");
+$c->sync;
+$c->query(3, 'CREATE DATABASE legacy');
+$c->home->query(1, "SELECT mtm.set_new_databases('replicated')");
+pooling();
+unlike(slurp("$dir/pools.ini"), qr/^(home_writer|a) = /m, 'no entry hides a database, or has a name that PgBouncer would misread');
+like($said, qr/not replicated on node 3: "legacy"/, 'a local database is named, also if only another node has it');
+like((config('haproxy', @haproxy))[1], qr/not replicated on node 3: "legacy"/, 'for HAProxy too');
+$c->query(3, 'DROP DATABASE legacy');
+$c->query(1, "DROP DATABASE $_") for 'home_writer', '"a = b"';
 
 # --- a reload keeps the pin ----------------------------------------------
 

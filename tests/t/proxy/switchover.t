@@ -82,6 +82,10 @@ is(service(1), 'active', 'and does nothing');
 
 # --- every node in turn, under load -----------------------------------------
 
+# Only with transaction pooling do the clients stay connected.
+console('SET pool_mode = transaction');
+like(console('SHOW CONFIG'), qr/^pool_mode\|transaction/m, 'transaction pooling');
+
 $c->query(1, 'CREATE TABLE written (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), client int, node int)');
 $c->query(1, 'CREATE TABLE account (client int PRIMARY KEY, balance bigint NOT NULL)');
 $c->query(1, 'INSERT INTO account SELECT i, 0 FROM generate_series(0, 7) i');
@@ -139,7 +143,18 @@ like(console('SHOW CONFIG'), qr/^pool_mode\|session/m, 'session pooling');
 ($code, $text) = $c->command('proxy', 'check', '-d', $c->uri(1), '--pgbouncer', $c->proxy_uri('any') . ' user=teller dbname=pgbouncer');
 is($code, 0, 'proxy check by a user of the console whom the cluster does not know') or diag($text);
 
-my $s = MtmSession->new($c->proxy_uri('any'));
+console($_) for 'RECONNECT', 'WAIT_CLOSE';
+my $s = MtmSession->new($c->proxy_uri('writer'));
+my $other = 1 + $s->query('SELECT mtm.my_node_id()') % 3;
+$s->query('SELECT pg_advisory_lock(7)');
+($code, $text) = $c->mtm('switchover', '--from', $other, '--timeout', 60);
+is($code, 0, 'a switchover of another node than the writer') or diag($text);
+is(eval { $s->query('SELECT pg_advisory_unlock(7)') }, 't', "leaves the writer's sessions alone");
+$s->close;
+($code, $text) = $c->mtm('node', 'undrain', $other, '--timeout', 60);
+is($code, 0, 'the node is back') or diag($text);
+
+$s = MtmSession->new($c->proxy_uri('any'));
 $s->query('BEGIN');
 my $node = $s->query('SELECT mtm.my_node_id()');
 $s->query('INSERT INTO written (client, node) VALUES (100, mtm.my_node_id())');
