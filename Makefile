@@ -10,7 +10,7 @@
 #	make check-assert	regress, isolation and cluster tests on a PostgreSQL with assertions
 #	make check-versions	regress, isolation and cluster tests on the other supported PostgreSQL versions
 #	make check-parallel	regress, isolation, differential and cluster tests with parallel apply forced on
-#	make check-delegation	those and the fault tests, with the home applied like any other database
+#	make check-relaxed	regress, isolation, cluster and fault tests with relaxed consistency and one database
 #	make check-twins	the regress tests in two copies of one template at once
 #	make check-apps	Django, Active Record and other libraries on a stock server and on a cluster
 #	make check-packages	build the packages, and use them on a new Debian, as root
@@ -111,7 +111,7 @@ endif
 pgregress: installed
 	$(MAKE) -C tests/pgregress pgregress
 
-# Takes VERSIONS, LAYERS, TESTS and JOBS.
+# Takes VERSIONS, LAYERS, TESTS, JOBS and PART.
 check-versions:
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/versions check
@@ -120,11 +120,11 @@ check-parallel: installed
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/t parallel
 	MTM_TEST_PARALLEL=single WITH_LOADS=1 tests/run-all.sh regress isolation differential t
-	MTM_TEST_PARALLEL=random TESTS='verify/*.t $$(filter-out verify/%,$$(LOADS))' tests/run-all.sh t
+	$(MAKE) -C tests/t random-runs
 
-check-delegation: installed
+check-relaxed: installed
 	scripts/install-packages.sh test
-	MTM_TEST_DELEGATION=1 tests/run-all.sh regress isolation differential t faults
+	MTM_TEST_CLUSTER=relaxed WITH_LOADS=1 tests/run-all.sh regress isolation t faults
 
 check-twins: installed
 	$(MAKE) -C tests/regress check-twins
@@ -161,4 +161,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-delegation check-twins check-packages coverage sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-relaxed check-twins check-packages coverage sim differential bench pgregress soak failover hooks docs clean

@@ -3,16 +3,19 @@
 #
 #	release.sh [--list]
 #
-# Nothing here names a suite.  Each directory of tests/ gives these steps:
+# Each directory of tests/ gives these steps:
 #
 #	a layer of run-all.sh					"run-all.sh NAME"
 #	a Makefile with "release-steps"			one "make" for each line of arguments that this target prints
 #	any other Makefile						"make check"
 #	no Makefile								one "prove" for each *.t
 #
-# A step that fails does not stop the others.  build/release has the output of each step and
-# remembers those that passed, which the next run skips.  It is emptied when the commit, the
-# working tree or the version of PostgreSQL has changed.
+# A step runs the tests of its directory.  If it runs only some, or those of other directories,
+# its line ends with "# PATH...", relative to tests/.
+#
+# A step that fails does not stop the others.  If all its failures are timeouts (t/MtmVerdict.pm), it
+# runs once more.  build/release has the output of each step.  For those that passed, it also has a
+# checksum of what they depend on (inputs.sh), and later runs skip them as long as that is the same.
 #
 # STEP_LIMIT: seconds after which a step fails (six hours).
 set -uo pipefail
@@ -22,7 +25,9 @@ cd "$(dirname "$0")/.." || exit 1
 state=build/release
 
 # A release is not tested with a selection that was meant for another command.
-unset MAKEFLAGS MAKELEVEL MFLAGS TESTS LAYERS PART VERSIONS APPS TARGETS KINDS RELEASE
+unset MAKEFLAGS MAKELEVEL MFLAGS TESTS LAYERS PART VERSIONS APPS TARGETS KINDS RELEASE SEEDS CONSISTENCY WITH_LOADS \
+	MTM_TEST_CLUSTER MTM_TEST_PARALLEL MTM_TEST_DELEGATION MTM_TEST_PASSED
+limit_s=${STEP_LIMIT:-21600}
 
 fail()
 {
@@ -36,7 +41,8 @@ find_steps()
 	local layers directory arguments files
 
 	layers=$(tests/run-all.sh --list) || return
-	sed 's|^|tests/run-all.sh |' <<<"$layers"
+	# The release-steps of these two contain all their tests.
+	sed -E '/^(t|upgrade)$/d; s|^|tests/run-all.sh |' <<<"$layers"
 	for directory in tests/*/; do
 		directory=${directory%/}
 		if [ ! -e "$directory/Makefile" ]; then
@@ -51,20 +57,44 @@ find_steps()
 	done
 }
 
-checksum()
+# The checksum of what a step depends on
+inputs_of()
 {
-	sha256sum | cut -c 1-16
+	local words paths
+
+	read -r -a words <<<"$1"
+	case $1 in
+		*" # "*) read -r -a paths <<<"${1##* # }" ;;
+		make*) paths=("${words[2]#tests/}") ;;
+		*) paths=("${words[1]#tests/}") ;;
+	esac
+	tests/inputs.sh "${paths[@]}"
 }
 
-# Identifies what is being tested
-subject()
+# Where a step's files are kept, without their suffixes
+name_of()
 {
-	{
-		git rev-parse HEAD &&
-			git diff --binary HEAD &&
-			git ls-files -z --others --exclude-standard | xargs -0r sha256sum -- &&
-			"${PG_CONFIG:-pg_config}" --version
-	} | checksum
+	echo "$state/$(sha256sum <<<"${1% # *}" | cut -c 1-16)"
+}
+
+attempt()
+{
+	local step=$1 name=$2
+
+	: >"$name.timeouts"
+	# A server that a test leaves behind must not hold the lock.
+	MTM_TEST_TIMEOUTS=$PWD/$name.timeouts LAYER_LIMIT=$limit_s \
+		timeout -k 60 "$limit_s" bash -c "$step" </dev/null >"$name.log" 2>&1 9>&- &
+	wait $!
+}
+
+# run-all.sh retries its tests itself, and records none here.
+only_timed_out()
+{
+	local name=$1
+
+	[ -s "$name.timeouts" ] && ! grep -q 'Further testing stopped' "$name.log" &&
+		[ "$(sed -nE 's/^([^ ]+\.t) +\(Wstat: .*/\1/p' "$name.log" | sort)" = "$(sort "$name.timeouts")" ]
 }
 
 # timeout has put the step into a process group of its own, which the terminal does not signal.
@@ -84,44 +114,63 @@ fi
 [ $# = 0 ] || fail "usage: release.sh [--list]"
 mapfile -t steps <<<"$found"
 
-mkdir -p build
+mkdir -p "$state"
 exec 9>"$state.lock"
 flock -n 9 || fail "make check-release is already running in $PWD"
-tested=$(subject) || fail "could not identify the commit" "make check-release needs a Git checkout."
-if [ "$(cat "$state/subject" 2>/dev/null)" != "$tested" ]; then
-	rm -rf "$state"
-	mkdir "$state" && echo "$tested" >"$state/subject" || exit 1
-fi
+product=$(tests/inputs.sh) || fail "could not identify the sources" "make check-release needs a Git checkout."
 
 trap interrupted INT TERM HUP
-failures=()
 number=0
 for step in "${steps[@]}"; do
-	name=$state/$(checksum <<<"$step")
+	name=$(name_of "$step")
 	started=$SECONDS
-	printf '[%d/%d] %s: ' $((++number)) ${#steps[@]} "$step"
-	if [ -e "$name.passed" ]; then
+	printf '[%d/%d] %s: ' $((++number)) ${#steps[@]} "${step% # *}"
+	inputs=$(inputs_of "$step") || fail "could not find what this step depends on"
+	if grep -qsxF "$inputs" "$name.passed"; then
 		echo "passed earlier"
 		continue
 	fi
 
-	# A server that a test leaves behind must not hold the lock.
-	timeout -k 60 "${STEP_LIMIT:-21600}" bash -c "$step" </dev/null >"$name.log" 2>&1 9>&- &
-	wait $!
+	rm -f "$name.passed" "$name.first"
+	attempt "$step" "$name"
 	rc=$?
-	[ "$(subject)" = "$tested" ] || fail "the working tree has changed during this step; see \"git status\""
-	if [ $rc = 0 ]; then
-		touch "$name.passed"
-		echo "passed in $((SECONDS - started)) s"
-	else
+	if [ $rc != 0 ] && [ $rc != 124 ] && only_timed_out "$name"; then
+		printf 'timed out, trying again: '
+		mv "$name.log" "$name.first"
+		attempt "$step" "$name"
+		rc=$?
+	fi
+	# The following steps would test the old build.
+	[ "$(tests/inputs.sh)" = "$product" ] || fail "the product's sources have changed during this step; see \"git status\""
+	if [ $rc != 0 ]; then
 		echo "FAILED after $((SECONDS - started)) s"
 		tail -n 20 "$name.log" | sed 's/^/   /'
-		failures+=("failed: $step (see $name.log)")
+	elif [ "$(inputs_of "$step")" != "$inputs" ]; then
+		echo "not counted, because its files have changed meanwhile"
+	else
+		echo "$inputs" >"$name.passed"
+		echo "passed in $((SECONDS - started)) s"
+	fi
+done
+
+# The verdict is about the files as they are now.
+failures=()
+logs=()
+flaky=()
+for step in "${steps[@]}"; do
+	name=$(name_of "$step")
+	logs+=("$name.log")
+	if [ ! -e "$name.passed" ]; then
+		failures+=("failed: ${step% # *} (see $name.log)")
+	elif [ "$(cat "$name.passed")" != "$(inputs_of "$step")" ]; then
+		failures+=("changed since it passed: ${step% # *}")
+	elif [ -e "$name.first" ]; then
+		flaky+=("flaky ${step% # *} (see $name.first)")
 	fi
 done
 
 echo
-sed -nE 's/^(\[[0-9:]+\] )?([^ ]+) \.+ skipped: /skipped: \2: /p' "$state"/*.log | sort -u
-[ ${#failures[@]} = 0 ] || printf '%s\n' "${failures[@]}"
+sed -nE 's/^(\[[0-9:]+\] )?([^ ]+) \.+ skipped: /skipped: \2: /p; /^flaky /p' "${logs[@]}" | sort -u
+[ $((${#flaky[@]} + ${#failures[@]})) = 0 ] || printf '%s\n' "${flaky[@]}" "${failures[@]}"
 echo "$((${#steps[@]} - ${#failures[@]})) steps passed, ${#failures[@]} failed"
 [ ${#failures[@]} = 0 ]

@@ -19,6 +19,9 @@
 # by a timeout (t/MtmVerdict.pm decides) is retried alone at the end.  If it passes then,
 # it is printed as "flaky NAME" and counts as passed.  Any other failure is final.
 #
+# MTM_TEST_PASSED: a directory in which to remember that the layers in "skippable" have passed.  They
+# are then skipped, and counted as such, until something changes that they depend on (inputs.sh).
+#
 # MTM_TEST_SLOTS: how many tests with servers run at a time, at least 2 (3, for two processors).
 #
 # MTM_TEST_DIR: where the servers of the tests keep their data.  Without it that
@@ -110,6 +113,10 @@ trap 'rm -rf "$MTM_TEST_INITDB"' EXIT
 # Those whose tests are retried after a timeout
 with_clusters=(t upgrade faults manual)
 
+skippable=(tools fuzz sim-mutations)
+passed_dir=${MTM_TEST_PASSED:-}
+unset MTM_TEST_PASSED
+
 # Prints "passed failed skipped" of one log; $2: it is of mutants, who fail on purpose.
 #
 #	prove			Files=3, Tests=40, ...		the sum of tests; with
@@ -183,7 +190,7 @@ summary()
 # is in LABEL.pid
 run_layer()
 {
-	local label=$1 name=$2 started=$SECONDS log=$logs/$1.log rc figures
+	local label=$1 name=$2 started=$SECONDS log=$logs/$1.log rc figures inputs
 
 	shift 2
 	printf '\n== %s\n' "$label"
@@ -191,6 +198,14 @@ run_layer()
 		echo "tests/$name is missing"
 		echo "missing 0" >"$logs/$label.end"
 		return
+	fi
+	if [[ -n $passed_dir && " ${skippable[*]} " == *" $label "* ]] && inputs=$("$tests/inputs.sh" "$name"); then
+		if [ -e "$passed_dir/$label-$inputs" ]; then
+			echo "skipped: nothing that it depends on has changed since it passed"
+			echo "unchanged 0" >"$logs/$label.end"
+			return
+		fi
+		echo "$inputs" >"$logs/$label.inputs"
 	fi
 	# shellcheck disable=SC2016
 	PART=$part MTM_TEST_TIMEOUTS=$logs/$label.timeouts MTM_TEST_WAITS=$logs/$label.waits \
@@ -255,6 +270,11 @@ judge_layer()
 		report+=("$(printf '%-14s missing' "$label")")
 		return
 	fi
+	if [ "$rc" = unchanged ]; then
+		total_skipped=$((total_skipped + 1))
+		report+=("$(printf '%-14s skipped: unchanged since it passed' "$label")")
+		return
+	fi
 	judged_logs+=("$log")
 	# Retries can clear a layer only if it ran to its end: make exits with 2 then.
 	if [ "$rc" = 2 ] && [[ " ${with_clusters[*]} " == *" $name "* ]] && ! grep -q 'Further testing stopped' "$log"; then
@@ -276,6 +296,10 @@ judge_layer()
 		failed=1
 	fi
 	[ "$rc" = 124 ] && echo "tests/$name was ended after $limit_s s"
+	if [ "$failed $skipped" = "0 0" ] && [ -e "$logs/$label.inputs" ] &&
+		[ "$(cat "$logs/$label.inputs")" = "$("$tests/inputs.sh" "$name")" ]; then
+		touch "$passed_dir/$label-$(cat "$logs/$label.inputs")"
+	fi
 	total_passed=$((total_passed + passed))
 	total_failed=$((total_failed + failed))
 	total_skipped=$((total_skipped + skipped))
@@ -297,7 +321,7 @@ label_of()
 }
 
 mkdir -p "$logs"
-rm -f "$logs"/*.end "$logs"/*.pid "$logs"/*.timeouts "$logs"/*.waits
+rm -f "$logs"/*.end "$logs"/*.pid "$logs"/*.timeouts "$logs"/*.waits "$logs"/*.inputs
 flaky=()
 total_passed=0
 total_failed=0
@@ -352,7 +376,7 @@ if [ ${#report[@]} = 0 ]; then
 	exit 1
 fi
 
-"$tests/tools/slowest" "${judged_logs[@]}"
+[ ${#judged_logs[@]} = 0 ] || "$tests/tools/slowest" "${judged_logs[@]}"
 printf '\n== all layers in %d s, data in %s\n' $SECONDS "$MTM_TEST_DIR"
 [ ${#failures[@]} = 0 ] || printf '%s\n' "what failed:" "${failures[@]}" ""
 printf '%s\n' "${report[@]}"

@@ -56,7 +56,7 @@ jobs:
             tests/*/log
             tests/regress/regression.diffs
 
-  # A job may last six hours.  The next run on the same commit continues where this one ended.
+  # A job may last six hours.  The next run skips the steps that have passed, unless their inputs have changed.
   check-release:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
@@ -80,7 +80,7 @@ jobs:
         with:
           path: build/release
           key: release-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: release-${{ github.sha }}-
+          restore-keys: release-
       - run: make check-release
         timeout-minutes: 340
       - uses: actions/cache/save@v4

@@ -2,6 +2,6 @@
 
 # For ../release.sh
 release-steps:
-	@echo '-C ../.. check-assert'
+	@echo '-C ../.. check-assert # assert regress isolation' $$($(MAKE) -s -C ../t folders)
 
 .PHONY: release-steps

@@ -30,5 +30,6 @@ clean:
 release-steps:
 	@printf '%s\n' 'differential SEEDS=100' 'differential SEEDS=100 MODE=async'
 	@printf 'locks SEEDS=100 MODE=%s\n' strict relaxed async
+	@echo 'check MTM_TEST_PARALLEL=single'
 
 .PHONY: release-steps check locks-short locks differential clean

@@ -17,4 +17,8 @@ check-twins:
 clean:
 	rm -rf results regression.diffs regression.out
 
-.PHONY: check check-twins clean
+# For ../release.sh: the same SQL in a home that is applied like any other database
+release-steps:
+	@echo check MTM_TEST_DELEGATION=on
+
+.PHONY: release-steps check check-twins clean

@@ -21,6 +21,8 @@
 #	make migrations				over 100 migration steps and pg_partman, which it installs, under writers and pg_dump;
 #								MTM_TEST_MODES='stock strict relaxed async' selects the servers
 #	make parallel				readers check the commit order while apply workers are killed
+#	make random-runs			the comparison and load tests, with parallel apply in runs of random length
+#	make timed					the tests that depend on the length of a load, with loads of a minute
 #	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
 #	make overload				ten minutes of writes at three times the appliers' speed, then kill -9 of the writer
 #	make queue					1,000 sessions of three nodes queue for one row for a minute
@@ -137,17 +139,38 @@ caught-%: tools
 at-length:
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60
 
-# For ../release.sh.  A file in long/ is a step of its own, unless it needs the settings of a target.
-FOLDERS = $(filter-out long/ major/,$(sort $(dir $(wildcard */*.t))))
+# The files of this layer with a load of the default length
+DEFAULT_LENGTH = load_seconds|search_seconds|MTM_TEST_SECONDS|->(start_)?load(_command)?\((?!.*\bseconds =>)
+TIMED = $(shell grep -lP '$(DEFAULT_LENGTH)' $(ORDINARY))
+ORDINARY = $(filter-out long/% major/%,$(sort $(wildcard */*.t)))
+UNDER_LOAD = $(sort $(wildcard verify/*.t) $(LOADS))
+
+# run-all.sh retries single files after a timeout.
+timed:
+	MTM_TEST_LIMIT=0 SECONDS_OF_LOAD=60 JOBS=$(JOBS) TESTS='$(TIMED)' ../run-all.sh t
+
+random-runs:
+	MTM_TEST_PARALLEL=random TESTS='$(UNDER_LOAD)' ../run-all.sh t
+
+# For ../release.sh.  The whole layer also runs in a step of ../assert and of ../versions.
+# A file in long/ is a step of its own, unless it needs the settings of a target.
 WITH_TARGET = long/logical_failures.t long/overload.t long/node_run.t long/preferred_writer.t long/pg_cron.t long/migrations.t long/planted_differences.t
 release-steps:
-	@printf 'at-length TESTS="%s*.t"\n' $(FOLDERS)
-	@printf 'at-length TESTS=%s\n' $(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t)))
-	@printf 'major MAJOR_TESTS=%s\n' $(sort $(wildcard major/*.t))
-	@printf '%s\n' overload unattended jobs logical-failures migrations comparisons interrupted statements merges lease-mutations '-C ../.. check-parallel' \
-		'-C ../.. check-delegation'
+	@echo '-C ../.. check-relaxed # regress isolation faults' $$($(MAKE) -s folders)
+	@echo 'timed #' $(addprefix t/,$(TIMED))
+	@echo 'random-runs #' $(addprefix t/,$(UNDER_LOAD))
+	@$(foreach file,$(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t))),echo 'at-length TESTS=$(file) # t/$(file)';)
+	@$(foreach file,$(sort $(wildcard major/*.t)),echo 'major MAJOR_TESTS=$(file) # t/$(file)';)
+	@printf '%s\n' 'overload # t/long/overload.t' 'unattended # t/long/node_run.t' 'jobs # t/long/preferred_writer.t t/long/pg_cron.t' \
+		'logical-failures # t/long/logical_failures.t' 'migrations # t/long/migrations.t' 'comparisons # t/verify t/long/planted_differences.t' \
+		'interrupted # t/commands/every_command.t' 'statements # t/ddl/random_statements.t' 'merges # t/async/merge.t' \
+		'lease-mutations # t/long/read_leases.t'
+
+# The folders of this layer, as paths for a release step
+folders:
+	@echo $(addprefix t/,$(sort $(patsubst %/,%,$(dir $(ORDINARY)))))
 
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel major overload queue comparisons lease-mutations pictures at-length release-steps clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel major overload queue comparisons lease-mutations pictures at-length timed random-runs folders release-steps clean

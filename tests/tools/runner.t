@@ -1,4 +1,4 @@
-# ../run-all.sh forgives timeouts and nothing else.  A copy of it runs tests that
+# ../run-all.sh and ../release.sh forgive timeouts and nothing else.  Copies of them run tests that
 # misbehave the first time and would pass when repeated.
 
 use strict;
@@ -109,5 +109,29 @@ like($output, qr/terminating any other active server processes/, 'also for a cra
 
 ($code) = run_all(a => $flaky{timeout}, b => [q{poll_until(60, sub { -s $ENV{MTM_TEST_TIMEOUTS} }); sleep 1; BAIL_OUT('no use')}]);
 is($code, 1, 'a flaky test does not hide that the layer ended early');
+
+# Takes name => [tests of one step], each as for run_all(); returns the output of release.sh
+sub release
+{
+	my (%steps) = @_;
+	my $top = tempdir(CLEANUP => 1);
+
+	make_path(map { "$top/tests/$_" } keys %steps);
+	symlink "$FindBin::Bin/../$_", "$top/tests/$_" or die "$_: $!" for qw(release.sh inputs.sh);
+	write_file("$top/tests/run-all.sh", "#!/bin/sh\necho t\n");
+	chmod 0755, "$top/tests/run-all.sh";
+	while (my ($name, $tests) = each %steps)
+	{
+		write_file("$top/tests/$name/Makefile", "check:\n\tprove *.t\n");
+		write_file("$top/tests/$name/$_.t", $TEMPLATE =~ s/FIRST/$tests->[$_][0]/r =~ s{AGAIN}{$tests->[$_][1] // ''}er) for 0 .. $#$tests;
+	}
+	local $ENV{PERL5LIB} = "$FindBin::Bin/../t";
+	return scalar qx(cd $top && git init -q && tests/release.sh 2>&1);
+}
+
+$output = release(slow => [ @flaky{qw(timeout late)} ], mixed => [ $flaky{timeout}, $failing{diverged} ],
+	always => [ $failing{always_times_out} ], wrong => [ $failing{wrong_then_timeout} ]);
+is_deeply([ $output =~ /^flaky make -C tests\/(\w+)/mg ], ['slow'], 'a release step that only timed out is retried, and reported') or diag($output);
+is_deeply([ $output =~ /^failed: make -C tests\/(\w+)/mg ], [qw(always mixed wrong)], 'only once, and not after any other failure');
 
 done_testing();

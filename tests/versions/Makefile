@@ -11,8 +11,12 @@ check:
 remove:
 	rm -rf "$$(../../scripts/cache-dir.sh versions)" ../../build/versions
 
-# For ../release.sh
+# For ../release.sh: all tests on the newest version, with parallel apply; the quick ones on the others
 release-steps:
-	@majors=$$(./run.sh --list) && printf -- '-C ../.. check-versions VERSIONS=%s\n' $$majors
+	@set -e; majors=$$(./run.sh --list); paths="versions regress isolation $$($(MAKE) -s -C ../t folders)"; \
+	for major in $$majors; do \
+		[ "$$major" = "$${majors##* }" ] && how=MTM_TEST_PARALLEL=single || how=PART=quick; \
+		echo "-C ../.. check-versions VERSIONS=$$major $$how # $$paths"; \
+	done
 
 .PHONY: release-steps check remove

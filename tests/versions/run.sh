@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs all cluster tests on major versions of PostgreSQL that provide.sh installs.  See
-# README.md for LAYERS, TESTS and JOBS.
+# README.md for LAYERS, TESTS, JOBS and PART.
 #
 #	run.sh [MAJOR...]		by default, all supported ones except the one that "make check" tests
 #	run.sh --list			only print those
@@ -42,7 +42,7 @@ done
 failed=()
 for major in "$@"; do
 	printf '\n==== PostgreSQL %s\n' "$major"
-	"$here/provide.sh" "$major" tests/run-all.sh "${layers[@]}" || failed+=("$major")
+	"$here/provide.sh" "$major" tests/run-all.sh ${PART:+"--$PART"} "${layers[@]}" || failed+=("$major")
 done
 if [ ${#failed[@]} -gt 0 ]; then
 	printf '\nfailed with PostgreSQL %s\n' "${failed[*]}" >&2
