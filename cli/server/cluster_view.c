@@ -201,14 +201,23 @@ prefer_home(PGconn **conn, const struct databases *d, int timeout_ms)
 }
 
 PGconn *
-connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
+connect_home(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc, const char **named)
 {
 	PGconn	   *conn = connect_named(inv, timeout_ms, rc);
-	struct databases d;
+	struct databases d = {0};
 
 	if (conn != NULL && databases_read(conn, &d, *timeout_ms))
 		prefer_home(&conn, &d, *timeout_ms);
+	*named = d.current;
 	return conn;
+}
+
+PGconn *
+connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
+{
+	const char *named;
+
+	return connect_home(inv, timeout_ms, rc, &named);
 }
 
 /* Will waiting make something else of what the node says, or of its silence? */

@@ -43,6 +43,8 @@ struct cluster_view
 extern PGconn *connect_named(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);
 /* The same, but moves on from any replicated database to the home */
 extern PGconn *connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);
+/* The same, and tells in which database the session began */
+extern PGconn *connect_home(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc, const char **named);
 /* The same options for another command, each after a blank; no password is among them */
 extern const char *target_words(const struct invocation *inv);
 /* The same for another database on the server of conn */

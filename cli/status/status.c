@@ -215,7 +215,8 @@ look(const struct invocation *inv, FILE *out)
 	enum table_format format = table_format_of(inv);
 	enum mtm_exit rc;
 	int			timeout_ms;
-	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+	const char *database;
+	PGconn	   *conn = connect_home(inv, &timeout_ms, &rc, &database);
 
 	if (conn == NULL)
 	{
@@ -226,7 +227,7 @@ look(const struct invocation *inv, FILE *out)
 	rc = cluster_state_read(inv, conn, timeout_ms, &state);
 	if (rc == MTM_EXIT_OK)
 	{
-		struct unreplicated local = unreplicated_read(conn, &state);
+		struct unreplicated local = unreplicated_read(conn, database, &state);
 		enum mtm_exit health = cluster_health(&state);
 
 		if (option_given(inv, OPT_SANDBOX))

@@ -12,6 +12,7 @@
 
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/databases.h"
 
 #define ANSWER_MS 2000
 #define MAX_NAMES 20
@@ -22,17 +23,34 @@
 	" FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace LEFT JOIN pg_class c ON c.oid = typrelid" \
 	" WHERE t.oid >= 16384 AND typarray <> 0 AND coalesce(relkind, 'c') = 'c' AND nspname !~ '^(pg_|(mtm|bdr)$)') types"
 
-const char *
-type_oids_read(PGconn *conn)
+/* In conn's own database if "database" is NULL */
+static PGresult *
+query_in(PGconn *conn, const char *database, const char *sql, const char *param)
 {
-	return connection_value(conn, "SELECT json_object_agg(name, oids) FROM " TYPES, 0, ANSWER_MS);
+	const char *error;
+	PGconn	   *there = database != NULL ? database_connect(conn, database, ANSWER_MS, &error) : conn;
+	PGresult   *result = there != NULL ? connection_query(there, sql, param != NULL, &param, ANSWER_MS) : NULL;
+
+	if (there != conn)
+		PQfinish(there);
+	return result;
+}
+
+const char *
+type_oids_read(PGconn *conn, const char *database)
+{
+	PGresult   *result = query_in(conn, database, "SELECT json_object_agg(name, oids) FROM " TYPES, NULL);
+	const char *types = PQntuples(result) == 1 && !PQgetisnull(result, 0, 0) ? text_copy(PQgetvalue(result, 0, 0)) : NULL;
+
+	PQclear(result);
+	return types;
 }
 
 void
-type_oids_compare(const char *types, PGconn *conn, int node, struct cluster_state *state)
+type_oids_compare(const char *types, PGconn *conn, const char *database, int node, struct cluster_state *state)
 {
-	PGresult   *result = connection_query(conn, "SELECT name FROM " TYPES " JOIN json_each_text($1) ON key = name"
-										  " WHERE value <> oids ORDER BY name", 1, &types, ANSWER_MS);
+	PGresult   *result = query_in(conn, database, "SELECT name FROM " TYPES " JOIN json_each_text($1) ON key = name"
+								  " WHERE value <> oids ORDER BY name", types);
 	int			n = PQntuples(result);
 	const char *names = "";
 

@@ -67,11 +67,12 @@ read_local_problems(PGconn *conn, struct cluster_state *state, const struct memb
 }
 
 struct unreplicated
-unreplicated_read(PGconn *conn, struct cluster_state *state)
+unreplicated_read(PGconn *conn, const char *database, struct cluster_state *state)
 {
 	struct unreplicated u = unreplicated_new(NULL);
-	const char *types = databases_read(conn, &u.replicated, ANSWER_MS) && !databases_current_is_local(&u.replicated) ?
-		type_oids_read(conn) : NULL;
+	const bool	replicated = databases_read(conn, &u.replicated, ANSWER_MS) && !databases_current_is_local(&u.replicated);
+	const char *further = replicated && strcmp(database, u.replicated.current) != 0 ? database : NULL;
+	const char *types = replicated ? type_oids_read(conn, further) : NULL;
 
 	for (struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
@@ -91,7 +92,7 @@ unreplicated_read(PGconn *conn, struct cluster_state *state)
 			consistency_read_node(&u.consistency, node, m->id);
 			(void) settings_read_node(&u.settings, node, m->id, ANSWER_MS);
 			if (types != NULL && node != conn)
-				type_oids_compare(types, node, m->id, state);
+				type_oids_compare(types, node, further, m->id, state);
 		}
 		else if (node != NULL || !problems_read_relayed(&state->problems, conn, RELAY_MS, m->id))
 			problem_add_connection(&state->problems, m->id, refused,

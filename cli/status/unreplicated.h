@@ -30,8 +30,8 @@ extern struct unreplicated unreplicated_new(const char *home);
 /* Adds the databases of one node; false: it did not answer */
 extern bool unreplicated_add(struct unreplicated *u, PGconn *conn, int node);
 
-/* Asks every connected node, and completes the problems of the state */
-extern struct unreplicated unreplicated_read(PGconn *conn, struct cluster_state *state);
+/* Asks every connected node, and completes the problems of the state.  Types are compared in "database". */
+extern struct unreplicated unreplicated_read(PGconn *conn, const char *database, struct cluster_state *state);
 extern void unreplicated_print(FILE *out, const struct unreplicated *u);
 
 /* Further members of a JSON object, each preceded by a comma */
