@@ -23,12 +23,15 @@
 #include "executor/spi.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "base/compat/relation.h"
 #include "base/node/node.h"
+#include "locks/manager/lock.h"
+#include "locks/tables/table_lock.h"
 #include "sequence_private.h"
 
 /* Columns */
@@ -134,6 +137,13 @@ execute(const char *query, const char *nspname, const char *relname, const MtmPo
 	values[5] = Int64GetDatum(old_version);
 
 	mtm_own_rights_begin(&rights);
+
+	/*
+	 * DDL with precedence has not locked the sequence on the other nodes.  If it locked this row there,
+	 * their only sequence worker would wait for it, and serve no other sequence meanwhile.
+	 */
+	if (mtm_waits_always() && !mtm_table_locks_apply())
+		(void) set_config_option("multimaster.lock_waits", "contended", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
