@@ -54,6 +54,10 @@ is(psql_ok("$restored dbname=$_", 'INSERT INTO t DEFAULT VALUES', 'SELECT count(
   for qw(mydb shop);
 is(choices($restored), $before, 'it has the choices of the old one');
 
+$restored = restore();
+like((psql("$restored dbname=mydb", "SELECT mtm.init_cluster('$restored dbname=mydb', '{}')"))[1],
+	qr/WARNING: .*does not replicate these databases.*"shop"/, 'the SQL function inherits nothing, and says so');
+
 # The labels are gone once the cluster exists, so a failure after that moment must not lose the list
 $restored = restore();
 my @create = ('cluster', 'create', "main=$restored dbname=mydb", '--yes');

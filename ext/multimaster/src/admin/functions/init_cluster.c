@@ -430,6 +430,21 @@ check_misfits(const Peer *peer, bool adopts)
 				 errhint("Change or drop them first.  Nothing was changed.")));
 }
 
+/* "mtm cluster create" adds these databases again, and has saved their names in that setting */
+static void
+warn_of_former_databases(const Peer *self)
+{
+	const char *names = ask(self, "SELECT pg_catalog.string_agg(pg_catalog.format('\"%s\"', datname), ', ' ORDER BY datname)"
+							" FROM pg_catalog.pg_database d JOIN pg_catalog.pg_shseclabel ON objoid = d.oid AND provider = '" MTM_DB_LABEL_PROVIDER "'"
+							" WHERE label !~ 'dropped' AND datname <> pg_catalog.current_database()"
+							" AND pg_catalog.current_setting('mtm.inherited_databases', true) IS NULL", 0, NULL);
+
+	if (names != NULL)
+		ereport(WARNING,
+				(errmsg("the new cluster does not replicate these databases of the former one: %s", names),
+				 errhint("Call mtm.replicate_all_databases() before you add nodes.")));
+}
+
 /*
  * Closes this server to clients (gate.c, G1), and ends what they have begun: it was not
  * captured, and a copy of the database could lack it.  Nobody can commit a write from the
@@ -610,6 +625,7 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 		if (a->n == 1)
 		{
 			mtm_warn_of_partition_keys();
+			warn_of_former_databases(&a->peers[0]);
 			close_database(a);
 		}
 		create_nodes(a);
