@@ -128,7 +128,14 @@ sub run_program
 		open STDERR, '>&', \*STDOUT;
 		exec @command or exit 127;
 	}
-	my $text = do { local $/; <$out> } // '';
+	my $text = eval { local $/; <$out> // '' };
+
+	# The test has reached its time limit, and closing the pipe would wait for the program
+	if (!defined $text)
+	{
+		CORE::kill 'TERM', $pid;
+		die $@;
+	}
 	close $out;
 	open_logs() if $command[0] eq $mtm;
 	return (exit_code(), $text);

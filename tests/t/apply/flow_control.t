@@ -91,21 +91,21 @@ ok(poll_until(20, sub { flow($SLOW, 'paused') eq 't' }), 'the slow node holds ba
 is(flow($SLOW, "apply_lag > max_apply_lag AND paused_since IS NOT NULL AND paused_time > '0'"), 't', 'and shows it');
 logs($SLOW, qr/commits on this node are throttled/, 'and its log tells');
 
-my $waits = $c->session($SLOW);
+my $waits = $c->relaxed_session($SLOW);
 $waits->query('BEGIN');
 $waits->query('UPDATE own SET v = v + 1 WHERE id = 3');
 $waits->send('COMMIT');
 are_held(1, 'a commit there waits, and is counted');
 ok($waits->is_busy(1), 'and goes on waiting');
 
-my $cancelled = $c->session($SLOW);
+my $cancelled = $c->relaxed_session($SLOW);
 my $pid = $cancelled->query('SELECT pg_backend_pid()');
 $cancelled->send('UPDATE own SET v = v + 100 WHERE id = 2');
 are_held(2, 'a single statement waits as well');
 $c->query($SLOW, "SELECT pg_cancel_backend($pid)");
 is($cancelled->received_state, '57014', 'and can be cancelled');
 
-my $doomed = $c->session($SLOW);
+my $doomed = $c->relaxed_session($SLOW);
 $doomed->query('BEGIN');
 $doomed->query('UPDATE own SET v = 1000 WHERE id = 1');
 $doomed->send('COMMIT');

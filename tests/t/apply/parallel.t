@@ -35,7 +35,7 @@ CREATE INDEX ON reading (counted(n));
 COMMIT;
 SQL
 $c->sync;
-my ($writer, $observer, $local) = map { $c->session($_) } 1, 2, 2;
+my ($writer, $observer, $local) = ($c->session(1), map { $c->relaxed_session(2) } 1, 2);
 my $gate = 0;
 
 sub gate_file { return $c->data_directory(2) . "/gate$gate"; }
@@ -108,7 +108,7 @@ is(($local->receive)[1], '', 'a local transaction commits between two runs');
 is($observer->query('SELECT v FROM t WHERE id = 3'), 'later', 'and the next run finds its row');
 
 close_gate();
-my $leaver = $c->session(2);
+my $leaver = $c->relaxed_session(2);
 $leaver->send("INSERT INTO t VALUES (5, '')");
 poll_until(60, sub { $writer->query('SELECT count(*) FROM t') == 5 }) or timed_out('the local transaction is not ordered');
 $writer->query("UPDATE t SET v = 'later' WHERE id = 5");

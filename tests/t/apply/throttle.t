@@ -90,7 +90,7 @@ my %applier = map { $_ => $c->worker_pid($_, 'applier') } $c->nodes;
 my $large = $c->session(1, setup => ['SET multimaster.large_transaction_wait = 0']);
 
 # Node 1's applier is to meet a lock of a throttled session later
-my $victim = $c->session(1);
+my $victim = $c->relaxed_session(1);
 $victim->query($_) for 'BEGIN', 'UPDATE own SET v = 100 WHERE id = 2';
 kill 'STOP', $applier{1};
 $c->query(2, 'UPDATE own SET v = 1 WHERE id = 2');
@@ -103,7 +103,7 @@ shows('waiting', 2, 'so is a small one');
 kill 'CONT', $applier{1};
 is($victim->received_state, '40001', 'a throttled session gives way to the applier');
 
-my $s = $c->session(1);
+my $s = $c->relaxed_session(1);
 my $pid = $s->query('SELECT pg_backend_pid()');
 my $update = 'UPDATE own SET v = 100 WHERE id = 1';
 $s->query("SET statement_timeout = '500ms'");

@@ -200,7 +200,7 @@ sub stop_applier
 sub has_row { return poll_until(30, sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
 
 sub is_upgrading { $c->sync; return $c->query(3, 'SELECT count(*) FROM mtm.major_upgrade'); }
-sub cancel_upgrade { return $c->query(1, 'SELECT mtm.cancel_major_upgrade()'); }
+sub cancel_upgrade { return $c->home->query(1, 'SELECT mtm.cancel_major_upgrade()'); }
 
 sub plain_file { my ($file) = @_; return !-e "$file.mtm-new" && -s $file; }
 
@@ -225,10 +225,15 @@ my %changes = (
 		holds => \&is_upgrading, after => \&cancel_upgrade },
 	'cluster upgrade cancel' => { quick => 1, line => [@sandbox], holds => sub { !is_upgrading() },
 		before => sub { $c->home->query(1, 'SELECT mtm.begin_major_upgrade(' . (postgres_version() + 1) . ')') } },
+	'cluster standardize' => { line => [ @sandbox, '--yes' ], holds => sub { ($c->mtm(qw(cluster standardize --dry-run)))[0] == 0 },
+		before => sub {
+			$c->mtm(qw(config reset multimaster.standard));
+			$c->home->query(1, "SELECT mtm.set_consistency('strict'), mtm.set_new_databases('local')");
+		} },
 	'config set' => { line => [ 'work_mem=9MB', @sandbox ], before => sub { $c->mtm(qw(config reset work_mem)) },
 		holds => sub { $c->query(3, 'SHOW work_mem') eq '9MB' }, after => sub { $c->mtm(qw(config reset work_mem)) } },
 	'config reset' => { line => [ 'work_mem', @sandbox ], before => sub { $c->mtm(qw(config set work_mem=9MB)) }, holds => \&nothing_left },
-	'cluster repair' => { line => [ @sandbox, '--yes' ], before => \&lose_row, holds => \&has_row },
+	'cluster repair' => { line => [ '-d', $c->uri(1), '--yes' ], before => \&lose_row, holds => \&has_row },
 	'node resume' => { line => [ 2, @sandbox ], before => \&stop_applier, holds => \&has_row,
 		after => sub { $c->query(2, 'SELECT mtm.acknowledge_differences()') } },
 	'node drain' => { quick => 1, line => [ 2, @sandbox, '--check-interval', 100 ], before => sub { $c->mtm('node', 'undrain', 2) },
@@ -329,6 +334,9 @@ sub goes_on
 # "node run" does not end by itself; long/node_run.t interrupts and kills it.  The other two need
 # a second version of PostgreSQL: major/killed.t kills "node upgrade", and "finish" is one transaction, like "cancel".
 my %not_here = map { $_ => 1 } 'node run', 'node upgrade', 'cluster upgrade finish';
+
+# It would change the kind of cluster
+$not_here{'cluster standardize'} = !$c->is_standard;
 
 # These need pgBackRest; see long/automatic_backups.t
 $not_here{"backup $_"} = 1 for qw(pgbackrest-push run find);

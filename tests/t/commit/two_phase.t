@@ -136,7 +136,7 @@ $c->everywhere_is('SELECT sum(v) FROM t WHERE id IN (10, 11)', '3', 'its locks a
 
 {
 	# a transaction that is under way elsewhere, and one that waits
-	my ($s, $waiter) = map { $c->session($_) } 2, 3;
+	my ($s, $waiter) = ($c->relaxed_session(2), $c->session(3));
 	$s->query('BEGIN');
 	$s->query('UPDATE t SET v = 2 WHERE id = 20');
 	prepare(1, 'wins', 'UPDATE t SET v = 1 WHERE id = 20');
@@ -251,13 +251,14 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 # --- the identifier is in use in another database of one server -----------
 
 {
-	(my $uri = $c->uri(2)) =~ s/\bmydb\b/postgres/;
-	my $s = MtmSession->new($uri);
+	$c->home->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
+	$c->query(2, 'CREATE DATABASE own');
+	my $s = $c->in_database('own')->session(2);
 	$s->query('BEGIN');
 	is($s->state("PREPARE TRANSACTION 'taken'"), '', 'another database is not of the cluster');
 	prepare(1, 'taken', 'UPDATE t SET v = 7 WHERE id = 40');
 	$c->sync;
-	is($c->query(2, $PREPARED), "multimaster:taken $owner mydb,taken $owner postgres", 'it has another name there');
+	is($c->query(2, $PREPARED), "multimaster:taken $owner mydb,taken $owner own", 'it has another name there');
 	$c->query(2, "COMMIT PREPARED 'taken'");
 	$c->everywhere_is('SELECT v FROM t WHERE id = 40', '7', 'but is known by its own');
 	prepare(3, 'taken', 'UPDATE t SET v = 8 WHERE id = 40');

@@ -64,7 +64,7 @@ $_->everywhere_is('SELECT sum(amount) FROM sale', $sum, 'with the right result')
 configure(3, 'multimaster.debug_parallel_apply', 'off');
 
 configure(3, 'multimaster.max_apply_delay', '2min');
-my $obstacle = $first->session(3);
+my $obstacle = $first->relaxed_session(3);
 $obstacle->query('BEGIN; INSERT INTO sale VALUES (-100)');
 $sessions[0]->send("INSERT INTO sale SELECT -i, 'bulk', 1, sha512(i::text::bytea) FROM generate_series(1, 30000) i");
 becomes($c, 3, "SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE task = 'large transaction'", qr/shop1/,
@@ -77,7 +77,7 @@ $first->everywhere_is('SELECT count(*) FROM sale', 30020, 'and then the large tr
 
 # --- the applier's precedence ---
 
-my $holder = $second->session(3);
+my $holder = $second->relaxed_session(3);
 $holder->query('BEGIN; UPDATE sale SET amount = 5 WHERE id = -1');
 $second->query(1, 'UPDATE sale SET amount = 7 WHERE id = -1');
 $second->everywhere_is('SELECT amount FROM sale WHERE id = -1', 7, 'a local transaction does not hold up the applier');

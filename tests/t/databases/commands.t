@@ -58,7 +58,7 @@ lose_rows($shop, 't', 'id = 1', 3);
 my $result = json_of('a lost row', 8, @all);
 is_deeply([ map { "$_->{database} $_->{name} $_->{key}" } grep { $_->{kind} eq 'row' } @{ $result->{results} } ],
 	['shop public.t (id)=(1)'], 'is found in its database');
-mtm_ok('the copy of that table is intact', 'cluster', 'verify', '-d', odd_uri(1));
+mtm_ok('the copy of that table is intact', 'cluster', 'verify', '-d', odd_uri(1), $c->is_standard ? 't' : ());
 mtm_is('which resolves nothing', 8, qr/No full comparison.*differences in database "shop" on node 3/s, 'status', '-d', $c->uri(1));
 
 # --- only a comparison of all databases ends a quarantine ---

@@ -58,7 +58,8 @@ sub like_stock
 }
 
 my $list = q{SELECT datname, datdba::regrole, datistemplate, datallowconn, datconnlimit, datacl, shobj_description(oid, 'pg_database'),
-	encoding = 8, ARRAY(SELECT setrole::regrole || ' ' || unnest(setconfig) FROM pg_db_role_setting WHERE setdatabase = d.oid ORDER BY 1)
+	encoding = 8, ARRAY(SELECT setrole::regrole || ' ' || item FROM pg_db_role_setting, unnest(setconfig) item
+		WHERE setdatabase = d.oid AND item !~ '^multimaster[.]' ORDER BY 1)
 	FROM pg_database d WHERE oid > 5 AND datname NOT IN ('mydb', 'scratch') ORDER BY 1};
 
 sub same_databases

@@ -156,7 +156,7 @@ SQL
 
 # What an administrator does to the database and to the first superuser
 {
-	like(elsewhere(1, 'ALTER DATABASE mydb ALLOW_CONNECTIONS false'), qr/^55006: /, 'the database stays open');
+	like(elsewhere(1, 'ALTER DATABASE ' . $c->home_name . ' ALLOW_CONNECTIONS false'), qr/^55006: /, 'the home stays open');
 	all_online('for the nodes, too');
 	my $first = $c->query(1, 'SELECT rolname FROM pg_roles WHERE oid = 10');
 	like(($c->try(1, "ALTER ROLE $first NOSUPERUSER"))[1], qr/^0A000: .*must have the SUPERUSER attribute/s, 'the first superuser stays one');

@@ -251,7 +251,7 @@ for ([ 'psql -1', 2, 'psql', '-XAtq', '-1', '-v', 'ON_ERROR_STOP=1', '-f', $plai
 		'100|100|here', "$name with --clean: rows and local tables");
 }
 
-$c->query($_, q{SELECT pg_create_logical_replication_slot('follower', 'test_decoding')}) for $c->nodes;
+$c->query($_, q{SET multimaster.local_slots = on; SELECT pg_create_logical_replication_slot('follower', 'test_decoding')}) for $c->nodes;
 $c->script(1, <<'SQL');
 CREATE TABLE shop.log (what text);
 INSERT INTO shop.log VALUES ('a');

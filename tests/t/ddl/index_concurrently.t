@@ -14,7 +14,7 @@ use MtmCluster;
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(override => ['advisory_locks=node'], set => ['multimaster.heartbeat_recv_timeout=5s']);
 
 $c->query(1, q{CREATE TABLE t (id int PRIMARY KEY, v text);
 	INSERT INTO t SELECT i, 'v' || i FROM generate_series(1, 500) i;
@@ -91,7 +91,7 @@ $c->everywhere_is($valid, 'i_gate true, i_unique true', 'REINDEX INDEX CONCURREN
 like(($c->try($_, "INSERT INTO t VALUES (2000, 'v100')"))[1], qr/^23505/, "node $_ refuses duplicates") for $c->nodes;
 
 # one of two at a time gets through
-my @both = map { $c->session($_) } 1, 2;
+my @both = map { $c->relaxed_session($_) } 1, 2;
 $_->query('BEGIN') for @both;
 $both[ $_ - 1 ]->query("INSERT INTO t VALUES (300$_, 'same')") for 1, 2;
 $_->send('COMMIT') for @both;

@@ -13,7 +13,8 @@ use MtmCluster;
 use Test::More;
 
 # A node at work that loses contact for a moment is not online before it is done
-my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
+my $c = MtmCluster->new(override => [ 'share_unlogged_tables=off', 'advisory_locks=node' ],
+	set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
 
 $c->query(1, q{CREATE FUNCTION gate(id int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$
 	BEGIN

@@ -87,11 +87,14 @@ like(($c->try(1, "CREATE EXTENSION seg VERSION '1.2'"))[1], qr/^55000: version "
 like(($c->try(1, "CREATE EXTENSION seg VERSION '99'"))[1], qr/^22023: extension "seg" has no installation script/,
 	'a version that none has is the ordinary error');
 
+$c->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
+$c->query(1, 'CREATE DATABASE own');
+
 # A session of a node in a database that is not the cluster's
 sub elsewhere
 {
 	my ($node, $sql) = @_;
-	(my $uri = $c->uri($node)) =~ s/dbname=\w+/dbname=postgres/;
+	(my $uri = $c->uri($node)) =~ s/dbname=\w+/dbname=own/;
 	my $s = MtmSession->new($uri);
 	$s->send($sql);
 	return ($s->receive)[1];
@@ -102,7 +105,7 @@ is(elsewhere(1, $_), '', "in another database: $_")
 $c->query(1, 'CREATE TABLE roles (id int PRIMARY KEY); GRANT SELECT ON roles TO clerk, team');
 $c->everywhere_is(<<'SQL', 't|t|t|t|1', 'every node has the roles and what was granted');
 SELECT pg_has_role('clerk', 'team', 'MEMBER'), has_database_privilege('team', 'mydb', 'CREATE'), has_table_privilege('clerk', 'roles', 'SELECT'),
-	(SELECT rolpassword LIKE 'SCRAM%' FROM pg_authid WHERE rolname = 'clerk'), (SELECT count(*) FROM pg_db_role_setting)
+	(SELECT rolpassword LIKE 'SCRAM%' FROM pg_authid WHERE rolname = 'clerk'), (SELECT count(*) FROM pg_db_role_setting WHERE setrole <> 0)
 SQL
 like(elsewhere(1, q{BEGIN; CREATE ROLE late; PREPARE TRANSACTION 'late'}), qr/^0A000: /, 'not in a prepared transaction there');
 $c->query(2, 'DROP OWNED BY clerk');

@@ -122,7 +122,7 @@ $c->everywhere_is("SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text
 $c->everywhere_is("SELECT proconfig FROM pg_proc WHERE proname = 'f' AND pronamespace = 'mallory'::regnamespace", '{role=mallory}', 'of a function');
 
 # PostgreSQL would do nothing, and warn; the other nodes do it as superuser
-is($s->state('GRANT ALL ON DATABASE mydb TO mallory'), '42501', 'GRANT ... ON DATABASE without the right to');
+is($s->state('GRANT ALL ON DATABASE mydb TO mallory'), $c->is_standard ? '' : '42501', 'GRANT ... ON DATABASE without the right to');
 $c->everywhere_is("SELECT has_database_privilege('mallory', 'mydb', 'CREATE')", 'f', 'grants nothing');
 $c->query(1, 'GRANT CREATE ON DATABASE mydb TO mallory');
 $c->everywhere_is("SELECT has_database_privilege('mallory', 'mydb', 'CREATE')", 't', 'with it');
