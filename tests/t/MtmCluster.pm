@@ -216,6 +216,16 @@ sub in_database
 	return bless { %$self, uris => [ map { "$_ dbname='$quoted'" } @{ $self->{uris} } ] }, ref $self;
 }
 
+# The same, in a new database that only this node has
+sub in_local_database
+{
+	my ($self, $node, $name) = @_;
+	$self->home->query($node, "SELECT mtm.set_new_databases('local')") if $self->is_standard;
+	$self->query($node, "CREATE DATABASE $name");
+	$self->home->query($node, "SELECT mtm.set_new_databases('replicated')") if $self->is_standard;
+	return $self->in_database($name);
+}
+
 sub home { my ($self) = @_; return $self->{home} eq 'mydb' ? $self : $self->in_database($self->{home}); }
 sub home_name { my ($self) = @_; return $self->{home}; }
 sub is_standard { my ($self) = @_; return $self->{standard}; }

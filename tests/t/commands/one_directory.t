@@ -106,7 +106,7 @@ sub killed_before
 	killed_before('CREATE SCHEMA|INSERT INTO', @rebuild);
 	mtm_ok('its rebuild, given again', @rebuild);
 	is($c->query(1, $login), $before, 'and that');
-	is($c->query(1, $left), 'standby_main mtm_standby', 'they leave nothing of their own');
+	is($c->home->query(1, $left), 'standby_main mtm_standby', 'they leave nothing of their own');
 }
 
 # --- killed while it removes ---
@@ -114,7 +114,7 @@ killed_before('remove .*/global$', 'standby', 'remove', '--dir', $here);
 killed_before('remove .*/passfile$', 'standby', 'remove', '--dir', $here);
 mtm_ok('standby remove, given again', 'standby', 'remove', '--dir', $here);
 ok(!-e $here && !-e "$here.mtm", 'removes all');
-is($c->query(1, $left), '', 'on the primary, too');
+is($c->home->query(1, $left), '', 'on the primary, too');
 
 # --- killed when commits wait for the standby ---
 {
@@ -131,7 +131,7 @@ is($c->query(1, $left), '', 'on the primary, too');
 {
 	my ($code, $said, @steps) = mtm_until_step('INT', 1, 'DROP ROLE', '^$', 'node', 'rebuild', @from, '--dir', $there, '--yes', '--force');
 	is(scalar @steps, 1, 'node rebuild is interrupted before it drops its role') or diag($said);
-	is($c->query(1, $left), '', 'that is brought to its end');
+	is($c->home->query(1, $left), '', 'that is brought to its end');
 	mtm_ok('given again', 'node', 'rebuild', @from, '--dir', $there, '--yes', '--force');
 }
 
@@ -145,7 +145,7 @@ is($c->query(1, $left), '', 'on the primary, too');
 	mtm_is('node rebuild, given again', 6, qr/node 4 is online/, @rebuild);
 	is(slurp("$there/postgresql.auto.conf"), $settings, 'it has its settings');
 	ok(!-e "$there.rebuild", 'nothing is left beside it');
-	is($c->query(1, $left), '', 'nor on the node that was copied');
+	is($c->home->query(1, $left), '', 'nor on the node that was copied');
 }
 
 # --- killed between a key and its certificate ---

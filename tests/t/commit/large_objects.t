@@ -342,8 +342,7 @@ $c->is_identical('at the end');
 
 # --- a database outside of the cluster ------------------------------------------------
 
-$c->query(1, 'CREATE DATABASE other');
-(my $elsewhere = $c->uri(1)) =~ s/mydb/other/;
+my $elsewhere = $c->in_local_database(1, 'other')->uri(1);
 ($code, $text) = run_program('psql', '-XAtq', '-d', $elsewhere, '-c', "SELECT lo_create(77), lo_put(77, 0, 'x')", '-c', "SELECT lo_unlink(77), lo_from_bytea(0, 'x') > 0",
 	'-c', 'DELETE FROM pg_largeobject');
 is("$code $text", "0 77|\n1|t\n", 'a database outside of the cluster');

@@ -251,9 +251,7 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 # --- the identifier is in use in another database of one server -----------
 
 {
-	$c->home->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
-	$c->query(2, 'CREATE DATABASE own');
-	my $s = $c->in_database('own')->session(2);
+	my $s = $c->in_local_database(2, 'own')->session(2);
 	$s->query('BEGIN');
 	is($s->state("PREPARE TRANSACTION 'taken'"), '', 'another database is not of the cluster');
 	prepare(1, 'taken', 'UPDATE t SET v = 7 WHERE id = 40');

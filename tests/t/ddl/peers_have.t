@@ -87,15 +87,13 @@ like(($c->try(1, "CREATE EXTENSION seg VERSION '1.2'"))[1], qr/^55000: version "
 like(($c->try(1, "CREATE EXTENSION seg VERSION '99'"))[1], qr/^22023: extension "seg" has no installation script/,
 	'a version that none has is the ordinary error');
 
-$c->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
-$c->query(1, 'CREATE DATABASE own');
+my $own = $c->in_local_database(1, 'own');
 
 # A session of a node in a database that is not the cluster's
 sub elsewhere
 {
 	my ($node, $sql) = @_;
-	(my $uri = $c->uri($node)) =~ s/dbname=\w+/dbname=own/;
-	my $s = MtmSession->new($uri);
+	my $s = $own->session($node);
 	$s->send($sql);
 	return ($s->receive)[1];
 }
