@@ -14,7 +14,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(in_home => 1, nodes => 3, set => [ 'multimaster.log_keep_size=16MB', 'max_prepared_transactions=10' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.log_keep_size=16MB', 'max_prepared_transactions=10' ]);
 my $first_port = free_ports(3);
 my @made;
 
@@ -65,7 +65,7 @@ sub refused
 {
 	my ($name, $conninfo, $pattern) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	like(($c->try(1, "SELECT mtm.add_node('$conninfo')"))[1], $pattern, $name);
+	like(($c->home->try(1, "SELECT mtm.add_node(\$\$$conninfo\$\$)"))[1], $pattern, $name);
 	return members_are('1 node online, 3 node online, 4 node online', 'and no member is left of it');
 }
 
@@ -113,13 +113,14 @@ my ($code, $text);
 ok(poll_until(60, sub { ($code, $text) = $c->mtm('node', 'drop', 2); $code == 0 }), 'the lost node is dropped') or diag($text);
 $c->start(2);
 ok(poll_until(60, sub { $c->status_of(2) eq 'isolated' }), 'should it come back, it finds nobody');
-refused('it does not come back', $c->uri(2), qr/^42710: .*already node 2/);
+refused('it does not come back', $c->home->uri(2), qr/^42710: .*already node 2/);
 
 my ($dir, $port) = place(1);
 push @made, 1;
 refused('a server that does not answer', conninfo(1), qr/^08001: could not connect to the new node/);
 mtm_ok('a standby of node 4', 'standby', 'create', '--from', $c->uri(4), '--dir', $dir, '--port', $port);
-refused('another database', conninfo(1) . ' dbname=postgres', qr/^55000: .*not a copy of a node/);
+refused('another database', conninfo(1) . ' dbname=postgres',
+	$c->is_standard ? qr/^22023: .*a database other than "home"/ : qr/^55000: .*not a copy of a node/);
 
 my $copied_from = slurp("$dir/pg_multimaster/copied_from");
 sub say_copied_from
@@ -160,19 +161,19 @@ ok(!-e "$dir/pg_multimaster/node" && slurp("$dir/pg_multimaster/copied_from") eq
 # when that one is a learner
 my $leader = $c->query(1, 'SELECT leader_id FROM mtm.status()');
 my $full = $c->query(1, "SELECT regexp_replace(conninfo, 'port=\\d+', 'port=$port') FROM mtm.nodes() WHERE is_self");
-my $answer = $c->query($leader, "SELECT mtm.change_member(5, 'newcomer', '$full')");
+my $answer = $c->home->query($leader, "SELECT mtm.change_member(5, 'newcomer', '$full')");
 my (undef, undef, $index, $term, $members) = split / /, $answer;
 ok(poll_until(60, sub { !grep { $c->query($_, 'SELECT kind FROM mtm.nodes() WHERE id = 5') ne 'learner' } 1, 3 }),
 	'a learner that does not know it');
 my $cluster = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
-psql_ok(there(1), "SELECT mtm.node_join('$cluster', 5, '\\x$members', $index, $term)");
+psql_ok(there(1) . ' dbname=' . $c->home_name, "SELECT mtm.node_join('$cluster', 5, '\\x$members', $index, $term)");
 ok(poll_until(60, sub { ($c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 5')) eq 'catchup' }), 'a learner that catches up');
 stop_server(1);
 remove_tree("$dir/pg_multimaster/log");
 start_server(1, 'it crashes before it has got any log');
 ($code, $text) = psql(conninfo(1) . ' user=postgres dbname=mydb', 'SELECT 1');
 like($text, qr/accepts no sessions/, 'and serves nobody');
-is($c->query(3, "SELECT mtm.add_node('" . conninfo(1) . "')"), '5', 'the same call again completes it');
+is($c->home->query(3, "SELECT mtm.add_node('" . conninfo(1) . "')"), '5', 'the same call again completes it');
 members_are('1 node online, 3 node online, 4 node online, 5 node online', 'these are the members');
 $c->{uris}[1] = conninfo(1) . ' user=postgres dbname=mydb';
 MtmCluster::load_is_fine($c->load('bank', seconds => load_seconds(0.3)), 'all four take writes');

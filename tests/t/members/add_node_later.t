@@ -12,7 +12,8 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(in_home => 1, nodes => 2);
+my $c = MtmCluster->new(nodes => 2);
+my $home = $c->home_name;
 my $first_port = free_ports(3);
 my @made;
 
@@ -37,7 +38,7 @@ sub change_login
 	for my $node ($c->nodes)
 	{
 		my ($port) = $c->uri($node) =~ /port=(\d+)/;
-		$c->query(1, "SELECT mtm.alter_node($node, 'host=127.0.0.1 port=$port dbname=mydb user=$new password=secret-of-$new')");
+		$c->home->query(1, "SELECT mtm.alter_node($node, 'host=127.0.0.1 port=$port dbname=$home user=$new password=secret-of-$new')");
 	}
 	$c->query(1, "ALTER ROLE $old NOLOGIN") if $old;
 	return;
@@ -61,7 +62,7 @@ like(add_node('a node joins while a later one leads', $c->uri(1)), qr/node 4 is 
 
 # --- and one that was away meanwhile does not know the leader -------------------
 
-$c->query(3, "SELECT mtm.set_leader(4, '30 s')");
+$c->home->query(3, "SELECT mtm.set_leader(4, '30 s')");
 $c->start(2);
 ok($c->wait_online(30), 'a node comes back while one leads that was added without it') or diag($c->status_of(2));
 $c->query($_, "INSERT INTO t VALUES (-$_)") for $c->nodes;
@@ -89,7 +90,7 @@ my $lsn = $c->query(1, 'SELECT pg_current_wal_lsn()');
 poll_until(60, sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
 # whoever holds up the replay does so for good
 psql_ok($there, "ALTER SYSTEM SET max_standby_${_}_delay = -1", 'SELECT pg_reload_conf()') for 'streaming', 'archive';
-is($c->query(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '5', 'it becomes a node all the same');
+is($c->home->query(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '5', 'it becomes a node all the same');
 push @{ $c->{uris} }, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 $c->{nodes}++;
 $c->is_identical('with node 5');

@@ -13,7 +13,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(in_home => 1, referee => 1);
+my $c = MtmCluster->new(referee => 1);
 my $port = free_ports(1);
 my $dir = "$c->{dir}.new";
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', $dir, '--port', $port);
@@ -38,7 +38,7 @@ like($said, qr{$_ cannot reach this machine as /nowhere, port $port: .*No such f
 unlike($said, qr/copying/, 'before it is copied');
 nothing_was_made('refused');
 
-$c->query(1, 'SELECT mtm.drop_referee()');
+$c->home->query(1, 'SELECT mtm.drop_referee()');
 socket my $six, AF_INET6, SOCK_STREAM, 0;
 SKIP:
 {
@@ -73,7 +73,7 @@ open $f, '>', "$data/pg_hba.conf" or die $!;
 print $f "host all link all scram-sha-256\n$rules";
 close $f;
 $c->query(2, 'SELECT pg_reload_conf()');
-$c->query(1, "SELECT mtm.alter_node(2, 'host=127.0.0.1 port=$port2 dbname=mydb user=link passfile=$passfile')");
+$c->home->query(1, "SELECT mtm.alter_node(2, 'host=127.0.0.1 port=$port2 dbname=@{[ $c->home_name ]} user=link passfile=$passfile')");
 rename $passfile, "$passfile.away" or die $!;
 mtm_is('a password that is not on this machine', 2, qr/node 2 requires a password, but the user \S+ on this machine has none configured/,
 	@add, '--host', '127.0.0.1');

@@ -11,7 +11,7 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(free_ports pg_program run_as_server);
 
-my $c = MtmCluster->new(in_home => 1, nodes => 2);
+my $c = MtmCluster->new(nodes => 2);
 my $port = free_ports(3);
 my $dir = "$c->{dir}.new";
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', $dir, '--port', $port, '--host', '127.0.0.1');
@@ -65,15 +65,16 @@ has_joined($port, 'which serves');
 my $lagging = "$c->{dir}.lagging";
 my $its_port = $port + 1;
 my $there = "host=$lagging.mtm port=$its_port user=postgres dbname=mydb";
-$c->query(1, 'CREATE TABLE t AS SELECT 1 AS a');
+# A recovery conflict cancels only queries in the table's database
+$c->home->query(1, 'CREATE TABLE t AS SELECT 1 AS a');
 mtm_ok('a standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $lagging, '--port', $its_port);
 set($there, max_standby_streaming_delay => 0, hot_standby_feedback => 'off');
-my $admin = $c->session(2);
+my $admin = $c->home->session(2);
 # its look at node 2 takes that long
 set($c->uri(2), pre_auth_delay => 2);
 $admin->send("SELECT mtm.add_node('host=127.0.0.1 port=$its_port')");
 ok(poll_until(60, sub {
-	$c->query(1, $_) for 'UPDATE t SET a = a + 1', 'VACUUM t';
+	$c->home->query(1, $_) for 'UPDATE t SET a = a + 1', 'VACUUM t';
 	slurp("$lagging.mtm/server.log") =~ /conflict with recovery(.*\n){1,3}.*check_peer/ }), 'replay cancels a question');
 set($c->uri(2), pre_auth_delay => 0);
 my ($id, $error) = $admin->receive(120);
@@ -94,7 +95,7 @@ $admin->query("SET statement_timeout = '2s'");
 $admin->send($call);
 like(($admin->receive(60))[1], qr/^57014/, 'the next one waits for it, too');
 rmdir "$unstarted/pg_multimaster/epoch.new" or die $!;
-like($c->query(2, $call), qr/^\d$/, 'and makes it a node when it can be one');
+like($c->home->query(2, $call), qr/^\d$/, 'and makes it a node when it can be one');
 has_joined($port + 2, 'which serves');
 
 # The final comparison needs the servers.

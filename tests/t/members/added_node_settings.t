@@ -15,7 +15,7 @@ my $port = free_ports(2);
 my $http = $port + 1;
 
 # No machine has this address, which is reserved for documentation
-my $c = MtmCluster->new(in_home => 1, nodes => 2,
+my $c = MtmCluster->new(nodes => 2,
 	set => [ 'multimaster.http_listen_address=192.0.2.1', "multimaster.http_port=$http", 'multimaster.heartbeat_recv_timeout=10s' ]);
 my $top = $c->{dir};
 
@@ -30,9 +30,9 @@ mtm_ok('a CA', 'cert', 'init-ca', "$top/pki");
 mtm_ok('a certificate for node 1', 'cert', 'issue', "$top/pki", 'one', '--host', '127.0.0.1', '--install', "$top/node1");
 mtm_ok('and for the new node', 'cert', 'issue', "$top/pki", 'new', '--host', '127.0.0.2');
 psql_ok($c->uri(1), 'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()');
-my $verified = $c->uri(1) . " sslmode=verify-full sslrootcert=$top/pki/ca.crt";
+my $verified = $c->home->uri(1) . " sslmode=verify-full sslrootcert=$top/pki/ca.crt";
 poll_until(60, sub { (psql($verified, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
-psql_ok($c->uri(1), "SELECT mtm.alter_node(1, \$\$$verified\$\$)");
+psql_ok($c->home->uri(1), "SELECT mtm.alter_node(1, \$\$$verified\$\$)");
 $c->wait_online(60);
 
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', "$top/new", '--host', '127.0.0.2', '--port', $port);
@@ -44,8 +44,10 @@ mtm_ok('issues a certificate', 'cert', 'issue', "$top/pki/other", 'new', '--host
 mtm_is('which is refused', 2, qr/cannot be verified with the CA/, @add, '--cert', "$top/pki/other/new.crt", '--key', "$top/pki/other/new.key");
 
 my $occupant = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$http", Listen => 1, ReuseAddr => 1) or die $!;
-mtm_is('the right one', 0, qr/(?=.*port $http, .* is in use).*enable mtm_new.service/s,
+my $in_use = $c->is_standard ? qr/http_port: \d+, because port $http is in use/ : qr/port $http, .* is in use/s;
+my $said = mtm_is('the right one', 0, qr/(?=.*$in_use).*enable mtm_new.service/s,
 	@add, '--cert', "$top/pki/new.crt", '--key', "$top/pki/new.key");
+($http) = $said =~ /http_port: (\d+)/ if $c->is_standard;
 
 is(psql_ok("host=$_ port=$port user=postgres dbname=mydb", 'SHOW cluster_name'), 'mtm_new', "a socket in $_") for $top, "$top/new.mtm";
 ok(poll_until(60, sub { IO::Socket::INET->new("127.0.0.2:$http") }), 'the endpoint listens on the address of the node');

@@ -11,7 +11,7 @@ use MtmServer qw(pg_program run_as_server);
 use POSIX ();
 use Test::More;
 
-my $c = MtmCluster->new(in_home => 1, nodes => 4, set => [ 'multimaster.heartbeat_recv_timeout=1000', 'multimaster.heartbeat_send_timeout=100' ]);
+my $c = MtmCluster->new(nodes => 4, set => [ 'multimaster.heartbeat_recv_timeout=1000', 'multimaster.heartbeat_send_timeout=100' ]);
 
 sub force
 {
@@ -43,6 +43,7 @@ sub pg_ctl
 	return run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', "$c->{dir}/node$node", '-l', "$c->{dir}/log$node", @words);
 }
 
+$c->home->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
 $c->query(1, 'CREATE DATABASE crm');
 $c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int)');
 $c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") for $c->nodes;
@@ -64,10 +65,10 @@ refused(1, qr/member 3 might still be running.*--assume-down/s, 'a server that h
 # That server holds a call up
 {
 	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on';
-	my ($first, $second) = ($c->session(1), $c->session(1));
+	my ($first, $second) = map { $c->home->session(1) } 1, 2;
 	$first->send('SELECT mtm.force_quorum()');
 	$c->wait_until_waits($first, "pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')");
-	like(($c->try(1, 'SELECT mtm.log_end()'))[1], qr/mtm.force_quorum\(\) is running on this node/, 'a call on another survivor gets no further');
+	like(($c->home->try(1, 'SELECT mtm.log_end()'))[1], qr/mtm.force_quorum\(\) is running on this node/, 'a call on another survivor gets no further');
 	$second->send('SELECT mtm.force_quorum()');
 	$c->wait_until_waits($second, "wait_event = 'advisory'");
 	$c->query(1, "SELECT pg_cancel_backend($_->{backend})") for $second, $first;
@@ -142,7 +143,7 @@ if ($killer == 0)
 close $killed;
 is($code, 0, 'the quorum is forced all the same') or diag($text);
 like($text, qr/node 2 could not join the new cluster.*mtm\.drop_node\(2\)/s, 'with a warning and a remedy');
-$c->query(1, 'SELECT mtm.drop_node(id) FROM mtm.nodes() WHERE id = 2');
+$c->home->query(1, 'SELECT mtm.drop_node(id) FROM mtm.nodes() WHERE id = 2');
 $c->query(1, 'INSERT INTO t (node) VALUES (1)');
 is($c->query(1, 'SELECT count(*) FROM t'), 4006, 'node 1 has all rows, and writes');
 

@@ -13,7 +13,8 @@ use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program);
 
-my $c = MtmCluster->new(in_home => 1, nodes => 2);
+my $c = MtmCluster->new(nodes => 2);
+my $home = $c->home_name;
 my $port = free_ports(1);
 my $dir = "$c->{dir}.new";
 my $new = "host=127.0.0.1 port=$port dbname=mydb user=postgres";
@@ -28,7 +29,7 @@ sub change_login
 	for my $node ($c->nodes)
 	{
 		my ($at) = $c->uri($node) =~ /port=(\d+)/;
-		$c->query(1, "SELECT mtm.alter_node($node, 'host=127.0.0.1 port=$at dbname=mydb user=$name password=secret-of-$name')");
+		$c->home->query(1, "SELECT mtm.alter_node($node, 'host=127.0.0.1 port=$at dbname=$home user=$name password=secret-of-$name')");
 	}
 	$c->query(1, "ALTER ROLE $old NOLOGIN") if $old;
 	return;
@@ -44,7 +45,7 @@ my $pid = open(my $out, '-|') // die "fork: $!";
 if ($pid == 0)
 {
 	open STDERR, '>&', \*STDOUT;
-	exec 'psql', '-XAt', '-d', $c->uri(1), '-c', "SELECT mtm.add_node('host=127.0.0.1 port=$port')" or exit 127;
+	exec 'psql', '-XAt', '-d', $c->home->uri(1), '-c', "SELECT mtm.add_node('host=127.0.0.1 port=$port')" or exit 127;
 }
 open my $f, '<', "$dir/postmaster.pid" or die $!;
 my $postmaster = <$f> + 0;
@@ -72,7 +73,7 @@ for my $node ($c->nodes)
 }
 pg_ctl('-l', "$dir.mtm/server.log", 'start');
 ok(poll_until(30, sub { slurp("$dir.mtm/server.log") =~ /pg_hba.conf rejects connection/ }), 'it gets in nowhere any more');
-is(psql_ok($c->uri(1), "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '3', 'the same call again makes it a node');
+is(psql_ok($c->home->uri(1), "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '3', 'the same call again makes it a node');
 push @{ $c->{uris} }, $new;
 $c->{nodes}++;
 $c->query(3, 'INSERT INTO t VALUES (1)');

@@ -34,6 +34,16 @@ mtm_is('a node that is online', 6, qr/node 2 is online/, 'node', 'rebuild', '--d
 mtm_is('from itself', 1, qr/points to node 2 itself/, 'node', 'rebuild', '--dir', $dir2, '--from', $c->uri(2), '--yes');
 mtm_is('another one\'s directory', 6, qr/belongs to node 2, not 3/, 'node', 'rebuild', 3, '--dir', $dir2, @from, '--yes');
 
+$c->query(1, "CREATE TABLE mine (a int); SELECT mtm.make_table_local('mine')");
+$c->sync;
+$c->query(2, 'INSERT INTO mine VALUES (1)');
+$c->stop(2);
+mtm_is('rows that only it has', 6, qr/would destroy.*the rows of local table public\.mine/s, 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
+$c->start(2);
+$c->wait_online(60) or timed_out('node 2 does not come back');
+$c->query(1, 'DROP TABLE mine');
+$c->sync;
+
 # --- a difference ---
 
 $c->stop(2);

@@ -11,7 +11,7 @@ use MtmCommand;
 use MtmServer qw(pg_program run_as_server);
 use Test::More;
 
-my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
 my $dir = $c->data_directory(2);
 my @rebuild = ('node', 'rebuild', '--dir', $dir, '--from', $c->uri(1), '--yes');
 

@@ -34,6 +34,8 @@ $c->query(1, 'DROP TABLE t');
 $c->sync;
 my $last_file = $c->query(2, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
 ok(poll_until(40, sub { $c->query(2, "SELECT last_archived_wal >= '$last_file' FROM pg_stat_archiver") eq 't' }), 'its WAL is kept');
+my $replicated = 'SELECT name FROM mtm.databases WHERE replicated ORDER BY name';
+my $databases = $c->query(1, $replicated);
 $c->compare_nodes;
 $c->stop;
 
@@ -51,13 +53,16 @@ ok(wait_for(40, sub { (psql($server, 'SELECT pg_is_in_recovery()'))[1] eq 'f' })
 is(psql_ok($server, "SELECT string_agg(what || n, ' ') FROM (SELECT what, count(*) AS n FROM t GROUP BY what ORDER BY what) q"), 'before200 since200', 'all rows');
 like(psql_ok($server, 'SELECT status_text FROM mtm.status()'), qr/copied from node 2/, 'and is in no cluster');
 
-psql_ok($server, "SELECT mtm.init_cluster('host=127.0.0.1 port=$port user=postgres dbname=mydb', '{}')");
+# Only the command takes over the further databases
+if ($c->is_standard) { mtm_ok('a new cluster', 'cluster', 'create', "main=$server dbname=" . $c->home_name, '--yes'); }
+else { psql_ok($server, "SELECT mtm.init_cluster('$server', '{}')"); }
 is(psql_ok($server, "SELECT string_agg(id || state, ' ') FROM mtm.nodes()"), '1online', 'it is the first node of a new one');
 my $id = psql_ok($server, "INSERT INTO t (what) VALUES ('new') RETURNING id");
 cmp_ok($id, '>', $highest, 'which gives no number twice');
 
 mtm_ok('a second node, which does not stop at that moment', 'node', 'add', '--from', $server, '--dir', $second, '--port', $port + 1, '--host', '127.0.0.1');
 is(psql_ok($server, "SELECT string_agg(id || state, ' ' ORDER BY id) FROM mtm.nodes()"), '1online 2online', 'is in it');
+is(psql_ok($server, $replicated), $databases, 'the same databases are replicated');
 
 END
 {

@@ -16,7 +16,7 @@ my $refusal = qr/is a restored or promoted copy of node 3/;
 
 for my $mode ('synchronous', 'eventual')
 {
-	my $c = MtmCluster->new(in_home => 1, mode => $mode, http => 1, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
+	my $c = MtmCluster->new(mode => $mode, http => 1, set => [ 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=10s' ]);
 	my ($dir, $backup, $there) = ($c->data_directory(3), "$c->{dir}/backup", $c->uri(3));
 	my $pg_ctl = sub { run_as_server(pg_program('pg_ctl'), '-ws', '-D', $dir, '-l', "$c->{dir}/node3.log", @_) };
 	my $both = "host=127.0.0.1,127.0.0.1 port=@{[ $c->{port} + 2 ]},$c->{port} dbname=mydb";
@@ -24,6 +24,8 @@ for my $mode ('synchronous', 'eventual')
 
 	preload_purge_worker($c, 3);
 	$c->query(1, 'CREATE ROLE app LOGIN; GRANT SELECT ON tokens TO app');
+	$c->home->query(1, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
+	$c->query($_, 'CREATE DATABASE own') for 1, 3;
 	$c->query(1, "BEGIN; $insert; PREPARE TRANSACTION 'open'") if $mode eq 'synchronous';
 	$c->sync;
 	run_as_server(pg_program('pg_basebackup'), '-d', $there, '-D', $backup, qw(-c fast --no-sync --no-manifest));
@@ -60,7 +62,7 @@ for my $mode ('synchronous', 'eventual')
 		for $insert, 'CREATE TABLE t ()', 'SELECT lo_create(0)';
 	is(psql_ok("$there user=app options=-cmultimaster.allow_stale_reads=on", 'SELECT count(*) FROM tokens'), 10, 'nothing has changed');
 	like(qx(@{[ pg_program('pg_dump') ]} -t tokens '$there'), qr/^\d+\tf$/m, 'tables can be dumped');
-	is((psql("$there dbname=postgres", 'CREATE TABLE t ()', 'DROP TABLE t'))[0], 0, 'other databases are writable');
+	is((psql("$there dbname=own", 'CREATE TABLE t ()', 'DROP TABLE t'))[0], 0, 'local databases are writable');
 
 	my $remedy = $mode eq 'synchronous' ? qr/mtm node rebuild/ : qr/mtm\.part_node/;
 	my $status;
