@@ -150,11 +150,11 @@ kill 'CONT', $applier;
 $c->query(1, $_) for 'CREATE EXTENSION pg_surgery', 'CREATE TABLE "<i>payroll" (id int PRIMARY KEY)', 'INSERT INTO "<i>payroll" VALUES (1)';
 $c->sync;
 $c->query(3, 'SELECT heap_force_kill(min(tableoid), array_agg(ctid)) FROM "<i>payroll"');
-is(($c->mtm('cluster', 'verify', '"<i>payroll"'))[0], 8, 'node 3 has lost a row');
+is(($c->command('cluster', 'verify', '"<i>payroll"', '-d', $c->uri(1)))[0], 8, 'node 3 has lost a row');
 reports(1, 'nodes_differ:', 8);
 like(sql_json(1), qr/<i>payroll\\" on node 3/, 'SQL names the table and the node');
 unlike(anonymous(1), qr/payroll/, 'HTTP names no table');
-is(($c->mtm('cluster', 'repair', '--yes'))[0], 0, 'it is repaired');
+is(($c->command('cluster', 'repair', '--yes', '-d', $c->uri(1)))[0], 0, 'it is repaired');
 reports(1, '', 0);
 
 # --- what only a client knows --------------------------------------------

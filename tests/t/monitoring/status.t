@@ -85,7 +85,7 @@ says(qr/^3 of 3 nodes are online/, 'it is back');
 
 # --- one that joins ------------------------------------------------------
 
-$c->query(2, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 dbname=mydb')");
+$c->home->query(2, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 dbname=@{[ $c->home_name ]}')");
 says(qr/^3 of 3 nodes are online: the cluster works and can tolerate 1 node failure\. Node 4 is joining, and has no vote yet\.\n/,
 	'a newcomer counts for no majority');
 is($code, 4, 'but not every node is online');

@@ -26,14 +26,14 @@ sub page_says
 $c = MtmCluster->new(http => 1);
 page_says(1, qr/<h1>All 3 nodes are online; the cluster can lose 1\.</, 'all well');
 unlike($page, qr/class="why/, 'no advice');
-like($page, qr/Database <b>mydb</, 'the database');
+like($page, qr/Database <b>@{[ $c->home_name ]}</, 'the home database');
 
 is(($c->mtm('node', 'drain', 2, '--quiet'))[0], 0, 'node 2 drains');
 page_says(1, qr/ Draining: node 2\..*class="why">.*It accepts no new clients\.<br><b>mtm node undrain 2</s, 'how to end that');
 is(($c->mtm('node', 'undrain', 2, '--quiet'))[0], 0, 'it does');
 
 $c->set_leader(1);
-$c->query(1, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 user=somebody dbname=mydb')");
+$c->home->query(1, "SELECT mtm.change_member(4, 'newcomer', 'host=127.0.0.1 port=1 user=somebody dbname=@{[ $c->home_name ]}')");
 page_says(1, qr/<h1>All 3 nodes are online; the cluster can lose 1\. Joining: node 4\.</, 'a newcomer counts for no majority');
 page_says(1, qr/It is not responding: connection to server at &quot;127\.0\.0\.1&quot;, port 1 failed: Connection refused\./, 'why it is lost');
 is(($c->mtm('node', 'drop', 4))[0], 0, 'it is given up');

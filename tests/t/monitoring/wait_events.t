@@ -41,7 +41,8 @@ waits_for(2, "backend_type = 'multimaster applier'", 'MultimasterIdle');
 # Node 2 stops in the middle of applying a row.
 my $pause = $c->data_directory(2) . '/pause';
 open my $f, '>', $pause or die "$pause: $!";
-my ($writer, $reader, $committer) = map { $c->session($_) } 1, 2, 2;
+my $writer = $c->session(1);
+my ($reader, $committer) = map { $c->relaxed_session(2) } 1, 2;
 $writer->query(q{SET multimaster.commit_wait = 'all'});
 $writer->send('INSERT INTO t VALUES (1)');
 poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") })
