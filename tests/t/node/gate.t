@@ -10,12 +10,13 @@ use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $c = MtmCluster->new(override => ['share_unlogged_tables=off']);
+my $c = MtmCluster->new;
 $c->script(1, <<'SQL');
 CREATE TABLE shared (a int PRIMARY KEY);
 INSERT INTO shared SELECT generate_series(1, 10);
 CREATE VIEW shared_view AS SELECT a FROM shared;
 CREATE MATERIALIZED VIEW shared_matview AS SELECT 1 AS a;
+SET multimaster.share_unlogged_tables = off;
 CREATE UNLOGGED TABLE own (a int);
 CREATE FUNCTION count_shared() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM shared); END';
 CREATE ROLE watcher LOGIN IN ROLE pg_monitor;

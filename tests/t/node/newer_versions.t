@@ -13,7 +13,9 @@ use Time::HiRes qw(sleep);
 plan skip_all => 'only PostgreSQL 17 and later have them' if postgres_version() < 17;
 
 my $TIMEOUT_S = 4;
-my $c = MtmCluster->new;
+
+# The nodes log in to the home, so that is where a login trigger can be in their way
+my $c = MtmCluster->new(in_home => 1);
 
 # --- the check after a repair finds a period that the parents cover only in part
 
@@ -53,7 +55,7 @@ $c->query(1, 'DROP EVENT TRIGGER note');
 # --- a commit that takes longer than transaction_timeout is a commit
 
 $c->set_leader(1);
-my $s = $c->session(1);
+my $s = $c->relaxed_session(1);
 my @others = map { $c->pids($_) } 2, 3;
 kill 'STOP', @others;
 $s->send('INSERT INTO t VALUES (1)');

@@ -17,7 +17,7 @@ use MtmSession;
 # a machine that stalls for a second must not make an election: there is to be none
 # ... and a position has to be exact also where its node's own commits carry no origin
 # ... and the snapshot of mtm.wait_for() must not stand in the way of what it waits for
-my $c = MtmCluster->new(in_home => 1, nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical', 'hot_standby_feedback=on']);
+my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical', 'hot_standby_feedback=on']);
 my $dir = "$c->{dir}.standby";
 my ($port, $copy_port) = (free_ports(1), free_ports(1));
 my $there = "host=$dir.mtm port=$port user=postgres dbname=mydb";
@@ -103,7 +103,7 @@ like($said, qr/transactions up to Raft log index \d+, and is not a member/, 'it 
 is(psql_ok($there, 'SELECT my_node_id IS NULL, status FROM mtm.status()'), 't|disabled', 'a promoted standby is no node');
 like(psql_ok($there, 'SELECT status_text FROM mtm.status()'), qr/copied from node 2/, 'and knows where it came from');
 is(psql_ok($there, "INSERT INTO t VALUES (2000, 'local')", 'SELECT count(*) FROM t WHERE id = 2000'), '1', 'it takes writes, as a plain server');
-like(($c->try(1, "SELECT mtm.add_node('host=$dir.mtm port=$port')"))[1], qr/^55000: .*no longer a standby/,
+like(($c->home->try(1, "SELECT mtm.add_node('host=$dir.mtm port=$port')"))[1], qr/^55000: .*no longer a standby/,
 	'so it cannot become a node');
 my ($code, $text) = psql($there, "SELECT mtm.wait_for(1000000000)");
 like($text, qr/will never be applied on this server/, 'nobody waits there for what never comes');

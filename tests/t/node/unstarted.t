@@ -13,7 +13,7 @@ use MtmCommand;
 use MtmHttp;
 use MtmServer qw(free_ports run_as_server);
 
-my $c = MtmCluster->new(in_home => 1, referee => 1, http => 1);
+my $c = MtmCluster->new(referee => 1, http => 1);
 my $cluster = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
 my $files = $c->data_directory(2) . '/pg_multimaster';
 my $cause = qr/its consensus worker cannot start: could not create file "pg_multimaster\/epoch.new"/;

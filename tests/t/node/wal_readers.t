@@ -10,7 +10,9 @@ use MtmCluster;
 use MtmServer qw(pg_program short_tempdir);
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'wal_level=logical', 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=10s' ]);
+# With failover slots, a node always has a logical slot
+my $c = MtmCluster->new(set => [ 'wal_level=logical', 'multimaster.failover_slots=off', 'autovacuum=off',
+	'multimaster.heartbeat_recv_timeout=10s' ]);
 my (@paused, @children);
 END { kill 'CONT', @paused; kill 'TERM', @children; }
 

@@ -13,13 +13,13 @@ use MtmCommand;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-my $c = MtmCluster->new(in_home => 1, nodes => 3, set => [ 'wal_level=logical', 'track_commit_timestamp=on' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'wal_level=logical', 'track_commit_timestamp=on' ]);
 
 # --- what a subscriber gets ------------------------------------------------
 
 $c->query(1, 'CREATE TABLE news (what text PRIMARY KEY)');
 $c->sync;
-$c->query($_, "SELECT pg_create_logical_replication_slot('outside', 'test_decoding')") for 1, 2;
+$c->query($_, "SET multimaster.local_slots = on; SELECT pg_create_logical_replication_slot('outside', 'test_decoding')") for 1, 2;
 
 # Rows that a follower of that node gets, all of them or those without an origin
 sub published
@@ -98,7 +98,7 @@ $c->is_identical('after it');
 
 $c->set_leader(1);
 mtm_ok('node 3 is taken out', 'node', 'drop', 3, '-d', $c->uri(1));
-my ($left, $error) = $c->try_anyway(3, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
+my ($left, $error) = $c->home->try_anyway(3, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
 is($error, '', 'and forgets its cluster');
 is(($c->try_anyway(3, 'SELECT count(*) FROM pg_replication_origin'))[0], '0', 'with all replication origins');
 
