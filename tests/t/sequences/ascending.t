@@ -3,14 +3,16 @@ use strict;
 use warnings;
 
 use FindBin;
-use lib "$FindBin::Bin/..";
+use lib $FindBin::Bin, "$FindBin::Bin/..";
 
 use List::Util qw(max);
 use MtmCluster;
 use MtmServer;
+use SequenceWorker;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
+# Only the sessions in %s have the setting
+my $c = MtmCluster->new(override => ['monotonic_sequences=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
 my $stock = MtmServer->new;
 my @setup = (setup => [ 'SET multimaster.monotonic_sequences = on', 'SET multimaster.read_consistency = strong', 'SET client_min_messages = error' ]);
 my %s = map { $_ => $c->session($_, @setup) } $c->nodes;
@@ -49,7 +51,7 @@ my $grants = grants();
 is(join(' ', draw(2, 3, 1, 3, 2)), '2 3 4 5 6', 'alternating nodes');
 cmp_ok(on($_, 'SELECT last_value FROM s'), '>=', 6, "last_value on node $_") for $c->nodes;
 draw((2) x 5);
-my @lenders = map { $c->worker_pid($_, 'sequences') } 1, 3;
+my @lenders = map { sequence_worker($c, $_) } 1, 3;
 kill 'STOP', @lenders;
 is(join(' ', draw(2, 2)), '12 13', 'a node that draws alone no longer needs the others');
 kill 'CONT', @lenders;
@@ -107,9 +109,10 @@ ascend('it follows the leader', map { $c->set_leader($_); $c->sync; $c->query($_
 
 fresh();
 my @values = draw(3, 2);
-kill 'STOP', $lenders[1];
+my $holder = sequence_worker($c, 3);
+kill 'STOP', $holder;
 push @values, draw(2, 1);
-kill 'CONT', $lenders[1];
+kill 'CONT', $holder;
 ascend('it does not answer', @values, draw(3, 1, 2));
 
 fresh();

@@ -4,13 +4,14 @@ use strict;
 use warnings;
 
 use FindBin;
-use lib "$FindBin::Bin/..";
+use lib $FindBin::Bin, "$FindBin::Bin/..";
 
 use MtmCluster;
+use SequenceWorker;
 use Test::More;
 
 # a machine that stalls for a second must not look like a lost majority
-my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
+my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s']);
 
 # Values that a node draws in one statement
 sub draw
@@ -320,7 +321,7 @@ $c->is_identical('at the end');
 	$c->query(1, 'CREATE SEQUENCE stranded');
 	$c->sync;
 	my $waiter = $c->session(1);
-	my $worker = $c->worker_pid(1, 'sequences');
+	my $worker = sequence_worker($c, 1);
 	poll_until(60, sub { $c->query(1, "SELECT wait_event_type = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $worker") eq 't' })
 		or timed_out('the sequence worker does not become idle');
 	kill 'STOP', $worker;
