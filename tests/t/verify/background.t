@@ -66,15 +66,19 @@ for my $mode ('synchronous', 'eventual')
 		't|{3}|1', 'any user sees the table and the odd node');
 	like(($c->try(2, "SET ROLE clerk; SELECT mtm.record_comparison(now(), 'everything', 'same')"))[1], qr/^42501/, 'but cannot resolve it');
 
+	# Seen from another database, the finding names only its database, and a comparison tells the rest
+	my ($subject, $shown, $remedy) = $c->is_standard
+		? ('database "mydb"', 'database "mydb"', 'mtm cluster verify')
+		: ($NAME, q{<b>it's ""odd""}, 'mtm cluster repair');
 	my ($code, $text) = $c->mtm('status');
 	is($code, 8, 'mtm status fails');
-	like($text, qr/<b>it's ""odd"".* on node 3.*\n +.*mtm cluster repair/, 'with the table, the node and the remedy');
+	like($text, qr/\Q$shown\E.* on node 3.*\n +.*$remedy/, 'with the subject, the node and the remedy');
 	unlike($text, qr/the cluster works|secret|\e/, 'without reassurance, values or control characters');
 	is(($c->command('sandbox', 'status', $c->{dir}))[0], 8, 'mtm sandbox status fails too');
 	my $json = decode_json(($c->mtm('status', '--json'))[1]);
-	is_deeply([ $json->{health}, $json->{last_equal}, map { $_->{subject} } @{ $json->{differences} } ], [ 'degraded', undef, $NAME ], 'as JSON');
+	is_deeply([ $json->{health}, $json->{last_equal}, map { $_->{subject} } @{ $json->{differences} } ], [ 'degraded', undef, $subject ], 'as JSON');
 	ok(poll_until(30, sub { metric(2, 'mtm_unresolved_differences') == 1 }), 'the metric');
-	like(page(2), qr/g-degraded"><h1>There are unresolved differences.*mtm cluster repair/s, 'the page');
+	like(page(2), qr/g-degraded"><h1>There are unresolved differences.*$remedy/s, 'the page');
 	unlike(page(2) . $c->query(2, 'SELECT status_text FROM mtm.status()'), qr/secret|it's/, 'which names nothing');
 	is(http_get($c->http_port(2), '/read-write')->{status}, 200, 'the node still gets clients');
 
@@ -139,7 +143,7 @@ for my $mode ('synchronous', 'eventual')
 		ok(poll_until(60, sub { metric(3, 'mtm_apply_stopped') == 1 && page(3) =~ /<h1>This node has stopped/ }), 'a node that lacks a row stops');
 		my $status = 'SELECT status_text FROM mtm.status()';
 		like(($c->try_anyway(3, $status))[0], qr/secret.*mtm node resume 3/, 'a superuser sees the key');
-		$text = ($c->try_anyway(3, "SET ROLE clerk; $status"))[0] . qx(psql -X -d '@{[ $c->uri(3) ]}?user=clerk' -c '' 2>&1);
+		$text = ($c->try_anyway(3, "SET ROLE clerk; $status"))[0] . qx(psql -X -d '@{[ $c->uri(3) ]} user=clerk' -c '' 2>&1);
 		like($text, qr/cannot apply a replicated.*accepts no sessions: it cannot apply/s, 'other users get a general reason');
 		unlike($text . page(3), qr/secret/, 'without the key');
 		unlike(($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0], qr/secret|^$/,

@@ -21,6 +21,7 @@ $c->query(1, 'CREATE ROLE boss LOGIN SUPERUSER');
 $c->demand_password('boss', 2, 3);
 my $login = $c->uri(1) . ' user=boss';
 my @verify = (qw(cluster verify -d), $login);
+my $in_home = $c->is_standard ? ' in database "home"' : '';
 my $odd = qq{O'dd ""%s\n\e[2J\t\\};
 
 $c->script(2, <<~SQL);
@@ -114,7 +115,7 @@ subtest 'files are replaced by older copies' => sub {
 			. 'INSERT INTO indexed VALUES (2)');
 	$c->sync;
 	$c->stop(3);
-	mtm_is('a node is down', 4, qr/^definitions, .* more: not compared: node 3: .*No difference was found between nodes 1 and 2/ms, @verify);
+	mtm_is('a node is down', 4, qr/^definitions$in_home, .* more: not compared: node 3: .*No difference was found between nodes 1 and 2/ms, @verify);
 
 	$c->skip_comparison('differences are planted');
 	copy("$c->{dir}/old$_", $files[$_]) or die $! for 0, 1;
@@ -155,7 +156,8 @@ subtest 'odd names and values' => sub {
 		unlike($text, qr/[\0-\x08\x0b-\x1f\x7f-\x9f\x{202e}]|^The nodes are the same/m, "$format: no control characters");
 		cmp_ok(length $text, '<', 10000, "$format: the huge value is abbreviated");
 	}
-	is(scalar(grep { tr/\t// != 10 } split /\n/, $output{tsv}), 0, 'each line of TSV has all its fields');
+	my $tabs = $c->is_standard ? 11 : 10;	# all databases are compared, and named in one more field
+	is(scalar(grep { tr/\t// != $tabs } split /\n/, $output{tsv}), 0, 'each line of TSV has all its fields');
 	my ($row) = grep { $_->{key} =~ /=\(k\r\n\e/ } finding(verify_json($c), 'row');
 	is_deeply([ @$row{qw(name odd_nodes values)} ],
 		[ qq{public."$odd"}, [2], { 1 => { v => 'plain' }, 2 => { v => qq{"\t\e[31m\x{9b}\x{202e}\x{e9}} }, 3 => { v => 'plain' } } ],

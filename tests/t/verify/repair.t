@@ -21,7 +21,7 @@ sub repair_is
 {
 	my ($c, $words, $expected, $pattern, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	my ($code, $output) = $c->mtm(qw(cluster repair), @$words);
+	my ($code, $output) = $c->command(qw(cluster repair -d), $c->uri(1), @$words);
 	ok($code == $expected && $output =~ $pattern, $name) or diag("exit code $code\n$output");
 	note $output;
 	return $output;

@@ -17,7 +17,7 @@ sub check_mode
 {
 	my ($mode) = @_;
 	my $sync = $mode eq 'synchronous';
-	my $c = MtmCluster->new(override => ['share_unlogged_tables=off'], mode => $mode);
+	my $c = MtmCluster->new(mode => $mode);
 	$c->skip_comparison('differences are planted');
 
 	# from here on the nodes assign different OIDs
@@ -43,6 +43,7 @@ sub check_mode
 		CREATE TABLE no_columns ();
 		CREATE TABLE lost (id int);
 		CREATE TABLE altered (id int PRIMARY KEY);
+		SET multimaster.share_unlogged_tables = off;
 		CREATE UNLOGGED TABLE unlogged (id int);
 		SQL
 	$c->query(1, <<~SQL);

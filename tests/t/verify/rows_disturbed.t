@@ -11,11 +11,12 @@ use Test::More;
 use Time::HiRes ();
 use VerifyRows;
 
-my $c = MtmCluster->new(override => ['share_unlogged_tables=off']);
+my $c = MtmCluster->new;
 $c->skip_comparison('a page is damaged');
 $c->query(1, <<~'SQL');
 	CREATE TABLE big (id int PRIMARY KEY, v text);
 	CREATE TABLE small (id int PRIMARY KEY);
+	SET multimaster.share_unlogged_tables = off;
 	CREATE UNLOGGED TABLE unlogged (id int);
 	CREATE ROLE visitor;
 	GRANT EXECUTE ON FUNCTION mtm.verify_tables, mtm.verify_digest TO visitor;
