@@ -32,6 +32,10 @@ static const char inherited_query[] =
 "  || array_agg(datname::text ORDER BY datname) FILTER (WHERE datname <> current_database())"
 "  FROM pg_database d JOIN pg_shseclabel ON objoid = d.oid AND provider = 'multimaster' AND label !~ 'dropped' HAVING count(*) > 0))";
 
+/* Did "mtm cluster standardize" convert the former cluster, which has kept that level since? */
+static const char was_standardized_query[] =
+"SELECT 1 WHERE current_setting('" STANDARDIZED_SETTING "', true) = 'on' AND current_setting('multimaster.read_lease', true) <> '0'";
+
 /* mtm.add_database() gives a database the home's level.  This yields the statements that restore a level of its own. */
 #define OWN_LEVELS \
 	"WITH s AS (SELECT datname, split_part(item, '=', 1) AS name, split_part(item, '=', 2) AS value" \
@@ -69,6 +73,10 @@ complete_choices(struct creation *c)
 	if (c->joined || c->unreachable > 0)
 		return;
 
+	/* The copy may be older than the mark.  Its level and databases need no change, but its own settings do. */
+	if (c->inherited != NULL && !cluster_is_standard(first->db) && connection_value(first->db, was_standardized_query, 0, ANSWER_MS) != NULL)
+		c->choices.standard = true;
+
 	/* A copy, or an earlier run of this command, has made the choice.  Only the former has labels and a cluster ID. */
 	if (c->inherited == NULL && first->cluster_id == NULL && !has_chosen &&
 		(cluster_is_standard(first->s.conn) || (c->may_ask && wants_standard())))
@@ -88,7 +96,7 @@ tell_inheritance(const struct creation *c)
 											" CASE a[1] WHEN 'replicated' THEN 'new databases' END) FROM (SELECT %s::text[]) v (a)", array));
 	if (names != NULL && names[0] != '\0')
 		progress("like the %scluster that %s was copied from, the new one will also replicate %s",
-				 cluster_is_standard(home.conn) ? "standard " : "", home.who, printable(names));
+				 c->choices.standard || cluster_is_standard(home.conn) ? "standard " : "", home.who, printable(names));
 }
 
 enum mtm_exit

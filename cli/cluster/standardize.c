@@ -118,8 +118,42 @@ plan_nodes(struct plan *p)
 }
 
 static enum mtm_exit
+stays_local(const char *name, const char *reason, bool keep_local)
+{
+	if (!keep_local)
+		return fail(MTM_EXIT_CONFIG, "database \"%s\" cannot be replicated: %s", printable(name), printable(reason));
+	warning("database \"%s\" stays local: %s", printable(name), printable(reason));
+	return MTM_EXIT_OK;
+}
+
+/* mtm.check_databases() knows only the databases of the node that we are connected to, which are in "known" */
+static enum mtm_exit
+check_other_nodes(const struct plan *p, struct text_list *known, bool keep_local)
+{
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	for (const struct node_plan *node = p->node; node < p->node + p->n; node++)
+	{
+		struct databases d;
+
+		if (!databases_read(node->s.conn, &d, p->timeout_ms))
+			return fail(MTM_EXIT_CONNECT, "could not list the databases of %s", node->s.who);
+		for (int i = 0; i < d.local.n; i++)
+		{
+			if (text_list_has(known, d.local.item[i]))
+				continue;
+			text_list_add(known, d.local.item[i]);
+			if (stays_local(d.local.item[i], text_format("%s has it, but %s does not", node->s.who, p->home->who), keep_local) != MTM_EXIT_OK)
+				rc = MTM_EXIT_CONFIG;
+		}
+	}
+	return rc;
+}
+
+static enum mtm_exit
 plan_databases(struct plan *p, bool keep_local)
 {
+	struct text_list known = {0};
 	PGresult   *result = connection_query(p->home->conn, "SELECT name, reason FROM mtm.check_databases() ORDER BY name", 0, NULL, p->timeout_ms);
 	enum mtm_exit rc = MTM_EXIT_OK;
 
@@ -133,14 +167,15 @@ plan_databases(struct plan *p, bool keep_local)
 	{
 		const char *name = text_copy(PQgetvalue(result, row, 0));
 
+		text_list_add(&known, name);
 		if (PQgetisnull(result, row, 1))
 			text_list_add(&p->to_add, name);
-		else if (keep_local)
-			warning("database \"%s\" stays local: %s", printable(name), printable(PQgetvalue(result, row, 1)));
-		else
-			rc = fail(MTM_EXIT_CONFIG, "database \"%s\" cannot be replicated: %s", printable(name), printable(PQgetvalue(result, row, 1)));
+		else if (stays_local(name, PQgetvalue(result, row, 1), keep_local) != MTM_EXIT_OK)
+			rc = MTM_EXIT_CONFIG;
 	}
 	PQclear(result);
+	if (check_other_nodes(p, &known, keep_local) != MTM_EXIT_OK)
+		rc = MTM_EXIT_CONFIG;
 	if (rc != MTM_EXIT_OK)
 		hint("Nothing was changed. To replicate such a database, dump it, drop it on every node, and restore it once the cluster is standard. "
 			 "To leave it as it is, use \"mtm cluster standardize --keep-local\".");
@@ -195,6 +230,8 @@ enable_endpoint(const struct plan *p, const struct node_plan *node)
 {
 	enum mtm_exit rc = MTM_EXIT_OK;
 
+	/* the server would advise running these on the other nodes too */
+	PQclear(connection_command(node->s.conn, "SET client_min_messages = warning", p->timeout_ms));
 	for (int i = 0; i < node->nendpoint && rc == MTM_EXIT_OK; i++)
 		rc = run(p, &node->s, text_format("ALTER SYSTEM SET %s = %s", node->endpoint[i].name, node->endpoint[i].value));
 	return rc == MTM_EXIT_OK && node->nendpoint > 0 ? run(p, &node->s, "SELECT pg_reload_conf()") : rc;
@@ -213,6 +250,8 @@ execute(const struct plan *p)
 		rc = run(p, p->home, text_format("SELECT mtm.add_database(%s, force => true)", server_literal(p->home, p->to_add.item[i])));
 	if (rc == MTM_EXIT_OK && p->sets_level)
 		rc = run(p, p->home, set_consistency_sql(STANDARD_LEVEL));
+	if (rc == MTM_EXIT_OK && p->sets_mark)
+		rc = run(p, p->home, "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET " STANDARDIZED_SETTING " = on', current_database()); END $$");
 	if (rc == MTM_EXIT_OK && p->sets_mark)
 		rc = run(p, p->home, "SELECT mtm.set_config('" STANDARD_SETTING "', 'on')");
 	return rc;

@@ -16,6 +16,8 @@
 
 /* The setting that marks the nodes of a standard cluster */
 #define STANDARD_SETTING	"multimaster.standard"
+/* A setting of the home of a converted cluster.  Unlike the mark, it reaches older standbys and backups, through the WAL. */
+#define STANDARDIZED_SETTING "mtm.standardized"
 #define STANDARD_LEVEL		"strict-leased"
 
 struct cluster_choices

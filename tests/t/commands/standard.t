@@ -8,7 +8,7 @@ use lib "$FindBin::Bin/..";
 use JSON::PP;
 use MtmCluster;
 use MtmCommand;
-use MtmServer;
+use MtmServer qw(free_ports pg_program run_as_server);
 use Test::More;
 
 my $PGBACKREST_KEY = '12340078987004321';
@@ -30,10 +30,11 @@ sub is_unchanged
 
 $c->query($_, 'CREATE DATABASE "old one"') for $c->nodes;
 $c->in_database('old one')->query(3, 'CREATE TABLE kept AS SELECT 7 AS n');
+$c->query(3, 'CREATE DATABASE reports');
 $c->query(1, 'CREATE ROLE tenant LOGIN CREATEDB');
 ok(!status()->{standard}, 'a cluster is not standard by default');
 
-mtm_is('a local database with data is in the way', 2, qr/database "old one" cannot be replicated: on node 3, it is not empty.*--keep-local/s,
+mtm_is('a local database with data is in the way', 2, qr/database "old one" cannot be replicated: on node 3, it is not empty.*"reports" cannot be replicated: node 3 has it, but node 2 does not.*--keep-local/s,
 	@standardize, '--yes');
 mtm_is('only for a superuser', 2, qr/only a superuser/, 'cluster', 'standardize', '-d', $c->uri(2) . ' user=tenant', '--yes');
 mtm_is('a dry run shows the plan', 8, qr/node 3 .*http_port.*replicate "postgres", "template1".*strict-leased in "mydb"/s,
@@ -47,11 +48,26 @@ is_unchanged('none of that has changed anything');
 
 # --- the conversion ---
 
+my ($standby, $standby_port) = ("$c->{dir}.standby", free_ports(1));
+mtm_ok('a standby', qw(standby create --from), $c->uri(1), '--dir', $standby, '--port', $standby_port, '--slot');
 mtm_is('the cluster becomes standard', 0, qr/"old one" stays local.*now standard.*restart of node 1, node 2, node 3/s,
 	@standardize, '--keep-local', '--yes');
 mtm_is('and is so when asked again', 0, qr/already standard/, @standardize, '--keep-local', '--dry-run');
 ok(poll_until(30, sub { deviations() eq join "\n", map { "Node $_ has no failover slots until it is restarted." } $c->nodes }),
 	'the status asks for the restarts') or diag(deviations());
+
+# The standby's configuration files know nothing of that
+{
+	my $copy = "host=127.0.0.1 port=$standby_port user=postgres dbname=mydb";
+
+	ok(poll_until(60, sub { (psql($copy, 'SHOW mtm.standardized'))[1] eq 'on' }), 'the standby follows');
+	mtm_ok('is promoted', qw(standby promote --force --dir), $standby);
+	mtm_is('and becomes a cluster', 0, qr/like the standard cluster/, 'cluster', 'create', "main=$copy", '--yes');
+	is(psql_ok($copy, "SELECT current_setting('multimaster.standard'), current_setting('multimaster.failover_slots'), mtm.new_databases()"),
+		'on|on|replicated', 'which is standard too');
+	run_as_server(pg_program('pg_ctl'), qw(stop -s -m immediate -D), $standby);
+	$c->query(1, 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+}
 for my $node ($c->nodes)
 {
 	$c->stop($node);
@@ -74,6 +90,8 @@ ok(poll_until(30, sub { $shop->query(3, "SELECT count(*) FROM pg_replication_slo
 $shop->query(1, "SELECT pg_drop_replication_slot('feed')");
 mtm_is('the reserve slot does not prevent a lower wal_level', 0, qr/restart pending/, qw(config set wal_level=replica -d), $c->uri(1));
 $c->stop(3);
+my $http_port = $c->{port} + 2 + 8008 - 5432;
+mtm_is('a node that is down keeps its own health port', 0, qr/server node3 .* port $http_port\b/, 'proxy', 'config', 'haproxy', '-d', $c->uri(1));
 $c->start(3);
 $c->wait_online(60) or timed_out('node 3 does not return');
 is($c->query(3, "SELECT current_setting('multimaster.failover_slots'), count(*) FROM pg_replication_slots"), 'off|0', 'which turns failover slots off');
