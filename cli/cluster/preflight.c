@@ -749,6 +749,9 @@ preflight(struct creation *c)
 		if (m->referee || !c->joined)
 			judge_settings(c, m);
 		judge_login(c, m);
+		if (m->referee && !m->db_exists)
+			note(c, m, text_format("database %s", server_database(c, m)), "none", "exists", BY_HAND,
+				 "omit dbname from --referee, which then uses the database postgres");
 		if (m->referee || c->joined)
 			continue;
 		judge_database(c, m, m->db);

@@ -65,6 +65,9 @@ is_deeply([ grep { $_->{verdict} eq 'by hand' } @{ $json->{servers} } ], [], 'an
 mtm_is('without a terminal and --yes', 6, qr/nothing was changed.*--dry-run, then run the command with --yes/s, @create, @three);
 untouched('after looking');
 
+mtm_is('a referee without its database', 2, qr/^referee +database mydb +none .* by hand/m, @create, @three[ 0, 1 ], '--yes',
+	'--referee', "host=127.0.0.1 port=$servers[2]{port} dbname=mydb");
+
 # Everything that is wrong, at once
 $servers[1]->stop;
 psql_ok(admin($last), 'CREATE DATABASE mydb');
