@@ -69,7 +69,8 @@ survey_nodes(const struct cluster_view *view, const char *advice)
 static enum mtm_exit
 require_endpoints(struct cluster_view *view)
 {
-	int			known = 0;
+	const struct cluster_node *known = NULL;
+	bool		same_port = true;
 
 	cluster_read_endpoints(view);
 	for (int i = 0; i < view->n; i++)
@@ -83,18 +84,27 @@ require_endpoints(struct cluster_view *view)
 				 "whether it accepts connections.");
 			return MTM_EXIT_CONFIG;
 		}
-		if (node->http_port > 0)
-			known = node->http_port;
+		if (node->http_port < 0)
+			continue;
+		same_port &= known == NULL || known->http_port == node->http_port;
+		known = node;
 	}
 	for (int i = 0; i < view->n; i++)
 	{
-		if (view->node[i].http_port > 0)
+		struct cluster_node *node = &view->node[i];
+
+		if (node->http_port > 0)
 			continue;
-		if (known == 0)
+		if (known == NULL)
 			return fail(MTM_EXIT_CONNECT, "could not read multimaster.http_port from any node");
-		warning("node %d does not answer; assuming that its health endpoint uses port %d, like another node's",
-				view->node[i].id, known);
-		view->node[i].http_port = known;
+
+		/* On one machine the ports must differ, and HAProxy would take another node's health for this one's. */
+		node->http_port = known->http_port;
+		if (!same_port || strcmp(node->host, known->host) == 0 ||
+			(cluster_is_standard(view->conn) && known->http_port == standard_http_port(known->port)))
+			node->http_port += node->port - known->port;
+		warning("node %d does not answer; assuming that its health endpoint uses port %d, by analogy with node %d",
+				node->id, node->http_port, known->id);
 	}
 	return MTM_EXIT_OK;
 }

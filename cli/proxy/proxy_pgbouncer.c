@@ -74,9 +74,14 @@ entries(const char *database, enum front first, const struct pgbouncer_options *
 	const char *s = "";
 
 	for (enum front f = first; f < FRONT_COUNT; f++)
-		if (f == FRONT_ANY || opt->databases == NULL || !is_unusable_entry(front_database(database, f), opt->databases))
-			s = text_format("%s%s = host=%s port=%d dbname=%s\n", s, front_database(database, f),
-							opt->haproxy_host, opt->haproxy_port + (int) f, database);
+	{
+		const char *name = front_database(database, f);
+
+		if (f == FRONT_ANY || opt->databases == NULL || !is_unusable_entry(name, opt->databases))
+			s = text_format("%s%s = host=%s port=%d dbname=%s\n", s, name, opt->haproxy_host, opt->haproxy_port + (int) f, database);
+		else
+			warning("\"%s\" does not lead to database \"%s\": the name is too long, or belongs to another database", name, database);
+	}
 	return s;
 }
 
