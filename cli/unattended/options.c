@@ -75,10 +75,9 @@ read_settings(const struct invocation *inv, struct node_run *r)
 	static const char *const reserved[] = {"port", "data_directory", "config_file", NULL};
 	const char *const *settings;
 	int			n = option_values(inv, OPT_RUN_SET, &settings);
+	const char *addresses = "*";
 
-	/* first, so that --set overrides them */
-	r->settings = !r->choices.standard ? "" :
-		text_format("multimaster.http_port = %d\nmultimaster.http_listen_address = '*'\n", standard_http_port(r->s.port));
+	r->settings = "";
 	for (int i = 0; i < n; i++)
 	{
 		size_t		len = strspn(settings[i], NAME_CHARACTERS);
@@ -96,6 +95,8 @@ read_settings(const struct invocation *inv, struct node_run *r)
 			strcmp(text_format("%.*s", (int) strcspn(value, ", "), value), "multimaster") != 0)
 			return fail(MTM_EXIT_USAGE, "--set %s must list multimaster first", name);
 		r->settings = text_format("%s%s", r->settings, conf_setting(name, value));
+		if (strcasecmp(name, "listen_addresses") == 0)
+			addresses = value;
 		if (strcasecmp(name, "ssl_cert_file") == 0)
 			r->cert_file = value;
 		if (strcasecmp(name, "ssl_key_file") == 0)
@@ -110,6 +111,11 @@ read_settings(const struct invocation *inv, struct node_run *r)
 			r->settings = text_format("%s%s", r->settings, conf_setting(ARCHIVE_WANTED, value));
 		}
 	}
+
+	/* first, so that --set overrides them */
+	if (r->choices.standard)
+		r->settings = text_format("multimaster.http_port = %d\n%s%s", standard_http_port(r->s.port),
+								  conf_setting("multimaster.http_listen_address", addresses), r->settings);
 	return MTM_EXIT_OK;
 }
 
