@@ -183,7 +183,7 @@ SQL
 
 sub _findings_of
 {
-	my (@online) = @_;
+	my ($settings, @online) = @_;
 
 	# The SQL objects of releases before 1.6 cannot compare.
 	if (any { $_->{is_old} } @online)
@@ -195,7 +195,7 @@ sub _findings_of
 	for my $database ('', _further_databases($online[0]))
 	{
 		my @there = map { +{ %$_, uri => "$_->{uri} $database" } } @online;
-		my ($differs, $incomplete) = findings($there[0]{uri}, [ map { $_->{node_id} } @online ]);
+		my ($differs, $incomplete) = findings($there[0]{uri}, [ map { $_->{node_id} } @online ], @$settings);
 
 		push @differs, map { "$database$_" } @$differs, map { _recorded_differences($_) } @there;
 		push @incomplete, map { "$database$_" } @$incomplete;
@@ -238,7 +238,9 @@ sub _compare_cluster
 	}
 	return _skip(join(', ', @absent) || 'the cluster has one node') if @online < 2 && !@problems;
 
-	my ($differs, $incomplete) = @online > 1 ? _findings_of(@members{@online}) : ([], []);
+	# Each comparison would wait until its timeout for a member that runs, but is not online
+	my @settings = @absent && $attempt == 1 ? "SET multimaster.verify_timeout = '3s'" : ();
+	my ($differs, $incomplete) = @online > 1 ? _findings_of(\@settings, @members{@online}) : ([], []);
 	push @problems, @$differs;
 
 	# A node may have been about to notice that it has lost its leader or its majority.

@@ -158,7 +158,9 @@ $c->query(1, 'INSERT INTO own VALUES (4)');
 ok(poll_until(30, sub { $old_session->query('SELECT status FROM mtm.status()') eq 'stuck' }), 'a node whose applier cannot start is stuck, too')
 	or diag($old_session->query('SELECT status_text FROM mtm.status()'));
 is($old_session->state('SELECT count(*) FROM own'), '57P03', 'a session that reads strongly is told so, and gets no old rows');
-like($old_session->query('SELECT status_text FROM mtm.status()'), qr/is not a valid data directory/, 'and says why');
+like($old_session->query('SELECT status_text FROM mtm.status()'),
+	$c->is_standard ? qr/applier for the database .* is not ready.*server log/ : qr/is not a valid data directory/, 'and says why');
+like($c->log($STUCK), qr/is not a valid data directory/, 'as does its log');
 rename "$database/PG_VERSION.away", "$database/PG_VERSION" or die $!;
 becomes('online', 'it is online when the applier can');
 $c->everywhere_is('SELECT count(*) FROM own', 4, 'with what it missed');

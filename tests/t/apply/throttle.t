@@ -87,7 +87,7 @@ shows('throttled_by', '', 'throttling ends');
 configure('max_apply_lag', -1, $c->nodes);
 configure('max_log_size', '96MB', $c->nodes);
 my %applier = map { $_ => $c->worker_pid($_, 'applier') } $c->nodes;
-my $large = $c->session(1, setup => ['SET multimaster.large_transaction_wait = 0']);
+my $large = $c->relaxed_session(1, setup => ['SET multimaster.large_transaction_wait = 0']);
 
 # Node 1's applier is to meet a lock of a throttled session later
 my $victim = $c->relaxed_session(1);

@@ -57,7 +57,7 @@ for my $write ('TRUNCATE t', "SELECT setval('s', 5000)")
 	$here->query('ROLLBACK');
 
 	$there->query($_) for 'BEGIN', $write;
-	like(($c->try(1, "SET multimaster.ddl_timeout = '300ms'; ALTER TABLE t ADD early int"))[1], qr/has changed rows is still open/,
+	like(($c->try(1, "SET multimaster.ddl_precedence = on; SET multimaster.ddl_timeout = '300ms'; ALTER TABLE t ADD early int"))[1], qr/has changed rows is still open/,
 		'and is waited for');
 	$there->query('COMMIT');
 }

@@ -29,14 +29,16 @@ sub exists_is
 # ---- savepoints ----
 
 $there->query($_) for 'BEGIN', 'UPDATE t SET v = 1';
-$here->query($_) for 'BEGIN', "SET LOCAL multimaster.ddl_timeout = '300ms'", 'SAVEPOINT a';
+$here->query($_) for 'BEGIN', 'SAVEPOINT a';
 for my $attempt (1, 2)
 {
-	is($here->state($rename), '55000', "attempt $attempt does not pass a writer on the other node");
+	is($here->state("SET LOCAL lock_timeout = '300ms'; $rename"), '55P03', "attempt $attempt does not pass a writer on the other node");
+	$here->query('ROLLBACK TO a');
+	is($here->state("SET LOCAL multimaster.ddl_precedence = on; SET LOCAL multimaster.ddl_timeout = '300ms'; $rename"), '55000', 'nor with precedence');
 	$here->query('ROLLBACK TO a');
 }
 $there->query('COMMIT');
-$here->query($_) for 'RESET multimaster.ddl_timeout', $rename;
+$here->query($rename);
 is($here->query('SELECT sum(w) FROM t'), 2, 'the one after its commit has its rows');
 $here->query('ROLLBACK TO a');
 is(write_on_2('30s'), '', 'a statement that is taken back keeps nobody out');

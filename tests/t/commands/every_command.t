@@ -199,7 +199,7 @@ sub stop_applier
 
 sub has_row { return poll_until(30, sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
 
-sub is_upgrading { $c->sync; return $c->query(3, 'SELECT count(*) FROM mtm.major_upgrade'); }
+sub is_upgrading { $c->sync; return $c->home->query(3, 'SELECT count(*) FROM mtm.major_upgrade'); }
 sub cancel_upgrade { return $c->home->query(1, 'SELECT mtm.cancel_major_upgrade()'); }
 
 sub plain_file { my ($file) = @_; return !-e "$file.mtm-new" && -s $file; }

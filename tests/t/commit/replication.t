@@ -120,10 +120,10 @@ $c->everywhere_is("SELECT string_agg(id || v, ' ' ORDER BY id) FROM t WHERE id >
 	'10handled 11handled 13handled 14handled 16handled 17handled 19handled', 'plpgsql exception blocks');
 
 # A whole transaction that is empty in the end
-my $before = $c->query(1, 'SELECT mtm.applied_index()');
+my $before = $c->query(1, 'SELECT commits FROM mtm.stat_node');
 $c->script(1, 'BEGIN; SAVEPOINT a; DELETE FROM t; ROLLBACK TO a; COMMIT; SELECT count(*) FROM t;'
 		. "UPDATE t SET v = 'x' WHERE id = -1; BEGIN; INSERT INTO t VALUES (99, 'a'); ROLLBACK;");
-is($c->query(1, 'SELECT mtm.applied_index()'), $before, 'what changes nothing makes no entry');
+is($c->query(1, 'SELECT commits FROM mtm.stat_node'), $before, 'what changes nothing makes no entry');
 
 # --- constraints checked at commit ---------------------------------------
 
@@ -307,14 +307,14 @@ $c->everywhere_is('SELECT count(*), sum(id) FROM t', '4|48', 'temporary tables t
 is($c->query(2, "SELECT count(*) FROM pg_class WHERE relname IN ('scratch', 'pad', 'short')"), '0',
 	'temporary tables are not on other nodes');
 
-$before = $c->query(1, 'SELECT mtm.applied_index()');
+$before = $c->query(1, 'SELECT commits FROM mtm.stat_node');
 {
 	my $s = $c->session(1);
 	$s->query('CREATE TEMP TABLE only_local (a int)');
 	$s->query('INSERT INTO only_local SELECT generate_series(1, 1000)');
 	$s->query('UPDATE only_local SET a = a + 1');
 }
-is($c->query(1, 'SELECT mtm.applied_index()'), $before, 'what is only temporary makes no entry');
+is($c->query(1, 'SELECT commits FROM mtm.stat_node'), $before, 'what is only temporary makes no entry');
 
 $c->query(1, 'CREATE UNLOGGED TABLE fleeting (a int PRIMARY KEY)');
 $c->query(1, 'INSERT INTO fleeting VALUES (1)');

@@ -35,7 +35,7 @@ $c->sync;
 sub close_gate
 {
 	my ($node) = @_;
-	my $s = $c->session($node);
+	my $s = $c->relaxed_session($node);
 	$s->query('SELECT pg_advisory_lock(65)');
 	return $s;
 }

@@ -17,7 +17,7 @@ use MtmSession;
 # a machine that stalls for a second must not make an election: there is to be none
 # ... and a position has to be exact also where its node's own commits carry no origin
 # ... and the snapshot of mtm.wait_for() must not stand in the way of what it waits for
-my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical', 'hot_standby_feedback=on']);
+my $c = MtmCluster->new(override => ['read_lease=0'], nodes => 3, set => ['multimaster.heartbeat_recv_timeout=10s', 'wal_level=logical', 'hot_standby_feedback=on']);
 my $dir = "$c->{dir}.standby";
 my ($port, $copy_port) = (free_ports(1), free_ports(1));
 my $there = "host=$dir.mtm port=$port user=postgres dbname=mydb";

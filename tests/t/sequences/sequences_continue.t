@@ -87,7 +87,7 @@ is($session{1}->state(insert(1)), '2200H', 'one that ends with the block is used
 
 begin_with('TABLE');
 on(1, 'SET allow_system_table_mods = on; DELETE FROM mtm.sequence_positions; RESET allow_system_table_mods');
-on(1, "BEGIN; SET LOCAL multimaster.ddl_precedence = on; SET LOCAL multimaster.lock_waits = contended; $alter CACHE 1");
+on(1, "BEGIN; SET LOCAL multimaster.ddl_precedence = on; $alter CACHE 1");
 my @drawn = split /\n/, $c->query(2, "SELECT nextval('t_id_seq') FROM generate_series(1, 5)");
 $c->sync;
 is($session{1}->state('COMMIT'), '40001', 'its first block conflicts with an ALTER under way');
