@@ -19,6 +19,6 @@ clean:
 
 # For ../release.sh: the same SQL in a home that is applied like any other database
 release-steps:
-	@echo check MTM_TEST_DELEGATION=on
+	@echo check MTM_TEST_CLUSTER=relaxed MTM_TEST_DELEGATION=on
 
 .PHONY: release-steps check check-twins clean
