@@ -77,7 +77,7 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 	close $f;
 	chmod 0644, "$c->{dir}/hosts";
 	system('mount', '--bind', "$c->{dir}/hosts", '/etc/hosts') == 0 or die 'mount failed';	# for this test alone
-	$c->query(1, q{SELECT mtm.alter_node(3, 'host=db3 port=5432 dbname=mydb user=postgres')});
+	$c->home->query(1, sprintf q{SELECT mtm.alter_node(3, 'host=db3 port=5432 dbname=%s user=postgres')}, $c->home_name);
 	ok($c->wait_online(60), 'all are online with a host name');
 	$c->disk($_, lookup_ms => $lookup_s * 1000) for 1, 2;
 	my $start = time;

@@ -18,8 +18,8 @@ BEGIN
 use FaultCluster;
 use MtmCluster;
 
-# The links that stall here are not to be given up
-my $c = FaultCluster->new(nodes => 3, proxy => 1, set => ['multimaster.heartbeat_recv_timeout=30s']);
+# With read leases a commit takes a second round trip.  The timeout keeps the stalled links open.
+my $c = FaultCluster->new(cluster => 'relaxed', nodes => 3, proxy => 1, set => ['multimaster.heartbeat_recv_timeout=30s']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 $c->sync;
 my $leader = $c->leader;

@@ -7,7 +7,7 @@
 #	$c->pause_server(2);  $c->resume_server(2);
 #	$c->disk(2, sync_errno => 5);  $c->disk(2, lookup_ms => 9000);  $c->clock(2, 3600);
 #
-# The rest is as in MtmCluster.
+# The rest is as in MtmCluster, including the choice between a standard and a relaxed cluster.
 package FaultCluster;
 
 use strict;
@@ -37,7 +37,9 @@ sub new
 	my ($class, %options) = @_;
 	my $nodes = $options{nodes} // 3;
 	my $dir = short_tempdir();
+	my $standard = MtmCluster::_wants_standard(%options);
 	my $self = bless { dir => $dir, nodes => $nodes, owner => $$, proxy => $options{proxy} // 0,
+		standard => $standard, home => $standard ? 'home' : 'mydb',
 		net => FaultNet->new($nodes), mode => $options{mode} // 'synchronous', log_mb => $options{log_mb} // 512, tools => "$here/../tools" }, $class;
 
 	$alive{$self} = $self;
@@ -47,11 +49,17 @@ sub new
 	system('rm', '-rf', "$dir/template");
 	$self->_start_proxy if $self->{proxy};
 	$self->start_server($self->nodes);
-	run_as_server('psql', '-Xq', '-d', $self->_maintenance_uri($_), '-c', 'CREATE DATABASE mydb') for $self->nodes;
-	$self->query(1, 'CREATE EXTENSION multimaster');
-	$self->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
+	run_as_server('psql', '-Xq', '-d', $self->_maintenance_uri($_), '-c', "CREATE DATABASE $self->{home}") for $self->nodes;
+	$self->home->query(1, 'CREATE EXTENSION multimaster');
+	$self->home->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
 		join(', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes), $self->{mode});
-	$self->wait_online(60) or timed_out('the cluster was not online after its creation');
+	$self->home->wait_online(60) or timed_out('the cluster was not online after its creation');
+	if ($standard)
+	{
+		# What "mtm sandbox create --standard" does, which cannot put servers into namespaces
+		$self->home->query(1, $_)
+			for q{SELECT mtm.set_consistency('strict-leased')}, 'SELECT FROM mtm.replicate_all_databases()', 'CREATE DATABASE mydb';
+	}
 	return $self;
 }
 
@@ -59,7 +67,7 @@ sub peer_conninfo
 {
 	my ($self, $node) = @_;
 	my $host = $self->{proxy} ? $self->{net}->proxy_address($node) : $self->{net}->address($node);
-	return "host=$host port=$PORT dbname=mydb user=postgres";
+	return "host=$host port=$PORT dbname=$self->{home} user=postgres";
 }
 
 sub _maintenance_uri { my ($self, $node) = @_; return "host=$self->{dir}/s$node port=$PORT dbname=postgres user=postgres"; }
@@ -87,6 +95,7 @@ sub _make_node
 		"cluster_name = 'node$node'", "shared_preload_libraries = 'multimaster'", 'wal_level = replica',
 		'max_connections = 100', 'max_worker_processes = 32', 'max_wal_senders = 16', 'max_replication_slots = 32',
 		'shared_buffers = 64MB', 'max_wal_size = 1GB', "log_line_prefix = '%m [%p] %q%u@%d %a '",
+		($self->is_standard ? ('multimaster.standard = on', 'multimaster.http_port = 8008') : ()),
 		($ENV{MTM_TEST_PARALLEL} ? "multimaster.debug_parallel_apply = $ENV{MTM_TEST_PARALLEL}" : ()),
 		($ENV{MTM_TEST_DELEGATION} ? 'multimaster.debug_delegation = on' : ()),
 		'restart_after_crash = on', map { s/=/ = '/r . q{'} } @settings;

@@ -6,7 +6,8 @@
 #
 # What must hold: no anomaly, no acknowledged commit lost, all nodes identical
 # during the load and after it, all online by themselves and able to commit, no error
-# that a client cannot make sense of.
+# that a client cannot make sense of.  On a standard cluster also: no stale read, no cycle at
+# SERIALIZABLE, and no second holder of an advisory lock.
 package FaultRun;
 
 use strict;
@@ -19,9 +20,21 @@ use MtmCompare qw(findings);
 use POSIX ();
 use Time::HiRes qw(sleep time);
 
-# isolation, clients per node
-my %workloads = (append => [ 'rr', 2 ], set => [ 'rc', 2 ], bank => [ 'rr', 1 ], unique => [ 'rc', 1 ], fk => [ 'rc', 1 ],
-	sequence => [ 'rc', 1 ]);
+# The options of mtmload for each workload of a round
+sub _workloads
+{
+	my ($c, $seed) = @_;
+	my %workloads = (
+		append => { isolation => 'rr', clients_per_node => 2 },
+		set => { isolation => 'rc', clients_per_node => 2 },
+		bank => { isolation => 'rr', clients_per_node => 1 },
+		map { $_ => { isolation => 'rc', clients_per_node => 1 } } qw(unique fk sequence), $c->is_standard ? 'advisory' : ());
+
+	# A reader goes on where writers are stuck, which is where a stale read would occur.  The seed's
+	# lowest bit already decides about the proxy.
+	$workloads{append} = { isolation => $seed & 2 ? 'ser' : 'rr', clients_per_node => 3, readers => 1 } if $c->is_standard;
+	return %workloads;
+}
 
 sub new
 {
@@ -172,6 +185,7 @@ sub round
 	my $c = $self->{c};
 	my @wrong;
 	my %loads;
+	my %workloads = _workloads($c, $options{seed});
 	my $history = "$c->{dir}/history.json";
 
 	# A retry would draw other faults, and findings are reported only at the end.
@@ -180,9 +194,8 @@ sub round
 	my $deadline = time + $options{seconds};
 	for my $name (sort keys %workloads)
 	{
-		my ($isolation, $clients) = @{ $workloads{$name} };
 		$loads{$name} = $c->start_load($name, seconds => $options{seconds} + 5, reconnect => undef, strict => undef,
-			settle => $self->{settle}, isolation => $isolation, clients_per_node => $clients, seed => $options{seed},
+			settle => $self->{settle}, seed => $options{seed}, %{ $workloads{$name} },
 			$name eq 'append' ? (history => $history) : ());
 	}
 	my $differences = $self->_start_comparing($deadline);
@@ -194,7 +207,8 @@ sub round
 	}
 	$self->watch;
 
-	my ($code, $text) = MtmCluster::run_program("$c->{tools}/histcheck", '--level', 'rr', $history);
+	my ($code, $text) = MtmCluster::run_program("$c->{tools}/histcheck", '--level', $workloads{append}{isolation},
+		$c->is_standard ? '--realtime' : (), $history);
 	push @wrong, "histcheck: $text" if $code != 0;
 	if ($c->wait_online($self->{settle}))
 	{

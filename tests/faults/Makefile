@@ -75,6 +75,6 @@ clean:
 
 # For ../release.sh
 release-steps:
-	@printf '%s\n' calls steps consistency soak
+	@printf '%s\n' calls steps consistency soak 'soak MINUTES=5 MTM_TEST_CLUSTER=relaxed'
 
 .PHONY: release-steps all check robust measured calls steps soak consistency failover distance clean

@@ -49,7 +49,8 @@ sub round_trips
 print "| nodes | client on | leases | commit | strong read |\n|---|---|---|---|---|\n";
 for my $nodes (3, 5)
 {
-	my $c = FaultCluster->new(nodes => $nodes, proxy => 1);
+	# The sessions choose their own reads and leases.
+	my $c = FaultCluster->new(cluster => 'relaxed', nodes => $nodes, proxy => 1);
 	$c->query(1, 'CREATE TABLE t (id uuid PRIMARY KEY DEFAULT gen_random_uuid())');
 	$c->sync;
 	$c->link('delay', 0, 0, $round_trip_ms / 2, 0);

@@ -32,7 +32,8 @@ use Time::HiRes qw(sleep time);
 alarm 0;
 
 my $runs = @ARGV && $ARGV[0] =~ /^\d+$/ ? shift @ARGV : 10;
-my $c = FaultCluster->new(nodes => 3, set => \@ARGV);
+# The settings choose the reads and leases, so that both can be compared.
+my $c = FaultCluster->new(cluster => 'relaxed', nodes => 3, set => \@ARGV);
 my $bad = 0;
 
 my @kinds = (
