@@ -9,7 +9,7 @@ check:
 	./with-release present ./main.py --mode async --first 15 --seeds 1 --quick --shrink 0
 	prove --timer --verbose --exec './with-release present ./locks.py --no-errors' ./locks.sql
 
-# The table locks of the statements in locks.sql, and of generated DDL.  MODE is strict, relaxed or async.
+# The table locks of the statements in locks.sql, and of generated DDL.  MODE is standard, strict, relaxed or async.
 locks-short:
 	./with-release present ./locks.py $(call option,mode,$(MODE)) --no-errors locks.sql
 
@@ -28,8 +28,8 @@ clean:
 
 # For ../release.sh
 release-steps:
-	@printf '%s\n' 'differential SEEDS=100' 'differential SEEDS=100 MODE=async'
-	@printf 'locks SEEDS=100 MODE=%s\n' strict relaxed async
+	@printf '%s\n' 'differential SEEDS=100' 'differential SEEDS=30 FIRST=101 MTM_TEST_CLUSTER=relaxed' 'differential SEEDS=100 MODE=async'
+	@printf 'locks SEEDS=100 MODE=%s\n' standard relaxed async
 	@echo 'check MTM_TEST_PARALLEL=single'
 
 .PHONY: release-steps check locks-short locks differential clean

@@ -24,7 +24,9 @@ NOT_IN_DUMP = """
     SELECT concat_ws(' ', 'role', rolname, rolsuper, rolinherit, rolcanlogin, rolbypassrls, rolconnlimit, rolvaliduntil)
         FROM pg_roles
     UNION ALL SELECT concat_ws(' ', 'member', roleid::regrole, member::regrole, admin_option) FROM pg_auth_members
-    UNION ALL SELECT concat_ws(' ', 'settings', setrole::regrole, setdatabase <> 0, setconfig) FROM pg_db_role_setting
+    UNION ALL SELECT concat_ws(' ', CASE WHEN setrole = 0 AND item ~ '^multimaster[.]' THEN 'consistency level' ELSE 'setting' END,
+                               setrole::regrole, datname, item)
+        FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) item
     UNION ALL SELECT concat_ws(' ', 'extension', extname, extversion) FROM pg_extension
         WHERE extname NOT IN ('multimaster', 'bdr')
     UNION ALL SELECT concat_ws(' ', 'large object', oid, lomowner::regrole, lomacl, md5(lo_get(oid)))
@@ -86,7 +88,7 @@ def compare(nodes, stock=None):
     if stock:
         require_equal("definitions differ from the stock server's",
                       stock, [line for line in read_definitions(stock) if "any_" not in line],
-                      first, [line for line in definitions if "any_" not in line])
+                      first, [line for line in definitions if "any_" not in line and not line.startswith("consistency level ")])
         require_equal("rows differ from the stock server's", stock, [row[0] for row in read_rows(stock)],
                       first, [row[0] for row in rows])
 

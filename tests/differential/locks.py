@@ -16,13 +16,13 @@ import psql_script
 from history import Failure
 from lock_oracle import MISSING_FOR_DDL, Oracle
 from main import interrupted
-from mode_sync.execute import install_extension, settle
-from servers import Cluster, Stock
+from mode_sync.execute import install_extension
+from servers import Cluster, Stock, default_kind
 from session import SqlError
 
 HERE = Path(__file__).resolve().parent
 
-CLUSTERS = {"strict": ("--consistency", "strict"), "relaxed": ("--consistency", "relaxed"),
+CLUSTERS = {"standard": ("--standard",), "strict": ("--consistency", "strict"), "relaxed": ("--consistency", "relaxed"),
             "async": ("--mode", "eventual")}
 CLUSTER_SETTINGS = ("autovacuum=off", "max_locks_per_transaction=256", "multimaster.heartbeat_recv_timeout=10s")
 
@@ -91,13 +91,9 @@ def run_seed(oracle, seed):
     oracle.reconnect()
 
 
-def wipe(cluster, stock, mode):
+def wipe(cluster, stock):
     stock.wipe()
     cluster.nodes[1].wipe()
-    # The level is among the settings of the database, which are gone now.
-    if mode == "strict":
-        cluster.nodes[1].admin.execute("SELECT mtm.set_consistency('strict')")
-        settle(cluster)
     for path in Path(os.environ["EXTENSION_DIR"]).glob("generated[0-9]*"):
         path.unlink()
 
@@ -138,7 +134,7 @@ def report(oracle, rules, log):
 def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("scripts", nargs="*", type=Path, help="scripts for psql, run in order in one database")
-    parser.add_argument("--mode", default="relaxed", choices=CLUSTERS)
+    parser.add_argument("--mode", default=default_kind(), choices=CLUSTERS)
     parser.add_argument("--seeds", type=int, default=0, help="number of generated histories, in place of scripts")
     parser.add_argument("--first", type=int, default=1, help="first seed")
     parser.add_argument("--no-errors", action="store_true", help="fail unless every statement succeeds")
@@ -176,7 +172,7 @@ def main():
                 run_script(oracle, source)
             else:
                 run_seed(oracle, source)
-                wipe(cluster, stock, arguments.mode)
+                wipe(cluster, stock)
             cluster.check_logs()
             wrong = sum(rules.forbid(statement, difference) for _, statement, difference in oracle.found[found:])
             check(not wrong, f"{source.stem if arguments.scripts else f'seed {source}'}: "

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+from contextlib import closing
 from pathlib import Path
 
 from history import Failure
@@ -18,6 +19,8 @@ if os.environ.get("MTM_TEST_PARALLEL"):
     COMMON_SETTINGS.append(f"multimaster.debug_parallel_apply={os.environ['MTM_TEST_PARALLEL']}")
 if os.environ.get("MTM_TEST_DELEGATION"):
     COMMON_SETTINGS.append("multimaster.debug_delegation=on")
+
+HOME = "home"
 
 # A setting that changes the meaning of statements also needs an entry in session.BASELINE.
 NODE_SETTINGS = {
@@ -34,7 +37,7 @@ EXIT_NOT_COMPARED = 4
 BUG_IN_LOG = re.compile(r"\bTRAP: .*|\bPANIC:  .*|was terminated by signal (?!9\b).*|\bWARNING:  .*(\bleak|not closed|"
                         r"still active|seem to remain|SPI stack|GUC nest level|missing lock|own a lock|chunk end).*")
 
-# The statements that remove whatever a history has created
+# The statements that remove whatever a history has created.  The settings of the consistency level stay.
 LEFTOVERS = """
     SELECT 1, format('DROP EVENT TRIGGER %I', evtname) FROM pg_event_trigger
     UNION ALL SELECT 2, format('DROP TABLE IF EXISTS %s CASCADE', string_agg(name, ', ')) FROM (
@@ -45,8 +48,18 @@ LEFTOVERS = """
     UNION ALL SELECT 4, format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata
     UNION ALL SELECT 5, format('DROP OWNED BY %1$I CASCADE; DROP ROLE %1$I', rolname)
         FROM pg_roles WHERE rolname !~ '^(pg_.*|postgres)$'
-    UNION ALL SELECT 6, 'ALTER DATABASE mydb RESET ALL' FROM pg_db_role_setting WHERE setrole = 0
+    UNION ALL SELECT 6, format('ALTER DATABASE mydb RESET %I', split_part(item, '=', 1))
+        FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) item
+        WHERE setrole = 0 AND datname = 'mydb' AND item !~ '^multimaster[.]'
     ORDER BY 1"""
+
+
+def default_kind():
+    """The kind of synchronous cluster to test: "standard" or "relaxed".  Earlier releases run the second."""
+    kind = os.environ.get("MTM_TEST_CLUSTER") or "standard"
+    if kind not in ("standard", "relaxed"):
+        raise SystemExit(f'unknown kind of cluster "{kind}" in MTM_TEST_CLUSTER: use standard or relaxed')
+    return kind if os.environ.get("MTM_RELEASE", "present") == "present" else "relaxed"
 
 
 def run_program(*command, check=True, timeout=2 * PATIENCE, **arguments):
@@ -109,7 +122,7 @@ class Server:
     def databases(self):
         """Those that a history has created"""
         return sorted(name for name, in self.admin.rows(
-            "SELECT datname FROM pg_database WHERE datname NOT IN ('mydb', 'postgres', 'template0', 'template1')"))
+            f"SELECT datname FROM pg_database WHERE datname NOT IN ('mydb', '{HOME}', 'postgres', 'template0', 'template1')"))
 
     def wipe(self):
         """Empties the server for the next history.  Histories do not use the schema public of mydb."""
@@ -156,11 +169,17 @@ class Cluster:
         self.nodes = {n: Server(f"node {n}", "127.0.0.1", self.port + n - 1) for n in range(1, size + 1)}
         self.down = set()
         self.log_positions = {}
+        self.is_standard = False
 
     def create(self, *options):
-        """The options are those of "mtm sandbox create"."""
+        """The options are those of "mtm sandbox create".  With --standard, mydb is not the home."""
+        self.is_standard = "--standard" in options
         mtm("sandbox", "create", self.sandbox, "--quiet", "--nodes", len(self.nodes), "--port", self.port,
-            "--timeout", PATIENCE, *(f"--set={setting}" for setting in COMMON_SETTINGS), *options)
+            "--timeout", PATIENCE, *(f"--set={setting}" for setting in COMMON_SETTINGS), *options,
+            *(("--database", HOME) if self.is_standard else ()))
+        if self.is_standard:
+            with closing(self.nodes[1].in_database(HOME).admin) as home:
+                home.execute("CREATE DATABASE mydb")
         for n, node in self.nodes.items():
             for name, value in NODE_SETTINGS.get(n, {}).items():
                 node.admin.execute(f"ALTER SYSTEM SET {name} = '{value}'")

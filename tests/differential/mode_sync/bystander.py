@@ -15,7 +15,8 @@ PAUSE = 0.05
 class Bystander:
     def __init__(self, cluster):
         self.cluster = cluster
-        self.sessions = {n: node.session({"multimaster.read_consistency": "strong" if n == 2 else "local"})
+        # In a relaxed cluster, one of them makes strong reads too.
+        self.sessions = {n: node.session({"multimaster.read_consistency": "strong"} if n == 2 else {})
                          for n, node in cluster.nodes.items()}
         self.commits = dict.fromkeys(cluster.nodes, 0)
         self.lock = threading.Lock()

@@ -25,13 +25,13 @@ from pathlib import Path
 
 from compare import compare_all
 from history import Failure
-from servers import wait_until
+from servers import default_kind, wait_until
 from session import CONNECTION_LOST
 
 from .bystander import Bystander
 from .refusals import documented_refusal
 
-RETRYABLE = ("40001", "57P03")
+SERIALIZATION_FAILURE, NOT_ONLINE = "40001", "57P03"
 MAX_RETRIES = 5
 OUTCOME_UNKNOWN = ("08007", "57P01", CONNECTION_LOST)
 
@@ -49,8 +49,8 @@ RECEIPT = re.compile(r"INSERT INTO app.receipt VALUES \((\d+)\)")
 
 
 def create(cluster):
-    cluster.create("--set=multimaster.heartbeat_recv_timeout=10s",
-                   *(["--all-databases"] if os.environ["MTM_RELEASE"] == "present" else []))
+    relaxed = ["--all-databases"] if os.environ["MTM_RELEASE"] == "present" else []
+    cluster.create("--set=multimaster.heartbeat_recv_timeout=10s", *(["--standard"] if default_kind() == "standard" else relaxed))
 
 
 def reset(cluster):
@@ -118,6 +118,8 @@ class Execution:
         self.counts = counts
         self.trace = trace
         self.database = "mydb"
+        # With strict consistency, a transaction that runs alone has nothing to conflict with.
+        self.retryable = (NOT_ONLINE,) if cluster.is_standard else (NOT_ONLINE, SERIALIZATION_FAILURE)
         self.stock_session = stock.session()
         self.sessions = {}      # by client and node
         self.receipts = {}      # whether the client was told that the transaction committed
@@ -143,9 +145,7 @@ class Execution:
                 self.run_concurrently(list(group))
                 settle(self.cluster)
             else:
-                for step in group:
-                    self.perform(step)
-                    settle(self.cluster)
+                self.run_serially(list(group))
         start_all(self.cluster)
         compare_all(self.cluster.running(), self.stock)
         self.check_receipts()
@@ -154,6 +154,13 @@ class Execution:
         self.cluster.verify(self.database)
         wait_until("a directory has no database", lambda: [
             (node.name, *row) for node in self.cluster.running() for row in node.admin.rows(STRAY_DIRECTORIES)])
+
+    def run_serially(self, steps):
+        for step, following in itertools.zip_longest(steps, steps[1:]):
+            self.perform(step)
+            # A standard cluster must show a commit to the next transaction on any node, without the tester's help.
+            if not (self.cluster.is_standard and following and step.action == following.action == "sql"):
+                settle(self.cluster)
 
     def perform(self, step):
         self.effective.append(step)
@@ -189,8 +196,10 @@ class Execution:
 
     def session(self, step):
         n = self.node_for(step)
+        # Otherwise a standard cluster would ignore SET UNLOGGED, and so run another statement than the stock server.
+        settings = {"multimaster.share_unlogged_tables": "off"} if self.cluster.is_standard else {}
         return self.sessions.setdefault((step.options.get("client"), n),
-                                        self.cluster.nodes[n].in_database(self.database).session())
+                                        self.cluster.nodes[n].in_database(self.database).session(settings))
 
     def use(self, name):
         if name in self.cluster.running()[0].databases():
@@ -262,7 +271,7 @@ class Execution:
         atomic = not any(re.search("CONCURRENTLY|PREPARED", line) for line in step.sql)
         actual = self.session(step).run(step.sql, before_commit=self.bystander.commit)
         for retry in range(MAX_RETRIES):
-            if not (atomic and actual.error and actual.error.sqlstate in RETRYABLE):
+            if not (atomic and actual.error and actual.error.sqlstate in self.retryable):
                 break
             self.counts["serial steps retried"] += 1
             time.sleep(0.1 * 2 ** retry)
