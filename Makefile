@@ -17,6 +17,7 @@
 #	make coverage	which code the tests reach; takes LAYERS
 #	make sim SEEDS=1000
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server
+#	make together SEEDS=20	all features at once under faults, as root
 #	make soak MINUTES=30	random faults, as root
 #	make failover	how long a cluster stands still when a node goes, as root
 #	make hooks		a quick check before each commit
@@ -107,6 +108,14 @@ ifdef ASSERT
 endif
 	$(if $(ASSERT),tests/assert/run.sh) $(MAKE) -C tests/differential differential SCRIPT='$(abspath $(SCRIPT))'
 
+# tests/together/README.md lists the variables.
+together: $(if $(ASSERT),,all)
+	scripts/install-packages.sh test
+ifdef ASSERT
+	scripts/install-packages.sh assert
+endif
+	$(if $(ASSERT),tests/assert/run.sh) $(MAKE) -C tests/together together
+
 # PostgreSQL's own tests through a node; fetches its source package
 pgregress: installed
 	$(MAKE) -C tests/pgregress pgregress
@@ -161,4 +170,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-relaxed check-twins check-packages coverage sim differential bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-relaxed check-twins check-packages coverage sim differential together bench pgregress soak failover hooks docs clean

@@ -60,6 +60,7 @@ all_layers=(
 	"quick single regress check"
 	"quick single isolation check"
 	"rest single differential check"
+	"rest single together check"
 	"both clusters t check"
 	"rest single manual check"
 	"rest single upgrade check JOBS=1"

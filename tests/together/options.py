@@ -1,0 +1,27 @@
+"""What one run is asked to do."""
+
+import random
+from dataclasses import dataclass
+from pathlib import Path
+
+THREE_NODES, REFEREE, STOCK = TOPOLOGIES = ("three", "referee", "stock")
+
+
+@dataclass(frozen=True)
+class Options:
+    """main.py describes most fields.  "directory" is empty at first, and holds the servers and the evidence."""
+
+    seed: int
+    topology: str
+    directory: Path
+    duration: float = 120
+    patience: int = 100
+    faults: tuple[str, ...] = ()
+    without: tuple[str, ...] = ()
+    settings: tuple[str, ...] = ()
+    avoid_known: bool = False
+    keep: bool = False
+
+
+def topology_of(seed: int) -> str:
+    return random.Random(f"topology {seed}").choice([THREE_NODES, THREE_NODES, REFEREE])
