@@ -691,6 +691,15 @@ count_former_sessions(const struct haproxy_servers *list)
 	return sessions;
 }
 
+static bool
+has_replication(struct drain *d)
+{
+	const char *answer;
+
+	return node_command(d, d->node, "SELECT count(*)" SESSIONS_FROM " AND backend_type = 'walsender'", 0, NULL,
+						d->view.timeout_ms, &answer) != MTM_EXIT_OK || atoi(answer) > 0;
+}
+
 /*
  * Sessions on the node, as its HAProxys count them, or itself if there are none; -1: an error was printed.
  * With --disconnect-idle, it also ends the idle ones, and direct clients always count.
@@ -729,7 +738,9 @@ count_sessions(struct drain *d)
 		if (node_command(d, d->node, text_format("SELECT count(%s)%s", counted, SESSIONS_FROM " AND " IS_CLIENT), 0, NULL,
 						 d->view.timeout_ms, &answer) != MTM_EXIT_OK)
 			return -1;
-		if (atoi(answer) > sessions)
+
+		/* HAProxy counts a terminated session until its client notices.  Only replication connections are missing from our count. */
+		if (atoi(answer) > sessions || (sessions > 0 && !has_replication(d)))
 			sessions = atoi(answer);
 	}
 	return sessions;

@@ -190,6 +190,18 @@ isnt($s->state('SELECT 1'), '', 'it is ended');
 ($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
 is($code, 0, 'the node is back') or diag($text);
 
+# HAProxy keeps its side of a terminated session until the client uses it again
+{
+	my ($port) = $c->proxy_uri('any') =~ /port=(\d+)/;
+	my $idle = MtmSession->new($c->proxy_uri('any') . ' port=' . ($port - 3));
+	$node = $idle->query('SELECT mtm.my_node_id()');
+	($code, $text) = $c->mtm('switchover', '--from', $node, '--disconnect-idle', '--timeout', 30);
+	is($code, 0, '--disconnect-idle does not wait for an idle client of HAProxy') or diag($text);
+	isnt($idle->state('SELECT 1'), '', 'which has lost its session');
+	($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
+	is($code, 0, 'the node is back') or diag($text);
+}
+
 # HAProxy hides the order to drain a server behind a check that fails: it is found when the check passes
 ($code, $text) = $c->mtm('switchover', '--from', 3, '--timeout', 60);
 is($code, 0, 'node 3 is freed') or diag($text);
