@@ -61,7 +61,7 @@ expected_status(const struct cluster_node *node)
 }
 
 static void
-check_node(struct check *c, const struct cluster_view *view, const struct cluster_node *node)
+check_node(struct check *c, const struct cluster_view *view, struct cluster_node *node)
 {
 	const char *to = text_format("node %d at %s:%d", node->id, node->host, node->port);
 	const char *note = "";
@@ -88,7 +88,11 @@ check_node(struct check *c, const struct cluster_view *view, const struct cluste
 	else if (strcmp(PQgetvalue(result, 0, 1), "online") != 0)
 		report(c, "node", to, text_format("it is %s", PQgetvalue(result, 0, 1)), NULL);
 	else
-		report(c, "node", to, NULL, text_format("online, service %s%s", PQgetvalue(result, 0, 2), note));
+	{
+		/* The node that we asked first may not have heard of a recent change. */
+		node->service = text_copy(PQgetvalue(result, 0, 2));
+		report(c, "node", to, NULL, text_format("online, service %s%s", node->service, note));
+	}
 	PQclear(result);
 	PQfinish(conn);
 }
