@@ -11,7 +11,8 @@ use MtmCluster;
 use MtmWire;
 use Test::More;
 
-my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, set => ['multimaster.max_online_lag=-1']);
+# read_leases.t is about leases.  With one, a node that loses the majority may close the connection instead of reporting an error.
+my $c = MtmCluster->new(override => [ 'read_consistency=local', 'read_lease=0' ], nodes => 3, set => ['multimaster.max_online_lag=-1']);
 my ($here, $there) = map { $c->session($_) } 1, 2;
 
 $there->query(<<'SQL');
