@@ -65,7 +65,7 @@ sub send_large
 sub hold
 {
 	my ($node) = @_;
-	my $s = $c->session($node);
+	my $s = $c->relaxed_session($node);
 	$s->query('BEGIN');
 	$s->query("SELECT 1 FROM l WHERE id = $MIDDLE FOR UPDATE");
 	return $s;
@@ -137,7 +137,7 @@ sub sum_is
 	my $holder = hold(2);
 	my $s = send_large(1, 'COMMIT', @ALL);
 	wait_held(2);
-	my $local = $c->session(2);
+	my $local = $c->relaxed_session(2);
 	$local->send('UPDATE l SET v = v + 100 WHERE id = 1');
 	ok(poll_until(30, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'UPDATE l SET v = v + 100%' AND wait_event_type = 'Lock'") == 1 }), 'a local transaction waits for it');
 	sum_is(0, 'nobody sees it yet');
@@ -162,7 +162,7 @@ sub sum_is
 # the large one has been applied, and nothing of that stays
 {
 	my $before = said(3, 'it blocked an earlier');
-	my $first = $c->session(2);
+	my $first = $c->relaxed_session(2);
 	$first->query('BEGIN');
 	$first->query("UPDATE l SET v = v + 1000 WHERE id = $MIDDLE");
 	my $s = send_large(1, 'COMMIT', @ALL);
@@ -230,7 +230,7 @@ sub sum_is
 # Two at once that do: each waits for the other where that comes from
 {
 	set_value($_, 'max_apply_delay', '1s') for 1, 2;
-	my @both = map { $c->session($_) } 1, 2;
+	my @both = map { $c->relaxed_session($_) } 1, 2;
 	for my $s (@both)
 	{
 		$s->query($_) for 'BEGIN', @ALL;
@@ -308,7 +308,7 @@ sub sum_is
 	my $s = send_large(1, 'COMMIT', @ALL);
 	wait_held(3);
 	my $leader = $c->query(1, 'SELECT leader_id FROM mtm.status()');
-	$c->query($leader, 'SELECT mtm.set_leader(' . ($leader % 3 + 1) . ')');
+	$c->home->query($leader, 'SELECT mtm.set_leader(' . ($leader % 3 + 1) . ')');
 	wait_held(3);
 	$holder->query('ROLLBACK');
 	is($s->received_state(120), '', 'the leader changes while it is applied');

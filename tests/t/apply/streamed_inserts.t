@@ -10,7 +10,9 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min',
+# Each node has a gate of its own, and a read lease would move the applied index
+my $c = MtmCluster->new(nodes => 3, override => [ 'advisory_locks=node', 'read_lease=0' ],
+	set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min',
 	'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=128MB',
 	'multimaster.max_online_lag=-1' ]);
 

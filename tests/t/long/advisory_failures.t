@@ -51,6 +51,8 @@ for my $leader (1, 3)
 	$next->query('SELECT pg_advisory_lock(5)');
 	$waiter->send('SELECT pg_advisory_lock(5)');
 	$c->wait_until_waits($waiter, "wait_event = 'advisory'");
+	# A strong read would be refused at once, and not last until the lease ends
+	$holder->query('SET multimaster.read_consistency = local');
 	$c->kill(2);
 	is($waiter->received_state, '57P03', 'a wait ends when the majority is lost');
 	is($waiter->state('SET multimaster.lock_waits = always; BEGIN; LOCK payout'), '57P03', 'a table lock is refused');
@@ -64,7 +66,7 @@ for my $leader (1, 3)
 	my $applier = $c->worker_pid(1, 'applier');
 	my $leader = $c->worker_pid(3, 'consensus');
 	$holder->query($_) for 'BEGIN', 'SELECT pg_advisory_xact_lock(3)', pay('canceled');
-	my $observer = $c->session(1);
+	my $observer = $c->relaxed_session(1);
 	kill 'STOP', $applier, $leader;
 	$holder->send('COMMIT');
 	$c->wait_until_in_commit($holder);

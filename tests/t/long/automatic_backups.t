@@ -152,7 +152,9 @@ mtm_is('gaps in both', 4, qr/lacks WAL file $before_outage{$chosen}.*restores an
 
 restores($rebuilt, 'the time after the rebuilds');
 
-mtm_ok('a new cluster', 'cluster', 'create', "main=$restored", '--yes');
+mtm_ok('a new cluster', 'cluster', 'create', "main=$restored dbname=" . $c->home_name, '--yes');
+is(psql_ok($restored, "SELECT replicated, mtm.has_standard_level(name) FROM mtm.databases WHERE name = 'mydb'"), $c->is_standard ? 't|t' : 't|f',
+	'has the choices of the old one');
 archive($restored);
 ok(poll_until(90, sub { sleep 1; (mtm('status', '-d', $restored))[1] =~ /backup +(?!\Q$stanzas[-1]\E)mtm\S+ +[\d:]+ old/ }), 'is backed up too');
 

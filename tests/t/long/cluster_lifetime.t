@@ -1,4 +1,4 @@
-# Routine administration loses no acknowledged row, and needs neither an edited file nor --force.
+# Routine administration of a standard cluster loses no acknowledged row, and needs neither an edited file nor --force.
 #
 # Each machine is a network namespace.  With TLS, SCRAM, two databases and a running writer, the test changes a setting
 # while a node is down, rotates the password, replaces every node, and restores to a time between two replacements.
@@ -70,9 +70,9 @@ sub start
 	$ENV{MTM_PASSWORD} = delete $ENV{PGPASSWORD};
 	$ENV{MTM_SET} = join "\n", 'ssl=on', "ssl_cert_file=$top/pki/db$certificate.crt", "ssl_key_file=$top/pki/db$certificate.key",
 	  'archive_mode=on', "archive_command=$top/mtm backup pgbackrest-push %p", 'archive_timeout=15s',
-	  'multimaster.http_port=8008', 'multimaster.heartbeat_recv_timeout=3s';
+	  'multimaster.heartbeat_recv_timeout=3s';
 	exec($net->in($machine), 'setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups', 'env', "HOME=$top",
-		"$top/mtm", qw(node run --all-databases --consistency=strict), "--database=$databases[0]", "--dir=$top/$machine/data",
+		"$top/mtm", qw(node run --standard), "--database=$databases[0]", "--dir=$top/$machine/data",
 		'--host', addresses($machine), '--peers', addresses(@machines)) or POSIX::_exit(127);
 }
 
@@ -216,7 +216,8 @@ system($net->in(2), as_server_user('env', "PGBACKREST_CONFIG=$top/backrest.conf"
 		'-o', "-c ssl_cert_file=$top/pki/db2.crt -c ssl_key_file=$top/pki/db2.key", 'start'));
 wait_for(180, sub { (psql(uri(2), 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
 check_rows('restored', 2, $target);
-mtm_ok('a new cluster', 'cluster', 'create', 'main=' . uri(2), '--all-databases', '--yes');
+mtm_ok('a new cluster', 'cluster', 'create', 'main=' . uri(2), '--yes');
+like(mtm_ok('its status', 'status', '--wait', '-d', uri(2)), qr/This is a standard cluster/, 'says that it is standard');
 is((psql(uri(2, $_), 'INSERT INTO orders VALUES (0)'))[0], 0, "accepts writes in $_") for @databases;
 run_as_server(pg_program('pg_ctl'), '-s', '-D', "$top/restored", '-m', 'immediate', 'stop');
 diag(map { slurp("$top/$_.log") } qw(writer restored)) if !Test::More->builder->is_passing;

@@ -96,6 +96,7 @@ dumps_are_equal();
 
 furnish();
 $open->query(<<'SQL');
+SET multimaster.share_unlogged_tables = off;
 CREATE UNLOGGED TABLE audit (id int);
 CREATE VIEW factors AS SELECT f(1) AS factor;
 CREATE FUNCTION inner_one() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT factor::amount FROM factors); END';

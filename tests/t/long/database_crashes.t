@@ -89,9 +89,10 @@ settles('shop', 1, 'the replicated database gets the name');
 my $renamed = $c->query(3, "SELECT name FROM mtm.databases WHERE name LIKE 'shop_local%' AND NOT replicated");
 is($c->in_database($renamed)->query(3, 'TABLE notes'), 'local', 'the local one keeps its contents');
 
-$c->query(1, "SELECT mtm.set_consistency('strict')");
-is($shop->query(3, 'SELECT mtm.consistency()'), 'strict', "the home's consistency level covers it");
-$c->query(1, "SELECT mtm.set_consistency('relaxed')");
+my ($other_level, $own_level) = $c->is_standard ? qw(relaxed strict-leased) : qw(strict relaxed);
+$c->query(1, "SELECT mtm.set_consistency('$other_level')");
+is($shop->query(3, 'SELECT mtm.consistency()'), $other_level, "the home's consistency level covers it");
+$c->query(1, "SELECT mtm.set_consistency('$own_level')");
 
 # ---- a node without a majority ----
 

@@ -10,7 +10,8 @@ use MtmServer qw(pg_program);
 use POSIX ();
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => ['max_worker_processes=16', 'allow_in_place_tablespaces=on']);
+# At first, only the home is replicated
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, set => ['max_worker_processes=16', 'allow_in_place_tablespaces=on']);
 my $old = $c->in_database('old');
 
 # ---- existing databases ----

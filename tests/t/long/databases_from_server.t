@@ -1,4 +1,4 @@
-# A server with several populated databases becomes a cluster with all of them, grows, and has a node rebuilt.
+# A server with several populated databases becomes a standard cluster with all of them, grows, and has a node rebuilt.
 use strict;
 use warnings;
 
@@ -12,7 +12,7 @@ use MtmServer qw(free_ports pg_program run_as_server);
 my $port = free_ports(4);
 my $main = MtmServer->new(port => $port, conf => [ 'max_worker_processes = 2', 'max_prepared_transactions = 2', "multimaster.heartbeat_recv_timeout = '10s'" ]);
 my $other = MtmServer->new(port => $port + 3);
-my @create = ('cluster', 'create', 'main=' . uri(1, 'shop'), qw(--all-databases --consistency strict-leased --yes));
+my @create = ('cluster', 'create', 'main=' . uri(1, 'shop'), qw(--standard --yes));
 my @databases = ('shop', 'crm', 'pay roll', 'postgres');
 
 sub uri { my ($node, $name) = @_; return "host=127.0.0.1 user=postgres dbname='$name' port=" . ($port + $node - 1); }
@@ -55,7 +55,7 @@ is_deeply([ mtm_is('a rebuild', 6, qr/would destroy/, @rebuild) =~ /^    (\S.*)$
 mtm_ok('the forced rebuild', @rebuild, '--force');
 psql_ok(uri(3, 'sales'), "INSERT INTO t (v) VALUES ('crm')");
 is(psql_ok(uri(2, 'sales'), 'SELECT count(*) FROM t'), 14, 'the rebuilt node replicates the database');
-mtm_is('all nodes are equal', 0, qr/same in 4 databases/, qw(cluster verify --all-databases -d), uri(3, 'postgres'));
+mtm_is('all nodes are equal', 0, qr/same in 4 databases/, qw(cluster verify -d), uri(3, 'postgres'));
 mtm_ok('a node is dropped from another database', qw(node drop 3 -d), uri(1, 'sales'));
 
 done_testing();

@@ -44,7 +44,9 @@ my $source = $c->uri(1) . " $verify";
 psql_ok($c->uri(1), "ALTER SYSTEM SET ssl_cert_file = '$top/source.chain'", "ALTER SYSTEM SET ssl_key_file = '$top/source.key'",
 	'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()');
 poll_until(60, sub { (psql($source, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
-psql_ok($source, 'CREATE TABLE t (id int PRIMARY KEY)', "SELECT mtm.alter_node(1, \$\$$source\$\$)");
+psql_ok($source, 'CREATE TABLE t (id int PRIMARY KEY)');
+my $link = $c->home->uri(1) . " $verify";
+psql_ok($link, "SELECT mtm.alter_node(1, \$\$$link\$\$)");
 $c->wait_online(60) or die 'the nodes do not reconnect';
 
 my @add = ('node', 'add', '--from', $source, '--dir', "$top/new", '--host', '127.0.0.2', '--port', $port, '--key', "$top/added.key");

@@ -97,7 +97,8 @@ is($s->received_state(1), '', sprintf('%d rows committed after %.0f s', $rows, t
 my $newest = $c->query(1, 'SELECT mtm.applied_index()');
 for my $node (2, 3)
 {
-	poll_until(3600, sub { sample_memory(); $c->query($node, 'SELECT mtm.applied_index()') >= $newest });
+	# A strong read would wait for the applier, whose memory is to be sampled meanwhile
+	poll_until(3600, sub { sample_memory(); ($c->try_anyway($node, 'SELECT mtm.applied_index()'))[0] >= $newest });
 }
 note(sprintf 'on all nodes after %.0f s', time - $start);
 

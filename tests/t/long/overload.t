@@ -26,7 +26,8 @@ create_slow_table($c);
 set_apply_cost($c, 1 / $CAPACITY, $c->nodes);
 $c->set_leader(1);
 
-my %session = map { $_ => $c->session($_) } $c->nodes;
+# Strong reads would wait for the backlog that they are to measure
+my %session = map { $_ => $c->relaxed_session($_) } $c->nodes;
 my $stop = start_writers($c, 1, clients => $CLIENTS, rate => 3 * $CAPACITY, bytes => 4096);
 my $began = time;
 my ($most_work, %states) = (0);

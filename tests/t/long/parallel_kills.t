@@ -95,7 +95,7 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 {
 	my $name = join ', ', @$case;
 	my $c = create_cluster("multimaster.debug_parallel_apply=$case->[0]", "wal_level=$case->[1]");
-	my %reader = map { $_ => $c->session($_) } $c->nodes;
+	my %reader = map { $_ => $c->relaxed_session($_) } $c->nodes;
 	my $listener = $c->session(2);
 	$listener->query('LISTEN news');
 	my @clients = map { start_clients($c, $_) } 1, 2;
@@ -106,7 +106,7 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 			delete $reader{3};
 			$c->kill(3);
 			$c->start(3);
-			$reader{3} = $c->session(3);
+			$reader{3} = $c->relaxed_session(3);
 		});
 	my ($end, $signals, $broken, @snapshots) = (time + $SECONDS, 0, 0);
 

@@ -114,7 +114,7 @@ sub check_rows
 
 		# the index of the replaced file points to rows that are not there
 		$c->query(3, 'BEGIN; REINDEX TABLE restored; COMMIT');
-		my ($code, $text) = $c->mtm(qw(cluster repair --yes));
+		my ($code, $text) = $c->command(qw(cluster repair --yes -d), $c->uri(1));
 		is($code, 0, 'repair') or diag $text;
 		is_same($c, 'after the repair', '--exact', '--indexes');
 	});
@@ -140,12 +140,14 @@ sub check_objects
 sub check_mode
 {
 	my ($mode) = @_;
-	my $c = MtmCluster->new(mode => $mode);
+	my $c = MtmCluster->new(mode => $mode, override => ['share_unlogged_tables=off']);
 	my $setup = $TABLES . ($mode eq 'synchronous' ? $SYNCHRONOUS : '');
+	my $reference = $c->in_local_database(1, 'reference');
 
-	$c->script(1, "$setup\\connect postgres\n$setup$LOST");
+	$c->script(1, $setup);
+	$reference->script(1, "$setup$LOST");
 	under_load($c, sub { is_same($c, "no false alarm in run $_", '--exact') for 1 .. $runs });
-	check_rows($c, $mode, $c->script(1, "\\connect postgres\n$CONTENTS"));
+	check_rows($c, $mode, $reference->script(1, $CONTENTS));
 	check_objects($c, $mode);
 	$c->destroy;
 	return;

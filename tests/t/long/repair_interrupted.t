@@ -17,7 +17,7 @@ my $saved = q{SELECT count(*) FROM mtm.differences WHERE relation = 'public.t'};
 sub repair_ok
 {
 	my ($c, $name) = @_;
-	my ($code, $output) = $c->mtm(qw(cluster repair --yes --max-rows 1));
+	my ($code, $output) = $c->command(qw(cluster repair --yes --max-rows 1 -d), $c->uri(1));
 	return is($code, 0, $name) || diag($output);
 }
 
@@ -25,7 +25,7 @@ sub interrupt
 {
 	my ($c, $signal, $node) = @_;
 	my $before = $c->query(3, $saved);
-	my $pid = open(my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', $mtm, qw(cluster repair t --yes --sandbox), $c->{dir})
+	my $pid = open(my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', $mtm, qw(cluster repair t --yes -d), $c->uri(1))
 		or die "$mtm: $!";
 	poll_until(120, sub { $c->query(3, $saved) > $before }) or die 'the repair makes no progress';
 	kill $signal, $pid;

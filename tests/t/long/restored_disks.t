@@ -97,7 +97,7 @@ sub cluster
 }
 
 {
-	my $c = cluster(nodes => 2);
+	my $c = cluster(nodes => 2, in_home => 1);
 	my $port = free_ports(2);
 	my @added = map { "$c->{dir}/added$_" } 0, 1;
 	my $second = "host=127.0.0.1 port=$port user=postgres dbname=mydb";

@@ -15,7 +15,7 @@ CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT generate_series
 CREATE TABLE booking (at int); CREATE INDEX ON booking (at);
 CREATE TABLE report (total bigint)
 SQL
-$c->query(1, "SELECT mtm.set_consistency('strict')");
+$c->query(1, "SELECT mtm.set_consistency('strict')") if !$c->is_standard;
 $c->sync;
 
 sub start { my ($script, @options) = @_; return start_pgbench($c, $script, '-c', 2, '-M', 'prepared', @options); }

@@ -33,7 +33,7 @@ $c->query(1, 'CHECKPOINT');
 my $lsn = $c->query(1, 'SELECT pg_current_wal_lsn()');
 poll_until(60, sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
 
-my $admin = $c->session(1);
+my $admin = $c->home->session(1);
 $admin->send($add);
 sleep 30;
 $readers[0]->query('COMMIT');
@@ -44,7 +44,7 @@ like($admin->{answer}, qr/is not making progress.*Its recovery has reached/s, 'a
 
 $readers[1]->query('COMMIT');
 ok(poll_until(60, sub { $c->query(1, "SELECT connected FROM mtm.nodes() WHERE id = 3") eq 't' }), 'the copy goes on by itself');
-is($c->query(1, $add), '3', 'and the same call makes it a node');
+is($c->home->query(1, $add), '3', 'and the same call makes it a node');
 
 # The final comparison needs the servers.
 done_testing();

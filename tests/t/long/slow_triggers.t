@@ -11,8 +11,8 @@ use Test::More;
 
 for my $mode ([ nodes => 3 ], [ nodes => 2, mode => 'eventual' ])
 {
-	my $c = MtmCluster->new(@$mode, set => [ 'multimaster.trigger_timeout=2s', 'multimaster.apply_error_timeout=-1',
-		'max_locks_per_transaction=10', 'max_connections=20', 'fsync=off' ]);
+	my $c = MtmCluster->new(@$mode, override => ['share_unlogged_tables=off'],
+		set => [ 'multimaster.trigger_timeout=2s', 'multimaster.apply_error_timeout=-1', 'max_locks_per_transaction=10', 'max_connections=20', 'fsync=off' ]);
 
 	check_triggers($c,
 		[ pretends => '53100|f', 'RAISE disk_full' ],

@@ -13,7 +13,10 @@ my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.h
 $c->set_leader(1);
 $c->query(2, "CREATE TABLE $_ (id int PRIMARY KEY, v int); INSERT INTO $_ SELECT generate_series(1, $ROWS), 0") for qw(own common);
 $c->sync;
-my ($writer, $leader) = ($c->session(2), $c->worker_pid(1, 'consensus'));
+
+# A strong read would need the leader sooner or later
+my $writer = $c->session(2, setup => ['SET multimaster.read_consistency = local']);
+my $leader = $c->worker_pid(1, 'consensus');
 
 sub unread_bytes
 {

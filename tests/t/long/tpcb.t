@@ -12,7 +12,7 @@ use Test::More;
 
 my $seconds = load_seconds(5);
 my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
-$c->query(1, "SELECT mtm.set_consistency('strict')");
+$c->query(1, "SELECT mtm.set_consistency('strict')") if !$c->is_standard;
 system(pg_program('pgbench'), '-i', '-q', '-s', 2, $c->uri(1)) == 0 or die "pgbench -i has failed\n";
 $c->sync;
 

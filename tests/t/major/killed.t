@@ -23,8 +23,10 @@ my $rows = 0;
 
 chmod 0777, $wal =~ s{/wal$}{}r;
 run_as_server('mkdir', $space);
+$c->home->query(3, "SELECT mtm.set_new_databases('local')") if $c->is_standard;
 psql_ok($postgres, "CREATE TABLESPACE fast LOCATION '$space'", 'CREATE DATABASE other TABLESPACE fast',
 	'ALTER SYSTEM SET archive_mode = on', "ALTER SYSTEM SET archive_command = 'false'");
+$c->home->query(3, "SELECT mtm.set_new_databases('replicated')") if $c->is_standard;
 psql_ok($other, 'CREATE UNLOGGED TABLE own AS SELECT generate_series(1, 1000) a', "SELECT lo_from_bytea(4711, 'kept')");
 $c->stop(3);
 run_as_server('mv', "$dir/pg_wal", $wal);

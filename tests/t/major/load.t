@@ -54,14 +54,14 @@ sub replace_referee
 	ok($c->wait_online(60), 'the sandbox starts an upgraded node');
 
 	my $dir = "$c->{dir}/referee";
-	$c->query(1, 'SELECT mtm.drop_referee()');
+	$c->home->query(1, 'SELECT mtm.drop_referee()');
 	$c->stop('referee');
 	rename $dir, "$dir.old" or die "rename: $!";
 	MtmServer::run_as_server("$new_pgbin/initdb", '-N', '-A', 'trust', '-U', 'postgres', $dir);
 	MtmServer::run_as_server('cp', "$dir.old/postgresql.conf", $dir);
 	$c->start('referee');
 	$c->query('referee', 'CREATE EXTENSION referee');
-	$c->query(1, "SELECT mtm.add_referee('" . $c->uri('referee') . "')");
+	$c->home->query(1, "SELECT mtm.add_referee('" . $c->uri('referee') . "')");
 	is(version_of($c, 'referee'), $new_version, 'a referee of the new version replaces it');
 }
 
@@ -79,6 +79,9 @@ for my $kind ([ mode => 'eventual' ], [ nodes => 3 ], [ referee => 1 ])
 		  for sort keys %balances;
 	}
 	$c->sync;
+
+	# Only with transaction pooling do the clients stay connected while their node drains
+	psql_ok($c->proxy_uri('any') . ' dbname=pgbouncer', 'SET pool_mode = transaction');
 
 	# an asynchronous cluster has no single writer
 	my @loads = map { start_pgbench($c, $_) } 'any', $c->{mode} eq 'eventual' ? 'any' : 'writer';

@@ -16,7 +16,8 @@ use Test::More;
 my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=5s', 'max_prepared_transactions=5' ]);
 my @sandbox = ('--sandbox', $c->{dir});
 my $old_version = version_of($c, 1);
-my $postgres = $c->uri(3) =~ s/mydb/postgres/r;
+my $local = $c->in_local_database(3, 'own')->uri(3);
+my $in_mydb = $c->is_standard ? ' in database "mydb"' : '';
 my $started = $c->query(3, 'SELECT pg_postmaster_start_time()');
 
 $c->query(1, q{CREATE ROLE app LOGIN;
@@ -44,14 +45,14 @@ sub obstacle
 
 mtm_is('without begin', 6, qr/has not begun/, upgrade_words($c, 3));
 mtm_is('the same version', 6, qr/later major version/, 'cluster', 'upgrade', 'begin', '--to', $old_version, @sandbox);
-obstacle($postgres, "SELECT pg_create_physical_replication_slot('s')", "SELECT pg_drop_replication_slot('s')", qr/slots would be lost: "s"/);
-obstacle($postgres, "SELECT pg_replication_origin_create('o')", "SELECT pg_replication_origin_drop('o')", qr/lose their progress: "o"/);
-obstacle($postgres, "BEGIN; PREPARE TRANSACTION 'p'", "ROLLBACK PREPARED 'p'", qr/prepared transactions: "p"/);
-obstacle($postgres, 'CREATE DATABASE shut ALLOW_CONNECTIONS false', 'DROP DATABASE shut', qr/allow connections: "shut"/);
-obstacle($c->uri(3), 'CREATE TABLE bad (a information_schema.sql_identifier[])', 'DROP TABLE bad', qr/unreadable: "public.bad.a"/);
-obstacle($postgres, 'CREATE TABLE bad (a regproc)', 'DROP TABLE bad', qr/public\.bad\.a/);
+obstacle($local, "SELECT pg_create_physical_replication_slot('s')", "SELECT pg_drop_replication_slot('s')", qr/slots would be lost: "s"/);
+obstacle($local, "SELECT pg_replication_origin_create('o')", "SELECT pg_replication_origin_drop('o')", qr/lose their progress: "o"/);
+obstacle($local, "BEGIN; PREPARE TRANSACTION 'p'", "ROLLBACK PREPARED 'p'", qr/prepared transactions: "p"/);
+obstacle($c->uri(3), 'CREATE DATABASE shut ALLOW_CONNECTIONS false', 'DROP DATABASE shut', qr/allow connections: "shut"/);
+obstacle($c->uri(3), 'CREATE TABLE bad (a information_schema.sql_identifier[])', 'DROP TABLE bad', qr/unreadable$in_mydb: "public.bad.a"/);
+obstacle($local, 'CREATE TABLE bad (a regproc)', 'DROP TABLE bad', qr/public\.bad\.a/);
 # both were removed in PostgreSQL 16
-obstacle($postgres, 'ALTER SYSTEM SET vacuum_defer_cleanup_age = 1', 'ALTER SYSTEM RESET vacuum_defer_cleanup_age', qr/vacuum_defer_cleanup_age/);
+obstacle($local, 'ALTER SYSTEM SET vacuum_defer_cleanup_age = 1', 'ALTER SYSTEM RESET vacuum_defer_cleanup_age', qr/vacuum_defer_cleanup_age/);
 obstacle($c->uri(3), "CREATE FUNCTION bad() RETURNS int SET force_parallel_mode = on RETURN 1; ALTER ROLE app SET force_parallel_mode = on",
 	'DROP FUNCTION bad; ALTER ROLE app RESET ALL', qr/force_parallel_mode/);
 $c->query(2, "SELECT mtm.set_service('out')");
@@ -76,11 +77,11 @@ is(($c->try(2, $_))[1], '', "allowed: $_")
 # --- pg_upgrade fails after the rehearsal has passed ---
 
 mtm_until_step('KILL', 1, 'save_position', '^$', upgrade_words($c, 3));
-psql_ok("host=$c->{dir}/node3.upgrade port=5432 user=postgres dbname=postgres", "BEGIN; PREPARE TRANSACTION 'late'");
+psql_ok("host=$c->{dir}/node3.upgrade port=5432 user=postgres dbname=own", "BEGIN; PREPARE TRANSACTION 'late'");
 $c->query(1, 'INSERT INTO t VALUES (1)');
 mtm_is('a late failure', 2, qr/prepared transactions.*runs PostgreSQL $old_version again/s, upgrade_words($c, 3));
 is($c->query(3, 'SELECT service, (TABLE t) FROM mtm.status()'), 'active|1', 'the node serves again');
-psql_ok($postgres, "ROLLBACK PREPARED 'late'");
+psql_ok($local, "ROLLBACK PREPARED 'late'");
 
 # --- a minority is upgraded, and goes back ---
 
@@ -122,12 +123,12 @@ is(version_of($c, 1), $new_version, 'is enough');
 unlike(upgrade_ok($c, 2), qr/gets no clients/, 'the second node completes a majority');
 $c->query(1, "INSERT INTO t VALUES ('2_000')");
 $c->sync;
-mtm_is('it has invalidated an index', 6, qr/would be lost: "public.t_s_idx"/, upgrade_words($c, 3));
+mtm_is('it has invalidated an index', 6, qr/would be lost$in_mydb: "public.t_s_idx"/, upgrade_words($c, 3));
 $c->query(1, "DELETE FROM t WHERE s = '2_000'");
 $c->sync;
 ok(poll_until(30, sub { ($c->try(3, 'REINDEX INDEX t_s_idx'))[1] eq '' }), 'which can be rebuilt without the row');
 
-psql_ok($postgres, 'ALTER SYSTEM SET multimaster.invalidate_failing_indexes = off');
+psql_ok($c->uri(3), 'ALTER SYSTEM SET multimaster.invalidate_failing_indexes = off');
 $c->stop(3);
 $c->start(3);
 $c->wait_online(60);

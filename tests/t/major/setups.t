@@ -67,7 +67,7 @@ if (!($runner = fork // die "fork: $!"))
 	open STDERR, '>&', \*STDOUT;
 	@ENV{qw(MTM_PASSWORD MTM_PEERS)} = ('unused', join(',', map { '127.0.0.1:' . port($_) } $c->nodes));
 	exec($ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", qw(node run --role postgres --host 127.0.0.1 --port), port(3),
-		'--dir', "$c->{dir}/node3") or POSIX::_exit(127);
+		'--database', $c->home_name, '--dir', "$c->{dir}/node3") or POSIX::_exit(127);
 }
 my $third = "$login port=" . port(3);
 ok(wait_for(120, sub { -s "$c->{dir}/run.log" && slurp("$c->{dir}/run.log") =~ /^starting PostgreSQL/m && (psql($third, 'TABLE t'))[1] eq '1' }),
