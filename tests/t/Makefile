@@ -3,7 +3,7 @@
 #
 #	make check					two tests at a time (JOBS=2)
 #	make check TESTS='ddl/*.t conflicts/moved_rows.t'
-#	make loads					the LOADS below; "make check" includes the HEAVY ones only with WITH_LOADS=1
+#	make loads					the LOADS below; "make check" includes the HEAVY and LENGTHY ones only with WITH_LOADS=1
 #	make long					loads of a minute each, COPY of a million rows, a slow recovery,
 #								clients that use the protocol at random
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
@@ -37,12 +37,16 @@ QUICK = conflicts/append.t consensus/crash.t capture/exact_values.t locks/adviso
 # These keep the processors busy for too long to run in continuous integration.
 HEAVY = apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t apply/sick_node_referee.t \
 	ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
+# So do these together.  Each subject has another test that continuous integration does run.
+LENGTHY = apply/flow_control.t apply/large_transactions.t apply/make_way.t apply/neighbours.t commands/max_rate.t \
+	commands/one_directory.t commit/compressed_values.t consensus/referee_setup.t consensus/restart_orders.t \
+	members/add_node_later.t verify/repair_obstacles.t
 LOADS = consensus/crash.t ddl/ddl_races.t ddl/ddl_load.t $(HEAVY)
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard consensus/crash.t ddl/ddl_races.t apply/sick_node.t commit/replication.t consensus/restart_orders.t \
+SLOWEST = $(wildcard consensus/crash.t ddl/ddl_races.t apply/sick_node.t commit/replication.t ddl/waits.t \
 	async/merge_obstacles.t proxy/proxy_files.t conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
-STANDARD = $(filter-out long/% major/% $(HEAVY),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
-TESTS ?= $(call part,$(if $(WITH_LOADS),$(HEAVY)) $(STANDARD),$(QUICK))
+USUAL = $(filter-out long/% major/% $(HEAVY) $(LENGTHY),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
+TESTS ?= $(call part,$(if $(WITH_LOADS),$(HEAVY) $(LENGTHY)) $(USUAL),$(QUICK))
 MAJOR_TESTS ?= major/*.t
 SECONDS_OF_LOAD ?= 10
 STATEMENTS ?= 10000
