@@ -345,10 +345,11 @@ $c->query(1, 'UPDATE t SET v = 0; CREATE TABLE transfer (node int, n int, source
 $c->sync;
 my $file = "$c->{dir}.pgbench";
 open my $f, '>', $file or die "$file: $!";
+
+# The counter advances last, because pgbench does not restore variables when it retries.
 print $f <<'SQL';
 \set a random(1, 40)
 \set b random(1, 40)
-\set n :n + 1
 BEGIN;
 UPDATE t SET v = v - 1 WHERE id = :a;
 UPDATE t SET v = v + 1 WHERE id = :b;
@@ -360,11 +361,12 @@ COMMIT PREPARED 'load :node :client_id';
 \else
 ROLLBACK PREPARED 'load :node :client_id';
 \endif
+\set n :n + 1
 SQL
 close $f;
 my @loads = map {
 	my $node = $_;
-	open my $out, '-|', "pgbench -n -f $file -D node=$node -D n=0 -c 1 -T 4 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
+	open my $out, '-|', "pgbench -n -f $file -D node=$node -D n=1 -c 1 -T 4 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
 		or die "pgbench: $!";
 	$out
 } $c->nodes;
