@@ -41,12 +41,12 @@ for my $round (1 .. 4)
 {
 	$_->query('RESET multimaster.ddl_precedence') for $round == 3 ? values %session : ();
 
-	# The first time, both are proposed before either is ordered.
+	# The first time, both wait for the leader before it answers either.
 	kill 'STOP', $leader if $round == 1;
 	$session{$_}->send("CREATE INDEX CONCURRENTLY i_${round}_$_ ON t (b)") for 1, 2;
 	if ($round == 1)
 	{
-		$c->wait_until_in_commit($session{$_}) for 1, 2;
+		$c->wait_until_waits($session{$_}, "wait_event_type IN ('Lock', 'Extension')") for 1, 2;
 		kill 'CONT', $leader;
 	}
 	my %state = map { $_ => $session{$_}->received_state } 1, 2;
