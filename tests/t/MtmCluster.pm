@@ -481,6 +481,40 @@ sub kill { my ($self, $node, $signal) = @_; return _mtm('sandbox', 'kill', $self
 sub start { my ($self, @node) = @_; return _mtm('sandbox', 'start', $self->{dir}, @node, '--quiet'); }
 sub stop { my ($self, @node) = @_; return _mtm('sandbox', 'stop', $self->{dir}, @node, '--quiet'); }
 
+# Runs the code while a node is 'down' or 'paused', and waits until it has caught up
+sub while_away
+{
+	my ($self, $node, $how, $code) = @_;
+	$self->_take_away($node, $how);
+	$code->();
+	$self->_bring_back($node, $how);
+	return;
+}
+
+sub _take_away
+{
+	my ($self, $node, $how) = @_;
+	my @others = grep { $_ != $node } $self->nodes;
+
+	die qq(a node cannot be "$how": use down or paused\n) if $how !~ /^(?:down|paused)$/;
+	$self->set_leader($others[0]);
+	$how eq 'down' ? $self->stop($node) : $self->kill($node, 'STOP');
+	poll_until(60, sub { all { ($self->try_anyway($_, "SELECT connected FROM mtm.nodes() WHERE id = $node"))[0] eq 'f' } @others })
+		or timed_out("the others do not miss node $node");
+	return;
+}
+
+sub _bring_back
+{
+	my ($self, $node, $how) = @_;
+	my $index = max map { ($self->try_anyway($_, 'SELECT mtm.applied_index()'))[0] || 0 } grep { $_ != $node } $self->nodes;
+
+	$how eq 'down' ? $self->start($node) : $self->kill($node, 'CONT');
+	poll_until(90, sub { ($self->try_anyway($node, "SELECT status = 'online' AND applied_index >= $index FROM mtm.status()"))[0] eq 't' })
+		or die "node $node does not catch up: ", $self->try_anyway($node, 'SELECT status_text FROM mtm.status()');
+	return;
+}
+
 # Returns when all nodes follow that one
 sub set_leader
 {

@@ -355,6 +355,8 @@ index_build_range_scan(Relation relation, Relation index, struct IndexInfo *info
 	if (!mtm_ddl_is_replicated())
 		mtm_build_check_fill(index, info);
 	mtm_keep_invalid_index_fill(index);
+	if (RelationGetRelid(index) == mtm_in_order_beside_writers)
+		return mtm_in_order_scan(&heap, relation, index, info, callback, state);
 	return heap.index_build_range_scan(relation, index, info, allow_sync, anyvisible, progress, start, n_blocks,
 									   callback, state, scan);
 }

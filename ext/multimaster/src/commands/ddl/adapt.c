@@ -22,9 +22,11 @@
 #include "catalog/pg_inherits.h"
 #include "catalog/pg_tablespace.h"
 #include "commands/dbcommands.h"
+#include "commands/tablecmds.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "nodes/value.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
@@ -182,7 +184,8 @@ mtm_ddl_allow_create(Node *stmt)
 void
 mtm_ddl_empty_unlogged(Node *stmt)
 {
-	if (IsA(stmt, AlterTableStmt) && ((AlterTableStmt *) stmt)->objtype == OBJECT_TABLE)
+	if (IsA(stmt, AlterTableStmt) && ((AlterTableStmt *) stmt)->objtype == OBJECT_TABLE &&
+		AlterTableGetLockLevel(((AlterTableStmt *) stmt)->cmds) >= ShareLock)
 		mtm_ddl_empty_if_unlogged(((AlterTableStmt *) stmt)->relation);
 	else if (IsA(stmt, IndexStmt))
 		mtm_ddl_empty_if_unlogged(((IndexStmt *) stmt)->relation);
@@ -191,19 +194,21 @@ mtm_ddl_empty_unlogged(Node *stmt)
 void
 mtm_ddl_empty_if_unlogged(const RangeVar *name)
 {
-	Oid			relid = RangeVarGetRelid(name, AccessExclusiveLock, true);
+	Oid			relid = RangeVarGetRelid(name, AccessShareLock, true);
 	ListCell   *lc;
 
 	if (!OidIsValid(relid))
 		return;
 	PushActiveSnapshot(GetTransactionSnapshot());
-	foreach(lc, find_all_inheritors(relid, AccessExclusiveLock, NULL))
+	foreach(lc, find_all_inheritors(relid, AccessShareLock, NULL))
 	{
 		Relation	rel = relation_open(lfirst_oid(lc), NoLock);
 
 		if (rel->rd_rel->relkind == RELKIND_RELATION &&
 			rel->rd_rel->relpersistence == RELPERSISTENCE_UNLOGGED)
 		{
+			/* the origin held at least this lock to check the rows, but prepared readers may be there */
+			LockRelationOid(RelationGetRelid(rel), ShareLock);
 			mtm_delete_all_rows(rel);
 			ereport(LOG,
 					(errmsg("emptied unlogged table \"%s\": its rows might conflict with DDL from another node",

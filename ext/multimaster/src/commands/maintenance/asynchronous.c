@@ -14,27 +14,15 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/index.h"
 #include "storage/lmgr.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 #include "async/ddl_agreement/agree.h"
 #include "base/compat/relation.h"
 #include "locks/tables/table_lock.h"
 #include "concurrent_private.h"
-
-static Form_pg_index
-index_form(Oid index)
-{
-	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
-
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "cache lookup failed for index %u", index);
-	return (Form_pg_index) GETSTRUCT(tuple);
-}
 
 /* Lets the current writers of the table finish, without blocking new ones */
 static void
@@ -66,7 +54,7 @@ may_be_key(Form_pg_index form)
 void
 mtm_async_validity_changed(Oid index)
 {
-	Form_pg_index form = index_form(index);
+	Form_pg_index form = mtm_index_form(index);
 
 	if (!may_be_key(form))
 		return;
@@ -81,7 +69,7 @@ mtm_async_validity_changed(Oid index)
 void
 mtm_async_agree_on_validity(Oid index)
 {
-	Form_pg_index form = index_form(index);
+	Form_pg_index form = mtm_index_form(index);
 
 	/* writers must then wait for that lock, rather than at the gate */
 	if (may_be_key(form) && mtm_agree_begin_confined() && mtm_agree_takes_locks())
@@ -104,7 +92,7 @@ mtm_async_verify_unique(Oid index)
 	/* Each search takes the transaction snapshot, which must be new.  No query of the user follows. */
 	XactIsoLevel = XACT_READ_COMMITTED;
 	/* a merge that has counted one already must be visible to the search */
-	wait_for_writers(index_form(index)->indrelid);
+	wait_for_writers(mtm_index_form(index)->indrelid);
 	mtm_unique_verify(index);
 	mtm_async_agree_on_validity(index);
 	if (pg_atomic_read_u32(&mtm_journal->possible_duplicates) != suspects)

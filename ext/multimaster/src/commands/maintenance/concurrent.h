@@ -10,6 +10,7 @@
 #ifndef MTM_CONCURRENT_H
 #define MTM_CONCURRENT_H
 
+#include "access/tableam.h"
 #include "access/xact.h"
 #include "nodes/execnodes.h"
 #include "nodes/parsenodes.h"
@@ -57,6 +58,13 @@ extern void mtm_build_abandon(int code, Datum arg);
 extern void mtm_build_pre_commit(void);
 /* Record that the table was clustered by this index, which makes it the one to be used next */
 extern void mtm_cluster_record(Oid relid, const char *index_name);
+
+/* ---- a build that this node has missed (in_order.c) ---- */
+
+/* The index that the applier is building beside prepared writers, and the scan that must replace the heap's for it */
+extern Oid	mtm_in_order_beside_writers;
+extern double mtm_in_order_scan(const TableAmRoutine *heap, Relation table, Relation index, IndexInfo *info,
+								IndexBuildCallback callback, void *state);
 
 /* ---- another node's statement (tablespace.c) ---- */
 

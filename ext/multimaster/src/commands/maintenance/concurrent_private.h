@@ -9,6 +9,7 @@
  *	 queue.c	mtm.builds: what this node has to do
  *	 worker.c	the process that does it
  *	 phases.c	building an index while its table is written to
+ *	 in_order.c	building it in the applier, on a node that has missed that
  *	 unique.c	is there no duplicate?
  *	 others.c	waiting for the other nodes
  *	 maintenance.c	VACUUM FULL, CLUSTER, REINDEX: a node's share
@@ -20,6 +21,7 @@
 #ifndef MTM_CONCURRENT_PRIVATE_H
 #define MTM_CONCURRENT_PRIVATE_H
 
+#include "catalog/pg_index.h"
 #include "storage/lockdefs.h"
 #include "utils/relcache.h"
 
@@ -84,6 +86,8 @@ extern void mtm_worker_wake_at_commit(void);
 
 /* ---- entry.c ---- */
 
+/* A copy of its row in pg_index */
+extern Form_pg_index mtm_index_form(Oid index);
 /* In the applier: a relation by the qualified name that it has at the origin */
 extern Oid	mtm_named_relation(const RangeVar *name, LOCKMODE mode, bool missing_ok);
 /* As CREATE INDEX CONCURRENTLY leaves it behind its first transaction */
@@ -93,8 +97,11 @@ extern Oid	mtm_entry_create(const char *definition);
 
 /* Build it, all but "valid".  Commits; false: it is gone. */
 extern bool mtm_phases_build(Oid index);
-/* At its place in the order, keeping writers out */
-extern void mtm_phases_build_in_order(Oid index);
+
+/* ---- in_order.c ---- */
+
+/* Builds it and makes it valid.  If it cannot take a row of this node, it stays invalid here and is reported. */
+extern void mtm_in_order_build(Oid index);
 
 /* ---- unique.c ---- */
 

@@ -144,6 +144,16 @@ unique_names(List *names)
 	return result;
 }
 
+Form_pg_index
+mtm_index_form(Oid index)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(index));
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for index %u", index);
+	return (Form_pg_index) GETSTRUCT(tuple);
+}
+
 /* The origin has checked whether its role may use the schema */
 Oid
 mtm_named_relation(const RangeVar *name, LOCKMODE mode, bool missing_ok)

@@ -37,14 +37,12 @@
 #include "utils/syscache.h"
 
 #include "base/compat/index.h"
-#include "base/user_code/shield.h"
 #include "concurrent_private.h"
 
 typedef struct IndexState
 {
 	bool		ready;
 	bool		valid;
-	bool		unique;
 	bool		simple;			/* runs no code of users */
 } IndexState;
 
@@ -59,7 +57,6 @@ get_state(Oid index, IndexState *state)
 	form = (Form_pg_index) GETSTRUCT(tuple);
 	state->ready = form->indisready;
 	state->valid = form->indisvalid;
-	state->unique = form->indisunique;
 	state->simple = heap_attisnull(tuple, Anum_pg_index_indexprs, NULL) &&
 		heap_attisnull(tuple, Anum_pg_index_indpred, NULL);
 	ReleaseSysCache(tuple);
@@ -120,11 +117,11 @@ has_pages(Oid index_oid)
 static void
 fill(Oid heap, Oid index, const LOCKTAG *tag, const IndexState *state)
 {
-	bool		again;
-
+	/* in a transaction of its own, because the lock on the index blocks the applier */
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	again = has_pages(index);
+	if (has_pages(index))
+		discard_pages(heap, index);
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 
@@ -132,8 +129,6 @@ fill(Oid heap, Oid index, const LOCKTAG *tag, const IndexState *state)
 	pgstat_progress_update_param(PROGRESS_CREATEIDX_PHASE, PROGRESS_CREATEIDX_PHASE_WAIT_1);
 	WaitForLockers(*tag, ShareLock, true);
 	PushActiveSnapshot(GetTransactionSnapshot());
-	if (again)
-		discard_pages(heap, index);
 	pgstat_progress_update_param(PROGRESS_CREATEIDX_PHASE, PROGRESS_CREATEIDX_PHASE_BUILD);
 	index_concurrently_build(heap, index);
 	PopActiveSnapshot();
@@ -208,28 +203,4 @@ mtm_phases_build(Oid index)
 	}
 	UnlockRelationIdForSession(&lock, ShareUpdateExclusiveLock);
 	return true;
-}
-
-static void
-reindex(void *index)
-{
-	mtm_reindex_index(*(Oid *) index);
-}
-
-/* If the index cannot take a row of this node, it stays invalid here and is reported. */
-void
-mtm_phases_build_in_order(Oid index)
-{
-	IndexState	state;
-	ErrorData  *error;
-
-	if (!get_state(index, &state) || state.valid)
-		return;
-	error = mtm_attempt(reindex, &index);
-	if (error == NULL)
-		return;
-	/* the other nodes enforce it from now on, so this one must not accept writes without it */
-	if (state.unique)
-		ReThrowError(error);
-	mtm_failure_report_index(index, error);
 }

@@ -133,7 +133,7 @@ mtm_apply_valid_index(PG_FUNCTION_ARGS)
 		if (strcmp(build.state, MTM_STATE_BUILT) == 0 && mtm_index_failure(build.relation) == NULL)
 			index_set_state_flags(build.relation, INDEX_CREATE_SET_VALID);
 		else
-			mtm_phases_build_in_order(build.relation);
+			mtm_in_order_build(build.relation);
 		mtm_async_validity_changed(build.relation);
 		CacheInvalidateRelcacheByRelid(table);
 	}

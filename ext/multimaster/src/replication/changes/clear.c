@@ -28,8 +28,8 @@
  *	 autovacuum							cancelled
  *	 VACUUM FULL, CLUSTER, REINDEX		waited for while it works; doomed when it has
  *			waited for a lock itself for multimaster.max_apply_delay
- *	 a prepared transaction				of another database: waited for, and reported;
- *			one of the cluster is in nobody's way
+ *	 a prepared transaction				passed if the origin did not hold our lock
+ *			(locks/manager/extra_lock.h); otherwise waited for, and reported
  *	 an early applier					as a transaction that is not in commit
  *
  * An early applier (early.c) goes the same ways, but dooms nobody before

@@ -16,6 +16,7 @@
  * T2. What PostgreSQL is going to refuse is not proposed.
  * T3. The locks of a prepared transaction are the same on all nodes: of rows, also
  *	   FOR KEY SHARE (capture/writeset/lock_list.c), and of relations, whatever their kind.
+ *	   Each node drops or replaces an invalid index at its own time, so the locks for merely using one are released.
  * T4. DDL in (seen, index) of a PREPARE conflicts with it by the DDL key, whatever
  *	   it did; what changes or locks a whole table by the table's key.
  *
@@ -34,9 +35,11 @@
 #include "tcop/utility.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/snapmgr.h"
 
 #include "capture/writeset/capture.h"
+#include "base/compat/locks.h"
 #include "commands/ddl/ddl.h"
 #include "locks/manager/lock.h"
 #include "commands/notify/notify.h"
@@ -320,6 +323,24 @@ held_locks(void)
 	return held;
 }
 
+/* T3: returns whether it has released the locks */
+static bool
+release_if_invalid_index(const HeldLock *held)
+{
+	LOCKTAG		tag;
+
+	if ((held->modes & ~MTM_WEAK_LOCKS) != 0 || get_rel_relkind(held->relid) != RELKIND_INDEX || get_index_isvalid(held->relid))
+		return false;
+	Assert(CurrentResourceOwner == TopTransactionResourceOwner);
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, held->relid);
+	for (LOCKMODE mode = AccessShareLock; mode <= RowExclusiveLock; mode++)
+	{
+		while (mtm_lock_held_by_me(&tag, mode) && LockRelease(&tag, mode, false))
+			continue;
+	}
+	return true;
+}
+
 /* T3, T4 */
 static int
 locked_relations(MtmLockedRelation **result)
@@ -340,7 +361,7 @@ locked_relations(MtmLockedRelation **result)
 
 		/* dropped again, or nothing that a statement of another node may touch */
 		if (nspname == NULL || relname == NULL || isAnyTempNamespace(nsp) ||
-			nsp == PG_TOAST_NAMESPACE || strcmp(nspname, "mtm") == 0)
+			nsp == PG_TOAST_NAMESPACE || strcmp(nspname, "mtm") == 0 || release_if_invalid_index(h))
 			continue;
 		mtm_lock_list_prepared_uses(h->relid, h->modes);
 		key = mtm_relation_key(nspname, relname);

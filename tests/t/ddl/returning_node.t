@@ -1,0 +1,113 @@
+# A node that was away replays concurrent statements beside the transactions that were prepared across them.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use Test::More;
+
+my $how = delete $ENV{MTM_TEST_AWAY} || 'down';
+my $c = MtmCluster->new(override => ['advisory_locks=node'], set => [ 'max_prepared_transactions=10', 'autovacuum=off',
+	'min_parallel_table_scan_size=0', 'multimaster.max_apply_delay=100ms', 'multimaster.heartbeat_recv_timeout=4s' ]);
+my ($ddl, $holder) = map { $c->session(1) } 1, 2;
+
+sub await
+{
+	my ($node, $condition) = @_;
+	poll_until(60, sub { ($c->try_anyway($node, "SELECT $condition"))[0] eq 't' }) or timed_out("node $node: $condition");
+	return;
+}
+
+sub is_valid { my ($index) = @_; return "indisvalid FROM pg_index WHERE indexrelid = '$index'::regclass"; }
+sub has_state { my ($index, $state) = @_; return "bool_or(state = '$state') FROM mtm.builds WHERE name ~ '$index'"; }
+sub prepare { my ($node, $sql) = @_; return $c->query($node, "BEGIN; $sql; PREPARE TRANSACTION 'across'"); }
+
+# Returns when nodes 1 and 2 have built the index, and the statement waits only for $holder to commit
+sub begin_build
+{
+	my ($index, $statement) = @_;
+	$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+	$ddl->send($statement);
+	await(1, "phase = 'waiting for old snapshots' FROM pg_stat_progress_create_index");
+	await(2, has_state($index, 'built'));
+	return;
+}
+
+my %builds = (
+	plain => [ 'CREATE INDEX CONCURRENTLY plain_v ON plain (v)', 'COMMIT' ],
+	hashed => [ 'CREATE INDEX CONCURRENTLY hashed_v ON hashed USING hash (v)', 'ROLLBACK' ],
+	again => [ 'REINDEX INDEX CONCURRENTLY again_v', 'COMMIT' ]);
+my %rows_after = (COMMIT => '1:1 3:3 4:4 5:5 2:7 8:8', ROLLBACK => '1:1 2:2 3:3 4:4 5:5 6:6');
+
+$c->query(1, join '; ', map { "CREATE TABLE $_ (id int PRIMARY KEY, v int, n int); INSERT INTO $_ SELECT g, g FROM generate_series(1, 6) g" }
+	keys %builds, 't');
+$c->query(1, q{CREATE EXTENSION amcheck; CREATE TABLE parent (id int PRIMARY KEY) PARTITION BY LIST (id);
+	CREATE TABLE part1 PARTITION OF parent FOR VALUES IN (1); CREATE TABLE part2 PARTITION OF parent FOR VALUES IN (2);
+	CREATE TABLE part3 PARTITION OF parent FOR VALUES IN (3, 4)});
+$c->query(1, 'INSERT INTO again VALUES (0, 0)');
+$ddl->state('CREATE INDEX CONCURRENTLY again_v ON again (v) INCLUDE (id) WHERE 100 / v > 0') eq '22012' or die 'the build has not failed';
+$c->query(1, 'DELETE FROM again WHERE id = 0');
+$c->sync;
+
+# --- concurrent statements with a transaction prepared across their last step
+
+$c->while_away(3, $how, sub {
+	for my $table (sort keys %builds)
+	{
+		my ($statement, $end) = @{ $builds{$table} };
+		begin_build("${table}_v", $statement);
+		prepare(2, "UPDATE $table SET n = 1 WHERE id = 1; UPDATE $table SET n = 2 WHERE id = 1; UPDATE $table SET v = 7 WHERE id = 2;
+			DELETE FROM $table WHERE id = 6; INSERT INTO $table VALUES (7, 8); DELETE FROM $table WHERE id = 7; INSERT INTO $table VALUES (8, 8)");
+		$holder->query('COMMIT');
+		await(2, is_valid("${table}_v"));
+		$c->query(2, "$end PREPARED 'across'");
+		is($ddl->received_state, '', $statement);
+	}
+
+	$holder->query('BEGIN; TABLE parent');
+	$ddl->send('ALTER TABLE parent DETACH PARTITION part1 CONCURRENTLY');
+	$c->wait_until_waits($ddl, "wait_event = 'virtualxid'");
+	prepare(1, 'INSERT INTO parent VALUES (3)');
+	$holder->query('COMMIT');
+	is($ddl->received_state, '', 'DETACH CONCURRENTLY');
+	$c->query(1, "COMMIT PREPARED 'across'");
+
+	# Here the last step is itself prepared
+	$holder->query('BEGIN; TABLE parent');
+	$ddl->send('ALTER TABLE parent DETACH PARTITION part2 CONCURRENTLY');
+	$c->wait_until_waits($ddl, "wait_event = 'virtualxid'");
+	$holder->query("SELECT pg_cancel_backend($ddl->{backend})");
+	$ddl->receive;
+	$holder->query('COMMIT');
+	prepare(1, 'ALTER TABLE parent DETACH PARTITION part2 FINALIZE');
+	$c->query(1, $_) for "BEGIN; INSERT INTO parent VALUES (4); PREPARE TRANSACTION 'inner'", "COMMIT PREPARED 'inner'", "COMMIT PREPARED 'across'";
+});
+
+for my $table (sort keys %builds)
+{
+	my $lookup = "SELECT string_agg((SELECT id || ':' || v FROM $table WHERE v = g AND 100 / v > 0), ' ') FROM generate_series(1, 9) g";
+	$c->everywhere_is("SET enable_seqscan = off; SET enable_bitmapscan = off; $lookup; SELECT pg_stat_get_xact_numscans('${table}_v'::regclass)",
+		"$rows_after{ $builds{$table}[1] }\n9", "${table}_v finds each row once");
+	is(($c->try(3, "SELECT bt_index_parent_check('${table}_v', true)"))[1], '', 'and passes amcheck') if $table ne 'hashed';
+}
+$c->everywhere_is('SELECT sum(id), (SELECT count(*) FROM pg_partition_tree($$parent$$)) FROM parent', '7|2', 'the partitions are detached');
+
+# --- a prepared transaction does not lock an index that another node is dropping
+
+$c->query(1, q{CREATE FUNCTION hold() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
+	CREATE EVENT TRIGGER hold ON sql_drop EXECUTE FUNCTION hold()});
+$holder->query('SELECT pg_advisory_lock(1)');
+$ddl->send('DROP INDEX CONCURRENTLY plain_v');
+$c->wait_until_waits($ddl, "wait_event = 'advisory'");
+$c->sync;
+prepare(2, 'UPDATE plain SET n = 3 WHERE id = 1');
+$c->sync;
+$holder->query('SELECT pg_advisory_unlock(1)');
+is($ddl->received_state, '', 'DROP INDEX CONCURRENTLY beside a prepared transaction');
+$c->query(1, $_) for "COMMIT PREPARED 'across'", 'DROP EVENT TRIGGER hold';
+
+unlike($c->log($_), qr/Please report this|concurrent (insert|delete) in progress/, "no warning on node $_") for $c->nodes;
+
+done_testing();
