@@ -64,6 +64,25 @@ is(join(' ', draw(2)), '23', 'setval() back to the last value of its own node');
 on(3, 'ALTER SEQUENCE s INCREMENT 2');
 ascend('ALTER SEQUENCE on a node that has only borrowed', 23, draw(3, 1, 2));
 
+# --- a request that another node has answered is still queued when the block arrives ---
+
+my $slow;
+poll_until(60, sub {
+	kill 'CONT', $slow if $slow;
+	fresh();
+	draw(2);
+	$slow = sequence_worker($c, 2);
+	fresh();
+	draw(1);
+	$c->sync;
+	kill 'STOP', $slow;
+	# If node 1 happens to lag, node 3 waits for node 2 as well, and then takes a new block
+	return (draw(3))[0] == 2;
+}) or timed_out('node 3 does not borrow');
+my @drawn = draw((2) x 5);
+kill 'CONT', $slow;
+is(join(' ', @drawn, draw(3, 2)), join(' ', 3 .. 9), 'no value is lent for it');
+
 # --- the holder has not applied a setval() yet ---
 
 fresh();

@@ -13,6 +13,9 @@
  *	   its row, and the other reads its own after it has applied that.
  * L3. A session moves its node's page only after its forward setval() has committed.  The block
  *	   must not escape to another node in between, so one that was advanced here is not given away.
+ * L4. A borrower may ask all nodes, and stops listening when the holder has answered.  Its request
+ *	   can still be queued here when the block moves to this node, and values lent for it would be
+ *	   lost.  So a request that arrived before the block has to be sent again.
  *
  *-------------------------------------------------------------------------
  */
@@ -124,7 +127,7 @@ is_in_transit(const MtmBlock *block, int asker)
 
 /* applied: the index before this transaction began */
 static struct wire_loan
-answer_request(int from, const struct wire_loan *request, uint64 applied)
+answer_request(int from, const struct wire_loan *request, TimestampTz arrived_at, uint64 applied)
 {
 	Oid			relid = get_relname_relid(request->name, get_namespace_oid(request->schema, true));
 	struct wire_loan answer = {.what = WIRE_LOAN_NONE};
@@ -156,7 +159,8 @@ answer_request(int from, const struct wire_loan *request, uint64 applied)
 		if (!mtm_block_is_held(block, request->version))
 			answer.what = is_in_transit(block, from) ? WIRE_LOAN_BUSY : WIRE_LOAN_NONE;
 		else if (block->version != request->version || row.version != request->version ||
-				 applied < Max(request->index, answer.index))	/* L2 */
+				 applied < Max(request->index, answer.index) ||	/* L2 */
+				 arrived_at < block->granted_at)	/* L4: nobody may be waiting for the answer */
 			answer.what = WIRE_LOAN_BUSY;
 		else
 			lend(block, &def, from, request, &answer);
@@ -172,7 +176,8 @@ bool
 mtm_lend_next(void)
 {
 	struct wire_loan request;
-	const int	from = mtm_loan_next_request(&request);
+	TimestampTz arrived_at;
+	const int	from = mtm_loan_next_request(&request, &arrived_at);
 
 	if (from == 0)
 		return false;
@@ -182,7 +187,7 @@ mtm_lend_next(void)
 		struct wire_loan answer;
 
 		StartTransactionCommand();
-		answer = answer_request(from, &request, applied);
+		answer = answer_request(from, &request, arrived_at, applied);
 		answer.ctx = request.ctx;
 		mtm_loan_answer(from, &answer);
 		/* L1 */

@@ -29,6 +29,7 @@ typedef struct Queue
 	struct
 	{
 		int			node;		/* 0: taken out of order */
+		TimestampTz added_at;
 		struct wire_loan loan;
 	}			item[QUEUE_LENGTH];
 } Queue;
@@ -55,18 +56,21 @@ static LoansShared *shared = NULL;
 static void
 enqueue(Queue *queue, int node, const struct wire_loan *loan)
 {
+	const TimestampTz now = mtm_steady_time();
+
 	SpinLockAcquire(&queue->mutex);
 	/* the oldest may be for a database that has been dropped */
 	if (queue->added - queue->taken == QUEUE_LENGTH)
 		queue->taken++;
 	queue->item[queue->added % QUEUE_LENGTH].node = node;
+	queue->item[queue->added % QUEUE_LENGTH].added_at = now;
 	queue->item[queue->added++ % QUEUE_LENGTH].loan = *loan;
 	SpinLockRelease(&queue->mutex);
 }
 
 /* Takes the oldest message, of one database unless that is NULL.  Returns the node, or 0 if there is none. */
 static int
-dequeue(Queue *queue, const MtmDatabaseId *database, struct wire_loan *loan)
+dequeue(Queue *queue, const MtmDatabaseId *database, struct wire_loan *loan, TimestampTz *added_at)
 {
 	int			node = 0;
 
@@ -78,6 +82,8 @@ dequeue(Queue *queue, const MtmDatabaseId *database, struct wire_loan *loan)
 		node = queue->item[i % QUEUE_LENGTH].node;
 		if (node != 0)
 			*loan = queue->item[i % QUEUE_LENGTH].loan;
+		if (added_at != NULL)
+			*added_at = queue->item[i % QUEUE_LENGTH].added_at;
 		queue->item[i % QUEUE_LENGTH].node = 0;
 	}
 	while (queue->taken != queue->added && queue->item[queue->taken % QUEUE_LENGTH].node == 0)
@@ -143,11 +149,11 @@ mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline)
 /* ---- the lender ---- */
 
 int
-mtm_loan_next_request(struct wire_loan *request)
+mtm_loan_next_request(struct wire_loan *request, TimestampTz *arrived_at)
 {
 	const MtmDatabaseId database = mtm_db_id();
 
-	return dequeue(&shared->requests, &database, request);
+	return dequeue(&shared->requests, &database, request, arrived_at);
 }
 
 void
@@ -207,7 +213,7 @@ mtm_loans_send(struct order *order, uint64 now_ms)
 {
 	struct wire_loan loan;
 
-	for (int to; (to = dequeue(&shared->outgoing, NULL, &loan)) != 0;)
+	for (int to; (to = dequeue(&shared->outgoing, NULL, &loan, NULL)) != 0;)
 	{
 		bool		silent = now_ms >= order_peer(order, to)->heard_ms + mtm_heartbeat_recv_timeout;
 

@@ -122,7 +122,7 @@ extern void mtm_loan_queues_init(void);
 /* Asks *node, or all nodes if that is 0, and sets it to the one that answered.  Silence counts as a refusal. */
 extern struct wire_loan mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline);
 /* In the granting process.  Returns the sender, or 0 if there is no request. */
-extern int	mtm_loan_next_request(struct wire_loan *request);
+extern int	mtm_loan_next_request(struct wire_loan *request, TimestampTz *arrived_at);
 extern void mtm_loan_answer(int to, const struct wire_loan *answer);
 
 /* ---- lend.c, in the granting process ---- */
