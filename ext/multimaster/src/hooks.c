@@ -337,6 +337,8 @@ object_access(ObjectAccessType access, Oid class, Oid object, int sub, void *arg
 		mtm_own_extension_object_access(access, class, object, arg);
 	if (access == OAT_TRUNCATE && mtm_shielded != NULL)
 		mtm_write_guard_truncate(object);
+	if (mtm_am_applier)
+		mtm_leftovers_object_access(access, class, object);
 	if (prev_object_access)
 		prev_object_access(access, class, object, sub, arg);
 	if (!changes)

@@ -149,16 +149,15 @@ ok($c->wait_online(60), 'node 3 is back');
 $c->everywhere_is($valid, 'i_gate true, i_one true, i_unique true', 'the index is valid on it, too');
 $c->everywhere_is($complete, 't', 'and complete');
 
-# --- a unique index waits for a node that stopped
+# --- a unique index, too
 
 $gate = close_gate(3);
 $s->send('CREATE UNIQUE INDEX CONCURRENTLY i_unique2 ON t (gate(id))');
 ok(is_building(3), 'node 3 builds a unique index');
 $c->kill(3);
 $c->query(1, 'UPDATE t SET id = id + 10000 WHERE id > 400');
-ok($s->is_busy, 'it is waited for');
+is(($s->receive)[1], '', 'it is not waited for');
 $c->start(3);
-is(($s->receive)[1], '', 'it goes on when it is back');
 ok($c->wait_online(60), 'node 3 is online');
 $c->everywhere_is($valid, 'i_gate true, i_one true, i_unique true, i_unique2 true', 'valid on all nodes');
 

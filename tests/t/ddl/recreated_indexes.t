@@ -67,8 +67,35 @@ $c->query(1, $_) for 'CREATE UNIQUE INDEX going ON t (n)', 'DROP INDEX CONCURREN
 $c->sync;
 is(($c->try(2, 'SET multimaster.maintenance = local; REINDEX TABLE t'))[1], '', 'REINDEX does not try to build it');
 $c->everywhere_is($indexes, 0, 'and removes it');
+
+my $twice = q{CREATE FUNCTION twice(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2 * $1'};
+for my $node (1, 2)
+{
+	$c->query(1, $_) for "$twice; CREATE INDEX going ON t (twice(id)); CREATE INDEX staying ON t (id)", 'DROP INDEX CONCURRENTLY going';
+	$c->sync;
+	$c->query($node, "CREATE TABLE copy$node (LIKE t INCLUDING ALL)");
+	$c->everywhere_is("SELECT indexname FROM pg_indexes WHERE tablename = 'copy$node'", "copy${node}_id_idx", "LIKE on node $node does not copy it");
+	is($c->query(2, $indexes), 2, 'node 2 still has it');
+	is(($c->try($node, 'DROP FUNCTION twice; DROP INDEX staying'))[1], '', "node $node can drop its function");
+	$c->everywhere_is($indexes, 0, 'which removes it');
+}
 $blocker->query('ROLLBACK');
 is($building->received_state(60), '', 'the builder continues');
+
+# --- a REINDEX CONCURRENTLY was interrupted on node 2
+
+$c->query(1, "$twice; CREATE INDEX going ON t (twice(id))");
+$c->sync;
+my $reindexing = $c->session(2);
+$blocker->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+$reindexing->send('REINDEX INDEX CONCURRENTLY going');
+$c->wait_until_waits($reindexing, "wait_event = 'virtualxid'");
+$blocker->query("SELECT pg_cancel_backend($reindexing->{backend})");
+$reindexing->receive;
+$blocker->query('COMMIT');
+$c->query(1, 'DROP INDEX going');
+is(($c->try(1, 'DROP FUNCTION twice'))[1], '', 'its copy of the index does not keep the function');
+$c->everywhere_is($indexes, 0, 'and is removed');
 
 # --- each node builds an index for a session of the other one, which must not wait with a snapshot
 

@@ -35,8 +35,17 @@ sub begin_build
 	return;
 }
 
+sub cancel_ddl
+{
+	$holder->query("SELECT pg_cancel_backend($ddl->{backend})");
+	$ddl->receive;
+	$holder->query('COMMIT');
+	return;
+}
+
 my %builds = (
 	plain => [ 'CREATE INDEX CONCURRENTLY plain_v ON plain (v)', 'COMMIT' ],
+	uniq => [ 'CREATE UNIQUE INDEX CONCURRENTLY uniq_v ON uniq (v)', 'COMMIT' ],
 	hashed => [ 'CREATE INDEX CONCURRENTLY hashed_v ON hashed USING hash (v)', 'ROLLBACK' ],
 	again => [ 'REINDEX INDEX CONCURRENTLY again_v', 'COMMIT' ]);
 my %rows_after = (COMMIT => '1:1 3:3 4:4 5:5 2:7 8:8', ROLLBACK => '1:1 2:2 3:3 4:4 5:5 6:6');
@@ -45,7 +54,11 @@ $c->query(1, join '; ', map { "CREATE TABLE $_ (id int PRIMARY KEY, v int, n int
 	keys %builds, 't');
 $c->query(1, q{CREATE EXTENSION amcheck; CREATE TABLE parent (id int PRIMARY KEY) PARTITION BY LIST (id);
 	CREATE TABLE part1 PARTITION OF parent FOR VALUES IN (1); CREATE TABLE part2 PARTITION OF parent FOR VALUES IN (2);
-	CREATE TABLE part3 PARTITION OF parent FOR VALUES IN (3, 4)});
+	CREATE TABLE part3 PARTITION OF parent FOR VALUES IN (3, 4);
+	CREATE FUNCTION gate(v int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+		'BEGIN IF v = 1 THEN PERFORM pg_advisory_xact_lock_shared(2); END IF; RETURN v; END';
+	CREATE FUNCTION hold() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
+	CREATE EXTENSION btree_gin; CREATE INDEX going ON t USING gin (v)});
 $c->query(1, 'INSERT INTO again VALUES (0, 0)');
 $ddl->state('CREATE INDEX CONCURRENTLY again_v ON again (v) INCLUDE (id) WHERE 100 / v > 0') eq '22012' or die 'the build has not failed';
 $c->query(1, 'DELETE FROM again WHERE id = 0');
@@ -54,6 +67,10 @@ $c->sync;
 # --- concurrent statements with a transaction prepared across their last step
 
 $c->while_away(3, $how, sub {
+	begin_build('canceled', 'CREATE INDEX CONCURRENTLY canceled ON part3 (id)');
+	cancel_ddl();
+	is($c->query(2, 'SELECT ' . has_state('canceled', 'failed')), 't', 'a cancel ends the row of a node that has built the index');
+
 	for my $table (sort keys %builds)
 	{
 		my ($statement, $end) = @{ $builds{$table} };
@@ -78,11 +95,22 @@ $c->while_away(3, $how, sub {
 	$holder->query('BEGIN; TABLE parent');
 	$ddl->send('ALTER TABLE parent DETACH PARTITION part2 CONCURRENTLY');
 	$c->wait_until_waits($ddl, "wait_event = 'virtualxid'");
-	$holder->query("SELECT pg_cancel_backend($ddl->{backend})");
-	$ddl->receive;
-	$holder->query('COMMIT');
+	cancel_ddl();
 	prepare(1, 'ALTER TABLE parent DETACH PARTITION part2 FINALIZE');
 	$c->query(1, $_) for "BEGIN; INSERT INTO parent VALUES (4); PREPARE TRANSACTION 'inner'", "COMMIT PREPARED 'inner'", "COMMIT PREPARED 'across'";
+
+	# The prepared reader keeps the index on nodes 2 and 3.  A prepared DROP must not keep its table locked there.
+	$holder->query('SELECT pg_advisory_lock(1)');
+	$c->query(1, 'CREATE EVENT TRIGGER hold ON sql_drop EXECUTE FUNCTION hold()');
+	$ddl->send('DROP INDEX CONCURRENTLY going');
+	$c->wait_until_waits($ddl, "wait_event = 'advisory'");
+	$c->sync(1, 2);
+	prepare(2, 'TABLE t');
+	$c->sync(1, 2);
+	$holder->query('SELECT pg_advisory_unlock(1)');
+	is($ddl->received_state, '', 'a prepared transaction does not abort DROP INDEX CONCURRENTLY');
+	$c->query(1, $_) for 'DROP EVENT TRIGGER hold', "BEGIN; DROP EXTENSION btree_gin; PREPARE TRANSACTION 'inner'", 'UPDATE t SET n = 1',
+		"COMMIT PREPARED 'inner'", "COMMIT PREPARED 'across'";
 });
 
 for my $table (sort keys %builds)
@@ -93,21 +121,55 @@ for my $table (sort keys %builds)
 	is(($c->try(3, "SELECT bt_index_parent_check('${table}_v', true)"))[1], '', 'and passes amcheck') if $table ne 'hashed';
 }
 $c->everywhere_is('SELECT sum(id), (SELECT count(*) FROM pg_partition_tree($$parent$$)) FROM parent', '7|2', 'the partitions are detached');
+like(($c->try(3, 'INSERT INTO uniq VALUES (9, 8)'))[1], qr/^23505/, 'node 3 enforces the unique index');
 
-# --- a prepared transaction does not lock an index that another node is dropping
+# --- no duplicate gets into a unique index that becomes valid
 
-$c->query(1, q{CREATE FUNCTION hold() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
-	CREATE EVENT TRIGGER hold ON sql_drop EXECUTE FUNCTION hold()});
-$holder->query('SELECT pg_advisory_lock(1)');
-$ddl->send('DROP INDEX CONCURRENTLY plain_v');
-$c->wait_until_waits($ddl, "wait_event = 'advisory'");
+my $duplicates = 'SELECT count(*) - count(DISTINCT v) FROM t';
+my %writer = map { $_ => $c->relaxed_session($_) } 2, 3;
+
+# Node 3 has not built the index yet, and commits the value that a transaction on node 2 has inserted
+$writer{3}->query('SELECT pg_advisory_lock(2)');
+begin_build('hidden', 'CREATE UNIQUE INDEX CONCURRENTLY hidden ON t (gate(v))');
+$writer{2}->query('BEGIN; INSERT INTO t VALUES (10, 10)');
+$writer{3}->query($_) for 'INSERT INTO t VALUES (11, 10)', 'SELECT pg_advisory_unlock(2)';
+$holder->query('COMMIT');
+await(3, has_state('hidden', 'built'));
+ok($ddl->is_busy(1), 'the build waits for the open transaction');
+$writer{2}->query('COMMIT');
+is($ddl->received_state, '23505', 'and finds the duplicate');
+$c->query(1, 'DELETE FROM t WHERE v = 10; DROP INDEX hidden');
+
+# Both nodes have built it, but their appliers do not enforce it yet
+begin_build('unenforced', 'CREATE UNIQUE INDEX CONCURRENTLY unenforced ON t (v)');
+await(3, has_state('unenforced', 'built'));
+$writer{2}->query('BEGIN; INSERT INTO t VALUES (10, 10)');
+$writer{3}->query('INSERT INTO t VALUES (11, 10)');
 $c->sync;
-prepare(2, 'UPDATE plain SET n = 3 WHERE id = 1');
+is($writer{2}->state('COMMIT'), '40001', 'the second of two inserts of a value fails');
+$holder->query('COMMIT');
+is($ddl->received_state, '', 'and the index becomes valid');
+$c->query(1, 'DROP INDEX unenforced');
 $c->sync;
-$holder->query('SELECT pg_advisory_unlock(1)');
-is($ddl->received_state, '', 'DROP INDEX CONCURRENTLY beside a prepared transaction');
-$c->query(1, $_) for "COMMIT PREPARED 'across'", 'DROP EVENT TRIGGER hold';
 
+# Node 3 proposes a duplicate after the index has become valid, and before it has heard of the index
+$writer{3}->query('BEGIN; INSERT INTO t VALUES (12, 10)');
+$c->pause_appliers(3);
+my $applier = $c->worker_pid(3, 'applier');
+my @frozen = grep { $_ != $applier } $c->pids(3);
+$c->while_away(3, 'paused', sub {
+	$ddl->query('CREATE UNIQUE INDEX CONCURRENTLY missed ON t (v)');
+	$writer{3}->send('COMMIT');
+	kill 'CONT', $writer{3}{backend};
+	$writer{3}->is_busy(0.3);
+	kill 'CONT', @frozen;
+	like($writer{3}->received_state(30), qr/^(40001|57P03)$/, 'a write of a node that has missed the build is rejected');
+	note $writer{3}{answer};
+});
+$c->everywhere_is($duplicates, 0, 'there is no duplicate');
+
+ok(poll_until(60, sub { !grep { $c->query($_, 'SELECT count(*) FROM mtm.builds WHERE ended_at IS NULL') } 2, 3 }),
+	'no row of mtm.builds remains pending');
 unlike($c->log($_), qr/Please report this|concurrent (insert|delete) in progress/, "no warning on node $_") for $c->nodes;
 
 done_testing();

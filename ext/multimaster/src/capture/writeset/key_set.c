@@ -48,6 +48,7 @@
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
 #include "capture.h"
+#include "writer_key.h"
 
 /* Row keys that are tracked while the transaction runs */
 #define MAX_KEYS			65536
@@ -682,6 +683,17 @@ coarsen_to_fit(size_t bytes, unsigned access)
 	pfree(usage);
 }
 
+static bool
+writes_rows(void)
+{
+	for (uint32 i = 0; i < n_relations; i++)
+	{
+		if (relations[i].access & (BULK_ADDS | BULK_WRITES))
+			return true;
+	}
+	return false;
+}
+
 unsigned
 mtm_writeset_keys(struct cert_key **keys)
 {
@@ -689,6 +701,8 @@ mtm_writeset_keys(struct cert_key **keys)
 	size_t		bytes;
 
 	mtm_lock_list_finish();
+	if (writes_rows())
+		mtm_key_set_add_note(MTM_KEY_WRITER(mtm_my_id()), MTM_SEEN_AT_PROPOSAL);
 	n = collect_keys(keys, &bytes);
 	for (int pass = 0; pass < 2 && bytes > MAX_KEY_BYTES; pass++)
 	{

@@ -266,7 +266,8 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 
 	key->index = RelationGetRelid(index);
 	key->exclusion = form->indisexclusion;
-	key->checked_late = !form->indimmediate;
+	/* the applier does not enforce an invalid index either */
+	key->checked_late = !form->indimmediate || (!form->indisvalid && !mtm_shared->eventual);
 	key->nulls_not_distinct = form->indnullsnotdistinct;
 	key->n_columns = IndexRelationGetNumberOfKeyAttributes(index);
 	key->attnum = palloc0(sizeof(AttrNumber) * key->n_columns);

@@ -52,6 +52,9 @@ extern bool mtm_ddl_is_replicated(void);
 /* Calls the function, and keeps the invalid indexes that it rebuilds invalid */
 extern void mtm_keep_invalid_during(void (*function) (void *arg), void *arg);
 
+/* After the applier's transaction was aborted: drops this node's leftover indexes that the error names.  False if there are none. */
+extern bool mtm_leftovers_drop_named(const ErrorData *error);
+
 /* In the applier, before each statement that no function of a user gives */
 extern void mtm_ddl_own_statement(void);
 
@@ -97,6 +100,7 @@ extern bool mtm_extension_needs_function(Oid function);
 extern void mtm_extension_function(FmgrHookEventType event, FmgrInfo *function);
 extern void mtm_guard_executor_start(const QueryDesc *query, int eflags);
 extern void mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, void *arg);
+extern void mtm_leftovers_object_access(ObjectAccessType access, Oid class, Oid object);
 extern void mtm_touched_object_access(ObjectAccessType access, Oid class, Oid object, int sub);
 
 #endif							/* MTM_DDL_H */

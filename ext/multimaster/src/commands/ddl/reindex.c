@@ -1,11 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * reindex.c
- *		Drops invalid indexes that exist on this node only, before a statement would rebuild them.
+ *		Keeps the invalid indexes that exist on this node only ("leftovers") out of the way of DDL.
+ *
+ * Dropping one takes a lock on its table that the origin of the DDL may not have held.  So the applier of a synchronous cluster
+ * lets the statement fail, drops the leftovers that the error names in a transaction of its own, and tries again.
  *
  * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so do REINDEX and a rewrite
  * with an index that DROP INDEX CONCURRENTLY has left to this node's builder.  The statement would
- * then have another result here than on the other nodes.
+ * then have another result here than on the other nodes, so they are dropped first.  CREATE TABLE ... LIKE skips them.
  *
  * In an asynchronous cluster, REINDEX CONCURRENTLY is local to one node.
  * If it is interrupted, an invalid copy of the index (NAME_ccnew or NAME_ccold) remains on that
@@ -19,6 +22,7 @@
 
 #include "access/genam.h"
 #include "access/htup_details.h"
+#include "access/relation.h"
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/catalog.h"
@@ -33,10 +37,13 @@
 #include "utils/acl.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
 #include "base/compat/index.h"
+#include "base/compat/locks.h"
 #include "commands/maintenance/concurrent.h"
+#include "locks/manager/extra_lock.h"
 #include "ddl.h"
 
 /* See S3 in capture/writeset/key_seed.c */
@@ -46,6 +53,16 @@
 #define UNIQUE_COPIES	0x01
 #define OTHER_COPIES	0x02
 #define BEING_DROPPED	0x04
+#define ALL_LEFTOVERS	(UNIQUE_COPIES | OTHER_COPIES | BEING_DROPPED)
+
+/* The running CREATE TABLE ... LIKE */
+typedef struct Copying
+{
+	List	   *remaining;		/* for each index, whether it is a leftover */
+	bool		has_skipped;
+} Copying;
+
+static Copying copying;
 
 static int
 kind_of(Form_pg_index index)
@@ -82,6 +99,100 @@ find_leftovers(int kinds)
 }
 
 static bool
+is_leftover(Oid relid)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(relid));
+	Form_pg_index form = HeapTupleIsValid(tuple) ? (Form_pg_index) GETSTRUCT(tuple) : NULL;
+
+	return form != NULL && !form->indisvalid && kind_of(form) != 0;
+}
+
+/* ---- in the applier ---- */
+
+/* Before a leftover is dropped.  The entry must not acquire the lock for that, because it may be prepared with it. */
+static void
+require_table_lock(Oid index)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, IndexGetRelation(index, true));
+	if (mtm_am_applier && !mtm_shared->eventual && !mtm_lock_held_by_me(&tag, AccessExclusiveLock) && is_leftover(index))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("invalid index \"%s\" of this node must be dropped first", get_rel_name(index))));
+}
+
+void
+mtm_leftovers_object_access(ObjectAccessType access, Oid class, Oid object)
+{
+	if (access == OAT_DROP && class == RelationRelationId)
+		require_table_lock(object);
+}
+
+static bool
+mentions(const ErrorData *error, const char *name)
+{
+	return name != NULL && ((error->message != NULL && strstr(error->message, name) != NULL) ||
+							(error->detail != NULL && strstr(error->detail, name) != NULL));
+}
+
+static void
+drop_with_extra_lock(Oid index)
+{
+	const ObjectAddress object = {RelationRelationId, index, 0};
+	const Oid	table = IndexGetRelation(index, true);
+
+	if (!OidIsValid(table))
+		return;
+	/* the builder may be about to finish, which disturbs nobody */
+	LockRelationOid(table, ShareUpdateExclusiveLock);
+	if (!is_leftover(index))
+		return;
+	mtm_extra_lock(table, AccessExclusiveLock);
+	mtm_extra_lock(index, AccessExclusiveLock);
+	PushActiveSnapshot(GetTransactionSnapshot());
+	performDeletion(&object, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	PopActiveSnapshot();
+}
+
+bool
+mtm_leftovers_drop_named(const ErrorData *error)
+{
+	MemoryContext context = CurrentMemoryContext;
+	volatile bool found = false;
+	ListCell   *lc;
+
+	Assert(!IsTransactionState());
+	if (!mentions(error, MTM_DROPPED_PREFIX) && !mentions(error, "_ccnew") && !mentions(error, "_ccold"))
+		return false;
+	PG_TRY();
+	{
+		StartTransactionCommand();
+		foreach(lc, find_leftovers(ALL_LEFTOVERS))
+		{
+			if (!mentions(error, get_rel_name(lfirst_oid(lc))))
+				continue;
+			found = true;
+			drop_with_extra_lock(lfirst_oid(lc));
+		}
+		CommitTransactionCommand();
+	}
+	PG_CATCH();
+	{
+		/* the next attempt comes here again */
+		MemoryContextSwitchTo(context);
+		EmitErrorReport();
+		FlushErrorState();
+		AbortOutOfAnyTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	return found;
+}
+
+/* ---- before a statement ---- */
+
+static bool
 is_owner(Oid relid)
 {
 	HeapTuple	tuple = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(relid));
@@ -104,6 +215,8 @@ may_rebuild_indexes(const Node *stmt, Oid table)
 
 	if (IsA(stmt, AlterTableStmt))
 		return is_or_inherits(table, ((const AlterTableStmt *) stmt)->relation);
+	if (IsA(stmt, RefreshMatViewStmt))
+		return is_or_inherits(table, ((const RefreshMatViewStmt *) stmt)->relation);
 	if (reindex->kind == REINDEX_OBJECT_TABLE)
 		return is_or_inherits(table, reindex->relation);
 	if (reindex->kind == REINDEX_OBJECT_SCHEMA)
@@ -123,6 +236,8 @@ drop_leftovers(const Node *stmt, int kinds)
 
 		if (!is_owner(table) || !may_rebuild_indexes(stmt, table))
 			continue;
+		if (!IsA(stmt, AlterTableStmt) || RangeVarGetRelid(((const AlterTableStmt *) stmt)->relation, NoLock, true) != table)
+			require_table_lock(index.objectId);
 		/* This waits for a REINDEX CONCURRENTLY that is still running */
 		LockRelationOid(table, AccessExclusiveLock);
 		if (!list_member_oid(find_leftovers(kinds), index.objectId))
@@ -169,22 +284,85 @@ before_alter_table(const AlterTableStmt *stmt, int kinds)
 	drop_leftovers((const Node *) stmt, kinds | BEING_DROPPED);
 }
 
+/* Returns Copying.remaining.  PostgreSQL runs a subcommand for each index, in this order. */
+static List *
+indexes_to_copy(const CreateStmt *stmt)
+{
+	List	   *result = NIL;
+	ListCell   *element;
+	ListCell   *lc;
+
+	foreach(element, stmt->tableElts)
+	{
+		const TableLikeClause *like = lfirst(element);
+		Relation	source;
+
+		if (!IsA(like, TableLikeClause) || (like->options & CREATE_TABLE_LIKE_INDEXES) == 0 ||
+			(source = relation_openrv_extended(like->relation, AccessShareLock, true)) == NULL)
+			continue;
+		foreach(lc, RelationGetIndexList(source))
+			result = lappend_int(result, is_leftover(lfirst_oid(lc)));
+		relation_close(source, NoLock);
+	}
+	return result;
+}
+
+static void
+create_table(MtmUtility *call, const CreateStmt *stmt)
+{
+	const Copying outer = copying;
+
+	copying = (Copying) {stmt->relation->relpersistence == RELPERSISTENCE_TEMP ? NIL : indexes_to_copy(stmt)};
+	PG_TRY();
+	{
+		mtm_utility_next(call);
+		/* we may have skipped the wrong one */
+		if (copying.has_skipped && copying.remaining != NIL)
+			ereport(ERROR,
+					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+					 errmsg("an index was dropped while it was being copied to table \"%s\"", stmt->relation->relname),
+					 errhint("The transaction might succeed if retried.")));
+	}
+	PG_FINALLY();
+	{
+		copying = outer;
+	}
+	PG_END_TRY();
+}
+
+static bool
+copies_leftover(const Node *stmt)
+{
+	bool		result;
+
+	if (copying.remaining == NIL || !IsA(stmt, IndexStmt) || !((const IndexStmt *) stmt)->transformed)
+		return false;
+	result = linitial_int(copying.remaining);
+	copying.remaining = list_delete_first(copying.remaining);
+	copying.has_skipped |= result;
+	return result;
+}
+
 void
 mtm_reindex_utility(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
+	const bool	replicated = mtm_shared != NULL && mtm_my_id() != 0 && mtm_db_is_replicated();
 
-	if (mtm_shared != NULL && mtm_my_id() != 0 && mtm_db_is_replicated() &&
-		call->context != PROCESS_UTILITY_SUBCOMMAND)
+	if (replicated && call->context != PROCESS_UTILITY_SUBCOMMAND)
 	{
 		bool		merges = mtm_shared->eventual;
 
-		if (IsA(stmt, ReindexStmt) && !mtm_reindex_is_concurrent((ReindexStmt *) stmt))
+		if ((IsA(stmt, ReindexStmt) && !mtm_reindex_is_concurrent((ReindexStmt *) stmt)) ||
+			(IsA(stmt, RefreshMatViewStmt) && !((RefreshMatViewStmt *) stmt)->concurrent))
 			drop_leftovers(stmt, BEING_DROPPED);
 		if (IsA(stmt, ReindexStmt) && merges)
 			before_reindex((ReindexStmt *) stmt);
 		else if (IsA(stmt, AlterTableStmt) && AlterTableGetLockLevel(((AlterTableStmt *) stmt)->cmds) == AccessExclusiveLock)
 			before_alter_table((AlterTableStmt *) stmt, merges ? UNIQUE_COPIES : 0);
 	}
-	mtm_utility_next(call);
+	if (replicated && IsA(stmt, CreateStmt))
+		create_table(call, (CreateStmt *) stmt);
+	else if (!copies_leftover(stmt))
+		mtm_utility_next(call);
 }

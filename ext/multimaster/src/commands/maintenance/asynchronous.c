@@ -87,17 +87,13 @@ void
 mtm_async_verify_unique(Oid index)
 {
 	uint32		suspects = pg_atomic_read_u32(&mtm_journal->possible_duplicates);
-	int			isolation = XactIsoLevel;
 
-	/* Each search takes the transaction snapshot, which must be new.  No query of the user follows. */
-	XactIsoLevel = XACT_READ_COMMITTED;
 	/* a merge that has counted one already must be visible to the search */
 	wait_for_writers(mtm_index_form(index)->indrelid);
 	mtm_unique_verify(index);
 	mtm_async_agree_on_validity(index);
 	if (pg_atomic_read_u32(&mtm_journal->possible_duplicates) != suspects)
 		mtm_unique_verify(index);
-	XactIsoLevel = isolation;
 }
 
 void

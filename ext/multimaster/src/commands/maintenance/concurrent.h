@@ -73,6 +73,11 @@ extern char *mtm_known_tablespace(char *name);
 /* CREATE INDEX, REINDEX */
 extern void mtm_adapt_index_statement(Node *stmt);
 
+/* ---- the applier of a synchronous cluster (writers.c) ---- */
+
+/* It has put a row of that node into an invalid index */
+extern void mtm_build_note_row(int origin, bool possible_duplicate);
+
 /* ---- the merge of an asynchronous cluster (asynchronous.c) ---- */
 
 /* It has put a row into a unique index that it does not enforce, and the key may have been there */

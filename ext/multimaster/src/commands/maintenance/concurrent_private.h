@@ -11,6 +11,7 @@
  *	 phases.c	building an index while its table is written to
  *	 in_order.c	building it in the applier, on a node that has missed that
  *	 unique.c	is there no duplicate?
+ *	 writers.c	the writers that an index may not know of
  *	 others.c	waiting for the other nodes
  *	 maintenance.c	VACUUM FULL, CLUSTER, REINDEX: a node's share
  *	 parts.c	what such a statement is made of, table by table
@@ -57,6 +58,9 @@ typedef struct MtmBuild
 } MtmBuild;
 
 extern int64 mtm_build_new_id(void);
+/* The node of the session.  An ID from before that release has random bits there. */
+#define MTM_BUILD_ORIGIN(id)	((int) ((id) % 256))
+#define MTM_BUILD_ORIGIN_SINCE	10700
 /* What this session or DDL has set, for the builder's MtmBuild.settings */
 extern char *mtm_build_settings(void);
 extern void mtm_queue_add(const MtmBuild *build, bool wake);
@@ -65,6 +69,7 @@ extern bool mtm_queue_get(int64 id, MtmBuild *build);
 /* The same, as it is when everybody who is changing it has committed */
 extern bool mtm_queue_lock(int64 id, MtmBuild *build);
 extern bool mtm_queue_next(MtmBuild *build);
+/* A row that has ended is not taken up again, except by the last step of its statement */
 extern void mtm_queue_set_state(int64 id, const char *state, const char *error);
 extern void mtm_queue_count_attempt(int64 id);
 /* The text for the column "error", and the SQLSTATE with which the session on another node reports such a text */
@@ -72,7 +77,12 @@ extern char *mtm_build_error_text(const ErrorData *error);
 extern int	mtm_build_error_code(const char *text);
 /* Does the builder have VACUUM FULL or the like to do? */
 extern bool mtm_queue_has_statement(void);
-extern bool mtm_queue_has_session(void);
+/* Does a row wait for a session, on any node? */
+extern bool mtm_queue_awaits_session(void);
+/* The first row after that ID that has been waiting for another node's session for a while */
+extern bool mtm_queue_next_waiting(int64 after, MtmBuild *build);
+/* Marks it as failed, unless its last step has come.  Returns whether the builder is working on it. */
+extern bool mtm_queue_abandon(int64 id);
 /* What was running when the process ended is tried again, a few times */
 extern void mtm_queue_note_restart(void);
 extern void mtm_queue_note_copy(bool all);
@@ -106,6 +116,14 @@ extern void mtm_in_order_build(Oid index);
 /* ---- unique.c ---- */
 
 extern void mtm_unique_verify(Oid index);
+
+/* ---- writers.c ---- */
+
+/* Waits until this transaction may make the index valid, and adds its keys.  Returns the absent nodes.  ERROR for duplicates. */
+extern uint32 mtm_index_writers_settle(int64 id, Oid index, const char *name);
+/* Could an open transaction of this node have the same value as a row that the applier has stored? */
+extern bool mtm_index_writers_may_hide_duplicate(Oid index);
+extern void mtm_index_writers_init(void);
 
 /* ---- parts.c ---- */
 
@@ -152,9 +170,15 @@ extern void mtm_worker_yield(bool untried);
 
 /* ---- others.c ---- */
 
-/* Until it is in that state on all nodes.  everybody: a node that is not online
- * is waited for. */
-extern void mtm_others_wait(int64 id, const char *state, const char *name, bool everybody);
+/*
+ * Waits until the online nodes, or everybody, report the index as built after they have applied log entry "after".
+ * Returns a bit for each node that it has left out.
+ */
+extern uint32 mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after);
+/* A bit for each member that is online */
+extern uint32 mtm_others_online(void);
+/* Is the statement known to have ended on its origin without its last step?  Asks that node. */
+extern bool mtm_others_have_abandoned(int64 id);
 /* Tries to stop their builders, which keep the table locked against DDL.  Works during error cleanup. */
 extern void mtm_others_cancel(int64 id);
 

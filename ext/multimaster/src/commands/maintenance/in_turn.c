@@ -42,6 +42,7 @@ PG_FUNCTION_INFO_V1(mtm_cancel_build);
 #define ASK_MAX_MS			500
 #define TRY_MS				1000
 #define STALL_MS			2000
+#define DROPPED_OUT_MS		5000
 /* for a node that is there and busy */
 #define CANCEL_TIMEOUT_S	30
 /* before that it is not worth a message */
@@ -86,6 +87,22 @@ others(void)
 			members[node].id = 0;
 	}
 	return members;
+}
+
+/*
+ * Has a node that still answers been out of the cluster for a while?  One that only lags may do so because of the very work that
+ * we are waiting for.  *alive_at is the caller's memory of when it last took part.
+ */
+static bool
+has_dropped_out(int node, TimestampTz *alive_at)
+{
+	MtmMemberStatus *members = others();
+	const MtmMemberStatus *m = &members[node];
+
+	if (mtm_member_is_online(m) || (m->connected && (m->state == ORDER_NODE_RECOVERY || m->state == ORDER_NODE_CATCHUP)))
+		*alive_at = mtm_steady_time();
+	pfree(members);
+	return TimestampDifferenceExceeds(*alive_at, mtm_steady_time(), DROPPED_OUT_MS);
 }
 
 /* ---- one at a time ---- */
@@ -203,17 +220,9 @@ mtm_queue_statement(PG_FUNCTION_ARGS)
 Datum
 mtm_cancel_build(PG_FUNCTION_ARGS)
 {
-	int64		id = PG_GETARG_INT64(0);
-	MtmBuild	build;
-
 	require_peer();
-	if (mtm_queue_lock(id, &build) && strcmp(build.what, MTM_BUILD_DROP) != 0 &&
-		(strcmp(build.state, MTM_STATE_QUEUED) == 0 || strcmp(build.state, MTM_STATE_RUNNING) == 0))
-	{
-		mtm_queue_set_state(id, MTM_STATE_FAILED, "the statement was cancelled");
-		if (strcmp(build.state, MTM_STATE_RUNNING) == 0)
-			mtm_worker_cancel();
-	}
+	if (mtm_queue_abandon(PG_GETARG_INT64(0)))
+		mtm_worker_cancel();
 	PG_RETURN_VOID();
 }
 
@@ -239,6 +248,7 @@ hold_node(MtmInTurn *turn, int node)
 {
 	char	   *error;
 	char	   *answer;
+	TimestampTz alive_at = mtm_steady_time();
 
 	turn->conn[node] = mtm_remote_open((MtmRemoteOptions) {.member = node,.context = GetMemoryChunkContext(turn)}, &error);
 	if (turn->conn[node] == NULL)
@@ -246,7 +256,7 @@ hold_node(MtmInTurn *turn, int node)
 	while (turn->exclusive && turn->conn[node] != NULL)
 	{
 		answer = mtm_remote_query(turn->conn[node], "SELECT mtm.hold_maintenance()", 0, NULL, &error);
-		if (error != NULL)
+		if (error != NULL || has_dropped_out(node, &alive_at))
 		{
 			mtm_remote_close(turn->conn[node]);
 			turn->conn[node] = NULL;
@@ -415,6 +425,7 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 	char		id_text[24];
 	const char *parameter[] = {id_text};
 	long		ms = ASK_MIN_MS;
+	TimestampTz alive_at = mtm_steady_time();
 
 	snprintf(id_text, sizeof(id_text), INT64_FORMAT, id);
 	for (;;)
@@ -422,7 +433,7 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 		char	   *error;
 		char	   *answer = mtm_remote_query(turn->conn[node], "SELECT mtm.build_state($1)", 1, parameter, &error);
 
-		if (error != NULL)
+		if (error != NULL || has_dropped_out(node, &alive_at))
 		{
 			tell_lost(turn, node);
 			return;

@@ -4,11 +4,15 @@
  *		The session that gave the statement waits for the other nodes, by
  *		asking them.
  *
+ * A node that is building the index may take any time.  One that is needed, but is not online or cannot be
+ * asked, fails the statement after multimaster.ddl_timeout.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "storage/proc.h"
+#include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -28,17 +32,19 @@
 typedef struct Other
 {
 	MtmRemote  *conn;
-	bool		ready;			/* it is in the state that is waited for */
+	bool		ready;			/* it has built the index */
 	bool		told;			/* the user knows that it is waited for */
-	uint64		applied;		/* its applied index then */
+	uint64		applied;		/* its applied index at its last answer */
+	TimestampTz silent_since;	/* 0 while it answers */
 } Other;
 
 typedef struct Wait
 {
 	int64		id;
-	const char *state;
+	uint64		after;
 	const char *name;
 	bool		everybody;
+	uint32		absent;
 	TimestampTz since;
 	Other		other[MTM_MAX_NODES + 1];
 } Wait;
@@ -72,11 +78,9 @@ take_answer(const Wait *wait, int node, Other *other, const char *answer)
 		return;
 	if (strcmp(state, MTM_STATE_FAILED) == 0)
 		failed(wait, node, answer + error_at);
-	if (strcmp(state, wait->state) == 0 || strcmp(state, MTM_STATE_DONE) == 0)
-	{
-		other->ready = true;
-		other->applied = applied;
-	}
+	/* the node reads its state first, so only the previous answer tells what it had applied by then */
+	other->ready = (strcmp(state, MTM_STATE_BUILT) == 0 || strcmp(state, MTM_STATE_DONE) == 0) && other->applied >= wait->after;
+	other->applied = applied;
 }
 
 bool
@@ -139,6 +143,23 @@ tell(Wait *wait, int node, const MtmMemberStatus *member)
 				 errhint("If you cancel the statement, an invalid index is left behind.")));
 }
 
+static void
+limit_silence(const Wait *wait, int node, Other *other)
+{
+	const int	timeout_ms = Max(atoi(GetConfigOption("multimaster.ddl_timeout", false, false)), NOTICE_MS);
+
+	if (other->conn != NULL)
+		other->silent_since = 0;
+	else if (other->silent_since == 0)
+		other->silent_since = mtm_steady_time();
+	else if (TimestampDifferenceExceeds(other->silent_since, mtm_steady_time(), timeout_ms))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("index \"%s\" could not be built on node %d", wait->name, node),
+				 errdetail("The node was not online, or accepted no connection, for longer than multimaster.ddl_timeout."),
+				 errhint("The index exists on every node but is invalid.  Run REINDEX INDEX CONCURRENTLY when the node is back.")));
+}
+
 /* One round; true if nobody is waited for any more */
 static bool
 ask_all(Wait *wait)
@@ -146,6 +167,7 @@ ask_all(Wait *wait)
 	MtmMemberStatus *members = palloc(sizeof(MtmMemberStatus) * (MTM_MAX_NODES + 1));
 	uint32		awaited = 0;
 
+	wait->absent = 0;
 	mtm_members_copy(members);
 	for (int node = 1; node <= MTM_MAX_NODES; node++)
 	{
@@ -159,13 +181,20 @@ ask_all(Wait *wait)
 			continue;
 		/* one that comes back builds the index when it gets to where it is valid */
 		if (!wait->everybody && !mtm_member_is_online(member))
+		{
+			wait->absent |= UINT32_C(1) << node;
+			other->silent_since = 0;
 			continue;
+		}
 		if (mtm_member_is_online(member))
 			ask(wait, node, other);
+		else
+			disconnect(other);
 		if (!other->ready)
 		{
 			awaited |= UINT32_C(1) << node;
 			tell(wait, node, member);
+			limit_silence(wait, node, other);
 		}
 	}
 	pfree(members);
@@ -181,18 +210,19 @@ wait_applied(const Wait *wait)
 
 	for (int node = 1; node <= MTM_MAX_NODES; node++)
 		upto = Max(upto, wait->other[node].applied);
-	while (mtm_turn_applied() < upto)
-		mtm_remote_pause_ms(ASK_MIN_MS);
+	while (!mtm_wait_applied(upto, ASK_MAX_MS))
+		mtm_require_writable();
 }
 
-void
-mtm_others_wait(int64 id, const char *state, const char *name, bool everybody)
+uint32
+mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
 {
 	Wait	   *wait = palloc0(sizeof(*wait));
 	long		ms = ASK_MIN_MS;
+	uint32		absent;
 
 	wait->id = id;
-	wait->state = state;
+	wait->after = after;
 	wait->name = name;
 	wait->everybody = everybody;
 	wait->since = mtm_steady_time();
@@ -212,7 +242,42 @@ mtm_others_wait(int64 id, const char *state, const char *name, bool everybody)
 	PG_END_TRY();
 	if (!mtm_shared->eventual)
 		wait_applied(wait);
+	absent = wait->absent;
 	pfree(wait);
+	return absent;
+}
+
+uint32
+mtm_others_online(void)
+{
+	uint32		nodes = 0;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int node = 1; node <= MTM_MAX_NODES; node++)
+		nodes |= (uint32) mtm_member_is_online(&mtm_shared->member[node]) << node;
+	LWLockRelease(mtm_shared->status_lock);
+	return nodes;
+}
+
+bool
+mtm_others_have_abandoned(int64 id)
+{
+	const int	origin = MTM_BUILD_ORIGIN(id);
+	const char *parameter[] = {psprintf(INT64_FORMAT, id)};
+	MtmRemote  *conn;
+	char	   *answer = NULL;
+	char	   *error;
+
+	/* it has been rebuilt or dropped since */
+	if (origin == mtm_my_id() || origin > MTM_MAX_NODES || mtm_shared->member[origin].id == 0)
+		return mtm_serves() && mtm_objects_stay_since(MTM_BUILD_ORIGIN_SINCE);
+	if ((mtm_others_online() & (1 << origin)) == 0)
+		return false;
+	conn = mtm_remote_open((MtmRemoteOptions) {.member = origin,.timeout_s = CANCEL_TIMEOUT_S}, &error);
+	if (conn != NULL)
+		answer = mtm_remote_query(conn, "SELECT mtm.build_state($1)", 1, parameter, &error);
+	mtm_remote_close(conn);
+	return answer != NULL && strncmp(answer, MTM_STATE_FAILED, strlen(MTM_STATE_FAILED)) == 0;
 }
 
 void

@@ -108,7 +108,7 @@ mtm_build_new_id(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("could not generate random values")));
-	/* the last byte is for mtm_queue_note_copy() */
+	/* the last byte is for MTM_BUILD_ORIGIN() */
 	return (int64) (id >> 9) * 256 + mtm_my_id();
 }
 
@@ -159,7 +159,7 @@ mtm_queue_add(const MtmBuild *build, bool wake)
 	write_queue("INSERT INTO mtm.builds (id, what, relation, name, role, settings, state, pid)"
 				" VALUES ($1, $2, $3, $4, $5, $6::pg_catalog.text[], $7, nullif($8, 0))", &p, SPI_OK_INSERT);
 	/* outside the home, no builder would be there to notice a session that fails */
-	if (wake || (!mtm_db_is_home() && strcmp(build->state, MTM_STATE_SESSION) == 0))
+	if (wake || !mtm_db_is_home())
 		mtm_worker_wake_at_commit();
 }
 
@@ -237,7 +237,7 @@ mtm_queue_set_state(int64 id, const char *state, const char *error)
 	write_queue("UPDATE mtm.builds SET state = $2, error = $3,"
 				" started_at = CASE WHEN $2 = 'running' THEN pg_catalog.clock_timestamp() ELSE started_at END,"
 				" ended_at = CASE WHEN $2 IN ('done', 'failed') THEN pg_catalog.clock_timestamp() END"
-				" WHERE id = $1", &p, SPI_OK_UPDATE);
+				" WHERE id = $1 AND (ended_at IS NULL OR $2 = 'done' OR (state = 'failed' AND what = '" MTM_BUILD_DROP "'))", &p, SPI_OK_UPDATE);
 }
 
 char *
@@ -278,11 +278,34 @@ mtm_queue_has_statement(void)
 }
 
 bool
-mtm_queue_has_session(void)
+mtm_queue_awaits_session(void)
 {
 	MtmBuild	build;
 
-	return get("SELECT " COLUMNS " FROM mtm.builds WHERE state = 'session' LIMIT 1", &(Parameters) {0}, &build, true);
+	return get("SELECT " COLUMNS " FROM mtm.builds WHERE state IN ('session', 'announced', 'built') LIMIT 1", &(Parameters) {0}, &build, true);
+}
+
+bool
+mtm_queue_next_waiting(int64 after, MtmBuild *build)
+{
+	Parameters	p = {0};
+
+	add_int8(&p, after);
+	return get("SELECT " COLUMNS " FROM mtm.builds WHERE state IN ('announced', 'built') AND id > $1"
+			   " AND queued_at < pg_catalog.now() - interval '5 s' ORDER BY id LIMIT 1", &p, build, true);
+}
+
+/* This is always safe: if the last step comes after all, the applier does without the builder's work. */
+bool
+mtm_queue_abandon(int64 id)
+{
+	MtmBuild	build;
+
+	if (!mtm_queue_lock(id, &build) || strcmp(build.state, MTM_STATE_SESSION) == 0 ||
+		(strcmp(build.what, MTM_BUILD_DROP) == 0 && strcmp(build.state, MTM_STATE_ANNOUNCED) != 0))
+		return false;
+	mtm_queue_set_state(id, MTM_STATE_FAILED, "the statement was cancelled");
+	return strcmp(build.state, MTM_STATE_RUNNING) == 0;
 }
 
 void
@@ -335,6 +358,8 @@ mtm_build_state(PG_FUNCTION_ARGS)
 		PG_RETURN_NULL();
 	if (strcmp(build.state, MTM_STATE_QUEUED) == 0)
 		mtm_worker_yield(build.attempts == 0);
+	if (strcmp(build.state, MTM_STATE_BUILT) == 0 && mtm_index_writers_may_hide_duplicate(build.relation))
+		build.state = MTM_STATE_RUNNING;
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf("%s " UINT64_FORMAT " %s", build.state,
 											  mtm_turn_applied(), build.error ? build.error : "")));
 }

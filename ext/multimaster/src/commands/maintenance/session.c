@@ -9,7 +9,7 @@
  *
  *	 CREATE INDEX CONCURRENTLY
  *		first commit		the index is there, empty and not valid
- *		last commit			it is valid; before that, all nodes have built it
+ *		last commit			it is valid; before that, all online nodes have built it
  *	 DROP INDEX CONCURRENTLY
  *		first commit		it is not valid any more
  *		last commit			its name is free
@@ -19,8 +19,8 @@
  *
  * S1. Whether an index is valid is the same on all nodes at the same place in
  *	   the order.
- * S2. A unique index becomes valid when all nodes refuse duplicates, and after
- *	   that, no duplicate has been found: nobody needs to be stopped for it.
+ * S2. A unique index becomes valid when no node can add a duplicate any more, and after
+ *	   that, none has been found (writers.c).
  * S3. The session keeps its lock on the table while it waits for the other nodes, although PostgreSQL's
  *	   CREATE INDEX has released it by then.  But not in an asynchronous cluster, where DDL that waits for
  *	   this lock holds the gate that the last step needs.
@@ -256,7 +256,7 @@ void
 mtm_build_abandon(int code, Datum arg)
 {
 	mtm_build_forget();
-	if (current.announced && !current.finished && strcmp(current.what, MTM_BUILD_DROP) != 0)
+	if (current.announced && !current.finished)
 		mtm_others_cancel(current.id);
 }
 
@@ -356,30 +356,41 @@ require_complete(Oid index)
 				 errhint("The index remains invalid.  Drop it, or correct the row and run REINDEX INDEX.")));
 }
 
+/* These nodes abort their users of the table, as for a concurrent detach, even if they have built the index meanwhile */
+static void
+record_absent(Oid table, uint32 absent)
+{
+	const char *name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
+
+	record(psprintf("SELECT mtm.apply_detach_lock(%s, %u)", quote_literal_cstr(name), ~absent & PG_INT32_MAX));
+}
+
 /* Before the commit that makes the index valid */
 static void
 make_valid(Oid index)
 {
-	HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(index));
-	bool		eventual = mtm_shared->eventual;
-	bool		unique;
+	const Form_pg_index form = mtm_index_form(index);
+	const int	isolation = XactIsoLevel;
 
-	if (!HeapTupleIsValid(tuple))
-		elog(ERROR, "cache lookup failed for index %u", index);
-	unique = ((Form_pg_index) GETSTRUCT(tuple))->indisunique;
-	ReleaseSysCache(tuple);
+	/* Each search for duplicates takes the transaction snapshot, which must be new.  No query of the user follows. */
+	if (form->indisunique)
+		XactIsoLevel = XACT_READ_COMMITTED;
+	if (mtm_shared->eventual)
+	{
+		(void) mtm_others_wait(current.id, current.name, true, 0);
+		if (form->indisunique)
+			mtm_async_verify_unique(index);
+		else
+			mtm_async_agree_on_validity(index);
+	}
+	else
+	{
+		const uint32 absent = mtm_index_writers_settle(current.id, index, current.name);
 
-	/*
-	 * A node that is not online has no writers, but what it wrote before may
-	 * not have been refused: only it can tell.
-	 */
-	mtm_others_wait(current.id, MTM_STATE_BUILT, current.name, unique || eventual);
-	if (unique && eventual)
-		mtm_async_verify_unique(index);
-	else if (eventual)
-		mtm_async_agree_on_validity(index);
-	else if (unique)
-		mtm_unique_verify(index);
+		if (absent != 0 && form->indisunique)
+			record_absent(form->indrelid, absent);
+	}
+	XactIsoLevel = isolation;
 	require_complete(index);
 	record(psprintf("SELECT mtm.apply_valid_index(" INT64_FORMAT ")", current.id));
 	mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);

@@ -12,17 +12,21 @@
  */
 #include "postgres.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/xact.h"
+#include "catalog/dependency.h"
 #include "catalog/index.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_depend.h"
 #include "catalog/pg_index.h"
 #include "commands/tablecmds.h"
 #include "fmgr.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -181,6 +185,30 @@ clear_unique(Oid index)
 	table_close(catalog, RowExclusiveLock);
 }
 
+/* Whoever drops a function or an operator class that the index uses now drops the index too, without CASCADE */
+static void
+weaken_dependencies(Oid index)
+{
+	Relation	catalog = table_open(DependRelationId, RowExclusiveLock);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	ScanKeyInit(&keys[0], Anum_pg_depend_classid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(RelationRelationId));
+	ScanKeyInit(&keys[1], Anum_pg_depend_objid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(index));
+	scan = systable_beginscan(catalog, DependDependerIndexId, true, NULL, 2, keys);
+	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	{
+		if (((Form_pg_depend) GETSTRUCT(tuple))->deptype != DEPENDENCY_NORMAL)
+			continue;
+		tuple = heap_copytuple(tuple);
+		((Form_pg_depend) GETSTRUCT(tuple))->deptype = DEPENDENCY_AUTO;
+		CatalogTupleUpdate(catalog, &tuple->t_self, tuple);
+	}
+	systable_endscan(scan);
+	table_close(catalog, RowExclusiveLock);
+}
+
 /* apply_drop_index(id int8): its name is free from here on; the rest can wait */
 Datum
 mtm_apply_drop_index(PG_FUNCTION_ARGS)
@@ -197,6 +225,7 @@ mtm_apply_drop_index(PG_FUNCTION_ARGS)
 	{
 		RenameRelationInternal(build.relation, psprintf(MTM_DROPPED_PREFIX INT64_FORMAT, id), true, true);
 		clear_unique(build.relation);
+		weaken_dependencies(build.relation);
 		mtm_queue_set_state(id, MTM_STATE_QUEUED, NULL);
 		mtm_worker_wake_at_commit();
 	}

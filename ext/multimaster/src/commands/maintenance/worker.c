@@ -12,6 +12,8 @@
  *	   canceled in favor of work that has not been tried yet, or of a database that has no builder.
  * B4. Each database has its own.  Outside the home it runs only while there is work, or a session to
  *	   watch.  For B2, the home's has all others started once.
+ * B5. A node may miss the cancel of a statement, and a crashed session sends none.  So the builder asks the
+ *	   origin before it builds an index, and from time to time while a row waits for the last step.
  *
  *-------------------------------------------------------------------------
  */
@@ -98,6 +100,16 @@ set_state(int64 id, const char *state, const char *error)
 	PushActiveSnapshot(GetTransactionSnapshot());
 	mtm_queue_set_state(id, state, error);
 	PopActiveSnapshot();
+	CommitTransactionCommand();
+}
+
+/* B5 */
+static void
+end_if_abandoned(int64 id)
+{
+	StartTransactionCommand();
+	if (mtm_others_have_abandoned(id))
+		(void) mtm_queue_abandon(id);
 	CommitTransactionCommand();
 }
 
@@ -286,6 +298,8 @@ try_build(const MtmBuild *build)
 
 	PG_TRY();
 	{
+		if (strcmp(build->what, MTM_BUILD_CREATE) == 0 || strcmp(build->what, MTM_BUILD_REINDEX) == 0)
+			end_if_abandoned(build->id);
 		if (begin_build(build->id))
 			do_build(build);
 	}
@@ -377,12 +391,28 @@ choose_settings(void)
 	mtm_background_set(mtm_row_defaults, MTM_ROW_DEFAULTS);
 }
 
+static bool
+next_waiting(int64 *id)
+{
+	MtmBuild	build;
+	bool		found;
+
+	StartTransactionCommand();
+	found = mtm_queue_next_waiting(*id, &build);
+	if (found)
+		*id = build.id;
+	CommitTransactionCommand();
+	return found;
+}
+
 /* Returns whether a session is still at work */
 static bool
 housekeeping(bool at_start)
 {
 	bool		has_session;
 
+	for (int64 id = -1; !at_start && next_waiting(&id);)
+		end_if_abandoned(id);
 	StartTransactionCommand();
 	PushActiveSnapshot(GetTransactionSnapshot());
 	if (at_start)
@@ -391,7 +421,7 @@ housekeeping(bool at_start)
 		mtm_queue_note_copy(mtm_shared->joined && mtm_db_is_home());
 	}
 	mtm_queue_note_lost_sessions();
-	has_session = mtm_queue_has_session();
+	has_session = mtm_queue_awaits_session();
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 	return has_session;
@@ -502,5 +532,6 @@ void
 mtm_build_init(void)
 {
 	mtm_maintenance_init();
+	mtm_index_writers_init();
 	mtm_shared_area_add("multimaster builds", 0, sizeof(Builder), init_memory);
 }

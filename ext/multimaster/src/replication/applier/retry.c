@@ -15,7 +15,7 @@
 
 #include "base/node/node.h"
 #include "base/user_code/shield.h"
-#include "commands/maintenance/concurrent.h"
+#include "commands/ddl/ddl.h"
 #include "apply_private.h"
 
 #define RETRY_MIN_MS		1
@@ -154,7 +154,7 @@ void
 mtm_retry_failed(const ErrorData *error, MtmFailedEntry *current, uint64 from, uint64 upto, uint64 noted_upto)
 {
 	bool		alone = mtm_retry_alone(from);
-	Failure		failure = classify(error);
+	Failure		failure = mtm_leftovers_drop_named(error) ? FAILURE_PASSING : classify(error);
 	bool		found_obstacle = alone && mtm_statement_note_failure(current->index, error);
 	bool		suspects_triggers = !current->row_difference && mtm_suspects_note_failure(error);
 	long		wait_ms;
@@ -228,7 +228,7 @@ mtm_apply_trial_begins(void)
 MtmTrialOutcome
 mtm_apply_trial_failed(const ErrorData *error, bool disturbed, long *wait_ms)
 {
-	Failure		failure = disturbed ? FAILURE_PASSING : classify(error);
+	Failure		failure = disturbed || mtm_leftovers_drop_named(error) ? FAILURE_PASSING : classify(error);
 
 	mtm_tables_note_failure(error);
 	if (failure == FAILURE_PASSING)

@@ -7,7 +7,7 @@
  * concurrently.  The origin may therefore have accepted a row that our index cannot take.  The
  * shield then records the failure, which keeps the index from becoming valid.
  *
- * Duplicates are let in.  Whoever makes a unique index valid looks for them (commands/maintenance/session.c).
+ * Duplicates are let in.  Whoever makes a unique index valid looks for them (commands/maintenance/writers.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -37,11 +37,15 @@ insert(void *arg)
 	Relation	index = index_open(insertion->index, RowExclusiveLock);
 	IndexInfo  *info = BuildIndexInfo(index);
 	ResultRelInfo relinfo = *insertion->table->relinfo;
+	bool		duplicate;
 
 	relinfo.ri_NumIndices = 1;
 	relinfo.ri_IndexRelationDescs = &index;
 	relinfo.ri_IndexRelationInfo = &info;
-	if (mtm_insert_index_tuples(&relinfo, insertion->row, estate, false, true, NIL, insertion->only_summarizing) != NIL)
+	duplicate = mtm_insert_index_tuples(&relinfo, insertion->row, estate, false, true, NIL, insertion->only_summarizing) != NIL;
+	if (!mtm_shared->eventual)
+		mtm_build_note_row(mtm_apply_position.txid.origin, duplicate);
+	else if (duplicate)
 		mtm_build_note_possible_duplicate();
 	ExecCloseIndices(&relinfo);
 	FreeExecutorState(estate);
