@@ -43,19 +43,15 @@ run_nodes(const struct invocation *inv)
 	struct table *t;
 	enum mtm_exit rc;
 	int			timeout_ms;
-	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+	PGconn	   *conn = connect_node(inv, &timeout_ms, &status, &rc);
 
 	if (conn == NULL)
 		return rc;
-	rc = read_status(conn, timeout_ms, &status);
-	if (rc == MTM_EXIT_OK)
-	{
-		unreplicated_warn(conn, text_format("node %d", status.id), NULL, "\"mtm status\" lists the unreplicated "
-						  "databases of every node.");
-		t = read_nodes(conn, timeout_ms, &rc);
-		if (t != NULL)
-			table_print(stdout, t, table_format_of(inv));
-	}
+	unreplicated_warn(conn, text_format("node %d", status.id), NULL, "\"mtm status\" lists the unreplicated "
+					  "databases of every node.");
+	t = read_nodes(conn, timeout_ms, &rc);
+	if (t != NULL)
+		table_print(stdout, t, table_format_of(inv));
 	PQfinish(conn);
 	return rc;
 }
@@ -88,24 +84,20 @@ run_node_drop(const struct invocation *inv)
 
 	if (!text_to_int(node, 0, INT_MAX, &id))
 		return fail(MTM_EXIT_USAGE, "\"%s\" is not a valid node ID", node);
-	conn = connect_option(inv, &timeout_ms, &rc);
+	conn = connect_node(inv, &timeout_ms, &status, &rc);
 	if (conn == NULL)
 		return rc;
-	rc = read_status(conn, timeout_ms, &status);
-	if (rc == MTM_EXIT_OK)
-	{
-		warn_before_drop(conn, id);
-		/* the server has deadlines of its own */
-		result = connection_query(conn, "SELECT mtm.drop_node($1::int)", 1, &node,
-								  option_given(inv, OPT_TIMEOUT) ? timeout_ms : DROP_TIMEOUT_S * 1000);
-		if (PQresultStatus(result) == PGRES_TUPLES_OK)
-			progress("node %s was removed from the cluster", node);
-		else if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
-			rc = fail(MTM_EXIT_REFUSED, "could not drop node %s: %s", node, result_error(result, conn));
-		else
-			rc = fail(MTM_EXIT_TIMEOUT, "it is unknown whether node %s was dropped: %s", node, result_error(result, conn));
-		PQclear(result);
-	}
+	warn_before_drop(conn, id);
+	/* the server has deadlines of its own */
+	result = connection_query(conn, "SELECT mtm.drop_node($1::int)", 1, &node,
+							  option_given(inv, OPT_TIMEOUT) ? timeout_ms : DROP_TIMEOUT_S * 1000);
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		progress("node %s was removed from the cluster", node);
+	else if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
+		rc = fail(MTM_EXIT_REFUSED, "could not drop node %s: %s", node, result_error(result, conn));
+	else
+		rc = fail(MTM_EXIT_TIMEOUT, "it is unknown whether node %s was dropped: %s", node, result_error(result, conn));
+	PQclear(result);
 	PQfinish(conn);
 	return rc;
 }

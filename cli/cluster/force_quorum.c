@@ -131,13 +131,11 @@ run_cluster_force_quorum(const struct invocation *inv)
 	struct node_status status;
 	enum mtm_exit rc;
 	int			timeout_ms;
-	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+	PGconn	   *conn = connect_node(inv, &timeout_ms, &status, &rc);
 
 	if (conn == NULL)
 		return rc;
-	rc = read_status(conn, timeout_ms, &status);
-	if (rc == MTM_EXIT_OK)
-		rc = force(inv, conn);
+	rc = force(inv, conn);
 	PQfinish(conn);
 	return rc;
 }

@@ -307,14 +307,12 @@ run_cluster_standardize(const struct invocation *inv)
 	struct node_status status;
 	enum mtm_exit rc;
 	int			timeout_ms;
-	PGconn	   *conn = connect_option(inv, &timeout_ms, &rc);
+	PGconn	   *conn = connect_node(inv, &timeout_ms, &status, &rc);
 
 	if (conn == NULL)
 		return rc;
-	rc = read_status(conn, timeout_ms, &status);
-	if (rc == MTM_EXIT_OK)
-		rc = standardize(inv, &(struct server) {conn, text_format("node %d", status.id)},
-						 option_given(inv, OPT_TIMEOUT) ? timeout_ms : DEFAULT_TIMEOUT_S * 1000);
+	rc = standardize(inv, &(struct server) {conn, text_format("node %d", status.id)},
+					 option_given(inv, OPT_TIMEOUT) ? timeout_ms : DEFAULT_TIMEOUT_S * 1000);
 	PQfinish(conn);
 	return rc;
 }

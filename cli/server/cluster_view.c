@@ -220,6 +220,17 @@ connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
 	return connect_home(inv, timeout_ms, rc, &named);
 }
 
+PGconn *
+connect_node(const struct invocation *inv, int *timeout_ms, struct node_status *status, enum mtm_exit *rc)
+{
+	PGconn	   *conn = connect_option(inv, timeout_ms, rc);
+
+	if (conn != NULL && (*rc = read_status(conn, *timeout_ms, status)) == MTM_EXIT_OK)
+		return conn;
+	PQfinish(conn);
+	return NULL;
+}
+
 /* Will waiting make something else of what the node says, or of its silence? */
 static bool
 worth_waiting(const char *conninfo, int timeout_ms)

@@ -53,6 +53,8 @@ extern const char *target_words_in(const struct invocation *inv, PGconn *conn, c
 extern enum mtm_exit wait_all_online(const struct invocation *inv, int default_timeout_s);
 /* node_status_read() of a node that must be in a cluster; errors are printed */
 extern enum mtm_exit read_status(PGconn *conn, int timeout_ms, struct node_status *status);
+/* connect_option() and read_status().  *rc tells why not when NULL is returned. */
+extern PGconn *connect_node(const struct invocation *inv, int *timeout_ms, struct node_status *status, enum mtm_exit *rc);
 /* connect_option() and read the nodes; errors are printed.  Ends with cluster_close(). */
 extern enum mtm_exit cluster_open(const struct invocation *inv, struct cluster_view *view);
 /* For commands whose output spreads one database's clients over the nodes: stays in that database, and refuses a local one */
