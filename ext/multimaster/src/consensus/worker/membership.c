@@ -18,6 +18,7 @@
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "membership.h"
+#include "stranger.h"
 
 #define POLL_MS		10
 /* how often a leader looks for what it has to tell the cluster */
@@ -173,6 +174,8 @@ change(struct order *order, struct log_store *store, const ChangeRequest *r, Mtm
 	uint32		len;
 	uint64_t	config_index;
 	uint32		retired;
+	void	   *next;
+	uint32		next_len;
 	int			n;
 
 	if (r->kind == MTM_CHANGE_LOOK)
@@ -197,8 +200,9 @@ change(struct order *order, struct log_store *store, const ChangeRequest *r, Mtm
 		return MTM_CHANGE_INVALID;
 
 	*index = log_last(store) + 1;
-	config = mtm_config_build(members, n, retired, &len);
-	switch (order_change(order, config, len, now_ms))
+	next = mtm_config_build(members, n, retired, &next_len);
+	next = mtm_stranger_record(next, &next_len, config, len, r->kind == MTM_CHANGE_FREE ? r->id : 0, *index, order_raft(order)->term);
+	switch (order_change(order, next, next_len, now_ms))
 	{
 		case RAFT_OK:
 			return MTM_CHANGE_DONE;

@@ -100,6 +100,12 @@ check_caller(int from, uint64 cluster)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("node %d is not a member of the cluster, as node %d sees it", from, mtm_shared->my_id)));
+	if (mtm_stranger_was_replaced(from, debug_query_string))
+		ereport(ERROR,
+				(errcode(MTM_GIVEN_UP),
+				 errmsg("node %d " MTM_REPLACED_PHRASE, from),
+				 errdetail("This connection comes from the server that had its ID before."),
+				 errhint("Stop that server, and disable its service.")));
 }
 
 static void

@@ -309,7 +309,9 @@ mtm_renewal_told(int by, const char *why)
 	if (mtm_shared->node_state == ORDER_NODE_ONLINE || !mtm_node_file_load(&config))
 		return;
 	snprintf(config.ended, sizeof(config.ended),
-			 "node %d says that the cluster goes on without this node, which was given up as lost; rebuild needed", by);
+			 "node %d says that the cluster goes on without this node, which %s", by,
+			 why != NULL && strstr(why, MTM_REPLACED_PHRASE) != NULL ? MTM_REPLACED_PHRASE "; stop this one permanently" :
+			 "was given up as lost; rebuild needed");
 	mtm_node_file_save(&config);
 	ereport(LOG,
 			(errmsg("this node no longer participates in the cluster: %s", config.ended),

@@ -13,6 +13,8 @@
 /* What a lost node that comes back is told */
 #define MTM_GIVEN_UP			ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION
 #define MTM_GIVEN_UP_SQLSTATE	"08004"
+/* In the message of that error, if the node was rebuilt elsewhere */
+#define MTM_REPLACED_PHRASE		"was replaced by another server"
 
 /* What is to become of this node, as asked by a backend */
 typedef struct MtmRenewal

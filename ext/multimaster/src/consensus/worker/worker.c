@@ -524,7 +524,11 @@ static void
 see_if_joined(void)
 {
 	const MtmMemberStatus *self = &mtm_shared->member[node.node_id];
+	const MtmMemberStatus *leader = &mtm_shared->member[order_raft(order)->leader];
 
+	/* In an old part of the log, the voter with this ID can be the server that this one replaces */
+	if (mtm_shared->node_state != ORDER_NODE_ONLINE && (!leader->status_known || log_last(store) < leader->log_last))
+		return;
 	if (self->id != 0 && self->kind == RAFT_VOTER && log_durable(store) >= mtm_shared->config_index)
 		mtm_node_file_joined(&node);
 }
@@ -554,6 +558,7 @@ update_members(void)
 	publish_members(members, n);
 	mtm_shared->retired = mtm_config_retired(config, len);
 	mtm_shared->config_index = config_index;
+	mtm_stranger_configure(config, len);
 	LWLockRelease(mtm_shared->status_lock);
 }
 
@@ -933,7 +938,7 @@ take_turn(void)
 		mtm_handover_if_stuck(order, store, mtm_disk_syncing_ms(now_ms), now_ms);
 	}
 	check_history();
-	mtm_stranger_serve(order, store);
+	mtm_stranger_serve(order, store, node.joining);
 	if (mtm_own_addresses_changed() || config_dirty)
 		update_members();
 	if (node.joining && !stopped)
