@@ -27,21 +27,22 @@ open_cluster(const struct invocation *inv, struct cluster_view *view)
 	return error ? fail(MTM_EXIT_CONFIG, "could not read the settings of node %d: %s", view->my_id, error) : rc;
 }
 
-/* Returns false if a node is missing from the result */
+/* Returns false if a node is missing from the result.  A change is sent only to the nodes that are online. */
 static bool
-read_all(const struct cluster_view *view, struct settings *all, const char *if_down)
+read_all(const struct cluster_view *view, struct settings *all, bool after_change)
 {
 	bool		complete = true;
 
 	for (const struct cluster_node *node = view->node; node < view->node + view->n; node++)
 	{
-		bool		down = strcmp(node->state, "unknown") == 0;
+		bool		down = after_change ? strcmp(node->state, "online") != 0 : strcmp(node->state, "unknown") == 0;
 		PGconn	   *conn = down ? NULL : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
 		const char *error;
 
 		if (conn == NULL && !down)
 			conn = cluster_connect_directly(view->conn, node->id, view->timeout_ms);
-		error = conn ? settings_read_node(all, conn, node->id, view->timeout_ms) : if_down;
+		error = conn ? settings_read_node(all, conn, node->id, view->timeout_ms) :
+			after_change && down ? "it is not online, and gets the change when it is online again" : "it is not reachable";
 		if (error != NULL)
 			warning("could not read the settings of node %d: %s", node->id, error);
 		complete &= error == NULL;
@@ -61,7 +62,7 @@ run_config_show(const struct invocation *inv)
 	{
 		const struct table *t;
 
-		rc = read_all(&view, &all, "it is not reachable") ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
+		rc = read_all(&view, &all, false) ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
 		t = settings_table(&all, inv->argument[0]);
 		if (t->nrows == 0 && inv->argument[0] != NULL)
 			rc = fail(MTM_EXIT_CONFIG, "there is no configurable parameter \"%s\"", inv->argument[0]);
@@ -84,7 +85,7 @@ report_change(const struct invocation *inv, const struct cluster_view *view, con
 	if (PQntuples(referee) > 0)
 		warning("the referee has its own configuration; change %s there as well", name);
 	PQclear(referee);
-	(void) read_all(view, &all, "it is not reachable, and gets the change when it is online again");
+	(void) read_all(view, &all, true);
 	t = settings_table(&all, name);
 	table_print(stdout, t, table_format_of(inv));
 	for (int r = 1; r <= t->nrows; r++)
