@@ -188,7 +188,7 @@ const struct command node_commands[] = {
 		"recorded in DIR.rebuild.\n"
 		"\n"
 		"NODE is required only if the data directory has been lost. The server that\n"
-		"previously had that node ID must then never be started again.",
+		"previously had that node ID is turned away if it starts again.",
 		.example =
 		"mtm node rebuild --dir /srv/node2 \\\n"
 		"    --from \"host=10.0.0.1 dbname=mydb user=postgres\"\n"

@@ -9,13 +9,14 @@
  *	 clear		the server ends, the cluster goes on without the node, its number
  *				becomes free, its data goes (all of it, where nothing in it is of use);
  *	 copy		a base backup into the same directory, by what differs if that can be
- *				(refresh.c), which becomes a node as with "mtm node add";
+ *				(refresh.c), which joins as a learner as with "mtm node add";
  *	 settings	the node's own files of settings come back, and the server starts with them.
  *				Those that Debian has in /etc are not touched: until then the copy has others.
+ *				Only then does the node get its vote, and go online.
  * The command can be given again after any interruption, and goes on with its step.
  *
  * The number may be given again because the server that had it is ended and its identity removed
- * first: it can never come back as that member.
+ * first.  If that was on another machine, the members turn it away when it returns.
  *
  *-------------------------------------------------------------------------
  */
@@ -82,6 +83,8 @@ write_conf(struct rebuild *r, const char *step)
 		text = text_format("%sown_rules = on\n", text);
 	if (r->archived)
 		text = text_format("%sarchived = on\n", text);
+	if (r->restarted)
+		text = text_format("%srestarted = on\n", text);
 	r->step = step;
 	return file_write(conf_path(r), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
@@ -105,6 +108,7 @@ read_conf(struct rebuild *r)
 	r->wal_limit = text_line_value(text, "wal_limit") != NULL;
 	r->own_rules = text_line_value(text, "own_rules") != NULL;
 	r->archived = text_line_value(text, "archived") != NULL;
+	r->restarted = text_line_value(text, "restarted") != NULL;
 	source = text_line_value(text, "source");
 	r->name = text_line_value(text, "name");
 	r->source = source && r->name ? atoi(source) : 0;
@@ -482,23 +486,30 @@ has_joined(struct rebuild *r, const struct primary *p)
 	return id != NULL && atoi(id) == r->number && member_value(r, p, "id") != NULL;
 }
 
+static enum mtm_exit
+continue_join(const struct rebuild *r, const struct primary *p, bool will_restart)
+{
+	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), atoi(r->port ? r->port : p->port));
+	PGresult   *result = primary_add_node(p, conninfo, will_restart);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_REFUSED, "node %d could not join the cluster: %s", r->number, result_error(result, p->conn));
+	PQclear(result);
+	return rc;
+}
+
 /* It was interrupted when the copy was a member already: that goes on */
 static enum mtm_exit
 finish_joining(struct rebuild *r, const struct primary *p)
 {
 	const char *kind = member_value(r, p, "kind");
-	const char *conninfo = text_format("host=%s port=%d", conninfo_value(r->host), r->port ? atoi(r->port) : atoi(p->port));
-	PGresult   *result;
 	enum mtm_exit rc = kind ? standby_start(&r->s, NULL, START_TIMEOUT_S) : MTM_EXIT_INTERNAL;
 
 	if (rc != MTM_EXIT_OK || strcmp(kind, "learner") != 0)
 		return rc;
 	progress("resuming the join of node %d", r->number);
-	result = primary_add_node(p, conninfo);
-	if (PQresultStatus(result) != PGRES_TUPLES_OK)
-		rc = fail(MTM_EXIT_REFUSED, "node %d could not join the cluster: %s", r->number, result_error(result, p->conn));
-	PQclear(result);
-	return rc;
+	return continue_join(r, p, r->options != NULL);
 }
 
 /* Would the copy come to nothing, when the data is gone already? */
@@ -507,7 +518,6 @@ check_others(const struct rebuild *r, const struct primary *p)
 {
 	struct node_status status;
 	const char *error;
-	const char *enough;
 	enum mtm_exit rc = node_status_read(p->conn, STANDBY_ANSWER_MS, &status, &error);
 
 	if (rc != MTM_EXIT_OK)
@@ -520,15 +530,25 @@ check_others(const struct rebuild *r, const struct primary *p)
 	}
 	if (strcmp(status.state, "online") != 0)
 		return fail(MTM_EXIT_REFUSED, "node %d is %s: copy from a node that is online", p->node_id, status.state);
-	enough = primary_value(p, text_format("SELECT 2 * count(*) FILTER (WHERE state = 'online') > count(*) FROM mtm.nodes()"
-										  " WHERE kind <> 'referee' AND id <> %d", r->number));
+	return primary_check(&r->s, p);
+}
+
+static enum mtm_exit
+check_majority(const struct rebuild *r, const struct primary *p)
+{
+	/* after it has been dropped, and also before, when it is stopped but still counts as a voter */
+	const char *enough = primary_value(p, text_format("SELECT (SELECT 2 * count(*) FILTER (WHERE state = 'online') > count(*)"
+													  "  FROM mtm.nodes() WHERE kind <> 'referee' AND id <> %d)"
+													  " AND (SELECT 2 * count(*) FILTER (WHERE id <> %d AND state NOT IN ('unknown', 'disabled')) > count(*)"
+													  "  FROM mtm.nodes() WHERE kind <> 'learner')", r->number, r->number));
+
 	if (enough == NULL || enough[0] != 't')
 	{
 		fail(MTM_EXIT_REFUSED, "without node %d the cluster would have no majority", r->number);
-		hint("Bring other nodes back first; \"mtm status\" shows them.");
+		hint("Bring other nodes back first; \"mtm status\" shows them. Two nodes need a referee or a third node.");
 		return MTM_EXIT_REFUSED;
 	}
-	return primary_check(&r->s, p);
+	return MTM_EXIT_OK;
 }
 
 static enum mtm_exit
@@ -546,6 +566,8 @@ begin(struct rebuild *r, const struct primary *p)
 		rc = keep_examine(r, path_exists(identity_path(r)));
 	if (rc == MTM_EXIT_OK)
 		rc = rebuild_preflight(&r->s, p, r->own_rules);
+	if (rc == MTM_EXIT_OK)
+		rc = check_majority(r, p);
 	if (rc == MTM_EXIT_OK)
 	{
 		rc = check_losses(r, p);
@@ -568,7 +590,7 @@ begin(struct rebuild *r, const struct primary *p)
 						  "The rebuilt node gets a one-time copy of them, which is not kept up to date.");
 		warning("node %d (%s) will be rebuilt from node %d; all databases in %s will be replaced",
 				r->number, r->host, p->node_id, r->s.dir);
-		hint("If the node was on another machine before, that server must never be started again.");
+		hint("If the node was on another machine before, that server cannot rejoin; disable its service.");
 		rc = confirm(r->inv, "Rebuild it?");
 	}
 	if (rc == MTM_EXIT_OK && !keep_settings(r))
@@ -662,7 +684,7 @@ make_node(struct rebuild *r, const struct primary *p)
 	}
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	result = primary_add_node(p, conninfo);
+	result = primary_add_node(p, conninfo, true);
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		rc = fail(MTM_EXIT_REFUSED, "the copy could not join the cluster: %s", result_error(result, p->conn));
 	PQclear(result);
@@ -736,6 +758,7 @@ copy(struct rebuild *r)
 
 /* ---- settings ---- */
 
+/* Gives a learner its vote as soon as it is in contact again */
 static enum mtm_exit
 wait_until_online(const struct rebuild *r, const struct primary *p)
 {
@@ -747,6 +770,8 @@ wait_until_online(const struct rebuild *r, const struct primary *p)
 		state = member_value(r, p, "state");
 		if (state != NULL && strcmp(state, "online") == 0)
 			return MTM_EXIT_OK;
+		if (member_value(r, p, "nullif(kind = 'learner' AND state <> 'unknown', false)") != NULL)
+			return continue_join(r, p, false);
 		sleep_ms(POLL_MS);
 	}
 	while (state != NULL && clock_ms() < deadline && !process_interrupted);
@@ -805,7 +830,10 @@ finish_as_owner(void *arg)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	adopt_node_id(r, &p);
-	rc = wait_until_online(r, &p);
+	r->restarted = true;
+	rc = write_conf(r, r->step);
+	if (rc == MTM_EXIT_OK)
+		rc = wait_until_online(r, &p);
 	if (rc == MTM_EXIT_OK)
 		rebuilds_end(p.conn, r->host, atoi(r->port ? r->port : p.port));
 	PQfinish(p.conn);
@@ -823,9 +851,12 @@ static enum mtm_exit
 settle(struct rebuild *r)
 {
 	struct debian_server d;
+	struct server_state state;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
-	if (r->options != NULL)
+	/* A resumed command leaves a possible voter running, unless it has to give it an archive */
+	server_inspect(r->s.dir, &state);
+	if (r->options != NULL && (!r->restarted || state.postmaster == 0 || state.stopping || r->s.archive_command != NULL))
 	{
 		rc = (enum mtm_exit) process_as_user(r->s.owner, restore_as_owner, r);
 		if (rc != MTM_EXIT_OK)

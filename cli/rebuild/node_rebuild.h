@@ -36,6 +36,7 @@ struct rebuild
 	bool		wal_limit;		/* it had no max_slot_wal_keep_size, and gets one for the copy */
 	bool		own_rules;		/* the copy runs with the pg_hba.conf and pg_ident.conf that are in DIR */
 	bool		archived;		/* the node had a WAL archive */
+	bool		restarted;		/* with its own settings; from then on it may have a vote */
 };
 
 /* ---- node_rebuild_keep.c; false: an error was printed ---- */

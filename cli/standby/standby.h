@@ -151,8 +151,11 @@ extern const char *conninfo_without_secrets(const char *conninfo);
 extern enum mtm_exit primary_execute(const struct primary *p, const char *sql);
 /* Has it yet to answer a statement that we no longer waited for? */
 extern bool primary_is_busy(const struct primary *p);
-/* mtm.add_node().  An interrupt waits a little for the outcome; busy afterwards: it is still open. */
-extern PGresult *primary_add_node(const struct primary *p, const char *conninfo);
+/*
+ * mtm.add_node().  An interrupt waits a little for the outcome; busy afterwards: it is still open.
+ * A server that will be restarted remains a learner, if the extension's version allows that.
+ */
+extern PGresult *primary_add_node(const struct primary *p, const char *conninfo, bool will_restart);
 /* First column of the first row; NULL: an error was printed, or SQL null */
 extern const char *primary_value(const struct primary *p, const char *sql);
 /* A file on its machine, byte by byte: it may be in any encoding; path is an SQL expression */

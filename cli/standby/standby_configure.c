@@ -601,11 +601,26 @@ check_files(const struct standby *s)
 	return MTM_EXIT_OK;
 }
 
+/*
+ * Makes the server refuse applications while it is a standby.  Its first start renames the source's
+ * node file to copied_from, unless that exists, and the file is removed when the node has joined.
+ */
+static bool
+mark_as_future_node(const struct standby *s)
+{
+	const char *path = text_format("%s/pg_multimaster/copied_from", s->dir);
+
+	return file_append(path_exists(path) ? path : text_format("%s/pg_multimaster/node", s->dir), "future_node = on\n");
+}
+
 enum mtm_exit
 standby_configure(const struct standby *s, const struct primary *p)
 {
 	enum mtm_exit rc = supply_configuration(s, p);
 
+	/* a former node that rejoins as a standby has a node_host too */
+	if (rc == MTM_EXIT_OK && s->node_host != NULL && (s->label != NULL || s->interim_conf) && !mark_as_future_node(s))
+		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && s->label != NULL && (strcmp(s->conf, s->dir) == 0 || s->put_aside != NULL) &&
 		(!inherit_command_line(s, p) || !adapt_http_address(s, p) || !use_own_settings(s)))
 		rc = MTM_EXIT_CONFIG;

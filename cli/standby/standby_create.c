@@ -261,13 +261,15 @@ static enum mtm_exit
 make_node(struct creation *c, const struct primary *p, const struct granted *g, bool *useless)
 {
 	const char *conninfo = text_format("host=%s port=%d", conninfo_value(c->host), c->s.port);
-	PGresult   *result = primary_add_node(p, conninfo);
+	/* "mtm node run" replaces this server with its own, and then completes the join */
+	bool		will_restart = path_exists(text_format("%s.run/source", c->s.dir));
+	PGresult   *result = primary_add_node(p, conninfo, will_restart);
 	bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	*useless = false;
 	if (done)
-		progress("node %s is online", PQgetvalue(result, 0, 0));
+		progress("node %s %s", PQgetvalue(result, 0, 0), will_restart ? "has caught up" : "is online");
 	else if (primary_is_busy(p))
 	{
 		rc = fail(MTM_EXIT_TIMEOUT, "interrupted while the copy was joining the cluster");

@@ -406,9 +406,11 @@ primary_is_busy(const struct primary *p)
 }
 
 PGresult *
-primary_add_node(const struct primary *p, const char *conninfo)
+primary_add_node(const struct primary *p, const char *conninfo, bool will_restart)
 {
-	PGresult   *result = connection_query(p->conn, "SELECT mtm.add_node($1)", 1, &conninfo, JOIN_TIMEOUT_MS);
+	bool		as_learner = will_restart && connection_value(p->conn, "SELECT to_regproc('mtm.add_learner')", 0, STANDBY_ANSWER_MS) != NULL;
+	PGresult   *result = connection_query(p->conn, as_learner ? "SELECT mtm.add_learner($1)" : "SELECT mtm.add_node($1)",
+										  1, &conninfo, JOIN_TIMEOUT_MS);
 
 	if (!primary_is_busy(p))
 		return result;

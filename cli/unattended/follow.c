@@ -130,6 +130,26 @@ announce_address(const struct follower *f, int peer)
 	return known;
 }
 
+/* A new node gets its vote only now, so that its restart could not cost the cluster its majority */
+static void
+complete_join(const struct follower *f, int peer)
+{
+	const struct peer *self = &f->r.peer[f->r.self];
+	const char *error;
+	PGconn	   *conn = peer_connect(&f->r, peer, f->r.database, &error);
+
+	if (node_matches(f, conn, text_format("status = 'online' AND EXISTS (SELECT FROM mtm.nodes() n"
+										  " WHERE n.id = %d AND n.kind = 'learner')", f->id)))
+	{
+		PGresult   *result = primary_add_node(&(struct primary) {.conn = conn}, text_format("host=%s port=%d", self->host, self->port), false);
+
+		if (PQresultStatus(result) != PGRES_TUPLES_OK)
+			warning("could not complete the join of node %d, will retry: %s", f->id, result_error(result, conn));
+		PQclear(result);
+	}
+	PQfinish(conn);
+}
+
 /* Returns true when nothing is left to do */
 static bool
 follow_once(struct follower *f, const struct server *own)
@@ -144,6 +164,9 @@ follow_once(struct follower *f, const struct server *own)
 		progress("node %d was dropped from the cluster: shutting down, to join again at the next start", f->id);
 		return kill(f->server, SIGINT) == 0;
 	}
+	for (int i = 0; i < f->r.npeers && !f->was_online; i++)
+		if (i != f->r.self)
+			complete_join(f, i);
 	for (int i = 0; i < f->r.npeers; i++)
 		if (i != f->r.self)
 			all_know &= announce_address(f, i);

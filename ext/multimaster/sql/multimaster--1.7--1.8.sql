@@ -3,6 +3,13 @@
 -- complain if script is sourced in psql, rather than via ALTER EXTENSION
 \echo Use "ALTER EXTENSION multimaster UPDATE TO '1.8'" to load this file. \quit
 
+-- ---- members ----
+
+CREATE FUNCTION mtm.add_learner(conninfo text) RETURNS int
+AS 'MODULE_PATHNAME', 'mtm_add_learner' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.add_learner IS 'like add_node(), but the new member does not vote or serve until that is called';
+REVOKE ALL ON FUNCTION mtm.add_learner FROM PUBLIC;
+
 -- ---- standard clusters ----
 
 CREATE FUNCTION mtm.check_databases(OUT name name, OUT reason text) RETURNS SETOF record

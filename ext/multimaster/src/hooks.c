@@ -108,8 +108,10 @@ authentication(Port *port, int status)
 	mtm_node_session_begin(port);
 	mtm_doom_backend_init();
 	mtm_db_authentication(port);
+	mtm_login_authentication(port);
 	mtm_gate_authentication(port);
 	mtm_restored_authentication(port);
+	mtm_login_check_catalogs(port);
 	mtm_slots_authentication();
 	/* what has gathered is applied while the session starts */
 	mtm_turn_note_use();
@@ -564,6 +566,7 @@ emit_log(ErrorData *edata)
 	mtm_doom_log_message(edata);
 	mtm_node_session_log_message(edata);
 	mtm_db_log_message(edata);
+	mtm_login_log_message(edata);
 	if (prev_emit_log)
 		prev_emit_log(edata);
 }

@@ -94,6 +94,7 @@ sub check_cluster
 	my $sql = "SELECT count(*), count(*) FILTER (WHERE state = 'online' AND kind = 'node') FROM mtm.nodes()";
 	await("$name: all servers are started", sub { !grep { output($_) !~ /^starting PostgreSQL/m } 1 .. 3 });
 	await("$name: all are online", sub { !grep { value($_, $sql) ne '3|3' } 1 .. 3 });
+	is(join(' ', grep { slurp($_) =~ /node state: online/ } glob "$top/*/data.mtm/server.log"), '', "$name: no copy was online before its restart");
 	psql_ok(uri(1), 'CREATE TABLE t (id int PRIMARY KEY)') if $rows == 0;
 	psql_ok(uri($_), 'INSERT INTO t VALUES (' . ++$rows . ')') for 1 .. 3;
 	await("$name: all have $rows rows", sub { !grep { value($_, 'SELECT count(*) FROM t') ne $rows } 1 .. 3 });

@@ -70,6 +70,9 @@ $c->home->query(1, 'CREATE TABLE t AS SELECT 1 AS a');
 mtm_ok('a standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $lagging, '--port', $its_port);
 set($there, max_standby_streaming_delay => 0, hot_standby_feedback => 'off');
 my $admin = $c->home->session(2);
+my $readers = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'reader'";
+open my $reader, '|-', 'psql', '-Xq', "$there application_name=reader" or die $!;
+ok(poll_until(60, sub { psql_ok($there, $readers) }), 'an ordinary standby has a client');
 # its look at node 2 takes that long
 set($c->uri(2), pre_auth_delay => 2);
 $admin->send("SELECT mtm.add_node('host=127.0.0.1 port=$its_port')");
@@ -80,6 +83,8 @@ set($c->uri(2), pre_auth_delay => 0);
 my ($id, $error) = $admin->receive(120);
 like($id, qr/^\d$/, 'it is asked again') or diag($error);
 has_joined($its_port, 'and becomes a node');
+is(psql_ok($there, $readers), 0, 'without that session');
+close $reader;
 
 # --- its recovery has ended, and its worker has not started ----------------------------------
 

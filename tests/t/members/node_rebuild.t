@@ -25,7 +25,7 @@ sub members_are
 	return is($found, $expected, $name);
 }
 
-$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int)');
+$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, node int); CREATE ROLE watcher LOGIN IN ROLE pg_monitor, pg_read_all_data');
 $c->query($_, "INSERT INTO t (node) SELECT $_ FROM generate_series(1, 1000)") for $c->nodes;
 
 # --- refused ---
@@ -58,7 +58,21 @@ mtm_is('a node of another machine', 6, qr/node 2 runs on another machine/, 'node
 members_are('1 node online, 2 node disabled, 3 node online', 'and it is left alone');
 run_as_server('rm', '-rf', "$c->{dir}/elsewhere.rebuild");
 mtm_is('without an answer', 6, qr/run the command again with --yes/, 'node', 'rebuild', '--dir', $dir2, @from);
-mtm_ok('it is rebuilt', 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
+mtm_is('a setting does not wait for it', 0, qr/node 2: it is not online, and gets the change/, 'config', 'set', 'temp_buffers=9MB', '-d', $c->uri(1));
+
+my @rebuild = ('node', 'rebuild', '--dir', $dir2, @from, '--yes');
+mtm_until_step('KILL', 1, 'SELECT mtm.add_', '^$', @rebuild);
+is(psql_ok($c->uri(2) . ' application_name=mtm', 'SELECT pg_is_in_recovery()'), 't', 'the copy runs as a standby at its address');
+my $both = 'host=127.0.0.1,127.0.0.1 port=' . join(',', map { $c->uri($_) =~ /port=(\d+)/ } 2, 1);
+is(psql_ok($c->uri(2) . " $both", 'SELECT pg_is_in_recovery()'), 'f', 'applications go on to the next host');
+like((psql($c->uri(2) . ' user=watcher', 'TABLE t'))[1], qr/does not serve replicated tables/, 'monitoring gets in, but reads no old rows');
+
+mtm_until_step('KILL', 1, 'SELECT mtm.add_node', '^$', @rebuild);
+is(psql_ok($c->uri(2) . ' application_name=mtm', 'SHOW maintenance_work_mem'), '17MB', 'it is restarted');
+is($c->query(1, 'SELECT kind FROM mtm.nodes() WHERE id = 2'), 'learner', 'before it has a vote');
+unlike(mtm_ok('it is rebuilt', @rebuild), qr/restarting/, 'without another restart');
+mtm_ok('a setting can be changed at once', 'config', 'set', 'geqo_effort=6', '-d', $c->uri(3));
+ok(poll_until(40, sub { $c->query(2, "SELECT current_setting('temp_buffers') || current_setting('geqo_effort')") eq '9MB6' }), 'it gets both settings');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 is($c->query(1, "SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'rebuilding'"), 0, 'no rebuild remains recorded');
 is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
@@ -78,7 +92,8 @@ members_are('1 node online, 2 node online, 3 node online', 'under its number');
 # --- the machine is gone ---
 
 $c->kill(3);
-run_as_server('rm', '-rf', $dir3);
+my $old = "$c->{dir}/old3";
+run_as_server('mv', $dir3, $old);
 mtm_is('nobody knows the number', 1, qr/could not determine the node ID from/, 'node', 'rebuild', '--dir', $dir3, @from, '--yes');
 
 # all processes of the command are killed when it has begun to copy
@@ -97,5 +112,17 @@ mtm_is('status', 4, qr/The rebuild of node 3 .* has not finished.*mtm node rebui
 like(mtm_ok('a new machine takes the place of node 3', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes'),
 	qr/resuming the rebuild of node 3 at step "copy"/, 'in spite of an interruption');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
+
+# --- the old machine boots again ---
+
+my $links = sub { join ' ', map { $c->query($_, 'SELECT receiver_pid FROM mtm.nodes() WHERE id = 3') } 1, 2 };
+my $links_before = $links->();
+my $old_port = MtmServer::free_ports(1);
+run_as_server('rm', '-f', "$old/postmaster.pid");
+run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $old, '-o', "-p $old_port -c multimaster.http_port=0", '-l', "$c->{dir}/booted", 'start');
+ok(poll_until(40, sub { (psql($c->uri(3) . " port=$old_port", 'SELECT 1'))[1] =~ /accepts no sessions.*was replaced by another server/ }),
+	'the replaced server is turned away, and says why');
+run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $old, '-m', 'immediate', 'stop');
+is($links->(), $links_before, 'the new node has kept its links');
 
 done_testing();

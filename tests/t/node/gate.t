@@ -21,8 +21,21 @@ CREATE UNLOGGED TABLE own (a int);
 CREATE FUNCTION count_shared() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM shared); END';
 CREATE ROLE watcher LOGIN IN ROLE pg_monitor;
 GRANT SELECT ON shared TO watcher;
+CREATE ROLE guarded LOGIN PASSWORD 'old';
+CREATE ROLE barred;
+CREATE ROLE outsider LOGIN IN ROLE barred;
+CREATE ROLE limited LOGIN CONNECTION LIMIT 0;
 SQL
+$c->query(1, 'REVOKE CONNECT ON DATABASE template1 FROM PUBLIC');
 $c->sync;
+{
+	my $path = $c->data_directory(1) . '/pg_hba.conf';
+	my $rules = $c->query(1, "SELECT pg_read_file('$path')");
+	open my $file, '>', $path or die $!;
+	print $file "host all guarded,missing all scram-sha-256\nhost mydb +barred all reject\n$rules\n";
+	close $file;
+	$c->query(1, 'SELECT pg_reload_conf()');
+}
 my $before = $c->session(1);
 my $stale = $c->session(1);
 $stale->query('SET multimaster.allow_stale_reads = on');
@@ -43,6 +56,14 @@ sub lands_on
 }
 is(lands_on(), 1, 'with all nodes online a list of hosts leads to the first');
 
+# Node 1 is listed twice, so the number of failures shows whether libpq has tried its next host
+sub login { my ($options) = @_; return scalar qx(psql -XAtqwc 'SELECT 1' 'host=127.0.0.1,127.0.0.1 port=$ports[0] dbname=mydb user=$user $options' 2>&1); }
+sub hosts_tried { my ($options) = @_; return scalar(() = login($options) =~ /FATAL:/g); }
+my @denied = ('dbname=unknown', 'dbname=unknown user=watcher', 'user=guarded password=new', 'user=missing password=new', 'user=outsider',
+	'dbname=postgres user=unknown', 'dbname=postgres user=barred', 'dbname=postgres user=limited', 'dbname=template1 user=watcher', 'dbname=template0');
+poll_until(20, sub { hosts_tried('user=outsider') }) or timed_out('pg_hba.conf is not reloaded');
+is(hosts_tried($_), 1, "the refusal of an online node is final: $_") for @denied;
+
 # --- isolated ------------------------------------------------------------
 
 $c->kill($_) for 2, 3;
@@ -53,6 +74,13 @@ like($error, qr/FATAL:  this node accepts no sessions: it has no connection to a
 	'a new session is refused');
 like($error, qr/The node's state is "isolated"/, 'and told the state');
 like($error, qr/allow_stale_reads=on/, 'and the way in');
+
+is(hosts_tried($_), 2, "its catalogs may be old, so the next host is tried: $_") for @denied;
+is(login('user=missing password=new') =~ s/missing/guarded/gr, login('user=guarded password=new'), 'the answer does not show which roles exist');
+like(login("user=guarded password=new $_"), qr/password authentication failed/, "a wrong password is named $_") for '', 'application_name=mtm';
+is(login('user=guarded password=old application_name=mtm'), "1\n", 'mtm gets in');
+unlink $c->data_directory(1) . '/global/pg_internal.init';
+is(login('dbname=postgres user=outsider'), "1\n", 'a valid login to "postgres" works, even as the first after a start');
 
 sub refused
 {

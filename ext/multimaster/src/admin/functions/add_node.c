@@ -10,10 +10,13 @@
  *	 2. the leader takes it in as a learner, under an id that nobody had, and tells
  *		where its log may begin; from now on all keep the log for it;
  *	 3. the standby gets a node file and ends its recovery (mtm.node_join()): it
- *		is closed to clients from before it could take a write;
+ *		is closed to clients from before it could take a write, and their sessions end;
  *	 4. it gets the log, from before what its database holds, and applies what
  *		follows;
  *	 5. when it has caught up it becomes a voter, and soon is online.
+ *
+ * mtm.add_learner() stops before 5, for a server that has to be restarted once more.  As a
+ * voter, it might be needed for the majority.
  *
  * A learner counts for nothing, so a failure stops no commit.  Up to 3 it is undone.
  * From then on the copy is worth more than a clean table: the learner stays, goes on by
@@ -51,6 +54,7 @@
 #define POLL_MS				50
 
 PG_FUNCTION_INFO_V1(mtm_add_node);
+PG_FUNCTION_INFO_V1(mtm_add_learner);
 PG_FUNCTION_INFO_V1(mtm_node_join);
 
 typedef struct Newcomer
@@ -407,6 +411,10 @@ tell_newcomer(Newcomer *a, const MtmMemberBase *base)
 	a->told = true;
 	(void) mtm_remote_ask(a->conn, NEWCOMER,
 						  "SELECT mtm.node_join($1, $2::int, $3::bytea, $4::bigint, $5::bigint)", 5, params);
+	/* Their snapshots and locks are those of a standby (login.c, A2) */
+	(void) ask(a, "SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity"
+			   " WHERE backend_type = 'client backend' AND pid <> pg_catalog.pg_backend_pid()"
+			   " AND application_name !~ '^(mtm$|multimaster)' AND state <> 'starting'");
 }
 
 /* A learner's, when it has changed since the cluster was told it */
@@ -455,7 +463,7 @@ has_replayed_more(Newcomer *a)
 }
 
 /*
- * Until it is a voter.  It has caught up when it took no longer than ROUND_MS to
+ * Until it can become a voter.  It has caught up when it took no longer than ROUND_MS to
  * apply what was committed at the beginning of a round: what is known here of both sides
  * is always a little old.
  */
@@ -514,7 +522,6 @@ wait_for_newcomer(Newcomer *a)
 					 errhint("See mtm.status() and the log of that server.")));
 		mtm_remote_pause_ms(POLL_MS);
 	}
-	mtm_member_change(a->id, "node", a->conninfo, CATCHUP_TIMEOUT_S, NULL);
 }
 
 /* ---- failures ---- */
@@ -536,9 +543,9 @@ end_attempt(int code, Datum arg)
 				 errhint("SELECT mtm.drop_node(%d).", a->id)));
 }
 
-/* add_node(conninfo text) returns the new node's id */
-Datum
-mtm_add_node(PG_FUNCTION_ARGS)
+/* Returns the new member's id */
+static int
+add_member(const char *conninfo, bool as_voter)
 {
 	Newcomer   *a = palloc0(sizeof(Newcomer));
 	MtmMemberBase base;
@@ -547,8 +554,7 @@ mtm_add_node(PG_FUNCTION_ARGS)
 	mtm_members_may_change("mtm.add_node()");
 	mtm_needs_log("mtm.add_node()", "Call mtm.join_cluster() on the new server.");
 	mtm_members_copy(members);
-	a->conninfo = mtm_conninfo_completed(text_to_cstring(PG_GETARG_TEXT_PP(0)),
-										 members[mtm_my_id()].conninfo);
+	a->conninfo = mtm_conninfo_completed(conninfo, members[mtm_my_id()].conninfo);
 	if (!mtm_member_is_online(&members[mtm_my_id()]))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -581,12 +587,30 @@ mtm_add_node(PG_FUNCTION_ARGS)
 			tell_newcomer(a, &base);
 		}
 		wait_for_newcomer(a);
-		a->told = a->added = false; /* from here on it is a node as any other */
-		mtm_member_wait_for_kind(a->id, RAFT_VOTER);
+		if (as_voter)
+		{
+			mtm_member_change(a->id, "node", a->conninfo, CATCHUP_TIMEOUT_S, NULL);
+			a->told = a->added = false; /* from here on it is a node as any other */
+			mtm_member_wait_for_kind(a->id, RAFT_VOTER);
+		}
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(end_attempt, PointerGetDatum(a));
 	mtm_remote_close(a->conn);
-	PG_RETURN_INT32(a->id);
+	return a->id;
+}
+
+/* add_node(conninfo text) returns the new node's id */
+Datum
+mtm_add_node(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INT32(add_member(text_to_cstring(PG_GETARG_TEXT_PP(0)), true));
+}
+
+/* add_learner(conninfo text) does the same, but leaves the last step to a later add_node() */
+Datum
+mtm_add_learner(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INT32(add_member(text_to_cstring(PG_GETARG_TEXT_PP(0)), false));
 }
 
 /* ---- the new node's side ---- */

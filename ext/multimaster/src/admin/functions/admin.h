@@ -56,6 +56,23 @@ extern void mtm_preload_utility(MtmUtility *call);
 extern bool mtm_gate_has_business(const struct Port *port);
 /* May everybody connect to this database there, if it is not the home? */
 extern bool mtm_gate_is_always_open(const char *database);
+/* Does the session ask for multimaster.allow_stale_reads when it connects?  Reads no catalog. */
+extern bool mtm_gate_wants_stale_reads(const Port *port);
+
+/* login.c */
+
+/* Is the command mtm making a node of this server, which is none yet? */
+extern bool mtm_is_future_node(void);
+/* After a successful authentication: refuses applications on such a server */
+extern void mtm_login_authentication(const Port *port);
+/* Was this session admitted there only for functions and catalogs? */
+extern bool mtm_login_is_restricted;
+/* Before a statement: ends a session that has outlived the server's time as a standby */
+extern void mtm_login_check_session(void);
+/* At the end of a successful authentication: raises 57P03 if old catalogs would deny the login */
+extern void mtm_login_check_catalogs(const Port *port);
+/* In emit_log_hook: turns a failed authentication that may be due to old catalogs into 57P03 */
+extern void mtm_login_log_message(ErrorData *edata);
 
 /* restored.c */
 extern void mtm_restored_authentication(const struct Port *port);

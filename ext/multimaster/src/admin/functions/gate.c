@@ -189,10 +189,9 @@ look_at_options(const char *options, bool *allowed)
 }
 
 bool
-mtm_gate_has_business(const Port *port)
+mtm_gate_wants_stale_reads(const Port *port)
 {
 	bool		allowed = mtm_allow_stale_reads;
-	Oid			role = get_role_oid(port->user_name, true);
 	ListCell   *lc;
 
 	if (port->cmdline_options != NULL)
@@ -207,7 +206,15 @@ mtm_gate_has_business(const Port *port)
 		look_at_setting(option, lfirst(lc), &allowed);
 		lc = lnext(port->guc_options, lc);
 	}
-	return allowed || mtm_is_ours(port) || (mtm_is_left_behind() && superuser_arg(role)) ||
+	return allowed;
+}
+
+bool
+mtm_gate_has_business(const Port *port)
+{
+	Oid			role = get_role_oid(port->user_name, true);
+
+	return mtm_gate_wants_stale_reads(port) || mtm_is_ours(port) || (mtm_is_left_behind() && superuser_arg(role)) ||
 		(OidIsValid(role) && is_member_of_role_nosuper(role, ROLE_PG_MONITOR));
 }
 
@@ -310,7 +317,7 @@ is_shared_state(Oid relid)
 		result = rel->rd_rel->relpersistence == RELPERSISTENCE_PERMANENT;
 	else if (rel->rd_rel->relkind == RELKIND_RELATION &&
 			 rel->rd_rel->relpersistence == RELPERSISTENCE_PERMANENT)
-		result = mtm_place_unknown() || mtm_relation(rel)->kind == MTM_RELATION_CAPTURED;
+		result = mtm_place_unknown() || mtm_login_is_restricted || mtm_relation(rel)->kind == MTM_RELATION_CAPTURED;
 	relation_close(rel, NoLock);
 	return result;
 }
@@ -338,6 +345,8 @@ mtm_gate_executor_start(const QueryDesc *query, int eflags, bool up_to_date)
 {
 	ListCell   *lc;
 
+	mtm_login_check_session();
+	up_to_date &= !mtm_login_is_restricted;
 	if (likely(up_to_date && !mtm_session_is_closed()) || IsParallelWorker() || (eflags & EXEC_FLAG_EXPLAIN_ONLY) ||
 		(mtm_allow_stale_reads && !is_lonely_write(query)))
 		return;
@@ -358,6 +367,7 @@ mtm_gate_utility(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 
+	mtm_login_check_session();
 	if (IsA(stmt, CopyStmt) && IsUnderPostmaster && unlikely(mtm_session_is_closed()) &&
 		mtm_place_unknown() && place_is_elsewhere())
 	{
@@ -369,7 +379,7 @@ mtm_gate_utility(MtmUtility *call)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	if (unlikely(mtm_session_is_closed()) && is_lonely_utility(stmt))
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
-	if (unlikely(call->is_behind || mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))
+	if (unlikely(call->is_behind || mtm_login_is_restricted || mtm_session_is_closed()) && !mtm_allow_stale_reads && IsA(stmt, CopyStmt))
 	{
 		CopyStmt   *copy = (CopyStmt *) stmt;
 		Oid			relid;

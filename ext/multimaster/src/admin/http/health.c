@@ -19,6 +19,7 @@
 #include "access/xlog.h"
 #include "utils/guc.h"
 
+#include "admin/functions/admin.h"
 #include "base/node/node.h"
 #include "http_private.h"
 
@@ -149,6 +150,11 @@ standby(const LagLimit *limit, const char **why)
 	if (!RecoveryInProgress())
 	{
 		*why = "the server is not a physical standby";
+		return HTTP_REFUSE;
+	}
+	if (mtm_is_future_node())
+	{
+		*why = "the server is joining a cluster";
 		return HTTP_REFUSE;
 	}
 	if (!within(limit, s->receive_lsn - s->replay_lsn, s->replay_lag_us))

@@ -63,6 +63,12 @@ mtm_refuse(int elevel, MtmRefused what)
 		why = "replication is not available in single-user mode";
 		hint = "Start the server as usual.";
 	}
+	else if (!mtm_shared->is_node)
+	{
+		name = "recovery";
+		why = "it has not joined its cluster yet";
+		hint = "Use another node until the mtm command that sets up this one has finished.";
+	}
 	else if (mtm_place_unknown() || mtm_start_error() != NULL)
 	{
 		name = "recovery";
