@@ -20,6 +20,7 @@ BEGIN
 
 use FaultCluster;
 use MtmCluster;
+use POSIX ();
 use Time::HiRes qw(sleep time);
 
 use constant STALL_MS => 4000;
@@ -120,6 +121,22 @@ my $load = $c->load('bank', seconds => load_seconds(0.8));
 $c->disk($_, sync_ms => 0) for $c->nodes;
 MtmCluster::load_is_fine($load, 'disks that take 25 ms: clients commit');
 unlike(join('', map { $c->log($_) } $c->nodes), qr/malformed message|terminated by signal/, 'and the worker goes on');
+
+# --- a full disk is waited for, too ----------------------------------------
+
+# The leader's is the harder case: it cannot save the term of its successor either
+$leader = $c->leader;
+($other) = not_leader($leader);
+$c->query($leader, $_) for 'ALTER SYSTEM SET multimaster.apply_error_timeout = 2', 'SELECT pg_reload_conf()';
+$c->disk($leader, write_errno => POSIX::ENOSPC);
+is((commit_ms($other))[1], '', 'the disk of the leader is full: the others commit');
+ok(poll_until(30, sub { ($c->try_anyway($leader, 'SELECT status_text FROM mtm.status()'))[0] =~ /stuck.*Raft log.*is full/ }),
+	'its status names the cause');
+ok(poll_until(30, sub { $c->query($other, "SELECT leader_id <> $leader FROM mtm.status()") eq 't' }), 'another node leads');
+$c->disk($leader, write_errno => 0);
+ok($c->wait_online(30), 'it returns without a restart');
+is($c->query($leader, 'SELECT count(*) FROM t'), $row, 'and has every acknowledged row');
+$c->query($leader, $_) for 'ALTER SYSTEM RESET multimaster.apply_error_timeout', 'SELECT pg_reload_conf()';
 
 # --- for longer than a node may lag ----------------------------------------
 

@@ -214,8 +214,6 @@ our @ALL = (
 			my ($c, $f) = @_;
 			$c->empty_log_disk($f->{node});
 			$c->disk($f->{node}, write_errno => 0);
-			$c->stop_server($f->{node});
-			$c->start_server($f->{node});
 		},
 	},
 	{

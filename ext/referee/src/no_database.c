@@ -67,7 +67,7 @@ mtm_database_lag_allowance(bool keeps_up)
 bool
 mtm_database_is_stuck(uint64 now_ms)
 {
-	return false;
+	return mtm_disk_full_ms(now_ms) > (uint64) mtm_heartbeat_recv_timeout;
 }
 
 void

@@ -48,6 +48,8 @@ typedef struct Stuck
 	char		error[MTM_REASON_MAX];
 	char		public_error[MTM_REASON_MAX];
 	char		remedy[256];
+	/* Written by the consensus worker, without the lock; 0 if the Raft log can be written */
+	volatile uint32 log_full_s;
 } Stuck;
 
 static Stuck *stuck = NULL;
@@ -221,6 +223,13 @@ mtm_stuck_too_long(void)
 		stuck_ms() >= (uint64) mtm_apply_error_timeout * 1000;
 }
 
+bool
+mtm_stuck_log_full(uint64 full_ms)
+{
+	stuck->log_full_s = (uint32) (full_ms / 1000);
+	return mtm_apply_error_timeout >= 0 && stuck->log_full_s >= Max(mtm_apply_error_timeout, 1);
+}
+
 MtmStuckCause
 mtm_stuck_cause(void)
 {
@@ -229,6 +238,12 @@ mtm_stuck_cause(void)
 	char		public_error[MTM_REASON_MAX];
 	char		remedy[sizeof(stuck->remedy)];
 
+	if (stuck->log_full_s > 0)
+	{
+		char	   *full = pstrdup("the disk of the Raft log (pg_multimaster/log) is full");
+
+		return (MtmStuckCause) {.seconds = stuck->log_full_s,.error = full,.public_error = full,.remedy = pstrdup("Free up space on that disk.")};
+	}
 	LWLockAcquire(stuck->lock, LW_SHARED);
 	cause.seconds = (long) (stuck_ms() / 1000);
 	strlcpy(error, stuck->error, sizeof(error));

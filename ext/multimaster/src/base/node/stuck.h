@@ -28,6 +28,9 @@ extern void mtm_stuck_watch_pulse(bool runs, uint64 now_ms);
 /* For longer than multimaster.apply_error_timeout; only while there is something to apply */
 extern bool mtm_stuck_too_long(void);
 
+/* Consensus worker: the disk of the Raft log has been full for so long, or 0.  Returns whether the node is stuck. */
+extern bool mtm_stuck_log_full(uint64 full_ms);
+
 /* What is wrong, as part of a sentence; and what to do, as sentences */
 typedef struct MtmStuckCause
 {

@@ -10,6 +10,7 @@
 #define MTM_CONSENSUS_H
 
 #include "database.h"			/* what it needs of the database */
+#include "disk.h"				/* whether the log can be written */
 #include "membership.h"			/* asking it to change the members */
 #include "node_state.h"			/* whether this node was left behind */
 #include "progress.h"			/* how fast members apply */

@@ -7,6 +7,9 @@
  * else, and a slow disk, is left to the log store's thread (consensus/raft_log/log_syncer.c), whose
  * end the loop learns.  The rules W1 and W4 are those of worker.c.
  *
+ * A full disk is treated like one that stalls: the store keeps what it could not write, nothing of
+ * that is acknowledged, and the job is retried until it succeeds.
+ *
  * Everything in here belongs to whoever runs the worker's loop: the worker, or its
  * deputy while the worker waits in log_sync_here() (deputy.c, D1).  So there is no
  * lock; only "alone" is the worker's own.  The log store has a lock for itself and
@@ -35,6 +38,7 @@
 /* Then it tries again; after twice the time, up to the longest, while the disk stays slow */
 #define SLOW_DISK_MS			50
 #define LONGEST_SLOW_DISK_MS	1000
+#define FULL_RETRY_MS			1000
 
 static struct order *order = NULL;
 static struct log_store *store = NULL;
@@ -55,6 +59,9 @@ static bool alone;				/* the worker's, which waited; the deputy must not touch i
 static uint32 sync_us = 0;		/* that the worker has waited for: a running average */
 static uint64 slow_until_ms = 0;	/* the thread's business until then */
 static uint64 trim_from = 0;	/* to be trimmed below it when the store is free; 0: no */
+static bool full = false;		/* the last sync or vote found no space */
+static uint64 full_since_ms;
+static uint64 retry_ms = 0;		/* no sync or vote begins before that */
 
 /* W1: newest term and vote, from mtm_disk_save_vote() until they are durable */
 static bool vote_pending = false;
@@ -129,6 +136,36 @@ release_frames(void)
 
 /* ---- jobs ---- */
 
+/* Takes the outcome of a sync or a vote, and returns whether it has succeeded */
+static bool
+written(enum log_status status, uint64 now_ms)
+{
+	if (status == LOG_NO_SPACE)
+	{
+		if (!full)
+		{
+			full_since_ms = now_ms;
+			mtm_disk_report_full(log_last_error(store));
+		}
+		full = true;
+		retry_ms = now_ms + FULL_RETRY_MS;
+		return false;
+	}
+	if (full && status == LOG_OK)
+		ereport(LOG, (errmsg("the Raft log can be written again")));
+	full = false;
+	return callbacks.ok(status);
+}
+
+void
+mtm_disk_report_full(const struct log_error *error)
+{
+	ereport(WARNING,
+			(errcode(ERRCODE_DISK_FULL),
+			 errmsg("the disk of the Raft log is full: %s", error->message),
+			 errhint("Free up space on that disk.  This member then resumes automatically.")));
+}
+
 static void
 synced(uint64 now_ms)
 {
@@ -148,7 +185,8 @@ mtm_disk_collect(uint64 now_ms)
 	if (job == DISK_IDLE || !log_job_finished(store, &status))
 		return;
 	disk_job = DISK_IDLE;
-	if (callbacks.stopped() || !callbacks.ok(status))
+	/* A failed trim cannot be retried, because the store has already forgotten the segment */
+	if (callbacks.stopped() || !(job == DISK_TRIM ? callbacks.ok(status) : written(status, now_ms)))
 		return;
 	if (job == DISK_SYNC)
 		synced(now_ms);
@@ -217,7 +255,7 @@ sync_here(uint64 now_ms, bool *turns_passed)
 		sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), SLOWEST_COUNTED * quick_us)) / 16;
 	if (sync_us > quick_us)
 		leave_to_thread();
-	if (callbacks.ok(status))
+	if (written(status, now_ms))
 		synced(now_ms);
 	return true;
 }
@@ -229,7 +267,7 @@ mtm_disk_start(uint64 now_ms)
 
 	if (callbacks.stopped() || disk_job != DISK_IDLE)
 		return true;
-	if (vote_pending)
+	if (vote_pending && now_ms >= retry_ms)
 	{
 		vote_changed = false;
 		if (callbacks.ok(log_vote_start(store, vote_term, vote_for)))
@@ -241,10 +279,11 @@ mtm_disk_start(uint64 now_ms)
 			disk_job = DISK_TRIM;
 		trim_from = 0;
 	}
-	else if (log_wants_sync(store))
+	else if (now_ms >= retry_ms && (full || log_wants_sync(store)))
 	{
+		Assert(!vote_pending);	/* W1 */
 		only_mark = log_durable(store) == log_last(store);
-		if ((!has_deputy || now_ms < slow_until_ms || !sync_here(now_ms, &turns_passed)) &&
+		if ((!has_deputy || full || now_ms < slow_until_ms || !sync_here(now_ms, &turns_passed)) &&
 			!turns_passed && callbacks.ok(log_sync_start(store)))
 		{
 			disk_job = DISK_SYNC;
@@ -257,7 +296,7 @@ mtm_disk_start(uint64 now_ms)
 bool
 mtm_disk_is_due(void)
 {
-	return !callbacks.stopped() && disk_job == DISK_IDLE && log_wants_sync(store);
+	return !callbacks.stopped() && disk_job == DISK_IDLE && !full && log_wants_sync(store);
 }
 
 void
@@ -283,7 +322,13 @@ mtm_disk_start_deputy(void (*turn) (void))
 uint64
 mtm_disk_syncing_ms(uint64 now_ms)
 {
-	return disk_job == DISK_SYNC ? now_ms - sync_started_ms : 0;
+	return disk_job == DISK_SYNC && !full ? now_ms - sync_started_ms : mtm_disk_full_ms(now_ms);
+}
+
+uint64
+mtm_disk_full_ms(uint64 now_ms)
+{
+	return full && now_ms > full_since_ms ? now_ms - full_since_ms : 0;
 }
 
 uint64

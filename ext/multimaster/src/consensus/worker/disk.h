@@ -35,8 +35,12 @@ extern bool mtm_disk_is_due(void);
 /* Learn what was finished */
 extern void mtm_disk_collect(uint64 now_ms);
 
-/* How long the sync that is under way has lasted; 0: there is none */
+/* How long the sync that is under way has lasted, including its retries; 0: there is none */
 extern uint64 mtm_disk_syncing_ms(uint64 now_ms);
+/* How long the disk has been full; 0 if it is not */
+extern uint64 mtm_disk_full_ms(uint64 now_ms);
+/* Logs a LOG_NO_SPACE error that the caller will retry */
+extern void mtm_disk_report_full(const struct log_error *error);
 extern uint64 mtm_disk_syncs(void);
 
 #endif							/* MTM_DISK_H */

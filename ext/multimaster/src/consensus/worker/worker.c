@@ -22,6 +22,7 @@
  * W2. Any failure of the disk ends the consensus role (order_stop, state
  *	   "disabled", reason shown by mtm.status()); the process stays, PostgreSQL
  *	   stays up, and nothing is retried on the same files before a restart.
+ *	   The exception is a full disk, which is waited for (disk.c).
  * W3. A node is online only when it has what it should (node_state.c).
  * W4. A disk that takes its time makes nobody silent: heartbeats go on, and the
  *	   others commit without this node.  Where the worker waits for it, the deputy
@@ -600,22 +601,42 @@ publish_status(uint64 now_ms)
 
 /* ---- start and loop ---- */
 
-static void
-open_store(void)
+static void serve_server(void);
+
+/* Recovery may have to write.  This waits for space, because each restart of the worker would use up an epoch. */
+static struct log_store *
+open_log(struct log_error *error)
 {
-	static const MtmDiskCallbacks disk_callbacks = {.stopped = is_stopped,.ok = log_ok};
 	struct log_options options = {
 		.segment_bytes = SEGMENT_BYTES,
 		.tail_bytes = TAIL_BYTES,
 		.cluster = node.cluster
 	};
+
+	for (bool first = true;; first = false)
+	{
+		struct log_store *opened = log_open(MTM_LOG_DIRECTORY, &options, node.base_index, node.base_term,
+											node.config, node.config_len, error);
+
+		if (opened != NULL || error->status != LOG_NO_SPACE || node.ended[0] != '\0' || mtm_shared->my_id == 0)
+			return opened;
+		if (first)
+			mtm_disk_report_full(error);
+		mtm_nap(1000, MTM_WAIT_RETRY);
+		serve_server();
+	}
+}
+
+static void
+open_store(void)
+{
+	static const MtmDiskCallbacks disk_callbacks = {.stopped = is_stopped,.ok = log_ok};
 	struct log_error error;
 	struct order_options oo = {0};
 	uint64		applied;
 	const char *misfit;
 
-	store = log_open(MTM_LOG_DIRECTORY, &options, node.base_index, node.base_term,
-					 node.config, node.config_len, &error);
+	store = open_log(&error);
 	if (node.ended[0] != '\0')
 	{
 		publish_last_members();
