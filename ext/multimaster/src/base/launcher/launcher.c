@@ -9,9 +9,12 @@
  * L1. A request is never lost.  It is either in the queue, or noted in the slot of a worker, which puts it back
  *	   if it exits before it is idle again.
  * L2. Every other worker can end up waiting for an applier, and all DDL of the cluster waits for a trial.  So one
- *	   process of each of these kinds always exists, if need be in the home.  It gives its slot only to its own
- *	   kind, and while a request finds no slot, none of lower priority is served.
+ *	   process of each of these kinds always exists, if need be in the home.  It gives its slot only to its own kind.
  * L3. Idle workers do not keep the slots that parallel queries and other extensions expect.  Busy ones may.
+ * L4. Parallel queries can take every free slot, and clients wait for sequence workers and builders.  With several
+ *	   databases, each of these kinds therefore keeps a slot too, if need be by a placeholder process without a
+ *	   database.  It lends that slot for the short jobs of kinds that have none.
+ * L5. A free slot goes first to the kinds that have no process, then to placeholders, and then to further processes.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,6 +24,7 @@
 
 #include "access/xact.h"
 #include "postmaster/bgworker.h"
+#include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
 
@@ -40,7 +44,10 @@
 #define EVICTION_MS			200
 #define TICK_MS				50
 #define POLL_MS				2
+#define PLACEHOLDER_MS		1000
+#define LEND_MS				500
 #define VACATE_MS			1000
+#define WARN_MS				5000
 
 /* So many evictions in two successive periods show that max_worker_processes is too low */
 #define PERIOD_MS			10000
@@ -53,7 +60,7 @@ static const struct
 	const char *name;
 	const char *function;
 	bool		single;			/* at most one per database */
-	bool		permanent;		/* the postmaster starts the home's */
+	bool		permanent;		/* the postmaster starts the home's; L4 applies to the others */
 	bool		essential;		/* L2 */
 }			kinds[MTM_WORKER_KINDS] = {
 	[MTM_WORKER_APPLIER] = {"multimaster database applier", "mtm_delegate_main",.single = true,.essential = true},
@@ -69,9 +76,19 @@ static const struct
 typedef struct Request
 {
 	MtmWorkerKind kind;
-	Oid			database;
+	Oid			database;		/* InvalidOid for a placeholder */
 	uint64		not_before_ms;
+	uint64		warn_at_ms;		/* 0 until it has found no slot */
 } Request;
+
+/* L5 */
+typedef enum Rank
+{
+	RANK_FIRST,
+	RANK_PLACEHOLDER,
+	RANK_FURTHER,
+	N_RANKS
+} Rank;
 
 typedef struct Worker
 {
@@ -96,6 +113,7 @@ typedef struct Launcher
 	int			period_evictions;
 	int			previous_evictions;
 	uint64		short_until_ms; /* a higher setting is recommended until then */
+	bool		lacks_slot;		/* a request found none when the queue was last served */
 	volatile bool has_news;		/* also read without the lock */
 	volatile int permanent_procno[MTM_WORKER_KINDS];	/* needs no lock */
 	pg_atomic_uint32 permanent_requested[MTM_WORKER_KINDS];
@@ -103,6 +121,8 @@ typedef struct Launcher
 	Request		requests[MAX_REQUESTS];
 	Worker		workers[FLEXIBLE_ARRAY_MEMBER];
 } Launcher;
+
+extern PGDLLEXPORT void mtm_placeholder_main(Datum arg);
 
 static Launcher *launcher = NULL;
 
@@ -112,6 +132,8 @@ static MtmWorkerKind my_kind;
 
 /* In the consensus worker, by its clock */
 static uint64 due_ms = 0;
+/* ... and by the lease clock: until then, a free slot is meant for mtm_launcher_make_room() */
+static uint64 lent_until_ms = 0;
 
 #define foreach_worker(w) \
 	for (Worker *(w) = launcher->workers; (w) < launcher->workers + max_worker_processes; (w)++)
@@ -158,14 +180,14 @@ matches(const Worker *worker, MtmWorkerKind kind, Oid database)
 	return worker->ticket != 0 && worker->kind == kind && worker->database == database;
 }
 
-/* Of those that stay.  MTM_WORKER_KINDS counts all kinds. */
+/* Of those that stay.  MTM_WORKER_KINDS counts all kinds, but no placeholders. */
 static int
 count_workers(MtmWorkerKind kind)
 {
 	int			n = 0;
 
 	foreach_worker(worker)
-		n += worker->ticket != 0 && !worker->evicted && (kind == MTM_WORKER_KINDS || worker->kind == kind);
+		n += worker->ticket != 0 && !worker->evicted && (kind == MTM_WORKER_KINDS ? OidIsValid(worker->database) : worker->kind == kind);
 	return n;
 }
 
@@ -231,6 +253,17 @@ count_eviction(void)
 		launcher->short_until_ms = now_ms + IDLE_EXIT_MS;
 }
 
+/* L2, L4: may a worker of one kind give its slot to another kind? */
+static bool
+gives_slot(MtmWorkerKind from, MtmWorkerKind to)
+{
+	if (count_workers(from) > 1)
+		return true;
+	if (kinds[from].permanent)
+		return to != MTM_WORKER_BUILDER && to != MTM_WORKER_KINDS && count_workers(to) == 0;
+	return !kinds[from].essential;
+}
+
 /* Evicts the worker that has been idle longest in favor of one of this kind, but none of the spared database */
 static bool
 evict_for(MtmWorkerKind kind, bool same_kind, Oid spared)
@@ -239,17 +272,16 @@ evict_for(MtmWorkerKind kind, bool same_kind, Oid spared)
 
 	foreach_worker(worker)
 	{
-		if (worker->ticket == 0 || !worker->idle || worker->requested || worker->evicted || worker->database == spared ||
-			(victim != NULL && victim->used_ms <= worker->used_ms))
+		if (worker->ticket == 0 || !worker->idle || worker->requested || worker->evicted ||
+			(OidIsValid(spared) && worker->database == spared) || (victim != NULL && victim->used_ms <= worker->used_ms))
 			continue;
-		/* L2 */
-		if (worker->kind == kind || (!same_kind && (!kinds[worker->kind].essential || count_workers(worker->kind) > 1)))
+		if (worker->kind == kind || (!same_kind && gives_slot(worker->kind, kind)))
 			victim = worker;
 	}
 	if (victim == NULL)
 		return false;
 	evict(victim);
-	if (!same_kind)
+	if (!same_kind && OidIsValid(victim->database))
 		count_eviction();
 	return true;
 }
@@ -266,12 +298,20 @@ start_worker(MtmWorkerKind kind, Oid database, int argument)
 
 		if (worker->ticket != 0)
 			continue;
-		entry = mtm_describe_worker(kinds[kind].name, kinds[kind].function, argument, true);
+		entry = OidIsValid(database) ? mtm_describe_worker(kinds[kind].name, kinds[kind].function, argument, true) :
+			mtm_describe_worker("multimaster reserved slot", "mtm_placeholder_main", 0, false);
 		memcpy(entry.bgw_extra, &ticket, sizeof(ticket));
 		if (!RegisterDynamicBackgroundWorker(&entry, NULL))
 			break;
 		launcher->starts++;
 		*worker = (Worker) {.ticket = ticket,.kind = kind,.database = database,.procno = MTM_NO_PROC,.used_ms = mtm_lease_clock_ms()};
+		if (!OidIsValid(database))
+			return worker;
+		foreach_worker(placeholder)
+		{
+			if (matches(placeholder, kind, InvalidOid))
+				evict(placeholder);
+		}
 		/* L3.  RESERVED_PROCESSES includes a trial. */
 		if (count_workers(MTM_WORKER_KINDS) > mtm_launcher_room() + 1)
 			(void) evict_for(kind, false, database);
@@ -298,6 +338,8 @@ serve_request(const Request *request)
 
 	if (mtm_lease_clock_ms() < request->not_before_ms)
 		return REQUEST_LATER;
+	if (!OidIsValid(request->database))
+		return count_workers(request->kind) > 0 || start_worker(request->kind, InvalidOid, 0) != NULL ? REQUEST_DONE : REQUEST_NO_SLOT;
 	database = mtm_db_by_oid(request->database);
 	if (database.id == MTM_DB_LOCAL || database.state == MTM_DB_DROPPED)
 		return REQUEST_DONE;
@@ -318,26 +360,60 @@ serve_request(const Request *request)
 	return REQUEST_DONE;
 }
 
+static Rank
+rank_of(const Request *request)
+{
+	return !OidIsValid(request->database) ? RANK_PLACEHOLDER : count_workers(request->kind) == 0 ? RANK_FIRST : RANK_FURTHER;
+}
+
+static void
+warn_if_overdue(Request *request)
+{
+	if (request->warn_at_ms == 0)
+		request->warn_at_ms = mtm_lease_clock_ms() + WARN_MS;
+	if (mtm_lease_clock_ms() < request->warn_at_ms)
+		return;
+	request->warn_at_ms = PG_UINT64_MAX;
+	ereport(WARNING,
+			(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+			 errmsg("background worker \"%s\" for database %u is waiting for a free slot", kinds[request->kind].name, request->database),
+			 errhint("Raise max_worker_processes, or lower max_parallel_workers.")));
+}
+
 /* Returns whether a slot is about to become free */
 static bool
 serve_queue(void)
 {
 	static uint64 evicting_until_ms = 0;
 
-	for (int kind = 0; kind < MTM_WORKER_KINDS; kind++)
+	launcher->lacks_slot = false;
+	for (int step = 0; step < N_RANKS * MTM_WORKER_KINDS; step++)
 	{
+		const Rank	rank = step / MTM_WORKER_KINDS;
+		const MtmWorkerKind kind = step % MTM_WORKER_KINDS;
+
+		if (rank != RANK_FIRST && mtm_lease_clock_ms() < lent_until_ms)
+			break;
 		for (int i = 0; i < launcher->n_requests; i++)
 		{
 			Request    *request = &launcher->requests[i];
-			const Outcome outcome = request->kind == kind ? serve_request(request) : REQUEST_LATER;
+			const Outcome outcome = request->kind == kind && rank_of(request) == rank ? serve_request(request) : REQUEST_LATER;
 
 			if (outcome == REQUEST_AT_LIMIT)
 				break;
 			if (outcome == REQUEST_NO_SLOT)
 			{
-				if (mtm_lease_clock_ms() >= evicting_until_ms && evict_for(kind, false, InvalidOid))
+				launcher->lacks_slot = true;
+				/* A placeholder evicts as no kind, so that it borrows no kept slot */
+				if (mtm_lease_clock_ms() >= evicting_until_ms &&
+					evict_for(rank == RANK_PLACEHOLDER ? MTM_WORKER_KINDS : kind, false, InvalidOid))
 					evicting_until_ms = mtm_lease_clock_ms() + EVICTION_MS;
-				return mtm_lease_clock_ms() < evicting_until_ms;	/* L2 */
+				if (mtm_lease_clock_ms() < evicting_until_ms)
+					return true;
+				if (rank != RANK_PLACEHOLDER)
+					warn_if_overdue(request);
+				/* a later kind may have an idle worker of its own to replace */
+				break;
 			}
 			if (outcome == REQUEST_DONE)
 			{
@@ -365,16 +441,27 @@ mtm_launcher_tick(uint64 now_ms)
 		if (worker->ticket != 0 && worker->pid == 0 && mtm_lease_clock_ms() >= worker->used_ms + START_TIMEOUT_MS)
 			free_slot(worker);
 	}
-	/* L2 */
+	/* L2, L4 */
 	for (int kind = 0; kind < MTM_WORKER_KINDS; kind++)
 	{
-		if (kinds[kind].essential && (kind != MTM_WORKER_APPLIER || mtm_db_count() > 0) &&
+		if ((kinds[kind].essential || kinds[kind].permanent) && (kind == MTM_WORKER_TRIAL || mtm_db_count() > 0) &&
 			count_workers(kind) == 0 && !is_queued(kind, InvalidOid))
-			enqueue(kind, mtm_shared->database_oid, 0);
+			enqueue(kind, kinds[kind].essential ? mtm_shared->database_oid : InvalidOid, 0);
 	}
 	launcher->has_news = false;
 	if (!serve_queue())
 		due_ms = now_ms + TICK_MS;
+	LWLockRelease(launcher->lock);
+}
+
+void
+mtm_launcher_make_room(void)
+{
+	if (mtm_lease_clock_ms() < lent_until_ms || !LWLockConditionalAcquire(launcher->lock, LW_EXCLUSIVE))
+		return;
+	/* L4: it may borrow a slot as the cleaner may */
+	if (evict_for(MTM_WORKER_CLEANER, false, InvalidOid))
+		lent_until_ms = mtm_lease_clock_ms() + LEND_MS;
 	LWLockRelease(launcher->lock);
 }
 
@@ -445,8 +532,8 @@ mtm_launcher_try(MtmWorkerKind kind, Oid database, int argument)
 
 	Assert(!kinds[kind].single);
 	LWLockAcquire(launcher->lock, LW_EXCLUSIVE);
-	/* L2 */
-	started = !is_queued(MTM_WORKER_APPLIER, InvalidOid) && !is_queued(MTM_WORKER_TRIAL, InvalidOid) &&
+	/* L2, L5 */
+	started = !launcher->lacks_slot && !is_queued(MTM_WORKER_APPLIER, InvalidOid) && !is_queued(MTM_WORKER_TRIAL, InvalidOid) &&
 		start_worker(kind, database, argument) != NULL;
 	LWLockRelease(launcher->lock);
 	return started;
@@ -575,6 +662,34 @@ take_slot(uint64 ticket)
 		}
 	}
 	LWLockRelease(launcher->lock);
+}
+
+/* L4 */
+void
+mtm_placeholder_main(Datum arg)
+{
+	uint64		ticket;
+
+	memcpy(&ticket, MyBgworkerEntry->bgw_extra, sizeof(ticket));
+	take_slot(ticket);
+	if (me == NULL)
+		proc_exit(0);
+	on_shmem_exit(leave, 0);
+	pqsignal(SIGTERM, SignalHandlerForShutdownRequest);
+	BackgroundWorkerUnblockSignals();
+	for (;;)
+	{
+		bool		evicted;
+
+		LWLockAcquire(launcher->lock, LW_EXCLUSIVE);
+		me->procno = mtm_my_procno;
+		me->idle = true;
+		evicted = me->evicted;
+		LWLockRelease(launcher->lock);
+		if (evicted || ShutdownRequestPending || mtm_my_id() == 0 || mtm_db_count() == 0)
+			proc_exit(0);
+		mtm_nap(PLACEHOLDER_MS, MTM_WAIT_IDLE);
+	}
 }
 
 void

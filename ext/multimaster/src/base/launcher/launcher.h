@@ -48,6 +48,8 @@ extern void mtm_launcher_init(void);
 /* For the consensus worker */
 extern void mtm_launcher_tick(uint64 now_ms);
 extern uint64 mtm_launcher_next_due(void);
+/* Frees a slot for a short-lived worker that the consensus worker registers itself, and will soon try to again */
+extern void mtm_launcher_make_room(void);
 
 /* ---- asking for a worker; these take an LWLock, but neither wait nor raise errors ---- */
 

@@ -14,6 +14,7 @@
 #include "postmaster/bgworker.h"
 #include "utils/memutils.h"
 
+#include "base/launcher/launcher.h"
 #include "table_lock_private.h"
 
 /* Certification still protects the holders, so the node does not stay offline for longer */
@@ -70,8 +71,10 @@ nodes_with_locks(void)
 static void
 start_worker(int node, uint64 now_ms)
 {
-	(void) mtm_start_worker("multimaster table locks", "mtm_rejoin_main", node, false, &peers[node].worker);
-	peers[node].start_ms = now_ms + START_AGAIN_MS;
+	if (mtm_start_worker("multimaster table locks", "mtm_rejoin_main", node, false, &peers[node].worker))
+		peers[node].start_ms = now_ms + START_AGAIN_MS;
+	else
+		mtm_launcher_make_room();
 }
 
 static void
