@@ -8,7 +8,7 @@ CREATE TABLE lines (n int PRIMARY KEY, line text);
 ALTER TABLE lines ALTER line SET STORAGE EXTERNAL;
 CREATE TABLE failures (what text);
 SET multimaster.writeset_mem = '64kB';
-SET temp_file_limit = '2MB';
+SET multimaster.max_transaction_size = '2MB';
 
 -- an error that a program catches leaves a transaction that can be committed
 DO $$
@@ -35,8 +35,20 @@ SELECT count(*), min(left(line, 5)), max(left(line, 5)) FROM lines;
 -- uncaught, it ends the transaction and nothing else
 UPDATE lines SET line = repeat('too many ', 500 + n);
 SELECT count(*), min(left(line, 5)), max(left(line, 5)) FROM lines;
-RESET temp_file_limit;
+RESET multimaster.max_transaction_size;
+
+-- temp_file_limit applies to the files of queries, and this file takes nothing from them
+SET temp_file_limit = '1MB';
+SET work_mem = '64kB';
+BEGIN;
 UPDATE lines SET line = repeat('enough ', 500 + n);
+SELECT count(*) FROM generate_series(1, 20000);
+COMMIT;
+\set VERBOSITY sqlstate
+SELECT count(*) FROM generate_series(1, 200000);
+\set VERBOSITY default
+RESET temp_file_limit;
+RESET work_mem;
 SELECT count(*), min(left(line, 5)), max(left(line, 5)) FROM lines;
 
 \i :same

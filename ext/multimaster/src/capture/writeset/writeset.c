@@ -18,10 +18,14 @@
  * W4. Nothing that belongs to the file is kept in memory, as a BufFile does: its
  *	   last block would be written when it is closed, which is when the transaction
  *	   has committed and no error can be raised any more.
+ * W5. The file does not count against temp_file_limit, because a single server would not
+ *	   need it.  Its limit is multimaster.max_transaction_size.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include <unistd.h>
 
 #include "access/xact.h"
 #include "commands/tablespace.h"
@@ -226,6 +230,25 @@ open_file(void)
 	PG_END_TRY();
 }
 
+/* W5: like FileWrite(), without its accounting */
+static ssize_t
+write_file(const char *data, size_t len, off_t offset)
+{
+	ssize_t		n;
+
+	/* This reopens the descriptor if it was closed to make room for others */
+	if (FileSize(file) < 0)
+		return -1;
+	pgstat_report_wait_start(WAIT_EVENT_BUFFILE_WRITE);
+	do
+	{
+		errno = ENOSPC;			/* if nothing is written */
+		n = pwrite(FileGetRawDesc(file), data, len, offset);
+	} while (n < 0 && errno == EINTR);
+	pgstat_report_wait_end();
+	return n;
+}
+
 /* After an error the stream is what it was: all of it is still in memory */
 static void
 spill(void)
@@ -236,8 +259,7 @@ spill(void)
 		open_file();
 	while (written < in_memory)
 	{
-		int			n = FileWrite(file, memory + written, Min(in_memory - written, MAX_IO_BYTES),
-								  (off_t) (in_file + written), WAIT_EVENT_BUFFILE_WRITE);
+		ssize_t		n = write_file(memory + written, Min(in_memory - written, MAX_IO_BYTES), (off_t) (in_file + written));
 
 		if (n <= 0)
 			ereport(ERROR,
