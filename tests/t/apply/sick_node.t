@@ -181,7 +181,7 @@ local $SIG{PIPE} = 'IGNORE';
 for (qw(relaxed strict))
 {
 	$level = $_;
-	$c = MtmCluster->new(http => 1, consistency => $level, set => [ 'max_connections=20',
+	$c = MtmCluster->new(http => 1, consistency => $level, set => [ 'max_connections=20', 'max_wal_senders=0',
 		map { "multimaster.$_" } qw(heartbeat_recv_timeout=3s apply_error_timeout=-1 max_apply_lag=1min) ]);
 	$c->query(1, <<'SQL');
 CREATE FUNCTION held(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS

@@ -288,6 +288,8 @@ mtm_set_config(PG_FUNCTION_ARGS)
 		if (!is_recipient(id))
 			continue;
 		remote = mtm_remote_open((MtmRemoteOptions) {.member = id,.timeout_s = TIMEOUT_S}, &error);
+		if (remote == NULL && mtm_remote_found_closed(id))
+			continue;
 		if (remote == NULL)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONNECTION_FAILURE),

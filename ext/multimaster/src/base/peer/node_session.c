@@ -14,6 +14,10 @@
  * Only for roles that may act as a node: they may set all of it themselves, and
  * can read all that a library would guard.
  *
+ * Clients can take every slot of max_connections, but none of max_wal_senders.  A node that finds the server full
+ * therefore connects again as for logical replication, which pg_hba.conf treats like any connection to the database.
+ * Its process keeps that slot, but continues as an ordinary backend: it never becomes a WAL sender.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -23,7 +27,11 @@
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "replication/walsender.h"
 #include "storage/ipc.h"
+#include "storage/proc.h"
+#include "storage/procarray.h"
+#include "tcop/tcopprot.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
@@ -34,9 +42,12 @@
 
 /* Further sessions end at once, so that they do not use up the connections of clients */
 #define MAX_LINGERING	8
+/* WAL sender slots that are never borrowed: enough for pg_basebackup, or for two standbys that reconnect */
+#define KEPT_WAL_SENDERS	2
 
 static pg_atomic_uint32 *n_lingering = NULL;	/* in shared memory */
 static bool lingering = false;
+static bool borrowed = false;
 
 static const struct
 {
@@ -56,6 +67,7 @@ static const struct
 	{"default_transaction_deferrable", "off", false},
 	{"statement_timeout", "0", true},
 	{"lock_timeout", "0", false},
+	{"temp_file_limit", "-1", false},
 	{"idle_in_transaction_session_timeout", "0", false},
 	{"idle_session_timeout", "0", true},
 	{"transaction_timeout", "0", true},
@@ -77,6 +89,46 @@ mtm_is_ours(const Port *port)
 		(port->application_name != NULL && strcmp(port->application_name, "mtm") == 0);
 }
 
+/* In a process that has one of these slots */
+static int
+free_wal_sender_slots(void)
+{
+	int			n = 0;
+
+	for (int i = 0; i < MaxBackends; i++)
+	{
+		const PGPROC *proc = &ProcGlobal->allProcs[i];
+
+		n += proc->procgloballist == MyProc->procgloballist && BackendPidGetProc(proc->pid) != proc;
+	}
+	return n;
+}
+
+/* PostgreSQL has so far only chosen the slot and the signal handlers of a WAL sender */
+static void
+borrow_slot_if_asked(const Port *port)
+{
+	char	   *option = port->cmdline_options != NULL ? strstr(port->cmdline_options, MTM_BORROW_OPTION) : NULL;
+
+	/* Sessions leave one more, for the link of a node that restarts.  A link's name includes its node. */
+	const int	kept = KEPT_WAL_SENDERS + (strcmp(port->application_name, "multimaster") == 0);
+
+	if (option == NULL || !am_db_walsender)
+		return;
+	if (free_wal_sender_slots() < kept)
+		ereport(FATAL,
+				(errcode(ERRCODE_TOO_MANY_CONNECTIONS),
+				 errmsg("remaining WAL sender slots are reserved for standbys and backups"),
+				 errhint("Raise max_connections or max_wal_senders.")));
+	*option = '\0';
+	borrowed = true;
+	am_walsender = am_db_walsender = false;
+	MyBackendType = B_BACKEND;
+	pqsignal(SIGUSR2, SIG_IGN);
+	pqsignal(SIGFPE, FloatExceptionHandler);
+	mtm_limit_reserved_connections(0);
+}
+
 void
 mtm_node_session_begin(const Port *port)
 {
@@ -87,6 +139,8 @@ mtm_node_session_begin(const Port *port)
 	role = get_role_oid(port->user_name, true);
 	if (!OidIsValid(role) || (!superuser_arg(role) && !has_rolreplication(role)))
 		return;
+	if (is_node(port))
+		borrow_slot_if_asked(port);
 	/* Clients must not crowd out the other nodes.  One slot remains for an administrator. */
 	if (is_node(port) && !superuser_arg(role))
 		mtm_limit_reserved_connections(1);
@@ -161,7 +215,7 @@ has_connection_limit(void)
 void
 mtm_node_session_linger(void)
 {
-	const bool	welcome = mtm_db_is_home() || !has_connection_limit();
+	const bool	welcome = !borrowed && (mtm_db_is_home() || !has_connection_limit());
 
 	mtm_node_session_resume();
 	lingering = true;

@@ -12,6 +12,12 @@
 
 #include "libpq/libpq-be.h"
 
+/*
+ * At the end of the options of a replication connection, this asks for an ordinary session in a WAL sender's slot.
+ * It is not a setting, so a server that cannot do that refuses the connection.
+ */
+#define MTM_BORROW_OPTION	" --multimaster_borrow_slot=on"
+
 /* Another node, or the command mtm; anybody can say so */
 extern bool mtm_is_ours(const Port *port);
 

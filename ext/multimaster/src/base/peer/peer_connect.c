@@ -10,6 +10,7 @@
 #include "libpq-fe.h"
 #include "storage/latch.h"
 
+#include "node_session.h"
 #include "peer_connect.h"
 
 /* how often it is seen whether the host name has been looked up */
@@ -22,21 +23,40 @@
 #define ANSWER_LIMIT_MS		1000
 #define CONNECT_LIMIT_MS	3000
 
-void
-mtm_connect_message(const PGconn *conn, char *message, size_t size)
+/*
+ * libpq tells the SQLSTATE of a refused connection only in a verbose message: "FATAL:  53300: text", with a last line
+ * for the source location.  This copies a message without these two, and returns the last SQLSTATE, or 0.
+ */
+static int
+copy_message(const char *from, char *message, size_t size)
 {
-	const char *from = PQerrorMessage(conn);
+	int			sqlstate = 0;
 	size_t		n = 0;
 
 	for (; *from && n + 1 < size; from++)
 	{
+		if (n >= 3 && strncmp(from - 3, ":  ", 3) == 0 && strspn(from, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") == 5 &&
+			strncmp(from + 5, ": ", 2) == 0)
+		{
+			sqlstate = MAKE_SQLSTATE(from[0], from[1], from[2], from[3], from[4]);
+			from += 6;
+		}
+		else if (strncmp(from, "\nLOCATION:", strlen("\nLOCATION:")) == 0)
+			from += strcspn(from + 1, "\n");
 		/* libpq begins the line after a newline with a tab, where it is one message */
-		if (*from == '\n' && from[1] != '\0')
+		else if (*from == '\n' && from[1] != '\0')
 			message[n++] = ' ';
 		else if (*from != '\n' && *from != '\t')
 			message[n++] = *from;
 	}
 	message[n] = '\0';
+	return sqlstate;
+}
+
+void
+mtm_connect_message(const PGconn *conn, char *message, size_t size)
+{
+	(void) copy_message(PQerrorMessage(conn), message, size);
 }
 
 static void
@@ -53,12 +73,18 @@ start_libpq(const MtmConnect *c, const MtmAddress *address)
 {
 	PQconninfoOption *options = PQconninfoParse(c->conninfo, NULL);
 	const char *timeout = mtm_conninfo_value(options, "tcp_user_timeout");
+	char		borrowing[MTM_CONNINFO_MAX + sizeof(MTM_BORROW_OPTION)];
 
 	/* by this name a node lets us in that is not online */
-	const char *overrides[] = {"application_name", c->name, "tcp_user_timeout", timeout[0] ? timeout : "5000",
+	const char *overrides[] = {"replication", "database", "options", borrowing,
+		"application_name", c->name, "tcp_user_timeout", timeout[0] ? timeout : "5000",
 	NameStr(c->dbname)[0] != '\0' ? "dbname" : NULL, NameStr(c->dbname), NULL};
-	PGconn	   *conn = mtm_address_connect(options, address, overrides);
+	PGconn	   *conn;
 
+	snprintf(borrowing, sizeof(borrowing), "%s" MTM_BORROW_OPTION, mtm_conninfo_value(options, "options"));
+	/* the first two pairs ask for a WAL sender slot */
+	conn = mtm_address_connect(options, address, c->borrows ? overrides : overrides + 4);
+	(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
 	PQconninfoFree(options);
 	return conn;
 }
@@ -105,18 +131,23 @@ try_addresses(MtmConnect *c, uint64 now_ms)
 		add_error(c, why);
 		PQfinish(c->conn);
 		c->conn = NULL;
+		c->borrows = false;
 	}
 	return MTM_CONNECT_FAILED;
 }
 
 static MtmConnectState
-try_next(MtmConnect *c, const char *why, uint64 now_ms)
+try_next(MtmConnect *c, const char *why, int sqlstate, uint64 now_ms)
 {
 	add_error(c, why);
 	PQfinish(c->conn);
 	c->conn = NULL;
 	c->events = 0;
-	c->at++;
+	if (!c->borrows && sqlstate != 0)
+		c->refusal = sqlstate;
+	c->borrows = !c->borrows && sqlstate == ERRCODE_TOO_MANY_CONNECTIONS;
+	if (!c->borrows)
+		c->at++;
 	return try_addresses(c, now_ms);
 }
 
@@ -158,8 +189,9 @@ see_lookup(MtmConnect *c, uint64 now_ms)
 MtmConnectState
 mtm_connect_poll(MtmConnect *c, bool ready, uint64 now_ms)
 {
-	char		why[256];
+	char		why[512];
 	ConnStatusType before;
+	int			sqlstate;
 
 	if (c->conn == NULL)
 		return see_lookup(c, now_ms);
@@ -171,7 +203,7 @@ mtm_connect_poll(MtmConnect *c, bool ready, uint64 now_ms)
 			return MTM_CONNECT_GOES_ON;
 		snprintf(why, sizeof(why), "connection to server at \"%s\" timed out",
 				 address->hostaddr[0] ? address->hostaddr : address->host);
-		return try_next(c, why, now_ms);
+		return try_next(c, why, 0, now_ms);
 	}
 	before = PQstatus(c->conn);
 	switch (PQconnectPoll(c->conn))
@@ -185,13 +217,14 @@ mtm_connect_poll(MtmConnect *c, bool ready, uint64 now_ms)
 			set_due(c);
 			return MTM_CONNECT_GOES_ON;
 		case PGRES_POLLING_OK:
+			(void) PQsetErrorVerbosity(c->conn, PQERRORS_DEFAULT);
 			return MTM_CONNECT_DONE;
 		default:
 			/* it has our startup packet, and said no */
 			if (before == CONNECTION_AWAITING_RESPONSE || before == CONNECTION_AUTH_OK)
 				c->answered = true;
-			mtm_connect_message(c->conn, why, sizeof(why));
-			return try_next(c, why, now_ms);
+			sqlstate = copy_message(PQerrorMessage(c->conn), why, sizeof(why));
+			return try_next(c, why, sqlstate, now_ms);
 	}
 }
 

@@ -7,6 +7,8 @@
  * one does not answer at all, only its functions that wait do so.  Here each
  * address is an attempt of its own, with a time of its own.
  *
+ * A server that has no connection slot left is asked again, for a spare WAL sender slot (node_session.c).
+ *
  * The caller waits for events on the socket, if there is one, and for due_ms.
  *
  *-------------------------------------------------------------------------
@@ -40,6 +42,8 @@ typedef struct MtmConnect
 	uint32		events;			/* on PQsocket(conn); 0: none */
 	uint64		due_ms;
 	bool		answered;		/* FAILED: a server answered, and did not let us in */
+	int			refusal;		/* its SQLSTATE for an ordinary connection, or 0 */
+	bool		borrows;		/* this attempt asks for a WAL sender slot */
 	char		error[512];
 } MtmConnect;
 

@@ -31,6 +31,8 @@
 /* R2: when to start probing a silent server, and how long a member may be other than online */
 #define SILENCE_MS			5000
 #define OFFLINE_MS			5000
+/* R6: how long a member may be full.  Attempts that are further apart do not show that it was. */
+#define FULL_MS				2000
 
 struct MtmRemote
 {
@@ -52,6 +54,16 @@ struct MtmRemote
 	uint64		probe_at_ms;
 	uint64		probing_since_ms;	/* 0 if the server has answered since */
 };
+
+/* R6: the latest series of attempts that a member has refused for the same reason */
+typedef struct Refusals
+{
+	int			sqlstate;		/* 0 if the last attempt ended otherwise */
+	uint64		first_ms;
+	uint64		last_ms;
+} Refusals;
+
+static Refusals refusals[MTM_MAX_NODES + 1];
 
 /* libpq begins the line after a newline with a tab, where it is one message */
 static char *
@@ -252,6 +264,28 @@ keep_parameters_out_of_log(MtmRemote *remote, char **error)
 	pfree(query.data);
 }
 
+static void
+note_attempt(int member, int sqlstate)
+{
+	Refusals   *series = &refusals[member];
+	const uint64 now_ms = mtm_lease_clock_ms();
+
+	if (sqlstate != series->sqlstate || now_ms > series->last_ms + FULL_MS)
+		series->first_ms = now_ms;
+	series->last_ms = now_ms;
+	series->sqlstate = sqlstate;
+}
+
+bool
+mtm_remote_found_closed(int member)
+{
+	const Refusals *series = &refusals[member];
+
+	return !mtm_shared->eventual &&
+		(series->sqlstate == ERRCODE_CANNOT_CONNECT_NOW ||
+		 (series->sqlstate == ERRCODE_TOO_MANY_CONNECTIONS && series->last_ms >= series->first_ms + FULL_MS));
+}
+
 /* Returns false while the attempt goes on */
 static bool
 continue_connecting(MtmRemote *remote, char **error)
@@ -262,6 +296,7 @@ continue_connecting(MtmRemote *remote, char **error)
 
 	if (state == MTM_CONNECT_GOES_ON && (why = reason_to_give_up(remote)) == NULL)
 		return false;
+	note_attempt(remote->options.member, state == MTM_CONNECT_DONE ? 0 : c->refusal);
 	if (state != MTM_CONNECT_DONE)
 	{
 		*error = why == NULL ? pstrdup(c->error) : psprintf("%s%s%s", c->error, c->error[0] ? "; " : "", why);

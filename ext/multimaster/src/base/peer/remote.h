@@ -12,6 +12,8 @@
  * R4. A session is closed with its memory context at the latest.
  * R5. Unless a database is given, a session to a member connects to the current one, or to the home if that is
  *	   not replicated.  A session by connection string connects to the database in it, which for a member is the home.
+ * R6. A member of a synchronous cluster can be online and yet closed to new sessions: it is in a smart shutdown, or has
+ *	   had no slot for a while.  Statements on other nodes do without it, as if it were down.
  *
  *-------------------------------------------------------------------------
  */
@@ -51,6 +53,8 @@ extern MtmRemote *mtm_remote_connect(const char *conninfo, char **error);
 extern MtmRemote *mtm_remote_connect_member(int member, char **error);
 /* Opens n sessions in parallel.  Each gets either a session or an error. */
 extern void mtm_remote_open_all(const MtmRemoteOptions *options, int n, MtmRemote **remotes, char **errors);
+/* R6: did this process's last attempt to open a session by that member ID find it closed? */
+extern bool mtm_remote_found_closed(int member);
 /* Accepts NULL, and raises no error */
 extern void mtm_remote_close(MtmRemote *remote);
 extern void mtm_remote_set_timeout(MtmRemote *remote, int timeout_s);

@@ -121,6 +121,8 @@ extern void mtm_unique_verify(Oid index);
 
 /* Waits until this transaction may make the index valid, and adds its keys.  Returns the absent nodes.  ERROR for duplicates. */
 extern uint32 mtm_index_writers_settle(int64 id, Oid index, const char *name);
+/* Before any commit: on a node in a smart shutdown, waits for an index that is becoming valid */
+extern void mtm_index_writers_pre_commit(void);
 /* Could an open transaction of this node have the same value as a row that the applier has stored? */
 extern bool mtm_index_writers_may_hide_duplicate(Oid index);
 extern void mtm_index_writers_init(void);

@@ -179,17 +179,17 @@ ask_all(Wait *wait)
 			continue;
 		if (mtm_shared->eventual && member->kind == RAFT_LEARNER)
 			continue;
-		/* one that comes back builds the index when it gets to where it is valid */
-		if (!wait->everybody && !mtm_member_is_online(member))
+		if (mtm_member_is_online(member))
+			ask(wait, node, other);
+		else
+			disconnect(other);
+		/* one that comes back, or cannot be asked, builds the index at the latest when it gets to where it is valid */
+		if (!wait->everybody && (!mtm_member_is_online(member) || mtm_remote_found_closed(node)))
 		{
 			wait->absent |= UINT32_C(1) << node;
 			other->silent_since = 0;
 			continue;
 		}
-		if (mtm_member_is_online(member))
-			ask(wait, node, other);
-		else
-			disconnect(other);
 		if (!other->ready)
 		{
 			awaited |= UINT32_C(1) << node;

@@ -434,6 +434,7 @@ reindexed(void)
 void
 mtm_build_pre_commit(void)
 {
+	mtm_index_writers_pre_commit();
 	if (!current.active || current.finished || current.in_step)
 		return;
 	current.in_step = true;

@@ -12,6 +12,8 @@
  * W2. What an absent node has prepared up to seen is waited for.  Its HOT updates there may have ignored the index.
  * W3. An applier may have stored an unchecked row beside the same value of an open transaction.  Such
  *	   transactions are waited for on all online nodes, so that the search for duplicates sees both rows.
+ * W4. A node in a smart shutdown cannot be asked, so it is absent although its clients write.  Their commits wait for a
+ *	   cluster-wide lock that the session holds from seen on, so that they do not make it fail by W1.
  *
  * For W2 and W3, the applier notes the next transaction ID as a horizon, and the table's older writers are waited for.  Horizons need
  * not survive a restart.  Only prepared transactions do, and the session's own node has those too.
@@ -28,9 +30,11 @@
 #include "utils/syscache.h"
 
 #include "base/compat/proc.h"
+#include "base/peer/remote.h"
 #include "capture/writeset/capture.h"
 #include "capture/writeset/writer_key.h"
 #include "consensus/commit_order/turn.h"
+#include "locks/tables/table_lock.h"
 #include "concurrent_private.h"
 
 /* Horizons are numbered by the node of the row (W2), except for this one (W3) */
@@ -117,18 +121,44 @@ wait_for_older_writers(Form_pg_index form, uint32 absent)
 		XactLockTableWait(xid, NULL, NULL, XLTW_None);
 }
 
+/* W4.  Returns the absent nodes that are closed to new sessions. */
+static uint32
+hold_back_closed(uint32 absent)
+{
+	uint32		closed = 0;
+
+	for (int node = 1; node <= MTM_MAX_NODES; node++)
+	{
+		if ((absent & mtm_others_online() & (1 << node)) == 0 || !mtm_remote_found_closed(node))
+			continue;
+		closed |= 1 << node;
+		(void) mtm_table_lock_definitions(~MTM_KEY_WRITER(node), true, 0);
+	}
+	return closed;
+}
+
+/* W4 */
+void
+mtm_index_writers_pre_commit(void)
+{
+	if (unlikely(mtm_shared->stopping) && !mtm_writeset_is_empty())
+		(void) mtm_table_lock_definitions(~MTM_KEY_WRITER(mtm_my_id()), false, 0);
+}
+
 uint32
 mtm_index_writers_settle(int64 id, Oid index, const char *name)
 {
 	const Form_pg_index form = mtm_index_form(index);
 	const bool	everybody = form->indisunique && !mtm_objects_stay_since(MTM_WRITER_KEYS_SINCE);
 	uint32		absent;
+	uint32		closed;
 	uint64		seen;
 
 	/* If a node leaves or returns meanwhile, its writes would make us fail by W1, so we start over. */
 	for (;;)
 	{
 		absent = mtm_others_wait(id, name, everybody, 0);
+		closed = hold_back_closed(absent);
 		if (absent != 0)
 			mtm_wait_strong();
 		seen = absent != 0 ? mtm_txn_seen_now() : mtm_turn_applied();
@@ -137,7 +167,7 @@ mtm_index_writers_settle(int64 id, Oid index, const char *name)
 		wait_for_older_writers(form, absent);
 		if (form->indisunique)
 			mtm_unique_verify(index);
-		if ((absent & mtm_others_online()) == 0)
+		if ((absent & ~closed & mtm_others_online()) == 0)
 			break;
 	}
 	Assert(absent == 0 || !everybody);

@@ -48,6 +48,7 @@ static Proxy proxies[MTM_MAX_NODES + 1];
 static bool prepared = false;
 static bool may_linger = false;
 static bool in_use = false;
+static uint32 closed_nodes = 0; /* a bit for each that this transaction does without (remote.h, R6) */
 static pg_atomic_uint32 *n_prepared = NULL; /* in shared memory */
 
 static int
@@ -65,7 +66,7 @@ is_needed(const Proxy *p)
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	needed = node_of(p) != mtm_my_id() && !member->referee && mtm_member_is_online(member);
 	LWLockRelease(mtm_shared->status_lock);
-	return needed;
+	return needed && (closed_nodes >> node_of(p) & 1) == 0;
 }
 
 static void
@@ -83,7 +84,7 @@ raise_failure(const MtmTableRequest *request, int node, const char *cause)
 			(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 			 errmsg("could not obtain lock on relation \"%s\" on node %d", request->name, node),
 			 errdetail_internal("%s", cause),
-			 errhint("Check the log of that node.  A cluster-wide table lock needs a free connection on every online node.")));
+			 errhint("Check the log of that node.  A cluster-wide table lock needs a connection to every online node.")));
 }
 
 /* Tries once.  Returns a node that has failed, or 0. */
@@ -104,9 +105,15 @@ connect_missing(char **error)
 	if (n > 0)
 		mtm_remote_open_all(options, n, sessions, errors);
 	for (int i = 0; i < n; i++)
-	{
 		proxies[options[i].member] = (Proxy) {.session = sessions[i],.conn = mtm_remote_conn(sessions[i])};
-		if (sessions[i] == NULL && is_needed(&proxies[options[i].member]))
+	for (int i = 0; i < n; i++)
+	{
+		if (sessions[i] != NULL || !is_needed(&proxies[options[i].member]))
+			continue;
+		mtm_remote_check_access(options[i].member);
+		if (mtm_remote_found_closed(options[i].member))
+			closed_nodes |= (uint32) 1 << options[i].member;
+		else
 		{
 			failed = options[i].member;
 			*error = errors[i];
@@ -122,6 +129,8 @@ connect_all(const MtmTableRequest *request)
 	char	   *error = NULL;
 	int			failed;
 
+	if (!in_use)
+		closed_nodes = 0;
 	in_use = true;
 	may_linger = mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 	FOR_EACH_PROXY(p)
@@ -135,7 +144,6 @@ connect_all(const MtmTableRequest *request)
 	mtm_table_request_check(request);
 	while ((failed = connect_missing(&error)) != 0)
 	{
-		mtm_remote_check_access(failed);
 		if (mtm_steady_time() >= deadline)
 			raise_failure(request, failed, error);
 		(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);
@@ -181,6 +189,12 @@ mtm_proxies_connect(const MtmTableRequest *request)
 {
 	end_preparation();
 	connect_all(request);
+}
+
+bool
+mtm_proxies_are_missing(void)
+{
+	return closed_nodes != 0;
 }
 
 void

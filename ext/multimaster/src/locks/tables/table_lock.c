@@ -201,6 +201,27 @@ await_overtakers(const MtmTableRequest *request)
 	}
 }
 
+/*
+ * The writers of a node without a proxy still lock their rows at the leader, so they can be awaited and kept out there.
+ * Returns false if NOWAIT finds one.
+ */
+static bool
+lock_all_rows(const MtmTableRequest *request, const char *schema)
+{
+	struct lock_claim rows = {
+		.space = mtm_relation_key(schema, request->name),.label = request->tag.locktag_field2,
+		.mode = request->mode >= ExclusiveLock ? CERT_UPDATE : CERT_SHARE,
+		.flags = LOCK_FRESH | (request->nowait ? LOCK_TRY | LOCK_CONFIRM : 0)
+	};
+	struct lock_claim new_rows = rows;
+
+	if (request->mode < ShareLock || request->maintenance)
+		return true;
+	new_rows.mode = CERT_UPDATE;
+	new_rows.flags |= LOCK_NEW;
+	return (mtm_row_claim_all(rows, false) && mtm_row_claim_all(new_rows, false)) || !request->nowait;
+}
+
 /* Returns 0, MTM_PROXY_BUSY or MTM_PROXY_AGAIN.  A repetition makes the proxies' locks provisional again. */
 static int64
 lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
@@ -219,6 +240,8 @@ lock_on_other_nodes(const MtmTableRequest *request, const char *schema)
 	await_applied(request, answer);
 	mtm_on_table_locked(request->tag.locktag_field2, request->mode);
 	await_overtakers(request);
+	if (mtm_proxies_are_missing() && !lock_all_rows(request, schema))
+		return MTM_PROXY_BUSY;
 
 	answer = mtm_proxies_ask(request, "SELECT mtm.proxy_confirm()", 0, NULL);
 	if (answer < 0)
@@ -234,6 +257,7 @@ acquire(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 	TableLock  *lock;
 	char	   *schema;
 	int64		answer;
+	int			n_claims;
 
 	SET_LOCKTAG_RELATION(request.tag, MyDatabaseId, relid);
 	if (!look_up(&request, &schema))
@@ -258,10 +282,13 @@ acquire(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 	mtm_proxies_connect(&request);
 	if (LockTimeout > 0)
 		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+	n_claims = mtm_row_claims_count();
 	while ((answer = lock_on_other_nodes(&request, schema)) != 0)
 	{
 		if (answer == MTM_PROXY_BUSY)
 			return refuse_busy(&request);
+		/* a session that has passed the lock must not wait for the rows */
+		mtm_row_claims_truncate(n_claims);
 		mtm_table_request_check(&request);
 		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
 		mtm_proxies_connect(&request);

@@ -66,6 +66,8 @@ extern void mtm_proxies_prepare(MtmTableRequest request);
 /* Closes the connections of a request that has failed.  Raises no error. */
 extern void mtm_proxies_disconnect(void);
 extern void mtm_proxies_connect(const MtmTableRequest *request);
+/* Afterwards: is there a node that serves clients, but has accepted no proxy? */
+extern bool mtm_proxies_are_missing(void);
 /* Returns the lowest negative answer, or else the highest */
 extern int64 mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params, const char *const *params);
 /* Releases all but the first locks.  Raises no error. */
