@@ -136,6 +136,16 @@ ok(poll_until(30, sub { $c->query($other, "SELECT leader_id <> $leader FROM mtm.
 $c->disk($leader, write_errno => 0);
 ok($c->wait_online(30), 'it returns without a restart');
 is($c->query($leader, 'SELECT count(*) FROM t'), $row, 'and has every acknowledged row');
+
+# That node is a follower now, and stays in touch with the leader
+my $lock = 'SELECT pg_advisory_xact_lock(1); SELECT FROM t WHERE i = 1 FOR UPDATE';
+my $holder = $c->session($leader, setup => [ 'BEGIN', $lock, 'INSERT INTO t VALUES (0)' ]);
+$c->disk($leader, write_errno => POSIX::ENOSPC);
+is($holder->state('COMMIT'), '08007', 'the disk of a follower is full: its client gets an answer');
+is(($c->try($other, "SET lock_timeout = '30s'; $lock"))[1], '', 'and its locks are released');
+$c->disk($leader, write_errno => 0);
+ok($c->wait_online(30), 'it returns');
+is(($c->try($leader, "SET lock_timeout = '30s'; $lock"))[1], '', 'and can take locks again');
 $c->query($leader, $_) for 'ALTER SYSTEM RESET multimaster.apply_error_timeout', 'SELECT pg_reload_conf()';
 
 # --- for longer than a node may lag ----------------------------------------

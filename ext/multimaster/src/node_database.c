@@ -537,7 +537,12 @@ void
 mtm_database_lock(struct order *order, uint64 now_ms, bool stopped)
 {
 	mtm_fence_serve(order, now_ms, stopped);
-	mtm_claims_serve(order, now_ms);
+
+	/*
+	 * The locks of an abandoned proposal are kept until its outcome is known, which a node with a full log cannot learn.
+	 * Once it is out of service, it therefore falls silent, and the leader takes its locks away.
+	 */
+	mtm_claims_serve(mtm_disk_full_ms(now_ms) > 0 && !mtm_serves() ? NULL : order, now_ms);
 }
 
 void
