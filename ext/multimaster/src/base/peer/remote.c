@@ -281,9 +281,8 @@ mtm_remote_found_closed(int member)
 {
 	const Refusals *series = &refusals[member];
 
-	return !mtm_shared->eventual &&
-		(series->sqlstate == ERRCODE_CANNOT_CONNECT_NOW ||
-		 (series->sqlstate == ERRCODE_TOO_MANY_CONNECTIONS && series->last_ms >= series->first_ms + FULL_MS));
+	return series->sqlstate == ERRCODE_CANNOT_CONNECT_NOW ||
+		(series->sqlstate == ERRCODE_TOO_MANY_CONNECTIONS && series->last_ms >= series->first_ms + FULL_MS);
 }
 
 /* Returns false while the attempt goes on */

@@ -12,8 +12,8 @@
  * R4. A session is closed with its memory context at the latest.
  * R5. Unless a database is given, a session to a member connects to the current one, or to the home if that is
  *	   not replicated.  A session by connection string connects to the database in it, which for a member is the home.
- * R6. A member of a synchronous cluster can be online and yet closed to new sessions: it is in a smart shutdown, or has
- *	   had no slot for a while.  Statements on other nodes do without it, as if it were down.
+ * R6. A member can be online and yet closed to new sessions: it is in a smart shutdown, or has
+ *	   had no slot for a while.  Statements that can do without a node that is down do without this one too.
  *
  *-------------------------------------------------------------------------
  */

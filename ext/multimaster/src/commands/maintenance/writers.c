@@ -30,7 +30,7 @@
 #include "utils/syscache.h"
 
 #include "base/compat/proc.h"
-#include "base/peer/remote.h"
+#include "base/peer/peer.h"
 #include "capture/writeset/capture.h"
 #include "capture/writeset/writer_key.h"
 #include "consensus/commit_order/turn.h"

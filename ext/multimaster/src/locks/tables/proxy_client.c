@@ -89,7 +89,7 @@ raise_failure(const MtmTableRequest *request, int node, const char *cause)
 
 /* Tries once.  Returns a node that has failed, or 0. */
 static int
-connect_missing(char **error)
+connect_missing(const MtmTableRequest *request, char **error)
 {
 	MtmRemoteOptions options[MTM_MAX_NODES];
 	MtmRemote  *sessions[MTM_MAX_NODES];
@@ -111,7 +111,8 @@ connect_missing(char **error)
 		if (sessions[i] != NULL || !is_needed(&proxies[options[i].member]))
 			continue;
 		mtm_remote_check_access(options[i].member);
-		if (mtm_remote_found_closed(options[i].member))
+		/* the lock manager stands in for the proxy, and maintenance is correct without either */
+		if ((mtm_claims_apply() || request->maintenance) && mtm_remote_found_closed(options[i].member))
 			closed_nodes |= (uint32) 1 << options[i].member;
 		else
 		{
@@ -142,7 +143,7 @@ connect_all(const MtmTableRequest *request)
 			disconnect(p);
 	}
 	mtm_table_request_check(request);
-	while ((failed = connect_missing(&error)) != 0)
+	while ((failed = connect_missing(request, &error)) != 0)
 	{
 		if (mtm_steady_time() >= deadline)
 			raise_failure(request, failed, error);
