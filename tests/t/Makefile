@@ -21,6 +21,7 @@
 #	make migrations				over 100 migration steps and pg_partman, which it installs, under writers and pg_dump;
 #								MTM_TEST_MODES='stock strict relaxed async' selects the servers
 #	make parallel				readers check the commit order while apply workers are killed
+#	make injection-points		a wait, an error, a termination and a kill at each handover between processes
 #	make random-runs			the comparison and load tests, with parallel apply in runs of random length
 #	make timed					the tests that depend on the length of a load, with loads of a minute
 #	make major					upgrades from PostgreSQL 15 to NEW_VERSION=18, which it installs
@@ -114,6 +115,9 @@ migrations: tools
 parallel: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) -v --timer long/parallel_kills.t
 
+injection-points: tools
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/injection_points.t
+
 major: tools
 	pgbin=$$(../versions/provide.sh $(NEW_VERSION)) && \
 		MTM_TEST_NEW_PGBIN=$$pgbin MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer $(MAJOR_TESTS)
@@ -177,4 +181,4 @@ folders:
 clean:
 	rm -rf log
 
-.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel major overload queue comparisons lease-mutations pictures at-length timed random-runs folders release-steps clean
+.PHONY: tools check loads long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel injection-points major overload queue comparisons lease-mutations pictures at-length timed random-runs folders release-steps clean

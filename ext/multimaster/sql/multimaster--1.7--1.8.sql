@@ -20,3 +20,14 @@ REVOKE ALL ON FUNCTION mtm.check_databases FROM PUBLIC;
 CREATE FUNCTION mtm.has_standard_level(database name) RETURNS bool
 AS 'MODULE_PATHNAME', 'mtm_has_standard_level' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.has_standard_level IS 'whether a database has all the settings of the level strict-leased';
+
+-- ---- waits ----
+
+CREATE FUNCTION mtm.get_waits(OUT pid int, OUT wait_event text, OUT wait_start timestamptz,
+	OUT awaited_pid int, OUT awaited_node int, OUT awaited_index int8)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_waits' LANGUAGE C VOLATILE ROWS 16;
+
+CREATE VIEW mtm.waits AS SELECT * FROM mtm.get_waits();
+COMMENT ON VIEW mtm.waits IS 'the processes of this node that are waiting for another process or node';
+GRANT SELECT ON mtm.waits TO PUBLIC;

@@ -224,6 +224,8 @@ _PG_init(void)
 	mtm_db_init();
 	mtm_launcher_init();
 	mtm_node_session_init();
+	mtm_pulse_init();
+	mtm_injection_init();
 	mtm_stuck_init();
 	mtm_divergence_init();
 	mtm_shield_init();

@@ -180,11 +180,9 @@ mtm_database_applied(const struct order *order)
 bool
 mtm_database_is_stuck(uint64 now_ms)
 {
-	if (mtm_stuck_log_full(mtm_disk_full_ms(now_ms)))
-		return true;
-	mtm_stuck_watch_pulse(mtm_shared->applier_procno != MTM_NO_PROC, now_ms);
-	return mtm_stuck_too_long() &&
-		mtm_turn->flow.lag_ms >= (uint64) mtm_apply_error_timeout * 1000;
+	mtm_watchdog_tick(now_ms);
+	return mtm_stuck_log_full(mtm_disk_full_ms(now_ms)) || mtm_watchdog_is_stuck() ||
+		(mtm_stuck_too_long() && mtm_turn->flow.lag_ms >= (uint64) mtm_apply_error_timeout * 1000);
 }
 
 int

@@ -73,7 +73,7 @@ is($changes->state('CREATE TABLE made_without (id int PRIMARY KEY)'), '', 'DDL w
 cmp_ok(time - $began, '>', 3, 'as long as it may pass');
 is($c->status_of($STUCK), 'stuck', 'it is stuck then');
 like(ask($STUCK, 'SELECT status_text FROM mtm.status()'),
-	qr/for \d+ s .*: the applier's process does not run\.  Check whether a disk is unresponsive/, 'and says why');
+	qr/for \d+ s .*: process $applier \(multimaster applier\) does not run\.  Check whether a disk is unresponsive/, 'and says why');
 kill 'CONT', $applier;
 becomes('online', 'it goes on by itself');
 is($c->query($STUCK, 'SELECT count(*) FROM made_without'), '0', 'and has what the others made');

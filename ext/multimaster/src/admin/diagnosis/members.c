@@ -360,6 +360,17 @@ diagnose_applied_rows(Findings *f, const MtmMemberStatus *m)
 }
 
 static void
+diagnose_progress(Findings *f)
+{
+	const MtmStall stall = mtm_stall();
+
+	if (stall.since_ms != 0 && stall.is_ddl)
+		mtm_problem(f, "slow_ddl", MTM_NOTICE, f->my_id, "Node %d %s.", f->my_id, mtm_stall_text(&stall))->remedy = pstrdup(stall.remedy);
+	else if (stall.since_ms != 0)
+		mtm_problem(f, "apply_stalled", MTM_RISK, f->my_id, "Node %d %s.", f->my_id, mtm_stall_text(&stall))->remedy = pstrdup(stall.remedy);
+}
+
+static void
 diagnose_state(Findings *f, const MtmMemberStatus *m)
 {
 	f->local = m->id == f->my_id;
@@ -376,6 +387,8 @@ diagnose_state(Findings *f, const MtmMemberStatus *m)
 		report_stuck(f, m);
 	else if (m->state != ORDER_NODE_ONLINE)
 		report_catching_up(f, m);
+	if (f->local && m->state != ORDER_NODE_DISABLED && m->state != ORDER_NODE_STUCK)
+		diagnose_progress(f);
 	f->local = false;
 	if (m->state == ORDER_NODE_ONLINE)
 		diagnose_service(f, m);

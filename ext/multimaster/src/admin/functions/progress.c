@@ -1,14 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * progress.c
- *		mtm.catchup, mtm.flow_control and mtm.stat_throttle.  They read shared memory
+ *		mtm.catchup, mtm.flow_control, mtm.stat_throttle and mtm.waits.  They read shared memory
  *		only, hence answer in every state of the node.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "catalog/pg_authid_d.h"
 #include "fmgr.h"
+#include "miscadmin.h"
+#include "storage/proc.h"
+#include "utils/acl.h"
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
@@ -18,6 +22,7 @@
 PG_FUNCTION_INFO_V1(mtm_catchup);
 PG_FUNCTION_INFO_V1(mtm_flow_control_state);
 PG_FUNCTION_INFO_V1(mtm_stat_throttle);
+PG_FUNCTION_INFO_V1(mtm_get_waits);
 
 /* What a DBA is to make of this member */
 static const char *
@@ -148,6 +153,40 @@ mtm_stat_throttle(PG_FUNCTION_ARGS)
 			mtm_row_bigint(&row, "waits", (int64) stats.waits);
 			mtm_row_interval(&row, "wait_time", (int64) stats.wait_us);
 		}
+		mtm_rows_add(&row);
+	}
+	return (Datum) 0;
+}
+
+/* A role sees the waits that it can see in pg_stat_activity */
+Datum
+mtm_get_waits(PG_FUNCTION_ARGS)
+{
+	const bool	sees_all = has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS);
+	MtmRow		row;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	for (int procno = 0; procno < MaxBackends; procno++)
+	{
+		const MtmWaitState wait = mtm_wait_state(procno);
+		int			partner = wait.pid;
+		int			owner;
+
+		if (wait.waiter == 0 || wait.event == MTM_WAIT_IDLE ||
+			(!sees_all && !has_privs_of_role(GetUserId(), ProcGlobal->allProcs[procno].roleId)))
+			continue;
+		if (partner == 0 && wait.index > mtm_turn_applied() && mtm_turn_owner(&owner))
+			partner = mtm_pid_of(owner);
+		mtm_row_int(&row, "pid", wait.waiter);
+		mtm_row_text(&row, "wait_event", mtm_wait_name(wait.event));
+		mtm_row_set(&row, "wait_start", TimestampTzGetDatum(GetCurrentTimestamp() - (mtm_steady_time() - wait.since)));
+		if (partner != 0)
+			mtm_row_int(&row, "awaited_pid", partner);
+		if (wait.node != 0)
+			mtm_row_int(&row, "awaited_node", wait.node);
+		if (wait.index != 0)
+			mtm_row_bigint(&row, "awaited_index", (int64) wait.index);
 		mtm_rows_add(&row);
 	}
 	return (Datum) 0;

@@ -80,6 +80,8 @@ const char *
 mtm_catchup_sentence(int state, const MtmMemberStatus *self)
 {
 	const MtmShared *s = mtm_shared;
+	const MtmStall stall = mtm_stall();
+	const char *stalled = stall.since_ms != 0 && !stall.is_ddl ? psprintf("  It %s.", mtm_stall_text(&stall)) : NULL;
 
 	if (state == ORDER_NODE_RECOVERY && s->collation_check != MTM_COLLATIONS_CHECKED)
 		return mtm_collations_sentence();
@@ -87,8 +89,10 @@ mtm_catchup_sentence(int state, const MtmMemberStatus *self)
 		return "Node is joining the cluster and fetching the changes made since its copy began.  If it makes no progress, run SELECT mtm.finish_join().";
 	if (mtm_is_left_behind())
 		return psprintf("Node was left behind because it lagged by more than multimaster.max_online_lag: %s.  "
-						"It goes online when it has kept up for a while.  Check its disk, and its applier in pg_stat_activity.",
-						progress_text(self));
+						"It goes online when it has kept up for a while.%s",
+						progress_text(self), stalled ? stalled : "  Check its disk, and its applier in pg_stat_activity.");
+	if (stalled != NULL)
+		return psprintf("Node is catching up: %s.%s", progress_text(self), stalled);
 	if (state == ORDER_NODE_CATCHUP)
 		return psprintf("Node is catching up and will be online in a moment: %s.", progress_text(self));
 	if (mtm_start_error() != NULL)

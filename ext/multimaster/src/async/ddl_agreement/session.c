@@ -942,6 +942,8 @@ mtm_agree_store(const MtmJournalEntry *entry)
 	send_parts(entry);
 	/* here it has just been done */
 	ask_all(me, "SELECT mtm.try_statement($1)", 1, params, NULL, NULL);
+	mtm_statement_timer_stop();
+	CHECK_FOR_INTERRUPTS();
 	store(me, others == 0, version);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{

@@ -121,9 +121,8 @@ mtm_background_housekeeping(void)
 bool
 mtm_background_sleep(long ms, MtmWait wait)
 {
-	bool		woken = mtm_nap(ms, wait);
+	bool		woken = mtm_wait(ms, wait) != WL_TIMEOUT;
 
-	CHECK_FOR_INTERRUPTS();
 	mtm_background_housekeeping();
 	return woken;
 }

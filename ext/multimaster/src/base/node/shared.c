@@ -25,6 +25,7 @@ mtm_shared_request(void)
 {
 	RequestAddinShmemSpace(sizeof(MtmShared));
 	RequestNamedLWLockTranche("multimaster", 2);
+	mtm_waits_request();
 	mtm_shared_areas_request();
 }
 

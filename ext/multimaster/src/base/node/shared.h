@@ -23,6 +23,7 @@
 #include "storage/latch.h"
 #include "storage/lwlock.h"
 
+#include "base/util/util.h"
 #include "core/order/order.h"
 #include "link_cause.h"
 
@@ -201,19 +202,6 @@ mtm_lease_clock_ms(void)
 
 	clock_gettime(CLOCK_BOOTTIME, &ts);
 	return (uint64) ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
-}
-
-/*
- * For waits and periods, in the place of GetCurrentTimestamp(): a clock that is set back must not
- * prolong them.  It is no time of day, and the same in all processes.  0 is long ago.
- */
-static inline TimestampTz
-mtm_steady_time(void)
-{
-	struct timespec ts;
-
-	clock_gettime(CLOCK_MONOTONIC, &ts);
-	return USECS_PER_DAY + ts.tv_sec * USECS_PER_SEC + ts.tv_nsec / 1000;
 }
 
 #endif							/* MTM_SHARED_H */

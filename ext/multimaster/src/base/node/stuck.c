@@ -7,14 +7,13 @@
  * Meanwhile the node shows old rows.  After multimaster.apply_error_timeout it
  * says so (ORDER_NODE_STUCK) and serves nobody, until the applier gets further.
  *
- * K1. An applier that waits for a lock, or needs long for a large transaction, is slow
+ * K1. An applier that needs long for a transaction, or waits for a process that is working, is slow
  *	   (commit/flow.c), not stuck.
  * K2. What counts is the time since the first failure at the same place, not how
  *	   often it was tried: a single attempt may take minutes.
  * K3. An applier that cannot start, or ends, has failed as well.
- * K4. So has one whose process does not run, since a disk does not answer or somebody
- *	   has stopped it.  Its pulse (pulse.c) counts the seconds; the consensus worker
- *	   looks whether it does.
+ * K4. A node can also be stuck without an error.  The watchdog (replication/applier/watchdog.c)
+ *	   decides that, and stores its finding here.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,18 +32,13 @@ int			mtm_apply_error_timeout;
 #define AREA_NAME	"multimaster applier's error"
 #define GENERAL_REMEDY	"Fix the cause; see the server log for details."
 
-/* K4: a disk may be silent for longer than an error may last */
-#define PULSE_TIMEOUTS		4
-
 typedef struct Stuck
 {
 	LWLock	   *lock;
 	/* Lease clock; 0: nothing is wrong.  Written by the applier with the lock, read without */
 	pg_atomic_uint64 since_ms;
-	/* K4.  Written by the applier's pulse, read by the worker */
-	pg_atomic_uint32 pulse;
 	/* With the lock */
-	bool		no_pulse;		/* that is what is wrong */
+	MtmStall	stall;			/* K4 */
 	char		error[MTM_REASON_MAX];
 	char		public_error[MTM_REASON_MAX];
 	char		remedy[256];
@@ -59,7 +53,6 @@ area_init(void *memory)
 {
 	stuck = memory;
 	pg_atomic_init_u64(&stuck->since_ms, 0);
-	pg_atomic_init_u32(&stuck->pulse, 0);
 	stuck->lock = &GetNamedLWLockTranche(AREA_NAME)[0].lock;
 }
 
@@ -67,7 +60,7 @@ void
 mtm_stuck_init(void)
 {
 	DefineCustomIntVariable("multimaster.apply_error_timeout",
-							"Sets how long an error may block replication on this node before it refuses clients.",
+							"Sets how long an error or a deadlock may block replication on this node before it refuses clients.",
 							"Until then, clients read stale data.  An unresponsive disk is tolerated four times as long.  -1 disables the limit.",
 							&mtm_apply_error_timeout,
 							5, -1, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
@@ -91,7 +84,6 @@ note(const char *error, const char *public_error, const char *remedy)
 {
 	LWLockAcquire(stuck->lock, LW_EXCLUSIVE);
 	write_cause(error, public_error, remedy);
-	stuck->no_pulse = false;
 	if (pg_atomic_read_u64(&stuck->since_ms) == 0)
 		pg_atomic_write_u64(&stuck->since_ms, mtm_lease_clock_ms());
 	LWLockRelease(stuck->lock);
@@ -161,48 +153,40 @@ mtm_stuck_over(void)
 		pg_atomic_write_u64(&stuck->since_ms, 0);
 }
 
+/* ---- stalls (K4) ---- */
+
+/* The applier may have been suspended while it holds the lock */
 void
-mtm_stuck_show_pulse(void)
+mtm_stall_publish(const MtmStall *stall)
 {
-	mtm_pulse_count_in(&stuck->pulse);
+	if (!LWLockConditionalAcquire(stuck->lock, LW_EXCLUSIVE))
+		return;
+	stuck->stall = *stall;
+	LWLockRelease(stuck->lock);
 }
 
-/* ---- the consensus worker ---- */
-
-/* K4.  Must not wait for the lock: the applier may have been stopped while it holds it */
-void
-mtm_stuck_watch_pulse(bool runs, uint64 now_ms)
+MtmStall
+mtm_stall(void)
 {
-	static uint32 seen = 0;
-	static uint64 seen_ms = 0;
-	static bool told = false;
-	uint32		pulse = pg_atomic_read_u32(&stuck->pulse);
-	uint64		silent_ms;
+	MtmStall	stall;
 
-	if (!runs || seen_ms == 0 || pulse != seen)
-	{
-		seen = pulse;
-		seen_ms = now_ms;
-	}
-	silent_ms = now_ms - seen_ms;
-	if (told == (mtm_apply_error_timeout >= 0 &&
-				 silent_ms >= (uint64) Max(mtm_apply_error_timeout, 1) * 1000 * PULSE_TIMEOUTS) ||
-		!LWLockConditionalAcquire(stuck->lock, LW_EXCLUSIVE))
-		return;
-	told = !told;
-	if (!told && stuck->no_pulse)
-	{
-		stuck->no_pulse = false;
-		pg_atomic_write_u64(&stuck->since_ms, 0);
-	}
-	else if (told && pg_atomic_read_u64(&stuck->since_ms) == 0)
-	{
-		write_cause("the applier's process does not run", "the applier's process does not run",
-					"Check whether a disk is unresponsive or the process has been suspended.");
-		stuck->no_pulse = true;
-		pg_atomic_write_u64(&stuck->since_ms, mtm_lease_clock_ms() - silent_ms);
-	}
+	LWLockAcquire(stuck->lock, LW_SHARED);
+	stall = stuck->stall;
 	LWLockRelease(stuck->lock);
+	return stall;
+}
+
+static long
+stall_seconds(const MtmStall *stall)
+{
+	return (long) ((mtm_lease_clock_ms() - stall->since_ms) / 1000);
+}
+
+char *
+mtm_stall_text(const MtmStall *stall)
+{
+	return psprintf("%s for %ld s: %s", stall->is_ddl ? "has been executing another node's DDL" : "has applied nothing",
+					stall_seconds(stall), stall->chain);
 }
 
 /* ---- whoever asks ---- */
@@ -237,6 +221,7 @@ mtm_stuck_cause(void)
 	char		error[MTM_REASON_MAX];
 	char		public_error[MTM_REASON_MAX];
 	char		remedy[sizeof(stuck->remedy)];
+	const MtmStall stall = mtm_stall();
 
 	if (stuck->log_full_s > 0)
 	{
@@ -244,6 +229,8 @@ mtm_stuck_cause(void)
 
 		return (MtmStuckCause) {.seconds = stuck->log_full_s,.error = full,.public_error = full,.remedy = pstrdup("Free up space on that disk.")};
 	}
+	if (stall.is_stuck && !mtm_stuck_too_long())
+		return (MtmStuckCause) {stall_seconds(&stall), pstrdup(stall.chain), pstrdup(stall.chain), pstrdup(stall.remedy)};
 	LWLockAcquire(stuck->lock, LW_SHARED);
 	cause.seconds = (long) (stuck_ms() / 1000);
 	strlcpy(error, stuck->error, sizeof(error));

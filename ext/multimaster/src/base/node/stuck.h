@@ -20,10 +20,21 @@ extern void mtm_stuck_over(void);
 /* Applier: its process ends */
 extern void mtm_stuck_no_process(void);
 
-/* Applier: its process runs, as long as this counts */
-extern void mtm_stuck_show_pulse(void);
-/* Consensus worker: does it?  By the clock that judges the silence of others (consensus/worker/clock.c) */
-extern void mtm_stuck_watch_pulse(bool runs, uint64 now_ms);
+/* Work that has made no progress for a while, as the watchdog sees it */
+typedef struct MtmStall
+{
+	uint64		since_ms;		/* by the lease clock; 0 if there is none */
+	bool		is_ddl;			/* another node's DDL before its commit, rather than the commit order */
+	bool		is_stuck;		/* it will not end by itself */
+	char		chain[512];		/* who waits for whom, as part of a sentence; names no user data */
+	char		remedy[256];
+} MtmStall;
+
+/* For the watchdog.  Does nothing if it would have to wait. */
+extern void mtm_stall_publish(const MtmStall *stall);
+extern MtmStall mtm_stall(void);
+/* "has applied nothing for 12 s: ...", to follow "Node" */
+extern char *mtm_stall_text(const MtmStall *stall);
 
 /* For longer than multimaster.apply_error_timeout; only while there is something to apply */
 extern bool mtm_stuck_too_long(void);

@@ -1,12 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * pulse.c
- *		An alarm, once a second, that does not depend on the time of day.
+ *		A signal that shows that a process runs, and an alarm that does not depend on the time of day.
  *
- * PostgreSQL's timeouts are times of day: when the clock is set back an hour,
- * those that run take an hour longer.  A session can bear that.  A process that
- * applies cannot, since all commits of its node wait behind it.  So it has a
- * timer of its own.
+ * Every process counts this signal in its handler.  One that is busy or sleeping does so at once, but
+ * one that is suspended, or blocked in the kernel by a disk, does not.
+ *
+ * Processes that apply also get it from a timer of their own, once a second.  PostgreSQL's timeouts
+ * take an hour longer when the clock is set back an hour, and all commits of the node would wait that long.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,21 +21,26 @@
 #include "storage/proc.h"
 #include "utils/timeout.h"
 
+#include "base/compat/proc.h"
 #include "pulse.h"
+#include "shared_area.h"
+#include "waits.h"
 
 /* PostgreSQL has no use for it, and debuggers pass it on */
 #define PULSE_SIGNAL	SIGVTALRM
 
-static pg_atomic_uint32 *volatile count = NULL;
+static volatile uint32 *counts = NULL;	/* in shared memory, by pgprocno */
 static void (*volatile callback) (void) = NULL;
 
 static void
-handle_pulse(SIGNAL_ARGS)
+handle_pulse(int signo, siginfo_t *info, void *context)
 {
 	int			save_errno = errno;
 
-	if (count != NULL)
-		pg_atomic_fetch_add_u32(count, 1);
+	if (MyProc != NULL)
+		counts[mtm_my_procno]++;
+	if (info->si_code != SI_TIMER)
+		return;
 	if (callback != NULL)
 		callback();
 	/* it may be overdue; if not, an early look for a deadlock does no harm */
@@ -44,6 +50,23 @@ handle_pulse(SIGNAL_ARGS)
 	errno = save_errno;
 }
 
+static void
+init_memory(void *memory)
+{
+	counts = memory;
+}
+
+void
+mtm_pulse_init(void)
+{
+	const struct sigaction action = {.sa_sigaction = handle_pulse,.sa_flags = SA_SIGINFO | SA_RESTART};
+
+	mtm_shared_area_add("multimaster pulses", 0, sizeof(uint32), init_memory);
+	/* the postmaster's children inherit it */
+	if (sigaction(PULSE_SIGNAL, &action, NULL) != 0)
+		elog(FATAL, "could not install a signal handler: %m");
+}
+
 void
 mtm_pulse_begin(void)
 {
@@ -51,7 +74,6 @@ mtm_pulse_begin(void)
 	const struct itimerspec period = {.it_value.tv_sec = 1,.it_interval.tv_sec = 1};
 	timer_t		timer;
 
-	pqsignal(PULSE_SIGNAL, handle_pulse);
 	if (timer_create(CLOCK_MONOTONIC, &event, &timer) != 0 || timer_settime(timer, 0, &period, NULL) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_RESOURCES),
@@ -59,10 +81,15 @@ mtm_pulse_begin(void)
 				 errhint("Raise the limit of pending signals (ulimit -i) for the server's user.")));
 }
 
-void
-mtm_pulse_count_in(pg_atomic_uint32 *counter)
+uint32
+mtm_pulse_probe(int procno)
 {
-	count = counter;
+	const uint32 count = counts[procno];
+	const int	pid = mtm_pid_of(procno);
+
+	if (pid != 0)
+		(void) kill(pid, PULSE_SIGNAL);
+	return count;
 }
 
 void

@@ -11,6 +11,7 @@
 #include "attempt.h"			/* catching an error in a subtransaction */
 #include "blockers.h"			/* who waits for this process? */
 #include "freed_memory.h"		/* the C library is to keep it */
+#include "injection.h"			/* places at which tests hold or fail a process */
 #include "libraries.h"			/* ours in shared_preload_libraries */
 #include "lock_scope.h"			/* releasing locks early */
 #include "own_rights.h"			/* our tables in a user's session */
@@ -20,7 +21,8 @@
 #include "server_stop.h"		/* is it being shut down? */
 #include "shared_area.h"		/* shared memory of other modules */
 #include "socket_input.h"		/* has the client sent more? */
-#include "waits.h"				/* wait events */
+#include "steady_time.h"		/* a clock that is never set back */
+#include "waits.h"				/* waiting for another process or node */
 #include "worker_start.h"		/* dynamic background workers */
 
 #endif							/* MTM_UTIL_H */

@@ -1,19 +1,52 @@
 /*-------------------------------------------------------------------------
  *
  * waits.c
- *		Named wait events.
+ *		Sleeps, and publishes what each process waits for.
  *
- * Registering a name takes a lock and can fail, which a commit callback cannot afford.
- * The postmaster therefore registers all of them, and its children inherit the numbers.
+ * A wait usually consists of many sleeps.  A sleep continues the previous one for the same event if it follows soon,
+ * belongs to the same statement and transaction, and names no other process or log entry.
+ *
+ * Only its own process writes a slot, so there are no locks.  The version is odd during a change.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
+#include "storage/procsignal.h"
+#include "utils/timeout.h"
+#include "utils/timestamp.h"
 
+#include "base/compat/proc.h"
 #include "base/compat/wait_events.h"
+#include "shared_area.h"
+#include "steady_time.h"
 #include "waits.h"
+
+/* The longest time between two sleeps of one wait */
+#define MAX_GAP_MS		500
+
+typedef struct WaitSlot
+{
+	volatile uint32 version;
+	MtmWaitState state;
+} WaitSlot;
+
+/* Every commit writes its slot, so neighbors must not share a cache line */
+typedef union PaddedSlot
+{
+	WaitSlot	slot;
+	char		pad[PG_CACHE_LINE_SIZE];
+} PaddedSlot;
+
+typedef struct LastSleep
+{
+	MtmWaitState state;
+	TimestampTz ended;
+	TimestampTz statement;
+	LocalTransactionId lxid;
+} LastSleep;
 
 static const char *const names[MTM_N_WAITS] = {
 	[MTM_WAIT_ADMIN] = "MultimasterAdmin",
@@ -23,6 +56,7 @@ static const char *const names[MTM_N_WAITS] = {
 	[MTM_WAIT_DDL] = "MultimasterDDL",
 	[MTM_WAIT_HOT_ROW] = "MultimasterHotRow",
 	[MTM_WAIT_IDLE] = "MultimasterIdle",
+	[MTM_WAIT_INJECTION] = "MultimasterInjectionPoint",
 	[MTM_WAIT_LEADER] = "MultimasterLeader",
 	[MTM_WAIT_LOCK] = "MultimasterLock",
 	[MTM_WAIT_MAINTENANCE] = "MultimasterMaintenance",
@@ -37,7 +71,23 @@ static const char *const names[MTM_N_WAITS] = {
 };
 
 static uint32 events[MTM_N_WAITS];
+static PaddedSlot *slots = NULL;	/* by pgprocno; NULL if the library was not preloaded */
+static LastSleep last_sleeps[MTM_N_WAITS];
+static bool timer_resumed = false;
 
+static void
+init_memory(void *memory)
+{
+	slots = memory;
+}
+
+void
+mtm_waits_request(void)
+{
+	mtm_shared_area_add("multimaster waits", 0, sizeof(PaddedSlot), init_memory);
+}
+
+/* Registering a name can fail, which a commit callback cannot afford.  So the postmaster registers all of them. */
 void
 mtm_waits_startup(void)
 {
@@ -45,19 +95,162 @@ mtm_waits_startup(void)
 		events[i] = mtm_new_wait_event(names[i]);
 }
 
-uint32
-mtm_wait_event(MtmWait wait)
+const char *
+mtm_wait_name(MtmWait event)
 {
-	Assert(wait < MTM_N_WAITS);
-	/* there are no names if the library was not preloaded */
-	return events[wait] != 0 ? events[wait] : PG_WAIT_EXTENSION;
+	Assert(event < MTM_N_WAITS);
+	return names[event];
 }
 
-bool
-mtm_nap(long ms, MtmWait wait)
+uint32
+mtm_wait_event(MtmWait event)
 {
-	int			woken = WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, mtm_wait_event(wait));
+	Assert(event < MTM_N_WAITS);
+	/* there are no names if the library was not preloaded */
+	return events[event] != 0 ? events[event] : PG_WAIT_EXTENSION;
+}
 
-	ResetLatch(MyLatch);
-	return (woken & WL_LATCH_SET) != 0;
+/* ---- publishing ---- */
+
+static void
+publish(MtmWaitState state)
+{
+	WaitSlot   *slot = &slots[mtm_my_procno].slot;
+
+	Assert(slot->version % 2 == 0);
+	slot->version++;
+	pg_write_barrier();
+	slot->state = state;
+	pg_write_barrier();
+	slot->version++;
+}
+
+static bool
+continues(const LastSleep *last, const MtmWaitFor *what, TimestampTz now)
+{
+	return !TimestampDifferenceExceeds(last->ended, now, MAX_GAP_MS) &&
+		last->statement == GetCurrentStatementStartTimestamp() && last->lxid == mtm_proc_lxid(MyProc) &&
+		(last->state.pid == 0 || last->state.pid == what->pid) &&
+		(last->state.index == 0 || last->state.index == what->index);
+}
+
+void
+mtm_wait_begin(const MtmWaitFor *what)
+{
+	LastSleep  *last = &last_sleeps[what->event];
+	TimestampTz since = mtm_steady_time();
+
+	if (slots == NULL || MyProc == NULL)
+		return;
+	if (continues(last, what, since))
+		since = last->state.since;
+	last->state = (MtmWaitState) {MyProcPid, what->event, what->pid, what->node, what->index, since};
+	last->statement = GetCurrentStatementStartTimestamp();
+	last->lxid = mtm_proc_lxid(MyProc);
+	publish(last->state);
+}
+
+void
+mtm_wait_end(void)
+{
+	if (slots == NULL || MyProc == NULL)
+		return;
+	last_sleeps[slots[mtm_my_procno].slot.state.event].ended = mtm_steady_time();
+	publish((MtmWaitState) {0});
+}
+
+void
+mtm_wait_restart(MtmWait event)
+{
+	last_sleeps[event].ended = 0;
+}
+
+MtmWaitState
+mtm_wait_state(int procno)
+{
+	const WaitSlot *slot = &slots[procno].slot;
+	const uint32 version = slot->version;
+	MtmWaitState state;
+
+	pg_read_barrier();
+	state = slot->state;
+	pg_read_barrier();
+	/* A process that changes its slot is not sleeping.  One that was terminated may have left it behind. */
+	if (version % 2 != 0 || version != slot->version || state.waiter != mtm_pid_of(procno))
+		return (MtmWaitState) {0};
+	return state;
+}
+
+/* Before PostgreSQL 17, a free PGPROC keeps its last PID.  Its latch does not. */
+int
+mtm_pid_of(int procno)
+{
+	return procno < 0 ? 0 : ProcGlobal->allProcs[procno].procLatch.owner_pid;
+}
+
+/* ---- sleeping ---- */
+
+static int
+sleep_once(long ms, const MtmWaitFor *what)
+{
+	const uint32 info = what->shown_as != 0 ? what->shown_as : mtm_wait_event(what->event);
+	const int	wake = (what->no_latch ? 0 : WL_LATCH_SET) | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH;
+	int			woken;
+
+	if (what->cv != NULL)
+		return ConditionVariableTimedSleep(what->cv, ms, info) ? WL_TIMEOUT : WL_LATCH_SET;
+	woken = what->socket_events == 0 ? WaitLatch(MyLatch, wake, ms, info) :
+		WaitLatchOrSocket(MyLatch, wake | what->socket_events, what->socket, ms, info);
+	if (!what->no_latch)
+		ResetLatch(MyLatch);
+	return woken;
+}
+
+int
+mtm_sleep(long ms, const MtmWaitFor *what)
+{
+	volatile int woken = 0;
+
+	Assert(what->cv == NULL || (what->socket_events == 0 && !what->hold_cancel && !what->no_latch));
+	mtm_wait_begin(what);
+	PG_TRY();
+	{
+		woken = sleep_once(ms, what);
+	}
+	PG_FINALLY();
+	{
+		mtm_wait_end();
+	}
+	PG_END_TRY();
+
+	if (!what->hold_cancel)
+		CHECK_FOR_INTERRUPTS();
+	else if (ProcSignalBarrierPending && InterruptHoldoffCount == 0 && CritSectionCount == 0)
+		ProcessProcSignalBarrier();
+	return woken;
+}
+
+/* ---- statement_timeout during a commit ---- */
+
+void
+mtm_statement_timer_resume(void)
+{
+	/* in a procedure that commits, it is still running */
+	if (MyBackendType != B_BACKEND || StatementTimeout <= 0 || get_timeout_active(STATEMENT_TIMEOUT) ||
+		get_timeout_start_time(STATEMENT_TIMEOUT) < GetCurrentTransactionStartTimestamp())
+		return;
+	timer_resumed = true;
+	/* Slow deferred triggers or a late Sync message can use up the time.  One server would still commit. */
+	if (get_timeout_finish_time(STATEMENT_TIMEOUT) <= GetCurrentTimestamp())
+		enable_timeout_after(STATEMENT_TIMEOUT, StatementTimeout);
+	else
+		enable_timeout_at(STATEMENT_TIMEOUT, get_timeout_finish_time(STATEMENT_TIMEOUT));
+}
+
+void
+mtm_statement_timer_stop(void)
+{
+	if (timer_resumed)
+		disable_timeout(STATEMENT_TIMEOUT, true);
+	timer_resumed = false;
 }

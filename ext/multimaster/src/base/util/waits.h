@@ -1,15 +1,23 @@
 /*-------------------------------------------------------------------------
  *
  * waits.h
- *		What a process waits for, as pg_stat_activity shows it.
+ *		The one way to wait for another process or node.
  *
- * docs/reference/wait-events.md describes each event.  Before PostgreSQL 17, an
- * extension cannot name its wait events, and all appear as "Extension".
+ * A caller loops over its own condition, and sleeps with mtm_wait():
+ *
+ *		while (!worker_is_done())
+ *			mtm_wait(1000, MTM_WAIT_APPLY,.pid = worker_pid);
+ *
+ * Each sleep publishes what it is for, and serves interrupts.  The view mtm.waits shows that, and the
+ * watchdog follows it from process to process.  docs/reference/wait-events.md describes the events.
  *
  *-------------------------------------------------------------------------
  */
 #ifndef MTM_WAITS_H
 #define MTM_WAITS_H
+
+#include "datatype/timestamp.h"
+#include "storage/condition_variable.h"
 
 typedef enum MtmWait
 {
@@ -20,6 +28,7 @@ typedef enum MtmWait
 	MTM_WAIT_DDL,				/* DDL on other nodes, or other DDL */
 	MTM_WAIT_HOT_ROW,			/* the cluster-wide lock on a hot row */
 	MTM_WAIT_IDLE,				/* work, in a background process */
+	MTM_WAIT_INJECTION,			/* a test to release an injection point */
 	MTM_WAIT_LEADER,			/* the leader's answer to a strong read */
 	MTM_WAIT_LOCK,				/* a cluster-wide lock */
 	MTM_WAIT_MAINTENANCE,		/* an index build or table rewrite on the nodes */
@@ -34,11 +43,62 @@ typedef enum MtmWait
 	MTM_N_WAITS
 } MtmWait;
 
+/* All fields but the first are optional */
+typedef struct MtmWaitFor
+{
+	MtmWait		event;
+	int			pid;			/* the process of this server that has to act */
+	int			node;			/* the node that has to act */
+	uint64		index;			/* the log entry that must be applied: on all nodes for MTM_WAIT_ALL_NODES, else here */
+
+	/* With a condition variable, the caller ends its loop with ConditionVariableCancelSleep() */
+	ConditionVariable *cv;
+	pgsocket	socket;
+	int			socket_events;
+	bool		no_latch;		/* sleep for the whole time, which must be short */
+	bool		hold_cancel;	/* serve only barriers, because the caller answers a cancel or termination itself */
+	uint32		shown_as;		/* for pg_stat_activity, instead of the event */
+} MtmWaitFor;
+
+/* What other processes can see of a wait */
+typedef struct MtmWaitState
+{
+	int			waiter;			/* its PID; 0 if it is not waiting */
+	MtmWait		event;
+	int			pid;
+	int			node;
+	uint64		index;
+	TimestampTz since;			/* by mtm_steady_time() */
+} MtmWaitState;
+
+/* In the shmem_request_hook */
+extern void mtm_waits_request(void);
 /* In the shmem_startup_hook */
 extern void mtm_waits_startup(void);
-/* The wait_event_info for WaitLatch() and similar functions */
-extern uint32 mtm_wait_event(MtmWait wait);
-/* Sleep until somebody sets our latch (true), or for ms; the caller checks for interrupts */
-extern bool mtm_nap(long ms, MtmWait wait);
+
+/* Sleeps for up to ms, or until woken.  The other arguments are an MtmWaitFor.  Returns the WL_* flags that ended it. */
+#define mtm_wait(ms, ...)	mtm_sleep((ms), &(MtmWaitFor) {__VA_ARGS__})
+extern int	mtm_sleep(long ms, const MtmWaitFor *what);
+/* The next sleep for this event begins a new wait.  Needed where one statement waits many times. */
+extern void mtm_wait_restart(MtmWait event);
+/* Publish a sleep that mtm_wait() cannot perform.  These raise no error, and neither may the sleep. */
+extern void mtm_wait_begin(const MtmWaitFor *what);
+extern void mtm_wait_end(void);
+/* Never blocks, even if that process is frozen */
+extern MtmWaitState mtm_wait_state(int procno);
+/* The PID in this slot of the process array; 0 for a negative number */
+extern int	mtm_pid_of(int procno);
+
+extern const char *mtm_wait_name(MtmWait event);
+/* The wait_event_info, for event loops and file I/O */
+extern uint32 mtm_wait_event(MtmWait event);
+#define mtm_nap(ms, event) ((void) mtm_wait((ms), (event),.hold_cancel = true))
+
+/*
+ * PostgreSQL stops the timer of statement_timeout before it commits.  These let it run on for as long as the
+ * transaction can still be rolled back.  After stopping it, the caller checks for interrupts.
+ */
+extern void mtm_statement_timer_resume(void);
+extern void mtm_statement_timer_stop(void);
 
 #endif							/* MTM_WAITS_H */

@@ -157,14 +157,6 @@ raise_read_timeout(void)
 			 errhint("Retry, raise multimaster.read_timeout, or read from a node that is online.")));
 }
 
-/* Sleep until the latch is set, or a moment longer than ms */
-static void
-nap(long ms)
-{
-	CHECK_FOR_INTERRUPTS();
-	mtm_nap(ms, MTM_WAIT_LEADER);
-}
-
 /*
  * Index up to which this node must have applied for a strong read to begin now.
  * gives_up: asked now and then; if it says so, 0 is returned.
@@ -204,10 +196,10 @@ ask_index(TimestampTz deadline, bool (*gives_up) (void))
 				raise_read_timeout();
 			if (state == READ_FAILED)
 				break;
-			nap(Min(left, LOOK_MS));
+			mtm_wait(Min(left, LOOK_MS), MTM_WAIT_LEADER,.node = mtm_shared->leader);
 		}
 		/* no leader, or it changed: ask again in a moment */
-		nap(Min(left, 20));
+		mtm_wait(Min(left, 20), MTM_WAIT_LEADER);
 	}
 }
 

@@ -73,7 +73,7 @@ mtm_turn_sleep(uint64 index, long ms)
 	SpinLockRelease(&sleepers->mutex);
 
 	if (mtm_turn_applied() < index)
-		mtm_nap(ms, MTM_WAIT_APPLY);
+		mtm_wait(ms, MTM_WAIT_APPLY,.index = index,.hold_cancel = true);
 
 	SpinLockAcquire(&sleepers->mutex);
 	unlink_sleeper(me);

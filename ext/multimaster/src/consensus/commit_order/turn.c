@@ -159,6 +159,23 @@ mtm_turn_needs_applier(uint64 index)
 	return needs;
 }
 
+bool
+mtm_turn_owner(int *procno)
+{
+	MtmTurn    *s = mtm_turn;
+	const MtmTurnEntry *first;
+	uint64		next;
+	bool		decided;
+
+	SpinLockAcquire(&s->mutex);
+	next = pg_atomic_read_u64(&s->applied) + 1;
+	decided = next <= s->decided;
+	first = s->queue_head != s->queue_tail ? mtm_turn_queue_at(s->queue_head) : NULL;
+	*procno = first != NULL && first->index == next && first->procno != MTM_NO_PROC ? first->procno : mtm_shared->applier_procno;
+	SpinLockRelease(&s->mutex);
+	return decided;
+}
+
 uint32
 mtm_turn_waiting(void)
 {
@@ -238,7 +255,7 @@ mtm_turn_wait(uint64 *from, uint64 *upto, long timeout_ms, bool (*has_other_work
 		now_ms = mtm_lease_clock_ms();
 		if (waited || now_ms >= until_ms)
 			return false;
-		waited = !mtm_nap((long) (until_ms - now_ms), MTM_WAIT_IDLE) || has_other_work();
+		waited = mtm_wait((long) (until_ms - now_ms), MTM_WAIT_IDLE) == WL_TIMEOUT || has_other_work();
 	}
 }
 

@@ -314,6 +314,8 @@ extern void mtm_turn_orphan(uint64 index);
 /* Worker: the database holds the log up to here */
 extern void mtm_turn_start(uint64 applied);
 extern void mtm_turn_decided(uint64 index, bool local, uint64 number);
+/* Is there a decided entry to make visible?  Then *procno has to do that: a session, or the applier if it runs. */
+extern bool mtm_turn_owner(int *procno);
 /* Local transactions that have their index and are not visible yet */
 extern uint32 mtm_turn_waiting(void);
 /* With the mutex */
@@ -359,7 +361,7 @@ extern uint64 mtm_group_next_due(void);
 
 /* ---- waiting until enough is applied (reads.c, sleepers.c) ---- */
 
-/* Sleeps until index is visible, the latch is set, or the time is up.  Serves no interrupts. */
+/* Sleeps until index is visible, the latch is set, or the time is up.  Serves only barriers. */
 extern void mtm_turn_sleep(uint64 index, long ms);
 extern void mtm_sleepers_wake(uint64 applied);
 

@@ -280,6 +280,8 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	uint64		applied = mtm_database_applied(order);
 	uint64		target;
 	bool		lagging;
+	/* in every state, because this also keeps the watchdog's finding current */
+	const bool	stuck = mtm_database_is_stuck(now_ms);
 
 	look_at_clock();
 	/* S8 */
@@ -305,7 +307,7 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 		barrier_state = BARRIER_NONE;
 	}
 	/* S6 */
-	if (mtm_database_is_stuck(now_ms))
+	if (stuck)
 	{
 		online = in_doubt = false;
 		barrier_state = BARRIER_NONE;

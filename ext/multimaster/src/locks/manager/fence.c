@@ -177,12 +177,12 @@ mtm_fence_rows_of(int procno, MtmRowModes *rows)
 }
 
 void
-mtm_fence_nap(long ms, MtmWait wait)
+mtm_sleep_abortable(long ms, const MtmWaitFor *what)
 {
 	if (mtm_txn_doomed())
 		mtm_doom_raise();
 	CHECK_FOR_INTERRUPTS();
-	mtm_nap(ms, wait);
+	(void) mtm_sleep(ms, what);
 }
 
 void

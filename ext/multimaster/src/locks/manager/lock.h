@@ -149,7 +149,9 @@ extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
 /* The rows of that session's newest request */
 extern void mtm_fence_rows_of(int procno, MtmRowModes *rows);
 /* Both raise an error when the transaction is doomed or cancelled */
-extern void mtm_fence_nap(long ms, MtmWait wait);
+#define mtm_wait_abortable(ms, ...) mtm_sleep_abortable((ms), &(MtmWaitFor) {__VA_ARGS__,.hold_cancel = true})
+#define mtm_fence_nap mtm_wait_abortable
+extern void mtm_sleep_abortable(long ms, const MtmWaitFor *what);
 extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
 
 /* Worker: hand what backends ask for to the leader; stopped: consensus has ended */

@@ -214,6 +214,9 @@ mtm_apply_try_batch(uint64 from, uint64 upto)
 		mtm_retry_succeeded(batch.last);
 	else
 	{
+		/* the error may have ended the wait for a delegate that is still applying */
+		if (!mtm_am_delegate)
+			mtm_delegate_end_offer();
 		MemoryContextSwitchTo(mtm_batch_context);
 		mtm_retry_failed(error, &current, from, upto, noted_upto);
 		MemoryContextSwitchTo(TopMemoryContext);
@@ -256,8 +259,7 @@ mtm_apply_log(void)
 {
 	mtm_apply_begin_process();
 	mtm_dispatch_applier_starts();
-	mtm_delegate_applier_starts();
-	mtm_stuck_show_pulse();
+	mtm_delegate_end_offer();
 	mtm_early_applier_starts();
 	MemoryContextSwitchTo(TopMemoryContext);
 
@@ -274,6 +276,7 @@ mtm_apply_log(void)
 		if (!mtm_turn_wait(&from, &upto, idle_ms, mtm_applier_lock_is_asked))
 		{
 			mtm_stuck_over();
+			mtm_early_sweep();
 			record_when_idle();
 			pgstat_report_stat(true);
 			pgstat_report_activity(STATE_IDLE, NULL);

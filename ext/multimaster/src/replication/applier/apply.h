@@ -72,4 +72,10 @@ extern void mtm_trial_keep_processes(void);
 extern void mtm_trial_end_of_lost(bool (*is_lost) (const struct wire_txid *txid, void *arg),
 								  void *arg);
 
+/* ---- for the consensus worker: progress (watchdog.c) ---- */
+
+extern void mtm_watchdog_tick(uint64 now_ms);
+/* Has it found a wait that will not end by itself? */
+extern bool mtm_watchdog_is_stuck(void);
+
 #endif							/* MTM_APPLY_H */

@@ -99,8 +99,8 @@ extern bool mtm_am_delegate;
 extern bool mtm_delegate_is_needed(MtmDatabaseId database);
 /* Returns when they are visible, or the node has left the cluster */
 extern void mtm_delegate(const MtmDelegation *work);
-/* Waits until the delegate of a previous applier has finished */
-extern void mtm_delegate_applier_starts(void);
+/* After an error or a restart of the applier: withdraws its offer, or waits until the delegate has finished */
+extern void mtm_delegate_end_offer(void);
 /* mtm_applier_lock_serve() for a table in any database */
 extern long mtm_delegate_serve_lock(long idle_ms);
 

@@ -220,6 +220,7 @@ mtm_apply_transaction(XactEvent event)
 void
 mtm_apply_commit(uint64 index, TimestampTz commit_time, const MtmTwoPhase *two_phase, bool own)
 {
+	MTM_POINT("apply-commit");
 	own = own && !mtm_subscription_is_applying();
 	if (two_phase->kind == MTM_CHANGE_PREPARE)
 	{

@@ -32,7 +32,6 @@
 
 #define IDLE_MS			1000
 #define POLL_MS			100
-#define PULSE_MS		1000
 /* An offer that nobody takes for this long counts as a failure of the applier */
 #define NO_PROCESS_MS	5000
 
@@ -129,13 +128,9 @@ await_delegate(void)
 
 		if (state == OFFER_OPEN && waited_ms >= POLL_MS && offer_state(true) == OFFER_NONE)
 			return false;
-		/* A frozen delegate is reported like a frozen applier.  One that is replaced sooner never has a pulse. */
-		if (waited_ms >= PULSE_MS)
-			mtm_pulse_count_in(NULL);
-		mtm_nap(POLL_MS, MTM_WAIT_APPLY);
 		/* pg_cancel_backend() has no statement to cancel here */
 		HOLD_CANCEL_INTERRUPTS();
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_APPLY,.pid = mtm_pid_of(mtm_shared->delegate_procno));
 		mtm_background_housekeeping();
 		QueryCancelPending = false;
 		RESUME_CANCEL_INTERRUPTS();
@@ -148,20 +143,17 @@ mtm_delegate(const MtmDelegation *work)
 {
 	const uint64 began_ms = mtm_lease_clock_ms();
 
+	mtm_wait_restart(MTM_WAIT_APPLY);
 	while (mtm_turn_applied() < work->last && mtm_my_id() != 0)
 	{
-		bool		taken;
-
 		Assert(offer_state(false) == OFFER_NONE);
 		SpinLockAcquire(&offer->mutex);
 		offer->state = OFFER_OPEN;
 		offer->work = *work;
 		SpinLockRelease(&offer->mutex);
 		mtm_launcher_wake(MTM_WORKER_APPLIER, work->database);
-
-		taken = await_delegate();
-		mtm_stuck_show_pulse();
-		if (taken)
+		MTM_POINT("delegate-offered");
+		if (await_delegate())
 			continue;
 		if (mtm_lease_clock_ms() >= began_ms + NO_PROCESS_MS)
 			report_no_process();
@@ -171,10 +163,10 @@ mtm_delegate(const MtmDelegation *work)
 
 /* D2 */
 void
-mtm_delegate_applier_starts(void)
+mtm_delegate_end_offer(void)
 {
 	while (offer_state(true) != OFFER_NONE)
-		(void) mtm_background_sleep(POLL_MS, MTM_WAIT_APPLY);
+		mtm_wait(POLL_MS, MTM_WAIT_APPLY,.pid = mtm_pid_of(mtm_shared->delegate_procno));
 }
 
 long
@@ -210,7 +202,6 @@ take_offer(MtmDelegation *work)
 static void
 return_turn(void)
 {
-	mtm_pulse_count_in(NULL);
 	SpinLockAcquire(&offer->mutex);
 	offer->state = OFFER_NONE;
 	mtm_shared->delegate_procno = MTM_NO_PROC;
@@ -246,7 +237,7 @@ static void
 apply_work(const MtmDelegation *work)
 {
 	pgstat_report_activity(STATE_RUNNING, "applying");
-	mtm_stuck_show_pulse();
+	MTM_POINT("delegate-taken");
 	mtm_entries_seek(&work->first);
 	for (uint64 from = mtm_turn_applied() + 1; from <= work->last && mtm_my_id() != 0;)
 	{
@@ -256,6 +247,7 @@ apply_work(const MtmDelegation *work)
 		mtm_stop_housekeeping();
 		(void) serve_lock();
 	}
+	MTM_POINT("delegate-done");
 	return_turn();
 	pgstat_report_activity(STATE_IDLE, NULL);
 }

@@ -46,7 +46,6 @@
 #define MAX_PAUSE_MS		10000
 #define RUNS_BETWEEN_FAILURES	64
 #define SLEEP_MS			100
-#define PULSE_CHECK_MS		2500
 #define DEBUG_MAX_RUN		16
 
 /* A run that a worker has not finished yet, as far as we know */
@@ -54,8 +53,6 @@ typedef struct Assignment
 {
 	uint64		first;			/* 0 if there is none */
 	uint64		last;
-	uint32		pulse;			/* at the last check */
-	bool		pulse_checked;
 } Assignment;
 
 static Assignment assignments[MTM_MAX_APPLY_WORKERS + MTM_MAX_LARGE_WORKERS];
@@ -218,6 +215,7 @@ assign_runs(void)
 		if (n < 0)
 			return;
 		worker = mtm_pool_worker(n);
+		MTM_POINT("run-reserved");
 		has_run = mtm_plan_run(&worker->run, decided, run_length(decided - mtm_plan_next() + 1));
 		if (has_run)
 		{
@@ -225,33 +223,22 @@ assign_runs(void)
 			n_assigned++;
 		}
 		mtm_pool_release(worker, has_run);
+		MTM_POINT("run-assigned");
 	}
 }
 
-/* A frozen worker stops this node like a frozen applier, and is reported as one (node/stuck.c, K4) */
-static void
-check_pulses(void)
+/* The worker with the earliest run */
+static int
+first_worker_pid(void)
 {
-	static uint64 due_ms = 0;
-	const uint64 now_ms = mtm_lease_clock_ms();
-	bool		frozen = false;
+	int			first = 0;
 
-	if (now_ms < due_ms)
-		return;
-	due_ms = now_ms + PULSE_CHECK_MS;
-	for (int i = 0; i < mtm_pool_size(); i++)
+	for (int i = 1; i < mtm_pool_size(); i++)
 	{
-		Assignment *run = &assignments[i];
-		const uint32 pulse = pg_atomic_read_u32(&mtm_pool_worker(i)->pulse);
-
-		frozen |= run->first != 0 && run->pulse_checked && run->pulse == pulse;
-		run->pulse = pulse;
-		run->pulse_checked = true;
+		if (assignments[i].first != 0 && (assignments[first].first == 0 || assignments[i].first < assignments[first].first))
+			first = i;
 	}
-	if (frozen)
-		mtm_pulse_count_in(NULL);
-	else
-		mtm_stuck_show_pulse();
+	return mtm_pool_status(mtm_pool_worker(first)).pid;
 }
 
 /* Returns when no run is left (P5) */
@@ -264,7 +251,7 @@ supervise_runs(void)
 	mtm_throttle_apply_begins();
 	while (n_assigned > 0)
 	{
-		mtm_nap(SLEEP_MS, MTM_WAIT_APPLY);
+		mtm_wait(SLEEP_MS, MTM_WAIT_APPLY,.pid = first_worker_pid(),.hold_cancel = true);
 		/* pg_cancel_backend() has no statement to cancel here */
 		QueryCancelPending = false;
 		CHECK_FOR_INTERRUPTS();
@@ -274,16 +261,15 @@ supervise_runs(void)
 			fail_at(0);
 		collect_runs();
 		assign_runs();
-		check_pulses();
 		if (applied != mtm_turn_applied() || n_assigned == 0)
 		{
 			applied = mtm_turn_applied();
 			mtm_throttle_apply_reached(applied);
 			mtm_early_sweep();
 			mtm_stuck_over();
+			mtm_wait_restart(MTM_WAIT_APPLY);
 		}
 	}
-	mtm_stuck_show_pulse();
 }
 
 bool
@@ -320,6 +306,6 @@ mtm_dispatch_applier_starts(void)
 
 		mtm_pool_release(worker, false);
 		while (mtm_pool_status(worker).task == MTM_TASK_RUN)
-			(void) mtm_background_sleep(SLEEP_MS, MTM_WAIT_APPLY);
+			mtm_wait(SLEEP_MS, MTM_WAIT_APPLY,.pid = mtm_pool_status(worker).pid);
 	}
 }

@@ -41,7 +41,7 @@
  * A slot's states:
  *	 FREE -> STARTING		applier: handed to the pool
  *	 STARTING -> APPLYING	worker
- *	 STARTING -> FREE		applier: the turn came first, or the run has ended
+ *	 STARTING -> FAILED		applier: the turn came first, the run has ended, or no worker is free
  *	 APPLYING -> DONE		worker: committed
  *	 APPLYING -> FAILED		worker: given up
  *	 DONE, FAILED -> FREE	applier: the entry is visible, or the run has ended
@@ -59,6 +59,7 @@
 #include "pgstat.h"
 #include "storage/latch.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
@@ -75,6 +76,16 @@ static MtmEarlySlot *slots = NULL;
 
 /* Slots that are not FREE; the applier's own count */
 static int	n_used = 0;
+
+/* A transaction with DDL that has no slot yet */
+typedef struct QueuedTrial
+{
+	struct wire_entry entry;	/* only its identity is valid */
+	uint64		available;
+} QueuedTrial;
+
+/* In the order of their first fragments (early_trial.c, Q3); in the applier's own memory */
+static List *queue = NIL;
 
 /* Registration failed: told once until it succeeds again */
 static bool told_no_worker = false;
@@ -176,10 +187,10 @@ mtm_early_is_worker(int procno, bool *in_turn)
 /* ---- the applier's side ---- */
 
 static bool
-same_transaction(const MtmEarlySlot *slot, const struct wire_entry *entry)
+same_transaction(const struct wire_txid *txid, uint32 attempt, const struct wire_entry *entry)
 {
-	return slot->txid.origin == entry->txid.origin && slot->txid.epoch == entry->txid.epoch &&
-		slot->txid.number == entry->txid.number && slot->attempt == entry->attempt;
+	return txid->origin == entry->txid.origin && txid->epoch == entry->txid.epoch &&
+		txid->number == entry->txid.number && attempt == entry->attempt;
 }
 
 /* Only the applier makes a slot FREE or takes it, so it may look without the lock */
@@ -190,7 +201,7 @@ find_slot(const struct wire_entry *entry)
 
 	for (i = 0; n_used > 0 && i < MTM_EARLY_SLOTS; i++)
 	{
-		if (slots[i].state != MTM_EARLY_FREE && same_transaction(&slots[i], entry))
+		if (slots[i].state != MTM_EARLY_FREE && same_transaction(&slots[i].txid, slots[i].attempt, entry))
 			return &slots[i];
 	}
 	return NULL;
@@ -237,23 +248,86 @@ take_slot(MtmEarlySlot *slot, const struct wire_entry *entry, uint64 index, uint
 	n_used++;
 }
 
-/* Without room it is not tried here, which its origin will learn when it asks */
+/* The log may never end the transactions of a node that is lost, so their slots are taken back when needed */
+static MtmEarlySlot *
+free_trial_slot(void)
+{
+	for (MtmEarlySlot *slot = &slots[MTM_EARLY_LARGE_SLOTS]; slot < &slots[MTM_EARLY_SLOTS]; slot++)
+	{
+		bool		over;
+
+		SpinLockAcquire(&slot->mutex);
+		over = slot->ended && (slot->state == MTM_EARLY_STARTING || slot->state == MTM_EARLY_FAILED);
+		if (over)
+			slot->state = MTM_EARLY_FAILED;
+		SpinLockRelease(&slot->mutex);
+		if (over)
+			free_slot(slot);
+		if (slot->state == MTM_EARLY_FREE)
+			return slot;
+	}
+	return NULL;
+}
+
+static void
+serve_queue(void)
+{
+	uint64		first = 0;
+
+	while (queue != NIL)
+	{
+		QueuedTrial *trial = linitial(queue);
+
+		if (mtm_fragments_open(&trial->entry.txid, trial->entry.attempt, &first))
+		{
+			MtmEarlySlot *slot = free_trial_slot();
+
+			if (slot == NULL)
+				break;
+			take_slot(slot, &trial->entry, trial->available, first);
+			mtm_trial_wake();
+		}
+		queue = list_delete_first(queue);
+		pfree(trial);
+	}
+	mtm_trial_note_queue(queue != NIL ? first : 0);
+}
+
 static void
 start_trial(const struct wire_entry *entry, uint64 index)
 {
-	uint64		first;
+	MemoryContext old = MemoryContextSwitchTo(TopMemoryContext);
+	QueuedTrial *trial = palloc(sizeof(QueuedTrial));
 
-	for (int i = MTM_EARLY_LARGE_SLOTS; i < MTM_EARLY_SLOTS; i++)
+	*trial = (QueuedTrial) {*entry, index};
+	queue = lappend(queue, trial);
+	MemoryContextSwitchTo(old);
+	serve_queue();
+}
+
+/* Returns false unless this fragment or commit belongs to a transaction in the queue */
+static bool
+pass_queued(const struct wire_entry *entry, uint64 index)
+{
+	ListCell   *lc;
+
+	foreach(lc, queue)
 	{
-		if (slots[i].state != MTM_EARLY_FREE)
+		QueuedTrial *trial = lfirst(lc);
+
+		if (!same_transaction(&trial->entry.txid, trial->entry.attempt, entry))
 			continue;
-		if (mtm_fragments_open(&entry->txid, entry->attempt, &first))
+		trial->available = index;
+		/* its origin has gone on without this node */
+		if (entry->kind == WIRE_ENTRY_TXN)
 		{
-			take_slot(&slots[i], entry, index, first);
-			mtm_trial_wake();
+			queue = list_delete_cell(queue, lc);
+			pfree(trial);
+			serve_queue();
 		}
-		return;
+		return true;
 	}
+	return false;
 }
 
 static void
@@ -320,6 +394,8 @@ mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry)
 		mtm_fragments_note_entry(index, term, entry);
 		end_given_up();
 	}
+	if ((entry->kind == WIRE_ENTRY_FRAGMENT || entry->kind == WIRE_ENTRY_TXN) && pass_queued(entry, index))
+		return;
 	if (entry->kind != WIRE_ENTRY_FRAGMENT || entry->txid.origin == mtm_my_id())
 		return;
 	slot = find_slot(entry);
@@ -331,6 +407,8 @@ mtm_early_passed(uint64 index, uint64 term, const struct wire_entry *entry)
 			start_trial(entry, index);
 		else if (entry->fragment_no + 1 >= MTM_EARLY_FRAGMENTS && mtm_large_transaction_workers > 0)
 			start_worker(entry, index);
+		if (mtm_early_has_slot(entry))
+			MTM_POINT("early-offered");
 		return;
 	}
 	SpinLockAcquire(&slot->mutex);
@@ -380,6 +458,8 @@ mtm_early_sweep(void)
 		if (over)
 			free_slot(slot);
 	}
+	if (queue != NIL)
+		serve_queue();
 	/* forgets the runs whose transaction is visible */
 	if (mtm_fragments_any())
 		(void) mtm_fragments_needed_from(mtm_turn_applied());
@@ -395,6 +475,7 @@ mtm_early_applier_starts(void)
 	int			i;
 
 	n_used = 0;
+	mtm_trial_note_queue(0);
 	for (i = 0; i < MTM_EARLY_SLOTS; i++)
 	{
 		MtmEarlySlot *slot = &slots[i];
@@ -416,8 +497,8 @@ mtm_early_finish(uint64 index, const struct wire_entry *entry)
 	MtmEarlySlot *slot = find_slot(entry);
 
 	Assert(mtm_turn_applied() + 1 >= index);	/* apply.c, A5 */
-	if (slot == NULL)
-		return false;
+	Assert(slot != NULL);
+	mtm_wait_restart(MTM_WAIT_APPLY);
 	for (;;)
 	{
 		MtmEarlyState state;
@@ -439,7 +520,7 @@ mtm_early_finish(uint64 index, const struct wire_entry *entry)
 			return state == MTM_EARLY_DONE || mtm_turn_applied() >= index;
 		}
 		mtm_wake_procno(procno);
-		mtm_nap(FINISH_WAIT_MS, MTM_WAIT_APPLY);
-		CHECK_FOR_INTERRUPTS();
+		MTM_POINT("early-finish");
+		mtm_wait(FINISH_WAIT_MS, MTM_WAIT_APPLY,.pid = mtm_pid_of(procno));
 	}
 }

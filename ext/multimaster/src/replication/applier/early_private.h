@@ -18,6 +18,7 @@
 #define MTM_EARLY_LARGE_SLOTS	16
 /* Those behind them: transactions that are tried (early_trial.c) */
 #define MTM_EARLY_SLOTS		32
+#define MTM_TRIAL_SLOTS		(MTM_EARLY_SLOTS - MTM_EARLY_LARGE_SLOTS)
 
 typedef enum MtmEarlyState
 {
@@ -82,6 +83,10 @@ extern bool mtm_early_is_worker(int procno, bool *in_turn);
 extern void mtm_trial_init(void);
 /* Applier: there is one to be taken */
 extern void mtm_trial_wake(void);
+/* Applier: the transactions from this index on are waiting for a slot; 0 if none is */
+extern void mtm_trial_note_queue(uint64 first);
+/* The fragment that *procno has to execute next for the nth slot, or 0 if nobody waits for one */
+extern uint64 mtm_trial_position(int n, int *procno);
 /* The next one, which is the caller's from now on.  Waits for it; NULL: this process
  * is not needed any more */
 extern MtmEarlySlot *mtm_trial_next(void);

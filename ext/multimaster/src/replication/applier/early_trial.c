@@ -19,7 +19,7 @@
  *	   transaction that is then rejected.
  * Q3. Transactions are begun in the order of their fragments, which is the same on
  *	   every node.  So the first of them has a process everywhere, and none waits for
- *	   a process that waits for it elsewhere.
+ *	   a process that waits for it elsewhere.  Those that find no slot wait in a queue (early.c).
  * Q4. One process is always there: to start one takes longer than most statements.
  *	   It reads the configuration before each transaction.  Others come when that one is
  *	   at work or in another database, and go when they have had nothing to do (base/launcher/).
@@ -45,8 +45,6 @@
 #include "apply_private.h"
 #include "early_private.h"
 
-#define N_TRIAL_SLOTS		(MTM_EARLY_SLOTS - MTM_EARLY_LARGE_SLOTS)
-
 #define IDLE_MS				1000
 /* Those at work may be done with theirs by then */
 #define BUSY_MS				100
@@ -57,6 +55,7 @@
 typedef struct TrialArea
 {
 	pg_atomic_uint32 news;		/* somebody has something to tell */
+	pg_atomic_uint64 queued_from;	/* first fragment of the oldest transaction without a slot, or 0 */
 } TrialArea;
 
 /* A transaction that waits for a process */
@@ -98,7 +97,7 @@ first_waiting(void)
 {
 	Waiting		first = {0};
 
-	for (int i = 0; i < N_TRIAL_SLOTS; i++)
+	for (int i = 0; i < MTM_TRIAL_SLOTS; i++)
 	{
 		const Waiting waiting = waiting_in(trial_slot(i));
 
@@ -153,7 +152,7 @@ mtm_trial_keep_processes(void)
 	const uint64 applied = mtm_turn_applied();
 	Waiting		waiting;
 
-	for (int i = 0; i < N_TRIAL_SLOTS; i++)
+	for (int i = 0; i < MTM_TRIAL_SLOTS; i++)
 	{
 		waiting = waiting_in(trial_slot(i));
 		if (waiting.slot == NULL)
@@ -169,7 +168,35 @@ mtm_trial_keep_processes(void)
 		mtm_launcher_add(MTM_WORKER_TRIAL, waiting.database);
 }
 
+uint64
+mtm_trial_position(int n, int *procno)
+{
+	MtmEarlySlot *slot = trial_slot(n);
+	const Waiting waiting = waiting_in(slot);
+	uint64		position = 0;
+
+	/* The first in line depends on a worker of its database.  mtm_trial_keep_processes() handles a lack of workers. */
+	if (waiting.slot != NULL && waiting.slot == first_waiting().slot)
+	{
+		*procno = mtm_launcher_procno(MTM_WORKER_TRIAL, waiting.database);
+		return *procno != MTM_NO_PROC ? waiting.first : 0;
+	}
+	SpinLockAcquire(&slot->mutex);
+	/* one that was canceled still has to release its locks */
+	if (slot->state == MTM_EARLY_APPLYING && (slot->done < slot->available || slot->ended))
+		position = slot->done + 1;
+	*procno = slot->procno;
+	SpinLockRelease(&slot->mutex);
+	return position;
+}
+
 /* ---- the applier ---- */
+
+void
+mtm_trial_note_queue(uint64 first)
+{
+	(void) pg_atomic_exchange_u64(&area->queued_from, first);
+}
 
 void
 mtm_trial_wake(void)
@@ -267,7 +294,7 @@ mtm_trial_next_answer(int *next, struct wire_trial *answer)
 {
 	if (*next == 0 && pg_atomic_exchange_u32(&area->news, 0) == 0)
 		return false;
-	while (*next < N_TRIAL_SLOTS)
+	while (*next < MTM_TRIAL_SLOTS)
 	{
 		MtmEarlySlot *slot = trial_slot((*next)++);
 		bool		tell;
@@ -292,8 +319,9 @@ mtm_trial_look_up(const struct wire_trial *question, struct wire_trial *answer)
 {
 	/* before the slots: the applier takes one before it goes on */
 	uint64		applied = mtm_turn_applied();
+	uint64		queued_from = pg_atomic_fetch_add_u64(&area->queued_from, 0);
 
-	for (int i = 0; i < N_TRIAL_SLOTS; i++)
+	for (int i = 0; i < MTM_TRIAL_SLOTS; i++)
 	{
 		MtmEarlySlot *slot = trial_slot(i);
 		bool		found;
@@ -316,12 +344,17 @@ mtm_trial_look_up(const struct wire_trial *question, struct wire_trial *answer)
 	answer->txid = question->txid;
 	answer->attempt = question->attempt;
 	answer->what = applied < question->index ? WIRE_TRIAL_BUSY : WIRE_TRIAL_UNKNOWN;
+	if (queued_from != 0 && queued_from <= question->index)
+	{
+		answer->what = WIRE_TRIAL_BUSY;
+		answer->sqlstate = ERRCODE_LOCK_NOT_AVAILABLE;
+	}
 }
 
 void
 mtm_trial_end_of_lost(bool (*is_lost) (const struct wire_txid *txid, void *arg), void *arg)
 {
-	for (int i = 0; i < N_TRIAL_SLOTS; i++)
+	for (int i = 0; i < MTM_TRIAL_SLOTS; i++)
 	{
 		MtmEarlySlot *slot = trial_slot(i);
 		struct wire_txid txid;
@@ -344,6 +377,7 @@ init_memory(void *memory)
 {
 	area = memory;
 	pg_atomic_init_u32(&area->news, 0);
+	pg_atomic_init_u64(&area->queued_from, 0);
 }
 
 void

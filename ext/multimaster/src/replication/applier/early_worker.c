@@ -157,16 +157,17 @@ mtm_early_gives_way(int procno, LocalTransactionId lxid)
 }
 
 /*
- * Sleep until something has changed.  Returns the number of ms that this may have
- * taken.
+ * Sleep until something has changed, such as that this entry is visible.  Returns the
+ * number of ms that this may have taken.
  */
 static long
-wait_for_news(void)
+wait_for_news(uint64 index)
 {
 	const char *reason;
 
 	mtm_worker_note_wait(MTM_WAIT_ORIGIN, 0);
-	mtm_nap(LOOK_MS, MTM_WAIT_IDLE);
+	mtm_wait(LOOK_MS, index != 0 ? MTM_WAIT_APPLY : MTM_WAIT_PEER,.index = index,.node = index != 0 ? 0 : my_slot->txid.origin,
+			 .hold_cancel = true);
 	mtm_worker_note_wait(MTM_WAIT_NOTHING, 0);
 	CHECK_FOR_INTERRUPTS();
 	if (catchupInterruptPending)
@@ -204,6 +205,8 @@ next_piece(MtmEntryStream *stream)
 	{
 		mtm_rows_see_own_changes();
 		note_done(reading);
+		MTM_POINT("early-applied");
+		mtm_wait_restart(MTM_WAIT_PEER);
 	}
 	snapshot_is_old = true;
 	for (;;)
@@ -236,7 +239,7 @@ next_piece(MtmEntryStream *stream)
 		/* W2 */
 		if (waited_ms == LOOK_MS)
 			mtm_tables_close_all();
-		waited_ms += wait_for_news();
+		waited_ms += wait_for_news(0);
 	}
 }
 
@@ -259,12 +262,13 @@ apply_transaction(void)
 	MtmTwoPhase two_phase = {0};
 	uint64		rows = 0;
 
+	MTM_POINT("early-taken");
 	/* E2 */
 	while (!mtm_wait_applied(my_slot->first, LOOK_MS))
 	{
 		if (my_slot->ended)
 			mtm_early_give_up("it was aborted on its origin node");
-		(void) wait_for_news();
+		(void) wait_for_news(my_slot->first);
 	}
 
 	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, my_slot->txid.origin, mtm_txn_number_procno(my_slot->txid.number));
@@ -303,6 +307,7 @@ apply_transaction(void)
 	/* somebody ordered before us may have asked for what we have, in vain */
 	if (mtm_txn_doomed())
 		mtm_early_give_up("it blocked an earlier transaction");
+	MTM_POINT("early-commit");
 	in_commit = (two_phase.kind == 0);
 	mtm_apply_commit(stream.index, stream.entry->commit_time_us, &two_phase,
 					 my_slot->txid.origin == mtm_my_id());

@@ -121,7 +121,6 @@ typedef struct MtmPoolWorker
 {
 	slock_t		mutex;			/* protects status; a leaf */
 	MtmWorkerStatus status;
-	pg_atomic_uint32 pulse;
 	MtmApplyRun run;			/* the applier writes it during MTM_TASK_RESERVED */
 } MtmPoolWorker;
 

@@ -46,10 +46,7 @@ init_memory(void *memory)
 {
 	workers = memory;
 	for (int i = 0; i < mtm_pool_size(); i++)
-	{
 		SpinLockInit(&workers[i].mutex);
-		pg_atomic_init_u32(&workers[i].pulse, 0);
-	}
 }
 
 void

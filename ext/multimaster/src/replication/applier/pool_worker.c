@@ -124,6 +124,7 @@ serve_run(void)
 
 	pgstat_report_activity(STATE_RUNNING, "applying in parallel");
 	committed = mtm_run_apply(me, &report);
+	MTM_POINT("run-done");
 
 	SpinLockAcquire(&me->mutex);
 	me->status.task = MTM_TASK_IDLE;
@@ -150,7 +151,6 @@ mtm_early_main(Datum arg)
 	before_shmem_exit(leave_pool, 0);
 
 	mtm_early_begin_process(MTM_WORKER_POOL);
-	mtm_pulse_count_in(&me->pulse);
 	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, 0, MTM_NO_PROC);
 	if (change_task(MTM_TASK_STARTING, MTM_TASK_IDLE))
 		mtm_wake_applier();

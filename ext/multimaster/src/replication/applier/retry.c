@@ -143,7 +143,7 @@ sleep_ms(long ms)
 		CHECK_FOR_INTERRUPTS();
 		if (left <= 0)
 			break;
-		mtm_nap(left, MTM_WAIT_RETRY);
+		mtm_wait(left, MTM_WAIT_RETRY);
 	}
 }
 

@@ -168,6 +168,7 @@ apply_run(const MtmApplyRun *run)
 {
 	uint64		awaited;
 
+	MTM_POINT("run-taken");
 	check_canceled();
 	while ((awaited = apply_ready_entries(run)) != 0)
 		wait_until_visible(awaited, MTM_WAIT_DEPENDENCY);

@@ -13,6 +13,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "replication/syncrep.h"
+#include "storage/procsignal.h"
 #include "tcop/pquery.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
@@ -97,7 +98,10 @@ sleep_until_applied(uint64 index)
 					 errdetail("The transaction has already committed in the cluster, but might not be visible on every node.")));
 			break;
 		}
-		(void) ConditionVariableTimedSleep(&mtm_turn->applied_all_cv, 100, mtm_wait_event(MTM_WAIT_ALL_NODES));
+		mtm_wait(100, MTM_WAIT_ALL_NODES,.index = index,.cv = &mtm_turn->applied_all_cv);
+		/* Interrupts are held during a commit.  A barrier only closes files, which is safe here. */
+		if (ProcSignalBarrierPending)
+			ProcessProcSignalBarrier();
 	}
 	ConditionVariableCancelSleep();
 }

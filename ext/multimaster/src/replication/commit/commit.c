@@ -15,6 +15,7 @@
  *	   error was (truth.c).
  * C3. A cancel or an error before the worker took the proposal is an ordinary one;
  *	   after that the outcome is the log's, and the client is told 08007.
+ *	   statement_timeout runs until the proposal, so it always means a rollback.
  * C4. The turn is passed on in the COMMIT callback: after the transaction left
  *	   the proc array (visible), before it drops its locks.
  * C5. What is waited for afterwards (other nodes, standbys) is waited for when
@@ -115,6 +116,7 @@ mtm_commit_check(void)
 				 errmsg("cannot replicate changes of a session that has its own replication origin"),
 				 errhint("Call pg_replication_origin_session_reset(), or write to tables made local with mtm.make_table_local().")));
 	mtm_require_writable();
+	mtm_statement_timer_resume();	/* C3 */
 	(void) mtm_in_doubt_check_serializable(true, true);
 	mtm_flow_wait();
 	mtm_make_way_wait();
@@ -165,6 +167,7 @@ mtm_commit_order(void)
 		mtm_truth_begin(tell_committed);
 	INSTR_TIME_SET_CURRENT(turn_came);
 	turn_index = mtm_my_slot()->index;
+	MTM_POINT("commit-turn");
 	mtm_after_commit_plan();
 	mtm_slots_mark_commit(turn_index, now);
 	/* the changes of a subscription get an origin, so that origin = none does not send them back */
@@ -205,6 +208,9 @@ commit_to_journal(void)
 {
 	MtmJournalEntry entry;
 
+	/* mtm_agree_store() stops it */
+	if (mtm_agree_has_begun())
+		mtm_statement_timer_resume();
 	mtm_confine_pre_commit();
 	entry = mtm_journal_pre_commit();
 	if (!mtm_agree_has_begun())
@@ -263,6 +269,7 @@ mtm_commit_done(XLogRecPtr lsn)
 void
 mtm_commit_forget(bool in_log)
 {
+	mtm_statement_timer_stop();
 	mtm_truth_end();
 	mtm_proposal_forget(in_log);
 	mtm_row_fence_end(in_log);

@@ -53,11 +53,8 @@ mtm_flow_wait(void)
 			ConditionVariablePrepareToSleep(&flow->opened);
 			if (!flow->closed)
 				break;
-			if (mtm_txn_doomed())
-				mtm_doom_raise();
-			CHECK_FOR_INTERRUPTS();
 			/* not the condition variable's own sleep: a doom sets the latch */
-			mtm_nap(WAIT_MS, MTM_WAIT_THROTTLE);
+			mtm_wait_abortable(WAIT_MS, MTM_WAIT_THROTTLE);
 		}
 		ConditionVariableCancelSleep();
 	}

@@ -79,10 +79,7 @@ mtm_make_way_wait(void)
 		paused_us = now - began;
 		if (now >= end || pg_atomic_read_u32(&mtm_turn->flow.slowdown_percent) == 0)
 			return;
-		if (mtm_txn_doomed())
-			mtm_doom_raise();
-		CHECK_FOR_INTERRUPTS();
-		mtm_nap(TimestampDifferenceMilliseconds(now, end), MTM_WAIT_THROTTLE);
+		mtm_wait_abortable(TimestampDifferenceMilliseconds(now, end), MTM_WAIT_THROTTLE);
 	}
 }
 

@@ -31,6 +31,9 @@
 /* How often a proposal is repeated while a starving SERIALIZABLE transaction goes first */
 #define MAX_RESERVED_NAP_MS	50
 
+/* How long a committed transaction waits for its position in the commit order after a cancel */
+#define CANCEL_GRACE_MS		1000
+
 /* Id of this transaction */
 static struct
 {
@@ -145,11 +148,13 @@ tell_unfinished(const char *failure)
  * behind them.  It therefore first gives the leader the time in which a healthy one answers.
  */
 static bool
-may_cancel(TimestampTz *first_seen)
+may_cancel(TimestampTz *first_seen, int grace_ms)
 {
 	if (*first_seen == 0)
 		*first_seen = mtm_steady_time();
-	return !mtm_table_locks_any() || TimestampDifferenceExceeds(*first_seen, mtm_steady_time(), mtm_heartbeat_recv_timeout);
+	if (mtm_table_locks_any())
+		grace_ms = Max(grace_ms, mtm_heartbeat_recv_timeout);
+	return TimestampDifferenceExceeds(*first_seen, mtm_steady_time(), grace_ms);
 }
 
 /*
@@ -192,7 +197,7 @@ wait_for_verdict(void)
 				if (ProcDiePending && mtm_txn_leave(state))
 					raise_unknown(FATAL,
 								  "The connection was terminated while the transaction was being committed.");
-				if (QueryCancelPending && may_cancel(&canceled_at) && mtm_txn_leave(state))
+				if (QueryCancelPending && may_cancel(&canceled_at, 0) && mtm_txn_leave(state))
 				{
 					QueryCancelPending = false;
 					raise_unknown(ERROR,
@@ -200,7 +205,13 @@ wait_for_verdict(void)
 				}
 				break;
 			case MTM_TXN_ORDERED:
-				/* it will commit: a cancel comes too late */
+				/* It is committed, and success is the better answer unless that takes long. */
+				if (QueryCancelPending && may_cancel(&canceled_at, CANCEL_GRACE_MS) && mtm_txn_leave(state))
+				{
+					QueryCancelPending = false;
+					raise_unknown(ERROR,
+								  "The statement was canceled while this node was applying earlier transactions.");
+				}
 				if (ProcDiePending && mtm_txn_leave(state))
 					raise_unknown(FATAL,
 								  "The connection was terminated while the transaction was being committed.");
@@ -213,7 +224,10 @@ wait_for_verdict(void)
 				elog(ERROR, "transaction slot is in unexpected state %d", (int) state);
 		}
 
-		mtm_nap(1000, MTM_WAIT_COMMIT);
+		if (state == MTM_TXN_ORDERED)
+			mtm_wait(1000, MTM_WAIT_COMMIT,.index = mtm_my_slot()->index - 1,.hold_cancel = true);
+		else
+			mtm_wait(1000, MTM_WAIT_COMMIT,.node = mtm_shared->leader,.hold_cancel = true);
 		/* a schema change ahead in the log may need a table that was only read */
 		mtm_doom_in_commit(mtm_writeset_touches);
 	}
@@ -252,6 +266,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	mtm_db_keys_lock();
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
+	MTM_POINT("commit-shipped");
 	mtm_key_set_lock_for_proposal();
 	if (!mtm_past_ddl_advance(template, n_keys))
 		return false;
@@ -284,6 +299,10 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	buf = palloc(buf_size);
 	head.in_doubt = mtm_in_doubt_check_serializable(true, false);
 	mtm_overlap_propose();
+	/* C3 */
+	mtm_statement_timer_stop();
+	if (!mtm_txn_doomed())
+		CHECK_FOR_INTERRUPTS();
 
 	/*
 	 * Read seen before the slot says SUBMITTED: whatever the applier makes
@@ -315,7 +334,9 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	mtm_truth_begin(tell_unfinished);
 	if (!mtm_txn_submit())
 		mtm_doom_raise();
+	MTM_POINT("commit-submitted");
 	mtm_group_propose(&head, &e, buf, len);
+	MTM_POINT("commit-proposed");
 	pfree(buf);
 	pfree(keys);
 	pfree(data);
@@ -390,6 +411,7 @@ mtm_propose(void)
 		if (verdict == MTM_TXN_TURN)
 			break;
 		mtm_truth_end();
+		mtm_statement_timer_resume();
 		mtm_overlap_let_pass();
 		if (verdict == MTM_TXN_RETRY && mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD)
 		{

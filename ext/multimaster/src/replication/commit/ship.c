@@ -71,9 +71,6 @@ sleep_for_progress(Shipping *shipping, uint64 progress, int patience_ms)
 {
 	TimestampTz now = mtm_steady_time();
 
-	if (mtm_txn_doomed())
-		mtm_doom_raise();
-	CHECK_FOR_INTERRUPTS();
 	if (progress != shipping->progress || shipping->progress_at == 0)
 	{
 		shipping->progress = progress;
@@ -81,7 +78,7 @@ sleep_for_progress(Shipping *shipping, uint64 progress, int patience_ms)
 	}
 	else if (TimestampDifferenceExceeds(shipping->progress_at, now, patience_ms))
 		return false;
-	mtm_nap(SHIPPING_LOOK_MS, MTM_WAIT_SEND);
+	mtm_wait_abortable(SHIPPING_LOOK_MS, MTM_WAIT_SEND);
 	return true;
 }
 
@@ -255,6 +252,7 @@ mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun, uint32 *n_fr
 		}
 		*begun = true;
 		send_fragment(txid, attempt, (*n_fragments)++, trial, Min(*left, MTM_FRAGMENT_BYTES), false);
+		MTM_POINT("commit-fragment-sent");
 		CHECK_FOR_INTERRUPTS();
 	}
 

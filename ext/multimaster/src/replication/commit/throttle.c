@@ -25,7 +25,6 @@
 #include "postmaster/bgworker.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
-#include "utils/timeout.h"
 
 #include "base/compat/proc.h"
 #include "locks/manager/lock.h"
@@ -140,27 +139,12 @@ leave_queue(int code, Datum arg)
 	admit_due(true);
 }
 
-/*
- * PostgreSQL stops the timer of statement_timeout before it commits.  This wait may
- * be long and can still be rolled back (H2), so let the statement's timer run on.
- */
-static bool
-resume_statement_timeout(void)
-{
-	if (MyBackendType != B_BACKEND || StatementTimeout <= 0 || get_timeout_active(STATEMENT_TIMEOUT) ||
-		get_timeout_start_time(STATEMENT_TIMEOUT) < GetCurrentTransactionStartTimestamp())
-		return false;
-	enable_timeout_at(STATEMENT_TIMEOUT, get_timeout_finish_time(STATEMENT_TIMEOUT));
-	return true;
-}
-
 static void
 wait_in_queue(uint32 weight)
 {
 	Waiter	   *me = &throttle->waiter[mtm_my_procno];
 	TimestampTz now = mtm_steady_time();
 	bool		queued;
-	bool		timed;
 
 	SpinLockAcquire(&throttle->mutex);
 	Assert(!me->queued);
@@ -175,15 +159,10 @@ wait_in_queue(uint32 weight)
 	}
 	SpinLockRelease(&throttle->mutex);
 
-	timed = queued && resume_statement_timeout();
 	while (queued)
 	{
 		double		sleep_ms = MAX_SLEEP_MS;
 
-		/* H2 */
-		if (mtm_txn_doomed())
-			mtm_doom_raise();
-		CHECK_FOR_INTERRUPTS();
 		admit_due(false);
 
 		SpinLockAcquire(&throttle->mutex);
@@ -192,10 +171,8 @@ wait_in_queue(uint32 weight)
 			sleep_ms = Min(sleep_ms, 1 + Max(-throttle->credit, 0) / throttle->rate);
 		SpinLockRelease(&throttle->mutex);
 		if (queued)
-			mtm_nap((long) sleep_ms, MTM_WAIT_THROTTLE);
+			mtm_wait_abortable((long) sleep_ms, MTM_WAIT_THROTTLE);	/* H2 */
 	}
-	if (timed)
-		disable_timeout(STATEMENT_TIMEOUT, true);
 	CHECK_FOR_INTERRUPTS();
 }
 

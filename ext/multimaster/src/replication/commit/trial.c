@@ -15,7 +15,7 @@
  * T3. An answer that was lost is asked for again; a node that knows nothing of the
  *	   attempt gets another one.
  * T4. Up to the proposal nothing has happened anywhere, so every error is an ordinary
- *	   one, and the wait can be cancelled.
+ *	   one, and a cancel or statement_timeout ends the wait.
  * T5. A transaction that comes this way only for its size (ship.c) needs no consent.  A node that fails, or
  *	   makes no progress for multimaster.large_transaction_wait, applies it in the commit order instead.
  *
@@ -300,17 +300,6 @@ ask(uint32 nodes, uint64 index)
 	mtm_wake_worker();
 }
 
-static void
-nap(long ms)
-{
-	if (mtm_txn_doomed())
-		mtm_doom_raise();
-	CHECK_FOR_INTERRUPTS();
-	/* as for any write: it says why not */
-	mtm_require_writable();
-	mtm_nap(ms, MTM_WAIT_DDL);
-}
-
 static int
 first_node(uint32 nodes)
 {
@@ -331,7 +320,8 @@ prepare_again(uint32 nodes)
 				 errmsg("node %d could not start executing this transaction", first_node(nodes)),
 				 errdetail("Nothing was changed on any node."),
 				 errhint("The transaction might succeed if retried.")));
-	nap(AGAIN_MS);
+	mtm_require_writable();
+	mtm_wait_abortable(AGAIN_MS, MTM_WAIT_DDL,.node = first_node(nodes));
 }
 
 bool
@@ -349,7 +339,7 @@ mtm_trial_wait(uint32 n_fragments)
 	{
 		TrialWait	wait;
 		TimestampTz now;
-		uint32		nodes;
+		uint32		nodes = 0;
 		uint32		decided;
 		uint64		index;
 		bool		lost;
@@ -418,7 +408,8 @@ mtm_trial_wait(uint32 n_fragments)
 				mtm_ddl_fence_renew();
 			}
 		}
-		nap(LOOK_MS);
+		mtm_require_writable();
+		mtm_wait_abortable(LOOK_MS, MTM_WAIT_DDL,.node = nodes != 0 ? first_node(nodes) : 0);
 	}
 }
 
