@@ -165,7 +165,8 @@ sub sum_is
 	my $first = $c->relaxed_session(2);
 	$first->query('BEGIN');
 	$first->query("UPDATE l SET v = v + 1000 WHERE id = $MIDDLE");
-	my $s = send_large(1, 'COMMIT', @ALL);
+	# with a cluster-wide lock on the row, the large one would win
+	my $s = send_large(1, 'COMMIT', 'SET LOCAL multimaster.lock_waits = contended', @ALL);
 	wait_held(2);
 	ok(poll_until(30, sub { $c->query(3, "SELECT count(*) $EARLY AND wait_event_type = 'Extension'") == 1 }), 'node 3 waits for its turn');
 

@@ -71,9 +71,9 @@ sub send_half
 
 sub stream_half
 {
-	my ($name, $sql) = @_;
+	my ($name, $sql, @before) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	my @sessions = send_half($sql // insert('works(g)'));
+	my @sessions = send_half($sql // insert('works(g)'), @before);
 	ok(poll_until(60, sub { writes_early(2) == 1 && writes_early(3) == 1 }), "$name: it is applied while it runs");
 	return @sessions;
 }
@@ -239,7 +239,8 @@ for my $ddl ('ALTER TABLE t ADD more int DEFAULT 7', 'CREATE UNIQUE INDEX CONCUR
 
 {
 	new_table();
-	my ($s, $gate) = stream_half('its worker starts anew');
+	# with strong reads, the statement would be refused while the node is not online
+	my ($s, $gate) = stream_half('its worker starts anew', undef, 'SET multimaster.read_consistency = local');
 	my $pid = $c->worker_pid(1, 'consensus');
 	$c->query(1, "SELECT pg_terminate_backend($pid)");
 	ends_elsewhere('the others roll it back');

@@ -9,7 +9,8 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => ['multimaster.verify_rate=16kB']);
+# Only a cluster with one database runs without a free slot.  databases_background_check.t has several.
+my $c = MtmCluster->new(cluster => 'relaxed', set => ['multimaster.verify_rate=16kB']);
 my $FINDINGS = 'SELECT subject, odd_nodes, differences FROM mtm.unresolved_differences() ORDER BY 1';
 
 sub becomes

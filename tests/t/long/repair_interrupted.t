@@ -62,6 +62,7 @@ for my $mode (qw(synchronous eventual))
 		$c->query(2, 'DELETE FROM t WHERE id = 1');
 		poll_until(60, sub { ($c->mtm(qw(node resume 1)))[0] == 8 }) or die 'node 1 was not quarantined';
 		repair_ok($c, 'a quarantined node is repaired');
+		is(($c->mtm(qw(node resume 1)))[0], 0, 'the other databases are compared') if $c->is_standard;
 		ok($c->wait_online(60), 'and returns to service');
 		$c->everywhere_is('SELECT min(id) FROM t', 2, 'with the row that it lacked');
 	}
