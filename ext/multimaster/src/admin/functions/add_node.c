@@ -520,7 +520,7 @@ wait_for_newcomer(Newcomer *a)
 					 seen == 0 && a->replayed != NULL ? errdetail("Its recovery has reached %s.", a->replayed) :
 					 errdetail("This node has no connection to it."),
 					 errhint("See mtm.status() and the log of that server.")));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN,.node = a->id);
 	}
 }
 

@@ -115,7 +115,7 @@ wait_for_address(int node, const char *conninfo)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the cluster's members could not be changed within %d s", CHANGE_TIMEOUT_S),
 					 errhint("See mtm.nodes() and the server logs, and try again.")));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 
@@ -195,7 +195,7 @@ reaches_leader(void)
 			return false;
 		if (reached || mtm_steady_time() >= deadline)
 			return reached;
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 

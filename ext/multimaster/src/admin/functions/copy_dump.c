@@ -105,11 +105,8 @@ read_output(FILE *pipe, StringInfo output)
 	{
 		char		buf[1024];
 		ssize_t		n;
-		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_EXIT_ON_PM_DEATH,
-											   fd, -1L, mtm_wait_event(MTM_WAIT_ADMIN));
+		int			events = mtm_wait(1000, MTM_WAIT_ADMIN,.socket = fd,.socket_events = WL_SOCKET_READABLE);
 
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
 		if ((events & WL_SOCKET_READABLE) == 0)
 			continue;
 		n = read(fd, buf, sizeof(buf));

@@ -155,7 +155,7 @@ find_clients(int node, Oid database)
 	{
 		if (mtm_db_ask(node, database, CLIENTS_QUERY, &error) == NULL)
 			return error;
-		mtm_remote_pause_ms(CLIENTS_POLL_MS);
+		mtm_wait(CLIENTS_POLL_MS, MTM_WAIT_ADMIN);
 	}
 	return "it is being accessed by other users";
 }

@@ -316,7 +316,7 @@ wait_for_renewal(const char *uuid, bool online)
 					 done ? errmsg("this node is in the new cluster, and did not come online within %d s", ONLINE_TIMEOUT_S) :
 					 errmsg("this node could not join the new cluster"),
 					 errhint("See this server's log.")));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 
@@ -441,7 +441,7 @@ wait_until_settled(uint64 base)
 					 errmsg("this node has applied log entry " UINT64_FORMAT " of " UINT64_FORMAT ", and is not making progress",
 							applied, decided),
 					 errdetail("The log that it would follow begins after " UINT64_FORMAT ".", base)));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 

@@ -104,10 +104,7 @@ static void
 wait_for_startup(void)
 {
 	for (int ms = 0; ms < OPENING_LIMIT_MS && mtm_shared->eventual && !mtm_shared->disabled && is_about_to_open(); ms += POLL_MS)
-	{
-		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(POLL_MS, MTM_WAIT_STARTUP);
 }
 
 /* G4 */
@@ -140,10 +137,7 @@ place_is_elsewhere(void)
 	if (MyDatabaseId == mtm_shared->opening_database)
 		return false;
 	while (mtm_place_unknown() && is_opening())
-	{
-		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(POLL_MS, MTM_WAIT_STARTUP);
 	return !mtm_session_is_closed();
 }
 
@@ -243,10 +237,7 @@ mtm_gate_authentication(const Port *port)
 	if (!is_closed_to(port->database_name) || mtm_gate_has_business(port))
 		return;
 	while (is_opening() && is_closed_to(port->database_name))
-	{
-		mtm_nap(POLL_MS, MTM_WAIT_STARTUP);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(POLL_MS, MTM_WAIT_STARTUP);
 	if (is_closed_to(port->database_name))
 		mtm_refuse(FATAL, MTM_REFUSED_SESSION);
 }

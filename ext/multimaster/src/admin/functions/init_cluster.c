@@ -575,8 +575,7 @@ wait_until_online(Attempt *a)
 					 errmsg("node %d did not come online within %d s", a->peers[i].id, ONLINE_TIMEOUT_S),
 					 errdetail("Its state is %s", status ? status : "unknown."),
 					 errhint("See the log of that server.  The cluster was not created.")));
-		mtm_nap(50, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(50, MTM_WAIT_ADMIN);
 	}
 }
 

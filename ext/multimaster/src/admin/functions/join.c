@@ -385,7 +385,7 @@ wait_until_online(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("this node did not come online within %d s", ONLINE_TIMEOUT_S),
 					 errhint("See mtm.status() and the server log for the reason.")));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 
@@ -399,7 +399,7 @@ finish(void)
 	int			node;
 
 	while (mtm_shared->my_id == 0)
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	if (mtm_serves())
 		return;
 	mtm_journal_load();
@@ -579,7 +579,7 @@ mtm_start_join(PG_FUNCTION_ARGS)
 				 errmsg("could not start to join: %s", error)));
 	/* until it has begun, or has failed */
 	while (*(volatile int *) &mtm_journal->joining == 0 && mtm_remote_is_busy(conn))
-		mtm_remote_pause_ms(1);
+		mtm_wait(1, MTM_WAIT_ADMIN);
 	mtm_remote_close(conn);
 	PG_RETURN_VOID();
 }

@@ -87,6 +87,6 @@ mtm_set_leader(PG_FUNCTION_ARGS)
 			/* as long as a transfer may take */
 			next_wish = TimestampTzPlusMilliseconds(now, 2 * mtm_heartbeat_recv_timeout);
 		}
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }

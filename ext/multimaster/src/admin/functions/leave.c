@@ -39,8 +39,7 @@ mtm_node_leave(const char *uuid)
 		mtm_wake_applier();
 		if (mtm_shared->worker_procno == MTM_NO_PROC)
 			break;
-		pg_usleep(WORKER_END_POLL_US);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(WORKER_END_POLL_US / 1000, MTM_WAIT_ADMIN,.pid = mtm_pid_of(mtm_shared->worker_procno),.no_latch = true);
 	}
 	mtm_shared->turn_ready = false;
 	mtm_shared->node_state = ORDER_NODE_RECOVERY;

@@ -247,7 +247,7 @@ ask_until_done(Leader *leader, int id, const char *kind, const char *conninfo, i
 					 errdetail("The log of member %d ends at " UINT64_FORMAT ", the cluster has committed "
 							   UINT64_FORMAT ".", id, log_last, commit_index),
 					 errhint("See mtm.nodes() and the server logs, that member's included, and try again.")));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 
@@ -271,7 +271,7 @@ mtm_member_try_change(int id, const char *kind, const char *conninfo, int timeou
 
 	while (!(done = ask_leader(&leader, id, kind, conninfo, true) != NULL) &&
 		   mtm_steady_time() < deadline)
-		pg_usleep(POLL_MS * 1000L);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN,.no_latch = true,.hold_cancel = true);
 	mtm_remote_close(leader.conn);
 	return done;
 }
@@ -298,7 +298,7 @@ mtm_member_wait_for_kind(int id, int kind)
 					 errmsg("the change of the cluster's members was not completed within %d s",
 							COMMIT_TIMEOUT_S),
 					 errhint("See mtm.nodes() and the server logs, that of member %d included.", id)));
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 
@@ -319,7 +319,7 @@ check_release_of_learner(int id)
 	/* Our link can be up before the member's own has brought its release.  Do not refuse it for its predecessor's. */
 	for (int ms = 0; ms < RELEASE_WAIT_MS && m->connected && m->product_version < needed; ms += POLL_MS)
 	{
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 		mtm_members_copy(members);
 	}
 	/* until then it is that of who had the number before */

@@ -195,7 +195,7 @@ begin_act(Act *a)
 						 errmsg("node %d is not online", i),
 						 errdetail("The referee can be added and removed only while both nodes are online."),
 						 errhint("See mtm.nodes().")));
-			mtm_remote_pause_ms(POLL_MS);
+			mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 			mtm_members_copy(members);
 		}
 		a->node[n].id = i;

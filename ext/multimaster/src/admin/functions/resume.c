@@ -91,8 +91,7 @@ wait_until_past(uint64 index)
 					 errmsg("node %d still cannot apply log entry %llu: %s",
 							mtm_my_id(), (unsigned long long) index, disabled_reason()),
 					 errhint("Remove the cause and resume the node again, or rebuild it.")));
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 		mtm_require_node();
 	}
 }

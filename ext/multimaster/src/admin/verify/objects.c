@@ -329,7 +329,7 @@ mtm_verify_objects(MtmVerify *verify, int64 max_rows, MtmTableResult *result)
 			break;
 		MemoryContextReset(context);
 		if (n >= MTM_MARK_SNAPSHOTS)
-			mtm_nap(Min(n, 50) * RETRY_MS, MTM_WAIT_VERIFY);
+			mtm_wait(Min(n, 50) * RETRY_MS, MTM_WAIT_VERIFY);
 		CHECK_FOR_INTERRUPTS();
 	}
 

@@ -166,10 +166,7 @@ throttle(int rate, TimestampTz step_began, int64 bytes)
 
 	paid_at = Max(paid_at, step_began) + bytes * USECS_PER_SEC / (rate * INT64CONST(1024));
 	while ((left_ms = (paid_at - mtm_steady_time()) / 1000) > 0)
-	{
-		mtm_nap(Min(left_ms, MTM_PROGRESS_MS), MTM_WAIT_VERIFY);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(Min(left_ms, MTM_PROGRESS_MS), MTM_WAIT_VERIFY);
 }
 
 /* Closes the table */

@@ -186,8 +186,7 @@ wait_until_filled(void)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the node did not catch up within multimaster.verify_timeout")));
-		mtm_nap(POLL_MS, MTM_WAIT_VERIFY);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_VERIFY);
 	}
 }
 

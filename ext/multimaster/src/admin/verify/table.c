@@ -87,8 +87,7 @@ open_when_free(Oid relid, Oid filenode)
 			ereport(ERROR,
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("the table was locked for longer than multimaster.verify_timeout")));
-		mtm_nap(LOCK_POLL_MS, MTM_WAIT_VERIFY);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(LOCK_POLL_MS, MTM_WAIT_VERIFY);
 	}
 }
 

@@ -89,7 +89,7 @@ wait_at_gate(TimestampTz until, const char *obstacle)
 				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 				 errmsg("%s", obstacle),
 				 errhint("Retry the statement, or raise multimaster.ddl_timeout.")));
-	(void) ConditionVariableTimedSleep(&mtm_journal->gate_changed, Min(left, LOOK_MS), mtm_wait_event(MTM_WAIT_DDL));
+	mtm_wait(Min(left, LOOK_MS), MTM_WAIT_DDL,.cv = &mtm_journal->gate_changed);
 }
 
 static void

@@ -143,6 +143,7 @@ check_deadlock(void *arg)
 static void
 end_sessions(void)
 {
+	mtm_remote_limit_silence(INT_MAX);
 	awaited = AWAITS_OTHER;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
@@ -326,7 +327,7 @@ wait_for_removals_known_to(int id)
 	TimestampTz deadline = mtm_remote_deadline_in(REMOVAL_TIMEOUT_S);
 
 	while (count != NULL && pg_popcount32(parted_nodes()) < atoi(count) && mtm_steady_time() < deadline)
-		mtm_remote_pause_ms(10);
+		mtm_wait(10, MTM_WAIT_DDL);
 }
 
 /* Returns false if one of them has been removed meanwhile */
@@ -572,6 +573,7 @@ begin(uint32 lost, bool confine)
 	{
 		end_sessions();
 		closed = true;
+		mtm_remote_limit_silence(ddl_timeout);
 		confined = confine && lost == 0;
 		n = n_now;
 		memcpy(members, now, sizeof(members));
@@ -915,7 +917,7 @@ deliver_earlier_entries(merge_version version)
 
 		if (pid != 0 && mtm_waits_for_me(pid))
 			(void) kill(pid, SIGINT);
-		mtm_remote_pause_ms(RECHECK_MS);
+		mtm_wait(RECHECK_MS, MTM_WAIT_DDL);
 	}
 	mtm_journal_hurry();
 	newest[mtm_shared->my_id] = version - 1;

@@ -154,8 +154,7 @@ mtm_numbers_take(uint32 n, merge_version *last, int *generation)
 		if (unlikely(is_before_start(now)))
 		{
 			SpinLockRelease(&j->mutex);
-			CHECK_FOR_INTERRUPTS();
-			pg_usleep(10000);
+			mtm_wait(10, MTM_WAIT_STARTUP,.no_latch = true);
 			now = wall_clock();
 			continue;
 		}

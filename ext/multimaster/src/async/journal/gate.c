@@ -199,7 +199,7 @@ enter(Oid relid, Purpose purpose)
 	mtm_journal_load();
 	while ((admission = try_enter(relid, purpose)) == MUST_WAIT)
 	{
-		if (!ConditionVariableTimedSleep(&mtm_journal->gate_changed, look_ms, mtm_wait_event(MTM_WAIT_DDL)))
+		if (mtm_wait(look_ms, MTM_WAIT_DDL,.cv = &mtm_journal->gate_changed) != WL_TIMEOUT)
 			continue;
 		if (blocks_ddl(true))
 			break;

@@ -413,7 +413,7 @@ let_gather(void)
 
 	ConditionVariablePrepareToSleep(&mtm_journal->hurry);
 	while (!is_hurried() && (left = TimestampDifferenceMilliseconds(mtm_steady_time(), until)) > 0)
-		(void) ConditionVariableTimedSleep(&mtm_journal->hurry, left, mtm_wait_event(MTM_WAIT_IDLE));
+		mtm_wait(left, MTM_WAIT_IDLE,.cv = &mtm_journal->hurry);
 	ConditionVariableCancelSleep();
 }
 
@@ -449,8 +449,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 				ereport(ERROR,
 						(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 						 errmsg("the server is shutting down")));
-			mtm_nap(left, MTM_WAIT_IDLE);
-			CHECK_FOR_INTERRUPTS();
+			mtm_wait(left, MTM_WAIT_IDLE);
 		}
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(stop_waiting, Int32GetDatum(node));

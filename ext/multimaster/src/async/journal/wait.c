@@ -104,7 +104,7 @@ wait_until(bool there, int node, merge_version position, int64 timeout_ms)
 
 		if (left <= 0)
 			break;
-		(void) ConditionVariableTimedSleep(&mtm_journal->progressed, Min(left, 1000), mtm_wait_event(MTM_WAIT_APPLY));
+		mtm_wait(Min(left, 1000), MTM_WAIT_APPLY,.node = node,.cv = &mtm_journal->progressed);
 	}
 	ConditionVariableCancelSleep();
 	return reached;

@@ -597,8 +597,7 @@ mtm_launcher_prepare(Oid database, long timeout_ms)
 			mtm_launcher_wake(MTM_WORKER_APPLIER, database);
 		if (mtm_lease_clock_ms() >= began_ms + timeout_ms)
 			return false;
-		mtm_nap(Min(POLL_MS + round, TICK_MS), MTM_WAIT_STARTUP);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(Min(POLL_MS + round, TICK_MS), MTM_WAIT_STARTUP);
 	}
 	return true;
 }
@@ -626,8 +625,7 @@ mtm_launcher_vacate(Oid database, bool terminate)
 		LWLockRelease(launcher->lock);
 		if (!occupied || mtm_lease_clock_ms() >= until_ms)
 			return;
-		mtm_nap(POLL_MS, MTM_WAIT_DDL);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_DDL);
 	}
 }
 
@@ -688,7 +686,7 @@ mtm_placeholder_main(Datum arg)
 		LWLockRelease(launcher->lock);
 		if (evicted || ShutdownRequestPending || mtm_my_id() == 0 || mtm_db_count() == 0)
 			proc_exit(0);
-		mtm_nap(PLACEHOLDER_MS, MTM_WAIT_IDLE);
+		mtm_wait(PLACEHOLDER_MS, MTM_WAIT_IDLE,.hold_cancel = true);
 	}
 }
 

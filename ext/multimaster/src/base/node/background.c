@@ -99,10 +99,7 @@ mtm_background_start(void)
 {
 	mtm_background_handle_signals();
 	while (mtm_shared->my_id == 0 || !mtm_shared->turn_ready)
-	{
-		mtm_nap(mtm_shared->my_id == 0 ? 1000 : 100L, MTM_WAIT_IDLE);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(mtm_shared->my_id == 0 ? 1000 : 100L, MTM_WAIT_IDLE);
 	mtm_background_connect(mtm_shared->database_oid);
 }
 

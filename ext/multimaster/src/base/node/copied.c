@@ -213,8 +213,7 @@ mtm_copied_wait(const MtmNodeConfig *config, uint64 index, int64 timeout_ms)
 					 errdetail("%s", mtm_copied_sentence(config))));
 		if (timeout_ms >= 0 && mtm_steady_time() >= deadline)
 			return false;
-		mtm_nap(POLL_MS, MTM_WAIT_APPLY);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_APPLY);
 	}
 	return true;
 }

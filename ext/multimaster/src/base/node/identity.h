@@ -17,6 +17,7 @@
  * bit marks a referee.  At the end, u32: the ids that no new node may have, because
  * a server that was taken out may still take itself for that member; a bit for
  * each, MTM_RETIRED_NODE() or MTM_RETIRED_REFEREE().  All numbers little-endian.
+ * Text may follow, which says when ids were freed (consensus/worker/stranger.c).
  *
  *-------------------------------------------------------------------------
  */

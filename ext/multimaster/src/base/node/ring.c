@@ -121,7 +121,7 @@ mtm_ring_put(MtmRing *ring, const void *header, uint32 header_len,
 		{
 			mtm_wake_worker();
 			/* timed: the worker may be away */
-			ConditionVariableTimedSleep(&ring->room, 100, mtm_wait_event(MTM_WAIT_SEND));
+			mtm_wait(100, MTM_WAIT_SEND,.cv = &ring->room);
 		}
 		ConditionVariableCancelSleep();
 	}

@@ -28,8 +28,9 @@
 #define CONNECT_TIMEOUT_S	10
 #define POLL_MS				500
 #define CONNECT_POLL_MS		20
-/* R2: when to start probing a silent server, and how long a member may be other than online */
-#define SILENCE_MS			5000
+/* R2: how long a server may be silent, and how long a member may be other than online */
+#define MIN_SILENCE_MS		3000
+#define MAX_SILENCE_MS		15000
 #define OFFLINE_MS			5000
 /* R6: how long a member may be full.  Attempts that are further apart do not show that it was. */
 #define FULL_MS				2000
@@ -64,6 +65,9 @@ typedef struct Refusals
 } Refusals;
 
 static Refusals refusals[MTM_MAX_NODES + 1];
+
+/* R2.  Probes begin after a third of it. */
+static int	silence_ms = MAX_SILENCE_MS;
 
 /* libpq begins the line after a newline with a tab, where it is one message */
 static char *
@@ -130,18 +134,25 @@ give_up(MtmRemote *remote, const char *why)
 
 /* ---- waiting ---- */
 
+void
+mtm_remote_limit_silence(int ms)
+{
+	silence_ms = Min(Max(ms, MIN_SILENCE_MS), MAX_SILENCE_MS);
+}
+
 static void
 note_alive(MtmRemote *remote)
 {
 	end_attempt(remote);
-	remote->probe_at_ms = mtm_lease_clock_ms() + SILENCE_MS;
+	remote->probe_at_ms = mtm_lease_clock_ms() + silence_ms / 3;
 	remote->probing_since_ms = 0;
 }
 
-static void
-begin_call(MtmRemote *remote)
+void
+mtm_remote_begin_call(MtmRemote *remote)
 {
 	remote->began_ms = remote->online_ms = mtm_lease_clock_ms();
+	mtm_wait_restart(MTM_WAIT_PEER);
 	note_alive(remote);
 }
 
@@ -165,16 +176,15 @@ server_responds(MtmRemote *remote, uint64 now_ms)
 	}
 	if (state == MTM_CONNECT_FAILED)
 		end_attempt(remote);
-	return now_ms < remote->probing_since_ms + CONNECT_TIMEOUT_S * UINT64CONST(1000);
+	return now_ms < remote->probing_since_ms + silence_ms * 2 / 3;
 }
 
-/* R1, R2: returns the reason to stop waiting, or NULL */
-static const char *
-reason_to_give_up(MtmRemote *remote)
+const char *
+mtm_remote_reason_to_give_up(MtmRemote *remote)
 {
 	const uint64 now_ms = mtm_lease_clock_ms();
 	const bool	connecting = remote->conn == NULL;
-	const int	timeout_s = connecting && remote->options.timeout_s == 0 ? CONNECT_TIMEOUT_S : remote->options.timeout_s;
+	const int	timeout_s = connecting && remote->options.timeout_s == 0 ? Min(CONNECT_TIMEOUT_S, silence_ms / 1000) : remote->options.timeout_s;
 
 	if (timeout_s > 0 && now_ms >= remote->began_ms + timeout_s * UINT64CONST(1000))
 		return psprintf("no answer within %d s", timeout_s);
@@ -200,12 +210,8 @@ reason_to_give_up(MtmRemote *remote)
 static bool
 wait_for_socket(const MtmRemote *remote, const PGconn *conn, int events)
 {
-	int			rc = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH | (conn != NULL ? events : 0),
-									   PQsocket(conn), remote->attempting ? CONNECT_POLL_MS : POLL_MS, mtm_wait_event(MTM_WAIT_PEER));
-
-	ResetLatch(MyLatch);
-	CHECK_FOR_INTERRUPTS();
-	return (rc & WL_SOCKET_MASK) != 0;
+	return (mtm_wait(remote->attempting ? CONNECT_POLL_MS : POLL_MS, MTM_WAIT_PEER,.node = remote->options.member,
+					 .socket = PQsocket(conn),.socket_events = conn != NULL ? events : 0) & WL_SOCKET_MASK) != 0;
 }
 
 /* Waits until the query is sent, or also until a result is ready.  False if the connection is lost. */
@@ -227,7 +233,7 @@ wait_for_server(MtmRemote *remote, bool for_result)
 			why = PQconsumeInput(remote->conn) ? NULL : PQerrorMessage(remote->conn);
 		}
 		else
-			why = reason_to_give_up(remote);
+			why = mtm_remote_reason_to_give_up(remote);
 
 		if (why != NULL)
 			give_up(remote, why);
@@ -293,7 +299,7 @@ continue_connecting(MtmRemote *remote, char **error)
 	const MtmConnectState state = continue_attempt(remote);
 	const char *why = NULL;
 
-	if (state == MTM_CONNECT_GOES_ON && (why = reason_to_give_up(remote)) == NULL)
+	if (state == MTM_CONNECT_GOES_ON && (why = mtm_remote_reason_to_give_up(remote)) == NULL)
 		return false;
 	note_attempt(remote->options.member, state == MTM_CONNECT_DONE ? 0 : c->refusal);
 	if (state != MTM_CONNECT_DONE)
@@ -398,7 +404,7 @@ start_session(const MtmRemoteOptions *options, MtmRemote **result, char **error)
 		*error = pstrdup("the database has been dropped");
 		return;
 	}
-	begin_call(remote);
+	mtm_remote_begin_call(remote);
 	start_attempt(remote);
 }
 
@@ -506,7 +512,7 @@ void
 mtm_remote_send(MtmRemote *remote, const char *query, int n_params, const char *const *params, const int *lengths,
 				const int *formats, char **error)
 {
-	begin_call(remote);
+	mtm_remote_begin_call(remote);
 	while (receive(remote))
 		continue;
 	if (remote->conn != NULL &&
@@ -583,13 +589,6 @@ mtm_remote_ask(MtmRemote *remote, const char *who, const char *query, int n_para
 				(errcode(ERRCODE_CONNECTION_EXCEPTION),
 				 errmsg("%s: %s", who, error)));
 	return answer;
-}
-
-void
-mtm_remote_pause_ms(long ms)
-{
-	mtm_nap(ms, MTM_WAIT_PEER);
-	CHECK_FOR_INTERRUPTS();
 }
 
 TimestampTz

@@ -60,6 +60,11 @@ extern void mtm_remote_close(MtmRemote *remote);
 extern void mtm_remote_set_timeout(MtmRemote *remote, int timeout_s);
 /* For libpq functions that do not wait.  NULL if remote is NULL or its connection is lost. */
 extern PGconn *mtm_remote_conn(const MtmRemote *remote);
+/* R1, R2 for a call that is made with those: it begins; and the reason to stop waiting for it, or NULL */
+extern void mtm_remote_begin_call(MtmRemote *remote);
+extern const char *mtm_remote_reason_to_give_up(MtmRemote *remote);
+/* R2: for all sessions of this process, a server is gone after so much silence, within 3 to 15 s */
+extern void mtm_remote_limit_silence(int ms);
 
 /*
  * Returns the first column of the first row, or NULL if there is none.  Without parameters, the
@@ -83,8 +88,6 @@ extern const PGresult *mtm_remote_result(const MtmRemote *remote);
 extern void mtm_remote_check_access(int member);
 /* check_peer.c: ERROR unless the string leads to that member of this server's cluster */
 extern void mtm_check_leads_to(int node, bool referee, const char *conninfo);
-/* Between two questions.  Interruptible. */
-extern void mtm_remote_pause_ms(long ms);
 /* By mtm_steady_time() */
 extern TimestampTz mtm_remote_deadline_in(int seconds);
 

@@ -72,35 +72,6 @@ mtm_waiters_of(const PGPROC *holder)
 	return set;
 }
 
-int
-mtm_blockers_of(const PGPROC *waiter, int *procnos, int max)
-{
-	LOCK	   *lock = *(LOCK *const volatile *) &waiter->waitLock;
-	const uint32 hash = lock != NULL ? LockTagHashCode(&lock->tag) : 0;
-	int			n = 0;
-
-	if (lock == NULL || !LWLockConditionalAcquire(LockHashPartitionLock(hash), LW_SHARED))
-		return 0;
-	/* the wait may have ended, and the memory may belong to another lock by now */
-	if (waiter->waitLock == lock && LockTagHashCode(&lock->tag) == hash)
-	{
-		const LOCKMASK conflicts = GetLocksMethodTable(lock)->conflictTab[waiter->waitLockMode];
-
-		mtm_foreach_proclock(lock, held)
-		{
-			if (n < max && (held->holdMask & conflicts) != 0 && group_of(held->tag.myProc) != group_of(waiter))
-				procnos[n++] = mtm_procno(held->tag.myProc);
-		}
-		for (PGPROC *proc = NULL; n < max && (proc = mtm_next_waiter(lock, proc)) != NULL && proc != waiter;)
-		{
-			if ((LOCKBIT_ON(proc->waitLockMode) & conflicts) != 0 && group_of(proc) != group_of(waiter))
-				procnos[n++] = mtm_procno(proc);
-		}
-	}
-	LWLockRelease(LockHashPartitionLock(hash));
-	return n;
-}
-
 bool
 mtm_waits_for(int pid, int holder)
 {

@@ -17,10 +17,5 @@ extern bool mtm_waits_for(int pid, int holder);
 /* The same for all processes at once: a palloc'd array by pgprocno */
 struct PGPROC;
 extern bool *mtm_waiters_of(const struct PGPROC *holder);
-/*
- * Stores the pgprocnos of up to max processes and prepared transactions that keep this one from getting a heavyweight
- * lock, and returns their number.  Never blocks: it returns 0 if the lock table is busy.
- */
-extern int	mtm_blockers_of(const struct PGPROC *waiter, int *procnos, int max);
 
 #endif							/* MTM_BLOCKERS_H */

@@ -92,7 +92,6 @@ extern int	mtm_pid_of(int procno);
 extern const char *mtm_wait_name(MtmWait event);
 /* The wait_event_info, for event loops and file I/O */
 extern uint32 mtm_wait_event(MtmWait event);
-#define mtm_nap(ms, event) ((void) mtm_wait((ms), (event),.hold_cancel = true))
 
 /*
  * PostgreSQL stops the timer of statement_timeout before it commits.  These let it run on for as long as the

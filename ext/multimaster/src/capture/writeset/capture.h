@@ -47,6 +47,7 @@
 #include "checksum.h"
 #include "compression.h"
 #include "repair.h"
+#include "writer_key.h"
 #include "writeset.h"
 
 #define MTM_EXTENSION_SCHEMA "mtm"

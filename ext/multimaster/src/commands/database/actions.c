@@ -261,10 +261,7 @@ await_removal(const List *action, bool may_refuse)
 	foreach(lc, may_refuse && mtm_serves() ? mtm_db_list_dropped() : NIL)
 	{
 		while (mtm_db_by_oid(lfirst_oid(lc)).id == id_in(action, "id") && mtm_lease_clock_ms() < until_ms)
-		{
-			mtm_nap(POLL_MS, MTM_WAIT_DDL);
-			CHECK_FOR_INTERRUPTS();
-		}
+			mtm_wait(POLL_MS, MTM_WAIT_DDL);
 	}
 }
 

@@ -236,6 +236,7 @@ mtm_cleaner_main(Datum arg)
 		MemoryContextSwitchTo(context);
 		foreach(lc, mtm_db_list_dropped())
 		{
+			MTM_POINT("cleaner-taken");
 			if (attempt(remove_dropped, lfirst_oid(lc)))
 				mtm_db_forget(lfirst_oid(lc));
 		}

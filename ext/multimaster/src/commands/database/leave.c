@@ -55,12 +55,9 @@ release(Oid database)
 
 	worker.bgw_notify_pid = MyProcPid;
 	for (int i = 0; i < SLOT_ATTEMPTS && !RegisterDynamicBackgroundWorker(&worker, &handle); i++)
-	{
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
-	}
-	if (handle != NULL)
-		(void) WaitForBackgroundWorkerShutdown(handle);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
+	for (pid_t pid = 0; handle != NULL && GetBackgroundWorkerPid(handle, &pid) != BGWH_STOPPED;)
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN,.pid = pid);
 	if (mtm_db_labelled_id(database) != MTM_DB_LOCAL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

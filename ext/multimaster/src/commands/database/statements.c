@@ -440,7 +440,7 @@ mtm_db_utility(MtmUtility *call)
 	call->read_only_tree = true;
 	id = subject_of(stmt).id;
 	for (int n = 1; !attempt(call, n == MAX_ATTEMPTS); n++)
-		mtm_nap((long) n * RETRY_MS, MTM_WAIT_RETRY);
+		mtm_wait((long) n * RETRY_MS, MTM_WAIT_RETRY,.hold_cancel = true);
 	if (drops)
 		await_removal(id);
 	/* as PreventInTransactionBlock() has asked for the first transaction; else a pipeline would continue this one */

@@ -69,13 +69,6 @@ mtm_db_users_init(void)
 	mtm_shared_area_add("multimaster database users", offsetof(Users, node_session_pid), sizeof(int), init_memory);
 }
 
-static void
-nap(void)
-{
-	mtm_nap(POLL_MS, MTM_WAIT_DDL);
-	CHECK_FOR_INTERRUPTS();
-}
-
 /* ---- new sessions ---- */
 
 static void
@@ -100,7 +93,7 @@ mtm_db_authentication(const Port *port)
 		if (now_ms >= pg_atomic_read_u64(&entrance->closed_until_ms) || entrance->database != mtm_db_lookup(port->database_name))
 			continue;
 		while (mtm_lease_clock_ms() < Min(pg_atomic_read_u64(&entrance->closed_until_ms), now_ms + PATIENCE_MS + GRACE_MS))
-			nap();
+			mtm_wait(POLL_MS, MTM_WAIT_DDL);
 	}
 }
 
@@ -205,7 +198,7 @@ mtm_db_await_clients(Oid database, MtmClients clients, bool is_source)
 			return;
 		if (mtm_lease_clock_ms() >= until_ms)
 			raise_in_use(database, is_source, n, 0);
-		nap();
+		mtm_wait(POLL_MS, MTM_WAIT_DDL);
 	}
 }
 
@@ -229,7 +222,7 @@ mtm_db_vacate(Oid database, MtmClients clients, bool is_source)
 	mtm_launcher_vacate(database, false);
 	while (mtm_lease_clock_ms() < began_ms + PATIENCE_MS &&
 		   visit_users(database, USER_EXPENDABLE, true) + visit_users(database, USER_WORKER, mtm_lease_clock_ms() >= began_ms + GRACE_MS) > 0)
-		nap();
+		mtm_wait(POLL_MS, MTM_WAIT_DDL);
 
 	if (clients != MTM_CLIENTS_EVICT && CountOtherDBBackends(database, &sessions, &prepared))
 		raise_in_use(database, is_source, sessions, prepared);

@@ -57,7 +57,7 @@
 
 #include "base/compat/constraint.h"
 #include "capture/writeset/capture.h"
-#include "locks/manager/extra_lock.h"
+#include "locks/manager/lock.h"
 #include "ddl_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_apply_detach_pending);

@@ -95,7 +95,7 @@ poll_nodes(Wait *wait, bool until_ended)
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("canceling statement due to lock timeout"),
 					 errdetail("The lock is held on node %d.", busy)));
-		mtm_remote_pause_ms(ms);
+		mtm_wait(ms, MTM_WAIT_LOCK,.node = busy);
 	}
 }
 

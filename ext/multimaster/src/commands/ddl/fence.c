@@ -69,7 +69,7 @@ wait_for_answer(uint64 *index)
 
 		if (state == MTM_FENCE_GRANTED || state == MTM_FENCE_REFUSED || left <= 0)
 			return state == MTM_FENCE_GRANTED;
-		mtm_fence_nap(left, MTM_WAIT_DDL);
+		mtm_wait_abortable(left, MTM_WAIT_DDL);
 	}
 }
 
@@ -210,7 +210,7 @@ mtm_fence_get(Node *stmt, bool alone, TimestampTz deadline)
 			n_keys = had;
 			return false;
 		}
-		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
+		mtm_wait_abortable(RETRY_MS, MTM_WAIT_DDL);
 	}
 	mtm_fence_wait_applied(index, term, Max(deadline, TimestampTzPlusMilliseconds(mtm_steady_time(), ANSWER_MS)));
 	return true;

@@ -237,7 +237,7 @@ await_releases(MtmMemberStatus *members, uint32 release)
 			in_doubt |= members[id].id != 0 && !members[id].connected && members[id].product_version < release;
 		if (!in_doubt || mtm_steady_time() >= deadline)
 			return;
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_DDL);
 		mtm_members_copy(members);
 	}
 }

@@ -43,7 +43,7 @@
 #include "base/compat/index.h"
 #include "base/compat/locks.h"
 #include "commands/maintenance/concurrent.h"
-#include "locks/manager/extra_lock.h"
+#include "locks/manager/lock.h"
 #include "ddl.h"
 
 /* See S3 in capture/writeset/key_seed.c */

@@ -408,10 +408,7 @@ mtm_temporary_end_users(void)
 						pid)));
 		(void) kill(pid, SIGTERM);
 		for (int waited = 0; waited < END_WAIT_MS && session_of(nsp) == pid; waited += END_POLL_MS)
-		{
-			CHECK_FOR_INTERRUPTS();
-			pg_usleep(END_POLL_MS * 1000L);
-		}
+			mtm_wait(END_POLL_MS, MTM_WAIT_DDL,.pid = pid,.no_latch = true);
 	}
 	SPI_finish();
 	mtm_own_rights_end(&rights);

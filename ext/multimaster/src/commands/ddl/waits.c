@@ -124,7 +124,7 @@ await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 		/* W3: we are in no queue, so a stream of other DDL would starve us */
 		if (key == MTM_DDL_OPEN_KEY && mode == ExclusiveLock)
 			mtm_head_start_pause();
-		mtm_fence_nap(RETRY_MS, MTM_WAIT_DDL);
+		mtm_wait_abortable(RETRY_MS, MTM_WAIT_DDL);
 	}
 	Assert(n_locks < lengthof(locks));
 	locks[n_locks++] = (LOCALLOCKTAG) {tag, mode};

@@ -105,7 +105,7 @@ mtm_head_start_await(int patience_ms)
 			if (TimestampDifferenceExceeds(arrival, now, patience_ms) || is_near(LockTimeout, arrival, now) ||
 				is_near(StatementTimeout, arrival, now))
 				break;
-			(void) ConditionVariableTimedSleep(&my_queue()->ended, RECHECK_MS, mtm_wait_event(MTM_WAIT_DDL));
+			mtm_wait(RECHECK_MS, MTM_WAIT_DDL,.cv = &my_queue()->ended);
 		}
 		ConditionVariableCancelSleep();
 	}

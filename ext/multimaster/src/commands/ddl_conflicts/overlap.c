@@ -483,11 +483,8 @@ mtm_overlap_propose(void)
 		return;
 	while (!pg_atomic_test_set_flag(&ring->taken))
 	{
-		if (mtm_txn_doomed())
-			mtm_doom_raise();
-		CHECK_FOR_INTERRUPTS();
 		mtm_require_writable();
-		mtm_nap(LOOK_MS, MTM_WAIT_DDL);
+		mtm_wait_abortable(LOOK_MS, MTM_WAIT_DDL);
 	}
 	mine.has_ring = true;
 	if (is_overtaken())

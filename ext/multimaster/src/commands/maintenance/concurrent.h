@@ -73,7 +73,7 @@ extern char *mtm_known_tablespace(char *name);
 /* CREATE INDEX, REINDEX */
 extern void mtm_adapt_index_statement(Node *stmt);
 
-/* ---- the applier of a synchronous cluster (writers.c) ---- */
+/* ---- the applier (writers.c) ---- */
 
 /* It has put a row of that node into an invalid index */
 extern void mtm_build_note_row(int origin, bool possible_duplicate);

@@ -23,7 +23,7 @@
 
 #include "base/compat/index.h"
 #include "base/user_code/shield.h"
-#include "locks/manager/extra_lock.h"
+#include "locks/manager/lock.h"
 #include "concurrent_private.h"
 
 typedef struct Filter

@@ -64,12 +64,11 @@ struct MtmInTurn
 };
 
 static void
-nap(long ms)
+nap(long ms, int node)
 {
 	/* We may be waiting for a REINDEX CONCURRENTLY, which waits for all older snapshots */
 	InvalidateCatalogSnapshot();
-	mtm_nap(ms, MTM_WAIT_MAINTENANCE);
-	CHECK_FOR_INTERRUPTS();
+	mtm_wait(ms, MTM_WAIT_MAINTENANCE,.node = node);
 }
 
 /* ---- the other nodes ---- */
@@ -138,7 +137,7 @@ try_hold(void)
 		}
 		if (TimestampDifferenceExceeds(since, mtm_steady_time(), TRY_MS))
 			return false;
-		nap(ASK_MAX_MS / 5);
+		nap(ASK_MAX_MS / 5, 0);
 	}
 }
 
@@ -442,7 +441,7 @@ wait_for(MtmInTurn *turn, int node, int64 id)
 			return;
 		if (mtm_others_have_lock_timeout())
 			mtm_others_check_lock_wait(node, mtm_remote_query(turn->conn[node], MTM_LOCK_WAIT_QUERY, 0, NULL, &error));
-		nap(ms);
+		nap(ms, node);
 		ms = Min(ms * 2, ASK_MAX_MS);
 	}
 }

@@ -45,6 +45,7 @@ typedef struct Wait
 	const char *name;
 	bool		everybody;
 	uint32		absent;
+	int			awaited_node;	/* one of them */
 	TimestampTz since;
 	Other		other[MTM_MAX_NODES + 1];
 } Wait;
@@ -193,6 +194,7 @@ ask_all(Wait *wait)
 		if (!other->ready)
 		{
 			awaited |= UINT32_C(1) << node;
+			wait->awaited_node = node;
 			tell(wait, node, member);
 			limit_silence(wait, node, other);
 		}
@@ -230,7 +232,7 @@ mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
 	{
 		while (!ask_all(wait))
 		{
-			mtm_remote_pause_ms(ms);
+			mtm_wait(ms, MTM_WAIT_MAINTENANCE,.node = wait->awaited_node);
 			ms = Min(ms * 2, ASK_MAX_MS);
 		}
 	}
@@ -240,8 +242,8 @@ mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
 			disconnect(&wait->other[node]);
 	}
 	PG_END_TRY();
-	if (!mtm_shared->eventual)
-		wait_applied(wait);
+	/* in an asynchronous cluster, all indexes are 0 */
+	wait_applied(wait);
 	absent = wait->absent;
 	pfree(wait);
 	return absent;

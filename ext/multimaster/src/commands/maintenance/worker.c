@@ -301,7 +301,11 @@ try_build(const MtmBuild *build)
 		if (strcmp(build->what, MTM_BUILD_CREATE) == 0 || strcmp(build->what, MTM_BUILD_REINDEX) == 0)
 			end_if_abandoned(build->id);
 		if (begin_build(build->id))
+		{
+			MTM_POINT("build-taken");
 			do_build(build);
+			MTM_POINT("build-done");
+		}
 	}
 	PG_CATCH();
 	{

@@ -32,7 +32,6 @@
 #include "base/compat/proc.h"
 #include "base/peer/peer.h"
 #include "capture/writeset/capture.h"
-#include "capture/writeset/writer_key.h"
 #include "consensus/commit_order/turn.h"
 #include "locks/tables/table_lock.h"
 #include "concurrent_private.h"

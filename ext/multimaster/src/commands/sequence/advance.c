@@ -224,7 +224,7 @@ wait_for_nodes(Oid relid, uint64 index)
 
 	mtm_wake_worker();
 	while (pg_atomic_read_u64(&mtm_turn->applied_all) < index && mtm_steady_time() < deadline)
-		(void) ConditionVariableTimedSleep(&mtm_turn->applied_all_cv, 100, mtm_wait_event(MTM_WAIT_ALL_NODES));
+		mtm_wait(100, MTM_WAIT_ALL_NODES,.index = index,.cv = &mtm_turn->applied_all_cv);
 	ConditionVariableCancelSleep();
 	if (pg_atomic_read_u64(&mtm_turn->applied_all) < index)
 		ereport(WARNING,

@@ -269,7 +269,7 @@ continue_last_block(const MtmSessionSequence *seq, MtmBlock *block, const MtmBlo
 		if (answer.what == WIRE_LOAN_BUSY)
 		{
 			if (is_still_current(seq->relid, &row, &answer, deadline))
-				(void) mtm_nap(retry_ms, MTM_WAIT_SEQUENCE);
+				mtm_wait(retry_ms, MTM_WAIT_SEQUENCE);
 		}
 		else if (answer.what >= WIRE_LOAN_LENT)
 		{
@@ -332,7 +332,7 @@ begin_fetching(const MtmSessionSequence *seq, const MtmNeed *need, MtmBlock *spe
 		LWLockRelease(mtm_block_lock(seq->relid));
 		if (has_values || mine != NULL)
 			break;
-		(void) ConditionVariableTimedSleep(fetched, 1000, mtm_wait_event(MTM_WAIT_SEQUENCE));
+		mtm_wait(1000, MTM_WAIT_SEQUENCE,.cv = fetched);
 	}
 	ConditionVariableCancelSleep();
 	return mine;

@@ -128,6 +128,7 @@ mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline)
 	}
 	mtm_wake_worker();
 
+	mtm_wait_restart(MTM_WAIT_SEQUENCE);
 	for (;;)
 	{
 		long		left_ms = TimestampDifferenceMilliseconds(mtm_steady_time(), deadline);
@@ -141,8 +142,7 @@ mtm_loan_ask(struct wire_loan request, int *node, TimestampTz deadline)
 			return copy.answer;
 		if (left_ms == 0)
 			return (struct wire_loan) {.what = WIRE_LOAN_REFUSED};
-		(void) mtm_nap(left_ms, MTM_WAIT_SEQUENCE);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(left_ms, MTM_WAIT_SEQUENCE);
 	}
 }
 

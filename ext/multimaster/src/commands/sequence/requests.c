@@ -146,6 +146,8 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 	/* also at exit, or a later database with this OID would find the request */
 	PG_ENSURE_ERROR_CLEANUP(give_up, 0);
 	{
+		MTM_POINT("sequence-requested");
+		mtm_wait_restart(MTM_WAIT_SEQUENCE);
 		for (;;)
 		{
 			SpinLockAcquire(&request->mutex);
@@ -153,8 +155,7 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 			SpinLockRelease(&request->mutex);
 			if (answer.state == REQUEST_ANSWERED)
 				break;
-			mtm_nap(1000, MTM_WAIT_SEQUENCE);
-			CHECK_FOR_INTERRUPTS();
+			mtm_wait(1000, MTM_WAIT_SEQUENCE,.pid = mtm_pid_of(mtm_launcher_procno(MTM_WORKER_SEQUENCES, MyDatabaseId)));
 		}
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(give_up, 0);
@@ -415,13 +416,11 @@ serve(void)
 	if (n == 0)
 		return;
 	pgstat_report_activity(STATE_RUNNING, "granting values of sequences");
+	MTM_POINT("sequence-taken");
 	qsort(tasks, n, sizeof(Task), compare_tasks);
 	while (!try_to_grant(tasks, n) && is_wanted(tasks, n))
-	{
-		(void) WaitLatch(MyLatch, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 RETRY_MS + (MyProcPid + random()) % (4 * RETRY_MS), mtm_wait_event(MTM_WAIT_RETRY));
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(RETRY_MS + (MyProcPid + random()) % (4 * RETRY_MS), MTM_WAIT_RETRY,.no_latch = true);
+	MTM_POINT("sequence-granted");
 	reply(tasks, n);
 	if (n == BATCH_REQUESTS)
 		(void) pg_atomic_fetch_add_u64(&shared->asked, 1);

@@ -84,8 +84,7 @@ wait_for_copies(MtmSlot slot)
 
 	do
 	{
-		mtm_nap(POLL_MS, MTM_WAIT_ALL_NODES);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES);
 		(void) mtm_slot_find(ACQUIRED_NAME, &slot);
 		missing = online_nodes() & ~mtm_slot_nodes(&slot, slot.first);
 	} while (missing != 0 && mtm_lease_clock_ms() < until_ms);
@@ -227,13 +226,12 @@ mtm_slot_drop(const MtmSlot *slot, bool wait)
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("replication slot \"%s\" is active on node %d", NameStr(slot->name), now.owner),
 					 errhint("Stop its consumer first.")));
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 	mtm_slot_request(SLOT_DROP, slot);
 
 	/* The client may create it again at once, on another node.  A cancel is too late now. */
 	until_ms = mtm_lease_clock_ms() + REPORT_MS;
 	while ((mtm_slots_lingering() & online_nodes() & ~(1U << mtm_my_id())) != 0 && mtm_lease_clock_ms() < until_ms)
-		mtm_nap(POLL_MS, MTM_WAIT_ALL_NODES);
+		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES,.hold_cancel = true);
 }

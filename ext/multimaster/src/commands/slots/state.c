@@ -119,10 +119,7 @@ mtm_slots_await_copies(void)
 	const uint64 until_ms = mtm_lease_clock_ms() + COMPLETE_TIMEOUT_MS;
 
 	while (mtm_serves() && !shared->is_complete && mtm_lease_clock_ms() < until_ms)
-	{
-		mtm_nap(10, MTM_WAIT_STARTUP);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(10, MTM_WAIT_STARTUP);
 }
 
 uint32
@@ -250,8 +247,7 @@ mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
 					 errmsg("timed out waiting for the slot worker to process failover slot \"%s\"", NameStr(slot->name)),
 					 errdetail("At its first start, the worker needs a free replication slot and waits for running and prepared transactions."),
 					 errhint("See the server log, and check mtm.slots before you retry.")));
-		mtm_nap(100, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(100, MTM_WAIT_ADMIN,.pid = mtm_pid_of(shared->worker_procno));
 		request = read_request(mtm_my_procno);
 	}
 	if (request.sqlerrcode != 0)
@@ -273,7 +269,9 @@ mtm_slots_serve(ErrorData *(*execute) (MtmSlotAction action, const MtmSlot *slot
 
 		if (request.action == SLOT_NONE || mtm_lease_clock_ms() >= request.until_ms)
 			continue;
+		MTM_POINT("slot-taken");
 		error = execute(request.action, &request.slot);
+		MTM_POINT("slot-done");
 		if (error != NULL && ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK)
 		{
 			must_look = true;

@@ -98,5 +98,5 @@ mtm_turn_let_gather(void)
 	s->gathering = gather;
 	SpinLockRelease(&s->mutex);
 	if (gather)
-		mtm_nap(UNUSED_MS, MTM_WAIT_IDLE);
+		mtm_wait(UNUSED_MS, MTM_WAIT_IDLE);
 }

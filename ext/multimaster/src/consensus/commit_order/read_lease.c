@@ -227,7 +227,7 @@ mtm_wait_stable(uint64 index)
 	deadline_ms = mtm_lease_clock_ms() + mtm_heartbeat_recv_timeout;
 	HOLD_INTERRUPTS();
 	while (!(reached = mtm_stable_index() >= index) && !ProcDiePending && (mtm_serves() || mtm_lease_clock_ms() < deadline_ms))
-		(void) ConditionVariableTimedSleep(&shared->stable_cv, LOOK_MS, mtm_wait_event(MTM_WAIT_READ_LEASE));
+		mtm_wait(LOOK_MS, MTM_WAIT_READ_LEASE,.cv = &shared->stable_cv);
 	ConditionVariableCancelSleep();
 	RESUME_INTERRUPTS();
 	/* the caller may be in a wait loop of its own */

@@ -81,8 +81,7 @@ mtm_change_member(int id, int kind, const char *conninfo, uint64 *index, MtmLogB
 		LWLockRelease(mtm_shared->status_lock);
 		if (over)
 			return result;
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 	}
 }
 

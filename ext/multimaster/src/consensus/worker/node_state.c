@@ -145,10 +145,7 @@ mtm_excuse_lag(void)
 
 	(void) pg_atomic_compare_exchange_u32(lag_state, &expected, LAG_EXCUSED);
 	for (int ms = 0; ms < EXCUSE_WAIT_MS && mtm_is_left_behind(); ms += EXCUSE_POLL_MS)
-	{
-		mtm_nap(EXCUSE_POLL_MS, MTM_WAIT_MAINTENANCE);
-		CHECK_FOR_INTERRUPTS();
-	}
+		mtm_wait(EXCUSE_POLL_MS, MTM_WAIT_MAINTENANCE);
 }
 
 static void

@@ -622,7 +622,7 @@ open_log(struct log_error *error)
 			return opened;
 		if (first)
 			mtm_disk_report_full(error);
-		mtm_nap(1000, MTM_WAIT_RETRY);
+		mtm_wait(1000, MTM_WAIT_RETRY,.hold_cancel = true);
 		serve_server();
 	}
 }
@@ -851,7 +851,7 @@ idle_until_shutdown(void)
 		drain_inbox(mtm_clock_ms());
 		mtm_database_lock(NULL, mtm_clock_ms(), true);
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
-		mtm_nap(1000, MTM_WAIT_IDLE);
+		mtm_wait(1000, MTM_WAIT_IDLE,.hold_cancel = true);
 		serve_server();
 	}
 }
@@ -872,7 +872,7 @@ serve_alone(void)
 			me->id != 0 && me->kind == RAFT_LEARNER ? ORDER_NODE_CATCHUP : ORDER_NODE_ONLINE;
 		pg_atomic_write_u64(&mtm_shared->published_ms, mtm_lease_clock_ms());
 		mtm_database_lock_alone();
-		mtm_nap(STATUS_PERIOD_MS * 10, MTM_WAIT_IDLE);
+		mtm_wait(STATUS_PERIOD_MS * 10, MTM_WAIT_IDLE,.hold_cancel = true);
 		serve_server();
 		if (ConfigReloadPending)
 		{

@@ -119,13 +119,6 @@ forget_at_exit(int code, Datum arg)
 	forget();
 }
 
-static void
-nap(void)
-{
-	mtm_nap(LOOK_MS, MTM_WAIT_MAINTENANCE);
-	CHECK_FOR_INTERRUPTS();
-}
-
 static bool
 applier_works(void)
 {
@@ -145,7 +138,7 @@ mtm_applier_lock(Oid relid, LOCKMODE mode)
 		registered = true;
 	}
 	while (!try_ask(relid, mode))
-		nap();
+		mtm_wait(LOOK_MS, MTM_WAIT_MAINTENANCE);
 	PG_TRY();
 	{
 		mtm_wake_procno(mtm_shared->applier_procno);
@@ -158,7 +151,7 @@ mtm_applier_lock(Oid relid, LOCKMODE mode)
 			SpinLockRelease(&shared->mutex);
 			if (!asked || !applier_works())
 				break;
-			nap();
+			mtm_wait(LOOK_MS, MTM_WAIT_MAINTENANCE,.pid = mtm_pid_of(mtm_shared->applier_procno));
 		}
 		SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
 		(void) LockAcquire(&tag, mode, true, false);

@@ -167,8 +167,7 @@ sleep_as_blocked(const struct lock_claim *claim, long ms)
 	const LOCALLOCKTAG tag = mtm_claim_tag(claim);
 
 	mtm_locker_show_wait(&tag.lock, tag.mode);
-	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, ms, PG_WAIT_LOCK | tag.lock.locktag_type);
-	ResetLatch(MyLatch);
+	mtm_wait(ms, MTM_WAIT_LOCK,.hold_cancel = true,.shown_as = PG_WAIT_LOCK | tag.lock.locktag_type);
 }
 
 /* A single server might not wait here, and the other transaction may belong to the same client */
@@ -195,6 +194,7 @@ wait_for_claim(lock_handle handle, struct lock_claim claim, int patience_ms)
 
 	if (patience_ms > 0)
 		deadline = TimestampTzPlusMilliseconds(now, patience_ms);
+	mtm_wait_restart(MTM_WAIT_LOCK);
 	while (claim.state == LOCK_WAITING || claim.state == LOCK_GRANTED)
 	{
 		long		ms = Min(TimestampDifferenceMilliseconds(now, Min(suspect_at, deadline)), CHECK_MS);
@@ -219,7 +219,7 @@ wait_for_claim(lock_handle handle, struct lock_claim claim, int patience_ms)
 		else if (claim.state == LOCK_WAITING && !(claim.flags & LOCK_TRY) && now >= show_at)
 			sleep_as_blocked(&claim, ms);
 		else
-			(void) mtm_nap(ms, MTM_WAIT_LOCK);
+			mtm_wait(ms, MTM_WAIT_LOCK,.node = mtm_shared->leader,.hold_cancel = true);
 
 		now = mtm_steady_time();
 		enter();

@@ -169,7 +169,7 @@ mtm_in_doubt_wait(uint64 serial)
 					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 					 errmsg("canceling statement due to lock timeout"),
 					 errdetail("The lock belongs to a transaction whose outcome is not known yet.")));
-		mtm_fence_nap(POLL_MS, MTM_WAIT_LOCK);
+		mtm_wait_abortable(POLL_MS, MTM_WAIT_LOCK);
 	}
 }
 

@@ -29,6 +29,7 @@
 #include "core/lock/lock_client.h"
 #include "base/compat/noreturn.h"
 #include "consensus/commit_order/turn.h"
+#include "extra_lock.h"
 
 /* In _PG_init() */
 extern void mtm_lock_init(void);
@@ -150,7 +151,6 @@ extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
 extern void mtm_fence_rows_of(int procno, MtmRowModes *rows);
 /* Both raise an error when the transaction is doomed or cancelled */
 #define mtm_wait_abortable(ms, ...) mtm_sleep_abortable((ms), &(MtmWaitFor) {__VA_ARGS__,.hold_cancel = true})
-#define mtm_fence_nap mtm_wait_abortable
 extern void mtm_sleep_abortable(long ms, const MtmWaitFor *what);
 extern void mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline);
 
@@ -326,6 +326,11 @@ extern void mtm_locker_show_wait(const LOCKTAG *tag, LOCKMODE mode);
 extern void mtm_locker_reset(void);
 /* An applier waits for a lock.  Grants it if possible, and removes from "data" what it may pass. */
 extern void mtm_lockers_let_applier_pass(BlockedProcsData *data);
+/*
+ * Stores the pgprocnos of up to max processes and prepared transactions that keep this one from getting a heavyweight
+ * lock, and returns their number.  Never blocks: it returns 0 if the lock table is busy.
+ */
+extern int	mtm_locker_blockers(const PGPROC *waiter, int *procnos, int max);
 /* The consensus worker does that for the parallel workers of appliers, which cannot do it themselves */
 extern void mtm_lockers_let_workers_pass(void);
 /* Is this a proxy, or a session some of whose table locks an applier may pass? */

@@ -486,6 +486,37 @@ mtm_locker_awaited_lock(const PGPROC *proc, LWLockMode mode, uint32 *hash)
 	return NULL;
 }
 
+int
+mtm_locker_blockers(const PGPROC *waiter, int *procnos, int max)
+{
+	LOCK	   *lock = *(LOCK *const volatile *) &waiter->waitLock;
+	const uint32 hash = lock != NULL ? LockTagHashCode(&lock->tag) : 0;
+	int			n = 0;
+
+	if (lock == NULL || !LWLockConditionalAcquire(LockHashPartitionLock(hash), LW_SHARED))
+		return 0;
+	/* the wait may have ended, and the memory may belong to another lock by now */
+	if (waiter->waitLock == lock && LockTagHashCode(&lock->tag) == hash)
+	{
+		const LOCKMASK conflicts = GetLocksMethodTable(lock)->conflictTab[waiter->waitLockMode];
+
+		mtm_foreach_proclock(lock, held)
+		{
+			if (n < max && (held->holdMask & conflicts) != 0 &&
+				mtm_locker_binding_modes(waiter, held->tag.myProc, &lock->tag, held->holdMask & conflicts) != 0)
+				procnos[n++] = mtm_procno(held->tag.myProc);
+		}
+		/* an applier passes or aborts those ahead of it, so they matter only if nothing else does */
+		for (PGPROC *proc = NULL; n == 0 && (proc = mtm_next_waiter(lock, proc)) != NULL && proc != waiter;)
+		{
+			if ((LOCKBIT_ON(proc->waitLockMode) & conflicts) != 0 && leader_of(proc) != leader_of(waiter))
+				procnos[n++] = mtm_procno(proc);
+		}
+	}
+	LWLockRelease(LockHashPartitionLock(hash));
+	return n;
+}
+
 /* The caller has locked the partition */
 static void
 note_passed_readers(LOCK *lock)

@@ -219,6 +219,7 @@ wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uin
 	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), LOOK_MS);
 	int			look_ms = LOOK_MS;
 
+	mtm_wait_restart(MTM_WAIT_HOT_ROW);
 	for (;;)
 	{
 		MtmFenceState state = mtm_fence_state(MTM_FENCE_ROWS, index);
@@ -241,7 +242,7 @@ wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uin
 			look_ms = Min(look_ms + look_ms / 2, MAX_LOOK_MS);
 			look_at = TimestampTzPlusMilliseconds(now, look_ms);
 		}
-		mtm_fence_nap(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)), MTM_WAIT_HOT_ROW);
+		mtm_wait_abortable(TimestampDifferenceMilliseconds(now, Min(look_at, deadline)), MTM_WAIT_HOT_ROW);
 	}
 }
 

@@ -150,8 +150,9 @@ acquire(const ProxyLock *wanted, const char *schema, uint64 index)
 	mtm_locker_request(lock->request.tag.locktag_field2, lock->request.mode, true);
 	if (!is_held(lock) && !mtm_table_lock_here(&lock->request, true))
 		return MTM_PROXY_BUSY;
+	MTM_POINT("proxy-locked");
 	while (mtm_locker_is_overtaken())
-		mtm_fence_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
+		mtm_wait_abortable(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
 	return (int64) mtm_proxy_index();
 }
 
@@ -244,9 +245,10 @@ Datum
 mtm_proxy_unlock(PG_FUNCTION_ARGS)
 {
 	require_peer();
+	MTM_POINT("proxy-unlock");
 	/* the writers that are queued here would block that DDL */
 	while (stack != NIL && PG_GETARG_INT32(0) <= 0 && mtm_serves() && mtm_on_proxy_release())
-		mtm_fence_nap(1, MTM_WAIT_LOCK);
+		mtm_wait_abortable(1, MTM_WAIT_LOCK);
 	while (stack != NIL && ((ProxyLock *) llast(stack))->position >= PG_GETARG_INT32(0))
 	{
 		ProxyLock  *lock = llast(stack);

@@ -147,7 +147,7 @@ connect_all(const MtmTableRequest *request)
 	{
 		if (mtm_steady_time() >= deadline)
 			raise_failure(request, failed, error);
-		(void) mtm_nap(RECONNECT_MS, MTM_WAIT_LOCK);
+		mtm_wait(RECONNECT_MS, MTM_WAIT_LOCK,.node = failed,.hold_cancel = true);
 		mtm_table_request_check(request);
 	}
 }
@@ -219,6 +219,7 @@ send_query(Proxy *p, const char *query, int n_params, const char *const *params)
 	PQclear(p->result);
 	p->result = NULL;
 	p->busy = true;
+	mtm_remote_begin_call(p->session);
 	if (!PQenterPipelineMode(p->conn) || !PQsendQueryParams(p->conn, query, n_params, NULL, params, NULL, NULL, 0) ||
 		!PQpipelineSync(p->conn))
 		disconnect(p);
@@ -247,18 +248,23 @@ static bool
 await_answers(uint32 wait_event)
 {
 	struct pollfd sockets[MTM_MAX_NODES];
+	MtmWaitFor	what = {MTM_WAIT_LOCK};
 	int			n = 0;
 
 	FOR_EACH_PROXY(p)
 	{
-		if (p->busy)
-			sockets[n++] = (struct pollfd) {.fd = PQsocket(p->conn),.events = POLLIN};
+		if (!p->busy)
+			continue;
+		sockets[n++] = (struct pollfd) {.fd = PQsocket(p->conn),.events = POLLIN};
+		what.node = node_of(p);
 	}
 	if (n == 0)
 		return false;
+	mtm_wait_begin(&what);
 	pgstat_report_wait_start(wait_event);
 	(void) poll(sockets, n, MTM_PROXY_POLL_MS);
 	pgstat_report_wait_end();
+	mtm_wait_end();
 	FOR_EACH_PROXY(p)
 	{
 		if (p->busy)
@@ -274,7 +280,15 @@ answer_of(const MtmTableRequest *request, Proxy *p)
 	if (p->conn == NULL)
 		return is_needed(p) ? MTM_PROXY_AGAIN : 0;
 	if (p->busy)
-		return 0;
+	{
+		/* without heartbeats, a node that hangs stays online */
+		const char *cause = mtm_remote_reason_to_give_up(p->session);
+
+		if (cause == NULL || !is_needed(p))
+			return 0;
+		disconnect(p);
+		raise_failure(request, node_of(p), cause);
+	}
 	if (PQresultStatus(p->result) != PGRES_TUPLES_OK || PQntuples(p->result) != 1)
 	{
 		char	   *cause = pchomp(PQresultErrorMessage(p->result));

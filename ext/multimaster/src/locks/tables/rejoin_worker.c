@@ -272,7 +272,7 @@ mtm_rejoin_main(Datum arg)
 			take(pnstrdup(line, end - line + 1), index, add);
 		mtm_rejoin_note_taken(origin);
 		MemoryContextReset(CurrentMemoryContext);
-		mtm_remote_pause_ms(POLL_MS);
+		mtm_wait(POLL_MS, MTM_WAIT_LOCK,.node = origin);
 	}
 	mtm_remote_close(conn);
 	proc_exit(0);

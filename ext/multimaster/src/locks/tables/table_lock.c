@@ -58,7 +58,7 @@ mtm_table_lock_await_appliers(Oid relid, LOCKMODE mode)
 	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), APPLIER_MS);
 
 	while (mtm_locker_only_appliers_hold(relid, mode) && mtm_steady_time() < deadline)
-		mtm_fence_nap(1, MTM_WAIT_LOCK);
+		mtm_wait_abortable(1, MTM_WAIT_LOCK);
 }
 
 bool
@@ -197,7 +197,7 @@ await_overtakers(const MtmTableRequest *request)
 	while (mtm_locker_is_overtaken())
 	{
 		mtm_table_request_check(request);
-		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
+		mtm_wait(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK,.hold_cancel = true);
 	}
 }
 
@@ -290,7 +290,7 @@ acquire(Oid relid, LOCKMODE mode, bool nowait, bool maintenance)
 		/* a session that has passed the lock must not wait for the rows */
 		mtm_row_claims_truncate(n_claims);
 		mtm_table_request_check(&request);
-		(void) mtm_nap(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK);
+		mtm_wait(MTM_PROXY_POLL_MS, MTM_WAIT_LOCK,.hold_cancel = true);
 		mtm_proxies_connect(&request);
 	}
 	lock->confirmed = true;

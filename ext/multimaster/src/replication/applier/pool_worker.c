@@ -112,7 +112,7 @@ await_task(void)
 		if (stays)
 			stays = mtm_launcher_idle(HOUSEKEEPING_MS);
 		else
-			mtm_nap(RESERVED_MS, MTM_WAIT_IDLE);
+			mtm_wait(RESERVED_MS, MTM_WAIT_IDLE);
 	}
 }
 

@@ -20,6 +20,7 @@
 
 #include "base/compat/proc.h"
 #include "consensus/commit_order/turn.h"
+#include "locks/manager/lock.h"
 #include "wait_chain.h"
 
 #define MAX_BLOCKERS	64
@@ -106,7 +107,7 @@ extend(MtmWaitChain chain, int procno, bool holds_lock, uint64 now_ms)
 		return chain;
 	processes[procno].search = search;
 
-	n_holders = mtm_blockers_of(&ProcGlobal->allProcs[procno], next, MAX_BLOCKERS);
+	n_holders = mtm_locker_blockers(&ProcGlobal->allProcs[procno], next, MAX_BLOCKERS);
 	n = n_holders > 0 ? n_holders : find_partner(procno, &next[0]);
 	worst = chain;
 	for (int i = 0; i < n; i++)

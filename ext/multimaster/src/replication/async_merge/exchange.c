@@ -254,12 +254,9 @@ mtm_peer_next_parts(MtmPeer *peer, merge_version place, int part)
 	{
 		/* a wake-up does not begin the time anew */
 		const uint64 silent_ms = now_ms() - heard_ms;
-		int			events = WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_SOCKET_READABLE | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-											   PQsocket(peer->conn), (long) (SILENCE_MS - Min(silent_ms, SILENCE_MS)),
-											   mtm_wait_event(MTM_WAIT_PEER));
+		int			events = mtm_wait((long) (SILENCE_MS - Min(silent_ms, SILENCE_MS)), MTM_WAIT_PEER,.node = peer->id,
+									  .socket = PQsocket(peer->conn),.socket_events = WL_SOCKET_READABLE);
 
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
 		if (events & WL_SOCKET_READABLE)
 			heard_ms = now_ms();
 		if ((events & WL_TIMEOUT) || ((events & WL_SOCKET_READABLE) && !PQconsumeInput(peer->conn)))

@@ -171,8 +171,7 @@ wait_for_answer(uint64 answers, MtmResumeResult *result)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the applier of node %d is busy, waiting for a lock, or not running", mtm_my_id()),
 					 errhint("Look for it in pg_stat_activity, and end any transaction that blocks it.")));
-		mtm_nap(POLL_MS, MTM_WAIT_ADMIN);
-		CHECK_FOR_INTERRUPTS();
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 		mtm_require_node();
 	}
 }

@@ -121,7 +121,7 @@ exclude_readers(Oid relid, TimestampTz deadline)
 	{
 		if (mtm_steady_time() >= deadline)
 			return false;
-		mtm_fence_nap(RETRY_MS, MTM_WAIT_LOCK);
+		mtm_wait_abortable(RETRY_MS, MTM_WAIT_LOCK);
 	}
 	return true;
 }

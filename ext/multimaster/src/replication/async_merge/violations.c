@@ -572,6 +572,6 @@ mtm_violations_back_off(void)
 
 	backoff_due = false;
 	if (window > 0)
-		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH,
-						 (long) pg_prng_uint64_range(&pg_global_prng_state, 1, window * BACKOFF_UNIT_MS), mtm_wait_event(MTM_WAIT_RETRY));
+		mtm_wait((long) pg_prng_uint64_range(&pg_global_prng_state, 1, window * BACKOFF_UNIT_MS), MTM_WAIT_RETRY,
+				 .no_latch = true,.hold_cancel = true);
 }

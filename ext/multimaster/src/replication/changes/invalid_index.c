@@ -43,9 +43,8 @@ insert(void *arg)
 	relinfo.ri_IndexRelationDescs = &index;
 	relinfo.ri_IndexRelationInfo = &info;
 	duplicate = mtm_insert_index_tuples(&relinfo, insertion->row, estate, false, true, NIL, insertion->only_summarizing) != NIL;
-	if (!mtm_shared->eventual)
-		mtm_build_note_row(mtm_apply_position.txid.origin, duplicate);
-	else if (duplicate)
+	mtm_build_note_row(mtm_apply_position.txid.origin, duplicate);
+	if (duplicate)
 		mtm_build_note_possible_duplicate();
 	ExecCloseIndices(&relinfo);
 	FreeExecutorState(estate);

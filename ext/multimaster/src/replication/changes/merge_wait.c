@@ -67,7 +67,7 @@ mtm_merge_wait_sentence(void)
 	TimestampTz since;
 	long		waited_ms;
 
-	if (!mtm_shared->eventual || procno == MTM_NO_PROC)
+	if (procno == MTM_NO_PROC)
 		return NULL;
 	applier = &ProcGlobal->allProcs[procno];
 	since = (TimestampTz) pg_atomic_read_u64(&applier->waitStart);

@@ -434,7 +434,7 @@ mtm_propose(void)
 		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_RESERVED)
 		{
 			mtm_txn_open(current.number, attempt);
-			mtm_fence_nap(Min(2 * attempt, MAX_RESERVED_NAP_MS), MTM_WAIT_COMMIT);
+			mtm_wait_abortable(Min(2 * attempt, MAX_RESERVED_NAP_MS), MTM_WAIT_COMMIT);
 		}
 		else
 			continue;

@@ -517,7 +517,9 @@ mtm_two_phase_finish(const char *name, bool commit)
 						(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
 						 errmsg("prepared transaction with identifier \"%s\" is busy", name)));
 			MemoryContextReset(reserve);
+			mtm_wait_begin(&(MtmWaitFor) {MTM_WAIT_RETRY});
 			pg_usleep(BUSY_SLEEP_US);
+			mtm_wait_end();
 		}
 		PG_END_TRY();
 	}
