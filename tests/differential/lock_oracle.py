@@ -56,7 +56,7 @@ PROXIES = "SELECT pid FROM pg_stat_get_activity(NULL) WHERE application_name = '
 # A statement that locks a system catalog can block the observer.
 OBSERVER_SETTINGS = {"search_path": "pg_catalog", "lock_timeout": "500ms", "enable_seqscan": "on", "work_mem": "4MB",
                      "enable_indexscan": "on", "plan_cache_mode": "force_generic_plan",
-                     "multimaster.allow_stale_reads": "on"}
+                     "multimaster.allow_stale_reads": "on", "multimaster.read_consistency": "local"}
 LOCK_NOT_AVAILABLE = "55P03"
 
 # The cluster has refused the statement before it had any effect.
@@ -150,8 +150,9 @@ class Oracle:
     only the cluster rejects.
     """
 
-    def __init__(self, cluster, stock, settings):
-        self.other_nodes = [node for n, node in cluster.nodes.items() if n != 1]
+    def __init__(self, cluster, stock, settings, returning=None):
+        self.returning = returning
+        self.other_nodes = [node for n, node in cluster.nodes.items() if n not in (1, returning and returning.n)]
         # Otherwise a strict cluster would ignore UNLOGGED, and so run another statement than the stock server.
         self.ours = cluster.nodes[1].session(settings | {"multimaster.share_unlogged_tables": "off"})
         self.theirs = stock.session(settings)
@@ -263,6 +264,8 @@ class Oracle:
             self._commit("COMMIT", statement)
 
     def _commit(self, command, statement):
+        if self.returning and status(self.ours) == TRANSACTION_STATUS_INTRANS:
+            self.returning.before_commit(self.ours, self.place, statement)
         if error := error_of(self.ours, command):
             # A deferred constraint or a misplaced COMMIT would have failed on the stock server too.
             if not error.sqlstate.startswith(("23", "25")):

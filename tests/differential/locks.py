@@ -16,7 +16,8 @@ import psql_script
 from history import Failure
 from lock_oracle import MISSING_FOR_DDL, Oracle
 from main import interrupted
-from mode_sync.execute import install_extension
+from mode_sync.execute import install_extension, settle
+from returning import ReturningNode
 from servers import Cluster, Stock, default_kind
 from session import SqlError
 
@@ -138,12 +139,15 @@ def parse_arguments():
     parser.add_argument("--seeds", type=int, default=0, help="number of generated histories, in place of scripts")
     parser.add_argument("--first", type=int, default=1, help="first seed")
     parser.add_argument("--no-errors", action="store_true", help="fail unless every statement succeeds")
+    parser.add_argument("--returning", action="store_true", help="node 3 is down meanwhile, and its replay is compared too")
     parser.add_argument("--rules", type=Path, default=HERE / "locks_allowed.ini", help="the allowed differences")
     arguments = parser.parse_args()
     if "EXTENSION_DIR" not in os.environ:
         parser.error("run this program through make or with-release")
     if bool(arguments.scripts) == (arguments.seeds > 0):
         parser.error("give either scripts or --seeds")
+    if arguments.returning and arguments.mode == "async":
+        parser.error("in an asynchronous cluster, no node can miss DDL")
     return arguments
 
 
@@ -165,13 +169,20 @@ def main():
     try:
         cluster.create(*CLUSTERS[arguments.mode], *(f"--set={setting}" for setting in CLUSTER_SETTINGS))
         stock.create(like=cluster.nodes[1])
-        oracle = Oracle(cluster, stock, {"search_path": '"$user",public'} if arguments.scripts else {})
+        returning = ReturningNode(cluster, 3) if arguments.returning else None
+        oracle = Oracle(cluster, stock, {"search_path": '"$user",public'} if arguments.scripts else {}, returning)
         for source in arguments.scripts or range(arguments.first, arguments.first + arguments.seeds):
             started, found, compared = time.monotonic(), len(oracle.found), oracle.counts["compared"]
+            if returning:
+                returning.leave()
             if arguments.scripts:
                 run_script(oracle, source)
             else:
                 run_seed(oracle, source)
+            if returning:
+                returning.come_back(oracle)
+                settle(cluster)
+            if not arguments.scripts:
                 wipe(cluster, stock)
             cluster.check_logs()
             wrong = sum(rules.forbid(statement, difference) for _, statement, difference in oracle.found[found:])
@@ -179,6 +190,8 @@ def main():
                   f"{oracle.counts['compared'] - compared} statements compared, {wrong} wrong locks, "
                   f"{time.monotonic() - started:.1f} s")
         check(oracle.counts["compared, with a lock on the stock server"] > 0, "there were locks to compare")
+        if returning:
+            check(oracle.counts["compared, with a lock on the returning node"] > 0, "also on the returning node")
         if arguments.no_errors:
             check(not any(name.startswith("failed") for name in oracle.counts), "every statement has succeeded")
     except (Failure, SqlError) as error:

@@ -160,7 +160,7 @@ class Stock(Server):
 
 
 class Cluster:
-    """A sandbox.  "nodes" maps node IDs to servers, and "down" has the IDs of those that the history has stopped."""
+    """A sandbox.  "nodes" maps node IDs to servers, and "down" has the IDs of those that are stopped or paused."""
 
     def __init__(self, size=3):
         self.directory = make_directory()
@@ -168,6 +168,7 @@ class Cluster:
         self.port = int(os.environ["MTM_TEST_PORT"])
         self.nodes = {n: Server(f"node {n}", "127.0.0.1", self.port + n - 1) for n in range(1, size + 1)}
         self.down = set()
+        self.paused = set()
         self.log_positions = {}
         self.is_standard = False
 
@@ -201,9 +202,21 @@ class Cluster:
         self.nodes[n].admin.close()
         mtm("sandbox", "kill" if kill else "stop", self.sandbox, n, "--quiet")
 
+    def pause(self, n):
+        self.down.add(n)
+        self.paused.add(n)
+        self.nodes[n].admin.close()
+        mtm("sandbox", "kill", self.sandbox, n, "--quiet", "--signal", "STOP")
+        wait_until("a paused node still counts as connected", lambda: [
+            node.name for node in self.running() if node.admin.value(f"SELECT connected FROM mtm.nodes() WHERE id = {n}")])
+
     def start(self, n):
         """Returns when the server accepts connections, which is before the node is online."""
-        mtm("sandbox", "start", self.sandbox, n, "--quiet", "--timeout", PATIENCE)
+        if n in self.paused:
+            mtm("sandbox", "kill", self.sandbox, n, "--quiet", "--signal", "CONT")
+        else:
+            mtm("sandbox", "start", self.sandbox, n, "--quiet", "--timeout", PATIENCE)
+        self.paused.discard(n)
         self.down.discard(n)
 
     def verify(self, database="mydb"):

@@ -33,6 +33,7 @@
 # that leads when a test begins; who that is is left to chance without it),
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
 # MTM_TEST_DELEGATION (turns multimaster.debug_delegation on),
+# MTM_TEST_AWAY (down or paused: a further node misses the whole test; see ../README.md),
 # MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm),
 # MTM_TEST_LIMIT (seconds after which a test is given up, default 600; 0: never).
 package MtmCluster;
@@ -167,7 +168,9 @@ sub new
 	my $referee = $options{referee};
 	my $nodes = $options{nodes} // ($referee ? 2 : 3);
 	my $dir = short_tempdir();
-	my $servers = $nodes + ($referee ? 1 : 0);
+	# The node that is away, and another one that makes up for its vote
+	my $further = $ENV{MTM_TEST_AWAY} && !$referee && ($options{mode} // '') ne 'eventual' ? 2 : 0;
+	my $servers = $nodes + $further + ($referee ? 1 : 0);
 	my $standard = _wants_standard(%options);
 	my $ports = $options{proxy} ? 2 * $servers + 5 : $standard ? 2 * $servers : $servers;
 
@@ -182,7 +185,7 @@ sub new
 	{
 		my $pgbin = dirname(pg_program('postgres'));
 		local $ENV{PGBIN} = programs_for_initdb($dir);
-		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes, '--port', $self->{port},
+		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes + $further, '--port', $self->{port},
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', $home, ($standard ? '--standard' : ()), ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
 			($options{balance} ? ('--balance', $options{balance}) : ()),
@@ -202,6 +205,7 @@ sub new
 	}
 	$self->query(1, join '; ', map { "ALTER DATABASE mydb SET multimaster.$_" } @{ $options{override} }) if $standard && $options{override};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
+	$self->_keep_away($nodes + $further, $ENV{MTM_TEST_AWAY}) if $further;
 	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
 	return $self;
 }
@@ -220,6 +224,7 @@ sub in_database
 sub in_local_database
 {
 	my ($self, $node, $name) = @_;
+	$self->end_absence;
 	$self->home->query($node, "SELECT mtm.set_new_databases('local')") if $self->is_standard;
 	$self->query($node, "CREATE DATABASE $name");
 	$self->home->query($node, "SELECT mtm.set_new_databases('replicated')") if $self->is_standard;
@@ -488,6 +493,33 @@ sub while_away
 	$self->_take_away($node, $how);
 	$code->();
 	$self->_bring_back($node, $how);
+	return;
+}
+
+# Until the nodes are compared.  The test knows nothing of the further nodes.
+sub _keep_away
+{
+	my ($self, $node, $how) = @_;
+	my $whole = bless { %$self, nodes => $node, uris => [ @{ $self->{uris} } ] }, ref $self;
+
+	splice @{ $self->{uris} }, $self->{nodes};
+	$whole->_take_away($node, $how);
+	$MtmCompare::before{ $self->{dir} } = sub { $whole->_bring_back($node, $how) };
+	return;
+}
+
+# With MTM_TEST_AWAY, before a part of the test that needs all members: compares the further nodes, and removes them
+sub end_absence
+{
+	my ($self) = @_;
+	return unless $MtmCompare::before{ $self->{dir} };
+	$self->compare_nodes;
+	$self->set_leader(1);
+	for my $node ($self->{nodes} + 2, $self->{nodes} + 1)
+	{
+		$self->home->query(1, "SELECT mtm.drop_node($node)");
+		$self->stop($node);
+	}
 	return;
 }
 
@@ -769,6 +801,7 @@ sub destroy
 	return unless $alive{$self};
 	$self->compare_before_destroy;
 	delete $alive{$self};
+	delete $MtmCompare::before{ $self->{dir} };
 	return unless -e $self->{dir};
 	$self->_keep_logs if log_problems() || !Test::More->builder->is_passing || $self->{status} != 0;
 	run_program($mtm, 'sandbox', 'destroy', $self->{dir}, '--quiet');

@@ -34,6 +34,9 @@ my $mtmload = abs_path(dirname(__FILE__) . '/../tools') . '/mtmload';
 my $SETTLE_SECONDS = 15;
 my (%skipped, %disabled);
 
+# By directory: code that runs once, before the next comparison of that cluster
+our %before;
+
 # Overrides what a test may have set for the server, the database or the role
 my $OPTIONS = join ' ', map { "-c $_" } qw(multimaster.allow_stale_reads=on search_path=pg_catalog
 	client_min_messages=error statement_timeout=0 lock_timeout=0);
@@ -256,6 +259,7 @@ sub compare_nodes
 	my ($dir) = @_;
 	my %clusters;
 
+	(delete $before{$_})->() for grep { $_ eq ($dir // $_) } sort keys %before;
 	push @{ $clusters{ $_->{cluster} } }, $_ for map { _server($_) } sort(data_directories());
 	_compare_cluster(1, @$_) for grep { !defined $dir || _any_below($dir, @$_) } @clusters{ sort keys %clusters };
 	return;

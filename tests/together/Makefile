@@ -12,14 +12,14 @@ together:
 	../differential/with-release present ./main.py $(strip $(call option,seed,$(SEED)) $(call option,seeds,$(SEEDS)) \
 		$(call option,duration,$(DURATION)) $(call option,patience,$(PATIENCE)) $(call option,topology,$(TOPOLOGY)) \
 		$(call option,faults,$(FAULTS)) $(call option,without,$(WITHOUT)) $(call option,set,$(SET)) \
-		$(if $(AVOID_KNOWN),--avoid-known) $(if $(KEEP),--keep))
+		$(if $(KEEP),--keep))
 
 clean:
 	rm -rf log
 
 # For ../release.sh
 release-steps:
-	@printf '%s\n' selftest 'together TOPOLOGY=stock SEED=1 DURATION=30' 'together SEED=1 SEEDS=4 AVOID_KNOWN=1' \
-		'-C ../.. together SEED=5 SEEDS=2 AVOID_KNOWN=1 ASSERT=1 # together assert'
+	@printf '%s\n' selftest 'together TOPOLOGY=stock SEED=1 DURATION=30' 'together SEED=1 SEEDS=4' \
+		'-C ../.. together SEED=5 SEEDS=2 ASSERT=1 # together assert'
 
 .PHONY: release-steps check selftest together clean

@@ -20,7 +20,6 @@ from psycopg2.extensions import TRANSACTION_STATUS_IDLE
 
 from commands import CommandFailed
 from deployment import Deployment, Route
-from known_faults import KnownFaults, Skipped
 from report import Report, one_line
 from servers import Rows
 
@@ -72,7 +71,6 @@ class Context:
         self.options = deployment.options
         self.report = report
         self.history = History()
-        self.known_faults = KnownFaults(self.options.avoid_known)
         self.phase = 0                          # odd from the start of a fault until the cluster has recovered
         self.finishing = threading.Event()      # each client ends after one more successful operation
 
@@ -108,7 +106,6 @@ class Client(threading.Thread):
         self.context.report.check(good, f"{failure}: {self}")
 
     def connect(self, route: Route, database: str, user: str = "app", **arguments: Any) -> Any:
-        self.context.known_faults.before_login(route.node, new_database=database != self.database)
         return psycopg2.connect(route.conninfo(database, user), application_name=self.name, **arguments)
 
     def sql(self, statement: str, route: Route | None = None, user: str = "app") -> Rows:
@@ -165,8 +162,6 @@ class Client(threading.Thread):
         try:
             self.workload.operation(self)
             return True
-        except Skipped:
-            pass
         except (psycopg2.Error, CommandFailed) as error:
             self._judge(error, calm=phase == self.context.phase and phase % 2 == 0)
         self.reset_connections()

@@ -72,10 +72,6 @@ class Injection:
         self.dice = random.Random(fault.seed)
 
     def run(self) -> None:
-        known_faults = self.context.known_faults
-        if self.victim in self.deployment.nodes and self.fault.kind not in ("cancel", "switchover"):
-            known_faults.node_leaves(self.victim, rebuild=self.fault.kind == "rebuild")
-        self.progress.wait_until("the fault cannot begin", known_faults.obstacles)
         self._wait_for_target()
         self.context.report.say(f"fault: {self.fault.kind}, {self.victim.name}, {self.fault.seconds} s, "
                                 f"during {self.fault.target or 'any work'}")

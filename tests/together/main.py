@@ -35,7 +35,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--faults", type=names, default=(), help="exactly these faults, in this order")
     parser.add_argument("--without", type=names, default=(), help="kinds of clients and faults to leave out")
     parser.add_argument("--set", type=str.split, default=[], metavar="'NAME=VALUE ...'", help="further settings of the nodes")
-    parser.add_argument("--avoid-known", action="store_true", help="leave out the combinations that hit known faults")
     parser.add_argument("--keep", action="store_true", help="after a failure, leave the servers running until Ctrl-C")
     # The program starts itself with these for each seed, in new namespaces.
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
@@ -58,8 +57,7 @@ def parse_arguments() -> argparse.Namespace:
 def run_inside(arguments: argparse.Namespace) -> int:
     options = Options(seed=arguments.seed, topology=arguments.topology, directory=arguments.inside,
                       duration=arguments.duration, patience=arguments.patience, faults=arguments.faults,
-                      without=arguments.without, settings=tuple(arguments.set), avoid_known=arguments.avoid_known,
-                      keep=arguments.keep)
+                      without=arguments.without, settings=tuple(arguments.set), keep=arguments.keep)
     return network.run_as_init(lambda: 0 if Scenario(options).run() else 1)
 
 

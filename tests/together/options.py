@@ -19,7 +19,6 @@ class Options:
     faults: tuple[str, ...] = ()
     without: tuple[str, ...] = ()
     settings: tuple[str, ...] = ()
-    avoid_known: bool = False
     keep: bool = False
 
 

@@ -86,8 +86,7 @@ class Oracle:
         if expected := self.history.work_mem:
             wait_until(f"work_mem is not {expected}", lambda: [
                 f"{node.name} has {value}" for node in nodes if (value := node.value(HOME, "SHOW work_mem")) != expected])
-        leftovers = ("SELECT name FROM mtm.builds WHERE state IN ('session', 'queued', 'running') "
-                     "UNION SELECT l::text FROM mtm.locks l")
+        leftovers = "SELECT name FROM mtm.builds WHERE ended_at IS NULL UNION SELECT l::text FROM mtm.locks l"
         wait_until("locks or builds remain", lambda: [
             f"{node.name}, {database}: {row}" for node in nodes for database in DATABASES
             for row, in node.query(database, leftovers)])

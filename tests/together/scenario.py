@@ -46,7 +46,6 @@ class Scenario:
             Injection(fault, self.progress).run()
         ended = time.monotonic()
         self.progress.recovers()
-        self.context.known_faults.nodes_are_back()
         self.context.phase += 1
         self.report.say(f"recovered in {time.monotonic() - ended:.0f} s")
 

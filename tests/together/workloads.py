@@ -123,15 +123,14 @@ def notify(client: Client) -> None:
 
 def prepared(client: Client) -> None:
     gid, preparing = client.new_token(), client.context.history.preparing
-    with client.context.known_faults.prepared_transaction():
-        preparing.add(gid)
-        try:
-            with client.recording("ledger") as token:
-                move_money(client, f"BEGIN; INSERT INTO ledger (token) VALUES ('{token}')", f"PREPARE TRANSACTION '{gid}'")
-            time.sleep(client.random.uniform(0, 0.6))   # the other resource managers prepare
-            client.sql(f"COMMIT PREPARED '{gid}'", client.any_route())
-        finally:
-            preparing.remove(gid)
+    preparing.add(gid)
+    try:
+        with client.recording("ledger") as token:
+            move_money(client, f"BEGIN; INSERT INTO ledger (token) VALUES ('{token}')", f"PREPARE TRANSACTION '{gid}'")
+        time.sleep(client.random.uniform(0, 0.6))   # the other resource managers prepare
+        client.sql(f"COMMIT PREPARED '{gid}'", client.any_route())
+    finally:
+        preparing.remove(gid)
 
 
 def resolver(client: Client) -> None:
@@ -161,10 +160,8 @@ def migrate(client: Client) -> None:
         [f"VACUUM FULL {table}"],
         ["TRUNCATE bulk"],
         ["DROP TABLE IF EXISTS draft; CREATE TABLE draft (id serial PRIMARY KEY); INSERT INTO draft DEFAULT VALUES"]])
-    concurrent = "CONCURRENTLY" in statements[0]
-    with client.context.known_faults.concurrent_index_change() if concurrent else contextlib.nullcontext():
-        for statement in statements:
-            client.sql(statement)
+    for statement in statements:
+        client.sql(statement)
 
 
 def tenant(client: Client) -> None:
@@ -211,7 +208,6 @@ def consume(client: Client) -> None:
 def administered_node(client: Client, command: str) -> str:
     node = client.random.choice(client.context.deployment.nodes)
     client.doing = f"{node.name}: {command}"
-    client.context.known_faults.before_login(node)
     return node.conninfo(HOME)
 
 

@@ -5,11 +5,14 @@ The actions of steps are:
     sql         settings followed by at most one transaction, so that an error undoes the whole step
     local       statements that change only the physical state of one node; the stock server does not run them
     stop, kill  take the node down, unless one is down already; its steps then go to the next node
+    pause       the same, by suspending its processes
     start       start the node that is down
     install     write the statements to the script file of an extension, and make that version the default
     compare     compare the running servers now; this is also done at the end
     use         run the following steps in another database, if it exists
     database    statements in a session of their own; the node "kill" is killed after_ms later, and started again
+
+Transactions are prepared across a step with the option "prepared" (relay.py).
 
 Consecutive steps with the option "client" run concurrently, in order for each client.  From then on the stock server
 cannot predict the result.  The table app.receipt still shows whether exactly the acknowledged transactions committed.
@@ -20,7 +23,7 @@ import os
 import re
 import threading
 import time
-from contextlib import closing
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 from compare import compare_all
@@ -30,6 +33,7 @@ from session import CONNECTION_LOST
 
 from .bystander import Bystander
 from .refusals import documented_refusal
+from .relay import prepared_across
 
 SERIALIZATION_FAILURE, NOT_ONLINE = "40001", "57P03"
 MAX_RETRIES = 5
@@ -168,15 +172,15 @@ class Execution:
         if step.action == "sql" and "client" in step.options:
             self.run_unpredicted(step)
         elif step.action == "sql":
-            # Such a build waits for nodes that are down.
-            if any(re.match(r"(CREATE UNIQUE|REINDEX) .*CONCURRENTLY", line) for line in step.sql):
+            # In earlier releases, such a build waits for nodes that are down.
+            if os.environ["MTM_RELEASE"] != "present" and any(re.match(r"(CREATE UNIQUE|REINDEX) .*CONCURRENTLY", line) for line in step.sql):
                 start_all(self.cluster)
-            with self.bystander.running():
+            with self.bystander.running(), self.beside(step):
                 (self.run_predicted if self.stock else self.run_unpredicted)(step)
         elif step.action == "local":
             with self.bystander.running():
                 self.trace(f"-- {self.session(step).run(step.sql).error or 'ok'}")
-        elif step.action in ("stop", "kill"):
+        elif step.action in ("stop", "kill", "pause"):
             self.take_down(step)
         elif step.action == "start":
             start_all(self.cluster)
@@ -190,6 +194,11 @@ class Execution:
             compare_all(self.cluster.running(), self.stock)
         else:
             raise ValueError(f'unknown action "{step.action}"')
+
+    def beside(self, step):
+        if "prepared" not in step.options:
+            return nullcontext()
+        return prepared_across(self.cluster.running()[0].in_database(self.database), self.counts)
 
     def node_for(self, step):
         return step.node % len(self.cluster.nodes) + 1 if step.node in self.cluster.down else step.node
@@ -260,7 +269,10 @@ class Execution:
         if session := self.sessions.get((None, step.node)):
             session.close()
         self.bystander.sessions[step.node].close()
-        self.cluster.stop(step.node, kill=step.action == "kill")
+        if step.action == "pause":
+            self.cluster.pause(step.node)
+        else:
+            self.cluster.stop(step.node, kill=step.action == "kill")
         self.counts["times a node was down"] += 1
         # The others are still online before they notice.  A commit proves that they have a leader.
         survivor = self.cluster.running()[0]

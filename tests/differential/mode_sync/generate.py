@@ -1,5 +1,8 @@
 """Turns a seed into a history: a schema, serial operations, and sometimes concurrent ones after them."""
 
+import os
+import re
+
 from . import database, dml, tables
 from .databases import spread_over_databases
 from .model import Generator
@@ -37,6 +40,21 @@ def operate(g, count, operations, outage=False):
             g.add("start")
 
 
+def phase_with_node_away(g, how):
+    """One node misses many concurrent index changes, each with transactions prepared across it."""
+    actions = {"down": "stop", "paused": "pause"}
+    if how not in actions:
+        raise SystemExit(f'unknown value "{how}" in MTM_TEST_AWAY: use down or paused')
+    g.features.add("concurrent_indexes")
+    first = len(g.steps)
+    g.add(actions[how])
+    operate(g, 40, OPERATIONS + [(40, None, tables.create_index), (15, None, tables.drop_index), (10, None, tables.maintain)])
+    g.add("start")
+    for step in g.steps[first:]:
+        if any(re.search(r"(INDEX|TABLE) CONCURRENTLY", line) for line in step.sql):
+            step.options["prepared"] = "across"
+
+
 def concurrent_phase(g):
     """Three clients write, mostly to one table, while two others do anything."""
     g.add("compare")
@@ -55,6 +73,8 @@ def generate(seed, without):
         tables.create_table(g)
     tables.skew(g)
     operate(g, 7, tables.DEFINITIONS)
+    if how := os.environ.get("MTM_TEST_AWAY"):
+        phase_with_node_away(g, how)
     operate(g, 25 if g.has("concurrency") else 60, OPERATIONS + [(1, None, tables.create_table)], g.has("outages"))
     if g.has("concurrency"):
         concurrent_phase(g)

@@ -188,6 +188,7 @@ $s->query('DROP INDEX CONCURRENTLY i_loaded');
 $s->query('CREATE INDEX CONCURRENTLY i_loaded ON loaded (n)');
 is(($_->receive)[1], '', 'no writer is disturbed') for @writers;
 $c->everywhere_is(q{SET LOCAL enable_seqscan = off; SELECT count(*) = 3000 FROM loaded WHERE n > 0}, 't', 'the index is complete');
+$c->end_absence;
 ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 $c->is_identical('after all that');
 

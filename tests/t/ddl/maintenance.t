@@ -219,6 +219,7 @@ $c->everywhere_is($small, 't', 'VACUUM FULL of the whole database');
 
 # --- who may not
 
+$c->end_absence;
 $c->query(1, 'CREATE ROLE nobody_special; CREATE ROLE owner_of_one; CREATE TABLE owned (id int PRIMARY KEY); ALTER TABLE owned OWNER TO owner_of_one; GRANT ALL ON SCHEMA public TO owner_of_one');
 like(told(1, 'VACUUM FULL t', role => 'nobody_special'), qr/WARNING:  (?:skipping|permission denied to vacuum) "t"/, 'VACUUM FULL of what is not his');
 like(told(1, 'CLUSTER t USING t_v', role => 'nobody_special'), qr/ERROR:  (?:must be owner of|permission denied for) table t/, 'CLUSTER');
