@@ -131,7 +131,8 @@ $file = create_file('gate');
 $writer->query("SET statement_timeout = '1s'");
 $writer->send('CREATE INDEX ON part1 (gate(n))');
 like(($writer->receive)[1], qr/^57014: .*statement timeout/, 'statement_timeout covers the execution on other nodes');
-$writer->query('RESET statement_timeout');
+is($writer->state('CREATE INDEX CONCURRENTLY unfinished ON part2 (gate(n))'), '57014', '... and their concurrent builds');
+$writer->query('RESET statement_timeout; DROP INDEX IF EXISTS unfinished');
 is(($c->try(3, "SET lock_timeout = '30s'; INSERT INTO part1 VALUES (2)"))[1], '', '... and frees the table');
 
 # A node has 16 slots for them.  Without a queue, the others would be sent again and again.

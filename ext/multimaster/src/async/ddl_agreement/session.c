@@ -940,7 +940,8 @@ mtm_agree_store(const MtmJournalEntry *entry)
 		others += conn[i] != NULL && i != me;
 	if (confined)
 		deliver_earlier_entries(entry->version);
-	ask_all(0, "BEGIN", 0, NULL, NULL, NULL);
+	/* after a cancel or timeout here, the other nodes must stop executing it */
+	ask_all(0, "BEGIN; SET LOCAL client_connection_check_interval = 500", 0, NULL, NULL, NULL);
 	send_parts(entry);
 	/* here it has just been done */
 	ask_all(me, "SELECT mtm.try_statement($1)", 1, params, NULL, NULL);
