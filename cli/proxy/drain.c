@@ -383,7 +383,8 @@ drain_wait_proxies(struct drain *d)
 			if (is_drained(server))
 				continue;
 			waiting = text_format("%s/%s is %s", server->backend, server->name, server->status);
-			if (server->http_check && clock_ms() - start < ENDPOINT_MS)
+			/* HAProxy marks a running check with "*", and shows no HTTP code until it has ended */
+			if ((server->http_check || server->check[0] == '*') && clock_ms() - start < ENDPOINT_MS)
 				continue;
 			rc = drain_by_socket(server);
 			if (rc != MTM_EXIT_OK)
