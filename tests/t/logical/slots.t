@@ -8,6 +8,7 @@ use lib "$FindBin::Bin/..";
 use List::Util qw(uniq);
 use MtmCluster;
 use MtmConsumer;
+use MtmInjection;
 use MtmServer;
 use MtmSession;
 use MtmVerdict qw(timed_out);
@@ -224,7 +225,31 @@ $home->start(1);
 becomes(1, 'SELECT slot_name, nodes FROM mtm.slots', 'audit|{1,2,3}', 'it replaces a slot that was created again');
 is(rows(read_slot(1, 'audit', 0, 5000)), 5000, '... and serves it from its beginning');
 
-undef $_ for $first, $consumer;
+# A canceled creation must not claim that there is no slot
+create_inject($home);
+my $creator = $c->session(2);
+inject($home, 2, 'slot-taken', 'wait');
+$creator->send(create('in_doubt'));
+await_injection($home, 2);
+$home->query(2, "SELECT pg_cancel_backend($creator->{backend})");
+is($creator->received_state, '08007', 'a cancel while the worker creates a slot leaves the outcome open');
+inject($home, 2, '', 'off');
+
+my $other = $c->session(3);
+inject($home, 3, 'slot-done', 'wait');
+$other->send(create('holds_worker'));
+await_injection($home, 3);
+$creator->send(create('late'));
+poll_until(60, sub {
+	!$creator->is_busy
+	  || $home->query(2, "SELECT pg_cancel_backend(pid) FROM mtm.waits WHERE pid = $creator->{backend} AND wait_event = 'MultimasterAllNodes'");
+});
+is($creator->received_state, '', 'one while it waits for the other nodes is no error');
+inject($home, 3, '', 'off');
+$other->receive;
+becomes(1, "SELECT nodes FROM mtm.slots WHERE slot_name = 'late'", '{1,2,3}', '... and the slot exists');
+
+undef $_ for $first, $consumer, $creator, $other;
 $home->query(2, 'DROP DATABASE shop WITH (FORCE)');
 becomes($_, 'SELECT slot_name FROM pg_replication_slots UNION ALL SELECT slot_name FROM mtm.slots', 'multimaster_reserve', "no slot remains on node $_")
   for $home->nodes;

@@ -100,8 +100,13 @@ ok(!$s->is_busy(30), 'a commit with a synchronous standby does not wait for the 
 my ($written) = $s->receive;
 is($c->query(1, "SELECT flush_lsn > '$written' FROM pg_stat_replication"), 't', 'and the standby has it');
 $s->close;
-$c->script(1, "ALTER SYSTEM RESET synchronous_standby_names;\nSELECT pg_reload_conf();");
 reap('INT');
+$s = $c->session(2);
+$s->query("CREATE TABLE elsewhere (id int PRIMARY KEY); SET statement_timeout = '30s'");
+is($s->state($_), '', "another node does not wait for that standby when it is down: $_")
+  for 'TRUNCATE elsewhere', 'ALTER TABLE elsewhere ADD c int', 'VACUUM FULL elsewhere', 'DROP TABLE elsewhere';
+$s->close;
+$c->script(1, "ALTER SYSTEM RESET synchronous_standby_names;\nSELECT pg_reload_conf();");
 
 # --- slots
 

@@ -252,7 +252,7 @@ wait_for_server(MtmRemote *remote, bool for_result)
  * statements.  Who is no superuser may not change that.
  */
 static void
-keep_parameters_out_of_log(MtmRemote *remote, char **error)
+send_settings(MtmRemote *remote, char **error)
 {
 	const PGconn *conn = remote->conn;
 	const char *superuser = PQparameterStatus(conn, "is_superuser");
@@ -260,6 +260,9 @@ keep_parameters_out_of_log(MtmRemote *remote, char **error)
 
 	initStringInfo(&query);
 	appendStringInfoString(&query, "SET log_parameter_max_length_on_error = 0");
+	/* Even a table lock writes WAL there, and that member's synchronous standby must not hold up our clients */
+	if (remote->options.member != 0)
+		appendStringInfoString(&query, "; SET synchronous_commit = local");
 	if (superuser != NULL && strcmp(superuser, "on") == 0)
 	{
 		appendStringInfoString(&query, "; SET log_parameter_max_length = 0; SET pgaudit.log_parameter = off");
@@ -311,7 +314,7 @@ continue_connecting(MtmRemote *remote, char **error)
 	c->conn = NULL;
 	/* otherwise libpq itself would wait while the server does not read */
 	(void) PQsetnonblocking(remote->conn, 1);
-	keep_parameters_out_of_log(remote, error);
+	send_settings(remote, error);
 	return true;
 }
 

@@ -75,7 +75,7 @@ describe_acquired(void)
 	};
 }
 
-/* The consumer may go to another node at once */
+/* The consumer may go to another node at once.  The slot exists by now, so a cancel only ends the wait. */
 static void
 wait_for_copies(MtmSlot slot)
 {
@@ -84,10 +84,11 @@ wait_for_copies(MtmSlot slot)
 
 	do
 	{
-		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES);
+		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES,.hold_cancel = true);
 		(void) mtm_slot_find(ACQUIRED_NAME, &slot);
 		missing = online_nodes() & ~mtm_slot_nodes(&slot, slot.first);
-	} while (missing != 0 && mtm_lease_clock_ms() < until_ms);
+	} while (missing != 0 && mtm_lease_clock_ms() < until_ms && !QueryCancelPending && !ProcDiePending);
+	QueryCancelPending = false;
 	if (missing != 0)
 		ereport(WARNING,
 				(errmsg("failover slot \"%s\" is not available yet on these nodes: %s", ACQUIRED_NAME, node_list(missing)),

@@ -247,7 +247,17 @@ mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
 					 errmsg("timed out waiting for the slot worker to process failover slot \"%s\"", NameStr(slot->name)),
 					 errdetail("At its first start, the worker needs a free replication slot and waits for running and prepared transactions."),
 					 errhint("See the server log, and check mtm.slots before you retry.")));
-		mtm_wait(100, MTM_WAIT_ADMIN,.pid = mtm_pid_of(shared->worker_procno));
+		/* the worker goes on, so 57014 would be a false promise */
+		if (QueryCancelPending && (action == SLOT_CREATE || action == SLOT_DROP))
+		{
+			QueryCancelPending = false;
+			ereport(ERROR,
+					(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
+					 errmsg("the statement was canceled while the slot worker was processing failover slot \"%s\"", NameStr(slot->name)),
+					 errhint("Check mtm.slots before you retry.")));
+		}
+		CHECK_FOR_INTERRUPTS();
+		mtm_wait(100, MTM_WAIT_ADMIN,.pid = mtm_pid_of(shared->worker_procno),.hold_cancel = true);
 		request = read_request(mtm_my_procno);
 	}
 	if (request.sqlerrcode != 0)

@@ -30,6 +30,8 @@
 #define RECONNECT_MS		100
 /* After that, a node that seems to be online is not just about to be reported as failed */
 #define PATIENCE_MS			(2 * (int64) mtm_heartbeat_recv_timeout + 3000)
+/* How long the rollback of a transaction waits for a proxy to give up its request */
+#define INTERRUPT_MS		1000
 /* Sessions that may be connected while they have no lock yet, so that a lock queue cannot use up the connections */
 #define MAX_PREPARED		4
 
@@ -338,9 +340,9 @@ mtm_proxies_ask(const MtmTableRequest *request, const char *query, int n_params,
 
 /* Disconnects from those that take too long, which also releases their locks */
 static void
-finish_queries(bool interrupt)
+finish_queries(bool interrupt, int64 timeout_ms)
 {
-	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), PATIENCE_MS);
+	TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), timeout_ms);
 
 	do
 	{
@@ -362,13 +364,13 @@ mtm_proxies_release(int keep)
 
 	snprintf(query, sizeof(query), "SELECT mtm.proxy_unlock(%d, " UINT64_FORMAT ")",
 			 keep == 0 && may_linger ? MTM_PROXY_LINGER : keep, mtm_proxy_index());
-	finish_queries(true);
+	finish_queries(true, keep == 0 ? INTERRUPT_MS : PATIENCE_MS);
 	FOR_EACH_PROXY(p)
 	{
 		if (p->conn != NULL)
 			send_query(p, query, 0, NULL);
 	}
-	finish_queries(false);
+	finish_queries(false, PATIENCE_MS);
 	if (keep > 0)
 		return;
 	FOR_EACH_PROXY(p)
