@@ -167,6 +167,7 @@ mtm_applier_main(Datum arg)
 	mtm_applier_start();
 	mtm_db_applier_starts();
 	mtm_major_start();
+	mtm_orphans_drop();
 	mtm_collations_start();
 	if (mtm_shared->eventual)
 		mtm_exchange();
@@ -184,6 +185,7 @@ prepare_database(void)
 	if (mtm_db_current().state == MTM_DB_UNPREPARED)
 	{
 		mtm_db_install();
+		mtm_orphans_drop();
 		mtm_collations_start();
 		mtm_db_set_ready(MyDatabaseId);
 		/* there may be builds from before a restart, or from its template */

@@ -148,14 +148,17 @@ unlink $file or die $!;
 is(join('', map { ($_->receive)[1] } @sessions), '', 'all of them succeed');
 $c->everywhere_is("SELECT count(*) FROM pg_indexes WHERE tablename LIKE 'part%'", 18, '... on all nodes');
 
-inject($c, 3, 'early-taken', 'wait');
-$writer->send('ALTER TABLE altered ADD c int');
-kill 'STOP', $frozen = await_injection($c, 3);
-reports('stuck', qr/process $frozen \(multimaster trial applier\).* does not run/, 'a frozen DDL worker makes the node stuck');
-is($writer->received_state, '', '... so that the statement goes on');
-kill 'CONT', $frozen;
-inject($c, 3, '', 'off');
-recovers();
-$c->everywhere_is('SELECT count(c) FROM altered', 0, 'the node has executed it too');
+for my $point (qw(early-taken proxy-locked))
+{
+	inject($c, 3, $point, 'wait');
+	$writer->send(qq{ALTER TABLE altered ADD "$point" int});
+	kill 'STOP', $frozen = await_injection($c, 3);
+	reports('stuck', qr/process $frozen\b.* does not run/, "a process that freezes at $point makes the node stuck");
+	is($writer->received_state, '', '... so that the statement goes on');
+	kill 'CONT', $frozen;
+	inject($c, 3, '', 'off');
+	recovers();
+	$c->everywhere_is(qq{SELECT count("$point") FROM altered}, 0, 'the node has executed it too');
+}
 
 done_testing();

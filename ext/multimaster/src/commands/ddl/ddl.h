@@ -55,6 +55,9 @@ extern void mtm_keep_invalid_during(void (*function) (void *arg), void *arg);
 /* After the applier's transaction was aborted: drops this node's leftover indexes that the error names.  False if there are none. */
 extern bool mtm_leftovers_drop_named(const ErrorData *error);
 
+/* When a database is prepared after a start of the server: drops the temporary objects that a crash has left (orphans.c) */
+extern void mtm_orphans_drop(void);
+
 /* In the applier, before each statement that no function of a user gives */
 extern void mtm_ddl_own_statement(void);
 

@@ -9,6 +9,7 @@
  *	 names.c		the objects that a statement names: temporary? ours?
  *	 touched.c		the relations that a statement touched, and their keys
  *	 temporary.c	what depends on temporary objects
+ *	 orphans.c		those that a crash has left behind
  *	 create_as.c	CREATE TABLE AS: definition first, then the rows
  *	 truncate.c		TRUNCATE
  *	 own_extension.c	ALTER EXTENSION multimaster UPDATE; its objects are kept

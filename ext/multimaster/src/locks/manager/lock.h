@@ -308,6 +308,8 @@ extern List *mtm_lockers_holders(void);
 extern LOCKMASK mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData *lock);
 /* A bit for each node that has such a session or its proxy here */
 extern uint32 mtm_lockers_nodes(void);
+/* Does that process take table locks for a session of another node? */
+extern bool mtm_locker_is_proxy(int procno);
 /* Before a table lock is requested.  provisional: nothing relies on it until it is confirmed. */
 extern void mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional);
 /* After PostgreSQL has granted it: does a process that has passed it still hold a conflicting lock? */

@@ -316,6 +316,12 @@ mtm_lockers_nodes(void)
 	return nodes;
 }
 
+bool
+mtm_locker_is_proxy(int procno)
+{
+	return mtm_lockers_are_active() && mtm_locker_of(&ProcGlobal->allProcs[procno]).role == MTM_LOCKER_PROXY;
+}
+
 List *
 mtm_lockers_holders(void)
 {

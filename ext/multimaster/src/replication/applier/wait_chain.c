@@ -37,10 +37,18 @@ typedef struct Process
 static Process *processes = NULL;	/* by pgprocno */
 static uint64 search = 0;
 
-static bool
-is_frozen(int procno, uint64 now_ms)
+static Process *
+process_at(int procno)
 {
-	Process    *process = &processes[procno];
+	if (processes == NULL)
+		processes = MemoryContextAllocZero(TopMemoryContext, ProcGlobal->allProcCount * sizeof(Process));
+	return &processes[procno];
+}
+
+bool
+mtm_process_is_frozen(int procno, uint64 now_ms)
+{
+	Process    *process = process_at(procno);
 	const uint32 pulse = mtm_pulse_probe(procno);
 
 	if (pulse != process->pulse || now_ms > process->probed_ms + SILENCE_MS)
@@ -88,7 +96,7 @@ examine_last(const MtmWaitChain *chain, uint64 now_ms)
 		if (chain->procno[i] == procno)
 			return MTM_CHAIN_CYCLE;
 	}
-	return is_frozen(procno, now_ms) ? MTM_CHAIN_FROZEN : MTM_CHAIN_WORKING;
+	return mtm_process_is_frozen(procno, now_ms) ? MTM_CHAIN_FROZEN : MTM_CHAIN_WORKING;
 }
 
 /* Depth-first search.  Among chains with the same kind of end, the longest says most. */
@@ -103,9 +111,9 @@ extend(MtmWaitChain chain, int procno, bool holds_lock, uint64 now_ms)
 	chain.procno[chain.length] = procno;
 	chain.holds_lock[chain.length++] = holds_lock;
 	chain.end = examine_last(&chain, now_ms);
-	if (chain.end != MTM_CHAIN_WORKING || chain.length == MTM_MAX_CHAIN || processes[procno].search == search)
+	if (chain.end != MTM_CHAIN_WORKING || chain.length == MTM_MAX_CHAIN || process_at(procno)->search == search)
 		return chain;
-	processes[procno].search = search;
+	process_at(procno)->search = search;
 
 	n_holders = mtm_locker_blockers(&ProcGlobal->allProcs[procno], next, MAX_BLOCKERS);
 	n = n_holders > 0 ? n_holders : find_partner(procno, &next[0]);
@@ -123,8 +131,6 @@ extend(MtmWaitChain chain, int procno, bool holds_lock, uint64 now_ms)
 MtmWaitChain
 mtm_wait_chain(int procno, uint64 now_ms)
 {
-	if (processes == NULL)
-		processes = MemoryContextAllocZero(TopMemoryContext, ProcGlobal->allProcCount * sizeof(Process));
 	search++;
 	return extend((MtmWaitChain) {0}, procno, false, now_ms);
 }

@@ -31,10 +31,9 @@ typedef struct MtmWaitChain
 	bool		holds_lock[MTM_MAX_CHAIN];	/* the previous member waits for a heavyweight lock */
 } MtmWaitChain;
 
-/*
- * Returns the chain with the most severe end that begins at this process.  A frozen process is recognized only by
- * several calls that are less than a second apart.  Neither function blocks.
- */
+/* None of these blocks.  A frozen process is recognized only by several calls that are less than a second apart. */
+extern bool mtm_process_is_frozen(int procno, uint64 now_ms);
+/* Returns the chain with the most severe end that begins at this process */
 extern MtmWaitChain mtm_wait_chain(int procno, uint64 now_ms);
 /* Fills in the stall's chain and remedy */
 extern void mtm_wait_chain_describe(const MtmWaitChain *chain, MtmStall *stall);

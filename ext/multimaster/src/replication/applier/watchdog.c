@@ -17,10 +17,12 @@
  */
 #include "postgres.h"
 
+#include "miscadmin.h"
 #include "utils/wait_event.h"
 
 #include "base/compat/proc.h"
 #include "consensus/commit_order/turn.h"
+#include "locks/manager/lock.h"
 #include "early_private.h"
 #include "wait_chain.h"
 
@@ -45,6 +47,7 @@ typedef struct Watch
 
 static Watch commit_order;
 static Watch trials[MTM_TRIAL_SLOTS];
+static Watch table_locks;
 static MtmStall reported;
 
 static uint64
@@ -104,6 +107,18 @@ observe(Watch *watch, uint64 position, int procno, uint64 now_ms)
 	mtm_wait_chain_describe(&chain, stall);
 }
 
+/* The backends that take table locks for other nodes may wait as long as any session, but they have to run */
+static int
+find_frozen_proxy(uint64 now_ms)
+{
+	for (int procno = 0; procno < MaxBackends; procno++)
+	{
+		if (mtm_locker_is_proxy(procno) && mtm_process_is_frozen(procno, now_ms))
+			return procno;
+	}
+	return MTM_NO_PROC;
+}
+
 static int
 severity(const MtmStall *stall)
 {
@@ -146,6 +161,10 @@ mtm_watchdog_tick(uint64 now_ms)
 		if (severity(&trials[i].stall) > severity(worst))
 			worst = &trials[i].stall;
 	}
+	procno = find_frozen_proxy(now_ms);
+	observe(&table_locks, mtm_pid_of(procno), procno, now_ms);
+	if (severity(&table_locks.stall) > severity(worst))
+		worst = &table_locks.stall;
 	Assert(!commit_order.stall.is_stuck || commit_order.end != MTM_CHAIN_WORKING);	/* W1 */
 	report(worst);
 }
