@@ -169,7 +169,8 @@ $c->while_away(3, 'paused', sub {
 $c->everywhere_is($duplicates, 0, 'there is no duplicate');
 
 ok(poll_until(60, sub { !grep { $c->query($_, 'SELECT count(*) FROM mtm.builds WHERE ended_at IS NULL') } 2, 3 }),
-	'no row of mtm.builds remains pending');
-unlike($c->log($_), qr/Please report this|concurrent (insert|delete) in progress/, "no warning on node $_") for $c->nodes;
+	'no row of mtm.builds remains pending')
+  or diag(map { "node $_: " . $c->query($_, 'SELECT * FROM mtm.builds WHERE ended_at IS NULL') . "\n" } 2, 3);
+unlike($c->log($_), qr/Please report this|cannot be made valid|concurrent (insert|delete) in progress/, "no warning on node $_") for $c->nodes;
 
 done_testing();

@@ -32,6 +32,7 @@
 #include <ctype.h>
 
 #include "access/htup_details.h"
+#include "access/parallel.h"
 #include "access/relation.h"
 #include "access/transam.h"
 #include "catalog/index.h"
@@ -171,7 +172,8 @@ mtm_build_makes_valid(const ReindexStmt *stmt)
 void
 mtm_build_check_fill(Relation index, const IndexInfo *info)
 {
-	if (!info->ii_Unique || info->ii_Concurrent || index->rd_index->indisvalid ||
+	/* a parallel worker cannot tell whether it works for the applier, and its leader scans too */
+	if (IsParallelWorker() || !info->ii_Unique || info->ii_Concurrent || index->rd_index->indisvalid ||
 		RelationGetRelid(index) < FirstNormalObjectId ||
 		index->rd_rel->relpersistence != RELPERSISTENCE_PERMANENT ||
 		!(mtm_capture_active() || mtm_am_builder))
