@@ -292,7 +292,7 @@ mtm_queue_next_waiting(int64 after, MtmBuild *build)
 
 	add_int8(&p, after);
 	return get("SELECT " COLUMNS " FROM mtm.builds WHERE state IN ('announced', 'built') AND id > $1"
-			   " AND queued_at < pg_catalog.now() - interval '5 s' ORDER BY id LIMIT 1", &p, build, true);
+			   " AND queued_at < pg_catalog.clock_timestamp() - interval '5 s' ORDER BY id LIMIT 1", &p, build, true);
 }
 
 /* This is always safe: if the last step comes after all, the applier does without the builder's work. */
