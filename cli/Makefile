@@ -5,6 +5,7 @@ CFLAGS ?= -O2 -g
 PG_CONFIG ?= pg_config
 prefix ?= /usr/local
 bindir ?= $(prefix)/bin
+pkgdatadir ?= $(prefix)/share/multimaster
 mandir ?= $(prefix)/share/man
 bashcompletiondir ?= $(prefix)/share/bash-completion/completions
 zshcompletiondir ?= $(prefix)/share/zsh/site-functions
@@ -17,6 +18,7 @@ SRCS := $(sort $(wildcard *.c */*.c))
 SHARED = $(addprefix ../ext/multimaster/src/,admin/functions/page_digests base/peer/host_list)
 vpath %.c $(dir $(SHARED))
 OBJS := $(SRCS:.c=.o) $(notdir $(SHARED:=.o))
+MONITORING = $(wildcard ../packaging/monitoring/*.yml ../packaging/monitoring/*.json)
 
 all: mtm
 
@@ -37,8 +39,11 @@ install: all
 	done
 	./mtm completion bash > $(DESTDIR)$(bashcompletiondir)/mtm
 	./mtm completion zsh > $(DESTDIR)$(zshcompletiondir)/_mtm
+	install -d $(DESTDIR)$(pkgdatadir)
+	install -m 644 $(MONITORING) $(DESTDIR)$(pkgdatadir)
 
 uninstall:
+	rm -f $(addprefix $(DESTDIR)$(pkgdatadir)/,$(notdir $(MONITORING)))
 	rm -f $(DESTDIR)$(bindir)/mtm $(DESTDIR)$(mandir)/man1/mtm.1 $(DESTDIR)$(mandir)/man1/mtm-*.1
 	rm -f $(DESTDIR)$(bashcompletiondir)/mtm $(DESTDIR)$(zshcompletiondir)/_mtm
 

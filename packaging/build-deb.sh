@@ -54,7 +54,7 @@ source=$directory/source
 rm -rf "$source" "$directory/debug" "$directory"/*.deb
 mkdir "$source" "$directory/debug"
 tar -C "$top" -cf - --exclude='*.[oa]' --exclude='*.so' --exclude=./cli/mtm --exclude=./ext/referee/build \
-	./LICENSE ./Makefile ./core ./cli ./docs ./ext ./mkdocs.yml ./packaging/manual | tar -C "$source" --no-same-owner -xf -
+	./LICENSE ./Makefile ./core ./cli ./docs ./ext ./mkdocs.yml ./packaging/manual ./packaging/monitoring | tar -C "$source" --no-same-owner -xf -
 cp -r "$top/packaging/debian" "$source/debian"
 for file in "$source"/debian/*; do
 	[ ! -f "$file" ] || sed -i "s/PGVERSION/$major/g" "$file"

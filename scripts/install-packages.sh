@@ -67,3 +67,8 @@ echo "installing: ${missing[*]}"
 export DEBIAN_FRONTEND=noninteractive
 apt-get update -q </dev/null
 apt-get install -q -y --no-install-recommends "${missing[@]}" </dev/null
+
+# The tests need only the programs of Prometheus.  A service that was there before is left alone.
+if [[ " ${missing[*]} " = *" prometheus "* ]]; then
+	update-rc.d prometheus disable && invoke-rc.d prometheus stop || echo "could not turn off the service prometheus" >&2
+fi

@@ -19,8 +19,7 @@ sub write_file
 	return close $file;
 }
 
-my $manual = do { local (@ARGV, $/) = "$FindBin::Bin/../../../docs/monitoring.md"; <> };
-write_file('rules.yml', $manual =~ /^(groups:.*?)^```/ms);
+write_file('rules.yml', do { local (@ARGV, $/) = "$FindBin::Bin/../../../packaging/monitoring/alerts.yml"; <> });
 
 # The alert, its metric, a harmless and an alarming value.  promtool's clock starts at 0.
 for my $case ([ 'NodesDiffer', 'mtm_unresolved_differences', 0, 1 ], [ 'RowsOverwritten', 'mtm_unacknowledged_differences', 0, 1 ],

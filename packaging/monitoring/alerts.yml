@@ -1,0 +1,86 @@
+# Prometheus alerting rules for multimaster.  Name this file under rule_files in prometheus.yml.
+# The job that scrapes the nodes must be called "multimaster".
+
+groups:
+  - name: multimaster
+    rules:
+      - alert: NoMajority
+        expr: max by (cluster) (mtm_quorum) == 0 or absent(mtm_quorum)
+        for: 10s
+        annotations: {summary: "The cluster has lost quorum and accepts no writes."}
+      # Keep "for": nodes are scraped at different times, so two can appear to be the writer while that role moves.
+      - alert: TwoWriters
+        expr: sum by (cluster) (mtm_writer) > 1
+        for: 10s
+        annotations: {summary: "More than one node claims to be the designated writer."}
+      - alert: NoWriter
+        expr: sum by (cluster) (mtm_writer) == 0
+        for: 30s
+        annotations: {summary: "No node is the designated writer."}
+      - alert: NodeNotOnline
+        expr: mtm_node_state_code < 4 or up{job="multimaster"} == 0
+        for: 1m
+        annotations: {summary: "A node is down or not online. Run mtm status."}
+      - alert: ApplyLag
+        expr: mtm_apply_lag_seconds > 10
+        for: 1m
+        annotations: {summary: "Replication lag exceeds 10 seconds."}
+      - alert: WritesThrottled
+        expr: mtm_throttled == 1
+        for: 5m
+        annotations: {summary: "Writes are throttled because a node cannot keep up."}
+      - alert: WritesStopped
+        expr: mtm_throttle_stopped == 1
+        for: 10s
+        annotations: {summary: "Commits are stopped until the replication backlog shrinks."}
+      - alert: CannotApply
+        expr: mtm_apply_error_seconds > 30
+        annotations: {summary: "An error blocks replication on a node. Run mtm status."}
+      - alert: NodesDiffer
+        expr: max by (cluster) (mtm_unresolved_differences) > 0
+        annotations: {summary: "The nodes hold different data. Run mtm cluster verify."}
+      - alert: RowsOverwritten
+        expr: mtm_unacknowledged_differences > 0
+        annotations: {summary: "Replication overwrote rows, skipped changes or could not resolve a conflict. Review mtm.differences."}
+      - alert: TriggerOrIndexFailed
+        expr: mtm_apply_failures > 0
+        annotations: {summary: "A trigger or an invalid index failed in the applier. Review mtm.apply_failures()."}
+      - alert: NodeNeedsResume
+        expr: mtm_quarantined == 1 or mtm_apply_stopped == 1
+        annotations: {summary: "A node has stopped applying or is quarantined. Run mtm status."}
+      - alert: NotFoundEqual
+        expr: time() - max by (cluster) (mtm_last_equal_timestamp_seconds and mtm_members > 1) > 15 * 86400
+        for: 1d
+        annotations: {summary: "The nodes have not been found equal recently. Run mtm cluster verify."}
+      - alert: ArchivingFailed
+        expr: mtm_archiving_failed == 1
+        for: 5m
+        annotations: {summary: "A node is not archiving its WAL. Run mtm status."}
+      - alert: SlotStalled
+        expr: mtm_stalled_slots > 0
+        for: 15m
+        annotations: {summary: "A replication slot is holding back WAL or has lost it. Run mtm status."}
+      - alert: SlotCannotFailOver
+        expr: mtm_failover_slot_copies < 2
+        for: 15m
+        annotations: {summary: "Fewer than two nodes can serve a failover slot. Run mtm status."}
+      - alert: SubscriptionDown
+        expr: mtm_subscription_up == 0
+        for: 5m
+        annotations: {summary: "A subscription is not streaming, or a node cannot reach its publisher. Run mtm status."}
+      - alert: LogicalReplicationLags
+        expr: mtm_failover_slot_lag_bytes > 1e9 or mtm_subscription_lag_bytes > 1e9 or mtm_subscription_retained_bytes > 1e10
+        for: 15m
+        annotations: {summary: "A failover slot or a subscription is falling behind."}
+      - alert: RebuildUnfinished
+        expr: max by (cluster) (mtm_unfinished_rebuilds) > 0
+        for: 1h
+        annotations: {summary: "A node is missing because its rebuild has not finished."}
+      - alert: ManyConflicts
+        expr: rate(mtm_commits_total{outcome="conflict"}[5m]) > ignoring (outcome) 0.1 * rate(mtm_commits_total{outcome="committed"}[5m])
+        for: 10m
+        annotations: {summary: "Many transactions fail with serialization failures."}
+      - alert: SlowCommits
+        expr: histogram_quantile(0.99, sum by (le, cluster) (rate(mtm_commit_latency_seconds_bucket{phase="total"}[5m]))) > 0.5
+        for: 5m
+        annotations: {summary: "The 99th percentile of commit latency exceeds 0.5 seconds."}
