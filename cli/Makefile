@@ -15,7 +15,7 @@ CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lssl -lcrypto
 SRCS := $(sort $(wildcard *.c */*.c))
 # Sources that are shared with the extension
-SHARED = $(addprefix ../ext/multimaster/src/,admin/functions/page_digests base/peer/host_list)
+SHARED = $(addprefix ../ext/multimaster/src/,admin/functions/page_digests base/peer/host_list) ../core/base/quorum
 vpath %.c $(dir $(SHARED))
 OBJS := $(SRCS:.c=.o) $(notdir $(SHARED:=.o))
 MONITORING = $(wildcard ../packaging/monitoring/*.yml ../packaging/monitoring/*.json)

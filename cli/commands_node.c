@@ -26,7 +26,8 @@ const struct command node_commands[] = {
 		"Marks the node as draining. Its health endpoint then returns 404, and\n"
 		"HAProxy sends it no new connections. An HAProxy that does not use the\n"
 		"endpoint is updated through its admin socket. If the node is the Raft\n"
-		"leader, another node takes over that role.\n"
+		"leader, another node takes over that role. The command refuses if the other\n"
+		"nodes need this one because a link between them is broken.\n"
 		"\n"
 		"Each PgBouncer then replaces its server connections as their current\n"
 		"transactions finish (RECONNECT and WAIT_CLOSE). No transaction is aborted,\n"
@@ -42,7 +43,7 @@ const struct command node_commands[] = {
 		"    --pgbouncer \"host=10.0.0.9 port=6432 user=pgbouncer\"\n"
 		"mtm node drain 2 --sandbox /tmp/demo",
 		.arguments = {NODE_ARGUMENT},
-		.options = {DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
+		.options = {DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME, OPT_FORCE_IT, OPT_QUIET, OPT_HELP},
 		.run = run_node_drain,
 	},
 	{

@@ -17,6 +17,7 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/failover_slots.h"
+#include "../server/links.h"
 #include "../server/sandbox.h"
 #include "../status/unreplicated.h"
 #include "sandbox_proxy.h"
@@ -159,10 +160,18 @@ takes_clients(const struct cluster_node *node)
 int
 drain_successor(const struct drain *d)
 {
-	for (int i = 0; i < d->view.n; i++)
-		if (&d->view.node[i] != d->node && takes_clients(&d->view.node[i]))
-			return d->view.node[i].id;
-	return 0;
+	struct node_status status;
+	const char *error;
+	uint32_t	unsuitable = 0;
+	int			best = 0;
+
+	/* a node that cannot reach the leader is isolated */
+	if (node_status_read(d->view.conn, d->view.timeout_ms, &status, &error) == MTM_EXIT_OK)
+		unsuitable = links_incomplete(d->view.conn, d->view.timeout_ms, &status);
+	for (const struct cluster_node *node = d->view.node; node < d->view.node + d->view.n; node++)
+		if (node != d->node && takes_clients(node) && (best == 0 || (unsuitable >> best & 1) > (unsuitable >> node->id & 1)))
+			best = node->id;
+	return best;
 }
 
 enum mtm_exit
@@ -172,13 +181,14 @@ drain_check_remaining(struct drain *d)
 	enum mtm_exit rc = read_status(d->view.conn, d->view.timeout_ms, &status);
 	int			left;
 
-	if (rc != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK || d->allow_downtime)
 		return rc;
-	if (!d->allow_downtime && !failover_slots_remain(d->view.conn, d->node->id))
+	if (!failover_slots_remain(d->view.conn, d->node->id))
 		return MTM_EXIT_REFUSED;
-	left = count_nodes(status.online & ~((uint32_t) 1 << d->node->id));
-	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))) || d->allow_downtime)
-		return MTM_EXIT_OK;
+	status.online &= ~((uint32_t) 1 << d->node->id);
+	left = count_nodes(status.online);
+	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))))
+		return links_suffice(d->view.conn, d->view.timeout_ms, &status, d->node->id) ? MTM_EXIT_OK : MTM_EXIT_REFUSED;
 	fail(MTM_EXIT_REFUSED, "without node %d only %d of %d nodes would be online: the cluster would have no majority "
 		 "and accept no writes",
 		 d->node->id, left, count_nodes(status.configured));

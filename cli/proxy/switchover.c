@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "../base/text.h"
+#include "../server/links.h"
 #include "drain.h"
 #include "run.h"
 
@@ -139,12 +140,17 @@ run_switchover(const struct invocation *inv)
 enum mtm_exit
 run_node_drain(const struct invocation *inv)
 {
+	struct node_status status;
 	struct drain d;
 	enum mtm_exit rc = drain_open(inv, inv->argument[0], &d);
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	rc = drain_steps(&d, d.view.leader == d.node->id ? drain_successor(&d) : 0);
+	rc = read_status(d.view.conn, d.view.timeout_ms, &status);
+	if (rc == MTM_EXIT_OK && !d.allow_downtime && !links_suffice(d.view.conn, d.view.timeout_ms, &status, d.node->id))
+		rc = MTM_EXIT_REFUSED;
+	if (rc == MTM_EXIT_OK)
+		rc = drain_steps(&d, d.view.leader == d.node->id ? drain_successor(&d) : 0);
 	drain_close(&d);
 	return rc;
 }

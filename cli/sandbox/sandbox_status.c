@@ -15,6 +15,7 @@
 #include "../base/text.h"
 #include "../proxy/sandbox_proxy.h"
 #include "../server/connection.h"
+#include "../server/links.h"
 #include "../server/node_status.h"
 #include "../server/server_processes.h"
 #include "../status/rebuilds.h"
@@ -32,6 +33,7 @@ struct node_row
 	uint32_t	connected;
 	bool		eventual;
 	bool		differs;
+	int			tolerated;
 };
 
 static void
@@ -68,6 +70,8 @@ look_at(const struct sandbox *sb, int node, struct node_row *row, struct unrepli
 		row->detail = strcmp(row->state, "online") == 0 ? NULL : status.message;
 		row->connected = status.connected;
 		row->eventual = status.eventual;
+		if (!sandbox_is_referee(sb, node) && !status.eventual)
+			row->tolerated = links_tolerance(conn, ANSWER_MS, &status);
 		if (!sandbox_is_referee(sb, node) && unreplicated_add(local, conn, node))
 		{
 			if (problems_available(conn, ANSWER_MS))
@@ -150,6 +154,7 @@ run_sandbox_status(const struct invocation *inv)
 	struct node_row rows[SANDBOX_MAX_NODES + 1] = {0};
 	enum table_format format = table_format_of(inv);
 	int			online = 0;
+	int			tolerated = 0;
 	bool		eventual = false;
 	bool		differs = false;
 	const char *sentence;
@@ -173,6 +178,7 @@ run_sandbox_status(const struct invocation *inv)
 		}
 		eventual |= rows[n].eventual;
 		differs |= rows[n].differs;
+		tolerated = rows[n].tolerated > tolerated ? rows[n].tolerated : tolerated;
 		online += rows[n].state != NULL && strcmp(rows[n].state, "online") == 0;
 	}
 
@@ -180,12 +186,12 @@ run_sandbox_status(const struct invocation *inv)
 	if (rc == MTM_EXIT_OK && differs)
 		rc = MTM_EXIT_DIFFERENT;
 	if (concern == NULL && (problem_by_severity(&problems, SEVERITY_OUTAGE, 0) || problem_by_severity(&problems, SEVERITY_ERROR, 0)))
-		concern = "a node has failed to apply changes";
+		concern = problem_by_code(&problems, "link_broken", 0) ? "a link is broken" : "a node has failed to apply changes";
 	if (concern == NULL && problem_by_severity(&problems, SEVERITY_RISK, 0))
 		concern = WAL_CONCERN;
 	if (rc == MTM_EXIT_OK && concern != NULL)
 		rc = MTM_EXIT_DEGRADED;
-	sentence = health_sentence(online, sb.servers, eventual, differs, concern);
+	sentence = health_sentence(online, sb.servers, tolerated, eventual, differs, concern);
 	if (format == TABLE_JSON)
 	{
 		fputs("{\"health\": ", stdout);

@@ -15,6 +15,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "connection.h"
+#include "links.h"
 #include "conninfo.h"
 #include "sandbox.h"
 
@@ -241,16 +242,17 @@ worth_waiting(const char *conninfo, int timeout_ms)
 	const char *error;
 	PGconn	   *conn = connection_open(conninfo, timeout_ms, &error);
 	enum mtm_exit rc;
+	bool		wait;
 
 	/* It may be starting.  A refused login counts as an answer. */
 	if (conn == NULL)
 		return PQpingParams(keywords, values, 1) != PQPING_OK;
 	rc = node_status_read(conn, timeout_ms, &status, &error);
+	wait = rc != MTM_EXIT_OK ? rc == MTM_EXIT_CONNECT : (status.id != 0 || status.unstarted) &&
+		(strcmp(status.state, "online") != 0 || status.online != status.configured || status.joining != 0 ||
+		 links_incomplete(conn, timeout_ms, &status) != 0);
 	PQfinish(conn);
-	if (rc != MTM_EXIT_OK)
-		return rc == MTM_EXIT_CONNECT;
-	return (status.id != 0 || status.unstarted) &&
-		(strcmp(status.state, "online") != 0 || status.online != status.configured || status.joining != 0);
+	return wait;
 }
 
 enum mtm_exit

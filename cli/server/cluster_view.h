@@ -49,7 +49,7 @@ extern PGconn *connect_home(const struct invocation *inv, int *timeout_ms, enum 
 extern const char *target_words(const struct invocation *inv);
 /* The same for another database on the server of conn */
 extern const char *target_words_in(const struct invocation *inv, PGconn *conn, const char *database);
-/* Until the node that -d or --sandbox names sees every node online, or time is up */
+/* Until the node that -d or --sandbox names sees every node online and all links up, or time is up */
 extern enum mtm_exit wait_all_online(const struct invocation *inv, int default_timeout_s);
 /* node_status_read() of a node that must be in a cluster; errors are printed */
 extern enum mtm_exit read_status(PGconn *conn, int timeout_ms, struct node_status *status);

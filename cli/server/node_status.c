@@ -149,12 +149,14 @@ health_word(enum mtm_exit rc)
 }
 
 const char *
-health_sentence(int online, int configured, bool eventual, bool differs, const char *concern)
+health_sentence(int online, int configured, int tolerated, bool eventual, bool differs, const char *concern)
 {
 	int			spare = online - majority_of(configured);
 	const char *count = text_format("%d of %d nodes %s online", online, configured,
 									online == 1 ? "is" : "are");
 
+	if (!eventual && spare > 0 && tolerated <= 0)
+		return text_format("%s, but not all are connected to each other: a single failure can stop all writes.", count);
 	if (differs && (eventual || spare >= 0))
 		return text_format("%s, but there are unresolved differences between the nodes.", count);
 	if (concern != NULL && (eventual || spare >= 0))
@@ -167,6 +169,6 @@ health_sentence(int online, int configured, bool eventual, bool differs, const c
 		return text_format("%s: there is no majority, and the cluster accepts no writes.", count);
 	if (spare == 0)
 		return text_format("%s: the cluster works, but will stop accepting writes if one more fails.", count);
-	return text_format("%s: the cluster works and can tolerate %d node failure%s.", count, spare,
-					   spare == 1 ? "" : "s");
+	return text_format("%s: the cluster works and can tolerate %d node failure%s.", count, tolerated,
+					   tolerated == 1 ? "" : "s");
 }

@@ -44,7 +44,7 @@ extern int	majority_of(int n);
 extern int	count_nodes(uint32_t set);
 
 /* "3 of 3 nodes are online; the cluster goes on if any 1 of them fails." */
-extern const char *health_sentence(int online, int configured, bool eventual, bool differs,
+extern const char *health_sentence(int online, int configured, int tolerated, bool eventual, bool differs,
 								   const char *concern);	/* any other reason not to say that it works, or NULL */
 extern enum mtm_exit health_exit(int online, int configured, bool eventual);
 /* "ok", "degraded", "no_quorum": the summary's machine word */

@@ -16,7 +16,10 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "../server/links.h"
 #include "../server/result_table.h"
+
+#define ANSWER_MS 2000
 
 static const char *
 value(const PGresult *result, int row, const char *column)
@@ -104,17 +107,37 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 	return rc;
 }
 
-/* A disabled node of an asynchronous cluster refuses its peers, so they do not learn its state */
+/* A member that the queried node is not connected to may be running, and know why */
 static void
-ask_if_disabled(PGconn *conn, int timeout_ms, struct member_state *m)
+ask_unconnected(PGconn *conn, int queried, struct member_state *m)
 {
-	PGconn	   *node = cluster_connect_member(conn, m->id, timeout_ms);
+	PGconn	   *node = cluster_connect_directly(conn, m->id, ANSWER_MS);
 	struct node_status status;
 	const char *error;
 
-	if (node != NULL && node_status_read(node, timeout_ms, &status, &error) == MTM_EXIT_OK && strcmp(status.state, "disabled") == 0)
+	m->answers = node != NULL && node_status_read(node, ANSWER_MS, &status, &error) == MTM_EXIT_OK;
+	if (m->answers && strcmp(status.state, "disabled") == 0)
 		m->state = status.state;
+	else if (m->answers)
+		m->own_error = connection_value(node, text_format("SELECT error FROM mtm.stat_links() WHERE node = %d", queried), 0, ANSWER_MS);
 	PQfinish(node);
+}
+
+/* The queried node takes such a member for stopped */
+static void
+correct_unreachable(struct cluster_state *state)
+{
+	for (const struct member_state *m = state->member; m < state->member + state->n; m++)
+	{
+		struct problem *p = m->answers ? problem_by_code(&state->problems, "unreachable", m->id) : NULL;
+
+		if (p == NULL)
+			continue;
+		p->text = text_format("%s Its server is running%s", p->text,
+							  m->own_error ? text_format(", but cannot connect to node %d: %s", state->status.id, m->own_error) : ".");
+		p->remedy = "Check the firewalls, pg_hba.conf, password files and certificates of both nodes.";
+		p->if_lost = p->to_replace = NULL;
+	}
 }
 
 /* Why there is no connection to a member; since release 1.2 */
@@ -131,8 +154,8 @@ read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
 			continue;
 		m->fault = value(result, r, "fault");
 		m->error = value(result, r, "error");
-		if (state->status.eventual && !m->connected && m->fault != NULL && strcmp(m->fault, "not let in") == 0)
-			ask_if_disabled(conn, timeout_ms, m);
+		if (!m->connected)
+			ask_unconnected(conn, state->status.id, m);
 	}
 	PQclear(result);
 }
@@ -223,6 +246,8 @@ cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, s
 		rc = read_members(conn, timeout_ms, state, &has_links, &has_1_6);
 	if (rc != MTM_EXIT_OK)
 		return rc;
+	if (!state->status.eventual)
+		state->tolerated = links_tolerance(conn, timeout_ms, &state->status);
 	/* an error would stand in the server's log, with --watch again and again */
 	if (has_links)
 		read_links(conn, timeout_ms, state);
@@ -244,6 +269,7 @@ cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, s
 		legacy_cluster_problems(&state->problems, conn, timeout_ms, state);
 	if (error != NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not read the cluster's problems: %s", error);
+	correct_unreachable(state);
 	major_upgrade_describe(state);
 	return MTM_EXIT_OK;
 }

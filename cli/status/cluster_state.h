@@ -32,6 +32,7 @@ struct member_state
 	const char *service;		/* active, draining, out; NULL: never heard */
 	const char *conninfo;		/* without its password */
 	bool		connected;
+	bool		answers;		/* it is not connected, but we could log in to it */
 	bool		leads;
 	bool		writes;			/* the preferred writer */
 	double		lag_bytes;		/* not visible there yet; -1: not known */
@@ -46,6 +47,7 @@ struct member_state
 	bool		rebuild;		/* needs log that is gone */
 	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
 	const char *error;			/* ... and the error */
+	const char *own_error;		/* why it has no connection to the queried node */
 	bool		cannot_merge;
 };
 
@@ -60,6 +62,7 @@ struct cluster_state
 {
 	struct node_status status;	/* of the node that was asked */
 	double		kept_bytes;		/* asynchronous cluster: of changes that somebody lacks */
+	int			tolerated;		/* failures; see links_tolerance() */
 	int			n;
 	struct member_state member[MAX_NODE_ID];
 	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */

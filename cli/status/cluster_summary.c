@@ -172,7 +172,7 @@ cluster_summary(const struct cluster_state *state)
 	cluster_list(state, takes_clients, &serving);
 	cluster_list(state, is_missing_referee, &referee);
 	return text_format("%s%s%s%s%s%s%s%s%s",
-					   health_sentence(count_nodes(s->online), count_nodes(s->configured), s->eventual,
+					   health_sentence(count_nodes(s->online), count_nodes(s->configured), state->tolerated, s->eventual,
 									   problem_by_severity(&state->problems, SEVERITY_DIFFERENCE, 0) != NULL,
 									   problem_by_code(&state->problems, "rebuild_unfinished", 0) ? REBUILD_CONCERN :
 									   risk_concern(problem_by_severity(&state->problems, SEVERITY_RISK, 0))),

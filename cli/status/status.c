@@ -146,6 +146,8 @@ print_json(FILE *out, const struct cluster_state *state, const struct unreplicat
 	fprintf(out, ",\n \"mode\": \"%s\"", state->status.eventual ? "eventual" : "synchronous");
 	if (state->status.eventual)
 		fprintf(out, ",\n \"kept_bytes\": %.0f", state->kept_bytes);
+	else
+		fprintf(out, ",\n \"tolerated_failures\": %d", state->tolerated > 0 ? state->tolerated : 0);
 	fputs(",\n \"nodes\": ", out);
 	json_rows(out, plain_table(state), 1);
 	problems_print_json(out, &state->problems);
@@ -187,7 +189,7 @@ use_sandbox_commands(struct cluster_state *state, const char *sandbox)
 {
 	for (const struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
-		struct problem *down = problem_by_code(&state->problems, "unreachable", m->id);
+		struct problem *down = m->answers ? NULL : problem_by_code(&state->problems, "unreachable", m->id);
 
 		if (down != NULL || (down = problem_by_code(&state->problems, "disabled", m->id)) != NULL)
 			down->remedy = text_format("mtm sandbox start %s %s", text_command_word(sandbox),

@@ -55,10 +55,13 @@ read_local_problems(PGconn *conn, struct cluster_state *state, const struct memb
 	const char *error = NULL;
 	struct problem *isolated;
 
+	/* For a node without a link these are only consequences, and would replace the cause. */
+	const char *wanted = m->connected ? "local" : "local AND code NOT IN ('isolated', 'catching_up')";
+
 	if (!problems_available(conn, ANSWER_MS))
 		legacy_local_problems(&state->problems, conn, m->id, m->writes && !state->status.eventual);
 	else if (m->id != state->status.id)
-		error = problems_read(&state->problems, conn, ANSWER_MS, "local");
+		error = problems_read(&state->problems, conn, ANSWER_MS, wanted);
 
 	/* Only the node that was asked may suggest force-quorum: it may well have a majority. */
 	if (m->id != state->status.id && (isolated = problem_by_code(&state->problems, "isolated", m->id)) != NULL)
@@ -79,14 +82,15 @@ unreplicated_read(PGconn *conn, const char *database, struct cluster_state *stat
 		PGconn	   *node;
 		bool		refused;
 
-		/* A disabled node of an asynchronous cluster refuses its peers, but not us. */
-		if (strcmp(m->kind, "referee") == 0 || (m->id != state->status.id && !m->connected && strcmp(m->state, "disabled") != 0))
+		if (strcmp(m->kind, "referee") == 0 || (m->id != state->status.id && !m->connected && !m->answers))
 			continue;
 		node = m->id == state->status.id ? conn : cluster_connect_directly(conn, m->id, ANSWER_MS);
 		refused = node == NULL && connection_reached_server();
 		if (node == NULL)
 			node = cluster_connect_relayed(conn, m->id, ANSWER_MS);
-		if (node != NULL && unreplicated_add(&u, node, m->id) && read_local_problems(node, state, m) == NULL)
+		if (node != NULL && !m->connected && node != conn)
+			(void) read_local_problems(node, state, m);
+		else if (node != NULL && unreplicated_add(&u, node, m->id) && read_local_problems(node, state, m) == NULL)
 		{
 			wal_consumers_read(&u.wal, node, m->id, &state->problems);
 			consistency_read_node(&u.consistency, node, m->id);

@@ -13,6 +13,7 @@
 #include "../base/process.h"
 #include "../proxy/drain.h"
 #include "../server/connection.h"
+#include "../server/links.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "../standby/archive.h"
@@ -54,7 +55,7 @@ check_others(const struct drain *d)
 			status.online &= ~(1U << id);
 	}
 	if (served && (status.eventual || count_nodes(status.online) >= majority_of(count_nodes(status.configured))))
-		return MTM_EXIT_OK;
+		return links_suffice(d->view.conn, d->view.timeout_ms, &status, d->node->id) ? MTM_EXIT_OK : MTM_EXIT_REFUSED;
 	complain(text_format("without node %d, %s", d->node->id,
 						 served ? "no majority would be online and in service" : "no node would accept clients"),
 			 "Bring the other nodes back first (see \"mtm status\"), or use --allow-downtime.");

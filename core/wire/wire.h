@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		7	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		8	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	4	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -379,6 +379,8 @@ struct wire_loan
 
 /* STATUS has the figures for flow control from this version on; before, they read as 0 */
 #define WIRE_FLOW_SINCE		6
+/* The same for the sender's links */
+#define WIRE_LINKS_SINCE	8
 
 #define WIRE_MAX_VERDICTS	8
 
@@ -416,6 +418,8 @@ struct wire_figures
 	uint8_t		throttled_by;	/* member for which it throttles its writers; 0: none */
 	uint32_t	table_lockers;	/* a bit for each node whose sessions have cluster-wide table locks on it */
 	struct wire_divergence divergence;
+	/* from WIRE_LINKS_SINCE on */
+	uint32_t	links;			/* a bit for itself and for each member that it is connected to */
 };
 
 struct wire_status

@@ -30,6 +30,7 @@
  *							unacknowledged u32, apply_failures u8,
  *							quarantined u8, n_verdicts u8,
  *							then each: index u64, upto u64, odd_node u8
+ *	STATUS, version 8		then links u32
  *	FENCE, ROW_FENCE		term u64, holder u64, ctx u64, timeout_ms u32,
  *							n_keys u32, then each: key u64
  *	ROW_FENCE, version 5	then mode u8
@@ -79,7 +80,8 @@ static const struct
 	{10507, 3},
 	{10508, 4},
 	{10599, 5},
-	{10699, 6}
+	{10699, 6},
+	{10799, 7}
 };
 
 uint8_t
@@ -103,7 +105,7 @@ static uint8_t
 layout_version(uint8_t type, uint8_t version)
 {
 	if (type == WIRE_STATUS)
-		return version < 2 ? 1 : version < 6 ? 2 : 6;
+		return version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : 8;
 	if (type == RAFT_MSG_PREVOTE_REPLY || type == RAFT_MSG_VOTE_REPLY)
 		return version < 6 ? 1 : 6;
 	if (type == WIRE_TRIAL)
@@ -152,7 +154,7 @@ wire_msg_size(const struct wire_msg *m)
 			size += (size_t) m->u.fence.n_keys * sizeof(uint64_t);
 			break;
 		case WIRE_STATUS:
-			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE;
+			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE + sizeof(m->u.status.figures.links);
 			break;
 		case WIRE_LOCKS:
 		case WIRE_LOCKS_REPLY:
@@ -336,6 +338,8 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 	bytes_out8(out, s->figures.throttled_by);
 	bytes_out32(out, s->figures.table_lockers);
 	encode_divergence(out, &s->figures.divergence);
+	if (version >= WIRE_LINKS_SINCE)
+		bytes_out32(out, s->figures.links);
 }
 
 static void
@@ -718,6 +722,8 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 		in->ok = false;
 	s->figures.table_lockers = bytes_in32(in);
 	decode_divergence(in, &s->figures.divergence);
+	if (version >= WIRE_LINKS_SINCE)
+		s->figures.links = bytes_in32(in);
 }
 
 static void

@@ -21,6 +21,10 @@ groups:
         expr: mtm_node_state_code < 4 or up{job="multimaster"} == 0
         for: 1m
         annotations: {summary: "A node is down or not online. Run mtm status."}
+      - alert: LinkBroken
+        expr: max by (cluster) (mtm_broken_links) > 0
+        for: 1m
+        annotations: {summary: "Two running nodes are not connected, so stopping another can stop all writes. Run mtm status."}
       - alert: ApplyLag
         expr: mtm_apply_lag_seconds > 10
         for: 1m

@@ -131,6 +131,7 @@ test_versions(void **state)
 	assert_int_equal(wire_version_of(10600), 6);
 	assert_false(wire_knows(6, WIRE_LOAN));
 	assert_int_equal(wire_version_of(10700), 7);
+	assert_int_equal(wire_version_of(10800), 8);
 	/* a new version of messages comes with a new release, and a line in releases[] */
 	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
 	assert_int_equal(wire_version_of(990000), WIRE_VERSION);
@@ -139,7 +140,7 @@ test_versions(void **state)
 	{
 		m.version = version;
 		len = wire_msg_encode(&m, buf, sizeof(buf));
-		assert_int_equal(wire_frame_version(buf), version < 2 ? 1 : version < 6 ? 2 : 6);
+		assert_int_equal(wire_frame_version(buf), version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : 8);
 		assert_true(wire_msg_decode(&back, NULL, 0, buf, len));
 		assert_string_equal(back.u.status.problem, version < 2 ? "" : "disk full");
 	}

@@ -10,6 +10,13 @@ AS 'MODULE_PATHNAME', 'mtm_add_learner' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.add_learner IS 'like add_node(), but the new member does not vote or serve until that is called';
 REVOKE ALL ON FUNCTION mtm.add_learner FROM PUBLIC;
 
+CREATE FUNCTION mtm.get_links(OUT node int, OUT peer int, OUT connected bool) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_get_links' LANGUAGE C VOLATILE ROWS 6;
+
+CREATE VIEW mtm.links AS SELECT * FROM mtm.get_links();
+COMMENT ON VIEW mtm.links IS 'whether each member is connected to each other one, as it reports';
+GRANT SELECT ON mtm.links TO PUBLIC;
+
 -- ---- standard clusters ----
 
 CREATE FUNCTION mtm.check_databases(OUT name name, OUT reason text) RETURNS SETOF record

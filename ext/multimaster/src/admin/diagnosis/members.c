@@ -140,6 +140,12 @@ replace_remedy(const Findings *f, const MtmMemberStatus *m)
 }
 
 static char *
+restart_remedy(const MtmMemberStatus *m)
+{
+	return psprintf("Fix the cause and restart its server (on %s: systemctl restart postgresql).", host_of(m));
+}
+
+static char *
 ask_there(int id)
 {
 	return psprintf("To see the cause, run on node %d: SELECT * FROM mtm.problems()", id);
@@ -176,10 +182,18 @@ link_error(const Findings *f, const MtmLinkCause *cause)
 }
 
 static void
+report_rebuild_needed(Findings *f, const MtmMemberStatus *m, const char *why)
+{
+	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy = replace_remedy(f, m);
+}
+
+static void
 report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 {
 	const char *who = m->referee ? "The referee" : psprintf("Node %d", m->id);
 	const char *details = psprintf("%s%s", link_error(f, cause), retention(f, m));
+	const bool	running = f->members[f->my_id].broken_links >> m->id & 1;
+	const char *disabled = strstr(cause->error, psprintf("node %d" MTM_LINK_DISABLED, m->id));
 	MtmProblem *problem;
 
 	/* Nothing is wrong with that member.  If the error persists, this node reports merge_blocked. */
@@ -192,7 +206,19 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 			replace_remedy(f, m);
 		return;
 	}
-	if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
+	if (disabled != NULL)
+	{
+		const char *why = strstr(disabled, MTM_LINK_DISABLED);
+
+		if (!m->referee && strstr(why, "rebuild needed") != NULL)
+		{
+			report_rebuild_needed(f, m, why + 1);
+			return;
+		}
+		problem = mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "%s%s.%s", who, why, retention(f, m));
+		problem->remedy = restart_remedy(m);
+	}
+	else if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
 	{
 		problem = mtm_problem(f, "link_rejected", MTM_OUTAGE, m->id, "%s %s, but rejects connections from node %d%s", who,
 							  f->logged_in ? "is reachable" : "is not connected. Its server is running", f->my_id, details);
@@ -204,21 +230,16 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 		problem = mtm_problem(f, "unreachable", MTM_OUTAGE, m->id, "%s %s%s", who,
 							  m->heard_at == 0 ? "has not been seen since this server started. It is not responding" :
 							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - m->heard_at, 0) / 1e6)), details);
-		problem->remedy = psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.", host_of(m));
+		problem->remedy = running ? "Its server is running. Fix the link between it and this node." :
+			psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.", host_of(m));
 	}
 
 	/* Without a majority nobody can be dropped, and a node that is not online does not know who is lost. */
-	if (f->members[f->my_id].state != ORDER_NODE_ONLINE)
+	if (f->members[f->my_id].state != ORDER_NODE_ONLINE || running)
 		return;
 	problem->if_lost = drop_command(f, m);
 	if (m->kind == RAFT_VOTER)
 		problem->to_replace = rebuild_command(f, m);
-}
-
-static void
-report_rebuild_needed(Findings *f, const MtmMemberStatus *m, const char *why)
-{
-	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy = replace_remedy(f, m);
 }
 
 static void
@@ -249,7 +270,7 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 		report_rebuild_needed(f, m, psprintf("is disabled%s", why));
 	else
 		mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "Node %d is disabled%s.", m->id, why)->remedy =
-			f->local ? psprintf("Fix the cause and restart its server (on %s: systemctl restart postgresql).", host_of(m)) : ask_there(m->id);
+			f->local ? restart_remedy(m) : ask_there(m->id);
 }
 
 /* "for 60 s an error has kept it from ...: error" and the remedy, as far as the reader may see them */
@@ -394,6 +415,31 @@ diagnose_state(Findings *f, const MtmMemberStatus *m)
 		diagnose_service(f, m);
 }
 
+/* A link has a connection in each direction, and only the end that fails to connect knows why. */
+static void
+diagnose_links(Findings *f, const MtmLinkCause *causes)
+{
+	for (int a = 1; a <= MTM_MAX_NODES; a++)
+	{
+		for (int b = a + 1; b <= MTM_MAX_NODES; b++)
+		{
+			const int	other = a == f->my_id ? b : b == f->my_id ? a : 0;
+			MtmProblem *problem;
+
+			if (!((f->members[a].broken_links >> b | f->members[b].broken_links >> a) & 1))
+				continue;
+			f->local = other != 0 && causes[other].fault != MTM_LINK_FINE;
+			if (f->local)
+				problem = mtm_problem(f, "link_broken", MTM_ERROR, f->my_id, "Node %d cannot connect to node %d, which is running%s",
+									  f->my_id, other, link_error(f, &causes[other]));
+			else
+				problem = mtm_problem(f, "link_broken", MTM_ERROR, 0, "Nodes %d and %d are running, but are not connected to each other.", a, b);
+			problem->remedy = "Before you stop any node, fix the firewall, pg_hba.conf, password file or certificate that keeps them apart.";
+		}
+	}
+	f->local = false;
+}
+
 /* ---- asynchronous clusters ---- */
 
 static void
@@ -482,4 +528,6 @@ mtm_diagnose_members(Findings *f)
 	if (my_state == ORDER_NODE_DISABLED)
 		mtm_problem(f, "view_incomplete", MTM_NOTICE, 0, "This node's view of the others may be incomplete.")->remedy =
 			"Check the status on another node as well.";
+	else
+		diagnose_links(f, causes);
 }

@@ -22,6 +22,7 @@
 #include "utils/timestamp.h"
 
 #include "base/node/node.h"
+#include "core/base/quorum.h"
 #include "base/peer/peer.h"
 #include "admin.h"
 #include "member_change.h"
@@ -49,7 +50,9 @@ check_drop(int node)
 {
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	int			staying = 0;
-	int			online = 0;
+	uint32		online = 0;
+	uint32		broken[MTM_MAX_NODES + 1] = {0};
+	int			linked;
 
 	if (node == mtm_my_id())
 		ereport(ERROR,
@@ -69,20 +72,22 @@ check_drop(int node)
 			continue;
 		staying++;
 		if (mtm_member_is_online(&members[i]))
-			online++;
+			online |= 1U << i;
+		broken[i] = members[i].broken_links;
 	}
+	linked = quorum_largest_group(online, broken);
 	/* one that is lost may leave one node and the referee */
 	if (staying < LEAST_NODES && (staying == 0 || mtm_member_is_online(&members[node])))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a cluster cannot have less than %d nodes", LEAST_NODES),
 				 errhint("To dissolve the cluster, run SELECT mtm.node_forget(cluster_id) FROM mtm.status() on every node.  " MTM_FORGET_WARNING)));
-	if (online <= staying / 2)
+	if (linked <= staying / 2)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("without node %d the cluster would have no majority", node),
-				 errdetail("%d of the other %d nodes are online.", online, staying),
-				 errhint("See mtm.nodes(), and bring others back first.")));
+				 errdetail("%d of the other %d nodes are online and connected to each other.", linked, staying),
+				 errhint("See mtm.problems(), and bring others back first.")));
 }
 
 /*

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * link_status.c
- *		mtm.stat_links(): why this node has no connection to another one.
+ *		mtm.stat_links() and mtm.links: this node's connections, and those of all members.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,6 +13,7 @@
 #include "base/node/node.h"
 
 PG_FUNCTION_INFO_V1(mtm_stat_links);
+PG_FUNCTION_INFO_V1(mtm_get_links);
 
 Datum
 mtm_stat_links(PG_FUNCTION_ARGS)
@@ -38,6 +39,31 @@ mtm_stat_links(PG_FUNCTION_ARGS)
 			mtm_row_text(&row, "error", causes[i].error);
 		}
 		mtm_rows_add(&row);
+	}
+	return (Datum) 0;
+}
+
+Datum
+mtm_get_links(PG_FUNCTION_ARGS)
+{
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	MtmRow		row;
+
+	mtm_require_loaded();
+	mtm_rows_begin(&row, fcinfo);
+	mtm_members_copy(members);
+	for (int a = 1; a <= MTM_MAX_NODES && mtm_shared->my_id != 0; a++)
+	{
+		for (int b = 1; b <= MTM_MAX_NODES; b++)
+		{
+			if (a == b || members[a].id == 0 || members[b].id == 0)
+				continue;
+			mtm_row_int(&row, "node", a);
+			mtm_row_int(&row, "peer", b);
+			if (members[a].connected && members[a].figures.links != 0)
+				mtm_row_bool(&row, "connected", members[a].figures.links >> b & 1);
+			mtm_rows_add(&row);
+		}
 	}
 	return (Datum) 0;
 }

@@ -87,6 +87,7 @@ typedef struct HttpSnapshot
 	int			n_online;
 	int			n_voters;		/* of the members: those that count for a majority */
 	int			n_voters_online;
+	int			tolerated;		/* failures of those; -1 if the cluster needs no majority */
 	HttpMember	member[MTM_MAX_NODES + 1];
 	MtmComparisonSummary comparison;
 	MtmDiagnosis diagnosis;		/* valid until the next tick */

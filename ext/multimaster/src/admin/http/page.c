@@ -199,6 +199,42 @@ members(StringInfo to)
 }
 
 static void
+linked_members(StringInfo to, const HttpMember *m, const char *name, uint32 set)
+{
+	int			n = 0;
+
+	appendStringInfo(to, "<td data-name=\"%s\">", name);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+		if (id != m->id && (set >> id & 1))
+			appendStringInfo(to, "%s%d", n++ > 0 ? ", " : "", id);
+	appendStringInfoString(to, n > 0 ? "</td>" : "-</td>");
+}
+
+static void
+links(StringInfo to)
+{
+	const HttpSnapshot *s = &mtm_http_snapshot;
+	uint32		all = 0;
+
+	if (s->n_members < 2)
+		return;
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+		all |= (uint32) (s->member[id].id != 0) << id;
+	appendStringInfoString(to, "<h2>Links</h2><table id=\"links\"><thead><tr><th>reported by</th><th>connected to</th>"
+						   "<th>not connected to</th></tr></thead><tbody>\n");
+	for (const HttpMember *m = &s->member[1]; m <= &s->member[MTM_MAX_NODES]; m++)
+	{
+		if (m->id == 0 || !m->connected || m->figures.links == 0)
+			continue;
+		appendStringInfo(to, "<tr%s><td>%s %d</td>", (all & ~m->figures.links) != 0 ? " class=\"bad\"" : "", m->referee ? "referee" : "node", m->id);
+		linked_members(to, m, "connected to", all & m->figures.links);
+		linked_members(to, m, "not connected to", all & ~m->figures.links);
+		appendStringInfoString(to, "</tr>\n");
+	}
+	appendStringInfoString(to, "</tbody></table>\n");
+}
+
+static void
 comparison(StringInfo to)
 {
 	const MtmComparisonSummary *summary = &mtm_http_snapshot.comparison;
@@ -317,6 +353,7 @@ mtm_http_page(StringInfo to, int minutes)
 		members(to);
 		comparison(to);
 		databases(to);
+		links(to);
 		choose_span(to, minutes);
 		/* the style sheet shows those that fit */
 		pictures(to, minutes, false);

@@ -22,6 +22,7 @@
 #include "replication/commit/commit.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
+#include "core/base/quorum.h"
 #include "replication/async_merge/merge.h"
 #include "http_private.h"
 
@@ -185,6 +186,25 @@ take_member(HttpSnapshot *s, int id)
 		s->n_online++;
 }
 
+static int
+tolerated_failures(const HttpSnapshot *s)
+{
+	uint32		online = 0;
+	uint32		broken[MTM_MAX_NODES + 1] = {0};
+	int			tolerated;
+
+	if (s->my_id == 0 || mtm_shared->eventual)
+		return -1;
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		if (s->member[id].id != 0 && !s->member[id].learner && s->member[id].state >= HTTP_OUT)
+			online |= 1U << id;
+		broken[id] = members[id].broken_links;
+	}
+	tolerated = quorum_tolerance(online, s->n_voters, broken);
+	return Max(tolerated, 0);
+}
+
 static void
 take_standby(HttpSnapshot *s)
 {
@@ -245,8 +265,10 @@ mtm_http_snapshot_take(void)
 	if (s->my_id != 0)
 	{
 		mtm_figures_read(&s->member[s->my_id].figures);
+		s->member[s->my_id].figures.links = members[s->my_id].figures.links;
 		mtm_divergence_read(&s->member[s->my_id].figures.divergence);
 	}
+	s->tolerated = tolerated_failures(s);
 	s->diagnosis = mtm_diagnose(false);
 }
 
@@ -358,10 +380,10 @@ static char *
 serving_sentence(void)
 {
 	const HttpSnapshot *s = &mtm_http_snapshot;
-	int			spare = s->n_voters_online - (s->n_voters / 2 + 1);
+	int			spare = s->tolerated;
 	const char *are = s->n_voters_online == 1 ? "is" : "are";
 
-	if (mtm_shared->eventual)
+	if (spare < 0)
 		return s->n_voters_online == s->n_voters ? psprintf("All %d nodes are online; replication is asynchronous.", s->n_voters) :
 			psprintf("%d of %d nodes %s online; writes continue, and changes are retained for the other nodes.",
 					 s->n_voters_online, s->n_voters, are);

@@ -327,6 +327,14 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1)
 		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]),
 										(uint8) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1]));
+	/* and the next one, from release 1.8 */
+	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2)
+	{
+		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+		mtm_shared->member[q.node].figures.links = (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2]);
+		mtm_shared->member[q.node].links_ms = mtm_lease_clock_ms();
+		LWLockRelease(mtm_shared->status_lock);
+	}
 	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
 	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
 		check_timeline(&q, upto + MTM_MAX_NODES);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * link_cause.c
- *		Why this node has no connection to another member.
+ *		Which links between the members are broken, and why this node's are.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,7 +10,11 @@
 #include "utils/timestamp.h"
 
 #include "link_cause.h"
+#include "settings.h"
 #include "shared.h"
+
+/* A running member reports its links at least this often, and reconnects within this time */
+#define REPORT_MS	(2000 + 2 * (uint64) mtm_heartbeat_send_timeout)
 
 /* libpq's messages have several lines */
 static void
@@ -59,6 +63,59 @@ mtm_link_works(int id)
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	memset(&mtm_shared->link_cause[id], 0, sizeof(MtmLinkCause));
 	LWLockRelease(mtm_shared->status_lock);
+}
+
+/* This node, and the members that it is connected to or has disconnected from by its own choice */
+static uint32
+own_links(void)
+{
+	uint32		links = 1U << mtm_shared->my_id;
+
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+		if (mtm_shared->member[id].id != 0 &&
+			(mtm_shared->member[id].connected || strcmp(mtm_shared->link_cause[id].error, MTM_LINK_OWN_ERROR) == 0))
+			links |= 1U << id;
+	return links;
+}
+
+/*
+ * Sets each online member's broken_links: the voters that it misses although they are running.
+ * The members do not notice a start or a stop at the same moment, so there must be evidence
+ * that both ends were running well after the link was first missed.
+ */
+void
+mtm_links_review(void)
+{
+	static uint64 missed_ms[MTM_MAX_NODES + 1][MTM_MAX_NODES + 1];
+	uint64		running_ms[MTM_MAX_NODES + 1] = {0};
+	MtmMemberStatus *members = mtm_shared->member;
+	const uint64 now_ms = mtm_lease_clock_ms();
+
+	Assert(LWLockHeldByMeInMode(mtm_shared->status_lock, LW_EXCLUSIVE));
+	members[mtm_shared->my_id].figures.links = own_links();
+	members[mtm_shared->my_id].links_ms = now_ms;
+	for (int a = 1; a <= MTM_MAX_NODES; a++)
+		for (int b = 1; b <= MTM_MAX_NODES && members[a].id != 0; b++)
+			if ((members[a].figures.links >> b & 1) && members[b].id != 0 && members[b].kind != RAFT_LEARNER)
+				running_ms[b] = Max(running_ms[b], members[a].links_ms);
+	for (int a = 1; a <= MTM_MAX_NODES; a++)
+	{
+		MtmMemberStatus *m = &members[a];
+		const uint32 missing = m->state == ORDER_NODE_ONLINE && m->figures.links != 0 ? ~m->figures.links : 0;
+
+		m->broken_links = 0;
+		for (int b = 1; b <= MTM_MAX_NODES && m->id != 0; b++)
+		{
+			const uint64 evidence_ms = Min(m->links_ms, running_ms[b]);
+
+			if (!(missing >> b & 1) || evidence_ms + REPORT_MS < now_ms)
+				missed_ms[a][b] = 0;
+			else if (missed_ms[a][b] == 0)
+				missed_ms[a][b] = now_ms;
+			else if (evidence_ms > missed_ms[a][b] + 2 * REPORT_MS)
+				m->broken_links |= 1U << b;
+		}
+	}
 }
 
 void

@@ -1,10 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * link_cause.h
- *		Why this node has no connection to another member.
+ *		Which links between the members are broken, and why this node's are.
  *
- * The process that connects writes it down; mtm.stat_links() and the status page
- * show it.
+ * The process that connects records the cause.  Members tell each other only whom
+ * they are connected to, as a set with bit N for member N.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +19,9 @@
 
 /* The error of a link that this node has closed because it could not merge what it received */
 #define MTM_LINK_OWN_ERROR	"reconnecting after an error"
+
+/* In the error of a node that refuses links because it has left consensus; its reason follows */
+#define MTM_LINK_DISABLED	" is disabled: "
 
 typedef enum MtmLinkFault
 {
@@ -37,6 +40,9 @@ typedef struct MtmLinkCause
 
 extern void mtm_link_failed(int id, MtmLinkFault fault, const char *error);
 extern void mtm_link_works(int id);
+
+/* Called regularly by the process that connects, with status_lock held exclusively */
+extern void mtm_links_review(void);
 
 /* All of them, by id: MTM_MAX_NODES + 1 */
 extern void mtm_link_causes_copy(MtmLinkCause *causes);

@@ -62,6 +62,8 @@ typedef struct MtmMemberStatus
 	uint32		epoch;			/* of its present life */
 	bool		writer;			/* as it says itself */
 	struct wire_figures figures;
+	uint64		links_ms;		/* when figures.links was reported, by mtm_lease_clock_ms() */
+	uint32		broken_links;	/* see mtm_links_review() */
 	uint64		target;			/* end of what there is to apply, as known here */
 	double		entries_per_s;
 	double		left_s;			/* until it has applied target; -1: not known */

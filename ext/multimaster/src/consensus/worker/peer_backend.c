@@ -106,6 +106,13 @@ check_caller(int from, uint64 cluster)
 				 errmsg("node %d " MTM_REPLACED_PHRASE, from),
 				 errdetail("This connection comes from the server that had its ID before."),
 				 errhint("Stop that server, and disable its service.")));
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	if (mtm_peer_links->refusal[0] != '\0')
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("node %d" MTM_LINK_DISABLED "%s", mtm_shared->my_id, mtm_peer_links->refusal),
+				 errhidestmt(true)));
+	LWLockRelease(mtm_shared->status_lock);
 }
 
 static void

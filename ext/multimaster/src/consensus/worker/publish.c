@@ -101,6 +101,7 @@ mtm_publish_status(struct order *order, struct log_store *store, const struct or
 		m->epoch = says->epoch;
 		m->writer = says->writer;
 		m->figures = says->figures;
+		m->links_ms = mtm_lease_clock_ms() - (now_ms - Min(peer->heard_ms, now_ms));
 		m->lag_bytes = m->applied < log_last(store) && m->applied + 1 >= log_first(store) ?
 			log_bytes_from(store, m->applied + 1) : 0;
 		m->heard_at = GetCurrentTimestamp() -
@@ -114,6 +115,7 @@ mtm_publish_status(struct order *order, struct log_store *store, const struct or
 			m->lag_bytes += (target - log_last(store)) *
 				(log_bytes_from(store, log_first(store)) / (log_last(store) - log_first(store) + 1));
 	}
+	mtm_links_review();
 	LWLockRelease(s->status_lock);
 }
 

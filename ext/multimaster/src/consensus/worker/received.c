@@ -187,6 +187,16 @@ end_receiver(int from)
 		kill(pid, SIGTERM);
 }
 
+void
+mtm_received_refuse(const char *why)
+{
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	strlcpy(mtm_peer_links->refusal, why, sizeof(mtm_peer_links->refusal));
+	LWLockRelease(mtm_shared->status_lock);
+	for (int from = 1; from <= MTM_MAX_NODES && why[0] != '\0'; from++)
+		end_receiver(from);
+}
+
 static void
 adopt(const Handover *handover, int sock)
 {

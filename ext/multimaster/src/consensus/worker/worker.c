@@ -128,6 +128,7 @@ stop_consensus(const char *why)
 			 errhint("Fix the cause, then restart the server, or rebuild the node.")));
 	if (order)
 		order_stop(order);
+	mtm_received_refuse(why);
 	mtm_database_end();
 	mtm_database_lost_majority();
 	status_dirty = true;
@@ -571,13 +572,21 @@ publish_status(uint64 now_ms)
 	struct order_local local = {0};
 	uint64		applied;
 	enum order_node_state before = s->node_state;
+	const uint32 *links = &s->member[node.node_id].figures.links;
 
 	local.state = state;
 	mtm_database_local(order, &local);
 	applied = local.applied;
 	local.log_bytes = applied < log_last(store) ? log_bytes_from(store, applied + 1) : 0;
+	local.figures.links = *links;
 	order_set_local(order, &local);
 	mtm_publish_status(order, store, &local, node.node_id, needs_rebuild, now_ms);
+	if (local.figures.links != *links)
+	{
+		local.figures.links = *links;
+		order_set_local(order, &local);
+		order_push_status(order);
+	}
 
 	if (state != before)
 	{
@@ -1027,6 +1036,7 @@ mtm_consensus_main(Datum arg)
 	before_shmem_exit(forget_worker, 0);
 	mtm_shared->worker_procno = mtm_my_procno;
 
+	mtm_received_refuse("");
 	start_node();
 	if (node.eventual)
 	{

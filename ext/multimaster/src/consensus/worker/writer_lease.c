@@ -119,11 +119,14 @@ yield_to_preferred(struct order *order, uint64 now_ms)
 		failback.delay_ms = MIN_FAILBACK_MS;
 	if (available && r->role == RAFT_LEADER)
 	{
+		const uint32 links = order_peer(order, preferred_id)->status.figures.links;
+
 		if (now_ms < failback.since_ms + failback.delay_ms)
 			return;
 
-		/* Commits pause until the new leader has the whole log, so skip a node that lags. */
+		/* Commits pause until the new leader has the whole log, and a node that it cannot reach would be isolated. */
 		if (order_peer(order, preferred_id)->status.applied >= failback.commit &&
+			(links == 0 || (mtm_shared->member[r->opt.id].figures.links & ~links) == 0) &&
 			order_transfer(order, preferred_id, now_ms) == RAFT_OK)
 		{
 			ereport(LOG,

@@ -3,9 +3,10 @@
  * watchdog.c
  *		Notices when this node stops making progress, and finds out why.
  *
- * The consensus worker watches two kinds of work: the commit order, while there are decided entries to apply, and each
- * transaction with DDL that another node is waiting for.  When one stands still, it follows the waits of the responsible
- * process (wait_chain.c).  After multimaster.apply_error_timeout, the status and the server log name that chain.
+ * The consensus worker watches the commit order while there are decided entries to apply, each transaction with DDL that
+ * another node is waiting for, and the backends that take table locks for other nodes.  When one stands still, it follows
+ * the waits of the responsible process (wait_chain.c).  After multimaster.apply_error_timeout, the status and the server log
+ * name that chain.
  *
  * W1. A chain that ends at a working process never makes the node stuck, however long it takes.
  * W2. Any other end does once it has lasted for that timeout, so that the other nodes go on without this one.  The

@@ -142,6 +142,7 @@ publish_link(const MtmPeer *peer, bool connected)
 		m->state = ORDER_NODE_ONLINE;
 		m->heard_at = GetCurrentTimestamp();
 	}
+	mtm_links_review();
 	LWLockRelease(mtm_shared->status_lock);
 }
 
@@ -171,8 +172,9 @@ send_question(MtmPeer *peer, merge_version place, int part)
 {
 	static const char query[] = "SELECT * FROM mtm.read_journal($1, $2, $3, $4, $5, $6)";
 	const merge_version *upto = mtm_merged_upto();
+	const struct wire_figures *own = &mtm_shared->member[mtm_shared->my_id].figures;
 	char		numbers[4][32];
-	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2) * 24];
+	char		array[(MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 3) * 24];
 	const char *params[6] = {mtm_shared->cluster_uuid, numbers[0], numbers[1], numbers[2], array, numbers[3]};
 	size_t		len = 0;
 
@@ -185,8 +187,7 @@ send_question(MtmPeer *peer, merge_version place, int part)
 						i == mtm_shared->my_id ? PG_INT64_MAX : upto[i]);
 	for (int i = 0; i < MTM_KNOWN_ELEMENTS; i++)
 		len += snprintf(array + len, sizeof(array) - len, "," INT64_FORMAT, mtm_forks_last_run(peer->id)[i]);
-	snprintf(array + len, sizeof(array) - len, ",%u,%u}", mtm_shared->member[mtm_shared->my_id].figures.divergence.unacknowledged,
-			 mtm_shared->member[mtm_shared->my_id].figures.divergence.apply_failures);
+	snprintf(array + len, sizeof(array) - len, ",%u,%u,%u}", own->divergence.unacknowledged, own->divergence.apply_failures, own->links);
 	return PQsendQueryParams(peer->conn, query, lengthof(params), NULL, params, NULL, NULL, 1) != 0;
 }
 
@@ -658,6 +659,7 @@ publish_lag(uint64 bytes)
 	SpinLockRelease(&mtm_journal->mutex);
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->log_bytes = bytes;
+	mtm_links_review();
 	/* it grows during a lock wait (replication/changes/merge_wait.c) */
 	mtm_shared->member[mtm_shared->my_id].lag_us = 0;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
