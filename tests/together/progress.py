@@ -7,6 +7,7 @@ import psycopg2
 
 import evidence
 from clients import Client, Context
+from commands import attempt, mtm_program
 from deployment import DATABASES, HOME, SHOP, Route, route_to
 from report import Stuck, one_line
 from servers import Server, query
@@ -14,6 +15,8 @@ from servers import Server, query
 # A longer wait is reported, and postpones the next fault.
 SLOW_SECONDS = 25
 PROBE_SECONDS = 10
+# The nodes refresh some of their findings periodically.
+STATUS_SECONDS = 15
 
 
 class Progress:
@@ -117,6 +120,19 @@ class Progress:
         self.all_nodes_can_serve_slot()
         self.operations_end(time.monotonic(), "operations still hang since the fault")
         self.members_are_online()
+        if self.deployment.is_cluster:
+            for node in self.deployment.nodes:
+                self._status_is_green(node)
+
+    def _status_is_green(self, node: Server) -> None:
+        deadline = time.monotonic() + STATUS_SECONDS
+        while True:
+            code, output = attempt(mtm_program(), "status", "-d", node.conninfo(HOME))
+            if code == 0 or time.monotonic() > deadline:
+                break
+            self.context.report.say(f"the status of {node.name} is not green yet: {' '.join(output.split())[-300:]}")
+            time.sleep(2)
+        self.context.report.check(code == 0, f'after a recovery, "mtm status" has exit code {code}: {output[-1500:]}')
 
     def all_clients_succeed(self) -> None:
         self.context.finishing.set()
