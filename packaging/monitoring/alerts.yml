@@ -60,6 +60,34 @@ groups:
         expr: mtm_archiving_failed == 1
         for: 5m
         annotations: {summary: "A node is not archiving its WAL. Run mtm status."}
+      - alert: BackupFailed
+        expr: mtm_backup_failed == 1
+        for: 15m
+        annotations: {summary: "The last backup of a node has failed. Run mtm status."}
+      - alert: BackupOld
+        expr: mtm_backup_overdue == 1
+        for: 15m
+        annotations: {summary: "A backup of a node is more than a day overdue. Run mtm status."}
+      - alert: CertificateExpiring
+        expr: mtm_certificate_valid_seconds > 0 and mtm_certificate_valid_seconds < 30 * 86400
+        for: 5m
+        annotations: {summary: "A certificate expires within 30 days. Run mtm status."}
+      - alert: CertificateExpired
+        expr: mtm_certificate_valid_seconds <= 0
+        for: 10s
+        annotations: {summary: "A certificate has expired, so new connections can fail. Run mtm status."}
+      - alert: DiskLow
+        expr: mtm_disk_low == 1 unless mtm_disk_full == 1
+        for: 5m
+        annotations: {summary: "A node is running out of disk space. Run mtm status."}
+      - alert: DiskFull
+        expr: mtm_disk_full == 1
+        for: 10s
+        annotations: {summary: "A disk of a node is full. Run mtm status."}
+      - alert: DiskUnresponsive
+        expr: mtm_disk_unresponsive == 1
+        for: 1m
+        annotations: {summary: "A file system of a node does not respond. Check its mounts."}
       - alert: SlotStalled
         expr: mtm_stalled_slots > 0
         for: 15m

@@ -35,7 +35,7 @@ END { local $?; shell("pg_ctl -D n$_ -m immediate stop") for grep { -e "$top/n$_
 
 shell(q{mkdir -p 'etc/hba d'; echo '@more' > 'etc/hba d/users'; echo postgres > 'etc/hba d/more'; rm data/pg_hba.conf
 	printf '%s\n' 'local all all trust' 'host all @"hba d/users" all trust' 'host all all all scram-sha-256' > etc/pg_hba.conf
-	openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=127.0.0.1 -keyout key -out crt});
+	openssl req -x509 -days 365 -newkey rsa:2048 -nodes -subj /CN=127.0.0.1 -keyout key -out crt});
 $_->append_conf('ssl = on', "ssl_cert_file = '$top/crt'", "ssl_key_file = '$top/key'") for $east, $west;
 $east->append_conf("hba_file = '$top/etc/pg_hba.conf'", 'archive_mode = on', "archive_command = 'test ! -e $top/full'");
 shell("pg_ctl -D data -l log -o '-c max_connections=133 -c work_mem=7MB -c multimaster.http_port=$http' start");

@@ -25,7 +25,7 @@ END
 sub issue
 {
 	my ($name, $constraint, $issuer) = @_;
-	run_as_server(qw(openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256),
+	run_as_server(qw(openssl req -x509 -days 365 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256),
 		'-subj', "/CN=$name", '-addext', "basicConstraints=critical,$constraint", '-keyout', "$top/$name.key", '-out', "$top/$name.crt",
 		$issuer ? ('-CA', "$top/$issuer.crt", '-CAkey', "$top/$issuer.key") : ());
 	return;

@@ -7,8 +7,10 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 
 use JSON::PP;
+use MtmAlerts;
 use MtmCluster;
 use MtmHttp;
+use MtmServer qw(run_as_server);
 use Test::More;
 
 my $c;
@@ -129,12 +131,27 @@ reports(2, 'archiving_fails:2 slot_stalled:2', 4, 1);
 is(codes($source{SQL}->(1)), '', 'another node does not know');
 like(sql_json(2), qr/forgotten/, 'SQL names the slot');
 unlike(anonymous(2), qr/forgotten/, 'HTTP does not');
+like(anonymous(2), qr/>physical<.*"risk">inactive<.*"kind": "physical", "state": "inactive", "retained_bytes": \d{8}/s, 'but lists it');
 $c->query(2, $_) for "SELECT pg_drop_replication_slot('forgotten')", 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
 poll_until(90, sub {
 	$c->query(2, "SELECT pg_create_restore_point('wakes the archiver'), pg_switch_wal()");
 	return $c->query(2, 'SELECT last_archived_time > last_failed_time FROM pg_stat_archiver') eq 't';
 });
 reports(2, '', 0);
+
+# long/resources.t has the variants, and disks
+my $data = $c->data_directory(2);
+for my $case ([ 29, 'failed', 1, 'backup_fails:2 backup_old:2 certificate_expiring:2', 'BackupFailed BackupOld CertificateExpiring' ], [ 31, 'done', time, '', '' ])
+{
+	my ($days, $state, $time, $codes, $alerts) = @$case;
+	run_as_server('sh', '-ec', "cd $data; printf 'state = $state\\nstarted = $time\\nfinished = $time\\n' > pg_multimaster/backup; "
+		  . "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days $days -subj /CN=hidden -keyout server.key -out server.crt 2>&1");
+	$c->query(2, $_) for 'ALTER SYSTEM SET ssl = on', "ALTER SYSTEM SET archive_command = 'true mtm backup pgbackrest-push %p'", 'SELECT pg_reload_conf()';
+	reports(2, $codes, $codes ? 4 : 0, 1);
+	is(join(' ', grep { /^(Backup|Certificate|Disk)/ } firing_alerts(http_get($c->http_port(2), '/metrics')->{body})), $alerts, 'alerts');
+	unlike(anonymous(2), qr/CN=hidden/, 'HTTP shows no subject');
+}
+$c->query(2, $_) for 'ALTER SYSTEM RESET ssl', 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
 
 cannot_apply('stuck');
 

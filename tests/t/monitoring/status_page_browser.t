@@ -12,11 +12,12 @@ use Time::HiRes qw(sleep);
 
 use MtmCluster;
 use MtmHttp;
+use MtmServer qw(pg_program run_as_server);
 
 my ($browser) = grep { -x } map { ("/usr/bin/$_") } qw(chromium chromium-browser google-chrome);
 plan skip_all => 'the page is not looked at: chromium is not installed' unless $browser;
 
-my $c = MtmCluster->new(nodes => 3, http => 1);
+my $c = MtmCluster->new(nodes => 3, http => 1, set => [ 'archive_mode=on', 'archive_command=true' ]);
 my $port = $c->http_port(1);
 my $dir = "$FindBin::Bin/../log/pictures";
 my $profile = "/tmp/mtm-browser-$$";
@@ -72,7 +73,15 @@ my @load = map {
 
 says(qr/All 3 nodes are online/);
 sleep 10;
-unlike(look('1-well'), qr/class="s-unreachable"/, 'well: nothing red');
+unlike(look('1-well'), qr/class="(s-unreachable|risk)"/, 'well: nothing red');
+
+# Meanwhile node 1 gets troubles of its own, and a reader of its WAL
+run_as_server('sh', '-ec', 'cd ' . $c->data_directory(1) . "; printf 'state = failed\\nfinished = $^T\\n' > pg_multimaster/backup; mkdir ../wal; "
+	  . q{openssl req -x509 -nodes -newkey rsa:2048 -days 9 -subj '/CN=<i>secret' -keyout server.key -out server.crt 2>&1});
+$c->query(1, $_) for 'ALTER SYSTEM SET ssl = on', "ALTER SYSTEM SET archive_command = 'true mtm backup pgbackrest-push %p'",
+  'SELECT pg_reload_conf()', "SELECT pg_create_physical_replication_slot('secret')";
+push @load, open(my $receiver, '-|', pg_program('pg_receivewal'), '-n', '-S', 'secret', '-D', "$c->{dir}/wal", '-d', $c->uri(1) . ' application_name=secret') // die $!;
+says(qr/>expiring<.*>failed<.*>streaming</s);
 $c->kill(3);
 says(qr/Not online: node 3\./);
 sleep 5;
@@ -92,6 +101,9 @@ like($dom, qr/node 3 lost/, 'back: what happened');
 like($dom, qr/<path class="line c1" d="M[^"]{50}/, 'back: lines');
 $dom = browse('--dump-dom');
 is(scalar(() = $dom =~ /<svg viewBox="0 0 $_ /g), 5, "the browser has all pictures, $_ wide") for 1000, 370;
+like($dom, qr/<h3>$_/, "the browser shows $_")
+  for 'Disks.*>Raft log<.* free', 'Certificates.*>expiring<', 'Backups.*>failed<', 'Replication slots.*>physical<', 'Connected standbys.*>streaming<';
+unlike($dom, qr/secret/, 'without names');
 kill 'TERM', @load;
 waitpid $_, 0 for @load;
 unlink $file;

@@ -42,6 +42,8 @@ void
 mtm_diagnosis_init(void)
 {
 	mtm_shared_area_add("multimaster diagnosis", sizeof(bool), 0, init_area);
+	mtm_resources_init();
+	mtm_loaded_tls_init();
 }
 
 void
@@ -325,6 +327,7 @@ mtm_diagnose(bool logged_in)
 	f->logged_in = logged_in;
 	f->target = logged_in ? " -d CONNINFO" : "";
 	f->my_id = mtm_my_id();
+	f->result.resources = mtm_resources();
 	if (RecoveryInProgress())
 		return f->result;
 	if (f->my_id == 0)
@@ -357,6 +360,8 @@ mtm_diagnose(bool logged_in)
 	diagnose_settings(f);
 	if (mtm_db_count() > 0)
 		diagnose_workers(f);
+	mtm_diagnose_disks(f);
+	mtm_diagnose_certificates(f);
 	mtm_diagnose_wal(f);
 	mtm_diagnose_logical(f);
 	return f->result;

@@ -18,6 +18,8 @@
 
 #include "nodes/pg_list.h"
 
+#include "resources.h"
+
 /* In ascending order; the worst one decides the exit code of "mtm status" */
 typedef enum MtmSeverity
 {
@@ -40,12 +42,24 @@ typedef struct MtmProblem
 	const char *to_replace;		/* replaces it if its data is lost */
 } MtmProblem;
 
+/* A replication slot or a standby, without its name (D3) */
+typedef struct MtmWalReader
+{
+	const char *kind;
+	const char *state;
+	uint64		bytes;			/* of WAL that a slot retains, or a standby has yet to replay */
+	bool		at_risk;
+} MtmWalReader;
+
 typedef struct MtmDiagnosis
 {
 	List	   *problems;
 	MtmSeverity worst;			/* MTM_NOTICE if there are none */
 	int			stalled_slots;
 	uint64		retained_bytes; /* by the oldest replication slot */
+	List	   *slots;			/* of MtmWalReader */
+	List	   *standbys;		/* likewise */
+	MtmResources resources;
 } MtmDiagnosis;
 
 extern void mtm_diagnosis_init(void);

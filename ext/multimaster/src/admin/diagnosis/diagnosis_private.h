@@ -32,5 +32,41 @@ extern MtmProblem *mtm_problem(Findings *f, const char *code, MtmSeverity severi
 extern void mtm_diagnose_members(Findings *f);
 extern void mtm_diagnose_wal(Findings *f);
 extern void mtm_diagnose_logical(Findings *f);
+extern void mtm_diagnose_disks(Findings *f);
+extern void mtm_diagnose_certificates(Findings *f);
+
+/* resources.c */
+typedef struct FileCopy
+{
+	char		path[MAXPGPATH];	/* empty if no file is wanted */
+	char	   *text;			/* malloc'd; NULL if it could not be read */
+} FileCopy;
+
+#define MAX_COPY_SIZE	(512 * 1024)	/* twice a system's CA bundle */
+
+extern void mtm_resources_init(void);
+extern MtmResources mtm_resources(void);
+extern void mtm_copy_file(FileCopy *file);
+
+/* disks.c */
+extern void mtm_disks_measure(MtmDisk *disks, Oid home);
+extern void mtm_disks_assess(MtmDisk *disks, const MtmDisk *measured);
+
+/* certificates.c.  Element 0 is what the server has loaded, and the others are for connections to members. */
+typedef struct TlsFiles
+{
+	FileCopy	chain[MTM_MAX_NODES + 1];
+	FileCopy	bundle[MTM_MAX_NODES + 1];
+} TlsFiles;
+
+extern void mtm_certificates_list(TlsFiles *files);
+extern void mtm_certificates_assess(MtmCertificate *certificates, TlsFiles *files);
+
+/* loaded_tls.c */
+extern void mtm_loaded_tls_init(void);
+extern bool mtm_loaded_tls(FileCopy *chain, FileCopy *bundle);
+
+/* wal.c */
+extern void mtm_backup_assess(MtmBackup *backup, const char *record);
 
 #endif							/* MTM_DIAGNOSIS_PRIVATE_H */

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * wal.c
- *		Rules about this server's WAL archiver and replication slots.
+ *		Rules about this server's WAL archiver, backups and replication slots.
  *
  *-------------------------------------------------------------------------
  */
@@ -13,7 +13,11 @@
 #include "access/xlog_internal.h"
 #include "pgstat.h"
 #include "replication/slot.h"
+#include "replication/walsender.h"
+#include "replication/walsender_private.h"
 #include "storage/fd.h"
+#include "storage/proc.h"
+#include "storage/procarray.h"
 #include "storage/spin.h"
 #include "utils/guc.h"
 
@@ -103,22 +107,72 @@ diagnose_archiver(Findings *f)
 			"Check its archive_command, and see the archiver's error in its server log.";
 }
 
-/* Reads a file, so it is only for sessions (D3) */
+/* Updates *backup from the text of MTM_BACKUP_RECORD, which is NULL if there is none */
+void
+mtm_backup_assess(MtmBackup *backup, const char *record)
+{
+	const char *state = mtm_find_text_value(record, "state");
+	const pg_time_t now = time(NULL);
+
+	if (!mtm_backups_are_automatic() || RecoveryInProgress())
+	{
+		*backup = (MtmBackup) {0};
+		return;
+	}
+	if (backup->expected_since == 0)
+		backup->expected_since = now;
+	backup->finished = mtm_backup_time(record, "finished");
+	backup->running = state != NULL && strcmp(state, "running") == 0;
+	backup->failed = backup->running ? now - mtm_backup_time(record, "started") > SECS_PER_DAY : state != NULL && strcmp(state, "done") != 0;
+	backup->overdue = now - SECS_PER_DAY > (backup->finished != 0 ? backup->finished + mtm_backup_interval() : backup->expected_since);
+}
+
 static void
 diagnose_backup(Findings *f)
 {
-	const char *record = mtm_backups_are_automatic() ? mtm_read_text_file(MTM_BACKUP_RECORD) : NULL;
-	const char *state = mtm_find_text_value(record, "state");
-	const char *started = mtm_find_text_value(record, "started");
-	bool		failed;
+	const char *remedy = "See " MTM_BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
+	MtmBackup  *backup = &f->result.resources.backup;
 
-	if (state == NULL || started == NULL || strcmp(state, "done") == 0)
-		return;
-	failed = strcmp(state, "running") != 0;
-	if (failed || time(NULL) - strtoll(started, NULL, 10) > SECS_PER_DAY)
+	/* A script may check the status right after a backup, before the next sample. */
+	if (f->logged_in && !f->result.resources.unresponsive)
+		mtm_backup_assess(backup, mtm_backups_are_automatic() ? mtm_read_text_file(MTM_BACKUP_RECORD) : NULL);
+	if (backup->failed)
 		mtm_problem(f, "backup_fails", MTM_RISK, f->my_id, "The last backup of node %d %s.", f->my_id,
-					failed ? "failed" : "has not finished within a day")->remedy =
-			"See " MTM_BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
+					backup->running ? "has not finished within a day" : "failed")->remedy = remedy;
+	if (backup->overdue)
+		mtm_problem(f, "backup_old", MTM_RISK, f->my_id, "Node %d has not completed a backup for %d hours.", f->my_id,
+					(int) ((time(NULL) - (backup->finished != 0 ? backup->finished : backup->expected_since)) / SECS_PER_HOUR))->remedy = remedy;
+}
+
+static MtmWalReader *
+add_reader(List **list, const char *kind, const char *state, uint64 bytes)
+{
+	MtmWalReader *reader = palloc(sizeof(MtmWalReader));
+
+	*reader = (MtmWalReader) {.kind = kind,.state = state,.bytes = bytes};
+	*list = lappend(*list, reader);
+	return reader;
+}
+
+static void
+list_standby(Findings *f, WalSnd *shared)
+{
+	const XLogRecPtr end = GetFlushRecPtr(NULL);
+	const PGPROC *proc;
+	WalSnd		sender;
+	bool		replays;
+
+	SpinLockAcquire(&shared->mutex);
+	sender = *shared;
+	SpinLockRelease(&shared->mutex);
+	if (sender.state != WALSNDSTATE_CATCHUP && sender.state != WALSNDSTATE_STREAMING)
+		return;
+	/* a logical sender has a database, and is listed by its slot */
+	if ((proc = BackendPidGetProc(sender.pid)) == NULL || OidIsValid(proc->databaseId))
+		return;
+	replays = !XLogRecPtrIsInvalid(sender.apply);
+	add_reader(&f->result.standbys, replays ? "standby" : "receiver", sender.state == WALSNDSTATE_CATCHUP ? "catchup" : "streaming",
+			   end - Min(end, replays ? sender.apply : sender.sentPtr));
 }
 
 /* The caller holds the slot's mutex */
@@ -158,6 +212,7 @@ diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end, const List *fa
 	bool		lost;
 	bool		active;
 	const char *who;
+	MtmWalReader *reader;
 	MtmProblem *problem;
 
 	SpinLockAcquire(&slot->mutex);
@@ -170,10 +225,13 @@ diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end, const List *fa
 
 	retained = lost || XLogRecPtrIsInvalid(restart) || restart > end ? 0 : end - restart;
 	f->result.retained_bytes = Max(f->result.retained_bytes, retained);
+	reader = add_reader(&f->result.slots, strcmp(NameStr(name), MTM_RESERVE_SLOT) == 0 ? "reserve" : SlotIsLogical(slot) ? "logical" : "physical",
+						lost ? "lost" : active ? "active" : "inactive", retained);
 	if (!lost && retained <= (active ? (uint64) max_wal_size_mb * 1024 * 1024 : (uint64) wal_segment_size) &&
 		(retained == 0 || GetWALAvailability(restart) != WALAVAIL_UNRESERVED))
 		return;
 
+	reader->at_risk = true;
 	f->result.stalled_slots++;
 	who = f->logged_in ? psprintf("Replication slot \"%s\"", NameStr(name)) : "A replication slot";
 	if (lost)
@@ -197,8 +255,9 @@ mtm_diagnose_wal(Findings *f)
 	const List *failover_slots = mtm_slots_list();
 
 	diagnose_archiver(f);
-	if (f->logged_in && XLogArchivingActive())
-		diagnose_backup(f);
+	diagnose_backup(f);
+	for (int i = 0; i < max_wal_senders; i++)
+		list_standby(f, &WalSndCtl->walsnds[i]);
 	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 	for (int i = 0; i < max_replication_slots; i++)
 		if (ReplicationSlotCtl->replication_slots[i].in_use)

@@ -47,6 +47,9 @@ const char	mtm_http_page_css[] =
 "li{padding:2px 8px;border-left:4px solid var(--line);margin-bottom:2px;break-inside:avoid}time{color:var(--dim);font-variant-numeric:tabular-nums}\n"
 ".e-online{border-color:#2e9d57}.e-unreachable,.e-disabled,.e-stuck{border-color:#d43d3d}.e-catchup,.e-recovery{border-color:#d99a00}\n"
 ".e-isolated{border-color:#a14fc4}.e-draining{border-color:#4a7fd6}\n"
+".cards{display:flex;flex-wrap:wrap;gap:8px}.cards section{flex:1 1 auto;min-width:30%;padding:8px 12px;background:var(--panel)}\n"
+"h3{margin:0 0 4px;font-size:13px}dl{display:grid;grid-template-columns:auto 1fr;gap:3px 12px;margin:0}dt{color:var(--dim)}dd{margin:0}\n"
+"dd b{margin-right:4px}.risk{padding:1px 8px;border-radius:9px;background:#d43d3d;color:#fff}\n"
 "#stale{display:none;margin:0;padding:8px 16px;background:#d43d3d;color:#fff;position:sticky;top:0}\n"
 "body.stale #stale{display:block}body.stale main{opacity:.5}\n"
 /* a phone: each row of the table is a card, and the pictures are those made for it */

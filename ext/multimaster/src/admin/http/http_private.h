@@ -101,6 +101,9 @@ extern HttpSnapshot mtm_http_snapshot;
 
 extern void mtm_http_snapshot_take(void);
 extern const char *mtm_http_state_name(HttpMemberState state);
+extern const char *mtm_http_disk_state(const MtmDisk *disk);
+extern const char *mtm_http_certificate_state(const MtmCertificate *certificate);
+extern const char *mtm_http_backup_state(const MtmBackup *backup);
 /* One sentence: how the cluster is, as this node sees it */
 extern char *mtm_http_sentence(void);
 /* How grave that is: 0 well, 1 degraded, 2 does not serve */

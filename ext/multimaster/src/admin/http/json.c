@@ -7,6 +7,8 @@
  */
 #include "postgres.h"
 
+#include "utils/timestamp.h"
+
 #include "base/node/node.h"
 #include "http_private.h"
 
@@ -49,6 +51,50 @@ problems_json(StringInfo to)
 		mtm_http_json_text(to, "to_replace", problem->to_replace);
 		mtm_http_json_bool(to, "local", problem->local);
 		appendStringInfoChar(to, '}');
+	}
+	appendStringInfoChar(to, ']');
+}
+
+static void
+resources_json(StringInfo to, const MtmResources *r)
+{
+	appendStringInfoString(to, ", \"disks\": [");
+	for (int use = 0; use < MTM_DISK_USES; use++)
+	{
+		if (r->disk[use].size == 0)
+			continue;
+		mtm_http_json_key(to, NULL);
+		appendStringInfo(to, "{\"use\": \"%s\", \"state\": \"%s\", \"free_bytes\": " UINT64_FORMAT ", \"size_bytes\": " UINT64_FORMAT "}",
+						 mtm_disk_uses[use], mtm_http_disk_state(&r->disk[use]), r->disk[use].free, r->disk[use].size);
+	}
+	appendStringInfoString(to, "], \"certificates\": [");
+	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
+	{
+		if (r->certificate[kind].expires == 0)
+			continue;
+		mtm_http_json_key(to, NULL);
+		appendStringInfo(to, "{\"kind\": \"%s\", \"state\": \"%s\"", mtm_certificate_kinds[kind], mtm_http_certificate_state(&r->certificate[kind]));
+		mtm_http_json_time(to, "expires", time_t_to_timestamptz(r->certificate[kind].expires));
+		appendStringInfoChar(to, '}');
+	}
+	appendStringInfo(to, "], \"backup\": {\"state\": \"%s\"", mtm_http_backup_state(&r->backup));
+	mtm_http_json_time(to, "last_success", r->backup.finished == 0 ? 0 : time_t_to_timestamptz(r->backup.finished));
+	appendStringInfoChar(to, '}');
+}
+
+static void
+readers_json(StringInfo to, const char *key, const List *readers, const char *bytes_key)
+{
+	ListCell   *lc;
+
+	mtm_http_json_key(to, key);
+	appendStringInfoChar(to, '[');
+	foreach(lc, readers)
+	{
+		const MtmWalReader *reader = lfirst(lc);
+
+		mtm_http_json_key(to, NULL);
+		appendStringInfo(to, "{\"kind\": \"%s\", \"state\": \"%s\", \"%s\": " UINT64_FORMAT "}", reader->kind, reader->state, bytes_key, reader->bytes);
 	}
 	appendStringInfoChar(to, ']');
 }
@@ -96,7 +142,10 @@ mtm_http_status_json(StringInfo to)
 		mtm_http_json_u64(to, "log_last", s->log_last);
 		mtm_http_json_u64(to, "log_bytes", s->log_bytes);
 		comparison_json(to);
+		readers_json(to, "slots", s->diagnosis.slots, "retained_bytes");
+		readers_json(to, "standbys", s->diagnosis.standbys, "lag_bytes");
 	}
+	resources_json(to, &s->diagnosis.resources);
 	problems_json(to);
 	appendStringInfoString(to, "}\n");
 }

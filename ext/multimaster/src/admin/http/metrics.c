@@ -316,6 +316,46 @@ risks(bool node)
 	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 
+static void
+disks(const MtmResources *r)
+{
+	static const char *const gauges[][2] = {
+		{"mtm_disk_free_bytes", "Space that the server can still use on the disk."},
+		{"mtm_disk_size_bytes", "Used and free space of the disk."},
+		{"mtm_disk_low", "1 if the disk is running out of space, or is full."},
+		{"mtm_disk_full", "1 if the disk is full."},
+	};
+
+	for (int i = 0; i < lengthof(gauges); i++)
+	{
+		family(gauges[i][0], "gauge", gauges[i][1]);
+		for (int use = 0; use < MTM_DISK_USES; use++)
+		{
+			const MtmDisk *disk = &r->disk[use];
+			const uint64 values[] = {disk->free, disk->size, disk->low, disk->full};
+
+			if (disk->size > 0 || use == MTM_DISK_DATA)
+				series(gauges[i][0], psprintf(",use=\"%s\"", mtm_disk_uses[use]), disk->size > 0 ? (double) values[i] : NAN);
+		}
+	}
+	gauge("mtm_disk_unresponsive", "1 if a file system hangs, so that disks, certificates and backups are not checked.", r->unresponsive);
+}
+
+static void
+certificates_and_backups(const MtmResources *r)
+{
+	const pg_time_t now = timestamptz_to_time_t(mtm_http_snapshot.taken_at);
+
+	family("mtm_certificate_valid_seconds", "gauge", "Time until the first certificate of this kind expires, negative afterwards.");
+	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
+		series("mtm_certificate_valid_seconds", psprintf(",kind=\"%s\"", mtm_certificate_kinds[kind]),
+			   r->certificate[kind].expires == 0 ? NAN : (double) (r->certificate[kind].expires - now));
+	gauge("mtm_backup_failed", "1 if the last automatic backup failed, or has been running for a day.", r->backup.failed);
+	gauge("mtm_backup_overdue", "1 if an automatic backup is more than a day overdue.", r->backup.overdue);
+	gauge("mtm_backup_age_seconds", "Time since the last successful automatic backup.",
+		  r->backup.finished == 0 ? NAN : (double) (now - r->backup.finished));
+}
+
 /* Prometheus rejects the whole page if it is not UTF-8 */
 static char *
 name_label(const char *label, const NameData *name)
@@ -434,6 +474,8 @@ mtm_http_metrics(StringInfo to)
 	throttling(node);
 	comparison(node);
 	risks(node);
+	disks(&s->diagnosis.resources);
+	certificates_and_backups(&s->diagnosis.resources);
 	failover_slots();
 	subscriptions();
 	databases(node);

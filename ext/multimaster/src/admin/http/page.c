@@ -11,6 +11,7 @@
 
 #include <math.h>
 
+#include "access/xlog.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
@@ -263,6 +264,94 @@ databases(StringInfo to)
 		appendStringInfo(to, "</b> and %d more are replicated. <code>mtm status</code> lists them, and any local ones.</p>\n", others);
 }
 
+/* Begins an entry of a card.  The caller adds details and "</dd>". */
+static void
+entry(StringInfo to, const char *name, const char *state, bool at_risk)
+{
+	appendStringInfo(to, "<dt>%s</dt><dd><b%s>%s</b> ", name, at_risk ? " class=\"risk\"" : "", state);
+}
+
+static void
+disks(StringInfo to, const MtmDisk *all)
+{
+	for (int use = 0; use < MTM_DISK_USES; use++)
+	{
+		if (all[use].size == 0)
+			continue;
+		entry(to, use == MTM_DISK_TABLESPACE ? "fullest tablespace" : mtm_disk_titles[use], mtm_http_disk_state(&all[use]), all[use].low);
+		bytes(to, all[use].free);
+		appendStringInfoString(to, " of ");
+		bytes(to, all[use].size);
+		appendStringInfoString(to, " free</dd>");
+	}
+}
+
+static void
+certificates(StringInfo to, const MtmCertificate *all)
+{
+	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
+	{
+		entry(to, mtm_certificate_kinds[kind], all[kind].expires == 0 ? "none" : mtm_http_certificate_state(&all[kind]),
+			  mtm_certificate_is_due(&all[kind]));
+		if (all[kind].expires != 0)
+			time_text(to, time_t_to_timestamptz(all[kind].expires), "valid until %Y-%m-%d");
+		appendStringInfoString(to, "</dd>");
+	}
+}
+
+static void
+backups(StringInfo to, const MtmDiagnosis *diagnosis)
+{
+	const MtmBackup *backup = &diagnosis->resources.backup;
+	const bool	fails = mtm_problem_count(diagnosis, "archiving_fails") + mtm_problem_count(diagnosis, "archiving_off") > 0;
+
+	entry(to, "WAL archiving", !XLogArchivingActive() ? "off" : fails ? "failed" : "ok", fails);
+	appendStringInfoString(to, "</dd>");
+	entry(to, "automatic backup", mtm_http_backup_state(backup), backup->failed || backup->overdue);
+	if (backup->finished != 0)
+	{
+		appendStringInfoString(to, "</dd><dt>last success</dt><dd>");
+		time_text(to, time_t_to_timestamptz(backup->finished), "%Y-%m-%d %H:%M %Z");
+	}
+	appendStringInfoString(to, "</dd>");
+}
+
+static void
+wal_readers(StringInfo to, const List *readers, const char *meaning)
+{
+	ListCell   *lc;
+
+	if (readers == NIL)
+		appendStringInfoString(to, "<dt>none</dt><dd></dd>");
+	foreach(lc, readers)
+	{
+		const MtmWalReader *reader = lfirst(lc);
+
+		entry(to, reader->kind, reader->state, reader->at_risk);
+		bytes(to, reader->bytes);
+		appendStringInfo(to, " %s</dd>", meaning);
+	}
+}
+
+/* What heartbeats do not carry, so that each node can show only its own */
+static void
+cards(StringInfo to)
+{
+	const MtmDiagnosis *diagnosis = &mtm_http_snapshot.diagnosis;
+
+	appendStringInfoString(to, "<h2>On this node</h2><div class=\"cards\">\n<section><h3>Disks</h3><dl>");
+	disks(to, diagnosis->resources.disk);
+	appendStringInfoString(to, "</dl></section>\n<section><h3>Certificates</h3><dl>");
+	certificates(to, diagnosis->resources.certificate);
+	appendStringInfoString(to, "</dl></section>\n<section><h3>Backups</h3><dl>");
+	backups(to, diagnosis);
+	appendStringInfoString(to, "</dl></section>\n<section><h3>Replication slots</h3><dl>");
+	wal_readers(to, diagnosis->slots, "retained");
+	appendStringInfoString(to, "</dl></section>\n<section><h3>Connected standbys</h3><dl>");
+	wal_readers(to, diagnosis->standbys, "behind");
+	appendStringInfoString(to, "</dl></section>\n</div>\n");
+}
+
 static void
 choose_span(StringInfo to, int minutes)
 {
@@ -354,6 +443,7 @@ mtm_http_page(StringInfo to, int minutes)
 		comparison(to);
 		databases(to);
 		links(to);
+		cards(to);
 		choose_span(to, minutes);
 		/* the style sheet shows those that fit */
 		pictures(to, minutes, false);

@@ -274,6 +274,28 @@ mtm_http_snapshot_take(void)
 
 /* ---- in words ---- */
 
+const char *
+mtm_http_disk_state(const MtmDisk *disk)
+{
+	return disk->full ? "full" : disk->low ? "low" : mtm_http_snapshot.diagnosis.resources.unresponsive ? "unknown" : "ok";
+}
+
+const char *
+mtm_http_certificate_state(const MtmCertificate *certificate)
+{
+	return !mtm_certificate_is_due(certificate) ? "ok" : certificate->expires <= time(NULL) ? "expired" : "expiring";
+}
+
+const char *
+mtm_http_backup_state(const MtmBackup *backup)
+{
+	if (backup->expected_since == 0)
+		return "off";
+	if (backup->failed || backup->overdue)
+		return backup->failed ? "failed" : "old";
+	return backup->running ? "running" : backup->finished == 0 ? "pending" : "ok";
+}
+
 typedef bool (*MemberIs) (const HttpMember *m);
 
 static bool

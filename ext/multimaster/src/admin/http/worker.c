@@ -13,9 +13,9 @@
  * H2. No error passes through libmicrohttpd's frames (serve.c).
  * H3. A port that is in use, an address that is gone: LOG, and another try
  *	   later.  The worker does not end for it.
- * H4. It also launches the worker of the background check, being the one permanent
- *	   process that is never busy for long.  With multimaster.http_port = 0 it does
- *	   nothing else.
+ * H4. It also launches the worker of the background check and samples disks and
+ *	   certificates, being the one permanent process that is never busy for long.
+ *	   With multimaster.http_port = 0 it does nothing else.
  *
  * Its connections are closed when it ends: a node that stops, crashes or
  * restarts refuses them, which proxies take for "out".
@@ -48,10 +48,14 @@ tick(void)
 
 	/* the previous snapshot had its problems there */
 	MemoryContextReset(tick_context);
-	mtm_http_snapshot_take();
-	mtm_http_samples_note();
-	mtm_http_connections_sweep();
-	mtm_http_serve_forget();
+	mtm_resources_poll();
+	if (mtm_http_port != 0)
+	{
+		mtm_http_snapshot_take();
+		mtm_http_samples_note();
+		mtm_http_connections_sweep();
+		mtm_http_serve_forget();
+	}
 	mtm_verifier_launch();
 	MemoryContextSwitchTo(old);
 }
@@ -152,7 +156,7 @@ mtm_http_main(Datum arg)
 			serve();
 			continue;
 		}
-		mtm_verifier_launch();
+		tick();
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, MTM_VERIFIER_POLL_MS, mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		if (ConfigReloadPending)

@@ -80,6 +80,10 @@ extern void mtm_match_check_if_due(void);
 
 #define MTM_BACKUP_RECORD MTM_DIRECTORY "/backup"	/* written by "mtm backup run" */
 extern bool mtm_backups_are_automatic(void);
+/* Seconds between automatic backups */
+extern int64 mtm_backup_interval(void);
+/* A Unix time in the text of the record, or 0 */
+extern int64 mtm_backup_time(const char *record, const char *key);
 
 /*
  * Bit N: a rebuild of node N is recorded, at "host:port" unless that is NULL.  Unless

@@ -298,12 +298,31 @@ mtm_backups_are_automatic(void)
 	return XLogArchivingActive() && strstr(XLogArchiveCommand, "mtm backup pgbackrest-push ") != NULL;
 }
 
-/* Only an archived WAL file starts a backup, so an idle node must complete one until a backup has succeeded. */
+int64
+mtm_backup_interval(void)
+{
+	const char *option = strstr(XLogArchiveCommand, " --every");
+	const int	hours = option ? atoi(option + strcspn(option, "0123456789")) : 0;
+
+	return hours > 0 ? (int64) hours * SECS_PER_HOUR : SECS_PER_DAY;
+}
+
+int64
+mtm_backup_time(const char *record, const char *key)
+{
+	const char *value = mtm_find_text_value(record, key);
+	const int64 at = value ? strtoll(value, NULL, 10) : 0;
+
+	return at > 0 && at <= PG_UINT32_MAX ? at : 0;
+}
+
+/* Only an archived WAL file starts a backup, so an idle node must complete one whenever a backup is due. */
 static void
 check_backup(void)
 {
-	const char *state = mtm_find_text_value(mtm_read_text_file(MTM_BACKUP_RECORD), "state");
-	bool		done = state != NULL && strcmp(state, "done") == 0;
+	const char *record = mtm_read_text_file(MTM_BACKUP_RECORD);
+	const char *state = mtm_find_text_value(record, "state");
+	bool		done = state != NULL && strcmp(state, "done") == 0 && time(NULL) - mtm_backup_time(record, "started") < mtm_backup_interval();
 	char		previous[MAXFNAMELEN];
 
 	/* If the archiver is stuck, further files would only fill pg_wal. */

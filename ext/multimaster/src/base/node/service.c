@@ -18,6 +18,7 @@
 #include "fmgr.h"
 #include "utils/builtins.h"
 
+#include "base/space/space.h"
 #include "base/util/util.h"
 #include "identity.h"
 #include "members.h"
@@ -74,7 +75,8 @@ mtm_service(void)
 	if (mtm_shared == NULL || mtm_shared->my_id == 0)
 		return MTM_SERVICE_ACTIVE;
 	service = set_service();
-	if (service == MTM_SERVICE_ACTIVE && (mtm_shared->stopping || mtm_shared->collations_restrict || mtm_shared->upgrade_drains))
+	if (service == MTM_SERVICE_ACTIVE &&
+		(mtm_shared->stopping || mtm_shared->collations_restrict || mtm_shared->upgrade_drains || (mtm_space->full && mtm_space->drains)))
 		return MTM_SERVICE_DRAINING;
 	return service;
 }

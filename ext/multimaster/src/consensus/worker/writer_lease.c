@@ -23,7 +23,7 @@
  *
  * A leader that is not in active service, or does not come online, hands leadership
  * on, to a member that serves, so that the writer moves when its node is drained or
- * stuck.
+ * stuck.  A node with a full disk drains itself, unless it is the last one in service.
  *
  * A healthy leader also yields to multimaster.preferred_writer, once that node has
  * been able to serve for a while.  Elections ignore the setting.
@@ -35,6 +35,7 @@
 #include "utils/guc.h"
 
 #include "base/node/node.h"
+#include "base/space/space.h"
 #include "received.h"
 #include "writer_lease.h"
 
@@ -47,6 +48,9 @@
 /* How long the preferred writer must be healthy before it gets the role */
 #define MIN_FAILBACK_MS		5000
 #define MAX_FAILBACK_MS		600000
+/* See drain_if_full() */
+#define FULL_LEADER_MS	3000
+#define FULL_STAGGER_MS	1000
 
 /* Contexts of our reads: no process and no other part of the worker uses them */
 #define LEASE_CTX_BIT	(UINT64CONST(1) << 63)
@@ -75,6 +79,7 @@ static struct
 void
 mtm_writer_init(void)
 {
+	mtm_space_init();
 	DefineCustomIntVariable("multimaster.preferred_writer",
 							"Sets the ID of the node that should be the leader and writer whenever it is available.",
 							"Zero means no preference.",
@@ -140,6 +145,40 @@ yield_to_preferred(struct order *order, uint64 now_ms)
 	failback.commit = r->commit;
 }
 
+/*
+ * Drains this node while it has a full disk and another node is in service.  One node must remain,
+ * so that data can be deleted.
+ *
+ * Replicas tend to fill up together, and each decides for itself.  To keep the role from circling,
+ * the leader is the last to drain and the first to return.  The others return one by one, in case
+ * the leader is out of service for another reason.
+ */
+static void
+drain_if_full(struct order *order, uint64 now_ms)
+{
+	static uint64 settled_ms = 0;
+	const struct raft *r = order_raft(order);
+	bool		drains = false;
+	uint64		delay_ms;
+
+	for (int id = 1; mtm_space->full && id <= MTM_MAX_NODES; id++)
+		drains |= can_take_over(order, id);
+	if (r->role == RAFT_LEADER)
+		delay_ms = drains ? FULL_LEADER_MS : 0;
+	else
+		delay_ms = drains || !mtm_space->full ? 0 : (uint64) r->opt.id * FULL_STAGGER_MS;
+	if (drains != mtm_space->drains)
+	{
+		if (now_ms < settled_ms + delay_ms)
+			return;
+		mtm_space->drains = drains;
+		ereport(LOG,
+				(errmsg("node service: %s, because %s", mtm_service_name(mtm_service()),
+						drains ? "a disk is full" : mtm_space->full ? "no other node is in service" : "no disk is full any more")));
+	}
+	settled_ms = now_ms;
+}
+
 /* To the member in active service whose log is the most complete */
 static void
 hand_over(struct order *order, uint64 now_ms)
@@ -168,6 +207,7 @@ mtm_writer_tick(struct order *order, uint64 now_ms)
 {
 	const struct raft *r = order_raft(order);
 
+	drain_if_full(order, now_ms);
 	yield_to_preferred(order, now_ms);
 	if (r->role != RAFT_LEADER || mtm_shared->node_state == ORDER_NODE_ONLINE)
 		served_ms = now_ms;

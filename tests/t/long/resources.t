@@ -1,0 +1,227 @@
+# Expiring certificates, full disks and missing backups appear in "mtm status" of another node, in the
+# HTTP status and as alerts, and go away after their remedies.  A full writer hands over its role.
+use strict;
+use warnings;
+
+use Test::More;
+
+BEGIN
+{
+	plan skip_all => 'needs pgbackrest, promtool and a mount namespace'
+	  if system('(pgbackrest version && promtool --version && unshare -m true) > /dev/null 2>&1') != 0;
+	exec 'unshare', '-m', $^X, $0, 'inside' unless @ARGV;
+}
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use JSON::PP;
+use MtmAlerts;
+use MtmCluster;
+use MtmHttp;
+use MtmServer qw(run_as_server);
+
+my ($c, $top);
+my %alert = (certificate_expiring => 'CertificateExpiring', certificate_expired => 'CertificateExpired', disk_low => 'DiskLow',
+	disk_full => 'DiskFull', disk_unresponsive => 'DiskUnresponsive', backup_fails => 'BackupFailed', backup_old => 'BackupOld');
+
+sub shell { return run_as_server('sh', '-ec', "cd $top; umask 077; $_[0]"); }
+sub get { return http_get($c->http_port(2), $_[0], accept => 'text/html')->{body}; }
+sub codes { return join ' ', sort grep { $alert{$_} } map { $_->{code} } @{ decode_json($_[0])->{problems} }; }
+sub set { $c->query(2, $_) for (map { "ALTER SYSTEM SET $_" } @_), 'SELECT pg_reload_conf()'; return; }
+
+# Node 2 has exactly this problem, or none
+sub reports
+{
+	my ($name, $code, $text) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	my ($exit, $said);
+	poll_until(60, sub { codes(get('/status')) eq $code });
+	is(codes(get('/status')), $code, "$name: HTTP");
+	poll_until(30, sub { ($exit, $said) = $c->command('status', '--json', '-d', $c->uri(1)); $text ? $said =~ $text : $exit == 0 });
+	is("$exit " . codes($said), ($code ? 4 : 0) . " $code", "$name: mtm status") or diag($said);
+	like($said, $text, "$name: the text") if $text;
+	return is(join(' ', grep { /^(Certificate|Disk|Backup)/ } firing_alerts(get('/metrics'))), $alert{$code} // '', "$name: alerts");
+}
+
+sub issue
+{
+	my ($name, $subject, $days, $issuer) = @_;
+	return shell("test -e $name.key || openssl ecparam -genkey -name prime256v1 -out $name.key; echo basicConstraints=CA:TRUE > extensions;"
+		  . "openssl req -new -key $name.key -subj '/CN=$subject' | openssl x509 -req -days $days -extfile extensions -out $name.crt "
+		  . ($issuer ? "-CA $issuer.crt -CAkey $issuer.key" : "-signkey $name.key") . ' 2> /dev/null');
+}
+
+sub days_left
+{
+	my ($kind, $days) = @_;
+	return ok(poll_until(30, sub { get('/metrics') =~ /kind="$kind"\} (-?\d+)/ && abs($1 / 86400 - $days) < 0.1 }), "$kind: $days days");
+}
+
+sub certificates
+{
+	issue(@$_) for [ 'ca', 'ca', 900 ], [ 'old', 'ca', 5 ], [ 'unused', 'unused', -1 ], [ 'server', 'db', 29, 'ca' ];
+	shell('cat unused.crt old.crt ca.crt > bundle.crt');
+	set("ssl_cert_file = '$top/server.crt'", "ssl_key_file = '$top/server.key'", "ssl_ca_file = '$top/bundle.crt'", 'ssl = on');
+	reports('29 days', 'certificate_expiring', qr/server certificate of node 2 \(.CN=db in/);
+	is(http_status($c->http_port(2), '/primary'), 200, 'the node still gets clients');
+	is(($c->mtm('status', '--wait'))[0], 0, 'a rolling restart can go on');
+	is(($c->mtm('node', $_, 2))[0], 0, "so can $_") for $c->{nodes} > 2 ? qw(drain undrain) : ();
+
+	issue('server', 'db', 31, 'ca');
+	sleep 3;
+	days_left(server => 29);
+	set("ssl_key_file = '$top/old.key'");
+	ok(poll_until(30, sub { $c->log(2) =~ /SSL configuration was not reloaded/ }), 'a reload fails');
+	kill 'TERM', $c->worker_pid(2, 'http');
+	sleep 4;
+	reports('renewed, but not loaded', 'certificate_expiring', qr/pg_reload_conf/);
+	set("ssl_key_file = '$top/server.key'");
+	reports('reloaded, with unused authorities in the bundle', '');
+	days_left(authority => 900);
+
+	issue(@$_) for [ 'middle', 'middle', -1, 'ca' ], [ 'server', 'db', 100, 'middle' ];
+	shell('cat middle.crt >> server.crt');
+	$c->stop(2);
+	$c->start(2);
+	$c->wait_online(60);
+	reports('the chain, after a restart', 'certificate_expired', qr/CN=middle/);
+	issue('server', 'db', 100, 'old');
+	set();
+	reports('the old authority is in use', 'certificate_expiring', qr/certificate authority of node 2/);
+	days_left(authority => 5);
+	issue('old', 'ca', 800);
+	shell('cat old.crt >> bundle.crt');
+	set();
+	reports('it is renewed with the same key', '');
+
+	# Relative paths, so that only node 2 has these files
+	issue('node2/client', '<i>secret', 10, 'ca');
+	$c->home->query(1, 'SELECT mtm.alter_node(1, $$' . $c->home->uri(1) . ' sslcert=client.crt sslkey=client.key sslrootcert=roots.crt$$)');
+	reports('a client', 'certificate_expiring', qr/client certificate of node 2 .*secret/);
+	unlike(get('/') . get('/status') . get('/metrics'), qr/secret|client\.crt/, 'HTTP shows neither role nor file');
+	issue('node2/client', 'node', 100, 'ca');
+	shell('cp unused.crt node2/roots.crt');
+	reports('sslrootcert', 'certificate_expired', qr/roots\.crt/);
+	shell('cp bundle.crt node2/roots.crt');
+	reports('both are renewed', '');
+	shell('head -c 900000 /dev/urandom > node2/client.crt');
+	ok(poll_until(30, sub { get('/metrics') =~ /kind="client"\} NaN/ }), 'a file that is no certificate');
+	set('ssl = off');
+	return ok(poll_until(30, sub { !@{ decode_json(get('/status'))->{certificates} } }), 'none without TLS');
+}
+
+sub backups
+{
+	my $mtm = "PGBACKREST_CONFIG=$top/backrest.conf PGUSER=postgres $top/mtm";
+	system('install', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", "$top/mtm") == 0 or die 'could not copy mtm';
+	shell("printf '%s\\n' '[global]' repo1-path=$top/repo repo1-retention-full=2 lock-path=$top/lock log-level-file=off "
+		  . 'compress-type=none start-fast=y > backrest.conf; echo x > node2/unreadable; chmod 0 node2/unreadable');
+	set("archive_command = '$mtm backup pgbackrest-push %p'");
+	$c->query(2, 'SELECT pg_switch_wal()');
+	reports('a failed backup', 'backup_fails', qr/last backup of node 2 failed/);
+	shell("rm -f node2/unreadable; $mtm backup run --dir node2");
+	reports('it is repeated', '');
+
+	my $record = 'node2/pg_multimaster/backup';
+	my $then = time - 72 * 3600;
+	set("archive_command = 'true mtm backup pgbackrest-push %p'");
+	shell("sed -i -E 's/^(started|finished) = .*/\\1 = $then/' $record");
+	reports('an old backup', 'backup_old', qr/for 72 hours/);
+	like(get('/metrics'), qr/^mtm_backup_age_seconds\S+ 259\d{3}$/m, 'its age');
+	set("archive_command = '$mtm backup pgbackrest-push %p --every=168'");
+	reports('with weekly backups', '');
+	set("archive_command = '$mtm backup pgbackrest-push %p'");
+	reports('with daily ones', 'backup_old', qr/mtm backup run/);
+	poll_until(60, sub { eval { shell("$mtm backup run --dir node2"); 1 } });
+	reports('a new backup', '');
+	return set("archive_command = 'true'");
+}
+
+sub fill { shell("cat /dev/zero >> /mnt/$_/filler 2> /dev/null || true") for @_; return; }
+sub empty { unlink "/mnt/$_/filler" for @_; return; }
+sub writer { return join ' ', grep { http_status($c->http_port($_), '/writer') == 200 } $c->nodes; }
+
+sub disks
+{
+	for my $node ($c->nodes)
+	{
+		system("mount --mkdir -t tmpfs -o size=20m,nr_inodes=100,uid=postgres,mode=700 none /mnt/$node") == 0 or die 'could not mount';
+		$c->query($node, "CREATE TABLESPACE secret LOCATION '/mnt/$node'");
+	}
+	$c->query(1, $_) for 'CREATE TABLE t (id int PRIMARY KEY) TABLESPACE secret', 'INSERT INTO t VALUES (1)';
+	$c->sync;
+	shell('head -c 17M /dev/zero > /mnt/2/filler');
+	reports('little space', 'disk_low', qr/tablespace \\"secret/);
+	my ($free) = qx(df -B1 --output=avail /mnt/2) =~ /(\d+)/;
+	like(get('/metrics'), qr/^mtm_disk_free_bytes\S+use="tablespace"\} $free$/m, 'df agrees');
+	unlike(get('/') . get('/status'), qr/secret/, 'HTTP names no tablespace');
+	is(http_status($c->http_port(2), '/primary'), 200, 'the node still gets clients');
+	shell('mkdir /mnt/2/many; touch $(seq -f /mnt/2/many/%g 100) 2> /dev/null || true');
+	reports('no inodes', 'disk_full', qr/Node 2 has a full disk/);
+	shell('rm -r /mnt/2/many /mnt/2/filler');
+	return reports('space is freed', '');
+}
+
+sub stays_writer
+{
+	my ($node, $name) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	poll_until(60, sub { writer() =~ /^$node$/ });
+	my $term = decode_json(get('/status'))->{term};
+	sleep 12;
+	return like(writer() . ' ' . decode_json(get('/status'))->{term}, qr/^$node $term$/, $name);
+}
+
+sub writer_role
+{
+	$c->query($_, 'ALTER SYSTEM SET multimaster.preferred_writer = 2'), $c->query($_, 'SELECT pg_reload_conf()') for $c->nodes;
+	poll_until(60, sub { writer() eq '2' });
+	like(($c->try(2, $_))[1], qr/^53100/, 'a client gets 53100')
+	  for 'DO $$ BEGIN RAISE disk_full; END $$', 'SET temp_tablespaces = secret; SELECT count(*) FROM generate_series(1, 10000000)';
+	stays_writer(2, 'which does not move the role');
+	fill(1, 2);
+	stays_writer(3, 'a full preferred writer yields to the node that has room');
+	empty(1, 2);
+	ok(poll_until(60, sub { writer() eq '2' }), 'and gets the role back');
+	fill(1, 2, 3);
+	stays_writer(2, 'it keeps the role when all fill up');
+	is(($c->try(2, 'DELETE FROM t'))[1], '', 'and can delete');
+	$c->query(2, "SELECT mtm.set_service('out')");
+	stays_writer('[13]', 'a full node steps in for one that is out of service');
+	$c->query(2, "SELECT mtm.set_service('active')");
+	empty(1, 3);
+
+	$c->kill(3);
+	reports('with a node down', 'disk_full', qr/^(?!.*Node 1 has a full).*It drains until/s);
+	ok(poll_until(60, sub { http_status($c->http_port(1), '/writer') == 200 }), 'the remaining node is the writer');
+	empty(2);
+	$c->start(3);
+	return reports('all is well again', '');
+}
+
+# Opening a pipe blocks, as any file does on a dead mount
+sub hanging_file
+{
+	my $record = 'node2/pg_multimaster/backup';
+	shell("mkfifo pipe; ln -f pipe $record");
+	reports('a hanging file', 'disk_unresponsive', qr/does not respond/);
+	is(http_status($c->http_port(2), '/primary') . ($c->try(2, 'INSERT INTO t VALUES (2)'))[1], 200, 'the node works');
+	shell("rm $record; : > pipe");
+	return reports('it responds', '');
+}
+
+system('mount -t tmpfs -o mode=755 none /mnt') == 0 or die 'could not mount';
+for my $synchronous (1, 0)
+{
+	$c = MtmCluster->new($synchronous ? () : (nodes => 2, mode => 'eventual'),
+		http => 1, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.heartbeat_recv_timeout=5s' ]);
+	$top = $c->{dir};
+	certificates();
+	backups();
+	disks();
+	is(join(' ', map { $_->{use} } @{ decode_json(get('/status'))->{disks} }), 'data wal ' . ($synchronous ? 'log' : 'journal') . ' tablespace', 'all disks');
+	$synchronous ? writer_role() : hanging_file();
+	$c->destroy;
+}
+
+done_testing();
