@@ -187,8 +187,8 @@ run_sandbox_status(const struct invocation *inv)
 		rc = MTM_EXIT_DIFFERENT;
 	if (concern == NULL && (problem_by_severity(&problems, SEVERITY_OUTAGE, 0) || problem_by_severity(&problems, SEVERITY_ERROR, 0)))
 		concern = problem_by_code(&problems, "link_broken", 0) ? "a link is broken" : "a node has failed to apply changes";
-	if (concern == NULL && problem_by_severity(&problems, SEVERITY_RISK, 0))
-		concern = WAL_CONCERN;
+	if (concern == NULL)
+		concern = risk_concern(problem_by_severity(&problems, SEVERITY_RISK, 0));
 	if (rc == MTM_EXIT_OK && concern != NULL)
 		rc = MTM_EXIT_DEGRADED;
 	sentence = health_sentence(online, sb.servers, tolerated, eventual, differs, concern);

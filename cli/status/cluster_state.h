@@ -78,6 +78,8 @@ extern enum mtm_exit cluster_state_read(const struct invocation *inv, PGconn *co
 
 /* One sentence or two: can it serve, and who does not take part? */
 extern const char *cluster_summary(const struct cluster_state *state);
+/* A clause about this risk for a summary; NULL for NULL */
+extern const char *risk_concern(const struct problem *risk);
 /* How it is as an exit code; MTM_EXIT_OK: every node is online */
 extern enum mtm_exit cluster_health(const struct cluster_state *state);
 /* Does no other node know this one any more?  Only of one that is isolated. */

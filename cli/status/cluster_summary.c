@@ -148,7 +148,7 @@ node_sentence(const struct cluster_state *state)
 	return own != NULL ? own->text : text_format("Node %d is in state %s.", s->id, s->state);
 }
 
-static const char *
+const char *
 risk_concern(const struct problem *risk)
 {
 	if (risk == NULL)
@@ -157,6 +157,12 @@ risk_concern(const struct problem *risk)
 		return "not all of them could be checked";
 	if (strcmp(risk->code, "endpoint_down") == 0 || strcmp(risk->code, "setting_rejected") == 0)
 		return "a node's configuration needs attention";
+	if (strncmp(risk->code, "backup_", 7) == 0)
+		return "a node's backups need attention";
+	if (strncmp(risk->code, "disk_", 5) == 0)
+		return "a disk needs attention";
+	if (strncmp(risk->code, "certificate_", 12) == 0)
+		return "a certificate must be renewed";
 	return WAL_CONCERN;
 }
 
