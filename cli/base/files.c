@@ -25,6 +25,8 @@
 #define LOCK_TIMEOUT_MS 30000
 #define LOCK_POLL_MS	50
 #define MAX_LOCKS		8
+#define MAX_PASSWORD_FILE 65536
+#define UTF8_MARK		"\xEF\xBB\xBF"
 
 const char *
 path_absolute(const char *path)
@@ -278,6 +280,44 @@ file_read(const char *path, bool may_miss)
 		fail(MTM_EXIT_CONFIG, "could not read %s: %s", path, strerror(errno));
 	if (file != NULL)
 		fclose(file);
+	return text;
+}
+
+/* Why these bytes, which are followed by a zero, cannot be a password file; NULL if they can */
+static const char *
+password_flaw(const char *text, size_t len)
+{
+	bool		binary = strlen(text) != len;
+
+	if (len > MAX_PASSWORD_FILE)
+		return text_format("it is larger than %d kB", MAX_PASSWORD_FILE / 1024);
+	if (strncmp(text, "\xFF\xFE", 2) == 0 || strncmp(text, "\xFE\xFF", 2) == 0)
+		return "it is in UTF-16; save it as UTF-8";
+	for (; strchr("\r\n", *text) == NULL; text++)
+		binary |= (unsigned char) *text < ' ' && *text != '\t';
+	return binary ? "it contains zero bytes or control characters; save it as UTF-8 text" : NULL;
+}
+
+const char *
+file_read_password(const char *path)
+{
+	/* a pipe of another user cannot be opened again under its name */
+	const bool	is_input = strcmp(path, "-") == 0 || strcmp(path, "/dev/stdin") == 0;
+	FILE	   *file = is_input ? stdin : fopen(path, "re");
+	char	   *text = text_alloc(MAX_PASSWORD_FILE + 2);
+	size_t		len = file ? fread(text, 1, MAX_PASSWORD_FILE + 1, file) : 0;
+	const char *flaw = file == NULL || ferror(file) ? strerror(errno) : password_flaw(text, len);
+
+	if (file != NULL && !is_input)
+		fclose(file);
+	if (flaw != NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "could not read a password from %s: %s", is_input ? "the standard input" : path, flaw);
+		return NULL;
+	}
+	if (strncmp(text, UTF8_MARK, strlen(UTF8_MARK)) == 0)
+		text += strlen(UTF8_MARK);
+	text[strcspn(text, "\r\n")] = '\0';
 	return text;
 }
 

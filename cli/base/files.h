@@ -44,6 +44,11 @@ extern bool file_append(const char *path, const char *text);
 extern bool file_write(const char *path, const char *text, mode_t mode);
 /* Its text; NULL: an error was printed, except that a missing file is silent when may_miss */
 extern const char *file_read(const char *path, bool may_miss);
+/*
+ * The first line of a file or pipe, or with "-" of the standard input, without its end and a byte-order mark.
+ * It can be empty.  NULL: an error was printed, also if the file is not text.
+ */
+extern const char *file_read_password(const char *path);
 /* As file_write(), with the text of another file */
 extern bool file_copy(const char *from, const char *to, mode_t mode);
 

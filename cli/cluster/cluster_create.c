@@ -16,6 +16,7 @@
 #include "../base/clock.h"
 #include "../base/confirm.h"
 #include "../base/escape.h"
+#include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
@@ -100,10 +101,14 @@ static enum mtm_exit
 take_line(const struct invocation *inv, struct creation *c)
 {
 	const char *referee = option_text(inv, OPT_REFEREE_AT, NULL);
+	const char *password_file = option_text(inv, OPT_PASSWORD_FILE, NULL);
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	c->role = option_text(inv, OPT_NODES_ROLE, DEFAULT_ROLE);
-	c->password_file = option_text(inv, OPT_PASSWORD_FILE, NULL);
+	if (password_file != NULL && (c->given_password = file_read_password(password_file)) == NULL)
+		return MTM_EXIT_CONFIG;
+	if (password_file != NULL && c->given_password[0] == '\0')
+		return fail(MTM_EXIT_CONFIG, "the first line of %s is empty: it must contain the password", password_file);
 	if (choices_from_options(inv, &c->choices) != MTM_EXIT_OK)
 		return MTM_EXIT_USAGE;
 	c->may_ask = isatty(STDIN_FILENO) && !option_given(inv, OPT_YES) && !option_given(inv, OPT_DRY_RUN);

@@ -73,7 +73,7 @@ struct creation
 	const char *database;
 	const char *default_database;	/* of the first service that names one, or NULL */
 	const char *role;			/* by which the nodes log in to each other */
-	const char *password_file;	/* NULL: a new password, or that with which the role logs in here */
+	const char *given_password;	/* NULL: a new password, or that with which the role logs in here */
 	const char *nodes_from;		/* network of nodes to come; NULL: not said */
 	int			timeout_s;
 	struct cluster_choices choices;

@@ -30,24 +30,15 @@ find_password(const struct creation *c)
 {
 	const char *text;
 
-	if (c->password_file == NULL)
-	{
-		/* somebody knows it, and will want to use it again */
-		if (is_nodes_role(c, &c->member[0]) && c->member[0].password != NULL)
-			return c->member[0].password;
-		text = make_password();
-		if (text == NULL)
-			fail(MTM_EXIT_INTERNAL, "could not get random bytes");
-		return text;
-	}
-	text = file_read(c->password_file, false);
+	if (c->given_password != NULL)
+		return c->given_password;
+	/* somebody knows it, and will want to use it again */
+	if (is_nodes_role(c, &c->member[0]) && c->member[0].password != NULL)
+		return c->member[0].password;
+	text = make_password();
 	if (text == NULL)
-		return NULL;
-	text = text_format("%.*s", (int) strcspn(text, "\r\n"), text);
-	if (text[0] != '\0')
-		return text;
-	fail(MTM_EXIT_CONFIG, "the first line of %s is empty: it must contain the password", c->password_file);
-	return NULL;
+		fail(MTM_EXIT_INTERNAL, "could not get random bytes");
+	return text;
 }
 
 static enum mtm_exit

@@ -326,7 +326,7 @@ judge_login(struct creation *c, struct member *m)
 	/* a node's login is what the others use */
 	if (m->referee || !c->joined)
 		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
-			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->password_file ? "the given" :
+			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->given_password ? "the given" :
 											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the current" : "a new"));
 	note(c, m, "pg_hba.conf", out ? text_format("rejects %s", out) : "allows the nodes",
 		 text_format("allows %s from all nodes", c->role), out ? MEND : FINE, "add entries at the top, reload");

@@ -123,7 +123,7 @@ static enum mtm_exit
 read_login(const struct invocation *inv, struct node_run *r)
 {
 	const char *file = option_text(inv, OPT_RUN_PASSWORD_FILE, NULL);
-	const char *text = file ? file_read(file, false) : getenv("MTM_PASSWORD");
+	const char *text = file ? file_read_password(file) : getenv("MTM_PASSWORD");
 
 	if (file != NULL && text == NULL)
 		return MTM_EXIT_CONFIG;

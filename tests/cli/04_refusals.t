@@ -112,6 +112,18 @@ SKIP:
 		'sandbox', 'create', "$closed/sb", '--port', $BASE_PORT);
 	ok(!-e "$closed/sb", 'nothing is left');
 }
+
+# Password files that are not text
+for my $case ([ 'UTF-16', "\xFF\xFEa\0b\0", qr/UTF-16/ ], [ 'UTF-16 without a mark', "a\0b\0", qr/zero bytes/ ],
+	[ 'binary', "a\x01b\n", qr/control characters/ ], [ 'huge', 'a' x 70000, qr/larger than/ ])
+{
+	open my $file, '>', "$dir/secret" or die $!;
+	print $file $case->[1];
+	close $file or die $!;
+	mtm_fails("$case->[0] password for @$_[0, 1]", 2, $case->[2], @$_, '--password-file', "$dir/secret")
+	  for [ qw(cluster create), "a=host=$dir dbname=shop" ],
+	  [ qw(node run --host 127.0.0.1 --peers 127.0.0.1 --port), $BASE_PORT, '--dir', $new ];
+}
 ok(!-e $new, 'nothing was made');
 
 done_testing();

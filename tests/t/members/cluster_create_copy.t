@@ -77,7 +77,12 @@ my $said = mtm_is('a copy that fails', 2, qr/on b: .*"tcn".*database properties 
 is(psql_ok(at(1), "SELECT count(*) FROM pg_database WHERE datname = 'mydb'"), 0, 'leaves no incomplete database');
 psql_ok(at(0, 'mydb'), "UPDATE pg_extension SET extversion = '1.0' WHERE extname = 'tcn'");
 
-$said .= mtm_ok('the cluster is created', @create, '--consistency', 'strict');
+open STDIN, '-|', 'printf', '\357\273\277from a pipe\r\nsecond line\r\n' or die $!;
+$said .= mtm_ok('the cluster is created', @create, '--consistency', 'strict', '--password-file', '-');
+$servers[1]->write_hba('host postgres mtmuser 127.0.0.1/32 scram-sha-256', slurp(psql_ok(at(1), 'SHOW hba_file')));
+psql_ok(at(1), 'SELECT pg_reload_conf()');
+is((psql(at(1) . " user=mtmuser password='$_->[0]'", 'SELECT 1'))[0], $_->[1], "login with the password \"$_->[0]\"")
+  for [ 'from a pipe', 0 ], [ 'second line', 2 ];
 note($said =~ s/^[abc]  .*\n//mgr);
 is_deeply(definitions($_), $expected, "server $_ has what the first one had") for 0 .. 2;
 unlike($said . $servers[1]->log, qr/hush|SCRAM-SHA-256\$/, 'no secret is printed or logged');
