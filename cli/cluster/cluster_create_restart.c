@@ -86,6 +86,7 @@ can_restart(const struct member *m)
 	const char *version;
 	const char *name;
 	struct stat st;
+	struct server_state state;
 	pid_t		pid;
 
 	if (!m->here || stat(m->data_directory, &st) != 0 || (geteuid() != 0 && geteuid() != st.st_uid))
@@ -96,7 +97,8 @@ can_restart(const struct member *m)
 	 * session, which a supervisor's child normally lacks.
 	 */
 	pid = read_pid_file(m->data_directory);
-	if (pid <= 1 || getsid(pid) != pid || path_exists(text_format("%s/patroni.dynamic.json", m->data_directory)))
+	server_inspect(m->data_directory, &state);
+	if (state.contained || pid <= 1 || getsid(pid) != pid || path_exists(text_format("%s/patroni.dynamic.json", m->data_directory)))
 		return false;
 	/* only root can restart a systemd unit */
 	if (debian_cluster(m, &version, &name))

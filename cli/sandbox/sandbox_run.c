@@ -129,6 +129,11 @@ stop_work(void *arg)
 			progress("%s: not running", sandbox_server_name(&a->sb, n));
 			continue;
 		}
+		if (state.contained)
+		{
+			rc = fail(MTM_EXIT_REFUSED, "%s runs in a container: stop it there", sandbox_server_name(&a->sb, n));
+			continue;
+		}
 		if (state.paused)
 			server_signal(data_dir, SIGCONT, KILL_MS);
 		pids[n] = process_start(argv, sandbox_log(&a->sb, n));

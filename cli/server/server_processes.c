@@ -39,12 +39,13 @@ struct process
 	pid_t		thread;			/* a living one: the main thread, if that lives */
 	pid_t		parent;
 	char		state;			/* of that thread, as in /proc/PID/stat: R S D T Z ... */
+	char		name[16];
 	bool		ours;
 };
 
-/* State and parent of a thread, from the fields behind its name in /proc/PID/task/TID/stat */
+/* Name, state and parent of a thread, from /proc/PID/task/TID/stat */
 static bool
-read_stat(pid_t pid, pid_t thread, char *state, pid_t *parent)
+read_stat(pid_t pid, pid_t thread, struct process *p)
 {
 	char		path[64];
 	char		line[512];
@@ -60,7 +61,8 @@ read_stat(pid_t pid, pid_t thread, char *state, pid_t *parent)
 	fclose(file);
 	line[len] = '\0';
 	rest = strrchr(line, ')');
-	return rest != NULL && sscanf(rest + 1, " %c %d", state, parent) == 2;
+	(void) sscanf(line, "%*d (%15[^)]", p->name);
+	return rest != NULL && sscanf(rest + 1, " %c %d", &p->state, &p->parent) == 2;
 }
 
 /*
@@ -75,19 +77,18 @@ read_process(pid_t pid, struct process *p)
 	const struct dirent *entry;
 
 	*p = (struct process) {.pid = pid,.thread = pid};
-	if (!read_stat(pid, pid, &p->state, &p->parent))
+	if (!read_stat(pid, pid, p))
 		return false;
 	tasks = p->state == 'Z' ? opendir(text_format("/proc/%d/task", (int) pid)) : NULL;
 	while (tasks != NULL && p->state == 'Z' && (entry = readdir(tasks)) != NULL)
 	{
 		pid_t		thread = atoi(entry->d_name);
-		pid_t		parent;
-		char		state;
+		struct process other;
 
-		if (thread != 0 && read_stat(pid, thread, &state, &parent) && state != 'Z' && state != 'X')
+		if (thread != 0 && read_stat(pid, thread, &other) && other.state != 'Z' && other.state != 'X')
 		{
 			p->thread = thread;
-			p->state = state;
+			p->state = other.state;
 		}
 	}
 	if (tasks != NULL)
@@ -95,19 +96,31 @@ read_process(pid_t pid, struct process *p)
 	return true;
 }
 
+/* Paths say nothing: in a container, the same one is another directory, and this directory has another one */
 static bool
 works_in(const struct process *p, const char *data_dir)
 {
-	char		path[64];
-	char		target[PATH_MAX];
-	ssize_t		len;
+	struct stat ours;
+	struct stat its;
 
-	snprintf(path, sizeof(path), "/proc/%d/task/%d/cwd", (int) p->pid, (int) p->thread);
-	len = readlink(path, target, sizeof(target) - 1);
-	if (len < 0)
-		return false;
-	target[len] = '\0';
-	return strcmp(target, data_dir) == 0;
+	return stat(data_dir, &ours) == 0 && stat(text_format("/proc/%d/task/%d/cwd", (int) p->pid, (int) p->thread), &its) == 0 &&
+		its.st_dev == ours.st_dev && its.st_ino == ours.st_ino;
+}
+
+/* The ID by which a process knows itself, and which it writes into files */
+static pid_t
+own_pid(pid_t pid)
+{
+	FILE	   *file = fopen(text_format("/proc/%d/status", (int) pid), "r");
+	char		line[512];
+
+	if (file == NULL)
+		return pid;
+	while (fgets(line, sizeof(line), file) != NULL)
+		if (strncmp(line, "NSpid:\t", strlen("NSpid:\t")) == 0)
+			pid = atoi(strrchr(line, '\t'));
+	fclose(file);
+	return pid;
 }
 
 struct process_list
@@ -173,20 +186,19 @@ server_is_local(PGconn *conn, const char *data_dir)
 		if (theirs == NULL || strcmp(ours, theirs) != 0)
 			return false;
 	}
-	return true;
+	return server_may_run(data_dir);
 }
 
 /* A postmaster under another name is known by its file */
 static bool
-is_server(const struct process *p, const char *data_dir)
+is_server(const struct process *p, pid_t in_file)
 {
 	static const char *const programs[] = {"postgres", "postmaster", "haproxy", "pgbouncer"};
-	const char *name = file_tail(text_format("/proc/%d/comm", (int) p->pid), 1);
 
 	for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++)
-		if (strcmp(name, programs[i]) == 0)
+		if (strcmp(p->name, programs[i]) == 0)
 			return true;
-	return p->pid == read_pid_file(data_dir);
+	return p->pid == in_file;
 }
 
 /*
@@ -199,8 +211,8 @@ find_postmaster(const char *data_dir, const struct process_list *found)
 	pid_t		pid = read_pid_file(data_dir);
 
 	for (int i = 0; i < found->n; i++)
-		if (found->p[i].pid == pid)
-			return pid;
+		if (own_pid(found->p[i].pid) == pid)
+			return found->p[i].pid;
 	return 0;
 }
 
@@ -212,6 +224,7 @@ scan(const char *data_dir, pid_t *postmaster)
 	struct process_list found = {0};
 	DIR		   *proc = opendir("/proc");
 	const struct dirent *entry;
+	const pid_t in_file = read_pid_file(data_dir);
 	bool		grew = true;
 
 	while (proc != NULL && (entry = readdir(proc)) != NULL)
@@ -221,7 +234,8 @@ scan(const char *data_dir, pid_t *postmaster)
 		if (!isdigit((unsigned char) entry->d_name[0]) || !read_process(atoi(entry->d_name), &p) ||
 			p.state == 'Z' || p.pid == getpid())
 			continue;
-		p.ours = works_in(&p, data_dir) && is_server(&p, data_dir);
+		/* in this order, because a stranger's directory can be on a file system that hangs */
+		p.ours = is_server(&p, in_file) && works_in(&p, data_dir);
 		*list_add(&all) = p;
 	}
 	if (proc != NULL)
@@ -252,10 +266,24 @@ server_inspect(const char *data_dir, struct server_state *state)
 	state->processes = found.n;
 	state->stopping = state->postmaster != 0 && strcmp(status, "stopping") == 0;
 	state->starting = state->postmaster != 0 && (status[0] == '\0' || strcmp(status, "starting") == 0);
+	state->contained = state->postmaster != 0 && own_pid(state->postmaster) != state->postmaster;
 	state->paused = false;
 	for (int i = 0; i < found.n; i++)
 		if (found.p[i].pid == state->postmaster)
 			state->paused = found.p[i].state == 'T';
+}
+
+bool
+server_may_run(const char *data_dir)
+{
+	const char *process = text_format("/proc/%d", (int) read_pid_file(data_dir));
+	struct stat its;
+	struct stat ours;
+	pid_t		postmaster;
+
+	(void) scan(data_dir, &postmaster);
+	return postmaster != 0 || (stat(text_format("%s/cwd", process), &its) != 0 && errno == EACCES &&
+							   stat(process, &its) == 0 && stat(data_dir, &ours) == 0 && its.st_uid == ours.st_uid);
 }
 
 /*
@@ -424,7 +452,7 @@ server_forget_zombie(const char *data_dir)
 	int64_t		deadline = clock_ms() + EXIT_MS;
 	pid_t		pid = read_pid_file(data_dir);
 	struct process p;
-	const char *socket_dir;
+	const char *lock;
 
 	if (pid == 0 || !read_process(pid, &p))
 		return;
@@ -436,9 +464,10 @@ server_forget_zombie(const char *data_dir)
 	}
 	if (p.state != 'Z')
 		return;
-	socket_dir = pid_file_line(data_dir, SOCKET_DIR_LINE);
-	if (socket_dir[0] != '\0')
-		unlink(text_format("%s/.s.PGSQL.%s.lock", socket_dir, pid_file_line(data_dir, PORT_LINE)));
+	/* another server may have that socket by now */
+	lock = text_format("%s/.s.PGSQL.%s.lock", pid_file_line(data_dir, SOCKET_DIR_LINE), pid_file_line(data_dir, PORT_LINE));
+	if (atoi(file_tail(lock, MANY_LINES)) == pid)
+		unlink(lock);
 	remove_segment(data_dir);
 	unlink(text_format("%s/postmaster.pid", data_dir));
 }

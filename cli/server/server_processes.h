@@ -29,6 +29,7 @@ extern bool server_is_local(PGconn *conn, const char *data_dir);
 struct server_state
 {
 	pid_t		postmaster;		/* 0: not running */
+	bool		contained;		/* postmaster.pid has its ID within a container, so pg_ctl would signal a stranger */
 	bool		paused;			/* the postmaster is stopped by a signal */
 	bool		starting;		/* it lets nobody in yet */
 	bool		stopping;		/* it was told to shut down */
@@ -37,12 +38,17 @@ struct server_state
 
 /*
  * A server's processes are those of PostgreSQL, HAProxy or PgBouncer whose working
- * directory is the data directory, and their descendants.  That holds for orphans of a
- * dead postmaster, too, and hits neither a stranger that got a recycled process id nor
+ * directory is the data directory, by device and inode, and their descendants.  That holds for
+ * orphans of a dead postmaster, too, and hits neither a stranger that got a recycled process id nor
  * somebody's shell in that directory.
  * Only the server's own user and root can see it.
  */
 extern void server_inspect(const char *data_dir, struct server_state *state);
+/*
+ * Does postmaster.pid describe a server that runs in this directory, rather than being stale or copied?
+ * Also true if it names a process of the directory's owner that we may not inspect.
+ */
+extern bool server_may_run(const char *data_dir);
 
 /*
  * Signals the whole tree.  SIGKILL: returns when it is gone, and its files in

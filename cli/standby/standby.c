@@ -257,7 +257,7 @@ void
 standby_find_socket(const struct standby *s, const char **directory, int *port)
 {
 	*directory = pid_file_line(s->dir, SOCKET_DIR_LINE);
-	if ((*directory)[0] != '\0' && text_to_int(pid_file_line(s->dir, PORT_LINE), 1, 65535, port))
+	if ((*directory)[0] != '\0' && text_to_int(pid_file_line(s->dir, PORT_LINE), 1, 65535, port) && server_may_run(s->dir))
 		return;
 	*directory = s->side;
 	*port = s->port;

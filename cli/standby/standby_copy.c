@@ -187,6 +187,8 @@ standby_stop(const struct standby *s, int timeout_s)
 	server_inspect(s->dir, &state);
 	if (state.postmaster == 0)
 		return MTM_EXIT_OK;
+	if (state.contained)
+		return fail(MTM_EXIT_REFUSED, "the server in %s runs in a container: stop it there", s->dir);
 	if (state.paused)
 		server_signal(s->dir, SIGCONT, STANDBY_ANSWER_MS);
 	(void) process_capture(argv, &output);

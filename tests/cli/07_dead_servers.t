@@ -1,5 +1,6 @@
 # Dead processes that still show: a postmaster that nobody takes note of, and a
-# process whose main thread has ended while another one still works.
+# process whose main thread has ended while another one still works.  Also servers in
+# containers, where paths and process IDs mean something else.
 use strict;
 use warnings;
 
@@ -68,6 +69,25 @@ if ($half == 0)
 ok(wait_for(sub { state_of($half) eq 'Z' && (() = glob("/proc/$half/task/*")) > 1 }), 'a process lives on in its second thread');
 mtm_ok('kill of the server to which it belongs', 'sandbox', 'kill', $dir, '3');
 ok(wait_for(sub { (() = glob("/proc/$half/task/*")) == 1 }), 'ends that thread, too');
+
+# ---- node 2 runs in a container, under the path that node 3 has outside ----
+SKIP:
+{
+	skip 'cannot create namespaces', 1 if system('unshare --mount --pid --fork true 2> /dev/null') != 0;
+	my ($program) = qx(cat $dir/node2/postmaster.opts) =~ /^(\S+)/;
+	mtm_ok('stop', 'sandbox', 'stop', $dir, '2');
+	my $container = IPC::Run::start([ qw(unshare --mount --pid --fork --kill-child sh -ec),
+		'mount --bind "$0/node2" "$0/node3"; runuser -u postgres -- "$1" -D "$0/node3"', $dir, $program ], '>&', "$dir/contained.log");
+	my $answers = sub { system($program =~ s/postgres$/pg_isready/r, qw(-q -h 127.0.0.1 -p), $BASE_PORT + 1) >> 8 < 2 };
+	ok(wait_for($answers), 'it runs there');
+	mtm_ok('start of its namesake', 'sandbox', 'start', $dir, '3');
+	mtm_ok('start of itself', 'sandbox', 'start', $dir, '2');
+	mtm_fails('stop by its process ID', 6, qr/runs in a container/, 'sandbox', 'stop', $dir, '2');
+	ok($answers->(), 'none of which has ended it');
+	mtm_ok('kill', 'sandbox', 'kill', $dir, '2');
+	ok(!$answers->(), 'finds it under the other path');
+	$container->kill_kill(grace => 1);
+}
 mtm_ok('start', 'sandbox', 'start', $dir, '3', '--wait');
 mtm_ok('destroy', 'sandbox', 'destroy', $dir);
 ok(!-e $dir, 'the directory is gone');
