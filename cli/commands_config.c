@@ -9,6 +9,10 @@
 
 #include "config/run.h"
 
+#define STOPPED_NODE \
+	"With --dir, changes only the stopped node in that directory, without\n" \
+	"validation. Use it for a node that no longer starts."
+
 const struct command config_commands[] = {
 	{
 		.name = "show",
@@ -28,10 +32,13 @@ const struct command config_commands[] = {
 		"Validates the value on all online nodes, then stores it as ALTER SYSTEM\n"
 		"does and reloads their configuration. Other nodes get it when they come\n"
 		"online. No node is restarted. Settings that belong to one machine, such as\n"
-		"addresses and paths, are refused.",
+		"addresses and paths, are refused. The value can be quoted as in\n"
+		"postgresql.conf.\n"
+		"\n"
+		STOPPED_NODE,
 		.example = "mtm config set work_mem=64MB -d mydb",
 		.arguments = {{"NAME=VALUE", ARG_WORD, false, false, "the setting and its new value"}},
-		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_set,
 	},
 	{
@@ -39,10 +46,13 @@ const struct command config_commands[] = {
 		.summary = "remove a setting from all nodes",
 		.description =
 		"Removes the setting as ALTER SYSTEM RESET does. Each node returns to the\n"
-		"value in its own postgresql.conf, or to the default.",
+		"value in its own postgresql.conf, or to the default. That value is\n"
+		"validated like a new one.\n"
+		"\n"
+		STOPPED_NODE,
 		.example = "mtm config reset work_mem -d mydb",
 		.arguments = {{"NAME", ARG_WORD, false, false, "the setting"}},
-		.options = {NODE_TO_ASK, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_reset,
 	},
 	{0}

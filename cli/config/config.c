@@ -4,16 +4,24 @@
  *		mtm config show, set and reset.
  *
  * The connected node validates and distributes a change, so it completes without this command.
+ * With --dir, the file of one stopped node is edited instead.  A node applies each change of the
+ * cluster only once, so that edit lasts until the next one.
  *
  *-------------------------------------------------------------------------
  */
 #include "run.h"
 
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
+#include "../base/files.h"
+#include "../base/process.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
+#include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/server_processes.h"
 #include "settings.h"
 
 /* Also finds out whether this role and this release can manage settings */
@@ -94,14 +102,53 @@ report_change(const struct invocation *inv, const struct cluster_view *view, con
 	return MTM_EXIT_OK;
 }
 
+static enum mtm_exit
+change_stopped_node(const struct invocation *inv, const char *name, const char *value)
+{
+	static const enum option_id connection[] = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_PORT, OPT_SERVER_USER, OPT_SANDBOX};
+	const char *dir = path_resolved(option_text(inv, OPT_DIR, ""));
+	const char *path = text_format("%s/postgresql.auto.conf", dir);
+	const char *names[] = {name, NULL};
+	const char *text;
+	struct stat st;
+	enum mtm_exit rc;
+
+	for (size_t i = 0; i < sizeof(connection) / sizeof(connection[0]); i++)
+		if (option_given(inv, connection[i]))
+			return fail(MTM_EXIT_USAGE, "--dir changes one stopped node, and cannot be combined with --%s", option_defs[connection[i]].name);
+	if (conf_drops_library(name, value))
+		return fail(MTM_EXIT_CONFIG, "%s must be set to a list that begins with multimaster", name);
+	if (stat(text_format("%s/PG_VERSION", dir), &st) != 0)
+		return fail(MTM_EXIT_CONFIG, "%s is not a data directory that this user can read", dir);
+	if ((rc = directory_lock(dir)) != MTM_EXIT_OK || (geteuid() == 0 && (rc = process_become_user(st.st_uid)) != MTM_EXIT_OK))
+		return rc;
+	if (server_may_run(dir))
+	{
+		fail(MTM_EXIT_REFUSED, "a server is running in %s", dir);
+		hint("If the node is online, use --dbname instead of --dir. Otherwise stop it first.");
+		return MTM_EXIT_REFUSED;
+	}
+	if ((text = path_exists(path) ? file_read(path, false) : "") == NULL)
+		return MTM_EXIT_CONFIG;
+	if (value == NULL && strcmp(conf_without(text, names), text) == 0)
+		return fail(MTM_EXIT_CONFIG, "%s does not set %s; to override another file, use \"mtm config set\"", path, name);
+	if (!conf_rewrite(path, text_format("%s%s", conf_without(text, names), value ? conf_setting(name, value) : "")))
+		return MTM_EXIT_CONFIG;
+	printf("Changed %s on this node only. Start it, and when it is online, repeat the command with --dbname instead of --dir.\n", name);
+	return MTM_EXIT_OK;
+}
+
 /* A NULL value resets the setting */
 static enum mtm_exit
 change(const struct invocation *inv, const char *name, const char *value)
 {
 	const char *params[] = {name, value};
 	struct cluster_view view;
-	enum mtm_exit rc = open_cluster(inv, &view);
+	enum mtm_exit rc;
 
+	if (option_given(inv, OPT_DIR))
+		return change_stopped_node(inv, name, value);
+	rc = open_cluster(inv, &view);
 	if (rc == MTM_EXIT_OK)
 	{
 		PGresult   *result = connection_query(view.conn, "SELECT mtm.set_config($1, $2)", 2, params, view.n * view.timeout_ms);
@@ -121,10 +168,16 @@ change(const struct invocation *inv, const char *name, const char *value)
 enum mtm_exit
 run_config_set(const struct invocation *inv)
 {
-	char	   *value = text_copy(inv->argument[0]);
-	const char *name = strsep(&value, "=");
+	const char *name;
+	const char *value;
 
-	return value ? change(inv, name, value) : fail(MTM_EXIT_USAGE, "\"%s\" does not have the form NAME=VALUE", name);
+	if (!conf_parse(inv->argument[0], &name, &value))
+	{
+		fail(MTM_EXIT_CONFIG, "the value of %s begins with a quote, but is not one quoted string", name);
+		hint("Write it as in postgresql.conf: a list is 'a, b', and a quote within the value is doubled.");
+		return MTM_EXIT_CONFIG;
+	}
+	return name ? change(inv, name, value) : fail(MTM_EXIT_USAGE, "\"%s\" does not have the form NAME=VALUE", inv->argument[0]);
 }
 
 enum mtm_exit

@@ -36,12 +36,17 @@ field(const PGresult *result, int row, int column)
 const char *
 settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms)
 {
-	/* Connection strings and commands can contain passwords. */
+	/* Connection strings and commands can contain passwords.  The view lacks custom variables, as pg_settings does. */
 	static const char sql[] =
-		"SELECT name, CASE WHEN name ~ '(conninfo|connstring|_command)$' AND value <> '' THEN '********' ELSE coalesce(value, '') END,"
-		" quote_nullable(configured), cluster_value, CASE WHEN NOT applied THEN 'not applied' WHEN pending_restart THEN 'restart pending'"
+		"WITH known AS (SELECT name, value, configured, cluster_value, applied, pending_restart, local FROM mtm.node_config)"
+		" SELECT name, CASE WHEN secret AND value <> '' THEN '********' ELSE coalesce(value, '') END, quote_nullable(configured),"
+		" CASE WHEN secret AND cluster_value <> '' THEN '********' ELSE cluster_value END,"
+		" CASE WHEN NOT applied THEN 'not applied' WHEN pending_restart THEN 'restart pending'"
 		"  WHEN cluster_value IS NOT NULL AND cluster_value IS DISTINCT FROM configured THEN 'overridden' END, local"
-		" FROM mtm.node_config ORDER BY name COLLATE \"C\"";
+		" FROM (TABLE known UNION ALL SELECT name, setting, setting, cluster_value, applied, false, false FROM mtm.get_config() c"
+		"  LEFT JOIN LATERAL (SELECT setting FROM pg_file_settings WHERE lower(name) = c.name ORDER BY seqno DESC LIMIT 1) f ON true"
+		"  WHERE name NOT IN (SELECT name FROM known)) s,"
+		" LATERAL (SELECT name ~ '(conninfo|connstring|_command)$|[.].*(password|secret|token|key)$' AS secret) m ORDER BY name COLLATE \"C\"";
 	struct setting **link = &all->first;
 	const char *error;
 	PGresult   *result;

@@ -25,6 +25,7 @@
 #include "../base/files.h"
 #include "../base/text.h"
 #include "../proxy/sandbox_proxy.h"
+#include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 #include "../server/server_processes.h"
@@ -52,13 +53,11 @@ struct creation
 static enum mtm_exit
 check_setting(const char *setting)
 {
-	const char *equals = strchr(setting, '=');
-	bool		good = equals != NULL && equals != setting &&
-		(isalpha((unsigned char) setting[0]) || setting[0] == '_');
+	const char *name;
+	const char *value;
 
-	for (const char *p = setting; good && p < equals; p++)
-		good = isalnum((unsigned char) *p) || *p == '_' || *p == '.';
-	if (good && strchr(equals, '\n') == NULL)
+	(void) conf_parse(setting, &name, &value);
+	if (name != NULL && strchr(setting, '\n') == NULL)
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_USAGE, "--set \"%s\" is not NAME=VALUE", setting);
 	hint("For example --set work_mem=16MB.");
@@ -239,10 +238,11 @@ write_settings(const struct creation *c, int node)
 		text = text_format("%smultimaster.http_port = %d\n", text, sb->http_port + node - 1);
 	for (int i = 0; i < c->nsettings; i++)
 	{
-		const char *equals = strchr(c->settings[i], '=');
+		const char *name;
+		const char *value;
 
-		text = text_format("%s%.*s = '%s'\n", text, (int) (equals - c->settings[i]), c->settings[i],
-						   text_double_quotes(equals + 1, '\''));
+		(void) conf_parse(c->settings[i], &name, &value);
+		text = text_format("%s%s", text, conf_setting(name, value));
 	}
 	if (!file_append(text_format("%s/postgresql.conf", data_dir), text))
 		return MTM_EXIT_CONFIG;

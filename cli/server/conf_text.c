@@ -20,6 +20,7 @@
 #define OLD_MARK "# Written by \"mtm standby\""
 
 #define BLANKS " \t"
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_."
 
 const char *
 conf_quoted(const char *value)
@@ -44,6 +45,69 @@ const char *
 conf_setting(const char *name, const char *value)
 {
 	return text_format("%s = %s\n", name, conf_quoted(value));
+}
+
+static bool
+is_blank_or_comment(const char *rest)
+{
+	rest += strspn(rest, BLANKS "\r");
+	return *rest == '\0' || *rest == '#';
+}
+
+/* NULL unless the text is one quoted string */
+static const char *
+unquoted(const char *text)
+{
+	static const char letters[] = "bfnrt";
+	char	   *value = text_alloc(strlen(text));
+	const char *p = text + 1;
+
+	for (char *out = value; *p != '\0'; out++)
+	{
+		if (*p == '\'' && *++p != '\'')
+			return is_blank_or_comment(p) ? value : NULL;
+		if ((*out = *p++) != '\\' || *p == '\0')
+			continue;
+		if (strchr(letters, *p) != NULL)
+			*out = "\b\f\n\r\t"[strchr(letters, *p++) - letters];
+		else if (*p < '0' || *p > '7')
+			*out = *p++;
+		else
+		{
+			*out = 0;
+			for (int digits = 0; digits < 3 && *p >= '0' && *p <= '7'; digits++)
+				*out = (char) (*out * 8 + *p++ - '0');
+		}
+	}
+	return NULL;
+}
+
+bool
+conf_parse(const char *text, const char **name, const char **value)
+{
+	const char *start = text + strspn(text, BLANKS);
+	size_t		len = strspn(start, NAME_CHARACTERS);
+	const char *rest = start + len + strspn(start + len, BLANKS);
+	const char *inside;
+
+	*name = *value = NULL;
+	if (len == 0 || *rest != '=' || strchr("0123456789.", *start) != NULL)
+		return true;
+	*name = text_format("%.*s", (int) len, start);
+	rest += 1 + strspn(rest + 1, BLANKS);
+	len = strspn(rest, NAME_CHARACTERS "+-:/");
+	*value = rest[len] != '#' && is_blank_or_comment(rest + len) ? text_format("%.*s", (int) len, rest) : rest;
+	inside = *rest == '\'' ? unquoted(rest) : *value;
+	if (inside != NULL)
+		*value = inside;
+	return inside != NULL;
+}
+
+bool
+conf_drops_library(const char *name, const char *value)
+{
+	return strcasecmp(name, "shared_preload_libraries") == 0 &&
+		(value == NULL || strcmp(text_format("%.*s", (int) strcspn(value, ", "), value), "multimaster") != 0);
 }
 
 bool

@@ -14,6 +14,13 @@
 extern const char *conf_quoted(const char *value);
 /* A line, with its end */
 extern const char *conf_setting(const char *name, const char *value);
+/*
+ * Splits NAME=VALUE.  A value that is written as in postgresql.conf loses its quotes, escapes and comment; any other is taken
+ * literally.  *name is NULL if the text has another form.  Returns false for a literal value that begins with a quote.
+ */
+extern bool conf_parse(const char *text, const char **name, const char **value);
+/* Would a node with this setting start without our library, and so accept writes without replicating them? */
+extern bool conf_drops_library(const char *name, const char *value);
 /* names: ends with NULL; case does not matter */
 extern bool conf_is_one_of(const char *name, const char *const *names);
 /* Without the lines that set one of them */

@@ -80,19 +80,15 @@ read_settings(const struct invocation *inv, struct node_run *r)
 	r->settings = "";
 	for (int i = 0; i < n; i++)
 	{
-		size_t		len = strspn(settings[i], NAME_CHARACTERS);
-		const char *name = text_format("%.*s", (int) len, settings[i]);
+		const char *name;
 		const char *value;
 
-		if (len == 0 || settings[i][len] != '=' || strpbrk(settings[i], "\r\n") != NULL)
+		(void) conf_parse(settings[i], &name, &value);
+		if (name == NULL || strpbrk(settings[i], "\r\n") != NULL)
 			return fail(MTM_EXIT_USAGE, "--set \"%s\" is not NAME=VALUE on one line", settings[i]);
-		value = settings[i] + len + 1;
 		if (conf_is_one_of(name, reserved))
 			return fail(MTM_EXIT_USAGE, "--set cannot change %s, which follows from --dir and --port", name);
-
-		/* Without the library, the server would accept writes and not replicate them. */
-		if (strcasecmp(name, "shared_preload_libraries") == 0 &&
-			strcmp(text_format("%.*s", (int) strcspn(value, ", "), value), "multimaster") != 0)
+		if (conf_drops_library(name, value))
 			return fail(MTM_EXIT_USAGE, "--set %s must list multimaster first", name);
 		r->settings = text_format("%s%s", r->settings, conf_setting(name, value));
 		if (strcasecmp(name, "listen_addresses") == 0)

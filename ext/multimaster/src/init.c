@@ -33,6 +33,7 @@
 #include "locks/manager/lock.h"
 #include "locks/manager/usage.h"
 #include "admin/major_upgrade/major.h"
+#include "admin/setup_check/config.h"
 #include "admin/setup_check/match.h"
 #include "replication/async_merge/merge.h"
 #include "base/launcher/launcher.h"
@@ -116,6 +117,7 @@ request_memory(void)
 	memory_requested = true;
 	/* settings of postgresql.conf are all known by now */
 	check_settings();
+	mtm_config_report_trial();
 	mtm_redirect_loaded();
 	mtm_shared_request();
 	mtm_stats_request();

@@ -6,8 +6,10 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 
+use File::Copy qw(copy);
 use IO::Socket::INET;
 use MtmCluster;
+use MtmServer qw(pg_program short_tempdir);
 use Test::More;
 
 my $c;
@@ -100,6 +102,14 @@ my %refused = (
 	'session_preload_libraries=missing' => qr/could not access/,
 	'max_worker_processes=2' => qr/would not start.*background workers/,
 	'shared_buffers=7TB' => qr/more than its machine has/,
+	'max_worker_processes=7' => qr/= 7, but needs at least/,
+	'max_wal_size=16MB' => qr/would not start.*at least twice/,
+	"search_path='a', 'b'" => qr/not one quoted string/,
+	"search_path='a\\'" => qr/not one quoted string/,
+	'app.too.deep=1' => qr/no such parameter/,
+	'multimaster.none_such=1' => qr/no such parameter/,
+	$c->is_standard ? ('max_worker_processes=11' => qr/needs at least 12/) : (),
+	qx(cat /proc/sys/vm/nr_hugepages /proc/sys/vm/nr_overcommit_hugepages) !~ /[1-9]/ ? ('huge_pages=on' => qr/huge pages/) : (),
 	'max_connections=20' => qr/node 3 would not start/);
 run_as('boss', [ qw(config set), $_ ], 2, $refused{$_}) for sort keys %refused;
 run_as('watcher', [qw(config set work_mem=1MB)], 2, qr/superuser/);
@@ -109,7 +119,28 @@ like(($c->try(3, "SELECT mtm.check_config('max_replication_slots', '1')"))[1], $
 is(($c->try(3, "SELECT mtm.check_config($_)"))[1], '', "a node with TLS accepts $_") for "'shared_buffers', '64MB'", "'ssl_ciphers', 'HIGH'";
 $c->query(3, $_) for "ROLLBACK PREPARED 'p'", 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name ~ $$^s$$';
 
+run_as('boss', [qw(config reset shared_preload_libraries)], 0, qr/multimaster/);
+
+alter_system(1, "SET $_") for "max_wal_size = '16MB'", 'max_worker_processes = 7';
+run_as('boss', [qw(config reset max_worker_processes)], 0, qr/with or without this change, node 1 would not start/);
+run_as('boss', [qw(config reset max_wal_size)], 0, qr/\A(?!.*would)/s);
+
 # --- changes ---
+
+# PostgreSQL itself says what each line means in a file.
+my $lines = short_tempdir();
+chmod 0755, $lines or die $!;
+for my $line (q{app.note='a, "b c"'}, q{ app.note = 'it''s \'\\\\ \101\t#\q'  # it's a comment}, q{app.note = 64MB # much}, q{app.note=''})
+{
+	open my $file, '>', "$lines/postgresql.conf" or die $!;
+	print $file "$line\n";
+	close $file or die $!;
+	my (undef, $meaning) = MtmCluster::run_program(pg_program('postgres'), '-C', 'app.note', '-D', $lines, '--log_min_messages=fatal');
+	run_as('boss', [ qw(config set), $line ], 0, qr/(?:app\.note .*ok\s*){3}/);
+	shows('app.note', $meaning =~ s/\n\z//r, 2);
+}
+run_as('boss', [qw(config set app.conninfo=password=hidden)], 0, qr/\A(?!.*hidden).*\*{8}/s);
+run_as('boss', [ qw(config reset), $_ ], 0, qr//) for qw(app.note app.conninfo);
 
 for my $pair ([ search_path => '"$user", public, "a,b"' ], [ syslog_ident => q{it's a=\b #} ], [ TimeZone => 'Asia/Tokyo' ])
 {
@@ -135,6 +166,46 @@ poll_until(60, sub { has_problem(3, 'setting_rejected') });
 run_as('watcher', ['status'], 4, qr/Node 2 .*need a restart.*Node 3 could not apply .*max_connections/s);
 run_as('boss', [qw(config reset max_connections)], 0, qr//);
 run_as('boss', ['status'], 0, qr/\A(?!.*restart)/s);
+
+# --- turning failover slots off ---
+
+if ($c->is_standard)
+{
+	my $create = "SELECT pg_create_logical_replication_slot('feed', 'pgoutput')";
+	my @ways_off = ([ 'set multimaster.failover_slots=off', 'reset multimaster.failover_slots' ],
+		[ 'reset multimaster.standard', 'set multimaster.standard=on' ], [ 'set wal_level=replica', 'reset wal_level' ]);
+	for my $way (@ways_off)
+	{
+		run_as('boss', [ 'config', split ' ', $way->[0] ], 0, qr//);
+		like(($c->try(1, $create))[1], qr/^55000.*next restart/, 'then no slot can be created that would prevent the start');
+		run_as('boss', [ 'config', split ' ', $way->[1] ], 0, qr//);
+	}
+	$c->query(1, $create);
+	run_as('boss', [ 'config', split ' ', $_->[0] ], 2, qr/would not start.*failover slot "feed"/) for @ways_off;
+	$c->query(1, "SELECT pg_drop_replication_slot('feed')");
+}
+
+# --- no node starts, because a library was removed after it had been accepted ---
+
+my $library = "$lines/doomed.so";
+copy($c->query(1, "SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'") . '/auto_explain.so', $library) or die $!;
+run_as('boss', [ qw(config set), "shared_preload_libraries='multimaster, $library'" ], 0, qr/restart pending/);
+unlink $library or die $!;
+
+sub offline { my ($node, @words) = @_; return ($c->command('config', @words, '--dir', $c->data_directory($node)))[0]; }
+
+is(offline(1, qw(reset work_mem)), 6, '--dir refuses a running server');
+$c->stop($_) for 1 .. 3;
+isnt(($c->command(qw(sandbox start), $c->{dir}, 1))[0], 0, 'a node does not start');
+is(offline(1, @$_), 2, "--dir refuses @$_") for [qw(reset shared_preload_libraries)], [qw(set shared_preload_libraries=)], [qw(reset wrok_mem)];
+is(offline($_, qw(set shared_preload_libraries=multimaster)), 0, "the value is taken back on node $_") for 1 .. 3;
+is(offline(2, qw(reset WORK_MEM)), 0, 'another one is removed');
+$c->start($_) for 1 .. 3;
+$c->wait_online(60) or timed_out('the nodes do not return');
+run_as('boss', [qw(config show shared_preload_libraries)], 0, qr/(?:overridden.*){3}/s);
+run_as('boss', [qw(config set shared_preload_libraries=multimaster)], 0, qr/(?:ok\b.*){3}/s);
+shows(work_mem => '4MB', 2);
+shows(work_mem => '11MB', 1);
 $c->destroy;
 
 # --- asynchronous nodes that were never up together agree on the later change ---

@@ -304,7 +304,7 @@ diagnose_workers(Findings *f)
 	const int	recommended = mtm_launcher_stats().recommended;
 	MtmProblem *problem;
 
-	if (max_worker_processes < MTM_MIN_WORKER_PROCESSES)
+	if (max_worker_processes < mtm_min_worker_processes())
 		problem = mtm_problem(f, "too_few_workers", MTM_ERROR, f->my_id,
 							  "Node %d has max_worker_processes = %d, but needs at least %d to replicate several databases.",
 							  f->my_id, max_worker_processes, MTM_MIN_WORKER_PROCESSES);

@@ -304,6 +304,8 @@ mtm_set_config(PG_FUNCTION_ARGS)
 	change.stamp = latest * STAMP_STEP + mtm_my_id();
 	merge_changes(list_make1(&change));
 	(void) mtm_config_spread();
+	if (change.value != NULL && (GetConfigOptionFlags(change.name, true) & GUC_CUSTOM_PLACEHOLDER))
+		ereport(WARNING, (errmsg("no loaded library defines parameter \"%s\", so its name and value were not checked", change.name)));
 	PG_RETURN_VOID();
 }
 

@@ -18,5 +18,7 @@
 extern bool mtm_config_spread(void);
 /* Raises an error unless this server can run with the value.  NULL stands for a reset. */
 extern void mtm_config_validate(const char *name, const char *value);
+/* In the postmaster, after its own checks.  If this is a trial start, tells mtm_config_validate() the resulting settings. */
+extern void mtm_config_report_trial(void);
 
 #endif							/* MTM_CONFIG_H */

@@ -116,5 +116,7 @@ extern void mtm_collations_transaction(XactEvent event);
 
 /* config.c: the names of the cluster's settings that this node could not apply */
 extern List *mtm_config_rejected(void);
+/* config_validate.c: the max_worker_processes below which the status reports an error, and a change is refused */
+extern int	mtm_min_worker_processes(void);
 
 #endif							/* MTM_MATCH_H */

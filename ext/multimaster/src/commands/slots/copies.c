@@ -83,22 +83,33 @@ mtm_copy_names(void)
 	return names;
 }
 
+const char *
+mtm_slot_needing_failover(void)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_copy_names())
+	{
+		if (mtm_shared->is_node && strcmp(lfirst(lc), MTM_RESERVE_SLOT) != 0)
+			return lfirst(lc);
+	}
+	return NULL;
+}
+
 /* S7 */
 void
 mtm_slots_startup(void)
 {
+	const char *slot;
 	ListCell   *lc;
 
 	if (mtm_failover_slots && mtm_shared->is_node)
 		return;
-	foreach(lc, mtm_copy_names())
-	{
-		if (mtm_shared->is_node && strcmp(lfirst(lc), MTM_RESERVE_SLOT) != 0)
-			ereport(FATAL,
-					(errcode(ERRCODE_CONFIG_FILE_ERROR),
-					 errmsg("failover slot \"%s\" exists, but multimaster.failover_slots is off", (char *) lfirst(lc)),
-					 errhint("Turn the setting on.  Drop all failover slots before you turn it off.")));
-	}
+	if ((slot = mtm_slot_needing_failover()) != NULL)
+		ereport(FATAL,
+				(errcode(ERRCODE_CONFIG_FILE_ERROR),
+				 errmsg("failover slot \"%s\" exists, but multimaster.failover_slots is off", slot),
+				 errhint("Turn the setting on with \"mtm config set multimaster.failover_slots=on --dir DATADIR\".  Drop all failover slots before you turn it off.")));
 	foreach(lc, mtm_copy_names())
 	{
 		const char *path = psprintf(SLOT_DIRECTORY "/%s", (char *) lfirst(lc));

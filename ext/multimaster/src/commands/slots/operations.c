@@ -106,6 +106,7 @@ mtm_slot_created(void)
 	/* An error drops it again */
 	MyReplicationSlot->data.persistency = RS_EPHEMERAL;
 	mtm_require_writable();
+	mtm_require_lasting_failover();
 	if (MyReplicationSlot->data.two_phase)
 		mtm_slot_refuse_option("two_phase");
 	slot = describe_acquired();
@@ -128,6 +129,7 @@ mtm_slot_convert(void)
 {
 	MtmSlot		slot = describe_acquired();
 
+	mtm_require_lasting_failover();
 	if (!mtm_slot_find(ACQUIRED_NAME, &slot))
 		mtm_slot_request(SLOT_CREATE, &slot);
 	else if (slot.confirmed != 0 || slot.owner != mtm_my_id() || slot.epoch[slot.owner] != 0)

@@ -48,6 +48,8 @@ extern bool mtm_failover_slots_pending(void);
 extern void mtm_slots_init(void);
 /* In the postmaster, before PostgreSQL loads its slots */
 extern void mtm_slots_startup(void);
+/* The name of a slot with which this server does not start unless multimaster.failover_slots is on, or NULL */
+extern const char *mtm_slot_needing_failover(void);
 /* Step of hooks.c */
 extern void mtm_slots_authentication(void);
 

@@ -79,6 +79,9 @@ typedef enum MtmSlotAction
 
 extern bool mtm_local_slots;
 
+/* Raises an error if the next start turns failover slots off, because a new one would prevent that start */
+extern void mtm_require_lasting_failover(void);
+
 extern bool mtm_slot_find(const char *name, MtmSlot *slot);
 /* The nodes that can send the entries after index, as in MtmSlot.nodes */
 extern uint32 mtm_slot_nodes(const MtmSlot *slot, uint64 index);

@@ -84,6 +84,27 @@ mtm_slots_init(void)
 	mtm_slot_functions_init();
 }
 
+void
+mtm_require_lasting_failover(void)
+{
+	static struct config_generic *slots = NULL;
+	static struct config_generic *level = NULL;
+	bool		stays_on;
+
+	(void) mtm_guc_value("multimaster.failover_slots", &slots);
+	(void) mtm_guc_value("wal_level", &level);
+	if (slots->status & GUC_PENDING_RESTART)
+		stays_on = slots->source > PGC_S_FILE || (!(slots->status & GUC_IS_IN_FILE) && mtm_standard);
+	else
+		stays_on = slots->source != PGC_S_DEFAULT || (slots->status & GUC_IS_IN_FILE) || mtm_standard;
+	if (!stays_on || (level->source <= PGC_S_FILE && (level->status & GUC_PENDING_RESTART)))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot create a failover slot, because the next restart turns failover slots off"),
+				 errdetail("The nodes would not start with this slot."),
+				 errhint("Use \"mtm config set\" to keep wal_level = logical and multimaster.failover_slots = on, or restart the nodes first.")));
+}
+
 bool
 mtm_failover_slots_pending(void)
 {
