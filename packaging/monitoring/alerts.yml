@@ -10,11 +10,11 @@ groups:
         annotations: {summary: "The cluster has lost quorum and accepts no writes."}
       # Keep "for": nodes are scraped at different times, so two can appear to be the writer while that role moves.
       - alert: TwoWriters
-        expr: sum by (cluster) (mtm_writer) > 1
+        expr: sum by (cluster) (mtm_writer == 1) > 1
         for: 10s
         annotations: {summary: "More than one node claims to be the designated writer."}
       - alert: NoWriter
-        expr: sum by (cluster) (mtm_writer) == 0
+        expr: max by (cluster) (mtm_writer) == 0
         for: 30s
         annotations: {summary: "No node is the designated writer."}
       - alert: NodeNotOnline

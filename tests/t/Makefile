@@ -9,6 +9,7 @@
 #	make interrupted			every command of mtm interrupted and killed at MOMENTS=5 moments,
 #								and killed before each of its steps (or STEP_SIGNAL=INT)
 #	make pictures				the status page in chromium, into log/pictures
+#	make dashboard				every query of the Grafana dashboard, against a Prometheus that scrapes a cluster
 #	make statements				10,000 random utility statements
 #	make merges					200 rounds of two and three asynchronous nodes, cut off and killed
 #	make large					a transaction of 10 million rows, see long/
@@ -78,6 +79,10 @@ long: tools
 
 pictures: tools
 	prove -v monitoring/status_page_browser.t
+
+dashboard: tools
+	../../scripts/install-packages.sh test
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/dashboard.t
 
 interrupted: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_MOMENTS=$(MOMENTS) MTM_TEST_STEPS=$(STEP_SIGNAL) prove -v --timer commands/every_command.t
@@ -187,4 +192,4 @@ folders:
 clean:
 	rm -rf log
 
-.PHONY: tools check loads away long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel injection-points major overload queue comparisons lease-mutations pictures at-length timed random-runs folders release-steps clean
+.PHONY: tools check loads away long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel injection-points major overload queue comparisons lease-mutations pictures dashboard at-length timed random-runs folders release-steps clean
