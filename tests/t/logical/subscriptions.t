@@ -95,6 +95,8 @@ for my $node (1, 2)
 my $streaming = $c->query(1, 'SHOW server_version_num') >= 160000 ? 'parallel' : 'on';
 elsewhere("$create WITH (disable_on_error, streaming = $streaming)");
 all_ready();
+like(($cluster->home->try(1, "SELECT mtm.set_config('max_logical_replication_workers', '0')"))[1], qr/would not run all subscriptions/,
+	'a setting that leaves it no worker is refused');
 arrives('events', 'the initial copy');
 $publisher->query('INSERT INTO events SELECT generate_series(1, 5000)');
 arrives('events', 'a transaction that the publisher would stream');
