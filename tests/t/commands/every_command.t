@@ -54,7 +54,7 @@ sub line_for
 	my ($command, $server) = @_;
 	my ($usage) = $usage{$command} =~ /^Usage: mtm \Q$command\E(.*?)\n\n/ms;
 	my %argument = ('NODE' => 2, 'NAME=CONNINFO...' => "a=$server", 'DIR' => $new, 'NAME' => 'x', 'NAME=VALUE' => 'x=1');
-	my $copies = $usage =~ /--dir DIR/;
+	my $copies = $usage =~ /--dir DIR/ && $command !~ /^config /;	# there, --dir replaces the server
 	my @line = split / /, $command;
 
 	return unless $usage =~ /--dbname|CONNINFO/;
