@@ -16,6 +16,7 @@
 #include "utils/timestamp.h"
 
 #include "base/node/node.h"
+#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 
 PG_FUNCTION_INFO_V1(referee_status);
@@ -144,7 +145,7 @@ referee_nodes(PG_FUNCTION_ARGS)
 			continue;
 		mtm_row_int(&row, "id", i);
 		mtm_row_text(&row, "kind", mtm_member_kind_name(m->kind));
-		mtm_row_text(&row, "conninfo", mtm_conninfo_masked(m->conninfo));
+		mtm_row_text(&row, "conninfo", mtm_conninfo_shown(m->conninfo));
 		mtm_row_bool(&row, "is_self", i == mtm_shared->my_id);
 		mtm_row_bool(&row, "connected", m->connected);
 		mtm_row_text(&row, "state", mtm_member_state(m));

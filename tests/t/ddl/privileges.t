@@ -84,14 +84,7 @@ for my $sql ('ALTER TABLE t ALTER COLUMN a TYPE int USING climb(a) + 0', 'ALTER 
 	superuser_is('f', "the applier runs it with his rights: $sql");
 }
 
-# a role that nodes may use for their connections is no superuser either
-$c->query(1, 'CREATE ROLE link LOGIN REPLICATION');
-(my $link_uri = $uri) =~ s/mallory/link/;
-my $link = MtmSession->new($link_uri);
-is($link->state("SELECT mtm.queue_statement(1, 'postgres', '$_', 0, '{}')"), '42501', "a node's role can't have queued: $_")
-	for 'ALTER ROLE link SUPERUSER', 'REINDEX TABLE t; ALTER ROLE link SUPERUSER';
-is($s->state("SELECT mtm.queue_statement(1, 'postgres', 'REINDEX TABLE t', 0, '{}')"), '42501', 'others cannot have anything queued');
-$link->close;
+is($s->state("SELECT mtm.queue_statement(1, 'postgres', 'REINDEX TABLE t', 0, '{}')"), '42501', 'a client cannot have anything queued');
 
 # what the applier alone may call
 $c->query(1, 'CREATE TABLE precious (id serial PRIMARY KEY)');

@@ -55,6 +55,7 @@
 #include "utils/rel.h"
 
 #include "base/launcher/launcher.h"
+#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/login_trigger.h"
 #include "commands/database/database.h"
@@ -252,8 +253,7 @@ is_foreign_worker(void)
 static bool
 is_node_session(void)
 {
-	return MyProcPort != NULL && mtm_is_ours(MyProcPort) && strcmp(MyProcPort->application_name, "multimaster") == 0 &&
-		(superuser() || has_rolreplication(GetUserId()));
+	return mtm_is_member_login(MyProcPort) && strcmp(MyProcPort->application_name, "multimaster") == 0;
 }
 
 /* G5, for workers, and for sessions whose database became replicated while they were connecting */

@@ -39,6 +39,7 @@
 #include "utils/syscache.h"
 
 #include "base/node/node.h"
+#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "admin.h"
 
@@ -61,7 +62,7 @@ mtm_is_future_node(void)
 void
 mtm_login_authentication(const Port *port)
 {
-	if (mtm_shared == NULL || mtm_shared->is_node || am_walsender || mtm_is_ours(port))
+	if (mtm_shared == NULL || mtm_shared->is_node || am_walsender || mtm_is_member_login(port))
 		return;
 	mtm_login_is_restricted = mtm_is_future_node();
 	predates_node = mtm_login_is_restricted || RecoveryInProgress();

@@ -19,6 +19,7 @@
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
+#include "base/peer/member_role.h"
 #include "replication/commit/commit.h"
 #include "consensus/worker/consensus.h"
 #include "admin/setup_check/match.h"
@@ -325,7 +326,7 @@ mtm_nodes(PG_FUNCTION_ARGS)
 		if (m->id == 0)
 			continue;
 		mtm_row_int(&row, "id", i);
-		mtm_row_text(&row, "conninfo", mtm_conninfo_masked(m->conninfo));
+		mtm_row_text(&row, "conninfo", mtm_conninfo_shown(m->conninfo));
 		mtm_row_bool(&row, "is_self", self);
 		mtm_row_bool(&row, "enabled", mtm_member_is_online(m));
 		mtm_row_bool(&row, "connected", m->connected);

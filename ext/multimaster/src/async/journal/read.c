@@ -36,6 +36,7 @@
 
 #include "base/compat/index.h"
 #include "base/compat/proc.h"
+#include "base/peer/member_role.h"
 #include "journal_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_read_journal);
@@ -81,11 +82,8 @@ static void
 check_asker(const char *cluster, int node)
 {
 	mtm_require_loaded();
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser or replication role to read the journal")));
 	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
+	mtm_require_member_link(node);
 	if (!mtm_shared->eventual || strcmp(cluster, mtm_shared->cluster_uuid) != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -433,6 +431,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 	int64		until_ms = (int64) mtm_lease_clock_ms() + PG_GETARG_INT32(1);
 
 	mtm_require_loaded();
+	mtm_require_member();
 	if (node < 1 || node > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),

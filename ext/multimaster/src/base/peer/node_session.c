@@ -11,7 +11,7 @@
  * string with other "options" still gets them.
  *
  * Done by the server that is connected to, so it holds for nodes of every release.
- * Only for roles that may act as a node: they may set all of it themselves, and
+ * Only for roles that may act as a node (member_role.c): they may set all of it themselves, and
  * can read all that a library would guard.
  *
  * Clients can take every slot of max_connections, but none of max_wal_senders.  A node that finds the server full
@@ -38,6 +38,7 @@
 
 #include "base/compat/guc.h"
 #include "base/node/node.h"
+#include "member_role.h"
 #include "node_session.h"
 
 /* Further sessions end at once, so that they do not use up the connections of clients */
@@ -134,11 +135,9 @@ mtm_node_session_begin(const Port *port)
 {
 	Oid			role;
 
-	if (!mtm_is_ours(port))
+	if (!mtm_is_member_login(port))
 		return;
-	role = get_role_oid(port->user_name, true);
-	if (!OidIsValid(role) || (!superuser_arg(role) && !has_rolreplication(role)))
-		return;
+	role = get_role_oid(port->user_name, false);
 	if (is_node(port))
 		borrow_slot_if_asked(port);
 	/* Clients must not crowd out the other nodes.  One slot remains for an administrator. */
@@ -273,6 +272,7 @@ mtm_node_session_init(void)
 	int			n;
 	struct config_generic **all = mtm_guc_variables(&n);
 
+	mtm_member_role_init();
 	mtm_shared_area_add("multimaster idle sessions", sizeof(*n_lingering), 0, init_memory);
 	for (int i = 0; i < n; i++)
 	{

@@ -24,6 +24,7 @@
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
+#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/peer/peer.h"
 #include "guard.h"
@@ -64,7 +65,7 @@ is_own_code(void)
 		return true;
 	if (MyBgworkerEntry != NULL && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") == 0)
 		return true;
-	return committing || mtm_calls_in_own_function() || (MyProcPort != NULL && mtm_is_ours(MyProcPort));
+	return committing || mtm_calls_in_own_function() || mtm_is_member_login(MyProcPort);
 }
 
 static bool

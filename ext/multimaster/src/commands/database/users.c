@@ -21,6 +21,7 @@
 #include "utils/acl.h"
 
 #include "base/compat/proc.h"
+#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "database_private.h"
 
@@ -83,8 +84,8 @@ close_entrance(Oid database, int ms)
 void
 mtm_db_authentication(const Port *port)
 {
-	/* The command mtm counts as a client.  Whoever poses as a node only gets terminated sooner. */
-	const bool	of_node = mtm_is_ours(port) && strcmp(port->application_name, "mtm") != 0;
+	/* The command mtm counts as a client */
+	const bool	of_node = mtm_is_member_login(port) && strcmp(port->application_name, "mtm") != 0;
 	const uint64 now_ms = mtm_lease_clock_ms();
 
 	users->node_session_pid[mtm_my_procno] = of_node ? MyProcPid : 0;

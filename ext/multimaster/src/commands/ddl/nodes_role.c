@@ -186,7 +186,7 @@ mtm_keep_nodes_role(Node *stmt)
 					refuse_if_used(role, false);
 				else if ((strcmp(o->defname, "canlogin") == 0 && !boolVal(o->arg)) ||
 						 (strcmp(o->defname, "connectionlimit") == 0 && intVal(o->arg) == 0) ||
-						 (strcmp(o->defname, "superuser") == 0 && !may_link(role)))
+						 ((strcmp(o->defname, "superuser") == 0 || strcmp(o->defname, "isreplication") == 0) && !may_link(role)))
 					refuse_if_used(role, false);
 			}
 			break;

@@ -27,6 +27,7 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "base/peer/member_role.h"
 #include "consensus/worker/consensus.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
@@ -141,21 +142,11 @@ try_hold(void)
 	}
 }
 
-static void
-require_peer(void)
-{
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied to act as a node of the cluster"),
-				 errhint("Use VACUUM FULL, CLUSTER or REINDEX.")));
-}
-
 /* hold_maintenance() returns boolean: false: somebody else does */
 Datum
 mtm_hold_maintenance(PG_FUNCTION_ARGS)
 {
-	require_peer();
+	mtm_require_member();
 	PG_RETURN_BOOL(try_hold());
 }
 
@@ -202,7 +193,7 @@ mtm_queue_statement(PG_FUNCTION_ARGS)
 {
 	MtmBuild	build = {.what = MTM_BUILD_STATEMENT,.state = MTM_STATE_QUEUED};
 
-	require_peer();
+	mtm_require_member();
 	require_maintenance(text_to_cstring(PG_GETARG_TEXT_PP(2)));
 	/* the caller skips a node whose connection ends */
 	if (!wait_applied((uint64) PG_GETARG_INT64(3)))
@@ -219,7 +210,7 @@ mtm_queue_statement(PG_FUNCTION_ARGS)
 Datum
 mtm_cancel_build(PG_FUNCTION_ARGS)
 {
-	require_peer();
+	mtm_require_member();
 	if (mtm_queue_abandon(PG_GETARG_INT64(0)))
 		mtm_worker_cancel();
 	PG_RETURN_VOID();

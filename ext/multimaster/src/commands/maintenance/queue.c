@@ -22,6 +22,7 @@
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 
+#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
@@ -354,6 +355,7 @@ mtm_build_state(PG_FUNCTION_ARGS)
 {
 	MtmBuild	build;
 
+	mtm_require_member();
 	if (!mtm_queue_get(PG_GETARG_INT64(0), &build))
 		PG_RETURN_NULL();
 	if (strcmp(build.state, MTM_STATE_QUEUED) == 0)

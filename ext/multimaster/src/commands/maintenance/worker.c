@@ -42,6 +42,7 @@
 #include "utils/portal.h"
 #include "utils/snapmgr.h"
 
+#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/portal.h"
 #include "base/compat/proc.h"
@@ -501,6 +502,7 @@ lock_wait_ms(int procno)
 Datum
 mtm_builder_lock_wait(PG_FUNCTION_ARGS)
 {
+	mtm_require_member();
 	PG_RETURN_INT64(lock_wait_ms(my_builder()));
 }
 

@@ -33,6 +33,7 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/proc.h"
 #include "locks/manager/lock.h"
@@ -110,10 +111,7 @@ mtm_sequence_is_before(PG_FUNCTION_ARGS)
 	MtmPosition granted;
 	MtmAdvance	advance;
 
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser or replication role to call mtm.sequence_is_before()")));
+	mtm_require_member();
 	if (!mtm_capture_active() || !OidIsValid(relid) || !ConditionalLockRelationOid(relid, AccessShareLock))
 		PG_RETURN_BOOL(false);
 	advance = mtm_advance_to(relid, PG_GETARG_INT64(2), PG_GETARG_BOOL(3));

@@ -43,6 +43,7 @@
 #include "base/compat/timeouts.h"
 #include "base/compat/wait_events.h"
 #include "base/node/node.h"
+#include "base/peer/member_role.h"
 #include "received.h"
 #include "renewal.h"
 #include "stranger.h"
@@ -59,17 +60,13 @@ check_caller(int from, uint64 cluster)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("multimaster is not loaded"),
 				 errhint("Put multimaster first in shared_preload_libraries and restart the server.")));
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied to act as a node of the cluster"),
-				 errhint("Use a role with the REPLICATION attribute in the nodes' connection strings.")));
 	mtm_require_started();
 	mtm_copied_refuse(ERROR, ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 	if (mtm_shared->my_id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is not in a cluster")));
+	mtm_require_member_link(from);
 	if (mtm_shared->cluster != cluster && mtm_renewal_is_former(cluster))
 		ereport(ERROR,
 				(errcode(MTM_GIVEN_UP),

@@ -17,6 +17,7 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
+#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "claims_private.h"
 
@@ -167,8 +168,7 @@ mtm_node_locks(PG_FUNCTION_ARGS)
 	ListCell   *lc;
 
 	mtm_require_loaded();
-	/* the other nodes' role need not have more than REPLICATION */
-	if (!has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS) && !has_rolreplication(GetUserId()))
+	if (!has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_STATS) && !mtm_acts_as_member())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to show cluster-wide locks"),

@@ -28,6 +28,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/locks.h"
+#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "table_lock_private.h"
 
@@ -61,11 +62,7 @@ static void
 require_peer(void)
 {
 	mtm_require_loaded();
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("permission denied to act as a node of the cluster"),
-				 errhint("Use LOCK TABLE.")));
+	mtm_require_member();
 	if (!mtm_capture_active() || MyProcPort == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -1,0 +1,118 @@
+# Who may call each function of the extensions, and how nodes whose role is not a superuser
+# recognize each other.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmFunctionRights;
+use MtmServer qw(pg_program run_as_server);
+use MtmSession;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, referee => 1, in_home => 1);
+
+sub leader
+{
+	my $id;
+	poll_until(60, sub { ($id = ($c->try(1, 'SELECT leader_id FROM mtm.status()'))[0]) =~ /^[12]$/ }) or timed_out('no node leads');
+	return $id;
+}
+
+sub login { my ($member, $role) = @_; return MtmSession->new($c->uri($member) . " user=$role"); }
+
+# With a service file of its own.  The sandbox would not pass the variable on.
+sub start_with_service
+{
+	my ($member) = @_;
+	my $data = "$c->{dir}/" . ($member eq 'referee' ? 'referee' : "node$member");
+	open my $file, '>', "$data.services" or die $!;
+	print $file "[peer]\nuser=from_$member\n";
+	chmod 0644, $file;
+	close $file or die $!;
+	return run_as_server('env', "PGSERVICEFILE=$data.services", pg_program('pg_ctl'), '-ws', '-D', $data, '-l', "$data.log", 'start');
+}
+
+sub links_are
+{
+	my ($member, $roles, $name) = @_;
+	my $query = "SELECT string_agg(usename, ' ' ORDER BY query) FROM pg_stat_activity WHERE query LIKE 'link of node %'";
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return ok(poll_until(30, sub { ($c->try_anyway($member, $query))[0] eq $roles }), $name);
+}
+
+# Only a superuser could forward this to the leader
+sub switch_to
+{
+	my ($member, $option) = @_;
+	$c->wait_online(60, 1, 2, 'referee') or timed_out('the members are not online');
+	return $c->query(leader(), sprintf q{SELECT mtm.alter_node(%d, '%s')}, $member eq 'referee' ? 3 : $member, $c->uri($member) =~ s/user=\S+/$option/r);
+}
+
+create_roles($c, $_) for 1, 'referee';
+$c->query(1, 'CREATE EXTENSION bdr');
+$c->sync;
+$c->set_leader(1);
+switch_to($_, 'user=member') for 2, 'referee';
+links_are($_, 'member member', "$_ accepts a role that it learns of only over that link") for 2, 'referee';
+ok($c->wait_online(60, 1, 2, 'referee'), 'all are online');
+
+# ---- every function ----
+
+function_rights_hold($c, $_) for 2, 'referee';
+is(join(' ', functions_not_found()), '', 'all listed functions exist');
+
+# ---- other ways to pass for a member ----
+
+my $act = 'SELECT mtm.cancel_build(0)';
+$c->query(1, "GRANT member, pg_write_all_data TO capture; ALTER ROLE capture SET statement_timeout = '1h';
+	CREATE FUNCTION as_member() RETURNS void SECURITY DEFINER LANGUAGE sql AS '$act'; ALTER FUNCTION as_member OWNER TO member");
+$c->sync;
+my $capture = login(2, 'capture application_name=multimaster');
+is($capture->query('SHOW statement_timeout'), '1h', "a node's name does not override the settings of a role");
+is($capture->state('DELETE FROM mtm.subscription_progress'), '55000', "nor open the extension's tables");
+is($capture->state($_), '42501', "refused: $_") for 'CALL mtm.peer_link(1, 0, 0)', $act, 'SELECT as_member()', "SET ROLE member; $act";
+like(($c->try(2, "SET ROLE capture; $act"))[1], qr/^42501/, "a superuser's session does not lend its rights");
+is(login(2, 'member')->state("SELECT mtm.queue_statement(1, 'postgres', '$_', 0, '{}')"), '42501', "the nodes' role cannot queue $_")
+	for 'ALTER ROLE member SUPERUSER', 'REINDEX TABLE t; ALTER ROLE member SUPERUSER';
+like(($c->try(1, 'ALTER ROLE member NOREPLICATION'))[1], qr/^55006/, "the nodes' role keeps REPLICATION");
+
+sub replication_command
+{
+	my ($options, $command) = @_;
+	return (MtmCluster::run_program(pg_program('psql'), '-Xc', $command, $c->uri(2) . " $options"))[0];
+}
+my $borrow = 'replication=database application_name=multimaster options=\' --multimaster_borrow_slot=on\'';
+is(replication_command("user=capture replication=$_", 'IDENTIFY_SYSTEM'), 0, "REPLICATION is enough for replication=$_") for qw(true database);
+is(replication_command("user=member $borrow", 'SELECT'), 0, 'a member can borrow a WAL sender slot');
+isnt(replication_command("user=capture $borrow", 'SELECT'), 0, 'another role cannot');
+
+# ---- the user name is not in the connection string, and differs between the servers ----
+
+$c->query(1, join '; ', map { "CREATE ROLE from_$_ LOGIN REPLICATION" } 1, 2, 'referee');
+$c->sync;
+$c->stop;
+start_with_service($_) for 1, 2, 'referee';
+switch_to(2, 'service=peer');
+links_are(2, 'from_1 from_referee', 'each member links with the role of its service file');
+ok($c->wait_online(60), 'the nodes are online');
+is(($c->try(1, $_))[1], '', $_) for 'ALTER TABLE t ADD x int', 'VACUUM FULL t';
+is(login(2, 'from_2')->state($act), '', 'a node can log in to itself');
+is(login(2, $_)->state('CALL mtm.peer_link(1, 0, 0)'), '42501', "$_ is refused") for qw(capture member);
+
+# ---- the role changes while a member is down ----
+
+$c->stop('referee');
+ok($c->wait_online(60), 'the nodes work without the referee');
+$c->query(leader(), sprintf q{SELECT mtm.alter_node(2, '%s')}, $c->uri(2));
+$c->stop(2);
+$c->stop(1);
+start_with_service($_) for 2, 'referee';
+links_are(2, 'postgres', 'it comes back with the former role, and learns the new one');
+ok($c->wait_online(60, 2, 'referee'), 'the two form a majority');
+start_with_service(1);
+ok($c->wait_online(60), 'all are online again');
+
+done_testing();
