@@ -48,6 +48,7 @@
 #include "base/compat/redirect.h"
 #include "commands/maintenance/concurrent.h"
 #include "commands/ddl/ddl.h"
+#include "commands/ddl/waits.h"
 #include "capture/bypass/guard.h"
 #include "hooks.h"
 #include "async/journal/journal.h"
@@ -464,6 +465,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 	mtm_reads_subtransaction(event);
 	if (event == SUBXACT_EVENT_ABORT_SUB)
 		mtm_output_abort();
+	mtm_ddl_waits_subtransaction(event, subid);
 	mtm_row_claims_subtransaction(event, subid);
 	mtm_row_fence_subtransaction(event, subid);
 	mtm_triggers_subtransaction(event, subid);

@@ -7,6 +7,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
+use MtmFunctionRights;
 use MtmServer;
 use Test::More;
 
@@ -120,5 +121,36 @@ runs_as_owners('the copy for a joining node',
 	sub { $three->query(sprintf('SELECT mtm.join_cluster($$%s$$, $$three$$, $$%s$$)', $c->uri(1), $uri)) });
 unlike($third->log, qr/runs as postgres/, 'that node has not run the code as a superuser either');
 is($three->query('SELECT count(*) FROM tenant.t'), 2, 'it has all rows');
+
+# ---- statements that are refused or do nothing block nobody ----
+
+create_roles($c, 1);
+$c->query(1, 'CREATE TABLE keyless (n int)');
+$c->sync;
+my $visitor = MtmSession->new($c->uri(1) . ' user=ordinary');
+$visitor->query("SET lock_timeout = '5s'; BEGIN; DROP PUBLICATION IF EXISTS missing; DROP TABLE IF EXISTS missing");
+is(($c->try(2, "SET lock_timeout = '5s'; COMMENT ON TABLE t IS 'free'"))[1], '', 'DDL does not wait for statements that have done nothing');
+$visitor->query('COMMIT');
+my $writer = $c->session(2);
+$writer->query('BEGIN; ALTER TABLE t ADD y int');
+is($visitor->state('DROP TABLE IF EXISTS missing') . $visitor->state('DROP TABLE t'), '42501', 'neither kind waits for a migration');
+$writer->query('ROLLBACK; BEGIN; INSERT INTO t VALUES (0); INSERT INTO keyless VALUES (0)');
+is($visitor->state($_), '42501', "refused without waiting for a writer: $_")
+	for 'REVOKE ALL ON t FROM PUBLIC', 'TRUNCATE keyless', 'SET multimaster.ddl_precedence = on; ALTER TABLE t ADD x int', 'ALTER SCHEMA pay RENAME TO p';
+is($writer->state('COMMIT'), '', 'which commits');
+
+# ---- who may call the functions of this mode ----
+
+function_rights_hold($c, 1, qr/merge$|delta/);
+my $node_1_as = sub { sprintf q{SELECT mtm.alter_node(1, '%s user=%s')}, $c->uri(1), $_[0] };
+$c->query(1, "GRANT EXECUTE ON ROUTINE mtm.$_ TO member, capture") for qw(read_journal wait_for_news);
+$c->query(2, $node_1_as->('member'));
+ok(poll_until(30, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'member'") >= 2 }), 'the nodes use another role');
+$c->query(1, 'INSERT INTO t VALUES (-1)');
+$c->everywhere_is('SELECT count(*) FROM t', 2, 'which can read the journal');
+is(MtmSession->new($c->uri(1) . ' user=capture')->state("SELECT mtm.read_journal(cluster_id, 2, 0, 0, '{}', 1) FROM mtm.status()"), '42501',
+	'REPLICATION is not enough for that');
+$c->query(2, $node_1_as->('postgres'));
+$c->sync;
 
 done_testing();

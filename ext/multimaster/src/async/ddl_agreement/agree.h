@@ -63,6 +63,10 @@ extern void mtm_agree_before_write(Oid relid, bool uses_definitions);
 extern void mtm_agree_before_change(Oid relid);
 /* Does this transaction hold the gate of all nodes? */
 extern bool mtm_agree_has_begun(void);
+/* Would DDL have to wait for another transaction, although this node has executed all committed DDL? */
+extern bool mtm_agree_would_queue(void);
+/* Reopens the nodes, if the statement that has closed them has changed nothing */
+extern void mtm_agree_withdraw(void);
 /* Would DDL need the gate, which this transaction does not hold? */
 extern bool mtm_agree_is_missing(void);
 /* Then in COMMIT, with the entry in this node's journal: have it stored by all */

@@ -219,6 +219,23 @@ mtm_agree_transaction(XactEvent event)
 		end_sessions();
 }
 
+bool
+mtm_agree_would_queue(void)
+{
+	if (closed || mtm_journal->closed_by == 0 || mtm_statements_unsettled(SnapshotSelf) != 0)
+		return false;
+	mtm_agree_see_definitions();
+	return true;
+}
+
+void
+mtm_agree_withdraw(void)
+{
+	if (may_linger)
+		keep_sessions();
+	end_sessions();
+}
+
 /* A1.  Those that began within a subtransaction have greater ids */
 void
 mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)

@@ -28,6 +28,7 @@
 
 #include "base/compat/ownership.h"
 #include "consensus/commit_order/turn.h"
+#include "locks/manager/ddl_claims.h"
 #include "database_private.h"
 
 #define MAX_ATTEMPTS	20
@@ -172,16 +173,22 @@ replace_local_template(MtmUtility *call, Oid template)
 	}
 }
 
+/* The error is PostgreSQL's own */
+static void
+require_acceptable(MtmUtility *call, Oid subject)
+{
+	if (is_acceptable(call->pstmt->utilityStmt, subject))
+		return;
+	mtm_utility_next(call);
+	raise_overtaken(call->pstmt->utilityStmt);
+}
+
 static void
 run_replicated(MtmUtility *call, MtmDatabase subject)
 {
 	const Node *stmt = call->pstmt->utilityStmt;
 
-	if (!is_acceptable(stmt, subject.oid))
-	{
-		mtm_utility_next(call);
-		raise_overtaken(stmt);
-	}
+	require_acceptable(call, subject.oid);
 	if (IsA(stmt, DropdbStmt))
 		mtm_db_perform(action_for(stmt, "drop", subject.id));
 	else if (is_further(subject))
@@ -302,8 +309,12 @@ mtm_db_statement(MtmUtility *call)
 	/* it comes from a trigger, whose origin has sent an action if one is needed */
 	if (mtm_am_applier)
 		return true;
+	/* it is refused before it queues for the lock, but not because this node lags */
+	if (is_replicated(stmt) && !is_acceptable(stmt, subject_of(stmt).oid))
+		mtm_ddl_claims_catch_up();
 	if (is_replicated(stmt))
 	{
+		require_acceptable(call, subject_of(stmt).oid);
 		mtm_db_lock_list();
 		/* the wait may have changed that */
 		if (is_replicated(stmt))

@@ -26,6 +26,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
 #include "commands/tablecmds.h"
+#include "miscadmin.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
@@ -218,8 +219,16 @@ tables_with_names(void)
 	return relids;
 }
 
+/* Closing a table stops its writers, so the privilege check comes first */
+static void
+check_privileges(const MtmUtility *call)
+{
+	if (!superuser())
+		(void) mtm_ddl_probe(call, true);
+}
+
 void
-mtm_confine_statement(Node *stmt)
+mtm_confine_statement(Node *stmt, const MtmUtility *call)
 {
 	Effects		effects = {0};
 	const bool	takes_locks = mtm_agree_begin_confined() && mtm_agree_takes_locks();
@@ -236,16 +245,23 @@ mtm_confine_statement(Node *stmt)
 	if (!is_confined(stmt, &effects))
 	{
 		if (!takes_locks)
+		{
+			check_privileges(call);
 			mtm_agree_begin();
+		}
 		mtm_agree_hold_all();
 		mtm_agree_close(NIL, NIL);
 		return;
 	}
 	tables = takes_locks ? unlocked_targets(stmt) : list_concat(unlocked_targets(stmt), named_tables(stmt));
+	if (effects.removes_names)
+		tables = list_concat(tables, tables_with_names());
+	if (tables != NIL)
+		check_privileges(call);
 	if (only_locks)
 		mtm_agree_close(NIL, tables);
 	else
-		mtm_agree_close(effects.removes_names ? list_concat(tables, tables_with_names()) : tables, NIL);
+		mtm_agree_close(tables, NIL);
 }
 
 void

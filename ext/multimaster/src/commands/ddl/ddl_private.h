@@ -225,7 +225,7 @@ extern bool mtm_role_login_only(const Node *stmt);
 extern void mtm_role_login_run(MtmUtility *call, MtmDdlScope *scope);
 
 /* confine.c: closes the tables that the statement needs on all nodes */
-extern void mtm_confine_statement(Node *stmt);
+extern void mtm_confine_statement(Node *stmt, const MtmUtility *call);
 
 /* lock_tables.c: locks what the statement renames under its writers' feet */
 extern void mtm_lock_before_rename(Node *stmt);
@@ -236,8 +236,10 @@ extern void mtm_cluster_statement(const ClusterStmt *stmt);
 /* After LOCK TABLE */
 extern void mtm_lock_statement(const LockStmt *stmt);
 
-/* waits.c: returns when no other transaction is in the statement's way, as far as that can be arranged */
-extern void mtm_ddl_wait(Node *stmt, bool changes_definitions);
+/* Changes with each row that is written, in the catalogs too */
+extern CommandId mtm_ddl_count_changes(void);
+/* probe.c: true if it is certain to fail or do nothing.  With raise_denial, the lack of a privilege is an error. */
+extern bool mtm_ddl_probe(const MtmUtility *call, bool raise_denial);
 
 /* fence.c */
 /* Of the transaction that is alone with its DDL.  No transaction is ever certified with it. */
@@ -247,8 +249,9 @@ extern List *mtm_ddl_tables(Node *stmt);
 /* Fences those, unless stmt is NULL, and that key if alone is set.  Returns false if it has got none of them. */
 extern bool mtm_fence_get(Node *stmt, bool alone, TimestampTz deadline);
 extern void mtm_fence_pre_commit(void);
-/* Raises no error */
-extern void mtm_fence_release(void);
+extern int	mtm_fence_count(void);
+/* Keeps that many of the oldest fences.  Raises no error. */
+extern void mtm_fence_release(int keep);
 extern void mtm_ddl_fence_init(void);
 
 /* row_source.c */

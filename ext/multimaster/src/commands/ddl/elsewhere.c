@@ -21,6 +21,7 @@
 #include "commands/database/database.h"
 #include "consensus/commit_order/turn.h"
 #include "ddl_private.h"
+#include "waits.h"
 
 static bool
 in_other_database(void)
@@ -81,12 +82,15 @@ mtm_ddl_run_elsewhere(MtmUtility *call)
 	bool		password = (IsA(stmt, CreateRoleStmt) || IsA(stmt, AlterRoleStmt)) &&
 		mtm_role_has_password(stmt);
 	MtmOverlap	overlap = {0};
+	MtmDdlMark	before;
 
 	mtm_writeset_begin();
-	mtm_ddl_wait(stmt, true);
+	before = mtm_ddl_wait(stmt, call, true);
 	mtm_db_keys_statement(stmt);
 	mtm_overlap_begin(&overlap, call);
 	mtm_utility_next(call);
+	if (mtm_ddl_release_if_unchanged(stmt, &before))
+		return;
 	mtm_keep_nodes_role(stmt);
 	mtm_check_peers_have(stmt, mtm_writeset_is_empty());
 	mtm_writeset_note_ddl();

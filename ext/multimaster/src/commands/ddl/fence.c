@@ -11,7 +11,7 @@
  * F1. The fence only saves retries.  If it cannot be had within multimaster.ddl_fence_timeout, or is lost,
  *	   the statement runs without it, and certification decides.
  * F2. A transaction that has a fence does not wait for another one, so there are no deadlocks.
- * F3. It is given up when the transaction ends.  If that message is lost, it ends with its timeout.
+ * F3. It is given up when the transaction ends, or earlier (waits.c, W6).  If that message is lost, it ends with its timeout.
  * F4. A user gets a fence only around a table that the statement is going to lock.
  *
  *-------------------------------------------------------------------------
@@ -89,12 +89,20 @@ release_and_wait(void)
 	(void) wait_for_answer(&index);
 }
 
-void
-mtm_fence_release(void)
+int
+mtm_fence_count(void)
 {
-	n_keys = 0;
+	return n_keys;
+}
+
+void
+mtm_fence_release(int keep)
+{
+	if (keep > 0 && keep >= n_keys)
+		return;
+	n_keys = keep;
 	if (asked)
-		ask(NULL, 0);
+		ask(keys, n_keys);
 }
 
 void

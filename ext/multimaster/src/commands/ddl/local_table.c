@@ -222,7 +222,8 @@ begin_change(Oid relid, const char *function)
 	if (!mtm_owns_relation(relid, GetUserId()))
 		aclcheck_error(ACLCHECK_NOT_OWNER, OBJECT_TABLE, get_rel_name(relid));
 
-	if (mtm_capture_active())
+	/* any role can own a temporary table, which is refused below */
+	if (mtm_capture_active() && get_rel_persistence(relid) == RELPERSISTENCE_PERMANENT)
 		mtm_ddl_fence_tables(list_make1_oid(relid));
 	/* keeps writers out, so each write is on one side of the change */
 	top = relation_open(relid, ShareRowExclusiveLock);

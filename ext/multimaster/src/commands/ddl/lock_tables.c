@@ -49,6 +49,7 @@
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
 #include "ddl_private.h"
+#include "waits.h"
 
 static List *
 tables_in_schema(Oid nsp)
@@ -316,5 +317,5 @@ mtm_ddl_fence_tables(List *relids)
 			stmt->relations = lappend(stmt->relations, makeRangeVar(get_namespace_name(get_rel_namespace(lfirst_oid(lc))), name, -1));
 	}
 	mtm_writeset_begin();
-	mtm_ddl_wait((Node *) stmt, true);
+	(void) mtm_ddl_wait((Node *) stmt, NULL, true);
 }

@@ -20,6 +20,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_inherits.h"
 #include "miscadmin.h"
+#include "utils/acl.h"
 
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
@@ -42,7 +43,7 @@ mtm_truncate_needs_all(const TruncateStmt *stmt)
 	{
 		Oid			relid = RangeVarGetRelid(lfirst_node(RangeVar, lc), NoLock, true);
 
-		if (!OidIsValid(relid))
+		if (!OidIsValid(relid) || pg_class_aclcheck(relid, GetUserId(), ACL_TRUNCATE) != ACLCHECK_OK)
 			continue;
 		foreach(lc2, find_all_inheritors(relid, NoLock, NULL))
 		{

@@ -43,6 +43,7 @@
 #include "commands/wal/wal.h"
 #include "consensus/commit_order/turn.h"
 #include "ddl_private.h"
+#include "waits.h"
 
 MtmDdlScope *mtm_ddl_scope = NULL;
 
@@ -78,12 +79,8 @@ made_only_temporary(const Node *stmt, const MtmDdlScope *scope)
 	return temporary;
 }
 
-/*
- * Changes with each row that is written, in the catalogs, too.  CREATE ... IF NOT
- * EXISTS of what exists writes none.
- */
-static CommandId
-count_changes(void)
+CommandId
+mtm_ddl_count_changes(void)
 {
 	CommandCounterIncrement();
 	return GetCurrentCommandId(false);
@@ -136,7 +133,7 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	if (!mtm_materialized_keeps_readers(stmt))
 		mtm_statement_record_parsed(stmt, text != NULL ? text : mtm_statement_text(call->pstmt, call->query_string));
 	end = mtm_writeset_size();
-	changes = count_changes();
+	changes = mtm_ddl_count_changes();
 
 	if (mtm_materialized_keeps_readers(stmt))
 		mtm_materialized_refresh_concurrently(call);
@@ -159,7 +156,7 @@ run_replicated(MtmUtility *call, MtmDdlScope *scope)
 	 * Applications do this whenever they start: no reason to be in anybody's way.  But
 	 * what roles have may differ between nodes (elsewhere.c).
 	 */
-	if (count_changes() == changes && afterwards == NULL &&
+	if (mtm_ddl_count_changes() == changes && afterwards == NULL &&
 		!IsA(stmt, DropOwnedStmt) && !IsA(stmt, ReassignOwnedStmt) &&
 		mtm_writeset_take_back(mark, end))
 		return;
@@ -468,6 +465,7 @@ process(MtmUtility *call)
 	Node	   *stmt = call->pstmt->utilityStmt;
 	ProcessUtilityContext context = call->context;
 	MtmDdlScope scope = {0};
+	MtmDdlMark	before = {0};
 	const ClassRules *rule;
 	bool		own = own_statement;
 	bool		collects;
@@ -519,13 +517,13 @@ process(MtmUtility *call)
 		may_overlap = rules[scope.class].defines;
 	/* the lock would block the merge, which the rest of a DDL transaction waits for */
 	if (IsA(stmt, LockStmt) && mtm_agree_is_confined())
-		mtm_confine_statement(stmt);
+		mtm_confine_statement(stmt, NULL);
 	rule = &rules[scope.class];
 	if (rule->fenced)
 	{
 		mtm_writeset_begin();
 		/* before scope.seen: what comes meanwhile is no conflict */
-		mtm_ddl_wait(stmt, rule->defines);
+		before = mtm_ddl_wait(stmt, call, rule->defines);
 	}
 	if (rule->defines)
 	{
@@ -566,6 +564,8 @@ process(MtmUtility *call)
 			mtm_result_end();
 	}
 	PG_END_TRY();
+	if (rule->defines)
+		(void) mtm_ddl_release_if_unchanged(stmt, &before);
 }
 
 /* Each write of such a statement is looked at by itself */

@@ -16,6 +16,9 @@
  * W5. With multimaster.ddl_precedence, a statement gets a fence around its tables instead of their locks
  *	   (fence.c).  It is also alone in the cluster, by a fence around a key that no table has.  Whoever
  *	   takes a turn takes that fence too.
+ * W6. One server has none of these locks, so only a statement that changes something may block others with them.  They
+ *	   are released if it has changed nothing or is rolled back.  It stays in a queue only if probe.c shows that it
+ *	   passes its checks.
  *
  *-------------------------------------------------------------------------
  */
@@ -28,6 +31,7 @@
 #include "nodes/makefuncs.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/resowner.h"
 #include "utils/timestamp.h"
 
@@ -35,12 +39,16 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
 #include "base/compat/proc.h"
+#include "locks/manager/ddl_claims.h"
 #include "locks/tables/table_lock.h"
 #include "ddl_private.h"
+#include "waits.h"
 
 #define RETRY_MS		10
 /* Between two checks whether the holder of a lock waits for us */
 #define DEADLOCK_MS		100
+/* W6: a shorter wait is not worth a probe */
+#define UNPROBED_MS		100
 /* A restore must not fill PostgreSQL's lock table with them */
 #define MAX_NAME_LOCKS	32
 
@@ -58,6 +66,9 @@ static bool is_exclusive = false;
 static int	claims_before_turn = NO_TURN;
 static int	locks_before_turn;
 
+/* W6: an MtmDdlMark for the first statement of each subtransaction, in TopTransactionContext */
+static List *marks = NIL;
+
 /* ---- locks on this node ---- */
 
 /* As commands/maintenance/in_turn.c does: what looks for advisory locks does not find it */
@@ -68,7 +79,7 @@ set_tag(LOCKTAG *tag, uint64 key)
 	tag->locktag_type = LOCKTAG_USERLOCK;
 }
 
-/* For the whole transaction, whatever becomes of its subtransactions */
+/* The top transaction owns it, so that release_locks() works at any level */
 static bool
 take_lock(const LOCKTAG *tag, LOCKMODE mode)
 {
@@ -152,8 +163,9 @@ mtm_ddl_waits_transaction(XactEvent event)
 		case XACT_EVENT_PREPARE:
 			preparing = not_alone = is_exclusive = false;
 			n_locks = 0;
+			marks = NIL;
 			claims_before_turn = NO_TURN;
-			mtm_fence_release();
+			mtm_fence_release(0);
 			break;
 		case XACT_EVENT_PRE_COMMIT:
 			mtm_fence_pre_commit();
@@ -166,6 +178,64 @@ mtm_ddl_waits_transaction(XactEvent event)
 		default:
 			break;
 	}
+}
+
+/* ---- releasing them early (W6) ---- */
+
+static MtmDdlMark
+set_mark(void)
+{
+	const MtmDdlMark mark = {
+		.subid = GetCurrentSubTransactionId(),.lxid = mtm_proc_lxid(MyProc),.n_claims = mtm_row_claims_count(),.n_locks = n_locks,
+		.n_fences = mtm_fence_count(),.is_exclusive = is_exclusive,.has_agreement = mtm_agree_has_begun()
+	};
+
+	if (IsSubTransaction() && (marks == NIL || ((MtmDdlMark *) llast(marks))->subid < mark.subid))
+	{
+		MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+		marks = lappend(marks, memcpy(palloc(sizeof(mark)), &mark, sizeof(mark)));
+		MemoryContextSwitchTo(old);
+	}
+	return mark;
+}
+
+static void
+return_to(const MtmDdlMark *mark)
+{
+	release_locks(mark->n_locks);
+	mtm_fence_release(mark->n_fences);
+	is_exclusive = mark->is_exclusive;
+	if (n_locks == 0)
+		mtm_head_start_end();
+}
+
+/* The locks at the leader and the agreement of an asynchronous cluster follow subtransactions by themselves */
+void
+mtm_ddl_waits_subtransaction(SubXactEvent event, SubTransactionId subid)
+{
+	while (event == SUBXACT_EVENT_ABORT_SUB && marks != NIL && ((MtmDdlMark *) llast(marks))->subid >= subid)
+	{
+		return_to(llast(marks));
+		pfree(llast(marks));
+		marks = list_delete_last(marks);
+	}
+}
+
+bool
+mtm_ddl_release_if_unchanged(Node *stmt, const MtmDdlMark *mark)
+{
+	if (mark->lxid != mtm_proc_lxid(MyProc) || mark->writeset_size != mtm_writeset_size() || mark->command != mtm_ddl_count_changes())
+		return false;
+	/* its table locks remain, and must not outlast the fences or the agreement that they rest on */
+	if (mtm_table_locks_apply() && mtm_claims_apply())
+		mtm_ddl_claims_release(mark->n_claims);
+	else if (mtm_table_locks_any() || mtm_ddl_locks(stmt) != NIL)
+		return true;
+	else if (mtm_agree_has_begun() && !mark->has_agreement)
+		mtm_agree_withdraw();
+	return_to(mark);
+	return true;
 }
 
 /* ---- timeouts ---- */
@@ -240,7 +310,7 @@ mtm_ddl_release_turn(void)
 		return;
 	mtm_row_claims_truncate(claims_before_turn);
 	release_locks(locks_before_turn);
-	mtm_fence_release();
+	mtm_fence_release(0);
 	claims_before_turn = NO_TURN;
 }
 
@@ -310,19 +380,43 @@ lock_definitions(uint64 key, bool exclusive)
 	return locked;
 }
 
-static void
-lock_name(const char *schema, const char *name, bool exclusive)
+/*
+ * W6.  Is the lock busy, while the statement is going to fail or do nothing?  It may be held afterwards if not.
+ * *unprobed is the statement, and becomes NULL when it is known to need its locks.
+ */
+static bool
+would_queue_needlessly(const MtmUtility **unprobed, uint64 key, bool exclusive)
+{
+	const int	n_claims = mtm_row_claims_count();
+	const MtmUtility *call = *unprobed;
+
+	if (call == NULL ||
+		(mtm_table_lock_definitions(key, exclusive, UNPROBED_MS) &&
+		 (n_locks >= MAX_NAME_LOCKS || await_lock(key, exclusive ? ExclusiveLock : ShareLock, DT_NOBEGIN))))
+		return false;
+	mtm_row_claims_truncate(n_claims);
+	mtm_ddl_claims_catch_up();
+	*unprobed = NULL;
+	return mtm_ddl_probe(call, false);
+}
+
+/* Returns false if the statement needs no locks */
+static bool
+lock_name(const MtmUtility **unprobed, const char *schema, const char *name, bool exclusive)
 {
 	const uint64 key = mtm_relation_key(schema != NULL ? schema : "", name) ^ MTM_DDL_OPEN_KEY;
 
+	if (would_queue_needlessly(unprobed, key, exclusive))
+		return false;
 	if (n_locks < MAX_NAME_LOCKS)
 		(void) lock_definitions(key, exclusive);
 	else
 		(void) mtm_table_lock_definitions(key, exclusive, 0);
+	return true;
 }
 
 static void
-lock_everywhere(Node *stmt, bool changes_definitions)
+lock_everywhere(Node *stmt, const MtmUtility *unprobed, bool changes_definitions)
 {
 	const bool	needless = is_needless(stmt);
 	const MtmFootprint *footprint = changes_definitions && !needless && !not_alone ? mtm_footprint_of(stmt) : NULL;
@@ -338,6 +432,8 @@ lock_everywhere(Node *stmt, bool changes_definitions)
 	if (footprint != NULL)
 	{
 		mtm_head_start_await(mtm_ddl_fence_timeout);
+		if (would_queue_needlessly(&unprobed, MTM_DDL_OPEN_KEY, exclusive))
+			return;
 		not_alone = !lock_definitions(MTM_DDL_OPEN_KEY, exclusive);
 	}
 	AcceptInvalidationMessages();
@@ -356,9 +452,9 @@ lock_everywhere(Node *stmt, bool changes_definitions)
 		if (target->schemaname == NULL &&
 			(IsA(stmt, CommentStmt) || (IsA(stmt, GrantStmt) && ((GrantStmt *) stmt)->is_grant && !footprint->whole_schemas)))
 			target = makeRangeVar(target->relname, "", -1);
-		if (target->schemaname != NULL)
-			lock_name(NULL, target->schemaname, false);
-		lock_name(target->schemaname, target->relname, true);
+		if ((target->schemaname != NULL && !lock_name(&unprobed, NULL, target->schemaname, false)) ||
+			!lock_name(&unprobed, target->schemaname, target->relname, true))
+			return;
 	}
 	AcceptInvalidationMessages();
 	/* the transaction that had a name may have created a table */
@@ -384,17 +480,22 @@ take_precedence(Node *stmt, bool changes_definitions)
 	AcceptInvalidationMessages();
 }
 
-void
-mtm_ddl_wait(Node *stmt, bool changes_definitions)
+MtmDdlMark
+mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 {
+	MtmDdlMark	mark = set_mark();
+
 	if (mtm_shared->eventual)
 	{
-		if ((changes_definitions && !is_needless(stmt)) ||
+		if ((changes_definitions && !is_needless(stmt) && !(mtm_agree_would_queue() && mtm_ddl_probe(call, false))) ||
 			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
-			mtm_confine_statement(stmt);
+			mtm_confine_statement(stmt, call);
 	}
 	else if (mtm_table_locks_apply() && mtm_serves())
-		lock_everywhere(stmt, changes_definitions);
+		lock_everywhere(stmt, call, changes_definitions);
 	else if (mtm_ddl_fence_timeout > 0 && mtm_shared->node_state == ORDER_NODE_ONLINE && !is_needless(stmt))
 		take_precedence(stmt, changes_definitions);
+	mark.command = mtm_ddl_count_changes();
+	mark.writeset_size = mtm_writeset_size();
+	return mark;
 }

@@ -121,5 +121,7 @@ extern void mtm_head_start_await(int patience_ms);
 extern void mtm_head_start_extend(int ms);
 /* The same for a moment, whoever ends.  Repeat it while waiting for the transactions that have begun. */
 extern void mtm_head_start_pause(void);
+/* This transaction has no DDL any more.  Raises no error. */
+extern void mtm_head_start_end(void);
 
 #endif							/* MTM_OVERLAP_H */

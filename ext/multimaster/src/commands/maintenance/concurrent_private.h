@@ -144,6 +144,8 @@ typedef struct MtmPart
 
 /* NIL: PostgreSQL is to do it as a whole, or to complain */
 extern List *mtm_parts(Node *stmt);
+/* False if PostgreSQL is going to refuse the statement, or to skip all its tables */
+extern bool mtm_parts_are_permitted(Node *stmt, List *parts);
 /* The index that CLUSTER uses by default, or InvalidOid */
 extern Oid	mtm_marked_index(Oid relid);
 /* Text for the other nodes; NULL if it is about nothing that they have */

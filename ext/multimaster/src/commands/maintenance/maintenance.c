@@ -372,9 +372,9 @@ mtm_maintenance(Node *stmt, bool top_level, MtmRunPart run, void *arg)
 	}
 	if (mtm_maintenance_on == MTM_MAINTENANCE_ALL)
 		m.text = mtm_parts_text(stmt);
-	if (m.text != NULL && m.parts == NIL && !IsA(stmt, ReindexStmt))
+	if (!mtm_parts_are_permitted(stmt, m.parts))
 	{
-		/* it does not exist, or is not his: PostgreSQL says so */
+		/* PostgreSQL reports it, and no other maintenance has to wait */
 		run(stmt, arg);
 		return;
 	}

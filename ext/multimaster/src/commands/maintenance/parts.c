@@ -88,11 +88,19 @@ range_var(Oid relid)
 	return makeRangeVar(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), -1);
 }
 
+static bool
+may_maintain(const RangeVar *name)
+{
+	const Oid	relid = RangeVarGetRelid(name, NoLock, true);
+
+	return OidIsValid(relid) && mtm_may_maintain(relid, GetUserId());
+}
+
 /* Waits for DDL that may give the name to another table.  mtm_parts() releases the lock. */
 static Oid
 look_up(const RangeVar *name)
 {
-	return RangeVarGetRelid(name, AccessShareLock, true);
+	return may_maintain(name) ? RangeVarGetRelid(name, AccessShareLock, true) : InvalidOid;
 }
 
 /* The applier has nothing to do with it */
@@ -371,6 +379,19 @@ has_indexes(Oid relid)
 	return result;
 }
 
+/* Sets *nsp if the statement names a schema */
+static bool
+may_reindex_many(const ReindexStmt *stmt, Oid *nsp)
+{
+	if (stmt->kind == REINDEX_OBJECT_SCHEMA)
+	{
+		*nsp = get_namespace_oid(stmt->name, true);
+		return OidIsValid(*nsp) && (mtm_owns_schema(*nsp, GetUserId()) || mtm_may_maintain_all(GetUserId()));
+	}
+	return (stmt->name == NULL || get_database_oid(stmt->name, true) == MyDatabaseId) &&
+		(mtm_owns_database(MyDatabaseId, GetUserId()) || mtm_may_maintain_all(GetUserId()));
+}
+
 static List *
 reindex_many(const ReindexStmt *stmt)
 {
@@ -381,16 +402,7 @@ reindex_many(const ReindexStmt *stmt)
 
 	foreach(lc, stmt->params)
 		moves |= strcmp(lfirst_node(DefElem, lc)->defname, "tablespace") == 0;
-	if (stmt->kind == REINDEX_OBJECT_SCHEMA)
-	{
-		nsp = get_namespace_oid(stmt->name, true);
-		if (!OidIsValid(nsp))
-			return NIL;
-	}
-	else if (stmt->name != NULL && get_database_oid(stmt->name, true) != MyDatabaseId)
-		return NIL;
-	if (!(OidIsValid(nsp) ? mtm_owns_schema(nsp, GetUserId()) : mtm_owns_database(MyDatabaseId, GetUserId())) &&
-		!mtm_may_maintain_all(GetUserId()))
+	if (!may_reindex_many(stmt, &nsp))
 		return NIL;
 	foreach(lc, all_relations(false))
 	{
@@ -438,6 +450,25 @@ mtm_parts(Node *stmt)
 	parts = IsA(stmt, ClusterStmt) ? cluster_parts((ClusterStmt *) stmt) : reindex_parts((ReindexStmt *) stmt);
 	mtm_lock_scope_end();
 	return parts;
+}
+
+bool
+mtm_parts_are_permitted(Node *stmt, List *parts)
+{
+	const ReindexStmt *reindex = (ReindexStmt *) stmt;
+	Oid			nsp;
+	ListCell   *lc;
+
+	if (IsA(stmt, ReindexStmt))
+		return reindex->relation != NULL ? may_maintain(reindex->relation) : may_reindex_many(reindex, &nsp);
+	foreach(lc, parts)
+	{
+		const Node *one = ((MtmPart *) lfirst(lc))->stmt;
+
+		if (!IsA(one, VacuumStmt) || may_vacuum(linitial_node(VacuumRelation, ((const VacuumStmt *) one)->rels)->oid))
+			return true;
+	}
+	return false;
 }
 
 /* ---- the text for the other nodes ---- */

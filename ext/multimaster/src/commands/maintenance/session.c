@@ -40,6 +40,7 @@
 #include "catalog/pg_class.h"
 #include "catalog/pg_index.h"
 #include "commands/defrem.h"
+#include "commands/tablecmds.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
@@ -50,6 +51,7 @@
 
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
+#include "base/compat/ownership.h"
 #include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
 #include "commands/ddl_conflicts/overlap.h"
@@ -138,7 +140,7 @@ reindexed_index(const ReindexStmt *stmt)
 	if (stmt->kind != REINDEX_OBJECT_INDEX || !is_concurrent(stmt))
 		return InvalidOid;
 	index = RangeVarGetRelid(stmt->relation, NoLock, true);
-	return OidIsValid(index) && is_invalid(index) ? index : InvalidOid;
+	return OidIsValid(index) && is_invalid(index) && mtm_may_maintain(index, GetUserId()) ? index : InvalidOid;
 }
 
 bool
@@ -149,7 +151,7 @@ mtm_build_makes_valid(const ReindexStmt *stmt)
 	ListCell   *lc;
 	bool		result = false;
 
-	if (!OidIsValid(relid) || is_concurrent(stmt))
+	if (!OidIsValid(relid) || is_concurrent(stmt) || !mtm_may_maintain(relid, GetUserId()))
 		return false;
 	if (stmt->kind == REINDEX_OBJECT_INDEX)
 		return is_invalid(relid);
@@ -221,6 +223,9 @@ mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
 	memset(&current, 0, sizeof(current));
 	current.context = context;
 	current.created = created;
+	/* PostgreSQL's own check, which would come after the wait */
+	if (IsA(stmt, IndexStmt))
+		(void) RangeVarGetRelidExtended(((IndexStmt *) stmt)->relation, NoLock, RVR_MISSING_OK, RangeVarCallbackOwnsRelation, NULL);
 	mtm_overlap_begin_step();
 	/* for the first step, which would abort a VACUUM on another node */
 	if (mtm_claims_apply() && mtm_table_locks_apply() && mtm_serves() && !XactReadOnly)

@@ -20,6 +20,7 @@
 #include "utils/lsyscache.h"
 
 #include "consensus/commit_order/turn.h"
+#include "locks/manager/ddl_claims.h"
 #include "locks/tables/table_lock.h"
 #include "subscription_private.h"
 
@@ -191,10 +192,15 @@ run_and_record(const MtmUtility *call, const char *name)
 	}
 	else if (!IsA(call->pstmt->utilityStmt, CreateSubscriptionStmt))
 	{
-		/* it must not appear before PostgreSQL has looked it up too */
-		exclude_others(InvalidOid);
-		if (OidIsValid(get_subscription_oid(name, true)))
+		const Node *stmt = call->pstmt->utilityStmt;
+		const bool	missing_ok = IsA(stmt, DropSubscriptionStmt) && ((const DropSubscriptionStmt *) stmt)->missing_ok;
+
+		/* PostgreSQL must not look it up again: without the locks, it could appear and be changed on this node alone */
+		mtm_ddl_claims_catch_up();
+		if (OidIsValid(get_subscription_oid(name, missing_ok)))
 			return run_and_record(call, name);
+		ereport(NOTICE, (errmsg("subscription \"%s\" does not exist, skipping", name)));
+		return 0;
 	}
 	mtm_utility_next(call);
 	CommandCounterIncrement();

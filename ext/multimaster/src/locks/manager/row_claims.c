@@ -13,12 +13,14 @@
 #include "access/xact.h"
 #include "utils/guc.h"
 #include "utils/hsearch.h"
+#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "core/certify/bulk.h"
 #include "base/compat/proc.h"
 #include "claims_private.h"
+#include "ddl_claims.h"
 
 /*
  * After this many requests for one table, any command of a client borrows a cover.  That serves the foreign
@@ -37,6 +39,9 @@
 #define PROPOSAL_LOCK_MS	500
 
 #define NO_MODE			(-1)
+
+/* Only ever locked in a shared mode */
+#define CATCH_UP_KEY	UINT64CONST(0x6d746d2063617463)
 
 static const struct config_enum_entry lock_waits_options[] = {
 	{"contended", MTM_LOCK_WAITS_CONTENDED, false},
@@ -58,6 +63,7 @@ typedef struct RowClaim
 	int			previous_mode;
 	lock_handle handle;
 	SubTransactionId subid;
+	bool		for_ddl;		/* on neither a table nor rows */
 } RowClaim;
 
 static HTAB *held_keys = NULL;
@@ -166,6 +172,7 @@ take(struct lock_claim claim, int patience_ms)
 	if ((claim.flags & LOCK_OPTIONAL) && claim.space == unlockable_space)
 		return MTM_CLAIM_REFUSED;
 	result = mtm_claim(claim, patience_ms, &push(claim.key, claim.mode)->handle);
+	stack[depth - 1].for_ddl = claim.space == LOCK_SPACE_TABLES && !OidIsValid(claim.label);
 	if (result == MTM_CLAIM_REFUSED || result == MTM_CLAIM_NO_ROOM)
 		pop();
 	if (result == MTM_CLAIM_REFUSED && (claim.flags & (LOCK_OPTIONAL | LOCK_TRY)) == LOCK_OPTIONAL && patience_ms == 0 &&
@@ -278,6 +285,32 @@ mtm_row_claims_truncate(int count)
 {
 	while (depth > count)
 		pop();
+}
+
+void
+mtm_ddl_claims_release(int count)
+{
+	for (int i = depth - 1; i >= count; i--)
+	{
+		const RowClaim claim = stack[i];
+
+		if (!claim.for_ddl)
+			continue;
+		memmove(&stack[i], &stack[i + 1], (depth - 1 - i) * sizeof(*stack));
+		stack[depth - 1] = claim;
+		pop();
+	}
+}
+
+void
+mtm_ddl_claims_catch_up(void)
+{
+	const int	count = depth;
+
+	(void) take((struct lock_claim) {.space = LOCK_SPACE_TABLES,.key = CATCH_UP_KEY,.mode = CERT_KEY_SHARE,.flags = LOCK_FRESH | LOCK_OPTIONAL}, 0);
+	mtm_claim_done();
+	mtm_row_claims_truncate(count);
+	AcceptInvalidationMessages();
 }
 
 /*

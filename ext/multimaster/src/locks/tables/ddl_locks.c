@@ -187,6 +187,9 @@ locks_of_create(const CreateStmt *stmt)
 		return locks;
 	foreach(lc, stmt->tableElts)
 		locks = add_referenced(locks, lfirst(lc));
+	/* the privilege on the schema is checked before any of these locks */
+	if (locks != NIL)
+		(void) RangeVarGetAndCheckCreationNamespace(copyObject(stmt->relation), NoLock, NULL);
 	return locks;
 }
 

@@ -1,0 +1,105 @@
+# A statement that lacks a privilege or does nothing blocks nobody, and waits for no other DDL.
+# Each scenario runs on a stock server too, and must have the same outcome.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmServer;
+use MtmSession;
+use Test::More;
+
+my $c = MtmCluster->new(nodes => 2, cluster => 'standard', set => ['multimaster.heartbeat_recv_timeout=10s']);
+my $stock = MtmServer->new;
+
+# The sessions of one system.  Any needless wait ends with 55P03.
+sub sessions
+{
+	my ($here, $there) = @_;
+	my %s = (here => MtmSession->new($here), there => MtmSession->new($there));
+	$s{here}->query('CREATE DATABASE spare');
+	$s{here}->query(q{BEGIN; CREATE ROLE visitor LOGIN; CREATE SCHEMA s; CREATE DOMAIN d AS int; CREATE DOMAIN other AS int;
+		CREATE TYPE e AS ENUM ('a'); CREATE TABLE t (id serial PRIMARY KEY); GRANT REFERENCES ON t TO visitor;
+		CREATE TABLE own (id int PRIMARY KEY); ALTER TABLE own OWNER TO visitor; CREATE FUNCTION f() RETURNS int RETURN 1; COMMIT});
+	$s{visitor} = MtmSession->new("$here user=visitor");
+	$_->query("SET lock_timeout = '3s'") for values %s;
+	return \%s;
+}
+my @systems = (sessions($c->uri(1), $c->uri(2)), sessions($stock->uri, $stock->uri));
+$c->sync;
+
+sub as_on_one_server
+{
+	my ($name, $scenario) = @_;
+	my ($got, $expected) = map { join ' | ', $scenario->($_) } @systems;
+	die "$name: a stock server waits" if $expected =~ /55P03/;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return is($got, $expected, $name);
+}
+
+# Can exclusive DDL run on both nodes?
+sub others_run_ddl
+{
+	my ($s) = @_;
+	return map { $_->state('BEGIN; ALTER DOMAIN other SET DEFAULT 1') . $_->state('ROLLBACK') } @$s{qw(here there)};
+}
+
+my @ddl = (
+	(map { "DROP $_ IF EXISTS missing" } 'SUBSCRIPTION', 'PUBLICATION', 'EXTENSION', 'SERVER', 'EVENT TRIGGER', 'TABLE', 'SCHEMA', 'ROLE'),
+	'DROP CAST IF EXISTS (e AS int)', 'ALTER TABLE IF EXISTS missing ADD x int', 'ALTER TABLE own ADD IF NOT EXISTS id int',
+	'ALTER SUBSCRIPTION missing DISABLE', 'CREATE PUBLICATION p', 'ALTER DOMAIN d SET NOT NULL', 'ALTER SCHEMA s RENAME TO r',
+	"ALTER TYPE e RENAME VALUE 'a' TO 'b'", 'DROP SCHEMA public', 'DROP FUNCTION f', 'DROP OWNED BY postgres',
+	'ALTER ROLE visitor RENAME TO guest', 'ALTER ROLE visitor CREATEDB', 'ALTER DATABASE spare CONNECTION LIMIT 1',
+	'ALTER TABLE t ADD x int', 'ALTER SEQUENCE t_id_seq RESTART', 'CREATE TABLE child (id int REFERENCES t)', 'TRUNCATE t',
+	'ALTER TABLE t ALTER id TYPE int8', 'ALTER TABLE t ADD r float8 DEFAULT random()', 'CREATE INDEX IF NOT EXISTS t_pkey ON t (id)',
+	"DO 'BEGIN LOCK t; END'", "SELECT setval('t_id_seq', 1)", "SELECT pg_drop_replication_slot('missing')");
+
+for my $sql (@ddl, 'SET LOCAL multimaster.ddl_precedence = on; DROP PUBLICATION IF EXISTS missing',
+	'SET LOCAL multimaster.ddl_precedence = on; DROP DOMAIN d')
+{
+	as_on_one_server("in a transaction that stays open: $sql",
+		sub { my ($s) = @_; ($s->{visitor}->state("BEGIN; SAVEPOINT a; $sql"), others_run_ddl($s), $s->{visitor}->state('ROLLBACK')) });
+}
+
+# Waits at the leader take a moment each, so only some statements meet a migration on the other node
+for ([ here => @ddl, 'REINDEX TABLE t', 'CLUSTER t USING t_pkey', 'CREATE DATABASE more', 'CREATE INDEX CONCURRENTLY ON t (id)',
+		'DROP INDEX CONCURRENTLY t_pkey', 'ALTER TABLE t DETACH PARTITION own CONCURRENTLY' ],
+	[ there => grep { /PUBLICATION|DOMAIN|public|TABLE t/ } @ddl ])
+{
+	my ($where, @statements) = @$_;
+	$_->{$where}->query('BEGIN; ALTER TABLE t ADD y int; ALTER DATABASE spare RENAME TO renamed') for @systems;
+	for my $sql (grep { !/DATABASE spare/ } @statements)
+	{
+		as_on_one_server("beside a migration $where: $sql", sub { $_[0]{visitor}->state($sql) });
+	}
+	$_->{$where}->query('ROLLBACK') for @systems;
+}
+
+# The first session keeps the turn of maintenance, because it waits for a table
+my $s = $systems[0];
+$s->{there}->query('BEGIN; LOCK own IN ROW EXCLUSIVE MODE');
+$s->{here}->query('RESET lock_timeout');
+$s->{here}->send('VACUUM FULL own');
+ok(poll_until(30, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 'own'::regclass AND NOT granted") > 0 }), 'maintenance waits');
+for my $sql ('VACUUM FULL t', 'CLUSTER', 'CLUSTER t', 'REINDEX INDEX t_pkey', 'REINDEX SCHEMA s', 'REINDEX TABLE missing')
+{
+	as_on_one_server("beside other maintenance: $sql", sub { $_[0]{visitor}->state($sql) });
+}
+is($s->{there}->state('COMMIT') . $s->{here}->received_state, '', 'that maintenance ends');
+
+# What does change something still waits, and runs once
+$s->{here}->query(q{CREATE TEMP SEQUENCE calls;
+	CREATE FUNCTION count_call() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql
+		AS $$BEGIN PERFORM nextval(to_regclass('pg_temp.calls')); END$$;
+	CREATE EVENT TRIGGER count_call ON ddl_command_start EXECUTE FUNCTION count_call()});
+$s->{there}->query('BEGIN; CREATE TABLE late (x d PRIMARY KEY); DROP PUBLICATION IF EXISTS missing');
+is($s->{visitor}->state('ALTER DOMAIN d SET DEFAULT 7'), '42501', 'an event trigger does not let a refused statement queue');
+$s->{here}->send('ALTER DOMAIN d SET DEFAULT 7');
+ok($s->{here}->is_busy(0.5), 'the locks of earlier statements outlast one that does nothing');
+is($s->{there}->state('COMMIT') . $s->{here}->received_state, '', 'both commit');
+is($s->{here}->query("SELECT currval('calls')"), 1, 'the event trigger has fired once');
+$c->everywhere_is("SELECT typdefault FROM pg_type WHERE typname = 'd'", 7, 'all nodes have the change');
+
+done_testing();
