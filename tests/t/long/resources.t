@@ -199,6 +199,28 @@ sub writer_role
 	return reports('all is well again', '');
 }
 
+# Without space beside its Raft log, a node cannot vote
+sub log_disks
+{
+	my @logs = map { "$top/node$_/pg_multimaster/log" } $c->nodes;
+	$c->stop;
+	system("mv $_ $_.x && mount --mkdir -t tmpfs -o size=100m none $_ && cp -a $_.x/. $_") == 0 or die 'could not mount' for @logs;
+	$c->start;
+	$c->wait_online(60);
+	poll_until(60, sub { writer() eq '2' });
+	system("cat /dev/zero > $logs[1]/filler 2> /dev/null");
+	ok(poll_until(60, sub { writer() =~ /^[13]$/ }), 'the disk of the Raft log is full: the role moves');
+	my $next = writer();
+	system("cat /dev/zero > $logs[$next - 1]/filler 2> /dev/null");
+	stays_writer($next, 'but not again, since no majority could vote');
+	is(($c->try($next, 'INSERT INTO t VALUES (3)'))[1], '', 'the cluster still commits');
+	unlink "$_/filler" for @logs;
+	reports('the logs have room', '');
+	$c->compare_nodes;
+	$c->stop;
+	return system('umount', @logs);
+}
+
 # Opening a pipe blocks, as any file does on a dead mount
 sub hanging_file
 {
@@ -221,6 +243,7 @@ for my $synchronous (1, 0)
 	disks();
 	is(join(' ', map { $_->{use} } @{ decode_json(get('/status'))->{disks} }), 'data wal ' . ($synchronous ? 'log' : 'journal') . ' tablespace', 'all disks');
 	$synchronous ? writer_role() : hanging_file();
+	log_disks() if $synchronous;
 	$c->destroy;
 }
 

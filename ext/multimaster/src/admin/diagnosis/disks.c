@@ -121,6 +121,7 @@ mtm_disks_assess(MtmDisk *disks, const MtmDisk *measured)
 		disk->low = disk->full || disk->free < low_limit(disk);
 		any_full |= disk->full;
 	}
+	mtm_space->cannot_vote = disks[MTM_DISK_LOG].free < MB;
 	mtm_space->full = any_full;
 }
 

@@ -12,6 +12,7 @@
 typedef struct MtmSpace
 {
 	volatile bool full;			/* set by admin/diagnosis/disks.c */
+	volatile bool cannot_vote;	/* likewise; there may be no room for a new vote file */
 	volatile bool drains;		/* set by consensus/worker/writer_lease.c */
 } MtmSpace;
 

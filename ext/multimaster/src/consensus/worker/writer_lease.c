@@ -146,6 +146,27 @@ yield_to_preferred(struct order *order, uint64 now_ms)
 }
 
 /*
+ * A member needs free space to store its vote, whereas the present term can go on in the log's current
+ * segment.  Any member that drains may lack that space.
+ */
+static bool
+election_would_succeed(struct order *order)
+{
+	int			margin = 0;
+
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		const MtmMemberStatus *m = &mtm_shared->member[id];
+
+		if (id == order_raft(order)->opt.id)
+			margin += mtm_space->cannot_vote ? -1 : 1;
+		else if (m->id != 0 && m->kind != RAFT_LEARNER)
+			margin += mtm_member_is_online(m) && m->service != MTM_SERVICE_DRAINING ? 1 : -1;
+	}
+	return margin > 0;
+}
+
+/*
  * Drains this node while it has a full disk and another node is in service.  One node must remain,
  * so that data can be deleted.
  *
@@ -164,7 +185,10 @@ drain_if_full(struct order *order, uint64 now_ms)
 	for (int id = 1; mtm_space->full && id <= MTM_MAX_NODES; id++)
 		drains |= can_take_over(order, id);
 	if (r->role == RAFT_LEADER)
+	{
+		drains = drains && election_would_succeed(order);
 		delay_ms = drains ? FULL_LEADER_MS : 0;
+	}
 	else
 		delay_ms = drains || !mtm_space->full ? 0 : (uint64) r->opt.id * FULL_STAGGER_MS;
 	if (drains != mtm_space->drains)
@@ -174,7 +198,7 @@ drain_if_full(struct order *order, uint64 now_ms)
 		mtm_space->drains = drains;
 		ereport(LOG,
 				(errmsg("node service: %s, because %s", mtm_service_name(mtm_service()),
-						drains ? "a disk is full" : mtm_space->full ? "no other node is in service" : "no disk is full any more")));
+						drains ? "a disk is full" : mtm_space->full ? "no other node can take over" : "no disk is full any more")));
 	}
 	settled_ms = now_ms;
 }
