@@ -53,6 +53,7 @@ use Time::HiRes qw(sleep time);
 
 use MtmCompare ();
 use MtmLogs qw(expect_kills log_problems open_logs);
+use MtmPreparer;
 use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
@@ -170,6 +171,8 @@ sub new
 	my $dir = short_tempdir();
 	# The node that is away, and another one that makes up for its vote
 	my $further = $ENV{MTM_TEST_AWAY} && !$referee && ($options{mode} // '') ne 'eventual' ? 2 : 0;
+	# A test that enables prepared transactions has its own
+	my $prepares = $further && !grep { /^max_prepared_transactions=/ } @{ $options{set} // [] };
 	my $servers = $nodes + $further + ($referee ? 1 : 0);
 	my $standard = _wants_standard(%options);
 	my $ports = $options{proxy} ? 2 * $servers + 5 : $standard ? 2 * $servers : $servers;
@@ -193,6 +196,7 @@ sub new
 			($ENV{MTM_TEST_PARALLEL} ? ('--set', "multimaster.debug_parallel_apply=$ENV{MTM_TEST_PARALLEL}") : ()),
 			($ENV{MTM_TEST_DELEGATION} ? ('--set', 'multimaster.debug_delegation=on') : ()),
 			($options{all_databases} ? '--all-databases' : ()),
+			($prepares ? ('--set', 'max_prepared_transactions=5') : ()),
 			map { ('--set', $_) } @{ $options{set} // [] });
 		$self->set_programs($pgbin);
 	}
@@ -205,7 +209,7 @@ sub new
 	}
 	$self->query(1, join '; ', map { "ALTER DATABASE mydb SET multimaster.$_" } @{ $options{override} }) if $standard && $options{override};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
-	$self->_keep_away($nodes + $further, $ENV{MTM_TEST_AWAY}) if $further;
+	$self->_keep_away($nodes + $further, $ENV{MTM_TEST_AWAY}, $prepares) if $further;
 	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
 	return $self;
 }
@@ -499,12 +503,17 @@ sub while_away
 # Until the nodes are compared.  The test knows nothing of the further nodes.
 sub _keep_away
 {
-	my ($self, $node, $how) = @_;
+	my ($self, $node, $how, $prepares) = @_;
 	my $whole = bless { %$self, nodes => $node, uris => [ @{ $self->{uris} } ] }, ref $self;
 
 	splice @{ $self->{uris} }, $self->{nodes};
 	$whole->_take_away($node, $how);
-	$MtmCompare::before{ $self->{dir} } = sub { $whole->_bring_back($node, $how) };
+	my $preparer = $prepares && MtmPreparer->start($whole, $node - 1);
+	$MtmCompare::before{ $self->{dir} } = sub {
+		$preparer->stop if $preparer;
+		$whole->_bring_back($node, $how);
+		$preparer->check($node) if $preparer;
+	};
 	return;
 }
 
