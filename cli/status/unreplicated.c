@@ -54,6 +54,7 @@ read_local_problems(PGconn *conn, struct cluster_state *state, const struct memb
 {
 	const char *error = NULL;
 	struct problem *isolated;
+	struct problem *draining;
 
 	/* For a node without a link these are only consequences, and would replace the cause. */
 	const char *wanted = m->connected ? "local" : "local AND code NOT IN ('isolated', 'catching_up')";
@@ -66,6 +67,9 @@ read_local_problems(PGconn *conn, struct cluster_state *state, const struct memb
 	/* Only the node that was asked may suggest force-quorum: it may well have a majority. */
 	if (m->id != state->status.id && (isolated = problem_by_code(&state->problems, "isolated", m->id)) != NULL)
 		isolated->if_lost = NULL;
+	/* The others do not know why it drains */
+	if (problem_by_code(&state->problems, "disk_full", m->id) != NULL && (draining = problem_by_code(&state->problems, "draining", m->id)) != NULL)
+		draining->remedy = NULL;
 	return error;
 }
 

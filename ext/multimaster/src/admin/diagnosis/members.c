@@ -350,7 +350,8 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 	else if (drains_for_upgrade(f, m))
 		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining: clients use the other version of PostgreSQL.", m->id);
 	else if (m->service == MTM_SERVICE_DRAINING)
-		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining. It accepts no new clients.", m->id)->remedy = undrain;
+		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining. It accepts no new clients.", m->id)->remedy =
+			m->id == f->my_id && mtm_shared->disk_drains ? NULL : undrain;
 	if (m->kind == RAFT_LEARNER)
 		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
 	if (m->lag_us >= LARGE_LAG_US)

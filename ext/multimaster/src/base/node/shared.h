@@ -131,6 +131,11 @@ typedef struct MtmShared
 	volatile bool collations_restrict;
 	/* Clients belong on the other major version.  Written by the worker alone (admin/major_upgrade/rules.c) */
 	volatile bool upgrade_drains;
+	/* Written by the HTTP worker alone (admin/diagnosis/disks.c) */
+	volatile bool disk_full;
+	volatile bool no_room_for_vote;
+	/* The node drains because of disk_full.  Written by the worker alone (consensus/worker/writer_lease.c) */
+	volatile bool disk_drains;
 
 	/* A connection string for this node alone (own_addresses.c).  Written with
 	 * service_lock held, together with its file */
