@@ -1,6 +1,6 @@
 # Each subsystem of the extension uses only those above it in the table of
 # ext/multimaster/README.md.  Each folder uses only those above it in its
-# subsystem's README, and knows other folders by the headers named there.
+# subsystem's README, and knows other folders by the header named there.
 # The folders of cli/ follow the table in cli/README.md, and may use any header
 # of a folder above them.
 
@@ -30,10 +30,10 @@ my (@folders, %header);
 for my $subsystem (@subsystems)
 {
 	my $overview = slurp("$src/$subsystem/README.md");
-	while ($overview =~ m{^\| \[`(\w+)/`\]\(\1/README\.md\) \| ([\w.`, ]+) \|}mg)
+	while ($overview =~ m{^\| \[`(\w+)/`\]\(\1/README\.md\) \| `?([\w.]+)`? \|}mg)
 	{
 		push @folders, "$subsystem/$1";
-		$header{"$subsystem/$1"} = $2 =~ tr/`//dr;
+		$header{"$subsystem/$1"} = $2;
 	}
 }
 my %level = map { $folders[$_] => $_ } 0 .. $#folders;
@@ -48,7 +48,7 @@ sub fault_of
 	return !-e "$src/$folder/$used" && -e "$src/$used" ? 'knows all folders' : '' if !defined $other;
 	return '' if !defined $level{$other} || $other eq $folder;
 	return 'comes later' if $level{$other} > $level{$folder};
-	return $header{$other} =~ /(^|, )(any|\Q$name\E)(,|$)/ ? '' : "is not $header{$other}";
+	return $header{$other} =~ /^(any|\Q$name\E)$/ ? '' : "is not $header{$other}";
 }
 
 my (%there, @faults);

@@ -16,7 +16,6 @@
 #include "utils/timestamp.h"
 
 #include "base/node/node.h"
-#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 
 PG_FUNCTION_INFO_V1(referee_status);

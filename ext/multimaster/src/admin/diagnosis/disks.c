@@ -17,7 +17,6 @@
 #include "access/xlog_internal.h"
 #include "commands/tablespace.h"
 
-#include "base/space/space.h"
 #include "diagnosis_private.h"
 
 #define MB				(UINT64CONST(1024) * 1024)
@@ -121,8 +120,8 @@ mtm_disks_assess(MtmDisk *disks, const MtmDisk *measured)
 		disk->low = disk->full || disk->free < low_limit(disk);
 		any_full |= disk->full;
 	}
-	mtm_space->cannot_vote = disks[MTM_DISK_LOG].free < MB;
-	mtm_space->full = any_full;
+	mtm_shared->no_room_for_vote = disks[MTM_DISK_LOG].free < MB;
+	mtm_shared->disk_full = any_full;
 }
 
 /* Lists the uses that share this disk's problem, and marks them as reported */
@@ -166,7 +165,7 @@ mtm_diagnose_disks(Findings *f)
 		details = psprintf("(%s): %s of %s free", uses_of(f, disk, reported), mtm_size_text(disk->free), mtm_size_text(disk->size));
 		if (disk->full)
 			mtm_problem(f, "disk_full", MTM_RISK, f->my_id, "Node %d has a full disk %s.%s", f->my_id, details,
-						mtm_space->drains ? " It drains until there is space again, and then returns to service by itself." : "")->remedy =
+						mtm_shared->disk_drains ? " It drains until there is space again, and then returns to service by itself." : "")->remedy =
 				"Free up space or inodes on that disk, or enlarge it. Never delete files in pg_wal or pg_multimaster.";
 		else
 			mtm_problem(f, "disk_low", MTM_RISK, f->my_id, "Node %d is running out of disk space %s.", f->my_id, details)->remedy =

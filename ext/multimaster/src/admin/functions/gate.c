@@ -55,7 +55,6 @@
 #include "utils/rel.h"
 
 #include "base/launcher/launcher.h"
-#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/login_trigger.h"
 #include "commands/database/database.h"

@@ -39,7 +39,6 @@
 #include "utils/syscache.h"
 
 #include "base/node/node.h"
-#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "admin.h"
 

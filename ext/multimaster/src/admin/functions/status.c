@@ -19,7 +19,7 @@
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "replication/commit/commit.h"
 #include "consensus/worker/consensus.h"
 #include "admin/setup_check/match.h"

@@ -36,7 +36,7 @@
 
 #include "base/compat/index.h"
 #include "base/compat/proc.h"
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "journal_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_read_journal);

@@ -18,7 +18,6 @@
 #include "fmgr.h"
 #include "utils/builtins.h"
 
-#include "base/space/space.h"
 #include "base/util/util.h"
 #include "identity.h"
 #include "members.h"
@@ -76,7 +75,7 @@ mtm_service(void)
 		return MTM_SERVICE_ACTIVE;
 	service = set_service();
 	if (service == MTM_SERVICE_ACTIVE &&
-		(mtm_shared->stopping || mtm_shared->collations_restrict || mtm_shared->upgrade_drains || (mtm_space->full && mtm_space->drains)))
+		(mtm_shared->stopping || mtm_shared->collations_restrict || mtm_shared->upgrade_drains || (mtm_shared->disk_full && mtm_shared->disk_drains)))
 		return MTM_SERVICE_DRAINING;
 	return service;
 }

@@ -8,6 +8,7 @@
 #ifndef MTM_PEER_H
 #define MTM_PEER_H
 
+#include "member_role.h"		/* who may act as a member */
 #include "node_session.h"		/* sessions of nodes */
 #include "own_addresses.h"		/* connection strings for this node alone */
 #include "peer_connect.h"		/* connecting to a peer without waiting */

@@ -24,7 +24,6 @@
 #include "utils/acl.h"
 #include "utils/lsyscache.h"
 
-#include "base/peer/member_role.h"
 #include "capture/writeset/capture.h"
 #include "base/peer/peer.h"
 #include "guard.h"

@@ -28,7 +28,7 @@
 
 #include "base/compat/ownership.h"
 #include "consensus/commit_order/turn.h"
-#include "locks/manager/ddl_claims.h"
+#include "locks/manager/lock.h"
 #include "database_private.h"
 
 #define MAX_ATTEMPTS	20

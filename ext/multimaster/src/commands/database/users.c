@@ -21,7 +21,6 @@
 #include "utils/acl.h"
 
 #include "base/compat/proc.h"
-#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "database_private.h"
 

@@ -39,7 +39,7 @@
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
 #include "base/compat/proc.h"
-#include "locks/manager/ddl_claims.h"
+#include "locks/manager/lock.h"
 #include "locks/tables/table_lock.h"
 #include "ddl_private.h"
 #include "waits.h"

@@ -71,7 +71,6 @@ extern void mtm_unrelated_reset(void);
 
 /* ---- head_start.c ---- */
 
-/* Raises no error */
 extern void mtm_head_start_init(void);
 
 /* ---- code_reach.c ---- */

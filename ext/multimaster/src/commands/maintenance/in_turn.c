@@ -27,7 +27,6 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
-#include "base/peer/member_role.h"
 #include "consensus/worker/consensus.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"

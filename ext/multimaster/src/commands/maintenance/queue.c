@@ -22,7 +22,7 @@
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "capture/writeset/capture.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"

@@ -42,7 +42,7 @@
 #include "utils/portal.h"
 #include "utils/snapmgr.h"
 
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/portal.h"
 #include "base/compat/proc.h"

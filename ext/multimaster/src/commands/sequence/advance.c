@@ -33,7 +33,7 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/proc.h"
 #include "locks/manager/lock.h"

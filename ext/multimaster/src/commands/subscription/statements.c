@@ -20,7 +20,7 @@
 #include "utils/lsyscache.h"
 
 #include "consensus/commit_order/turn.h"
-#include "locks/manager/ddl_claims.h"
+#include "locks/manager/lock.h"
 #include "locks/tables/table_lock.h"
 #include "subscription_private.h"
 

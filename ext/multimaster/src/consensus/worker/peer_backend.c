@@ -43,7 +43,7 @@
 #include "base/compat/timeouts.h"
 #include "base/compat/wait_events.h"
 #include "base/node/node.h"
-#include "base/peer/member_role.h"
+#include "base/peer/peer.h"
 #include "received.h"
 #include "renewal.h"
 #include "stranger.h"

@@ -35,7 +35,6 @@
 #include "utils/guc.h"
 
 #include "base/node/node.h"
-#include "base/space/space.h"
 #include "received.h"
 #include "writer_lease.h"
 
@@ -79,7 +78,6 @@ static struct
 void
 mtm_writer_init(void)
 {
-	mtm_space_init();
 	DefineCustomIntVariable("multimaster.preferred_writer",
 							"Sets the ID of the node that should be the leader and writer whenever it is available.",
 							"Zero means no preference.",
@@ -159,7 +157,7 @@ election_would_succeed(struct order *order)
 		const MtmMemberStatus *m = &mtm_shared->member[id];
 
 		if (id == order_raft(order)->opt.id)
-			margin += mtm_space->cannot_vote ? -1 : 1;
+			margin += mtm_shared->no_room_for_vote ? -1 : 1;
 		else if (m->id != 0 && m->kind != RAFT_LEARNER)
 			margin += mtm_member_is_online(m) && m->service != MTM_SERVICE_DRAINING ? 1 : -1;
 	}
@@ -182,7 +180,7 @@ drain_if_full(struct order *order, uint64 now_ms)
 	bool		drains = false;
 	uint64		delay_ms;
 
-	for (int id = 1; mtm_space->full && id <= MTM_MAX_NODES; id++)
+	for (int id = 1; mtm_shared->disk_full && id <= MTM_MAX_NODES; id++)
 		drains |= can_take_over(order, id);
 	if (r->role == RAFT_LEADER)
 	{
@@ -190,15 +188,15 @@ drain_if_full(struct order *order, uint64 now_ms)
 		delay_ms = drains ? FULL_LEADER_MS : 0;
 	}
 	else
-		delay_ms = drains || !mtm_space->full ? 0 : (uint64) r->opt.id * FULL_STAGGER_MS;
-	if (drains != mtm_space->drains)
+		delay_ms = drains || !mtm_shared->disk_full ? 0 : (uint64) r->opt.id * FULL_STAGGER_MS;
+	if (drains != mtm_shared->disk_drains)
 	{
 		if (now_ms < settled_ms + delay_ms)
 			return;
-		mtm_space->drains = drains;
+		mtm_shared->disk_drains = drains;
 		ereport(LOG,
 				(errmsg("node service: %s, because %s", mtm_service_name(mtm_service()),
-						drains ? "a disk is full" : mtm_space->full ? "no other node can take over" : "no disk is full any more")));
+						drains ? "a disk is full" : mtm_shared->disk_full ? "no other node can take over" : "no disk is full any more")));
 	}
 	settled_ms = now_ms;
 }

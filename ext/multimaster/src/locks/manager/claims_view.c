@@ -17,7 +17,6 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "claims_private.h"
 

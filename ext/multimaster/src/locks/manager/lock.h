@@ -275,6 +275,10 @@ extern bool mtm_row_claim_all(struct lock_claim claim, bool proposes);
 extern int	mtm_row_claims_count(void);
 /* Releases those that were taken since there were so many */
 extern void mtm_row_claims_truncate(int count);
+/* The same, but keeps the locks on tables and rows */
+extern void mtm_ddl_claims_release(int count);
+/* Waits until this node has applied all that a DDL lock would have made it wait for, without blocking anybody */
+extern void mtm_ddl_claims_catch_up(void);
 /* The leader has rejected these keys.  Returns true, with the slot open again, if they may pass now. */
 extern bool mtm_await_winner(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
 

@@ -20,7 +20,6 @@
 #include "core/certify/bulk.h"
 #include "base/compat/proc.h"
 #include "claims_private.h"
-#include "ddl_claims.h"
 
 /*
  * After this many requests for one table, any command of a client borrows a cover.  That serves the foreign

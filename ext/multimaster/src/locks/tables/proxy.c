@@ -28,7 +28,6 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/locks.h"
-#include "base/peer/member_role.h"
 #include "base/peer/peer.h"
 #include "table_lock_private.h"
 
