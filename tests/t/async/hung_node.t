@@ -39,4 +39,13 @@ is($ddl->state('CREATE INDEX ON t (slow(id))'), '57014', 'statement_timeout cove
 is($holder->state('INSERT INTO t VALUES (3)'), '', '... which stops executing it');
 $c->everywhere_is("SELECT count(*) FROM pg_indexes WHERE tablename = 't'", 1, 'no node has the index');
 
+# --- a node that cannot write its files for a while, as on a full disk
+
+my $files = $c->data_directory(1) . '/pg_multimaster';
+chmod 0500, $files;
+ok(poll_until(60, sub { $c->log(1) =~ /(?:could not maintain the journal.*){2}/s }), 'the applier keeps trying');
+chmod 0700, $files;
+$c->query($_, "INSERT INTO t VALUES (10 + $_)") for $c->nodes;
+$c->everywhere_is('SELECT sum(id) FROM t WHERE id > 10', 23, 'then the node commits and merges again');
+
 done_testing();

@@ -222,6 +222,7 @@ run_step(void (*step) (Rebuild *rebuild), Rebuild *rebuild)
 			HOLD_INTERRUPTS();
 			progress->sqlerrcode = sqlerrcode = geterrcode();
 			EmitErrorReport();
+			LWLockReleaseAll();
 			AbortOutOfAnyTransaction();
 			FlushErrorState();
 			RESUME_INTERRUPTS();

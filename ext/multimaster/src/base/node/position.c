@@ -217,6 +217,7 @@ mtm_position_prepare(void)
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		if (!reported)
 			ereport(LOG,

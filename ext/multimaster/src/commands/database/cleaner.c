@@ -208,6 +208,7 @@ attempt(void (*function) (Oid database), Oid database)
 	PG_CATCH();
 	{
 		EmitErrorReport();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
 		mtm_launcher_note_use();

@@ -81,6 +81,7 @@ try_to_empty(Oid schema)
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		ereport(LOG, (errmsg("could not drop orphaned temporary objects in schema %u: %s", schema, error->message)));
 		FreeErrorData(error);

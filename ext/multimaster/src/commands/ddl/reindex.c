@@ -183,6 +183,7 @@ mtm_leftovers_drop_named(const ErrorData *error)
 		MemoryContextSwitchTo(context);
 		EmitErrorReport();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 	}
 	PG_END_TRY();

@@ -313,6 +313,7 @@ try_build(const MtmBuild *build)
 		MemoryContextSwitchTo(build_context);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
 		/* session locks of REINDEX and the like */

@@ -202,6 +202,7 @@ mtm_lend_next(void)
 		MemoryContextSwitchTo(TopMemoryContext);
 		EmitErrorReport();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		RESUME_INTERRUPTS();
 		mtm_loan_answer(from, &(struct wire_loan) {.what = WIRE_LOAN_REFUSED,.ctx = request.ctx});

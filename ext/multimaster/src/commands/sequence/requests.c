@@ -388,6 +388,7 @@ try_to_grant(Task *tasks, int n)
 		MemoryContextSwitchTo(TopMemoryContext);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		switch (error->sqlerrcode)
 		{

@@ -61,6 +61,7 @@ attempt(Step step, const MtmSlot *slot)
 		MemoryContextSwitchTo(round_context);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		if (MyReplicationSlot != NULL)
 			ReplicationSlotRelease();

@@ -246,6 +246,7 @@ record_when_idle(void)
 		if (geterrcode() != ERRCODE_OBJECT_IN_USE)
 			EmitErrorReport();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 	}
 	PG_END_TRY();

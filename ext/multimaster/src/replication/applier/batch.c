@@ -293,6 +293,7 @@ void
 mtm_batch_abort(void)
 {
 	mtm_apply_forget();
+	LWLockReleaseAll();
 	AbortOutOfAnyTransaction();
 	mtm_applier_lock_lost();
 	mtm_entries_close();

@@ -365,6 +365,7 @@ handle_failure(int attempt)
 	if (error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED)
 		mtm_clear_deadlock(error->detail);
 	mtm_apply_forget();
+	LWLockReleaseAll();
 	AbortOutOfAnyTransaction();
 	debug_query_string = NULL;
 	mtm_entries_close();

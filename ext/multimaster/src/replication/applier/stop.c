@@ -119,6 +119,7 @@ mtm_stop_refresh(void)
 		if (!reported)
 			EmitErrorReport();
 		reported = true;
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
 		mtm_applier_lock_lost();

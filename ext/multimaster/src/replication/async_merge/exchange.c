@@ -444,6 +444,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 		error = CopyErrorData();
 		FlushErrorState();
 		peer->failed_at = (merge_version) mtm_apply_position.index;
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(context);
 		mtm_resume_note_failure(error, mtm_forced_entry());
@@ -797,6 +798,7 @@ keep_house(void)
 		MemoryContextSwitchTo(TopMemoryContext);
 		error = CopyErrorData();
 		FlushErrorState();
+		LWLockReleaseAll();
 		AbortOutOfAnyTransaction();
 		MemoryContextSwitchTo(TopMemoryContext);
 		statement_fails = mtm_journal->settling;
