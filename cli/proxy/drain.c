@@ -180,6 +180,8 @@ drain_check_remaining(struct drain *d)
 	struct node_status status;
 	enum mtm_exit rc = read_status(d->view.conn, d->view.timeout_ms, &status);
 	int			left;
+	int			needed;
+	int			out = 0;
 
 	if (rc != MTM_EXIT_OK || d->allow_downtime)
 		return rc;
@@ -187,7 +189,12 @@ drain_check_remaining(struct drain *d)
 		return MTM_EXIT_REFUSED;
 	status.online &= ~((uint32_t) 1 << d->node->id);
 	left = count_nodes(status.online);
-	if (left >= (status.eventual ? 1 : majority_of(count_nodes(status.configured))))
+	needed = status.eventual ? 1 : majority_of(count_nodes(status.configured));
+	for (const struct cluster_node *node = d->view.node; node < d->view.node + d->view.n; node++)
+		out += (status.online >> node->id & 1) && node->service != NULL && strcmp(node->service, "out") == 0;
+	if (left >= needed && left - out < needed)
+		warning("other nodes are out of service too: if they are stopped together with node %d, all writes stop", d->node->id);
+	if (left >= needed)
 		return links_suffice(d->view.conn, d->view.timeout_ms, &status, d->node->id) ? MTM_EXIT_OK : MTM_EXIT_REFUSED;
 	fail(MTM_EXIT_REFUSED, "without node %d only %d of %d nodes would be online: the cluster would have no majority "
 		 "and accept no writes",

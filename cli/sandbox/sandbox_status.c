@@ -186,7 +186,8 @@ run_sandbox_status(const struct invocation *inv)
 	if (rc == MTM_EXIT_OK && differs)
 		rc = MTM_EXIT_DIFFERENT;
 	if (concern == NULL && (problem_by_severity(&problems, SEVERITY_OUTAGE, 0) || problem_by_severity(&problems, SEVERITY_ERROR, 0)))
-		concern = problem_by_code(&problems, "link_broken", 0) ? "a link is broken" : "a node has failed to apply changes";
+		concern = problem_by_code(&problems, "link_broken", 0) || problem_by_code(&problems, "login_fails", 0) ?
+			"a node cannot connect to another" : "a node has failed to apply changes";
 	if (concern == NULL)
 		concern = risk_concern(problem_by_severity(&problems, SEVERITY_RISK, 0));
 	if (rc == MTM_EXIT_OK && concern != NULL)

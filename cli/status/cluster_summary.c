@@ -181,6 +181,7 @@ cluster_summary(const struct cluster_state *state)
 					   health_sentence(count_nodes(s->online), count_nodes(s->configured), state->tolerated, s->eventual,
 									   problem_by_severity(&state->problems, SEVERITY_DIFFERENCE, 0) != NULL,
 									   problem_by_code(&state->problems, "rebuild_unfinished", 0) ? REBUILD_CONCERN :
+									   problem_by_code(&state->problems, "login_fails", 0) ? "a restart would break a link" :
 									   risk_concern(problem_by_severity(&state->problems, SEVERITY_RISK, 0))),
 					   who(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
 					   who(state, is_missing, "is not online", "are not online"),

@@ -25,6 +25,10 @@ groups:
         expr: max by (cluster) (mtm_broken_links) > 0
         for: 1m
         annotations: {summary: "Two running nodes are not connected, so stopping another can stop all writes. Run mtm status."}
+      - alert: LoginFails
+        expr: mtm_failing_logins > 0
+        for: 1m
+        annotations: {summary: "A node cannot open new connections to another, so a restart would break their link. Run mtm status."}
       - alert: ApplyLag
         expr: mtm_apply_lag_seconds > 10
         for: 1m

@@ -83,6 +83,16 @@ $c = MtmCluster->new(http => 1, set => ['multimaster.heartbeat_recv_timeout=3s']
 $c->query(1, 'CREATE TABLE t (n int)');
 require_password();
 $c->set_leader(1);
+
+write_file(2, 'linkpass', "*:*:*:link:wrong\n");
+$c->query(2, 'SELECT pg_reload_conf()');
+status_becomes(qr/^4 (?!.*can tolerate).*Node 2 still has its link to node 3, but .*password authentication failed/s, 'a wrong password shows before the link breaks');
+ok(poll_until(60, sub { page(2, '/status') =~ /^(?!.*authentication).*"login_fails"/s }), 'over HTTP without the error');
+like(alerts(2), qr/\bLoginFails\b/, 'an alert fires');
+write_file(2, 'linkpass', "*:*:*:link:right\n");
+status_becomes(qr/^0 /, 'the right one ends that');
+ok(poll_until(60, sub { alerts(2) !~ /LoginFails/ && page(2, '/status') !~ /login_fails/ }), 'and the alert');
+
 break_link();
 like(mtm('status'), qr/^4 3 of 3 nodes are online, but .* a single failure can stop all writes/, 'no failure is tolerated');
 like(page(1, '/metrics'), qr/^mtm_tolerated_failures\S* 0$/m, 'by the metric either');
@@ -98,6 +108,9 @@ like(($c->command('status', '-d', $c->uri(3)))[1], qr/^Node 2 .* is running, but
 $c->start(1);
 repair_link();
 like(mtm('status', '--wait', '--json'), qr/"tolerated_failures": 1\b/, 'one failure is tolerated again');
+$c->home->query(2, "SELECT mtm.set_service('out')");
+ok(poll_until(60, sub { mtm(qw(switchover --from 3 --dry-run)) =~ /^0 .*stopped together with node 3/s }), 'a second switchover warns');
+$c->home->try_anyway(2, "SELECT mtm.set_service('active')");
 
 # --- a node that runs, but has left consensus
 

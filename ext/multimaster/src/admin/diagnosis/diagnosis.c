@@ -42,6 +42,7 @@ void
 mtm_diagnosis_init(void)
 {
 	mtm_shared_area_add("multimaster diagnosis", sizeof(bool), 0, init_area);
+	mtm_logins_init();
 	mtm_resources_init();
 	mtm_loaded_tls_init();
 }
@@ -360,6 +361,7 @@ mtm_diagnose(bool logged_in)
 	diagnose_settings(f);
 	if (mtm_db_count() > 0)
 		diagnose_workers(f);
+	mtm_diagnose_logins(f);
 	mtm_diagnose_disks(f);
 	mtm_diagnose_certificates(f);
 	mtm_diagnose_wal(f);

@@ -65,6 +65,8 @@ typedef struct MtmDiagnosis
 extern void mtm_diagnosis_init(void);
 /* Called by the HTTP worker */
 extern void mtm_report_endpoint_down(bool down);
+/* Likewise, before each sleep.  Returns how long that may be, up to sleep_ms. */
+extern long mtm_logins_poll(long sleep_ms);
 
 /* With logged_in, the result is for the current user and needs a transaction */
 extern MtmDiagnosis mtm_diagnose(bool logged_in);

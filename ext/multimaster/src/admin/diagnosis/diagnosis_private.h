@@ -29,6 +29,8 @@ typedef struct Findings
 extern MtmProblem *mtm_problem(Findings *f, const char *code, MtmSeverity severity, int node,
 							   const char *format,...) pg_attribute_printf(5, 6);
 
+extern void mtm_logins_init(void);
+extern void mtm_diagnose_logins(Findings *f);
 extern void mtm_diagnose_members(Findings *f);
 extern void mtm_diagnose_wal(Findings *f);
 extern void mtm_diagnose_logical(Findings *f);

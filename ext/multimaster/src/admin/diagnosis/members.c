@@ -231,7 +231,8 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 							  m->heard_at == 0 ? "has not been seen since this server started. It is not responding" :
 							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - m->heard_at, 0) / 1e6)), details);
 		problem->remedy = running ? "Its server is running. Fix the link between it and this node." :
-			psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.", host_of(m));
+			psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.%s", host_of(m),
+					 m->referee ? " If it is running, see its log; after a change of role or password, call referee.alter_node() there." : "");
 	}
 
 	/* Without a majority nobody can be dropped, and a node that is not online does not know who is lost. */
@@ -297,10 +298,14 @@ report_stuck(Findings *f, const MtmMemberStatus *m)
 static void
 report_catching_up(Findings *f, const MtmMemberStatus *m)
 {
+	const int	leader = mtm_shared->leader;
 	const char *text = f->local && f->logged_in ? mtm_catchup_sentence(m->state, m) :
 		psprintf("Node is catching up: %s left%s.", mtm_size_text(m->lag_bytes),
 				 m->left_s >= 0 ? psprintf(", about %s", time_span(ceil(m->left_s))) : "");
 
+	/* it can receive the log without being able to answer */
+	if (f->local && leader != 0 && !f->members[leader].connected && mtm_shared->link_cause[leader].fault != MTM_LINK_FINE)
+		text = psprintf("Node is catching up, but cannot finish until it can connect to the leader, node %d.", leader);
 	Assert(strncmp(text, "Node ", 5) == 0);
 	mtm_problem(f, "catching_up", MTM_OUTAGE, m->id, "Node %d%s", m->id, text + strlen("Node"))->remedy =
 		psprintf("mtm status --wait%s", f->target);
@@ -401,6 +406,9 @@ diagnose_state(Findings *f, const MtmMemberStatus *m)
 	else if (f->local && !mtm_worker_is_alive() && mtm_start_error() == NULL)
 		mtm_problem(f, "worker_unresponsive", MTM_OUTAGE, m->id, "Node %d accepts no writes because its consensus worker is not responding.",
 					m->id)->remedy = "Check its disk and its server log, and restart the server if the problem persists.";
+	else if (m->referee && m->state == ORDER_NODE_STUCK)
+		mtm_problem(f, "stuck", MTM_OUTAGE, m->id, "The referee is stuck: the disk of its Raft log is full.")->remedy =
+			psprintf("Free up space on %s. It then resumes automatically.", host_of(m));
 	else if (m->referee)
 		return;					/* it applies nothing and serves no clients */
 	else if (m->state == ORDER_NODE_ISOLATED)

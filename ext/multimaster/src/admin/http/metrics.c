@@ -102,6 +102,8 @@ cluster(bool node)
 	gauge("mtm_members", "Number of cluster members.", !node ? NAN : s->n_members);
 	gauge("mtm_members_online", "Number of members that are online.", !node ? NAN : s->n_online);
 	gauge("mtm_broken_links", "Pairs of running members that are not connected.", !node ? NAN : mtm_problem_count(&s->diagnosis, "link_broken"));
+	gauge("mtm_failing_logins", "Connected members to which the node cannot open a new connection.",
+		  !node ? NAN : mtm_problem_count(&s->diagnosis, "login_fails"));
 	gauge("mtm_tolerated_failures", "How many more members can fail without stopping writes.", s->tolerated < 0 ? NAN : s->tolerated);
 }
 

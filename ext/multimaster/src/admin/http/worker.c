@@ -13,7 +13,7 @@
  * H2. No error passes through libmicrohttpd's frames (serve.c).
  * H3. A port that is in use, an address that is gone: LOG, and another try
  *	   later.  The worker does not end for it.
- * H4. It also launches the worker of the background check and samples disks and
+ * H4. It also launches the worker of the background check and checks logins, disks and
  *	   certificates, being the one permanent process that is never busy for long.
  *	   With multimaster.http_port = 0 it does nothing else.
  *
@@ -87,7 +87,7 @@ wait_and_run(WaitEventSet *set, uint64 until_ms)
 
 	if (library >= 0 && library < timeout)
 		timeout = library;
-	(void) WaitEventSetWait(set, timeout, events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
+	(void) WaitEventSetWait(set, mtm_logins_poll(timeout), events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
 	ResetLatch(MyLatch);
 	if (!ShutdownRequestPending)
 		mtm_http_listen_run();
@@ -157,7 +157,8 @@ mtm_http_main(Datum arg)
 			continue;
 		}
 		tick();
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, MTM_VERIFIER_POLL_MS, mtm_wait_event(MTM_WAIT_IDLE));
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, mtm_logins_poll(MTM_VERIFIER_POLL_MS),
+						 mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		if (ConfigReloadPending)
 		{
