@@ -125,8 +125,6 @@ execute(const char *query, const char *nspname, const char *relname, const MtmPo
 	uint64		n;
 	int			result;
 
-	if (mtm_shared->eventual)
-		return 0;
 	namestrcpy(&nsp, nspname);
 	namestrcpy(&name, relname);
 	values[0] = NameGetDatum(&nsp);
