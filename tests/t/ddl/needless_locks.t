@@ -54,6 +54,8 @@ my @ddl = (
 	'ALTER ROLE visitor RENAME TO guest', 'ALTER ROLE visitor CREATEDB', 'ALTER DATABASE spare CONNECTION LIMIT 1',
 	'ALTER TABLE t ADD x int', 'ALTER SEQUENCE t_id_seq RESTART', 'CREATE TABLE child (id int REFERENCES t)', 'TRUNCATE t',
 	'ALTER TABLE t ALTER id TYPE int8', 'ALTER TABLE t ADD r float8 DEFAULT random()', 'CREATE INDEX IF NOT EXISTS t_pkey ON t (id)',
+	'REVOKE ALL ON SCHEMA public FROM PUBLIC', 'GRANT SELECT ON pg_roles TO visitor', 'GRANT ALL ON ALL FUNCTIONS IN SCHEMA public TO visitor',
+	'REVOKE ALL ON LANGUAGE sql FROM PUBLIC', 'GRANT USAGE ON TYPE e TO missing', 'GRANT USAGE ON SCHEMA s TO visitor',
 	"DO 'BEGIN LOCK t; END'", "SELECT setval('t_id_seq', 1)", "SELECT pg_drop_replication_slot('missing')");
 
 for my $sql (@ddl, 'SET LOCAL multimaster.ddl_precedence = on; DROP PUBLICATION IF EXISTS missing',
@@ -75,6 +77,21 @@ for ([ here => @ddl, 'REINDEX TABLE t', 'CLUSTER t USING t_pkey', 'CREATE DATABA
 		as_on_one_server("beside a migration $where: $sql", sub { $_[0]{visitor}->state($sql) });
 	}
 	$_->{$where}->query('ROLLBACK') for @systems;
+}
+
+$_->{there}->query('BEGIN; ALTER DOMAIN other SET DEFAULT 1') for @systems;
+for my $sql ('DROP INDEX CONCURRENTLY t_pkey', 'DROP INDEX CONCURRENTLY IF EXISTS missing', 'GRANT SELECT ON t TO visitor')
+{
+	as_on_one_server("beside exclusive DDL: $sql", sub { $_[0]{visitor}->state($sql) });
+}
+as_on_one_server('which commits', sub { $_[0]{there}->state('COMMIT') });
+
+# One grant option, or one object of its own, gives the statement an effect
+$_->{there}->query('GRANT SELECT (id) ON t TO visitor WITH GRANT OPTION; GRANT USAGE ON SCHEMA s TO visitor WITH GRANT OPTION') for @systems;
+for my $what ('SELECT (id) ON t', 'USAGE ON SCHEMA s, public', 'SELECT ON ALL TABLES IN SCHEMA public')
+{
+	as_on_one_server("GRANT $what", sub { ($_[0]{visitor}->state("GRANT $what TO pg_monitor"), $_[0]{there}->query(q{SELECT
+		has_column_privilege('pg_monitor', 't', 'id', 'SELECT'), has_schema_privilege('pg_monitor', 's', 'USAGE'), has_table_privilege('pg_monitor', 'own', 'SELECT')})) });
 }
 
 # The first session keeps the turn of maintenance, because it waits for a table

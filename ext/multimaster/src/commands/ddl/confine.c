@@ -31,6 +31,7 @@
 #include "utils/lsyscache.h"
 
 #include "async/ddl_agreement/agree.h"
+#include "commands/ddl_digest/result.h"
 #include "ddl_private.h"
 
 typedef struct Effects
@@ -234,7 +235,7 @@ mtm_confine_statement(Node *stmt, const MtmUtility *call)
 	const bool	takes_locks = mtm_agree_begin_confined() && mtm_agree_takes_locks();
 	List	   *tables;
 
-	if (!mtm_agree_is_confined())
+	if (!mtm_agree_is_confined() || mtm_grant_is_void(stmt))
 		return;
 	only_locks = IsA(stmt, GrantStmt) || (IsA(stmt, IndexStmt) && !((IndexStmt *) stmt)->unique);
 	if (takes_locks)

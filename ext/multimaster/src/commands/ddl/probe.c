@@ -25,6 +25,7 @@
 #include "utils/guc.h"
 #include "utils/resowner.h"
 
+#include "commands/ddl_digest/result.h"
 #include "locks/tables/table_lock.h"
 #include "ddl_private.h"
 
@@ -117,7 +118,7 @@ mtm_ddl_probe(const MtmUtility *call, bool raise_denial)
 	CurrentResourceOwner = owner;
 
 	if (error == NULL)
-		return unchanged && !may_be_replicated_anyway(call->pstmt->utilityStmt);
+		return (unchanged || mtm_grant_is_void(call->pstmt->utilityStmt)) && !may_be_replicated_anyway(call->pstmt->utilityStmt);
 	switch (ERRCODE_TO_CATEGORY(error->sqlerrcode))
 	{
 		case ERRCODE_OPERATOR_INTERVENTION:

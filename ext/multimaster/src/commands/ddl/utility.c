@@ -45,6 +45,8 @@
 #include "ddl_private.h"
 #include "waits.h"
 
+#define VOID_GRANT_DONE "end of a GRANT without effect"
+
 MtmDdlScope *mtm_ddl_scope = NULL;
 
 /* The applier's next statement is the log's, or its own: no user's function gives it */
@@ -202,6 +204,14 @@ run_part(Node *part, void *arg)
 	if (IsA(part, VacuumStmt))
 		mtm_wal_flush_commits();
 	mtm_utility_next(&call);
+}
+
+/* PostgreSQL warns, but still rewrites the catalog rows.  Rolling that back leaves nothing to lock or replicate. */
+static void
+run_void_grant(void *call)
+{
+	mtm_utility_next(call);
+	elog(ERROR, VOID_GRANT_DONE);
 }
 
 /* ---- the classes ---- */
@@ -524,6 +534,14 @@ process(MtmUtility *call)
 		mtm_writeset_begin();
 		/* before scope.seen: what comes meanwhile is no conflict */
 		before = mtm_ddl_wait(stmt, call, rule->defines);
+	}
+	if (rule->defines && mtm_grant_is_void(stmt) && mtm_ddl_release_if_unchanged(stmt, &before))
+	{
+		ErrorData  *error = mtm_attempt(run_void_grant, call);
+
+		if (strcmp(error->message, VOID_GRANT_DONE) != 0)
+			ReThrowError(error);
+		return;
 	}
 	if (rule->defines)
 	{

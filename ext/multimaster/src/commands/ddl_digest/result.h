@@ -42,6 +42,9 @@ extern void mtm_result_note_sent(Oid relid);
 extern List *mtm_result_noted_tables(void);
 extern List *mtm_result_rewritten_tables(void);
 
+/* Is it a GRANT or REVOKE that fires no event trigger, by a user who is known to have no grant option on its objects? */
+extern bool mtm_grant_is_void(const Node *stmt);
+
 /* Steps of hooks.c */
 extern void mtm_result_object_access(ObjectAccessType access, Oid class_id, Oid id, int sub, void *arg);
 extern void mtm_result_utility(MtmUtility *call);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * targets.c
- *		The objects of statements that do not call the object access hook.
+ *		The objects of statements that do not call the object access hook, and whether a GRANT can change them.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,6 +10,7 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/relation.h"
+#include "access/sysattr.h"
 #include "access/table.h"
 #include "catalog/dependency.h"
 #include "catalog/namespace.h"
@@ -22,10 +23,17 @@
 #include "catalog/pg_shdepend.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
+#include "utils/acl.h"
+#include "utils/evtcache.h"
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 #include "result_private.h"
+
+/* id is InvalidOid for objects that could not be looked up */
+typedef void (*Visitor) (Oid class_id, Oid id);
+static bool may_grant;			/* the result of check_grant_options() */
 
 static void
 note(Oid class_id, Oid id)
@@ -35,13 +43,7 @@ note(Oid class_id, Oid id)
 }
 
 static void
-note_relation(const RangeVar *name)
-{
-	note(RelationRelationId, RangeVarGetRelid(name, NoLock, true));
-}
-
-static void
-note_named(ObjectType type, Node *name)
+visit_named(Visitor visit, ObjectType type, Node *name)
 {
 	Relation	rel = NULL;
 	ObjectAddress address;
@@ -51,17 +53,20 @@ note_named(ObjectType type, Node *name)
 	if (rel != NULL)
 		relation_close(rel, NoLock);
 	mtm_lock_scope_end();
-	note(address.classId, address.objectId);
+	visit(address.classId, address.objectId);
 }
 
 static void
-note_all_in_schema(Oid class_id, Oid schema)
+visit_all_in_schema(Visitor visit, Oid class_id, Oid schema)
 {
 	Relation	rel = table_open(DependRelationId, AccessShareLock);
 	ScanKeyData keys[2];
 	SysScanDesc scan;
 	HeapTuple	tuple;
 
+	/* pg_depend does not lead to the objects of "pg_temp" or of a pinned schema */
+	if (!OidIsValid(schema) || schema == PG_CATALOG_NAMESPACE)
+		visit(class_id, InvalidOid);
 	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(NamespaceRelationId));
 	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
 	scan = systable_beginscan(rel, DependReferenceIndexId, true, NULL, 2, keys);
@@ -70,14 +75,14 @@ note_all_in_schema(Oid class_id, Oid schema)
 		Form_pg_depend dep = (Form_pg_depend) GETSTRUCT(tuple);
 
 		if (dep->classid == class_id)
-			note(class_id, dep->objid);
+			visit(class_id, dep->objid);
 	}
 	systable_endscan(scan);
 	table_close(rel, AccessShareLock);
 }
 
 static void
-note_granted(const GrantStmt *stmt)
+visit_granted(Visitor visit, const GrantStmt *stmt)
 {
 	bool		relations = stmt->objtype == OBJECT_TABLE || stmt->objtype == OBJECT_SEQUENCE;
 	ListCell   *lc;
@@ -85,15 +90,42 @@ note_granted(const GrantStmt *stmt)
 	foreach(lc, stmt->objects)
 	{
 		if (stmt->targtype == ACL_TARGET_ALL_IN_SCHEMA)
-			note_all_in_schema(relations ? RelationRelationId : ProcedureRelationId,
-							   get_namespace_oid(strVal(lfirst(lc)), true));
+			visit_all_in_schema(visit, relations ? RelationRelationId : ProcedureRelationId,
+								get_namespace_oid(strVal(lfirst(lc)), true));
 		else if (relations)
-			note_relation(lfirst(lc));
+			visit(RelationRelationId, RangeVarGetRelid(lfirst(lc), NoLock, true));
 		else if (stmt->objtype == OBJECT_TYPE || stmt->objtype == OBJECT_DOMAIN)
-			note_named(OBJECT_TYPE, (Node *) makeTypeNameFromNameList(lfirst(lc)));
+			visit_named(visit, OBJECT_TYPE, (Node *) makeTypeNameFromNameList(lfirst(lc)));
 		else
-			note_named(stmt->objtype, lfirst(lc));
+			visit_named(visit, stmt->objtype, lfirst(lc));
 	}
+}
+
+/* An object that we cannot judge counts as one with a grant option */
+static void
+check_grant_options(Oid class_id, Oid id)
+{
+	const int	cache = is_objectclass_supported(class_id) ? get_object_catcache_oid(class_id) : -1;
+	HeapTuple	tuple = cache >= 0 && !may_grant ? SearchSysCacheCopy1(cache, ObjectIdGetDatum(id)) : NULL;
+	bool		isnull = true;
+	const Oid	owner = tuple ? DatumGetObjectId(SysCacheGetAttr(cache, tuple, get_object_attnum_owner(class_id), &isnull)) : InvalidOid;
+	const Datum acl = tuple ? SysCacheGetAttr(cache, tuple, get_object_attnum_acl(class_id), &isnull) : 0;
+
+	may_grant = tuple == NULL || has_privs_of_role(GetUserId(), owner) ||
+		(!isnull && aclmask(DatumGetAclP(acl), GetUserId(), owner, ACLITEM_ALL_GOPTION_BITS, ACLMASK_ANY) != 0) ||
+		(class_id == RelationRelationId && pg_attribute_aclcheck_all(id, GetUserId(), ACLITEM_ALL_GOPTION_BITS, ACLMASK_ANY) == ACLCHECK_OK);
+	for (AttrNumber column = -1; !may_grant && class_id == RelationRelationId && column > FirstLowInvalidHeapAttributeNumber; column--)
+		may_grant = pg_attribute_aclcheck_ext(id, column, GetUserId(), ACLITEM_ALL_GOPTION_BITS, &isnull) == ACLCHECK_OK;
+}
+
+bool
+mtm_grant_is_void(const Node *stmt)
+{
+	may_grant = !IsA(stmt, GrantStmt) || superuser() || !mtm_db_is_replicated() ||
+		EventCacheLookup(EVT_DDLCommandStart) != NIL || EventCacheLookup(EVT_DDLCommandEnd) != NIL;
+	if (!may_grant)
+		visit_granted(check_grant_options, (const GrantStmt *) stmt);
+	return !may_grant;
 }
 
 /* DROP OWNED has deleted the dependencies that lead to the role's privileges, so look back */
@@ -130,14 +162,14 @@ note_targets(Node *stmt)
 	switch (nodeTag(stmt))
 	{
 		case T_AlterExtensionContentsStmt:
-			note_named(((AlterExtensionContentsStmt *) stmt)->objtype, ((AlterExtensionContentsStmt *) stmt)->object);
+			visit_named(note, ((AlterExtensionContentsStmt *) stmt)->objtype, ((AlterExtensionContentsStmt *) stmt)->object);
 			break;
 		case T_AlterTableStmt:
 			/* row security and replica identity */
-			note_relation(((AlterTableStmt *) stmt)->relation);
+			note(RelationRelationId, RangeVarGetRelid(((AlterTableStmt *) stmt)->relation, NoLock, true));
 			break;
 		case T_CommentStmt:
-			note_named(((CommentStmt *) stmt)->objtype, ((CommentStmt *) stmt)->object);
+			visit_named(note, ((CommentStmt *) stmt)->objtype, ((CommentStmt *) stmt)->object);
 			break;
 		case T_DropOwnedStmt:
 			foreach(lc, ((DropOwnedStmt *) stmt)->roles)
@@ -148,10 +180,10 @@ note_targets(Node *stmt)
 				note(AuthIdRelationId, get_rolespec_oid(lfirst(lc), true));
 			break;
 		case T_GrantStmt:
-			note_granted((GrantStmt *) stmt);
+			visit_granted(note, (GrantStmt *) stmt);
 			break;
 		case T_SecLabelStmt:
-			note_named(((SecLabelStmt *) stmt)->objtype, ((SecLabelStmt *) stmt)->object);
+			visit_named(note, ((SecLabelStmt *) stmt)->objtype, ((SecLabelStmt *) stmt)->object);
 			break;
 		default:
 			break;

@@ -226,7 +226,12 @@ mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
 	/* PostgreSQL's own check, which would come after the wait */
 	if (IsA(stmt, IndexStmt))
 		(void) RangeVarGetRelidExtended(((IndexStmt *) stmt)->relation, NoLock, RVR_MISSING_OK, RangeVarCallbackOwnsRelation, NULL);
-	mtm_overlap_begin_step();
+	/* nor does a DROP wait if it is going to fail or do nothing, by the current catalogs */
+	if (IsA(stmt, DropStmt) && mtm_claims_apply() && mtm_table_locks_apply() && mtm_serves())
+		mtm_ddl_claims_catch_up();
+	if (!IsA(stmt, DropStmt) || (OidIsValid(current.index = dropped_index((DropStmt *) stmt)) &&
+								 (mtm_owns_relation(current.index, GetUserId()) || mtm_owns_schema(get_rel_namespace(current.index), GetUserId()))))
+		mtm_overlap_begin_step();
 	/* for the first step, which would abort a VACUUM on another node */
 	if (mtm_claims_apply() && mtm_table_locks_apply() && mtm_serves() && !XactReadOnly)
 		mtm_table_lock_for_ddl(stmt);
