@@ -37,6 +37,7 @@
 #include "utils/resowner.h"
 
 #include "admin/functions/admin.h"
+#include "admin/functions/member_change.h"
 #include "async/ddl_agreement/agree.h"
 #include "commands/database/database.h"
 #include "replication/applier/apply.h"
@@ -148,6 +149,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_observe_utility,		/* the locks that it takes are taken on all nodes */
 	mtm_type_source_utility,	/* holds the seed for the OIDs of its types */
 	mtm_ddl_utility,			/* for all nodes, or this one? */
+	mtm_link_privileges_utility,	/* does it lock the nodes out? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
 	mtm_reindex_utility,		/* drops invalid indexes that only this node has */

@@ -128,7 +128,7 @@ create_roles($c, 1);
 $c->query(1, 'CREATE TABLE keyless (n int)');
 $c->sync;
 my $visitor = MtmSession->new($c->uri(1) . ' user=ordinary');
-$visitor->query("SET lock_timeout = '5s'; BEGIN; DROP PUBLICATION IF EXISTS missing; DROP TABLE IF EXISTS missing");
+$visitor->query("SET lock_timeout = '5s'; BEGIN; DROP PUBLICATION IF EXISTS missing; DROP TABLE IF EXISTS missing; REVOKE ALL ON SCHEMA public FROM PUBLIC");
 is(($c->try(2, "SET lock_timeout = '5s'; COMMENT ON TABLE t IS 'free'"))[1], '', 'DDL does not wait for statements that have done nothing');
 $visitor->query('COMMIT');
 my $writer = $c->session(2);
@@ -143,7 +143,10 @@ is($writer->state('COMMIT'), '', 'which commits');
 
 function_rights_hold($c, 1, qr/merge$|delta/);
 my $node_1_as = sub { sprintf q{SELECT mtm.alter_node(1, '%s user=%s')}, $c->uri(1), $_[0] };
+like(($c->try($_, $node_1_as->('member')))[1], qr/^55000.*lacks EXECUTE on mtm.read_journal, EXECUTE on mtm.wait_for_news\./s,
+	"node $_ refuses a role that cannot read the journal") for 1, 2;
 $c->query(1, "GRANT EXECUTE ON ROUTINE mtm.$_ TO member, capture") for qw(read_journal wait_for_news);
+$c->sync;
 $c->query(2, $node_1_as->('member'));
 ok(poll_until(30, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'member'") >= 2 }), 'the nodes use another role');
 $c->query(1, 'INSERT INTO t VALUES (-1)');
@@ -151,6 +154,12 @@ $c->everywhere_is('SELECT count(*) FROM t', 2, 'which can read the journal');
 is(MtmSession->new($c->uri(1) . ' user=capture')->state("SELECT mtm.read_journal(cluster_id, 2, 0, 0, '{}', 1) FROM mtm.status()"), '42501',
 	'REPLICATION is not enough for that');
 $c->query(2, $node_1_as->('postgres'));
+$c->sync;
+
+$third->stop;
+ok(poll_until(30, sub { $c->query(1, 'SELECT connected FROM mtm.nodes() WHERE id = 3') eq 'f' }), 'a node is out of reach');
+is(($c->try(1, "SELECT mtm.alter_node(3, '$_')"))[1], '', 'its string can be changed to any role') for "$uri user=ordinary", $uri;
+$third->start;
 $c->sync;
 
 done_testing();

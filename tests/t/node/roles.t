@@ -79,6 +79,36 @@ is(login(2, 'member')->state("SELECT mtm.queue_statement(1, 'postgres', '$_', 0,
 	for 'ALTER ROLE member SUPERUSER', 'REINDEX TABLE t; ALTER ROLE member SUPERUSER';
 like(($c->try(1, 'ALTER ROLE member NOREPLICATION'))[1], qr/^55006/, "the nodes' role keeps REPLICATION");
 
+# ---- the nodes' role keeps its privileges, however it got them ----
+
+my $db = $c->home_name;
+$c->query(1, "CREATE ROLE entry ROLE member; GRANT CONNECT ON DATABASE $db TO entry, capture");
+my $admin = $c->session(1);
+for my $sql ('REVOKE entry FROM member', 'DROP OWNED BY entry', 'REVOKE USAGE ON SCHEMA mtm FROM PUBLIC',
+	'REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA mtm FROM PUBLIC', 'REVOKE ALL ON ROUTINE mtm.peer_link FROM PUBLIC',
+	'ALTER ROLE member RENAME TO other', 'ALTER ROLE member NOLOGIN',
+	$c->query(1, 'SHOW server_version_num') < 160000 ? 'ALTER ROLE member NOINHERIT' : 'GRANT entry TO member WITH INHERIT false')
+{
+	$admin->query("BEGIN; REVOKE CONNECT ON DATABASE $db FROM PUBLIC");
+	is($admin->state($sql) . $admin->state('ROLLBACK'), '55006', "refused: $sql");
+}
+is($admin->state("BEGIN; SET LOCAL allow_system_table_mods = on; UPDATE pg_proc SET proacl = '{postgres=X/postgres}' WHERE proname = 'cancel_build';
+	REVOKE entry FROM member") . $admin->state('ROLLBACK'), '', 'a privilege that is already missing blocks no other statement');
+like(($c->try(leader(), sprintf q{SELECT mtm.alter_node(2, '%s user=ordinary')}, $c->uri(2)))[1], qr/^55000.*lacks REPLICATION\./s,
+	'the nodes cannot switch to a role that could not link');
+
+# ---- what needs a superuser says so, before it changes anything ----
+
+for my $command ([ 'rebuild', '--dir', $c->data_directory(1), '--yes', '--allow-online' ], [ 'add', '--dir', "$c->{dir}/new", '--host', '127.0.0.1', '--port', MtmServer::free_ports(1) ])
+{
+	like(($c->command('node', @$command, '--from', $c->uri(2)))[1], qr/node 2 is not a superuser.*ALTER ROLE/s, "node $command->[0] is refused");
+}
+is($c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'"), 3, 'all members are still online');
+like(($c->mtm('cluster', 'verify'))[1], qr/connection strings must be a superuser/, 'cluster verify names the cause');
+$c->set_leader(2);
+like(($c->try(1, 'SELECT mtm.alter_node(1, conninfo) FROM mtm.nodes() WHERE id = 1'))[1], qr/not a superuser.*Call the function on node 2/s,
+	'a follower names the leader');
+
 sub replication_command
 {
 	my ($options, $command) = @_;

@@ -256,12 +256,15 @@ mtm_alter_node(PG_FUNCTION_ARGS)
 				 errmsg("connection string is longer than %d bytes", MTM_CONNINFO_MAX - 1)));
 	if (mtm_shared->eventual)
 	{
+		/* a node that is cut off may have missed the GRANT, and needs the string to receive it */
+		mtm_link_privileges_check(&members[node], conninfo, node == mtm_my_id() || members[node].connected ? ERROR : WARNING);
 		mtm_member_alter(node, conninfo);
 		PG_RETURN_VOID();
 	}
 	mtm_check_leads_to(node, members[node].referee, conninfo);
 	if (reaches_leader())
 	{
+		mtm_link_privileges_check(&members[node], conninfo, ERROR);
 		mtm_member_change(node, members[node].kind == RAFT_LEARNER && !members[node].referee ? "address" :
 						  mtm_member_kind_name(members[node].kind), conninfo, CHANGE_TIMEOUT_S, NULL);
 		wait_for_address(node, conninfo);

@@ -185,7 +185,10 @@ ask_leader(Leader *leader, int id, const char *kind, const char *conninfo, bool 
 		leader->id = now.id;
 		leader->conn = mtm_remote_connect(now.conninfo, &error);
 	}
-	if (leader->conn != NULL)
+	if (leader->conn != NULL && !quiet &&
+		mtm_remote_query(leader->conn, "SELECT 1 WHERE NOT pg_catalog.current_setting('is_superuser')::boolean", 0, NULL, &error) != NULL)
+		error = "The role in its connection string is not a superuser.";
+	else if (leader->conn != NULL)
 		return quiet ? mtm_remote_query(leader->conn, query, 3, params, &error) :
 			mtm_remote_ask(leader->conn, psprintf("node %d", now.id), query, 3, params);
 	if (!quiet)

@@ -41,4 +41,8 @@ extern bool mtm_member_try_change(int id, const char *kind, const char *conninfo
 /* Until this node knows the change as committed, and the member is there; 0: no member */
 extern void mtm_member_wait_for_kind(int id, int kind);
 
+/* link_privileges.c: reports it if a new connection string switches to a role that lacks a privilege; and a step of hooks.c */
+extern void mtm_link_privileges_check(const MtmMemberStatus *member, const char *conninfo, int elevel);
+extern void mtm_link_privileges_utility(MtmUtility *call);
+
 #endif							/* MTM_MEMBER_CHANGE_H */

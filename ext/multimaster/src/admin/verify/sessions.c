@@ -113,7 +113,8 @@ receive_result(MtmVerify *verify, MtmVerifySession *session)
 	}
 	else
 	{
-		mtm_session_set_problem(verify, session, message);
+		mtm_session_set_problem(verify, session, strcmp(sqlstate, "42501") != 0 ? message :
+								psprintf("%s (the role in the nodes' connection strings must be a superuser)", message));
 		/* class transaction_rollback, or lock_not_available */
 		session->transient = strncmp(sqlstate, "40", 2) == 0 || strcmp(sqlstate, "55P03") == 0;
 		session->damaged = strcmp(sqlstate, "XX001") == 0 || strcmp(sqlstate, "58030") == 0;
