@@ -293,7 +293,8 @@ password_flaw(const char *text, size_t len)
 		return text_format("it is larger than %d kB", MAX_PASSWORD_FILE / 1024);
 	if (strncmp(text, "\xFF\xFE", 2) == 0 || strncmp(text, "\xFE\xFF", 2) == 0)
 		return "it is in UTF-16; save it as UTF-8";
-	for (; strchr("\r\n", *text) == NULL; text++)
+	/* a CR ends the line only before an LF or the end of the file */
+	for (; strchr("\n", text[*text == '\r']) == NULL; text++)
 		binary |= (unsigned char) *text < ' ' && *text != '\t';
 	return binary ? "it contains zero bytes or control characters; save it as UTF-8 text" : NULL;
 }

@@ -115,7 +115,7 @@ SKIP:
 
 # Password files that are not text
 for my $case ([ 'UTF-16', "\xFF\xFEa\0b\0", qr/UTF-16/ ], [ 'UTF-16 without a mark', "a\0b\0", qr/zero bytes/ ],
-	[ 'binary', "a\x01b\n", qr/control characters/ ], [ 'huge', 'a' x 70000, qr/larger than/ ])
+	[ 'binary', "a\x01b\n", qr/control characters/ ], [ 'CR inside a', "a\rb", qr/control characters/ ], [ 'huge', 'a' x 70000, qr/larger than/ ])
 {
 	open my $file, '>', "$dir/secret" or die $!;
 	print $file $case->[1];
