@@ -103,7 +103,7 @@ my %refused = (
 	'max_worker_processes=2' => qr/would not start.*background workers/,
 	'shared_buffers=7TB' => qr/more than its machine has/,
 	'max_worker_processes=7' => qr/= 7, but needs at least/,
-	'max_wal_size=16MB' => qr/would not start.*at least twice/,
+	'max_wal_size=16MB' => qr/would not start: FATAL:.*at least twice/,
 	"search_path='a', 'b'" => qr/not one quoted string/,
 	"search_path='a\\'" => qr/not one quoted string/,
 	'app.too.deep=1' => qr/no such parameter/,

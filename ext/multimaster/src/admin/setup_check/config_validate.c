@@ -176,6 +176,7 @@ try_startup(const char *const *params)
 	copy_file("global/pg_control", psprintf("%s/global/pg_control", dir));
 	LWLockRelease(ControlFileLock);
 	mtm_write_text_file(psprintf("%s/postgresql.conf", dir), settings);
+	mtm_write_text_file(psprintf("%s/" PG_AUTOCONF_FILENAME, dir), "");	/* or its absence is logged */
 	mtm_write_text_file(psprintf("%s/" REPORT_FILE, dir), "");
 
 	child = OpenPipeStream(psprintf("\"%s\" -C shared_memory_size -D %s -c log_line_prefix= -c lc_messages=C 2>&1", my_exec_path, dir), "r");
