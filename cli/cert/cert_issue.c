@@ -243,43 +243,6 @@ reload_server(const char *data_dir)
 }
 
 /*
- * A setting of the server in data_dir, whose configuration may lie elsewhere
- * (Debian): its last command line says where, or the system's list of servers.  NULL: it was
- * never started, and its configuration is not to be found.
- */
-static const char *
-server_setting(const char *data_dir, const char *name)
-{
-	const char *line = file_read(in_dir(data_dir, "postmaster", ".opts"), true);
-	const char *dir = path_absolute(data_dir);
-	const char *argv[64] = {NULL, "-C", name};
-	const char *output;
-	struct debian_server d;
-	int			n = 3;
-
-	if (line != NULL)
-	{
-		argv[0] = text_format("%.*s", (int) strcspn(line, " \n"), line);
-		for (const char *p = strchr(line, '"'); p != NULL && n < 63; p = strchr(p, '"'))
-		{
-			size_t		len = strcspn(++p, "\"");
-
-			argv[n++] = text_format("%.*s", (int) len, p);
-			p += len + (p[len] == '"');
-		}
-	}
-	else if (dir != NULL && debian_find(dir, &d))
-	{
-		argv[0] = text_format("/usr/lib/postgresql/%s/bin/postgres", d.version);
-		argv[n++] = "-D";
-		argv[n++] = d.conf;
-	}
-	else
-		return NULL;
-	return process_capture(argv, &output) == 0 ? conf_answer(output) : NULL;
-}
-
-/*
  * Has the server read what was put there, and not what another file says: Debian's
  * servers share one pair, which is not ours to replace.
  */
@@ -330,16 +293,37 @@ static bool
 back_up_installed(const char *dir, const char *data_dir)
 {
 	const char *ca = in_dir(dir, "ca", ".crt");
-	const char *root = in_dir(data_dir, "root", ".crt");
 	const char *crt = in_dir(data_dir, "server", ".crt");
 	const char *key = in_dir(data_dir, "server", ".key");
-	const char *compare[] = {"cmp", "-s", "--", ca, root, NULL};
 	const char *verify[] = {"openssl", "verify", "-no_check_time", "-trusted", ca, crt, NULL};
 	const char *output;
 
-	if (process_capture(compare, &output) != 0 && !file_back_up(root, root))
-		return false;
 	return process_capture(verify, &output) == 0 || (file_back_up(crt, crt) && file_back_up(key, key));
+}
+
+/* Never removes an authority from root.crt, because other nodes or clients may still have its certificates. */
+static bool
+add_authority(const char *dir, const char *data_dir)
+{
+	const char *root = in_dir(data_dir, "root", ".crt");
+	const char *ca = file_read(in_dir(dir, "ca", ".crt"), false);
+	const char *trusted = exists(root) ? file_read(root, false) : "";
+	struct cert_facts facts;
+
+	if (ca == NULL || trusted == NULL)
+		return false;
+	if (strstr(trusted, ca) == NULL)
+	{
+		if (!file_back_up(root, root))
+			return false;
+		trusted = cert_parse(trusted, &facts) ? text_format("%s\n%s", trusted, ca) : ca;
+	}
+	if (!file_write(root, trusted, 0644))
+		return false;
+	give_to_owner_of(data_dir, root);
+	if (strcmp(trusted, ca) != 0)
+		progress("%s: its other authorities remain trusted until you remove them", root);
+	return true;
 }
 
 enum mtm_exit
@@ -352,12 +336,11 @@ cert_install(const char *dir, const char *name, const char *data_dir)
 		mode_t		mode;
 	}			files[] = {
 		/* the key last: a server that reloads in between keeps its old pair */
-		{in_dir(dir, "ca", ".crt"), in_dir(data_dir, "root", ".crt"), 0644},
 		{in_dir(dir, name, ".crt"), in_dir(data_dir, "server", ".crt"), 0644},
 		{in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key"), 0600},
 	};
 
-	if (!back_up_installed(dir, data_dir))
+	if (!back_up_installed(dir, data_dir) || !add_authority(dir, data_dir))
 		return MTM_EXIT_CONFIG;
 	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
 	{

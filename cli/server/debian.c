@@ -184,3 +184,38 @@ debian_start(const struct debian_server *d)
 	unlink(output);
 	return code;
 }
+
+const char *
+server_setting(const char *data_dir, const char *name)
+{
+	const char *line = file_read(text_format("%s/postmaster.opts", data_dir), true);
+	const char *dir = path_absolute(data_dir);
+	const char *argv[64] = {NULL, "-C", name, "-D", data_dir};
+	const char *output;
+	struct debian_server d;
+	int			n = 5;
+
+	if (line != NULL)
+	{
+		argv[0] = text_format("%.*s", (int) strcspn(line, " \n"), line);
+		for (const char *p = strchr(line, '"'); p != NULL && n < 63; p = strchr(p, '"'))
+		{
+			size_t		len = strcspn(++p, "\"");
+
+			argv[n++] = text_format("%.*s", (int) len, p);
+			/* relative to wherever the server was started */
+			if (strcmp(argv[n - 2], "-D") == 0 && *p != '/')
+				n -= 2;
+			p += len + (p[len] == '"');
+		}
+	}
+	else if (dir != NULL && debian_find(dir, &d))
+	{
+		argv[0] = text_format("/usr/lib/postgresql/%s/bin/postgres", d.version);
+		argv[n++] = "-D";
+		argv[n++] = d.conf;
+	}
+	else
+		return NULL;
+	return process_capture(argv, &output) == 0 ? conf_answer(output) : NULL;
+}

@@ -45,4 +45,11 @@ extern void debian_tell_system(void);
 /* Returns the exit code of pg_ctlcluster, which goes through systemd where that runs */
 extern int	debian_start(const struct debian_server *d);
 
+/*
+ * A setting of the server in data_dir, whose configuration may lie elsewhere
+ * (Debian): its last command line says where, or the system's list of servers.  NULL: it was
+ * never started, and its configuration is not to be found.
+ */
+extern const char *server_setting(const char *data_dir, const char *name);
+
 #endif							/* DEBIAN_H */

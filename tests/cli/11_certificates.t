@@ -40,4 +40,15 @@ is($listed{'db.crt'}{names}, 'DNS:db.example, IP Address:127.0.0.1, IP Address:0
 like($listed{"$_.crt"}{state}, qr/is not a certificate/, "$_.crt is reported") foreach qw(truncated key empty directory);
 is($code, 4, 'unreadable certificates set the exit code');
 
+# While a CA is being replaced, a node must trust both.
+mtm_ok('a second CA', 'cert', 'init-ca', "$dir/new");
+shell('mkdir data; touch data/PG_VERSION');
+for my $case ([ issue => 'cat ca.crt new/ca.crt' ], [ rotate => 'cat new/ca.crt ca.crt' ], [ rotate => 'head -c -1 ca.crt' ])
+{
+	shell("$case->[1] > data/root.crt");
+	mtm_ok("@$case", 'cert', $case->[0], "$dir/new", 'db', '--install', "$dir/data");
+	is(shell('openssl verify -trusted data/root.crt db.crt data/server.crt; grep -c BEGIN data/root.crt'),
+		"db.crt: OK\ndata/server.crt: OK\n2\n", 'root.crt has each CA once');
+}
+
 done_testing();
