@@ -15,6 +15,7 @@
  */
 #include "run.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <openssl/sha.h>
@@ -30,11 +31,13 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "../status/wal_consumers.h"
 
 #define LOCK_FILE		BACKUP_RECORD ".lock"
 #define LOG_FILE		BACKUP_RECORD ".log"
+#define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables */
 #define DATA_DIR_LINE	2		/* of postmaster.pid */
 #define START_TIME_LINE 3
 #define HOUR_S			3600LL
@@ -172,6 +175,7 @@ start_backup(const struct backup *b)
 	if (lock < 0)
 		return;
 	close(lock);
+	setenv(AS_ARCHIVER, "1", 1);
 	if (path_remove(LOG_FILE))
 		(void) process_start_daemon(argv, "/", LOG_FILE);
 }
@@ -245,6 +249,38 @@ take_backup(const struct backup *b, bool full)
 									 text_shell_word(socket), atoi(port), full ? "full" : "diff", atoi(field(b->node_file, "origin")), position));
 }
 
+/*
+ * Replaces this process with one that has the variables before archive_command, since they can choose the repository.
+ * The setting is read from the files, because logging in may need those variables too.  Returns OK if there is no need.
+ */
+static enum mtm_exit
+restart_as_archiver(const struct backup *b, bool quiet)
+{
+	const char *command = server_setting(b->dir, "archive_command");
+	const char *end = command ? strstr(command, BACKUP_COMMAND) : NULL;
+	struct text_buffer prefix = {0};
+
+	if (end == NULL || command + strcspn(command, ";&|") < end)
+	{
+		if (getenv("PGBACKREST_CONFIG") != NULL)
+			return MTM_EXIT_OK;
+		fail(MTM_EXIT_REFUSED, "cannot tell which repository %s archives to: its archive_command %s", b->dir,
+			 command ? "is not a single \"" BACKUP_COMMAND "%p\"" : "could not be read from its configuration files");
+		hint("Correct that, or set PGBACKREST_CONFIG to the file that the archiver uses.");
+		return MTM_EXIT_REFUSED;
+	}
+	if (command + strcspn(command, " \t") >= end)
+		return MTM_EXIT_OK;
+	for (const char *p = command; p < end; p += strncmp(p, "%%", 2) == 0 ? 2 : 1)
+		text_add(&prefix, p, 1);
+	setenv(AS_ARCHIVER, "1", 1);
+
+	/* our PATH may not find a bare "mtm" */
+	command = text_format("%s%s backup run --dir \"$1\"%s", prefix.data, end[-1] == ' ' ? "\"$0\"" : "mtm", quiet ? " --quiet" : "");
+	execl("/bin/sh", "sh", "-c", command, path_absolute("/proc/self/exe"), b->dir, (char *) NULL);
+	return fail(MTM_EXIT_INTERNAL, "could not run /bin/sh: %s", strerror(errno));
+}
+
 enum mtm_exit
 run_backup_run(const struct invocation *inv)
 {
@@ -264,6 +300,8 @@ run_backup_run(const struct invocation *inv)
 	if (chdir(dir) != 0)
 		return fail(MTM_EXIT_CONFIG, "%s is not a data directory that this user can read", dir);
 	if ((rc = identify(&b)) != MTM_EXIT_OK)
+		return rc;
+	if (getenv(AS_ARCHIVER) == NULL && (rc = restart_as_archiver(&b, option_given(inv, OPT_QUIET))) != MTM_EXIT_OK)
 		return rc;
 	if (take_lock() < 0)
 		return fail(MTM_EXIT_REFUSED, "could not lock %s/" LOCK_FILE ": is another backup running?", b.dir);
