@@ -17,15 +17,12 @@
 #include "libpq/libpq-be.h"
 #include "replication/walsender.h"
 #include "utils/acl.h"
-#include "utils/builtins.h"
 #include "utils/guc.h"
 
 #include "admin/major_upgrade/major.h"
 #include "admin.h"
 
-PG_FUNCTION_INFO_V1(mtm_refuse_clients);
-
-/* mtm.set_service() rewrites this file, and so removes our line */
+/* Written by base/node/service.c */
 #define SERVICE_FILE	MTM_DIRECTORY "/service"
 #define REFUSES_LINE	"clients = refused\n"
 
@@ -93,24 +90,4 @@ mtm_drained_first_statement(void)
 	made_read_only = false;
 	mtm_set_default_read_only(false);
 	XactReadOnly = DefaultXactReadOnly;
-}
-
-/* refuse_clients() returns whether the node is draining or out of service.  If not, it has no effect. */
-Datum
-mtm_refuse_clients(PG_FUNCTION_ARGS)
-{
-	const char *text;
-	bool		applies;
-
-	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_name, CStringGetTextDatum("mtm.set_service(pg_catalog.text)"),
-										  CStringGetTextDatum("EXECUTE"))))
-		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_service");
-	mtm_require_node();
-	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
-	text = mtm_read_text_file(SERVICE_FILE);
-	applies = text != NULL && pg_atomic_read_u32(&mtm_shared->service) != MTM_SERVICE_ACTIVE;
-	if (applies && strstr(text, REFUSES_LINE) == NULL)
-		mtm_write_text_file(SERVICE_FILE, psprintf("%s" REFUSES_LINE, text));
-	LWLockRelease(mtm_shared->service_lock);
-	PG_RETURN_BOOL(applies);
 }

@@ -15,7 +15,12 @@
  */
 #include "postgres.h"
 
+#include <fcntl.h>
+#include <unistd.h>
+
 #include "fmgr.h"
+#include "storage/fd.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 
 #include "base/util/util.h"
@@ -25,9 +30,11 @@
 #include "unstarted.h"
 
 #define SERVICE_FILE	MTM_DIRECTORY "/service"
+#define REFUSES_LINE	"clients = refused\n"	/* for drained.c, until the next mtm.set_service() */
 #define LOOK_MS			100
 
 PG_FUNCTION_INFO_V1(mtm_set_service);
+PG_FUNCTION_INFO_V1(mtm_refuse_clients);
 
 static const char *const service_names[] = {
 	[MTM_SERVICE_ACTIVE] = "active",
@@ -150,12 +157,36 @@ read_service_file(int node_id)
 	return atoi(id) == node_id ? service : MTM_SERVICE_ACTIVE;
 }
 
+/*
+ * Without room for a new file, overwrites the one that mtm_service_load() has provided.  The text fits
+ * into one sector, and is padded to cover the old one, so a crash leaves one or the other.
+ */
+static void
+write_service_file(const char *text)
+{
+	const size_t len = strlen(text);
+	char		sector[512];
+	int			fd;
+
+	if (mtm_write_file(SERVICE_FILE, text, len, len > sizeof(sector) || access(SERVICE_FILE, F_OK) != 0 ? ERROR : LOG))
+		return;
+	for (size_t i = 0; i < sizeof(sector); i++)
+		sector[i] = (char) (i < len ? text[i] : '\n');
+	fd = OpenTransientFile(SERVICE_FILE, O_WRONLY | PG_BINARY);
+	if (fd < 0 || write(fd, sector, sizeof(sector)) != sizeof(sector) || pg_fsync(fd) != 0 ||
+		ftruncate(fd, (off_t) len) != 0 || CloseTransientFile(fd) != 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", SERVICE_FILE)));
+}
+
 void
 mtm_service_load(int node_id)
 {
+	const char *initial = psprintf("node_id = %d\nservice = active\n", node_id);
 	MtmService	service;
 
 	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
+	if (access(SERVICE_FILE, F_OK) != 0 && errno == ENOENT)
+		(void) mtm_write_file(SERVICE_FILE, initial, strlen(initial), LOG);
 	service = read_service_file(node_id);
 	pg_atomic_write_u32(&mtm_shared->service, service);
 	LWLockRelease(mtm_shared->service_lock);
@@ -183,12 +214,31 @@ mtm_set_service(PG_FUNCTION_ARGS)
 
 	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
 	before = set_service();
-	mtm_write_text_file(SERVICE_FILE,
-						psprintf("node_id = %d\nservice = %s\n", mtm_my_id(), name));
+	write_service_file(psprintf("node_id = %d\nservice = %s\n", mtm_my_id(), name));
 	pg_atomic_write_u32(&mtm_shared->service, service);
 	LWLockRelease(mtm_shared->service_lock);
 	if (service != before)
 		ereport(LOG,
 				(errmsg("node service: %s", name)));
 	PG_RETURN_TEXT_P(cstring_to_text(mtm_service_name(before)));
+}
+
+/* refuse_clients() returns whether the node is draining or out of service.  If not, it has no effect. */
+Datum
+mtm_refuse_clients(PG_FUNCTION_ARGS)
+{
+	const char *text;
+	bool		applies;
+
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_name, CStringGetTextDatum("mtm.set_service(pg_catalog.text)"),
+										  CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_service");
+	mtm_require_node();
+	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
+	text = mtm_read_text_file(SERVICE_FILE);
+	applies = text != NULL && set_service() != MTM_SERVICE_ACTIVE;
+	if (applies && strstr(text, REFUSES_LINE) == NULL)
+		write_service_file(psprintf("%s" REFUSES_LINE, text));
+	LWLockRelease(mtm_shared->service_lock);
+	PG_RETURN_BOOL(applies);
 }
