@@ -162,7 +162,7 @@ risk_concern(const struct problem *risk)
 	if (strncmp(risk->code, "disk_", 5) == 0)
 		return "a disk needs attention";
 	if (strncmp(risk->code, "certificate_", 12) == 0)
-		return "a certificate must be renewed";
+		return "a certificate needs attention";
 	return WAL_CONCERN;
 }
 

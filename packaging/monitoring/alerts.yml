@@ -80,6 +80,10 @@ groups:
         expr: mtm_certificate_valid_seconds <= 0
         for: 10s
         annotations: {summary: "A certificate has expired, so new connections can fail. Run mtm status."}
+      - alert: CertificateNotLoaded
+        expr: mtm_certificate_reload_failed == 1
+        for: 1m
+        annotations: {summary: "A node could not reload its TLS files, and would not start with them. See its server log."}
       - alert: DiskLow
         expr: mtm_disk_low == 1 unless mtm_disk_full == 1
         for: 5m

@@ -22,6 +22,7 @@ use MtmServer qw(run_as_server);
 
 my ($c, $top);
 my %alert = (certificate_expiring => 'CertificateExpiring', certificate_expired => 'CertificateExpired', disk_low => 'DiskLow',
+	certificate_not_loaded => 'CertificateNotLoaded',
 	disk_full => 'DiskFull', disk_unresponsive => 'DiskUnresponsive', backup_fails => 'BackupFailed', backup_old => 'BackupOld');
 
 sub shell { return run_as_server('sh', '-ec', "cd $top; umask 077; $_[0]"); }
@@ -29,7 +30,7 @@ sub get { return http_get($c->http_port(2), $_[0], accept => 'text/html')->{body
 sub codes { return join ' ', sort grep { $alert{$_} } map { $_->{code} } @{ decode_json($_[0])->{problems} }; }
 sub set { $c->query(2, $_) for (map { "ALTER SYSTEM SET $_" } @_), 'SELECT pg_reload_conf()'; return; }
 
-# Node 2 has exactly this problem, or none
+# Node 2 has exactly these problems, or none
 sub reports
 {
 	my ($name, $code, $text) = @_;
@@ -40,7 +41,7 @@ sub reports
 	poll_until(30, sub { ($exit, $said) = $c->command('status', '--json', '-d', $c->uri(1)); $text ? $said =~ $text : $exit == 0 });
 	is("$exit " . codes($said), ($code ? 4 : 0) . " $code", "$name: mtm status") or diag($said);
 	like($said, $text, "$name: the text") if $text;
-	return is(join(' ', grep { /^(Certificate|Disk|Backup)/ } firing_alerts(get('/metrics'))), $alert{$code} // '', "$name: alerts");
+	return is(join(' ', grep { /^(Certificate|Disk|Backup)/ } firing_alerts(get('/metrics'))), join(' ', @alert{ split ' ', $code }), "$name: alerts");
 }
 
 sub issue
@@ -74,7 +75,7 @@ sub certificates
 	ok(poll_until(30, sub { $c->log(2) =~ /SSL configuration was not reloaded/ }), 'a reload fails');
 	kill 'TERM', $c->worker_pid(2, 'http');
 	sleep 4;
-	reports('renewed, but not loaded', 'certificate_expiring', qr/pg_reload_conf/);
+	reports('renewed, but not loaded', 'certificate_expiring certificate_not_loaded', qr/pg_reload_conf/);
 	set("ssl_key_file = '$top/server.key'");
 	reports('reloaded, with unused authorities in the bundle', '');
 	days_left(authority => 900);
@@ -119,8 +120,8 @@ sub backups
 	set("archive_command = '$mtm backup pgbackrest-push %p'");
 	$c->query(2, 'SELECT pg_switch_wal()');
 	reports('a failed backup', 'backup_fails', qr/last backup of node 2 failed/);
-	shell("rm -f node2/unreadable; $mtm backup run --dir node2");
-	reports('it is repeated', '');
+	shell("rm -f node2/unreadable; PGBACKREST_CONFIG=$top/missing PGUSER=nobody $top/mtm backup run --dir node2");
+	reports('it is repeated with the variables of archive_command', '');
 
 	my $record = 'node2/pg_multimaster/backup';
 	my $then = time - 72 * 3600;
@@ -134,7 +135,8 @@ sub backups
 	reports('with daily ones', 'backup_old', qr/mtm backup run/);
 	poll_until(60, sub { eval { shell("$mtm backup run --dir node2"); 1 } });
 	reports('a new backup', '');
-	return set("archive_command = 'true'");
+	set("archive_command = 'true'");
+	return like(shell("PATH=/nowhere $top/mtm backup run --dir node2 2>&1 || echo \$?"), qr/cannot tell which repository.*^6$/ms, 'no repository is guessed');
 }
 
 sub fill { shell("cat /dev/zero >> /mnt/$_/filler 2> /dev/null || true") for @_; return; }
@@ -143,6 +145,7 @@ sub writer { return join ' ', grep { http_status($c->http_port($_), '/writer') =
 
 sub disks
 {
+	my ($synchronous) = @_;
 	for my $node ($c->nodes)
 	{
 		system("mount --mkdir -t tmpfs -o size=20m,nr_inodes=100,uid=postgres,mode=700 none /mnt/$node") == 0 or die 'could not mount';
@@ -156,9 +159,12 @@ sub disks
 	like(get('/metrics'), qr/^mtm_disk_free_bytes\S+use="tablespace"\} $free$/m, 'df agrees');
 	unlike(get('/') . get('/status'), qr/secret/, 'HTTP names no tablespace');
 	is(http_status($c->http_port(2), '/primary'), 200, 'the node still gets clients');
-	shell('mkdir /mnt/2/many; touch $(seq -f /mnt/2/many/%g 100) 2> /dev/null || true');
-	reports('no inodes', 'disk_full', qr/Node 2 has a full disk/);
-	shell('rm -r /mnt/2/many /mnt/2/filler');
+	shell('rm /mnt/2/filler; mkdir /mnt/2/many; touch $(seq -f /mnt/2/many/%g 100) 2> /dev/null || true');
+	reports('no inodes', 'disk_full', qr/Node 2 has a full disk.* MB of 20 MB free, and 0 of 100 inodes/);
+	is(get('/status') =~ /mtm node drain 2/ ? 1 : 0, $synchronous ? 0 : 1, 'the remedy drains a node that does not drain itself');
+	shell('rm /mnt/2/many/[1-5]');
+	reports('few inodes', 'disk_low', qr/running out of inodes.* 5 of 100 inodes/);
+	shell('rm -r /mnt/2/many');
 	return reports('space is freed', '');
 }
 
@@ -221,6 +227,30 @@ sub log_disks
 	return system('umount', @logs);
 }
 
+sub drain_when_full
+{
+	my $dir = "$top/node2/pg_multimaster";
+	$c->stop;
+	system("rm $dir/service; mv $dir $top/moved && mount --mkdir -t tmpfs -o size=100m none $dir && cp -a $top/moved/. $dir") == 0 or die 'could not mount';
+	$c->start;
+	$c->wait_online(60);
+	for my $case ([ drain => 404 ], [ undrain => 200 ], [ drain => 404 ])
+	{
+		system("cat /dev/zero >> $dir/filler 2> /dev/null");
+		my ($exit, $said) = $c->mtm('node', $case->[0], 2);
+		is($exit, 0, "$case->[0] on a full disk") or diag($said);
+		unlink "$dir/filler";
+		ok(poll_until(30, sub { http_status($c->http_port(2), '/read-write') == $case->[1] }), 'the health check follows');
+	}
+	$c->kill(2);
+	$c->start(2);
+	ok(poll_until(30, sub { $c->log(2) =~ /node service: draining\n.*brings the node back/ }), 'the state survives a crash');
+	$c->stop;
+	system("cp -a $dir $top/back && umount $dir && mv -T $top/back $dir && rm $dir/service") == 0 or die 'could not unmount';
+	$c->start;
+	return $c->wait_online(60);
+}
+
 # Opening a pipe blocks, as any file does on a dead mount
 sub hanging_file
 {
@@ -240,8 +270,9 @@ for my $synchronous (1, 0)
 	$top = $c->{dir};
 	certificates();
 	backups();
-	disks();
+	disks($synchronous);
 	is(join(' ', map { $_->{use} } @{ decode_json(get('/status'))->{disks} }), 'data wal ' . ($synchronous ? 'log' : 'journal') . ' tablespace', 'all disks');
+	drain_when_full();
 	$synchronous ? writer_role() : hanging_file();
 	log_disks() if $synchronous;
 	$c->destroy;

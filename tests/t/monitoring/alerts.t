@@ -44,6 +44,7 @@ my @cases = (
 	[ CertificateExpiring => 300, 'mtm_certificate_valid_seconds', 31 * $day, 29 * $day ],
 	[ CertificateExpiring => 300, 'mtm_certificate_valid_seconds', -1, 1 ],
 	[ CertificateExpired => 10, 'mtm_certificate_valid_seconds', 1, -1, 'mtm_certificate_valid_seconds{kind="client"}' => 'NaN' ],
+	[ CertificateNotLoaded => 60, 'mtm_certificate_reload_failed', 0, 1 ],
 	[ DiskLow => 300, 'mtm_disk_low', 0, 1, mtm_disk_full => 0 ],
 	[ DiskLow => 300, 'mtm_disk_full', 1, 0, mtm_disk_low => 1 ],
 	[ DiskFull => 10, 'mtm_disk_full', 0, 1 ],

@@ -151,6 +151,15 @@ for my $case ([ 29, 'failed', 1, 'backup_fails:2 backup_old:2 certificate_expiri
 	is(join(' ', grep { /^(Backup|Certificate|Disk)/ } firing_alerts(http_get($c->http_port(2), '/metrics')->{body})), $alerts, 'alerts');
 	unlike(anonymous(2), qr/CN=hidden/, 'HTTP shows no subject');
 }
+for my $case ([ 'cp -p server.key good.key; openssl ecparam -genkey -name prime256v1 > server.key', 'certificate_not_loaded:2', 'CertificateNotLoaded' ],
+	[ 'mv good.key server.key', '', '' ])
+{
+	my ($change, $codes, $alerts) = @$case;
+	run_as_server('sh', '-ec', "cd $data; $change");
+	$c->query(2, 'SELECT pg_reload_conf()');
+	reports(2, $codes, $codes ? 4 : 0, 1);
+	is(join(' ', grep { /^Certificate/ } firing_alerts(http_get($c->http_port(2), '/metrics')->{body})), $alerts, 'alerts');
+}
 $c->query(2, $_) for 'ALTER SYSTEM RESET ssl', 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
 
 cannot_apply('stuck');

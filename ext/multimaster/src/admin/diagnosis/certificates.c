@@ -244,6 +244,10 @@ mtm_diagnose_certificates(Findings *f)
 		"Add its successor to ssl_ca_file and sslrootcert on all nodes, then replace the certificates that it has issued."
 	};
 
+	if (mtm_tls_reload_failed())
+		mtm_problem(f, "certificate_not_loaded", MTM_RISK, f->my_id,
+					"Node %d could not reload its TLS certificate, key or settings, and would not start with them.", f->my_id)->remedy =
+			"Do not restart it. Fix the cause, which is in its server log, then run there: SELECT pg_reload_conf()";
 	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
 	{
 		const MtmCertificate *cert = &f->result.resources.certificate[kind];

@@ -41,13 +41,26 @@ full_limit(const MtmDisk *disk)
 	return Min(disk->size / 50, 32 * MB);
 }
 
+static bool
+few_inodes(const MtmDisk *disk)
+{
+	return disk->free_inodes < Min((disk->inodes + 9) / 10, 100000);
+}
+
+/* The space that a new file can have */
+static uint64
+usable(const MtmDisk *disk)
+{
+	return disk->inodes > 0 && disk->free_inodes == 0 ? 0 : disk->free;
+}
+
 /* For ranking only.  Negative for a disk that is full, or could still be. */
 static double
 room(const MtmDisk *disk)
 {
-	if (disk->free < 2 * full_limit(disk))
-		return (double) disk->free / (double) full_limit(disk) - 2;
-	return (double) disk->free / (double) low_limit(disk);
+	if (usable(disk) < 2 * full_limit(disk))
+		return (double) usable(disk) / (double) full_limit(disk) - 2;
+	return few_inodes(disk) ? 0 : (double) disk->free / (double) low_limit(disk);
 }
 
 static MtmDisk
@@ -61,7 +74,9 @@ measure(const char *path)
 		return disk;
 	disk.device = st.st_dev;
 	disk.size = (uint64) (fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize;
-	disk.free = fs.f_files > 0 && fs.f_favail == 0 ? 0 : (uint64) fs.f_bavail * fs.f_frsize;
+	disk.free = (uint64) fs.f_bavail * fs.f_frsize;
+	disk.inodes = fs.f_files;
+	disk.free_inodes = fs.f_favail;
 	return disk;
 }
 
@@ -111,16 +126,16 @@ mtm_disks_assess(MtmDisk *disks, const MtmDisk *measured)
 	{
 		MtmDisk    *disk = &disks[use];
 		const bool	was_full = disk->full;
-		const bool	looks_full = measured[use].free < (was_full ? 2 : 1) * full_limit(&measured[use]);
+		const bool	looks_full = usable(&measured[use]) < (was_full ? 2 : 1) * full_limit(&measured[use]);
 
 		*disk = measured[use];
 		if (looks_full == was_full || disk->size == 0 || ++contrary[use] == STEADY_SAMPLES)
 			contrary[use] = 0;
 		disk->full = contrary[use] == 0 ? looks_full : was_full;
-		disk->low = disk->full || disk->free < low_limit(disk);
+		disk->low = disk->full || disk->free < low_limit(disk) || few_inodes(disk);
 		any_full |= disk->full;
 	}
-	mtm_shared->no_room_for_vote = disks[MTM_DISK_LOG].free < MB;
+	mtm_shared->no_room_for_vote = usable(&disks[MTM_DISK_LOG]) < MB;
 	mtm_shared->disk_full = any_full;
 }
 
@@ -159,16 +174,24 @@ mtm_diagnose_disks(Findings *f)
 	{
 		const MtmDisk *disk = &f->result.resources.disk[use];
 		const char *details;
+		const char *remedy = "Free up space on that disk, or enlarge it. Never delete files in pg_wal or pg_multimaster.";
 
 		if (!disk->low || reported[use])
 			continue;
 		details = psprintf("(%s): %s of %s free", uses_of(f, disk, reported), mtm_size_text(disk->free), mtm_size_text(disk->size));
+		if (few_inodes(disk))
+		{
+			details = psprintf("%s, and " UINT64_FORMAT " of " UINT64_FORMAT " inodes", details, disk->free_inodes, disk->inodes);
+			remedy = "Each file takes an inode: delete unneeded files on that disk, or enlarge it. Never delete files in pg_wal or pg_multimaster.";
+		}
+		/* A node with a journal does not drain itself. */
+		if (disk->full && f->result.resources.disk[MTM_DISK_JOURNAL].size > 0 && mtm_service() == MTM_SERVICE_ACTIVE)
+			remedy = psprintf("%s Until then, send its clients to the other nodes: mtm node drain %d%s", remedy, f->my_id, f->target);
 		if (disk->full)
 			mtm_problem(f, "disk_full", MTM_RISK, f->my_id, "Node %d has a full disk %s.%s", f->my_id, details,
-						mtm_shared->disk_drains ? " It drains until there is space again, and then returns to service by itself." : "")->remedy =
-				"Free up space or inodes on that disk, or enlarge it. Never delete files in pg_wal or pg_multimaster.";
+						mtm_shared->disk_drains ? " It drains until there is space again, and then returns to service by itself." : "")->remedy = remedy;
 		else
-			mtm_problem(f, "disk_low", MTM_RISK, f->my_id, "Node %d is running out of disk space %s.", f->my_id, details)->remedy =
-				"Free up space on that disk, or enlarge it. Never delete files in pg_wal or pg_multimaster.";
+			mtm_problem(f, "disk_low", MTM_RISK, f->my_id, "Node %d is running out of %s %s.", f->my_id,
+						few_inodes(disk) ? "inodes" : "disk space", details)->remedy = remedy;
 	}
 }

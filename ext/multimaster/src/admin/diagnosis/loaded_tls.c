@@ -14,6 +14,7 @@
 
 #include "libpq/libpq.h"
 #include "miscadmin.h"
+#include "postmaster/postmaster.h"
 
 #include "diagnosis_private.h"
 
@@ -22,6 +23,7 @@ typedef struct LoadedFiles
 {
 	volatile uint32 changes;
 	bool		hooked;			/* our hook has been called */
+	bool		reload_failed;
 	char		path[2][MAXPGPATH];
 	char		text[2][MAX_COPY_SIZE];
 } LoadedFiles;
@@ -35,6 +37,7 @@ static struct
 	FileCopy	file[2];		/* ssl_cert_file and ssl_ca_file */
 }			loads[2];
 static int	newest = 0;
+static bool reload_failed = false;
 
 static void
 publish(void)
@@ -44,6 +47,7 @@ publish(void)
 	shared->changes++;
 	pg_write_barrier();
 	shared->hooked |= loads[newest].context != NULL;
+	shared->reload_failed = reload_failed;
 	for (int i = 0; i < 2; i++)
 	{
 		const FileCopy *file = &loads[newest].file[i];
@@ -61,6 +65,9 @@ static openssl_tls_init_hook_typ prev_tls_init;
 static void
 context_freed(void *context, void *data, CRYPTO_EX_DATA *all_data, int index, long argl, void *argp)
 {
+	/* With a passphrase that is only available at startup, every reload fails and does no harm. */
+	if (context == loads[newest].context)
+		reload_failed = EnableSSL && (ssl_passphrase_command[0] == '\0' || ssl_passphrase_command_supports_reload);
 	for (int i = 0; i < 2; i++)
 		if (loads[i].context == context)
 			loads[i].context = NULL;
@@ -79,6 +86,7 @@ context_created(SSL_CTX *context, bool at_start)
 		index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, context_freed);
 	newest = 1 - newest;
 	loads[newest].context = context;
+	reload_failed = false;
 	for (int i = 0; i < 2; i++)
 	{
 		strlcpy(loads[newest].file[i].path, i == 0 ? ssl_cert_file : ssl_ca_file, MAXPGPATH);
@@ -103,6 +111,12 @@ mtm_loaded_tls_init(void)
 	prev_tls_init = openssl_tls_init_hook;
 	openssl_tls_init_hook = context_created;
 #endif
+}
+
+bool
+mtm_tls_reload_failed(void)
+{
+	return EnableSSL && shared->reload_failed;
 }
 
 /*

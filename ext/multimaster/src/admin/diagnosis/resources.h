@@ -24,6 +24,8 @@ typedef struct MtmDisk
 {
 	uint64		size;			/* without what is reserved for root; 0 if there is no such disk */
 	uint64		free;
+	uint64		inodes;			/* 0 if the file system has no limit */
+	uint64		free_inodes;
 	uint64		device;
 	Oid			tablespace;
 	bool		low;
@@ -71,6 +73,9 @@ extern const char *const mtm_certificate_kinds[MTM_CERT_KINDS];
 
 /* Has it expired, or will it within 30 days? */
 extern bool mtm_certificate_is_due(const MtmCertificate *certificate);
+
+/* Did the last reload reject the TLS files or settings?  A start would then fail. */
+extern bool mtm_tls_reload_failed(void);
 
 /* The HTTP worker calls this at least once a second.  It never waits for a file system. */
 extern void mtm_resources_poll(void);

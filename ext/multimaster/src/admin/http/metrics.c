@@ -352,6 +352,7 @@ certificates_and_backups(const MtmResources *r)
 	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
 		series("mtm_certificate_valid_seconds", psprintf(",kind=\"%s\"", mtm_certificate_kinds[kind]),
 			   r->certificate[kind].expires == 0 ? NAN : (double) (r->certificate[kind].expires - now));
+	gauge("mtm_certificate_reload_failed", "1 if the last reload of the TLS files and settings failed.", mtm_tls_reload_failed());
 	gauge("mtm_backup_failed", "1 if the last automatic backup failed, or has been running for a day.", r->backup.failed);
 	gauge("mtm_backup_overdue", "1 if an automatic backup is more than a day overdue.", r->backup.overdue);
 	gauge("mtm_backup_age_seconds", "Time since the last successful automatic backup.",
