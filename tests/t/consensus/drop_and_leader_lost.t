@@ -16,7 +16,8 @@ $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
 $c->set_leader(1);
 $c->sync;
 
-my $admin = $c->session(1);
+# A strong read would need the paused nodes, unless the new leader happens to have its lease already
+my $admin = $c->relaxed_session(1);
 $c->kill($_, 'STOP') for 2, 3;
 $admin->send('SELECT mtm.drop_node(4)');
 ok(poll_until(30, sub { ($c->try_anyway(1, 'SELECT count(*) FROM mtm.nodes()'))[0] eq '3' }), 'the leader has begun to drop node 4');
