@@ -262,12 +262,10 @@ restart_as_archiver(const struct backup *b, bool quiet)
 
 	if (end == NULL || command + strcspn(command, ";&|") < end)
 	{
-		if (getenv("PGBACKREST_CONFIG") != NULL)
-			return MTM_EXIT_OK;
-		fail(MTM_EXIT_REFUSED, "cannot tell which repository %s archives to: its archive_command %s", b->dir,
-			 command ? "is not a single \"" BACKUP_COMMAND "%p\"" : "could not be read from its configuration files");
-		hint("Correct that, or set PGBACKREST_CONFIG to the file that the archiver uses.");
-		return MTM_EXIT_REFUSED;
+		if (getenv("PGBACKREST_CONFIG") == NULL)
+			warning("cannot tell from its archive_command which repository %s archives to; unless it is pgBackRest's default, "
+					"set PGBACKREST_CONFIG", b->dir);
+		return MTM_EXIT_OK;
 	}
 	if (command + strcspn(command, " \t") >= end)
 		return MTM_EXIT_OK;

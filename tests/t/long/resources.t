@@ -136,7 +136,7 @@ sub backups
 	poll_until(60, sub { eval { shell("$mtm backup run --dir node2"); 1 } });
 	reports('a new backup', '');
 	set("archive_command = 'true'");
-	return like(shell("PATH=/nowhere $top/mtm backup run --dir node2 2>&1 || echo \$?"), qr/cannot tell which repository.*^6$/ms, 'no repository is guessed');
+	return like(shell("PATH=/nowhere $top/mtm backup run --dir node2 2>&1 || true"), qr/warning: cannot tell .* which repository/, 'the default is not used silently');
 }
 
 sub fill { shell("cat /dev/zero >> /mnt/$_/filler 2> /dev/null || true") for @_; return; }
@@ -277,5 +277,21 @@ for my $synchronous (1, 0)
 	log_disks() if $synchronous;
 	$c->destroy;
 }
+
+# A referee reports only its state
+$c = MtmCluster->new(referee => 1, set => ['multimaster.heartbeat_recv_timeout=3s']);
+my $log = "$c->{dir}/referee/pg_multimaster/log";
+$c->stop('referee');
+system("mv $log $log.x && mount --mkdir -t tmpfs -o size=100m none $log && cp -a $log.x/. $log") == 0 or die 'could not mount';
+$c->start('referee');
+$c->set_leader(1);
+$c->mtm('status', '--wait');
+system("cat /dev/zero > $log/filler 2> /dev/null");
+$c->set_leader(2);
+ok(poll_until(60, sub { ($c->mtm('status'))[1] =~ /referee is stuck: the disk .* is full/ }), 'the full disk of a referee is named');
+unlink "$log/filler";
+is(($c->mtm('status', '--wait'))[0], 0, 'it resumes when there is space');
+$c->stop('referee');
+system('umount', $log);
 
 done_testing();
