@@ -17,7 +17,7 @@
  *
  * W1. Nothing that is not durable is acknowledged: order_persisted() is told
  *	   what the log store says is synced, nothing else; and while a new term or
- *	   vote is not durable, no message leaves this node, nor is the log synced
+ *	   vote is not durable, no Raft message leaves this node, nor is the log synced
  *	   before it (disk.c).
  * W2. Any failure of the disk ends the consensus role (order_stop, state
  *	   "disabled", reason shown by mtm.status()); the process stays, PostgreSQL
@@ -265,7 +265,11 @@ op_send(void *arg, const struct wire_msg *msg)
 		ereport(LOG, (errmsg("could not encode a message of type %d", msg->type)));
 		return;
 	}
-	mtm_disk_send(msg->to, frame_buf, len);
+	/* This has no term or vote (W1), and a member without room for its vote must not pass for stopped. */
+	if (msg->type == WIRE_STATUS && mtm_shared->node_state == ORDER_NODE_STUCK && mtm_disk_full_ms(mtm_clock_ms()) > 0)
+		mtm_link_send(msg->to, frame_buf, len);
+	else
+		mtm_disk_send(msg->to, frame_buf, len);
 }
 
 static void
