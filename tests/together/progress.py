@@ -15,7 +15,7 @@ from servers import Server, query
 # A longer wait is reported, and postpones the next fault.
 SLOW_SECONDS = 25
 PROBE_SECONDS = 10
-# The nodes refresh some of their findings periodically.
+# The nodes refresh some of their findings periodically.  Each retry is reported.
 STATUS_SECONDS = 15
 
 

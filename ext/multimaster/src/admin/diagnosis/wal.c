@@ -186,9 +186,9 @@ slot_is_invalidated(const ReplicationSlot *slot)
 #endif
 }
 
-/* The consumer of a failover slot may be on another node, and the reserve needs none */
+/* The consumer of a failover slot may be on another node, and the reserve needs none.  Corrects *unread for the former. */
 static bool
-is_advanced_by_cluster(const char *name, const List *failover_slots)
+is_advanced_by_cluster(const char *name, const List *failover_slots, uint64 *unread)
 {
 	ListCell   *lc;
 
@@ -196,19 +196,26 @@ is_advanced_by_cluster(const char *name, const List *failover_slots)
 	{
 		const MtmSlot *slot = lfirst(lc);
 
-		if (strcmp(NameStr(slot->name), name) == 0)
-			return slot->active && !slot->is_shadowed;
+		if (strcmp(NameStr(slot->name), name) != 0 || slot->is_shadowed)
+			continue;
+		if (slot->lag_bytes >= 0)
+			*unread = Min(*unread, (uint64) slot->lag_bytes);
+		return slot->active;
 	}
 	return mtm_failover_slots && strcmp(name, MTM_RESERVE_SLOT) == 0;
 }
 
-/* An active slot normally lags a little, so it counts only when it retains more than max_wal_size. */
+/*
+ * A slot that is in use normally retains some WAL, so it counts only above max_wal_size.  A consumer that polls or
+ * reconnects leaves its slot inactive, but with little WAL that it has not read.
+ */
 static void
 diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end, const List *failover_slots)
 {
 	NameData	name;
 	XLogRecPtr	restart;
 	uint64		retained;
+	uint64		unread;
 	bool		lost;
 	bool		active;
 	const char *who;
@@ -218,16 +225,17 @@ diagnose_slot(Findings *f, ReplicationSlot *slot, XLogRecPtr end, const List *fa
 	SpinLockAcquire(&slot->mutex);
 	name = slot->data.name;
 	restart = slot->data.restart_lsn;
+	unread = end - Min(end, Max(restart, slot->data.confirmed_flush));
 	lost = slot_is_invalidated(slot);
 	active = slot->active_pid != 0;
 	SpinLockRelease(&slot->mutex);
-	active = active || is_advanced_by_cluster(NameStr(name), failover_slots);
+	active = active || is_advanced_by_cluster(NameStr(name), failover_slots, &unread);
 
 	retained = lost || XLogRecPtrIsInvalid(restart) || restart > end ? 0 : end - restart;
 	f->result.retained_bytes = Max(f->result.retained_bytes, retained);
 	reader = add_reader(&f->result.slots, strcmp(NameStr(name), MTM_RESERVE_SLOT) == 0 ? "reserve" : SlotIsLogical(slot) ? "logical" : "physical",
 						lost ? "lost" : active ? "active" : "inactive", retained);
-	if (!lost && retained <= (active ? (uint64) max_wal_size_mb * 1024 * 1024 : (uint64) wal_segment_size) &&
+	if (!lost && retained <= (uint64) max_wal_size_mb * 1024 * 1024 && (active || Min(retained, unread) <= (uint64) wal_segment_size) &&
 		(retained == 0 || GetWALAvailability(restart) != WALAVAIL_UNRESERVED))
 		return;
 
