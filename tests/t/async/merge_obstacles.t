@@ -146,7 +146,10 @@ $c->query(1, 'TRUNCATE own.t');
 $c->query(1, 'DELETE FROM own.up');
 $c->query(2, "INSERT INTO own.t VALUES (1, 'good')");
 $c->query(2, "INSERT INTO own.down VALUES (1, 1, 'good')");
-kill 'CONT', map { $merging->($_) } $c->nodes;
+# Only a node that repairs a violation records it.  Node 3 must not do so first, and pass its repair on with the rows.
+kill 'CONT', map { $merging->($_) } 1, 2;
+$c->sync(1, 2);
+kill 'CONT', $merging->(3);
 merged('conflicts');
 is($c->query($_, "SELECT DISTINCT coalesce(remote_row, local_row)->>'m' FROM mtm.conflict_history WHERE nspname = 'own'") || 'owner',
 	'owner', "node $_ has called it as the table's owner") for $c->nodes;

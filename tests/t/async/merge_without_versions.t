@@ -88,8 +88,8 @@ $one->query('DROP TABLE many');
 
 # ---- unique indexes of a table without a key ----
 
-# Each node inserts its rows without knowing of the others
-sub inserted_apart
+# Each node inserts its rows without knowing of the others.  The appliers stay paused.
+sub insert_while_paused
 {
 	my ($columns, @values) = @_;
 	my $t = 't' . $tables++;
@@ -97,11 +97,25 @@ sub inserted_apart
 	settle();
 	$c->pause_appliers;
 	$sessions[$_]->query("INSERT INTO $t VALUES $values[$_]") for 0 .. $#values;
+	return $t;
+}
+
+sub inserted_apart
+{
+	my $t = insert_while_paused(@_);
 	kill 'CONT', @exchange;
 	return $t;
 }
 
-my $t = inserted_apart('u int UNIQUE, v json', "(1, '2'), (NULL, '0')", "(1, '1'), (NULL, '0')", '(1, NULL)');
+# Node 1 merges first, because it would not record a conflict that another node has resolved for it
+my $t = insert_while_paused('u int UNIQUE, v json', "(1, '2'), (NULL, '0')", "(1, '1'), (NULL, '0')", '(1, NULL)');
+kill 'CONT', $exchange[0];
+for my $node (2, 3)
+{
+	my $position = $c->query($node, 'SELECT mtm.journal_position()');
+	$one->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+}
+kill 'CONT', @exchange;
 all_have($t, '(,0)(,0)(1,1)', 'the lower row stays');
 is($one->query("SELECT count(*) FROM mtm.conflict_history WHERE relname = '$t' AND conflict_type = 'multiple_unique_conflicts'"), 2,
 	'and the history has the others');
