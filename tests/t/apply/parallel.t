@@ -11,6 +11,10 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
+# The log must have only the test's entries.  A read lease from the setup would be given back by an entry some seconds
+# later, which is a further run on a follower and a barrier on the leader.
+$ENV{PGOPTIONS} = '-c multimaster.read_lease=0';
+
 my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 2, set => [ map { "multimaster.$_" }
 	qw(debug_parallel_apply=single max_apply_lag=10min heartbeat_recv_timeout=10s) ]);
 $c->script(1, <<'SQL');
@@ -58,11 +62,16 @@ sub runs_are
 sub close_gate
 {
 	my (@statements) = @_;
+	my $applied = sub { $observer->query('SELECT coalesce(sum(transactions), 0) FROM mtm.apply_workers') };
+
+	# An idle worker may still be starting, or belong to another database
 	poll_until(60, sub {
+		my $earlier = $applied->();
 		$writer->query('INSERT INTO gated VALUES (0)');
-		$observer->query("SELECT count(*) FROM mtm.apply_workers WHERE task = 'idle'") > 0;
+		$c->sync;
+		runs_are('');
+		$applied->() > $earlier;
 	}) or timed_out('no worker starts');
-	$c->sync;
 	$gate++;
 	open my $file, '>', gate_file() or die "gate: $!";
 	close $file;
