@@ -40,13 +40,16 @@ QUICK = conflicts/append.t consensus/crash.t capture/exact_values.t locks/adviso
 HEAVY = apply/large_early.t apply/streamed_inserts.t conflicts/pgbench.t apply/sick_node_referee.t \
 	ddl/random_statements.t sequences/sequences_under_load.t verify/rows_under_load.t
 # So do these together.  Each subject has another test that continuous integration does run.
-LENGTHY = apply/flow_control.t apply/large_transactions.t apply/make_way.t apply/neighbours.t commands/max_rate.t \
-	commands/one_directory.t commit/compressed_values.t consensus/referee_setup.t consensus/restart_orders.t \
-	members/add_node_later.t verify/repair_obstacles.t
+LENGTHY = apply/applier_batches.t apply/catchup.t apply/copy.t apply/flow_control.t apply/kept_inserts.t \
+	apply/large_transactions.t apply/make_way.t apply/neighbours.t apply/no_index.t async/merge_memory.t \
+	commands/every_command.t commands/max_rate.t commands/one_directory.t commit/compressed_values.t \
+	conflicts/brute_force.t conflicts/row_fence.t consensus/referee_setup.t consensus/restart_orders.t databases/twins.t \
+	ddl/ddl_overlap.t ddl/ddl_races.t ddl/waits.t members/add_node_later.t monitoring/status_page_browser.t \
+	proxy/proxy_files.t verify/command.t verify/objects.t verify/repair.t verify/repair_obstacles.t
 LOADS = consensus/crash.t ddl/ddl_races.t ddl/ddl_load.t $(HEAVY)
 # These start first, so that the run does not end with one of them running alone.
-SLOWEST = $(wildcard consensus/crash.t ddl/ddl_races.t apply/sick_node.t commit/replication.t ddl/waits.t \
-	async/merge_obstacles.t proxy/proxy_files.t conflicts/row_fence.t consensus/referee.t proxy/pool_after_failure.t verify/*.t)
+SLOWEST = $(wildcard consensus/crash.t apply/sick_node.t commit/replication.t async/merge_obstacles.t \
+	consensus/referee.t proxy/pool_after_failure.t sequences/sequences.t verify/*.t)
 USUAL = $(filter-out long/% major/% $(HEAVY) $(LENGTHY),$(SLOWEST) $(filter-out $(SLOWEST),$(sort $(wildcard */*.t))))
 TESTS ?= $(call part,$(if $(WITH_LOADS),$(HEAVY) $(LENGTHY)) $(USUAL),$(QUICK))
 MAJOR_TESTS ?= major/*.t
