@@ -47,6 +47,7 @@ my %builds = (
 	plain => [ 'CREATE INDEX CONCURRENTLY plain_v ON plain (v)', 'COMMIT' ],
 	uniq => [ 'CREATE UNIQUE INDEX CONCURRENTLY uniq_v ON uniq (v)', 'COMMIT' ],
 	hashed => [ 'CREATE INDEX CONCURRENTLY hashed_v ON hashed USING hash (v)', 'ROLLBACK' ],
+	watched => [ 'CREATE INDEX CONCURRENTLY watched_v ON watched (v) WHERE log_locks(v)', 'COMMIT' ],
 	again => [ 'REINDEX INDEX CONCURRENTLY again_v', 'COMMIT' ]);
 my %rows_after = (COMMIT => '1:1 3:3 4:4 5:5 2:7 8:8', ROLLBACK => '1:1 2:2 3:3 4:4 5:5 6:6');
 
@@ -57,6 +58,10 @@ $c->query(1, q{CREATE EXTENSION amcheck; CREATE TABLE parent (id int PRIMARY KEY
 	CREATE TABLE part3 PARTITION OF parent FOR VALUES IN (3, 4);
 	CREATE FUNCTION gate(v int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
 		'BEGIN IF v = 1 THEN PERFORM pg_advisory_xact_lock_shared(2); END IF; RETURN v; END';
+	CREATE FUNCTION log_locks(v int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$BEGIN
+		RAISE LOG 'has %', ARRAY(SELECT mode || '/' || relname FROM pg_locks JOIN pg_class ON oid = relation
+			WHERE pid = pg_backend_pid() AND relname ~ '^watched' AND mode !~ '^(AccessShare|Row)');
+		RETURN true; END$$;
 	CREATE FUNCTION hold() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); END';
 	CREATE EXTENSION btree_gin; CREATE INDEX going ON t USING gin (v)});
 $c->query(1, 'INSERT INTO again VALUES (0, 0)');
@@ -113,9 +118,14 @@ $c->while_away(3, $how, sub {
 		"COMMIT PREPARED 'inner'", "COMMIT PREPARED 'across'";
 });
 
+for my $node (1, 3)
+{
+	my %modes = map { $_ => 1 } $c->log($node) =~ m{(\w+Lock/watched\w*)}g;
+	is(join(' ', sort keys %modes), 'ShareUpdateExclusiveLock/watched', "the strongest lock of the build on node $node");
+}
 for my $table (sort keys %builds)
 {
-	my $lookup = "SELECT string_agg((SELECT id || ':' || v FROM $table WHERE v = g AND 100 / v > 0), ' ') FROM generate_series(1, 9) g";
+	my $lookup = "SELECT string_agg((SELECT id || ':' || v FROM $table WHERE v = g AND 100 / v > 0 AND log_locks(v)), ' ') FROM generate_series(1, 9) g";
 	$c->everywhere_is("SET enable_seqscan = off; SET enable_bitmapscan = off; $lookup; SELECT pg_stat_get_xact_numscans('${table}_v'::regclass)",
 		"$rows_after{ $builds{$table}[1] }\n9", "${table}_v finds each row once");
 	is(($c->try(3, "SELECT bt_index_parent_check('${table}_v', true)"))[1], '', 'and passes amcheck') if $table ne 'hashed';

@@ -13,8 +13,7 @@
  * Replicated rows name their partition, so it does not matter to them whether it is pending.
  *
  * C1. No node finalizes while one of its transactions may still take the table for a
- *	   partition.  A node that the session could not wait for briefly locks the parent instead,
- *	   which aborts them.
+ *	   partition.  A node that the session could not wait for aborts them.
  * C2. Only a session waits for these transactions, never an applier.
  *
  * Until the extension is updated to 1.7, the statement runs as a plain DETACH.  That is
@@ -298,11 +297,7 @@ mtm_apply_detach_lock(PG_FUNCTION_ARGS)
 {
 	mtm_ddl_require_applier();
 	if ((PG_GETARG_INT32(1) & (1 << mtm_my_id())) == 0)
-	{
-		mtm_extra_lock(PG_GETARG_OID(0), AccessExclusiveLock);
-		/* later transactions see the mark, and this one may be about to be prepared */
-		UnlockRelationOid(PG_GETARG_OID(0), AccessExclusiveLock);
-	}
+		mtm_end_old_lockers(PG_GETARG_OID(0), AccessExclusiveLock);
 	PG_RETURN_VOID();
 }
 

@@ -3,8 +3,8 @@
  * reindex.c
  *		Keeps the invalid indexes that exist on this node only ("leftovers") out of the way of DDL.
  *
- * Dropping one takes a lock on its table that the origin of the DDL may not have held.  So the applier of a synchronous cluster
- * lets the statement fail, drops the leftovers that the error names in a transaction of its own, and tries again.
+ * A plain drop takes a lock on its table that the origin of the DDL may not have held.  So the applier of a synchronous cluster
+ * lets the statement fail, drops the leftovers that the error names as DROP INDEX CONCURRENTLY does, and tries again.
  *
  * ALTER COLUMN TYPE recreates even an invalid index as a valid one, and so do REINDEX and a rewrite
  * with an index that DROP INDEX CONCURRENTLY has left to this node's builder.  The statement would
@@ -63,6 +63,7 @@ typedef struct Copying
 } Copying;
 
 static Copying copying;
+static bool in_own_drop = false;	/* in mtm_leftovers_drop_named() */
 
 static int
 kind_of(Form_pg_index index)
@@ -125,7 +126,7 @@ require_table_lock(Oid index)
 void
 mtm_leftovers_object_access(ObjectAccessType access, Oid class, Oid object)
 {
-	if (access == OAT_DROP && class == RelationRelationId)
+	if (access == OAT_DROP && class == RelationRelationId && !in_own_drop)
 		require_table_lock(object);
 }
 
@@ -136,8 +137,9 @@ mentions(const ErrorData *error, const char *name)
 							(error->detail != NULL && strstr(error->detail, name) != NULL));
 }
 
+/* The first call makes it dead, and the second, in a later transaction, drops it */
 static void
-drop_with_extra_lock(Oid index)
+drop_step(Oid index)
 {
 	const ObjectAddress object = {RelationRelationId, index, 0};
 	const Oid	table = IndexGetRelation(index, true);
@@ -148,10 +150,15 @@ drop_with_extra_lock(Oid index)
 	LockRelationOid(table, ShareUpdateExclusiveLock);
 	if (!is_leftover(index))
 		return;
-	mtm_extra_lock(table, AccessExclusiveLock);
-	mtm_extra_lock(index, AccessExclusiveLock);
+	mtm_end_old_lockers(table, AccessExclusiveLock);
 	PushActiveSnapshot(GetTransactionSnapshot());
-	performDeletion(&object, DROP_RESTRICT, PERFORM_DELETION_INTERNAL);
+	if (mtm_index_form(index)->indislive)
+		index_concurrently_set_dead(table, index);
+	else
+	{
+		mtm_lock_dead_index(index);
+		performDeletion(&object, DROP_RESTRICT, PERFORM_DELETION_INTERNAL | PERFORM_DELETION_CONCURRENT_LOCK);
+	}
 	PopActiveSnapshot();
 }
 
@@ -165,17 +172,21 @@ mtm_leftovers_drop_named(const ErrorData *error)
 	Assert(!IsTransactionState());
 	if (!mentions(error, MTM_DROPPED_PREFIX) && !mentions(error, "_ccnew") && !mentions(error, "_ccold"))
 		return false;
+	in_own_drop = true;
 	PG_TRY();
 	{
-		StartTransactionCommand();
-		foreach(lc, find_leftovers(ALL_LEFTOVERS))
+		for (int step = 0; step < 2; step++)
 		{
-			if (!mentions(error, get_rel_name(lfirst_oid(lc))))
-				continue;
-			found = true;
-			drop_with_extra_lock(lfirst_oid(lc));
+			StartTransactionCommand();
+			foreach(lc, find_leftovers(ALL_LEFTOVERS))
+			{
+				if (!mentions(error, get_rel_name(lfirst_oid(lc))))
+					continue;
+				found = true;
+				drop_step(lfirst_oid(lc));
+			}
+			CommitTransactionCommand();
 		}
-		CommitTransactionCommand();
 	}
 	PG_CATCH();
 	{
@@ -187,6 +198,7 @@ mtm_leftovers_drop_named(const ErrorData *error)
 		AbortOutOfAnyTransaction();
 	}
 	PG_END_TRY();
+	in_own_drop = false;
 	MemoryContextSwitchTo(context);
 	return found;
 }

@@ -12,6 +12,7 @@
 
 #include "access/tableam.h"
 #include "access/xact.h"
+#include "catalog/pg_index.h"
 #include "nodes/execnodes.h"
 #include "nodes/parsenodes.h"
 #include "nodes/pg_list.h"
@@ -21,6 +22,8 @@
 extern void mtm_build_init(void);
 /* Step of hooks.c */
 extern void mtm_build_transaction(XactEvent event);
+/* A copy of an index's row in pg_index */
+extern Form_pg_index mtm_index_form(Oid index);
 
 /* ---- VACUUM FULL, CLUSTER, REINDEX (maintenance.c) ---- */
 
@@ -60,6 +63,9 @@ extern void mtm_build_pre_commit(void);
 extern void mtm_cluster_record(Oid relid, const char *index_name);
 
 /* ---- a build that this node has missed (in_order.c) ---- */
+
+/* Fills the index, if the entry has failed for that.  alone: no earlier entry was rolled back with it. */
+extern void mtm_in_order_before_retry(bool alone);
 
 /* The index that the applier is building beside prepared writers, and the scan that must replace the heap's for it */
 extern Oid	mtm_in_order_beside_writers;

@@ -22,8 +22,8 @@
 #ifndef MTM_CONCURRENT_PRIVATE_H
 #define MTM_CONCURRENT_PRIVATE_H
 
-#include "catalog/pg_index.h"
 #include "storage/lockdefs.h"
+#include "utils/guc.h"
 #include "utils/relcache.h"
 
 #include "concurrent.h"
@@ -93,11 +93,11 @@ extern void mtm_queue_note_lost_sessions(void);
 
 /* There will be something to do when this transaction has committed */
 extern void mtm_worker_wake_at_commit(void);
+/* Adopts the settings of the origin's session, except those that need privileges */
+extern void mtm_build_use_settings(const MtmBuild *build, GucAction action);
 
 /* ---- entry.c ---- */
 
-/* A copy of its row in pg_index */
-extern Form_pg_index mtm_index_form(Oid index);
 /* In the applier: a relation by the qualified name that it has at the origin */
 extern Oid	mtm_named_relation(const RangeVar *name, LOCKMODE mode, bool missing_ok);
 /* As CREATE INDEX CONCURRENTLY leaves it behind its first transaction */
@@ -107,11 +107,13 @@ extern Oid	mtm_entry_create(const char *definition);
 
 /* Build it, all but "valid".  Commits; false: it is gone. */
 extern bool mtm_phases_build(Oid index);
+/* Fills it and marks it ready.  The table's earlier writers must have ended. */
+extern void mtm_phases_fill(Oid heap, Oid index);
 
 /* ---- in_order.c ---- */
 
-/* Builds it and makes it valid.  If it cannot take a row of this node, it stays invalid here and is reported. */
-extern void mtm_in_order_build(Oid index);
+/* Returns true once it has all rows and may become valid.  If it cannot take a row of this node, that is reported. */
+extern bool mtm_in_order_complete(const MtmBuild *build, Oid table);
 
 /* ---- unique.c ---- */
 
@@ -125,6 +127,8 @@ extern uint32 mtm_index_writers_settle(int64 id, Oid index, const char *name);
 extern void mtm_index_writers_pre_commit(void);
 /* Could an open transaction of this node have the same value as a row that the applier has stored? */
 extern bool mtm_index_writers_may_hide_duplicate(Oid index);
+/* The XIDs of the prepared transactions that have written to the table */
+extern List *mtm_index_prepared_writers(Oid table);
 extern void mtm_index_writers_init(void);
 
 /* ---- parts.c ---- */

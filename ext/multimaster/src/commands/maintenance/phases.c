@@ -90,47 +90,28 @@ wait_for_snapshots(TransactionId limit)
 	pfree(old);
 }
 
-/* An attempt that failed has left its pages */
-static void
-discard_pages(Oid heap_oid, Oid index_oid)
+void
+mtm_phases_fill(Oid heap, Oid index)
 {
-	Relation	heap = table_open(heap_oid, ShareUpdateExclusiveLock);
-	Relation	index = index_open(index_oid, AccessExclusiveLock);
+	Relation	rel = index_open(index, RowExclusiveLock);
 
-	if (RelationGetNumberOfBlocks(index) > 0)
-		mtm_set_new_file(index);
-	index_close(index, NoLock);
-	table_close(heap, NoLock);
-	CommandCounterIncrement();
-}
-
-static bool
-has_pages(Oid index_oid)
-{
-	Relation	index = index_open(index_oid, AccessShareLock);
-	bool		result = RelationGetNumberOfBlocks(index) > 0;
-
-	index_close(index, AccessShareLock);
-	return result;
+	/* A failed attempt may have left pages.  Nobody uses those of an index that is neither ready nor valid. */
+	Assert(!rel->rd_index->indisready && !rel->rd_index->indisvalid);
+	if (RelationGetNumberOfBlocks(rel) > 0)
+		mtm_set_new_file(rel);
+	index_close(rel, NoLock);
+	index_concurrently_build(heap, index);
 }
 
 static void
 fill(Oid heap, Oid index, const LOCKTAG *tag, const IndexState *state)
 {
-	/* in a transaction of its own, because the lock on the index blocks the applier */
-	StartTransactionCommand();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	if (has_pages(index))
-		discard_pages(heap, index);
-	PopActiveSnapshot();
-	CommitTransactionCommand();
-
 	start_transaction(state);
 	pgstat_progress_update_param(PROGRESS_CREATEIDX_PHASE, PROGRESS_CREATEIDX_PHASE_WAIT_1);
 	WaitForLockers(*tag, ShareLock, true);
 	PushActiveSnapshot(GetTransactionSnapshot());
 	pgstat_progress_update_param(PROGRESS_CREATEIDX_PHASE, PROGRESS_CREATEIDX_PHASE_BUILD);
-	index_concurrently_build(heap, index);
+	mtm_phases_fill(heap, index);
 	PopActiveSnapshot();
 	CommitTransactionCommand();
 }

@@ -134,10 +134,8 @@ mtm_apply_valid_index(PG_FUNCTION_ARGS)
 	table = lock_table_of(build.relation, RowExclusiveLock);
 	if (OidIsValid(table) && !is_valid(build.relation))
 	{
-		if (strcmp(build.state, MTM_STATE_BUILT) == 0 && mtm_index_failure(build.relation) == NULL)
+		if (mtm_in_order_complete(&build, table))
 			index_set_state_flags(build.relation, INDEX_CREATE_SET_VALID);
-		else
-			mtm_in_order_build(build.relation);
 		mtm_async_validity_changed(build.relation);
 		CacheInvalidateRelcacheByRelid(table);
 	}

@@ -201,24 +201,23 @@ run_as(const char *role, const char *query)
 	SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
 }
 
-/* For this session, which forgets them when the build is over; none that needs rights */
-static void
-use_settings(char *settings)
+void
+mtm_build_use_settings(const MtmBuild *build, GucAction action)
 {
 	Datum	   *items;
 	int			n;
 
-	StartTransactionCommand();
-	deconstruct_array(DatumGetArrayTypeP(OidInputFunctionCall(F_ARRAY_IN, settings, TEXTOID, -1)),
+	if (build->settings == NULL)
+		return;
+	deconstruct_array(DatumGetArrayTypeP(OidInputFunctionCall(F_ARRAY_IN, build->settings, TEXTOID, -1)),
 					  TEXTOID, -1, false, TYPALIGN_INT, &items, NULL, &n);
 	for (int i = 0; i + 1 < n; i += 2)
 	{
 		const char *name = TextDatumGetCString(items[i]);
 
 		(void) set_config_option(name, mtm_setting_within_limits(name, TextDatumGetCString(items[i + 1])),
-								 PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SET, true, DEBUG1, false);
+								 PGC_USERSET, PGC_S_SESSION, action, true, DEBUG1, false);
 	}
-	CommitTransactionCommand();
 }
 
 static void
@@ -226,8 +225,9 @@ do_build(const MtmBuild *build)
 {
 	const char *state = MTM_STATE_DONE;
 
-	if (build->settings != NULL)
-		use_settings(build->settings);
+	StartTransactionCommand();
+	mtm_build_use_settings(build, GUC_ACTION_SET);
+	CommitTransactionCommand();
 	if (strcmp(build->what, MTM_BUILD_CREATE) == 0 || strcmp(build->what, MTM_BUILD_REINDEX) == 0)
 	{
 		if (mtm_phases_build(build->relation))

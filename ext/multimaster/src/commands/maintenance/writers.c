@@ -93,6 +93,20 @@ older_writer(Oid table, uint64 horizon)
 	return InvalidTransactionId;
 }
 
+List *
+mtm_index_prepared_writers(Oid table)
+{
+	const LockData *data = GetLockStatusData();
+	List	   *xids = NIL;
+
+	for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+	{
+		if (lock->pid == 0 && lock->locktag.locktag_type == LOCKTAG_TRANSACTION && writes_table(data, lock, table))
+			xids = lappend_oid(xids, lock->locktag.locktag_field1);
+	}
+	return xids;
+}
+
 bool
 mtm_index_writers_may_hide_duplicate(Oid index)
 {

@@ -29,7 +29,7 @@
 #include "core/lock/lock_client.h"
 #include "base/compat/noreturn.h"
 #include "consensus/commit_order/turn.h"
-#include "extra_lock.h"
+#include "old_lockers.h"
 
 /* In _PG_init() */
 extern void mtm_lock_init(void);

@@ -18,7 +18,7 @@
  *	   lists the locks that are in use; once that list is full, all count as being in use.
  * L6. The merge of an asynchronous cluster checks foreign keys, and DDL waits for the merge.  So it may read
  *	   the committed rows of any table until the DDL begins to commit.
- * L7. A prepared transaction has finished its accesses, so an applier passes it for an extra lock (extra_lock.h).
+ * L7. A prepared transaction has finished its accesses, so an applier passes it to drop a dead index (old_lockers.h).
  *
  *-------------------------------------------------------------------------
  */
@@ -34,7 +34,7 @@
 #include "base/compat/locks.h"
 #include "base/compat/proc.h"
 #include "claims_private.h"
-#include "extra_lock.h"
+#include "old_lockers.h"
 
 #define MAX_IN_USE		512
 #define READ_LOCKS		(LOCKBIT_ON(AccessShareLock) | LOCKBIT_ON(RowShareLock))
@@ -45,10 +45,12 @@ typedef struct InUse
 	slock_t		mutex;
 	int			n;
 	volatile Oid outdated;		/* see mtm_locker_take_outdated() */
-	volatile bool wants_extra;	/* L7 */
+	volatile bool passes_prepared;	/* L7 */
 	Oid			relid[MAX_IN_USE];
 	uint8		mode[MAX_IN_USE];
 } InUse;
+
+void		(*mtm_end_old_lockers) (Oid relid, LOCKMODE mode) = NULL;
 
 typedef struct Lockers
 {
@@ -97,7 +99,7 @@ forget_at_exit(int code, Datum arg)
 	me = (MtmLocker) {0};
 	publish();
 	in_use[mtm_my_procno].n = 0;
-	in_use[mtm_my_procno].wants_extra = false;
+	in_use[mtm_my_procno].passes_prepared = false;
 }
 
 static void
@@ -375,7 +377,7 @@ mtm_locker_binding_modes(const PGPROC *waiter, const PGPROC *holder, const LOCKT
 		return 0;
 	if (!is_user_relation(tag))
 		return modes;
-	if (holder->pid == 0 && in_use[mtm_procno(waiter)].wants_extra)
+	if (holder->pid == 0 && in_use[mtm_procno(waiter)].passes_prepared)
 		return modes & ~MTM_WEAK_LOCKS; /* L7 */
 	if (h.role == MTM_LOCKER_PROXY && mtm_locker_is_applier(waiter))
 		return 0;				/* L1 */
@@ -571,18 +573,18 @@ mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 }
 
 void
-mtm_extra_lock(Oid relid, LOCKMODE mode)
+mtm_lock_dead_index(Oid index)
 {
 	Assert(mtm_am_applier);
 	prepare_entry();
-	in_use[mtm_my_procno].wants_extra = true;
+	in_use[mtm_my_procno].passes_prepared = true;
 	PG_TRY();
 	{
-		LockRelationOid(relid, mode);
+		LockRelationOid(index, AccessExclusiveLock);
 	}
 	PG_FINALLY();
 	{
-		in_use[mtm_my_procno].wants_extra = false;
+		in_use[mtm_my_procno].passes_prepared = false;
 	}
 	PG_END_TRY();
 }
@@ -590,8 +592,8 @@ mtm_extra_lock(Oid relid, LOCKMODE mode)
 void
 mtm_lockers_let_applier_pass(BlockedProcsData *data)
 {
-	const bool	extra = in_use[mtm_my_procno].wants_extra;
-	bool		passes = extra;
+	const bool	prepared = in_use[mtm_my_procno].passes_prepared;
+	bool		passes = prepared;
 
 	for (int i = 0; !passes && mtm_lockers_are_active() && i < data->nlocks; i++)
 		passes = is_user_relation(&data->locks[i].locktag) && mtm_locker_is_passable(data->locks[i].pid);
@@ -602,7 +604,7 @@ mtm_lockers_let_applier_pass(BlockedProcsData *data)
 	{
 		const PGPROC *proc = BackendPidGetProc(lock->pid);
 
-		if (extra && lock->pid == 0)
+		if (prepared && lock->pid == 0)
 			lock->holdMask &= ~MTM_WEAK_LOCKS;
 		if (proc == NULL || proc == MyProc)
 			continue;

@@ -16,6 +16,7 @@
 #include "base/node/node.h"
 #include "base/user_code/shield.h"
 #include "commands/ddl/ddl.h"
+#include "commands/maintenance/concurrent.h"
 #include "apply_private.h"
 
 #define RETRY_MIN_MS		1
@@ -160,6 +161,7 @@ mtm_retry_failed(const ErrorData *error, MtmFailedEntry *current, uint64 from, u
 	long		wait_ms;
 
 	mtm_tables_note_failure(error);
+	mtm_in_order_before_retry(alone);
 	if (trouble.attempts == 0 || trouble.from != from)
 	{
 		trouble.from = from;
@@ -231,6 +233,7 @@ mtm_apply_trial_failed(const ErrorData *error, bool disturbed, long *wait_ms)
 	Failure		failure = disturbed || mtm_leftovers_drop_named(error) ? FAILURE_PASSING : classify(error);
 
 	mtm_tables_note_failure(error);
+	mtm_in_order_before_retry(true);
 	if (failure == FAILURE_PASSING)
 	{
 		trouble.attempts = Max(trouble.attempts, 1);

@@ -28,8 +28,8 @@
  *	 autovacuum							cancelled
  *	 VACUUM FULL, CLUSTER, REINDEX		waited for while it works; doomed when it has
  *			waited for a lock itself for multimaster.max_apply_delay
- *	 a prepared transaction				passed if the origin did not hold our lock
- *			(locks/manager/extra_lock.h); otherwise waited for, and reported
+ *	 a prepared transaction				passed for a concurrent statement
+ *			(locks/manager/old_lockers.h); otherwise waited for, and reported
  *	 an early applier					as a transaction that is not in commit
  *
  * An early applier (early.c) goes the same ways, but dooms nobody before
@@ -86,6 +86,8 @@ static TimeoutId look_again;
 static MemoryContext clear_context;
 static TimestampTz reported_at = 0;
 
+static void end_old_lockers(Oid relid, LOCKMODE mode);
+
 static void
 look_again_handler(void)
 {
@@ -95,6 +97,7 @@ look_again_handler(void)
 void
 mtm_clear_init(void)
 {
+	mtm_end_old_lockers = end_old_lockers;
 	look_again = RegisterTimeout(USER_TIMEOUT, look_again_handler);
 	clear_context = AllocSetContextCreate(TopMemoryContext, "multimaster lock waits",
 										  ALLOCSET_SMALL_SIZES);
@@ -392,6 +395,56 @@ clear_instance(const LockInstanceData *lock, LOCKMASK modes, long waited_ms, Tim
 	proc = BackendPidGetProc(lock->pid);
 	if (proc != NULL)
 		clear_transaction(proc, mtm_lock_lxid(lock), weak ? &lock->locktag : NULL, reads, waited_ms);
+}
+
+/* Does that lock belong to one of these running transactions?  A proxy never accesses the table. */
+static bool
+is_held_by(const LockInstanceData *lock, const VirtualTransactionId *holders)
+{
+	for (; VirtualTransactionIdIsValid(*holders); holders++)
+	{
+		const PGPROC *proc = mtm_vxid_proc(*holders);
+
+		if (proc != NULL && lock->pid != 0 && proc->pid == lock->pid && holders->localTransactionId == mtm_lock_lxid(lock))
+			return !mtm_locker_is_proxy(mtm_procno(proc));
+	}
+	return false;
+}
+
+/* See old_lockers.h.  It polls, because a committing transaction gives up the table's lock, but not that of its virtual ID. */
+static void
+end_old_lockers(Oid relid, LOCKMODE mode)
+{
+	const TimestampTz since = mtm_steady_time();
+	const VirtualTransactionId *holders;
+	LOCKMASK	conflicts;
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	conflicts = GetLockTagsMethodTable(&tag)->conflictTab[mode] & MTM_WEAK_LOCKS;
+	holders = GetLockConflicts(&tag, mode, NULL);
+	for (long ms = LOOK_AGAIN_MIN_MS;; ms = Min(ms * 2, LOOK_AGAIN_MAX_MS))
+	{
+		MemoryContext old = MemoryContextSwitchTo(clear_context);
+		const LockData *data = GetLockStatusData();
+		const TimestampTz now = mtm_steady_time();
+		int			blocker = 0;
+
+		for (const LockInstanceData *lock = data->locks; lock < data->locks + data->nelements; lock++)
+		{
+			if ((lock->holdMask & conflicts) == 0 || memcmp(&lock->locktag, &tag, sizeof(tag)) != 0 || !is_held_by(lock, holders))
+				continue;
+			blocker = lock->pid;
+			clear_instance(lock, lock->holdMask & conflicts, ms_since(since, now), now);
+		}
+		MemoryContextSwitchTo(old);
+		MemoryContextReset(clear_context);
+		if (blocker == 0)
+			return;
+		if (mtm_am_early_applier)
+			mtm_replay_callbacks->check_wait();
+		mtm_wait(ms, MTM_WAIT_LOCK,.pid = blocker);
+	}
 }
 
 /*
