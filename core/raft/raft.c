@@ -13,6 +13,9 @@
 
 #include "raft_internal.h"
 
+/* The longest election timeout before the first term */
+#define FIRST_ELECTION_MS	500
+
 /* ---- steps ---- */
 
 void
@@ -128,6 +131,13 @@ raft_init(struct raft *r, const struct raft_options *opt, uint64_t term, uint8_t
 	}
 	r->role = RAFT_FOLLOWER;
 	raft_reset_election_timer(r, now_ms);
+
+	/*
+	 * A new cluster has no leader that a long timeout would protect.  If we have only missed its first
+	 * election, the pre-vote fails.  Scaling keeps the random spread and the referee's handicap.
+	 */
+	if (r->term == 0 && opt->election_timeout_ms > FIRST_ELECTION_MS)
+		r->election_due_ms = now_ms + (r->election_due_ms - now_ms) * FIRST_ELECTION_MS / opt->election_timeout_ms;
 	/* The only voter has no leader to wait for */
 	if (raft_is_voter(r, opt->id) && raft_quorum_size(r) == 1)
 		r->election_due_ms = now_ms;

@@ -33,6 +33,21 @@ prevote_comes_first(void **state)
 }
 
 static void
+first_election_comes_early(void **state)
+{
+	member_start(&m, 1, "vvr", 0, 0, NULL);
+	m.now += T - 1;
+	tick(&m);
+	assert_int_equal(m.r.role, RAFT_PRECANDIDATE);
+	assert_int_equal(m.r.term, 0);
+
+	member_start(&m, 3, "vvr", 0, 0, NULL);
+	m.now += T - 1;
+	tick(&m);
+	assert_int_equal(m.r.role, RAFT_FOLLOWER);
+}
+
+static void
 promises_then_votes_then_leader(void **state)
 {
 	struct raft_msg msg;
@@ -1002,6 +1017,7 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(prevote_comes_first),
+		cmocka_unit_test(first_election_comes_early),
 		cmocka_unit_test(promises_then_votes_then_leader),
 		cmocka_unit_test(votes_of_strangers_do_not_count),
 		cmocka_unit_test(only_voters_stand),
