@@ -222,7 +222,7 @@ for my $code ('53100', '40001')
 	$c->query(1, "INSERT INTO f VALUES ($code)");
 	$c->query(1, 'UPDATE counter SET n = n + 1');
 	ok(poll_until(60, sub {
-		($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0] =~ /^trying again: made up fault/ }),
+		($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0] =~ /^trying again: made up fault/m }),
 		"$code: pg_stat_activity says why");
 	sleep 2;
 	is(($c->try_anyway(3, "SELECT count(*) FROM f WHERE id = $code"))[0], '0', "$code: not applied");
