@@ -342,19 +342,24 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 
 /* mtm.add_node() needs a superuser on every online member.  The referee has roles of its own, and cannot be relayed to. */
 static int
-check_superusers(const struct primary *p)
+check_superusers(const struct primary *p, bool erases)
 {
 	const char *error;
 	const char *conninfo = primary_value(p, "SELECT max(conninfo) FROM mtm.nodes() WHERE state = 'online' AND kind = 'referee'");
 	PGconn	   *referee = conninfo ? connection_open(conninfo_without_secrets(conninfo), STANDBY_ANSWER_MS, &error) : NULL;
-	const char *who = connection_value(p->conn, "SELECT string_agg('node ' || id, ', ') FROM mtm.nodes() WHERE CASE WHEN state = 'online' AND kind <> 'referee'"
+	const char *who = connection_value(p->conn, "SELECT concat(string_agg('node ' || id, ', ')) FROM mtm.nodes() WHERE CASE WHEN state = 'online' AND kind <> 'referee'"
 									   " THEN 'off' IN (SELECT value FROM mtm.relay_query(id, 5, 'SHOW is_superuser', '{}', 'SELECT 1')) END", 0, REACH_MS);
 
-	if (who == NULL && referee != NULL)
-		who = connection_value(referee, "SELECT 'the referee' WHERE current_setting('is_superuser') = 'off'", 0, STANDBY_ANSWER_MS);
+	if (who == NULL)
+		warning("could not check whether the nodes' role is a superuser: %s", result_error(NULL, p->conn));
+	else if (who[0] == '\0' && referee != NULL)
+		who = connection_value(referee, "SELECT CASE current_setting('is_superuser') WHEN 'off' THEN 'the referee' ELSE '' END", 0, STANDBY_ANSWER_MS);
 	PQfinish(referee);
-	return who == NULL ? 0 : complain(text_format("the role with which the nodes connect to %s is not a superuser", who),
-									  "Run ALTER ROLE ... SUPERUSER there. You can take it back when the node has joined.");
+	/* before version 1.7 of the extension, there is no way to find out */
+	if (who == NULL && erases && primary_value(p, "SELECT 1 WHERE to_regproc('mtm.relay_query') IS NULL") == NULL)
+		return complain("the node might be unable to join after it is erased", "Make sure that the online members can connect to each other, and retry.");
+	return who == NULL || who[0] == '\0' ? 0 : complain(text_format("the role with which the nodes connect to %s is not a superuser", who),
+														"Run ALTER ROLE ... SUPERUSER there. You can take it back when the node has joined.");
 }
 
 static int
@@ -402,7 +407,7 @@ standby_preflight(const struct standby *s, const struct primary *p, const char *
 		includes_check(s, p);
 
 	if (host != NULL)
-		bad += check_extension(s, p) + check_subscriptions(p) + (check_superusers(p) > 0 ? 1 : check_cluster(s, p, host)) + tls_check_new_node(s, p, host);
+		bad += check_extension(s, p) + check_subscriptions(p) + (check_superusers(p, false) > 0 ? 1 : check_cluster(s, p, host)) + tls_check_new_node(s, p, host);
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was created");
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
@@ -411,7 +416,7 @@ standby_preflight(const struct standby *s, const struct primary *p, const char *
 enum mtm_exit
 rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules)
 {
-	int			bad = standby_check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p) + check_superusers(p);
+	int			bad = standby_check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p) + check_superusers(p, true);
 
 	if (!own_rules)
 		bad += includes_check(s, p);

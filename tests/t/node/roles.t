@@ -103,6 +103,18 @@ for my $command ([ 'rebuild', '--dir', $c->data_directory(1), '--yes', '--allow-
 {
 	like(($c->command('node', @$command, '--from', $c->uri(2)))[1], qr/node 2 is not a superuser.*ALTER ROLE/s, "node $command->[0] is refused");
 }
+
+sub edit_hba
+{
+	my ($script, $admits) = @_;
+	run_as_server('sed', '-i', $script, $c->data_directory(2) . '/pg_hba.conf');
+	$c->query(2, 'SELECT pg_reload_conf()');
+	return poll_until(30, sub { (replication_command('user=member', 'SELECT') == 0) == $admits }) || timed_out('pg_hba.conf is not reloaded');
+}
+edit_hba('1i host all member all reject', 0);
+like(($c->command(qw(node rebuild --yes --allow-online --dir), $c->data_directory(1), '--from', $c->uri(2)))[1],
+	qr/could not check whether.*rejects connection.*unable to join/s, 'so is a rebuild that cannot check the role');
+edit_hba('1d', 1);
 is($c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'"), 3, 'all members are still online');
 like(($c->mtm('cluster', 'verify'))[1], qr/connection strings must be a superuser/, 'cluster verify names the cause');
 $c->set_leader(2);
@@ -129,6 +141,7 @@ switch_to(2, 'service=peer');
 links_are(2, 'from_1 from_referee', 'each member links with the role of its service file');
 ok($c->wait_online(60), 'the nodes are online');
 is(($c->try(1, $_))[1], '', $_) for 'ALTER TABLE t ADD x int', 'VACUUM FULL t';
+like(($c->try(1, "ALTER ROLE from_1 $_"))[1], qr/^55006/, "a role from a service file is guarded against $_") for 'NOLOGIN', 'CONNECTION LIMIT 0';
 is(login(2, 'from_2')->state($act), '', 'a node can log in to itself');
 is(login(2, $_)->state('CALL mtm.peer_link(1, 0, 0)'), '42501', "$_ is refused") for qw(capture member);
 

@@ -84,21 +84,11 @@ describe(uint32 privileges)
 	return text;
 }
 
-static const char *
-role_of(const char *conninfo)
-{
-	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
-	const char *role = pstrdup(mtm_conninfo_value(options, "user"));
-
-	PQconninfoFree(options);
-	return role;
-}
-
 void
 mtm_link_privileges_check(const MtmMemberStatus *member, const char *conninfo, int elevel)
 {
-	const char *role = role_of(conninfo);
-	const uint32 missing = member->referee || strcmp(role, role_of(member->conninfo)) == 0 ? 0 : missing_privileges(role);
+	const char *role = mtm_conninfo_user(conninfo);
+	const uint32 missing = member->referee || strcmp(role, mtm_conninfo_user(member->conninfo)) == 0 ? 0 : missing_privileges(role);
 
 	/* the role may exist only on that server so far */
 	if (missing != 0 && missing != NO_SUCH_ROLE)
@@ -125,7 +115,7 @@ mtm_link_privileges_utility(MtmUtility *call)
 		mtm_members_copy(members);
 	for (int id = 1; checks && id <= MTM_MAX_NODES; id++)
 	{
-		namestrcpy(&roles[id], members[id].id == 0 || members[id].referee ? "" : role_of(members[id].conninfo));
+		namestrcpy(&roles[id], members[id].id == 0 || members[id].referee ? "" : mtm_conninfo_user(members[id].conninfo));
 		held[id] = ~missing_privileges(NameStr(roles[id]));
 	}
 	mtm_utility_next(call);

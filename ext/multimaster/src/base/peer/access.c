@@ -20,21 +20,16 @@
 
 #include "peer.h"
 
-/* InvalidOid if the connection string does not name one */
+/* InvalidOid if the role does not exist here */
 static Oid
 role_for(int member)
 {
 	char		conninfo[MTM_CONNINFO_MAX];
-	PQconninfoOption *options;
-	NameData	name;
 
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	strlcpy(conninfo, mtm_shared->member[member].conninfo, sizeof(conninfo));
 	LWLockRelease(mtm_shared->status_lock);
-	options = PQconninfoParse(conninfo, NULL);
-	namestrcpy(&name, mtm_conninfo_value(options, "user"));
-	PQconninfoFree(options);
-	return get_role_oid(NameStr(name), true);
+	return get_role_oid(mtm_conninfo_user(conninfo), true);
 }
 
 /* The statement that would let that role in, or NULL */

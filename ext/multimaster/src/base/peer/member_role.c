@@ -43,8 +43,8 @@ named_user(const char *conninfo)
 }
 
 /* libpq reads service files only to connect.  The invalid sslmode stops it just before it would. */
-static char *
-effective_user(const char *conninfo)
+char *
+mtm_conninfo_user(const char *conninfo)
 {
 	char	   *user = named_user(conninfo);
 	PGconn	   *conn;
@@ -69,7 +69,7 @@ mtm_conninfo_shown(const char *conninfo)
 		named_user(conninfo)[0] == '\0')
 	{
 		appendStringInfoString(&text, " user=");
-		for (const char *c = effective_user(conninfo); *c != '\0'; c++)
+		for (const char *c = mtm_conninfo_user(conninfo); *c != '\0'; c++)
 			appendStringInfo(&text, "%s%c", strchr(" '\\", *c) != NULL ? "\\" : "", *c);
 	}
 	return text.data;
@@ -94,7 +94,7 @@ is_member_role(Oid role)
 
 		if (members[id].id != 0 &&
 			(pg_atomic_read_u32(&link_role[id]) == role ||
-			 (same_roles && get_role_oid(effective_user(members[id].conninfo), true) == role)))
+			 (same_roles && get_role_oid(mtm_conninfo_user(members[id].conninfo), true) == role)))
 		{
 			admitted = role;
 			return true;

@@ -20,6 +20,8 @@ extern void mtm_require_member(void);
 /* The same for a caller that replicates in the name of that member, which is asked if the role is unknown here */
 extern void mtm_require_member_link(int member);
 
+/* The role that this server logs in with, also if the string leaves it to libpq */
+extern char *mtm_conninfo_user(const char *conninfo);
 /* A connection string as nodes() shows it: without secrets, and to other nodes always with the user name */
 extern char *mtm_conninfo_shown(const char *conninfo);
 

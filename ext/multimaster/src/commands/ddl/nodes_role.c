@@ -48,18 +48,14 @@ refuse_if_used(const char *role, bool new_password)
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		PQconninfoOption *options;
-		char	   *user;
 		char	   *password;
 		const char *why_not;
 
-		if (members[i].id == 0 || members[i].referee)
+		if (members[i].id == 0 || members[i].referee || strcmp(mtm_conninfo_user(members[i].conninfo), role) != 0)
 			continue;
 		options = PQconninfoParse(members[i].conninfo, NULL);
-		user = pstrdup(mtm_conninfo_value(options, "user"));
 		password = pstrdup(mtm_conninfo_value(options, "password"));
 		PQconninfoFree(options);
-		if (strcmp(user, role) != 0)
-			continue;
 		if (new_password &&
 			(password[0] == '\0' ||
 			 (stored != NULL && plain_crypt_verify(role, stored, password, &why_not) == STATUS_OK)))
