@@ -1,4 +1,5 @@
 # A statement that lacks a privilege or does nothing blocks nobody, and waits for no other DDL.
+# One that needs no privilege blocks no other role.
 # Each scenario runs on a stock server too, and must have the same outcome.
 use strict;
 use warnings;
@@ -94,6 +95,55 @@ for my $what ('SELECT (id) ON t', 'USAGE ON SCHEMA s, public', 'SELECT ON ALL TA
 		has_column_privilege('pg_monitor', 't', 'id', 'SELECT'), has_schema_privilege('pg_monitor', 's', 'USAGE'), has_table_privilege('pg_monitor', 'own', 'SELECT')})) });
 }
 
+# These do change something
+$_->{here}->query(q{CREATE SCHEMA mine AUTHORIZATION visitor; CREATE DOMAIN owned AS int; ALTER DOMAIN owned OWNER TO visitor;
+	SELECT lo_create(7); GRANT SELECT ON LARGE OBJECT 7 TO visitor}) for @systems;
+my $defaults = 'ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO pg_monitor';
+
+sub blocks_nobody
+{
+	my ($sql) = @_;
+	return as_on_one_server("blocks no other role: $sql", sub {
+		my ($s) = @_;
+		($s->{visitor}->state("BEGIN; $sql"),
+			(map { $_->state(q{BEGIN; CREATE TABLE missing (); ALTER ROLE postgres SET work_mem = '5MB';
+				ALTER DOMAIN other SET DEFAULT 2}) . $_->state('ROLLBACK') } @$s{qw(here there)}),
+			$s->{visitor}->state('ROLLBACK'));
+	});
+}
+blocks_nobody($_) for $defaults, $defaults =~ s/GRANT/IN SCHEMA public GRANT/r, "SET LOCAL multimaster.ddl_precedence = on; $defaults",
+	'DROP OWNED BY visitor', 'REASSIGN OWNED BY visitor TO visitor', "ALTER ROLE visitor SET work_mem = '5MB'", "ALTER ROLE visitor PASSWORD 'x'",
+	'GRANT SELECT ON LARGE OBJECT 7 TO PUBLIC', 'GRANT SELECT ON ALL TABLES IN SCHEMA public TO PUBLIC', 'ALTER DOMAIN owned SET NOT NULL',
+	'CREATE COLLATION mine.c FROM "C"', 'CREATE DOMAIN pg_temp.passing AS int';
+
+for my $who (qw(visitor here))
+{
+	as_on_one_server("default privileges commit after other DDL: $who", sub {
+		my ($s) = @_;
+		($s->{$who}->state("BEGIN; ALTER DEFAULT PRIVILEGES FOR ROLE visitor GRANT USAGE ON SEQUENCES TO PUBLIC"),
+			$s->{there}->state("CREATE TABLE beside_$who ()"), $s->{$who}->state('COMMIT'));
+	});
+}
+
+{
+	my ($visitor, $here, $there) = @{ $systems[0] }{qw(visitor here there)};
+	$visitor->query("BEGIN; $defaults");
+	$there->send('SET ROLE visitor; CREATE TABLE mine.waits (); RESET ROLE');
+	ok($there->is_busy(0.3), 'the same role waits to create a table');
+	$here->query('BEGIN; SET LOCAL ROLE visitor; SET LOCAL multimaster.ddl_fence_timeout = 0; CREATE TABLE mine.hurries ()');
+	is($visitor->state('COMMIT') . $there->received_state, '', 'and then commits');
+	is($here->state('COMMIT'), 40001, 'a table with the old privileges does not');
+	$c->everywhere_is("SELECT has_table_privilege('pg_monitor', 'mine.waits', 'SELECT')", 't', 'all nodes have used the new ones');
+
+	$visitor->query('BEGIN; ALTER DOMAIN owned SET NOT NULL');
+	$there->query('BEGIN; CREATE TABLE nulls (x owned); INSERT INTO nulls VALUES (NULL)');
+	is($visitor->state('COMMIT'), 40001, "an owner's exclusive DDL fails beside an open migration");
+	$visitor->send('ALTER DOMAIN owned SET DEFAULT 1');
+	ok($visitor->is_busy(0.3), 'or waits for it');
+	is($here->state('CREATE TABLE passes ()'), '', 'while later DDL passes');
+	is($there->state('COMMIT') . $visitor->received_state, '', 'both commit');
+}
+
 # The first session keeps the turn of maintenance, because it waits for a table
 my $s = $systems[0];
 $s->{there}->query('BEGIN; LOCK own IN ROW EXCLUSIVE MODE');
@@ -118,5 +168,12 @@ ok($s->{here}->is_busy(0.5), 'the locks of earlier statements outlast one that d
 is($s->{there}->state('COMMIT') . $s->{here}->received_state, '', 'both commit');
 is($s->{here}->query("SELECT currval('calls')"), 1, 'the event trigger has fired once');
 $c->everywhere_is("SELECT typdefault FROM pg_type WHERE typname = 'd'", 7, 'all nodes have the change');
+
+# With a trigger that writes, statements are replicated even if they do nothing
+$_->{here}->query(q{CREATE TABLE audit (id serial PRIMARY KEY);
+	CREATE FUNCTION audit() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit DEFAULT VALUES; END';
+	CREATE EVENT TRIGGER audit ON ddl_command_end EXECUTE FUNCTION audit()}) for @systems;
+blocks_nobody($_) for 'DROP TABLE IF EXISTS missing', 'DROP PUBLICATION IF EXISTS missing', 'REVOKE ALL ON SCHEMA public FROM PUBLIC',
+	'GRANT SELECT ON pg_roles TO visitor';
 
 done_testing();

@@ -25,6 +25,7 @@
 	(object_aclcheck(DatabaseRelationId, (oid), (role), ACL_CREATE) == ACLCHECK_OK)
 #define mtm_may_use_schema(oid, role) \
 	(object_aclcheck(NamespaceRelationId, (oid), (role), ACL_USAGE) == ACLCHECK_OK)
+#define mtm_may_create_in_schema(oid, role) (object_aclcheck(NamespaceRelationId, (oid), (role), ACL_CREATE) == ACLCHECK_OK)
 #define mtm_owns_database(oid, role) object_ownercheck(DatabaseRelationId, (oid), (role))
 #define mtm_owns_schema(oid, role)	object_ownercheck(NamespaceRelationId, (oid), (role))
 #define mtm_owns_relation(oid, role) object_ownercheck(RelationRelationId, (oid), (role))
@@ -36,6 +37,7 @@
 	(pg_database_aclcheck((oid), (role), ACL_CREATE) == ACLCHECK_OK)
 #define mtm_may_use_schema(oid, role) \
 	(pg_namespace_aclcheck((oid), (role), ACL_USAGE) == ACLCHECK_OK)
+#define mtm_may_create_in_schema(oid, role) (pg_namespace_aclcheck((oid), (role), ACL_CREATE) == ACLCHECK_OK)
 #define mtm_owns_database(oid, role) pg_database_ownercheck((oid), (role))
 #define mtm_owns_schema(oid, role)	pg_namespace_ownercheck((oid), (role))
 #define mtm_owns_relation(oid, role) pg_class_ownercheck((oid), (role))

@@ -19,6 +19,9 @@
  * W6. One server has none of these locks, so only a statement that changes something may block others with them.  They
  *	   are released if it has changed nothing or is rolled back.  It stays in a queue only if probe.c shows that it
  *	   passes its checks.
+ * W7. Nor may a statement block more than its role has rights over (must_yield()).  It then only waits until these locks are
+ *	   free, and risks a serialization failure.  If it is exclusive, it locks out the DDL of its own role instead,
+ *	   and that of others only while it commits.  ALTER DEFAULT PRIVILEGES uses the same lock on a role.
  *
  *-------------------------------------------------------------------------
  */
@@ -38,6 +41,7 @@
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
+#include "base/compat/ownership.h"
 #include "base/compat/proc.h"
 #include "locks/manager/lock.h"
 #include "locks/tables/table_lock.h"
@@ -53,6 +57,8 @@
 #define MAX_NAME_LOCKS	32
 
 #define NO_TURN			(-1)
+#define NAME_KEY(schema, name)	(mtm_relation_key(schema, name) ^ MTM_DDL_OPEN_KEY)
+#define ROLE_KEY(name)	NAME_KEY("pg_authid", name)
 
 /* This transaction's locks on its own node: those on names, two for MTM_DDL_OPEN_KEY and one for MTM_DDL_ALONE_KEY */
 static LOCALLOCKTAG locks[MAX_NAME_LOCKS + 3];
@@ -61,6 +67,7 @@ static bool preparing = false;
 /* It has waited in vain, and does not wait for other DDL again (W2) */
 static bool not_alone = false;
 static bool is_exclusive = false;
+static bool has_yielded = false;	/* W7 */
 
 /* How many claims and locks it had before it asked for its turn at commit */
 static int	claims_before_turn = NO_TURN;
@@ -118,7 +125,7 @@ await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 	LOCKTAG		tag;
 
 	set_tag(&tag, key);
-	if (mtm_lock_held_by_me(&tag, mode))
+	if (mtm_lock_held_by_me(&tag, mode) || (n_locks >= MAX_NAME_LOCKS && key != MTM_DDL_OPEN_KEY && key != MTM_DDL_ALONE_KEY))
 		return true;
 	while (!take_lock(&tag, mode))
 	{
@@ -161,7 +168,7 @@ mtm_ddl_waits_transaction(XactEvent event)
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_ABORT:
 		case XACT_EVENT_PREPARE:
-			preparing = not_alone = is_exclusive = false;
+			preparing = not_alone = is_exclusive = has_yielded = false;
 			n_locks = 0;
 			marks = NIL;
 			claims_before_turn = NO_TURN;
@@ -261,6 +268,30 @@ check_lock_deadline(TimestampTz deadline)
 				 errmsg("canceling statement due to lock timeout")));
 }
 
+/* Tries at least once.  It queues only for moments, so that later requests can pass. */
+static bool
+poll_lock(uint64 key, bool exclusive, int patience_ms)
+{
+	const TimestampTz deadline = in_ms(patience_ms);
+	const TimestampTz timeout = lock_deadline();
+	const int	n_claims = mtm_row_claims_count();
+
+	for (long ms = UNPROBED_MS;; mtm_wait_abortable(UNPROBED_MS, MTM_WAIT_DDL))
+	{
+		const TimestampTz began = mtm_steady_time();
+
+		if (mtm_table_lock_definitions(key, exclusive, ms) && await_lock(key, exclusive ? ExclusiveLock : ShareLock, DT_NOBEGIN))
+			return true;
+		mtm_row_claims_truncate(n_claims);
+		mtm_ddl_claims_catch_up();
+		if (began >= deadline)
+			return false;
+		check_lock_deadline(timeout);
+		/* a distant leader needs a few round trips, and catching up took one */
+		ms = UNPROBED_MS + 3 * TimestampDifferenceMilliseconds(TimestampTzPlusMilliseconds(began, ms), mtm_steady_time());
+	}
+}
+
 /* ---- the turn ---- */
 
 /* W5 */
@@ -291,6 +322,13 @@ mtm_ddl_take_turn(int patience_ms)
 	mtm_ddl_release_turn();
 	claims_before_turn = mtm_row_claims_count();
 	locks_before_turn = n_locks;
+	/* W7: this commit would abort all open DDL */
+	if (has_yielded && mtm_key_set_has(MTM_KEY_EXCLUSIVE_DDL, CERT_KEY_SHARE) && !poll_lock(MTM_DDL_OPEN_KEY, true, DeadlockTimeout))
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("could not serialize access due to concurrent DDL"),
+				 errhint("Retry when the other transactions with DDL have ended, or as a role with CREATE on the database.")));
+	release_locks(preparing ? 0 : n_locks);
 	if (patience_ms == 0)
 	{
 		take_turn();
@@ -380,38 +418,50 @@ lock_definitions(uint64 key, bool exclusive)
 	return locked;
 }
 
-/*
- * W6.  Is the lock busy, while the statement is going to fail or do nothing?  It may be held afterwards if not.
- * *unprobed is the statement, and becomes NULL when it is known to need its locks.
- */
+/* W7.  Does the statement reach beyond the role's tables, its schemas, and those in which it may create objects? */
 static bool
-would_queue_needlessly(const MtmUtility **unprobed, uint64 key, bool exclusive)
+must_yield(Node *stmt)
 {
-	const int	n_claims = mtm_row_claims_count();
-	const MtmUtility *call = *unprobed;
+	const MtmFootprint *footprint = mtm_footprint_of(stmt);
+	ListCell   *lc;
 
-	if (call == NULL ||
-		(mtm_table_lock_definitions(key, exclusive, UNPROBED_MS) &&
-		 (n_locks >= MAX_NAME_LOCKS || await_lock(key, exclusive ? ExclusiveLock : ShareLock, DT_NOBEGIN))))
+	if (mtm_may_create_in_database(MyDatabaseId, GetUserId()) || has_createrole_privilege(GetUserId()))
 		return false;
-	mtm_row_claims_truncate(n_claims);
-	mtm_ddl_claims_catch_up();
-	*unprobed = NULL;
-	return mtm_ddl_probe(call, false);
+	foreach(lc, mtm_ddl_locks(stmt) == NIL ? footprint->targets : NIL)
+	{
+		const RangeVar *target = lfirst(lc);
+		const Oid	schema = get_namespace_oid(target->schemaname != NULL ? target->schemaname : target->relname, true);
+
+		if (!OidIsValid(schema) || isAnyTempNamespace(schema) ||
+			!(target->schemaname != NULL ? mtm_may_create_in_schema(schema, GetUserId()) : mtm_owns_schema(schema, GetUserId())))
+			return true;
+	}
+	return footprint->exclusive || footprint->role_defaults || footprint->targets == NIL;
 }
 
-/* Returns false if the statement needs no locks */
+/*
+ * Takes the lock, or with only_wait waits until it is free.  W6: returns false if it is busy, while the statement is going to fail
+ * or do nothing.  *unprobed is the statement, and becomes NULL when it is known to need its locks.
+ */
 static bool
-lock_name(const MtmUtility **unprobed, const char *schema, const char *name, bool exclusive)
+lock_key(const MtmUtility **unprobed, uint64 key, bool exclusive, bool only_wait)
 {
-	const uint64 key = mtm_relation_key(schema != NULL ? schema : "", name) ^ MTM_DDL_OPEN_KEY;
+	const int	had_claims = mtm_row_claims_count();
+	const int	had_locks = n_locks;
+	const bool	probes = *unprobed != NULL && !poll_lock(key, exclusive, 0);
 
-	if (would_queue_needlessly(unprobed, key, exclusive))
+	if (probes && mtm_ddl_probe(*unprobed, false))
 		return false;
-	if (n_locks < MAX_NAME_LOCKS)
-		(void) lock_definitions(key, exclusive);
-	else
-		(void) mtm_table_lock_definitions(key, exclusive, 0);
+	*unprobed = probes ? NULL : *unprobed;
+	if (only_wait && exclusive)
+		(void) poll_lock(key, true, mtm_ddl_fence_timeout);
+	else if (!not_alone && !lock_definitions(key, exclusive))
+		not_alone = key == MTM_DDL_OPEN_KEY || key == ROLE_KEY(GetUserNameFromId(GetUserId(), false));
+	if (only_wait)
+	{
+		mtm_row_claims_truncate(had_claims);
+		release_locks(had_locks);
+	}
 	return true;
 }
 
@@ -421,6 +471,8 @@ lock_everywhere(Node *stmt, const MtmUtility *unprobed, bool changes_definitions
 	const bool	needless = is_needless(stmt);
 	const MtmFootprint *footprint = changes_definitions && !needless && !not_alone ? mtm_footprint_of(stmt) : NULL;
 	const bool	exclusive = footprint != NULL && (footprint->exclusive || mtm_ddl_witnesses() == 0);
+	const bool	yields = changes_definitions && !needless && unprobed != NULL && must_yield(stmt);
+	const uint64 role = ROLE_KEY(GetUserNameFromId(GetUserId(), false));
 	ListCell   *lc;
 
 	if (XactReadOnly)
@@ -429,22 +481,28 @@ lock_everywhere(Node *stmt, const MtmUtility *unprobed, bool changes_definitions
 	/* CREATE INDEX IF NOT EXISTS locks its table in any case */
 	if (needless && !IsA(stmt, IndexStmt))
 		return;
+	has_yielded |= yields;
 	if (footprint != NULL)
 	{
 		mtm_head_start_await(mtm_ddl_fence_timeout);
-		if (would_queue_needlessly(&unprobed, MTM_DDL_OPEN_KEY, exclusive))
+		foreach(lc, footprint->role_defaults ? footprint->targets : NIL)
+			if (!lock_key(&unprobed, ROLE_KEY(lfirst_node(RangeVar, lc)->relname), true,
+						  !is_member_of_role(GetUserId(), get_role_oid(lfirst_node(RangeVar, lc)->relname, true))))
+				return;
+		/* we hold neither shared lock while we wait for the other, whose holder may come to need both */
+		if (!lock_key(&unprobed, role, yields && exclusive, !(yields && exclusive)) ||
+			!lock_key(&unprobed, MTM_DDL_OPEN_KEY, exclusive, yields) || !lock_key(&unprobed, role, false, false))
 			return;
-		not_alone = !lock_definitions(MTM_DDL_OPEN_KEY, exclusive);
 	}
 	AcceptInvalidationMessages();
 	mtm_lock_users_of_rows(stmt);
 	mtm_table_lock_for_ddl(stmt);
-	if (exclusive)
+	if (exclusive && !yields)
 	{
 		take_turn();
 		is_exclusive = true;
 	}
-	foreach(lc, footprint != NULL && !exclusive ? footprint->targets : NIL)
+	foreach(lc, footprint != NULL && !exclusive && !footprint->role_defaults ? footprint->targets : NIL)
 	{
 		const RangeVar *target = lfirst(lc);
 
@@ -452,8 +510,8 @@ lock_everywhere(Node *stmt, const MtmUtility *unprobed, bool changes_definitions
 		if (target->schemaname == NULL &&
 			(IsA(stmt, CommentStmt) || (IsA(stmt, GrantStmt) && ((GrantStmt *) stmt)->is_grant && !footprint->whole_schemas)))
 			target = makeRangeVar(target->relname, "", -1);
-		if ((target->schemaname != NULL && !lock_name(&unprobed, NULL, target->schemaname, false)) ||
-			!lock_name(&unprobed, target->schemaname, target->relname, true))
+		if ((target->schemaname != NULL && !lock_key(&unprobed, NAME_KEY("", target->schemaname), false, yields)) ||
+			!lock_key(&unprobed, NAME_KEY(target->schemaname != NULL ? target->schemaname : "", target->relname), true, yields))
 			return;
 	}
 	AcceptInvalidationMessages();
@@ -494,7 +552,7 @@ mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 	else if (mtm_table_locks_apply() && mtm_serves())
 		lock_everywhere(stmt, call, changes_definitions);
 	else if (mtm_ddl_fence_timeout > 0 && mtm_shared->node_state == ORDER_NODE_ONLINE && !is_needless(stmt))
-		take_precedence(stmt, changes_definitions);
+		take_precedence(stmt, changes_definitions && (call == NULL || !must_yield(stmt)));
 	mark.command = mtm_ddl_count_changes();
 	mark.writeset_size = mtm_writeset_size();
 	return mark;

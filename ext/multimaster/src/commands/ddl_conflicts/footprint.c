@@ -12,11 +12,11 @@
 #include "postgres.h"
 
 #include "catalog/namespace.h"
-#include "catalog/pg_namespace.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
 #include "utils/lsyscache.h"
 
+#include "base/compat/ownership.h"
 #include "overlap_private.h"
 
 /* A schema, a role or an extension */
@@ -192,20 +192,6 @@ add_grant(MtmFootprint *footprint, const GrantStmt *stmt)
 	add_objects(footprint, footprint->whole_schemas ? OBJECT_SCHEMA : stmt->objtype, stmt->objects);
 }
 
-static void
-add_default_privileges(MtmFootprint *footprint, const AlterDefaultPrivilegesStmt *stmt)
-{
-	ListCell   *lc;
-
-	foreach(lc, stmt->options)
-	{
-		if (strcmp(lfirst_node(DefElem, lc)->defname, "schemas") == 0)
-			add_objects(footprint, OBJECT_SCHEMA, (List *) lfirst_node(DefElem, lc)->arg);
-	}
-	footprint->redefines = true;
-	footprint->exclusive = footprint->targets == NIL;
-}
-
 /* Privileges can decide what any name means, so another node has to show that overlapping DDL is not affected */
 static void
 add_roles(MtmFootprint *footprint, const List *roles)
@@ -217,8 +203,33 @@ add_roles(MtmFootprint *footprint, const List *roles)
 	{
 		const RoleSpec *role = lfirst_node(RoleSpec, lc);
 
-		add_global(footprint, role->rolename != NULL ? role->rolename : GetUserNameFromId(GetUserId(), false));
+		add_global(footprint, role->rolename != NULL ? role->rolename :
+				   GetUserNameFromId(role->roletype == ROLESPEC_SESSION_USER ? GetSessionUserId() : GetUserId(), false));
 	}
+}
+
+/* IN SCHEMA needs no privilege on the schema, so only its owner may have it locked */
+static void
+add_default_privileges(MtmFootprint *footprint, const AlterDefaultPrivilegesStmt *stmt)
+{
+	List	   *roles = list_make1(makeNode(RoleSpec));	/* the current user */
+	List	   *schemas = NIL;
+	ListCell   *lc;
+
+	foreach(lc, stmt->options)
+		*(strcmp(lfirst_node(DefElem, lc)->defname, "schemas") == 0 ? &schemas : &roles) = (List *) lfirst_node(DefElem, lc)->arg;
+	footprint->redefines = true;
+	footprint->role_defaults = schemas == NIL;
+	foreach(lc, schemas)
+	{
+		const Oid	schema = get_namespace_oid(strVal(lfirst(lc)), true);
+
+		footprint->role_defaults |= OidIsValid(schema) && !mtm_owns_schema(schema, GetUserId());
+	}
+	if (footprint->role_defaults)
+		add_roles(footprint, roles);
+	else
+		add_objects(footprint, OBJECT_SCHEMA, schemas);
 }
 
 static void

@@ -28,6 +28,7 @@ typedef struct MtmFootprint
 	bool		any_code;		/* see MTM_KEY_ANY_CODE */
 	bool		inspects;		/* see MTM_INSPECTED */
 	bool		whole_schemas;	/* the targets are schemas, and stand for their objects */
+	bool		role_defaults;	/* the targets are roles, and stand for the objects that they create */
 	bool		redefines;		/* a statement that has used a target would now work differently */
 	List	   *targets;		/* a RangeVar for each object that it is about, of whatever kind */
 } MtmFootprint;
