@@ -607,6 +607,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	settle_orphans(order, now_ms);
 	mtm_in_doubt_tick(order, now_ms);
 	mtm_service_tick(now_ms);
+	mtm_window_resize(now_ms);
 	mtm_writer_tick(order, now_ms);
 	mtm_read_lease_tick(order, now_ms);
 	mtm_make_way_decide(order, now_ms);

@@ -6,11 +6,17 @@
  * A wait usually consists of many sleeps.  A sleep continues the previous one for the same event if it follows soon,
  * belongs to the same statement and transaction, and names no other process or log entry.
  *
- * Only its own process writes a slot, so there are no locks.  The version is odd during a change.
+ * Only its own process writes the state in a slot, so there are no locks.  The version is odd during a change.
+ *
+ * A process that will be needed in a moment can be kept awake: it polls its latch before it sleeps.  Signals set the latch too, so
+ * that delays no interrupt.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
+
+#include <sched.h>
+#include <time.h>
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -26,11 +32,14 @@
 
 /* The longest time between two sleeps of one wait */
 #define MAX_GAP_MS		500
+/* About three times what it takes to wake a process on an idle CPU */
+#define AWAKE_NS		150000
 
 typedef struct WaitSlot
 {
 	volatile uint32 version;
 	MtmWaitState state;
+	pg_atomic_uint64 awake_until_ns;	/* only a hint; 0 once it has expired */
 } WaitSlot;
 
 /* Every commit writes its slot, so neighbors must not share a cache line */
@@ -79,6 +88,8 @@ static void
 init_memory(void *memory)
 {
 	slots = memory;
+	for (int i = 0; i < mtm_process_count(); i++)
+		pg_atomic_init_u64(&slots[i].slot.awake_until_ns, 0);
 }
 
 void
@@ -190,6 +201,41 @@ mtm_pid_of(int procno)
 
 /* ---- sleeping ---- */
 
+/* The benchmark of wakeups slows down this clock alone */
+static uint64
+raw_clock_ns(void)
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC_RAW, &now);
+	return (uint64) now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
+void
+mtm_keep_awake(int procno)
+{
+	const uint64 now_ns = raw_clock_ns();
+
+	if (pg_atomic_exchange_u64(&slots[procno].slot.awake_until_ns, now_ns + AWAKE_NS) <= now_ns && procno != mtm_my_procno)
+		SetLatch(&ProcGlobal->allProcs[procno].procLatch);
+}
+
+static void
+poll_latch(void)
+{
+	pg_atomic_uint64 *until = &slots[mtm_my_procno].slot.awake_until_ns;
+	uint64		until_ns;
+
+	while ((until_ns = pg_atomic_read_u64(until)) != 0 && !((volatile Latch *) MyLatch)->is_set)
+	{
+		/* the kernel may have put us on the CPU of the process that we are waiting for */
+		if (raw_clock_ns() < until_ns)
+			(void) sched_yield();
+		else
+			(void) pg_atomic_compare_exchange_u64(until, &until_ns, 0);
+	}
+}
+
 static int
 sleep_once(long ms, const MtmWaitFor *what)
 {
@@ -199,6 +245,8 @@ sleep_once(long ms, const MtmWaitFor *what)
 
 	if (what->cv != NULL)
 		return ConditionVariableTimedSleep(what->cv, ms, info) ? WL_TIMEOUT : WL_LATCH_SET;
+	if (slots != NULL && MyProc != NULL && what->socket_events == 0 && !what->no_latch)
+		poll_latch();
 	woken = what->socket_events == 0 ? WaitLatch(MyLatch, wake, ms, info) :
 		WaitLatchOrSocket(MyLatch, wake | what->socket_events, what->socket, ms, info);
 	if (!what->no_latch)

@@ -79,6 +79,8 @@ extern void mtm_waits_startup(void);
 /* Sleeps for up to ms, or until woken.  The other arguments are an MtmWaitFor.  Returns the WL_* flags that ended it. */
 #define mtm_wait(ms, ...)	mtm_sleep((ms), &(MtmWaitFor) {__VA_ARGS__})
 extern int	mtm_sleep(long ms, const MtmWaitFor *what);
+/* Wakes that process, and keeps it from sleeping in mtm_wait() for the next 150 microseconds.  Raises no error. */
+extern void mtm_keep_awake(int procno);
 /* The next sleep for this event begins a new wait.  Needed where one statement waits many times. */
 extern void mtm_wait_restart(MtmWait event);
 /* Publish a sleep that mtm_wait() cannot perform.  These raise no error, and neither may the sleep. */

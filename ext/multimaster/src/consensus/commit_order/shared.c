@@ -83,6 +83,7 @@ mtm_turn_init(void)
 						MAXALIGN(sizeof(MtmTxnSlot)) + MAXALIGN(sizeof(MtmReadSlot)) +
 						8 * sizeof(MtmTurnEntry), init_memory);
 	mtm_group_init();
+	mtm_window_init();
 	mtm_reads_init();
 	mtm_read_lease_init();
 	mtm_sleepers_init();

@@ -16,10 +16,14 @@
 #include "base/compat/proc.h"
 #include "turn.h"
 
+/* Bounds a search under the spinlock */
+#define MAX_SEARCHED	32
+
 typedef struct Sleeper
 {
 	dlist_node	node;
 	uint64		index;			/* 0 if it is not in the list */
+	bool		applies;
 } Sleeper;
 
 typedef struct Sleepers
@@ -70,6 +74,7 @@ mtm_turn_sleep(uint64 index, long ms)
 		before = before->prev;
 	dlist_insert_after(before, &me->node);
 	me->index = index;
+	me->applies = mtm_am_applier;
 	SpinLockRelease(&sleepers->mutex);
 
 	if (mtm_turn_applied() < index)
@@ -98,4 +103,25 @@ mtm_sleepers_wake(uint64 applied)
 			return;
 		mtm_wake_procno((int) (first - sleepers->of));
 	}
+}
+
+int
+mtm_sleepers_next_appliers(int *procnos, int max)
+{
+	dlist_iter	iter;
+	int			searched = 0;
+	int			n = 0;
+
+	SpinLockAcquire(&sleepers->mutex);
+	dlist_foreach(iter, &sleepers->list)
+	{
+		const Sleeper *sleeper = dlist_container(Sleeper, node, iter.cur);
+
+		if (n == max || ++searched > MAX_SEARCHED)
+			break;
+		if (sleeper->applies)
+			procnos[n++] = (int) (sleeper - sleepers->of);
+	}
+	SpinLockRelease(&sleepers->mutex);
+	return n;
 }

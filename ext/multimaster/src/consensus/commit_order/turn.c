@@ -130,6 +130,7 @@ mtm_turn_decided(uint64 index, bool local, uint64 number)
 		wake = mtm_shared->applier_procno;
 	SpinLockRelease(&s->mutex);
 	mtm_wake_procno(wake);
+	mtm_window_slide(index);
 }
 
 uint64
@@ -404,6 +405,7 @@ mtm_turn_end_commit(uint64 index)
 		mtm_wake_procno(wake);
 
 	mtm_sleepers_wake(index);
+	mtm_window_slide(index);
 	if (pg_atomic_read_u64(&s->wait_all_upto) >= index)
 		mtm_wake_worker();
 }

@@ -9,6 +9,7 @@
  *
  *	 txn.c			the slot of a transaction in commit, and its states
  *	 turn.c			whose turn it is
+ *	 window.c		... who is woken before it
  *	 gather.c		... and when the applier lets its own wait
  *	 group.c		proposals that wait for each other; group_plan.c: how many
  *	 sleepers.c		sleeping until an entry is visible
@@ -134,6 +135,9 @@ typedef struct MtmTurn
 	bool		gathering;		/* only a local commit wakes the applier (gather.c, G2) */
 	volatile bool long_unused;	/* gather.c, G4; may be read without */
 	volatile bool applier_awaited;	/* in this period (gather.c); may be read without */
+	volatile int window_size;	/* window.c; the worker sets it, without the mutex */
+	int			next_delegate;	/* its pgprocno ... */
+	uint64		next_delegate_until;	/* ... while applied is below this */
 	/* Of who is in its turn (T1), without lock */
 	MtmWalWriterWoken wal_writer_woken;
 
@@ -364,6 +368,17 @@ extern uint64 mtm_group_next_due(void);
 /* Sleeps until index is visible, the latch is set, or the time is up.  Serves only barriers. */
 extern void mtm_turn_sleep(uint64 index, long ms);
 extern void mtm_sleepers_wake(uint64 applied);
+/* Stores the apply workers that will be woken next, and returns their number */
+extern int	mtm_sleepers_next_appliers(int *procnos, int max);
+
+/* ---- waking processes ahead of time (window.c) ---- */
+
+/* This entry has been decided, or has become visible.  Raises no error. */
+extern void mtm_window_slide(uint64 index);
+/* Applier: the entries of other nodes after this one will probably go to that delegate, if any */
+extern void mtm_window_expect_delegate(int procno, uint64 index);
+/* In the consensus worker's loop */
+extern void mtm_window_resize(uint64 now_ms);
 
 /* Sleep until applied >= index; false: timed out */
 extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
@@ -457,6 +472,7 @@ extern void mtm_reads_subtransaction(SubXactEvent event);
 
 extern void mtm_group_init(void);
 extern void mtm_reads_init(void);
+extern void mtm_window_init(void);
 extern void mtm_sleepers_init(void);
 extern void mtm_snapshot_index_init(void);
 

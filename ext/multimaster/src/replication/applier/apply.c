@@ -34,6 +34,7 @@
 #include "capture/writeset/capture.h"
 #include "replication/commit/commit.h"
 #include "base/compat/proc.h"
+#include "base/launcher/launcher.h"
 #include "commands/maintenance/concurrent.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
@@ -82,7 +83,7 @@ static void
 delegate_batch(uint64 from, uint64 upto, MtmDatabaseId database, MtmBatch *batch)
 {
 	MtmDelegation work = {.database = mtm_db_oid(database),.first = mtm_entries_bookmark(),.last = from};
-	struct wire_entry entry;
+	struct wire_entry entry = {.database = database};
 	uint64		term;
 
 	if (!OidIsValid(work.database))
@@ -94,6 +95,9 @@ delegate_batch(uint64 from, uint64 upto, MtmDatabaseId database, MtmBatch *batch
 	while (work.last < upto && mtm_entries_read(work.last + 1, &entry, &term) && entry.database == database &&
 		   !mtm_entry_commits_alone(&entry))
 		mtm_apply_reach_entry(++work.last, term, &entry);
+	/* the entry that has ended the batch, or else its last one */
+	if (mtm_turn->window_size > 0 && mtm_delegate_is_needed(entry.database))
+		mtm_window_expect_delegate(mtm_launcher_procno(MTM_WORKER_APPLIER, mtm_db_oid(entry.database)), work.last);
 	mtm_delegate(&work);
 	batch->last = Min(work.last, mtm_turn_applied());
 	batch->transactions = batch->last + 1 - from;
