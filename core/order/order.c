@@ -722,12 +722,6 @@ order_next_due(const struct order *o)
 	return t < due ? t : due;
 }
 
-bool
-order_sync_has_news(const struct order *o)
-{
-	return o->decided < raft_commit(&o->raft) || leader_others_wait(o);
-}
-
 const struct raft *
 order_raft(const struct order *o)
 {

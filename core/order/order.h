@@ -271,8 +271,6 @@ extern enum raft_error order_change(struct order *o, const void *config_payload,
  * they last said; 1 as long as one has said nothing */
 extern uint8_t order_version(const struct order *o);
 
-/* After order_persisted(): a client, here or on another member, waits for the next flush */
-extern bool order_sync_has_news(const struct order *o);
 extern uint64_t order_next_due(const struct order *o);
 extern const struct raft *order_raft(const struct order *o);
 extern const struct cert *order_cert(const struct order *o);

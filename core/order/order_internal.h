@@ -338,8 +338,6 @@ extern void leader_flush(struct order *o);
 /* order_send.c */
 extern void leader_send_log(struct order *o);
 extern void leader_heard(struct order *o, const struct raft_msg *answer);
-/* S8: a member's client waits for an entry that is on disk here */
-extern bool leader_others_wait(const struct order *o);
 /* S5: the member's client waits for this entry */
 extern void leader_note_own(struct order *o, uint8_t id, uint64_t index);
 /* S6: this member, or everybody (0), gets the log at once for a while */

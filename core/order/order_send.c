@@ -396,16 +396,3 @@ leader_send_log(struct order *o)
 		send_commit_if(o, id);
 	}
 }
-
-bool
-leader_others_wait(const struct order *o)
-{
-	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS && o->raft.role == RAFT_LEADER; id++)
-	{
-		const uint64_t awaited = awaited_by(o, id);
-
-		if (awaited != 0 && awaited <= o->raft.durable)
-			return true;
-	}
-	return false;
-}

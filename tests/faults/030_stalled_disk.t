@@ -115,7 +115,6 @@ unlike(substr($c->log($leader), $logged), qr/handing the leadership over/, 'and 
 
 # --- a little late, again and again ----------------------------------------
 
-# Long enough for the worker's deputy to step in, and to be sent away at once
 $c->disk($_, sync_ms => 25) for $c->nodes;
 my $load = $c->load('bank', seconds => load_seconds(0.8));
 $c->disk($_, sync_ms => 0) for $c->nodes;

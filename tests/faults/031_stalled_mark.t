@@ -1,5 +1,4 @@
-# The log's mark is written after the answers.  It is not forgotten, and a disk that stalls
-# just there silences nobody.
+# The log's mark follows each flush, and a disk that stalls just there silences nobody.
 
 use strict;
 use warnings;
@@ -33,7 +32,6 @@ sub marks_follow
 	return ok(poll_until(30, sub { !grep { $is_behind->() } $c->nodes }), $name);
 }
 
-# Two, for every second sync would write it anyway
 for my $row (1, 2)
 {
 	$c->query(1, "INSERT INTO t VALUES ($row)");

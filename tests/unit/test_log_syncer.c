@@ -145,60 +145,6 @@ test_goes_on(void **state)
 	log_close(ls);
 }
 
-static bool is_alone;
-
-static bool
-alone(void)
-{
-	return is_alone;
-}
-
-/* By the owner, who waits; or who finds that there is another owner by then */
-static void
-test_sync_here(void **state)
-{
-	struct log_store *ls = open_with(&small);
-	enum log_status status;
-
-	append(ls, 1, 1, RAFT_ENTRY_DATA, len_of(1));
-	is_alone = true;
-	assert_true(log_sync_here(ls, alone, &status));
-	assert_ok(ls, status);
-	assert_int_equal(log_durable(ls), 1);
-	assert_false(log_job_finished(ls, &status));
-
-	append(ls, 2, 1, RAFT_ENTRY_DATA, len_of(2));
-	is_alone = false;
-	assert_true(log_sync_here(ls, alone, &status));
-	assert_int_equal(log_durable(ls), 2);
-	/* a job that is done, for whoever owns the log now */
-	append(ls, 3, 1, RAFT_ENTRY_DATA, len_of(3));
-	assert_false(log_sync_here(ls, alone, &status));
-	assert_ok(ls, wait_for_job(ls));
-
-	/* the thread prepares the next segment before this one is full */
-	is_alone = true;
-	for (uint64_t i = 4; i <= 500; i++)
-	{
-		append(ls, i, 1, RAFT_ENTRY_DATA, len_of(i));
-		if (!log_sync_here(ls, alone, &status))
-		{
-			assert_ok(ls, log_sync_start(ls));
-			status = wait_for_job(ls);
-			is_alone = false;
-		}
-		assert_ok(ls, status);
-		if (!is_alone)
-			break;
-	}
-	assert_false(is_alone);
-	log_close(ls);
-
-	ls = open_with(&small);
-	assert_true(log_last(ls) > 3);
-	log_close(ls);
-}
-
 static struct log_mark
 mark_in_file(void)
 {
@@ -216,15 +162,13 @@ mark_in_file(void)
 
 /* Returns the index that the mark has then */
 static uint64_t
-sync_alone(struct log_store *ls)
+sync_and_wait(struct log_store *ls)
 {
-	enum log_status status;
-
-	is_alone = true;
 	assert_true(log_wants_sync(ls));
-	assert_true(log_sync_here(ls, alone, &status));
-	assert_ok(ls, status);
+	assert_ok(ls, log_sync_start(ls));
+	assert_ok(ls, wait_for_job(ls));
 	assert_int_equal(log_durable(ls), log_last(ls));
+	assert_false(log_wants_sync(ls));
 	return mark_in_file().index;
 }
 
@@ -233,33 +177,42 @@ test_mark_follows(void **state)
 {
 	struct log_store *ls = open_with(&small);
 
-	append(ls, 1, 1, RAFT_ENTRY_DATA, len_of(1));
-	assert_int_equal(sync_alone(ls), 0);
-	/* it takes no flush */
-	disk_error = EIO;
-	assert_int_equal(sync_alone(ls), 1);
-	disk_error = 0;
-	assert_false(log_wants_sync(ls));
-
-	/* never more than one sync behind */
-	append(ls, 2, 1, RAFT_ENTRY_DATA, len_of(2));
-	assert_int_equal(sync_alone(ls), 1);
-	append(ls, 3, 1, RAFT_ENTRY_DATA, len_of(3));
-	assert_int_equal(sync_alone(ls), 3);
+	for (uint64_t i = 1; i <= 3; i++)
+	{
+		append(ls, i, 1, RAFT_ENTRY_DATA, len_of(i));
+		assert_int_equal(sync_and_wait(ls), i);
+	}
 
 	/* readers learn of a truncation at once */
 	assert_ok(ls, log_truncate(ls, 3));
 	append(ls, 3, 2, RAFT_ENTRY_DATA, len_of(3));
-	assert_int_equal(sync_alone(ls), 3);
+	assert_int_equal(sync_and_wait(ls), 3);
 	assert_int_equal(mark_in_file().epoch, log_epoch(ls));
-	assert_false(log_wants_sync(ls));
-
-	/* what it does not name yet is found nevertheless */
-	append(ls, 4, 2, RAFT_ENTRY_DATA, len_of(4));
-	assert_int_equal(sync_alone(ls), 3);
 	log_close(ls);
+}
+
+/* After a crash, the mark may not name the last entries yet.  They are found nevertheless. */
+static void
+test_mark_behind(void **state)
+{
+	struct log_store *ls = open_with(&small);
+	struct log_mark mark;
+	char		path[300];
+	FILE	   *f;
+
+	append_range(ls, 1, 3, 1, 1);
+	mark = mark_in_file();
+	append_range(ls, 4, 4, 1, 1);
+	log_close(ls);
+	snprintf(path, sizeof(path), "%s/" LOG_MARK_NAME, dir);
+	f = fopen(path, "r+b");
+	assert_non_null(f);
+	assert_int_equal(fwrite(&mark, sizeof(mark), 1, f), 1);
+	fclose(f);
+	assert_int_equal(mark_in_file().index, 3);
+
 	ls = open_with(&small);
-	check_range(ls, 3, 4, 2);
+	check_range(ls, 1, 4, 1);
 	assert_int_equal(mark_in_file().index, 4);
 	log_close(ls);
 }
@@ -455,7 +408,7 @@ main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_goes_on, setup, mend_disk),
-		cmocka_unit_test_setup_teardown(test_sync_here, setup, mend_disk),
+		cmocka_unit_test_setup_teardown(test_mark_behind, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_mark_follows, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_truncate_waits, setup, mend_disk),
 		cmocka_unit_test_setup_teardown(test_vote_and_trim, setup, mend_disk),

@@ -283,14 +283,11 @@ test_one_disk_commits_nothing(void **state)
 		m->sync_held = true;
 		index = submit_unanswered(c);
 		assert_null(decided_at(&c->member[3], index));
-		assert_false(order_sync_has_news(m->order));
 
 		m->sync_held = false;
 		order_persisted(m->order, m->last, c->now_ms);
-		assert_true(order_sync_has_news(m->order));
 		settle(c);
 		assert_non_null(decided_at(&c->member[3], index));
-		assert_false(order_sync_has_news(m->order));
 		cluster_free(c);
 	}
 }

@@ -124,8 +124,8 @@ prepare_step(struct log_store *ls, uint32_t todo, uint32_t bytes)
 	return err;
 }
 
-bool
-log_segment_wants_spare(const struct log_store *ls)
+static bool
+wants_spare(const struct log_store *ls)
 {
 	const struct log_segment *seg = &ls->segs[ls->n_segs - 1];
 
@@ -139,7 +139,7 @@ log_segment_prepare(struct log_store *ls, uint64_t synced_bytes)
 	uint64_t	todo = synced_bytes * 3;
 	char		name[LOG_NAME_BYTES];
 
-	if (synced_bytes == 0 || !log_segment_wants_spare(ls))
+	if (synced_bytes == 0 || !wants_spare(ls))
 		return;
 
 	/*

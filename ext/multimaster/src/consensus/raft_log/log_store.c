@@ -112,7 +112,7 @@ log_wants_sync(struct log_store *ls)
 	bool		wants;
 
 	log_lock(ls);
-	wants = ls->durable < ls->last || (ls->mark_behind && !ls->cut_pending);
+	wants = ls->durable < ls->last;
 	log_unlock(ls);
 	return wants;
 }
@@ -269,12 +269,12 @@ flush_some(struct log_store *ls, uint64_t upto, unsigned *n)
 		log_segment_advance(seg, log_tail_get(&ls->tail, ls->flushed + 1 + i));
 	seg->end = seg->scan_off;
 	ls->flushed += *n;
-	ls->mark_behind = true;
+	ls->mark_dirty = true;
 	return LOG_OK;
 }
 
 enum log_status
-log_sync_locked(struct log_store *ls, uint64_t upto, bool mark_later, uint64_t *bytes)
+log_sync_locked(struct log_store *ls, uint64_t upto, uint64_t *bytes)
 {
 	enum log_status status;
 	unsigned	n;
@@ -305,7 +305,7 @@ log_sync_locked(struct log_store *ls, uint64_t upto, bool mark_later, uint64_t *
 				status = log_segment_settle(ls);
 		}
 	}
-	if (status == LOG_OK && (ls->mark_dirty || (ls->mark_behind && !mark_later)))
+	if (status == LOG_OK && ls->mark_dirty)
 		status = log_write_mark(ls);
 	if (status == LOG_OK)
 		ls->durable = ls->flushed;
@@ -319,7 +319,7 @@ log_sync(struct log_store *ls)
 	enum log_status status;
 
 	log_lock(ls);
-	status = log_sync_locked(ls, ls->last, false, &bytes);
+	status = log_sync_locked(ls, ls->last, &bytes);
 	if (status == LOG_OK)
 	{
 		log_tail_shrink(&ls->tail, ls->flushed, ls->opt.tail_bytes);

@@ -12,7 +12,6 @@
  *	 vote						term and vote (written new, fsynced, renamed)
  *	 mark						last synced index, written after each sync without
  *								sync of its own: survives a crash of the process
- *								(but see log_sync_here())
  *	 %016lx.seg					segments, named by their first index; prewritten to
  *								full size, recycled when no longer needed
  *	 %016lx.spare				segments ready for use
@@ -101,17 +100,7 @@ extern enum log_status log_sync(struct log_store *ls);
  * an instant later, until log_job_clear().  LOG_OK: it has begun.
  */
 extern enum log_status log_sync_start(struct log_store *ls);
-/*
- * The same by the caller, who waits; without waking anybody, if alone() says in the end that
- * no other thread has become the owner meanwhile.  Else log_job_finished() tells the owner.
- * false: this is a case for the thread, nothing was done.
- *
- * So that the caller can answer first, it leaves the mark to the next sync, which needs no new
- * entries; but never twice in a row, nor in a new segment.  A crash in between leaves the log as
- * a power cut does: these entries are there, but damage to them would pass for a torn tail.
- */
-extern bool log_sync_here(struct log_store *ls, bool (*alone) (void), enum log_status *status);
-/* Entries are not durable yet, or the mark does not say that they are */
+/* Are there entries that are not durable yet? */
 extern bool log_wants_sync(struct log_store *ls);
 extern enum log_status log_trim_start(struct log_store *ls, uint64_t keep_from);
 extern enum log_status log_vote_start(struct log_store *ls, uint64_t term, uint8_t vote);

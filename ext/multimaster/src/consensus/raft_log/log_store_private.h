@@ -168,8 +168,7 @@ struct log_store
 	uint64_t	durable;
 	bool		cut_pending;	/* the next sync starts a new segment at flushed + 1 */
 	bool		dir_dirty;		/* changed names may not be on disk yet */
-	bool		mark_dirty;		/* it names an earlier segment or epoch */
-	bool		mark_behind;	/* it names an earlier index */
+	bool		mark_dirty;		/* it names an earlier index, segment or epoch */
 	uint64_t	epoch;
 	uint64_t	next_gen;
 
@@ -231,8 +230,8 @@ extern void log_disk_begin(struct log_store *ls);
 extern void log_disk_end(struct log_store *ls);
 
 /* log_store.c */
-/* *bytes: size of the records that were waiting.  mark_later: as log_sync_here() */
-extern enum log_status log_sync_locked(struct log_store *ls, uint64_t upto, bool mark_later, uint64_t *bytes);
+/* *bytes: size of the records that were waiting */
+extern enum log_status log_sync_locked(struct log_store *ls, uint64_t upto, uint64_t *bytes);
 extern enum log_status log_trim_locked(struct log_store *ls, uint64_t keep_from);
 extern enum log_status log_fail(struct log_store *ls, enum log_status status, int os_errno,
 								const char *fmt,...) __attribute__((format(printf, 4, 5)));
@@ -264,7 +263,6 @@ extern enum log_status log_segment_roll(struct log_store *ls, uint32_t need, uin
 /* What is left to do after log_segment_roll(): make the name durable, then
  * remove the segments that the new one supersedes */
 extern enum log_status log_segment_settle(struct log_store *ls);
-extern bool log_segment_wants_spare(const struct log_store *ls);
 /* Work on the next spare, in proportion to the bytes just synced */
 extern void log_segment_prepare(struct log_store *ls, uint64_t synced_bytes);
 /* Make a file a spare, or remove it; to be settled before anything is written */

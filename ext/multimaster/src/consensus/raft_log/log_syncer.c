@@ -14,7 +14,6 @@
  *
  *	 idle --log_*_start()--> asked --the thread--> working --> done
  *	   --log_job_finished()--> idle
- *	 idle --log_sync_here()--> working --> idle, or done if there is another owner by then
  *
  * The next job may be asked for while the thread still prepares a spare segment
  * after a sync that is done: it begins after that.
@@ -86,7 +85,7 @@ run_jobs(void *arg)
 		if (s->job == LOG_JOB_SYNC)
 		{
 			uint64_t	bytes;
-			enum log_status status = log_sync_locked(ls, s->index, false, &bytes);
+			enum log_status status = log_sync_locked(ls, s->index, &bytes);
 
 			tell_done(ls, status);
 			if (status == LOG_OK)
@@ -190,37 +189,6 @@ log_sync_start(struct log_store *ls)
 	log_lock(ls);
 	ls->syncer.index = ls->last;
 	return ask(ls, LOG_JOB_SYNC);
-}
-
-bool
-log_sync_here(struct log_store *ls, bool (*alone) (void), enum log_status *status)
-{
-	struct log_syncer *s = &ls->syncer;
-	uint64_t	bytes;
-	bool		was_alone;
-
-	log_lock(ls);
-	/* the thread prepares the next segment after a sync of its own */
-	if (s->state != LOG_JOB_IDLE || s->busy || log_segment_wants_spare(ls))
-	{
-		log_unlock(ls);
-		return false;
-	}
-	s->state = LOG_JOB_WORKING;
-	s->busy = true;
-	*status = log_sync_locked(ls, ls->last, !ls->mark_behind, &bytes);
-	s->busy = false;
-	pthread_cond_signal(&s->rested);
-	was_alone = alone();
-	if (was_alone)
-	{
-		s->state = LOG_JOB_IDLE;
-		log_tail_shrink(&ls->tail, ls->flushed, ls->opt.tail_bytes);
-	}
-	else
-		tell_done(ls, *status);
-	log_unlock(ls);
-	return true;
 }
 
 enum log_status

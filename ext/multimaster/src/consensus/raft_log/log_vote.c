@@ -101,7 +101,7 @@ log_write_mark(struct log_store *ls)
 	log_disk_end(ls);
 	if (err != 0)
 		return log_fail_write(ls, err, "write", LOG_MARK_NAME);
-	ls->mark_dirty = ls->mark_behind = false;
+	ls->mark_dirty = false;
 	return LOG_OK;
 }
 

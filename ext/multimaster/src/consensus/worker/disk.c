@@ -1,49 +1,29 @@
 /*-------------------------------------------------------------------------
  *
  * disk.c
- *		What the consensus worker has written to disk: its log, its term and vote.
+ *		Makes the consensus worker's log, term and vote durable.
  *
- * One job at a time.  The worker syncs the log itself while the disk is quick; all
- * else, and a slow disk, is left to the log store's thread (consensus/raft_log/log_syncer.c), whose
- * end the loop learns.  The rules W1 and W4 are those of worker.c.
+ * The worker does not wait for a flush, because lock requests, strong reads and heartbeats would wait with it.  It gives one
+ * job at a time to the log store's thread (consensus/raft_log/log_syncer.c), and collects the result in its loop.
+ * The rules W1 and W4 are those of worker.c.
  *
  * A full disk is treated like one that stalls: the store keeps what it could not write, nothing of
  * that is acknowledged, and the job is retried until it succeeds.
- *
- * Everything in here belongs to whoever runs the worker's loop: the worker, or its
- * deputy while the worker waits in log_sync_here() (deputy.c, D1).  So there is no
- * lock; only "alone" is the worker's own.  The log store has a lock for itself and
- * its thread.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "portability/instr_time.h"
 #include "utils/memutils.h"
 
-#include "clock.h"
-#include "deputy.h"
 #include "disk.h"
 #include "links.h"
 
-/*
- * The worker waits for the disk itself while a sync takes less than this.  A leader's is to be
- * quicker: its followers could have the next entries meanwhile.
- */
-#define QUICK_SYNC_US			5000
-#define QUICK_LEADER_SYNC_US	1000
-/* One sync counts for no more than so many times that: it takes several to make a disk slow */
-#define SLOWEST_COUNTED			4
-/* Then it tries again; after twice the time, up to the longest, while the disk stays slow */
-#define SLOW_DISK_MS			50
-#define LONGEST_SLOW_DISK_MS	1000
 #define FULL_RETRY_MS			1000
 
 static struct order *order = NULL;
 static struct log_store *store = NULL;
 static MtmDiskCallbacks callbacks;
-static void (*take_turn) (void);
 static uint64 syncs = 0;
 static enum
 {
@@ -53,11 +33,6 @@ static enum
 	DISK_VOTE
 }			disk_job = DISK_IDLE;
 static uint64 sync_started_ms;	/* DISK_SYNC */
-static bool only_mark;			/* DISK_SYNC: the entries are durable already */
-static bool has_deputy = false;
-static bool alone;				/* the worker's, which waited; the deputy must not touch it */
-static uint32 sync_us = 0;		/* that the worker has waited for: a running average */
-static uint64 slow_until_ms = 0;	/* the thread's business until then */
 static uint64 trim_from = 0;	/* to be trimmed below it when the store is free; 0: no */
 static bool full = false;		/* the last sync or vote found no space */
 static uint64 full_since_ms;
@@ -169,8 +144,6 @@ mtm_disk_report_full(const struct log_error *error)
 static void
 synced(uint64 now_ms)
 {
-	if (only_mark)
-		return;
 	syncs++;
 	pg_atomic_write_u64(&mtm_shared->log_epoch, log_epoch(store));
 	order_persisted(order, log_durable(store), now_ms);
@@ -197,76 +170,11 @@ mtm_disk_collect(uint64 now_ms)
 	}
 }
 
-static void
-leave_to_thread(void)
-{
-	static uint64 for_ms = 0;
-	static uint64 until_ms = 0;	/* slow_until_ms is also set for the deputy */
-	uint64		now_ms = mtm_clock_ms();
-
-	for_ms = now_ms < until_ms + LONGEST_SLOW_DISK_MS ? Min(Max(2 * for_ms, SLOW_DISK_MS), LONGEST_SLOW_DISK_MS) :
-		SLOW_DISK_MS;
-	slow_until_ms = until_ms = now_ms + for_ms;
-	sync_us = 0;
-}
-
-static bool
-dismiss_deputy(void)
-{
-	alone = mtm_deputy_dismiss();
-	return alone;
-}
-
-/*
- * W4.  false: nothing was done.  *turns_passed: the deputy has stepped in, and learned of the
- * end if there was one.
- */
-static bool
-sync_here(uint64 now_ms, bool *turns_passed)
-{
-	enum log_status status;
-	instr_time	began;
-	instr_time	took;
-	uint64		quick_us;
-	bool		done;
-
-	INSTR_TIME_SET_CURRENT(began);
-	disk_job = DISK_SYNC;
-	sync_started_ms = now_ms;
-	mtm_deputy_watch();
-	done = log_sync_here(store, dismiss_deputy, &status);
-	if (!done)
-		(void) dismiss_deputy();
-	if (!alone)
-	{
-		*turns_passed = true;
-		mtm_deputy_take_back();
-		leave_to_thread();
-	}
-	if (!done || alone)
-		disk_job = DISK_IDLE;
-	if (!done || !alone)
-		return done;
-
-	INSTR_TIME_SET_CURRENT(took);
-	INSTR_TIME_SUBTRACT(took, began);
-	quick_us = order_raft(order)->role == RAFT_LEADER ? QUICK_LEADER_SYNC_US : QUICK_SYNC_US;
-	if (!only_mark)
-		sync_us = (sync_us * 15 + Min(INSTR_TIME_GET_MICROSEC(took), SLOWEST_COUNTED * quick_us)) / 16;
-	if (sync_us > quick_us)
-		leave_to_thread();
-	if (written(status, now_ms))
-		synced(now_ms);
-	return true;
-}
-
-bool
+void
 mtm_disk_start(uint64 now_ms)
 {
-	bool		turns_passed = false;
-
 	if (callbacks.stopped() || disk_job != DISK_IDLE)
-		return true;
+		return;
 	if (vote_pending && now_ms >= retry_ms)
 	{
 		vote_changed = false;
@@ -282,15 +190,12 @@ mtm_disk_start(uint64 now_ms)
 	else if (now_ms >= retry_ms && (full || log_wants_sync(store)))
 	{
 		Assert(!vote_pending);	/* W1 */
-		only_mark = log_durable(store) == log_last(store);
-		if ((!has_deputy || full || now_ms < slow_until_ms || !sync_here(now_ms, &turns_passed)) &&
-			!turns_passed && callbacks.ok(log_sync_start(store)))
+		if (callbacks.ok(log_sync_start(store)))
 		{
 			disk_job = DISK_SYNC;
 			sync_started_ms = now_ms;
 		}
 	}
-	return !turns_passed;
 }
 
 bool
@@ -303,20 +208,6 @@ void
 mtm_disk_trim(uint64 below)
 {
 	trim_from = below;
-}
-
-static void
-take_deputys_turn(void)
-{
-	slow_until_ms = PG_UINT64_MAX;
-	take_turn();
-}
-
-void
-mtm_disk_start_deputy(void (*turn) (void))
-{
-	take_turn = turn;
-	has_deputy = mtm_deputy_start(take_deputys_turn);
 }
 
 uint64

@@ -19,8 +19,6 @@ typedef struct MtmDiskCallbacks
 
 extern void mtm_disk_init(struct order *order, struct log_store *store,
 						  const MtmDiskCallbacks *callbacks);
-/* From now on a quick disk is waited for.  turn: once around the worker's loop */
-extern void mtm_disk_start_deputy(void (*turn) (void));
 
 /* Newest term and vote.  What is sent from now on leaves when they are durable */
 extern void mtm_disk_save_vote(uint64 term, uint8 vote);
@@ -28,8 +26,8 @@ extern void mtm_disk_send(int to, const char *frame, size_t len);
 /* Entries below are not needed any more */
 extern void mtm_disk_trim(uint64 below);
 
-/* Begin what there is to do.  false: turns of the loop have passed meanwhile */
-extern bool mtm_disk_start(uint64 now_ms);
+/* Starts the next job, unless one is running */
+extern void mtm_disk_start(uint64 now_ms);
 /* It is to be called again before the loop sleeps */
 extern bool mtm_disk_is_due(void);
 /* Learn what was finished */

@@ -11,8 +11,7 @@
  *		proposals may wait for their group (consensus/commit_order/group.c)
  *	 4. order_flush() and the sockets: a leader sends before its own sync
  *	 5. if the store is free: begin to save the vote, to trim, or to sync what was
- *		appended.  A quick disk is waited for; otherwise the store's thread does it.
- *		The log's mark follows when the answers are out, before the loop sleeps
+ *		appended.  The store's thread does it
  *	 6. now and then: publish the status
  *
  * W1. Nothing that is not durable is acknowledged: order_persisted() is told
@@ -25,8 +24,7 @@
  *	   The exception is a full disk, which is waited for (disk.c).
  * W3. A node is online only when it has what it should (node_state.c).
  * W4. A disk that takes its time makes nobody silent: heartbeats go on, and the
- *	   others commit without this node.  Where the worker waits for it, the deputy
- *	   runs the loop meanwhile (deputy.c).  A leader whose sync takes longer than
+ *	   others commit without this node.  A leader whose sync takes longer than
  *	   heartbeat_recv_timeout hands over to a node whose disk works, because its
  *	   own clients wait and what it appends meanwhile stays in memory.
  * W5. An error in here ends the process; it starts again after a second with
@@ -895,7 +893,7 @@ serve_alone(void)
 	}
 }
 
-/* Once around the loop.  Also the deputy's, hence all that lasts is static */
+/* Once around the loop. */
 static void
 take_turn(void)
 {
@@ -957,18 +955,11 @@ take_turn(void)
 		mtm_publish_elections(order_raft(order), now_ms);
 		mtm_database_tick(order, now_ms);
 		/* a leader sends before its own sync; the others' answers wait for theirs */
-		if (order_raft(order)->role != RAFT_LEADER && !mtm_disk_start(now_ms))
-			return;
+		if (order_raft(order)->role != RAFT_LEADER)
+			mtm_disk_start(now_ms);
 		order_flush(order, now_ms);
 		mtm_links_flush(now_ms);
-		if (!mtm_disk_start(now_ms))
-			return;
-		/* its own sync was the last that was missing, here or for a follower */
-		if (order_sync_has_news(order))
-		{
-			order_flush(order, now_ms);
-			mtm_links_flush(now_ms);
-		}
+		mtm_disk_start(now_ms);
 		mtm_handover_if_stuck(order, store, mtm_disk_syncing_ms(now_ms), now_ms);
 	}
 	check_history();
@@ -1056,7 +1047,6 @@ mtm_consensus_main(Datum arg)
 	}
 	mtm_links_init(node.node_id, node.cluster, mtm_shared->epoch, &callbacks);
 	update_members();
-	mtm_disk_start_deputy(take_turn);
 	while (!is_removed())
 		take_turn();
 
