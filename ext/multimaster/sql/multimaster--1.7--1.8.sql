@@ -38,3 +38,8 @@ AS 'MODULE_PATHNAME', 'mtm_get_waits' LANGUAGE C VOLATILE ROWS 16;
 CREATE VIEW mtm.waits AS SELECT * FROM mtm.get_waits();
 COMMENT ON VIEW mtm.waits IS 'the processes of this node that are waiting for another process or node';
 GRANT SELECT ON mtm.waits TO PUBLIC;
+
+-- ---- DDL in an asynchronous cluster ----
+
+CREATE FUNCTION mtm.end_yielding_ddl(grace_ms int) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_end_yielding_ddl' LANGUAGE C VOLATILE STRICT;

@@ -158,6 +158,21 @@ is_open('names', 'afterward');
 $ddl->query('UPDATE link SET n = n + 1');
 $c->everywhere_is('TABLE link', '1|2', 'an index that was built concurrently serves as the key');
 
+# ---- on one server, a role without privileges blocks nobody ----
+
+$ddl->query('CREATE ROLE stranger');
+for my $node ($c->nodes)
+{
+	my $stranger = $c->session($node);
+	$c->sync;
+	$stranger->query('SET ROLE stranger; SET multimaster.ddl_precedence = on');
+	$stranger->query('BEGIN; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC');
+	is_open('other', "during a stranger's DDL on node $node");
+	is($ddl->state("BEGIN; SET LOCAL multimaster.ddl_timeout = '4s'; CREATE TABLE beside$node (id int PRIMARY KEY); COMMIT"), '', 'other DDL gets through');
+	is($stranger->state('COMMIT'), '40001', 'and has aborted it');
+}
+$c->everywhere_is('SELECT count(*) FROM pg_default_acl', 0, 'on all nodes');
+
 # ---- the session is lost after all nodes have stored the statement ----
 
 sub set_standby

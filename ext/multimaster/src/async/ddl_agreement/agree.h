@@ -42,6 +42,8 @@ extern void mtm_agree_begin(void);
 /* Excludes other DDL, so that the caller can look up what to pass to mtm_agree_close().  False if
  * all tables are closed instead. */
 extern bool mtm_agree_begin_confined(void);
+/* Before that, for a user's statement.  yields: it needs no rights over what it would block. */
+extern void mtm_agree_note_statement(bool yields);
 /* Closes these relations on all nodes, and waits until their changes are merged everywhere.  The
  * merge may still change those that are closed alone (related.c). */
 extern void mtm_agree_close(List *with_related, List *alone);

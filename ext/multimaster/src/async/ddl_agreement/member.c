@@ -44,6 +44,7 @@ PG_FUNCTION_INFO_V1(mtm_close_relations);
 PG_FUNCTION_INFO_V1(mtm_hold_commits);
 PG_FUNCTION_INFO_V1(mtm_open_tables);
 PG_FUNCTION_INFO_V1(mtm_resume_session);
+PG_FUNCTION_INFO_V1(mtm_end_yielding_ddl);
 PG_FUNCTION_INFO_V1(mtm_merge_from);
 PG_FUNCTION_INFO_V1(mtm_merge_all);
 PG_FUNCTION_INFO_V1(mtm_put_statement);
@@ -175,6 +176,25 @@ mtm_resume_session(PG_FUNCTION_ARGS)
 {
 	require_node();
 	mtm_node_session_resume();
+	PG_RETURN_VOID();
+}
+
+/* end_yielding_ddl(grace_ms int): see A8 in session.c */
+Datum
+mtm_end_yielding_ddl(PG_FUNCTION_ARGS)
+{
+	const TimestampTz since = mtm_steady_time();
+	const int64 grace_us = (int64) PG_GETARG_INT32(0) * 1000;
+	int			pid;
+
+	require_node();
+	/* an abort may take several signals */
+	while ((pid = mtm_journal->yielding) != 0 && mtm_steady_time() < since + 2 * grace_us)
+	{
+		if (mtm_steady_time() >= since + grace_us)
+			abort_writer(pid);
+		mtm_wait(LOOK_MS, MTM_WAIT_DDL,.pid = pid);
+	}
 	PG_RETURN_VOID();
 }
 

@@ -17,6 +17,8 @@
  *	   commit.  To avoid that, a table whose existing rows it changes is locked against other writers.
  * A6. The sessions are kept for the next transaction, and end by themselves if none comes.
  * A7. PostgreSQL sees no deadlock that includes a wait for these sessions, so the waiting session looks for it.
+ * A8. Only one transaction can have DDL at a time.  One whose statements any role could run must not hold up the others, so it
+ *	   "yields": other DDL aborts it after a short wait, and it cannot close all tables by ddl_precedence.
  *
  *-------------------------------------------------------------------------
  */
@@ -51,6 +53,9 @@
 
 #define REMOVAL_TIMEOUT_S	5
 #define RECHECK_MS			10
+/* A8 */
+#define YIELD_MS			5000
+#define YIELDING_SINCE		10800
 #define LAST_ANSWER_MS		200
 /* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
 #define MIN_DELIVERY_MS		5000
@@ -141,8 +146,16 @@ check_deadlock(void *arg)
 }
 
 static void
+stop_yielding(void)
+{
+	if (mtm_journal->yielding == MyProcPid)
+		mtm_journal->yielding = 0;
+}
+
+static void
 end_sessions(void)
 {
+	stop_yielding();
 	mtm_remote_limit_silence(INT_MAX);
 	awaited = AWAITS_OTHER;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
@@ -568,7 +581,7 @@ same_members(const MtmMember *a, int n_a, const MtmMember *b, int n_b)
 
 /* Takes the gate on all members but the lost ones, and closes everything unless confine is set */
 static void
-begin(uint32 lost, bool confine)
+begin(uint32 lost, bool confine, bool yields)
 {
 	MtmMember	members[MTM_MAX_NODES];
 	MtmMember	now[MTM_MAX_NODES];
@@ -596,7 +609,11 @@ begin(uint32 lost, bool confine)
 		memcpy(members, now, sizeof(members));
 		if (connect_members(members, n))
 		{
+			const char *grace = psprintf("%d", Min(timeout_ms() / 2, YIELD_MS));
+
 			set_awaited(AWAITS_GATE);
+			if (!yields && lost == 0 && mtm_journal->closed_by != 0 && mtm_objects_stay_since(YIELDING_SINCE))
+				ask_all(0, "SELECT mtm.end_yielding_ddl($1)", 1, &grace, NULL, NULL);
 			if (confined)
 				close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
 			else
@@ -623,7 +640,7 @@ mtm_agree_begin(void)
 	if (!mtm_shared->eventual)
 		return;
 	if (!closed)
-		begin(0, false);
+		begin(0, false, false);
 	else if (confined)
 		close_all(0);
 }
@@ -632,8 +649,23 @@ bool
 mtm_agree_begin_confined(void)
 {
 	if (!closed)
-		begin(0, mtm_agree_is_current());
+		begin(0, mtm_agree_is_current(), false);
 	return confined;
+}
+
+/* A8 */
+void
+mtm_agree_note_statement(bool yields)
+{
+	if (!yields)
+		stop_yielding();
+	else if (!closed)
+	{
+		begin(0, mtm_agree_is_current(), true);
+		mtm_journal->yielding = MyProcPid;
+	}
+	if (mtm_journal->yielding == MyProcPid)
+		(void) set_config_option("multimaster.ddl_precedence", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
 bool
@@ -791,7 +823,7 @@ mtm_agree_begin_without(int lost)
 	if (closed)
 		mtm_agree_begin();
 	else if (!mtm_agree_is_current())
-		begin(MTM_RETIRED_NODE(lost), false);
+		begin(MTM_RETIRED_NODE(lost), false, false);
 	else
 	{
 		PG_TRY();

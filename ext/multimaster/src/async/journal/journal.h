@@ -109,6 +109,7 @@ typedef struct MtmJournal
 	int			joining;		/* session of mtm.join_cluster(); 0: none */
 	int			closed_by;		/* session that keeps writers out; 0: none */
 	int			allowed;		/* ... but for this process */
+	volatile int yielding;		/* that process, if other DDL may abort it; only it writes this */
 	merge_version unsettled;	/* a statement that was stored here, and may have happened: until
 								 * that is known, writers are kept out, too; 0: none */
 	bool		confined;		/* only the relations listed in gate.c are closed */

@@ -547,7 +547,10 @@ mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 	{
 		if ((changes_definitions && !is_needless(stmt) && !(mtm_agree_would_queue() && mtm_ddl_probe(call, false))) ||
 			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
+		{
+			mtm_agree_note_statement(changes_definitions && call != NULL && must_yield(stmt));
 			mtm_confine_statement(stmt, call);
+		}
 	}
 	else if (mtm_table_locks_apply() && mtm_serves())
 		lock_everywhere(stmt, call, changes_definitions);
