@@ -133,6 +133,28 @@ for my $table (sort keys %builds)
 $c->everywhere_is('SELECT sum(id), (SELECT count(*) FROM pg_partition_tree($$parent$$)) FROM parent', '7|2', 'the partitions are detached');
 like(($c->try(3, 'INSERT INTO uniq VALUES (9, 8)'))[1], qr/^23505/, 'node 3 enforces the unique index');
 
+# --- a node leaves in the middle of its build, and has a reader whose snapshot is older than the index
+
+my $reader = $c->relaxed_session(3);
+$reader->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL enable_seqscan = off; SELECT 1');
+$c->query(1, 'DELETE FROM plain WHERE n = 2');
+begin_build('half', 'CREATE INDEX CONCURRENTLY half ON plain (n)');
+await(3, "phase = 'waiting for old snapshots' FROM pg_stat_progress_create_index");
+$reader->query('TABLE plain');
+$c->while_away(3, 'paused', sub {
+	prepare(2, 'INSERT INTO plain VALUES (9, 9, 2)');
+	$holder->query('COMMIT');
+	await(2, is_valid('half'));
+	$c->query(2, "COMMIT PREPARED 'across'");
+	is($ddl->received_state, '', 'the build goes on without that node');
+});
+await(3, is_valid('half'));
+is($reader->query('SELECT id FROM plain WHERE n = 2'), 1, 'its reader survives, and still sees the deleted row');
+$reader->query('COMMIT');
+$c->everywhere_is("SET enable_seqscan = off; SELECT id FROM plain WHERE n = 2; SELECT pg_stat_get_xact_numscans('half'::regclass) > 0", "9\nt",
+	'new readers use the index');
+is(($c->try(3, "SELECT bt_index_parent_check('half', true)"))[1], '', 'which passes amcheck');
+
 # --- no duplicate gets into a unique index that becomes valid
 
 my $duplicates = 'SELECT count(*) - count(DISTINCT v) FROM t';
