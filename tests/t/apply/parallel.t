@@ -205,6 +205,52 @@ open_gate();
 is(join(' ', map { ($_->receive)[0] } @comparing), 'same same same same', 'a node with a backlog is compared');
 is($log_end->(), $last_mark, 'and its first snapshots are right');
 
+# Returns the length of the eighth run of a backlog, relative to the first.  No run can finish meanwhile, so the
+# estimated cost of a transaction is the same for both.
+my $updates = 0;
+
+sub later_run_length
+{
+	my ($rows) = @_;
+	my $runs = "FROM mtm.apply_workers WHERE task <> 'idle'";
+	my $write = sub {
+		$writer->query("DO 'BEGIN FOR i IN $updates .. $updates + 127 LOOP INSERT INTO hot VALUES (i % $rows, 1)
+			ON CONFLICT (id) DO UPDATE SET n = hot.n + 1; COMMIT; END LOOP; END'");
+		$updates += 128;
+	};
+
+	# Runs that are short anyway show nothing, so first let the applier see cheap transactions
+	for (1 .. 10)
+	{
+		$write->();
+		configure(debug_parallel_apply => 'single');
+		configure(apply_workers => 2);
+		close_gate();
+		$write->() for 1, 2;
+		runs_are('working, commit order');
+		configure(debug_parallel_apply => 'off');
+		for my $workers (3, 10)
+		{
+			await('SELECT commit_index >= ' . $log_end->() . ' FROM mtm.status()', 't');
+			configure(apply_workers => $workers);
+			await("SELECT count(*) $runs", $workers);
+			my $needed = $observer->query("SELECT max(last_index) + 8 * max(last_index - first_index + 1) $runs");
+			$write->() while $workers == 3 && $log_end->() < $needed;
+		}
+		my @lengths = split /\n/, $observer->query("SELECT last_index - first_index + 1 $runs ORDER BY first_index OFFSET 2");
+		open_gate();
+		note "runs with $rows rows: @lengths";
+		return $lengths[-1] / $lengths[0] if $lengths[0] >= 4;
+	}
+	return timed_out('applying is too slow for long runs');
+}
+
+$writer->query('CREATE TABLE hot (id int PRIMARY KEY, n int)');
+configure(debug_parallel_apply => 'off');
+cmp_ok(later_run_length(1_000_000), '>=', 1, 'runs of independent transactions stay long');
+cmp_ok(later_run_length(8), '<', 1, 'runs get shorter with hot rows');
+is($observer->query('SELECT sum(n) FROM hot'), $updates, 'and each transaction is applied once');
+
 configure(apply_workers => 0);
 $writer->query("UPDATE t SET v = 'alone' WHERE id = 1");
 await('SELECT count(*) FROM mtm.apply_workers', 0);

@@ -5,7 +5,7 @@
  *
  * The applier divides the log into runs of consecutive entries (run_plan.c), and a worker applies
  * each run in one local transaction (run_worker.c).  The length of a run follows the measured
- * cost of recent entries.
+ * cost of recent entries, and shrinks while most of them have to wait for earlier runs.
  *
  * P1. A run commits when all earlier entries are visible, and its commit record carries its last
  *	   index, exactly like a batch of the applier.  A snapshot is therefore a prefix of the log, and
@@ -36,6 +36,7 @@
 /* Short runs cost more commits and wakeups, and long ones depend on each other more often */
 #define RUN_US				2000.0
 #define MIN_RUN_US			500.0
+#define RUN_STEP			1.125
 /* Workers are used if applying has kept one process this busy in the last period */
 #define BUSY_FRACTION		0.6
 #define PERIOD_US			100000
@@ -67,6 +68,7 @@ static uint64 runs_since_failure = 0;
 /* ---- the cost of the workload ---- */
 
 static double entry_us = MIN_RUN_US;
+static double run_us = RUN_US;
 static int64 period_work_us = 0;
 static int64 period_cpu_wait_us = 0;
 
@@ -127,7 +129,21 @@ run_length(uint64 backlog)
 	if (mtm_debug_parallel_apply == MTM_PARALLEL_RANDOM)
 		return (int) pg_prng_uint64_range(&pg_global_prng_state, 1, DEBUG_MAX_RUN);
 	/* a single run would gain nothing */
-	return (int) Min((uint64) entries_in(RUN_US), n_assigned == 0 ? (backlog + 1) / 2 : backlog);
+	return (int) Min((uint64) entries_in(run_us), n_assigned == 0 ? (backlog + 1) / 2 : backlog);
+}
+
+/*
+ * A postponed entry waits for the commit of a whole run, and a long run touches most hot rows.  Waits for the entry just
+ * before the run do not count: if all entries form one chain, shorter runs would only add commits.
+ */
+static void
+adapt_run_length(const MtmApplyRun *run)
+{
+	int			postponed = 0;
+
+	for (int i = 0; i < run->n_entries; i++)
+		postponed += run->entries[i].after > mtm_turn_applied() && run->entries[i].after < run->first - 1;
+	run_us = 2 * postponed > run->n_entries ? Max(run_us / RUN_STEP, MIN_RUN_US) : Min(run_us * RUN_STEP, RUN_US);
 }
 
 /* The backlog at which another run is worth its overhead */
@@ -221,6 +237,7 @@ assign_runs(void)
 		{
 			assignments[n] = (Assignment) {.first = worker->run.first,.last = worker->run.last};
 			n_assigned++;
+			adapt_run_length(&worker->run);
 		}
 		mtm_pool_release(worker, has_run);
 		MTM_POINT("run-assigned");
