@@ -6,6 +6,7 @@ use warnings;
 use FindBin;
 use lib "$FindBin::Bin/..";
 
+use List::Util qw(sum0);
 use MtmCluster qw(poll_until run_program);
 use Test::More;
 
@@ -148,5 +149,94 @@ for (1 .. 8)
 	$c->sync;
 }
 cmp_ok($c->query(2, "SELECT pg_relation_size('packed')"), '<=', 1.2 * $size, 'updates find room in their pages');
+
+# ---- a transaction is held at its first row; by then the kernel must have been asked for the pages of the others ----
+$c->script(1, <<'SQL');
+CREATE FUNCTION gate(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+	$$BEGIN WHILE (pg_stat_file('gate', true)).size IS NOT NULL LOOP PERFORM pg_sleep(0.02); END LOOP; RETURN n; END$$;
+CREATE TABLE gated (n int);
+CREATE INDEX ON gated (gate(n));
+CREATE TABLE cold WITH (autovacuum_enabled = off) AS
+	SELECT 2 * g AS id, md5(g::text) AS name, nullif(g % 2, 0) AS odd FROM generate_series(0, 29999) g;
+ALTER TABLE cold ADD PRIMARY KEY (id) WITH (fillfactor = 10);
+CREATE INDEX ON cold (odd NULLS FIRST, name DESC, (id + 1)) WITH (fillfactor = 10);
+
+-- Applying a row with a negative id calls none of these comparisons, and each would fail
+CREATE FUNCTION picky(int, int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+	$$BEGIN ASSERT least($1, $2) >= 0; RETURN btint4cmp($1, $2); END$$;
+CREATE OPERATOR CLASS picky_ops FOR TYPE int USING btree AS OPERATOR 1 <, OPERATOR 3 =, FUNCTION 1 picky(int, int);
+CREATE TABLE tricky AS SELECT g AS id, g::text AS long FROM generate_series(1, 200) g;
+CREATE INDEX ON tricky (id picky_ops) WITH (fillfactor = 10) WHERE id > 0;
+CREATE INDEX ON tricky (picky(id, id)) WITH (fillfactor = 10) WHERE id > 0;
+CREATE INDEX ON tricky (long) WITH (fillfactor = 10) WHERE id > 0;
+CREATE INDEX empty ON tricky (id) WHERE id = 0;
+CREATE INDEX ON tricky USING hash (id);
+SQL
+$c->sync;
+my $observer = $c->relaxed_session(3);
+my $gate = $c->data_directory(3) . '/gate';
+my @files = map { $c->data_directory(3) . "/$_" } split /\n/,
+  $observer->query("SELECT pg_relation_filepath(oid) FROM pg_class WHERE relname LIKE 'cold%'");
+
+sub pages_read
+{
+	my ($pid) = @_;
+	open my $io, '<', "/proc/$pid/io" or return 0;
+	return sum0(map { /^read_bytes: (\d+)/ } <$io>) / 8192;
+}
+
+sub evict
+{
+	$c->sync;
+	$observer->query('CHECKPOINT');
+	run_program('dd', "of=$_", 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0') for @files;
+	return;
+}
+
+my $used = 0;
+sub scattered_ids { return join ',', map { 2 * ($used++ * 7919 % 30000) } 1 .. 60; }
+
+my %change = (
+	inserts => 'INSERT INTO cold SELECT i + 1, md5((-i)::text), nullif(i %% 4 / 2, 0) FROM unnest(ARRAY[%s]) i',
+	updates => 'UPDATE cold SET name = md5(name) WHERE id IN (%s)',
+	deletes => 'DELETE FROM cold WHERE id IN (%s)');
+my $log_start = length $c->log(3);
+for my $process ($c->applying_worker, 'early applier')
+{
+	if ($process eq 'early applier')
+	{
+		$observer->query("ALTER SYSTEM SET multimaster.$_") for 'apply_workers = 2', 'debug_parallel_apply = single';
+		$observer->query('SELECT pg_reload_conf()');
+		poll_until(60, sub {
+			$c->query(1, 'INSERT INTO gated VALUES (0)');
+			$observer->query('SELECT count(*) FROM mtm.apply_workers WHERE transactions > 0');
+		}) or MtmCluster::timed_out('no worker starts');
+	}
+	for my $kind (sort keys %change)
+	{
+		# The first transaction shows the process that its data is not cached
+		evict();
+		$c->query(1, sprintf $change{updates}, scattered_ids());
+		evict();
+		my %before = map { $_ => pages_read($_) } $c->pids(3);
+		run_program('touch', $gate);
+		$c->query(1, "INSERT INTO gated VALUES (1); INSERT INTO tricky SELECT -1, string_agg(md5(g::text), '') FROM generate_series(1, 300) g;"
+			  . sprintf $change{$kind}, scattered_ids());
+		my $pid;
+		poll_until(60, sub { $pid = $observer->query("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND backend_type = 'multimaster $process'") })
+		  or die "the $process does not reach the gate";
+		my $ahead = pages_read($pid) - $before{$pid};
+		unlink $gate or die "$gate: $!";
+		$c->sync;
+		my $all = pages_read($pid) - $before{$pid};
+	  SKIP:
+		{
+			skip 'this system counts no reads from /tmp', 1 if $all < 30;
+			cmp_ok($ahead, '>=', 0.8 * $all, "the $process prefetches for $kind ($ahead of $all pages)");
+		}
+	}
+}
+unlike(substr($c->log(3), $log_start), qr/the applier failed|not applied in parallel/, 'prefetching raises no error');
+$c->everywhere_is('SELECT count(*), sum(id % 2), count(*) FILTER (WHERE name = md5(md5((id / 2)::text))) FROM cold', '30000|120|480', 'and the rows are right');
 
 done_testing;

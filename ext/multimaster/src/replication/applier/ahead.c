@@ -1,15 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * ahead.c
- *		Pages that the entries of a batch need are asked for together.
+ *		Prefetches the pages that a batch or a run will need.
  *
- * Many sessions have waited for their disk at the same time; one applier would wait for
- * each page in turn.  So it goes through a batch twice, and the first time only looks up
- * in the index where the rows are, and tells the system.  That costs a second search of
- * the index for each row, and is done only while the applier does read from a disk.
+ * On the origin, many sessions have waited for the disk at the same time; one process would wait
+ * for each page in turn.  So it first goes through its entries to request the index leaves, and
+ * again to request the table pages that those point to (replication/changes/prefetch.c).  That
+ * costs up to two more index searches for each row, and is done only while it reads from a disk.
  *
- * H1. No row is changed or locked.  Tables are opened as the batch would open them, and no more.
- * H2. It ends at the first statement: what follows may be about other tables.
+ * H1. No row is changed or locked.  Tables and indexes get only the locks that applying these entries takes.
+ * H2. It ends at the first statement or skipped entry: what follows may be about other tables.
  * H3. An error is one of the batch, which is tried again without this (apply.c, A3).
  *
  *-------------------------------------------------------------------------
@@ -24,51 +24,79 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
-#include "apply_private.h"
+#include "parallel_private.h"
 
-/* Were there blocks that neither PostgreSQL nor the system had, since the last call? */
+/* Prefetching pays if a page comes from the disk at least once in so many buffer hits */
+#define HITS_PER_READ	500
+/* It ends at most so many buffer hits after the last such read */
+#define MAX_CREDIT		20000
+
+/* Has this process recently needed enough pages that neither PostgreSQL nor the kernel had? */
 static bool
 reads_from_disk(void)
 {
-	static int64 buffers_read = 0;
-	static long blocks_in = 0;
+	static BufferUsage seen;
+	static long sectors = 0;
+	static int64 credit = 0;
+	const int64 misses = pgBufferUsage.shared_blks_read - seen.shared_blks_read;
 	struct rusage usage;
 
-	if (pgBufferUsage.shared_blks_read == buffers_read)
-		return false;
-	buffers_read = pgBufferUsage.shared_blks_read;
-	if (getrusage(RUSAGE_SELF, &usage) != 0 || usage.ru_inblock == blocks_in)
-		return false;
-	blocks_in = usage.ru_inblock;
-	return true;
+	if (misses > 0 && getrusage(RUSAGE_SELF, &usage) == 0)
+	{
+		credit += Min(misses, (usage.ru_inblock - sectors) / (BLCKSZ / 512)) * HITS_PER_READ;
+		sectors = usage.ru_inblock;
+	}
+	credit = Min(Max(credit - (pgBufferUsage.shared_blks_hit - seen.shared_blks_hit), 0), MAX_CREDIT);
+	seen = pgBufferUsage;
+	return credit > 0 && maintenance_io_concurrency > 0;
 }
 
-/* false: H2 */
-static bool
-read_for_change(const MtmChange *change, int *pages)
+/* One pass over the entries.  Returns the number of pages requested. */
+static int
+prefetch_entries(const MtmRunEntry *entries, int n, MtmChangeReader *reader, uint64 max_locks, int (*prefetch) (const MtmChange *))
 {
-	MtmTableLink *link;
-	MtmTable   *table;
+	int			pages = 0;
 
-	switch (change->kind)
+	for (const MtmRunEntry *next = entries; next < entries + n; next++)
 	{
-		case MTM_CHANGE_UPDATE:
-		case MTM_CHANGE_DELETE:
-		case MTM_CHANGE_LOCK:
-			if (mtm_tables_are_too_many())
-				return false;
-			table = mtm_table_open(change, &link);
-			*pages += mtm_lookup_ahead(table, link, change);
-			return true;
-		case MTM_CHANGE_INSERT:
-		case MTM_CHANGE_MESSAGE:
-			return true;
-		case MTM_CHANGE_DDL:
-			/* without a text: settings of the rows that follow */
-			return change->query[0] == '\0';
-		default:
-			return false;
+		const struct wire_entry entry = {.data = next->data,.len = next->len,.plain_len = next->plain_len};
+		MtmEntryStream stream;
+		MtmChange	change;
+
+		if (entry.data == NULL || mtm_stop_choose_mode(next->index, &entry))
+			break;
+		mtm_apply_note_entry(next->index, &next->txid);
+		mtm_entries_stream(&stream, &entry, next->index);
+		mtm_change_reader_restart(reader, &stream);
+		while (mtm_change_read(reader, &change))
+		{
+			CHECK_FOR_INTERRUPTS();
+			if (!mtm_change_is_parallel_safe(&change) || mtm_tables_are_too_many() || mtm_tables_lock_count() > max_locks)
+				return pages;
+			if (change.kind != MTM_CHANGE_DDL && change.kind != MTM_CHANGE_MESSAGE)
+				pages += prefetch(&change);
+			MemoryContextReset(mtm_change_context);
+		}
 	}
+	return pages;
+}
+
+bool
+mtm_read_ahead_entries(const MtmRunEntry *entries, int n, MtmChangeReader *reader, uint64 max_locks)
+{
+	MemoryContext old;
+	int			pages;
+
+	if (!reads_from_disk())
+		return false;
+	PushActiveSnapshot(GetLatestSnapshot());
+	old = MemoryContextSwitchTo(mtm_change_context);
+	pages = prefetch_entries(entries, n, reader, max_locks, mtm_prefetch_leaves);
+	pages += prefetch_entries(entries, n, reader, max_locks, mtm_lookup_ahead);
+	MemoryContextSwitchTo(old);
+	PopActiveSnapshot();
+	elog(DEBUG1, "the applier reads %d pages ahead", pages);
+	return true;
 }
 
 void
@@ -76,38 +104,27 @@ mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 {
 	/* a batch may end before upto */
 	static uint64 done_upto = 0;
-	MemoryContext old;
-	bool		go_on = true;
-	int			pages = 0;
+	const struct log_bookmark start = mtm_entries_bookmark();
+	MtmRunEntry entries[BATCH_MAX_ENTRIES];
+	struct wire_entry entry;
+	int			n = 0;
 	uint64		bytes = 0;
 
-	if (from == upto || from <= done_upto || maintenance_io_concurrency == 0 || !reads_from_disk())
+	if (mtm_retry_alone(from) || !reads_from_disk())
 		return;
-	PushActiveSnapshot(GetLatestSnapshot());
-	old = MemoryContextSwitchTo(mtm_change_context);
-	for (uint64 index = from; go_on && index <= upto && !mtm_batch_is_full(index - from, bytes); index++)
+	mtm_entries_seek(&start);
+	for (uint64 index = from; index <= upto && n < BATCH_MAX_ENTRIES && !mtm_batch_is_full(n, bytes); index++)
 	{
-		struct wire_entry entry;
-		MtmEntryStream stream;
-		MtmChange	change;
-
-		done_upto = index;
-		if (!mtm_entries_read_ahead(index, &entry))
+		if (!mtm_entries_read_ahead(index, &entry) || !mtm_entry_has_changes(&entry))
 			continue;
-		if ((entry.flags & ~WIRE_TXN_WAIT_ALL) != 0 || entry.database != mtm_db_id())
+		if ((entry.flags & ~(WIRE_TXN_WAIT_ALL | WIRE_TXN_SERIAL | WIRE_TXN_SOLO)) != 0 || entry.database != mtm_db_id())
 			break;
 		bytes += wire_entry_plain_len(&entry);
-		mtm_apply_note_entry(index, &entry.txid);
-		mtm_entries_stream(&stream, &entry, index);
-		mtm_change_reader_restart(reader, &stream);
-		while (go_on && mtm_change_read(reader, &change))
-		{
-			CHECK_FOR_INTERRUPTS();
-			go_on = read_for_change(&change, &pages);
-			MemoryContextReset(mtm_change_context);
-		}
+		if (index <= done_upto)
+			continue;
+		done_upto = index;
+		entries[n] = (MtmRunEntry) {.index = index,.txid = entry.txid,.len = entry.len,.plain_len = entry.plain_len};
+		entries[n++].data = memcpy(MemoryContextAlloc(mtm_batch_context, entry.len), entry.data, entry.len);
 	}
-	MemoryContextSwitchTo(old);
-	PopActiveSnapshot();
-	elog(DEBUG1, "the applier reads %d pages ahead", pages);
+	(void) mtm_read_ahead_entries(entries, n, reader, PG_UINT64_MAX);
 }

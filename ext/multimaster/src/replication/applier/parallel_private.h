@@ -68,6 +68,8 @@ extern bool mtm_plan_run(MtmApplyRun *run, uint64 decided, int max_entries);
 extern void mtm_plan_serialize_table(uint64 key);
 /* Is the effect of this change independent of everything that its keys do not name? */
 extern bool mtm_change_is_parallel_safe(const MtmChange *change);
+/* ahead.c: prefetches for these entries, within a limit of relation locks.  Returns false while data is cached. */
+extern bool mtm_read_ahead_entries(const MtmRunEntry *entries, int n, MtmChangeReader *reader, uint64 max_locks);
 
 /* ---- the pool (pool.c) ---- */
 

@@ -33,6 +33,7 @@ typedef struct RunState
 	MtmBatch	batch;
 	MtmRunReport report;
 	bool		needs_order;
+	bool		prefetched;
 	uint64		lock_share;
 	TimestampTz counted_until;	/* report.work_us includes the time up to here */
 	int64		longest_us;		/* of any one entry */
@@ -129,6 +130,8 @@ apply_entry(const MtmApplyRun *run, int n)
 		mtm_early_give_up("the log entry is not a transaction");
 	if (state.batch.reader == NULL)
 		mtm_batch_open(&state.batch);
+	if (!state.prefetched)
+		state.prefetched = mtm_read_ahead_entries(run->entries, run->n_entries, state.batch.reader, state.lock_share);
 	mtm_batch_apply_entry(&state.batch, planned->index, &entry, apply_change);
 	state.done[n] = true;
 	state.report.entries++;

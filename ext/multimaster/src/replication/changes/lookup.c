@@ -710,20 +710,32 @@ mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	return all;
 }
 
-bool
-mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change)
+Relation
+mtm_lookup_index(MtmTable *table, const MtmChange *change)
 {
-	const MtmChangeValue *key[INDEX_MAX_KEYS];
 	MemoryContext old;
-	ItemPointer tid = NULL;
 
-	if (change->rel->whole_row)
-		return false;
+	if (change->kind == MTM_CHANGE_INSERT || change->rel->whole_row)
+		return NULL;
 	old = MemoryContextSwitchTo(table->estate->es_query_cxt);
 	if (!table->lookup_ready)
 		prepare_lookup(table, false);
+	MemoryContextSwitchTo(old);
+	return table->index;
+}
+
+int
+mtm_lookup_ahead(const MtmChange *change)
+{
+	MtmTableLink *link;
+	MtmTable   *table = mtm_table_open(change, &link);
+	const MtmChangeValue *key[INDEX_MAX_KEYS];
+	MemoryContext old = MemoryContextSwitchTo(table->estate->es_query_cxt);
+	ItemPointer tid = NULL;
+
 	/* others are read by input functions, which want the writer's rights and settings */
-	if (mtm_binary_key(table, link, change, key))
+	if (mtm_lookup_index(table, change) != NULL && mtm_prefetch_columns(table->index) == table->n_keys &&
+		mtm_binary_key(table, link, change, key))
 	{
 		position_scan(table, link, change);
 		tid = index_getnext_tid(table->scan, ForwardScanDirection);

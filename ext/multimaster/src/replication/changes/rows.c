@@ -520,6 +520,7 @@ mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableS
 		return result;
 	own_changes = true;
 	mtm_row_hash_add(table->rel, slot);
+	mtm_prefetch_note_update(table->rel, !mtm_unique_indexes_updated(update_indexes));
 	if (mtm_indexes_updated(update_indexes))
 	{
 		mtm_index_hints_set(table, tid, slot);

@@ -104,6 +104,12 @@ extern void mtm_tables_note_failure(const ErrorData *error);
 /* index_hint.c: after an update, before its index entries are inserted */
 extern void mtm_index_hints_set(MtmTable *table, ItemPointer old_tid, TupleTableSlot *new_row);
 
+/* prefetch.c: requests the B-tree leaves that the change will search or insert into, and returns their number */
+extern int	mtm_prefetch_leaves(const MtmChange *change);
+extern int	mtm_prefetch_columns(Relation index);
+/* Records whether an update was HOT, in order to predict the table's next ones */
+extern void mtm_prefetch_note_update(Relation rel, bool hot);
+
 /* invalid_index.c */
 extern void mtm_invalid_indexes_find(MtmTable *table);
 extern void mtm_invalid_indexes_insert(MtmTable *table, TupleTableSlot *row, bool only_summarizing);
@@ -144,8 +150,10 @@ extern bool mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *cha
 extern List *mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 /* Has a prepared transaction locked or changed this row of a table? */
 extern bool mtm_lookup_is_held(TupleTableSlot *slot);
-/* Have the system begin to read the page where that will find it; false: there is no need, or no way */
-extern bool mtm_lookup_ahead(MtmTable *table, MtmTableLink *link, const MtmChange *change);
+/* The identity index in which the change's row will be looked up, or NULL */
+extern Relation mtm_lookup_index(MtmTable *table, const MtmChange *change);
+/* Searches that index, and prefetches the row's table page.  Returns the number of pages requested. */
+extern int	mtm_lookup_ahead(const MtmChange *change);
 /* "(a, b)=(1, 2)" of the row that the change names; for messages */
 extern char *mtm_lookup_key_text(MtmTable *table, MtmTableLink *link, const MtmChange *change);
 
