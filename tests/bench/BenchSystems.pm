@@ -7,13 +7,13 @@ use feature 'state';
 
 use BenchRelay;
 use Exporter 'import';
-use List::Util qw(max);
+use List::Util qw(max min);
 use MtmCluster;
 use MtmServer qw(pg_program run_as_server);
 use MtmSession;
 use POSIX qw(strftime);
 
-our @EXPORT_OK = qw(ask cluster median on_tcp physical print_table progress run_pgbench run_together);
+our @EXPORT_OK = qw(add_database ask cluster configure median middle on_tcp physical print_table progress ranged run_pgbench run_together);
 
 sub progress { print STDERR strftime('%H:%M:%S ', localtime), @_, "\n"; return; }
 
@@ -26,10 +26,17 @@ sub ask
 	return ($session{$uri} //= MtmSession->new("$uri options='-c multimaster.read_consistency=local'"))->query($sql);
 }
 
+sub configure
+{
+	my ($uri, $name, $value) = @_;
+	ask($uri, $_) for "ALTER SYSTEM SET multimaster.$name = $value", 'SELECT pg_reload_conf()';
+	return;
+}
+
 sub settle_cluster
 {
-	my ($cluster) = @_;
-	my @uris = map { $cluster->uri($_) } $cluster->nodes;
+	my ($cluster, @nodes) = @_;
+	my @uris = map { $cluster->uri($_) } @nodes ? @nodes : $cluster->nodes;
 	my $wait = $cluster->{mode} eq 'eventual' ? sprintf("SELECT mtm.wait_for_node(1, %s, '1 s')", ask($uris[0], 'SELECT mtm.journal_position()'))
 		: sprintf("SELECT mtm.wait_for(%s, '1 s')", max(map { ask($_, 'SELECT mtm.applied_index()') } @uris));
 	for my $uri (@uris)
@@ -44,8 +51,8 @@ sub delay_links
 	my ($cluster, $round_trip_ms) = @_;
 	my @ports = map { $cluster->{port} + $_ - 1 } $cluster->nodes;
 	my $relay = BenchRelay->new(@ports);
-	$cluster->query(1, sprintf "SELECT mtm.alter_node(%d, '%s')", $_, BenchRelay::through("port=$ports[$_ - 1] dbname=mydb user=postgres"))
-		for $cluster->nodes;
+	$cluster->home->query(1, sprintf "SELECT mtm.alter_node(%d, '%s')", $_,
+		BenchRelay::through("port=$ports[$_ - 1] user=postgres dbname=" . $cluster->home_name)) for $cluster->nodes;
 	$cluster->sync;
 
 	# Only a restart ends all direct links
@@ -56,16 +63,50 @@ sub delay_links
 	return $relay;
 }
 
-# A cluster with the options of MtmCluster, led by node 1.  With a round trip of 0, its nodes are connected directly.
-# In the result, "settle" waits until all servers have everything.
+# Creates a database with the system's consistency level, and returns its connection string on the first server
+sub add_database
+{
+	my ($system, $name) = @_;
+	my $uri = "$system->{all}[0] dbname=$name";
+	ask($system->{all}[0], "CREATE DATABASE $name");
+	ask($uri, "SELECT mtm.set_consistency('$system->{level}')") if $system->{level};
+	$system->{settle}->();
+	return $uri;
+}
+
+sub describe_cluster
+{
+	my ($cluster, %more) = @_;
+	return { %more, cluster => $cluster, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
+		all => [ map { $cluster->uri($_) } $cluster->nodes ], settle => sub { settle_cluster($cluster, @_) } };
+}
+
+# A cluster that is led by node 1, and has the application's database outside the home.  With a round trip of 0, its
+# nodes are connected directly.  The options are those of MtmCluster, and:
+#
+#	level	"standard" (the default), or a consistency level
+#	pgbin	another build.  It may predate standard clusters, so it gets the equivalent options.
+#
+# In the result, "settle" waits until all servers have everything, or those whose numbers it is given.
+# "destroy" removes the servers before the program ends.
 sub cluster
 {
 	my ($round_trip_ms, %options) = @_;
-	my $cluster = MtmCluster->new(cluster => 'relaxed', %options);
-	my $relay = $round_trip_ms > 0 ? delay_links($cluster, $round_trip_ms) : undef;
-	$cluster->set_leader(1) if $cluster->{mode} ne 'eventual';
-	return { cluster => $cluster, relay => $relay, directories => [ map { $cluster->data_directory($_) } $cluster->nodes ],
-		all => [ map { $cluster->uri($_) } $cluster->nodes ], settle => sub { settle_cluster($cluster) } };
+	return describe_cluster(MtmCluster->new(%options)) if ($options{mode} // '') eq 'eventual';
+
+	my ($level, $pgbin) = (delete $options{level} // 'standard', delete $options{pgbin});
+	local $ENV{PGBIN} = $pgbin if $pgbin;
+	my %kind = $level ne 'standard' ? (consistency => $level, all_databases => 1)
+		: $pgbin ? (consistency => 'strict-leased', all_databases => 1, http => 1)
+		: (cluster => 'standard');
+	my $cluster = MtmCluster->new(%kind, %options);
+	my %more = (level => $kind{consistency}, relay => $round_trip_ms > 0 ? delay_links($cluster, $round_trip_ms) : undef,
+		destroy => sub { $cluster->destroy });
+	$cluster->set_leader(1);
+	my $system = describe_cluster($cluster, %more);
+	return $system if $cluster->is_standard;
+	add_database($system, 'app');
+	return describe_cluster($cluster->in_database('app'), %more);
 }
 
 sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; }
@@ -103,7 +144,8 @@ sub physical
 	run_as_server(pg_program('pg_ctl'), '-D', $primary->{data}, '-s', 'reload');
 	$relay->set_round_trip($round_trip_ms) if $relay;
 	return { servers => \@servers, relay => $relay, uris => sub { $primary->uri }, directories => [ map { $_->{data} } @servers ],
-		all => [ map { $_->uri } @servers ], settle => sub { settle_standbys(@servers) } };
+		all => [ map { $_->uri } @servers ], settle => sub { settle_standbys(@_ ? @servers[ map { $_ - 1 } @_ ] : @servers) },
+		destroy => sub { $_->destroy for @servers } };
 }
 
 # Runs commands at the same time, and returns the output of each
@@ -138,6 +180,15 @@ sub median
 {
 	my @sorted = sort { $a <=> $b } @_;
 	return @sorted % 2 ? $sorted[ $#sorted / 2 ] : ($sorted[ $#sorted / 2 ] + $sorted[ @sorted / 2 ]) / 2;
+}
+
+# The median as text, and the same with the range
+sub middle { my ($values, $digits) = @_; return sprintf '%.*f', $digits, median(@$values); }
+
+sub ranged
+{
+	my ($values, $digits) = @_;
+	return sprintf '%s (%.*f to %.*f)', middle($values, $digits), $digits, min(@$values), $digits, max(@$values);
 }
 
 1;

@@ -1,13 +1,19 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								workloads, trips and pgbench (12 minutes); see docs/reference/performance.md
+#	make bench								all PARTS (18 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
+#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (22 minutes)
+#	make bench PARTS="slow trips"			only these.  The tables of each part are kept in build/bench.
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
 #	make workloads							application workloads and apply capacity
 #	make workloads WORKLOADS="--only tpcc"	(see workloads.pl)
-#	make pgbench							small transactions and COPY; its plot in build/
+#	make pgbench							small transactions; its plot in build/
 #	make trips								network round trips per operation
 #	make trips TRIPS="--only order"			(see trips.pl)
+#	make slow								slow wake-ups, reads and flushes, as a model of large servers
+#	make slow SLOW="--only flush"			(see slow.pl)
+#	make databases							four busy databases next to one (see databases.pl)
+#	make hot_rows							busy apply workers when all transactions update a few rows
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
@@ -18,8 +24,11 @@
 #	make away AWAY="--changes 50000000"		(20 GB)
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
-BENCH ?= --systems physical,cluster,strict,leased --cells n:1,n:16,read:8,copy:1 \
-	--seconds 1.2 --rounds 3 --plot ../../build/throughput.svg
+BENCH ?= --systems physical,relaxed,cluster --cells n:1,n:16 --scale 4 --turn 5 --rounds 3 --plot ../../build/throughput.svg
+PARTS ?= $(if $(filter file,$(origin BENCH)),slow hot_rows databases pgbench workloads trips,pgbench)
+PREVIOUS ?=
+SLOW ?=
+DATABASES ?=
 WORKLOADS ?=
 TRIPS ?=
 SIZE ?=
@@ -30,13 +39,41 @@ GROW ?=
 BACKLOG ?=
 VERIFY ?=
 
-# Not prerequisites, which make -j would run at the same time
-bench:
-ifeq ($(origin BENCH),file)
-	$(MAKE) workloads
-	$(MAKE) trips
-endif
-	$(MAKE) pgbench
+CFLAGS ?= -O2 -g
+COMPARE = $(if $(PREVIOUS),--previous $(PREVIOUS))
+TABLES = ../../build/bench
+NEEDED_GB = 15
+
+# /tmp is often in memory, where a flush costs nothing
+export MTM_TEST_DIR ?= /var/tmp
+
+# The parts are not prerequisites, which make -j would run at the same time
+bench: disk
+	@mkdir -p $(TABLES)
+	@failed=; for part in $(PARTS); do \
+		printf '\n## %s\n\n' $$part; \
+		$(MAKE) -s --no-print-directory $$part >$(TABLES)/$$part.md || failed="$$failed $$part"; \
+		cat $(TABLES)/$$part.md; \
+	done; \
+	test -z "$$failed" || { echo "these parts failed:$$failed" >&2; exit 1; }
+
+disk:
+	@test "$$(stat -f -c %T "$$MTM_TEST_DIR")" != tmpfs || \
+		{ echo "$$MTM_TEST_DIR is in memory: set MTM_TEST_DIR to a directory on a disk" >&2; exit 1; }
+	@test "$$(df -BG --output=avail "$$MTM_TEST_DIR" | tr -dc 0-9)" -ge $(NEEDED_GB) || \
+		{ echo "$$MTM_TEST_DIR has less than $(NEEDED_GB) GB free: set MTM_TEST_DIR to another directory" >&2; exit 1; }
+
+slow_waits.so: slow_waits.c
+	$(CC) $(CFLAGS) -std=c11 -D_GNU_SOURCE -U_FORTIFY_SOURCE -Wall -Wextra -Werror -Wno-unused-parameter $(LDFLAGS) -shared -fPIC -o $@ $<
+
+slow: slow_waits.so
+	./slow.pl $(COMPARE) $(SLOW)
+
+hot_rows:
+	./hot_rows.pl
+
+databases: relay
+	./databases.pl $(DATABASES)
 
 relay:
 	$(MAKE) -C ../faults linkproxy
@@ -45,12 +82,12 @@ trips: relay
 	./trips.pl $(TRIPS)
 
 workloads: relay
-	./workloads.pl $(WORKLOADS)
+	./workloads.pl $(COMPARE) $(WORKLOADS)
 
 pgbench: relay
 	$(MAKE) -C ../tools bare_commit
 	mkdir -p ../../build
-	./bench.pl $(BENCH)
+	./bench.pl $(COMPARE) $(BENCH)
 
 size:
 	./size.pl $(SIZE)
@@ -77,4 +114,7 @@ verify:
 release-steps:
 	@true
 
-.PHONY: release-steps bench relay trips workloads pgbench size catchup large backlog away grow verify
+clean:
+	rm -f slow_waits.so
+
+.PHONY: release-steps clean bench disk slow hot_rows databases relay trips workloads pgbench size catchup large backlog away grow verify

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Speed of clusters next to one stock server and physical replication, in one run.
 #
-#	bench.pl [--systems physical,cluster,spread] [--cells n:8,tpcb:8,insert:1] [--seconds 4]
+#	bench.pl [--systems physical,cluster,spread] [--cells n:8,tpcb:8,insert:1] [--seconds 5] [--turn 0.4]
 #			 [--rounds 5] [--scale 10] [--on leader|follower|NODE] [--previous PGBIN]
 #			 [--round-trip 1] [--flushes] [--bare] [--raw FILE] [--plot FILE.svg]
 #
@@ -9,14 +9,14 @@
 # Systems, each next to the stock server:
 #	physical	streaming replication to two standbys, ANY 1, synchronous_commit = on: as in a
 #				cluster, a commit waits until one other server has flushed it
-#	cluster		three nodes, clients on one of them: the leader, unless --on says otherwise
+#	cluster		a standard cluster of three nodes, clients on one of them: the leader, unless --on says otherwise
 #	spread		three nodes, clients on all of them
-#	strict, strict_spread	as cluster and spread, with strict consistency
-#	leased, leased_spread	the same with read leases
+#	strict, strict_spread	as cluster and spread, with strict consistency but no read leases
+#	relaxed, relaxed_spread	the same with relaxed consistency
 #	ungrouped	as cluster, without group commit
-#	unfenced	as spread, without fences around rows
+#	unfenced	as relaxed_spread, without fences around rows
 #	serial, serial_spread	as cluster and spread, without parallel apply
-#	previous	another build, installed for the PostgreSQL whose programs are in PGBIN
+#	previous	as cluster, with the build that is installed in the PostgreSQL of PGBIN; implied by --previous
 #	previous_spread	that build, clients on all nodes
 #	apart		two nodes that write without asking each other
 #	alone		one of two such nodes, while the other is away
@@ -30,8 +30,8 @@
 # With --bare and --round-trip 0, ../tools/bare_commit takes its turns in the cell insert:1.  What its messages and its
 # second flush add to the stock server's time is the least that a cluster can add on this machine.
 #
-# A machine's speed changes from one second to the next.  So the systems take turns of less
-# than a second, in changing order, until each was measured for --seconds; that is a round.
+# A machine's speed changes from one second to the next.  So the systems take turns of
+# --turn seconds, in changing order, until each was measured for --seconds; that is a round.
 # The clients of the others are stopped meanwhile.  Of COPY a turn is one statement.  All have the
 # same settings, over TCP on 127.0.0.1; the figure to look at is the ratio.  CPU is
 # that of all processes of all servers of a system, switches are theirs from one
@@ -62,10 +62,10 @@ use constant { WARM_S => 0.2, MEASURED_S => 0.4 };
 # Reads leave no such work, so their turns can be short, which makes their ratios the more exact
 use constant { READ_WARM_S => 0.02, READ_MEASURED_S => 0.05 };
 
-my %options = (seconds => 4, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster',
+my %options = (seconds => 5, rounds => 5, scale => 10, cells => 'n:8,tpcb:8,insert:1', on => 'leader', systems => 'physical,cluster',
 	'round-trip' => 1);
 GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!', 'bare!', 'raw=s', 'on=s', 'systems=s', 'previous=s', 'plot=s',
-	'round-trip=f') or die "usage: see the beginning of $0\n";
+	'round-trip=f', 'turn=f') or die "usage: see the beginning of $0\n";
 die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
 die "--bare needs --round-trip 0\n" if $options{bare} && $options{'round-trip'} > 0;
 alarm 0;
@@ -118,6 +118,7 @@ my $stock_server = MtmServer->new(conf => \@settings);
 my %system = (stock => { directories => [ $stock_server->{data} ], uris => sub { $stock_server->uri },
 	all => [ $stock_server->uri ], settle => sub { } });
 my @others = split /,/, $options{systems};
+push @others, 'previous' if $options{previous} && !grep { /^previous/ } @others;
 my @set = map { s/ //gr } @settings;
 for my $name (@others)
 {
@@ -126,19 +127,19 @@ for my $name (@others)
 	{
 		$system{$name} = physical($options{'round-trip'}, @settings);
 	}
-	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|leased|leased_spread|serial|serial_spread|ungrouped|unfenced)$/)
+	elsif ($name =~ /^(?:cluster|spread|strict|strict_spread|relaxed|relaxed_spread|serial|serial_spread|ungrouped|unfenced)$/)
 	{
 		my %without = (ungrouped => 'multimaster.max_commit_delay=0', unfenced => 'multimaster.row_fence_timeout=0',
 			map { $_ => 'multimaster.apply_workers=0' } qw(serial serial_spread));
-		my $level = $name =~ /^strict/ ? 'strict' : $name =~ /^leased/ ? 'strict-leased' : undef;
-		$system{$name} = cluster($options{'round-trip'}, set => [ @set, $without{$name} // () ], consistency => $level);
+		my $level = $name =~ /^strict/ ? 'strict' : $name =~ /^(?:relaxed|unfenced)/ ? 'relaxed' : 'standard';
+		$system{$name} = cluster($options{'round-trip'}, set => [ @set, $without{$name} // () ], level => $level);
 		my $three = $system{$name}{cluster};
 		$system{$name}{uris} = $name !~ /(?:spread|unfenced)$/ ? sub { chosen_node($three) } : sub { map { on_tcp($three->uri($_)) } $three->nodes };
 	}
 	elsif ($name =~ /^previous(?:_spread)?$/)
 	{
-		local $ENV{PGBIN} = $options{previous} // die "--systems previous needs --previous\n";
-		$system{$name} = cluster($options{'round-trip'}, set => \@set);
+		my $pgbin = $options{previous} // die "--systems previous needs --previous\n";
+		$system{$name} = cluster($options{'round-trip'}, set => \@set, pgbin => $pgbin);
 		my $cluster = $system{$name}{cluster};
 		$system{$name}{uris} = $name eq 'previous' ? sub { chosen_node($cluster) } : sub { map { on_tcp($cluster->uri($_)) } $cluster->nodes };
 	}
@@ -163,7 +164,7 @@ for my $name (sort keys %system)
 	run_psql($uri, 'CREATE TABLE bench_insert (id bigint PRIMARY KEY, v int, pad text)',
 		'CREATE TABLE bench_hot (id int PRIMARY KEY, v bigint)', 'INSERT INTO bench_hot VALUES (1, 0)', 'CREATE EXTENSION pg_prewarm');
 	$system->{settle}->();
-	run_psql($_, "SELECT pg_prewarm(oid) FROM pg_class WHERE relname LIKE 'pgbench%'") for @{ $system->{all} };
+	ask($_, "SELECT pg_prewarm(oid) FROM pg_class WHERE relname LIKE 'pgbench%'") for @{ $system->{all} };
 	next unless $name eq 'alone';
 	$system->{cluster}->stop(2);
 	pop @{ $system->{directories} };
@@ -246,12 +247,17 @@ sub measure_copy
 	return %results;
 }
 
-sub turn_seconds { my ($workload) = @_; return $workload eq 'read' ? (READ_WARM_S, READ_MEASURED_S) : (WARM_S, MEASURED_S); }
+sub turn_seconds
+{
+	my ($workload) = @_;
+	return (WARM_S, $options{turn}) if $options{turn};
+	return $workload eq 'read' ? (READ_WARM_S, READ_MEASURED_S) : (WARM_S, MEASURED_S);
+}
 
 # The output of each pgbench, by process id.  Kept open up to END: to close it waits for one that may be stopped
 my %running;
 my $owner = $$;
-END { kill 'KILL', keys %running if $$ == $owner; }
+END { kill 'KILL', keys %running if %running && $$ == $owner; }
 
 # They run, and are connected; then they are stopped until their turn
 sub start_clients
@@ -441,7 +447,7 @@ sub median_of { my ($cell, $field, $name) = @_; return median(map { $_->{$field}
 
 my $to_physical = grep { $_ eq 'physical' } @others;
 my @bases = ('stock', $to_physical ? 'physical' : (), $system{cluster} ? 'cluster' : (),
-	grep { /^serial/ } @others);
+	grep { /^(?:serial|previous)/ } @others);
 printf "PostgreSQL %s; %d cores; round trip %g ms; pgbench scale %d, -M prepared; clients on: %s; %d rounds of %g s each, medians.\n\n",
 	run_psql($stock_server->uri, 'SHOW server_version') =~ s/ .*//sr, qx(nproc) + 0, @options{qw(round-trip scale on rounds seconds)};
 print '| workload | clients | system | tps |', (map { " to $_ |" } @bases),
@@ -489,7 +495,7 @@ sub plot
 {
 	my ($file) = @_;
 	my %colour = (physical => '#9aa5b1', cluster => '#2f6fb0', spread => '#7fb2e5', strict => '#a03a52', strict_spread => '#dc94a5',
-		leased => '#d9730d', leased_spread => '#f2b880', serial => '#1f8a8a', serial_spread => '#8fd0d0', ungrouped => '#5b4b9a',
+		relaxed => '#d9730d', relaxed_spread => '#f2b880', serial => '#1f8a8a', serial_spread => '#8fd0d0', ungrouped => '#5b4b9a',
 		unfenced => '#b0602f', previous => '#c9a227', previous_spread => '#e3cd7d', apart => '#3b8f5a', alone => '#93cfa7');
 	my ($bar, $gap, $left, $top, $height) = (16, 18, 40, 34, 200);
 	my $group = @others * $bar + $gap;

@@ -1,13 +1,14 @@
 #!/usr/bin/perl
 # Network round trips per operation at each consistency level, next to physical replication.
 #
-#	trips.pl [--only read,order] [--round-trip 20] [--seconds 0.6]
+#	trips.pl [--only read,read_written,order,order_all,tpcb,update] [--levels relaxed,strict,standard]
+#			 [--round-trip 20] [--seconds 5]
 #
 # One client repeats an operation for --seconds, and at least three times.  The result is its mean time with
 # --round-trip milliseconds between the servers, minus its mean time without a delay, divided by the round-trip time.
 # The product's timers do not grow with the delay, which must stay below a third of the read lease.
 #
-# A session on every node keeps reading, so that all nodes hold a lease at the level strict-leased.  For operations
+# A session on every node keeps reading, so that all nodes hold a lease in the standard cluster.  For operations
 # with "rivals", two sessions on each other node keep updating other rows of those tables.  Prints a table in Markdown.
 
 use strict;
@@ -15,11 +16,10 @@ use warnings;
 
 use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
+use BenchClients qw(script start_clients stop_clients);
 use BenchSystems qw(ask cluster physical print_table progress);
-use File::Temp ();
 use Getopt::Long;
 use List::Util qw(max sum0);
-use MtmServer qw(pg_program);
 use MtmSession;
 use Time::HiRes qw(sleep time);
 
@@ -54,43 +54,15 @@ my @operations = (
 	{ name => 'update', title => 'UPDATE of 100 rows, all nodes writing', rivals => ['account'],
 		sql => sub { 'UPDATE account SET v = v + 1 WHERE id BETWEEN 1 AND 100' } });
 
-my %options = ('round-trip' => 20, seconds => 0.6);
-GetOptions(\%options, 'only=s', 'round-trip=f', 'seconds=f') && !@ARGV or die "usage: see the beginning of $0\n";
+my %options = (only => 'order,order_all', levels => 'standard', 'round-trip' => 20, seconds => 5);
+GetOptions(\%options, 'only=s', 'levels=s', 'round-trip=f', 'seconds=f') && !@ARGV or die "usage: see the beginning of $0\n";
 $options{'round-trip'} > 0 or die "--round-trip must be greater than 0\n";
 my %by_name = map { $_->{name} => $_ } @operations;
-@operations = map { $by_name{$_} // die "unknown operation $_\n" } split /,/, $options{only} if $options{only};
+@operations = map { $by_name{$_} // die "unknown operation $_\n" } split /,/, $options{only};
 my $round_trip_s = $options{'round-trip'} / 1000;
 alarm 0;
 
 # --- other clients -------------------------------------------------------
-
-my %running;
-my $owner = $$;
-END { kill 'KILL', keys %running if $$ == $owner; }
-
-sub start_clients
-{
-	my ($uri, $clients, @lines) = @_;
-	my $script = File::Temp->new;
-	print $script "$_\n" for @lines;
-	close $script or die "$script: $!\n";
-	my $pid = open my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', pg_program('pgbench'), '-n', '-c', $clients, '-T', 86400,
-		'--random-seed=rand', '-f', "$script", $uri or die "pgbench: $!\n";
-	$running{$pid} = { out => $out, script => $script };
-	return $pid;
-}
-
-sub stop_clients
-{
-	my (@pids) = @_;
-	kill 'ALRM', @pids;	# as when their time is over
-	for my $out (map { $_->{out} } delete @running{@pids})
-	{
-		my $text = do { local $/; <$out> } // '';
-		close $out or die "pgbench ended with status $?: $text\n";
-	}
-	return;
-}
 
 # Each rival has a row of its own, with a negative key
 sub start_rivals
@@ -98,7 +70,7 @@ sub start_rivals
 	my ($uri, $node, $tables) = @_;
 	my @pause = (sprintf('\set pause random(0, %d)', 2e6 * $round_trip_s), '\sleep :pause us');
 	return start_clients("$uri options='-c multimaster.read_consistency=local'", 2,
-		map { ("UPDATE $_ SET v = v + 1 WHERE id = -2 * $node - :client_id;", @pause) } @$tables);
+		script(map { ("UPDATE $_ SET v = v + 1 WHERE id = -2 * $node - :client_id;", @pause) } @$tables));
 }
 
 # --- one measurement -----------------------------------------------------
@@ -129,7 +101,7 @@ sub round_trips
 
 	mean_seconds($session, $operation, 0, 0);
 	sleep($operation->{rivals} ? WARM_S : FORGET_WRITERS_S);
-	my $near = mean_seconds($session, $operation, $options{seconds} / 10, 0);
+	my $near = mean_seconds($session, $operation, $options{seconds}, 0);
 	$system->{relay}->set_round_trip($options{'round-trip'});
 
 	# The pause lets the messages of the previous sample arrive
@@ -141,33 +113,34 @@ sub round_trips
 
 # --- the run -------------------------------------------------------------
 
-progress('creating the servers');
-my @settings = ('fsync=off', 'autovacuum=off');
-my $physical = physical($options{'round-trip'}, @settings);
-my $cluster = cluster($options{'round-trip'}, set => \@settings);
-for my $system ($physical, $cluster)
+sub prepare
 {
+	my ($system) = @_;
 	$system->{relay}->set_round_trip(0);
 	ask($system->{all}[0], "CREATE TABLE $_ (id int PRIMARY KEY, v int DEFAULT 0); INSERT INTO $_ SELECT generate_series(-10, " . ROWS . ')')
 		for @tables;
 	$system->{settle}->();
+	return $system;
 }
+
+progress('physical');
+my @settings = ('fsync=off', 'autovacuum=off');
+my $physical = prepare(physical($options{'round-trip'}, @settings));
 $_->{row} = [ $_->{title}, round_trips($physical, LEADER, $_) ] for @operations;
 
-# Leases come last, because a node keeps one for some seconds
-my @levels = qw(relaxed strict strict-leased);
+my @levels = split /,/, $options{levels};
 for my $level (@levels)
 {
 	progress($level);
-	ask($cluster->{all}[0], "SELECT mtm.set_consistency('$level')");
-	$cluster->{settle}->();
-	my @readers = map { start_clients($_, 1, select_row('item') . ';', '\sleep 500 ms') } @{ $cluster->{all} };
+	my $cluster = prepare(cluster($options{'round-trip'}, level => $level, set => \@settings));
+	my @readers = map { start_clients($_, 1, script(select_row('item') . ';', '\sleep 500 ms')) } @{ $cluster->{all} };
 	for my $operation (@operations)
 	{
 		push @{ $operation->{row} }, join ' / ', map { round_trips($cluster, $_, $operation) } LEADER, FOLLOWER;
 		die "the leader has changed\n" if ask($cluster->{all}[0], 'SELECT leader_id FROM mtm.status()') ne LEADER;
 	}
 	stop_clients(@readers);
+	$cluster->{destroy}->();
 }
 printf "Round trips of %g ms, on the leader / on a follower; %d s in all.\n", $options{'round-trip'}, time - $^T;
 print_table([ 'operation', 'physical', @levels ], map { $_->{row} } @operations);
