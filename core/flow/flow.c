@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * flow.c
- *		Estimates the members' apply work and derives a rate for writers.
+ *		Estimates the members' apply work, derives limits for writers, and meters commits.
  *
  * The rules are in flow.h.  tests/unit/test_flow.c runs this against a model.
  *
@@ -38,6 +38,16 @@
 #define SHARE_MS			1000
 /* A member with this part of the pacer's capacity counts as its equal */
 #define NEARLY_AS_FAST		0.85
+
+/* L7: seconds of the log applied per second.  No slowdown would help a hopeless member. */
+#define HOPELESS_SPEED		0.2
+#define SLOW_SPEED			1.7
+#define FAST_SPEED			2.2
+#define SLOWDOWN_STEP_MS	1000
+#define SLOWDOWN_STEPS		4
+#define MAX_DELAY_US		100000
+/* Unused credit is kept for this long, to make up for late wake-ups */
+#define BURST_MS			50
 
 #define MIN(a, b)	((a) < (b) ? (a) : (b))
 #define MAX(a, b)	((a) > (b) ? (a) : (b))
@@ -216,6 +226,32 @@ rate_for_equals(const struct flow *f, const struct flow_input *in, uint8_t pacer
 	return rate;
 }
 
+/* L7: a step up if any member is slow, a step down if all are fast */
+static void
+adjust_slowdown(struct flow *f, const struct flow_input *in, uint64_t now_ms)
+{
+	const int	step = MAX(in->max_slowdown / SLOWDOWN_STEPS, 1);
+	double		slowest = FAST_SPEED;
+
+	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS; id++)
+	{
+		const double gained_ms = (double) (f->catchup_lag_us[id] - in->catchup_lag_us[id]) / 1000;
+		double		speed = MAX(1 + gained_ms / (double) (now_ms - f->slowdown_ms), 0.001);
+
+		if (f->catchup_lag_us[id] == 0 || in->catchup_lag_us[id] == 0)
+			speed = 0;
+		else if (f->catchup_speed[id] > 0)	/* smooth it: entries are applied in batches */
+			speed = 0.6 * f->catchup_speed[id] + 0.4 * speed;
+		f->catchup_lag_us[id] = in->catchup_lag_us[id];
+		f->catchup_speed[id] = speed;
+		if (speed >= HOPELESS_SPEED)
+			slowest = MIN(slowest, speed);
+	}
+	f->slowdown += slowest < SLOW_SPEED ? step : slowest < FAST_SPEED ? 0 : -step;
+	f->slowdown = MIN(MAX(f->slowdown, 0), in->max_slowdown);
+	f->slowdown_ms = now_ms;
+}
+
 struct flow_decision
 flow_decide(struct flow *f, const struct flow_input *in, uint64_t now_ms)
 {
@@ -224,6 +260,12 @@ flow_decide(struct flow *f, const struct flow_input *in, uint64_t now_ms)
 	uint8_t		pacer;
 	double		share;
 	double		forgive_ms;
+
+	f->paused = in->max_lag_ms >= 0 && in->own_lag_ms > (uint64_t) in->max_lag_ms / (f->paused ? 2 : 1);
+	if (now_ms >= f->slowdown_ms + SLOWDOWN_STEP_MS)
+		adjust_slowdown(f, in, now_ms);
+	d.paused = f->paused;
+	d.slowdown = f->slowdown;
 
 	backlog_mark(&f->backlog, now_ms);
 	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS; id++)
@@ -267,4 +309,38 @@ flow_decide(struct flow *f, const struct flow_input *in, uint64_t now_ms)
 	if (d.forgive)
 		f->forgiven_ms = now_ms;
 	return d;
+}
+
+void
+flow_bucket_set(struct flow_bucket *b, const struct flow_decision *limits)
+{
+	if (b->limits.pacer == 0 || (limits->forgive && b->credit < 0))
+		b->credit = 0;
+	b->limits = *limits;
+}
+
+void
+flow_bucket_refill(struct flow_bucket *b, double elapsed_ms)
+{
+	b->credit = MIN(b->credit + b->limits.rate * elapsed_ms, b->limits.rate * BURST_MS);
+}
+
+int
+flow_bucket_take(struct flow_bucket *b, uint32_t weight)
+{
+	const bool	paced = b->limits.pacer != 0 && weight != FLOW_UNPACED;
+
+	if (b->limits.paused || (paced && b->limits.rate == 0))
+		return FLOW_RETRY_MS;
+	if (paced && b->credit < 0)
+		return (int) MIN(1 - b->credit / b->limits.rate, FLOW_RETRY_MS);
+	if (paced)
+		b->credit -= weight;
+	return 0;
+}
+
+int64_t
+flow_delay_owed(int slowdown, int64_t owed_us, int64_t worked_us)
+{
+	return MIN(owed_us + MAX(worked_us, 0) * slowdown / (100 - slowdown), MAX_DELAY_US);
 }

@@ -6,6 +6,9 @@
  * Every node decides for itself, from its own log and the members' status
  * messages.  The leader has no part in it, so a failover loses no state.
  *
+ * flow_decide() sets three limits: the pace of a majority (L1 to L5), a pause (L6) and
+ * a slowdown (L7).  A commit waits for the strictest of them, not for their sum.
+ *
  * L1. A member's work left is the weight of its backlog (backlog.h) times the
  *	   measured cost of its applier.  The age of the backlog would not do: five
  *	   seconds of many sessions can be minutes of work for one applier.
@@ -16,7 +19,12 @@
  *	   and counts only in place of a node that is not online.
  * L4. The rate is that member's capacity times a factor that falls continuously
  *	   with its pressure and never reaches zero.  Nodes that write share the rate.
- * L5. Writers are stopped only when that member's log is nearly full.
+ * L5. That member stops writers only when its log is nearly full.
+ * L6. The rate is also zero from when this node's own lag exceeds the time limit until
+ *	   it has fallen to half of that.
+ * L7. While a member catches up too slowly, each session gives up a percentage of its
+ *	   own rate.  No majority needs that member, so it must not stop anybody, as a shared
+ *	   rate would after a large transaction.
  *
  *-------------------------------------------------------------------------
  */
@@ -47,6 +55,9 @@ struct flow_input
 	unsigned	voters;			/* including this node and absent ones */
 	int			max_lag_ms;		/* negative: only bytes count */
 	bool		waited;			/* a session has waited since the last call */
+	uint64_t	own_lag_ms;		/* L6; 0 unless this node is online */
+	int			max_slowdown;	/* L7: percent, below 100 */
+	int64_t		catchup_lag_us[RAFT_MAX_MEMBERS + 1];	/* 0 unless it is catching up */
 	struct flow_report report[RAFT_MAX_MEMBERS + 1];
 };
 
@@ -84,17 +95,42 @@ struct flow
 	uint64_t	decided_ms;
 	uint64_t	needed_ms;		/* when throttling was last of use */
 	uint64_t	forgiven_ms;
+	bool		paused;
+	int			slowdown;
+	uint64_t	slowdown_ms;	/* when it was last adjusted, and the members at that time: */
+	int64_t		catchup_lag_us[RAFT_MAX_MEMBERS + 1];
+	double		catchup_speed[RAFT_MAX_MEMBERS + 1];	/* 0: not known */
 };
 
 struct flow_decision
 {
-	uint8_t		pacer;			/* L3; 0: no throttling, and the rest is unused */
+	uint8_t		pacer;			/* L3; 0: none, and the next two are unused */
 	double		rate;			/* weight per millisecond; 0: stopped (L5) */
 	bool		forgive;		/* cancel the debt of the last transaction admitted */
+	bool		paused;			/* L6 */
+	int			slowdown;		/* L7: percent */
 };
+
+/* A token bucket.  It admits while the credit is not negative, so size keeps no transaction out. */
+struct flow_bucket
+{
+	struct flow_decision limits;
+	double		credit;
+};
+
+/* As a weight: not subject to the pace of the majority */
+#define FLOW_UNPACED	UINT32_MAX
+#define FLOW_RETRY_MS	1000
 
 extern void flow_init(struct flow *f, uint64_t index);
 /* Call several times per delay_ms, after backlog_add() for what was committed */
 extern struct flow_decision flow_decide(struct flow *f, const struct flow_input *in, uint64_t now_ms);
+
+extern void flow_bucket_set(struct flow_bucket *b, const struct flow_decision *limits);
+extern void flow_bucket_refill(struct flow_bucket *b, double elapsed_ms);
+/* Charges the weight and returns 0, or returns the milliseconds after which to try again */
+extern int	flow_bucket_take(struct flow_bucket *b, uint32_t weight);
+/* L7: the delay that a session owes after it has worked for another worked_us */
+extern int64_t flow_delay_owed(int slowdown, int64_t owed_us, int64_t worked_us);
 
 #endif							/* FLOW_H */

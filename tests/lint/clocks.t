@@ -10,7 +10,7 @@ use Test::More;
 
 my %expected = (
 	'admin/diagnosis/members.c' => [ 1, 'since a time that is shown' ],
-	'admin/functions/progress.c' => [ 2, 'shown' ],
+	'admin/functions/progress.c' => [ 1, 'shown' ],
 	'async/ddl_agreement/members.c' => [ 1, 'stored' ],
 	'replication/changes/clear.c' => [ 4, "another process's waitStart; two timeouts for which the pulse stands in" ],
 	'replication/changes/merge_wait.c' => [ 1, "another process's waitStart; shown" ],
@@ -40,8 +40,7 @@ my %expected = (
 	'locks/manager/local_waits.c' => [ 1, "another process's waitStart" ],
 	'locks/manager/lockers.c' => [ 1, 'shown' ],
 	'locks/tables/proxy.c' => [ 2, "the only way to interrupt a lock wait; the session's own wait has a limit" ],
-	'replication/commit/flow.c' => [ 1, 'shown' ],
-	'replication/commit/make_way.c' => [ 1, "since a transaction's start; the pause has a limit" ],
+	'replication/commit/throttle.c' => [ 2, "shown; since a transaction's start, for a delay that has a limit" ],
 	'base/util/waits.c' => [ 3, "resumes PostgreSQL's own statement_timeout" ],
 	'admin/verify/record.c' => [ 1, 'shown; ordered by a logical clock' ],
 	'admin/verify/verifier_launch.c' => [ 1, 'an interval that spans restarts' ],

@@ -29,12 +29,16 @@ static struct node
 	double		offered;		/* transactions per second */
 	double		speed;			/* of its applier; 1 is normal */
 	bool		down, referee, catching_up, old_release;
+	uint64_t	own_lag_ms;
+	double		catchup_speed;	/* seconds of the log per second; 0: it reports no lag */
 
 	struct flow flow;
 	struct flow_decision decision;
+	struct flow_bucket bucket;
 	struct flow_report report;
-	double		ready, credit, spent_ms, work_ms;
+	double		ready, spent_ms, work_ms;
 	uint64_t	applied, apply_us;
+	int64_t		gained_us;
 	bool		waited;
 
 	/* results of the last run() */
@@ -84,18 +88,16 @@ write_for_a_ms(uint8_t id)
 
 	if (n->ready < 1)
 		n->ready += n->offered / 1000;
-	if (n->credit < 0)
-		n->credit += n->decision.rate;
+	flow_bucket_refill(&n->bucket, 1);
 	for (; n->ready >= 1; n->ready--)
 	{
 		const struct kind *k = rare_every != 0 && (last + 1) % rare_every == 0 ? &rare : &usual;
 
-		if (n->decision.pacer != 0 && (n->credit < 0 || n->decision.rate == 0))
+		if (flow_bucket_take(&n->bucket, backlog_weight(k->bytes)) > 0)
 		{
-			n->waited = true;
+			n->waited |= !n->decision.paused;
 			return;
 		}
-		n->credit = n->decision.pacer != 0 ? n->credit - backlog_weight(k->bytes) : 0;
 		assert_true(++last < MAX_ENTRIES);
 		entry[last].origin = id;
 		entry[last].cost_ms = k->cost_ms;
@@ -115,6 +117,7 @@ apply_for_a_ms(uint8_t id)
 {
 	struct node *n = &node[id];
 
+	n->gained_us += 1000 * (n->catchup_speed - 1);
 	for (n->spent_ms += n->speed; n->applied < last; n->applied++)
 	{
 		double		cost = entry[n->applied + 1].origin == id ? 0 : entry[n->applied + 1].cost_ms;
@@ -134,16 +137,18 @@ decide(uint8_t id)
 	struct node *n = &node[id];
 	struct flow_input in = {.self = id,.voters = n_nodes,.max_lag_ms = max_lag_ms,.waited = n->waited};
 
+	in.own_lag_ms = n->own_lag_ms;
+	in.max_slowdown = 30;
 	for (unsigned i = 1; i <= n_nodes; i++)
 	{
+		in.catchup_lag_us[i] = node[i].catchup_speed > 0 ? 1000000000 - node[i].gained_us : 0;
 		in.report[i] = node[i].report;
 		in.report[i].present &= i != id;
 		in.report[i].log_used = (double) (entry[last].end - entry[node[i].report.applied].end) / max_log;
 	}
 	n->decision = flow_decide(&n->flow, &in, now);
 	n->waited = false;
-	if (n->decision.forgive)
-		n->credit = 0;
+	flow_bucket_set(&n->bucket, &n->decision);
 }
 
 static void
@@ -341,6 +346,109 @@ test_old_release(void **state)
 	assert_paced(100, 2);
 }
 
+static unsigned
+commits_at_lag(uint64_t lag_ms)
+{
+	node[1].own_lag_ms = lag_ms;
+	run(1);
+	run(2);
+	return node[1].commits;
+}
+
+static void
+test_pause(void **state)
+{
+	begin(3, 300);
+	assert_paced(100, 2);
+	assert_true(commits_at_lag(MAX_LAG_MS) > 0);
+	assert_int_equal(commits_at_lag(MAX_LAG_MS + 1), 0);
+	assert_int_equal(commits_at_lag(MAX_LAG_MS / 2 + 1), 0);
+	assert_true(commits_at_lag(MAX_LAG_MS / 2) > 0);
+	assert_paced(100, 2);
+	assert_int_equal(commits_at_lag(10 * MAX_LAG_MS), 0);
+	max_lag_ms = -1;
+	assert_true(commits_at_lag(10 * MAX_LAG_MS) > 0);
+}
+
+static void
+test_slowdown(void **state)
+{
+	/* the speeds of two returning nodes, and the percentage; each row starts from the one before */
+	static const double steps[][3] = {
+		{2, 0, 0}, {1.5, 0, 30}, {2, 0, 30}, {3, 0, 0}, {3, 0.5, 30}, {3, 0.1, 0}, {1, 0.1, 30}, {0, 0, 0}
+	};
+
+	begin(5, 50);
+	for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++)
+	{
+		node[4].catchup_speed = steps[i][0];
+		node[5].catchup_speed = steps[i][1];
+		assert_not_paced();
+		assert_int_equal(node[1].decision.slowdown, (int) steps[i][2]);
+	}
+	/* a transaction of an hour, and a clock that was set back */
+	assert_int_equal(flow_delay_owed(90, 0, INT64_C(3600000000)), 100000);
+	assert_int_equal(flow_delay_owed(30, 0, -1000000), 0);
+}
+
+/* Commits per second of a session that works for 10 ms on each, and sleeps as long as it is told to */
+static double
+session_rate(const struct flow_decision *limits, uint32_t weight)
+{
+	struct flow_bucket bucket = {0};
+	unsigned	commits = 0;
+	double		earliest = 0;
+
+	flow_bucket_set(&bucket, limits);
+	for (double ms = 0, step; ms < 100000; ms += step)
+	{
+		if ((step = flow_bucket_take(&bucket, weight)) == 0)
+		{
+			commits++;
+			step = (earliest > ms ? earliest - ms : 0) + 10;
+			earliest = ms + step + flow_delay_owed(limits->slowdown, 0, 10000) / 1000.0;
+		}
+		flow_bucket_refill(&bucket, step);
+	}
+	return commits / 100.0;
+}
+
+static void
+test_strictest_limit_wins(void **state)
+{
+	/* pace: commits per second that the majority allows; negative if it sets none */
+	for (int pace = -20; pace <= 140; pace += 20)
+	{
+		for (int slowdown = 0; slowdown <= 90; slowdown += 15)
+		{
+			struct flow_decision limits = {.pacer = pace < 0 ? 0 : 2,.rate = pace < 0 ? 0 : pace,.slowdown = slowdown};
+			const int	own = 100 - slowdown;
+			const int	lowest = pace >= 0 && pace < own ? pace : own;
+
+			assert_float_equal(session_rate(&limits, 1000), lowest, lowest / 100.0);
+			assert_float_equal(session_rate(&limits, FLOW_UNPACED), own, own / 100.0);
+			limits.paused = true;
+			assert_true(session_rate(&limits, 1000) == 0 && session_rate(&limits, FLOW_UNPACED) == 0);
+		}
+	}
+}
+
+/* A pause neither saves up a burst nor cancels a debt */
+static void
+test_credit_across_a_pause(void **state)
+{
+	const struct flow_decision paced = {.pacer = 2,.rate = 1}, paused = {.pacer = 2,.rate = 1,.paused = true};
+	struct flow_bucket bucket = {0};
+
+	flow_bucket_set(&bucket, &paused);
+	flow_bucket_refill(&bucket, 60000);
+	flow_bucket_set(&bucket, &paced);
+	assert_int_equal(flow_bucket_take(&bucket, 500), 0);
+	flow_bucket_set(&bucket, &paused);
+	flow_bucket_set(&bucket, &paced);
+	assert_in_range(flow_bucket_take(&bucket, 1), 400, 501);
+}
+
 int
 main(void)
 {
@@ -354,6 +462,10 @@ main(void)
 		cmocka_unit_test(test_mixed_transactions),
 		cmocka_unit_test(test_bytes),
 		cmocka_unit_test(test_old_release),
+		cmocka_unit_test(test_pause),
+		cmocka_unit_test(test_slowdown),
+		cmocka_unit_test(test_strictest_limit_wins),
+		cmocka_unit_test(test_credit_across_a_pause),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -182,7 +182,7 @@ mtm_database_is_stuck(uint64 now_ms)
 {
 	mtm_watchdog_tick(now_ms);
 	return mtm_stuck_log_full(mtm_disk_full_ms(now_ms)) || mtm_watchdog_is_stuck() ||
-		(mtm_stuck_too_long() && mtm_turn->flow.lag_ms >= (uint64) mtm_apply_error_timeout * 1000);
+		(mtm_stuck_too_long() && mtm_turn->lag_ms >= (uint64) mtm_apply_error_timeout * 1000);
 }
 
 int
@@ -381,8 +381,7 @@ mtm_database_end(void)
 {
 	mtm_writer_give_up();
 	mtm_read_lease_end();
-	mtm_flow_control(false, 0);
-	mtm_make_way_end();
+	mtm_turn->lag_ms = 0;
 	mtm_throttle_end();
 	mtm_in_doubt_end();
 }
@@ -610,7 +609,6 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_window_resize(now_ms);
 	mtm_writer_tick(order, now_ms);
 	mtm_read_lease_tick(order, now_ms);
-	mtm_make_way_decide(order, now_ms);
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);
 	mtm_launcher_tick(now_ms);
@@ -745,9 +743,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	SpinLockRelease(&mtm_turn->mutex);
 	if (local->applied < raft_commit(order_raft(order)) && last_commit_time != 0)
 		local->apply_lag_us = Max(GetCurrentTimestamp() - last_commit_time, 0);
-	mtm_flow_control(local->state == ORDER_NODE_ONLINE,
-					 mtm_progress_lag_ms(&lag, mtm_lease_clock_ms(), local->applied,
-										 mtm_progress_target(order)));
+	mtm_turn->lag_ms = mtm_progress_lag_ms(&lag, mtm_lease_clock_ms(), local->applied, mtm_progress_target(order));
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);
 	local->figures.table_lockers = mtm_lockers_nodes();

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmServer qw(pg_program);
 use Test::More;
-use Time::HiRes qw(sleep);
+use Time::HiRes qw(sleep time);
 
 my $AWAY = 3;
 my $c = MtmCluster->new;
@@ -75,6 +75,12 @@ is(slowdown(1), 0, 'nobody pauses for a node that is not there');
 $c->start($AWAY);
 slowdown_becomes($_, 30, "clients of node $_ pause while it catches up too slowly") for 1, 2;
 isnt($c->status_of($AWAY), 'online', 'it is not online');
+
+my $s = $c->session(1);
+$s->query('INSERT INTO t (v) SELECT 2 FROM pg_sleep(0.5)');
+my $began = time;
+$s->query('INSERT INTO t (v) VALUES (2)');
+cmp_ok(time - $began, '>', 0.09, 'the commit after a long transaction is delayed');
 
 $c->query(2, "ALTER SYSTEM SET multimaster.catchup_slowdown = 0");
 $c->query(2, 'SELECT pg_reload_conf()');

@@ -89,36 +89,29 @@ Datum
 mtm_flow_control_state(PG_FUNCTION_ARGS)
 {
 	MtmRow		row;
-	MtmFlow    *flow;
-	bool		closed;
-	int64		paused_us;
+	MtmThrottleStats stats;
 
 	mtm_require_loaded();
 	mtm_row_begin(&row, fcinfo);
-	flow = &mtm_turn->flow;
+	stats = mtm_throttle_stats();
 
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-	closed = flow->closed;
-	paused_us = flow->paused_us;
-	if (closed)
-	{
-		paused_us += Max(GetCurrentTimestamp() - flow->closed_at, 0);
-		mtm_row_set(&row, "paused_since", TimestampTzGetDatum(flow->closed_at));
-	}
-	mtm_row_bigint(&row, "pauses", flow->pauses);
 	mtm_row_bigint(&row, "log_bytes", mtm_shared->log_bytes);
 	LWLockRelease(mtm_shared->status_lock);
 
 	mtm_row_bool(&row, "enabled", mtm_max_apply_lag >= 0);
 	if (mtm_max_apply_lag >= 0)
 		mtm_row_interval(&row, "max_apply_lag", (int64) mtm_max_apply_lag * 1000);
-	mtm_row_interval(&row, "apply_lag", (int64) flow->lag_ms * 1000);
-	mtm_row_bool(&row, "paused", closed);
-	mtm_row_int(&row, "waiting", (int32) pg_atomic_read_u32(&flow->waiting));
-	mtm_row_interval(&row, "paused_time", paused_us);
-	mtm_row_bigint(&row, "transactions_held", (int64) pg_atomic_read_u64(&flow->held));
+	mtm_row_interval(&row, "apply_lag", (int64) mtm_turn->lag_ms * 1000);
+	mtm_row_bool(&row, "paused", stats.paused);
+	if (stats.paused)
+		mtm_row_set(&row, "paused_since", TimestampTzGetDatum(stats.paused_since));
+	mtm_row_bigint(&row, "pauses", (int64) stats.pauses);
+	mtm_row_int(&row, "waiting", (int32) stats.pause_waiting);
+	mtm_row_interval(&row, "paused_time", stats.paused_us);
+	mtm_row_bigint(&row, "transactions_held", (int64) stats.pause_waits);
 	mtm_row_bigint(&row, "max_log_bytes", (int64) mtm_max_log_size * 1024 * 1024);
-	mtm_row_int(&row, "catchup_slowdown", (int32) pg_atomic_read_u32(&flow->slowdown_percent));
+	mtm_row_int(&row, "catchup_slowdown", stats.slowdown);
 	return mtm_row_result(&row);
 }
 

@@ -8,7 +8,7 @@
  * says so (ORDER_NODE_STUCK) and serves nobody, until the applier gets further.
  *
  * K1. An applier that needs long for a transaction, or waits for a process that is working, is slow
- *	   (commit/flow.c), not stuck.
+ *	   (commit/throttle.h), not stuck.
  * K2. What counts is the time since the first failure at the same place, not how
  *	   often it was tried: a single attempt may take minutes.
  * K3. An applier that cannot start, or ends, has failed as well.

@@ -45,10 +45,6 @@ init_memory(void *memory)
 	pg_atomic_init_u32(&t->may_stream, 0);
 	pg_atomic_init_u32(&t->group.room, 0);
 	SpinLockInit(&t->group.mutex);
-	pg_atomic_init_u32(&t->flow.waiting, 0);
-	pg_atomic_init_u64(&t->flow.held, 0);
-	pg_atomic_init_u32(&t->flow.slowdown_percent, 0);
-	ConditionVariableInit(&t->flow.opened);
 	pg_atomic_init_u64(&t->applied_all, 0);
 	ConditionVariableInit(&t->applied_all_cv);
 	pg_atomic_init_u64(&t->early_all, 0);

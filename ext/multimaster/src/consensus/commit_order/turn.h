@@ -93,20 +93,6 @@ typedef struct MtmReadSlot
 	uint64		ctx;
 } MtmReadSlot;
 
-/* Flow control (commit/flow.c).  Written by the worker, with status_lock where not read without. */
-typedef struct MtmFlow
-{
-	volatile bool closed;		/* commits of this node wait; read without lock */
-	volatile uint64 lag_ms;		/* read without lock */
-	TimestampTz closed_at;		/* last time */
-	uint64		pauses;
-	int64		paused_us;		/* of the pauses that are over */
-	pg_atomic_uint32 waiting;	/* backends */
-	pg_atomic_uint64 held;		/* transactions that ever waited */
-	pg_atomic_uint32 slowdown_percent;	/* for who catches up (commit/make_way.c) */
-	ConditionVariable opened;
-} MtmFlow;
-
 /* Group commit (group.c) */
 typedef struct MtmGroup
 {
@@ -154,7 +140,7 @@ typedef struct MtmTurn
 	pg_atomic_uint32 may_stream;
 
 	MtmGroup	group;
-	MtmFlow		flow;
+	volatile uint64 lag_ms;		/* age of the oldest unapplied entry; written by the worker */
 
 	/* Everything up to here is applied on all online members: for
 	 * commit_wait = all.  Waiters sleep on applied_all_cv. */

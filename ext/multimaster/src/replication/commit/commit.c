@@ -118,11 +118,8 @@ mtm_commit_check(void)
 	mtm_require_writable();
 	mtm_statement_timer_resume();	/* C3 */
 	(void) mtm_in_doubt_check_serializable(true, true);
-	mtm_flow_wait();
-	mtm_make_way_wait();
 	/* the work of a prepared transaction was charged at PREPARE, and its end releases locks */
-	if (!(mtm_two_phase_flags() & WIRE_TXN_FINISH))
-		mtm_throttle_commit(mtm_writeset_size());
+	mtm_throttle_commit(mtm_writeset_size(), !(mtm_two_phase_flags() & WIRE_TXN_FINISH));
 	mtm_group_note_commit();
 	if (mtm_txn_doomed())
 		mtm_doom_raise();
@@ -262,7 +259,7 @@ mtm_commit_done(XLogRecPtr lsn)
 	mtm_after_commit_begin(turn_index, lsn);
 	RESUME_INTERRUPTS();
 	mtm_count_commit();
-	mtm_make_way_note();
+	mtm_throttle_committed();
 	mtm_latency_count(&commit_began, &turn_came);
 }
 
@@ -355,5 +352,6 @@ mtm_commit_init(void)
 	mtm_trial_wait_init();
 	mtm_ship_init();
 	mtm_recheck_init();
-	mtm_flow_init();
+	mtm_throttle_init();
+	mtm_throttle_rate_init();
 }

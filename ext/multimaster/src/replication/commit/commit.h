@@ -146,27 +146,6 @@ extern bool mtm_streaming_end(void);
 /* Worker.  kept_bytes: of the log, for fragments that wait for their entry */
 extern void mtm_streaming_watch(uint64 now_ms, uint64 (*kept_bytes) (void));
 
-/* ---- commits that are held back (flow.c, make_way.c) ---- */
-
-/* Backend, before it proposes: sleep while the node is too far behind */
-extern void mtm_flow_wait(void);
-/* ... and pause for what its earlier transactions owe to one that catches up */
-extern void mtm_make_way_wait(void);
-/* Backend, in the commit: note what this transaction owes.  Raises nothing. */
-extern void mtm_make_way_note(void);
-
-/* Worker: how far behind is this node?  Not online: nobody is held. */
-extern void mtm_flow_control(bool online, uint64 lag_ms);
-/* Worker, each turn of its loop: by how much are clients to be slowed down? */
-extern void mtm_make_way_decide(const struct order *order, uint64 now_ms);
-/* Worker, at its end: nobody is */
-extern void mtm_make_way_end(void);
-
-extern int	mtm_catchup_slowdown;		/* percent */
-extern int	mtm_max_apply_lag;			/* ms; -1: no flow control */
-
-extern void mtm_flow_init(void);
-
 /* Applier: it is about to apply a transaction of this node, whose session has left */
 extern void mtm_recheck_note_replay(uint64 index);
 

@@ -272,7 +272,7 @@ mtm_ship_may_stream(void)
 	return stream_inserts && ActivePortal != NULL &&
 		(ActivePortal->commandTag == CMDTAG_COPY || ActivePortal->commandTag == CMDTAG_INSERT) &&
 		!IsTransactionBlock() && !IsSubTransaction() && !mtm_writeset_has_ddl() && !mtm_writeset_has_more_than_rows() &&
-		!mtm_turn->flow.closed && !mtm_throttle_is_active();
+		!mtm_throttle_is_active();
 }
 
 /* Is what was sent still the beginning of the write set? */

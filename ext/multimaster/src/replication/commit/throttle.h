@@ -1,11 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * throttle.h
- *		Writers go at the pace of a majority's appliers.
+ *		Flow control: commits wait in one place, so that the appliers can keep up.
  *
- *	 core/flow			computes the rate
+ *	 core/flow			computes the limits
  *	 throttle_rate.c	gives it its input, in the applier and the consensus worker
- *	 throttle.c			makes sessions keep to it
+ *	 throttle.c			makes sessions keep to them
  *
  *-------------------------------------------------------------------------
  */
@@ -19,18 +19,31 @@ struct log_store;
 
 /* ---- throttle.c ---- */
 
+/* Totals are since the server started.  During a pause, all waiting is attributed to the pause. */
 typedef struct MtmThrottleStats
 {
+	/* the pace of the majority: mtm.stat_throttle */
 	bool		stopped;		/* the pacer's log is nearly full */
 	uint32		waiting;		/* sessions */
-	uint64		waits;			/* since the server started */
-	uint64		wait_us;		/* of the waits that have ended */
+	uint64		waits;
+	uint64		wait_us;
+	/* the other limits: mtm.flow_control */
+	bool		paused;
+	TimestampTz paused_since;
+	uint64		pauses;
+	int64		paused_us;
+	uint32		pause_waiting;
+	uint64		pause_waits;
+	int			slowdown;		/* percent */
 } MtmThrottleStats;
 
 /* Backend: wait until changes of this size may be proposed.  May raise 40001 or be cancelled */
-extern void mtm_throttle_commit(uint64 bytes);
+extern void mtm_throttle_commit(uint64 bytes, bool paced);
 /* The same before each fragment that COMMIT sends */
 extern void mtm_throttle_fragment(void);
+/* After the commit: note the delay that the next one owes.  Raises no error */
+extern void mtm_throttle_committed(void);
+/* Are commits paced or paused? */
 extern bool mtm_throttle_is_active(void);
 extern MtmThrottleStats mtm_throttle_stats(void);
 /* Consensus worker */
@@ -38,6 +51,8 @@ extern void mtm_throttle_set(const struct flow_decision *decision);
 extern void mtm_throttle_init(void);
 
 /* ---- throttle_rate.c ---- */
+
+extern int	mtm_max_apply_lag;	/* ms; -1: no limit */
 
 /* Applier: it begins to work; it has processed the log up to index */
 extern void mtm_throttle_apply_begins(void);

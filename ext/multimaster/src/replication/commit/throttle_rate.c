@@ -4,14 +4,15 @@
  *		Connects flow control (core/flow) to the applier and the consensus worker.
  *
  * The applier counts its working time, which the worker sends to the other members
- * with its status.  From their reports the worker computes the rate for this node's
- * sessions.  Nobody is throttled while the worker is gone or the node is not online:
+ * with its status.  From their reports the worker computes the limits for this node's
+ * sessions.  Nobody is queued while the worker is gone or the node is not online:
  * commits are refused then, and should be told so at once.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "utils/guc.h"
 #include "utils/memutils.h"
 
 #include "consensus/raft_log/log.h"
@@ -19,6 +20,7 @@
 #include "commit.h"
 
 int			mtm_max_apply_lag;
+static int	catchup_slowdown;
 
 #define DECIDE_MS			20
 /* Progress is reported this often whatever the heartbeat, and sooner with a backlog */
@@ -122,15 +124,22 @@ report_of(const struct wire_status *says, bool referee, struct log_store *store)
 static void
 collect_reports(struct flow_input *in, const struct order *order, struct log_store *store)
 {
+	const bool	online = mtm_shared->node_state == ORDER_NODE_ONLINE;
+
+	in->own_lag_ms = online ? mtm_turn->lag_ms : 0;
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
 		const MtmMemberStatus *m = &mtm_shared->member[id];
+		const struct order_peer *peer = order_peer(order, id);
 
-		if (m->id == 0 || m->kind == RAFT_LEARNER)
+		if (m->id != 0 && id != in->self && peer->up && peer->known &&
+			(peer->status.state == ORDER_NODE_RECOVERY || peer->status.state == ORDER_NODE_CATCHUP))
+			in->catchup_lag_us[id] = Max(peer->status.apply_lag_us, 0);
+		if (!online || m->id == 0 || m->kind == RAFT_LEARNER)
 			continue;
 		in->voters++;
 		if (id != in->self && m->connected && m->status_known && m->state != ORDER_NODE_DISABLED)
-			in->report[id] = report_of(&order_peer(order, id)->status, m->referee, store);
+			in->report[id] = report_of(&peer->status, m->referee, store);
 	}
 }
 
@@ -141,7 +150,7 @@ report_progress(struct order *order, uint64 now_ms)
 	static bool was_behind = false;
 	const MtmMemberStatus *self = &mtm_shared->member[mtm_shared->my_id];
 	uint64		index = Max(self->applied, self->figures.apply_index);
-	bool		behind = mtm_turn->flow.lag_ms >= REPORT_BEHIND_MS;
+	bool		behind = mtm_turn->lag_ms >= REPORT_BEHIND_MS;
 	int			period_ms = behind || was_behind ? REPORT_BEHIND_MS : REPORT_MS;
 
 	if (index == reported_index || period_ms >= mtm_heartbeat_send_timeout || now_ms < reported_ms + period_ms)
@@ -166,6 +175,21 @@ log_throttling(int pacer, uint64 now_ms)
 					   (unsigned long long) (mtm_shared->member[pacer].lag_bytes / 1024),
 					   flow->member[pacer].work_ms / 1000),
 			 errhint("See mtm.stat_throttle.")));
+}
+
+static void
+log_pause(uint64 now_ms)
+{
+	static uint64 next_ms = 0;
+
+	if (now_ms < next_ms)
+		return;
+	next_ms = now_ms + LOG_PERIOD_MS;
+	ereport(LOG,
+			(errmsg("commits on this node are throttled: it is %llu ms behind the cluster",
+					(unsigned long long) mtm_turn->lag_ms),
+			 errdetail("The limit is multimaster.max_apply_lag (%d ms).", mtm_max_apply_lag),
+			 errhint("See mtm.flow_control.")));
 }
 
 /* members is NULL if there are no estimates */
@@ -201,15 +225,17 @@ decide(const struct order *order, struct log_store *store, uint64 now_ms)
 	struct flow_input in = {
 		.self = mtm_shared->my_id,
 		.max_lag_ms = mtm_max_apply_lag,
+		.max_slowdown = catchup_slowdown,
 		.waited = stats.waiting > 0 || stats.waits != waits_before
 	};
 	struct flow_decision decision;
 
 	waits_before = stats.waits;
-	if (mtm_shared->node_state == ORDER_NODE_ONLINE)
-		collect_reports(&in, order, store);
+	collect_reports(&in, order, store);
 	decision = flow_decide(flow, &in, now_ms);
 	mtm_throttle_set(&decision);
+	if (decision.paused && !stats.paused)
+		log_pause(now_ms);
 
 	/* a limit that no session reaches is not worth anybody's attention */
 	if (decision.pacer != 0 && (in.waited || decision.rate == 0))
@@ -236,7 +262,8 @@ mtm_throttle_next_due(void)
 {
 	if (flow == NULL)
 		return PG_UINT64_MAX;
-	if (flow->throttling || (mtm_heartbeat_send_timeout > REPORT_MS && reported_index < flow->backlog.end.index))
+	if (flow->throttling || flow->paused || (mtm_max_apply_lag >= 0 && mtm_turn->lag_ms > (uint64) mtm_max_apply_lag) ||
+		(mtm_heartbeat_send_timeout > REPORT_MS && reported_index < flow->backlog.end.index))
 		return flow->decided_ms + REPORT_BEHIND_MS;
 	return PG_UINT64_MAX;
 }
@@ -296,4 +323,14 @@ void
 mtm_throttle_rate_init(void)
 {
 	mtm_shared_area_add("multimaster throttle rate", sizeof(RateShared), 0, init_memory);
+	DefineCustomIntVariable("multimaster.catchup_slowdown",
+							"Sets the percentage by which writes on this node may be throttled to let another node catch up.",
+							"Writes are throttled only if that node would otherwise take too long.",
+							&catchup_slowdown,
+							30, 0, 90, PGC_SIGHUP, 0, NULL, NULL, NULL);
+	DefineCustomIntVariable("multimaster.max_apply_lag",
+							"Limit for the apply lag of this node and of a majority, enforced by delaying commits.",
+							"With -1, commits are delayed only to stay within multimaster.max_log_size.",
+							&mtm_max_apply_lag,
+							5000, -1, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 }
