@@ -44,7 +44,7 @@
 #include "early_private.h"
 #include "parallel_private.h"
 
-/* Until it ends nobody sees progress, not those who go by its speed either (make_way.c) */
+/* Until it ends nobody sees progress, not those who go by its speed either (core/flow) */
 #define BATCH_MAX_MS		250
 /* An entry of this size gains nothing from company */
 #define ALONE_BYTES			(256 * 1024)
