@@ -117,6 +117,8 @@ sub measure
 
 	unlink $slow or die "$slow: $!";
 	write_file('+<', "$dir/clock", pack('q', 0));
+	# The node has gone offline if its applier was paused for long
+	$c->wait_online(120) or die "node 3 does not return\n";
 	$c->sync;
 	return (sum(@busy) / @busy, ($after[0] - $before[0]) / ($after[1] - $before[1]));
 }
