@@ -1,8 +1,8 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								all PARTS (18 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
-#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (22 minutes)
+#	make bench								all PARTS (19 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
+#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (23 minutes)
 #	make bench PARTS="slow trips"			only these.  The tables of each part are kept in build/bench.
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
 #	make workloads							application workloads and apply capacity

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # What it costs a standard cluster if its clients write to four databases instead of one.
 #
-#	databases.pl [--seconds 5] [--backlog 15] [--rounds 3] [--round-trip 1] [--pgbin PGBIN]
+#	databases.pl [--seconds 5] [--backlog 25] [--rounds 3] [--round-trip 1] [--pgbin PGBIN]
 #
 #	throughput	Sixteen clients run pgbench -N on the leader for --seconds, in one database and in four.  The time
 #				includes the wait until all nodes have applied everything.
@@ -25,14 +25,15 @@ use Time::HiRes qw(time);
 
 use constant { CLIENTS => 16, LEADER => 1, SERIAL => 2, PARALLEL => 3 };
 
-my %options = (seconds => 5, backlog => 15, rounds => 3, 'round-trip' => 1);
+my %options = (seconds => 5, backlog => 25, rounds => 3, 'round-trip' => 1);
 GetOptions(\%options, 'seconds=i', 'backlog=i', 'rounds=i', 'round-trip=f', 'pgbin=s') && !@ARGV or die "usage: see the beginning of $0\n";
 $options{$_} > 0 or die "--$_ must be at least 1\n" for qw(seconds backlog rounds);
 alarm 0;
 
 progress('creating the servers');
 my $system = cluster($options{'round-trip'}, pgbin => $options{pgbin},
-	set => [qw(shared_buffers=256MB max_wal_size=8GB checkpoint_timeout=1d autovacuum=off multimaster.max_online_lag=-1)]);
+	set => [qw(shared_buffers=256MB max_wal_size=8GB checkpoint_timeout=1d autovacuum=off multimaster.max_online_lag=-1
+		multimaster.apply_error_timeout=-1)]);
 my $cluster = $system->{cluster};
 my $leader = $cluster->uri(LEADER);
 my @databases = map { on_tcp($_) } $leader, map { add_database($system, "d$_") } 1 .. 3;

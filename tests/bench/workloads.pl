@@ -71,7 +71,7 @@ my %system = (physical => physical($options{'round-trip'}, @settings));
 for my $name (@clusters)
 {
 	$system{$name} = cluster($options{'round-trip'}, $name eq 'previous' ? (level => $levels[0], pgbin => $options{previous}) : (level => $name),
-		set => [ @settings, "multimaster.apply_workers=$options{workers}", 'multimaster.max_online_lag=-1' ]);
+		set => [ @settings, "multimaster.apply_workers=$options{workers}", 'multimaster.max_online_lag=-1', 'multimaster.apply_error_timeout=-1' ]);
 	$system{$name}{writer} = on_tcp($system{$name}{cluster}->uri(WRITER));
 }
 my $cluster = $system{ $levels[0] }{cluster};
