@@ -73,7 +73,9 @@ class Deployment:
         if server is self.referee:
             return (*SETTINGS, *MEMBER_SETTINGS, "shared_preload_libraries=referee")
         if server in self.nodes and self.is_cluster:
-            return (*SETTINGS, *MEMBER_SETTINGS, *NODE_SETTINGS, *self.options.settings)
+            # A large server has idle CPUs for the commit window, and the test machine has none.
+            window = f"multimaster.commit_window={-1 if self.options.seed % 2 else 16}"
+            return (*SETTINGS, *MEMBER_SETTINGS, *NODE_SETTINGS, window, *self.options.settings)
         return SETTINGS
 
     def create(self) -> None:
