@@ -100,6 +100,20 @@ measure(struct flow *f, uint8_t id, const struct flow_report *r)
 	m->sample_log_last = r->log_last;
 }
 
+/* Until a returning member is measured, it must not look faster than it was, or than the others are */
+static double
+initial_cost(const struct flow *f, uint8_t id)
+{
+	double		cost_ms = INITIAL_COST_MS;
+
+	for (uint8_t other = 1; other <= RAFT_MAX_MEMBERS; other++)
+	{
+		if (other == id || f->member[other].known)
+			cost_ms = MAX(cost_ms, f->member[other].cost_ms);
+	}
+	return cost_ms;
+}
+
 /* L1, L2 */
 static void
 estimate(struct flow *f, const struct flow_input *in, uint8_t id, uint64_t now_ms)
@@ -112,7 +126,7 @@ estimate(struct flow *f, const struct flow_input *in, uint8_t id, uint64_t now_m
 	if (!m->known || m->epoch != r->epoch)
 		*m = (struct flow_member) {
 			.known = true,.epoch = r->epoch,.progress_ms = now_ms,.sample_index = position,
-			.sample_us = r->apply_us,.cost_ms = INITIAL_COST_MS
+			.sample_us = r->apply_us,.cost_ms = initial_cost(f, id)
 		};
 	if (m->behind)
 		m->behind_us += (now_ms - f->decided_ms) * 1000;

@@ -246,6 +246,22 @@ test_who_sets_the_pace(void **state)
 	assert_not_paced();
 }
 
+/* Its applier takes a while to start.  Until it is measured, it must not pass for a fast one. */
+static void
+test_restarted_node(void **state)
+{
+	begin(3, 1000);
+	assert_paced(100, 2);
+	node[2].down = true;
+	node[2].speed = 0;
+	run(3);
+	node[2].down = false;
+	run(1);
+	assert_in_range(node[1].commits, 50, 120);
+	node[2].speed = 1;
+	assert_paced(100, 3);
+}
+
 static void
 test_referee(void **state)
 {
@@ -455,6 +471,7 @@ main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_overload),
 		cmocka_unit_test(test_who_sets_the_pace),
+		cmocka_unit_test(test_restarted_node),
 		cmocka_unit_test(test_referee),
 		cmocka_unit_test(test_nearly_equal_node_does_not_drift),
 		cmocka_unit_test(test_writers_share),
