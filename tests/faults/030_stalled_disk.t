@@ -20,6 +20,7 @@ BEGIN
 
 use FaultCluster;
 use MtmCluster;
+use MtmCommand qw(slurp);
 use POSIX ();
 use Time::HiRes qw(sleep time);
 
@@ -157,4 +158,17 @@ $c->disk($slow, sync_ms => 0);
 
 ok($c->wait_online(30), 'all online');
 $c->is_identical('after stalls');
+
+# --- a failed flush --------------------------------------------------------
+
+($slow, $other) = not_leader($c->leader);
+my $worker = $c->worker_pid($slow, 'consensus');
+$c->disk($slow, sync_errno => POSIX::EIO);
+ok(poll_until(30, sub { commit_ms($other); $c->log($slow) =~ /leaves consensus/ }), 'a node whose flush fails leaves');
+my $asleep = grep { select undef, undef, undef, 0.05; slurp("/proc/$worker/status") =~ /^State:\s*S/m } 1 .. 40;
+cmp_ok($asleep, '>', 20, 'and its worker does not spin');
+$c->disk($slow, sync_errno => 0);
+$c->stop($slow);
+$c->start($slow);
+ok($c->wait_online(30), 'it returns after a restart');
 done_testing();

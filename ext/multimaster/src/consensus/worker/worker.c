@@ -827,8 +827,11 @@ make_wait_set(WaitEventSet *old)
 static long
 time_to_wait(uint64 now_ms)
 {
-	uint64		due = Min(order_next_due(order), Min(mtm_links_next_due(), mtm_database_next_due()));
+	uint64		due = mtm_links_next_due();
 
+	/* after a stop nothing serves these timers, so they would stay due */
+	if (!stopped)
+		due = Min(due, Min(order_next_due(order), mtm_database_next_due()));
 	return due <= now_ms || mtm_disk_is_due() ? 0 : (long) Min(due - now_ms, (uint64) MTM_CLOCK_STEP_MS);
 }
 
