@@ -105,14 +105,37 @@ cmp_ok($longest, '>=', STALL_MS, 'a commit waits for a majority of them');
 is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"')
   or diag(map { $c->log($_) } $c->nodes);
 
+# A flush of the previous case may still be running, which is a good reason for a handover.  Returns the length of the leader's log.
+sub end_stalls
+{
+	$c->disk($_, sync_ms => 0) for $c->nodes;
+	commit_ms($_) for $c->nodes;
+	$c->sync;
+	$leader = $c->leader;
+	return length $c->log($leader);
+}
+
 # A follower whose disk answers only just before the leader's is no better.  An election would wait for both.
-$c->sync;
-$leader = $c->leader;
-my $logged = length $c->log($leader);
-$c->disk($_, sync_ms => $_ == $leader ? 2200 : 1800) for $c->nodes;
+my $logged = end_stalls();
+$c->disk($_, sync_ms => $_ == $leader ? 2200 : 1800) for not_leader($leader), $leader;
 is((commit_ms($leader))[1], '', 'all disks stall, and the leader has the slowest: no error');
-$c->disk($_, sync_ms => 0) for $c->nodes;
 unlike(substr($c->log($leader), $logged), qr/handing the leadership over/, 'and it remains the leader');
+
+# The followers get two entries together, so they are ahead for all of the leader's second flush
+$logged = end_stalls();
+my @sessions = map { $c->relaxed_session($leader) } 1, 2;
+my @followers = map { $c->worker_pid($_, 'consensus') } not_leader($leader);
+$c->disk($_, sync_ms => 1500) for not_leader($leader), $leader;
+kill 'STOP', @followers;
+for my $session (@sessions)
+{
+	$session->send('INSERT INTO t VALUES (' . ++$row . ')');
+	sleep 0.05;
+}
+kill 'CONT', @followers;
+is($_->received_state, '', 'equally slow disks are out of step: no error') for @sessions;
+unlike(substr($c->log($leader), $logged), qr/handing the leadership over/, 'and no handover');
+end_stalls();
 
 # --- a little late, again and again ----------------------------------------
 

@@ -11,6 +11,7 @@
 #include "postgres.h"
 
 #include "base/node/node.h"
+#include "disk.h"
 #include "handover.h"
 #include "links.h"
 #include "retention.h"
@@ -66,14 +67,31 @@ any_follower_above(const struct raft *r, uint64 index)
 	return false;
 }
 
+/* Where the log ended before the current sync began.  A follower that has flushed only these entries had a head start. */
+static uint64
+last_before_sync(struct log_store *store, uint64 syncing_ms, uint64 now_ms)
+{
+	static uint64 seen_ms = 0;
+	static uint64 seen_last = 0;
+	static uint64 result = 0;
+
+	if (syncing_ms == 0 && now_ms != seen_ms)
+		result = seen_last;
+	seen_ms = now_ms;
+	seen_last = log_last(store);
+	/* any disk is better than a full one */
+	return mtm_disk_full_ms(now_ms) > 0 ? 0 : result;
+}
+
 void
 mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 syncing_ms, uint64 now_ms)
 {
 	static uint64 level_ms = 0; /* when no follower was ahead of our sync */
+	const uint64 old = last_before_sync(store, syncing_ms, now_ms);
 	int			to;
 
 	/* If all disks stall, one of them answers a little earlier, but an election would have to wait for them all */
-	if (syncing_ms == 0 || !any_follower_above(order_raft(order), log_durable(store)))
+	if (syncing_ms == 0 || !any_follower_above(order_raft(order), Max(old, log_durable(store))))
 		level_ms = now_ms;
 	if (Min(syncing_ms, now_ms - level_ms) < (uint64) mtm_heartbeat_recv_timeout)
 		return;
