@@ -10,7 +10,7 @@
  * A1. A copy that mtm makes for a new or rebuilt node first runs as a hot standby, at the
  *	   node's address.  It admits only those whom a node in recovery admits.
  * A2. No client's session lasts from a standby into the node that it becomes.
- * A3. A node that is not online may have missed a new role or password, so a failed
+ * A3. A node that is not online, or has no leader, may have missed a new role or password, so a failed
  *	   authentication gets the code 57P03.  The message remains that of PostgreSQL, which tells an
  *	   administrator about a wrong password, but tells nobody whether the role exists.
  * A4. PostgreSQL checks the database and the role's rights after it has confirmed the
@@ -104,6 +104,13 @@ rules_use_membership(void)
 	return false;
 }
 
+/* The others may go on without a node before it leaves the state "online".  An asynchronous cluster has no terms. */
+static bool
+may_miss_changes(void)
+{
+	return !mtm_serves() || mtm_shared->cut_off || (mtm_shared->term != 0 && mtm_shared->leader == 0);
+}
+
 /* Might another node accept a login that fails here, and would that be of use to the client? */
 static bool
 should_try_elsewhere(const Port *port)
@@ -111,7 +118,7 @@ should_try_elsewhere(const Port *port)
 	MtmNodeConfig config;
 
 	if (mtm_shared == NULL ||
-		!(mtm_shared->is_node ? !mtm_serves() : mtm_is_future_node() || mtm_copied_is_read_only(&config)))
+		!(mtm_shared->is_node ? may_miss_changes() : mtm_is_future_node() || mtm_copied_is_read_only(&config)))
 		return false;
 	return (!am_walsender || am_db_walsender) && !mtm_is_ours(port) && !mtm_gate_wants_stale_reads(port);
 }
