@@ -121,6 +121,12 @@ $c->disk($_, sync_ms => $_ == $leader ? 2200 : 1800) for not_leader($leader), $l
 is((commit_ms($leader))[1], '', 'all disks stall, and the leader has the slowest: no error');
 unlike(substr($c->log($leader), $logged), qr/handing the leadership over/, 'and it remains the leader');
 
+# One working disk is not enough to elect a successor
+$logged = end_stalls();
+$c->disk($_, sync_ms => STALL_MS) for((not_leader($leader))[0], $leader);
+is((commit_ms($leader))[1], '', 'the disks of the leader and of one follower stall: no error');
+unlike(substr($c->log($leader), $logged), qr/handing the leadership over|node state: isolated/, 'and no handover');
+
 # The followers get two entries together, so they are ahead for all of the leader's second flush
 $logged = end_stalls();
 my @sessions = map { $c->relaxed_session($leader) } 1, 2;

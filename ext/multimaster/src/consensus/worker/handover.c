@@ -56,15 +56,22 @@ hand_over(struct order *order, uint64 above, uint64 now_ms)
 	return to != 0 && order_transfer(order, to, now_ms) == RAFT_OK ? to : 0;
 }
 
+/* Do the followers that have flushed more than this form a majority without us? */
 static bool
-any_follower_above(const struct raft *r, uint64 index)
+majority_above(const struct raft *r, uint64 index)
 {
+	int			voters = 0;
+	int			above = 0;
+
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		if (mtm_link_is_up(i) && raft_is_voter(r, i) && r->progress[i].match > index)
-			return true;
+		if (!raft_is_voter(r, i))
+			continue;
+		voters++;
+		if (mtm_link_is_up(i) && r->progress[i].match > index)
+			above++;
 	}
-	return false;
+	return 2 * above > voters;
 }
 
 /* Where the log ended before the current sync began.  A follower that has flushed only these entries had a head start. */
@@ -86,12 +93,12 @@ last_before_sync(struct log_store *store, uint64 syncing_ms, uint64 now_ms)
 void
 mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 syncing_ms, uint64 now_ms)
 {
-	static uint64 level_ms = 0; /* when no follower was ahead of our sync */
+	static uint64 level_ms = 0; /* when no majority was ahead of our sync */
 	const uint64 old = last_before_sync(store, syncing_ms, now_ms);
 	int			to;
 
-	/* If all disks stall, one of them answers a little earlier, but an election would have to wait for them all */
-	if (syncing_ms == 0 || !any_follower_above(order_raft(order), Max(old, log_durable(store))))
+	/* Votes are flushed too, so without a majority of working disks the cluster would be left without a leader */
+	if (syncing_ms == 0 || !majority_above(order_raft(order), Max(old, log_durable(store))))
 		level_ms = now_ms;
 	if (Min(syncing_ms, now_ms - level_ms) < (uint64) mtm_heartbeat_recv_timeout)
 		return;
