@@ -181,5 +181,6 @@ mtm_return_to_service(PG_FUNCTION_ARGS)
 	/* the applier commits asynchronously, and a crash must not undo the repair */
 	(void) mtm_turn_recorded(&lsn);
 	XLogFlush(lsn);
-	PG_RETURN_BOOL(mtm_quarantine_end((uint64) since));
+	/* a node that has just started can know the verdict on an entry that it has not applied yet */
+	PG_RETURN_BOOL(mtm_quarantine_end((uint64) since) || (PG_ARGISNULL(0) && mtm_quarantine_end(PG_UINT64_MAX)));
 }

@@ -462,7 +462,7 @@ mtm_quarantine_note_difference(uint64 index)
 	return quarantined;
 }
 
-/* D3 */
+/* D3.  PG_UINT64_MAX overrules all differences that are known so far. */
 bool
 mtm_quarantine_end(uint64 compared_since)
 {
@@ -471,6 +471,8 @@ mtm_quarantine_end(uint64 compared_since)
 	bool		remains;
 
 	SpinLockAcquire(&shared->mutex);
+	if (compared_since == PG_UINT64_MAX)
+		compared_since = state->last_difference;
 	ends = state->told.quarantined && compared_since >= state->last_difference;
 	if (ends)
 	{
