@@ -13,6 +13,7 @@
 #	make check-relaxed	regress, isolation, cluster and fault tests with relaxed consistency and one database
 #	make check-twins	the regress tests in two copies of one template at once
 #	make check-apps	Django, Active Record and other libraries on a stock server and on a cluster
+#	make check-cdc	Debezium, pgcopydb and other change capture tools on a stock server and on a cluster
 #	make check-packages	build the packages, and use them on a new Debian, as root
 #	make coverage	which code the tests reach; takes LAYERS
 #	make sim SEEDS=1000
@@ -143,6 +144,11 @@ check-apps: $(if $(RELEASE),,all)
 	scripts/install-packages.sh test
 	$(MAKE) -C tests/apps check
 
+# Takes TOOLS, TARGETS, ROLE and RELEASE; see tests/cdc/README.md.
+check-cdc: $(if $(RELEASE),,all)
+	scripts/install-packages.sh test
+	$(MAKE) -C tests/cdc check
+
 check-packages:
 	scripts/install-packages.sh packages
 	$(MAKE) -C tests/packages use
@@ -170,4 +176,4 @@ clean:
 	for dir in $(CLEANED); do $(MAKE) -C $$dir clean || exit 1; done
 	rm -rf build
 
-.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-assert check-versions check-parallel check-relaxed check-twins check-packages coverage sim differential together bench pgregress soak failover hooks docs clean
+.PHONY: all core cli $(EXTENSIONS) install uninstall installed deb demo check check-apps check-cdc check-assert check-versions check-parallel check-relaxed check-twins check-packages coverage sim differential together bench pgregress soak failover hooks docs clean

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Installs the Debian packages that are missing; without root, names them.
 #
-#	install-packages.sh build|deb|test|assert|coverage|apps|npm|jobs|logical|major|migrations|extensions|packages
+#	install-packages.sh build|deb|test|assert|coverage|apps|npm|cdc|jobs|logical|major|migrations|extensions|packages
 #
 # Each includes "build", and all but "deb" the PostgreSQL server.  Says nothing when
 # nothing is missing.  On another system it only checks for the programs, and names what
@@ -9,7 +9,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-wanted=${1:?usage: install-packages.sh build|deb|test|assert|coverage|apps|npm|jobs|logical|major|migrations|extensions|packages}
+wanted=${1:?usage: install-packages.sh build|deb|test|assert|coverage|apps|npm|cdc|jobs|logical|major|migrations|extensions|packages}
 
 # PostgreSQL's major version: that of PG_CONFIG if it is a Debian package, else what this
 # release of Debian has

@@ -59,6 +59,7 @@ def retry(action):
 
 class Target:
     spreads = False
+    settings = SETTINGS
 
     def __init__(self, name):
         self.name = name
@@ -101,7 +102,7 @@ class Stock(Target):
     def create(self):
         self._run("initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8")
         with open(self.data / "postgresql.conf", "a") as conf:
-            print(*SETTINGS, "listen_addresses='127.0.0.1'", f"port={self.port}", "unix_socket_directories=''", sep="\n", file=conf)
+            print(*self.settings, "listen_addresses='127.0.0.1'", f"port={self.port}", "unix_socket_directories=''", sep="\n", file=conf)
         self._run("pg_ctl", "start", "-l", self.data / "server.log")
         query(self.port, "CREATE DATABASE mydb", "postgres")
 
@@ -117,7 +118,7 @@ class Cluster(Target):
     def create(self):
         kind = ["--standard"] if CONSISTENCY == "standard" else ["--consistency", CONSISTENCY, "--all-databases"]
         mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
-            *(f"--set={setting}" for setting in SETTINGS + ["multimaster.heartbeat_recv_timeout=10s"]),
+            *(f"--set={setting}" for setting in self.settings + ["multimaster.heartbeat_recv_timeout=10s"]),
             *(["--balance=connection"] if self.name == "spread" else []))
         # The OID counters of nodes that have been in use differ.
         for node in NODES:
