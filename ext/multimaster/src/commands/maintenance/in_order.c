@@ -50,7 +50,7 @@ static struct
 	int64		id;				/* of the row in mtm.builds */
 	bool		wants_fill;
 	List	   *covered;		/* XIDs of the prepared transactions whose rows are in the index */
-	ErrorData  *error;			/* of the fill */
+	ErrorData  *error;			/* of the fill, in a context of its own */
 }			missed;
 
 Oid			mtm_in_order_beside_writers = InvalidOid;
@@ -165,7 +165,7 @@ mtm_in_order_before_retry(bool alone)
 	}
 	PG_CATCH();
 	{
-		MemoryContextSwitchTo(TopMemoryContext);
+		MemoryContextSwitchTo(AllocSetContextCreate(TopMemoryContext, "index fill error", ALLOCSET_SMALL_SIZES));
 		missed.error = CopyErrorData();
 		FlushErrorState();
 		LWLockReleaseAll();
@@ -197,6 +197,9 @@ mtm_in_order_complete(const MtmBuild *build, Oid table)
 	Form_pg_index form = mtm_index_form(build->relation);
 	ErrorData  *error = missed.error;
 
+	/* it may be thrown, so the end of the transaction frees it */
+	if (error != NULL)
+		MemoryContextSetParent(error->assoc_context, TopTransactionContext);
 	missed.error = NULL;
 	if (missed.id != build->id)
 	{
