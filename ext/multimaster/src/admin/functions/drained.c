@@ -22,10 +22,6 @@
 #include "admin/major_upgrade/major.h"
 #include "admin.h"
 
-/* Written by base/node/service.c */
-#define SERVICE_FILE	MTM_DIRECTORY "/service"
-#define REFUSES_LINE	"clients = refused\n"
-
 static bool made_read_only = false;
 
 void
@@ -54,9 +50,9 @@ another_node_serves(void)
 static bool
 is_drained(void)
 {
-	const char *text = mtm_read_text_file(SERVICE_FILE);
+	const char *text = mtm_read_text_file(MTM_SERVICE_FILE);
 
-	return (mtm_service() == MTM_SERVICE_OUT || (text != NULL && strstr(text, REFUSES_LINE) != NULL)) && another_node_serves();
+	return (mtm_service() == MTM_SERVICE_OUT || (text != NULL && strstr(text, MTM_REFUSES_LINE) != NULL)) && another_node_serves();
 }
 
 void

@@ -29,8 +29,6 @@
 #include "service.h"
 #include "unstarted.h"
 
-#define SERVICE_FILE	MTM_DIRECTORY "/service"
-#define REFUSES_LINE	"clients = refused\n"	/* for drained.c, until the next mtm.set_service() */
 #define LOOK_MS			100
 
 PG_FUNCTION_INFO_V1(mtm_set_service);
@@ -136,7 +134,7 @@ mtm_preferred_writer(void)
 static MtmService
 read_service_file(int node_id)
 {
-	char	   *text = mtm_read_text_file(SERVICE_FILE);
+	char	   *text = mtm_read_text_file(MTM_SERVICE_FILE);
 	const char *id;
 	const char *name;
 	MtmService	service;
@@ -150,7 +148,7 @@ read_service_file(int node_id)
 		/* somebody had said something: better no client than one at the wrong time */
 		ereport(LOG,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("file \"%s\" is damaged, this node stays out of service", SERVICE_FILE),
+				 errmsg("file \"%s\" is damaged, this node stays out of service", MTM_SERVICE_FILE),
 				 errhint("Set the service state with mtm.set_service().")));
 		return MTM_SERVICE_OUT;
 	}
@@ -168,14 +166,14 @@ write_service_file(const char *text)
 	char		sector[512];
 	int			fd;
 
-	if (mtm_write_file(SERVICE_FILE, text, len, len > sizeof(sector) || access(SERVICE_FILE, F_OK) != 0 ? ERROR : LOG))
+	if (mtm_write_file(MTM_SERVICE_FILE, text, len, len > sizeof(sector) || access(MTM_SERVICE_FILE, F_OK) != 0 ? ERROR : LOG))
 		return;
 	for (size_t i = 0; i < sizeof(sector); i++)
 		sector[i] = (char) (i < len ? text[i] : '\n');
-	fd = OpenTransientFile(SERVICE_FILE, O_WRONLY | PG_BINARY);
+	fd = OpenTransientFile(MTM_SERVICE_FILE, O_WRONLY | PG_BINARY);
 	if (fd < 0 || write(fd, sector, sizeof(sector)) != sizeof(sector) || pg_fsync(fd) != 0 ||
 		ftruncate(fd, (off_t) len) != 0 || CloseTransientFile(fd) != 0)
-		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", SERVICE_FILE)));
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not write file \"%s\": %m", MTM_SERVICE_FILE)));
 }
 
 void
@@ -185,8 +183,8 @@ mtm_service_load(int node_id)
 	MtmService	service;
 
 	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
-	if (access(SERVICE_FILE, F_OK) != 0 && errno == ENOENT)
-		(void) mtm_write_file(SERVICE_FILE, initial, strlen(initial), LOG);
+	if (access(MTM_SERVICE_FILE, F_OK) != 0 && errno == ENOENT)
+		(void) mtm_write_file(MTM_SERVICE_FILE, initial, strlen(initial), LOG);
 	service = read_service_file(node_id);
 	pg_atomic_write_u32(&mtm_shared->service, service);
 	LWLockRelease(mtm_shared->service_lock);
@@ -235,10 +233,10 @@ mtm_refuse_clients(PG_FUNCTION_ARGS)
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, "set_service");
 	mtm_require_node();
 	LWLockAcquire(mtm_shared->service_lock, LW_EXCLUSIVE);
-	text = mtm_read_text_file(SERVICE_FILE);
+	text = mtm_read_text_file(MTM_SERVICE_FILE);
 	applies = text != NULL && set_service() != MTM_SERVICE_ACTIVE;
-	if (applies && strstr(text, REFUSES_LINE) == NULL)
-		write_service_file(psprintf("%s" REFUSES_LINE, text));
+	if (applies && strstr(text, MTM_REFUSES_LINE) == NULL)
+		write_service_file(psprintf("%s" MTM_REFUSES_LINE, text));
 	LWLockRelease(mtm_shared->service_lock);
 	PG_RETURN_BOOL(applies);
 }

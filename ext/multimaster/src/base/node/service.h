@@ -46,4 +46,8 @@ extern void mtm_service_tick(uint64 now_ms);
 /* Any process: does this node hold the lease of the cluster's one writer? */
 extern bool mtm_writer_is_me(void);
 
+/* The file, and the line in it that makes admin/functions/drained.c refuse clients until the next mtm.set_service() */
+#define MTM_SERVICE_FILE	MTM_DIRECTORY "/service"
+#define MTM_REFUSES_LINE	"clients = refused\n"
+
 #endif							/* MTM_SERVICE_H */
