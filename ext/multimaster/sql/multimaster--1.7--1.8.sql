@@ -41,5 +41,8 @@ GRANT SELECT ON mtm.waits TO PUBLIC;
 
 -- ---- DDL in an asynchronous cluster ----
 
+CREATE FUNCTION mtm.queue_for_ddl(allowed int, timeout_ms int, yielding_role text) RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_queue_for_ddl' LANGUAGE C VOLATILE STRICT;
+
 CREATE FUNCTION mtm.end_yielding_ddl(grace_ms int) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_end_yielding_ddl' LANGUAGE C VOLATILE STRICT;

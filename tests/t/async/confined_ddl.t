@@ -136,7 +136,7 @@ await($_, "wait_event = 'PgSleep'") for $c->nodes;
 my $closer = $c->session(1);
 $closer->query("SELECT mtm.close_relations(0, 60000, '{}')");
 release_build($_) for $c->nodes;
-await(1, "wait_event_type = 'Extension' AND query LIKE 'SELECT mtm.close_relations(%'");
+await(1, "wait_event_type = 'Extension' AND query LIKE 'SELECT mtm.queue_for_ddl(%'");
 $writer{$_}->query("BEGIN; INSERT INTO t VALUES (-$_, 7)") for $c->nodes;
 $writer{$_}->query('COMMIT') for $c->nodes;
 $rows{t} += 2;
@@ -158,9 +158,9 @@ is_open('names', 'afterward');
 $ddl->query('UPDATE link SET n = n + 1');
 $c->everywhere_is('TABLE link', '1|2', 'an index that was built concurrently serves as the key');
 
-# ---- on one server, a role without privileges blocks nobody ----
+# ---- on one server, a role without privileges blocks nobody (more in long/yielding_ddl.t) ----
 
-$ddl->query('CREATE ROLE stranger');
+$ddl->query('CREATE ROLE stranger; CREATE ROLE guest');
 for my $node ($c->nodes)
 {
 	my $stranger = $c->session($node);
@@ -168,7 +168,9 @@ for my $node ($c->nodes)
 	$stranger->query('SET ROLE stranger; SET multimaster.ddl_precedence = on');
 	$stranger->query('BEGIN; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC');
 	is_open('other', "during a stranger's DDL on node $node");
-	is($ddl->state("BEGIN; SET LOCAL multimaster.ddl_timeout = '4s'; CREATE TABLE beside$node (id int PRIMARY KEY); COMMIT"), '', 'other DDL gets through');
+	is($stranger->state('SAVEPOINT a; TRUNCATE t') . $stranger->state('ROLLBACK TO a'), '42501', 'it attempts more');
+	my $sql = $node == 1 ? 'CREATE TABLE beside (id int PRIMARY KEY)' : "SET LOCAL ROLE guest; ALTER ROLE guest SET work_mem = '5MB'";
+	is($ddl->state("BEGIN; SET LOCAL multimaster.ddl_timeout = '6s'; $sql; COMMIT"), '', 'other DDL gets through');
 	is($stranger->state('COMMIT'), '40001', 'and has aborted it');
 }
 $c->everywhere_is('SELECT count(*) FROM pg_default_acl', 0, 'on all nodes');

@@ -115,6 +115,12 @@ blocks_nobody($_) for $defaults, $defaults =~ s/GRANT/IN SCHEMA public GRANT/r, 
 	'DROP OWNED BY visitor', 'REASSIGN OWNED BY visitor TO visitor', "ALTER ROLE visitor SET work_mem = '5MB'", "ALTER ROLE visitor PASSWORD 'x'",
 	'GRANT SELECT ON LARGE OBJECT 7 TO PUBLIC', 'GRANT SELECT ON ALL TABLES IN SCHEMA public TO PUBLIC', 'ALTER DOMAIN owned SET NOT NULL',
 	'CREATE COLLATION mine.c FROM "C"', 'CREATE DOMAIN pg_temp.passing AS int';
+blocks_nobody("$defaults; $_") for 'SAVEPOINT a; TRUNCATE t', 'SAVEPOINT a; CREATE TABLE mine.undone (); ROLLBACK TO a', 'DROP TABLE IF EXISTS mine.missing';
+$_->{there}->query('CREATE ROLE caller') for @systems;
+as_on_one_server('nor another role without privileges', sub {
+	my ($s) = @_;
+	($s->{visitor}->state("BEGIN; $defaults"), $s->{there}->state("BEGIN; SET LOCAL ROLE caller; $defaults; COMMIT"), $s->{visitor}->state('ROLLBACK'));
+});
 
 for my $who (qw(visitor here))
 {

@@ -18,6 +18,7 @@
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"
+#include "common/hashfn.h"
 #include "executor/spi.h"
 #include "fmgr.h"
 #include "miscadmin.h"
@@ -33,6 +34,7 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
+#include "base/compat/locks.h"
 #include "base/compat/proc.h"
 #include "base/compat/relation.h"
 #include "base/peer/peer.h"
@@ -44,6 +46,7 @@ PG_FUNCTION_INFO_V1(mtm_close_relations);
 PG_FUNCTION_INFO_V1(mtm_hold_commits);
 PG_FUNCTION_INFO_V1(mtm_open_tables);
 PG_FUNCTION_INFO_V1(mtm_resume_session);
+PG_FUNCTION_INFO_V1(mtm_queue_for_ddl);
 PG_FUNCTION_INFO_V1(mtm_end_yielding_ddl);
 PG_FUNCTION_INFO_V1(mtm_merge_from);
 PG_FUNCTION_INFO_V1(mtm_merge_all);
@@ -76,6 +79,7 @@ require_node(void)
 static void
 open_tables(int code, Datum arg)
 {
+	LockReleaseSession(USER_LOCKMETHOD);	/* see mtm_queue_for_ddl() */
 	mtm_writers_release();
 	mtm_wake_applier();
 }
@@ -93,8 +97,9 @@ wait_at_gate(TimestampTz until, const char *obstacle)
 	mtm_wait(Min(left, LOOK_MS), MTM_WAIT_DDL,.cv = &mtm_journal->gate_changed);
 }
 
-static void
-acquire_gate(int allowed, bool anyway, TimestampTz until)
+/* Returns false after one short wait, and raises an error once the time is up.  Without may_take, it only waits. */
+static bool
+try_gate(bool may_take, int allowed, bool anyway, TimestampTz until)
 {
 	static bool registered = false;
 
@@ -103,10 +108,13 @@ acquire_gate(int allowed, bool anyway, TimestampTz until)
 		before_shmem_exit(open_tables, (Datum) 0);
 	registered = true;
 	mtm_node_session_resume();
+	ConditionVariablePrepareToSleep(&mtm_journal->gate_changed);
+	may_take = may_take && mtm_writers_acquire(allowed, anyway);
 	/* the journal's housekeeping is brief, and no reason to fail if the timeout is 0 */
-	while (!mtm_writers_acquire(allowed, anyway))
+	if (!may_take)
 		wait_at_gate(mtm_journal->rotating ? until + USECS_PER_SEC : until, "another DDL statement is in progress");
 	ConditionVariableCancelSleep();
+	return may_take;
 }
 
 static merge_version
@@ -155,7 +163,8 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 {
 	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
 
-	acquire_gate(PG_GETARG_INT32(0), PG_GETARG_BOOL(2), until);
+	while (!try_gate(true, PG_GETARG_INT32(0), PG_GETARG_BOOL(2), until))
+		continue;
 	mtm_writers_close(NIL, true);
 	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }
@@ -179,21 +188,52 @@ mtm_resume_session(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* end_yielding_ddl(grace_ms int): see A8 in session.c */
+/*
+ * queue_for_ddl(allowed int, timeout_ms int, yielding_role text): one attempt to take the gate, in the order of A9 in session.c.
+ * The role is empty for DDL that does not yield.  Returns true if it has the gate, and null if it waits for its own role.
+ *
+ * Session locks keep the order between calls.  Waiters that do not yield share "urgent".  The others need their role's
+ * lock, which they keep along with the gate, and then "next".  So no role can be next while it has the gate.
+ */
+Datum
+mtm_queue_for_ddl(PG_FUNCTION_ARGS)
+{
+	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(2));
+	const LOCKTAG role = {MyDatabaseId, string_hash(name, NAMEDATALEN), 0, 1, LOCKTAG_USERLOCK, USER_LOCKMETHOD};
+	const LOCKTAG next = {MyDatabaseId, 0, 0, 2, LOCKTAG_USERLOCK, USER_LOCKMETHOD};
+	const LOCKTAG urgent = {MyDatabaseId, 0, 0, 3, LOCKTAG_USERLOCK, USER_LOCKMETHOD};
+	bool		may_take = false;
+
+	require_node();
+	if (name[0] == '\0')
+		may_take = LockAcquire(&urgent, ShareLock, true, false) != LOCKACQUIRE_NOT_AVAIL;
+	else if (LockAcquire(&role, ExclusiveLock, true, true) == LOCKACQUIRE_NOT_AVAIL)
+		fcinfo->isnull = true;
+	else if (mtm_lock_held_by_me(&next, ExclusiveLock) || LockAcquire(&next, ExclusiveLock, true, true) != LOCKACQUIRE_NOT_AVAIL)
+		may_take = LockAcquire(&urgent, ExclusiveLock, true, true) != LOCKACQUIRE_NOT_AVAIL && LockRelease(&urgent, ExclusiveLock, true);
+	if (!try_gate(may_take, PG_GETARG_INT32(0), false, TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1))))
+		PG_RETURN_BOOL(false);
+	PG_RETURN_BOOL(name[0] == '\0' || LockRelease(&next, ExclusiveLock, true));
+}
+
+/* end_yielding_ddl(grace_ms int): aborts a yielding transaction that earlier calls have seen for that long (A8 in session.c) */
 Datum
 mtm_end_yielding_ddl(PG_FUNCTION_ARGS)
 {
-	const TimestampTz since = mtm_steady_time();
-	const int64 grace_us = (int64) PG_GETARG_INT32(0) * 1000;
-	int			pid;
+	static uint64 seen = 0;
+	static TimestampTz since;
+	const PGPROC *proc;
 
 	require_node();
-	/* an abort may take several signals */
-	while ((pid = mtm_journal->yielding) != 0 && mtm_steady_time() < since + 2 * grace_us)
+	if ((proc = BackendPidGetProc(mtm_journal->yielding)) != NULL)
 	{
-		if (mtm_steady_time() >= since + grace_us)
-			abort_writer(pid);
-		mtm_wait(LOOK_MS, MTM_WAIT_DDL,.pid = pid);
+		const uint64 holder = (uint64) proc->pid << 32 | mtm_proc_lxid(proc);
+
+		if (holder != seen)
+			since = mtm_steady_time();
+		else if (TimestampDifferenceExceeds(since, mtm_steady_time(), PG_GETARG_INT32(0)))
+			abort_writer(proc->pid);
+		seen = holder;
 	}
 	PG_RETURN_VOID();
 }
@@ -230,7 +270,8 @@ mtm_close_relations(PG_FUNCTION_ARGS)
 	ArrayType  *names = PG_GETARG_ARRAYTYPE_P(2);
 	List	   *relids;
 
-	acquire_gate(PG_GETARG_INT32(0), false, until);
+	while (!try_gate(true, PG_GETARG_INT32(0), false, until))
+		continue;
 	relids = find_relations(names);
 	if (relids == NIL && ARR_NDIM(names) > 0)
 		PG_RETURN_INT64(MTM_NOTHING_TO_CLOSE);
@@ -245,7 +286,8 @@ mtm_hold_commits(PG_FUNCTION_ARGS)
 	TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), PG_GETARG_INT32(1));
 	ArrayType  *names = PG_GETARG_ARRAYTYPE_P(2);
 
-	acquire_gate(PG_GETARG_INT32(0), false, until);
+	while (!try_gate(true, PG_GETARG_INT32(0), false, until))
+		continue;
 	mtm_writers_hold(find_relations(names), ARR_NDIM(names) == 0);
 	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }

@@ -19,6 +19,7 @@
  * A7. PostgreSQL sees no deadlock that includes a wait for these sessions, so the waiting session looks for it.
  * A8. Only one transaction can have DDL at a time.  One whose statements any role could run must not hold up the others, so it
  *	   "yields": other DDL aborts it after a short wait, and it cannot close all tables by ddl_precedence.
+ * A9. Nor may a series of them.  DDL that does not yield gets the gate first, and a yielding role lets another one go next.
  *
  *-------------------------------------------------------------------------
  */
@@ -55,6 +56,7 @@
 #define RECHECK_MS			10
 /* A8 */
 #define YIELD_MS			5000
+#define MIN_YIELD_MS		1000	/* for a waiter that yields too, since any role can shorten its timeout */
 #define YIELDING_SINCE		10800
 #define LAST_ANSWER_MS		200
 /* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
@@ -146,16 +148,10 @@ check_deadlock(void *arg)
 }
 
 static void
-stop_yielding(void)
+end_sessions(void)
 {
 	if (mtm_journal->yielding == MyProcPid)
 		mtm_journal->yielding = 0;
-}
-
-static void
-end_sessions(void)
-{
-	stop_yielding();
 	mtm_remote_limit_silence(INT_MAX);
 	awaited = AWAITS_OTHER;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
@@ -579,6 +575,35 @@ same_members(const MtmMember *a, int n_a, const MtmMember *b, int n_b)
 	return n_a == n_b;
 }
 
+/* A8, A9.  Takes the first node's gate, at which all DDL queues.  Its holder can change, and can be on any node. */
+static void
+queue_for_gate(bool yields)
+{
+	const TimestampTz until = TimestampTzPlusMilliseconds(mtm_steady_time(), timeout_ms());
+	const char *grace = psprintf("%d", Max(Min(timeout_ms() / 2, YIELD_MS), yields ? MIN_YIELD_MS : 0));
+	const char *role = yields ? GetUserNameFromId(GetUserId(), false) : "";
+	int			first = 1;
+
+	while (first < MTM_MAX_NODES && conn[first] == NULL)
+		first++;
+	while (conn[first] != NULL)
+	{
+		const char *left_ms = psprintf(INT64_FORMAT, (until - mtm_steady_time()) / 1000);
+		const char *params[3] = {psprintf("%d", first == mtm_shared->my_id ? MyProcPid : 0), left_ms, role};
+		char	   *error;
+		const char *taken = mtm_remote_query(conn[first], "SELECT mtm.queue_for_ddl($1, $2, $3)", 3, params, &error);
+
+		/* A node may not have merged the extension update yet.  Other errors recur when the caller closes it. */
+		if (error != NULL && mtm_steady_time() + 1000 >= until)
+			fail(first, "reported an error", error);
+		if (error != NULL || (taken != NULL && taken[0] == 't'))
+			return;
+		for (int i = first; taken != NULL && i <= MTM_MAX_NODES; i++)
+			if (conn[i] != NULL)
+				(void) mtm_remote_query(conn[i], "SELECT mtm.end_yielding_ddl($1)", 1, &grace, &error);
+	}
+}
+
 /* Takes the gate on all members but the lost ones, and closes everything unless confine is set */
 static void
 begin(uint32 lost, bool confine, bool yields)
@@ -609,11 +634,9 @@ begin(uint32 lost, bool confine, bool yields)
 		memcpy(members, now, sizeof(members));
 		if (connect_members(members, n))
 		{
-			const char *grace = psprintf("%d", Min(timeout_ms() / 2, YIELD_MS));
-
 			set_awaited(AWAITS_GATE);
-			if (!yields && lost == 0 && mtm_journal->closed_by != 0 && mtm_objects_stay_since(YIELDING_SINCE))
-				ask_all(0, "SELECT mtm.end_yielding_ddl($1)", 1, &grace, NULL, NULL);
+			if (lost == 0 && mtm_objects_stay_since(YIELDING_SINCE))
+				queue_for_gate(yields);
 			if (confined)
 				close_on_each("SELECT mtm.close_relations($1, $2, $3)", "{}", ignored);
 			else
@@ -657,9 +680,9 @@ mtm_agree_begin_confined(void)
 void
 mtm_agree_note_statement(bool yields)
 {
-	if (!yields)
-		stop_yielding();
-	else if (!closed)
+	if (!yields && mtm_journal->yielding == MyProcPid)
+		mtm_journal->yielding = 0;
+	else if (yields && !closed)
 	{
 		begin(0, mtm_agree_is_current(), true);
 		mtm_journal->yielding = MyProcPid;

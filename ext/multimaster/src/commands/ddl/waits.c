@@ -194,7 +194,8 @@ set_mark(void)
 {
 	const MtmDdlMark mark = {
 		.subid = GetCurrentSubTransactionId(),.lxid = mtm_proc_lxid(MyProc),.n_claims = mtm_row_claims_count(),.n_locks = n_locks,
-		.n_fences = mtm_fence_count(),.is_exclusive = is_exclusive,.has_agreement = mtm_agree_has_begun()
+		.n_fences = mtm_fence_count(),.is_exclusive = is_exclusive,.has_agreement = mtm_agree_has_begun(),
+		.yields = mtm_agree_has_begun() && mtm_journal->yielding == MyProcPid
 	};
 
 	if (IsSubTransaction() && (marks == NIL || ((MtmDdlMark *) llast(marks))->subid < mark.subid))
@@ -213,6 +214,8 @@ return_to(const MtmDdlMark *mark)
 	release_locks(mark->n_locks);
 	mtm_fence_release(mark->n_fences);
 	is_exclusive = mark->is_exclusive;
+	if (mark->yields && mtm_agree_has_begun())
+		mtm_journal->yielding = MyProcPid;
 	if (n_locks == 0)
 		mtm_head_start_end();
 }
@@ -237,7 +240,7 @@ mtm_ddl_release_if_unchanged(Node *stmt, const MtmDdlMark *mark)
 	/* its table locks remain, and must not outlast the fences or the agreement that they rest on */
 	if (mtm_table_locks_apply() && mtm_claims_apply())
 		mtm_ddl_claims_release(mark->n_claims);
-	else if (mtm_table_locks_any() || mtm_ddl_locks(stmt) != NIL)
+	else if (!mark->yields && (mtm_table_locks_any() || mtm_ddl_locks(stmt) != NIL))
 		return true;
 	else if (mtm_agree_has_begun() && !mark->has_agreement)
 		mtm_agree_withdraw();
@@ -548,7 +551,7 @@ mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 		if ((changes_definitions && !is_needless(stmt) && !(mtm_agree_would_queue() && mtm_ddl_probe(call, false))) ||
 			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
 		{
-			mtm_agree_note_statement(changes_definitions && call != NULL && must_yield(stmt));
+			mtm_agree_note_statement(changes_definitions ? call != NULL && must_yield(stmt) : !mtm_truncate_needs_all((TruncateStmt *) stmt));
 			mtm_confine_statement(stmt, call);
 		}
 	}

@@ -24,6 +24,7 @@ typedef struct MtmDdlMark
 	int			n_fences;
 	bool		is_exclusive;
 	bool		has_agreement;
+	bool		yields;			/* async/ddl_agreement/session.c, A8 */
 } MtmDdlMark;
 
 /*
