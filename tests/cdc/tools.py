@@ -13,7 +13,6 @@ from servers import DATABASE, PATIENCE, Failure, query, run, wait_for
 from writer import STREAM_MARKER, TABLE, apply
 
 HERE = Path(__file__).resolve().parent
-WORKAROUNDS = bool(os.environ.get("WORKAROUNDS"))
 
 
 class Tool:
@@ -145,7 +144,7 @@ class Debezium(EventTool):
             "name=engine", "connector.class=io.debezium.connector.postgresql.PostgresConnector", "plugin.name=pgoutput",
             "topic.prefix=shop", "offset.storage.file.filename=offsets", "database.hostname=127.0.0.1",
             f"database.port={self.port}", f"database.user={self.role}", f"database.dbname={DATABASE}",
-            *(["schema.exclude.list=mtm"] if WORKAROUNDS else []), *os.environ.get("DEBEZIUM_PROPERTIES", "").split()]))
+            *os.environ.get("DEBEZIUM_PROPERTIES", "").split()]))
         self.change_at = {}
 
     def launch(self):
@@ -202,14 +201,6 @@ class Singer(EventTool):
 
     def launch(self):
         self.process = self.spawn(*self.tap, "--catalog", "catalog.json", "--state", "state.json", output="events")
-
-    def restart_snapshot(self):
-        if WORKAROUNDS:
-            # It would resume at an xmin, which means something else on another node.
-            wait_for("the end of the tap's run", self.has_exited)
-            self.offset = (self.directory / "events").stat().st_size
-            self.state.clear()
-            self._save("state", {})
 
     def stored_change(self):
         # The bookmark is the position of a run's last change but one.

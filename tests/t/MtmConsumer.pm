@@ -15,7 +15,8 @@ use MtmVerdict qw(timed_out);
 sub new
 {
 	my ($class, $cluster, $node, @settings) = @_;
-	return $class->SUPER::new($cluster->uri($node), $cluster->query($node, 'SELECT current_database()'), replication => 'database', @settings);
+	my %settings = (replication => 'database', @settings);
+	return $class->SUPER::new($cluster->uri($node), $cluster->query($node, 'SELECT current_database()'), %settings);
 }
 
 sub lsn_text { my ($lsn) = @_; return sprintf '%X/%X', $lsn >> 32, $lsn & 0xFFFFFFFF; }
@@ -25,6 +26,7 @@ sub start
 	my ($self, $slot, $position, $options) = @_;
 	$self->put('Q', sprintf "START_REPLICATION SLOT %s LOGICAL %s (%s)\0", $slot, lsn_text($position // 0), $options // '"include-timestamp"');
 	my ($type, $body) = $self->get(60);
+	for (; $type eq 'N'; ($type, $body) = $self->get(60)) { $self->{warnings} .= $body; }
 	return '' if $type eq 'W';
 	$self->wait_for('Z');
 	return "$type $body" =~ tr/\0/ /r;
@@ -43,6 +45,7 @@ sub read_through
 		$self->{warnings} .= $body if $type eq 'N';
 		next if $type ne 'd' || $body !~ /^w/;
 		my ($position, $text) = unpack 'x Q> x16 a*', $body;
+		push @{ $self->{received} }, lsn_text($position) . " $text";
 		push @changes, $text if $text =~ /^(table|message)/;
 		push @rows, $1 if $text =~ /^table \S+ INSERT: \w+\[integer\]:(-?\d+)/;
 		my ($xid, $time) = $text =~ /^COMMIT (\d+)(.*)/ or next;

@@ -216,6 +216,8 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 		is_admitted = mtm_gate_admit();
 	query = mtm_sequence_plan(query);
 	mtm_extension_plan(query);
+	if (mtm_failover_slots)
+		mtm_slots_plan(query);
 	as_owner = is_own_session && mtm_as_owner_begin_planning(query, &rights);
 	result = mtm_row_values_plan(prev_planner ? prev_planner : standard_planner, query, query_string, options, params);
 	if (as_owner)

@@ -8,10 +8,12 @@ use lib "$FindBin::Bin/..";
 
 use IO::Select;
 use MtmCluster;
+use MtmConsumer;
 use MtmWire;
 use Test::More;
 
-my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, all_databases => 1, set => ['multimaster.heartbeat_recv_timeout=4s']);
+my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3, all_databases => 1,
+	set => [qw(multimaster.heartbeat_recv_timeout=4s wal_level=logical multimaster.failover_slots=on)]);
 $c->set_leader(1);
 $c->query(1, <<'SQL');
 CREATE TABLE t (id int PRIMARY KEY, v int);
@@ -118,6 +120,21 @@ for my $case (
 	is($bystander->answer, "$value I", "$name is shown afterwards");
 	$writer->answer;
 }
+
+# --- change data capture ---
+
+$c->wait_online(60);
+$c->query(2, "SELECT pg_create_logical_replication_slot('events', 'test_decoding')");
+my $consumer = MtmConsumer->new($c, 2);
+is($consumer->start('events'), '', 'a consumer streams');
+hang() or die "node 3 gets no lease\n";
+$writer->put('Q', "INSERT INTO t VALUES (77, 0)\0");
+$consumer->read_through(77);
+is($holder->query('SELECT count(*) FROM t WHERE id = 77'), '57P03 I', 'when the event arrives, no node answers without its row');
+kill 'CONT', $worker;
+$writer->answer;
+$consumer->finish;
+$c->query(2, $_) for "SELECT pg_drop_replication_slot('events')", 'DELETE FROM t WHERE id = 77';
 
 # --- other signs that a transaction has ended ---
 

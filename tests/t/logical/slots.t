@@ -106,8 +106,10 @@ like($first->{warnings}, qr/leave out the changes of local table "mine"/, 'the c
 $first->confirm($sent[99]{position});
 becomes(3, 'SELECT owner_node, active, confirmed_position FROM mtm.slots', '1|t|' . lsn($sent[99]), 'a confirmation reaches the other nodes');
 like(($c->try(2, "SELECT pg_drop_replication_slot('audit')"))[1], qr/^55006: .* is active on node 1/, 'a slot in use cannot be dropped elsewhere');
+like(refusal(3, 'audit'), qr/55006.* is active on node 1/, '... nor streamed');
+is($c->query(2, 'SELECT count(*) FROM pg_replication_slots WHERE NOT active'), 0, '... and neither it nor the reserve looks abandoned');
+$first->finish;
 is(rows(read_slot(3, 'audit', 1 << 40, 1200)), "@expected[100 .. $#expected]", "another node continues there, and ignores a foreign LSN");
-is(($first->error)[0], '55006', '... which ends the first stream');
 is(stream(2, 'audit', 0, wal_sender_timeout => '200ms')->wait_for('none'), '', 'a silent consumer is disconnected');
 
 # --- refusals ---
@@ -117,16 +119,19 @@ like(refusal(1, 'audit', 1 << 57), qr/does not belong to failover slot/, 'a posi
 like(refusal(1, 'audit', 0, '"only-local"'), qr/does not support filtering by origin/, 'a filter by origin');
 like(($c->try(1, create('twice', ', false, true')))[1], qr/does not support two_phase/, 'two-phase decoding');
 is($c->query(1, copies_of('twice')), 0, '... leaves no slot behind');
-like(($home->try(1, "SELECT pg_drop_replication_slot('multimaster_reserve')"))[1], qr/is reserved/, 'dropping the reserve');
+like(($home->try(1, "SELECT pg_replication_slot_advance('multimaster_reserve', '1/0')"))[1], qr/is reserved/, 'moving the reserve');
+$home->query(1, "SELECT pg_drop_replication_slot('multimaster_reserve')");
+like($home->log(1), qr/WARNING: .* is reserved for multimaster, skipping/, 'dropping it');
 like(($c->try(1, "SET ROLE pg_monitor; SELECT pg_drop_replication_slot('audit')"))[1], qr/^42501/, 'a role without REPLICATION');
 
-# --- SQL functions ---
+# --- SQL functions with LSNs; consumers.t has those with cluster positions ---
 
+my $with_lsns = 'SET multimaster.cluster_positions = off;';
 is($c->query(1, "SELECT end_lsn FROM pg_replication_slot_advance('audit', '@{[ lsn($sent[-2]) ]}')"), lsn($sent[-2]), 'advancing to a position');
 is(rows(read_slot(3, 'audit', 0, 1200)), 1200, '... skips exactly that far');
-my $get = "SELECT count(*) FROM pg_logical_slot_get_changes('audit', NULL, NULL) WHERE data LIKE '%:1200 %'";
+my $get = "$with_lsns SELECT count(*) FROM pg_logical_slot_get_changes('audit', NULL, NULL) WHERE data LIKE '%:1200 %'";
 like(($c->try(1, $_))[1], qr/was last used on node 3/, 'LSNs are refused on another node')
-  for $get, "SELECT pg_replication_slot_advance('audit', pg_current_wal_lsn())";
+  for $get, "$with_lsns SELECT pg_replication_slot_advance('audit', pg_current_wal_lsn())";
 is($c->query(3, $get) . $c->query(3, $get), '10', 'the owner returns a change once');
 becomes(1, "SELECT confirmed_position >= '@{[ lsn($sent[-1]) ]}' FROM mtm.slots", 't', '... and publishes that');
 

@@ -20,7 +20,7 @@ extern void mtm_patch(const void *target, const void *content, size_t size, cons
 extern void mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement);
 
 /* Those that it has replaced */
-#define MTM_MAX_PATCHED		80
+#define MTM_MAX_PATCHED		100
 extern Oid	mtm_patched[MTM_MAX_PATCHED] pg_attribute_aligned(sizeof(Oid));
 extern int	mtm_n_patched;
 

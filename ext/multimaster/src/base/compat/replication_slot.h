@@ -14,9 +14,11 @@
 
 #if PG_VERSION_NUM >= 160000
 #define mtm_slot_is_invalidated(slot)	((slot)->data.invalidated != RS_INVAL_NONE)
+#define mtm_slot_mark_invalidated(slot)	((slot)->data.invalidated = RS_INVAL_WAL_REMOVED)
 #define mtm_request_wakeup_on_flush()	ConditionVariablePrepareToSleep(&WalSndCtl->wal_flush_cv)
 #else
 #define mtm_slot_is_invalidated(slot)	XLogRecPtrIsInvalid((slot)->data.restart_lsn)
+#define mtm_slot_mark_invalidated(slot)	((slot)->data.invalidated_at = (slot)->data.restart_lsn)
 #define mtm_request_wakeup_on_flush()	((void) 0)
 #endif
 

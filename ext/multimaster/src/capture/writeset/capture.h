@@ -436,7 +436,7 @@ extern void mtm_writeset_append(const StringInfo change);
 extern void mtm_writeset_note_path(const char *search_path);
 /* For lock_list.c: without mtm_lock_list_flush() */
 extern void mtm_writeset_append_only(const StringInfo change);
-/* Asynchronous cluster: one more row was changed */
+/* One more row was changed, or a message written */
 extern void mtm_writeset_count_row(void);
 extern void mtm_writeset_note_ddl(void);
 /* Another node might be unable to do what is appended next: it is to be asked first */

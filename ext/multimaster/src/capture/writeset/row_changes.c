@@ -233,6 +233,8 @@ mtm_capture_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots,
 			mtm_columns_record_insert(&change, relation, slots[i]);
 			record_row(&change, rel, slots[i], NULL);
 		}
+		else
+			mtm_writeset_count_row();
 		mtm_encode_insert(&change, rel, slots[i], stored);
 		drop_version(stored);
 		mtm_writeset_append(&change);
@@ -289,6 +291,7 @@ mtm_capture_delete(Relation relation, MtmRelation *rel, ItemPointer tid, bool mo
 	}
 	else
 	{
+		mtm_writeset_count_row();
 		record_delete(&change, rel, old, moved);
 		restore_settings(&settings);
 		if (rel->kind != MTM_RELATION_MATVIEW)
@@ -378,6 +381,7 @@ mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleT
 		return;
 	}
 
+	mtm_writeset_count_row();
 	/* HOT: no index, and hence no key, was touched */
 	keys_touched = rel->identity < 0 || key_update || (indexes_updated && rel->n_unique > 1);
 	if (checksum || keys_touched || rel->names_objects || has_external_value(rel, slot))

@@ -44,7 +44,7 @@ extern bool mtm_writeset_wrote_local(void);
 extern bool mtm_writeset_is_extended(void);
 extern bool mtm_writeset_has_repair(void);
 extern uint64 mtm_writeset_size(void);	/* bytes of changes */
-/* Asynchronous cluster: rows that were changed */
+/* As counted by mtm_writeset_count_row() */
 extern uint32 mtm_writeset_rows(void);
 /* Read the changes in order; may be started over (a proposal that was lost) */
 extern void mtm_writeset_rewind(void);

@@ -393,6 +393,7 @@ record_new_life(StringInfo change, const MtmRelation *rel, TupleTableSlot *row)
 static void
 send_inserts(Relation heap, MtmRelation *rel)
 {
+	const bool	merges = mtm_shared->eventual;
 	Snapshot	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	TupleTableSlot *slot = table_slot_create(heap, NULL);
 	TableScanDesc scan = table_beginscan(heap, snapshot, 0, NULL);
@@ -412,8 +413,10 @@ send_inserts(Relation heap, MtmRelation *rel)
 		old = MemoryContextSwitchTo(context);
 		settings = rel->text_settings ? mtm_text_settings_begin() : 0;
 		initStringInfo(&change);
-		if (mtm_shared->eventual && rel->identity >= 0 && rel->cannot_merge == NULL)
+		if (merges && rel->identity >= 0 && rel->cannot_merge == NULL)
 			record_new_life(&change, rel, slot);
+		else if (!merges)
+			mtm_writeset_count_row();
 		mtm_encode_insert(&change, rel, slot, NULL);
 		mtm_writeset_append(&change);
 		mtm_text_settings_end(settings);

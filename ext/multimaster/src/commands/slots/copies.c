@@ -197,10 +197,35 @@ mtm_copy_advance(const MtmSlot *slot, const MtmSlotUse *use)
 	const uint64 index = slot->cluster == mtm_cluster_id() ? slot->confirmed : PG_UINT64_MAX;
 	int			i = n_points - 1;
 
+	/* its consumer may poll with LSNs, and then moves it itself */
+	if (slot->owner == mtm_my_id() && !use->has_positions && index != PG_UINT64_MAX)
+		return;
 	while (i >= 0 && (points[i].index > index || (use->sender_pid != 0 && points[i].lsn > use->decoded)))
 		i--;
 	if (i >= 0)
 		move_slot(NameStr(slot->name), slot->id, &points[i], use->sender_pid);
+}
+
+/* As PostgreSQL does when a slot exceeds max_slot_wal_keep_size */
+void
+mtm_copy_invalidate(const MtmSlot *slot)
+{
+	MtmCopyFile file;
+
+	mtm_slot_acquire(NameStr(slot->name));
+	if (mtm_copy_read_file(NameStr(slot->name), &file) && file.id == slot->id && !mtm_slot_is_invalidated(MyReplicationSlot))
+	{
+		SpinLockAcquire(&MyReplicationSlot->mutex);
+		mtm_slot_mark_invalidated(MyReplicationSlot);
+		MyReplicationSlot->data.restart_lsn = InvalidXLogRecPtr;
+		SpinLockRelease(&MyReplicationSlot->mutex);
+		ReplicationSlotMarkDirty();
+		ReplicationSlotSave();
+		ReplicationSlotsComputeRequiredXmin(false);
+		ReplicationSlotsComputeRequiredLSN();
+		ereport(LOG, (errmsg("invalidating failover slot \"%s\" because no node can serve it", NameStr(slot->name))));
+	}
+	ReplicationSlotRelease();
 }
 
 /* ---- the reserve ---- */

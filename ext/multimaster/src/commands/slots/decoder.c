@@ -10,6 +10,7 @@
 #include "catalog/namespace.h"
 #include "replication/decode.h"
 #include "replication/snapbuild.h"
+#include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
@@ -17,7 +18,7 @@
 
 #include "slots_private.h"
 
-/* The changes of an entry are numbered modulo this, which keeps them below its commit */
+/* So many changes fit between the ends of two entries */
 #define MAX_ORDINAL		65534
 
 /* An entry's marker is queued as a message with an odd LSN, which no user's message can have */
@@ -34,6 +35,11 @@ static struct
 	uint64		done;
 	bool		is_open;		/* the plugin has seen its BEGIN */
 	uint64		ordinal;
+	uint64		borrowed;		/* so many of its changes lie before the end of the previous entry (S9) */
+	uint64		first_sent;
+	uint64		sending;		/* the entry that was last shown to the plugin */
+	uint64		limit;			/* the last entry to send */
+	List	   *notes;			/* of the transactions in progress, in WAL order */
 
 	/* S6 */
 	bool		in_old_wal;
@@ -74,32 +80,33 @@ read_local_table(const Datum *values)
 static void
 load_local_tables(void)
 {
+	const bool	needs_transaction = !IsTransactionState();
 	MemoryContext caller = CurrentMemoryContext;
 
 	decoder.local_tables = list_truncate(decoder.local_tables, 0);
-	StartTransactionCommand();
-	XactIsoLevel = XACT_READ_COMMITTED;
+	if (needs_transaction)
+	{
+		StartTransactionCommand();
+		XactIsoLevel = XACT_READ_COMMITTED;
+	}
 	InvalidateSystemCaches();
 	decoder.own_schema = get_namespace_oid("mtm", false);
 	mtm_slots_scan("local_tables", read_local_table);
-	CommitTransactionCommand();
+	if (needs_transaction)
+		CommitTransactionCommand();
 	InvalidateSystemCaches();
 	MemoryContextSwitchTo(caller);
 	decoder.knows_local_tables = true;
 }
 
-/* rel is NULL for a message */
 static void
 warn_once(Relation rel)
 {
-	const Oid	relid = rel != NULL ? RelationGetRelid(rel) : InvalidOid;
-
-	if (list_member_oid(decoder.warned, relid))
+	if (list_member_oid(decoder.warned, RelationGetRelid(rel)))
 		return;
-	add_oid(&decoder.warned, relid);
+	add_oid(&decoder.warned, RelationGetRelid(rel));
 	ereport(WARNING,
-			(rel != NULL ? errmsg("failover slots leave out the changes of local table \"%s\"", RelationGetRelationName(rel)) :
-			 errmsg("failover slots leave out non-transactional messages"),
+			(errmsg("failover slots leave out the changes of local table \"%s\"", RelationGetRelationName(rel)),
 			 errhint(LOCAL_SLOTS_HINT)));
 }
 
@@ -139,6 +146,77 @@ forget_hints(void)
 	decoder.partitioned = NIL;
 }
 
+/* Returns whether the consumer needs the entry, once it may get it (S11) */
+static bool
+begin_sending(uint64 entry)
+{
+	if (entry <= decoder.done || entry > decoder.limit)
+		return false;
+	if (!mtm_wait_stable(entry))
+	{
+		CHECK_FOR_INTERRUPTS();
+		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
+	}
+	if (decoder.first_sent == 0)
+		decoder.first_sent = entry;
+	decoder.sending = entry;
+	return true;
+}
+
+/* ---- notes ---- */
+
+static void
+keep_note(const MtmMarker *note, size_t len)
+{
+	const char *hint = NOTE_HINT(note);
+	MemoryContext caller = MemoryContextSwitchTo(decoder.context);
+
+	if (hint[0] == HINT_MESSAGE ? strtoul(hint + 1, NULL, 10) == mtm_db_id() : hint[0] == HINT_SIZE && note->database == MyDatabaseId)
+		decoder.notes = lappend(decoder.notes, memcpy(palloc(len), note, len));
+	MemoryContextSwitchTo(caller);
+}
+
+/* S10 */
+static void
+send_message(LogicalDecodingContext *ctx, const char *hex, uint64 entry)
+{
+	const TransactionId xid = ctx->write_xid;
+	char	   *prefix = palloc(strlen(hex) / 2);
+	const uint64 len = hex_decode(hex, strlen(hex), prefix);
+	const size_t offset = strlen(prefix) + 1;
+
+	ctx->accept_writes = true;
+	ctx->write_xid = InvalidTransactionId;
+	ctx->write_location = POSITION_AFTER(entry);
+	decoder.plugin.message_cb(ctx, NULL, POSITION_AFTER(entry), false, prefix, len - offset, prefix + offset);
+	ctx->write_xid = xid;
+	decoder.done = entry;
+	pfree(prefix);
+}
+
+/* Uses up the notes of the committing transaction, as far as this entry of it */
+static void
+take_notes(LogicalDecodingContext *ctx, TransactionId xid, uint64 upto)
+{
+	ListCell   *lc;
+
+	foreach(lc, decoder.notes)
+	{
+		MtmMarker  *note = lfirst(lc);
+		const char *hint = NOTE_HINT(note);
+		const uint64 entry = note->entry != 0 ? note->entry : decoder.commit.entry;
+
+		if (note->xid != xid || entry > upto)
+			continue;
+		if (hint[0] == HINT_SIZE && entry == upto)
+			decoder.borrowed = strtoul(hint + 1, NULL, 10) - LARGE_TRANSACTION;
+		else if (hint[0] == HINT_MESSAGE && decoder.plugin.message_cb != NULL && begin_sending(entry))
+			send_message(ctx, strchr(hint, ' ') + 1, entry);
+		decoder.notes = foreach_delete_current(decoder.notes, lc);
+		pfree(note);
+	}
+}
+
 /* ---- the plugin's callbacks ---- */
 
 /* Makes a call to the plugin while the transaction looks like the current entry */
@@ -168,11 +246,19 @@ forget_hints(void)
 		PG_END_TRY(); \
 	} while (0)
 
-/* With the node's ID, because nodes can decode an entry differently: a consumer must not resume inside it elsewhere */
+/*
+ * S9.  The low bits have the node's ID, because nodes can decode an entry differently: a consumer must not resume inside it
+ * elsewhere.  In borrowed positions the ID is shifted, so that they differ from those of the entries that own the range.
+ */
 static XLogRecPtr
 position_of_change(uint64 ordinal)
 {
-	return POSITION_AFTER(decoder.current.entry - 1) + (1 + ordinal % MAX_ORDINAL) * MTM_MAX_NODES + mtm_my_id() - 1;
+	const uint64 back = ordinal < decoder.borrowed ? (decoder.borrowed - ordinal - 1) / MAX_ORDINAL + 1 : 0;
+	const int	node = (mtm_my_id() - 1 + (back > 0 ? MTM_MAX_NODES / 2 : 0)) % MTM_MAX_NODES;
+
+	Assert(back < decoder.current.entry);
+	return POSITION_AFTER(decoder.current.entry - 1 - back) +
+		(1 + (ordinal + back * MAX_ORDINAL - decoder.borrowed) % MAX_ORDINAL) * MTM_MAX_NODES + node;
 }
 
 static ReorderBufferChange *
@@ -186,10 +272,12 @@ relocate(ReorderBufferChange *copy, const LogicalDecodingContext *ctx)
 static bool
 open_entry(LogicalDecodingContext *ctx, ReorderBufferTXN *txn)
 {
-	if (!decoder.is_open && txn->final_lsn >= decoder.skip_before && (decoder.in_old_wal || decoder.current.entry > decoder.done))
+	if (!decoder.is_open && txn->final_lsn >= decoder.skip_before && (decoder.in_old_wal || begin_sending(decoder.current.entry)))
 	{
 		decoder.is_open = true;
-		decoder.ordinal = 0;
+		decoder.ordinal = decoder.borrowed = 0;
+		if (!decoder.in_old_wal)
+			take_notes(ctx, txn->xid, decoder.current.entry);
 		CALL_AT(position_of_change(0), decoder.plugin.begin_cb(ctx, txn));
 	}
 	return decoder.is_open;
@@ -209,7 +297,9 @@ on_commit(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn)
 		CALL_AT(txn->end_lsn, decoder.plugin.commit_cb(ctx, txn, txn->final_lsn));
 	decoder.is_open = false;
 	forget_hints();
-	decoder.done = Max(decoder.done, decoder.current.entry);
+	if (decoder.current.entry != 0)
+		take_notes(ctx, txn->xid, decoder.current.entry);
+	mtm_decoder_reach(decoder.current.entry);
 }
 
 static void
@@ -263,9 +353,10 @@ static void
 on_message(LogicalDecodingContext *ctx, ReorderBufferTXN *txn, XLogRecPtr lsn, bool transactional,
 		   const char *prefix, Size size, const char *message)
 {
+	/* that is the record for local slots (S10) */
 	if (!transactional)
-		warn_once(NULL);
-	else if (strcmp(prefix, MTM_HINT_PREFIX) == 0)
+		return;
+	if (strcmp(prefix, MTM_HINT_PREFIX) == 0)
 		take_hint(pnstrdup(message, size));
 	else if ((lsn & MARKER_BIT) == 0)
 	{
@@ -295,6 +386,7 @@ mtm_decoder_begin(LogicalDecodingContext *ctx, uint64 start, XLogRecPtr requeste
 	decoder.plugin = ctx->callbacks;
 	decoder.context = ctx->context;
 	decoder.done = start;
+	decoder.limit = PG_UINT64_MAX;
 	if (start == 0)
 	{
 		decoder.in_old_wal = true;
@@ -317,6 +409,7 @@ mtm_decoder_step(LogicalDecodingContext *ctx)
 {
 	bool		commits = mtm_marker_read(ctx->reader, &decoder.commit);
 	const MtmMarker *marker = mtm_marker_of(ctx->reader);
+	const MtmMarker *note = mtm_note_of(ctx->reader);
 	const XLogRecPtr lsn = ctx->reader->ReadRecPtr;
 
 	if (!decoder.knows_local_tables)
@@ -333,7 +426,13 @@ mtm_decoder_step(LogicalDecodingContext *ctx)
 	LogicalDecodingProcessRecord(ctx, ctx->reader);
 
 	if (commits)
-		decoder.done = Max(decoder.done, decoder.commit.after);
+	{
+		/* PostgreSQL does not replay a transaction of another database, or one without changes */
+		take_notes(ctx, decoder.commit.xid, decoder.commit.after);
+		mtm_decoder_reach(decoder.commit.after);
+	}
+	if (note != NULL)
+		keep_note(note, XLogRecGetDataLen(ctx->reader));
 	if (marker != NULL && marker->after == 0 && marker->database == MyDatabaseId &&
 		SnapBuildProcessChange(ctx->snapshot_builder, marker->xid, lsn))
 		ReorderBufferQueueMessage(ctx->reorder, marker->xid, NULL, lsn | MARKER_BIT, true, "", sizeof(*marker), (const char *) marker);
@@ -343,4 +442,29 @@ uint64
 mtm_decoder_done(void)
 {
 	return decoder.done;
+}
+
+void
+mtm_decoder_reach(uint64 index)
+{
+	if (!decoder.in_old_wal)
+		decoder.done = Max(decoder.done, Min(index, decoder.limit));
+}
+
+void
+mtm_decoder_stop_after(uint64 index)
+{
+	decoder.limit = Min(decoder.limit, index != 0 ? index : decoder.sending);
+}
+
+bool
+mtm_decoder_has_stopped(void)
+{
+	return decoder.done >= decoder.limit;
+}
+
+uint64
+mtm_decoder_first_sent(void)
+{
+	return decoder.first_sent;
 }

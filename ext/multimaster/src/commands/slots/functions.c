@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * functions.c
- *		PostgreSQL's SQL functions for slots, and the view mtm.slots.
+ *		PostgreSQL's SQL functions for slots and WAL locations.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,16 +17,15 @@
 #include "base/compat/patch.h"
 #include "slots_private.h"
 
-PG_FUNCTION_INFO_V1(mtm_get_slots);
-
 #define SLOT_ARGUMENT	NameStr(*PG_GETARG_NAME(0))
 
 typedef Datum (*Wrapper) (FunctionCallInfo fcinfo, PGFunction original);
 
+/* Of the acquired slot */
 static Datum
 name_and_lsn(FunctionCallInfo fcinfo, XLogRecPtr lsn)
 {
-	Datum		values[] = {PG_GETARG_DATUM(0), LSNGetDatum(lsn)};
+	Datum		values[] = {NameGetDatum(&MyReplicationSlot->data.name), LSNGetDatum(lsn)};
 	bool		nulls[] = {false, false};
 	TupleDesc	desc;
 
@@ -40,7 +39,7 @@ create_slot(FunctionCallInfo fcinfo, PGFunction original)
 {
 	(void) original(fcinfo);
 	mtm_slot_acquire(SLOT_ARGUMENT);
-	return name_and_lsn(fcinfo, mtm_slot_created());
+	return name_and_lsn(fcinfo, mtm_slot_created(0));
 }
 
 static Datum
@@ -49,7 +48,12 @@ drop_slot(FunctionCallInfo fcinfo, PGFunction original)
 	MtmCopyFile file;
 	MtmSlot		slot = {.name = *PG_GETARG_NAME(0)};
 
-	if (mtm_copy_read_file(SLOT_ARGUMENT, &file))
+	/* an error would stop a statement that drops all slots */
+	if (strcmp(SLOT_ARGUMENT, MTM_RESERVE_SLOT) == 0)
+		ereport(WARNING,
+				(errmsg("replication slot \"%s\" is reserved for multimaster, skipping", MTM_RESERVE_SLOT),
+				 errhint("It is removed when multimaster.failover_slots is turned off.")));
+	else if (mtm_copy_read_file(SLOT_ARGUMENT, &file))
 	{
 		slot.id = file.id;
 		mtm_slot_acquire(SLOT_ARGUMENT);
@@ -63,41 +67,67 @@ drop_slot(FunctionCallInfo fcinfo, PGFunction original)
 	PG_RETURN_VOID();
 }
 
-/* The result is a local slot, which must not begin later than its source */
+/* The result must not begin later than its source.  Unless it can have cluster positions, it is a local slot. */
 static Datum
 copy_slot(FunctionCallInfo fcinfo, PGFunction original)
 {
-	MtmCopyFile file;
 	MtmSlot		slot;
+	MtmSlotUse	use;
+	Datum		result;
 
-	if (mtm_copy_read_file(SLOT_ARGUMENT, &file) &&
-		(!mtm_slot_find(SLOT_ARGUMENT, &slot) || slot.id != file.id || slot.cluster != mtm_cluster_id() || slot.confirmed < file.begins))
+	if (mtm_is_copy(SLOT_ARGUMENT))
+		(void) mtm_slot_request(SLOT_REFRESH, &(MtmSlot) {.name = *PG_GETARG_NAME(0)});
+	if (mtm_is_copy(SLOT_ARGUMENT) &&
+		(!mtm_slot_describe(SLOT_ARGUMENT, &slot, &use) || slot.cluster != mtm_cluster_id() || slot.confirmed < slot.begins[mtm_my_id()]))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("cannot copy failover slot \"%s\" on this node", SLOT_ARGUMENT),
 				 errhint("Connect to a node that mtm.slots lists for the slot.")));
-	return original(fcinfo);
+	result = original(fcinfo);
+	mtm_slot_acquire(NameStr(*PG_GETARG_NAME(1)));
+	mtm_slot_set_use(&(MtmSlotUse) {0});
+	/* the source may have moved meanwhile */
+	if (mtm_positions_are_enabled() && mtm_slot_describe(SLOT_ARGUMENT, &slot, &use) && slot.confirmed != 0)
+		return name_and_lsn(fcinfo, mtm_slot_created(slot.confirmed));
+	return result;
 }
 
-/* These functions take and return LSNs of the local WAL, and one from another node would skip changes */
-static Datum
-read_slot(FunctionCallInfo fcinfo, PGFunction original)
+/* FFFFFFFF/FFFFFFFF is a common way to say "all", and is no position */
+static XLogRecPtr
+upto_argument(FunctionCallInfo fcinfo)
 {
-	const XLogRecPtr upto = PG_ARGISNULL(1) ? InvalidXLogRecPtr : PG_GETARG_LSN(1);
-	XLogRecPtr	before;
-	MtmSlot		slot;
-	Datum		result;
+	return PG_ARGISNULL(1) || PG_GETARG_LSN(1) == PG_UINT64_MAX ? InvalidXLogRecPtr : PG_GETARG_LSN(1);
+}
 
-	if (!mtm_is_copy(SLOT_ARGUMENT))
+/* Returns false if the slot is left to PostgreSQL */
+static bool
+acquire_argument(FunctionCallInfo fcinfo, MtmSlot *slot)
+{
+	if (!mtm_slot_has_positions(SLOT_ARGUMENT))
 	{
-		/* FFFFFFFF/FFFFFFFF is a common way to say "all" */
-		mtm_slot_check_local(SLOT_ARGUMENT, upto == PG_UINT64_MAX ? InvalidXLogRecPtr : upto);
-		return original(fcinfo);
+		mtm_slot_check_local(SLOT_ARGUMENT, upto_argument(fcinfo));
+		return false;
 	}
 	mtm_slot_acquire(SLOT_ARGUMENT);
-	if (IS_POSITION(upto) && upto != PG_UINT64_MAX)
+	*slot = mtm_slot_of_copy();
+	if (mtm_slot_is_invalidated(MyReplicationSlot))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("can no longer get changes from replication slot \"%s\"", SLOT_ARGUMENT),
+				 errdetail("This slot has been invalidated."),
+				 errhint("Unless mtm.slots lists another node for it, drop the slot and initialize the consumer again.")));
+	return true;
+}
+
+/* PostgreSQL's functions take and return LSNs of the local WAL, and one from another node would skip changes */
+static Datum
+call_with_lsns(FunctionCallInfo fcinfo, PGFunction original, MtmSlot slot)
+{
+	XLogRecPtr	before;
+	Datum		result;
+
+	if (IS_POSITION(upto_argument(fcinfo)))
 		mtm_slot_refuse_option("a position of the stream as upto_lsn");
-	slot = mtm_slot_of_copy();
 	(void) mtm_slot_check_copy(&slot, InvalidXLogRecPtr);
 	if (slot.owner != mtm_my_id())
 		ereport(ERROR,
@@ -121,22 +151,68 @@ read_slot(FunctionCallInfo fcinfo, PGFunction original)
 	return result;
 }
 
+static Datum
+read_slot(FunctionCallInfo fcinfo, PGFunction original, bool consumes)
+{
+	MtmSlot		slot;
+
+	if (!acquire_argument(fcinfo, &slot))
+		return original(fcinfo);
+	if (!mtm_positions_are_enabled() || slot.confirmed == 0)
+		return call_with_lsns(fcinfo, original, slot);
+	return mtm_slot_poll(fcinfo, slot, consumes);
+}
+
+static Datum
+get_changes(FunctionCallInfo fcinfo, PGFunction original)
+{
+	return read_slot(fcinfo, original, true);
+}
+
+static Datum
+peek_changes(FunctionCallInfo fcinfo, PGFunction original)
+{
+	return read_slot(fcinfo, original, false);
+}
+
 /* PostgreSQL would take a cluster position for the end of the WAL */
 static Datum
 advance_slot(FunctionCallInfo fcinfo, PGFunction original)
 {
+	XLogRecPtr	position = upto_argument(fcinfo);
 	MtmSlot		slot;
 
-	if (!IS_POSITION(PG_GETARG_LSN(1)) || PG_GETARG_LSN(1) == PG_UINT64_MAX || !mtm_is_copy(SLOT_ARGUMENT))
-		return read_slot(fcinfo, original);
-	mtm_slot_acquire(SLOT_ARGUMENT);
-	slot = mtm_slot_of_copy();
-	slot.confirmed = mtm_slot_check_position(&slot, PG_GETARG_LSN(1));
+	if (!acquire_argument(fcinfo, &slot))
+		return original(fcinfo);
 	slot.active = false;
-	mtm_slot_request(SLOT_TAKE, &slot);
+	if (mtm_positions_are_enabled() && PG_GETARG_LSN(1) == PG_UINT64_MAX)
+		position = POSITION_AFTER(mtm_turn_applied());
+	else if (mtm_positions_are_enabled() && !IS_POSITION(position) && !XLogRecPtrIsInvalid(position))
+	{
+		if (slot.owner != mtm_my_id() && mtm_lsn_was_shown(position))
+		{
+			mtm_slot_take(&slot);
+			slot.owner = mtm_my_id();
+		}
+		/* the copy may have been moved over WAL that has nothing for the consumer */
+		if (slot.owner == mtm_my_id() && position < MyReplicationSlot->data.confirmed_flush)
+			return name_and_lsn(fcinfo, position);
+	}
+	if (!IS_POSITION(position))
+		return call_with_lsns(fcinfo, original, slot);
+	slot.confirmed = mtm_slot_check_position(&slot, position);
+	mtm_slot_take(&slot);
+	mtm_slot_set_use(&(MtmSlotUse) {.id = slot.id,.confirmed = slot.confirmed,.has_positions = true});
 	return name_and_lsn(fcinfo, POSITION_AFTER(slot.confirmed));
 }
 
+static Datum
+current_position(FunctionCallInfo fcinfo, PGFunction original)
+{
+	PG_RETURN_LSN(mtm_slots_shown_position(DatumGetLSN(original(fcinfo)), 0));
+}
+
+/* For the functions whose first argument is a slot */
 static Datum
 call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 {
@@ -145,7 +221,8 @@ call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 	if (PG_ARGISNULL(0))
 		return original(fcinfo);
 	CheckSlotPermissions();
-	mtm_slot_check_local(SLOT_ARGUMENT, InvalidXLogRecPtr);
+	if (wrapper != drop_slot)
+		mtm_slot_check_local(SLOT_ARGUMENT, InvalidXLogRecPtr);
 	/* An exception block would leave the slot acquired */
 	PG_TRY();
 	{
@@ -170,11 +247,28 @@ call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 	X(F_PG_COPY_LOGICAL_REPLICATION_SLOT_NAME_NAME, copy_slot) \
 	X(F_PG_COPY_LOGICAL_REPLICATION_SLOT_NAME_NAME_BOOL, copy_slot) \
 	X(F_PG_COPY_LOGICAL_REPLICATION_SLOT_NAME_NAME_BOOL_NAME, copy_slot) \
-	X(F_PG_LOGICAL_SLOT_GET_CHANGES, read_slot) \
-	X(F_PG_LOGICAL_SLOT_PEEK_CHANGES, read_slot) \
-	X(F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES, read_slot) \
-	X(F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES, read_slot) \
+	X(F_PG_LOGICAL_SLOT_GET_CHANGES, get_changes) \
+	X(F_PG_LOGICAL_SLOT_PEEK_CHANGES, peek_changes) \
+	X(F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES, get_changes) \
+	X(F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES, peek_changes) \
 	X(F_PG_REPLICATION_SLOT_ADVANCE, advance_slot)
+
+#define SHOWING_FUNCTIONS(X) \
+	X(F_PG_CURRENT_WAL_LSN, current_position) \
+	X(F_PG_CURRENT_WAL_FLUSH_LSN, current_position) \
+	X(F_PG_CURRENT_WAL_INSERT_LSN, current_position) \
+	X(F_AGE_XID, mtm_tool_xid_age) \
+	X(F_PG_GET_REPLICATION_SLOTS, mtm_slots_show_slots) \
+	X(F_PG_STAT_GET_WAL_SENDERS, mtm_slots_show_senders) \
+	X(F_PG_GET_PUBLICATION_TABLES, mtm_slots_show_published)
+
+#define DEFINE_SHOWING(oid, wrapper) \
+	static PGFunction original_##oid; \
+	static Datum \
+	wrapped_##oid(PG_FUNCTION_ARGS) \
+	{ \
+		return wrapper(fcinfo, original_##oid); \
+	}
 
 #define DEFINE_WRAPPED(oid, wrapper) \
 	static PGFunction original_##oid; \
@@ -190,44 +284,11 @@ call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 	mtm_patch_builtin(oid, original_##oid, wrapped_##oid);
 
 WRAPPED_FUNCTIONS(DEFINE_WRAPPED)
+SHOWING_FUNCTIONS(DEFINE_SHOWING)
 
 void
 mtm_slot_functions_init(void)
 {
 	WRAPPED_FUNCTIONS(INSTALL_WRAPPED)
-}
-
-Datum
-mtm_get_slots(PG_FUNCTION_ARGS)
-{
-	MtmRow		row;
-	ListCell   *lc;
-
-	mtm_rows_begin(&row, fcinfo);
-	foreach(lc, mtm_slots_list())
-	{
-		const MtmSlot *slot = lfirst(lc);
-		int			nodes[MTM_MAX_NODES];
-		int			n = 0;
-
-		for (int id = 1; id <= MTM_MAX_NODES; id++)
-		{
-			if (slot->nodes & (1U << id))
-				nodes[n++] = id;
-		}
-		mtm_row_text(&row, "slot_name", NameStr(slot->name));
-		mtm_row_text(&row, "database", NameStr(slot->database_name));
-		mtm_row_text(&row, "plugin", NameStr(slot->plugin));
-		mtm_row_int(&row, "owner_node", slot->owner);
-		mtm_row_bool(&row, "active", slot->active);
-		mtm_row_set(&row, "confirmed_position", LSNGetDatum(POSITION_AFTER(slot->confirmed)));
-		if (slot->retained_bytes >= 0)
-		{
-			mtm_row_bigint(&row, "lag_bytes", slot->lag_bytes);
-			mtm_row_bigint(&row, "retained_bytes", slot->retained_bytes);
-		}
-		mtm_row_ints(&row, "nodes", nodes, n);
-		mtm_rows_add(&row);
-	}
-	return (Datum) 0;
+	SHOWING_FUNCTIONS(INSTALL_WRAPPED)
 }

@@ -19,6 +19,8 @@
 /* The first entry of a batch needs no record of its own */
 static MtmMarker first;
 static LocalTransactionId first_lxid = InvalidLocalTransactionId;
+static uint64 later_entry;		/* the current one of that batch, unless it is the first */
+static uint64 last_commit = 0;
 
 static XLogRecPtr
 write_noop(void *data, int len)
@@ -33,6 +35,7 @@ mtm_slots_mark_entry(uint64 index, TimestampTz commit_time, bool is_first)
 {
 	MtmMarker	marker = {.entry = index,.commit_time = commit_time,.database = MyDatabaseId};
 
+	later_entry = is_first ? 0 : index;
 	if (is_first)
 	{
 		first = marker;
@@ -54,10 +57,39 @@ mtm_slots_mark_commit(uint64 index, TimestampTz commit_time)
 		marker = first;
 	first_lxid = InvalidLocalTransactionId;
 	marker.before = mtm_turn_applied();
-	marker.after = index;
+	marker.after = last_commit = index;
 	marker.xid = GetTopTransactionIdIfAny();
 	Assert(marker.before < marker.entry && marker.entry <= marker.after);
 	(void) write_noop(&marker, sizeof(marker));
+}
+
+uint64
+mtm_marker_last_commit(void)
+{
+	return last_commit;
+}
+
+uint64
+mtm_marker_flush(void)
+{
+	uint64		applied = mtm_turn_applied();
+
+	XLogFlush(write_noop(&applied, sizeof(applied)));
+	return applied;
+}
+
+void
+mtm_note_write(const char *hint)
+{
+	const size_t len = strlen(hint) + 1;
+	MtmMarker  *note = palloc0(sizeof(MtmMarker) + len);
+
+	note->entry = first_lxid == mtm_proc_lxid(MyProc) ? later_entry : 0;
+	note->database = MyDatabaseId;
+	note->xid = GetTopTransactionId();
+	memcpy(note + 1, hint, len);
+	(void) write_noop(note, (int) (sizeof(MtmMarker) + len));
+	pfree(note);
 }
 
 /* The flushed WAL can end inside a record, and nobody else might flush the rest for many seconds */
@@ -70,13 +102,24 @@ read_page(XLogReaderState *reader, XLogRecPtr page, int len, XLogRecPtr record, 
 
 XLogReaderRoutine mtm_slot_wal_routine = {.page_read = read_page,.segment_open = wal_segment_open,.segment_close = wal_segment_close};
 
+static uint32
+noop_length(XLogReaderState *reader)
+{
+	return XLogRecGetRmid(reader) == RM_XLOG_ID && (XLogRecGetInfo(reader) & ~XLR_INFO_MASK) == XLOG_NOOP ? XLogRecGetDataLen(reader) : 0;
+}
+
 const MtmMarker *
 mtm_marker_of(XLogReaderState *reader)
 {
-	if (XLogRecGetRmid(reader) != RM_XLOG_ID || (XLogRecGetInfo(reader) & ~XLR_INFO_MASK) != XLOG_NOOP ||
-		XLogRecGetDataLen(reader) != sizeof(MtmMarker))
-		return NULL;
-	return (const MtmMarker *) XLogRecGetData(reader);
+	return noop_length(reader) == sizeof(MtmMarker) ? (const MtmMarker *) XLogRecGetData(reader) : NULL;
+}
+
+const MtmMarker *
+mtm_note_of(XLogReaderState *reader)
+{
+	const uint32 len = noop_length(reader);
+
+	return len > sizeof(MtmMarker) && XLogRecGetData(reader)[len - 1] == '\0' ? (const MtmMarker *) XLogRecGetData(reader) : NULL;
 }
 
 bool

@@ -18,21 +18,6 @@
 
 #define ACQUIRED_NAME	NameStr(MyReplicationSlot->data.name)
 
-static uint32
-online_nodes(void)
-{
-	uint32		nodes = 0;
-
-	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-	for (int id = 1; id <= MTM_MAX_NODES; id++)
-	{
-		if (mtm_shared->member[id].id != 0 && !mtm_shared->member[id].referee && mtm_member_is_online(&mtm_shared->member[id]))
-			nodes |= 1U << id;
-	}
-	LWLockRelease(mtm_shared->status_lock);
-	return nodes;
-}
-
 static char *
 node_list(uint32 nodes)
 {
@@ -53,6 +38,32 @@ mtm_slot_refuse_option(const char *option)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("failover slot \"%s\" does not support %s", ACQUIRED_NAME, option),
 			 errhint(LOCAL_SLOTS_HINT)));
+}
+
+void
+mtm_slot_refuse_active(const MtmSlot *slot)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_IN_USE),
+			 errmsg("replication slot \"%s\" is active on node %d", NameStr(slot->name), slot->owner),
+			 errhint("Stop its consumer first.")));
+}
+
+/* Also brings the list of slots up to date.  A node needs a moment to report that its consumer has left. */
+static void
+require_inactive(const MtmSlot *slot, bool wait)
+{
+	uint64		until_ms;
+	MtmSlot		now;
+
+	(void) mtm_slot_request(SLOT_REFRESH, slot);
+	until_ms = mtm_lease_clock_ms() + REPORT_MS;
+	while (mtm_slot_find(NameStr(slot->name), &now) && mtm_slot_is_active_elsewhere(&now))
+	{
+		if (!wait && mtm_lease_clock_ms() >= until_ms)
+			mtm_slot_refuse_active(&now);
+		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
+	}
 }
 
 /* ---- creating ---- */
@@ -86,7 +97,7 @@ wait_for_copies(MtmSlot slot)
 	{
 		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES,.hold_cancel = true);
 		(void) mtm_slot_find(ACQUIRED_NAME, &slot);
-		missing = online_nodes() & ~mtm_slot_nodes(&slot, slot.first);
+		missing = mtm_slots_online_nodes() & ~mtm_slot_nodes(&slot, slot.first);
 	} while (missing != 0 && mtm_lease_clock_ms() < until_ms && !QueryCancelPending && !ProcDiePending);
 	QueryCancelPending = false;
 	if (missing != 0)
@@ -96,10 +107,24 @@ wait_for_copies(MtmSlot slot)
 }
 
 XLogRecPtr
-mtm_slot_created(void)
+mtm_slot_created(uint64 first)
 {
 	MtmSlot		slot;
 
+	if (MyReplicationSlot->data.persistency == RS_TEMPORARY && !MyReplicationSlot->data.two_phase)
+	{
+		/* mtm_is_consumer() has to count this slot */
+		MtmSlotUse	use = {.id = TEMPORARY_ID(MyProcPid)};
+
+		mtm_slot_set_use(&use);
+		if (first != 0 || mtm_is_consumer())
+		{
+			use.confirmed = first != 0 ? first : mtm_marker_index_of_slot();
+			mtm_slot_set_use(&use);
+			return POSITION_AFTER(use.confirmed);
+		}
+	}
+	mtm_slot_set_use(&(MtmSlotUse) {0});
 	if (!mtm_slot_should_fail_over())
 		return MyReplicationSlot->data.confirmed_flush;
 
@@ -110,9 +135,9 @@ mtm_slot_created(void)
 	if (MyReplicationSlot->data.two_phase)
 		mtm_slot_refuse_option("two_phase");
 	slot = describe_acquired();
-	slot.first = mtm_marker_index_of_slot();
+	slot.first = first != 0 ? first : mtm_marker_index_of_slot();
 	mtm_copy_write_file(ACQUIRED_NAME, (MtmCopyFile) {slot.id, slot.first});
-	mtm_slot_request(SLOT_CREATE, &slot);
+	(void) mtm_slot_request(SLOT_CREATE, &slot);
 	ReplicationSlotPersist();
 
 	wait_for_copies(slot);
@@ -131,7 +156,7 @@ mtm_slot_convert(void)
 
 	mtm_require_lasting_failover();
 	if (!mtm_slot_find(ACQUIRED_NAME, &slot))
-		mtm_slot_request(SLOT_CREATE, &slot);
+		(void) mtm_slot_request(SLOT_CREATE, &slot);
 	else if (slot.confirmed != 0 || slot.owner != mtm_my_id() || slot.epoch[slot.owner] != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
@@ -143,14 +168,47 @@ mtm_slot_convert(void)
 
 /* ---- checking (S3) ---- */
 
+bool
+mtm_slot_describe(const char *name, MtmSlot *slot, MtmSlotUse *use)
+{
+	ReplicationSlot image;
+	ReplicationSlot *local = mtm_copy_inspect(name, &image);
+	MtmCopyFile file;
+
+	if (local == NULL || !SlotIsLogical(&image))
+		return false;
+	if (image.data.persistency == RS_TEMPORARY)
+	{
+		*use = mtm_slot_get_use(local, TEMPORARY_ID(image.active_pid));
+		*slot = (MtmSlot) {.name = image.data.name,.id = use->id,.cluster = mtm_cluster_id(),.confirmed = use->confirmed,.owner = mtm_my_id()};
+		return use->confirmed != 0;
+	}
+	if (!mtm_copy_read_file(name, &file) || !mtm_slot_find(name, slot) || slot->id != file.id)
+		return false;
+	*use = mtm_slot_get_use(local, slot->id);
+	/* Neither may have been published yet */
+	slot->begins[mtm_my_id()] = file.begins;
+	slot->confirmed = Max(slot->confirmed, use->confirmed);
+	return true;
+}
+
+bool
+mtm_slot_has_positions(const char *name)
+{
+	MtmSlot		slot;
+	MtmSlotUse	use;
+
+	return mtm_is_copy(name) || mtm_slot_describe(name, &slot, &use);
+}
+
 MtmSlot
 mtm_slot_of_copy(void)
 {
 	MtmSlot		slot = {.name = MyReplicationSlot->data.name};
-	MtmCopyFile file;
+	MtmSlotUse	use;
 
-	mtm_slot_request(SLOT_REFRESH, &slot);
-	if (!mtm_copy_read_file(ACQUIRED_NAME, &file) || !mtm_slot_find(ACQUIRED_NAME, &slot) || slot.id != file.id)
+	require_inactive(&slot, false);
+	if (!mtm_slot_describe(ACQUIRED_NAME, &slot, &use))
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("replication slot \"%s\" does not exist", ACQUIRED_NAME)));
 	if (slot.cluster != mtm_cluster_id())
 		ereport(ERROR,
@@ -158,10 +216,39 @@ mtm_slot_of_copy(void)
 				 errmsg("failover slot \"%s\" was invalidated by a forced quorum or a restore", ACQUIRED_NAME),
 				 errdetail("Its consumer may have received transactions that the cluster no longer has."),
 				 errhint("Drop the slot, and initialize the consumer again.")));
-	/* Neither may have been published yet */
-	slot.begins[mtm_my_id()] = file.begins;
-	slot.confirmed = Max(slot.confirmed, mtm_slot_get_use(MyReplicationSlot, slot.id).confirmed);
 	return slot;
+}
+
+void
+mtm_slot_take(const MtmSlot *slot)
+{
+	if (!IS_TEMPORARY(slot->id))
+		(void) mtm_slot_request(SLOT_TAKE, slot);
+}
+
+/* Older minor releases would move the slot back */
+void
+mtm_slot_confirm_lsn(XLogRecPtr lsn)
+{
+	if (lsn > MyReplicationSlot->data.confirmed_flush)
+		LogicalConfirmReceivedLocation(lsn);
+}
+
+void
+mtm_slot_check_options(LogicalDecodingContext *ctx, bool is_copy)
+{
+	/* PostgreSQL has already stored the option in the slot */
+	if (ctx->twophase && is_copy)
+	{
+		MyReplicationSlot->data.two_phase = false;
+		MyReplicationSlot->data.two_phase_at = InvalidXLogRecPtr;
+		ReplicationSlotMarkDirty();
+		ReplicationSlotSave();
+	}
+	if (ctx->twophase)
+		mtm_slot_refuse_option("two_phase");
+	if (ctx->callbacks.filter_by_origin_cb != NULL && filter_by_origin_cb_wrapper(ctx, mtm_shared->origin))
+		mtm_slot_refuse_option("filtering by origin (origin = none, only-local, filter-origins)");
 }
 
 void
@@ -176,16 +263,18 @@ mtm_slot_check_local(const char *name, XLogRecPtr requested)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("%X/%X is a position of a failover slot, but \"%s\" is not one on this server", LSN_FORMAT_ARGS(requested), name),
-				 errhint("Connect to a node that mtm.slots lists for the slot, or initialize the consumer again.")));
+				 errhint("Connect to a node that mtm.slots lists for the slot, or initialize the consumer again.  " LOCAL_SLOTS_HINT)));
 }
 
 uint64
 mtm_slot_check_position(const MtmSlot *slot, XLogRecPtr requested)
 {
 	const uint64 index = IS_POSITION(requested) ? INDEX_BEFORE(requested) : slot->first;
+	/* a new consumer may have asked for the current position before it created the slot */
+	const bool	may_be_new = index < slot->first && slot->confirmed == slot->first && mtm_positions_are_enabled();
 
 	if (index < slot->first || index > mtm_turn_applied())
-		ereport(ERROR,
+		ereport(may_be_new ? WARNING : ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("position %X/%X does not belong to failover slot \"%s\"", LSN_FORMAT_ARGS(requested), ACQUIRED_NAME),
 				 errdetail("The slot was created at %X/%X, and the cluster is at %X/%X.",
@@ -214,27 +303,22 @@ mtm_slot_check_copy(const MtmSlot *slot, XLogRecPtr requested)
 /* ---- dropping ---- */
 
 void
+mtm_slot_release(const MtmSlot *slot, bool wait)
+{
+	require_inactive(slot, wait);
+	(void) mtm_slot_request(SLOT_RELEASE, slot);
+}
+
+void
 mtm_slot_drop(const MtmSlot *slot, bool wait)
 {
 	uint64		until_ms;
-	MtmSlot		now;
 
-	mtm_slot_request(SLOT_REFRESH, slot);
-	until_ms = mtm_lease_clock_ms() + REPORT_MS;
-	while (mtm_slot_find(NameStr(slot->name), &now) && now.id == slot->id && now.active && now.owner != mtm_my_id() &&
-		   (online_nodes() & (1U << now.owner)) != 0)
-	{
-		if (!wait && mtm_lease_clock_ms() >= until_ms)
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_IN_USE),
-					 errmsg("replication slot \"%s\" is active on node %d", NameStr(slot->name), now.owner),
-					 errhint("Stop its consumer first.")));
-		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
-	}
-	mtm_slot_request(SLOT_DROP, slot);
+	require_inactive(slot, wait);
+	(void) mtm_slot_request(SLOT_DROP, slot);
 
 	/* The client may create it again at once, on another node.  A cancel is too late now. */
 	until_ms = mtm_lease_clock_ms() + REPORT_MS;
-	while ((mtm_slots_lingering() & online_nodes() & ~(1U << mtm_my_id())) != 0 && mtm_lease_clock_ms() < until_ms)
+	while ((mtm_slots_lingering() & mtm_slots_online_nodes() & ~(1U << mtm_my_id())) != 0 && mtm_lease_clock_ms() < until_ms)
 		mtm_wait(POLL_MS, MTM_WAIT_ALL_NODES,.hold_cancel = true);
 }

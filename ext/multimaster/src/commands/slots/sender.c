@@ -37,14 +37,17 @@ static struct
 	MtmSlotUse	use;
 	StringInfoData message;
 	uint64		announced;		/* in the last keepalive */
-	uint64		reported[3];	/* written, flushed and applied by the consumer */
+	XLogRecPtr	previous_end;	/* invalid unless mtm_tool_needs_previous_end() */
 	uint64		heard_ms;
 	uint64		attended_ms;
 	bool		awaits_reply;
 	bool		is_ending;		/* the next message of the client is not for us */
 	int			n_sent;
-	Sent		sent[MAX_UNCONFIRMED];	/* only for pg_stat_replication and synchronous replication */
+	Sent		sent[MAX_UNCONFIRMED];	/* for pg_stat_replication, synchronous replication and temporary slots */
 }			sender;
+
+/* Written, flushed and applied by the consumer */
+static uint64 *const reported = &sender.use.progress[1];
 
 /* ---- progress ---- */
 
@@ -56,6 +59,7 @@ note_decoded(XLogRecPtr lsn)
 		sender.n_sent++;
 	sender.sent[sender.n_sent - 1] = (Sent) {mtm_decoder_done(), lsn};
 	sender.use.decoded = lsn;
+	sender.use.progress[0] = mtm_decoder_done();
 }
 
 static void
@@ -66,7 +70,7 @@ show_progress(void)
 
 	for (int kind = 0; kind < lengthof(lsns); kind++)
 	{
-		for (int i = 0; i < sender.n_sent && sender.reported[kind] != 0 && sender.sent[i].index <= sender.reported[kind]; i++)
+		for (int i = 0; i < sender.n_sent && reported[kind] != 0 && sender.sent[i].index <= reported[kind]; i++)
 			lsns[kind] = sender.sent[i].lsn;
 	}
 	while (passed + 1 < sender.n_sent && sender.sent[passed + 1].index <= sender.use.confirmed)
@@ -81,6 +85,8 @@ show_progress(void)
 	MyWalSnd->apply = lsns[2];
 	SpinLockRelease(&MyWalSnd->mutex);
 	SyncRepReleaseWaiters();
+	if (IS_TEMPORARY(sender.use.id) && sender.n_sent > 0 && sender.sent[0].index <= sender.use.confirmed)
+		mtm_slot_confirm_lsn(sender.sent[0].lsn);
 	mtm_slot_set_use(&sender.use);
 }
 
@@ -114,14 +120,14 @@ read_status_update(void)
 	const uint64 sent = Max(mtm_decoder_done(), sender.use.last_sent);
 	TimestampTz reply_time;
 
-	for (int kind = 0; kind < lengthof(sender.reported); kind++)
+	for (int kind = 0; kind < lengthof(sender.use.progress) - 1; kind++)
 	{
 		const XLogRecPtr position = pq_getmsgint64(&sender.message);
 
 		if (IS_POSITION(position))
-			sender.reported[kind] = Min(INDEX_BEFORE(position), sent);
+			reported[kind] = Min(INDEX_BEFORE(position), sent);
 	}
-	sender.use.confirmed = Max(sender.use.confirmed, sender.reported[1]);
+	sender.use.confirmed = Max(sender.use.confirmed, reported[1]);
 	reply_time = pq_getmsgint64(&sender.message);
 	SpinLockAcquire(&MyWalSnd->mutex);
 	MyWalSnd->replyTime = reply_time;
@@ -193,7 +199,8 @@ check_may_continue(void)
 	}
 	if (wal_sender_timeout > 0 && silent_ms >= wal_sender_timeout / 2 && !sender.awaits_reply)
 		send_keepalive(true);
-	if (mtm_serves() && mtm_slot_find(name, &slot) && slot.id == sender.use.id && slot.owner == mtm_my_id() && slot.cluster == mtm_cluster_id())
+	if (mtm_serves() && (IS_TEMPORARY(sender.use.id) ||
+						 (mtm_slot_find(name, &slot) && slot.id == sender.use.id && slot.owner == mtm_my_id() && slot.cluster == mtm_cluster_id())))
 		return;
 
 	/* Sending an error to a client that does not read would block, with the slot still acquired */
@@ -239,6 +246,8 @@ attend(long timeout_ms)
 static void
 prepare_write(LogicalDecodingContext *ctx, XLogRecPtr position, TransactionId xid, bool is_last)
 {
+	if (!XLogRecPtrIsInvalid(sender.previous_end))
+		position = sender.previous_end;
 	resetStringInfo(ctx->out);
 	pq_sendbyte(ctx->out, 'w');
 	pq_sendint64(ctx->out, is_last ? position : InvalidXLogRecPtr);
@@ -257,7 +266,9 @@ static void
 write_data(LogicalDecodingContext *ctx, XLogRecPtr position, TransactionId xid, bool is_last)
 {
 	if (is_last && IS_POSITION(position))
-		sender.use.last_sent = INDEX_BEFORE(position);
+		sender.use.last_sent = Max(sender.use.last_sent, INDEX_BEFORE(position));
+	if (!XLogRecPtrIsInvalid(sender.previous_end) && position == POSITION_AFTER(sender.use.last_sent))
+		sender.previous_end = position;
 	pq_putmessage_noblock('d', ctx->out->data, ctx->out->len);
 	if (pq_flush_if_writable() != 0)
 		disconnect();
@@ -284,38 +295,34 @@ create_context(List *options)
 }
 
 static void
-check_options(LogicalDecodingContext *ctx, bool is_copy)
-{
-	/* PostgreSQL has already stored the option in the slot */
-	if (ctx->twophase && is_copy)
-	{
-		MyReplicationSlot->data.two_phase = false;
-		MyReplicationSlot->data.two_phase_at = InvalidXLogRecPtr;
-		ReplicationSlotMarkDirty();
-		ReplicationSlotSave();
-	}
-	if (ctx->twophase)
-		mtm_slot_refuse_option("two_phase");
-	if (ctx->callbacks.filter_by_origin_cb != NULL && filter_by_origin_cb_wrapper(ctx, mtm_shared->origin))
-		mtm_slot_refuse_option("filtering by origin (origin = none, only-local, filter-origins)");
-}
-
-static void
 send_changes(LogicalDecodingContext *ctx)
 {
+	uint64		flushed_ms = 0;
+
 	SyncRepInitConfig();
 	sender.heard_ms = mtm_lease_clock_ms();
 	while (!sender.is_ending)
 	{
-		const XLogRecPtr flushed = GetFlushRecPtr(NULL);
+		uint64		applied = 0;
+		XLogRecPtr	flushed;
 
+		/* the consumer may be waiting for the current position */
+		if (mtm_turn_applied() > mtm_decoder_done() && mtm_lease_clock_ms() >= flushed_ms + POLL_MS)
+		{
+			applied = mtm_marker_flush();
+			flushed_ms = mtm_lease_clock_ms();
+		}
+		flushed = GetFlushRecPtr(NULL);
 		for (int n = 0; n < RECORDS_PER_ROUND && ctx->reader->EndRecPtr < flushed && !sender.is_ending; n++)
 		{
 			mtm_decoder_step(ctx);
 			note_decoded(ctx->reader->EndRecPtr);
 		}
 		if (ctx->reader->EndRecPtr >= flushed)
+		{
+			mtm_decoder_reach(applied);
 			WalSndSetState(WALSNDSTATE_STREAMING);
+		}
 		if (sender.announced != mtm_decoder_done())
 			send_keepalive(false);
 		mtm_request_wakeup_on_flush();
@@ -328,11 +335,11 @@ void
 mtm_slot_stream(const StartReplicationCmd *command, void (*begin_copy) (void))
 {
 	const XLogRecPtr began_at = GetXLogInsertRecPtr();
-	const bool	is_copy = mtm_is_copy(command->slotname);
+	const bool	is_copy = mtm_slot_has_positions(command->slotname);
 	LogicalDecodingContext *ctx = create_context(command->options);
 	MtmSlot		slot;
 
-	check_options(ctx, is_copy);
+	mtm_slot_check_options(ctx, is_copy);
 	if (!is_copy)
 		mtm_slot_convert();
 	slot = mtm_slot_of_copy();
@@ -341,12 +348,15 @@ mtm_slot_stream(const StartReplicationCmd *command, void (*begin_copy) (void))
 
 	memset(&sender, 0, sizeof(sender));
 	initStringInfo(&sender.message);
-	sender.use = (MtmSlotUse) {.id = slot.id,.sender_pid = MyProcPid,.confirmed = slot.confirmed};
+	if (IS_POSITION(command->startpoint) && mtm_tool_needs_previous_end(command->options))
+		sender.previous_end = command->startpoint;
+	sender.use = (MtmSlotUse) {.id = slot.id,.sender_pid = MyProcPid,.confirmed = slot.confirmed,.has_positions = true};
 	mtm_slot_set_use(&sender.use);
 	slot.active = true;
 	PG_TRY();
 	{
-		mtm_slot_request(SLOT_TAKE, &slot);
+		mtm_slot_take(&slot);
+		mtm_consumer_check_role();
 		begin_copy();
 		send_changes(ctx);
 	}

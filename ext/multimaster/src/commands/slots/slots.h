@@ -8,6 +8,8 @@
 #ifndef MTM_SLOTS_H
 #define MTM_SLOTS_H
 
+#include "nodes/parsenodes.h"
+
 #include "base/node/node.h"
 
 /* The slot from which a node makes its copies */
@@ -23,7 +25,7 @@ typedef struct MtmSlot
 	NameData	plugin;
 	uint64		first;			/* the last entry before its creation; 0 if it was a local slot before */
 	uint64		confirmed;
-	int			owner;			/* the node that was last used to read it */
+	int			owner;			/* the node that was last used to read it; 0 while it is being dropped */
 	bool		active;			/* a consumer streams from the owner */
 
 	/* Its rows in mtm.slot_copies, by node ID */
@@ -50,7 +52,8 @@ extern void mtm_slots_init(void);
 extern void mtm_slots_startup(void);
 /* The name of a slot with which this server does not start unless multimaster.failover_slots is on, or NULL */
 extern const char *mtm_slot_needing_failover(void);
-/* Step of hooks.c */
+/* Steps of hooks.c */
+extern void mtm_slots_plan(Query *query);
 extern void mtm_slots_authentication(void);
 
 /* The failover slots of all databases, as a list of MtmSlot.  Needs neither a database nor a transaction. */
@@ -68,5 +71,14 @@ extern void mtm_slots_mark_commit(uint64 index, TimestampTz commit_time);
 extern void mtm_slots_hide_rows(bool hide);
 /* Before a TRUNCATE in the write set, which lists no partitioned tables and is applied with CASCADE */
 extern void mtm_slots_describe_truncate(const List *partitioned, bool cascade);
+/* When the write set is complete */
+extern void mtm_slots_describe_size(void);
+/* In an applier.  Returns false if the hint is to be written to the WAL as a message. */
+extern bool mtm_slots_apply_hint(const char *hint, int len);
+
+/* Commits a non-transactional message for the consumers on all nodes.  Returns its entry, or 0 if nobody needs it. */
+extern uint64 mtm_slots_send_message(const text *prefix, const bytea *content);
+/* What the session is shown instead of lsn, which belongs to that entry or, with 0, is the end of the WAL */
+extern XLogRecPtr mtm_slots_shown_position(XLogRecPtr lsn, uint64 index);
 
 #endif							/* MTM_SLOTS_H */

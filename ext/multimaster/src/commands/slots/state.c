@@ -31,6 +31,7 @@ typedef struct Request
 	uint64		number;
 	uint64		until_ms;
 	MtmSlot		slot;
+	uint64		index;
 	int			sqlerrcode;
 	char		message[256];
 } Request;
@@ -71,6 +72,7 @@ mtm_slots_init(void)
 							 &mtm_failover_slots, mtm_standard && XLogLogicalInfoActive(), PGC_POSTMASTER, 0, NULL, NULL, NULL);
 	DefineCustomBoolVariable("multimaster.local_slots", "Exempts the slots of this session from multimaster.failover_slots.", NULL,
 							 &mtm_local_slots, false, PGC_USERSET, 0, NULL, NULL, NULL);
+	mtm_consumers_init();
 	if (!mtm_failover_slots)
 		return;
 	if (!XLogLogicalInfoActive())
@@ -183,6 +185,65 @@ mtm_slot_nodes(const MtmSlot *slot, uint64 index)
 	return nodes;
 }
 
+uint32
+mtm_slots_online_nodes(void)
+{
+	uint32		nodes = 0;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		if (!mtm_shared->member[id].referee && mtm_member_is_online(&mtm_shared->member[id]))
+			nodes |= 1U << id;
+	}
+	LWLockRelease(mtm_shared->status_lock);
+	return nodes;
+}
+
+bool
+mtm_slot_is_active_elsewhere(const MtmSlot *slot)
+{
+	return slot->active && slot->owner != mtm_my_id() && (mtm_slots_online_nodes() & (1U << slot->owner)) != 0;
+}
+
+/* begins is 0 for a node that has not reported.  An active consumer may be further than it has confirmed. */
+bool
+mtm_slot_is_lost(const MtmSlot *slot)
+{
+	bool		is_lost = !slot->active || (mtm_slots_online_nodes() & (1U << slot->owner)) == 0;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+		is_lost &= mtm_shared->member[id].id == 0 || mtm_shared->member[id].referee || slot->begins[id] > slot->confirmed;
+	LWLockRelease(mtm_shared->status_lock);
+	return is_lost;
+}
+
+bool
+mtm_slots_in_database(void)
+{
+	const MtmDatabaseId database = mtm_db_id();
+	bool		found = false;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	for (int i = 0; i < shared->n_listed; i++)
+		found |= listed[i].database == database;
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		const ReplicationSlot *local = &ReplicationSlotCtl->replication_slots[i];
+
+		found |= local->in_use && local->data.database == MyDatabaseId && uses[i].id == TEMPORARY_ID(local->active_pid);
+	}
+	LWLockRelease(shared->lock);
+	return found;
+}
+
+int
+mtm_slots_worker_pid(void)
+{
+	return mtm_pid_of(shared->worker_procno);
+}
+
 List *
 mtm_slots_list(void)
 {
@@ -226,6 +287,21 @@ mtm_slot_get_use(ReplicationSlot *local, int64 id)
 	return use.id == id ? use : (MtmSlotUse) {.id = id};
 }
 
+MtmSlotUse
+mtm_slot_use_of_sender(int pid)
+{
+	MtmSlotUse	use = {0};
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	for (int i = 0; i < max_replication_slots; i++)
+	{
+		if (uses[i].sender_pid == pid && ReplicationSlotCtl->replication_slots[i].active_pid == pid)
+			use = uses[i];
+	}
+	LWLockRelease(shared->lock);
+	return use;
+}
+
 void
 mtm_slot_set_use(const MtmSlotUse *use)
 {
@@ -247,7 +323,7 @@ read_request(int procno)
 	return request;
 }
 
-void
+uint64
 mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
 {
 	Request		request = {action, requests[mtm_my_procno].number + 1, mtm_lease_clock_ms() + REQUEST_TIMEOUT_MS, *slot};
@@ -265,6 +341,7 @@ mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
 		if (mtm_lease_clock_ms() >= request.until_ms)
 			ereport(ERROR,
 					(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
+					 action == SLOT_MESSAGE ? errmsg("timed out waiting for the slot worker to send a non-transactional message") :
 					 errmsg("timed out waiting for the slot worker to process failover slot \"%s\"", NameStr(slot->name)),
 					 errdetail("At its first start, the worker needs a free replication slot and waits for running and prepared transactions."),
 					 errhint("See the server log, and check mtm.slots before you retry.")));
@@ -283,6 +360,7 @@ mtm_slot_request(MtmSlotAction action, const MtmSlot *slot)
 	}
 	if (request.sqlerrcode != 0)
 		ereport(ERROR, (errcode(request.sqlerrcode), errmsg_internal("%s", request.message)));
+	return request.index;
 }
 
 void
@@ -312,6 +390,7 @@ mtm_slots_serve(ErrorData *(*execute) (MtmSlotAction action, const MtmSlot *slot
 		if (requests[procno].number == request.number)
 		{
 			requests[procno].action = SLOT_NONE;
+			requests[procno].index = mtm_marker_last_commit();
 			requests[procno].sqlerrcode = error ? error->sqlerrcode : 0;
 			strlcpy(requests[procno].message, error ? error->message : "", sizeof(request.message));
 		}

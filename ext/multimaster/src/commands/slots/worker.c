@@ -26,6 +26,8 @@
 #define SLOTS_SINCE		10700
 #define ROUND_MS		100
 #define LOG_MS			60000
+/* How long a subscriber has to come back for a released slot */
+#define RELEASED_MS		600000
 
 /* Publishing a position is itself an entry that the consumer confirms, so an idle one gets a longer period */
 #define PUBLISH_MS		1000
@@ -75,7 +77,7 @@ attempt(Step step, const MtmSlot *slot)
 	{
 		quiet_until_ms = mtm_lease_clock_ms() + LOG_MS;
 		ereport(LOG, (errmsg("could not maintain the failover slots: %s", error->message),
-					  slot != NULL ? errdetail("The slot is \"%s\".", NameStr(slot->name)) : 0,
+					  slot != NULL && NameStr(slot->name)[0] != '\0' ? errdetail("The slot is \"%s\".", NameStr(slot->name)) : 0,
 					  error->hint != NULL ? errhint("%s", error->hint) : 0));
 	}
 	return error;
@@ -211,11 +213,43 @@ publish_progress(const MtmSlot *slot)
 						slot->confirmed, mtm_my_id(), slot->active, slot->id));
 }
 
+/* Fails if a consumer on another node has come first */
+static void
+set_owner(const MtmSlot *slot, int owner)
+{
+	if (run(psprintf("UPDATE mtm.slot_positions SET owner = %d WHERE id = " INT64_FORMAT " AND NOT (active AND (1 << owner) & %u <> 0)",
+					 owner, slot->id, mtm_slots_online_nodes() & ~(1U << mtm_my_id()))) == 0 && slot_by_id(slot->id) != NULL)
+		mtm_slot_refuse_active(slot_by_id(slot->id));
+}
+
 static void
 take_row(const MtmSlot *slot)
 {
-	(void) run(psprintf("UPDATE mtm.slot_positions SET owner = %d WHERE id = " INT64_FORMAT, mtm_my_id(), slot->id));
+	set_owner(slot, mtm_my_id());
 	publish_progress(slot);
+}
+
+static void
+release_row(const MtmSlot *slot)
+{
+	set_owner(slot, 0);
+}
+
+/* The session that released a slot has failed before it could drop it.  That is rare, so one slot is watched at a time. */
+static void
+expire_released(const MtmSlot *slot)
+{
+	static int64 watched = 0;
+	static uint64 since_ms;
+	const MtmSlot *previous = slot_by_id(watched);
+
+	if (previous == NULL || previous->owner != 0)
+	{
+		watched = slot->id;
+		since_ms = mtm_lease_clock_ms();
+	}
+	else if (mtm_lease_clock_ms() >= since_ms + RELEASED_MS)
+		(void) run(psprintf("DELETE FROM mtm.slot_positions WHERE owner = 0 AND id = " INT64_FORMAT, watched));
 }
 
 static void
@@ -245,6 +279,16 @@ is_orphan(const char *name)
 	return mtm_copy_read_file(name, &file) && file.id != 0 && slot_by_id(file.id) == NULL;
 }
 
+/* S5.  A new copy is of use only if the consumer can catch up on another node. */
+static bool
+is_worth_replacing(const char *name)
+{
+	MtmSlot		slot;
+
+	return !mtm_slot_find(name, &slot) ||
+		(mtm_serves() && (mtm_slot_is_active_elsewhere(&slot) || (mtm_slot_nodes(&slot, slot.confirmed) & ~(1U << mtm_my_id())) != 0));
+}
+
 /* A session keeps its new slot acquired until the row exists */
 static void
 drop_useless_copies(const MtmSlot *unused)
@@ -258,7 +302,7 @@ drop_useless_copies(const MtmSlot *unused)
 
 		if (mtm_copy_inspect(name, &image) == NULL || image.active_pid != 0)
 			continue;
-		if (mtm_slot_is_invalidated(&image))
+		if (mtm_slot_is_invalidated(&image) && is_worth_replacing(name))
 			ReplicationSlotDrop(name, true);
 		else if (mtm_serves() && is_orphan(name))
 		{
@@ -306,7 +350,7 @@ maintain(const MtmSlot *slot, uint64 previous_ms, uint64 now_ms)
 		use = mtm_slot_get_use(copy, slot->id);
 		mtm_copy_advance(slot, &use);
 		actual.epoch[me] = mtm_shared->epoch;
-		actual.begins[me] = file.begins;
+		actual.begins[me] = mtm_slot_is_invalidated(&image) ? BEGINS_NEVER : file.begins;
 	}
 	if (!mtm_serves())
 		return;
@@ -321,14 +365,21 @@ maintain(const MtmSlot *slot, uint64 previous_ms, uint64 now_ms)
 	else if ((slot->owner == me && slot->active != actual.active) ||
 			 (use.confirmed > slot->confirmed && now_ms / period_ms != previous_ms / period_ms))
 		(void) attempt(publish_progress, &actual);
+	else if (slot->owner == 0)
+		(void) attempt(expire_released, slot);
+	else if (actual.begins[me] != BEGINS_NEVER && use.confirmed <= slot->confirmed && slot->cluster == mtm_cluster_id() && mtm_slot_is_lost(slot))
+		(void) attempt(mtm_copy_invalidate, slot);
 }
 
 static ErrorData *
 execute_request(MtmSlotAction action, const MtmSlot *slot)
 {
-	static const Step steps[] = {[SLOT_CREATE] = insert_row,[SLOT_TAKE] = take_row,[SLOT_DROP] = delete_row};
-	ErrorData  *error = attempt(load_current, slot);
+	static const Step steps[] = {[SLOT_CREATE] = insert_row,[SLOT_TAKE] = take_row,[SLOT_RELEASE] = release_row,[SLOT_DROP] = delete_row};
+	ErrorData  *error;
 
+	if (action == SLOT_MESSAGE)
+		return attempt(mtm_hint_record_message, slot);
+	error = attempt(load_current, slot);
 	if (error == NULL && action != SLOT_REFRESH)
 		error = attempt(steps[action], slot);
 	if (error == NULL)
@@ -339,7 +390,6 @@ execute_request(MtmSlotAction action, const MtmSlot *slot)
 	return error;
 }
 
-/* Positions need a common commit order */
 static ErrorData *
 refuse_request(MtmSlotAction action, const MtmSlot *slot)
 {
@@ -362,7 +412,7 @@ mtm_slots_main(Datum arg)
 	mtm_background_start();
 	mtm_background_set(settings, lengthof(settings));
 	mtm_doom_backend_init();
-	while (mtm_shared->eventual && mtm_my_id() != 0)
+	while (!mtm_slots_have_order() && mtm_my_id() != 0)
 	{
 		mtm_slots_publish(NIL, 0);
 		mtm_slots_set_complete(true);

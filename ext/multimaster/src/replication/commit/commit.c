@@ -117,6 +117,7 @@ mtm_commit_check(void)
 				 errhint("Call pg_replication_origin_session_reset(), or write to tables made local with mtm.make_table_local().")));
 	mtm_require_writable();
 	mtm_statement_timer_resume();	/* C3 */
+	mtm_slots_describe_size();
 	(void) mtm_in_doubt_check_serializable(true, true);
 	/* the work of a prepared transaction was charged at PREPARE, and its end releases locks */
 	mtm_throttle_commit(mtm_writeset_size(), !(mtm_two_phase_flags() & WIRE_TXN_FINISH));

@@ -1,0 +1,96 @@
+/*-------------------------------------------------------------------------
+ *
+ * tools.c
+ *		What particular change capture tools need in order to work with their default settings.
+ *
+ * Each is recognized by the application name that it sets, and only in a session that counts as a consumer.
+ * tests/cdc runs them.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "catalog/pg_collation.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_type.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+
+#include "slots_private.h"
+
+#define DEBEZIUM	"Debezium"
+#define PGCOPYDB	"pgcopydb"
+#define SINGER_TAP	"pipelinewise"
+
+static bool
+is_tool(const char *name)
+{
+	return strncmp(application_name, name, strlen(name)) == 0;
+}
+
+bool
+mtm_tool_is_known(void)
+{
+	return is_tool(DEBEZIUM) || is_tool(PGCOPYDB) || is_tool(SINGER_TAP);
+}
+
+static bool
+hide_own_schema(Node *node, void *unused)
+{
+	ListCell   *lc;
+
+	if (node == NULL || !IsA(node, Query))
+		return expression_tree_walker(node, hide_own_schema, NULL);
+	foreach(lc, ((Query *) node)->rtable)
+	{
+		RangeTblEntry *entry = lfirst(lc);
+		List	   *names;
+
+		if (entry->rtekind != RTE_RELATION || entry->relid != NamespaceRelationId)
+			continue;
+		names = list_make2(makeVar(foreach_current_index(lc) + 1, Anum_pg_namespace_nspname, NAMEOID, -1, C_COLLATION_OID, 0),
+						   makeConst(TEXTOID, -1, C_COLLATION_OID, -1, CStringGetTextDatum("mtm"), false, false));
+		entry->securityQuals = lappend(entry->securityQuals,
+									   makeFuncExpr(F_NAMENETEXT, BOOLOID, names, InvalidOid, C_COLLATION_OID, COERCE_EXPLICIT_CALL));
+	}
+	return query_tree_walker((Query *) node, hide_own_schema, NULL, 0);
+}
+
+/* Debezium copies every table that it finds in the catalogs, whatever the publication has */
+void
+mtm_slots_plan(Query *query)
+{
+	if (is_tool(DEBEZIUM) && query->commandType == CMD_SELECT && mtm_is_consumer())
+		(void) hide_own_schema((Node *) query, NULL);
+}
+
+/*
+ * age(xid).  The tap resumes an interrupted copy with the rows whose xmin is no older than the last one it has seen.  Another
+ * node has other transaction IDs, so it would skip rows there.  If all have the same age, it copies the table again.
+ */
+Datum
+mtm_tool_xid_age(FunctionCallInfo fcinfo, PGFunction original)
+{
+	return is_tool(SINGER_TAP) && mtm_is_consumer() ? Int32GetDatum(0) : original(fcinfo);
+}
+
+/*
+ * pgcopydb up to 0.10 takes its positions from the output of wal2json, and uses those of the message headers to divide the
+ * stream into files of one WAL segment.  It loses a transaction that is not in the file where the previous one ended.  With
+ * cluster positions that would be every 16th.  Later versions do not use the option.
+ */
+bool
+mtm_tool_needs_previous_end(const List *options)
+{
+	ListCell   *lc;
+
+	foreach(lc, options)
+	{
+		if (strcmp(lfirst_node(DefElem, lc)->defname, "include-lsn") == 0)
+			return is_tool(PGCOPYDB) && mtm_is_consumer();
+	}
+	return false;
+}

@@ -1,0 +1,150 @@
+# What change capture tools rely on besides the stream: positions in SQL, polling, temporary slots, messages and lost slots.
+# The expected results follow from the statements that the test has committed.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmConsumer;
+use MtmVerdict qw(timed_out);
+use Test::More;
+
+my $home = MtmCluster->new(all_databases => 1, set => [qw(wal_level=logical multimaster.standard=on max_slot_wal_keep_size=1GB)]);
+$home->query(1, 'CREATE DATABASE shop');
+my $c = $home->in_database('shop');
+$c->query(1, 'CREATE TABLE events (n int); CREATE ROLE loader LOGIN REPLICATION; CREATE ROLE watcher REPLICATION IN ROLE pg_monitor; '
+	. 'CREATE ROLE saver REPLICATION; GRANT EXECUTE ON FUNCTION pg_backup_start TO saver; CREATE PUBLICATION everything FOR ALL TABLES');
+$c->sync;
+my %loader = map { $_ => $c->session($_, setup => ['SET ROLE loader']) } $c->nodes;
+
+sub insert { my ($node, @rows) = @_; $c->query($node, "INSERT INTO events VALUES ($_)") for @rows; return; }
+sub create { my ($name, $temporary) = @_; return "SELECT lsn FROM pg_create_logical_replication_slot('$name', 'test_decoding', '" . ($temporary // 0) . "')"; }
+sub lsn { my ($transaction) = @_; return MtmConsumer::lsn_text($transaction->{position}); }
+
+# The inserted rows that a call of get_changes or peek_changes returns
+sub poll
+{
+	my ($node, $how, $slot, $limits) = @_;
+	return $loader{$node}->query("SELECT string_agg(substring(data FROM ':(\\d+)\$'), ' ') FROM pg_logical_slot_${how}_changes('$slot', "
+		. ($limits // 'NULL, NULL') . ')');
+}
+
+sub becomes
+{
+	my ($node, $sql, $expected, $name) = @_;
+	poll_until(90, sub { ($c->try($node, $sql))[0] eq $expected }) or timed_out($name);
+	return pass($name);
+}
+
+# The columns of the row that a replication command returns
+sub command
+{
+	my ($consumer, $text) = @_;
+	$consumer->put('Q', "$text\0");
+	my @columns = unpack 'n/(N/a)', $consumer->wait_for('D');
+	$consumer->wait_for('Z');
+	return @columns;
+}
+
+is($c->query(2, 'SELECT tablename FROM pg_publication_tables'), 'events', "FOR ALL TABLES lists only the user's tables");
+
+# --- who sees what ---
+
+my $is_position = "SELECT pg_current_wal_lsn() > '1000000/0', pg_current_wal_flush_lsn() > '1000000/0', pg_current_wal_insert_lsn() > '1000000/0'";
+is($loader{1}->query($is_position), 'f|f|f', 'without a slot, nobody is a consumer');
+my $created = $loader{1}->query(create('main'));
+becomes($_, 'SELECT nodes FROM mtm.slots', '{1,2,3}', "node $_ knows the slot") for $c->nodes;
+is($c->query(2, "$_; $is_position"), 't|t|t', "cluster positions after $_")
+  for 'SET ROLE loader', 'SET application_name = pgcopydb', 'SET multimaster.cluster_positions = on';
+is($c->query(2, "$_; $is_position"), 'f|f|f', "LSNs after $_")
+  for 'RESET ROLE', 'SET ROLE watcher', 'SET ROLE saver', 'SET ROLE loader; SET multimaster.local_slots = on';
+my $confirmed = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'main'";
+is($loader{3}->query($confirmed), $created, "the view has the slot's position");
+is($c->query(3, "SELECT ($confirmed) <= pg_current_wal_lsn()"), 't', '... and its LSN for monitoring');
+like((command(MtmConsumer->new($c, 1), 'IDENTIFY_SYSTEM'))[2], qr{^1000000/}, 'a logical replication connection gets a position');
+like((command(MtmConsumer->new($c, 1, replication => 'true'), 'IDENTIFY_SYSTEM'))[2], qr{^0/}, '... and a physical one an LSN');
+
+# --- polling, on another node each time ---
+
+insert(1, 1 .. 4);
+my $end = $loader{2}->query('SELECT pg_current_wal_lsn()');
+insert(2, 5, 6);
+my $consumer = MtmConsumer->new($c, 1, user => 'loader');
+is($consumer->start('main') . ($consumer->{warnings} // ''), '', 'a consumer with its own role gets no warning');
+my @sent = $consumer->read_through(6);
+$consumer->confirm($sent[0]{position});
+becomes(1, 'SET multimaster.cluster_positions = on; SELECT flush_lsn FROM pg_stat_replication', lsn($sent[0]), 'pg_stat_replication has its position');
+$consumer->finish;
+is($loader{3}->query("SELECT lsn FROM pg_logical_slot_peek_changes('main', NULL, NULL) WHERE data ^@ 'COMMIT'"),
+	join("\n", map { lsn($_) } @sent[ 1 .. 5 ]), 'SQL returns the positions of the stream');
+is(poll(3, 'get', 'main', 'NULL, 1'), 2, 'a limit on the rows ends with a transaction');
+is(poll(2, 'get', 'main', "'$end', NULL"), '3 4', 'the current position separates earlier commits from later ones');
+$loader{$_}->query("SELECT pg_replication_slot_advance('main', '@{[ lsn($sent[4]) ]}')") for 1, 3;
+is($loader{3}->query($confirmed), lsn($sent[4]), 'advancing can be repeated');
+$loader{2}->query("SELECT pg_copy_logical_replication_slot('main', 'twin', true)");
+is(poll(2, 'get', 'twin') . poll(2, 'get', 'twin'), 6, 'a copy of the slot begins there');
+is(poll(1, 'get', 'main') . poll(2, 'get', 'main'), 6, 'nothing is returned twice');
+insert(3, 7);
+$c->query(3, "SELECT pg_replication_slot_advance('main', pg_current_wal_lsn())");
+is(poll(3, 'peek', 'main'), '', 'an administrator can skip everything on any node');
+
+# --- a temporary slot, and non-transactional messages ---
+
+$consumer = MtmConsumer->new($c, 2);
+my $point = (command($consumer, 'CREATE_REPLICATION_SLOT short TEMPORARY LOGICAL test_decoding'))[1];
+is(poll(2, 'peek', 'twin', "'$point', NULL"), 7, 'the consistent point of a temporary slot is a position');
+$loader{2}->query("SELECT pg_drop_replication_slot('twin')");
+insert(1, 8);
+my $beat = $loader{3}->query("BEGIN READ ONLY; SELECT pg_logical_emit_message(false, 'beat', 'one'); ROLLBACK");
+$home->query(1, "SELECT pg_logical_emit_message(false, 'beat', 'another database')");
+insert(1, 9);
+is($consumer->start('short'), '', 'it can be streamed');
+like($consumer->{warnings}, qr/cannot be compared with the WAL locations/, '... and a superuser is warned');
+@sent = $consumer->read_through(9);
+my $message = "$beat message: transactional: 0 prefix: beat, sz: 3 content:one";
+like(join('|', @{ $consumer->{received} }), qr/^\S+ BEGIN[^|]*\|[^|]*:8\|\S+ COMMIT[^|]*\|\Q$message\E\|\S+ BEGIN/,
+	'a message from another node survives a rollback, and arrives between transactions');
+$consumer->finish;
+$consumer->query('DROP_REPLICATION_SLOT short');
+my $messages = "SELECT lsn || ' ' || data FROM pg_logical_slot_peek_changes('main', NULL, NULL) WHERE data ^@ 'message'";
+is($loader{$_}->query($messages), $message, "node $_ has it once") for $c->nodes;
+$loader{1}->query("SELECT pg_replication_slot_advance('main', '$beat')");
+is($loader{2}->query($messages) . poll(2, 'peek', 'main'), 9, '... and not again when it is confirmed');
+
+# --- more changes than fit between two entries ---
+
+insert(1, 10);
+$c->query(1, 'INSERT INTO events SELECT generate_series(1, 140000)');
+is($loader{$_}->query("SELECT count(*), bool_and(lsn > previous) FROM (SELECT lsn, lag(lsn) OVER () previous "
+	. "FROM pg_logical_slot_peek_changes('main', NULL, NULL) WHERE data !~ '^BEGIN') s"), '140005|t', "positions ascend on node $_") for 1, 2;
+
+# --- the slot of a subscriber's initial copy ---
+
+$consumer = MtmConsumer->new($c, 2);
+for my $round (1, 2)
+{
+	like((command($consumer, 'CREATE_REPLICATION_SLOT pg_1_sync_2_3 LOGICAL test_decoding'))[1], qr{^1000000/}, "its name is free in round $round");
+	$consumer->query('DROP_REPLICATION_SLOT pg_1_sync_2_3 WAIT');
+}
+becomes(1, 'SELECT slot_name FROM mtm.slots', 'main', 'it is dropped after the reply');
+
+# --- one node after the other loses its copy ---
+
+for my $node ($c->nodes)
+{
+	$home->query($node, $_) for 'ALTER SYSTEM SET max_slot_wal_keep_size = 0', 'SELECT pg_reload_conf()';
+	poll_until(90, sub {
+		$c->query($node, $_) for 'SELECT pg_switch_wal()', 'CHECKPOINT';
+		$home->log($node) =~ /invalidating .*slot "main"/;
+	}) or timed_out('the invalidation');
+	$home->query($node, $_) for "ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'", 'SELECT pg_reload_conf()';
+}
+becomes($_, "SELECT wal_status, restart_lsn FROM pg_replication_slots WHERE slot_name = 'main'", 'lost|', "it is lost on node $_, and retains nothing")
+  for $c->nodes;
+is($loader{1}->state($messages), '55000', '... and cannot be read');
+$c->query(2, 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active');
+becomes($_, 'SELECT slot_name FROM pg_replication_slots', 'multimaster_reserve', "the usual cleanup drops it on node $_") for $c->nodes;
+
+done_testing();
