@@ -84,6 +84,8 @@ record_table(MtmDdlScope *scope, Relation rel, const char *access_method, List *
 
 	mtm_writeset_note_ddl();
 	mtm_statement_record(text.data);
+	if (scope->overlap.text != NULL)
+		scope->overlap.text = MemoryContextStrdup(scope->context, text.data);
 	pfree(text.data);
 	mtm_touched_add_keys(scope);
 }

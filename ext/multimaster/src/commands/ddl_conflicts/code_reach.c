@@ -33,7 +33,6 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
-#include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
@@ -165,32 +164,22 @@ follow_dependencies(Search *search, const ObjectAddress *object, bool parts)
 }
 
 static void
-add_relation_key(Search *search, Oid relid)
-{
-	const char *schema = get_namespace_name(get_rel_namespace(relid));
-	const char *name = get_rel_name(relid);
-
-	if (schema != NULL && name != NULL)
-		(void) hash_search(search->reach->relation_keys, &(uint64) {mtm_relation_key(schema, name)}, HASH_ENTER, NULL);
-}
-
-static void
 examine(Search *search, const ObjectAddress *object)
 {
-	MtmChangedName name;
+	const RangeVar *name = mtm_class_has_words(object->classId) ? mtm_name_of_object(object) : NULL;
 
 	CHECK_FOR_INTERRUPTS();
-	if (mtm_words_of_object(object, &name))
+	if (name != NULL)
 	{
-		(void) hash_search(search->reach->words, &name.name, HASH_ENTER, NULL);
-		(void) hash_search(search->reach->words, &name.schema, HASH_ENTER, NULL);
+		(void) hash_search(search->reach->words, &(uint32) {mtm_first_word(name->relname)}, HASH_ENTER, NULL);
+		(void) hash_search(search->reach->words, &(uint32) {mtm_first_word(name->schemaname)}, HASH_ENTER, NULL);
 	}
 	if (object->classId == NamespaceRelationId || object->classId == LanguageRelationId)
 		return;
 	if (object->classId == ProcedureRelationId)
 		examine_function(search, object->objectId);
-	if (object->classId == RelationRelationId)
-		add_relation_key(search, object->objectId);
+	if (object->classId == RelationRelationId && name != NULL && name->schemaname != NULL)
+		(void) hash_search(search->reach->relation_keys, &(uint64) {mtm_relation_key(name->schemaname, name->relname)}, HASH_ENTER, NULL);
 	follow_dependencies(search, object, false);
 	follow_dependencies(search, object, true);
 }

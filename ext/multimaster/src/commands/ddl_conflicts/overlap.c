@@ -49,7 +49,9 @@
 #include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
+#include "utils/varlena.h"
 
+#include "base/util/release.h"
 #include "capture/writeset/capture.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
@@ -61,6 +63,7 @@
 #define LOOK_MS			2
 #define DATABASE_SLOTS	1024
 
+#define WHOLE_NAMES_SINCE 10800
 #define NEVER			PG_UINT64_MAX
 
 typedef struct Ring
@@ -98,21 +101,29 @@ static struct
 
 /* ---- words ---- */
 
-static void
-add_words(const char *text, uint32 mark, const MtmOverlap *overlap)
+void
+mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark)
 {
-	uint32		hash;
+	bool		found;
+	Word	   *word = hash_search(mine.words, &(uint32) {hash ^ mark}, HASH_ENTER, &found);
 
-	while ((hash = mtm_next_word(&text)) != MTM_WORD_ALL)
-	{
-		bool		found;
-		uint32		key = hash ^ mark;
-		Word	   *word = hash_search(mine.words, &key, HASH_ENTER, &found);
+	/* a statement within another one ends first */
+	word->since = found ? Min(word->since, overlap->since) : overlap->since;
+	word->seen = found ? Min(word->seen, overlap->seen) : overlap->seen;
+	if (mark == MTM_IN_TEXT && overlap->footprint != NULL && overlap->footprint->inspects)
+		mtm_overlap_use(overlap, hash, MTM_INSPECTED);
+}
 
-		/* a statement within another one ends first */
-		word->since = found ? Min(word->since, overlap->since) : overlap->since;
-		word->seen = found ? Min(word->seen, overlap->seen) : overlap->seen;
-	}
+/* Includes the schemas that do not exist yet, and $user */
+static void
+use_search_path(const MtmOverlap *overlap)
+{
+	List	   *schemas;
+	ListCell   *lc;
+
+	(void) SplitIdentifierString(pstrdup(namespace_search_path), ',', &schemas);
+	foreach(lc, list_concat(schemas, list_make2("pg_catalog", GetUserNameFromId(GetUserId(), false))))
+		mtm_overlap_use(&(MtmOverlap) {.since = overlap->since,.seen = overlap->seen}, mtm_used_name(lfirst(lc)), MTM_IN_TEXT);
 }
 
 bool
@@ -258,6 +269,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	overlap->changes_all = reach == REACH_ALL;
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
 	overlap->changes_roles = mtm_db_count() > 0 && changes_existing_role(stmt);
+	mtm_whole_names = mtm_db_is_replicated() && mtm_objects_stay_since(WHOLE_NAMES_SINCE);
 	overlap->since = mtm_overlap_position();
 	overlap->seen = mtm_txn_seen_now();
 	overlap->began = mtm_steady_time();
@@ -269,10 +281,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 static void
 add_name(MtmOverlap *overlap, const ObjectAddress *object, MtmNameChange change)
 {
-	MtmChangedName name = {.change = change,.renamed = overlap->renames};
-
-	if (mtm_words_of_object(object, &name))
-		overlap->names = lappend(overlap->names, memcpy(palloc(sizeof(name)), &name, sizeof(name)));
+	overlap->names = list_concat(overlap->names, mtm_overtaken_spellings(mtm_name_of_object(object), change, overlap->renames));
 }
 
 /* The table's lock is for them, too */
@@ -336,26 +345,23 @@ mtm_overlap_end(MtmOverlap *overlap)
 		return;
 	if (mine.words == NULL)
 		begin_transaction();
+	/* a DO block may run thousands of statements in one context */
+	old = MemoryContextSwitchTo(AllocSetContextCreate(CurrentMemoryContext, "multimaster references", ALLOCSET_DEFAULT_SIZES));
+	mtm_use_references(overlap);
+	mtm_use_digest(overlap);
+	use_search_path(overlap);
+	MemoryContextDelete(MemoryContextSwitchTo(old));
 	mine.has_statements = true;
 	mine.duration_ms += TimestampDifferenceMilliseconds(overlap->began, mtm_steady_time());
 	mine.since = Min(mine.since, overlap->since);
 	if (overlap->changes_roles)
 		note_changed_role();
-	if (overlap->reads_all)
+	if (overlap->reads_all || overlap->footprint->exclusive)
 		mine.reads_all_since = Min(mine.reads_all_since, overlap->since);
 	if (overlap->footprint->exclusive)
 		mine.exclusive_since = Min(mine.exclusive_since, overlap->since);
-	add_words(overlap->text, MTM_IN_TEXT, overlap);
-	if (overlap->footprint->inspects)
-		add_words(overlap->text, MTM_INSPECTED, overlap);
 	foreach(lc, overlap->footprint->whole_schemas ? overlap->footprint->targets : NIL)
-		add_words(lfirst_node(RangeVar, lc)->relname, MTM_WHOLE_SCHEMA, overlap);
-	if (overlap->digest != NULL)
-		add_words(overlap->digest, MTM_IN_DIGEST, overlap);
-	add_words(namespace_search_path, MTM_IN_TEXT, overlap);
-	add_words("pg_catalog", MTM_IN_TEXT, overlap);
-	/* for $user */
-	add_words(GetUserNameFromId(GetUserId(), false), MTM_IN_TEXT, overlap);
+		mtm_overlap_use(overlap, mtm_used_name(lfirst_node(RangeVar, lc)->relname), MTM_WHOLE_SCHEMA);
 
 	if (overlap->objects != NIL)
 		CommandCounterIncrement();
@@ -393,9 +399,8 @@ mtm_overlap_add_step(const char *text, uint64 seen)
 		return;
 	if (mine.words == NULL)
 		begin_transaction();
-	add_words(text, MTM_IN_TEXT, &step);
-	add_words(namespace_search_path, MTM_IN_TEXT, &step);
-	add_words(GetUserNameFromId(GetUserId(), false), MTM_IN_TEXT, &step);
+	mtm_use_words(&step, text);
+	use_search_path(&step);
 }
 
 /* ---- COMMIT ---- */
@@ -460,7 +465,8 @@ is_overtaken(void)
 			return true;
 		if (name->name == MTM_WORD_ALL || (had_word(name->name, i) && (name->schema == MTM_WORD_ALL || had_word(name->schema, i))))
 			return true;
-		if (name->renamed && had_word(name->name ^ MTM_IN_DIGEST, i))
+		if (had_word(MTM_QUALIFIED(name->name, name->schema), i) ||
+			(name->renamed && had_word(MTM_QUALIFIED(name->name, name->schema) ^ MTM_IN_DIGEST, i)))
 			return true;
 	}
 	return false;

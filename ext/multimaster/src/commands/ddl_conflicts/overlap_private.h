@@ -9,11 +9,12 @@
 #define MTM_OVERLAP_PRIVATE_H
 
 #include "catalog/objectaddress.h"
+#include "common/hashfn.h"
 #include "utils/hsearch.h"
 
 #include "overlap.h"
 
-/* ---- words.c ---- */
+/* ---- words.c and references.c ---- */
 
 /* No word has these hashes */
 #define MTM_WORD_ALL		0
@@ -25,8 +26,19 @@
 #define MTM_INSPECTED		0x27d4eb2fU /* in a statement that reads more of an object than it locks */
 #define MTM_WHOLE_SCHEMA	0x9b05688cU /* a schema whose objects it has all changed */
 
+/* Stands for a name in one schema only */
+#define MTM_QUALIFIED(name, schema) hash_combine(murmurhash32(name), schema)
+
+/* False while a node may run release 1.7, which publishes only first words */
+extern bool mtm_whole_names;
+
 extern uint32 mtm_next_word(const char **text);
 extern uint32 mtm_first_word(const char *name);
+extern uint32 mtm_whole_name(const char *name);
+extern uint32 mtm_used_name(const char *name);
+extern void mtm_use_words(const MtmOverlap *overlap, const char *text);
+extern void mtm_use_digest(const MtmOverlap *overlap);
+extern void mtm_use_references(const MtmOverlap *overlap);
 
 /* Arbitrary values: in a log entry, they are XORed with the name */
 typedef enum MtmNameChange
@@ -36,7 +48,6 @@ typedef enum MtmNameChange
 	MTM_NAME_REMOVED = 0x510e527f	/* dropped or renamed */
 } MtmNameChange;
 
-/* By the hashes of their first words */
 typedef struct MtmChangedName
 {
 	uint32		name;
@@ -45,12 +56,14 @@ typedef struct MtmChangedName
 	bool		renamed;
 } MtmChangedName;
 
-/* Returns false if the object does not exist, or is of a class whose names are not tracked */
-extern bool mtm_words_of_object(const ObjectAddress *object, MtmChangedName *name);
+/* Returns NULL if the object does not exist */
+extern RangeVar *mtm_name_of_object(const ObjectAddress *object);
 extern bool mtm_class_has_words(Oid class);
 
 /* ---- overlap.c ---- */
 
+/* Notes that the statement has used this word or name */
+extern void mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark);
 /* Has a statement used this word before that log entry was visible? */
 extern bool mtm_overlap_used_word(uint32 hash, uint64 index);
 /* Has one looked at objects that it does not name? */
@@ -59,6 +72,7 @@ extern bool mtm_overlap_reads_all(void);
 /* ---- overtaken.c ---- */
 
 extern void mtm_overtaken_note_drop(Oid class, Oid object);
+extern List *mtm_overtaken_spellings(const RangeVar *name, MtmNameChange change, bool renamed);
 extern void mtm_overtaken_publish(const MtmOverlap *overlap);
 extern void mtm_overtaken_reset(void);
 /* Does a statement's text or digest have the name in that key, if it stands for such a change? */

@@ -3,7 +3,7 @@
  * overtaken.c
  *		Publishes in a log entry which names its DDL changes, and compares them with what an open transaction has used.
  *
- * A name is sent as a key in mode KEY SHARE, with the name's word in the upper half and the schema's in the lower.
+ * A name is sent as a key in mode KEY SHARE, with the name's hash in the upper half and the schema's in the lower.
  * Readers take every such key for a name.  One that is none can only cause a needless conflict.
  *
  * README.md explains why a transaction that passes these tests may commit.
@@ -65,6 +65,24 @@ mtm_ddl_witnesses(void)
 
 /* ---- names ---- */
 
+/* Identifiers are compared with whole names; free text, and everything on a node of release 1.7, with first words */
+List *
+mtm_overtaken_spellings(const RangeVar *name, MtmNameChange change, bool renamed)
+{
+	List	   *names = NIL;
+
+	for (int i = 0; name != NULL && i < 4; i++)
+	{
+		const MtmChangedName next = {(i & 1 ? mtm_whole_name : mtm_first_word) (name->relname),
+		(i & 2 ? mtm_whole_name : mtm_first_word) (name->schemaname), change, renamed};
+		const MtmChangedName *first = names != NIL ? linitial(names) : NULL;
+
+		if (first == NULL || first->name != next.name || first->schema != next.schema)
+			names = lappend(names, memcpy(palloc(sizeof(next)), &next, sizeof(next)));
+	}
+	return names;
+}
+
 static void
 publish(const MtmChangedName *name)
 {
@@ -94,10 +112,10 @@ mtm_overtaken_publish(const MtmOverlap *overlap)
 		publish(lfirst(lc));
 	foreach(lc, footprint->targets)
 	{
-		const RangeVar *target = lfirst(lc);
+		ListCell   *name;
 
-		publish(&(MtmChangedName) {mtm_first_word(target->relname), mtm_first_word(target->schemaname),
-				footprint->redefines ? MTM_NAME_DEFINED : MTM_NAME_ALTERED});
+		foreach(name, mtm_overtaken_spellings(lfirst(lc), footprint->redefines ? MTM_NAME_DEFINED : MTM_NAME_ALTERED, false))
+			publish(lfirst(name));
 	}
 }
 
@@ -107,36 +125,30 @@ name_in(uint64 key, MtmNameChange change)
 	return (uint32) (key >> 32) ^ change;
 }
 
+/* An unqualified name can be in any schema that the transaction mentions, as the name of an index is in its table's */
 static bool
-is_in_text_or_digest(uint32 word, uint64 index)
+uses(uint64 key, MtmNameChange change, uint32 mark, uint64 index)
 {
-	return mtm_overlap_used_word(word, index) || mtm_overlap_used_word(word ^ MTM_IN_DIGEST, index);
-}
+	const uint32 schema = (uint32) key;
 
-static bool
-uses_schema(uint64 key, uint64 index)
-{
-	return (uint32) key == MTM_WORD_ALL || is_in_text_or_digest((uint32) key, index);
+	return mtm_overlap_used_word(MTM_QUALIFIED(name_in(key, change), schema) ^ mark, index) ||
+		(mtm_overlap_used_word(name_in(key, change) ^ mark, index) &&
+		 (schema == MTM_WORD_ALL || mtm_overlap_used_word(schema, index) ||
+		  mtm_overlap_used_word(MTM_QUALIFIED(schema, MTM_WORD_ALL) ^ MTM_IN_DIGEST, index)));
 }
 
 bool
 mtm_overtaken_names(uint64 key, MtmNameChange change, uint64 index)
 {
-	return uses_schema(key, index) && is_in_text_or_digest(name_in(key, change), index);
+	return uses(key, change, MTM_IN_TEXT, index) || uses(key, change, MTM_IN_DIGEST, index);
 }
 
 static bool
 was_used(uint64 key, uint64 index)
 {
 	/* ALL TABLES IN SCHEMA does not name the objects */
-	if (mtm_overlap_used_word((uint32) key ^ MTM_WHOLE_SCHEMA, index))
-		return true;
-	if (!uses_schema(key, index))
-		return false;
-	return mtm_overlap_used_word(name_in(key, MTM_NAME_DEFINED), index) ||
-		mtm_overlap_used_word(name_in(key, MTM_NAME_REMOVED), index) ||
-		mtm_overlap_used_word(name_in(key, MTM_NAME_REMOVED) ^ MTM_IN_DIGEST, index) ||
-		mtm_overlap_used_word(name_in(key, MTM_NAME_ALTERED) ^ MTM_INSPECTED, index);
+	return mtm_overlap_used_word((uint32) key ^ MTM_WHOLE_SCHEMA, index) || uses(key, MTM_NAME_DEFINED, MTM_IN_TEXT, index) ||
+		mtm_overtaken_names(key, MTM_NAME_REMOVED, index) || uses(key, MTM_NAME_ALTERED, MTM_INSPECTED, index);
 }
 
 bool

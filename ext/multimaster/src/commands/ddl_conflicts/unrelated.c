@@ -21,6 +21,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_namespace.h"
@@ -32,7 +33,6 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
@@ -85,19 +85,13 @@ has_foreign_constraint_named(const char *name, Oid schema)
 static bool
 has_ambiguous_name(const ObjectAddress *object)
 {
-	const int	cache = get_object_catcache_oid(object->classId);
-	HeapTuple	tuple = SearchSysCacheCopy1(cache, ObjectIdGetDatum(object->objectId));
-	const char *name;
-	Oid			schema;
-	bool		isnull;
+	const RangeVar *name = mtm_name_of_object(object);
+	const Oid	schema = name != NULL && name->schemaname != NULL ? get_namespace_oid(name->schemaname, true) : InvalidOid;
 
-	if (!HeapTupleIsValid(tuple))
+	if (name == NULL || schema == PG_TOAST_NAMESPACE || mtm_overlap_used_word(mtm_used_name(name->relname), PG_UINT64_MAX) ||
+		mtm_overlap_used_word(MTM_QUALIFIED(mtm_used_name(name->relname), mtm_used_name(name->schemaname)), PG_UINT64_MAX))
 		return false;
-	name = DatumGetCString(SysCacheGetAttr(cache, tuple, get_object_attnum_name(object->classId), &isnull));
-	schema = DatumGetObjectId(SysCacheGetAttr(cache, tuple, get_object_attnum_namespace(object->classId), &isnull));
-	if (schema == PG_TOAST_NAMESPACE || mtm_overlap_used_word(mtm_first_word(name), PG_UINT64_MAX))
-		return false;
-	return isdigit((unsigned char) name[strlen(name) - 1]) || has_foreign_constraint_named(name, schema);
+	return isdigit((unsigned char) name->relname[strlen(name->relname) - 1]) || has_foreign_constraint_named(name->relname, schema);
 }
 
 static bool

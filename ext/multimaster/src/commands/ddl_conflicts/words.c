@@ -1,9 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * words.c
- *		Reduces statements, function bodies and the names of objects to hashes of words.
+ *		Reduces names, digests and free text to hashes.
  *
- * Text that contains the first word of a name is assumed to refer to that object.
+ * Identifiers are compared as a whole.  Free text, such as a function body, is assumed to refer to every object whose
+ * name begins with one of its words.  For a name that is one short word, the two hashes are equal.
  *
  *-------------------------------------------------------------------------
  */
@@ -17,6 +18,7 @@
 #include "catalog/pg_statistic_ext.h"
 #include "catalog/pg_type.h"
 #include "mb/pg_wchar.h"
+#include "nodes/makefuncs.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
@@ -24,6 +26,8 @@
 
 /* Of a word: a long name is cut, wherever a character ends */
 #define WORD_BYTES		48
+
+bool		mtm_whole_names = false;
 
 static bool
 is_in_word(unsigned char c)
@@ -60,6 +64,60 @@ mtm_first_word(const char *name)
 	return name != NULL ? mtm_next_word(&name) : MTM_WORD_ALL;
 }
 
+/* Ignores quotes and escapes, so that it does not matter how the name was printed */
+uint32
+mtm_whole_name(const char *name)
+{
+	uint32		hash = 2166136261U;
+
+	for (const char *p = name; p != NULL && *p != '\0'; p++)
+		hash = strchr("\"'\\", *p) ? hash : (hash ^ pg_ascii_tolower(*p)) * 16777619U;
+	return name != NULL ? Max(hash, MTM_WORD_NOTHING + 1) : MTM_WORD_ALL;
+}
+
+/* The most exact hash by which every node publishes a change of this name */
+uint32
+mtm_used_name(const char *name)
+{
+	return mtm_whole_names ? mtm_whole_name(name) : mtm_first_word(name);
+}
+
+void
+mtm_use_words(const MtmOverlap *overlap, const char *text)
+{
+	for (uint32 word; (word = mtm_next_word(&text)) != MTM_WORD_ALL;)
+		mtm_overlap_use(overlap, word, MTM_IN_TEXT);
+}
+
+/* Hashes the identifier that begins there, quoted or not, and sets *end behind it */
+static uint32
+read_name(const char *start, const char **end)
+{
+	bool		quoted = false;
+
+	for (*end = start; **end != '\0' && (quoted || (*start == '"' ? **end == '"' : is_in_word(**end))); (*end)++)
+		quoted ^= **end == '"';
+	return mtm_used_name(pnstrdup(start, *end - start));
+}
+
+/* A digest qualifies all names outside of pg_catalog.  It also has free text, so any quote may begin a name. */
+void
+mtm_use_digest(const MtmOverlap *overlap)
+{
+	for (const char *p = overlap->digest, *end; p != NULL && *p != '\0'; p++)
+	{
+		uint32		name;
+
+		if ((*p != '"' && !is_in_word(*p)) || (p > overlap->digest && (p[-1] == '"' || is_in_word(p[-1]))))
+			continue;
+		name = read_name(p, &end);
+		mtm_overlap_use(overlap, MTM_QUALIFIED(name, MTM_WORD_ALL), MTM_IN_DIGEST);
+		mtm_overlap_use(overlap, MTM_QUALIFIED(name, mtm_used_name("pg_catalog")), MTM_IN_DIGEST);
+		if (*end == '.')
+			mtm_overlap_use(overlap, MTM_QUALIFIED(read_name(end + 1, &end), name), MTM_IN_DIGEST);
+	}
+}
+
 bool
 mtm_class_has_words(Oid class)
 {
@@ -67,24 +125,16 @@ mtm_class_has_words(Oid class)
 		class == ProcedureRelationId || class == RelationRelationId || class == StatisticExtRelationId || class == TypeRelationId;
 }
 
-bool
-mtm_words_of_object(const ObjectAddress *object, MtmChangedName *name)
+RangeVar *
+mtm_name_of_object(const ObjectAddress *object)
 {
-	int			cache;
-	AttrNumber	schema;
-	HeapTuple	tuple;
+	const int	cache = get_object_catcache_oid(object->classId);
+	const AttrNumber schema = get_object_attnum_namespace(object->classId);
+	HeapTuple	tuple = SearchSysCacheCopy1(cache, ObjectIdGetDatum(object->objectId));
 	bool		isnull;
 
-	if (!mtm_class_has_words(object->classId))
-		return false;
-	cache = get_object_catcache_oid(object->classId);
-	schema = get_object_attnum_namespace(object->classId);
-	tuple = SearchSysCache1(cache, ObjectIdGetDatum(object->objectId));
 	if (!HeapTupleIsValid(tuple))
-		return false;
-	name->name = mtm_first_word(DatumGetCString(SysCacheGetAttr(cache, tuple, get_object_attnum_name(object->classId), &isnull)));
-	name->schema = schema == InvalidAttrNumber ? MTM_WORD_ALL :
-		mtm_first_word(get_namespace_name(DatumGetObjectId(SysCacheGetAttr(cache, tuple, schema, &isnull))));
-	ReleaseSysCache(tuple);
-	return true;
+		return NULL;
+	return makeRangeVar(schema == InvalidAttrNumber ? NULL : get_namespace_name(DatumGetObjectId(SysCacheGetAttr(cache, tuple, schema, &isnull))),
+						DatumGetCString(SysCacheGetAttr(cache, tuple, get_object_attnum_name(object->classId), &isnull)), -1);
 }
