@@ -61,7 +61,7 @@ static const char shared_properties[] =
 			   "  ('owner', pg_get_userbyid(nullif(spcowner, 10))::text)) x(k, v)"
 			   " UNION ALL SELECT format('replication origin \"%s\"', roname), concat(remote_lsn)"
 			   "  FROM pg_replication_origin LEFT JOIN pg_replication_origin_status ON local_id = roident"
-			   "  WHERE roname !~ '^multimaster( note [0-9]+)?$' AND NOT EXISTS (SELECT FROM pg_subscription s"
+			   "  WHERE roname !~ '^multimaster( note [0-9]+)?$' AND roident < 32768 AND NOT EXISTS (SELECT FROM pg_subscription s"
 			   "   WHERE roname ~ format('^pg_%s(_|$)', s.oid) AND subdbid NOT IN (SELECT oid FROM others))");
 
 /* In any other database: privileges that were changed on what initdb made */

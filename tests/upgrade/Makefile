@@ -7,7 +7,7 @@
 
 # These have to build further releases, or run a long load
 LONG_TESTS = 013_rebuild.t 015_compression.t 016_row_fence.t 017_extended_records.t 018_throttle.t 019_background_check.t \
-	021_acknowledged.t 022_ddl_names.t 025_conflicts.t 025_mismatches.t 027_lost_node.t
+	021_acknowledged.t 022_ddl_names.t 025_conflicts.t 025_mismatches.t 027_lost_node.t 032_origins.t
 TESTS ?= $(filter-out $(if $(MTM_TEST_RELEASES),,$(LONG_TESTS)),$(sort $(wildcard *.t)))
 JOBS ?= 2
 

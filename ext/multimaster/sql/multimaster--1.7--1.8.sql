@@ -46,3 +46,24 @@ AS 'MODULE_PATHNAME', 'mtm_queue_for_ddl' LANGUAGE C VOLATILE STRICT;
 
 CREATE FUNCTION mtm.end_yielding_ddl(grace_ms int) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_end_yielding_ddl' LANGUAGE C VOLATILE STRICT;
+
+-- ---- positions of subscriptions and replication origins ----
+
+-- Replicated; see S7 and S8 in commands/subscription/README.md
+CREATE TABLE mtm.origin_progress (
+	id int8,
+	name text COLLATE "C" NOT NULL,
+	lsn pg_lsn NOT NULL DEFAULT '0/0',
+	generation int8 DEFAULT 0,
+	PRIMARY KEY (id, generation)
+);
+
+CREATE VIEW mtm.origin_positions AS
+SELECT roident AS local_id, roname AS external_id, lsn
+FROM pg_catalog.pg_replication_origin JOIN mtm.origin_progress ON id = roident::int8 AND name = roname
+UNION ALL
+SELECT roident, roname, greatest(p.lsn, (SELECT o.lsn FROM mtm.origin_progress o WHERE o.id = p.id))
+FROM pg_catalog.pg_replication_origin JOIN pg_catalog.pg_subscription s ON roname = 'pg_' || s.oid
+	JOIN pg_catalog.pg_database d ON d.oid = subdbid AND datname = pg_catalog.current_database()
+	JOIN mtm.subscription_progress p ON name = subname;
+COMMENT ON VIEW mtm.origin_positions IS 'the positions that this database adds to pg_replication_origin_status';

@@ -31,7 +31,9 @@
 #include <dlfcn.h>
 
 #include "access/xact.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_database.h"
+#include "replication/logicalworker.h"
 #include "utils/guc.h"
 
 #include "async/ddl_agreement/agree.h"
@@ -43,6 +45,7 @@
 #include "commands/ddl/ddl.h"
 #include "commands/maintenance/concurrent.h"
 #include "commands/sequence/sequence.h"
+#include "commands/subscription/subscription.h"
 #include "hooks.h"
 #include "locks/manager/lock.h"
 #include "locks/rows/row_wait.h"
@@ -55,9 +58,13 @@ static TableAmRoutine heap;		/* the original */
 /* The number of row claims before the current speculative insertion */
 static int	before_speculative = -1;
 
+/* Begins step 1, and returns whether rows need locks.  A subscription's worker that has lost a conflict locks the table. */
 static inline bool
-locks_on_all_nodes(void)
+begin_locking(Relation relation)
 {
+	if (unlikely(mtm_subscription_locks_tables) && mtm_table_is_shared(RelationGetRelid(relation)) &&
+		RelationGetNamespace(relation) != get_namespace_oid(MTM_EXTENSION_SCHEMA, true))
+		mtm_table_lock(RelationGetRelid(relation), ExclusiveLock, false);
 	return unlikely(mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS);
 }
 
@@ -67,7 +74,7 @@ locks_on_all_nodes(void)
 static MtmRelation *
 before_insert(Relation relation, TupleTableSlot **slots, int n)
 {
-	if (locks_on_all_nodes())
+	if (begin_locking(relation))
 		(void) mtm_row_wait_insert(relation, slots, n, mtm_sequence_just_drew);
 	return mtm_capture_before_insert(relation);
 }
@@ -114,7 +121,7 @@ tuple_insert_speculative(Relation relation, TupleTableSlot *slot, CommandId cid,
 	bool		postpones;
 
 	before_speculative = mtm_row_claims_count();
-	postpones = locks_on_all_nodes() && mtm_row_wait_insert(relation, &slot, 1, mtm_sequence_just_drew);
+	postpones = begin_locking(relation) && mtm_row_wait_insert(relation, &slot, 1, mtm_sequence_just_drew);
 	(void) mtm_capture_before_insert(relation);
 	counted = mtm_unseen_before(relation);
 	heap.tuple_insert_speculative(relation, slot, cid, options, bistate, token);
@@ -178,7 +185,7 @@ tuple_delete(Relation relation, ItemPointer tid, CommandId cid, Snapshot snapsho
 			 TM_FailureData *tmfd, bool changingPart)
 {
 	MtmRowClaims claims;
-	const bool	claimed = wait && locks_on_all_nodes() && mtm_row_wait_change(relation, tid, NULL, &claims);
+	const bool	claimed = wait && begin_locking(relation) && mtm_row_wait_change(relation, tid, NULL, &claims);
 	MtmRelation *rel = before_change(relation);
 	uint64		counted;
 	TM_Result	result;
@@ -206,7 +213,7 @@ tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandI
 	/* otid may point into the slot, where the original stores the new position */
 	ItemPointerData old = *otid;
 	MtmRowClaims claims;
-	const bool	claimed = wait && locks_on_all_nodes() && mtm_row_wait_change(relation, &old, slot, &claims);
+	const bool	claimed = wait && begin_locking(relation) && mtm_row_wait_change(relation, &old, slot, &claims);
 	const bool	alters_database = unlikely(RelationGetRelid(relation) == DatabaseRelationId) && mtm_db_accept_update(relation, &old, slot);
 	MtmRelation *rel = alters_database ? NULL : before_change(relation);
 	uint64		counted;
@@ -252,7 +259,10 @@ static TM_Result
 tuple_lock(Relation relation, ItemPointer tid, Snapshot snapshot, TupleTableSlot *slot, CommandId cid,
 		   LockTupleMode mode, LockWaitPolicy policy, uint8 flags, TM_FailureData *tmfd)
 {
-	if (locks_on_all_nodes())
+	/* a subscription's worker locks each row that it changes, which would conflict with foreign key checks; FOR UPDATE has the flag */
+	if (mode == LockTupleExclusive && !(flags & TUPLE_LOCK_FLAG_LOCK_UPDATE_IN_PROGRESS) && IsLogicalWorker() && mtm_claims_apply())
+		mode = LockTupleNoKeyExclusive;
+	if (begin_locking(relation))
 		return mtm_row_wait_lock(lock_on_this_node, relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
 	return lock_on_this_node(relation, tid, snapshot, slot, cid, mode, policy, flags, tmfd);
 }
@@ -294,7 +304,7 @@ fetch_duplicate(struct IndexFetchTableData *scan, ItemPointer tid, Snapshot snap
 		*call_again = false;
 		return false;
 	}
-	if (found && first_call && locks_on_all_nodes() && mtm_row_wait_for_writer(scan->rel, snapshot, slot))
+	if (found && first_call && mtm_lock_waits == MTM_LOCK_WAITS_ALWAYS && mtm_row_wait_for_writer(scan->rel, snapshot, slot))
 	{
 		*tid = root;
 		*call_again = false;

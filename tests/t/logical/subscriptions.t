@@ -1,5 +1,5 @@
 # The cluster subscribes to a stock server, whose rows are the expected result.  The subscription is managed from nodes that
-# do not run it.
+# do not run it.  Sessions with a replication origin of their own are compared with that server too.
 use strict;
 use warnings;
 
@@ -60,11 +60,52 @@ CREATE TABLE "it's" (id serial PRIMARY KEY, v text);
 CREATE TABLE parts (id int REFERENCES "it's") PARTITION BY LIST (id);
 CREATE TABLE part PARTITION OF parts DEFAULT;
 CREATE TABLE late (n int);
+CREATE TABLE products (id int PRIMARY KEY, price int);
+CREATE TABLE moved (n int);
 CREATE TABLE big (v text)
 SQL
 $publisher->query("$schema; INSERT INTO events SELECT generate_series(1, 100000); INSERT INTO \"it's\" VALUES (1); INSERT INTO parts VALUES (1)");
-$publisher->query("CREATE PUBLICATION p FOR TABLE events, \"it's\", parts WITH (publish_via_partition_root)");
+$publisher->query('INSERT INTO products SELECT generate_series(1, 100), 0');
+$publisher->query("CREATE PUBLICATION p FOR TABLE products WHERE (id > 0), events, \"it's\", parts WITH (publish_via_partition_root)");
 $c->query(1, "$schema; CREATE ROLE mover SUPERUSER LOGIN; CREATE TABLE gate (n int)");
+
+$c->query(1, 'ALTER TABLE products ADD a int GENERATED ALWAYS AS IDENTITY, ADD b int GENERATED ALWAYS AS IDENTITY (CACHE 7), ADD views int');
+
+# --- sessions with an origin ---
+
+# "@" stands for the prefix of the functions.
+sub origin_sql { my ($sql) = @_; return $sql =~ s/@/pg_replication_origin_/gr; }
+sub move { my ($n) = @_; return origin_sql("SELECT \@xact_setup('0/$n', now()); INSERT INTO moved VALUES ($n)"); }
+my $setup = origin_sql(q{SELECT @session_setup('tool')});
+my $position = origin_sql(q{SELECT @progress(roname, true), coalesce(remote_lsn, '0/0'), (SELECT sum(n) FROM moved)
+	FROM pg_replication_origin LEFT JOIN @status ON local_id = roident WHERE roname = 'tool'});
+{
+	my @ours = map { $c->session($_) } 1, 2;
+	my @theirs = map { MtmSession->new($stock->uri) } 1, 2;
+	for ([ 0, q{BEGIN; SELECT @create('tool'); ROLLBACK} ], [ 0, q{SELECT @create('pg_tool')} ], [ 0, $setup ],
+		(map { [ $_, q{SELECT @create('tool')} ] } 0, 1), [ 1, q{SELECT @advance('tool', '0/5')} ], [ 0, move(6) ],
+		(map { [ $_, $setup ] } 0, 0, 1), [ 0, move(10) ], [ 0, move(8) ], [ 0, 'BEGIN; ' . move(20) . '; ROLLBACK' ],
+		[ 0, 'SELECT @xact_reset(); INSERT INTO moved VALUES (1)' ], [ 0, 'BEGIN ISOLATION LEVEL SERIALIZABLE; ' . move(11) . '; COMMIT' ],
+		[ 0, q{SELECT 1 / count(*) WHERE @session_is_setup() AND @session_progress(true) = '0/11'} ],
+		(map { ([ $_, q{SELECT @drop('tool')} ], [ $_, q{SELECT @advance('tool', '0/1')} ]) } 0, 1),
+		([ 0, 'SELECT @session_reset()' ]) x 2, [ 1, q{SELECT @advance('tool', '0/2')} ], [ 1, q{SELECT @drop('tool')} ],
+		[ 0, q{SELECT @create('tool')} ], [ 1, $setup ], [ 1, move(3) ])
+	{
+		my ($who, $sql) = ($_->[0], origin_sql($_->[1]));
+		my ($got, $expected) = map { $_->[$who]->state($sql) } \@ours, \@theirs;
+		$c->sync if !$c->is_standard;
+		is("$got " . $ours[ 1 - $who ]->query($position), "$expected " . $publisher->query($position), "session $who: $sql");
+	}
+	my $parallel = MtmCluster::postgres_version() >= 16 ? 'debug_parallel_query' : 'force_parallel_mode';
+	is($c->query(2, "SET $parallel = on; SELECT remote_lsn FROM pg_replication_origin_status WHERE external_id = 'tool'"), '0/3', 'in a parallel query');
+	$ours[1]->query('SELECT pg_advisory_unlock_all()');
+	$ours[0]->query("$setup; " . move(4));
+	$c->sync;
+	is($ours[1]->state(move(4)), '55006', 'a session that has lost its lock does not repeat a change');
+	$ours[0]->query(origin_sql('SELECT @session_reset()'));
+	is($ours[0]->state(origin_sql(q{SELECT @session_setup('multimaster')})), '55006', "the node's own origin is refused");
+	like(($cluster->home->try(1, $setup))[1], qr/does not belong to this database/, 'so is that of another database');
+}
 
 # --- statements ---
 
@@ -116,6 +157,48 @@ $publisher->query("BEGIN; INSERT INTO \"it's\" VALUES (2); TRUNCATE \"it's\" RES
 arrives($_, "TRUNCATE of $_") for "\"it's\"", 'parts';
 is(elsewhere("SELECT nextval('\"it''s_id_seq\"')"), 1, 'restarts the sequence');
 
+# --- columns and clients of the subscriber's own ---
+
+$publisher->query('INSERT INTO products SELECT generate_series(101, 300), 0');
+becomes('SELECT count(*) FROM products', 300, 'rows without their identity columns');
+$c->query($_, "INSERT INTO products VALUES (-$_)") for $c->nodes;
+$c->everywhere_is('SELECT count(DISTINCT a), count(DISTINCT b) FROM products', '303|303', 'get no value twice');
+
+# From its second row on, the worker takes no cluster-wide row locks, and so can lose a conflict.
+$c->query(1, <<'SQL');
+CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+	SET LOCAL multimaster.lock_waits = contended;
+	WHILE NEW.id = 2 AND 1 IN (TABLE public.gate) LOOP PERFORM pg_sleep(0.05); END LOOP;
+	RETURN NEW;
+END $$;
+CREATE TRIGGER pause BEFORE UPDATE ON products FOR EACH ROW EXECUTE FUNCTION pause();
+ALTER TABLE products ENABLE REPLICA TRIGGER pause;
+UPDATE gate SET n = 1
+SQL
+$c->sync;
+{
+	my $node = writer();
+	my $client = $c->relaxed_session($node % 3 + 1);
+	my $paused = "SELECT pid FROM pg_stat_activity JOIN pg_stat_subscription USING (pid) WHERE wait_event = 'PgSleep'";
+	my $first;
+	$publisher->query(join '; ', 'BEGIN', (map { "UPDATE products SET price = 1 WHERE id = $_" } 3, 1, 2), 'COMMIT');
+	await('the worker', sub { $first = $c->query($node, $paused) });
+	is($c->query($node, 'SELECT id FROM products WHERE id = 1 FOR KEY SHARE SKIP LOCKED'), 1, 'the worker admits foreign key checks');
+	$client->query('UPDATE products SET views = 1 WHERE id = 1');
+	await('the next attempt', sub { ($c->query($node, $paused) || $first) != $first });
+	is($client->state("SET lock_timeout = 50; UPDATE products SET views = 2 WHERE id = 1"), '55P03', 'after a lost conflict, clients wait');
+	elsewhere('UPDATE gate SET n = 0');
+	becomes('SELECT sum(price), sum(views) FROM products', '3|1', 'and the worker wins');
+}
+
+# A snapshot keeps all row versions.  A commit has to pass only those that have the current key.
+{
+	my $key = 'SELECT sum(generation) FROM mtm.origin_progress';
+	my $first = $c->query(1, $key);
+	await('a new key', sub { $publisher->query('INSERT INTO events VALUES (8)') for 1 .. 20; $c->query(1, $key) > $first });
+	arrives('events', 'the progress row moves to a new key');
+}
+
 # --- errors ---
 
 elsewhere("INSERT INTO \"it's\" VALUES (4)");
@@ -126,6 +209,21 @@ becomes('SELECT enabled FROM mtm.subscriptions', 'f', 'disable_on_error');
 my ($lsn) = join('', map { $c->log($_) } $c->nodes) =~ m{"public.it's" in transaction \d+,? finished at (\w+/\w+)};
 elsewhere("ALTER SUBSCRIPTION s SKIP (lsn = '$lsn'); ALTER SUBSCRIPTION s ENABLE");
 becomes('SELECT subenabled, subskiplsn, (SELECT count(*) FROM events) FROM pg_subscription', "t|0/0|$before", 'SKIP');
+
+my $origin = "(SELECT 'pg_' || oid FROM pg_subscription)";
+like(($c->try(1, "SELECT pg_replication_origin_advance($origin, 'F/0')"))[1], qr/^55006/, 'the origin of a running subscription is in use');
+elsewhere('ALTER SUBSCRIPTION s DISABLE');
+becomes('SELECT count(pid) FROM pg_stat_subscription', 0, 'DISABLE');
+$publisher->query('INSERT INTO events VALUES (-5)');
+for my $to ('F/0', $publisher->query('SELECT pg_current_wal_lsn()'))
+{
+	elsewhere("SELECT pg_replication_origin_advance($origin, '$to')");
+	$c->everywhere_is("SELECT remote_lsn, pg_replication_origin_progress(external_id, true) FROM pg_replication_origin_status WHERE external_id = $origin",
+		"$to|$to", 'its origin can then be set, also backwards');
+}
+$publisher->query('INSERT INTO events VALUES (-6)');
+elsewhere('ALTER SUBSCRIPTION s ENABLE');
+becomes('SELECT n FROM events WHERE n < 0', -6, 'and the stream starts there');
 
 # Holds a worker up at the row whose number is in the table "gate", or fails once at the row -1
 $c->query(1, <<'SQL');
@@ -154,9 +252,11 @@ sub held_node
 
 sub crash_held_node
 {
+	my ($meanwhile) = @_;
 	my $node = held_node();
 	$cluster->kill($node);
 	isnt(held_node(), $node, 'another node takes the table over');
+	$meanwhile->($node % 3 + 1) if $meanwhile;
 	$cluster->start($node);
 	$cluster->wait_online(90) or timed_out('the restart');
 	return;
@@ -164,7 +264,14 @@ sub crash_held_node
 
 $publisher->query('INSERT INTO late VALUES (1), (2), (3); ALTER PUBLICATION p ADD TABLE late');
 elsewhere('ALTER SUBSCRIPTION s REFRESH PUBLICATION');
-crash_held_node();
+my $tool = $c->session(held_node());
+$tool->query("$setup; " . move(101));
+crash_held_node(sub {
+	$tool = $c->session(@_);
+	await('the origin', sub { $tool->state($setup) eq '' });
+	is($tool->query(origin_sql('SELECT @session_progress(true)')), '0/101', "a session's origin has kept its position");
+	$tool->query($_) for move(102), origin_sql('SELECT @session_reset()');
+});
 held_node();
 $publisher->query($_) for (map { "INSERT INTO late VALUES ($_)" } 4 .. 6), 'TRUNCATE events';
 arrives('events', 'the other tables continue');
@@ -174,6 +281,7 @@ crash_held_node();
 elsewhere('UPDATE gate SET n = 0');
 all_ready();
 arrives('late', 'every row arrives once');
+$c->everywhere_is(origin_sql(q{SELECT @progress('tool', true)}), '0/102', 'the origin has advanced on the node that was down');
 await('the end of the copy', sub { $publisher->query($slots) eq 's' });
 $c->everywhere_is("SELECT count(*) FROM pg_replication_origin WHERE roname ^@ 'pg_'", 1, 'and the copies leave no origin');
 
@@ -184,9 +292,10 @@ becomes('SELECT database, name, retained_bytes >= lag_bytes FROM mtm.subscriptio
 # --- a reverse subscription must be able to tell these changes from those of clients ---
 
 my $writer = writer();
-$c->query($writer, "SELECT pg_create_logical_replication_slot('back', 'test_decoding')");
+$c->query($writer, "SET multimaster.local_slots = on; SELECT pg_create_logical_replication_slot('back', 'test_decoding')");
 $publisher->query('INSERT INTO events VALUES (11)');
 arrives('events', 'one more row');
+$c->query($writer, "$setup; INSERT INTO events VALUES (13)");
 $c->query($writer, 'INSERT INTO events VALUES (12)');
 $c->query($writer, 'CHECKPOINT');
 is($c->query($writer, "SELECT data FROM pg_logical_slot_get_changes('back', NULL, NULL, 'only-local', 'on') WHERE data ~ 'events'"),
@@ -204,6 +313,7 @@ like(($c->try(2, 'DROP SUBSCRIPTION s'))[1], qr/could not drop replication slot 
 elsewhere($_) for "ALTER SUBSCRIPTION s SET (slot_name = 's')", 'DROP SUBSCRIPTION s';
 is($publisher->query($slots), '', 'DROP also removes the slot of the unfinished copy');
 $c->everywhere_is("SELECT count(*) FROM $_", 0, "and leaves nothing in $_")
-	for qw(pg_subscription pg_subscription_rel mtm.subscription_progress mtm.subscription_copies), "pg_replication_origin WHERE roname ^@ 'pg_'";
+	for qw(pg_subscription pg_subscription_rel mtm.subscription_progress mtm.subscription_copies), "pg_replication_origin WHERE roname ^@ 'pg_'",
+	"mtm.origin_progress WHERE name <> 'tool'";
 
 done_testing;

@@ -74,7 +74,7 @@ static const struct
 	{"max_prepared_transactions", "SELECT count(*) FROM pg_prepared_xacts", "prepared transactions", "start"},
 	{"max_replication_slots", "SELECT count(*) + $1::bool::int FROM pg_replication_slots WHERE slot_name <> '" MTM_RESERVE_SLOT "'",
 	"replication slots", "start"},
-	{MTM_ORIGINS_SETTING, "SELECT count(*) FROM pg_replication_origin_status", "replication origins", "start"},
+	{MTM_ORIGINS_SETTING, "SELECT count(*) FROM pg_replication_origin_status WHERE local_id NOT BETWEEN 32768 AND 65000", "replication origins", "start"},
 	{"max_logical_replication_workers", ENABLED_SUBSCRIPTIONS, "subscriptions", "run all subscriptions"}
 };
 

@@ -46,7 +46,8 @@
 #define LOCAL_LIST			"local_tables"
 
 /* The extension's tables that a synchronous cluster replicates */
-static const char *const shared_tables[] = {"sequence_positions", "slot_copies", "slot_positions", "subscription_copies", "subscription_progress"};
+static const char *const shared_tables[] = {"origin_progress", "sequence_positions", "slot_copies", "slot_positions",
+	"subscription_copies", "subscription_progress"};
 
 typedef struct RelationSlot
 {

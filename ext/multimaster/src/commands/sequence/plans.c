@@ -7,7 +7,8 @@
  * by a call of nextval() that is marked as an identity column's.  COPY makes
  * its own: there a condition that is always true is added to its WHERE clause,
  * because that is evaluated once a row, whatever becomes of the row.  ALTER
- * TABLE draws from a sequence that it has made itself.
+ * TABLE draws from a sequence that it has made itself.  A subscription's worker
+ * announces each row with mtm_sequence_expect_row().
  *
  *-------------------------------------------------------------------------
  */
@@ -24,6 +25,7 @@
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
 #include "utils/fmgroids.h"
+#include "utils/memutils.h"
 
 #include "base/compat/sequence.h"
 #include "sequence_private.h"
@@ -115,31 +117,17 @@ has_default_marker(const CopyStmt *stmt)
 	return false;
 }
 
-/* Sequences of the identity columns that COPY may get no values for */
-static List *
-copied_sequences(const CopyStmt *stmt)
+List *
+mtm_identity_sequences(Oid relid, const List *given)
 {
-	Oid			relid = RangeVarGetRelid(stmt->relation, RowExclusiveLock, true);
-	Relation	rel;
+	Relation	rel = table_open(relid, NoLock);
 	List	   *result = NIL;
 
-	if (!OidIsValid(relid))
-		return NIL;
-	rel = table_open(relid, NoLock);
 	for (int i = 0; i < RelationGetNumberOfAttributes(rel); i++)
 	{
 		Form_pg_attribute att = TupleDescAttr(rel->rd_att, i);
-		bool		given = (stmt->attlist == NIL);
-		ListCell   *lc;
 
-		if (att->attisdropped || att->attidentity == '\0')
-			continue;
-		foreach(lc, stmt->attlist)
-		{
-			if (strcmp(strVal(lfirst(lc)), NameStr(att->attname)) == 0)
-				given = true;
-		}
-		if (!given || has_default_marker(stmt))
+		if (!att->attisdropped && att->attidentity != '\0' && !list_member(given, makeString(NameStr(att->attname))))
 			result = lappend_oid(result, mtm_identity_sequence(rel, att->attnum));
 	}
 	table_close(rel, NoLock);
@@ -207,6 +195,18 @@ end_ahead(int code, Datum arg)
 		mtm_block_end_copy(ahead->of[i].seq, ahead->of[i].file);
 }
 
+void
+mtm_sequence_expect_row(const List *sequences)
+{
+	static Ahead *ahead = NULL;
+
+	if (ahead == NULL)
+		ahead = MemoryContextAllocZero(TopMemoryContext, offsetof(Ahead, of) + sizeof(ahead->of[0]) * MaxHeapAttributeNumber);
+	for (; ahead->n > 0; ahead->n--)
+		mtm_block_end_copy(ahead->of[ahead->n - 1].seq, ahead->of[ahead->n - 1].file);
+	begin_ahead(ahead, sequences);
+}
+
 static void
 run_copy(const List *sequences, const MtmUtility *call)
 {
@@ -225,6 +225,7 @@ void
 mtm_sequence_utility(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
+	CopyStmt   *copy = IsA(stmt, CopyStmt) ? (CopyStmt *) stmt : NULL;
 	List	   *sequences = NIL;
 	bool		saved;
 
@@ -235,13 +236,11 @@ mtm_sequence_utility(MtmUtility *call)
 	}
 	if (IsA(stmt, DiscardStmt))
 		mtm_session_drop_cached(InvalidOid);
-	if (IsA(stmt, CopyStmt) && ((CopyStmt *) stmt)->is_from &&
-		((CopyStmt *) stmt)->relation != NULL)
-		sequences = copied_sequences((CopyStmt *) stmt);
+	if (copy != NULL && copy->is_from && copy->relation != NULL && (copy->attlist != NIL || has_default_marker(copy)))
+		sequences = mtm_identity_sequences(RangeVarGetRelid(copy->relation, RowExclusiveLock, false),
+										   has_default_marker(copy) ? NIL : copy->attlist);
 	if (sequences != NIL)
 	{
-		CopyStmt   *copy;
-
 		call->pstmt = copyObject(call->pstmt);
 		call->read_only_tree = false;
 		copy = castNode(CopyStmt, call->pstmt->utilityStmt);

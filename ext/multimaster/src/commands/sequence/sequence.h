@@ -31,6 +31,10 @@ extern bool mtm_sequence_overrun(Oid relid, int64 *last_value);
 extern void mtm_sequence_leave(void);
 /* Is this the last result of nextval(), and from the current statement?  True once at most. */
 extern bool mtm_sequence_just_drew(int64 value);
+/* The sequences of a locked table's identity columns, except those whose names are in this list of Strings */
+extern List *mtm_identity_sequences(Oid relid, const List *given);
+/* Lets PostgreSQL's own code take one value of each, until the next call.  Call it with NIL when the transaction ends. */
+extern void mtm_sequence_expect_row(const List *sequences);
 
 /* ---- in the consensus worker ---- */
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * catalogs.c
- *		Replicates the rows of pg_subscription and pg_subscription_rel (S1).
+ *		Replicates the rows of pg_subscription and pg_subscription_rel (S1), and users' replication origins (S8).
  *
  * Each row is sent as a statement record, with the text of its columns as settings.  Tables and the owner are sent by name.
  * A record without columns removes the row.
@@ -17,11 +17,13 @@
 #include "catalog/dependency.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_replication_origin.h"
 #include "funcapi.h"
 #include "nodes/makefuncs.h"
 #include "pgstat.h"
 #include "storage/lmgr.h"
 #include "utils/acl.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
@@ -153,6 +155,24 @@ mtm_subscription_record(Oid subscription, const char *former_name, const List *f
 	}
 }
 
+/* An applier must neither fail nor wait here.  So a local origin of that name stays, and the lock passes that of a local drop. */
+void
+mtm_origin_store(Oid id, const char *name, bool shared)
+{
+	Relation	catalog = table_open(ReplicationOriginRelationId, AccessShareLock);
+	Datum		values[] = {ObjectIdGetDatum(id), name != NULL ? CStringGetTextDatum(name) : 0};
+	HeapTuple	old = SearchSysCacheCopy1(REPLORIGIDENT, values[0]);
+
+	if (old != NULL)
+		CatalogTupleDelete(catalog, &old->t_self);
+	CommandCounterIncrement();
+	if (name != NULL && replorigin_by_name(name, true) == InvalidRepOriginId)
+		CatalogTupleInsert(catalog, heap_form_tuple(RelationGetDescr(catalog), values, (bool[]) {false, false}));
+	table_close(catalog, AccessShareLock);
+	if (shared)
+		record(mtm_add_setting(name != NULL ? mtm_add_setting(NIL, "name", name) : NIL, "origin", psprintf("%u", id)), ReplicationOriginRelationId, NULL);
+}
+
 /* ---- replay ---- */
 
 static char *
@@ -267,10 +287,13 @@ replay_drop(Oid subscription)
 void
 mtm_subscription_replay(const MtmChange *change)
 {
-	const Oid	subscription = get_subscription_oid(field(change, "subscription"), true);
+	const char *origin = field(change, "origin");
+	const Oid	subscription = origin != NULL ? InvalidOid : get_subscription_oid(field(change, "subscription"), true);
 
+	if (origin != NULL)
+		mtm_origin_store(atooid(origin), field(change, "name"), false);
 	/* Earlier releases let a single node keep a subscription in a database that was otherwise empty, so it may be missing */
-	if (field(change, "owner") != NULL)
+	else if (field(change, "owner") != NULL)
 		replay_definition(subscription, change);
 	else if (OidIsValid(subscription) && field(change, "table") != NULL)
 		replay_table(subscription, change);

@@ -48,6 +48,7 @@ mtm_subscription_init(void)
 {
 	mtm_shared_area_add("multimaster subscriptions",
 						sizeof(Reports) + sizeof(MtmSubscriptionReport) * max_logical_replication_workers, 0, init_memory);
+	mtm_origins_init();
 }
 
 List *
@@ -95,6 +96,7 @@ publish(MtmSubscriptionReport *report)
 	{
 		report->failed_at = place->failed_at;
 		report->failures = place->failures;
+		memcpy(report->has_lost, place->has_lost, sizeof(report->has_lost));
 	}
 	*place = *report;
 	SpinLockRelease(&reports->mutex);
@@ -161,6 +163,7 @@ mtm_publisher_note_exit(int code, Datum arg)
 			continue;
 		if (!am_tablesync_worker())
 			report->exited_at = now;
+		report->has_lost[am_tablesync_worker()] = mtm_subscription_locks_tables;
 		if (code != 0)
 		{
 			report->failures = is_long_ago(report->failed_at, now) ? 1 : Min(report->failures + 1, REPEATED_FAILURES);

@@ -25,6 +25,12 @@ extern bool mtm_is_subscription_statement(const Node *stmt);
 /* Does the current transaction apply changes of a publisher?  This also works in an applier. */
 extern bool mtm_subscription_is_applying(void);
 
+/* The name of the cluster's replication origin that this session has set up, or NULL */
+extern char *mtm_session_origin;
+
+/* Is this a worker that must lock the tables that it uses on all nodes (S9)? */
+extern bool mtm_subscription_locks_tables;
+
 /* The current database is no longer replicated: disables its subscriptions, whose slots belong to the cluster */
 extern void mtm_subscriptions_leave(void);
 
@@ -45,6 +51,7 @@ typedef struct MtmSubscriptionReport
 	TimestampTz exited_at;		/* of the apply worker; 0 while it runs */
 	TimestampTz failed_at;
 	int			failures;		/* in quick succession */
+	bool		has_lost[2];	/* a conflict has ended the last apply worker; the last copy */
 	bool		has_stopped;	/* the apply worker was not restarted */
 	bool		keeps_failing;
 } MtmSubscriptionReport;

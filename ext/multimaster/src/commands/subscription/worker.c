@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * worker.c
- *		Makes PostgreSQL's logical replication workers run on the writer, from the cluster's position (S2, S3, S6).
+ *		Makes PostgreSQL's logical replication workers run on the writer, from the cluster's position (S2, S3, S6, S9).
  *
  * A worker reaches this file through its calls of the WAL receiver library, and through its transaction callbacks.
  *
@@ -9,6 +9,7 @@
  */
 #include "postgres.h"
 
+#include "parser/parser.h"
 #include "port/pg_bswap.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
@@ -18,6 +19,7 @@
 #include "utils/syscache.h"
 
 #include "base/compat/locks.h"
+#include "commands/sequence/sequence.h"
 #include "locks/manager/lock.h"
 #include "subscription_private.h"
 
@@ -47,6 +49,11 @@ static bool knows_position = false;
 /* S6 */
 static bool has_aborted = false;
 static bool error_is_transient = false;
+
+bool		mtm_subscription_locks_tables = false;
+
+/* During a table's copy: the sequences of the identity columns that the publisher does not send */
+static List *copy_sequences = NIL;
 
 /* The launcher starts another worker, if the subscription is still enabled */
 static void
@@ -81,6 +88,22 @@ create_slot(WalReceiverConn *conn, const char *name, MTM_SLOT_PARAMETERS, XLogRe
 	return result;
 }
 
+/* Learns the columns of a table's copy from its command, which has a query if there is a row filter */
+static WalRcvExecResult *
+execute(WalReceiverConn *conn, const char *command, const int n_types, const Oid *types)
+{
+	if (strncmp(command, "COPY ", 5) == 0 && mtm_identity_sequences(MyLogicalRepWorker->relid, NIL) != NIL)
+	{
+		CopyStmt   *copy = castNode(CopyStmt, linitial_node(RawStmt, raw_parser(command, RAW_PARSE_DEFAULT))->stmt);
+		ListCell   *lc;
+
+		foreach(lc, copy->query != NULL ? castNode(SelectStmt, copy->query)->targetList : NIL)
+			copy->attlist = list_concat(copy->attlist, castNode(ColumnRef, lfirst_node(ResTarget, lc)->val)->fields);
+		copy_sequences = mtm_identity_sequences(MyLogicalRepWorker->relid, copy->attlist);
+	}
+	return (library->walrcv_exec) (conn, command, n_types, types);
+}
+
 static bool
 start_streaming(WalReceiverConn *conn, const WalRcvStreamOptions *given)
 {
@@ -89,7 +112,7 @@ start_streaming(WalReceiverConn *conn, const WalRcvStreamOptions *given)
 	options.startpoint = claim.position;
 	if (claim.copy != 0)
 		options.slotname = mtm_copy_slot_name(&claim);
-	/* parallel apply workers would bypass this file, and spooled messages would bypass truncate.c */
+	/* parallel apply workers would bypass this file, and spooled messages would bypass messages.c */
 	mtm_stream_only_commits(&options);
 	is_streaming = true;
 	return (library->walrcv_startstreaming) (conn, &options);
@@ -115,6 +138,7 @@ static int
 receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
 	const int	writer = mtm_preferred_writer();
+	const bool	was_idle = claim.copy == 0 && !IsTransactionState();
 	int			length;
 
 	/* S2: there is no writer during an election, which is no reason to give up a long copy */
@@ -122,11 +146,16 @@ receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		stop("this node is no longer the writer");
 	if (is_streaming && !knows_position)
 		return announce_position(buffer);
-	if (claim.copy == 0 && !IsTransactionState())
+	if (was_idle)
 		mtm_publisher_check(library, needs_password);
 	length = (library->walrcv_receive) (conn, buffer, wait_fd);
+	/* a message has at most one row, which the worker stores before it asks for the next */
+	mtm_sequence_expect_row(!is_streaming && length > 0 ? copy_sequences : NIL);
 	if (is_streaming)
 		mtm_subscription_message(*buffer, length);
+	/* the worker looks for such changes only when it starts the transaction itself */
+	if (was_idle && IsTransactionState() && is_outdated)
+		stop("the subscription was changed");
 	return length;
 }
 
@@ -201,6 +230,12 @@ take_over(void)
 	/* for a new copy, some minor releases insist on creating it themselves */
 	if (MyLogicalRepWorker->relstate == SUBREL_STATE_FINISHEDCOPY)
 		(void) mtm_subscription_origin(MySubscription->oid, table);
+	/* the worker has read its local origin, and would confirm that position to the publisher */
+	if (!OidIsValid(table) && replorigin_get_progress(mtm_subscription_origin(MySubscription->oid, table), false) > taken.position)
+	{
+		replorigin_advance(mtm_subscription_origin(MySubscription->oid, table), InvalidXLogRecPtr, InvalidXLogRecPtr, true, true);
+		stop("its position was set back");
+	}
 	CommitTransactionCommand();
 	claim = taken;
 }
@@ -211,6 +246,7 @@ connect_to_publisher(const char *conninfo, MTM_CONNECT_PARAMETERS, const char *a
 	MemoryContext context = CurrentMemoryContext;
 	WalReceiverConn *conn;
 	bool		replicated;
+	ListCell   *lc;
 
 	needs_password = MTM_MUST_USE_PASSWORD;
 	StartTransactionCommand();
@@ -221,11 +257,15 @@ connect_to_publisher(const char *conninfo, MTM_CONNECT_PARAMETERS, const char *a
 		release_origin();
 		mtm_background_set(settings, lengthof(settings));
 		mtm_doom_backend_init();
+		foreach(lc, mtm_subscription_reports())
+			if (((MtmSubscriptionReport *) lfirst(lc))->subscription == MySubscription->oid)
+				mtm_subscription_locks_tables = ((MtmSubscriptionReport *) lfirst(lc))->has_lost[am_tablesync_worker()];
 		before_shmem_exit(mtm_publisher_note_exit, 0);
 		if (!am_tablesync_worker())
 			await_writer_role();
 		take_over();
 		wrappers.walrcv_create_slot = create_slot;
+		wrappers.walrcv_exec = execute;
 		wrappers.walrcv_startstreaming = start_streaming;
 		wrappers.walrcv_receive = receive;
 		wrappers.walrcv_endstreaming = end_streaming;
@@ -262,6 +302,9 @@ note_error(void *arg)
 		return;
 	error_is_transient = category == ERRCODE_TRANSACTION_ROLLBACK || category == ERRCODE_OPERATOR_INTERVENTION ||
 		code == ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN;
+	/* an abort for the applier is still a cancellation at this point */
+	if (claim.id != 0 && (category == ERRCODE_TRANSACTION_ROLLBACK || (code == ERRCODE_QUERY_CANCELED && mtm_txn_doomed())))
+		mtm_subscription_locks_tables = true;
 	if (code == ERRCODE_PROGRAM_LIMIT_EXCEEDED && claim.id != 0)
 		MySubscription->disableonerr = true;
 }
@@ -289,6 +332,8 @@ pre_commit(void)
 
 	release_origin();
 	snapshot_position = InvalidXLogRecPtr;
+	if (!XLogRecPtrIsInvalid(position))
+		mtm_subscription_locks_tables = false;
 
 	/* The apply worker also commits the position of changes that it leaves to a table's worker, whose copy must catch up to it */
 	if (!TransactionIdIsValid(GetTopTransactionIdIfAny()) && (claim.copy != 0 || XLogRecPtrIsInvalid(position)))
@@ -312,8 +357,10 @@ pre_commit(void)
 void
 mtm_subscription_transaction(XactEvent event)
 {
+	mtm_origins_transaction(event);
 	if (likely(MyLogicalRepWorker == NULL) || WalReceiverFunctions == NULL)
 		return;
+	mtm_sequence_expect_row(NIL);
 	if (event == XACT_EVENT_ABORT)
 		has_aborted = true;
 	if (event != XACT_EVENT_PRE_COMMIT || proc_exit_inprogress)

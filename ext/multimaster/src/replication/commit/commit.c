@@ -53,6 +53,7 @@
 #include "commands/sequence/sequence.h"
 #include "locks/serializable/serial.h"
 #include "commands/slots/slots.h"
+#include "commands/subscription/subscription.h"
 #include "consensus/commit_order/turn.h"
 #include "commit.h"
 #include "commit_private.h"
@@ -113,8 +114,8 @@ mtm_commit_check(void)
 	if (replorigin_session_origin != InvalidRepOriginId)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-				 errmsg("cannot replicate changes of a session that has its own replication origin"),
-				 errhint("Call pg_replication_origin_session_reset(), or write to tables made local with mtm.make_table_local().")));
+				 errmsg("cannot replicate changes of a session whose replication origin exists only on this node"),
+				 errhint("Note its position, drop it, and create and advance it again in this database.  That needs version 1.8 of the extension.")));
 	mtm_require_writable();
 	mtm_statement_timer_resume();	/* C3 */
 	mtm_slots_describe_size();
@@ -168,8 +169,8 @@ mtm_commit_order(void)
 	MTM_POINT("commit-turn");
 	mtm_after_commit_plan();
 	mtm_slots_mark_commit(turn_index, now);
-	/* the changes of a subscription get an origin, so that origin = none does not send them back */
-	mtm_turn_begin_commit(turn_index, now, mtm_two_phase_flags() == 0 && !IsLogicalWorker() ?
+	/* the changes that come from another server get an origin, so that origin = none does not send them back */
+	mtm_turn_begin_commit(turn_index, now, mtm_two_phase_flags() == 0 && !IsLogicalWorker() && mtm_session_origin == NULL ?
 						  GetTopTransactionIdIfAny() : InvalidTransactionId);
 	MemoryContextSwitchTo(old);
 	MemoryContextDelete(context);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
- * truncate.c
- *		Executes a publisher's TRUNCATE as a statement.
+ * messages.c
+ *		Prepares a publisher's INSERT, and executes its TRUNCATE as a statement.
  *
  * The worker would truncate the tables without passing the utility hook.  As a statement, it takes its locks on all nodes, is
  * captured, and restarts sequences in the whole cluster.  The worker then gets the message with an empty list of tables.
@@ -22,6 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
+#include "commands/sequence/sequence.h"
 #include "subscription_private.h"
 
 /* An XLogData message begins with its type, two positions and a time */
@@ -98,10 +99,24 @@ truncate_tables(const List *remote_ids, bool restart_identity)
 	SetUserIdAndSecContext(user, sec_context);
 }
 
+/* Reserves the values of the identity columns that the publisher does not send */
+static void
+expect_insert(LogicalRepRelId remote_id)
+{
+	LogicalRepRelMapEntry *table = logicalrep_rel_open(remote_id, RowExclusiveLock);
+	List	   *given = NIL;
+
+	for (int i = 0; i < table->remoterel.natts; i++)
+		given = lappend(given, makeString(table->remoterel.attnames[i]));
+	mtm_sequence_expect_row(is_mine(table) ? mtm_identity_sequences(table->localreloid, given) : NIL);
+	logicalrep_rel_close(table, NoLock);
+}
+
 void
 mtm_subscription_message(char *data, int length)
 {
 	StringInfoData body = {data, length, length, HEADER_BYTES + 1};
+	MemoryContext context = CurrentMemoryContext;
 
 	if (length <= HEADER_BYTES || data[0] != 'w')
 		return;
@@ -110,17 +125,20 @@ mtm_subscription_message(char *data, int length)
 		commit_lsn = pq_getmsgint64(&body);
 		is_skipped = commit_lsn == MySubscription->skiplsn;
 	}
-	else if (data[HEADER_BYTES] == LOGICAL_REP_MSG_TRUNCATE && !is_skipped)
+	if (is_skipped || (data[HEADER_BYTES] != LOGICAL_REP_MSG_INSERT && data[HEADER_BYTES] != LOGICAL_REP_MSG_TRUNCATE))
+		return;
+	SetCurrentStatementStartTimestamp();
+	if (!IsTransactionState())
+		StartTransactionCommand();
+	MemoryContextSwitchTo(context);
+	if (data[HEADER_BYTES] == LOGICAL_REP_MSG_INSERT)
+		expect_insert(pq_getmsgint(&body, 4));
+	else
 	{
-		MemoryContext context = CurrentMemoryContext;
 		bool		cascade;
 		bool		restart_identity;
 		List	   *tables = logicalrep_read_truncate(&body, &cascade, &restart_identity);
 
-		SetCurrentStatementStartTimestamp();
-		if (!IsTransactionState())
-			StartTransactionCommand();
-		MemoryContextSwitchTo(context);
 		PushActiveSnapshot(GetTransactionSnapshot());
 		truncate_tables(tables, restart_identity);
 		PopActiveSnapshot();
