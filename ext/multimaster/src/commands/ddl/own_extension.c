@@ -298,6 +298,8 @@ update(AlterExtensionStmt *stmt, MtmUtility *call)
 		named->options = list_make1(makeDefElem("new_version", (Node *) makeString(wanted), -1));
 		require_release_everywhere(wanted);
 		mtm_check_peers_have((Node *) named, false);
+		/* cluster-wide locks depend on the committed version, which cannot be read once the update has begun */
+		(void) mtm_objects_stay_since(mtm_release_of(installed));
 		/* rows may get other names: capture/writeset/row_key.c, K4 */
 		mtm_agree_begin();
 		mtm_ddl_record(psprintf("ALTER EXTENSION " NAME " UPDATE TO %s", quote_identifier(wanted)));
