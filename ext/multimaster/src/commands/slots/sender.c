@@ -321,6 +321,7 @@ send_changes(LogicalDecodingContext *ctx)
 		if (ctx->reader->EndRecPtr >= flushed)
 		{
 			mtm_decoder_reach(applied);
+			note_decoded(ctx->reader->EndRecPtr);
 			WalSndSetState(WALSNDSTATE_STREAMING);
 		}
 		if (sender.announced != mtm_decoder_done())

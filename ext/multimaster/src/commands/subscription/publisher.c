@@ -117,11 +117,15 @@ mtm_publisher_check(const WalReceiverFunctionsType *library, bool must_use_passw
 	conn = (library->walrcv_connect) (MySubscription->conninfo, MTM_CONNECT_LOGICAL(must_use_password), "subscription check", &error);
 	if (conn != NULL)
 	{
-		List	   *row = mtm_publisher_ask(conn, psprintf("SELECT active::text, (e - confirmed_flush_lsn)::text, (e - restart_lsn)::text"
-														   " FROM pg_catalog.pg_replication_slots, (SELECT CASE WHEN pg_is_in_recovery()"
-														   "  THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END) wal (e)"
-														   " WHERE slot_name = %s AND restart_lsn IS NOT NULL",
-														   quote_literal_cstr(MySubscription->slotname)), 3);
+		List	   *row;
+
+		/* the publisher may be a cluster, whose positions are no measure of bytes */
+		(void) mtm_publisher_ask(conn, "SELECT set_config(name, 'off', false) FROM pg_catalog.pg_settings WHERE name = 'multimaster.cluster_positions'", 1);
+		row = mtm_publisher_ask(conn, psprintf("SELECT active::text, (e - confirmed_flush_lsn)::text, (e - restart_lsn)::text"
+											   " FROM pg_catalog.pg_replication_slots, (SELECT CASE WHEN pg_is_in_recovery()"
+											   "  THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END) wal (e)"
+											   " WHERE slot_name = %s AND restart_lsn IS NOT NULL",
+											   quote_literal_cstr(MySubscription->slotname)), 3);
 
 		if (row != NIL)
 		{
