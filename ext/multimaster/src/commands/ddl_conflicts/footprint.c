@@ -177,6 +177,15 @@ add_rename(MtmFootprint *footprint, const RenameStmt *stmt)
 }
 
 static void
+add_drop(MtmFootprint *footprint, ObjectType type, const List *names)
+{
+	/* whoever comes to depend on one of these has its lock, or that of its table */
+	footprint->reads_all = type != OBJECT_TABLE && type != OBJECT_FOREIGN_TABLE && type != OBJECT_VIEW && type != OBJECT_MATVIEW &&
+		type != OBJECT_INDEX && type != OBJECT_TRIGGER && type != OBJECT_RULE && type != OBJECT_POLICY;
+	add_objects(footprint, type, names);
+}
+
+static void
 add_move(MtmFootprint *footprint, const AlterObjectSchemaStmt *stmt)
 {
 	add_object(footprint, stmt->objectType, stmt->relation ? (Node *) stmt->relation : stmt->object);
@@ -189,6 +198,8 @@ add_grant(MtmFootprint *footprint, const GrantStmt *stmt)
 	footprint->whole_schemas = stmt->targtype == ACL_TARGET_ALL_IN_SCHEMA;
 	/* REVOKE on a table includes its columns */
 	footprint->inspects = !stmt->is_grant;
+	/* a schema is searched only by those who may use it */
+	footprint->changes_all = !stmt->is_grant || stmt->objtype == OBJECT_SCHEMA;
 	add_objects(footprint, footprint->whole_schemas ? OBJECT_SCHEMA : stmt->objtype, stmt->objects);
 }
 
@@ -198,7 +209,7 @@ add_roles(MtmFootprint *footprint, const List *roles)
 {
 	ListCell   *lc;
 
-	footprint->any_code = true;
+	footprint->any_code = footprint->changes_all = true;
 	foreach(lc, roles)
 	{
 		const RoleSpec *role = lfirst_node(RoleSpec, lc);
@@ -218,7 +229,7 @@ add_default_privileges(MtmFootprint *footprint, const AlterDefaultPrivilegesStmt
 
 	foreach(lc, stmt->options)
 		*(strcmp(lfirst_node(DefElem, lc)->defname, "schemas") == 0 ? &schemas : &roles) = (List *) lfirst_node(DefElem, lc)->arg;
-	footprint->redefines = true;
+	footprint->redefines = footprint->changes_all = true;
 	footprint->role_defaults = schemas == NIL;
 	foreach(lc, schemas)
 	{
@@ -257,7 +268,7 @@ add_creation(MtmFootprint *footprint, const Node *stmt)
 			add_new(footprint, from_list(((const CreateEnumStmt *) stmt)->typeName, 0));
 			break;
 		case T_CreateExtensionStmt:
-			footprint->any_code = true;
+			footprint->any_code = footprint->changes_all = true;
 			add_global(footprint, ((const CreateExtensionStmt *) stmt)->extname);
 			break;
 		case T_CreateForeignTableStmt:
@@ -319,17 +330,19 @@ mtm_footprint_of(const Node *stmt)
 			add_default_privileges(footprint, (const AlterDefaultPrivilegesStmt *) stmt);
 			break;
 		case T_AlterEnumStmt:
+			footprint->changes_all = true;
 			footprint->exclusive = ((const AlterEnumStmt *) stmt)->oldVal != NULL;
 			add_object(footprint, OBJECT_TYPE, (Node *) ((const AlterEnumStmt *) stmt)->typeName);
 			break;
 		case T_AlterFunctionStmt:
-			footprint->redefines = true;
+			footprint->redefines = footprint->changes_all = true;
 			add_object(footprint, OBJECT_FUNCTION, (Node *) ((const AlterFunctionStmt *) stmt)->func);
 			break;
 		case T_AlterObjectSchemaStmt:
 			add_move(footprint, (const AlterObjectSchemaStmt *) stmt);
 			break;
 		case T_AlterOwnerStmt:
+			footprint->changes_all = true;
 			add_object(footprint, ((const AlterOwnerStmt *) stmt)->objectType, ((const AlterOwnerStmt *) stmt)->object);
 			break;
 		case T_AlterPolicyStmt:
@@ -348,7 +361,7 @@ mtm_footprint_of(const Node *stmt)
 			add_object(footprint, ((const CommentStmt *) stmt)->objtype, ((const CommentStmt *) stmt)->object);
 			break;
 		case T_DropStmt:
-			add_objects(footprint, ((const DropStmt *) stmt)->removeType, ((const DropStmt *) stmt)->objects);
+			add_drop(footprint, ((const DropStmt *) stmt)->removeType, ((const DropStmt *) stmt)->objects);
 			break;
 		case T_DropRoleStmt:
 			add_roles(footprint, ((const DropRoleStmt *) stmt)->roles);
@@ -368,6 +381,7 @@ mtm_footprint_of(const Node *stmt)
 			break;
 		case T_AlterDatabaseSetStmt:
 		case T_AlterRoleSetStmt:
+			footprint->changes_all = true;
 			/* a statement is replicated with its settings, but these two could update the same catalog row */
 			add_global(footprint, "pg_db_role_setting");
 			break;
@@ -378,5 +392,6 @@ mtm_footprint_of(const Node *stmt)
 				footprint->exclusive = true;
 			break;
 	}
+	footprint->reads_all |= footprint->changes_all || footprint->inspects || footprint->whole_schemas;
 	return footprint;
 }

@@ -3,7 +3,7 @@
  * head_start.c
  *		Keeps the quick DDL transactions of one node and database from overlapping.
  *
- * Transactions that overlap fail whenever there is a doubt, as when one uses a word that the other defines.  Quick
+ * Transactions that overlap fail whenever there is a doubt, as when one uses a name that the other defines.  Quick
  * ones gain little from overlapping, because they commit one at a time.  So each gets a head start, during which
  * no other one begins.  It ends with the transaction, or earlier if that turns out to be slow.
  *

@@ -25,6 +25,8 @@
 typedef struct MtmFootprint
 {
 	bool		exclusive;		/* it must not overlap with other DDL; the rest is then incomplete */
+	bool		reads_all;		/* it looks at objects that it neither names nor locks */
+	bool		changes_all;	/* it can affect statements that do not name its targets */
 	bool		any_code;		/* see MTM_KEY_ANY_CODE */
 	bool		inspects;		/* see MTM_INSPECTED */
 	bool		whole_schemas;	/* the targets are schemas, and stand for their objects */
@@ -43,15 +45,13 @@ typedef struct MtmOverlap
 	const char *text;			/* NULL: it changes no definitions */
 	const char *digest;			/* the names in its digest, or NULL */
 	MtmFootprint *footprint;
-	uint64		since;
 	uint64		seen;
 	TimestampTz began;			/* by mtm_steady_time() */
-	bool		reads_all;
-	bool		changes_all;
 	bool		renames;
 	bool		changes_roles;	/* overlap.c, O7 */
 	List	   *objects;		/* ObjectAddress: their names are known afterwards */
-	List	   *names;
+	List	   *altered;		/* RangeVar, or NULL */
+	List	   *removed;
 } MtmOverlap;
 
 /* overlap.c: before a statement that changes definitions, for each of its objects, and after it if
@@ -72,10 +72,10 @@ extern void mtm_overlap_add_step(const char *text, uint64 seen);
 /* ---- commit ---- */
 
 /*
- * Right before each proposal: errors out if DDL of another session has come between.  Others
- * with DDL wait from here to the end of the transaction, or until they are let pass.
+ * Right before each proposal.  Other DDL of this node waits from here to the end of the transaction, or until it is let
+ * pass.  Returns true if some may have come between, in the log entries after *seen and up to *last.
  */
-extern void mtm_overlap_propose(void);
+extern bool mtm_overlap_lock(uint64 *seen, uint64 *last);
 extern void mtm_overlap_let_pass(void);
 extern void mtm_overlap_transaction(XactEvent event);
 
@@ -85,15 +85,16 @@ extern bool mtm_overlap_has_statements(void);
 extern bool mtm_overlap_has_words(void);
 /* How long its statements have run */
 extern long mtm_overlap_duration_ms(void);
-/* Stands for the DDL transactions of this node that have ended.  Once accepted, they no longer fail this one. */
-extern uint64 mtm_overlap_position(void);
-extern void mtm_overlap_accept(uint64 position);
+/* The DDL of this node up to that log entry no longer fails this transaction */
+extern void mtm_overlap_accept(uint64 index);
 
 /* The online nodes that compare the whole digest of this node's statements, a bit for each */
 extern uint32 mtm_ddl_witnesses(void);
 
 /* The keys are those of a log entry with DDL */
 extern bool mtm_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys);
+/* The test for such an entry of this node that has not been accepted (overlap.c, O2) */
+extern bool mtm_local_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys);
 /* Has anything come to depend on an object that this transaction has dropped? */
 extern bool mtm_drops_are_incomplete(void);
 

@@ -18,7 +18,7 @@
 
 /* No word has these hashes */
 #define MTM_WORD_ALL		0
-#define MTM_WORD_NOTHING	1
+#define MTM_WORD_UNNAMED	1		/* used by a statement that looks at objects which it does not name */
 
 /* A word's hash is XORed with one of these, to say how a transaction has used it */
 #define MTM_IN_TEXT			0
@@ -45,16 +45,9 @@ typedef enum MtmNameChange
 {
 	MTM_NAME_ALTERED = 0x165667b1,
 	MTM_NAME_DEFINED = 0x3c6ef372,
+	MTM_NAME_REDEFINED = 0x1f83d9ab,	/* the same object works differently; for release 1.7, it is DEFINED */
 	MTM_NAME_REMOVED = 0x510e527f	/* dropped or renamed */
 } MtmNameChange;
-
-typedef struct MtmChangedName
-{
-	uint32		name;
-	uint32		schema;			/* MTM_WORD_ALL: it is in none, or that is not known */
-	MtmNameChange change;
-	bool		renamed;
-} MtmChangedName;
 
 /* Returns NULL if the object does not exist */
 extern RangeVar *mtm_name_of_object(const ObjectAddress *object);
@@ -66,13 +59,10 @@ extern bool mtm_class_has_words(Oid class);
 extern void mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark);
 /* Has a statement used this word before that log entry was visible? */
 extern bool mtm_overlap_used_word(uint32 hash, uint64 index);
-/* Has one looked at objects that it does not name? */
-extern bool mtm_overlap_reads_all(void);
 
 /* ---- overtaken.c ---- */
 
 extern void mtm_overtaken_note_drop(Oid class, Oid object);
-extern List *mtm_overtaken_spellings(const RangeVar *name, MtmNameChange change, bool renamed);
 extern void mtm_overtaken_publish(const MtmOverlap *overlap);
 extern void mtm_overtaken_reset(void);
 /* Does a statement's text or digest have the name in that key, if it stands for such a change? */

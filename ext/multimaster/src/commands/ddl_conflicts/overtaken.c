@@ -27,6 +27,10 @@
 /* The keys of a transaction have to fit into one log entry.  With more names, it counts as exclusive. */
 #define MAX_NAMES	4096
 
+/* Only their origin reads these: the entry has a statement, rather than only steps, without or with changes_all */
+#define STATEMENTS_NOTE		mtm_db_key(UINT64CONST(0x6d746d2073746d74))
+#define CHANGES_ALL_NOTE	mtm_db_key(UINT64CONST(0x6d746d20616c6c21))
+
 typedef struct Dropped
 {
 	Oid			class;
@@ -66,33 +70,20 @@ mtm_ddl_witnesses(void)
 /* ---- names ---- */
 
 /* Identifiers are compared with whole names; free text, and everything on a node of release 1.7, with first words */
-List *
-mtm_overtaken_spellings(const RangeVar *name, MtmNameChange change, bool renamed)
+static void
+publish(const RangeVar *name, MtmNameChange change)
 {
-	List	   *names = NIL;
-
 	for (int i = 0; name != NULL && i < 4; i++)
 	{
-		const MtmChangedName next = {(i & 1 ? mtm_whole_name : mtm_first_word) (name->relname),
-		(i & 2 ? mtm_whole_name : mtm_first_word) (name->schemaname), change, renamed};
-		const MtmChangedName *first = names != NIL ? linitial(names) : NULL;
+		const uint32 hash = (i & 1 ? mtm_whole_name : mtm_first_word) (name->relname);
+		const uint64 key = (uint64) (hash ^ change) << 32 | (i & 2 ? mtm_whole_name : mtm_first_word) (name->schemaname);
 
-		if (first == NULL || first->name != next.name || first->schema != next.schema)
-			names = lappend(names, memcpy(palloc(sizeof(next)), &next, sizeof(next)));
+		if (mtm_key_set_has(key, CERT_KEY_SHARE))
+			continue;
+		/* this transaction itself can still be overtaken, so the key has no seen of its own */
+		mtm_key_set_add_note(hash != MTM_WORD_ALL && n_names < MAX_NAMES ? key : MTM_KEY_EXCLUSIVE_DDL, MTM_SEEN_AT_PROPOSAL);
+		n_names = Min(n_names + 1, MAX_NAMES);
 	}
-	return names;
-}
-
-static void
-publish(const MtmChangedName *name)
-{
-	const uint64 key = (uint64) (name->name ^ name->change) << 32 | name->schema;
-
-	if (mtm_key_set_has(key, CERT_KEY_SHARE))
-		return;
-	/* this transaction itself can still be overtaken, so the key has no seen of its own */
-	mtm_key_set_add_note(name->name != MTM_WORD_ALL && n_names < MAX_NAMES ? key : MTM_KEY_EXCLUSIVE_DDL, MTM_SEEN_AT_PROPOSAL);
-	n_names = Min(n_names + 1, MAX_NAMES);
 }
 
 void
@@ -101,6 +92,7 @@ mtm_overtaken_publish(const MtmOverlap *overlap)
 	const MtmFootprint *footprint = overlap->footprint;
 	ListCell   *lc;
 
+	mtm_key_set_add_note(footprint->changes_all || footprint->exclusive ? CHANGES_ALL_NOTE : STATEMENTS_NOTE, MTM_SEEN_AT_PROPOSAL);
 	if (footprint->exclusive)
 	{
 		mtm_key_set_add_note(MTM_KEY_EXCLUSIVE_DDL, overlap->seen);
@@ -108,15 +100,14 @@ mtm_overtaken_publish(const MtmOverlap *overlap)
 	}
 	if (footprint->any_code)
 		mtm_key_set_add_note(MTM_KEY_ANY_CODE, MTM_SEEN_AT_PROPOSAL);
-	foreach(lc, overlap->names)
-		publish(lfirst(lc));
+	foreach(lc, overlap->altered)
+		publish(lfirst(lc), MTM_NAME_ALTERED);
+	foreach(lc, overlap->removed)
+		publish(lfirst(lc), MTM_NAME_REMOVED);
+	foreach(lc, overlap->objects)
+		publish(mtm_name_of_object(lfirst(lc)), MTM_NAME_DEFINED);
 	foreach(lc, footprint->targets)
-	{
-		ListCell   *name;
-
-		foreach(name, mtm_overtaken_spellings(lfirst(lc), footprint->redefines ? MTM_NAME_DEFINED : MTM_NAME_ALTERED, false))
-			publish(lfirst(name));
-	}
+		publish(lfirst(lc), !footprint->redefines ? MTM_NAME_ALTERED : mtm_whole_names ? MTM_NAME_REDEFINED : MTM_NAME_DEFINED);
 }
 
 static uint32
@@ -147,8 +138,9 @@ static bool
 was_used(uint64 key, uint64 index)
 {
 	/* ALL TABLES IN SCHEMA does not name the objects */
-	return mtm_overlap_used_word((uint32) key ^ MTM_WHOLE_SCHEMA, index) || uses(key, MTM_NAME_DEFINED, MTM_IN_TEXT, index) ||
-		mtm_overtaken_names(key, MTM_NAME_REMOVED, index) || uses(key, MTM_NAME_ALTERED, MTM_INSPECTED, index);
+	return key == MTM_KEY_EXCLUSIVE_DDL || mtm_overlap_used_word((uint32) key ^ MTM_WHOLE_SCHEMA, index) ||
+		uses(key, MTM_NAME_DEFINED, MTM_IN_TEXT, index) || mtm_overtaken_names(key, MTM_NAME_REMOVED, index) ||
+		uses(key, MTM_NAME_ALTERED, MTM_INSPECTED, index);
 }
 
 bool
@@ -156,7 +148,20 @@ mtm_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned
 {
 	for (const struct cert_key *key = keys; key < keys + n_keys; key++)
 	{
-		if (key->hash == MTM_KEY_EXCLUSIVE_DDL || (key->mode == CERT_KEY_SHARE && was_used(key->hash, index)))
+		if (key->mode == CERT_KEY_SHARE && (was_used(key->hash, index) || uses(key->hash, MTM_NAME_REDEFINED, MTM_IN_TEXT, index)))
+			return true;
+	}
+	return false;
+}
+
+/* A redefinition does not count: with precedence, a statement may have waited for its lock after taking its seen */
+bool
+mtm_local_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys)
+{
+	for (const struct cert_key *key = keys; key < keys + n_keys; key++)
+	{
+		if (key->hash == CHANGES_ALL_NOTE || (key->hash == STATEMENTS_NOTE && mtm_overlap_used_word(MTM_WORD_UNNAMED, index)) ||
+			(key->mode == CERT_KEY_SHARE && was_used(key->hash, index)))
 			return true;
 	}
 	return false;
@@ -182,7 +187,7 @@ mtm_entry_affects_code(const MtmCodeReach *reach, const struct cert_key *keys, u
 			affects = hash_search(reach->relation_keys, &key->hash, HASH_FIND, NULL) != NULL;
 		else
 			affects = key->hash == MTM_KEY_EXCLUSIVE_DDL || key->hash == MTM_KEY_ANY_CODE || reaches(reach, key->hash, MTM_NAME_ALTERED) ||
-				reaches(reach, key->hash, MTM_NAME_DEFINED) || reaches(reach, key->hash, MTM_NAME_REMOVED);
+				reaches(reach, key->hash, MTM_NAME_DEFINED) || reaches(reach, key->hash, MTM_NAME_REDEFINED) || reaches(reach, key->hash, MTM_NAME_REMOVED);
 	}
 	return affects;
 }

@@ -133,7 +133,7 @@ mtm_statements_are_self_contained(void)
 {
 	ListCell   *lc;
 
-	if (mtm_overlap_reads_all())
+	if (mtm_overlap_used_word(MTM_WORD_UNNAMED, PG_UINT64_MAX))
 		return false;			/* U1 */
 	foreach(lc, created)
 	{
@@ -181,7 +181,7 @@ mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_key
 		changes_code |= cert_is_definitions(key->hash) && key->mode == CERT_UPDATE;
 		if (key->mode == CERT_KEY_SHARE &&
 			(key->hash == MTM_KEY_ANY_CODE || mtm_overtaken_names(key->hash, MTM_NAME_ALTERED, index) ||
-			 mtm_overtaken_names(key->hash, MTM_NAME_DEFINED, index)))
+			 mtm_overtaken_names(key->hash, MTM_NAME_DEFINED, index) || mtm_overtaken_names(key->hash, MTM_NAME_REDEFINED, index)))
 			return false;		/* U2 */
 	}
 	if (changes_code && *reach == NULL)

@@ -55,7 +55,7 @@ mtm_next_word(const char **text)
 			hash = (hash ^ pg_ascii_tolower(*p)) * 16777619U;
 	}
 	*text = (const char *) p;
-	return hash > MTM_WORD_NOTHING ? hash : MTM_WORD_NOTHING + 1;
+	return hash > MTM_WORD_UNNAMED ? hash : MTM_WORD_UNNAMED + 1;
 }
 
 uint32
@@ -72,7 +72,7 @@ mtm_whole_name(const char *name)
 
 	for (const char *p = name; p != NULL && *p != '\0'; p++)
 		hash = strchr("\"'\\", *p) ? hash : (hash ^ pg_ascii_tolower(*p)) * 16777619U;
-	return name != NULL ? Max(hash, MTM_WORD_NOTHING + 1) : MTM_WORD_ALL;
+	return name != NULL ? Max(hash, MTM_WORD_UNNAMED + 1) : MTM_WORD_ALL;
 }
 
 /* The most exact hash by which every node publishes a change of this name */

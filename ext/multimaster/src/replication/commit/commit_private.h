@@ -86,6 +86,7 @@ extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor
 /* Before and after the transaction is shipped.  Both raise an error on a conflict.  false: it has to be shipped again. */
 extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
 extern bool mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
+extern void mtm_past_ddl_check_local(void);
 /* Another node has refused the transaction.  Raises a serialization failure if such DDL may be the cause. */
 extern void mtm_past_ddl_refused(int node, const char *message);
 /* Returns the new seen of the rows that run user-defined code */

@@ -48,7 +48,6 @@ typedef struct Compared
 {
 	bool		slow;			/* P4 */
 	uint64		upto;			/* 0: nothing */
-	uint64		position;		/* see mtm_overlap_position() */
 	uint64		last_ddl;		/* log index, or 0 */
 } Compared;
 
@@ -128,10 +127,8 @@ compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct c
 static void
 compare(uint64 seen, MtmEntryVisitor visitor, void *arg)
 {
-	uint64		applied;
+	const uint64 applied = mtm_turn_applied();
 
-	compared.position = mtm_overlap_position();
-	applied = mtm_turn_applied();
 	AcceptInvalidationMessages();
 	compared.upto = seen >= applied || mtm_recheck_scan(seen, applied, visitor, arg) == applied ? applied : 0;
 	if (compared.last_ddl != 0 && mtm_drops_are_incomplete())
@@ -174,9 +171,10 @@ mtm_past_ddl_refused(int node, const char *message)
 static void
 accept_compared(struct cert_key *keys, unsigned n_keys)
 {
-	/* P3 */
-	advance(keys, n_keys, MTM_KEY_DDL, Min(compared.upto, seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL)));
-	mtm_overlap_accept(compared.position);
+	const uint64 upto = Min(compared.upto, seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL));	/* P3 */
+
+	advance(keys, n_keys, MTM_KEY_DDL, upto);
+	mtm_overlap_accept(upto);
 }
 
 bool
@@ -203,6 +201,24 @@ mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
 		accept_compared(keys, n_keys);
 	/* without a witness, another attempt would be no better */
 	return compared.upto != 0 || !witnessed;
+}
+
+static bool
+compare_local(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg)
+{
+	return entry->txid.origin != mtm_my_id() || !has_key(keys, entry->n_keys, MTM_KEY_DDL, CERT_UPDATE) ||
+		!mtm_local_entry_affects_statements(index, keys, entry->n_keys);
+}
+
+/* Right before each proposal: checks the DDL of this node, which the leader does not certify against ours */
+void
+mtm_past_ddl_check_local(void)
+{
+	uint64		seen;
+	uint64		last;
+
+	if (mtm_overlap_lock(&seen, &last) && mtm_recheck_scan(seen, last, compare_local, NULL) < last)
+		raise_conflict("Another transaction on this node committed DDL that could change the meaning of this transaction's statements on the other nodes.");
 }
 
 /* ---- rows ---- */

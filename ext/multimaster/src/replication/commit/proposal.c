@@ -298,7 +298,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	buf_size = wire_entry_size(&e) + 64;
 	buf = palloc(buf_size);
 	head.in_doubt = mtm_in_doubt_check_serializable(true, false);
-	mtm_overlap_propose();
+	mtm_past_ddl_check_local();
 	/* C3 */
 	mtm_statement_timer_stop();
 	if (!mtm_txn_doomed())

@@ -33,7 +33,6 @@
 #include "commands/ddl/ddl.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
-#include "commands/ddl_conflicts/overlap.h"
 #include "commands/ddl_digest/result.h"
 #include "consensus/commit_order/turn.h"
 #include "commit.h"
@@ -227,7 +226,7 @@ raise_refusal(const TrialWait *wait)
 			mtm_doom_raise();
 		/* ... and its definitions only by concurrent DDL of this node. */
 		if (mtm_result_is_mismatch(wait->message))
-			mtm_overlap_propose();
+			mtm_past_ddl_check_local();
 	}
 	ereport(ERROR,
 			(errcode(wait->sqlstate),
