@@ -56,22 +56,36 @@ narrow(HTAB *scopes, Oid class_id, Oid id, MtmObjectScope scope)
 	return true;
 }
 
-/* Applies the scope to the parts of an object.  What merely uses a local object is local too. */
-static void
-narrow_dependents(HTAB *scopes, Oid class_id, Oid id, MtmObjectScope scope)
+List *
+mtm_dependencies(Oid class_id, Oid id, bool dependents, Snapshot snapshot)
 {
 	Relation	rel = table_open(DependRelationId, AccessShareLock);
 	ScanKeyData keys[2];
 	SysScanDesc scan;
 	HeapTuple	tuple;
+	List	   *rows = NIL;
+
+	ScanKeyInit(&keys[0], dependents ? Anum_pg_depend_refclassid : Anum_pg_depend_classid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class_id));
+	ScanKeyInit(&keys[1], dependents ? Anum_pg_depend_refobjid : Anum_pg_depend_objid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
+	scan = systable_beginscan(rel, dependents ? DependReferenceIndexId : DependDependerIndexId, true, snapshot, 2, keys);
+	while ((tuple = systable_getnext(scan)) != NULL)
+		rows = lappend(rows, memcpy(palloc(sizeof(FormData_pg_depend)), GETSTRUCT(tuple), offsetof(FormData_pg_depend, deptype) + 1));
+	systable_endscan(scan);
+	table_close(rel, AccessShareLock);
+	return rows;
+}
+
+/* Applies the scope to the parts of an object.  What merely uses a local object is local too. */
+static void
+narrow_dependents(HTAB *scopes, Oid class_id, Oid id, MtmObjectScope scope)
+{
+	List	   *dependents = mtm_dependencies(class_id, id, true, NULL);
+	ListCell   *lc;
 
 	check_stack_depth();
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class_id));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
-	scan = systable_beginscan(rel, DependReferenceIndexId, true, NULL, 2, keys);
-	while ((tuple = systable_getnext(scan)) != NULL)
+	foreach(lc, dependents)
 	{
-		Form_pg_depend dep = (Form_pg_depend) GETSTRUCT(tuple);
+		Form_pg_depend dep = lfirst(lc);
 		bool		is_part = dep->deptype == DEPENDENCY_AUTO || dep->deptype == DEPENDENCY_INTERNAL ||
 			dep->deptype == DEPENDENCY_EXTENSION ||
 			(class_id == NamespaceRelationId && scope == MTM_SCOPE_PRIVILEGES && dep->classid != ExtensionRelationId);
@@ -79,8 +93,7 @@ narrow_dependents(HTAB *scopes, Oid class_id, Oid id, MtmObjectScope scope)
 		if (dep->objsubid == 0 && (is_part || scope == MTM_SCOPE_LOCAL) && narrow(scopes, dep->classid, dep->objid, scope))
 			narrow_dependents(scopes, dep->classid, dep->objid, scope);
 	}
-	systable_endscan(scan);
-	table_close(rel, AccessShareLock);
+	list_free_deep(dependents);
 }
 
 static void
@@ -233,11 +246,7 @@ inherited_scope(HTAB *known, Oid class_id, Oid id)
 	Oid			key[2] = {class_id, id};
 	bool		found;
 	ScopeEntry *entry = hash_search(known, key, HASH_ENTER, &found);
-	List	   *dependencies = NIL;
-	Relation	rel;
-	ScanKeyData keys[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	List	   *dependencies;
 	ListCell   *lc;
 
 	if (found)
@@ -245,18 +254,10 @@ inherited_scope(HTAB *known, Oid class_id, Oid id)
 	entry->scope = class_id == NamespaceRelationId ? schema_scope(id) : MTM_SCOPE_ALL;
 
 	check_stack_depth();
-	rel = table_open(DependRelationId, AccessShareLock);
-	ScanKeyInit(&keys[0], Anum_pg_depend_classid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class_id));
-	ScanKeyInit(&keys[1], Anum_pg_depend_objid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(id));
-	scan = systable_beginscan(rel, DependDependerIndexId, true, NULL, 2, keys);
-	while ((tuple = systable_getnext(scan)) != NULL)
-		dependencies = lappend(dependencies, heap_copytuple(tuple));
-	systable_endscan(scan);
-	table_close(rel, AccessShareLock);
-
+	dependencies = mtm_dependencies(class_id, id, false, NULL);
 	foreach(lc, dependencies)
 	{
-		Form_pg_depend dep = (Form_pg_depend) GETSTRUCT((HeapTuple) lfirst(lc));
+		Form_pg_depend dep = lfirst(lc);
 		MtmObjectScope scope;
 
 		if (dep->objsubid != 0 || dep->refobjid < FirstNormalObjectId)

@@ -16,6 +16,7 @@
 #include "utils/hsearch.h"
 #include "utils/relcache.h"
 #include "utils/snapshot.h"
+#include "utils/snapshot.h"
 
 /* ---- what is compared (catalog_rules.c) ---- */
 
@@ -67,6 +68,9 @@ extern bool mtm_column_is_per_node(const char *name);
 extern Oid	mtm_referenced_catalog(Oid catalog, const char *column);
 
 /* ---- which objects (catalog_scope.c) ---- */
+
+/* Copies of the rows of pg_depend (Form_pg_depend) that refer to the object, or else by which it refers to others */
+extern List *mtm_dependencies(Oid class_id, Oid id, bool dependents, Snapshot snapshot);
 
 /* In descending order of what is compared */
 typedef enum MtmObjectScope

@@ -21,10 +21,7 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/htup_details.h"
 #include "access/relation.h"
-#include "access/table.h"
 #include "access/transam.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
@@ -39,12 +36,12 @@
 #include "parser/parse_type.h"
 #include "storage/lmgr.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
+#include "commands/catalog/facts.h"
 #include "commands/maintenance/concurrent.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
@@ -54,24 +51,16 @@
 static List *
 tables_in_schema(Oid nsp)
 {
-	Relation	class = table_open(RelationRelationId, AccessShareLock);
-	ScanKeyData key;
-	SysScanDesc scan;
-	HeapTuple	tuple;
 	List	   *relids = NIL;
+	ListCell   *lc;
 
-	ScanKeyInit(&key, Anum_pg_class_relnamespace, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(nsp));
-	scan = systable_beginscan(class, InvalidOid, false, NULL, 1, &key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach(lc, mtm_dependencies(NamespaceRelationId, nsp, true, NULL))
 	{
-		Form_pg_class form = (Form_pg_class) GETSTRUCT(tuple);
+		Form_pg_depend form = lfirst(lc);
 
-		if (form->relkind == RELKIND_RELATION)
-			relids = lappend_oid(relids, form->oid);
+		if (form->classid == RelationRelationId && get_rel_relkind(form->objid) == RELKIND_RELATION)
+			relids = lappend_oid(relids, form->objid);
 	}
-	systable_endscan(scan);
-	table_close(class, AccessShareLock);
 	return relids;
 }
 
@@ -79,25 +68,16 @@ tables_in_schema(Oid nsp)
 static void
 tables_with_type(Oid type, List **types, List **relids)
 {
-	Relation	depend;
-	ScanKeyData key[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	ListCell   *lc;
 
 	if (list_member_oid(*types, type))
 		return;
 	*types = lappend_oid(*types, type);
 	check_stack_depth();
 
-	depend = table_open(DependRelationId, AccessShareLock);
-	ScanKeyInit(&key[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(TypeRelationId));
-	ScanKeyInit(&key[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(type));
-	scan = systable_beginscan(depend, DependReferenceIndexId, true, NULL, 2, key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach(lc, mtm_dependencies(TypeRelationId, type, true, NULL))
 	{
-		Form_pg_depend form = (Form_pg_depend) GETSTRUCT(tuple);
+		Form_pg_depend form = lfirst(lc);
 
 		if (form->classid == TypeRelationId)
 			tables_with_type(form->objid, types, relids);
@@ -111,8 +91,6 @@ tables_with_type(Oid type, List **types, List **relids)
 				tables_with_type(rowtype, types, relids);
 		}
 	}
-	systable_endscan(scan);
-	table_close(depend, AccessShareLock);
 }
 
 /* Lock them here, and say so in the write set */

@@ -41,57 +41,12 @@
 
 #include "base/compat/proc.h"
 #include "base/node/node.h"
+#include "commands/catalog/facts.h"
 #include "ddl_private.h"
 
 /* For a session to end and drop its temporary objects; else the next attempt finds them gone */
 #define END_WAIT_MS		5000
 #define END_POLL_MS		10
-
-/* Objects that the given one refers to, or that refer to it */
-static List *
-related(Oid class, Oid object, bool dependents, Snapshot snapshot)
-{
-	Relation	depend = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData key[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
-	List	   *result = NIL;
-
-	ScanKeyInit(&key[0], dependents ? Anum_pg_depend_refclassid : Anum_pg_depend_classid,
-				BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(class));
-	ScanKeyInit(&key[1], dependents ? Anum_pg_depend_refobjid : Anum_pg_depend_objid,
-				BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(object));
-	scan = systable_beginscan(depend, dependents ? DependReferenceIndexId : DependDependerIndexId,
-							  true, snapshot, 2, key);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
-	{
-		Form_pg_depend form = (Form_pg_depend) GETSTRUCT(tuple);
-		ObjectAddress *address = palloc(sizeof(*address));
-
-		if (dependents)
-			ObjectAddressSet(*address, form->classid, form->objid);
-		else
-			ObjectAddressSet(*address, form->refclassid, form->refobjid);
-		result = lappend(result, address);
-	}
-	systable_endscan(scan);
-	table_close(depend, AccessShareLock);
-	return result;
-}
-
-static Oid
-type_schema(Oid type)
-{
-	HeapTuple	tuple = SearchSysCache1(TYPEOID, ObjectIdGetDatum(type));
-	Oid			nsp = InvalidOid;
-
-	if (HeapTupleIsValid(tuple))
-	{
-		nsp = ((Form_pg_type) GETSTRUCT(tuple))->typnamespace;
-		ReleaseSysCache(tuple);
-	}
-	return nsp;
-}
 
 static bool
 in_temporary_schema(Oid class, Oid object)
@@ -101,7 +56,7 @@ in_temporary_schema(Oid class, Oid object)
 	if (class == RelationRelationId)
 		nsp = get_rel_namespace(object);
 	else if (class == TypeRelationId)
-		nsp = type_schema(object);
+		nsp = GetSysCacheOid1(TYPEOID, Anum_pg_type_typnamespace, ObjectIdGetDatum(object));
 	else if (class == ProcedureRelationId)
 		nsp = get_func_namespace(object);
 	return OidIsValid(nsp) && isAnyTempNamespace(nsp);
@@ -118,14 +73,14 @@ uses_temporary(Oid function, Snapshot snapshot)
 	/* the list grows by what its members call, which may be each other */
 	foreach(lc, functions)
 	{
-		foreach(used_lc, related(ProcedureRelationId, lfirst_oid(lc), false, snapshot))
+		foreach(used_lc, mtm_dependencies(ProcedureRelationId, lfirst_oid(lc), false, snapshot))
 		{
-			ObjectAddress *used = lfirst(used_lc);
+			Form_pg_depend used = lfirst(used_lc);
 
-			if (in_temporary_schema(used->classId, used->objectId))
+			if (in_temporary_schema(used->refclassid, used->refobjid))
 				return true;
-			if (used->classId == ProcedureRelationId)
-				functions = list_append_unique_oid(functions, used->objectId);
+			if (used->refclassid == ProcedureRelationId)
+				functions = list_append_unique_oid(functions, used->refobjid);
 		}
 	}
 	return false;
@@ -147,12 +102,12 @@ is_temporary(const ObjectAddress *object)
 		return true;
 	if (object->classId == RelationRelationId || object->classId == TypeRelationId)
 		return false;
-	foreach(lc, related(object->classId, object->objectId, false, NULL))
+	foreach(lc, mtm_dependencies(object->classId, object->objectId, false, NULL))
 	{
-		ObjectAddress *used = lfirst(lc);
+		Form_pg_depend used = lfirst(lc);
 
-		if (used->classId == RelationRelationId &&
-			in_temporary_schema(RelationRelationId, used->objectId))
+		if (used->refclassid == RelationRelationId &&
+			in_temporary_schema(RelationRelationId, used->refobjid))
 			return true;
 	}
 	return false;
@@ -187,9 +142,10 @@ refuse_dependents_of(Oid class, Oid used, List **functions)
 {
 	ListCell   *lc;
 
-	foreach(lc, related(class, used, true, NULL))
+	foreach(lc, mtm_dependencies(class, used, true, NULL))
 	{
-		ObjectAddress *object = lfirst(lc);
+		Form_pg_depend row = lfirst(lc);
+		ObjectAddress *object = &(ObjectAddress) {row->classid, row->objid, 0};
 
 		if (object->classId == ProcedureRelationId)
 			*functions = list_append_unique_oid(*functions, object->objectId);
@@ -215,18 +171,18 @@ mtm_temporary_refuse_use(void)
 	if (!OidIsValid(temp_nsp))
 		return;
 	CommandCounterIncrement();
-	foreach(lc, related(NamespaceRelationId, temp_nsp, true, NULL))
+	foreach(lc, mtm_dependencies(NamespaceRelationId, temp_nsp, true, NULL))
 	{
-		ObjectAddress *member = lfirst(lc);
+		Form_pg_depend member = lfirst(lc);
 		Oid			type = InvalidOid;
 
-		if (member->classId == RelationRelationId)
+		if (member->classid == RelationRelationId)
 		{
-			refuse_dependents_of(RelationRelationId, member->objectId, &functions);
-			type = get_rel_type_id(member->objectId);
+			refuse_dependents_of(RelationRelationId, member->objid, &functions);
+			type = get_rel_type_id(member->objid);
 		}
-		else if (member->classId == TypeRelationId)
-			type = member->objectId;
+		else if (member->classid == TypeRelationId)
+			type = member->objid;
 		if (OidIsValid(type))
 			refuse_dependents_of(TypeRelationId, type, &functions);
 		if (OidIsValid(type) && OidIsValid(get_array_type(type)))

@@ -32,7 +32,6 @@
 #include "commands/trigger.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
-#include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
@@ -139,19 +138,11 @@ is_ignored_by_appliers(Oid class, Oid id)
 static void
 follow_dependencies(Search *search, const ObjectAddress *object, bool parts)
 {
-	Relation	catalog = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	ListCell   *lc;
 
-	ScanKeyInit(&keys[0], parts ? Anum_pg_depend_refclassid : Anum_pg_depend_classid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(object->classId));
-	ScanKeyInit(&keys[1], parts ? Anum_pg_depend_refobjid : Anum_pg_depend_objid, BTEqualStrategyNumber, F_OIDEQ,
-				ObjectIdGetDatum(object->objectId));
-	scan = systable_beginscan(catalog, parts ? DependReferenceIndexId : DependDependerIndexId, true, NULL, 2, keys);
-	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach(lc, mtm_dependencies(object->classId, object->objectId, parts, NULL))
 	{
-		Form_pg_depend row = (Form_pg_depend) GETSTRUCT(tuple);
+		Form_pg_depend row = lfirst(lc);
 
 		if (!parts)
 			add_object(search, row->refclassid, row->refobjid);
@@ -159,8 +150,6 @@ follow_dependencies(Search *search, const ObjectAddress *object, bool parts)
 				 !is_ignored_by_appliers(row->classid, row->objid))
 			add_object(search, row->classid, row->objid);
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
 }
 
 static void

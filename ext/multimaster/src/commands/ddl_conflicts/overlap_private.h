@@ -12,6 +12,7 @@
 #include "common/hashfn.h"
 #include "utils/hsearch.h"
 
+#include "commands/catalog/facts.h"
 #include "overlap.h"
 
 /* ---- words.c and references.c ---- */

@@ -12,11 +12,7 @@
  */
 #include "postgres.h"
 
-#include "access/genam.h"
-#include "access/table.h"
 #include "access/xact.h"
-#include "catalog/pg_depend.h"
-#include "utils/fmgroids.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -208,23 +204,12 @@ mtm_overtaken_note_drop(Oid class, Oid object)
 bool
 mtm_drops_are_incomplete(void)
 {
-	Relation	catalog = table_open(DependRelationId, AccessShareLock);
-	bool		found = false;
-
-	for (int i = 0; !found && i < list_length(dropped); i++)
+	for (int i = 0; i < list_length(dropped); i++)
 	{
 		const Dropped *drop = list_nth(dropped, i);
-		ScanKeyData keys[2];
-		SysScanDesc scan;
 
-		if (!TransactionIdIsCurrentTransactionId(drop->xid))
-			continue;
-		ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(drop->class));
-		ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(drop->object));
-		scan = systable_beginscan(catalog, DependReferenceIndexId, true, SnapshotSelf, 2, keys);
-		found = HeapTupleIsValid(systable_getnext(scan));
-		systable_endscan(scan);
+		if (TransactionIdIsCurrentTransactionId(drop->xid) && mtm_dependencies(drop->class, drop->object, true, SnapshotSelf) != NIL)
+			return true;
 	}
-	table_close(catalog, AccessShareLock);
-	return found;
+	return false;
 }

@@ -97,27 +97,16 @@ has_ambiguous_name(const ObjectAddress *object)
 static bool
 is_embedded(Oid type)
 {
-	Relation	catalog = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
-	bool		found = false;
+	ListCell   *lc;
 
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(TypeRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(type));
-	scan = systable_beginscan(catalog, DependReferenceIndexId, true, NULL, 2, keys);
-	while (!found && HeapTupleIsValid(tuple = systable_getnext(scan)))
+	foreach(lc, mtm_dependencies(TypeRelationId, type, true, NULL))
 	{
-		Form_pg_depend user = (Form_pg_depend) GETSTRUCT(tuple);
+		Form_pg_depend user = lfirst(lc);
 
-		if (user->classid == TypeRelationId && user->deptype == DEPENDENCY_INTERNAL)
-			found = is_embedded(user->objid);
-		else
-			found = user->classid != ProcedureRelationId;
+		if (user->classid == TypeRelationId && user->deptype == DEPENDENCY_INTERNAL ? is_embedded(user->objid) : user->classid != ProcedureRelationId)
+			return true;
 	}
-	systable_endscan(scan);
-	table_close(catalog, AccessShareLock);
-	return found;
+	return false;
 }
 
 bool

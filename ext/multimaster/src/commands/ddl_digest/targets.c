@@ -59,26 +59,18 @@ visit_named(Visitor visit, ObjectType type, Node *name)
 static void
 visit_all_in_schema(Visitor visit, Oid class_id, Oid schema)
 {
-	Relation	rel = table_open(DependRelationId, AccessShareLock);
-	ScanKeyData keys[2];
-	SysScanDesc scan;
-	HeapTuple	tuple;
+	ListCell   *lc;
 
 	/* pg_depend does not lead to the objects of "pg_temp" or of a pinned schema */
 	if (!OidIsValid(schema) || schema == PG_CATALOG_NAMESPACE)
 		visit(class_id, InvalidOid);
-	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(NamespaceRelationId));
-	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
-	scan = systable_beginscan(rel, DependReferenceIndexId, true, NULL, 2, keys);
-	while ((tuple = systable_getnext(scan)) != NULL)
+	foreach(lc, mtm_dependencies(NamespaceRelationId, schema, true, NULL))
 	{
-		Form_pg_depend dep = (Form_pg_depend) GETSTRUCT(tuple);
+		Form_pg_depend dep = lfirst(lc);
 
 		if (dep->classid == class_id)
 			visit(class_id, dep->objid);
 	}
-	systable_endscan(scan);
-	table_close(rel, AccessShareLock);
 }
 
 static void
