@@ -50,7 +50,6 @@
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
 
-#include "base/util/release.h"
 #include "capture/writeset/capture.h"
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"

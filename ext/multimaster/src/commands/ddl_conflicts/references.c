@@ -35,13 +35,14 @@ typedef struct Walk
 static void
 exempt(Walk *walk, const char *name, const List *more)
 {
+	ListCell   *lc;
 	bool		found;
 	uint32	   *entry = name != NULL ? hash_search(walk->exempt, &(uint32) {mtm_used_name(name)}, HASH_ENTER, &found) : NULL;
 
 	if (entry != NULL)
 		entry[1] = found ? entry[1] + 1 : 1;
-	for (int i = 0; i < list_length(more); i++)
-		exempt(walk, strVal(list_nth(more, i)), NIL);
+	foreach(lc, more)
+		exempt(walk, strVal(lfirst(lc)), NIL);
 }
 
 /* If t has no such column, t.name is a function call or a cast */
