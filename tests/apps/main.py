@@ -21,6 +21,10 @@ LOGS = HERE / "log" / os.environ["MTM_RELEASE"]
 TIME_LIMIT = 1200
 PYTHON = sys.executable
 
+# With the pinned libraries instead of Debian's.  $SOURCES is the directory of fetch.sh.
+PINNED_PYTHON = "$SOURCES/venv/bin/python"
+PINNED_JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{LOGS}/classes:{HERE}/scenarios/java:$SOURCES/jars/*"]
+
 # Those that keep writing until the failover is over come last.
 SCENARIOS = {
     "django": [PYTHON, HERE / "scenarios/with_django.py"],
@@ -29,6 +33,11 @@ SCENARIOS = {
     "sequelize": ["node", HERE / "scenarios/sequelize.js"],
     "knex": ["node", HERE / "scenarios/knex.js"],
     "jdbc": ["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar", HERE / "scenarios/Jdbc.java"],
+    "flyway": [*PINNED_JAVA, "WithFlyway"],
+    "liquibase": [*PINNED_JAVA, "WithLiquibase"],
+    "hibernate": [*PINNED_JAVA, "WithHibernate"],
+    "dbt": [PINNED_PYTHON, HERE / "scenarios/with_dbt.py"],
+    "django_project": [PINNED_PYTHON, HERE / "scenarios/with_manage.py"],
     "minion": ["/usr/bin/perl", HERE / "scenarios/minion.pl"],
     "psycopg": [PYTHON, HERE / "scenarios/with_psycopg.py"],
     "pgboss": ["node", HERE / "scenarios/pgboss.js"],
@@ -52,6 +61,7 @@ class Program:
         self.log = directory / "output"
         environment = dict(os.environ, PGHOST="127.0.0.1", PGPORT=str(target.port), PGUSER=name, PGDATABASE=name,
                            SPREADS=str(int(target.spreads)))
+        command = [os.path.expandvars(word) for word in command]
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=directory,
                                             env=environment, start_new_session=True)
@@ -177,8 +187,9 @@ def main():
     for name in [name for name in os.environ if name.startswith("PG") and name not in ("PGBIN", "PG_CONFIG")]:
         del os.environ[name]
     os.environ.update(SOURCES=fetched, NODE_PATH=f"{fetched}/node_modules", PYTHONPYCACHEPREFIX=f"{fetched}/pycache",
-                      LC_ALL="C.UTF-8", TZ="UTC", PYTHONHASHSEED="0")
+                      LC_ALL="C.UTF-8", TZ="UTC", PYTHONHASHSEED="0", REDGATE_DISABLE_TELEMETRY="true")
     shutil.rmtree(LOGS, ignore_errors=True)
+    subprocess.check_call(["javac", "-proc:none", "-cp", f"{fetched}/jars/*", "-d", LOGS / "classes", *HERE.glob("scenarios/java/*.java")])
 
     oracle = {}
     failures = 0

@@ -1,0 +1,1 @@
+UPDATE invoice SET state = 'void' WHERE amount < 10;
