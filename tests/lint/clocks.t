@@ -31,6 +31,7 @@ my %expected = (
 	'replication/async_merge/status.c' => [ 2, 'compared with versions' ],
 	'base/node/link_cause.c' => [ 1, 'shown' ],
 	'node_database.c' => [ 1, 'since the time of a commit' ],
+	'commands/maintenance/analyze.c' => [ 1, 'the only way to interrupt ANALYZE; if it is late, DDL waits for one table' ],
 	'commands/sequence/positions.c' => [ 1, 'a version' ],
 	'commands/slots/copies.c' => [ 1, "for PostgreSQL's own idle_replication_slot_timeout" ],
 	'commands/slots/sender.c' => [ 2, 'sent to the consumer' ],

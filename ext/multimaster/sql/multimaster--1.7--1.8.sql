@@ -67,3 +67,45 @@ FROM pg_catalog.pg_replication_origin JOIN pg_catalog.pg_subscription s ON ronam
 	JOIN pg_catalog.pg_database d ON d.oid = subdbid AND datname = pg_catalog.current_database()
 	JOIN mtm.subscription_progress p ON name = subname;
 COMMENT ON VIEW mtm.origin_positions IS 'the positions that this database adds to pg_replication_origin_status';
+
+-- ---- ANALYZE on all nodes ----
+
+-- An empty attname stands for all columns.  "target" is default_statistics_target.
+CREATE TABLE mtm.analyze_queue (
+	outgoing bool,
+	relation oid,
+	id int8,
+	attname text NOT NULL,
+	target int NOT NULL,
+	search_path text NOT NULL,
+	PRIMARY KEY (outgoing, relation, id)
+);
+COMMENT ON TABLE mtm.analyze_queue IS 'requests for ANALYZE that this node has yet to send or to execute';
+GRANT SELECT ON mtm.analyze_queue TO pg_monitor;
+
+CREATE FUNCTION mtm.apply_analyze(requests json) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_apply_analyze' LANGUAGE C VOLATILE STRICT;
+
+-- ---- the sessions of all nodes ----
+
+CREATE FUNCTION mtm.node_sessions(role name, action text, pid int) RETURNS json
+AS 'MODULE_PATHNAME', 'mtm_node_sessions' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.ask_sessions(action text, of_node int, pid int, OUT node int, OUT answer json) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'mtm_ask_sessions' LANGUAGE C VOLATILE STRICT ROWS 3;
+
+CREATE VIEW mtm.sessions AS
+SELECT node, s.* FROM mtm.ask_sessions('list', 0, 0), json_to_recordset(answer) s (
+	pid int, leader_pid int, datname name, usename name, application_name text, client_addr inet, client_hostname text, client_port int,
+	backend_start timestamptz, xact_start timestamptz, query_start timestamptz, state_change timestamptz,
+	wait_event_type text, wait_event text, state text, query text, backend_type text);
+COMMENT ON VIEW mtm.sessions IS 'pg_stat_activity of all nodes';
+GRANT SELECT ON mtm.sessions TO PUBLIC;
+
+CREATE FUNCTION mtm.cancel_backend(node int, pid int) RETURNS bool LANGUAGE sql VOLATILE STRICT
+RETURN (SELECT answer::text::bool IS TRUE FROM mtm.ask_sessions('cancel', $1, $2));
+COMMENT ON FUNCTION mtm.cancel_backend IS 'pg_cancel_backend() on any node';
+
+CREATE FUNCTION mtm.terminate_backend(node int, pid int) RETURNS bool LANGUAGE sql VOLATILE STRICT
+RETURN (SELECT answer::text::bool IS TRUE FROM mtm.ask_sessions('terminate', $1, $2));
+COMMENT ON FUNCTION mtm.terminate_backend IS 'pg_terminate_backend() on any node';

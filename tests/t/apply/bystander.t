@@ -128,6 +128,7 @@ for my $level (qw(relaxed strict))
 		}
 		set_gate(0, $c->nodes);
 		is(join('', ($client{1}->receive)[1], grep { !($option{aborts} && /^40001/) } map { ($_->receive)[1] } @rivals), '', "$name succeeds");
+		poll_until(60, sub { $c->query(1, 'TABLE mtm.analyze_queue') eq '' }) if $sql =~ /ANALYZE/;
 		$c->sync;
 	}
 

@@ -166,8 +166,10 @@ for my $node (1, 2)
 
 # ---- a busy client on another node ----
 
+my $busy_pid = $granter->query('SELECT pg_backend_pid()');
 $granter->send('DO $$ BEGIN LOOP INSERT INTO goods DEFAULT VALUES; COMMIT; PERFORM pg_sleep(0.01); END LOOP; END $$');
 is($runners[0]->state('DROP DATABASE shop'), '55006', 'it keeps the database');
+like($runners[0]{answer}, qr/On node \d: .*PID.* $busy_pid\b.*HINT.*mtm\.terminate_backend/s, 'the error names the session and a remedy');
 $runners[2]->query('SET ROLE ann');
 is($runners[2]->state('DROP DATABASE shop (FORCE)'), '42501', 'FORCE needs the right to terminate it');
 ok($granter->is_busy(0), 'it was not disturbed');

@@ -208,7 +208,7 @@ is($c->query(2, $builds), $n, 'local, unlogged and temporary tables are the affa
 like(told(1, 'BEGIN; REINDEX TABLE other; COMMIT'), qr/NOTICE:  REINDEX in a transaction block affects this node only/, 'in a transaction block a NOTICE says so');
 $c->query(1, 'VACUUM t');
 $c->query(1, 'ANALYZE t');
-is($c->query(2, $builds), $n, 'so are plain VACUUM and ANALYZE');
+is($c->query(2, $builds), $n, 'plain VACUUM and ANALYZE queue no statement');
 
 # --- the whole database
 

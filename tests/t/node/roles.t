@@ -64,6 +64,34 @@ ok($c->wait_online(60, 1, 2, 'referee'), 'all are online');
 function_rights_hold($c, $_) for 2, 'referee';
 is(join(' ', functions_not_found()), '', 'all listed functions exist');
 
+# ---- the sessions of another node: each role gets what PostgreSQL gives it there ----
+
+$c->query(1, 'CREATE ROLE signaler LOGIN IN ROLE pg_signal_backend');
+$c->sync;
+my %victim = map { $_ => login(2, $_) } qw(ordinary postgres);
+my %pid = map { $_ => $victim{$_}->query('SELECT pg_backend_pid()') } keys %victim;
+for my $role (qw(ordinary monitor signaler postgres))
+{
+	my ($far, $near) = map { login($_, $role) } 1, 2;
+	for my $of (sort keys %pid)
+	{
+		my $select = 'SELECT datname, usename, client_addr, backend_start, query, backend_type FROM';
+		is($far->query("$select mtm.sessions WHERE (node, pid) = (2, $pid{$of})"), $near->query("$select pg_stat_activity WHERE pid = $pid{$of}"),
+			"what $role sees of $of");
+		is($far->state("SELECT mtm.cancel_backend(2, $pid{$of})"), $near->state("SELECT pg_cancel_backend($pid{$of})"), "whether $role may signal $of");
+	}
+}
+my $ordinary = login(1, 'ordinary');
+$victim{ordinary}->send('SELECT pg_sleep(600)');
+ok(poll_until(60, sub { $ordinary->query("SELECT mtm.cancel_backend(node, pid) FROM mtm.sessions WHERE wait_event = 'PgSleep'") eq 't' }), 'a cancel is sent');
+is($victim{ordinary}->received_state, '57014', 'and arrives');
+is($ordinary->state("SELECT mtm.terminate_backend(2, $pid{postgres})"), '42501', "a superuser's session is protected");
+is($c->query(1, "SELECT mtm.terminate_backend(2, $_)"), 't', 'a session is terminated') for values %pid;
+ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE pid IN ($pid{ordinary}, $pid{postgres})") == 0 }), 'they are gone');
+is($c->query(1, "SELECT mtm.terminate_backend(2, $pid{ordinary})"), 'f', 'a second attempt finds nothing');
+is($ordinary->state('SELECT mtm.cancel_backend(3, 1)'), '22023', 'a referee has no sessions');
+$ordinary->close;
+
 # ---- other ways to pass for a member ----
 
 my $act = 'SELECT mtm.cancel_build(0)';

@@ -170,14 +170,22 @@ mtm_db_errcode_in_use(void)
 static void
 raise_in_use(Oid database, bool is_source, int sessions, int prepared)
 {
+	const char *pids = "";
+	int			pid;
+
+	/* the client is on another node, and does not find them in pg_stat_activity */
+	for (int procno = 0; mtm_am_early_applier && procno < MaxBackends; procno++)
+		if (kind_of(procno, database, &pid) == USER_CLIENT)
+			pids = psprintf("%s%s %d", pids, pids[0] ? "," : ": PID", pid);
 	close_entrance(database, 0);
 	ereport(ERROR,
 			(mtm_db_errcode_in_use(),
 			 errmsg("%sdatabase \"%s\" is being accessed by other users", is_source ? "source " : "", get_database_name(database)),
 			 sessions > 0 ?
-			 errdetail_plural("There is %d other session using the database.", "There are %d other sessions using the database.", sessions, sessions) :
+			 errdetail_plural("There is %d other session using the database%s.", "There are %d other sessions using the database%s.", sessions, sessions, pids) :
 			 errdetail_plural("There is %d prepared transaction using the database.", "There are %d prepared transactions using the database.",
-							  prepared, prepared)));
+							  prepared, prepared),
+			 sessions > 0 ? mtm_db_errhint_in_use() : 0));
 }
 
 void

@@ -567,6 +567,8 @@ process(MtmUtility *call)
 	PG_TRY();
 	{
 		rule->run(call, &scope);
+		if (IsA(stmt, VacuumStmt))
+			mtm_analyze_note((VacuumStmt *) stmt);
 		if (rule->defines && mtm_writeset_size() > mark)
 		{
 			require_agreement();

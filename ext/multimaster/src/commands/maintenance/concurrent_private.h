@@ -16,6 +16,7 @@
  *	 maintenance.c	VACUUM FULL, CLUSTER, REINDEX: a node's share
  *	 parts.c	what such a statement is made of, table by table
  *	 in_turn.c	one node after the other
+ *	 analyze.c	ANALYZE on the other nodes
  *
  *-------------------------------------------------------------------------
  */
@@ -150,6 +151,8 @@ typedef struct MtmPart
 extern List *mtm_parts(Node *stmt);
 /* False if PostgreSQL is going to refuse the statement, or to skip all its tables */
 extern bool mtm_parts_are_permitted(Node *stmt, List *parts);
+/* A VacuumRelation for each table of all nodes that the statement analyzes, as far as the user may */
+extern List *mtm_parts_analyzed(const VacuumStmt *stmt);
 /* The index that CLUSTER uses by default, or InvalidOid */
 extern Oid	mtm_marked_index(Oid relid);
 /* Text for the other nodes; NULL if it is about nothing that they have */
@@ -175,6 +178,10 @@ extern void mtm_in_turn_end(MtmInTurn *turn);
 extern void mtm_worker_cancel(void);
 /* Makes it turn to other work, if it is only waiting */
 extern void mtm_worker_yield(bool untried);
+/* In the builder's PG_CATCH(): rolls back, and returns the error */
+extern ErrorData *mtm_worker_recover(void);
+/* analyze.c: one step, which leaks into the current context.  Returns the ms until the next, or -1 if there is no work. */
+extern long mtm_analyze_step(const volatile bool *wanted);
 
 /* ---- others.c ---- */
 

@@ -195,7 +195,8 @@ vacuum_parts(const VacuumStmt *stmt)
 
 		if (!OidIsValid(relid))
 			return NIL;
-		if (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE)
+		/* PostgreSQL 18 has ONLY, and otherwise includes inheritance children */
+		if (!rel->relation->inh || (get_rel_relkind(relid) != RELKIND_PARTITIONED_TABLE && PG_VERSION_NUM < 180000))
 			parts = lappend(parts, vacuum_part(stmt, rel->relation, relid, rel->va_cols));
 		else
 		{
@@ -487,6 +488,24 @@ is_shared(Oid relid)
 		return false;
 	/* no lock: SKIP_LOCKED waits for nobody */
 	return !mtm_relation_is_listed_local(name, get_rel_name(table));
+}
+
+List *
+mtm_parts_analyzed(const VacuumStmt *stmt)
+{
+	List	   *tables = NIL;
+	ListCell   *lc;
+
+	foreach(lc, !stmt->is_vacuumcmd || has_option(stmt->options, "analyze") ? vacuum_parts(stmt) : NIL)
+	{
+		VacuumRelation *table = linitial(castNode(VacuumStmt, ((MtmPart *) lfirst(lc))->stmt)->rels);
+		const char	kind = get_rel_relkind(table->oid);
+
+		if ((RELKIND_HAS_TABLE_AM(kind) || kind == RELKIND_PARTITIONED_TABLE || kind == RELKIND_FOREIGN_TABLE) &&
+			may_vacuum(table->oid) && is_shared(table->oid))
+			tables = lappend(tables, table);
+	}
+	return tables;
 }
 
 static void

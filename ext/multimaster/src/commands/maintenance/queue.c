@@ -29,6 +29,7 @@
 #include "concurrent_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_build_state);
+PG_FUNCTION_INFO_V1(mtm_apply_analyze);
 
 #define MAX_PARAMETERS	8
 
@@ -162,6 +163,22 @@ mtm_queue_add(const MtmBuild *build, bool wake)
 	/* outside the home, no builder would be there to notice a session that fails */
 	if (wake || !mtm_db_is_home())
 		mtm_worker_wake_at_commit();
+}
+
+/* apply_analyze(requests json): see analyze.c.  A table that was dropped has a number for a name. */
+Datum
+mtm_apply_analyze(PG_FUNCTION_ARGS)
+{
+	Parameters	p = {0};
+
+	if (!mtm_applier_take_step())
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("this function is called by the applier only")));
+	add_text(&p, text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	write_queue("INSERT INTO mtm.analyze_queue SELECT false, relation, id, attname, target, search_path"
+				" FROM json_to_recordset($1::json) r (name text, id int8, attname text, target int, search_path text), to_regclass(name) relation"
+				" WHERE relation IS NOT NULL AND name !~ '^[0-9]' ON CONFLICT DO NOTHING", &p, SPI_OK_INSERT);
+	mtm_worker_wake_at_commit();
+	PG_RETURN_VOID();
 }
 
 static char *

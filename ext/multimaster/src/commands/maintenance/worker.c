@@ -2,7 +2,7 @@
  *
  * worker.c
  *		The process that does what mtm.builds asks for, one thing after the
- *		other, while the applier goes on.
+ *		other, while the applier goes on.  In between, it serves analyze.c.
  *
  * B1. It holds nothing up: whatever lock it has that the applier needs, it
  *	   loses within multimaster.max_apply_delay (replication/changes/clear.c), and begins anew.
@@ -64,6 +64,7 @@ typedef struct Builder
 {
 	volatile bool resumable;
 	volatile bool yields;		/* it has been canceled */
+	volatile bool wanted;		/* a session waits for it, so ANALYZE must yield */
 } Builder;
 
 PGDLLEXPORT void mtm_build_main(Datum arg);
@@ -291,6 +292,22 @@ note_failure(const MtmBuild *build, const ErrorData *error)
 				 error->detail ? errdetail_internal("%s", error->detail) : 0));
 }
 
+ErrorData *
+mtm_worker_recover(void)
+{
+	ErrorData  *error;
+
+	MemoryContextSwitchTo(build_context);
+	error = CopyErrorData();
+	FlushErrorState();
+	LWLockReleaseAll();
+	AbortOutOfAnyTransaction();
+	SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
+	/* session locks of REINDEX and the like */
+	LockReleaseAll(DEFAULT_LOCKMETHOD, true);
+	return error;
+}
+
 /* Returns false if it has to be tried again */
 static bool
 try_build(const MtmBuild *build)
@@ -310,14 +327,7 @@ try_build(const MtmBuild *build)
 	}
 	PG_CATCH();
 	{
-		MemoryContextSwitchTo(build_context);
-		error = CopyErrorData();
-		FlushErrorState();
-		LWLockReleaseAll();
-		AbortOutOfAnyTransaction();
-		SetUserIdAndSecContext(GetAuthenticatedUserId(), 0);
-		/* session locks of REINDEX and the like */
-		LockReleaseAll(DEFAULT_LOCKMETHOD, true);
+		error = mtm_worker_recover();
 	}
 	PG_END_TRY();
 	ResetAllOptions();
@@ -389,6 +399,7 @@ choose_settings(void)
 		{"session_replication_role", "replica"},
 		/* rather we than a session, which would have to repeat its statement */
 		{"deadlock_timeout", "100ms"},
+		{"multimaster.commit_wait", "origin"},
 		/* what was reported as built must still be there after a crash */
 		{"synchronous_commit", "local"}
 	};
@@ -443,6 +454,7 @@ void
 mtm_build_main(Datum arg)
 {
 	ListCell   *lc;
+	long		analyze_in = -1;
 
 	mtm_launcher_connect(MTM_WORKER_BUILDER);
 	mtm_am_builder = true;
@@ -463,8 +475,20 @@ mtm_build_main(Datum arg)
 			mtm_launcher_wake(MTM_WORKER_BUILDER, lfirst_oid(lc));
 	}
 	/* B4 */
-	while (work_off() && (housekeeping(false) || mtm_db_is_home()) && mtm_launcher_idle(IDLE_MS))
+	while (work_off())
+	{
+		me->wanted = false;
+		MemoryContextSwitchTo(build_context);
+		analyze_in = mtm_analyze_step(&me->wanted);
+		MemoryContextSwitchTo(TopMemoryContext);
+		MemoryContextReset(build_context);
+		pgstat_report_stat(analyze_in != 0);
+		if ((!housekeeping(false) && !mtm_db_is_home() && analyze_in < 0) || !mtm_launcher_idle(analyze_in < 0 ? IDLE_MS : Max(analyze_in, 1)))
+			break;
 		mtm_launcher_note_use();
+	}
+	if (analyze_in >= 0)
+		mtm_launcher_wake(MTM_WORKER_BUILDER, MyDatabaseId);
 	proc_exit(mtm_launcher_exit_code());
 }
 
@@ -518,6 +542,7 @@ mtm_worker_yield(bool untried)
 		const bool	in_the_way = mine != MTM_NO_PROC ? procno == mine && untried :
 			ProcGlobal->allProcs[procno].databaseId != mtm_shared->database_oid;
 
+		shared[procno].wanted |= in_the_way;
 		if (in_the_way && shared[procno].resumable && lock_wait_ms(procno) >= YIELD_AFTER_MS)
 		{
 			shared[procno].yields = true;

@@ -46,8 +46,8 @@ static const char *const neutral_names[] = {"clock_timestamp", "current_database
 
 /* As server_names, in the extension's schema */
 static const char *const own_names[] = {
-	"applied_index", "apply_failures", "apply_workers", "builds", "catchup", "flow_control", "get_", "is_writer", "links", "locks",
-	"my_node_id", "nodes", "problems", "releases", "slots", "stat", "subscriptions", "waits", NULL
+	"applied_index", "apply_failures", "apply_workers", "builds", "cancel_backend", "catchup", "flow_control", "get_", "is_writer", "links", "locks",
+	"my_node_id", "nodes", "problems", "releases", "sessions", "slots", "stat", "subscriptions", "terminate_backend", "waits", NULL
 };
 
 typedef struct Walk

@@ -38,6 +38,7 @@ typedef struct MtmLocker
 	bool		has_tables;		/* a session with cluster-wide table locks */
 	bool		defers;			/* lockers.c, L5 */
 	bool		admits_reads;	/* L6 */
+	bool		yields;			/* mtm_locker_set_yielding() */
 
 	/* The table lock that it is requesting, if relid is valid */
 	Oid			relid;

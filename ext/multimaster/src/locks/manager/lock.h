@@ -322,8 +322,12 @@ extern bool mtm_locker_is_overtaken(void);
 extern bool mtm_locker_confirm(void);
 /* When that process began to wait for a lock, on any node; 0 if it does not */
 extern TimestampTz mtm_locker_waits_since(PGPROC *proc);
-/* Is that lock kept from this process only by appliers, which will soon release it? */
+/* Is that lock kept from this process only by appliers and yielding processes, which will soon release it? */
 extern bool mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode);
+/* For background work that gives up its locks on demand: even NOWAIT waits briefly for it */
+extern void mtm_locker_set_yielding(bool yields);
+/* Does another process want a lock on one of these tables?  Only a hint, but safe in a signal handler. */
+extern bool mtm_locker_is_awaited(const List *relids);
 /* The session waits for the builders of these nodes, a bit for each */
 extern void mtm_locker_await_builders(uint32 nodes);
 /* Shows in pg_locks that the session waits for another node; NULL: no longer */

@@ -147,6 +147,27 @@ mtm_locker_admit_reads(bool admits)
 }
 
 void
+mtm_locker_set_yielding(bool yields)
+{
+	me.yields = yields;
+	publish();
+}
+
+bool
+mtm_locker_is_awaited(const List *relids)
+{
+	for (const volatile PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
+	{
+		const LOCK *lock = proc->waitLock;
+
+		if (proc != MyProc && proc->databaseId == MyDatabaseId &&
+			list_member_oid(relids, lock != NULL ? lock->tag.locktag_field2 : shared->locker[proc - ProcGlobal->allProcs].relid))
+			return true;
+	}
+	return false;
+}
+
+void
 mtm_locker_note_in_use(Oid relid, LOCKMODE mode)
 {
 	InUse	   *mine = &in_use[mtm_my_procno];
@@ -469,7 +490,7 @@ mtm_locker_only_appliers_hold(Oid relid, LOCKMODE mode)
 			(lock->holdMask & GetLockTagsMethodTable(&lock->locktag)->conflictTab[mode]) == 0)
 			continue;
 		holder = BackendPidGetProc(lock->pid);
-		found = holder != NULL && mtm_locker_is_applier(holder);
+		found = holder != NULL && (mtm_locker_is_applier(holder) || mtm_locker_of(holder).yields);
 		if (!found)
 			break;
 	}

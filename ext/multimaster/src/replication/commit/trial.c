@@ -216,7 +216,8 @@ raise_refusal(const TrialWait *wait)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg_internal("%s", wait->message),
-				 errdetail("On node %d: %s", wait->refused_by, wait->detail)));
+				 errdetail("On node %d: %s", wait->refused_by, wait->detail),
+				 strstr(wait->detail, "other session") != NULL ? mtm_db_errhint_in_use() : 0));
 	mtm_past_ddl_refused(wait->refused_by, wait->message);
 	/* Its rows may differ only by a conflicting commit that has yet to doom us. */
 	if (wait->sqlstate == ERRCODE_DATA_CORRUPTED)

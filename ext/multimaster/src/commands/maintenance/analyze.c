@@ -1,0 +1,227 @@
+/*-------------------------------------------------------------------------
+ *
+ * analyze.c
+ *		Repeats an explicit ANALYZE on the other nodes, in the background.
+ *
+ * The session only adds outgoing requests to the local table mtm.analyze_queue.  So ANALYZE needs no majority, conflicts
+ * with nothing, and is forgotten if it rolls back.  The builder then replicates the requests in a transaction of its own,
+ * which follows the table's rows and also reaches nodes that are down.  Each applier adds them to its own queue, and
+ * the builder there analyzes each table once for all its requests.
+ *
+ * A1. A request is deleted only after it was served, so a crash can at most repeat work.
+ * A2. The analysis is canceled and retried as soon as somebody else needs its tables, or the builder.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "access/table.h"
+#include "catalog/indexing.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_inherits.h"
+#include "commands/vacuum.h"
+#include "executor/spi.h"
+#include "nodes/makefuncs.h"
+#include "pgstat.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/snapmgr.h"
+#include "utils/timeout.h"
+
+#include "capture/writeset/capture.h"
+#include "locks/manager/lock.h"
+#include "concurrent_private.h"
+
+#define ANALYZE_SINCE	10800
+#define CHECK_MS		10
+#define RETRY_MIN_MS	200
+#define RETRY_MAX_MS	10000
+
+static Oid	current = InvalidOid;	/* the builder goes through the queue in the order of OIDs */
+static List *locked = NIL;		/* that table and its descendants */
+static const volatile bool *builder_wanted;
+
+void
+mtm_analyze_note(const VacuumStmt *stmt)
+{
+	ListCell   *lc;
+
+	if (mtm_maintenance_on != MTM_MAINTENANCE_ALL || !mtm_objects_stay_since(ANALYZE_SINCE))
+		return;
+	foreach(lc, mtm_parts_analyzed(stmt))
+	{
+		const VacuumRelation *table = lfirst(lc);
+		Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
+
+		/* Not by SQL, which a read-only transaction or a node without a majority would refuse */
+		for (int i = 0; i < Max(list_length(table->va_cols), 1); i++)
+		{
+			Datum		values[] = {
+				BoolGetDatum(true), ObjectIdGetDatum(table->oid), Int64GetDatum(mtm_build_new_id()),
+				CStringGetTextDatum(table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : ""),
+				Int32GetDatum(default_statistics_target), CStringGetTextDatum(namespace_search_path)
+			};
+			bool		nulls[lengthof(values)] = {0};
+
+			CatalogTupleInsert(queue, heap_form_tuple(RelationGetDescr(queue), values, nulls));
+		}
+		table_close(queue, NoLock);
+		mtm_worker_wake_at_commit();
+	}
+}
+
+/* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */
+static List *
+run(const char *query)
+{
+	MemoryContext context = CurrentMemoryContext;
+	List	   *values = NIL;
+
+	StartTransactionCommand();
+	SPI_connect();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	if (mtm_objects_are_since(ANALYZE_SINCE) && SPI_execute(query, false, 0) < 0)
+		elog(ERROR, "could not run \"%s\"", query);
+	MemoryContextSwitchTo(context);
+	for (uint64 row = 0; SPI_tuptable != NULL && row < SPI_processed; row++)
+		for (int column = 1; column <= SPI_tuptable->tupdesc->natts; column++)
+			values = lappend(values, SPI_getvalue(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, column));
+	PopActiveSnapshot();
+	SPI_finish();
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(context);
+	return values;
+}
+
+/* Replicates a batch of the outgoing requests */
+static void
+send_requests(void)
+{
+	StringInfoData change;
+	List	   *batch = run("SELECT quote_literal(json_agg(q)) FROM (SELECT *, relation::regclass AS name"
+							" FROM mtm.analyze_queue WHERE outgoing LIMIT 1000) q HAVING count(*) > 0");
+
+	if (batch == NIL)
+		return;
+	StartTransactionCommand();
+	mtm_writeset_begin();
+	mtm_writeset_note_ddl();
+	initStringInfo(&change);
+	/* any role will do that cannot be dropped or renamed meanwhile */
+	mtm_encode_statement(&change, psprintf("SELECT mtm.apply_analyze(%s)", (char *) linitial(batch)), "", "pg_database_owner", 0, NULL, NULL);
+	mtm_writeset_append(&change);
+	CommitTransactionCommand();
+	MemoryContextSwitchTo(GetMemoryChunkContext(batch));
+	/* We held no locks, so a table that was renamed in between is sent again. */
+	(void) run(psprintf("DELETE FROM mtm.analyze_queue q USING json_to_recordset(%s) sent (relation oid, id int8, name text)"
+						" WHERE outgoing AND (q.relation, q.id, q.relation::regclass::text) = (sent.relation, sent.id, sent.name)",
+						(char *) linitial(batch)));
+}
+
+/* A2, in a signal handler */
+static void
+cancel_if_in_the_way(void)
+{
+	if (*builder_wanted || mtm_locker_is_awaited(locked))
+		QueryCancelPending = InterruptPending = true;
+}
+
+/* The origin has checked the privileges, and PostgreSQL runs index expressions as the table's owner */
+static void
+analyze_table(List *columns, const char *target, const char *search_path)
+{
+	static TimeoutId timer = MAX_TIMEOUTS;
+	VacuumStmt *stmt = makeNode(VacuumStmt);
+
+	if (timer == MAX_TIMEOUTS)
+		timer = RegisterTimeout(USER_TIMEOUT, cancel_if_in_the_way);
+	stmt->rels = list_make1(makeVacuumRelation(NULL, current, columns));
+	PortalContext = CurrentMemoryContext;
+	StartTransactionCommand();
+	/* what those expressions write would not be replicated */
+	XactReadOnly = true;
+	PushActiveSnapshot(GetTransactionSnapshot());
+	(void) set_config_option("default_statistics_target", target, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	(void) set_config_option("search_path", search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	(void) set_config_option("lock_timeout", "1ms", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+	locked = get_rel_name(current) != NULL ? find_all_inheritors(current, NoLock, NULL) : NIL;
+	mtm_locker_set_yielding(true);
+	enable_timeout_every(timer, 0, CHECK_MS);
+	PG_TRY();
+	{
+		ExecVacuum(make_parsestate(NULL), stmt, false);
+	}
+	PG_FINALLY();
+	{
+		disable_timeout(timer, false);
+		QueryCancelPending = false;
+	}
+	PG_END_TRY();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+}
+
+/* Serves all requests for the next table.  Returns false at the end of the queue. */
+static bool
+serve_next_table(char *volatile *served)
+{
+	List	   *next = run(psprintf("SELECT relation, relation::regclass, array_agg(id), max(target), max(search_path), min(attname)"
+									" FROM mtm.analyze_queue WHERE NOT outgoing AND relation > %u GROUP BY 1 ORDER BY 1 LIMIT 1", current));
+	List	   *columns = NIL;
+	ListCell   *lc;
+
+	current = next != NIL ? atooid(linitial(next)) : InvalidOid;
+	if (next == NIL)
+		return false;
+	*served = psprintf("mtm.analyze_queue WHERE NOT outgoing AND relation = %u AND id = ANY ('%s')", current, (char *) lthird(next));
+	if (strcmp(llast(next), "") != 0)
+		foreach(lc, run(psprintf("SELECT attname FROM pg_attribute WHERE attrelid = %u AND attname IN (SELECT attname FROM %s)", current, *served)))
+			columns = lappend(columns, makeString(lfirst(lc)));
+	pgstat_report_activity(STATE_RUNNING, psprintf("ANALYZE %s", (char *) lsecond(next)));
+	analyze_table(columns, lfourth(next), list_nth(next, 4));
+	return true;
+}
+
+long
+mtm_analyze_step(const volatile bool *wanted)
+{
+	static long retry_ms = RETRY_MIN_MS;
+	MemoryContext context = CurrentMemoryContext;
+	char	   *volatile served = NULL;
+	volatile bool goes_on = false;
+
+	builder_wanted = wanted;
+	PG_TRY();
+	{
+		/* a node that is catching up collects the requests first */
+		if (mtm_serves())
+		{
+			send_requests();
+			goes_on = serve_next_table(&served);
+		}
+	}
+	PG_CATCH();
+	{
+		const ErrorData *error = mtm_worker_recover();
+
+		goes_on = served != NULL;
+		if (mtm_error_is_transient(error->sqlerrcode))
+			served = NULL;
+		else
+			ereport(LOG, goes_on ? errmsg("could not analyze the table with OID %u for another node: %s", current, error->message) :
+					errmsg("could not pass ANALYZE on to the other nodes yet: %s", error->message));
+	}
+	PG_END_TRY();
+	PortalContext = NULL;
+	mtm_locker_set_yielding(false);
+	MemoryContextSwitchTo(context);
+	if (served != NULL)			/* A1 */
+		(void) run(psprintf("DELETE FROM %s", served));
+	pgstat_report_activity(STATE_IDLE, NULL);
+	retry_ms = served != NULL ? RETRY_MIN_MS : goes_on ? retry_ms : Min(2 * retry_ms, RETRY_MAX_MS);
+	if (goes_on || run("SELECT 1 FROM mtm.analyze_queue LIMIT 1") != NIL)
+		return goes_on ? 0 : retry_ms;
+	retry_ms = RETRY_MIN_MS;
+	return -1;
+}
