@@ -307,7 +307,8 @@ mtm_overlap_lock(uint64 *seen, uint64 *last)
 	}
 	mine.last = slot;
 	*seen = mine.seen;
-	*last = *slot;
+	/* the slot may date from an earlier cluster */
+	*last = Min(*slot, mtm_turn_applied());
 	return *seen < *last;
 }
 
