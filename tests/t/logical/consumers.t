@@ -62,7 +62,8 @@ is($c->query(2, "$_; $is_position"), 'f|f|f', "LSNs after $_")
   for 'RESET ROLE', 'SET ROLE watcher', 'SET ROLE saver', 'SET ROLE loader; SET multimaster.local_slots = on';
 my $confirmed = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'main'";
 is($loader{3}->query($confirmed), $created, "the view has the slot's position");
-is($c->query(3, "SELECT ($confirmed) <= pg_current_wal_lsn()"), 't', '... and its LSN for monitoring');
+is($loader{3}->query('SELECT max(pg_current_wal_lsn() - restart_lsn) < 2^32 FROM pg_replication_slots'), 't', 'no row has the other kind');
+is($c->query(3, "SELECT ($confirmed) <= pg_current_wal_lsn()"), 't', 'monitoring sees its LSN');
 like((command(MtmConsumer->new($c, 1), 'IDENTIFY_SYSTEM'))[2], qr{^1000000/}, 'a logical replication connection gets a position');
 like((command(MtmConsumer->new($c, 1, replication => 'true'), 'IDENTIFY_SYSTEM'))[2], qr{^0/}, '... and a physical one an LSN');
 
@@ -96,6 +97,7 @@ $consumer = MtmConsumer->new($c, 2);
 my $point = (command($consumer, 'CREATE_REPLICATION_SLOT short TEMPORARY LOGICAL test_decoding'))[1];
 is(poll(2, 'peek', 'twin', "'$point', NULL"), 7, 'the consistent point of a temporary slot is a position');
 $loader{2}->query("SELECT pg_drop_replication_slot('twin')");
+my $admin = $c->session(1, setup => [ create('own', 1) ]);
 insert(1, 8);
 my $beat = $loader{3}->query("BEGIN READ ONLY; SELECT pg_logical_emit_message(false, 'beat', 'one'); ROLLBACK");
 $home->query(1, "SELECT pg_logical_emit_message(false, 'beat', 'another database')");
@@ -110,8 +112,10 @@ $consumer->finish;
 $consumer->query('DROP_REPLICATION_SLOT short');
 my $messages = "SELECT lsn || ' ' || data FROM pg_logical_slot_peek_changes('main', NULL, NULL) WHERE data ^@ 'message'";
 is($loader{$_}->query($messages), $message, "node $_ has it once") for $c->nodes;
+is($admin->query($messages =~ s/main/own/r) . $admin->query($is_position), "${message}t|t|t", "so has a superuser's temporary slot");
+is($admin->query("SELECT FROM pg_drop_replication_slot('own'); DISCARD ALL; $is_position"), 'f|f|f', '... whose session sees LSNs again after a reset');
 $loader{1}->query("SELECT pg_replication_slot_advance('main', '$beat')");
-is($loader{2}->query($messages) . poll(2, 'peek', 'main'), 9, '... and not again when it is confirmed');
+is($loader{2}->query($messages) . poll(2, 'peek', 'main'), 9, 'a confirmed message is not sent again');
 
 # --- more changes than fit between two entries ---
 

@@ -33,7 +33,6 @@ static const struct config_enum_entry options[] = {
 };
 
 static int	cluster_positions = POSITIONS_AUTO;
-static bool has_polled = false;
 
 /* The end of the WAL as the session has last seen it */
 static XLogRecPtr shown_lsn = InvalidXLogRecPtr;
@@ -74,13 +73,20 @@ bool
 mtm_is_consumer(void)
 {
 	return mtm_positions_are_enabled() &&
-		(cluster_positions == POSITIONS_ON || am_db_walsender || has_polled || (mtm_slots_in_database() && is_consumer_login()));
+		(cluster_positions == POSITIONS_ON || am_db_walsender || (mtm_slots_in_database() && is_consumer_login()));
 }
 
 void
 mtm_consumer_polls(void)
 {
-	has_polled = true;
+	if (mtm_is_consumer())
+		return;
+	/* as a setting, so that a pooler's DISCARD ALL ends it */
+	SetConfigOption("multimaster.cluster_positions", "on", PGC_USERSET, PGC_S_SESSION);
+	if (!XLogRecPtrIsInvalid(shown_lsn))
+		ereport(WARNING,
+				(errmsg("this session now sees cluster positions, which cannot be compared with the WAL locations that it saw before"),
+				 errhint("Set multimaster.cluster_positions = on before you ask for a location, or reset it to see LSNs again.")));
 }
 
 void

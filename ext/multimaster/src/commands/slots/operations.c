@@ -111,18 +111,13 @@ mtm_slot_created(uint64 first)
 {
 	MtmSlot		slot;
 
-	if (MyReplicationSlot->data.persistency == RS_TEMPORARY && !MyReplicationSlot->data.two_phase)
+	if (MyReplicationSlot->data.persistency == RS_TEMPORARY && !MyReplicationSlot->data.two_phase && mtm_positions_are_enabled())
 	{
-		/* mtm_is_consumer() has to count this slot */
-		MtmSlotUse	use = {.id = TEMPORARY_ID(MyProcPid)};
+		const MtmSlotUse use = {.id = TEMPORARY_ID(MyProcPid),.confirmed = first != 0 ? first : mtm_marker_index_of_slot()};
 
 		mtm_slot_set_use(&use);
-		if (first != 0 || mtm_is_consumer())
-		{
-			use.confirmed = first != 0 ? first : mtm_marker_index_of_slot();
-			mtm_slot_set_use(&use);
-			return POSITION_AFTER(use.confirmed);
-		}
+		mtm_consumer_polls();
+		return POSITION_AFTER(use.confirmed);
 	}
 	mtm_slot_set_use(&(MtmSlotUse) {0});
 	if (!mtm_slot_should_fail_over())

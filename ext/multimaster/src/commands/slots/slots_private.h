@@ -198,7 +198,7 @@ extern void mtm_consumers_init(void);
 extern bool mtm_positions_are_enabled(void);
 /* Does this one? */
 extern bool mtm_is_consumer(void);
-/* The session reads a slot with SQL */
+/* Makes the session a consumer, because it reads a slot with SQL or has a temporary one */
 extern void mtm_consumer_polls(void);
 /* Warns if the ordinary sessions of this WAL sender's client would see LSNs */
 extern void mtm_consumer_check_role(void);

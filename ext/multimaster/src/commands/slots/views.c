@@ -36,6 +36,16 @@ set_position(TupleTableSlot *row, const char *name, uint64 index)
 		set_column(row, name, LSNGetDatum(POSITION_AFTER(index)), index == 0);
 }
 
+/* Keeps the distance from the current position, which is what lag queries compute */
+static void
+shift_lsn(TupleTableSlot *row, const char *name)
+{
+	bool		is_null;
+	const XLogRecPtr lsn = DatumGetLSN(slot_getattr(row, SPI_fnumber(row->tts_tupleDescriptor, name), &is_null));
+
+	set_column(row, name, LSNGetDatum(POSITION_AFTER(mtm_turn_applied()) - (GetXLogWriteRecPtr() - lsn)), is_null);
+}
+
 /* For a function that materializes its result */
 static Datum
 edit_rows(FunctionCallInfo fcinfo, PGFunction original, void (*edit) (TupleTableSlot *row))
@@ -63,10 +73,17 @@ static void
 edit_slot(TupleTableSlot *row)
 {
 	const char *name = NameStr(*DatumGetName(row->tts_values[0]));
+	const bool	is_reserve = strcmp(name, MTM_RESERVE_SLOT) == 0;
+	const bool	is_physical = slot_attisnull(row, SPI_fnumber(row->tts_tupleDescriptor, "datoid"));
 	MtmSlot		slot;
 	MtmSlotUse	use;
 
-	if (strcmp(name, MTM_RESERVE_SLOT) == 0)
+	if ((is_reserve || is_physical) && mtm_is_consumer())
+	{
+		shift_lsn(row, "restart_lsn");
+		shift_lsn(row, "confirmed_flush_lsn");
+	}
+	if (is_reserve)
 	{
 		const int	pid = mtm_slots_worker_pid();
 
