@@ -33,10 +33,13 @@ check_login(const struct upgrade *u)
 static bool
 dump_schema(const struct upgrade *u, const char *file)
 {
+	/* with another name, the server would leave the extension out */
+	const char *conninfo = text_format("%s application_name='multimaster upgrade'", u->conninfo);
+
 	/* the dump does not create the current role, which initdb has already done */
 	const char *argv[] = {
 		"pg_dumpall", "--schema-only", "--binary-upgrade", "--no-tablespaces", "--no-role-passwords", "--no-sync", "--no-password",
-		"--role", u->fact[FACT_SUPERUSER], "-d", u->conninfo, "-l", u->fact[FACT_DATABASE], "-f", file, NULL
+		"--role", u->fact[FACT_SUPERUSER], "-d", conninfo, "-l", u->fact[FACT_DATABASE], "-f", file, NULL
 	};
 	bool		ok;
 

@@ -40,6 +40,7 @@
 #include "admin/functions/member_change.h"
 #include "async/ddl_agreement/agree.h"
 #include "commands/database/database.h"
+#include "commands/database/dump.h"
 #include "replication/applier/apply.h"
 #include "capture/writeset/capture.h"
 #include "capture/writeset/key_seed.h"
@@ -200,6 +201,7 @@ analyzed(ParseState *state, Query *query, JumbleState *jumble)
 	/* a foreign key is validated by a query, whose snapshot is taken after this */
 	if (unlikely(mtm_observes_locks))
 		(void) mtm_table_locks_catch_up();
+	mtm_dump_analyzed(state->p_sourcetext, query);
 	if (prev_analyzed)
 		prev_analyzed(state, query, jumble);
 }

@@ -113,8 +113,37 @@ $c->everywhere_is("SELECT id FROM mtm.databases WHERE name = 'shop'", 3, 'users 
 my $shop = $c->in_database('shop');
 my $dump = "$stock->{dir}/shop.dump";
 $shop->query(1, 'SET ROLE ann; CREATE TABLE goods (id serial PRIMARY KEY); INSERT INTO goods DEFAULT VALUES');
+
+sub dump_of
+{
+	my ($code, $text) = MtmCluster::run_program(pg_program('pg_dump'), @_);
+	die $text if $code != 0;
+	return $text =~ s/^\\(un)?restrict.*//gmr;
+}
+
+{
+	my $elsewhere = $stock->uri('developer') . ' user=ann';
+
+	$stock{postgres}->query('CREATE DATABASE developer OWNER ann');
+	dump_of('-Fc', '-f', $dump, $shop->uri(1) . ' user=ann');
+	is(join(' ', MtmCluster::run_program(pg_program('pg_restore'), '-1', '-d', $elsewhere, $dump)), '0 ', 'a dump loads on a stock server');
+	is(dump_of('-s', $shop->uri(1)), dump_of('-s', $elsewhere), 'which dumps the same schema');
+	unlike(dump_of('--create', $c->uri(1)), qr/EXTENSION|SECURITY LABEL|mtm\./, 'the dump of the home has nothing of the extension');
+	$stock{postgres}->query('DROP DATABASE developer');
+}
+for ([ 'CREATE VIEW me AS SELECT mtm.my_node_id()', 'DROP VIEW me' ],
+	[ "CREATE TABLE here (); SELECT mtm.make_table_local('here')", 'DROP TABLE here' ],
+	[ 'REVOKE USAGE ON SCHEMA mtm FROM PUBLIC', 'GRANT USAGE ON SCHEMA mtm TO PUBLIC' ])
+{
+	$shop->query(1, $_->[0]);
+	like(dump_of($shop->uri(1)), qr/^CREATE EXTENSION IF NOT EXISTS multimaster/m, "a dump needs the extension after $_->[0]");
+	$shop->query(1, $_->[1]);
+}
+unlike(dump_of($shop->uri(1)), qr/multimaster|mtm/, 'but not once that is undone');
+
+# With this name, the dump has the extension and the label, like those of release 1.7
 for my $command (
-	[ 'pg_dump', '-Fc', '-f', $dump, $shop->uri(1) . ' user=ann' ],
+	[ 'pg_dump', '-Fc', '-f', $dump, $shop->uri(1) . " user=ann application_name='multimaster test'" ],
 	[ 'pg_restore', '--clean', '-d', $shop->uri(2) . ' user=ann', $dump ],
 	[ 'pg_restore', '--clean', '--create', '-d', $c->uri(3) . ' user=ann', $dump ],
 	[ 'pg_dumpall', '-f', $dump, '-d', $c->uri(1) ])
