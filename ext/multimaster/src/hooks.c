@@ -175,7 +175,9 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	};
 
 	mtm_involved = true;
-	if (unlikely(mtm_type_window_is_open))
+	if (context == PROCESS_UTILITY_SUBCOMMAND)
+		mtm_type_window_suspend(&call);
+	else if (unlikely(mtm_type_window_is_open))
 		mtm_type_window_abandon();
 	mtm_redirect_loaded();
 	if (unlikely(!is_admitted) && !IsA(pstmt->utilityStmt, VariableShowStmt))
@@ -187,6 +189,7 @@ utility(PlannedStmt *pstmt, const char *query_string, bool read_only_tree,
 	if (IsA(pstmt->utilityStmt, CopyStmt))
 		mtm_old_snapshot_read();
 	utility_steps[0] (&call);
+	mtm_type_window_resume(&call);
 }
 
 /* ---- a query ---- */
@@ -297,6 +300,8 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 	}
 	if (strong)
 		mtm_output_executor_run(query);
+	if (unlikely(query->dest->mydest == DestIntoRel))
+		mtm_type_window_query_runs();
 	(prev_executor_run ? prev_executor_run : standard_ExecutorRun) (MTM_EXECUTOR_RUN_ARGUMENTS);
 	if (strong)
 		mtm_output_executor_ran(query);

@@ -106,7 +106,7 @@ SQL
 {
 	extension('mtm_test_row', <<'SQL');
 CREATE TABLE installation (n serial PRIMARY KEY, id uuid DEFAULT gen_random_uuid(), at timestamptz, relation oid, owner text);
-INSERT INTO installation (at, relation) VALUES (clock_timestamp(), 'installation'::regclass::oid), (now(), 0);
+INSERT INTO installation (at, relation) VALUES (clock_timestamp(), 'installation_pkey'::regclass::oid), (now(), 0);
 CREATE TABLE nothing (id int PRIMARY KEY);
 SQL
 	$c->query(2, 'CREATE EXTENSION mtm_test_row');

@@ -130,7 +130,8 @@ check_refusals('synchronous');
 
 # The refused statements have made OIDs differ; now row positions do too
 $c->query(1, 'BEGIN; CREATE TABLE skew (); INSERT INTO t VALUES (9); ROLLBACK; INSERT INTO t VALUES (2)');
-$c->query(1, q{CREATE TABLE k (id serial, at timestamptz DEFAULT 'now', who name DEFAULT CURRENT_USER, m mood DEFAULT 'ok');
+$c->query(1, q{SET multimaster.equal_type_oids = off;
+	CREATE TABLE k (id serial, at timestamptz DEFAULT 'now', who name DEFAULT CURRENT_USER, m mood DEFAULT 'ok');
 	ALTER TABLE t ADD r regclass DEFAULT 'k', ADD at timestamptz DEFAULT 'now';
 	ALTER TABLE t ALTER v TYPE text USING ctid; ALTER TABLE t ADD o oid DEFAULT 'k'::regclass::oid;
 	ALTER TABLE t ADD file oid DEFAULT pg_relation_filenode('k');

@@ -101,9 +101,9 @@ is(psql_ok($one, 'SELECT count(*) FROM mtm.members'), 1, 'nor in the cluster');
 
 psql_ok($two, $join);
 is_deeply(contents($two), contents($one), 'the joined node has the same dump');
-my $types = q{SELECT typname, t.oid, typarray FROM pg_type t LEFT JOIN pg_class c ON c.oid = typrelid
-	WHERE typnamespace = 'public'::regnamespace AND typarray <> 0 AND coalesce(relkind, 'c') = 'c' ORDER BY 1};
-is(psql_ok($two, $types), psql_ok($one, $types), 'and the same type OIDs');
+my $types = q{SELECT typname, t.oid, typarray, typrelid FROM pg_type t LEFT JOIN pg_class c ON c.oid = typrelid
+	WHERE typnamespace = 'public'::regnamespace AND typarray <> 0 AND coalesce(relkind, 'c') IN ('c', 'r', 'p') ORDER BY 1};
+is(psql_ok($two, $types), psql_ok($one, $types), 'and the same OIDs of types and tables');
 is(psql_ok($two, 'SELECT * FROM stock, earlier'), '1|1998|2|42', 'nothing was checked or computed again');
 is(psql_ok($two, 'SELECT * FROM "a capital", former'), '1|x|7|1|x|2|7', 'inheritance children keep their column order');
 my $required = 'SELECT count(*) FROM pg_attribute WHERE attinhcount > 0 AND attnotnull';

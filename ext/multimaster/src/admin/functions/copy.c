@@ -90,16 +90,17 @@ create_definitions(MtmRemote *source, const char *script)
 }
 
 static void
-look_up_type(const char *schema, const char *name, Oid oids[MTM_TYPE_OIDS], void *source)
+look_up_type(const char *schema, const char *name, Oid oids[MTM_NEW_OIDS], void *source)
 {
 	static const char query[] =
-	"SELECT concat_ws(' ', t.oid, t.typarray, m.oid, m.typarray) FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace"
+	"SELECT concat_ws(' ', t.oid, t.typarray, coalesce(m.oid, 0), coalesce(m.typarray, 0), t.typrelid)"
+	" FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace"
 	" LEFT JOIN pg_range ON rngtypid = t.oid LEFT JOIN pg_type m ON m.oid = rngmultitypid WHERE nspname = $1 AND t.typname = $2";
 	const char *params[] = {schema, name};
 	char	   *answer = mtm_remote_ask(source, MTM_COPY_SOURCE, query, lengthof(params), params);
 
 	/* an extension's script may create a type that it drops or renames later */
-	for (int slot = 0; answer != NULL && slot < MTM_TYPE_OIDS; slot++)
+	for (int slot = 0; answer != NULL && slot < MTM_NEW_OIDS; slot++)
 	{
 		Oid			oid = (Oid) strtoul(answer, &answer, 10);
 
@@ -108,14 +109,14 @@ look_up_type(const char *schema, const char *name, Oid oids[MTM_TYPE_OIDS], void
 	}
 }
 
-/* Types get the OIDs that they have on the source */
+/* Types and tables get the OIDs that they have on the source */
 static void
 create_with_type_oids(MtmRemote *source, const char *script)
 {
 	MtmTypeSource types = {.seed = mtm_type_seed_random(),.lookup = look_up_type,.arg = source};
 	const char *highest = psprintf("SELECT max(oid) FROM pg_type WHERE oid < %d", MTM_FIRST_DERIVED_OID);
 
-	/* the row type of a table must not take an OID that a later type needs */
+	/* a view or an index must not take an OID that a later type or table needs */
 	mtm_oid_counter_advance(atooid(mtm_remote_ask(source, MTM_COPY_SOURCE, highest, 0, NULL)) + 1);
 	mtm_type_source_set(&types);
 	PG_TRY();

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * choose.c
- *		Decides which OIDs the types of a statement get.
+ *		Decides which OIDs the types and tables of a statement get.
  *
  * Every node must count the same types for a seed.  The commands of an extension's script
  * therefore share the source of their statement, because every node runs them.  Any other nested
@@ -13,8 +13,10 @@
 
 #include <limits.h>
 
+#include "catalog/catalog.h"
 #include "catalog/namespace.h"
 #include "commands/extension.h"
+#include "commands/tablespace.h"
 #include "common/hashfn.h"
 #include "common/pg_prng.h"
 #include "miscadmin.h"
@@ -28,6 +30,8 @@
 #include "type_oids.h"
 
 #define SEEDS_SINCE			10700
+#define TABLES_SINCE		10800
+#define COUNTER_GAP			50
 
 /* The objects of our own extensions lie between this and twice as much; see "Joining" in README.md */
 #define FIRST_OWN_OID		0x10000000
@@ -54,6 +58,30 @@ may_define_types(const Node *stmt)
 	}
 }
 
+/* The CREATE TABLE AS, SELECT INTO or CREATE MATERIALIZED VIEW that the statement is or explains, or NULL */
+static const CreateTableAsStmt *
+create_as(const Node *stmt)
+{
+	if (IsA(stmt, ExplainStmt))
+		stmt = castNode(Query, ((const ExplainStmt *) stmt)->query)->utilityStmt;
+	return stmt != NULL && IsA(stmt, CreateTableAsStmt) ? (const CreateTableAsStmt *) stmt : NULL;
+}
+
+static bool
+may_define_tables(const Node *stmt)
+{
+	return IsA(stmt, CreateStmt) || create_as(stmt) != NULL ||
+		(IsA(stmt, CreateSchemaStmt) && ((const CreateSchemaStmt *) stmt)->schemaElts != NIL);
+}
+
+static List *
+names_of(const RangeVar *relation)
+{
+	if (relation->schemaname == NULL)
+		return list_make1(makeString(relation->relname));
+	return list_make2(makeString(relation->schemaname), makeString(relation->relname));
+}
+
 /* ltree, cube and others leave it to their input function to create the shell type */
 static bool
 creates_shell_type(const TypeName *result)
@@ -66,16 +94,12 @@ creates_shell_type(const TypeName *result)
 static List *
 defined_type(const Node *stmt)
 {
-	const RangeVar *composite;
 	const TypeName *result;
 
 	switch (nodeTag(stmt))
 	{
 		case T_CompositeTypeStmt:
-			composite = ((const CompositeTypeStmt *) stmt)->typevar;
-			if (composite->schemaname == NULL)
-				return list_make1(makeString(composite->relname));
-			return list_make2(makeString(composite->schemaname), makeString(composite->relname));
+			return names_of(((const CompositeTypeStmt *) stmt)->typevar);
 		case T_CreateDomainStmt:
 			return ((const CreateDomainStmt *) stmt)->domainname;
 		case T_CreateEnumStmt:
@@ -98,23 +122,6 @@ mtm_type_seed_random(void)
 	return pg_prng_uint64_range(&pg_global_prng_state, 1, PG_UINT64_MAX);
 }
 
-uint64
-mtm_type_seed_draw(const Node *stmt)
-{
-	if (!may_define_types(stmt) || !equal_type_oids || !mtm_objects_stay_since(SEEDS_SINCE))
-		return 0;
-	Assert(current != NULL && current->in_statement && current->n_types == 0);
-	current->seed = mtm_type_seed_random();
-	return current->seed;
-}
-
-void
-mtm_type_source_set(MtmTypeSource *source)
-{
-	Assert((current == NULL) != (source == NULL));
-	current = source;
-}
-
 /* Sets the counter if it is below the limit.  Returns its old value in that case, else InvalidOid. */
 static Oid
 set_counter(Oid next, Oid limit)
@@ -131,6 +138,47 @@ set_counter(Oid next, Oid limit)
 	}
 	LWLockRelease(OidGenLock);
 	return old;
+}
+
+/* The upper half is from this node's OID counter.  The lower half is random, except that its remainder names the node. */
+static uint64
+draw_table_seed(void)
+{
+	const uint32 noise = pg_prng_uint32(&pg_global_prng_state);
+
+	return (uint64) GetNewObjectId() << 32 | (noise - noise % MTM_MAX_NODES + mtm_shared->my_id % MTM_MAX_NODES);
+}
+
+/* Returns the table's OID, and makes the tables that this node creates later get higher ones; see "Tables" in README.md */
+static Oid
+use_table_seed(uint64 seed)
+{
+	const Oid	counter = seed >> 32;
+
+	/* the gap keeps the counters apart, since local OIDs that usually agreed would hide code that relies on them */
+	if (counter < MTM_FIRST_DERIVED_OID)
+		(void) set_counter(counter + COUNTER_GAP * mtm_shared->my_id, counter + 1);
+	return MTM_FIRST_DERIVED_OID + (counter * MTM_MAX_NODES + (uint32) seed % MTM_MAX_NODES) % MTM_FIRST_DERIVED_OID;
+}
+
+uint64
+mtm_type_seed_draw(const Node *stmt)
+{
+	const bool	tables = may_define_tables(stmt);
+
+	if (current == NULL || (!tables && !may_define_types(stmt)))
+		return 0;
+	Assert(current->in_statement && current->n_types == 0);
+	if (current->seed == 0 && equal_type_oids && mtm_objects_stay_since(tables ? TABLES_SINCE : SEEDS_SINCE))
+		current->seed = tables ? draw_table_seed() : mtm_type_seed_random();
+	return current->seed;
+}
+
+void
+mtm_type_source_set(MtmTypeSource *source)
+{
+	Assert((current == NULL) != (source == NULL));
+	current = source;
 }
 
 void
@@ -165,7 +213,8 @@ mtm_type_source_utility(MtmUtility *call)
 	MtmTypeSource *outer = current;
 	MtmTypeSource own = {0};
 
-	if (!may_define_types(stmt) || creating_extension)
+	/* the tables in a CREATE SCHEMA share its source */
+	if (creating_extension || !(may_define_types(stmt) || (may_define_tables(stmt) && call->context != PROCESS_UTILITY_SUBCOMMAND)))
 	{
 		mtm_utility_next(call);
 		return;
@@ -188,37 +237,86 @@ mtm_type_source_utility(MtmUtility *call)
 	PG_END_TRY();
 }
 
-void
-mtm_type_oids_utility(MtmUtility *call)
+static void
+choose_oids(MtmNewObject *object, List *names, uint64 seed)
 {
-	/* a read-only transaction is about to get its error */
-	List	   *names = current != NULL && current->seed != 0 && !XactReadOnly ? defined_type(call->pstmt->utilityStmt) : NIL;
-	Oid			oids[MTM_TYPE_OIDS];
-	uint64		seed;
-
-	if (names == NIL)
-	{
-		mtm_utility_next(call);
-		return;
-	}
-	seed = hash_bytes_uint32_extended(current->n_types++, current->seed);
-	for (int slot = 0; slot < MTM_TYPE_OIDS; slot++)
-		oids[slot] = mtm_type_oid_derive(seed, 0, slot);
+	object->name = NameListToString(names);
+	object->seed = seed;
+	for (int slot = 0; slot < MTM_NEW_OIDS; slot++)
+		object->wanted[slot] = mtm_type_oid_derive(seed, 0, slot);
 	if (current->lookup != NULL)
 	{
 		char	   *name;
 		Oid			schema = QualifiedNameGetCreationNamespace(names, &name);
 
-		current->lookup(get_namespace_name(schema), name, oids, current->arg);
+		current->lookup(get_namespace_name(schema), name, object->wanted, current->arg);
 	}
-	mtm_type_window_run(call, NameListToString(names), oids, seed);
+}
+
+/* A number that is unused in the tablespace which PostgreSQL will choose.  Unknown names are left for it to report. */
+static Oid
+choose_file(const RangeVar *table, const char *tablespace_name, const RangeVar *parent)
+{
+	Oid			tablespace = InvalidOid;
+
+	if (tablespace_name != NULL)
+		tablespace = get_tablespace_oid(tablespace_name, true);
+	else if (parent != NULL)
+		tablespace = get_rel_tablespace(RangeVarGetRelid(parent, NoLock, true));
+	if (!OidIsValid(tablespace))
+		tablespace = GetDefaultTablespace(table->relpersistence, false);
+	return mtm_new_file_number(tablespace, NULL, table->relpersistence);
+}
+
+/* Returns false unless the statement itself creates a table that all nodes have */
+static bool
+choose_for_table(MtmNewObject *object, const Node *stmt)
+{
+	const CreateTableAsStmt *as = create_as(stmt);
+	const CreateStmt *plain = IsA(stmt, CreateStmt) ? (const CreateStmt *) stmt : NULL;
+	const RangeVar *table = plain != NULL ? plain->relation : as != NULL && as->objtype == OBJECT_TABLE ? as->into->rel : NULL;
+
+	if (table == NULL || table->relpersistence == RELPERSISTENCE_TEMP || !mtm_objects_stay_since(TABLES_SINCE))
+		return false;
+	/* tables count downward, so that types get the OIDs that release 1.7 gives them */
+	choose_oids(object, names_of(table), hash_bytes_uint32_extended(~current->n_tables++, current->seed));
+	if (current->n_tables == 1 && !creating_extension && current->lookup == NULL)
+		object->wanted[MTM_TABLE_SLOT] = use_table_seed(current->seed);
+	if (plain != NULL)
+		object->file = choose_file(table, plain->tablespacename, plain->partbound != NULL ? linitial(plain->inhRelations) : NULL);
+	else
+	{
+		object->file = choose_file(table, as->into->tableSpaceName, NULL);
+		object->by_executor = !as->into->skipData || IsA(stmt, ExplainStmt) || castNode(Query, as->query)->commandType == CMD_UTILITY;
+	}
+	return true;
+}
+
+void
+mtm_type_oids_utility(MtmUtility *call)
+{
+	const Node *stmt = call->pstmt->utilityStmt;
+
+	/* a read-only transaction is about to get its error */
+	const bool	seeded = current != NULL && current->seed != 0 && !XactReadOnly;
+	List	   *names = seeded ? defined_type(stmt) : NIL;
+	MtmNewObject object = {0};
+
+	if (names != NIL)
+		choose_oids(&object, names, hash_bytes_uint32_extended(current->n_types++, current->seed));
+	if (names != NIL || (seeded && choose_for_table(&object, stmt)))
+		mtm_type_window_run(call, &object);
+	else if (create_as(stmt) != NULL)
+		mtm_type_window_run(call, NULL);
+	else
+		mtm_utility_next(call);
 }
 
 void
 mtm_type_oids_init(void)
 {
 	DefineCustomBoolVariable("multimaster.equal_type_oids",
-							 "Gives new types the same OIDs on all nodes.",
+							 "Gives new types and tables the same OIDs on all nodes.",
 							 NULL,
 							 &equal_type_oids, true, PGC_SUSET, 0, NULL, NULL, NULL);
 }

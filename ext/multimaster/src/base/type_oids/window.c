@@ -1,17 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * window.c
- *		Makes PostgreSQL use given OIDs for a new type.
+ *		Makes PostgreSQL use given OIDs for a new type or table.
  *
  * PostgreSQL accepts such OIDs only in binary upgrade mode.  IsBinaryUpgrade is local to the
  * process, so we set it for a short "window" at the start of the statement.
  *
- * W1. The window ends with the first new row of pg_type, by when all type OIDs have been taken.  The
+ * W1. The window ends with the first new row of pg_type, by when all given OIDs have been taken.  The
  *	   rest of the statement would expect more of pg_upgrade's preparations.
  * W2. No user-defined code runs while it is open, because the flag also enables the
  *	   binary_upgrade_*() functions.  It is suspended for calls whose end we see, and else abandoned.
  * W3. It is closed before a transaction aborts, because the flag changes how files are removed.
  * W4. An OID that is in use here is replaced, without waiting.  That must not stop a node.
+ * W5. A table's file gets a local number, because that of an aborted attempt exists until the next checkpoint.
  *
  *-------------------------------------------------------------------------
  */
@@ -20,7 +21,6 @@
 #include "access/genam.h"
 #include "access/table.h"
 #include "catalog/binary_upgrade.h"
-#include "catalog/catalog.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_type.h"
 #include "common/hashfn.h"
@@ -30,23 +30,22 @@
 #include "utils/snapmgr.h"
 #include "utils/typcache.h"
 
+#include "base/compat/oid_counter.h"
 #include "type_oids.h"
 
 typedef struct Window
 {
-	const char *name;
-	const Oid  *wanted;
-	uint64		seed;
-	bool		composite;
-	Oid			chosen[MTM_TYPE_OIDS];
-	const FmgrInfo *suspended_for;
+	const MtmNewObject *object;
+	Oid			chosen[MTM_NEW_OIDS];
+	const void *suspended_for;	/* a call, or the object while its query is planned */
 	Oid			created;
 } Window;
 
 /* PostgreSQL resets each of them when it uses the OID */
-static Oid *const next_oid[MTM_TYPE_OIDS] = {
+static Oid *const next_oid[MTM_NEW_OIDS] = {
 	&binary_upgrade_next_pg_type_oid, &binary_upgrade_next_array_pg_type_oid,
-	&binary_upgrade_next_mrng_pg_type_oid, &binary_upgrade_next_mrng_array_pg_type_oid
+	&binary_upgrade_next_mrng_pg_type_oid, &binary_upgrade_next_mrng_array_pg_type_oid,
+	&binary_upgrade_next_heap_pg_class_oid
 };
 
 bool		mtm_type_window_is_open = false;
@@ -60,25 +59,31 @@ mtm_type_oid_derive(uint64 seed, uint32 attempt, int slot)
 {
 	uint32		block = hash_bytes_uint32_extended(attempt, seed) % (MTM_FIRST_DERIVED_OID / MTM_TYPE_OIDS);
 
-	return MTM_FIRST_DERIVED_OID + block * MTM_TYPE_OIDS + slot;
+	return MTM_FIRST_DERIVED_OID + block * MTM_TYPE_OIDS + slot % MTM_TYPE_OIDS;
+}
+
+static bool
+is_table(void)
+{
+	return OidIsValid(current->object->file);
 }
 
 /* Sees uncommitted rows, but not those of an attempt that was rolled back */
 static bool
-is_in_use(Oid oid)
+is_in_use(Oid oid, bool by_relation)
 {
-	Relation	types = table_open(TypeRelationId, AccessShareLock);
+	Relation	catalog = table_open(by_relation ? RelationRelationId : TypeRelationId, AccessShareLock);
 	SnapshotData dirty;
 	ScanKeyData key;
 	SysScanDesc scan;
 	bool		found;
 
 	InitDirtySnapshot(dirty);
-	ScanKeyInit(&key, Anum_pg_type_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(oid));
-	scan = systable_beginscan(types, TypeOidIndexId, true, &dirty, 1, &key);
+	ScanKeyInit(&key, by_relation ? Anum_pg_class_oid : Anum_pg_type_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(oid));
+	scan = systable_beginscan(catalog, by_relation ? ClassOidIndexId : TypeOidIndexId, true, &dirty, 1, &key);
 	found = HeapTupleIsValid(systable_getnext(scan));
 	systable_endscan(scan);
-	table_close(types, AccessShareLock);
+	table_close(catalog, AccessShareLock);
 	return found;
 }
 
@@ -86,24 +91,17 @@ static void
 open_window(void)
 {
 	Assert(!mtm_type_window_is_open && !IsBinaryUpgrade && !OidIsValid(current->created));
-	for (int slot = 0; slot < MTM_TYPE_OIDS; slot++)
+	for (int slot = 0; slot < MTM_NEW_OIDS; slot++)
 	{
-		current->chosen[slot] = current->wanted[slot];
-		for (uint32 attempt = 1; is_in_use(current->chosen[slot]); attempt++)
+		current->chosen[slot] = current->object->wanted[slot];
+		for (uint32 attempt = 1; is_in_use(current->chosen[slot], slot == MTM_TABLE_SLOT); attempt++)
 		{
 			CHECK_FOR_INTERRUPTS();
-			current->chosen[slot] = mtm_type_oid_derive(current->seed, attempt, slot);
+			current->chosen[slot] = mtm_type_oid_derive(current->object->seed, attempt, slot);
 		}
 	}
-	/* its row in pg_class has no file, and gets a local OID */
-	if (current->composite)
-	{
-		Relation	classes = table_open(RelationRelationId, AccessShareLock);
-
-		binary_upgrade_next_heap_pg_class_oid = GetNewOidWithIndex(classes, ClassOidIndexId, Anum_pg_class_oid);
-		table_close(classes, AccessShareLock);
-	}
-	for (int slot = 0; slot < MTM_TYPE_OIDS; slot++)
+	mtm_next_heap_file = current->object->file;
+	for (int slot = 0; slot < MTM_NEW_OIDS; slot++)
 		*next_oid[slot] = current->chosen[slot];
 	IsBinaryUpgrade = mtm_type_window_is_open = true;
 }
@@ -114,8 +112,8 @@ mtm_type_window_close(void)
 	if (!mtm_type_window_is_open)
 		return;
 	IsBinaryUpgrade = mtm_type_window_is_open = false;
-	binary_upgrade_next_heap_pg_class_oid = InvalidOid;
-	for (int slot = 0; slot < MTM_TYPE_OIDS; slot++)
+	mtm_next_heap_file = InvalidOid;
+	for (int slot = 0; slot < MTM_NEW_OIDS; slot++)
 		*next_oid[slot] = InvalidOid;
 }
 
@@ -126,9 +124,9 @@ mtm_type_window_abandon(void)
 	Assert(mtm_type_window_is_open);
 	mtm_type_window_close();
 	ereport(WARNING,
-			(errmsg("type \"%s\" will not have the same OID on all nodes", current->name),
+			(errmsg("%s \"%s\" will not have the same OID on all nodes", is_table() ? "table" : "type", current->object->name),
 			 errdetail("Its definition evaluates an expression before the type exists."),
-			 errhint("Create a domain without its default, and add that with ALTER DOMAIN.")));
+			 is_table() ? 0 : errhint("Create a domain without its default, and add that with ALTER DOMAIN.")));
 }
 
 void
@@ -142,38 +140,46 @@ mtm_type_window_object_access(ObjectAccessType access, Oid class, Oid object)
 	if (access != OAT_POST_CREATE || class != TypeRelationId)
 		return;
 
-	for (int slot = MTM_TYPE_OIDS - 1; slot >= 0; slot--)
+	for (int slot = MTM_NEW_OIDS - 1; slot >= 0; slot--)
 	{
-		if (!OidIsValid(*next_oid[slot]) && current->chosen[slot] != current->wanted[slot])
-			replaced = current->wanted[slot];
+		if (!OidIsValid(*next_oid[slot]) && current->chosen[slot] != current->object->wanted[slot])
+			replaced = current->object->wanted[slot];
 	}
 	/* W1 */
 	mtm_type_window_close();
 	current->created = object;
 	if (OidIsValid(replaced))
 		ereport(WARNING,
-				(errmsg("type \"%s\" might not have the same OID on all nodes", current->name),
-				 errdetail("Another type has OID %u on this node.", replaced),
-				 errhint("If \"mtm status\" reports the type, drop it and create it again.")));
+				(errmsg("%s \"%s\" might not have the same OID on all nodes", is_table() ? "table" : "type", current->object->name),
+				 errdetail("Another object has OID %u on this node.", replaced),
+				 is_table() ? 0 : errhint("If \"mtm status\" reports the type, drop it and create it again.")));
 }
 
-/* W2: for an event trigger, or the input function of an extension's type */
+/* W2: for an event trigger, the input function of an extension's type, or the sequence of a serial column */
 void
-mtm_type_window_suspend(const FmgrInfo *function)
+mtm_type_window_suspend(const void *call)
 {
 	if (!mtm_type_window_is_open)
 		return;
 	mtm_type_window_close();
-	current->suspended_for = function;
+	current->suspended_for = call;
 }
 
 void
-mtm_type_window_resume(const FmgrInfo *function)
+mtm_type_window_resume(const void *call)
 {
-	if (current == NULL || current->suspended_for != function)
+	if (current == NULL || current->suspended_for != call)
 		return;
 	current->suspended_for = NULL;
 	open_window();
+}
+
+/* W2: planning and starting the query can run any code.  The executor creates the table before it fetches a row. */
+void
+mtm_type_window_query_runs(void)
+{
+	if (current != NULL)
+		mtm_type_window_resume(current->object);
 }
 
 /*
@@ -194,15 +200,18 @@ reset_type_cache(Oid type)
 }
 
 void
-mtm_type_window_run(MtmUtility *call, const char *name, const Oid wanted[MTM_TYPE_OIDS], uint64 seed)
+mtm_type_window_run(MtmUtility *call, const MtmNewObject *object)
 {
 	Window	   *outer = current;
-	Window		window = {name, wanted, seed, IsA(call->pstmt->utilityStmt, CompositeTypeStmt)};
+	Window		window = {object};
 
-	current = &window;
+	current = object != NULL ? &window : NULL;
 	PG_TRY();
 	{
-		open_window();
+		if (object != NULL && object->by_executor)
+			window.suspended_for = object;
+		else if (object != NULL)
+			open_window();
 		mtm_utility_next(call);
 	}
 	PG_FINALLY();
@@ -211,6 +220,6 @@ mtm_type_window_run(MtmUtility *call, const char *name, const Oid wanted[MTM_TYP
 		current = outer;
 	}
 	PG_END_TRY();
-	if (OidIsValid(window.created))
+	if (OidIsValid(window.created) && !OidIsValid(object->file))
 		reset_type_cache(window.created);
 }

@@ -150,8 +150,8 @@ extern Oid	mtm_described_class(Oid catalog);
  */
 extern void mtm_object_facts(const MtmFactSink *sink, Oid class_id, Oid id, CommandId since);
 
-/* Has this transaction replaced the relation's file since the given command began? */
-extern bool mtm_file_was_replaced(Oid relid, CommandId since);
+/* Has this transaction replaced the relation's file since the given command began?  first_file is for one created since. */
+extern bool mtm_file_was_replaced(Oid relid, Oid first_file, CommandId since);
 
 /* The OIDs of all objects of a class */
 extern List *mtm_objects_of_class(Oid class_id);

@@ -272,7 +272,7 @@ mtm_object_facts(const MtmFactSink *sink, Oid class_id, Oid id, CommandId since)
 }
 
 bool
-mtm_file_was_replaced(Oid relid, CommandId since)
+mtm_file_was_replaced(Oid relid, Oid first_file, CommandId since)
 {
 	Access	   *access = find_catalog(RelationRelationId);
 	Relation	rel = open_catalog(access);
@@ -283,9 +283,8 @@ mtm_file_was_replaced(Oid relid, CommandId since)
 	if (rows == NIL)
 		return false;
 	row = linitial(rows);
-	/* the first file of a relation is named after its OID */
 	return ((Form_pg_class) GETSTRUCT(row->tuple))->relfilenode !=
-		(row->previous != NULL ? ((Form_pg_class) GETSTRUCT(row->previous))->relfilenode : relid);
+		(row->previous != NULL ? ((Form_pg_class) GETSTRUCT(row->previous))->relfilenode : first_file);
 }
 
 List *

@@ -83,7 +83,8 @@ record_table(MtmDdlScope *scope, Relation rel, const char *access_method, List *
 		appendStringInfo(&text, " TABLESPACE %s", quote_identifier(tablespace));
 
 	mtm_writeset_note_ddl();
-	mtm_statement_record(text.data);
+	/* as a CREATE TABLE, it is sent with the seed of the table's OID */
+	mtm_statement_record_parsed((Node *) makeNode(CreateStmt), text.data);
 	if (scope->overlap.text != NULL)
 		scope->overlap.text = MemoryContextStrdup(scope->context, text.data);
 	pfree(text.data);

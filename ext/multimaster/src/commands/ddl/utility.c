@@ -35,6 +35,7 @@
 #include "utils/syscache.h"
 
 #include "async/ddl_agreement/agree.h"
+#include "base/type_oids/type_oids.h"
 #include "capture/writeset/capture.h"
 #include "commands/database/database.h"
 #include "commands/maintenance/concurrent.h"
@@ -293,6 +294,7 @@ run_create_as(MtmUtility *call, MtmDdlScope *scope)
 	if (IsA(stmt, ExplainStmt))
 		stmt = ((Query *) ((ExplainStmt *) stmt)->query)->utilityStmt;
 	scope->create_as = copyObject(castNode(CreateTableAsStmt, stmt));
+	(void) mtm_type_seed_draw(stmt);
 	mtm_utility_next(call);
 	mtm_create_as_finish(scope);
 	mtm_guard_access_methods(scope);
@@ -302,6 +304,7 @@ static void
 run_create_like(MtmUtility *call, MtmDdlScope *scope)
 {
 	scope->create_like = copyObject((CreateStmt *) call->pstmt->utilityStmt);
+	(void) mtm_type_seed_draw(call->pstmt->utilityStmt);
 	mtm_utility_next(call);
 	mtm_create_like_finish(scope);
 	mtm_guard_access_methods(scope);

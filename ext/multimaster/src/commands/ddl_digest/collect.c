@@ -27,6 +27,7 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/rel.h"
 #include "utils/syscache.h"
 
 #include "result_private.h"
@@ -138,6 +139,16 @@ note_drop(Oid class_id, Oid id)
 	MemoryContextSwitchTo(old);
 }
 
+/* Its row in pg_class is not visible yet, but its creator has it open */
+static void
+note_first_file(Oid relid)
+{
+	Relation	rel = RelationIdGetRelation(relid);
+
+	mtm_touched_object(RelationRelationId, relid)->first_file = rel->rd_rel->relfilenode;
+	RelationClose(rel);
+}
+
 void
 mtm_result_object_access(ObjectAccessType access, Oid class_id, Oid id, int sub, void *arg)
 {
@@ -152,6 +163,8 @@ mtm_result_object_access(ObjectAccessType access, Oid class_id, Oid id, int sub,
 		(void) mtm_touched_object(class_id, id);
 	if (access != OAT_POST_CREATE && access != OAT_POST_ALTER)
 		return;
+	if (access == OAT_POST_CREATE && class_id == RelationRelationId && sub == 0)
+		note_first_file(id);
 	if (class_id == DbRoleSettingRelationId)
 		id = ((ObjectAccessPostAlter *) arg)->auxiliary_id;
 	described = mtm_described_class(class_id);
@@ -219,7 +232,7 @@ mtm_result_rewritten_tables(void)
 		const MtmTouchedObject *object = lfirst(lc);
 
 		if (object->columns && get_rel_relkind(object->id) == RELKIND_RELATION && mtm_has_replicated_rows(object->id) &&
-			mtm_file_was_replaced(object->id, mtm_collection->since))
+			mtm_file_was_replaced(object->id, object->first_file, mtm_collection->since))
 			relids = lappend_oid(relids, object->id);
 	}
 	return relids;

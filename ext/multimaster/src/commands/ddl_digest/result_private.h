@@ -17,6 +17,7 @@ typedef struct MtmTouchedObject
 	Oid			id;
 	char	   *dropped;		/* its name, if it was dropped */
 	bool		by_script;		/* ... by the script of an extension */
+	Oid			first_file;		/* of a relation that the statement created */
 	bool		columns;		/* a column was added or altered */
 	bool		rows;			/* mtm_result_note_rows() */
 	bool		sent;			/* mtm_result_note_sent() */

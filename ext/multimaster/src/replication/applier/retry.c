@@ -92,9 +92,10 @@ classify(const ErrorData *error)
 	switch (error->sqlerrcode)
 	{
 		case ERRCODE_UNIQUE_VIOLATION:
-			/* a local type has just taken the OID of a new one; the next attempt chooses another */
+			/* a local type or relation has just taken the OID of a new one; the next attempt chooses another */
 			return error->schema_name != NULL && strcmp(error->schema_name, "pg_catalog") == 0 &&
-				error->constraint_name != NULL && strcmp(error->constraint_name, "pg_type_oid_index") == 0 ?
+				error->constraint_name != NULL &&
+				(strcmp(error->constraint_name, "pg_type_oid_index") == 0 || strcmp(error->constraint_name, "pg_class_oid_index") == 0) ?
 				FAILURE_PASSING : FAILURE_DIFFERENCE;
 		case ERRCODE_DATA_CORRUPTED:	/* a missing row, an unreadable entry */
 		case ERRCODE_EXCLUSION_VIOLATION:
