@@ -14,6 +14,7 @@
 #include "utils/lsyscache.h"
 #include "utils/pg_lsn.h"
 
+#include "base/compat/row.h"
 #include "slots_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_get_slots);
@@ -138,7 +139,7 @@ mtm_slots_show_published(FunctionCallInfo fcinfo, PGFunction original)
 	do
 		row = original(fcinfo);
 	while (((ReturnSetInfo *) fcinfo->resultinfo)->isDone == ExprMultipleResult && OidIsValid(hidden) &&
-		   get_rel_namespace(DatumGetObjectId(GetAttributeByName(DatumGetHeapTupleHeader(row), "relid", &is_null))) == hidden);
+		   get_rel_namespace(DatumGetObjectId(GetAttributeByName(mtm_datum_row(row), "relid", &is_null))) == hidden);
 	return row;
 }
 
