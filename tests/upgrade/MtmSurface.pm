@@ -65,7 +65,7 @@ SQL
 
 my %value = (integer => 99, bigint => 0, text => "'nothing'", 'text[]' => "'{}'", 'integer[]' => "'{1}'", 'bigint[]' => "'{}'", interval => "'100 ms'",
 	bytea => "''", name => "'nobody'", regclass => "'pg_catalog.pg_class'", oid => 1, xid => "'3'", boolean => 'true',
-	'regclass[]' => "'{pg_catalog.pg_class}'", 'timestamp with time zone' => "'2020-01-01'", tid => "'(0,1)'", jsonb => "'[]'",
+	'regclass[]' => "'{pg_catalog.pg_class}'", 'timestamp with time zone' => "'2020-01-01'", tid => "'(0,1)'", json => "'[]'", jsonb => "'[]'",
 	anyelement => 1, uuid => 'pg_catalog.gen_random_uuid()');
 
 # Every function is called, every relation read; what comes of it: columns, or the SQLSTATE
