@@ -154,7 +154,10 @@ subtest 'odd names and values' => sub {
 		my $text = eval { Encode::decode('UTF-8', $output{$format}, Encode::FB_CROAK | Encode::LEAVE_SRC) };
 		like($text, qr/a\\+xff\\+xc3/, "$format: valid UTF-8 that shows the invalid bytes");
 		unlike($text, qr/[\0-\x08\x0b-\x1f\x7f-\x9f\x{202e}]|^The nodes are the same/m, "$format: no control characters");
-		cmp_ok(length $text, '<', 10000, "$format: the huge value is abbreviated");
+		# Only this table, because JSON also lists all those that are the same
+		my (undef, $alone) = $c->command(@verify, qq{public."$odd"}, '--quiet', '--format', $format);
+		like($alone, qr/huge/, "$format: the row with the huge value is reported");
+		cmp_ok(length $alone, '<', 10000, "$format: the huge value is abbreviated");
 	}
 	my $tabs = $c->is_standard ? 11 : 10;	# all databases are compared, and named in one more field
 	is(scalar(grep { tr/\t// != $tabs } split /\n/, $output{tsv}), 0, 'each line of TSV has all its fields');
