@@ -40,9 +40,17 @@ SQL
 my $migration = 'SET LOCAL search_path = "tenant-%d"; CREATE TABLE draft (id serial PRIMARY KEY); ALTER TABLE draft RENAME TO invoice';
 is(overtake(sprintf($migration, 1), $far, sprintf($migration, 2) . '; DROP SCHEMA "tenant-3"'), '', 'names with the same first word');
 
+my $tenant = q{CREATE SCHEMA "t-N"; CREATE SEQUENCE "t-N".s; CREATE TABLE "t-N".h (i int DEFAULT nextval('"t-N".s')); CREATE INDEX h_i ON "t-N".h (i)};
+is(overtake($tenant =~ s/-N/-1/gr, $far, $tenant =~ s/-N/-2/gr), '', '... also of new schemas, and in strings');
+is(overtake(<<'SQL', $far, qq{$rebuild; CREATE TABLE comment (); CREATE TABLE "order" ()}), '', 'partition keys, parameters, column privileges and key words');
+CREATE TABLE parted (orders int) PARTITION BY LIST (orders); GRANT SELECT (orders) ON parted TO PUBLIC; COMMENT ON TABLE parted IS '';
+CREATE FUNCTION one(orders int) RETURNS int RETURN 1; CREATE VIEW sorted AS TABLE parted ORDER BY 1
+SQL
+
 # The shadowing object is dropped again, so that the digests are equal and only the names decide
 $open->query(<<'SQL');
-DROP TABLE mart.orders; CREATE TABLE raw."Two words" (); CREATE DOMAIN raw.pointer AS regclass; CREATE DOMAIN "tenant-1"."o'""k" AS int;
+DROP TABLE mart.orders; CREATE TABLE raw."Two words" (); CREATE TABLE raw."a-b" (); CREATE TABLE raw."group" ();
+CREATE DOMAIN raw.pointer AS regclass; CREATE DOMAIN "tenant-1"."o'""k" AS int;
 CREATE FUNCTION raw.total(sale) RETURNS int RETURN 1; CREATE TABLE raw.parent (n "tenant-1"."o'""k")
 SQL
 sub briefly { return "CREATE TABLE $_[0] (); DROP TABLE $_[0]"; }
@@ -58,6 +66,8 @@ for my $case (
 		q{CREATE TABLE x (p pointer[] DEFAULT '{orders}')},
 		q{CREATE FUNCTION f() RETURNS int LANGUAGE sql AS 'TABLE orders'},
 		'DROP TABLE IF EXISTS mart.orders, parent'),
+	[ q{CREATE VIEW v AS SELECT '"a-b"'::regclass}, briefly('"a-b"') ],
+	[ 'CREATE VIEW v AS SELECT EXISTS (TABLE "group") AS group', briefly('"group"') ],
 	[ 'CREATE VIEW v AS SELECT s.total FROM sale s', 'CREATE FUNCTION total(sale) RETURNS int RETURN 2; DROP FUNCTION mart.total' ],
 	(map { [ qq{SET LOCAL search_path = "tenant-1", raw; CREATE VIEW v AS $_}, briefly('"tenant-1"."Two words"') ] }
 		'TABLE "Two words"', q{SELECT '"Two words"'::regclass}),

@@ -69,6 +69,12 @@ exempt_names(Node *node, Walk *walk)
 		exempt(walk, NULL, list_truncate(AS(ColumnRef)->fields, is_column(llast(AS(ColumnRef)->fields)) ? 2 : 1));
 	else if (IsA(node, Constraint))
 		exempt(walk, NULL, list_concat(list_concat_copy(AS(Constraint)->keys, AS(Constraint)->fk_attrs), AS(Constraint)->pk_attrs));
+	else if (IsA(node, AccessPriv))
+		exempt(walk, NULL, AS(AccessPriv)->cols);
+	else if (IsA(node, FunctionParameter))
+		exempt(walk, AS(FunctionParameter)->name, NIL);
+	else if (IsA(node, PartitionElem))
+		exempt(walk, AS(PartitionElem)->name, NIL);
 	else if (IsA(node, IndexElem))
 		exempt(walk, AS(IndexElem)->name, NIL);
 	else if (IsA(node, JoinExpr))
@@ -94,6 +100,8 @@ walk_node(Node *node, Walk *walk)
 	if (node == NULL || IsA(node, TableLikeClause) || (with != NULL && with->location < 0))
 		return false;
 	exempt_names(node, walk);
+	if (IsA(node, AccessPriv) || IsA(node, FunctionParameter) || IsA(node, PartitionElem))
+		return false;
 	if (IsA(node, Constraint))
 		return walk_node((Node *) list_make2(AS(Constraint)->raw_expr, AS(Constraint)->pktable), walk);
 	if (IsA(node, ColumnDef))
@@ -124,6 +132,8 @@ open_statement(Node *node, Walk *walk)
 		exempt(walk, AS(RenameStmt)->subname, list_make1(makeString(AS(RenameStmt)->newname)));
 	else if (IsA(node, ViewStmt))
 		exempt(walk, NULL, AS(ViewStmt)->aliases);
+	else if (IsA(node, CreateStmt) && AS(CreateStmt)->partspec != NULL)
+		parts = AS(CreateStmt)->partspec->partParams;
 	for (int i = 0; IsA(node, AlterTableStmt) && i < list_length(AS(AlterTableStmt)->cmds); i++)
 	{
 		const AlterTableCmd *cmd = list_nth(AS(AlterTableStmt)->cmds, i);
@@ -137,7 +147,9 @@ open_statement(Node *node, Walk *walk)
 	return IsA(node, AlterTableStmt) ? lappend(parts, AS(AlterTableStmt)->relation) :
 		IsA(node, CompositeTypeStmt) ? AS(CompositeTypeStmt)->coldeflist :
 		IsA(node, CreatePolicyStmt) ? list_make2(AS(CreatePolicyStmt)->qual, AS(CreatePolicyStmt)->with_check) :
-		IsA(node, CreateStmt) ? list_make2(AS(CreateStmt)->relation, AS(CreateStmt)->tableElts) :
+		IsA(node, CreateStmt) ? list_make3(AS(CreateStmt)->relation, AS(CreateStmt)->tableElts, parts) :
+		IsA(node, CreateFunctionStmt) ? AS(CreateFunctionStmt)->parameters :
+		IsA(node, GrantStmt) ? AS(GrantStmt)->privileges :
 		IsA(node, CreateTableAsStmt) && AS(CreateTableAsStmt)->objtype == OBJECT_MATVIEW ? list_make1(AS(CreateTableAsStmt)->query) :
 		IsA(node, IndexStmt) ? list_make3(AS(IndexStmt)->indexParams, AS(IndexStmt)->indexIncludingParams, AS(IndexStmt)->whereClause) :
 		IsA(node, ViewStmt) ? list_make2(AS(ViewStmt)->view, AS(ViewStmt)->query) : NIL;
@@ -153,6 +165,13 @@ is_plain_string(const char *string, Node *node, const char *digest)
 	if (IsA(node, ViewStmt) || IsA(node, CreateTableAsStmt) || (IsA(node, CreateStmt) && AS(CreateStmt)->partbound == NULL))
 		return digest != NULL && !strpbrk(string, "{([=") && !strstr(digest, "::reg") && strstr(digest, quote_literal_cstr(string));
 	return IsA(node, CommentStmt) || IsA(node, CreateEnumStmt) || IsA(node, AlterEnumStmt);
+}
+
+/* A key word can be a name too, but not the first one of a statement, and a reserved one only after a dot */
+static bool
+is_syntax(const char *keyword, int previous_token)
+{
+	return previous_token == 0 || (previous_token != '.' && ScanKeywordCategories[ScanKeywordLookup(keyword, &ScanKeywords)] == RESERVED_KEYWORD);
 }
 
 /* Reports the names in a statement that has succeeded to mtm_overlap_use() */
@@ -174,9 +193,8 @@ mtm_use_references(const MtmOverlap *overlap)
 		elog(ERROR, "cannot replicate a statement without its text");
 	stmt = linitial_node(RawStmt, parsed)->stmt;
 	(void) walk_node((Node *) open_statement(stmt, &walk), &walk);
-	for (int location, token; (token = core_yylex(&value, &location, scanner)) != 0;)
+	for (int location, token, previous = 0; (token = core_yylex(&value, &location, scanner)) != 0; previous = token)
 	{
-		/* key words can be names, too */
 		const uint32 name = mtm_used_name(token == TOKEN_IDENT ? value.str : token >= ScanKeywordTokens[0] ? value.keyword : NULL);
 		uint32	   *entry = hash_search(walk.exempt, &name, HASH_FIND, NULL);
 
@@ -186,7 +204,8 @@ mtm_use_references(const MtmOverlap *overlap)
 			mtm_use_words(overlap, value.str);
 		else if (entry != NULL && entry[1] > 0)
 			entry[1]--;
-		else if (name != MTM_WORD_ALL)
+		/* with an entry, this may be the alias whose exemption a lookup has used up */
+		else if (name != MTM_WORD_ALL && (token == TOKEN_IDENT || entry != NULL || !is_syntax(value.keyword, previous)))
 			mtm_overlap_use(overlap, name, MTM_IN_TEXT);
 	}
 	AtEOXact_GUC(true, level);

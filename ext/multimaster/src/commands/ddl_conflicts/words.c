@@ -82,20 +82,46 @@ mtm_used_name(const char *name)
 	return mtm_whole_names ? mtm_whole_name(name) : mtm_first_word(name);
 }
 
+/* The length of a name of words and hyphens that begins there and is in double quotes, or 0 */
+static int
+quoted_length(const char *text, const char *start)
+{
+	int			len = 0;
+
+	if (start == text || start[-1] != '"' || (start - 1 > text && (start[-2] == '"' || is_in_word(start[-2]))))
+		return 0;
+	while (is_in_word(start[len]) || start[len] == '-')
+		len++;
+	return start[len] == '"' && start[len + 1] != '"' && len < NAMEDATALEN && memchr(start, '-', len) != NULL ? len : 0;
+}
+
+/* "tenant-1" counts as a whole, since its first word is that of all tenants */
 void
 mtm_use_words(const MtmOverlap *overlap, const char *text)
 {
-	for (uint32 word; (word = mtm_next_word(&text)) != MTM_WORD_ALL;)
-		mtm_overlap_use(overlap, word, MTM_IN_TEXT);
+	for (const char *p = text; *p != '\0';)
+	{
+		const int	len = quoted_length(text, p);
+
+		if (!is_in_word(*p))
+			p++;
+		else if (len == 0)
+			mtm_overlap_use(overlap, mtm_next_word(&p), MTM_IN_TEXT);
+		else
+		{
+			mtm_overlap_use(overlap, mtm_used_name(pnstrdup(p, len)), MTM_IN_TEXT);
+			p += len;
+		}
+	}
 }
 
-/* Hashes the identifier that begins there, quoted or not, and sets *end behind it */
+/* Hashes the identifier that begins there, quoted or not, and sets *end behind it.  An operator would follow a space. */
 static uint32
 read_name(const char *start, const char **end)
 {
 	bool		quoted = false;
 
-	for (*end = start; **end != '\0' && (quoted || (*start == '"' ? **end == '"' : is_in_word(**end))); (*end)++)
+	for (*end = start; **end != '\0' && (quoted || (*start == '"' ? **end == '"' : is_in_word(**end) || **end == '-')); (*end)++)
 		quoted ^= **end == '"';
 	return mtm_used_name(pnstrdup(start, *end - start));
 }
