@@ -179,6 +179,22 @@ for my $function ('v()', 'looped_v()')
 	is($w->query('FETCH k'), '0 T', 'and between DECLARE and FETCH');
 }
 
+# --- the first query of a statement runs in an EXCEPTION block, under the snapshot of the planner or of an outer query ---
+
+$there->query(<<'SQL');
+CREATE FUNCTION caught(bad text) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+	'DECLARE r int; BEGIN SELECT v INTO r FROM public.t; PERFORM bad::date; EXCEPTION WHEN others THEN RETURN (SELECT r + v FROM public.t) / 2; END';
+CREATE FUNCTION strong_caught(bad text) RETURNS int STABLE LANGUAGE plpgsql SET multimaster.read_consistency = strong AS
+	'BEGIN PERFORM bad::date; EXCEPTION WHEN others THEN RETURN (SELECT v FROM public.t); END'
+SQL
+for my $case ([ 'caught', $STRONG ], ['strong_caught'])
+{
+	my ($function, @setup) = @$case;
+	my $w = reader(@setup);
+	my $v = while_behind($w, sub { $send{simple}->($w, "SELECT $function('x')") });
+	is($w->answer, "$v I", "$function() keeps that snapshot after the error");
+}
+
 # --- the node loses the others while COPY waits ---
 
 {

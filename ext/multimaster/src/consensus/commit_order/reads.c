@@ -500,7 +500,15 @@ mtm_reads_executor_start(QueryDesc *query, int eflags)
 	snapshot->curcid = query->snapshot->curcid;
 	UnregisterSnapshot(query->snapshot);
 	query->snapshot = RegisterSnapshot(snapshot);
-	if (ActiveSnapshotSet())
+	if (IsSubTransaction() && (ActivePortal == NULL || ActivePortal->activeSubid != GetCurrentSubTransactionId()))
+	{
+		/*
+		 * In a function's EXCEPTION block, the active snapshot may be the caller's.  A replacement would be removed if the block
+		 * fails, and leave the caller without one.  So the next query gets a new snapshot too.
+		 */
+		strong_message = 0;
+	}
+	else if (ActiveSnapshotSet())
 	{
 		/* functions of the statement see what the statement sees */
 		PopActiveSnapshot();
