@@ -109,3 +109,22 @@ COMMENT ON FUNCTION mtm.cancel_backend IS 'pg_cancel_backend() on any node';
 CREATE FUNCTION mtm.terminate_backend(node int, pid int) RETURNS bool LANGUAGE sql VOLATILE STRICT
 RETURN (SELECT answer::text::bool IS TRUE FROM mtm.ask_sessions('terminate', $1, $2));
 COMMENT ON FUNCTION mtm.terminate_backend IS 'pg_terminate_backend() on any node';
+
+-- ---- dumps ----
+
+-- mtm.local_tables is no longer a configuration table, which tools such as pgcopydb would copy; see database/dump.c
+UPDATE pg_extension SET extconfig = NULL, extcondition = NULL WHERE extname = 'multimaster';
+
+-- ---- initial privileges; this section must be the last one ----
+
+-- PostgreSQL does not record privileges that come from ALTER DEFAULT PRIVILEGES as initial, so pg_dump
+-- would take them for a user's grants.
+INSERT INTO pg_init_privs (objoid, classoid, objsubid, privtype, initprivs)
+SELECT id, class, 0, 'e', acl
+FROM (SELECT tableoid, oid, proacl FROM pg_proc
+	UNION ALL SELECT tableoid, oid, relacl FROM pg_class
+	UNION ALL SELECT tableoid, oid, typacl FROM pg_type) o (class, id, acl)
+	JOIN pg_depend ON (classid, objid, deptype) = (class, id, 'e')
+	JOIN pg_extension e ON e.oid = refobjid AND extname = 'multimaster'
+WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclnamespace = 0 AND acl @> defaclacl AND acl <@ defaclacl)
+	AND NOT EXISTS (SELECT FROM pg_init_privs WHERE (classoid, objoid, objsubid) = (class, id, 0));

@@ -141,6 +141,19 @@ for ([ 'CREATE VIEW me AS SELECT mtm.my_node_id()', 'DROP VIEW me' ],
 }
 unlike(dump_of($shop->uri(1)), qr/multimaster|mtm/, 'but not once that is undone');
 
+my $scratch = $c->in_database('scratch');
+$scratch->query(2, 'DROP EXTENSION multimaster; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO ann; ALTER DEFAULT PRIVILEGES GRANT EXECUTE ON FUNCTIONS TO ann; CREATE EXTENSION multimaster');
+unlike(dump_of($scratch->uri(2)), qr/multimaster|mtm/, 'nor if default privileges applied to its objects');
+$scratch->query(2, 'DROP EXTENSION multimaster; ALTER DEFAULT PRIVILEGES REVOKE SELECT ON TABLES FROM ann; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM ann; CREATE EXTENSION multimaster');
+
+is($shop->query(1, 'SELECT count(extconfig) FROM pg_extension'), 0, 'there is no configuration table that a migration tool would copy');
+
+# Dumps of release 1.7 have the list of local tables as data
+$shop->script(1, "SET ROLE ann;\nCOPY mtm.local_tables (rel_schema, rel_name) FROM stdin;\n\\.\n");
+$shop->script(1, "CREATE TABLE here ();\nCOPY mtm.local_tables (rel_schema, rel_name) FROM stdin;\npublic\there\n\\.\n");
+$shop->everywhere_is('SELECT rel_name FROM mtm.local_tables', 'here', 'such a list is restored');
+$shop->query(1, 'DROP TABLE here');
+
 # With this name, the dump has the extension and the label, like those of release 1.7
 for my $command (
 	[ 'pg_dump', '-Fc', '-f', $dump, $shop->uri(1) . " user=ann application_name='multimaster test'" ],

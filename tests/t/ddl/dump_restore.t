@@ -251,6 +251,26 @@ for ([ 'psql -1', 2, 'psql', '-XAtq', '-1', '-v', 'ON_ERROR_STOP=1', '-f', $plai
 		'100|100|here', "$name with --clean: rows and local tables");
 }
 
+# Tables must be local before their rows are restored
+$c->script(1, <<'SQL');
+CREATE SCHEMA cache;
+CREATE TABLE cache.plain (id serial PRIMARY KEY);
+CREATE TABLE cache.parted (id int PRIMARY KEY) PARTITION BY LIST (id);
+CREATE TABLE cache.part PARTITION OF cache.parted DEFAULT;
+SELECT mtm.make_table_local('cache.plain'), mtm.make_table_local('cache.parted');
+INSERT INTO cache.plain DEFAULT VALUES;
+INSERT INTO cache.parted VALUES (1);
+SQL
+for my $options ([ '-N', 'shop' ], [ '-n', 'cache' ])
+{
+	dump_of(1, '-Fc', '-f', $custom, @$options);
+	$c->query(1, 'SET client_min_messages = warning; DROP SCHEMA cache CASCADE');
+	is(join(' ', run_program('pg_restore', '-j', 2, '-d', $c->uri(1), $custom)), '0 ', "restore of pg_dump @$options");
+	$c->sync;
+	is(join(' ', map { $c->query($_, 'SELECT count(*) FROM (TABLE cache.plain UNION ALL TABLE cache.parted) t') } 1 .. 3),
+		'2 0 0', 'only that node has the rows of the local tables');
+}
+
 $c->query($_, q{SET multimaster.local_slots = on; SELECT pg_create_logical_replication_slot('follower', 'test_decoding')}) for $c->nodes;
 $c->script(1, <<'SQL');
 CREATE TABLE shop.log (what text);

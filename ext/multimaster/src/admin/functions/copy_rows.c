@@ -33,12 +33,12 @@
 
 PG_FUNCTION_INFO_V1(mtm_pack_value);
 
-/* Of multimaster's own tables, only those marked as configuration are the same on all nodes */
+/* Of multimaster's own tables, only the list of local tables is the same on all nodes */
 #define COPIED_RELATIONS \
 	"pg_class c JOIN pg_namespace n ON n.oid = relnamespace" \
 	" WHERE c.oid >= 16384 AND relkind IN ('r', 'm', 'S') AND relpersistence <> 't' AND relispopulated" \
 	" AND (c.oid, c.tableoid) NOT IN (SELECT objid, classid FROM pg_depend JOIN pg_extension e ON e.oid = refobjid" \
-	"  WHERE deptype = 'e' AND extname IN ('multimaster', 'bdr') AND objid <> ALL (coalesce(extconfig, '{}')))"
+	"  WHERE deptype = 'e' AND extname IN ('multimaster', 'bdr') AND objid <> 'mtm.local_tables'::regclass)"
 
 typedef struct Loader
 {

@@ -63,6 +63,7 @@ extern void mtm_db_files_transaction(XactEvent event);
 extern void mtm_db_wake_cleaner(void);
 
 /* restore.c.  Returns false if the statement is not one of those. */
+#define MTM_LOCAL_TABLE_LABEL	"local"
 extern bool mtm_db_restore_statement(MtmUtility *call);
 
 /* install.c */

@@ -7,6 +7,9 @@
  * queries by which it finds extensions and members are answered with such an OID for ours.  README.md says why the
  * catalogs are not changed instead.
  *
+ * pg_dump is also told that each local table has a security label, on which restore.c acts.  If the list of local tables
+ * were dumped as data, it would be restored too late for some of their rows, and not at all with the schema alone.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -20,14 +23,21 @@
 #include "database_private.h"
 #include "dump.h"
 
-/* As pg_dump 15 to 18 sends them, in this order.  The last one continues with an OID. */
+/* As pg_dump 15 to 18 sends them.  The first two come in this order, and the last one continues with an OID. */
 #define EXTENSIONS_QUERY(oid) \
 	"SELECT x.tableoid, " oid ", x.extname, n.nspname, x.extrelocatable, x.extversion, x.extconfig, x.extcondition" \
 	" FROM pg_extension x JOIN pg_namespace n ON n.oid = x.extnamespace"
 #define MEMBERS_QUERY(oid) \
 	"SELECT classid, objid, " oid " FROM pg_depend WHERE refclassid = 'pg_extension'::regclass AND deptype = 'e' ORDER BY 3"
+#define OBJECT_LABELS_QUERY(source) \
+	"SELECT label, provider, classoid, objoid, objsubid FROM " source " ORDER BY classoid, objoid, objsubid"
 #define LABELS_QUERY \
 	"SELECT provider, label FROM pg_catalog.pg_shseclabel WHERE classoid = 'pg_catalog.pg_database'::pg_catalog.regclass AND objoid = '"
+
+/* The view, and a label for each table of an array */
+#define WITH_LOCAL_LABELS \
+	"(SELECT label, provider, classoid, objoid, objsubid FROM pg_seclabels" \
+	" UNION ALL SELECT '" MTM_LOCAL_TABLE_LABEL "', '" MTM_DB_LABEL_PROVIDER "', tableoid, oid, 0 FROM pg_class WHERE oid = ANY ('%s')) l"
 
 /* No real extension has OID 1 */
 #define AS_BUILT_IN(column)	"coalesce(nullif(" column ", '%u'), '1')"
@@ -35,14 +45,14 @@
 /* Our own runs of pg_dump need everything */
 #define OWN_APPLICATION		"multimaster "
 
-/* Finds what a dump could not restore without the extension: dependent objects, changed privileges and column labels */
+/* Finds what a dump could not restore without the extension: dependent objects, changed privileges and labels */
 static const char uses_query[] =
 "WITH e AS (SELECT tableoid, oid FROM pg_extension WHERE extname = 'multimaster'),"
 " ours (class, id) AS (TABLE e UNION ALL"
 "  SELECT classid, objid FROM pg_depend WHERE (refclassid, refobjid) = (TABLE e) AND deptype = 'e')"
-" SELECT FROM pg_depend JOIN ours ON (refclassid, refobjid) = (class, id) WHERE (classid, objid) NOT IN (TABLE ours)"
+" SELECT 1 FROM pg_depend JOIN ours ON (refclassid, refobjid) = (class, id) WHERE (classid, objid) NOT IN (TABLE ours)"
 "  GROUP BY classid, objid HAVING NOT bool_or(deptype IN ('a', 'i'))"
-" UNION ALL SELECT FROM ours JOIN"
+" UNION ALL SELECT 1 FROM ours JOIN"
 "  (SELECT tableoid, oid, 0, proacl, acldefault('f', proowner) FROM pg_proc"
 "   UNION ALL SELECT tableoid, oid, 0, relacl, acldefault(CASE relkind WHEN 'S' THEN 's' ELSE 'r' END::\"char\", relowner) FROM pg_class"
 "   UNION ALL SELECT tableoid, oid, 0, nspacl, acldefault('n', nspowner) FROM pg_namespace"
@@ -50,30 +60,34 @@ static const char uses_query[] =
 "   UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, attacl, '{}' FROM pg_attribute"
 "  ) a (class, id, sub, acl, usual) USING (class, id) LEFT JOIN pg_init_privs ON (classoid, objoid, objsubid) = (class, id, sub)"
 "  WHERE acl IS NOT NULL AND NOT (acl @> coalesce(initprivs, usual) AND acl <@ coalesce(initprivs, usual))"
-" UNION ALL SELECT FROM pg_seclabel WHERE provider = 'multimaster'";
+" UNION ALL SELECT 1 FROM pg_seclabel WHERE provider = 'multimaster'"
+" UNION ALL SELECT 1 FROM mtm.local_tables";
 
 /* Our extension, from the first query to the second, if this dump leaves it out */
 static Oid	hidden = InvalidOid;
 
-static bool
-has_rows(const char *query)
+static const char local_tables_query[] =
+"SELECT array_agg(c.oid) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace"
+" JOIN mtm.local_tables ON (rel_schema, rel_name) = (nspname, relname)";
+
+/* The first value of the result, or NULL.  It uses the dump's snapshot, but does not depend on its privileges. */
+static char *
+ask(const char *query)
 {
+	MemoryContext caller = CurrentMemoryContext;
+	MtmOwnRights rights;
+	char	   *value;
+
+	mtm_own_rights_begin(&rights);
+	SPI_connect();
 	if (SPI_execute(query, true, 1) != SPI_OK_SELECT)
 		elog(ERROR, "could not execute \"%s\"", query);
-	return SPI_processed > 0;
-}
-
-/* Runs with the privileges and the snapshot of the dump */
-static bool
-database_uses_extension(void)
-{
-	bool		uses;
-
-	SPI_connect();
-	/* everyone can read the list unless privileges were changed */
-	uses = has_rows(uses_query) || has_rows("SELECT FROM mtm.local_tables");
+	value = SPI_processed > 0 ? SPI_getvalue(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, 1) : NULL;
+	if (value != NULL)
+		value = MemoryContextStrdup(caller, value);
 	SPI_finish();
-	return uses;
+	mtm_own_rights_end(&rights);
+	return value;
 }
 
 static void
@@ -115,7 +129,7 @@ mtm_dump_analyzed(const char *text, Query *query)
 	{
 		const Oid	extension = get_extension_oid("multimaster", true);
 
-		hidden = OidIsValid(extension) && !is_own_dump() && !database_uses_extension() ? extension : InvalidOid;
+		hidden = OidIsValid(extension) && !is_own_dump() && ask(uses_query) == NULL ? extension : InvalidOid;
 		if (OidIsValid(hidden))
 			replace(query, psprintf(EXTENSIONS_QUERY(AS_BUILT_IN("x.oid") " AS oid"), hidden));
 	}
@@ -123,6 +137,15 @@ mtm_dump_analyzed(const char *text, Query *query)
 	{
 		replace(query, psprintf(MEMBERS_QUERY(AS_BUILT_IN("refobjid") " AS refobjid"), hidden));
 		hidden = InvalidOid;
+	}
+	/* older minor releases read the catalog instead of the view */
+	else if ((strcmp(text, OBJECT_LABELS_QUERY("pg_catalog.pg_seclabels")) == 0 || strcmp(text, OBJECT_LABELS_QUERY("pg_catalog.pg_seclabel")) == 0) &&
+			 !is_own_dump() && OidIsValid(get_extension_oid("multimaster", true)))
+	{
+		const char *tables = ask(local_tables_query);
+
+		if (tables != NULL)
+			replace(query, psprintf(OBJECT_LABELS_QUERY(WITH_LOCAL_LABELS), tables));
 	}
 	/* a cluster would skip our label, and any other server would reject it */
 	else if (asks_for_labels(text) && !is_own_dump())

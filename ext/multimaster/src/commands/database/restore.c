@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * restore.c
- *		The statements that pg_dump writes for our label, our extension and the read lease.
+ *		The statements that pg_dump writes for our labels, our extension and the read lease.
  *
  * The owner of a further database has asked for none of these, so they must not make a restore fail.
  *
@@ -10,6 +10,8 @@
 #include "postgres.h"
 
 #include "catalog/namespace.h"
+#include "commands/extension.h"
+#include "executor/spi.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 
@@ -26,6 +28,31 @@ sets_our_label(const Node *node)
 
 	return IsA(node, SecLabelStmt) && stmt->objtype == OBJECT_DATABASE &&
 		(stmt->provider != NULL ? strcmp(stmt->provider, MTM_DB_LABEL_PROVIDER) == 0 : stmt->label == NULL);
+}
+
+/* See dump.c */
+static bool
+labels_table_as_local(const Node *node)
+{
+	const SecLabelStmt *stmt = (const SecLabelStmt *) node;
+
+	return IsA(node, SecLabelStmt) && stmt->objtype == OBJECT_TABLE && stmt->provider != NULL && stmt->label != NULL &&
+		strcmp(stmt->provider, MTM_DB_LABEL_PROVIDER) == 0 && strcmp(stmt->label, MTM_LOCAL_TABLE_LABEL) == 0;
+}
+
+/* The label is not stored.  In a database without the extension, every table is local. */
+static void
+make_table_local(const SecLabelStmt *stmt)
+{
+	const Oid	table = RangeVarGetRelid(makeRangeVarFromNameList(castNode(List, stmt->object)), NoLock, false);
+
+	PreventCommandIfReadOnly("SECURITY LABEL");
+	if (!OidIsValid(get_extension_oid("multimaster", true)))
+		return;
+	SPI_connect();
+	if (SPI_execute(psprintf("SELECT mtm.make_table_local('%u')", table), false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not make table %u local", table);
+	SPI_finish();
 }
 
 static bool
@@ -86,6 +113,8 @@ mtm_db_restore_statement(MtmUtility *call)
 
 	if (sets_our_label(stmt))
 		ereport(NOTICE, (errmsg("security labels of provider \"%s\" on databases are maintained by the cluster, skipping", MTM_DB_LABEL_PROVIDER)));
+	else if (labels_table_as_local(stmt))
+		make_table_local((const SecLabelStmt *) stmt);
 	else if (repeats_read_lease(stmt))
 		return true;
 	else if (!mtm_capture_active() || mtm_db_is_home())
