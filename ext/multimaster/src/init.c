@@ -48,6 +48,7 @@
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
 #include "base/type_oids/type_oids.h"
+#include "base/util/server_restart.h"
 #include "admin/verify/verify.h"
 #include "commands/wal/wal.h"
 
@@ -224,6 +225,7 @@ _PG_init(void)
 	prev_shmem_startup = shmem_startup_hook;
 	shmem_startup_hook = startup_memory;
 
+	mtm_server_restart_init();
 	mtm_define_standard_setting();
 	mtm_db_init();
 	mtm_launcher_init();
