@@ -83,6 +83,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_DISCONNECT_IDLE] = {"disconnect-idle", 0, .help = "disconnect the node's clients when they are between transactions"},
 	[OPT_IGNORE_SESSIONS] = {"ignore-sessions", 0, .help = "continue even if the node still has sessions"},
 	[OPT_ALLOW_DOWNTIME] = {"allow-downtime", 0, .help = "continue even if the other nodes cannot take over"},
+	[OPT_PENDING] = {"pending", 0, .help = "restart only the nodes whose changed settings need it"},
+	[OPT_RESTART_COMMAND] = {"restart-command", 0, "COMMAND", .help = "restart a node with this shell command; %h is its host, %p its port, %n its ID"},
 	[OPT_ALLOW_ONLINE] = {"allow-online", 0, .help = "continue even if the server is serving clients"},
 	[OPT_REPLACE_DIRECTORY] = {"replace-directory", 0, .help = "replace the directory even if it seems to belong to another server"},
 	[OPT_DISCARD_LOCAL_ROWS] = {"discard-local-rows", 0, .help = "discard the contents of local and unlogged tables and sequences"},
