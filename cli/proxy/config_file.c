@@ -78,21 +78,8 @@ write_beside(const char *path, const char *text, mode_t mode)
 {
 	const char *temp = text_format("%s" TEMP_SUFFIX, path);
 	int			fd = open(temp, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-	bool		ok = fd >= 0 && fchmod(fd, mode) == 0;
-	size_t		left = strlen(text);
+	bool		ok = fd >= 0 && fchmod(fd, mode) == 0 && dprintf(fd, "%s", text) >= 0 && fsync(fd) == 0;
 
-	for (const char *p = text; ok && left > 0;)
-	{
-		ssize_t		n = write(fd, p, left);
-
-		ok = n > 0 || (n < 0 && errno == EINTR);
-		if (n > 0)
-		{
-			p += n;
-			left -= (size_t) n;
-		}
-	}
-	ok = ok && fsync(fd) == 0;
 	if (!ok)
 		fail(MTM_EXIT_CONFIG, "could not write %s: %s", temp, strerror(errno));
 	if (fd >= 0)

@@ -22,6 +22,7 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 
 #define MAX_ANSWER_BYTES (4 * 1024 * 1024)
 
@@ -103,36 +104,22 @@ send_all(int fd, const char *text, int64_t deadline)
 static const char *
 receive_all(int fd, int64_t deadline)
 {
-	size_t		size = 16384;
-	size_t		len = 0;
-	char	   *text = text_alloc(size);
+	struct text_buffer text = {0};
+	char		chunk[16384];
 
-	for (;;)
+	while (text.len < MAX_ANSWER_BYTES)
 	{
-		ssize_t		n;
+		ssize_t		n = recv(fd, chunk, sizeof(chunk), 0);
 
-		if (len + 1 == size)
-		{
-			char	   *larger;
-
-			if (size >= MAX_ANSWER_BYTES)
-			{
-				errno = EMSGSIZE;
-				return NULL;
-			}
-			larger = text_alloc(size * 2);
-			memcpy(larger, text, len);
-			text = larger;
-			size *= 2;
-		}
-		n = recv(fd, text + len, size - len - 1, 0);
 		if (n == 0)
-			return text;
+			return text.len > 0 ? text.data : "";
 		if (n > 0)
-			len += (size_t) n;
+			text_add(&text, chunk, (size_t) n);
 		else if (errno != EINTR && (errno != EAGAIN || !wait_fd(fd, POLLIN, deadline)))
 			return NULL;
 	}
+	errno = EMSGSIZE;
+	return NULL;
 }
 
 /* ---- HAProxy ---- */
@@ -195,29 +182,20 @@ csv_field(const char **line)
 
 #define MAX_STAT_FIELDS 160
 
-static int
-stat_column(const char *const *names, int n, const char *name)
-{
-	for (int i = 0; i < n; i++)
-		if (strcmp(names[i], name) == 0)
-			return i;
-	return -1;
-}
-
 static const char *
-stat_value(const char *const *fields, int n, int column)
+stat_value(const char *const *names, const char *const *fields, const char *name)
 {
-	return column >= 0 && column < n ? fields[column] : "";
+	for (int i = 0; i < MAX_STAT_FIELDS && names[i] != NULL && fields[i] != NULL; i++)
+		if (strcmp(names[i], name) == 0)
+			return fields[i];
+	return "";
 }
 
-static int
+static void
 split_line(const char *line, const char **fields)
 {
-	int			n = 0;
-
-	while (*line != '\0' && *line != '\n' && n < MAX_STAT_FIELDS)
-		fields[n++] = csv_field(&line);
-	return n;
+	for (int n = 0; n < MAX_STAT_FIELDS; n++)
+		fields[n] = *line != '\0' && *line != '\n' ? csv_field(&line) : NULL;
 }
 
 bool
@@ -225,7 +203,6 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 {
 	const char *answer = haproxy_command(socket_path, "show stat -1 4 -1", timeout_ms, error);
 	const char *names[MAX_STAT_FIELDS];
-	int			nnames;
 	int			first = list->n;
 
 	if (answer == NULL)
@@ -235,13 +212,12 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 		*error = text_format("%s is not an HAProxy admin socket", socket_path);
 		return false;
 	}
-	nnames = split_line(answer + 2, names);
+	split_line(answer + 2, names);
 	for (const char *line = strchr(answer, '\n'); line != NULL && line[1] != '\0' && line[1] != '\n';
 		 line = strchr(line + 1, '\n'))
 	{
 		const char *fields[MAX_STAT_FIELDS];
-		int			n = split_line(line + 1, fields);
-		const char *code = stat_value(fields, n, stat_column(names, nnames, "check_code"));
+		const char *code;
 		struct haproxy_server *server = &list->server[list->n];
 
 		if (list->n == MAX_HAPROXY_SERVERS)
@@ -250,15 +226,16 @@ haproxy_list(const char *socket_path, int timeout_ms, struct haproxy_servers *li
 			return false;
 		}
 		list->n++;
+		split_line(line + 1, fields);
+		code = stat_value(names, fields, "check_code");
 		server->socket_path = socket_path;
-		server->backend = stat_value(fields, n, stat_column(names, nnames, "pxname"));
-		server->name = stat_value(fields, n, stat_column(names, nnames, "svname"));
-		server->status = stat_value(fields, n, stat_column(names, nnames, "status"));
-		server->address = stat_value(fields, n, stat_column(names, nnames, "addr"));
-		server->id = atoi(stat_value(fields, n, stat_column(names, nnames, "sid")));
-		server->sessions = atoi(stat_value(fields, n, stat_column(names, nnames, "scur")));
-		server->check = text_format("%s%s%s", stat_value(fields, n, stat_column(names, nnames, "check_status")),
-									code[0] ? "/" : "", code);
+		server->backend = stat_value(names, fields, "pxname");
+		server->name = stat_value(names, fields, "svname");
+		server->status = stat_value(names, fields, "status");
+		server->address = stat_value(names, fields, "addr");
+		server->id = atoi(stat_value(names, fields, "sid"));
+		server->sessions = atoi(stat_value(names, fields, "scur"));
+		server->check = text_format("%s%s%s", stat_value(names, fields, "check_status"), code[0] ? "/" : "", code);
 		server->http_check = atoi(code) >= 100;
 	}
 	/* a server shows no code unless its last check was answered, but a backend checks all in the same way */
@@ -308,58 +285,28 @@ haproxy_is_writers(const struct haproxy_server *server)
 
 /* ---- PgBouncer ---- */
 
-/* The conninfo with its database, "pgbouncer" if it has none; NULL: not a conninfo */
-static const char *
-console_conninfo(const char *conninfo)
-{
-	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
-	const char *s = "";
-	bool		database = false;
-
-	if (options == NULL)
-		return NULL;
-	for (const PQconninfoOption *o = options; o->keyword != NULL; o++)
-	{
-		if (o->val == NULL)
-			continue;
-		s = text_format("%s %s=%s", s, o->keyword, conninfo_value(o->val));
-		database = database || strcmp(o->keyword, "dbname") == 0;
-	}
-	PQconninfoFree(options);
-	return database ? s : text_format("%s dbname=pgbouncer", s);
-}
-
 PGconn *
 pgbouncer_open(const char *conninfo, int timeout_ms, const char **error)
 {
-	const char *console = console_conninfo(conninfo);
+	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
 
-	if (console == NULL)
+	if (options == NULL)
 	{
 		*error = "not a connection string";
 		return NULL;
 	}
-	return connection_open_bare(console, timeout_ms, error);
+	PQconninfoFree(options);
+	/* a database in the string comes later, and so takes precedence */
+	return connection_open_bare(text_format("dbname=pgbouncer %s", conninfo_omit(conninfo, (const char *[]) {NULL})), timeout_ms, error);
 }
 
 const char *
 pgbouncer_name(const char *conninfo)
 {
-	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
-	const char *host = "localhost";
-	const char *port = "6432";
+	const char *host = conninfo_option(conninfo, "host");
+	const char *port = conninfo_option(conninfo, "port");
 
-	for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-	{
-		if (o->val == NULL)
-			continue;
-		if (strcmp(o->keyword, "host") == 0)
-			host = text_copy(o->val);
-		else if (strcmp(o->keyword, "port") == 0)
-			port = text_copy(o->val);
-	}
-	PQconninfoFree(options);
-	return text_format("%s:%s", host, port);
+	return text_format("%s:%s", host ? host : "localhost", port ? port : "6432");
 }
 
 /* ---- the health endpoint ---- */

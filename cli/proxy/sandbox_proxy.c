@@ -182,10 +182,8 @@ proxy_answers(const struct sandbox *sb, int which, const char **error)
 	if (which == 0)
 		return haproxy_command(sandbox_haproxy_socket(sb), "show info", ANSWER_MS, error) != NULL;
 	conn = pgbouncer_open(sandbox_pgbouncer_conninfo(sb, "pgbouncer"), ANSWER_MS, error);
-	if (conn == NULL)
-		return false;
 	PQfinish(conn);
-	return true;
+	return conn != NULL;
 }
 
 enum mtm_exit

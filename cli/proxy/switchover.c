@@ -73,10 +73,8 @@ print_plan(const struct drain *d, int to, bool move)
 enum mtm_exit
 drain_steps(struct drain *d, int to)
 {
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc = to != 0 ? drain_move_leadership(d, to) : MTM_EXIT_OK;
 
-	if (to != 0)
-		rc = drain_move_leadership(d, to);
 	if (rc == MTM_EXIT_OK)
 		rc = drain_set_service(d, "draining");
 	if (rc == MTM_EXIT_OK)
@@ -112,18 +110,12 @@ run_switchover(const struct invocation *inv)
 	bool		move;
 
 	if (from == NULL)
-	{
-		fail(MTM_EXIT_USAGE, "\"mtm switchover\" needs --from NODE: the node to take out of service");
-		return MTM_EXIT_USAGE;
-	}
+		return fail(MTM_EXIT_USAGE, "\"mtm switchover\" needs --from NODE: the node to take out of service");
 	rc = drain_open(inv, from, &d);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	to = choose_successor(&d, option_text(inv, OPT_TO, NULL));
-	if (to == 0)
-		rc = MTM_EXIT_REFUSED;
-	else
-		rc = drain_check_remaining(&d);
+	rc = to == 0 ? MTM_EXIT_REFUSED : drain_check_remaining(&d);
 	move = d.view.leader != to && (d.view.leader == d.node->id || option_given(inv, OPT_TO));
 	if (rc == MTM_EXIT_OK && option_given(inv, OPT_DRY_RUN))
 		print_plan(&d, to, move);

@@ -18,16 +18,6 @@
 #include "../base/text.h"
 #include "connection.h"
 
-/* Does this line of the block speak of that role? */
-static bool
-is_line_of(const char *line, size_t len, const char *name)
-{
-	const char *quoted = text_format("\"%s\"", name);
-	const char *found = memmem(line, len, quoted, strlen(quoted));
-
-	return found != NULL;
-}
-
 static bool
 is_line(const char *line, size_t len, const char *expected)
 {
@@ -49,6 +39,7 @@ const char *
 hba_text_edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines)
 {
 	const char *end = text_line_end(text);
+	const char *quoted = text_format("\"%s\"", owner);
 	struct text_buffer block = {0};
 	struct text_buffer rest = {0};
 	struct text_buffer all = {0};
@@ -65,7 +56,7 @@ hba_text_edit(const char *text, const struct hba_block *marks, const char *owner
 			inside = false;
 		else if (!inside)
 			text_add(&rest, text, next);
-		else if (!is_line_of(text, len, owner))
+		else if (memmem(text, len, quoted, strlen(quoted)) == NULL)
 			add_line(&block, text, len, end);
 		text += next;
 	}
