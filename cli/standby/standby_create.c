@@ -405,6 +405,7 @@ create_as_owner(void *arg)
 static enum mtm_exit
 make_directory(const char *path, uid_t owner, bool *made)
 {
+	struct debian_server debian;
 	enum mtm_exit rc;
 
 	*made = mkdir(path, 0700) == 0;
@@ -422,6 +423,9 @@ make_directory(const char *path, uid_t owner, bool *made)
 		if (access(text_format("%s/pg_multimaster/node", path), F_OK) == 0)
 			hint("It is a node's data directory. Use \"mtm status\" to check that node, or \"mtm node rebuild\" "
 				 "to replace its data.");
+		else if (!path_exists(text_format("%s/standby.signal", path)) && debian_find(path, &debian))
+			hint("It is Debian's server %1$s/%2$s. If that is the empty one which the package has created, delete it with "
+				 "\"pg_dropcluster --stop %1$s %2$s\". Otherwise choose another --dir and --port.", debian.version, debian.name);
 		else
 			hint("Use \"mtm standby rejoin\" to convert an existing data directory, or \"mtm standby remove\" "
 				 "to remove a standby.");

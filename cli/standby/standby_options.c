@@ -168,8 +168,9 @@ check_port(int port)
 
 	if (failed == 0)
 		return MTM_EXIT_OK;
-	fail(MTM_EXIT_CONFIG, "port %d of this machine cannot be used for the standby: %s", port, strerror(failed));
-	hint("Choose another one with --port.");
+	fail(MTM_EXIT_CONFIG, "port %d of this machine cannot be used for the new server: %s", port, strerror(failed));
+	hint("Choose another one with --port.%s", !path_exists("/usr/bin/pg_lsclusters") ? "" : " If \"pg_lsclusters\" shows that it is taken by the "
+		 "empty server which Debian's package has created, delete that one with \"pg_dropcluster --stop VERSION main\".");
 	return MTM_EXIT_CONFIG;
 }
 

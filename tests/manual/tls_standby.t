@@ -64,7 +64,7 @@ mtm_is('a certificate for another host', 3, qr/for these names: DNS:localhost/, 
 	'--port', $standby_port);
 mtm_is('a Unix socket and TLS', 1, qr/no TLS/, 'standby', 'create', '--from', $local, '--dir', $standby, '--tls',
 	'--ca', "$pki/ca.crt", '--port', $standby_port);
-mtm_is('the primary\'s own port', 2, qr/cannot be used for the standby/, @create[ 0 .. 7 ], '--ca', "$pki/ca.crt");
+mtm_is('the primary\'s own port', 2, qr/cannot be used for the new server/, @create[ 0 .. 7 ], '--ca', "$pki/ca.crt");
 ok(!-e $standby && !-e "$standby.mtm", 'nothing was made');
 is(psql_ok($local, "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'standby%'"), '0', 'nor on the primary');
 
