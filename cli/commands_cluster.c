@@ -124,6 +124,30 @@ const struct command cluster_commands[] = {
 		.run = run_cluster_standardize,
 	},
 	{
+		.name = "restart",
+		.summary = "restart the nodes, one after the other",
+		.description =
+		"Checks that each node would start and that the cluster can spare it. Then\n"
+		"drains each node as \"mtm node drain\" does, restarts it, waits until it is\n"
+		"online, and returns it to service. The writer is the last. A node that you\n"
+		"have drained stays drained, and the referee is not restarted.\n"
+		"\n"
+		"The servers restart themselves and keep their process IDs, so a superuser's\n"
+		"login is enough. Nodes of release 1.7 and earlier need --restart-command.\n"
+		"\n"
+		"The command stops at the first problem, and can be repeated. --timeout\n"
+		"limits each drain (default: 60 s) and each restart (default: 600 s). The\n"
+		"exit code is 4 if a node was left out because it is not online.",
+		.example =
+		"mtm cluster restart --pending -d mydb --haproxy /run/haproxy/admin.sock \\\n"
+		"    --pgbouncer \"host=10.0.0.9 port=6432 user=pgbouncer\"\n"
+		"mtm cluster restart -d mydb \\\n"
+		"    --restart-command \"ssh root@%h systemctl restart postgresql@15-main\"",
+		.options = {OPT_PENDING, OPT_RESTART_COMMAND, DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME,
+			OPT_DRY_RUN, OPT_QUIET, OPT_HELP},
+		.run = run_cluster_restart,
+	},
+	{
 		.name = "uri",
 		.summary = "print a connection string that lists all nodes",
 		.description =

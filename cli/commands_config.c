@@ -13,6 +13,38 @@
 	"With --dir, changes only the stopped node in that directory, without\n" \
 	"validation. Use it for a node that no longer starts."
 
+static const struct command hba_commands[] = {
+	{
+		.name = "show",
+		.summary = "print the cluster's access rules",
+		.description = "The exit code is 4 if a node has other rules or could not be queried.",
+		.example = "mtm config hba show -d mydb > rules.conf",
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_hba_show,
+	},
+	{
+		.name = "set",
+		.summary = "replace the access rules on all nodes",
+		.description =
+		"Validates the rules on all online nodes, then writes and reloads them. Other\n"
+		"nodes get them when they come online. Rules that would lock out a node, a\n"
+		"standby, the automatic backups or this login are refused.",
+		.example = "mtm config hba set rules.conf -d mydb",
+		.arguments = {{"FILE", ARG_WORD, false, false, "the rules, in the format of pg_hba.conf"}},
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_hba_set,
+	},
+	{
+		.name = "reset",
+		.summary = "remove the cluster's access rules from all nodes",
+		.description = "The rest of each node's file is validated like new rules.",
+		.example = "mtm config hba reset -d mydb",
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_hba_set,
+	},
+	{0}
+};
+
 const struct command config_commands[] = {
 	{
 		.name = "show",
@@ -54,6 +86,13 @@ const struct command config_commands[] = {
 		.arguments = {{"NAME", ARG_WORD, false, false, "the setting"}},
 		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_reset,
+	},
+	{
+		.name = "hba",
+		.summary = "manage a block of pg_hba.conf on all nodes",
+		.description = "The block comes before each node's own rules, which are not changed.",
+		.options = {OPT_HELP},
+		.sub = hba_commands,
 	},
 	{0}
 };

@@ -270,7 +270,7 @@ tell_next_steps(const struct plan *p)
 	if (nodes[0] != '\0')
 	{
 		warning("failover slots take effect after a restart of %s", nodes);
-		hint("Restart one node at a time. Existing logical replication slots then become failover slots, unless their role sets multimaster.local_slots.");
+		hint("Use \"mtm cluster restart --pending\". Existing logical replication slots then become failover slots, unless their role sets multimaster.local_slots.");
 	}
 	if (p->sets_policy || p->to_add.n > 0)
 		progress("next: if you use PgBouncer, generate its configuration again with \"mtm proxy config\"");

@@ -45,7 +45,7 @@ settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms)
 		"  WHEN cluster_value IS NOT NULL AND cluster_value IS DISTINCT FROM configured THEN 'overridden' END, local"
 		" FROM (TABLE known UNION ALL SELECT name, setting, setting, cluster_value, applied, false, false FROM mtm.get_config() c"
 		"  LEFT JOIN LATERAL (SELECT setting FROM pg_file_settings WHERE lower(name) = c.name ORDER BY seqno DESC LIMIT 1) f ON true"
-		"  WHERE name NOT IN (SELECT name FROM known)) s,"
+		"  WHERE name <> 'pg_hba' AND name NOT IN (SELECT name FROM known)) s,"
 		" LATERAL (SELECT name ~ '(conninfo|connstring|_command)$|[.].*(password|secret|token|key)$' AS secret) m ORDER BY name COLLATE \"C\"";
 	struct setting **link = &all->first;
 	const char *error;

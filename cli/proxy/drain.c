@@ -38,8 +38,8 @@
 
 /* ---- opening ---- */
 
-static enum mtm_exit
-check_proxies(const struct drain *d)
+enum mtm_exit
+drain_check_proxies(const struct drain *d)
 {
 	for (int i = 0; i < d->nhaproxies; i++)
 	{
@@ -85,23 +85,21 @@ static enum mtm_exit
 take_sandbox_proxies(const struct invocation *inv, struct drain *d)
 {
 	struct sandbox sb;
-	const char **list;
+	const char **own = text_alloc(2 * sizeof(char *));
 	enum mtm_exit rc = sandbox_open(option_text(inv, OPT_SANDBOX, NULL), &sb);
 
 	if (rc != MTM_EXIT_OK || !sb.proxy)
 		return rc;
+	own[0] = sandbox_haproxy_socket(&sb);
+	own[1] = sandbox_pgbouncer_conninfo(&sb, "pgbouncer");
 	if (d->nhaproxies == 0)
 	{
-		list = text_alloc(sizeof(char *));
-		list[0] = sandbox_haproxy_socket(&sb);
-		d->haproxies = list;
+		d->haproxies = &own[0];
 		d->nhaproxies = 1;
 	}
 	if (d->npgbouncers == 0)
 	{
-		list = text_alloc(sizeof(char *));
-		list[0] = sandbox_pgbouncer_conninfo(&sb, "pgbouncer");
-		d->pgbouncers = list;
+		d->pgbouncers = &own[1];
 		d->npgbouncers = 1;
 	}
 	return MTM_EXIT_OK;
@@ -134,8 +132,8 @@ drain_open(const struct invocation *inv, const char *node, struct drain *d)
 		return rc;
 	unreplicated_warn(d->view.conn, text_format("node %d", d->view.my_id), NULL,
 					  "Their clients will not find the same data on another node.");
-	d->node = cluster_node_named(&d->view, node);
-	rc = d->node == NULL ? MTM_EXIT_USAGE : check_proxies(d);
+	if (node != NULL)
+		rc = (d->node = cluster_node_named(&d->view, node)) == NULL ? MTM_EXIT_USAGE : drain_check_proxies(d);
 	if (rc != MTM_EXIT_OK)
 		cluster_close(&d->view);
 	process_catch_signals();
@@ -222,7 +220,7 @@ node_command(struct drain *d, const struct cluster_node *node, const char *sql, 
 	result = connection_query(conn, sql, nparams, params, timeout_ms);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
 		*answer = text_copy(PQgetvalue(result, 0, 0));
-	else
+	else if (PQresultStatus(result) != PGRES_COMMAND_OK && (PQresultStatus(result) != PGRES_TUPLES_OK || PQnfields(result) > 0))
 	{
 		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 
@@ -233,6 +231,12 @@ node_command(struct drain *d, const struct cluster_node *node, const char *sql, 
 	PQclear(result);
 	PQfinish(conn);
 	return rc;
+}
+
+enum mtm_exit
+drain_ask(struct drain *d, const char *sql, const char **answer)
+{
+	return node_command(d, d->node, sql, 0, NULL, d->timeout_s * 1000, answer);
 }
 
 enum mtm_exit
@@ -260,8 +264,14 @@ drain_set_service(struct drain *d, const char *state)
 {
 	const char *params[] = {state};
 	const char *before;
-	enum mtm_exit rc = node_command(d, d->node, "SELECT mtm.set_service($1)", 1, params, d->view.timeout_ms, &before);
+	enum mtm_exit rc;
 
+	/* One statement, so that the server completes it even if we are killed.  It works with every release. */
+	if (d->label != NULL)
+		rc = drain_ask(d, text_format("DO $$BEGIN PERFORM mtm.set_service('%s');"
+									  " COPY (SELECT '%s') TO PROGRAM 'cat >> " SERVICE_FILE " && sync " SERVICE_FILE "'; END$$", state, d->label), &before);
+	else
+		rc = node_command(d, d->node, "SELECT mtm.set_service($1)", 1, params, d->view.timeout_ms, &before);
 	if (rc == MTM_EXIT_OK)
 		progress("node %d: %s%s", d->node->id, state, strcmp(before, state) == 0 ? " already" : "");
 	return rc;

@@ -20,6 +20,8 @@
 #include "../server/cluster_view.h"
 #include "proxies.h"
 
+#define SERVICE_FILE "pg_multimaster/service"
+
 struct drain
 {
 	struct cluster_view view;
@@ -34,18 +36,22 @@ struct drain
 	bool		disconnect_idle;
 	bool		ignore_sessions;
 	bool		allow_downtime;
+	const char *label;			/* if set, a line for SERVICE_FILE, which lasts until anybody sets the state again */
 };
 
 /* Just the proxies of the options or the sandbox, unchecked */
 extern enum mtm_exit drain_proxies_of(const struct invocation *inv, struct drain *d);
 /*
  * Opens the cluster and takes the proxies from the options or the sandbox;
- * checks that all of them answer.  Errors are printed.
+ * checks that all of them answer, unless node is NULL.  Errors are printed.
  */
 extern enum mtm_exit drain_open(const struct invocation *inv, const char *node, struct drain *d);
 extern void drain_close(struct drain *d);
 
 /* The steps.  Each prints its errors. */
+extern enum mtm_exit drain_check_proxies(const struct drain *d);
+/* A query for one value on the node */
+extern enum mtm_exit drain_ask(struct drain *d, const char *sql, const char **answer);
 extern enum mtm_exit drain_move_leadership(struct drain *d, int to);
 extern enum mtm_exit drain_set_service(struct drain *d, const char *state);
 /* Until no HAProxy gives the node new connections */

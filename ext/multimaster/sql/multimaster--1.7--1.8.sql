@@ -86,6 +86,98 @@ GRANT SELECT ON mtm.analyze_queue TO pg_monitor;
 CREATE FUNCTION mtm.apply_analyze(requests json) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_apply_analyze' LANGUAGE C VOLATILE STRICT;
 
+-- ---- access rules and restarts ----
+
+CREATE FUNCTION mtm.set_hba(rules bytea) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_set_hba' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.set_hba IS 'replace the shared block of pg_hba.conf on all nodes; NULL removes it';
+
+CREATE FUNCTION mtm.check_hba(rules bytea, caller json) RETURNS int8
+AS 'MODULE_PATHNAME', 'mtm_check_hba' LANGUAGE C VOLATILE;
+
+-- Names a login that might stop working if the new rows of pg_hba_file_rules replaced the old ones, or returns NULL.
+--
+-- Trying the rules would not do: a node that is down cannot try, and a crash would leave them in force.  Nor can a session call
+-- PostgreSQL's matching code, whose memory is freed after authentication.
+--
+-- We do not know a client's credentials.  A login is therefore safe only if it needs none, or those that it needs today.
+-- A rule with a host name, "samehost" or "samenet" may or may not match, and the login must be safe either way.
+--
+-- In a login, a null address is the Unix socket, and 0.0.0.0/0 an unknown one.  A null database is each replicated one,
+-- and an empty one is physical replication.  The sessions of nodes and standbys count too.
+CREATE FUNCTION mtm.hba_lockout(old_rules json, new_rules json, needed json, own_session bool) RETURNS text
+LANGUAGE sql VOLATILE STRICT SET search_path = pg_catalog, pg_temp AS $$
+WITH RECURSIVE seen AS (
+	SELECT CASE WHEN datname IS NULL THEN 'a standby' WHEN application_name LIKE 'multimaster%' THEN 'a node' ELSE 'this session' END,
+		usename::text, coalesce(datname::text, ''), client_addr, ssl, encrypted
+	FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) JOIN pg_stat_gssapi USING (pid) JOIN pg_roles r ON r.oid = usesysid
+	WHERE backend_type = 'walsender' AND datname IS NULL OR pid = pg_backend_pid() AND own_session
+		OR application_name LIKE 'multimaster%' AND (rolsuper OR rolreplication)
+), logins AS (
+	SELECT row_number() OVER () AS id, who, role, coalesce(db, datname) AS db, addr, tls, gss, live
+	FROM (SELECT *, false AS live FROM json_to_recordset(needed) l (who text, role text, db text, addr inet, tls bool, gss bool)
+		UNION ALL SELECT DISTINCT *, true FROM seen) l
+	LEFT JOIN pg_database d ON db IS NULL AND datallowconn AND mtm.database_id(d.oid) IS NOT NULL
+), groups AS (
+	-- not pg_has_role(), which is always true for a superuser
+	SELECT id, oid FROM logins JOIN pg_roles ON rolname = role
+	UNION SELECT id, roleid FROM groups g JOIN pg_auth_members ON member = g.oid
+), rules AS (
+	SELECT new, r.* FROM (VALUES (false, old_rules), (true, new_rules)) f (new, list), json_to_recordset(list)
+		r (ordinality int, type text, database text[], user_name text[], address text, netmask inet, auth_method text, options text[])
+), matches AS (
+	SELECT id, new, ordinality AS place, auth_method AS method, coalesce(options, '{}') AS options, concat(address, '/', netmask) AS address,
+		CASE WHEN addr IS NULL OR address = 'all' THEN true
+			WHEN netmask IS NULL OR masklen(addr) = 0 THEN NULL
+			WHEN family(addr) <> family(netmask) THEN false
+			ELSE addr & netmask = address::inet & netmask END AS certain
+	FROM logins l, rules, LATERAL (SELECT array(SELECT '+' || pg_get_userbyid(oid) FROM groups WHERE id = l.id) AS member_of,
+		current_setting('server_version_num')::int >= 160000 AS has_regex) g
+	WHERE (type = 'local') = (addr IS NULL)
+		AND type <> CASE WHEN tls THEN 'hostnossl' ELSE 'hostssl' END
+		AND type <> CASE WHEN gss THEN 'hostnogssenc' ELSE 'hostgssenc' END
+		AND EXISTS (SELECT FROM unnest(user_name) u
+			WHERE CASE WHEN has_regex AND u LIKE '/%' THEN role ~ substr(u, 2) ELSE u IN ('all', role) OR u = ANY (member_of) END)
+		AND EXISTS (SELECT FROM unnest(database) d
+			WHERE CASE WHEN db = '' OR d = 'replication' THEN db = '' AND d = 'replication'
+				WHEN d = 'sameuser' THEN db = role
+				WHEN d IN ('samerole', 'samegroup') THEN '+' || db = ANY (member_of)
+				WHEN has_regex AND d LIKE '/%' THEN db ~ substr(d, 2)
+				ELSE d IN ('all', db) END)
+	UNION ALL SELECT id, new, 2147483647, 'reject', '{}', NULL, true FROM logins, unnest('{f,t}'::bool[]) new
+), deciding AS (
+	-- The rules up to the first certain one.  One of them decides if the addresses in "passed" do not match.
+	SELECT *, certain IS TRUE AND passed = '{}' AS sure
+	FROM (SELECT *, min(place) FILTER (WHERE certain) OVER login AS last,
+			coalesce(array_agg(address) OVER (login ORDER BY place ROWS UNBOUNDED PRECEDING EXCLUDE CURRENT ROW), '{}') AS passed
+		FROM matches WHERE certain IS NOT FALSE WINDOW login AS (PARTITION BY id, new)) m
+	WHERE place = last OR place < last AND address <> ALL (passed)
+)
+SELECT format('the change %s lock out %s: role "%s" would %s for %s from %s; begin the rules with one that %skeeps its present method',
+	CASE WHEN sure THEN 'would' ELSE 'might' END, who, role,
+	CASE method WHEN 'reject' THEN 'be rejected' ELSE format('need other credentials (%s)', method) END,
+	CASE db WHEN '' THEN 'replication' ELSE format('database "%s"', db) END,
+	CASE WHEN addr IS NULL THEN 'the Unix socket' WHEN masklen(addr) = 0 THEN 'a host whose name does not resolve' ELSE host(addr) END,
+	CASE WHEN NOT sure THEN 'has a numeric address or "all", and ' END)
+FROM deciding n JOIN logins USING (id)
+WHERE new AND (method, options) <> ('trust', '{}')
+	-- An edit that was not reloaded yet must not excuse the rejection of a login that is in use.
+	AND (live AND sure AND method = 'reject' OR EXISTS (
+		SELECT FROM deciding o
+		WHERE o.id = n.id AND NOT o.new AND o.method <> 'reject' AND (o.method, o.options) <> (n.method, n.options)
+			AND (o.certain OR o.address <> ALL (n.passed)) AND (n.certain OR n.address <> ALL (o.passed))
+			AND NOT (ARRAY[o.method, n.method] <@ '{password,md5,scram-sha-256}' AND n.options <@ o.options
+				AND (n.method <> 'scram-sha-256' OR role IN (SELECT rolname FROM pg_authid WHERE rolpassword LIKE 'SCRAM-%')))))
+ORDER BY id, place LIMIT 1
+$$;
+REVOKE ALL ON FUNCTION mtm.hba_lockout FROM PUBLIC;
+
+CREATE FUNCTION mtm.restart_obstacle(in_place bool) RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_restart_obstacle' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.restart_node() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_restart_node' LANGUAGE C VOLATILE;
+
 -- ---- the sessions of all nodes ----
 
 CREATE FUNCTION mtm.node_sessions(role name, action text, pid int) RETURNS json

@@ -42,8 +42,15 @@ mkdir $work or die $!;
 
 # --- each one, asked to work with a server that is not there, or does not let it in ------
 
+my $shared = "$work/rules.conf";
+open my $rules_file, '>', $shared or die "$shared: $!";
+print $rules_file "host all nobody all reject\n";
+close $rules_file;
+
+sub nodes_with_rules { return scalar grep { $c->query($_, "SELECT count(*) FROM pg_hba_file_rules WHERE user_name = '{nobody}'") } $c->nodes; }
+
 my %reads = map { $_ => 1 } 'help', 'status', 'nodes', 'cluster uri', 'proxy check', 'sandbox status', 'sandbox uri',
-	'standby verify', 'config show', 'cert list', 'completion';
+	'standby verify', 'config show', 'config hba show', 'cert list', 'completion';
 my @commands = split /\n/, mtm_ok('the list of commands', 'help', '--list');
 my %usage = map { $_ => mtm_ok("help of $_", 'help', split / /) } @commands;
 @commands = grep { $usage{$_} !~ /^Commands:/m } @commands;
@@ -53,7 +60,7 @@ sub line_for
 {
 	my ($command, $server) = @_;
 	my ($usage) = $usage{$command} =~ /^Usage: mtm \Q$command\E(.*?)\n\n/ms;
-	my %argument = ('NODE' => 2, 'NAME=CONNINFO...' => "a=$server", 'DIR' => $new, 'NAME' => 'x', 'NAME=VALUE' => 'x=1');
+	my %argument = ('NODE' => 2, 'NAME=CONNINFO...' => "a=$server", 'DIR' => $new, 'NAME' => 'x', 'FILE' => $shared, 'NAME=VALUE' => 'x=1');
 	my $copies = $usage =~ /--dir DIR/ && $command !~ /^config /;	# there, --dir replaces the server
 	my @line = split / /, $command;
 
@@ -233,6 +240,11 @@ my %changes = (
 	'config set' => { line => [ 'work_mem=9MB', @sandbox ], before => sub { $c->mtm(qw(config reset work_mem)) },
 		holds => sub { $c->query(3, 'SHOW work_mem') eq '9MB' }, after => sub { $c->mtm(qw(config reset work_mem)) } },
 	'config reset' => { line => [ 'work_mem', @sandbox ], before => sub { $c->mtm(qw(config set work_mem=9MB)) }, holds => \&nothing_left },
+	'config hba set' => { quick => 1, line => [ $shared, @sandbox ], before => sub { $c->mtm(qw(config hba reset)) },
+		holds => sub { nodes_with_rules() == 3 }, after => sub { $c->mtm(qw(config hba reset)) } },
+	'config hba reset' => { line => [@sandbox], before => sub { $c->mtm(qw(config hba set), $shared) }, holds => sub { nodes_with_rules() == 0 } },
+	'cluster restart' => { line => [ @sandbox, '--check-interval', 1 ],
+		holds => sub { !grep { $c->query($_, 'SELECT status, service FROM mtm.status()') ne 'online|active' } $c->nodes } },
 	'cluster repair' => { line => [ '-d', $c->uri(1), '--yes' ], before => \&lose_row, holds => \&has_row },
 	'node resume' => { line => [ 2, @sandbox ], before => \&stop_applier, holds => \&has_row,
 		after => sub { $c->query(2, 'SELECT mtm.acknowledge_differences()') } },

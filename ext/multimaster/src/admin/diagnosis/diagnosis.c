@@ -231,10 +231,14 @@ diagnose_changed_settings(Findings *f)
 	for (int i = 0; i < n; i++)
 		if ((all[i]->status & GUC_PENDING_RESTART) != 0 && all[i]->source < PGC_S_ARGV)
 			mtm_problem(f, "restart_pending", MTM_NOTICE, f->my_id, "Node %d has changed settings that need a restart.", f->my_id)->remedy =
-				psprintf("Restart one node at a time. To list the settings: mtm config show%s", f->target);
+				psprintf("Use \"mtm cluster restart --pending\". To list the settings: mtm config show%s", f->target);
+	if (mtm_config_hba_differs())
+		mtm_problem(f, "access_rules_differ", MTM_RISK, f->my_id, "The access rules in pg_hba.conf of node %d differ from the cluster's.", f->my_id)->remedy =
+			"Set them again with \"mtm config hba set\", which undoes an edit of the block or names the obstacle.";
 	foreach(lc, mtm_config_rejected())
-		mtm_problem(f, "setting_rejected", MTM_RISK, f->my_id, "Node %d could not apply the cluster's setting of %s.",
-					f->my_id, (char *) lfirst(lc))->remedy = "Fix the cause, which is in that node's server log, or change the setting with \"mtm config\".";
+		if (strcmp(lfirst(lc), MTM_HBA_SETTING) != 0)
+			mtm_problem(f, "setting_rejected", MTM_RISK, f->my_id, "Node %d could not apply the cluster's setting of %s.",
+						f->my_id, (char *) lfirst(lc))->remedy = "Fix the cause, which is in that node's server log, or change the setting with \"mtm config\".";
 }
 
 static void

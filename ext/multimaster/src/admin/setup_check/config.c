@@ -26,12 +26,15 @@
 #include "utils/timestamp.h"
 
 #include "base/peer/peer.h"
+#include "base/util/server_restart.h"
 #include "base/util/util.h"
 #include "config.h"
 #include "match_private.h"
 
 #define CONFIG_FILE		MTM_DIRECTORY "/settings"
 #define FILE_HEADER		"version = 1\n"
+#define OWN_LOGIN		"SELECT json_build_object('who', 'this session', 'role', usename, 'addr', client_addr, 'tls', ssl, 'gss', encrypted)" \
+	" FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) JOIN pg_stat_gssapi USING (pid) WHERE pid = pg_backend_pid()"
 #define TIMEOUT_S		30
 #define STAMP_STEP		(MTM_MAX_NODES + 1)
 
@@ -39,6 +42,10 @@ PG_FUNCTION_INFO_V1(mtm_set_config);
 PG_FUNCTION_INFO_V1(mtm_check_config);
 PG_FUNCTION_INFO_V1(mtm_merge_config);
 PG_FUNCTION_INFO_V1(mtm_get_config);
+PG_FUNCTION_INFO_V1(mtm_set_hba);
+PG_FUNCTION_INFO_V1(mtm_check_hba);
+PG_FUNCTION_INFO_V1(mtm_restart_obstacle);
+PG_FUNCTION_INFO_V1(mtm_restart_node);
 
 typedef struct Change
 {
@@ -117,14 +124,22 @@ find_change(List *changes, const char *name)
 	return NULL;
 }
 
-/* Returns the stamp that a new change must exceed */
+static bool
+is_hba(const char *name)
+{
+	return strcmp(name, MTM_HBA_SETTING) == 0;
+}
+
+/* Returns the stamp that a new change must exceed.  "caller" is a login that access rules must not lock out. */
 static int64
-check_change(const char *name, const char *value)
+check_change(const char *name, const char *value, const char *caller)
 {
 	const Change *known = find_change(load_changes(), name);
 
+	if (is_hba(name))
+		mtm_hba_check(value, caller);
 	/* It must be possible to withdraw a setting that has ceased to exist, as after an upgrade. */
-	if (value != NULL || known == NULL || mtm_match_value("SELECT 1 FROM pg_settings WHERE lower(name) = $1", name) != NULL)
+	else if (value != NULL || known == NULL || mtm_match_value("SELECT 1 FROM pg_settings WHERE lower(name) = $1", name) != NULL)
 		mtm_config_validate(name, value);
 	return known ? known->stamp : 0;
 }
@@ -137,6 +152,11 @@ apply_change(void *arg)
 	VariableSetStmt set = {.type = T_VariableSetStmt,.kind = VAR_RESET,.name = change->name};
 	AlterSystemStmt stmt = {.type = T_AlterSystemStmt,.setstmt = &set};
 
+	if (is_hba(change->name))
+	{
+		mtm_hba_apply(change->value);
+		return;
+	}
 	if (change->value != NULL)
 	{
 		/* The text of a number is taken as it is, whereas a string would become a single item of a list. */
@@ -148,7 +168,7 @@ apply_change(void *arg)
 		return;
 
 	/* this node may have been down when the others checked it */
-	(void) check_change(change->name, change->value);
+	(void) check_change(change->name, change->value, NULL);
 	AlterSystemSetConfigFile(&stmt);
 	(void) kill(PostmasterPid, SIGHUP);
 }
@@ -207,6 +227,14 @@ mtm_config_rejected(void)
 	return names;
 }
 
+bool
+mtm_config_hba_differs(void)
+{
+	const Change *change = find_change(load_changes(), MTM_HBA_SETTING);
+
+	return change != NULL && !mtm_hba_has(change->value);
+}
+
 static bool
 is_recipient(int id)
 {
@@ -259,26 +287,31 @@ requested_change(FunctionCallInfo fcinfo)
 	const char *name = PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0));
 
 	check_caller();
+	if (pg_strcasecmp(name, MTM_HBA_SETTING) == 0)
+		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("\"%s\" is not a parameter", name), errhint("Use \"mtm config hba\".")));
 	return (Change) {.name = asc_tolower(name, strlen(name)),.value = PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))};
 }
 
-Datum
-mtm_set_config(PG_FUNCTION_ARGS)
+/* C1: asks all online nodes, and then stores the change and sends it to them */
+static void
+make_change(Change change)
 {
-	Change		change = requested_change(fcinfo);
-	const char *params[] = {change.name, change.value};
+	const bool	hba = is_hba(change.name);
+	const char *caller = hba ? mtm_match_value(OWN_LOGIN, NULL) : NULL;
+	const char *check = hba ? "SELECT mtm.check_hba(pg_catalog.decode($2, 'hex'), $1)" : "SELECT mtm.check_config($1, $2)";
+	const char *params[] = {hba ? caller : change.name, change.value};
 	int64		latest;
 
 	if (IsTransactionBlock())
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
-				 errmsg("mtm.set_config() cannot run inside a transaction block")));
+				 errmsg("%s cannot run inside a transaction block", hba ? "mtm.set_hba()" : "mtm.set_config()")));
 	if (!mtm_serves())
 		ereport(ERROR,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("cannot change the cluster's settings on a node that is not online"),
 				 errhint("Connect to another node, or use ALTER SYSTEM for this one.")));
-	latest = check_change(change.name, change.value);
+	latest = check_change(change.name, change.value, caller);
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
 		MtmRemote  *remote;
@@ -294,7 +327,7 @@ mtm_set_config(PG_FUNCTION_ARGS)
 			ereport(ERROR,
 					(errcode(ERRCODE_CONNECTION_FAILURE),
 					 errmsg("could not connect to node %d to check the value: %s", id, error)));
-		stamp = pg_strtoint64(mtm_remote_ask(remote, psprintf("node %d", id), "SELECT mtm.check_config($1, $2)", 2, params));
+		stamp = pg_strtoint64(mtm_remote_ask(remote, psprintf("node %d", id), check, 2, params));
 		latest = Max(latest, stamp);
 		mtm_remote_close(remote);
 	}
@@ -304,6 +337,14 @@ mtm_set_config(PG_FUNCTION_ARGS)
 	change.stamp = latest * STAMP_STEP + mtm_my_id();
 	merge_changes(list_make1(&change));
 	(void) mtm_config_spread();
+}
+
+Datum
+mtm_set_config(PG_FUNCTION_ARGS)
+{
+	const Change change = requested_change(fcinfo);
+
+	make_change(change);
 	if (change.value != NULL && (GetConfigOptionFlags(change.name, true) & GUC_CUSTOM_PLACEHOLDER))
 		ereport(WARNING, (errmsg("no loaded library defines parameter \"%s\", so its name and value were not checked", change.name)));
 	PG_RETURN_VOID();
@@ -314,7 +355,7 @@ mtm_check_config(PG_FUNCTION_ARGS)
 {
 	Change		change = requested_change(fcinfo);
 
-	PG_RETURN_INT64(check_change(change.name, change.value));
+	PG_RETURN_INT64(check_change(change.name, change.value, NULL));
 }
 
 Datum
@@ -340,8 +381,48 @@ mtm_get_config(PG_FUNCTION_ARGS)
 		mtm_row_text(&row, "name", change->name);
 		if (change->value != NULL)
 			mtm_row_text(&row, "cluster_value", change->value);
-		mtm_row_bool(&row, "applied", change->applied_by == mtm_my_id());
+		mtm_row_bool(&row, "applied", is_hba(change->name) ? mtm_hba_has(change->value) : change->applied_by == mtm_my_id());
 		mtm_rows_add(&row);
 	}
 	return (Datum) 0;
+}
+
+static char *
+requested_rules(FunctionCallInfo fcinfo)
+{
+	check_caller();
+	return PG_ARGISNULL(0) ? NULL : TextDatumGetCString(DirectFunctionCall2(binary_encode, PG_GETARG_DATUM(0), CStringGetTextDatum("hex")));
+}
+
+Datum
+mtm_set_hba(PG_FUNCTION_ARGS)
+{
+	make_change((Change) {.name = MTM_HBA_SETTING,.value = requested_rules(fcinfo)});
+	PG_RETURN_VOID();
+}
+
+Datum
+mtm_check_hba(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INT64(check_change(MTM_HBA_SETTING, requested_rules(fcinfo), PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))));
+}
+
+/* restart_obstacle(in_place bool) completes "this node would", or returns an empty string */
+Datum
+mtm_restart_obstacle(PG_FUNCTION_ARGS)
+{
+	const char *obstacle;
+
+	check_caller();
+	obstacle = PG_GETARG_BOOL(0) ? mtm_server_restart_obstacle() : NULL;
+	obstacle = obstacle ? psprintf("not be able to restart itself, because %s; use --restart-command", obstacle) : mtm_config_start_obstacle();
+	PG_RETURN_TEXT_P(cstring_to_text(obstacle ? obstacle : ""));
+}
+
+Datum
+mtm_restart_node(PG_FUNCTION_ARGS)
+{
+	check_caller();
+	mtm_server_restart();
+	PG_RETURN_VOID();
 }

@@ -18,6 +18,8 @@
 extern bool mtm_config_spread(void);
 /* Raises an error unless this server can run with the value.  NULL stands for a reset. */
 extern void mtm_config_validate(const char *name, const char *value);
+/* Completes "this node would" with what is wrong with its next start, or returns NULL */
+extern const char *mtm_config_start_obstacle(void);
 /* In the postmaster, after its own checks.  If this is a trial start, tells mtm_config_validate() the resulting settings. */
 extern void mtm_config_report_trial(void);
 

@@ -291,6 +291,12 @@ find_obstacle(const char *const *params)
 	return worker_obstacle(&trial);
 }
 
+const char *
+mtm_config_start_obstacle(void)
+{
+	return find_obstacle((const char *[N_FUTURE_PARAMS]) {"", "", "false", "ssl_cert_file"});
+}
+
 /* An obstacle that exists without the change does not count.  Otherwise neither of two bad values could be corrected. */
 static void
 check_next_start(const char *name, const char *value)

@@ -116,6 +116,12 @@ extern void mtm_collations_transaction(XactEvent event);
 
 /* config.c: the names of the cluster's settings that this node could not apply */
 extern List *mtm_config_rejected(void);
+
+/* The access rules are stored as a setting of this name.  Release 1.7 passes it on, but rejects it, because it has no dot. */
+#define MTM_HBA_SETTING "pg_hba"
+
+/* Does this server's pg_hba.conf lack the cluster's access rules, or have others in their place? */
+extern bool mtm_config_hba_differs(void);
 /* config_validate.c: the max_worker_processes below which the status reports an error, and a change is refused */
 extern int	mtm_min_worker_processes(void);
 

@@ -22,6 +22,15 @@ extern char *mtm_match_value(const char *query, const char *param);
 /* The same for a column of OIDs */
 extern List *mtm_match_oids(const char *query);
 
+/* ---- hba_block.c: "rules" are the cluster's access rules in hexadecimal, or NULL for none ---- */
+
+/* Raises an error if the rules are invalid here, or might lock out a needed login or the caller, which can be NULL */
+extern void mtm_hba_check(const char *rules, const char *caller);
+/* Checks the rules, writes them to pg_hba.conf, and reloads it */
+extern void mtm_hba_apply(const char *rules);
+/* Is that exactly the block in pg_hba.conf? */
+extern bool mtm_hba_has(const char *rules);
+
 /* ---- profile.c ---- */
 
 /* Prepares a session for reading its profile */

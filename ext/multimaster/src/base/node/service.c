@@ -9,7 +9,8 @@
  * that a crash does not undo.
  *
  * The file names the node, because a copy of a data directory is not the node
- * that was taken out of service.
+ * that was taken out of service.  "mtm cluster restart" appends a line to it,
+ * and relies on mtm.set_service() to remove that line.
  *
  *-------------------------------------------------------------------------
  */

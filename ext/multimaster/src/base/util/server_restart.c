@@ -101,16 +101,6 @@ handle_shutdown(int signo, siginfo_t *info, void *context)
 	stock_handlers[signo] (signo);
 }
 
-static char **
-as_array(List *strings)
-{
-	char	  **array = palloc0((list_length(strings) + 1) * sizeof(char *));
-
-	for (int i = 0; i < list_length(strings); i++)
-		array[i] = list_nth(strings, i);
-	return array;
-}
-
 static void
 start_again(int code, Datum arg)
 {
@@ -129,7 +119,8 @@ start_again(int code, Datum arg)
 		if (!inherited[fd])
 			(void) fcntl(fd, F_SETFD, FD_CLOEXEC);
 	linitial(arguments) = my_exec_path;
-	execve(my_exec_path, as_array(arguments), as_array(environment));
+	StaticAssertStmt(sizeof(ListCell) == sizeof(char *), "the cells of a list must form an array of pointers");
+	execve(my_exec_path, (char **) list_head(lappend(arguments, NULL)), (char **) list_head(lappend(environment, NULL)));
 	ereport(FATAL, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", my_exec_path)));
 }
 

@@ -1,0 +1,266 @@
+/*-------------------------------------------------------------------------
+ *
+ * hba_block.c
+ *		Keeps the cluster's access rules in a marked block of this server's pg_hba.conf.
+ *
+ * The first matching rule decides, so a new block goes before the administrator's own lines, but after those that
+ * mtm has added for nodes and standbys.  The file is treated as bytes, and the rules are passed around in
+ * hexadecimal, because neither has a known encoding.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include <fnmatch.h>
+#include <pwd.h>
+#include <signal.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "miscadmin.h"
+#include "postmaster/postmaster.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/json.h"
+
+#include "base/peer/peer.h"
+#include "match_private.h"
+
+#define PARSED_RULES "SELECT coalesce(json_agg(r), '[]') FROM pg_hba_file_rules() WITH ORDINALITY r WHERE type IS NOT NULL"
+#define BLOCK_BEGIN	"# BEGIN mtm config"
+#define BLOCK_END	"# END mtm config"
+
+typedef struct Edit
+{
+	const char *problem;		/* why the file cannot be edited, or NULL */
+	const char *old;
+	const char *new;
+	int			offset;			/* the number of lines before the first rule */
+	int			n_lines;		/* of the rules */
+} Edit;
+
+static void
+refuse(const char *cause)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("cannot change the access rules of node %d: %s", mtm_my_id(), cause)));
+}
+
+/* Returns the first line without its end, and moves on to the next */
+static char *
+take_line(const char **text)
+{
+	const char *line = *text;
+	const size_t len = strcspn(line, "\n");
+
+	*text += len + (line[len] == '\n');
+	return pnstrdup(line, len - (len > 0 && line[len - 1] == '\r'));
+}
+
+static void
+append_block(StringInfo out, Edit *edit, const char *hex)
+{
+	const char *eol = strstr(edit->old, "\r\n") != NULL ? "\r\n" : "\n";
+	char	   *rules = palloc0(strlen(hex) / 2 + 1);
+	const size_t len = hex_decode(hex, strlen(hex), rules);
+
+	if (len != strlen(rules))
+		edit->problem = "the rules contain a zero byte";
+	if (out->len > 0 && out->data[out->len - 1] != '\n')
+		appendStringInfoString(out, eol);
+	appendStringInfo(out, BLOCK_BEGIN " (change these rules with \"mtm config hba set\")%s", eol);
+	for (int i = 0; i < out->len; i++)
+		edit->offset += out->data[i] == '\n';
+	for (const char *rest = rules; *rest != '\0'; edit->n_lines++)
+	{
+		const char *line = take_line(&rest);
+
+		if (fnmatch("# BEGIN mtm *", line, 0) == 0 || fnmatch("# END mtm *", line, 0) == 0)
+			edit->problem = psprintf("line %d of the rules marks a block of mtm; leave out such blocks", edit->n_lines + 1);
+		/* pg_hba_file_rules drops the quotes, so the check of the logins would take it for the keyword */
+		if (strstr(pnstrdup(line, strcspn(line, "#")), "\"all\"") != NULL)
+			edit->problem = psprintf("line %d of the rules has \"all\" in quotes, where it is not a keyword", edit->n_lines + 1);
+		appendStringInfo(out, "%s%s", line, eol);
+	}
+	appendStringInfo(out, BLOCK_END "%s", eol);
+}
+
+static Edit
+edit_file(const char *rules)
+{
+	Edit		edit = {.old = access(HbaFileName, R_OK) == 0 ? mtm_read_text_file(HbaFileName) : NULL};
+	const char *from = edit.old;	/* the part that is replaced */
+	const char *to = edit.old;
+	int			begins = 0;
+	int			ends = 0;
+	StringInfoData out;
+
+	if (edit.old == NULL)
+		return (Edit) {.problem = psprintf("could not read file \"%s\": %m", HbaFileName)};
+	for (const char *rest = edit.old; *rest != '\0';)
+	{
+		const char *start = rest;
+		const char *line = take_line(&rest);
+
+		if (fnmatch(BLOCK_BEGIN "*", line, 0) == 0 && begins++ == 0)
+			from = start;
+		else if (fnmatch(BLOCK_END "*", line, 0) == 0 && ends++ == 0)
+			to = rest;
+		else if (begins + ends == 0 && (fnmatch("# END mtm *", line, 0) == 0 || fnmatch("local * map=mtm_standby", line, 0) == 0))
+			from = to = rest;
+	}
+	if (begins != ends || begins > 1 || (begins == 1 && to <= from))
+		return (Edit) {.problem = psprintf("file \"%s\" must have one line \"" BLOCK_BEGIN "\" and then one \"" BLOCK_END "\", or neither", HbaFileName)};
+	initStringInfo(&out);
+	appendBinaryStringInfo(&out, edit.old, (int) (from - edit.old));
+	if (rules != NULL)
+		append_block(&out, &edit, rules);
+	appendStringInfoString(&out, to);
+	edit.new = out.data;
+	return edit;
+}
+
+/* The file behind any symbolic links */
+static char *
+writable_file(void)
+{
+	char		path[PATH_MAX];
+
+	if (realpath(HbaFileName, path) == NULL || access(path, W_OK) != 0 || access(pnstrdup(path, strrchr(path, '/') - path + 1), W_OK) != 0)
+		refuse(psprintf("could not write file \"%s\" or its directory: %m", HbaFileName));
+	return pstrdup(path);
+}
+
+/* Lets PostgreSQL parse a copy.  It lies beside the real file, because the names of included files are relative. */
+static const char *
+parse_new_file(const Edit *edit)
+{
+	char	   *real = HbaFileName;
+	char	   *copy = psprintf("%s.mtm%d", real, MyProcPid);
+	const char *volatile parsed = NULL;
+
+	PG_TRY();
+	{
+		char	   *error;
+		long		line;
+
+		mtm_write_text_file(copy, edit->new);
+		HbaFileName = copy;
+		error = mtm_match_value("SELECT concat(line_number, ': ', coalesce(error, 'invalid rule')) FROM pg_hba_file_rules"
+								" WHERE error IS NOT NULL OR type IS NULL", NULL);
+		if (error != NULL)
+		{
+			line = strtol(error, &error, 10) - edit->offset;
+			refuse(line >= 1 && line <= edit->n_lines ? psprintf("line %ld of the rules%s", line, error) :
+				   psprintf("file \"%s\" has an error outside the cluster's rules%s", real, error));
+		}
+		parsed = mtm_match_value(PARSED_RULES, NULL);
+	}
+	PG_FINALLY();
+	{
+		HbaFileName = real;
+		(void) unlink(copy);
+		(void) unlink(psprintf("%s.new", copy));
+	}
+	PG_END_TRY();
+	return parsed;
+}
+
+/* For mtm.hba_lockout(), whose comment in the SQL script explains the check */
+static void
+add_login(StringInfo logins, const char *who, const char *role, const char *database, const char *address, bool tls)
+{
+	const char *fields[] = {"role", role, "db", database, "addr", address};
+
+	appendStringInfo(logins, "%s{\"who\": \"%s\", \"tls\": %d", logins->len > 0 ? "," : "", who, tls);
+	for (size_t i = 0; i < lengthof(fields); i += 2)
+	{
+		if (fields[i + 1] == NULL)
+			continue;
+		appendStringInfo(logins, ", \"%s\": ", fields[i]);
+		escape_json(logins, fields[i + 1]);
+	}
+	appendStringInfoChar(logins, '}');
+}
+
+/* A member logs in with our connection string, and comes from the addresses in its own */
+static void
+add_member(StringInfo logins, const MtmMemberStatus *member, const char *my_conninfo)
+{
+	const char *who = psprintf("node %d", member->id);
+	const char *role = mtm_conninfo_user(my_conninfo);
+	const char *database = member->referee ? mtm_shared->database : NULL;
+	PQconninfoOption *mine = PQconninfoParse(my_conninfo, NULL);
+	PQconninfoOption *its = PQconninfoParse(member->conninfo, NULL);
+	const bool	tls = EnableSSL && strcmp(mtm_conninfo_value(mine, "sslmode"), "disable") != 0;
+	MtmAddresses addresses;
+
+	(void) mtm_host_list_expand(its, true, &addresses);
+	PQconninfoFree(mine);
+	PQconninfoFree(its);
+	if (addresses.n == 0)
+		add_login(logins, who, role, database, "0.0.0.0/0", tls);
+	for (const MtmAddress *a = addresses.list; a < addresses.list + addresses.n; a++)
+	{
+		const char *address = a->hostaddr[0] != '\0' ? a->hostaddr : a->host;
+
+		if (strncmp(address, "127.", 4) == 0)
+			address = "127.0.0.1";
+		add_login(logins, who, role, database, isxdigit((unsigned char) address[0]) || address[0] == ':' ? pnstrdup(address, strcspn(address, "%")) : NULL, tls);
+	}
+}
+
+void
+mtm_hba_check(const char *rules, const char *caller)
+{
+	const Edit	edit = edit_file(rules);
+	const struct passwd *owner = getpwuid(geteuid());
+	MtmMemberStatus members[MTM_MAX_NODES + 1];
+	StringInfo	logins = makeStringInfo();
+	List	   *lockout;
+
+	if (edit.problem != NULL)
+		refuse(edit.problem);
+	(void) writable_file();
+	appendStringInfoString(logins, caller ? caller : "");
+	if (mtm_backups_are_automatic() && owner != NULL)
+		add_login(logins, "the automatic backups", owner->pw_name, "postgres", NULL, false);
+	mtm_members_copy(members);
+	for (int id = 1; id <= MTM_MAX_NODES && mtm_my_id() != 0; id++)
+		if (members[id].id != 0)
+			add_member(logins, &members[id], members[mtm_my_id()].conninfo);
+	lockout = mtm_match_query("SELECT mtm.hba_lockout((" PARSED_RULES "), $1::json, $2::json, $3::bool)", 3,
+							  (const char *[]) {parse_new_file(&edit), psprintf("[%s]", logins->data), caller ? "true" : "false"});
+	if (lockout != NIL)
+		refuse(linitial(lockout));
+}
+
+bool
+mtm_hba_has(const char *rules)
+{
+	const Edit	edit = edit_file(rules);
+
+	return edit.problem == NULL && strcmp(edit.old, edit.new) == 0;
+}
+
+void
+mtm_hba_apply(const char *rules)
+{
+	if (!mtm_hba_has(rules))
+	{
+		const char *path = writable_file();
+		struct stat st;
+		Edit		edit;
+
+		mtm_hba_check(rules, NULL);
+		/* read it again, because the check can wait for a name server */
+		edit = edit_file(rules);
+		if (stat(path, &st) != 0 || edit.problem != NULL)
+			refuse("the file was changed concurrently");
+		mtm_write_text_file(path, edit.new);
+		if (chown(path, (uid_t) -1, st.st_gid) != 0 || chmod(path, st.st_mode & ALLPERMS) != 0)
+			ereport(LOG, (errcode_for_file_access(), errmsg("could not restore the permissions of file \"%s\": %m", path)));
+	}
+	(void) kill(PostmasterPid, SIGHUP);
+}
