@@ -48,7 +48,7 @@
 #include "locks/tables/table_lock.h"
 #include "consensus/commit_order/turn.h"
 #include "base/type_oids/type_oids.h"
-#include "base/util/server_restart.h"
+#include "base/compat/server_restart.h"
 #include "admin/verify/verify.h"
 #include "commands/wal/wal.h"
 

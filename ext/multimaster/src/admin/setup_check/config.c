@@ -26,7 +26,7 @@
 #include "utils/timestamp.h"
 
 #include "base/peer/peer.h"
-#include "base/util/server_restart.h"
+#include "base/compat/server_restart.h"
 #include "base/util/util.h"
 #include "config.h"
 #include "match_private.h"
