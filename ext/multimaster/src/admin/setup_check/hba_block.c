@@ -241,7 +241,7 @@ mtm_hba_has(const char *rules)
 {
 	const Edit	edit = edit_file(rules);
 
-	return edit.problem == NULL && strcmp(edit.old, edit.new) == 0;
+	return edit.new != NULL && edit.problem == NULL && strcmp(edit.old, edit.new) == 0;
 }
 
 void
