@@ -12,7 +12,7 @@ zshcompletiondir ?= $(prefix)/share/zsh/site-functions
 
 CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes -Wpointer-arith -Wshadow \
 	-I$(shell $(PG_CONFIG) --includedir)
-LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lssl -lcrypto
+LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lssl -lcrypto -ljansson
 SRCS := $(sort $(wildcard *.c */*.c))
 # Sources that are shared with the extension
 SHARED = $(addprefix ../ext/multimaster/src/,admin/functions/page_digests base/peer/host_list) ../core/base/quorum

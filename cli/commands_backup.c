@@ -29,10 +29,10 @@ const struct command backup_commands[] = {
 		.summary = "back up the node on this machine now",
 		.description =
 		"Takes a differential backup, or a full one if the node's stanza has none\n"
-		"from the last seven days. The node's archive_command must be\n"
-		"\"mtm backup pgbackrest-push\".",
+		"from the last seven days, in every repository. The node's archive_command\n"
+		"must be \"mtm backup pgbackrest-push\".",
 		.example = "mtm backup run --dir /srv/node1",
-		.options = {OPT_DIR, OPT_QUIET, OPT_HELP},
+		.options = {OPT_DIR, OPT_BACKUP_FULL, OPT_QUIET, OPT_HELP},
 		.run = run_backup_run,
 	},
 	{
@@ -43,9 +43,32 @@ const struct command backup_commands[] = {
 		"time, and prints the pgBackRest command that restores it. No server needs to\n"
 		"be running. The exit code is 4 if the archive ends before that time.",
 		.example = "mtm backup find \"2026-12-30 12:00:00+01\"",
-		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC"}},
-		.options = {OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},
+		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC, or \"latest\""}},
+		.options = {OPT_BACKUP_CLUSTER, OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},
 		.run = run_backup_find,
+	},
+	{
+		.name = "restore",
+		.summary = "restore a backup as a new cluster or a scratch server",
+		.description =
+		"Finds the backup for TIME, shows its plan, and restores it into the empty\n"
+		"directory DIR. With --host, the server becomes a one-node cluster with the\n"
+		"old cluster's choices. If the command is interrupted, run it again.",
+		.example = "mtm backup restore latest --dir /srv/new --host 10.0.0.1",
+		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC, or \"latest\""}},
+		.options = {OPT_DIR, OPT_NODE_HOST, OPT_SCRATCH, OPT_STANDBY_PORT, OPT_LISTEN, OPT_NODES_FROM, OPT_CERT, OPT_KEY, OPT_CA, OPT_BACKUP_CLUSTER,
+			OPT_BESIDE_CLUSTER, OPT_ALLOW_INCOMPLETE, OPT_PGBIN, OPT_DRY_RUN, OPT_YES, OPT_HELP},
+		.run = run_backup_restore,
+	},
+	{
+		.name = "expire",
+		.summary = "delete the stanzas of former nodes and clusters",
+		.description =
+		"Deletes those that ended before this node's retention period, as a standard\n"
+		"cluster does after each backup. --cluster declares a cluster to be former.",
+		.example = "mtm backup expire --dir /srv/node1 --dry-run",
+		.options = {OPT_DIR, OPT_BACKUP_CLUSTER, OPT_DRY_RUN, OPT_YES, OPT_HELP},
+		.run = run_backup_run,
 	},
 	{.name = NULL}
 };

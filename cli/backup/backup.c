@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * backup.c
- *		mtm backup pgbackrest-push and run: pgBackRest, with a stanza for each history of WAL.
+ *		mtm backup pgbackrest-push, run and expire: pgBackRest, with a stanza for each history of WAL.
  *
  * The stanza is derived from the data directory, so all nodes can have the same
  * archive_command.  An added or rebuilt node has a new timeline history, and an
@@ -9,7 +9,11 @@
  *
  * The archiver also starts the backups, so that a new machine needs no scheduler.
  * BACKUP_RECORD describes the last attempt, and is written under LOCK_FILE.  Losing
- * it only costs a full backup.
+ * it only costs an early backup.
+ *
+ * pgBackRest would keep the stanzas of former nodes and clusters forever.  Once it has expired a
+ * backup of this node, the oldest one left marks the start of the retention period, and former
+ * stanzas that ended before then are deleted.  Silence proves nothing, since a node may be down.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,7 +23,6 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <openssl/sha.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -27,21 +30,25 @@
 #include <unistd.h>
 
 #include "../base/clock.h"
+#include "../base/confirm.h"
 #include "../base/files.h"
 #include "../base/process.h"
-#include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
+#include "../server/standard.h"
+#include "../standby/standby.h"
 #include "../status/wal_consumers.h"
+#include "find.h"
 
 #define LOCK_FILE		BACKUP_RECORD ".lock"
 #define LOG_FILE		BACKUP_RECORD ".log"
-#define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables */
+#define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables; "due" if that started it */
 #define DATA_DIR_LINE	2		/* of postmaster.pid */
 #define START_TIME_LINE 3
 #define HOUR_S			3600LL
 #define FULL_EVERY_S	(7 * 24 * HOUR_S)
+#define SILENCE_S		(7 * 24 * HOUR_S)	/* a live cluster archives in this time, even if it is idle */
 #define RETRY_S			300
 #define ONLINE_WAIT_MS	60000
 #define CHECKPOINT_MS	3600000
@@ -55,8 +62,20 @@ struct backup
 	const char *stanza;
 	long long	started;		/* of the last attempt; Unix times, 0 for never */
 	long long	finished;		/* of the last success */
-	long long	full;			/* of the last full backup */
+	const char *ancestors;		/* see find.h */
+	const char *annotations;	/* as options of pgBackRest */
 };
+
+/* A forced quorum changes the cluster's ID too, and records the old one in a file */
+static const char ancestors_query[] =
+"SELECT coalesce(nullif(concat_ws(' ', current_setting('" ANCESTORS_SETTING "', true), string_agg(id[1] || '@' || extract(epoch FROM modification)::int8, ' ')), ''), 'none')"
+" FROM concat('pg_multimaster/former') f, pg_stat_file(f, true), regexp_matches(pg_read_file(f, 0, size, true), '([0-9a-f]{8})-[-0-9a-f]{27}', 'g') id";
+
+/* One postgresql.conf in place of the server's command line and all its files, except postgresql.auto.conf */
+static const char settings_query[] =
+"SELECT string_agg(format(E'%s = %s\\n', name, replace(ltrim(quote_literal(setting), 'E'), E'\\n', E'\\\\n')), '' ORDER BY seqno)"
+" FROM (SELECT seqno, name, setting FROM pg_file_settings WHERE name IS NOT NULL AND sourcefile !~ '/postgresql[.]auto[.]conf$'"
+" UNION ALL SELECT NULL, name, reset_val FROM pg_settings WHERE source = 'command line') s";
 
 /* The timeline's number is not enough: two copies of one server choose the same. */
 static const char *
@@ -115,15 +134,14 @@ identify(struct backup *b)
 		record = NULL;
 	b->started = strtoll(field(record, "started"), NULL, 10);
 	b->finished = strtoll(field(record, "finished"), NULL, 10);
-	b->full = strtoll(field(record, "full"), NULL, 10);
 	return MTM_EXIT_OK;
 }
 
 static bool
 write_record(const struct backup *b, const char *state)
 {
-	return file_write(BACKUP_RECORD, text_format("version = 1\nstanza = %s\nstate = %s\nstarted = %lld\nfinished = %lld\nfull = %lld\n",
-												 b->stanza, state, b->started, b->finished, b->full), 0640);
+	return file_write(BACKUP_RECORD, text_format("version = 1\nstanza = %s\nstate = %s\nstarted = %lld\nfinished = %lld\n",
+												 b->stanza, state, b->started, b->finished), 0640);
 }
 
 /* Returns a descriptor, or -1 if a backup is running */
@@ -175,7 +193,7 @@ start_backup(const struct backup *b)
 	if (lock < 0)
 		return;
 	close(lock);
-	setenv(AS_ARCHIVER, "1", 1);
+	setenv(AS_ARCHIVER, "due", 1);
 	if (path_remove(LOG_FILE))
 		(void) process_start_daemon(argv, "/", LOG_FILE);
 }
@@ -185,7 +203,7 @@ run_backup_push(const struct invocation *inv)
 {
 	const char *push = text_format("archive-push %s", text_shell_word(inv->argument[0]));
 	const char *error;
-	struct backup b = {0};
+	struct backup b = {.stanza = ""};
 	int			hours;
 	enum mtm_exit rc = option_int(inv, OPT_BACKUP_EVERY, 24, 1, 24 * 366, &hours) ? identify(&b) : MTM_EXIT_USAGE;
 
@@ -203,50 +221,172 @@ run_backup_push(const struct invocation *inv)
 	return MTM_EXIT_OK;
 }
 
-/* Waits until the node is online, and returns its position in the commit order.  NULL: *error tells why not. */
-static const char *
-wait_for_position(const struct backup *b, const char *conninfo, const char **error)
+/* Waits until the node is online, and notes what a restore must know about it.  NULL: *error tells why not. */
+static PGconn *
+connect_online(struct backup *b, const char **error)
 {
-	int64_t		deadline = clock_ms() + ONLINE_WAIT_MS;
+	const char *conninfo = text_format("host=%s port=%s dbname=%s", conninfo_value(pid_file_line(".", SOCKET_DIR_LINE)),
+									   pid_file_line(".", PORT_LINE), conninfo_value(field(b->node_file, "database")));
 
-	for (;; sleep_ms(POLL_MS))
+	for (int64_t deadline = clock_ms() + ONLINE_WAIT_MS;; sleep_ms(POLL_MS))
 	{
 		PGconn	   *conn = connection_open(conninfo, ONLINE_WAIT_MS, error);
-		const char *position = NULL;
+		const char *position = conn ? connection_value(conn, "SELECT coalesce(applied_index, 0) FROM mtm.status() WHERE status = 'online'", 0, ONLINE_WAIT_MS) : NULL;
+		const char *members = position ? connection_value(conn, "SELECT string_agg(conninfo, E'\\t') FROM mtm.nodes() WHERE kind <> 'referee'", 0, ONLINE_WAIT_MS) : NULL;
 
-		if (conn != NULL)
+		if (members != NULL && (b->ancestors = connection_value(conn, ancestors_query, 0, ONLINE_WAIT_MS)) != NULL)
 		{
-			position = connection_value(conn, "SELECT coalesce(applied_index, 0) FROM mtm.status() WHERE status = 'online'", 0, ONLINE_WAIT_MS);
-			*error = "the node is not online";
-
-			/* pgBackRest rejects a new timeline until a checkpoint has recorded it in pg_control */
-			if (position != NULL && b->finished == 0)
-				PQclear(connection_command(conn, "CHECKPOINT", CHECKPOINT_MS));
-			PQfinish(conn);
+			b->annotations = text_format("--annotation=mtm-origin=%d --annotation=mtm-position=%s --annotation=mtm-members=%s --annotation=mtm-ancestors=%s",
+										 atoi(field(b->node_file, "origin")), position, text_shell_word(members), text_shell_word(b->ancestors));
+			return conn;
 		}
-		if (position != NULL || clock_ms() >= deadline || read_pid_file(".") == 0)
-			return position;
+		*error = conn ? "the node is not online" : *error;
+		PQfinish(conn);
+		if (clock_ms() >= deadline || read_pid_file(".") == 0)
+			return NULL;
 	}
 }
 
-/* Returns an error message or NULL.  The annotations are for find.c. */
-static const char *
-take_backup(const struct backup *b, bool full)
+/* pgBackRest copies only the data directory, and the configuration can be elsewhere, as on Debian */
+static bool
+save_configuration(PGconn *conn)
 {
-	const char *socket = pid_file_line(".", SOCKET_DIR_LINE);
-	const char *port = pid_file_line(".", PORT_LINE);
-	const char *database = field(b->node_file, "database");
-	const char *error;
-	const char *position = wait_for_position(b, text_format("host=%s port=%s dbname=%s",
-															conninfo_value(socket), port, conninfo_value(database)), &error);
+	const struct primary p = {.conn = conn,.hba_file = connection_value(conn, "SHOW hba_file", 0, ONLINE_WAIT_MS)};
+	const char *settings = primary_value(&p, settings_query);
+	const char *ident = primary_value(&p, "SHOW ident_file");
 
-	if (position == NULL)
+	return p.hba_file != NULL && settings != NULL && ident != NULL && path_remove(SAVED_CONFIGURATION) && directory_make(SAVED_CONFIGURATION) &&
+		file_write(SAVED_CONFIGURATION "/postgresql.conf", settings, 0600) && file_copy(p.hba_file, SAVED_CONFIGURATION "/pg_hba.conf", 0600) &&
+		(!path_exists(ident) || file_copy(ident, SAVED_CONFIGURATION "/pg_ident.conf", 0600)) &&
+		includes_copy(&(struct standby) {.conf = SAVED_CONFIGURATION}, &p) == MTM_EXIT_OK;
+}
+
+/* Backs up to every repository, even if one fails.  Returns an error message or NULL. */
+static const char *
+take_backups(struct backup *b, bool want_full)
+{
+	const char *caller = getenv(AS_ARCHIVER);
+	const char *error;
+	PGconn	   *conn = connect_online(b, &error);
+	const struct stanza *s;
+
+	if (conn == NULL)
 		return error;
+	/* pgBackRest rejects a new timeline until a checkpoint has recorded it in pg_control */
+	if (b->finished == 0)
+		PQclear(connection_command(conn, "CHECKPOINT", CHECKPOINT_MS));
+	if (!save_configuration(conn))
+		warning("this backup lacks the configuration files outside the data directory");
+	PQfinish(conn);
 
 	/* For a new repository.  Asynchronous archiving may hold the lock; any other obstacle also stops the backup. */
 	(void) pgbackrest(b, "--no-online stanza-create");
-	return pgbackrest(b, text_format("--pg1-socket-path=%s --pg1-port=%d --type=%s --annotation=mtm-origin=%d --annotation=mtm-position=%s backup",
-									 text_shell_word(socket), atoi(port), full ? "full" : "diff", atoi(field(b->node_file, "origin")), position));
+	s = repository_stanzas(b->stanza, &(bool) {false});	/* the backup will report what cannot be read */
+	for (error = s ? NULL : "pgBackRest did not list the repositories"; s != NULL; s = s->next)
+	{
+		bool		full = want_full || llabs(b->started - s->newest_full) >= FULL_EVERY_S;
+		const char *output;
+
+		/* Retries for one repository must not fill the others. */
+		if (caller != NULL && strcmp(caller, "due") == 0 && s->newest > b->finished && llabs(b->started - s->newest) < HOUR_S)
+			continue;
+		output = pgbackrest(b, text_format("--pg1-socket-path=%s --pg1-port=%d --repo=%d --type=%s %s backup", text_shell_word(pid_file_line(".", SOCKET_DIR_LINE)),
+										   atoi(pid_file_line(".", PORT_LINE)), s->repo, full ? "full" : "diff", b->annotations));
+		if (output != NULL)
+			error = text_format("%srepository %d: %s", error ? error : "", s->repo, output);
+		else
+			progress("stanza %s has a new %s backup in repository %d", b->stanza, full ? "full" : "differential", s->repo);
+	}
+	return error;
+}
+
+/* 0 while nothing has expired.  The history has a file YEAR/LABEL.manifest.gz for every backup ever taken. */
+static long long
+retention_start(const struct stanza *own, bool *failed)
+{
+	const json_t *oldest = json_array_get(own->backups, 0);
+	json_t	   *files = repository_ask(text_format(LIST_FILES "backup/%s/backup.history", own->repo, own->name), failed);
+	json_t	   *file;
+	const char *path;
+
+	json_object_foreach(files, path, file)
+		if (strchr(path, '/') != NULL && strcmp(strchr(path, '/') + 1, text_at(oldest, "label", NULL)) < 0)
+			return number_at(oldest, "timestamp", "start");
+	return 0;
+}
+
+/* 0 if the stanza is not in this repository */
+static long long
+last_archived(const struct stanza *s, bool *failed)
+{
+	json_t	   *files = repository_ask(text_format(LIST_FILES "archive/%s", s->repo, s->name), failed);
+	json_t	   *file;
+	const char *path;
+	long long	last = 0;
+
+	json_object_foreach(files, path, file)
+		last = number_at(file, "time", NULL) > last ? number_at(file, "time", NULL) : last;
+	return last;
+}
+
+/* Has the node been dropped, or does it back up to a newer stanza? */
+static bool
+is_former_node(PGconn *conn, const struct stanza *all, const struct stanza *s, long long last)
+{
+	for (; all != NULL; all = all->next)
+		if (strcmp(all->cluster, s->cluster) == 0 && all->node == s->node && strcmp(all->name, s->name) != 0 &&
+			all->newest > last && all->newest > s->newest)
+			return true;
+	return connection_value(conn, text_format("SELECT 1 FROM mtm.nodes() HAVING bool_and(id <> %u)", s->node), 0, ONLINE_WAIT_MS) != NULL;
+}
+
+/* An ancestor that went on archiving is live, and we are its test restore.  Another descendant may still need it, too. */
+static bool
+is_former_cluster(const struct stanza *all, const struct stanza *own, const char *cluster, long long ended, bool *failed)
+{
+	for (; all != NULL && ended != 0; all = all->next)
+		if (strcmp(all->cluster, cluster) == 0 ? last_archived(all, failed) > ended :
+			strcmp(all->cluster, own->cluster) != 0 && succeeded_at(all->ancestors, cluster) != 0)
+			return false;
+	return ended != 0 && time(NULL) - ended >= SILENCE_S;
+}
+
+/* inv is NULL after a backup.  Only a standard cluster deletes without being asked. */
+static enum mtm_exit
+expire(const struct invocation *inv, struct backup *b)
+{
+	const char *error;
+	PGconn	   *conn = connect_online(b, &error);
+	bool		failed = conn == NULL;
+	const struct stanza *all = !failed && (inv != NULL || cluster_is_standard(conn)) ? repository_stanzas(NULL, &failed) : NULL;
+	const char *named = inv ? option_text(inv, OPT_BACKUP_CLUSTER, "") : "";
+	struct text_list commands = {0};
+
+	for (const struct stanza *own = all; own != NULL; own = own->next)
+	{
+		long long	start = strcmp(own->name, b->stanza) == 0 ? retention_start(own, &failed) : 0;
+
+		for (const struct stanza *s = all; s != NULL && start != 0; s = s->next)
+		{
+			long long	last = s != own && s->repo == own->repo && s->newest < start ? last_archived(s, &failed) : 0;
+
+			if (last == 0 || last >= start ||
+				!(strcmp(s->cluster, own->cluster) == 0 ? is_former_node(conn, all, s, last) :
+				  strcmp(s->cluster, named) == 0 || is_former_cluster(all, own, s->cluster, succeeded_at(b->ancestors, s->cluster), &failed)))
+				continue;
+			progress("stanza %s in repository %d has expired", s->name, s->repo);
+			text_list_add(&commands, text_format("pgbackrest --stanza=%1$s stop && pgbackrest --stanza=%1$s --repo=%2$d --pg1-path=/nonexistent"
+												 " --force stanza-delete", s->name, s->repo));
+		}
+	}
+	PQfinish(conn);
+	if (inv != NULL && !failed && commands.n == 0)
+		progress("no stanza has expired");
+	else if (inv != NULL && !failed && (option_given(inv, OPT_DRY_RUN) || confirm(inv, "Delete these stanzas?") != MTM_EXIT_OK))
+		return option_given(inv, OPT_DRY_RUN) ? MTM_EXIT_OK : MTM_EXIT_REFUSED;
+	for (int i = 0; i < commands.n; i++)
+		(void) lines_of(commands.item[i], &failed);
+	return failed ? fail(MTM_EXIT_CONFIG, "could not expire former stanzas: %s", b->ancestors ? "see above" : error) : MTM_EXIT_OK;
 }
 
 /*
@@ -254,7 +394,7 @@ take_backup(const struct backup *b, bool full)
  * The setting is read from the files, because logging in may need those variables too.  Returns OK if there is no need.
  */
 static enum mtm_exit
-restart_as_archiver(const struct backup *b, bool quiet)
+restart_as_archiver(const struct backup *b, const struct invocation *inv)
 {
 	const char *command = server_setting(b->dir, "archive_command");
 	const char *end = command ? strstr(command, BACKUP_COMMAND) : NULL;
@@ -274,20 +414,23 @@ restart_as_archiver(const struct backup *b, bool quiet)
 	setenv(AS_ARCHIVER, "1", 1);
 
 	/* our PATH may not find a bare "mtm" */
-	command = text_format("%s%s backup run --dir \"$1\"%s", prefix.data, end[-1] == ' ' ? "\"$0\"" : "mtm", quiet ? " --quiet" : "");
+	command = text_format("%s%s %s --dir \"$1\"", prefix.data, end[-1] == ' ' ? "\"$0\"" : "mtm", inv->path);
+	for (const enum option_id *id = inv->command->options; *id != OPT_HELP; id++)
+		if (*id != OPT_DIR && option_given(inv, *id))
+			command = text_format("%s --%s %s", command, option_defs[*id].name, option_defs[*id].value ? text_shell_word(inv->option[*id]) : "");
 	execl("/bin/sh", "sh", "-c", command, path_absolute("/proc/self/exe"), b->dir, (char *) NULL);
 	return fail(MTM_EXIT_INTERNAL, "could not run /bin/sh: %s", strerror(errno));
 }
 
+/* Also "mtm backup expire", which needs the same user and variables */
 enum mtm_exit
 run_backup_run(const struct invocation *inv)
 {
 	const char *dir = option_text(inv, OPT_DIR, NULL);
 	const char *error;
 	const char *state;
-	struct backup b = {0};
+	struct backup b = {.stanza = ""};
 	struct stat st;
-	bool		full;
 	enum mtm_exit rc;
 
 	if (dir == NULL)
@@ -299,8 +442,10 @@ run_backup_run(const struct invocation *inv)
 		return fail(MTM_EXIT_CONFIG, "%s is not a data directory that this user can read", dir);
 	if ((rc = identify(&b)) != MTM_EXIT_OK)
 		return rc;
-	if (getenv(AS_ARCHIVER) == NULL && (rc = restart_as_archiver(&b, option_given(inv, OPT_QUIET))) != MTM_EXIT_OK)
+	if (getenv(AS_ARCHIVER) == NULL && (rc = restart_as_archiver(&b, inv)) != MTM_EXIT_OK)
 		return rc;
+	if (strcmp(inv->command->name, "expire") == 0)
+		return expire(inv, &b);
 	if (take_lock() < 0)
 		return fail(MTM_EXIT_REFUSED, "could not lock %s/" LOCK_FILE ": is another backup running?", b.dir);
 
@@ -309,16 +454,14 @@ run_backup_run(const struct invocation *inv)
 	/* is_due() must be able to tell a failure from the preceding success */
 	b.started = time(NULL);
 	b.finished = b.finished < b.started ? b.finished : b.started - 1;
-	full = llabs(b.started - b.full) >= FULL_EVERY_S;
 	if (!write_record(&b, state))
 		return MTM_EXIT_CONFIG;
-	if ((error = take_backup(&b, full)) != NULL)
+	if ((error = take_backups(&b, option_given(inv, OPT_BACKUP_FULL))) != NULL)
 	{
 		(void) write_record(&b, "failed");
 		return fail(MTM_EXIT_CONFIG, "could not back up %s to stanza %s: %s", b.dir, b.stanza, error);
 	}
 	b.finished = time(NULL);
-	b.full = full ? b.started : b.full;
-	progress("stanza %s has a new %s backup", b.stanza, full ? "full" : "differential");
+	(void) expire(NULL, &b);
 	return write_record(&b, "done") ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }

@@ -1,62 +1,146 @@
 /*-------------------------------------------------------------------------
  *
  * find.c
- *		mtm backup find: the backup that restores the cluster to a given time.
+ *		Reads the repositories, and finds the backup that restores the cluster to a given time.
  *
  * The stanza of a node that was down or behind restores without an error, but to an
  * older state.  So we read from each stanza's WAL which position in the commit order
  * recovery would reach (see base/node/position.c in the extension), and choose the
  * highest.  This needs only the repository, since the cluster may be lost.
+ * What cannot be read is never reported as absent.
  *
  *-------------------------------------------------------------------------
  */
 #include "run.h"
 
 #include <fnmatch.h>
-#include <stdint.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "../base/files.h"
 #include "../base/table.h"
-#include "../base/text.h"
 #include "../server/sandbox.h"
+#include "find.h"
 
-#define CLUSTER_LEN		12		/* of "mtm-1a2b3c4d", with which a stanza's name begins */
 #define SEGMENT_LEN		24		/* of a WAL file's name */
-#define STAMP_LEN		26		/* of a time in pg_waldump's format, which sorts as text */
 #define FIRST_NOTE_ORIGIN 65533
+#define STATUS_NO_BACKUP 2		/* up to this, a stanza is in order, not in this repository, or without a backup */
 
-struct search
-{
-	time_t		seconds;
-	const char *stamp;			/* the same, exactly and in UTC */
-	const char *pgbin;			/* or NULL */
-	const char *scratch;
-	uint64_t	highest;		/* position at the target in this cluster, even beyond a gap */
-	bool		failed;			/* an error was printed */
-};
-
-struct candidate
-{
-	const char *stanza;
-	const char *label;			/* of its last backup before the target, or NULL */
-	const char *first_segment;
-	const char *last_segment;	/* that the backup needs to become consistent */
-	unsigned long origin;
-	uint64_t	base;			/* position when that backup began */
-	uint64_t	position;		/* at the target */
-	char		last_commit[STAMP_LEN + 1];
-	bool		reaches;		/* has a later transaction, at which recovery can stop */
-};
+/* Drops the log lines that pgBackRest can print before a file's contents */
+#define SKIP_LOG_LINES	"LC_ALL=C sed -E '/^([-0-9:. P]*WARN: |  )/d; :a; n; ba'"
 
 /* What a segment has, relative to the target */
 enum content
 {
 	NO_COMMIT, EARLIER_COMMIT, LATER_COMMIT
 };
+
+struct text_list
+lines_of(const char *command, bool *failed)
+{
+	FILE	   *in = *failed ? NULL : popen(command, "r");
+	struct text_list lines = {0};
+	char	   *line = NULL;
+	size_t		size = 0;
+
+	while (in != NULL && getline(&line, &size, in) > 0)
+		text_list_add(&lines, text_format("%.*s", (int) strcspn(line, "\n"), line));
+	free(line);
+	if (!*failed && (in == NULL || pclose(in) != 0))
+		*failed = fail(MTM_EXIT_CONFIG, "could not access the repository with: %s\n%s", command, lines.n > 0 ? lines.item[lines.n - 1] : "");
+	return lines;
+}
+
+json_t *
+repository_ask(const char *words, bool *failed)
+{
+	struct text_list lines = lines_of(text_format("pgbackrest --log-level-console=off --log-level-stderr=error --output=json %s", words), failed);
+	json_t	   *answer = NULL;
+
+	/* Since 2.53, warnings about options precede the answer at any log level.  A system identifier can exceed json_int_t. */
+	for (int i = 0; i < lines.n && answer == NULL && !*failed; i++)
+		answer = json_loads(lines.item[i], JSON_DECODE_INT_AS_REAL, NULL);
+	if (answer == NULL && !*failed)
+		*failed = fail(MTM_EXIT_CONFIG, "\"pgbackrest %s\" did not print valid JSON", words);
+	return answer;
+}
+
+const char *
+text_at(const json_t *object, const char *key, const char *inner)
+{
+	const char *text = json_string_value(inner ? json_object_get(json_object_get(object, key), inner) : json_object_get(object, key));
+
+	return text ? text : "";
+}
+
+long long
+number_at(const json_t *object, const char *key, const char *inner)
+{
+	return (long long) json_number_value(inner ? json_object_get(json_object_get(object, key), inner) : json_object_get(object, key));
+}
+
+long long
+succeeded_at(const char *ancestors, const char *cluster)
+{
+	const char *word = strstr(ancestors, text_format("%s@", cluster));
+
+	return word ? strtoll(strchr(word, '@') + 1, NULL, 10) : 0;
+}
+
+static void
+collect_backups(struct stanza *s, const json_t *all)
+{
+	const json_t *backup;
+
+	s->backups = json_array();
+	for (size_t i = 0; (backup = json_array_get(all, i)) != NULL; i++)
+	{
+		if (*text_at(backup, "annotation", "mtm-members") != '\0')
+		{
+			s->members = text_at(backup, "annotation", "mtm-members");
+			s->ancestors = text_at(backup, "annotation", "mtm-ancestors");
+		}
+		if (number_at(backup, "database", "repo-key") != s->repo)
+			continue;
+		json_array_append(s->backups, json_array_get(all, i));
+		s->newest = number_at(backup, "timestamp", "stop");
+		if (strcmp(text_at(backup, "type", NULL), "full") == 0)
+			s->newest_full = number_at(backup, "timestamp", "start");
+	}
+}
+
+struct stanza *
+repository_stanzas(const char *name, bool *failed)
+{
+	const json_t *all = repository_ask(name ? text_format("--stanza=%s info", name) : "info", failed);
+	const json_t *info;
+	const json_t *repo;
+	struct stanza *first = NULL;
+	struct stanza **end = &first;
+
+	for (size_t i = 0; (info = json_array_get(all, i)) != NULL; i++)
+		for (size_t j = 0; (repo = json_array_get(json_object_get(info, "repo"), j)) != NULL; j++)
+		{
+			struct stanza s = {.name = text_at(info, "name", NULL),.repo = (int) number_at(repo, "key", NULL),.ancestors = "",.members = ""};
+			char		rest;
+			bool		ours = sscanf(s.name, "mtm-%8[0-9a-f]-node%3u-%*[0-9a-f]%c", s.cluster, &s.node, &rest) == 2 &&
+				strcmp(text_command_word(s.name), s.name) == 0;
+
+			/* A repository that cannot be listed shows up in all stanzas, or in one called "[invalid]". */
+			if (number_at(repo, "status", "code") > STATUS_NO_BACKUP && (ours || strstr(text_at(repo, "status", "message"), s.name) == NULL))
+			{
+				warning("stanza %s cannot be read in repository %d: %s", s.name, s.repo, text_at(repo, "status", "message"));
+				*failed = true;
+			}
+			if (!ours)
+				continue;
+			s.version = atoi(text_at(json_array_get(json_object_get(info, "db"), 0), "version", NULL));
+			collect_backups(&s, json_object_get(info, "backup"));
+			*end = memcpy(text_alloc(sizeof(s)), &s, sizeof(s));
+			end = &(*end)->next;
+		}
+	return first;
+}
 
 static bool
 parse_time(const char *text, struct search *s)
@@ -81,26 +165,6 @@ parse_time(const char *text, struct search *s)
 	return true;
 }
 
-/* The output of a shell command, which can be too long for process_capture() */
-static struct text_list
-lines_of(struct search *s, const char *command)
-{
-	FILE	   *in = s->failed ? NULL : popen(command, "r");
-	struct text_list lines = {0};
-	char	   *line = NULL;
-	size_t		size = 0;
-
-	while (in != NULL && getline(&line, &size, in) > 0)
-		text_list_add(&lines, text_format("%.*s", (int) strcspn(line, "\n"), line));
-	free(line);
-	if (!s->failed && (in == NULL || pclose(in) != 0))
-	{
-		fail(MTM_EXIT_CONFIG, "could not read the repository with: %s", command);
-		s->failed = true;
-	}
-	return lines;
-}
-
 /* What follows the first occurrence of key, or "" */
 static const char *
 after(const char *text, const char *key)
@@ -110,37 +174,39 @@ after(const char *text, const char *key)
 	return found ? found + strlen(key) : "";
 }
 
-/* pgBackRest prints one line, with the backups in order and their keys sorted */
+/* A manual backup has no annotations, but the origin is the same throughout a stanza, and is usually the first. */
 static void
-choose_backup(struct search *s, struct candidate *c)
+choose_backup(const struct search *s, struct candidate *c)
 {
-	struct text_list info = lines_of(s, text_format("pgbackrest --log-level-console=off --stanza=%s --output=json info", text_shell_word(c->stanza)));
-	const char *backup = info.n > 0 ? info.item[0] : "";
+	const json_t *backup;
 
-	while (*(backup = after(backup, "\"mtm-origin\":\"")) != '\0' &&
-		   strtoll(after(after(backup, "\"timestamp\":{"), "\"stop\":"), NULL, 10) < s->seconds)
+	c->origin = 1;
+	for (size_t i = 0; (backup = json_array_get(c->stanza->backups, i)) != NULL; i++)
 	{
-		const char *label = after(backup, "\"label\":\"");
+		const char *origin = text_at(backup, "annotation", "mtm-origin");
 
-		c->label = text_format("%.*s", (int) strcspn(label, "\""), label);
-		c->origin = strtoul(backup, NULL, 10);
-		c->base = strtoull(after(backup, "\"mtm-position\":\""), NULL, 10);
-		c->first_segment = after(backup, "\"archive\":{\"start\":\"");
-		c->last_segment = after(c->first_segment, "\"stop\":\"");
+		c->origin = *origin ? strtoul(origin, NULL, 10) : c->origin;
+		if (number_at(backup, "timestamp", "stop") >= s->seconds || *text_at(backup, "archive", "start") == '\0')
+			continue;
+		c->label = text_at(backup, "label", NULL);
+		c->active = number_at(backup, "timestamp", "stop");
+		c->unplaced = *origin == '\0';
+		c->base = c->unplaced ? c->base : strtoull(text_at(backup, "annotation", "mtm-position"), NULL, 10);
+		c->first_segment = text_at(backup, "archive", "start");
+		c->last_segment = text_at(backup, "archive", "stop");
 	}
 }
 
-static const char *
-waldump_program(struct search *s, int version)
+const char *
+backup_pgbin(const char *given, int version)
 {
-	const char *places[] = {s->pgbin, getenv("PGBIN"), text_format("/usr/lib/postgresql/%d/bin", version), text_format("/usr/pgsql-%d/bin", version)};
+	const char *places[] = {given, getenv("PGBIN"), text_format("/usr/lib/postgresql/%d/bin", version), text_format("/usr/pgsql-%d/bin", version)};
 
 	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
 		if (places[i] != NULL && path_exists(text_format("%s/pg_waldump", places[i])) && pgbin_major(places[i]) == version)
-			return text_format("%s/pg_waldump", places[i]);
+			return path_resolved(places[i]);
 	fail(MTM_EXIT_CONFIG, "pg_waldump of PostgreSQL %d was not found; specify its directory with --pgbin", version);
-	s->failed = true;
-	return "";
+	return NULL;
 }
 
 /* A segment's size, then its records.  path is "VERSION-N/DIRECTORY/SEGMENT-CHECKSUM[.COMPRESSION]". */
@@ -150,13 +216,17 @@ dump_segment(struct search *s, const struct candidate *c, const char *path)
 	const char *suffix = after(path, ".");
 	const char *expand = strcmp(suffix, "gz") == 0 ? "gzip -dc" : strcmp(suffix, "lz4") == 0 ? "lz4 -dc" :
 		strcmp(suffix, "zst") == 0 ? "zstd -dc" : strcmp(suffix, "bz2") == 0 ? "bzip2 -dc" : "cat";
-	const char *file = text_shell_word(text_format("%s/%.*s", s->scratch, SEGMENT_LEN, strrchr(path, '/') + 1));
+	const char *pgbin = backup_pgbin(s->pgbin, atoi(path));
 
-	/* pg_waldump fails at a record that continues in the next segment */
-	return lines_of(s, text_format("f=%s; pgbackrest repo-get %s > \"$f.in\" && %s < \"$f.in\" > \"$f\" && wc -c < \"$f\" &&"
-								   " { LC_ALL=C TZ=UTC %s -r Transaction -r ReplicationOrigin \"$f\" 2> /dev/null; rm \"$f\" \"$f.in\"; }",
-								   file, text_shell_word(text_format("archive/%s/%s", c->stanza, path)), expand,
-								   text_shell_word(waldump_program(s, atoi(path)))));
+	/* pg_waldump exits with 1 at a record that continues in the next segment, so only the checksum reveals damage */
+	s->failed |= pgbin == NULL;
+	return lines_of(text_format("d=$(mktemp -d) || exit; trap 'rm -r \"$d\"' EXIT; f=$d/%s;"
+								" pgbackrest --log-level-console=off --log-level-stderr=error --repo=%d repo-get %s > \"$f.in\" && "
+								SKIP_LOG_LINES " \"$f.in\" | %s > \"$f\" && echo %s \"$f\" | sha1sum --quiet -c && wc -c < \"$f\" &&"
+								" { LC_ALL=C TZ=UTC %s/pg_waldump -r Transaction -r ReplicationOrigin \"$f\" 2> /dev/null; [ $? -le 1 ]; }",
+								text_shell_word(text_format("%.*s", SEGMENT_LEN, strrchr(path, '/') + 1)),
+								c->stanza->repo, text_shell_word(text_format("archive/%s/%s", c->stanza->name, path)), expand,
+								text_shell_word(text_format("%.40s", strrchr(path, '-') + 1)), text_shell_word(pgbin ? pgbin : "")), &s->failed);
 }
 
 /* The position that a record of pg_waldump carries, or 0 */
@@ -209,6 +279,7 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 static void
 replay(struct search *s, struct candidate *c, struct text_list segments)
 {
+	struct tm	tm = {0};
 	bool		placed = false;
 	int			low = 0;
 	int			last = segments.n - 1;
@@ -234,6 +305,9 @@ replay(struct search *s, struct candidate *c, struct text_list segments)
 	}
 	for (placed = false; last >= 0 && !placed && !s->failed; last--)
 		(void) read_segment(s, c, segments.item[last], &placed);
+	if (strptime(c->last_commit, "%Y-%m-%d %H:%M:%S", &tm) != NULL && timegm(&tm) > c->active)
+		c->active = timegm(&tm);
+	c->unplaced &= c->position == 0;
 	if (c->position == 0)
 		c->position = c->base;
 	s->highest = c->position > s->highest ? c->position : s->highest;
@@ -264,91 +338,113 @@ cut_at_gap(struct search *s, const struct candidate *c, struct text_list *segmen
 static bool
 examine_archive(struct search *s, struct candidate *c)
 {
-	struct text_list files = lines_of(s, text_format("pgbackrest --recurse --sort=asc repo-ls archive/%s", text_shell_word(c->stanza)));
+	json_t	   *files = repository_ask(text_format(LIST_FILES "archive/%s", c->stanza->repo, c->stanza->name), &s->failed);
+	json_t	   *file;
+	const char *path;
 	struct text_list segments = {0};
 	struct text_list usable;
 	struct candidate ignoring_gaps = *c;
 	const char *missing;
 	bool		consistent;
 
-	for (int i = 0; i < files.n; i++)
-		if (fnmatch("*/*/[0-9A-F]*-*", files.item[i], FNM_PATHNAME) == 0 && strstr(files.item[i], ".tmp") == NULL &&
-			strncmp(strrchr(files.item[i], '/') + 1, c->first_segment, SEGMENT_LEN) >= 0)
-			text_list_add(&segments, files.item[i]);
+	json_object_foreach(files, path, file)
+		if (fnmatch("*/*/[0-9A-F]*-*", path, FNM_PATHNAME) == 0 && strstr(path, ".tmp") == NULL &&
+			strncmp(strrchr(path, '/') + 1, c->first_segment, SEGMENT_LEN) >= 0)
+			text_list_add(&segments, path);
 	usable = segments;
 	missing = cut_at_gap(s, c, &usable);
 	consistent = strncmp(missing, c->last_segment, SEGMENT_LEN) > 0;
 	replay(s, c, usable);
 	if (!s->failed && (!consistent || (!c->reaches && usable.n < segments.n)))
 	{
-		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it", c->stanza, missing);
+		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it in repository %d", c->stanza->name, missing, c->stanza->repo);
 		replay(s, &ignoring_gaps, segments);
+		c->older = c->origin == 0 && strcmp(ignoring_gaps.last_commit, c->last_commit) > 0;
 	}
-	return consistent;
+	return consistent && !s->failed;
 }
 
 static bool
 is_better(const struct candidate *a, const struct candidate *b)
 {
+	if (b->label == NULL || a->unplaced || b->unplaced)
+		return a->active > b->active;
 	if (a->position != b->position)
 		return a->position > b->position;
-	return a->reaches != b->reaches ? a->reaches : strcmp(a->last_commit, b->last_commit) >= 0;
+	return a->reaches != b->reaches ? a->reaches : strcmp(a->last_commit, b->last_commit) > 0;
 }
 
-static void
-add_result(struct table *t, const struct search *s, const struct candidate *c)
+enum mtm_exit
+backup_search(const struct invocation *inv, struct search *s)
 {
-	struct cell *row = table_row(t);
+	const char *time = inv->argument[0];
+	struct candidate best = {0};
+	struct candidate **end = &s->found;
 
-	row[0] = cell_text(c->stanza);
-	row[1] = cell_text(c->label);
-	if (c->last_commit[0] != '\0')
-		row[2] = cell_text(text_format("%s+00", c->last_commit));
-	row[3] = cell_text(text_format("pgbackrest --stanza=%s --set=%s%s restore", text_command_word(c->stanza), text_command_word(c->label),
-								   c->reaches ? text_format(" --type=time --target='%s+00' --target-action=promote", s->stamp) : ""));
-	if (c->position < s->highest)
-		warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza);
-	else if (!c->reaches)
-		warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza);
+	s->pgbin = option_text(inv, OPT_PGBIN, NULL);
+	if (!parse_time(strcmp(time, "latest") == 0 ? "9999-01-01 00:00:00+00" : time, s))
+		return fail(MTM_EXIT_USAGE, "\"%s\" is not \"latest\" or a time with an offset from UTC, such as \"2026-12-30 12:00:00+01\"", time);
+	s->stanzas = repository_stanzas(NULL, &s->incomplete);
+	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
+	{
+		struct candidate c = {.stanza = stanza};
+
+		if (strcmp(stanza->cluster, option_text(inv, OPT_BACKUP_CLUSTER, stanza->cluster)) == 0)
+			choose_backup(s, &c);
+		s->failed = false;
+		if (c.label != NULL && examine_archive(s, &c) && is_better(&c, &best))
+			best = c;
+		s->incomplete |= s->failed;
+
+		/* the positions of different clusters cannot be compared */
+		if (stanza->next != NULL && strcmp(stanza->next->cluster, stanza->cluster) == 0)
+			continue;
+		if (best.label != NULL)
+		{
+			best.older |= !best.unplaced && best.position < s->highest;
+			*end = memcpy(text_alloc(sizeof(best)), &best, sizeof(best));
+			end = &(*end)->next;
+		}
+		best = (struct candidate) {0};
+		s->highest = 0;
+	}
+	if (s->found != NULL)
+		return MTM_EXIT_OK;
+	return s->incomplete ? fail(MTM_EXIT_CONFIG, "could not read the repository; it may well contain a suitable backup") :
+		fail(MTM_EXIT_CONFIG, "the repository has no backup that can be restored to \"%s\"; see \"pgbackrest info\"", time);
 }
 
 enum mtm_exit
 run_backup_find(const struct invocation *inv)
 {
 	static const char *const columns[] = {"stanza", "backup", "last_commit", "command"};
-	const char *temp = getenv("TMPDIR");
 	struct table *t = table_new(4, columns);
-	struct search s = {.pgbin = option_text(inv, OPT_PGBIN, NULL)};
-	struct candidate best = {0};
-	struct text_list stanzas;
+	struct search s = {0};
 	bool		reached = false;
+	enum mtm_exit rc = backup_search(inv, &s);
 
-	if (!parse_time(inv->argument[0], &s))
-		return fail(MTM_EXIT_USAGE, "\"%s\" is not a time with an offset from UTC, such as \"2026-12-30 12:00:00+01\"", inv->argument[0]);
-	if ((s.scratch = mkdtemp(text_format("%s/mtm-wal.XXXXXX", temp ? temp : "/tmp"))) == NULL)
-		return fail(MTM_EXIT_CONFIG, "could not create a temporary directory; check TMPDIR");
-	stanzas = lines_of(&s, "pgbackrest --sort=asc --filter='^mtm-[0-9a-f]{8}-node' repo-ls backup");
-	for (int i = 0; i < stanzas.n && !s.failed; i++)
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	for (const struct candidate *c = s.found; c != NULL; c = c->next)
 	{
-		struct candidate c = {.stanza = stanzas.item[i]};
+		struct cell *row = table_row(t);
 
-		if (i > 0 && strncmp(c.stanza, stanzas.item[i - 1], CLUSTER_LEN) != 0)
-			s.highest = 0;
-		choose_backup(&s, &c);
-		if (c.label != NULL && examine_archive(&s, &c) && is_better(&c, &best))
-			best = c;
-		/* the positions of different clusters cannot be compared */
-		if (!s.failed && best.label != NULL && (i + 1 == stanzas.n || strncmp(c.stanza, stanzas.item[i + 1], CLUSTER_LEN) != 0))
-		{
-			add_result(t, &s, &best);
-			reached |= best.reaches && best.position == s.highest;
-			best = (struct candidate) {0};
-		}
+		row[0] = cell_text(c->stanza->name);
+		row[1] = cell_text(c->label);
+		if (c->last_commit[0] != '\0')
+			row[2] = cell_text(text_format("%s+00", c->last_commit));
+		row[3] = cell_text(text_format("pgbackrest --stanza=%s%s --set=%s%s restore", c->stanza->name,
+									   c->stanza->repo > 1 ? text_format(" --repo=%d", c->stanza->repo) : "", text_command_word(c->label),
+									   c->reaches ? text_format(" --type=time --target='%s+00' --target-action=promote", s.stamp) : ""));
+		if (c->older)
+			warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza->name);
+		else if (!c->reaches && strcmp(inv->argument[0], "latest") != 0)
+			warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza->name);
+		else
+			reached = true;
 	}
-	if (!path_remove(s.scratch) || s.failed)
-		return MTM_EXIT_CONFIG;
-	if (t->nrows == 0)
-		return fail(MTM_EXIT_CONFIG, "the repository has no backup that mtm finished before %s UTC; see \"pgbackrest info\"", s.stamp);
 	table_print(stdout, t, table_format_of(inv));
+	if (s.incomplete)
+		return fail(MTM_EXIT_CONFIG, "some stanzas could not be read, and might restore a later state");
 	return reached ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
 }

@@ -171,7 +171,7 @@ print_tsv(FILE *out, const struct table *t)
 }
 
 void
-json_string(FILE *out, const char *s)
+json_print_string(FILE *out, const char *s)
 {
 	fputs(cell_escaped(s, TABLE_JSON).text, out);
 }
@@ -189,10 +189,10 @@ json_rows(FILE *out, const struct table *t, int indent)
 
 			if (c > 0)
 				fputs(", ", out);
-			json_string(out, t->columns[c]);
+			json_print_string(out, t->columns[c]);
 			fputs(": ", out);
 			if (cell->kind == CELL_TEXT)
-				json_string(out, cell->text);
+				json_print_string(out, cell->text);
 			else
 				fputs(cell->kind == CELL_NULL ? "null" : cell->text, out);
 		}

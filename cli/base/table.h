@@ -53,7 +53,7 @@ extern struct cell cell_bool(bool value);
 extern struct cell cell_int(int value);
 
 extern void table_print(FILE *out, const struct table *t, enum table_format format);
-extern void json_string(FILE *out, const char *s);
+extern void json_print_string(FILE *out, const char *s);
 extern void json_rows(FILE *out, const struct table *t, int indent);
 
 #endif							/* TABLE_H */

@@ -183,7 +183,7 @@ print_findings(const struct invocation *inv, const struct creation *c)
 	if (format == TABLE_JSON)
 	{
 		printf("{\"verdict\": \"%s\",\n \"summary\": ", c->exists ? "exists" : c->by_hand > 0 ? "blocked" : "ready");
-		json_string(stdout, summary_of(c));
+		json_print_string(stdout, summary_of(c));
 		fputs(",\n \"servers\": ", stdout);
 		json_rows(stdout, c->table, 1);
 		fputs("}\n", stdout);

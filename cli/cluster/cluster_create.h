@@ -120,6 +120,8 @@ extern void preflight(struct creation *c);
 extern void complete_choices(struct creation *c);
 /* For a copy, these announce its databases, save them before the cluster is created, and add them afterwards */
 extern void tell_inheritance(const struct creation *c);
+/* Notes in the home of a copy that it succeeds that cluster from now on */
+extern enum mtm_exit record_ancestor(const struct server *home, const char *cluster);
 extern enum mtm_exit save_inheritance(const struct creation *c);
 extern enum mtm_exit inherit_databases(const struct creation *c);
 
@@ -150,5 +152,6 @@ extern const char *restart_command(const struct member *m);
 /* Can this process do that? */
 extern bool can_restart(const struct member *m);
 extern enum mtm_exit restart_members(struct creation *c);
+extern bool is_scram_of(const char *verifier, const char *password);
 
 #endif							/* CLUSTER_CREATE_H */

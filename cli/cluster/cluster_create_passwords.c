@@ -24,7 +24,7 @@
 #define ANSWER_MS 30000
 
 /* Recomputes the ServerKey of RFC 5802.  A password that SASLprep would change does not match. */
-static bool
+bool
 is_scram_of(const char *verifier, const char *password)
 {
 	static const unsigned char label[] = "Server Key";

@@ -24,6 +24,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/crypto.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -181,46 +182,23 @@ identify(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-static int
-hex_byte(const char *hex, size_t at)
+/* The format is that of configuration entries (identity.h of the extension). */
+const char *
+recorded_conninfos(const char *node_file, int id)
 {
-	char		digits[3] = {0};
+	const char *hex = text_line_value(node_file, "members");
+	const char *found = NULL;
+	long		size = 0;
+	unsigned char *b = hex ? OPENSSL_hexstr2buf(hex, &size) : NULL;
 
-	if (strlen(hex) < 2 * at + 2)
-		return 0;
-	memcpy(digits, hex + 2 * at, 2);
-	return (int) strtol(digits, NULL, 16);
-}
-
-/*
- * How the others reached this node, as its own file has it: for one that its cluster has
- * forgotten.  The format is that of configuration entries (identity.h of the extension).
- */
-static const char *
-own_conninfo(const struct rebuild *r)
-{
-	const char *hex = text_line_value(file_read(identity_path(r), true), "members");
-	int			n = hex ? hex_byte(hex, 0) : 0;
-	size_t		at = 1 + 2 * (size_t) n;
-
-	for (int i = 0; i < n; i++)
+	for (int i = 0, len, at = size > 0 ? 3 + 2 * b[0] : 1; at <= size && i < b[0]; i++, at += len + 2)
 	{
-		size_t		len = (size_t) (hex_byte(hex, at) | (hex_byte(hex, at + 1) & 0x7f) << 8);
-		char	   *conninfo;
-
-		at += 2;
-		if (strlen(hex) < 2 * (at + len))
-			return NULL;
-		if (hex_byte(hex, 1 + 2 * (size_t) i) == r->number)
-		{
-			conninfo = text_alloc(len + 1);
-			for (size_t c = 0; c < len; c++)
-				conninfo[c] = (char) hex_byte(hex, at + c);
-			return conninfo;
-		}
-		at += len;
+		len = b[at - 2] | (b[at - 1] & 0x7f) << 8;
+		if (at + len <= size && (id != 0 ? b[1 + 2 * i] == id : (b[at - 1] & 0x80) == 0))
+			found = text_format("%s%s%.*s", found ? found : "", found ? "\t" : "", len, (char *) b + at);
 	}
-	return NULL;
+	OPENSSL_free(b);
+	return found;
 }
 
 /* The file of a node that was added later lists only the members before it */
@@ -244,7 +222,7 @@ find_address(struct rebuild *r, const struct primary *p)
 	if (conninfo == NULL && r->step != NULL)
 		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
 	if (conninfo == NULL)
-		conninfo = own_conninfo(r);
+		conninfo = recorded_conninfos(file_read(identity_path(r), true), r->number);
 	if (conninfo == NULL)
 		conninfo = joined_conninfo(r);
 	r->host = option_text(r->inv, OPT_NODE_HOST, conninfo ? conninfo_option(conninfo, "host") : NULL);

@@ -57,5 +57,7 @@ extern bool keep_restore_settings(struct rebuild *r);
 extern const char *keep_start_options(const struct rebuild *r);
 /* At the end: hands over saved/, and says what became of archiving */
 extern bool keep_finish(const struct rebuild *r);
+/* From the text of a node file: a member's connection string, or for ID 0 those of all nodes, separated by tabs.  NULL: none */
+extern const char *recorded_conninfos(const char *node_file, int id);
 
 #endif							/* NODE_REBUILD_H */

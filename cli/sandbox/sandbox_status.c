@@ -196,11 +196,11 @@ run_sandbox_status(const struct invocation *inv)
 	if (format == TABLE_JSON)
 	{
 		fputs("{\"health\": ", stdout);
-		json_string(stdout, health_word(rc));
+		json_print_string(stdout, health_word(rc));
 		fputs(",\n \"summary\": ", stdout);
-		json_string(stdout, sentence);
+		json_print_string(stdout, sentence);
 		fputs(",\n \"directory\": ", stdout);
-		json_string(stdout, sb.dir);
+		json_print_string(stdout, sb.dir);
 		fputs(",\n \"nodes\": ", stdout);
 		json_rows(stdout, make_table(&sb, rows, true), 1);
 		if (sb.proxy)

@@ -23,27 +23,10 @@
 #define LOG_ROOT "/var/log/postgresql"
 #define PROGRAMS "/usr/lib/postgresql/%d/bin"
 
-/* Version, name, port, status, owner, data directory, log */
-#define DIRECTORY_COLUMN 5
-
-/* The columns of a line of pg_lsclusters; returns how many there are */
-static int
-split(char *line, const char **column, int most)
-{
-	int			n = 0;
-
-	for (char *word = strtok(line, " "); word != NULL && n < most; word = strtok(NULL, " "))
-		column[n++] = word;
-	return n;
-}
-
 static void
 fill(struct debian_server *d, const char *version, const char *name)
 {
-	d->version = version;
-	d->name = name;
-	d->conf = text_format(CONF_ROOT "/%s/%s", version, name);
-	d->log = text_format(LOG_ROOT "/postgresql-%s-%s.log", version, name);
+	*d = (struct debian_server) {version, name, text_format(CONF_ROOT "/%s/%s", version, name), text_format(LOG_ROOT "/postgresql-%s-%s.log", version, name)};
 }
 
 bool
@@ -54,23 +37,16 @@ debian_find(const char *data_dir, struct debian_server *d)
 
 	if (access(CONF_ROOT, F_OK) != 0 || process_capture(argv, &output) != 0)
 		return false;
-	while (*output != '\0')
+	for (char *rest = text_copy(output), *line; (line = strsep(&rest, "\n")) != NULL;)
 	{
-		size_t		len;
-		size_t		next = text_line(output, &len);
-		const char *column[DIRECTORY_COLUMN + 1];
-		const char *dir;
+		char		column[4][4096];
 
-		if (split(text_format("%.*s", (int) len, output), column, DIRECTORY_COLUMN + 1) > DIRECTORY_COLUMN)
+		/* version, name, port, status, owner, data directory */
+		if (sscanf(line, "%4095s %4095s %*s %*s %*s %4095s", column[0], column[1], column[2]) == 3 && realpath(column[2], column[3]) && strcmp(column[3], data_dir) == 0)
 		{
-			dir = realpath(column[DIRECTORY_COLUMN], NULL);
-			if (dir != NULL && strcmp(dir, data_dir) == 0)
-			{
-				fill(d, column[0], column[1]);
-				return true;
-			}
+			fill(d, text_copy(column[0]), text_copy(column[1]));
+			return true;
 		}
-		output += next;
 	}
 	return false;
 }

@@ -31,7 +31,7 @@ static const char known_pattern[] =
 	"|pg_replslot/[a-z0-9_]+([.]tmp)?(/((state|multimaster)([.]tmp)?|xid-[^/]*[.]spill))?"
 	"|pg_multimaster/((addresses|clock|copied_from|divergence|epoch|failures|former|node|renewal|runs|service|settings)([.]new)?"
 	"|log([.]next)?(/([0-9a-f]{16}[.](seg|spare)|(mark|vote|prepare)([.]new)?))?)"
-	"|pg_multimaster/backup([.](lock|log|mtm-new))?"
+	"|pg_multimaster/backup([.](lock|log|mtm-new|conf(/.*)?))?"
 	"|base/pgsql_tmp/pgsql_tmp.*"
 	"|pg_wal/(archive_status/[^/]*[.](ready|done)|summaries/([0-9A-F]{40}|temp)[.]summary))$";
 

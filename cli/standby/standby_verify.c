@@ -434,7 +434,7 @@ verify_as_owner(void *arg)
 		fputs("{\"follows\": ", stdout);
 		fputs(rc == MTM_EXIT_OK ? "true" : "false", stdout);
 		fputs(",\n \"summary\": ", stdout);
-		json_string(stdout, summary);
+		json_print_string(stdout, summary);
 		fputs(",\n \"checks\": ", stdout);
 		json_rows(stdout, t, 1);
 		fputs("}\n", stdout);

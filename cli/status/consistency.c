@@ -88,7 +88,7 @@ consistency_print_json(FILE *out, const struct consistency *c)
 {
 	fputs(",\n \"consistency\": ", out);
 	if (c->level != NULL)
-		json_string(out, c->level);
+		json_print_string(out, c->level);
 	else
 		fputs("null", out);
 	fprintf(out, ",\n \"standard\": %s", c->standard ? "true" : "false");

@@ -87,7 +87,7 @@ differences_print_json(FILE *out, const struct cluster_state *state)
 		return;
 	fputs(",\n \"last_equal\": ", out);
 	if (state->last_equal != NULL)
-		json_string(out, state->last_equal);
+		json_print_string(out, state->last_equal);
 	else
 		fputs("null", out);
 	fputs(",\n \"differences\": ", out);

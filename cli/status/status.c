@@ -138,11 +138,11 @@ static void
 print_json(FILE *out, const struct cluster_state *state, const struct unreplicated *local, enum mtm_exit rc)
 {
 	fputs("{\"health\": ", out);
-	json_string(out, health_word(rc));
+	json_print_string(out, health_word(rc));
 	fputs(",\n \"summary\": ", out);
-	json_string(out, cluster_summary(state));
+	json_print_string(out, cluster_summary(state));
 	fprintf(out, ",\n \"my_node_id\": %d,\n \"state\": ", state->status.id);
-	json_string(out, state->status.state);
+	json_print_string(out, state->status.state);
 	fprintf(out, ",\n \"mode\": \"%s\"", state->status.eventual ? "eventual" : "synchronous");
 	if (state->status.eventual)
 		fprintf(out, ",\n \"kept_bytes\": %.0f", state->kept_bytes);
@@ -204,7 +204,7 @@ print_failed_connection(FILE *out)
 
 	problem_add_connection(&problems, 0, connection_reached_server(), "Could not open a session on the specified node.");
 	fputs("{\"health\": ", out);
-	json_string(out, health_word(MTM_EXIT_CONNECT));
+	json_print_string(out, health_word(MTM_EXIT_CONNECT));
 	problems_print_json(out, &problems);
 	fputs("}\n", out);
 }

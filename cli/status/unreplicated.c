@@ -150,13 +150,13 @@ void
 unreplicated_print_json(FILE *out, const struct unreplicated *u)
 {
 	fputs(",\n \"database\": ", out);
-	json_string(out, u->replicated.home);
+	json_print_string(out, u->replicated.home);
 	fputs(",\n \"replicated\": [", out);
-	json_string(out, u->replicated.home);
+	json_print_string(out, u->replicated.home);
 	for (int i = 0; i < u->replicated.others.n; i++)
 	{
 		fputs(", ", out);
-		json_string(out, u->replicated.others.item[i]);
+		json_print_string(out, u->replicated.others.item[i]);
 	}
 	fprintf(out, "],\n \"new_databases\": \"%s\"", u->replicated.replicates_new ? "replicated" : "local");
 	fputs(",\n \"not_replicated\": ", out);

@@ -13,7 +13,11 @@
 #include <stdlib.h>
 
 #include "../base/files.h"
+#include "../base/process.h"
 #include "../server/connection.h"
+#include "../server/debian.h"
+
+#define PGBACKREST_UNKNOWN_VERSION 46	/* its exit code */
 
 /* pg_dumpall does not say why it could not connect */
 static bool
@@ -49,6 +53,22 @@ dump_schema(const struct upgrade *u, const char *file)
 	return ok;
 }
 
+/* Lets the pgBackRest that the upgraded node will use, if any, create a stanza for the upgraded copy, in a repository within that copy */
+static bool
+check_pgbackrest(const struct upgrade *u)
+{
+	static const char script[] =
+		"set -f; for word in $1; do case $word in *version-force*|*VERSION_FORCE*) exit;; PATH=*) eval \"$word\";;"
+		" pgbackrest|/*/pgbackrest|pgbackrest-push) program=${word%-push};; esac; done; [ -z \"$program\" ] ||"
+		" env -i PATH=\"$PATH\" \"$program\" --no-config --stanza=check --pg1-path=\"$2\" --repo1-path=\"$2/repo\" --lock-path=\"$2/lock\""
+		" --log-level-file=off --no-online stanza-create";
+	const char *command = option_text(u->inv, OPT_ARCHIVE_COMMAND, u->fact[FACT_ARCHIVED][0] ? NULL : server_setting(u->s.dir, "archive_command"));
+	const char *output;
+
+	return command == NULL || process_capture((const char *[]) {"sh", "-c", script, "sh", command, in_work(u, "new"), NULL}, &output) != PGBACKREST_UNKNOWN_VERSION ||
+		!complain(text_format("pgBackRest does not support PostgreSQL %d, so archiving would fail: %s", u->version, output), "Update pgBackRest first.");
+}
+
 bool
 upgrade_rehearse(const struct upgrade *u)
 {
@@ -60,7 +80,7 @@ upgrade_rehearse(const struct upgrade *u)
 	};
 	bool		ok = programs_end(u, false) && dump_schema(u, dump) && program_initdb(u, copy, true) &&
 		private_start(u, copy, old_pgbin) && program_run(u, old_pgbin, restore) && programs_end(u, false) &&
-		program_pg_upgrade(u, copy);
+		program_pg_upgrade(u, copy) && check_pgbackrest(u);
 
 	return programs_end(u, false) && path_remove(dump) && path_remove(copy) && path_remove(in_work(u, "new")) && ok;
 }

@@ -381,7 +381,7 @@ verify_print(const struct verify *v)
 	if (format == TABLE_JSON)
 	{
 		printf("{\n \"verdict\": \"%s\",\n \"summary\": ", verdict_name(verdict));
-		json_string(stdout, summary(v));
+		json_print_string(stdout, summary(v));
 		printf(",\n \"results\": ");
 		json_rows(stdout, findings_table(v, format), 1);
 		printf("\n}\n");

@@ -351,7 +351,7 @@ my %not_here = map { $_ => 1 } 'node run', 'node upgrade', 'cluster upgrade fini
 $not_here{'cluster standardize'} = !$c->is_standard;
 
 # These need pgBackRest; see long/automatic_backups.t
-$not_here{"backup $_"} = 1 for qw(pgbackrest-push run find);
+$not_here{"backup $_"} = 1 for qw(pgbackrest-push run find restore expire);
 for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 {
 	my $how = $changes{$command};

@@ -14,7 +14,6 @@ my $obstacle;
 BEGIN { $obstacle = FaultNet::enter(); }
 
 use File::Path qw(remove_tree);
-use JSON::PP;
 use MtmCommand;
 use MtmServer qw(as_server_user pg_program run_as_server short_tempdir);
 use POSIX ();
@@ -209,17 +208,16 @@ for ([ 'verify-full', qr/does not match host name/ ], [ 'prefer', qr/db2.crt is 
 # All machines are lost, and one of them is set up again from the repository.
 stop($_, 'INT') for keys %pid;
 remove_tree("$top/$_") for @machines;
-my $found = decode_json(mtm_ok('a backup for the time between two replacements', qw(backup find --json --pgbin),
-		pg_program('postgres') =~ s{/postgres$}{}r, POSIX::strftime('%F %T+00', gmtime $target)))->[0];
-shell("$found->{command} --pg1-path=$top/restored");
-system($net->in(2), as_server_user('env', "PGBACKREST_CONFIG=$top/backrest.conf", pg_program('pg_ctl'), '-s', '-D', "$top/restored", '-l', "$top/restored.log",
-		'-o', "-c ssl_cert_file=$top/pki/db2.crt -c ssl_key_file=$top/pki/db2.key", 'start'));
-wait_for(180, sub { (psql(uri(2), 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
+{
+	delete local @ENV{qw(PGPASSWORD PGSSLMODE PGSSLROOTCERT)};
+	is(system($net->in(2), "$top/mtm", qw(backup restore --yes), POSIX::strftime('%F %T+00', gmtime $target), "--dir=$top/restored",
+			'--host', addresses(2), "--cert=$top/pki/db2.crt", "--key=$top/pki/db2.key", '--pgbin', pg_program('postgres') =~ s{/postgres$}{}r),
+		0, 'a restore to the time between two replacements');
+}
 check_rows('restored', 2, $target);
-mtm_ok('a new cluster', 'cluster', 'create', 'main=' . uri(2), '--yes');
 like(mtm_ok('its status', 'status', '--wait', '-d', uri(2)), qr/This is a standard cluster/, 'says that it is standard');
 is((psql(uri(2, $_), 'INSERT INTO orders VALUES (0)'))[0], 0, "accepts writes in $_") for @databases;
 run_as_server(pg_program('pg_ctl'), '-s', '-D', "$top/restored", '-m', 'immediate', 'stop');
-diag(map { slurp("$top/$_.log") } qw(writer restored)) if !Test::More->builder->is_passing;
+diag(map { slurp("$top/$_.log") } qw(writer restored.mtm/server)) if !Test::More->builder->is_passing;
 
 done_testing();

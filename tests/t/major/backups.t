@@ -88,6 +88,13 @@ $c->start(3);
 my $old = await_backup('an idle node takes its first backup');
 my $before = point_in_time();
 
+# Debian 12's pgBackRest
+if (`/usr/bin/pgbackrest version` =~ /2\.45/)
+{
+	mtm_is('a pgBackRest that is too old', 6, qr/pgBackRest does not support PostgreSQL $new_version/, qw(node upgrade --check -d), $c->uri(3),
+		'--dir', "$top/node3", '--pgbin', $new_pgbin, '--archive-command', "PATH=/usr/bin:/bin $top/mtm backup pgbackrest-push %p");
+}
+
 # Archiving works with this option, but backups do not.
 shell("printf '%s\\n' '[global:backup]' process-max=invalid >> backrest.conf");
 cluster_ok($c, 'upgrade', 'begin', '--to', $new_version);
