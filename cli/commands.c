@@ -91,6 +91,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_DISCARD_LOCAL_DATA] = {"discard-local-data", 0, .help = "discard everything that exists only on this server"},
 	[OPT_ALLOW_PROMOTED] = {"allow-promoted", 0, .help = "remove the server even if it has been promoted"},
 	[OPT_IGNORE_PRIMARY] = {"ignore-primary", 0, .help = "continue whether or not the primary is reachable"},
+	[OPT_NEW_CLUSTER] = {"new-cluster", 0, .help = "make the server the first node of a cluster like its former one"},
 	[OPT_OVERWRITE] = {"overwrite", 0, .help = "replace a file that mtm did not generate"},
 	[OPT_DRY_RUN] = {"dry-run", 0, .help = "show what would be done, without changing anything"},
 	[OPT_YES] = {"yes", 'y', .help = "do not ask for confirmation"},

@@ -8,6 +8,7 @@
 #include "commands.h"
 
 #include "cert/run.h"
+#include "cluster/run.h"
 #include "standby/run.h"
 
 #define PKI_DIR \
@@ -131,12 +132,14 @@ const struct command standby_commands[] = {
 		"Waits until all received WAL has been replayed, and ends recovery. The\n"
 		"command returns when the server accepts writes, and prints the addresses it\n"
 		"listens on. To prevent a split brain, it refuses to run while the primary is\n"
-		"still reachable, unless you use --ignore-primary.\n"
+		"still reachable, or any node of its cluster may accept writes, unless you\n"
+		"use --ignore-primary.\n"
 		"\n"
 		"A promoted standby of a cluster node is a standalone server with that node's\n"
-		"data. It does not replace the node in the cluster.",
+		"data. With --new-cluster and --host, it instead becomes the first node of a\n"
+		"new cluster, which has the former one's choices, settings and backups.",
 		.example = "mtm standby promote --dir /var/lib/postgresql/15/standby",
-		.options = {OPT_DIR, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_DIR, OPT_NEW_CLUSTER, OPT_NODE_HOST, OPT_NODES_FROM, OPT_PASSWORD_FILE, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_promote,
 	},
 	{

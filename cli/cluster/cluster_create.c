@@ -528,6 +528,7 @@ create(const struct invocation *inv, struct creation *c)
 	enum mtm_exit rc;
 
 	preflight(c);
+	c->member[0].restart |= c->needs_restart;
 	print_findings(inv, c);
 	tell_inheritance(c);
 	several = c->choices.all_databases || c->inherited != NULL;
@@ -573,7 +574,12 @@ create(const struct invocation *inv, struct creation *c)
 enum mtm_exit
 run_cluster_create(const struct invocation *inv)
 {
-	struct creation *c = text_alloc(sizeof(*c));
+	return cluster_create(inv, text_alloc(sizeof(struct creation)));
+}
+
+enum mtm_exit
+cluster_create(const struct invocation *inv, struct creation *c)
+{
 	enum mtm_exit rc = take_line(inv, c);
 
 	/* It has been expanded, and the server's user might not be able to read its file. */

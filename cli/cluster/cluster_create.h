@@ -79,6 +79,9 @@ struct creation
 	struct cluster_choices choices;
 	bool		may_ask;		/* an administrator is there to make them */
 	const char *inherited;		/* the databases of the cluster that the server was copied from, or NULL */
+	const char *former_link;	/* a promoted standby: options of the former nodes' connection strings; or NULL */
+	bool		keeps_role;		/* ... which are all that the role needs to log in */
+	bool		needs_restart;	/* ... whose settings were changed beforehand */
 
 	const struct member *model; /* new databases are copies of its database */
 	struct table *table;
@@ -88,6 +91,10 @@ struct creation
 	bool		joined;			/* the nodes are one cluster already */
 	bool		exists;			/* ... and with the referee, if one is wanted */
 };
+
+/* ---- cluster_create.c ---- */
+/* The command itself.  Of *c, only the fields for a promoted standby may be set. */
+extern enum mtm_exit cluster_create(const struct invocation *inv, struct creation *c);
 
 /* ---- preflight_connect.c ---- */
 /* Connects, or again after a restart; false: *error tells why */
@@ -126,6 +133,8 @@ extern enum mtm_exit save_inheritance(const struct creation *c);
 extern enum mtm_exit inherit_databases(const struct creation *c);
 
 /* ---- cluster_create_passwords.c ---- */
+/* Either may be NULL */
+extern bool is_scram_of(const char *verifier, const char *password);
 /*
  * Roles of both whose password is not stored alike: their names, or statements that make it
  * so.  A pool logs in on all nodes with what one of them has stored.  NULL: none.
@@ -152,6 +161,5 @@ extern const char *restart_command(const struct member *m);
 /* Can this process do that? */
 extern bool can_restart(const struct member *m);
 extern enum mtm_exit restart_members(struct creation *c);
-extern bool is_scram_of(const char *verifier, const char *password);
 
 #endif							/* CLUSTER_CREATE_H */

@@ -73,8 +73,8 @@ complete_choices(struct creation *c)
 	if (c->joined || c->unreachable > 0)
 		return;
 
-	/* The copy may be older than the mark.  Its level and databases need no change, but its own settings do. */
-	if (c->inherited != NULL && !cluster_is_standard(first->db) && connection_value(first->db, was_standardized_query, 0, ANSWER_MS) != NULL)
+	/* The copy may be older than the conversion.  Its level and databases need no change, but its own settings do. */
+	if (c->inherited != NULL && connection_value(first->db, was_standardized_query, 0, ANSWER_MS) != NULL)
 		c->choices.standard = true;
 
 	/* A copy, or an earlier run of this command, has made the choice.  Only the former has labels and a cluster ID. */

@@ -110,7 +110,7 @@ mend_server(const struct creation *c, struct member *m, const char *password, co
 
 	if (rc == MTM_EXIT_OK && !is_node)
 		rc = change_settings(m);
-	if (rc == MTM_EXIT_OK && !is_node)
+	if (rc == MTM_EXIT_OK && !is_node && !c->keeps_role)
 		rc = set_role(c, m, password, verifier);
 	if (rc == MTM_EXIT_OK && m->hba)
 		rc = hba_file_update(&m->s, m->hba_file, &cluster_block, c->role, login_lines(c, m));

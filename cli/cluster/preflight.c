@@ -324,7 +324,7 @@ judge_login(struct creation *c, struct member *m)
 
 	m->hba = out != NULL;
 	/* a node's login is what the others use */
-	if (m->referee || !c->joined)
+	if (m->referee || (!c->joined && !c->keeps_role))
 		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
 			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->given_password ? "the given" :
 											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the current" : "a new"));

@@ -189,7 +189,9 @@ member_conninfo(const struct creation *c, const struct member *m, const char *pa
 		if (value != NULL)
 			s = text_format("%s %s=%s", s, kept[i][0], conninfo_value(value));
 	}
-	return password == NULL ? s : text_format("%s password=%s", s, conninfo_value(password));
+	if (c->former_link != NULL)
+		s = conninfo_omit(text_format("%s %s", s, c->former_link), (const char *const[]) {NULL});
+	return password == NULL || c->keeps_role ? s : text_format("%s password=%s", s, conninfo_value(password));
 }
 
 const char *

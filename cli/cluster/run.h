@@ -12,6 +12,7 @@
 
 extern enum mtm_exit run_nodes(const struct invocation *inv);
 extern enum mtm_exit run_cluster_create(const struct invocation *inv);
+extern enum mtm_exit run_standby_promote(const struct invocation *inv);
 extern enum mtm_exit run_cluster_standardize(const struct invocation *inv);
 extern enum mtm_exit run_cluster_restart(const struct invocation *inv);
 extern enum mtm_exit run_cluster_uri(const struct invocation *inv);

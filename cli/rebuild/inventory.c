@@ -347,6 +347,9 @@ take_databases(struct inventory *v)
 static bool
 slot_is_redundant(const struct inventory *v, const char *slot)
 {
+	/* A registered standby cannot follow the rebuilt node anyway, and the cluster will report that. */
+	if (primary_value(v->source, text_format("SELECT 1 FROM pg_roles WHERE rolname = %s AND rolconfig::text ~ 'mtm[.]standby='", sql_literal(v->source, slot))))
+		return true;
 	return failover_slots_own(v->s->dir, slot) && failover_slots_are_on(v->source->conn) &&
 		primary_value(v->source, text_format("SELECT nullif(EXISTS (SELECT FROM mtm.slots s WHERE slot_name = %s AND NOT "
 											 SLOT_SERVED_WITHOUT "), true)", sql_literal(v->source, slot), v->node)) != NULL;

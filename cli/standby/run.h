@@ -13,7 +13,6 @@
 extern enum mtm_exit run_standby_create(const struct invocation *inv);
 extern enum mtm_exit run_node_add(const struct invocation *inv);
 extern enum mtm_exit run_standby_verify(const struct invocation *inv);
-extern enum mtm_exit run_standby_promote(const struct invocation *inv);
 extern enum mtm_exit run_standby_rejoin(const struct invocation *inv);
 extern enum mtm_exit run_standby_remove(const struct invocation *inv);
 

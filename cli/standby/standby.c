@@ -132,6 +132,7 @@ standby_conf_write(const struct standby *s)
 	text = conf_line(text, "key", s->key);
 	text = conf_line(text, "debian", s->debian);
 	text = conf_line(text, "system_id", s->system_id);
+	text = conf_line(text, "history", s->history);
 	text = conf_line(text, "tls", s->tls ? "on" : "off");
 	text = conf_line(text, "slot", s->slot ? "on" : "off");
 	text = conf_line(text, "sync", s->sync ? "on" : "off");
@@ -189,6 +190,7 @@ standby_conf_read(struct standby *s, bool *found)
 	s->key = conf_value(text, "key");
 	s->debian = conf_value(text, "debian");
 	s->system_id = conf_value(text, "system_id");
+	s->history = conf_value(text, "history");
 	s->tls = conf_on(text, "tls");
 	s->slot = conf_on(text, "slot");
 	s->sync = conf_on(text, "sync");
@@ -247,6 +249,8 @@ standby_replication_conninfo(const struct standby *s, const struct primary *p)
 								   conninfo_value(p->host), p->port, conninfo_value(s->name),
 								   conninfo_value(standby_passfile(s)), conninfo_value(s->name));
 
+	if (s->history != NULL)
+		text = text_format("%s options=-cmtm.history=%s", text, s->history);
 	if (!s->tls)
 		return text_format("%s%s", text, tls_options_of(p));
 	return text_format("%s gssencmode=disable sslmode=verify-full sslrootcert=%s", text,
@@ -280,23 +284,6 @@ standby_connect(const struct standby *s, const char *password, const char **erro
 						   STANDBY_ANSWER_MS, error);
 }
 
-const char *
-standby_password(const struct standby *s)
-{
-	const char *error;
-	const char *password = NULL;
-	PGconn	   *conn;
-
-	if (getenv("PGPASSWORD") != NULL)
-		return getenv("PGPASSWORD");
-	/* the password file speaks of the primary, not of our socket */
-	conn = connection_open(s->primary, 3000, &error);
-	if (conn != NULL && PQconnectionUsedPassword(conn))
-		password = text_copy(PQpass(conn));
-	PQfinish(conn);
-	return password;
-}
-
 /* The caller's password for that server, from the file that libpq would take; NULL: none */
 static const char *
 password_in_file(const char *conninfo)
@@ -310,6 +297,12 @@ password_in_file(const char *conninfo)
 	password = password != NULL && password[0] != '\0' ? text_copy(password) : NULL;
 	PQfinish(conn);
 	return password;
+}
+
+const char *
+standby_password(const struct standby *s)
+{
+	return password_in_file(s->primary);
 }
 
 /* Of whoever gave the command, when that is not the server's user */

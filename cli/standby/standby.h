@@ -62,6 +62,7 @@ struct standby
 	const char *cert;
 	const char *key;
 	const char *system_id;
+	const char *history;		/* of its WAL, see standby_registry.c; NULL: it is not registered */
 	bool		tls;
 	bool		slot;
 	bool		sync;
@@ -115,7 +116,7 @@ extern const char *standby_replication_conninfo(const struct standby *s, const s
 extern void standby_find_socket(const struct standby *s, const char **directory, int *port);
 /* As superuser to the standby itself; NULL: *error tells why */
 extern PGconn *standby_connect(const struct standby *s, const char *password, const char **error);
-/* The superuser's password, as far as libpq's environment or a connection to the primary tells */
+/* The superuser's password, as far as libpq's environment or password file tells */
 extern const char *standby_password(const struct standby *s);
 
 /*
@@ -126,6 +127,27 @@ extern const char *standby_passfiles(void);	/* which are read, for a hint */
 extern int	standby_as_owner(const struct invocation *inv, const struct standby *s, int (*work) (void *arg), void *arg);
 /* Within that work: primary_login() as the caller's files define it, or else s->primary */
 extern const char *standby_login(void);
+
+/* ---- standby_registry.c ---- */
+/* NULL if it is not a node */
+extern const char *primary_history(const struct primary *p);
+/* Is the timeline of the data in DIR the primary's own, or one of its ancestors?  *on_it: it is the former. */
+extern bool standby_shares_history(const struct standby *s, const struct primary *p, bool *on_it);
+/* One line "Name:   value" of pg_controldata; NULL: it cannot be read */
+extern const char *standby_control_value(const struct standby *s, const char *name);
+/* Records it in the cluster, if it has a history */
+extern enum mtm_exit standby_record(const struct standby *s, const struct primary *p);
+/* On a connection to a standby: a row of mtm.standby_state, or NULL */
+extern const char *standby_state(PGconn *conn, const char *name);
+/* Likewise: the members that it knows of, as lines "ID = CONNINFO" that must not be printed */
+extern const char *standby_members(PGconn *conn);
+/* The login of s->primary, at the address in another connection string */
+extern const char *standby_login_at(const struct standby *s, const char *member);
+
+/* ---- standby_promote.c ---- */
+extern enum mtm_exit standby_promote(const struct invocation *inv, const struct standby *s);
+/* A value of the node file that was copied, or NULL */
+extern const char *standby_copied_value(const struct standby *s, const char *key);
 
 /* ---- standby_create.c ---- */
 /* Given that DIR.mtm/unfinished exists: does DIR hold data that the interrupted attempt did not write? */
@@ -268,6 +290,8 @@ extern bool standby_unregister(const struct standby *s);
  */
 extern enum mtm_exit standby_compare(const struct standby *s, const struct primary *p, int timeout_s,
 									 struct table *t, const char **summary);
+/* The settings that are too low for replay to continue, as lines of a configuration file; or NULL */
+extern const char *standby_missing_settings(const struct standby *s, PGconn *conn);
 /* Removes this standby's probe row, and the table after the last one */
 extern bool probe_remove(const struct standby *s, const struct primary *p);
 

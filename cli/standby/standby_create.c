@@ -200,6 +200,8 @@ make_running(struct creation *c, const struct primary *p)
 				 "%s", summary,
 				 standby_log(s), file_tail(standby_log(s), 5));
 	}
+	if (rc == MTM_EXIT_OK)
+		rc = standby_record(s, p);
 	/* last: from here on commits wait for it */
 	if (rc == MTM_EXIT_OK && s->sync)
 		rc = primary_set_sync(s, p, true);

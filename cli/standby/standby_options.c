@@ -320,6 +320,7 @@ standby_settle(const struct invocation *inv, struct standby *s, const struct pri
 		s->address = NULL;
 	s->system_id = p->system_id;
 	s->promoted = false;
+	s->history = s->node_host == NULL && !s->interim_conf ? primary_history(p) : NULL;
 	if (s->tls)
 	{
 		const char *ca = conninfo_option(s->primary, "sslrootcert");

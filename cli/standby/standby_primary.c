@@ -329,7 +329,8 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --from: the server to copy", inv->path);
 		return MTM_EXIT_USAGE;
 	}
-	from = text_to_int(from, 1, MAX_NODE_ID, &node) ? find_node(standby_login(), node) : standby_login();
+	if (option_given(inv, OPT_FROM))
+		from = text_to_int(from, 1, MAX_NODE_ID, &node) ? find_node(standby_login(), node) : standby_login();
 	if (from == NULL)
 		return MTM_EXIT_CONNECT;
 	if (s->tls && (from = with_tls(s, from)) == NULL)

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * standby_promote.c
- *		mtm standby promote
+ *		mtm standby promote; cluster/cluster_create_promoted.c adds --new-cluster.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,9 +14,9 @@
 #include "../base/files.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/node_status.h"
 #include "../server/sandbox.h"
 #include "archive.h"
-#include "run.h"
 
 #define DEFAULT_TIMEOUT_S 60
 #define PRIMARY_MS 3000			/* a primary that takes longer counts as gone */
@@ -46,7 +46,7 @@ check_primary_gone(struct promotion *m)
 	PGconn	   *conn = connection_open(m->s.primary, PRIMARY_MS, &error);
 
 	/* a server that wants another password is there all the same */
-	if (conn == NULL && !connection_wanted_password())
+	if (conn == NULL && !connection_wanted_password() && (!connection_reached_server() || standby_copied_value(&m->s, "cluster") == NULL))
 	{
 		progress("the primary does not answer: %s", error);
 		return MTM_EXIT_OK;
@@ -66,6 +66,52 @@ check_primary_gone(struct promotion *m)
 	hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --ignore-primary "
 		 "to promote anyway.");
 	return MTM_EXIT_REFUSED;
+}
+
+/*
+ * The other nodes go on without the source.  Asks all that the standby knows of, and all that those know of.
+ * One that refuses the login may be accepting writes.
+ */
+static enum mtm_exit
+check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
+{
+	const char *cluster = standby_copied_value(&m->s, "cluster");
+	struct text_list lists = {0};
+	struct text_list asked = {0};
+
+	if (cluster == NULL || option_overrides(m->inv, OPT_IGNORE_PRIMARY))
+		return MTM_EXIT_OK;
+	if (standby_state(standby, "members") == NULL)
+		warning("the standby is not registered, so it may not know all nodes of its cluster: make sure that none accepts writes");
+	text_list_add(&lists, standby_members(standby));
+	for (int i = 0; i < lists.n * MAX_NODE_ID; i++)
+	{
+		const int	id = i % MAX_NODE_ID + 1;
+		const char *member = text_line_value(lists.item[i / MAX_NODE_ID], text_format("%d", id));
+		const char *login = member ? standby_login_at(&m->s, member) : NULL;
+		const char *error;
+		PGconn	   *conn;
+		bool		alive;
+
+		if (login == NULL || text_list_has(&asked, login))
+			continue;
+		text_list_add(&asked, login);
+		conn = connection_open(password ? text_format("%s password=%s", login, conninfo_value(password)) : login, PRIMARY_MS, &error);
+		alive = conn == NULL ? connection_reached_server() :
+			ask(conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR cluster_id::text <> '%s'", cluster)) == NULL;
+		if (conn != NULL && !alive)
+			text_list_add(&lists, ask(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.nodes() WHERE kind <> 'referee'"));
+		if (!alive)
+			progress("node %d %s", id, conn ? "accepts no writes, but may have newer data than the standby" : "does not answer");
+		else
+			fail(MTM_EXIT_REFUSED, "node %d is still running (%s): the cluster and this server would both accept writes (split brain)", id, conn ? login : error);
+		PQfinish(conn);
+		if (!alive)
+			continue;
+		hint("To follow another node, use \"mtm standby rejoin\". Otherwise stop all nodes, or use --ignore-primary to promote anyway.");
+		return MTM_EXIT_REFUSED;
+	}
+	return MTM_EXIT_OK;
 }
 
 /*
@@ -122,10 +168,16 @@ copied_path(const struct standby *s)
 	return text_format("%s/pg_multimaster/copied_from", s->dir);
 }
 
+const char *
+standby_copied_value(const struct standby *s, const char *key)
+{
+	return text_line_value(file_read(copied_path(s), true), key);
+}
+
 bool
 standby_is_read_only_copy(const struct standby *s)
 {
-	const char *value = text_line_value(file_read(copied_path(s), true), "read_only");
+	const char *value = standby_copied_value(s, "read_only");
 
 	return value != NULL && strcmp(value, "on") == 0;
 }
@@ -139,19 +191,67 @@ release_copy(const struct standby *s)
 	return text != NULL && file_write(copied_path(s), text_format("read_only = off\n%s", text), 0600);
 }
 
+/*
+ * Moves each sequence past the blocks of all nodes.  An asynchronous cluster does not record those, so there
+ * it is moved past the values of the integer columns that own it, or use it in their default.
+ */
+static const char advance_sql[] =
+"DO $$DECLARE r record; BEGIN IF to_regclass('mtm.sequence_positions') IS NULL THEN RETURN; END IF;"
+" FOR r IN SELECT * FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid AND relpersistence <> 't', LATERAL ("
+"  SELECT format('SELECT %%L::int8, %%L::bool', next_value, exhausted) FROM mtm.sequence_positions JOIN pg_namespace n ON nspname = seq_schema"
+"  WHERE (n.oid, seq_name) = (relnamespace, relname)"
+"  UNION SELECT format('SELECT %%s(%%I), true FROM %%s', CASE WHEN seqincrement > 0 THEN 'max' ELSE 'min' END, attname, attrelid::regclass)"
+"  FROM pg_attribute JOIN pg_class t ON t.oid = attrelid AND t.relkind IN ('r', 'p') AND t.relpersistence = 'p'"
+"  WHERE %s AND NOT seqcycle AND atttypid = ANY ('{int2,int4,int8}'::regtype[]) AND (attrelid, attnum) IN ("
+"   SELECT refobjid, refobjsubid FROM pg_depend WHERE (classid, objid) = (c.tableoid, c.oid) UNION ALL SELECT adrelid, adnum FROM pg_attrdef d"
+"   JOIN pg_depend ON (classid, objid, refclassid, refobjid) = (d.tableoid, d.oid, c.tableoid, c.oid))) q (query)"
+" LOOP EXECUTE format('SELECT setval($1, v, called) FROM (%%s) q (v, called), %%s WHERE v BETWEEN $2 AND $3"
+"  AND ($4 OR (v::numeric * $5, called) > (last_value::numeric * $5, is_called))', r.query, r.seqrelid::regclass)"
+"  USING r.seqrelid, r.seqmin, r.seqmax, r.seqcycle, r.seqincrement; END LOOP; END$$";
+
+/* Before applications are let in: what the node kept outside its WAL.  Only new sessions of ours may write. */
+static bool
+complete_copy(const struct promotion *m, PGconn *conn)
+{
+	const char *settings = standby_state(conn, "settings");
+	const char *home = standby_copied_value(&m->s, "database");
+	PGresult   *names = connection_query(conn, "SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit <> -2 AND (datname = $1 OR "
+										 DATABASE_ID("d.oid") " IS NOT NULL)", 1, &home, STANDBY_ANSWER_MS);
+	const char *error = PQresultStatus(names) == PGRES_TUPLES_OK ? NULL : result_error(names, conn);
+
+	for (int i = 0; error == NULL && i < PQntuples(names); i++)
+	{
+		PGconn	   *db = database_connect(conn, PQgetvalue(names, i, 0), STANDBY_ANSWER_MS, &error);
+		PGresult   *result = db ? connection_command(db, text_format("SET TRANSACTION READ WRITE; %s",
+																	 text_format(advance_sql, standby_copied_value(&m->s, "mode") ? "true" : "false")), m->timeout_s * 1000) : NULL;
+
+		if (db != NULL)
+			error = PQresultStatus(result) == PGRES_COMMAND_OK ? NULL : result_error(result, db);
+		PQclear(result);
+		PQfinish(db);
+	}
+	PQclear(names);
+	if (error != NULL)
+		fail(MTM_EXIT_CONFIG, "could not advance the sequences, so the server is read-only until the command is repeated: %s", error);
+	else if (settings != NULL && ask(conn, "SELECT mtm.merge_config(value) FROM mtm.standby_state WHERE name = 'settings'") == NULL)
+		warning("could not apply the cluster's settings: %s", PQerrorMessage(conn));
+	return error == NULL;
+}
+
 /* It takes writes */
 static enum mtm_exit
 settle(struct promotion *m, PGconn *conn)
 {
 	const struct primary self = {.conn = conn};
+	const bool	for_cluster = option_given(m->inv, OPT_NEW_CLUSTER);
 	const char *index;
 	enum mtm_exit rc;
 
-	if (standby_is_read_only_copy(&m->s) && !release_copy(&m->s))
+	if (standby_is_read_only_copy(&m->s) && (!complete_copy(m, conn) || (!for_cluster && !release_copy(&m->s))))
 		return MTM_EXIT_CONFIG;
 	m->s.promoted = true;
 	rc = standby_conf_write(&m->s);
-	if (rc != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK || for_cluster)
 		return rc;
 	progress("promoted: %s accepts writes on port %d, on timeline %s starting at %s", m->s.dir, m->s.port,
 			 ask(conn, "SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int"),
@@ -166,23 +266,59 @@ settle(struct promotion *m, PGconn *conn)
 	return MTM_EXIT_OK;
 }
 
-static enum mtm_exit
-promote(struct promotion *m, PGconn *conn)
+/*
+ * Replays all that was received; returns NULL, or why not.  Resuming a standby that has paused for its
+ * settings would shut it down.  It needs a restart, which a registered one begins by itself.
+ */
+static const char *
+replay_all(const struct promotion *m, PGconn **conn, const char *password)
 {
-	const char *why = await(conn, "SELECT CASE WHEN pg_is_wal_replay_paused() THEN pg_wal_replay_resume() IS NOT NULL ELSE true END",
-							m->timeout_s);
+	for (const int64_t deadline = clock_ms() + (int64_t) m->timeout_s * 1000; clock_ms() <= deadline; sleep_ms(POLL_MS))
+	{
+		const char *state = *conn ? ask(*conn, "SELECT CASE WHEN NOT pg_is_in_recovery() THEN 'done' WHEN pg_is_wal_replay_paused() THEN 'paused'"
+										" WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() OR EXISTS (SELECT FROM pg_stat_activity"
+										"  WHERE wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')) THEN 'done' ELSE 'replaying' END") : NULL;
+		const char *missing = state && state[0] == 'p' ? standby_missing_settings(&m->s, *conn) : NULL;
+		const char *error;
 
-	/* what was received is replayed before recovery ends */
-	if (why == NULL)
-		why = await(conn, "SELECT coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)", m->timeout_s);
+		if (state == NULL)
+		{
+			PQfinish(*conn);
+			*conn = standby_connect(&m->s, password, &error);
+		}
+		else if (state[0] == 'd')
+			return NULL;
+		else if (missing != NULL)
+		{
+			progress("restarting the standby, which needs higher settings in order to replay its WAL");
+			if (standby_stop(&m->s, m->timeout_s) != MTM_EXIT_OK || !file_append(text_format("%s/postgresql.auto.conf", m->s.dir), missing) ||
+				standby_start(&m->s, standby_command_line(&m->s, false), m->timeout_s) != MTM_EXIT_OK)
+				return "the restart failed";
+		}
+		else if (state[0] == 'p')
+			(void) ask(*conn, "SELECT pg_wal_replay_resume()");
+	}
+	return text_format("timed out after %d s", m->timeout_s);
+}
+
+static enum mtm_exit
+promote(struct promotion *m, PGconn **session, const char *password)
+{
+	const char *why = replay_all(m, session, password);
+	PGconn	   *conn = *session;
+
 	if (why != NULL)
 	{
 		fail(MTM_EXIT_TIMEOUT, "the received WAL has not been fully replayed (%s); nothing was changed", why);
 		hint("A query on the standby might be blocking replay; see pg_stat_activity. Retry with a longer --timeout.");
 		return MTM_EXIT_TIMEOUT;
 	}
+	/* only now, because the latest members are in that WAL */
+	if (check_cluster_gone(m, conn, password) != MTM_EXIT_OK)
+		return MTM_EXIT_REFUSED;
 	/* the standby of a node never takes that node's place */
-	if (archive_before_promotion(&m->s, conn, m->primary_answers || path_exists(copied_path(&m->s))) != MTM_EXIT_OK)
+	if ((!option_given(m->inv, OPT_NEW_CLUSTER) || !m->s.own_archive || standby_state(conn, "archive_command") == NULL) &&
+		archive_before_promotion(&m->s, conn, m->primary_answers || path_exists(copied_path(&m->s))) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
 	if (why == NULL)
@@ -217,26 +353,22 @@ promote_as_owner(void *arg)
 		return MTM_EXIT_CONNECT;
 	}
 	recovery = ask(conn, "SELECT pg_is_in_recovery()");
-	if (recovery != NULL && recovery[0] != 't' && m->s.promoted)
+	if (recovery != NULL && recovery[0] != 't' && m->s.promoted && !standby_is_read_only_copy(&m->s))
 		rc = fail(MTM_EXIT_REFUSED, "%s is already a primary", m->s.dir);
 	else if (recovery != NULL && recovery[0] != 't')
 		rc = settle(m, conn);	/* an earlier command was interrupted */
 	else
-		rc = promote(m, conn);
+		rc = promote(m, &conn, password);
 	PQfinish(conn);
 	return rc;
 }
 
 enum mtm_exit
-run_standby_promote(const struct invocation *inv)
+standby_promote(const struct invocation *inv, const struct standby *s)
 {
-	struct promotion m = {.inv = inv};
-	enum mtm_exit rc;
+	struct promotion m = {.inv = inv,.s = *s};
 
 	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &m.timeout_s))
 		return MTM_EXIT_USAGE;
-	rc = standby_open(inv, &m.s);
-	if (rc == MTM_EXIT_OK)
-		rc = standby_as_owner(inv, &m.s, promote_as_owner, &m);
-	return rc;
+	return standby_as_owner(inv, &m.s, promote_as_owner, &m);
 }

@@ -40,22 +40,8 @@ struct rejoining
 	const struct invocation *inv;
 	int			timeout_s;
 	bool		prepared;		/* prepare_replacement() has run */
+	bool		foreign;		/* the primary is a node whose WAL does not continue that in DIR */
 };
-
-/* One line "Name:   value" of pg_controldata; NULL: it cannot be read */
-static const char *
-control_value(const struct standby *s, const char *name)
-{
-	const char *argv[] = {"env", "LC_ALL=C", text_format("%s/pg_controldata", s->pgbin), "-D", s->dir, NULL};
-	const char *output;
-	const char *line;
-
-	if (process_capture(argv, &output) != 0 || (line = strstr(output, name)) == NULL)
-		return NULL;
-	line += strlen(name);
-	line += strspn(line, " \t");
-	return text_format("%.*s", (int) strcspn(line, "\n"), line);
-}
 
 static bool
 has_file(const struct standby *s, const char *name)
@@ -81,7 +67,7 @@ static enum mtm_exit
 check_directory(const struct rejoining *r, const struct primary *p)
 {
 	const struct standby *s = &r->s;
-	const char *system_id = control_value(s, "Database system identifier:");
+	const char *system_id = standby_control_value(s, "Database system identifier:");
 	bool		replace = option_overrides(r->inv, OPT_REPLACE_DIRECTORY);
 	struct server_state state;
 
@@ -250,7 +236,7 @@ static enum mtm_exit
 follow(struct rejoining *r, const struct primary *p)
 {
 	const struct standby *s = &r->s;
-	const char *system_id = control_value(s, "Database system identifier:");
+	const char *system_id = standby_control_value(s, "Database system identifier:");
 	bool		same = system_id != NULL && strcmp(system_id, p->system_id) == 0;
 	bool		standby = has_file(s, "standby.signal");
 	bool		rewound = false;
@@ -262,6 +248,11 @@ follow(struct rejoining *r, const struct primary *p)
 	if (is_half_replaced(s))
 	{
 		progress("an earlier attempt was interrupted while copying: starting a new copy");
+		return copy_anew(r, p);
+	}
+	if (same && r->foreign)
+	{
+		progress("a new copy is needed, because the WAL of node %d does not continue this server's", p->node_id);
 		return copy_anew(r, p);
 	}
 	/* its archive settings are about to be overridden, and may have been the user's own */
@@ -286,6 +277,24 @@ follow(struct rejoining *r, const struct primary *p)
 	else if (!same)
 		progress("a new copy is needed, because %s", why);
 	return copy_anew(r, p);
+}
+
+/* pg_rewind compares the histories itself, unless the timelines have the same number */
+static void
+compare_histories(struct rejoining *r, const struct primary *p)
+{
+	struct standby *s = &r->s;
+	const char *timeline = standby_control_value(s, "Latest checkpoint's TimeLineID:");
+	bool		on_it;
+
+	if (s->history == NULL || standby_shares_history(s, p, &on_it))
+		return;
+	r->foreign = has_file(s, "standby.signal") || timeline == NULL || atol(timeline) == strtol(s->history, NULL, 16);
+	if (r->foreign && s->archive != NULL && !option_given(r->inv, OPT_WAL_ARCHIVE))
+	{
+		warning("the standby no longer uses the archive %s, which may hold another server's WAL", s->archive);
+		s->archive = NULL;
+	}
 }
 
 /*
@@ -340,6 +349,8 @@ rejoin_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_settle(r->inv, s, &p);
 	if (rc == MTM_EXIT_OK)
+		compare_histories(r, &p);
+	if (rc == MTM_EXIT_OK)
 		rc = primary_grant(s, &p, &g);
 	if (rc == MTM_EXIT_OK)
 		rc = follow(r, &p);
@@ -350,6 +361,8 @@ rejoin_as_owner(void *arg)
 		rc = standby_offer_unit(s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_conf_write(s);
+	if (rc == MTM_EXIT_OK)
+		rc = standby_record(s, &p);
 	if (rc == MTM_EXIT_OK)
 		progress("the standby %s follows %s:%s", s->name, p.host, p.port);
 	PQfinish(p.conn);

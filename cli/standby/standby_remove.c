@@ -78,6 +78,8 @@ remove_as_owner(void *arg)
 		PQfinish(p.conn);
 	else if (rc == MTM_EXIT_OK)
 		warning("left on the primary (%s): the role, slot and pg_hba.conf entries named \"%s\"", r->s.primary, r->s.name);
+	if (rc == MTM_EXIT_OK && !reached && r->s.history != NULL)
+		hint("If its cluster still exists, run on any node: DROP ROLE %s", r->s.name);
 	if (rc == MTM_EXIT_OK && !standby_unregister(&r->s))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)

@@ -81,6 +81,7 @@ check_identity(struct findings *f)
 	const char *system_id = ask(f->conn, "SELECT system_identifier FROM pg_control_system()", 0);
 	const char *recovery = ask(f->conn, "SELECT pg_is_in_recovery()", 0);
 	const char *timeline = ask(f->conn, "SELECT timeline_id FROM pg_control_checkpoint()", 0);
+	bool		on_it;
 
 	if (system_id == NULL || recovery == NULL)
 	{
@@ -108,16 +109,47 @@ check_identity(struct findings *f)
 			   text_format("%s:%s is itself in recovery, so it is not a primary", f->p->host, f->p->port));
 		return false;
 	}
+	if (f->t != NULL && f->p->node_id != 0 && (!standby_shares_history(f->s, f->p, &on_it) || (f->s->history != NULL && !on_it)))
+	{
+		failed(f, "timeline", MTM_EXIT_DIFFERENT,
+			   text_format("node %d is not the server that the standby was copied from; use \"mtm standby rejoin\"", f->p->node_id));
+		return false;
+	}
 	return true;
+}
+
+const char *
+standby_missing_settings(const struct standby *s, PGconn *conn)
+{
+	static const char *const names[][2] = {
+		{"max_connections", "max_connections setting:"}, {"max_worker_processes", "max_worker_processes setting:"}, {"max_wal_senders", "max_wal_senders setting:"},
+		{"max_prepared_transactions", "max_prepared_xacts setting:"}, {"max_locks_per_transaction", "max_locks_per_xact setting:"}
+	};
+	const char *lines = NULL;
+
+	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+	{
+		const char *needed = standby_control_value(s, names[i][1]);
+		const char *present = ask(conn, text_format("SHOW %s", names[i][0]), 0);
+
+		if (needed != NULL && present != NULL && atoi(present) < atoi(needed))
+			lines = text_format("%s%s = %s\n", lines ? lines : "", names[i][0], needed);
+	}
+	return lines;
 }
 
 static void
 check_pause(struct findings *f)
 {
 	const char *state = ask(f->conn, "SELECT pg_get_wal_replay_pause_state()", 0);
+	const char *missing;
 
 	f->paused = state != NULL && strcmp(state, "not paused") != 0;
-	if (f->paused)
+	if (f->paused && (missing = standby_missing_settings(f->s, f->conn)) != NULL)
+		failed(f, "replay", MTM_EXIT_DEGRADED,
+			   text_format("replay has stopped because the primary has %.*s; %s", (int) strcspn(missing, "\n"), missing, f->p->node_id != 0 && f->s->history == NULL ?
+						   "\"mtm standby rejoin\" lets the standby adopt such settings" : "set the same on the standby, and restart it"));
+	else if (f->paused)
 		failed(f, "replay", MTM_EXIT_DEGRADED,
 			   "replay was stopped by pg_wal_replay_pause(); use pg_wal_replay_resume() to continue");
 }
@@ -235,12 +267,17 @@ check_connection(struct findings *f, int timeout_s)
 	const char *state = await_streaming(f, sql, timeout_s);
 	const char *ssl = ask(f->p->conn, sql, 1);
 	const char *from = ask(f->conn, "SELECT sender_host || ':' || sender_port FROM pg_stat_wal_receiver", 0);
-	const char *last = file_tail(standby_log(f->s), 1);
+	const char *last = file_tail(standby_log(f->s), 8);
 
+	/* The receiver's last error is the cause, and the missing probe row only its effect. */
+	for (const char *error = last; (error = strstr(error, "FATAL: ")) != NULL; error++)
+		last = text_format("%.*s", (int) strcspn(error, "\n"), error);
+	if (state == NULL && !f->paused && f->rc == MTM_EXIT_DEGRADED)
+		f->rc = MTM_EXIT_OK;
 	if (state == NULL)
 		failed(f, "connection", MTM_EXIT_DEGRADED, from != NULL ?
 			   text_format("it is not connected to this primary: it receives WAL from %s", from) :
-			   text_format("it has no connection to the primary. Its log ends with: %s", last));
+			   text_format("it has no connection to the primary. Its log ends with: %s", strchr(last, '\n') ? strrchr(last, '\n') + 1 : last));
 	else if (strcmp(state, "streaming") != 0)
 		failed(f, "connection", MTM_EXIT_DEGRADED, text_format("the connection is in state \"%s\"", state));
 	else
@@ -424,6 +461,8 @@ verify_as_owner(void *arg)
 	const char *summary;
 	enum mtm_exit rc = primary_open(v->inv, &v->s, &p);
 
+	if (rc != MTM_EXIT_OK && v->s.history != NULL)
+		hint("If that node is gone, use \"mtm standby rejoin\" to follow another one.");
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	sandbox_clear_environment();

@@ -112,6 +112,10 @@ groups:
         expr: mtm_failover_slot_lag_bytes > 1e9 or mtm_subscription_lag_bytes > 1e9 or mtm_subscription_retained_bytes > 1e10
         for: 15m
         annotations: {summary: "A failover slot or a subscription is falling behind."}
+      - alert: StandbyFailing
+        expr: max by (cluster) (mtm_failing_standbys) > 0
+        for: 5m
+        annotations: {summary: "A registered standby does not follow the cluster."}
       - alert: RebuildUnfinished
         expr: max by (cluster) (mtm_unfinished_rebuilds) > 0
         for: 1h

@@ -108,7 +108,7 @@ backups: tools
 	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/automatic_backups.t long/backup_guide.t long/backup_restore.t long/backup_restore_debian.t long/pgbackrest.t long/rebuild_tablespaces.t
 
 administration: tools
-	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/administration.t long/access_rules.t long/cluster_restart.t long/cluster_lifetime.t long/migration_guide.t long/cdc_guide.t long/uninstall_guide.t long/subscriber_to_cluster.t long/silent_failures.t
+	MTM_TEST_LIMIT=0 prove $(PROVE_FLAGS) --timer long/administration.t long/access_rules.t long/cluster_restart.t long/cluster_lifetime.t $(wildcard long/standby_*.t) long/migration_guide.t long/cdc_guide.t long/uninstall_guide.t long/subscriber_to_cluster.t long/silent_failures.t
 
 unattended: tools
 	MTM_TEST_LIMIT=0 MTM_TEST_REPEATS=$(REPEATS) prove $(PROVE_FLAGS) --timer long/node_run.t

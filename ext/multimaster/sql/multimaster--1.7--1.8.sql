@@ -28,6 +28,24 @@ CREATE FUNCTION mtm.has_standard_level(database name) RETURNS bool
 AS 'MODULE_PATHNAME', 'mtm_has_standard_level' LANGUAGE C VOLATILE STRICT;
 COMMENT ON FUNCTION mtm.has_standard_level IS 'whether a database has all the settings of the level strict-leased';
 
+-- ---- registered standbys ----
+
+CREATE TABLE mtm.standby_state (
+	name text COLLATE "C" PRIMARY KEY,
+	value text NOT NULL
+);
+COMMENT ON TABLE mtm.standby_state IS 'what a standby of this node must know about the cluster when it is promoted';
+
+CREATE FUNCTION mtm.standby_position(name text) RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_standby_position' LANGUAGE C VOLATILE STRICT;
+
+CREATE FUNCTION mtm.watch_standbys() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_watch_standbys' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.copied_members() RETURNS text
+AS 'MODULE_PATHNAME', 'mtm_copied_members' LANGUAGE C VOLATILE;
+REVOKE ALL ON FUNCTION mtm.watch_standbys, mtm.copied_members FROM PUBLIC;
+
 -- ---- waits ----
 
 CREATE FUNCTION mtm.get_waits(OUT pid int, OUT wait_event text, OUT wait_start timestamptz,

@@ -219,6 +219,7 @@ _PG_init(void)
 		return;
 	}
 	mtm_preload_check_order();
+	mtm_standby_raise_settings();
 
 	prev_shmem_request = shmem_request_hook;
 	shmem_request_hook = request_memory;

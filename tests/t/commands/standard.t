@@ -67,6 +67,7 @@ ok(poll_until(30, sub { deviations() eq join "\n", map { "Node $_ has no failove
 		'on|on|replicated', 'which is standard too');
 	run_as_server(pg_program('pg_ctl'), qw(stop -s -m immediate -D), $standby);
 	$c->query(1, 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots');
+	$c->query(1, 'DROP ROLE standby_c_standby');
 }
 for my $node ($c->nodes)
 {

@@ -55,6 +55,7 @@ my @cases = (
 	[ LogicalReplicationLags => 900, 'mtm_failover_slot_lag_bytes', 1e9, 2e9 ],
 	[ LogicalReplicationLags => 900, 'mtm_subscription_lag_bytes', 1e9, 2e9 ],
 	[ LogicalReplicationLags => 900, 'mtm_subscription_retained_bytes', 1e10, 2e10 ],
+	[ StandbyFailing => 300, 'mtm_failing_standbys', 0, 1 ],
 	[ RebuildUnfinished => 3600, 'mtm_unfinished_rebuilds', 0, 1 ],
 	[ ManyConflicts => 600, 'mtm_commits_total{outcome="conflict"}', '0+9', '0+11', 'mtm_commits_total{outcome="committed"}' => '0+100' ],
 	[ SlowCommits => 300, 'mtm_commit_latency_seconds_bucket{phase="total",le="0.5"}', '0+995', '0+980',

@@ -354,6 +354,7 @@ mtm_diagnose(bool logged_in)
 	diagnose_differences(f);
 	mtm_diagnose_members(f);
 	diagnose_rebuilds(f);
+	mtm_diagnose_standbys(f);
 	if (mtm_standard)
 		diagnose_standard(f);
 	if (logged_in && !mtm_db_is_replicated())

@@ -56,6 +56,7 @@ typedef struct MtmDiagnosis
 	List	   *problems;
 	MtmSeverity worst;			/* MTM_NOTICE if there are none */
 	int			stalled_slots;
+	int			failing_standbys;
 	uint64		retained_bytes; /* by the oldest replication slot */
 	List	   *slots;			/* of MtmWalReader */
 	List	   *standbys;		/* likewise */

@@ -33,6 +33,7 @@ extern void mtm_logins_init(void);
 extern void mtm_diagnose_logins(Findings *f);
 extern void mtm_diagnose_members(Findings *f);
 extern void mtm_diagnose_wal(Findings *f);
+extern void mtm_diagnose_standbys(Findings *f);
 extern void mtm_diagnose_logical(Findings *f);
 extern void mtm_diagnose_disks(Findings *f);
 extern void mtm_diagnose_certificates(Findings *f);

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * wal.c
- *		Rules about this server's WAL archiver, backups and replication slots.
+ *		Rules about this server's WAL archiver, backups and replication slots, and the cluster's standbys.
  *
  *-------------------------------------------------------------------------
  */
@@ -19,6 +19,7 @@
 #include "storage/proc.h"
 #include "storage/procarray.h"
 #include "storage/spin.h"
+#include "utils/acl.h"
 #include "utils/guc.h"
 
 #include "admin/setup_check/match.h"
@@ -173,6 +174,36 @@ list_standby(Findings *f, WalSnd *shared)
 	replays = !XLogRecPtrIsInvalid(sender.apply);
 	add_reader(&f->result.standbys, replays ? "standby" : "receiver", sender.state == WALSNDSTATE_CATCHUP ? "catchup" : "streaming",
 			   end - Min(end, replays ? sender.apply : sender.sentPtr));
+}
+
+void
+mtm_diagnose_standbys(Findings *f)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_standbys())
+	{
+		const MtmStandby *s = lfirst(lc);
+		const char *who = f->logged_in ? psprintf("Standby \"%s\"", s->name) : "A standby";
+		MtmProblem *problem;
+
+		/* It may have been removed since the last check. */
+		if (s->state == MTM_STANDBY_FOLLOWS || (f->logged_in && !OidIsValid(get_role_oid(s->name, true))))
+			continue;
+		if (s->state == MTM_STANDBY_ORPHANED)
+			problem = mtm_problem(f, "standby_orphaned", MTM_RISK, 0, "%s has lost its source: node %d was dropped or replaced.", who, s->source);
+		else if (s->state == MTM_STANDBY_DISCONNECTED)
+			problem = mtm_problem(f, "standby_disconnected", MTM_RISK, 0, "%s is not connected to its source, node %d.", who, s->source);
+		else if (s->state == MTM_STANDBY_FROZEN)
+			problem = mtm_problem(f, "standby_frozen", MTM_RISK, 0, "%s has stopped replaying the WAL of node %d.", who, s->source);
+		else
+			problem = mtm_problem(f, "standby_behind", MTM_RISK, 0, "%s is more than 5 minutes behind node %d.", who, s->source);
+		problem->remedy = s->state == MTM_STANDBY_ORPHANED || !f->members[s->source].connected ?
+			"To give it another source, run on its machine: mtm standby rejoin --dir DIR --from CONNINFO" :
+			"To find the cause, run on its machine: mtm standby verify --dir DIR";
+		problem->if_lost = psprintf("DROP ROLE \"%s\"", f->logged_in ? s->name : "...");
+		f->result.failing_standbys++;
+	}
 }
 
 /* The caller holds the slot's mutex */

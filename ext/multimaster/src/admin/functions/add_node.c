@@ -548,6 +548,7 @@ static int
 add_member(const char *conninfo, bool as_voter)
 {
 	Newcomer   *a = palloc0(sizeof(Newcomer));
+	char	   *ignored;
 	MtmMemberBase base;
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 
@@ -595,6 +596,9 @@ add_member(const char *conninfo, bool as_voter)
 		}
 	}
 	PG_END_ENSURE_ERROR_CLEANUP(end_attempt, PointerGetDatum(a));
+	/* It may have been a registered standby, which would now be reported as disconnected. */
+	(void) mtm_remote_query(a->conn, "DO $$DECLARE r text = substring(current_setting('primary_conninfo'), ' user=''?([a-z0-9_]+).*mtm[.]history=');"
+							" BEGIN IF r IS NOT NULL THEN EXECUTE format('ALTER ROLE %I RESET mtm.standby', r); END IF; END$$", 0, NULL, &ignored);
 	mtm_remote_close(a->conn);
 	return a->id;
 }

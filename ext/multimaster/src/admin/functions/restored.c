@@ -21,6 +21,7 @@
 #include "utils/acl.h"
 #include "utils/guc.h"
 
+#include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
@@ -55,6 +56,8 @@ mtm_restored_authentication(const Port *port)
 	bool		is_home;
 	bool		is_superuser;
 
+	if (am_walsender)
+		mtm_standby_admit(port->cmdline_options);
 	if (am_walsender || !mtm_copied_is_read_only(&config))
 		return;
 	is_home = strcmp(port->database_name, config.database) == 0;

@@ -20,6 +20,7 @@
 #include "utils/guc.h"
 
 #include "admin/functions/admin.h"
+#include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "http_private.h"
 
@@ -157,6 +158,8 @@ standby(const LagLimit *limit, const char **why)
 		*why = "the server is joining a cluster";
 		return HTTP_REFUSE;
 	}
+	if ((*why = mtm_standby_trouble()) != NULL)
+		return HTTP_REFUSE;
 	if (!within(limit, s->receive_lsn - s->replay_lsn, s->replay_lag_us))
 	{
 		*why = "the standby lags too far behind";

@@ -315,6 +315,7 @@ risks(bool node)
 		  !node ? NAN : mtm_problem_count(r, "archiving_fails") + mtm_problem_count(r, "archiving_off"));
 	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? NAN : r->stalled_slots);
 	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? NAN : (double) r->retained_bytes);
+	gauge("mtm_failing_standbys", "Registered standbys that are orphaned, disconnected, frozen or too far behind.", !node ? NAN : r->failing_standbys);
 	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 

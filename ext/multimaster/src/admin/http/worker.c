@@ -33,6 +33,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 
+#include "admin/setup_check/match.h"
 #include "base/compat/wait_events.h"
 #include "http_private.h"
 
@@ -49,6 +50,7 @@ tick(void)
 	/* the previous snapshot had its problems there */
 	MemoryContextReset(tick_context);
 	mtm_resources_poll();
+	mtm_standby_poll();
 	if (mtm_http_port != 0)
 	{
 		mtm_http_snapshot_take();

@@ -177,7 +177,7 @@ apply_change(void *arg)
 static void
 merge_changes(List *incoming)
 {
-	const int	me = mtm_my_id();
+	const int	me = mtm_my_id() != 0 ? mtm_my_id() : MTM_MAX_NODES + 1;
 	List	   *changes;
 	ListCell   *lc;
 
@@ -361,7 +361,9 @@ mtm_check_config(PG_FUNCTION_ARGS)
 Datum
 mtm_merge_config(PG_FUNCTION_ARGS)
 {
-	check_caller();
+	/* A promoted standby is not a node. */
+	if (!superuser() || mtm_shared == NULL || mtm_my_id() != 0)
+		check_caller();
 	merge_changes(parse_changes(text_to_cstring(PG_GETARG_TEXT_PP(0))));
 	PG_RETURN_VOID();
 }

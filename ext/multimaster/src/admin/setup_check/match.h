@@ -20,6 +20,7 @@
 
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "standbys.h"
 
 /* ---- profile.c ---- */
 

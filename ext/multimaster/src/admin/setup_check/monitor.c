@@ -73,6 +73,7 @@ mtm_match_init(void)
 	mtm_shared_area_add(AREA_NAME, sizeof(Monitor), 0, init_area);
 	mtm_shared_locks_add(AREA_NAME, 1);
 	mtm_collations_init();
+	mtm_standbys_init();
 }
 
 /* ---- results ---- */
@@ -266,7 +267,7 @@ mtm_match_poll(void)
 	LWLockAcquire(monitor->lock, LW_SHARED);
 	due = monitor->due_ms <= mtm_lease_clock_ms();
 	LWLockRelease(monitor->lock);
-	return serves && due;
+	return serves && (due || mtm_standbys_are_due());
 }
 
 uint32
@@ -389,6 +390,7 @@ run_check(void)
 void
 mtm_match_check_if_due(void)
 {
+	MemoryContext context = CurrentMemoryContext;
 	bool		due;
 
 	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
@@ -398,6 +400,13 @@ mtm_match_check_if_due(void)
 	LWLockRelease(monitor->lock);
 	if (due)
 		run_check();
+	if (due || (mtm_db_is_home() && mtm_standbys_are_due()))
+	{
+		StartTransactionCommand();
+		mtm_standbys_check();
+		CommitTransactionCommand();
+		MemoryContextSwitchTo(context);
+	}
 }
 
 void

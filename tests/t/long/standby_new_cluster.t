@@ -1,0 +1,58 @@
+# One command makes a standby a cluster like the lost one, with TLS, SCRAM, today's settings and backups.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use Test::More;
+
+use MtmCommand;
+use MtmServer qw(as_server_user free_ports pg_program run_as_server short_tempdir);
+
+plan skip_all => 'pgbackrest is not installed' if system('pgbackrest version > /dev/null 2>&1') != 0;
+
+my $top = short_tempdir();
+my %port = map { $_ => free_ports(1) } qw(old far added);
+
+chown((getpwnam 'postgres')[ 2, 3 ], $top) if $> == 0;
+@ENV{qw(PGPASSWORD PGBACKREST_CONFIG)} = ('secret', "$top/backrest.conf");
+
+sub uri { return "host=127.0.0.1 port=$port{$_[0]} user=postgres sslmode=verify-full sslrootcert=$top/pki/ca.crt dbname=" . ($_[1] // 'shop'); }
+sub control { my ($name, @words) = @_; return system(as_server_user('env', "PGBACKREST_CONFIG=$top/backrest.conf", pg_program('pg_ctl'), '-s', '-D', "$top/$name", @words)); }
+END { local $?; control($_, qw(stop -m immediate)) for grep { -e "$top/$_/postmaster.pid" } keys %port; }
+
+system('install', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", "$top/mtm") == 0 or die 'could not copy mtm';
+run_as_server('sh', '-ec', <<"END");
+cd $top
+printf '%s\\n' '[global]' repo1-path=$top/repo repo1-retention-full=2 lock-path=$top/lock log-level-file=off compress-type=none start-fast=y > backrest.conf
+echo secret > password
+@{[ pg_program('initdb') ]} -N -U postgres --auth-local=trust --auth-host=scram-sha-256 --pwfile=password old
+./mtm cert init-ca pki
+./mtm cert issue pki db --host 127.0.0.1 --install old
+printf '%s\\n' port=$port{old} ssl=on "unix_socket_directories='$top'" >> old/postgresql.conf
+printf '%s\\n' archive_mode=on "archive_command='$top/mtm backup pgbackrest-push %p'" >> old/postgresql.conf
+END
+control('old', '-l', "$top/old.log", 'start');
+mtm_ok('a cluster', qw(cluster create --standard --role links --yes), 'a=' . uri('old'));
+mtm_ok('a standby', qw(standby create --tls --slot --from), uri('old'), '--dir', "$top/far", '--port', $port{far});
+psql_ok(uri('old'), 'CREATE DATABASE billing');
+psql_ok(uri('old', 'billing'), 'CREATE TABLE t (id serial PRIMARY KEY)', 'INSERT INTO t DEFAULT VALUES');
+psql_ok(uri('old'), "SELECT mtm.set_hba('host all intruder all reject')");
+mtm_ok('a setting', qw(config set shared_buffers=37MB -d), uri('old'));
+ok(wait_for(60, sub { (psql(uri('far'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'reaches the standby');
+my $password = "SELECT md5(rolpassword) FROM pg_authid WHERE rolname = 'links'";
+my $before = psql_ok(uri('old'), $password);
+control('old', qw(stop -m immediate));
+
+note(mtm_ok("promotion $_", qw(standby promote --new-cluster --host 127.0.0.1 --dir), "$top/far")) for 1, 2;
+is(psql_ok(uri('far'), $password), $before, 'the nodes keep their password');
+like(psql_ok(uri('far'), 'SELECT conninfo FROM mtm.nodes()'), qr/user='?links.*verify-full/, 'their role and TLS');
+is(psql_ok(uri('far'), 'SHOW shared_buffers'), '37MB', 'the setting is in effect');
+like(slurp("$top/far/pg_hba.conf"), qr/intruder/, 'and the access rule');
+ok(wait_for(120, sub { -e "$top/far/pg_multimaster/backup" && slurp("$top/far/pg_multimaster/backup") =~ /state = done/ }), 'it is backed up');
+mtm_is('its status', 0, qr/This is a standard cluster/, qw(status --wait -d), uri('far'));
+mtm_ok('a second node', qw(node add --host 127.0.0.1 --from), uri('far'), '--dir', "$top/added", '--port', $port{added});
+psql_ok(uri('added', 'billing'), 'INSERT INTO t DEFAULT VALUES');
+is(psql_ok(uri('far', 'billing'), 'SELECT count(*) FROM t'), 2, 'replicates the further database');
+
+done_testing();
