@@ -35,6 +35,7 @@
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/resowner.h"
+#include "utils/snapmgr.h"
 
 #include "admin/functions/admin.h"
 #include "admin/functions/member_change.h"
@@ -249,11 +250,23 @@ is_plain_query(const QueryDesc *query)
 		!IsolationIsSerializable();
 }
 
+/* The executor expects the query's snapshot to be the active one, but a strong read has replaced it.  Returns whether to pop it. */
+static bool
+activate_snapshot(const QueryDesc *query)
+{
+	if (mtm_read_consistency != MTM_READ_STRONG || query->snapshot == NULL || query->snapshot->snapshot_type != SNAPSHOT_MVCC ||
+		(ActiveSnapshotSet() && GetActiveSnapshot() == query->snapshot))
+		return false;
+	PushActiveSnapshot(query->snapshot);
+	return true;
+}
+
 static void
 executor_start(QueryDesc *query, int eflags)
 {
 	ExecutorStart_hook_type start = prev_executor_start ? prev_executor_start : standard_ExecutorStart;
 	bool		up_to_date;
+	bool		pushed;
 
 	if (IsolationUsesXactSnapshot() && query->plannedstmt->relationOids != NIL)
 		mtm_old_snapshot_read();
@@ -269,7 +282,10 @@ executor_start(QueryDesc *query, int eflags)
 	mtm_extension_executes(query->plannedstmt);
 	if (IsolationIsSerializable())
 		mtm_serial_executor_start(query);
+	pushed = activate_snapshot(query);
 	start(query, eflags);
+	if (pushed)
+		PopActiveSnapshot();
 	if (IsolationIsSerializable())
 		mtm_serial_executor_started(query, eflags);
 	if (mtm_read_consistency == MTM_READ_STRONG && up_to_date)
@@ -288,6 +304,7 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 {
 	const bool	strong = mtm_read_consistency == MTM_READ_STRONG;
 	bool		resumed = strong && mtm_reads_resume();
+	bool		pushed;
 
 	if (mtm_am_applier)
 		mtm_user_code_runs_query(query);
@@ -302,7 +319,10 @@ executor_run(MTM_EXECUTOR_RUN_PARAMETERS)
 		mtm_output_executor_run(query);
 	if (unlikely(query->dest->mydest == DestIntoRel))
 		mtm_type_window_query_runs();
+	pushed = activate_snapshot(query);
 	(prev_executor_run ? prev_executor_run : standard_ExecutorRun) (MTM_EXECUTOR_RUN_ARGUMENTS);
+	if (pushed)
+		PopActiveSnapshot();
 	if (strong)
 		mtm_output_executor_ran(query);
 	if (resumed)

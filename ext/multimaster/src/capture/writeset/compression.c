@@ -39,7 +39,7 @@ typedef enum Compression
 	COMPRESSION_LZ4
 } Compression;
 
-static int	compression;
+static int	compression = COMPRESSION_LZ4;
 
 static bool
 may_select_all(Oid relid, Oid role)

@@ -49,6 +49,8 @@ mtm_analyze_note(const VacuumStmt *stmt)
 
 	if (mtm_maintenance_on != MTM_MAINTENANCE_ALL || !mtm_objects_stay_since(ANALYZE_SINCE))
 		return;
+	/* VACUUM leaves no snapshot, but storing a long value needs one */
+	PushActiveSnapshot(GetTransactionSnapshot());
 	foreach(lc, mtm_parts_analyzed(stmt))
 	{
 		const VacuumRelation *table = lfirst(lc);
@@ -69,6 +71,7 @@ mtm_analyze_note(const VacuumStmt *stmt)
 		table_close(queue, NoLock);
 		mtm_worker_wake_at_commit();
 	}
+	PopActiveSnapshot();
 }
 
 /* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */

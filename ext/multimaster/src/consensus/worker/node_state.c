@@ -63,7 +63,7 @@ typedef enum LagState
 	LAG_EXCUSED					/* left behind, but needs no probation */
 } LagState;
 
-static int	max_online_lag = -1;	/* ms */
+static int	max_online_lag;		/* ms */
 static pg_atomic_uint32 *lag_state = NULL;	/* in shared memory; a referee has none */
 
 static bool online = false;
