@@ -166,6 +166,33 @@ const struct command standby_commands[] = {
 		.run = run_standby_rejoin,
 	},
 	{
+		.name = "move",
+		.summary = "make a standby follow another node of its cluster",
+		.description =
+		"Takes a new copy of that node. The old copy keeps running until the new one\n"
+		"is consistent, so the disk must hold both. The command can be repeated.",
+		.example = "mtm standby move --dir /srv/s2 --from 3",
+		.options = {OPT_DIR, OPT_FROM, OPT_DBNAME, OPT_MAX_RATE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.run = run_standby_move,
+	},
+	{
+		.name = "register",
+		.summary = "record an existing standby in its cluster",
+		.description = "Makes the cluster watch a standby that was created before release 1.8.",
+		.example = "mtm standby register --dir /srv/s2",
+		.options = {OPT_DIR, OPT_QUIET, OPT_HELP},
+		.run = run_standby_register,
+	},
+	{
+		.name = "forget",
+		.summary = "remove a lost standby from its cluster",
+		.description = "Removes the record, role, slot and pg_hba.conf entries of a lost standby.",
+		.example = "mtm standby forget standby_s2 -d \"host=10.0.0.1 dbname=mydb\"",
+		.arguments = {{"NAME", ARG_WORD, .help = "the standby's name, as shown by \"mtm status\""}},
+		.options = {OPT_DBNAME, OPT_QUIET, OPT_HELP},
+		.run = run_standby_forget,
+	},
+	{
 		.name = "remove",
 		.summary = "remove a standby and clean up its primary",
 		.description =

@@ -82,5 +82,8 @@ extern enum mtm_exit data_check_tablespaces(const char *dir, const struct primar
  * with_user_files: also take those of the source, where none of that name is here.
  */
 extern enum mtm_exit data_receive(const struct standby *s, const struct primary *p, bool with_user_files);
+/* Its two halves.  Only the second needs a cleared directory; it can be repeated until PG_VERSION is in place. */
+extern enum mtm_exit data_stage(const struct standby *s, const struct primary *p);
+extern enum mtm_exit data_install(const struct standby *s, bool with_user_files);
 
 #endif							/* DATA_DIRECTORY_H */

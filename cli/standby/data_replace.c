@@ -14,6 +14,7 @@
 
 #include <errno.h>
 #include <libgen.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -27,14 +28,13 @@
 struct tablespaces
 {
 	const char *version;
-	struct text_list oid;
 	struct text_list location;
 };
 
 static bool
 read_tablespaces(const struct primary *p, struct tablespaces *t)
 {
-	PGresult   *result = connection_query(p->conn, "SELECT oid, l FROM pg_tablespace, pg_tablespace_location(oid) l WHERE l LIKE '/%'",
+	PGresult   *result = connection_query(p->conn, "SELECT l FROM pg_tablespace, pg_tablespace_location(oid) l WHERE l LIKE '/%'",
 										  0, NULL, STANDBY_ANSWER_MS);
 
 	memset(t, 0, sizeof(*t));
@@ -43,10 +43,7 @@ read_tablespaces(const struct primary *p, struct tablespaces *t)
 	else
 		fail(MTM_EXIT_INTERNAL, "could not read the source's tablespaces: %s", result_error(result, p->conn));
 	for (int i = 0; i < PQntuples(result); i++)
-	{
-		text_list_add(&t->oid, text_copy(PQgetvalue(result, i, 0)));
-		text_list_add(&t->location, text_copy(PQgetvalue(result, i, 1)));
-	}
+		text_list_add(&t->location, text_copy(PQgetvalue(result, i, 0)));
 	PQclear(result);
 	return t->version != NULL;
 }
@@ -111,21 +108,29 @@ mapping_option(const char *location)
 	return text_format("--tablespace-mapping=%s=%s", escaped, staging(escaped));
 }
 
-/* The link comes first: through it a repeated command finds the files to remove */
+/* The link comes first: through it a repeated command finds the files to remove.  The staged link goes last. */
 static bool
-install_tablespace(const char *dir, const char *oid, const char *location, const char *version)
+install_tablespace(const char *dir, const char *oid)
 {
 	const char *link = text_format("%s/pg_tblspc/%s", dir, oid);
+	const char *staged = text_format("%s/pg_tblspc/%s", staging(dir), oid);
+	char		target[PATH_MAX] = {0};
+	const char *location;
+	const char **version;
 
-	if (!directory_make(text_format("%s/pg_tblspc", dir)) || !path_remove(text_format("%s/pg_tblspc/%s", staging(dir), oid)))
-		return false;
-	if (symlink(location, link) != 0)
+	/* one that was not remapped is moved with the other files */
+	if (readlink(staged, target, sizeof(target) - 1) < 0 || strstr(target, "/" DATA_STAGING) == NULL)
+		return true;
+	location = dirname(text_copy(target));
+	if (!directory_make(text_format("%s/pg_tblspc", dir)) || (symlink(location, link) != 0 && errno != EEXIST))
 	{
 		fail(MTM_EXIT_CONFIG, "could not create the symbolic link %s: %s", link, strerror(errno));
 		return false;
 	}
-	return path_move(text_format("%s/%s", staging(location), version), text_format("%s/%s", location, version)) &&
-		path_remove(staging(location));
+	for (version = directory_names(target); version != NULL && *version != NULL; version++)
+		if (!path_move(text_format("%s/%s", target, *version), text_format("%s/%s", location, *version)))
+			return false;
+	return version != NULL && path_remove(target) && path_remove(staged);
 }
 
 /* Moves a relative path up.  A directory of PostgreSQL that had to stay is filled; nothing is replaced. */
@@ -158,11 +163,10 @@ is_wanted(const struct standby *s, const char *name, bool with_user_files)
 }
 
 enum mtm_exit
-data_receive(const struct standby *s, const struct primary *p, bool with_user_files)
+data_stage(const struct standby *s, const struct primary *p)
 {
 	struct tablespaces t;
 	struct text_list options = {0};
-	const char **name;
 	enum mtm_exit rc = data_check_tablespaces(s->dir, p);
 
 	if (rc != MTM_EXIT_OK)
@@ -175,11 +179,24 @@ data_receive(const struct standby *s, const struct primary *p, bool with_user_fi
 			return MTM_EXIT_CONFIG;
 		text_list_add(&options, mapping_option(t.location.item[i]));
 	}
-	rc = standby_copy(s, p, staging(s->dir), &options);
-	if (rc != MTM_EXIT_OK)
-		return rc;
-	for (int i = 0; i < t.location.n; i++)
-		if (!install_tablespace(s->dir, t.oid.item[i], t.location.item[i], t.version))
+	return standby_copy(s, p, staging(s->dir), &options);
+}
+
+enum mtm_exit
+data_receive(const struct standby *s, const struct primary *p, bool with_user_files)
+{
+	const enum mtm_exit rc = data_stage(s, p);
+
+	return rc == MTM_EXIT_OK ? data_install(s, with_user_files) : rc;
+}
+
+enum mtm_exit
+data_install(const struct standby *s, bool with_user_files)
+{
+	const char **name = directory_names(text_format("%s/pg_tblspc", staging(s->dir)));
+
+	for (; name != NULL && *name != NULL; name++)
+		if (!install_tablespace(s->dir, *name))
 			return MTM_EXIT_CONFIG;
 	/* PG_VERSION comes last: no server starts without it.  Recovery syncs the renames. */
 	for (name = directory_names(staging(s->dir)); name != NULL && *name != NULL; name++)

@@ -14,6 +14,9 @@ extern enum mtm_exit run_standby_create(const struct invocation *inv);
 extern enum mtm_exit run_node_add(const struct invocation *inv);
 extern enum mtm_exit run_standby_verify(const struct invocation *inv);
 extern enum mtm_exit run_standby_rejoin(const struct invocation *inv);
+extern enum mtm_exit run_standby_register(const struct invocation *inv);
+extern enum mtm_exit run_standby_move(const struct invocation *inv);
+extern enum mtm_exit run_standby_forget(const struct invocation *inv);
 extern enum mtm_exit run_standby_remove(const struct invocation *inv);
 
 #endif							/* STANDBY_RUN_H */

@@ -133,6 +133,7 @@ standby_conf_write(const struct standby *s)
 	text = conf_line(text, "debian", s->debian);
 	text = conf_line(text, "system_id", s->system_id);
 	text = conf_line(text, "history", s->history);
+	text = conf_line(text, "former", s->former);
 	text = conf_line(text, "tls", s->tls ? "on" : "off");
 	text = conf_line(text, "slot", s->slot ? "on" : "off");
 	text = conf_line(text, "sync", s->sync ? "on" : "off");
@@ -191,6 +192,7 @@ standby_conf_read(struct standby *s, bool *found)
 	s->debian = conf_value(text, "debian");
 	s->system_id = conf_value(text, "system_id");
 	s->history = conf_value(text, "history");
+	s->former = conf_value(text, "former");
 	s->tls = conf_on(text, "tls");
 	s->slot = conf_on(text, "slot");
 	s->sync = conf_on(text, "sync");

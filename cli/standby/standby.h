@@ -63,6 +63,7 @@ struct standby
 	const char *key;
 	const char *system_id;
 	const char *history;		/* of its WAL, see standby_registry.c; NULL: it is not registered */
+	const char *former;			/* like "primary", for a former source that is yet to be cleaned up; NULL */
 	bool		tls;
 	bool		slot;
 	bool		sync;
@@ -137,12 +138,18 @@ extern bool standby_shares_history(const struct standby *s, const struct primary
 extern const char *standby_control_value(const struct standby *s, const char *name);
 /* Records it in the cluster, if it has a history */
 extern enum mtm_exit standby_record(const struct standby *s, const struct primary *p);
+/* Registers a standby that has the history of that node, and points it there */
+extern enum mtm_exit standby_attach(struct standby *s, const struct primary *p);
 /* On a connection to a standby: a row of mtm.standby_state, or NULL */
 extern const char *standby_state(PGconn *conn, const char *name);
 /* Likewise: the members that it knows of, as lines "ID = CONNINFO" that must not be printed */
 extern const char *standby_members(PGconn *conn);
 /* The login of s->primary, at the address in another connection string */
 extern const char *standby_login_at(const struct standby *s, const char *member);
+
+/* ---- standby_move.c ---- */
+/* After an interrupted move, installs the new copy if the old one is gone, and otherwise discards it */
+extern enum mtm_exit standby_resolve_move(struct standby *s, int timeout_s);
 
 /* ---- standby_promote.c ---- */
 extern enum mtm_exit standby_promote(const struct invocation *inv, const struct standby *s);
@@ -215,6 +222,8 @@ extern bool primary_revoke(const struct standby *s, const struct primary *p);
 extern bool primary_undo(const struct standby *s, const struct primary *p, const struct granted *g);
 extern enum mtm_exit primary_set_sync(const struct standby *s, const struct primary *p, bool on);
 
+/* Only the slot and the pg_hba.conf entries, which are not replicated */
+extern bool primary_release(const struct standby *s, const struct primary *p);
 /* The settings as they were; those of a standby with a slot stay as long as it does */
 extern bool primary_reset(const struct primary *p, const struct granted *g);
 

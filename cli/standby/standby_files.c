@@ -25,7 +25,7 @@ bool
 standby_side_is_ours(const char *name)
 {
 	static const char *const patterns[] = {
-		STANDBY_CONF, STANDBY_UNFINISHED, "replacing", "passfile", "root.crt", "primary.crt", "server.log", "server.pid",
+		STANDBY_CONF, STANDBY_UNFINISHED, "replacing", "moving", "passfile", "root.crt", "primary.crt", "server.log", "server.pid",
 		"basebackup.log", "rewind.log", "createcluster.conf", "*.service", ".s.PGSQL.*", "*.conf.before-mtm*", ("*" TEMP_SUFFIX)
 	};
 

@@ -361,12 +361,19 @@ drop_role(const struct standby *s, const struct primary *p)
 }
 
 bool
+primary_release(const struct standby *s, const struct primary *p)
+{
+	const bool	dropped = drop_slot(s, p);
+
+	return hba_update(s, p, false) == MTM_EXIT_OK && dropped;
+}
+
+bool
 primary_revoke(const struct standby *s, const struct primary *p)
 {
 	bool		ok = primary_set_sync(s, p, false) == MTM_EXIT_OK;
 
-	ok = drop_slot(s, p) && ok;
-	ok = hba_update(s, p, false) == MTM_EXIT_OK && ok;
+	ok = primary_release(s, p) && ok;
 	ok = drop_role(s, p) && ok;
 	return probe_remove(s, p) && ok;
 }

@@ -108,7 +108,7 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 		PQfinish(conn);
 		if (!alive)
 			continue;
-		hint("To follow another node, use \"mtm standby rejoin\". Otherwise stop all nodes, or use --ignore-primary to promote anyway.");
+		hint("To follow another node, use \"mtm standby move\". Otherwise stop all nodes, or use --ignore-primary to promote anyway.");
 		return MTM_EXIT_REFUSED;
 	}
 	return MTM_EXIT_OK;
@@ -340,9 +340,9 @@ promote_as_owner(void *arg)
 	const char *recovery;
 	const char *error;
 	PGconn	   *conn;
-	enum mtm_exit rc = check_primary_gone(m);
+	enum mtm_exit rc = standby_resolve_move(&m->s, m->timeout_s);
 
-	if (rc != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK || (rc = check_primary_gone(m)) != MTM_EXIT_OK)
 		return rc;
 	sandbox_clear_environment();
 	conn = standby_connect(&m->s, password, &error);

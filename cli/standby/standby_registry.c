@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * standby_registry.c
- *		The cluster's record of a standby.
+ *		The cluster's record of a standby, and mtm standby forget.
  *
  * The record is a setting of the standby's role, which every release replicates.  It names the source
  * and its WAL history, as explained in the extension's admin/setup_check/standbys.h.
@@ -10,13 +10,18 @@
  */
 #include "standby.h"
 
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "../base/files.h"
 #include "../base/process.h"
+#include "../server/cluster_view.h"
+#include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
+#include "../server/server_processes.h"
+#include "run.h"
 
 #define FROM_HISTORY " FROM left(pg_walfile_name(pg_current_wal_lsn()), 8) t, concat(pg_read_file('pg_wal/' || t || '.history', 0, 1000000, true)) h"
 
@@ -81,6 +86,24 @@ standby_record(const struct standby *s, const struct primary *p)
 	return rc;
 }
 
+enum mtm_exit
+standby_attach(struct standby *s, const struct primary *p)
+{
+	const char *path = text_format("%s/postgresql.auto.conf", s->dir);
+	const char *text = file_read(path, false);
+	struct server_state state;
+
+	s->history = primary_history(p);
+	if (text == NULL || s->history == NULL ||
+		!conf_rewrite(path, text_format("%s%s", conf_without(text, (const char *const[]) {"primary_conninfo", NULL}),
+										conf_setting("primary_conninfo", standby_replication_conninfo(s, p)))))
+		return MTM_EXIT_CONFIG;
+	server_inspect(s->dir, &state);
+	if (state.postmaster != 0)
+		kill(state.postmaster, SIGHUP);
+	return standby_conf_write(s) == MTM_EXIT_OK ? standby_record(s, p) : MTM_EXIT_CONFIG;
+}
+
 const char *
 standby_state(PGconn *conn, const char *name)
 {
@@ -107,4 +130,39 @@ standby_login_at(const struct standby *s, const char *member)
 		if (conninfo_option(member, *key) != NULL)
 			login = text_format("%s %s=%s", login, *key, conninfo_value(conninfo_option(member, *key)));
 	return login;
+}
+
+/* Drops the role, and with it the record.  The source's own part is removed if it can be reached. */
+enum mtm_exit
+run_standby_forget(const struct invocation *inv)
+{
+	struct invocation by_number = *inv;
+	struct standby s = {.name = inv->argument[0]};
+	struct primary p;
+	struct primary source = {0};
+	const char *node;
+	enum mtm_exit rc;
+
+	by_number.option[OPT_FROM] = "1";
+	if ((s.primary = primary_login(&by_number)) == NULL)
+		return MTM_EXIT_USAGE;
+	if ((rc = primary_open(inv, &s, &p)) != MTM_EXIT_OK)
+		return rc;
+	node = primary_value(&p, text_format("SELECT split_part(item, ' ', 2) FROM pg_roles, unnest(rolconfig) item"
+										 " WHERE rolname = %s AND item ~ '^mtm[.]standby='", sql_literal(&p, s.name)));
+	if (node == NULL)
+		rc = fail(MTM_EXIT_CONFIG, "the cluster has no registered standby \"%s\"", s.name);
+	else if ((source.conn = cluster_connect_member(p.conn, atoi(node), STANDBY_ANSWER_MS)) == NULL)
+		warning("if node %s returns, remove its slot and pg_hba.conf entries named \"%s\"", node, s.name);
+	else if (primary_value(&source, text_format("SELECT 1 FROM pg_stat_replication WHERE usename = %s", sql_literal(&p, s.name))) != NULL)
+		rc = fail(MTM_EXIT_REFUSED, "standby \"%s\" is still connected: run \"mtm standby remove\" on its machine", s.name);
+	else if ((source.hba_file = primary_value(&source, "SELECT current_setting('hba_file')")) == NULL || !primary_release(&s, &source))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK && !primary_revoke(&s, &p))
+		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		progress("the cluster has forgotten the standby %s", s.name);
+	PQfinish(source.conn);
+	PQfinish(p.conn);
+	return rc;
 }

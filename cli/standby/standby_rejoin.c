@@ -326,7 +326,9 @@ rejoin_as_owner(void *arg)
 
 	process_catch_signals();
 	umask(0077);
-	rc = primary_open(r->inv, s, &p);
+	rc = standby_resolve_move(s, r->timeout_s);
+	if (rc == MTM_EXIT_OK)
+		rc = primary_open(r->inv, s, &p);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	sandbox_clear_environment();

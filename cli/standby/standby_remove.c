@@ -52,6 +52,8 @@ remove_as_owner(void *arg)
 	bool		reached;
 	enum mtm_exit rc = check_not_promoted(r);
 
+	if (rc == MTM_EXIT_OK)
+		rc = standby_resolve_move(&r->s, r->timeout_s);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	reached = primary_open(r->inv, &r->s, &p) == MTM_EXIT_OK;
@@ -79,7 +81,7 @@ remove_as_owner(void *arg)
 	else if (rc == MTM_EXIT_OK)
 		warning("left on the primary (%s): the role, slot and pg_hba.conf entries named \"%s\"", r->s.primary, r->s.name);
 	if (rc == MTM_EXIT_OK && !reached && r->s.history != NULL)
-		hint("If its cluster still exists, run on any node: DROP ROLE %s", r->s.name);
+		hint("If its cluster still exists, run: mtm standby forget %s -d CONNINFO", r->s.name);
 	if (rc == MTM_EXIT_OK && !standby_unregister(&r->s))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && r->s.debian == NULL && strcmp(r->s.conf, r->s.dir) != 0)

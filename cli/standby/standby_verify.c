@@ -112,7 +112,7 @@ check_identity(struct findings *f)
 	if (f->t != NULL && f->p->node_id != 0 && (!standby_shares_history(f->s, f->p, &on_it) || (f->s->history != NULL && !on_it)))
 	{
 		failed(f, "timeline", MTM_EXIT_DIFFERENT,
-			   text_format("node %d is not the server that the standby was copied from; use \"mtm standby rejoin\"", f->p->node_id));
+			   text_format("node %d is not the server that the standby was copied from; use \"mtm standby move\"", f->p->node_id));
 		return false;
 	}
 	return true;
@@ -148,7 +148,7 @@ check_pause(struct findings *f)
 	if (f->paused && (missing = standby_missing_settings(f->s, f->conn)) != NULL)
 		failed(f, "replay", MTM_EXIT_DEGRADED,
 			   text_format("replay has stopped because the primary has %.*s; %s", (int) strcspn(missing, "\n"), missing, f->p->node_id != 0 && f->s->history == NULL ?
-						   "\"mtm standby rejoin\" lets the standby adopt such settings" : "set the same on the standby, and restart it"));
+						   "\"mtm standby register\" lets the standby adopt such settings" : "set the same on the standby, and restart it"));
 	else if (f->paused)
 		failed(f, "replay", MTM_EXIT_DEGRADED,
 			   "replay was stopped by pg_wal_replay_pause(); use pg_wal_replay_resume() to continue");
@@ -462,7 +462,7 @@ verify_as_owner(void *arg)
 	enum mtm_exit rc = primary_open(v->inv, &v->s, &p);
 
 	if (rc != MTM_EXIT_OK && v->s.history != NULL)
-		hint("If that node is gone, use \"mtm standby rejoin\" to follow another one.");
+		hint("If that node is gone, use \"mtm standby move\" to follow another one.");
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	sandbox_clear_environment();

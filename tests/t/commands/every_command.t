@@ -352,6 +352,9 @@ $not_here{'cluster standardize'} = !$c->is_standard;
 
 # These need pgBackRest; see long/automatic_backups.t
 $not_here{"backup $_"} = 1 for qw(pgbackrest-push run find restore expire);
+
+# See long/standby_move.t and long/standby_registered.t
+$not_here{"standby $_"} = 1 for qw(move register forget);
 for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 {
 	my $how = $changes{$command};

@@ -47,7 +47,7 @@ for my $name (sort keys %port)
 	psql_ok(uri($name), 'ALTER SYSTEM SET multimaster.http_port = ' . ($port{$name} + 1), 'SELECT pg_reload_conf()');
 }
 $c->query(1, 'ALTER ROLE paused RESET ALL');
-mtm_ok('an unrecorded standby is registered', qw(standby rejoin --dir), dir('paused'));
+mtm_ok('an unrecorded standby is registered', qw(standby register --dir), dir('paused'));
 
 # --- settings
 
@@ -72,7 +72,8 @@ is(health('far'), 200, 'an idle cluster is no lag');
 isnt((mtm('status', '-d', $c->uri(1)))[0], 0, 'the status fails');
 psql_ok(uri('paused'), 'SELECT pg_wal_replay_resume()');
 control('cut', 'stop');
-$c->query(3, $_) for 'DROP ROLE cut', "SELECT pg_drop_replication_slot('cut')";
+mtm_is('a connected standby is not forgotten', 6, qr/still connected/, qw(standby forget far -d), $c->uri(1));
+mtm_ok('a lost one is', qw(standby forget cut -d), $c->uri(1));
 problems_are(2, '');
 
 # --- the source is replaced, by a copy of a former standby of its own

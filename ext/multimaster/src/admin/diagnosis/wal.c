@@ -199,9 +199,9 @@ mtm_diagnose_standbys(Findings *f)
 		else
 			problem = mtm_problem(f, "standby_behind", MTM_RISK, 0, "%s is more than 5 minutes behind node %d.", who, s->source);
 		problem->remedy = s->state == MTM_STANDBY_ORPHANED || !f->members[s->source].connected ?
-			"To give it another source, run on its machine: mtm standby rejoin --dir DIR --from CONNINFO" :
+			"To give it another source, run on its machine: mtm standby move --dir DIR --from NODE" :
 			"To find the cause, run on its machine: mtm standby verify --dir DIR";
-		problem->if_lost = psprintf("DROP ROLE \"%s\"", f->logged_in ? s->name : "...");
+		problem->if_lost = psprintf("mtm standby forget %s%s", f->logged_in ? s->name : "NAME", f->target);
 		f->result.failing_standbys++;
 	}
 }

@@ -87,7 +87,7 @@ mtm_standby_admit(const char *options)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is not the one that the standby was copied from"),
-				 errhint("Run \"mtm standby rejoin\" on the standby's machine.")));
+				 errhint("Run \"mtm standby move\" on the standby's machine.")));
 }
 
 void

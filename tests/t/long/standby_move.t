@@ -1,0 +1,50 @@
+# A standby moves to another node, although the command is killed, and then becomes a cluster of the same mode.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use Test::More;
+
+use MtmCluster;
+use MtmCommand;
+use MtmServer qw(free_ports);
+
+for my $async (0, 1)
+{
+	my $c = MtmCluster->new(nodes => 2, $async ? (mode => 'eventual') : (), set => ['multimaster.heartbeat_recv_timeout=5s']);
+	my ($dir, $port) = ("$c->{dir}.far", free_ports(1));
+	my $far = "host=127.0.0.1 port=$port user=postgres dbname=mydb";
+	my @move = (qw(standby move --from 2 --dir), $dir);
+	my $follows = sub {
+		my $id = $c->query(2, 'INSERT INTO t DEFAULT VALUES RETURNING id');
+		return poll_until(60, sub { (psql($far, "SELECT 1 FROM t WHERE id = $id"))[1] eq '1' });
+	};
+
+	$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
+	mtm_ok('a standby', qw(standby create --slot --name far --from), $c->uri(1), '--dir', $dir, '--port', $port);
+	if (!$async)
+	{
+		isnt((mtm_until_step('KILL', 1, 'moving', '^$', @move))[0], 0, 'killed before the copies are exchanged');
+		ok($follows->(), 'the old copy still follows');
+		for my $file ("$dir/global/pg_control", "rename to $dir/pg_xact")
+		{
+			isnt((mtm_until_step('KILL', 1, $file, '^$', @move))[0], 0, "killed at $file");
+			ok(-e "$dir.mtm/moving", 'during the exchange');
+		}
+	}
+	mtm_ok("move $_", @move) for 1, 2;
+	is($c->query(1, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'far' UNION SELECT 2 FROM pg_hba_file_rules WHERE user_name = '{far}'"),
+		'', 'nothing is left on node 1');
+	is($c->query(2, 'SELECT usename FROM pg_stat_replication'), 'far', 'it follows node 2');
+	$c->query(1, 'INSERT INTO t SELECT FROM generate_series(1, 500)');
+	$c->sync;
+	ok($follows->(), 'and gets its rows');
+	$c->compare_nodes;
+	$c->stop($_) for 1, 2;
+	mtm_ok("promotion $_", qw(standby promote --new-cluster --host 127.0.0.1 --dir), $dir) for 1, 2;
+	is(psql_ok($far, "SELECT nextval('t_id_seq') > max(id), (SELECT status FROM mtm.status()), (SELECT count(*) FROM mtm.members) FROM t"),
+		"t|online|$async", 'it is a node of the same mode, with a right sequence');
+}
+
+done_testing();
