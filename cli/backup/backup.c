@@ -316,7 +316,7 @@ retention_start(const struct stanza *own, bool *failed)
 }
 
 /* 0 if the stanza is not in this repository */
-static long long
+long long
 last_archived(const struct stanza *s, bool *failed)
 {
 	json_t	   *files = repository_ask(text_format(LIST_FILES "archive/%s", s->repo, s->name), failed);

@@ -223,10 +223,12 @@ dump_segment(struct search *s, const struct candidate *c, const char *path)
 	return lines_of(text_format("d=$(mktemp -d) || exit; trap 'rm -r \"$d\"' EXIT; f=$d/%s;"
 								" pgbackrest --log-level-console=off --log-level-stderr=error --repo=%d repo-get %s > \"$f.in\" && "
 								SKIP_LOG_LINES " \"$f.in\" | %s > \"$f\" && echo %s \"$f\" | sha1sum --quiet -c && wc -c < \"$f\" &&"
-								" { LC_ALL=C TZ=UTC %s/pg_waldump -r Transaction -r ReplicationOrigin \"$f\" 2> /dev/null; [ $? -le 1 ]; }",
+								" { LC_ALL=C TZ=UTC %s/pg_waldump -r Transaction -r ReplicationOrigin -r XLOG \"$f\" 2> /dev/null;"
+								" [ $? -le 1 ]; }",
 								text_shell_word(text_format("%.*s", SEGMENT_LEN, strrchr(path, '/') + 1)),
 								c->stanza->repo, text_shell_word(text_format("archive/%s/%s", c->stanza->name, path)), expand,
-								text_shell_word(text_format("%.40s", strrchr(path, '-') + 1)), text_shell_word(pgbin ? pgbin : "")), &s->failed);
+								text_shell_word(text_format("%.40s", strrchr(path, '-') + 1)), text_shell_word(pgbin ? pgbin : "")),
+					&s->failed);
 }
 
 /* The position that a record of pg_waldump carries, or 0 */
@@ -253,6 +255,8 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 	struct text_list records = dump_segment(s, c, path);
 	enum content content = NO_COMMIT;
 	uint64_t	position = 0;
+	uint64_t	committed = 0;
+	bool		restarted = false;
 
 	for (int i = 1; i < records.n && content != LATER_COMMIT; i++)
 	{
@@ -261,16 +265,21 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 		uint64_t	carried = position_of(c, record);
 
 		position = carried > position ? carried : position;
+		restarted |= strncmp(record, "CHECKPOINT_SHUTDOWN", 19) == 0;	/* also ends a crash recovery */
 		if ((strncmp(record, "COMMIT", 6) != 0 && strncmp(record, "ABORT", 5) != 0) || zone == NULL || zone - record < STAMP_LEN)
 			continue;
 		content = strncmp(zone - STAMP_LEN, s->stamp, STAMP_LEN) > 0 ? LATER_COMMIT : EARLIER_COMMIT;
 		if (content == LATER_COMMIT || record[0] == 'A')
 			continue;
+		if (position > committed || c->origin == 0)
+			restarted = false;
+		committed = position;
 		*placed |= position != 0 || c->origin == 0; /* an asynchronous cluster has no positions */
 		c->position = position > c->position ? position : c->position;
 		if (strncmp(zone - STAMP_LEN, c->last_commit, STAMP_LEN) > 0)
 			memcpy(c->last_commit, zone - STAMP_LEN, STAMP_LEN);
 	}
+	c->restarted |= restarted;
 	text_release(mark);
 	return content;
 }
@@ -303,6 +312,9 @@ replay(struct search *s, struct candidate *c, struct text_list segments)
 			last = next - 1;
 		}
 	}
+
+	/* Go back to the last commit with a position.  Only restarts since then matter. */
+	c->restarted = false;
 	for (placed = false; last >= 0 && !placed && !s->failed; last--)
 		(void) read_segment(s, c, segments.item[last], &placed);
 	if (strptime(c->last_commit, "%Y-%m-%d %H:%M:%S", &tm) != NULL && timegm(&tm) > c->active)
@@ -374,11 +386,51 @@ is_better(const struct candidate *a, const struct candidate *b)
 	return a->reaches != b->reaches ? a->reaches : strcmp(a->last_commit, b->last_commit) > 0;
 }
 
+/* The state of the best stanza of a cluster; its label is NULL if there is none */
+static struct candidate
+search_cluster(struct search *s, const char *cluster)
+{
+	struct candidate best = {0};
+	uint64_t	known = 0;		/* sets of node IDs */
+	uint64_t	examined = 0;
+	bool		witnessed = false;	/* some node was running throughout */
+	int			members = 1;
+
+	s->highest = 0;
+	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
+	{
+		struct candidate c = {.stanza = stanza};
+		const uint64_t node = UINT64_C(1) << (stanza->node % 64);
+
+		if (strcmp(stanza->cluster, cluster) != 0)
+			continue;
+		known |= node;
+		choose_backup(s, &c);
+		s->failed = false;
+		if (c.label != NULL && examine_archive(s, &c))
+		{
+			examined |= node;
+			witnessed |= c.reaches && !c.restarted;
+			if (is_better(&c, &best))
+				best = c;
+		}
+		s->incomplete |= s->failed;
+	}
+	if (best.label == NULL)
+		return best;
+	for (const char *p = best.stanza->members; *p != '\0'; p++)
+		members += *p == '\t';
+	best.older |= !best.unplaced && best.position < s->highest;
+	best.uncertain = best.reaches && !witnessed && (examined != known || __builtin_popcountll(examined) < members);
+	if (best.uncertain)
+		warning("node %u may have been down at that time, and not all other nodes have an earlier backup", best.stanza->node);
+	return best;
+}
+
 enum mtm_exit
 backup_search(const struct invocation *inv, struct search *s)
 {
 	const char *time = inv->argument[0];
-	struct candidate best = {0};
 	struct candidate **end = &s->found;
 
 	s->pgbin = option_text(inv, OPT_PGBIN, NULL);
@@ -387,26 +439,17 @@ backup_search(const struct invocation *inv, struct search *s)
 	s->stanzas = repository_stanzas(NULL, &s->incomplete);
 	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
 	{
-		struct candidate c = {.stanza = stanza};
+		struct candidate best;
 
-		if (strcmp(stanza->cluster, option_text(inv, OPT_BACKUP_CLUSTER, stanza->cluster)) == 0)
-			choose_backup(s, &c);
-		s->failed = false;
-		if (c.label != NULL && examine_archive(s, &c) && is_better(&c, &best))
-			best = c;
-		s->incomplete |= s->failed;
-
-		/* the positions of different clusters cannot be compared */
-		if (stanza->next != NULL && strcmp(stanza->next->cluster, stanza->cluster) == 0)
+		/* once for each cluster, because the positions of different ones cannot be compared */
+		if ((stanza->next != NULL && strcmp(stanza->next->cluster, stanza->cluster) == 0) ||
+			strcmp(stanza->cluster, option_text(inv, OPT_BACKUP_CLUSTER, stanza->cluster)) != 0)
 			continue;
-		if (best.label != NULL)
-		{
-			best.older |= !best.unplaced && best.position < s->highest;
-			*end = memcpy(text_alloc(sizeof(best)), &best, sizeof(best));
-			end = &(*end)->next;
-		}
-		best = (struct candidate) {0};
-		s->highest = 0;
+		best = search_cluster(s, stanza->cluster);
+		if (best.label == NULL)
+			continue;
+		*end = memcpy(text_alloc(sizeof(best)), &best, sizeof(best));
+		end = &(*end)->next;
 	}
 	if (s->found != NULL)
 		return MTM_EXIT_OK;
@@ -440,7 +483,7 @@ run_backup_find(const struct invocation *inv)
 			warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza->name);
 		else if (!c->reaches && strcmp(inv->argument[0], "latest") != 0)
 			warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza->name);
-		else
+		else if (!c->uncertain)
 			reached = true;
 	}
 	table_print(stdout, t, table_format_of(inv));

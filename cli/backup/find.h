@@ -52,6 +52,8 @@ struct candidate
 	long long	active;			/* the later of that commit and the backup's end */
 	bool		unplaced;		/* a manual backup, after which the WAL shows no position */
 	bool		reaches;		/* has a later transaction, at which recovery can stop */
+	bool		restarted;		/* between its last replicated commit and that transaction */
+	bool		uncertain;		/* ... and no other stanza shows that it missed nothing */
 	bool		older;			/* the cluster is known to have had a later state */
 };
 
@@ -73,6 +75,7 @@ extern struct text_list lines_of(const char *command, bool *failed);
 extern json_t *repository_ask(const char *words, bool *failed);
 /* All stanzas of mtm, or those with that name.  Names what cannot be read, and sets *failed then. */
 extern struct stanza *repository_stanzas(const char *name, bool *failed);
+extern long long last_archived(const struct stanza *s, bool *failed);
 /* object.key, or object.key.inner; "" or 0 if it is missing */
 extern const char *text_at(const json_t *object, const char *key, const char *inner);
 extern long long number_at(const json_t *object, const char *key, const char *inner);

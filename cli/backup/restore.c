@@ -26,6 +26,7 @@
 #include "../server/connection.h"
 #include "../server/conninfo.h"
 #include "../server/debian.h"
+#include "../server/node_status.h"
 #include "../server/server_processes.h"
 #include "../server/standard.h"
 #include "../standby/standby_options.h"
@@ -59,24 +60,22 @@ check_gone(const struct restore *r, const char *cluster, const char *members)
 
 	for (const char *member; (member = strsep(&rest, "\t")) != NULL && *member != '\0';)
 	{
-		const char *ping = text_format("%s password=none sslmode=disable sslrootcert='' connect_timeout=5", conninfo_omit(member, (const char *[]) {"password", NULL}));
 		const char *error;
 		PGconn	   *conn;
-		bool		gone;
+		bool		alive;
 
-		if (text_list_has(&silent, ping) || PQping(ping) == PQPING_NO_RESPONSE)
-		{
-			text_list_add(&silent, ping);
+		if (text_list_has(&silent, conninfo_without_secrets(member)))
 			continue;
-		}
-		conn = connection_open(member, STANDBY_ANSWER_MS, &error);
-		gone = conn && connection_value(conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR"
-														  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster), 0, STANDBY_ANSWER_MS);
+		alive = member_may_accept_writes(member, cluster, &conn, &error);
+		if (conn == NULL)
+			text_list_add(&silent, conninfo_without_secrets(member));
 		error = conn ? "the node is running" : error;
 		PQfinish(conn);
-		if (!gone && complain(text_format("cluster %s may still accept writes at \"%s\": %s", cluster, conninfo_to_show(member), error),
-							  "Stop all its nodes. To recover only some data, use --scratch; to rehearse a restore, use --allow-online."))
-			return MTM_EXIT_REFUSED;
+		if (!alive)
+			continue;
+		fail(MTM_EXIT_REFUSED, "cluster %s may still accept writes at \"%s\": %s", cluster, conninfo_to_show(member), error);
+		hint("Stop all its nodes. To recover only some data, use --scratch; to rehearse a restore, use --allow-online.");
+		return MTM_EXIT_REFUSED;
 	}
 	return MTM_EXIT_OK;
 }
@@ -133,6 +132,17 @@ place_tablespaces(const struct restore *r, const json_t *tablespaces)
 	return options;
 }
 
+/* Does a stanza without a backup before the target go on after the candidate's archive has ended? */
+static bool
+went_on(struct search *s, const struct candidate *c, const struct stanza *other)
+{
+	if (c->reaches || c->stanza->newest >= s->seconds || succeeded_at(other->ancestors, c->stanza->cluster) >= s->seconds)
+		return false;
+	if (other->newest != 0)
+		return number_at(json_array_get(other->backups, 0), "timestamp", "stop") >= s->seconds;
+	return strcmp(other->name, c->stanza->name) != 0 && last_archived(other, &s->incomplete) > last_archived(c->stanza, &s->incomplete);
+}
+
 static enum mtm_exit
 make_plan(struct restore *r)
 {
@@ -146,13 +156,11 @@ make_plan(struct restore *r)
 		return rc == MTM_EXIT_OK ? MTM_EXIT_REFUSED : rc;
 	for (const struct stanza *other = s.stanzas; other != NULL; other = other->next)
 	{
-		long long	began = succeeded_at(other->ancestors, c->stanza->cluster);
-
-		if (began == 0 && strcmp(other->cluster, c->stanza->cluster) != 0)
+		if (succeeded_at(other->ancestors, c->stanza->cluster) == 0 && strcmp(other->cluster, c->stanza->cluster) != 0)
 			continue;
 		if ((rc = check_gone(r, other->cluster, other->members)) != MTM_EXIT_OK)
 			return rc;
-		if (!c->reaches && c->stanza->newest < s.seconds && began < s.seconds && number_at(json_array_get(other->backups, 0), "timestamp", "stop") >= s.seconds)
+		if (went_on(&s, c, other))
 		{
 			warning("the cluster went on in stanza %s, which has no backup from before that time", other->name);
 			s.incomplete = true;
@@ -167,7 +175,7 @@ make_plan(struct restore *r)
 	r->record = text_format("time = %s\nscratch = %d\ncluster = %s\nmajor = %d\nsource = %s\nset = %s%s\n%s", r->inv->argument[0], r->scratch,
 							c->stanza->cluster, c->stanza->version, source, text_shell_word(c->label),
 							place_tablespaces(r, json_object_get(backup, "tablespace")), c->reaches ? text_format("target = %s+00\n", s.stamp) : "");
-	if ((s.incomplete || c->older) && !option_overrides(r->inv, OPT_ALLOW_INCOMPLETE))
+	if ((s.incomplete || c->older || c->uncertain) && !option_overrides(r->inv, OPT_ALLOW_INCOMPLETE))
 		return fail(MTM_EXIT_REFUSED, "this may be an older state than you asked for; remove the causes above, or accept it with --allow-incomplete");
 	return backup == NULL ? MTM_EXIT_CONFIG : MTM_EXIT_OK;
 }
@@ -320,14 +328,25 @@ register_server(struct restore *r)
 	return true;
 }
 
+/* The marks keep these rules ahead of those of "mtm config hba", which do not know this machine */
+static bool
+admit_nodes(const struct restore *r)
+{
+	const char *login = NOTED(r, "login");
+	const char *rule = text_format("%s all \"%s\"", sslmode_requires_tls(conninfo_option(login, "sslmode")) ? "hostssl" : "host",
+								   conninfo_option(login, "user"));
+	const char *network = option_text(r->inv, OPT_NODES_FROM, NULL);
+	const char *block = text_format("# BEGIN mtm restore\n%s samehost scram-sha-256\n%s# END mtm restore\n", rule,
+									network ? text_format("%s %s scram-sha-256\n", rule, network) : "");
+
+	return edit(text_format("%s/pg_hba.conf", r->s.conf), obsolete, block, "");
+}
+
 static bool
 adapt(struct restore *r)
 {
 	static const char *const portable[] = {"", "*", "0.0.0.0", "localhost", "127.0.0.1", NULL};
 	const char *listen = conf_is_one_of(r->s.node_host, portable) ? r->s.node_host : text_format("localhost,%s", r->s.node_host);
-	const char *rule = text_format("%s all \"%s\"", sslmode_requires_tls(conninfo_option(NOTED(r, "login"), "sslmode")) ? "hostssl" : "host",
-								   conninfo_option(NOTED(r, "login"), "user"));
-	const char *hba = text_format("%s/pg_hba.conf", r->s.conf);
 
 	if (path_exists(IN_WORK(r, AUTO_CONF)) && !(file_copy(IN_WORK(r, AUTO_CONF), IN_DATA(r, AUTO_CONF), 0600) && path_remove(IN_WORK(r, AUTO_CONF))))
 		return false;
@@ -341,9 +360,7 @@ adapt(struct restore *r)
 		(conf_is_one_of(get(r, "multimaster.http_listen_address"), portable) || set(r, "multimaster.http_listen_address", listen)) &&
 		(port_error(atoi(get(r, "multimaster.http_port"))) == 0 || set(r, "multimaster.http_port", text_format("%d", standard_http_port(r->s.port)))) &&
 		(*get(r, "log_directory") != '/' || !is_missing(r, "log_directory") || set(r, "log_directory", "log")) &&
-		edit(hba, obsolete, text_format("%s samehost scram-sha-256\n", rule), "") &&
-		edit(hba, obsolete, text_format("%s %s scram-sha-256\n", rule, option_text(r->inv, OPT_NODES_FROM, "samehost")), "") &&
-		adapt_tls(r) && register_server(r);
+		admit_nodes(r) && adapt_tls(r) && register_server(r);
 }
 
 /* ---- the steps; those that return false have printed an error ---- */
@@ -417,21 +434,47 @@ prepare_login(struct restore *r, const struct server *home, const char *members)
 	const char *old = text_format("%.*s", (int) strcspn(members, "\t"), members);
 	const char *role = conninfo_option(old, "user");
 	const char *password = conninfo_option(old, "password");
-	enum mtm_exit rc = check_gone(r, NOTED(r, "cluster"), members);
+	enum mtm_exit rc = MTM_EXIT_OK;
 
-	if (rc == MTM_EXIT_OK &&
-		(role == NULL || !is_scram_of(server_value(home, text_format("SELECT rolpassword FROM pg_authid WHERE rolname = %s", server_literal(home, role))), password)))
+	if (role == NULL || !is_scram_of(server_value(home, text_format("SELECT rolpassword FROM pg_authid WHERE rolname = %s", server_literal(home, role))), password))
 	{
 		role = "mtmuser";
 		rc = (password = make_password()) == NULL ? fail(MTM_EXIT_INTERNAL, "could not get random bytes") :
 			run_statements(home, text_format("SET password_encryption = 'scram-sha-256'; %s ROLE mtmuser SUPERUSER LOGIN VALID UNTIL 'infinity' PASSWORD '%s'",
 											 server_value(home, "SELECT to_regrole('mtmuser')") ? "ALTER" : "CREATE", password));
 	}
-	if (rc != MTM_EXIT_OK || (rc = record_ancestor(home, NOTED(r, "cluster"))) != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK)
 		return rc;
 	return file_write(IN_WORK(r, "password"), password, 0600) &&
 		note(r, "login", text_format("%s dbname=%s user=%s", conninfo_omit(old, replaced), conninfo_value(PQdb(home->conn)), conninfo_value(role))) ?
 		MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+/* The node file has the members of the time when the node joined, and mtm.standby_state those of the target, without passwords */
+static enum mtm_exit
+examine_members(struct restore *r, const struct server *home, const char *identity)
+{
+	const char *members = recorded_conninfos(identity, 0);
+	const char *latest = standby_state(home->conn, "members");
+	enum mtm_exit rc;
+
+	if (text_line_value(identity, "mode") != NULL)
+	{
+		if (!note(r, "eventual", "yes"))
+			return MTM_EXIT_CONFIG;
+		members = server_value(home, "SELECT string_agg(conninfo, E'\\t') FROM mtm.members WHERE state = 'active'");
+	}
+	if (members == NULL)
+		return fail(MTM_EXIT_CONFIG, "the restored server has no record of its cluster's members");
+	rc = check_gone(r, NOTED(r, "cluster"), members);
+	for (int id = 1; id <= MAX_NODE_ID && rc == MTM_EXIT_OK; id++)
+	{
+		const char *member = text_line_value(latest, text_format("%d", id));
+
+		if (member != NULL)
+			rc = check_gone(r, NOTED(r, "cluster"), conninfo_without_secrets(member));
+	}
+	return rc == MTM_EXIT_OK ? prepare_login(r, home, members) : rc;
 }
 
 /* Continues on the recovered server, while it is still isolated */
@@ -440,7 +483,6 @@ examine(struct restore *r)
 {
 	const char *identity = file_read(IN_DATA(r, "pg_multimaster/copied_from"), false);
 	const char *database = text_line_value(identity, "database");
-	const char *members = recorded_conninfos(identity, 0);
 	const char *error = "it is not the copy of a node";
 	struct server home = {NULL, "the restored server"};
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -449,8 +491,6 @@ examine(struct restore *r)
 		home.conn = connection_open(text_format("host='%s' port=%s dbname=%s", r->s.side, pid_file_line(r->s.dir, PORT_LINE), conninfo_value(database)), STANDBY_ANSWER_MS, &error);
 	if (home.conn == NULL)
 		return fail(MTM_EXIT_CONNECT, "could not connect to the restored server (PGUSER names the superuser): %s", error);
-	if (text_line_value(identity, "mode") != NULL)
-		members = note(r, "eventual", "yes") ? server_value(&home, "SELECT string_agg(conninfo, E'\\t') FROM mtm.members WHERE state = 'active'") : NULL;
 	if (r->scratch)
 		printf("The scratch server is ready. Run these commands as its owner, with a connection string of the live cluster as NODE.\n"
 			   "To copy the rows of a table into an empty one:\n  psql -X %1$s -d DATABASE -c 'COPY (TABLE NAME) TO STDOUT' | psql -X -d NODE -c 'COPY NAME FROM STDIN'\n"
@@ -460,62 +500,86 @@ examine(struct restore *r)
 			   text_format("-h %s -p %s -U %s", text_command_word(r->s.side), PQport(home.conn), text_command_word(PQuser(home.conn))),
 			   text_command_word(r->s.pgbin), text_command_word(r->s.dir));
 	else
-		rc = members ? prepare_login(r, &home, members) : MTM_EXIT_CONFIG;
+		rc = examine_members(r, &home, identity);
 	PQfinish(home.conn);
 	return rc;
 }
 
-/* Each statement can be repeated.  The node's sequences do not reflect what the other nodes had used. */
+/* Replaces home->conn with a new session at the node's address */
 static enum mtm_exit
-create_asynchronous(const struct server *home, const char *conninfo)
+reconnect(const struct restore *r, const char *login, struct server *home)
 {
-	const char *statements[] = {
-		"SELECT mtm.node_forget(cluster_id) FROM mtm.status() WHERE my_node_id IS NULL AND cluster_id IS NOT NULL",
-		text_format("SELECT mtm.create_cluster(coalesce((SELECT node_name FROM mtm.local_node), 'node1'), %s, (SELECT group_name FROM mtm.local_node))"
-					" FROM mtm.status() WHERE my_node_id IS NULL", server_literal(home, conninfo)),
-		"SELECT mtm.alter_sequences()", NULL
+	const char *error;
+
+	PQfinish(home->conn);
+	home->conn = connection_open(login, STANDBY_ANSWER_MS, &error);
+	if (home->conn != NULL && server_is_local(home->conn, r->s.dir))
+		return MTM_EXIT_OK;
+	return fail(MTM_EXIT_CONNECT, "could not reach the restored server at %s; check --host, --cert and --ca: %s",
+				r->s.node_host, home->conn ? "that is another server" : error);
+}
+
+/* The configuration files are as old as the backup; later changes by "mtm config" came through the WAL */
+static enum mtm_exit
+update_settings(const struct restore *r, const char *login, struct server *home)
+{
+	if (path_exists(IN_DATA(r, "pg_multimaster/node")))
+		return MTM_EXIT_OK;
+	if (successor_prepare(home) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
+	standby_apply_settings(home->conn);
+	if (!settings_need_restart(home))
+		return MTM_EXIT_OK;
+	progress("restarting the server with the settings of that time");
+	if (standby_stop(&r->s, LONG_S) != MTM_EXIT_OK || standby_start(&r->s, NULL, LONG_S) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
+	return reconnect(r, login, home);
+}
+
+static enum mtm_exit
+create_synchronous(const struct restore *r, const char *login, struct server *home)
+{
+	const char *argv[] = {
+		"mtm", "cluster", "create", text_format("node1=%s", login), "--yes", "--role", conninfo_option(login, "user"),
+		"--password-file", IN_WORK(r, "password"), NULL
 	};
-	enum mtm_exit rc = server_prepare(home);
 
-	for (const char **sql = statements; *sql != NULL && rc == MTM_EXIT_OK; sql++)
-	{
-		PGresult   *result = connection_command(home->conn, *sql, LONG_S * 1000);
-
-		if (PQresultStatus(result) != PGRES_TUPLES_OK)
-			rc = fail(MTM_EXIT_CONFIG, "could not create the cluster: %s", result_error(result, home->conn));
-		PQclear(result);
-	}
-	return rc;
+	/* that command terminates other sessions */
+	PQfinish(home->conn);
+	home->conn = NULL;
+	return command_main(command_root, option_defs, sizeof(argv) / sizeof(argv[0]) - 1, (char **) argv);
 }
 
 static enum mtm_exit
 create_cluster(struct restore *r)
 {
 	const char *password = file_read(IN_WORK(r, "password"), false);
-	const char *login = text_format("%s host=%s port=%s%s", NOTED(r, "login"), conninfo_value(r->s.node_host), pid_file_line(r->s.dir, PORT_LINE),
-									r->s.ca ? text_format(" sslrootcert=%s", conninfo_value(r->s.ca)) : "");
-	const char *argv[] = {"mtm", "cluster", "create", text_format("node1=%s", login), "--yes", "--role", conninfo_option(login, "user"),
-	"--password-file", IN_WORK(r, "password"), NULL};
-	const char *error;
+	const char *login = text_format("%s host=%s port=%s", NOTED(r, "login"), conninfo_value(r->s.node_host),
+									pid_file_line(r->s.dir, PORT_LINE));
+	const char *link;
 	struct server home = {NULL, "the restored server"};
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc;
 
-	if (password == NULL || setenv("PGPASSWORD", password, 1) != 0)
+	if (password == NULL)
 		return MTM_EXIT_CONFIG;
-	if ((home.conn = connection_open(login, STANDBY_ANSWER_MS, &error)) == NULL || !server_is_local(home.conn, r->s.dir))
-		rc = fail(MTM_EXIT_CONNECT, "could not reach the restored server at %s; check --host, --cert and --ca: %s", r->s.node_host, home.conn ? "that is another server" : error);
-	else if (NOTED(r, "eventual") != NULL)
-		rc = create_asynchronous(&home, text_format("%s password=%s", login, conninfo_value(password)));
+	if (r->s.ca != NULL)
+		login = text_format("%s sslrootcert=%s", login, conninfo_value(r->s.ca));
+	link = text_format("%s password=%s", login, conninfo_value(password));
+	rc = reconnect(r, link, &home);
+	if (rc == MTM_EXIT_OK)
+		rc = update_settings(r, link, &home);
+
+	/* only now, so that the restarted server does not inherit it */
+	setenv("PGPASSWORD", password, 1);
+	if (rc == MTM_EXIT_OK)
+		rc = NOTED(r, "eventual") ? successor_create_asynchronous(&home, link) : create_synchronous(r, login, &home);
+	if (rc == MTM_EXIT_OK)
+		rc = reconnect(r, link, &home);
+	if (rc == MTM_EXIT_OK)
+		rc = successor_finish(&home);
 	PQfinish(home.conn);
-	if (rc == MTM_EXIT_OK && NOTED(r, "eventual") == NULL)
-		rc = command_main(command_root, option_defs, sizeof(argv) / sizeof(argv[0]) - 1, (char **) argv);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-
-	/* The archiver starts the first backup. */
-	if ((home.conn = connection_open(login, STANDBY_ANSWER_MS, &error)) != NULL)
-		(void) server_value(&home, "SELECT pg_switch_wal()");
-	PQfinish(home.conn);
 	progress("the cluster is restored and accepts writes; its first backup starts in the background");
 	return note(r, "done", "yes") && path_remove(IN_WORK(r, "password")) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
@@ -572,7 +636,6 @@ enum mtm_exit
 run_backup_restore(const struct invocation *inv)
 {
 	struct restore r = {inv,.s = {.name = "mtm_restored",.node_host = option_text(inv, OPT_NODE_HOST, NULL)},.scratch = option_given(inv, OPT_SCRATCH)};
-	const char *network = option_text(inv, OPT_NODES_FROM, "/");
 	const char *error;
 	bool		is_new;
 	enum mtm_exit rc = standby_check_options(inv, &r.s, &(int) {0});
@@ -581,8 +644,8 @@ run_backup_restore(const struct invocation *inv)
 		return rc;
 	if (r.scratch == (r.s.node_host != NULL))
 		return fail(MTM_EXIT_USAGE, "specify either --host, the address of the new node, or --scratch");
-	if (strchr(network, '/') == NULL || network[strspn(network, "0123456789abcdefABCDEF.:/")] != '\0')
-		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is not a network address such as 10.0.0.0/24", network);
+	if (check_nodes_from(inv) != MTM_EXIT_OK)
+		return MTM_EXIT_USAGE;
 	r.s.port = atoi(option_text(inv, OPT_STANDBY_PORT, "0"));
 	r.s.cert = option_given(inv, OPT_CERT) ? path_resolved(inv->option[OPT_CERT]) : NULL;
 	r.s.key = option_given(inv, OPT_KEY) ? path_resolved(inv->option[OPT_KEY]) : NULL;

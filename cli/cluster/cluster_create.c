@@ -97,6 +97,16 @@ take_server(struct creation *c, const char *word)
 	return take_conninfo(c, m, equals + 1);
 }
 
+enum mtm_exit
+check_nodes_from(const struct invocation *inv)
+{
+	const char *network = option_text(inv, OPT_NODES_FROM, NULL);
+
+	if (network != NULL && (strchr(network, '/') == NULL || network[strspn(network, "0123456789abcdefABCDEF.:/")] != '\0'))
+		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is not a network address such as 10.0.0.0/24", network);
+	return MTM_EXIT_OK;
+}
+
 static enum mtm_exit
 take_line(const struct invocation *inv, struct creation *c)
 {
@@ -113,9 +123,8 @@ take_line(const struct invocation *inv, struct creation *c)
 		return MTM_EXIT_USAGE;
 	c->may_ask = isatty(STDIN_FILENO) && !option_given(inv, OPT_YES) && !option_given(inv, OPT_DRY_RUN);
 	c->nodes_from = option_text(inv, OPT_NODES_FROM, NULL);
-	if (c->nodes_from != NULL && (strchr(c->nodes_from, '/') == NULL ||
-								  c->nodes_from[strspn(c->nodes_from, "0123456789abcdefABCDEF.:/")] != '\0'))
-		return fail(MTM_EXIT_USAGE, "--nodes-from \"%s\" is not a network address such as 10.0.0.0/24", c->nodes_from);
+	if (check_nodes_from(inv) != MTM_EXIT_OK)
+		return MTM_EXIT_USAGE;
 	if (!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 86400, &c->timeout_s))
 		return MTM_EXIT_USAGE;
 	if (strchr(c->role, '"') != NULL)

@@ -95,6 +95,17 @@ struct creation
 /* ---- cluster_create.c ---- */
 /* The command itself.  Of *c, only the fields for a promoted standby may be set. */
 extern enum mtm_exit cluster_create(const struct invocation *inv, struct creation *c);
+extern enum mtm_exit check_nodes_from(const struct invocation *inv);
+
+/* ---- cluster_create_successor.c: for a promoted or restored copy; all can be repeated ---- */
+/* Notes in the home of a copy that it succeeds that cluster from now on */
+extern enum mtm_exit record_ancestor(const struct server *home, const char *cluster);
+extern bool settings_need_restart(const struct server *home);
+/* Call these before and after the copy becomes a node, in either mode */
+extern enum mtm_exit successor_prepare(const struct server *home);
+extern enum mtm_exit successor_finish(const struct server *home);
+/* Makes it the first node of an asynchronous cluster, which others reach at "conninfo" */
+extern enum mtm_exit successor_create_asynchronous(const struct server *home, const char *conninfo);
 
 /* ---- preflight_connect.c ---- */
 /* Connects, or again after a restart; false: *error tells why */
@@ -127,8 +138,6 @@ extern void preflight(struct creation *c);
 extern void complete_choices(struct creation *c);
 /* For a copy, these announce its databases, save them before the cluster is created, and add them afterwards */
 extern void tell_inheritance(const struct creation *c);
-/* Notes in the home of a copy that it succeeds that cluster from now on */
-extern enum mtm_exit record_ancestor(const struct server *home, const char *cluster);
 extern enum mtm_exit save_inheritance(const struct creation *c);
 extern enum mtm_exit inherit_databases(const struct creation *c);
 
@@ -161,5 +170,7 @@ extern const char *restart_command(const struct member *m);
 /* Can this process do that? */
 extern bool can_restart(const struct member *m);
 extern enum mtm_exit restart_members(struct creation *c);
+/* The same without a preflight, for one server on this machine.  c->member[0] is connected afterwards. */
+extern enum mtm_exit restart_local_server(struct creation *c, const char *conninfo, const char *dir);
 
 #endif							/* CLUSTER_CREATE_H */

@@ -100,14 +100,6 @@ tell_inheritance(const struct creation *c)
 }
 
 enum mtm_exit
-record_ancestor(const struct server *home, const char *cluster)
-{
-	return run_statements(home, server_value(home, text_format(
-		"SELECT format('ALTER DATABASE %%I SET " ANCESTORS_SETTING " = %%L', current_database(), concat_ws(' ', old, '%1$.8s@' || extract(epoch FROM now())::int8))"
-		" FROM current_setting('" ANCESTORS_SETTING "', true) old WHERE (old ~ '%1$.8s@') IS NOT TRUE", cluster)));
-}
-
-enum mtm_exit
 save_inheritance(const struct creation *c)
 {
 	const struct server home = {c->member[0].db, c->member[0].s.who};

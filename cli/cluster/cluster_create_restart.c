@@ -31,6 +31,7 @@
 #define POLL_MS			500
 #define MANY_LINES		100
 #define MAX_WORDS		80		/* of a command line */
+#define IDENTITY_SQL	"SELECT system_identifier || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_control_system()"
 
 /* Version and name as Debian's tools have them; false: not made by them */
 static bool
@@ -267,8 +268,7 @@ wait_for_restart(struct creation *c, struct member *m, int64_t deadline)
 		member_disconnect(m);
 		if (member_connect(c, m, &error))
 		{
-			m->identity = server_value(&m->s, "SELECT (SELECT system_identifier FROM pg_control_system()) || '/' ||"
-									   " extract(epoch FROM pg_postmaster_start_time())");
+			m->identity = server_value(&m->s, IDENTITY_SQL);
 			if (m->identity != NULL && strcmp(m->identity, old) != 0)
 				return MTM_EXIT_OK;
 			error = "it was not restarted";
@@ -330,4 +330,18 @@ restart_members(struct creation *c)
 		if (c->member[i].restart)
 			rc = wait_for_restart(c, &c->member[i], deadline);
 	return rc;
+}
+
+enum mtm_exit
+restart_local_server(struct creation *c, const char *conninfo, const char *dir)
+{
+	struct member *m = &c->member[c->n++];
+	const char *error;
+
+	*m = (struct member) {.name = dir,.s.who = dir,.given = conninfo,.data_directory = dir,.here = true,.restart = true};
+	if (!member_connect(c, m, &error))
+		return fail(MTM_EXIT_CONNECT, "could not connect to the server in %s: %s", dir, error);
+	m->identity = server_value(&m->s, IDENTITY_SQL);
+	m->config_file = server_value(&m->s, "SHOW config_file");
+	return m->identity != NULL && m->config_file != NULL ? restart_members(c) : MTM_EXIT_CONNECT;
 }

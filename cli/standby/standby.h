@@ -153,6 +153,13 @@ extern enum mtm_exit standby_resolve_move(struct standby *s, int timeout_s);
 
 /* ---- standby_promote.c ---- */
 extern enum mtm_exit standby_promote(const struct invocation *inv, const struct standby *s);
+/*
+ * Might this member still accept writes for the cluster whose ID begins like that?  One that answers but refuses the
+ * login might.  *conn is a session there, which the caller must close, or NULL with the reason in *error.
+ */
+extern bool member_may_accept_writes(const char *login, const char *cluster, PGconn **conn, const char **error);
+/* On a copy that has left recovery: applies the settings and access rules in mtm.standby_state, or warns */
+extern void standby_apply_settings(PGconn *conn);
 /* A value of the node file that was copied, or NULL */
 extern const char *standby_copied_value(const struct standby *s, const char *key);
 

@@ -14,6 +14,7 @@
 #include "../base/files.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/conninfo.h"
 #include "../server/node_status.h"
 #include "../server/sandbox.h"
 #include "archive.h"
@@ -68,10 +69,22 @@ check_primary_gone(struct promotion *m)
 	return MTM_EXIT_REFUSED;
 }
 
-/*
- * The other nodes go on without the source.  Asks all that the standby knows of, and all that those know of.
- * One that refuses the login may be accepting writes.
- */
+bool
+member_may_accept_writes(const char *login, const char *cluster, PGconn **conn, const char **error)
+{
+	*conn = connection_open(login, PRIMARY_MS, error);
+	if (*conn != NULL)
+		return ask(*conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR"
+									  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster)) == NULL;
+	if (connection_reached_server())
+		return true;
+
+	/* The attempt may have failed on our side, for example for lack of a root certificate. */
+	return PQping(text_format("%s password=none sslmode=disable sslrootcert='' connect_timeout=2",
+							  conninfo_without_secrets(login))) != PQPING_NO_RESPONSE;
+}
+
+/* The other nodes go on without the source.  Asks all that the standby knows of, and all that those know of. */
 static enum mtm_exit
 check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 {
@@ -96,9 +109,8 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 		if (login == NULL || text_list_has(&asked, login))
 			continue;
 		text_list_add(&asked, login);
-		conn = connection_open(password ? text_format("%s password=%s", login, conninfo_value(password)) : login, PRIMARY_MS, &error);
-		alive = conn == NULL ? connection_reached_server() :
-			ask(conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR cluster_id::text <> '%s'", cluster)) == NULL;
+		alive = member_may_accept_writes(password ? text_format("%s password=%s", login, conninfo_value(password)) : login,
+										 cluster, &conn, &error);
 		if (conn != NULL && !alive)
 			text_list_add(&lists, ask(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.nodes() WHERE kind <> 'referee'"));
 		if (!alive)
@@ -209,11 +221,19 @@ static const char advance_sql[] =
 "  AND ($4 OR (v::numeric * $5, called) > (last_value::numeric * $5, is_called))', r.query, r.seqrelid::regclass)"
 "  USING r.seqrelid, r.seqmin, r.seqmax, r.seqcycle, r.seqincrement; END LOOP; END$$";
 
+void
+standby_apply_settings(PGconn *conn)
+{
+	if (standby_state(conn, "settings") != NULL &&
+		ask(conn, "SELECT mtm.merge_config(value) FROM mtm.standby_state WHERE name = 'settings'") == NULL)
+		warning("could not apply the cluster's settings: %s", PQerrorMessage(conn));
+}
+
 /* Before applications are let in: what the node kept outside its WAL.  Only new sessions of ours may write. */
 static bool
 complete_copy(const struct promotion *m, PGconn *conn)
 {
-	const char *settings = standby_state(conn, "settings");
+	const char *sql = text_format(advance_sql, standby_copied_value(&m->s, "mode") ? "true" : "false");
 	const char *home = standby_copied_value(&m->s, "database");
 	PGresult   *names = connection_query(conn, "SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit <> -2 AND (datname = $1 OR "
 										 DATABASE_ID("d.oid") " IS NOT NULL)", 1, &home, STANDBY_ANSWER_MS);
@@ -222,8 +242,7 @@ complete_copy(const struct promotion *m, PGconn *conn)
 	for (int i = 0; error == NULL && i < PQntuples(names); i++)
 	{
 		PGconn	   *db = database_connect(conn, PQgetvalue(names, i, 0), STANDBY_ANSWER_MS, &error);
-		PGresult   *result = db ? connection_command(db, text_format("SET TRANSACTION READ WRITE; %s",
-																	 text_format(advance_sql, standby_copied_value(&m->s, "mode") ? "true" : "false")), m->timeout_s * 1000) : NULL;
+		PGresult   *result = db ? connection_command(db, text_format("SET TRANSACTION READ WRITE; %s", sql), m->timeout_s * 1000) : NULL;
 
 		if (db != NULL)
 			error = PQresultStatus(result) == PGRES_COMMAND_OK ? NULL : result_error(result, db);
@@ -233,8 +252,8 @@ complete_copy(const struct promotion *m, PGconn *conn)
 	PQclear(names);
 	if (error != NULL)
 		fail(MTM_EXIT_CONFIG, "could not advance the sequences, so the server is read-only until the command is repeated: %s", error);
-	else if (settings != NULL && ask(conn, "SELECT mtm.merge_config(value) FROM mtm.standby_state WHERE name = 'settings'") == NULL)
-		warning("could not apply the cluster's settings: %s", PQerrorMessage(conn));
+	else
+		standby_apply_settings(conn);
 	return error == NULL;
 }
 

@@ -9,6 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
+use POSIX ();
 use Test::More;
 
 plan skip_all => 'pgbackrest is not installed' if system('pgbackrest version > /dev/null 2>&1') != 0;
@@ -97,6 +98,15 @@ mtm_is('within the retention', 0, qr/no stanza has expired/, qw(backup expire --
 full_backup('node1');
 mtm_ok('expire', qw(backup expire --yes --dir), "$top/node1") if !$c->is_standard;
 is(stanzas(), join(' ', sort $old, @kept), 'after it, only the former nodes expire');
+
+# Node 1, which has the only backups, is down at the target.
+$c->stop(1);
+my $down = POSIX::strftime('%F %T+00', gmtime(time + 1));
+sleep 2;
+$c->start(1);
+poll_until(120, sub { (psql($c->uri(1) . ' dbname=' . $c->home_name, "SELECT mtm.set_hba('host all intruder all reject')"))[0] == 0 }) or die 'node 1 is not back';
+mtm_ok('a setting after the backup', qw(config set shared_buffers=37MB -d), $c->uri(1));
+ok(poll_until(60, sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /37MB/ }), 'gets into the WAL');
 $c->query($_, 'INSERT INTO orders SELECT FROM generate_series(1, 50)') for 2, 1;
 $time = $c->query(1, 'SELECT clock_timestamp() FROM pg_sleep(1.1)');
 $c->query(1, 'DELETE FROM orders');
@@ -105,6 +115,7 @@ $c->skip_comparison('the cluster is replaced by a restored one');
 stop($_) for qw(node1 node2);
 mtm_is('unrelated clusters', 6, qr/several clusters.*--cluster 00000000/s, restore($time, 'new', @as_node));
 shell("rm -r space repo1/*/$kept[0] repo1/*/$kept[1]");
+mtm_is('a node that was down', 6, qr/node 1 may have been down.*--allow-incomplete/s, restore($down, 'new', @as_node));
 
 shell("printf '#!/bin/sh\\n%s \"\$@\" || exit\\ncase \"\$*\" in *\$STEP*) rm -f \$UNDO; exit 99;; esac\\n' \$(command -v pgbackrest) > bin/pgbackrest");
 for ([ 'detail', "$top/new/global/pg_control", qr/could not copy/ ], [ 'archive-get', '', qr/exit code 126|not executable/ ])
@@ -116,6 +127,9 @@ note mtm_ok('is continued', restore($time, 'new', @as_node));
 psql_ok($new, 'INSERT INTO orders SELECT FROM generate_series(1, 5000)');
 is(psql_ok($new, 'SELECT count(*) FROM orders'), 5200, 'the cluster has the rows of that time, and right sequences');
 is(psql_ok($new, "SELECT replicated, mtm.has_standard_level(name) FROM mtm.databases WHERE name = 'mydb'"), $c->is_standard ? 't|t' : 't|f', 'and the old choices');
+is(psql_ok($new, 'SHOW shared_buffers'), '37MB', 'the settings of that time');
+like(slurp("$top/new/pg_hba.conf"), qr/intruder/, 'and its access rules');
+like(slurp("$top/new/pg_multimaster/settings"), qr/37MB/, 'which further nodes will get');
 ok(-d "$top/space", 'a free tablespace location is used again');
 my $successor = await_backup('new');
 mtm_ok('its status', 'status', '--wait', '-d', $new);

@@ -281,6 +281,14 @@ check_caller(void)
 	mtm_require_home();
 }
 
+/* A standby or restored server is not a node */
+static void
+check_caller_on_node_or_copy(void)
+{
+	if (!superuser() || mtm_shared == NULL || mtm_my_id() != 0)
+		check_caller();
+}
+
 static Change
 requested_change(FunctionCallInfo fcinfo)
 {
@@ -361,9 +369,7 @@ mtm_check_config(PG_FUNCTION_ARGS)
 Datum
 mtm_merge_config(PG_FUNCTION_ARGS)
 {
-	/* A promoted standby is not a node. */
-	if (!superuser() || mtm_shared == NULL || mtm_my_id() != 0)
-		check_caller();
+	check_caller_on_node_or_copy();
 	merge_changes(parse_changes(text_to_cstring(PG_GETARG_TEXT_PP(0))));
 	PG_RETURN_VOID();
 }
@@ -392,13 +398,13 @@ mtm_get_config(PG_FUNCTION_ARGS)
 static char *
 requested_rules(FunctionCallInfo fcinfo)
 {
-	check_caller();
 	return PG_ARGISNULL(0) ? NULL : TextDatumGetCString(DirectFunctionCall2(binary_encode, PG_GETARG_DATUM(0), CStringGetTextDatum("hex")));
 }
 
 Datum
 mtm_set_hba(PG_FUNCTION_ARGS)
 {
+	check_caller();
 	make_change((Change) {.name = MTM_HBA_SETTING,.value = requested_rules(fcinfo)});
 	PG_RETURN_VOID();
 }
@@ -406,6 +412,7 @@ mtm_set_hba(PG_FUNCTION_ARGS)
 Datum
 mtm_check_hba(PG_FUNCTION_ARGS)
 {
+	check_caller_on_node_or_copy();
 	PG_RETURN_INT64(check_change(MTM_HBA_SETTING, requested_rules(fcinfo), PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))));
 }
 

@@ -8,7 +8,8 @@
  * was made from a copy ignores the records of the former one.
  *
  * While there are records, every node regularly asks the sources for the positions of their standbys.
- * It also copies the members and the cluster's settings, which are not in the WAL, to a local table.
+ * It also copies the members and the cluster's settings, which are not in the WAL, to a local table.  A restore
+ * needs them too, so a node with automatic backups does this after each setup check, which any change of them triggers.
  *
  *-------------------------------------------------------------------------
  */
@@ -228,7 +229,7 @@ mtm_standbys_check(void)
 	watch->n = list_length(records);
 	memcpy(watch->standbys, found, sizeof(watch->standbys));
 	LWLockRelease(watch->lock);
-	if (has_objects && records != NIL && mtm_serves())
+	if (has_objects && (records != NIL || mtm_backups_are_automatic()) && mtm_serves())
 		store_state();
 }
 
