@@ -11,10 +11,6 @@
  * BACKUP_RECORD describes the last attempt, and is written under LOCK_FILE.  Losing
  * it only costs an early backup.
  *
- * pgBackRest would keep the stanzas of former nodes and clusters forever.  Once it has expired a
- * backup of this node, the oldest one left marks the start of the retention period, and former
- * stanzas that ended before then are deleted.  Silence proves nothing, since a node may be down.
- *
  *-------------------------------------------------------------------------
  */
 #include "run.h"
@@ -30,7 +26,6 @@
 #include <unistd.h>
 
 #include "../base/clock.h"
-#include "../base/confirm.h"
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../server/connection.h"
@@ -39,7 +34,8 @@
 #include "../server/standard.h"
 #include "../standby/standby.h"
 #include "../status/wal_consumers.h"
-#include "find.h"
+#include "expire.h"
+#include "repository.h"
 
 #define LOCK_FILE		BACKUP_RECORD ".lock"
 #define LOG_FILE		BACKUP_RECORD ".log"
@@ -48,7 +44,6 @@
 #define START_TIME_LINE 3
 #define HOUR_S			3600LL
 #define FULL_EVERY_S	(7 * 24 * HOUR_S)
-#define SILENCE_S		(7 * 24 * HOUR_S)	/* a live cluster archives in this time, even if it is idle */
 #define RETRY_S			300
 #define ONLINE_WAIT_MS	60000
 #define CHECKPOINT_MS	3600000
@@ -62,14 +57,19 @@ struct backup
 	const char *stanza;
 	long long	started;		/* of the last attempt; Unix times, 0 for never */
 	long long	finished;		/* of the last success */
-	const char *ancestors;		/* see find.h */
+	const char *ancestors;		/* see repository.h */
 	const char *annotations;	/* as options of pgBackRest */
 };
 
+static const char position_query[] = "SELECT coalesce(applied_index, 0) FROM mtm.status() WHERE status = 'online'";
+static const char members_query[] = "SELECT string_agg(conninfo, E'\\t') FROM mtm.nodes() WHERE kind <> 'referee'";
+
 /* A forced quorum changes the cluster's ID too, and records the old one in a file */
 static const char ancestors_query[] =
-"SELECT coalesce(nullif(concat_ws(' ', current_setting('" ANCESTORS_SETTING "', true), string_agg(id[1] || '@' || extract(epoch FROM modification)::int8, ' ')), ''), 'none')"
-" FROM concat('pg_multimaster/former') f, pg_stat_file(f, true), regexp_matches(pg_read_file(f, 0, size, true), '([0-9a-f]{8})-[-0-9a-f]{27}', 'g') id";
+"SELECT coalesce(nullif(concat_ws(' ', current_setting('" ANCESTORS_SETTING "', true),"
+" string_agg(id[1] || '@' || extract(epoch FROM modification)::int8, ' ')), ''), 'none')"
+" FROM concat('pg_multimaster/former') f, pg_stat_file(f, true),"
+" regexp_matches(pg_read_file(f, 0, size, true), '([0-9a-f]{8})-[-0-9a-f]{27}', 'g') id";
 
 /* One postgresql.conf in place of the server's command line and all its files, except postgresql.auto.conf */
 static const char settings_query[] =
@@ -160,7 +160,8 @@ take_lock(void)
 static const char *
 pgbackrest(const struct backup *b, const char *words)
 {
-	const char *argv[] = {"sh", "-c", text_format("exec pgbackrest --stanza=\"$1\" --pg1-path=\"$2\" %s", words), "sh", b->stanza, b->dir, NULL};
+	const char *argv[] = {"sh", "-c", text_format("exec pgbackrest --stanza=\"$1\" --pg1-path=\"$2\" %s", words), "sh", b->stanza, b->dir,
+						  NULL};
 	const char *output;
 
 	if (process_capture(argv, &output) != 0)
@@ -231,13 +232,15 @@ connect_online(struct backup *b, const char **error)
 	for (int64_t deadline = clock_ms() + ONLINE_WAIT_MS;; sleep_ms(POLL_MS))
 	{
 		PGconn	   *conn = connection_open(conninfo, ONLINE_WAIT_MS, error);
-		const char *position = conn ? connection_value(conn, "SELECT coalesce(applied_index, 0) FROM mtm.status() WHERE status = 'online'", 0, ONLINE_WAIT_MS) : NULL;
-		const char *members = position ? connection_value(conn, "SELECT string_agg(conninfo, E'\\t') FROM mtm.nodes() WHERE kind <> 'referee'", 0, ONLINE_WAIT_MS) : NULL;
+		const char *position = conn ? connection_value(conn, position_query, 0, ONLINE_WAIT_MS) : NULL;
+		const char *members = position ? connection_value(conn, members_query, 0, ONLINE_WAIT_MS) : NULL;
 
 		if (members != NULL && (b->ancestors = connection_value(conn, ancestors_query, 0, ONLINE_WAIT_MS)) != NULL)
 		{
-			b->annotations = text_format("--annotation=mtm-origin=%d --annotation=mtm-position=%s --annotation=mtm-members=%s --annotation=mtm-ancestors=%s",
-										 atoi(field(b->node_file, "origin")), position, text_shell_word(members), text_shell_word(b->ancestors));
+			b->annotations = text_format("--annotation=mtm-origin=%d --annotation=mtm-position=%s"
+										 " --annotation=mtm-members=%s --annotation=mtm-ancestors=%s",
+										 atoi(field(b->node_file, "origin")), position, text_shell_word(members),
+										 text_shell_word(b->ancestors));
 			return conn;
 		}
 		*error = conn ? "the node is not online" : *error;
@@ -254,11 +257,14 @@ save_configuration(PGconn *conn)
 	const struct primary p = {.conn = conn,.hba_file = connection_value(conn, "SHOW hba_file", 0, ONLINE_WAIT_MS)};
 	const char *settings = primary_value(&p, settings_query);
 	const char *ident = primary_value(&p, "SHOW ident_file");
+	struct standby copy = {.conf = SAVED_CONFIGURATION};
 
-	return p.hba_file != NULL && settings != NULL && ident != NULL && path_remove(SAVED_CONFIGURATION) && directory_make(SAVED_CONFIGURATION) &&
-		file_write(SAVED_CONFIGURATION "/postgresql.conf", settings, 0600) && file_copy(p.hba_file, SAVED_CONFIGURATION "/pg_hba.conf", 0600) &&
-		(!path_exists(ident) || file_copy(ident, SAVED_CONFIGURATION "/pg_ident.conf", 0600)) &&
-		includes_copy(&(struct standby) {.conf = SAVED_CONFIGURATION}, &p) == MTM_EXIT_OK;
+	if (p.hba_file == NULL || settings == NULL || ident == NULL || !path_remove(copy.conf) || !directory_make(copy.conf))
+		return false;
+	if (path_exists(ident) && !file_copy(ident, SAVED_CONFIGURATION "/pg_ident.conf", 0600))
+		return false;
+	return file_write(SAVED_CONFIGURATION "/postgresql.conf", settings, 0600) &&
+		file_copy(p.hba_file, SAVED_CONFIGURATION "/pg_hba.conf", 0600) && includes_copy(&copy, &p) == MTM_EXIT_OK;
 }
 
 /* Backs up to every repository, even if one fails.  Returns an error message or NULL. */
@@ -269,6 +275,7 @@ take_backups(struct backup *b, bool want_full)
 	const char *error;
 	PGconn	   *conn = connect_online(b, &error);
 	const struct stanza *s;
+	bool		unreadable = false; /* the backup will report that too */
 
 	if (conn == NULL)
 		return error;
@@ -281,7 +288,7 @@ take_backups(struct backup *b, bool want_full)
 
 	/* For a new repository.  Asynchronous archiving may hold the lock; any other obstacle also stops the backup. */
 	(void) pgbackrest(b, "--no-online stanza-create");
-	s = repository_stanzas(b->stanza, &(bool) {false});	/* the backup will report what cannot be read */
+	s = repository_stanzas(b->stanza, &unreadable);
 	for (error = s ? NULL : "pgBackRest did not list the repositories"; s != NULL; s = s->next)
 	{
 		bool		full = want_full || llabs(b->started - s->newest_full) >= FULL_EVERY_S;
@@ -290,7 +297,8 @@ take_backups(struct backup *b, bool want_full)
 		/* Retries for one repository must not fill the others. */
 		if (caller != NULL && strcmp(caller, "due") == 0 && s->newest > b->finished && llabs(b->started - s->newest) < HOUR_S)
 			continue;
-		output = pgbackrest(b, text_format("--pg1-socket-path=%s --pg1-port=%d --repo=%d --type=%s %s backup", text_shell_word(pid_file_line(".", SOCKET_DIR_LINE)),
+		output = pgbackrest(b, text_format("--pg1-socket-path=%s --pg1-port=%d --repo=%d --type=%s %s backup",
+										   text_shell_word(pid_file_line(".", SOCKET_DIR_LINE)),
 										   atoi(pid_file_line(".", PORT_LINE)), s->repo, full ? "full" : "diff", b->annotations));
 		if (output != NULL)
 			error = text_format("%srepository %d: %s", error ? error : "", s->repo, output);
@@ -300,93 +308,20 @@ take_backups(struct backup *b, bool want_full)
 	return error;
 }
 
-/* 0 while nothing has expired.  The history has a file YEAR/LABEL.manifest.gz for every backup ever taken. */
-static long long
-retention_start(const struct stanza *own, bool *failed)
-{
-	const json_t *oldest = json_array_get(own->backups, 0);
-	json_t	   *files = repository_ask(text_format(LIST_FILES "backup/%s/backup.history", own->repo, own->name), failed);
-	json_t	   *file;
-	const char *path;
-
-	json_object_foreach(files, path, file)
-		if (strchr(path, '/') != NULL && strcmp(strchr(path, '/') + 1, text_at(oldest, "label", NULL)) < 0)
-			return number_at(oldest, "timestamp", "start");
-	return 0;
-}
-
-/* 0 if the stanza is not in this repository */
-long long
-last_archived(const struct stanza *s, bool *failed)
-{
-	json_t	   *files = repository_ask(text_format(LIST_FILES "archive/%s", s->repo, s->name), failed);
-	json_t	   *file;
-	const char *path;
-	long long	last = 0;
-
-	json_object_foreach(files, path, file)
-		last = number_at(file, "time", NULL) > last ? number_at(file, "time", NULL) : last;
-	return last;
-}
-
-/* Has the node been dropped, or does it back up to a newer stanza? */
-static bool
-is_former_node(PGconn *conn, const struct stanza *all, const struct stanza *s, long long last)
-{
-	for (; all != NULL; all = all->next)
-		if (strcmp(all->cluster, s->cluster) == 0 && all->node == s->node && strcmp(all->name, s->name) != 0 &&
-			all->newest > last && all->newest > s->newest)
-			return true;
-	return connection_value(conn, text_format("SELECT 1 FROM mtm.nodes() HAVING bool_and(id <> %u)", s->node), 0, ONLINE_WAIT_MS) != NULL;
-}
-
-/* An ancestor that went on archiving is live, and we are its test restore.  Another descendant may still need it, too. */
-static bool
-is_former_cluster(const struct stanza *all, const struct stanza *own, const char *cluster, long long ended, bool *failed)
-{
-	for (; all != NULL && ended != 0; all = all->next)
-		if (strcmp(all->cluster, cluster) == 0 ? last_archived(all, failed) > ended :
-			strcmp(all->cluster, own->cluster) != 0 && succeeded_at(all->ancestors, cluster) != 0)
-			return false;
-	return ended != 0 && time(NULL) - ended >= SILENCE_S;
-}
-
 /* inv is NULL after a backup.  Only a standard cluster deletes without being asked. */
 static enum mtm_exit
 expire(const struct invocation *inv, struct backup *b)
 {
 	const char *error;
 	PGconn	   *conn = connect_online(b, &error);
-	bool		failed = conn == NULL;
-	const struct stanza *all = !failed && (inv != NULL || cluster_is_standard(conn)) ? repository_stanzas(NULL, &failed) : NULL;
-	const char *named = inv ? option_text(inv, OPT_BACKUP_CLUSTER, "") : "";
-	struct text_list commands = {0};
+	enum mtm_exit rc = MTM_EXIT_OK;
 
-	for (const struct stanza *own = all; own != NULL; own = own->next)
-	{
-		long long	start = strcmp(own->name, b->stanza) == 0 ? retention_start(own, &failed) : 0;
-
-		for (const struct stanza *s = all; s != NULL && start != 0; s = s->next)
-		{
-			long long	last = s != own && s->repo == own->repo && s->newest < start ? last_archived(s, &failed) : 0;
-
-			if (last == 0 || last >= start ||
-				!(strcmp(s->cluster, own->cluster) == 0 ? is_former_node(conn, all, s, last) :
-				  strcmp(s->cluster, named) == 0 || is_former_cluster(all, own, s->cluster, succeeded_at(b->ancestors, s->cluster), &failed)))
-				continue;
-			progress("stanza %s in repository %d has expired", s->name, s->repo);
-			text_list_add(&commands, text_format("pgbackrest --stanza=%1$s stop && pgbackrest --stanza=%1$s --repo=%2$d --pg1-path=/nonexistent"
-												 " --force stanza-delete", s->name, s->repo));
-		}
-	}
+	if (conn == NULL)
+		return fail(MTM_EXIT_CONFIG, "could not expire former stanzas: %s", error);
+	if (inv != NULL || cluster_is_standard(conn))
+		rc = expire_stanzas(inv, conn, b->stanza, b->ancestors);
 	PQfinish(conn);
-	if (inv != NULL && !failed && commands.n == 0)
-		progress("no stanza has expired");
-	else if (inv != NULL && !failed && (option_given(inv, OPT_DRY_RUN) || confirm(inv, "Delete these stanzas?") != MTM_EXIT_OK))
-		return option_given(inv, OPT_DRY_RUN) ? MTM_EXIT_OK : MTM_EXIT_REFUSED;
-	for (int i = 0; i < commands.n; i++)
-		(void) lines_of(commands.item[i], &failed);
-	return failed ? fail(MTM_EXIT_CONFIG, "could not expire former stanzas: %s", b->ancestors ? "see above" : error) : MTM_EXIT_OK;
+	return rc;
 }
 
 /*
@@ -417,7 +352,8 @@ restart_as_archiver(const struct backup *b, const struct invocation *inv)
 	command = text_format("%s%s %s --dir \"$1\"", prefix.data, end[-1] == ' ' ? "\"$0\"" : "mtm", inv->path);
 	for (const enum option_id *id = inv->command->options; *id != OPT_HELP; id++)
 		if (*id != OPT_DIR && option_given(inv, *id))
-			command = text_format("%s --%s %s", command, option_defs[*id].name, option_defs[*id].value ? text_shell_word(inv->option[*id]) : "");
+			command = text_format("%s --%s %s", command, option_defs[*id].name,
+								  option_defs[*id].value ? text_shell_word(inv->option[*id]) : "");
 	execl("/bin/sh", "sh", "-c", command, path_absolute("/proc/self/exe"), b->dir, (char *) NULL);
 	return fail(MTM_EXIT_INTERNAL, "could not run /bin/sh: %s", strerror(errno));
 }

@@ -1,13 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * find.c
- *		Reads the repositories, and finds the backup that restores the cluster to a given time.
+ *		Finds the backup that restores the cluster to a given time.
  *
  * The stanza of a node that was down or behind restores without an error, but to an
  * older state.  So we read from each stanza's WAL which position in the commit order
  * recovery would reach (see base/node/position.c in the extension), and choose the
  * highest.  This needs only the repository, since the cluster may be lost.
- * What cannot be read is never reported as absent.
+ * If some node has no backup to compare with, a restart around the target makes the result uncertain.
  *
  *-------------------------------------------------------------------------
  */
@@ -24,7 +24,6 @@
 
 #define SEGMENT_LEN		24		/* of a WAL file's name */
 #define FIRST_NOTE_ORIGIN 65533
-#define STATUS_NO_BACKUP 2		/* up to this, a stanza is in order, not in this repository, or without a backup */
 
 /* Drops the log lines that pgBackRest can print before a file's contents */
 #define SKIP_LOG_LINES	"LC_ALL=C sed -E '/^([-0-9:. P]*WARN: |  )/d; :a; n; ba'"
@@ -34,113 +33,6 @@ enum content
 {
 	NO_COMMIT, EARLIER_COMMIT, LATER_COMMIT
 };
-
-struct text_list
-lines_of(const char *command, bool *failed)
-{
-	FILE	   *in = *failed ? NULL : popen(command, "r");
-	struct text_list lines = {0};
-	char	   *line = NULL;
-	size_t		size = 0;
-
-	while (in != NULL && getline(&line, &size, in) > 0)
-		text_list_add(&lines, text_format("%.*s", (int) strcspn(line, "\n"), line));
-	free(line);
-	if (!*failed && (in == NULL || pclose(in) != 0))
-		*failed = fail(MTM_EXIT_CONFIG, "could not access the repository with: %s\n%s", command, lines.n > 0 ? lines.item[lines.n - 1] : "");
-	return lines;
-}
-
-json_t *
-repository_ask(const char *words, bool *failed)
-{
-	struct text_list lines = lines_of(text_format("pgbackrest --log-level-console=off --log-level-stderr=error --output=json %s", words), failed);
-	json_t	   *answer = NULL;
-
-	/* Since 2.53, warnings about options precede the answer at any log level.  A system identifier can exceed json_int_t. */
-	for (int i = 0; i < lines.n && answer == NULL && !*failed; i++)
-		answer = json_loads(lines.item[i], JSON_DECODE_INT_AS_REAL, NULL);
-	if (answer == NULL && !*failed)
-		*failed = fail(MTM_EXIT_CONFIG, "\"pgbackrest %s\" did not print valid JSON", words);
-	return answer;
-}
-
-const char *
-text_at(const json_t *object, const char *key, const char *inner)
-{
-	const char *text = json_string_value(inner ? json_object_get(json_object_get(object, key), inner) : json_object_get(object, key));
-
-	return text ? text : "";
-}
-
-long long
-number_at(const json_t *object, const char *key, const char *inner)
-{
-	return (long long) json_number_value(inner ? json_object_get(json_object_get(object, key), inner) : json_object_get(object, key));
-}
-
-long long
-succeeded_at(const char *ancestors, const char *cluster)
-{
-	const char *word = strstr(ancestors, text_format("%s@", cluster));
-
-	return word ? strtoll(strchr(word, '@') + 1, NULL, 10) : 0;
-}
-
-static void
-collect_backups(struct stanza *s, const json_t *all)
-{
-	const json_t *backup;
-
-	s->backups = json_array();
-	for (size_t i = 0; (backup = json_array_get(all, i)) != NULL; i++)
-	{
-		if (*text_at(backup, "annotation", "mtm-members") != '\0')
-		{
-			s->members = text_at(backup, "annotation", "mtm-members");
-			s->ancestors = text_at(backup, "annotation", "mtm-ancestors");
-		}
-		if (number_at(backup, "database", "repo-key") != s->repo)
-			continue;
-		json_array_append(s->backups, json_array_get(all, i));
-		s->newest = number_at(backup, "timestamp", "stop");
-		if (strcmp(text_at(backup, "type", NULL), "full") == 0)
-			s->newest_full = number_at(backup, "timestamp", "start");
-	}
-}
-
-struct stanza *
-repository_stanzas(const char *name, bool *failed)
-{
-	const json_t *all = repository_ask(name ? text_format("--stanza=%s info", name) : "info", failed);
-	const json_t *info;
-	const json_t *repo;
-	struct stanza *first = NULL;
-	struct stanza **end = &first;
-
-	for (size_t i = 0; (info = json_array_get(all, i)) != NULL; i++)
-		for (size_t j = 0; (repo = json_array_get(json_object_get(info, "repo"), j)) != NULL; j++)
-		{
-			struct stanza s = {.name = text_at(info, "name", NULL),.repo = (int) number_at(repo, "key", NULL),.ancestors = "",.members = ""};
-			char		rest;
-			bool		ours = sscanf(s.name, "mtm-%8[0-9a-f]-node%3u-%*[0-9a-f]%c", s.cluster, &s.node, &rest) == 2 &&
-				strcmp(text_command_word(s.name), s.name) == 0;
-
-			/* A repository that cannot be listed shows up in all stanzas, or in one called "[invalid]". */
-			if (number_at(repo, "status", "code") > STATUS_NO_BACKUP && (ours || strstr(text_at(repo, "status", "message"), s.name) == NULL))
-			{
-				warning("stanza %s cannot be read in repository %d: %s", s.name, s.repo, text_at(repo, "status", "message"));
-				*failed = true;
-			}
-			if (!ours)
-				continue;
-			s.version = atoi(text_at(json_array_get(json_object_get(info, "db"), 0), "version", NULL));
-			collect_backups(&s, json_object_get(info, "backup"));
-			*end = memcpy(text_alloc(sizeof(s)), &s, sizeof(s));
-			end = &(*end)->next;
-		}
-	return first;
-}
 
 static bool
 parse_time(const char *text, struct search *s)
@@ -200,7 +92,8 @@ choose_backup(const struct search *s, struct candidate *c)
 const char *
 backup_pgbin(const char *given, int version)
 {
-	const char *places[] = {given, getenv("PGBIN"), text_format("/usr/lib/postgresql/%d/bin", version), text_format("/usr/pgsql-%d/bin", version)};
+	const char *places[] = {given, getenv("PGBIN"), text_format("/usr/lib/postgresql/%d/bin", version),
+							text_format("/usr/pgsql-%d/bin", version)};
 
 	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++)
 		if (places[i] != NULL && path_exists(text_format("%s/pg_waldump", places[i])) && pgbin_major(places[i]) == version)
@@ -350,7 +243,7 @@ cut_at_gap(struct search *s, const struct candidate *c, struct text_list *segmen
 static bool
 examine_archive(struct search *s, struct candidate *c)
 {
-	json_t	   *files = repository_ask(text_format(LIST_FILES "archive/%s", c->stanza->repo, c->stanza->name), &s->failed);
+	json_t	   *files = repository_files(c->stanza->repo, text_format("archive/%s", c->stanza->name), &s->failed);
 	json_t	   *file;
 	const char *path;
 	struct text_list segments = {0};
@@ -369,7 +262,8 @@ examine_archive(struct search *s, struct candidate *c)
 	replay(s, c, usable);
 	if (!s->failed && (!consistent || (!c->reaches && usable.n < segments.n)))
 	{
-		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it in repository %d", c->stanza->name, missing, c->stanza->repo);
+		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it in repository %d", c->stanza->name, missing,
+				c->stanza->repo);
 		replay(s, &ignoring_gaps, segments);
 		c->older = c->origin == 0 && strcmp(ignoring_gaps.last_commit, c->last_commit) > 0;
 	}
@@ -480,7 +374,8 @@ run_backup_find(const struct invocation *inv)
 									   c->stanza->repo > 1 ? text_format(" --repo=%d", c->stanza->repo) : "", text_command_word(c->label),
 									   c->reaches ? text_format(" --type=time --target='%s+00' --target-action=promote", s.stamp) : ""));
 		if (c->older)
-			warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza->name);
+			warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap",
+					c->stanza->name);
 		else if (!c->reaches && strcmp(inv->argument[0], "latest") != 0)
 			warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza->name);
 		else if (!c->uncertain)

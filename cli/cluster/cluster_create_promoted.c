@@ -71,7 +71,8 @@ asynchronous_link(const struct standby *s, const struct primary *p)
 {
 	static const char *const address[] = {"host", "hostaddr", "port", NULL};
 	const char *id = standby_copied_value(s, "node_id");
-	const char *link = primary_value(p, text_format("SELECT conninfo FROM mtm.members ORDER BY id <> %d, state <> 'active'", id ? atoi(id) : 0));
+	const char *link = primary_value(p, text_format("SELECT conninfo FROM mtm.members ORDER BY id <> %d, state <> 'active'",
+													id ? atoi(id) : 0));
 
 	return link ? text_format("%s host=%s port=%s", conninfo_omit(link, address), conninfo_value(PQhost(p->conn)), PQport(p->conn)) : NULL;
 }
@@ -203,7 +204,8 @@ run_standby_promote(const struct invocation *inv)
 	const char *login;
 	enum mtm_exit rc;
 
-	if (option_given(inv, OPT_NEW_CLUSTER) ? host == NULL : host != NULL || option_given(inv, OPT_NODES_FROM) || option_given(inv, OPT_PASSWORD_FILE))
+	if (option_given(inv, OPT_NEW_CLUSTER) ? host == NULL : host != NULL || option_given(inv, OPT_NODES_FROM) ||
+		option_given(inv, OPT_PASSWORD_FILE))
 		return fail(MTM_EXIT_USAGE, "--new-cluster needs --host, and --host, --nodes-from and --password-file need --new-cluster");
 	if ((rc = standby_open(inv, &s)) != MTM_EXIT_OK || host == NULL)
 		return rc != MTM_EXIT_OK ? rc : standby_promote(inv, &s);

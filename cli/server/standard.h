@@ -18,7 +18,7 @@
 #define STANDARD_SETTING	"multimaster.standard"
 /* A setting of the home of a converted cluster.  Unlike the mark, it reaches older standbys and backups, through the WAL. */
 #define STANDARDIZED_SETTING "mtm.standardized"
-/* Another one: the clusters that this one was restored or promoted from; see backup/find.h */
+/* Another one: the clusters that this one was restored or promoted from; see backup/repository.h */
 #define ANCESTORS_SETTING	"mtm.ancestors"
 #define STANDARD_LEVEL		"strict-leased"
 

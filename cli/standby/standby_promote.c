@@ -112,11 +112,13 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 		alive = member_may_accept_writes(password ? text_format("%s password=%s", login, conninfo_value(password)) : login,
 										 cluster, &conn, &error);
 		if (conn != NULL && !alive)
-			text_list_add(&lists, ask(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.nodes() WHERE kind <> 'referee'"));
+			text_list_add(&lists,
+						  ask(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.nodes() WHERE kind <> 'referee'"));
 		if (!alive)
 			progress("node %d %s", id, conn ? "accepts no writes, but may have newer data than the standby" : "does not answer");
 		else
-			fail(MTM_EXIT_REFUSED, "node %d is still running (%s): the cluster and this server would both accept writes (split brain)", id, conn ? login : error);
+			fail(MTM_EXIT_REFUSED, "node %d is still running (%s): the cluster and this server would both accept writes (split brain)", id,
+				 conn ? login : error);
 		PQfinish(conn);
 		if (!alive)
 			continue;
@@ -235,7 +237,8 @@ complete_copy(const struct promotion *m, PGconn *conn)
 {
 	const char *sql = text_format(advance_sql, standby_copied_value(&m->s, "mode") ? "true" : "false");
 	const char *home = standby_copied_value(&m->s, "database");
-	PGresult   *names = connection_query(conn, "SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit <> -2 AND (datname = $1 OR "
+	PGresult   *names = connection_query(conn,
+										 "SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit <> -2 AND (datname = $1 OR "
 										 DATABASE_ID("d.oid") " IS NOT NULL)", 1, &home, STANDBY_ANSWER_MS);
 	const char *error = PQresultStatus(names) == PGRES_TUPLES_OK ? NULL : result_error(names, conn);
 
@@ -294,7 +297,8 @@ replay_all(const struct promotion *m, PGconn **conn, const char *password)
 {
 	for (const int64_t deadline = clock_ms() + (int64_t) m->timeout_s * 1000; clock_ms() <= deadline; sleep_ms(POLL_MS))
 	{
-		const char *state = *conn ? ask(*conn, "SELECT CASE WHEN NOT pg_is_in_recovery() THEN 'done' WHEN pg_is_wal_replay_paused() THEN 'paused'"
+		const char *state = *conn ? ask(*conn,
+										"SELECT CASE WHEN NOT pg_is_in_recovery() THEN 'done' WHEN pg_is_wal_replay_paused() THEN 'paused'"
 										" WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() OR EXISTS (SELECT FROM pg_stat_activity"
 										"  WHERE wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')) THEN 'done' ELSE 'replaying' END") : NULL;
 		const char *missing = state && state[0] == 'p' ? standby_missing_settings(&m->s, *conn) : NULL;
@@ -310,7 +314,8 @@ replay_all(const struct promotion *m, PGconn **conn, const char *password)
 		else if (missing != NULL)
 		{
 			progress("restarting the standby, which needs higher settings in order to replay its WAL");
-			if (standby_stop(&m->s, m->timeout_s) != MTM_EXIT_OK || !file_append(text_format("%s/postgresql.auto.conf", m->s.dir), missing) ||
+			if (standby_stop(&m->s, m->timeout_s) != MTM_EXIT_OK ||
+				!file_append(text_format("%s/postgresql.auto.conf", m->s.dir), missing) ||
 				standby_start(&m->s, standby_command_line(&m->s, false), m->timeout_s) != MTM_EXIT_OK)
 				return "the restart failed";
 		}

@@ -1,0 +1,49 @@
+/*-------------------------------------------------------------------------
+ *
+ * restore.h
+ *		mtm backup restore: from a repository to a cluster of one node, or to a scratch server.
+ *
+ * The server recovers in isolation: it has only a private socket, and neither archives nor runs
+ * jobs or subscriptions.  A scratch server stays that way.  Any other is then adapted to this machine.
+ *
+ * The command can be repeated, because it keeps a record in DIR.mtm/restore.  The plan writes the keys time,
+ * scratch, cluster, major, source, set and target.  The steps add copied, isolated, login and done when they
+ * finish, and debian and eventual for what they find.  A function that returns false has printed an error.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef RESTORE_H
+#define RESTORE_H
+
+#include "../standby/standby.h"
+#include "find.h"
+
+#define IN_DATA(r, name)	text_format("%s/%s", (r)->s.dir, name)
+#define IN_WORK(r, name)	text_format("%s/restore/%s", (r)->s.side, name)
+#define NOTED(r, key)		text_line_value((r)->record, key)
+
+struct restore
+{
+	const struct invocation *inv;
+	struct standby s;
+	bool		scratch;
+	const char *record;			/* lines of "key = value" */
+};
+
+/* ---- restore_plan.c ---- */
+/* Chooses the backup, prints the plan and sets r->record */
+extern enum mtm_exit restore_plan(struct restore *r);
+/* Refuses if one of these tab-separated connection strings may lead to a writable node of that cluster */
+extern enum mtm_exit restore_check_gone(const struct restore *r, const char *cluster, const char *members);
+
+/* ---- restore_configure.c; the server must be stopped ---- */
+/* Configures the copied files for recovery in isolation */
+extern bool restore_isolate(struct restore *r);
+/* Ends the isolation, and sets the port, addresses, access rules and certificate for this machine */
+extern bool restore_adapt(struct restore *r);
+
+/* ---- restore_steps.c ---- */
+/* Runs the steps that r->record does not list as finished */
+extern enum mtm_exit restore_run_steps(struct restore *r);
+
+#endif							/* RESTORE_H */
