@@ -147,6 +147,8 @@ restore_isolate(struct restore *r)
 									   "hba_file = '%4$s/restore/hba'\nrestore_command = 'sh ''%4$s/restore/fetch'' %%f %%p'\n",
 									   isolation, r->scratch ? "shared_buffers = 128MB\nhuge_pages = off\n" : "", target, r->s.side);
 
+	if (r->s.port != 0)
+		settings = text_format("%sport = %d\n", settings, r->s.port);
 	if (!edit_file(IN_DATA(r, AUTO_CONF), obsolete, "", "") || !path_remove(IN_DATA(r, BACKUP_RECORD)) || !gather_files(r))
 		return false;
 	/* restore_adapt() puts this copy back */

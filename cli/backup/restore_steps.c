@@ -126,8 +126,8 @@ static void
 explain_scratch(const struct restore *r, PGconn *conn)
 {
 	printf("The scratch server is ready. Run these commands as its owner, with a connection string of the live cluster as NODE.\n"
-		   "To copy the rows of a table into an empty one:\n"
-		   "  psql -X %1$s -d DATABASE -c 'COPY (TABLE NAME) TO STDOUT' | psql -X -d NODE -c 'COPY NAME FROM STDIN'\n"
+		   "To copy the rows of a table or partition into an empty one:\n"
+		   "  psql -X %1$s -d DATABASE -c 'COPY NAME TO STDOUT' | psql -X -d NODE -c 'COPY NAME FROM STDIN'\n"
 		   "To bring back a dropped table:\n  pg_dump %1$s -d DATABASE -t NAME | psql -X -1 -v ON_ERROR_STOP=1 -d NODE\n"
 		   "To bring back a dropped database:\n  pg_dump %1$s -d DATABASE --create | psql -X -v ON_ERROR_STOP=1 -d NODE\n"
 		   "To remove the scratch server:\n  %2$s/pg_ctl -D %3$s stop && rm -r %3$s %3$s.mtm\n",

@@ -120,7 +120,7 @@ check_start(struct drain *d, const struct facts *f, bool in_place)
 {
 	const char *obstacle = "not be able to restart itself before its extension is updated to 1.8; use --restart-command";
 	const char *sql = text_format("SELECT coalesce((SELECT format('not start: %%s, line %%s: %%s', sourcefile, sourceline, error)"
-								  "  FROM pg_file_settings WHERE name IS NULL LIMIT 1),"
+								  "  FROM pg_file_settings WHERE name IS NULL AND sourcefile IS NOT NULL LIMIT 1),"
 								  " (SELECT format('not start: pg_hba.conf, line %%s: %%s', line_number, error) FROM pg_hba_file_rules WHERE type IS NULL LIMIT 1),"
 								  " (SELECT 'listen on another port than the other nodes expect' FROM pg_file_settings f JOIN pg_settings s USING (name)"
 								  "  WHERE name = 'port' AND error IS NOT NULL AND source <> 'command line' LIMIT 1), %s)",

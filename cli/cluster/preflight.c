@@ -368,7 +368,8 @@ judge_database(struct creation *c, struct member *m, PGconn *conn)
 		 c->nodes > 1 ? "empty" : "any", has_data && c->nodes > 1 ? BY_HAND : FINE,
 		 text_format("make a cluster of %s alone, then \"mtm node add\" copies it", m->name));
 	if (strcmp(prepared, "0") != 0)
-		note(c, m, text_format("prepared transactions%s", place), prepared, "0", BY_HAND, "COMMIT PREPARED or ROLLBACK PREPARED");
+		note(c, m, text_format("prepared transactions%s", place), prepared, "0", BY_HAND,
+			 "COMMIT PREPARED or ROLLBACK PREPARED (on a restored or promoted server, with PGAPPNAME=mtm)");
 	if (misfits != NULL)
 		note(c, m, text_format("what nodes cannot have%s", place), misfits, "none", BY_HAND, "fix the listed objects");
 	PQclear(result);

@@ -145,6 +145,8 @@ archive_report(const struct standby *s, const struct primary *p, const char *who
 
 	if (s->archive_command != NULL)
 		progress("%s archives its WAL using --archive-command whenever it is not in recovery", who);
+	else if (s->history != NULL && is_automatic(p->archive_command, ""))
+		progress("%s takes no backups until it is promoted with --new-cluster", who);
 	else if (mode != NULL && strcmp(mode, "off") == 0 &&
 			 ((text != NULL && strstr(text, archive_override("", NULL)) != NULL) || is_archiving(p->conn)))
 	{

@@ -274,8 +274,8 @@ check_http_port(const struct standby *s, const struct primary *p)
 		progress("multimaster.http_port: %d, because port %d is in use on this machine", standard_http_port(s->port), port);
 		return override_setting(s, "multimaster.http_port", text_format("%d", standard_http_port(s->port)));
 	}
-	warning("port %d, which the new node needs for its HTTP endpoint, is in use on this machine", port);
-	hint("Set multimaster.http_port to a free port on the new node with ALTER SYSTEM, and reload it.");
+	warning("port %d, which the new %s needs for its HTTP endpoint, is in use on this machine", port, s->node_host ? "node" : "standby");
+	hint("Set multimaster.http_port to a free port on that server with ALTER SYSTEM, and reload it.");
 	return true;
 }
 
@@ -631,7 +631,7 @@ standby_configure(const struct standby *s, const struct primary *p)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = check_files(s);
-	if (rc == MTM_EXIT_OK && s->node_host != NULL && !s->interim_conf && !check_http_port(s, p))
+	if (rc == MTM_EXIT_OK && !s->interim_conf && !check_http_port(s, p))
 		rc = MTM_EXIT_CONFIG;
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
 }

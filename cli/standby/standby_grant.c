@@ -15,6 +15,7 @@
 #include "../base/clock.h"
 #include "../base/files.h"
 #include "../base/text.h"
+#include "../server/cluster_view.h"
 #include "../server/connection.h"
 
 #define PASSWORD_BYTES 32
@@ -109,6 +110,18 @@ primary_check_name(const struct standby *s, const struct primary *p)
 	/* one that was stopped just now may have a WAL sender that has not noticed */
 	while ((address = primary_value(p, sql)) != NULL && clock_ms() < deadline)
 		sleep_ms(100);
+	/* The role is replicated, so the name must be free on the other nodes too. */
+	for (int id = 1; id <= MAX_NODE_ID && address == NULL && p->node_id != 0 && s->node_host == NULL; id++)
+	{
+		struct primary other = {0};
+
+		if (id == p->node_id || primary_value(p, text_format("SELECT 1 FROM mtm.nodes() WHERE id = %d AND connected", id)) == NULL ||
+			(other.conn = cluster_connect_member(p->conn, id, STANDBY_ANSWER_MS)) == NULL)
+			continue;
+		while ((address = primary_value(&other, sql)) != NULL && clock_ms() < deadline)
+			sleep_ms(100);
+		PQfinish(other.conn);
+	}
 	if (address == NULL)
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "the name \"%s\" is in use by a standby on %s", s->name, address);

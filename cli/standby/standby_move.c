@@ -158,7 +158,8 @@ follow_node(struct move *m, const struct primary *p, const char *former)
 		if (!m->may_copy)
 			return fail(MTM_EXIT_DIFFERENT, "node %d is not the server that the standby was copied from: use \"mtm standby move\"", p->node_id);
 		if (primary_value(p, text_format("SELECT 1 FROM mtm.status() WHERE status = 'online' AND cluster_id::text = %s", sql_literal(p, cluster ? cluster : ""))) == NULL)
-			return fail(MTM_EXIT_REFUSED, "%s:%s is not an online node of the cluster that the standby was copied from", p->host, p->port);
+			return fail(MTM_EXIT_REFUSED, "%s:%s is not an online node of the cluster that the standby was copied from; for a new cluster, use \"mtm standby rejoin\"",
+						p->host, p->port);
 		s->former = former;
 		if (s->address == NULL && p->client_address != NULL)
 			s->address = text_format("%s/%d", p->client_address, strchr(p->client_address, ':') ? 128 : 32);

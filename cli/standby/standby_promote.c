@@ -64,8 +64,11 @@ check_primary_gone(struct promotion *m)
 		return MTM_EXIT_OK;
 	}
 	fail(MTM_EXIT_REFUSED, "the primary is still running (%s): two servers would accept writes (split brain)", m->s.primary);
-	hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --ignore-primary "
-		 "to promote anyway.");
+	if (standby_copied_value(&m->s, "cluster") != NULL)
+		hint("Stop all nodes of the cluster before promoting, or use --ignore-primary to promote anyway.");
+	else
+		hint("Stop the primary before promoting, then run \"mtm standby rejoin\" there to make it a standby. Use --ignore-primary "
+			 "to promote anyway.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -260,6 +263,18 @@ complete_copy(const struct promotion *m, PGconn *conn)
 	return error == NULL;
 }
 
+/* The cluster may have gone on long after this standby lost its source */
+static void
+tell_last_commit(PGconn *conn)
+{
+	const char *last = ask(conn, "SELECT t || ', ' || date_trunc('second', now() - t) || ' ago' FROM pg_last_xact_replay_timestamp() t");
+
+	if (last != NULL)
+		progress("the last transaction that the standby received is of %s; any later ones are missing", last);
+	if (standby_state(conn, "archive_command") != NULL)
+		progress("\"mtm backup find latest\" shows whether the backups have a later state");
+}
+
 /* It takes writes */
 static enum mtm_exit
 settle(struct promotion *m, PGconn *conn)
@@ -291,6 +306,7 @@ settle(struct promotion *m, PGconn *conn)
 /*
  * Replays all that was received; returns NULL, or why not.  Resuming a standby that has paused for its
  * settings would shut it down.  It needs a restart, which a registered one begins by itself.
+ * A delayed standby replays the rest during the promotion, so a refusal leaves it delayed.
  */
 static const char *
 replay_all(const struct promotion *m, PGconn **conn, const char *password)
@@ -300,7 +316,8 @@ replay_all(const struct promotion *m, PGconn **conn, const char *password)
 		const char *state = *conn ? ask(*conn,
 										"SELECT CASE WHEN NOT pg_is_in_recovery() THEN 'done' WHEN pg_is_wal_replay_paused() THEN 'paused'"
 										" WHEN pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn() OR EXISTS (SELECT FROM pg_stat_activity"
-										"  WHERE wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')) THEN 'done' ELSE 'replaying' END") : NULL;
+										"  WHERE wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryApplyDelay'))"
+										" THEN 'done' ELSE 'replaying' END") : NULL;
 		const char *missing = state && state[0] == 'p' ? standby_missing_settings(&m->s, *conn) : NULL;
 		const char *error;
 
@@ -353,6 +370,7 @@ promote(struct promotion *m, PGconn **session, const char *password)
 		hint("It might still be in progress. Run the same command again to complete it.");
 		return MTM_EXIT_TIMEOUT;
 	}
+	tell_last_commit(conn);
 	return settle(m, conn);
 }
 

@@ -156,7 +156,7 @@ check_pause(struct findings *f)
 
 /* ---- the row that must arrive ---- */
 
-/* Milliseconds until it was there; -1: not within timeout_ms */
+/* Milliseconds until it was there; -1: not within timeout_ms.  A delayed standby only has to receive it. */
 static int
 await_probe(const struct findings *f, const char *token, int timeout_ms)
 {
@@ -164,6 +164,8 @@ await_probe(const struct findings *f, const char *token, int timeout_ms)
 								  sql_literal(f->p, f->s->name), token);
 	int64_t		started = clock_ms();
 
+	if (ask(f->conn, "SELECT 1 WHERE current_setting('recovery_min_apply_delay') <> '0'", 0) != NULL)
+		sql = text_format("SELECT 1 WHERE pg_last_wal_receive_lsn() >= '%s'", ask(f->p->conn, "SELECT pg_current_wal_flush_lsn()", 0));
 	for (;;)
 	{
 		struct text_block *mark = text_mark();

@@ -54,6 +54,13 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 	is($c->query($_, "SELECT count(*), current_setting('max_connections') FROM t"), @answers . '|123', "node $_ has the rows and the setting") for $c->nodes;
 	is_deeply([ postmasters() ], \@pids, 'the process IDs are the same');
 	is(restart(0, qr/No online node needs/, '--pending'), '', 'nothing is pending');
+	for ([ 'set', 'max_locks_per_transaction=70', 70 ], [ 'reset', 'max_locks_per_transaction', 64 ])
+	{
+		my ($verb, $argument, $value) = @$_;
+		mtm_ok("$verb a setting that no file has", 'config', $verb, $argument, '-d', $c->uri(1));
+		restart(0, qr/Restarted/, '--pending');
+		$c->everywhere_is('SHOW max_locks_per_transaction', $value, 'it takes effect');
+	}
 	$c->destroy;
 }
 

@@ -144,7 +144,8 @@ sub check_configuration
 {
 	my ($machine) = @_;
 	is(psql_ok(uri($machine), 'SHOW max_connections'), 150, "machine $machine has the setting");
-	return like((psql(uri($machine) . ' user=former', 'SELECT'))[1], qr/pg_hba.conf rejects/, '... and the access rule');
+	is(scalar mtm(qw(config hba show -d), uri($machine)), slurp("$top/rules"), '... knows the shared rules');
+	return like((psql(uri($machine) . ' user=former', 'SELECT'))[1], qr/pg_hba.conf rejects/, '... and enforces them');
 }
 
 # ---- an ordinary server becomes a cluster, with proxies and a standby ----

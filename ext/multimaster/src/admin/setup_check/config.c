@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include <signal.h>
+#include <unistd.h>
 
 #include "access/xact.h"
 #include "catalog/pg_parameter_acl.h"
@@ -232,7 +233,10 @@ mtm_config_hba_differs(void)
 {
 	const Change *change = find_change(load_changes(), MTM_HBA_SETTING);
 
-	return change != NULL && !mtm_hba_has(change->value);
+	/* A cluster that was made from a copy by hand can have a block without the record. */
+	if (change == NULL)
+		return access(HbaFileName, R_OK) == 0 && !mtm_hba_has(NULL);
+	return !mtm_hba_has(change->value);
 }
 
 static bool
