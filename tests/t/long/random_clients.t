@@ -123,6 +123,8 @@ sub transaction
 	else
 	{
 		$error = $ask->('T', 'never', 'BEGIN ISOLATION LEVEL ' . any(('READ COMMITTED') x 3, 'REPEATABLE READ', 'SERIALIZABLE'));
+		# a transaction that is SERIALIZABLE across nodes cannot be prepared
+		$error ||= $ask->('T', 'E', 'SET LOCAL multimaster.serializable = node') if $end =~ /^PREPARE/;
 		$error ||= $ask->('T', 'E', splice @work, 0, 1 + rand 2) while @work && !$error;
 		$error ||= $ask->('I', $end eq 'ROLLBACK' ? 'never' : 'I', $end);
 	}

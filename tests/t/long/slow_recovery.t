@@ -22,8 +22,8 @@ $c->query(1, "CREATE TABLE t$_ (a int PRIMARY KEY)") for 1, 2;
 mtm_ok('a standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $dir, '--port', $port);
 psql_ok($there, "ALTER SYSTEM SET max_standby_${_}_delay = -1", 'SELECT pg_reload_conf()') for 'streaming', 'archive';
 
-# Each holds up the replay of a TRUNCATE
-my @readers = map { MtmSession->new($there) } 1, 2;
+# Each holds up the replay of a TRUNCATE.  Sessions of applications would be terminated.
+my @readers = map { MtmSession->new("$there application_name=mtm") } 1, 2;
 for my $n (1, 2)
 {
 	$readers[ $n - 1 ]->query($_) for 'BEGIN', "LOCK t$n IN ACCESS SHARE MODE";
