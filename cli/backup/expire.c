@@ -87,7 +87,7 @@ expire_stanzas(const struct invocation *inv, PGconn *conn, const char *stanza, c
 					is_former_cluster(all, own, s->cluster, succeeded_at(ancestors, s->cluster), &failed);
 			if (!former)
 				continue;
-			progress("stanza %s in repository %d has expired", s->name, s->repo);
+			progress("stanza %s in repository %d has expired, and is to be deleted", s->name, s->repo);
 			text_list_add(&commands, text_format("pgbackrest --stanza=%1$s stop && pgbackrest --stanza=%1$s --repo=%2$d"
 												 " --pg1-path=/nonexistent --force stanza-delete", s->name, s->repo));
 		}

@@ -179,7 +179,7 @@ examine(struct restore *r)
 		return fail(MTM_EXIT_CONNECT, "could not connect to the restored server (PGUSER names the superuser): %s", error);
 	if (r->scratch)
 		explain_scratch(r, home.conn);
-	else
+	else if ((rc = successor_prepare(&home)) == MTM_EXIT_OK)
 		rc = examine_members(r, &home, identity);
 	PQfinish(home.conn);
 	return rc;
@@ -205,8 +205,6 @@ update_settings(const struct restore *r, const char *login, struct server *home)
 {
 	if (path_exists(IN_DATA(r, "pg_multimaster/node")))
 		return MTM_EXIT_OK;
-	if (successor_prepare(home) != MTM_EXIT_OK)
-		return MTM_EXIT_CONFIG;
 	standby_apply_settings(home->conn);
 	if (!settings_need_restart(home))
 		return MTM_EXIT_OK;

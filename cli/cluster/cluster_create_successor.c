@@ -10,7 +10,9 @@
  */
 #include "cluster_create.h"
 
+#include "../base/escape.h"
 #include "../server/connection.h"
+#include "../server/databases.h"
 #include "../standby/standby.h"
 
 #define SCAN_MS		3600000		/* for reading all tables */
@@ -30,9 +32,40 @@ settings_need_restart(const struct server *home)
 	return server_value(home, "SELECT 1 FROM pg_file_settings WHERE error IS NOT NULL") != NULL;
 }
 
+/* The former cluster may still use their slots, and has probably confirmed changes that this copy lacks */
+static enum mtm_exit
+disable_subscriptions(const struct server *home)
+{
+	PGresult   *all = connection_query(home->conn, "SELECT datname, quote_ident(subname) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid,"
+									   " mtm.status() WHERE subenabled AND my_node_id IS NULL", 0, NULL, STANDBY_ANSWER_MS);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (PQresultStatus(all) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_CONFIG, "could not list the subscriptions: %s", result_error(all, home->conn));
+	for (int i = 0; i < PQntuples(all) && rc == MTM_EXIT_OK; i++)
+	{
+		const char *error;
+		const struct server db = {database_connect(home->conn, PQgetvalue(all, i, 0), STANDBY_ANSWER_MS, &error), home->who};
+		const char *what = printable(text_format("subscription %s in database \"%s\"", PQgetvalue(all, i, 1), PQgetvalue(all, i, 0)));
+
+		if (db.conn == NULL)
+			rc = fail(MTM_EXIT_CONNECT, "could not disable %s: %s", what, error);
+		else if ((rc = server_execute(&db, text_format("ALTER SUBSCRIPTION %s DISABLE", PQgetvalue(all, i, 1)))) == MTM_EXIT_OK)
+		{
+			warning("%s was disabled: its publisher will not send again what the former cluster has received", what);
+			hint("Enable or drop it only if this server replaces that cluster, and check its tables for missing changes.");
+		}
+		PQfinish(db.conn);
+	}
+	PQclear(all);
+	return rc;
+}
+
 enum mtm_exit
 successor_prepare(const struct server *home)
 {
+	if (disable_subscriptions(home) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
 	if (standby_state(home->conn, "members") == NULL)
 		return MTM_EXIT_OK;
 	return run_statements(home, "INSERT INTO mtm.standby_state SELECT 'former_settings', coalesce(nullif(value, ''), 'none')"
@@ -74,6 +107,9 @@ successor_finish(const struct server *home)
 	if (standby_state(home->conn, "former_settings") != NULL)
 		rc = run_statements(home, "SELECT mtm.merge_config(value) FROM mtm.standby_state WHERE name = 'former_settings';"
 							" DELETE FROM mtm.standby_state");
+
+	if (server_value(home, "SELECT 1 FROM pg_available_extensions WHERE name = 'multimaster' AND installed_version <> default_version") != NULL)
+		warning("the extension has an older version; run ALTER EXTENSION multimaster UPDATE");
 
 	/* The archiver starts the first backup. */
 	return rc == MTM_EXIT_OK ? server_execute(home, "SELECT pg_switch_wal()") : rc;

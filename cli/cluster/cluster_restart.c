@@ -48,6 +48,8 @@ refresh(struct cluster_view *view)
 	const char *error;
 	PGconn	   *conn;
 
+	/* a server that we restart sends a last message */
+	PQsetNoticeReceiver(view->conn, ignore_notice, NULL);
 	if (cluster_refresh(view, &error) == MTM_EXIT_OK)
 		return true;
 	if ((conn = cluster_connect(view, &same, &error)) == NULL)

@@ -400,8 +400,9 @@ judge_other_databases(struct creation *c, struct member *m)
 {
 	const char *old = server_value(&m->s, "SELECT default_version FROM pg_available_extensions"
 								   " WHERE name = 'multimaster' AND default_version ~ '^1[.][0-6]$'");
-	PGresult   *names = connection_query(m->s.conn, "SELECT datname FROM pg_database WHERE datname NOT IN ($1, 'template0') ORDER BY 1",
-										 1, &c->database, ANSWER_MS);
+	const char *params[] = {c->database, c->choices.all_databases ? NULL : c->inherited};
+	PGresult   *names = connection_query(m->s.conn, "SELECT datname FROM pg_database WHERE datname NOT IN ($1, 'template0')"
+										 " AND ($2::text[] IS NULL OR datallowconn AND datname = ANY (($2::text[])[2:])) ORDER BY 1", 2, params, ANSWER_MS);
 
 	if (old != NULL)
 		note(c, m, "release", old, "1.7 or later", BY_HAND, "upgrade multimaster, or omit --all-databases");
@@ -756,7 +757,7 @@ preflight(struct creation *c)
 		if (m->referee || c->joined)
 			continue;
 		judge_database(c, m, m->db);
-		if (c->choices.all_databases)
+		if (c->choices.all_databases || c->inherited != NULL)
 			judge_other_databases(c, m);
 		if (model->locale != NULL)
 			judge_locale(c, m, model);

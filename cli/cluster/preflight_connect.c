@@ -77,13 +77,6 @@ member_open_database(struct member *m, const char *database, const char **error)
 	return conn;
 }
 
-static void
-ignore_notice(void *arg, const PGresult *result)
-{
-	(void) arg;
-	(void) result;
-}
-
 bool
 member_connect(const struct creation *c, struct member *m, const char **error)
 {

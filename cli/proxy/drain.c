@@ -198,7 +198,7 @@ drain_check_remaining(struct drain *d)
 		 "and accept no writes",
 		 d->node->id, left, count_nodes(status.configured));
 	hint("Bring the other nodes online first (see \"mtm status\"), or use --allow-downtime if the node will keep running "
-		 "during maintenance.");
+		 "or you accept the outage.");
 	return MTM_EXIT_REFUSED;
 }
 

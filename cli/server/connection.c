@@ -559,3 +559,10 @@ port_listen(int port)
 	close(fd);
 	return -1;
 }
+
+void
+ignore_notice(void *arg, const PGresult *result)
+{
+	(void) arg;
+	(void) result;
+}

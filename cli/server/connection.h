@@ -74,4 +74,7 @@ extern const char *conninfo_option(const char *conninfo, const char *keyword);
 /* Quoted for use as a value in a conninfo string */
 extern const char *conninfo_value(const char *value);
 
+/* For PQsetNoticeReceiver() */
+extern void ignore_notice(void *arg, const PGresult *result);
+
 #endif							/* CONNECTION_H */

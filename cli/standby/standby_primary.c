@@ -27,13 +27,6 @@
 #define JOIN_TIMEOUT_MS (24 * 3600 * 1000)	/* the server gives up when nothing moves */
 #define OLDEST_VERSION_NUM 150000
 
-static void
-ignore_notice(void *arg, const PGresult *result)
-{
-	(void) arg;
-	(void) result;
-}
-
 /* Asks at the terminal, without an echo.  NULL: there is none */
 static const char *
 ask_password(const char *conninfo)

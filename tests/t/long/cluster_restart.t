@@ -57,7 +57,7 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 	for ([ 'set', 'max_locks_per_transaction=70', 70 ], [ 'reset', 'max_locks_per_transaction', 64 ])
 	{
 		my ($verb, $argument, $value) = @$_;
-		mtm_ok("$verb a setting that no file has", 'config', $verb, $argument, '-d', $c->uri(1));
+		is(($c->mtm('config', $verb, $argument))[0], 0, "$verb a setting that no file has");
 		restart(0, qr/Restarted/, '--pending');
 		$c->everywhere_is('SHOW max_locks_per_transaction', $value, 'it takes effect');
 	}
