@@ -82,7 +82,11 @@ sub own_tables
 	  'TRUNCATE mtm.conflict_history, mtm.differences, mtm.discarded_rows', 'VACUUM ANALYZE mtm.sequence_positions';
 
 	my $dump = "$c->{dir}/data.sql";
-	run_program(pg_program('pg_dump'), '--data-only', '--disable-triggers', '-t', 'mtm.local_tables', '-f', $dump, '-d', $c->uri(1));
+	# What pg_dump --data-only --disable-triggers wrote up to release 1.7
+	open my $file, '>', $dump or die "$dump: $!";
+	print $file "ALTER TABLE mtm.local_tables DISABLE TRIGGER ALL;\n", "COPY mtm.local_tables (rel_schema, rel_name) FROM stdin;\n\\.\n",
+	  "ALTER TABLE mtm.local_tables ENABLE TRIGGER ALL;\n";
+	close $file or die "$dump: $!";
 	my ($code, $text) = run_program(pg_program('psql'), '-Xe', '-v', 'ON_ERROR_STOP=1', '-f', $dump, '-d', $c->uri(1));
 	like("$code $text", qr/^0 .*mtm.local_tables ENABLE TRIGGER ALL/s, 'a dump that disables triggers can be restored');
 	return;
