@@ -34,7 +34,7 @@ sub choices
 {
 	my ($server) = @_;
 	return psql_ok("$server dbname=mydb", "SELECT current_setting('multimaster.standard'), mtm.new_databases()",
-		'SELECT name, replicated, ARRAY(SELECT unnest(setconfig) FROM pg_db_role_setting WHERE setdatabase = d.oid ORDER BY 1)'
+		"SELECT name, replicated, ARRAY(SELECT s FROM pg_db_role_setting, unnest(setconfig) s WHERE setdatabase = d.oid AND s !~ '^mtm.ancestors=' ORDER BY 1)"
 			. ' FROM mtm.databases JOIN pg_database d ON datname = name ORDER BY 1');
 }
 

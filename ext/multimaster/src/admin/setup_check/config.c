@@ -436,6 +436,10 @@ Datum
 mtm_restart_node(PG_FUNCTION_ARGS)
 {
 	check_caller();
+	if (IsTransactionBlock())
+		ereport(ERROR,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("%s cannot run inside a transaction block", "mtm.restart_node()")));
 	mtm_server_restart();
 	PG_RETURN_VOID();
 }
