@@ -68,14 +68,14 @@ sub lose_while_stopped
 # Empty statements make that moment long.  But not too long: a victim that does not react
 # for two seconds is ended (replication/changes/clear.c, TERMINATE_SIGNALS).
 my $empty_statements = do {
-	my ($seconds, $sample) = (0.4, 1_000_000);
+	my ($seconds, $sample) = (0.25, 1_000_000);
 	my $w = MtmWire->new($c->uri(1));
 	my $began = Time::HiRes::time;
 	$w->query(';' x $sample);
 	';' x ($sample * $seconds / (Time::HiRes::time - $began));
 };
 
-# A victim that was through before it could be stopped is replaced
+# A victim is replaced if it was through before it could be stopped, or if a busy machine keeps it in the parser for too long
 sub lose_in_parser
 {
 	my ($send, $sql, @statements) = @_;
@@ -87,9 +87,13 @@ sub lose_in_parser
 		next unless poll_until(5, sub { $here->query($is_active) eq 't' });
 		kill 'STOP', $w->{pid};
 		my $caught = $here->query($is_active) eq 't';
+		my $deadline = Time::HiRes::time + 1.5;
 		lose_while_stopped($w) if $caught;
 		kill 'CONT', $w->{pid};
-		return $w if $caught;
+		next unless $caught;
+		my $is_parsing = 'SELECT EXISTS (' . activity($w, q{state = 'active' AND backend_xid IS NOT NULL AND wait_event IS NULL}) . ')';
+		poll_until($deadline - Time::HiRes::time, sub { $here->query($is_parsing) eq 'f' });
+		return $w if Time::HiRes::time < $deadline;
 	}
 	die "$sql was never met in the parser\n";
 }
