@@ -66,6 +66,11 @@ is($loader{3}->query('SELECT max(pg_current_wal_lsn() - restart_lsn) < 2^32 FROM
 is($c->query(3, "SELECT ($confirmed) <= pg_current_wal_lsn()"), 't', 'monitoring sees its LSN');
 like((command(MtmConsumer->new($c, 1), 'IDENTIFY_SYSTEM'))[2], qr{^1000000/}, 'a logical replication connection gets a position');
 like((command(MtmConsumer->new($c, 1, replication => 'true'), 'IDENTIFY_SYSTEM'))[2], qr{^0/}, '... and a physical one an LSN');
+sub identities { my (@options) = @_; return map { join '/', (command(MtmConsumer->new($c, $_, @options), 'IDENTIFY_SYSTEM'))[ 0, 1 ] } $c->nodes; }
+like(join(' ', identities()), qr{^(\d+/1) \1 \1$}, 'a consumer finds the same system and timeline on every node');
+is_deeply([ identities(replication => 'true') ],
+	[ map { $c->query($_, "SELECT system_identifier || '/' || timeline_id FROM pg_control_system(), pg_control_checkpoint()") } $c->nodes ],
+	"... and a standby those of the node");
 
 # --- polling, on another node each time ---
 

@@ -21,23 +21,49 @@ static const PQcommMethods *next;
 /* To be dropped once the client has the reply; its ID is 0 if there is none */
 static MtmSlot released;
 
-/* Sends a DataRow in which the position replaces a column, counted from 0 */
+/* Sends a DataRow with new values for some of its first n columns.  NULL keeps a column.  None of them may be null in the row. */
 static int
-send_with_position(const char *row, size_t len, int column, XLogRecPtr position)
+send_edited(const char *row, size_t len, const char *const *values, int n)
 {
-	const char *text = psprintf("%X/%X", LSN_FORMAT_ARGS(position));
 	StringInfoData in = {.data = unconstify(char *, row),.len = (int) len,.cursor = sizeof(int16)};
 	StringInfoData out;
 
 	initStringInfo(&out);
-	for (int i = 0; i < column; i++)
-		(void) pq_getmsgbytes(&in, (int) pq_getmsgint(&in, sizeof(int32)));
 	pq_sendbytes(&out, row, in.cursor);
-	(void) pq_getmsgbytes(&in, (int) pq_getmsgint(&in, sizeof(int32)));
-	pq_sendint32(&out, strlen(text));
-	appendStringInfoString(&out, text);
+	for (int i = 0; i < n; i++)
+	{
+		const int	old_size = (int) pq_getmsgint(&in, sizeof(int32));
+		const char *old = pq_getmsgbytes(&in, old_size);
+		const int	size = values[i] != NULL ? (int) strlen(values[i]) : old_size;
+
+		pq_sendint32(&out, size);
+		pq_sendbytes(&out, values[i] != NULL ? values[i] : old, size);
+	}
 	pq_sendbytes(&out, row + in.cursor, in.len - in.cursor);
 	return next->putmessage('D', out.data, out.len);
+}
+
+/* The second column is consistent_point, which a subscriber compares with positions in the stream */
+static int
+send_created(const char *row, size_t len)
+{
+	const XLogRecPtr position = mtm_slot_created(0);
+	const char *values[] = {NULL, psprintf("%X/%X", LSN_FORMAT_ARGS(position))};
+
+	return send_edited(row, len, values, lengthof(values));
+}
+
+/*
+ * A tool that stores the system identifier and the timeline starts over when either changes.  Both differ between nodes, so a
+ * consumer gets the cluster's ID instead, which changes exactly when its positions lose their meaning (S3).
+ */
+static int
+send_identity(const char *row, size_t len)
+{
+	const XLogRecPtr position = mtm_slots_shown_position(InvalidXLogRecPtr, 0);
+	const char *values[] = {psprintf(UINT64_FORMAT, mtm_cluster_id() & PG_INT64_MAX), "1", psprintf("%X/%X", LSN_FORMAT_ARGS(position))};
+
+	return send_edited(row, len, values, lengthof(values));
 }
 
 /* CopyBothResponse, in text format and without columns */
@@ -115,9 +141,9 @@ put_message(char type, const char *data, size_t len)
 		return next->putmessage(type, data, len);
 
 	if (IsA(command, CreateReplicationSlotCmd) && has_slot)
-		return send_with_position(data, len, 1, mtm_slot_created(0));
+		return send_created(data, len);
 	if (IsA(command, IdentifySystemCmd) && mtm_is_consumer())
-		return send_with_position(data, len, 2, mtm_slots_shown_position(InvalidXLogRecPtr, 0));
+		return send_identity(data, len);
 	if (IsA(command, StartReplicationCmd) && type == 'W' && start_replication((const StartReplicationCmd *) command))
 		return 0;
 	if (IsA(command, DropReplicationSlotCmd))
