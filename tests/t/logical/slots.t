@@ -171,15 +171,17 @@ $c->query(1, 'CREATE TABLE "Par.ts" (n int) PARTITION BY LIST (n); CREATE TABLE 
 $c->query(1, create('same'));
 $c->query(1, $_) for "INSERT INTO docs VALUES (1, repeat('x', 3000))", "UPDATE docs SET body = repeat('x', 3000)",
 	'ALTER TABLE docs ADD r float DEFAULT random(); INSERT INTO part VALUES (2)', 'CREATE MATERIALIZED VIEW v AS TABLE part WITH NO DATA',
-	'REFRESH MATERIALIZED VIEW v', 'TRUNCATE "Par.ts" RESTART IDENTITY; TRUNCATE part CASCADE';
+	'REFRESH MATERIALIZED VIEW v', 'CREATE MATERIALIZED VIEW filled AS TABLE part', 'TRUNCATE "Par.ts" RESTART IDENTITY; TRUNCATE part CASCADE';
 insert(1, 2500);
+# As on a stock server
+my $filled = $c->query(1, 'SHOW server_version_num') < 170000 ? "table public.filled: INSERT: n[integer]:2\n" : '';
 for my $node (1, 2)
 {
-	is(join('', map { s/x{3000}/.../r . "\n" } grep { !/public.events/ } map { @{ $_->{changes} } } read_slot($node, 'same', 0, 2500)), <<'END', "on node $node");
+	is(join('', map { s/x{3000}/.../r . "\n" } grep { !/public.events/ } map { @{ $_->{changes} } } read_slot($node, 'same', 0, 2500)), <<"END", "on node $node");
 table public.docs: INSERT: id[integer]:1 body[text]:'...'
 table public.docs: UPDATE: id[integer]:1 body[text]:'...'
 table public.part: INSERT: n[integer]:2
-table public."Par.ts", public.part: TRUNCATE: restart_seqs
+${filled}table public."Par.ts", public.part: TRUNCATE: restart_seqs
 table public.part: TRUNCATE: cascade
 END
 }

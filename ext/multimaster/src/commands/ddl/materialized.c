@@ -110,6 +110,7 @@ void
 mtm_materialized_after(Node *stmt, const MtmDdlScope *scope)
 {
 	Oid			relid = InvalidOid;
+	bool		is_rewritten;
 
 	stmt = explained(stmt);
 	if (!scope->fills_view)
@@ -122,10 +123,14 @@ mtm_materialized_after(Node *stmt, const MtmDdlScope *scope)
 		return;
 
 	CommandCounterIncrement();
-	mtm_slots_hide_rows(true);
+	/* logical decoding skips rows that were written to a new file, as by REFRESH and, from PostgreSQL 17 on, by CREATE */
+	is_rewritten = DatumGetObjectId(DirectFunctionCall1(pg_relation_filenode, ObjectIdGetDatum(relid))) != relid;
+	if (is_rewritten)
+		mtm_slots_hide_rows(true);
 	mtm_send_rows(relid);
 	record_call("apply_populated_view", relid);
-	mtm_slots_hide_rows(false);
+	if (is_rewritten)
+		mtm_slots_hide_rows(false);
 }
 
 /*
