@@ -13,6 +13,7 @@
 #include "access/nbtree.h"
 #include "access/tableam.h"
 #include "catalog/pg_am.h"
+#include "catalog/pg_class.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
@@ -22,6 +23,7 @@
 
 #include "base/compat/patch.h"
 #include "locks/rows/row_wait.h"
+#include "locks/tables/table_lock.h"
 #include "serial_private.h"
 
 /* The table of a B-tree scan that has begun, but has not got its keys yet */
@@ -86,6 +88,8 @@ btree_begin_scan(Relation index, int n_keys, int n_order)
 static pg_attribute_hot void
 btree_rescan(IndexScanDesc scan, ScanKey keys, int n_keys, ScanKey order, int n_order)
 {
+	if (unlikely(RelationGetRelid(scan->indexRelation) == ClassNameNspIndexId) && scan->xs_snapshot->snapshot_type == SNAPSHOT_DIRTY)
+		mtm_generated_name_scan(scan, keys);
 	/* Without keys it repeats the last scan.  The planner looks for extreme values with a special snapshot. */
 	if (unlikely(IsolationIsSerializable()) && (keys != NULL || scan->numberOfKeys == 0) &&
 		scan->xs_snapshot->snapshot_type != SNAPSHOT_NON_VACUUMABLE)

@@ -8,6 +8,7 @@
 #ifndef MTM_TABLE_LOCK_H
 #define MTM_TABLE_LOCK_H
 
+#include "access/genam.h"
 #include "catalog/objectaccess.h"
 #include "utils/snapshot.h"
 
@@ -39,6 +40,8 @@ extern void mtm_table_locks_exclude_merge(void);
  * or if patience_ms is not 0 and has passed.
  */
 extern bool mtm_table_lock_definitions(uint64 key, bool exclusive, int patience_ms);
+/* Before a search of pg_class by name with a dirty snapshot, by which PostgreSQL looks for a free name.  It may wait. */
+extern void mtm_generated_name_scan(IndexScanDesc scan, const ScanKeyData *keys);
 
 typedef struct MtmDdlLock
 {
