@@ -126,10 +126,12 @@ AS 'MODULE_PATHNAME', 'mtm_check_hba' LANGUAGE C VOLATILE;
 CREATE FUNCTION mtm.hba_lockout(old_rules json, new_rules json, needed json, own_session bool) RETURNS text
 LANGUAGE sql VOLATILE STRICT SET search_path = pg_catalog, pg_temp AS $$
 WITH RECURSIVE seen AS (
-	SELECT CASE WHEN datname IS NULL THEN 'a standby' WHEN application_name LIKE 'multimaster%' THEN 'a node' ELSE 'this session' END,
-		usename::text, coalesce(datname::text, ''), client_addr, ssl, encrypted
-	FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) JOIN pg_stat_gssapi USING (pid) JOIN pg_roles r ON r.oid = usesysid
-	WHERE backend_type = 'walsender' AND datname IS NULL OR pid = pg_backend_pid() AND own_session
+	SELECT CASE WHEN physical THEN 'a standby' WHEN application_name LIKE 'multimaster%' THEN 'a node' ELSE 'this session' END,
+		usename::text, CASE WHEN physical THEN '' ELSE datname::text END, client_addr, ssl, encrypted
+	FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) JOIN pg_stat_gssapi USING (pid) JOIN pg_roles r ON r.oid = usesysid,
+		-- the sessions of nodes show no database either
+		LATERAL (SELECT backend_type = 'walsender' AND datname IS NULL AND application_name !~ '^multimaster($| )' AS physical) p
+	WHERE physical OR pid = pg_backend_pid() AND own_session
 		OR application_name LIKE 'multimaster%' AND (rolsuper OR rolreplication)
 ), logins AS (
 	SELECT row_number() OVER () AS id, who, role, coalesce(db, datname) AS db, addr, tls, gss, live

@@ -91,6 +91,8 @@ ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHER
 is($c->query(1, "SELECT mtm.terminate_backend(2, $pid{ordinary})"), 'f', 'a second attempt finds nothing');
 is($ordinary->state('SELECT mtm.cancel_backend(3, 1)'), '22023', 'a referee has no sessions');
 $ordinary->close;
+is($c->query(1, "SELECT count(*) > 0, count(datname), count(state) FROM mtm.sessions WHERE query ^@ 'link of node'"), 't|0|0',
+	'a query that ends the clients of a database, or the idle ones, spares the links');
 
 # ---- other ways to pass for a member ----
 

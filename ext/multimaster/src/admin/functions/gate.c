@@ -249,10 +249,13 @@ is_foreign_worker(void)
 	return MyBgworkerEntry != NULL && OidIsValid(MyDatabaseId) && strcmp(MyBgworkerEntry->bgw_library_name, "multimaster") != 0;
 }
 
+/* A session that does another node's work, or its link */
 static bool
 is_node_session(void)
 {
-	return mtm_is_member_login(MyProcPort) && strcmp(MyProcPort->application_name, "multimaster") == 0;
+	return mtm_is_member_login(MyProcPort) &&
+		(strcmp(MyProcPort->application_name, "multimaster") == 0 ||
+		 strncmp(MyProcPort->application_name, "multimaster node ", strlen("multimaster node ")) == 0);
 }
 
 /* G5, for workers, and for sessions whose database became replicated while they were connecting */

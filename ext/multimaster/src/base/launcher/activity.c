@@ -1,10 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * activity.c
- *		How our processes in a further database appear in pg_stat_activity.
+ *		Hides the database of other nodes' sessions, and of our workers in a further database, in pg_stat_activity.
  *
  * Before tools copy or drop a database, they terminate every process that has its name there, or wait until none
- * is left.  An owner who is no superuser could do neither with ours, which leave by themselves when they must.
+ * is left.  An owner who is no superuser could do neither with ours, which leave by themselves when they must.  The home
+ * is never dropped, but an administrator who disconnects its clients must not cut the links between the nodes.
  *
  *-------------------------------------------------------------------------
  */
@@ -21,7 +22,7 @@ mtm_hide_database(void)
 {
 	volatile PgBackendStatus *entry = MyBEEntry;
 
-	if (mtm_db_id() == MTM_DB_HOME || entry == NULL)
+	if (entry == NULL || (mtm_db_id() == MTM_DB_HOME && MyProcPort == NULL))
 		return;
 	PGSTAT_BEGIN_WRITE_ACTIVITY(entry);
 	entry->st_databaseid = InvalidOid;

@@ -299,7 +299,8 @@ mtm_peer_link(PG_FUNCTION_ARGS)
 	disable_timeout(STATEMENT_TIMEOUT, false);
 	mtm_stop_transaction_timeout();
 	snprintf(activity, sizeof(activity), "link of node %d", from);
-	pgstat_report_activity(STATE_IDLE, activity);
+	/* no state, like a background process, or jobs that end idle or long-running sessions would end it */
+	pgstat_report_activity(STATE_UNDEFINED, activity);
 	set_ps_display(activity);
 	stop_being_client();
 
