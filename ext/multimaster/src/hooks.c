@@ -597,6 +597,7 @@ emit_log(ErrorData *edata)
 			mtm_stuck_note(edata);
 	}
 	mtm_doom_log_message(edata);
+	mtm_lockers_log_message(edata);
 	mtm_node_session_log_message(edata);
 	mtm_db_log_message(edata);
 	mtm_login_log_message(edata);

@@ -314,6 +314,8 @@ extern LOCKMASK mtm_locker_held_modes(const PGPROC *proc, const LockInstanceData
 extern uint32 mtm_lockers_nodes(void);
 /* Does that process take table locks for a session of another node? */
 extern bool mtm_locker_is_proxy(int procno);
+/* Step of emit_log_hook: describes the wait in the error for a deadlock across nodes */
+extern void mtm_lockers_log_message(ErrorData *edata);
 /* Before a table lock is requested.  provisional: nothing relies on it until it is confirmed. */
 extern void mtm_locker_request(Oid relid, LOCKMODE mode, bool provisional);
 /* After PostgreSQL has granted it: does a process that has passed it still hold a conflicting lock? */

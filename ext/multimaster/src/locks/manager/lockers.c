@@ -39,6 +39,15 @@
 #define MAX_IN_USE		512
 #define READ_LOCKS		(LOCKBIT_ON(AccessShareLock) | LOCKBIT_ON(RowShareLock))
 
+/* The wait that the deadlock check across nodes has last ended with an error */
+typedef struct EndedWait
+{
+	LOCKTAG		tag;
+	LOCKMODE	mode;
+	int			node;			/* of the session that held the lock, or 0 if that was a session of this node */
+	int			pid;			/* of the holder on this node, or 0 if there was none */
+} EndedWait;
+
 /* L5 */
 typedef struct InUse
 {
@@ -46,6 +55,7 @@ typedef struct InUse
 	int			n;
 	volatile Oid outdated;		/* see mtm_locker_take_outdated() */
 	volatile bool passes_prepared;	/* L7 */
+	EndedWait	deadlock;		/* written while the process waits */
 	Oid			relid[MAX_IN_USE];
 	uint8		mode[MAX_IN_USE];
 } InUse;
@@ -577,12 +587,18 @@ mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 		return;
 	if (pg_atomic_read_u64(&proc->waitStart) == wait_start)
 	{
+		const PGPROC *holder = binding_holder(proc, lock, proc->waitLockMode);
+
 		if (deadlock)
 		{
+			in_use[mtm_procno(proc)].deadlock = (EndedWait)
+			{
+				lock->tag, proc->waitLockMode, holder != NULL ? mtm_locker_of(holder).node : 0, holder != NULL ? holder->pid : 0
+			};
 			RemoveFromWaitQueue(proc, hash);
 			SetLatch(&proc->procLatch);
 		}
-		else if (binding_holder(proc, lock, proc->waitLockMode) == NULL)
+		else if (holder == NULL)
 		{
 			if (proc->waitLockMode == RowExclusiveLock && is_user_relation(&lock->tag))
 				note_passed_readers(lock);
@@ -591,6 +607,29 @@ mtm_locker_end_wait(PGPROC *proc, uint64 wait_start, bool deadlock)
 		}
 	}
 	LWLockRelease(LockHashPartitionLock(hash));
+}
+
+/* PostgreSQL raises the error for such a wait, but has no detail, because its own check has found no cycle */
+void
+mtm_lockers_log_message(ErrorData *edata)
+{
+	const EndedWait *wait;
+	MemoryContext caller;
+	StringInfoData lock;
+
+	if (edata->sqlerrcode != ERRCODE_T_R_DEADLOCK_DETECTED || edata->detail == NULL || edata->detail[0] != '\0' || in_use == NULL ||
+		MyProc == NULL || in_use[mtm_my_procno].deadlock.mode == NoLock)
+		return;
+	wait = &in_use[mtm_my_procno].deadlock;
+	caller = MemoryContextSwitchTo(edata->assoc_context);
+	initStringInfo(&lock);
+	DescribeLockTag(&lock, &wait->tag);
+	edata->detail = psprintf(_("Process %d waits for %s on %s; blocked by %s, in a cycle that includes another node."),
+							 MyProcPid, GetLockmodeName(wait->tag.locktag_lockmethodid, wait->mode), lock.data,
+							 wait->node != 0 ? psprintf(_("a session of node %d"), wait->node) :
+							 wait->pid != 0 ? psprintf(_("local process %d"), wait->pid) : _("an earlier request"));
+	edata->detail_log = edata->hint = NULL;
+	MemoryContextSwitchTo(caller);
 }
 
 void
