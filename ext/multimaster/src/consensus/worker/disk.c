@@ -33,6 +33,8 @@ static enum
 	DISK_VOTE
 }			disk_job = DISK_IDLE;
 static uint64 sync_started_ms;	/* DISK_SYNC */
+static uint64 queued_last = 0;	/* the end of the log when a job last held up the next sync */
+static uint64 sync_queued_last; /* DISK_SYNC: its value when the job began */
 static uint64 trim_from = 0;	/* to be trimmed below it when the store is free; 0: no */
 static bool full = false;		/* the last sync or vote found no space */
 static uint64 full_since_ms;
@@ -173,9 +175,11 @@ mtm_disk_collect(uint64 now_ms)
 void
 mtm_disk_start(uint64 now_ms)
 {
-	if (callbacks.stopped() || disk_job != DISK_IDLE)
+	if (callbacks.stopped())
 		return;
-	if (vote_pending && now_ms >= retry_ms)
+	if (disk_job != DISK_IDLE)
+		queued_last = log_last(store);
+	else if (vote_pending && now_ms >= retry_ms)
 	{
 		vote_changed = false;
 		if (callbacks.ok(log_vote_start(store, vote_term, vote_for)))
@@ -194,6 +198,8 @@ mtm_disk_start(uint64 now_ms)
 		{
 			disk_job = DISK_SYNC;
 			sync_started_ms = now_ms;
+			sync_queued_last = queued_last;
+			queued_last = 0;
 		}
 	}
 }
@@ -214,6 +220,12 @@ uint64
 mtm_disk_syncing_ms(uint64 now_ms)
 {
 	return disk_job == DISK_SYNC && !full ? now_ms - sync_started_ms : mtm_disk_full_ms(now_ms);
+}
+
+uint64
+mtm_disk_queued_before_sync(void)
+{
+	return sync_queued_last;
 }
 
 uint64

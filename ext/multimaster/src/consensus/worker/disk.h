@@ -35,6 +35,8 @@ extern void mtm_disk_collect(uint64 now_ms);
 
 /* How long the sync that is under way has lasted, including its retries; 0: there is none */
 extern uint64 mtm_disk_syncing_ms(uint64 now_ms);
+/* Up to this index, the entries of that sync had waited for an earlier job before it began */
+extern uint64 mtm_disk_queued_before_sync(void);
 /* How long the disk has been full; 0 if it is not */
 extern uint64 mtm_disk_full_ms(uint64 now_ms);
 /* Logs a LOG_NO_SPACE error that the caller will retry */

@@ -74,27 +74,14 @@ majority_above(const struct raft *r, uint64 index)
 	return 2 * above > voters;
 }
 
-/* Where the log ended before the current sync began.  A follower that has flushed only these entries had a head start. */
-static uint64
-last_before_sync(struct log_store *store, uint64 syncing_ms, uint64 now_ms)
-{
-	static uint64 seen_ms = 0;
-	static uint64 seen_last = 0;
-	static uint64 result = 0;
-
-	if (syncing_ms == 0 && now_ms != seen_ms)
-		result = seen_last;
-	seen_ms = now_ms;
-	seen_last = log_last(store);
-	/* any disk is better than a full one */
-	return mtm_disk_full_ms(now_ms) > 0 ? 0 : result;
-}
-
 void
-mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 syncing_ms, uint64 now_ms)
+mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 now_ms)
 {
 	static uint64 level_ms = 0; /* when no majority was ahead of our sync */
-	const uint64 old = last_before_sync(store, syncing_ms, now_ms);
+	const uint64 syncing_ms = mtm_disk_syncing_ms(now_ms);
+
+	/* A follower that has flushed no more than these entries only had a head start.  But any disk is better than a full one. */
+	const uint64 old = mtm_disk_full_ms(now_ms) > 0 ? 0 : mtm_disk_queued_before_sync();
 	int			to;
 
 	/* Votes are flushed too, so without a majority of working disks the cluster would be left without a leader */

@@ -17,9 +17,8 @@
 /* To whom mtm.set_leader() named */
 extern void mtm_handover_if_asked(struct order *order, uint64 now_ms);
 
-/* The log has been syncing for syncing_ms, 0: it is not; W4 in worker.c */
-extern void mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 syncing_ms,
-								  uint64 now_ms);
+/* If the disk of the log has stalled or is full, and a majority has working disks; W4 in worker.c */
+extern void mtm_handover_if_stuck(struct order *order, struct log_store *store, uint64 now_ms);
 
 /* K4 in retention.c */
 extern void mtm_handover_if_log_is_kept(struct order *order, struct log_store *store, uint64 now_ms);

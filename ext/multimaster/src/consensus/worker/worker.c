@@ -963,7 +963,7 @@ take_turn(void)
 		order_flush(order, now_ms);
 		mtm_links_flush(now_ms);
 		mtm_disk_start(now_ms);
-		mtm_handover_if_stuck(order, store, mtm_disk_syncing_ms(now_ms), now_ms);
+		mtm_handover_if_stuck(order, store, now_ms);
 	}
 	check_history();
 	mtm_stranger_serve(order, store, node.joining);
