@@ -20,7 +20,7 @@ $c->sync;
 # --- what they hold: nothing ---
 
 is($c->query(1, q{SELECT string_agg(DISTINCT concat_ws(' ', state, xact_start, backend_xmin, backend_xid), ',') || ' ' || count(*)
-	FROM pg_stat_activity WHERE query LIKE 'link of node %'}), 'idle 2', 'a link is idle, in no transaction');
+	FROM pg_stat_activity WHERE query LIKE 'link of node %'}), ' 2', 'a link has no state, like a background process, and no transaction');
 my $open = q{SELECT coalesce(string_agg(virtualtransaction, ' ' ORDER BY virtualtransaction), '')
 	FROM pg_locks WHERE locktype = 'virtualxid' AND pid <> pg_backend_pid()};
 my $before = $c->query(1, $open);
