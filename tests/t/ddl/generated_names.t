@@ -1,5 +1,5 @@
 # Concurrent statements whose indexes or sequences would get the same generated name all succeed, and every node chooses
-# the names that one server chooses when it runs them in that order.  So does a node that replays them later.
+# the names that they get when they run one after the other.  So does a node that replays them later.
 
 use strict;
 use warnings;

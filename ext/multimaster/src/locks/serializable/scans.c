@@ -5,6 +5,7 @@
  *
  * The callbacks of heap (in heap_hooks.c) and B-tree are wrapped, which also covers COPY, ON CONFLICT and C code.
  * The plan is consulted for reads that pass neither in this process.  README.md has the list.
+ * The B-tree wrappers also pass ON CONFLICT to ../rows/upsert.c, and searches for a free name to ../tables/generated_names.c.
  *
  *-------------------------------------------------------------------------
  */
