@@ -13,8 +13,10 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "../server/failover_slots.h"
 #include "../server/node_status.h"
 #include "../server/result_table.h"
+#include "../server/standard.h"
 #include "../status/unreplicated.h"
 #include "run.h"
 
@@ -71,6 +73,15 @@ warn_before_drop(PGconn *conn, int id)
 	PQfinish(node);
 }
 
+/* A node that is not online may be lost, and must remain removable.  Scripts for other clusters expect no refusal. */
+static bool
+drop_keeps_slots(PGconn *conn, int id)
+{
+	const char *online = text_format("SELECT 1 FROM mtm.nodes() WHERE id = %d AND state = 'online'", id);
+
+	return !cluster_is_standard(conn) || connection_value(conn, online, 0, MEMBER_ANSWER_MS) == NULL || failover_slots_remain(conn, id);
+}
+
 enum mtm_exit
 run_node_drop(const struct invocation *inv)
 {
@@ -87,6 +98,11 @@ run_node_drop(const struct invocation *inv)
 	conn = connect_node(inv, &timeout_ms, &status, &rc);
 	if (conn == NULL)
 		return rc;
+	if (!drop_keeps_slots(conn, id))
+	{
+		PQfinish(conn);
+		return MTM_EXIT_REFUSED;
+	}
 	warn_before_drop(conn, id);
 	/* the server has deadlines of its own */
 	result = connection_query(conn, "SELECT mtm.drop_node($1::int)", 1, &node,

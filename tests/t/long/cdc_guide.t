@@ -75,6 +75,7 @@ mtm_is('its node is not rebuilt', 6, qr/replication slot "reports"/, rebuild(1, 
 $c->start(1);
 comes($c->uri($_), 'SELECT nodes FROM mtm.slots', '{1}', "node $_ sees it return") for $c->nodes;
 mtm_is('nor switched over', 6, qr/only node 1 can serve these failover slots: "reports"/, qw(switchover --from 1 --sandbox), $c->{dir});
+mtm_is('nor dropped', 6, qr/only node 1 can serve these failover slots: "reports"/, qw(node drop 1 -d), $c->home->uri(2));
 
 $c->set_leader(1);
 psql_ok($stock->uri, 'ALTER SUBSCRIPTION reports ENABLE');
