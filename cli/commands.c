@@ -37,7 +37,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_NODES_ROLE] = {"role", 0, "NAME",
 		.help = "superuser role that the nodes use to connect to each other (default: mtmuser)"},
 	[OPT_PASSWORD_FILE] = {"password-file", 0, "FILE",
-		.help = "read that role's password from the first line of this file, or of the standard input with - (default: generate one)"},
+		.help = "read the password of the nodes' role from the first line of this file, or of the standard input with - (default: generate one)"},
 	[OPT_NODES_FROM] = {"nodes-from", 0, "CIDR",
 		.help = "network to allow in pg_hba.conf for nodes added later, for example 10.0.0.0/24"},
 	[OPT_CLUSTER_MODE] = {"mode", 0, "MODE", .choices = "synchronous eventual",
@@ -92,7 +92,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_ALLOW_PROMOTED] = {"allow-promoted", 0, .help = "remove the server even if it has been promoted"},
 	[OPT_IGNORE_PRIMARY] = {"ignore-primary", 0, .help = "continue whether or not the primary is reachable"},
 	[OPT_NEW_CLUSTER] = {"new-cluster", 0, .help = "make the server the first node of a cluster like its former one"},
-	[OPT_OVERWRITE] = {"overwrite", 0, .help = "replace a file that mtm did not generate"},
+	[OPT_OVERWRITE] = {"overwrite", 0, .help = "replace a file that mtm did not generate, or that has been edited"},
 	[OPT_DRY_RUN] = {"dry-run", 0, .help = "show what would be done, without changing anything"},
 	[OPT_YES] = {"yes", 'y', .help = "do not ask for confirmation"},
 	[OPT_WRITE] = {"write", 'w', "FILE", .help = "validate the configuration and write it to this file"},
@@ -154,7 +154,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_TLS] = {"tls", 0,
 		.help = "require TLS for replication, and verify the source server's certificate and host name"},
 	[OPT_CA] = {"ca", 0, "FILE",
-		.help = "certificate of the CA that signed the source server's certificate (default: sslrootcert in --from)"},
+		.help = "certificate of the CA that signed the servers' certificates (default: sslrootcert in --from, or in the backup)"},
 	[OPT_CERT] = {"cert", 0, "FILE", .help = "TLS certificate for the server on this machine"},
 	[OPT_KEY] = {"key", 0, "FILE", .help = "private key for --cert"},
 	[OPT_ARCHIVE_COMMAND] = {"archive-command", 0, "COMMAND",
@@ -354,7 +354,7 @@ static const struct command proxy_config_commands[] = {
 		"    --write /etc/haproxy/haproxy.cfg\n"
 		"mtm proxy config haproxy -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --diff /etc/haproxy/haproxy.cfg",
-		.options = {NODE_TO_ASK, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_FRONT_PORT,
+		.options = {NODE_TO_ASK, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE, OPT_PROXY_LISTEN, OPT_FRONT_PORT,
 		OPT_ADMIN_SOCKET, OPT_NO_ENDPOINT, OPT_CHECK_USER, OPT_PEER, OPT_BALANCE, OPT_CANCEL_SCRIPT,
 		OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_haproxy,
@@ -380,7 +380,7 @@ static const struct command proxy_config_commands[] = {
 		.example =
 		"mtm proxy config pgbouncer -d \"host=10.0.0.1 dbname=mydb\" \\\n"
 		"    --write /etc/pgbouncer/pgbouncer.ini",
-		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_USER, OPT_SANDBOX, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE_IT, OPT_PROXY_LISTEN, OPT_PORT_PGBOUNCER,
+		.options = {OPT_DBNAME, OPT_SERVER_HOST, OPT_SERVER_USER, OPT_SANDBOX, OPT_WRITE, OPT_DIFF, OPT_OVERWRITE, OPT_FORCE, OPT_PROXY_LISTEN, OPT_PORT_PGBOUNCER,
 		OPT_HAPROXY_HOST, OPT_FRONT_PORT, OPT_AUTH_FILE, OPT_ADMIN_USERS, OPT_POOL_MODE, OPT_POOL_SIZE, OPT_MAX_CLIENTS,
 		OPT_CLIENT_TLS, OPT_CLIENT_TLS_CERT, OPT_CLIENT_TLS_KEY, OPT_SERVER_TLS, OPT_SERVER_TLS_CA, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_proxy_config_pgbouncer,
@@ -441,9 +441,10 @@ static const struct command top_commands[] = {
 		"summary, one line per node, and any problems with the commands that fix\n"
 		"them. The exit code is 0 if all nodes are online, 4 if some are not, and 5\n"
 		"if the node cannot reach a majority. Without --wait, it is also 4 if a disk,\n"
-		"a certificate, a backup, WAL archiving or a replication slot needs attention,\n"
-		"a health endpoint is down, or a node could not be checked. It is 4 after a\n"
-		"failed trigger or index, and 8 if the nodes differ.\n"
+		"a certificate, a backup, WAL archiving, a standby or a replication slot needs\n"
+		"attention, a link between nodes or a health endpoint is down, or a node could\n"
+		"not be checked. It is 4 after a failed trigger or index, and 8 if the nodes\n"
+		"differ.\n"
 		"\n"
 		"With --wait, the command waits until all nodes are online. Use this between\n"
 		"the steps of a rolling restart or rolling upgrade.",

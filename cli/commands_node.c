@@ -88,8 +88,8 @@ const struct command node_commands[] = {
 		"created. After that point, run the same command again to resume.\n"
 		"\n"
 		"The new node does not inherit the source node's WAL archive: archiving is\n"
-		"off unless you specify --archive-command. Local databases are copied once\n"
-		"and are not replicated.\n"
+		"off unless backups are automatic or you specify --archive-command. Local\n"
+		"databases are copied once and are not replicated.\n"
 		"\n"
 		"To replace a lost or damaged node, use \"mtm node rebuild\".",
 		.example =
@@ -177,7 +177,7 @@ const struct command node_commands[] = {
 		"privileges), local and unlogged data, replication slots and origins, roles,\n"
 		"tablespaces, or the commits of a node whose history has diverged. A rebuilt\n"
 		"node cannot continue its WAL archive, so archiving is turned off unless\n"
-		"--archive-command specifies a new one.\n"
+		"backups are automatic or --archive-command specifies a new archive.\n"
 		"\n"
 		"The server is then stopped while the other nodes continue without it. Its\n"
 		"data is replaced with a copy of the node given by --from, and it joins the\n"
@@ -215,7 +215,7 @@ const struct command node_commands[] = {
 		"It then drains the node, converts DIR in place with pg_upgrade --link,\n"
 		"collects statistics, and returns when the node is online. If pg_upgrade\n"
 		"fails, the old version is started again. WAL archiving is turned off unless\n"
-		"you specify --archive-command.\n"
+		"backups are automatic or you specify --archive-command.\n"
 		"\n"
 		"--timeout limits the wait for sessions to end (default: 60). --force\n"
 		"combines --ignore-sessions and --allow-downtime.\n"
@@ -238,7 +238,8 @@ const struct command node_commands[] = {
 		"server cannot rejoin and rejects client connections. You cannot drop the\n"
 		"node you are connected to, or a node without which the others would have no\n"
 		"majority. If only two nodes remain, they need a referee (witness) to\n"
-		"tolerate another failure.",
+		"tolerate another failure. A standard cluster also keeps an online node if\n"
+		"no other can serve one of its failover slots.",
 		.example = "mtm node drop 3 -d \"host=10.0.0.1 dbname=mydb user=postgres\"",
 		.arguments = {NODE_ARGUMENT},
 		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
