@@ -41,6 +41,18 @@ for my $i (0 .. $#cases)
 	$sessions[$i]->close;
 }
 $c->everywhere_is("SELECT array_agg(id ORDER BY id), to_regclass('built') FROM job WHERE id < 10", '{2,4}|built', 'the result');
+
+# A short transaction is too old as well if its node has not applied what the leader has forgotten.
+my $short = $c->session(2);
+my $applier = $c->worker_pid(2, 'applier');
+$c->pause_appliers(2);
+$c->query(1, "INSERT INTO job SELECT $_ * 10000 + generate_series(1, 5000)") for 5 .. 8;
+$short->send('INSERT INTO job VALUES (5)');
+ok($short->is_busy(2), 'a commit on a node that lags by more than the window waits');
+kill 'CONT', $applier;
+is($short->received_state(60), '', 'and succeeds when the node has caught up');
+$short->close;
+$c->everywhere_is('SELECT count(*) FROM job WHERE id = 5', 1, 'with its row');
 $c->everywhere_is('SELECT aborts_too_old FROM mtm.stat_node', 0, 'none has failed because of its age');
 
 done_testing();

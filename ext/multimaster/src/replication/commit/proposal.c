@@ -31,6 +31,9 @@
 /* How often a proposal is repeated while a starving SERIALIZABLE transaction goes first */
 #define MAX_RESERVED_NAP_MS	50
 
+/* How often a transaction that waits for the applier checks that this node can still commit */
+#define WRITABLE_CHECK_MS	200
+
 /* How long a committed transaction waits for its position in the commit order after a cancel */
 #define CANCEL_GRACE_MS		1000
 
@@ -374,6 +377,24 @@ add_lock_key(uint64 key)
 	(void) mtm_key_set_add(key, InvalidOid, key, CERT_KEY_SHARE, MTM_SEEN_AT_PROPOSAL, MTM_KEY_LOCK);
 }
 
+/*
+ * The leader has forgotten the entries up to the index of its rejection, and recheck.c covers only those that this node has
+ * applied.  The wait costs nothing, because the commit would have to wait for the same entries.
+ */
+static void
+await_forgotten_entries(uint32 attempt)
+{
+	const uint64 index = mtm_my_slot()->reject_index;
+	const uint64 term = mtm_shared->term;
+
+	mtm_txn_open(current.number, attempt);
+	while (mtm_turn_applied() < index && mtm_shared->term == term)
+	{
+		mtm_require_writable();
+		mtm_fence_wait_applied(index, term, TimestampTzPlusMilliseconds(mtm_steady_time(), WRITABLE_CHECK_MS));
+	}
+}
+
 TimestampTz
 mtm_propose(void)
 {
@@ -436,6 +457,8 @@ mtm_propose(void)
 			mtm_txn_open(current.number, attempt);
 			mtm_wait_abortable(Min(2 * attempt, MAX_RESERVED_NAP_MS), MTM_WAIT_COMMIT);
 		}
+		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD)
+			await_forgotten_entries(attempt);
 		else
 			continue;
 		/* other nodes would take the wait for their own lag */
