@@ -122,7 +122,8 @@ AS 'MODULE_PATHNAME', 'mtm_check_hba' LANGUAGE C VOLATILE;
 -- A rule with a host name, "samehost" or "samenet" may or may not match, and the login must be safe either way.
 --
 -- In a login, a null address is the Unix socket, and 0.0.0.0/0 an unknown one.  A null database is each replicated one,
--- and an empty one is physical replication.  The sessions of nodes and standbys count too.
+-- and an empty one is physical replication.  For a node, "*" stands for the replicated databases that will be created later.
+-- The sessions of nodes and standbys count too.
 CREATE FUNCTION mtm.hba_lockout(old_rules json, new_rules json, needed json, own_session bool) RETURNS text
 LANGUAGE sql VOLATILE STRICT SET search_path = pg_catalog, pg_temp AS $$
 WITH RECURSIVE seen AS (
@@ -137,7 +138,8 @@ WITH RECURSIVE seen AS (
 	SELECT row_number() OVER () AS id, who, role, coalesce(db, datname) AS db, addr, tls, gss, live
 	FROM (SELECT *, false AS live FROM json_to_recordset(needed) l (who text, role text, db text, addr inet, tls bool, gss bool)
 		UNION ALL SELECT DISTINCT *, true FROM seen) l
-	LEFT JOIN pg_database d ON db IS NULL AND datallowconn AND mtm.database_id(d.oid) IS NOT NULL
+	LEFT JOIN LATERAL (SELECT datname FROM pg_database WHERE datallowconn AND mtm.database_id(oid) IS NOT NULL
+		UNION ALL SELECT '*' WHERE who LIKE 'node %' AND mtm.new_databases() = 'replicated') d ON db IS NULL
 ), groups AS (
 	-- not pg_has_role(), which is always true for a superuser
 	SELECT id, oid FROM logins JOIN pg_roles ON rolname = role
@@ -176,7 +178,7 @@ WITH RECURSIVE seen AS (
 SELECT format('the change %s lock out %s: role "%s" would %s for %s from %s; begin the rules with one that %skeeps its present method',
 	CASE WHEN sure THEN 'would' ELSE 'might' END, who, role,
 	CASE method WHEN 'reject' THEN 'be rejected' ELSE format('need other credentials (%s)', method) END,
-	CASE db WHEN '' THEN 'replication' ELSE format('database "%s"', db) END,
+	CASE db WHEN '' THEN 'replication' WHEN '*' THEN 'new databases' ELSE format('database "%s"', db) END,
 	CASE WHEN addr IS NULL THEN 'the Unix socket' WHEN masklen(addr) = 0 THEN 'a host whose name does not resolve' ELSE host(addr) END,
 	CASE WHEN NOT sure THEN 'has a numeric address or "all", and ' END)
 FROM deciding n JOIN logins USING (id)

@@ -52,6 +52,12 @@ for my $case (
 {
 	ends("refused: $case->[1]", 2, $case->[1], set($case->[0]));
 }
+if ($c->is_standard)
+{
+	my $names = $c->query(1, "SELECT string_agg(datname, ',') FROM pg_database");
+	ends('naming all present databases is not enough', 2, qr/lock out node \d.*for new databases/,
+		set("host $names postgres all trust\nhost all postgres all reject"));
+}
 chmod 0400, path(3);
 ends('a node that cannot write refuses', 2, qr/node 3.*could not write/, set("host all clerk all reject\n"));
 chmod 0600, path(3);
