@@ -7,7 +7,8 @@
  * and multimaster.standard are settings, which it still has.  Which databases were replicated is
  * stored in their labels, and mtm.init_cluster() removes those.  We therefore save the list in a
  * setting of the home until the databases have been added again, so that an interrupted command
- * can be repeated.
+ * can be repeated.  A database must allow connections while it is added, so those that did not are
+ * saved too, and are closed again afterwards.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,6 +26,7 @@
 
 /* An array of the policy for new databases, followed by the names */
 #define INHERITED	"mtm.inherited_databases"
+#define CLOSED		"mtm.closed_databases"
 
 static const char inherited_query[] =
 "SELECT coalesce(current_setting('" INHERITED "', true)::text[],"
@@ -112,12 +114,40 @@ save_inheritance(const struct creation *c)
 											 server_literal(&home, c->inherited)));
 }
 
+/* Lets the inherited databases be connected to.  *undo is a list of statements, which may be empty. */
+static enum mtm_exit
+open_databases(const struct server *home, const char *array, const char **undo)
+{
+	const char *closed = server_value(home, text_format(
+		"SELECT ARRAY(SELECT datname FROM pg_database WHERE datname = ANY ((%s::text[])[2:])"
+		" AND (NOT datallowconn OR datname = ANY (nullif(current_setting('" CLOSED "', true), '')::text[])))", array));
+	const char *each = "SELECT string_agg(format('ALTER DATABASE %I ALLOW_CONNECTIONS %s;', name, '";
+	const char *database = server_name(home, PQdb(home->conn));
+	const char *open;
+
+	*undo = "";
+	if (closed == NULL || strcmp(closed, "{}") == 0)
+		return closed ? MTM_EXIT_OK : MTM_EXIT_INTERNAL;
+	closed = server_literal(home, closed);
+	open = server_value(home, text_format("%strue'), '') FROM unnest(%s::text[]) name", each, closed));
+	*undo = server_value(home, text_format("%sfalse'), '') FROM unnest(%s::text[]) name", each, closed));
+	if (open == NULL || *undo == NULL)
+		return MTM_EXIT_INTERNAL;
+	*undo = text_format("%s ALTER DATABASE %s RESET " CLOSED, *undo, database);
+
+	/* separately, because the home is replicated already and the others are not */
+	if (run_statements(home, text_format("ALTER DATABASE %s SET " CLOSED " = %s", database, closed)) != MTM_EXIT_OK)
+		return MTM_EXIT_CONFIG;
+	return run_statements(home, open);
+}
+
 enum mtm_exit
 inherit_databases(const struct creation *c)
 {
 	const struct server home = {c->member[0].db, c->member[0].s.who};
 	const char *array = c->inherited ? server_literal(&home, c->inherited) : NULL;
 	const char *levels = array ? server_value(&home, text_format(OWN_LEVELS, array)) : NULL;
+	const char *close_again;
 	enum mtm_exit rc = MTM_EXIT_INTERNAL;
 
 	if (array == NULL)
@@ -125,12 +155,12 @@ inherit_databases(const struct creation *c)
 	progress("adding the databases of the former cluster");
 
 	/* One transaction.  Each call logs in to template1 as a check, so that must be the last to be locked. */
-	if (levels != NULL)
+	if (levels != NULL && (rc = open_databases(&home, array, &close_again)) == MTM_EXIT_OK)
 		rc = run_statements(&home, text_format(
 			"SET LOCAL client_min_messages = warning; SELECT mtm.set_new_databases((%1$s::text[])[1]);"
 			" SELECT mtm.add_database(datname, force => true) FROM pg_database WHERE datname = ANY ((%1$s::text[])[2:])"
-			" ORDER BY datname = 'template1'; %2$s; ALTER DATABASE %3$s RESET " INHERITED,
-			array, levels, server_name(&home, c->database)));
+			" ORDER BY datname = 'template1'; %2$s; %4$s; ALTER DATABASE %3$s RESET " INHERITED,
+			array, levels, server_name(&home, c->database), close_again));
 	if (rc != MTM_EXIT_OK)
 		hint("The cluster exists, but replicates only its home. Remove the cause, and run the command again.");
 	return rc;

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "../base/clock.h"
+#include "../base/escape.h"
 #include "../base/files.h"
 #include "../base/text.h"
 #include "../server/connection.h"
@@ -241,15 +242,20 @@ complete_copy(const struct promotion *m, PGconn *conn)
 	const char *sql = text_format(advance_sql, standby_copied_value(&m->s, "mode") ? "true" : "false");
 	const char *home = standby_copied_value(&m->s, "database");
 	PGresult   *names = connection_query(conn,
-										 "SELECT datname FROM pg_database d WHERE datallowconn AND datconnlimit <> -2 AND (datname = $1 OR "
+										 "SELECT datname, datallowconn FROM pg_database d WHERE datconnlimit <> -2 AND (datname = $1 OR "
 										 DATABASE_ID("d.oid") " IS NOT NULL)", 1, &home, STANDBY_ANSWER_MS);
 	const char *error = PQresultStatus(names) == PGRES_TUPLES_OK ? NULL : result_error(names, conn);
 
 	for (int i = 0; error == NULL && i < PQntuples(names); i++)
 	{
-		PGconn	   *db = database_connect(conn, PQgetvalue(names, i, 0), STANDBY_ANSWER_MS, &error);
+		const bool	is_open = PQgetvalue(names, i, 1)[0] == 't';
+		PGconn	   *db = is_open ? database_connect(conn, PQgetvalue(names, i, 0), STANDBY_ANSWER_MS, &error) : NULL;
 		PGresult   *result = db ? connection_command(db, text_format("SET TRANSACTION READ WRITE; %s", sql), m->timeout_s * 1000) : NULL;
 
+		/* a new cluster takes care of them when it adds the database */
+		if (!is_open && !option_given(m->inv, OPT_NEW_CLUSTER))
+			warning("database \"%s\" allows no connections, so its sequences were not advanced: do that before it is used",
+					printable(PQgetvalue(names, i, 0)));
 		if (db != NULL)
 			error = PQresultStatus(result) == PGRES_COMMAND_OK ? NULL : result_error(result, db);
 		PQclear(result);
