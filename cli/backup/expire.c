@@ -4,8 +4,9 @@
  *		Deletes the stanzas that no restore within the retention period needs.
  *
  * pgBackRest would keep the stanzas of former nodes and clusters forever.  Once it has expired a
- * backup of this node, the oldest one left marks the start of the retention period, and former
- * stanzas that ended before then are deleted.  Silence proves nothing, since a node may be down.
+ * backup of this node, and the remaining ones satisfy the configured retention, the oldest marks the start
+ * of the retention period.  Former stanzas that ended before then are deleted.  Silence proves nothing,
+ * since a node may be down.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,10 +19,35 @@
 #include "../server/connection.h"
 #include "repository.h"
 
-#define SILENCE_S		(7 * 24 * 3600LL)	/* a live cluster archives in this time, even if it is idle */
+#define DAY_S			(24 * 3600LL)
+#define SILENCE_S		(7 * DAY_S) /* a live cluster archives in this time, even if it is idle */
 #define ANSWER_MS		60000
 
-/* 0 while nothing has expired.  The history has a file YEAR/LABEL.manifest.gz for every backup ever taken. */
+/*
+ * Do the stanza's own backups cover what the retention asks for?  They may not if one was expired by hand, or if the retention
+ * was raised.  Only pgBackRest knows all sources of its configuration, and it logs the result when a command begins.
+ */
+static bool
+covers_retention(const struct stanza *own, bool *failed)
+{
+	const struct text_list log = lines_of(text_format("pgbackrest --stanza=%s --repo=%d --log-level-console=info --log-level-file=off"
+													  " --dry-run expire | grep 'expire command begin'", own->name, own->repo), failed);
+	const char *option = text_format(" --repo%d-retention-full", own->repo);
+	const char *setting = log.n > 0 ? strstr(log.item[0], text_format("%s=", option)) : NULL;
+	const long long wanted = setting ? strtoll(strchr(setting, '=') + 1, NULL, 10) : 0;
+	const json_t *backup;
+	long long	full = 0;
+
+	if (wanted <= 0)
+		return false;
+	if (strstr(log.item[0], text_format("%s-type=time", option)) != NULL)
+		return number_at(json_array_get(own->backups, 0), "timestamp", "stop") <= time(NULL) - wanted * DAY_S;
+	for (size_t i = 0; (backup = json_array_get(own->backups, i)) != NULL; i++)
+		full += strcmp(text_at(backup, "type", NULL), "full") == 0;
+	return full >= wanted;
+}
+
+/* 0 while that is not known.  The history has a file YEAR/LABEL.manifest.gz for every backup ever taken. */
 static long long
 retention_start(const struct stanza *own, bool *failed)
 {
@@ -32,7 +58,7 @@ retention_start(const struct stanza *own, bool *failed)
 
 	json_object_foreach(files, path, file)
 		if (strchr(path, '/') != NULL && strcmp(strchr(path, '/') + 1, text_at(oldest, "label", NULL)) < 0)
-			return number_at(oldest, "timestamp", "start");
+			return covers_retention(own, failed) ? number_at(oldest, "timestamp", "start") : 0;
 	return 0;
 }
 
@@ -53,7 +79,7 @@ is_former_cluster(const struct stanza *all, const struct stanza *own, const char
 {
 	for (; all != NULL && ended != 0; all = all->next)
 	{
-		if (strcmp(all->cluster, cluster) == 0 && last_archived(all, failed) > ended)
+		if (strcmp(all->cluster, cluster) == 0 && archive_times(all, failed).last > ended)
 			return false;
 		if (strcmp(all->cluster, own->cluster) != 0 && succeeded_at(all->ancestors, cluster) != 0)
 			return false;
@@ -75,7 +101,7 @@ expire_stanzas(const struct invocation *inv, PGconn *conn, const char *stanza, c
 
 		for (const struct stanza *s = all; s != NULL && start != 0; s = s->next)
 		{
-			long long	last = s != own && s->repo == own->repo && s->newest < start ? last_archived(s, &failed) : 0;
+			long long	last = s != own && s->repo == own->repo && s->newest < start ? archive_times(s, &failed).last : 0;
 			bool		former;
 
 			if (last == 0 || last >= start)

@@ -280,6 +280,32 @@ is_better(const struct candidate *a, const struct candidate *b)
 	return a->reaches != b->reaches ? a->reaches : strcmp(a->last_commit, b->last_commit) > 0;
 }
 
+/* Is the stanza of this cluster or of a successor?  Only backups record the descent, so a cluster without any might be one. */
+static bool
+may_continue(struct search *s, const char *cluster, const struct stanza *other)
+{
+	if (strcmp(other->cluster, cluster) == 0)
+		return true;
+	if (succeeded_at(other->ancestors, cluster) != 0)
+		return succeeded_at(other->ancestors, cluster) < s->seconds;
+	for (const struct stanza *sibling = s->stanzas; sibling != NULL; sibling = sibling->next)
+		if (strcmp(sibling->cluster, other->cluster) == 0 && sibling->newest != 0)
+			return false;
+	return archive_times(other, &s->incomplete).first < s->seconds;
+}
+
+/* Does a stanza without a backup before the target go on after the candidate's archive has ended? */
+static bool
+went_on(struct search *s, const struct candidate *c, const struct stanza *other)
+{
+	if (c->reaches || c->stanza->newest >= s->seconds || !may_continue(s, c->stanza->cluster, other))
+		return false;
+	if (other->newest != 0)
+		return number_at(json_array_get(other->backups, 0), "timestamp", "stop") >= s->seconds;
+	return strcmp(other->name, c->stanza->name) != 0 &&
+		archive_times(other, &s->incomplete).last > archive_times(c->stanza, &s->incomplete).last;
+}
+
 /* The state of the best stanza of a cluster; its label is NULL if there is none */
 static struct candidate
 search_cluster(struct search *s, const char *cluster)
@@ -318,6 +344,13 @@ search_cluster(struct search *s, const char *cluster)
 	best.uncertain = best.reaches && !witnessed && (examined != known || __builtin_popcountll(examined) < members);
 	if (best.uncertain)
 		warning("node %u may have been down at that time, and not all other nodes have an earlier backup", best.stanza->node);
+	for (const struct stanza *other = s->stanzas; other != NULL; other = other->next)
+	{
+		if (!went_on(s, &best, other))
+			continue;
+		warning("cluster %s may have gone on in stanza %s, which has no backup from before that time", cluster, other->name);
+		best.uncertain = true;
+	}
 	return best;
 }
 

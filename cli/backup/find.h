@@ -31,7 +31,7 @@ struct candidate
 	bool		unplaced;		/* a manual backup, after which the WAL shows no position */
 	bool		reaches;		/* has a later transaction, at which recovery can stop */
 	bool		restarted;		/* between its last replicated commit and that transaction */
-	bool		uncertain;		/* ... and no other stanza shows that it missed nothing */
+	bool		uncertain;		/* it may have missed transactions, and a warning has said why */
 	bool		older;			/* the cluster is known to have had a later state */
 };
 

@@ -135,15 +135,22 @@ repository_stanzas(const char *name, bool *failed)
 	return first;
 }
 
-long long
-last_archived(const struct stanza *s, bool *failed)
+struct archive_times
+archive_times(const struct stanza *s, bool *failed)
 {
 	json_t	   *files = repository_files(s->repo, text_format("archive/%s", s->name), failed);
 	json_t	   *file;
 	const char *path;
-	long long	last = 0;
+	struct archive_times times = {0};
 
 	json_object_foreach(files, path, file)
-		last = number_at(file, "time", NULL) > last ? number_at(file, "time", NULL) : last;
-	return last;
+	{
+		const long long time = number_at(file, "time", NULL);	/* 0 for a directory */
+
+		if (time != 0 && (times.first == 0 || time < times.first))
+			times.first = time;
+		if (time > times.last)
+			times.last = time;
+	}
+	return times;
 }

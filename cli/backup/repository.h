@@ -35,6 +35,13 @@ struct stanza
 	const char *members;		/* connection strings without passwords, separated by tabs */
 };
 
+/* The Unix times of the oldest and the newest file in a stanza's archive */
+struct archive_times
+{
+	long long	first;
+	long long	last;
+};
+
 /* The output of a shell command, of any length */
 extern struct text_list lines_of(const char *command, bool *failed);
 /* The JSON that a pgBackRest command prints, which is never freed */
@@ -43,8 +50,8 @@ extern json_t *repository_ask(const char *words, bool *failed);
 extern json_t *repository_files(int repo, const char *directory, bool *failed);
 /* All stanzas of mtm, or those with that name.  Goes on after one that cannot be read. */
 extern struct stanza *repository_stanzas(const char *name, bool *failed);
-/* A Unix time; 0 if the stanza is not in its repository */
-extern long long last_archived(const struct stanza *s, bool *failed);
+/* Both are 0 if the stanza is not in its repository */
+extern struct archive_times archive_times(const struct stanza *s, bool *failed);
 /* object.key, or object.key.inner; "" or 0 if it is missing */
 extern const char *text_at(const json_t *object, const char *key, const char *inner);
 extern long long number_at(const json_t *object, const char *key, const char *inner);

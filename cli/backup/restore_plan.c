@@ -102,17 +102,6 @@ place_tablespaces(const struct restore *r, const json_t *tablespaces)
 	return options;
 }
 
-/* Does a stanza without a backup before the target go on after the candidate's archive has ended? */
-static bool
-went_on(struct search *s, const struct candidate *c, const struct stanza *other)
-{
-	if (c->reaches || c->stanza->newest >= s->seconds || succeeded_at(other->ancestors, c->stanza->cluster) >= s->seconds)
-		return false;
-	if (other->newest != 0)
-		return number_at(json_array_get(other->backups, 0), "timestamp", "stop") >= s->seconds;
-	return strcmp(other->name, c->stanza->name) != 0 && last_archived(other, &s->incomplete) > last_archived(c->stanza, &s->incomplete);
-}
-
 /* Returns false if the backup's description cannot be read */
 static bool
 describe(struct restore *r, const struct search *s, const struct candidate *c)
@@ -152,11 +141,6 @@ restore_plan(struct restore *r)
 			continue;
 		if ((rc = restore_check_gone(r, other->cluster, other->members)) != MTM_EXIT_OK)
 			return rc;
-		if (went_on(&s, c, other))
-		{
-			warning("the cluster went on in stanza %s, which has no backup from before that time", other->name);
-			s.incomplete = true;
-		}
 	}
 	if (!describe(r, &s, c))
 		return MTM_EXIT_CONFIG;

@@ -95,6 +95,16 @@ shell('sed -i /repo2/d backrest.conf');
 my @kept = ($old =~ s/node1/node2/r, 'mtm-00000000-node9-00000000');
 shell("cp -a repo1/archive/$old repo1/archive/$_; cp -a repo1/backup/$old repo1/backup/$_") for @kept, $old =~ s/node1/node7/r, $old =~ s/\w+$/00000000/r;
 mtm_is('within the retention', 0, qr/no stanza has expired/, qw(backup expire --yes --dir), "$top/node1");
+my $all = stanzas();
+for my $retention ('repo1-retention-full=4', 'repo1-retention-full=30\\nrepo1-retention-full-type=time')
+{
+	shell("sed -i.usual 's/repo1-retention-full=1/$retention/' backrest.conf");
+	full_backup('node1');
+	shell("pgbackrest --stanza=$old expire --set=\$(ls repo1/backup/$old | grep 'F\$' | head -1)");
+	mtm_is('a backup that was expired by hand does not shorten the retention', 0, qr/no stanza has expired/, qw(backup expire --yes --dir), "$top/node1");
+	is(stanzas(), $all, 'all stanzas remain');
+	shell('mv backrest.conf.usual backrest.conf');
+}
 full_backup('node1');
 mtm_ok('expire', qw(backup expire --yes --dir), "$top/node1") if !$c->is_standard;
 is(stanzas(), join(' ', sort $old, @kept), 'after it, only the former nodes expire');
@@ -106,6 +116,13 @@ sleep 2;
 $c->start(1);
 poll_until(120, sub { (psql($c->uri(1) . ' dbname=' . $c->home_name, "SELECT mtm.set_hba('host all intruder all reject')"))[0] == 0 }) or die 'node 1 is not back';
 $c->query(1, $_) for "CREATE SUBSCRIPTION feed CONNECTION 'host=$top/none' PUBLICATION feed WITH (connect = false)", 'ALTER SUBSCRIPTION feed ENABLE';
+if ($c->is_standard)
+{
+	$c->query(1, 'CREATE DATABASE closed');
+	$c->in_database('closed')->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
+	$c->in_database('closed')->query($_, 'INSERT INTO t SELECT FROM generate_series(1, 50)') for 1, 2;
+	$c->query(1, 'ALTER DATABASE closed ALLOW_CONNECTIONS false');
+}
 mtm_ok('a setting after the backup', qw(config set shared_buffers=37MB -d), $c->uri(1));
 ok(poll_until(60, sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /37MB/ }), 'gets into the WAL');
 $c->query($_, 'INSERT INTO orders SELECT FROM generate_series(1, 50)') for 2, 1;
@@ -128,6 +145,14 @@ note mtm_ok('is continued', restore($time, 'new', @as_node));
 psql_ok($new, 'INSERT INTO orders SELECT FROM generate_series(1, 5000)');
 is(psql_ok($new, 'SELECT count(*) FROM orders'), 5200, 'the cluster has the rows of that time, and right sequences');
 is(psql_ok($new, "SELECT replicated, mtm.has_standard_level(name) FROM mtm.databases WHERE name = 'mydb'"), $c->is_standard ? 't|t' : 't|f', 'and the old choices');
+if ($c->is_standard)
+{
+	is(psql_ok($new, "SELECT replicated, datallowconn FROM mtm.databases JOIN pg_database ON datname = name WHERE name = 'closed'"), 't|f',
+		'a database that allows no connections is replicated, and still allows none');
+	psql_ok($new, 'ALTER DATABASE closed ALLOW_CONNECTIONS true');
+	psql_ok("$new dbname=closed", 'INSERT INTO t SELECT FROM generate_series(1, 5000)');
+	is(psql_ok("$new dbname=closed", 'SELECT count(*) FROM t'), 5100, 'its sequences are right too');
+}
 is(psql_ok($new, 'SELECT subenabled FROM pg_subscription'), 'f', 'a subscription cannot take changes away from the original');
 is(psql_ok($new, 'SHOW shared_buffers'), '37MB', 'the settings of that time');
 like(slurp("$top/new/pg_hba.conf"), qr/intruder/, 'and its access rules');
@@ -137,6 +162,17 @@ my $successor = await_backup('new');
 mtm_ok('its status', 'status', '--wait', '-d', $new);
 mtm_is('the latest state is in the new cluster', 0, qr/stanza $successor/, restore('latest', 'scratch', '--scratch', '--dry-run'));
 mtm_is('an earlier one in the old', 0, qr/stanza $old/, restore($time, 'scratch', '--scratch', '--dry-run'));
+
+# In a copy of the repository, the successor has archived WAL, but has not finished a backup.
+shell("cp -a repo1 young; pgbackrest --repo1-path=$top/blank --stanza=$successor --pg1-path=$top/new --no-online stanza-create;"
+	  . " rm -r young/backup/$successor; mv blank/backup/$successor young/backup");
+{
+	local $ENV{PGBACKREST_REPO1_PATH} = "$top/young";
+	mtm_is('its ancestor is not taken for the latest state', 6, qr/may have gone on in stanza $successor.*--allow-incomplete/s,
+		restore('latest', 'scratch', '--scratch', '--dry-run'));
+	mtm_is('nor by "find"', 4, qr/may have gone on in stanza $successor/, qw(backup find latest));
+	mtm_is('an earlier time is not in doubt', 0, qr/stanza $old/, restore($time, 'scratch', '--scratch', '--dry-run'));
+}
 
 full_backup('new');
 like(stanzas(), qr/$old/, 'a cluster that was active recently is kept');
