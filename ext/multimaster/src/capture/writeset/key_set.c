@@ -203,6 +203,7 @@ newest(uint64 hash)
 	return i == NO_ENTRY || journal[i].hash == hash ? i : older(i, hash);
 }
 
+/* Adds the relation if it is new.  That can move relations[], so do not call this within a subscript. */
 static uint32
 find_relation(uint64 key, Oid relid)
 {
@@ -410,7 +411,12 @@ mtm_key_set_has(uint64 hash, uint8 mode)
 bool
 mtm_key_set_is_coarse(uint64 relation_key)
 {
-	return context != NULL && relations[find_relation(relation_key, InvalidOid)].coarse;
+	uint32		i;
+
+	if (context == NULL)
+		return false;
+	i = find_relation(relation_key, InvalidOid);
+	return relations[i].coarse;
 }
 
 void
