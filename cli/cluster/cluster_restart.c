@@ -181,11 +181,17 @@ static enum mtm_exit
 restart_in_place(struct drain *d)
 {
 	PGconn	   *conn = cluster_connect_member(d->view.conn, d->node->id, d->view.timeout_ms);
-	PGresult   *result = conn ? connection_query(conn, "SELECT mtm.restart_node()", 0, NULL, d->view.timeout_ms) : NULL;
-	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-	enum mtm_exit rc = conn ? MTM_EXIT_OK : fail(MTM_EXIT_CONNECT, "could not connect to node %d", d->node->id);
+	PGresult   *result;
+	const char *state;
+	enum mtm_exit rc = MTM_EXIT_OK;
 
-	/* the shutdown can overtake the answer */
+	if (conn == NULL)
+		return fail(MTM_EXIT_CONNECT, "could not connect to node %d", d->node->id);
+
+	/* The message of the shutdown can follow the answer, or overtake it. */
+	PQsetNoticeReceiver(conn, ignore_notice, NULL);
+	result = connection_query(conn, "SELECT mtm.restart_node()", 0, NULL, d->view.timeout_ms);
+	state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 	if (state != NULL && strncmp(state, "57", 2) != 0 && strncmp(state, "08", 2) != 0)
 		rc = fail(MTM_EXIT_CONFIG, "node %d: %s", d->node->id, result_error(result, conn));
 	PQclear(result);
