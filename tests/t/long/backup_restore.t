@@ -14,7 +14,7 @@ use Test::More;
 
 plan skip_all => 'pgbackrest is not installed' if system('pgbackrest version > /dev/null 2>&1') != 0;
 
-my $c = MtmCluster->new(nodes => 2, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.heartbeat_recv_timeout=10s' ]);
+my $c = MtmCluster->new(nodes => 2, referee => 1, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.heartbeat_recv_timeout=10s' ]);
 my $top = $c->{dir};
 my $port = free_ports(1);
 my $new = "host=127.0.0.1 port=$port user=postgres dbname=mydb";

@@ -594,6 +594,7 @@ Datum
 mtm_init_cluster(PG_FUNCTION_ARGS)
 {
 	Attempt    *a = palloc0(sizeof(Attempt));
+	bool		with_referee;
 
 	check_local();
 	parse_arguments(fcinfo, a);
@@ -608,7 +609,9 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 				 errmsg("no other server was named"),
 				 errhint("Use mtm.create_cluster() to create a single-node asynchronous cluster from this database.")));
 
-	if (mtm_referee_connstring[0] != '\0' && !a->eventual)
+	/* A single server may be a restored or promoted copy, whose setting names the referee of the former cluster. */
+	with_referee = mtm_referee_connstring[0] != '\0' && !a->eventual && a->n > 1;
+	if (with_referee)
 	{
 		mtm_referee_check_count(a->n);
 		mtm_referee_examine(mtm_referee_connstring);
@@ -629,7 +632,7 @@ mtm_init_cluster(PG_FUNCTION_ARGS)
 		}
 		create_nodes(a);
 		wait_until_online(a);
-		if (mtm_referee_connstring[0] != '\0' && !a->eventual)
+		if (with_referee)
 			mtm_referee_add(mtm_referee_connstring);
 		else if (a->n == 2 && !a->eventual)
 			ereport(WARNING,
