@@ -331,6 +331,18 @@ sub wait_until_in_commit
 sub try
 {
 	my ($self, $node, $sql) = @_;
+	my ($rows, $error);
+	for (1 .. 10)
+	{
+		($rows, $error) = $self->_try_once($node, $sql);
+		last if !MtmPreparer::has_aborted($error);
+	}
+	return ($rows, $error);
+}
+
+sub _try_once
+{
+	my ($self, $node, $sql) = @_;
 	my @statements = ('SET client_min_messages = error', $sql);
 	my ($code, $text) = MtmPsql::run($self->uri($node), 'verbose', @statements);
 	($code, $text) = run_program(pg_program('psql'), '-XAtq', '-v', 'VERBOSITY=verbose', '-v', 'ON_ERROR_STOP=1', '-d',

@@ -16,6 +16,15 @@ FROM pg_class WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND oid IN
 	(SELECT indrelid FROM pg_index WHERE NOT indisvalid UNION SELECT inhparent FROM pg_inherits WHERE inhdetachpending)
 SQL
 
+my $running = 0;
+
+# Exclusive DDL fails if a transaction is prepared before its commit (docs/reference/differences.md).  The test has not asked for ours.
+sub has_aborted
+{
+	my ($error) = @_;
+	return $running && $error =~ /^40001: .*DDL conflicts with the DDL or the prepared transaction/s;
+}
+
 sub start
 {
 	my ($class, $c, $node) = @_;
@@ -26,6 +35,7 @@ sub start
 	local $SIG{USR1} = sub { $stopping = 1 };
 	pipe my $from, my $to or die $!;
 	my $pid = fork // die $!;
+	$running++ if $pid;
 	return bless { cluster => $c, pid => $pid, from => $from }, $class if $pid;
 
 	# The test's own failures may make any step fail, so each is repeated until its outcome is known.
@@ -47,6 +57,7 @@ sub stop
 {
 	my ($self) = @_;
 	local $? = 0;
+	$running--;
 	kill 'USR1', $self->{pid};
 	chomp($self->{committed} = readline $self->{from});
 	waitpid $self->{pid}, 0;

@@ -38,6 +38,16 @@ GRANT ALL ON t TO other;
 SQL
 $c->sync;
 
+{
+	my $exclusive = $c->session(1);
+	$exclusive->query('BEGIN; CREATE OPERATOR === (FUNCTION = int4eq, LEFTARG = int, RIGHTARG = int)');
+	$c->query(2, $_) for "BEGIN; UPDATE t SET v = 0 WHERE id = 1; PREPARE TRANSACTION 'between'", "ROLLBACK PREPARED 'between'";
+	$exclusive->state('COMMIT');
+	like($exclusive->{answer}, qr/40001: .*DDL conflicts with the DDL or the prepared transaction/s, 'exclusive DDL is told why it has failed');
+	$exclusive->close;
+	$c->sync;
+}
+
 my $PREPARED = 'SELECT coalesce(string_agg(gid || \' \' || owner || \' \' || database, \',\' ORDER BY gid), \'none\') FROM pg_prepared_xacts';
 my $owner = $c->query(1, 'SELECT current_user');
 

@@ -94,6 +94,9 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to concurrent update on another node"),
+			 slot->reject_hash == MTM_KEY_DDL && mtm_key_set_has_ddl() ?
+			 errdetail("This transaction's DDL conflicts with the DDL or the prepared transaction in log entry %llu.",
+					   (unsigned long long) slot->reject_index) :
 			 errdetail("A row conflicts with log entry %llu.",
 					   (unsigned long long) slot->reject_index),
 			 errhint("The transaction might succeed if retried.")));
