@@ -10,7 +10,7 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, all_databases => 1);
+my $c = MtmCluster->new(nodes => 2, all_databases => 1, set => ['max_prepared_transactions=2']);
 my @copies;
 
 END
@@ -61,10 +61,14 @@ like((psql("$restored dbname=mydb", "SELECT mtm.init_cluster('$restored dbname=m
 # The labels are gone once the cluster exists, so a failure after that moment must not lose the list
 $restored = restore();
 my @create = ('cluster', 'create', "main=$restored dbname=mydb", '--yes');
+# The checks cannot look into a closed database, so they miss its prepared transaction.
+psql_ok("$restored dbname=shop application_name=mtm", "BEGIN; PREPARE TRANSACTION 'obstacle'");
 psql_ok("$restored dbname=postgres application_name=mtm", 'ALTER DATABASE shop ALLOW_CONNECTIONS false');
 mtm_is('the command fails halfway', 2, qr/The cluster exists, but replicates only its home/, @create);
-psql_ok("$restored dbname=postgres", 'ALTER DATABASE shop ALLOW_CONNECTIONS true');
+psql_ok("$restored dbname=shop application_name=mtm", "ROLLBACK PREPARED 'obstacle'");
 mtm_ok('and is repeated', @create);
+is(psql_ok("$restored dbname=postgres", "SELECT datallowconn FROM pg_database WHERE datname = 'shop'"), 'f', 'the database is closed again');
+psql_ok("$restored dbname=postgres", 'ALTER DATABASE shop ALLOW_CONNECTIONS true');
 is(choices($restored), $before, 'with the same result');
 
 done_testing();
