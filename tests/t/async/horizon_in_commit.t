@@ -26,6 +26,9 @@ $c->pause_appliers(1);
 $c->query(1, 'INSERT INTO t SELECT generate_series(1, 3), 0');
 my $born = $c->query(1, 'SELECT mtm.journal_position()');
 $c->query(2, "SELECT mtm.wait_for_node(1, $born, '60 s')") eq 't' or die 'the rows do not arrive';
+
+# The horizon also needs node 2's clock, which stops a second or two after its applier does.
+poll_until(60, sub { $c->query(2, "SELECT mtm.journal_position() >= $born") eq 't' }) or die 'the clock of node 2 stays behind';
 $c->pause_appliers(2);
 
 # It has begun its entry when it looks for the first row's version
