@@ -133,7 +133,6 @@ open_databases(const struct server *home, const char *array, const char **undo)
 	*undo = server_value(home, text_format("%sfalse'), '') FROM unnest(%s::text[]) name", each, closed));
 	if (open == NULL || *undo == NULL)
 		return MTM_EXIT_INTERNAL;
-	*undo = text_format("%s ALTER DATABASE %s RESET " CLOSED, *undo, database);
 
 	/* separately, because the home is replicated already and the others are not */
 	if (run_statements(home, text_format("ALTER DATABASE %s SET " CLOSED " = %s", database, closed)) != MTM_EXIT_OK)
@@ -147,7 +146,7 @@ inherit_databases(const struct creation *c)
 	const struct server home = {c->member[0].db, c->member[0].s.who};
 	const char *array = c->inherited ? server_literal(&home, c->inherited) : NULL;
 	const char *levels = array ? server_value(&home, text_format(OWN_LEVELS, array)) : NULL;
-	const char *close_again;
+	const char *close_again = NULL;
 	enum mtm_exit rc = MTM_EXIT_INTERNAL;
 
 	if (array == NULL)
@@ -159,9 +158,12 @@ inherit_databases(const struct creation *c)
 		rc = run_statements(&home, text_format(
 			"SET LOCAL client_min_messages = warning; SELECT mtm.set_new_databases((%1$s::text[])[1]);"
 			" SELECT mtm.add_database(datname, force => true) FROM pg_database WHERE datname = ANY ((%1$s::text[])[2:])"
-			" ORDER BY datname = 'template1'; %2$s; %4$s; ALTER DATABASE %3$s RESET " INHERITED,
+			" ORDER BY datname = 'template1'; %2$s; %4$s;"
+			" ALTER DATABASE %3$s RESET " CLOSED "; ALTER DATABASE %3$s RESET " INHERITED,
 			array, levels, server_name(&home, c->database), close_again));
-	if (rc != MTM_EXIT_OK)
-		hint("The cluster exists, but replicates only its home. Remove the cause, and run the command again.");
+	if (rc == MTM_EXIT_OK)
+		return rc;
+	(void) run_statements(&home, close_again);
+	hint("The cluster exists, but replicates only its home. Remove the cause, and run the command again.");
 	return rc;
 }

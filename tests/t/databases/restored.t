@@ -65,6 +65,8 @@ my @create = ('cluster', 'create', "main=$restored dbname=mydb", '--yes');
 psql_ok("$restored dbname=shop application_name=mtm", "BEGIN; PREPARE TRANSACTION 'obstacle'");
 psql_ok("$restored dbname=postgres application_name=mtm", 'ALTER DATABASE shop ALLOW_CONNECTIONS false');
 mtm_is('the command fails halfway', 2, qr/The cluster exists, but replicates only its home/, @create);
+is(psql_ok("$restored dbname=postgres", "SELECT datallowconn FROM pg_database WHERE datname = 'shop'"), 'f', 'and leaves the database closed');
+psql_ok("$restored dbname=postgres application_name=mtm", 'ALTER DATABASE shop ALLOW_CONNECTIONS true');
 psql_ok("$restored dbname=shop application_name=mtm", "ROLLBACK PREPARED 'obstacle'");
 mtm_ok('and is repeated', @create);
 is(psql_ok("$restored dbname=postgres", "SELECT datallowconn FROM pg_database WHERE datname = 'shop'"), 'f', 'the database is closed again');
