@@ -41,8 +41,8 @@ const struct command backup_commands[] = {
 		.description =
 		"Reads the archived WAL to find the node that had applied the most at that\n"
 		"time, and prints the pgBackRest command that restores it. No server needs to\n"
-		"be running. The exit code is 4 if the archive ends before that time, or if\n"
-		"that node may have been down then.",
+		"be running. The exit code is 4 if the archive ends before that time, if that\n"
+		"node may have been down then, or if a stanza without a backup went on later.",
 		.example = "mtm backup find \"2026-12-30 12:00:00+01\"",
 		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC, or \"latest\""}},
 		.options = {OPT_BACKUP_CLUSTER, OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},

@@ -131,6 +131,7 @@ $c->query(1, 'DELETE FROM orders');
 archive($c->uri(1));
 $c->skip_comparison('the cluster is replaced by a restored one');
 stop($_) for qw(node1 node2);
+my $between = POSIX::strftime('%F %T+00', gmtime(time + 1));
 mtm_is('unrelated clusters', 6, qr/several clusters.*--cluster 00000000/s, restore($time, 'new', @as_node));
 shell("rm -r space repo1/*/$kept[0] repo1/*/$kept[1]");
 mtm_is('a node that was down', 6, qr/node 1 may have been down.*--allow-incomplete/s, restore($down, 'new', @as_node));
@@ -171,7 +172,7 @@ shell("cp -a repo1 young; pgbackrest --repo1-path=$top/blank --stanza=$successor
 	mtm_is('its ancestor is not taken for the latest state', 6, qr/may have gone on in stanza $successor.*--allow-incomplete/s,
 		restore('latest', 'scratch', '--scratch', '--dry-run'));
 	mtm_is('nor by "find"', 4, qr/may have gone on in stanza $successor/, qw(backup find latest));
-	mtm_is('an earlier time is not in doubt', 0, qr/stanza $old/, restore($time, 'scratch', '--scratch', '--dry-run'));
+	mtm_is('a time before its first WAL file is not in doubt', 0, qr/stanza $old/, restore($between, 'scratch', '--scratch', '--dry-run'));
 }
 
 full_backup('new');

@@ -12,7 +12,7 @@ use MtmServer qw(as_server_user free_ports pg_program run_as_server short_tempdi
 plan skip_all => 'pgbackrest is not installed' if system('pgbackrest version > /dev/null 2>&1') != 0;
 
 my $top = short_tempdir();
-my %port = map { $_ => free_ports(1) } qw(old far added async_old async_far);
+my %port = map { $_ => free_ports(1) } qw(old far plain added async_old async_far);
 
 chown((getpwnam 'postgres')[ 2, 3 ], $top) if $> == 0;
 @ENV{qw(PGPASSWORD PGBACKREST_CONFIG)} = ('secret', "$top/backrest.conf");
@@ -42,6 +42,10 @@ mtm_ok('a cluster', qw(cluster create --standard --role links --yes), 'a=' . uri
 mtm_ok('a standby', qw(standby create --tls --slot --from), uri('old'), '--dir', "$top/far", '--port', $port{far}, '--listen', '127.0.0.1,127.0.0.2');
 psql_ok(uri('old'), 'CREATE DATABASE billing');
 psql_ok(uri('old', 'billing'), 'CREATE TABLE t (id serial PRIMARY KEY)', 'INSERT INTO t DEFAULT VALUES');
+psql_ok(uri('old'), 'CREATE DATABASE closed');
+psql_ok(uri('old', 'closed'), 'CREATE TABLE t (id serial PRIMARY KEY)', 'INSERT INTO t SELECT FROM generate_series(1, 50)');
+psql_ok(uri('old'), 'ALTER DATABASE closed ALLOW_CONNECTIONS false');
+mtm_ok('a second standby', qw(standby create --tls --from), uri('old'), '--dir', "$top/plain", '--port', $port{plain});
 psql_ok(uri('old'), "SELECT mtm.set_hba('host all intruder all reject')");
 mtm_ok('a setting', qw(config set shared_buffers=37MB -d), uri('old'));
 ok(wait_for(60, sub { (psql(uri('far'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'reaches the standby');
@@ -49,6 +53,9 @@ my $password = "SELECT md5(rolpassword) FROM pg_authid WHERE rolname = 'links'";
 my $before = psql_ok(uri('old'), $password);
 my $former = cluster_id('old');
 control('old', qw(stop -m immediate));
+
+mtm_is('a plain promotion', 0, qr/database "closed" allows no connections/, qw(standby promote --dir), "$top/plain");
+control('plain', qw(stop -m immediate));
 
 mtm_is('a wrong host', 3, qr/could not log in.*Nothing was changed/s, promote('far', '127.0.0.9'));
 mtm_is('a name that the certificate lacks', 3, qr/does not match host name.*Nothing was changed/s, promote('far', '127.0.0.2'));
@@ -64,6 +71,10 @@ mtm_is('its status', 0, qr/This is a standard cluster/, qw(status --wait -d), ur
 mtm_ok('a second node', qw(node add --host 127.0.0.1 --from), uri('far'), '--dir', "$top/added", '--port', $port{added});
 psql_ok(uri('added', 'billing'), 'INSERT INTO t DEFAULT VALUES');
 is(psql_ok(uri('far', 'billing'), 'SELECT count(*) FROM t'), 2, 'replicates the further database');
+is(psql_ok(uri('added'), "SELECT datallowconn FROM pg_database WHERE datname = 'closed'"), 'f', 'a database that allowed no connections still allows none');
+psql_ok(uri('far'), 'ALTER DATABASE closed ALLOW_CONNECTIONS true');
+psql_ok(uri($_, 'closed'), 'INSERT INTO t SELECT FROM generate_series(1, 50)') for qw(far added);
+is(psql_ok(uri('far', 'closed'), 'SELECT count(*) FROM t'), 150, 'and is replicated, with right sequences');
 
 control($_, qw(stop -m immediate)) for qw(far added);
 
