@@ -226,7 +226,7 @@ for my $i (1 .. $n)
 for my $node ($c->nodes)
 {
 	my $log = $c->log($node);
-	push @wrong, "node $node: $1" while $log =~ /(PANIC:.*|server process .* was terminated by signal.*|.*stuck spinlock.*)/g;
+	push @wrong, "node $node: $1" while $log =~ /(PANIC:.*|server process .* was terminated by signal.*|stuck spinlock.*)/g;
 }
 is(join("\n", @wrong), '', "$n transactions; calls that failed: " . join(', ', map { "$_ $runs{$_}" } sort keys %runs));
 ok($c->wait_online(30), 'all nodes are online');
