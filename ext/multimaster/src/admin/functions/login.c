@@ -10,9 +10,9 @@
  * A1. A copy that mtm makes for a new or rebuilt node first runs as a hot standby, at the
  *	   node's address.  It admits only those whom a node in recovery admits.
  * A2. No client's session lasts from a standby into the node that it becomes.
- * A3. A node that is not online, or has no leader, may have missed a new role or password, so a failed
- *	   authentication gets the code 57P03.  The message remains that of PostgreSQL, which tells an
- *	   administrator about a wrong password, but tells nobody whether the role exists.
+ * A3. A node that is not online, has only just returned, or has no leader, may have missed a new role or
+ *	   password, so a failed authentication gets the code 57P03.  The message remains that of PostgreSQL,
+ *	   which tells an administrator about a wrong password, but tells nobody whether the role exists.
  * A4. PostgreSQL checks the database and the role's rights after it has confirmed the
  *	   authentication, when libpq no longer changes hosts.  Such a node checks them earlier.
  *
@@ -40,6 +40,8 @@
 
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "consensus/commit_order/turn.h"
+#include "consensus/worker/node_state.h"
 #include "admin.h"
 
 /* Written by cli/standby/standby_configure.c */
@@ -104,11 +106,15 @@ rules_use_membership(void)
 	return false;
 }
 
-/* The others may go on without a node before it leaves the state "online".  An asynchronous cluster has no terms. */
+/*
+ * The others may go on without a node before it leaves the state "online", and shortly after it returns.  An asynchronous
+ * cluster has no terms.
+ */
 static bool
 may_miss_changes(void)
 {
-	return !mtm_serves() || mtm_shared->cut_off || (mtm_shared->term != 0 && mtm_shared->leader == 0);
+	return !mtm_serves() || mtm_shared->cut_off || (mtm_shared->term != 0 && mtm_shared->leader == 0) ||
+		mtm_turn_applied() < mtm_return_index();
 }
 
 /* Might another node accept a login that fails here, and would that be of use to the client? */
@@ -133,7 +139,7 @@ mtm_login_log_message(ErrorData *edata)
 	if ((MyProcPort->hba->auth_method == uaReject || MyProcPort->hba->auth_method == uaImplicitReject) && !rules_use_membership())
 		return;
 	edata->sqlerrcode = ERRCODE_CANNOT_CONNECT_NOW;
-	edata->hint = pstrdup(_("This node is not online, and may have missed changes of roles and passwords.  Use another node."));
+	edata->hint = pstrdup(_("This node is not up to date, and may have missed changes of roles and passwords.  Use another node."));
 }
 
 static bool

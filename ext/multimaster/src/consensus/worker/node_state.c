@@ -26,6 +26,8 @@
  * S8. A quarantined node does not serve (node/divergence.c).  Afterwards S1 holds again.
  * S9. Nor does one whose indexes may have been built with other collations (admin/setup_check/match.h, M1).
  * S10. Before it becomes online, it takes the table locks of other nodes' sessions (locks/tables/rejoin.c).
+ * S11. DDL waits for it only once the other nodes have heard that it is online.  It may therefore lack
+ *	   acknowledged DDL until it has applied what was committed by then.
  *
  *-------------------------------------------------------------------------
  */
@@ -64,7 +66,15 @@ typedef enum LagState
 } LagState;
 
 static int	max_online_lag;		/* ms */
-static pg_atomic_uint32 *lag_state = NULL;	/* in shared memory; a referee has none */
+
+/* In shared memory; a referee has none */
+typedef struct NodeStateShared
+{
+	pg_atomic_uint32 lag_state;
+	pg_atomic_uint64 return_index;	/* S11 */
+} NodeStateShared;
+
+static NodeStateShared *shared = NULL;
 
 static bool online = false;
 static uint64 quorum_seen_ms = 0;	/* leader known and majority in reach; 0: never yet */
@@ -135,7 +145,7 @@ still_online(struct order *order, uint64 applied, uint64 now_ms)
 bool
 mtm_is_left_behind(void)
 {
-	return lag_state != NULL && pg_atomic_read_u32(lag_state) != LAG_NONE && !mtm_serves();
+	return shared != NULL && pg_atomic_read_u32(&shared->lag_state) != LAG_NONE && !mtm_serves();
 }
 
 void
@@ -143,7 +153,7 @@ mtm_excuse_lag(void)
 {
 	uint32		expected = LAG_LEFT_BEHIND;
 
-	(void) pg_atomic_compare_exchange_u32(lag_state, &expected, LAG_EXCUSED);
+	(void) pg_atomic_compare_exchange_u32(&shared->lag_state, &expected, LAG_EXCUSED);
 	for (int ms = 0; ms < EXCUSE_WAIT_MS && mtm_is_left_behind(); ms += EXCUSE_POLL_MS)
 		mtm_wait(EXCUSE_POLL_MS, MTM_WAIT_MAINTENANCE);
 }
@@ -151,8 +161,8 @@ mtm_excuse_lag(void)
 static void
 set_lag_state(LagState state)
 {
-	if (lag_state != NULL)
-		pg_atomic_write_u32(lag_state, state);
+	if (shared != NULL)
+		pg_atomic_write_u32(&shared->lag_state, state);
 }
 
 /*
@@ -214,9 +224,9 @@ lags(uint64 applied, uint64 now_ms)
 
 	if (!online)
 	{
-		if (pg_atomic_read_u32(lag_state) == LAG_EXCUSED)
+		if (pg_atomic_read_u32(&shared->lag_state) == LAG_EXCUSED)
 			probation = 0;
-		if (pg_atomic_read_u32(lag_state) == LAG_NONE)
+		if (pg_atomic_read_u32(&shared->lag_state) == LAG_NONE)
 			return lag_ms > limit_ms / 2;
 		if (lag_ms > limit_ms / 2)
 			behind_ms = now_ms;
@@ -241,8 +251,9 @@ lags(uint64 applied, uint64 now_ms)
 static void
 init_memory(void *memory)
 {
-	lag_state = memory;
-	pg_atomic_init_u32(lag_state, LAG_NONE);
+	shared = memory;
+	pg_atomic_init_u32(&shared->lag_state, LAG_NONE);
+	pg_atomic_init_u64(&shared->return_index, 0);
 }
 
 void
@@ -253,10 +264,28 @@ mtm_node_state_init(void)
 							"If multimaster.max_apply_lag is higher, that is the limit.  -1 in either setting disables it.",
 							&max_online_lag,
 							5000, -1, INT_MAX, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
-	mtm_shared_area_add("multimaster lag state", sizeof(*lag_state), 0, init_memory);
+	mtm_shared_area_add("multimaster node state", sizeof(*shared), 0, init_memory);
 }
 
 /* ---- the state ---- */
+
+/* S11 */
+static void
+note_return_index(const struct raft *r, uint64 now_ms)
+{
+	static uint64 known_ms = 0;
+
+	if (!online)
+		known_ms = now_ms + MTM_RETURN_NOTICED_MS;
+	if (shared != NULL && now_ms <= known_ms)
+		pg_atomic_write_u64(&shared->return_index, raft_commit(r));
+}
+
+uint64
+mtm_return_index(void)
+{
+	return pg_atomic_read_u64(&shared->return_index);
+}
 
 /* S5 */
 static bool
@@ -281,6 +310,7 @@ mtm_node_state(struct order *order, bool disabled, uint64 now_ms)
 	const bool	stuck = mtm_database_is_stuck(now_ms);
 
 	look_at_clock();
+	note_return_index(r, now_ms);
 	/* S8 */
 	disabled |= mtm_database_is_quarantined(order);
 	/* S3, S7 */

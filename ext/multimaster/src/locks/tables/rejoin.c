@@ -15,13 +15,12 @@
 #include "utils/memutils.h"
 
 #include "base/launcher/launcher.h"
+#include "consensus/worker/node_state.h"
 #include "table_lock_private.h"
 
 /* Certification still protects the holders, so the node does not stay offline for longer */
 #define PATIENCE_MS		5000
 #define START_AGAIN_MS	500
-/* Until the other node has heard that this one is back, and this one has heard of its last locks */
-#define RECENT_MS		(2 * (uint64) mtm_heartbeat_send_timeout + 500)
 
 /* A bit for each node */
 typedef struct Rejoin
@@ -102,7 +101,7 @@ mtm_rejoin_tick(uint64 now_ms)
 	{
 		watch_worker(&peers[node], mtm_shared->member[node].connected);
 		if (!mtm_serves() || !mtm_shared->member[node].connected)
-			peers[node].recent_until_ms = now_ms + RECENT_MS;
+			peers[node].recent_until_ms = now_ms + MTM_RETURN_NOTICED_MS;
 		recent |= (uint32) (now_ms < peers[node].recent_until_ms) << node;
 	}
 	pg_atomic_write_u32(&shared->recent, recent);

@@ -1,0 +1,33 @@
+# DDL waits only for nodes that are known to be online.  A node that has just returned may therefore lack a new database or role.
+
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+use MtmCluster;
+use Test::More;
+
+# Slow heartbeats extend the time until the others are sure to know of the return.
+my $c = MtmCluster->new(set => [ map { "multimaster.$_" } qw(heartbeat_send_timeout=5s heartbeat_recv_timeout=15s max_online_lag=-1) ]);
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
+$c->stop(3);
+$c->start(3);
+ok($c->wait_online(60), 'the node returns');
+
+sub login { my $uri = $c->uri(3) . " @_"; return scalar qx(psql -XAtq -d "$uri" -c '' 2>&1); }
+
+my $applier = $c->worker_pid(3, 'applier');
+my $observer = $c->relaxed_session(3);
+$c->pause_appliers(3);
+$c->query(1, 'INSERT INTO t VALUES (1)');
+ok(poll_until(10, sub { login('dbname=missing') =~ /this node accepts no sessions/ }), 'while it is behind, it does not claim that a database is missing');
+like(login('user=missing'), qr/this node accepts no sessions/, 'or a role');
+is(login(), '', 'other logins succeed');
+is($observer->query('SELECT status FROM mtm.status()'), 'online', 'it is online meanwhile');
+
+kill 'CONT', $applier;
+$c->sync;
+like(login('dbname=missing'), qr/database "missing" does not exist/, "when it has caught up, the error is PostgreSQL's");
+
+done_testing();
