@@ -71,6 +71,8 @@ extern char *mtm_text_with_numbers(Oid type, Datum value);
 /* Settings under which text travels.  Returns a GUC nest level, 0 if nothing
  * had to be changed. */
 extern int	mtm_text_settings_begin(void);
+/* The same for literals in a statement that will be parsed with this session's settings */
+extern int	mtm_literal_settings_begin(void);
 extern void mtm_text_settings_end(int nest_level);
 /* Text to value, without the checks of domains (accepted_input.c) */
 extern Datum mtm_accepted_input(Oid type, int32 typmod, char *text);

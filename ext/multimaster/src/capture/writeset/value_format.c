@@ -193,6 +193,17 @@ mtm_text_settings_begin(void)
 	return level;
 }
 
+/* Other values round floats, or print time zone abbreviations, which are ambiguous */
+int
+mtm_literal_settings_begin(void)
+{
+	int			level = NewGUCNestLevel();
+
+	set_for_text("datestyle", "ISO");
+	set_for_text("extra_float_digits", "3");
+	return level;
+}
+
 void
 mtm_text_settings_end(int nest_level)
 {

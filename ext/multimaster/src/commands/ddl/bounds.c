@@ -128,6 +128,7 @@ mtm_bounds_evaluated(const PlannedStmt *pstmt, const char *query_string)
 	Relation	rel;
 	StringInfoData text;
 	ParseState *pstate;
+	int			settings;
 
 	if (bound == NULL || bound->is_default || bound->location < start ||
 		!(calls_function((Node *) bound->listdatums, NULL) ||
@@ -148,6 +149,7 @@ mtm_bounds_evaluated(const PlannedStmt *pstmt, const char *query_string)
 	query = mtm_statement_text(pstmt, query_string);
 	initStringInfo(&text);
 	appendBinaryStringInfo(&text, query, bound->location - start);
+	settings = mtm_literal_settings_begin();
 	if (bound->strategy == PARTITION_STRATEGY_LIST)
 		append_values(&text, "IN", bound->listdatums);
 	else
@@ -155,6 +157,7 @@ mtm_bounds_evaluated(const PlannedStmt *pstmt, const char *query_string)
 		append_values(&text, "FROM", bound->lowerdatums);
 		append_values(&text, " TO", bound->upperdatums);
 	}
+	mtm_text_settings_end(settings);
 	appendStringInfoString(&text, skip_parentheses(query + (bound->location - start),
 												   bound->strategy == PARTITION_STRATEGY_LIST ? 1 : 2));
 	return text.data;

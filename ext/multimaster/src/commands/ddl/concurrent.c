@@ -398,6 +398,8 @@ mtm_concurrent_prepare(Node *stmt)
 	Relation	parent;
 	Relation	partition;
 	List	   *conditions;
+	char	   *check;
+	int			settings;
 
 	mtm_make_not_concurrent(stmt);
 	/* what is not as it should be fails in a moment, with the right message */
@@ -411,9 +413,10 @@ mtm_concurrent_prepare(Node *stmt)
 	table_close(parent, NoLock);
 	if (conditions == NIL)
 		return NULL;
-	return psprintf("ALTER TABLE %s ADD CHECK (%s)", qualified_name(relid),
-					deparse_expression((Node *) make_ands_explicit(conditions),
-									   deparse_context_for(get_rel_name(relid), relid), false, false));
+	settings = mtm_literal_settings_begin();
+	check = deparse_expression((Node *) make_ands_explicit(conditions), deparse_context_for(get_rel_name(relid), relid), false, false);
+	mtm_text_settings_end(settings);
+	return psprintf("ALTER TABLE %s ADD CHECK (%s)", qualified_name(relid), check);
 }
 
 /* A statement of its own: it travels as such */
