@@ -41,7 +41,7 @@
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "consensus/commit_order/turn.h"
-#include "consensus/worker/node_state.h"
+#include "consensus/worker/consensus.h"
 #include "admin.h"
 
 /* Written by cli/standby/standby_configure.c */

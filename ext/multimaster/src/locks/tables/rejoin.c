@@ -15,7 +15,7 @@
 #include "utils/memutils.h"
 
 #include "base/launcher/launcher.h"
-#include "consensus/worker/node_state.h"
+#include "consensus/worker/consensus.h"
 #include "table_lock_private.h"
 
 /* Certification still protects the holders, so the node does not stay offline for longer */
