@@ -9,7 +9,7 @@ use MtmCluster;
 use Test::More;
 
 # Slow heartbeats extend the time until the others are sure to know of the return.
-my $c = MtmCluster->new(set => [ map { "multimaster.$_" } qw(heartbeat_send_timeout=5s heartbeat_recv_timeout=15s max_online_lag=-1) ]);
+my $c = MtmCluster->new(in_home => 1, set => [ map { "multimaster.$_" } qw(heartbeat_send_timeout=5s heartbeat_recv_timeout=15s max_online_lag=-1) ]);
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
 $c->stop(3);
 $c->start(3);
@@ -29,5 +29,14 @@ is($observer->query('SELECT status FROM mtm.status()'), 'online', 'it is online 
 kill 'CONT', $applier;
 $c->sync;
 like(login('dbname=missing'), qr/database "missing" does not exist/, "when it has caught up, the error is PostgreSQL's");
+
+# What it knew of its former cluster must not make an asynchronous node seem behind.
+$c->stop($_) for 1, 2;
+ok(poll_until(60, sub { $observer->query('SELECT status FROM mtm.status()') ne 'online' }), 'it loses its majority');
+$observer->query('SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
+$c->query(3, $_) for 'DROP TABLE t', 'ALTER ROLE postgres SET multimaster.read_consistency = local';
+$c->query(3, "SELECT mtm.create_cluster('three', '@{[ $c->uri(3) ]}')");
+ok(poll_until(30, sub { $observer->query('SELECT status FROM mtm.status()') eq 'online' }), 'and becomes an asynchronous cluster without a restart');
+like(login('dbname=missing'), qr/database "missing" does not exist/, "whose error is PostgreSQL's");
 
 done_testing();

@@ -46,6 +46,10 @@ mtm_node_leave(const char *uuid)
 	mtm_shared->disabled = false;
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->reason[0] = '\0';
+	/* An asynchronous cluster, which this server may join next, never writes these */
+	mtm_shared->cut_off = false;
+	mtm_shared->term = 0;
+	mtm_shared->leader = 0;
 	memset(mtm_shared->member, 0, sizeof(mtm_shared->member));
 	LWLockRelease(mtm_shared->status_lock);
 	mtm_node_files_remove();

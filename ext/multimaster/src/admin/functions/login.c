@@ -113,8 +113,8 @@ rules_use_membership(void)
 static bool
 may_miss_changes(void)
 {
-	return !mtm_serves() || mtm_shared->cut_off || (mtm_shared->term != 0 && mtm_shared->leader == 0) ||
-		mtm_turn_applied() < mtm_return_index();
+	return !mtm_serves() || mtm_shared->cut_off ||
+		(mtm_shared->term != 0 && (mtm_shared->leader == 0 || mtm_turn_applied() < mtm_return_index()));
 }
 
 /* Might another node accept a login that fails here, and would that be of use to the client? */

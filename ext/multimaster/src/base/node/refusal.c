@@ -104,7 +104,7 @@ mtm_refuse(int elevel, MtmRefused what)
 	else
 	{
 		why = "it is not up to date yet";
-		hint = "Wait until mtm.status() says \"online\", or use another node.";
+		hint = state == ORDER_NODE_ONLINE ? "Try again, or use another node." : "Wait until mtm.status() says \"online\", or use another node.";
 	}
 
 	switch (what)
