@@ -23,6 +23,7 @@
 #include "executor/spi.h"
 #include "nodes/makefuncs.h"
 #include "pgstat.h"
+#include "storage/ipc.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -122,11 +123,11 @@ send_requests(void)
 						(char *) linitial(batch)));
 }
 
-/* A2, in a signal handler */
+/* A2, in a signal handler.  A FATAL error frees "locked" without stopping the timer. */
 static void
 cancel_if_in_the_way(void)
 {
-	if (*builder_wanted || mtm_locker_is_awaited(locked))
+	if (!proc_exit_inprogress && (*builder_wanted || mtm_locker_is_awaited(locked)))
 		QueryCancelPending = InterruptPending = true;
 }
 
