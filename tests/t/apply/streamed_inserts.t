@@ -15,6 +15,8 @@ my $c = MtmCluster->new(nodes => 3, override => [ 'advisory_locks=node', 'read_l
 	set => [ 'multimaster.max_apply_delay=10min', 'multimaster.large_transaction_wait=10min',
 	'multimaster.log_keep_size=16MB', 'multimaster.max_log_size=128MB',
 	'multimaster.max_online_lag=-1' ]);
+# The setup has read in the home, where leases stay on.  They are given up within 10 s, by further log entries.
+my $leases_end = time + 13;
 
 my $ROWS = 20_000;
 my $MIDDLE = $ROWS / 2;
@@ -114,6 +116,7 @@ sub was_written_once
 	was_written_once();
 }
 
+sleep 1 while time < $leases_end;
 for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_inserts = off', 'when it is switched off' ])
 {
 	new_table();

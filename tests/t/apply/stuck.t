@@ -153,7 +153,9 @@ is($old_session->query('SELECT count(*) FROM t'), 1, 'with the new rows');
 
 my $database = $c->data_directory($STUCK) . '/base/' . $c->query($STUCK, "SELECT oid FROM pg_database WHERE datname = 'mydb'");
 rename "$database/PG_VERSION", "$database/PG_VERSION.away" or die $!;
-$old_session->query("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'");
+# An apply worker that is still connected could take the applier's place.
+$old_session->query("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity
+	WHERE backend_type IN ('multimaster ${\ $c->applying_worker}', 'multimaster early applier')");
 $c->query(1, 'INSERT INTO own VALUES (4)');
 ok(poll_until(30, sub { $old_session->query('SELECT status FROM mtm.status()') eq 'stuck' }), 'a node whose applier cannot start is stuck, too')
 	or diag($old_session->query('SELECT status_text FROM mtm.status()'));
