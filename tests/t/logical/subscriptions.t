@@ -92,7 +92,9 @@ my $position = origin_sql(q{SELECT @progress(roname, true), coalesce(remote_lsn,
 		[ 0, q{SELECT @create('tool')} ], [ 1, $setup ], [ 1, move(3) ])
 	{
 		my ($who, $sql) = ($_->[0], origin_sql($_->[1]));
-		my ($got, $expected) = map { $_->[$who]->state($sql) } \@ours, \@theirs;
+		my $got = $ours[$who]->state($sql);
+		# From version 16 on, PostgreSQL advances an origin at a rollback, too.  A cluster never does.
+		my $expected = MtmCluster::postgres_version() >= 16 && $sql =~ /xact_setup.*ROLLBACK/ ? '' : $theirs[$who]->state($sql);
 		$c->sync if !$c->is_standard;
 		is("$got " . $ours[ 1 - $who ]->query($position), "$expected " . $publisher->query($position), "session $who: $sql");
 	}
