@@ -247,7 +247,7 @@ is_plain_query(const QueryDesc *query)
 {
 	return !mtm_doom_pending && mtm_read_consistency != MTM_READ_STRONG && mtm_shared != NULL &&
 		mtm_shared->node_used && !mtm_session_is_closed() && query->plannedstmt->resultRelations == NIL &&
-		!IsolationIsSerializable();
+		!IsolationIsSerializable() && !mtm_login_predates_node;
 }
 
 /* The executor expects the query's snapshot to be the active one, but a strong read has replaced it.  Returns whether to pop it. */

@@ -66,6 +66,8 @@ is(psql_ok($c->uri(2) . ' application_name=mtm', 'SELECT pg_is_in_recovery()'), 
 my $both = 'host=127.0.0.1,127.0.0.1 port=' . join(',', map { $c->uri($_) =~ /port=(\d+)/ } 2, 1);
 is(psql_ok($c->uri(2) . " $both", 'SELECT pg_is_in_recovery()'), 'f', 'applications go on to the next host');
 like((psql($c->uri(2) . ' user=watcher', 'TABLE t'))[1], qr/does not serve replicated tables/, 'monitoring gets in, but reads no old rows');
+like((psql($c->uri(2) . " user=watcher options='-c multimaster.read_consistency=local'", 'TABLE t'))[1],
+	qr/does not serve replicated tables/, 'nor with local reads');
 
 mtm_until_step('KILL', 1, 'SELECT mtm.add_node', '^$', @rebuild);
 is(psql_ok($c->uri(2) . ' application_name=mtm', 'SHOW maintenance_work_mem'), '17MB', 'it is restarted');

@@ -67,6 +67,8 @@ extern bool mtm_is_future_node(void);
 extern void mtm_login_authentication(const Port *port);
 /* Was this session admitted there only for functions and catalogs? */
 extern bool mtm_login_is_restricted;
+/* Did it begin on such a server or on a standby?  Then no statement may skip the checks of the gate. */
+extern bool mtm_login_predates_node;
 /* Before a statement: ends a session that has outlived the server's time as a standby */
 extern void mtm_login_check_session(void);
 /* At the end of a successful authentication: raises 57P03 if old catalogs would deny the login */

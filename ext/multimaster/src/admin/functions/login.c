@@ -50,7 +50,7 @@
 #define CREATING_SETTING	"mtm.creating"
 
 bool		mtm_login_is_restricted = false;
-static bool predates_node = false;
+bool		mtm_login_predates_node = false;
 
 bool
 mtm_is_future_node(void)
@@ -66,7 +66,7 @@ mtm_login_authentication(const Port *port)
 	if (mtm_shared == NULL || mtm_shared->is_node || am_walsender || mtm_is_member_login(port))
 		return;
 	mtm_login_is_restricted = mtm_is_future_node();
-	predates_node = mtm_login_is_restricted || RecoveryInProgress();
+	mtm_login_predates_node = mtm_login_is_restricted || RecoveryInProgress();
 	if (mtm_login_is_restricted && !mtm_gate_has_business(port))
 		mtm_refuse(FATAL, MTM_REFUSED_SESSION);
 }
@@ -75,8 +75,8 @@ mtm_login_authentication(const Port *port)
 void
 mtm_login_check_session(void)
 {
-	Assert(predates_node || !mtm_login_is_restricted);
-	if (likely(!predates_node))
+	Assert(mtm_login_predates_node || !mtm_login_is_restricted);
+	if (likely(!mtm_login_predates_node))
 		return;
 	if (mtm_shared->is_node)
 		ereport(FATAL,
@@ -84,7 +84,7 @@ mtm_login_check_session(void)
 				 errmsg("terminating connection because this server has become a node of a cluster"),
 				 errhint("Connect again.")));
 	/* After an ordinary promotion, this session may go on to create a cluster itself */
-	predates_node = mtm_login_is_restricted || RecoveryInProgress();
+	mtm_login_predates_node = mtm_login_is_restricted || RecoveryInProgress();
 }
 
 /* ---- old catalogs (A3, A4) ---- */
