@@ -41,6 +41,7 @@ package MtmCluster;
 use strict;
 use warnings;
 
+use Carp ();
 use Cwd qw(abs_path);
 use Exporter 'import';
 use File::Basename qw(basename dirname);
@@ -71,7 +72,13 @@ my $EXIT_TIMEOUT = 7;	# of mtm
 my %alive;
 
 # One that waits for ever would hold up all others
-$SIG{ALRM} = sub { timed_out('the test has taken too long') };
+$SIG{ALRM} = sub {
+	my $sql = "SELECT pid, backend_type, wait_event, pg_blocking_pids(pid), left(query, 80) FROM pg_stat_activity WHERE state <> 'idle'";
+	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on -c multimaster.read_consistency=local';
+	diag(Carp::longmess('the time limit was reached'));
+	diag("$_:\n", (run_program('timeout', 5, pg_program('psql'), '-XAtq', '-d', $_, '-c', $sql))[1]) for map { @{ $_->{uris} // [] } } values %alive;
+	timed_out('the test has taken too long');
+};
 alarm($ENV{MTM_TEST_LIMIT} // 600);
 
 # How long a load lasts, and the longer ones in proportion
