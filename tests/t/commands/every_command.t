@@ -125,7 +125,7 @@ sub without_copy
 		poll_until(60, sub { ($c->home->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
 	}
 	# also when it was dropped before: the next one is node 4 again
-	$c->try(1, "SELECT mtm.free_number($_)") for 4, split / /, $members;
+	$c->home->try(1, "SELECT mtm.free_number($_)") for 4, split / /, $members;
 	system('rm', '-rf', $new, "$new.mtm", "$new.rebuild");
 	return;
 }
