@@ -815,14 +815,21 @@ finish_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK)
 		rebuilds_end(p.conn, r->host, atoi(r->port ? r->port : p.port));
 	PQfinish(p.conn);
-	/* first: with it, the next command would put back what is left of the settings */
-	if (rc == MTM_EXIT_OK && unlink(conf_path(r)) != 0)
-		rc = fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
-	if (rc == MTM_EXIT_OK && !keep_forget(r))
-		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		progress("node %d is online again", r->number);
 	return rc;
+}
+
+/* The last step: from here on, the command cannot be resumed */
+static int
+forget_as_owner(void *arg)
+{
+	const struct rebuild *r = arg;
+
+	/* first: with it, the next command would put back what is left of the settings */
+	if (unlink(conf_path(r)) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
+	return keep_forget(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
 static enum mtm_exit
@@ -893,6 +900,8 @@ run_node_rebuild(const struct invocation *inv)
 		rc = settle(&r);
 	if (rc == MTM_EXIT_OK && !keep_finish(&r))
 		rc = MTM_EXIT_CONFIG;
+	if (rc == MTM_EXIT_OK)
+		rc = (enum mtm_exit) process_as_user(r.s.owner, forget_as_owner, &r);
 	/* only when it is empty */
 	(void) rmdir(r.kept);
 	if (rc != MTM_EXIT_OK && access(conf_path(&r), F_OK) == 0)

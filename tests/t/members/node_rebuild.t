@@ -46,6 +46,8 @@ $c->sync;
 
 # --- a difference ---
 
+mtm_ok('a comparison', 'cluster', 'verify', '-d', $c->uri(2));
+ok(poll_until(30, sub { -e "$dir2/pg_multimaster/comparisons" }), 'is recorded in a file of the node');
 $c->stop(2);
 run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $dir2, '-o', "-c shared_preload_libraries=''", '-l', "$c->{dir}/alone", 'start');
 psql_ok($c->uri(2), 'DROP TABLE t');
@@ -79,6 +81,7 @@ members_are('1 node online, 2 node online, 3 node online', 'under its number');
 is($c->query(1, "SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'rebuilding'"), 0, 'no rebuild remains recorded');
 is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
 ok(!-e "$dir2.rebuild", 'nothing is left to do');
+ok(!-e "$dir2.before-mtm", "and no file of the node was taken for a user's");
 $c->query(2, 'INSERT INTO t (node) VALUES (2)');
 $c->is_identical('all nodes');
 
