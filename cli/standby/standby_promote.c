@@ -368,7 +368,8 @@ promote(struct promotion *m, PGconn **session, const char *password)
 		archive_before_promotion(&m->s, conn, m->primary_answers || path_exists(copied_path(&m->s))) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
-	if (why == NULL)
+	/* that fails if the promotion of an earlier attempt has just finished */
+	if (why == NULL || await(conn, "SELECT NOT pg_is_in_recovery()", 0) == NULL)
 		why = await(conn, "SELECT NOT pg_is_in_recovery()", m->timeout_s);
 	if (why != NULL)
 	{
