@@ -85,6 +85,16 @@ ok(!-e "$dir2.before-mtm", "and no file of the node was taken for a user's");
 $c->query(2, 'INSERT INTO t (node) VALUES (2)');
 $c->is_identical('all nodes');
 
+# --- killed before it hands over what was in the way ---
+
+$c->stop(2);
+poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' }) or timed_out('node 2 is still online');
+run_as_server('touch', "$dir2/pg_multimaster/notes.txt");
+mtm_until_step('KILL', 1, 'before-mtm', '^$', @rebuild);
+ok(-e "$dir2.rebuild/saved/pg_multimaster/notes.txt", "a user's file was set aside");
+like(mtm_ok('the rebuild is resumed', @rebuild), qr/before-mtm holds/, 'and says where it is now');
+ok(-e "$dir2.before-mtm/pg_multimaster/notes.txt" && !-e "$dir2.rebuild", 'where it is');
+
 # --- its node file is damaged ---
 
 $c->stop(3);
