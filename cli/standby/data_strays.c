@@ -18,7 +18,7 @@
 
 #include "../base/files.h"
 
-/* What PostgreSQL and the extension create in DATA_STATE_DIRECTORIES */
+/* What PostgreSQL and the extension create in DATA_STATE_DIRECTORIES; checked by tests/lint/state_files.t */
 static const char known_pattern[] =
 	"^(pg_(commit_ts|notify|serial|subtrans|xact)/([0-9A-F]{4,6}|[0-9A-F]{15})"
 	"|pg_multixact/(members|offsets)(/([0-9A-F]{4,6}|[0-9A-F]{15}))?"
@@ -31,6 +31,7 @@ static const char known_pattern[] =
 	"|pg_replslot/[a-z0-9_]+([.]tmp)?(/((state|multimaster)([.]tmp)?|xid-[^/]*[.]spill))?"
 	"|pg_multimaster/((addresses|clock|comparisons|copied_from|divergence|epoch|failures|former|node|renewal|runs|service|settings|verifier)([.]new)?"
 	"|log([.]next)?(/([0-9a-f]{16}[.](seg|spare)|(mark|vote|prepare)([.]new)?))?)"
+	"|pg_multimaster/new_database[.][0-9]+([.]new)?"
 	"|pg_multimaster/backup([.](lock|log|mtm-new|conf(/.*)?))?"
 	"|base/pgsql_tmp/pgsql_tmp.*"
 	"|pg_wal/(archive_status/[^/]*[.](ready|done)|summaries/([0-9A-F]{40}|temp)[.]summary))$";
