@@ -76,6 +76,10 @@ AWAY = ddl/returning_node.t ddl/index_concurrently.t ddl/recreated_indexes.t ddl
 away:
 	MTM_TEST_AWAY=$(or $(MTM_TEST_AWAY),down) $(MAKE) check TESTS="$(AWAY)"
 
+AWAY_COMMANDS = long/access_rules.t long/cluster_restart.t long/standby_move.t long/standby_registered.t
+away-commands:
+	MTM_TEST_AWAY=down $(MAKE) at-length TESTS="$(AWAY_COMMANDS)"
+
 long: WITH_LOADS = 1
 long: tools
 	MTM_TEST_LIMIT=0 $(MAKE) check SECONDS_OF_LOAD=60 TESTS="$(TESTS) long/advisory_failures.t long/serializable_load.t long/slow_recovery.t long/slow_triggers.t long/hanging_trigger.t long/random_clients.t long/random_merges.t long/pgbackrest.t long/rebuild_tablespaces.t long/restored_disks.t long/background_check.t long/late_verdict.t long/repair_interrupted.t long/concurrent_ddl.t long/table_locks.t long/tpcb.t long/slot_backlog.t long/slot_setting.t long/sole_writer.t long/find_or_create.t"
@@ -180,6 +184,7 @@ release-steps:
 	@echo '-C ../.. check-relaxed # regress isolation faults' $$($(MAKE) -s folders)
 	@echo 'timed #' $(addprefix t/,$(TIMED))
 	@printf 'away MTM_TEST_AWAY=%s # $(addprefix t/,$(AWAY))\n' down paused
+	@echo 'away-commands #' $(addprefix t/,$(AWAY_COMMANDS))
 	@echo 'random-runs #' $(addprefix t/,$(UNDER_LOAD))
 	@$(foreach file,$(filter-out $(WITH_TARGET),$(sort $(wildcard long/*.t))),echo 'at-length TESTS=$(file) # t/$(file)';)
 	@$(foreach file,$(sort $(wildcard major/*.t)),echo 'major MAJOR_TESTS=$(file) # t/$(file)';)
@@ -195,4 +200,4 @@ folders:
 clean:
 	rm -rf log
 
-.PHONY: tools check loads away long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel injection-points major overload queue comparisons lease-mutations pictures dashboard at-length timed random-runs folders release-steps clean
+.PHONY: tools check loads away away-commands long interrupted statements merges large limits backups administration unattended jobs logical-failures migrations parallel injection-points major overload queue comparisons lease-mutations pictures dashboard at-length timed random-runs folders release-steps clean

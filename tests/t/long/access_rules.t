@@ -78,6 +78,7 @@ for my $node ($c->nodes)
 {
 	ok(poll_until(60, sub { file($node) =~ /admins/ && !gets_in($node) }), "node $node enforces them");
 }
+$c->end_absence;
 is_deeply([ hba('show') ], [ 0, $rules ], 'they are shown byte by byte');
 like(file(2), qr/\A\Q$own\E# BEGIN mtm config/, 'the lines of mtm stay first');
 ok(file(2) !~ /(?<!\r)\n/ && -l path(2) && ((stat path(2))[2] & 0777) == 0640, 'line ends, link and mode are kept');

@@ -37,6 +37,7 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 	$c->set_leader(1) if "@$kind" !~ /eventual/;
 	$c->mtm(qw(config set max_connections=123));
 	my @pids = postmasters();
+	my $done = $ENV{MTM_TEST_AWAY} && "@$kind" !~ /referee|eventual/ ? 4 : 0;	# 4: a node was left out
 	my @fronts = ('any', "@$kind" =~ /eventual/ ? () : 'writer');
 	my $loop = 'while [ -d "$0" ] && [ ! -e "$0/stop" ]; do sleep 0.02; echo "INSERT INTO t DEFAULT VALUES;"';
 	my @clients = map {
@@ -45,7 +46,7 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 		$out
 	} @fronts;
 	poll_until(60, sub { $c->query(1, 'SELECT count(*) FROM t') > 5 });
-	is(restart(0, qr/Restarted/, '--pending'), join(' ', (grep { $_ > 1 } $c->nodes), 1), "@$kind: all nodes, and the writer last");
+	is(restart($done, qr/Restarted/, '--pending'), join(' ', (grep { $_ > 1 } $c->nodes), 1), "@$kind: all nodes, and the writer last");
 	mkdir "$dir/stop";
 	my @answers = map { readline $_ } @clients;
 	rmdir "$dir/stop";
@@ -53,16 +54,19 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 	$c->sync;
 	is($c->query($_, "SELECT count(*), current_setting('max_connections') FROM t"), @answers . '|123', "node $_ has the rows and the setting") for $c->nodes;
 	is_deeply([ postmasters() ], \@pids, 'the process IDs are the same');
-	is(restart(0, qr/No online node needs/, '--pending'), '', 'nothing is pending');
+	is(restart($done, qr/No online node needs/, '--pending'), '', 'nothing is pending');
 	for ([ 'set', 'max_locks_per_transaction=70', 70 ], [ 'reset', 'max_locks_per_transaction', 64 ])
 	{
 		my ($verb, $argument, $value) = @$_;
 		is(($c->mtm('config', $verb, $argument))[0], 0, "$verb a setting that no file has");
-		restart(0, qr/Restarted/, '--pending');
+		restart($done, qr/Restarted/, '--pending');
 		$c->everywhere_is('SHOW max_locks_per_transaction', $value, 'it takes effect');
 	}
 	$c->destroy;
 }
+
+# The rest depends on the number of nodes.
+delete $ENV{MTM_TEST_AWAY};
 
 $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
 $c->set_leader(3);

@@ -48,7 +48,7 @@ for my $async (0, 1)
 	$c->query(2, $async ? 'INSERT INTO t VALUES (0)' : "BEGIN; INSERT INTO t VALUES (0); PREPARE TRANSACTION 'open'");
 	mtm_ok('a delayed standby counts as following', qw(standby verify --dir), $dir);
 	$c->compare_nodes;
-	$c->stop($_) for 1, 2;
+	$c->stop;
 	if (!$async)
 	{
 		mtm_is('a prepared transaction needs a decision', 2, qr/last transaction that the standby received.*PGAPPNAME=mtm/s,

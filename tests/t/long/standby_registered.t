@@ -78,7 +78,7 @@ problems_are(2, '');
 
 # --- the source is replaced, by a copy of a former standby of its own
 
-$c->home->query(3, "SELECT mtm.add_node('host=127.0.0.1 port=$port{paused}')");
+my $newest = $c->home->query(3, "SELECT mtm.add_node('host=127.0.0.1 port=$port{paused}')");
 $c->query(3, "SELECT pg_drop_replication_slot('paused')");
 $c->stop(3);
 mtm_is('no promotion beside the other nodes', 6, qr/node 1 is still running/, qw(standby promote --dir), dir('far'));
@@ -103,11 +103,11 @@ set_connections(260);
 ok(answers('far', 'SELECT pg_get_wal_replay_pause_state()', 'paused'), 'an unregistered standby freezes');
 mtm_is('verify names the setting', 4, qr/primary has max_connections = 260/, qw(standby verify --dir), dir('far'));
 $c->compare_nodes;
-$c->stop($_) for 1 .. 3;
+$c->stop;
 run_as_server('sed', '-i', '1i host all all all reject', dir('paused') . '/pg_hba.conf');
 control('paused', 'reload');
 ok(poll_until(60, sub { (psql(uri('paused'), 'SELECT 1'))[0] != 0 }), 'the newest node refuses logins');
-mtm_is('and counts as alive', 6, qr/node 4 is still running/, qw(standby promote --dir), dir('far'));
+mtm_is('and counts as alive', 6, qr/node $newest is still running/, qw(standby promote --dir), dir('far'));
 control('paused', 'stop');
 mtm_ok('promotion', qw(standby promote --dir), dir('far'));
 is(psql_ok(uri('far'), "SELECT count(*), nextval('t_id_seq') > max(id), current_setting('work_mem') FROM t"), '503|t|37MB',
