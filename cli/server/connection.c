@@ -23,6 +23,8 @@
 #include "../base/process.h"
 #include "../base/text.h"
 
+#define RETRY_PAUSE_MS	20
+
 /* false: the deadline passed, or we were interrupted */
 static bool
 wait_socket(const PGconn *conn, short events, int64_t deadline)
@@ -412,6 +414,26 @@ connection_command(PGconn *conn, const char *sql, int timeout_ms)
 	if (!PQsendQuery(conn, sql))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	return last_result(conn, timeout_ms);
+}
+
+PGresult *
+connection_retry(PGconn *conn, const char *sql, bool several_statements, int timeout_ms)
+{
+	const bool	is_own_transaction = PQtransactionStatus(conn) == PQTRANS_IDLE;
+	const int64_t deadline = clock_ms() + timeout_ms;
+
+	for (;;)
+	{
+		/* Each attempt gets the whole timeout, because one that is cut short has an unknown outcome. */
+		PGresult   *result = several_statements ? connection_command(conn, sql, timeout_ms) : connection_query(conn, sql, 0, NULL, timeout_ms);
+		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+
+		if (sqlstate == NULL || strcmp(sqlstate, "40001") != 0 || !is_own_transaction || PQtransactionStatus(conn) != PQTRANS_IDLE ||
+			clock_ms() > deadline || process_interrupted)
+			return result;
+		PQclear(result);
+		sleep_ms(RETRY_PAUSE_MS);
+	}
 }
 
 const char *

@@ -44,6 +44,12 @@ extern PGresult *connection_result(PGconn *conn, int timeout_ms);
 /* The same in the simple protocol: for what speaks no other, such as PgBouncer's console */
 extern PGresult *connection_command(PGconn *conn, const char *sql, int timeout_ms);
 
+/*
+ * For a change that the cluster may abort because of a concurrent transaction: retries it after a serialization failure until
+ * the timeout, unless the caller has begun a transaction.  several_statements: use connection_command(), not connection_query().
+ */
+extern PGresult *connection_retry(PGconn *conn, const char *sql, bool several_statements, int timeout_ms);
+
 /* A value of the first row; NULL: there is none, it is null, or an error, which is not printed */
 extern const char *connection_value(PGconn *conn, const char *sql, int column, int timeout_ms);
 

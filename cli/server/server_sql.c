@@ -17,7 +17,7 @@
 enum mtm_exit
 server_execute(const struct server *s, const char *sql)
 {
-	PGresult   *result = connection_query(s->conn, sql, 0, NULL, ANSWER_MS);
+	PGresult   *result = connection_retry(s->conn, sql, false, ANSWER_MS);
 	ExecStatusType status = PQresultStatus(result);
 	enum mtm_exit rc = MTM_EXIT_OK;
 

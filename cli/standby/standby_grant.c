@@ -83,12 +83,11 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 	/* in one transaction: an interrupted command must know the role again by its comment */
 	if (rc == MTM_EXIT_OK)
 	{
-		PGresult   *result = connection_command(p->conn, text_format(
-																	 "%s ROLE %s WITH LOGIN REPLICATION NOSUPERUSER CONNECTION LIMIT 4 PASSWORD %s;"
-																	 " COMMENT ON ROLE %s IS '%s'",
-																	 comment ? "ALTER" : "CREATE", sql_name(p, s->name),
-																	 sql_literal(p, verifier), sql_name(p, s->name), STANDBY_ROLE_COMMENT),
-												ROLE_MS);
+		const char *sql = text_format("%s ROLE %s WITH LOGIN REPLICATION NOSUPERUSER CONNECTION LIMIT 4 PASSWORD %s;"
+									  " COMMENT ON ROLE %s IS '%s'",
+									  comment ? "ALTER" : "CREATE", sql_name(p, s->name),
+									  sql_literal(p, verifier), sql_name(p, s->name), STANDBY_ROLE_COMMENT);
+		PGresult   *result = connection_retry(p->conn, sql, true, ROLE_MS);
 
 		g->role = comment == NULL;
 		if (PQresultStatus(result) != PGRES_COMMAND_OK)

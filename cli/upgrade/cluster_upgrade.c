@@ -14,7 +14,6 @@
 #include "upgrade.h"
 
 #define CHANGE_TIMEOUT_MS	90000
-#define MAX_ATTEMPTS		10
 
 enum mtm_exit
 upgrade_require_extension(PGconn *conn)
@@ -30,9 +29,8 @@ static enum mtm_exit
 change(const struct invocation *inv, const char *call, const char *done, const char *unchanged)
 {
 	struct cluster_view view;
-	PGresult   *result = NULL;
+	PGresult   *result;
 	const char *sqlstate;
-	int			attempts = 0;
 	enum mtm_exit rc = cluster_open(inv, &view);
 
 	if (rc == MTM_EXIT_OK)
@@ -42,13 +40,9 @@ change(const struct invocation *inv, const char *call, const char *done, const c
 		cluster_close(&view);
 		return rc;
 	}
-	do
-	{
-		PQclear(result);
-		result = connection_query(view.conn, text_format("SELECT mtm.%s", call), 0, NULL,
-								  option_given(inv, OPT_TIMEOUT) ? view.timeout_ms : CHANGE_TIMEOUT_MS);
-		sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-	} while (sqlstate != NULL && strcmp(sqlstate, "40001") == 0 && ++attempts < MAX_ATTEMPTS);
+	result = connection_retry(view.conn, text_format("SELECT mtm.%s", call), false,
+							  option_given(inv, OPT_TIMEOUT) ? view.timeout_ms : CHANGE_TIMEOUT_MS);
+	sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		progress("%s", PQgetvalue(result, 0, 0)[0] == 't' ? done : unchanged);

@@ -80,6 +80,9 @@ extern void mtm_db_keys_add(void);
 extern void mtm_db_keys_lock(void);
 extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
 
+/* Is it one of the keys that order changes of roles with the DDL and prepared transactions of all databases? */
+extern bool mtm_db_is_roles_key(uint64 key);
+
 /* When the home's applier starts: has the cleaner remove what a crash or shutdown has left (cleaner.c) */
 extern void mtm_db_resume_cleaning(void);
 

@@ -238,6 +238,12 @@ mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewh
 	}
 }
 
+bool
+mtm_db_is_roles_key(uint64 key)
+{
+	return key == ROLES_KEY || key == ROLE_NAMES_KEY;
+}
+
 void
 mtm_db_keys_transaction(XactEvent event)
 {

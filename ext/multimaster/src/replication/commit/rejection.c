@@ -11,6 +11,7 @@
 
 #include "base/node/node.h"
 #include "capture/writeset/capture.h"
+#include "commands/database/database.h"
 #include "locks/manager/lock.h"
 #include "locks/serializable/serial.h"
 #include "commit_private.h"
@@ -94,7 +95,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to concurrent update on another node"),
-			 slot->reject_hash == MTM_KEY_DDL && mtm_key_set_has_ddl() ?
+			 (slot->reject_hash == MTM_KEY_DDL || mtm_db_is_roles_key(slot->reject_hash)) && mtm_key_set_has_ddl() ?
 			 errdetail("This transaction's DDL conflicts with the DDL or the prepared transaction in log entry %llu.",
 					   (unsigned long long) slot->reject_index) :
 			 errdetail("A row conflicts with log entry %llu.",
