@@ -1,4 +1,5 @@
-# The commands for standbys change roles.  Transactions that another node prepares meanwhile abort such DDL, so mtm retries it.
+# The commands for standbys change roles.  Transactions that another node prepares meanwhile abort such DDL if they take no
+# locks from the leader, so mtm retries it.
 use strict;
 use warnings;
 
@@ -17,8 +18,10 @@ my ($dir, $port) = ("$c->{dir}.far", free_ports(1));
 $c->query(1, 'CREATE TABLE t (n int); CREATE ROLE clerk');
 $c->sync;
 
-my $loop = q{while [ -d "$0" ] && [ ! -e "$0/stop" ]; do
-	"$1" -XAt "$2" -c "BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'xa'" -c "COMMIT PREPARED 'xa'"; done > "$0/answers" 2>&1};
+open(my $script, '>', "$work/script") or die $!;
+print $script "SET multimaster.lock_waits = contended;\n", "BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'xa'; COMMIT PREPARED 'xa';\n" x 50;
+close $script;
+my $loop = q{while [ -d "$0" ] && [ ! -e "$0/stop" ]; do "$1" -XAt "$2" -f "$0/script"; done > "$0/answers" 2>&1};
 open(my $application, '-|', 'sh', '-c', $loop, $work, pg_program('psql'), $c->uri(2)) or die $!;
 
 my $error;

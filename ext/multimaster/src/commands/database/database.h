@@ -80,6 +80,8 @@ extern void mtm_db_keys_add(void);
 extern void mtm_db_keys_lock(void);
 extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
 
+#define MTM_ROLES_KEY	UINT64CONST(0x6d746d20726f6c65)
+
 /* Is it one of the keys that order changes of roles with the DDL and prepared transactions of all databases? */
 extern bool mtm_db_is_roles_key(uint64 key);
 

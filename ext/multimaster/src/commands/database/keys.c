@@ -26,7 +26,6 @@
 
 #define DATABASE_KEY	UINT64CONST(0x6d746d2064626173)
 #define LIST_KEY		UINT64CONST(0x6d746d2064626c73)
-#define ROLES_KEY		UINT64CONST(0x6d746d20726f6c65)
 #define ROLE_NAMES_KEY	UINT64CONST(0x6d746d20726e616d)
 
 /* The local locks for two of them are on parts of a database that does not exist */
@@ -196,7 +195,7 @@ mtm_db_keys_add(void)
 
 	mine.needs_lock = mine.changes_list || mtm_key_set_has_ddl();
 	mine.has_statements &= mine.needs_lock;
-	add_key(ROLES_KEY, effects[mine.effect].key_mode, mine.has_statements ? mine.seen : MTM_SEEN_AT_PROPOSAL);
+	add_key(MTM_ROLES_KEY, effects[mine.effect].key_mode, mine.has_statements ? mine.seen : MTM_SEEN_AT_PROPOSAL);
 	if (mine.has_statements)
 		add_key(ROLE_NAMES_KEY, CERT_KEY_SHARE, mine.seen);
 	if (mine.effect == RENAMES)
@@ -210,7 +209,7 @@ mtm_db_keys_lock(void)
 		return;
 	if (!mine.has_lock)
 	{
-		claim(ROLES_KEY, effects[mine.effect].key_mode);
+		claim(MTM_ROLES_KEY, effects[mine.effect].key_mode);
 		/* a prepared transaction must not keep it */
 		LockSharedObjectForSession(DatabaseRelationId, InvalidOid, ROLES_LOCK, effects[mine.effect].lock_mode);
 		mine.has_lock = true;
@@ -233,7 +232,7 @@ mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewh
 				 errhint("The transaction might succeed if retried.")));
 	for (unsigned k = 0; executed_elsewhere && k < n_keys; k++)
 	{
-		if (keys[k].hash == ROLES_KEY)
+		if (keys[k].hash == MTM_ROLES_KEY)
 			keys[k].seen = mine.locked_seen;
 	}
 }
@@ -241,7 +240,7 @@ mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewh
 bool
 mtm_db_is_roles_key(uint64 key)
 {
-	return key == ROLES_KEY || key == ROLE_NAMES_KEY;
+	return key == MTM_ROLES_KEY || key == ROLE_NAMES_KEY;
 }
 
 void

@@ -14,23 +14,30 @@
  * P4. A quick transaction takes its turn before the other nodes execute it, so that nothing comes between.  A slow one
  *	   would hold up all other DDL, and takes it afterwards.  If it is then overtaken by related DDL, it is executed again.
  * P5. It does not wait long at that point.  It occupies a worker on each node, which the holder of the turn may need.
+ * P6. A PREPARE in between also gets DDL rejected (two_phase.c, T4), and a stream of them would starve it.  So a PREPARE shares
+ *	   a lock, which DDL takes exclusively along with its turn if it is slow or on a further attempt.  Neither waits long for it.
+ *	   The lock is common to all databases, because a change of a role conflicts with the PREPAREs of any.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/twophase.h"
+#include "storage/proc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "capture/writeset/capture.h"
+#include "commands/database/database.h"
 #include "commands/ddl/ddl.h"
 #include "locks/tables/table_lock.h"
 #include "commands/ddl_conflicts/overlap.h"
 #include "commit_private.h"
 
 #define DEFINITIONS_KEY		cert_definitions_of(mtm_db_id())
+#define PREPARES_KEY		UINT64CONST(0x6d746d2070726570)
 
 /* Each proposal sends all changes again, and the other nodes execute its DDL again */
 #define MAX_ROW_PROPOSALS	100
@@ -40,7 +47,7 @@
 /* P4 */
 #define QUICK_BYTES			((uint64) MTM_EARLY_FRAGMENTS * MTM_FRAGMENT_BYTES)
 #define MAX_SLOW_PROPOSALS	3
-/* P5 */
+/* P5, P6 */
 #define TURN_PATIENCE_MS	2000
 
 /* What the statements were compared with before the current attempt */
@@ -135,10 +142,21 @@ compare(uint64 seen, MtmEntryVisitor visitor, void *arg)
 		raise_conflict("Another transaction created an object that depends on one which this transaction has dropped.");
 }
 
+/* P6.  The lock is released with the turn, or when the transaction is prepared. */
+static void
+lock_prepares(bool exclusive)
+{
+	if (max_prepared_xacts > 0)
+		(void) mtm_table_lock_definitions(PREPARES_KEY, exclusive, LockTimeout > 0 ? Min(LockTimeout, TURN_PATIENCE_MS) : TURN_PATIENCE_MS);
+}
+
 void
 mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 {
 	compared = (Compared) {0};
+	/* a session that does not wait for other nodes' row locks is spared this round trip too */
+	if ((mtm_two_phase_flags() & WIRE_TXN_PREPARE) && !mtm_key_set_has_ddl() && mtm_waits_always())
+		lock_prepares(false);
 	if (!mtm_overlap_has_words() || !mtm_table_locks_apply() || !mtm_objects_stay_since(MTM_EXTENDED_SINCE))
 		return;
 	compared.slow = mtm_overlap_has_statements() && attempt < MAX_SLOW_PROPOSALS &&
@@ -150,6 +168,8 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 		/* DDL that began now would only wait for the turn, with its tables locked */
 		mtm_head_start_extend(TURN_PATIENCE_MS);
 		mtm_ddl_take_turn(mtm_overlap_has_statements() ? 0 : APPLY_MS);
+		if (attempt > 0)
+			lock_prepares(true);
 	}
 	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_statements, NULL);
 }
@@ -192,7 +212,10 @@ mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
 		return true;
 
 	if (compared.slow)
+	{
 		mtm_ddl_take_turn(TURN_PATIENCE_MS);
+		lock_prepares(true);
+	}
 	compared.last_ddl = 0;
 	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_unwitnessed, &reach);
 	if (compared.last_ddl != 0 && !mtm_statements_are_self_contained())
@@ -284,7 +307,9 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	const MtmTxnSlot *slot = mtm_my_slot();
 	const uint64 index = slot->reject_index;
 	const bool	rows = slot->reject_hash == DEFINITIONS_KEY;
-	const bool	statements = slot->reject_hash == MTM_KEY_DDL && compared.upto != 0 &&
+	/* that key is certified from before the other nodes' execution, during which slow DDL admits PREPAREs (P6) */
+	const bool	roles = slot->reject_hash == MTM_ROLES_KEY && !compared.slow;
+	const bool	statements = (slot->reject_hash == MTM_KEY_DDL || roles) && compared.upto != 0 &&
 		seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL) >= index;
 
 	if (slot->reject_reason != WIRE_REJECT_CONFLICT || !(rows || statements) ||
