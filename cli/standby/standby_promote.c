@@ -211,7 +211,8 @@ release_copy(const struct standby *s)
 
 /*
  * Moves each sequence past the blocks of all nodes.  An asynchronous cluster does not record those, so there
- * it is moved past the values of the integer columns that own it, or use it in their default.
+ * it is moved past the values of the integer columns that own it, or use it in their default.  The record of the
+ * blocks is deleted, or a later cluster would continue from it.
  */
 static const char advance_sql[] =
 "DO $$DECLARE r record; BEGIN IF to_regclass('mtm.sequence_positions') IS NULL THEN RETURN; END IF;"
@@ -225,7 +226,8 @@ static const char advance_sql[] =
 "   JOIN pg_depend ON (classid, objid, refclassid, refobjid) = (d.tableoid, d.oid, c.tableoid, c.oid))) q (query)"
 " LOOP EXECUTE format('SELECT setval($1, v, called) FROM (%%s) q (v, called), %%s WHERE v BETWEEN $2 AND $3"
 "  AND ($4 OR (v::numeric * $5, called) > (last_value::numeric * $5, is_called))', r.query, r.seqrelid::regclass)"
-"  USING r.seqrelid, r.seqmin, r.seqmax, r.seqcycle, r.seqincrement; END LOOP; END$$";
+"  USING r.seqrelid, r.seqmin, r.seqmax, r.seqcycle, r.seqincrement; END LOOP;"
+" DELETE FROM mtm.sequence_positions; END$$";
 
 void
 standby_apply_settings(PGconn *conn)

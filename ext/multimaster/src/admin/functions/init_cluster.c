@@ -735,6 +735,7 @@ Datum
 mtm_node_forget(PG_FUNCTION_ARGS)
 {
 	const char *uuid = text_to_cstring(PG_GETARG_TEXT_PP(0));
+	const bool	was_read_only = XactReadOnly;
 
 	if (mtm_my_id() != 0 && mtm_db_count() > 0)
 		mtm_require_home();
@@ -743,8 +744,11 @@ mtm_node_forget(PG_FUNCTION_ARGS)
 		mtm_restored_forget(uuid);
 		PG_RETURN_VOID();
 	}
+	/* the server has left, so the rest must not fail for being read-only */
+	XactReadOnly = false;
 	mtm_sequence_leave();
 	mtm_subscriptions_leave();
+	XactReadOnly = was_read_only;
 	mtm_db_release_all();
 	mtm_position_drop_notes();
 	if (replorigin_by_name(MTM_ORIGIN_NAME, true) != InvalidRepOriginId)

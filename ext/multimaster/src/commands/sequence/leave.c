@@ -4,7 +4,8 @@
  *		Prepares the sequences of a server that has left a synchronous cluster.
  *
  * Without the cluster, a sequence continues from this server's last block, and would run into
- * the values that other nodes have used.
+ * the values that other nodes have used.  So it is advanced to the cluster's position.  The positions
+ * are then deleted: nothing maintains them any more, and a new cluster would continue from them.
  *
  *-------------------------------------------------------------------------
  */
@@ -57,4 +58,5 @@ mtm_sequence_leave(void)
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
+	mtm_position_delete_all();
 }

@@ -208,6 +208,12 @@ mtm_position_delete(const char *nspname, const char *relname)
 				   nspname, relname, NULL, 0);
 }
 
+void
+mtm_position_delete_all(void)
+{
+	(void) execute("DELETE FROM mtm." MTM_POSITIONS_TABLE, "", "", NULL, 0);
+}
+
 /* ---- arithmetic ---- */
 
 /* How many values follow this one in the range */

@@ -27,7 +27,7 @@ extern void mtm_sequence_committed(uint64 index);
 extern void mtm_sequence_end(void);
 /* Has this node used values that were never granted?  The sequence stays locked. */
 extern bool mtm_sequence_overrun(Oid relid, int64 *last_value);
-/* After this server has left its cluster: skip all values that were granted to any node */
+/* After this server has left its cluster: skip all values that were granted to any node, and forget the grants */
 extern void mtm_sequence_leave(void);
 /* Is this the last result of nextval(), and from the current statement?  True once at most. */
 extern bool mtm_sequence_just_drew(int64 value);

@@ -102,6 +102,7 @@ extern MtmPosition mtm_position_claim(const char *nspname, const char *relname, 
 extern void mtm_position_put(const char *nspname, const char *relname,
 							 const MtmPosition *pos);
 extern void mtm_position_delete(const char *nspname, const char *relname);
+extern void mtm_position_delete_all(void);
 /* How many values lie between "value" and a page that has passed it; otherwise 0 */
 extern int64 mtm_position_lead(const MtmPosition *page, const MtmSequenceDef *def, int64 value);
 /* Did the page hand out "value" between two readings?  A whole cycle looks like no movement. */
