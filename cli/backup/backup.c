@@ -11,6 +11,9 @@
  * BACKUP_RECORD describes the last attempt, and is written under LOCK_FILE.  Losing
  * it only costs an early backup.
  *
+ * No earlier backup can be recovered past a gap in the archive, so a gap also starts
+ * a backup.  ARCHIVED_FILE has the position up to which there is none to deal with.
+ *
  *-------------------------------------------------------------------------
  */
 #include "run.h"
@@ -39,7 +42,8 @@
 
 #define LOCK_FILE		BACKUP_RECORD ".lock"
 #define LOG_FILE		BACKUP_RECORD ".log"
-#define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables; "due" if that started it */
+#define ARCHIVED_FILE	BACKUP_RECORD ".archived"
+#define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables; "due" for a routine backup */
 #define DATA_DIR_LINE	2		/* of postmaster.pid */
 #define START_TIME_LINE 3
 #define HOUR_S			3600LL
@@ -59,6 +63,7 @@ struct backup
 	long long	finished;		/* of the last success */
 	const char *ancestors;		/* see repository.h */
 	const char *annotations;	/* as options of pgBackRest */
+	bool		dropped_wal;	/* pgBackRest has just reported success only because of archive-push-queue-max */
 };
 
 static const char position_query[] = "SELECT coalesce(applied_index, 0) FROM mtm.status() WHERE status = 'online'";
@@ -158,7 +163,7 @@ take_lock(void)
 
 /* "words" are for a shell.  Returns pgBackRest's messages if it fails, else NULL. */
 static const char *
-pgbackrest(const struct backup *b, const char *words)
+pgbackrest(struct backup *b, const char *words)
 {
 	const char *argv[] = {"sh", "-c", text_format("exec pgbackrest --stanza=\"$1\" --pg1-path=\"$2\" %s", words), "sh", b->stanza, b->dir,
 						  NULL};
@@ -167,11 +172,12 @@ pgbackrest(const struct backup *b, const char *words)
 	if (process_capture(argv, &output) != 0)
 		return output;
 	fputs(output, stderr);
+	b->dropped_wal = strstr(output, "dropped WAL file") != NULL;
 	return NULL;
 }
 
 static bool
-is_due(const struct backup *b, int hours)
+is_due(const struct backup *b, int hours, bool after_gap)
 {
 	const char *options = file_read("postmaster.opts", true);
 	long long	now = time(NULL);
@@ -180,23 +186,55 @@ is_due(const struct backup *b, int hours)
 	if (strncmp(pid_file_line(".", STATUS_LINE), "stopping", 8) == 0 || (options != NULL && strstr(options, " \"-b\"") != NULL))
 		return false;
 	if (b->finished >= b->started)
-		return llabs(now - b->started) >= hours * HOUR_S;
+		return after_gap || llabs(now - b->started) >= hours * HOUR_S;
 	return llabs(now - b->started) >= RETRY_S || b->started <= strtoll(pid_file_line(".", START_TIME_LINE), NULL, 10);
 }
 
-static void
-start_backup(const struct backup *b)
+/* Returns false if it was not started, as when another is running */
+static bool
+start_backup(const struct backup *b, bool after_gap)
 {
 	/* A postmaster that is process 1 adopts the orphan, and would take its failure for a crash. */
 	const char *argv[] = {"/bin/sh", "-c", "\"$0\" backup run --dir \"$1\"; exit 0", path_absolute("/proc/self/exe"), b->dir, NULL};
 	int			lock = take_lock();
 
 	if (lock < 0)
-		return;
+		return false;
 	close(lock);
-	setenv(AS_ARCHIVER, "due", 1);
-	if (path_remove(LOG_FILE))
-		(void) process_start_daemon(argv, "/", LOG_FILE);
+	/* after a gap, a recent backup does not exempt a repository */
+	setenv(AS_ARCHIVER, after_gap ? "1" : "due", 1);
+	return path_remove(LOG_FILE) && process_start_daemon(argv, "/", LOG_FILE) > 0;
+}
+
+/* The WAL positions of a file.  Returns false if it is no complete segment. */
+static bool
+segment_range(const char *path, unsigned long long *start, unsigned long long *end)
+{
+	const char *name = strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
+	struct stat st;
+
+	if (strlen(name) != 24 || strspn(name, "0123456789ABCDEF") != 24 || stat(path, &st) != 0)
+		return false;
+	*start = (strtoull(text_format("%.8s", name + 8), NULL, 16) << 32) + strtoull(name + 16, NULL, 16) * st.st_size;
+	*end = *start + st.st_size;
+	return true;
+}
+
+/* After that file was archived: starts a backup if one is due, or if WAL before the file has bypassed the archive */
+static void
+continue_backups(const struct backup *b, const char *path, int hours)
+{
+	const char *record = file_read(ARCHIVED_FILE, true);
+	const bool	is_known = strcmp(field(record, "version"), "1") == 0 && strcmp(field(record, "stanza"), b->stanza) == 0;
+	const unsigned long long archived = is_known ? strtoull(field(record, "position"), NULL, 10) : 0;
+	unsigned long long start = 0;
+	unsigned long long end = 0;
+	const bool	after_gap = !b->dropped_wal && segment_range(path, &start, &end) && is_known && start > archived;
+	const bool	started = is_due(b, hours, after_gap) && start_backup(b, after_gap);
+
+	/* The gap stays on record until a backup has started after it.  A failure to write must not stop archiving. */
+	if (end > archived && (started || !after_gap))
+		(void) file_write(ARCHIVED_FILE, text_format("version = 1\nstanza = %s\nposition = %llu\n", b->stanza, end), 0640);
 }
 
 enum mtm_exit
@@ -217,8 +255,7 @@ run_backup_push(const struct invocation *inv)
 		error = pgbackrest(&b, push);
 	if (error != NULL)
 		return fail(MTM_EXIT_CONFIG, "could not archive %s to stanza %s: %s", inv->argument[0], b.stanza, error);
-	if (is_due(&b, hours))
-		start_backup(&b);
+	continue_backups(&b, inv->argument[0], hours);
 	return MTM_EXIT_OK;
 }
 

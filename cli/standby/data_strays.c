@@ -32,7 +32,7 @@ static const char known_pattern[] =
 	"|pg_multimaster/((addresses|clock|comparisons|copied_from|divergence|epoch|failures|former|node|renewal|runs|service|settings|verifier)([.]new)?"
 	"|log([.]next)?(/([0-9a-f]{16}[.](seg|spare)|(mark|vote|prepare)([.]new)?))?)"
 	"|pg_multimaster/new_database[.][0-9]+([.]new)?"
-	"|pg_multimaster/backup([.](lock|log|mtm-new|conf(/.*)?))?"
+	"|pg_multimaster/backup([.](lock|log|mtm-new|archived([.]mtm-new)?|conf(/.*)?))?"
 	"|base/pgsql_tmp/pgsql_tmp.*"
 	"|pg_wal/(archive_status/[^/]*[.](ready|done)|summaries/([0-9A-F]{40}|temp)[.]summary))$";
 

@@ -124,6 +124,24 @@ mtm_is('is a problem', 4, qr/last backup of node 2 failed/, 'status', '-d', $c->
 mtm_is('until the next', 0, qr/new differential backup/, 'backup', 'run', '--dir', "$top/node2");
 unlike(status(), qr/last backup/, 'succeeds');
 
+# What a DBA does while the repository is full, and what pgBackRest does with archive-push-queue-max
+for my $bypass ('true', "$environment PGBACKREST_ARCHIVE_PUSH_QUEUE_MAX=1MiB $top/mtm backup pgbackrest-push %p")
+{
+	my $record = "$top/node2/pg_multimaster/backup";
+	my $before = slurp($record);
+
+	sleep 1;
+	archive($c->uri(2)) for 1, 2;
+	is(slurp($record), $before, 'no backup starts while the archive is complete');
+	for my $command ($bypass, "$environment $top/mtm backup pgbackrest-push %p")
+	{
+		psql_ok($c->uri(2), "ALTER SYSTEM SET archive_command = '$command'", 'SELECT pg_reload_conf()');
+		poll_until(60, sub { psql_ok($c->uri(2), 'SHOW archive_command') eq $command });
+		archive($c->uri(2)) for 1, 2;
+	}
+	ok(poll_until(90, sub { my $now = slurp($record); $now ne $before && $now =~ /done/ }), 'one follows a gap');
+}
+
 # Only the rebuilt node archives these commits, which are its own
 psql_ok($_, "ALTER SYSTEM SET archive_command = ''", 'SELECT pg_reload_conf()') for map { archive($_); $_ } $c->uri(1), $added;
 my $rebuilt = write_rows($c->uri(2));
