@@ -62,21 +62,6 @@ stuck_sentence(void)
 					cause.seconds, cause.error, cause.remedy);
 }
 
-/* Does another member say that it knows no such node as this one? */
-bool
-mtm_was_dropped(void)
-{
-	MtmLinkCause causes[MTM_MAX_NODES + 1];
-
-	mtm_link_causes_copy(causes);
-	for (int i = 1; i <= MTM_MAX_NODES; i++)
-	{
-		if (causes[i].fault == MTM_LINK_NO_MEMBER)
-			return true;
-	}
-	return false;
-}
-
 const char *
 mtm_catchup_sentence(int state, const MtmMemberStatus *self)
 {

@@ -51,6 +51,7 @@ tick(void)
 	MemoryContextReset(tick_context);
 	mtm_resources_poll();
 	mtm_standby_poll();
+	mtm_standbys_disconnect_if_dropped();
 	if (mtm_http_port != 0)
 	{
 		mtm_http_snapshot_take();

@@ -15,15 +15,19 @@
  */
 #include "postgres.h"
 
+#include <signal.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "common/md5.h"
+#include "replication/walsender.h"
+#include "replication/walsender_private.h"
 #include "storage/lwlock.h"
 #include "utils/builtins.h"
 #include "utils/snapmgr.h"
 
+#include "base/node/link_cause.h"
 #include "base/peer/peer.h"
 #include "base/util/util.h"
 #include "match_private.h"
@@ -31,6 +35,7 @@
 #define AREA_NAME		"multimaster standbys"
 #define MAX_STANDBYS	128
 #define CHECK_MS		5000
+#define DROPPED_POLL_MS	2000
 #define TIMEOUT_S		5
 /* Longer than a restart, and than the default of max_standby_streaming_delay */
 #define GRACE_MS		35000
@@ -78,6 +83,12 @@ own_history(void)
 	return psprintf("%08X-%s", GetWALInsertionTimeLine(), hash);
 }
 
+static bool
+is_dropped_node(void)
+{
+	return mtm_shared->is_node && mtm_shared->node_state == ORDER_NODE_ISOLATED && mtm_was_dropped();
+}
+
 void
 mtm_standby_admit(const char *options)
 {
@@ -89,6 +100,36 @@ mtm_standby_admit(const char *options)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server is not the one that the standby was copied from"),
 				 errhint("Run \"mtm standby move\" on the standby's machine.")));
+	if (is_dropped_node())
+		ereport(FATAL,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this node was dropped from the cluster"),
+				 errhint("Run \"mtm standby move\" on the standby's machine.")));
+}
+
+void
+mtm_standbys_disconnect_if_dropped(void)
+{
+	static uint64 due_ms = 0;
+	static int	times_seen = 0;
+
+	if (mtm_lease_clock_ms() < due_ms)
+		return;
+	due_ms = mtm_lease_clock_ms() + DROPPED_POLL_MS;
+	times_seen = is_dropped_node() ? Min(times_seen + 1, 3) : 0;
+
+	/* By the second time, a sender that was admitted at the last moment has started.  Unregistered standbys reconnect. */
+	for (int i = 0; times_seen == 2 && i < max_wal_senders; i++)
+	{
+		WalSnd	   *sender = &WalSndCtl->walsnds[i];
+		pid_t		pid;
+
+		SpinLockAcquire(&sender->mutex);
+		pid = sender->state != WALSNDSTATE_BACKUP ? sender->pid : 0;
+		SpinLockRelease(&sender->mutex);
+		if (pid != 0)
+			(void) kill(pid, SIGTERM);
+	}
 }
 
 void

@@ -46,8 +46,10 @@ extern bool mtm_standbys_are_due(void);
 extern void mtm_standbys_check(void);
 /* Updates the state from one observation */
 extern void mtm_standby_observe(MtmStandby *standby, bool connected, XLogRecPtr end, XLogRecPtr replayed);
-/* FATAL if the options of a replication connection name another history than this server's */
+/* FATAL if the options of a replication connection name another history than this server's, or a history of a dropped node */
 extern void mtm_standby_admit(const char *options);
+/* For every tick of the HTTP worker.  A standby that stayed connected to a dropped node would pass its health checks. */
+extern void mtm_standbys_disconnect_if_dropped(void);
 
 /* ---- standby_self.c: on the standby ---- */
 /* In the postmaster, before anything is sized by these settings */

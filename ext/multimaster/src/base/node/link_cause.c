@@ -142,3 +142,17 @@ mtm_link_fault_name(MtmLinkFault fault)
 	}
 	return NULL;
 }
+
+bool
+mtm_was_dropped(void)
+{
+	MtmLinkCause causes[MTM_MAX_NODES + 1];
+
+	mtm_link_causes_copy(causes);
+	for (int i = 1; i <= MTM_MAX_NODES; i++)
+	{
+		if (causes[i].fault == MTM_LINK_NO_MEMBER)
+			return true;
+	}
+	return false;
+}

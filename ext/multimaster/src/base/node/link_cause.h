@@ -49,4 +49,7 @@ extern void mtm_link_causes_copy(MtmLinkCause *causes);
 /* The name of a fault; NULL: there is none */
 extern const char *mtm_link_fault_name(MtmLinkFault fault);
 
+/* Does another member say that it knows no such node as this one? */
+extern bool mtm_was_dropped(void);
+
 #endif							/* MTM_LINK_CAUSE_H */
