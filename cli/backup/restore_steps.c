@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "../base/clock.h"
+#include "../base/escape.h"
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../cluster/cluster_create.h"
@@ -125,6 +126,14 @@ prepare_login(struct restore *r, const struct server *home, const char *members)
 static void
 explain_scratch(const struct restore *r, PGconn *conn)
 {
+	const char *prepared = connection_value(conn, "SELECT string_agg(format('%L in database %I', gid, database), ', ') FROM pg_prepared_xacts",
+											0, STANDBY_ANSWER_MS);
+
+	if (prepared != NULL)
+	{
+		warning("these transactions were prepared at that time, and their locks can block pg_dump: %s", printable(prepared));
+		hint("End them on the scratch server with COMMIT PREPARED or ROLLBACK PREPARED, as a superuser with PGAPPNAME=mtm.");
+	}
 	printf("The scratch server is ready. Run these commands as its owner, with a connection string of the live cluster as NODE.\n"
 		   "To copy the rows of a table or partition into an empty one:\n"
 		   "  psql -X %1$s -d DATABASE -c 'COPY NAME TO STDOUT' | psql -X -d NODE -c 'COPY NAME FROM STDIN'\n"

@@ -332,7 +332,8 @@ make_cluster(const struct creation *c, const char *password)
 	{
 		struct server node = {c->member[i].db, c->member[i].s.who};
 
-		if ((rc = server_prepare(&node)) == MTM_EXIT_OK)
+		/* IF NOT EXISTS would still fire event triggers, and the sequences of a restored server are not right yet */
+		if ((rc = server_prepare(&node)) == MTM_EXIT_OK && server_value(&node, "SELECT 1 FROM pg_extension WHERE extname = 'multimaster'") == NULL)
 			rc = server_execute(&node, "CREATE EXTENSION IF NOT EXISTS multimaster");
 	}
 	if (rc != MTM_EXIT_OK)

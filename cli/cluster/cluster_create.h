@@ -81,6 +81,7 @@ struct creation
 	const char *inherited;		/* the databases of the cluster that the server was copied from, or NULL */
 	const char *former_link;	/* a promoted standby: options of the former nodes' connection strings; or NULL */
 	bool		keeps_role;		/* ... which are all that the role needs to log in */
+	bool		lacks_scram;	/* ... and it could not pass the lines that we add to pg_hba.conf */
 	bool		needs_restart;	/* ... whose settings were changed beforehand */
 
 	const struct member *model; /* new databases are copies of its database */

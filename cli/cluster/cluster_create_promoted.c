@@ -44,6 +44,7 @@ inherit_link(const struct standby *s, const struct primary *p, struct creation *
 	const char *link = id ? text_line_value(standby_members(p->conn), id) : NULL;
 	const char *omitted[] = {"host", "hostaddr", "port", "dbname", "password", "sslpassword", NULL, NULL};
 	const char *password;
+	const char *verifier;
 	const char *ca;
 
 	if (link == NULL)
@@ -57,8 +58,10 @@ inherit_link(const struct standby *s, const struct primary *p, struct creation *
 	c->keeps_role = conninfo_option(link, "password") == NULL;
 	link = text_line_value(connection_value(p->conn, "SELECT mtm.copied_members()", 0, STANDBY_ANSWER_MS), id);
 	password = link ? conninfo_option(link, "password") : NULL;
-	if (!c->keeps_role && is_scram_of(primary_value(p, text_format("SELECT rolpassword FROM pg_authid WHERE rolname = %s",
-																   sql_literal(p, line->option[OPT_NODES_ROLE]))), password))
+	verifier = primary_value(p, text_format("SELECT rolpassword FROM pg_authid WHERE rolname = %s AND rolpassword ~ '^SCRAM'",
+											sql_literal(p, line->option[OPT_NODES_ROLE])));
+	c->lacks_scram = c->keeps_role && verifier == NULL;
+	if (!c->keeps_role && is_scram_of(verifier, password))
 	{
 		c->former_link = text_format("%s password=%s", c->former_link, conninfo_value(password));
 		c->keeps_role = true;
@@ -125,7 +128,11 @@ check_logins(const struct invocation *inv, const struct standby *s, const char *
 		node.primary = asynchronous_link(s, &p);
 		if (node.primary == NULL)
 			node.primary = text_format("%s %s", conninfo_omit(login, personal), c->former_link ? c->former_link : "");
-		rc = process_as_user(s->owner, try_link, &node);
+		if (c->lacks_scram && option_given(inv, OPT_NODES_FROM) && standby_copied_value(s, "mode") == NULL)
+			rc = fail(MTM_EXIT_CONFIG, "--nodes-from would lock out role \"%s\", which has no SCRAM password: omit that option, or add --password-file",
+					  line.option[OPT_NODES_ROLE]);
+		else
+			rc = process_as_user(s->owner, try_link, &node);
 	}
 	PQfinish(p.conn);
 	return rc;
@@ -162,6 +169,7 @@ create_from(const struct invocation *inv, const struct standby *s, const struct 
 	const struct server home = {p->conn, "the standby"};
 	struct creation *c = text_alloc(sizeof(*c));
 	struct invocation line = *inv;
+	enum mtm_exit rc;
 
 	if (!server_is_local(p->conn, s->dir))
 		return fail(MTM_EXIT_CONFIG, "--host %s does not lead to the server in %s", p->host, s->dir);
@@ -178,7 +186,12 @@ create_from(const struct invocation *inv, const struct standby *s, const struct 
 	inherit_link(s, p, c, &line);
 	line.argument[line.narguments++] = text_format("node1=%s", s->primary);
 	line.option[OPT_YES] = "";
-	return cluster_create(&line, c);
+	rc = cluster_create(&line, c);
+
+	/* If we log in as the nodes' role, its password may have changed just now. */
+	if (c->member[0].password != NULL)
+		setenv("PGPASSWORD", c->member[0].password, 1);
+	return rc;
 }
 
 static enum mtm_exit
@@ -186,8 +199,8 @@ tidy_up(const struct standby *s, const struct primary *p)
 {
 	const struct server home = {p->conn, "the new node"};
 
-	if (primary_execute(p, "ALTER SYSTEM RESET primary_conninfo") != MTM_EXIT_OK || !primary_revoke(s, p) ||
-		successor_finish(&home) != MTM_EXIT_OK)
+	if (server_skip_triggers(&home) != MTM_EXIT_OK || primary_execute(p, "ALTER SYSTEM RESET primary_conninfo") != MTM_EXIT_OK ||
+		!primary_revoke(s, p) || successor_finish(&home) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	progress("promoted: %s is a node of a new cluster; do not start the former nodes again", s->dir);
 	return MTM_EXIT_OK;

@@ -50,7 +50,8 @@ disable_subscriptions(const struct server *home)
 
 		if (db.conn == NULL)
 			rc = fail(MTM_EXIT_CONNECT, "could not disable %s: %s", what, error);
-		else if ((rc = server_execute(&db, text_format("ALTER SUBSCRIPTION %s DISABLE", PQgetvalue(all, i, 1)))) == MTM_EXIT_OK)
+		else if ((rc = server_prepare(&db)) == MTM_EXIT_OK && (rc = server_skip_triggers(&db)) == MTM_EXIT_OK &&
+				 (rc = server_execute(&db, text_format("ALTER SUBSCRIPTION %s DISABLE", PQgetvalue(all, i, 1)))) == MTM_EXIT_OK)
 		{
 			warning("%s was disabled: its publisher will not send again what the former cluster has received", what);
 			hint("Enable or drop it only if this server replaces that cluster, and check its tables for missing changes.");

@@ -329,7 +329,8 @@ judge_login(struct creation *c, struct member *m)
 			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->given_password ? "the given" :
 											is_nodes_role(c, &c->member[0]) && c->member[0].password ? "the current" : "a new"));
 	note(c, m, "pg_hba.conf", out ? text_format("rejects %s", out) : "allows the nodes",
-		 text_format("allows %s from all nodes", c->role), out ? MEND : FINE, "add entries at the top, reload");
+		 text_format("allows %s from all nodes", c->role), out == NULL ? FINE : c->lacks_scram ? BY_HAND : MEND,
+		 c->lacks_scram ? "add entries that need no SCRAM password, or use --password-file" : "add entries at the top, reload");
 }
 
 /* ---- database ---- */

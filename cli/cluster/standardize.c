@@ -281,8 +281,10 @@ standardize(const struct invocation *inv, const struct server *home, int timeout
 {
 	static const char *const columns[] = {"what", "change"};
 	struct plan p = {.home = home,.timeout_ms = timeout_ms,.steps = table_new(2, columns)};
-	enum mtm_exit rc = make_plan(inv, &p);
+	enum mtm_exit rc = server_execute(home, "SET default_transaction_read_only = off");
 
+	if (rc == MTM_EXIT_OK)
+		rc = make_plan(inv, &p);
 	if (rc == MTM_EXIT_OK && p.steps->nrows > 0)
 	{
 		/* not to stdout, where "mtm cluster create" may have printed JSON */

@@ -214,12 +214,14 @@ last_result(PGconn *conn, int timeout_ms)
 /*
  * We are often a superuser, and a database's owner decides what a name means in its search_path.
  * No query of ours is worth compiling, but some look so.  Our sessions are idle during long copies.
- * $1: for this transaction only.
+ * A standby refuses every query at SERIALIZABLE.  local: for this transaction only.
  */
-#define OWN_SETTINGS \
-	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', $1), pg_catalog.set_config('jit', 'off', $1)," \
+#define OWN_SETTINGS(local) \
+	"SELECT pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', " local "), pg_catalog.set_config('jit', 'off', " local ")," \
+	" pg_catalog.set_config('default_transaction_isolation', 'read committed', " local ")," \
+	" pg_catalog.set_config('IntervalStyle', 'postgres', " local ")," \
 	" CASE WHEN pg_catalog.current_setting('idle_session_timeout', true) IS NOT NULL" \
-	" THEN pg_catalog.set_config('idle_session_timeout', '0', $1) END"
+	" THEN pg_catalog.set_config('idle_session_timeout', '0', " local ") END"
 
 /* Marks a connection to a pool: other clients get its sessions, so no setting may stay there */
 static int
@@ -236,15 +238,14 @@ connection_open(const char *conninfo, int timeout_ms, const char **error)
 {
 	int64_t		deadline = clock_ms() + timeout_ms;
 	PGconn	   *conn = connection_open_bare(conninfo, timeout_ms, error);
-	const char *params[2] = {"false"};
 	PGresult   *result;
 
 	if (conn == NULL)
 		return NULL;
 	/* a pool tells a number of its own */
-	params[1] = text_format("%d", PQbackendPID(conn));
-	result = connection_query(conn, OWN_SETTINGS " WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) $2", 2, params,
-							  (int) (deadline - clock_ms()));
+	result = connection_command(conn, text_format("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; " OWN_SETTINGS("false")
+												  " WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) %d", PQbackendPID(conn)),
+								(int) (deadline - clock_ms()));
 	if (PQresultStatus(result) != PGRES_TUPLES_OK ||
 		(PQntuples(result) == 0 && !(PQregisterEventProc(conn, pooled, "pooled", NULL) && PQsetInstanceData(conn, pooled, conn))))
 	{
@@ -260,11 +261,10 @@ connection_open(const char *conninfo, int timeout_ms, const char **error)
 static PGresult *
 query_pooled(PGconn *conn, const char *sql, int nparams, const char *const *params, int format, int timeout_ms)
 {
-	const char *local = "true";
 	int64_t		deadline = clock_ms() + timeout_ms;
 	PGresult   *answer = NULL;
 
-	if (!PQenterPipelineMode(conn) || !PQsendQueryParams(conn, OWN_SETTINGS, 1, NULL, &local, NULL, NULL, 0) ||
+	if (!PQenterPipelineMode(conn) || !PQsendQueryParams(conn, OWN_SETTINGS("true"), 0, NULL, NULL, NULL, NULL, 0) ||
 		!PQsendQueryParams(conn, sql, nparams, NULL, params, NULL, NULL, format) || !PQpipelineSync(conn))
 		return PQmakeEmptyPGresult(conn, PGRES_FATAL_ERROR);
 	for (;;)
@@ -428,11 +428,12 @@ connection_retry(PGconn *conn, const char *sql, bool several_statements, int tim
 		PGresult   *result = several_statements ? connection_command(conn, sql, timeout_ms) : connection_query(conn, sql, 0, NULL, timeout_ms);
 		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
 
-		if (sqlstate == NULL || strcmp(sqlstate, "40001") != 0 || !is_own_transaction || PQtransactionStatus(conn) != PQTRANS_IDLE ||
-			clock_ms() > deadline || process_interrupted)
+		if (sqlstate == NULL || strcmp(sqlstate, "40001") != 0 || !is_own_transaction || PQtransactionStatus(conn) != PQTRANS_IDLE)
+			return result;
+		sleep_ms(RETRY_PAUSE_MS);
+		if (clock_ms() > deadline || process_interrupted)
 			return result;
 		PQclear(result);
-		sleep_ms(RETRY_PAUSE_MS);
 	}
 }
 

@@ -89,6 +89,12 @@ server_prepare(const struct server *s)
 						  " ('statement_timeout', '0'), ('lock_timeout', '0'), ('default_transaction_read_only', 'off')) v (name, value)");
 }
 
+enum mtm_exit
+server_skip_triggers(const struct server *s)
+{
+	return server_execute(s, "SET session_replication_role = replica");
+}
+
 const char *
 set_consistency_sql(const char *level)
 {

@@ -37,6 +37,9 @@ extern const char *server_name(const struct server *s, const char *text);
  */
 extern enum mtm_exit server_prepare(const struct server *s);
 
+/* For the rest of the session.  Our work on a copy must not be refused by a user's event trigger, nor run its code too early. */
+extern enum mtm_exit server_skip_triggers(const struct server *s);
+
 /* ---- hba_file.c: a managed block at the top of pg_hba.conf ---- */
 
 /* The lines that mark a block, without their ends */

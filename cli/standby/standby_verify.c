@@ -180,6 +180,19 @@ await_probe(const struct findings *f, const char *token, int timeout_ms)
 	}
 }
 
+/* That is to be expected of a node which is not online */
+static void
+probe_not_written(struct findings *f, const char *message)
+{
+	const char *state = f->p->node_id != 0 ? ask(f->p->conn, "SELECT status FROM mtm.status() WHERE status <> 'online'", 0) : NULL;
+
+	if (state == NULL)
+		failed(f, "probe", MTM_EXIT_INTERNAL, message);
+	else
+		failed(f, "probe", MTM_EXIT_DEGRADED,
+			   text_format("node %d is not online (%s); if it will not return, use \"mtm standby move\"", f->p->node_id, state));
+}
+
 static void
 check_probe(struct findings *f, int timeout_s)
 {
@@ -195,14 +208,14 @@ check_probe(struct findings *f, int timeout_s)
 		 primary_execute(f->p, "CREATE TABLE IF NOT EXISTS " PROBE_SCHEMA
 						 ".probe (name text PRIMARY KEY, token text NOT NULL, written timestamptz NOT NULL)") != MTM_EXIT_OK))
 	{
-		failed(f, "probe", MTM_EXIT_INTERNAL, "could not create the probe table on the primary");
+		probe_not_written(f, "could not create the probe table on the primary");
 		return;
 	}
 	if (primary_execute(f->p, text_format("INSERT INTO " PROBE_SCHEMA ".probe VALUES (%s, '%s', now())"
 										  " ON CONFLICT (name) DO UPDATE SET token = excluded.token, written = excluded.written",
 										  sql_literal(f->p, f->s->name), token)) != MTM_EXIT_OK)
 	{
-		failed(f, "probe", MTM_EXIT_INTERNAL, "the probe row could not be written on the primary");
+		probe_not_written(f, "the probe row could not be written on the primary");
 		return;
 	}
 	/* while replay stands still there is nothing to wait for */
@@ -345,7 +358,9 @@ check_slot(struct findings *f)
 
 	if (!f->s->slot)
 		return;
-	if (status == NULL)
+	if (status == NULL && (primary_is_busy(f->p) || PQstatus(f->p->conn) != CONNECTION_OK))
+		failed(f, "slot", MTM_EXIT_CONNECT, "the primary does not answer");
+	else if (status == NULL)
 		failed(f, "slot", MTM_EXIT_DEGRADED, text_format("the primary has no slot \"%s\": use \"mtm standby rejoin "
 														 "--dir %s\" to create it", f->s->name, f->s->dir));
 	else if (strcmp(status, "lost") == 0 || strcmp(status, "unreserved") == 0)

@@ -26,7 +26,7 @@
 static void
 execute(PGconn *conn, const char *statements)
 {
-	const char *sql = text_format("SET LOCAL statement_timeout = %d; %s", PATIENCE_MS, statements);
+	const char *sql = text_format("SET TRANSACTION READ WRITE; SET LOCAL statement_timeout = %d; %s", PATIENCE_MS, statements);
 	int64_t		deadline = clock_ms() + PATIENCE_MS;
 
 	for (;;)

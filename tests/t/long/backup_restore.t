@@ -14,7 +14,7 @@ use Test::More;
 
 plan skip_all => 'pgbackrest is not installed' if system('pgbackrest version > /dev/null 2>&1') != 0;
 
-my $c = MtmCluster->new(nodes => 2, referee => 1, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.heartbeat_recv_timeout=10s' ]);
+my $c = MtmCluster->new(nodes => 2, referee => 1, set => [ 'archive_mode=on', 'archive_command=true', 'max_prepared_transactions=1', 'multimaster.heartbeat_recv_timeout=10s' ]);
 my $top = $c->{dir};
 my $port = free_ports(1);
 my $new = "host=127.0.0.1 port=$port user=postgres dbname=mydb";
@@ -65,7 +65,9 @@ archive($c->uri(1));
 my $old = await_backup('node1');
 shell("pgbackrest --stanza=$old --pg1-path=$top/node1 --pg1-port=$c->{port} --pg1-socket-path=$top --type=full backup");
 $c->query($_, 'INSERT INTO orders SELECT FROM generate_series(1, 50)') for 2, 1;
+$c->query(1, "BEGIN; CREATE TABLE undecided (); PREPARE TRANSACTION 'open'");
 my $time = $c->query(1, 'SELECT clock_timestamp() FROM pg_sleep(1.1)');
+$c->query(1, "ROLLBACK PREPARED 'open'");
 $c->query(1, 'DELETE FROM orders');
 psql_ok($c->uri(1), "CREATE TABLESPACE later LOCATION '$top/later'");
 archive($c->uri(1));
@@ -81,6 +83,8 @@ my $advice = mtm_ok('a scratch server from the other repository', restore($time,
 shell("chmod 750 repo1/backup/$old");
 is(psql_ok("host=$top/scratch.mtm port=$c->{port} dbname=mydb",
 		"SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'archiver|logical'"), 0, 'neither archives nor subscribes');
+like($advice, qr/prepared at that time.*'open' in database mydb.*PGAPPNAME=mtm/s, 'names a prepared transaction');
+is((psql("host=$top/scratch.mtm port=$c->{port} dbname=mydb application_name=mtm", "ROLLBACK PREPARED 'open'"))[1], '', 'which can be ended as it says');
 my ($copy_back, $remove) = ($advice =~ /^  (psql .*)/m, $advice =~ /^  (.*rm -r.*)/m);
 shell($copy_back =~ s/DATABASE/mydb/r =~ s/NAME/orders/gr =~ s/NODE/'@{[ $c->uri(2) ]}'/r . "; $remove");
 $c->everywhere_is('SELECT count(*) FROM orders', 100, 'the printed command copies the rows back');
@@ -123,6 +127,9 @@ if ($c->is_standard)
 	$c->in_database('closed')->query($_, 'INSERT INTO t SELECT FROM generate_series(1, 50)') for 1, 2;
 	$c->query(1, 'ALTER DATABASE closed ALLOW_CONNECTIONS false');
 }
+$c->in_database($_)->query(1, "CREATE FUNCTION freeze_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no DDL''; END';"
+	. ' CREATE EVENT TRIGGER freeze_ddl ON ddl_command_start EXECUTE FUNCTION freeze_ddl()')
+  for $c->is_standard ? ($c->home_name, 'mydb') : ('mydb');
 mtm_ok('a setting after the backup', qw(config set shared_buffers=37MB -d), $c->uri(1));
 ok(poll_until(60, sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /37MB/ }), 'gets into the WAL');
 $c->query($_, 'INSERT INTO orders SELECT FROM generate_series(1, 50)') for 2, 1;

@@ -14,7 +14,7 @@ for my $async (0, 1)
 {
 	my $c = MtmCluster->new(nodes => 2, $async ? (mode => 'eventual') : (), set => [qw(multimaster.heartbeat_recv_timeout=5s max_prepared_transactions=2)]);
 	my ($dir, $port) = ("$c->{dir}.far", free_ports(1));
-	my $far = "host=127.0.0.1 port=$port user=postgres dbname=mydb";
+	my $far = "host=127.0.0.1 port=$port user=postgres dbname=mydb options='-c default_transaction_isolation=repeatable\\\\ read'";
 	my @move = (qw(standby move --from 2 --dir), $dir);
 	my $follows = sub {
 		my $id = $c->query(2, 'INSERT INTO t DEFAULT VALUES RETURNING id');
@@ -22,6 +22,13 @@ for my $async (0, 1)
 	};
 
 	$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
+	if (!$async)
+	{
+		# A standby refuses queries at this level.
+		mtm_ok('a default for the application', qw(config set default_transaction_isolation=serializable -d), $c->uri(1));
+		like(mtm_ok('its value', qw(config show default_transaction_isolation -f tsv -d), $c->uri(1)), qr/^default_transaction_isolation\t1\tserializable/m,
+			"is not hidden by mtm's own");
+	}
 	mtm_ok('a standby', qw(standby create --slot --name far --from), $c->uri(1), '--dir', $dir, '--port', $port);
 	mtm_is('its name is taken on the other node', 6, qr/name "far" is in use/, qw(standby create --name far --from), $c->uri(2),
 		'--dir', "$dir.twin", '--port', free_ports(1));
@@ -45,7 +52,7 @@ for my $async (0, 1)
 	ok($follows->(), 'and gets its rows');
 	psql_ok($far, "ALTER SYSTEM SET recovery_min_apply_delay = '1h'", 'SELECT pg_reload_conf()');
 	poll_until(60, sub { psql_ok($far, 'SHOW recovery_min_apply_delay') eq '1h' });
-	$c->query(2, $async ? 'INSERT INTO t VALUES (0)' : "BEGIN; INSERT INTO t VALUES (0); PREPARE TRANSACTION 'open'");
+	$c->query(2, $async ? 'INSERT INTO t VALUES (0)' : "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO t VALUES (0); PREPARE TRANSACTION 'open'");
 	mtm_ok('a delayed standby counts as following', qw(standby verify --dir), $dir);
 	$c->compare_nodes;
 	$c->stop;
