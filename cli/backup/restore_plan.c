@@ -20,6 +20,7 @@ enum mtm_exit
 restore_check_gone(const struct restore *r, const char *cluster, const char *members)
 {
 	static struct text_list silent; /* many stanzas list the same members */
+	struct text_list isolated = {0};
 	char	   *rest = text_copy(members);
 
 	if (r->scratch || option_overrides(r->inv, OPT_BESIDE_CLUSTER))
@@ -32,7 +33,7 @@ restore_check_gone(const struct restore *r, const char *cluster, const char *mem
 
 		if (*member == '\0' || text_list_has(&silent, conninfo_without_secrets(member)))
 			continue;
-		if (member_may_accept_writes(member, cluster, &conn, &error))
+		if (member_may_accept_writes(member, cluster, &isolated, &conn, &error))
 		{
 			fail(MTM_EXIT_REFUSED, "cluster %s may still accept writes at \"%s\": %s", cluster, conninfo_to_show(member),
 				 conn ? "the node is running" : error);

@@ -155,9 +155,10 @@ extern enum mtm_exit standby_resolve_move(struct standby *s, int timeout_s);
 extern enum mtm_exit standby_promote(const struct invocation *inv, const struct standby *s);
 /*
  * Might this member still accept writes for the cluster whose ID begins like that?  One that answers but refuses the
- * login might.  *conn is a session there, which the caller must close, or NULL with the reason in *error.
+ * login might.  So might an isolated one that makes a majority with those that earlier calls have collected in *isolated.
+ * *conn is a session there, which the caller must close, or NULL with the reason in *error.
  */
-extern bool member_may_accept_writes(const char *login, const char *cluster, PGconn **conn, const char **error);
+extern bool member_may_accept_writes(const char *login, const char *cluster, struct text_list *isolated, PGconn **conn, const char **error);
 /* On a copy that has left recovery: applies the settings and access rules in mtm.standby_state, or warns */
 extern void standby_apply_settings(PGconn *conn);
 /* A value of the node file that was copied, or NULL */

@@ -73,13 +73,26 @@ check_primary_gone(struct promotion *m)
 	return MTM_EXIT_REFUSED;
 }
 
+/* Isolated nodes go on by themselves when they reach each other again.  The referee is not asked, so it is assumed to be running. */
+static bool
+completes_majority(PGconn *conn, const char *cluster, struct text_list *isolated)
+{
+	const char *id = ask(conn, text_format("SELECT my_node_id FROM mtm.status() WHERE status = 'isolated' AND cluster_id::text ~ '^%s'", cluster));
+
+	if (id == NULL || text_list_has(isolated, id))
+		return false;
+	text_list_add(isolated, id);
+	return ask(conn, text_format("SELECT 1 FROM mtm.nodes() HAVING 2 * (%d + count(*) FILTER (WHERE kind = 'referee'))"
+								 " <= count(*) FILTER (WHERE kind <> 'learner')", isolated->n)) == NULL;
+}
+
 bool
-member_may_accept_writes(const char *login, const char *cluster, PGconn **conn, const char **error)
+member_may_accept_writes(const char *login, const char *cluster, struct text_list *isolated, PGconn **conn, const char **error)
 {
 	*conn = connection_open(login, PRIMARY_MS, error);
 	if (*conn != NULL)
 		return ask(*conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR"
-									  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster)) == NULL;
+									  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster)) == NULL || completes_majority(*conn, cluster, isolated);
 	if (connection_reached_server())
 		return true;
 
@@ -95,6 +108,7 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 	const char *cluster = standby_copied_value(&m->s, "cluster");
 	struct text_list lists = {0};
 	struct text_list asked = {0};
+	struct text_list isolated = {0};
 
 	if (cluster == NULL || option_overrides(m->inv, OPT_IGNORE_PRIMARY))
 		return MTM_EXIT_OK;
@@ -114,7 +128,7 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 			continue;
 		text_list_add(&asked, login);
 		alive = member_may_accept_writes(password ? text_format("%s password=%s", login, conninfo_value(password)) : login,
-										 cluster, &conn, &error);
+										 cluster, &isolated, &conn, &error);
 		if (conn != NULL && !alive)
 			text_list_add(&lists,
 						  ask(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.nodes() WHERE kind <> 'referee'"));

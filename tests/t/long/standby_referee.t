@@ -36,7 +36,12 @@ ok(poll_until(60, sub { ($c->try(2, 'CREATE TABLE too_late ()'))[1] eq '' }), 'n
 mtm_is('no promotion meanwhile', 6, qr/node 2 is still running/, @promote);
 is(psql_ok(uri('far'), 'SELECT pg_is_in_recovery()'), 't', 'it is still a standby');
 
+$c->stop('referee');
+poll_until(60, sub { ($c->try_anyway(2, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 2 is not isolated');
+mtm_is('nor while it only waits for the referee', 6, qr/node 2 is still running/, @promote);
+
 $c->kill(2);
+$c->start('referee');
 mtm_is('promotion while only the referee runs', 0, qr/node of a new cluster/, @promote);
 isnt(psql_ok(uri('far'), $cluster_id), $former, 'the cluster is a new one');
 is(psql_ok(uri('far'), "SELECT count(*), count(*) FILTER (WHERE kind = 'referee') FROM mtm.nodes()"), '1|0', 'of one node');

@@ -103,13 +103,14 @@ set_connections(260);
 ok(answers('far', 'SELECT pg_get_wal_replay_pause_state()', 'paused'), 'an unregistered standby freezes');
 mtm_is('verify names the setting', 4, qr/primary has max_connections = 260/, qw(standby verify --dir), dir('far'));
 $c->compare_nodes;
-$c->stop;
+$c->stop($_) for 2, 3;
+poll_until(60, sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');
 run_as_server('sed', '-i', '1i host all all all reject', dir('paused') . '/pg_hba.conf');
 control('paused', 'reload');
 ok(poll_until(60, sub { (psql(uri('paused'), 'SELECT 1'))[0] != 0 }), 'the newest node refuses logins');
 mtm_is('and counts as alive', 6, qr/node $newest is still running/, qw(standby promote --dir), dir('far'));
 control('paused', 'stop');
-mtm_ok('promotion', qw(standby promote --dir), dir('far'));
+mtm_is('promotion beside a minority', 0, qr/node 1 accepts no writes/, qw(standby promote --dir), dir('far'));
 is(psql_ok(uri('far'), "SELECT count(*), nextval('t_id_seq') > max(id), current_setting('work_mem') FROM t"), '503|t|37MB',
 	'with all rows, a right sequence and the setting');
 
