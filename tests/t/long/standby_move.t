@@ -26,8 +26,8 @@ for my $async (0, 1)
 	{
 		# A standby refuses queries at this level.
 		mtm_ok('a default for the application', qw(config set default_transaction_isolation=serializable -d), $c->uri(1));
-		like(mtm_ok('its value', qw(config show default_transaction_isolation -f tsv -d), $c->uri(1)), qr/^default_transaction_isolation\t1\tserializable/m,
-			"is not hidden by mtm's own");
+		like((mtm(qw(config show default_transaction_isolation -f tsv -d), $c->uri(1)))[1], qr/^default_transaction_isolation\t1\tserializable/m,
+			"its value is not hidden by mtm's own");
 	}
 	mtm_ok('a standby', qw(standby create --slot --name far --from), $c->uri(1), '--dir', $dir, '--port', $port);
 	mtm_is('its name is taken on the other node', 6, qr/name "far" is in use/, qw(standby create --name far --from), $c->uri(2),
