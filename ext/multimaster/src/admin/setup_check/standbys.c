@@ -27,7 +27,7 @@
 #include "utils/builtins.h"
 #include "utils/snapmgr.h"
 
-#include "base/node/link_cause.h"
+#include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "base/util/util.h"
 #include "match_private.h"
