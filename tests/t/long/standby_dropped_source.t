@@ -25,6 +25,7 @@ mtm_ok('a standby of node 3', qw(standby create --slot --name far --from), $c->u
 psql_ok($far, 'ALTER SYSTEM SET multimaster.http_port = ' . ($port + 1), 'SELECT pg_reload_conf()');
 ok(health_becomes(200), 'is healthy');
 
+$c->set_leader(1);
 mtm_ok('node 3 is dropped', qw(node drop 3 -d), $c->uri(1));
 $c->query(1, 'INSERT INTO t SELECT FROM generate_series(1, 100)');
 ok(health_becomes(503), 'the health check fails');
