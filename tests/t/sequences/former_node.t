@@ -12,8 +12,9 @@ use MtmCommand;
 use MtmServer qw(free_ports);
 
 my $c = MtmCluster->new(nodes => 2, set => ['multimaster.heartbeat_recv_timeout=10s']);
-my $port = free_ports(1);
-my %server = ('a promoted standby' => "host=127.0.0.1 port=$port user=postgres", 'a former node' => $c->uri(1));
+my %port = map { $_ => free_ports(1) } qw(far copy);
+my %server = ('a promoted standby' => "host=127.0.0.1 port=$port{far} user=postgres",
+	'a released copy' => "host=127.0.0.1 port=$port{copy} user=postgres", 'a former node' => $c->uri(1));
 my @databases = $c->is_standard ? ('mydb', $c->home_name) : ('mydb');
 my $insert = 'INSERT INTO t SELECT FROM generate_series(1, 200)';
 
@@ -23,13 +24,23 @@ for my $database (map { $c->in_database($_) } @databases)
 	$database->query($_, $insert) for 1, 2;
 }
 $c->compare_nodes;
-mtm_ok('a standby', qw(standby create --from), $c->uri(1), '--dir', "$c->{dir}.far", '--port', $port);
+mtm_ok("standby $_", qw(standby create --from), $c->uri(1), '--dir', "$c->{dir}.$_", '--port', $port{$_}) for sort keys %port;
 $c->skip_comparison('the cluster is dissolved');
 $c->stop;
-mtm_ok('its promotion', qw(standby promote --dir), "$c->{dir}.far");
+mtm_ok('a promotion', qw(standby promote --dir), "$c->{dir}.far");
+psql_ok("$server{'a released copy'} dbname=mydb", 'SELECT pg_promote()');
 $c->start(1);
-psql_ok($c->uri(1) . ' dbname=' . $c->home_name . " options='-c multimaster.allow_stale_reads=on -c default_transaction_read_only=on'",
-	'SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
+
+# The applications' writes may have been stopped for the move.
+for my $home (map { "$server{$_} options=-cmultimaster.allow_stale_reads=on dbname=" . $c->home_name } 'a released copy', 'a former node')
+{
+	my $is_stopped = sub { psql_ok("$home application_name=mtm", 'SHOW default_transaction_read_only') eq 'on' };
+
+	psql_ok($home, 'ALTER SYSTEM SET default_transaction_read_only = on', 'SELECT pg_reload_conf()');
+	poll_until(60, $is_stopped) or timed_out('no reload');
+	psql_ok($home, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()', 'ALTER SYSTEM RESET default_transaction_read_only', 'SELECT pg_reload_conf()');
+	poll_until(60, sub { !$is_stopped->() }) or timed_out('no reload');
+}
 
 for my $name (sort keys %server)
 {

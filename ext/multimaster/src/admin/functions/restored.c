@@ -113,8 +113,7 @@ mtm_restored_forget(const char *uuid)
 				 errdetail("It is a copy of node %d of cluster %s.", config.node_id, config.cluster_uuid)));
 	if (mtm_db_labelled_id(MyDatabaseId) != MTM_DB_LOCAL)
 		mtm_refuse_outside_home(config.database);
-	if (made_read_only)
-		XactReadOnly = false;
+	XactReadOnly = false;
 	/* first, because clients can write from the moment of the release */
 	mtm_db_release_all();
 	mtm_sequence_leave();
