@@ -12,7 +12,7 @@
  * it only costs an early backup.
  *
  * No earlier backup can be recovered past a gap in the archive, so a gap also starts
- * a backup.  ARCHIVED_FILE has the position up to which there is none to deal with.
+ * a backup.  ARCHIVED_FILE has the end of the last archived segment, to detect that.
  *
  *-------------------------------------------------------------------------
  */
@@ -213,7 +213,7 @@ segment_range(const char *path, unsigned long long *start, unsigned long long *e
 	const char *name = strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
 	struct stat st;
 
-	if (strlen(name) != 24 || strspn(name, "0123456789ABCDEF") != 24 || stat(path, &st) != 0)
+	if (strlen(name) != SEGMENT_LEN || strspn(name, "0123456789ABCDEF") != SEGMENT_LEN || stat(path, &st) != 0)
 		return false;
 	*start = (strtoull(text_format("%.8s", name + 8), NULL, 16) << 32) + strtoull(name + 16, NULL, 16) * st.st_size;
 	*end = *start + st.st_size;

@@ -22,7 +22,6 @@
 #include "../server/sandbox.h"
 #include "find.h"
 
-#define SEGMENT_LEN		24		/* of a WAL file's name */
 #define FIRST_NOTE_ORIGIN 65533
 
 /* Drops the log lines that pgBackRest can print before a file's contents */

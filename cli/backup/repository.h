@@ -17,6 +17,8 @@
 
 #include "../base/text.h"
 
+#define SEGMENT_LEN		24		/* of a WAL file's name */
+
 #define SAVED_CONFIGURATION "pg_multimaster/backup.conf"	/* a directory, filled before each backup */
 
 /* One stanza in one repository */

@@ -11,6 +11,8 @@
  * It also copies the members and the cluster's settings, which are not in the WAL, to a local table.  A restore
  * needs them too, so a node with automatic backups does this after each setup check, which any change of them triggers.
  *
+ * A node that finds that it was dropped disconnects its registered standbys and refuses them, so that their health checks fail.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
