@@ -108,6 +108,7 @@ nav:
       - reference/performance.md
       - reference/glossary.md
   - Release notes:
+      - releases/1.9.md
       - releases/1.8.md
       - releases/1.7.md
       - releases/1.6.md

@@ -12,7 +12,7 @@
 #ifndef VERSION_H
 #define VERSION_H
 
-#define MTM_VERSION			"1.8.0"
-#define MTM_PRODUCT_VERSION	10800
+#define MTM_VERSION			"1.9.0"
+#define MTM_PRODUCT_VERSION	10900
 
 #endif							/* VERSION_H */
