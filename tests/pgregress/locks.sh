@@ -8,7 +8,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-suite=$("$here/fetch.sh" "$here/../../build/pgregress")/src/test/regress
+suite=$("$here/fetch.sh")/src/test/regress
 
 # The servers load the suite's C functions from here.
 dir=$(mktemp -d)

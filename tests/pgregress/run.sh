@@ -60,7 +60,7 @@ finish()
 }
 trap finish EXIT
 
-source_dir=$("$here/fetch.sh" "$build")
+source_dir=$("$here/fetch.sh")
 if [ "$suite" = contrib ]; then
 	cp -r "$source_dir/contrib" "$dir/suite"
 	cp -r "$source_dir/src/pl/plpgsql/src" "$dir/suite/plpgsql"

@@ -45,7 +45,7 @@ finish()
 }
 trap finish EXIT
 
-suite=$("$here/fetch.sh" "$build")/src/test/isolation
+suite=$("$here/fetch.sh")/src/test/isolation
 gcc -O2 -Wall -shared -fPIC -I"$(pg_config --includedir)" -o "$dir/spread.so" "$here/spread.c" -ldl
 
 port=$(free_port "${MTM_TEST_PORT:-7960}" 3)
