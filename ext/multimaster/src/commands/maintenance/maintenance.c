@@ -154,7 +154,10 @@ mark_index(Maintenance *m, const MtmPart *part)
 	if (lacks_mark(part))
 	{
 		check_index_is_clusterable(rel, part->index, ShareUpdateExclusiveLock);
+		/* From PostgreSQL 18, a row of pg_index can have TOASTed values */
+		PushActiveSnapshot(GetTransactionSnapshot());
 		mark_index_clustered(rel, part->index, true);
+		PopActiveSnapshot();
 		if (replicated)
 		{
 			mtm_writeset_begin();

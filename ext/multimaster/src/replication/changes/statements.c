@@ -269,7 +269,10 @@ set_cluster_mark(const Node *stmt)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("index \"%s\" for table \"%s\" does not exist", cmd->name, RelationGetRelationName(rel))));
+	/* From PostgreSQL 18, a row of pg_index can have TOASTed values */
+	PushActiveSnapshot(GetTransactionSnapshot());
 	mark_index_clustered(rel, index, false);
+	PopActiveSnapshot();
 	table_close(rel, NoLock);
 	CommandCounterIncrement();
 	return true;
