@@ -24,6 +24,9 @@
 #include "consensus/commit_order/turn.h"
 #include "http_private.h"
 
+/* NAN is a float.  In a conditional expression it would round an integer in the other branch to 24 bits. */
+#define UNKNOWN ((double) NAN)
+
 static StringInfo out;
 
 static void
@@ -74,14 +77,14 @@ node_state(void)
 	family("mtm_node_state", "gauge", "1 for the state that the node is in.");
 	for (i = ORDER_NODE_DISABLED; i <= ORDER_NODE_STUCK; i++)
 		series("mtm_node_state", psprintf(",state=\"%s\"", mtm_node_state_name(i)),
-			   s->my_id == 0 ? NAN : s->node_state == i);
+			   s->my_id == 0 ? UNKNOWN : s->node_state == i);
 	/* alerts are for what is below 4 */
 	gauge("mtm_node_state_code", "State as a number: 0 disabled, 1 isolated, 2 recovery, 3 catchup, 4 online, -1 stuck.",
-		  s->my_id == 0 ? NAN : s->node_state == ORDER_NODE_STUCK ? -1 : s->node_state);
+		  s->my_id == 0 ? UNKNOWN : s->node_state == ORDER_NODE_STUCK ? -1 : s->node_state);
 	family("mtm_service", "gauge", "1 for the service state that the node is in.");
 	for (i = MTM_SERVICE_ACTIVE; i <= MTM_SERVICE_OUT; i++)
 		series("mtm_service", psprintf(",service=\"%s\"", mtm_service_name(i)),
-			   s->my_id == 0 ? NAN : (int) mtm_service() == i);
+			   s->my_id == 0 ? UNKNOWN : (int) mtm_service() == i);
 }
 
 static void
@@ -90,21 +93,21 @@ cluster(bool node)
 	const HttpSnapshot *s = &mtm_http_snapshot;
 	const HttpMember *me = &s->member[s->my_id];
 
-	gauge("mtm_quorum", "1 if the node is connected to a majority (has quorum).", !node ? NAN :
+	gauge("mtm_quorum", "1 if the node is connected to a majority (has quorum).", !node ? UNKNOWN :
 		  s->node_state >= ORDER_NODE_RECOVERY && mtm_worker_is_alive());
-	gauge("mtm_worker_up", "1 if the consensus worker is responsive.", !node ? NAN : mtm_worker_is_alive());
-	gauge("mtm_generation", "Raft log index of the current membership configuration.", !node ? NAN : s->config_index);
-	gauge("mtm_term", "Current Raft term.", !node ? NAN : s->term);
-	gauge("mtm_leader", "1 if this node is the Raft leader.", !node ? NAN : s->leader == s->my_id);
+	gauge("mtm_worker_up", "1 if the consensus worker is responsive.", !node ? UNKNOWN : mtm_worker_is_alive());
+	gauge("mtm_generation", "Raft log index of the current membership configuration.", !node ? UNKNOWN : s->config_index);
+	gauge("mtm_term", "Current Raft term.", !node ? UNKNOWN : s->term);
+	gauge("mtm_leader", "1 if this node is the Raft leader.", !node ? UNKNOWN : s->leader == s->my_id);
 	gauge("mtm_leader_id", "Node ID of the Raft leader, NaN if unknown.",
-		  !node || s->leader == 0 ? NAN : s->leader);
-	gauge("mtm_writer", "1 if this node is the designated writer.", !node ? NAN : me->writer);
-	gauge("mtm_members", "Number of cluster members.", !node ? NAN : s->n_members);
-	gauge("mtm_members_online", "Number of members that are online.", !node ? NAN : s->n_online);
-	gauge("mtm_broken_links", "Pairs of running members that are not connected.", !node ? NAN : mtm_problem_count(&s->diagnosis, "link_broken"));
+		  !node || s->leader == 0 ? UNKNOWN : s->leader);
+	gauge("mtm_writer", "1 if this node is the designated writer.", !node ? UNKNOWN : me->writer);
+	gauge("mtm_members", "Number of cluster members.", !node ? UNKNOWN : s->n_members);
+	gauge("mtm_members_online", "Number of members that are online.", !node ? UNKNOWN : s->n_online);
+	gauge("mtm_broken_links", "Pairs of running members that are not connected.", !node ? UNKNOWN : mtm_problem_count(&s->diagnosis, "link_broken"));
 	gauge("mtm_failing_logins", "Connected members to which the node cannot open a new connection.",
-		  !node ? NAN : mtm_problem_count(&s->diagnosis, "login_fails"));
-	gauge("mtm_tolerated_failures", "How many more members can fail without stopping writes.", s->tolerated < 0 ? NAN : s->tolerated);
+		  !node ? UNKNOWN : mtm_problem_count(&s->diagnosis, "login_fails"));
+	gauge("mtm_tolerated_failures", "How many more members can fail without stopping writes.", s->tolerated < 0 ? UNKNOWN : s->tolerated);
 }
 
 static void
@@ -113,25 +116,25 @@ log_and_lag(bool node)
 	const HttpSnapshot *s = &mtm_http_snapshot;
 	const HttpMember *me = &s->member[s->my_id];
 
-	gauge("mtm_commit_index", "Last Raft log index known to be committed.", !node ? NAN : s->commit_index);
-	gauge("mtm_applied_index", "Last Raft log index applied on this node.", !node ? NAN : s->applied);
-	gauge("mtm_apply_queue", "Committed Raft log entries not yet applied on this node.", !node ? NAN :
+	gauge("mtm_commit_index", "Last Raft log index known to be committed.", !node ? UNKNOWN : s->commit_index);
+	gauge("mtm_applied_index", "Last Raft log index applied on this node.", !node ? UNKNOWN : s->applied);
+	gauge("mtm_apply_queue", "Committed Raft log entries not yet applied on this node.", !node ? UNKNOWN :
 		  s->commit_index > s->applied ? s->commit_index - s->applied : 0);
-	gauge("mtm_apply_lag_bytes", "Bytes of Raft log not yet applied on this node.", !node ? NAN : me->lag_bytes);
+	gauge("mtm_apply_lag_bytes", "Bytes of Raft log not yet applied on this node.", !node ? UNKNOWN : me->lag_bytes);
 	gauge("mtm_apply_lag_seconds", "Replication lag of this node, 0 if it has applied everything.",
-		  !node ? NAN : me->lag_us / 1e6);
+		  !node ? UNKNOWN : me->lag_us / 1e6);
 	gauge("mtm_apply_error_seconds", "Time for which an error has blocked replication on this node, 0 if there is no error.",
-		  !node ? NAN : mtm_stuck_cause().seconds);
-	gauge("mtm_recovery_remaining_bytes", "Raft log that must be applied before the node is online.", !node ? NAN :
+		  !node ? UNKNOWN : mtm_stuck_cause().seconds);
+	gauge("mtm_recovery_remaining_bytes", "Raft log that must be applied before the node is online.", !node ? UNKNOWN :
 		  s->node_state == ORDER_NODE_ONLINE ? 0 : me->lag_bytes);
-	gauge("mtm_log_first_index", "Oldest retained Raft log index.", !node ? NAN : s->log_first);
-	gauge("mtm_log_last_index", "Newest Raft log index.", !node ? NAN : s->log_last);
-	gauge("mtm_log_durable_index", "Newest Raft log index flushed to disk.", !node ? NAN : s->log_durable);
-	gauge("mtm_log_size_bytes", "Size of the replicated log.", !node ? NAN : s->log_bytes);
-	counter("mtm_log_syncs_total", "Flushes of the replicated log.", !node ? NAN : s->syncs);
+	gauge("mtm_log_first_index", "Oldest retained Raft log index.", !node ? UNKNOWN : s->log_first);
+	gauge("mtm_log_last_index", "Newest Raft log index.", !node ? UNKNOWN : s->log_last);
+	gauge("mtm_log_durable_index", "Newest Raft log index flushed to disk.", !node ? UNKNOWN : s->log_durable);
+	gauge("mtm_log_size_bytes", "Size of the replicated log.", !node ? UNKNOWN : s->log_bytes);
+	counter("mtm_log_syncs_total", "Flushes of the replicated log.", !node ? UNKNOWN : s->syncs);
 	gauge("mtm_clock_skew_seconds", "Largest clock skew relative to another node (asynchronous cluster).",
-		  !node ? NAN : s->clock_skew_us / 1e6);
-	gauge("mtm_certification_memory_bytes", "Memory used for conflict detection (certification).", !node ? NAN : s->cert_memory);
+		  !node ? UNKNOWN : s->clock_skew_us / 1e6);
+	gauge("mtm_certification_memory_bytes", "Memory used for conflict detection (certification).", !node ? UNKNOWN : s->cert_memory);
 }
 
 static void
@@ -140,10 +143,10 @@ throttling(bool node)
 	const HttpMember *me = &mtm_http_snapshot.member[mtm_http_snapshot.my_id];
 	MtmThrottleStats stats = mtm_throttle_stats();
 
-	gauge("mtm_throttled", "1 if writes on this node are throttled.", !node ? NAN : me->throttled_by != 0);
+	gauge("mtm_throttled", "1 if writes on this node are throttled.", !node ? UNKNOWN : me->throttled_by != 0);
 	gauge("mtm_throttle_stopped", "1 if commits are stopped because a needed node's log is nearly full.",
-		  !node ? NAN : stats.stopped);
-	gauge("mtm_throttle_waiting", "Sessions that wait because of throttling.", !node ? NAN : stats.waiting);
+		  !node ? UNKNOWN : stats.stopped);
+	gauge("mtm_throttle_waiting", "Sessions that wait because of throttling.", !node ? UNKNOWN : stats.waiting);
 	counter("mtm_throttle_waits_total", "Waits because of throttling.", stats.waits);
 	counter("mtm_throttle_wait_seconds_total", "Time that sessions have waited because of throttling.", stats.wait_us / 1e6);
 }
@@ -217,31 +220,31 @@ peer_online(const HttpMember *m)
 static double
 peer_age(const HttpMember *m)
 {
-	return m->known ? Max(mtm_http_snapshot.taken_at - m->heard_at, 0) / 1e6 : NAN;
+	return m->known ? Max(mtm_http_snapshot.taken_at - m->heard_at, 0) / 1e6 : UNKNOWN;
 }
 
 static double
 peer_applied(const HttpMember *m)
 {
-	return m->known && !m->referee ? m->applied : NAN;
+	return m->known && !m->referee ? m->applied : UNKNOWN;
 }
 
 static double
 peer_lag_bytes(const HttpMember *m)
 {
-	return m->known && !m->referee ? m->lag_bytes : NAN;
+	return m->known && !m->referee ? m->lag_bytes : UNKNOWN;
 }
 
 static double
 peer_lag_seconds(const HttpMember *m)
 {
-	return m->known && m->connected && !m->referee ? m->lag_us / 1e6 : NAN;
+	return m->known && m->connected && !m->referee ? m->lag_us / 1e6 : UNKNOWN;
 }
 
 static double
 peer_work_seconds(const HttpMember *m)
 {
-	return m->work_ms >= 0 ? m->work_ms / 1000 : NAN;
+	return m->work_ms >= 0 ? m->work_ms / 1000 : UNKNOWN;
 }
 
 static double
@@ -292,18 +295,18 @@ comparison(bool node)
 	const struct wire_divergence *divergence = &s->member[s->my_id].figures.divergence;
 
 	gauge("mtm_last_equal_timestamp_seconds", "Unix time at which the nodes were last found equal, 0 if never.",
-		  !node ? NAN : s->comparison.last_equal == 0 ? 0 : (double) timestamptz_to_time_t(s->comparison.last_equal));
+		  !node ? UNKNOWN : s->comparison.last_equal == 0 ? 0 : (double) timestamptz_to_time_t(s->comparison.last_equal));
 	gauge("mtm_unresolved_differences", "Tables or kinds of objects in which a comparison found the nodes to differ.",
-		  !node ? NAN : s->comparison.unresolved);
-	gauge("mtm_mismatches", "Ways in which the nodes are not set up alike.", !node ? NAN : s->comparison.mismatches);
+		  !node ? UNKNOWN : s->comparison.unresolved);
+	gauge("mtm_mismatches", "Ways in which the nodes are not set up alike.", !node ? UNKNOWN : s->comparison.mismatches);
 	gauge("mtm_unacknowledged_differences", "Rows of mtm.differences on this node that have not been acknowledged.",
-		  !node ? NAN : divergence->unacknowledged);
+		  !node ? UNKNOWN : divergence->unacknowledged);
 	gauge("mtm_apply_failures", "Triggers and invalid indexes that have failed on this node for other nodes' transactions.",
-		  !node ? NAN : divergence->apply_failures);
+		  !node ? UNKNOWN : divergence->apply_failures);
 	gauge("mtm_quarantined", "1 if this node accepts no clients because its data might differ.",
-		  !node ? NAN : divergence->quarantined);
+		  !node ? UNKNOWN : divergence->quarantined);
 	gauge("mtm_apply_stopped", "1 if this node has stopped at a transaction that it cannot apply.",
-		  !node ? NAN : divergence->stopped_at != 0);
+		  !node ? UNKNOWN : divergence->stopped_at != 0);
 }
 
 static void
@@ -312,11 +315,11 @@ risks(bool node)
 	const MtmDiagnosis *r = &mtm_http_snapshot.diagnosis;
 
 	gauge("mtm_archiving_failed", "1 if WAL archiving fails, or was turned off by a rebuild.",
-		  !node ? NAN : mtm_problem_count(r, "archiving_fails") + mtm_problem_count(r, "archiving_off"));
-	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? NAN : r->stalled_slots);
-	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? NAN : (double) r->retained_bytes);
-	gauge("mtm_failing_standbys", "Registered standbys that are orphaned, disconnected, frozen or too far behind.", !node ? NAN : r->failing_standbys);
-	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? NAN : mtm_problem_count(r, "rebuild_unfinished"));
+		  !node ? UNKNOWN : mtm_problem_count(r, "archiving_fails") + mtm_problem_count(r, "archiving_off"));
+	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? UNKNOWN : r->stalled_slots);
+	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? UNKNOWN : (double) r->retained_bytes);
+	gauge("mtm_failing_standbys", "Registered standbys that are orphaned, disconnected, frozen or too far behind.", !node ? UNKNOWN : r->failing_standbys);
+	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? UNKNOWN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 
 static void
@@ -338,7 +341,7 @@ disks(const MtmResources *r)
 			const uint64 values[] = {disk->free, disk->size, disk->low, disk->full};
 
 			if (disk->size > 0 || use == MTM_DISK_DATA)
-				series(gauges[i][0], psprintf(",use=\"%s\"", mtm_disk_uses[use]), disk->size > 0 ? (double) values[i] : NAN);
+				series(gauges[i][0], psprintf(",use=\"%s\"", mtm_disk_uses[use]), disk->size > 0 ? (double) values[i] : UNKNOWN);
 		}
 	}
 	gauge("mtm_disk_unresponsive", "1 if a file system hangs, so that disks, certificates and backups are not checked.", r->unresponsive);
@@ -352,12 +355,12 @@ certificates_and_backups(const MtmResources *r)
 	family("mtm_certificate_valid_seconds", "gauge", "Time until the first certificate of this kind expires, negative afterwards.");
 	for (int kind = 0; kind < MTM_CERT_KINDS; kind++)
 		series("mtm_certificate_valid_seconds", psprintf(",kind=\"%s\"", mtm_certificate_kinds[kind]),
-			   r->certificate[kind].expires == 0 ? NAN : (double) (r->certificate[kind].expires - now));
+			   r->certificate[kind].expires == 0 ? UNKNOWN : (double) (r->certificate[kind].expires - now));
 	gauge("mtm_certificate_reload_failed", "1 if the last reload of the TLS files and settings failed.", mtm_tls_reload_failed());
 	gauge("mtm_backup_failed", "1 if the last automatic backup failed, or has been running for a day.", r->backup.failed);
 	gauge("mtm_backup_overdue", "1 if an automatic backup is more than a day overdue.", r->backup.overdue);
 	gauge("mtm_backup_age_seconds", "Time since the last successful automatic backup.",
-		  r->backup.finished == 0 ? NAN : (double) (now - r->backup.finished));
+		  r->backup.finished == 0 ? UNKNOWN : (double) (now - r->backup.finished));
 }
 
 /* Prometheus rejects the whole page if it is not UTF-8 */
@@ -400,7 +403,7 @@ failover_slots(void)
 			const MtmSlot *slot = lfirst(lc);
 			const int64 values[] = {slot->active ? slot->owner : 0, pg_popcount32(slot->nodes), slot->lag_bytes, slot->retained_bytes};
 
-			series(gauges[i][0], name_label("slot", &slot->name), values[i] < 0 ? NAN : (double) values[i]);
+			series(gauges[i][0], name_label("slot", &slot->name), values[i] < 0 ? UNKNOWN : (double) values[i]);
 		}
 	}
 }
@@ -425,7 +428,7 @@ subscriptions(void)
 			const MtmSubscriptionReport *r = lfirst(lc);
 			const bool	known = r->slot_found && !r->has_stopped;
 			const double values[] = {
-				known && r->streaming && !r->keeps_failing, r->node, known ? (double) r->lag_bytes : NAN, known ? (double) r->retained_bytes : NAN
+				known && r->streaming && !r->keeps_failing, r->node, known ? (double) r->lag_bytes : UNKNOWN, known ? (double) r->retained_bytes : UNKNOWN
 			};
 
 			series(gauges[i][0], psprintf("%s%s", name_label("database", &r->database), name_label("subscription", &r->name)), values[i]);
@@ -438,7 +441,7 @@ databases(bool node)
 {
 	const MtmLauncherStats stats = mtm_launcher_stats();
 
-	gauge("mtm_databases", "Replicated databases.", !node ? NAN : mtm_db_count() + 1);
+	gauge("mtm_databases", "Replicated databases.", !node ? UNKNOWN : mtm_db_count() + 1);
 	gauge("mtm_workers", "Running background workers that were started on demand.", stats.processes);
 	counter("mtm_worker_starts_total", "Background workers started on demand.", (double) stats.starts);
 	counter("mtm_worker_evictions_total", "Idle workers that were stopped to make room for others.", (double) stats.evictions);
