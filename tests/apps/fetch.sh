@@ -5,6 +5,7 @@ set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 sources=(python-django rails)
+command -v npm >/dev/null || "$here/../../scripts/install-packages.sh" npm >&2
 
 key=$({ dpkg-query -W python3 python3-django ruby-activerecord && cat "$here"/{package-lock.json,pom.xml,requirements.txt}; } | sha256sum | cut -c 1-12)
 dir=$("$here/../../scripts/cache-dir.sh" apps)/$key

@@ -1,14 +1,11 @@
 # Fuzz targets: fuzz_wire (the decoders), fuzz_order (a member and its messages).
 #
-#	make check						a short run with the sanitizers, any compiler
-#	make check SEED=7 N=1000000		another one
+#	make all						with the sanitizers and any compiler, for ../run
 #	make fuzz SECONDS=600			libFuzzer (clang), the decoders
 #	make fuzz TARGET=fuzz_order		a member; new inputs go to build/fuzz/found_*
 CC ?= cc
 CLANG ?= clang
 CFLAGS ?= -O1 -g
-SEED ?= 1
-N ?= 200000
 SECONDS ?= 60
 TARGET ?= fuzz_wire
 TOP = ../..
@@ -20,7 +17,6 @@ SANITIZED = $(TOP)/build/unit/libtested.a
 CORE_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c))
 CLANG_OBJS = $(patsubst $(TOP)/%.c,$(OBJ)/clang/%.o,$(CORE_SRCS) $(TOP)/tests/fuzz/wire_samples.c)
 TARGETS := $(patsubst %.c,%,$(wildcard fuzz_*.c))
-CORPUS = $(wildcard corpus/wire/*)
 
 all: $(TARGETS)
 
@@ -45,11 +41,6 @@ $(OBJ)/clang/%.o: $(TOP)/%.c
 	@mkdir -p $(@D)
 	$(CLANG) $(CFLAGS) $(FUZZ_CFLAGS) $(PGPORT_CFLAGS) -fsanitize=fuzzer-no-link -MMD -MP -c -o $@ $<
 
-# A script for a member takes as long as twenty inputs to the decoders
-check: all
-	@./fuzz_wire -s $(SEED) -n $(N) $(CORPUS)
-	@./fuzz_order -s $(SEED) -n $$(($(N) / 20))
-
 fuzz: $(OBJ)/$(TARGET)
 	@mkdir -p $(OBJ)/found_$(TARGET)
 	$(OBJ)/$(TARGET) -max_total_time=$(SECONDS) -max_len=16384 -artifact_prefix=$(OBJ)/ \
@@ -61,4 +52,4 @@ clean:
 
 -include $(wildcard $(OBJ)/*.d $(OBJ)/clang/*/*/*.d)
 
-.PHONY: all check fuzz clean FORCE
+.PHONY: all fuzz clean FORCE

@@ -1,30 +1,24 @@
 # Simulators of the pure core.  Every sim_X.c (no further underscore) is a
 # program; sim_X_*.c are its other parts, sim_lib_*.c are shared by all.
 #
-#	make sim SEEDS=n			run all simulators over n seeds
 #	make sim_raft				build one
 #	make mutations SEEDS_MUT=n	build core/raft with one rule broken at a time;
 #								each mutant must be caught within n seeds; and
 #								the same for what the others can break themselves
-#	make models					the seeds and mutations of the MODELS, which contain no
-#								product code; not a part of "make check-full"
+#	make model-mutations		the same for the two models that contain no product code
 CC ?= cc
 CFLAGS ?= -O2 -g
 SIM_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter
-SEEDS ?= 1000
 SEEDS_MUT ?= 2000
 SEEDS_MODEL_MUT ?= 200
 CORE = ../../core
 include $(CORE)/pgport.mk
-include ../part.mk
 OBJ = ../../build/sim
 COMPILE = $(CC) $(CFLAGS) $(SIM_CFLAGS) $(SIM_DEFINES) -I$(CORE) $(PGPORT_CFLAGS) -MMD -MP
 CORE_OBJS := $(patsubst $(CORE)/%.c,$(OBJ)/core/%.o,$(sort $(wildcard $(CORE)/*/*.c)))
 LIB_OBJS := $(patsubst %.c,$(OBJ)/%.o,$(sort $(wildcard sim_lib_*.c)))
 PARTS := $(wildcard sim_*_*.c)
 SIMS := $(patsubst %.c,%,$(sort $(filter-out $(PARTS),$(wildcard sim_*.c))))
-MODELS = sim_agree sim_journal
-QUICK = sim_raft sim_lock
 MODEL_MUTATIONS = ack-early no-identity-key no-unique-key no-share-key no-update-key late-update-seen \
 	lock-not-applied no-lock-key out-of-order old-term no-barrier settled-too-soon same-epoch
 MERGE_MUTATIONS = life-not-sent life-not-looked-at first-insert-stays update-outlives-delete last-to-arrive-wins \
@@ -89,13 +83,7 @@ $(OBJ)/mistakes/order_lease.o: $(CORE)/order/order_lease.c
 	$(COMPILE) -DLEASE_MISTAKES -c -o $@ $<
 caught-lease-%: SEEDS_MODEL_MUT = 1000
 
-sim: $(addprefix run-,$(call part,$(filter-out $(MODELS),$(SIMS)),$(QUICK)))
-
-models: $(addprefix run-,$(MODELS)) $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) \
-	$(addprefix caught-agree-,$(AGREE_MUTATIONS))
-
-run-%: %
-	./$* --seeds $(SEEDS)
+model-mutations: $(addprefix caught-journal-,$(JOURNAL_MUTATIONS)) $(addprefix caught-agree-,$(AGREE_MUTATIONS))
 
 mutations: $(addprefix caught-,$(MUTANTS)) $(addprefix caught-model-,$(MODEL_MUTATIONS)) \
 	$(addprefix caught-resolve-,$(RESOLVE_MUTATIONS)) \
@@ -138,9 +126,5 @@ clean:
 
 -include $(wildcard $(OBJ)/*.d $(OBJ)/*/*.d $(OBJ)/core/*/*.d)
 
-# For ../release.sh
-release-steps:
-	@printf '%s\n' sim models
-
-.PHONY: release-steps all sim mutations models clean
+.PHONY: all mutations model-mutations clean
 .SECONDARY:

@@ -10,7 +10,6 @@ TOOL_CFLAGS = -std=c11 -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-pr
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 PQ_CFLAGS = -I$(shell $(PG_CONFIG) --includedir)
 PQ_LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq
-TESTS = $(sort $(wildcard *.t))
 PROGRAMS = histcheck mtmload mtmiso at_step.so bare_commit
 
 HISTCHECK = histcheck.o history.o check_items.o check_graph.o util.o
@@ -39,10 +38,7 @@ at_step.so: at_step.c
 
 -include $(wildcard *.d)
 
-check: all
-	prove $(PROVE_FLAGS) --timer $(TESTS)
-
 clean:
 	rm -f $(PROGRAMS) *.o *.d
 
-.PHONY: all check clean
+.PHONY: all clean

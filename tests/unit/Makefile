@@ -1,5 +1,5 @@
 # Unit tests of the pure core, the log store, the plan of groups and page digests.  Each
-# test_*.c is a cmocka program that prints TAP; "make check" runs them all through prove.
+# test_*.c is a cmocka program that prints TAP; ../run builds and runs them.
 CC ?= cc
 CFLAGS ?= -O1 -g
 TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD -MP \
@@ -7,15 +7,11 @@ TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD -M
 TOP = ../..
 OBJ = $(TOP)/build/unit
 include $(TOP)/core/pgport.mk
-include ../part.mk
 INCLUDES = -I$(TOP) -I$(TOP)/core -I$(TOP)/ext/multimaster/src $(PGPORT_CFLAGS)
 LIB_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c \
 	$(addprefix $(TOP)/ext/multimaster/src/consensus/raft_log/,log_*.c)))
 LIB_OBJS := $(patsubst $(TOP)/%.c,$(OBJ)/%.o,$(LIB_SRCS))
 TESTS := $(patsubst %.c,%,$(sort $(wildcard test_*.c)))
-# "make check" at the top leaves these out: they fork thousands of times, or need a second build of the core.
-SLOW = test_log_crash $(filter test_scaling%,$(TESTS))
-CHECKED = $(call part,$(TESTS),$(filter-out $(SLOW),$(TESTS)))
 
 all: $(TESTS)
 
@@ -51,14 +47,11 @@ test_group_plan: $(OBJ)/ext/multimaster/src/consensus/commit_order/group_plan.o
 test_page_digests: $(OBJ)/ext/multimaster/src/admin/functions/page_digests.o
 test_page_digests: TEST_LDFLAGS = -lcrypto
 
-check: $(CHECKED)
-	CMOCKA_MESSAGE_OUTPUT=TAP prove $(PROVE_FLAGS) --timer -e '' $(addprefix ./,$(CHECKED))
-
 clean:
 	rm -rf $(OBJ)
 	rm -f $(TESTS)
 
 -include $(wildcard $(addprefix $(OBJ)/,*.d */*.d */*/*.d */*/*/*.d */*/*/*/*.d */*/*/*/*/*.d))
 
-.PHONY: all check clean
+.PHONY: all clean
 .SECONDARY:

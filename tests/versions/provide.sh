@@ -1,16 +1,14 @@
 #!/bin/bash
-# Provides a major version of PostgreSQL with this checkout built and installed for it,
-# and prints the directory of its programs.
+# Provides a major version of PostgreSQL with this checkout built and installed for it, and
+# runs a command there.  ../run does so for --version, --assert and --coverage.
 #
-#	provide.sh MAJOR				build and install what has changed since the last call
-#	provide.sh MAJOR COMMAND...		then run the command in that build, with that PostgreSQL
-#	provide.sh --server MAJOR		only fetch the server; no later step needs the network
+#	provide.sh [--assert] [--coverage] MAJOR COMMAND...
 #
-# The server is Debian's if this system has postgresql-MAJOR and
-# postgresql-server-dev-MAJOR installed, and otherwise conda-forge's, which micromamba
-# installs.  Each checkout has its own copy of it in the cache (scripts/cache-dir.sh), and
-# builds in build/versions/MAJOR, so the ordinary build and the system's PostgreSQL are
-# not touched.
+# The server is Debian's if this system has postgresql-MAJOR and postgresql-server-dev-MAJOR
+# installed, and otherwise conda-forge's, which micromamba installs.  With --assert it is built
+# from source.  The command runs in a copy of the checkout below build/versions, with PATH and
+# PG_CONFIG set for a copy of the server in the cache (scripts/cache-dir.sh).  Both are its own
+# until it ends, so the ordinary build and the system's PostgreSQL are not touched.
 #
 # COPT: further compiler flags (-Werror).
 set -euo pipefail
@@ -43,9 +41,8 @@ install_from_conda()
 	[ ! -e "$server/complete" ] || return 0
 	command -v micromamba >/dev/null || fail "PostgreSQL $major is not installed" \
 		"Install postgresql-$major and postgresql-server-dev-$major, or install micromamba to use conda-forge's build."
-	echo "installing PostgreSQL $major from conda-forge into $server"
 	rm -rf "$server"
-	micromamba create -q -y -p "$server" --override-channels -c conda-forge "postgresql=$major"
+	"$phase" "Installing $label from conda-forge" micromamba create -q -y -p "$server" --override-channels -c conda-forge "postgresql=$major"
 
 	# PGXS calls conda's compiler by name.  This system's compiler finds this system's libraries,
 	# but may not know all of its warning options.
@@ -61,6 +58,20 @@ install_from_conda()
 	touch "$server/complete"
 }
 
+# Takes the first copy of the server that is not in use.  A new checkout thus usually compiles against
+# the same path as the last one, and ccache can help.
+lock_server()
+{
+	local cache number=0
+
+	cache=$("$top/scripts/cache-dir.sh" versions)
+	until
+		server=$cache/$name-$((++number))
+		exec 8>"$server.lock"
+		flock -n 8
+	do :; done
+}
+
 build()
 {
 	local built_for extension
@@ -73,49 +84,58 @@ build()
 	# rsync does not understand the "!" patterns of .gitignore
 	rsync -rlpc --delete --exclude=/.git --include='/tests/*/*.[ch]' --filter=':- .gitignore' "$top/" "$tree"
 
-	echo "building multimaster for $(pg_config --version) in $tree"
-	make -s -k -j"$(nproc)" -C "$tree" all
+	"$phase" "Building multimaster for $label" make -k -j"$(nproc)" -C "$tree" all
+	rm -f "$(pg_config --sharedir)"/extension/{multimaster,referee,bdr}--*
 	for extension in "$tree"/ext/*/Makefile; do
 		make -s -C "$(dirname "$extension")" install
 	done
 }
 
-server_only=
-if [ "${1:-}" = --server ]; then
-	server_only=yes
+assert=
+coverage=
+while [[ ${1:-} == --assert || ${1:-} == --coverage ]]; do
+	declare "${1#--}=yes"
 	shift
-fi
+done
 major=${1:-}
-[[ $major =~ ^[1-9][0-9]$ ]] || fail "usage: provide.sh [--server] MAJOR [COMMAND...]"
+[[ $major =~ ^[1-9][0-9]$ && $# -gt 1 ]] || fail "usage: provide.sh [--assert] [--coverage] MAJOR COMMAND..."
 shift
+name=$major${assert:+-assert}
+label="PostgreSQL $major${assert:+ with assertions}"
+tree=$top/build/versions/$name${coverage:+-coverage}
+phase=$top/scripts/phase.sh
 
 # Under root the servers run as postgres, which must be able to read what is built here.
 umask 022
-cache=$("$top/scripts/cache-dir.sh" versions)
-server=$cache/$major-checkout-$(cksum <<<"$top" | cut -d' ' -f1)
-tree=$top/build/versions/$major
+# Variables from make's command line would override those set below.
+unset MAKEFLAGS MAKELEVEL MFLAGS MTM PGBIN PSQL
 
 mkdir -p "$tree"
 exec 9>"$tree.lock"
-flock -n 9 || fail "the build for PostgreSQL $major in $top is in use" "Wait until the tests that use it have ended."
+flock -n 9 || fail "the build for $label in $top is in use" "Wait until the tests that use it have ended."
+lock_server
 
-if debian_has_server; then
+bin=$server/bin
+if [ -n "$assert" ]; then
+	original=$("$top/tests/versions/with-assertions.sh" "$major")
+	rsync -a --delete --link-dest="$original" "$original/" "$server"
+	export MTM_TEST_WARNINGS=1
+elif debian_has_server; then
 	bin=$server/lib/postgresql/$major/bin
 	copy_from_debian
 else
-	bin=$server/bin
 	install_from_conda >&2
 fi
-[ -z "$server_only" ] || exit 0
 
-# Variables from make's command line would override those set below.
-unset MAKEFLAGS MAKELEVEL MFLAGS MTM PGBIN PSQL
 # Programs must load the libpq that they were linked with.
 LD_RUN_PATH=$("$bin/pg_config" --libdir)
 export PATH=$bin:$PATH PG_CONFIG=$bin/pg_config COPT=${COPT--Werror} LD_RUN_PATH
+# shellcheck source=/dev/null
+[ -z "$coverage" ] || . "$top/tests/coverage/environment.sh"
 build >&2
 
-[ $# -gt 0 ] || set -- echo "$bin"
 cd "$tree"
-# A server that a test leaves behind must not hold the lock.
-"$@" 9>&-
+# The command runs as root and as the servers' owner, and both must be able to count.
+[ -z "$coverage" ] || (umask 0 && cli/mtm --version >/dev/null)
+# A server that a test leaves behind must not hold the locks.
+"$@" 8>&- 9>&-

@@ -106,5 +106,13 @@ INSERT INTO folded VALUES ('Key', 'x');
 INSERT INTO folded VALUES ('kEY', 'y') ON CONFLICT (t) DO UPDATE SET u = excluded.u;
 SELECT * FROM folded WHERE t LIKE 'KEY';
 \i :same
+-- pg_index has a TOAST table, and this expression is stored there
+CREATE TABLE ranked (code text);
+SELECT format('CREATE INDEX ranks ON ranked (array_position(%L::text[], code))', array_agg(md5(i::text))) AS create_ranks
+FROM generate_series(1, 400) i \gset
+:create_ranks;
+CLUSTER ranked USING ranks;
+SELECT indisclustered FROM pg_index WHERE indexrelid = 'ranks'::regclass;
+\i :same
 DROP SCHEMA v18 CASCADE;
 \i :same

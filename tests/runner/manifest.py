@@ -1,0 +1,84 @@
+"""Reads tests/manifest, whose header describes the format, and checks that it lists every test."""
+
+import re
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parent.parent
+MANIFEST = TESTS / "manifest"
+TIERS = ("check", "full", "release", "soak")
+NEEDS = re.compile(r"cpu|installed|root|alone|serial|upgrade-to-\d+|apt:\w+")
+TEST_FILE = re.compile(r".*\.t|unit/test_\w+\.c|fuzz/fuzz_\w+\.c|sim/sim_[a-z]+\.c|\w+/(main\.py|selftest\.py|run\.\w+)")
+
+
+@dataclass(frozen=True)
+class Entry:
+    """One line of the manifest.  "seconds" is None if the test has not been timed."""
+
+    line: int
+    tier: str
+    seconds: int | None
+    needs: tuple[str, ...]
+    variables: tuple[str, ...]
+    file: str
+    arguments: tuple[str, ...]
+
+    @property
+    def suite(self) -> str:
+        return self.file.split("/")[0]
+
+    def is_below(self, path: str) -> bool:
+        return Path(self.file).is_relative_to(path)
+
+    def needed(self, prefix: str) -> list[str]:
+        """The values of the needs that begin with this prefix."""
+        return [need.removeprefix(prefix) for need in self.needs if need.startswith(prefix)]
+
+
+def parse_entry(number: int, words: list[str]) -> Entry:
+    tier, seconds, needs, *command = words
+    variables = []
+    while re.match(r"[A-Z_]+=", command[0]):
+        variables.append(command.pop(0))
+    entry = Entry(number, tier, None if seconds == "?" else int(seconds), () if needs == "-" else tuple(needs.split(",")),
+                  tuple(variables), command[0], tuple(command[1:]))
+    if tier not in TIERS:
+        raise ValueError(f'unknown tier "{tier}"')
+    for need in entry.needs:
+        if not NEEDS.fullmatch(need):
+            raise ValueError(f'unknown need "{need}"')
+    if not (TESTS / entry.file).is_file():
+        raise ValueError(f"tests/{entry.file} does not exist")
+    return entry
+
+
+def read() -> tuple[dict[str, list[list[str]]], list[Entry]]:
+    """Returns the options of each pass of each run, and the entries."""
+    runs: dict[str, list[list[str]]] = {}
+    entries = []
+    for number, line in enumerate(MANIFEST.read_text().splitlines(), 1):
+        try:
+            words = shlex.split(line, comments=True)
+            if words and words[0].endswith(":"):
+                runs.setdefault(words[0][:-1], []).append(words[1:])
+            elif words:
+                entries.append(parse_entry(number, words))
+        except (ValueError, IndexError) as error:
+            raise SystemExit(f"tests/manifest, line {number}: {error}") from None
+    return runs, entries
+
+
+def unlisted(entries: list[Entry]) -> list[str]:
+    """The test files that would never run."""
+    files = {str(path.relative_to(TESTS)) for path in TESTS.glob("*/**/*") if path.is_file()}
+    return sorted({file for file in files if TEST_FILE.fullmatch(file)} - {entry.file for entry in entries})
+
+
+def record(durations: dict[Entry, float]) -> None:
+    """Rewrites the usual durations of these entries."""
+    lines = MANIFEST.read_text().splitlines(keepends=True)
+    for entry, seconds in durations.items():
+        rest = lines[entry.line - 1].split(None, 2)[2]
+        lines[entry.line - 1] = f"{entry.tier:<8}{max(1, round(seconds)):>5}  {rest}"
+    MANIFEST.write_text("".join(lines))
