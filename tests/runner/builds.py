@@ -80,14 +80,15 @@ def make_programs(build: Build, jobs: list[Job]) -> None:
 def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, ...], Build]:
     """Returns the builds by Job.build.  They stay usable until "cleanup" is closed."""
     environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
+    sections = sorted({section for job in jobs for section in job.entry.needed("apt:")})
+    Build(TOP, environment).call("scripts/install-packages.sh", "test", *sections)
+
     data = environment.setdefault("MTM_TEST_DIR", data_directory())
     # What initdb makes, for copies of it; see tools/initdb.
     environment["MTM_TEST_INITDB"] = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="mtm-initdb.", dir=data))
     if os.geteuid() == 0:
         shutil.chown(environment["MTM_TEST_INITDB"], "postgres")
 
-    sections = sorted({section for job in jobs for section in job.entry.needed("apt:")})
-    Build(TOP, environment).call("scripts/install-packages.sh", "test", *sections)
     wanted = {job.build for job in jobs} | {(major,) for job in jobs for major in job.entry.needed("upgrade-to-")}
     builds = {arguments: provide(arguments, environment, cleanup) for arguments in sorted(wanted)}
     for arguments, build in builds.items():

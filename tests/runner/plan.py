@@ -18,7 +18,7 @@ CLUSTERS = {
     "delegated": ("MTM_TEST_DELEGATION", "on"),
     "down": ("MTM_TEST_AWAY", "down"),
     "paused": ("MTM_TEST_AWAY", "paused"),
-    "aged": ("MTM_TEST_AGED", "on"),
+    "aged": ("MTM_TEST_AGED", "1"),
 }
 # What a test that has not been timed is assumed to take
 UNKNOWN_SECONDS = 600

@@ -1,182 +1,125 @@
-# The three test commands: "make check" and the rest add up to everything, .ci/run sums their
-# results, and ../release.sh finds suites and resumes.  Copies of the scripts run fake suites.
+# ../run selects, orders and judges tests as the manifest says, and .ci/run adds up its two parts.
 
 use strict;
 use warnings;
 
-use File::Basename qw(dirname);
-use File::Path qw(make_path);
-use File::Temp qw(tempdir);
 use FindBin;
+use lib $FindBin::Bin;
+
+use FakeTree;
 use Test::More;
 
-delete @ENV{qw(MAKEFLAGS MAKELEVEL TESTS JOBS PART SLOTS WITH_LOADS MTM_TEST_PASSED)};
-my $source = "$FindBin::Bin/../..";
-my $top;
+my ($tree, $code, $output, $ran);
 
-sub write_file
-{
-	my ($name, $text) = @_;
-	make_path(dirname("$top/$name"));
-	open my $f, '>', "$top/$name" or die "$name: $!";
-	print $f $text;
-	close $f or die "$name: $!";
-	chmod 0755, "$top/$name";
-	return;
-}
-
+# Each test records its start and end, and fails while the file NAME.fails exists
 sub new_tree
 {
-	my (@links) = @_;
-	$top = tempdir(CLEANUP => 1);
-	for my $name (@links)
+	my ($manifest) = @_;
+	$tree = FakeTree->new;
+	$tree->write('tests/manifest', $manifest);
+	for my $file ($manifest =~ m{(\w+/\w+\.t)}g)
 	{
-		make_path(dirname("$top/$name"));
-		symlink "$source/$name", "$top/$name" or die "$name: $!";
+		my ($name) = $file =~ m{/(\w+)};
+		$tree->write_script("tests/$file", <<~"SH");
+			echo "$name\$SERVER\$MTM_TEST_CLUSTER\$EXTRA\$1" >>../../ran
+			echo "+$name" >>../../order; sleep \${PAUSE:-0}; echo "-$name" >>../../order
+			[ ! -e ../../$name.fails ] || printf 'not '
+			printf 'ok\\n1..1\\n'
+			SH
 	}
-	make_path("$top/build");
 	return;
 }
 
-# A test that records each of its runs, and fails while the file build/NAME.fails exists
-sub write_test
-{
-	my ($file, $name) = @_;
-	write_file($file, qq{system "echo $name >>$top/build/ran"; print "1..1\\n", -e "$top/build/$name.fails" ? 'not ' : '', "ok\\n";\n});
-	return;
-}
-
-# Returns the exit code, the output, and the tests that ran
 sub run
 {
 	my ($command) = @_;
-	write_file('build/ran', '');
-	my $output = qx(cd $top && { $command; } 2>&1);
-	return ($? & 127 ? -1 : $? >> 8, $output, join ' ', sort split ' ', qx(cat $top/build/ran));
+	$tree->write($_, '') for qw(ran order);
+	($code, $output) = $tree->run($command);
+	$ran = join ' ', sort split ' ', ($tree->run('cat ran'))[1];
+	return "$code $ran";
 }
 
-# --- make check, and the rest ---
+sub order { return join '', split ' ', ($tree->run('cat order'))[1]; }
 
-new_tree(qw(.ci/run tests/run-all.sh tests/part.mk tests/t/Makefile tests/tools/in-slot tests/tools/slowest));
-write_file('Makefile', "check:\n\ttests/run-all.sh --quick t regress fuzz\ncheck-rest:\n\ttests/run-all.sh --rest t regress fuzz\n");
-write_file('scripts/cache-dir.sh', "#!/bin/sh\necho $top/build\n");
-write_file('tests/tools/Makefile', "all:\n");
-write_file("tests/$_/Makefile", "check:\n\tprove --timer *.t\n") for qw(regress fuzz);
-write_test("tests/$_/a.t", $_) for qw(regress fuzz);
-write_test('tests/t/locks/rows.t', 'quick');
-write_test('tests/t/new/file.t', 'new');
-write_file('tests/t/new/skips.t', qq{print "1..0 # SKIP not here\\n";\n});
-write_file('tests/t/new/slow.t', qq{sleep 1; print "1..1\\nok\\n";\n});
+# --- selection ---
 
-my ($code, $output, $ran) = run('make check');
-is($ran, 'quick regress', 'make check runs its part');
-($code, $output, $ran) = run('tests/run-all.sh t regress fuzz');
-is($ran, 'fuzz new quick regress', 'without an option, all tests run');
-my ($slowest) = $output =~ /^== the slowest tests\n(.*?)\n\n/ms;
-my @seconds = $slowest =~ /^ *([\d.]+) s  \w+ \S+\.t$/mg;
-is_deeply(\@seconds, [ (sort { $b <=> $a } @seconds)[ 0 .. 4 ] ], 'they are listed by their times');
-like($slowest, qr/[1-9]\d*\.\d s  t new\/slow\.t/, 'in seconds');
+new_tree(<<'MANIFEST');
+check:   --tiers check
+full:    --tiers full --version 99
+release: --tiers check,full,release --version 99 --assert
+release: --tiers check --version 98 --cluster relaxed
+check    1  -          t/a.t
+check    1  cpu        unit/u.t
+full     1  -          t/b.t
+full     1  installed  t/d.t
+release  1  apt:jobs   EXTRA=+ t/a.t $SEED
+MANIFEST
+is(run('MTM_TEST_CLUSTER=relaxed tests/run check'), '0 a u', 'a run has its tier, and inherits no kind of cluster') or diag($output);
+is(run('tests/run full'), '0 b99 d', 'its version applies unless a test needs the installed server');
+is(run('tests/run release --seed 7'), '0 a--assert99 a--assert99+7 a98relaxed b--assert99 d u',
+	'passes, variables and the seed; a test without servers runs once');
+is(($tree->run('cat packages'))[1], "test jobs\n", 'the needed packages are installed');
+is(run('tests/run t'), '0 a b d', 'a directory gives the first tier of each file');
+is(run('tests/run full tests/t/b.t --cluster relaxed'), '0 b99relaxed', 'a part of a run, with a further option');
+is(run('tests/run t/a.t -- x'), '0 ax', 'other arguments');
+like(run('tests/run t/nothing.t') . $output, qr/^1 .*no run or test named/, 'an unknown name is an error');
 
-($code, $output, $ran) = run('.ci/run');
-is("$code $ran", '0 fuzz new quick regress', '.ci/run runs each test once');
-like($output, qr/\n5 passed, 0 failed, 1 skipped\n\z/, 'and ends with the sum');
+$tree->write_script('tests/t/deep/new.t', 'true');
+like(run('tests/run check') . $output, qr{^1 tests/t/deep/new\.t is missing from tests/manifest}, 'a file that is not listed fails the run');
+like(run('rm -r tests/t/deep tests/t/b.t; tests/run check') . $output, qr{^1 .*line 7: tests/t/b\.t does not exist},
+	'and so does a listed file that is gone');
 
-write_file('build/quick.fails', '');
-($code, $output, $ran) = run('.ci/run');
-is("$code $ran", '1 fuzz new quick regress', 'a failure in the first part fails the run, but does not end it');
-like($output, qr/^== make check had failed:.*rows\.t.*\n4 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
+# --- .ci/run ---
 
-write_file('Makefile', "check:\n\t\@echo 7 passed, 0 failed\ncheck-rest:\n\tfalse\n");
-($code, $output) = run('.ci/run');
-like("$code $output", qr/^1 .*\n7 passed, 1 failed\n\z/s, 'a part without a result is a failure');
+new_tree("check: --tiers check\nfull: --tiers full\ncheck 1 - t/a.t\nfull 1 - t/b.t\nfull 1 - t/c.t\n");
+$tree->write_script('tests/t/c.t', 'echo "1..0 # SKIP not here"');
+is(run('.ci/run'), '0 a b', '.ci/run runs each test once');
+like($output, qr/^skipped t\/c\.t: not here\n.*\n2 passed, 0 failed, 1 skipped\n\z/ms, 'and ends with the sum');
+is(run('touch a.fails; .ci/run'), '1 a b', 'a failure in the first part fails the run, but does not end it');
+like($output, qr/^FAILED t\/a\.t[^\n]*\nmake check: .*\n1 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
+$tree->write('Makefile', "installed:\ncheck:\n\ttrue\n");
+like(run('.ci/run') . $output, qr/^1 .*\n1 passed, 1 failed, 1 skipped\n\z/s, 'a part without a result is a failure');
 
-# --- layers whose inputs have not changed ---
+# --- verdicts ---
 
-my $COMMIT = 'git add -A && git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m step';
+my %wrong = (silent => 'true', no_plan => 'echo ok', short => 'echo 1..2; echo ok', exit_code => 'echo ok; echo 1..1; exit 3',
+	not_ok => 'echo not ok; echo 1..1', killed => 'echo ok; echo 1..1; kill -KILL $$');
+new_tree(join '', map { "check 1 - t/$_.t\n" } keys %wrong);
+$tree->write_script("tests/t/$_.t", $wrong{$_}) for keys %wrong;
+run('tests/run t');
+is_deeply([ $code, sort $output =~ /^FAILED t\/(\w+)/mg ], [ 1, sort keys %wrong ], 'only a complete and clean TAP output passes');
 
-new_tree(qw(.ci/run tests/run-all.sh tests/inputs.sh tests/tools/slowest));
-write_file('.gitignore', "/build/\n");
-write_file('Makefile', "check:\n\ttests/run-all.sh --quick regress\ncheck-rest:\n\ttests/run-all.sh --rest fuzz tools\n");
-write_file('scripts/cache-dir.sh', "#!/bin/sh\necho $top/build\n");
-write_file("tests/$_/Makefile", "all:\ncheck:\n\tprove --timer *.t\n") for qw(regress fuzz tools);
-write_test("tests/$_/a.t", $_) for qw(regress fuzz tools);
-write_file($_, '') for qw(core/a.c ext/a.c docs/tls.md tests/t/Library.pm);
-write_file('build/fuzz.fails', '');
-($code, $output, $ran) = run("git init -q && $COMMIT && .ci/run");
-is("$code $ran", '1 fuzz regress tools', 'at first all layers run');
-($code, $output, $ran) = run('rm build/fuzz.fails && .ci/run');
-is("$code $ran", '0 fuzz regress', 'then not those that have passed and may be skipped');
-($code, $output, $ran) = run('echo >>ext/a.c && echo >>docs/tls.md && .ci/run');
-like("$code $ran:$output", qr/^0 regress:.*^fuzz +skipped: unchanged.*\n1 passed, 0 failed, 2 skipped\n\z/ms, 'which is reported');
-is((run('echo >>core/a.c && .ci/run'))[2], 'fuzz regress', 'a change to the core repeats the fuzzing');
-is((run('echo >>tests/t/Library.pm && .ci/run'))[2], 'regress tools', 'and one to a library the tests of the tools');
-is((run('make check-rest'))[2], 'fuzz tools', 'outside continuous integration nothing is skipped');
+# --- order ---
 
-# --- make check-release ---
+new_tree("check 1 - t/a.t\ncheck 9 alone t/b.t\ncheck 5 - t/c.t\ncheck 3 - t/d.t\n");
+run('tests/run t --jobs 1');
+is(order(), '+c-c+d-d+a-a+b-b', 'the longest test is first, and one that runs alone is last');
+run('PAUSE=0.3 tests/run t --jobs 9');
+like(order(), qr/\+b-b\z/, 'nothing runs beside that one');
+new_tree("check 2 serial t/a.t\ncheck 1 serial t/b.t\ncheck 1 - t/c.t\n");
+$tree->write_script('tests/t/c.t', 'until grep -q -e -b ../../order; do sleep 0.1; done; echo ok; echo 1..1');
+$tree->write_script('tests/t/a.t', 'echo +a >>../../order; sleep 0.3; echo -a >>../../order; echo ok; echo 1..1');
+run('tests/run t --jobs 9');
+is(order(), '+a-a+b-b', 'serial tests take turns');
 
-new_tree(qw(tests/release.sh tests/inputs.sh));
-write_file('.gitignore', "/build/\n");
-write_file('tests/run-all.sh', qq{#!/bin/sh\nif [ "\$1" = --list ]; then echo layer; else make -C tests/\$1 check; fi\n});
-write_file("tests/$_/Makefile", "check:\n\tprove a.t\n") for qw(layer plain);
-write_file('tests/steps/Makefile', "one:\n\tprove \$(TEST)\nrelease-steps:\n\t\@for t in *.t; do echo one TEST=\$\$t '#' steps/\$\$t; done\n");
-write_file('tests/bench/Makefile', "release-steps:\n\t\@true\n");
-write_test("tests/$_/a.t", $_) for qw(layer plain steps loose);
-write_file($_, '') for qw(ext/a.c ext/README.md docs/tls.md docs/cdc.md tests/steps/Library.pm);
-run("git init -q && $COMMIT");
+run('tests/run t/b.t --record --jobs 1 && sed -i "s/^check  *1  serial/check ? serial/" tests/manifest && PAUSE=2 tests/run t/b.t --record');
+like(($tree->run('cat tests/manifest'))[1], qr/\Acheck 2 serial t\/a\.t\ncheck +(?!1 )\d+  serial t\/b\.t\n/, '--record writes the duration');
 
-write_file('build/plain.fails', '');
-($code, $output, $ran) = run('tests/release.sh');
-is("$code $ran", '1 layer loose plain steps', 'all kinds of suites are found, and a failure does not stop the others');
-like($output, qr/^failed: make -C tests\/plain check .*\n3 steps passed, 1 failed\n\z/m, 'the failed step is named');
-unlink "$top/build/plain.fails";
-($code, $output, $ran) = run('tests/release.sh');
-is("$code $ran", '0 plain', 'the next run repeats only that step');
-($code, $output, $ran) = run('tests/release.sh');
-like("$code $ran:$output", qr/^0 :.*\n4 steps passed, 0 failed\n\z/s, 'and then nothing is left to do');
+# --- samples, --continue and the soak ---
 
-write_test('tests/steps/b.t', 'added');
-my $ALL = 'added layer loose plain steps';
-write_file('build/pg_config', "#!/bin/sh\necho PostgreSQL 99\n");
-for (
-	[ 'a new test', 'true', 'added' ],
-	[ 'a commit', $COMMIT, '' ],
-	[ 'a changed test', 'echo >>tests/steps/b.t', 'added' ],
-	[ 'a test that names a page and another suite', q{echo '"docs/tls.md ../steps";' >>tests/plain/a.t}, 'plain' ],
-	[ 'a change to that page', 'echo >>docs/tls.md', 'plain' ],
-	[ 'other pages', 'echo >>docs/cdc.md && echo >>ext/README.md', '' ],
-	[ 'a library', 'echo >>tests/steps/Library.pm', 'added plain steps' ],
-	[ 'a test that reads all pages', q{echo 'glob "docs/*.md";' >>tests/loose/a.t}, 'loose' ],
-	[ 'any page', 'echo >>docs/cdc.md', 'loose' ],
-	[ 'product code', 'echo >>ext/a.c', $ALL ],
-	[ 'a removed source file', 'rm ext/a.c', $ALL ],
-	[ 'another PostgreSQL', "export PG_CONFIG=$top/build/pg_config", $ALL ])
-{
-	my ($name, $change, $expected) = @$_;
-	($code, $output, $ran) = run("$change && tests/release.sh");
-	is("$code $ran", "0 $expected", "$name repeats: " . ($expected || 'nothing')) or diag($output);
-}
+new_tree(join '', "soak: --tiers soak\n", map { "soak 10 - t/$_.t -\$SEED\n" } 'a' .. 'h');
+my @samples = map { run("tests/run t --sample 35 --seed $_") =~ s/-\d+//gr } 1, 1, 2;
+like($samples[0], qr/^0 \w \w \w$/, 'a sample fills its time');
+ok($samples[0] eq $samples[1] && $samples[0] ne $samples[2], 'and follows from the seed') or diag("@samples");
 
-write_file('tests/plain/Makefile', "check:\n\ttest -e $top/build/go || { kill \$\$(cat $top/build/pid); sleep 60; }\n");
-($code, $output, $ran) = run(q{sh -c 'echo $$ >build/pid; exec tests/release.sh'});
-is("$code $ran", '130 layer loose', 'a run is interrupted');
-($code, $output, $ran) = run('touch build/go && tests/release.sh');
-like("$code $ran:$output", qr/^0 added steps:.*plain check: passed in/s, 'and resumed with the step that had not ended');
+run('touch c.fails; tests/run t');
+is(run('tests/run t --continue'), '1 c-1', '--continue repeats only what has not passed');
 
-write_file('tests/plain/Makefile', "check:\n\ttouch ../layer/new\n");
-($code, $output) = run('tests/release.sh');
-like("$code $output", qr/^1 .*^changed since it passed: tests\/run-all.sh layer$/ms, 'a step whose files change later in the run does not count');
-write_file('tests/plain/Makefile', "check:\n\ttouch new\n");
-like(join(' ', run('tests/release.sh')), qr/^1 .*plain check: not counted/s, 'nor does one whose files change while it runs');
-write_file('tests/plain/Makefile', "check:\n\ttouch ../../ext/new.c\n");
-like(join(' ', run('tests/release.sh')), qr/^1 .*the product's sources have changed/s, 'a change to the product ends the run');
-
-new_tree(qw(tests/release.sh tests/run-all.sh tests/part.mk tests/t/Makefile));
-write_file("tests/t/$_/new.t", '') for qw(long major folder);
-write_file('tests/t/folder/timed.t', q{$c->load('bank');});
-write_file('tests/t/folder/fixed.t', q{$c->load('bank', seconds => 3);});
-($code, $output) = run('tests/release.sh --list');
-like($output, qr/^make -C tests\/t .*\Q$_\E/m, "the cluster tests' steps include $_") for 'long/new.t', 'major/new.t';
-like($output, qr/ check-relaxed # .* t\/folder$/m, 'a pass of the layer includes a new folder');
-like($output, qr/ timed # t\/folder\/timed\.t$/m, 'only a test with a load of the default length runs at length');
+$tree->write_script('tests/t/d.t', 'echo d$1 >>../../ran; [ -e ../../go ] || { kill $PPID; sleep 600; }; echo ok; echo 1..1');
+my ($seed) = run('tests/run soak --jobs 1') =~ /^130 a-(\d+) b-\1 c-\1 d-\1$/;
+ok($seed, 'the soak is interrupted') or diag($output);
+is(run('touch go; tests/run soak'), join(' ', 0, map { "$_-$seed" } 'd' .. 'h'), 'it continues there, with the same seed');
+like(run('tests/run soak'), qr/^1 a-(?!$seed )(\d+)(?: \w-\1){7}$/, 'and then begins a round with a fresh one');
+like(run('tests/run soak --minutes 0') . $output, qr/^0 .*8 not run/s, 'no test starts after the given time');
 
 done_testing();
