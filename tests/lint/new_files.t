@@ -1,5 +1,4 @@
-# C and shell files that are new since the first release have no bug that
-# scripts/lint.sh finds.
+# The files that are not exempt have no bug that scripts/lint.sh finds.
 
 use strict;
 use warnings;
@@ -10,6 +9,6 @@ use Test::More;
 my $said = qx($FindBin::Bin/../../scripts/lint.sh 2>&1);
 my $code = $? & 127 ? -1 : $? >> 8;
 plan skip_all => $said =~ s/^skipped: |\n//gr if $code == 2;
-is($code, 0, 'no findings in new files') or diag($said);
+is($code, 0, 'no findings') or diag($said);
 
 done_testing();
