@@ -1,4 +1,4 @@
-# Runs .ci/run for every change, and "make check-release" every night.
+# Runs .ci/run for every change, "make soak" every night, and "make check-release" on request.
 #
 # The tests need root and a privileged container, because they create namespaces and mounts,
 # and the whole history, because they build earlier releases.
@@ -41,6 +41,8 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      # For the versions of PostgreSQL that Debian 12 lacks
+      - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache@v4
         with:
           path: ${{ env.MTM_CACHE }}
@@ -52,12 +54,13 @@ jobs:
         with:
           name: logs
           path: |
-            build/check
-            tests/*/log
-            tests/regress/regression.diffs
+            build/log
+            build/tests
+            **/tests/*/log
+            **/tests/regress/regression.diffs
 
-  # A job may last six hours.  The next run skips the steps that have passed, unless their inputs have changed.
-  check-release:
+  # A job may last six hours.  The next soak continues where this one stopped.
+  long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     timeout-minutes: 360
@@ -78,20 +81,21 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/cache/restore@v4
         with:
-          path: build/release
-          key: release-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: release-
-      - run: make check-release
+          path: build/tests/soak/results
+          key: soak-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: soak-
+      - run: make ${{ github.event_name == 'schedule' && 'soak MINUTES=240' || 'check-release' }}
         timeout-minutes: 340
       - uses: actions/cache/save@v4
         if: always()
         with:
-          path: build/release
-          key: release-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
+          path: build/tests/soak/results
+          key: soak-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: release-logs
+          name: logs
           path: |
-            build/release
-            tests/*/log
+            build/log
+            build/tests
+            **/tests/*/log

@@ -1,5 +1,5 @@
 # What "make install" installs is in the Debian packages, each file in one, and what the
-# packaging says a second time agrees with the source.  "make check-packages" builds and
+# packaging says a second time agrees with the source.  run.sh builds and
 # uses the packages.
 
 use strict;

@@ -8,7 +8,7 @@
 # happens in chroots, without a network: the one that builds has what debian/control asks for
 # and no more, the others are copied anew for each script.  They need root, debootstrap, and 2 GB
 # for each version in MTM_VERSIONS_DIR (/var/tmp/multimaster-versions), where they stay for
-# the next time; "make remove" takes them away.
+# the next time.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
